@@ -28,7 +28,7 @@ type produceBatcher struct {
 	pending map[destination]*pendingBatch
 }
 
-// destination is a topic and the node to send to; any node if that is empty.
+// destination is a topic and the node to send to. An empty node means any node.
 type destination struct{ topic, node string }
 
 // pendingBatch collects the calls that arrive while a request is in flight.

@@ -60,7 +60,8 @@ func (r *routes) keyAddresses(req *nodev1.ProduceRequest) (pinned, owner string)
 	return pinned, t.mu.nodes[t.keyOwner(req.GetRecords())].GetAddress()
 }
 
-// updatePins pins the records' keys to waitingAt, or unpins them if it is empty. sent is when the request was sent.
+// updatePins routes later records with the same keys to waitingAt, the agent that has queued these records. If
+// waitingAt is empty, it removes those pins. sent is when the request was sent.
 func (r *routes) updatePins(topic string, records []*nodev1.ProduceRecord, waitingAt string, sent time.Time) {
 	if waitingAt == "" && r.pins.Load() == 0 || len(r.c.opts.Agents) > 0 {
 		return

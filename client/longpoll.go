@@ -13,7 +13,7 @@ import (
 const (
 	// pollProbeInterval is the time between health checks of an agent that serves a long poll.
 	pollProbeInterval = 2 * time.Second
-	// busyBatch is the number of records in a response from which a consumer counts as busy.
+	// A consumer counts as busy if a response has at least busyBatch records, or as many as it asked for.
 	busyBatch = 100
 )
 

@@ -18,7 +18,7 @@ import (
 // concurrent use.
 type routes struct {
 	c    *Client
-	ctx  context.Context // of the watches
+	ctx  context.Context // bounds the lifetime of the watches
 	end  context.CancelFunc
 	wg   sync.WaitGroup
 	lock sync.Mutex

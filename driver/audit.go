@@ -28,7 +28,7 @@ type Difference struct {
 type Auditor interface {
 	// Inventory runs on the destination, between Prove and the Open that promotes the standby. Clients are waiting, so
 	// it should list the data and not read it. Agents store the result, which must not contain secrets. An error fails
-	// the cutover, as one of Prove does.
+	// the cutover, just like an error from Prove.
 	Inventory(ctx context.Context, p Partition) ([]byte, error)
 	// Audit runs on the source after the flip, and compares the state at Cutover with the standby's inventory. The
 	// source is stopped and fenced, and p.Directory is where its files are now. It must ignore what replication does

@@ -7,8 +7,8 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
-// reportAudit records a result in the history of moves. The source's own journal decides about its copy, so a move that
-// has left the history needs no record.
+// reportAudit records an audit's result in the move history. A move that is no longer in the history is ignored: the
+// source decides from its own journal whether to delete its copy.
 func (st *state) reportAudit(c *storagev1.ReportAudit) Result {
 	p, move := partitionOf(c.GetPartition()), cluster.MoveID(c.GetMoveId())
 	result := cluster.Audit{State: cluster.AuditState(c.GetState()), Detail: c.GetDetail()}

@@ -102,7 +102,9 @@ func (st *state) recoverTopic(from cluster.NodeID, t cluster.Topic, seen cluster
 	of := t.Name
 	if _, taken := st.topicNames[of]; taken {
 		if st.level < 2 || t.Store != "" {
-			return // a service is located by its topic's name, so it cannot be renamed; its agent reports the files
+			// Only log topics can be renamed, and only from level 2 on: a service is located by its topic's name. The
+			// topic is not recovered, and its agent reports the files.
+			return
 		}
 		t.Name = st.freeName(of)
 	}

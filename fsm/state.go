@@ -28,7 +28,7 @@ type outcomeKey struct {
 // state holds all records in memory and mirrors them to the database. Its put and drop methods each update the memory,
 // the batch and the current revision's changes.
 type state struct {
-	limit    uint64 // revisions of history
+	limit    uint64 // how many revisions the watch history keeps
 	metadata []byte
 	revision cluster.Revision
 	level    Level

@@ -44,7 +44,7 @@ func (st *state) putTombstone(t cluster.Topic, released bool) {
 	if len(st.tombstones.order) > tombstoneLimit {
 		oldest := cluster.TopicID(st.tombstones.order[0].GetTopicId())
 		st.dropTombstone(oldest)
-		// Otherwise an old topic whose release is forgotten would count as deleted.
+		// Lower presumeBelow, or a released topic whose tombstone was just dropped would be presumed deleted.
 		st.presumeDeletedBelow(min(st.tombstones.presumeBelow, oldest))
 	}
 }
@@ -110,8 +110,8 @@ func (st *state) lost(id cluster.TopicID, seen cluster.Revision, level Level) bo
 		from.Predates(cluster.Revision(id)) && (from.Repeated() || seen > from.From)
 }
 
-// LevelToClaim returns the feature level at which a node's claim of a topic loses nothing. seen is the last revision
-// before the restore at which the node knew the topic.
+// LevelToClaim returns the feature level that is needed to apply a node's claim of topic t without losing the topic or
+// its longer retention. seen is the last revision before the restore at which the node knew the topic.
 func (r Reader) LevelToClaim(t cluster.Topic, seen cluster.Revision) Level {
 	known, exists := r.st.topics[t.ID]
 	switch {

@@ -17,7 +17,8 @@ import (
 // Following them would serve one topic's records under another's name, and delete the topics that they have forgotten.
 var errDiverged = cluster.Errorf(cluster.ReasonForeignStore, "the controllers' history has diverged from this node's")
 
-// divergedKey holds the topic whose id was reused. Without it, deleting the impostor would hide the divergence.
+// divergedKey stores the topic whose id was reused. Without this record, deleting the new topic with that id would hide
+// the divergence.
 const divergedKey = metaPrefix + "diverged"
 
 // historyGuard sits between the watches and their consumers, and stops the agent before a diverged state is applied.

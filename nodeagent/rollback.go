@@ -178,7 +178,8 @@ func (a *Agent) checkRollback(known []cluster.PartitionOffset) {
 			unknown[c.Partition] = c.Identity
 		}
 	}
-	// Only the first registration renumbers them. That can take longer than dead_after, which causes another one.
+	// Renumber logs without a known high watermark only at the first registration. Renumbering can take longer than
+	// dead_after, which makes the node register again.
 	first := older && a.rollback.expect(unknown)
 	var g errgroup.Group
 	g.SetLimit(renumberConcurrency)

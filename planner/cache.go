@@ -23,8 +23,8 @@ type cachedPlan struct {
 	explain bool
 }
 
-// maySeparateMore reports whether the plan, whose remainder is r, is used up and a new one could separate more
-// followers from their parents.
+// maySeparateMore reports whether a replan could separate more followers from their parents. It waits until r, the rest
+// of the cached plan, has no moves left.
 func (m *cachedPlan) maySeparateMore(r Result) bool {
 	return m.progressed && (m.separation.unseparated || len(m.remote) > 0) &&
 		len(r.Moves)+r.Waiting+r.OnHold+r.Deferred == 0

@@ -16,7 +16,7 @@ const (
 	stepsPerExchange = 16
 	// maxCandidates bounds the exchanges tried for one move.
 	maxCandidates = 256
-	// maxHomes bounds the candidates of all sources together.
+	// maxHomes bounds the total number of partitions that homesOfSources lists.
 	maxHomes = 100_000
 )
 
@@ -227,7 +227,7 @@ func (s *state) cost(e *exchange, ti, tj int32) int64 {
 // squares sums the squared partition counts of e's topics on the affected nodes. Lower means a more even spread.
 func (r *repairer) squares(e *exchange, ti, tj, oldI, oldJ int32) int64 {
 	if ti == tj {
-		return 0 // the counts are the same before and after
+		return 0 // a swap within one topic leaves its counts per node unchanged
 	}
 	sum := r.topicSquares(ti, oldI, e.posI)
 	if e.j != none {

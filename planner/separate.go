@@ -65,7 +65,8 @@ type separator struct {
 	chain, best []relocation
 	bestScore   score
 	peers       [maxChain][]peer // one buffer per step
-	// examined counts the candidates of the current search. Once it has a result, it stops at enough.
+	// examined counts the candidates of the current search. Once the search has a result, it stops when examined
+	// reaches enough.
 	examined, enough int
 	rotation         int
 }
@@ -293,8 +294,9 @@ func (x *separator) imbalance() (over, under int32) {
 	return over, under
 }
 
-// tradesPlaces reports whether, by bytes, the chain leaves node n hardly fuller (sign 1) or emptier (sign -1) than
-// other was before it. With few large partitions no layout is near the shares, and such a chain is as balanced as any.
+// tradesPlaces reports whether the chain merely swaps the loads of two nodes: n ends up at most slightly fuller (sign
+// 1) or emptier (sign -1) than node other was before. It applies only when balancing by bytes. With a few large
+// partitions no layout is near the shares, so such a chain is as balanced as any other.
 func (x *separator) tradesPlaces(n, other int32, sign int64) bool {
 	if !x.lim.ByBytes {
 		return false
@@ -372,7 +374,8 @@ func (x *separator) noteSeparableLater() {
 	}
 }
 
-// explainSeparation records which planned moves separate a pair, and which pairs on one node they separate.
+// explainSeparation marks the planned moves that separate a follower from its parent. It also lists, for
+// Result.Separable, the followers that share their parent's node now and no longer will.
 func (s *state) explainSeparation() {
 	var peers []peer
 	for i := range s.pairedPartitions() {

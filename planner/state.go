@@ -52,8 +52,8 @@ type census struct {
 	start   totals  // the node totals that rewind restores
 
 	total    int   // partitions that count toward the shares
-	smallest int64 // size of the smallest leaving, home or resting partition
-	stranded bool  // some partition may be required to leave its owner but unable to
+	smallest int64 // bytes of the smallest partition of kind leaving, home or resting
+	stranded bool  // some partition may have to leave its owner but be unable to move
 }
 
 // totals are indexed by node.
@@ -111,21 +111,21 @@ type topicSpread struct {
 
 // byteBalance is set by openAll and balanceByBytes, and used only with Limits.ByBytes.
 type byteBalance struct {
-	totalMass int64 // of the receivers and the leaving partitions
+	totalMass int64 // mass of the receivers' partitions plus that of the leaving ones
 	uneven    bool  // some receiver remains far from its share
 }
 
 // separationResult is the output of separate, which admission reports to the caller.
 type separationResult struct {
-	purposes    map[int32]purpose // by partition
+	purposes    map[int32]purpose // why separation moves a partition, by partition index
 	separable   []PartitionID     // see Result.Separable
 	unseparated bool              // some pair still shares a node or zone
 }
 
 // newTopicHints are additional preferences for placing a new topic. They are empty in any other plan.
 type newTopicHints struct {
-	parents    []peer  // of the follower partition being placed
-	otherPools []int64 // by node: partitions of other pools
+	parents    []peer  // where the parent of the follower partition being placed is
+	otherPools []int64 // number of partitions that each node holds in other pools
 }
 
 func newState(f *facts, lim Limits) *state {

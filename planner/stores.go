@@ -254,7 +254,7 @@ func (r *Result) addBacklog(other Result) {
 	r.Cooling += other.Cooling
 }
 
-// usage is the share of move slots and disk space that a set of moves occupies.
+// usage counts the move slots and disk space that a set of moves occupies.
 type usage struct {
 	moves int
 	nodes map[cluster.NodeID]*nodeUsage

@@ -38,9 +38,10 @@ const (
 // errNoArrival means that the destination's description of what arrived is gone.
 var errNoArrival = errors.New("the destination has no record of what arrived")
 
-// audit advances the audit of a flipped move. A zero wait means that the audit no longer keeps the copy.
+// audit advances the audit of a flipped move, and returns the delay before the next call. Zero means that the audit no
+// longer prevents the copy's deletion.
 //
-// Invariant I9: a copy that was not found redundant outlives the bookkeeping that moved it.
+// Invariant I9: the copy is kept while its audit is pending or has failed, even if the move itself reported success.
 func (r *Reclaimer) audit(ctx context.Context, m *Marker, c store.Copy, v MoveView) (time.Duration, error) {
 	if r.audits.ownerBecameDamaged(*m, v.OwnerDamaged) && m.Audit.Passed() && r.holdsLog(*m) {
 		// The copy may still be able to repair the owner's.

@@ -71,7 +71,7 @@ func (a auditService) fetcher(audit *nodev1.AuditLogRequest) store.FetchRecords 
 		}
 		res, err := ask(ctx, node, node.connect(audit.GetSourceAddress()), auditPatience, peer.ReadSourceCopy, req)
 		if err != nil {
-			// The code of this call must not pass for that of AuditLog, so the error is not wrapped.
+			// Do not wrap the error: the caller would mistake its code for that of AuditLog itself.
 			return nil, fmt.Errorf("read the source's copy: %v", err)
 		}
 		var records []store.Record

@@ -18,9 +18,9 @@ type copier interface {
 	measure(ctx context.Context, u update, inc cluster.Incarnation) (move.Measured, error)
 	// copyPass copies the adopted manifest while the source serves clients.
 	copyPass(ctx context.Context) (cluster.Bytes, error)
-	// rehearse provokes the failures that can be predicted, before the last preflight check.
+	// rehearse detects predictable failures while clients are still served. It precedes the last preflight check.
 	rehearse(ctx context.Context) error
-	// beforeFreeze is the last step before clients wait, for about pause.
+	// beforeFreeze is the last step before the freeze is requested. pause is the freeze's expected length.
 	beforeFreeze(ctx context.Context, pause time.Duration) error
 	// adoptFinal adopts the frozen source's manifest, and returns what a forced promotion needs from the journal.
 	adoptFinal(ctx context.Context, u update, inc cluster.Incarnation) (meta []byte, err error)

@@ -27,7 +27,7 @@ func (m *Mover) makeRoom(ctx context.Context, p cluster.PartitionID, missing clu
 	return m.checkFreeSpace(p, missing)
 }
 
-// netOfReclaimable returns the free space that a move of p needs, if held copies make room for it.
+// netOfReclaimable returns the free space that a move of p needs, less the space that evicting held copies can free.
 func (m *Mover) netOfReclaimable(p cluster.PartitionID, bytes cluster.Bytes) cluster.Bytes {
 	if m.cfg.Holder == nil {
 		return bytes

@@ -58,7 +58,7 @@ type outbound struct {
 	// published holds the files of the latest manifest that was sent.
 	published atomic.Pointer[fileList]
 
-	// snapshot is a snapshot of step for other goroutines.
+	// snapshot publishes a copy of step, which only loop may access, to other goroutines.
 	snapshot atomic.Pointer[handoff.State]
 
 	shared struct {

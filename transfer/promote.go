@@ -75,7 +75,7 @@ func (r *run) report(ctx context.Context, st move.State) (move.Event, error) {
 		zap.Uint32("passes", stats.Passes), zap.Uint32("attempts", stats.Attempts), zap.Bool("forced", st.Forced),
 		tracing.ID(ctx))
 	if err := r.saveArrival(ctx); err != nil {
-		// The store still has it for as long as the copy stays here.
+		// Not fatal: the store can still describe the arrival for as long as the copy stays on this node.
 		r.log.Warn("cannot journal what arrived for the audit", zap.Error(err))
 	}
 	if err := r.hit(faults.MoveReported, 0); err != nil {

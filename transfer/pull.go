@@ -200,7 +200,7 @@ func (r *round) pullFile(ctx context.Context, j job) error {
 func (r *round) stageFile(ctx context.Context, j job) error {
 	write, done := r.stagger(j)
 	defer done()
-	for _, s := range j.differing { // only a staging that can be patched has any
+	for _, s := range j.differing { // empty unless the staging supports patching
 		if err := r.stageSpan(ctx, *j.file, s, r.copy.patching.Patch); err != nil {
 			return err
 		}

@@ -194,7 +194,8 @@ func (r *Reclaimer) flipped(ctx context.Context, m Marker, v MoveView) (time.Dur
 	return r.finish(ctx, m, true)
 }
 
-// remaining is confirm for an ordinary flip, whose copy may also be held.
+// remaining returns how much longer the copy of an ordinary flip is kept: the rest of the grace period (see confirm) or
+// of its hold, whichever is longer.
 func (r *Reclaimer) remaining(m Marker) time.Duration {
 	c, _, err := r.copyOf(m)
 	if err != nil {

@@ -167,7 +167,7 @@ func (r *run) abandon(c store.Copy, a cluster.Assignment) error {
 // reinstate hands the original copy of a reverted move back to the agent, which opens it like any partition it owns.
 func (r *Reclaimer) reinstate(m Marker) (time.Duration, error) {
 	if r.Busy != nil && r.Busy(m.Partition) {
-		return pollAfter, nil // a cancelled move back still uses the active place
+		return pollAfter, nil // a cancelled move back to this node is still working on the partition
 	}
 	if rec := store.RecoveryOf(r.Store, m.Partition); rec != nil {
 		if err := rec.Reinstate(m.Identity); err != nil {

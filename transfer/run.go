@@ -48,12 +48,12 @@ type run struct {
 	// strandingRecorded means that the controllers have applied the latest report of a failed start. It is owned by the
 	// work in flight.
 	strandingRecorded bool
-	// pause is the expected pause from the latest manifest.
+	// pause is the latest manifest's estimate of how long a freeze would make clients wait, in nanoseconds.
 	pause atomic.Int64
 	// plan is the result of the latest preflight.
 	plan atomic.Pointer[movePlan]
 
-	// snapshot is a snapshot of st for other goroutines.
+	// snapshot publishes a copy of st, which only loop may access, to other goroutines.
 	snapshot atomic.Pointer[move.State]
 	copy     stagedCopy
 	// copier is nil before an attempt has selected one, and after the installation.

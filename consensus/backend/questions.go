@@ -17,8 +17,8 @@ type Questions[A any] struct {
 // NewQuestions returns a batcher. Call Run to serve it.
 func NewQuestions[A any]() Questions[A] { return Questions[A]{make(chan chan<- A)} }
 
-// Ask returns the answer to a query that was sent after the call began. It returns ErrNotLeader if over is closed
-// first.
+// Ask returns the answer to a query that was sent after the call began. Closing over signals the end of leadership, and
+// makes Ask return ErrNotLeader.
 func (qs Questions[A]) Ask(ctx context.Context, l *Life, over <-chan struct{}) (answer A, err error) {
 	if l.Stopping.Err() != nil {
 		return answer, l.StopError()

@@ -124,7 +124,7 @@ func TestHistoryCompactedByOthers(t *testing.T) {
 	c.Isolate(lag, true)
 	rest := []int{(lag + 1) % 3, (lag + 2) % 3}
 	consensustest.ProposeMany(t, c, 50, rest...)
-	c.Isolate(lag, false) // This compacts.
+	c.Isolate(lag, false) // Reconnecting also compacts etcd's history.
 	consensustest.WantRecords(t, c, 51)
 	if c.Machine(lag).Restores() > 0 {
 		t.Error("it took a snapshot, although the log was whole")

@@ -78,7 +78,7 @@ type controllerRecord struct {
 // stateRecord describes a snapshot of the state machine, whose data is stored in chunks under Key.
 type stateRecord struct {
 	Index uint64 `json:"index"`
-	Key   string `json:"key"` // prefix of the values
+	Key   string `json:"key"` // prefix of the chunks' keys
 	Parts int    `json:"parts"`
 	Bytes int64  `json:"bytes"`
 	Hash  uint64 `json:"hash,string"` // XXH3-64 of the stream

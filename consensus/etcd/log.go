@@ -82,7 +82,7 @@ func (b *Backend) catchUp(ctx context.Context) (revision int64, err error) {
 func (b *Backend) apply(ctx context.Context, kvs []*mvccpb.KeyValue) error {
 	next := b.sm.AppliedIndex() + 1
 	var entries []consensus.Entry
-	var terms []uint64 // of entries
+	var terms []uint64 // terms[i] is the term of entries[i]
 	for _, kv := range kvs {
 		r, err := decodeRecord(kv.Value)
 		if err != nil {

@@ -102,7 +102,7 @@ func (b *Backend) register(ctx context.Context) error {
 		conditions = []clientv3.Cmp{clientv3.Compare(clientv3.ModRevision(self), "=", mine.Kvs[0].ModRevision)}
 	}
 	switch {
-	case have.ID == 0 && want.ID == 0: // new
+	case have.ID == 0 && want.ID == 0: // first registration: assign an ID
 		c.Controllers++
 		want.ID = c.Controllers
 		ops = append(ops, clientv3.OpPut(b.keys.cluster(), marshal(c)))

@@ -94,7 +94,7 @@ func newRawCluster(t testing.TB, n int, compactEvery uint64) *cluster {
 	return c
 }
 
-// running starts a cluster that keeps its logs whole.
+// running starts a cluster that never compacts its logs.
 func running(t *testing.T, n int) *cluster {
 	t.Helper()
 	c := newRawCluster(t, n, 1<<30)
@@ -102,7 +102,7 @@ func running(t *testing.T, n int) *cluster {
 	return c
 }
 
-// refused fails unless err is want, and has all the words.
+// refused fails the test unless err matches want and its message contains all the words.
 func refused(t *testing.T, what string, err, want error, words ...string) {
 	t.Helper()
 	if !errors.Is(err, want) || slices.ContainsFunc(words, func(w string) bool {

@@ -132,8 +132,8 @@ func (d *dataDir) markLog() error {
 	return nil
 }
 
-// checkLost refuses a directory whose log was there and is gone: starting it afresh under the same store id
-// would forget votes and acknowledged entries.
+// checkLost refuses a directory that has lost its log. Starting with an empty log under the same store ID would forget
+// votes and acknowledged entries.
 func (d *dataDir) checkLost() error {
 	if _, err := os.Stat(d.path(logMarkFile)); err != nil || d.hasLog() {
 		return nil

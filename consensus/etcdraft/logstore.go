@@ -116,7 +116,7 @@ func replayRecords(records []logRecord, applied uint64) (logView, error) {
 	return v, nil
 }
 
-// memTable is the readable form of a log; entries from the last compaction on are kept in memory.
+// memTable holds the entries since the last compaction in memory, and serves all reads of the log.
 type memTable struct{ *raft.MemoryStorage }
 
 func newMemTable(v logView) (memTable, error) {
@@ -132,7 +132,7 @@ func newMemTable(v logView) (memTable, error) {
 	return t, nil
 }
 
-// HardState returns the last one saved.
+// HardState returns the most recently saved hard state.
 func (t memTable) HardState() *raftpb.HardState {
 	t.Lock() // InitialState does not lock
 	defer t.Unlock()

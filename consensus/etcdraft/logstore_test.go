@@ -128,8 +128,8 @@ func TestC51TornTailStarts(t *testing.T) {
 			s, err := etcdraft.OpenWAL(dir, 1)
 			var damaged *etcdraft.DamageError
 			if how == "zeros" && errors.As(err, &damaged) {
-				// A record without a zero sector is damage to the library and to us; a real tear leaves whole
-				// sectors of zeros. Refusing is safe.
+				// A real torn write leaves whole sectors of zeros. A bad record without one counts as corruption, both
+				// here and in the WAL library, so refusing to open the log is acceptable.
 				continue
 			}
 			if err != nil {

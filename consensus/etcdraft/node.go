@@ -88,8 +88,8 @@ func (n *Node) create(ctx context.Context, sm consensus.StateMachine) error {
 	return n.createFirst(boot, sm)
 }
 
-// createFirst starts from the bootstrap record. Each step is repeatable: a crash between two of them
-// leads to the same record again.
+// createFirst initializes an initial member from the bootstrap record. Each step is idempotent, so a start after a
+// crash reaches the same state.
 func (n *Node) createFirst(boot *raftv1.Bootstrap, sm consensus.StateMachine) error {
 	members := membershipOf(boot)
 	self, ok := members.byName(n.cfg.Name)

@@ -13,7 +13,7 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
-// A removed member that is started again says so at once, and the text says what to do.
+// A removed member that is restarted fails immediately, with an error that gives the remedy.
 func TestC43RemovedMemberSaysWhyAndStops(t *testing.T) {
 	c := running(t, 3)
 	consensustest.Propose(t, c, "x")

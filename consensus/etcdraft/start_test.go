@@ -27,7 +27,7 @@ func TestSingleMemberStartsWithoutWaiting(t *testing.T) {
 	consensustest.Propose(t, c, "x")
 }
 
-// Two of three first members wait for the third, and say whom they wait for.
+// Two of three initial members wait for the third, and their errors name it.
 func TestBootstrapWaitsForAll(t *testing.T) {
 	c := newRawCluster(t, 3, 1<<30)
 	ctx, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond)
@@ -50,7 +50,7 @@ func TestBootstrapWaitsForAll(t *testing.T) {
 	}
 }
 
-// Once the first members have a cluster, each starts without the others: READY comes before a quorum.
+// After the bootstrap, a member restarts without waiting for a quorum.
 func TestRestartDoesNotWaitForQuorum(t *testing.T) {
 	c := running(t, 3)
 	consensustest.Propose(t, c, "x")
@@ -90,7 +90,7 @@ func TestC52WipedMemberIsRefused(t *testing.T) {
 	consensustest.Alike(t, c)
 }
 
-// A lost log under a kept store id would forget votes; it is not taken for a first start.
+// A directory that has lost its log, state or store ID is refused. Treating it as a first start would forget votes.
 func TestC52LostLogIsRefused(t *testing.T) {
 	for _, lost := range []string{"wal", "store-id", "state", "wal and state"} {
 		t.Run(lost, func(t *testing.T) {

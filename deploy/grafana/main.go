@@ -134,8 +134,8 @@ var boards = []board{
 var leaderGauge = regexp.MustCompile(
 	`naradplane_(leads|nodes\w*|moves_in_flight|partitions_\w+|drain_\w+|topic_\w+)(\{[^}]*\})?`)
 
-// fromCurrentLeader restricts those gauges to the controller that reported them last. Series pushed over OTLP are not
-// marked stale, so a former leader's would be counted for another five minutes.
+// fromCurrentLeader restricts the gauges that match leaderGauge to the controller that reported them last. Series
+// pushed over OTLP are not marked stale, so a former leader's series would be counted for another five minutes.
 func fromCurrentLeader(query string) string {
 	const leader = `topk(1, timestamp(naradplane_nodes{status="alive"}))`
 	return leaderGauge.ReplaceAllString(query, "($0 and on (instance) "+leader+")")

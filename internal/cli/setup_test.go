@@ -36,7 +36,7 @@ func TestSecuredSetUp(t *testing.T) {
 	typed(t, "tls issue host --host localhost,127.0.0.1 --host ::1").is(t, codeDone)
 	typed(t, "tls issue host --renew").is(t, codeDone)
 	typed(t, "tls issue alice").is(t, codeDone)
-	typed(t, "tls issue 127.0.0.1").is(t, codeDone) // a user, despite the name
+	typed(t, "tls issue 127.0.0.1").is(t, codeDone) // without --host, this is a user certificate
 	address := unusedAddress(t)
 	controller := start(t, "controller", "--name", "c1", "--listen", address, "--data-dir", t.TempDir(),
 		"--tls-ca", "ca.crt", "--tls-cert", "host.crt", "--tls-key", "host.key")

@@ -32,8 +32,9 @@ type Absence struct {
 // AllowsDeletion reports whether the topic's data may be deleted without an operator's command.
 func (a Absence) AllowsDeletion() bool { return a.Fate == FateDeleted || a.Fate == FatePresumedDeleted }
 
-// AllowsDroppingQueue is AllowsDeletion for queued records. A tombstone from a backup does not cover them: they may
-// have been accepted while an earlier restore had undone the deletion, by a node that kept no record of the topic.
+// AllowsDroppingQueue is like AllowsDeletion, for queued records. A tombstone that came from a backup is not enough: an
+// earlier restore may have undone the deletion, and a node may then have accepted records without storing the topic's
+// record.
 func (a Absence) AllowsDroppingQueue(r Restored) bool {
 	return a.AllowsDeletion() && !r.Predates(a.Revision)
 }

@@ -42,7 +42,7 @@ type dev struct {
 	base config.Config
 	DevOptions
 
-	addresses []string // of the controllers
+	addresses []string // the controllers' addresses
 	agentsAt  []string // the agents' entries in the greeting
 	parts     []devPart
 	nodes     []*agentNode

@@ -35,35 +35,36 @@ type Evidence struct {
 	detail string
 }
 
-// Audited is for a source's copy whose move passed its audit.
+// Audited justifies deleting a source's copy whose move passed its audit.
 func Audited(move string) Evidence { return Evidence{audited, move} }
 
-// NotAudited is for a source's copy whose move cannot be audited, and whose new owner serves the partition.
+// NotAudited justifies deleting a source's copy whose move cannot be audited, and whose new owner serves the partition.
 func NotAudited(move string) Evidence { return Evidence{notAudited, move} }
 
-// Salvaged is for a copy whose records were produced again.
+// Salvaged justifies deleting a copy whose records were appended to the topic again.
 func Salvaged(move string) Evidence { return Evidence{salvaged, move} }
 
-// TopicDeleted is for the data of a topic that the controllers confirm as deleted.
+// TopicDeleted justifies deleting the data of a topic that the controllers confirm as deleted.
 func TopicDeleted(record string) Evidence { return Evidence{topicDeleted, record} }
 
-// Expired is for records older than a confirmed retention.
+// Expired justifies deleting records that are older than a retention period confirmed by the controllers.
 func Expired(retention string) Evidence { return Evidence{expired, retention} }
 
-// Operator is for data that an operator's command names.
+// Operator justifies deleting data that an operator's command names.
 func Operator(command string) Evidence { return Evidence{operator, command} }
 
-// Redundant is for data that is known to exist intact in another place.
+// Redundant justifies deleting data that is known to exist intact in another place.
 func Redundant(where string) Evidence { return Evidence{redundant, where} }
 
-// Uncommitted is for bytes that no client was told are stored, such as a torn write.
+// Uncommitted justifies deleting bytes that were never acknowledged to a client, such as a torn write.
 func Uncommitted(what string) Evidence { return Evidence{uncommitted, what} }
 
-// Scratch is for files that this program created and that hold no partition's only data: staged copies, markers,
-// sockets and temporary files.
+// Scratch justifies deleting files that this program created and that hold no partition's only data: staged copies,
+// markers, sockets and temporary files.
 func Scratch(what string) Evidence { return Evidence{scratch, what} }
 
-// Decided is for finishing a deletion that has passed this package before: a store's side of [Copy], or the trash.
+// Decided justifies finishing a deletion that this package has already approved: a store's side of [Copy], or emptying
+// the trash.
 func Decided(what string) Evidence { return Evidence{decided, what} }
 
 // ByOperator reports whether the evidence is an operator's command.

@@ -56,7 +56,8 @@ func (m *Memory) Join(id cluster.ClusterID, predecessors []cluster.ClusterID, re
 // Prior returns the revision above which another cluster must begin for the agent to join it.
 func (m *Memory) Prior(v View) cluster.Revision {
 	if m.Base > m.Joined {
-		return m.Base - 1 // the view is from a restore that Accepts has admitted, and that is yet to be joined
+		// The view comes from a restored cluster that Accepts has admitted, but the agent has not joined it yet.
+		return m.Base - 1
 	}
 	return max(m.Joined, v.Revision)
 }

@@ -75,7 +75,7 @@ func (o Options) Validate() error {
 // Router is the state of Run. Except for table, it belongs to one goroutine.
 type Router struct {
 	Options
-	pauser   pauser // nil unless the proxy is one
+	pauser   pauser // nil unless Proxy implements pauser
 	id       string // empty if freezes should not wait
 	started  time.Time
 	table    *Table
@@ -269,7 +269,8 @@ func (r *Router) checkReady(routes []Route) (bool, error) {
 	return true, nil
 }
 
-// updateFile does not run the command for a mere move if the proxy is repointed at runtime.
+// updateFile writes the file. If the proxy can be repointed at runtime, a mere change of endpoints does not run the
+// reload command.
 func (r *Router) updateFile(ctx context.Context, routes []Route) error {
 	if r.Proxy == nil {
 		return r.File.update(ctx, routes)

@@ -213,7 +213,7 @@ func (f *follower) take(ctx context.Context) error {
 	}
 	f.wait = followWait
 	if ahead > 0 {
-		f.wait = followTick // to notice the progress of a fill
+		f.wait = followTick // poll sooner, to notice the progress of a fill
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -39,7 +39,8 @@ type knownFile struct {
 	stamp stamp
 	// valid means that the digests can be reused for as long as the stamp is unchanged.
 	valid bool
-	// born tells a sealed or appended file from a later one with the same inode number. It is zero if it cannot.
+	// born is the file's birth time, which distinguishes a sealed or appended file from a later one with the same inode
+	// number. It is zero if it is unknown or too recent for that; see birthOf.
 	born   fstree.Time
 	blocks []uint64
 	holes  []store.Hole

@@ -82,7 +82,7 @@ func (s *Store) probeServices() {
 				s.recordProbe(sl, state, time.Now(), nil)
 				continue
 			}
-			if sl.structure.TryLock() { // a hung command may hold it; the last known processes still apply then
+			if sl.structure.TryLock() { // if a hung command holds the lock, keep the last known processes
 				state.servers = slices.Clone(sl.service.servers)
 				sl.structure.Unlock()
 			}

@@ -147,7 +147,7 @@ func TestIdleGroupsExpire(t *testing.T) {
 	pass(3 * time.Hour)
 	want("after 9 hours and a restart", "idle", "used")
 	l.Use("used")
-	fs = fs.CrashClone(vfs.CrashCloneCfg{}) // crash immediately after the use
+	fs = fs.CrashClone(vfs.CrashCloneCfg{}) // Use must be durable as soon as it returns
 	open()
 	pass(2 * time.Hour)
 	want("after 11 hours", "used")

@@ -14,8 +14,8 @@ func (st *staging) stampOf(f *stagedFile) (fileStamp, error) {
 	return fileStamp{info.Size(), info.ModTime()}, nil
 }
 
-// recheck withdraws the comparison of a file whose size or time has changed since, so that it is read again. It costs
-// one stat, and leaves damage that changes neither to the audit.
+// recheck marks a staged file as unverified if its size or modification time has changed since it was compared, so that
+// it is read again. This costs one stat. Damage that changes neither is left for the audit to find.
 func (st *staging) recheck(f *stagedFile) error {
 	if f.stamp == (fileStamp{}) {
 		return nil

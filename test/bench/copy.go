@@ -72,7 +72,7 @@ func (e *env) filled(ctx context.Context, opts harness.Options, n, mib int) (*ha
 
 // fill writes mib MiB to a topic and waits until the owners have appended them.
 func fill(ctx context.Context, c *harness.Cluster, ledger *harness.Ledger, topic string, mib int) {
-	var direct []string // not across the delayed link
+	var direct []string // listen addresses, which bypass the delayed link
 	for _, agent := range c.Agents {
 		direct = append(direct, agent.Listen)
 	}
@@ -147,7 +147,7 @@ func (e *env) moveAll(ctx context.Context, c *harness.Cluster, topic string, top
 	return float64(bytes) / last.Sub(first).Seconds()
 }
 
-// rsync compares a move with rsync through its daemon on loopback: whole files, synced.
+// rsync compares the throughput of a move with that of rsync --whole-file --fsync from a daemon on loopback.
 func rsync(ctx context.Context, e *env, _ *harness.Cluster) {
 	name, g := fmt.Sprintf("copy of one partition of %d MiB, rsync", e.sizeMiB), ratioAtLeast(1.5)
 	binary, err := exec.LookPath("rsync")

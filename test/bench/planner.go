@@ -232,7 +232,8 @@ func parent(t cluster.TopicID) cluster.TopicID {
 	return 0
 }
 
-// partition returns partition k. Topics of topicSize partitions are spread round-robin, shifted on each round.
+// partition returns the k-th partition of a synthetic cluster whose topics have topicSize partitions each. Owners are
+// assigned round-robin, and each pass over the nodes starts at a different one.
 func partition(v planner.View, k int) planner.Partition {
 	n := len(v.Nodes)
 	id := cluster.PartitionID{Topic: cluster.TopicID(k/topicSize + 1), Index: uint32(k % topicSize)}

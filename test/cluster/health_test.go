@@ -108,7 +108,7 @@ func TestHungControllerDiskIsReported(t *testing.T) {
 		return e.ready(e.cluster.Process("ctl-3"), http.StatusServiceUnavailable, "disk_stalled")
 	})
 	stalled := e.problem("controller_unhealthy", "controller ctl-3")
-	if stalled.GetNextCommand() != "" { // it has one if the controller has stopped replicating
+	if stalled.GetNextCommand() != "" { // a command is suggested only if the controller has stopped replicating
 		stalled.run()
 	}
 	disk.Hang(false)

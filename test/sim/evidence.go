@@ -15,10 +15,11 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// evidence is the agent's shell around its decisions about deletions and restores.
+// evidence is the state from which a simulated agent decides what it may delete and which restored cluster it may join.
 type evidence struct {
 	memory restoring.Memory
-	// saved and topics stand for what the agent syncs: its memory, and the records of topics with local partitions.
+	// saved and topics simulate the agent's durable records: memory in encoded form, and the topics that have local
+	// partitions.
 	saved  []byte
 	topics map[cluster.TopicID]cluster.Topic
 }

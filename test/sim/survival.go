@@ -77,7 +77,8 @@ func (r *restores) noteView(n *node) {
 	}
 }
 
-// noteRestore records what the nodes can tell the next cluster. Knowledge without a copy need not survive.
+// noteRestore records which retention commands the nodes can report to the restored cluster. A node that has no copy of
+// a topic may forget that topic's commands.
 func (r *restores) noteRestore() {
 	clear(r.reportable)
 	for _, n := range r.w.nodes {

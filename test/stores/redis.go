@@ -111,7 +111,7 @@ func (c *redisConn) Read(ctx context.Context) ([]int, error) {
 	}
 	rows := make([]string, left)
 	for i := range rows {
-		if _, err := c.line(); err != nil { // the length
+		if _, err := c.line(); err != nil { // skip the length line
 			return nil, err
 		}
 		if rows[i], err = c.line(); err != nil {

@@ -21,7 +21,8 @@ type filter interface {
 func restored(r fsm.Reader) []cluster.Change {
 	if from := r.Restored(); from.Base != 0 {
 		if from.Repeated() {
-			// An earlier restore may have lost any older topic. Agents before 0.4 keep only those above From.
+			// After repeated restores, a topic of any age may have been lost. Agents before 0.4 keep a missing topic's
+			// data only if its ID is above From, so report From as zero.
 			from.From = 0
 		}
 		return []cluster.Change{{Restored: &from}}

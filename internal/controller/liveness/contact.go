@@ -52,7 +52,7 @@ type Contact struct {
 	registrations int // how often the daemon has registered again
 	checked       int // the first registration that no dial has covered
 	inFlight      bool
-	answered      bool // at least once since the last checked registration
+	answered      bool // a dial has succeeded since the last checked registration
 	failures      int  // consecutive
 	due, finished time.Time
 }

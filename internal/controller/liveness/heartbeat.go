@@ -82,7 +82,7 @@ const orderDeliveries = 3
 type order struct {
 	partition cluster.PartitionID
 	message   *planev1.MoveOrder
-	remaining int // deliveries
+	remaining int // how many more heartbeat responses carry the order
 }
 
 // QueueOrder sends an order to a node with its next heartbeat responses. It replaces an earlier order for the same

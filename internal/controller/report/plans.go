@@ -162,7 +162,7 @@ func Explanation(c *snapshot.Cluster, a cluster.Assignment, why planner.Explanat
 	return res
 }
 
-// explainMore adds what the planner does not know.
+// explainMore adds the reasons that the planner cannot know, such as the progress that the destination reported.
 func explainMore(c *snapshot.Cluster, a cluster.Assignment, is planner.Placement, e *planev1.ExplainPartitionResponse) {
 	add := func(format string, args ...any) { e.Reasons = append(e.Reasons, fmt.Sprintf(format, args...)) }
 	owner, _ := c.Node(a.Owner)

@@ -47,7 +47,8 @@ func (s status) checkDrains() {
 		}
 		draining := s.progress("node %s is draining", n.ID)
 		if s.Holdings[n.ID].Owned == 0 && s.Live.Sessions[n.ID].Report.GetQuarantined() > 0 {
-			// Only the node knows whether a copy is kept until an operator discards it.
+			// The leader cannot tell whether these copies are deleted automatically or need an operator, so suggest the
+			// command that asks the node.
 			draining.Text += " and waits for its quarantined copies to be deleted"
 			draining.NextCommand = "naradctl-plane cluster partition copies --from " + string(n.ID)
 		}

@@ -62,7 +62,7 @@ func Processes(dir string) ([]Process, error) {
 		process := filepath.Join("/proc", strconv.Itoa(pid))
 		p := Process{PID: pid, Name: name(process), Unit: unit(process)}
 		if p.Unit == own {
-			p.Unit = "" // the unit is this program's, so it is not the service's own
+			p.Unit = "" // The process runs in the caller's own systemd unit, so it has no unit of its own.
 		}
 		out = append(out, p)
 	}

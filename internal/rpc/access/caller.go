@@ -28,9 +28,9 @@ var errNotForwarder = forbidden("only controllers may forward requests")
 
 // credentials are what a request proved about its sender. They do not change during a call.
 type credentials struct {
-	cert      *x509.Certificate // the client's, also in a forwarded request; nil with a token
+	cert      *x509.Certificate // the original client's certificate, even if forwarded; nil with a token
 	tokenHash string
-	forwarded bool // by a controller
+	forwarded bool // a controller forwarded the request
 }
 
 // Caller is the sender of a request, with its permissions at the time of the check.

@@ -14,7 +14,7 @@ import (
 
 const (
 	maxProbes     = 256 // daemons whose certificates are fetched concurrently
-	maxHostsNamed = 5   // in one warning
+	maxHostsNamed = 5   // hosts listed in one warning
 )
 
 func acceptsWildcard(list cluster.Access, host string) bool {

@@ -20,7 +20,7 @@ func TestWhichAnswersAreCompressed(t *testing.T) {
 	} {
 		url := serveWith(t, Options{Records: tc.records})
 		for _, path := range []string{planev1connect.TopicServiceCreateTopicProcedure, "/v1/topics"} {
-			body := fmt.Sprintf(`{"name":%q}`, strings.Repeat("x", tc.length)) // which the answer repeats
+			body := fmt.Sprintf(`{"name":%q}`, strings.Repeat("x", tc.length)) // the response echoes the name
 			req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, url+path, strings.NewReader(body))
 			if err != nil {
 				t.Fatal(err)

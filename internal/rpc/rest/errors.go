@@ -106,7 +106,7 @@ const maxErrorBytes = 1 << 20
 // this package's format.
 type errorRewriter struct {
 	http.ResponseWriter
-	contentType string // of the request
+	contentType string // the request's Content-Type
 	code        int
 	body        bytes.Buffer
 }

@@ -130,7 +130,7 @@ func (r *run) retryService(ctx context.Context) {
 	status, _ := call(ctx, r, harness.Clients.GetClusterStatus, &planev1.GetClusterStatusRequest{})
 	for _, f := range status.GetFindings() {
 		if strings.Contains(f.GetText()+f.GetNextCommand(), "move retry "+servicePartition) {
-			// settle repeats it
+			// Ignore errors: settle calls this function again.
 			_, _ = call(ctx, r, harness.Clients.RetryMove, &planev1.RetryMoveRequest{Topic: service})
 			return
 		}

@@ -95,7 +95,8 @@ func (n *Namespaces) addHost(name string, apart bool) error {
 			}
 			defer func() {
 				if err := netns.Set(here); err != nil {
-					panic(fmt.Sprintf("return to the network namespace: %v", err)) // this thread is lost
+					// the thread is stuck in the wrong namespace
+					panic(fmt.Sprintf("return to the network namespace: %v", err))
 				}
 			}()
 		}
@@ -180,7 +181,8 @@ func (h *host) start(cmd *exec.Cmd) error {
 		}
 		err = cmd.Start()
 		if back := netns.Set(here); back != nil {
-			panic(fmt.Sprintf("return to the network namespace: %v", back)) // this thread is lost
+			// the thread is stuck in the wrong namespace
+			panic(fmt.Sprintf("return to the network namespace: %v", back))
 		}
 		return err
 	})

@@ -105,7 +105,7 @@ func (o *Owners) note(address string, changes []*planev1.Change) {
 func content(d *planev1.Delta) string {
 	b, err := proto.MarshalOptions{Deterministic: true}.Marshal(d)
 	if err != nil {
-		panic(err) // it came off the wire
+		panic(err) // a message that was just decoded always encodes
 	}
 	return string(b)
 }

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// mount mounts a fresh directory. Where nothing can be mounted the test says so and shows nothing.
+// mount mounts a fresh directory. If mounting is not possible, it logs the reason and returns nil.
 func mount(t *testing.T) (*FS, string) {
 	t.Helper()
 	at := filepath.Join(t.TempDir(), "mnt")

@@ -26,8 +26,8 @@ const (
 	thinSize        = 1 << 30
 )
 
-// NewThin makes and mounts one until the test ends; nothing may be open in it then. It needs root, loop devices and
-// mkfs.ext4. Where one of them is missing the test's log says so, and the result is nil: nothing can be shown here.
+// NewThin creates a Thin and mounts it until the test ends, when no file in it may be open. It needs root, loop devices
+// and mkfs.ext4. If one is missing, it logs the reason and returns nil.
 func NewThin(t testing.TB) *Thin {
 	t.Helper()
 	pool, err := newSmall(t, thinBackingSize)
