@@ -17,7 +17,8 @@ const (
 	CauseNoEligibleNode Cause = "no_eligible_node"
 	// CausePinned means that the partition is pinned to a node that is draining or violates its constraints.
 	CausePinned Cause = "pinned"
-	// CauseBalanceOff means that the owner violates the constraints, but only a drain or an operator may move it.
+	// CauseBalanceOff means that the owner violates the topic's constraints, but balancing is off, so only a drain or
+	// an operator may move the partition.
 	CauseBalanceOff Cause = "balance_off"
 )
 

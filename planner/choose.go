@@ -162,7 +162,9 @@ func (s *state) scan(w criteria, from, to int) (int32, outcome) {
 // means no limit.
 type topicQuota struct {
 	count int64
-	round int64 // the total weight to round down, 1 to round up, 0 for no limit
+	// round is the margin in isBelow's comparison. state.totalWeight rounds the quota down, 1 rounds it up, and 0
+	// disables the limit.
+	round int64
 }
 
 func (p topicQuota) bounded() bool { return p.round != 0 }

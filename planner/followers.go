@@ -66,7 +66,7 @@ func (s *Stores) linkFollowersOf(b *Board) {
 	}
 }
 
-// hasFollowers reports whether any partition of the board can have a peer.
+// hasFollowers reports whether any topic of the board is a follower, or has a parent or follower in another pool.
 func (f *facts) hasFollowers() bool {
 	return len(f.remote) > 0 || slices.ContainsFunc(f.topics, func(t topic) bool { return t.follows })
 }

@@ -108,9 +108,9 @@ func (w *world) receivers() []cluster.NodeID {
 	return all
 }
 
-// leastMoves is an independent oracle for the fewest moves that bring every receiver to the floor or ceiling of its
-// quota. It is the number of draining partitions, plus those above a floor, minus one for each ceil slot that a node
-// above its floor can keep. more is a number of additional partitions, assumed to be placed ideally.
+// leastMoves is an independent oracle for the fewest moves that bring every receiver to its quota, rounded down or up.
+// It counts the partitions on draining nodes and those above each node's rounded-down quota, and subtracts one for each
+// such node whose quota can be rounded up. more is a number of additional partitions, assumed to be placed ideally.
 func (w *world) leastMoves(more int) int {
 	recv := w.receivers()
 	if len(recv) == 0 {

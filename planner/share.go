@@ -113,9 +113,9 @@ func (s *state) divideAmong(byBound []int32, left, weights int64) {
 	}
 }
 
-// keepCeil gives the spare ceil slots to nodes above their share, because each such slot saves a move. Priority goes to
-// nodes that cannot shed their excess, then to those with the largest excess. Ties go to the node with fewer related
-// pairs and then fewer bytes, since shedding helps it less.
+// keepCeil rounds up the shares of nodes that hold more than their rounded-down share, as far as ceilSlots allows,
+// because each saves a move. Priority goes to nodes that cannot shed their excess, then to those with the largest
+// excess. Ties go to the node with fewer related pairs and then fewer bytes, since shedding helps it less.
 func (s *state) keepCeil(above []int32) {
 	may := 0
 	for _, n := range above {

@@ -82,14 +82,14 @@ type layout struct {
 // allotNewPartitions set it when balancing by bytes and when placing a new topic.
 type shares struct {
 	// Indexed by node.
-	low        []int32 // share without a ceil slot; none for a node that sheds or is not a receiver
+	low        []int32 // the share rounded down; none for a node that sheds or is not a receiver
 	floor      []int32 // like low, but also set for a node that sheds
-	mayRoundUp []bool  // the node may take a ceil slot
+	mayRoundUp []bool  // the node's share may be rounded up
 	limit      []int32 // upper bound imposed by free space; carried over from round to round
 	keep       []int32 // for a node above its floor: its final share
 	excess     []int32 // partitions that the node must still shed
 
-	ceilSlots int // ceil slots not taken yet
+	ceilSlots int // how many more nodes may have their share rounded up
 	surplus   int // sum of excess
 }
 

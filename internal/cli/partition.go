@@ -38,7 +38,7 @@ If the partition's owner is unconfirmed after a controller restore, the node bec
 			if from == "" {
 				return withCode(codeUsage, errors.New("--from must name a node (see: naradctl-plane cluster members)"))
 			}
-			lacks := a.lacksCopy(cmd.Context(), from, p) // check first: adopting removes the copy
+			lacks := a.lacksCopy(cmd.Context(), from, p) // ask first: the salvage that follows deletes the copy
 			req := &planev1.AdoptPartitionRequest{Topic: p.GetTopic(), Index: p.GetIndex(), From: from}
 			m, err := call(cmd.Context(), a, clients.AdoptPartition, req)
 			if err != nil {

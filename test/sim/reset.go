@@ -129,7 +129,8 @@ type handed struct {
 	after   map[uint32]int
 }
 
-// handsOut checks that a delivery has no record below the last reset, and returns its handed.after.
+// handsOut checks that a delivery to a consumer has no record below the last reset. It returns, per partition, one plus
+// the number of resets so far; see handed.
 func (w *World) handsOut(n *node, topic cluster.TopicID, records []*nodev1.ConsumedRecord) map[uint32]int {
 	s, after := w.ledger.positions, map[uint32]int{}
 	for _, r := range records {
