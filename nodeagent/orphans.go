@@ -112,11 +112,10 @@ func (a *Agent) checkOrphans(ctx context.Context, lookups map[cluster.TopicID]lo
 			missing[id] = true
 		}
 	}
-	maps.DeleteFunc(lookups, func(id cluster.TopicID, l lookup) bool {
-		return !missing[id] || l.exists || time.Since(l.at) > absenceTTL
-	})
+	maps.DeleteFunc(lookups, func(id cluster.TopicID, _ lookup) bool { return !missing[id] })
 	for id := range missing {
-		if _, known := lookups[id]; known {
+		before := lookups[id]
+		if !before.exists && time.Since(before.at) < absenceTTL {
 			continue
 		}
 		found, err := a.lookUpTopic(ctx, id)
@@ -125,6 +124,9 @@ func (a *Agent) checkOrphans(ctx context.Context, lookups map[cluster.TopicID]lo
 		}
 		lookups[id] = found
 		a.applyEvidence(id, found)
+		if found.Fate != before.Fate {
+			a.rec.touchAll()
+		}
 	}
 	var orphans []*planev1.OrphanedData
 	for _, d := range data {
@@ -158,7 +160,6 @@ func (a *Agent) applyEvidence(id cluster.TopicID, found lookup) {
 		ingress.ConfirmDeleted(id, found.String())
 	}
 	a.forgetUnlisted(id)
-	a.rec.touchAll()
 }
 
 // missingData is a copy or a queue whose topic the view does not list.
