@@ -70,7 +70,7 @@ func (a *Agent) forgetUnlisted(id cluster.TopicID) {
 	defer a.persisting.Unlock()
 	gone := []cluster.TopicID{id}
 	a.mu.Lock()
-	unlisted := a.mu.view.unlisted[id]
+	unlisted := a.mu.view.Unlisted[id]
 	if unlisted {
 		a.noteFormerLocked(gone)
 		a.mu.view.Forget(id)
@@ -97,5 +97,5 @@ func (a *Agent) remembersTopic(id cluster.TopicID) bool {
 func (a *Agent) isUnlisted(c store.Copy) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return c.Place == store.Active && a.mu.view.unlisted[c.Partition.Topic]
+	return c.Place == store.Active && a.mu.view.Unlisted[c.Partition.Topic]
 }

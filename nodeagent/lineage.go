@@ -16,7 +16,7 @@ const lineageKey = metaPrefix + "lineage"
 // Lineage returns the part of the view that decisions about restores depend on. It shares the view's maps.
 func (v *View) Lineage() lineage.View {
 	return lineage.View{
-		Revision: v.Revision, Restored: v.Restored, Nodes: v.Nodes, Topics: v.Topics, Unlisted: v.unlisted,
+		Revision: v.Revision, Restored: v.Restored, Nodes: v.Nodes, Topics: v.Topics, Unlisted: v.Unlisted,
 	}
 }
 

@@ -20,8 +20,8 @@ type View struct {
 	// Restored describes the backup that the controllers were restored from, if any.
 	Restored cluster.Restored
 
-	// unlisted marks the Topics that restored controllers lack and that this node has not seen removed.
-	unlisted map[cluster.TopicID]bool
+	// Unlisted marks the Topics that restored controllers lack and that this node has not seen removed.
+	Unlisted map[cluster.TopicID]bool
 }
 
 // NewView returns an empty view with default settings.
@@ -66,10 +66,10 @@ func (v *View) keepUnlisted(topics map[cluster.TopicID]cluster.Topic) {
 // Remember adds or updates a topic from the node's own records.
 func (v *View) Remember(t cluster.Topic) {
 	if _, ok := v.Topics[t.ID]; !ok && v.Restored.Predates(cluster.Revision(t.ID)) {
-		if v.unlisted == nil {
-			v.unlisted = map[cluster.TopicID]bool{}
+		if v.Unlisted == nil {
+			v.Unlisted = map[cluster.TopicID]bool{}
 		}
-		v.unlisted[t.ID] = true
+		v.Unlisted[t.ID] = true
 	}
 	v.Topics[t.ID] = t
 }
@@ -77,12 +77,12 @@ func (v *View) Remember(t cluster.Topic) {
 // Lists reports whether the controllers have a topic, as of the view's revision.
 func (v *View) Lists(id cluster.TopicID) bool {
 	_, ok := v.Topics[id]
-	return ok && !v.unlisted[id]
+	return ok && !v.Unlisted[id]
 }
 
 // Forget removes a topic that only this node remembers, once it is known to be removed. It reports whether it did.
 func (v *View) Forget(id cluster.TopicID) bool {
-	if !v.unlisted[id] {
+	if !v.Unlisted[id] {
 		return false
 	}
 	v.fold(cluster.Change{TopicRemoved: id})
@@ -91,7 +91,7 @@ func (v *View) Forget(id cluster.TopicID) bool {
 
 func (v *View) listedTopics() (out []cluster.Topic) {
 	for id, t := range v.Topics {
-		if !v.unlisted[id] {
+		if !v.Unlisted[id] {
 			out = append(out, t)
 		}
 	}
@@ -106,10 +106,10 @@ func (v *View) fold(c cluster.Change) {
 		delete(v.Nodes, c.NodeRemoved)
 	case c.Topic != nil:
 		v.Topics[c.Topic.ID] = *c.Topic
-		delete(v.unlisted, c.Topic.ID)
+		delete(v.Unlisted, c.Topic.ID)
 	case c.TopicRemoved != 0:
 		delete(v.Topics, c.TopicRemoved)
-		delete(v.unlisted, c.TopicRemoved)
+		delete(v.Unlisted, c.TopicRemoved)
 	case c.Assignment != nil:
 		v.Assignments[c.Assignment.Partition] = *c.Assignment
 	case c.AssignmentRemoved != nil:
@@ -194,10 +194,10 @@ func (v *View) Situation(self cluster.NodeID, p cluster.PartitionID) Situation {
 	}
 	topic, ok := v.Topics[p.Topic]
 	s.Topic, s.Service = ok, topic.Store != ""
-	s.Unknown = s.Assignment == nil && v.unlisted[p.Topic]
+	s.Unknown = s.Assignment == nil && v.Unlisted[p.Topic]
 	if s.Unknown {
 		for id, other := range v.Topics {
-			if other.Name == topic.Name && !v.unlisted[id] {
+			if other.Name == topic.Name && !v.Unlisted[id] {
 				s.Nameless = topic.Name
 			}
 		}

@@ -15,6 +15,7 @@ var wallCalls = []string{"UTC", "Local", "In", "Round", "Truncate", "Unix", "Uni
 // wallUses lists the permitted wallCalls by file. They display or store a time, or compare record timestamps; none
 // affects a lease, a freeze, a death verdict or a backoff. Some are unrelated methods with the same name.
 var wallUses = map[string][]string{
+	"fsm/restore.go":                    {"UnixMicro"},               // orders restores
 	"fsm/codec.go":                      {"UnixNano", "Unix", "UTC"}, // stored timestamps
 	"internal/controller/api/health.go": {"Round"},                   // of a duration
 	// displayed certificate expiry

@@ -254,6 +254,9 @@ func (n *node) leave() {
 
 // session registers the node and renews its lease.
 func (n *node) session(p *proc) {
+	for n.w.restores != nil && !n.synced { // the agent applies a snapshot before it registers
+		p.sleep(50 * time.Millisecond)
+	}
 	for {
 		reg := &planev1.RegisterNodeRequest{
 			NodeId: string(n.id), StoreId: string(n.db.StoreID()), Incarnation: uint64(n.inc), Address: n.address(),

@@ -119,8 +119,7 @@ func (r *restores) backUp() error {
 	return errors.Join(err, snapshot.Close())
 }
 
-func (r *restores) restore() error {
-	backup := pick(r.w, r.backups)
+func (r *restores) restore(backup []byte) error {
 	id, err := fsm.NextRaftID(bytes.NewReader(backup))
 	if err != nil {
 		return err
@@ -149,36 +148,23 @@ func (r *restores) operate(p *proc) {
 func (r *restores) act(p *proc) error {
 	w := r.w
 	topics := fsm.Get(r.state(), fsm.Reader.Topics)
-	switch k := w.rng.IntN(100); {
+	switch k := w.rng.IntN(106); {
+	case k >= 103 && len(topics) > 0:
+		return r.undoDeletion(p, pick(w, topics))
+	case k >= 100 && len(topics) > 0:
+		return r.undoExtension(p, pick(w, topics))
 	case k < 16:
 		return r.backUp()
 	case k < 28:
-		return r.restore()
+		return r.restore(pick(w, r.backups))
 	case k < 42:
-		if n := pick(w, w.nodes); n.up() {
-			r.noteCopies(n)
-			n.crash(w.rng.IntN(2) == 0)
-			w.after(w.between(0, 10*time.Second), n.boot)
-		}
+		r.crash(pick(w, w.nodes), w.between(0, 10*time.Second))
 	case k < 52 && len(topics) < 4 || len(topics) == 0:
 		r.createTopic(p)
 	case k < 60:
-		t := pick(w, topics)
-		w.log("operator: delete topic %s, %d", t.Name, t.ID)
-		_ = r.command(p, func(ctx context.Context, c *leading.Controller) error {
-			r.noteDeletion(t.ID)
-			_, err := c.Propose(ctx, fsm.Command(&storagev1.DeleteTopic{TopicId: uint64(t.ID)}))
-			return err
-		})
+		r.deleteTopic(p, pick(w, topics))
 	case k < 82:
-		t := pick(w, topics)
-		retention := r.newRetention(t.Name)
-		w.log("operator: retention of %s, %d: %s", t.Name, t.ID, retention)
-		_ = r.command(p, func(ctx context.Context, c *leading.Controller) error {
-			req := &planev1.UpdateTopicRequest{Name: t.Name, Retention: durationpb.New(retention)}
-			_, err := c.Topics.UpdateTopic(ctx, req)
-			return err
-		})
+		r.setRetention(p, pick(w, topics), pick(w, retentionChoices))
 	default:
 		t := pick(w, topics)
 		_ = r.command(p, func(ctx context.Context, c *leading.Controller) error {
@@ -189,6 +175,79 @@ func (r *restores) act(p *proc) error {
 		})
 	}
 	return nil
+}
+
+// retentionChoices are a few seconds, or outlast the run.
+var retentionChoices = []time.Duration{2 * time.Second, 5 * time.Second, time.Hour, time.Hour}
+
+func (r *restores) crash(n *node, down time.Duration) {
+	if n.up() && !r.w.faultsOver {
+		r.noteCopies(n)
+		n.crash(r.w.rng.IntN(2) == 0)
+		r.w.after(down, n.boot)
+	}
+}
+
+func (r *restores) deleteTopic(p *proc, t cluster.Topic) {
+	r.w.log("operator: delete topic %s, %d", t.Name, t.ID)
+	_ = r.command(p, func(ctx context.Context, c *leading.Controller) error {
+		r.noteDeletion(t.ID)
+		_, err := c.Propose(ctx, fsm.Command(&storagev1.DeleteTopic{TopicId: uint64(t.ID)}))
+		return err
+	})
+}
+
+func (r *restores) setRetention(p *proc, t cluster.Topic, base time.Duration) {
+	retention := r.newRetention(t.Name, base)
+	r.w.log("operator: retention of %s, %d: %s", t.Name, t.ID, retention)
+	_ = r.command(p, func(ctx context.Context, c *leading.Controller) error {
+		req := &planev1.UpdateTopicRequest{Name: t.Name, Retention: durationpb.New(retention)}
+		_, err := c.Topics.UpdateTopic(ctx, req)
+		return err
+	})
+}
+
+// undoExtension restores a backup from before a retention was extended, and starts the nodes in any order. Random
+// commands rarely leave such a sequence undisturbed.
+func (r *restores) undoExtension(p *proc, t cluster.Topic) error {
+	w := r.w
+	for _, n := range w.nodes {
+		n.boot()
+	}
+	p.sleep(2 * time.Second)
+	r.setRetention(p, t, 2*time.Second)
+	err := r.backUp()
+	r.crash(pick(w, w.nodes), 3*time.Second)
+	r.setRetention(p, t, time.Hour)
+	p.sleep(2 * time.Second)
+	for _, n := range w.nodes {
+		r.crash(n, w.between(time.Second, 5*time.Second))
+	}
+	if err != nil || w.faultsOver {
+		return err
+	}
+	err = r.restore(r.backups[len(r.backups)-1])
+	p.sleep(8 * time.Second)
+	return err
+}
+
+// undoDeletion restores a backup from before a topic's deletion, uses the topic, and restores one from after it.
+func (r *restores) undoDeletion(p *proc, t cluster.Topic) error {
+	err := r.backUp()
+	for _, n := range r.w.nodes {
+		r.crash(n, time.Second)
+	}
+	r.deleteTopic(p, t)
+	if err = errors.Join(err, r.backUp()); err != nil {
+		return err
+	}
+	for _, backup := range r.backups[len(r.backups)-2:] {
+		if !r.w.faultsOver {
+			err = errors.Join(err, r.restore(backup))
+		}
+		p.sleep(5 * time.Second)
+	}
+	return err
 }
 
 // command runs fn on the controller without the network, so that commands take effect in the order they are given.
@@ -207,7 +266,7 @@ func (r *restores) createTopic(p *proc) {
 	r.topics++
 	name := fmt.Sprintf("t%d", r.topics)
 	req := &planev1.CreateTopicRequest{
-		Name: name, Partitions: 1 + r.w.rng.Uint32N(2), Retention: durationpb.New(r.newRetention(name)),
+		Name: name, Partitions: 1 + r.w.rng.Uint32N(2), Retention: durationpb.New(r.newRetention(name, pick(r.w, retentionChoices))),
 	}
 	r.w.log("operator: topic %s, retention %s", req.Name, req.Retention.AsDuration())
 	_ = r.command(p, func(ctx context.Context, c *leading.Controller) error {

@@ -56,9 +56,8 @@ func newSurvival() survival {
 	}
 }
 
-// newRetention returns a retention of a few seconds, or one that outlasts the run.
-func (r *restores) newRetention(topic string) time.Duration {
-	base := pick(r.w, []time.Duration{2 * time.Second, 5 * time.Second, time.Hour, time.Hour})
+// newRetention returns a unique retention just above base.
+func (r *restores) newRetention(topic string, base time.Duration) time.Duration {
 	r.retentions = append(r.retentions, base+time.Duration(len(r.retentions)))
 	r.retentionOf = append(r.retentionOf, topic)
 	return r.retentions[len(r.retentions)-1]
