@@ -22,7 +22,7 @@ func (o *operator) mayDamageStaged(dest *node, p cluster.PartitionID, phase stri
 	w := o.w
 	// Runs with three nodes lose no host, so the source's copy survives to repair the damage.
 	late := phase == move.Installing.String() && len(w.nodes) == 3
-	if !late && phase != move.Verifying.String() || !o.faults || w.inDirectory(p) || !w.chance(15) {
+	if !late && phase != move.Verifying.String() || !o.faults || w.inDirectory(p) || !w.chance(40) {
 		return
 	}
 	moves := dest.moves.Mover.Progress()
