@@ -69,7 +69,7 @@ export type ProduceRequest = Message<"naradnode.v1.ProduceRequest"> & {
   near: boolean;
 
   /**
-   * Queue the records at this agent without trying their owners first. Clients set it after an owner stopped responding.
+   * Queue the records at this agent without trying their owners first. Clients set it after an owner stops responding.
    *
    * @generated from field: bool queue = 4;
    */

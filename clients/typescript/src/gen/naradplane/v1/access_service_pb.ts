@@ -352,7 +352,8 @@ export const AccessService: GenService<{
     output: typeof RevokeAccessResponseSchema;
   },
   /**
-   * EnforceAccess enables or disables access control. While it is disabled, every certificate from the CA has full access.
+   * EnforceAccess enables or disables access control. While it is disabled, every certificate from the CA has full
+   * access.
    *
    * @generated from rpc naradplane.v1.AccessService.EnforceAccess
    */

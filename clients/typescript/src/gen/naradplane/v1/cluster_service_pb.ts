@@ -335,7 +335,7 @@ export const MemberSchema: GenMessage<Member> = /*@__PURE__*/
   messageDesc(file_naradplane_v1_cluster_service, 4);
 
 /**
- * DrainBlocker is one thing that a draining node waits for.
+ * DrainBlocker is a condition that keeps a draining node from being removed.
  *
  * @generated from message naradplane.v1.DrainBlocker
  */
@@ -921,7 +921,7 @@ export type CancelMoveResponse = Message<"naradplane.v1.CancelMoveResponse"> & {
   outcome?: Outcome | undefined;
 
   /**
-   * The move had flipped but the service is not up yet. The destination was told to stop it and give the partition back.
+   * The move had flipped but the service is not up yet. The destination was told to stop it and return the partition.
    *
    * @generated from field: bool returning = 30;
    */
@@ -2413,7 +2413,7 @@ export const ClusterService: GenService<{
     output: typeof CancelMoveResponseSchema;
   },
   /**
-   * GetSettings is linearizable.
+   * GetSettings returns the settings. The read is linearizable.
    *
    * @generated from rpc naradplane.v1.ClusterService.GetSettings
    */

@@ -4,10 +4,10 @@
 
 import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import { enumDesc, fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
-import type { Duration } from "@bufbuild/protobuf/wkt";
-import { file_google_protobuf_duration } from "@bufbuild/protobuf/wkt";
+import type { Duration, Timestamp } from "@bufbuild/protobuf/wkt";
+import { file_google_protobuf_duration, file_google_protobuf_timestamp } from "@bufbuild/protobuf/wkt";
 import { file_naradplane_v1_needs } from "./needs_pb.js";
-import type { Assignment, Change, MoveProgress, MoveStats, Node, NodeStore, Outcome, Partition, PartitionOffset, Topic } from "./types_pb.js";
+import type { Assignment, Change, MoveProgress, MoveStats, Node, NodeStore, Outcome, Partition, PartitionOffset, SetAsideCopy, Topic } from "./types_pb.js";
 import { file_naradplane_v1_types } from "./types_pb.js";
 import type { Message } from "@bufbuild/protobuf";
 
@@ -15,7 +15,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file naradplane/v1/node_service.proto.
  */
 export const file_naradplane_v1_node_service: GenFile = /*@__PURE__*/
-  fileDesc("CiBuYXJhZHBsYW5lL3YxL25vZGVfc2VydmljZS5wcm90bxINbmFyYWRwbGFuZS52MSLTAQoTUmVnaXN0ZXJOb2RlUmVxdWVzdBIPCgdub2RlX2lkGAEgASgJEhAKCHN0b3JlX2lkGAIgASgJEhMKC2luY2FybmF0aW9uGAMgASgEEg8KB2FkZHJlc3MYBCABKAkSDAoEem9uZRgFIAEoCRINCgV2b3RlchgGIAEoCRISCgpyZXF1ZXN0X2lkGAcgASgJEhcKD2NhcGFjaXR5X3dlaWdodBgIIAEoDRISCgpjbHVzdGVyX2lkGAkgASgJEhUKDXNlZW5fcmV2aXNpb24YCiABKAQiqQEKFFJlZ2lzdGVyTm9kZVJlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEEhIKCmNsdXN0ZXJfaWQYAiABKAkSIQoEbm9kZRgDIAEoCzITLm5hcmFkcGxhbmUudjEuTm9kZRIUCgxwcmVkZWNlc3NvcnMYBCADKAkSMgoKa25vd25faHdtcxgFIAMoCzIeLm5hcmFkcGxhbmUudjEuUGFydGl0aW9uT2Zmc2V0IpgBCglDb3B5Q2xhaW0SKwoJcGFydGl0aW9uGAEgASgLMhgubmFyYWRwbGFuZS52MS5QYXJ0aXRpb24SEAoIaWRlbnRpdHkYAiABKAQSDgoGYWN0aXZlGAMgASgIEg4KBmZvcmNlZBgEIAEoCBIsCgdtYXJrZXJzGAUgAygLMhsubmFyYWRwbGFuZS52MS5PdXRib3VuZE1vdmUiNAoMT3V0Ym91bmRNb3ZlEg8KB21vdmVfaWQYASABKAQSEwoLZGVzdGluYXRpb24YAiABKAkinAEKFkNsYWltUGFydGl0aW9uc1JlcXVlc3QSDwoHbm9kZV9pZBgBIAEoCRITCgtpbmNhcm5hdGlvbhgCIAEoBBIoCgZjbGFpbXMYAyADKAsyGC5uYXJhZHBsYW5lLnYxLkNvcHlDbGFpbRIkCgZ0b3BpY3MYBCADKAsyFC5uYXJhZHBsYW5lLnYxLlRvcGljEgwKBGxhc3QYBSABKAgiKwoXQ2xhaW1QYXJ0aXRpb25zUmVzcG9uc2USEAoIcmV2aXNpb24YASABKAQiWAoNUGFydGl0aW9uU2l6ZRIrCglwYXJ0aXRpb24YASABKAsyGC5uYXJhZHBsYW5lLnYxLlBhcnRpdGlvbhINCgVieXRlcxgCIAEoBBILCgNod20YAyABKAQiXwoHU2V0QmFjaxISCgpwYXJ0aXRpb25zGAEgASgNEg8KB3JlY29yZHMYAiABKAQSLwoHbWlzc2luZxgDIAMoCzIeLm5hcmFkcGxhbmUudjEuUGFydGl0aW9uT2Zmc2V0Ip0HChBIZWFydGJlYXRSZXF1ZXN0Eg8KB25vZGVfaWQYASABKAkSEwoLaW5jYXJuYXRpb24YAiABKAQSKgoFbW92ZXMYAyADKAsyGy5uYXJhZHBsYW5lLnYxLk1vdmVQcm9ncmVzcxI1Cg1vdXRib3VuZF9od21zGAQgAygLMh4ubmFyYWRwbGFuZS52MS5QYXJ0aXRpb25PZmZzZXQSFwoPaW5ncmVzc19yZWNvcmRzGAUgASgEEhUKDWluZ3Jlc3NfYnl0ZXMYBiABKAQSGAoQZGlza190b3RhbF9ieXRlcxgHIAEoBBIXCg9kaXNrX2ZyZWVfYnl0ZXMYCCABKAQSEwoLcXVhcmFudGluZWQYCSABKA0SKwoFc2l6ZXMYCiADKAsyHC5uYXJhZHBsYW5lLnYxLlBhcnRpdGlvblNpemUSFgoOc2l6ZXNfY29tcGxldGUYCyABKAgSDwoHYWRkcmVzcxgMIAEoCRIWCg5pbmdyZXNzX2Nsb3NlZBgNIAEoCBIdChVjbG9zZWRfZHJhaW5fcmV2aXNpb24YDiABKAQSMQoIdW5zZXJ2ZWQYDyADKAsyHy5uYXJhZHBsYW5lLnYxLlBhcnRpdGlvblByb2JsZW0SFgoOdW5zZXJ2ZWRfY291bnQYECABKA0SKwoKbG9zdF9wZWVycxgRIAMoCzIXLm5hcmFkcGxhbmUudjEuTG9zdFBlZXISKAoIc2V0X2JhY2sYEiABKAsyFi5uYXJhZHBsYW5lLnYxLlNldEJhY2sSFQoNb3BlbmluZ19jb3VudBgTIAEoDRIpCgdvcGVuaW5nGBQgASgLMhgubmFyYWRwbGFuZS52MS5QYXJ0aXRpb24SKAoGc3RvcmVzGBUgAygLMhgubmFyYWRwbGFuZS52MS5Ob2RlU3RvcmUSOwoGbGFiZWxzGCggAygLMisubmFyYWRwbGFuZS52MS5IZWFydGJlYXRSZXF1ZXN0LkxhYmVsc0VudHJ5Eg0KBWxldmVsGBYgASgNEi4KCWZvbGxvd2luZxgXIAMoCzIbLm5hcmFkcGxhbmUudjEuRm9sbG93UmVwb3J0EhUKDXNlZW5fcmV2aXNpb24YGCABKAQSKwoGaGVhbHRoGBkgASgLMhsubmFyYWRwbGFuZS52MS5IZWFsdGhSZXBvcnQaLQoLTGFiZWxzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASLAAQoMSGVhbHRoUmVwb3J0Eg8KB2NoZWNrZWQYASABKA0SLgoIcHJvYmxlbXMYAiADKAsyHC5uYXJhZHBsYW5lLnYxLkhlYWx0aFByb2JsZW0SPQoJdW5oZWFsdGh5GAMgAygLMioubmFyYWRwbGFuZS52MS5IZWFsdGhSZXBvcnQuVW5oZWFsdGh5RW50cnkaMAoOVW5oZWFsdGh5RW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgNOgI4ASKIAQoNSGVhbHRoUHJvYmxlbRIrCglwYXJ0aXRpb24YASABKAsyGC5uYXJhZHBsYW5lLnYxLlBhcnRpdGlvbhINCgVjYXVzZRgCIAEoCRIOCgZkZXRhaWwYAyABKAkSKwoIZHVyYXRpb24YBCABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24ihQEKDEZvbGxvd1JlcG9ydBIQCgh0b3BpY19pZBgBIAEoBBISCgpwYXJ0aXRpb25zGAIgASgNEg4KBmJlaGluZBgDIAEoBBIOCgZtaXNzZWQYBCABKAQSDwoHc3RhbGxlZBgFIAEoDRIPCgdwcm9ibGVtGAYgASgJEg0KBWFoZWFkGAcgASgEIikKCExvc3RQZWVyEg8KB2FkZHJlc3MYASABKAkSDAoEdGV4dBgCIAEoCSJNChBQYXJ0aXRpb25Qcm9ibGVtEisKCXBhcnRpdGlvbhgBIAEoCzIYLm5hcmFkcGxhbmUudjEuUGFydGl0aW9uEgwKBHRleHQYAiABKAkivAEKEUhlYXJ0YmVhdFJlc3BvbnNlEiwKCWxlYXNlX3R0bBgBIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIOCgZsZWFkZXIYAiABKAkSEgoKd2FudF9zaXplcxgDIAEoCBIoCgZvcmRlcnMYBCADKAsyGC5uYXJhZHBsYW5lLnYxLk1vdmVPcmRlchITCgt1bnJlYWNoYWJsZRgFIAEoCRIWCg5hY2Nlc3NfdmVyc2lvbhgGIAEoBCKOAQoJTW92ZU9yZGVyEisKCXBhcnRpdGlvbhgBIAEoCzIYLm5hcmFkcGxhbmUudjEuUGFydGl0aW9uEg8KB21vdmVfaWQYAiABKAQSDwoHcHJvbW90ZRgDIAEoCBITCgthY2NlcHRfbG9zcxgEIAEoCBIKCgJpZBgeIAEoBBIRCglpbnRlcnJ1cHQYHyABKAgiOwoQV2F0Y2hOb2RlUmVxdWVzdBIPCgdub2RlX2lkGAEgASgJEhYKDmFmdGVyX3JldmlzaW9uGAIgASgEIq8BChFXYXRjaE5vZGVSZXNwb25zZRIQCghyZXZpc2lvbhgBIAEoBBIrCghzbmFwc2hvdBgCIAEoCzIXLm5hcmFkcGxhbmUudjEuU25hcHNob3RIABIlCgVkZWx0YRgDIAEoCzIULm5hcmFkcGxhbmUudjEuRGVsdGFIABIrCghwcm9ncmVzcxgEIAEoCzIXLm5hcmFkcGxhbmUudjEuUHJvZ3Jlc3NIAEIHCgVldmVudCI8ChJXYXRjaFJvdXRlc1JlcXVlc3QSFgoOYWZ0ZXJfcmV2aXNpb24YASABKAQSDgoGdG9waWNzGAIgAygJIrEBChNXYXRjaFJvdXRlc1Jlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEEisKCHNuYXBzaG90GAIgASgLMhcubmFyYWRwbGFuZS52MS5TbmFwc2hvdEgAEiUKBWRlbHRhGAMgASgLMhQubmFyYWRwbGFuZS52MS5EZWx0YUgAEisKCHByb2dyZXNzGAQgASgLMhcubmFyYWRwbGFuZS52MS5Qcm9ncmVzc0gAQgcKBWV2ZW50Ik8KCFNuYXBzaG90Eg0KBWZpcnN0GAEgASgIEgwKBGxhc3QYAiABKAgSJgoHY2hhbmdlcxgDIAMoCzIVLm5hcmFkcGxhbmUudjEuQ2hhbmdlIi8KBURlbHRhEiYKB2NoYW5nZXMYASADKAsyFS5uYXJhZHBsYW5lLnYxLkNoYW5nZSIKCghQcm9ncmVzcyJIChRHZXRBc3NpZ25tZW50UmVxdWVzdBIQCgh0b3BpY19pZBgBIAEoBBINCgVpbmRleBgCIAEoDRIPCgdtb3ZlX2lkGAMgASgEIpUCChVHZXRBc3NpZ25tZW50UmVzcG9uc2USEAoIcmV2aXNpb24YASABKAQSLQoKYXNzaWdubWVudBgCIAEoCzIZLm5hcmFkcGxhbmUudjEuQXNzaWdubWVudBIsCgptb3ZlX3N0YXRlGAMgASgOMhgubmFyYWRwbGFuZS52MS5Nb3ZlU3RhdGUSJwoHb3V0Y29tZRgEIAEoCzIWLm5hcmFkcGxhbmUudjEuT3V0Y29tZRIiCgVvd25lchgFIAEoCzITLm5hcmFkcGxhbmUudjEuTm9kZRIVCg11bmtub3duX3RvcGljGAYgASgIEhIKCnJldmVydGlibGUYHiABKAgSFQoNb3duZXJfZGFtYWdlZBgfIAEoCCKBAQoTR3JhbnRIYW5kb2ZmUmVxdWVzdBIQCgh0b3BpY19pZBgBIAEoBBINCgVpbmRleBgCIAEoDRIPCgdtb3ZlX2lkGAMgASgEEg8KB25vZGVfaWQYBCABKAkSEwoLaW5jYXJuYXRpb24YBSABKAQSEgoKbm9uY2VfaGFzaBgGIAEoDCJIChRHcmFudEhhbmRvZmZSZXNwb25zZRIQCghyZXZpc2lvbhgBIAEoBBIPCgdoYW5kb2ZmGAIgASgNEg0KBWVwb2NoGAMgASgEIpsBChRSZXZva2VIYW5kb2ZmUmVxdWVzdBIQCgh0b3BpY19pZBgBIAEoBBINCgVpbmRleBgCIAEoDRIPCgdtb3ZlX2lkGAMgASgEEg8KB2hhbmRvZmYYBCABKA0SDgoGcmVhc29uGAUgASgJEjAKDG9wZW5fZmFpbHVyZRgeIAEoCzIaLm5hcmFkcGxhbmUudjEuT3BlbkZhaWx1cmUiWQoLT3BlbkZhaWx1cmUSDwoHbm9kZV9pZBgBIAEoCRIUCgxleHBlY3RfZXBvY2gYAiABKAQSEQoJdW5jaGFuZ2VkGAMgASgIEhAKCGNvbXBsZXRlGAQgASgIIpIBChVSZXZva2VIYW5kb2ZmUmVzcG9uc2USEAoIcmV2aXNpb24YASABKAQSDwoHcmV2b2tlZBgCIAEoCBInCgdvdXRjb21lGAMgASgLMhYubmFyYWRwbGFuZS52MS5PdXRjb21lEi0KCmFzc2lnbm1lbnQYBCABKAsyGS5uYXJhZHBsYW5lLnYxLkFzc2lnbm1lbnQiZwoTQ29tcGxldGVNb3ZlUmVxdWVzdBIQCgh0b3BpY19pZBgBIAEoBBINCgVpbmRleBgCIAEoDRIPCgdtb3ZlX2lkGAMgASgEEg8KB2hhbmRvZmYYBCABKA0SDQoFbm9uY2UYBSABKAwiUQoUQ29tcGxldGVNb3ZlUmVzcG9uc2USEAoIcmV2aXNpb24YASABKAQSJwoHb3V0Y29tZRgCIAEoCzIWLm5hcmFkcGxhbmUudjEuT3V0Y29tZSKjAQoYRm9yY2VDb21wbGV0ZU1vdmVSZXF1ZXN0EhAKCHRvcGljX2lkGAEgASgEEg0KBWluZGV4GAIgASgNEg8KB21vdmVfaWQYAyABKAQSGgoSc291cmNlX2luY2FybmF0aW9uGAQgASgEEhIKCnN0YWdlZF9sZW8YBSABKAQSEAoIcmVhZF9od20YBiABKAQSEwoLYWNjZXB0X2xvc3MYByABKAgiVgoZRm9yY2VDb21wbGV0ZU1vdmVSZXNwb25zZRIQCghyZXZpc2lvbhgBIAEoBBInCgdvdXRjb21lGAIgASgLMhYubmFyYWRwbGFuZS52MS5PdXRjb21lIpABChNSZXBvcnRPcGVuZWRSZXF1ZXN0EhAKCHRvcGljX2lkGAEgASgEEg0KBWluZGV4GAIgASgNEg8KB25vZGVfaWQYAyABKAkSDQoFZXBvY2gYBCABKAQSDwoHbW92ZV9pZBgFIAEoBBInCgVzdGF0cxgGIAEoCzIYLm5hcmFkcGxhbmUudjEuTW92ZVN0YXRzIigKFFJlcG9ydE9wZW5lZFJlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEIlsKFlJlcG9ydFJlY2xhaW1lZFJlcXVlc3QSEAoIdG9waWNfaWQYASABKAQSDQoFaW5kZXgYAiABKA0SDwoHbW92ZV9pZBgDIAEoBBIPCgdub2RlX2lkGAQgASgJIisKF1JlcG9ydFJlY2xhaW1lZFJlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEKm8KCU1vdmVTdGF0ZRIaChZNT1ZFX1NUQVRFX1VOU1BFQ0lGSUVEEAASFgoSTU9WRV9TVEFURV9DVVJSRU5UEAESFAoQTU9WRV9TVEFURV9FTkRFRBACEhgKFE1PVkVfU1RBVEVfRk9SR09UVEVOEAMyxwkKC05vZGVTZXJ2aWNlEmEKDFJlZ2lzdGVyTm9kZRIiLm5hcmFkcGxhbmUudjEuUmVnaXN0ZXJOb2RlUmVxdWVzdBojLm5hcmFkcGxhbmUudjEuUmVnaXN0ZXJOb2RlUmVzcG9uc2UiCIK1GAQIARAEElgKCUhlYXJ0YmVhdBIfLm5hcmFkcGxhbmUudjEuSGVhcnRiZWF0UmVxdWVzdBogLm5hcmFkcGxhbmUudjEuSGVhcnRiZWF0UmVzcG9uc2UiCIK1GAQIARAEEmoKD0NsYWltUGFydGl0aW9ucxIlLm5hcmFkcGxhbmUudjEuQ2xhaW1QYXJ0aXRpb25zUmVxdWVzdBomLm5hcmFkcGxhbmUudjEuQ2xhaW1QYXJ0aXRpb25zUmVzcG9uc2UiCIK1GAQIARAEEloKCVdhdGNoTm9kZRIfLm5hcmFkcGxhbmUudjEuV2F0Y2hOb2RlUmVxdWVzdBogLm5hcmFkcGxhbmUudjEuV2F0Y2hOb2RlUmVzcG9uc2UiCIK1GAQIABAEMAESYAoLV2F0Y2hSb3V0ZXMSIS5uYXJhZHBsYW5lLnYxLldhdGNoUm91dGVzUmVxdWVzdBoiLm5hcmFkcGxhbmUudjEuV2F0Y2hSb3V0ZXNSZXNwb25zZSIIgrUYBAgAEAEwARJkCg1HZXRBc3NpZ25tZW50EiMubmFyYWRwbGFuZS52MS5HZXRBc3NpZ25tZW50UmVxdWVzdBokLm5hcmFkcGxhbmUudjEuR2V0QXNzaWdubWVudFJlc3BvbnNlIgiCtRgECAAQARJhCgxHcmFudEhhbmRvZmYSIi5uYXJhZHBsYW5lLnYxLkdyYW50SGFuZG9mZlJlcXVlc3QaIy5uYXJhZHBsYW5lLnYxLkdyYW50SGFuZG9mZlJlc3BvbnNlIgiCtRgECAEQBBJkCg1SZXZva2VIYW5kb2ZmEiMubmFyYWRwbGFuZS52MS5SZXZva2VIYW5kb2ZmUmVxdWVzdBokLm5hcmFkcGxhbmUudjEuUmV2b2tlSGFuZG9mZlJlc3BvbnNlIgiCtRgECAEQBBJhCgxDb21wbGV0ZU1vdmUSIi5uYXJhZHBsYW5lLnYxLkNvbXBsZXRlTW92ZVJlcXVlc3QaIy5uYXJhZHBsYW5lLnYxLkNvbXBsZXRlTW92ZVJlc3BvbnNlIgiCtRgECAEQBBJwChFGb3JjZUNvbXBsZXRlTW92ZRInLm5hcmFkcGxhbmUudjEuRm9yY2VDb21wbGV0ZU1vdmVSZXF1ZXN0GigubmFyYWRwbGFuZS52MS5Gb3JjZUNvbXBsZXRlTW92ZVJlc3BvbnNlIgiCtRgECAEQBBJhCgxSZXBvcnRPcGVuZWQSIi5uYXJhZHBsYW5lLnYxLlJlcG9ydE9wZW5lZFJlcXVlc3QaIy5uYXJhZHBsYW5lLnYxLlJlcG9ydE9wZW5lZFJlc3BvbnNlIgiCtRgECAEQBBJqCg9SZXBvcnRSZWNsYWltZWQSJS5uYXJhZHBsYW5lLnYxLlJlcG9ydFJlY2xhaW1lZFJlcXVlc3QaJi5uYXJhZHBsYW5lLnYxLlJlcG9ydFJlY2xhaW1lZFJlc3BvbnNlIgiCtRgECAEQBEJAWj5naXRodWIuY29tL25hcmFkY3RsL25hcmFkY3RsLXBsYW5lL3Byb3RvL25hcmFkcGxhbmUvdjE7cGxhbmV2MWIGcHJvdG8z", [file_google_protobuf_duration, file_naradplane_v1_needs, file_naradplane_v1_types]);
+  fileDesc("CiBuYXJhZHBsYW5lL3YxL25vZGVfc2VydmljZS5wcm90bxINbmFyYWRwbGFuZS52MSKGAgoTUmVnaXN0ZXJOb2RlUmVxdWVzdBIPCgdub2RlX2lkGAEgASgJEhAKCHN0b3JlX2lkGAIgASgJEhMKC2luY2FybmF0aW9uGAMgASgEEg8KB2FkZHJlc3MYBCABKAkSDAoEem9uZRgFIAEoCRINCgV2b3RlchgGIAEoCRISCgpyZXF1ZXN0X2lkGAcgASgJEhcKD2NhcGFjaXR5X3dlaWdodBgIIAEoDRISCgpjbHVzdGVyX2lkGAkgASgJEhUKDXNlZW5fcmV2aXNpb24YCiABKAQSGQoRb3JpZ2luX2NsdXN0ZXJfaWQYCyABKAkSFgoOcHJpb3JfcmV2aXNpb24YDCABKAQiqQEKFFJlZ2lzdGVyTm9kZVJlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEEhIKCmNsdXN0ZXJfaWQYAiABKAkSIQoEbm9kZRgDIAEoCzITLm5hcmFkcGxhbmUudjEuTm9kZRIUCgxwcmVkZWNlc3NvcnMYBCADKAkSMgoKa25vd25faHdtcxgFIAMoCzIeLm5hcmFkcGxhbmUudjEuUGFydGl0aW9uT2Zmc2V0IpgBCglDb3B5Q2xhaW0SKwoJcGFydGl0aW9uGAEgASgLMhgubmFyYWRwbGFuZS52MS5QYXJ0aXRpb24SEAoIaWRlbnRpdHkYAiABKAQSDgoGYWN0aXZlGAMgASgIEg4KBmZvcmNlZBgEIAEoCBIsCgdtYXJrZXJzGAUgAygLMhsubmFyYWRwbGFuZS52MS5PdXRib3VuZE1vdmUiNAoMT3V0Ym91bmRNb3ZlEg8KB21vdmVfaWQYASABKAQSEwoLZGVzdGluYXRpb24YAiABKAki3gEKFkNsYWltUGFydGl0aW9uc1JlcXVlc3QSDwoHbm9kZV9pZBgBIAEoCRITCgtpbmNhcm5hdGlvbhgCIAEoBBIoCgZjbGFpbXMYAyADKAsyGC5uYXJhZHBsYW5lLnYxLkNvcHlDbGFpbRIkCgZ0b3BpY3MYBCADKAsyFC5uYXJhZHBsYW5lLnYxLlRvcGljEgwKBGxhc3QYBSABKAgSKAoKcmV0ZW50aW9ucxgGIAMoCzIULm5hcmFkcGxhbmUudjEuVG9waWMSFgoOc2Vlbl9yZXZpc2lvbnMYByADKAQiKwoXQ2xhaW1QYXJ0aXRpb25zUmVzcG9uc2USEAoIcmV2aXNpb24YASABKAQiWAoNUGFydGl0aW9uU2l6ZRIrCglwYXJ0aXRpb24YASABKAsyGC5uYXJhZHBsYW5lLnYxLlBhcnRpdGlvbhINCgVieXRlcxgCIAEoBBILCgNod20YAyABKAQiXwoHU2V0QmFjaxISCgpwYXJ0aXRpb25zGAEgASgNEg8KB3JlY29yZHMYAiABKAQSLwoHbWlzc2luZxgDIAMoCzIeLm5hcmFkcGxhbmUudjEuUGFydGl0aW9uT2Zmc2V0IsQJChBIZWFydGJlYXRSZXF1ZXN0Eg8KB25vZGVfaWQYASABKAkSEwoLaW5jYXJuYXRpb24YAiABKAQSKgoFbW92ZXMYAyADKAsyGy5uYXJhZHBsYW5lLnYxLk1vdmVQcm9ncmVzcxI1Cg1vdXRib3VuZF9od21zGAQgAygLMh4ubmFyYWRwbGFuZS52MS5QYXJ0aXRpb25PZmZzZXQSFwoPaW5ncmVzc19yZWNvcmRzGAUgASgEEhUKDWluZ3Jlc3NfYnl0ZXMYBiABKAQSGAoQZGlza190b3RhbF9ieXRlcxgHIAEoBBIXCg9kaXNrX2ZyZWVfYnl0ZXMYCCABKAQSEwoLcXVhcmFudGluZWQYCSABKA0SKwoFc2l6ZXMYCiADKAsyHC5uYXJhZHBsYW5lLnYxLlBhcnRpdGlvblNpemUSFgoOc2l6ZXNfY29tcGxldGUYCyABKAgSDwoHYWRkcmVzcxgMIAEoCRIWCg5pbmdyZXNzX2Nsb3NlZBgNIAEoCBIdChVjbG9zZWRfZHJhaW5fcmV2aXNpb24YDiABKAQSMQoIdW5zZXJ2ZWQYDyADKAsyHy5uYXJhZHBsYW5lLnYxLlBhcnRpdGlvblByb2JsZW0SFgoOdW5zZXJ2ZWRfY291bnQYECABKA0SKwoKbG9zdF9wZWVycxgRIAMoCzIXLm5hcmFkcGxhbmUudjEuTG9zdFBlZXISKAoIc2V0X2JhY2sYEiABKAsyFi5uYXJhZHBsYW5lLnYxLlNldEJhY2sSFQoNb3BlbmluZ19jb3VudBgTIAEoDRIpCgdvcGVuaW5nGBQgASgLMhgubmFyYWRwbGFuZS52MS5QYXJ0aXRpb24SKAoGc3RvcmVzGBUgAygLMhgubmFyYWRwbGFuZS52MS5Ob2RlU3RvcmUSOwoGbGFiZWxzGCggAygLMisubmFyYWRwbGFuZS52MS5IZWFydGJlYXRSZXF1ZXN0LkxhYmVsc0VudHJ5Eg0KBWxldmVsGBYgASgNEi4KCWZvbGxvd2luZxgXIAMoCzIbLm5hcmFkcGxhbmUudjEuRm9sbG93UmVwb3J0EhUKDXNlZW5fcmV2aXNpb24YGCABKAQSKwoGaGVhbHRoGBkgASgLMhsubmFyYWRwbGFuZS52MS5IZWFsdGhSZXBvcnQSEgoKY2x1c3Rlcl9pZBgyIAEoCRIsCgdvcnBoYW5zGDMgAygLMhsubmFyYWRwbGFuZS52MS5PcnBoYW5lZERhdGESFAoMb3JwaGFuX2NvdW50GDQgASgNEh4KFnVuY29uZmlybWVkX3JldGVudGlvbnMYNSABKA0SKgoGYXVkaXRzGDwgASgLMhoubmFyYWRwbGFuZS52MS5BdWRpdFJlcG9ydBIuCglkZWxldGlvbnMYUCADKAsyGy5uYXJhZHBsYW5lLnYxLkNvcHlEZWxldGlvbhIXCg9yZXRhaW5lZF9jb3BpZXMYUSADKAkSHgoWZGlza19yZWNsYWltYWJsZV9ieXRlcxhSIAEoBBIYChBmYWlsZWRfZGVsZXRpb25zGFMgAygJGi0KC0xhYmVsc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEigQEKDENvcHlEZWxldGlvbhIrCglwYXJ0aXRpb24YASABKAsyGC5uYXJhZHBsYW5lLnYxLlBhcnRpdGlvbhIQCghpZGVudGl0eRgCIAEoBBINCgVieXRlcxgDIAEoBBIRCglkaXJlY3RvcnkYBCABKAkSEAoIZXZpZGVuY2UYBSABKAkiXQoLQXVkaXRSZXBvcnQSDwoHcnVubmluZxgBIAEoDRIOCgZmYWlsZWQYAiABKA0SLQoIcHJvYmxlbXMYAyADKAsyGy5uYXJhZHBsYW5lLnYxLkF1ZGl0UHJvYmxlbSKVAQoMQXVkaXRQcm9ibGVtEisKCXBhcnRpdGlvbhgBIAEoCzIYLm5hcmFkcGxhbmUudjEuUGFydGl0aW9uEhMKC2Rlc3RpbmF0aW9uGAIgASgJEg4KBmZhaWxlZBgDIAEoCBIOCgZkZXRhaWwYBCABKAkSEAoIaWRlbnRpdHkYBSABKAQSEQoJZGlyZWN0b3J5GAYgASgJIksKDE9ycGhhbmVkRGF0YRIpCgRjb3B5GAEgASgLMhsubmFyYWRwbGFuZS52MS5TZXRBc2lkZUNvcHkSEAoIcmVsZWFzZWQYAiABKAgiwAEKDEhlYWx0aFJlcG9ydBIPCgdjaGVja2VkGAEgASgNEi4KCHByb2JsZW1zGAIgAygLMhwubmFyYWRwbGFuZS52MS5IZWFsdGhQcm9ibGVtEj0KCXVuaGVhbHRoeRgDIAMoCzIqLm5hcmFkcGxhbmUudjEuSGVhbHRoUmVwb3J0LlVuaGVhbHRoeUVudHJ5GjAKDlVuaGVhbHRoeUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoDToCOAEiiAEKDUhlYWx0aFByb2JsZW0SKwoJcGFydGl0aW9uGAEgASgLMhgubmFyYWRwbGFuZS52MS5QYXJ0aXRpb24SDQoFY2F1c2UYAiABKAkSDgoGZGV0YWlsGAMgASgJEisKCGR1cmF0aW9uGAQgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uIoUBCgxGb2xsb3dSZXBvcnQSEAoIdG9waWNfaWQYASABKAQSEgoKcGFydGl0aW9ucxgCIAEoDRIOCgZiZWhpbmQYAyABKAQSDgoGbWlzc2VkGAQgASgEEg8KB3N0YWxsZWQYBSABKA0SDwoHcHJvYmxlbRgGIAEoCRINCgVhaGVhZBgHIAEoBCIpCghMb3N0UGVlchIPCgdhZGRyZXNzGAEgASgJEgwKBHRleHQYAiABKAkiTQoQUGFydGl0aW9uUHJvYmxlbRIrCglwYXJ0aXRpb24YASABKAsyGC5uYXJhZHBsYW5lLnYxLlBhcnRpdGlvbhIMCgR0ZXh0GAIgASgJItYBChFIZWFydGJlYXRSZXNwb25zZRIsCglsZWFzZV90dGwYASABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SDgoGbGVhZGVyGAIgASgJEhIKCndhbnRfc2l6ZXMYAyABKAgSKAoGb3JkZXJzGAQgAygLMhgubmFyYWRwbGFuZS52MS5Nb3ZlT3JkZXISEwoLdW5yZWFjaGFibGUYBSABKAkSFgoOYWNjZXNzX3ZlcnNpb24YBiABKAQSGAoQcmVzZW5kX2RlbGV0aW9ucxhQIAEoCCKOAQoJTW92ZU9yZGVyEisKCXBhcnRpdGlvbhgBIAEoCzIYLm5hcmFkcGxhbmUudjEuUGFydGl0aW9uEg8KB21vdmVfaWQYAiABKAQSDwoHcHJvbW90ZRgDIAEoCBITCgthY2NlcHRfbG9zcxgEIAEoCBIKCgJpZBgeIAEoBBIRCglpbnRlcnJ1cHQYHyABKAgiOwoQV2F0Y2hOb2RlUmVxdWVzdBIPCgdub2RlX2lkGAEgASgJEhYKDmFmdGVyX3JldmlzaW9uGAIgASgEIq8BChFXYXRjaE5vZGVSZXNwb25zZRIQCghyZXZpc2lvbhgBIAEoBBIrCghzbmFwc2hvdBgCIAEoCzIXLm5hcmFkcGxhbmUudjEuU25hcHNob3RIABIlCgVkZWx0YRgDIAEoCzIULm5hcmFkcGxhbmUudjEuRGVsdGFIABIrCghwcm9ncmVzcxgEIAEoCzIXLm5hcmFkcGxhbmUudjEuUHJvZ3Jlc3NIAEIHCgVldmVudCI8ChJXYXRjaFJvdXRlc1JlcXVlc3QSFgoOYWZ0ZXJfcmV2aXNpb24YASABKAQSDgoGdG9waWNzGAIgAygJIrEBChNXYXRjaFJvdXRlc1Jlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEEisKCHNuYXBzaG90GAIgASgLMhcubmFyYWRwbGFuZS52MS5TbmFwc2hvdEgAEiUKBWRlbHRhGAMgASgLMhQubmFyYWRwbGFuZS52MS5EZWx0YUgAEisKCHByb2dyZXNzGAQgASgLMhcubmFyYWRwbGFuZS52MS5Qcm9ncmVzc0gAQgcKBWV2ZW50Ik8KCFNuYXBzaG90Eg0KBWZpcnN0GAEgASgIEgwKBGxhc3QYAiABKAgSJgoHY2hhbmdlcxgDIAMoCzIVLm5hcmFkcGxhbmUudjEuQ2hhbmdlIi8KBURlbHRhEiYKB2NoYW5nZXMYASADKAsyFS5uYXJhZHBsYW5lLnYxLkNoYW5nZSIKCghQcm9ncmVzcyJIChRHZXRBc3NpZ25tZW50UmVxdWVzdBIQCgh0b3BpY19pZBgBIAEoBBINCgVpbmRleBgCIAEoDRIPCgdtb3ZlX2lkGAMgASgEItcCChVHZXRBc3NpZ25tZW50UmVzcG9uc2USEAoIcmV2aXNpb24YASABKAQSLQoKYXNzaWdubWVudBgCIAEoCzIZLm5hcmFkcGxhbmUudjEuQXNzaWdubWVudBIsCgptb3ZlX3N0YXRlGAMgASgOMhgubmFyYWRwbGFuZS52MS5Nb3ZlU3RhdGUSJwoHb3V0Y29tZRgEIAEoCzIWLm5hcmFkcGxhbmUudjEuT3V0Y29tZRIiCgVvd25lchgFIAEoCzITLm5hcmFkcGxhbmUudjEuTm9kZRIVCg11bmtub3duX3RvcGljGAYgASgIEhIKCnJldmVydGlibGUYHiABKAgSFQoNb3duZXJfZGFtYWdlZBgfIAEoCBISCgpjbHVzdGVyX2lkGDIgASgJEiwKB2Fic2VuY2UYMyABKAsyGy5uYXJhZHBsYW5lLnYxLlRvcGljQWJzZW5jZSKGAQoMVG9waWNBYnNlbmNlEiYKBGZhdGUYASABKA4yGC5uYXJhZHBsYW5lLnYxLlRvcGljRmF0ZRIMCgRuYW1lGAIgASgJEi4KCmNyZWF0ZWRfYXQYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhAKCHJldmlzaW9uGAQgASgEIoEBChNHcmFudEhhbmRvZmZSZXF1ZXN0EhAKCHRvcGljX2lkGAEgASgEEg0KBWluZGV4GAIgASgNEg8KB21vdmVfaWQYAyABKAQSDwoHbm9kZV9pZBgEIAEoCRITCgtpbmNhcm5hdGlvbhgFIAEoBBISCgpub25jZV9oYXNoGAYgASgMIkgKFEdyYW50SGFuZG9mZlJlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEEg8KB2hhbmRvZmYYAiABKA0SDQoFZXBvY2gYAyABKAQimwEKFFJldm9rZUhhbmRvZmZSZXF1ZXN0EhAKCHRvcGljX2lkGAEgASgEEg0KBWluZGV4GAIgASgNEg8KB21vdmVfaWQYAyABKAQSDwoHaGFuZG9mZhgEIAEoDRIOCgZyZWFzb24YBSABKAkSMAoMb3Blbl9mYWlsdXJlGB4gASgLMhoubmFyYWRwbGFuZS52MS5PcGVuRmFpbHVyZSJZCgtPcGVuRmFpbHVyZRIPCgdub2RlX2lkGAEgASgJEhQKDGV4cGVjdF9lcG9jaBgCIAEoBBIRCgl1bmNoYW5nZWQYAyABKAgSEAoIY29tcGxldGUYBCABKAgikgEKFVJldm9rZUhhbmRvZmZSZXNwb25zZRIQCghyZXZpc2lvbhgBIAEoBBIPCgdyZXZva2VkGAIgASgIEicKB291dGNvbWUYAyABKAsyFi5uYXJhZHBsYW5lLnYxLk91dGNvbWUSLQoKYXNzaWdubWVudBgEIAEoCzIZLm5hcmFkcGxhbmUudjEuQXNzaWdubWVudCJnChNDb21wbGV0ZU1vdmVSZXF1ZXN0EhAKCHRvcGljX2lkGAEgASgEEg0KBWluZGV4GAIgASgNEg8KB21vdmVfaWQYAyABKAQSDwoHaGFuZG9mZhgEIAEoDRINCgVub25jZRgFIAEoDCJRChRDb21wbGV0ZU1vdmVSZXNwb25zZRIQCghyZXZpc2lvbhgBIAEoBBInCgdvdXRjb21lGAIgASgLMhYubmFyYWRwbGFuZS52MS5PdXRjb21lIqMBChhGb3JjZUNvbXBsZXRlTW92ZVJlcXVlc3QSEAoIdG9waWNfaWQYASABKAQSDQoFaW5kZXgYAiABKA0SDwoHbW92ZV9pZBgDIAEoBBIaChJzb3VyY2VfaW5jYXJuYXRpb24YBCABKAQSEgoKc3RhZ2VkX2xlbxgFIAEoBBIQCghyZWFkX2h3bRgGIAEoBBITCgthY2NlcHRfbG9zcxgHIAEoCCJWChlGb3JjZUNvbXBsZXRlTW92ZVJlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEEicKB291dGNvbWUYAiABKAsyFi5uYXJhZHBsYW5lLnYxLk91dGNvbWUikAEKE1JlcG9ydE9wZW5lZFJlcXVlc3QSEAoIdG9waWNfaWQYASABKAQSDQoFaW5kZXgYAiABKA0SDwoHbm9kZV9pZBgDIAEoCRINCgVlcG9jaBgEIAEoBBIPCgdtb3ZlX2lkGAUgASgEEicKBXN0YXRzGAYgASgLMhgubmFyYWRwbGFuZS52MS5Nb3ZlU3RhdHMiKAoUUmVwb3J0T3BlbmVkUmVzcG9uc2USEAoIcmV2aXNpb24YASABKAQiWwoWUmVwb3J0UmVjbGFpbWVkUmVxdWVzdBIQCgh0b3BpY19pZBgBIAEoBBINCgVpbmRleBgCIAEoDRIPCgdtb3ZlX2lkGAMgASgEEg8KB25vZGVfaWQYBCABKAkiKwoXUmVwb3J0UmVjbGFpbWVkUmVzcG9uc2USEAoIcmV2aXNpb24YASABKAQqbwoJTW92ZVN0YXRlEhoKFk1PVkVfU1RBVEVfVU5TUEVDSUZJRUQQABIWChJNT1ZFX1NUQVRFX0NVUlJFTlQQARIUChBNT1ZFX1NUQVRFX0VOREVEEAISGAoUTU9WRV9TVEFURV9GT1JHT1RURU4QAyp5CglUb3BpY0ZhdGUSGgoWVE9QSUNfRkFURV9VTlNQRUNJRklFRBAAEhYKElRPUElDX0ZBVEVfREVMRVRFRBABEhcKE1RPUElDX0ZBVEVfUkVMRUFTRUQQAhIfChtUT1BJQ19GQVRFX1BSRVNVTUVEX0RFTEVURUQQAzLHCQoLTm9kZVNlcnZpY2USYQoMUmVnaXN0ZXJOb2RlEiIubmFyYWRwbGFuZS52MS5SZWdpc3Rlck5vZGVSZXF1ZXN0GiMubmFyYWRwbGFuZS52MS5SZWdpc3Rlck5vZGVSZXNwb25zZSIIgrUYBAgBEAQSWAoJSGVhcnRiZWF0Eh8ubmFyYWRwbGFuZS52MS5IZWFydGJlYXRSZXF1ZXN0GiAubmFyYWRwbGFuZS52MS5IZWFydGJlYXRSZXNwb25zZSIIgrUYBAgBEAQSagoPQ2xhaW1QYXJ0aXRpb25zEiUubmFyYWRwbGFuZS52MS5DbGFpbVBhcnRpdGlvbnNSZXF1ZXN0GiYubmFyYWRwbGFuZS52MS5DbGFpbVBhcnRpdGlvbnNSZXNwb25zZSIIgrUYBAgBEAQSWgoJV2F0Y2hOb2RlEh8ubmFyYWRwbGFuZS52MS5XYXRjaE5vZGVSZXF1ZXN0GiAubmFyYWRwbGFuZS52MS5XYXRjaE5vZGVSZXNwb25zZSIIgrUYBAgAEAQwARJgCgtXYXRjaFJvdXRlcxIhLm5hcmFkcGxhbmUudjEuV2F0Y2hSb3V0ZXNSZXF1ZXN0GiIubmFyYWRwbGFuZS52MS5XYXRjaFJvdXRlc1Jlc3BvbnNlIgiCtRgECAAQATABEmQKDUdldEFzc2lnbm1lbnQSIy5uYXJhZHBsYW5lLnYxLkdldEFzc2lnbm1lbnRSZXF1ZXN0GiQubmFyYWRwbGFuZS52MS5HZXRBc3NpZ25tZW50UmVzcG9uc2UiCIK1GAQIABABEmEKDEdyYW50SGFuZG9mZhIiLm5hcmFkcGxhbmUudjEuR3JhbnRIYW5kb2ZmUmVxdWVzdBojLm5hcmFkcGxhbmUudjEuR3JhbnRIYW5kb2ZmUmVzcG9uc2UiCIK1GAQIARAEEmQKDVJldm9rZUhhbmRvZmYSIy5uYXJhZHBsYW5lLnYxLlJldm9rZUhhbmRvZmZSZXF1ZXN0GiQubmFyYWRwbGFuZS52MS5SZXZva2VIYW5kb2ZmUmVzcG9uc2UiCIK1GAQIARAEEmEKDENvbXBsZXRlTW92ZRIiLm5hcmFkcGxhbmUudjEuQ29tcGxldGVNb3ZlUmVxdWVzdBojLm5hcmFkcGxhbmUudjEuQ29tcGxldGVNb3ZlUmVzcG9uc2UiCIK1GAQIARAEEnAKEUZvcmNlQ29tcGxldGVNb3ZlEicubmFyYWRwbGFuZS52MS5Gb3JjZUNvbXBsZXRlTW92ZVJlcXVlc3QaKC5uYXJhZHBsYW5lLnYxLkZvcmNlQ29tcGxldGVNb3ZlUmVzcG9uc2UiCIK1GAQIARAEEmEKDFJlcG9ydE9wZW5lZBIiLm5hcmFkcGxhbmUudjEuUmVwb3J0T3BlbmVkUmVxdWVzdBojLm5hcmFkcGxhbmUudjEuUmVwb3J0T3BlbmVkUmVzcG9uc2UiCIK1GAQIARAEEmoKD1JlcG9ydFJlY2xhaW1lZBIlLm5hcmFkcGxhbmUudjEuUmVwb3J0UmVjbGFpbWVkUmVxdWVzdBomLm5hcmFkcGxhbmUudjEuUmVwb3J0UmVjbGFpbWVkUmVzcG9uc2UiCIK1GAQIARAEQkBaPmdpdGh1Yi5jb20vbmFyYWRjdGwvbmFyYWRjdGwtcGxhbmUvcHJvdG8vbmFyYWRwbGFuZS92MTtwbGFuZXYxYgZwcm90bzM", [file_google_protobuf_duration, file_google_protobuf_timestamp, file_naradplane_v1_needs, file_naradplane_v1_types]);
 
 /**
  * RegisterNodeRequest begins a node session.
@@ -87,6 +87,22 @@ export type RegisterNodeRequest = Message<"naradplane.v1.RegisterNodeRequest"> &
    * @generated from field: uint64 seen_revision = 10;
    */
   seenRevision: bigint;
+
+  /**
+   * The first cluster in the chain of restores that led to cluster_id. A cluster that was restored from the same
+   * origin accepts the node. Empty from older agents.
+   *
+   * @generated from field: string origin_cluster_id = 11;
+   */
+  originClusterId: string;
+
+  /**
+   * A node changes clusters only to one whose revisions begin above this one, so it never returns to an earlier
+   * restore and never sees an ID twice.
+   *
+   * @generated from field: uint64 prior_revision = 12;
+   */
+  priorRevision: bigint;
 };
 
 /**
@@ -172,7 +188,7 @@ export type CopyClaim = Message<"naradplane.v1.CopyClaim"> & {
   forced: boolean;
 
   /**
-   * Moves that may have taken it over, oldest first.
+   * Moves that may have superseded the copy, oldest first.
    *
    * @generated from field: repeated naradplane.v1.OutboundMove markers = 5;
    */
@@ -244,6 +260,21 @@ export type ClaimPartitionsRequest = Message<"naradplane.v1.ClaimPartitionsReque
    * @generated from field: bool last = 5;
    */
   last: boolean;
+
+  /**
+   * Other topics that the node remembers. Only their retention is used.
+   *
+   * @generated from field: repeated naradplane.v1.Topic retentions = 6;
+   */
+  retentions: Topic[];
+
+  /**
+   * The revisions of the node's current view and of its view before the last restore that it saw. The topics existed
+   * at the highest of these that precedes this cluster.
+   *
+   * @generated from field: repeated uint64 seen_revisions = 7;
+   */
+  seenRevisions: bigint[];
 };
 
 /**
@@ -412,7 +443,7 @@ export type HeartbeatRequest = Message<"naradplane.v1.HeartbeatRequest"> & {
   sizesComplete: boolean;
 
   /**
-   * The address in use, so that two agents with one id are told apart.
+   * The agent's advertised address, which distinguishes two agents with the same ID.
    *
    * @generated from field: string address = 12;
    */
@@ -513,6 +544,67 @@ export type HeartbeatRequest = Message<"naradplane.v1.HeartbeatRequest"> & {
    * @generated from field: naradplane.v1.HealthReport health = 25;
    */
   health?: HealthReport | undefined;
+
+  /**
+   * The cluster that registered this incarnation. Any other cluster refuses the heartbeat. Empty from older agents.
+   *
+   * @generated from field: string cluster_id = 50;
+   */
+  clusterId: string;
+
+  /**
+   * The first few copies and queues that are kept although their topic does not exist, and their total number.
+   *
+   * @generated from field: repeated naradplane.v1.OrphanedData orphans = 51;
+   */
+  orphans: OrphanedData[];
+
+  /**
+   * @generated from field: uint32 orphan_count = 52;
+   */
+  orphanCount: number;
+
+  /**
+   * The number of topics to which the node applies an unconfirmed retention, because its disk is nearly full.
+   *
+   * @generated from field: uint32 unconfirmed_retentions = 53;
+   */
+  unconfirmedRetentions: number;
+
+  /**
+   * The audits of moves away from this node. Absent if the agent does not audit moves.
+   *
+   * @generated from field: naradplane.v1.AuditReport audits = 60;
+   */
+  audits?: AuditReport | undefined;
+
+  /**
+   * Up to 100 deleted copies that the events do not show yet.
+   *
+   * @generated from field: repeated naradplane.v1.CopyDeletion deletions = 80;
+   */
+  deletions: CopyDeletion[];
+
+  /**
+   * The directories of up to 100 old copies of adopted data, while the node is draining. They stay when it leaves.
+   *
+   * @generated from field: repeated string retained_copies = 81;
+   */
+  retainedCopies: string[];
+
+  /**
+   * The part of the used disk space that the node frees when a move needs it.
+   *
+   * @generated from field: uint64 disk_reclaimable_bytes = 82;
+   */
+  diskReclaimableBytes: bigint;
+
+  /**
+   * The errors of up to 10 deletions of copies that have been failing for ten seconds.
+   *
+   * @generated from field: repeated string failed_deletions = 83;
+   */
+  failedDeletions: string[];
 };
 
 /**
@@ -521,6 +613,158 @@ export type HeartbeatRequest = Message<"naradplane.v1.HeartbeatRequest"> & {
  */
 export const HeartbeatRequestSchema: GenMessage<HeartbeatRequest> = /*@__PURE__*/
   messageDesc(file_naradplane_v1_node_service, 8);
+
+/**
+ * CopyDeletion describes a copy that an agent has deleted.
+ *
+ * @generated from message naradplane.v1.CopyDeletion
+ */
+export type CopyDeletion = Message<"naradplane.v1.CopyDeletion"> & {
+  /**
+   * @generated from field: naradplane.v1.Partition partition = 1;
+   */
+  partition?: Partition | undefined;
+
+  /**
+   * @generated from field: uint64 identity = 2;
+   */
+  identity: bigint;
+
+  /**
+   * @generated from field: uint64 bytes = 3;
+   */
+  bytes: bigint;
+
+  /**
+   * Where its files were; may be empty.
+   *
+   * @generated from field: string directory = 4;
+   */
+  directory: string;
+
+  /**
+   * The fact that justified the deletion.
+   *
+   * @generated from field: string evidence = 5;
+   */
+  evidence: string;
+};
+
+/**
+ * Describes the message naradplane.v1.CopyDeletion.
+ * Use `create(CopyDeletionSchema)` to create a new message.
+ */
+export const CopyDeletionSchema: GenMessage<CopyDeletion> = /*@__PURE__*/
+  messageDesc(file_naradplane_v1_node_service, 9);
+
+/**
+ * AuditReport describes the audits that have not passed.
+ *
+ * @generated from message naradplane.v1.AuditReport
+ */
+export type AuditReport = Message<"naradplane.v1.AuditReport"> & {
+  /**
+   * Audits that are making progress, or whose moves have not flipped yet.
+   *
+   * @generated from field: uint32 running = 1;
+   */
+  running: number;
+
+  /**
+   * @generated from field: uint32 failed = 2;
+   */
+  failed: number;
+
+  /**
+   * Up to 10 audits that have failed or stalled, failed ones first.
+   *
+   * @generated from field: repeated naradplane.v1.AuditProblem problems = 3;
+   */
+  problems: AuditProblem[];
+};
+
+/**
+ * Describes the message naradplane.v1.AuditReport.
+ * Use `create(AuditReportSchema)` to create a new message.
+ */
+export const AuditReportSchema: GenMessage<AuditReport> = /*@__PURE__*/
+  messageDesc(file_naradplane_v1_node_service, 10);
+
+/**
+ * AuditProblem is an audit that has failed or stalled.
+ *
+ * @generated from message naradplane.v1.AuditProblem
+ */
+export type AuditProblem = Message<"naradplane.v1.AuditProblem"> & {
+  /**
+   * @generated from field: naradplane.v1.Partition partition = 1;
+   */
+  partition?: Partition | undefined;
+
+  /**
+   * @generated from field: string destination = 2;
+   */
+  destination: string;
+
+  /**
+   * If false, the audit has stalled and is being retried.
+   *
+   * @generated from field: bool failed = 3;
+   */
+  failed: boolean;
+
+  /**
+   * The files that differ, or the latest error.
+   *
+   * @generated from field: string detail = 4;
+   */
+  detail: string;
+
+  /**
+   * The identity and location of the source's copy.
+   *
+   * @generated from field: uint64 identity = 5;
+   */
+  identity: bigint;
+
+  /**
+   * @generated from field: string directory = 6;
+   */
+  directory: string;
+};
+
+/**
+ * Describes the message naradplane.v1.AuditProblem.
+ * Use `create(AuditProblemSchema)` to create a new message.
+ */
+export const AuditProblemSchema: GenMessage<AuditProblem> = /*@__PURE__*/
+  messageDesc(file_naradplane_v1_node_service, 11);
+
+/**
+ * OrphanedData is a copy or a queue of a topic that does not exist and has no record of a deletion.
+ *
+ * @generated from message naradplane.v1.OrphanedData
+ */
+export type OrphanedData = Message<"naradplane.v1.OrphanedData"> & {
+  /**
+   * @generated from field: naradplane.v1.SetAsideCopy copy = 1;
+   */
+  copy?: SetAsideCopy | undefined;
+
+  /**
+   * The topic was released, so the copy is a leftover of an earlier move.
+   *
+   * @generated from field: bool released = 2;
+   */
+  released: boolean;
+};
+
+/**
+ * Describes the message naradplane.v1.OrphanedData.
+ * Use `create(OrphanedDataSchema)` to create a new message.
+ */
+export const OrphanedDataSchema: GenMessage<OrphanedData> = /*@__PURE__*/
+  messageDesc(file_naradplane_v1_node_service, 12);
 
 /**
  * HealthReport is the result of an agent's checks of its disks and of the partitions that it owns.
@@ -555,7 +799,7 @@ export type HealthReport = Message<"naradplane.v1.HealthReport"> & {
  * Use `create(HealthReportSchema)` to create a new message.
  */
 export const HealthReportSchema: GenMessage<HealthReport> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 9);
+  messageDesc(file_naradplane_v1_node_service, 13);
 
 /**
  * HealthProblem is one reason why a node or a partition cannot be fully served.
@@ -597,7 +841,7 @@ export type HealthProblem = Message<"naradplane.v1.HealthProblem"> & {
  * Use `create(HealthProblemSchema)` to create a new message.
  */
 export const HealthProblemSchema: GenMessage<HealthProblem> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 10);
+  messageDesc(file_naradplane_v1_node_service, 14);
 
 /**
  * FollowReport sums up the partitions of a following topic that a node owns.
@@ -650,10 +894,10 @@ export type FollowReport = Message<"naradplane.v1.FollowReport"> & {
  * Use `create(FollowReportSchema)` to create a new message.
  */
 export const FollowReportSchema: GenMessage<FollowReport> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 11);
+  messageDesc(file_naradplane_v1_node_service, 15);
 
 /**
- * LostPeer is an agent that another one can't reach.
+ * LostPeer is an agent that the reporting agent cannot reach.
  *
  * @generated from message naradplane.v1.LostPeer
  */
@@ -674,7 +918,7 @@ export type LostPeer = Message<"naradplane.v1.LostPeer"> & {
  * Use `create(LostPeerSchema)` to create a new message.
  */
 export const LostPeerSchema: GenMessage<LostPeer> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 12);
+  messageDesc(file_naradplane_v1_node_service, 16);
 
 /**
  * PartitionProblem is what keeps a node from serving a partition.
@@ -698,10 +942,10 @@ export type PartitionProblem = Message<"naradplane.v1.PartitionProblem"> & {
  * Use `create(PartitionProblemSchema)` to create a new message.
  */
 export const PartitionProblemSchema: GenMessage<PartitionProblem> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 13);
+  messageDesc(file_naradplane_v1_node_service, 17);
 
 /**
- * HeartbeatResponse grants a lease. It counts from when the request was sent.
+ * HeartbeatResponse grants a lease, measured from when the request was sent.
  *
  * @generated from message naradplane.v1.HeartbeatResponse
  */
@@ -745,6 +989,13 @@ export type HeartbeatResponse = Message<"naradplane.v1.HeartbeatResponse"> & {
    * @generated from field: uint64 access_version = 6;
    */
   accessVersion: bigint;
+
+  /**
+   * The deletions were not recorded: send them again.
+   *
+   * @generated from field: bool resend_deletions = 80;
+   */
+  resendDeletions: boolean;
 };
 
 /**
@@ -752,7 +1003,7 @@ export type HeartbeatResponse = Message<"naradplane.v1.HeartbeatResponse"> & {
  * Use `create(HeartbeatResponseSchema)` to create a new message.
  */
 export const HeartbeatResponseSchema: GenMessage<HeartbeatResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 14);
+  messageDesc(file_naradplane_v1_node_service, 18);
 
 /**
  * MoveOrder is an operator's instruction to the destination of a move.
@@ -804,7 +1055,7 @@ export type MoveOrder = Message<"naradplane.v1.MoveOrder"> & {
  * Use `create(MoveOrderSchema)` to create a new message.
  */
 export const MoveOrderSchema: GenMessage<MoveOrder> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 15);
+  messageDesc(file_naradplane_v1_node_service, 19);
 
 /**
  * WatchNodeRequest opens a stream.
@@ -830,7 +1081,7 @@ export type WatchNodeRequest = Message<"naradplane.v1.WatchNodeRequest"> & {
  * Use `create(WatchNodeRequestSchema)` to create a new message.
  */
 export const WatchNodeRequestSchema: GenMessage<WatchNodeRequest> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 16);
+  messageDesc(file_naradplane_v1_node_service, 20);
 
 /**
  * WatchNodeResponse is one event.
@@ -882,7 +1133,7 @@ export type WatchNodeResponse = Message<"naradplane.v1.WatchNodeResponse"> & {
  * Use `create(WatchNodeResponseSchema)` to create a new message.
  */
 export const WatchNodeResponseSchema: GenMessage<WatchNodeResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 17);
+  messageDesc(file_naradplane_v1_node_service, 21);
 
 /**
  * WatchRoutesRequest opens a stream.
@@ -910,7 +1161,7 @@ export type WatchRoutesRequest = Message<"naradplane.v1.WatchRoutesRequest"> & {
  * Use `create(WatchRoutesRequestSchema)` to create a new message.
  */
 export const WatchRoutesRequestSchema: GenMessage<WatchRoutesRequest> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 18);
+  messageDesc(file_naradplane_v1_node_service, 22);
 
 /**
  * WatchRoutesResponse is one event.
@@ -962,7 +1213,7 @@ export type WatchRoutesResponse = Message<"naradplane.v1.WatchRoutesResponse"> &
  * Use `create(WatchRoutesResponseSchema)` to create a new message.
  */
 export const WatchRoutesResponseSchema: GenMessage<WatchRoutesResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 19);
+  messageDesc(file_naradplane_v1_node_service, 23);
 
 /**
  * Snapshot is a part of the state at one revision. The first part replaces what the watcher has.
@@ -991,7 +1242,7 @@ export type Snapshot = Message<"naradplane.v1.Snapshot"> & {
  * Use `create(SnapshotSchema)` to create a new message.
  */
 export const SnapshotSchema: GenMessage<Snapshot> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 20);
+  messageDesc(file_naradplane_v1_node_service, 24);
 
 /**
  * Delta is all changes of one revision.
@@ -1010,7 +1261,7 @@ export type Delta = Message<"naradplane.v1.Delta"> & {
  * Use `create(DeltaSchema)` to create a new message.
  */
 export const DeltaSchema: GenMessage<Delta> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 21);
+  messageDesc(file_naradplane_v1_node_service, 25);
 
 /**
  * Progress advances the stream's revision without changes.
@@ -1025,7 +1276,7 @@ export type Progress = Message<"naradplane.v1.Progress"> & {
  * Use `create(ProgressSchema)` to create a new message.
  */
 export const ProgressSchema: GenMessage<Progress> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 22);
+  messageDesc(file_naradplane_v1_node_service, 26);
 
 /**
  * GetAssignmentRequest names a partition and, optionally, a move of it.
@@ -1056,7 +1307,7 @@ export type GetAssignmentRequest = Message<"naradplane.v1.GetAssignmentRequest">
  * Use `create(GetAssignmentRequestSchema)` to create a new message.
  */
 export const GetAssignmentRequestSchema: GenMessage<GetAssignmentRequest> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 23);
+  messageDesc(file_naradplane_v1_node_service, 27);
 
 /**
  * GetAssignmentResponse is linearizable.
@@ -1115,6 +1366,20 @@ export type GetAssignmentResponse = Message<"naradplane.v1.GetAssignmentResponse
    * @generated from field: bool owner_damaged = 31;
    */
   ownerDamaged: boolean;
+
+  /**
+   * The cluster that answers. Empty from older controllers.
+   *
+   * @generated from field: string cluster_id = 50;
+   */
+  clusterId: string;
+
+  /**
+   * Why the topic does not exist. Absent if it exists, and from older controllers.
+   *
+   * @generated from field: naradplane.v1.TopicAbsence absence = 51;
+   */
+  absence?: TopicAbsence | undefined;
 };
 
 /**
@@ -1122,7 +1387,43 @@ export type GetAssignmentResponse = Message<"naradplane.v1.GetAssignmentResponse
  * Use `create(GetAssignmentResponseSchema)` to create a new message.
  */
 export const GetAssignmentResponseSchema: GenMessage<GetAssignmentResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 24);
+  messageDesc(file_naradplane_v1_node_service, 28);
+
+/**
+ * TopicAbsence is what the controllers know about a topic that does not exist.
+ *
+ * @generated from message naradplane.v1.TopicAbsence
+ */
+export type TopicAbsence = Message<"naradplane.v1.TopicAbsence"> & {
+  /**
+   * @generated from field: naradplane.v1.TopicFate fate = 1;
+   */
+  fate: TopicFate;
+
+  /**
+   * The topic's name and creation time, and the revision that removed it. Set only if the removal is recorded.
+   *
+   * @generated from field: string name = 2;
+   */
+  name: string;
+
+  /**
+   * @generated from field: google.protobuf.Timestamp created_at = 3;
+   */
+  createdAt?: Timestamp | undefined;
+
+  /**
+   * @generated from field: uint64 revision = 4;
+   */
+  revision: bigint;
+};
+
+/**
+ * Describes the message naradplane.v1.TopicAbsence.
+ * Use `create(TopicAbsenceSchema)` to create a new message.
+ */
+export const TopicAbsenceSchema: GenMessage<TopicAbsence> = /*@__PURE__*/
+  messageDesc(file_naradplane_v1_node_service, 29);
 
 /**
  * GrantHandoffRequest comes from the source.
@@ -1168,7 +1469,7 @@ export type GrantHandoffRequest = Message<"naradplane.v1.GrantHandoffRequest"> &
  * Use `create(GrantHandoffRequestSchema)` to create a new message.
  */
 export const GrantHandoffRequestSchema: GenMessage<GrantHandoffRequest> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 25);
+  messageDesc(file_naradplane_v1_node_service, 30);
 
 /**
  * GrantHandoffResponse answers GrantHandoff.
@@ -1197,7 +1498,7 @@ export type GrantHandoffResponse = Message<"naradplane.v1.GrantHandoffResponse">
  * Use `create(GrantHandoffResponseSchema)` to create a new message.
  */
 export const GrantHandoffResponseSchema: GenMessage<GrantHandoffResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 26);
+  messageDesc(file_naradplane_v1_node_service, 31);
 
 /**
  * RevokeHandoffRequest comes from the source or the destination.
@@ -1245,7 +1546,7 @@ export type RevokeHandoffRequest = Message<"naradplane.v1.RevokeHandoffRequest">
  * Use `create(RevokeHandoffRequestSchema)` to create a new message.
  */
 export const RevokeHandoffRequestSchema: GenMessage<RevokeHandoffRequest> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 27);
+  messageDesc(file_naradplane_v1_node_service, 32);
 
 /**
  * A destination's report that it could not start the service, and has stopped and fenced its copy.
@@ -1287,7 +1588,7 @@ export type OpenFailure = Message<"naradplane.v1.OpenFailure"> & {
  * Use `create(OpenFailureSchema)` to create a new message.
  */
 export const OpenFailureSchema: GenMessage<OpenFailure> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 28);
+  messageDesc(file_naradplane_v1_node_service, 33);
 
 /**
  * RevokeHandoffResponse is definitive: unless the handoff has already flipped, it never will.
@@ -1327,7 +1628,7 @@ export type RevokeHandoffResponse = Message<"naradplane.v1.RevokeHandoffResponse
  * Use `create(RevokeHandoffResponseSchema)` to create a new message.
  */
 export const RevokeHandoffResponseSchema: GenMessage<RevokeHandoffResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 29);
+  messageDesc(file_naradplane_v1_node_service, 34);
 
 /**
  * CompleteMoveRequest comes from the destination.
@@ -1368,7 +1669,7 @@ export type CompleteMoveRequest = Message<"naradplane.v1.CompleteMoveRequest"> &
  * Use `create(CompleteMoveRequestSchema)` to create a new message.
  */
 export const CompleteMoveRequestSchema: GenMessage<CompleteMoveRequest> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 30);
+  messageDesc(file_naradplane_v1_node_service, 35);
 
 /**
  * CompleteMoveResponse answers CompleteMove.
@@ -1392,7 +1693,7 @@ export type CompleteMoveResponse = Message<"naradplane.v1.CompleteMoveResponse">
  * Use `create(CompleteMoveResponseSchema)` to create a new message.
  */
 export const CompleteMoveResponseSchema: GenMessage<CompleteMoveResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 31);
+  messageDesc(file_naradplane_v1_node_service, 36);
 
 /**
  * ForceCompleteMoveRequest comes from the destination of a move whose source is dead.
@@ -1449,7 +1750,7 @@ export type ForceCompleteMoveRequest = Message<"naradplane.v1.ForceCompleteMoveR
  * Use `create(ForceCompleteMoveRequestSchema)` to create a new message.
  */
 export const ForceCompleteMoveRequestSchema: GenMessage<ForceCompleteMoveRequest> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 32);
+  messageDesc(file_naradplane_v1_node_service, 37);
 
 /**
  * ForceCompleteMoveResponse answers ForceCompleteMove.
@@ -1473,7 +1774,7 @@ export type ForceCompleteMoveResponse = Message<"naradplane.v1.ForceCompleteMove
  * Use `create(ForceCompleteMoveResponseSchema)` to create a new message.
  */
 export const ForceCompleteMoveResponseSchema: GenMessage<ForceCompleteMoveResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 33);
+  messageDesc(file_naradplane_v1_node_service, 38);
 
 /**
  * ReportOpenedRequest comes from the owner.
@@ -1523,7 +1824,7 @@ export type ReportOpenedRequest = Message<"naradplane.v1.ReportOpenedRequest"> &
  * Use `create(ReportOpenedRequestSchema)` to create a new message.
  */
 export const ReportOpenedRequestSchema: GenMessage<ReportOpenedRequest> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 34);
+  messageDesc(file_naradplane_v1_node_service, 39);
 
 /**
  * ReportOpenedResponse answers ReportOpened.
@@ -1542,7 +1843,7 @@ export type ReportOpenedResponse = Message<"naradplane.v1.ReportOpenedResponse">
  * Use `create(ReportOpenedResponseSchema)` to create a new message.
  */
 export const ReportOpenedResponseSchema: GenMessage<ReportOpenedResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 35);
+  messageDesc(file_naradplane_v1_node_service, 40);
 
 /**
  * ReportReclaimedRequest comes from the source.
@@ -1576,7 +1877,7 @@ export type ReportReclaimedRequest = Message<"naradplane.v1.ReportReclaimedReque
  * Use `create(ReportReclaimedRequestSchema)` to create a new message.
  */
 export const ReportReclaimedRequestSchema: GenMessage<ReportReclaimedRequest> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 36);
+  messageDesc(file_naradplane_v1_node_service, 41);
 
 /**
  * ReportReclaimedResponse answers ReportReclaimed.
@@ -1595,7 +1896,7 @@ export type ReportReclaimedResponse = Message<"naradplane.v1.ReportReclaimedResp
  * Use `create(ReportReclaimedResponseSchema)` to create a new message.
  */
 export const ReportReclaimedResponseSchema: GenMessage<ReportReclaimedResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 37);
+  messageDesc(file_naradplane_v1_node_service, 42);
 
 /**
  * MoveState is the state of one move, from a linearizable read.
@@ -1637,6 +1938,47 @@ export enum MoveState {
  */
 export const MoveStateSchema: GenEnum<MoveState> = /*@__PURE__*/
   enumDesc(file_naradplane_v1_node_service, 0);
+
+/**
+ * TopicFate says whether the data of a topic that does not exist may be deleted.
+ *
+ * @generated from enum naradplane.v1.TopicFate
+ */
+export enum TopicFate {
+  /**
+   * Nothing is recorded. The data is kept.
+   *
+   * @generated from enum value: TOPIC_FATE_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED = 0,
+
+  /**
+   * The deletion is recorded.
+   *
+   * @generated from enum value: TOPIC_FATE_DELETED = 1;
+   */
+  DELETED = 1,
+
+  /**
+   * The release is recorded. The data is kept.
+   *
+   * @generated from enum value: TOPIC_FATE_RELEASED = 2;
+   */
+  RELEASED = 2,
+
+  /**
+   * The topic predates the recording of deletions, and the cluster was never restored.
+   *
+   * @generated from enum value: TOPIC_FATE_PRESUMED_DELETED = 3;
+   */
+  PRESUMED_DELETED = 3,
+}
+
+/**
+ * Describes the enum naradplane.v1.TopicFate.
+ */
+export const TopicFateSchema: GenEnum<TopicFate> = /*@__PURE__*/
+  enumDesc(file_naradplane_v1_node_service, 1);
 
 /**
  * NodeService is called by agents. Every controller serves it, and forwards mutations and heartbeats to the

@@ -362,7 +362,7 @@ export const TopicService: GenService<{
     output: typeof CreateTopicResponseSchema;
   },
   /**
-   * ListTopics is linearizable; ordered by name.
+   * ListTopics lists topics in name order. The read is linearizable.
    *
    * @generated from rpc naradplane.v1.TopicService.ListTopics
    */
@@ -372,7 +372,7 @@ export const TopicService: GenService<{
     output: typeof ListTopicsResponseSchema;
   },
   /**
-   * DescribeTopic is linearizable.
+   * DescribeTopic returns a topic and its assignments. The read is linearizable.
    *
    * @generated from rpc naradplane.v1.TopicService.DescribeTopic
    */
