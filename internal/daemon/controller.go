@@ -102,6 +102,17 @@ func (n *controllerNode) addresses() (all []string) {
 	return all
 }
 
+// addressesFor returns the controllers' addresses that a dialled daemon is told. A node that has not reported since a
+// restore is told none: its own cluster may be alive, and an agent that joins a restore never returns.
+func (n *controllerNode) addressesFor(d controller.Daemon) []string {
+	var node cluster.Node
+	n.machine.Read(func(r fsm.Reader) { node, _ = r.Node(d.Node) })
+	if node.Unclaimed {
+		return nil
+	}
+	return n.addresses()
+}
+
 // recorded returns a controller's address in the replicated state.
 func (n *controllerNode) recorded(id consensus.ID) string {
 	for _, c := range fsm.Get(n.machine, fsm.Reader.Controllers) {
@@ -224,7 +235,7 @@ func (n *controllerNode) assemble(backend runningBackend) (*controller.Controlle
 	cfg.Meter = n.meter
 	cfg.Version = buildinfo.Version
 	cfg.Certificate = n.creds.PeerCertificate
-	cfg.Dial = dialer(n.creds, n.addresses)
+	cfg.Dial = dialer(n.creds, n.addressesFor)
 	cfg.CheckDiskSpace = n.disk.Check
 	cfg.DiskHealth = n.health.Report
 	cfg.Ask = func(ctx context.Context, address string) (*planev1.GetControllerStateResponse, error) {

@@ -24,9 +24,9 @@ import (
 const controllersHeader = "Naradplane-Controllers"
 
 // dialer returns a probe that calls a daemon at its advertised address as a peer would: on a new connection,
-// with mutual TLS. controllers returns the current controller addresses.
+// with mutual TLS. controllers returns the controller addresses to send.
 func dialer(
-	creds *mtls.Credentials, controllers func() []string,
+	creds *mtls.Credentials, controllers func(controller.Daemon) []string,
 ) func(context.Context, controller.Daemon) (time.Time, error) {
 	transport := dial.HTTP1(creds.Client(), 2*time.Second, 0)
 	transport.DisableKeepAlives = true
@@ -38,7 +38,7 @@ func dialer(
 		if err != nil {
 			return time.Time{}, err
 		}
-		req.Header.Set(controllersHeader, strings.Join(controllers(), ","))
+		req.Header.Set(controllersHeader, strings.Join(controllers(d), ","))
 		resp, err := client.Do(req)
 		if err != nil {
 			if bad, ok := errors.AsType[*tls.CertificateVerificationError](err); ok &&
