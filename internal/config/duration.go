@@ -28,8 +28,9 @@ func expandDays(text string) string {
 var (
 	// durationTerms matches numbers with units. A space may separate them, but may not split a number or a unit.
 	durationTerms = regexp.MustCompile(`^[+-]? ?([0-9.,]+ ?\pL+ ?)*[0-9.,]*$`)
-	// capitalM matches a final M, which means months to many people unless hours precede it.
-	capitalM = regexp.MustCompile(`^[^hH]*M$`)
+	// capitalM matches an M that many people mean as months: no hours precede it, and it is last or is followed by
+	// hours, days or weeks.
+	capitalM = regexp.MustCompile(`^[^hH]*M($| ?[0-9.].*[hHdDwW])`)
 )
 
 // compactDuration removes the spaces from a duration and converts its units to lower case.

@@ -12,13 +12,15 @@ import (
 func TestDurationsAreNotMisread(t *testing.T) {
 	for text, want := range map[string]time.Duration{
 		"1h 30m": 90 * time.Minute, "1 h 30 m": 90 * time.Minute, "1H30M": 90 * time.Minute, "7D": 168 * time.Hour,
-		"250MS": 250 * time.Millisecond, "5\u00a0s": 5 * time.Second, "0.0s": 0,
+		"250MS": 250 * time.Millisecond, "5\u00a0s": 5 * time.Second, "0.0s": 0, "1M30S": 90 * time.Second,
 	} {
 		if got, err := ParseDuration(text); err != nil || got != want {
 			t.Errorf("%q: got %s, %v", text, got, err)
 		}
 	}
-	for _, text := range []string{"1 30m", "1h 3 0m", "1m s", "1 .5h", "1. 5h", "0 0", "1M", "1d 6M", "0.1ns"} {
+	for _, text := range []string{
+		"1 30m", "1h 3 0m", "1m s", "1 .5h", "1. 5h", "0 0", "1M", "1d 6M", "6M 2w", "1M15D", "1 M 12 h", "0.1ns",
+	} {
 		if got, err := ParseDuration(text); err == nil {
 			t.Errorf("%q was accepted as %s", text, got)
 		}
