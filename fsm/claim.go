@@ -320,6 +320,10 @@ func (st *state) settlePartition(c *storagev1.SettlePartition, a cluster.Assignm
 		after := stable(a)
 		after.Owner, after.OwnerEpoch, after.Opened, after.Unconfirmed, after.Fresh = id, after.Epoch, true, false, 0
 		st.putAssignment(after)
+		for _, c := range st.claimsOf(p) {
+			st.supersede(c, after, cluster.OutcomeForced)
+			st.dropClaim(c)
+		}
 		return Result{Assignment: &after}
 	}
 	if r == nil {
@@ -339,7 +343,8 @@ func (st *state) settlePartition(c *storagev1.SettlePartition, a cluster.Assignm
 	return Result{Assignment: &after}
 }
 
-// lacksCopies reports whether all nodes have reported since the restore, and none has a copy of a log's partition.
+// lacksCopies reports whether all nodes have reported since the restore, and none has an active copy of a log's
+// partition.
 func (st *state) lacksCopies(p cluster.PartitionID) bool {
-	return st.level >= 4 && st.topics[p.Topic].Store == "" && !st.awaitsClaims() && len(st.claims[p]) == 0
+	return st.level >= 4 && st.topics[p.Topic].Store == "" && !st.awaitsClaims() && st.newestActiveClaim(p) == nil
 }

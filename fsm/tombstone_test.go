@@ -123,3 +123,25 @@ func TestRestoresNeverShareRevisions(t *testing.T) {
 		}
 	}
 }
+
+// The partition's owner is lost, and only the quarantined source of an earlier move is left.
+func TestPartitionWithOnlyAQuarantinedCopyCanBeSettled(t *testing.T) {
+	s := scripted(t, "register id=a store=sa inc=5", "register id=b store=sb inc=5", "create name=t owners=a",
+		"opened p=t/0 node=a epoch=1")
+	s.takes(&storagev1.RaiseLevel{Level: 4})
+	topic := s.topic("t")
+	r := imported(t, s.backup())
+	settle := &storagev1.SettlePartition{Partition: &storagev1.PartitionRef{TopicId: topic}, NodeId: "a"}
+	r.claim(topic, "a", fmt.Sprintf("-0 %d 700:lost", topic))
+	if do(t, r.m, Command(settle)).Err == nil {
+		t.Fatal("settled before b has reported")
+	}
+	r.claim(topic, "b")
+	r.takes(settle)
+	if _, a := r.partition("t/0"); a.Unconfirmed || a.Fresh != 0 || !a.Opened {
+		t.Errorf("got %+v, want an owner that reports the missing copy", a)
+	}
+	if o := r.outcome(topic, 0, 700); o.Kind != cluster.OutcomeForced || o.Opened {
+		t.Errorf("the old copy's move ended as %+v, want a salvage after the repair", o)
+	}
+}
