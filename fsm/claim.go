@@ -161,6 +161,7 @@ func (st *state) claim(r *storagev1.ClaimRecord) {
 		}
 		return
 	}
+	r.Active = r.GetActive() || st.awaitsOpening(r)
 	if !a.Unconfirmed && !st.reopenConflict(a, r) {
 		if cluster.NodeID(r.GetNodeId()) != a.Owner || !r.GetActive() {
 			st.supersede(r, a, cluster.OutcomeForced)
@@ -258,6 +259,7 @@ func (st *state) confirm(a cluster.Assignment, owner cluster.NodeID, top *storag
 		after.Fresh = uint64(a.Partition.Topic)
 	}
 	st.putAssignment(after)
+	st.dropUndoneFlips(a.Partition, top)
 	for _, c := range st.claimsOf(a.Partition) {
 		if c != top {
 			kind := cluster.OutcomeForced
@@ -347,4 +349,27 @@ func (st *state) settlePartition(c *storagev1.SettlePartition, a cluster.Assignm
 // partition.
 func (st *state) lacksCopies(p cluster.PartitionID) bool {
 	return st.level >= 4 && st.topics[p.Topic].Store == "" && !st.awaitsClaims() && st.newestActiveClaim(p) == nil
+}
+
+// awaitsOpening reports whether a claimed log has flipped according to the backup, although its node had not learned
+// that yet. The node will find the outcome and open the copy, so it must count as active.
+func (st *state) awaitsOpening(r *storagev1.ClaimRecord) bool {
+	p := claimedPartition(r)
+	o, ok := st.outcomes[outcomeKey{p, cluster.MoveID(r.GetIdentity())}]
+	return st.level >= 4 && st.topics[p.Topic].Store == "" && len(r.GetMarkers()) == 0 &&
+		ok && o.Kind != cluster.OutcomeCancelled && !o.Opened && string(o.Destination) == r.GetNodeId()
+}
+
+// dropUndoneFlips removes the backup's outcomes that took a log away from the copy that has just been confirmed. Its
+// node would otherwise never open it. top may be nil.
+func (st *state) dropUndoneFlips(p cluster.PartitionID, top *storagev1.ClaimRecord) {
+	if st.level < 4 || st.topics[p.Topic].Store != "" {
+		return
+	}
+	for _, m := range top.GetMarkers() {
+		o, ok := st.outcomes[outcomeKey{p, cluster.MoveID(m.GetMoveId())}]
+		if ok && o.Kind != cluster.OutcomeCancelled {
+			st.dropOutcome(o)
+		}
+	}
 }

@@ -115,6 +115,8 @@ func (r *Reclaimer) step(ctx context.Context, m Marker) (time.Duration, error) {
 		return r.flipped(ctx, m, v)
 	case v.Outcome != nil && v.Outcome.Reverted() && v.Outcome.Epoch == v.Assignment.OwnerEpoch:
 		return r.reinstate(m)
+	case v.Forgotten() && r.undoneByRestore(m, *v.Assignment):
+		return r.reinstate(m)
 	case v.Forgotten() && m.Salvaged:
 		return r.finish(ctx, m, false)
 	case !v.Current && !r.holds(m):
@@ -431,4 +433,11 @@ func (r *Reclaimer) fetchPromotion(ctx context.Context, m Marker, owner cluster.
 func (s *Source) Update(m Marker) error {
 	s.remember(m)
 	return s.saveMarker(m)
+}
+
+// undoneByRestore reports whether restored controllers, which never knew the marker's move, have confirmed the marked
+// copy as the owner's. That happens if the destination reported its copy just before it learned of the flip.
+func (r *Reclaimer) undoneByRestore(m Marker, a cluster.Assignment) bool {
+	c, ok, err := r.copyOf(m)
+	return err == nil && ok && c.Place == store.Active && a.Owner == r.ID && !a.Opened && a.Fresh == 0
 }
