@@ -29,6 +29,10 @@ const whyMoved = "naradctl-plane adopted the directory that was here. It is on a
 	"see `naradctl-plane topic list` and `cluster events`. This file prevents the service from starting empty. " +
 	"Remove it once nothing starts the service on this host."
 
+// deletingSuffix marks fenced files whose deletion has begun. Whatever has that name is erased, so it must not be one
+// that an operator would give to a copy, such as ".old".
+const deletingSuffix = ".being-deleted-by-naradctl-plane"
+
 // removeAdopted atomically removes the fenced files of an adopted copy and leaves a notice at the original path. The
 // path alone does not prove that the files still belong to the copy: an operator may have restored them, started a
 // service on them, or adopted them again.
@@ -47,11 +51,13 @@ func (s *Store) removeAdopted(r record) error {
 	if err != nil {
 		return err
 	}
-	old := at.away + ".old"
+	old := at.away + deletingSuffix
 	if err := destroy.Trash(at.away, old, deletedCopy); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if err := syncDir(filepath.Dir(old)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := syncDir(filepath.Dir(old)); errors.Is(err, fs.ErrNotExist) {
+		return nil // an operator has removed the parent directory, so there is no place for a notice
+	} else if err != nil {
 		return err
 	}
 	return errors.Join(at.writeNotice(whyMoved), destroy.RemoveAll(old, deletedCopy))

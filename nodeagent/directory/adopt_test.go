@@ -99,7 +99,7 @@ func TestAnAdoptedDirectorySurvivesEachStep(t *testing.T) {
 
 	// Simulate a crash during a deletion, after the files were renamed and before the record was removed.
 	must(t, s.Close(part))
-	must(t, os.Rename(dir+".away", dir+".away.old"))
+	must(t, os.Rename(dir+".away", dir+".away"+deletingSuffix))
 	s = adopting(t, s.opts.Dir, dir, n)
 	if err := s.Open(part, 2); err == nil {
 		t.Error("a removed copy was opened")

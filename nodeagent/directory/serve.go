@@ -70,6 +70,9 @@ func (s *Store) serve(sl *slot, r record) error {
 	if r.Released || r.Stranded != nil {
 		return nil
 	}
+	if err := s.clearVacated(sl, r); err != nil {
+		return err
+	}
 	if err := s.files(sl, r).unfence(); err != nil {
 		return err
 	}
@@ -136,23 +139,30 @@ func (s *Store) closeLocked(sl *slot) (err error) {
 	}
 	sl.begin(&sl.view.closing)
 	defer func() { sl.finish(&sl.view.closing, err) }()
-	ctx, cancel := s.driverContext()
-	defer cancel()
-	if !s.names.heldByOther(r.Name, sl.p) {
-		if err := s.exposeIfServed(s.files(sl, *r)); err != nil {
+	if !s.vacated(sl, *r) {
+		if err := s.stopAndFence(sl, *r); err != nil {
 			return fmt.Errorf("close partition %s: %w", sl.p, err)
 		}
-		if err := s.opts.Driver.Close(ctx, s.partition(sl, *r)); err != nil {
-			return fmt.Errorf("close partition %s: %w", sl.p, err)
-		}
-	}
-	if err := s.fenceAndVerify(ctx, sl, *r, whyClosed); err != nil {
-		return fmt.Errorf("close partition %s: %w", sl.p, err)
+		s.markVacated(sl, *r)
 	}
 	s.names.release(r.Name, sl.p)
 	sl.setOpen(false, nil)
 	sl.listing = listing{} // free the listing, which grows with the number of files
 	return nil
+}
+
+func (s *Store) stopAndFence(sl *slot, r record) error {
+	ctx, cancel := s.driverContext()
+	defer cancel()
+	if !s.names.heldByOther(r.Name, sl.p) {
+		if err := s.exposeIfServed(s.files(sl, r)); err != nil {
+			return err
+		}
+		if err := s.opts.Driver.Close(ctx, s.partition(sl, r)); err != nil {
+			return err
+		}
+	}
+	return s.fenceAndVerify(ctx, sl, r, whyClosed)
 }
 
 // fenceAndVerify fences the copy's files and verifies that no process can still write to them.

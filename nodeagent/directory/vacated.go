@@ -1,0 +1,54 @@
+package directory
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"go.uber.org/zap"
+
+	"github.com/naradctl/naradctl-plane/internal/destroy"
+)
+
+// The old copy of an adopted directory stays for a day after its move, and the directory's path belongs to the operator
+// again. Closing the copy a second time would fence whatever is at that path by then, such as a new database, and the
+// copy's deletion would erase it. A marker next to the record therefore says that the copy has left the path.
+const vacatedName = "vacated"
+
+func (s *Store) vacatedPath(sl *slot) string { return filepath.Join(s.activeDir(sl.p), vacatedName) }
+
+// vacated reports whether the active copy is a frozen, adopted directory that has been closed and fenced.
+func (s *Store) vacated(sl *slot, r record) bool {
+	if r.Adopted == "" || !r.Frozen {
+		return false
+	}
+	_, err := os.Lstat(s.vacatedPath(sl))
+	return err == nil
+}
+
+// markVacated only logs a failure, because a full disk must not prevent the deletion of the copy.
+func (s *Store) markVacated(sl *slot, r record) {
+	if r.Adopted == "" || !r.Frozen {
+		return
+	}
+	f, err := destroy.Create(s.vacatedPath(sl), 0o600, ownMetadata)
+	if err == nil {
+		err = errors.Join(f.Close(), syncDir(s.activeDir(sl.p)))
+	}
+	if err != nil {
+		s.log.Warn("cannot record that the directory is fenced", zap.String("partition", r.Name), zap.Error(err))
+	}
+}
+
+// clearVacated durably removes the marker. Invariant I1: it must be gone before the service starts again.
+func (s *Store) clearVacated(sl *slot, r record) error {
+	if r.Adopted == "" {
+		return nil
+	}
+	err := destroy.Remove(s.vacatedPath(sl), ownMetadata)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return errors.Join(err, syncDir(s.activeDir(sl.p)))
+}
