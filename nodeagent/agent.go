@@ -518,7 +518,7 @@ func (a *Agent) unknownNode() error {
 }
 
 // empty reports whether the disk holds nothing that is needed: no queued records, and no copy that is quarantined or
-// whose move may not have delivered all of it.
+// whose move may not have delivered all of it. A stalled audit does not count, because the leader lets the node go.
 func (a *Agent) empty() bool {
 	if a.queued() > 0 {
 		return false
@@ -528,23 +528,13 @@ func (a *Agent) empty() bool {
 		return false
 	}
 	for _, c := range copies {
-		if c.Place == store.Quarantined && !a.holds.settled(c) || a.isUnlisted(c) || a.awaitsAudit(c) {
+		// The audit is also open if the move was forced, or if the controllers have lost its outcome.
+		needed := c.Place == store.Quarantined && !a.holds.settled(c) || a.latestMarker(c).Audit.Open()
+		if needed && !a.auditStalled(c) || a.isUnlisted(c) {
 			return false
 		}
 	}
 	return true
-}
-
-// awaitsAudit reports whether the latest outbound move of a copy has not passed its audit. That includes a move that
-// was forced, or whose outcome the controllers have lost.
-func (a *Agent) awaitsAudit(c store.Copy) bool {
-	var latest transfer.Marker
-	for _, m := range a.source.MarkersOf(c.Partition) {
-		if m.Identity == c.Identity && m.MoveID > latest.MoveID {
-			latest = m
-		}
-	}
-	return c.Place != store.Staged && latest.Audit.Open()
 }
 
 // orders forwards operators' orders (promote, interrupt, retry) to inbound moves, skipping repeated ones.

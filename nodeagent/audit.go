@@ -57,14 +57,62 @@ func AuditReport(audits []transfer.OpenAudit) *planev1.AuditReport {
 	return report
 }
 
-// auditReport reads the markers at the time of the heartbeat, so that a drain cannot overlook a recent flip.
-func (a *Agent) auditReport() *planev1.AuditReport {
-	report := AuditReport(a.reclaimer.OpenAudits())
-	for _, problem := range report.Problems {
+// reportAudits adds the open audits to a heartbeat. It reads the markers now, so that a drain cannot overlook a recent
+// flip.
+func (a *Agent) reportAudits(req *planev1.HeartbeatRequest) {
+	audits := a.reclaimer.OpenAudits()
+	req.Audits = AuditReport(audits)
+	for _, problem := range req.Audits.Problems {
 		p := wire.PartitionFromProto(problem.GetPartition())
 		problem.Directory = a.reporter.retainedDirectory(p, store.Identity(problem.GetIdentity()))
 	}
-	return report
+	var unaudited []string
+	for _, audit := range audits {
+		if m := audit.Marker; audit.Stalled != "" {
+			if dir := a.reporter.retainedDirectory(m.Partition, m.Identity); dir != "" {
+				unaudited = append(unaudited, dir+cluster.UnauditedCopySuffix)
+			}
+		}
+	}
+	retained := slices.Concat(unaudited, req.RetainedCopies)
+	req.RetainedCopies = retained[:min(len(retained), copiesPerHeartbeat)]
+}
+
+// auditStalled reports whether the audit of a copy's latest outbound move has stalled. A drain leaves such a copy on
+// the host.
+func (a *Agent) auditStalled(c store.Copy) bool {
+	m := a.latestMarker(c)
+	return m.Audit == cluster.AuditPending && a.reclaimer.StalledAudit(m) != ""
+}
+
+// drainLeaves reports whether a drain may leave a quarantined copy on the host.
+func (a *Agent) drainLeaves(c store.Copy) bool {
+	if a.auditStalled(c) {
+		_, move := a.lastOutboundMove(c)
+		return move != nil && move.Kind == cluster.OutcomeFlipped
+	}
+	return a.holds.settled(c)
+}
+
+// latestMarker returns the marker of a copy's latest outbound move, or the zero value.
+func (a *Agent) latestMarker(c store.Copy) (latest transfer.Marker) {
+	for _, m := range a.source.MarkersOf(c.Partition) {
+		if c.Place != store.Staged && m.Identity == c.Identity && m.MoveID > latest.MoveID {
+			latest = m
+		}
+	}
+	return latest
+}
+
+// UnauditedCopies returns the directories of the copies whose audits have stalled. They may hold the only intact data.
+func (a *Agent) UnauditedCopies() (dirs []string) {
+	copies, _ := a.store.Copies() // the stores list them from memory
+	for _, c := range copies {
+		if a.auditStalled(c) {
+			dirs = append(dirs, oneLine(a.store.Where(c)))
+		}
+	}
+	return dirs
 }
 
 // copyKey identifies a copy on this node.
@@ -73,15 +121,16 @@ type copyKey struct {
 	identity  store.Identity
 }
 
-// auditedDirectories locates the copies of failed and stalled audits. It may block on a disk, unlike a heartbeat.
+// auditedDirectories locates the copies of open audits. It may block on a disk, unlike a heartbeat.
 func (a *Agent) auditedDirectories(copies []store.Copy) map[copyKey]string {
 	out := map[copyKey]string{}
-	for _, problem := range AuditReport(a.reclaimer.OpenAudits()).GetProblems() {
-		key := copyKey{wire.PartitionFromProto(problem.GetPartition()), store.Identity(problem.GetIdentity())}
-		for _, c := range copies {
-			if key == (copyKey{c.Partition, c.Identity}) {
-				out[key] = oneLine(a.store.Where(c))
-			}
+	for _, audit := range a.reclaimer.OpenAudits() {
+		out[copyKey{audit.Marker.Partition, audit.Marker.Identity}] = ""
+	}
+	for _, c := range copies {
+		key := copyKey{c.Partition, c.Identity}
+		if _, open := out[key]; open && c.Place != store.Staged {
+			out[key] = oneLine(a.store.Where(c))
 		}
 	}
 	return out

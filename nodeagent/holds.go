@@ -99,10 +99,10 @@ func (h *holds) Hold(c store.Copy) (left time.Duration, evicted string) {
 // settled reports whether a copy waits only for its hold to end. A drain leaves it, and an operator may discard it.
 func (h *holds) settled(c store.Copy) bool { return h.find(c).Settled }
 
-// directories returns where the held copies are.
+// directories returns where the held copies are, except for those that are reported as unaudited.
 func (h *holds) directories(copies []store.Copy) (dirs []string) {
 	for _, c := range copies {
-		if h.find(c).Identity != 0 {
+		if h.find(c).Identity != 0 && !h.a.auditStalled(c) {
 			dirs = append(dirs, strings.ToValidUTF8(h.a.store.Where(c), "?"))
 		}
 	}

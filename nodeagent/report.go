@@ -26,7 +26,7 @@ type measurement struct {
 	owned       int
 	faults      []health.Problem   // detected by the stores
 	down        []health.Problem   // owned and not served
-	audited     map[copyKey]string // directories of failed and stalled audits
+	audited     map[copyKey]string // directories of the copies with open audits
 }
 
 // extent is a copy's size and, while it is open, its high watermark.

@@ -49,7 +49,7 @@ func (a *Agent) report(all bool) *planev1.HeartbeatRequest {
 		n, b := a.plane.Ingress.Depth()
 		req.IngressRecords, req.IngressBytes = n, uint64(b)
 	}
-	req.Audits = a.auditReport()
+	a.reportAudits(req)
 	// A leader of an older release ignores audits, and would remove a node that then refuses to leave.
 	req.IngressClosed, req.ClosedDrainRevision = closed && req.Audits.GetRunning() == 0, uint64(drain)
 	return req
@@ -119,7 +119,7 @@ func (a *Agent) measure() (measurement, error) {
 	m.down = a.partitionsDown(owned, copies)
 	for _, c := range copies {
 		switch {
-		case a.isUnlisted(c), c.Place == store.Quarantined && !a.holds.settled(c):
+		case a.isUnlisted(c), c.Place == store.Quarantined && !a.drainLeaves(c):
 			m.quarantined++
 		case c.Place == store.Active && owned[c.Partition]:
 			m.sizes[c.Partition] = extent{c.Bytes, c.HWM}

@@ -94,7 +94,13 @@ func (t *auditTable) update(m Marker, change func(*auditProgress)) {
 
 // observe notes how the marker's move has ended.
 func (t *auditTable) observe(m Marker, outcome *cluster.Outcome) {
-	t.update(m, func(p *auditProgress) { p.inapplicable = outcome == nil || outcome.Kind != cluster.OutcomeFlipped })
+	t.update(m, func(p *auditProgress) {
+		p.inapplicable = outcome == nil || outcome.Kind != cluster.OutcomeFlipped
+		// A stall outlives only the node's removal, which drops the outcome.
+		if p.inapplicable && outcome != nil {
+			p.failingSince, p.failure = 0, ""
+		}
+	})
 }
 
 func (t *auditTable) ownerBecameDamaged(m Marker, damaged bool) (became bool) {

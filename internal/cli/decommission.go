@@ -176,23 +176,24 @@ func (d *decommission) run(ctx context.Context, in io.Reader) error {
 	})
 }
 
-// printRetained prints the old copies that the removed nodes have left on their hosts.
-func (d *decommission) printRetained(ctx context.Context, w io.Writer) {
+// retained returns one line for each removed node that has left old copies on its host.
+func (d *decommission) retained(ctx context.Context) (lines string) {
 	for _, id := range d.ids {
 		m, err := call(ctx, d.app, clients.ListEvents, &planev1.ListEventsRequest{Node: id})
 		if err != nil {
-			fmt.Fprintf(w, "%s may have left old copies; see: naradctl-plane cluster events --node %[1]s\n", id)
+			lines += fmt.Sprintf("%s may have left old copies; see: naradctl-plane cluster events --node %[1]s\n", id)
 		}
 		for _, e := range slices.Backward(m.GetEvents()) {
 			if e.GetKind() != planev1.EventKind_EVENT_KIND_NODE_REMOVED {
 				continue
 			}
 			if strings.HasPrefix(e.GetResult(), cluster.RetainedCopiesPrefix) {
-				fmt.Fprintf(w, "%s: %s; delete them when you no longer need them\n", id, e.GetResult())
+				lines += fmt.Sprintf("%s: %s; delete them when you no longer need them\n", id, e.GetResult())
 			}
 			break
 		}
 	}
+	return lines
 }
 
 // waitGone waits until all of the nodes have left the cluster.
@@ -230,11 +231,12 @@ func (d *decommission) waitGone(ctx context.Context, names string) error {
 			if len(d.ids) > 1 {
 				verb = "have left"
 			}
-			fmt.Fprintf(w, "%s %s the cluster (%s): the agent exits, and its data may be deleted%s\n",
-				names, verb, time.Since(started).Round(100*time.Millisecond), but)
-			if but != "" { // only a node with stores can hold adopted data
-				d.printRetained(ctx, w)
+			retained := d.retained(ctx)
+			if strings.Contains(retained, cluster.UnauditedCopySuffix) {
+				but += "; keep the copies that were not audited until you have checked the new owners' data"
 			}
+			fmt.Fprintf(w, "%s %s the cluster (%s): the agent exits, and its data may be deleted%s\n%s",
+				names, verb, time.Since(started).Round(100*time.Millisecond), but, retained)
 		})
 	}, func(ctx context.Context) error {
 		why := "interrupted"

@@ -121,7 +121,10 @@ var eventNames = [...]string{
 }
 
 // RetainedCopiesPrefix starts the result of an EventNodeRemoved that lists directories.
-const RetainedCopiesPrefix = "old copies of adopted data remain in "
+const RetainedCopiesPrefix = "old copies remain in "
+
+// UnauditedCopySuffix follows the directory of a retained copy whose audit has stalled.
+const UnauditedCopySuffix = " (not audited)"
 
 // EventKinds returns every kind, in order.
 func EventKinds() []EventKind {

@@ -110,6 +110,36 @@ func TestDrainWaitsForTheAudit(t *testing.T) {
 	e.auditIs(move, planev1.AuditState_AUDIT_STATE_PASSED)
 }
 
+// The audit stalls after a minute. The node must then leave permanently, and name the copy that may be needed.
+func TestDrainLeavesTheCopyOfAStalledAudit(t *testing.T) {
+	e := startWithRecords(t, 2)
+	e.pause()
+	from, to := e.way("orders", 0)
+	source := e.cluster.Process(from)
+	failure := harness.Arm{Point: faults.AuditStarting, Action: "error", Times: 1 << 20}
+	e.must(harness.ArmFault(e.ctx, source, failure))
+	move := e.begin("orders", 0, to)
+	e.moved("orders", 0, to)
+	e.does("cluster", "rebalance", "resume")
+
+	dir := source.Partition(e.assignment("orders", 0).GetPartition().GetTopicId(), 0)
+	out := e.does("cluster", "decommission", from, "--yes", "--wait")
+	if !strings.Contains(out, dir+" (not audited)") {
+		t.Errorf("the output does not name %s: %s", dir, out)
+	}
+	e.until(from+" has exited", func() error {
+		if e.members()[from] != nil {
+			t.Fatal("it has registered again")
+		}
+		return harness.Check(!source.Running(), "it is running")
+	})
+	if log := source.LogTail(4096); !strings.Contains(log, "keep "+dir) {
+		t.Errorf("the agent's last message does not name %s: %s", dir, log)
+	}
+	e.must2(os.Stat(dir))
+	e.auditIs(move, planev1.AuditState_AUDIT_STATE_NOT_AUDITED)
+}
+
 // An operator gives up a damaged record before the audit has run. The source still has it.
 func TestRemedyForAFailedAuditOfALog(t *testing.T) {
 	e := startWithRecords(t, 2)

@@ -38,8 +38,8 @@ func (s status) checkAudits() {
 				s.Name(p), n.ID, problem.GetIdentity())
 			kept := "the source's copy is kept in " + cmp.Or(problem.GetDirectory(), "its store")
 			if !problem.GetFailed() {
-				s.note("warning: %s has stalled and is being retried: %s; %s until the audit passes, or until %q",
-					subject, problem.GetDetail(), kept, discard)
+				s.note("warning: %s has stalled and is being retried: %s; %s until the audit passes; "+
+					"while the owner serves, %q deletes it", subject, problem.GetDetail(), kept, discard)
 				continue
 			}
 			unlisted--
