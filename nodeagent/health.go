@@ -123,6 +123,12 @@ func (a *Agent) partitionsDown(owned map[cluster.PartitionID]bool, copies []stor
 			add(p, health.Frozen, "writes are stopped for a move")
 		}
 	}
+	a.mu.Lock()
+	// After a restore the agent opens nothing that awaits confirmation, and the controllers report that.
+	maps.DeleteFunc(closed, func(p cluster.PartitionID, _ bool) bool {
+		return a.mu.view.Assignments[p].Unconfirmed && lastError[p] == ""
+	})
+	a.mu.Unlock()
 	for p := range closed {
 		if lastError[p] != "" {
 			add(p, health.OpenFailed, "")

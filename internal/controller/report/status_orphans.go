@@ -22,9 +22,14 @@ func (s status) checkOrphans(n cluster.Node, r *planev1.HeartbeatRequest) {
 		kept := fmt.Sprintf("node %s keeps %s of %s in %s: %s", n.ID, humanize.IBytes(c.GetBytes()), name,
 			c.GetDirectory(), c.GetReason())
 		var f *planev1.StatusFinding
-		if o.GetReleased() {
+		switch topic := c.GetPartition().GetTopic(); {
+		case o.GetReleased():
 			f = s.note("%s; this copy is outdated, and \"%s\" deletes it", kept, next)
-		} else {
+		case s.lostItsName(c):
+			f = s.add(degraded, causeOrphaned, "naradctl-plane topic describe "+topic, "%s; its service may be "+
+				"running, but another topic is named %s: delete or release that topic, save a snapshot, and restore it",
+				kept, topic)
+		default:
 			f = s.add(degraded, causeOrphaned, next, "%s; start any node that has not reported since a restore, "+
 				"and discard the data only if the topic was deleted", kept)
 		}
@@ -34,6 +39,20 @@ func (s status) checkOrphans(n cluster.Node, r *planev1.HeartbeatRequest) {
 		s.note("node %s keeps %s of topics that do not exist (see: %s)", n.ID,
 			english.Plural(more, "more copy", "more copies"), nextCopies)
 	}
+}
+
+// lostItsName reports whether an orphan is an active copy whose topic a restore could not recover, because another
+// topic has its name. Quarantined copies have a time, and the identity of a queue precedes its topic's ID.
+func (s status) lostItsName(c *planev1.SetAsideCopy) bool {
+	if c.GetSince() != nil || c.GetIdentity() < c.GetPartition().GetTopicId() {
+		return false
+	}
+	for _, t := range s.Topics {
+		if t.Name == c.GetPartition().GetTopic() {
+			return true
+		}
+	}
+	return false
 }
 
 // checkRetention reports a node that expires records although it cannot confirm their retention.

@@ -1,0 +1,36 @@
+package report
+
+import (
+	"strings"
+	"testing"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/controller/snapshot"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+func TestStatusDoesNotAdviseDiscardingAServiceThatLostItsName(t *testing.T) {
+	state := snapshot.State{Topics: map[cluster.TopicID]cluster.Topic{12: {ID: 12, Name: "db"}}}
+	for what, tc := range map[string]struct {
+		topic    string
+		identity uint64
+		since    *timestamppb.Timestamp
+		want     string
+	}{
+		"an active copy":     {"db", 22, nil, "topic describe db"},
+		"a quarantined copy": {"db", 22, timestamppb.Now(), "discard db/0"},
+		"a queue":            {"db", 1, nil, "discard db/0"},
+		"an unused name":     {"other", 22, nil, "discard other/0"},
+	} {
+		s := status{StatusInput{Cluster: &snapshot.Cluster{State: state}}, &planev1.GetClusterStatusResponse{}}
+		c := &planev1.SetAsideCopy{
+			Partition: &planev1.Partition{TopicId: 22, Topic: tc.topic}, Identity: tc.identity, Since: tc.since,
+		}
+		s.checkOrphans(cluster.Node{ID: "a"}, &planev1.HeartbeatRequest{Orphans: []*planev1.OrphanedData{{Copy: c}}})
+		if next := s.out.GetFindings()[0].GetNextCommand(); !strings.Contains(next, tc.want) {
+			t.Errorf("%s: the next command is %q, want %q", what, next, tc.want)
+		}
+	}
+}
