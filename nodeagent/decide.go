@@ -151,6 +151,10 @@ func Decide(s Situation) []Action {
 	case s.Busy || (s.Assignment != nil && s.Assignment.Epoch < s.OpenEpoch):
 		return aside
 	case s.Assignment != nil && s.Assignment.Owner == s.Self:
+		if active == nil {
+			// A quarantined copy may be the last one. Advice to discard it must not hide that the partition is missing.
+			aside = slices.DeleteFunc(aside, func(a Action) bool { return a.Kind == ActRemove })
+		}
 		return append(decideOwned(s, active), aside...)
 	}
 	if s.Adopted != 0 && active != nil && !slices.Contains(s.Marked, active.Identity) {
