@@ -6,6 +6,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 // A move that is cancelled before it reaches the source has no marker. The source must report it from its view, or its
@@ -20,7 +21,7 @@ func TestOutcomeOfMoveCancelledBeforeBeginIsDeleted(t *testing.T) {
 	b.stop()
 	c.move(t, "orders", 0, "n2")
 	_, err := c.Moves.CancelMove(t.Context(), &planev1.CancelMoveRequest{Topic: "orders"})
-	must(t, err)
+	must.OK(t, err)
 	eventually(t, "no outcome left", func() error {
 		if o := c.outcomes(); len(o) > 0 {
 			return fmt.Errorf("%+v", o)

@@ -12,18 +12,19 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 func openDB(t *testing.T, fs vfs.FS, dir string) *DB {
 	t.Helper()
 	db, err := OpenDB(DBOptions{Dir: dir, NodeID: "n1", FS: fs})
-	must(t, err)
+	must.OK(t, err)
 	return db
 }
 
 func closeDB(t *testing.T, db *DB) {
 	t.Helper()
-	must(t, db.Close())
+	must.OK(t, db.Close())
 }
 
 // Incarnations must increase across crashes that lose unsynced data, or two processes could share one.
@@ -34,7 +35,7 @@ func TestI7IncarnationIsDurable(t *testing.T) {
 		db := openDB(t, fs, "/data")
 		for range 2 {
 			next, err := db.NextIncarnation()
-			must(t, err)
+			must.OK(t, err)
 			if next <= last {
 				t.Fatalf("round %d: incarnation %d after %d", round, next, last)
 			}
@@ -106,7 +107,7 @@ func TestDirectoryOfAnotherNodeIsRefused(t *testing.T) {
 func TestNewerFormatIsRefused(t *testing.T) {
 	dir := t.TempDir()
 	db := openDB(t, nil, dir)
-	must(t, db.put(formatKey, be64(FormatVersion+1)))
+	must.OK(t, db.put(formatKey, be64(FormatVersion+1)))
 	closeDB(t, db)
 	_, err := OpenDB(DBOptions{Dir: dir, NodeID: "n1"})
 	wantRefusal(t, err, cluster.ReasonBlocked, "has format 2")
@@ -118,16 +119,16 @@ func TestJournalIsSyncedAndSeparate(t *testing.T) {
 	db := openDB(t, fs, "/data")
 	j := db.Journal()
 	for k, v := range map[string]string{"move/1": "a", "move/2": "b", "outbound/1": "c", "movf": "d"} {
-		must(t, j.Save(k, []byte(v)))
+		must.OK(t, j.Save(k, []byte(v)))
 	}
-	must(t, j.Delete("move/2"))
-	must(t, db.Pebble().Set([]byte(IngressPrefix+"x"), []byte("y"), pebble.Sync))
+	must.OK(t, j.Delete("move/2"))
+	must.OK(t, db.Pebble().Set([]byte(IngressPrefix+"x"), []byte("y"), pebble.Sync))
 	crashed := fs.CrashClone(vfs.CrashCloneCfg{})
 	closeDB(t, db)
 	db = openDB(t, crashed, "/data")
 	defer closeDB(t, db)
 	got, err := db.Journal().Load("move/")
-	must(t, err)
+	must.OK(t, err)
 	if len(got) != 1 || !bytes.Equal(got["move/1"], []byte("a")) {
 		t.Fatalf("got %q", got)
 	}
@@ -146,7 +147,7 @@ func TestViewCacheRoundTrip(t *testing.T) {
 		{Assignment: &cluster.Assignment{Partition: pid(3, 0), Owner: "n1", Epoch: 4, Opened: true}},
 		{Assignment: &cluster.Assignment{Partition: pid(3, 1), Owner: "n2", Target: "n1", Epoch: 5, MoveID: 8}},
 	})
-	must(t, db.SaveView(v, "n1"))
+	must.OK(t, db.SaveView(v, "n1"))
 	changes, seen, err := db.LoadView()
 	if err != nil || seen != 9 {
 		t.Fatalf("revision %d, %v", seen, err)

@@ -12,6 +12,7 @@ import (
 	"github.com/naradctl/naradctl-plane/nodeagent/stores"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -24,12 +25,12 @@ func TestC38MarkerIsDeletedWithItsTopic(t *testing.T) {
 	b := c.agent(t, "n2")
 	b.stop()
 	started, err := c.Moves.StartMove(t.Context(), &planev1.StartMoveRequest{Topic: "orders", To: "n2"})
-	must(t, err)
+	must.OK(t, err)
 	_, err = a.source.Begin(t.Context(), &nodev1.BeginRequest{
 		Move:        &nodev1.MoveRef{TopicId: uint64(topic.ID), MoveId: started.GetAssignment().GetMoveId()},
 		Destination: "n2",
 	})
-	must(t, err)
+	must.OK(t, err)
 	if m := a.source.Marked(); len(m) != 1 {
 		t.Fatalf("markers %v, want one", m)
 	}
@@ -59,7 +60,7 @@ func TestC38JournaledMoveOfADeletedTopicEnds(t *testing.T) {
 	c.move(t, "orders", 0, "n2")
 	journaled := func(a *testAgent) int {
 		entries, err := a.db.Journal().Load("")
-		must(t, err)
+		must.OK(t, err)
 		return len(entries)
 	}
 	eventually(t, "the copy is in progress", func() error {
@@ -71,7 +72,7 @@ func TestC38JournaledMoveOfADeletedTopicEnds(t *testing.T) {
 	first.stop()
 	c.deleteTopic(t, "orders")
 	_, err := c.Nodes.Decommission(t.Context(), &planev1.DecommissionRequest{Id: "n1"})
-	must(t, err)
+	must.OK(t, err)
 	eventually(t, "the source is no member", func() error {
 		if n := c.node("n1"); n.ID != "" {
 			return fmt.Errorf("it is %+v", n)

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 // With access control, the controllers refuse a removed node. Its own disk must show that it has left.
@@ -22,7 +23,7 @@ func TestEndOfADrainSurvivesAPowerCut(t *testing.T) {
 	// The old copy delays the node's removal, so the power failure happens before the agent learns of it.
 	c.set(t, &planev1.Settings{RebalancePaused: proto.Bool(false), ReclaimAfter: durationpb.New(time.Hour)})
 	_, err := c.Nodes.Decommission(t.Context(), &planev1.DecommissionRequest{Id: "n1"})
-	must(t, err)
+	must.OK(t, err)
 	eventually(t, "n1 asks to be removed", func() error {
 		if closed, _ := a.ingressClosed(); !closed {
 			return errors.New("its ingress is open")
@@ -32,10 +33,10 @@ func TestEndOfADrainSurvivesAPowerCut(t *testing.T) {
 	crashed := disk.CrashClone(vfs.CrashCloneCfg{})
 
 	db, err := OpenDB(DBOptions{Dir: a.options.dir, NodeID: "n1", FS: crashed})
-	must(t, err)
+	must.OK(t, err)
 	defer db.Close()
 	cached, _, err := db.LoadView()
-	must(t, err)
+	must.OK(t, err)
 	view := NewView()
 	view.Fold(true, 0, cached)
 	if owned := view.Owned("n1"); !view.Nodes["n1"].Draining || len(owned) > 0 {

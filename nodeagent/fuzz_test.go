@@ -5,6 +5,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 // Any bytes in place of the cached view are either rejected or applied without a panic.
@@ -18,7 +20,7 @@ func FuzzCachedView(f *testing.F) {
 	}
 	f.Cleanup(func() { _ = db.Close() })
 	f.Fuzz(func(t *testing.T, text []byte) {
-		must(t, db.pebble.Set([]byte(cacheKey), text, pebble.NoSync))
+		must.OK(t, db.pebble.Set([]byte(cacheKey), text, pebble.NoSync))
 		changes, _, err := db.LoadView()
 		if err != nil {
 			return

@@ -21,6 +21,7 @@ import (
 	"github.com/naradctl/naradctl-plane/nodeagent/stores"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -111,7 +112,7 @@ func TestI2MoveAndReturnHomeWhileWriting(t *testing.T) {
 	w.waitFor(t, 200)
 	w.stop()
 	got, err := a.values(p)
-	must(t, err)
+	must.OK(t, err)
 	if l := lost(w.acked, got); len(l) > 0 {
 		t.Fatalf("I2: %d of %d acknowledged records are lost: %v", len(l), len(w.acked), l[:min(10, len(l))])
 	}
@@ -345,7 +346,7 @@ func TestC37WipedAndClonedDirectories(t *testing.T) {
 	wantRefusal(t, <-wiped.ended, cluster.ReasonForeignStore, "n1")
 
 	clone := t.TempDir()
-	must(t, os.CopyFS(filepath.Join(clone, dbDir), os.DirFS(filepath.Join(dir, dbDir))))
+	must.OK(t, os.CopyFS(filepath.Join(clone, dbDir), os.DirFS(filepath.Join(dir, dbDir))))
 	twin := startAgent(t, agentOptions{id: "n1", dir: clone, controllers: []string{c.address}})
 	eventually(t, "refusal", func() error {
 		if p := twin.session.Problem(); !strings.Contains(p, "is alive at "+a.address) {
@@ -370,7 +371,7 @@ func TestC40DecommissionedAgentStops(t *testing.T) {
 	b := c.agent(t, "n2")
 	c.set(t, &planev1.Settings{RebalancePaused: proto.Bool(false)})
 	_, err := c.Nodes.Decommission(t.Context(), &planev1.DecommissionRequest{Id: "n1"})
-	must(t, err)
+	must.OK(t, err)
 	select {
 	case err := <-a.ended:
 		if !errors.Is(err, ErrRemoved) {
@@ -390,9 +391,9 @@ func TestC40DecommissionedAgentStops(t *testing.T) {
 	}
 	// Simulate a crash before the removal was recorded.
 	db, err := OpenDB(DBOptions{Dir: a.options.dir, NodeID: "n1"})
-	must(t, err)
-	must(t, db.pebble.Delete([]byte(removedKey), pebble.Sync))
-	must(t, db.Close())
+	must.OK(t, err)
+	must.OK(t, db.pebble.Delete([]byte(removedKey), pebble.Sync))
+	must.OK(t, db.Close())
 	again := startAgent(t, a.options)
 	select {
 	case err := <-again.ended:
@@ -469,7 +470,7 @@ func TestC74C76CutOffSourceIsSalvaged(t *testing.T) {
 		return nil
 	})
 	got, err := b.values(p)
-	must(t, err)
+	must.OK(t, err)
 	if l := lost(w.acked, append(got, salvage.values()...)); len(l) > 0 {
 		t.Fatalf("I2: %d of %d acknowledged records are lost: %v", len(l), len(w.acked), l[:min(10, len(l))])
 	}

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 func TestOnlyReplicatedControllersAreMembers(t *testing.T) {
@@ -27,7 +29,7 @@ func TestRefusedDirectoryServesNothingUntilItRegisters(t *testing.T) {
 	attempt := func(c *testController) bool {
 		o.controllers = []string{c.address}
 		a, ln, err := newAgent(t, o)
-		must(t, err)
+		must.OK(t, err)
 		defer ln.Close()
 		defer a.Close()
 		serves := a.AcceptsProduce() == nil

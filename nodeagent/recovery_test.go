@@ -13,6 +13,7 @@ import (
 	"github.com/naradctl/naradctl-plane/nodeagent/partitionlog"
 	"github.com/naradctl/naradctl-plane/nodeagent/stores"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -111,7 +112,7 @@ func TestC06I7BothSidesRestartDuringAMove(t *testing.T) {
 	b := c.agent(t, "n2")
 	slowly(t, c, a, p)
 	before, err := a.values(p)
-	must(t, err)
+	must.OK(t, err)
 	c.move(t, "orders", 0, "n2")
 	waitMarker(t, a, p)
 	a.options.listen, b.options.listen = a.address, b.address
@@ -124,7 +125,7 @@ func TestC06I7BothSidesRestartDuringAMove(t *testing.T) {
 	w.waitFor(t, 20)
 	w.stop()
 	got, err := b.values(p)
-	must(t, err)
+	must.OK(t, err)
 	if l := lost(append(before, w.acked...), got); len(l) > 0 {
 		t.Fatalf("I2: %d acknowledged records are lost: %v", len(l), l[:min(10, len(l))])
 	}
@@ -149,7 +150,7 @@ func TestI9StagingOfACancelledMoveIsDeletedAfterConfirmation(t *testing.T) {
 	})
 	b.stop()
 	_, err := c.Moves.CancelMove(t.Context(), &planev1.CancelMoveRequest{Topic: "orders"})
-	must(t, err)
+	must.OK(t, err)
 	a.append(t, p, "after")
 	eventually(t, "marker removed", func() error {
 		if a.source.HasMarker(p) {

@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -20,13 +21,13 @@ func TestI9MarkedCopyPreventsRemoval(t *testing.T) {
 	if !a.empty() {
 		t.Fatal("the disk is not empty although no move has begun")
 	}
-	must(t, a.source.Adopt(p, 1000, store.Identity(p.Topic), "n2"))
+	must.OK(t, a.source.Adopt(p, 1000, store.Identity(p.Topic), "n2"))
 	marker := a.source.MarkersOf(p)[0]
 	for audit, empty := range map[cluster.AuditState]bool{
 		cluster.AuditPending: false, cluster.AuditFailed: false, cluster.AuditPassed: true,
 	} {
 		marker.Audit = audit
-		must(t, a.source.Update(marker))
+		must.OK(t, a.source.Update(marker))
 		if a.empty() != empty {
 			t.Errorf("audit %v: empty is %t", audit, !empty)
 		}

@@ -31,6 +31,7 @@ import (
 	"github.com/naradctl/naradctl-plane/nodeagent/stores"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -54,13 +55,13 @@ func startController(t *testing.T) *testController {
 	t.Helper()
 	dir := t.TempDir()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	must.OK(t, err)
 	c := &testController{address: ln.Addr().String()}
 	node, err := etcdraft.New(etcdraft.Config{
 		Name: "c1", AdvertiseAddress: c.address, DataDir: dir, TickInterval: 10 * time.Millisecond,
 		InitialMembers: []etcdraft.Peer{{Name: "c1", Address: c.address}},
 	}, zap.NewNop())
-	must(t, err)
+	must.OK(t, err)
 	var inner atomic.Pointer[http.Handler]
 	raft := node.Handler()
 	inner.Store(&raft)
@@ -73,7 +74,7 @@ func startController(t *testing.T) *testController {
 		t.Fatal(err)
 	}
 	backend, err := node.Start(t.Context(), controller.StateMachine{Machine: c.machine})
-	must(t, err)
+	must.OK(t, err)
 	cfg := controller.DefaultConfig()
 	cfg.Name, cfg.ClusterID = "c1", cluster.ClusterID(backend.ClusterID())
 	cfg.LeaseTTL, cfg.DeadAfter, cfg.SlowTick = testLease, testDeadAfter, 100*time.Millisecond
@@ -81,7 +82,7 @@ func startController(t *testing.T) *testController {
 	server, err := api.New(api.Deps{
 		Controller: c.Controller, Backend: backend, Machine: c.machine, KeepAlive: 200 * time.Millisecond,
 	})
-	must(t, err)
+	must.OK(t, err)
 	var handler http.Handler = server
 	inner.Store(&handler)
 	ctx, cancel := context.WithCancel(context.Background())
@@ -132,7 +133,7 @@ func (c *testController) deleteTopic(t *testing.T, name string) {
 		}
 	})
 	r, err := c.Propose(t.Context(), fsm.Command(&storagev1.DeleteTopic{TopicId: uint64(id)}))
-	must(t, err)
+	must.OK(t, err)
 	if r.Err != nil {
 		t.Fatal(r.Err)
 	}
@@ -191,7 +192,7 @@ func newAgent(t *testing.T, o agentOptions) (*testAgent, net.Listener, error) {
 		o.listen = "127.0.0.1:0"
 	}
 	ln, err := net.Listen("tcp", o.listen)
-	must(t, err)
+	must.OK(t, err)
 	cfg := DefaultConfig()
 	cfg.NodeID, cfg.DataDir, cfg.Listen, cfg.Controllers = o.id, o.dir, ln.Addr().String(), o.controllers
 	cfg.HeartbeatInterval, cfg.WatchIdle, cfg.ResyncInterval = testBeat, 2*time.Second, 500*time.Millisecond
@@ -220,7 +221,7 @@ func (c *testController) agent(t *testing.T, id cluster.NodeID) *testAgent {
 func startAgent(t *testing.T, o agentOptions) *testAgent {
 	t.Helper()
 	a, ln, err := newAgent(t, o)
-	must(t, err)
+	must.OK(t, err)
 	a.Attach(o.plane)
 	mux, rpc := http.NewServeMux(), connect.NewServer(wire.Errors)
 	a.Handlers(mux, rpc)
@@ -295,7 +296,7 @@ func (a *testAgent) values(p cluster.PartitionID) ([]string, error) {
 func (a *testAgent) copiesOf(t *testing.T, p cluster.PartitionID) []store.Copy {
 	t.Helper()
 	all, err := a.logs.Copies()
-	must(t, err)
+	must.OK(t, err)
 	var out []store.Copy
 	for _, c := range all {
 		if c.Partition == p {
@@ -303,13 +304,6 @@ func (a *testAgent) copiesOf(t *testing.T, p cluster.PartitionID) []store.Copy {
 		}
 	}
 	return out
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 // waitNothing waits until an agent has no copy of a partition.
@@ -352,7 +346,7 @@ type netsplit struct {
 func startNetsplit(t *testing.T, to string) *netsplit {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	must.OK(t, err)
 	n := &netsplit{address: ln.Addr().String()}
 	n.open = sync.NewCond(&n.mu)
 	var wg sync.WaitGroup

@@ -10,6 +10,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -43,7 +44,7 @@ func TestRolledBackDataDirectory(t *testing.T) {
 				if !running {
 					a.stop()
 				}
-				must(t, os.CopyFS(filepath.Join(image, "data"), os.DirFS(o.dir)))
+				must.OK(t, os.CopyFS(filepath.Join(image, "data"), os.DirFS(o.dir)))
 				if !running {
 					a = startAgent(t, o)
 					a.waitReady(t)
@@ -59,8 +60,8 @@ func TestRolledBackDataDirectory(t *testing.T) {
 				})
 				last := c.node("n1").Incarnation
 				a.stop()
-				must(t, os.RemoveAll(o.dir))
-				must(t, os.Rename(filepath.Join(image, "data"), o.dir))
+				must.OK(t, os.RemoveAll(o.dir))
+				must.OK(t, os.Rename(filepath.Join(image, "data"), o.dir))
 
 				a = startAgent(t, o)
 				a.waitReady(t)
@@ -72,7 +73,7 @@ func TestRolledBackDataDirectory(t *testing.T) {
 					t.Errorf("%d records, %v; the image has 20", len(got), err)
 				}
 				l, err := a.logs.Log(p)
-				must(t, err)
+				must.OK(t, err)
 				if off, err := l.Append(t.Context(), []store.Record{{Value: []byte("new")}}); err != nil || off < 50 {
 					t.Errorf("the next record has offset %d, %v; 50 were given out", off, err)
 				}
@@ -135,12 +136,12 @@ func TestRolledBackLogIsRenumberedOnce(t *testing.T) {
 	a.append(t, p, "x")
 	// No controller assigns this log, so it stays closed.
 	closed := pid(p.Topic, 7)
-	must(t, a.logs.Create(closed, store.Identity(p.Topic)))
-	must(t, a.db.SetOlder(true))
+	must.OK(t, a.logs.Create(closed, store.Identity(p.Topic)))
+	must.OK(t, a.db.SetOlder(true))
 	register := func() cluster.Offset {
 		a.checkRollback(nil)
 		l, err := a.logs.Log(p)
-		must(t, err)
+		must.OK(t, err)
 		return l.LogStart()
 	}
 	if first, second := register(), register(); first == 0 || second != first {
@@ -149,7 +150,7 @@ func TestRolledBackLogIsRenumberedOnce(t *testing.T) {
 	if older, err := a.db.Older(); !older {
 		t.Errorf("the mark was removed before every log was renumbered: %v", err)
 	}
-	must(t, a.logs.Open(closed, 1))
+	must.OK(t, a.logs.Open(closed, 1))
 	eventually(t, "the mark is removed", func() error {
 		if older, err := a.db.Older(); older || err != nil {
 			return errors.Join(errors.New("it is still set"), err)

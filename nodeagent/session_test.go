@@ -16,6 +16,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 // sessionRig is a session with two functions in place of the controllers. It records events in order.
@@ -28,7 +29,7 @@ type sessionRig struct {
 func newSessionRig(t *testing.T) *sessionRig {
 	t.Helper()
 	db, err := OpenDB(DBOptions{Dir: "/data", NodeID: "n1", FS: vfs.NewMem()})
-	must(t, err)
+	must.OK(t, err)
 	t.Cleanup(func() { closeDB(t, db) })
 	if _, err := db.NextIncarnation(); err != nil {
 		t.Fatal(err)
@@ -280,7 +281,7 @@ func TestC79OlderIncarnationStopsTheAgent(t *testing.T) {
 func TestAnotherClusterIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newSessionRig(t)
-		must(t, r.db.SetClusterID("other"))
+		must.OK(t, r.db.SetClusterID("other"))
 		wantRefusal(t, r.run(t.Context()), cluster.ReasonForeignStore, "belongs to cluster other")
 	})
 }

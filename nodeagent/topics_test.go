@@ -10,6 +10,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/nodeagent/partitionlog"
 	"github.com/naradctl/naradctl-plane/nodeagent/stores"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -48,11 +49,11 @@ func TestKilledAgentKnowsTheTopicsOfItsCopies(t *testing.T) {
 	cacheView(t, o.dir, NewView())
 
 	a, ln, err := newAgent(t, o)
-	must(t, err)
+	must.OK(t, err)
 	defer func() { _ = ln.Close(); _ = a.Close() }()
-	must(t, a.boot(t.Context()))
+	must.OK(t, a.boot(t.Context()))
 	claims, held, err := a.claims()
-	must(t, err)
+	must.OK(t, err)
 	topics, _, _ := a.claimedTopics(held)
 	if len(claims) != 1 || len(topics) != 1 || topics[0].GetTopicId() != uint64(later.ID) ||
 		topics[0].GetName() != "later" || topics[0].GetPartitions() != 1 {
@@ -68,7 +69,7 @@ func cacheView(t *testing.T, dir string, v *View) {
 	t.Helper()
 	db := openDB(t, nil, dir)
 	defer closeDB(t, db)
-	must(t, db.SaveView(v, "n1"))
+	must.OK(t, db.SaveView(v, "n1"))
 }
 
 // A topic is stored and kept current from when this node owns or receives one of its partitions until it is deleted. A
@@ -107,7 +108,7 @@ func TestTopicRecords(t *testing.T) {
 		a.persistTopics(step.reset, rev, step.changes)
 		a.mu.view.Fold(step.reset, rev, step.changes)
 		topics, _, err := db.loadTopics()
-		must(t, err)
+		must.OK(t, err)
 		var names []string
 		for _, topic := range topics {
 			names = append(names, topic.Name)

@@ -15,6 +15,7 @@ import (
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/test/rig/eventually"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/test/rig/need"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -23,12 +24,12 @@ import (
 func adopt(t *testing.T) (s *Store, n *notes, dir string) {
 	t.Helper()
 	dir = filepath.Join(t.TempDir(), "service")
-	must(t, os.MkdirAll(filepath.Join(dir, "sub"), 0o755))
-	must(t, os.WriteFile(filepath.Join(dir, "sub", "notes"), []byte("before\n"), 0o600))
+	must.OK(t, os.MkdirAll(filepath.Join(dir, "sub"), 0o755))
+	must.OK(t, os.WriteFile(filepath.Join(dir, "sub", "notes"), []byte("before\n"), 0o600))
 	n = newNotes()
 	s = adopting(t, t.TempDir(), dir, n)
-	must(t, s.Create(part, topicID))
-	must(t, s.Open(part, 1))
+	must.OK(t, s.Create(part, topicID))
+	must.OK(t, s.Open(part, 1))
 	return s, n, dir
 }
 
@@ -38,8 +39,8 @@ func adopting(t *testing.T, root, dir string, d driver.Driver) *Store {
 		Dir: root, Driver: d, Name: func(p cluster.PartitionID) (string, bool) { return "redis-main/0", true },
 		Adopted: func(cluster.PartitionID) (string, error) { return dir, nil }, Starts: true,
 	})
-	must(t, err)
-	t.Cleanup(func() { must(t, s.Shutdown()) })
+	must.OK(t, err)
+	t.Cleanup(func() { must.OK(t, s.Shutdown()) })
 	return s
 }
 
@@ -57,19 +58,19 @@ func TestAnAdoptedDirectoryStays(t *testing.T) {
 	if n.file[dir] == nil || strings.Join(n.calls, ", ") != "open redis-main/0 false" {
 		t.Fatalf("the driver was asked %q", n.calls)
 	}
-	must(t, s.Freeze(ctx, part, token(1)))
+	must.OK(t, s.Freeze(ctx, part, token(1)))
 	has(t, dir, dir+".away")
 	m, err := s.Manifest(part, nil)
 	if err != nil || len(m.Files) != 2 || m.LEO != 1 {
 		t.Errorf("manifest %+v, %v", m, err)
 	}
-	must(t, s.Thaw(part, token(1)))
+	must.OK(t, s.Thaw(part, token(1)))
 	has(t, filepath.Join(dir, "sub", "notes"), "before")
 
-	must(t, s.Freeze(ctx, part, token(2)))
-	must(t, s.Close(part))
-	must(t, s.Delete(part, store.Active, topicID))
-	must(t, s.Delete(part, store.Active, topicID))
+	must.OK(t, s.Freeze(ctx, part, token(2)))
+	must.OK(t, s.Close(part))
+	must.OK(t, s.Delete(part, store.Active, topicID))
+	must.OK(t, s.Delete(part, store.Active, topicID))
 	has(t, dir, "is on another host by now")
 	if left, _ := filepath.Glob(dir + ".*"); len(left) > 0 {
 		t.Errorf("left are %q", left)
@@ -79,32 +80,32 @@ func TestAnAdoptedDirectoryStays(t *testing.T) {
 // After a crash between any two steps of fencing or deleting, a restarted store still finds the files.
 func TestAnAdoptedDirectorySurvivesEachStep(t *testing.T) {
 	s, n, dir := adopt(t)
-	must(t, s.Freeze(context.Background(), part, token(1)))
+	must.OK(t, s.Freeze(context.Background(), part, token(1)))
 	for what, left := range map[string]func(){
-		"renamed, not explained": func() { must(t, os.Remove(dir)) },
-		"half explained":         func() { must(t, os.WriteFile(dir, []byte("Thi"), 0o600)) },
-		"brought back halfway":   func() { must(t, os.Remove(dir)) },
+		"renamed, not explained": func() { must.OK(t, os.Remove(dir)) },
+		"half explained":         func() { must.OK(t, os.WriteFile(dir, []byte("Thi"), 0o600)) },
+		"brought back halfway":   func() { must.OK(t, os.Remove(dir)) },
 	} {
 		left()
 		s = adopting(t, s.opts.Dir, dir, n)
-		must(t, s.OpenFrozen(part, 1, token(1)))
+		must.OK(t, s.OpenFrozen(part, 1, token(1)))
 		if n.file[dir] != nil {
 			t.Fatalf("%s: it serves", what)
 		}
 		has(t, dir+".away/sub/notes", "before")
 		has(t, dir, "frozen")
 	}
-	must(t, s.Thaw(part, token(1)))
+	must.OK(t, s.Thaw(part, token(1)))
 	has(t, filepath.Join(dir, "sub", "notes"), "before")
 
 	// Simulate a crash during a deletion, after the files were renamed and before the record was removed.
-	must(t, s.Close(part))
-	must(t, os.Rename(dir+".away", dir+".away"+deletingSuffix))
+	must.OK(t, s.Close(part))
+	must.OK(t, os.Rename(dir+".away", dir+".away"+deletingSuffix))
 	s = adopting(t, s.opts.Dir, dir, n)
 	if err := s.Open(part, 2); err == nil {
 		t.Error("a removed copy was opened")
 	}
-	must(t, s.Delete(part, store.Active, topicID))
+	must.OK(t, s.Delete(part, store.Active, topicID))
 	has(t, dir, "is on another host by now")
 	if left, _ := filepath.Glob(dir + ".*"); len(left) > 0 {
 		t.Errorf("left are %q", left)
@@ -115,11 +116,11 @@ func TestAnAdoptedDirectorySurvivesEachStep(t *testing.T) {
 func TestAReleasedPartitionIsLeftAlone(t *testing.T) {
 	ctx := context.Background()
 	s, n, dir := adopt(t)
-	must(t, s.Freeze(ctx, part, token(1)))
+	must.OK(t, s.Freeze(ctx, part, token(1)))
 	if _, err := s.Release(part); cluster.ReasonOf(err) != cluster.ReasonBlocked {
 		t.Fatalf("it was released during a freeze: %v", err)
 	}
-	must(t, s.Thaw(part, token(1)))
+	must.OK(t, s.Thaw(part, token(1)))
 	for range 2 {
 		if where, err := s.Release(part); where != dir || err != nil {
 			t.Fatalf("got %q, %v", where, err)
@@ -133,11 +134,11 @@ func TestAReleasedPartitionIsLeftAlone(t *testing.T) {
 		t.Errorf("it was frozen: %v", err)
 	}
 	s = adopting(t, s.opts.Dir, dir, n)
-	must(t, s.Open(part, 1))
+	must.OK(t, s.Open(part, 1))
 	if err := s.Close(part); err == nil {
 		t.Error("it was closed")
 	}
-	must(t, s.Quarantine(part, topicID))
+	must.OK(t, s.Quarantine(part, topicID))
 	if c, _ := s.Copies(); len(c) > 0 || len(n.calls) > 0 || n.file[dir] == nil {
 		t.Errorf("copies %v, the driver was asked %q", c, n.calls)
 	}
@@ -152,12 +153,12 @@ func TestAReleasedPartitionIsLeftAlone(t *testing.T) {
 func TestReusedAdoptedFilesAreNotDeleted(t *testing.T) {
 	for what, back := range map[string]func(s *Store, dir string) string{
 		"brought back": func(_ *Store, dir string) string {
-			must(t, errors.Join(os.Remove(dir), os.Rename(dir+".away", dir)))
+			must.OK(t, errors.Join(os.Remove(dir), os.Rename(dir+".away", dir)))
 			return dir
 		},
 		"in use": func(_ *Store, dir string) string {
 			f, err := os.OpenFile(filepath.Join(dir+".away", "sub", "notes"), os.O_WRONLY, 0)
-			must(t, err)
+			must.OK(t, err)
 			t.Cleanup(func() { _ = f.Close() })
 			return dir + ".away"
 		},
@@ -174,7 +175,7 @@ func TestReusedAdoptedFilesAreNotDeleted(t *testing.T) {
 		},
 	} {
 		s, _, dir := adopt(t)
-		must(t, s.Quarantine(part, topicID))
+		must.OK(t, s.Quarantine(part, topicID))
 		now := back(s, dir)
 		if err := s.Delete(part, store.Quarantined, topicID); (err != nil) != (what == "in use") {
 			t.Errorf("%s: %v", what, err)
@@ -186,14 +187,14 @@ func TestReusedAdoptedFilesAreNotDeleted(t *testing.T) {
 // Released must list the directories, so that an operator who wipes a removed node can be warned about them.
 func TestReleasedFilesAreNamed(t *testing.T) {
 	s := adopting(t, t.TempDir(), "", newNotes())
-	must(t, s.Create(part, topicID))
-	must(t, s.Open(part, 1))
+	must.OK(t, s.Create(part, topicID))
+	must.OK(t, s.Open(part, 1))
 	if got := s.Released(); len(got) > 0 {
 		t.Errorf("nothing was released, and there is %q", got)
 	}
 	dir, err := s.Release(part)
-	must(t, err)
-	must(t, s.Quarantine(part, topicID))
+	must.OK(t, err)
+	must.OK(t, s.Quarantine(part, topicID))
 	if got := s.Released(); len(got) != 1 || got[0] != dir {
 		t.Errorf("got %q, want %s", got, dir)
 	}
@@ -213,9 +214,9 @@ func (s *stranger) Freeze(context.Context, driver.Partition) (uint64, error) { r
 func TestAServiceThatTheDriverDoesNotKnow(t *testing.T) {
 	need.Programs(t, "redis-server", "redis-cli")
 	dir, socket := filepath.Join(t.TempDir(), "redis"), filepath.Join(t.TempDir(), "s")
-	must(t, os.Mkdir(dir, 0o755))
+	must.OK(t, os.Mkdir(dir, 0o755))
 	server := exec.Command("redis-server", "--port", "0", "--unixsocket", socket, "--dir", dir, "--save", "3600 1")
-	must(t, server.Start())
+	must.OK(t, server.Start())
 	t.Cleanup(func() { _ = server.Process.Kill(); _ = server.Wait() })
 	eventually.Holds(t, "Redis answers", func() bool {
 		return exec.Command("redis-cli", "-e", "-s", socket, "set", "a", "1").Run() == nil
@@ -227,32 +228,32 @@ func TestAServiceThatTheDriverDoesNotKnow(t *testing.T) {
 	if users, _, err := s.Inspect(context.Background(), "redis-main", dir); err != nil || len(users) != 1 {
 		t.Errorf("it has written nothing yet, and is used by %q, %v", users, err)
 	}
-	must(t, s.Create(part, topicID))
-	must(t, s.Open(part, 1))
+	must.OK(t, s.Create(part, topicID))
+	must.OK(t, s.Open(part, 1))
 	want := fmt.Sprintf("redis-server (process %d) still runs", server.Process.Pid)
 	if err := s.Freeze(context.Background(), part, token(1)); err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("got %v, want %s", err, want)
 	}
-	must(t, s.Thaw(part, token(1)))
+	must.OK(t, s.Thaw(part, token(1)))
 	if d.started > 0 {
 		t.Error("a second server was started on the same files")
 	}
-	must(t, exec.Command("redis-cli", "-e", "-s", socket, "save").Run())
+	must.OK(t, exec.Command("redis-cli", "-e", "-s", socket, "save").Run())
 	has(t, filepath.Join(dir, "dump.rdb"), "REDIS")
 }
 
 func TestAdoptionRejectsUnsuitablePaths(t *testing.T) {
 	s, _, dir := adopt(t)
 	root := t.TempDir()
-	must(t, os.Mkdir(filepath.Join(root, "empty"), 0o755))
-	must(t, os.Symlink(dir, filepath.Join(root, "link")))
-	must(t, files{data: filepath.Join(root, "moved")}.writeNotice(whyMoved))
-	must(t, files{data: filepath.Join(root, "frozen")}.writeNotice(fmt.Sprintf(whyFrozen,
+	must.OK(t, os.Mkdir(filepath.Join(root, "empty"), 0o755))
+	must.OK(t, os.Symlink(dir, filepath.Join(root, "link")))
+	must.OK(t, files{data: filepath.Join(root, "moved")}.writeNotice(whyMoved))
+	must.OK(t, files{data: filepath.Join(root, "frozen")}.writeNotice(fmt.Sprintf(whyFrozen,
 		filepath.Join(root, "frozen.away"))))
-	must(t, os.WriteFile(filepath.Join(root, "file"), []byte("first line\nsecond line secret\n"), 0o600))
-	must(t, os.WriteFile(filepath.Join(root, "posing"), []byte(whyMoved[:len(whyMoved)-6]+"secret\n"), 0o600))
-	must(t, os.MkdirAll(filepath.Join(root, "used", "x"), 0o755))
-	must(t, os.Mkdir(filepath.Join(root, "used.away"), 0o755))
+	must.OK(t, os.WriteFile(filepath.Join(root, "file"), []byte("first line\nsecond line secret\n"), 0o600))
+	must.OK(t, os.WriteFile(filepath.Join(root, "posing"), []byte(whyMoved[:len(whyMoved)-6]+"secret\n"), 0o600))
+	must.OK(t, os.MkdirAll(filepath.Join(root, "used", "x"), 0o755))
+	must.OK(t, os.Mkdir(filepath.Join(root, "used.away"), 0o755))
 	for path, want := range map[string]string{
 		"redis": "absolute", "/var/lib/": "absolute", "/nowhere/redis": "no such file", "/etc": "system directory",
 		root + "/empty": "is empty", root + "/link": "use that path",
@@ -274,9 +275,9 @@ func TestAdoptionRejectsUnsuitablePaths(t *testing.T) {
 func TestAPartOfAServicesDirectory(t *testing.T) {
 	need.Programs(t, "redis-server", "redis-cli")
 	dir, socket := filepath.Join(t.TempDir(), "redis"), filepath.Join(t.TempDir(), "s")
-	must(t, os.Mkdir(dir, 0o755))
+	must.OK(t, os.Mkdir(dir, 0o755))
 	server := exec.Command("redis-server", "--port", "0", "--unixsocket", socket, "--dir", dir, "--appendonly", "yes")
-	must(t, server.Start())
+	must.OK(t, server.Start())
 	t.Cleanup(func() { _ = server.Process.Kill(); _ = server.Wait() })
 	eventually.Holds(t, "Redis answers", func() bool {
 		return exec.Command("redis-cli", "-e", "-s", socket, "set", "a", "1").Run() == nil
@@ -290,7 +291,7 @@ func TestAPartOfAServicesDirectory(t *testing.T) {
 	if users, _, err := s.Inspect(t.Context(), "redis-main", dir); err != nil || len(users) != 1 {
 		t.Errorf("the whole: %q, %v", users, err)
 	}
-	must(t, s.Create(part, topicID))
+	must.OK(t, s.Create(part, topicID))
 	if _, _, err := s.Inspect(t.Context(), "redis-main", inner); err != nil {
 		t.Errorf("adopted before: %v", err)
 	}
@@ -302,12 +303,12 @@ func TestAPartOfAServicesDirectory(t *testing.T) {
 		whole      bool
 	}{{"/", "", true}, {"", "", false}, {"", "--data=data/", true}, {"", "data", true}} {
 		root := t.TempDir()
-		must(t, os.Mkdir(filepath.Join(root, "data"), 0o755))
+		must.OK(t, os.Mkdir(filepath.Join(root, "data"), 0o755))
 		other := exec.Command("sh", "-c", `exec 3>>"$ROOT/data/x" 4>>"$ROOT/log"; read end`, "sh", tc.told)
 		other.Env, other.Dir = append(os.Environ(), "ROOT="+root), cmp.Or(tc.from, root)
 		in, err := other.StdinPipe()
-		must(t, err)
-		must(t, other.Start())
+		must.OK(t, err)
+		must.OK(t, other.Start())
 		t.Cleanup(func() { _ = in.Close(); _ = other.Wait() })
 		eventually.Holds(t, "its log is there", func() bool {
 			_, err := os.Stat(filepath.Join(root, "log"))
@@ -321,7 +322,7 @@ func TestAPartOfAServicesDirectory(t *testing.T) {
 
 func TestInspectReportsBlockers(t *testing.T) {
 	s, _, dir := adopt(t)
-	must(t, os.Symlink("/etc", filepath.Join(dir, "settings")))
+	must.OK(t, os.Symlink("/etc", filepath.Join(dir, "settings")))
 	users, in, err := s.Inspect(t.Context(), "redis-main", dir)
 	if err != nil || len(users) != 1 || len(in) != 1 || !strings.Contains(in[0], "settings is a link to /etc") {
 		t.Errorf("users %q, in the way %q, %v", users, in, err)
@@ -336,23 +337,23 @@ func TestInspectReportsBlockers(t *testing.T) {
 func TestARestoredCopy(t *testing.T) {
 	s, n, dir := adopt(t)
 	backup := filepath.Join(t.TempDir(), "restored")
-	must(t, os.CopyFS(backup, os.DirFS(dir)))
+	must.OK(t, os.CopyFS(backup, os.DirFS(dir)))
 	if _, _, err := s.InspectRestored(t.Context(), "redis-main/0",
 		backup); cluster.ReasonOf(err) != cluster.ReasonBlocked || !strings.Contains(err.Error(), dir) {
 		t.Errorf("what is served may be replaced: %v", err)
 	}
-	must(t, s.Quarantine(part, topicID))
+	must.OK(t, s.Quarantine(part, topicID))
 	if _, _, err := s.InspectRestored(t.Context(), "redis-main/0", backup); err != nil {
 		t.Error(err)
 	}
 	for range 2 {
-		must(t, s.CreateAt(part, 77, backup))
+		must.OK(t, s.CreateAt(part, 77, backup))
 	}
-	must(t, s.Open(part, 2))
+	must.OK(t, s.Open(part, 2))
 	if n.file[backup] == nil || n.file[dir] != nil {
 		t.Errorf("the driver was asked %q", n.calls)
 	}
 	has(t, dir+".away/sub/notes", "before")
-	must(t, s.Delete(part, store.Quarantined, topicID))
+	must.OK(t, s.Delete(part, store.Quarantined, topicID))
 	has(t, filepath.Join(backup, "sub", "notes"), "before")
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -48,17 +49,17 @@ func newFileMove(t *testing.T) *fileMove {
 
 func (m *fileMove) stage() {
 	st, err := m.dst.Stage(m.t.Context(), part, 9)
-	must(m.t, err)
+	must.OK(m.t, err)
 	m.st = st.(*staging)
 }
 
 // pass stages what differs from a new manifest, and touches no other file.
 func (m *fileMove) pass() store.Manifest {
 	manifest, err := m.src.IncrementalManifest(part, nil)
-	must(m.t, err)
+	must.OK(m.t, err)
 	for _, have := range m.st.Files() {
 		if !slices.ContainsFunc(manifest.Files, func(f store.File) bool { return f.Name == have.Name }) {
-			must(m.t, m.st.Remove(have.Name))
+			must.OK(m.t, m.st.Remove(have.Name))
 		}
 	}
 	differing := slices.DeleteFunc(slices.Clone(manifest.Files), func(f store.File) bool {
@@ -74,21 +75,21 @@ func (m *fileMove) copyAndCompare() {
 	manifest := m.pass()
 	for _, f := range manifest.Files {
 		if f.Blocks != nil {
-			must(m.t, m.st.SyncAndCompare(m.t.Context(), f))
+			must.OK(m.t, m.st.SyncAndCompare(m.t.Context(), f))
 		}
 	}
-	must(m.t, m.st.Prepare(m.t.Context(), manifest))
+	must.OK(m.t, m.st.Prepare(m.t.Context(), manifest))
 }
 
 func (m *fileMove) freezeAndFinalize() (cluster.Bytes, error) {
-	must(m.t, m.src.Freeze(m.t.Context(), part, token(1)))
+	must.OK(m.t, m.src.Freeze(m.t.Context(), part, token(1)))
 	return m.st.Finalize(m.t.Context(), m.pass())
 }
 
 // flip finishes a finalized move, and lets the new owner change its files.
 func (m *fileMove) flip() {
-	must(m.t, m.st.Install(store.Pending{MoveID: 9, Handoff: 1}))
-	must(m.t, errors.Join(m.dst.ConfirmFlip(part, 9), m.dst.Open(part, 2), m.src.Close(part)))
+	must.OK(m.t, m.st.Install(store.Pending{MoveID: 9, Handoff: 1}))
+	must.OK(m.t, errors.Join(m.dst.ConfirmFlip(part, 9), m.dst.Open(part, 2), m.src.Close(part)))
 	shell(m.t, filepath.Join(m.dst.activeDir(part), dataName), "echo new >>small; rm sparse")
 }
 
@@ -96,7 +97,7 @@ func (m *fileMove) run() {
 	m.copyAndCompare()
 	shell(m.t, m.dir, "rm gone; echo late >late; "+overwrite("large", 7))
 	_, err := m.freezeAndFinalize()
-	must(m.t, err)
+	must.OK(m.t, err)
 	m.flip()
 }
 
@@ -145,11 +146,11 @@ func TestAuditFollowsTheCopyAndBoundsItsResult(t *testing.T) {
 	m := newFileMove(t)
 	m.run()
 	shell(t, m.frozenDir(), "touch $(seq 150)")
-	must(t, errors.Join(m.src.Quarantine(part, topicID), m.dst.Quarantine(part, 9)))
+	must.OK(t, errors.Join(m.src.Quarantine(part, topicID), m.dst.Quarantine(part, 9)))
 	if got, err := m.audit(); len(got) != maxMismatches+1 || err != nil {
 		t.Errorf("got %d mismatches, %v", len(got), err)
 	}
-	must(t, m.src.Delete(part, store.Quarantined, topicID))
+	must.OK(t, m.src.Delete(part, store.Quarantined, topicID))
 	if got, err := m.audit(); err == nil || errors.Is(err, store.ErrNotAuditable) {
 		t.Errorf("the audit of a deleted copy returned %v, %v", got, err)
 	}
@@ -158,13 +159,13 @@ func TestAuditFollowsTheCopyAndBoundsItsResult(t *testing.T) {
 func TestOnlyAnOlderReleaseExcusesAMissingArrival(t *testing.T) {
 	m := newFileMove(t)
 	m.run()
-	must(t, os.Remove(filepath.Join(m.dst.activeDir(part), digestLogName)))
+	must.OK(t, os.Remove(filepath.Join(m.dst.activeDir(part), digestLogName)))
 	if _, err := m.audit(); err == nil || errors.Is(err, store.ErrNotAuditable) {
 		t.Errorf("with lost digests: %v", err)
 	}
 	r, _ := m.dst.slot(part).active()
 	r.Arrival = ""
-	must(t, m.dst.set(m.dst.slot(part), *r))
+	must.OK(t, m.dst.set(m.dst.slot(part), *r))
 	if _, err := m.audit(); !errors.Is(err, store.ErrNotAuditable) {
 		t.Errorf("with an older record: %v", err)
 	}
@@ -191,15 +192,15 @@ func TestI5StagedFilesThatChangedAfterTheirComparisonAreNotInstalled(t *testing.
 			if c.source != "" {
 				shell(t, m.dir, c.source)
 				awaitSettled(t)
-				must(t, m.st.Prepare(t.Context(), m.pass()))
+				must.OK(t, m.st.Prepare(t.Context(), m.pass()))
 			}
 			if _, err := m.freezeAndFinalize(); cluster.ReasonOf(err) != cluster.ReasonCorrupt {
 				t.Fatalf("got %v", err)
 			}
-			must(t, m.st.Close())
+			must.OK(t, m.st.Close())
 			m.stage()
 			_, err := m.freezeAndFinalize()
-			must(t, err)
+			must.OK(t, err)
 			shell(t, m.frozenDir(), "for f in large small empty; do cmp $f '"+m.st.data()+"'/$f; done")
 			m.flip()
 			if got, err := m.audit(); got != nil || err != nil {

@@ -20,6 +20,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/host/fstree"
 	"github.com/naradctl/naradctl-plane/test/rig/eventually"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/test/rig/need"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -35,8 +36,8 @@ func (patterned) Files(context.Context, driver.Partition, time.Duration) (driver
 func servedIn(t *testing.T, root string) (*Store, string) {
 	t.Helper()
 	s := open(t, root, patterned{newNotes()})
-	must(t, s.Create(part, topicID))
-	must(t, s.Open(part, 1))
+	must.OK(t, s.Create(part, topicID))
+	must.OK(t, s.Open(part, 1))
 	return s, filepath.Join(s.activeDir(part), dataName)
 }
 
@@ -55,7 +56,7 @@ func awaitSettled(t *testing.T) {
 func listed(t *testing.T, s *Store, path string) store.File {
 	t.Helper()
 	m, err := s.IncrementalManifest(part, nil)
-	must(t, err)
+	must.OK(t, err)
 	i := slices.IndexFunc(m.Files, func(f store.File) bool { return f.Name == encodeName(path) })
 	if i < 0 {
 		t.Fatalf("the manifest lacks %s", path)
@@ -73,13 +74,13 @@ func digestsOf(content []byte) (digests []uint64) {
 // recreate deletes a file and creates an empty one, with the same inode number if the file system reuses it.
 func recreate(t *testing.T, path string) {
 	var old, next unix.Stat_t
-	must(t, errors.Join(unix.Stat(path, &old), os.Remove(path)))
+	must.OK(t, errors.Join(unix.Stat(path, &old), os.Remove(path)))
 	var spare string
 	for i := 0; i < 300 && next.Ino != old.Ino; i++ {
 		spare = fmt.Sprintf("%s.%d.tmp", path, i)
-		must(t, errors.Join(os.WriteFile(spare, nil, 0o600), unix.Stat(spare, &next)))
+		must.OK(t, errors.Join(os.WriteFile(spare, nil, 0o600), unix.Stat(spare, &next)))
 	}
-	must(t, os.Rename(spare, path))
+	must.OK(t, os.Rename(spare, path))
 }
 
 func TestReplacedFilesGetNewDigests(t *testing.T) {
@@ -100,20 +101,20 @@ func TestReplacedFilesGetNewDigests(t *testing.T) {
 			t.Parallel()
 			s, dir := servedIn(t, t.TempDir())
 			path, content := filepath.Join(dir, c.path), randomBytes(c.size)
-			must(t, os.WriteFile(path, content, 0o600))
+			must.OK(t, os.WriteFile(path, content, 0o600))
 			info, err := os.Stat(path)
-			must(t, err)
+			must.OK(t, err)
 			awaitSettled(t)
 			before := listed(t, s, c.path)
 			if c.recreate {
 				recreate(t, path)
 			}
 			copy(content[c.from:], randomBytes(c.to-c.from))
-			must(t, os.WriteFile(path, content, 0o600))
+			must.OK(t, os.WriteFile(path, content, 0o600))
 			if c.recreate { // as cp -p would
-				must(t, os.Chtimes(path, time.Time{}, info.ModTime()))
+				must.OK(t, os.Chtimes(path, time.Time{}, info.ModTime()))
 			}
-			must(t, s.Freeze(t.Context(), part, token(1)))
+			must.OK(t, s.Freeze(t.Context(), part, token(1)))
 			after := listed(t, s, c.path)
 			if !slices.Equal(after.Blocks, digestsOf(content)) {
 				t.Error("the manifest has the digests of the old file")
@@ -129,16 +130,16 @@ func TestOnlyTheTailOfAnAppendedFileIsReadAgain(t *testing.T) {
 	t.Parallel()
 	s, dir := servedIn(t, t.TempDir())
 	f, err := os.Create(filepath.Join(dir, "a.journal"))
-	must(t, err)
+	must.OK(t, err)
 	defer f.Close()
 	if untimed, _ := fstree.UntimedFileSystem(dir); untimed != "" || fstree.BirthTime(f).IsZero() {
 		need.Available(t, "a temporary directory with reliable times", errors.ErrUnsupported)
 	}
-	must(t, f.Truncate(maxTornTail+4*store.BlockSize))
+	must.OK(t, f.Truncate(maxTornTail+4*store.BlockSize))
 	awaitSettled(t)
 	before := listed(t, s, "a.journal")
 	_, err = f.WriteAt([]byte("breaks the contract"), store.BlockSize)
-	must(t, err)
+	must.OK(t, err)
 	if !slices.Equal(listed(t, s, "a.journal").Blocks, before.Blocks) {
 		t.Error("the whole file was read again")
 	}
@@ -152,17 +153,17 @@ func TestMappedWritesOnTmpfsAreSeen(t *testing.T) {
 	s, dir := servedIn(t, root)
 	const size = 8 << 20
 	f, err := os.Create(filepath.Join(dir, "counters"))
-	must(t, err)
+	must.OK(t, err)
 	_, err = f.Write(make([]byte, size))
-	must(t, err)
+	must.OK(t, err)
 	mapped, err := unix.Mmap(int(f.Fd()), 0, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
-	must(t, errors.Join(err, f.Close()))
+	must.OK(t, errors.Join(err, f.Close()))
 	mapped[0] = 1
 	awaitSettled(t)
 	if listed(t, s, "counters").Blocks != nil {
 		t.Error("digests that can go stale unnoticed would fail the copy")
 	}
-	must(t, os.Chtimes(f.Name(), time.Time{}, time.Now().Add(-time.Hour)))
+	must.OK(t, os.Chtimes(f.Name(), time.Time{}, time.Now().Add(-time.Hour)))
 	offer, err := s.Offer(t.Context(), part, 0)
 	if err != nil || !strings.Contains(offer.Reason, "tmpfs") || offer.Pause < (record{}).pause(0, size) {
 		t.Errorf("the estimate is %+v, %v", offer, err)
@@ -171,8 +172,8 @@ func TestMappedWritesOnTmpfsAreSeen(t *testing.T) {
 	listed(t, s, "counters")
 	mapped[0] = 2
 	want := digestsOf(mapped)
-	must(t, errors.Join(unix.Msync(mapped, unix.MS_SYNC), unix.Munmap(mapped)))
-	must(t, s.Freeze(t.Context(), part, token(1)))
+	must.OK(t, errors.Join(unix.Msync(mapped, unix.MS_SYNC), unix.Munmap(mapped)))
+	must.OK(t, s.Freeze(t.Context(), part, token(1)))
 	if !slices.Equal(listed(t, s, "counters").Blocks, want) {
 		t.Error("the frozen manifest lacks a mapped write")
 	}
@@ -181,9 +182,9 @@ func TestMappedWritesOnTmpfsAreSeen(t *testing.T) {
 func TestAPathBeyondTheKernelsLimitBlocks(t *testing.T) {
 	s, dir := servedIn(t, t.TempDir())
 	root, err := os.OpenRoot(dir)
-	must(t, err)
+	must.OK(t, err)
 	defer root.Close()
-	must(t, root.MkdirAll(strings.Repeat(strings.Repeat("d", 200)+"/", 25), 0o700))
+	must.OK(t, root.MkdirAll(strings.Repeat(strings.Repeat("d", 200)+"/", 25), 0o700))
 	const want = "is longer than 3072 bytes"
 	_, err = s.Manifest(part, nil)
 	if cluster.ReasonOf(err) != cluster.ReasonBlocked || !strings.Contains(err.Error(), want) {
@@ -200,7 +201,7 @@ func TestAnUnreadablePathBlocks(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s, dir := servedIn(t, t.TempDir())
 			path := filepath.Join(dir, name)
-			must(t, os.Chmod(path, 0))
+			must.OK(t, os.Chmod(path, 0))
 			t.Cleanup(func() { _ = os.Chmod(path, 0o700) })
 			err := withoutCapabilities(func() error {
 				_, err := s.Manifest(part, nil)

@@ -8,16 +8,17 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/naradctl/naradctl-plane/test/rig/mounts"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
 func TestAMountPointIsFencedFromTheInside(t *testing.T) {
 	dir := mounts.NewSmall(t, 1<<20).Dir
-	must(t, os.Chown(dir, 1234, 0))
-	must(t, os.Chmod(dir, 0o750))
+	must.OK(t, os.Chown(dir, 1234, 0))
+	must.OK(t, os.Chmod(dir, 0o750))
 	notes := filepath.Join(dir, "sub", "notes")
-	must(t, os.Mkdir(filepath.Dir(notes), 0o755))
-	must(t, os.WriteFile(notes, []byte("before\n"), 0o600))
+	must.OK(t, os.Mkdir(filepath.Dir(notes), 0o755))
+	must.OK(t, os.WriteFile(notes, []byte("before\n"), 0o600))
 	owner := func(path string, uid, mode uint32) {
 		t.Helper()
 		var st unix.Stat_t
@@ -27,15 +28,15 @@ func TestAMountPointIsFencedFromTheInside(t *testing.T) {
 	}
 	n := newNotes()
 	s := adopting(t, t.TempDir(), dir, n)
-	must(t, s.Create(part, topicID))
-	must(t, s.Open(part, 1))
+	must.OK(t, s.Create(part, topicID))
+	must.OK(t, s.Open(part, 1))
 	if offer, err := s.Offer(t.Context(), part, 0); err != nil || len(offer.Blockers) > 0 {
 		t.Fatalf("offer %+v: %v", offer, err)
 	}
 
-	must(t, s.Freeze(t.Context(), part, token(1)))
+	must.OK(t, s.Freeze(t.Context(), part, token(1)))
 	s = adopting(t, s.opts.Dir, dir, n)
-	must(t, s.OpenFrozen(part, 1, token(1)))
+	must.OK(t, s.OpenFrozen(part, 1, token(1)))
 	owner(dir, 0, 0o700)
 	owner(filepath.Join(dir, mountAwayName), 1234, 0o750)
 	if os.MkdirAll(filepath.Dir(notes), 0o700) == nil || os.WriteFile(notes, nil, 0o600) == nil {
@@ -45,11 +46,11 @@ func TestAMountPointIsFencedFromTheInside(t *testing.T) {
 		t.Errorf("manifest %+v: %v", m, err)
 	}
 
-	must(t, s.Thaw(part, token(1)))
+	must.OK(t, s.Thaw(part, token(1)))
 	has(t, notes, "before")
 	owner(dir, 1234, 0o750)
 
-	must(t, s.Delete(part, store.Active, topicID))
+	must.OK(t, s.Delete(part, store.Active, topicID))
 	has(t, filepath.Join(dir, mountNoticeName), whyMoved)
 	if left, _ := filepath.Glob(filepath.Join(dir, mountAwayName+"*")); len(left) > 0 {
 		t.Errorf("%q was not deleted", left)
@@ -62,15 +63,15 @@ func TestAnInterruptedMountFenceCanBeCompletedOrUndone(t *testing.T) {
 		f := files{dir, filepath.Join(dir, mountAwayName)}
 		names := []string{"fenced", "moved", "untouched"}
 		for _, name := range names {
-			must(t, os.WriteFile(filepath.Join(dir, name), []byte(name), 0o600))
+			must.OK(t, os.WriteFile(filepath.Join(dir, name), []byte(name), 0o600))
 		}
-		must(t, f.fence("frozen"))
-		must(t, os.Remove(filepath.Join(dir, "moved")))
-		must(t, os.Rename(filepath.Join(f.away, "untouched"), filepath.Join(dir, "untouched")))
+		must.OK(t, f.fence("frozen"))
+		must.OK(t, os.Remove(filepath.Join(dir, "moved")))
+		must.OK(t, os.Rename(filepath.Join(f.away, "untouched"), filepath.Join(dir, "untouched")))
 		if complete {
-			must(t, f.fence("frozen"))
+			must.OK(t, f.fence("frozen"))
 		} else {
-			must(t, f.unfence())
+			must.OK(t, f.unfence())
 		}
 		for _, name := range names {
 			has(t, filepath.Join(f.current(), name), name)
@@ -84,10 +85,10 @@ func TestAnInterruptedMountFenceCanBeCompletedOrUndone(t *testing.T) {
 func TestAMountFenceNeverOverwritesData(t *testing.T) {
 	dir := t.TempDir()
 	f, dump := files{dir, filepath.Join(dir, mountAwayName)}, filepath.Join(dir, "dump")
-	must(t, os.WriteFile(dump, []byte("data"), 0o600))
-	must(t, f.fence("frozen"))
-	must(t, os.Remove(dump))
-	must(t, os.WriteFile(dump, []byte("stray"), 0o600))
+	must.OK(t, os.WriteFile(dump, []byte("data"), 0o600))
+	must.OK(t, f.fence("frozen"))
+	must.OK(t, os.Remove(dump))
+	must.OK(t, os.WriteFile(dump, []byte("stray"), 0o600))
 	if f.fence("frozen") == nil || f.unfence() == nil {
 		t.Error("the conflict was not reported")
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 // scriptedProber is a driver without a service. Its probe returns the stored result.
@@ -35,7 +36,7 @@ func TestProbeReportsOnlyLastingFailures(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &scriptedProber{}
 		s, err := Open(Options{Dir: t.TempDir(), Driver: d, Unwatched: true})
-		must(t, err)
+		must.OK(t, err)
 		defer s.Shutdown()
 		sl := s.slot(part)
 		sl.view.copies[activeSpot] = &copyInfo{}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 func TestI2DamagedStrandedCopyIsNotHandedOff(t *testing.T) {
@@ -15,13 +16,13 @@ func TestI2DamagedStrandedCopyIsNotHandedOff(t *testing.T) {
 		r, _ := s.slot(part).active()
 		s.recordBaseline(s.slot(part), *r)
 		if damaged {
-			must(t, os.Truncate(filepath.Join(s.activeDir(part), dataName, "sub", "notes"), 0))
+			must.OK(t, os.Truncate(filepath.Join(s.activeDir(part), dataName, "sub", "notes"), 0))
 		}
-		must(t, s.Close(part))
-		must(t, s.Recovery(part).Strand(1, "exit status 1"))
+		must.OK(t, s.Close(part))
+		must.OK(t, s.Recovery(part).Strand(1, "exit status 1"))
 		err := s.Freeze(t.Context(), part, token(1))
 		if !damaged {
-			must(t, err)
+			must.OK(t, err)
 		} else if cluster.ReasonOf(err) != cluster.ReasonBlocked || s.Frozen(part) != nil {
 			t.Errorf("a truncated copy was frozen for a move: %v", err)
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/test/rig/eventually"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -127,20 +128,13 @@ func (n *notes) serves(s *Store) bool {
 	return n.file[filepath.Join(s.activeDir(part), dataName)] != nil
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func open(t *testing.T, dir string, d driver.Driver) *Store {
 	t.Helper()
 	s, err := Open(Options{Dir: dir, Driver: d, Name: func(p cluster.PartitionID) (string, bool) {
 		return fmt.Sprintf("tenants/%d", p.Index), true
 	}})
-	must(t, err)
-	t.Cleanup(func() { must(t, s.Shutdown()) })
+	must.OK(t, err)
+	t.Cleanup(func() { must.OK(t, s.Shutdown()) })
 	return s
 }
 
@@ -148,8 +142,8 @@ func served(t *testing.T) (*Store, *notes) {
 	t.Helper()
 	n := newNotes()
 	s := open(t, t.TempDir(), n)
-	must(t, s.Create(part, topicID))
-	must(t, s.Open(part, 1))
+	must.OK(t, s.Create(part, topicID))
+	must.OK(t, s.Open(part, 1))
 	return s, n
 }
 
@@ -158,14 +152,14 @@ func pull(t *testing.T, from *Store, st store.Staging, m store.Manifest) {
 	t.Helper()
 	for _, f := range m.Files {
 		r, err := from.OpenFile(part, f.Name)
-		must(t, err)
+		must.OK(t, err)
 		text := make([]byte, f.Size)
 		if _, err := r.ReadAt(text, 0); err != nil && !errors.Is(err, io.EOF) {
 			t.Fatal(err)
 		}
-		must(t, r.Close())
+		must.OK(t, r.Close())
 		if have, _ := st.File(f.Name); have.Size > f.Size {
-			must(t, st.Truncate(f.Name, int64(f.Size)))
+			must.OK(t, st.Truncate(f.Name, int64(f.Size)))
 		}
 		have, _ := st.File(f.Name)
 		for i, digest := range have.Blocks {
@@ -173,11 +167,11 @@ func pull(t *testing.T, from *Store, st store.Staging, m store.Manifest) {
 				at := i * store.BlockSize
 				block := text[at:min(at+store.BlockSize, int(have.Size))]
 				half := len(block) / 2
-				must(t, st.(*staging).Patch(f.Name, int64(at), block[:half]))
-				must(t, st.(*staging).Patch(f.Name, int64(at+half), block[half:]))
+				must.OK(t, st.(*staging).Patch(f.Name, int64(at), block[:half]))
+				must.OK(t, st.(*staging).Patch(f.Name, int64(at+half), block[half:]))
 			}
 		}
-		must(t, st.Write(f.Name, int64(have.Size), text[have.Size:]))
+		must.OK(t, st.Write(f.Name, int64(have.Size), text[have.Size:]))
 	}
 }
 
@@ -188,29 +182,29 @@ func TestAPartitionMoves(t *testing.T) {
 	src, a := served(t)
 	a.write(t, src, "one")
 	a.write(t, src, strings.Repeat("x", 3<<20))
-	must(t, os.Symlink("notes", filepath.Join(src.activeDir(part), dataName, "sub", "link")))
-	must(t, os.WriteFile(filepath.Join(src.activeDir(part), dataName, "a.tmp"), []byte("x"), 0o600))
-	must(t, os.WriteFile(filepath.Join(src.activeDir(part), dataName, "empty"), nil, 0o600))
+	must.OK(t, os.Symlink("notes", filepath.Join(src.activeDir(part), dataName, "sub", "link")))
+	must.OK(t, os.WriteFile(filepath.Join(src.activeDir(part), dataName, "a.tmp"), []byte("x"), 0o600))
+	must.OK(t, os.WriteFile(filepath.Join(src.activeDir(part), dataName, "empty"), nil, 0o600))
 	b := newNotes()
 	dst := open(t, t.TempDir(), b)
 
 	m, err := src.Manifest(part, nil)
-	must(t, err)
+	must.OK(t, err)
 	st, err := dst.Stage(ctx, part, 9)
-	must(t, err)
+	must.OK(t, err)
 	pull(t, src, st, m)
 	a.write(t, src, "two")
 	page, err := os.OpenFile(filepath.Join(src.activeDir(part), dataName, "sub", "notes"), os.O_WRONLY, 0)
-	must(t, err)
+	must.OK(t, err)
 	_, err = page.WriteAt([]byte("y"), 1<<20+7)
-	must(t, errors.Join(err, page.Close()))
+	must.OK(t, errors.Join(err, page.Close()))
 	if _, err := dst.Stage(ctx, part, 9); err == nil {
 		t.Error("one staging was given out twice")
 	}
 
 	r, _ := src.slot(part).active()
 	r.Opening = time.Minute
-	must(t, src.set(src.slot(part), *r))
+	must.OK(t, src.set(src.slot(part), *r))
 	if m, err = src.Manifest(part, nil); err != nil || m.Pause < 2*time.Minute || m.Pause > 3*time.Minute {
 		t.Errorf("a freeze of what took a minute to open is expected to last %s, %v", m.Pause, err)
 	}
@@ -218,7 +212,7 @@ func TestAPartitionMoves(t *testing.T) {
 		long < short+5*time.Second {
 		t.Errorf("a freeze is expected to last %s, and %s if a GiB has to be compared", short, long)
 	}
-	must(t, src.Freeze(ctx, part, token(1)))
+	must.OK(t, src.Freeze(ctx, part, token(1)))
 	if a.serves(src) {
 		t.Error("it serves during the freeze")
 	}
@@ -227,18 +221,18 @@ func TestAPartitionMoves(t *testing.T) {
 	}
 	pull(t, src, st, m)
 	_, err = st.Finalize(ctx, m)
-	must(t, err)
+	must.OK(t, err)
 	if p := st.(store.Opening).Patience(); p < 4*time.Minute {
 		t.Errorf("a copy whose source took a minute to open has %s for it", p)
 	}
-	must(t, st.Install(store.Pending{MoveID: 9, Handoff: 1}))
+	must.OK(t, st.Install(store.Pending{MoveID: 9, Handoff: 1}))
 	if err := dst.Open(part, 2); cluster.ReasonOf(err) != cluster.ReasonBlocked {
 		t.Errorf("a copy that waits for its flip was opened: %v", err)
 	}
-	must(t, dst.ConfirmFlip(part, 9))
-	must(t, dst.Open(part, 2))
+	must.OK(t, dst.ConfirmFlip(part, 9))
+	must.OK(t, dst.Open(part, 2))
 	b.write(t, dst, "three")
-	must(t, src.Close(part))
+	must.OK(t, src.Close(part))
 
 	text, err := os.ReadFile(filepath.Join(dst.activeDir(part), dataName, "sub", "link"))
 	if want := "one\n" + strings.Repeat("x", 1<<20+3) + "y" + strings.Repeat("x",
@@ -246,7 +240,7 @@ func TestAPartitionMoves(t *testing.T) {
 		t.Errorf("%d bytes arrived, want %d, %v", len(text), len(want), err)
 	}
 	var names []string
-	must(t, filepath.WalkDir(filepath.Join(dst.activeDir(part),
+	must.OK(t, filepath.WalkDir(filepath.Join(dst.activeDir(part),
 		dataName), func(path string, d os.DirEntry, err error) error {
 		info, ierr := d.Info()
 		names = append(names, strings.TrimPrefix(path, dst.activeDir(part))+" "+info.Mode().Perm().String())
@@ -267,23 +261,23 @@ func TestI6AFreezeEndsByThawAlone(t *testing.T) {
 	ctx := context.Background()
 	s, n := served(t)
 	n.write(t, s, "one")
-	must(t, s.Freeze(ctx, part, token(1)))
-	must(t, s.Freeze(ctx, part, token(2)))
+	must.OK(t, s.Freeze(ctx, part, token(1)))
+	must.OK(t, s.Freeze(ctx, part, token(2)))
 	if err := s.Freeze(ctx, part, token(1)); cluster.ReasonOf(err) != cluster.ReasonHandoffRevoked {
 		t.Errorf("an earlier handoff froze: %v", err)
 	}
-	must(t, s.Open(part, 2))
-	must(t, s.Thaw(part, token(1)))
+	must.OK(t, s.Open(part, 2))
+	must.OK(t, s.Thaw(part, token(1)))
 	if n.serves(s) || s.Frozen(part) == nil {
 		t.Fatal("it serves during the freeze")
 	}
 	s = open(t, s.opts.Dir, n)
 	fence := token(cluster.FenceHandoff)
-	must(t, s.OpenFrozen(part, 2, fence))
+	must.OK(t, s.OpenFrozen(part, 2, fence))
 	if n.serves(s) {
 		t.Fatal("it serves after a restart during the freeze")
 	}
-	must(t, s.Thaw(part, fence))
+	must.OK(t, s.Thaw(part, fence))
 	n.write(t, s, "two")
 }
 
@@ -291,14 +285,14 @@ func TestI6AFreezeEndsByThawAlone(t *testing.T) {
 func TestI1ALateThawOpensNothingThatWasClosed(t *testing.T) {
 	ctx := context.Background()
 	s, n := served(t)
-	must(t, s.Freeze(ctx, part, token(1)))
-	must(t, s.Freeze(ctx, part, store.FreezeToken{MoveID: 12, Handoff: 1}))
-	must(t, s.Close(part))
-	must(t, s.Thaw(part, token(1)))
+	must.OK(t, s.Freeze(ctx, part, token(1)))
+	must.OK(t, s.Freeze(ctx, part, store.FreezeToken{MoveID: 12, Handoff: 1}))
+	must.OK(t, s.Close(part))
+	must.OK(t, s.Thaw(part, token(1)))
 	if c, _ := s.Copies(); n.serves(s) || c[0].Open {
 		t.Errorf("it serves what another node owns: %+v", c)
 	}
-	must(t, s.Open(part, 2)) // the partition has moved back
+	must.OK(t, s.Open(part, 2)) // the partition has moved back
 	n.write(t, s, "one")
 }
 
@@ -306,13 +300,13 @@ func TestI1ALateThawOpensNothingThatWasClosed(t *testing.T) {
 func TestI6AFreezeAfterAnUnansweredThaw(t *testing.T) {
 	ctx := context.Background()
 	s, n := served(t)
-	must(t, s.Freeze(ctx, part, token(1)))
+	must.OK(t, s.Freeze(ctx, part, token(1)))
 	n.lost = errors.New("the answer is lost")
 	if err := s.Thaw(part, token(1)); !errors.Is(err, n.lost) {
 		t.Fatalf("got %v", err)
 	}
 	n.write(t, s, "one")
-	must(t, s.Freeze(ctx, part, store.FreezeToken{MoveID: 12, Handoff: 1}))
+	must.OK(t, s.Freeze(ctx, part, store.FreezeToken{MoveID: 12, Handoff: 1}))
 	if n.serves(s) {
 		t.Error("it serves during the freeze")
 	}
@@ -325,13 +319,13 @@ func TestI6AFreezeAfterAnUnansweredThaw(t *testing.T) {
 func TestI7ARestartLeavesServicesAlone(t *testing.T) {
 	s, n := served(t)
 	fence := token(cluster.FenceHandoff)
-	must(t, s.Freeze(context.Background(), part, fence))
+	must.OK(t, s.Freeze(context.Background(), part, fence))
 	n.write(t, s, "one")
-	must(t, s.Shutdown())
+	must.OK(t, s.Shutdown())
 	n.write(t, s, "two")
 	s = open(t, s.opts.Dir, n)
-	must(t, s.OpenFrozen(part, 2, fence))
-	must(t, s.Thaw(part, fence))
+	must.OK(t, s.OpenFrozen(part, 2, fence))
+	must.OK(t, s.Thaw(part, fence))
 	n.write(t, s, "three")
 	for _, c := range n.calls {
 		if !strings.HasPrefix(c, "open") {
@@ -351,7 +345,7 @@ func TestFreezeFailsWhileAFileIsOpen(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(s.activeDir(part), dataName, "sub")); err != nil {
 		t.Errorf("its files were taken away: %v", err)
 	}
-	must(t, s.Thaw(part, token(1)))
+	must.OK(t, s.Thaw(part, token(1)))
 	n.write(t, s, "one")
 }
 
@@ -361,8 +355,8 @@ func TestFreezeOutlastsTheCallersDeadline(t *testing.T) {
 	n.takes = 300 * time.Millisecond
 	ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
 	defer cancel()
-	must(t, s.Freeze(ctx, part, token(1)))
-	must(t, s.Thaw(part, token(1)))
+	must.OK(t, s.Freeze(ctx, part, token(1)))
+	must.OK(t, s.Thaw(part, token(1)))
 	n.takes = time.Minute
 	ctx, cancel = context.WithCancel(context.Background())
 	time.AfterFunc(50*time.Millisecond, cancel)
@@ -373,8 +367,8 @@ func TestFreezeOutlastsTheCallersDeadline(t *testing.T) {
 
 func TestOnlyANewPartitionMayBeEmpty(t *testing.T) {
 	s, n := served(t)
-	must(t, s.Close(part))
-	must(t, os.RemoveAll(filepath.Join(s.activeDir(part), awayName)))
+	must.OK(t, s.Close(part))
+	must.OK(t, os.RemoveAll(filepath.Join(s.activeDir(part), awayName)))
 	if err := s.Open(part, 2); err == nil {
 		t.Error("a lost directory was opened")
 	}
@@ -389,39 +383,39 @@ func TestI5ACopyThatDoesNotOpenIsNotInstalled(t *testing.T) {
 	ctx := context.Background()
 	src, a := served(t)
 	a.write(t, src, "one")
-	must(t, src.Freeze(ctx, part, token(1)))
+	must.OK(t, src.Freeze(ctx, part, token(1)))
 	m, err := src.Manifest(part, nil)
-	must(t, err)
+	must.OK(t, err)
 	b := newNotes()
 	b.refuses = true
 	dst := open(t, t.TempDir(), b)
 	st, err := dst.Stage(ctx, part, 9)
-	must(t, err)
+	must.OK(t, err)
 	pull(t, src, st, m)
-	must(t, st.Truncate(encodeName("sub/notes"), 1))
+	must.OK(t, st.Truncate(encodeName("sub/notes"), 1))
 	if _, err := st.Finalize(ctx, m); cluster.ReasonOf(err) != cluster.ReasonCorrupt {
 		t.Fatalf("a cut copy was final: %v", err)
 	}
 	pull(t, src, st, m)
 	_, err = st.Finalize(ctx, m)
-	must(t, err)
+	must.OK(t, err)
 	if err := st.Install(store.Pending{MoveID: 9, Handoff: 1}); err == nil ||
 		!strings.Contains(err.Error(), "it is damaged") {
 		t.Fatalf("got %v", err)
 	}
-	must(t, dst.Rollback(part, 9))
-	must(t, dst.Rollback(part, 9))
+	must.OK(t, dst.Rollback(part, 9))
+	must.OK(t, dst.Rollback(part, 9))
 	b.refuses = false
 	st, err = dst.Stage(ctx, part, 9)
-	must(t, err)
+	must.OK(t, err)
 	_, err = st.Finalize(ctx, m)
-	must(t, err)
-	must(t, st.Install(store.Pending{MoveID: 9, Handoff: 2}))
+	must.OK(t, err)
+	must.OK(t, st.Install(store.Pending{MoveID: 9, Handoff: 2}))
 }
 
 func TestExternalSymlinkBlocksTheMove(t *testing.T) {
 	s, _ := served(t)
-	must(t, os.Symlink("/etc", filepath.Join(s.activeDir(part), dataName, "settings")))
+	must.OK(t, os.Symlink("/etc", filepath.Join(s.activeDir(part), dataName, "settings")))
 	if _, err := s.Manifest(part, nil); cluster.ReasonOf(err) != cluster.ReasonBlocked ||
 		!strings.Contains(err.Error(), "settings is a link to /etc") {
 		t.Errorf("got %v", err)
@@ -451,12 +445,12 @@ func TestChangesWithinOneTimestampAreDetected(t *testing.T) {
 	var last []uint64
 	for i := range 20 {
 		f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY, 0o600)
-		must(t, err)
+		must.OK(t, err)
 		_, err = f.WriteAt([]byte{byte(i)}, 0)
-		must(t, errors.Join(err, f.Close()))
-		must(t, s.Freeze(ctx, part, token(cluster.Handoff(i+1))))
+		must.OK(t, errors.Join(err, f.Close()))
+		must.OK(t, s.Freeze(ctx, part, token(cluster.Handoff(i+1))))
 		m, err := s.Manifest(part, nil)
-		must(t, err)
+		must.OK(t, err)
 		for _, f := range m.Files {
 			if f.Name == encodeName("page") {
 				if cmp.Equal(f.Blocks, last) {
@@ -465,7 +459,7 @@ func TestChangesWithinOneTimestampAreDetected(t *testing.T) {
 				last = f.Blocks
 			}
 		}
-		must(t, s.Thaw(part, token(cluster.Handoff(i+1))))
+		must.OK(t, s.Thaw(part, token(cluster.Handoff(i+1))))
 	}
 }
 
@@ -476,16 +470,16 @@ func TestRecreatedTopicWaitsForTheOldOne(t *testing.T) {
 	n.write(t, s, "old")
 	again := cluster.PartitionID{Topic: 8, Index: part.Index}
 	for range 2 {
-		must(t, s.Create(again, 8))
+		must.OK(t, s.Create(again, 8))
 		if err := s.Open(again, 1); cluster.ReasonOf(err) != cluster.ReasonBlocked {
 			t.Fatalf("opened beside the old one: %v", err)
 		}
-		must(t, s.Shutdown())
+		must.OK(t, s.Shutdown())
 		s = open(t, s.opts.Dir, n)
 	}
-	must(t, s.Quarantine(part, topicID))
-	must(t, s.Open(again, 1))
-	must(t, s.Delete(part, store.Quarantined, topicID))
+	must.OK(t, s.Quarantine(part, topicID))
+	must.OK(t, s.Open(again, 1))
+	must.OK(t, s.Delete(part, store.Quarantined, topicID))
 	if n.file[filepath.Join(s.activeDir(again), dataName)] == nil {
 		t.Error("the new partition was closed with the old one")
 	}
@@ -503,7 +497,7 @@ func TestADriverThatWasRestartedOpensAgain(t *testing.T) {
 	clear(n.file)
 	n.mu.Unlock()
 	eventually.Holds(t, "the partition counts as not served", func() bool { c, _ := s.Copies(); return c[0].Ended })
-	must(t, s.Open(part, 1))
+	must.OK(t, s.Open(part, 1))
 	if c, _ := s.Copies(); !n.serves(s) || c[0].Ended {
 		t.Errorf("it is not served again: %+v", c)
 	}

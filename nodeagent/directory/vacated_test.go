@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -22,18 +23,18 @@ func TestDeletionOfAMovedDirectorySparesTheOperatorsFiles(t *testing.T) {
 		for _, place := range []store.Place{store.Active, store.Quarantined} {
 			t.Run(name+"/"+place.String(), func(t *testing.T) {
 				s, n, dir := adopt(t)
-				must(t, s.Freeze(t.Context(), part, token(1)))
-				must(t, s.Close(part))
+				must.OK(t, s.Freeze(t.Context(), part, token(1)))
+				must.OK(t, s.Close(part))
 				operator := exec.Command("sh", "-ec", c.command)
 				operator.Dir = filepath.Dir(dir)
-				must(t, operator.Run())
+				must.OK(t, operator.Run())
 
 				s = adopting(t, s.opts.Dir, dir, n) // the agent restarts
-				must(t, s.Close(part))
+				must.OK(t, s.Close(part))
 				if place == store.Quarantined { // the partition moves back
-					must(t, s.Quarantine(part, topicID))
+					must.OK(t, s.Quarantine(part, topicID))
 				}
-				must(t, s.Delete(part, place, topicID))
+				must.OK(t, s.Delete(part, place, topicID))
 				if copies, err := s.Copies(); err != nil || len(copies) > 0 {
 					t.Errorf("copies: %v, %v", copies, err)
 				}
@@ -48,12 +49,12 @@ func TestDeletionOfAMovedDirectorySparesTheOperatorsFiles(t *testing.T) {
 // A flip that is rolled back serves the directory again. The next move has to stop and fence it as usual.
 func TestReopenedDirectoryIsFencedAgain(t *testing.T) {
 	s, _, dir := adopt(t)
-	must(t, s.Freeze(t.Context(), part, token(1)))
-	must(t, s.Close(part))
-	must(t, s.Open(part, 2))
+	must.OK(t, s.Freeze(t.Context(), part, token(1)))
+	must.OK(t, s.Close(part))
+	must.OK(t, s.Open(part, 2))
 	r, _ := s.slot(part).active()
 	r.Frozen = true // the agent crashes at the start of the next freeze
-	must(t, s.set(s.slot(part), *r))
-	must(t, s.Close(part))
+	must.OK(t, s.set(s.slot(part), *r))
+	must.OK(t, s.Close(part))
 	has(t, dir+".away/sub/notes", "before")
 }

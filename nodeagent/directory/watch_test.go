@@ -16,6 +16,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/drivers/execdriver"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 	"github.com/naradctl/naradctl-plane/test/rig/eventually"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
@@ -37,7 +38,7 @@ func redis(t *testing.T) *watched {
 		Start:   cli + `ping || redis-server --port 0 --unixsocket ` + socket + ` --appendonly yes --daemonize yes --dir "{directory}"; until ` + cli + "ping; do sleep 0.05; done",
 		Stop:    "! " + cli + "ping || " + cli + "shutdown",
 	})
-	must(t, err)
+	must.OK(t, err)
 	l := &watched{T: t}
 	l.Store, err = Open(Options{
 		Dir: t.TempDir(), Driver: d, Starts: true, Unwatched: true,
@@ -45,9 +46,9 @@ func redis(t *testing.T) *watched {
 		Ended:       func(p cluster.PartitionID, _ bool) { l.ended = append(l.ended, p) },
 		Maintenance: func() bool { return l.maintenance },
 	})
-	must(t, err)
-	must(t, l.Create(part, topicID))
-	must(t, l.Open(part, 1))
+	must.OK(t, err)
+	must.OK(t, l.Create(part, topicID))
+	must.OK(t, l.Open(part, 1))
 	t.Cleanup(func() { _ = exec.Command("sh", "-c", cli+"shutdown nosave").Run() })
 	return l
 }
@@ -55,7 +56,7 @@ func redis(t *testing.T) *watched {
 func (l *watched) servers() []openfiles.Process {
 	l.Helper()
 	p, err := openfiles.Servers(filepath.Join(l.activeDir(part), dataName))
-	must(l.T, err)
+	must.OK(l.T, err)
 	return p
 }
 
@@ -63,7 +64,7 @@ func (l *watched) servers() []openfiles.Process {
 func (l *watched) kill() {
 	l.Helper()
 	for _, p := range l.servers() {
-		must(l.T, syscall.Kill(p.PID, syscall.SIGKILL))
+		must.OK(l.T, syscall.Kill(p.PID, syscall.SIGKILL))
 		eventually.Holds(l.T, "its process has ended", func() bool { return !p.Runs() })
 	}
 }
@@ -74,7 +75,7 @@ func (l *watched) expectEnded(ended bool) {
 	l.ended = nil
 	l.Look()
 	c, err := l.Copies()
-	must(l.T, err)
+	must.OK(l.T, err)
 	if told := len(l.ended) > 0; told != ended || c[0].Ended != ended {
 		l.Fatalf("told of %v, and the copy is %+v; want %t", l.ended, c[0], ended)
 	}
@@ -90,7 +91,7 @@ func TestAServiceThatEndedIsStartedAgain(t *testing.T) {
 	if len(l.ended) != 1 {
 		t.Errorf("told %d times", len(l.ended))
 	}
-	must(t, l.Open(part, 1))
+	must.OK(t, l.Open(part, 1))
 	if len(l.servers()) != 1 {
 		t.Fatal("it was not started again")
 	}
@@ -103,13 +104,13 @@ func TestAServiceThatEndedIsStartedAgain(t *testing.T) {
 		t.Errorf("it ends again and again, and is started at once: %v", err)
 	}
 	l.slot(part).service.due = time.Now()
-	must(t, l.Open(part, 1))
+	must.OK(t, l.Open(part, 1))
 	l.expectEnded(false)
 
 	l.slot(part).service.opened = time.Now().Add(-2 * stableUptime)
 	l.kill()
 	l.expectEnded(true)
-	must(t, l.Open(part, 1))
+	must.OK(t, l.Open(part, 1))
 }
 
 // The restart delay grows up to pauseMax.
@@ -130,11 +131,11 @@ func TestRestartDelayGrows(t *testing.T) {
 // Monitoring never restarts the service of a frozen, closed or released partition.
 func TestI6MonitoringNeverStartsAFrozenService(t *testing.T) {
 	for what, lead := range map[string]func(l *watched){
-		"frozen": func(l *watched) { must(t, l.Freeze(context.Background(), part, token(1))) },
+		"frozen": func(l *watched) { must.OK(t, l.Freeze(context.Background(), part, token(1))) },
 		"frozen after it had ended": func(l *watched) {
 			l.kill()
 			l.expectEnded(true)
-			must(t, l.Freeze(context.Background(), part, token(1)))
+			must.OK(t, l.Freeze(context.Background(), part, token(1)))
 		},
 		"half frozen after it had ended": func(l *watched) {
 			l.kill()
@@ -144,15 +145,15 @@ func TestI6MonitoringNeverStartsAFrozenService(t *testing.T) {
 				t.Fatal("it was frozen")
 			}
 		},
-		"closed":     func(l *watched) { must(t, l.Close(part)) },
-		"given back": func(l *watched) { _, err := l.Release(part); must(t, err); l.kill() },
+		"closed":     func(l *watched) { must.OK(t, l.Close(part)) },
+		"given back": func(l *watched) { _, err := l.Release(part); must.OK(t, err); l.kill() },
 	} {
 		l := redis(t)
 		l.expectEnded(false)
 		lead(l)
 		l.expectEnded(false)
 		if what != "closed" { // Open is meant to start a closed partition
-			must(t, l.Open(part, 2))
+			must.OK(t, l.Open(part, 2))
 		}
 		at := l.files(l.slot(part), l.slot(part).view.copies[activeSpot].record).current()
 		if found, err := openfiles.Servers(at); len(found) > 0 || err != nil {
@@ -178,22 +179,22 @@ func TestMaintenanceSuspendsRestarts(t *testing.T) {
 		t.Errorf("it was started: %v", err)
 	}
 	r, _ := l.slot(part).active()
-	must(t, l.opts.Driver.Open(context.Background(), l.partition(l.slot(part), *r), false))
-	must(t, l.Open(part, 1))
+	must.OK(t, l.opts.Driver.Open(context.Background(), l.partition(l.slot(part), *r), false))
+	must.OK(t, l.Open(part, 1))
 	l.expectEnded(false)
 	l.kill()
 	l.expectEnded(true)
 	l.maintenance, l.slot(part).service.due = false, time.Time{}
-	must(t, l.Open(part, 1))
+	must.OK(t, l.Open(part, 1))
 	l.expectEnded(false)
 }
 
 // If a heartbeat omits the store, the controllers conclude that the node has lost it.
 func TestStoreIsKnownBeforeTheFirstHeartbeat(t *testing.T) {
 	d, err := execdriver.New(execdriver.Commands{Version: "echo 7", Start: "true", Stop: "true"})
-	must(t, err)
+	must.OK(t, err)
 	s, err := Open(Options{Dir: t.TempDir(), Driver: d})
-	must(t, err)
+	must.OK(t, err)
 	defer s.Shutdown()
 	if fits, ok := s.Fits(); fits != "7" || !ok {
 		t.Errorf("got %q, %v", fits, ok)
@@ -209,13 +210,13 @@ func TestADriverThatIsGoneServesNothing(t *testing.T) {
 			told = append(told, known)
 		}, Name: func(cluster.PartitionID) (string, bool) { return "tenants/0", true },
 	})
-	must(t, err)
-	must(t, s.Create(part, topicID))
-	must(t, s.Open(part, 1))
+	must.OK(t, err)
+	must.OK(t, s.Create(part, topicID))
+	must.OK(t, s.Open(part, 1))
 	ended := func() bool {
 		s.Look()
 		c, err := s.Copies()
-		must(t, err)
+		must.OK(t, err)
 		return c[0].Ended
 	}
 	if ended() {
@@ -237,7 +238,7 @@ func TestADriverThatIsGoneServesNothing(t *testing.T) {
 	if ended(); fmt.Sprint(told) != "[false true]" {
 		t.Errorf("the driver is back, and the agent was told %v", told)
 	}
-	must(t, s.Open(part, 1))
+	must.OK(t, s.Open(part, 1))
 	if ended() {
 		t.Error("it is served again")
 	}
