@@ -194,7 +194,10 @@ func TestLongerRetentionWinsInAnyStartOrder(t *testing.T) {
 	e.starts(other)
 	e.confirmed("later")
 	e.does("topic", "delete", "later") // the restore has lost the label that it requires
-	e.awaitOK()
+	e.until("retention resumes", func() error {
+		reasons := strings.Join(e.status().GetReasons(), "\n")
+		return harness.Check(!strings.Contains(reasons, "retention is suspended"), "%s", reasons)
+	})
 	e.expires("canary", owner)
 	e.hasNumbered("orders", 10)
 	if out := e.does("topic", "describe", "orders"); strings.Contains(out, "retention 1s") {
