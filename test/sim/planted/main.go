@@ -14,15 +14,14 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 )
 
 func main() {
-	seeds := flag.Int("seeds", 1000, "how many seeds a bug may take")
-	only := flag.String("only", "", "the names of patches to run, separated by commas; empty runs all")
+	seeds := flag.Int("seeds", 1000, "maximum number of seeds per bug")
+	only := flag.String("only", "", "comma-separated names of the patches to run (default all)")
 	flag.Parse()
 	if err := run(*seeds, *only); err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -39,18 +38,18 @@ func run(seeds int, only string) error {
 	if err != nil {
 		return err
 	}
-	slices.Sort(patches)
 	if only != "" {
-		patches = slices.DeleteFunc(patches, func(p string) bool {
-			return !slices.Contains(strings.Split(only, ","), name(p))
-		})
+		patches = nil
+		for n := range strings.SplitSeq(only, ",") {
+			patches = append(patches, "test/sim/planted/"+n+".patch")
+		}
 	}
 	tmp, err := os.MkdirTemp("", "planted")
 	if err != nil {
 		return err
 	}
 	defer func() { _ = os.RemoveAll(tmp) }()
-	fmt.Printf("%-30s %-10s %-12s %-8s %s\n", "bug", "caught", "invariant", "time", "what is wrong")
+	fmt.Printf("%-34s %-10s %-12s %-8s %s\n", "bug", "caught", "invariant", "time", "description")
 	caught := 0
 	for _, p := range patches {
 		start := time.Now()
@@ -63,7 +62,7 @@ func run(seeds int, only string) error {
 			caught++
 			after = "seed " + strconv.Itoa(seed)
 		}
-		fmt.Printf("%-30s %-10s %-12s %-8s %s\n",
+		fmt.Printf("%-34s %-10s %-12s %-8s %s\n",
 			name(p), after, invariant, time.Since(start).Round(time.Second/10), what)
 	}
 	fmt.Printf("planted: caught=%d of=%d\n", caught, len(patches))
@@ -84,22 +83,17 @@ func plant(root, tmp, patch string, seeds int) (what string, seed int, invariant
 		return "", 0, "", err
 	}
 	what, diff, _ := strings.Cut(string(text), "\n")
+	files, err := patchFiles(root, diff)
+	if err != nil {
+		return what, 0, "", err
+	}
 	replace := map[string]string{}
-	for i, part := range strings.Split("\n"+diff, "\n--- a/")[1:] {
-		file, hunks, _ := strings.Cut(part, "\n")
-		b, err := os.ReadFile(file)
-		if err != nil {
-			return what, 0, "", err
-		}
-		bad, err := apply(string(b), hunks)
-		if err != nil {
-			return what, 0, "", fmt.Errorf("%s: %w", file, err)
-		}
-		to := filepath.Join(tmp, fmt.Sprintf("%s-%d.go", name(patch), i))
+	for file, bad := range files {
+		to := filepath.Join(tmp, fmt.Sprintf("%s-%d.go", name(patch), len(replace)))
 		if err := os.WriteFile(to, []byte(bad), 0o600); err != nil {
 			return what, 0, "", err
 		}
-		replace[filepath.Join(root, file)] = to
+		replace[file] = to
 	}
 	overlay, binary := filepath.Join(tmp, "overlay.json"), filepath.Join(tmp, "sim.test")
 	b, err := json.Marshal(map[string]any{"Replace": replace})
@@ -109,7 +103,7 @@ func plant(root, tmp, patch string, seeds int) (what string, seed int, invariant
 	if err != nil {
 		return what, 0, "", err
 	}
-	build := exec.Command("go", "test", "-vet=off", "-overlay", overlay, "-c", "-o", binary, "./test/sim")
+	build := exec.Command("go", "test", "-vet=off", "-ldflags=-w", "-overlay", overlay, "-c", "-o", binary, "./test/sim")
 	build.Env = append(os.Environ(), "CGO_ENABLED=0") // links in half the time
 	if out, err := build.CombinedOutput(); err != nil {
 		return what, 0, "", fmt.Errorf("build: %w\n%s", err, out)
@@ -128,6 +122,23 @@ func plant(root, tmp, patch string, seeds int) (what string, seed int, invariant
 			err, bytes.TrimSpace(out[max(0, len(out)-2000):]))
 	}
 	return what, 0, "", nil
+}
+
+// patchFiles returns the patched text of each file that a diff changes, by its path under root.
+func patchFiles(root, diff string) (map[string]string, error) {
+	files := map[string]string{}
+	for _, part := range strings.Split("\n"+diff, "\n--- a/")[1:] {
+		file, hunks, _ := strings.Cut(part, "\n")
+		path := filepath.Join(root, file)
+		b, err := os.ReadFile(path)
+		if err != nil {
+			return nil, err
+		}
+		if files[path], err = apply(string(b), hunks); err != nil {
+			return nil, fmt.Errorf("%s: %w", file, err)
+		}
+	}
+	return files, nil
 }
 
 // apply replaces each hunk's old lines with its new ones. The old lines must occur exactly once.
@@ -149,7 +160,7 @@ func apply(text, hunks string) (string, error) {
 		}
 		was := strings.Join(before, "\n")
 		if n := strings.Count(text, was); n != 1 {
-			return "", fmt.Errorf("the patch does not apply: its old lines are there %d times", n)
+			return "", fmt.Errorf("the patch does not apply: its old lines occur %d times", n)
 		}
 		text = strings.Replace(text, was, strings.Join(after, "\n"), 1)
 	}
