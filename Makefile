@@ -175,7 +175,7 @@ sim: ## simulate: SEED=n replays one run, N=1000 [FROM=n] runs many
 planted: ## check that the simulation catches each known bug
 	@$(GO) run ./test/sim/planted $(PLANTED)
 
-PLANTED_SHORT = flip-before-sync,hwm-not-recovered,snapshot-without-outcomes,retention-too-early,registration-clears-draining,read-without-barrier
+PLANTED_SHORT = flip-before-sync,hwm-not-recovered,snapshot-without-outcomes,retention-too-early,registration-clears-draining,read-without-barrier,absent-topic-presumed-deleted,direct-failure-acknowledged
 .PHONY: planted-short
 planted-short: ## the same for one bug of each kind
 	@$(GO) run ./test/sim/planted -seeds 40 -only $(PLANTED_SHORT)

@@ -129,6 +129,7 @@ func patchFiles(root, diff string) (map[string]string, error) {
 	files := map[string]string{}
 	for _, part := range strings.Split("\n"+diff, "\n--- a/")[1:] {
 		file, hunks, _ := strings.Cut(part, "\n")
+		hunks, _, _ = strings.Cut(hunks, "\ndiff --git ") // the next file's header
 		path := filepath.Join(root, file)
 		b, err := os.ReadFile(path)
 		if err != nil {
