@@ -112,6 +112,7 @@ func TestDrainWaitsForTheAudit(t *testing.T) {
 
 // The audit stalls after a minute. The node must then leave permanently, and name the copy that may be needed.
 func TestDrainLeavesTheCopyOfAStalledAudit(t *testing.T) {
+	t.Parallel()
 	e := startWithRecords(t, 2)
 	e.pause()
 	from, to := e.way("orders", 0)

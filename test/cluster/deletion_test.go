@@ -181,7 +181,7 @@ func TestDrainLeavesOldCopiesOfAdoptedData(t *testing.T) {
 	f.does("cluster", "partition", "discard", "db/0", "--from", "agent-2", "--yes")
 
 	out := f.does("cluster", "decommission", "agent-1", "--yes", "--wait")
-	_, list, _ := strings.Cut(out, "old copies of adopted data remain in ")
+	_, list, _ := strings.Cut(out, "old copies remain in ")
 	list, _, _ = strings.Cut(list, ";")
 	dirs := strings.Split(list, ", ")
 	if len(dirs) != 2 || !strings.Contains(list, a.dir+".away") {
@@ -200,6 +200,7 @@ func TestDrainLeavesOldCopiesOfAdoptedData(t *testing.T) {
 func TestOldCopyOfAdoptedDataYieldsItsDiskSpace(t *testing.T) {
 	const size = 40 << 20
 	disk := mounts.NewSmall(t, 256<<20).Dir
+	emptyDisk := mounts.NewSmall(t, 2<<30).Dir // the host's own disk may be above the limit
 	e := start(t, 1, 0, patient...)
 	e.does("cluster", "settings", "set", "reclaim_adopted_after=24h", "high_disk_percent=30", "handoff_ttl=1m")
 	a, b := newRedis(t), newRedis(t)
@@ -209,7 +210,7 @@ func TestOldCopyOfAdoptedDataYieldsItsDiskSpace(t *testing.T) {
 	e.randomFile(filepath.Join(a.dir, "dump.rdb.bak"), size)
 	load := e.notes([]string{"notes"}, a, b)
 	e.host("agent-1", "redis", a, "--data-dir", filepath.Join(disk, "agent"), "--min-disk-free", "0")
-	e.host("agent-2", "redis", b)
+	e.host("agent-2", "redis", b, "--data-dir", filepath.Join(emptyDisk, "agent-2"), "--min-disk-free", "0")
 	e.does("store", "adopt", "db", "--store", "redis", "--node", "agent-1", "--dir", a.dir, "--balance", "on")
 	e.moved("db", 0, "agent-1")
 	moveAway := func(to string) {
@@ -226,7 +227,7 @@ func TestOldCopyOfAdoptedDataYieldsItsDiskSpace(t *testing.T) {
 
 	c := newRedis(t)
 	t.Cleanup(e.cluster.KillAll)
-	e.host("agent-3", "redis", c)
+	e.host("agent-3", "redis", c, "--data-dir", filepath.Join(emptyDisk, "agent-3"), "--min-disk-free", "0")
 	moveAway("agent-3")
 	e.randomFile(filepath.Join(disk, "ballast"), size)
 	e.mentions(e.deletions(2)[1], "audited move", "above high_disk_percent=30", "deleted from agent-1")

@@ -71,6 +71,7 @@ history:
       frozenReadBytes: "0"
       downtime: null
       warm: false
+    audit: null
 historyKept: 1
 historyKeptLimit: 10000
 estimate:
