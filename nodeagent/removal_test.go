@@ -7,8 +7,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
-	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
 // "No such node" may come from a state that has lost the node's moves. A drained node must not leave permanently while
@@ -21,7 +22,15 @@ func TestI9MarkedCopyPreventsRemoval(t *testing.T) {
 	if !a.empty() {
 		t.Fatal("the disk is not empty although no move has begun")
 	}
-	must.OK(t, a.source.Adopt(p, 1000, store.Identity(p.Topic), "n2"))
+	// The destination is down, so the move stays current and its marker is left alone.
+	c.agent(t, "n2").stop()
+	started, err := c.Moves.StartMove(t.Context(), &planev1.StartMoveRequest{Topic: "orders", To: "n2"})
+	must.OK(t, err)
+	_, err = a.source.Begin(t.Context(), &nodev1.BeginRequest{
+		Move:        &nodev1.MoveRef{TopicId: uint64(p.Topic), MoveId: started.GetAssignment().GetMoveId()},
+		Destination: "n2",
+	})
+	must.OK(t, err)
 	marker := a.source.MarkersOf(p)[0]
 	for audit, empty := range map[cluster.AuditState]bool{
 		cluster.AuditPending: false, cluster.AuditFailed: false, cluster.AuditPassed: true,
