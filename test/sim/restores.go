@@ -266,7 +266,8 @@ func (r *restores) createTopic(p *proc) {
 	r.topics++
 	name := fmt.Sprintf("t%d", r.topics)
 	req := &planev1.CreateTopicRequest{
-		Name: name, Partitions: 1 + r.w.rng.Uint32N(2), Retention: durationpb.New(r.newRetention(name, pick(r.w, retentionChoices))),
+		Name: name, Partitions: 1 + r.w.rng.Uint32N(2),
+		Retention: durationpb.New(r.newRetention(name, pick(r.w, retentionChoices))),
 	}
 	r.w.log("operator: topic %s, retention %s", req.Name, req.Retention.AsDuration())
 	_ = r.command(p, func(ctx context.Context, c *leading.Controller) error {
