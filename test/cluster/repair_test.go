@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
 )
 
@@ -55,8 +56,8 @@ func (e *env) filesOf(topic string) (*harness.Process, []string) {
 	return owner, files
 }
 
-// corrupt flips one bit of a numbered record.
-func (e *env) corrupt(topic string, number int) {
+// corrupt flips one bit of a numbered record, and returns the file and its previous content.
+func (e *env) corrupt(topic string, number int) (file string, intact []byte) {
 	e.Helper()
 	_, files := e.filesOf(topic)
 	for _, name := range files {
@@ -67,10 +68,11 @@ func (e *env) corrupt(topic string, number int) {
 			e.must(err)
 			e.must2(f.WriteAt([]byte{content[at] ^ 1}, int64(at)))
 			e.must(f.Close())
-			return
+			return name, content
 		}
 	}
 	e.Fatalf("%s has no record %d", topic, number)
+	return "", nil
 }
 
 // Follows the advice of status and the errors, from a flipped bit to a drained node.
@@ -148,12 +150,17 @@ func TestDeletedPartitionIsRecreatedAndFilled(t *testing.T) {
 	e.wantValues(e.says("-0300", "topic", "peek", "copy"), numberedValues(0, 301))
 }
 
+// The damaged record is newer than the move, so the audit cannot repair it from the old copy.
 func TestOldCopyIsKeptWhileTheNewOneIsDamaged(t *testing.T) {
 	e := startWithRecords(t, 2)
 	source, original := e.filesOf("orders")
 	e.does("cluster", "settings", "set", "reclaim_after=1h")
 	e.does("cluster", "move", "start", "orders/0", "--to", e.another(source.Name), "--pin", "--wait")
-	e.corrupt("orders", 3)
+	for values := range slices.Chunk(numberedValues(300, 600), 100) {
+		e.does(append([]string{"produce", "orders"}, values...)...)
+	}
+	e.says("-0599", "topic", "peek", "orders")
+	damaged, intact := e.corrupt("orders", 450)
 	e.wants(1, "checksum mismatch", "cluster", "partition", "verify", "orders/0")
 	e.finding("orders/0 is damaged")
 
@@ -168,12 +175,23 @@ func TestOldCopyIsKeptWhileTheNewOneIsDamaged(t *testing.T) {
 		copies := e.does("cluster", "partition", "copies")
 		return harness.Check(!strings.Contains(copies, "other/0"), "%s", copies)
 	})
-	intact, err := os.ReadFile(original[0])
-	e.must(err)
-	_, files := e.filesOf("orders")
-	e.must(os.WriteFile(files[0], intact, 0o600))
-	e.wants(0, "300 intact records", "cluster", "partition", "verify", "orders/0")
+	e.must2(os.Stat(original[0]))
+	e.must(os.WriteFile(damaged, intact, 0o600))
+	e.wants(0, "600 intact records", "cluster", "partition", "verify", "orders/0")
 	e.says("no quarantined copies", "cluster", "partition", "copies")
+}
+
+func TestOldCopyRepairsDamageThatAppearsAfterTheAudit(t *testing.T) {
+	e := startWithRecords(t, 2)
+	e.pause()
+	e.does("cluster", "settings", "set", "reclaim_after=10s")
+	_, to := e.way("orders", 0)
+	move := e.begin("orders", 0, to)
+	e.auditIs(move, planev1.AuditState_AUDIT_STATE_PASSED)
+	e.corrupt("orders", 3)
+	e.wants(1, "checksum mismatch", "cluster", "partition", "verify", "orders/0")
+	e.auditIs(move, planev1.AuditState_AUDIT_STATE_REPAIRED)
+	e.wants(0, "300 intact records", "cluster", "partition", "verify", "orders/0")
 }
 
 func TestPeekSelectsRecordsWithoutSideEffects(t *testing.T) {
