@@ -14,7 +14,9 @@ func TestDamagedCertificateInABundleIsRefused(t *testing.T) {
 	server := httptest.NewTLSServer(nil)
 	defer server.Close()
 	der := server.Certificate().Raw
-	encode := func(der []byte) string { return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})) }
+	encode := func(der []byte) string {
+		return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
+	}
 	good := encode(der)
 	for second, want := range map[string]string{good: "", good[:200]: "truncated", encode(der[:99]): "certificate 2"} {
 		file := filepath.Join(t.TempDir(), "ca.pem")
