@@ -129,6 +129,12 @@ func (s *Store) undoReplication(sl *slot) error {
 		if err := d.StopReplication(ctx, s.partition(sl, *r)); err != nil {
 			return fmt.Errorf("stop replication of %s: %w", r.Name, err)
 		}
+		// A driver also succeeds on a stopped service, and Look may not have noticed the exit yet.
+		if open && !sl.view.ended {
+			if err := s.checkStillRuns(ctx, sl, *r); err != nil {
+				return fmt.Errorf("stop replication of %s: %w", r.Name, err)
+			}
+		}
 	}
 	if !open || sl.view.ended {
 		return nil // repeated if this copy is served again

@@ -2,6 +2,8 @@ package directory
 
 import (
 	"context"
+	"errors"
+	"slices"
 	"strings"
 	"time"
 
@@ -73,12 +75,12 @@ func (s *Store) Look() {
 		if !sl.structure.TryLock() {
 			continue
 		}
+		known := sl.view.ended
+		ended := s.hasEnded(sl, until)
 		s.expireReplication(sl)
 		if !sl.replication.outbound.Load() && time.Since(sl.listing.taken) > holdTime {
 			sl.listing = listing{} // its move was cancelled
 		}
-		known := sl.view.ended
-		ended := s.hasEnded(sl, until)
 		sl.structure.Unlock()
 		if ended || known && back {
 			s.opts.Ended(sl.p, known)
@@ -129,6 +131,26 @@ func (s *Store) hasEnded(sl *slot, until time.Time) bool {
 	}
 	sl.setEnded(true)
 	return true
+}
+
+// checkStillRuns returns an error if the service of an open partition has exited, or its driver does not answer. Unlike
+// hasEnded, it checks now and changes nothing. The caller holds sl.structure.
+func (s *Store) checkStillRuns(ctx context.Context, sl *slot, r record) error {
+	switch {
+	case r.Released || r.Stranded != nil: // the agent does not run these services
+	case s.opts.Starts:
+		if found, err := openfiles.Servers(s.files(sl, r).data); err == nil && len(found) == 0 &&
+			!slices.ContainsFunc(sl.service.servers, openfiles.Process.Runs) {
+			return errors.New("the service has exited")
+		}
+	case sl.service.driver != "":
+		d, err := s.opts.Driver.Describe(ctx)
+		if err == nil && d.Started != "" && d.Started != sl.service.driver {
+			return errors.New("the store's driver has restarted")
+		}
+		return err
+	}
+	return nil
 }
 
 func (sl *slot) setEnded(ended bool) {
