@@ -210,11 +210,14 @@ func (MovePhase) EnumDescriptor() ([]byte, []int) {
 type AuditState int32
 
 const (
+	// No result was recorded.
 	AuditState_AUDIT_STATE_UNSPECIFIED AuditState = 0
 	// The source's copy is reclaimed without an audit, for example after a forced promotion or with an older agent.
 	AuditState_AUDIT_STATE_NOT_AUDITED AuditState = 1
-	AuditState_AUDIT_STATE_PENDING     AuditState = 2
-	AuditState_AUDIT_STATE_PASSED      AuditState = 3
+	// The audit has not ended, and the source keeps its copy.
+	AuditState_AUDIT_STATE_PENDING AuditState = 2
+	// No difference was found.
+	AuditState_AUDIT_STATE_PASSED AuditState = 3
 	// Passed after damage was repaired from the source's copy.
 	AuditState_AUDIT_STATE_REPAIRED AuditState = 4
 	// The source's copy is kept until an operator salvages or discards it.

@@ -1496,6 +1496,8 @@ export const MovePhaseSchema: GenEnum<MovePhase> = /*@__PURE__*/
  */
 export enum AuditState {
   /**
+   * No result was recorded.
+   *
    * @generated from enum value: AUDIT_STATE_UNSPECIFIED = 0;
    */
   UNSPECIFIED = 0,
@@ -1508,11 +1510,15 @@ export enum AuditState {
   NOT_AUDITED = 1,
 
   /**
+   * The audit has not ended, and the source keeps its copy.
+   *
    * @generated from enum value: AUDIT_STATE_PENDING = 2;
    */
   PENDING = 2,
 
   /**
+   * No difference was found.
+   *
    * @generated from enum value: AUDIT_STATE_PASSED = 3;
    */
   PASSED = 3,
