@@ -30,12 +30,14 @@ func procOf(ctx context.Context) *proc { return ctx.Value(procKey{}).(*proc) }
 // Propose implements consensus.Backend.
 func (b backend) Propose(ctx context.Context, command []byte) (any, uint64, error) {
 	c := b.c
+	verdictDropped := c.noteVerdict(command)
 	c.w.ops.mayDelayMarkDead(procOf(ctx), command)
 	c.seq++
 	id := etcdraft.ProposalID{Nonce: c.id<<32 | c.runs, Seq: c.seq}
 	asked := c.w.register.proposed(command)
 	if err := c.driver.Propose(etcdraft.Proposal{ID: id, Command: command}); err != nil {
 		asked.dropped()
+		verdictDropped()
 		return nil, 0, err
 	}
 	e, ok := c.applied(procOf(ctx), id)

@@ -54,6 +54,8 @@ type controller struct {
 	reads     map[string]func(uint64)
 	scheduled bool
 	heard     map[uint64]time.Duration
+	// verdicts counts this process's MarkDead proposals, except for those that raft refused.
+	verdicts map[verdict]int
 	// leaderSince is when this process last became leader.
 	leaderSince time.Duration
 	// lead is this member's real Controller. turn is the proc that holds its lock.
@@ -121,6 +123,7 @@ func (c *controller) start() (err error) {
 	c.snapshots, c.scheduled, c.lockHolder = map[uint64][]byte{}, false, nil
 	c.waiting, c.reads = map[etcdraft.ProposalID]func(etcdraft.AppliedEntry){}, map[string]func(uint64){}
 	c.heard, c.leaderSince = map[uint64]time.Duration{}, c.w.now
+	c.verdicts = map[verdict]int{}
 	c.driver, err = etcdraft.NewDriver(etcdraft.DriverConfig{
 		ID: consensus.ID(c.id), Log: c.log, StateMachine: leading.StateMachine{Machine: c.machine},
 		ClusterID: string(c.clusterID()),

@@ -27,7 +27,7 @@ func fastDisk() string {
 // openDirectories opens the directory store and combines it with the log store.
 func (n *node) openDirectories() (err error) {
 	n.directories, err = directory.Open(directory.Options{
-		Dir: n.files, Driver: n.service, Log: n.logger(), Unwatched: true,
+		Dir: n.files, Driver: n.service, Log: n.logger(), Unwatched: true, Ended: n.checkRestartAsked,
 		Name: func(p cluster.PartitionID) (string, bool) {
 			t, ok := n.router.TopicByID(p.Topic)
 			return cluster.FormatPartition(t.Name, p.Index), ok
@@ -58,6 +58,14 @@ func (n *node) monitorService(p *proc) {
 		}
 		n.directories.Look()
 		n.retryHaltedMoves()
+	}
+}
+
+// checkRestartAsked runs when the store asks the agent to restart a service. Invariant I6: only a thaw may start the
+// service of a frozen partition.
+func (n *node) checkRestartAsked(p cluster.PartitionID, _ bool) {
+	if f := n.directories.Frozen(p); f != nil {
+		n.w.violated("I6", "%s is to restart the service of %s, which is frozen for %+v", n.id, p, *f)
 	}
 }
 

@@ -8,8 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
@@ -303,7 +301,7 @@ func (n *node) beat(p *proc) (removed bool) {
 		rep.NodeId, rep.Incarnation, rep.Address, rep.Stores = string(n.id), uint64(inc), n.address(),
 			wire.StoresToProto(n.all.Keeps())
 		_, err := ask(p, n, func(p *proc, c *controller) (*planev1.HeartbeatResponse, error) {
-			return c.lead.Agents.Heartbeat(p.ctx(), proto.CloneOf(rep)) // Heartbeat retains the request
+			return c.heartbeat(p, rep)
 		})
 		switch reason := cluster.ReasonOf(err); {
 		case reason == cluster.ReasonNotFound && n.drained():
