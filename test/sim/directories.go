@@ -14,6 +14,7 @@ import (
 	"github.com/naradctl/naradctl-plane/nodeagent/directory"
 	"github.com/naradctl/naradctl-plane/nodeagent/stores"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+	"github.com/naradctl/naradctl-plane/transfer"
 )
 
 // fastDisk returns the parent directory for a run's real files: /dev/shm if it exists, or "" for the default.
@@ -59,6 +60,35 @@ func (n *node) monitorService(p *proc) {
 		n.directories.Look()
 		n.retryHaltedMoves()
 	}
+}
+
+// crashesFrozenServices selects the seeds in which services crash during freezes: every seventh from 42. Planted bugs
+// rely on the runs of the lower seeds.
+func (w *World) crashesFrozenServices() bool { return w.Seed >= 42 && w.Seed%7 == 0 }
+
+// moveDirectories keeps the directory partitions moving for a while. It runs before the fault phase, in which few of
+// their moves get as far as a freeze.
+func (o *operator) moveDirectories(p *proc, d time.Duration) {
+	w := o.w
+	for end := w.now + d; w.now < end; p.sleep(w.between(100*time.Millisecond, 500*time.Millisecond)) {
+		o.move(p, slices.DeleteFunc(w.partitions(), func(id cluster.PartitionID) bool {
+			return !w.inDirectory(id) || w.truth.view.Assignments[id].Moving()
+		}))
+	}
+}
+
+// mayCrashFrozenService crashes the service just after a partition was frozen, and has the store check its services at
+// once. A freeze is too short for monitorService to hit it often.
+func (n *node) mayCrashFrozenService(frozen cluster.PartitionID) {
+	w := n.w
+	if !w.crashesFrozenServices() || !w.inDirectory(frozen) || w.faultsOver {
+		return
+	}
+	n.life.spawn(func(*proc) {
+		w.log("%s: the service crashes while %s is frozen, and is started again", n.id, frozen)
+		n.service.end()
+		n.directories.Look()
+	})
 }
 
 // checkRestartAsked runs when the store asks the agent to restart a service. Invariant I6: only a thaw may start the
@@ -156,6 +186,14 @@ func (w *World) directoryUnsettled(n *node, p cluster.PartitionID) string {
 		return fmt.Sprintf("I2: %s at %s lacks %v, which were acknowledged", p, n.id, missing)
 	}
 	return w.replicationLeft(n, p)
+}
+
+// keptForOperator reports whether a move's old directory rightly stays until an operator discards it: either the
+// partition was later lost and recreated empty, or the destination left the cluster before the audit could compare.
+func (w *World) keptForOperator(m transfer.Marker) bool {
+	recreated := w.truth.view.Assignments[m.Partition].Fresh > uint64(m.MoveID)
+	unauditable := m.Audit == cluster.AuditFailed && w.truth.left[m.Destination] > cluster.Revision(m.MoveID)
+	return w.inDirectory(m.Partition) && (recreated || unauditable)
 }
 
 // createDirectories creates a topic in the directory store, retrying until the nodes have reported that store.

@@ -47,7 +47,7 @@
 //   - After a disk is lost, a parent topic gets all its follower's records back, in order. Only a second loss may cause
 //     duplicates (fill.go).
 //   - Two hosts never serve one directory, and its new owner has every acknowledged key. A service that exits while
-//     its partition is frozen is not restarted.
+//     its partition is frozen is not restarted. Every seventh seed from 42 aims crashes at freezes (directories.go).
 //   - A leader renews no lease of an incarnation whose death it has proposed (verdicts.go).
 //   - Acknowledgements, thaws, rollbacks, confirmations and deletions are checked as they happen. A node that leaves
 //     has an empty queue.

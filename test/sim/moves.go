@@ -114,6 +114,7 @@ func (s checkedStore) Freeze(ctx context.Context, p cluster.PartitionID, token s
 	err := s.Stores.Freeze(ctx, p, token)
 	if err == nil {
 		s.n.w.ledger.froze(s.n, moveKey{p, token.MoveID}, token.Handoff)
+		s.n.mayCrashFrozenService(p)
 	}
 	return err
 }

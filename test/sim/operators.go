@@ -82,8 +82,11 @@ func (o *operator) begin(p *proc) {
 	if o.fills = len(w.nodes) > 3 && w.rng.IntN(3) > 0; o.fills || w.rng.IntN(3) == 0 {
 		o.follow(p, "copy", "t1")
 	}
-	if w.rng.IntN(2) == 0 {
+	if w.rng.IntN(2) == 0 || w.crashesFrozenServices() {
 		o.createDirectories(p, "files")
+	}
+	if w.crashesFrozenServices() {
+		o.moveDirectories(p, 20*time.Second)
 	}
 	o.faults = true
 	w.log("faults begin")
@@ -162,7 +165,7 @@ func (o *operator) operate(p *proc) {
 		case k >= 100:
 			o.reset(p)
 		case k < 66:
-			o.move(p)
+			o.move(p, w.partitions())
 		case k < 74:
 			o.cancel(p)
 		case k < 80:
@@ -242,9 +245,9 @@ func (o *operator) membership(p *proc) {
 	}
 }
 
-func (o *operator) move(p *proc) {
+// move sends one of ps to a random node.
+func (o *operator) move(p *proc, ps []cluster.PartitionID) {
 	w := o.w
-	ps := w.partitions()
 	if len(ps) == 0 {
 		return
 	}

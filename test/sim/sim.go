@@ -225,8 +225,9 @@ func (w *World) unsettled() string {
 		for _, m := range n.moves.Source.Ended() {
 			// Two kinds of copy may legitimately remain. If the promoted owner is lost, the old copy stays until that
 			// node is forgotten. And a removed node that restarts before learning of its removal rejoins with its old
-			// disk; it keeps and reports the copies whose moves the controllers have forgotten.
-			if cluster.Revision(m.MoveID) <= w.truth.left[n.id] {
+			// disk; it keeps and reports the copies whose moves the controllers have forgotten. Directories have two
+			// more cases.
+			if cluster.Revision(m.MoveID) <= w.truth.left[n.id] || w.keptForOperator(m) {
 				continue
 			}
 			if !w.lost(w.truth.owner(m.Partition)) && !w.lost(m.Destination) {
