@@ -103,7 +103,8 @@ func plant(root, tmp, patch string, seeds int) (what string, seed int, invariant
 	if err != nil {
 		return what, 0, "", err
 	}
-	build := exec.Command("go", "test", "-vet=off", "-ldflags=-w", "-overlay", overlay, "-c", "-o", binary, "./test/sim")
+	build := exec.Command("go", "test", "-vet=off", "-ldflags=-w", "-overlay", overlay, "-c", "-o", binary,
+		"./test/sim")
 	build.Env = append(os.Environ(), "CGO_ENABLED=0") // links in half the time
 	if out, err := build.CombinedOutput(); err != nil {
 		return what, 0, "", fmt.Errorf("build: %w\n%s", err, out)
