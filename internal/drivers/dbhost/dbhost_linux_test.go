@@ -55,13 +55,13 @@ func TestRebind(t *testing.T) {
 }
 
 func TestAccountDoesNotBorrowTheAgentsPrivileges(t *testing.T) {
-	account, err := Lookup("nobody")
 	if os.Geteuid() != 0 {
-		if !strings.Contains(fmt.Sprint(err), "run the agent as root") {
+		if _, err := Lookup("root"); !strings.Contains(fmt.Sprint(err), "run the agent as root") {
 			t.Errorf("an unprivileged agent got another user's account: %v", err)
 		}
 		return
 	}
+	account, err := Lookup("nobody")
 	must.OK(t, err)
 	private := filepath.Join(t.TempDir(), "private")
 	must.OK(t, os.WriteFile(private, nil, 0o660))
