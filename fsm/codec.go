@@ -298,7 +298,7 @@ func SettingsRecord(s cluster.Settings) *storagev1.SettingsRecord {
 		ForcePromoteAfter: int64(s.ForcePromoteAfter),
 		RebalanceDelay:    int64(s.RebalanceDelay), RebalancePaused: s.RebalancePaused, MinVoters: s.MinVoters,
 		HighDiskPercent: s.HighDiskPercent, MoveCooldown: int64(s.MoveCooldown), MaxAwayPercent: s.MaxAwayPercent,
-		BalanceBy: uint32(s.BalanceBy), RebalanceWindow: s.RebalanceWindow,
+		BalanceBy: uint32(s.BalanceBy), RebalanceWindow: s.RebalanceWindow, PacingDisabled: s.PacingDisabled,
 	}
 	// The default is omitted, so that the other settings can be changed below level 4.
 	if s.ReclaimAdoptedAfter != cluster.DefaultSettings().ReclaimAdoptedAfter {
@@ -318,7 +318,7 @@ func settings(r *storagev1.SettingsRecord) cluster.Settings {
 		RebalancePaused:   r.GetRebalancePaused(), MinVoters: r.GetMinVoters(), HighDiskPercent: r.GetHighDiskPercent(),
 		MoveCooldown: time.Duration(r.GetMoveCooldown()), MaxAwayPercent: r.GetMaxAwayPercent(),
 		BalanceBy: cluster.BalanceBy(r.GetBalanceBy()), RebalanceWindow: r.GetRebalanceWindow(),
-		ReclaimAdoptedAfter: cluster.DefaultSettings().ReclaimAdoptedAfter,
+		ReclaimAdoptedAfter: cluster.DefaultSettings().ReclaimAdoptedAfter, PacingDisabled: r.GetPacingDisabled(),
 	}
 	if r != nil && r.ReclaimAdoptedAfter != nil {
 		s.ReclaimAdoptedAfter = time.Duration(r.GetReclaimAdoptedAfter())

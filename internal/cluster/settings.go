@@ -32,6 +32,7 @@ type Settings struct {
 	RebalanceWindow   string        `name:"rebalance_window" help:"when balancing moves may start, such as Mon-Fri 22:00-06:00 Europe/Berlin. Drains and manual moves start at any time"`
 
 	ReclaimAdoptedAfter time.Duration `name:"reclaim_adopted_after" default:"24h" help:"how long a node keeps its old copy of adopted data after a move. An audited copy goes earlier if its disk space is needed"`
+	PacingDisabled      bool          `name:"pacing_disabled" help:"runs copies, audits, scrubbing and deletion at full speed, even if that delays clients. For an urgent drain"`
 }
 
 // BalanceBy selects the quantity that is balanced across nodes.

@@ -4209,6 +4209,11 @@ components:
                     pattern: ^-?(?:0|[1-9][0-9]{0,11})(?:\.[0-9]{1,9})?s$
                     type: string
                     description: How long the copy has made no progress; absent unless that is unusually long.
+                pacedBy:
+                    type: array
+                    items:
+                        type: string
+                    description: 'The nodes that are slowing the copy down to protect their clients: the source, the destination or both.'
             description: Move is a move in flight.
         naradplane.v1.MoveAudit:
             type: object
@@ -5106,6 +5111,9 @@ components:
                     pattern: ^-?(?:0|[1-9][0-9]{0,11})(?:\.[0-9]{1,9})?s$
                     type: string
                     description: How long the old copy of adopted data is kept after a move, if that is longer than reclaim_after.
+                pacingDisabled:
+                    type: boolean
+                    description: Copies, audits, scrubbing and deletion run at full speed, even if that delays clients.
             description: |-
                 Settings are the limits that operators change while the cluster runs. In an update an absent field
                  keeps its value.

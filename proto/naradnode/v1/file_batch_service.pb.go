@@ -29,7 +29,9 @@ type ReadFilesRequest struct {
 	// The incarnation of the source that produced the manifest.
 	Incarnation uint64 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// Only name, identity and size are set.
-	Files         []*ManifestFile `protobuf:"bytes,3,rep,name=files,proto3" json:"files,omitempty"`
+	Files []*ManifestFile `protobuf:"bytes,3,rep,name=files,proto3" json:"files,omitempty"`
+	// The source may delay its response to protect its clients.
+	Paced         bool `protobuf:"varint,4,opt,name=paced,proto3" json:"paced,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -83,6 +85,13 @@ func (x *ReadFilesRequest) GetFiles() []*ManifestFile {
 		return x.Files
 	}
 	return nil
+}
+
+func (x *ReadFilesRequest) GetPaced() bool {
+	if x != nil {
+		return x.Paced
+	}
+	return false
 }
 
 // ReadFilesResponse is the result of ReadFiles.
@@ -142,7 +151,9 @@ type ReadChangedPagesRequest struct {
 	// The byte offset of the first page.
 	Offset uint64 `protobuf:"varint,4,opt,name=offset,proto3" json:"offset,omitempty"`
 	// XXH3-64 of each page.
-	PageDigests   []uint64 `protobuf:"fixed64,5,rep,packed,name=page_digests,json=pageDigests,proto3" json:"page_digests,omitempty"`
+	PageDigests []uint64 `protobuf:"fixed64,5,rep,packed,name=page_digests,json=pageDigests,proto3" json:"page_digests,omitempty"`
+	// The source may delay its response to protect its clients.
+	Paced         bool `protobuf:"varint,6,opt,name=paced,proto3" json:"paced,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -210,6 +221,13 @@ func (x *ReadChangedPagesRequest) GetPageDigests() []uint64 {
 		return x.PageDigests
 	}
 	return nil
+}
+
+func (x *ReadChangedPagesRequest) GetPaced() bool {
+	if x != nil {
+		return x.Paced
+	}
+	return false
 }
 
 // ReadChangedPagesResponse holds the pages that differ.
@@ -280,19 +298,21 @@ var File_naradnode_v1_file_batch_service_proto protoreflect.FileDescriptor
 
 const file_naradnode_v1_file_batch_service_proto_rawDesc = "" +
 	"\n" +
-	"%naradnode/v1/file_batch_service.proto\x12\fnaradnode.v1\x1a#naradnode/v1/transfer_service.proto\x1a\x19naradplane/v1/needs.proto\"\x91\x01\n" +
+	"%naradnode/v1/file_batch_service.proto\x12\fnaradnode.v1\x1a#naradnode/v1/transfer_service.proto\x1a\x19naradplane/v1/needs.proto\"\xa7\x01\n" +
 	"\x10ReadFilesRequest\x12)\n" +
 	"\x04move\x18\x01 \x01(\v2\x15.naradnode.v1.MoveRefR\x04move\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x120\n" +
-	"\x05files\x18\x03 \x03(\v2\x1a.naradnode.v1.ManifestFileR\x05files\"/\n" +
+	"\x05files\x18\x03 \x03(\v2\x1a.naradnode.v1.ManifestFileR\x05files\x12\x14\n" +
+	"\x05paced\x18\x04 \x01(\bR\x05paced\"/\n" +
 	"\x11ReadFilesResponse\x12\x1a\n" +
-	"\bcontents\x18\x01 \x03(\fR\bcontents\"\xd1\x01\n" +
+	"\bcontents\x18\x01 \x03(\fR\bcontents\"\xe7\x01\n" +
 	"\x17ReadChangedPagesRequest\x12)\n" +
 	"\x04move\x18\x01 \x01(\v2\x15.naradnode.v1.MoveRefR\x04move\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12.\n" +
 	"\x04file\x18\x03 \x01(\v2\x1a.naradnode.v1.ManifestFileR\x04file\x12\x16\n" +
 	"\x06offset\x18\x04 \x01(\x04R\x06offset\x12!\n" +
-	"\fpage_digests\x18\x05 \x03(\x06R\vpageDigests\"`\n" +
+	"\fpage_digests\x18\x05 \x03(\x06R\vpageDigests\x12\x14\n" +
+	"\x05paced\x18\x06 \x01(\bR\x05paced\"`\n" +
 	"\x18ReadChangedPagesResponse\x12\x14\n" +
 	"\x05pages\x18\x01 \x03(\rR\x05pages\x12\x1a\n" +
 	"\bcontents\x18\x02 \x01(\fR\bcontents\x12\x12\n" +

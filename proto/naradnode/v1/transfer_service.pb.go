@@ -603,7 +603,9 @@ type ManifestRequest struct {
 	// Names and sizes of the files whose digests the caller already has. The response may omit their block digests.
 	Known []*ManifestFile `protobuf:"bytes,2,rep,name=known,proto3" json:"known,omitempty"`
 	// The checksum of the caller's latest manifest. The source may respond with the difference from it.
-	Base          uint64 `protobuf:"fixed64,3,opt,name=base,proto3" json:"base,omitempty"`
+	Base uint64 `protobuf:"fixed64,3,opt,name=base,proto3" json:"base,omitempty"`
+	// The source may continue to pace the move's replication streams.
+	Paced         bool `protobuf:"varint,4,opt,name=paced,proto3" json:"paced,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -657,6 +659,13 @@ func (x *ManifestRequest) GetBase() uint64 {
 		return x.Base
 	}
 	return 0
+}
+
+func (x *ManifestRequest) GetPaced() bool {
+	if x != nil {
+		return x.Paced
+	}
+	return false
 }
 
 // ManifestResponse answers Manifest.
@@ -1552,11 +1561,12 @@ const file_naradnode_v1_transfer_service_proto_rawDesc = "" +
 	"\rBeginResponse\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12;\n" +
 	"\bmanifest\x18\x02 \x01(\v2\x1f.naradnode.v1.PartitionManifestR\bmanifest\x12-\n" +
-	"\x05offer\x18\x14 \x01(\v2\x17.naradnode.v1.MoveOfferR\x05offer\"\x82\x01\n" +
+	"\x05offer\x18\x14 \x01(\v2\x17.naradnode.v1.MoveOfferR\x05offer\"\x98\x01\n" +
 	"\x0fManifestRequest\x12)\n" +
 	"\x04move\x18\x01 \x01(\v2\x15.naradnode.v1.MoveRefR\x04move\x120\n" +
 	"\x05known\x18\x02 \x03(\v2\x1a.naradnode.v1.ManifestFileR\x05known\x12\x12\n" +
-	"\x04base\x18\x03 \x01(\x06R\x04base\"q\n" +
+	"\x04base\x18\x03 \x01(\x06R\x04base\x12\x14\n" +
+	"\x05paced\x18\x04 \x01(\bR\x05paced\"q\n" +
 	"\x10ManifestResponse\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12;\n" +
 	"\bmanifest\x18\x02 \x01(\v2\x1f.naradnode.v1.PartitionManifestR\bmanifest\"\xb5\x01\n" +

@@ -1177,7 +1177,9 @@ type Move struct {
 	// Set by ListMoves, unless the partition is available and its size is current.
 	Health *PartitionHealth `protobuf:"bytes,120,opt,name=health,proto3" json:"health,omitempty"`
 	// How long the copy has made no progress; absent unless that is unusually long.
-	StalledFor    *durationpb.Duration `protobuf:"bytes,130,opt,name=stalled_for,json=stalledFor,proto3" json:"stalled_for,omitempty"`
+	StalledFor *durationpb.Duration `protobuf:"bytes,130,opt,name=stalled_for,json=stalledFor,proto3" json:"stalled_for,omitempty"`
+	// The nodes that are slowing the copy down to protect their clients: the source, the destination or both.
+	PacedBy       []string `protobuf:"bytes,170,rep,name=paced_by,json=pacedBy,proto3" json:"paced_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1243,6 +1245,13 @@ func (x *Move) GetHealth() *PartitionHealth {
 func (x *Move) GetStalledFor() *durationpb.Duration {
 	if x != nil {
 		return x.StalledFor
+	}
+	return nil
+}
+
+func (x *Move) GetPacedBy() []string {
+	if x != nil {
+		return x.PacedBy
 	}
 	return nil
 }
@@ -4768,7 +4777,7 @@ const file_naradplane_v1_cluster_service_proto_rawDesc = "" +
 	"\rhistory_limit\x18\x02 \x01(\rR\fhistoryLimit\x12\x1e\n" +
 	"\n" +
 	"throughput\x18x \x01(\bR\n" +
-	"throughput\"\x9c\x02\n" +
+	"throughput\"\xb8\x02\n" +
 	"\x04Move\x129\n" +
 	"\n" +
 	"assignment\x18\x01 \x01(\v2\x19.naradplane.v1.AssignmentR\n" +
@@ -4777,7 +4786,8 @@ const file_naradplane_v1_cluster_service_proto_rawDesc = "" +
 	"\x03eta\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x03eta\x126\n" +
 	"\x06health\x18x \x01(\v2\x1e.naradplane.v1.PartitionHealthR\x06health\x12;\n" +
 	"\vstalled_for\x18\x82\x01 \x01(\v2\x19.google.protobuf.DurationR\n" +
-	"stalledFor\"\xd7\x01\n" +
+	"stalledFor\x12\x1a\n" +
+	"\bpaced_by\x18\xaa\x01 \x03(\tR\apacedBy\"\xd7\x01\n" +
 	"\vBlockedMove\x126\n" +
 	"\tpartition\x18\x01 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x14\n" +
 	"\x05owner\x18\x02 \x01(\tR\x05owner\x12\x14\n" +

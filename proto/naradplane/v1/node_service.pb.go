@@ -869,6 +869,8 @@ type HeartbeatRequest struct {
 	CopiedBytes *uint64 `protobuf:"varint,120,opt,name=copied_bytes,json=copiedBytes,proto3,oneof" json:"copied_bytes,omitempty"`
 	// Up to 100 copies of ended moves that are kept because they may hold writes that their source has lost.
 	RescuedCopies []*SetAsideCopy `protobuf:"bytes,160,rep,name=rescued_copies,json=rescuedCopies,proto3" json:"rescued_copies,omitempty"`
+	// The moves from or to this node that it has recently slowed down to protect its clients.
+	PacedMoves    []uint64 `protobuf:"varint,170,rep,packed,name=paced_moves,json=pacedMoves,proto3" json:"paced_moves,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1179,6 +1181,13 @@ func (x *HeartbeatRequest) GetCopiedBytes() uint64 {
 func (x *HeartbeatRequest) GetRescuedCopies() []*SetAsideCopy {
 	if x != nil {
 		return x.RescuedCopies
+	}
+	return nil
+}
+
+func (x *HeartbeatRequest) GetPacedMoves() []uint64 {
+	if x != nil {
+		return x.PacedMoves
 	}
 	return nil
 }
@@ -3795,7 +3804,7 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"partitions\x18\x01 \x01(\rR\n" +
 	"partitions\x12\x18\n" +
 	"\arecords\x18\x02 \x01(\x04R\arecords\x128\n" +
-	"\amissing\x18\x03 \x03(\v2\x1e.naradplane.v1.PartitionOffsetR\amissing\"\x95\x0f\n" +
+	"\amissing\x18\x03 \x03(\v2\x1e.naradplane.v1.PartitionOffsetR\amissing\"\xb7\x0f\n" +
 	"\x10HeartbeatRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x121\n" +
@@ -3839,7 +3848,9 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"\x0edisks_revision\x18o \x01(\x04R\rdisksRevision\x12>\n" +
 	"\vundelivered\x18p \x03(\v2\x1c.naradplane.v1.QueuedRecordsR\vundelivered\x12&\n" +
 	"\fcopied_bytes\x18x \x01(\x04H\x00R\vcopiedBytes\x88\x01\x01\x12C\n" +
-	"\x0erescued_copies\x18\xa0\x01 \x03(\v2\x1b.naradplane.v1.SetAsideCopyR\rrescuedCopies\x1a9\n" +
+	"\x0erescued_copies\x18\xa0\x01 \x03(\v2\x1b.naradplane.v1.SetAsideCopyR\rrescuedCopies\x12 \n" +
+	"\vpaced_moves\x18\xaa\x01 \x03(\x04R\n" +
+	"pacedMoves\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x0f\n" +

@@ -2571,8 +2571,10 @@ type Settings struct {
 	RebalanceWindow *string `protobuf:"bytes,18,opt,name=rebalance_window,json=rebalanceWindow,proto3,oneof" json:"rebalance_window,omitempty"`
 	// How long the old copy of adopted data is kept after a move, if that is longer than reclaim_after.
 	ReclaimAdoptedAfter *durationpb.Duration `protobuf:"bytes,19,opt,name=reclaim_adopted_after,json=reclaimAdoptedAfter,proto3" json:"reclaim_adopted_after,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// Copies, audits, scrubbing and deletion run at full speed, even if that delays clients.
+	PacingDisabled *bool `protobuf:"varint,20,opt,name=pacing_disabled,json=pacingDisabled,proto3,oneof" json:"pacing_disabled,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Settings) Reset() {
@@ -2736,6 +2738,13 @@ func (x *Settings) GetReclaimAdoptedAfter() *durationpb.Duration {
 		return x.ReclaimAdoptedAfter
 	}
 	return nil
+}
+
+func (x *Settings) GetPacingDisabled() bool {
+	if x != nil && x.PacingDisabled != nil {
+		return *x.PacingDisabled
+	}
+	return false
 }
 
 // Controller is the replicated record of a consensus member.
@@ -3358,7 +3367,8 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\x04gate\x18\x0e \x01(\tR\x04gate\x12B\n" +
 	"\x0ffreeze_forecast\x18\x0f \x01(\v2\x19.google.protobuf.DurationR\x0efreezeForecast\x12\x12\n" +
 	"\x04warm\x18\x14 \x01(\bR\x04warm\x12'\n" +
-	"\x0ffallback_reason\x18\x15 \x01(\tR\x0efallbackReason\"\xdf\t\n" +
+	"\x0ffallback_reason\x18\x15 \x01(\tR\x0efallbackReason\"\xa1\n" +
+	"\n" +
 	"\bSettings\x122\n" +
 	"\x13max_in_flight_moves\x18\x01 \x01(\rH\x00R\x10maxInFlightMoves\x88\x01\x01\x120\n" +
 	"\x12max_moves_per_node\x18\x02 \x01(\rH\x01R\x0fmaxMovesPerNode\x88\x01\x01\x120\n" +
@@ -3384,7 +3394,8 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"balance_by\x18\x11 \x01(\x0e2\x18.naradplane.v1.BalanceByR\tbalanceBy\x12.\n" +
 	"\x10rebalance_window\x18\x12 \x01(\tH\n" +
 	"R\x0frebalanceWindow\x88\x01\x01\x12M\n" +
-	"\x15reclaim_adopted_after\x18\x13 \x01(\v2\x19.google.protobuf.DurationR\x13reclaimAdoptedAfterB\x16\n" +
+	"\x15reclaim_adopted_after\x18\x13 \x01(\v2\x19.google.protobuf.DurationR\x13reclaimAdoptedAfter\x12,\n" +
+	"\x0fpacing_disabled\x18\x14 \x01(\bH\vR\x0epacingDisabled\x88\x01\x01B\x16\n" +
 	"\x14_max_in_flight_movesB\x15\n" +
 	"\x13_max_moves_per_nodeB\x15\n" +
 	"\x13_copy_rate_per_nodeB\f\n" +
@@ -3396,7 +3407,8 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\v_min_votersB\x14\n" +
 	"\x12_high_disk_percentB\x13\n" +
 	"\x11_max_away_percentB\x13\n" +
-	"\x11_rebalance_window\"\x88\x01\n" +
+	"\x11_rebalance_windowB\x12\n" +
+	"\x10_pacing_disabled\"\x88\x01\n" +
 	"\n" +
 	"Controller\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x17\n" +
