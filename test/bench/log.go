@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -22,9 +23,6 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
-// logRounds is the number of alternating rounds for each row.
-const logRounds = 3
-
 // logRow is a measurement and its goal.
 type logRow struct {
 	name string
@@ -32,6 +30,8 @@ type logRow struct {
 	goal goal
 	// plain uses HTTP and JSON instead of the Go client. delay compares the median latency instead of the rate.
 	plain, delay bool
+	// headline rows also form the produce group.
+	headline bool
 }
 
 func logRows(d time.Duration) []logRow {
@@ -39,13 +39,13 @@ func logRows(d time.Duration) []logRow {
 	for _, p := range []struct {
 		producers int
 		goal      float64
-	}{{1, 1}, {16, 1.2}, {128, 2.5}} {
+	}{{1, 1.1}, {16, 1.2}, {128, 2.5}} {
 		rows = append(rows, logRow{name: fmt.Sprintf("produce singles, %d producers", p.producers),
-			goal: ratioAtLeast(p.goal),
+			goal: ratioAtLeast(p.goal), headline: true,
 			spec: workload.Spec{Kind: "produce", Producers: p.producers, Batch: 1, Size: 100, For: d}})
 	}
 	rows = append(rows,
-		logRow{name: "produce singles by plain HTTP, 16 producers", goal: reported, plain: true,
+		logRow{name: "produce singles by plain HTTP, 16 producers", goal: ratioAtLeast(1), plain: true, headline: true,
 			spec: workload.Spec{Kind: "produce", Producers: 16, Batch: 1, Size: 100, For: d}},
 		logRow{name: "produce batches of 100, 16 producers", goal: ratioAtLeast(2.5),
 			spec: workload.Spec{Kind: "produce", Producers: 16, Batch: 100, Size: 100, For: d}},
@@ -54,6 +54,7 @@ func logRows(d time.Duration) []logRow {
 	for _, size := range []int{100, 1024} {
 		rows = append(rows,
 			logRow{name: fmt.Sprintf("produce, consume, acknowledge, singles of %d B", size), goal: ratioAtLeast(1.5),
+				headline: size == 100,
 				spec: workload.Spec{
 					Kind: "flow", Producers: 128, Batch: 1, Size: size, Consumers: 16, Fetch: 1000, For: d,
 				}},
@@ -67,9 +68,16 @@ func logRows(d time.Duration) []logRow {
 }
 
 // logs compares the log with NATS JetStream that syncs before it acknowledges, both with 12 partitions on one disk.
-func logs(ctx context.Context, e *env, c *harness.Cluster) {
+func logs(ctx context.Context, e *env, c *harness.Cluster) { e.compareLogs(ctx, c, logRows(e.round)) }
+
+// headlineLogs measures the headline rows of logs, in rounds of half the length.
+func headlineLogs(ctx context.Context, e *env, c *harness.Cluster) {
+	e.compareLogs(ctx, c, slices.DeleteFunc(logRows(e.round/2), func(r logRow) bool { return !r.headline }))
+}
+
+func (e *env) compareLogs(ctx context.Context, c *harness.Cluster, rows []logRow) {
 	rival, why := e.startNATS()
-	for i, r := range logRows(e.round) {
+	for i, r := range rows {
 		e.log("%s", r.name)
 		e.logRow(ctx, c, fmt.Sprintf("log-%d", i), r, rival, why)
 	}
@@ -83,9 +91,11 @@ func (e *env) logRow(ctx context.Context, c *harness.Cluster, topic string, r lo
 		}
 		return m.PerSecond
 	}
-	for round := range logRounds {
+	for round := range e.runs {
 		l := openLog(ctx, c, fmt.Sprintf("%s-%d", topic, round), r.plain)
+		stop := e.profile(ctx, l.topic, c.Agents...)
 		ours = append(ours, figureOf(must.Get(workload.Run(ctx, r.spec, l))))
+		stop()
 		l.close()
 		if rival != nil {
 			theirs = append(theirs, figureOf(rival.run(ctx, r.spec)))
@@ -127,12 +137,12 @@ func (l *benchLog) close() {
 
 // Produce implements workload.Log.
 func (l *benchLog) Produce(ctx context.Context, _ int, records [][]byte) error {
+	if len(l.agents) > 0 {
+		return l.post(ctx, records)
+	}
 	req := &nodev1.ProduceRequest{Topic: l.topic}
 	for _, r := range records {
 		req.Records = append(req.Records, &nodev1.ProduceRecord{Value: r})
-	}
-	if len(l.agents) > 0 {
-		return l.post(ctx, records)
 	}
 	_, err := l.Data().Produce(ctx, req)
 	return err

@@ -60,6 +60,7 @@ var groups = []group{
 	{"haproxy", "lost writes and reconnects while Redis moves behind HAProxy", noCluster, throughHAProxy},
 	{"client", "what clients see of a drain", 3, clients},
 	{"log", "producing and consuming against NATS JetStream", 3, logs},
+	{"produce", "the headline rows of log, in about a minute", 3, headlineLogs},
 	{"propose", "proposals against etcd", 0, proposals},
 	{"backend", "controllers on etcd against those with raft", noCluster, backends},
 	{"watch", "watch fan-out against etcd", noCluster, watches},
