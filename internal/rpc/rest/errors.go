@@ -34,6 +34,10 @@ func WriteError(w http.ResponseWriter, r *http.Request, err error) {
 		_ = rpcErrors.Write(w, r, err)
 		return
 	}
+	writeStatus(w, httpStatus(connect.CodeOf(err)), statusOf(err))
+}
+
+func statusOf(err error) *spb.Status {
 	st := &spb.Status{Code: int32(connect.CodeOf(err)), Message: err.Error()}
 	var ce *connect.Error
 	if errors.As(err, &ce) {
@@ -42,7 +46,7 @@ func WriteError(w http.ResponseWriter, r *http.Request, err error) {
 			st.Details = append(st.Details, connectproto.ErrorDetailToAny(d))
 		}
 	}
-	writeStatus(w, httpStatus(connect.CodeOf(err)), st)
+	return st
 }
 
 // writeStatus writes st, without the fields that are not set.
@@ -56,6 +60,7 @@ func writeStatus(w http.ResponseWriter, code int, st *spb.Status) {
 			w.Header().Set("Retry-After", strconv.Itoa(int(math.Ceil(wait.Seconds()))))
 		}
 	}
+	st.Message = strings.ToValidUTF8(st.GetMessage(), "\uFFFD") // it may quote the request
 	raw, err := protojson.Marshal(st)
 	var b bytes.Buffer
 	// protojson inserts random whitespace. Remove it for stable output.
@@ -68,6 +73,7 @@ func writeStatus(w http.ResponseWriter, code int, st *spb.Status) {
 	}
 	h := w.Header()
 	h.Set("Content-Type", "application/json")
+	h.Set("X-Content-Type-Options", "nosniff")
 	h.Del("Content-Encoding")
 	h.Del("Content-Length")
 	w.WriteHeader(code)
@@ -101,85 +107,9 @@ func httpStatus(c connect.Code) int {
 	return http.StatusInternalServerError
 }
 
-// maxErrorBytes bounds the buffered body of an error response. Real errors are far smaller.
-const maxErrorBytes = 1 << 20
-
-// errorRewriter passes successful responses through. It buffers error responses, so that finish can rewrite them in
-// this package's format.
-type errorRewriter struct {
-	http.ResponseWriter
-	contentType string // the request's Content-Type
-	code        int
-	body        bytes.Buffer
-}
-
-// Unwrap lets http.ResponseController reach the connection.
-func (w *errorRewriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
-
-// Flush implements http.Flusher. It does nothing, so that the response is sent in one piece with a Content-Length.
-func (*errorRewriter) Flush() {}
-
-// WriteHeader implements http.ResponseWriter.
-func (w *errorRewriter) WriteHeader(code int) {
-	if w.code != 0 {
-		return
-	}
-	w.code = code
-	if code < http.StatusBadRequest {
-		w.ResponseWriter.WriteHeader(code)
-	}
-}
-
-// Write implements http.ResponseWriter.
-func (w *errorRewriter) Write(b []byte) (int, error) {
-	w.WriteHeader(http.StatusOK)
-	if w.code < http.StatusBadRequest {
-		return w.ResponseWriter.Write(b)
-	}
-	if w.body.Len() < maxErrorBytes {
-		w.body.Write(b)
-	}
-	return len(b), nil
-}
-
-// finish writes the error that was held back, if there is one.
-func (w *errorRewriter) finish(r *http.Request) {
-	if w.code < http.StatusBadRequest {
-		return
-	}
-	var st spb.Status
-	if protojson.Unmarshal(w.body.Bytes(), &st) == nil && st.GetCode() != 0 {
-		if code := connect.Code(st.GetCode()); len(st.GetDetails()) == 0 &&
-			(code == connect.CodeInvalidArgument || code == connect.CodeUnknown) {
-			// The transcoder rejected the query or path. A service's errors with these codes have a detail.
-			writeRefusal(w.ResponseWriter, http.StatusBadRequest, cluster.Invalid("request", "%s", st.GetMessage()))
-			return
-		}
-		writeStatus(w.ResponseWriter, w.code, &st)
-		return
-	}
-	writeRefusal(w.ResponseWriter, w.code, refusal(w, r))
-}
-
-// refusal converts a plain-text error of the transcoder to a domain error.
-func refusal(w *errorRewriter, r *http.Request) *cluster.Error {
-	switch w.code {
-	case http.StatusMethodNotAllowed:
-		return cluster.Invalid("method", "%s is not served at %s, only %s",
-			r.Method, r.URL.Path, w.Header().Get("Allow"))
-	case http.StatusUnsupportedMediaType:
-		return cluster.Invalid("Content-Type", "must be application/json, is %q", w.contentType)
-	}
-	return cluster.Invalid("request", "%s", strings.TrimSpace(w.body.String()))
-}
-
 // writeRefusal writes e with a more specific HTTP status than its code implies.
 func writeRefusal(w http.ResponseWriter, code int, e *cluster.Error) {
-	st := &spb.Status{Code: int32(wire.CodeOf(e.Reason)), Message: e.Message}
-	if d, err := connectproto.NewErrorDetail(wire.ErrorToProto(e)); err == nil {
-		st.Details = append(st.Details, connectproto.ErrorDetailToAny(d))
-	}
-	writeStatus(w, code, st)
+	writeStatus(w, code, statusOf(wire.ErrorToConnect(e)))
 }
 
 // tooLarge returns the error for an oversized body.
@@ -194,7 +124,7 @@ func tooLarge(limit int64) *cluster.Error {
 const notServedText = "nothing is served at "
 
 func notServed(r *http.Request) *cluster.Error {
-	return cluster.NotFound("%s%s %s (see /openapi.yaml)", notServedText, r.Method, r.URL.Path)
+	return cluster.NotFound("%s%s %s (see /openapi.yaml)", notServedText, r.Method, r.URL.EscapedPath())
 }
 
 // UnknownRoute reports whether another daemon has refused a request because its version lacks the RPC or REST route.
@@ -206,7 +136,7 @@ func UnknownRoute(res *http.Response) bool {
 	case !strings.HasPrefix(req.URL.Path, "/v1/"):
 		return false
 	case req.Method == http.MethodHead:
-		return false // it matches a GET pattern, but no version's transcoder accepts it
+		return false // it matches a GET pattern, but no version serves it
 	case res.StatusCode != http.StatusNotFound:
 		return res.StatusCode == http.StatusMethodNotAllowed
 	}

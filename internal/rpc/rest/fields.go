@@ -44,16 +44,26 @@ func (c binary) UnmarshalRead(ctx context.Context, src io.Reader, msg any) error
 			switch msg.(type) {
 			case *planev1.HeartbeatRequest, *planev1.ClaimPartitionsRequest:
 				// These may list every partition of an agent.
-			case *nodev1.ProduceRequest, *nodev1.AckRequest, *nodev1.ExtendRequest, *planev1.PlanMovesRequest,
-				*planev1.DecommissionRequest:
-				// Decode only a prefix. It still exceeds the handler's own limit, which gives a clearer error.
-				src = bytes.NewReader(b[:prefix(b, maxFields)])
 			default:
-				return tooMany()
+				if !handlerCounts(msg) {
+					return tooMany()
+				}
+				// Decode only a prefix. It still exceeds the handler's own limit.
+				src = bytes.NewReader(b[:prefix(b, maxFields)])
 			}
 		}
 	}
 	return c.BinaryCodec.UnmarshalRead(ctx, src, msg)
+}
+
+// handlerCounts reports whether a request's handler limits its elements itself, which gives a clearer error.
+func handlerCounts(msg any) bool {
+	switch msg.(type) {
+	case *nodev1.ProduceRequest, *nodev1.AckRequest, *nodev1.ExtendRequest, *planev1.PlanMovesRequest,
+		*planev1.DecommissionRequest:
+		return true
+	}
+	return false
 }
 
 // prefix returns the encoded size of a message's first n fields, counting each element of a repeated field. It leaves

@@ -54,3 +54,22 @@ func TestElementsAreCounted(t *testing.T) {
 		t.Error("a million records in JSON were decoded")
 	}
 }
+
+// A REST body has the same bounds.
+func TestElementsOfABodyAreCounted(t *testing.T) {
+	list := func(field string, n int) []byte {
+		return []byte(`{"` + field + `":[""` + strings.Repeat(`,""`, n-1) + `]}`)
+	}
+	if err := decodeJSON(list("topics", maxFields), &planev1.WatchRoutesRequest{}); err != nil {
+		t.Error(err)
+	}
+	if decodeJSON(list("topics", maxFields+1), &planev1.WatchRoutesRequest{}) == nil {
+		t.Error("a list that no handler counts exceeded the bound")
+	}
+	if err := decodeJSON(list("receipts", maxFields+1), &nodev1.AckRequest{}); err != nil {
+		t.Errorf("the handler cannot report its own limit: %v", err)
+	}
+	if decodeJSON(list("receipts", maxCommas+2), &nodev1.AckRequest{}) == nil {
+		t.Error("a body with too many commas was decoded")
+	}
+}

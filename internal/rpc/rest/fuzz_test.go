@@ -4,11 +4,13 @@ import (
 	"strings"
 	"testing"
 
-	connectv1 "connectrpc.com/connect"
+	"connectrpc.com/connect/v2"
+	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
+	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -47,23 +49,22 @@ func FuzzBody(f *testing.F) {
 	} {
 		f.Add(uint8(i*3), []byte(body))
 	}
-	codec := newCodec(protoregistry.GlobalTypes)
 	f.Fuzz(func(t *testing.T, which uint8, body []byte) {
 		all := requests()
 		msg := all[int(which)%len(all)]
-		if err := codec.Unmarshal(body, msg); err != nil {
-			if connectv1.CodeOf(err) != connectv1.CodeInvalidArgument ||
+		if err := decodeJSON(body, msg); err != nil {
+			if connect.CodeOf(wire.ErrorToConnect(err)) != connect.CodeInvalidArgument ||
 				!strings.Contains(err.Error(), "request body") {
 				t.Fatalf("%q as %T: %v, want INVALID", body, msg, err)
 			}
 			return
 		}
-		text, err := codec.MarshalAppend(nil, msg)
+		text, err := protojson.Marshal(msg)
 		if err != nil {
 			t.Fatalf("%q as %T can't be written: %v", body, msg, err)
 		}
 		again := msg.ProtoReflect().New().Interface()
-		if err := codec.Unmarshal(text, again); err != nil {
+		if err := decodeJSON(text, again); err != nil {
 			t.Fatalf("%T was written as %q, which is refused: %v", msg, text, err)
 		}
 		if !proto.Equal(msg, again) {

@@ -1,24 +1,39 @@
 package rest
 
 import (
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"connectrpc.com/connect/v2"
 	"google.golang.org/genproto/googleapis/api/annotations"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
 // Patterns returns the http.ServeMux patterns of a method's REST routes, if it has any.
 func Patterns(m protoreflect.MethodDescriptor) []string {
-	rule, ok := proto.GetExtension(m.Options(), annotations.E_Http).(*annotations.HttpRule)
-	if !ok || rule == nil {
-		return nil
-	}
 	var out []string
-	for _, r := range append([]*annotations.HttpRule{rule}, rule.GetAdditionalBindings()...) {
+	for _, r := range rules(m) {
 		if p := pattern(r); p != "" {
 			out = append(out, p)
 		}
 	}
 	return out
+}
+
+func rules(m protoreflect.MethodDescriptor) []*annotations.HttpRule {
+	rule, ok := proto.GetExtension(m.Options(), annotations.E_Http).(*annotations.HttpRule)
+	if !ok || rule == nil {
+		return nil
+	}
+	return append([]*annotations.HttpRule{rule}, rule.GetAdditionalBindings()...)
 }
 
 func pattern(r *annotations.HttpRule) string {
@@ -35,4 +50,124 @@ func pattern(r *annotations.HttpRule) string {
 		return "DELETE " + p.Delete
 	}
 	return ""
+}
+
+// router serves the REST routes.
+type router struct {
+	server *connect.Server
+	// maxBytes bounds a body, before and after decompression.
+	maxBytes int64
+	// compressFrom is the minimum size of a compressed response.
+	compressFrom int
+	resources    []resource
+}
+
+// anySegment stands for a variable in a resource's segments. It sorts after all literals, so that a literal takes
+// precedence as it does in http.ServeMux, on which access control and forwarding rely.
+const anySegment = "{}"
+
+// resource is a path template with its routes by HTTP method.
+type resource struct {
+	segments []string
+	routes   map[string]*route
+}
+
+// route binds an HTTP method and a path template to an RPC.
+type route struct {
+	procedure string
+	// variables has the request field that each path segment sets, or nil for a literal.
+	variables []protoreflect.FieldDescriptor
+	hasBody   bool
+	// bodyField is the field that the body holds, or nil for the whole request.
+	bodyField protoreflect.FieldDescriptor
+}
+
+func newRouter(
+	server *connect.Server, methods []protoreflect.MethodDescriptor, maxBytes int64, compressFrom int,
+) (*router, error) {
+	byPath := map[string]map[string]*route{}
+	for _, m := range methods {
+		for _, rule := range rules(m) {
+			method, template, _ := strings.Cut(pattern(rule), " ")
+			to, path, err := newRoute(m, rule, template)
+			if err != nil {
+				return nil, fmt.Errorf("REST route of %s: %w", m.FullName(), err)
+			}
+			if byPath[path] == nil {
+				byPath[path] = map[string]*route{}
+			}
+			if other := byPath[path][method]; other != nil {
+				return nil, fmt.Errorf("%s and %s have the same REST route", to.procedure, other.procedure)
+			}
+			byPath[path][method] = to
+		}
+	}
+	h := &router{server: server, maxBytes: maxBytes, compressFrom: compressFrom}
+	for _, path := range slices.Sorted(maps.Keys(byPath)) {
+		h.resources = append(h.resources, resource{strings.Split(path, "/"), byPath[path]})
+	}
+	return h, nil
+}
+
+// newRoute returns a rule's route, and its template with anySegment for each variable. It refuses the parts of
+// google.api.HttpRule that are not implemented.
+func newRoute(m protoreflect.MethodDescriptor, rule *annotations.HttpRule, template string) (*route, string, error) {
+	if m.IsStreamingClient() || m.IsStreamingServer() || rule.GetResponseBody() != "" || template == "" ||
+		strings.ContainsAny(template, ":*") {
+		return nil, "", errors.New("streams, response_body, custom methods, verbs and wildcards are not supported")
+	}
+	fields, segments := m.Input().Fields(), strings.Split(template, "/")
+	to := &route{
+		procedure: "/" + string(m.Parent().FullName()) + "/" + string(m.Name()),
+		variables: make([]protoreflect.FieldDescriptor, len(segments)),
+		hasBody:   rule.GetBody() != "",
+	}
+	if to.hasBody && rule.GetBody() != "*" {
+		f := fields.ByName(protoreflect.Name(rule.GetBody()))
+		if f == nil || !isSingleMessage(f) {
+			return nil, "", fmt.Errorf("the body %s is not a message field of the request", rule.GetBody())
+		}
+		to.bodyField = f
+	}
+	for i, s := range segments {
+		if !strings.HasPrefix(s, "{") {
+			continue
+		}
+		if to.variables[i] = fields.ByName(protoreflect.Name(strings.Trim(s, "{}"))); to.variables[i] == nil {
+			return nil, "", fmt.Errorf("the variable %s is not a field of the request", s)
+		}
+		segments[i] = anySegment
+	}
+	return to, strings.Join(segments, "/"), nil
+}
+
+// ServeHTTP implements http.Handler.
+func (h *router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.ContentLength > h.maxBytes {
+		writeRefusal(w, http.StatusRequestEntityTooLarge, tooLarge(h.maxBytes))
+		return
+	}
+	segments := strings.Split(r.URL.EscapedPath(), "/")
+	for i, s := range segments {
+		segments[i], _ = url.PathUnescape(s) // EscapedPath is always valid
+	}
+	at := slices.IndexFunc(h.resources, func(res resource) bool {
+		return slices.EqualFunc(res.segments, segments, func(want, s string) bool {
+			return want == anySegment || want == s
+		})
+	})
+	if at < 0 {
+		writeRefusal(w, http.StatusNotFound, notServed(r))
+		return
+	}
+	routes := h.resources[at].routes
+	to := routes[r.Method]
+	if to == nil {
+		allow := strings.Join(slices.Sorted(maps.Keys(routes)), ",")
+		w.Header().Set("Allow", allow)
+		writeRefusal(w, http.StatusMethodNotAllowed,
+			cluster.Invalid("method", "%s is not served at %s, only %s", r.Method, r.URL.EscapedPath(), allow))
+		return
+	}
+	(&call{router: h, route: to, w: w, r: r, segments: segments}).serve()
 }

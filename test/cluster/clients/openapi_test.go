@@ -215,7 +215,7 @@ func TestOpenAPIListsOnlyServedRoutes(t *testing.T) {
 	}
 }
 
-// TestOpenAPIDescribesErrors provokes errors in the services, the transcoder and the routing.
+// TestOpenAPIDescribesErrors provokes errors in the services, the decoding and the routing.
 func TestOpenAPIDescribesErrors(t *testing.T) {
 	ctl, agent := describe(t, live.cluster.Controllers[1]), describe(t, live.cluster.Agents[0])
 	ctl.call("POST", "/v1/topics", `{"name":"refusing","partitions":1}`, 200)

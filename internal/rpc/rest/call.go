@@ -1,0 +1,193 @@
+package rest
+
+import (
+	"bytes"
+	"compress/gzip"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"net/http"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"connectrpc.com/connect/v2"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
+)
+
+// timeoutHeader bounds a call, in seconds.
+const timeoutHeader = "X-Server-Timeout"
+
+// call is one REST request. To the RPC's handler it is a connect.ServerStream.
+type call struct {
+	*router
+	*route
+	w        http.ResponseWriter
+	r        *http.Request
+	segments []string // of the path, unescaped
+
+	received  bool
+	oversized bool
+	response  []byte
+}
+
+func (c *call) serve() {
+	c.w.Header().Set("Accept-Encoding", "gzip")
+	if e := checkFormat(c.r.Header); e != nil {
+		writeRefusal(c.w, http.StatusUnsupportedMediaType, e)
+		return
+	}
+	ctx := c.r.Context()
+	if text := c.r.Header.Get(timeoutHeader); text != "" {
+		seconds, err := strconv.ParseFloat(text, 64)
+		if err != nil || math.IsNaN(seconds) || seconds < 0 {
+			WriteError(c.w, c.r, cluster.Invalid("request", "%s must be 0 or more seconds, is %q", timeoutHeader, text))
+			return
+		}
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, time.Duration(min(seconds, math.MaxInt32)*float64(time.Second)))
+		defer cancel()
+	}
+	info := &connect.CallInfo{PeerAddr: c.r.RemoteAddr, Protocol: "rest", Codec: "json"}
+	for name, values := range c.r.Header {
+		info.RequestHeader().SetValues(name, values)
+	}
+	switch err := c.server.Call(ctx, c.procedure, info, c); {
+	case c.oversized:
+		writeRefusal(c.w, http.StatusRequestEntityTooLarge, tooLarge(c.maxBytes))
+	case err != nil:
+		WriteError(c.w, c.r, err)
+	default:
+		c.respond()
+	}
+}
+
+// checkFormat refuses a content type other than JSON, and a compression other than gzip.
+func checkFormat(h http.Header) *cluster.Error {
+	switch kind := strings.Join(h.Values("Content-Type"), ", "); kind {
+	case "", "application/json", "application/json; charset=utf-8":
+	default:
+		return cluster.Invalid("Content-Type", "must be application/json, is %q", kind)
+	}
+	switch encoding := h.Get("Content-Encoding"); encoding {
+	case "", "identity", "gzip":
+		return nil
+	default:
+		return cluster.Invalid("Content-Encoding", "must be gzip or absent, is %q", encoding)
+	}
+}
+
+// Receive implements connect.ServerStream. It returns the request once, then io.EOF.
+func (c *call) Receive(msg any) error {
+	if c.received {
+		return io.EOF
+	}
+	c.received = true
+	req, ok := msg.(proto.Message)
+	if !ok {
+		return fmt.Errorf("%T is not a protobuf message", msg)
+	}
+	return wire.ErrorToConnect(c.decode(req))
+}
+
+func (c *call) decode(req proto.Message) error {
+	body, err := c.readBody()
+	if _, c.oversized = errors.AsType[*http.MaxBytesError](err); c.oversized {
+		return tooLarge(c.maxBytes)
+	}
+	if err != nil {
+		return cluster.Invalid("request", "cannot read the body: %v", err)
+	}
+	msg, into := req.ProtoReflect(), req
+	if c.bodyField != nil {
+		into = msg.Mutable(c.bodyField).Message().Interface()
+	}
+	if len(body) > 0 {
+		if !c.hasBody {
+			return cluster.Invalid("request", "this route takes no body: give the parameters in the query")
+		}
+		if err := decodeJSON(body, into); err != nil {
+			return err
+		}
+	}
+	for i, field := range c.variables {
+		if field == nil {
+			continue
+		}
+		if err := setParameter(msg, field, c.segments[i]); err != nil {
+			return err
+		}
+	}
+	for name, values := range c.r.URL.Query() {
+		if err := setQueryParameter(msg, name, values); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// readBody returns the decompressed body.
+func (c *call) readBody() ([]byte, error) {
+	body, err := io.ReadAll(http.MaxBytesReader(c.w, c.r.Body, c.maxBytes))
+	if err != nil || len(body) == 0 || c.r.Header.Get("Content-Encoding") != "gzip" {
+		return body, err
+	}
+	plain, err := gzip.NewReader(bytes.NewReader(body))
+	if err != nil {
+		return nil, err
+	}
+	return io.ReadAll(http.MaxBytesReader(c.w, plain, c.maxBytes))
+}
+
+// SendHeaders implements connect.ServerStream.
+func (*call) SendHeaders() error { return nil }
+
+// Send implements connect.ServerStream. It holds the response back, because an interceptor may still fail the call.
+func (c *call) Send(msg any) (err error) {
+	res, ok := msg.(proto.Message)
+	if !ok {
+		return fmt.Errorf("%T is not a protobuf message", msg)
+	}
+	c.response, err = protojson.Marshal(res)
+	return err
+}
+
+func (c *call) respond() {
+	h, body := c.w.Header(), c.response
+	if len(body) >= c.compressFrom && acceptsGzip(c.r.Header) {
+		h.Set("Content-Encoding", "gzip")
+		body = compress(body)
+	}
+	h.Set("Content-Type", "application/json")
+	h.Set("Content-Length", strconv.Itoa(len(body)))
+	_, _ = c.w.Write(body) // the client has gone when this fails
+}
+
+// acceptsGzip ignores an encoding with a weight. Such a client gets a plain response.
+func acceptsGzip(h http.Header) bool {
+	for name := range strings.SplitSeq(strings.Join(h.Values("Accept-Encoding"), ","), ",") {
+		if strings.TrimSpace(name) == "gzip" {
+			return true
+		}
+	}
+	return false
+}
+
+var compressors = sync.Pool{New: func() any { return gzip.NewWriter(nil) }}
+
+func compress(b []byte) []byte {
+	var out bytes.Buffer
+	z := compressors.Get().(*gzip.Writer)
+	defer compressors.Put(z)
+	z.Reset(&out)
+	_, _ = z.Write(b) // a bytes.Buffer never fails
+	_ = z.Close()
+	return out.Bytes()
+}
