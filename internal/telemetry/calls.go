@@ -4,15 +4,17 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"connectrpc.com/connect/v2"
 	"connectrpc.com/otelconnect"
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/metric"
-	"go.opentelemetry.io/otel/metric/embedded"
 	"go.opentelemetry.io/otel/metric/noop"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
+
+	"github.com/naradctl/naradctl-plane/internal/telemetry/tracing"
 )
 
 // Calls selects the RPCs that a daemon measures: those of the services in one protobuf package.
@@ -22,7 +24,11 @@ type Calls struct {
 	Without []string
 }
 
-func (c Calls) measured(service string) bool { return !slices.Contains(c.Without, service) }
+// measured takes the name of a service or of one of its methods.
+func (c Calls) measured(name string) bool {
+	service, _, _ := strings.Cut(name, "/")
+	return !slices.Contains(c.Without, service)
+}
 
 // callBounds are the histogram's buckets, in seconds.
 func callBounds() []float64 {
@@ -35,12 +41,9 @@ func (c Calls) Server(m metric.Meter) (connect.ServerInterceptor, error) {
 	if m == nil {
 		m = noop.Meter{}
 	}
-	measure, err := otelconnect.NewServerInterceptor(otelconnect.WithMeterProvider(singleMeter{meter: m}),
-		otelconnect.WithTrustRemote(),
-		otelconnect.WithDurationHistogramOptions(metric.WithExplicitBucketBoundaries(callBounds()...)),
+	trace, err := otelconnect.NewServerInterceptor(otelconnect.WithoutMetrics(), otelconnect.WithTrustRemote(),
 		otelconnect.WithFilter(func(_ context.Context, s connect.Spec) bool {
-			service, _, _ := strings.Cut(strings.TrimPrefix(s.Procedure, "/"), "/")
-			return c.measured(service)
+			return tracing.On() && c.measured(strings.TrimPrefix(s.Procedure, "/"))
 		}),
 		otelconnect.WithAttributeFilter(func(_ connect.Spec, kv attribute.KeyValue) bool {
 			return kv.Key == keyMethod
@@ -48,11 +51,49 @@ func (c Calls) Server(m metric.Meter) (connect.ServerInterceptor, error) {
 	if err != nil {
 		return nil, err
 	}
+	measure, err := c.durations(m)
+	if err != nil {
+		return nil, err
+	}
 	count, err := c.failures(m)
 	if err != nil {
 		return nil, err
 	}
-	return func(next connect.ServerFunc) connect.ServerFunc { return measure(count(next)) }, nil
+	return func(next connect.ServerFunc) connect.ServerFunc { return trace(measure(count(next))) }, nil
+}
+
+// durations returns an interceptor that times calls. It builds each method's attributes once, whereas otelconnect
+// builds them and a span for each call.
+func (c Calls) durations(m metric.Meter) (connect.ServerInterceptor, error) {
+	h := c.Histogram()
+	took, err := m.Float64Histogram(h.Name, metric.WithUnit("s"), metric.WithDescription(h.Help),
+		metric.WithExplicitBucketBoundaries(h.Bounds...))
+	if err != nil {
+		return nil, err
+	}
+	of := func(method string) []metric.RecordOption {
+		return []metric.RecordOption{metric.WithAttributes(keyMethod.String(method))}
+	}
+	known := map[string][]metric.RecordOption{}
+	for _, method := range c.methods() {
+		known[method] = of(method)
+	}
+	return func(next connect.ServerFunc) connect.ServerFunc {
+		return func(ctx context.Context, spec connect.Spec, stream connect.ServerStream) error {
+			method := strings.TrimPrefix(spec.Procedure, "/")
+			series := known[method]
+			if series == nil {
+				if !c.measured(method) {
+					return next(ctx, spec, stream)
+				}
+				series = of(method) // from another package, such as reflection
+			}
+			began := time.Now()
+			err := next(ctx, spec, stream)
+			took.Record(ctx, time.Since(began).Seconds(), series...)
+			return err
+		}
+	}, nil
 }
 
 const keyMethod, keyCode = attribute.Key("rpc.method"), attribute.Key("rpc.response.status_code")
@@ -115,12 +156,3 @@ func (c Calls) Histogram() Histogram {
 	}
 	return h
 }
-
-// singleMeter is a MeterProvider that always returns the same meter.
-type singleMeter struct {
-	embedded.MeterProvider
-	meter metric.Meter
-}
-
-// Meter implements metric.MeterProvider.
-func (o singleMeter) Meter(string, ...metric.MeterOption) metric.Meter { return o.meter }

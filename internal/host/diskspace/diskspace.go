@@ -7,6 +7,7 @@ package diskspace
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -22,6 +23,13 @@ const reserve cluster.Bytes = 64 << 20
 
 // pollInterval is how often Watch and Wait measure the disk.
 const pollInterval = time.Second
+
+// Check precedes every append, so it skips the system call for ampleFor after it has found more than ampleSpace.
+// Writing that much in that time would take 100 GiB/s.
+const (
+	ampleSpace cluster.Bytes = reserve + 1<<30
+	ampleFor                 = 10 * time.Millisecond
+)
 
 // Reserve returns the free space that a daemon keeps: 64 MiB, or a tenth of a small disk.
 func Reserve(total cluster.Bytes) cluster.Bytes { return min(reserve, total/10) }
@@ -44,10 +52,12 @@ type Guard struct {
 	dir     string
 	measure func(dir string) (Space, error)
 	log     *zap.Logger
+	// ample is the time of the last check that found more than ampleSpace.
+	ample atomic.Pointer[time.Time]
 }
 
 // New returns a Guard for dir. The directory must exist by the time the Guard is used.
-func New(dir string, log *zap.Logger) *Guard { return &Guard{dir, Measure, log} }
+func New(dir string, log *zap.Logger) *Guard { return &Guard{dir: dir, measure: Measure, log: log} }
 
 // Space measures the disk. It returns the zero Space if that fails.
 func (g *Guard) Space() Space {
@@ -61,8 +71,15 @@ func (g *Guard) Space() Space {
 // Check returns a BLOCKED error if the free space is below the reserve. It returns nil if the disk cannot be measured,
 // so that the write itself reports any problem.
 func (g *Guard) Check() error {
-	if s := g.Space(); s.Free < Reserve(s.Total) {
+	if at := g.ample.Load(); at != nil && time.Since(*at) < ampleFor {
+		return nil
+	}
+	now, s := time.Now(), g.Space()
+	if s.Free < Reserve(s.Total) {
 		return g.short(s, Reserve(s.Total))
+	}
+	if s.Free > ampleSpace {
+		g.ample.Store(&now)
 	}
 	return nil
 }

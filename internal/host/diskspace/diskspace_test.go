@@ -5,6 +5,7 @@ import (
 	"errors"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -75,4 +76,30 @@ func (f fatal) Errorf(format string, a ...any) { f.t.Logf(format, a...) }
 func (f fatal) Fatalf(format string, a ...any) {
 	f.t.Errorf("the process would end: "+format, a...)
 	panic(syscall.ENOSPC)
+}
+
+// Only a measurement far above the reserve is reused, and only briefly.
+func TestCheckReusesAmpleSpace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		free, measured := ampleSpace, 0
+		g := &Guard{measure: func(string) (Space, error) {
+			measured++
+			return Space{Free: free, Total: 1 << 40}, nil
+		}}
+		check := func(wantFull bool, wantMeasured int) {
+			t.Helper()
+			if err := g.Check(); (err != nil) != wantFull || measured != wantMeasured {
+				t.Fatalf("%d bytes free: %v after %d measurements, want %d", free, err, measured, wantMeasured)
+			}
+		}
+		check(false, 1)
+		check(false, 2)
+		free++
+		check(false, 3)
+		check(false, 3)
+		free = 0
+		<-time.After(ampleFor)
+		check(true, 4)
+		check(true, 5)
+	})
 }

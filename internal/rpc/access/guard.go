@@ -41,7 +41,7 @@ func (g *Guard) available() error {
 }
 
 // Wrap passes authorized requests to next and refuses the others.
-func (g *Guard) Wrap(routes *http.ServeMux, next http.Handler) http.Handler {
+func (g *Guard) Wrap(routes Table, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		c, err := g.check(r, routeOf(routes, r))
 		if err != nil || c.unrecognizedHost() {
@@ -64,7 +64,7 @@ func (c *Caller) unrecognizedHost() bool {
 }
 
 // Admit returns the context for an authorized request, or the refusal.
-func (g *Guard) Admit(routes *http.ServeMux, r *http.Request) (context.Context, error) {
+func (g *Guard) Admit(routes Table, r *http.Request) (context.Context, error) {
 	c, err := g.check(r, routeOf(routes, r))
 	if err != nil {
 		return nil, wire.ErrorToConnect(err)

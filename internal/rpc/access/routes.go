@@ -76,22 +76,35 @@ func Methods() (out []protoreflect.MethodDescriptor) {
 	return out
 }
 
-// Routes returns the table of all endpoints, for Guard.Wrap and Guard.Admit.
-func Routes() *http.ServeMux {
-	mux := http.NewServeMux()
+// Table holds all endpoints, for Guard.Wrap and Guard.Admit.
+type Table struct {
+	mux *http.ServeMux
+	// procedures indexes the RPCs of mux by path. Matching a pattern would be a noticeable part of a small call.
+	procedures map[string]route
+}
+
+// Routes returns the table of all endpoints.
+func Routes() Table {
+	mux, procedures := http.NewServeMux(), map[string]route{}
 	for _, m := range Methods() {
-		for _, pattern := range append(rest.Patterns(m), "/"+string(m.Parent().FullName())+"/"+string(m.Name())) {
-			mux.Handle(pattern, route{name: string(m.Name()), need: Need(m), data: true})
+		procedure := "/" + string(m.Parent().FullName()) + "/" + string(m.Name())
+		procedures[procedure] = route{name: string(m.Name()), need: Need(m), data: true}
+		for _, pattern := range append(rest.Patterns(m), procedure) {
+			mux.Handle(pattern, procedures[procedure])
 		}
 	}
 	for pattern, need := range paths {
 		mux.Handle(pattern, route{name: pattern, need: need, data: need == planev1.Access_ACCESS_NODE})
 	}
-	return mux
+	return Table{mux, procedures}
 }
 
-func routeOf(routes *http.ServeMux, r *http.Request) route {
-	h, _ := routes.Handler(r)
+func routeOf(routes Table, r *http.Request) route {
+	// With a RawPath, Path may hold a slash that was escaped and separates no segments.
+	if to, ok := routes.procedures[r.URL.Path]; ok && r.URL.RawPath == "" {
+		return to
+	}
+	h, _ := routes.mux.Handler(r)
 	if to, ok := h.(route); ok {
 		return to
 	}
