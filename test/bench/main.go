@@ -42,6 +42,7 @@ var groups = []group{
 	{"parts", "a synced write, a commit", 0, parts},
 	{"copy", "copying 2 GiB: one partition, eight at once, with TLS", noCluster, copies},
 	{"rsync", "the same against rsync", noCluster, rsync},
+	{"decommission", "a node with 2 GiB leaves, against the previous release", noCluster, decommissions},
 	{"remote-copy", "copying 500 MB at 20 ms RTT, against bare TCP and TLS streams", noCluster, remoteCopies},
 	{"tree", "a file move of 5,000 small files at 0, 2 and 20 ms RTT, against rsync", noCluster, smallTrees},
 	{"large-tree", "the same with 200,000 files at 20 ms RTT", noCluster, largeTrees},

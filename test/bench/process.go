@@ -58,8 +58,9 @@ func (e *env) profile(ctx context.Context, name string, ps ...*harness.Process) 
 		}
 		wg.Go(func() { e.fetchProfile(ctx, fmt.Sprintf("%s-%s.trace", name, p.Name), p, "trace?seconds=1") })
 		wg.Go(func() {
-			for i := 0; ctx.Err() == nil; i++ {
-				e.fetchProfile(ctx, fmt.Sprintf("%s-%s-%d.cpu", name, p.Name, i), p, "profile?seconds=2")
+			// The first profile is completed even after stop, so that a short measurement has one.
+			for i, until := 0, context.WithoutCancel(ctx); until.Err() == nil; i, until = i+1, ctx {
+				e.fetchProfile(until, fmt.Sprintf("%s-%s-%d.cpu", name, p.Name, i), p, "profile?seconds=2")
 			}
 			e.fetchProfile(context.WithoutCancel(ctx), fmt.Sprintf("%s-%s.heap", name, p.Name), p, "heap?gc=1")
 		})
