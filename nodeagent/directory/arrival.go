@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"os"
 	"path/filepath"
 
 	"github.com/naradctl/naradctl-plane/driver"
@@ -109,7 +108,7 @@ func (s *Store) Arrival(ctx context.Context, p cluster.PartitionID, move cluster
 }
 
 func writeArrivalFile(w io.Writer, dir *fstree.Dir, name string) error {
-	f, info, err := regular(dir.OpenFile(name, os.O_RDONLY))
+	f, info, err := dir.OpenRegular(name)
 	if name == changesName && errors.Is(err, fs.ErrNotExist) {
 		return binary.Write(w, binary.BigEndian, uint64(0)) // the manifests were not incremental
 	}
@@ -120,7 +119,7 @@ func writeArrivalFile(w io.Writer, dir *fstree.Dir, name string) error {
 	if err := binary.Write(w, binary.BigEndian, uint64(info.Size)); err != nil {
 		return err
 	}
-	_, err = io.CopyN(w, f, info.Size)
+	_, err = io.CopyN(w, io.NewSectionReader(f, 0, info.Size), info.Size)
 	return err
 }
 

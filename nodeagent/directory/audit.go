@@ -175,7 +175,7 @@ func decodeArrivedTree(whole, changes []byte) (tree, error) {
 func compareContents(
 	ctx context.Context, dir *fstree.Dir, path string, want fileDigests, pace *pacer,
 ) (string, error) {
-	f, info, err := regular(dir.OpenFile(path, readFlags))
+	f, info, err := dir.OpenRegular(path)
 	if err != nil {
 		return "", err
 	}

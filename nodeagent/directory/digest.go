@@ -5,10 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
-	"os"
 	"strconv"
-	"syscall"
 	"time"
 
 	"github.com/zeebo/xxh3"
@@ -79,7 +76,7 @@ func (l *listing) read(files []unreadFile) error {
 }
 
 // outdatedBy reports whether the digests are known not to describe the open file f.
-func (k *knownFile) outdatedBy(f *os.File, info fstree.Info) bool {
+func (k *knownFile) outdatedBy(f *fstree.File, info fstree.Info) bool {
 	switch {
 	case k.blocks == nil:
 		return false
@@ -107,7 +104,7 @@ func appendDigests(b []byte, digests []uint64) []byte {
 }
 
 // birthOf returns a file's birth time, or zero if a successor could still be born within the same clock tick.
-func birthOf(f *os.File) fstree.Time {
+func birthOf(f *fstree.File) fstree.Time {
 	born := fstree.BirthTime(f)
 	if born.IsZero() || time.Since(born.Time()) < settled {
 		return fstree.Time{}
@@ -117,7 +114,7 @@ func birthOf(f *os.File) fstree.Time {
 
 // appendedPrefix returns the digests of the leading blocks of an appended file that need not be read again. It checks
 // the first and the last of them, because a service may have truncated the file and filled it again.
-func appendedPrefix(f *os.File, old knownFile, size int64) []uint64 {
+func appendedPrefix(f *fstree.File, old knownFile, size int64) []uint64 {
 	n := max(0, min(old.stamp.size, size)-maxTornTail) / store.BlockSize
 	if n == 0 {
 		return nil
@@ -134,7 +131,7 @@ func appendedPrefix(f *os.File, old knownFile, size int64) []uint64 {
 // digest reads one file. The result has no digests if clients are still writing to it. syncedAt is when the sync of
 // the whole file system started, or zero.
 func (l *listing) digest(dir *fstree.Dir, path string, old knownFile, syncedAt time.Time) (knownFile, error) {
-	f, info, err := regular(dir.OpenFile(path, readFlags))
+	f, info, err := dir.OpenRegular(path)
 	if err != nil {
 		return knownFile{}, err
 	}
@@ -189,25 +186,7 @@ func (l *listing) digest(dir *fstree.Dir, path string, old knownFile, syncedAt t
 	return k, nil
 }
 
-// readFlags make it safe to open a file that the service may have replaced with a symlink or a pipe.
-const readFlags = os.O_RDONLY | syscall.O_NOFOLLOW | syscall.O_NONBLOCK
-
-// regular checks the result of an open. Anything but a regular file counts as vanished.
-func regular(f *os.File, err error) (*os.File, fstree.Info, error) {
-	if err != nil {
-		return nil, fstree.Info{}, err
-	}
-	info, err := fstree.Stat(f)
-	if err == nil && !info.Mode.IsRegular() {
-		err = &fs.PathError{Op: "open", Path: f.Name(), Err: fs.ErrNotExist}
-	}
-	if err != nil {
-		return nil, info, errors.Join(err, f.Close())
-	}
-	return f, info, nil
-}
-
-func holesOf(f *os.File, size int64) (holes []store.Hole) {
+func holesOf(f fstree.Descriptor, size int64) (holes []store.Hole) {
 	for from, to := range fstree.Holes(f, size, store.BlockSize) {
 		holes = append(holes, store.Hole{From: from, To: to})
 	}

@@ -24,19 +24,12 @@ const syncFSInFreezeFrom = 2048
 
 // Flush implements store.TreeStaging.
 func (st *staging) Flush() error {
-	var dirty []*stagedFile
-	st.mu.Lock()
-	for _, f := range st.mu.files {
-		if f.dirty {
-			dirty = append(dirty, f)
-		}
-	}
-	st.mu.Unlock()
+	dirty := st.dirty()
 	err := errors.ErrUnsupported
 	if len(dirty) >= syncFSFrom {
 		err = st.root.SyncFS()
 	}
-	if err == nil && st.claim != nil {
+	if err = cmp.Or(st.writeback.wait(), err); err == nil && st.claim != nil {
 		// The files that describe the tree may be on another file system.
 		err = fstree.Each(slices.DeleteFunc(slices.Clone(dirty), func(f *stagedFile) bool { return f.dir == st.root }),
 			(*stagedFile).sync)
@@ -45,17 +38,33 @@ func (st *staging) Flush() error {
 		return fstree.Each(dirty, (*stagedFile).sync)
 	}
 	if err != nil {
-		// Any of the files may have lost writes.
-		errs := []error{fmt.Errorf("sync the staged copy: %w", err)}
-		for _, f := range dirty {
-			errs = append(errs, f.truncate(0))
-		}
-		return errors.Join(errs[0], cmp.Or(errs[1:]...))
+		return discardUnsynced(dirty, err)
 	}
 	for _, f := range dirty {
 		f.dirty = false
 	}
 	return nil
+}
+
+// dirty returns the files that were written since their last sync.
+func (st *staging) dirty() (files []*stagedFile) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	for _, f := range st.mu.files {
+		if f.dirty {
+			files = append(files, f)
+		}
+	}
+	return files
+}
+
+// discardUnsynced empties the files after a failed sync of their file system, because any of them may have lost writes.
+func discardUnsynced(files []*stagedFile, cause error) error {
+	var first error
+	for _, f := range files {
+		first = cmp.Or(first, f.truncate(0))
+	}
+	return errors.Join(fmt.Errorf("sync the staged copy: %w", cause), first)
 }
 
 // Prepare implements store.TreeStaging.
@@ -145,35 +154,42 @@ func (st *staging) prove(ctx context.Context, files []store.File) (cluster.Bytes
 }
 
 // readTree returns the staged listing with its changes applied.
-func (st *staging) readTree() (t tree, err error) {
-	read := func(name string) (tree, error) {
-		f, err := st.top.OpenFile(name, os.O_RDONLY)
-		if err != nil {
-			return tree{}, err
-		}
-		defer f.Close()
-		t, err := decodeTree(bufio.NewReaderSize(f, 64<<10))
-		if err != nil {
-			return t, corrupt(name, err.Error())
-		}
-		return t, nil
+func (st *staging) readTree() (tree, error) {
+	if err := st.loadBase(); err != nil || st.file(changesName) == nil {
+		return st.base, err
 	}
-	whole := st.file(treeName)
-	if whole == nil {
-		return t, corrupt(treeName, "it is missing")
-	}
-	if !whole.hasDigests(st.baseDigests) {
-		if t, err = read(treeName); err != nil {
-			return t, err
-		}
-		st.base, st.baseDigests = t, whole.blocks()
-	}
-	if st.file(changesName) == nil {
-		return st.base, nil
-	}
-	t, err = read(changesName)
+	t, err := st.decode(changesName)
 	t.Entries = fstree.Order.Apply(st.base.Entries, t.Entries, t.Removed)
 	return t, err
+}
+
+// loadBase decodes treeName into st.base, unless that is current.
+func (st *staging) loadBase() error {
+	whole := st.file(treeName)
+	if whole == nil {
+		return corrupt(treeName, "it is missing")
+	}
+	if whole.hasDigests(st.baseDigests) {
+		return nil
+	}
+	t, err := st.decode(treeName)
+	if err == nil {
+		st.base, st.baseDigests = t, whole.blocks()
+	}
+	return err
+}
+
+func (st *staging) decode(name string) (tree, error) {
+	f, err := st.top.OpenFile(name, os.O_RDONLY)
+	if err != nil {
+		return tree{}, err
+	}
+	defer f.Close()
+	t, err := decodeTree(bufio.NewReaderSize(f, 64<<10))
+	if err != nil {
+		return t, corrupt(name, err.Error())
+	}
+	return t, nil
 }
 
 // Finalize implements store.Staging. Invariant I5.

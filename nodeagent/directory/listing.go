@@ -27,6 +27,8 @@ type listing struct {
 	// nodes are in walk order. Those that have not changed are shared with the previous listing.
 	nodes []*node
 	tree  treeFiles
+	// footprint counts the entries that the scan has visited.
+	footprint footprint
 }
 
 // node is one entry of a listing.
@@ -53,6 +55,7 @@ func (l *listing) scan(previous []*node) error {
 		previous = nil
 	}
 	l.taken, l.nodes = time.Now(), make([]*node, 0, len(previous))
+	l.footprint.began = l.taken
 	reader := fstree.NewReader(l.dir)
 	var unread []unreadFile
 	var parents ancestry
@@ -61,7 +64,7 @@ func (l *listing) scan(previous []*node) error {
 			// The parent was removed or replaced after its entries had been read.
 			return l.unlessVanished(&fs.PathError{Op: "list", Path: path, Err: fs.ErrNotExist})
 		}
-		if err := fstree.CheckCount(len(l.nodes) + 1); err != nil {
+		if err := l.footprint.add(l.use, path, info); err != nil {
 			return err
 		}
 		for len(previous) > 0 && fstree.ComparePaths(previous[0].Path, fstree.Name(path)) < 0 {
@@ -96,6 +99,7 @@ func (l *listing) scan(previous []*node) error {
 	if err != nil {
 		return err
 	}
+	l.footprint.finished = time.Now()
 	return l.read(unread)
 }
 

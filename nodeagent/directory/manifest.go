@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -92,6 +91,7 @@ func (s *Store) manifest(p cluster.PartitionID, known []store.File, incremental 
 		return store.Manifest{}, fmt.Errorf("manifest of partition %s: %w", p, blockIfPermanent(err))
 	}
 	sl.listing = l
+	sl.footprint.Store(new(l.footprint))
 	sl.view.Lock()
 	sl.view.copies[activeSpot] = &copyInfo{*r, m.Bytes()}
 	sl.view.Unlock()
@@ -163,7 +163,7 @@ func blocked(format string, args ...any) error {
 
 // readFile implements store.ReadFile.
 type readFile struct {
-	*os.File
+	*fstree.File
 	size int64
 }
 
@@ -190,7 +190,7 @@ func (s *Store) OpenFile(p cluster.PartitionID, name string) (store.ReadFile, er
 	if l.dir == "" || l.frozen || r.Frozen {
 		l.dir = s.files(sl, *r).current() // freezing and thawing rename it
 	}
-	f, info, err := regular(os.OpenFile(l.dir+"/"+path, readFlags, 0))
+	f, info, err := fstree.OpenRegular(l.dir + "/" + path)
 	if fstree.Vanished(err) {
 		return nil, cluster.NotFound("partition %s has no file %s any more", p, path)
 	}

@@ -4,6 +4,8 @@ import (
 	"io"
 	"os"
 	"strings"
+
+	"github.com/naradctl/naradctl-plane/internal/host/fstree"
 )
 
 // movedNotice is whyMoved with the partition's name, so that only that partition takes the path again. Earlier releases
@@ -21,12 +23,12 @@ func readNotice(f files) (text string, ok bool) {
 	if info, err := os.Lstat(f.notice()); err != nil || !info.Mode().IsRegular() {
 		return "", false
 	}
-	file, _, err := regular(os.OpenFile(f.notice(), readFlags, 0))
+	file, _, err := fstree.OpenRegular(f.notice())
 	if err != nil {
 		return "", false
 	}
 	defer file.Close()
-	content, err := io.ReadAll(io.LimitReader(file, maxNoticeBytes))
+	content, err := io.ReadAll(io.NewSectionReader(file, 0, maxNoticeBytes))
 	if err != nil {
 		return "", false
 	}

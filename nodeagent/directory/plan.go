@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"slices"
 	"time"
 
@@ -23,6 +22,9 @@ const (
 	hotFileAge = time.Minute
 	// hotSmallFileAge is the same for small files. Most are written once, and copied before the freeze.
 	hotSmallFileAge = 2 * settled
+	// footprintLife is how long a manifest's walk also serves for estimates. The one before a freeze usually follows a
+	// manifest immediately.
+	footprintLife = time.Second
 )
 
 var _ store.Replicating = (*Store)(nil)
@@ -157,36 +159,54 @@ func (s *Store) planFileMove(ctx context.Context, sl *slot, r record, dryRun boo
 		return store.Plan{}, 0, err
 	}
 	var plan store.Plan
-	var size, reread int64
-	entries, now := 0, time.Now()
-	err = walk(dir, use, func(path string, info fstree.Info) error {
-		entries++
-		if err := fstree.CheckCount(entries); err != nil {
-			plan.Blockers = []string{err.Error()}
-			return fs.SkipAll
-		}
-		if !info.Mode.IsRegular() {
-			return nil
-		}
-		size += info.Allocated
-		if age := now.Sub(info.ModTime.Time()); age <= hotSmallFileAge || age <= hotFileAge && info.Size > smallFile {
-			reread += rereadBytes(use, path, info.Allocated)
-		}
-		return ctx.Err()
-	})
+	var found footprint
+	if listed := sl.footprint.Load(); !dryRun && listed != nil && time.Since(listed.finished) < footprintLife {
+		found = *listed
+	} else {
+		found, err = measureFootprint(ctx, dir, use)
+	}
 	if isPermanent(err) {
 		plan.Blockers, err = []string{validText(err)}, nil
 	}
 	if untimed != "" {
-		reread = size
+		found.reread = found.size
 		plan.Reason = fmt.Sprintf("a file move reads all data during the freeze, "+
 			"because file times on %s may miss writes", untimed)
 	}
-	plan.Pause = r.pause(entries, reread)
+	plan.Pause = r.pause(found.entries, found.reread)
 	if err == nil && dryRun && plan.Blockers == nil {
 		plan.Blockers, err = unmovableEntries(dir, use)
 	}
-	return plan, cluster.Bytes(size), err
+	return plan, cluster.Bytes(found.size), err
+}
+
+// footprint is what the estimate of a file move needs to know about a tree.
+type footprint struct {
+	entries int
+	// size is the allocated bytes. A freeze is expected to read reread of them.
+	size, reread    int64
+	began, finished time.Time
+}
+
+// add counts an entry. It fails if the tree has too many.
+func (f *footprint) add(use driver.Files, path string, info fstree.Info) error {
+	f.entries++
+	if info.Mode.IsRegular() {
+		f.size += info.Allocated
+		age := f.began.Sub(info.ModTime.Time())
+		if age <= hotSmallFileAge || age <= hotFileAge && info.Size > smallFile {
+			f.reread += rereadBytes(use, path, info.Allocated)
+		}
+	}
+	return fstree.CheckCount(f.entries)
+}
+
+func measureFootprint(ctx context.Context, dir string, use driver.Files) (footprint, error) {
+	f := footprint{began: time.Now()}
+	err := walk(dir, use, func(path string, info fstree.Info) error {
+		return cmp.Or(f.add(use, path, info), ctx.Err())
+	})
+	return f, err
 }
 
 // heldFiles caches the result of the Driver.Files call that last started or ended a hold (see holdTime).

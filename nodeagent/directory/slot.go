@@ -67,6 +67,7 @@ type slot struct {
 	freezing    atomic.Int32 // calls of Freeze in progress
 	listeners   atomic.Pointer[listeners]
 	heldFiles   atomic.Pointer[heldFiles]
+	footprint   atomic.Pointer[footprint] // of the latest manifest
 	replication replicationState
 	// standby is nil unless the active directory holds a standby. Writers hold structure.
 	standby atomic.Pointer[standby]

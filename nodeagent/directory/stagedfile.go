@@ -2,6 +2,7 @@ package directory
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -195,7 +196,9 @@ func (f *stagedFile) prove(ctx context.Context, want store.File) (read int64, er
 	if !slices.Contains(f.proven, false) {
 		return 0, nil
 	}
-	small := f.digests == nil
+	if f.digests == nil {
+		return f.size, cmp.Or(ctx.Err(), f.proveSmall())
+	}
 	err = f.with(os.O_RDONLY, func(file *os.File) error {
 		f.proveHoles(file, want)
 		for i, digest := range want.Blocks {
@@ -205,7 +208,7 @@ func (f *stagedFile) prove(ctx context.Context, want store.File) (read int64, er
 			at := int64(i) * store.BlockSize
 			end := min(at+store.BlockSize, f.size)
 			err := ctx.Err()
-			if err == nil && !small { // for a small file, f.with has just read the contents
+			if err == nil {
 				err = f.digests.ReadAgain(file, at, end, f.size)
 			}
 			if err != nil {
@@ -213,13 +216,35 @@ func (f *stagedFile) prove(ctx context.Context, want store.File) (read int64, er
 			}
 			read += end - at
 			if f.digests.Block(i) != digest {
-				return corrupt(want.Name, fmt.Sprintf("block %d reads back differently from what was written", i))
+				return f.readsBackDifferently(i)
 			}
 			f.proven[i] = true
 		}
 		return nil
 	})
 	return read, err
+}
+
+// proveSmall reads back a file that has only one digest.
+func (f *stagedFile) proveSmall() error {
+	file, _, err := f.dir.OpenRegular(f.path)
+	if err != nil {
+		return err
+	}
+	var d store.Digests
+	if err := errors.Join(d.AddFrom(file, 0, f.size), file.Close()); err != nil {
+		return err
+	}
+	if sum := d.Block(0); sum != f.sum {
+		f.sum = sum
+		return f.readsBackDifferently(0)
+	}
+	f.proven[0] = true
+	return nil
+}
+
+func (f *stagedFile) readsBackDifferently(block int) error {
+	return corrupt(f.name, fmt.Sprintf("block %d reads back differently from what was written", block))
 }
 
 // proveHoles proves the blocks that are zero at the source and unallocated here, without reading them.

@@ -36,6 +36,7 @@ type staging struct {
 	baseDigests []uint64
 	// digestLogSize is zero while the digest log must be written from the start.
 	digestLogSize int64
+	writeback     writeback
 
 	mu struct {
 		sync.Mutex
@@ -229,6 +230,9 @@ func (st *staging) grow(name string, off int64, data []byte, hole int64) error {
 		if f, err = st.newFile(name); err != nil {
 			return err
 		}
+		if len(data) <= smallFile {
+			st.writeback.created(st.root.SyncFS)
+		}
 	}
 	if off != f.size {
 		return cluster.Invalid("offset", "file %s has %d bytes and cannot be written at %d", name, f.size, off)
@@ -318,6 +322,9 @@ func (st *staging) SyncAndCompare(ctx context.Context, want store.File) error {
 		return err
 	}
 	_, err := st.file(want.Name).prove(ctx, want)
+	if err == nil && want.Name == treeName {
+		_ = st.loadBase() // decodes it while other files arrive; readTree reports an error
+	}
 	return err
 }
 
@@ -363,11 +370,14 @@ func corrupt(name, why string) error {
 	return cluster.Errorf(cluster.ReasonCorrupt, "staged file %s: %s", name, why)
 }
 
-func (st *staging) Close() error {
+func (st *staging) Close() (err error) {
 	if st.closed {
 		return nil
 	}
 	st.closed = true
+	if err = st.writeback.wait(); err != nil {
+		err = discardUnsynced(st.dirty(), err) // the next attempt would not learn of the failure
+	}
 	bytes := st.size()
 	st.sl.view.Lock()
 	defer st.sl.view.Unlock()
@@ -376,7 +386,7 @@ func (st *staging) Close() error {
 		st.sl.view.copies[staged(st.move)] = &copyInfo{c.record, bytes}
 	}
 	st.closeDirs()
-	return nil
+	return err
 }
 
 func (st *staging) closeDirs() {

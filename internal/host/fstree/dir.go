@@ -18,7 +18,7 @@ type Dir struct {
 
 // Open opens the directory at path.
 func Open(path string) (*Dir, error) {
-	fd, err := (&Dir{fd: unix.AT_FDCWD}).OpenFD(path+"/.", unix.O_RDONLY|unix.O_DIRECTORY)
+	fd, err := workingDir.OpenFD(path+"/.", unix.O_RDONLY|unix.O_DIRECTORY)
 	if err != nil {
 		return nil, err
 	}
@@ -94,9 +94,9 @@ func (d *Dir) Lstat(path string) (Info, error) {
 }
 
 // Stat describes an open file.
-func Stat(f *os.File) (Info, error) {
+func Stat(f Descriptor) (Info, error) {
 	var st unix.Stat_t
-	err := new(Dir).do("stat", f.Name(), func() error { return unix.Fstat(int(f.Fd()), &st) })
+	err := workingDir.do("stat", f.Name(), func() error { return unix.Fstat(int(f.Fd()), &st) })
 	return infoOf(&st), err
 }
 

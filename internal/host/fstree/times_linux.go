@@ -2,7 +2,6 @@ package fstree
 
 import (
 	"fmt"
-	"os"
 
 	"golang.org/x/sys/unix"
 )
@@ -16,7 +15,7 @@ const zfsMagic = 0x2fc12fc1
 // writes pages back, network and FUSE file systems cache attributes, and an overlay may be backed by any of them.
 func UntimedFileSystem(path string) (string, error) {
 	var st unix.Statfs_t
-	if err := new(Dir).do("statfs", path, func() error { return unix.Statfs(path, &st) }); err != nil {
+	if err := workingDir.do("statfs", path, func() error { return unix.Statfs(path, &st) }); err != nil {
 		return "", err
 	}
 	switch uint32(st.Type) {
@@ -35,7 +34,7 @@ func UntimedFileSystem(path string) (string, error) {
 }
 
 // BirthTime returns when an open file's inode was allocated, or the zero Time if the file system does not record that.
-func BirthTime(f *os.File) Time {
+func BirthTime(f Descriptor) Time {
 	var st unix.Statx_t
 	err := unix.Statx(int(f.Fd()), "", unix.AT_EMPTY_PATH, unix.STATX_BTIME, &st)
 	if err != nil || st.Mask&unix.STATX_BTIME == 0 || st.Btime.Sec == 0 {
@@ -45,4 +44,4 @@ func BirthTime(f *os.File) Time {
 }
 
 // DropCache evicts a file's clean pages, so that the next read comes from the disk. It is best effort.
-func DropCache(f *os.File) { _ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) }
+func DropCache(f Descriptor) { _ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) }

@@ -2,16 +2,13 @@
 
 package fstree
 
-import (
-	"os"
-	"runtime"
-)
+import "runtime"
 
 // UntimedFileSystem trusts the times of no file system outside Linux.
 func UntimedFileSystem(string) (string, error) { return runtime.GOOS, nil }
 
 // BirthTime is available on Linux only.
-func BirthTime(*os.File) Time { return Time{} }
+func BirthTime(Descriptor) Time { return Time{} }
 
 // DropCache is available on Linux only.
-func DropCache(*os.File) {}
+func DropCache(Descriptor) {}
