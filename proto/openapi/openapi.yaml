@@ -3127,6 +3127,11 @@ components:
                     allOf:
                         - $ref: '#/components/schemas/naradplane.v1.Topic'
                     description: The topic as it was before the deletion. Absent if the request was a retry.
+                removedBeforeRestore:
+                    type: boolean
+                    description: |-
+                        The topic had already been deleted or released, and a restored backup had brought back only its record. A released
+                         service keeps running.
             description: DeleteTopicResponse answers DeleteTopic.
         naradplane.v1.DescribeTopicResponse:
             type: object
@@ -5019,6 +5024,9 @@ components:
                 kept:
                     type: boolean
                     description: It is kept until an operator discards it. Otherwise it is deleted automatically.
+                ownerInDoubt:
+                    type: boolean
+                    description: The owner has not confirmed its own copy, so this one may be the last.
             description: SetAsideCopy is a quarantined copy of a partition.
         naradplane.v1.SetMaintenanceRequest:
             type: object

@@ -668,6 +668,140 @@ func (x *ConfirmCopyResponse) GetMissing() []*OffsetRange {
 	return nil
 }
 
+// MatchRecordsRequest describes records of an older copy, in the order of their offsets.
+type MatchRecordsRequest struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	TopicId uint64                 `protobuf:"varint,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	Index   uint32                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	// The owner according to the controllers. Any other node refuses.
+	NodeId  string   `protobuf:"bytes,3,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Offsets []uint64 `protobuf:"varint,4,rep,packed,name=offsets,proto3" json:"offsets,omitempty"`
+	// For each offset, the XXH3-64 of the record's time, key length, key and value. The numbers are 64-bit little-endian.
+	Digests       []uint64 `protobuf:"fixed64,5,rep,packed,name=digests,proto3" json:"digests,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MatchRecordsRequest) Reset() {
+	*x = MatchRecordsRequest{}
+	mi := &file_naradnode_v1_audit_service_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MatchRecordsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MatchRecordsRequest) ProtoMessage() {}
+
+func (x *MatchRecordsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_naradnode_v1_audit_service_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MatchRecordsRequest.ProtoReflect.Descriptor instead.
+func (*MatchRecordsRequest) Descriptor() ([]byte, []int) {
+	return file_naradnode_v1_audit_service_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *MatchRecordsRequest) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+func (x *MatchRecordsRequest) GetIndex() uint32 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *MatchRecordsRequest) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *MatchRecordsRequest) GetOffsets() []uint64 {
+	if x != nil {
+		return x.Offsets
+	}
+	return nil
+}
+
+func (x *MatchRecordsRequest) GetDigests() []uint64 {
+	if x != nil {
+		return x.Digests
+	}
+	return nil
+}
+
+// MatchRecordsResponse is the result of MatchRecords. Offsets below the start of the owner's log are not compared.
+type MatchRecordsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The offset after the last identical record that precedes any difference, or zero if there is none.
+	EndOffset uint64 `protobuf:"varint,1,opt,name=end_offset,json=endOffset,proto3" json:"end_offset,omitempty"`
+	// The owner lacks one of the records, cannot read it, or has another one at its offset.
+	Differs       bool `protobuf:"varint,2,opt,name=differs,proto3" json:"differs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MatchRecordsResponse) Reset() {
+	*x = MatchRecordsResponse{}
+	mi := &file_naradnode_v1_audit_service_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MatchRecordsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MatchRecordsResponse) ProtoMessage() {}
+
+func (x *MatchRecordsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_naradnode_v1_audit_service_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MatchRecordsResponse.ProtoReflect.Descriptor instead.
+func (*MatchRecordsResponse) Descriptor() ([]byte, []int) {
+	return file_naradnode_v1_audit_service_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *MatchRecordsResponse) GetEndOffset() uint64 {
+	if x != nil {
+		return x.EndOffset
+	}
+	return 0
+}
+
+func (x *MatchRecordsResponse) GetDiffers() bool {
+	if x != nil {
+		return x.Differs
+	}
+	return false
+}
+
 // GetFreezeResultRequest names a move whose source is the receiving node.
 type GetFreezeResultRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -678,7 +812,7 @@ type GetFreezeResultRequest struct {
 
 func (x *GetFreezeResultRequest) Reset() {
 	*x = GetFreezeResultRequest{}
-	mi := &file_naradnode_v1_audit_service_proto_msgTypes[11]
+	mi := &file_naradnode_v1_audit_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -690,7 +824,7 @@ func (x *GetFreezeResultRequest) String() string {
 func (*GetFreezeResultRequest) ProtoMessage() {}
 
 func (x *GetFreezeResultRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradnode_v1_audit_service_proto_msgTypes[11]
+	mi := &file_naradnode_v1_audit_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -703,7 +837,7 @@ func (x *GetFreezeResultRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetFreezeResultRequest.ProtoReflect.Descriptor instead.
 func (*GetFreezeResultRequest) Descriptor() ([]byte, []int) {
-	return file_naradnode_v1_audit_service_proto_rawDescGZIP(), []int{11}
+	return file_naradnode_v1_audit_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *GetFreezeResultRequest) GetMove() *MoveRef {
@@ -724,7 +858,7 @@ type GetFreezeResultResponse struct {
 
 func (x *GetFreezeResultResponse) Reset() {
 	*x = GetFreezeResultResponse{}
-	mi := &file_naradnode_v1_audit_service_proto_msgTypes[12]
+	mi := &file_naradnode_v1_audit_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -736,7 +870,7 @@ func (x *GetFreezeResultResponse) String() string {
 func (*GetFreezeResultResponse) ProtoMessage() {}
 
 func (x *GetFreezeResultResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradnode_v1_audit_service_proto_msgTypes[12]
+	mi := &file_naradnode_v1_audit_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -749,7 +883,7 @@ func (x *GetFreezeResultResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetFreezeResultResponse.ProtoReflect.Descriptor instead.
 func (*GetFreezeResultResponse) Descriptor() ([]byte, []int) {
-	return file_naradnode_v1_audit_service_proto_rawDescGZIP(), []int{12}
+	return file_naradnode_v1_audit_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *GetFreezeResultResponse) GetLostWrites() bool {
@@ -805,19 +939,30 @@ const file_naradnode_v1_audit_service_proto_rawDesc = "" +
 	"\x13ConfirmCopyResponse\x12\x1c\n" +
 	"\tconfirmed\x18\x01 \x01(\bR\tconfirmed\x12\x18\n" +
 	"\aproblem\x18\x02 \x01(\tR\aproblem\x123\n" +
-	"\amissing\x18\x03 \x03(\v2\x19.naradnode.v1.OffsetRangeR\amissing\"C\n" +
+	"\amissing\x18\x03 \x03(\v2\x19.naradnode.v1.OffsetRangeR\amissing\"\x93\x01\n" +
+	"\x13MatchRecordsRequest\x12\x19\n" +
+	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\rR\x05index\x12\x17\n" +
+	"\anode_id\x18\x03 \x01(\tR\x06nodeId\x12\x18\n" +
+	"\aoffsets\x18\x04 \x03(\x04R\aoffsets\x12\x18\n" +
+	"\adigests\x18\x05 \x03(\x06R\adigests\"O\n" +
+	"\x14MatchRecordsResponse\x12\x1d\n" +
+	"\n" +
+	"end_offset\x18\x01 \x01(\x04R\tendOffset\x12\x18\n" +
+	"\adiffers\x18\x02 \x01(\bR\adiffers\"C\n" +
 	"\x16GetFreezeResultRequest\x12)\n" +
 	"\x04move\x18\x01 \x01(\v2\x15.naradnode.v1.MoveRefR\x04move\":\n" +
 	"\x17GetFreezeResultResponse\x12\x1f\n" +
 	"\vlost_writes\x18\x01 \x01(\bR\n" +
-	"lostWrites2\xe3\x03\n" +
+	"lostWrites2\xc2\x04\n" +
 	"\fAuditService\x12Q\n" +
 	"\bAuditLog\x12\x1d.naradnode.v1.AuditLogRequest\x1a\x1e.naradnode.v1.AuditLogResponse\"\x06\x82\xb5\x18\x02\x10\x04\x12c\n" +
 	"\x0eReadSourceCopy\x12#.naradnode.v1.ReadSourceCopyRequest\x1a$.naradnode.v1.ReadSourceCopyResponse\"\x06\x82\xb5\x18\x02\x10\x04\x12W\n" +
 	"\n" +
 	"GetArrival\x12\x1f.naradnode.v1.GetArrivalRequest\x1a .naradnode.v1.GetArrivalResponse\"\x06\x82\xb5\x18\x02\x10\x04\x12f\n" +
 	"\x0fGetFreezeResult\x12$.naradnode.v1.GetFreezeResultRequest\x1a%.naradnode.v1.GetFreezeResultResponse\"\x06\x82\xb5\x18\x02\x10\x04\x12Z\n" +
-	"\vConfirmCopy\x12 .naradnode.v1.ConfirmCopyRequest\x1a!.naradnode.v1.ConfirmCopyResponse\"\x06\x82\xb5\x18\x02\x10\x04B>Z<github.com/naradctl/naradctl-plane/proto/naradnode/v1;nodev1b\x06proto3"
+	"\vConfirmCopy\x12 .naradnode.v1.ConfirmCopyRequest\x1a!.naradnode.v1.ConfirmCopyResponse\"\x06\x82\xb5\x18\x02\x10\x04\x12]\n" +
+	"\fMatchRecords\x12!.naradnode.v1.MatchRecordsRequest\x1a\".naradnode.v1.MatchRecordsResponse\"\x06\x82\xb5\x18\x02\x10\x04B>Z<github.com/naradctl/naradctl-plane/proto/naradnode/v1;nodev1b\x06proto3"
 
 var (
 	file_naradnode_v1_audit_service_proto_rawDescOnce sync.Once
@@ -831,7 +976,7 @@ func file_naradnode_v1_audit_service_proto_rawDescGZIP() []byte {
 	return file_naradnode_v1_audit_service_proto_rawDescData
 }
 
-var file_naradnode_v1_audit_service_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_naradnode_v1_audit_service_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_naradnode_v1_audit_service_proto_goTypes = []any{
 	(*SegmentDigest)(nil),           // 0: naradnode.v1.SegmentDigest
 	(*AuditLogRequest)(nil),         // 1: naradnode.v1.AuditLogRequest
@@ -844,34 +989,38 @@ var file_naradnode_v1_audit_service_proto_goTypes = []any{
 	(*GetArrivalResponse)(nil),      // 8: naradnode.v1.GetArrivalResponse
 	(*ConfirmCopyRequest)(nil),      // 9: naradnode.v1.ConfirmCopyRequest
 	(*ConfirmCopyResponse)(nil),     // 10: naradnode.v1.ConfirmCopyResponse
-	(*GetFreezeResultRequest)(nil),  // 11: naradnode.v1.GetFreezeResultRequest
-	(*GetFreezeResultResponse)(nil), // 12: naradnode.v1.GetFreezeResultResponse
-	(*OffsetRange)(nil),             // 13: naradnode.v1.OffsetRange
-	(*MoveRef)(nil),                 // 14: naradnode.v1.MoveRef
+	(*MatchRecordsRequest)(nil),     // 11: naradnode.v1.MatchRecordsRequest
+	(*MatchRecordsResponse)(nil),    // 12: naradnode.v1.MatchRecordsResponse
+	(*GetFreezeResultRequest)(nil),  // 13: naradnode.v1.GetFreezeResultRequest
+	(*GetFreezeResultResponse)(nil), // 14: naradnode.v1.GetFreezeResultResponse
+	(*OffsetRange)(nil),             // 15: naradnode.v1.OffsetRange
+	(*MoveRef)(nil),                 // 16: naradnode.v1.MoveRef
 }
 var file_naradnode_v1_audit_service_proto_depIdxs = []int32{
-	13, // 0: naradnode.v1.SegmentDigest.records:type_name -> naradnode.v1.OffsetRange
-	14, // 1: naradnode.v1.AuditLogRequest.move:type_name -> naradnode.v1.MoveRef
+	15, // 0: naradnode.v1.SegmentDigest.records:type_name -> naradnode.v1.OffsetRange
+	16, // 1: naradnode.v1.AuditLogRequest.move:type_name -> naradnode.v1.MoveRef
 	0,  // 2: naradnode.v1.AuditLogRequest.segments:type_name -> naradnode.v1.SegmentDigest
 	3,  // 3: naradnode.v1.AuditLogResponse.mismatches:type_name -> naradnode.v1.AuditMismatch
-	14, // 4: naradnode.v1.ReadSourceCopyRequest.move:type_name -> naradnode.v1.MoveRef
-	13, // 5: naradnode.v1.ReadSourceCopyRequest.records:type_name -> naradnode.v1.OffsetRange
+	16, // 4: naradnode.v1.ReadSourceCopyRequest.move:type_name -> naradnode.v1.MoveRef
+	15, // 5: naradnode.v1.ReadSourceCopyRequest.records:type_name -> naradnode.v1.OffsetRange
 	6,  // 6: naradnode.v1.ReadSourceCopyResponse.records:type_name -> naradnode.v1.SourceRecord
-	14, // 7: naradnode.v1.GetArrivalRequest.move:type_name -> naradnode.v1.MoveRef
-	13, // 8: naradnode.v1.ConfirmCopyResponse.missing:type_name -> naradnode.v1.OffsetRange
-	14, // 9: naradnode.v1.GetFreezeResultRequest.move:type_name -> naradnode.v1.MoveRef
+	16, // 7: naradnode.v1.GetArrivalRequest.move:type_name -> naradnode.v1.MoveRef
+	15, // 8: naradnode.v1.ConfirmCopyResponse.missing:type_name -> naradnode.v1.OffsetRange
+	16, // 9: naradnode.v1.GetFreezeResultRequest.move:type_name -> naradnode.v1.MoveRef
 	1,  // 10: naradnode.v1.AuditService.AuditLog:input_type -> naradnode.v1.AuditLogRequest
 	4,  // 11: naradnode.v1.AuditService.ReadSourceCopy:input_type -> naradnode.v1.ReadSourceCopyRequest
 	7,  // 12: naradnode.v1.AuditService.GetArrival:input_type -> naradnode.v1.GetArrivalRequest
-	11, // 13: naradnode.v1.AuditService.GetFreezeResult:input_type -> naradnode.v1.GetFreezeResultRequest
+	13, // 13: naradnode.v1.AuditService.GetFreezeResult:input_type -> naradnode.v1.GetFreezeResultRequest
 	9,  // 14: naradnode.v1.AuditService.ConfirmCopy:input_type -> naradnode.v1.ConfirmCopyRequest
-	2,  // 15: naradnode.v1.AuditService.AuditLog:output_type -> naradnode.v1.AuditLogResponse
-	5,  // 16: naradnode.v1.AuditService.ReadSourceCopy:output_type -> naradnode.v1.ReadSourceCopyResponse
-	8,  // 17: naradnode.v1.AuditService.GetArrival:output_type -> naradnode.v1.GetArrivalResponse
-	12, // 18: naradnode.v1.AuditService.GetFreezeResult:output_type -> naradnode.v1.GetFreezeResultResponse
-	10, // 19: naradnode.v1.AuditService.ConfirmCopy:output_type -> naradnode.v1.ConfirmCopyResponse
-	15, // [15:20] is the sub-list for method output_type
-	10, // [10:15] is the sub-list for method input_type
+	11, // 15: naradnode.v1.AuditService.MatchRecords:input_type -> naradnode.v1.MatchRecordsRequest
+	2,  // 16: naradnode.v1.AuditService.AuditLog:output_type -> naradnode.v1.AuditLogResponse
+	5,  // 17: naradnode.v1.AuditService.ReadSourceCopy:output_type -> naradnode.v1.ReadSourceCopyResponse
+	8,  // 18: naradnode.v1.AuditService.GetArrival:output_type -> naradnode.v1.GetArrivalResponse
+	14, // 19: naradnode.v1.AuditService.GetFreezeResult:output_type -> naradnode.v1.GetFreezeResultResponse
+	10, // 20: naradnode.v1.AuditService.ConfirmCopy:output_type -> naradnode.v1.ConfirmCopyResponse
+	12, // 21: naradnode.v1.AuditService.MatchRecords:output_type -> naradnode.v1.MatchRecordsResponse
+	16, // [16:22] is the sub-list for method output_type
+	10, // [10:16] is the sub-list for method input_type
 	10, // [10:10] is the sub-list for extension type_name
 	10, // [10:10] is the sub-list for extension extendee
 	0,  // [0:10] is the sub-list for field type_name
@@ -889,7 +1038,7 @@ func file_naradnode_v1_audit_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_naradnode_v1_audit_service_proto_rawDesc), len(file_naradnode_v1_audit_service_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   13,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -583,9 +583,12 @@ type DeleteTopicResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Revision uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
 	// The topic as it was before the deletion. Absent if the request was a retry.
-	Topic         *Topic `protobuf:"bytes,30,opt,name=topic,proto3" json:"topic,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Topic *Topic `protobuf:"bytes,30,opt,name=topic,proto3" json:"topic,omitempty"`
+	// The topic had already been deleted or released, and a restored backup had brought back only its record. A released
+	// service keeps running.
+	RemovedBeforeRestore bool `protobuf:"varint,31,opt,name=removed_before_restore,json=removedBeforeRestore,proto3" json:"removed_before_restore,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *DeleteTopicResponse) Reset() {
@@ -630,6 +633,13 @@ func (x *DeleteTopicResponse) GetTopic() *Topic {
 		return x.Topic
 	}
 	return nil
+}
+
+func (x *DeleteTopicResponse) GetRemovedBeforeRestore() bool {
+	if x != nil {
+		return x.RemovedBeforeRestore
+	}
+	return false
 }
 
 var File_naradplane_v1_topic_service_proto protoreflect.FileDescriptor
@@ -681,10 +691,11 @@ const file_naradplane_v1_topic_service_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x02 \x01(\tR\trequestId\x12\x16\n" +
-	"\x06detach\x18\x03 \x01(\bR\x06detach\"]\n" +
+	"\x06detach\x18\x03 \x01(\bR\x06detach\"\x93\x01\n" +
 	"\x13DeleteTopicResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12*\n" +
-	"\x05topic\x18\x1e \x01(\v2\x14.naradplane.v1.TopicR\x05topic2\xea\x03\n" +
+	"\x05topic\x18\x1e \x01(\v2\x14.naradplane.v1.TopicR\x05topic\x124\n" +
+	"\x16removed_before_restore\x18\x1f \x01(\bR\x14removedBeforeRestore2\xea\x03\n" +
 	"\fTopicService\x12s\n" +
 	"\vCreateTopic\x12!.naradplane.v1.CreateTopicRequest\x1a\".naradplane.v1.CreateTopicResponse\"\x1d\x82\xb5\x18\x04\b\x01\x10\x02\x82\xd3\xe4\x93\x02\x0f:\x01*\"\n" +
 	"/v1/topics\x12m\n" +

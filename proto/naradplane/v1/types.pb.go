@@ -682,7 +682,9 @@ type SetAsideCopy struct {
 	// Why it was quarantined.
 	Reason string `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`
 	// It is kept until an operator discards it. Otherwise it is deleted automatically.
-	Kept          bool `protobuf:"varint,8,opt,name=kept,proto3" json:"kept,omitempty"`
+	Kept bool `protobuf:"varint,8,opt,name=kept,proto3" json:"kept,omitempty"`
+	// The owner has not confirmed its own copy, so this one may be the last.
+	OwnerInDoubt  bool `protobuf:"varint,9,opt,name=owner_in_doubt,json=ownerInDoubt,proto3" json:"owner_in_doubt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -769,6 +771,13 @@ func (x *SetAsideCopy) GetReason() string {
 func (x *SetAsideCopy) GetKept() bool {
 	if x != nil {
 		return x.Kept
+	}
+	return false
+}
+
+func (x *SetAsideCopy) GetOwnerInDoubt() bool {
+	if x != nil {
+		return x.OwnerInDoubt
 	}
 	return false
 }
@@ -3168,7 +3177,7 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\aunknown\x18\x03 \x01(\rR\aunknown\x12!\n" +
 	"\fsize_unknown\x18\x04 \x01(\rR\vsizeUnknown\x12\x1d\n" +
 	"\n" +
-	"size_stale\x18\x05 \x01(\rR\tsizeStale\"\x8d\x02\n" +
+	"size_stale\x18\x05 \x01(\rR\tsizeStale\"\xb3\x02\n" +
 	"\fSetAsideCopy\x126\n" +
 	"\tpartition\x18\x01 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12\x1a\n" +
@@ -3177,7 +3186,8 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\tdirectory\x18\x05 \x01(\tR\tdirectory\x120\n" +
 	"\x05since\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x16\n" +
 	"\x06reason\x18\a \x01(\tR\x06reason\x12\x12\n" +
-	"\x04kept\x18\b \x01(\bR\x04kept\"\xdc\b\n" +
+	"\x04kept\x18\b \x01(\bR\x04kept\x12$\n" +
+	"\x0eowner_in_doubt\x18\t \x01(\bR\fownerInDoubt\"\xdc\b\n" +
 	"\x04Node\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\tR\astoreId\x12 \n" +

@@ -36,6 +36,8 @@ const (
 	AuditServiceGetFreezeResultProcedure = "/naradnode.v1.AuditService/GetFreezeResult"
 	// AuditServiceConfirmCopyProcedure is the procedure name of the AuditService's ConfirmCopy RPC.
 	AuditServiceConfirmCopyProcedure = "/naradnode.v1.AuditService/ConfirmCopy"
+	// AuditServiceMatchRecordsProcedure is the procedure name of the AuditService's MatchRecords RPC.
+	AuditServiceMatchRecordsProcedure = "/naradnode.v1.AuditService/MatchRecords"
 )
 
 var (
@@ -74,6 +76,13 @@ var (
 			Procedure:  AuditServiceConfirmCopyProcedure,
 		}
 	})
+	auditServiceMatchRecordsSpec = sync.OnceValue(func() connect.Spec {
+		return connect.Spec{
+			StreamType: connect.StreamTypeUnary,
+			Schema:     v1.File_naradnode_v1_audit_service_proto.Services().ByName("AuditService").Methods().ByName("MatchRecords"),
+			Procedure:  AuditServiceMatchRecordsProcedure,
+		}
+	})
 )
 
 // AuditServiceClient is a client for the naradnode.v1.AuditService service.
@@ -91,6 +100,9 @@ type AuditServiceClient interface {
 	// ConfirmCopy has the owner check its files and its service now. A node calls it immediately before it deletes an
 	// older copy.
 	ConfirmCopy(context.Context, *v1.ConfirmCopyRequest) (*v1.ConfirmCopyResponse, error)
+	// MatchRecords compares records of an older copy with the owner's log, and changes nothing. Salvage skips those that
+	// the owner has.
+	MatchRecords(context.Context, *v1.MatchRecordsRequest) (*v1.MatchRecordsResponse, error)
 }
 
 // NewAuditServiceClient constructs a client for the naradnode.v1.AuditService service. Multiple
@@ -114,6 +126,9 @@ type AuditServiceHandler interface {
 	// ConfirmCopy has the owner check its files and its service now. A node calls it immediately before it deletes an
 	// older copy.
 	ConfirmCopy(context.Context, *v1.ConfirmCopyRequest) (*v1.ConfirmCopyResponse, error)
+	// MatchRecords compares records of an older copy with the owner's log, and changes nothing. Salvage skips those that
+	// the owner has.
+	MatchRecords(context.Context, *v1.MatchRecordsRequest) (*v1.MatchRecordsResponse, error)
 }
 
 // RegisterAuditServiceHandler registers svc as the naradnode.v1.AuditService implementation on
@@ -126,6 +141,7 @@ func RegisterAuditServiceHandler(server *connect.Server, svc AuditServiceHandler
 		connect.Method{Spec: auditServiceGetArrivalSpec(), Handler: adapter.getArrival},
 		connect.Method{Spec: auditServiceGetFreezeResultSpec(), Handler: adapter.getFreezeResult},
 		connect.Method{Spec: auditServiceConfirmCopySpec(), Handler: adapter.confirmCopy},
+		connect.Method{Spec: auditServiceMatchRecordsSpec(), Handler: adapter.matchRecords},
 	)
 }
 
@@ -150,6 +166,10 @@ func (UnimplementedAuditServiceHandler) GetFreezeResult(context.Context, *v1.Get
 
 func (UnimplementedAuditServiceHandler) ConfirmCopy(context.Context, *v1.ConfirmCopyRequest) (*v1.ConfirmCopyResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, "naradnode.v1.AuditService.ConfirmCopy is not implemented")
+}
+
+func (UnimplementedAuditServiceHandler) MatchRecords(context.Context, *v1.MatchRecordsRequest) (*v1.MatchRecordsResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, "naradnode.v1.AuditService.MatchRecords is not implemented")
 }
 
 type auditServiceClient struct {
@@ -191,6 +211,14 @@ func (c *auditServiceClient) GetFreezeResult(ctx context.Context, req *v1.GetFre
 func (c *auditServiceClient) ConfirmCopy(ctx context.Context, req *v1.ConfirmCopyRequest) (*v1.ConfirmCopyResponse, error) {
 	var res v1.ConfirmCopyResponse
 	if err := c.client.CallUnary(ctx, auditServiceConfirmCopySpec(), req, &res); err != nil {
+		return nil, err
+	}
+	return &res, nil
+}
+
+func (c *auditServiceClient) MatchRecords(ctx context.Context, req *v1.MatchRecordsRequest) (*v1.MatchRecordsResponse, error) {
+	var res v1.MatchRecordsResponse
+	if err := c.client.CallUnary(ctx, auditServiceMatchRecordsSpec(), req, &res); err != nil {
 		return nil, err
 	}
 	return &res, nil
@@ -252,6 +280,18 @@ func (h auditServiceHandler) confirmCopy(ctx context.Context, _ connect.Spec, st
 		return err
 	}
 	res, err := h.svc.ConfirmCopy(ctx, &req)
+	if err != nil {
+		return err
+	}
+	return stream.Send(res)
+}
+
+func (h auditServiceHandler) matchRecords(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	var req v1.MatchRecordsRequest
+	if err := stream.Receive(&req); err != nil {
+		return err
+	}
+	res, err := h.svc.MatchRecords(ctx, &req)
 	if err != nil {
 		return err
 	}
