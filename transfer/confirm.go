@@ -45,17 +45,9 @@ func (n *Node) confirmCopy(ctx context.Context, req *nodev1.ConfirmCopyRequest) 
 }
 
 func (n *Node) checkOwnCopy(ctx context.Context, req *nodev1.ConfirmCopyRequest) (none store.Confirmation, _ error) {
-	if req.GetNodeId() != string(n.ID) {
-		return none, fmt.Errorf("node %s answers at its address", n.ID)
-	}
 	p := cluster.PartitionID{Topic: cluster.TopicID(req.GetTopicId()), Index: req.GetIndex()}
-	switch c, ok, err := activeCopy(n.Store, p); {
-	case err != nil:
+	if err := n.checkServes(cluster.NodeID(req.GetNodeId()), p); err != nil {
 		return none, err
-	case !ok:
-		return none, errors.New("it has no copy")
-	case !c.Open || c.Ended:
-		return none, errors.New("it does not serve the partition")
 	}
 	st, ok, err := optional[store.Confirmer](n.Store, p)
 	if !ok {
@@ -64,8 +56,24 @@ func (n *Node) checkOwnCopy(ctx context.Context, req *nodev1.ConfirmCopyRequest)
 	return st.ConfirmCopy(ctx, p, cluster.MoveID(req.GetMoveId()), cluster.Offset(req.GetEndOffset()))
 }
 
-// errOwnerUnreachable marks a confirmation that got no answer.
-var errOwnerUnreachable = errors.New("cannot be asked to confirm its copy")
+// checkServes returns an error unless this node is owner, and serves a partition.
+func (n *Node) checkServes(owner cluster.NodeID, p cluster.PartitionID) error {
+	if owner != n.ID {
+		return fmt.Errorf("node %s answers at its address", n.ID)
+	}
+	switch c, ok, err := activeCopy(n.Store, p); {
+	case err != nil:
+		return err
+	case !ok:
+		return errors.New("it has no copy")
+	case !c.Open || c.Ended:
+		return errors.New("it does not serve the partition")
+	}
+	return nil
+}
+
+// ErrOwnerUnreachable marks a confirmation that got no answer.
+var ErrOwnerUnreachable = errors.New("cannot be asked to confirm its copy")
 
 // askOwnerToConfirm returns an error unless the owner confirms its copy or has not finished checking it. The arguments
 // and the result are those of store.Confirmer. An owner that runs a release without the call counts as confirming.
@@ -89,7 +97,7 @@ func (n *Node) askOwnerToConfirm(
 	case connect.CodeOf(err) == connect.CodeUnimplemented:
 		return found, nil
 	case err != nil:
-		return found, fmt.Errorf("owner %s %w: %v", owner.ID, errOwnerUnreachable, err)
+		return found, fmt.Errorf("owner %s %w: %v", owner.ID, ErrOwnerUnreachable, err)
 	}
 	for _, r := range res.GetMissing() {
 		found.Missing = append(found.Missing, rangeFromProto(r))
@@ -146,12 +154,17 @@ func (r *Reclaimer) reliance(
 	ctx context.Context, m Marker, c store.Copy, o *cluster.Outcome,
 ) (move cluster.MoveID, end cluster.Offset, err error) {
 	switch {
-	case o == nil:
+	case o == nil && m.Matched == 0:
 		return 0, 0, nil
-	case o.Kind == cluster.OutcomeForced && m.Resalvaged:
-		return m.MoveID, min(m.ResalvageFrom, o.PromotedLEO), nil
-	case o.Kind == cluster.OutcomeForced:
-		return m.MoveID, o.PromotedLEO, nil // salvage has covered the records from there on
+	case o == nil || o.Kind == cluster.OutcomeForced:
+		// Salvage has covered the records from end on.
+		if end = m.Matched; o != nil {
+			end = max(end, o.PromotedLEO)
+		}
+		if m.Resalvaged {
+			end = min(end, m.ResalvageFrom)
+		}
+		return m.MoveID, end, nil
 	case c.Bytes == 0:
 		return 0, 0, nil
 	}
@@ -244,7 +257,7 @@ func (r *Reclaimer) recheck(ctx context.Context, m Marker, doubted bool, unreach
 		return true
 	}
 	found, err := r.checkOwner(ctx, m, c, v)
-	if errors.Is(err, errOwnerUnreachable) {
+	if errors.Is(err, ErrOwnerUnreachable) {
 		unreachable[v.Owner.ID] = err
 	}
 	return !found.Unfinished

@@ -24,6 +24,8 @@ type Marker struct {
 	Salvaged  bool           `json:"salvaged,omitempty"`
 	// SalvageEpoch is the epoch of the outcome that salvage acted on. It rises if the promoted copy is lost.
 	SalvageEpoch cluster.Epoch `json:"salvage_epoch,omitempty"`
+	// Matched is the offset below which salvage has skipped the records, because a comparison found them on the owner.
+	Matched cluster.Offset `json:"matched,omitempty"`
 	// Resalvaged means that the promoted copy has lost records that salvage had skipped. Salvage then starts at
 	// ResalvageFrom.
 	Resalvaged    bool           `json:"resalvaged,omitempty"`

@@ -46,8 +46,8 @@ type Reclaimer struct {
 }
 
 // Reclaimer returns a Reclaimer for the markers that Ended lists. producer receives salvaged records, and after returns
-// the grace period. address resolves the promoted owner, which is asked where the copies differ. If the owner has no
-// address, all records are salvaged.
+// the grace period. address resolves the promoted owner, which is asked where the copies differ. If it has no
+// address, the records are compared with the current owner's.
 func (s *Source) Reclaimer(
 	producer Producer, after func() time.Duration, address func(cluster.NodeID) (string, bool),
 ) *Reclaimer {
@@ -344,11 +344,13 @@ func (r *Reclaimer) forced(ctx context.Context, m Marker, v MoveView) (time.Dura
 	}
 	if m.SalvageEpoch != 0 && m.SalvageEpoch < v.Outcome.Epoch {
 		// The promoted copy was lost, with the records that salvage had skipped or produced to it.
-		m.Salvaged, m.SalvageAt, m.Resalvaged = false, 0, false
+		m.Salvaged, m.SalvageAt, m.Matched, m.Resalvaged = false, 0, 0, false
 		r.unconfirm(m)
 	}
 	if !m.Salvaged {
-		if m, err = r.salvage(ctx, m, *v.Outcome); err != nil {
+		if m, err = r.salvage(ctx, m, v); errors.Is(err, errOwnerNotServing) {
+			return pollAfter, nil
+		} else if err != nil {
 			return 0, err
 		}
 	}
@@ -375,12 +377,17 @@ func (r *Reclaimer) forced(ctx context.Context, m Marker, v MoveView) (time.Dura
 
 // salvage produces every durable record from the first offset at which the copies may differ. It resumes at
 // m.SalvageAt. A batch that was produced but not yet journaled is produced twice.
-func (r *Reclaimer) salvage(ctx context.Context, m Marker, o cluster.Outcome) (Marker, error) {
-	m.SalvageEpoch = o.Epoch
+func (r *Reclaimer) salvage(ctx context.Context, m Marker, v MoveView) (Marker, error) {
+	m.SalvageEpoch = v.Outcome.Epoch
 	from := m.SalvageAt
 	if from == 0 {
 		var err error
-		if from, err = r.salvageFrom(ctx, m, o); err != nil {
+		from, err = r.salvageFrom(ctx, m, *v.Outcome)
+		if errors.Is(err, errUnknownPromotion) {
+			from, err = r.matchOwner(ctx, m, v)
+			m.Matched = from
+		}
+		if err != nil {
 			return m, err
 		}
 		if m, err = r.recordDamage(ctx, m, from); err != nil {
@@ -441,10 +448,14 @@ func (r *Reclaimer) recordDamage(ctx context.Context, m Marker, from cluster.Off
 	return m, nil
 }
 
-// salvageFrom returns the first offset where the copies may differ.
+// salvageFrom returns the first offset where the copies may differ, or errUnknownPromotion if no record of a promotion
+// shows that.
 func (r *Reclaimer) salvageFrom(ctx context.Context, m Marker, o cluster.Outcome) (cluster.Offset, error) {
 	if m.Resalvaged {
 		return m.ResalvageFrom, nil
+	}
+	if o.PromotedLEO == 0 {
+		return 0, errUnknownPromotion // the outcome comes from a restore, a lost owner or an operator
 	}
 	mine, err := r.Store.QuarantinedManifest(m.Partition, m.Identity)
 	if cluster.ReasonOf(err) == cluster.ReasonCorrupt {
@@ -456,11 +467,7 @@ func (r *Reclaimer) salvageFrom(ctx context.Context, m Marker, o cluster.Outcome
 		return 0, fmt.Errorf("describe the copy in quarantine: %w", err)
 	}
 	promoted, err := r.fetchPromotion(ctx, m, o.Destination)
-	switch {
-	case errors.Is(err, errUnknownPromotion):
-		r.logOf(m.Partition, m.MoveID).Warn("the promoted owner cannot describe its copy; salvaging all records")
-		return mine.LogStart, nil
-	case err != nil:
+	if err != nil {
 		return 0, err
 	}
 	promoted.LEO = min(promoted.LEO, o.PromotedLEO)

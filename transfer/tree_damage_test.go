@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/naradctl/naradctl-plane/test/rig/eventually"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/move"
 )
@@ -38,4 +39,14 @@ func TestI5TreeDamagedBeforeItsVerificationIsCopiedAgain(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Restored controllers may learn from the marker alone that the service has run elsewhere.
+func TestI1MarkerRecordsThatTheDestinationServed(t *testing.T) {
+	r := newTreeRig(t)
+	r.move()
+	eventually.Holds(t, "the marker records it", func() bool {
+		ended := r.a.source.Ended()
+		return len(ended) == 1 && ended[0].Served
+	})
 }

@@ -27,6 +27,21 @@ func (s *Store) AuditSegments(
 	return a.result, nil
 }
 
+// ReadOwned implements store.LogAuditor.
+func (s *Store) ReadOwned(
+	p cluster.PartitionID, from cluster.Offset, limit int,
+) (records []store.Record, start cluster.Offset, _ error) {
+	l, err := s.Log(p)
+	if err != nil {
+		return nil, 0, err
+	}
+	s.throttled(func() { records, err = l.Read(from, limit, copyPage) })
+	if err != nil && cluster.ReasonOf(err) != cluster.ReasonCorrupt {
+		return nil, 0, err
+	}
+	return slices.DeleteFunc(records, IsPlaceholder), l.LogStart(), nil
+}
+
 // audit is one call of AuditSegments.
 type audit struct {
 	store  *Store

@@ -38,6 +38,9 @@ type LogAuditor interface {
 	) ([]SegmentDigest, error)
 	// ReadCopy is FetchRecords for a source's copy.
 	ReadCopy(ctx context.Context, p cluster.PartitionID, id Identity, from, to cluster.Offset) ([]Record, error)
+	// ReadOwned returns the first records from an offset on of the open log, and the offset at which that log starts.
+	// The records end before any damage, and omit offsets that a repair gave up.
+	ReadOwned(p cluster.PartitionID, from cluster.Offset, limit int) (_ []Record, start cluster.Offset, _ error)
 	// AuditSegments compares the open log with the segments that a move took from its source, and repairs damage with
 	// fetch. Expired segments are exempt.
 	AuditSegments(
