@@ -63,6 +63,23 @@ func (r Reader) NewestCopy(p cluster.PartitionID) cluster.NodeID {
 	return cluster.NodeID(newest.GetNodeId())
 }
 
+// survivesOwner reports whether another node has reported the last copy of an unconfirmed partition, so that only the
+// backup names its owner. That copy is newer than the backup, and cannot have moved on to a node that has not reported.
+func (st *state) survivesOwner(a cluster.Assignment) bool {
+	top := st.newestActiveClaim(a.Partition)
+	if !a.Unconfirmed || top.GetIdentity() <= uint64(st.restored.From) || top.GetNodeId() == string(a.Owner) ||
+		st.knownOutdated(a, top) {
+		return false
+	}
+	return !slices.ContainsFunc(top.GetMarkers(), func(m *storagev1.ClaimMarker) bool {
+		destination, member := st.nodes[cluster.NodeID(m.GetDestination())]
+		return !member || destination.Unclaimed
+	})
+}
+
+// SurvivesOwner reports whether a partition had left its owner after a restored backup, and is not lost with that node.
+func (r Reader) SurvivesOwner(a cluster.Assignment) bool { return r.st.survivesOwner(a) }
+
 // MissingCopy describes the last copy of a partition that was served, which its node has not reported as usable.
 type MissingCopy struct {
 	Node cluster.NodeID

@@ -404,3 +404,38 @@ func TestForgottenOwnerOverridesEarlierOpenings(t *testing.T) {
 	}})
 	s.is(h.topic, "c")
 }
+
+// Node a owns db/0 according to the backup, and does not report.
+func TestOnlyANewerCopySurvivesItsNominalOwner(t *testing.T) {
+	movedTo := func(node string) []*storagev1.ClaimMarker {
+		return []*storagev1.ClaimMarker{{MoveId: 600, Destination: node}}
+	}
+	for name, c := range map[string]struct {
+		claim *storagev1.ClaimRecord
+		want  bool
+	}{
+		"newer":                  {&storagev1.ClaimRecord{Identity: 500, Active: true}, true},
+		"older than the backup":  {&storagev1.ClaimRecord{Identity: 1, Active: true}, false},
+		"quarantined":            {&storagev1.ClaimRecord{Identity: 500}, false},
+		"may have moved back":    {&storagev1.ClaimRecord{Identity: 500, Active: true, Markers: movedTo("a")}, false},
+		"may have moved onwards": {&storagev1.ClaimRecord{Identity: 500, Active: true, Markers: movedTo("z")}, false},
+	} {
+		s, _, claim := restoredDatabase(t)
+		claim("b", c.claim)
+		_, a := s.partition("db/0")
+		if got := Get(s.m, func(r Reader) bool { return r.SurvivesOwner(a) }); got != c.want {
+			t.Errorf("%s: it survives: %t", name, got)
+		}
+	}
+}
+
+// The destination has released the service, and runs a release that records no openings.
+func TestI1MarkerOfAServedMoveVetoesItsCopy(t *testing.T) {
+	for served, want := range map[bool]string{false: "a", true: "?"} {
+		s, topic, claim := restoredDatabase(t)
+		marker := &storagev1.ClaimMarker{MoveId: 500, Destination: "b", Served: served}
+		claim("a", &storagev1.ClaimRecord{Identity: topic, Active: true, Markers: []*storagev1.ClaimMarker{marker}})
+		s.claim(topic, "b")
+		s.is(topic, want)
+	}
+}

@@ -32,7 +32,13 @@ func (st *state) forgetNode(c *storagev1.ForgetNode) Result {
 	if refusal != nil {
 		return refused(refusal)
 	}
-	result := partitions(len(owners)) + st.reworded(" began anew, empty", " recreated empty")
+	lost := len(owners)
+	for p := range owners {
+		if a, _ := st.assignment(p); st.level >= 4 && st.survivesOwner(a) {
+			lost--
+		}
+	}
+	result := partitions(lost) + st.reworded(" began anew, empty", " recreated empty")
 	st.event(cluster.EventNodeForgotten, string(id), "its disk is gone", result, id)
 	for _, topic := range slices.Sorted(maps.Keys(st.assignments)) {
 		for _, a := range slices.Clone(st.assignments[topic]) {

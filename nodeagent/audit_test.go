@@ -1,6 +1,8 @@
 package nodeagent
 
 import (
+	"errors"
+	"fmt"
 	"slices"
 	"testing"
 
@@ -19,5 +21,14 @@ func TestAuditReportCountsNoStalledAudits(t *testing.T) {
 	if report.GetRunning() != 1 || report.GetFailed() != 1 || len(problems) != maxAuditProblems ||
 		problems[0].GetDetail() != "f: differs" || problems[1].GetFailed() {
 		t.Errorf("the report is %v", report)
+	}
+}
+
+// An owner that answers that its files are gone must not be overruled like one that is silent.
+func TestI9OnlyASilentOwnerCanBeOverruled(t *testing.T) {
+	silent := fmt.Errorf("owner b %w", transfer.ErrOwnerUnreachable)
+	refused := errors.New("owner b does not confirm its copy: no such file or directory")
+	if !mayOverrule(silent, true) || mayOverrule(silent, false) || mayOverrule(refused, true) {
+		t.Error("a discard must need both a stalled audit and an owner that does not answer")
 	}
 }

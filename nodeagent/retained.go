@@ -2,6 +2,7 @@ package nodeagent
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -136,10 +137,12 @@ func (a *Agent) retainedCopies() ([]*planev1.SetAsideCopy, error) {
 			since = renamedAt(dir)
 		}
 		topic, _, _ := strings.Cut(c.AdoptedAs, "/")
-		out = append(out, wire.SetAsideToProto(cluster.SetAside{
+		listed := wire.SetAsideToProto(cluster.SetAside{
 			Partition: c.Partition, Node: a.cfg.NodeID, Identity: uint64(c.Identity), Bytes: c.Bytes,
 			Reason: why, Kept: kept, Directory: dir, Since: since,
-		}, topic))
+		}, topic)
+		listed.OwnerInDoubt = a.auditStalled(c)
+		out = append(out, listed)
 	}
 	return out, err
 }
@@ -210,9 +213,9 @@ func (a *Agent) discard(ctx context.Context, p cluster.PartitionID, id store.Ide
 		}
 	}
 	// Invariant I9: the controllers' view of the owner is several seconds old. After a stall the operator knows that
-	// the owner does not answer, and may overrule it.
-	if ok && v.Owner != nil && (marker == nil || a.reclaimer.StalledAudit(*marker) == "") {
-		if err := a.awaitOwner(ctx, v.Owner, p); err != nil {
+	// the owner does not answer, and may overrule its silence, but not its refusal.
+	if ok && v.Owner != nil {
+		if err := a.awaitOwner(ctx, v.Owner, p); err != nil && !mayOverrule(err, a.auditStalled(copies[i])) {
 			ok, why = false, err.Error()
 		}
 	}
@@ -228,11 +231,21 @@ func (a *Agent) discard(ctx context.Context, p cluster.PartitionID, id store.Ide
 	return nil
 }
 
+// mayOverrule reports whether an operator may discard a copy although the owner has not confirmed its own.
+func mayOverrule(unconfirmed error, stalled bool) bool {
+	return stalled && errors.Is(unconfirmed, transfer.ErrOwnerUnreachable)
+}
+
 // ownerPatience is how long a discard waits for an owner that is just opening the partition, or moving it.
 const ownerPatience = 2 * time.Second
 
+// ownerTimeout is how long a discard waits for an answer. It exceeds the time after which a service's probe fails.
+const ownerTimeout = 8 * time.Second
+
 // awaitOwner returns nil once the owner confirms its copy, or else its last refusal.
 func (a *Agent) awaitOwner(ctx context.Context, owner *cluster.Node, p cluster.PartitionID) error {
+	ctx, cancel := context.WithTimeout(ctx, ownerTimeout)
+	defer cancel()
 	for end := time.Now().Add(ownerPatience); ; {
 		err := a.source.ConfirmOwner(ctx, owner, p)
 		if err == nil || time.Now().After(end) || !backoff.Sleep(ctx, ownerPatience/10) {

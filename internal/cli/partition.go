@@ -29,8 +29,9 @@ func (a *app) adoptCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "adopt TOPIC/INDEX --from NODE",
 		Short: "Salvage the records of a quarantined copy",
-		Long: `Salvage a node's quarantined copy of a partition. The node appends all its records to the topic and
-then deletes the copy. No record is lost; those that the partition already has are delivered twice.
+		Long: `Salvage a node's quarantined copy of a partition. The node appends its records to the topic, from the
+first one that the partition lacks, and then deletes the copy. No record is lost; later ones that the
+partition already has are delivered twice.
 
 If the partition's owner is unconfirmed after a controller restore, the node becomes its owner instead.`,
 		Example: "  naradctl-plane cluster partition adopt orders/3 --from node-3 --wait",
@@ -135,6 +136,11 @@ func (a *app) suggestDiscard(ctx context.Context, copies []*planev1.SetAsideCopy
 		(!at.GetOpened() || m.GetOwner().GetStatus() != planev1.NodeStatus_NODE_STATUS_ALIVE) {
 		fmt.Fprintf(a.stderr, "%s does not serve %s, so the copy on %s may be the best one left "+
 			"(see: naradctl-plane cluster status)\n", at.GetOwner(), name, c.GetNodeId())
+		return
+	}
+	if c.GetOwnerInDoubt() {
+		fmt.Fprintf(a.stderr, "the owner of %s has not confirmed its data, so the copy on %s may be the best one left "+
+			"(see: naradctl-plane cluster status)\n", name, c.GetNodeId())
 		return
 	}
 	fmt.Fprintf(a.stderr, "to delete a kept copy: naradctl-plane cluster partition discard %s --from %s --copy %d\n",

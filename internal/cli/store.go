@@ -426,7 +426,12 @@ func (r *replacement) opened(ctx context.Context, p *planev1.Partition) error {
 }
 
 // printUndoDelete explains what happens to the data of a deleted topic that was adopted.
-func printUndoDelete(w io.Writer, t *planev1.Topic) {
+func printUndoDelete(w io.Writer, m *planev1.DeleteTopicResponse) {
+	t := m.GetTopic()
+	if m.GetRemovedBeforeRestore() && t.GetStore() != "" {
+		fmt.Fprintln(w, "it had already been deleted or released before the restore; a released service keeps running")
+		return
+	}
 	if t.GetAdopted() == nil {
 		return
 	}

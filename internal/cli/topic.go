@@ -202,7 +202,7 @@ that keep the records they have replicated.`,
 			}
 			return show(cmd.Context(), a, clients.DeleteTopic, req, func(w io.Writer, m *planev1.DeleteTopicResponse) {
 				fmt.Fprintf(w, "deleted %s\n", args[0])
-				printUndoDelete(w, m.GetTopic())
+				printUndoDelete(w, m)
 			})
 		},
 	}

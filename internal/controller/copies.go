@@ -93,6 +93,7 @@ func (s *CopyService) ListCopies(
 						k.Reason += "; outdated: the partition had moved away from it"
 					}
 				}
+				k.OwnerInDoubt = k.GetOwnerInDoubt() || s.ownerReportsFault(wire.PartitionFromProto(k.GetPartition()))
 				res.Copies = append(res.Copies, k)
 			}
 		})
@@ -106,6 +107,13 @@ func (s *CopyService) ListCopies(
 			strings.Compare(a.GetNodeId(), b.GetNodeId()), cmp.Compare(a.GetIdentity(), b.GetIdentity()))
 	})
 	return res, nil
+}
+
+// ownerReportsFault reports whether a partition's owner has reported a problem that a lost copy can show as.
+func (s *CopyService) ownerReportsFault(p cluster.PartitionID) bool {
+	var a cluster.Assignment
+	s.machine.Read(func(r fsm.Reader) { a, _ = r.Assignment(p) })
+	return s.live.Session(a.Owner).Damaged(p)
 }
 
 // supersededAt returns when a move took the partition away from a copy, or zero if the history does not show that.

@@ -37,7 +37,8 @@ func (s *NodeService) ForgetMember(
 	if !ok {
 		return nil, cluster.NoNode(cluster.NodeID(req.GetId()))
 	}
-	lost, blockers := s.lostPartitions(w, n)
+	owned, blockers := s.ownedPartitions(w, n)
+	lost := s.withoutSurvivors(w, owned)
 	var bytes uint64
 	unknown := false
 	for _, l := range lost {
@@ -61,12 +62,13 @@ func (s *NodeService) ForgetMember(
 			n.ID, partitions(len(lost)), reportedSize(bytes, unknown)).By(lossSentences(lost)...)
 	}
 	cmd := &storagev1.ForgetNode{NodeId: string(n.ID), Incarnation: uint64(n.Incarnation)}
-	if len(lost) > 0 {
+	if len(owned) > 0 {
 		s.dialer.awaitDials(ctx, w.Nodes)
-		if err := s.placeLostPartitions(w, lost); err != nil {
+		// A survivor's new owner is nominal too: the confirmation gives it to the node that has its copy.
+		if err := s.placeLostPartitions(w, owned); err != nil {
 			return nil, err
 		}
-		for _, l := range lost {
+		for _, l := range owned {
 			a, _ := w.Assignment(wire.PartitionFromProto(l.GetPartition()))
 			cmd.Replacements = append(cmd.Replacements, &storagev1.Replacement{
 				Partition: partitionRef(a.Partition), ExpectEpoch: uint64(a.Epoch), Owner: l.GetNewOwner(),
@@ -150,9 +152,23 @@ func earlierOwners(r fsm.Reader) map[cluster.PartitionID][]string {
 	return out
 }
 
-// lostPartitions lists the partitions that are lost with a node's disk. blockers names the partial copies that should
-// be promoted first.
-func (s *NodeService) lostPartitions(
+// withoutSurvivors returns the partitions that are lost with their owner's disk. The others had moved away before the
+// controllers were restored.
+func (s *NodeService) withoutSurvivors(
+	w snapshot.State, owned []*planev1.LostPartition,
+) (lost []*planev1.LostPartition) {
+	s.machine.Read(func(r fsm.Reader) {
+		lost = slices.DeleteFunc(slices.Clone(owned), func(l *planev1.LostPartition) bool {
+			a, _ := w.Assignment(wire.PartitionFromProto(l.GetPartition()))
+			return r.SurvivesOwner(a)
+		})
+	})
+	return lost
+}
+
+// ownedPartitions describes a node's partitions as lost with its disk. blockers names the partial copies that should be
+// promoted first.
+func (s *NodeService) ownedPartitions(
 	w snapshot.State, n cluster.Node,
 ) (lost []*planev1.LostPartition, blockers []string) {
 	earlier := fsm.Get(s.machine, earlierOwners)

@@ -50,7 +50,8 @@ func TestRolledBackStateRefusesChanges(t *testing.T) {
 			&planev1.CreateTopicRequest{Name: "new", Partitions: 1}))
 		l.pass(time.Minute)
 		s := l.status()
-		if s.Revision != now || s.Verdict != degraded ||
+		// The agents look silent, because their heartbeats are refused. Restarting them would not help.
+		if s.Revision != now || s.Verdict != degraded || len(s.Findings) != 1 ||
 			!strings.Contains(s.Findings[0].Text, "node a has seen revision") {
 			t.Errorf("at revision %d, was %d: %+v", s.Revision, now, s.Findings)
 		}

@@ -45,7 +45,9 @@ func (s *StatusService) statusInput(problems map[consensus.ID][]string, leading 
 		in.NewestCopies, in.MissingCopies = claimedCopies(r, state.Assignments)
 	})
 	in.Cluster = s.snapshot(state)
-	s.machine.Read(func(r fsm.Reader) { in.QueuedFor = ownersOfUndelivered(r, in.Cluster) })
+	s.machine.Read(func(r fsm.Reader) {
+		in.QueuedFor, in.Faulty = ownersOfUndelivered(r, in.Cluster), faultyPartitions(r, in.Cluster)
+	})
 	if evidence := s.rollback.Load(); evidence != nil {
 		in.RolledBack = evidence.String()
 	}
@@ -63,6 +65,31 @@ func ownersOfUndelivered(r fsm.Reader, c *snapshot.Cluster) map[cluster.Partitio
 		}
 	}
 	return owners
+}
+
+// faultyPartitions returns report.StatusInput.Faulty.
+func faultyPartitions(r fsm.Reader, c *snapshot.Cluster) map[cluster.PartitionID]cluster.NodeID {
+	faulty := map[cluster.PartitionID]cluster.NodeID{}
+	for id, session := range c.Live.Sessions {
+		for _, problem := range session.Report.GetHealth().GetProblems() {
+			p := wire.PartitionFromProto(problem.GetPartition())
+			if a, ok := r.Assignment(p); ok && a.Owner == id && session.Damaged(p) {
+				faulty[p] = ""
+			}
+		}
+	}
+	if len(faulty) == 0 {
+		return nil
+	}
+	newest := map[cluster.PartitionID]cluster.MoveID{}
+	for _, o := range r.Outcomes() {
+		source, _ := r.Node(o.Source)
+		if _, ok := faulty[o.Partition]; ok && o.Kind != cluster.OutcomeCancelled &&
+			source.Status == cluster.NodeAlive && o.MoveID > newest[o.Partition] {
+			faulty[o.Partition], newest[o.Partition] = o.Source, o.MoveID
+		}
+	}
+	return faulty
 }
 
 // claimedCopies returns what the claims say about the unconfirmed partitions.

@@ -210,12 +210,22 @@ func (s *TopicService) DeleteTopic(
 		return nil, err
 	}
 	var t cluster.Topic
-	s.machine.Read(func(r fsm.Reader) { t, _ = r.TopicByName(req.GetName()) })
+	var removed bool
+	s.machine.Read(func(r fsm.Reader) {
+		t, _ = r.TopicByName(req.GetName())
+		removed = slices.ContainsFunc(r.TopicAssignments(t.ID), func(a cluster.Assignment) bool {
+			if !a.Unconfirmed {
+				return false
+			}
+			last, missing := r.MissingCopy(a)
+			return missing && last.TopicRemoved
+		})
+	})
 	r, err := s.commit(ctx, id, &storagev1.DeleteTopic{TopicId: uint64(t.ID), Detach: req.GetDetach()})
 	if cluster.ReasonOf(err) == cluster.ReasonNotFound {
 		err = cluster.NoTopic(req.GetName())
 	}
-	res := &planev1.DeleteTopicResponse{Revision: uint64(r.Revision)}
+	res := &planev1.DeleteTopicResponse{Revision: uint64(r.Revision), RemovedBeforeRestore: removed}
 	if t.ID != 0 {
 		res.Topic = wire.TopicToProto(t)
 	}

@@ -33,8 +33,9 @@ func (s *Store) Inspect(ctx context.Context, topic, dir string) (users, hindranc
 func (s *Store) PreviewRestored(ctx context.Context, partition, dir string) (users, hindrances []string, err error) {
 	for _, sl := range s.allSlots() {
 		if r, open := sl.active(); open && r.Name == partition && r.Stranded == nil {
-			return nil, nil, cluster.Errorf(cluster.ReasonBlocked, "%s is served here from %s and needs no replacement",
-				partition, s.files(sl, *r).current())
+			if err := s.checkReplaceable(sl, *r); err != nil {
+				return nil, nil, err
+			}
 		}
 	}
 	if dir == "" {

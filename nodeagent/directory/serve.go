@@ -91,6 +91,7 @@ func (s *Store) serve(sl *slot, r record) error {
 		return err
 	}
 	sl.service = service{driver: driver, opened: time.Now(), exits: sl.service.exits}
+	sl.lostFiles = nil
 	s.driver.noteAlive()
 	took := time.Since(begun) / time.Second * time.Second
 	if runs {

@@ -60,6 +60,8 @@ type slot struct {
 	listing listing
 	// service is guarded by structure.
 	service service
+	// lostFiles is the result of the last checkFiles. Guarded by structure.
+	lostFiles error
 	// startError is the result of the last start of the active copy. Guarded by structure.
 	startError error
 	calls      interrupter

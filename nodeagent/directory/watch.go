@@ -78,6 +78,7 @@ func (s *Store) Look() {
 			continue
 		}
 		known := sl.view.ended
+		s.checkFiles(sl)
 		ended := s.hasEnded(sl, until)
 		s.expireReplication(sl)
 		if !sl.replication.outbound.Load() && time.Since(sl.listing.taken) > holdTime {
@@ -219,6 +220,9 @@ func (s *Store) checkRestart(sl *slot, r record) error {
 	}
 	if found, err := openfiles.Servers(s.files(sl, r).data); err == nil && len(found) > 0 {
 		return nil // an operator has already restarted it
+	}
+	if err := s.checkFilesRemain(sl, r); err != nil {
+		return err
 	}
 	if s.opts.Maintenance() {
 		return cluster.Errorf(cluster.ReasonBlocked, "the service of %s exited during the maintenance of its node, "+

@@ -15,6 +15,7 @@ import (
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/drivers/execdriver"
+	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 	"github.com/naradctl/naradctl-plane/test/rig/eventually"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
@@ -257,5 +258,42 @@ func TestADriverThatIsGoneServesNothing(t *testing.T) {
 	must.OK(t, s.Open(part, 1))
 	if ended() {
 		t.Error("it is served again")
+	}
+}
+
+// Redis keeps answering after its files were deleted, and then has the only copy of its data in memory.
+func TestI9DeletedFilesAreReportedAndNotStartedOn(t *testing.T) {
+	for want, remove := range map[string]func(dir string) error{
+		"is missing":   os.RemoveAll,
+		"were deleted": func(dir string) error { return errors.Join(os.RemoveAll(dir), os.Mkdir(dir, 0o700)) },
+	} {
+		t.Run(want, func(t *testing.T) {
+			l := redis(t)
+			replaceable := func(refusal string) {
+				t.Helper()
+				_, _, err := l.PreviewRestored(t.Context(), "redis/0", "")
+				if (err == nil) != (refusal == "") || !strings.Contains(fmt.Sprint(err), refusal) {
+					t.Fatalf("a replacement gets %v, want %q", err, refusal)
+				}
+			}
+			l.expectEnded(false)
+			replaceable("needs no replacement")
+			server := l.servers()[0]
+			must.OK(t, remove(filepath.Join(l.activeDir(part), dataName)))
+			l.expectEnded(false)
+			if got := l.Problems(); len(got) != 1 || got[0].Cause != health.Damaged ||
+				!strings.Contains(got[0].Detail, want) {
+				t.Fatalf("the problems are %v", got)
+			}
+			replaceable("still runs")
+
+			must.OK(t, syscall.Kill(server.PID, syscall.SIGKILL))
+			eventually.Holds(t, "its process has ended", func() bool { return !server.Runs() })
+			l.expectEnded(true)
+			if err := l.Open(part, 1); err == nil {
+				t.Fatal("the service was started without its files")
+			}
+			replaceable("")
+		})
 	}
 }

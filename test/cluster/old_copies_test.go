@@ -82,6 +82,51 @@ func TestI9OldCopyOutlivesFilesThatVanishedUnnoticed(t *testing.T) {
 	e.says("no quarantined copies", "cluster", "partition", "copies")
 }
 
+// The service keeps running on a directory that was deleted. Status must say so, and lead back to the old copy.
+func TestI9StatusLeadsFromADeletedDirectoryToTheOldCopy(t *testing.T) {
+	t.Parallel()
+	e, from, to, owner, old := movedFiles(t)
+	found, err := filepath.Glob(filepath.Join(owner.storesDir, "files/active/*/data"))
+	if err != nil || len(found) != 1 {
+		t.Fatalf("the owner's directories are %v: %v", found, err)
+	}
+	e.must(os.RemoveAll(found[0]))
+	lost := e.problem("damaged", "node "+from+" keeps the copy from before a move")
+	e.wants(3, "does not report an intact copy", "cluster", "partition", "discard", "files/0", "--from", from, "--yes")
+
+	owner.stop()
+	restored := filepath.Join(t.TempDir(), "restored")
+	e.must(os.CopyFS(restored, os.DirFS(old)))
+	replace := append(e.advice(lost.next(), "DIRECTORY", restored), "--yes")
+	e.until("the agent has noticed the stop and accepts the replacement", func() error {
+		out, code := e.cli(replace...)
+		return harness.Check(code == 0, "exit code %d: %s", code, out)
+	})
+	lost.resolved()
+	e.moved("files", 0, to)
+	e.unchanged(filepath.Join(restored, "table"), []byte("original\n"))
+}
+
+// The backup names a node as the owner that has since handed the service over and left.
+func TestForgettingANominalOwnerLosesNothing(t *testing.T) {
+	t.Parallel()
+	e := start(t, 1, 0, patient...)
+	e.pause()
+	e.idleService("agent-1")
+	e.idleService("agent-2")
+	e.does("topic", "create", "files", "--partitions", "1", "--store", "files")
+	e.confirmed("files")
+	backup := e.snapshot()
+	from, to := e.way("files", 0)
+	e.move("files", 0, to)
+	e.must(e.cluster.Process(from).Kill())
+	e.disaster(backup)
+	e.says("would lose 0 partitions", "cluster", "members", "forget", from, "--dry-run")
+	e.wants(0, "0 partitions recreated", "cluster", "members", "forget", from, "--accept-loss")
+	e.wants(0, "0 partitions recreated", "cluster", "events")
+	e.moved("files", 0, to)
+}
+
 // The backup knows of the move, and the new owner is lost together with the controllers.
 func TestServiceReturnsToItsOldCopyAfterARestore(t *testing.T) {
 	t.Parallel()

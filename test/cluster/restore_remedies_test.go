@@ -148,7 +148,9 @@ func TestRestoreDoesNotRestartTheOldCopyOfARemovedService(t *testing.T) {
 			removed := e.problem("unconfirmed", "deleted or released after the backup, when agent-2 served it")
 			e.says("no owner is confirmed", "cluster", "partition", "copies", "--from", "agent-1")
 			if c.released {
-				removed.run()
+				if out := e.follow(removed.next()); !strings.Contains(out, "a released service keeps running") {
+					t.Errorf("the second deletion prints: %s", out)
+				}
 			} else { // the deletion was a mistake
 				var list planev1.ListCopiesResponse
 				e.says("this copy is quarantined", "cluster", "partition", "copies", "--from", "agent-2")
@@ -199,4 +201,38 @@ func TestRestoreWaitsForTheOwnersDisk(t *testing.T) {
 	e.numbered("orders", owner, 20, 30)
 	e.hasNumbered("orders", 30)
 	e.awaitOK()
+}
+
+// The log has moved twice since the backup, and both old copies exist. The owner reports first, so no claim proves that
+// it descends from them.
+func TestRestoreDoesNotDuplicateOldCopies(t *testing.T) {
+	t.Parallel()
+	e := start(t, 1, 3, patient...)
+	e.does("cluster", "settings", "set", "reclaim_after=1h")
+	e.pause()
+	topic := e.create("orders", 1)
+	first, _ := e.ownerAndOther("orders")
+	backup := e.snapshot()
+	e.numbered("orders", first, 0, 10)
+	sources := []*harness.Process{first}
+	for _, next := range e.cluster.Agents {
+		if next != first {
+			e.move("orders", 0, next.Name)
+			e.numbered("orders", next, 10*len(sources), 10*len(sources)+10)
+			sources = append(sources, next)
+		}
+	}
+	owner, sources := sources[2], sources[:2]
+	e.hasNumbered("orders", 30)
+	e.must(errors.Join(sources[0].Kill(), sources[1].Kill()))
+	e.disaster(backup)
+	e.moved("orders", 0, owner.Name)
+	e.does("cluster", "settings", "set", "reclaim_after=0s")
+	e.starts(sources[0])
+	e.starts(sources[1])
+	e.reclaimed(topic, 0)
+	e.numbered("orders", sources[0], 30, 31) // each follows any records that its node has queued
+	e.hasNumbered("orders", 31)
+	e.numbered("orders", sources[1], 31, 32)
+	e.hasNumbered("orders", 32)
 }

@@ -68,9 +68,28 @@ func TestRateThroughAMovesLife(t *testing.T) {
 	want("files were removed", c.beat(time.Second, 500), 0, 0)
 	c.move.Attempt, c.move.BytesPerSecond = 2, 3
 	want("another attempt, with the destination's own rate", c.beat(time.Second, 900), 3, 0)
+	want("the measurement replaces that rate", c.beat(2*time.Second, 940), 20, 0)
+	c.move.Phase = cluster.PhaseFrozen
+	want("frozen, with the destination's own rate", c.beat(time.Second, 990), 3, 0)
 	c.move.Phase = cluster.PhaseWaiting
 	want("waiting", c.beat(time.Second, 900), 0, 0)
 	c.move.Phase, c.move.Total = cluster.PhaseCatchingUp, 900
 	c.beat(time.Second, 900)
 	want("nothing left to copy", c.beat(time.Minute, 900), 3, 0)
+}
+
+// Snapshots share a session's moves and its report, so a measurement must change neither.
+func TestMeasuringRatesChangesNoEarlierReport(t *testing.T) {
+	c := newCopying()
+	c.beat(0, 10)
+	before := c.Session
+	if got := c.beat(2*time.Second, 50); got != 20 {
+		t.Fatalf("the rate is %d, want 20", got)
+	}
+	if got := before.RateOf(cluster.Assignment{MoveID: 7}, 0); got != 0 {
+		t.Errorf("the earlier session now has the rate %d", got)
+	}
+	if got := c.Report.GetMoves()[0].GetBytesPerSecond(); got != 0 {
+		t.Errorf("the report now has the rate %d", got)
+	}
 }

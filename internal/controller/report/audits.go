@@ -38,20 +38,53 @@ func (s status) checkAudits() {
 				s.Name(p), n.ID, problem.GetIdentity())
 			kept := "the source's copy is kept in " + cmp.Or(problem.GetDirectory(), "its store")
 			if !problem.GetFailed() {
-				s.note("warning: %s has stalled and is being retried: %s; %s until the audit passes; "+
-					"while the owner serves, %q deletes it", subject, problem.GetDetail(), kept, discard)
+				s.note("warning: %s has stalled and is being retried: %s; %s until the audit passes, and may be the "+
+					"only intact one%s", subject, problem.GetDetail(), kept, s.returnAdvice(p, n.ID))
 				continue
 			}
 			unlisted--
 			advice, next := recoveryAdvice(s.Cluster, p, n.ID)
-			s.add(degraded, Cause(drain.AuditFailed), next, "%s failed: %s; %s; %s; %q deletes it",
-				subject, problem.GetDetail(), kept, advice, discard)
+			if !s.ownerInDoubt(p) {
+				advice += fmt.Sprintf("; %q deletes it", discard)
+			}
+			s.add(degraded, Cause(drain.AuditFailed), next, "%s failed: %s; %s; %s",
+				subject, problem.GetDetail(), kept, advice)
 		}
 		if unlisted > 0 {
 			s.add(degraded, Cause(drain.AuditFailed), auditRemedy(s.Cluster, n.ID),
 				"%d more audits of moves from %s failed", unlisted, n.ID)
 		}
 	}
+}
+
+// ownerInDoubt reports whether a node reports a problem of a partition that a lost copy can show as. Status then does
+// not offer to discard another copy.
+func (s status) ownerInDoubt(p cluster.PartitionID) bool {
+	_, faulty := s.Faulty[p]
+	return faulty
+}
+
+// returnAdvice returns a clause on how to return a service to a source's copy. It is empty for a log, whose audit
+// repairs the owner or fails.
+func (s status) returnAdvice(p cluster.PartitionID, source cluster.NodeID) string {
+	if s.Topics[p.Topic].Store == "" {
+		return ""
+	}
+	advice, _ := recoveryAdvice(s.Cluster, p, source)
+	return "; " + advice
+}
+
+// oldCopyAdvice returns a clause that names the way from a service's outage back to the copy of an earlier owner.
+func (s status) oldCopyAdvice(o outage) string {
+	source := s.Faulty[o.service]
+	if source == "" {
+		return ""
+	}
+	kept := fmt.Sprintf("; node %s keeps the copy from before a move (see %q)", source, copiesCommand(source))
+	if o.replaces {
+		return kept + "; to return to it and lose all writes since that move, copy it to DIRECTORY on the owner's host"
+	}
+	return kept + s.returnAdvice(o.service, source)
 }
 
 // auditRemedy returns the command for the first failed audit of a node's moves.

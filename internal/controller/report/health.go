@@ -28,6 +28,9 @@ type outage struct {
 	partition string
 	// text describes the problem and its remedy, and next is the command to run.
 	text, next string
+	// service is set if the partition is a service whose files may be lost. replaces means that next replaces them.
+	service  cluster.PartitionID
+	replaces bool
 }
 
 // outages returns what is wrong with a node, most fundamental first. It is empty only while the node holds a lease, is
@@ -196,14 +199,23 @@ func partitionOutage(c *snapshot.Cluster, n cluster.Node, p *planev1.HealthProbl
 	if o.cause == health.StopFailed {
 		return stopOutage(c, n, id, p)
 	}
-	a, _ := c.Assignment(id)
+	a, unsettled := c.Assignment(id)
+	opened := a.Opened || !unsettled // the snapshot may omit settled partitions
 	isLog := c.Topics[id.Topic].Store == ""
 	state, remedy := "is not served", "fix the cause; the agent retries automatically"
 	repair := "naradctl-plane cluster partition repair " + o.partition
 	replace := fmt.Sprintf("naradctl-plane store replace %s --node %s", o.partition, n.ID)
+	if !isLog && opened && !n.Maintenance && o.cause != health.Opening {
+		o.service = id
+	}
 	switch {
 	case !isLog && strings.Contains(p.GetDetail(), `"`+replace):
-		o.next = replace + " --dir DIRECTORY"
+		o.next, o.replaces = replace+" --dir DIRECTORY", true
+	case !isLog && o.cause == health.Damaged && opened:
+		state = "has lost its files"
+		remedy = "if the service still runs, export its data first, and then stop it; put the files back, or " +
+			"replace them with a backup"
+		o.next, o.replaces = replace+" --dir DIRECTORY", true
 	case isLog && strings.Contains(p.GetDetail(), `"`+repair+`"`):
 		remedy = "the repair first shows what would be lost"
 		o.next = repair
@@ -221,6 +233,8 @@ func partitionOutage(c *snapshot.Cluster, n cluster.Node, p *planev1.HealthProbl
 		state, remedy = "is not served yet", "if that lasts, check the service's log"
 	case o.cause == health.Opening:
 		state, remedy = "is not served yet", "partitions that clients request are opened first"
+	case a.Unconfirmed && o.cause == health.Frozen:
+		remedy = "that lasts until its owner is confirmed after the restore"
 	case a.Moving() && (o.cause == health.Frozen || o.cause == health.CommandHung):
 		remedy = fmt.Sprintf("wait for the move to %s, or cancel it to resume service on %s", a.Target, n.ID)
 		o.next = "naradctl-plane cluster move cancel " + o.partition
@@ -263,7 +277,7 @@ func (s status) addOutages(n cluster.Node) {
 		if o.cause == health.IngressFull {
 			o.next = ownersRemedy(s.Cluster, s.awaitedOwners(n))
 		}
-		f := s.add(degraded, Cause(o.cause), o.next, "%s", o.text)
+		f := s.add(degraded, Cause(o.cause), o.next, "%s%s", o.text, s.oldCopyAdvice(o))
 		f.Node = string(n.ID)
 		f.Partition = o.partition
 	}

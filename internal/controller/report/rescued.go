@@ -24,9 +24,12 @@ func (s status) checkRescuedCopies(n cluster.Node, r *planev1.HeartbeatRequest) 
 			c.GetIdentity(), topic.Store, n.ID, shellWord(c.GetDirectory()))
 		discard := fmt.Sprintf("naradctl-plane cluster partition discard %s --from %s --copy %d",
 			s.Name(p), n.ID, c.GetIdentity())
+		advice := "start it as another topic and take what is missing"
+		if !s.ownerInDoubt(p) {
+			advice += fmt.Sprintf(", or delete it with %q", discard)
+		}
 		f := s.add(degraded, causeWritesLost, adopt, "partition %s may lack acknowledged writes: %s; node %s keeps "+
-			"the move's copy in %s: start it as another topic and take what is missing, or delete it with %q",
-			s.Name(p), c.GetReason(), n.ID, c.GetDirectory(), discard)
+			"the move's copy in %s: %s", s.Name(p), c.GetReason(), n.ID, c.GetDirectory(), advice)
 		f.Node = string(n.ID)
 	}
 }

@@ -54,6 +54,9 @@ type StatusInput struct {
 	MissingCopies map[cluster.PartitionID]MissingCopy
 	// QueuedFor has the owner of each partition for which a node reports undelivered records.
 	QueuedFor map[cluster.PartitionID]cluster.NodeID
+	// Faulty has the partitions whose owners report a problem that a lost copy can show as. The value is the live node
+	// that keeps the newest earlier copy, or empty.
+	Faulty map[cluster.PartitionID]cluster.NodeID
 }
 
 // status builds one response.
@@ -74,6 +77,7 @@ func Status(in StatusInput) *planev1.GetClusterStatusResponse {
 		}
 	}
 	s.checkControllers()
+	ofControllers := len(s.out.Findings)
 	s.checkMembership()
 	s.countPartitions()
 	s.checkMissingCopies()
@@ -81,6 +85,8 @@ func Status(in StatusInput) *planev1.GetClusterStatusResponse {
 	s.checkUnconfirmedServices()
 	s.checkFailedMoves()
 	if s.RolledBack != "" {
+		// The state is outdated and heartbeats are refused, so advice on nodes and partitions would be wrong.
+		s.out.Findings = s.out.Findings[:ofControllers]
 		s.add(degraded, causeStateRolledBack, nextSave, "%s", s.RolledBack)
 	}
 	if !s.Leading {
@@ -89,6 +95,9 @@ func Status(in StatusInput) *planev1.GetClusterStatusResponse {
 	}
 	s.out.Leader = string(s.Self)
 	s.out.Bytes = uint64(s.Live.TotalBytes)
+	if s.RolledBack != "" {
+		return s.conclude()
+	}
 	if len(s.Nodes) == 0 {
 		s.add(degraded, causeNoAgents, addAgent(s.Cluster, cluster.Topic{}),
 			"no agent has registered: start one before creating topics")

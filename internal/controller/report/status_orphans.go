@@ -79,7 +79,7 @@ func (s status) addReplacedCopies(n cluster.Node) {
 		return owner.ID == a.Owner && owner.Status == cluster.NodeAlive
 	})
 	advice := "it can be discarded once that node and the owner are up"
-	if served && n.Status == cluster.NodeAlive {
+	if served && !s.ownerInDoubt(a.Partition) && n.Status == cluster.NodeAlive {
 		discard := fmt.Sprintf("naradctl-plane cluster partition discard %s --from %s", name, n.ID)
 		advice = fmt.Sprintf("when you no longer need it, run %q", discard)
 	}

@@ -151,3 +151,16 @@ func isOwner(dir os.FileInfo, uid int) bool {
 	owner, ok := dir.Sys().(*syscall.Stat_t)
 	return ok && int64(owner.Uid) == int64(uid)
 }
+
+// UsesDeletedFiles reports whether the process has a file open that was deleted from below dir.
+func (p Process) UsesDeletedFiles(dir string) bool {
+	if parent, err := filepath.EvalSymlinks(filepath.Dir(dir)); err == nil {
+		dir = filepath.Join(parent, filepath.Base(dir)) // /proc shows resolved paths
+	}
+	descriptors := filepath.Join("/proc", strconv.Itoa(p.PID), "fd")
+	entries, _ := os.ReadDir(descriptors) // a process that is gone or hidden shows nothing
+	return slices.ContainsFunc(entries, func(fd os.DirEntry) bool {
+		path, _ := os.Readlink(filepath.Join(descriptors, fd.Name()))
+		return strings.HasPrefix(path, dir+"/") && strings.HasSuffix(path, " (deleted)")
+	})
+}

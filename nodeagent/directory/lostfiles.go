@@ -1,0 +1,73 @@
+package directory
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/health"
+	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
+)
+
+// A service keeps answering from memory and from open files after its directory was deleted, so neither its process nor
+// its probe shows the loss. The store reports it as damage, which also keeps the copies of earlier owners.
+
+// checkFiles reports an active copy whose files are gone, or clears that report. The caller holds sl.structure.
+func (s *Store) checkFiles(sl *slot) {
+	sl.lostFiles = s.findLostFiles(sl)
+	s.problems.Report(sl.p, health.Damaged, sl.lostFiles)
+}
+
+func (s *Store) findLostFiles(sl *slot) error {
+	r, open := sl.active()
+	if r == nil || r.Fresh || r.Frozen || r.Released || r.Pending != nil || r.Stranded != nil {
+		return nil
+	}
+	at := s.files(sl, *r)
+	dir := at.data
+	info, err := os.Stat(dir)
+	if (errors.Is(err, fs.ErrNotExist) || err == nil && !info.IsDir()) && !exists(at.away) { // otherwise it is fenced
+		return fmt.Errorf("the directory %s is missing", dir)
+	}
+	if !open {
+		return nil
+	}
+	// A service may empty its directory, and may use unlinked files, so either alone proves nothing. Once the loss is
+	// known, it lasts until there are files again and the service no longer uses the deleted ones.
+	empty, _ := holdsNoData(dir)
+	known := sl.lostFiles != nil
+	usesDeleted := func(p openfiles.Process) bool { return p.UsesDeletedFiles(dir) }
+	if known && empty || (known || empty) && slices.ContainsFunc(sl.service.servers, usesDeleted) {
+		return fmt.Errorf("the files in %s were deleted", dir)
+	}
+	return nil
+}
+
+// checkFilesRemain refuses to restart a service on the empty directory that a deletion has left. It would look healthy,
+// and the old copies of its data would be reclaimed. The caller holds sl.structure.
+func (s *Store) checkFilesRemain(sl *slot, r record) error {
+	dir := s.files(sl, r).data
+	if empty, _ := holdsNoData(dir); empty && sl.lostFiles != nil {
+		return blocked("the files in %s were deleted, so the service of %s is not restarted", dir, r.Name)
+	}
+	return nil
+}
+
+// checkReplaceable returns an error unless an open copy has lost its files, and no service has their data in memory.
+func (s *Store) checkReplaceable(sl *slot, r record) error {
+	lost := slices.ContainsFunc(s.problems.Problems(), func(p health.Problem) bool {
+		return p.Partition == sl.p && p.Cause == health.Damaged
+	})
+	switch {
+	case !lost:
+		return cluster.Errorf(cluster.ReasonBlocked, "%s is served here from %s and needs no replacement",
+			r.Name, s.files(sl, r).current())
+	case s.opts.Starts && sl.serving() != nil:
+		return blocked("the service of %s still runs, and may have the only copy of its data in memory: "+
+			"export that data, and then stop the service", r.Name)
+	}
+	return nil
+}
