@@ -20,6 +20,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/lineage"
+	"github.com/naradctl/naradctl-plane/internal/pacing"
 	"github.com/naradctl/naradctl-plane/internal/rpc/access"
 	"github.com/naradctl/naradctl-plane/internal/rpc/dial"
 	"github.com/naradctl/naradctl-plane/internal/rpc/failover"
@@ -65,6 +66,8 @@ type Deps struct {
 	FS vfs.FS
 	// Room returns an error if the disk is too full for new data. May be nil.
 	Room func() error
+	// Pacer limits background work, and should be that of the stores. Nil gives the agent its own.
+	Pacer *pacing.Pacer
 	// TLS secures calls to controllers and peers; nil is plain HTTP.
 	TLS *tls.Config
 	// Log may be nil.
@@ -165,6 +168,9 @@ func New(cfg Config, deps Deps) (*Agent, error) {
 	if err != nil {
 		return nil, err
 	}
+	if deps.Pacer == nil {
+		deps.Pacer = pacing.New()
+	}
 	a := &Agent{
 		cfg: cfg, deps: deps, log: log, db: db, registeredFirst: make(chan struct{}), firstView: make(chan struct{}),
 	}
@@ -232,7 +238,7 @@ func (a *Agent) build() error {
 func (a *Agent) buildTransfer() (err error) {
 	node := transfer.Node{
 		ID: a.cfg.NodeID, Store: a.store, Control: a.control, Journal: a.db.Journal(), HTTP: a.peers,
-		BaseURL: a.baseURL, Log: a.log, Cluster: a.clusterID, CallTimeout: a.callTimeout(),
+		BaseURL: a.baseURL, Log: a.log, Cluster: a.clusterID, CallTimeout: a.callTimeout(), Pacer: a.deps.Pacer,
 	}
 	a.source, err = transfer.NewSource(transfer.SourceConfig{
 		Node: node, Session: a.session.Incarnation, OnRedirected: a.rec.touch, OnEnded: a.rec.touch,

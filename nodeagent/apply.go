@@ -41,6 +41,7 @@ func (a *Agent) applyNode(reset bool, rev cluster.Revision, changes []cluster.Ch
 	a.mu.reclaimAfter = a.mu.view.Settings.ReclaimAfter
 	news := a.moves().News(a.mu.view, reset, changes, a.cfg.NodeID, a.db.StoreID())
 	controllers := a.mu.view.ControllerAddresses()
+	a.configurePacingLocked()
 	a.mu.Unlock()
 
 	a.controllerMembers.Store(&controllers)

@@ -44,6 +44,9 @@ func (a *Agent) monitorHealth(ctx context.Context) {
 	for _, dir := range append([]string{a.cfg.DataDir}, a.store.Roots()...) {
 		loops.Go(func() { diskspace.Probe(ctx, fs, dir, monitor) })
 	}
+	for _, dir := range a.store.Roots() {
+		loops.Go(func() { a.probeForPacing(ctx, fs, dir) })
+	}
 	every(a.cfg.HeartbeatInterval, func() { monitor.Run("the free space check", health.DiskStalled, a.checkAdmission) })
 	logged := map[health.Cause]bool{}
 	every(a.cfg.HeartbeatInterval, func() { logged = a.logHealth(logged) })

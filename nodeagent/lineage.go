@@ -127,6 +127,7 @@ func (a *Agent) checkRetention(m measurement) {
 		float64(used)/float64(m.diskTotal)*100 >= float64(a.mu.view.Settings.HighDiskPercent)
 	changed := full != a.mu.nearlyFull
 	a.mu.nearlyFull = full
+	a.configurePacingLocked()
 	if full {
 		for p := range m.sizes {
 			if _, unconfirmed, _ := a.enforcedTopicLocked(p.Topic); unconfirmed {

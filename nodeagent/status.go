@@ -31,6 +31,7 @@ func (a *Agent) report(all bool) *planev1.HeartbeatRequest {
 		m.LastError = a.completeAdvice(m.Partition, m.LastError)
 		req.Moves = append(req.Moves, wire.MoveProgressToProto(m))
 	}
+	req.PacedMoves = a.pacedMoves()
 	if a.plane.LostPeers != nil {
 		lost := a.plane.LostPeers()
 		for _, address := range slices.Sorted(maps.Keys(lost)) {

@@ -41,12 +41,13 @@ func (b fileBatchService) outbound(move *nodev1.MoveRef, incarnation uint64) (*o
 }
 
 func (b fileBatchService) ReadFiles(
-	_ context.Context, req *nodev1.ReadFilesRequest,
+	ctx context.Context, req *nodev1.ReadFilesRequest,
 ) (*nodev1.ReadFilesResponse, error) {
 	o, err := b.outbound(req.GetMove(), req.GetIncarnation())
 	if err != nil {
 		return nil, err
 	}
+	o.setPaced(req.GetPaced())
 	res := &nodev1.ReadFilesResponse{}
 	budget := uint64(maxBatchBytes)
 	for i, f := range req.GetFiles() {
@@ -55,6 +56,9 @@ func (b fileBatchService) ReadFiles(
 				maxBatchFiles, maxBatchBytes)
 		}
 		budget -= f.GetSize()
+		if err := o.pacing.Wait(ctx, int(f.GetSize())); err != nil {
+			return nil, err
+		}
 		content, err := o.readWhole(f)
 		if err != nil {
 			return nil, fmt.Errorf("read %s: %w", f.GetName(), err)
@@ -192,11 +196,12 @@ func (r *round) stageBatch(ctx context.Context, batch []job) error {
 
 func (r *round) fetchBatch(ctx context.Context, batch []job) ([][]byte, error) {
 	req := &nodev1.ReadFilesRequest{Move: moveRef(r.p, r.move), Incarnation: uint64(r.copy.incarnation)}
+	req.Paced = r.pacing.Paced()
 	for _, j := range batch {
 		f := j.file
 		req.Files = append(req.Files, &nodev1.ManifestFile{Name: f.Name, Identity: f.Identity, Size: uint64(f.Size)})
 		if !r.frozen {
-			if err := r.m.limiter.wait(ctx, int(f.Size)); err != nil {
+			if err := r.admitBytes(ctx, int(f.Size)); err != nil {
 				return nil, err
 			}
 		}

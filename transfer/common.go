@@ -17,6 +17,10 @@ const (
 	HeaderFileIdentity = "Narad-File-Identity"
 )
 
+// headerPaced allows the source to delay a bulk read or a replication stream. Older destinations do not send it, and
+// could not lift it.
+const headerPaced = "Narad-Paced"
+
 // BulkPath is the prefix of bulk reads; topic id, partition and file name follow.
 const BulkPath = "/transfer/v1/"
 

@@ -30,6 +30,7 @@ func (c treeCopier) copyPass(ctx context.Context) (cluster.Bytes, error) {
 	r := c.r
 	copied, err := r.pullRounds(ctx, false, c.tree)
 	if err == nil && r.copy.batches {
+		r.liftPacing() // the freeze copies whatever changes from here on
 		err = (&round{run: r, tree: c.tree}).refresh(ctx, copied)
 	}
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/pacing"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	"github.com/naradctl/naradctl-plane/internal/telemetry/tracing"
 	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
@@ -38,6 +39,8 @@ type Node struct {
 	Runtime Runtime
 	// CallTimeout is the timeout of a call to the control plane. The default is 5 s.
 	CallTimeout time.Duration
+	// Pacer, when set, slows copies down to protect the node's clients.
+	Pacer *pacing.Pacer
 }
 
 // applyDefaults validates the required fields and sets defaults for the others.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/faults"
+	"github.com/naradctl/naradctl-plane/internal/pacing"
 	"github.com/naradctl/naradctl-plane/internal/telemetry/tracing"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/transfer/handoff"
@@ -57,6 +58,9 @@ type outbound struct {
 	streams      context.Context
 	closeStreams context.CancelFunc
 	streamCount  atomic.Int32
+
+	// pacing delays the destination's reads while it allows that.
+	pacing pacing.Job
 
 	// published holds the files of the latest manifest that was sent.
 	published atomic.Pointer[fileList]

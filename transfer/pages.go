@@ -28,7 +28,7 @@ const (
 )
 
 func (b fileBatchService) ReadChangedPages(
-	_ context.Context, req *nodev1.ReadChangedPagesRequest,
+	ctx context.Context, req *nodev1.ReadChangedPagesRequest,
 ) (*nodev1.ReadChangedPagesResponse, error) {
 	o, err := b.outbound(req.GetMove(), req.GetIncarnation())
 	if err != nil {
@@ -37,6 +37,10 @@ func (b fileBatchService) ReadChangedPages(
 	digests := req.GetPageDigests()
 	if len(digests) > maxPageRange/pageSize || req.GetOffset() > math.MaxInt64-maxPageRange {
 		return nil, cluster.Invalid("page_digests", "a request is limited to %d pages of a file", maxPageRange/pageSize)
+	}
+	o.setPaced(req.GetPaced())
+	if err := o.pacing.Wait(ctx, len(digests)*pageSize); err != nil {
+		return nil, err
 	}
 	gone := &nodev1.ReadChangedPagesResponse{Gone: true}
 	f, err := o.openListed(req.GetFile())
@@ -154,7 +158,7 @@ func (r *round) patchRange(ctx context.Context, p pageRange) error {
 func (r *round) fetchPages(ctx context.Context, p pageRange, data []byte) (changed []store.Extent, err error) {
 	req := &nodev1.ReadChangedPagesRequest{
 		Move: moveRef(r.p, r.move), Incarnation: uint64(r.copy.incarnation), Offset: uint64(p.from),
-		File: &nodev1.ManifestFile{Name: p.file.Name, Identity: p.file.Identity},
+		File: &nodev1.ManifestFile{Name: p.file.Name, Identity: p.file.Identity}, Paced: r.pacing.Paced(),
 	}
 	for page := range slices.Chunk(data, pageSize) {
 		req.PageDigests = append(req.PageDigests, xxh3.Hash(page))
@@ -172,7 +176,7 @@ func (r *round) fetchPages(ctx context.Context, p pageRange, data []byte) (chang
 			return nil, errors.New("the source returned pages that were not requested")
 		}
 		if !r.frozen {
-			if err := r.m.limiter.wait(ctx, pageSize); err != nil {
+			if err := r.admitBytes(ctx, pageSize); err != nil {
 				return nil, err
 			}
 		}

@@ -53,7 +53,7 @@ func (r *run) pull(ctx context.Context, frozen bool) (cluster.Bytes, error) {
 // pullRounds is pull for a log or, if tree is set, for a directory tree.
 func (r *run) pullRounds(ctx context.Context, frozen bool, tree store.TreeStaging) (cluster.Bytes, error) {
 	r.passBytes.Store(0)
-	r.copy.staging.Hurry(frozen)
+	r.copy.staging.Hurry(frozen || r.pacingLifted())
 	var damage error
 	for range maxPullRounds {
 		todo := r.todo(frozen)
@@ -381,6 +381,7 @@ func (r *round) fetchRange(ctx context.Context, f store.File, at *int64, end int
 	req.Header.Set(HeaderMoveID, strconv.FormatUint(uint64(r.move), 10))
 	req.Header.Set(HeaderIncarnation, strconv.FormatUint(uint64(r.copy.incarnation), 10))
 	req.Header.Set(HeaderFileIdentity, f.Identity)
+	r.allowPacing(req)
 	res, err := r.m.cfg.HTTP.Do(req)
 	if err != nil {
 		return orCause(ctx, err)
@@ -398,7 +399,7 @@ func (r *round) fetchRange(ctx context.Context, f store.File, at *int64, end int
 		if !r.frozen {
 			want = min(want, r.m.portion())
 			quiet.Stop()
-			if err := r.m.limiter.wait(ctx, want); err != nil {
+			if err := r.admitBytes(ctx, want); err != nil {
 				return orCause(ctx, err)
 			}
 			quiet.Reset(r.m.cfg.ProgressTimeout)

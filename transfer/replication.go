@@ -159,7 +159,8 @@ func (s *Source) serveStream(w http.ResponseWriter, r *http.Request) {
 		o.log.Warn("cannot accept a replication stream", zap.Error(err))
 		return
 	}
-	relay.Join(o.streams, peer, database)
+	o.setPaced(r.Header.Get(headerPaced) != "")
+	relay.Join(o.streams, peer, pacedConn{database, o})
 }
 
 func parseStream(r *http.Request) (*nodev1.MoveRef, error) {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/faults"
+	"github.com/naradctl/naradctl-plane/internal/pacing"
 	"github.com/naradctl/naradctl-plane/internal/telemetry/tracing"
 	"github.com/naradctl/naradctl-plane/transfer/move"
 	"github.com/naradctl/naradctl-plane/transfer/store"
@@ -60,6 +61,9 @@ type run struct {
 	pause atomic.Int64
 	// plan is the result of the latest preflight.
 	plan atomic.Pointer[movePlan]
+	// pacing delays the copy. liftedInPass is set by liftPacing.
+	pacing       pacing.Job
+	liftedInPass atomic.Bool
 
 	// snapshot publishes a copy of st, which only loop may access, to other goroutines.
 	snapshot atomic.Pointer[move.State]
@@ -191,10 +195,11 @@ func (r *run) input(ctx context.Context, e move.Event) {
 	var effects []move.Effect
 	r.st, effects = move.Step(r.st, move.Input{
 		Now: r.m.cfg.Runtime.Now(), Jitter: jitter(), Settings: r.m.settings(), Held: r.m.held(r.p, r.move),
-		Event: e,
+		Pacing: r.m.cfg.Pacer != nil, Event: e,
 	})
 	now := r.st
 	r.snapshot.Store(&now)
+	r.updatePacing()
 	if before.Phase != r.st.Phase || before.LastError != r.st.LastError || before.Ready != r.st.Ready {
 		r.logStep(ctx, before, e)
 	}

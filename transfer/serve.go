@@ -155,6 +155,7 @@ func (s *Source) Manifest(ctx context.Context, req *nodev1.ManifestRequest) (*no
 	if err := o.authorize(ctx); err != nil {
 		return nil, err
 	}
+	o.setPaced(req.GetPaced())
 	m, err := o.currentManifest(ctx, filesFromProto(req.GetKnown()))
 	if err != nil {
 		return nil, fmt.Errorf("manifest of %s: %w", o.p, err)
@@ -173,6 +174,7 @@ func (s *Source) PrepareHandoff(
 	if err := o.authorize(ctx); err != nil {
 		return nil, err
 	}
+	o.setPaced(false)
 	ev := handoff.Prepared{Incarnation: inc, TTL: req.GetTtl().AsDuration()}
 	if ev.TTL <= 0 {
 		return nil, cluster.Invalid("ttl", "must be positive")
@@ -268,7 +270,8 @@ func (s *Source) serveBulk(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Length", strconv.FormatInt(b.size, 10))
 	w.Header().Set("Content-Range", fmt.Sprintf("bytes %d-%d/%d", b.start, end-1, f.Size()))
 	w.WriteHeader(http.StatusPartialContent)
-	if err := b.send(w, f); err != nil {
+	b.o.setPaced(r.Header.Get(headerPaced) != "")
+	if err := b.send(r.Context(), w, f); err != nil {
 		// The status line has been sent, so the only way to signal the error is to abort the body.
 		b.o.log.Warn("bulk read ended early", zap.String("file", b.file.Name), zap.Error(err))
 		panic(http.ErrAbortHandler)
@@ -281,11 +284,15 @@ var buffers = sync.Pool{New: func() any { return new([bufferSize]byte) }}
 const touchEvery = 64 << 10
 
 // send writes the range to w. Sent bytes count as progress of the destination.
-func (b bulk) send(w io.Writer, f io.ReaderAt) error {
+func (b bulk) send(ctx context.Context, w io.Writer, f io.ReaderAt) error {
 	buf := buffers.Get().(*[bufferSize]byte)
 	defer buffers.Put(buf)
 	for at, end := b.start, b.start+b.size; at < end; {
-		n, err := f.ReadAt(buf[:min(int64(bufferSize), end-at)], at)
+		want := int(min(bufferSize, end-at))
+		if err := b.o.pacing.Wait(ctx, want); err != nil {
+			return err
+		}
+		n, err := f.ReadAt(buf[:want], at)
 		if n == 0 || (err != nil && !errors.Is(err, io.EOF)) {
 			return fmt.Errorf("read %s at %d: %w", b.file.Name, at, err)
 		}

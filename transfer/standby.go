@@ -202,6 +202,7 @@ func (s *standby) await(ctx context.Context, position uint64) error {
 	clock := s.r.m.cfg.Runtime
 	progressAt, checkedAt := clock.Now(), clock.Now()
 	var last uint64
+	receivedBefore := s.tunnel.received.Load()
 	for wait := minStandbyPoll; ; wait = min(2*wait, maxStandbyPoll) {
 		status, err := s.poll(ctx)
 		if err != nil || status.Ready && status.Position >= position {
@@ -223,6 +224,10 @@ func (s *standby) await(ctx context.Context, position uint64) error {
 				return err
 			}
 			checkedAt = clock.Now()
+			written := s.source.Position - min(position, s.source.Position)
+			if move.Outrun(written, s.tunnel.received.Load()-receivedBefore) {
+				s.r.liftPacing() // the next check tells the source
+			}
 		}
 		if err := sleep(ctx, clock, wait); err != nil {
 			return err

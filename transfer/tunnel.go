@@ -102,6 +102,7 @@ func (t *tunnel) upgrade(ctx context.Context) (net.Conn, error) {
 	req.Header.Set("Connection", "Upgrade")
 	req.Header.Set("Upgrade", tunnelProtocol)
 	req.Header.Set(HeaderMoveID, strconv.FormatUint(uint64(t.r.move), 10))
+	t.r.allowPacing(req)
 	res, err := t.r.m.cfg.HTTP.Do(req)
 	if err != nil {
 		return nil, err
@@ -138,7 +139,7 @@ func (s *stream) Read(b []byte) (int, error) {
 	limited := t.limited
 	t.mu.Unlock()
 	if limited.Err() == nil {
-		_ = t.r.m.limiter.wait(limited, n) // fails only when the limit is lifted
+		_ = t.r.admitBytes(limited, n) // fails only when the limit is lifted
 	}
 	t.received.Add(uint64(n))
 	t.r.countCopied(uint64(n))

@@ -260,6 +260,7 @@ func (r *run) measure(ctx context.Context, st move.State) (move.Event, error) {
 // fetchManifest returns the source's manifest, unless the source has restarted since the given incarnation.
 func (r *run) fetchManifest(ctx context.Context, copied cluster.Incarnation) (update, error) {
 	req := &nodev1.ManifestRequest{Move: moveRef(r.p, r.move), Known: filesToProto(r.known()), Base: r.copy.checksum}
+	req.Paced = r.pacing.Paced()
 	res, err := askSource(ctx, r, r.m.longCall(), peer.Manifest, req)
 	if err != nil {
 		return update{}, fmt.Errorf("manifest of %s: %w", r.sourceID, err)

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -38,11 +39,12 @@ while the audit is pending or has failed.
 
 RATE is the mean of the last ten seconds. ETA is the estimated time until the copy has caught up.
 The total time is estimated from the remaining bytes and the destinations' copy rates. The last line
-shows the basis of the estimate.
+shows the basis of the estimate. "paced" means that a node is slowing the copy down to protect its
+clients' latency. "cluster settings set pacing_disabled=true" turns that off.
 
 --history adds completed moves with their bytes, duration, freeze time and bytes read during the
 freeze (only the tail, not the whole partition). The newest 10000 are kept.
-FREEZE ends at the flip. DOWNTIME is what clients saw, from the start of the final freeze until the
+FREEZE ends at the flip. DOWNTIME runs from the start of the final freeze until the
 destination served the partition. A dash means unknown.`,
 		Example: "  naradctl-plane cluster moves\n  naradctl-plane cluster moves --watch\n" +
 			"  naradctl-plane cluster moves --history -o wide",
@@ -117,6 +119,9 @@ func (a *app) moveCells(v *planev1.Move) []any {
 	reason := as.GetReason()
 	if as.GetCutoverHeld() {
 		reason += "; manual cutover"
+	}
+	if nodes := v.GetPacedBy(); len(nodes) > 0 {
+		reason += "; paced for the clients of " + strings.Join(nodes, " and ")
 	}
 	if idle := v.GetStalledFor(); idle != nil {
 		reason += "; no progress for " + idle.AsDuration().Round(time.Second).String()

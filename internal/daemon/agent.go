@@ -18,6 +18,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/config"
 	"github.com/naradctl/naradctl-plane/internal/host/diskspace"
+	"github.com/naradctl/naradctl-plane/internal/pacing"
 	"github.com/naradctl/naradctl-plane/internal/router/endpoints"
 	"github.com/naradctl/naradctl-plane/internal/rpc/access"
 	"github.com/naradctl/naradctl-plane/internal/rpc/dial"
@@ -50,6 +51,7 @@ type agentNode struct {
 	router  *dataplane.Router
 	meter   metric.Meter // nil for none
 	disk    *diskspace.Guard
+	pacer   *pacing.Pacer
 	// abandon cancels writes that are waiting for disk space.
 	abandon context.CancelFunc
 
@@ -61,7 +63,7 @@ type agentNode struct {
 //
 // The parts are built in dependency order:
 //
-//  1. The router and the disk guard, which every other part reads.
+//  1. The router, the disk guard and the pacer, which every other part reads.
 //  2. The node agent, which locks the data directory and holds the lease.
 //  3. The stores (agent_stores.go). The node agent opens them once it has the lock, because they check its lease.
 //  4. The data plane, which uses the node agent's database and the log store, and is then attached to the node agent.
@@ -72,6 +74,7 @@ func openAgent(c config.Agent, ln net.Listener, creds *mtls.Credentials, log *za
 		address: advertised(c.AdvertiseAddress(), ln),
 		router:  dataplane.NewRouter(),
 		disk:    diskspace.New(c.DataDir, log),
+		pacer:   pacing.New(),
 	}
 	var err error
 	n.agent, err = nodeagent.New(n.agentConfig(), nodeagent.Deps{
@@ -79,6 +82,7 @@ func openAgent(c config.Agent, ln net.Listener, creds *mtls.Credentials, log *za
 		TLS:       creds.Client(),
 		FS:        n.disk.FS(life, vfs.Default),
 		Room:      n.disk.Check,
+		Pacer:     n.pacer,
 		OpenStore: n.openStores,
 		OnOpened:  n.setRetention,
 	})

@@ -70,6 +70,7 @@ func (n *agentNode) openLogStore(lease store.LeaseCheck) (*partitionlog.Store, e
 		ScrubRate:     cluster.Bytes(n.cfg.ScrubRate),
 		Damaged:       events.damaged,
 		SweepFailed:   events.sweepFailed,
+		Pacer:         n.pacer,
 	})
 }
 
@@ -109,6 +110,7 @@ func (n *agentNode) openDirectoryStore(name, address, host string) (*directory.S
 		BeforeFreeze: n.awaitRouters,
 		Maintenance:  events.inMaintenance,
 		AgentDir:     dataDir,
+		Pacer:        n.pacer,
 		Siblings:     func() []*directory.Store { return slices.Collect(maps.Values(n.directories)) },
 		Log:          n.log.With(zap.String("store", name)),
 	})

@@ -56,7 +56,7 @@ func eachRemoval(t *testing.T, test func(t *testing.T, dir string, remove func()
 	for name, remove := range map[string]func(t *testing.T, dir string) error{
 		"RemoveAll": func(_ *testing.T, dir string) error { return RemoveAll(dir+"/copy/", because) },
 		"vfs":       func(_ *testing.T, dir string) error { return On(vfs.Default).RemoveAll(dir+"/copy", because) },
-		"Sweep":     func(t *testing.T, dir string) error { return Sweep(t.Context(), dir, because) },
+		"Sweep":     func(t *testing.T, dir string) error { return Sweep(t.Context(), dir, because, nil) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
@@ -77,7 +77,7 @@ func TestNothingIsDestroyedWithoutEvidence(t *testing.T) {
 		_, vfsCreateErr := disk.Create(path, why)
 		for i, err := range []error{
 			createErr, Remove(path, why), RemoveAll(path, why), Trash(path, dir+"/trash", why), Truncate(f, 0, why),
-			Sweep(t.Context(), dir, why), vfsCreateErr, disk.Remove(path, why), disk.RemoveAll(path, why),
+			Sweep(t.Context(), dir, why, nil), vfsCreateErr, disk.Remove(path, why), disk.RemoveAll(path, why),
 			disk.Trash(path, dir+"/trash", why), disk.Truncate(path, 0, why),
 			On(vfs.NewMem()).RemoveAll(path, why), On(vfs.NewMem()).Trash(path, "trash", why),
 		} {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/host/mounts"
+	"github.com/naradctl/naradctl-plane/internal/pacing"
 )
 
 // MountError reports a mount point at which a deletion stopped.
@@ -68,10 +69,13 @@ func Trash(path, trash string, why Evidence) error {
 const (
 	sweepStep  = 4 << 20
 	sweepPause = 5 * time.Millisecond
+	// stepCost is the number of copied bytes that a step counts as, for pacing.
+	stepCost = sweepStep / 16
 )
 
-// Sweep empties a directory like RemoveAll, but frees large files gradually. It returns nil early if ctx ends.
-func Sweep(ctx context.Context, dir string, why Evidence) error {
+// Sweep empties a directory like RemoveAll, but frees large files gradually. It returns nil early if ctx ends. pacer
+// may be nil.
+func Sweep(ctx context.Context, dir string, why Evidence, pacer *pacing.Pacer) error {
 	if err := why.Check(dir); err != nil {
 		return err
 	}
@@ -80,7 +84,7 @@ func Sweep(ctx context.Context, dir string, why Evidence) error {
 		return err
 	}
 	defer d.Close()
-	if err := (remover{ctx: ctx, gradual: true}).empty(d, dir); ctx.Err() == nil {
+	if err := (remover{ctx: ctx, gradual: true, pacer: pacer}).empty(d, dir); ctx.Err() == nil {
 		return err
 	}
 	return nil
@@ -90,6 +94,7 @@ func Sweep(ctx context.Context, dir string, why Evidence) error {
 type remover struct {
 	ctx     context.Context
 	gradual bool
+	pacer   *pacing.Pacer
 }
 
 // remove removes the entry name of the directory parent. path is its full name, for errors.
@@ -166,7 +171,7 @@ func (r remover) shrink(parent int, name string) {
 	defer f.Close()
 	for size := st.Size - sweepStep; size > 0; size -= sweepStep {
 		// Each step checks again, because a backup may link the file meanwhile.
-		if truncate(f, size) != nil || !backoff.Sleep(r.ctx, sweepPause) {
+		if truncate(f, size) != nil || !backoff.Sleep(r.ctx, sweepPause) || r.pacer.Wait(r.ctx, stepCost) != nil {
 			return
 		}
 	}

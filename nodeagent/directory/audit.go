@@ -5,14 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
-	"time"
 
 	"github.com/naradctl/naradctl-plane/driver"
-	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/host/fstree"
+	"github.com/naradctl/naradctl-plane/internal/pacing"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -20,6 +18,9 @@ import (
 
 // maxMismatches is how many differences an audit names. It only counts the others.
 const maxMismatches = 100
+
+// entryBytes is the number of bytes that examining a directory entry counts as, for pacing.
+const entryBytes = 1 << 10
 
 // mismatches collects the result of an audit.
 type mismatches struct {
@@ -63,7 +64,7 @@ func (s *Store) AuditCopy(
 	if kind == arrivedStandby {
 		err = s.auditStandby(ctx, frozen, parts[inventoryName], &found)
 	} else {
-		err = auditFiles(ctx, frozen.Directory, parts, &pacer{busy: s.servesAny}, &found)
+		err = auditFiles(ctx, frozen.Directory, parts, s.opts.Pacer, &found)
 	}
 	if err != nil {
 		return nil, err
@@ -109,7 +110,9 @@ func (s *Store) auditStandby(ctx context.Context, frozen driver.Partition, inven
 
 // auditFiles walks the frozen tree in dir and compares it with the tree and the digests that arrived. Modification
 // times are not compared.
-func auditFiles(ctx context.Context, dir string, parts map[string][]byte, pace *pacer, found *mismatches) error {
+func auditFiles(
+	ctx context.Context, dir string, parts map[string][]byte, pacer *pacing.Pacer, found *mismatches,
+) error {
 	arrived, err := decodeArrivedTree(parts[treeName], parts[changesName])
 	if err != nil {
 		return fmt.Errorf("decode the destination's list of files: %w", err)
@@ -148,12 +151,12 @@ func auditFiles(ctx context.Context, dir string, parts map[string][]byte, pace *
 		} else if want, ok := digests[path]; ours.HasContent() && !ok {
 			detail = "has no contents on the destination"
 		} else if ours.HasContent() {
-			detail, err = compareContents(ctx, root, path, want, pace)
+			detail, err = compareContents(ctx, root, path, want, pacer)
 		}
 		if detail != "" {
 			found.add(path, detail)
 		}
-		return errors.Join(err, pace.yield(ctx))
+		return errors.Join(err, pacer.Wait(ctx, entryBytes))
 	})
 	for _, e := range rest {
 		found.add(string(e.Path), extra)
@@ -173,7 +176,7 @@ func decodeArrivedTree(whole, changes []byte) (tree, error) {
 
 // compareContents reads a file from disk and describes its first difference from want, or returns "".
 func compareContents(
-	ctx context.Context, dir *fstree.Dir, path string, want fileDigests, pace *pacer,
+	ctx context.Context, dir *fstree.Dir, path string, want fileDigests, pacer *pacing.Pacer,
 ) (string, error) {
 	f, info, err := dir.OpenRegular(path)
 	if err != nil {
@@ -194,7 +197,8 @@ func compareContents(
 		got := store.ZeroDigest()
 		if len(holes) == 0 || at < holes[0].From {
 			var d store.Digests
-			if err := errors.Join(d.AddFrom(f, at, min(at+store.BlockSize, info.Size)), pace.yield(ctx)); err != nil {
+			end := min(at+store.BlockSize, info.Size)
+			if err := errors.Join(d.AddFrom(f, at, end), pacer.Wait(ctx, int(end-at))); err != nil {
 				return "", err
 			}
 			got = d.Block(0)
@@ -204,29 +208,4 @@ func compareContents(
 		}
 	}
 	return "", nil
-}
-
-// servesAny reports whether a partition of the store has clients.
-func (s *Store) servesAny() bool {
-	return slices.ContainsFunc(s.allSlots(), func(sl *slot) bool {
-		r, open := sl.active()
-		return open && r != nil && !r.Frozen
-	})
-}
-
-// pacer makes an audit, which reads one file at a time, rest as long as it works while there are clients.
-type pacer struct {
-	busy  func() bool
-	since time.Time
-}
-
-func (p *pacer) yield(ctx context.Context) error {
-	const turn = 20 * time.Millisecond
-	if worked := time.Since(p.since); worked >= turn {
-		if !p.since.IsZero() && p.busy() {
-			backoff.Sleep(ctx, min(worked, time.Second))
-		}
-		p.since = time.Now()
-	}
-	return ctx.Err()
 }

@@ -214,7 +214,14 @@ var _ store.TreeStaging = (*staging)(nil)
 
 // Write implements store.Staging.
 func (st *staging) Write(name string, off int64, data []byte) error {
-	return st.grow(name, off, data, 0)
+	if err := st.grow(name, off, data, 0); err != nil {
+		return err
+	}
+	// Otherwise a paced file would reach the disk in one burst, when it is synced.
+	if f := st.file(name); f != nil && f.size > smallFile && st.s.opts.Pacer.Yields() {
+		f.dir.StartWriteback(f.path, off, int64(len(data)))
+	}
+	return nil
 }
 
 // WriteHole implements store.TreeStaging.

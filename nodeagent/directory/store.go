@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/health"
+	"github.com/naradctl/naradctl-plane/internal/pacing"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -42,6 +44,8 @@ type Options struct {
 	// EndTime is how long to wait for a process to exit after a failed freeze. A process that outlives it is treated as
 	// the running service. Zero means 30 seconds.
 	EndTime time.Duration
+	// Pacer limits background work. May be nil.
+	Pacer *pacing.Pacer
 	// Log may be nil.
 	Log *zap.Logger
 	// DriverTimeout bounds driver calls that have no deadline of their own. Zero means five minutes.
@@ -388,4 +392,12 @@ func (s *Store) loadCopy(place store.Place, name string) error {
 		s.names.assign(r.Name, p) // services keep running while the agent is down
 	}
 	return nil
+}
+
+// Serves reports whether a partition of the store is open to clients.
+func (s *Store) Serves() bool {
+	return slices.ContainsFunc(s.allSlots(), func(sl *slot) bool {
+		r, open := sl.active()
+		return open && r != nil && !r.Frozen
+	})
 }

@@ -183,7 +183,9 @@ func (l *Log) flush() {
 	if cap(*buf) < bytes {
 		*buf = make([]byte, 0, bytes)
 	}
+	began := l.store.appends.Begin()
 	first, err := l.commit(batch, (*buf)[:0])
+	l.store.appends.End(began)
 	if cap(*buf) <= maxPooledBuffer {
 		bufPool.Put(buf)
 	}
@@ -226,7 +228,6 @@ func (l *Log) commit(batch []*appendReq, buf []byte) (cluster.Offset, error) {
 	if err := faults.Hit(ev); err != nil {
 		return 0, l.failed(err)
 	}
-	l.store.served()
 	if err := l.active.file.SyncData(); err != nil {
 		return 0, l.failed(fmt.Errorf("append to partition %s: sync: %w", l.p, err))
 	}

@@ -35,11 +35,15 @@ func (s *Store) ReadOwned(
 	if err != nil {
 		return nil, 0, err
 	}
-	s.throttled(func() { records, err = l.Read(from, limit, copyPage) })
+	records, err = l.Read(from, limit, copyPage)
 	if err != nil && cluster.ReasonOf(err) != cluster.ReasonCorrupt {
 		return nil, 0, err
 	}
-	return slices.DeleteFunc(records, IsPlaceholder), l.LogStart(), nil
+	size := 0
+	for i := range records {
+		size += frameSize(&records[i])
+	}
+	return slices.DeleteFunc(records, IsPlaceholder), l.LogStart(), s.opts.Pacer.Wait(s.life, size)
 }
 
 // audit is one call of AuditSegments.

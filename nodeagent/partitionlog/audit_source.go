@@ -140,15 +140,14 @@ func (s *Store) digestFile(ctx context.Context, path string, size int64) (uint64
 	var hash xxh3.Hasher
 	buf := make([]byte, min(rehashStep, size))
 	for at := int64(0); at < size && err == nil; {
-		if ctx.Err() != nil {
-			return 0, ctx.Err()
+		b := buf[:min(rehashStep, size-at)]
+		if err := s.opts.Pacer.Wait(ctx, len(b)); err != nil {
+			return 0, err
 		}
-		s.throttled(func() {
-			var n int
-			n, err = f.ReadAt(buf[:min(rehashStep, size-at)], at)
-			_, _ = hash.Write(buf[:n]) // never fails
-			at += int64(n)
-		})
+		var n int
+		n, err = f.ReadAt(b, at)
+		_, _ = hash.Write(b[:n]) // never fails
+		at += int64(n)
 	}
 	if err != nil && err != io.EOF {
 		return 0, err

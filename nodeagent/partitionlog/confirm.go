@@ -47,8 +47,7 @@ func (l *Log) confirmSegment(ctx context.Context, g *segment, reliedOn bool) (re
 	if err != nil || damaged || rightSize && (!reliedOn || now.equal(verified)) {
 		return 0, err
 	}
-	var found *survey
-	l.store.throttled(func() { found, err = l.inspect(ctx, g, nil) })
+	found, err := l.inspect(ctx, g, l.store.opts.Pacer.Wait)
 	if err != nil {
 		return 0, err
 	}

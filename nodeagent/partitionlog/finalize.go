@@ -124,6 +124,9 @@ func firstDifference(a, b []uint64) int {
 // rehashStep is the size of each read during verification.
 const rehashStep = 256 << 10
 
+// readBackDiscount is how much cheaper it is to read a staged byte from the page cache than to receive and write it.
+const readBackDiscount = 4
+
 // rehash reads [from, size) of a file and compares its block digests with want. bad is the position of the first block
 // that differs, or -1.
 func (st *staging) rehash(
@@ -140,12 +143,12 @@ func (st *staging) rehash(
 		begin, end := at, min(at+store.BlockSize, size)
 		hash.Reset()
 		for at < end {
-			if err := ctx.Err(); err != nil {
+			b := buf[:min(int64(len(buf)), end-at)]
+			if err := st.pace(ctx, len(b)/readBackDiscount); err != nil {
 				return read, -1, err
 			}
-			b := buf[:min(int64(len(buf)), end-at)]
 			var n int
-			st.throttled(func() {
+			st.serialized(func() {
 				n, err = r.ReadAt(b, at)
 				_, _ = hash.Write(b[:n]) // never fails
 			})

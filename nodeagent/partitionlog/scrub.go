@@ -87,7 +87,7 @@ func (c *scrubber) scrubLog(ctx context.Context, l *Log) {
 	}
 	cold := c.store.opts.Clock().Add(-coldAfter).UnixMilli()
 	for _, g := range l.segments() {
-		found, err := l.inspect(ctx, g, c.limiter.WaitN)
+		found, err := l.inspect(ctx, g, c.pace)
 		if ctx.Err() != nil || l.checkOpen() != nil {
 			return
 		}
@@ -103,6 +103,14 @@ func (c *scrubber) scrubLog(ctx context.Context, l *Log) {
 			l.evict(g)
 		}
 	}
+}
+
+// pace waits for the scrub's own limit, and then for the node's.
+func (c *scrubber) pace(ctx context.Context, n int) error {
+	if err := c.limiter.WaitN(ctx, n); err != nil {
+		return err
+	}
+	return c.store.opts.Pacer.Wait(ctx, n)
 }
 
 // ScrubbedBytes returns how many bytes the background scrub has verified since the store was opened.

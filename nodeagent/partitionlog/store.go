@@ -17,6 +17,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/internal/health"
+	"github.com/naradctl/naradctl-plane/internal/pacing"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -62,6 +63,9 @@ type Options struct {
 	ScrubRate cluster.Bytes
 	// MaxOpenFiles bounds the descriptors used for appends. Zero is a quarter of the process's limit.
 	MaxOpenFiles int
+	// Pacer limits background work by the latency of appends. Nil gives the store its own, except on a simulated file
+	// system.
+	Pacer *pacing.Pacer
 }
 
 const (
@@ -95,10 +99,9 @@ type Store struct {
 	problems health.Set
 	scrubbed atomic.Uint64
 
-	opened     time.Time
-	lastServed atomic.Int64 // time of the last append, as a duration since opened; zero if there was none
-	copying    sync.Mutex   // serializes the copy steps that yield to clients
-	rested     restCredit   // guarded by copying
+	opened  time.Time
+	appends *pacing.Signal // their latency paces background work
+	copying sync.Mutex     // serializes the copy steps that yield to clients
 
 	life context.Context
 	end  context.CancelFunc
@@ -192,7 +195,11 @@ func Open(opts Options) (*Store, error) {
 	if opts.Damaged == nil {
 		opts.Damaged = func(cluster.PartitionID, error) {}
 	}
+	if opts.Pacer == nil && opts.FS == vfs.Default {
+		opts.Pacer = pacing.New()
+	}
 	s := &Store{opts: opts, fs: opts.FS, opened: time.Now(), dirty: make(chan struct{}, 1)}
+	s.appends = opts.Pacer.NewSignal(pacing.Clients)
 	s.files = newDescriptors(cmp.Or(opts.MaxOpenFiles, defaultMaxOpenFiles()))
 	s.retentionChanged = make(chan struct{}, 1)
 	s.life, s.end = context.WithCancel(context.Background())

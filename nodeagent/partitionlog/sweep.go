@@ -68,7 +68,7 @@ func (s *Store) sweepLoop() {
 	trash := filepath.Join(s.opts.Dir, trashName)
 	for {
 		var again <-chan time.Time
-		if err := destroy.Sweep(s.life, trash, inTrash); err != nil {
+		if err := destroy.Sweep(s.life, trash, inTrash, s.opts.Pacer); err != nil {
 			s.opts.SweepFailed(fmt.Errorf("empty trash: %w", err))
 			again = time.After(sweepRetry)
 		}

@@ -2,11 +2,12 @@ package partitionlog
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/naradctl/naradctl-plane/internal/backoff"
+	"github.com/naradctl/naradctl-plane/internal/pacing"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -34,7 +35,12 @@ func TestCopyYieldsToClients(t *testing.T) {
 	if alone() {
 		t.Error("copies are serialized without clients")
 	}
+	began := time.Now()
 	put(t, l, rec(0))
+	if !s.opts.Pacer.Yields() && time.Since(began) < pacing.Clients.Horizon {
+		t.Error("an append does not count as a client")
+	}
+	defer s.appends.End(s.appends.Begin())
 	if !alone() {
 		t.Error("copies are not serialized while clients are served")
 	}
@@ -46,28 +52,35 @@ func TestCopyYieldsToClients(t *testing.T) {
 	if !alone() {
 		t.Error("the copy is still hurried")
 	}
-	s.lastServed.Store(int64(time.Since(s.opened) - servingFor))
+	s.opts.Pacer.SetDisabled(true)
 	if alone() {
-		t.Error("copies are still serialized after the clients have left")
+		t.Error("copies are still serialized with pacing disabled")
 	}
 }
 
-// While clients are served, a throttled step is followed by a sleep of the same length.
-func TestCopyRests(t *testing.T) {
-	s := openDisk(t, t.TempDir(), nil)
-	st := &staging{s: s}
-	step := func() time.Duration {
-		began := time.Now()
-		st.throttled(func() { backoff.Sleep(bg, 20*time.Millisecond) })
-		return time.Since(began)
-	}
-	s.served()
-	if took := step(); took < 40*time.Millisecond {
-		t.Errorf("a step of 20 ms and its rest took %s", took)
-	}
-	m := openStore(t, vfs.NewMem(), 0)
-	if m.served(); m.serving() {
-		t.Error("an in-memory store counts as serving")
+// While clients are served, reading back is paced unless the copy is hurried.
+func TestReadingBackIsPaced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &Store{opts: Options{Pacer: pacing.New()}}
+		st := &staging{s: s}
+		read := func() time.Duration {
+			began := time.Now()
+			for range 5 {
+				must.OK(t, st.pace(t.Context(), pacing.MinRate/10))
+			}
+			return time.Since(began)
+		}
+		s.opts.Pacer.NewSignal(pacing.Clients).Begin()
+		if took := read(); took < 390*time.Millisecond {
+			t.Errorf("half a second's bytes took %s", took)
+		}
+		st.Hurry(true)
+		if took := read(); took != 0 {
+			t.Errorf("a hurried copy waited for %s", took)
+		}
+	})
+	if openStore(t, vfs.NewMem(), 0).opts.Pacer != nil {
+		t.Error("an in-memory store is paced")
 	}
 }
 
@@ -76,7 +89,7 @@ func TestFinalizeHurries(t *testing.T) {
 	s := openDisk(t, t.TempDir(), nil)
 	st, err := s.Stage(bg, part, 9)
 	must.OK(t, err)
-	s.served()
+	defer s.appends.End(s.appends.Begin())
 	if !st.Yields() {
 		t.Error("a new copy does not yield")
 	}
@@ -85,21 +98,4 @@ func TestFinalizeHurries(t *testing.T) {
 		t.Error("the copy yields after Finalize")
 	}
 	must.OK(t, st.Close())
-}
-
-func TestRestMatchesWorkDespiteCoarseTimers(t *testing.T) {
-	const steps, step = 1000, 100 * time.Microsecond
-	var credit restCredit
-	credit.after(step, func(time.Duration) time.Duration { return time.Hour }) // a stall must not permit a long burst
-	var rested time.Duration
-	for range steps {
-		credit.after(step, func(d time.Duration) time.Duration {
-			d = max(d, time.Millisecond)
-			rested += d
-			return d
-		})
-	}
-	if worked := steps * step; (rested - worked).Abs() > maxRestCredit {
-		t.Errorf("rested %s for %s of work", rested, worked)
-	}
 }

@@ -26,6 +26,16 @@ func (s *Stores) Roots() []string {
 	return slices.Compact(slices.Sorted(maps.Values(s.RootsByStore())))
 }
 
+// ServesIn reports whether the store in the directory root, which Roots lists, has a partition that is open to clients.
+func (s *Stores) ServesIn(root string) bool {
+	for name, dir := range s.RootsByStore() {
+		if other, ok := s.others[name].(interface{ Serves() bool }); ok && dir == root && other.Serves() {
+			return true
+		}
+	}
+	return false
+}
+
 // RootsByStore returns the directory of each store other than the log.
 func (s *Stores) RootsByStore() map[string]string {
 	roots := map[string]string{}

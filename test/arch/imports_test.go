@@ -40,6 +40,7 @@ var allowed = map[string][]string{
 	"internal/host/textfile":   {},
 	"internal/host/subprocess": {},
 	"internal/host/users":      {},
+	"internal/pacing":          {"internal/backoff"},
 	"internal/host/diskspace":  {"internal/health", "internal/backoff", "internal/cluster"},
 
 	// Pure decisions.
@@ -61,7 +62,8 @@ var allowed = map[string][]string{
 	"consensus/etcdraft/logstoretest": {"consensus/etcdraft"},
 
 	// The gate for deletions. Every package of the agent and the drivers may import it; see permitsGate.
-	"internal/destroy":     {"internal/backoff", "internal/cluster", "internal/host/mounts", "transfer/store"},
+	"internal/destroy": {"internal/backoff", "internal/cluster", "internal/host/mounts", "transfer/store",
+		"internal/pacing"},
 	"internal/host/mounts": {},
 
 	// Moving and storing.
@@ -69,20 +71,20 @@ var allowed = map[string][]string{
 	"transfer/store/storetest": {"internal/cluster", "transfer/store"},
 	"transfer": {"internal/delta", "internal/rpc/relay", "internal/health", "internal/cluster",
 		"internal/faults", "internal/telemetry/tracing", "internal/rpc/wire", "transfer/move", "transfer/handoff",
-		"transfer/store", planev1, nodev1, nodeRPC},
+		"transfer/store", "internal/pacing", planev1, nodev1, nodeRPC},
 	"nodeagent/partitionlog": {"internal/health", "internal/backoff", "internal/cluster", "internal/faults",
-		"internal/host/resync", "transfer/store"},
+		"internal/host/resync", "internal/pacing", "transfer/store"},
 	"internal/delta":       {},
 	"internal/host/fstree": {"internal/host/users", "internal/delta"},
 	"nodeagent/directory": {"internal/host/atomicfile", "internal/delta", "internal/host/fstree",
-		"internal/health", "driver", "internal/host/datadir",
+		"internal/health", "driver", "internal/host/datadir", "internal/pacing",
 		"internal/backoff", "internal/cluster", "internal/host/openfiles", "transfer/store"},
 	"nodeagent/stores": {"internal/health", "internal/rpc/wire", "internal/cluster", "transfer",
 		"transfer/store", nodev1, nodeRPC},
 	"nodeagent/dataplane": {"internal/health", "internal/cluster", "internal/rpc/dial", "internal/faults",
 		"internal/rpc/frames", "internal/host/hostclock", "nodeagent/partitionlog", "transfer/store", nodev1, nodeRPC},
 	"nodeagent": {"internal/lineage", "internal/host/diskspace", "internal/rpc/access", "internal/health",
-		"nodeagent/stores",
+		"nodeagent/stores", "internal/pacing",
 		"internal/backoff", "internal/cluster", "internal/host/datadir", "internal/rpc/dial", "internal/rpc/failover",
 		"internal/faults", "internal/host/hostclock", "internal/rpc/wire", "internal/telemetry/tracing", "transfer",
 		"transfer/store", "transfer/move", "transfer/handoff", planev1, planeRPC, nodev1, nodeRPC},

@@ -20,6 +20,8 @@ func pureFile(f goFile) bool {
 	case "planner", "transfer/move", "transfer/handoff", "internal/lineage",
 		"internal/controller/snapshot", "internal/controller/drain", "internal/controller/report":
 		return true
+	case "internal/pacing":
+		return path.Base(f.path) == "law.go"
 	case "fsm":
 		return slices.Contains([]string{"codec.go", "keys.go", "state.go", "topic.go", "move.go", "node.go",
 			"member.go"}, path.Base(f.path))

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -13,133 +15,140 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
-const (
-	// clientMiB is the total size of the drained topic.
-	clientMiB = 2048
-	// clientDrains is the number of drains of each kind.
-	clientDrains = 3
-	// settled is the quiet time before each measurement.
-	settled = time.Second
-)
+// settled is the time between a change to the cluster and the next measurement.
+const settled = time.Second
 
-// clientLatencies holds client latencies from several measurement intervals.
-type clientLatencies struct {
-	produce []time.Duration // of all requests
-	gaps    []time.Duration // the longest of each interval
-}
-
-func (f *clientLatencies) add(m harness.Measured) {
-	f.produce, f.gaps = append(f.produce, m.Produce...), append(f.gaps, m.ConsumeGap)
-}
-
-// drainKind is a drain's rate limit, its goals and its results.
+// drainKind is a way to drain, with one result per drain. Times are in milliseconds.
 type drainKind struct {
-	name string
-	// rate limits what each of the two destinations copies, in bytes per second.
-	rate         uint64
-	produce, gap goal
-	// Latencies without a move, during a bare copy of the same files at the same rate, and during the drain.
-	still, bare, drain clientLatencies
-	freezes            []time.Duration // the longest of each drain
-	moves              int
-	bytes              uint64
-	took               time.Duration
+	name     string
+	disabled *bool // pacing_disabled
+	goals    struct{ produce, gap goal }
+
+	// p99 and gap are the producers' p99 and the longest consumer gap in a drain. The others are their baselines.
+	p99, stillP99, gap, gapBudget []float64
+	// rate is in MB/s, from the first target to the last flip.
+	rate []float64
 }
 
-// clients measures produce latency and the longest consumer gap while a node with a third of the data is drained. Each
-// drain has two baselines, measured close to it because the machine's load varies: an equally long interval without a
-// move, and a bare copy of the same files, which shows the cost that is due to the disk.
-func clients(ctx context.Context, e *env, c *harness.Cluster) {
-	t := must.Get(c.API.CreateTopic(ctx, "served", 9))
+func newDrainKind(name string, disabled *bool, produce, gap goal) *drainKind {
+	k := &drainKind{name: name, disabled: disabled}
+	k.goals.produce, k.goals.gap = produce, gap
+	return k
+}
+
+// clients measures produce latency and the longest consumer gap while a node with a third of the data is drained, until
+// it has left. The baseline of each drain is an equally long interval without a move, measured right after it because
+// the machine's load varies.
+func clients(ctx context.Context, e *env, _ *harness.Cluster) {
+	paced := newDrainKind("default", new(false), ratioAtMost(2), ratioAtMost(1))
+	unpaced := newDrainKind("pacing disabled", new(true), reported, reported)
+	e.drainUnderLoad(ctx, e.release, paced, unpaced)
+	e.add(compared("copy rate in a drain", median(paced.rate), median(unpaced.rate), "MB/s", ratioAtLeast(0.25),
+		"against pacing disabled"))
+	if _, err := os.Stat(e.previous); err == nil {
+		e.drainUnderLoad(ctx, must.Get(filepath.Abs(e.previous)),
+			newDrainKind("previous release", nil, reported, reported))
+	}
+}
+
+// drainUnderLoad alternates between the kinds of drain in a new cluster, and adds their rows.
+func (e *env) drainUnderLoad(ctx context.Context, binary string, kinds ...*drainKind) {
+	dir := must.Get(os.MkdirTemp(e.dir, "cluster"))
+	c := e.cluster(ctx, harness.Options{Release: binary, Dir: dir}, 3)
+	defer c.KillAll()
+	must.Get(c.API.CreateTopic(ctx, "served", 9))
 	must.Do(c.API.AwaitOpen(ctx, "served"))
 	// Let the consumers work off the backlog first.
 	ledger := harness.NewLedger()
 	consuming, end := context.WithCancel(ctx)
-	defer end()
 	load := harness.NewLoad(ledger, c.AgentAddresses()[:2])
 	defer load.WaitConsumers()
 	defer end()
 	for i := range 2 {
 		load.Consume(consuming, "served", "bench", i)
 	}
-	fill(ctx, c, ledger, "served", clientMiB)
+	fill(ctx, c, ledger, "served", e.sizeMiB)
 	must.Do(load.Drain(ctx))
-	files := slices.Concat(segments(c.Process("agent-3"), t.GetTopicId(), 9)...)
-	evict(files)
-	limit := bare(ctx, e.dir, [][]string{files})
-	e.log("the limit is %.0f MB/s", limit/1e6)
 	for i := range 4 {
 		load.Produce(ctx, harness.Producer{
 			Topic: "served", Batch: 10, Size: 1024, Every: 20 * time.Millisecond, Start: i,
 		})
 	}
 	defer load.StopProducers()
-	kinds := []*drainKind{
-		// The destinations share this machine.
-		{name: "copies at a quarter of the limit", rate: uint64(limit / 4 / 2), produce: ratioAtMost(1.1),
-			gap: ratioAtMost(1)},
-		{name: "unthrottled", produce: reported, gap: ratioAtMost(1)},
-	}
+	backoff.Sleep(ctx, 2*settled) // the agents' baselines must not be those of the fill
 	node := 3
-	for range clientDrains {
+	for range e.runs {
 		for _, k := range kinds {
-			e.log("%s, of agent-%d", k.name, node)
 			e.drainOnce(ctx, c, ledger, node, k)
 			node++
 		}
 	}
 	for _, k := range kinds {
-		e.addFelt(k)
+		e.add(compared("produce p99 in a drain, "+k.name, median(k.p99), median(k.stillP99), "ms", k.goals.produce,
+			fmt.Sprintf("against no drain; copying %.0f MB/s", median(k.rate))),
+			compared("longest gap in consume in a drain, "+k.name, median(k.gap), median(k.gapBudget), "ms",
+				k.goals.gap, "against the longest gap without a drain, plus the longest freeze"))
 	}
 }
 
-// drainOnce measures one drain and its two baselines, and then replaces the drained node.
+// drainOnce measures one drain and its baseline, and replaces the drained node.
 func (e *env) drainOnce(ctx context.Context, c *harness.Cluster, ledger *harness.Ledger, node int, k *drainKind) {
 	leaving, next := fmt.Sprintf("agent-%d", node), fmt.Sprintf("agent-%d", node+1)
 	before := must.Get(c.API.Assignments(ctx, "served"))
-	part := func(name string, f *clientLatencies, fn func()) {
+	measure := func(name string, fn func()) (p99, gap float64) {
 		backoff.Sleep(ctx, settled)
-		stop := e.profile(ctx, fmt.Sprintf("client-%s-%d", name, k.rate), c.Agents...)
-		defer stop()
+		defer e.profile(ctx, fmt.Sprintf("client-%s-%s", name, leaving), c.Agents...)()
 		ledger.Measure()
-		defer func() { f.add(ledger.Measure()) }()
 		fn()
+		m := ledger.Measure()
+		return milli(harness.Quantile(m.Produce, 0.99)), milli(m.ConsumeGap)
 	}
-	files := segments(c.Process(leaving), before[0].GetPartition().GetTopicId(), len(before))
-	evictAll(files)
-	part("bare", &k.bare, func() {
-		half := len(files) / 2
-		paced(ctx, e.dir, [][]string{slices.Concat(files[:half]...), slices.Concat(files[half:]...)}, k.rate)
-	})
-	evictAll(files)
-	part("drain", &k.drain, func() {
-		began, paused := time.Now(), false
-		must.Do(c.API.UpdateSettings(ctx, &planev1.Settings{RebalancePaused: &paused, CopyRatePerNode: &k.rate}))
+	evictAll(segments(c.Process(leaving), before[0].GetPartition().GetTopicId(), len(before)))
+	var took time.Duration
+	p99, gap := measure("drain", func() {
+		began := time.Now()
+		must.Do(c.API.UpdateSettings(ctx, &planev1.Settings{RebalancePaused: new(false), PacingDisabled: k.disabled}))
 		decommission(ctx, c, leaving)
-		k.took += time.Since(began)
+		must.Do(harness.Poll(ctx, leaving+" has left", func() error {
+			backoff.Sleep(ctx, 200*time.Millisecond)
+			members, err := c.API.Members(ctx)
+			return errors.Join(err, harness.Check(members[leaving] == nil, "it is a member"))
+		}))
+		took = time.Since(began)
 	})
-	history := must.Get(c.API.Moves(ctx, true))
-	var longest time.Duration
-	for _, r := range history.GetHistory() {
-		if r.GetSource() == leaving && r.GetKind() == planev1.OutcomeKind_OUTCOME_KIND_FLIPPED {
-			k.moves++
-			k.bytes += r.GetStats().GetBytes()
-			longest = max(longest, r.GetStats().GetFreeze().AsDuration())
-		}
-	}
-	k.freezes = append(k.freezes, longest)
-	replace(ctx, c, before, leaving, next)
-	part("still", &k.still, func() { backoff.Sleep(ctx, k.took/time.Duration(len(k.freezes))) })
+	rate, freeze := drained(ctx, c, leaving)
+	replace(ctx, c, before, leaving, next, k.disabled != nil)
+	stillP99, stillGap := measure("still", func() { backoff.Sleep(ctx, took) })
+	k.p99, k.stillP99, k.rate = append(k.p99, p99), append(k.stillP99, stillP99), append(k.rate, rate)
+	k.gap, k.gapBudget = append(k.gap, gap), append(k.gapBudget, stillGap+milli(freeze))
+	e.log("%s: %.1f s, %.0f MB/s, p99 %.1f ms against %.1f, gap %.1f ms against %.1f + %.1f", k.name, took.Seconds(),
+		rate, p99, stillP99, gap, stillGap, milli(freeze))
 }
 
-// replace adds a node and gives it the partitions that a drained node had.
-func replace(ctx context.Context, c *harness.Cluster, before []*planev1.Assignment, left, next string) {
-	var unlimited uint64
-	must.Do(c.API.UpdateSettings(ctx, &planev1.Settings{RebalancePaused: new(true), CopyRatePerNode: &unlimited}))
-	must.Do(harness.Poll(ctx, left+" has left", func() error {
-		members, err := c.API.Members(ctx)
-		return errors.Join(err, harness.Check(members[left] == nil, "it is a member"))
-	}))
+// drained returns the copy rate in MB/s and the longest freeze of the moves from a node.
+func drained(ctx context.Context, c *harness.Cluster, node string) (rate float64, freeze time.Duration) {
+	var bytes uint64
+	var times []time.Time
+	for _, r := range must.Get(c.API.Moves(ctx, true)).GetHistory() {
+		if r.GetSource() == node && r.GetKind() == planev1.OutcomeKind_OUTCOME_KIND_FLIPPED {
+			bytes += r.GetStats().GetBytes()
+			freeze = max(freeze, r.GetStats().GetFreeze().AsDuration())
+			times = append(times, r.GetStartedAt().AsTime(), r.GetEndedAt().AsTime())
+		}
+	}
+	took := slices.MaxFunc(times, time.Time.Compare).Sub(slices.MinFunc(times, time.Time.Compare))
+	return float64(bytes) / 1e6 / took.Seconds(), freeze
+}
+
+// replace adds a node and gives it the partitions that a drained node had. To save time, these moves are not paced.
+func replace(
+	ctx context.Context, c *harness.Cluster, before []*planev1.Assignment, left, next string, hasPacing bool,
+) {
+	set := &planev1.Settings{RebalancePaused: new(true)}
+	if hasPacing {
+		set.PacingDisabled = new(true)
+	}
+	must.Do(c.API.UpdateSettings(ctx, set))
 	must.Do(c.Process(left).Kill())
 	must.Get(c.AddAgent(ctx, next))
 	for _, a := range before {
@@ -150,28 +159,6 @@ func replace(ctx context.Context, c *harness.Cluster, before []*planev1.Assignme
 		move := must.Get(c.API.StartMove(ctx, "served", p.GetIndex(), next))
 		must.Do(ended(ctx, c, p.GetTopicId(), p.GetIndex(), move))
 	}
-}
-
-func (e *env) addFelt(k *drainKind) {
-	at := func(ds []time.Duration, q float64) float64 { return milli(harness.Quantile(ds, q)) }
-	for _, row := range []struct {
-		name string
-		f    *clientLatencies
-		g    goal
-	}{{"in a drain", &k.drain, k.produce}, {"beside a bare copy", &k.bare, reported}} {
-		note := fmt.Sprintf("against without; %d requests against %d; p50 %.1f against %.1f",
-			len(row.f.produce), len(k.still.produce), at(row.f.produce, 0.5), at(k.still.produce, 0.5))
-		if row.f == &k.drain {
-			note += fmt.Sprintf("; %d moves at %.0f MB/s in all", k.moves, float64(k.bytes)/1e6/k.took.Seconds())
-		}
-		e.add(compared("produce p99 "+row.name+", "+k.name, at(row.f.produce, 0.99), at(k.still.produce, 0.99), "ms",
-			row.g, note))
-	}
-	note := fmt.Sprintf("median of %d drains, the longest %.1f; against the gap without a move, the longest %.1f, "+
-		"+ the longest freeze of %.1f; beside a bare copy %.1f",
-		len(k.drain.gaps), at(k.drain.gaps, 1), at(k.still.gaps, 1), at(k.freezes, 0.5), at(k.bare.gaps, 0.5))
-	e.add(compared("longest gap in consume in a drain, "+k.name, at(k.drain.gaps, 0.5),
-		at(k.still.gaps, 0.5)+at(k.freezes, 0.5), "ms", k.gap, note))
 }
 
 // decommission drains a node and waits until it owns nothing.

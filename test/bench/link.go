@@ -43,7 +43,7 @@ type transferOptions struct {
 }
 
 func (o *transferOptions) registerFlags() {
-	flag.IntVar(&o.runs, "runs", 3, "alternating runs of each copy or file move and its baseline")
+	flag.IntVar(&o.runs, "runs", 3, "alternating runs of each measurement and its baseline")
 	flag.Func("rtt", "comma-separated round-trip `times`, such as 0,20ms, instead of each group's own", o.parseRTTs)
 	flag.BoolVar(&o.delayControllers, "delay-controllers", false, "also delay traffic to and between controllers")
 	flag.IntVar(&o.treeFiles, "files", 0, "files in a moved tree, instead of each group's own number")

@@ -59,7 +59,7 @@ var groups = []group{
 	{"sqlite", "the downtime of a large SQLite tenant, against a small one", noCluster, sqlitePauses},
 	{"pgbouncer", "failed transactions while PostgreSQL moves behind PgBouncer", noCluster, throughPgBouncer},
 	{"haproxy", "lost writes and reconnects while Redis moves behind HAProxy", noCluster, throughHAProxy},
-	{"client", "what clients see of a drain", 3, clients},
+	{"client", "what clients see of a drain, with and without pacing", noCluster, clients},
 	{"log", "producing and consuming against NATS JetStream", 3, logs},
 	{"produce", "the headline rows of log, in about a minute", 3, headlineLogs},
 	{"propose", "proposals against etcd", 0, proposals},

@@ -58,7 +58,8 @@ const shortTail = time.Millisecond
 func (c *stepper) measured(m Measured, save bool) {
 	s, set := &c.s, c.in.Settings
 	halved := s.Passes == 0 || m.Missing <= s.Missing/2
-	if s.Passes > 0 {
+	afterPaced := c.pace(m, halved)
+	if s.Passes > 0 && !afterPaced {
 		if m.Missing >= s.Missing {
 			s.Stalls++
 		} else {
@@ -74,8 +75,8 @@ func (c *stepper) measured(m Measured, save bool) {
 	small := m.Missing == 0 || (m.Missing <= set.LagBytes && s.Bandwidth > 0 &&
 		copyTime(m.Missing, s.Bandwidth) <= set.FreezeBudget)
 	small = small && m.Unconfirmed == 0
-	over := s.Passes >= set.MaxPasses || s.Stalls >= set.StallPasses
-	shrinks := small && m.Missing > 0 && halved && copyTime(m.Missing, s.Bandwidth) > shortTail
+	over := s.Passes-s.PacedPasses >= set.MaxPasses || s.Stalls >= set.StallPasses
+	shrinks := small && m.Missing > 0 && (halved || afterPaced) && copyTime(m.Missing, s.Bandwidth) > shortTail
 	switch {
 	case s.Reaching && (m.Missing == 0 || over):
 		c.start()
@@ -92,6 +93,33 @@ func (c *stepper) measured(m Measured, save bool) {
 	default:
 		c.next(Copying)
 	}
+}
+
+// pace decides whether the next pass may be paced, and reports whether the previous one was. A slow pass leaves a long
+// tail, so the freeze is decided only by passes at full speed. Pacing is lifted once the tail is small or stops
+// halving. Files that are rewritten have no meaningful tail, so only their first pass is paced.
+func (c *stepper) pace(m Measured, halved bool) (afterPaced bool) {
+	s := &c.s
+	if !c.in.Pacing || s.Unpaced {
+		return false
+	}
+	s.PacedPasses, afterPaced = s.Passes, s.Passes > 0
+	converging := halved && m.Missing > c.in.Settings.LagBytes && !m.Rewrites
+	s.Unpaced = afterPaced && !converging || s.Reaching || len(s.StandbyErrors) > 0
+	return afterPaced
+}
+
+// A standby is outrun once its source has written outrunFrom bytes, if that is more than 1/outrunRatio of what the
+// standby has received. Sources keep only a limited backlog: Redis at least 256 MiB or half its memory.
+const (
+	outrunFrom  = 16 << 20
+	outrunRatio = 8
+)
+
+// Outrun reports whether a standby falls behind, so that pacing has to be lifted before its pass ends. The arguments
+// count the bytes since the pass began.
+func Outrun(written, received uint64) bool {
+	return written >= outrunFrom && written > received/outrunRatio
 }
 
 // copyTime predicts how long n bytes take at a bandwidth in bytes per second.

@@ -15,8 +15,10 @@ type Input struct {
 	// Settings are the cluster's current settings.
 	Settings cluster.Settings
 	// Held means that the move must not freeze before an operator requests its cutover.
-	Held  bool
-	Event Event
+	Held bool
+	// Pacing means that passes can be slowed down to protect clients. See State.Unpaced.
+	Pacing bool
+	Event  Event
 }
 
 // Event is something that happened. Only this package implements it.

@@ -23,13 +23,14 @@ func (s State) resting() bool { return s.Ready && !s.InFlight }
 func (c *stepper) resetCatchUp() {
 	s := &c.s
 	s.Held, s.Ready, s.Rehearsing = c.in.Held, false, false
-	s.Passes, s.Stalls, s.NonConverged = 0, 0, false
+	s.Passes, s.PacedPasses, s.Stalls, s.NonConverged = 0, 0, 0, false
 }
 
 // caughtUp ends the catch-up.
 func (c *stepper) caughtUp(converged bool) {
 	s := &c.s
 	s.Stats.Converged, s.NonConverged = converged, !converged
+	s.Unpaced = c.in.Pacing
 	if !s.Held {
 		c.next(Preparing)
 		return

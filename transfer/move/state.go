@@ -179,6 +179,9 @@ type State struct {
 	Missing   cluster.Bytes `json:"-"`
 	Total     cluster.Bytes `json:"-"`
 	Bandwidth cluster.Bytes `json:"-"`
+	// Unpaced means that pacing was lifted for the rest of the move. PacedPasses counts the Passes before that.
+	Unpaced     bool   `json:"-"`
+	PacedPasses uint32 `json:"-"`
 	// NonConverged means that the catch-up ended although the tail was not small.
 	NonConverged bool `json:"-"`
 	// Held is Input.Held as of the start of the catch-up, so it does not change while work is in flight. Ready means

@@ -256,7 +256,7 @@ func (c *stepper) sourceIsDead() {
 		// A source that is only cut off from the controllers may still serve data. Its lease has expired, so it
 		// acknowledges no more writes and a copy made now is complete.
 		s.Reaching, s.ReachTried = true, true
-		s.Passes, s.Stalls = 0, 0
+		s.Passes, s.PacedPasses, s.Stalls = 0, 0, 0
 		c.enter(Measuring)
 	case c.in.Now < s.DeadSince+after && !s.PromoteAsked:
 		s.Blocked = false

@@ -45,6 +45,7 @@ moves:
     eta: 1s
     health: null
     stalledFor: null
+    pacedBy: []
 blocked:
   - partition:
       topicId: "7"

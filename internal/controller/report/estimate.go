@@ -312,11 +312,16 @@ func unpredictable(c *snapshot.Cluster, a cluster.Assignment) bool {
 	return target.Failing(a) || target.StalledFor(a) > 0 || owner.Status == cluster.NodeDead || progressIsStale(c, a)
 }
 
-// addPace sets the rate and the ETA of a move whose destination is reporting.
+// addPace sets the rate, the ETA and the pacing nodes of a move whose destination is reporting.
 func addPace(c *snapshot.Cluster, a cluster.Assignment, m *planev1.Move) {
 	target := c.Live.Sessions[a.Target]
 	rate := target.RateOf(a, c.Settings.CopyRatePerNode)
 	m.Progress.BytesPerSecond = uint64(rate)
+	for _, node := range []cluster.NodeID{a.Owner, a.Target} {
+		if !c.Live.Silent(node) && slices.Contains(c.Live.Sessions[node].Report.GetPacedMoves(), uint64(a.MoveID)) {
+			m.PacedBy = append(m.PacedBy, string(node))
+		}
+	}
 	if idle := target.StalledFor(a); idle > 0 {
 		m.StalledFor = durationpb.New(idle)
 	}

@@ -26,7 +26,7 @@ func Probe(ctx context.Context, fs vfs.FS, dir string, monitor *health.Monitor) 
 	for ctx.Err() == nil {
 		monitor.Run("a test write to "+dir, health.DiskStalled, func() (health.Cause, error) {
 			began := time.Now()
-			err := testWrite(fs, dir)
+			err := TestWrite(fs, dir)
 			if err == nil {
 				monitor.NoteSync(dir, time.Since(began))
 			}
@@ -39,8 +39,8 @@ func Probe(ctx context.Context, fs vfs.FS, dir string, monitor *health.Monitor) 
 	}
 }
 
-// testWrite overwrites probeFile in place, so that it needs no new space after the first run.
-func testWrite(fs vfs.FS, dir string) error {
+// TestWrite overwrites probeFile in place, so that it needs no new space after the first run.
+func TestWrite(fs vfs.FS, dir string) error {
 	f, err := fs.OpenReadWrite(fs.PathJoin(dir, probeFile), vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return err

@@ -45,3 +45,12 @@ func BirthTime(f Descriptor) Time {
 
 // DropCache evicts a file's clean pages, so that the next read comes from the disk. It is best effort.
 func DropCache(f Descriptor) { _ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) }
+
+// StartWriteback asks the kernel to start writing a range of a file, without waiting. It is only a hint, and leaves any
+// error to the next sync.
+func (d *Dir) StartWriteback(path string, off, n int64) {
+	if f, err := d.OpenFile(path, unix.O_RDONLY); err == nil {
+		_ = unix.SyncFileRange(int(f.Fd()), off, n, unix.SYNC_FILE_RANGE_WRITE)
+		_ = f.Close() // nothing was written through it
+	}
+}

@@ -12,3 +12,6 @@ func BirthTime(Descriptor) Time { return Time{} }
 
 // DropCache is available on Linux only.
 func DropCache(Descriptor) {}
+
+// StartWriteback does nothing on this platform.
+func (*Dir) StartWriteback(string, int64, int64) {}

@@ -243,6 +243,7 @@ function Running({ move }: { move: Move }) {
           Started: time(a?.moveStartedAt),
           Method: p && (p.warm ? "Warm" : "Files"),
           Cutover: a?.cutoverHeld ? "Waits for an operator" : "When caught up",
+          "Paced by": move.pacedBy.join(", ") || undefined,
           Attempt: p?.attempt,
           Passes: p?.passes,
           Lag: p && bytes(p.lagBytes),

@@ -1,0 +1,84 @@
+package transfer
+
+import (
+	"context"
+	"net"
+	"net/http"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/rpc/relay"
+)
+
+// Each node paces a move by its own clients' latency. The destination decides when pacing is lifted (move.State), and
+// every request tells the source whether it may still delay.
+
+// updatePacing applies the current state to the copy. Once lifted, pacing stays lifted.
+func (r *run) updatePacing() {
+	r.pacing.Set(r.m.cfg.Pacer, !r.pacingLifted())
+	if r.pacingLifted() { // another goroutine may have lifted it meanwhile
+		r.pacing.Set(r.m.cfg.Pacer, false)
+	}
+}
+
+func (r *run) pacingLifted() bool { return r.snapshot.Load().Unpaced || r.liftedInPass.Load() }
+
+// liftPacing lifts pacing before the current pass ends.
+func (r *run) liftPacing() {
+	r.liftedInPass.Store(r.m.cfg.Pacer != nil)
+	r.updatePacing()
+}
+
+// admitBytes waits until n bytes may be copied outside a freeze. n must not exceed bufferSize.
+func (r *run) admitBytes(ctx context.Context, n int) error {
+	if err := r.m.limiter.wait(ctx, n); err != nil {
+		return err
+	}
+	return r.pacing.Wait(ctx, n)
+}
+
+// allowPacing marks a bulk request that the source may delay.
+func (r *run) allowPacing(req *http.Request) {
+	if r.pacing.Paced() {
+		req.Header.Set(headerPaced, "1")
+	}
+}
+
+// PacedMoves returns the moves to this node that it has recently slowed down.
+func (m *Mover) PacedMoves() (moves []cluster.MoveID) {
+	for _, r := range m.running() {
+		if r.pacing.Slowed() {
+			moves = append(moves, r.move)
+		}
+	}
+	return moves
+}
+
+// PacedMoves returns the moves from this node that it has recently slowed down.
+func (s *Source) PacedMoves() (moves []cluster.MoveID) {
+	for _, p := range s.movingParts() {
+		for _, o := range p.outbounds() {
+			if o.pacing.Slowed() {
+				moves = append(moves, o.move)
+			}
+		}
+	}
+	return moves
+}
+
+// setPaced applies the destination's latest decision, also to the reads in progress.
+func (o *outbound) setPaced(paced bool) { o.pacing.Set(o.src.cfg.Pacer, paced) }
+
+// pacedConn is the database's end of a replication stream.
+type pacedConn struct {
+	net.Conn
+	o *outbound
+}
+
+func (c pacedConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	_ = c.o.pacing.Wait(c.o.streams, n) // fails only when the stream is being closed
+	return n, err
+}
+
+// CloseWrite half-closes the stream.
+func (c pacedConn) CloseWrite() error { return relay.CloseWrite(c.Conn) }
