@@ -266,7 +266,10 @@ func (s *server) standbyOverrides() settings {
 		"replica-announce-port": "0", "replica-announce-ip": "", "masteruser": "", "masterauth": "", "save": "",
 		"replica-read-only": "yes", "replica-ignore-maxmemory": "yes", "replica-serve-stale-data": "yes",
 		"repl-diskless-load": "disabled", "repl-timeout": replicationTimeout, "dual-channel-replication-enabled": "no",
-		"appendfsync": "everysec", "propagation-error-behavior": "panic",
+		"propagation-error-behavior": "panic",
+		// The driver syncs the file at each poll and in Prove. With everysec, Redis would hold writes in memory for up
+		// to 2 s while its own fsync runs: Prove would wait for them, and a standby that is stopped would lose them.
+		"appendfsync": "no",
 		// A standby may wait for hours, so its append-only file must not grow without bound.
 		"auto-aof-rewrite-percentage": "100", "auto-aof-rewrite-min-size": "67108864"}
 	maps.DeleteFunc(overrides, func(name, _ string) bool {
