@@ -102,13 +102,14 @@ func (a *Agent) describeStray(c store.Copy) *planev1.OrphanedData {
 	}, "")}
 }
 
-// describeRescued describes the rescued copies for a heartbeat.
+// describeRescued describes the rescued copies for a heartbeat, and those that are rescued if their source is lost.
+// Only the former are Kept.
 func (a *Agent) describeRescued(copies []store.Copy) (out []*planev1.SetAsideCopy) {
 	for _, c := range copies {
-		if c.Rescued != "" && len(out) < copiesPerHeartbeat {
+		if (c.Rescued != "" || a.isLeftBehind(c)) && len(out) < copiesPerHeartbeat {
 			out = append(out, wire.SetAsideToProto(cluster.SetAside{
-				Partition: c.Partition, Node: a.cfg.NodeID, Identity: uint64(c.Identity), Bytes: c.Bytes, Kept: true,
-				Reason: c.Rescued, Directory: a.store.Where(c),
+				Partition: c.Partition, Node: a.cfg.NodeID, Identity: uint64(c.Identity), Bytes: c.Bytes,
+				Kept: c.Rescued != "", Reason: c.Rescued, Directory: a.store.Where(c),
 			}, ""))
 		}
 	}

@@ -194,6 +194,13 @@ func lostTable(w io.Writer, id string, m *planev1.ForgetMemberResponse, dryRun b
 				strings.Join(l.GetSalvagedFrom(), ", "), l.GetCopyIn())
 		}
 	}
+	for _, l := range m.GetLost() {
+		for _, node := range l.GetKeptOn() {
+			fmt.Fprintf(w, "%s has another copy of %s, which may be newer than any backup; it is kept, and listed at "+
+				"the latest once %s is forgotten: naradctl-plane cluster partition copies --from %[1]s\n",
+				node, partitionName(l.GetPartition()), id)
+		}
+	}
 	defer copiesLines(w, m.GetLost())
 	if dryRun {
 		for _, l := range m.GetLost() {

@@ -18,7 +18,8 @@ const revertLevel = 3
 // interruptStart tells a destination that is still starting the service to give the partition back.
 func (s *MoveService) interruptStart(o cluster.Outcome) bool {
 	level := min(s.live.Session(o.Source).Report.GetLevel(), s.live.Session(o.Destination).Report.GetLevel())
-	if level < revertLevel || !s.revertible(o.Partition, o.MoveID) {
+	to, _ := s.node(o.Destination)
+	if level < revertLevel || to.Status == cluster.NodeDead || !s.revertible(o.Partition, o.MoveID) {
 		return false
 	}
 	s.live.QueueOrder(o.Source, o.Destination, &planev1.MoveOrder{

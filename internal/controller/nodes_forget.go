@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/dustin/go-humanize"
@@ -108,6 +109,9 @@ func lossSentences(lost []*planev1.LostPartition) (out []string) {
 		if l.GetStore() != "" {
 			text += ", unless you restore a backup first: " + report.ReplaceCommand(name)
 		}
+		if kept := l.GetKeptOn(); len(kept) > 0 {
+			text += "; another copy is kept on " + strings.Join(kept, ", ")
+		}
 		out = append(out, text)
 	}
 	return out
@@ -152,6 +156,41 @@ func earlierOwners(r fsm.Reader) map[cluster.PartitionID][]string {
 	return out
 }
 
+// spareCopies returns the copies of services that moves have left on live nodes, without duplicates. Those of earlier
+// owners are included only while some service's owner is dead. c must have the assignments that are moving.
+func spareCopies(r fsm.Reader, c *snapshot.Cluster) (out []report.SpareCopy) {
+	seen := map[report.SpareCopy]bool{}
+	add := func(p cluster.PartitionID, holder cluster.NodeID, listed bool) {
+		a, exists := r.Assignment(p)
+		n, _ := r.Node(holder)
+		spare := report.SpareCopy{Partition: p, Owner: a.Owner, Holder: holder, Listed: listed}
+		if exists && c.Topics[p.Topic].Store != "" && n.Status == cluster.NodeAlive && holder != a.Owner &&
+			!seen[spare] {
+			seen[spare], out = true, append(out, spare)
+		}
+	}
+	for _, a := range c.Assignments {
+		if a.Moving() {
+			add(a.Partition, a.Target, false)
+		}
+	}
+	lost := false
+	for _, n := range c.Nodes {
+		lost = lost || n.Status == cluster.NodeDead && c.Holdings[n.ID].Services > 0
+		for _, k := range c.Live.Sessions[n.ID].Report.GetRescuedCopies() {
+			add(wire.PartitionFromProto(k.GetPartition()), n.ID, k.GetKept())
+		}
+	}
+	if lost { // there may be many outcomes
+		for _, o := range slices.Backward(r.Outcomes()) {
+			if o.Kind != cluster.OutcomeCancelled {
+				add(o.Partition, o.Source, true)
+			}
+		}
+	}
+	return out
+}
+
 // withoutSurvivors returns the partitions that are lost with their owner's disk. The others had moved away before the
 // controllers were restored.
 func (s *NodeService) withoutSurvivors(
@@ -174,6 +213,12 @@ func (s *NodeService) ownedPartitions(
 	earlier := fsm.Get(s.machine, earlierOwners)
 	snap := s.snapshot(w)
 	following := report.Followers(snap)
+	keptOn := map[cluster.PartitionID][]string{}
+	for _, c := range fsm.Get(s.machine, func(r fsm.Reader) []report.SpareCopy { return spareCopies(r, snap) }) {
+		if !slices.Contains(keptOn[c.Partition], string(c.Holder)) {
+			keptOn[c.Partition] = append(keptOn[c.Partition], string(c.Holder))
+		}
+	}
 	for _, a := range w.Assignments {
 		if a.Owner != n.ID {
 			continue
@@ -183,6 +228,7 @@ func (s *NodeService) ownedPartitions(
 		if l.Store == "" { // only log copies can be salvaged as records
 			l.SalvagedFrom = earlier[a.Partition]
 		}
+		l.KeptOn = keptOn[a.Partition]
 		for _, f := range following {
 			copied, ok := w.Assignment(cluster.PartitionID{Topic: f.Record.ID, Index: a.Partition.Index})
 			if holder, _ := w.Node(copied.Owner); ok && f.Record.Parent == a.Partition.Topic &&

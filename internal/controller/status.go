@@ -47,6 +47,7 @@ func (s *StatusService) statusInput(problems map[consensus.ID][]string, leading 
 	in.Cluster = s.snapshot(state)
 	s.machine.Read(func(r fsm.Reader) {
 		in.QueuedFor, in.Faulty = ownersOfUndelivered(r, in.Cluster), faultyPartitions(r, in.Cluster)
+		in.SpareCopies = spareCopies(r, in.Cluster)
 	})
 	if evidence := s.rollback.Load(); evidence != nil {
 		in.RolledBack = evidence.String()

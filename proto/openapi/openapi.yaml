@@ -4100,6 +4100,13 @@ components:
                 sizeUnknown:
                     type: boolean
                     description: This leader has no report of the size, or of part of it, and counts zero instead.
+                keptOn:
+                    type: array
+                    items:
+                        type: string
+                    description: |-
+                        Live nodes that have another copy of a store's partition, from an earlier or an unfinished move. These copies
+                         are kept, and ReplacePartition can serve one.
             description: LostPartition is a partition whose data was only on the forgotten node.
         naradplane.v1.Member:
             type: object

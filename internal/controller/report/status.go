@@ -57,6 +57,8 @@ type StatusInput struct {
 	// Faulty has the partitions whose owners report a problem that a lost copy can show as. The value is the live node
 	// that keeps the newest earlier copy, or empty.
 	Faulty map[cluster.PartitionID]cluster.NodeID
+	// SpareCopies has the copies of services that other nodes than their owners hold.
+	SpareCopies []SpareCopy
 }
 
 // status builds one response.

@@ -52,19 +52,12 @@ func (s status) addLostServices(n cluster.Node) {
 	if holding.Services > 1 {
 		what += fmt.Sprintf(" and %d more", holding.Services-1)
 	}
-	s.add(degraded, causeServiceLost, next, "the only copy of %s is on dead node %s: if its host is permanently "+
-		"gone, restore a backup on another node and replace the partition%s", what, n.ID, s.unfinishedCopy(n))
-}
-
-// unfinishedCopy points at the destination of a service that was moving off a dead node, if there is one.
-func (s status) unfinishedCopy(n cluster.Node) string {
-	for _, a := range s.Assignments {
-		if a.Owner == n.ID && a.Moving() && s.Topics[a.Partition.Topic].Store != "" {
-			return fmt.Sprintf("; the unfinished move of %s may have left newer data on %s, which %q lists after the "+
-				"replacement (--fresh needs no backup)", s.Name(a.Partition), a.Target, copiesCommand(a.Target))
-		}
+	which, spare := "only", s.spareCopyAdvice(n.ID)
+	if spare != "" {
+		which = "current"
 	}
-	return ""
+	s.add(degraded, causeServiceLost, next, "the %s copy of %s is on dead node %s: if its host is permanently "+
+		"gone, restore a backup on another node and replace the partition%s", which, what, n.ID, spare)
 }
 
 // ReplaceCommand returns the command that replaces a lost partition with a restored backup.
@@ -134,6 +127,7 @@ func (s status) checkLiveNodes() {
 		s.checkDeletions(n, s.Live.Sessions[n.ID].Report)
 		s.checkOrphans(n, s.Live.Sessions[n.ID].Report)
 		s.checkRescuedCopies(n, s.Live.Sessions[n.ID].Report)
+		s.checkSpareCopies(n)
 		s.checkRetention(n, s.Live.Sessions[n.ID].Report)
 	}
 	s.checkSuspendedRetention()

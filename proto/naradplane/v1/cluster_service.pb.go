@@ -3395,7 +3395,10 @@ type LostPartition struct {
 	// The partition's store, or empty for the log. ReplacePartition can restore a store's backup.
 	Store string `protobuf:"bytes,7,opt,name=store,proto3" json:"store,omitempty"`
 	// This leader has no report of the size, or of part of it, and counts zero instead.
-	SizeUnknown   bool `protobuf:"varint,130,opt,name=size_unknown,json=sizeUnknown,proto3" json:"size_unknown,omitempty"`
+	SizeUnknown bool `protobuf:"varint,130,opt,name=size_unknown,json=sizeUnknown,proto3" json:"size_unknown,omitempty"`
+	// Live nodes that have another copy of a store's partition, from an earlier or an unfinished move. These copies
+	// are kept, and ReplacePartition can serve one.
+	KeptOn        []string `protobuf:"bytes,160,rep,name=kept_on,json=keptOn,proto3" json:"kept_on,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3484,6 +3487,13 @@ func (x *LostPartition) GetSizeUnknown() bool {
 		return x.SizeUnknown
 	}
 	return false
+}
+
+func (x *LostPartition) GetKeptOn() []string {
+	if x != nil {
+		return x.KeptOn
+	}
+	return nil
 }
 
 // ForgetMemberResponse answers ForgetMember.
@@ -4960,7 +4970,7 @@ const file_naradplane_v1_cluster_service_proto_rawDesc = "" +
 	"acceptLoss\x12\x17\n" +
 	"\adry_run\x18\x03 \x01(\bR\x06dryRun\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x04 \x01(\tR\trequestId\"\x93\x02\n" +
+	"request_id\x18\x04 \x01(\tR\trequestId\"\xad\x02\n" +
 	"\rLostPartition\x126\n" +
 	"\tpartition\x18\x01 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x1b\n" +
@@ -4970,7 +4980,8 @@ const file_naradplane_v1_cluster_service_proto_rawDesc = "" +
 	"\vcopy_behind\x18\x06 \x01(\x04R\n" +
 	"copyBehind\x12\x14\n" +
 	"\x05store\x18\a \x01(\tR\x05store\x12\"\n" +
-	"\fsize_unknown\x18\x82\x01 \x01(\bR\vsizeUnknown\"d\n" +
+	"\fsize_unknown\x18\x82\x01 \x01(\bR\vsizeUnknown\x12\x18\n" +
+	"\akept_on\x18\xa0\x01 \x03(\tR\x06keptOn\"d\n" +
 	"\x14ForgetMemberResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x120\n" +
 	"\x04lost\x18\x02 \x03(\v2\x1c.naradplane.v1.LostPartitionR\x04lost\"v\n" +
