@@ -12,9 +12,9 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// A service's staged copy is never promoted without its source, but is the last copy if that host is lost. Invariant
-// I9: once everything has been copied, it is deleted only on evidence that the source has outlived the move. The
-// controllers' view is none: they declare a host dead late, and show a replacement as a healthy owner.
+// A service's staged copy is never promoted without its source, but is the last copy if that host or its data disk is
+// lost. Invariant I9: once everything has been copied, it is deleted only on evidence that the source still serves the
+// original. The controllers' view is none: they declare a host dead late, and show a replacement as a healthy owner.
 
 // copiedPrefix keys the journal entry of a move that has copied everything once. Only its existence matters.
 const copiedPrefix = "copied/"
@@ -90,16 +90,18 @@ func (r *run) sourceIsLost(ctx context.Context) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	answered := cluster.ReasonOf(askErr) == cluster.ReasonNotFound
-	switch a := v.Assignment; {
+	switch a, answer := v.Assignment, cluster.ReasonOf(askErr); {
+	case a == nil && answer == cluster.ReasonBlocked: // the source is still closing its copy
 	case a == nil:
-		return !answered, nil // a live source keeps or deletes the topic's data itself
+		return answer != cluster.ReasonNotFound, nil // a live source keeps or deletes the topic's data itself
 	case a.Fresh > uint64(r.move):
 		return true, nil // replaced or forgotten
 	case a.Owner != r.sourceID:
 		return false, nil // a later move has taken the original over
-	case answered:
+	case answer == cluster.ReasonNotFound:
 		return true, nil
+	case answer == cluster.ReasonCorrupt && a.Target == r.m.cfg.ID:
+		return true, nil // the next move to this node cannot begin before this one ends
 	}
 	return false, fmt.Errorf("the copy is kept until %s confirms that it has the original: %w", r.sourceID, askErr)
 }

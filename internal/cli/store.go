@@ -294,7 +294,8 @@ Writes made after the backup are lost. The owner must be dead and its host power
 services could accept writes. If the host returns, its agent stops the service and quarantines the
 copy until you discard it.
 
-A live owner whose copy is lost or cannot be opened can be given a backup in the same way.`,
+A live owner whose copy is lost or cannot be opened can be given a backup in the same way. A copy
+that "cluster partition copies" lists on the owner can replace even a served one, which is then kept.`,
 		Example: `  naradctl-plane store replace redis-main/0 --node node-2 --dir /var/lib/redis-restored --dry-run
   naradctl-plane store replace redis-main/0 --node node-2 --dir /var/lib/redis-restored`,
 		RunE: onPartition(func(cmd *cobra.Command, p *planev1.Partition) error {
@@ -410,7 +411,7 @@ func (r *replacement) printNotes(w io.Writer, m *planev1.ReplacePartitionRespons
 		fmt.Fprintf(w, "%s still has a copy from before %s moved off it\n", n, r.name())
 	}
 	for _, h := range m.GetHindrances() {
-		fmt.Fprintf(w, "before a move: %s\n", h)
+		fmt.Fprintf(w, "note: %s\n", h)
 	}
 }
 

@@ -22,8 +22,8 @@ type pauser interface {
 
 // standbyKeeper is an optional interface of a built-in driver whose standby can outlive its source.
 type standbyKeeper interface {
-	// KeepStandby makes a closed standby durable, and lets Open promote it even if it was never proven. It leaves any
-	// other copy alone. files is where the fence has put them.
+	// KeepStandby makes a closed standby durable, and lets Open promote it even if it was never proven. Opened under
+	// another name, it or a file move's copy may take another port. files is where the fence has put them.
 	KeepStandby(p driver.Partition, files string) error
 }
 
@@ -37,6 +37,12 @@ type settler interface {
 type adopter interface {
 	// CheckAdoption returns an error for a service that the agent must not manage, and otherwise any warnings.
 	CheckAdoption(ctx context.Context, p driver.Partition) (warnings []string, err error)
+}
+
+// restorer is an optional interface of a built-in driver that can start a backup without its configuration.
+type restorer interface {
+	// RestoreWarnings describes how the service of a stopped backup would differ from the original. It changes nothing.
+	RestoreWarnings(p driver.Partition) []string
 }
 
 // paused reports whether the copy's server is alive in the freeze of a warm move.

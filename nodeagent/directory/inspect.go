@@ -3,6 +3,7 @@ package directory
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -17,6 +18,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/host/fstree"
 	"github.com/naradctl/naradctl-plane/internal/host/mounts"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
+	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
 // maxBlockers limits how many unmovable entries are reported.
@@ -31,17 +33,57 @@ func (s *Store) Inspect(ctx context.Context, topic, dir string) (users, hindranc
 
 // PreviewRestored is Inspect for a restored backup that is to replace a lost partition. It modifies nothing.
 func (s *Store) PreviewRestored(ctx context.Context, partition, dir string) (users, hindrances []string, err error) {
-	for _, sl := range s.allSlots() {
-		if r, open := sl.active(); open && r.Name == partition && r.Stranded == nil {
-			if err := s.checkReplaceable(sl, *r); err != nil {
-				return nil, nil, err
-			}
+	if sl, r := s.openAs(partition); r != nil {
+		if err := s.checkReplaceable(sl, *r, dir); err != nil {
+			return nil, nil, err
 		}
 	}
 	if dir == "" {
 		return nil, nil, nil
 	}
-	return s.inspect(ctx, partition, dir, "restore the backup there first, or use --fresh to start empty")
+	const ifEmpty = "restore the backup there first, or use --fresh to start empty"
+	users, hindrances, err = s.inspect(ctx, partition, dir, ifEmpty)
+	if d, ok := s.opts.Driver.(restorer); ok && err == nil && len(users) == 0 {
+		hindrances = append(d.RestoreWarnings(driver.Partition{Name: partition, Directory: dir}), hindrances...)
+	}
+	return users, hindrances, err
+}
+
+// openAs returns the open copy of a partition, unless it is stranded.
+func (s *Store) openAs(partition string) (*slot, *record) {
+	for _, sl := range s.allSlots() {
+		if r, open := sl.active(); open && r.Name == partition && r.Stranded == nil {
+			return sl, r
+		}
+	}
+	return nil, nil
+}
+
+// down reports whether the service of an open copy has exited, or does not start again after a freeze.
+func (sl *slot) down() bool {
+	sl.view.Lock()
+	defer sl.view.Unlock()
+	return sl.view.ended || sl.view.thaw.err != nil
+}
+
+// keepsAt reports whether dir holds a quarantined copy of the slot's partition. Such a copy may replace a served one,
+// because it often shows only after an empty directory or an older backup has become the partition. An external
+// driver could not check it, because it knows a partition only by its name.
+func (s *Store) keepsAt(sl *slot, dir string) bool {
+	return s.opts.Starts && slices.ContainsFunc(sl.copies(), func(c store.Copy) bool {
+		return c.Place == store.Quarantined && s.Where(c) == dir
+	})
+}
+
+// withoutTakenPorts removes the errors about taken ports from a joined error.
+func withoutTakenPorts(err error) error {
+	joined, ok := err.(interface{ Unwrap() []error })
+	if !ok {
+		return err
+	}
+	return errors.Join(slices.DeleteFunc(slices.Clone(joined.Unwrap()), func(err error) bool {
+		return errors.Is(err, unix.EADDRINUSE)
+	})...)
 }
 
 // InspectRestored is PreviewRestored followed by the driver's check, which may run recovery on the files.
@@ -51,7 +93,11 @@ func (s *Store) InspectRestored(ctx context.Context, partition, dir string) (use
 		return users, hindrances, err
 	}
 	p := driver.Partition{Name: partition, Directory: dir}
-	if _, err = s.opts.Driver.Check(ctx, p); err != nil {
+	_, err = s.opts.Driver.Check(ctx, p)
+	if sl, r := s.openAs(partition); r != nil && !sl.down() {
+		err = withoutTakenPorts(err) // the served copy is stopped first
+	}
+	if err != nil {
 		err = cluster.Errorf(cluster.ReasonBlocked, "the store cannot open %s: %v", dir, err)
 	}
 	if !s.opts.Starts { // Check loaded the copy in an external driver; a stop command might hit another service

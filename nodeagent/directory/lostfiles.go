@@ -56,12 +56,14 @@ func (s *Store) checkFilesRemain(sl *slot, r record) error {
 	return nil
 }
 
-// checkReplaceable returns an error unless an open copy has lost its files, and no service has their data in memory.
-func (s *Store) checkReplaceable(sl *slot, r record) error {
+// checkReplaceable returns nil if dir may replace an open copy: its service is down, dir is a kept copy, or the files
+// are lost and no service has their data in memory.
+func (s *Store) checkReplaceable(sl *slot, r record, dir string) error {
 	lost := slices.ContainsFunc(s.problems.Problems(), func(p health.Problem) bool {
 		return p.Partition == sl.p && p.Cause == health.Damaged
 	})
 	switch {
+	case !lost && (sl.down() || s.keepsAt(sl, dir)):
 	case !lost:
 		return cluster.Errorf(cluster.ReasonBlocked, "%s is served here from %s and needs no replacement",
 			r.Name, s.files(sl, r).current())

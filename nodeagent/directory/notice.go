@@ -37,7 +37,7 @@ func readNotice(f files) (text string, ok bool) {
 	}
 	text = strings.TrimSuffix(string(content), "\n")
 	ok = isMovedNotice(text)
-	for _, format := range []string{whyFrozen, whyPending, whyClosed, whyArriving} {
+	for _, format := range []string{whyFrozen, whyPending, whyClosed, whyArriving, whyRescued} {
 		before, after, _ := strings.Cut(format, "%s")
 		ok = ok || strings.HasPrefix(text, before+f.data) && strings.HasSuffix(text, after) &&
 			!strings.Contains(text, "\n")

@@ -2,8 +2,11 @@ package directory
 
 import (
 	"cmp"
+	"context"
 	"fmt"
+	"time"
 
+	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -45,16 +48,73 @@ func (r record) checkWritesKept(move cluster.MoveID) error {
 		"have writes that it lacks (to end the move and keep that copy: naradctl-plane cluster move cancel %s)", r.Name)
 }
 
-// LostWrites implements store.Volatile. Only the latest loss is recorded, so it counts for earlier moves too.
+// answerPatience is how long LostWrites waits for the thaw or the cleanup that follows the end of a move. The
+// destination would ask again only after several seconds, during which it starts no other move of the partition.
+const answerPatience = 2 * time.Second
+
+// LostWrites implements store.Volatile.
 func (s *Store) LostWrites(p cluster.PartitionID, move cluster.MoveID) (bool, error) {
-	r, _ := s.slot(p).active()
-	switch {
-	case r == nil || cluster.MoveID(r.Identity) >= move:
-		return false, cluster.NotFound("the copy of partition %s that move %d read is gone", p, move)
-	case r.Frozen && r.Replicating == move && s.FreezesInMemory():
-		return false, stillFrozen(*r)
+	for end := time.Now().Add(answerPatience); ; {
+		lost, err := s.lostWrites(s.slot(p), move)
+		if cluster.ReasonOf(err) != cluster.ReasonBlocked || time.Now().After(end) ||
+			!backoff.Sleep(s.life, answerPatience/100) {
+			return lost, err
+		}
 	}
-	return r.LostWrites >= move, nil
+}
+
+// lostWrites is one attempt of LostWrites. Only the latest loss is recorded, so it counts for earlier moves too.
+func (s *Store) lostWrites(sl *slot, move cluster.MoveID) (bool, error) {
+	if !sl.structure.TryLock() { // a start or a stop may take minutes
+		return false, blocked("partition %s is busy", sl.p)
+	}
+	defer sl.structure.Unlock()
+	r, _ := sl.active()
+	switch {
+	case r == nil && sl.startError != nil: // closed since, as when its topic is deleted
+		return false, unusable(sl.startError)
+	case r == nil || cluster.MoveID(r.Identity) >= move:
+		return false, cluster.NotFound("the copy of partition %s that move %d read is gone", sl.p, move)
+	case r.Frozen && r.Replicating == move && s.FreezesInMemory():
+		return false, blocked("%v", stillFrozen(*r))
+	case r.LostWrites >= move:
+		return true, nil
+	}
+	return false, s.checkOriginal(sl, *r)
+}
+
+// checkOriginal returns nil if the active copy is served. Invariant I9: the record proves nothing, because the files
+// may be on another disk, and only a running service shows that they are usable. The caller holds sl.structure.
+func (s *Store) checkOriginal(sl *slot, r record) error {
+	if r.Released || r.Stranded != nil {
+		return nil // the agent does not run these services
+	}
+	dir := s.files(sl, r).current()
+	empty, err := holdsNoData(dir)
+	if empty && s.opts.Starts && s.replicates() { // a built-in driver always keeps its state there
+		err = fmt.Errorf("%s is empty", dir)
+	}
+	if err = cmp.Or(err, sl.lostFiles); err != nil {
+		return unusable(err)
+	}
+	ctx, cancel := context.WithTimeout(s.life, probeTimeout)
+	defer cancel()
+	if err = errNotServing; sl.serving() != nil {
+		err = s.checkStillRuns(ctx, sl, r)
+	}
+	switch {
+	case err == nil:
+		return nil
+	case sl.startError != nil:
+		return unusable(sl.startError)
+	case sl.service.exits > 1:
+		return unusable(err)
+	}
+	return blocked("%s is not served: %v", r.Name, err)
+}
+
+func unusable(cause error) error {
+	return cluster.Errorf(cluster.ReasonCorrupt, "the original is missing or does not start: %v", cause)
 }
 
 // Rescue implements store.Volatile.

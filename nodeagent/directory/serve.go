@@ -1,6 +1,7 @@
 package directory
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -142,6 +143,7 @@ func (s *Store) closeLocked(sl *slot) (err error) {
 	if r.Released {
 		return released(*r)
 	}
+	sl.startError = cmp.Or(sl.startError, sl.lostFiles) // LostWrites must still know that the copy is unusable
 	// Saving a paused server may take minutes, so only its failure counts as a stop that does not complete.
 	if !s.vacated(sl, *r) {
 		err = s.stopPaused(sl, *r)

@@ -2,12 +2,16 @@ package cluster_test
 
 import (
 	"errors"
+	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 
 	"github.com/naradctl/naradctl-plane/internal/faults"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
+	"github.com/naradctl/naradctl-plane/test/stores"
 )
 
 func TestBuiltinPostgreSQLI9KeepsTheCopyOfALostSource(t *testing.T) {
@@ -54,4 +58,97 @@ func TestBuiltinRedisI9KeepsTheWaitingStandbyOfALostSource(t *testing.T) {
 	}
 	m.does("store", "adopt", "db", "--store", "db", "--node", "node-2", "--dir", kept[0], "--start")
 	m.await(m.b, "acknowledged")
+}
+
+// The source's agent stays alive and has its record of the copy, but the service's own disk is gone.
+func TestBuiltinDatabaseI9KeepsTheStandbyOfALostDisk(t *testing.T) {
+	t.Parallel()
+	for kind, signal := range map[string]syscall.Signal{"redis": syscall.SIGKILL, "postgresql": syscall.SIGQUIT} {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			e, a, b := databases(t, kind, "db")
+			dir := e.existing(a, "db/0")
+			e.does("store", "adopt", "db", "--store", "db", "--node", "node-1", "--dir", dir)
+			e.moved("db", 0, "node-1")
+			if kind == "redis" {
+				e.redis(a, "set", "key", "acknowledged")
+			} else {
+				e.query(a, "create table notes as select 'acknowledged'")
+			}
+			move := []string{"cluster", "move", "start", "db/0", "--to", "node-2", "--dir", b.Dir + "/chosen", "--wait"}
+			e.does(append(move, "--cutover", "manual")...)
+			servers, err := a.Servers()
+			e.must(err)
+			e.must(errors.Join(os.Rename(dir, dir+".lost"), servers[dir].Signal(signal), servers[dir].Wait(e.ctx)))
+			e.does("cluster", "move", "cancel", "db/0")
+			e.says("may have left newer data on node-2", "cluster", "status")
+			e.does("store", "replace", "db/0", "--node", "node-1", "--fresh", "--yes")
+			lost := e.problem("writes_lost", "was lost during move")
+
+			// The replacement takes the copy's path and port, and the printed command must work nevertheless.
+			e.does(move...)
+			rescued := strings.Fields(lost.GetNextCommand())[3]
+			lost.run()
+			e.moved(rescued, 0, "node-2")
+			lost.resolved()
+			if got := e.note(b, rescued+"/0"); got != "acknowledged" {
+				t.Errorf("the copy has %q", got)
+			}
+		})
+	}
+}
+
+// note returns the one value that a test has stored in a partition.
+func (e *env) note(host *stores.Builtin, partition string) (value string) {
+	e.Helper()
+	if host.Kind == "redis" {
+		client := host.Redis(partition)
+		defer client.Close()
+		return client.Text(e.ctx, "get", "key")
+	}
+	conn, err := host.PostgreSQL(e.ctx, partition)
+	e.must(err)
+	defer conn.Close(e.ctx)
+	e.must(conn.QueryRow(e.ctx, "table notes").Scan(&value))
+	return value
+}
+
+// forgetAndRestore forgets a dead node, and replaces the empty partition on holder with the copy that it keeps.
+func (m *inMemory) forgetAndRestore(dead, holder string, host *stores.Builtin, pattern string) {
+	m.Helper()
+	m.says(holder+" has another copy of db/0", "cluster", "members", "forget", dead, "--dry-run")
+	m.does("cluster", "members", "forget", dead, "--accept-loss")
+	m.moved("db", 0, holder)
+	m.await(host, "<nil>")
+	kept, err := filepath.Glob(filepath.Join(host.Dir, pattern))
+	if err != nil || len(kept) != 1 {
+		m.Fatalf("the kept copies are %v (%v)", kept, err)
+	}
+	m.wants(3, "needs no replacement", "store", "replace", "db/0", "--node", holder, "--fresh", "--yes")
+	m.does("store", "replace", "db/0", "--node", holder, "--dir", kept[0], "--yes")
+	m.await(host, "acknowledged")
+}
+
+func TestBuiltinRedisServesTheStandbyOfAForgottenSource(t *testing.T) {
+	t.Parallel()
+	m := adoptInMemory(t)
+	m.does("cluster", "move", "start", "db/0", "--to", "node-2", "--cutover", "manual", "--wait")
+	m.must(errors.Join(m.cluster.Process("node-1").Kill(), m.server.Signal(syscall.SIGKILL), m.server.Wait(m.ctx)))
+	m.does("cluster", "move", "cancel", "db/0")
+	m.nodeIs("node-1", planev1.NodeStatus_NODE_STATUS_DEAD)
+	m.says("may have left newer data on node-2", "cluster", "status")
+	m.forgetAndRestore("node-1", "node-2", m.b, "db/quarantined/*/away")
+}
+
+func TestBuiltinRedisServesTheOldCopyOfAForgottenDestination(t *testing.T) {
+	t.Parallel()
+	m := adoptInMemory(t)
+	reached := m.arm("node-2", faults.MoveFlipped, "block", 0)
+	m.begin("db", 0, "node-2")
+	m.struck(reached)
+	m.must(errors.Join(m.cluster.Process("node-2").Kill(), m.b.Stop()))
+	m.nodeIs("node-2", planev1.NodeStatus_NODE_STATUS_DEAD)
+	m.says("node-1 has an earlier copy of db/0", "cluster", "status")
+	m.wants(3, "too late", "cluster", "move", "cancel", "db/0")
+	m.forgetAndRestore("node-2", "node-1", m.a, "existing.away")
 }

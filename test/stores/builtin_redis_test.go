@@ -158,9 +158,25 @@ func TestBuiltinRedisStartsFromARestoredSnapshot(t *testing.T) {
 	must.OK(t, b.account.MakeDir(b.p.Directory))
 	contains(t, fmt.Sprint(b.driver.Open(b.ctx, b.p, false)), "neither an append-only file nor a snapshot")
 	must.OK(t, os.Rename(a.path("dump.rdb"), b.path("dump.rdb")))
+	contains(t, fmt.Sprint(b.redisDriver().RestoreWarnings(b.p)), "gets port "+Port(db))
 	b.open()
 	equal(t, "key", b.redis("get", "key"), "value")
 	equal(t, "appendonly", b.redis("config", "get", "appendonly"), "[appendonly yes]")
+	equal(t, "warnings with a state file", len(b.redisDriver().RestoreWarnings(b.p)), 0)
+}
+
+// Redis postpones writes to its append-only file only under appendfsync everysec.
+func TestBuiltinRedisStandbyPostponesNoWrite(t *testing.T) {
+	a, b := startRedis(t, "appendonly yes", "appendfsync everysec"), newSide(t, "redis")
+	b.follow(a)
+	equal(t, "policy", b.standbyClient().Text(b.ctx, "config", "get", "appendfsync"), "[appendfsync no]")
+}
+
+func TestBuiltinRedisCopiesFilesToAnOlderDestinationUnlessItSyncsEveryWrite(t *testing.T) {
+	a := startRedis(t, "appendonly yes", "appendfsync everysec")
+	contains(t, a.redisDriver().OlderDestination(a.offer()), "upgrade the destination")
+	a.redis("config", "set", "appendfsync", "always")
+	equal(t, "reason", a.redisDriver().OlderDestination(a.offer()), "")
 }
 
 func TestBuiltinRedisFindsAPortTakenDuringTheCopy(t *testing.T) {

@@ -155,6 +155,20 @@ func (h Host) PortFor(partition string) (int, error) {
 	return first + index, nil
 }
 
+// SparePortFor returns the first port from PortFor on that is free on the node's address.
+func (h Host) SparePortFor(partition string, except ...int) (int, error) {
+	first, err := h.PortFor(partition)
+	if err != nil {
+		return 0, err
+	}
+	for port := first; port <= maxPort; port++ {
+		if !slices.Contains(except, port) && CheckPort(h.Address, port) == nil {
+			return port, nil
+		}
+	}
+	return 0, fmt.Errorf("no port from %d on is free: lower the store's port option", first)
+}
+
 // Addresses returns the node's address, followed by the IP addresses to which it resolves.
 func (h Host) Addresses(ctx context.Context) []string {
 	// If the name does not resolve, bindings to its addresses stay as they are and CheckPort reports them.

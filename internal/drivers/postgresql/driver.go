@@ -154,6 +154,7 @@ func (d *Driver) Open(ctx context.Context, p driver.Partition, fresh bool) error
 	if err := s.awaitConnection(ctx); err != nil {
 		return err
 	}
+	s.KeptAs = ""
 	if s.Phase == proven {
 		return s.promote(ctx)
 	}

@@ -104,15 +104,7 @@ func (s *server) configure(ctx context.Context) ([]string, error) {
 				return nil, err
 			}
 		}
-		s.relocate(ctx)
-		files := s.Files
-		if s.Phase != serving {
-			files = s.standbyConfig()
-		}
-		if err := s.writeConfig(dir, files); err != nil {
-			return nil, err
-		}
-		if err := s.save(); err != nil {
+		if err := s.rewriteConfig(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -132,6 +124,19 @@ func (s *server) configure(ctx context.Context) ([]string, error) {
 		args = append(args, "-c", name+"="+options[name])
 	}
 	return args, nil
+}
+
+// rewriteConfig relocates the state, and saves it with the configuration files for its phase.
+func (s *server) rewriteConfig(ctx context.Context) error {
+	s.relocate(ctx)
+	files := s.Files
+	if s.Phase != serving {
+		files = s.standbyConfig()
+	}
+	if err := s.writeConfig(s.partition.Directory, files); err != nil {
+		return err
+	}
+	return s.save()
 }
 
 // configuredValue returns the value that a server started with args would give a setting.
@@ -173,6 +178,9 @@ func (s *server) start(ctx context.Context) error {
 	}
 	// The backends of a killed postmaster would keep a new one from starting.
 	if err := errors.Join(s.memory.stopped.Wait(ctx), Program.Kill(ctx, dir)); err != nil {
+		return err
+	}
+	if err := s.yieldPort(ctx); err != nil {
 		return err
 	}
 	if s.Phase == serving {

@@ -47,6 +47,8 @@ type state struct {
 	Pending settings `json:"pending,omitempty"`
 	// Protocol is the protocol of the source's driver. It is zero for the first release.
 	Protocol int `json:"protocol,omitempty"`
+	// KeptAs is the partition of a copy that has outlived its move. It lasts until the copy is served.
+	KeptAs string `json:"kept_as,omitempty"`
 	// Timelines are the archive's history files of the timelines that a standby's promotion must skip.
 	Timelines map[string][]byte `json:"timelines,omitempty"`
 }

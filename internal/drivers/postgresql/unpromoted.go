@@ -1,9 +1,13 @@
 package postgresql
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"strconv"
+	"syscall"
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
@@ -17,9 +21,10 @@ func (*Driver) Unpromoted(dir string) bool { return dbhost.Exists(filepath.Join(
 // fence has put it.
 func (d *Driver) KeepStandby(p driver.Partition, files string) error {
 	defer d.lock(p).mu.Unlock()
-	if !d.Unpromoted(files) || !dbhost.Exists(filepath.Join(files, dbhost.StateFile)) {
-		return nil // the copy of a file move, or an interrupted base backup
+	if !dbhost.Exists(filepath.Join(files, dbhost.StateFile)) {
+		return nil // an interrupted base backup
 	}
+	standby := d.Unpromoted(files)
 	dir, err := os.Open(files)
 	if err != nil {
 		return err
@@ -29,9 +34,29 @@ func (d *Driver) KeepStandby(p driver.Partition, files string) error {
 	files = fmt.Sprintf("/proc/self/fd/%d/.", dir.Fd())
 	var s state
 	account, err := dbhost.LoadState(files, &s)
-	if err != nil || s.Phase != syncing {
+	if err == nil {
+		if standby && s.Phase == syncing {
+			s.Phase = proven
+		}
+		s.KeptAs = p.Name
+		err = account.SaveState(files, s)
+	}
+	if !standby {
+		return nil // the directory of an unfinished file move may belong to the agent, and is kept as it is
+	}
+	return err
+}
+
+// yieldPort gives a kept copy another port if it starts as another partition and its own is taken, as by the
+// replacement of its source. The two must run side by side to be merged.
+func (s *server) yieldPort(ctx context.Context) error {
+	if s.KeptAs == "" || s.KeptAs == s.partition.Name || !errors.Is(s.checkPorts(), syscall.EADDRINUSE) {
+		return nil
+	}
+	port, err := s.host.SparePortFor(s.partition.Name)
+	if err != nil {
 		return err
 	}
-	s.Phase = proven
-	return account.SaveState(files, s)
+	s.Settings["port"] = strconv.Itoa(port)
+	return s.rewriteConfig(ctx)
 }

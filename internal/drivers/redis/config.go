@@ -70,6 +70,8 @@ type state struct {
 	Freeze *freeze `json:"freeze,omitempty"`
 	// LostWrites is set if the frozen process exited before its files were complete. It lasts until the next move.
 	LostWrites bool `json:"lost_writes,omitempty"`
+	// KeptAs is the partition of a copy that has outlived its move. It lasts until the copy is served.
+	KeptAs string `json:"kept_as,omitempty"`
 	// ReplicaOf is the host and port of the primary, if the operator has made the server a replica.
 	ReplicaOf string `json:"replica_of,omitempty"`
 	// Users are the lines of ACL LIST.

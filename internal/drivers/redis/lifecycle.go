@@ -56,6 +56,9 @@ func (s *server) start(ctx context.Context, fresh bool) (err error) {
 	if err := Program.Kill(ctx, s.Dir); err != nil {
 		return err
 	}
+	if err := s.yieldPorts(); err != nil {
+		return err
+	}
 	if err := s.checkPorts(); err != nil {
 		return err
 	}
@@ -104,7 +107,7 @@ func (s *server) serve(ctx context.Context) error {
 		return err
 	}
 	tempDump := s.TempDump
-	s.Phase, s.TempDump = serving, false
+	s.Phase, s.TempDump, s.KeptAs = serving, false, ""
 	s.memory.holdUntil, s.memory.savesBefore = time.Time{}, ""
 	if promoting {
 		// A later probe undoes a temporary append-only file. That forks, which would prolong the pause for clients
