@@ -12,15 +12,15 @@ const MinRate = 8 << 20
 const (
 	// A latency is slow if it exceeds the baseline by the factor tolerance. On a fast disk, most of a request's time is
 	// spent elsewhere, so up to fastTolerance is allowed as long as that adds no more than slack.
-	tolerance     = 1.25
+	tolerance     = 1.5
 	fastTolerance = 3
 	slack         = 4 * time.Millisecond
 	// The baseline is this quantile of the undisturbed latencies.
 	baselineQuantile = 0.95
 	// slowShare is the share of slow latencies at which the rate stays constant.
-	slowShare = 0.12
+	slowShare = 0.09
 	// growth multiplies the rate after a window without slow latencies. No window lowers it by more than half.
-	growth = 1.15
+	growth = 1.08
 	// headroom limits the rate to a multiple of the throughput. Without it, the rate would grow without bound while the
 	// network is the bottleneck, and lowering it would have no effect.
 	headroom = 2

@@ -83,7 +83,7 @@ func TestSlowRequestsLowerTheRateAndFastOnesRaiseIt(t *testing.T) {
 			return limit
 		}
 		serve(time.Millisecond)
-		if rate := rateAfter(time.Millisecond); rate < 2*Clients.Initial {
+		if rate := rateAfter(time.Millisecond); rate < 1.5*Clients.Initial {
 			t.Errorf("fast requests: %.0f MiB/s", rate/mib)
 		}
 		if rate := rateAfter(40 * time.Millisecond); rate > negligibleRate {
