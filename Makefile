@@ -272,6 +272,12 @@ generate-typescript: ## regenerate the TypeScript messages from proto/
 bench: bench-build ## run the benchmarks; BENCH="-only copy,freeze" selects some, BENCH=-list lists them
 	@$(BIN)/bench -release $(BIN)/naradctl-plane $(BENCH)
 
+.PHONY: bench-quick
+bench-quick: bench-build ## measure the headline rows in under 10 minutes
+	@$(BIN)/bench -release $(BIN)/naradctl-plane -previous= -only rsync,tree,client,produce
+	@$(BIN)/bench -release $(BIN)/naradctl-plane -only freeze,redis,postgresql -size 1 -moves 10 \
+	  -redis-keys 100000 -pg-scales 5 -db-moves 2
+
 .PHONY: bench-json
 bench-json: bench-build ## the same with JSON output
 	@$(BIN)/bench -json -release $(BIN)/naradctl-plane $(BENCH)

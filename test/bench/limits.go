@@ -14,27 +14,16 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
-	"github.com/naradctl/naradctl-plane/internal/backoff"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
-const (
-	bareBuffer = 1 << 20
-	// pacedStep is the read and writeback size of a throttled bare copy.
-	pacedStep = 256 << 10
-)
+const bareBuffer = 1 << 20
 
 // bare copies files as fast as this machine can: each stream reads its files, sends them over one loopback TCP
 // connection, and its other end writes and syncs them. It returns bytes per second, and removes what it wrote.
 func bare(ctx context.Context, dir string, streams [][]string) float64 {
-	return paced(ctx, dir, streams, 0)
-}
-
-// paced is bare with a limit per stream, in bytes per second; zero means none. With a limit, writeback is spread over
-// the copy instead of left to the final sync.
-func paced(ctx context.Context, dir string, streams [][]string, rate uint64) float64 {
 	dir = must.Get(os.MkdirTemp(dir, "bare-"))
 	defer os.RemoveAll(dir)
 	var total int64
@@ -50,8 +39,8 @@ func paced(ctx context.Context, dir string, streams [][]string, rate uint64) flo
 		}
 		total += size
 		l := must.Get(net.Listen("tcp", "127.0.0.1:0"))
-		g.Go(func() error { return bareSend(ctx, l.Addr().String(), files, sizes, rate) })
-		g.Go(func() error { return bareReceive(l, filepath.Join(dir, fmt.Sprint(i)), size, rate > 0) })
+		g.Go(func() error { return bareSend(ctx, l.Addr().String(), files, sizes) })
+		g.Go(func() error { return bareReceive(l, filepath.Join(dir, fmt.Sprint(i)), size) })
 	}
 	if err := g.Wait(); err != nil {
 		must.Do(fmt.Errorf("bare copy: %w", err))
@@ -59,7 +48,7 @@ func paced(ctx context.Context, dir string, streams [][]string, rate uint64) flo
 	return float64(total) / time.Since(began).Seconds()
 }
 
-func bareSend(ctx context.Context, address string, files []string, sizes []int64, rate uint64) error {
+func bareSend(ctx context.Context, address string, files []string, sizes []int64) error {
 	var d net.Dialer
 	c, err := d.DialContext(ctx, "tcp", address)
 	if err != nil {
@@ -68,9 +57,6 @@ func bareSend(ctx context.Context, address string, files []string, sizes []int64
 	defer c.Close()
 	// Without the wrapper the standard library would send the file inside the kernel, which is slower on loopback.
 	to, buf := io.Writer(struct{ io.Writer }{c}), make([]byte, bareBuffer)
-	if rate > 0 {
-		to, buf = &pacer{ctx: ctx, to: c, rate: rate, began: time.Now()}, buf[:pacedStep]
-	}
 	for i, name := range files {
 		f, err := os.Open(name)
 		if err != nil {
@@ -84,40 +70,7 @@ func bareSend(ctx context.Context, address string, files []string, sizes []int64
 	return nil
 }
 
-// pacer writes no faster than a rate in bytes per second.
-type pacer struct {
-	ctx   context.Context
-	to    io.Writer
-	rate  uint64
-	began time.Time
-	sent  int
-}
-
-func (p *pacer) Write(b []byte) (int, error) {
-	p.sent += len(b)
-	backoff.Sleep(p.ctx, time.Duration(float64(p.sent)/float64(p.rate)*float64(time.Second))-time.Since(p.began))
-	return p.to.Write(b)
-}
-
-// writebackFile starts the writeback of each write, and waits for that of earlier ones.
-type writebackFile struct {
-	*os.File
-	at int64
-}
-
-func (e *writebackFile) Write(b []byte) (int, error) {
-	n, err := e.File.Write(b)
-	if err == nil {
-		err = unix.SyncFileRange(int(e.Fd()), e.at, int64(n), unix.SYNC_FILE_RANGE_WRITE)
-	}
-	if err == nil && e.at > 0 {
-		err = unix.SyncFileRange(int(e.Fd()), 0, e.at, unix.SYNC_FILE_RANGE_WAIT_BEFORE)
-	}
-	e.at += int64(n)
-	return n, err
-}
-
-func bareReceive(l net.Listener, name string, size int64, even bool) error {
+func bareReceive(l net.Listener, name string, size int64) error {
 	defer l.Close()
 	c, err := l.Accept()
 	if err != nil {
@@ -129,9 +82,6 @@ func bareReceive(l net.Listener, name string, size int64, even bool) error {
 		return err
 	}
 	to, buf := io.Writer(struct{ io.Writer }{f}), make([]byte, bareBuffer)
-	if even {
-		to, buf = struct{ io.Writer }{&writebackFile{File: f}}, buf[:pacedStep]
-	}
 	n, err := io.CopyBuffer(to, struct{ io.Reader }{c}, buf)
 	if err == nil && n != size {
 		err = fmt.Errorf("%d of %d bytes arrived", n, size)
