@@ -79,6 +79,9 @@ func (l *Log) freeze(ctx context.Context, token store.FreezeToken) error {
 	// freeze, and syncs before it releases the write lock, so the final manifest includes it.
 	select {
 	case l.write <- struct{}{}:
+		if token.Handoff != cluster.FenceHandoff {
+			l.cutFailedAppend()
+		}
 		<-l.write
 		return nil
 	case <-ctx.Done():

@@ -76,8 +76,17 @@ func (l *Log) roll() error {
 	return l.save(seq)
 }
 
-// cutTail removes the unacknowledged records beyond the HWM. The caller holds the write lock for an append that was
-// accepted before any freeze, so no final manifest exists yet.
+// cutFailedAppend removes the bytes of a failed append, which no manifest lists. On a full disk the state file cannot
+// mark them, so an audit after a restart would take them for records that the new owner lacks. The caller holds the
+// write lock.
+func (l *Log) cutFailedAppend() {
+	if l.active.tailLeft && l.view.leo == l.view.hwm {
+		_ = l.cutTail() // at worst, the audit fails and the copy is kept
+	}
+}
+
+// cutTail removes the unacknowledged records beyond the HWM. The caller holds the write lock. If there are such
+// records, no final manifest may exist yet.
 func (l *Log) cutTail() error {
 	if err := l.active.close(); err != nil {
 		return fmt.Errorf("cut hidden tail: %w", err)
