@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"slices"
+	"strings"
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -120,8 +121,12 @@ func (f *faultyFS) room() error {
 	return nil
 }
 
-// Create implements vfs.FS.
+// Create implements vfs.FS. A vfs.FS cannot truncate, so package destroy writes a shorter copy of a segment instead.
+// That succeeds on a full disk, because a real truncation needs no space.
 func (f *faultyFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	if f.full && strings.HasSuffix(name, ".log.tmp") {
+		return f.FS.Create(name, c)
+	}
 	if err := f.room(); err != nil {
 		return nil, err
 	}
