@@ -22,8 +22,11 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 )
 
-// timeoutHeader bounds a call, in seconds.
-const timeoutHeader = "X-Server-Timeout"
+// timeoutHeader bounds a call, in seconds. Without it, connectTimeoutHeader does, in milliseconds.
+const (
+	timeoutHeader        = "X-Server-Timeout"
+	connectTimeoutHeader = "Connect-Timeout-Ms"
+)
 
 // call is one REST request. To the RPC's handler it is a connect.ServerStream.
 type call struct {
@@ -45,14 +48,13 @@ func (c *call) serve() {
 		return
 	}
 	ctx := c.r.Context()
-	if text := c.r.Header.Get(timeoutHeader); text != "" {
-		seconds, err := strconv.ParseFloat(text, 64)
-		if err != nil || math.IsNaN(seconds) || seconds < 0 {
-			WriteError(c.w, c.r, cluster.Invalid("request", "%s must be 0 or more seconds, is %q", timeoutHeader, text))
-			return
-		}
+	switch timeout, given, err := timeoutOf(c.r.Header); {
+	case err != nil:
+		WriteError(c.w, c.r, err)
+		return
+	case given:
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, time.Duration(min(seconds, math.MaxInt32)*float64(time.Second)))
+		ctx, cancel = context.WithTimeout(ctx, timeout)
 		defer cancel()
 	}
 	info := &connect.CallInfo{PeerAddr: c.r.RemoteAddr, Protocol: "rest", Codec: "json"}
@@ -69,10 +71,28 @@ func (c *call) serve() {
 	}
 }
 
+// timeoutOf returns the timeout that a request asks for, if any.
+func timeoutOf(h http.Header) (timeout time.Duration, given bool, _ error) {
+	name, unit, units := timeoutHeader, time.Second, "seconds"
+	if h.Get(name) == "" {
+		name, unit, units = connectTimeoutHeader, time.Millisecond, "milliseconds"
+	}
+	text := h.Get(name)
+	if text == "" {
+		return 0, false, nil
+	}
+	n, err := strconv.ParseFloat(text, 64)
+	if err != nil || math.IsNaN(n) || n < 0 {
+		return 0, false, cluster.Invalid("request", "%s must be 0 or more %s, is %q", name, units, text)
+	}
+	return time.Duration(min(n, math.MaxInt32) * float64(unit)), true, nil
+}
+
 // checkFormat refuses a content type other than JSON, and a compression other than gzip.
 func checkFormat(h http.Header) *cluster.Error {
-	switch kind := strings.Join(h.Values("Content-Type"), ", "); kind {
-	case "", "application/json", "application/json; charset=utf-8":
+	kind := strings.Join(h.Values("Content-Type"), ", ")
+	switch strings.ToLower(strings.ReplaceAll(kind, " ", "")) {
+	case "", "application/json", "application/json;charset=utf-8":
 	default:
 		return cluster.Invalid("Content-Type", "must be application/json, is %q", kind)
 	}

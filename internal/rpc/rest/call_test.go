@@ -73,3 +73,44 @@ func TestInterceptorsApplyToREST(t *testing.T) {
 		t.Errorf("%d: %s", w.Code, w.Body)
 	}
 }
+
+func TestTimeoutHeaders(t *testing.T) {
+	for want, h := range map[time.Duration]http.Header{
+		0:                      {},
+		300 * time.Millisecond: {connectTimeoutHeader: {"300"}},
+		2 * time.Second:        {connectTimeoutHeader: {"300"}, timeoutHeader: {"2"}},
+	} {
+		if got, given, err := timeoutOf(h); got != want || given != (want > 0) || err != nil {
+			t.Errorf("%v: %s, %t, %v, want %s", h, got, given, err, want)
+		}
+	}
+}
+
+func TestCharsetSpellings(t *testing.T) {
+	for kind, want := range map[string]bool{
+		"application/json;charset=UTF-8": true, "Application/JSON; charset=utf-8": true,
+		"application/json; charset=utf-16": false, "text/plain;charset=UTF-8": false,
+	} {
+		if e := checkFormat(http.Header{"Content-Type": {kind}}); (e == nil) != want {
+			t.Errorf("%s: %v", kind, e)
+		}
+	}
+}
+
+func TestOnlyAPartitionNameIsSplitAtAnEscapedSlash(t *testing.T) {
+	for path, want := range map[string]string{
+		"/v1/cluster/plan/a.b%2F0":          "/v1/cluster/plan/a.b/0",
+		"/v1/cluster/moves/a%2f12/retry":    "/v1/cluster/moves/a/12/retry",
+		"/v1/cluster/partitions/a%2F0/pin":  "/v1/cluster/partitions/a/0/pin",
+		"/v1/cluster/moves/a%2F0%2Fretry":   "/v1/cluster/moves/a%2F0%2Fretry",
+		"/v1/topics/orders%2Fgroups%2Fmain": "/v1/topics/orders%2Fgroups%2Fmain",
+	} {
+		var got string
+		h := SplitPartitionNames(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			got = r.URL.EscapedPath()
+		}))
+		if h.ServeHTTP(nil, httptest.NewRequest(http.MethodGet, path, nil)); got != want {
+			t.Errorf("%s is routed as %s, want %s", path, got, want)
+		}
+	}
+}

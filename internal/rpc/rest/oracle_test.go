@@ -205,6 +205,7 @@ func TestBodiesMatchVanguard(t *testing.T) {
 		{timeoutHeader: {"600.5"}},
 		{timeoutHeader: {"10s"}},
 		{timeoutHeader: {"-1"}},
+		{connectTimeoutHeader: {"600000"}},
 	}
 	for _, m := range o.methods {
 		method, path := target(m, "7")

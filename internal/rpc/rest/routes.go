@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -50,6 +51,21 @@ func pattern(r *annotations.HttpRule) string {
 		return "DELETE " + p.Delete
 	}
 	return ""
+}
+
+// escapedPartition matches a path whose {topic}/{index} is written as one segment, such as orders%2F3.
+var escapedPartition = regexp.MustCompile(`^(/v1/cluster/(?:moves|partitions|plan)/[\w.-]+)%2[Ff](\d+(?:/.*)?)$`)
+
+// SplitPartitionNames lets a client escape a partition's name as a whole. No other escaped slash separates segments.
+// It must run before access control and forwarding, so that they match the same route as the router.
+func SplitPartitionNames(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if parts := escapedPartition.FindStringSubmatch(r.URL.RawPath); parts != nil {
+			r = r.Clone(r.Context())
+			r.URL.RawPath = parts[1] + "/" + parts[2]
+		}
+		next.ServeHTTP(w, r)
+	})
 }
 
 // router serves the REST routes.
