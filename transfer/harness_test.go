@@ -19,6 +19,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/pacing"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	"github.com/naradctl/naradctl-plane/nodeagent/directory"
 	"github.com/naradctl/naradctl-plane/nodeagent/partitionlog"
@@ -49,8 +50,9 @@ type node struct {
 	unauthorized atomic.Bool
 	// freeDisk must be set before start. If it is nil, free space is not checked.
 	freeDisk func() (cluster.Bytes, error)
-	// settings and wrap are set before start.
+	// settings, pacer and wrap are set before start.
 	settings cluster.Settings
+	pacer    *pacing.Pacer
 	wrap     func(http.Handler) http.Handler
 	// observeSource is called before and after every effect of the source's side.
 	observeSource func(effect string, after bool) error
@@ -187,7 +189,7 @@ func (n *node) boot() {
 	n.client = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 16, DisableCompression: true}}
 	self := transfer.Node{
 		ID: n.id, Store: n.moved(), Control: nodePlane{n.p, n.id}, Journal: n.journal, HTTP: n.client,
-		CallTimeout: 2 * time.Second,
+		CallTimeout: 2 * time.Second, Pacer: n.pacer,
 	}
 	n.source, err = transfer.NewSource(transfer.SourceConfig{
 		Node: self, Session: n.session,

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -36,6 +37,8 @@ type Mover struct {
 		next map[cluster.PartitionID]cluster.Assignment
 		// held holds the moves to this node that wait for an operator's cutover.
 		held map[cluster.PartitionID]cluster.MoveID
+		// relieving holds the moves to this node that free space on a full disk.
+		relieving map[cluster.PartitionID]cluster.MoveID
 		// journaled holds the moves that were loaded from the journal and have not been resumed yet, oldest first.
 		journaled map[cluster.PartitionID][]move.State
 		nodes     map[cluster.NodeID]cluster.Node
@@ -94,6 +97,7 @@ func NewMover(cfg MoverConfig) (*Mover, error) {
 	m.mu.runs = map[cluster.PartitionID]*run{}
 	m.mu.next = map[cluster.PartitionID]cluster.Assignment{}
 	m.mu.held = map[cluster.PartitionID]cluster.MoveID{}
+	m.mu.relieving = map[cluster.PartitionID]cluster.MoveID{}
 	m.mu.journaled = map[cluster.PartitionID][]move.State{}
 	m.mu.nodes = map[cluster.NodeID]cluster.Node{}
 	records, err := cfg.Journal.Load(movePrefix)
@@ -203,6 +207,10 @@ func (m *Mover) Observe(a cluster.Assignment) {
 	if mine && a.CutoverHeld {
 		m.mu.held[a.Partition] = a.MoveID
 	}
+	delete(m.mu.relieving, a.Partition)
+	if mine && strings.HasPrefix(a.Reason, cluster.ReliefPrefix) {
+		m.mu.relieving[a.Partition] = a.MoveID
+	}
 	switch {
 	case r != nil && r.move == a.MoveID:
 		m.mu.Unlock()
@@ -232,6 +240,7 @@ func (m *Mover) ObserveRemoved(p cluster.PartitionID) {
 	m.mu.Lock()
 	delete(m.mu.next, p)
 	delete(m.mu.held, p)
+	delete(m.mu.relieving, p)
 	m.mu.Unlock()
 	m.sendEvent(p, move.Hinted{})
 }

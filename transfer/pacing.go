@@ -22,6 +22,14 @@ func (r *run) updatePacing() {
 
 func (r *run) pacingLifted() bool { return r.snapshot.Load().Unpaced || r.liftedInPass.Load() }
 
+// relieves reports whether a move frees space on a full disk. It is not paced, because that disk may fill up faster
+// than the minimum rate empties it, and its node would then refuse writes.
+func (m *Mover) relieves(p cluster.PartitionID, id cluster.MoveID) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.mu.relieving[p] == id
+}
+
 // liftPacing lifts pacing before the current pass ends.
 func (r *run) liftPacing() {
 	r.liftedInPass.Store(r.m.cfg.Pacer != nil)

@@ -199,6 +199,9 @@ func (r *run) input(ctx context.Context, e move.Event) {
 	})
 	now := r.st
 	r.snapshot.Store(&now)
+	if r.m.relieves(r.p, r.move) {
+		r.liftPacing()
+	}
 	r.updatePacing()
 	if before.Phase != r.st.Phase || before.LastError != r.st.LastError || before.Ready != r.st.Ready {
 		r.logStep(ctx, before, e)

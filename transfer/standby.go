@@ -225,8 +225,9 @@ func (s *standby) await(ctx context.Context, position uint64) error {
 			}
 			checkedAt = clock.Now()
 			written := s.source.Position - min(position, s.source.Position)
-			if move.Outrun(written, s.tunnel.received.Load()-receivedBefore) {
-				s.r.liftPacing() // the next check tells the source
+			if s.r.pacing.Paced() && move.Outrun(written, s.tunnel.received.Load()-receivedBefore) {
+				s.r.liftPacing()
+				checkedAt -= sourcePoll // the next check tells the source, whose backlog is filling up
 			}
 		}
 		if err := sleep(ctx, clock, wait); err != nil {

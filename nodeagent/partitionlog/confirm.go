@@ -47,12 +47,23 @@ func (l *Log) confirmSegment(ctx context.Context, g *segment, reliedOn bool) (re
 	if err != nil || damaged || rightSize && (!reliedOn || now.equal(verified)) {
 		return 0, err
 	}
-	found, err := l.inspect(ctx, g, l.store.opts.Pacer.Wait)
+	found, err := l.inspect(ctx, g, l.store.paceFirst(verifyStep))
 	if err != nil {
 		return 0, err
 	}
 	l.markVerified(g, now)
 	return found.size, nil
+}
+
+// paceFirst returns a function that paces only the first limit bytes. A confirmation has a fixed timeout and cannot
+// resume within a segment, so pacing all of a large one would make it fail every time.
+func (s *Store) paceFirst(limit int) func(context.Context, int) error {
+	return func(ctx context.Context, n int) error {
+		if limit -= n; limit < 0 {
+			return ctx.Err()
+		}
+		return s.opts.Pacer.Wait(ctx, n)
+	}
 }
 
 // markVerified records the metadata that a segment had before it was read in full.

@@ -84,6 +84,21 @@ func TestReadingBackIsPaced(t *testing.T) {
 	}
 }
 
+// The delay of a confirmation does not grow with the size of a segment.
+func TestPacingOfALargeSegmentIsBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &Store{opts: Options{Pacer: pacing.New()}}
+		s.opts.Pacer.NewSignal(pacing.Clients).Begin()
+		pace, began := s.paceFirst(verifyStep), time.Now()
+		for range 4 << 10 {
+			must.OK(t, pace(t.Context(), 1<<20))
+		}
+		if took, want := time.Since(began), verifyStep/pacing.MinRate*time.Second; (took - want).Abs() > want/10 {
+			t.Errorf("4 GiB were delayed by %s, want %s", took, want)
+		}
+	})
+}
+
 // Finalize runs during the freeze, so it must not yield to clients.
 func TestFinalizeHurries(t *testing.T) {
 	s := openDisk(t, t.TempDir(), nil)

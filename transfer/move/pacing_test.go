@@ -77,6 +77,20 @@ func TestAFailedStandbyIsNotPacedAgain(t *testing.T) {
 	}
 }
 
+// The next attempt reuses the freeze, so clients wait for its passes.
+func TestARestartDuringTheFreezeDoesNotPaceAgain(t *testing.T) {
+	for phase, handoff := range map[Phase]cluster.Handoff{Copying: 0, CopyingTail: 1} {
+		s := New(cluster.PartitionID{}, 1, "a")
+		s.Phase, s.Handoff = phase, handoff
+		for _, e := range []Event{Started{}, Begun{Measured: Measured{Missing: 1 << 30}}} {
+			s, _ = Step(s, Input{Settings: cluster.DefaultSettings(), Pacing: true, Event: e})
+		}
+		if s.Phase != Copying || s.Unpaced != (handoff != 0) {
+			t.Errorf("after a restart while %s: phase %s, unpaced: %t", phase, s.Phase, s.Unpaced)
+		}
+	}
+}
+
 func TestOutrun(t *testing.T) {
 	for _, c := range []struct {
 		written, received uint64

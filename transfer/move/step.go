@@ -108,6 +108,7 @@ func (c *stepper) started(e Started) {
 	s := &c.s
 	s.InFlight, s.StartedAt, s.Placed = false, c.in.Now, e.Installed || e.Confirmed
 	s.Confirmed = e.Confirmed
+	s.Unpaced = c.in.Pacing && s.Handoff != 0 // the source may still be frozen
 	flipped := s.Phase == Confirming || s.Phase == Opening || s.Phase == Reporting
 	switch {
 	case flipped && s.Placed:
