@@ -12,15 +12,10 @@ import (
 // Each node paces a move by its own clients' latency. The destination decides when pacing is lifted (move.State), and
 // every request tells the source whether it may still delay.
 
-// updatePacing applies the current state to the copy. Once lifted, pacing stays lifted.
-func (r *run) updatePacing() {
-	r.pacing.Set(r.m.cfg.Pacer, !r.pacingLifted())
-	if r.pacingLifted() { // another goroutine may have lifted it meanwhile
-		r.pacing.Set(r.m.cfg.Pacer, false)
-	}
-}
+// liftPacing lets the rest of the move run at full speed.
+func (r *run) liftPacing() { r.pacing.Set(r.m.cfg.Pacer, false) }
 
-func (r *run) pacingLifted() bool { return r.snapshot.Load().Unpaced || r.liftedInPass.Load() }
+func (r *run) pacingLifted() bool { return r.m.cfg.Pacer != nil && !r.pacing.Paced() }
 
 // relieves reports whether a move frees space on a full disk. It is not paced, because that disk may fill up faster
 // than the minimum rate empties it, and its node would then refuse writes.
@@ -28,12 +23,6 @@ func (m *Mover) relieves(p cluster.PartitionID, id cluster.MoveID) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.mu.relieving[p] == id
-}
-
-// liftPacing lifts pacing before the current pass ends.
-func (r *run) liftPacing() {
-	r.liftedInPass.Store(r.m.cfg.Pacer != nil)
-	r.updatePacing()
 }
 
 // admitBytes waits until n bytes may be copied outside a freeze. n must not exceed bufferSize.

@@ -61,9 +61,8 @@ type run struct {
 	pause atomic.Int64
 	// plan is the result of the latest preflight.
 	plan atomic.Pointer[movePlan]
-	// pacing delays the copy. liftedInPass is set by liftPacing.
-	pacing       pacing.Job
-	liftedInPass atomic.Bool
+	// pacing delays the copy until it is lifted.
+	pacing pacing.Job
 
 	// snapshot publishes a copy of st, which only loop may access, to other goroutines.
 	snapshot atomic.Pointer[move.State]
@@ -99,6 +98,7 @@ func newRun(m *Mover, st move.State) *run {
 		inbox: newInbox(m.cfg.Runtime), wakeAt: never, log: m.cfg.logOf(st.Partition, st.MoveID),
 	}
 	r.snapshot.Store(&st)
+	r.pacing.Set(m.cfg.Pacer, true)
 	r.forgetStaged()
 	return r
 }
@@ -199,10 +199,9 @@ func (r *run) input(ctx context.Context, e move.Event) {
 	})
 	now := r.st
 	r.snapshot.Store(&now)
-	if r.m.relieves(r.p, r.move) {
+	if now.Unpaced || r.m.relieves(r.p, r.move) {
 		r.liftPacing()
 	}
-	r.updatePacing()
 	if before.Phase != r.st.Phase || before.LastError != r.st.LastError || before.Ready != r.st.Ready {
 		r.logStep(ctx, before, e)
 	}
