@@ -125,6 +125,7 @@ func (c control) ReadMove(ctx context.Context, p cluster.PartitionID, m cluster.
 		if err != nil {
 			return transfer.MoveView{}, err
 		}
+		v.OwnerDamaged = v.Outcome != nil && c.n.w.damageBlocksMove(p)
 		if v.Assignment != nil {
 			read.Done(valueOf(*v.Assignment), c.n.w.now)
 		}

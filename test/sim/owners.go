@@ -5,12 +5,22 @@ import (
 	"slices"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/transfer"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// Simulated heartbeats carry no health report, so the controllers never learn of an owner's lost or damaged files, and
+// Simulated heartbeats carry no health report, so the controllers do not learn of an owner's lost or damaged files, and
 // learn of its death late. Only the owner's confirmation keeps the source's copy then.
+
+// damageBlocksMove stands in for the health report in one case: the owner has found damage while its partition is
+// moving. A move back to the old copy's node postpones the reclaim, so no confirmation would start the repair.
+func (w *World) damageBlocksMove(p cluster.PartitionID) bool {
+	a := w.truth.view.Assignments[p]
+	owner := w.node(a.Owner)
+	return a.Moving() && owner != nil && owner.up() && slices.ContainsFunc(owner.store.Problems(),
+		func(found health.Problem) bool { return found.Partition == p && found.Cause == health.Damaged })
+}
 
 // ownerFailure identifies the current failure of a partition's owner. It is empty if the owner runs and has its files.
 func (w *World) ownerFailure(p cluster.PartitionID) string {
