@@ -62,7 +62,7 @@ func newHTTPServer(handler http.Handler, creds *mtls.Credentials, log *zap.Logge
 	p.SetHTTP2(creds != nil)
 	p.SetUnencryptedHTTP2(creds == nil || creds.Files().Optional)
 	s := &http.Server{
-		Handler:           withIssuer(creds, jsonByDefault(rest.SplitPartitionNames(handler))),
+		Handler:           withIssuer(creds, jsonByDefault(rest.NormalizePaths(handler))),
 		Protocols:         p,
 		HTTP2:             &http.HTTP2Config{MaxConcurrentStreams: maxStreams},
 		ConnContext:       countCalls,

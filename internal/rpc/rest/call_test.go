@@ -97,8 +97,10 @@ func TestCharsetSpellings(t *testing.T) {
 	}
 }
 
-func TestOnlyAPartitionNameIsSplitAtAnEscapedSlash(t *testing.T) {
+func TestOnlyPartitionsAndAdmissionsHaveASecondSpelling(t *testing.T) {
 	for path, want := range map[string]string{
+		"/v1/cluster/access/node%253An1":    "/v1/cluster/access/node:n1",
+		"/v1/cluster/access/a%253Ab":        "/v1/cluster/access/a%253Ab",
 		"/v1/cluster/plan/a.b%2F0":          "/v1/cluster/plan/a.b/0",
 		"/v1/cluster/moves/a%2f12/retry":    "/v1/cluster/moves/a/12/retry",
 		"/v1/cluster/partitions/a%2F0/pin":  "/v1/cluster/partitions/a/0/pin",
@@ -106,7 +108,7 @@ func TestOnlyAPartitionNameIsSplitAtAnEscapedSlash(t *testing.T) {
 		"/v1/topics/orders%2Fgroups%2Fmain": "/v1/topics/orders%2Fgroups%2Fmain",
 	} {
 		var got string
-		h := SplitPartitionNames(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		h := NormalizePaths(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 			got = r.URL.EscapedPath()
 		}))
 		if h.ServeHTTP(nil, httptest.NewRequest(http.MethodGet, path, nil)); got != want {
