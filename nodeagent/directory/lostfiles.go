@@ -37,11 +37,22 @@ func (s *Store) findLostFiles(sl *slot) error {
 	}
 	// A service may empty its directory, and may use unlinked files, so either alone proves nothing. Once the loss is
 	// known, it lasts until there are files again and the service no longer uses the deleted ones.
+	// The agent cannot start a service on an empty directory, so it is also a loss if a move had found files there.
 	empty, _ := holdsNoData(dir)
-	known := sl.lostFiles != nil
+	known := sl.lostFiles != nil || empty && s.opts.Starts && sl.listing.heldData
 	usesDeleted := func(p openfiles.Process) bool { return p.UsesDeletedFiles(dir) }
 	if known && empty || (known || empty) && slices.ContainsFunc(sl.service.servers, usesDeleted) {
 		return fmt.Errorf("the files in %s were deleted", dir)
+	}
+	return nil
+}
+
+// checkFilesMovable blocks a file move of a copy whose files are gone. Invariant I9: a manifest would make the
+// destination delete its copy too, and a freeze would stop a service that may have the only data in memory. The caller
+// holds sl.structure.
+func (s *Store) checkFilesMovable(sl *slot) error {
+	if s.checkFiles(sl); sl.lostFiles != nil {
+		return blocked("%s, so the destination keeps what it has copied", validText(sl.lostFiles))
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package directory
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/url"
@@ -84,7 +85,11 @@ func (s *Store) manifest(p cluster.PartitionID, known []store.File, incremental 
 		have[f.Name] = f
 	}
 	l := listing{dir: s.files(sl, *r).current(), use: use, frozen: frozen, tree: sl.listing.tree}
-	if err = l.scan(sl.listing.nodes); err == nil {
+	empty, err := holdsNoData(l.dir)
+	l.heldData = err == nil && !empty && !frozen
+	// The files are checked after the scan, so that a deletion cannot complete between the two.
+	err = l.scan(sl.listing.nodes)
+	if err = cmp.Or(s.checkFilesMovable(sl), err); err == nil {
 		m, err = l.manifest(*r, have, incremental)
 	}
 	if err != nil {

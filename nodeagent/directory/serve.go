@@ -292,6 +292,11 @@ func (s *Store) freezeLocked(ctx context.Context, sl *slot, r record, token stor
 		if err := r.checkFenceable(); err != nil {
 			return err
 		}
+		if r.Replicating != token.MoveID { // a standby gets the data from the service, not from its files
+			if err := s.checkFilesMovable(sl); err != nil {
+				return err
+			}
+		}
 		var done context.CancelFunc
 		ctx, done = sl.calls.during(ctx, token.MoveID)
 		defer done()

@@ -20,6 +20,7 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/eventually"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/test/rig/need"
+	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
 // watched is a store that serves a real Redis. It has no background monitoring; the test calls Look.
@@ -294,6 +295,34 @@ func TestI9DeletedFilesAreReportedAndNotStartedOn(t *testing.T) {
 				t.Fatal("the service was started without its files")
 			}
 			replaceable("")
+		})
+	}
+}
+
+// A manifest of the emptied directory would make the destination delete the last copy on disk, and the freeze would end
+// the one in memory.
+func TestI9AFileMoveDoesNotSpreadTheLossOfFiles(t *testing.T) {
+	for name, moving := range map[string]bool{"the service has deleted files open": false, "a move saw files": true} {
+		t.Run(name, func(t *testing.T) {
+			l := redis(t)
+			dir := filepath.Join(l.activeDir(part), dataName)
+			if moving { // without a Look, the service's processes are unknown
+				_, err := l.IncrementalManifest(part, nil)
+				must.OK(t, err)
+			} else {
+				l.expectEnded(false)
+			}
+			must.OK(t, errors.Join(os.RemoveAll(dir), os.Mkdir(dir, 0o700)))
+			_, listed := l.IncrementalManifest(part, nil)
+			frozen := l.Freeze(t.Context(), part, store.FreezeToken{MoveID: 9, Handoff: 1})
+			for _, err := range []error{listed, frozen} {
+				if cluster.ReasonOf(err) != cluster.ReasonBlocked || !strings.Contains(err.Error(), "were deleted") {
+					t.Errorf("the move is not blocked: %v", err)
+				}
+			}
+			if l.slot(part).serving() == nil {
+				t.Error("the service was stopped")
+			}
 		})
 	}
 }
