@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -226,6 +227,9 @@ func (a *app) confirmDeletion(cmd *cobra.Command, topic string) error {
 	if m.GetTopic().GetAdopted() != nil {
 		question = fmt.Sprintf(
 			"Stop the service of %s and quarantine its files (store release %[1]s leaves it running)?", topic)
+	}
+	if m.GetTopic().GetStore() != "" && slices.ContainsFunc(m.GetAssignments(), (*planev1.Assignment).GetUnconfirmed) {
+		question = "A service that was released before the restore keeps running. Otherwise: " + question
 	}
 	return confirm(cmd.InOrStdin(), a.stderr, question)
 }
