@@ -294,7 +294,8 @@ func (st *state) supersede(c *storagev1.ClaimRecord, a cluster.Assignment, kind 
 	}
 	st.putOutcome(cluster.Outcome{
 		Partition: a.Partition, MoveID: move, Kind: kind, Source: cluster.NodeID(c.GetNodeId()),
-		Destination: cluster.NodeID(m.GetDestination()), Epoch: a.OwnerEpoch, Opened: false,
+		Destination: cluster.NodeID(m.GetDestination()), Epoch: a.OwnerEpoch,
+		Opened: st.level >= 4 && a.Opened, // an owner that has opened the partition does not report that again
 	})
 }
 

@@ -141,7 +141,8 @@ func TestPartitionWithOnlyAQuarantinedCopyCanBeSettled(t *testing.T) {
 	if _, a := r.partition("t/0"); a.Unconfirmed || a.Fresh != 0 || !a.Opened {
 		t.Errorf("got %+v, want an owner that reports the missing copy", a)
 	}
-	if o := r.outcome(topic, 0, 700); o.Kind != cluster.OutcomeForced || o.Opened {
-		t.Errorf("the old copy's move ended as %+v, want a salvage after the repair", o)
+	// A repair sends no report of an opening. The owner's refusal to confirm keeps the old copy until then.
+	if o := r.outcome(topic, 0, 700); o.Kind != cluster.OutcomeForced || !o.Opened {
+		t.Errorf("the old copy's move ended as %+v, want a salvage that awaits no report", o)
 	}
 }

@@ -235,4 +235,6 @@ func TestRestoreDoesNotDuplicateOldCopies(t *testing.T) {
 	e.hasNumbered("orders", 31)
 	e.numbered("orders", sources[1], 31, 32)
 	e.hasNumbered("orders", 32)
+	e.says("no quarantined copies", "cluster", "partition", "copies")
+	e.awaitOK()
 }
