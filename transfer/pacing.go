@@ -15,8 +15,6 @@ import (
 // liftPacing lets the rest of the move run at full speed.
 func (r *run) liftPacing() { r.pacing.Set(r.m.cfg.Pacer, false) }
 
-func (r *run) pacingLifted() bool { return r.m.cfg.Pacer != nil && !r.pacing.Paced() }
-
 // relieves reports whether a move frees space on a full disk. It is not paced, because that disk may fill up faster
 // than the minimum rate empties it, and its node would then refuse writes.
 func (m *Mover) relieves(p cluster.PartitionID, id cluster.MoveID) bool {

@@ -53,7 +53,7 @@ func (r *run) pull(ctx context.Context, frozen bool) (cluster.Bytes, error) {
 // pullRounds is pull for a log or, if tree is set, for a directory tree.
 func (r *run) pullRounds(ctx context.Context, frozen bool, tree store.TreeStaging) (cluster.Bytes, error) {
 	r.passBytes.Store(0)
-	r.copy.staging.Hurry(frozen || r.pacingLifted())
+	r.copy.staging.Hurry(frozen || r.pacing.Lifted())
 	var damage error
 	for range maxPullRounds {
 		todo := r.todo(frozen)

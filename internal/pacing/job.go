@@ -46,6 +46,13 @@ func (j *Job) Paced() bool {
 	return j.lifted != nil
 }
 
+// Lifted reports whether the job has a Pacer, but is not paced.
+func (j *Job) Lifted() bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.pacer != nil && j.lifted == nil
+}
+
 // Slowed reports whether the job is paced and has recently been held back by that.
 func (j *Job) Slowed() bool {
 	j.mu.Lock()
