@@ -50,8 +50,10 @@ func (o *operator) mayDamageAudited(source *node, m transfer.Marker) {
 	w, p := o.w, m.Partition
 	a := w.truth.view.Assignments[p]
 	owner := w.node(a.Owner)
+	// A source that is leaving or was removed may already have asked the owner for the last time.
+	record, member := w.truth.view.Nodes[source.id]
 	if !o.faults || len(w.nodes) != 3 || !m.Audit.Passed() || w.inDirectory(p) || a.Owner != m.Destination ||
-		a.Moving() || !owner.up() || w.truth.view.Nodes[source.id].Draining || !source.holds(m) || !w.chance(5) {
+		a.Moving() || !owner.up() || !member || record.Draining || !source.holds(m) || !w.chance(5) {
 		return
 	}
 	segments := segmentsIn(owner.mem, activeDir(p))
