@@ -167,6 +167,13 @@ func (r *round) stageBatch(ctx context.Context, batch []job) error {
 		return fmt.Errorf("read %d files from %s: %w", len(batch), r.sourceID, err)
 	}
 	for i, j := range batch {
+		// Invariant I9: the source may have lost its files, so the staged bytes stay until a manifest omits them.
+		if len(contents[i]) != int(j.file.Size) {
+			if r.frozen {
+				return fmt.Errorf("read %s: %w", j.file.Name, errGone)
+			}
+			continue
+		}
 		if j.have > 0 {
 			if err := r.copy.staging.Truncate(j.file.Name, 0); err != nil {
 				return fmt.Errorf("truncate staged %s: %w", j.file.Name, err)
@@ -176,12 +183,6 @@ func (r *round) stageBatch(ctx context.Context, batch []job) error {
 		delete(r.copy.differing, j.file.Name)
 		delete(r.copy.confirmed, j.file.Name)
 		r.Unlock()
-		if len(contents[i]) != int(j.file.Size) {
-			if r.frozen {
-				return fmt.Errorf("read %s: %w", j.file.Name, errGone)
-			}
-			continue
-		}
 		if err := r.copy.staging.Write(j.file.Name, 0, contents[i]); err != nil {
 			return fmt.Errorf("stage %s: %w", j.file.Name, err)
 		}
@@ -215,7 +216,10 @@ func (r *round) fetchBatch(ctx context.Context, batch []job) ([][]byte, error) {
 
 func (r *round) verifyBatch(ctx context.Context, batch []job) error {
 	for _, j := range batch {
-		if staged, _ := r.copy.staging.File(j.file.Name); staged.Size != j.file.Size {
+		r.Lock()
+		outdated := r.copy.differing[j.file.Name] != nil
+		r.Unlock()
+		if staged, _ := r.copy.staging.File(j.file.Name); outdated || staged.Size != j.file.Size {
 			continue // the file was removed at the source
 		}
 		if err := r.pullJob(ctx, job{file: j.file, have: int64(j.file.Size)}); err != nil {

@@ -66,6 +66,8 @@ type treeRig struct {
 	id       cluster.PartitionID
 	driver   plainFiles
 	requests atomic.Int32
+	// onRequest runs before the source handles a request.
+	onRequest atomic.Pointer[func(path string)]
 }
 
 func newTreeRig(t *testing.T) *treeRig {
@@ -88,6 +90,9 @@ func newTreeRig(t *testing.T) *treeRig {
 	r.a.wrap = func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 			r.requests.Add(1)
+			if hook := r.onRequest.Load(); hook != nil {
+				(*hook)(req.URL.Path)
+			}
 			next.ServeHTTP(w, req)
 		})
 	}
@@ -212,6 +217,47 @@ func TestSmallFilesShareRequests(t *testing.T) {
 	r.compare()
 	if n := r.requests.Load(); n > 100 {
 		t.Errorf("2100 files took %d requests", n)
+	}
+}
+
+// The file may be gone because the source has lost its disk, and then the staged bytes are the last ones.
+func TestI9AStagedFileOutlastsAFailedRead(t *testing.T) {
+	for name, frozen := range map[string]bool{"during the freeze": true, "before it": false} {
+		t.Run(name, func(t *testing.T) {
+			r := newTreeRig(t)
+			source := func() string { return filepath.Join(r.dir(r.a), "keep") }
+			must.OK(t, os.WriteFile(filepath.Join(r.dir(r.a), "other"), []byte("x"), 0o600))
+			var changed, removed atomic.Bool
+			var staged atomic.Pointer[string]
+			read := func() string {
+				content, _ := os.ReadFile(filepath.Join(r.dir(r.b), "keep"))
+				return string(content)
+			}
+			r.onRequest.Store(new(func(path string) {
+				if removed.Load() && staged.Load() == nil { // no later manifest has omitted the file yet
+					staged.CompareAndSwap(nil, new(read()))
+				} else if changed.Load() && !removed.Load() && strings.HasSuffix(path, "/ReadFiles") {
+					removed.Store(os.Remove(source()) == nil)
+				}
+			}))
+			r.b.beforeEach(func(step string) error {
+				switch {
+				case changed.Load():
+				case frozen && step == move.Preparing.String(),
+					!frozen && step == move.Measuring.String() && read() == "x":
+					changed.Store(true)
+					return os.WriteFile(source(), []byte("xy"), 0o600)
+				}
+				return nil
+			})
+			r.move()
+			r.compare()
+			if got := staged.Load(); got == nil {
+				t.Error("the source never failed to read the file")
+			} else if *got != "x" {
+				t.Errorf("after the failed read, the staged file holds %q", *got)
+			}
+		})
 	}
 }
 
