@@ -50,6 +50,9 @@ func (s *Store) ConfirmCopy(
 	if empty && move != 0 && !(probed && s.replicates()) {
 		return store.Confirmation{}, fmt.Errorf("%s is empty", dir)
 	}
+	if s.onlyDriverFilesRemain(dir, servers) {
+		return store.Confirmation{}, filesDeleted(dir)
+	}
 	return store.Confirmation{}, nil
 }
 
@@ -70,7 +73,10 @@ func (s *Store) checkServing(ctx context.Context, sl *slot) (record, []openfiles
 }
 
 // holdsNoData reports whether a directory is empty, except for what a mount point always contains.
-func holdsNoData(dir string) (bool, error) {
+func holdsNoData(dir string) (bool, error) { return holdsOnly(dir, func(string) bool { return false }) }
+
+// holdsOnly is holdsNoData for a directory that may also have the entries that ignored accepts.
+func holdsOnly(dir string, ignored func(name string) bool) (bool, error) {
 	d, err := os.Open(dir)
 	if err != nil {
 		return false, err
@@ -81,7 +87,7 @@ func holdsNoData(dir string) (bool, error) {
 		if err == io.EOF {
 			return true, nil
 		}
-		if err != nil || !isFenceEntry(dir, names[0]) {
+		if err != nil || !ignored(names[0]) && !isFenceEntry(dir, names[0]) {
 			return false, err
 		}
 	}

@@ -21,7 +21,7 @@ type listing struct {
 	dir    string
 	use    driver.Files
 	frozen bool
-	// heldData means that the directory was not empty while its service ran.
+	// heldData means that the directory was not empty.
 	heldData bool
 	// untimed means that a file may change while its times do not.
 	untimed bool

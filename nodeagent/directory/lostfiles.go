@@ -40,19 +40,54 @@ func (s *Store) findLostFiles(sl *slot) error {
 	// The agent cannot start a service on an empty directory, so it is also a loss if a move had found files there.
 	empty, _ := holdsNoData(dir)
 	known := sl.lostFiles != nil || empty && s.opts.Starts && sl.listing.heldData
-	usesDeleted := func(p openfiles.Process) bool { return p.UsesDeletedFiles(dir) }
-	if known && empty || (known || empty) && slices.ContainsFunc(sl.service.servers, usesDeleted) {
-		return fmt.Errorf("the files in %s were deleted", dir)
+	usesDeleted := func(p openfiles.Process) bool { return len(p.DeletedFiles(dir)) > 0 }
+	if known && empty || (known || empty) && slices.ContainsFunc(sl.service.servers, usesDeleted) ||
+		s.onlyDriverFilesRemain(dir, sl.service.servers) {
+		return filesDeleted(dir)
 	}
 	return nil
+}
+
+func filesDeleted(dir string) error { return fmt.Errorf("the files in %s were deleted", dir) }
+
+// fileOwner is an optional interface of a built-in driver that writes its own files again if they are deleted.
+type fileOwner interface {
+	OwnsFile(name string) bool
+}
+
+// onlyDriverFilesRemain reports whether the service uses deleted data files, and dir has no others. The driver's files
+// must not make an emptied directory look intact.
+func (s *Store) onlyDriverFilesRemain(dir string, servers []openfiles.Process) bool {
+	d, ok := s.opts.Driver.(fileOwner)
+	if !ok {
+		return false
+	}
+	if bare, _ := holdsOnly(dir, d.OwnsFile); !bare {
+		return false
+	}
+	if len(servers) == 0 { // no Look has found them since the start
+		servers, _ = openfiles.Servers(dir)
+	}
+	isData := func(name string) bool { return !d.OwnsFile(name) }
+	return slices.ContainsFunc(servers, func(p openfiles.Process) bool {
+		return slices.ContainsFunc(p.DeletedFiles(dir), isData)
+	})
 }
 
 // checkFilesMovable blocks a file move of a copy whose files are gone. Invariant I9: a manifest would make the
 // destination delete its copy too, and a freeze would stop a service that may have the only data in memory. The caller
 // holds sl.structure.
 func (s *Store) checkFilesMovable(sl *slot) error {
-	if s.checkFiles(sl); sl.lostFiles != nil {
-		return blocked("%s, so the destination keeps what it has copied", validText(sl.lostFiles))
+	s.checkFiles(sl)
+	lost := sl.lostFiles
+	if r, _ := sl.active(); r != nil && r.Frozen && s.opts.Starts && sl.listing.heldData {
+		dir := s.files(sl, *r).current()
+		if empty, _ := holdsNoData(dir); empty {
+			lost = filesDeleted(dir)
+		}
+	}
+	if lost != nil {
+		return blocked("%s, so the destination keeps what it has copied", validText(lost))
 	}
 	return nil
 }

@@ -86,7 +86,7 @@ func (s *Store) manifest(p cluster.PartitionID, known []store.File, incremental 
 	}
 	l := listing{dir: s.files(sl, *r).current(), use: use, frozen: frozen, tree: sl.listing.tree}
 	empty, err := holdsNoData(l.dir)
-	l.heldData = err == nil && !empty && !frozen
+	l.heldData = err == nil && !empty
 	// The files are checked after the scan, so that a deletion cannot complete between the two.
 	err = l.scan(sl.listing.nodes)
 	if err = cmp.Or(s.checkFilesMovable(sl), err); err == nil {

@@ -326,3 +326,16 @@ func TestI9AFileMoveDoesNotSpreadTheLossOfFiles(t *testing.T) {
 		})
 	}
 }
+
+func TestI9AFileMoveDoesNotSpreadALossDuringItsFreeze(t *testing.T) {
+	l := redis(t)
+	_, err := l.IncrementalManifest(part, nil)
+	must.OK(t, err)
+	must.OK(t, l.Freeze(t.Context(), part, store.FreezeToken{MoveID: 9, Handoff: 1}))
+	dir := filepath.Join(l.activeDir(part), awayName)
+	must.OK(t, errors.Join(os.RemoveAll(dir), os.Mkdir(dir, 0o700)))
+	_, err = l.Manifest(part, nil)
+	if cluster.ReasonOf(err) != cluster.ReasonBlocked || !strings.Contains(err.Error(), "were deleted") {
+		t.Errorf("the move is not blocked: %v", err)
+	}
+}

@@ -98,6 +98,44 @@ func TestBuiltinDatabaseI9KeepsTheStandbyOfALostDisk(t *testing.T) {
 	}
 }
 
+// The driver writes its own files again, and those must not make the emptied directory look intact.
+func TestBuiltinRedisI9KeepsTheOldCopyOfAnEmptiedDestination(t *testing.T) {
+	t.Parallel()
+	for _, point := range []string{faults.MoveFlipped, faults.MoveOpened} {
+		t.Run(point, func(t *testing.T) {
+			t.Parallel()
+			e, a, b := databases(t, "redis", "db")
+			e.does("store", "adopt", "db", "--store", "db", "--node", "node-1", "--dir", e.existing(a, "db/0"))
+			e.moved("db", 0, "node-1")
+			e.redis(a, "set", "key", "acknowledged")
+			e.arm("node-1", faults.AuditStarting, "block", 0)
+			reached := e.arm("node-2", point, "block", 0)
+			e.begin("db", 0, "node-2")
+			e.struck(reached)
+			files, err := filepath.Glob(filepath.Join(b.Dir, "db/active/*/data/*"))
+			e.must(err)
+			for _, file := range files {
+				// After the start, leave the files that any probe would bring back.
+				if point == faults.MoveFlipped || !strings.HasPrefix(filepath.Base(file), "naradctl-plane.") {
+					e.must(os.RemoveAll(file))
+				}
+			}
+			e.must(harness.DisarmFaults(e.ctx, e.cluster.Process("node-1")))
+			e.must(harness.DisarmFaults(e.ctx, e.cluster.Process("node-2")))
+			if point == faults.MoveOpened {
+				e.says("has lost its files", "cluster", "status")
+				e.says("existing.away", "cluster", "partition", "copies")
+				return
+			}
+			e.says("was returned to node-1", "cluster", "status")
+			e.until("the source serves again", func() error {
+				got := e.note(a, "db/0")
+				return harness.Check(got == "acknowledged", "it has %q", got)
+			})
+		})
+	}
+}
+
 // note returns the one value that a test has stored in a partition.
 func (e *env) note(host *stores.Builtin, partition string) (value string) {
 	e.Helper()

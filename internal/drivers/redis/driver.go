@@ -24,6 +24,8 @@ import (
 // exitGrace is how long a server that dropped a connection may take to exit, for its log to explain the error.
 const exitGrace = time.Second
 
+var errStandbyDeleted = errors.New("the standby's files were deleted")
+
 // Program identifies the processes of a server.
 var Program = dbhost.Program{
 	Names:        []string{"redis-server", "valkey-server"},
@@ -118,6 +120,9 @@ func (d *Driver) Open(ctx context.Context, p driver.Partition, fresh bool) error
 		if err = s.awaitConnection(ctx); errors.Is(err, errFull) && s.Phase == serving {
 			return nil // it serves its clients, and a probe reports the limit
 		}
+		if err == nil {
+			err = s.checkStateRemains(ctx)
+		}
 	} else {
 		err = s.start(ctx, fresh)
 	}
@@ -125,6 +130,25 @@ func (d *Driver) Open(ctx context.Context, p driver.Partition, fresh bool) error
 		return err
 	}
 	return s.serve(ctx)
+}
+
+// checkStateRemains refuses a proven standby whose state was deleted. It would pass for a server that is being adopted,
+// and never be promoted.
+func (s *server) checkStateRemains(ctx context.Context) error {
+	if s.Settings != nil {
+		return nil
+	}
+	info, err := s.client.info(ctx)
+	if err == nil && info["master_port"] == "0" { // see Prove
+		return fmt.Errorf("%w from %s", errStandbyDeleted, s.partition.Directory)
+	}
+	return err
+}
+
+// OwnsFile reports whether an entry of a data directory belongs to the driver, and so holds none of the server's data.
+func (d *Driver) OwnsFile(name string) bool {
+	temporary, _ := filepath.Match(dbhost.TempFiles, name)
+	return temporary || name == dbhost.StateFile || name == dbhost.LogFile || name == configFile
 }
 
 func (d *Driver) create(p driver.Partition) error {

@@ -215,7 +215,7 @@ func (s *server) stop(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if !intact {
+	if !intact || errors.Is(s.checkStateRemains(ctx), errStandbyDeleted) {
 		return s.kill(ctx)
 	}
 	info, err := s.record(ctx)

@@ -31,8 +31,8 @@ func Servers(string) ([]Process, error) { return Processes("") }
 // Runs returns false on this platform.
 func (Process) Runs() bool { return false }
 
-// UsesDeletedFiles returns false on this platform.
-func (Process) UsesDeletedFiles(string) bool { return false }
+// DeletedFiles finds none on this platform.
+func (Process) DeletedFiles(string) []string { return nil }
 
 // Idle is never certain on this platform.
 func Idle(string) bool { return false }

@@ -152,15 +152,19 @@ func isOwner(dir os.FileInfo, uid int) bool {
 	return ok && int64(owner.Uid) == int64(uid)
 }
 
-// UsesDeletedFiles reports whether the process has a file open that was deleted from below dir.
-func (p Process) UsesDeletedFiles(dir string) bool {
+// DeletedFiles returns the relative paths of the deleted files below dir that the process has open.
+func (p Process) DeletedFiles(dir string) (names []string) {
 	if parent, err := filepath.EvalSymlinks(filepath.Dir(dir)); err == nil {
 		dir = filepath.Join(parent, filepath.Base(dir)) // /proc shows resolved paths
 	}
 	descriptors := filepath.Join("/proc", strconv.Itoa(p.PID), "fd")
 	entries, _ := os.ReadDir(descriptors) // a process that is gone or hidden shows nothing
-	return slices.ContainsFunc(entries, func(fd os.DirEntry) bool {
+	for _, fd := range entries {
 		path, _ := os.Readlink(filepath.Join(descriptors, fd.Name()))
-		return strings.HasPrefix(path, dir+"/") && strings.HasSuffix(path, " (deleted)")
-	})
+		path, inside := strings.CutPrefix(path, dir+"/")
+		if name, deleted := strings.CutSuffix(path, " (deleted)"); inside && deleted {
+			names = append(names, name)
+		}
+	}
+	return names
 }
