@@ -274,7 +274,7 @@ bench: bench-build ## run the benchmarks; BENCH="-only copy,freeze" selects some
 
 .PHONY: bench-quick
 bench-quick: bench-build ## measure the headline rows in under 10 minutes
-	@$(BIN)/bench -release $(BIN)/naradctl-plane -previous= -only rsync,tree,client,produce
+	@$(BIN)/bench -release $(BIN)/naradctl-plane -only rsync,tree,client,produce
 	@$(BIN)/bench -release $(BIN)/naradctl-plane -only freeze,redis,postgresql -size 1 -moves 10 \
 	  -redis-keys 100000 -pg-scales 5 -db-moves 2
 
