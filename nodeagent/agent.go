@@ -286,7 +286,7 @@ func (a *Agent) newReclaimer() *transfer.Reclaimer {
 		producer = noProducer{}
 	}
 	r := a.source.Reclaimer(producer, a.reclaimAfter, a.addressOf)
-	r.Busy = a.mover.Busy
+	r.Busy, r.Arriving = a.mover.Busy, a.mover.Arriving
 	r.Observed = a.observedMove
 	r.Holder = a.holds
 	return r

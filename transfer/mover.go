@@ -367,6 +367,14 @@ func (m *Mover) Busy(p cluster.PartitionID) bool {
 	return m.mu.runs[p] != nil || len(m.mu.journaled[p]) > 0
 }
 
+// Arriving reports whether a move is running or waiting to be resumed.
+func (m *Mover) Arriving(p cluster.PartitionID, id cluster.MoveID) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	r := m.mu.runs[p]
+	return r != nil && r.move == id || m.isJournaled(p, id)
+}
+
 // Close stops all moves and waits for them. A new Mover resumes them from the journal.
 func (m *Mover) Close() {
 	m.mu.Lock()

@@ -29,6 +29,8 @@ type Reclaimer struct {
 	After func() time.Duration
 	// Busy, if set, reports whether a move to this node is working on the partition.
 	Busy func(cluster.PartitionID) bool
+	// Arriving, if set, reports whether a move to this node has yet to finish there.
+	Arriving func(cluster.PartitionID, cluster.MoveID) bool
 	// Observed, if set, returns a move as the node's watch last showed it. It only ever postpones a reclaim.
 	Observed func(cluster.PartitionID, cluster.MoveID) MoveView
 	// Holder, if set, keeps copies for longer than After.
@@ -266,6 +268,9 @@ func (r *Reclaimer) finish(ctx context.Context, m Marker, v MoveView) (time.Dura
 	c, ok, err := r.copyOf(m)
 	why := r.evidence(m, c)
 	if err == nil && ok {
+		if r.Arriving != nil && r.Arriving(m.Partition, cluster.MoveID(m.Identity)) {
+			return pollAfter, nil // the move that brought the copy still has to describe it for its own audit
+		}
 		if wait, err := r.awaitOwner(ctx, m, c, v); wait > 0 || err != nil {
 			return wait, err
 		}
