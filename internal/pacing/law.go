@@ -18,7 +18,7 @@ const (
 	// The baseline is this quantile of the undisturbed latencies.
 	baselineQuantile = 0.95
 	// slowShare is the share of slow latencies at which the rate stays constant.
-	slowShare = 0.09
+	slowShare = 0.07
 	// growth multiplies the rate after a window without slow latencies. No window lowers it by more than half.
 	growth = 1.08
 	// headroom limits the rate to a multiple of the throughput. Without it, the rate would grow without bound while the

@@ -125,7 +125,7 @@ func firstDifference(a, b []uint64) int {
 const rehashStep = 256 << 10
 
 // readBackDiscount is how much cheaper it is to read a staged byte from the page cache than to receive and write it.
-const readBackDiscount = 4
+const readBackDiscount = 32
 
 // rehash reads [from, size) of a file and compares its block digests with want. bad is the position of the first block
 // that differs, or -1.
