@@ -158,6 +158,23 @@ func TestOlderOwnerNeedNotConfirm(t *testing.T) {
 	c.reclaimed()
 }
 
+func TestACopyOutlastsTheMoveThatBroughtIt(t *testing.T) {
+	c, _ := audited(t)
+	r, m := c.a.reclaimer(c.a.store), c.a.source.Ended()[0]
+	arriving := true
+	r.Arriving = func(_ cluster.PartitionID, id cluster.MoveID) bool {
+		return arriving && id == cluster.MoveID(m.Identity)
+	}
+	if done, _, err := r.Step(t.Context(), m); done || err != nil || len(c.a.copies()) != 1 {
+		t.Fatalf("done %t, copies %v: %v", done, c.a.copies(), err)
+	}
+	arriving = false
+	eventually.Holds(t, "a has deleted its copy", func() bool {
+		done, _, _ := r.Step(t.Context(), m)
+		return done && c.a.empty()
+	})
+}
+
 // A node that leaves gives up its copies long before reclaim_after.
 func TestI9DrainWaitsForTheOwnersConfirmation(t *testing.T) {
 	c, _ := audited(t)
