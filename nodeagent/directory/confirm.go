@@ -50,7 +50,7 @@ func (s *Store) ConfirmCopy(
 	if empty && move != 0 && !(probed && s.replicates()) {
 		return store.Confirmation{}, fmt.Errorf("%s is empty", dir)
 	}
-	if s.onlyDriverFilesRemain(dir, servers) {
+	if emptied(r, dir) || s.driverLostFiles(sl, r, servers) {
 		return store.Confirmation{}, filesDeleted(dir)
 	}
 	return store.Confirmation{}, nil

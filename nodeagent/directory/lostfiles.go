@@ -7,6 +7,10 @@ import (
 	"os"
 	"slices"
 
+	"go.uber.org/zap"
+	"golang.org/x/sys/unix"
+
+	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
@@ -32,20 +36,53 @@ func (s *Store) findLostFiles(sl *slot) error {
 	if (errors.Is(err, fs.ErrNotExist) || err == nil && !info.IsDir()) && !exists(at.away) { // otherwise it is fenced
 		return fmt.Errorf("the directory %s is missing", dir)
 	}
+	if emptied(*r, dir) {
+		return filesDeleted(dir)
+	}
 	if !open {
 		return nil
 	}
-	// A service may empty its directory, and may use unlinked files, so either alone proves nothing. Once the loss is
-	// known, it lasts until there are files again and the service no longer uses the deleted ones.
+	// A service may empty its directory, and may use unlinked files, so either alone proves nothing.
 	// The agent cannot start a service on an empty directory, so it is also a loss if a move had found files there.
 	empty, _ := holdsNoData(dir)
 	known := sl.lostFiles != nil || empty && s.opts.Starts && sl.listing.heldData
-	usesDeleted := func(p openfiles.Process) bool { return len(p.DeletedFiles(dir)) > 0 }
-	if known && empty || (known || empty) && slices.ContainsFunc(sl.service.servers, usesDeleted) ||
-		s.onlyDriverFilesRemain(dir, sl.service.servers) {
+	anyFile := func(string) bool { return true }
+	if known && empty || (known || empty) && s.usesDeleted(dir, sl.service.servers, anyFile) ||
+		s.driverLostFiles(sl, *r, sl.service.servers) {
+		s.recordEmptied(sl, *r, dir)
 		return filesDeleted(dir)
 	}
 	return nil
+}
+
+// emptied reports whether dir is still the directory whose files were deleted. New files in it prove nothing, because
+// the service may have written them, even while it stopped. Only another directory at the path ends the loss, as when a
+// disk is mounted again.
+func emptied(r record, dir string) bool { return r.Emptied != 0 && r.Emptied == inodeOf(dir) }
+
+func inodeOf(dir string) uint64 {
+	var st unix.Stat_t
+	_ = unix.Stat(dir, &st) // a missing directory yields zero
+	return st.Ino
+}
+
+// recordEmptied makes the loss outlast the agent. An external driver manages its own files, and may recover.
+func (s *Store) recordEmptied(sl *slot, r record, dir string) {
+	if r.Emptied = inodeOf(dir); s.opts.Starts {
+		if err := s.set(sl, r); err != nil {
+			s.log.Warn("cannot record the loss of a service's files", zap.String("partition", r.Name), zap.Error(err))
+		}
+	}
+}
+
+// usesDeleted reports whether the service has a deleted file open whose name isData accepts.
+func (s *Store) usesDeleted(dir string, servers []openfiles.Process, isData func(name string) bool) bool {
+	if len(servers) == 0 && s.opts.Starts { // no Look has found them since the start
+		servers, _ = openfiles.Servers(dir)
+	}
+	return slices.ContainsFunc(servers, func(p openfiles.Process) bool {
+		return slices.ContainsFunc(p.DeletedFiles(dir), isData)
+	})
 }
 
 func filesDeleted(dir string) error { return fmt.Errorf("the files in %s were deleted", dir) }
@@ -53,25 +90,21 @@ func filesDeleted(dir string) error { return fmt.Errorf("the files in %s were de
 // fileOwner is an optional interface of a built-in driver that writes its own files again if they are deleted.
 type fileOwner interface {
 	OwnsFile(name string) bool
+	// LostFiles reports whether the driver has seen the files of a running server deleted.
+	LostFiles(p driver.Partition) bool
 }
 
-// onlyDriverFilesRemain reports whether the service uses deleted data files, and dir has no others. The driver's files
-// must not make an emptied directory look intact.
-func (s *Store) onlyDriverFilesRemain(dir string, servers []openfiles.Process) bool {
+// driverLostFiles reports a loss that the files of a built-in driver or its server would hide: the driver has noticed
+// it, or the service uses deleted data files and its directory has no others.
+func (s *Store) driverLostFiles(sl *slot, r record, servers []openfiles.Process) bool {
 	d, ok := s.opts.Driver.(fileOwner)
 	if !ok {
 		return false
 	}
-	if bare, _ := holdsOnly(dir, d.OwnsFile); !bare {
-		return false
-	}
-	if len(servers) == 0 { // no Look has found them since the start
-		servers, _ = openfiles.Servers(dir)
-	}
+	dir := s.files(sl, r).current()
+	bare, _ := holdsOnly(dir, d.OwnsFile)
 	isData := func(name string) bool { return !d.OwnsFile(name) }
-	return slices.ContainsFunc(servers, func(p openfiles.Process) bool {
-		return slices.ContainsFunc(p.DeletedFiles(dir), isData)
-	})
+	return bare && s.usesDeleted(dir, servers, isData) || !r.Frozen && d.LostFiles(s.partition(sl, r))
 }
 
 // checkFilesMovable blocks a file move of a copy whose files are gone. Invariant I9: a manifest would make the
@@ -92,14 +125,17 @@ func (s *Store) checkFilesMovable(sl *slot) error {
 	return nil
 }
 
-// checkFilesRemain refuses to restart a service on the empty directory that a deletion has left. It would look healthy,
-// and the old copies of its data would be reclaimed. The caller holds sl.structure.
+// checkFilesRemain refuses to start a service on the directory that a deletion has left. It would look healthy, and the
+// old copies of its data would be reclaimed. A service that still runs is left alone. The caller holds sl.structure.
 func (s *Store) checkFilesRemain(sl *slot, r record) error {
 	dir := s.files(sl, r).data
-	if empty, _ := holdsNoData(dir); empty && sl.lostFiles != nil {
-		return blocked("the files in %s were deleted, so the service of %s is not restarted", dir, r.Name)
+	if empty, _ := holdsNoData(dir); !emptied(r, dir) && (!empty || sl.lostFiles == nil) {
+		return nil
 	}
-	return nil
+	if found, err := openfiles.Servers(dir); err == nil && len(found) > 0 {
+		return nil
+	}
+	return blocked("the files in %s were deleted, so the service of %s is not restarted", dir, r.Name)
 }
 
 // checkReplaceable returns nil if dir may replace an open copy: its service is down, dir is a kept copy, or the files

@@ -57,6 +57,8 @@ type record struct {
 	Replicating cluster.MoveID `json:"replicating,omitempty"`
 	// LostWrites is the latest move during whose freeze the service exited with writes that only its memory held.
 	LostWrites cluster.MoveID `json:"lost_writes,omitempty"`
+	// Emptied is the inode of the copy's directory if its files were deleted under the service. See emptied.
+	Emptied uint64 `json:"emptied,omitempty"`
 	// Rescued says why the copy of an ended move is kept. See Store.Rescue.
 	Rescued string `json:"rescued,omitempty"`
 	// Fallback names a move that has to copy files although the driver offers replication.

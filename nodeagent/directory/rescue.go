@@ -94,7 +94,7 @@ func (s *Store) checkOriginal(sl *slot, r record) error {
 	if empty && s.opts.Starts && s.replicates() { // a built-in driver always keeps its state there
 		err = fmt.Errorf("%s is empty", dir)
 	}
-	if s.onlyDriverFilesRemain(dir, sl.service.servers) {
+	if emptied(r, dir) || s.driverLostFiles(sl, r, sl.service.servers) {
 		err = filesDeleted(dir)
 	}
 	if err = cmp.Or(err, sl.lostFiles); err != nil {

@@ -77,6 +77,11 @@ func (s *Store) serve(sl *slot, r record) error {
 	if err := s.unfence(sl, r); err != nil {
 		return err
 	}
+	if r.Emptied != 0 {
+		if err := s.checkFilesRemain(sl, r); err != nil {
+			return err
+		}
+	}
 	ctx, cancel := s.driverContext()
 	defer cancel()
 	begun := time.Now()
@@ -100,7 +105,11 @@ func (s *Store) serve(sl *slot, r record) error {
 	}
 	unmarked := r.adoptedAs() == "" && s.opts.TopicAdopted(sl.p) // moved here by an older version
 	r.TopicAdopted = r.TopicAdopted || unmarked
-	if !r.Fresh && !r.Frozen && !r.Shared && !unmarked && took < max(2*r.Opening, time.Second) {
+	recovered := r.Emptied != 0 && !emptied(r, s.files(sl, r).data)
+	if recovered {
+		r.Emptied = 0 // the inode may be reused
+	}
+	if !r.Fresh && !r.Frozen && !r.Shared && !unmarked && !recovered && took < max(2*r.Opening, time.Second) {
 		return nil
 	}
 	r.Fresh, r.Frozen, r.Position, r.Opening = false, false, 0, took

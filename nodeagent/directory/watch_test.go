@@ -295,6 +295,20 @@ func TestI9DeletedFilesAreReportedAndNotStartedOn(t *testing.T) {
 				t.Fatal("the service was started without its files")
 			}
 			replaceable("")
+			if want == "is missing" {
+				return
+			}
+
+			// A service may write its log while it stops, and the agent may restart.
+			must.OK(t, os.WriteFile(filepath.Join(l.activeDir(part), dataName, "log"), []byte("bye"), 0o600))
+			l.Look()
+			must.OK(t, l.Shutdown())
+			restarted, err := Open(l.opts)
+			must.OK(t, err)
+			defer restarted.Shutdown()
+			if err := restarted.Open(part, 1); !strings.Contains(fmt.Sprint(err), "were deleted") {
+				t.Fatalf("after a restart, starting the service returns %v", err)
+			}
 		})
 	}
 }

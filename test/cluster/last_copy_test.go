@@ -190,3 +190,23 @@ func TestBuiltinRedisServesTheOldCopyOfAForgottenDestination(t *testing.T) {
 	m.wants(3, "too late", "cluster", "move", "cancel", "db/0")
 	m.forgetAndRestore("node-2", "node-1", m.a, "existing.away")
 }
+
+// Redis creates its log again, and holds no snapshot open, so only the missing state file shows the loss.
+func TestBuiltinRedisI9NoticesAnEmptiedDirectoryWithANewLog(t *testing.T) {
+	t.Parallel()
+	e, a, _ := databases(t, "redis", "db")
+	dir := e.existing(a, "db/0")
+	e.does("store", "adopt", "db", "--store", "db", "--node", "node-1", "--dir", dir)
+	e.moved("db", 0, "node-1")
+	e.redis(a, "set", "key", "acknowledged")
+	e.does("cluster", "move", "start", "db/0", "--to", "node-2", "--cutover", "manual", "--wait", "--timeout", "2m")
+	files, err := filepath.Glob(filepath.Join(dir, "*"))
+	e.must(err)
+	e.must(os.WriteFile(filepath.Join(dir, "again.log"), nil, 0o644))
+	for _, file := range files {
+		e.must(os.RemoveAll(file))
+	}
+	e.says("has lost its files", "cluster", "status")
+	e.does("cluster", "move", "cancel", "db/0")
+	e.says("may have left newer data on node-2", "cluster", "status")
+}

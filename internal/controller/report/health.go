@@ -213,8 +213,8 @@ func partitionOutage(c *snapshot.Cluster, n cluster.Node, p *planev1.HealthProbl
 		o.next, o.replaces = replace+" --dir DIRECTORY", true
 	case !isLog && o.cause == health.Damaged && opened:
 		state = "has lost its files"
-		remedy = "if the service still runs, export its data first, and then stop it; put the files back, or " +
-			"replace them with a backup"
+		remedy = "if the service still runs, export its data first, and then stop it; put the directory back, or " +
+			"replace it with a backup"
 		o.next, o.replaces = replace+" --dir DIRECTORY", true
 	case isLog && strings.Contains(p.GetDetail(), `"`+repair+`"`):
 		remedy = "the repair first shows what would be lost"

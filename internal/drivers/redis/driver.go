@@ -59,6 +59,8 @@ type instance struct {
 	connects atomic.Int32
 	buffer   bufferWatch
 	aborts   abortCount // of a source
+	// saved is the server whose state was saved last, and emptied one whose files had been deleted by then.
+	saved, emptied atomic.Pointer[savedServer]
 
 	// mu serializes the calls that change a server or its state file, and guards the remaining fields.
 	mu       sync.Mutex

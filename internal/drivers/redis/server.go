@@ -82,7 +82,17 @@ func (s *server) disconnect() {
 }
 
 func (s *server) save() error {
-	return s.account.SaveState(cmp.Or(s.fenced, s.partition.Directory), s.state)
+	dir := cmp.Or(s.fenced, s.partition.Directory)
+	last := s.memory.saved.Load()
+	lost := last.lostFiles(dir)
+	if err := s.account.SaveState(dir, s.state); err != nil {
+		return err
+	}
+	if lost {
+		s.memory.emptied.Store(last) // the new state file hides it
+	}
+	s.memory.saved.Store(s.describeSaved())
+	return nil
 }
 
 func (s *server) privateSocket() string {
