@@ -98,7 +98,11 @@ func (l *lab) pass(d time.Duration) {
 func (l *lab) compare() {
 	l.t.Helper()
 	for i, c := range l.ctls {
-		if !l.g.Member(i+1).Status().IsLeader() || c.planning.board.planner == nil || c.lock(l.ctx) != nil {
+		if !l.g.Member(i+1).Status().IsLeader() || c.lock(l.ctx) != nil {
+			continue
+		}
+		if c.planning.board.planner == nil {
+			c.unlock()
 			continue
 		}
 		w, now := c.readFull(), time.Now()
