@@ -59,8 +59,9 @@ type instance struct {
 	connects atomic.Int32
 	buffer   bufferWatch
 	aborts   abortCount // of a source
-	// saved is the server whose state was saved last, and emptied one whose files had been deleted by then.
-	saved, emptied atomic.Pointer[savedServer]
+	// saved is the server whose state was saved last. emptied is set if its files had been deleted by then.
+	saved   atomic.Pointer[savedServer]
+	emptied atomic.Pointer[emptiedDirectory]
 
 	// mu serializes the calls that change a server or its state file, and guards the remaining fields.
 	mu       sync.Mutex

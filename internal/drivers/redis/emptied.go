@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"os"
 	"path/filepath"
 	"slices"
 
@@ -36,9 +37,24 @@ func (v *savedServer) lostFiles(dir string) bool {
 	return has(".") && !has(dbhost.StateFile) && !slices.ContainsFunc(v.data, has) && v.process.Alive()
 }
 
+// emptiedDirectory is a directory that was emptied under a process.
+type emptiedDirectory struct {
+	process dbhost.Process
+	info    os.FileInfo
+}
+
+// isAt reports whether the process still runs and the directory is still at path. A disk that is mounted again replaces
+// it. e may be nil.
+func (e *emptiedDirectory) isAt(path string) bool {
+	if e == nil {
+		return false
+	}
+	info, err := os.Stat(path)
+	return err == nil && os.SameFile(info, e.info) && e.process.Alive()
+}
+
 // LostFiles reports whether the files of a partition's running server were deleted. The partition must not be fenced.
 func (d *Driver) LostFiles(p driver.Partition) bool {
 	m := d.instances.Get(p.Directory)
-	emptied := m.emptied.Load()
-	return emptied != nil && emptied.process.Alive() || m.saved.Load().lostFiles(p.Directory)
+	return m.emptied.Load().isAt(p.Directory) || m.saved.Load().lostFiles(p.Directory)
 }

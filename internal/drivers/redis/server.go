@@ -88,8 +88,8 @@ func (s *server) save() error {
 	if err := s.account.SaveState(dir, s.state); err != nil {
 		return err
 	}
-	if lost {
-		s.memory.emptied.Store(last) // the new state file hides it
+	if info, err := os.Stat(dir); lost && err == nil {
+		s.memory.emptied.Store(&emptiedDirectory{last.process, info}) // the new state file hides it
 	}
 	s.memory.saved.Store(s.describeSaved())
 	return nil
