@@ -214,7 +214,7 @@ func partitionOutage(c *snapshot.Cluster, n cluster.Node, p *planev1.HealthProbl
 	case !isLog && o.cause == health.Damaged && opened:
 		state = "has lost its files"
 		remedy = "if the service still runs, export its data first, and then stop it; put the directory back, or " +
-			"replace it with a backup"
+			"restore a backup into a new one"
 		o.next, o.replaces = replace+" --dir DIRECTORY", true
 	case isLog && strings.Contains(p.GetDetail(), `"`+repair+`"`):
 		remedy = "the repair first shows what would be lost"
