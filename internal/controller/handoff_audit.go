@@ -30,7 +30,10 @@ func (s *HandoffService) ReportAudit(
 		return nil, cluster.Invalid("audit", "the detail is longer than %d bytes", cluster.MaxAuditDetail)
 	}
 	if s.Level() < auditLevel {
-		return &planev1.ReportAuditResponse{}, nil
+		// The level of a member that lags may be outdated, and the report would be lost.
+		if err := s.Confirm(ctx); err != nil || s.Level() < auditLevel {
+			return &planev1.ReportAuditResponse{}, err
+		}
 	}
 	_, err = s.commit(ctx, "", &storagev1.ReportAudit{
 		Partition: ref, MoveId: req.GetMoveId(), NodeId: req.GetNodeId(),
