@@ -92,7 +92,7 @@ func TestI9SalvageStartsWhereTheHistoriesDiverge(t *testing.T) {
 	fill(t, a, id, "kept", 30, 100)
 	move, late := promoteAway(t, p, a, b, id, 3, 100)
 	moved(t, p, id, "b")
-	fill(t, b, id, "anew", 5, 100)
+	fill(t, b, id, "recreated", 5, 100)
 	must.OK(t, b.journal.Delete("promoted/"+itoa(uint64(id.Topic))+"/0/"+itoa(uint64(move))))
 	a.boot()
 	a.keepCopies()

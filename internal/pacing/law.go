@@ -60,7 +60,7 @@ var (
 	Probe = Law{Initial: math.Inf(1), Harmless: 5 * time.Millisecond, Horizon: 5 * time.Second}
 )
 
-// window is what happened between two steps of the control law.
+// window holds the work and the latencies between two steps of the control law.
 type window struct {
 	elapsed   time.Duration
 	work      int64 // bytes

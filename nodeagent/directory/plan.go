@@ -180,7 +180,7 @@ func (s *Store) planFileMove(ctx context.Context, sl *slot, r record, dryRun boo
 	return plan, cluster.Bytes(found.size), err
 }
 
-// footprint is what the estimate of a file move needs to know about a tree.
+// footprint summarizes a tree for the estimate of a file move.
 type footprint struct {
 	entries int
 	// size is the allocated bytes. A freeze is expected to read reread of them.
