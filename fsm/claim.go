@@ -63,6 +63,7 @@ func (st *state) claimPartitions(c *storagev1.ClaimPartitions) Result {
 	}
 	known := len(st.topics)
 	for _, t := range c.GetTopics() {
+		st.noteClaimedRetention(topic(t))
 		st.recoverTopic(id, topic(t), cluster.Revision(c.GetSeenRevision()))
 		st.keepLongerRetention(id, topic(t))
 		st.keepManualCutover(id, topic(t))
@@ -113,6 +114,7 @@ func (st *state) recoverTopic(from cluster.NodeID, t cluster.Topic, seen cluster
 		}
 		t.Name = st.freeName(of)
 	}
+	t.Retention = st.longestClaimedRetention(t)
 	as := st.lostAssignments(t.ID, 0, t.Partitions, from)
 	st.putTopic(t)
 	st.addAssignments(t.ID, as)

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"slices"
+	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
@@ -58,6 +59,26 @@ func (st *state) dropTombstone(id cluster.TopicID) {
 	i := slices.Index(st.tombstones.order, record)
 	st.tombstones.order = slices.Delete(st.tombstones.order, i, i+1)
 	st.delete(key64(prefixTombstone, record.GetRevision()))
+}
+
+// noteClaimedRetention remembers the retention that a node knows for a removed topic. Invariant I9: the node that
+// recovers the topic may report later, and may have missed an extension.
+func (st *state) noteClaimedRetention(claimed cluster.Topic) {
+	if record, ok := st.tombstones.byTopic[claimed.ID]; ok {
+		record.ClaimedRetentionNanos = new(int64(st.longestClaimedRetention(claimed)))
+		st.set(key64(prefixTombstone, record.GetRevision()), marshal(record))
+	}
+}
+
+// longestClaimedRetention returns the longer of a claimed topic's retention and the one in its tombstone.
+func (st *state) longestClaimedRetention(claimed cluster.Topic) time.Duration {
+	if record, ok := st.tombstones.byTopic[claimed.ID]; ok && record.ClaimedRetentionNanos != nil {
+		earlier := cluster.Topic{Retention: time.Duration(record.GetClaimedRetentionNanos())}
+		if earlier.RetainsLongerThan(claimed) {
+			return earlier.Retention
+		}
+	}
+	return claimed.Retention
 }
 
 func (st *state) presumeDeletedBelow(id cluster.TopicID) {

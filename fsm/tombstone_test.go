@@ -94,6 +94,7 @@ func TestUndoneDeletionKeepsEarlierClaims(t *testing.T) {
 	id := uint64(s.removeTopic("t", ""))
 	r := imported(t, s.backup())
 	for index, node := range []string{"a", "b"} {
+		record.RetentionNanos = int64([]time.Duration{time.Hour, time.Second}[index])
 		r.run(fmt.Sprintf("register id=%s store=s%s inc=9", node, node))
 		r.takes(&storagev1.ClaimPartitions{
 			NodeId: node, Incarnation: 9, Last: true, Topics: []*storagev1.TopicRecord{record},
@@ -106,6 +107,9 @@ func TestUndoneDeletionKeepsEarlierClaims(t *testing.T) {
 	}
 	r.is(id, "a", "b")
 	r.wantFate("recovered", cluster.TopicID(id), cluster.FateUnrecorded)
+	if got := Get(r.m, Reader.Topics)[0].Retention; got != time.Hour {
+		t.Errorf("the retention is %s, want the longest that a node knew", got)
+	}
 }
 
 func TestRestoresNeverShareRevisions(t *testing.T) {

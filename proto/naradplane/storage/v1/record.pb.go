@@ -1848,10 +1848,13 @@ type TombstoneRecord struct {
 	Name      string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	CreatedAt int64                  `protobuf:"varint,3,opt,name=created_at,json=createdAt,proto3" json:"created_at,omitempty"`
 	// The revision that removed the topic.
-	Revision      uint64 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`
-	Released      bool   `protobuf:"varint,5,opt,name=released,proto3" json:"released,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Revision uint64 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`
+	Released bool   `protobuf:"varint,5,opt,name=released,proto3" json:"released,omitempty"`
+	// The longest retention that a node has reported for the topic after a restore. It applies if a node that reports
+	// later recovers the topic.
+	ClaimedRetentionNanos *int64 `protobuf:"varint,6,opt,name=claimed_retention_nanos,json=claimedRetentionNanos,proto3,oneof" json:"claimed_retention_nanos,omitempty"`
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
 }
 
 func (x *TombstoneRecord) Reset() {
@@ -1917,6 +1920,13 @@ func (x *TombstoneRecord) GetReleased() bool {
 		return x.Released
 	}
 	return false
+}
+
+func (x *TombstoneRecord) GetClaimedRetentionNanos() int64 {
+	if x != nil && x.ClaimedRetentionNanos != nil {
+		return *x.ClaimedRetentionNanos
+	}
+	return 0
 }
 
 // BackupHeader begins a backup file.
@@ -3026,14 +3036,16 @@ const file_naradplane_storage_v1_record_proto_rawDesc = "" +
 	"\rfrom_revision\x18\x01 \x01(\x04R\ffromRevision\x12#\n" +
 	"\rbase_revision\x18\x02 \x01(\x04R\fbaseRevision\x12\"\n" +
 	"\fpredecessors\x18\x03 \x03(\tR\fpredecessors\x12\x0e\n" +
-	"\x02at\x18\x04 \x01(\x03R\x02at\"\xb5\x01\n" +
+	"\x02at\x18\x04 \x01(\x03R\x02at\"\x94\x02\n" +
 	"\x0fTombstoneRecord\x12\x1f\n" +
 	"\btopic_id\x18\x01 \x01(\x04B\x04\x80\xb5\x18\x04R\atopicId\x12\x18\n" +
 	"\x04name\x18\x02 \x01(\tB\x04\x80\xb5\x18\x04R\x04name\x12#\n" +
 	"\n" +
 	"created_at\x18\x03 \x01(\x03B\x04\x80\xb5\x18\x04R\tcreatedAt\x12 \n" +
 	"\brevision\x18\x04 \x01(\x04B\x04\x80\xb5\x18\x04R\brevision\x12 \n" +
-	"\breleased\x18\x05 \x01(\bB\x04\x80\xb5\x18\x04R\breleased\"\xc9\x01\n" +
+	"\breleased\x18\x05 \x01(\bB\x04\x80\xb5\x18\x04R\breleased\x12A\n" +
+	"\x17claimed_retention_nanos\x18\x06 \x01(\x03B\x04\x80\xb5\x18\x04H\x00R\x15claimedRetentionNanos\x88\x01\x01B\x1a\n" +
+	"\x18_claimed_retention_nanos\"\xc9\x01\n" +
 	"\fBackupHeader\x12%\n" +
 	"\x0eformat_version\x18\x01 \x01(\rR\rformatVersion\x12\x1d\n" +
 	"\n" +
@@ -3186,6 +3198,7 @@ func file_naradplane_storage_v1_record_proto_init() {
 	}
 	file_naradplane_storage_v1_level_proto_init()
 	file_naradplane_storage_v1_record_proto_msgTypes[12].OneofWrappers = []any{}
+	file_naradplane_storage_v1_record_proto_msgTypes[15].OneofWrappers = []any{}
 	file_naradplane_storage_v1_record_proto_msgTypes[20].OneofWrappers = []any{
 		(*ChangeRecord_Node)(nil),
 		(*ChangeRecord_NodeRemoved)(nil),
