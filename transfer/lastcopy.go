@@ -79,12 +79,12 @@ func (r *run) keepIfLast(ctx context.Context) error {
 	return nil
 }
 
-// sourceIsLost reports whether the copy that the move read is gone or given up. It fails while that is undecided.
+// sourceIsLost reports whether the copy that the move read is gone, replaced or given up. It fails while that is undecided.
 func (r *run) sourceIsLost(ctx context.Context) (bool, error) {
 	req := &nodev1.GetFreezeResultRequest{Move: moveRef(r.p, r.move)}
-	_, askErr := askSource(ctx, r, defaultCallTimeout, peer.GetFreezeResult, req)
+	res, askErr := askSource(ctx, r, defaultCallTimeout, peer.GetFreezeResult, req)
 	if askErr == nil || connect.CodeOf(askErr) == connect.CodeUnimplemented {
-		return false, nil
+		return res.GetLostWrites(), nil
 	}
 	v, err := r.m.cfg.readMove(ctx, r.p, r.move)
 	if err != nil {

@@ -228,12 +228,13 @@ func offerToProto(o *store.Offer) *nodev1.MoveOffer {
 	}
 	return &nodev1.MoveOffer{
 		Plan: planToProto(o.Plan), Fallback: planToProto(o.Fallback), Bytes: uint64(o.Bytes), Spec: o.Spec,
+		ReplacedAfterMoveId: uint64(o.Replaced),
 	}
 }
 
 func offerFromProto(o *nodev1.MoveOffer) store.Offer {
 	return store.Offer{
 		Plan: planFromProto(o.GetPlan()), Fallback: planFromProto(o.GetFallback()),
-		Bytes: cluster.Bytes(o.GetBytes()), Spec: o.GetSpec(),
+		Bytes: cluster.Bytes(o.GetBytes()), Spec: o.GetSpec(), Replaced: cluster.MoveID(o.GetReplacedAfterMoveId()),
 	}
 }

@@ -16,10 +16,13 @@ import (
 
 var _ store.Confirmer = (*Store)(nil)
 
-var errNotServing = errors.New("its service is stopped, or frozen for a move")
+var (
+	errNotServing = errors.New("its service is stopped, or frozen for a move")
+	errReplaced   = errors.New("its files were replaced after the move, so the old copy may be newer")
+)
 
-// ConfirmCopy implements store.Confirmer. A service changes its files freely, so only their absence can be detected
-// here. Anything else is left to the driver's probe.
+// ConfirmCopy implements store.Confirmer. A service changes its files freely, so only their absence or replacement
+// can be detected here. Anything else is left to the driver's probe.
 func (s *Store) ConfirmCopy(
 	ctx context.Context, p cluster.PartitionID, move cluster.MoveID, _ cluster.Offset,
 ) (store.Confirmation, error) {
@@ -52,6 +55,9 @@ func (s *Store) ConfirmCopy(
 	}
 	if emptied(r, dir) || s.driverLostFiles(sl, r, servers) {
 		return store.Confirmation{}, filesDeleted(dir)
+	}
+	if !s.supersedesCopyOf(sl, r, move) {
+		return store.Confirmation{}, errReplaced
 	}
 	return store.Confirmation{}, nil
 }

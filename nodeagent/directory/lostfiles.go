@@ -49,7 +49,7 @@ func (s *Store) findLostFiles(sl *slot) error {
 	anyFile := func(string) bool { return true }
 	if known && empty || (known || empty) && s.usesDeleted(dir, sl.service.servers, anyFile) ||
 		s.driverLostFiles(sl, *r, sl.service.servers) {
-		s.recordEmptied(sl, *r, dir)
+		s.recordEmptied(sl, r)
 		return filesDeleted(dir)
 	}
 	return nil
@@ -67,11 +67,13 @@ func inodeOf(dir string) uint64 {
 }
 
 // recordEmptied makes the loss outlast the agent. An external driver manages its own files, and may recover.
-func (s *Store) recordEmptied(sl *slot, r record, dir string) {
-	if r.Emptied = inodeOf(dir); s.opts.Starts {
-		if err := s.set(sl, r); err != nil {
-			s.log.Warn("cannot record the loss of a service's files", zap.String("partition", r.Name), zap.Error(err))
-		}
+func (s *Store) recordEmptied(sl *slot, r *record) {
+	if !s.opts.Starts {
+		return
+	}
+	r.Emptied = inodeOf(s.files(sl, *r).data)
+	if err := s.set(sl, *r); err != nil {
+		s.log.Warn("cannot record the loss of a service's files", zap.String("partition", r.Name), zap.Error(err))
 	}
 }
 
@@ -90,12 +92,19 @@ func filesDeleted(dir string) error { return fmt.Errorf("the files in %s were de
 // fileOwner is an optional interface of a built-in driver that writes its own files again if they are deleted.
 type fileOwner interface {
 	OwnsFile(name string) bool
-	// LostFiles reports whether the driver has seen the files of a running server deleted.
-	LostFiles(p driver.Partition) bool
+	// LacksData reports whether the server is configured to persist its data, but has no files that hold it.
+	LacksData(p driver.Partition) bool
 }
 
-// driverLostFiles reports a loss that the files of a built-in driver or its server would hide: the driver has noticed
-// it, or the service uses deleted data files and its directory has no others.
+// lostData reports whether a built-in driver's directory has lost both its anchors and its data.
+func (s *Store) lostData(sl *slot, r record) bool {
+	d, ok := s.opts.Driver.(fileOwner)
+	p := s.partition(sl, r)
+	return ok && !r.Frozen && r.Files.lostAnchors(p.Directory) && d.LacksData(p)
+}
+
+// driverLostFiles reports a loss that the files of a built-in driver or its server would hide: see lostData, or the
+// service uses deleted data files and its directory has no others.
 func (s *Store) driverLostFiles(sl *slot, r record, servers []openfiles.Process) bool {
 	d, ok := s.opts.Driver.(fileOwner)
 	if !ok {
@@ -104,16 +113,17 @@ func (s *Store) driverLostFiles(sl *slot, r record, servers []openfiles.Process)
 	dir := s.files(sl, r).current()
 	bare, _ := holdsOnly(dir, d.OwnsFile)
 	isData := func(name string) bool { return !d.OwnsFile(name) }
-	return bare && s.usesDeleted(dir, servers, isData) || !r.Frozen && d.LostFiles(s.partition(sl, r))
+	return bare && s.usesDeleted(dir, servers, isData) || s.lostData(sl, r)
 }
 
-// checkFilesMovable blocks a file move of a copy whose files are gone. Invariant I9: a manifest would make the
-// destination delete its copy too, and a freeze would stop a service that may have the only data in memory. The caller
-// holds sl.structure.
+// checkFilesMovable blocks a file move of a copy whose files are gone or replaced. Invariant I9: a manifest would make
+// the destination delete its copy too, and a freeze would stop a service that may have the only data in memory. The
+// caller holds sl.structure.
 func (s *Store) checkFilesMovable(sl *slot) error {
 	s.checkFiles(sl)
 	lost := sl.lostFiles
-	if r, _ := sl.active(); r != nil && r.Frozen && s.opts.Starts && sl.listing.heldData {
+	r, _ := sl.active()
+	if r.Frozen && s.opts.Starts && sl.listing.heldData {
 		dir := s.files(sl, *r).current()
 		if empty, _ := holdsNoData(dir); empty {
 			lost = filesDeleted(dir)
@@ -122,7 +132,7 @@ func (s *Store) checkFilesMovable(sl *slot) error {
 	if lost != nil {
 		return blocked("%s, so the destination keeps what it has copied", validText(lost))
 	}
-	return nil
+	return s.checkNotReplaced(sl, *r, r.LastMove)
 }
 
 // checkFilesRemain refuses to start a service on the directory that a deletion has left. It would look healthy, and the

@@ -32,6 +32,9 @@ var _ store.Replicating = (*Store)(nil)
 // Offer implements store.Replicating.
 func (s *Store) Offer(ctx context.Context, p cluster.PartitionID, move cluster.MoveID) (*store.Offer, error) {
 	sl := s.slot(p)
+	if err := s.noteMove(sl, move); err != nil {
+		return nil, err
+	}
 	r, open := sl.active()
 	switch {
 	case r == nil || !open:
@@ -44,7 +47,7 @@ func (s *Store) Offer(ctx context.Context, p cluster.PartitionID, move cluster.M
 	case r.Frozen:
 		return nil, nil
 	}
-	if err := r.checkWritesKept(move); err != nil {
+	if err := cmp.Or(r.checkWritesKept(move), s.checkNotReplaced(sl, *r, move)); err != nil {
 		return nil, err
 	}
 	offer, err := s.driverOffer(ctx, s.partition(sl, *r))
@@ -75,7 +78,7 @@ func (s *Store) Offer(ctx context.Context, p cluster.PartitionID, move cluster.M
 	}
 	files.Blockers = slices.Concat(offer.Blockers, files.Blockers)
 	files.Notes = offer.Notes
-	out := &store.Offer{Plan: files, Fallback: files, Bytes: size, Spec: offer.Spec}
+	out := &store.Offer{Plan: files, Fallback: files, Bytes: size, Spec: offer.Spec, Replaced: r.Replaced}
 	switch {
 	case !offer.Warm:
 		out.Reason = joinReasons(offer.Reason, files.Reason)
@@ -239,6 +242,7 @@ func (s *Store) PreflightAt(
 	ctx context.Context, p cluster.PartitionID, offer store.Offer, dir string,
 ) (store.Plan, error) {
 	sl := s.slot(p)
+	sl.replaced.Store(uint64(offer.Replaced))
 	if offer.Fallback.Warm { // see protectOlderDestination
 		offer.Plan, offer.Fallback = offer.Fallback, offer.Plan
 		offer.Fallback.Reason = ""

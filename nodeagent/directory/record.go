@@ -59,6 +59,13 @@ type record struct {
 	LostWrites cluster.MoveID `json:"lost_writes,omitempty"`
 	// Emptied is the inode of the copy's directory if its files were deleted under the service. See emptied.
 	Emptied uint64 `json:"emptied,omitempty"`
+	// Files identifies the files that the service was last seen on. It is nil until the copy is first served.
+	Files *fingerprint `json:"files,omitempty"`
+	// LastMove is the latest move that has read the copy.
+	LastMove cluster.MoveID `json:"last_move,omitempty"`
+	// Replaced is the latest move that read or delivered the partition's files before others took their place, here or
+	// on an earlier owner. The copies of that move and of earlier ones may hold data that this copy lacks.
+	Replaced cluster.MoveID `json:"replaced,omitempty"`
 	// Rescued says why the copy of an ended move is kept. See Store.Rescue.
 	Rescued string `json:"rescued,omitempty"`
 	// Fallback names a move that has to copy files although the driver offers replication.

@@ -84,7 +84,7 @@ func (s *Store) StartReplication(ctx context.Context, p cluster.PartitionID, mov
 	case r.Replicating > move:
 		return nil, cluster.Errorf(cluster.ReasonMoveMismatch, "move %d of %s was superseded", move, r.Name)
 	}
-	if err := r.checkWritesKept(move); err != nil {
+	if err := cmp.Or(r.checkWritesKept(move), s.checkNotReplaced(sl, *r, move)); err != nil {
 		return nil, err
 	}
 	if r.Replicating != move {
@@ -106,6 +106,10 @@ func (s *Store) StartReplication(ctx context.Context, p cluster.PartitionID, mov
 
 // StopReplication implements store.Replicating.
 func (s *Store) StopReplication(p cluster.PartitionID, move cluster.MoveID) error {
+	// Every file move begins with this call, even if its destination is too old to ask for an offer.
+	if err := s.noteMove(s.slot(p), move); err != nil {
+		return err
+	}
 	sl := s.locked(p)
 	defer sl.structure.Unlock()
 	r, open := sl.active()
@@ -172,6 +176,10 @@ func (s *Store) source(p cluster.PartitionID, move cluster.MoveID) (driver.Repli
 	r, open := sl.active()
 	if r == nil || !open || r.Replicating != move {
 		return nil, driver.Partition{}, fmt.Errorf("partition %s is not replicating for move %d", p, move)
+	}
+	// A standby reconnects by itself, and would take over whatever the server has now.
+	if err := s.checkNotReplaced(sl, *r, move); err != nil {
+		return nil, driver.Partition{}, err
 	}
 	sl.replication.expireIn(replicationIdle)
 	d, err := s.replicator()

@@ -77,10 +77,13 @@ func (s *Store) lostWrites(sl *slot, move cluster.MoveID) (bool, error) {
 		return false, cluster.NotFound("the copy of partition %s that move %d read is gone", sl.p, move)
 	case r.Frozen && r.Replicating == move && s.FreezesInMemory():
 		return false, blocked("%v", stillFrozen(*r))
-	case r.LostWrites >= move:
+	case r.LostWrites >= move, r.Frozen && r.Replaced >= move: // a later move may have taken the copy away
 		return true, nil
 	}
-	return false, s.checkOriginal(sl, *r)
+	if err := s.checkOriginal(sl, *r); err != nil {
+		return false, err
+	}
+	return !s.supersedesCopyOf(sl, *r, move), nil
 }
 
 // checkOriginal returns nil if the active copy is served. Invariant I9: the record proves nothing, because the files

@@ -77,6 +77,10 @@ func (s *Store) serve(sl *slot, r record) error {
 	if err := s.unfence(sl, r); err != nil {
 		return err
 	}
+	same := s.sameFiles(sl, r)
+	if s.lostData(sl, r) { // while the agent was down, or since its last check
+		s.recordEmptied(sl, &r)
+	}
 	if r.Emptied != 0 {
 		if err := s.checkFilesRemain(sl, r); err != nil {
 			return err
@@ -98,6 +102,10 @@ func (s *Store) serve(sl *slot, r record) error {
 	}
 	sl.service = service{driver: driver, opened: time.Now(), exits: sl.service.exits}
 	sl.lostFiles = nil
+	if s.lostData(sl, r) { // the driver has only now learned how its running server persists data
+		s.recordEmptied(sl, &r)
+	}
+	s.noteServing(sl, &r, same)
 	s.driver.noteAlive()
 	took := time.Since(begun) / time.Second * time.Second
 	if runs {
@@ -109,7 +117,7 @@ func (s *Store) serve(sl *slot, r record) error {
 	if recovered {
 		r.Emptied = 0 // the inode may be reused
 	}
-	if !r.Fresh && !r.Frozen && !r.Shared && !unmarked && !recovered && took < max(2*r.Opening, time.Second) {
+	if same && !r.Fresh && !r.Frozen && !r.Shared && !unmarked && !recovered && took < max(2*r.Opening, time.Second) {
 		return nil
 	}
 	r.Fresh, r.Frozen, r.Position, r.Opening = false, false, 0, took
@@ -305,6 +313,9 @@ func (s *Store) freezeLocked(ctx context.Context, sl *slot, r record, token stor
 			if err := s.checkFilesMovable(sl); err != nil {
 				return err
 			}
+		}
+		if err := s.checkNotReplaced(sl, r, token.MoveID); err != nil {
+			return err
 		}
 		var done context.CancelFunc
 		ctx, done = sl.calls.during(ctx, token.MoveID)

@@ -62,11 +62,14 @@ type slot struct {
 	service service
 	// lostFiles is the result of the last checkFiles. Guarded by structure.
 	lostFiles error
+	// unsaved means that the active copy's record has changed in memory only. Guarded by structure.
+	unsaved bool
 	// startError is the result of the last start of the active copy. Guarded by structure.
 	startError error
 	calls      interrupter
 
-	freezing    atomic.Int32 // calls of Freeze in progress
+	freezing    atomic.Int32  // calls of Freeze in progress
+	replaced    atomic.Uint64 // record.Replaced of the source of the latest move to this node
 	listeners   atomic.Pointer[listeners]
 	heldFiles   atomic.Pointer[heldFiles]
 	footprint   atomic.Pointer[footprint] // of the latest manifest
@@ -128,6 +131,17 @@ func (sl *slot) active() (*record, bool) {
 	}
 	r := c.record
 	return &r, sl.view.open
+}
+
+// remember replaces the active copy's record in memory.
+func (sl *slot) remember(r record) {
+	sl.view.Lock()
+	defer sl.view.Unlock()
+	bytes := cluster.Bytes(0)
+	if c := sl.view.copies[activeSpot]; c != nil {
+		bytes = c.bytes
+	}
+	sl.view.copies[activeSpot] = &copyInfo{r, bytes}
 }
 
 func (sl *slot) setOpen(open bool, token *store.FreezeToken) {

@@ -274,7 +274,7 @@ func (s *Store) InstallStandby(p cluster.PartitionID, pending store.Pending) err
 		return cluster.Errorf(cluster.ReasonBug, "partition %s has no proven standby of move %d", p, pending.MoveID)
 	}
 	r := sb.record()
-	r.Pending, r.Arrival = &pending, sb.arrival
+	r.Pending, r.Arrival, r.Replaced = &pending, sb.arrival, cluster.MoveID(sl.replaced.Load())
 	if err := r.write(s.activeDir(p)); err != nil {
 		return fmt.Errorf("install partition %s: %w", p, err)
 	}

@@ -181,13 +181,8 @@ func (s *Store) set(sl *slot, r record) error {
 	if err := s.writeRecord(r, s.activeDir(sl.p)); err != nil {
 		return err
 	}
-	sl.view.Lock()
-	defer sl.view.Unlock()
-	bytes := cluster.Bytes(0)
-	if c := sl.view.copies[activeSpot]; c != nil {
-		bytes = c.bytes
-	}
-	sl.view.copies[activeSpot] = &copyInfo{r, bytes}
+	sl.remember(r)
+	sl.unsaved = false
 	return nil
 }
 

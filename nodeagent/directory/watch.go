@@ -80,6 +80,7 @@ func (s *Store) Look() {
 		known := sl.view.ended
 		s.checkFiles(sl)
 		ended := s.hasEnded(sl, until)
+		s.trackFiles(sl)
 		s.expireReplication(sl)
 		if !sl.replication.outbound.Load() && time.Since(sl.listing.taken) > holdTime {
 			sl.listing = listing{} // its move was cancelled

@@ -32,6 +32,9 @@ type Offer struct {
 	Bytes cluster.Bytes
 	// Spec is opaque data for the destination. It may contain secrets and is never logged or stored.
 	Spec []byte
+	// Replaced is the latest move that preceded a replacement of the partition's files, or zero. The destination must
+	// not confirm its copy to the holders of copies from that move or earlier ones.
+	Replaced cluster.MoveID
 }
 
 // Replication is the state of the source of a warm move.

@@ -14,6 +14,7 @@ import (
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/internal/host/atomicfile"
+	"github.com/naradctl/naradctl-plane/internal/host/fstree"
 )
 
 // Files that the drivers keep in a data directory.
@@ -61,6 +62,20 @@ func (a Account) ReadFile(path string) (data []byte, err error) {
 		return err
 	})
 	return data, err
+}
+
+// ReadHeader returns the first n bytes of a regular file, or nil if it has fewer or cannot be read.
+func ReadHeader(path string, n int) []byte {
+	f, _, err := fstree.OpenRegular(path)
+	if err != nil {
+		return nil
+	}
+	defer f.Close()
+	header := make([]byte, n)
+	if read, _ := f.ReadAt(header, 0); read < n {
+		return nil
+	}
+	return header
 }
 
 // WriteFile atomically and durably replaces a private file of the account, unless it already has that content.

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"syscall"
 	"time"
@@ -134,17 +133,11 @@ const (
 // file cannot be read.
 func (s *server) clusterState() uint32 {
 	const offset = 16 // after the system identifier and two version numbers
-	var field [4]byte
-	_ = s.account.Do(func() error {
-		f, err := os.Open(s.path("global/pg_control"))
-		if err != nil {
-			return err
-		}
-		defer f.Close()
-		_, err = f.ReadAt(field[:], offset)
-		return err
-	})
-	return binary.NativeEndian.Uint32(field[:])
+	header := dbhost.ReadHeader(s.path(controlFile), offset+4)
+	if header == nil {
+		return 0
+	}
+	return binary.NativeEndian.Uint32(header[offset:])
 }
 
 // thirdParties describes the connections that can delay a shutdown, and returns the time that they may add to it.

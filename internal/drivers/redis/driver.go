@@ -59,9 +59,6 @@ type instance struct {
 	connects atomic.Int32
 	buffer   bufferWatch
 	aborts   abortCount // of a source
-	// saved is the server whose state was saved last. emptied is set if its files had been deleted by then.
-	saved   atomic.Pointer[savedServer]
-	emptied atomic.Pointer[emptiedDirectory]
 
 	// mu serializes the calls that change a server or its state file, and guards the remaining fields.
 	mu       sync.Mutex
@@ -151,7 +148,7 @@ func (s *server) checkStateRemains(ctx context.Context) error {
 // OwnsFile reports whether an entry of a data directory belongs to the driver, and so holds none of the server's data.
 func (d *Driver) OwnsFile(name string) bool {
 	temporary, _ := filepath.Match(dbhost.TempFiles, name)
-	return temporary || name == dbhost.StateFile || name == dbhost.LogFile || name == configFile
+	return temporary || name == dbhost.StateFile || name == dbhost.LogFile || name == configFile || name == anchorFile
 }
 
 func (d *Driver) create(p driver.Partition) error {

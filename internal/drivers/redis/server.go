@@ -83,15 +83,10 @@ func (s *server) disconnect() {
 
 func (s *server) save() error {
 	dir := cmp.Or(s.fenced, s.partition.Directory)
-	last := s.memory.saved.Load()
-	lost := last.lostFiles(dir)
 	if err := s.account.SaveState(dir, s.state); err != nil {
 		return err
 	}
-	if info, err := os.Stat(dir); lost && err == nil {
-		s.memory.emptied.Store(&emptiedDirectory{last.process, info}) // the new state file hides it
-	}
-	s.memory.saved.Store(s.describeSaved())
+	s.ensureAnchor(dir)
 	return nil
 }
 

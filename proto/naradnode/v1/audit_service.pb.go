@@ -850,7 +850,7 @@ func (x *GetFreezeResultRequest) GetMove() *MoveRef {
 // GetFreezeResultResponse is the result of GetFreezeResult.
 type GetFreezeResultResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The frozen service exited, and restarted from files that may lack acknowledged writes.
+	// The service may lack acknowledged writes: it exited while frozen, or its files were replaced.
 	LostWrites    bool `protobuf:"varint,1,opt,name=lost_writes,json=lostWrites,proto3" json:"lost_writes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

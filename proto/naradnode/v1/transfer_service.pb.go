@@ -1143,9 +1143,12 @@ type MoveOffer struct {
 	// The approximate size of the copy.
 	Bytes uint64 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	// Opaque data for the destination's driver. May contain secrets.
-	Spec          []byte `protobuf:"bytes,4,opt,name=spec,proto3" json:"spec,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Spec []byte `protobuf:"bytes,4,opt,name=spec,proto3" json:"spec,omitempty"`
+	// The latest move that preceded a replacement of the partition's files, or zero. The copies of that move and of
+	// earlier ones may hold data that the source lacks.
+	ReplacedAfterMoveId uint64 `protobuf:"varint,5,opt,name=replaced_after_move_id,json=replacedAfterMoveId,proto3" json:"replaced_after_move_id,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *MoveOffer) Reset() {
@@ -1204,6 +1207,13 @@ func (x *MoveOffer) GetSpec() []byte {
 		return x.Spec
 	}
 	return nil
+}
+
+func (x *MoveOffer) GetReplacedAfterMoveId() uint64 {
+	if x != nil {
+		return x.ReplacedAfterMoveId
+	}
+	return 0
 }
 
 // PrepareCutoverRequest names a move.
@@ -1597,12 +1607,13 @@ const file_naradnode_v1_transfer_service_proto_rawDesc = "" +
 	"\x10ReplicationState\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\x04R\bposition\x12\x18\n" +
 	"\ahistory\x18\x02 \x01(\tR\ahistory\x12\x12\n" +
-	"\x04spec\x18\x03 \x01(\fR\x04spec\"\x9f\x01\n" +
+	"\x04spec\x18\x03 \x01(\fR\x04spec\"\xd4\x01\n" +
 	"\tMoveOffer\x12/\n" +
 	"\x04plan\x18\x01 \x01(\v2\x1b.naradplane.v1.MoveForecastR\x04plan\x127\n" +
 	"\bfallback\x18\x02 \x01(\v2\x1b.naradplane.v1.MoveForecastR\bfallback\x12\x14\n" +
 	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\x12\x12\n" +
-	"\x04spec\x18\x04 \x01(\fR\x04spec\"B\n" +
+	"\x04spec\x18\x04 \x01(\fR\x04spec\x123\n" +
+	"\x16replaced_after_move_id\x18\x05 \x01(\x04R\x13replacedAfterMoveId\"B\n" +
 	"\x15PrepareCutoverRequest\x12)\n" +
 	"\x04move\x18\x01 \x01(\v2\x15.naradnode.v1.MoveRefR\x04move\"\x18\n" +
 	"\x16PrepareCutoverResponse\"E\n" +

@@ -1,0 +1,139 @@
+package directory
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/host/fstree"
+)
+
+const (
+	// maxSampled bounds the entries of a directory that are examined for a driver that names no anchors.
+	maxSampled = 16
+	// timeSlack allows for coarse file times.
+	timeSlack = time.Second
+)
+
+// identifier is an optional interface of a built-in driver that knows how its server treats its files. Its methods read
+// only files, and may be called concurrently with any other.
+type identifier interface {
+	// Anchors returns the relative paths of entries that the server never deletes or replaces.
+	Anchors(p driver.Partition) []string
+	// Generation returns a number that grows with each checkpoint or snapshot, or zero if it is unknown.
+	Generation(p driver.Partition) uint64
+}
+
+// fingerprint tells the files of a copy from others that have taken their place. It is immutable.
+type fingerprint struct {
+	Directory fstree.ID `json:"directory"`
+	Anchors   []anchor  `json:"anchors,omitempty"`
+	// Generation is the highest that was seen. See identifier.
+	Generation uint64 `json:"generation,omitempty"`
+	// Sampled is the Unix time in nanoseconds at which arbitrary entries were chosen as anchors. It is zero if the
+	// driver named them.
+	Sampled int64 `json:"sampled,omitempty"`
+}
+
+type anchor struct {
+	Path fstree.Name `json:"path"`
+	ID   fstree.ID   `json:"id"`
+}
+
+func (a anchor) remainsIn(dir string) bool {
+	id, err := fstree.IDOf(filepath.Join(dir, string(a.Path)))
+	return err == nil && id == a.ID
+}
+
+// directoryID follows a symbolic link.
+func directoryID(dir string) (fstree.ID, error) { return fstree.IDOf(dir + "/.") }
+
+// takeFingerprint returns nil if the directory or one of the driver's anchors is missing.
+func takeFingerprint(d driver.Driver, p driver.Partition) *fingerprint {
+	id, err := directoryID(p.Directory)
+	if err != nil {
+		return nil
+	}
+	f := &fingerprint{Directory: id}
+	var paths []string
+	known, named := d.(identifier)
+	if named {
+		paths, f.Generation = known.Anchors(p), known.Generation(p)
+	} else {
+		paths, f.Sampled = sampleEntries(p.Directory), time.Now().UnixNano()
+	}
+	for _, path := range paths {
+		if id, err := fstree.IDOf(filepath.Join(p.Directory, path)); err == nil {
+			f.Anchors = append(f.Anchors, anchor{fstree.Name(path), id})
+		} else if named {
+			return nil
+		}
+	}
+	return f
+}
+
+func sampleEntries(dir string) []string {
+	d, err := os.Open(dir)
+	if err != nil {
+		return nil
+	}
+	defer d.Close()
+	names, _ := d.Readdirnames(maxSampled) // an empty directory yields an error
+	return slices.DeleteFunc(names, func(name string) bool { return isFenceEntry(dir, name) })
+}
+
+// matches reports whether the partition's directory still has the files. A nil fingerprint matches anything.
+func (f *fingerprint) matches(d driver.Driver, p driver.Partition) bool {
+	if f == nil {
+		return true
+	}
+	dir := p.Directory
+	if id, err := directoryID(dir); err != nil || id != f.Directory {
+		return false
+	}
+	if f.Sampled != 0 {
+		// A service may replace all of its files, but those that it writes are not older than their inodes.
+		restored := func(name string) bool { return copiedSince(filepath.Join(dir, name), f.Sampled) }
+		return !f.lostAnchors(dir) || !slices.ContainsFunc(sampleEntries(dir), restored)
+	}
+	if slices.ContainsFunc(f.Anchors, func(a anchor) bool { return !a.remainsIn(dir) }) {
+		return false
+	}
+	generation := generationOf(d, p)
+	return generation == 0 || generation >= f.Generation
+}
+
+// lostAnchors reports whether there were anchors, and none remains. f may be nil.
+func (f *fingerprint) lostAnchors(dir string) bool {
+	return f != nil && len(f.Anchors) > 0 &&
+		!slices.ContainsFunc(f.Anchors, func(a anchor) bool { return a.remainsIn(dir) })
+}
+
+// advanced returns the fingerprint with the driver's current generation, if that is higher.
+func (f *fingerprint) advanced(d driver.Driver, p driver.Partition) *fingerprint {
+	next := *f
+	if next.Generation = generationOf(d, p); next.Generation > f.Generation {
+		return &next
+	}
+	return f
+}
+
+func generationOf(d driver.Driver, p driver.Partition) uint64 {
+	if known, ok := d.(identifier); ok {
+		return known.Generation(p)
+	}
+	return 0
+}
+
+// copiedSince reports whether an entry was created after a Unix time in nanoseconds, and was given an earlier
+// modification time, as by cp -a, rsync -a or tar.
+func copiedSince(path string, since int64) bool {
+	id, err := fstree.IDOf(path)
+	if err != nil || id.Born < since-int64(timeSlack) {
+		return false
+	}
+	info, err := os.Lstat(path)
+	return err == nil && info.ModTime().Add(timeSlack).UnixNano() < id.Born
+}

@@ -1,0 +1,119 @@
+package directory
+
+import (
+	"go.uber.org/zap"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+)
+
+// An operator may restore a backup at a copy's path. The service then runs normally, but a move's copy or an old copy
+// on another node may be newer. Invariant I9: the store vouches for its copy only while the files match their
+// fingerprint. A mismatch never stops the service, so a false alarm costs only a cancelled move or a kept copy.
+
+// sameFiles reports whether the active copy's files match their fingerprint. Fenced files are not compared, because
+// their path is not the operator's to use. It needs no lock.
+func (s *Store) sameFiles(sl *slot, r record) bool {
+	return r.Frozen || r.Files.matches(s.opts.Driver, s.partition(sl, r))
+}
+
+// supersedesCopyOf reports whether the active copy descends from what a move read or delivered. It needs no lock.
+func (s *Store) supersedesCopyOf(sl *slot, r record, move cluster.MoveID) bool {
+	return move == 0 || move > r.Replaced && s.sameFiles(sl, r)
+}
+
+// checkNotReplaced blocks a move that began on other files, because it would overwrite the destination's copy.
+func (s *Store) checkNotReplaced(sl *slot, r record, move cluster.MoveID) error {
+	if s.supersedesCopyOf(sl, r, move) {
+		return nil
+	}
+	return blocked("the files in %s were deleted or replaced during the move, so the destination's copy may be newer "+
+		"(to end the move and keep that copy: naradctl-plane cluster move cancel %s)", s.files(sl, r).data, r.Name)
+}
+
+// markReplaced disowns the copies of all moves so far, and reports whether that changed the record.
+func (r *record) markReplaced() bool {
+	before := r.Replaced
+	r.Replaced = max(before, r.LastMove, cluster.MoveID(r.Identity))
+	return r.Replaced != before
+}
+
+// trackFiles keeps the fingerprint of an open copy current and durable, and records a mismatch. The caller holds
+// sl.structure and has called checkFiles.
+func (s *Store) trackFiles(sl *slot) {
+	r, open := sl.active()
+	if r == nil || !open || r.Frozen || r.Released {
+		return
+	}
+	p := s.partition(sl, *r)
+	switch {
+	case r.Files == nil:
+		if sl.serving() != nil {
+			sl.setFingerprint(r, takeFingerprint(s.opts.Driver, p))
+		}
+	case s.sameFiles(sl, *r):
+		sl.setFingerprint(r, r.Files.advanced(s.opts.Driver, p))
+	case sl.lostFiles == nil:
+		// An empty directory may be a mount point whose disk returns.
+		if empty, err := holdsNoData(p.Directory); err == nil && !empty {
+			s.noteReplaced(sl, r)
+		}
+	}
+	if sl.unsaved {
+		if err := s.set(sl, *r); err != nil {
+			s.log.Warn("cannot record the identity of a service's files", zap.String("partition", r.Name),
+				zap.Error(err))
+		}
+	}
+}
+
+// noteReplaced updates r and the active copy's record in memory. Clients may be waiting, so writing it is left to
+// trackFiles.
+func (s *Store) noteReplaced(sl *slot, r *record) {
+	if r.markReplaced() {
+		s.log.Warn("the service's files were replaced, so earlier copies on other nodes are kept",
+			zap.String("partition", r.Name), zap.String("directory", s.files(sl, *r).data))
+		sl.remember(*r)
+		sl.unsaved = true
+	}
+}
+
+// setFingerprint updates the record as noteReplaced does, unless f is nil.
+func (sl *slot) setFingerprint(r *record, f *fingerprint) {
+	if f != nil && f != r.Files {
+		r.Files = f
+		sl.remember(*r)
+		sl.unsaved = true
+	}
+}
+
+// noteServing updates the fingerprint of a running service. same is what sameFiles reported before it was opened. A
+// difference that has appeared since is the driver's own work.
+func (s *Store) noteServing(sl *slot, r *record, same bool) {
+	if !same {
+		s.noteReplaced(sl, r)
+	}
+	if d, p := s.opts.Driver, s.partition(sl, *r); same && r.Files != nil && r.Files.matches(d, p) {
+		sl.setFingerprint(r, r.Files.advanced(d, p))
+	} else {
+		sl.setFingerprint(r, takeFingerprint(d, p))
+	}
+}
+
+// noteMove records that a move is about to read the active copy. Files that were replaced before do not affect it.
+func (s *Store) noteMove(sl *slot, move cluster.MoveID) error {
+	if r, _ := sl.active(); r == nil || move <= r.LastMove {
+		return nil
+	}
+	sl.structure.Lock()
+	defer sl.structure.Unlock()
+	s.checkFiles(sl)
+	r, open := sl.active()
+	if r == nil || !open || move <= r.LastMove {
+		return nil
+	}
+	if sl.serving() != nil {
+		s.noteServing(sl, r, s.sameFiles(sl, *r))
+	}
+	r.LastMove = move
+	return s.set(sl, *r)
+}

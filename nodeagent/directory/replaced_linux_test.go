@@ -1,0 +1,160 @@
+package directory
+
+import (
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
+	"github.com/naradctl/naradctl-plane/transfer/store"
+)
+
+// anchored is a driver whose file "control" is an anchor and holds the generation.
+type anchored struct{ *notes }
+
+func (anchored) Anchors(driver.Partition) []string { return []string{"control"} }
+
+func (anchored) Generation(p driver.Partition) uint64 {
+	text, _ := os.ReadFile(filepath.Join(p.Directory, "control"))
+	n, _ := strconv.ParseUint(strings.TrimSpace(string(text)), 10, 64)
+	return n
+}
+
+// movingCopy is a copy that arrived with move 8, has a backup, and is being read by move 9.
+type movingCopy struct {
+	*testing.T
+	s    *Store
+	opts Options
+	root string
+}
+
+func newMovingCopy(t *testing.T, d driver.Driver) *movingCopy {
+	c := &movingCopy{T: t, root: t.TempDir()}
+	c.opts = Options{
+		Dir: t.TempDir(), Driver: d, Unwatched: true,
+		Name: func(cluster.PartitionID) (string, bool) { return "db/0", true },
+	}
+	c.sh(`mkdir -p db/sub; touch db/sub/notes; echo 1 >db/control
+		touch -d "1 hour ago" db/*; cp -a db backup; echo 2 >db/control`)
+	var err error
+	c.s, err = Open(c.opts)
+	must.OK(t, err)
+	t.Cleanup(func() { must.OK(t, c.s.Shutdown()) })
+	must.OK(t, errors.Join(c.s.CreateAt(part, 8, filepath.Join(c.root, "db")), c.s.Open(part, 1)))
+	_, err = c.s.Offer(t.Context(), part, 9)
+	must.OK(t, err)
+	return c
+}
+
+func (c *movingCopy) sh(script string) {
+	c.Helper()
+	cmd := exec.Command("sh", "-ec", script)
+	cmd.Dir = c.root
+	if out, err := cmd.CombinedOutput(); err != nil {
+		c.Fatalf("%s: %v: %s", script, err, out)
+	}
+}
+
+func (c *movingCopy) restartAgent() {
+	c.Helper()
+	must.OK(c.T, c.s.Shutdown())
+	var err error
+	c.s, err = Open(c.opts)
+	must.OK(c.T, err)
+	must.OK(c.T, c.s.Open(part, 1))
+}
+
+// wantVouched checks every answer on which another node deletes or overwrites its copy.
+func (c *movingCopy) wantVouched(when string, want bool) {
+	c.Helper()
+	_, confirmErr := c.s.ConfirmCopy(c.Context(), part, 8, 0)
+	_, offerErr := c.s.Offer(c.Context(), part, 9)
+	_, manifestErr := c.s.Manifest(part, nil)
+	lost, lostErr := c.s.LostWrites(part, 9)
+	if lost {
+		lostErr = errors.New("lost")
+	}
+	errs := map[string]error{"confirm": confirmErr, "offer": offerErr, "manifest": manifestErr, "result": lostErr}
+	if !want {
+		errs["freeze"] = c.s.Freeze(c.Context(), part, token(1))
+	}
+	for call, err := range errs {
+		if (err == nil) != want {
+			c.Errorf("%s: %s returns %v", when, call, err)
+		}
+	}
+}
+
+func TestI9RestoredFilesVouchForNoOtherCopy(t *testing.T) {
+	for name, test := range map[string]struct {
+		script          string
+		named, replaced bool
+	}{
+		"another directory":   {"mv db old; cp -r backup db", false, true},
+		"emptied and copied":  {"mkdir old; mv db/* old; cp -a backup/. db", false, true},
+		"anchor replaced":     {"cp db/control new; mv new db/control", true, true},
+		"rolled back":         {"cat backup/control >db/control", true, true},
+		"checkpoint":          {"echo 3 >db/control", true, false},
+		"one file restored":   {"mv backup/control db/control", false, false},
+		"all files rewritten": {"cp -r db new; mkdir old; mv db/* old; mv new/* db", false, false},
+	} {
+		for _, noticedBy := range []string{"look", "restart"} {
+			t.Run(name+"/"+noticedBy, func(t *testing.T) {
+				var d driver.Driver = newNotes()
+				if test.named {
+					d = anchored{newNotes()}
+				}
+				c := newMovingCopy(t, d)
+				c.wantVouched("before", true)
+				c.sh(test.script)
+				c.wantVouched("immediately", !test.replaced)
+				if noticedBy == "look" {
+					c.s.Look()
+				} else {
+					c.restartAgent()
+				}
+				// The service's work hides both the old times and the old generation.
+				c.sh("touch db/*; echo 9 >db/control")
+				c.restartAgent()
+				c.wantVouched("later", !test.replaced)
+
+				// A later move proceeds, and its destination inherits the doubt. An operator can discard the old copy.
+				offer, err := c.s.Offer(t.Context(), part, 10)
+				must.OK(t, err)
+				if (offer.Replaced == 9) != test.replaced {
+					t.Errorf("the offer names move %d", offer.Replaced)
+				}
+				_, err = c.s.ConfirmCopy(t.Context(), part, 0, 0)
+				must.OK(t, err)
+				must.OK(t, c.s.Freeze(t.Context(), part, store.FreezeToken{MoveID: 10, Handoff: 1}))
+			})
+		}
+	}
+}
+
+func TestAnOriginalThatReturnsIsRecognized(t *testing.T) {
+	c := newMovingCopy(t, anchored{newNotes()})
+	for _, script := range []string{"mv db disk", "mkdir db"} {
+		c.sh(script)
+		c.s.Look()
+		c.wantVouched(script, false)
+	}
+	c.sh("rmdir db; mv disk db")
+	c.s.Look()
+	c.wantVouched("mounted again", true)
+}
+
+func TestI9AGenerationIsComparedWithTheHighestSeen(t *testing.T) {
+	c := newMovingCopy(t, anchored{newNotes()})
+	c.sh("echo 5 >db/control")
+	c.s.Look()
+	c.sh("echo 4 >db/control")
+	c.restartAgent()
+	c.wantVouched("restored from a backup of the move's time", false)
+}
