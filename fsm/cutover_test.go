@@ -30,6 +30,16 @@ func TestAFailedStartKeepsTheManualCutover(t *testing.T) {
 	}
 }
 
+func TestAReplacementEndsTheRequestForAManualCutover(t *testing.T) {
+	s := withDatabase(t)
+	s.run("target p=db/0 to=b manual=1 by=alice")
+	p, a := s.partition("db/0")
+	s.takes(&storagev1.ReplacePartition{Partition: p, Owner: "a", ExpectEpoch: uint64(a.Epoch)})
+	if _, a := s.partition("db/0"); a.Moving() || a.ManualCutover {
+		t.Errorf("got %+v", a)
+	}
+}
+
 func TestARestoreKeepsManualCutovers(t *testing.T) {
 	s := twoNodes(t)
 	s.run("target p=t/0 to=b manual=1 by=alice")

@@ -143,7 +143,7 @@ func (st *state) replacePartition(c *storagev1.ReplacePartition, a cluster.Assig
 		}
 		what = st.reworded("it is ", "replaced with ") + dir
 	}
-	a.MovedAt = st.now
+	a.MovedAt, a.ManualCutover = st.now, false // the operator ends a requested move, as by a cancellation
 	after := st.recreatePartition(a, to, c.GetDirectory())
 	if a.Unconfirmed {
 		st.confirm(after, to, nil)

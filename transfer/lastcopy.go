@@ -79,7 +79,8 @@ func (r *run) keepIfLast(ctx context.Context) error {
 	return nil
 }
 
-// sourceIsLost reports whether the copy that the move read is gone, replaced or given up. It fails while that is undecided.
+// sourceIsLost reports whether the copy that the move read is gone, replaced or given up. It fails while that is
+// undecided.
 func (r *run) sourceIsLost(ctx context.Context) (bool, error) {
 	req := &nodev1.GetFreezeResultRequest{Move: moveRef(r.p, r.move)}
 	res, askErr := askSource(ctx, r, defaultCallTimeout, peer.GetFreezeResult, req)
