@@ -71,7 +71,7 @@ func (r *run) rescueReason(ctx context.Context) (string, error) {
 	res, askErr := askSource(ctx, r, defaultCallTimeout, peer.GetFreezeResult, req)
 	switch {
 	case askErr == nil && res.GetLostWrites():
-		return fmt.Sprintf("the server on %s exited during the freeze of move %d, and restarted from its files",
+		return fmt.Sprintf("the server on %s exited during the freeze of move %d, or restarted from older files",
 			r.sourceID, r.move), nil
 	case askErr == nil, connect.CodeOf(askErr) == connect.CodeUnimplemented:
 		return "", nil // an older release syncs its source before the freeze

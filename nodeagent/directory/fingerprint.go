@@ -13,7 +13,7 @@ import (
 const (
 	// maxSampled bounds the entries of a directory that are examined for a driver that names no anchors.
 	maxSampled = 16
-	// timeSlack allows for coarse file times.
+	// timeSlack allows for coarse modification times.
 	timeSlack = time.Second
 )
 
@@ -101,7 +101,10 @@ func (f *fingerprint) matches(d driver.Driver, p driver.Partition) bool {
 	if slices.ContainsFunc(f.Anchors, func(a anchor) bool { return !a.remainsIn(dir) }) {
 		return false
 	}
-	generation := generationOf(d, p)
+	var generation uint64
+	if known, ok := d.(identifier); ok { // the store may have been configured with another driver since
+		generation = known.Generation(p)
+	}
 	return generation == 0 || generation >= f.Generation
 }
 
@@ -111,27 +114,32 @@ func (f *fingerprint) lostAnchors(dir string) bool {
 		!slices.ContainsFunc(f.Anchors, func(a anchor) bool { return a.remainsIn(dir) })
 }
 
-// advanced returns the fingerprint with the driver's current generation, if that is higher.
-func (f *fingerprint) advanced(d driver.Driver, p driver.Partition) *fingerprint {
-	next := *f
-	if next.Generation = generationOf(d, p); next.Generation > f.Generation {
-		return &next
+// follow returns the fingerprint that succeeds f, which may be f itself, or nil if the files do not match f. It takes
+// over the driver's current anchors and a higher generation. Sampled anchors stay, unless there were none.
+func (f *fingerprint) follow(d driver.Driver, p driver.Partition) *fingerprint {
+	next := f
+	if f.Sampled == 0 || len(f.Anchors) == 0 {
+		next = takeFingerprint(d, p) // before the comparison, which must cover it
 	}
-	return f
+	switch {
+	case !f.matches(d, p):
+		return nil
+	case next == nil || next.Generation <= f.Generation && slices.Equal(next.Anchors, f.Anchors):
+		return f
+	}
+	next.Generation = max(next.Generation, f.Generation)
+	return next
 }
 
-func generationOf(d driver.Driver, p driver.Partition) uint64 {
-	if known, ok := d.(identifier); ok {
-		return known.Generation(p)
-	}
-	return 0
-}
+// hadData reports whether a built-in driver's server had written a file with data: a checkpoint, a snapshot, or an
+// anchor other than the driver's own.
+func (f *fingerprint) hadData() bool { return f.Generation > 0 || len(f.Anchors) > 1 }
 
 // copiedSince reports whether an entry was created after a Unix time in nanoseconds, and was given an earlier
 // modification time, as by cp -a, rsync -a or tar.
 func copiedSince(path string, since int64) bool {
 	id, err := fstree.IDOf(path)
-	if err != nil || id.Born < since-int64(timeSlack) {
+	if err != nil || id.Born < since-int64(clockTick) {
 		return false
 	}
 	info, err := os.Lstat(path)

@@ -138,7 +138,7 @@ func (l *listing) manifest(r record, confirmed map[string]store.File, incrementa
 	m = store.Manifest{LEO: cluster.Offset(r.Position), HWM: cluster.Offset(r.Position), Tree: &store.Tree{}}
 	m.Files = make([]store.File, 0, len(l.nodes)+2)
 	t := tree{Name: r.Name, Position: r.Position, Opening: r.Opening, Entries: make([]fstree.Entry, len(l.nodes))}
-	t.Scope = &treeScope{Omitted: l.use.Omitted}
+	t.Scope, t.Replaced = &treeScope{Omitted: l.use.Omitted}, r.Replaced
 	var reread int64
 	for i, n := range l.nodes {
 		t.Entries[i] = n.Entry

@@ -1,6 +1,7 @@
 package directory
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -100,7 +101,7 @@ type fileOwner interface {
 func (s *Store) lostData(sl *slot, r record) bool {
 	d, ok := s.opts.Driver.(fileOwner)
 	p := s.partition(sl, r)
-	return ok && !r.Frozen && r.Files.lostAnchors(p.Directory) && d.LacksData(p)
+	return ok && !r.Frozen && r.Files.lostAnchors(p.Directory) && r.Files.hadData() && d.LacksData(p)
 }
 
 // driverLostFiles reports a loss that the files of a built-in driver or its server would hide: see lostData, or the
@@ -132,7 +133,7 @@ func (s *Store) checkFilesMovable(sl *slot) error {
 	if lost != nil {
 		return blocked("%s, so the destination keeps what it has copied", validText(lost))
 	}
-	return s.checkNotReplaced(sl, *r, r.LastMove)
+	return cmp.Or(s.checkNotReplaced(sl, *r, r.LastMove), s.checkNotRestoring(sl, *r))
 }
 
 // checkFilesRemain refuses to start a service on the directory that a deletion has left. It would look healthy, and the

@@ -1,6 +1,9 @@
 package directory
 
 import (
+	"fmt"
+	"slices"
+
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -45,18 +48,14 @@ func (s *Store) trackFiles(sl *slot) {
 		return
 	}
 	p := s.partition(sl, *r)
-	switch {
-	case r.Files == nil:
+	if r.Files == nil {
 		if sl.serving() != nil {
 			sl.setFingerprint(r, takeFingerprint(s.opts.Driver, p))
 		}
-	case s.sameFiles(sl, *r):
-		sl.setFingerprint(r, r.Files.advanced(s.opts.Driver, p))
-	case sl.lostFiles == nil:
-		// An empty directory may be a mount point whose disk returns.
-		if empty, err := holdsNoData(p.Directory); err == nil && !empty {
-			s.noteReplaced(sl, r)
-		}
+	} else if next := r.Files.follow(s.opts.Driver, p); next != nil {
+		sl.setFingerprint(r, next)
+	} else if s.holdsFiles(sl, *r) {
+		s.noteReplaced(sl, r)
 	}
 	if sl.unsaved {
 		if err := s.set(sl, *r); err != nil {
@@ -64,6 +63,13 @@ func (s *Store) trackFiles(sl *slot) {
 				zap.Error(err))
 		}
 	}
+}
+
+// holdsFiles reports whether the copy's directory has files that a service may use. An empty one may be a mount point
+// whose disk returns. The caller holds sl.structure and has called checkFiles.
+func (s *Store) holdsFiles(sl *slot, r record) bool {
+	empty, err := holdsNoData(s.files(sl, r).data)
+	return err == nil && !empty && sl.lostFiles == nil
 }
 
 // noteReplaced updates r and the active copy's record in memory. Clients may be waiting, so writing it is left to
@@ -86,17 +92,31 @@ func (sl *slot) setFingerprint(r *record, f *fingerprint) {
 	}
 }
 
-// noteServing updates the fingerprint of a running service. same is what sameFiles reported before it was opened. A
-// difference that has appeared since is the driver's own work.
-func (s *Store) noteServing(sl *slot, r *record, same bool) {
+// renewFingerprint describes the files that are in use from now on. same is what sameFiles reported before the service
+// was opened. A difference that has appeared since is the driver's own work.
+func (s *Store) renewFingerprint(sl *slot, r *record, same bool) {
 	if !same {
 		s.noteReplaced(sl, r)
 	}
-	if d, p := s.opts.Driver, s.partition(sl, *r); same && r.Files != nil && r.Files.matches(d, p) {
-		sl.setFingerprint(r, r.Files.advanced(d, p))
-	} else {
-		sl.setFingerprint(r, takeFingerprint(d, p))
+	next := takeFingerprint(s.opts.Driver, s.partition(sl, *r))
+	if next != nil && r.Files != nil && next.Directory == r.Files.Directory &&
+		next.Generation == r.Files.Generation && slices.Equal(next.Anchors, r.Files.Anchors) {
+		return
 	}
+	sl.setFingerprint(r, next)
+}
+
+// checkNotRestoring holds a file move back while none of the sampled files is left, and the service is down or may be:
+// in maintenance, a copying tool can pass for it. A restore shows only once its files have their times. The caller
+// holds sl.structure.
+func (s *Store) checkNotRestoring(sl *slot, r record) error {
+	dir := s.files(sl, r).data
+	if r.Frozen || !s.opts.Starts || !r.Files.lostAnchors(dir) ||
+		!s.opts.Maintenance() && s.checkStillRuns(s.life, sl, r) == nil {
+		return nil
+	}
+	return fmt.Errorf("the files in %s have changed, so the move waits while the service of %s is down or its node is "+
+		"in maintenance", dir, r.Name)
 }
 
 // noteMove records that a move is about to read the active copy. Files that were replaced before do not affect it.
@@ -111,8 +131,8 @@ func (s *Store) noteMove(sl *slot, move cluster.MoveID) error {
 	if r == nil || !open || move <= r.LastMove {
 		return nil
 	}
-	if sl.serving() != nil {
-		s.noteServing(sl, r, s.sameFiles(sl, *r))
+	if sl.serving() != nil || !r.Frozen && s.holdsFiles(sl, *r) {
+		s.renewFingerprint(sl, r, s.sameFiles(sl, *r))
 	}
 	r.LastMove = move
 	return s.set(sl, *r)

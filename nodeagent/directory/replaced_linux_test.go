@@ -15,10 +15,15 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// anchored is a driver whose file "control" is an anchor and holds the generation.
+// anchored is a driver whose file "control" is an anchor and holds the generation. It may have a second anchor.
 type anchored struct{ *notes }
 
-func (anchored) Anchors(driver.Partition) []string { return []string{"control"} }
+func (anchored) Anchors(p driver.Partition) []string {
+	if exists(filepath.Join(p.Directory, "journal-enabled")) {
+		return []string{"control", "journal"}
+	}
+	return []string{"control"}
+}
 
 func (anchored) Generation(p driver.Partition) uint64 {
 	text, _ := os.ReadFile(filepath.Join(p.Directory, "control"))
@@ -157,4 +162,77 @@ func TestI9AGenerationIsComparedWithTheHighestSeen(t *testing.T) {
 	c.sh("echo 4 >db/control")
 	c.restartAgent()
 	c.wantVouched("restored from a backup of the move's time", false)
+}
+
+func TestI9AnchorsFollowTheConfiguration(t *testing.T) {
+	c := newMovingCopy(t, anchored{newNotes()})
+	for _, script := range []string{
+		"touch db/journal db/journal-enabled", "rm db/journal-enabled", "rm db/journal",
+		"touch db/journal db/journal-enabled",
+	} {
+		c.sh(script)
+		c.s.Look()
+		c.wantVouched(script, true)
+	}
+	c.sh("touch new; mv new db/journal")
+	c.wantVouched("the new anchor was replaced", false)
+}
+
+func TestI9AnEmptySampleIsRepeated(t *testing.T) {
+	dir := t.TempDir()
+	p, d := driver.Partition{Directory: dir}, newNotes()
+	f := takeFingerprint(d, p)
+	must.OK(t, os.WriteFile(filepath.Join(dir, "dump"), nil, 0o600))
+	if f = f.follow(d, p); f == nil || len(f.Anchors) != 1 {
+		t.Errorf("got %+v", f)
+	}
+}
+
+// Copying tools set a file's time last.
+func TestI9ARestoreInProgressIsNotMirrored(t *testing.T) {
+	c := newMovingCopy(t, newNotes())
+	must.OK(t, c.s.opts.Driver.Close(t.Context(), driver.Partition{Directory: filepath.Join(c.root, "db")}))
+	c.s.opts.Starts = true
+	c.sh("mkdir old; mv db/* old; touch db/.control.partial")
+	if _, err := c.s.Manifest(part, nil); err == nil || !strings.Contains(err.Error(), "is down") {
+		t.Errorf("got %v", err)
+	}
+	tool := exec.CommandContext(t.Context(), "sh", "-c", "exec 3>>db/.control.partial; echo; exec sleep 600")
+	tool.Dir = c.root
+	out, err := tool.StdoutPipe()
+	must.OK(t, errors.Join(err, tool.Start()))
+	t.Cleanup(func() { _ = tool.Wait() }) // the context has killed it
+	_, err = out.Read(make([]byte, 1))
+	must.OK(t, err)
+	c.s.opts.Maintenance = func() bool { return true }
+	if _, err := c.s.Manifest(part, nil); err == nil {
+		t.Error("a copying tool passes for the service")
+	}
+	// A later move has nothing to lose.
+	_, err = c.s.Offer(t.Context(), part, 10)
+	must.OK(t, err)
+	_, err = c.s.Manifest(part, nil)
+	must.OK(t, err)
+}
+
+// A destination that restarts during the freeze gets no offer.
+func TestI9AFileMoveCarriesAReplacement(t *testing.T) {
+	c := newMovingCopy(t, newNotes())
+	c.sh("mv db old; cp -r backup db")
+	must.OK(t, c.s.StopReplication(part, 10))
+	must.OK(t, c.s.opts.Driver.Close(t.Context(), driver.Partition{Directory: filepath.Join(c.root, "db")}))
+	must.OK(t, c.s.Freeze(t.Context(), part, store.FreezeToken{MoveID: 10, Handoff: 1}))
+	m, err := c.s.Manifest(part, nil)
+	must.OK(t, err)
+	dst := open(t, t.TempDir(), newNotes())
+	st, err := dst.Stage(t.Context(), part, 10)
+	must.OK(t, err)
+	pull(t, c.s, st, m)
+	_, err = st.Finalize(t.Context(), m)
+	must.OK(t, errors.Join(err, st.Install(store.Pending{MoveID: 10}), dst.ConfirmFlip(part, 10), dst.Open(part, 2)))
+	for move, want := range map[cluster.MoveID]error{8: errReplaced, 10: nil} {
+		if _, err := dst.ConfirmCopy(t.Context(), part, move, 0); err != want {
+			t.Errorf("the copy of move %d: got %v", move, err)
+		}
+	}
 }

@@ -105,7 +105,9 @@ func (s *Store) serve(sl *slot, r record) error {
 	if s.lostData(sl, r) { // the driver has only now learned how its running server persists data
 		s.recordEmptied(sl, &r)
 	}
-	s.noteServing(sl, &r, same)
+	if !same || !s.opts.Maintenance() { // see checkNotRestoring
+		s.renewFingerprint(sl, &r, same)
+	}
 	s.driver.noteAlive()
 	took := time.Since(begun) / time.Second * time.Second
 	if runs {

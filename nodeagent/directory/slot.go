@@ -69,7 +69,7 @@ type slot struct {
 	calls      interrupter
 
 	freezing    atomic.Int32  // calls of Freeze in progress
-	replaced    atomic.Uint64 // record.Replaced of the source of the latest move to this node
+	replaced    atomic.Uint64 // from the latest offer, which precedes every attempt of a warm move
 	listeners   atomic.Pointer[listeners]
 	heldFiles   atomic.Pointer[heldFiles]
 	footprint   atomic.Pointer[footprint] // of the latest manifest

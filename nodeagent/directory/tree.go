@@ -31,6 +31,8 @@ type tree struct {
 	Position uint64 `json:"position,omitempty"`
 	// Opening is how long the source took to open the partition.
 	Opening time.Duration `json:"opening,omitempty"`
+	// Replaced is record.Replaced of the source's copy.
+	Replaced cluster.MoveID `json:"replaced,omitempty"`
 	// Scope is nil if the source's release has no audits.
 	Scope *treeScope `json:"scope,omitempty"`
 	// Sockets are listed separately, so that older agents ignore them.
@@ -134,6 +136,7 @@ func decodeTree(r io.Reader) (t tree, err error) {
 	}
 	fields := map[json.Token]any{
 		"name": &t.Name, "position": &t.Position, "opening": &t.Opening, "scope": &t.Scope, "removed": &t.Removed,
+		"replaced": &t.Replaced,
 	}
 	var sockets []fstree.Entry
 	for dec.More() {

@@ -134,6 +134,7 @@ func TestBuiltinRedisI9NoticesADirectoryEmptiedWithoutItsAgent(t *testing.T) {
 	t.Parallel()
 	m := adoptInMemory(t)
 	m.redis(m.a, "config", "set", "save", "3600 1")
+	m.redis(m.a, "save")
 	m.does("cluster", "move", "start", "db/0", "--to", "node-2", "--cutover", "manual", "--wait")
 	agent := m.cluster.Process("node-1")
 	m.must(agent.Kill())
