@@ -38,7 +38,7 @@ func (t peers) RoundTrip(req *http.Request) (*http.Response, error) {
 			r := req.Clone(q.ctx())
 			r.Body = io.NopCloser(bytes.NewReader(body))
 			rec := httptest.NewRecorder()
-			to.handler.ServeHTTP(rec, r)
+			handle(to.handler, rec, r)
 			reply(rec)
 		})
 	})
@@ -54,6 +54,16 @@ func (t peers) RoundTrip(req *http.Request) (*http.Response, error) {
 		}
 	}
 	return res.Result(), nil
+}
+
+// handle ends an aborted response where it is, as net/http does.
+func handle(h http.Handler, w http.ResponseWriter, r *http.Request) {
+	defer func() {
+		if v := recover(); v != nil && v != http.ErrAbortHandler {
+			panic(v)
+		}
+	}()
+	h.ServeHTTP(w, r)
 }
 
 // serve returns the HTTP handler of a Source.
