@@ -24,6 +24,10 @@ func (c *stepper) attempt() {
 			c.enter(RollingBack)
 			return
 		}
+		if s.Phase == Preparing {
+			s.Failures = max(s.Failures, s.Ungranted)
+			s.Ungranted++
+		}
 		c.retryAttempt(f.Message, f.Blocked)
 		return
 	}
@@ -163,7 +167,7 @@ func (c *stepper) frozen(e FreezeGranted) {
 	s.Meta = e.Meta
 	s.FrozenAt, s.FrozenFor = c.in.Now, e.FrozenFor
 	s.Revertible = e.Revertible
-	s.Stats.FrozenReadBytes, s.StandbyErrors = 0, nil
+	s.Stats.FrozenReadBytes, s.StandbyErrors, s.Ungranted = 0, nil, 0
 	// Invariant I7: the handoff token must be durable before the copy is installed.
 	c.emit(Save)
 	c.next(CopyingTail)

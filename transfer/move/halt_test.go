@@ -117,3 +117,18 @@ func TestOnlyAnOperatorResumesAHaltedStandby(t *testing.T) {
 	fail(3)
 	wantHalted("after one more failure")
 }
+
+func TestPassesDoNotResetTheBackoffOfAnUngrantedFreeze(t *testing.T) {
+	m := newFailingMove(New(cluster.PartitionID{Topic: 3}, 7, "a"))
+	for want := uint32(1); want <= 10; want++ {
+		m.step(Begun{Incarnation: 1, Warm: true, Measured: Measured{Total: 9, Unconfirmed: 1}})
+		m.step(Copied{Bytes: 9, Elapsed: time.Millisecond})
+		m.step(Measured{Total: 9})
+		if m.Phase != Preparing {
+			t.Fatalf("the move is %s", m.Phase)
+		}
+		if m.step(Failed{Message: "no leader"}); m.Failures != want {
+			t.Fatalf("failure %d counts as %d", want, m.Failures)
+		}
+	}
+}

@@ -156,6 +156,9 @@ type State struct {
 	RetryAt  time.Duration `json:"-"`
 	// Failures counts consecutive failures, for the backoff.
 	Failures uint32 `json:"-"`
+	// Ungranted counts the failed requests for a freeze since the last granted one. The passes between them reset
+	// Failures, and each of those may checkpoint a database.
+	Ungranted uint32 `json:"-"`
 	// Hinted means that the move may have ended, so a linearizable read is due.
 	Hinted bool `json:"-"`
 	// Placed means that this move's copy is the active one, pending or not.
