@@ -43,10 +43,11 @@ var wallUses = map[string][]string{
 	"nodeagent/dataplane/reset.go":    {"AsTime", "UnixMilli"},
 	"nodeagent/directory/baseline.go": {"Unix"}, // a file's time
 	// compared with file times
-	"nodeagent/directory/digest.go":     {"UnixNano"},
-	"transfer/batch.go":                 {"Truncate"},          // of a staged file
-	"transfer/plan.go":                  {"Round", "Truncate"}, // of a duration
-	"nodeagent/directory/stagedfile.go": {"Truncate"},          // of a file
+	"nodeagent/directory/fingerprint.go": {"UnixNano"},
+	"nodeagent/directory/digest.go":      {"UnixNano"},
+	"transfer/batch.go":                  {"Truncate"},          // of a staged file
+	"transfer/plan.go":                   {"Round", "Truncate"}, // of a duration
+	"nodeagent/directory/stagedfile.go":  {"Truncate"},          // of a file
 	// retention uses record times
 	"nodeagent/partitionlog/retention.go":   {"UnixMilli"},
 	"nodeagent/partitionlog/tail.go":        {"Truncate"}, // of a file

@@ -130,9 +130,9 @@ var allowed = map[string][]string{
 	"internal/drivers/builtin": {"driver", "internal/drivers/dbhost", "internal/drivers/postgresql",
 		"internal/drivers/redis"},
 	"internal/drivers/dbhost": {"internal/host/textfile", "driver", "internal/backoff", "internal/host/atomicfile",
-		"internal/host/subprocess", "internal/host/users"},
+		"internal/host/fstree", "internal/host/subprocess", "internal/host/users"},
 	"internal/drivers/postgresql": {"driver", "internal/backoff", "internal/drivers/dbhost", "internal/host/diskspace",
-		"internal/host/fstree"},
+		"internal/cluster", "internal/host/fstree"},
 	"internal/drivers/redis": {"driver", "internal/drivers/dbhost", "internal/host/diskspace", "internal/host/mounts"},
 	// Files that the CLI writes.
 	"internal/host/atomicfile": {},

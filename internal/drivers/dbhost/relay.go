@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 )
 
 // Relay gives a standby a local address for its source, and forwards each connection through the agents' tunnel.
@@ -12,6 +13,7 @@ type Relay struct {
 	listener net.Listener
 	cancel   context.CancelFunc
 	streams  sync.WaitGroup
+	open     atomic.Int32 // connections that reach the source
 
 	mu   sync.Mutex
 	dial func(context.Context) (net.Conn, error)
@@ -48,6 +50,9 @@ func (r *Relay) Update(dial func(context.Context) (net.Conn, error)) error {
 	return err
 }
 
+// Connected reports whether the standby has a connection to its source.
+func (r *Relay) Connected() bool { return r.open.Load() > 0 }
+
 func (r *Relay) report(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -64,6 +69,8 @@ func (r *Relay) forward(ctx context.Context, standby net.Conn) {
 	if err != nil {
 		return
 	}
+	r.open.Add(1)
+	defer r.open.Add(-1)
 	defer context.AfterFunc(ctx, func() {
 		_ = standby.Close()
 		_ = source.Close()

@@ -61,6 +61,8 @@ type instance struct {
 	// replayed is a standby's position, and active is when it last advanced or was streaming.
 	replayed uint64
 	active   time.Time
+	// closedSince is when a streaming standby began to refuse connections.
+	closedSince time.Time
 }
 
 // reset ends the background work for a directory.

@@ -1,6 +1,7 @@
 package postgresql
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +17,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
 )
@@ -183,6 +185,20 @@ func (s *server) baseBackup(ctx context.Context) error {
 	return s.save()
 }
 
+// checkOpens explains a standby that streams, and so is consistent, but has refused connections for a long time. The
+// error does not halt the move, because the cause ends by itself.
+func (m *instance) checkOpens() error {
+	if m.closedSince.IsZero() || !m.relay.Connected() {
+		m.closedSince = time.Now()
+	}
+	if time.Since(m.closedSince) < stallTime {
+		return nil
+	}
+	return cluster.Unavailable(cluster.CauseStarting, "the standby streams but accepts no connections, as it does "+
+		"while the source has an open transaction with over 64 subtransactions: wait for the oldest backend_xid in "+
+		"pg_stat_activity to end")
+}
+
 func (s *server) standbyStatus(ctx context.Context) (status driver.StandbyStatus, err error) {
 	const maxStarts = 3
 	m := s.memory
@@ -191,14 +207,16 @@ func (s *server) standbyStatus(ctx context.Context) (status driver.StandbyStatus
 			return driver.StandbyStatus{Lost: s.host.Exited(ctx, s.service(), "").Error()}, nil
 		}
 		m.starts++
+		m.closedSince = time.Time{}
 		if err := s.start(ctx); err != nil {
 			return status, err
 		}
 	}
 	if connected, err := s.tryConnect(ctx); !connected {
 		m.active = time.Now()
-		return status, err
+		return status, cmp.Or(err, m.checkOpens())
 	}
+	m.closedSince = time.Time{}
 	progress, err := s.replayProgress(ctx)
 	if errors.Is(err, errPromoted) {
 		return driver.StandbyStatus{Lost: err.Error()}, nil
