@@ -220,8 +220,12 @@ func (s *Store) checkAdoptable(name, dir string) (adopted bool, err error) {
 			return true, nil
 		}
 		if r != nil && overlap(s.files(sl, *r).data, dir) {
-			return false, cluster.Errorf(cluster.ReasonAlreadyExists, "%s is already the directory of %s",
-				s.files(sl, *r).data, r.Name)
+			var remedy string
+			if strings.HasPrefix(filepath.Base(dir), mountAwayName) {
+				remedy = `: copy the kept files out of it with "cp -a", and use that directory`
+			}
+			return false, cluster.Errorf(cluster.ReasonAlreadyExists, "%s is already the directory of %s%s",
+				s.files(sl, *r).data, r.Name, remedy)
 		}
 	}
 	if s.holdsAgent(dir) {

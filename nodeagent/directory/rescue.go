@@ -133,6 +133,14 @@ func (s *Store) Rescue(p cluster.PartitionID, move cluster.MoveID, reason string
 		if err := s.set(sl, *r); err != nil {
 			return err
 		}
+		if err := s.closeLocked(sl); err != nil { // KeepStandby works on fenced files
+			return err
+		}
+		if d, ok := s.opts.Driver.(standbyKeeper); ok {
+			if err := d.KeepStandby(s.partition(sl, *r), s.files(sl, *r).away); err != nil {
+				return err
+			}
+		}
 		return s.vacate(sl, kept, *r)
 	}
 	name := p.String() // the topic's ID stands for a name that is no longer known

@@ -101,9 +101,16 @@ func TestBuiltinRedisI9KeepsTheCopyOfARollbackToACrashedSource(t *testing.T) {
 	defer taken.Close()
 	resume()
 	lost := m.problem("writes_lost", "exited during the freeze")
-	m.must(taken.Close())
 	m.says("rolled back", "cluster", "moves", "--history")
-	m.recoverKey(lost)
+	m.await(m.a, "<nil>")
+	// The port is still taken, so the copy must get another.
+	rescued := strings.Fields(lost.GetNextCommand())[3]
+	lost.run()
+	m.moved(rescued, 0, "node-2")
+	lost.resolved()
+	if got := m.note(m.b, rescued+"/0"); got != "acknowledged" {
+		t.Errorf("the copy has %q", got)
+	}
 }
 
 func TestBuiltinRedisI9KeepsTheLastCopyOfADeletedTopic(t *testing.T) {
