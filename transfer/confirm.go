@@ -241,7 +241,7 @@ func (r *Reclaimer) MayLeave() bool { return r.mayLeave.Load() }
 // recheck handles one marker, and reports whether it has an answer. It calls an unreachable owner only once.
 func (r *Reclaimer) recheck(ctx context.Context, m Marker, doubted bool, unreachable map[cluster.NodeID]error) bool {
 	c, ok, err := r.copyOf(m)
-	if err != nil || !ok || c.AdoptedAs != "" && !doubted { // a drain leaves adopted data in place, and names it
+	if err != nil || !ok {
 		return err == nil
 	}
 	v, err := r.readMove(ctx, m.Partition, m.MoveID) // the watch does not show later owners

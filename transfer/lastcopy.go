@@ -98,11 +98,23 @@ func (r *run) sourceIsLost(ctx context.Context) (bool, error) {
 	case a.Fresh > uint64(r.move):
 		return true, nil // replaced or forgotten
 	case a.Owner != r.sourceID:
-		return false, nil // a later move has taken the original over
+		return r.takenOverReplaced(ctx, v.Owner, req) // a later move has taken the source's copy over
 	case answer == cluster.ReasonNotFound:
 		return true, nil
 	case answer == cluster.ReasonCorrupt && a.Target == r.m.cfg.ID:
 		return true, nil // the next move to this node cannot begin before this one ends
 	}
 	return false, fmt.Errorf("the copy is kept until %s confirms that it has the original: %w", r.sourceID, askErr)
+}
+
+// takenOverReplaced reports whether a later owner's copy descends from files that replaced those that the move read.
+func (r *run) takenOverReplaced(
+	ctx context.Context, owner *cluster.Node, req *nodev1.GetFreezeResultRequest,
+) (bool, error) {
+	res, err := ask(ctx, &r.m.cfg.Node, r.connect(owner.Address), defaultCallTimeout, peer.GetFreezeResult, req)
+	older := connect.CodeOf(err) == connect.CodeUnimplemented
+	if err == nil || older || cluster.ReasonOf(err) == cluster.ReasonNotFound {
+		return res.GetLostWrites(), nil
+	}
+	return false, fmt.Errorf("the copy is kept until %s confirms that it has the original: %w", owner.ID, err)
 }

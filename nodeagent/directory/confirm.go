@@ -1,6 +1,7 @@
 package directory
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -76,7 +77,7 @@ func (s *Store) checkServing(ctx context.Context, sl *slot) (record, []openfiles
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	return *r, slices.Clone(sl.service.servers), s.checkStillRuns(ctx, sl, *r)
+	return *r, slices.Clone(sl.service.servers), cmp.Or(s.checkStillRuns(ctx, sl, *r), s.checkNotRestoring(sl, *r))
 }
 
 // holdsNoData reports whether a directory is empty, except for what a mount point always contains.

@@ -13,6 +13,8 @@ import (
 const (
 	// maxSampled bounds the entries of a directory that are examined for a driver that names no anchors.
 	maxSampled = 16
+	// resampleAfter limits the writes of the record of a service that keeps replacing some of its files.
+	resampleAfter = time.Minute
 	// timeSlack allows for coarse modification times.
 	timeSlack = time.Second
 )
@@ -24,6 +26,8 @@ type identifier interface {
 	Anchors(p driver.Partition) []string
 	// Generation returns a number that grows with each checkpoint or snapshot, or zero if it is unknown.
 	Generation(p driver.Partition) uint64
+	// IsServer reports whether a process with this name belongs to a server.
+	IsServer(name string) bool
 }
 
 // fingerprint tells the files of a copy from others that have taken their place. It is immutable.
@@ -98,7 +102,7 @@ func (f *fingerprint) matches(d driver.Driver, p driver.Partition) bool {
 		restored := func(name string) bool { return copiedSince(filepath.Join(dir, name), f.Sampled) }
 		return !f.lostAnchors(dir) || !slices.ContainsFunc(sampleEntries(dir), restored)
 	}
-	if slices.ContainsFunc(f.Anchors, func(a anchor) bool { return !a.remainsIn(dir) }) {
+	if f.lostAnyAnchor(dir) {
 		return false
 	}
 	var generation uint64
@@ -115,20 +119,31 @@ func (f *fingerprint) lostAnchors(dir string) bool {
 }
 
 // follow returns the fingerprint that succeeds f, which may be f itself, or nil if the files do not match f. It takes
-// over the driver's current anchors and a higher generation. Sampled anchors stay, unless there were none.
-func (f *fingerprint) follow(d driver.Driver, p driver.Partition) *fingerprint {
+// over the driver's current anchors and a higher generation. A sample that has lost entries is repeated only if the
+// service has run without interruption, and so has removed them itself.
+func (f *fingerprint) follow(d driver.Driver, p driver.Partition, uninterrupted bool) *fingerprint {
 	next := f
-	if f.Sampled == 0 || len(f.Anchors) == 0 {
+	if f.Sampled == 0 || len(f.Anchors) == 0 || uninterrupted && f.outdated(p.Directory) {
 		next = takeFingerprint(d, p) // before the comparison, which must cover it
 	}
 	switch {
 	case !f.matches(d, p):
 		return nil
-	case next == nil || next.Generation <= f.Generation && slices.Equal(next.Anchors, f.Anchors):
+	case next == nil || len(next.Anchors) == 0 ||
+		next.Generation <= f.Generation && slices.Equal(next.Anchors, f.Anchors):
 		return f
 	}
 	next.Generation = max(next.Generation, f.Generation)
 	return next
+}
+
+// outdated reports whether a sample has lost all of its entries, or has lost some and is old.
+func (f *fingerprint) outdated(dir string) bool {
+	return f.lostAnchors(dir) || time.Now().UnixNano()-f.Sampled > int64(resampleAfter) && f.lostAnyAnchor(dir)
+}
+
+func (f *fingerprint) lostAnyAnchor(dir string) bool {
+	return slices.ContainsFunc(f.Anchors, func(a anchor) bool { return !a.remainsIn(dir) })
 }
 
 // hadData reports whether a built-in driver's server had written a file with data: a checkpoint, a snapshot, or an

@@ -81,7 +81,7 @@ func (s *Store) recordEmptied(sl *slot, r *record) {
 // usesDeleted reports whether the service has a deleted file open whose name isData accepts.
 func (s *Store) usesDeleted(dir string, servers []openfiles.Process, isData func(name string) bool) bool {
 	if len(servers) == 0 && s.opts.Starts { // no Look has found them since the start
-		servers, _ = openfiles.Servers(dir)
+		servers, _ = s.findServers(dir)
 	}
 	return slices.ContainsFunc(servers, func(p openfiles.Process) bool {
 		return slices.ContainsFunc(p.DeletedFiles(dir), isData)
@@ -143,7 +143,7 @@ func (s *Store) checkFilesRemain(sl *slot, r record) error {
 	if empty, _ := holdsNoData(dir); !emptied(r, dir) && (!empty || sl.lostFiles == nil) {
 		return nil
 	}
-	if found, err := openfiles.Servers(dir); err == nil && len(found) > 0 {
+	if s.restartedByOperator(dir) {
 		return nil
 	}
 	return blocked("the files in %s were deleted, so the service of %s is not restarted", dir, r.Name)

@@ -7,6 +7,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
 
 // An operator may restore a backup at a copy's path. The service then runs normally, but a move's copy or an old copy
@@ -52,7 +53,7 @@ func (s *Store) trackFiles(sl *slot) {
 		if sl.serving() != nil {
 			sl.setFingerprint(r, takeFingerprint(s.opts.Driver, p))
 		}
-	} else if next := r.Files.follow(s.opts.Driver, p); next != nil {
+	} else if next := r.Files.follow(s.opts.Driver, p, s.uninterrupted(sl)); next != nil {
 		sl.setFingerprint(r, next)
 	} else if s.holdsFiles(sl, *r) {
 		s.noteReplaced(sl, r)
@@ -63,6 +64,13 @@ func (s *Store) trackFiles(sl *slot) {
 				zap.Error(err))
 		}
 	}
+}
+
+// uninterrupted reports whether the service still runs as the process that was found after it was opened, on intact
+// files. The caller holds sl.structure.
+func (s *Store) uninterrupted(sl *slot) bool {
+	return sl.lostFiles == nil && !sl.service.succeeded &&
+		slices.ContainsFunc(sl.service.servers, openfiles.Process.Runs)
 }
 
 // holdsFiles reports whether the copy's directory has files that a service may use. An empty one may be a mount point
@@ -106,17 +114,24 @@ func (s *Store) renewFingerprint(sl *slot, r *record, same bool) {
 	sl.setFingerprint(r, next)
 }
 
-// checkNotRestoring holds a file move back while none of the sampled files is left, and the service is down or may be:
-// in maintenance, a copying tool can pass for it. A restore shows only once its files have their times. The caller
-// holds sl.structure.
+// checkNotRestoring returns an error while a restore may be in progress, which the fingerprint shows only late: a tool
+// reaches an anchor after other files, and sets a file's time last. That is so while a built-in driver's server is
+// down. Another service may be moved while it is down, so there it takes a sample without survivors. The caller holds
+// sl.structure.
 func (s *Store) checkNotRestoring(sl *slot, r record) error {
 	dir := s.files(sl, r).data
-	if r.Frozen || !s.opts.Starts || !r.Files.lostAnchors(dir) ||
-		!s.opts.Maintenance() && s.checkStillRuns(s.life, sl, r) == nil {
+	if r.Frozen || r.Released || r.Files == nil || !s.opts.Starts || s.uninterrupted(sl) {
 		return nil
 	}
-	return fmt.Errorf("the files in %s have changed, so the move waits while the service of %s is down or its node is "+
-		"in maintenance", dir, r.Name)
+	if _, builtin := s.opts.Driver.(identifier); builtin {
+		if s.checkStillRuns(s.life, sl, r) == nil {
+			return nil
+		}
+	} else if !r.Files.lostAnchors(dir) || !s.opts.Maintenance() && s.checkStillRuns(s.life, sl, r) == nil {
+		return nil
+	}
+	return fmt.Errorf("the service of %s is down or in maintenance, and the files in %s may be half restored",
+		r.Name, dir)
 }
 
 // noteMove records that a move is about to read the active copy. Files that were replaced before do not affect it.

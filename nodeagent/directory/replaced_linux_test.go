@@ -25,6 +25,8 @@ func (anchored) Anchors(p driver.Partition) []string {
 	return []string{"control"}
 }
 
+func (anchored) IsServer(name string) bool { return name == "database" }
+
 func (anchored) Generation(p driver.Partition) uint64 {
 	text, _ := os.ReadFile(filepath.Join(p.Directory, "control"))
 	n, _ := strconv.ParseUint(strings.TrimSpace(string(text)), 10, 64)
@@ -183,36 +185,84 @@ func TestI9AnEmptySampleIsRepeated(t *testing.T) {
 	p, d := driver.Partition{Directory: dir}, newNotes()
 	f := takeFingerprint(d, p)
 	must.OK(t, os.WriteFile(filepath.Join(dir, "dump"), nil, 0o600))
-	if f = f.follow(d, p); f == nil || len(f.Anchors) != 1 {
+	if f = f.follow(d, p, false); f == nil || len(f.Anchors) != 1 {
 		t.Errorf("got %+v", f)
 	}
 }
 
-// Copying tools set a file's time last.
-func TestI9ARestoreInProgressIsNotMirrored(t *testing.T) {
-	c := newMovingCopy(t, newNotes())
-	must.OK(t, c.s.opts.Driver.Close(t.Context(), driver.Partition{Directory: filepath.Join(c.root, "db")}))
-	c.s.opts.Starts = true
-	c.sh("mkdir old; mv db/* old; touch db/.control.partial")
-	if _, err := c.s.Manifest(part, nil); err == nil || !strings.Contains(err.Error(), "is down") {
-		t.Errorf("got %v", err)
-	}
-	tool := exec.CommandContext(t.Context(), "sh", "-c", "exec 3>>db/.control.partial; echo; exec sleep 600")
-	tool.Dir = c.root
+// startRestore starts a process that keeps a file in dir open for writing.
+func startRestore(t *testing.T, dir string) {
+	tool := exec.CommandContext(t.Context(), "sh", "-c", "exec 3>>.partial; echo; exec sleep 600")
+	tool.Dir = dir
 	out, err := tool.StdoutPipe()
 	must.OK(t, errors.Join(err, tool.Start()))
 	t.Cleanup(func() { _ = tool.Wait() }) // the context has killed it
 	_, err = out.Read(make([]byte, 1))
 	must.OK(t, err)
-	c.s.opts.Maintenance = func() bool { return true }
-	if _, err := c.s.Manifest(part, nil); err == nil {
-		t.Error("a copying tool passes for the service")
+}
+
+// stopService leaves the copy open, with a service that the agent would start.
+func (c *movingCopy) stopService() {
+	must.OK(c.T, c.s.opts.Driver.Close(c.Context(), driver.Partition{Directory: filepath.Join(c.root, "db")}))
+	c.s.opts.Starts = true
+}
+
+// Copying tools set a file's time last.
+func TestI9ARestoreInProgressIsNotMirrored(t *testing.T) {
+	c := newMovingCopy(t, newNotes())
+	c.stopService()
+	c.sh("mkdir old; mv db/* old; touch db/.partial")
+	if _, err := c.s.Manifest(part, nil); err == nil || !strings.Contains(err.Error(), "half restored") {
+		t.Errorf("got %v", err)
 	}
+	startRestore(t, filepath.Join(c.root, "db"))
+	c.s.opts.Maintenance = func() bool { return true }
+	c.wantWithheld()
 	// A later move has nothing to lose.
-	_, err = c.s.Offer(t.Context(), part, 10)
+	_, err := c.s.Offer(t.Context(), part, 10)
 	must.OK(t, err)
 	_, err = c.s.Manifest(part, nil)
 	must.OK(t, err)
+}
+
+func TestI9ARestoreThatHasNotReachedAnAnchorIsNotMirrored(t *testing.T) {
+	c := newMovingCopy(t, anchored{newNotes()})
+	c.stopService()
+	startRestore(t, filepath.Join(c.root, "db"))
+	c.wantWithheld()
+}
+
+func (c *movingCopy) wantWithheld() {
+	c.Helper()
+	_, confirmErr := c.s.ConfirmCopy(c.Context(), part, 8, 0)
+	_, manifestErr := c.s.Manifest(part, nil)
+	_, lostErr := c.s.lostWrites(c.s.slot(part), 9)
+	if confirmErr == nil || manifestErr == nil || lostErr == nil {
+		c.Errorf("confirm: %v; manifest: %v; result: %v", confirmErr, manifestErr, lostErr)
+	}
+}
+
+func TestI2ARestoreInMaintenanceDoesNotStartTheService(t *testing.T) {
+	l := redis(t)
+	l.expectEnded(false)
+	l.maintenance = true
+	l.kill()
+	l.expectEnded(true)
+	startRestore(t, filepath.Join(l.activeDir(part), dataName))
+	if err := l.Open(part, 1); err == nil || !strings.Contains(err.Error(), "maintenance") {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestASampleFollowsOnlyAnUninterruptedService(t *testing.T) {
+	dir := t.TempDir()
+	p, d := driver.Partition{Directory: dir}, newNotes()
+	must.OK(t, os.WriteFile(filepath.Join(dir, "1.log"), nil, 0o600))
+	f := takeFingerprint(d, p)
+	must.OK(t, os.Rename(filepath.Join(dir, "1.log"), filepath.Join(dir, "2.log")))
+	if f.follow(d, p, false) != f || f.follow(d, p, true).lostAnchors(dir) {
+		t.Errorf("got %+v and %+v", f.follow(d, p, false), f.follow(d, p, true))
+	}
 }
 
 // A destination that restarts during the freeze gets no offer.

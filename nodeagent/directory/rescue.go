@@ -73,6 +73,8 @@ func (s *Store) lostWrites(sl *slot, move cluster.MoveID) (bool, error) {
 	switch {
 	case r == nil && sl.startError != nil: // closed since, as when its topic is deleted
 		return false, unusable(sl.startError)
+	case r != nil && cluster.MoveID(r.Identity) > move && r.Replaced >= move: // inherited from an earlier owner
+		return true, nil
 	case r == nil || cluster.MoveID(r.Identity) >= move:
 		return false, cluster.NotFound("the copy of partition %s that move %d read is gone", sl.p, move)
 	case r.Frozen && r.Replicating == move && s.FreezesInMemory():
@@ -106,7 +108,7 @@ func (s *Store) checkOriginal(sl *slot, r record) error {
 	ctx, cancel := context.WithTimeout(s.life, probeTimeout)
 	defer cancel()
 	if err = errNotServing; sl.serving() != nil {
-		err = s.checkStillRuns(ctx, sl, r)
+		err = cmp.Or(s.checkStillRuns(ctx, sl, r), s.checkNotRestoring(sl, r))
 	}
 	switch {
 	case err == nil:

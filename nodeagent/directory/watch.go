@@ -47,6 +47,8 @@ type service struct {
 	// search.
 	servers []openfiles.Process
 	search  time.Time
+	// succeeded means that other processes have taken the place of those that were found first.
+	succeeded bool
 	// exits counts consecutive unexpected exits soon after a start. The service is not restarted before due.
 	exits int
 	due   time.Time
@@ -137,13 +139,32 @@ func (s *Store) hasEnded(sl *slot, until time.Time) bool {
 	return true
 }
 
+// findServers is openfiles.Servers without the processes that a built-in driver knows not to be its server, such as a
+// tool that restores a backup.
+func (s *Store) findServers(dir string) ([]openfiles.Process, error) {
+	found, err := openfiles.Servers(dir)
+	if d, ok := s.opts.Driver.(identifier); ok {
+		found = slices.DeleteFunc(found, func(p openfiles.Process) bool { return p.PID != 0 && !d.IsServer(p.Name) })
+	}
+	return found, err
+}
+
+// restartedByOperator reports whether a service runs on dir again. If that is wrong, opening the partition starts one.
+// In maintenance an operator may be restoring the files, so only a process that listens counts.
+func (s *Store) restartedByOperator(dir string) bool {
+	found, err := s.findServers(dir)
+	return err == nil && slices.ContainsFunc(found, func(p openfiles.Process) bool {
+		return !s.opts.Maintenance() || p.Listens()
+	})
+}
+
 // checkStillRuns returns an error if the service of an open partition has exited, or its driver does not answer. Unlike
 // hasEnded, it checks now and changes nothing. The caller holds sl.structure.
 func (s *Store) checkStillRuns(ctx context.Context, sl *slot, r record) error {
 	switch {
 	case r.Released || r.Stranded != nil: // the agent does not run these services
 	case s.opts.Starts:
-		if found, err := openfiles.Servers(s.files(sl, r).data); err == nil && len(found) == 0 &&
+		if found, err := s.findServers(s.files(sl, r).data); err == nil && len(found) == 0 &&
 			!slices.ContainsFunc(sl.service.servers, openfiles.Process.Runs) {
 			return errors.New("the service has exited")
 		}
@@ -176,7 +197,7 @@ func (s *Store) serviceExited(sl *slot, r record, until time.Time) bool {
 		return false
 	}
 	dir := s.files(sl, r).data
-	found, err := openfiles.Servers(dir)
+	found, err := s.findServers(dir)
 	if _, statErr := os.Stat(dir); errors.Is(statErr, os.ErrNotExist) {
 		err = nil // nothing serves a missing directory, and the failed restart reports it
 	}
@@ -185,6 +206,7 @@ func (s *Store) serviceExited(sl *slot, r record, until time.Time) bool {
 			s.log.Warn("cannot see the service's processes, so an exit will go unnoticed",
 				zap.String("partition", r.Name), zap.Error(err))
 		}
+		sl.service.succeeded = sl.service.succeeded || len(sl.service.servers) > 0
 		if sl.service.servers = found; err != nil || found[0].PID == 0 {
 			sl.service.search = now.Add(searchAgain)
 		}
@@ -219,8 +241,8 @@ func (s *Store) checkRestart(sl *slot, r record) error {
 	if !s.opts.Starts {
 		return nil
 	}
-	if found, err := openfiles.Servers(s.files(sl, r).data); err == nil && len(found) > 0 {
-		return nil // an operator has already restarted it
+	if s.restartedByOperator(s.files(sl, r).data) {
+		return nil
 	}
 	if err := s.checkFilesRemain(sl, r); err != nil {
 		return err

@@ -148,3 +148,26 @@ func TestBuiltinRedisI9NoticesADirectoryEmptiedWithoutItsAgent(t *testing.T) {
 	m.does("cluster", "move", "cancel", "db/0")
 	m.says("may have left newer data on node-2", "cluster", "status")
 }
+
+// The destination learns of the cancellation only after the source has handed off and deleted the restored files.
+func TestBuiltinRedisI9KeepsAStandbyThatALaterMoveHasPassedBy(t *testing.T) {
+	t.Parallel()
+	e, a, _ := databases(t, "redis", "db")
+	e.database("node-3", "redis", "db")
+	e.set(&settings{ReclaimAdoptedAfter: durationpb.New(time.Second)})
+	dir := e.existing(a, "db/0")
+	e.does("store", "adopt", "db", "--store", "db", "--node", "node-1", "--dir", dir)
+	e.moved("db", 0, "node-1")
+	e.whileStopped("node-1", a, backUpFiles)
+	e.setNote(a, "acknowledged")
+	e.does("cluster", "move", "start", "db/0", "--to", "node-2", "--cutover", "manual", "--wait")
+	destination := e.cluster.Process("node-2")
+	e.must(destination.Kill())
+	e.whileStopped("node-1", a, restoreInPlace)
+	e.awaitServing(a)
+	e.does("cluster", "move", "cancel", "db/0")
+	e.does("cluster", "move", "start", "db/0", "--to", "node-3", "--wait")
+	e.disappears(dir + ".away")
+	e.must(destination.Start())
+	e.says("may have writes that the owner lacks", "cluster", "partition", "copies", "--from", "node-2")
+}

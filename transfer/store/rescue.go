@@ -11,7 +11,8 @@ type Volatile interface {
 	// LostWrites reports whether the source's service exited while the move had frozen it, or its files were replaced
 	// since the move began. It fails until that freeze has ended, and with NOT_FOUND if the copy that the move read is
 	// no longer the active one. It returns false only while that copy is served. Otherwise it fails with CORRUPT if the
-	// copy is missing or has failed to start, and with BLOCKED if that is not known yet.
+	// copy is missing or has failed to start, and with BLOCKED if that is not known yet. A later owner reports true if
+	// its copy descends from such a replacement, and fails with NOT_FOUND otherwise.
 	LostWrites(p cluster.PartitionID, move cluster.MoveID) (bool, error)
 	// Rescue quarantines the staged or stranded copy of an ended move, in a state that an operator can adopt. It is
 	// idempotent. It does nothing if the copy is gone or its directory is no longer the move's.

@@ -3,6 +3,7 @@ package postgresql
 import (
 	"encoding/binary"
 	"path/filepath"
+	"slices"
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
@@ -10,6 +11,9 @@ import (
 
 // controlFile is only ever updated in place.
 const controlFile = "global/pg_control"
+
+// IsServer reports whether a process with this name belongs to a server.
+func (*Driver) IsServer(name string) bool { return slices.Contains(Program.Names, name) }
 
 // Anchors returns the entries of a data directory that last as long as its data.
 func (*Driver) Anchors(driver.Partition) []string { return []string{controlFile} }

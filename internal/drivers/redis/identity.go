@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/driver"
@@ -34,6 +35,9 @@ func (d *Driver) recorded(p driver.Partition) *server {
 	s.Dir = p.Directory
 	return s
 }
+
+// IsServer reports whether a process with this name belongs to a server.
+func (*Driver) IsServer(name string) bool { return slices.Contains(Program.Names, name) }
 
 // Anchors returns the entries of a data directory that last as long as its data.
 func (d *Driver) Anchors(p driver.Partition) []string {

@@ -14,6 +14,9 @@ type Process struct {
 // String returns "" on this platform.
 func (Process) String() string { return "" }
 
+// Listens returns false on this platform.
+func (Process) Listens() bool { return false }
+
 // WorksIn returns false on this platform.
 func (Process) WorksIn(string) bool { return false }
 

@@ -58,6 +58,9 @@ func Servers(dir string) ([]Process, error) {
 	return out, err
 }
 
+// Listens reports whether the process listens on a socket, unlike a tool that merely writes files.
+func (p Process) Listens() bool { return listens(filepath.Join("/proc", strconv.Itoa(p.PID))) }
+
 func describeProcess(pid int) Process {
 	process := filepath.Join("/proc", strconv.Itoa(pid))
 	begun, _ := startTimeOf(process)
