@@ -74,7 +74,9 @@ func (a *Agent) reportAudits(req *planev1.HeartbeatRequest) {
 			}
 		}
 	}
-	retained := slices.Concat(unaudited, req.RetainedCopies)
+	retained := slices.DeleteFunc(slices.Concat(unaudited, req.RetainedCopies), func(dir string) bool {
+		return slices.Contains(unaudited, dir+cluster.UnauditedCopySuffix)
+	})
 	req.RetainedCopies = retained[:min(len(retained), copiesPerHeartbeat)]
 }
 
