@@ -2,6 +2,7 @@ package transfer
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"connectrpc.com/connect/v2"
@@ -99,8 +100,8 @@ func (r *run) sourceIsLost(ctx context.Context) (bool, error) {
 		return true, nil // replaced or forgotten
 	case a.Owner != r.sourceID:
 		return r.takenOverReplaced(ctx, v.Owner, req) // a later move has taken the source's copy over
-	case answer == cluster.ReasonNotFound:
-		return true, nil
+	case answer == cluster.ReasonNotFound: // gone, unless later moves have brought it back
+		return r.confirmDescendant(ctx, v.Owner) != nil, nil
 	case answer == cluster.ReasonCorrupt && a.Target == r.m.cfg.ID:
 		return true, nil // the next move to this node cannot begin before this one ends
 	}
@@ -108,13 +109,29 @@ func (r *run) sourceIsLost(ctx context.Context) (bool, error) {
 }
 
 // takenOverReplaced reports whether a later owner's copy descends from files that replaced those that the move read.
+// It fails unless that is so, or the owner serves its copy.
 func (r *run) takenOverReplaced(
 	ctx context.Context, owner *cluster.Node, req *nodev1.GetFreezeResultRequest,
 ) (bool, error) {
 	res, err := ask(ctx, &r.m.cfg.Node, r.connect(owner.Address), defaultCallTimeout, peer.GetFreezeResult, req)
-	older := connect.CodeOf(err) == connect.CodeUnimplemented
-	if err == nil || older || cluster.ReasonOf(err) == cluster.ReasonNotFound {
-		return res.GetLostWrites(), nil
+	if cluster.ReasonOf(err) == cluster.ReasonNotFound { // also the answer of an owner that has lost its copy
+		err = r.confirmDescendant(ctx, owner)
 	}
-	return false, fmt.Errorf("the copy is kept until %s confirms that it has the original: %w", owner.ID, err)
+	if err != nil && connect.CodeOf(err) != connect.CodeUnimplemented {
+		return false, fmt.Errorf("the copy is kept until %s confirms that it has the original: %w", owner.ID, err)
+	}
+	return res.GetLostWrites(), nil
+}
+
+// confirmDescendant returns nil if the owner serves a copy that later moves have brought. The controllers are asked
+// last, because a replacement confirms its copy too.
+func (r *run) confirmDescendant(ctx context.Context, owner *cluster.Node) error {
+	if err := r.m.cfg.confirmOwner(ctx, owner, r.p); err != nil {
+		return err
+	}
+	v, err := r.m.cfg.readMove(ctx, r.p, r.move)
+	if err == nil && v.Assignment != nil && v.Assignment.Fresh > uint64(r.move) {
+		return errors.New("the partition has just been replaced")
+	}
+	return err
 }

@@ -73,7 +73,7 @@ func (s *Store) lostWrites(sl *slot, move cluster.MoveID) (bool, error) {
 	switch {
 	case r == nil && sl.startError != nil: // closed since, as when its topic is deleted
 		return false, unusable(sl.startError)
-	case r != nil && cluster.MoveID(r.Identity) > move && r.Replaced >= move: // inherited from an earlier owner
+	case r != nil && cluster.MoveID(r.Identity) > move && !s.supersedesCopyOf(sl, *r, move): // a later owner
 		return true, nil
 	case r == nil || cluster.MoveID(r.Identity) >= move:
 		return false, cluster.NotFound("the copy of partition %s that move %d read is gone", sl.p, move)

@@ -171,3 +171,39 @@ func TestBuiltinRedisI9KeepsAStandbyThatALaterMoveHasPassedBy(t *testing.T) {
 	e.must(destination.Start())
 	e.says("may have writes that the owner lacks", "cluster", "partition", "copies", "--from", "node-2")
 }
+
+func TestBuiltinRedisI9DeletesAPassedByStandbyOnlyForAServingOwner(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"owner lost", "round trip"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			e, a, b := databases(t, "redis", "db")
+			c := e.database("node-3", "redis", "db")
+			e.set(&settings{ReclaimAdoptedAfter: durationpb.New(time.Second)})
+			dir := e.existing(a, "db/0")
+			e.does("store", "adopt", "db", "--store", "db", "--node", "node-1", "--dir", dir)
+			e.moved("db", 0, "node-1")
+			e.setNote(a, "acknowledged")
+			e.does("cluster", "move", "start", "db/0", "--to", "node-2", "--cutover", "manual", "--wait")
+			destination := e.cluster.Process("node-2")
+			e.must(destination.Kill())
+			e.does("cluster", "move", "cancel", "db/0")
+			e.does("cluster", "move", "start", "db/0", "--to", "node-3", "--wait")
+			e.disappears(dir + ".away")
+			if name == "round trip" {
+				e.does("cluster", "move", "start", "db/0", "--to", "node-1", "--wait")
+				e.must(destination.Start())
+				e.until("the standby is deleted", func() error {
+					left, err := filepath.Glob(filepath.Join(b.Dir, "db/*/*/*/appendonlydir"))
+					return errors.Join(err, harness.Check(len(left) == 0, "%v is left", left))
+				})
+				return
+			}
+			e.whileStopped("node-3", c, `rm -r "$(dirname "$1")"`)
+			e.must(destination.Start())
+			e.says("may have left newer data on node-2", "cluster", "status")
+			e.does("store", "replace", "db/0", "--node", "node-3", "--fresh", "--yes")
+			e.says("may have writes that the owner lacks", "cluster", "partition", "copies", "--from", "node-2")
+		})
+	}
+}
