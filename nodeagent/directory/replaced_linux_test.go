@@ -254,6 +254,21 @@ func TestI2ARestoreInMaintenanceDoesNotStartTheService(t *testing.T) {
 	}
 }
 
+func TestI2AFailedMoveDoesNotStartAServiceThatIsDownForMaintenance(t *testing.T) {
+	l := redis(t)
+	l.expectEnded(false)
+	l.maintenance = true
+	must.OK(t, errors.Join(l.Freeze(t.Context(), part, token(1)), l.Thaw(part, token(1))))
+	l.expectEnded(false) // it was running
+	l.kill()
+	l.expectEnded(true)
+	must.OK(t, errors.Join(l.Freeze(t.Context(), part, token(2)), l.Thaw(part, token(2))))
+	l.expectEnded(true)
+	l.maintenance = false
+	must.OK(t, l.Open(part, 1))
+	l.expectEnded(false)
+}
+
 func TestASampleFollowsOnlyAnUninterruptedService(t *testing.T) {
 	dir := t.TempDir()
 	p, d := driver.Partition{Directory: dir}, newNotes()

@@ -324,6 +324,9 @@ func (s *Store) freezeLocked(ctx context.Context, sl *slot, r record, token stor
 		defer done()
 	}
 	sl.finish(&sl.view.thaw, nil)
+	if !r.Frozen {
+		sl.service.keptDown = s.downForMaintenance(sl, r)
+	}
 	r.Frozen = true
 	if err := s.set(sl, r); err != nil {
 		return fmt.Errorf("freeze partition %s: %w", sl.p, err)
@@ -387,7 +390,11 @@ func (s *Store) Thaw(p cluster.PartitionID, token store.FreezeToken) error {
 	// Drop the token first. The service may start even if serve fails, so the next freeze must call the driver again.
 	sl.setOpen(true, nil)
 	sl.begin(&sl.view.thaw)
-	err := s.serve(sl, *r)
+	resume := s.serve
+	if sl.service.keptDown && s.opts.Maintenance() {
+		resume = s.thawStopped
+	}
+	err := resume(sl, *r)
 	if sl.finish(&sl.view.thaw, err) {
 		s.log.Error("cannot restart the service after a failed move, retrying",
 			zap.String("partition", r.Name), zap.Error(err))
@@ -397,6 +404,15 @@ func (s *Store) Thaw(p cluster.PartitionID, token store.FreezeToken) error {
 	}
 	sl.setOpen(true, nil)
 	return nil
+}
+
+// thawStopped ends a freeze without starting the service. Look then reports its exit again.
+func (s *Store) thawStopped(sl *slot, r record) error {
+	if err := s.unfence(sl, r); err != nil {
+		return err
+	}
+	r.Frozen, r.Position = false, 0
+	return s.set(sl, r)
 }
 
 func (s *Store) Frozen(p cluster.PartitionID) *store.FreezeToken {

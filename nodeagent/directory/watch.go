@@ -49,6 +49,8 @@ type service struct {
 	search  time.Time
 	// succeeded means that other processes have taken the place of those that were found first.
 	succeeded bool
+	// keptDown means that the service was down for maintenance when it was frozen.
+	keptDown bool
 	// exits counts consecutive unexpected exits soon after a start. The service is not restarted before due.
 	exits int
 	due   time.Time
@@ -156,6 +158,17 @@ func (s *Store) restartedByOperator(dir string) bool {
 	return err == nil && slices.ContainsFunc(found, func(p openfiles.Process) bool {
 		return !s.opts.Maintenance() || p.Listens()
 	})
+}
+
+// downForMaintenance reports whether an operator may have stopped the service to work on its files. The caller holds
+// sl.structure.
+func (s *Store) downForMaintenance(sl *slot, r record) bool {
+	if !s.opts.Starts || !s.opts.Maintenance() || s.uninterrupted(sl) {
+		return false
+	}
+	found, err := s.findServers(s.files(sl, r).data)
+	mayServe := func(p openfiles.Process) bool { return p.PID == 0 || p.Listens() }
+	return err == nil && !slices.ContainsFunc(found, mayServe)
 }
 
 // checkStillRuns returns an error if the service of an open partition has exited, or its driver does not answer. Unlike
