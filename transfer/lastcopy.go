@@ -98,40 +98,31 @@ func (r *run) sourceIsLost(ctx context.Context) (bool, error) {
 		return answer != cluster.ReasonNotFound, nil // a live source keeps or deletes the topic's data itself
 	case a.Fresh > uint64(r.move):
 		return true, nil // replaced or forgotten
-	case a.Owner != r.sourceID:
-		return r.takenOverReplaced(ctx, v.Owner, req) // a later move has taken the source's copy over
-	case answer == cluster.ReasonNotFound: // gone, unless later moves have brought it back
-		return r.confirmDescendant(ctx, v.Owner) != nil, nil
+	case a.Owner != r.sourceID, answer == cluster.ReasonNotFound: // later moves may have taken the original over
+		return r.descendantIsLost(ctx, v, req)
 	case answer == cluster.ReasonCorrupt && a.Target == r.m.cfg.ID:
 		return true, nil // the next move to this node cannot begin before this one ends
 	}
 	return false, fmt.Errorf("the copy is kept until %s confirms that it has the original: %w", r.sourceID, askErr)
 }
 
-// takenOverReplaced reports whether a later owner's copy descends from files that replaced those that the move read.
-// It fails unless that is so, or the owner serves its copy.
-func (r *run) takenOverReplaced(
-	ctx context.Context, owner *cluster.Node, req *nodev1.GetFreezeResultRequest,
-) (bool, error) {
-	res, err := ask(ctx, &r.m.cfg.Node, r.connect(owner.Address), defaultCallTimeout, peer.GetFreezeResult, req)
-	if cluster.ReasonOf(err) == cluster.ReasonNotFound { // also the answer of an owner that has lost its copy
-		err = r.confirmDescendant(ctx, owner)
+// descendantIsLost is sourceIsLost for an owner that no longer has the copy that the move read.
+func (r *run) descendantIsLost(ctx context.Context, v MoveView, req *nodev1.GetFreezeResultRequest) (bool, error) {
+	res, err := ask(ctx, &r.m.cfg.Node, r.connect(v.Owner.Address), defaultCallTimeout, peer.GetFreezeResult, req)
+	if err == nil || connect.CodeOf(err) == connect.CodeUnimplemented {
+		return res.GetLostWrites(), nil
 	}
-	if err != nil && connect.CodeOf(err) != connect.CodeUnimplemented {
-		return false, fmt.Errorf("the copy is kept until %s confirms that it has the original: %w", owner.ID, err)
+	refused := cluster.ReasonOf(err) == cluster.ReasonCorrupt
+	if cluster.ReasonOf(err) == cluster.ReasonNotFound { // it has a later copy, or none
+		if err = r.m.cfg.confirmOwner(ctx, v.Owner, r.p); err == nil {
+			// A replacement confirms its copy too, so the controllers are asked last.
+			v, err = r.m.cfg.readMove(ctx, r.p, r.move)
+			return v.Assignment != nil && v.Assignment.Fresh > uint64(r.move), err
+		}
+		refused = !errors.Is(err, ErrOwnerUnreachable)
 	}
-	return res.GetLostWrites(), nil
-}
-
-// confirmDescendant returns nil if the owner serves a copy that later moves have brought. The controllers are asked
-// last, because a replacement confirms its copy too.
-func (r *run) confirmDescendant(ctx context.Context, owner *cluster.Node) error {
-	if err := r.m.cfg.confirmOwner(ctx, owner, r.p); err != nil {
-		return err
+	if refused && v.Assignment.Target == r.m.cfg.ID {
+		return true, nil // the next move to this node cannot begin before this one ends
 	}
-	v, err := r.m.cfg.readMove(ctx, r.p, r.move)
-	if err == nil && v.Assignment != nil && v.Assignment.Fresh > uint64(r.move) {
-		return errors.New("the partition has just been replaced")
-	}
-	return err
+	return false, fmt.Errorf("the copy is kept until %s confirms that it has the original: %w", v.Owner.ID, err)
 }

@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
 	"github.com/naradctl/naradctl-plane/test/stores"
 )
@@ -174,7 +175,7 @@ func TestBuiltinRedisI9KeepsAStandbyThatALaterMoveHasPassedBy(t *testing.T) {
 
 func TestBuiltinRedisI9DeletesAPassedByStandbyOnlyForAServingOwner(t *testing.T) {
 	t.Parallel()
-	for _, name := range []string{"owner lost", "round trip"} {
+	for _, name := range []string{"owner lost", "owner down", "round trip"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			e, a, b := databases(t, "redis", "db")
@@ -197,6 +198,14 @@ func TestBuiltinRedisI9DeletesAPassedByStandbyOnlyForAServingOwner(t *testing.T)
 					left, err := filepath.Glob(filepath.Join(b.Dir, "db/*/*/*/appendonlydir"))
 					return errors.Join(err, harness.Check(len(left) == 0, "%v is left", left))
 				})
+				return
+			}
+			if name == "owner down" { // the next move to that node must not wait for the copy
+				e.whileStopped("node-3", c, `echo damaged >"$1/naradctl-plane.json"`)
+				e.must(destination.Start())
+				e.nodeIs("node-2", planev1.NodeStatus_NODE_STATUS_ALIVE)
+				e.does("cluster", "move", "start", "db/0", "--to", "node-2")
+				e.says("may have writes that the owner lacks", "cluster", "partition", "copies", "--from", "node-2")
 				return
 			}
 			e.whileStopped("node-3", c, `rm -r "$(dirname "$1")"`)
