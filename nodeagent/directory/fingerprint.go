@@ -19,8 +19,8 @@ const (
 	timeSlack = time.Second
 )
 
-// identifier is an optional interface of a built-in driver that knows how its server treats its files. Its methods read
-// only files, and may be called concurrently with any other.
+// identifier is an optional interface of a built-in driver that can recognize its server's files and processes. Its
+// methods change nothing, and may be called concurrently with any other.
 type identifier interface {
 	// Anchors returns the relative paths of entries that the server never deletes or replaces.
 	Anchors(p driver.Partition) []string
