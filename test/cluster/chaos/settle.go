@@ -101,7 +101,22 @@ func (r *run) poll(ctx context.Context, what string, fn func(context.Context) er
 	}
 }
 
+// discardRolledBack deletes the old copies whose audit failed because a step had rolled back their owner's disk. The
+// ledger still has to find every record that the rollback did not take.
+func (r *run) discardRolledBack(ctx context.Context) {
+	// Errors are ignored, because atRest calls this function again.
+	list, _ := call(ctx, r, harness.Clients.ListCopies, &planev1.ListCopiesRequest{})
+	for _, c := range list.GetCopies() {
+		if p := c.GetPartition(); c.GetKept() && strings.Contains(c.GetReason(), "log was rolled back") {
+			_, _ = call(ctx, r, harness.Clients.RemoveCopy, &planev1.RemoveCopyRequest{
+				NodeId: c.GetNodeId(), Topic: p.GetTopic(), Index: p.GetIndex(), Identity: c.GetIdentity(),
+			})
+		}
+	}
+}
+
 func (r *run) atRest(ctx context.Context) error {
+	r.discardRolledBack(ctx)
 	members, err := r.cluster.API.Members(ctx)
 	if err != nil {
 		return err

@@ -73,13 +73,14 @@ type Clients struct {
 	planev1connect.ClusterServiceClient
 	planev1connect.TopicServiceClient
 	planev1connect.NodeServiceClient
+	planev1connect.DirectoryServiceClient
 }
 
 // ClientsOf returns the services of one controller.
 func ClientsOf(address string) Clients {
 	c := connectTo(address)
 	return Clients{planev1connect.NewClusterServiceClient(c), planev1connect.NewTopicServiceClient(c),
-		planev1connect.NewNodeServiceClient(c)}
+		planev1connect.NewNodeServiceClient(c), planev1connect.NewDirectoryServiceClient(c)}
 }
 
 // API calls the controllers, whichever answers.
