@@ -3,6 +3,7 @@ package directory
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -73,8 +74,12 @@ func (s *Store) lostWrites(sl *slot, move cluster.MoveID) (bool, error) {
 	switch {
 	case r == nil && sl.startError != nil: // closed since, as when its topic is deleted
 		return false, unusable(sl.startError)
-	case r != nil && cluster.MoveID(r.Identity) > move && !s.supersedesCopyOf(sl, *r, move): // a later owner
+	case r == nil && sl.retainsOnlyOthers(move):
+		return false, unusable(errOtherCopies)
+	case r != nil && cluster.MoveID(r.Identity) > move && r.Replaced >= move: // inherited from an earlier owner
 		return true, nil
+	case r != nil && cluster.MoveID(r.Identity) > move && !s.sameFiles(sl, *r): // its disk may yet be mounted
+		return false, unusable(errors.New("its directory holds other files"))
 	case r == nil || cluster.MoveID(r.Identity) >= move:
 		return false, cluster.NotFound("the copy of partition %s that move %d read is gone", sl.p, move)
 	case r.Frozen && r.Replicating == move && s.FreezesInMemory():
@@ -86,6 +91,25 @@ func (s *Store) lostWrites(sl *slot, move cluster.MoveID) (bool, error) {
 		return false, err
 	}
 	return !s.supersedesCopyOf(sl, *r, move), nil
+}
+
+var errOtherCopies = errors.New("only unrelated copies are left here")
+
+// retainsOnlyOthers reports whether adopted copies are quarantined here, none of which is the intact one that a move
+// read. Invariant I9: the destination takes NOT_FOUND to mean that a deleted topic's data is kept here.
+func (sl *slot) retainsOnlyOthers(move cluster.MoveID) (others bool) {
+	sl.view.Lock()
+	defer sl.view.Unlock()
+	for where, c := range sl.view.copies {
+		if where.place != store.Quarantined || c.adoptedAs() == "" {
+			continue
+		}
+		if cluster.MoveID(c.Identity) < move && c.LastMove >= move && c.Replaced < move && c.Emptied == 0 {
+			return false
+		}
+		others = true
+	}
+	return others
 }
 
 // checkOriginal returns nil if the active copy is served. Invariant I9: the record proves nothing, because the files
