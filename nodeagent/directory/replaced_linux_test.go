@@ -277,6 +277,12 @@ func TestI9OnlyTheCopyThatAMoveReadStandsForADeletedTopic(t *testing.T) {
 			t.Errorf("move %d: got %v", move, err)
 		}
 	}
+	for _, script := range []string{"rm -r db.away/*", "cp -a backup/. db.away", "rm -r db.away"} {
+		c.sh(script)
+		if _, err := c.s.LostWrites(part, 9); cluster.ReasonOf(err) != cluster.ReasonCorrupt {
+			t.Errorf("after %s: got %v", script, err)
+		}
+	}
 }
 
 func TestASampleFollowsOnlyAnUninterruptedService(t *testing.T) {

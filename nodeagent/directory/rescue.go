@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/transfer/store"
@@ -74,7 +75,7 @@ func (s *Store) lostWrites(sl *slot, move cluster.MoveID) (bool, error) {
 	switch {
 	case r == nil && sl.startError != nil: // closed since, as when its topic is deleted
 		return false, unusable(sl.startError)
-	case r == nil && sl.retainsOnlyOthers(move):
+	case r == nil && s.retainsOnlyOthers(sl, move):
 		return false, unusable(errOtherCopies)
 	case r != nil && cluster.MoveID(r.Identity) > move && r.Replaced >= move: // inherited from an earlier owner
 		return true, nil
@@ -93,18 +94,21 @@ func (s *Store) lostWrites(sl *slot, move cluster.MoveID) (bool, error) {
 	return !s.supersedesCopyOf(sl, *r, move), nil
 }
 
-var errOtherCopies = errors.New("only unrelated copies are left here")
+var errOtherCopies = errors.New("no intact copy of it is left here")
 
 // retainsOnlyOthers reports whether adopted copies are quarantined here, none of which is the intact one that a move
-// read. Invariant I9: the destination takes NOT_FOUND to mean that a deleted topic's data is kept here.
-func (sl *slot) retainsOnlyOthers(move cluster.MoveID) (others bool) {
-	sl.view.Lock()
-	defer sl.view.Unlock()
-	for where, c := range sl.view.copies {
-		if where.place != store.Quarantined || c.adoptedAs() == "" {
+// read. Invariant I9: the destination takes NOT_FOUND to mean that a deleted topic's data is kept here. The caller
+// holds sl.structure.
+func (s *Store) retainsOnlyOthers(sl *slot, move cluster.MoveID) (others bool) {
+	for _, listed := range sl.copies() {
+		if listed.Place != store.Quarantined || listed.AdoptedAs == "" {
 			continue
 		}
-		if cluster.MoveID(c.Identity) < move && c.LastMove >= move && c.Replaced < move && c.Emptied == 0 {
+		c := sl.at(spotOf(listed.Place, listed.Identity))
+		read := cluster.MoveID(c.Identity) < move && c.LastMove >= move && c.Replaced < move && c.Emptied == 0
+		p := driver.Partition{Name: c.Name, Directory: s.Where(listed)}
+		empty, err := holdsNoData(p.Directory)
+		if read && err == nil && !empty && c.Files != nil && c.Files.matches(s.opts.Driver, p) {
 			return false
 		}
 		others = true
