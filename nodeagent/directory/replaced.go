@@ -100,10 +100,10 @@ func (sl *slot) setFingerprint(r *record, f *fingerprint) {
 	}
 }
 
-// renewFingerprint describes the files that are in use from now on. same is what sameFiles reported before the service
-// was opened. A difference that has appeared since is the driver's own work.
-func (s *Store) renewFingerprint(sl *slot, r *record, same bool) {
-	if !same {
+// renewFingerprint takes a new fingerprint, after recording a replacement unless the files matched the old one. The
+// caller compares them before it opens the service, because the driver may change them while it starts.
+func (s *Store) renewFingerprint(sl *slot, r *record, matched bool) {
+	if !matched {
 		s.noteReplaced(sl, r)
 	}
 	next := takeFingerprint(s.opts.Driver, s.partition(sl, *r))

@@ -157,6 +157,35 @@ func TestAnOriginalThatReturnsIsRecognized(t *testing.T) {
 	c.wantVouched("mounted again", true)
 }
 
+// persistent is a driver that writes a file "state" of its own, and keeps its data in "sub".
+type persistent struct{ anchored }
+
+func (persistent) OwnsFile(name string) bool { return name == "state" }
+
+func (persistent) LacksData(p driver.Partition) bool {
+	return !exists(filepath.Join(p.Directory, "sub"))
+}
+
+func TestALossLastsUntilAnotherDirectoryTakesThePath(t *testing.T) {
+	c := newMovingCopy(t, persistent{anchored{newNotes()}})
+	c.s.opts.Starts = true
+	for _, step := range []struct {
+		what, script string
+		lost         bool
+	}{
+		{"intact", "true", false},
+		{"unmounted", "mv db disk; mkdir db", true},
+		{"the state was written again", "touch db/state", true},
+		{"data was written again", "mkdir db/sub", true},
+		{"mounted again", "mv db mountpoint; mv disk db", false},
+	} {
+		c.sh(step.script)
+		if err := c.s.findLostFiles(c.s.slot(part)); (err != nil) != step.lost {
+			t.Fatalf("%s: got %v", step.what, err)
+		}
+	}
+}
+
 func TestI9AGenerationIsComparedWithTheHighestSeen(t *testing.T) {
 	c := newMovingCopy(t, anchored{newNotes()})
 	c.sh("echo 5 >db/control")
