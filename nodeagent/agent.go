@@ -115,8 +115,9 @@ type Agent struct {
 	unconfirmedRetentions atomic.Uint32
 	orphans               atomic.Pointer[[]*planev1.OrphanedData]
 
-	joined            atomic.Bool // see Joined
-	unadmitted        atomic.Bool // see trackAdmission
+	joined            atomic.Bool      // see Joined
+	unadmitted        atomic.Bool      // see trackAdmission
+	cachedRoutes      []cluster.Change // set from loadCache until boot
 	controllerMembers atomic.Pointer[[]string]
 
 	registeredOnce  sync.Once
@@ -232,7 +233,10 @@ func (a *Agent) build() error {
 	peers.ReadBufferSize = 256 << 10
 	a.peers = &http.Client{Transport: tracing.Carry(peers)}
 	a.sources = framedConns(a.peers.Transport, a.deps.TLS != nil)
-	return a.buildTransfer()
+	if err := a.buildTransfer(); err != nil {
+		return err
+	}
+	return a.loadCache()
 }
 
 func (a *Agent) buildTransfer() (err error) {
@@ -444,55 +448,6 @@ func (a *Agent) Close() error {
 	}
 	errs = append(errs, a.db.Close())
 	return errors.Join(errs...)
-}
-
-// boot loads the cached view, so that owned partitions without an outbound marker can be served without controllers.
-// Invariant I7: marked partitions are fenced first.
-func (a *Agent) boot(ctx context.Context) error {
-	cached, seen, err := a.db.LoadView()
-	if err != nil {
-		// An unreadable cache is not fatal: the watch rebuilds it.
-		a.log.Warn("cached view unreadable, waiting for the controllers", zap.Error(err))
-	}
-	topics, records, err := a.db.loadTopics()
-	if err != nil {
-		a.log.Warn("records of topics unreadable, waiting for the controllers", zap.Error(err))
-	}
-	former, err := a.db.loadFormerTopics()
-	if err != nil {
-		a.log.Warn("records of former topics unreadable", zap.Error(err))
-	}
-	seenBefore, err := a.db.loadSeen()
-	if err != nil {
-		return err
-	}
-	a.db.noteRevision(seenBefore)
-	a.topics = records
-	a.mu.Lock()
-	a.mu.formerTopics, a.mu.seenBefore = former, seenBefore
-	a.mu.view.Fold(true, 0, cached)
-	for _, t := range topics { // topic records are at least as recent as the cache
-		a.mu.view.Remember(t)
-	}
-	a.mu.self = a.mu.view.Nodes[a.cfg.NodeID]
-	a.mu.view.Revision = seen // controllers behind this revision were rolled back
-	a.controllerMembers.Store(new(a.mu.view.ControllerAddresses()))
-	if a.cfg.FollowControllers {
-		a.client.Learn(a.mu.view.ControllerAddresses())
-	}
-	a.mu.Unlock()
-	if err := a.loadLineage(); err != nil {
-		return err
-	}
-	if a.plane.Routes != nil && len(cached) > 0 {
-		a.plane.Routes.Apply(true, 0, cached)
-	}
-	if err := a.fence(ctx); err != nil {
-		// Continuing is safe: nothing is open yet, and a partition that could not be opened frozen stays closed.
-		a.log.Error("cannot open partitions with outbound markers; they stay closed", zap.Error(err))
-	}
-	a.rec.touchAll()
-	return nil
 }
 
 func (a *Agent) newWatcher(name string, open openFunc, apply applyFunc) *watcher {

@@ -25,8 +25,17 @@ func (a *Agent) drained() bool {
 	return a.drainedLocked()
 }
 
-func (a *Agent) drainedLocked() bool {
-	if !a.mu.synced || !a.mu.self.Draining {
+func (a *Agent) drainedLocked() bool { return a.mu.synced && a.lastSeenDrainedLocked() }
+
+// lastSeenDrained is like drained, but also trusts the cached view.
+func (a *Agent) lastSeenDrained() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.lastSeenDrainedLocked()
+}
+
+func (a *Agent) lastSeenDrainedLocked() bool {
+	if !a.mu.self.Draining {
 		return false
 	}
 	for _, as := range a.mu.view.Assignments {

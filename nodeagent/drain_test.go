@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/naradctl/naradctl-plane/internal/cluster"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
@@ -32,14 +33,19 @@ func TestEndOfADrainSurvivesAPowerCut(t *testing.T) {
 	})
 	crashed := disk.CrashClone(vfs.CrashCloneCfg{})
 
-	db, err := OpenDB(DBOptions{Dir: a.options.dir, NodeID: "n1", FS: crashed})
+	a.stop()
+
+	a.options.fs = crashed
+	restarted, ln, err := newAgent(t, a.options)
 	must.OK(t, err)
-	defer db.Close()
-	cached, _, err := db.LoadView()
-	must.OK(t, err)
-	view := NewView()
-	view.Fold(true, 0, cached)
-	if owned := view.Owned("n1"); !view.Nodes["n1"].Draining || len(owned) > 0 {
-		t.Fatalf("after the power cut: draining=%v, owns %v", view.Nodes["n1"].Draining, owned)
+	defer ln.Close()
+	defer restarted.Close()
+	defer restarted.source.Close()
+	// From its first request on, it accepts no record that it might be unable to deliver.
+	if err := restarted.AcceptsProduce(); cluster.ReasonOf(err) != cluster.ReasonBlocked {
+		t.Errorf("produce after the power cut: %v", err)
+	}
+	if !restarted.lastSeenDrained() {
+		t.Errorf("after the power cut: %+v owns %v", restarted.mu.self, restarted.ownedSet())
 	}
 }

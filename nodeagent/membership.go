@@ -90,10 +90,7 @@ func (a *Agent) canDeliver() error {
 
 // removedWhileDown reports whether the node is refused because its decommission completed before this start.
 func (a *Agent) removedWhileDown() bool {
-	a.mu.Lock()
-	draining := a.mu.self.Draining
-	a.mu.Unlock()
-	return a.unadmitted.Load() && draining && len(a.ownedSet()) == 0 && a.empty()
+	return a.unadmitted.Load() && a.lastSeenDrained() && a.empty()
 }
 
 // ControllerMembers returns the controllers' addresses from the replicated state. Unlike Controllers, it excludes

@@ -176,12 +176,13 @@ func (a *Agent) ownedSet() map[cluster.PartitionID]bool {
 }
 
 // AcceptsProduce returns nil if the node accepts produce requests. A draining node that owns nothing returns a
-// ReasonBlocked error that lists other agents.
+// ReasonBlocked error that lists other agents. After a restart the cached view decides: the leader may remove the node
+// on its last report of an empty queue, and a removed node cannot deliver records.
 func (a *Agent) AcceptsProduce() error {
 	if err := a.canDeliver(); err != nil {
 		return err
 	}
-	if !a.drained() {
+	if !a.lastSeenDrained() {
 		return nil
 	}
 	others := a.otherAgents(3)

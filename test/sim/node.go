@@ -326,7 +326,12 @@ func (n *node) beat(p *proc) (removed bool) {
 
 // drained reports whether the node is draining and owns nothing, or has already been removed.
 func (n *node) drained() bool {
-	return n.synced && n.view.Nodes[n.id].Draining && len(n.view.Owned(n.id)) == 0 || n.sawRemoval()
+	return n.synced && n.lastSeenDrained() || n.sawRemoval()
+}
+
+// lastSeenDrained also trusts the cached view.
+func (n *node) lastSeenDrained() bool {
+	return n.view.Nodes[n.id].Draining && len(n.view.Owned(n.id)) == 0
 }
 
 // sawRemoval reports whether the watch showed the node's removal before a heartbeat was refused.
@@ -336,7 +341,7 @@ func (n *node) sawRemoval() bool {
 }
 
 func (n *node) acceptsProduce() error {
-	if !n.drained() {
+	if !n.lastSeenDrained() && !n.sawRemoval() {
 		return nil
 	}
 	return cluster.Errorf(cluster.ReasonBlocked, "%s is being decommissioned", n.id)
