@@ -91,10 +91,15 @@ func (r *run) disarm(ctx context.Context) (err error) {
 func (r *run) poll(ctx context.Context, what string, fn func(context.Context) error) {
 	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
+	var last error
 	err := harness.Poll(ctx, what, func() error {
 		attempt, cancel := context.WithTimeout(ctx, 10*time.Second)
 		defer cancel()
-		return fn(attempt)
+		// An attempt that the timeout interrupts says nothing about the cause.
+		if err := fn(attempt); err == nil || last == nil || ctx.Err() == nil {
+			last = err
+		}
+		return last
 	})
 	if err != nil && !errors.Is(ctx.Err(), context.Canceled) {
 		r.violate("not within %s: %v", settleTimeout, err)
