@@ -17,8 +17,14 @@ import (
 // lost. Invariant I9: once everything has been copied, it is deleted only on evidence that the source still serves the
 // original. The controllers' view is none: they declare a host dead late, and show a replacement as a healthy owner.
 
-// copiedPrefix keys the journal entry of a move that has copied everything once. Only its existence matters.
+// copiedPrefix keys the journal entry of a move that has copied everything once.
 const copiedPrefix = "copied/"
+
+// The values of that entry. It records the data's origin, which the view forgets when the topic is deleted.
+const (
+	copiedCreated = "\x01"
+	copiedAdopted = "\x02"
+)
 
 func (r *run) copiedKey() string { return journalKey(copiedPrefix, r.p, r.move) }
 
@@ -32,10 +38,15 @@ func (r *run) rescuer() store.Volatile {
 
 // noteCopied records that the staged copy is worth keeping.
 func (r *run) noteCopied() error {
-	if r.copied || r.rescuer() == nil {
+	st := r.rescuer()
+	if r.copied || st == nil {
 		return nil
 	}
-	err := r.m.cfg.Journal.Save(r.copiedKey(), []byte{1})
+	origin := copiedCreated
+	if st.MayBeAdopted(r.p) {
+		origin = copiedAdopted
+	}
+	err := r.m.cfg.Journal.Save(r.copiedKey(), []byte(origin))
 	r.copied = err == nil
 	return err
 }
@@ -66,13 +77,17 @@ func (r *run) keepIfLast(ctx context.Context) error {
 		return nil
 	}
 	entries, err := r.m.cfg.Journal.Load(r.copiedKey())
-	if _, copied := entries[r.copiedKey()]; err != nil || !copied {
+	origin, copied := entries[r.copiedKey()]
+	if err != nil || !copied {
 		return err
 	}
-	if lost, err := r.sourceIsLost(ctx); err != nil || !lost {
+	if lost, err := r.sourceIsLost(ctx, string(origin) == copiedAdopted); err != nil || !lost {
 		return err
 	}
 	reason := fmt.Sprintf("the original on %s was lost during move %d, whose copy is unverified", r.sourceID, r.move)
+	if v, err := r.m.cfg.readMove(ctx, r.p, r.move); err == nil && v.Assignment == nil {
+		reason = fmt.Sprintf("its topic was deleted, and %s cannot confirm that it has the original", r.sourceID)
+	}
 	if err := st.Rescue(r.p, r.move, reason); err != nil {
 		return fmt.Errorf("keep the copy, because %s: %w", reason, err)
 	}
@@ -82,7 +97,7 @@ func (r *run) keepIfLast(ctx context.Context) error {
 
 // sourceIsLost reports whether the copy that the move read is gone, replaced or given up. It fails while that is
 // undecided.
-func (r *run) sourceIsLost(ctx context.Context) (bool, error) {
+func (r *run) sourceIsLost(ctx context.Context, adopted bool) (bool, error) {
 	req := &nodev1.GetFreezeResultRequest{Move: moveRef(r.p, r.move)}
 	res, askErr := askSource(ctx, r, defaultCallTimeout, peer.GetFreezeResult, req)
 	if askErr == nil || connect.CodeOf(askErr) == connect.CodeUnimplemented {
@@ -95,7 +110,8 @@ func (r *run) sourceIsLost(ctx context.Context) (bool, error) {
 	switch a, answer := v.Assignment, cluster.ReasonOf(askErr); {
 	case a == nil && answer == cluster.ReasonBlocked: // the source is still closing its copy
 	case a == nil:
-		return answer != cluster.ReasonNotFound, nil // a live source keeps or deletes the topic's data itself
+		// Deleting a topic keeps adopted data, and a source that no longer serves it cannot show that it is intact.
+		return adopted || answer != cluster.ReasonNotFound, nil
 	case a.Fresh > uint64(r.move):
 		return true, nil // replaced or forgotten
 	case a.Owner != r.sourceID, answer == cluster.ReasonNotFound: // later moves may have taken the original over

@@ -298,22 +298,6 @@ func TestI2AFailedMoveDoesNotStartAServiceThatIsDownForMaintenance(t *testing.T)
 	l.expectEnded(false)
 }
 
-func TestI9OnlyTheCopyThatAMoveReadStandsForADeletedTopic(t *testing.T) {
-	c := newMovingCopy(t, newNotes())
-	must.OK(t, c.s.Quarantine(part, 8))
-	for move, want := range map[cluster.MoveID]cluster.Reason{9: cluster.ReasonNotFound, 12: cluster.ReasonCorrupt} {
-		if _, err := c.s.LostWrites(part, move); cluster.ReasonOf(err) != want {
-			t.Errorf("move %d: got %v", move, err)
-		}
-	}
-	for _, script := range []string{"rm -r db.away/*", "cp -a backup/. db.away", "rm -r db.away"} {
-		c.sh(script)
-		if _, err := c.s.LostWrites(part, 9); cluster.ReasonOf(err) != cluster.ReasonCorrupt {
-			t.Errorf("after %s: got %v", script, err)
-		}
-	}
-}
-
 func TestASampleFollowsOnlyAnUninterruptedService(t *testing.T) {
 	dir := t.TempDir()
 	p, d := driver.Partition{Directory: dir}, newNotes()

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/transfer/store"
@@ -25,6 +24,12 @@ var _ store.Volatile = (*Store)(nil)
 func (s *Store) FreezesInMemory() bool {
 	_, ok := s.opts.Driver.(pauser)
 	return ok
+}
+
+// MayBeAdopted implements store.Volatile.
+func (s *Store) MayBeAdopted(p cluster.PartitionID) bool {
+	_, known := s.opts.Name(p)
+	return !known || s.opts.TopicAdopted(p)
 }
 
 // noteLostWrites updates the record of a frozen copy whose service has just been opened again.
@@ -75,8 +80,6 @@ func (s *Store) lostWrites(sl *slot, move cluster.MoveID) (bool, error) {
 	switch {
 	case r == nil && sl.startError != nil: // closed since, as when its topic is deleted
 		return false, unusable(sl.startError)
-	case r == nil && s.retainsOnlyOthers(sl, move):
-		return false, unusable(errOtherCopies)
 	case r != nil && cluster.MoveID(r.Identity) > move && r.Replaced >= move: // inherited from an earlier owner
 		return true, nil
 	case r != nil && cluster.MoveID(r.Identity) > move && !s.sameFiles(sl, *r): // its disk may yet be mounted
@@ -92,28 +95,6 @@ func (s *Store) lostWrites(sl *slot, move cluster.MoveID) (bool, error) {
 		return false, err
 	}
 	return !s.supersedesCopyOf(sl, *r, move), nil
-}
-
-var errOtherCopies = errors.New("no intact copy of it is left here")
-
-// retainsOnlyOthers reports whether adopted copies are quarantined here, none of which is the intact one that a move
-// read. Invariant I9: the destination takes NOT_FOUND to mean that a deleted topic's data is kept here. The caller
-// holds sl.structure.
-func (s *Store) retainsOnlyOthers(sl *slot, move cluster.MoveID) (others bool) {
-	for _, listed := range sl.copies() {
-		if listed.Place != store.Quarantined || listed.AdoptedAs == "" {
-			continue
-		}
-		c := sl.at(spotOf(listed.Place, listed.Identity))
-		read := cluster.MoveID(c.Identity) < move && c.LastMove >= move && c.Replaced < move && c.Emptied == 0
-		p := driver.Partition{Name: c.Name, Directory: s.Where(listed)}
-		empty, err := holdsNoData(p.Directory)
-		if read && err == nil && !empty && c.Files != nil && c.Files.matches(s.opts.Driver, p) {
-			return false
-		}
-		others = true
-	}
-	return others
 }
 
 // checkOriginal returns nil if the active copy is served. Invariant I9: the record proves nothing, because the files
@@ -204,8 +185,7 @@ func (s *Store) quarantineStandby(sl *slot, move cluster.MoveID, lastName, reaso
 	if !known {
 		name = cmp.Or(r.Name, lastName)
 	}
-	// A topic that is gone may have been adopted, so its copy is left to an operator.
-	r.Name, r.Rescued, r.TopicAdopted = name, reason, !known || s.opts.TopicAdopted(sl.p)
+	r.Name, r.Rescued, r.TopicAdopted = name, reason, s.MayBeAdopted(sl.p)
 	kept := spot{store.Quarantined, r.Identity}
 	// A backup may have been restored at the chosen path.
 	if c == nil || !c.displaced() && !c.holdsData() {

@@ -3,6 +3,7 @@ package cluster_test
 import (
 	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -58,6 +59,45 @@ func TestBuiltinRedisI9KeepsTheWaitingStandbyOfALostSource(t *testing.T) {
 	}
 	m.does("store", "adopt", "db", "--store", "db", "--node", "node-2", "--dir", kept[0], "--start")
 	m.await(m.b, "acknowledged")
+}
+
+// The destination learns of the deletion only when the source has closed its copy, whatever that holds by then.
+func TestBuiltinRedisI9KeepsTheStandbyOfDeletedAdoptedData(t *testing.T) {
+	t.Parallel()
+	for name, harm := range map[string]string{
+		"emptied":  "rm -r existing.away/*",
+		"removed":  "rm -r existing.away",
+		"restored": "rm -r existing.away/* && echo older >existing.away/dump.rdb",
+		"replaced": "",
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			m := adoptInMemory(t)
+			m.does("cluster", "move", "start", "db/0", "--to", "node-2", "--cutover", "manual", "--wait")
+			destination := m.cluster.Process("node-2")
+			m.must(destination.Signal(syscall.SIGSTOP))
+			if harm == "" {
+				m.must(errors.Join(os.Rename(m.a.Dir+"/existing", m.a.Dir+"/lost"), m.server.Signal(syscall.SIGKILL)))
+				m.does("cluster", "move", "cancel", "db/0")
+				m.says("replace", "cluster", "status")
+				m.does("store", "replace", "db/0", "--node", "node-1", "--fresh", "--yes")
+				m.moved("db", 0, "node-1")
+			}
+			m.does("topic", "delete", "db", "--yes")
+			m.says("its topic was deleted", "cluster", "partition", "copies", "--from", "node-1")
+			sh := exec.CommandContext(m.ctx, "sh", "-c", harm)
+			sh.Dir = m.a.Dir
+			m.must(errors.Join(sh.Run(), destination.Signal(syscall.SIGCONT)))
+
+			m.says("quarantined/", "cluster", "partition", "copies", "--from", "node-2")
+			kept, err := filepath.Glob(filepath.Join(m.b.Dir, "db/quarantined/*/away"))
+			if err != nil || len(kept) != 1 {
+				t.Fatalf("the kept copies are %v (%v)", kept, err)
+			}
+			m.does("store", "adopt", "db", "--store", "db", "--node", "node-2", "--dir", kept[0], "--start")
+			m.await(m.b, "acknowledged")
+		})
+	}
 }
 
 // The source's agent stays alive and has its record of the copy, but the service's own disk is gone.

@@ -8,6 +8,8 @@ import "github.com/naradctl/naradctl-plane/internal/cluster"
 type Volatile interface {
 	// FreezesInMemory reports whether this applies to the store's driver.
 	FreezesInMemory() bool
+	// MayBeAdopted reports whether the partition holds adopted data, or its topic is no longer known.
+	MayBeAdopted(p cluster.PartitionID) bool
 	// LostWrites reports whether the source's service exited while the move had frozen it, or its files were replaced
 	// since the move began. It fails until that freeze has ended, and with NOT_FOUND if the copy that the move read is
 	// no longer the active one. It returns false only while that copy is served. Otherwise it fails with CORRUPT if the
