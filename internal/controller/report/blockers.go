@@ -87,6 +87,9 @@ func blockerCause(c *snapshot.Cluster, b drain.Blocker) string {
 	case drain.AuditFailed:
 		return english.Plural(b.Count, "copy is", "copies are") + " kept after a failed audit"
 	case drain.Quarantine:
+		if text := awaitedOwner(c, b.Node); text != "" {
+			return text
+		}
 		return fmt.Sprintf(
 			"quarantine holds %s: moved copies are deleted after reclaim_after, force-promoted ones once "+
 				"salvaged, others must be adopted or discarded "+

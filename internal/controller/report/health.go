@@ -248,6 +248,9 @@ func partitionOutage(c *snapshot.Cluster, n cluster.Node, p *planev1.HealthProbl
 		remedy = "fix the cause and restart the agent"
 		o.next = restartAgent(n)
 	}
+	if o.replaces && n.Maintenance {
+		remedy += fmt.Sprintf("; a replacement needs %q first", endMaintenanceCommand(n.ID))
+	}
 	o.text = fmt.Sprintf("partition %s %s: its owner %s reports %s; %s", o.partition, state, n.ID, describe(p), remedy)
 	return o
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/controller/snapshot"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -77,6 +78,22 @@ func (s status) checkSpareCopies(owner cluster.Node) {
 				"DIRECTORY\" with a backup; %[3]s", name, owner.ID, c.advice(name))
 		}
 	}
+}
+
+// awaitedOwner explains a drain that waits only for staged copies of ended moves, which "cluster partition copies" does
+// not list. It returns "" in any other case.
+func awaitedOwner(c *snapshot.Cluster, node cluster.NodeID) string {
+	r := c.Live.Sessions[node].Report
+	staged := slices.DeleteFunc(slices.Clone(r.GetRescuedCopies()), (*planev1.SetAsideCopy).GetKept)
+	if len(staged) == 0 || len(staged) < int(r.GetQuarantined()) {
+		return ""
+	}
+	name := "a deleted topic"
+	if p := wire.PartitionFromProto(staged[0].GetPartition()); c.Topics[p.Topic].Name != "" {
+		name = c.Name(p)
+	}
+	return fmt.Sprintf("an ended move's copy of %s in %s is kept until the owner confirms that it serves the "+
+		"original, or is replaced", name, staged[0].GetDirectory())
 }
 
 // isRescued reports whether a heartbeat lists c as a rescued copy.

@@ -58,7 +58,9 @@ func (s status) checkDrains() {
 			continue
 		}
 		draining := s.progress("node %s is draining", n.ID)
-		if s.Holdings[n.ID].Owned == 0 && s.Live.Sessions[n.ID].Report.GetQuarantined() > 0 {
+		if text := awaitedOwner(s.Cluster, n.ID); text != "" {
+			draining.Text += ": " + text
+		} else if s.Holdings[n.ID].Owned == 0 && s.Live.Sessions[n.ID].Report.GetQuarantined() > 0 {
 			// The leader cannot tell whether these copies are deleted automatically or need an operator, so suggest the
 			// command that asks the node.
 			draining.Text += " and waits for its quarantined copies to be deleted"
