@@ -283,6 +283,10 @@ func (r *Reclaimer) finish(ctx context.Context, m Marker, v MoveView) (time.Dura
 	if r.holds(m) {
 		return pollAfter, nil
 	}
+	if ok { // otherwise an operator or an earlier attempt has deleted it
+		r.logOf(m.Partition, m.MoveID).Info("copy reclaimed", zap.Uint64("identity", uint64(m.Identity)),
+			zap.Stringer("evidence", why), tracing.ID(r.traced(ctx, m.MoveID)))
+	}
 	if err := hit(faults.ReclaimDeleted, m.Partition, m.MoveID, 0); err != nil {
 		return 0, err
 	}
@@ -295,8 +299,6 @@ func (r *Reclaimer) finish(ctx context.Context, m Marker, v MoveView) (time.Dura
 		}
 	}
 	r.unconfirm(m)
-	r.logOf(m.Partition, m.MoveID).Info("copy reclaimed", zap.Uint64("identity", uint64(m.Identity)),
-		zap.Stringer("evidence", why), tracing.ID(r.traced(ctx, m.MoveID)))
 	if err := r.source.Forget(m); err != nil {
 		return 0, err
 	}

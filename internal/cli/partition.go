@@ -59,6 +59,9 @@ If the partition's owner is unconfirmed after a controller restore, the node bec
 				switch {
 				case m.GetOwner():
 					fmt.Fprintf(w, "%s is the owner of %s\n", from, partitionName(p))
+				case lacks:
+					fmt.Fprintf(w, "asked %s to salvage any copy of %s (move %d)\n",
+						from, partitionName(p), m.GetMoveId())
 				case wait:
 					fmt.Fprintf(w, "%s salvaged its copy of %s into the topic, and deleted the copy\n",
 						from, partitionName(p))
