@@ -106,9 +106,13 @@ func Claims(
 		if err != nil {
 			return nil, err
 		}
+		awaitsFlip, err := transfer.AwaitsFlip(db.Journal(), c)
+		if err != nil {
+			return nil, err
+		}
 		claim := &planev1.CopyClaim{
 			Partition: wire.PartitionToProto(c.Partition), Identity: uint64(c.Identity),
-			Active: c.Place == store.Active && c.Pending == nil && c.Stranded == nil, Forced: forced,
+			Active: c.Place == store.Active && !awaitsFlip && c.Stranded == nil, Forced: forced,
 		}
 		for _, m := range source.MarkersOf(c.Partition) {
 			if m.Identity == c.Identity {

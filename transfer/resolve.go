@@ -2,6 +2,7 @@ package transfer
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/faults"
@@ -19,6 +20,27 @@ func (r *run) flippedHere(o *cluster.Outcome) bool {
 
 func flipped(o *cluster.Outcome) move.FlipAnswered {
 	return move.FlipAnswered{Epoch: o.Epoch, Forced: o.Kind == cluster.OutcomeForced}
+}
+
+// AwaitsFlip reports whether c is an installed copy whose move is not known to have flipped. The flip is journaled
+// before the copy's pending mark is removed, and a resumed move trusts the journal.
+func AwaitsFlip(j Journal, c store.Copy) (bool, error) {
+	if c.Pending == nil {
+		return false, nil
+	}
+	key := journalKey(movePrefix, c.Partition, c.Pending.MoveID)
+	records, err := j.Load(key)
+	if err != nil {
+		return true, fmt.Errorf("load %s: %w", key, err)
+	}
+	if records[key] == nil {
+		return true, nil
+	}
+	st, err := move.Decode(records[key])
+	if err != nil {
+		return true, fmt.Errorf("load %s: %w", key, err)
+	}
+	return !st.Flipped(), nil
 }
 
 // complete requests the flip of an installed copy.

@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/protobuf/encoding/protojson"
 
+	"github.com/naradctl/naradctl-plane/internal/faults"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
 )
@@ -236,5 +237,31 @@ func TestRestoreDoesNotDuplicateOldCopies(t *testing.T) {
 	e.numbered("orders", sources[1], 31, 32)
 	e.hasNumbered("orders", 32)
 	e.says("no quarantined copies", "cluster", "partition", "copies")
+	e.awaitOK()
+}
+
+// The destination learned of its flip and died before it opened the copy. The backup knows nothing of the move.
+func TestRestoreConfirmsADestinationThatDiedAfterItsFlip(t *testing.T) {
+	t.Parallel()
+	e := start(t, 1, 2, patient...)
+	e.pause()
+	topic := e.topic("orders", 1)
+	source, destination := e.ownerAndOther("orders")
+	e.numbered("orders", source, 0, 10)
+	file := e.snapshot()
+	flipped := e.arm(destination.Name, faults.MoveFlipped, "block", 0)
+	e.begin("orders", 0, destination.Name)
+	e.struck(flipped)
+	e.must(destination.Kill())
+	e.disaster(file)
+	e.starts(destination)
+
+	e.confirmed("orders")
+	if owner := e.assignment("orders", 0).GetOwner(); owner != destination.Name {
+		t.Fatalf("%s is the owner, although %s has opened a newer copy", owner, destination.Name)
+	}
+	e.numbered("orders", destination, 10, 20)
+	e.reclaimed(topic, 0)
+	e.hasNumbered("orders", 20)
 	e.awaitOK()
 }

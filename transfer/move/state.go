@@ -230,6 +230,11 @@ func (s State) Encode() ([]byte, error) {
 	return append([]byte{FormatVersion}, b...), nil
 }
 
+// Flipped reports whether the move is known to have made this node the owner, and has yet to finish.
+func (s State) Flipped() bool {
+	return s.Phase == Confirming || s.Phase == Opening || s.Phase == Reporting
+}
+
 // Decode decodes the output of Encode. The state's first input must be Started.
 func Decode(b []byte) (State, error) {
 	if len(b) == 0 || b[0] != FormatVersion {

@@ -109,9 +109,8 @@ func (c *stepper) started(e Started) {
 	s.InFlight, s.StartedAt, s.Placed = false, c.in.Now, e.Installed || e.Confirmed
 	s.Confirmed = e.Confirmed
 	s.Unpaced = c.in.Pacing && s.Handoff != 0 // the source may still be frozen
-	flipped := s.Phase == Confirming || s.Phase == Opening || s.Phase == Reporting
 	switch {
-	case flipped && s.Placed:
+	case s.Flipped() && s.Placed:
 		c.enter(Confirming)
 	case e.Installed && e.Handoff == 0 && s.Phase == PromoteInstalling:
 		// Invariant I8: the request may have been sent; it is repeated unchanged.
@@ -122,7 +121,7 @@ func (c *stepper) started(e Started) {
 	case e.Installed && e.Handoff != 0:
 		s.Handoff, s.Nonce = e.Handoff, cluster.Nonce{}
 		c.enter(Revoking)
-	case s.Placed || flipped:
+	case s.Placed || s.Flipped():
 		c.enter(Querying)
 	default:
 		// The copy is not installed, so the token was never sent and can be dropped.
