@@ -172,6 +172,7 @@ func (a *Agent) checkRollback(known []cluster.PartitionOffset) {
 		a.log.Error("cannot compare the copies with the cluster's state", zap.Error(err))
 		return
 	}
+	copies = slices.DeleteFunc(slices.Clone(copies), a.handedOff)
 	unknown := map[cluster.PartitionID]store.Identity{}
 	for _, c := range copies {
 		if _, ok := hwms[c.Partition]; !ok && older && c.Place == store.Active && a.store.HasOffsets(c.Partition) {
@@ -198,6 +199,16 @@ func (a *Agent) checkRollback(known []cluster.PartitionOffset) {
 	}
 	_ = g.Wait() // errors are logged per partition
 	a.finishRollback()
+}
+
+// handedOff reports whether a copy has moved to another node. It accepts no more appends, and its audit compares
+// offsets with the owner's.
+func (a *Agent) handedOff(c store.Copy) bool {
+	move := a.latestMarker(c).MoveID
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	o, ended := a.mu.view.Outcomes[c.Partition][move]
+	return ended && o.Kind != cluster.OutcomeCancelled
 }
 
 // expect records the logs that have to be renumbered. It returns false if they were recorded before.

@@ -98,6 +98,37 @@ func TestAuditResumesAfterACrash(t *testing.T) {
 	e.reclaimed(topic, 0)
 }
 
+// The image dates from the freeze. The old copy must keep its offsets, unlike the logs that the source still owns.
+func TestAuditPassesAfterTheSourcesDiskIsRolledBack(t *testing.T) {
+	t.Parallel()
+	e := startWithRecords(t, 2)
+	e.does("cluster", "settings", "set", "reclaim_after=1h")
+	e.pause()
+	from, to := e.way("orders", 0)
+	source, image := e.cluster.Process(from), filepath.Join(t.TempDir(), "image")
+	dir := filepath.Join(e.cluster.Dir, from)
+	installed := e.arm(to, faults.MoveInstalled, "block", 0)
+	move := e.begin("orders", 0, to)
+	e.struck(installed)
+	e.must(source.Kill())
+	e.release(to)
+	e.moved("orders", 0, to)
+	e.must(os.CopyFS(image, os.DirFS(dir)))
+	e.starts(source)
+	e.auditIs(move, planev1.AuditState_AUDIT_STATE_PASSED)
+	e.must(source.Kill())
+	e.must(os.RemoveAll(dir))
+	e.must(os.CopyFS(dir, os.DirFS(image)))
+	e.starts(source)
+
+	if log := source.LogTail(1 << 20); strings.Contains(log, "continuing at new offsets") {
+		t.Fatalf("the old copy was renumbered:\n%s", log)
+	}
+	e.does("cluster", "settings", "set", "reclaim_after=1s")
+	e.reclaimed(&planev1.Topic{TopicId: e.assignment("orders", 0).GetPartition().GetTopicId()}, 0)
+	e.wantValues(e.does("topic", "peek", "orders"), numberedValues(0, 300))
+}
+
 func TestDrainWaitsForTheAudit(t *testing.T) {
 	t.Parallel()
 	e := startWithRecords(t, 2)
