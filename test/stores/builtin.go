@@ -124,6 +124,10 @@ func (b *Builtin) Dial(ctx context.Context, partition string) (Conn, error) {
 	if _, err := conn.Exec(ctx, "create table if not exists notes (n int)"); err != nil {
 		return nil, errors.Join(err, conn.Close(ctx))
 	}
+	// After a slow write, pgx keeps a read pending, which would consume the next reply.
+	if err := conn.PgConn().SyncConn(ctx); err != nil {
+		return nil, errors.Join(err, conn.Close(ctx))
+	}
 	raw, err := conn.PgConn().Hijack()
 	if err != nil {
 		return nil, err
