@@ -324,6 +324,8 @@ func newShell(ctx context.Context, t *testing.T) *shell {
 	if err != nil {
 		t.Fatal(err)
 	}
+	// A killed shell would not run its exit trap, and would leave the daemons running.
+	cmd.Cancel, cmd.WaitDelay = in.Close, 30*time.Second
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
