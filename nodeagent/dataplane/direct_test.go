@@ -72,21 +72,25 @@ func TestOneRequestForManyPartitions(t *testing.T) {
 func TestDirectAppendDoesNotOvertakeTheQueue(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b")
 	p := cluster.PartitionID{Topic: c.topic("orders", "b")}
+	a, b := c.nodes["a"], c.nodes["b"]
 	want := numbered("r", 300)
 	for i, v := range want {
+		if i%10 != 3 {
+			a.produce("orders", []byte("k"), v)
+			continue
+		}
+		// Behind a backlog, the record could stay queued for the whole freeze and never be refused.
+		eventually.Holds(t, "an idle queue", func() bool { return a.svc.in.idle(p) })
+		refused := a.svc.Stats.Refused.Load()
 		token := store.FreezeToken{MoveID: cluster.MoveID(i + 1), Handoff: 1}
-		if i%10 == 3 {
-			c.ok(c.nodes["b"].store.Freeze(t.Context(), p, token))
+		c.ok(b.store.Freeze(t.Context(), p, token))
+		a.produce("orders", []byte("k"), v)
+		if a.svc.Stats.Refused.Load() == refused {
+			t.Fatalf("record %d did not meet the freeze: %+v", i, &a.svc.Stats)
 		}
-		c.nodes["a"].produce("orders", []byte("k"), v)
-		if i%10 == 3 {
-			c.ok(c.nodes["b"].store.Thaw(p, token))
-		}
+		c.ok(b.store.Thaw(p, token))
 	}
-	c.nodes["b"].holds(p, want...)
-	if got := &c.nodes["a"].svc.Stats; got.Refused.Load() == 0 {
-		t.Errorf("no append met the freeze: %+v", got)
-	}
+	b.holds(p, want...)
 }
 
 // An owner that responds later than one lease may have been replaced, so the record is also queued.

@@ -165,6 +165,8 @@ func (n *testNode) start() {
 		defer close(done)
 		svc.Run(ctx)
 	}(n.done)
+	// Until Run has started, all records are queued.
+	eventually.Holds(t, "direct appends at "+n.id, svc.direct.open.Load)
 }
 
 func (n *testNode) shutDown() {
