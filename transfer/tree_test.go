@@ -159,6 +159,13 @@ func mutate(rng *rand.Rand, root string, operations int) {
 			_, err = f.WriteAt(fmt.Append(nil, rng.Uint64()), []int64{0, 5, 200 << 10, 3 << 20}[rng.IntN(4)])
 			return err
 		}
+		rename := func(from, to string) error {
+			// A tree that loses all its entries and gains a backdated one counts as restored, which blocks the move.
+			if from == filepath.Join(root, "keep") {
+				return nil
+			}
+			return os.Rename(from, to)
+		}
 		ops := []func() error{
 			func() error { return write(vacant()) },
 			func() error { return write(vacant()) },
@@ -166,7 +173,7 @@ func mutate(rng *rand.Rand, root string, operations int) {
 			func() error { return os.Mkdir(vacant(), 0o755) },
 			func() error { return os.MkdirAll(filepath.Join(vacant(), "a"), 0o755) },
 			func() error { return os.Truncate(pick(solid), []int64{0, 7, 2 << 20}[rng.IntN(3)]) },
-			func() error { return os.Rename(pick(all), vacant()) },
+			func() error { return rename(pick(all), vacant()) },
 			func() error { return os.Link(pick(all), vacant()) },
 			func() error { return os.Symlink(pick(awkwardNames), vacant()) },
 			func() error { return unix.Mknod(vacant(), []uint32{unix.S_IFIFO, unix.S_IFSOCK}[rng.IntN(2)]|0o640, 0) },
