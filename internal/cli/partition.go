@@ -122,7 +122,8 @@ data that exists nowhere else, and stays until you delete it with "cluster parti
 	return cmd
 }
 
-// suggestDiscard prints the command that deletes the first kept copy, or why that copy cannot be deleted now.
+// suggestDiscard prints the command that deletes the first kept copy, or why that copy cannot be deleted now. For a
+// log, it first prints the command that saves the copy's records.
 func (a *app) suggestDiscard(ctx context.Context, copies []*planev1.SetAsideCopy) {
 	i := slices.IndexFunc(copies, (*planev1.SetAsideCopy).GetKept)
 	if i < 0 {
@@ -145,6 +146,12 @@ func (a *app) suggestDiscard(ctx context.Context, copies []*planev1.SetAsideCopy
 		fmt.Fprintf(a.stderr, "the owner of %s has not confirmed its data, so the copy on %s may be the best one left "+
 			"(see: naradctl-plane cluster status)\n", name, c.GetNodeId())
 		return
+	}
+	describe := &planev1.DescribeTopicRequest{Name: c.GetPartition().GetTopic()}
+	described, _ := call(ctx, a, clients.DescribeTopic, describe)
+	if t := described.GetTopic(); t != nil && m.GetAssignment() != nil && t.GetStore() == "" && !t.GetFollows() {
+		fmt.Fprintf(a.stderr, "the copy on %[2]s may have records that %[1]s lacks; to append them: "+
+			"naradctl-plane cluster partition adopt %[1]s --from %[2]s\n", name, c.GetNodeId())
 	}
 	fmt.Fprintf(a.stderr, "to delete a kept copy: naradctl-plane cluster partition discard %s --from %s --copy %d\n",
 		name, c.GetNodeId(), c.GetIdentity())

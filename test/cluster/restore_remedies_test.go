@@ -265,3 +265,30 @@ func TestRestoreConfirmsADestinationThatDiedAfterItsFlip(t *testing.T) {
 	e.hasNumbered("orders", 20)
 	e.awaitOK()
 }
+
+// The operator chose the source's copy, and the destination returns with records that exist nowhere else.
+func TestCopiesOffersToAdoptARejectedLog(t *testing.T) {
+	t.Parallel()
+	e := start(t, 1, 2, patient...)
+	e.pause()
+	e.does("cluster", "settings", "set", "reclaim_after=1h")
+	e.topic("orders", 1)
+	source, destination := e.ownerAndOther("orders")
+	e.numbered("orders", source, 0, 10)
+	file := e.snapshot()
+	e.move("orders", 0, destination.Name)
+	e.numbered("orders", destination, 10, 20)
+	e.hasNumbered("orders", 20)
+	e.must(destination.Kill())
+	e.disaster(file)
+	e.says("is the owner", "cluster", "partition", "adopt", "orders/0", "--from", source.Name)
+	e.confirmed("orders")
+	e.starts(destination)
+
+	adopt := "cluster partition adopt orders/0 --from " + destination.Name
+	e.says("to append them: naradctl-plane "+adopt, "cluster", "partition", "copies")
+	e.does(strings.Fields(adopt)...)
+	e.hasNumbered("orders", 20)
+	e.does("cluster", "settings", "set", "reclaim_after=0s")
+	e.awaitOK()
+}
