@@ -60,6 +60,21 @@ func (st *state) chosenClaim(p cluster.PartitionID) *storagev1.ClaimRecord {
 	return nil
 }
 
+// RivalCopy returns the node whose usable copy has made a confirmed partition unconfirmed again, or "". The owner's
+// copy may have accepted writes since the restore, so the rival's need not be the better one even if it is newer.
+func (r Reader) RivalCopy(a cluster.Assignment) cluster.NodeID {
+	if !a.Unconfirmed || r.st.chosenClaim(a.Partition) == nil {
+		return ""
+	}
+	var rival *storagev1.ClaimRecord
+	for _, c := range r.st.claimsOf(a.Partition) {
+		if c.GetActive() && cluster.NodeID(c.GetNodeId()) != a.Owner && c.GetIdentity() > rival.GetIdentity() {
+			rival = c
+		}
+	}
+	return cluster.NodeID(rival.GetNodeId())
+}
+
 // reopenConflict makes a partition unconfirmed again if a late claim is newer than the copy that was chosen. Both may
 // have accepted writes by now, so neither service is stopped until an operator picks one.
 func (st *state) reopenConflict(a cluster.Assignment, late *storagev1.ClaimRecord) bool {

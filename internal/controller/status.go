@@ -43,6 +43,7 @@ func (s *StatusService) statusInput(problems map[consensus.ID][]string, leading 
 		in.Colocated = colocatedFollowers(r)
 		in.ParentOwners = parentOwners(r)
 		in.NewestCopies, in.MissingCopies = claimedCopies(r, state.Assignments)
+		in.RivalCopies = rivalCopies(r, state.Assignments)
 	})
 	in.Cluster = s.snapshot(state)
 	s.machine.Read(func(r fsm.Reader) {
@@ -110,6 +111,17 @@ func claimedCopies(
 		}
 	}
 	return holders, missing
+}
+
+// rivalCopies returns the nodes whose late claims conflict with an owner that was already confirmed.
+func rivalCopies(r fsm.Reader, assignments []cluster.Assignment) map[cluster.PartitionID]cluster.NodeID {
+	rivals := map[cluster.PartitionID]cluster.NodeID{}
+	for _, a := range assignments {
+		if node := r.RivalCopy(a); node != "" {
+			rivals[a.Partition] = node
+		}
+	}
+	return rivals
 }
 
 func partitions(n int) string { return english.Plural(n, "partition", "") }

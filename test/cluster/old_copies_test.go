@@ -139,3 +139,29 @@ func TestServiceReturnsToItsOldCopyAfterARestore(t *testing.T) {
 	e.moved("files", 0, from)
 	e.unchanged(filepath.Join(filepath.Dir(old), "data/table"), []byte("original\n"))
 }
+
+// The operator chose the old copy, and the node that was thought lost returns. Its copy is newer, but lacks the writes
+// since that choice.
+func TestStatusDoesNotChooseBetweenTwoServedCopies(t *testing.T) {
+	t.Parallel()
+	e, from, to, owner, old := movedFiles(t)
+	backup := e.snapshot()
+	e.must(e.cluster.Process(to).Kill())
+	owner.stop()
+	e.disaster(backup)
+	e.says(from+" is the owner", "cluster", "partition", "adopt", "files/0", "--from", from)
+	e.moved("files", 0, from)
+	e.starts(e.cluster.Process(to))
+
+	keep := "cluster partition adopt files/0 --from " + from
+	status := e.says(keep+`" keeps the owner's copy`, "cluster", "status")
+	if strings.Contains(status, "next: naradctl-plane cluster partition adopt") ||
+		!strings.Contains(status, "--from "+to+`" serves the other one, without the writes`) {
+		t.Errorf("status must offer both copies and recommend neither:\n%s", status)
+	}
+	e.does(strings.Fields(keep)...)
+	e.moved("files", 0, from)
+	e.says("did not come from this one", "cluster", "partition", "copies", "--from", to)
+	e.unchanged(filepath.Join(filepath.Dir(old), "data/table"), []byte("original\n"))
+	e.awaitOK()
+}

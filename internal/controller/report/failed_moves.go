@@ -49,7 +49,7 @@ func (s status) checkFailedMoves() {
 // checkUnconfirmedServices explains why a store's partition can stay unconfirmed after a restore.
 func (s status) checkUnconfirmedServices() {
 	for _, a := range s.Assignments {
-		if a.Unconfirmed && s.Topics[a.Partition.Topic].Store != "" && !s.lacksLastCopy(a.Partition) {
+		if s.awaitsReports(a) && s.Topics[a.Partition.Topic].Store != "" {
 			name := s.Name(a.Partition)
 			if s.NewestCopies[a.Partition] == "" {
 				s.add(degraded, causeUnconfirmed, cmp.Or(startUnclaimedAgents(s.Cluster), ReplaceCommand(name)),

@@ -195,7 +195,11 @@ func (s status) adoptCommand(p cluster.PartitionID) string {
 	if a, _ := s.Assignment(p); holder == "" {
 		holder = cmp.Or(s.MissingCopies[p].Node, a.Owner)
 	}
-	return fmt.Sprintf("naradctl-plane cluster partition adopt %s --from %s", s.Name(p), holder)
+	return s.adoptFrom(p, holder)
+}
+
+func (s status) adoptFrom(p cluster.PartitionID, node cluster.NodeID) string {
+	return fmt.Sprintf("naradctl-plane cluster partition adopt %s --from %s", s.Name(p), node)
 }
 
 // ruleRemedy returns the command that unblocks a partition which a placement rule keeps on its owner, or "".

@@ -52,6 +52,8 @@ type StatusInput struct {
 	ParentOwners map[cluster.TopicID][]cluster.NodeID
 	// MissingCopies has the unconfirmed partitions whose last served copy was not reported.
 	MissingCopies map[cluster.PartitionID]MissingCopy
+	// RivalCopies names, for each partition that became unconfirmed again, the node that reported another copy.
+	RivalCopies map[cluster.PartitionID]cluster.NodeID
 	// QueuedFor has the owner of each partition for which a node reports undelivered records.
 	QueuedFor map[cluster.PartitionID]cluster.NodeID
 	// Faulty has the partitions whose owners report a problem that a lost copy can show as. The value is the live node
@@ -82,6 +84,7 @@ func Status(in StatusInput) *planev1.GetClusterStatusResponse {
 	ofControllers := len(s.out.Findings)
 	s.checkMembership()
 	s.countPartitions()
+	s.checkRivalCopies()
 	s.checkMissingCopies()
 	s.checkRestore()
 	s.checkUnconfirmedServices()

@@ -70,7 +70,7 @@ func (s status) checkRestore() {
 	waiting := 0
 	var first cluster.PartitionID
 	for _, a := range s.Assignments {
-		if a.Unconfirmed && !s.lacksLastCopy(a.Partition) {
+		if s.awaitsReports(a) {
 			if waiting++; waiting == 1 {
 				first = a.Partition
 			}
@@ -88,7 +88,8 @@ func (s status) checkRestore() {
 	next, unheard := startUnclaimedAgents(s.Cluster), strings.Join(silent, ", ")
 	if len(silent) == 0 {
 		next = s.adoptCommand(first)
-		unheard = "none; first start any agent that joined after the backup, because it may have a newer copy"
+		unheard = "none; first start any agent that joined after the backup, because it may have a newer copy " +
+			`(access control refuses it until you run "naradctl-plane cluster access admit NODE --host HOST")`
 		if s.NewestCopies[first] == "" {
 			unheard += "; no node has reported a copy of it, so if its topic was deleted, delete it again"
 		}

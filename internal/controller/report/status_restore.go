@@ -13,6 +13,33 @@ type MissingCopy struct {
 	TopicRemoved bool
 }
 
+// awaitsReports reports whether a partition is unconfirmed for no cause that has a finding of its own.
+func (s status) awaitsReports(a cluster.Assignment) bool {
+	return a.Unconfirmed && !s.lacksLastCopy(a.Partition) && s.RivalCopies[a.Partition] == ""
+}
+
+// checkRivalCopies reports the first service that has two usable copies since the restore. Either may have writes that
+// the other lacks, so the next command only lists them.
+func (s status) checkRivalCopies() {
+	var list []cluster.PartitionID
+	for _, a := range s.Assignments {
+		if s.RivalCopies[a.Partition] != "" && !s.lacksLastCopy(a.Partition) {
+			list = append(list, a.Partition)
+		}
+	}
+	if len(list) == 0 {
+		return
+	}
+	p := list[0]
+	a, _ := s.Assignment(p)
+	rival := s.RivalCopies[p]
+	s.add(degraded, causeUnconfirmed, nextCopies, "partition %s%s is unconfirmed again: %s became its owner after "+
+		"the restore, and %s has since reported another copy; either may have writes that the other lacks; "+
+		"%q keeps the owner's copy, and %q serves the other one, without the writes that the owner has accepted "+
+		"since the restore; the copy that you do not choose is kept",
+		s.Name(p), andOthers(list), a.Owner, rival, s.adoptFrom(p, a.Owner), s.adoptFrom(p, rival))
+}
+
 // lacksLastCopy reports whether checkMissingCopies explains a partition. The general advice to choose the newest
 // reported copy would serve an outdated one.
 func (s status) lacksLastCopy(p cluster.PartitionID) bool {
