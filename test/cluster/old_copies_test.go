@@ -154,12 +154,13 @@ func TestStatusDoesNotChooseBetweenTwoServedCopies(t *testing.T) {
 	e.starts(e.cluster.Process(to))
 
 	keep := "cluster partition adopt files/0 --from " + from
-	status := e.says(keep+`" keeps the owner's copy`, "cluster", "status")
-	if strings.Contains(status, "next: naradctl-plane cluster partition adopt") ||
-		!strings.Contains(status, "--from "+to+`" serves the other one, without the writes`) {
-		t.Errorf("status must offer both copies and recommend neither:\n%s", status)
+	rivals := e.problem("unconfirmed", keep+`" keeps the owner's copy`).run()
+	status := e.says("--from "+to+`" serves the other one, without the writes`, "cluster", "status")
+	if strings.Contains(status, "next: naradctl-plane cluster partition adopt") {
+		t.Errorf("status recommends one of the copies:\n%s", status)
 	}
 	e.does(strings.Fields(keep)...)
+	rivals.resolved()
 	e.moved("files", 0, from)
 	e.says("did not come from this one", "cluster", "partition", "copies", "--from", to)
 	e.unchanged(filepath.Join(filepath.Dir(old), "data/table"), []byte("original\n"))

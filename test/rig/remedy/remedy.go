@@ -49,6 +49,8 @@ var Exceptions = []Exception{
 	{"deletion_failed", "", "", "a process uses the copy, or the mount's path is unusual; the finding says which"},
 	{"audit_failed", "", "cluster partition copies",
 		"keeping either copy of a service loses the other's data; the finding has the commands for both choices"},
+	{"unconfirmed", "is unconfirmed again", "cluster partition copies",
+		"either copy of the service may have writes that the other lacks; the finding has the commands for both"},
 	{"orphaned", "another topic is named", "topic describe",
 		"the other topic must be deleted, and only the operator knows whether its data is needed"},
 	{"move_stranded", "while it moves back", "", "the move back ends it"},
@@ -60,6 +62,7 @@ var Exceptions = []Exception{
 var changing = regexp.MustCompile(`^(ssh \S+ '?)?(systemctl (start|restart|enable) |kill |umount |naradctl-plane (` +
 	`agent --|controller --|tls (init|issue) |store (adopt|replace|release) |topic (update|fill|delete) |cluster (` +
 	`decommission |settings set |rebalance resume|maintenance stop |controllers remove |members (forget|label) |` +
+	`access admit |` +
 	`move (start|cancel|retry|cutover|force-promote) |partition (adopt|discard|repair|unpin) |upgrade --finish)))`)
 
 // Informs reports whether a command changes nothing.
