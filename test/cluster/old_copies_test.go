@@ -127,9 +127,9 @@ func TestForgettingANominalOwnerLosesNothing(t *testing.T) {
 	e.moved("files", 0, to)
 }
 
-// The backup knows of the move, and the new owner is lost together with the controllers.
-func TestServiceReturnsToItsOldCopyAfterARestore(t *testing.T) {
-	t.Parallel()
+// returnedFiles continues movedFiles: the new owner is lost together with the controllers, whose backup knows of the
+// move, and an operator chooses the old copy.
+func returnedFiles(t *testing.T) (e *env, from, to, old string) {
 	e, from, to, owner, old := movedFiles(t)
 	backup := e.snapshot()
 	e.must(e.cluster.Process(to).Kill())
@@ -137,6 +137,12 @@ func TestServiceReturnsToItsOldCopyAfterARestore(t *testing.T) {
 	e.disaster(backup)
 	e.says(from+" is the owner", "cluster", "partition", "adopt", "files/0", "--from", from)
 	e.moved("files", 0, from)
+	return e, from, to, old
+}
+
+func TestServiceReturnsToItsOldCopyAfterARestore(t *testing.T) {
+	t.Parallel()
+	e, _, _, old := returnedFiles(t)
 	e.unchanged(filepath.Join(filepath.Dir(old), "data/table"), []byte("original\n"))
 }
 
@@ -144,13 +150,7 @@ func TestServiceReturnsToItsOldCopyAfterARestore(t *testing.T) {
 // since that choice.
 func TestStatusDoesNotChooseBetweenTwoServedCopies(t *testing.T) {
 	t.Parallel()
-	e, from, to, owner, old := movedFiles(t)
-	backup := e.snapshot()
-	e.must(e.cluster.Process(to).Kill())
-	owner.stop()
-	e.disaster(backup)
-	e.says(from+" is the owner", "cluster", "partition", "adopt", "files/0", "--from", from)
-	e.moved("files", 0, from)
+	e, from, to, old := returnedFiles(t)
 	e.starts(e.cluster.Process(to))
 
 	keep := "cluster partition adopt files/0 --from " + from
