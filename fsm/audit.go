@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -24,6 +25,11 @@ func (st *state) reportAudit(c *storagev1.ReportAudit) Result {
 			st.ended[i].record.Audit = result
 			st.set(keyEnded(e.revision, p), marshal(endedRecord(st.ended[i].record)))
 			st.forceRevision()
+			if st.level >= 5 && result.State == cluster.AuditFailed {
+				st.event(cluster.EventAuditFailed, st.partitionName(p), result.Detail,
+					fmt.Sprintf("%s keeps its copy from move %d to %s", e.record.Source, move, e.record.Destination),
+					e.record.Source, e.record.Destination)
+			}
 		}
 		break
 	}

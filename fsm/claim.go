@@ -308,6 +308,7 @@ func (st *state) settlePartition(c *storagev1.SettlePartition, a cluster.Assignm
 		return refused(cluster.Errorf(cluster.ReasonBlocked, "partition %s is owned by %s",
 			st.partitionName(p), a.Owner))
 	}
+	a.HistorySince = st.newHistory() // the chosen copy need not be the newest
 	var r *storagev1.ClaimRecord
 	for _, c := range st.claimsOf(p) {
 		if cluster.NodeID(c.GetNodeId()) == id && c.GetActive() {

@@ -191,7 +191,7 @@ func assignmentRecord(a cluster.Assignment) *storagev1.AssignmentRecord {
 		Granted: a.Granted, GrantIncarnation: uint64(a.GrantIncarnation), Opened: a.Opened, Reason: a.Reason,
 		MoveStartedAt: nanos(a.MoveStartedAt), MovedAt: nanos(a.MovedAt), Unconfirmed: a.Unconfirmed, Fresh: a.Fresh,
 		Directory: a.Directory, Pinned: a.Pinned, CutoverHeld: a.CutoverHeld, ManualCutover: a.ManualCutover,
-		TargetDirectory: a.TargetDirectory,
+		TargetDirectory: a.TargetDirectory, HistorySince: uint64(a.HistorySince),
 	}
 	if f := a.Failure; f != (cluster.MoveFailure{}) {
 		r.Failure = &storagev1.MoveFailureRecord{
@@ -216,6 +216,7 @@ func assignment(r *storagev1.AssignmentRecord) cluster.Assignment {
 		MoveStartedAt: fromNanos(r.GetMoveStartedAt()), MovedAt: fromNanos(r.GetMovedAt()),
 		Unconfirmed: r.GetUnconfirmed(), Fresh: r.GetFresh(), Directory: r.GetDirectory(), Pinned: r.GetPinned(),
 		CutoverHeld: r.GetCutoverHeld(), ManualCutover: r.GetManualCutover(), TargetDirectory: r.GetTargetDirectory(),
+		HistorySince: cluster.Revision(r.GetHistorySince()),
 	}
 	f := r.GetFailure()
 	a.Failure = cluster.MoveFailure{

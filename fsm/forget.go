@@ -100,7 +100,7 @@ func (st *state) recreatePartition(a cluster.Assignment, owner cluster.NodeID, d
 	after := stable(a)
 	after.Owner, after.OwnerEpoch, after.Opened, after.Fresh, after.Directory = owner, after.Epoch, false,
 		uint64(st.next), directory
-	after.Failure = cluster.MoveFailure{}
+	after.Failure, after.HistorySince = cluster.MoveFailure{}, st.newHistory()
 	if !a.Unconfirmed {
 		for _, c := range st.claimsOf(a.Partition) {
 			st.dropClaim(c) // the new copy supersedes any that is reported later

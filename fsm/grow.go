@@ -123,7 +123,7 @@ func (st *state) additions(t cluster.Topic, c *storagev1.UpdateTopic) ([]additio
 			// A restore may have lost an earlier partition with this index, on a node that the backup does not know.
 			// The new identity and epochs keep that copy from passing for this one.
 			a := st.firstAssignment(member.ID, member.Partitions+uint32(k), owner)
-			a.Fresh = uint64(st.next)
+			a.Fresh, a.HistorySince = uint64(st.next), st.newHistory()
 			add.assignments = append(add.assignments, a)
 		}
 		out = append(out, add)

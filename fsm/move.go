@@ -123,8 +123,16 @@ func stable(a cluster.Assignment) cluster.Assignment {
 	return cluster.Assignment{
 		Partition: a.Partition, Owner: a.Owner, OwnerEpoch: a.OwnerEpoch, Opened: a.Opened, Epoch: a.Epoch + 1,
 		MovedAt: a.MovedAt, Unconfirmed: a.Unconfirmed, Fresh: a.Fresh, Directory: a.Directory, Pinned: a.Pinned,
-		Failure: a.Failure, ManualCutover: a.ManualCutover,
+		Failure: a.Failure, ManualCutover: a.ManualCutover, HistorySince: a.HistorySince,
 	}
+}
+
+// newHistory returns the Assignment.HistorySince of a partition whose history breaks with the current command.
+func (st *state) newHistory() cluster.Revision {
+	if st.level < 5 {
+		return 0
+	}
+	return st.next
 }
 
 // endMove records the outcome of a's move. The caller sets only the fields of o that depend on kind.

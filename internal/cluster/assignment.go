@@ -39,6 +39,9 @@ type Assignment struct {
 	// Fresh is the identity of the new copy that Owner creates to replace a lost one. Zero means the topic's id. It is
 	// irrelevant once the partition has been opened or has moved.
 	Fresh uint64
+	// HistorySince is the revision at which the partition was last recreated or replaced, or an operator chose its
+	// copy after a restore. A flip keeps it. It is zero below feature level 5; use BrokeAfter.
+	HistorySince Revision
 	// Directory is a path on Owner's host with the files of the Fresh copy, which an operator has restored from a
 	// backup. If it is empty, the copy starts empty.
 	Directory string
@@ -71,6 +74,12 @@ const HeldField = "cutover"
 
 // Failed reports whether a failed move awaits an operator. The planner does not move such a partition.
 func (a Assignment) Failed() bool { return a.Failure.MoveID != 0 }
+
+// BrokeAfter reports whether the partition's history has broken since a move began, so that the owner's data need not
+// descend from the copy that the move read. Below feature level 5, a later flip hides the break.
+func (a Assignment) BrokeAfter(move MoveID) bool {
+	return max(uint64(a.HistorySince), a.Fresh) > uint64(move)
+}
 
 // Moving reports whether a move is current.
 func (a Assignment) Moving() bool { return a.Target != "" }

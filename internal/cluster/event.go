@@ -108,6 +108,7 @@ const (
 	EventPartitionUnpinned
 	EventCopyDeleted
 	EventCutoverRequested
+	EventAuditFailed
 )
 
 var eventNames = [...]string{
@@ -118,7 +119,7 @@ var eventNames = [...]string{
 	"level_raised", "older_copy", "access_changed",
 	"directory_adopted", "directory_released", "partition_replaced", "copy_discarded",
 	"topic_updated", "node_labeled", "partition_pinned", "partition_unpinned",
-	"copy_deleted", "cutover_requested",
+	"copy_deleted", "cutover_requested", "audit_failed",
 }
 
 // RetainedCopiesPrefix starts the result of an EventNodeRemoved that lists directories.

@@ -2901,6 +2901,11 @@ components:
                 targetDirectory:
                     type: string
                     description: The path on the target's host that receives the data. Empty is the agent's stores_dir.
+                historySince:
+                    type: string
+                    description: |-
+                        The revision at which the partition was last recreated or replaced, or an operator chose its copy after a restore.
+                         The owner's data need not descend from older copies. A move keeps the value. Zero below feature level 5.
             description: Assignment is the replicated record of one partition.
         naradplane.v1.BlockedMove:
             type: object
@@ -3421,6 +3426,7 @@ components:
                         - EVENT_KIND_PARTITION_UNPINNED
                         - EVENT_KIND_COPY_DELETED
                         - EVENT_KIND_CUTOVER_REQUESTED
+                        - EVENT_KIND_AUDIT_FAILED
                     type: string
                     format: enum
                     description: |-
@@ -3460,6 +3466,7 @@ components:
                         - `EVENT_KIND_PARTITION_UNPINNED`: A partition was unpinned.
                         - `EVENT_KIND_COPY_DELETED`: An agent deleted a copy of a partition. The reason is its evidence.
                         - `EVENT_KIND_CUTOVER_REQUESTED`: An operator allowed a held move to freeze and flip.
+                        - `EVENT_KIND_AUDIT_FAILED`: What a move delivered differs from the source's copy, which is kept. The reason names the differences.
                 subject:
                     type: string
                     description: A node, a topic, topic/index or a controller; empty for settings.
@@ -5034,6 +5041,18 @@ components:
                 ownerInDoubt:
                     type: boolean
                     description: The owner has not confirmed its own copy, so this one may be the last.
+                kind:
+                    type: string
+                    description: A stable name such as "superseded" or "diverged"; see docs/deletion.md. Later versions may add kinds.
+                advice:
+                    type: string
+                    description: What an operator can do about a kept copy, with the commands. Only the controllers' ListCopies sets it.
+                rescued:
+                    type: boolean
+                    description: The copy is of a move whose source may have lost writes.
+                active:
+                    type: boolean
+                    description: The copy is still in the place from which it was served.
             description: SetAsideCopy is a quarantined copy of a partition.
         naradplane.v1.SetMaintenanceRequest:
             type: object

@@ -29,6 +29,7 @@ func AssignmentToProto(a cluster.Assignment) *planev1.Assignment {
 		Failure:       failureToProto(a.Failure),
 		CutoverHeld:   a.CutoverHeld,
 		ManualCutover: a.ManualCutover,
+		HistorySince:  uint64(a.HistorySince),
 
 		TargetDirectory: a.TargetDirectory,
 	}
@@ -56,6 +57,7 @@ func AssignmentFromProto(a *planev1.Assignment) cluster.Assignment {
 		Failure:       failureFromProto(a.GetFailure()),
 		CutoverHeld:   a.GetCutoverHeld(),
 		ManualCutover: a.GetManualCutover(),
+		HistorySince:  cluster.Revision(a.GetHistorySince()),
 
 		TargetDirectory: a.GetTargetDirectory(),
 	}

@@ -155,6 +155,8 @@ const (
 	EventKind_EVENT_KIND_COPY_DELETED EventKind = 34
 	// An operator allowed a held move to freeze and flip.
 	EventKind_EVENT_KIND_CUTOVER_REQUESTED EventKind = 35
+	// What a move delivered differs from the source's copy, which is kept. The reason names the differences.
+	EventKind_EVENT_KIND_AUDIT_FAILED EventKind = 36
 )
 
 // Enum value maps for EventKind.
@@ -196,6 +198,7 @@ var (
 		33: "EVENT_KIND_PARTITION_UNPINNED",
 		34: "EVENT_KIND_COPY_DELETED",
 		35: "EVENT_KIND_CUTOVER_REQUESTED",
+		36: "EVENT_KIND_AUDIT_FAILED",
 	}
 	EventKind_value = map[string]int32{
 		"EVENT_KIND_UNSPECIFIED":         0,
@@ -234,6 +237,7 @@ var (
 		"EVENT_KIND_PARTITION_UNPINNED":  33,
 		"EVENT_KIND_COPY_DELETED":        34,
 		"EVENT_KIND_CUTOVER_REQUESTED":   35,
+		"EVENT_KIND_AUDIT_FAILED":        36,
 	}
 )
 
@@ -756,7 +760,7 @@ const file_naradplane_v1_event_proto_rawDesc = "" +
 	"\x16ACTOR_KIND_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13ACTOR_KIND_OPERATOR\x10\x01\x12\x15\n" +
 	"\x11ACTOR_KIND_LEADER\x10\x02\x12\x14\n" +
-	"\x10ACTOR_KIND_AGENT\x10\x03*\xf0\b\n" +
+	"\x10ACTOR_KIND_AGENT\x10\x03*\x8d\t\n" +
 	"\tEventKind\x12\x1a\n" +
 	"\x16EVENT_KIND_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16EVENT_KIND_NODE_JOINED\x10\x01\x12\x1d\n" +
@@ -794,7 +798,8 @@ const file_naradplane_v1_event_proto_rawDesc = "" +
 	"\x1bEVENT_KIND_PARTITION_PINNED\x10 \x12!\n" +
 	"\x1dEVENT_KIND_PARTITION_UNPINNED\x10!\x12\x1b\n" +
 	"\x17EVENT_KIND_COPY_DELETED\x10\"\x12 \n" +
-	"\x1cEVENT_KIND_CUTOVER_REQUESTED\x10#B@Z>github.com/naradctl/naradctl-plane/proto/naradplane/v1;planev1b\x06proto3"
+	"\x1cEVENT_KIND_CUTOVER_REQUESTED\x10#\x12\x1b\n" +
+	"\x17EVENT_KIND_AUDIT_FAILED\x10$B@Z>github.com/naradctl/naradctl-plane/proto/naradplane/v1;planev1b\x06proto3"
 
 var (
 	file_naradplane_v1_event_proto_rawDescOnce sync.Once

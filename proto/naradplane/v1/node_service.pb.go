@@ -870,7 +870,9 @@ type HeartbeatRequest struct {
 	// Up to 100 copies of ended moves that are kept because they may hold writes that their source has lost.
 	RescuedCopies []*SetAsideCopy `protobuf:"bytes,160,rep,name=rescued_copies,json=rescuedCopies,proto3" json:"rescued_copies,omitempty"`
 	// The moves from or to this node that it has recently slowed down to protect its clients.
-	PacedMoves    []uint64 `protobuf:"varint,170,rep,packed,name=paced_moves,json=pacedMoves,proto3" json:"paced_moves,omitempty"`
+	PacedMoves []uint64 `protobuf:"varint,170,rep,packed,name=paced_moves,json=pacedMoves,proto3" json:"paced_moves,omitempty"`
+	// The copies that the node does not serve. It supersedes orphans and rescued_copies, which older controllers read.
+	Copies        *CopyReport `protobuf:"bytes,200,opt,name=copies,proto3" json:"copies,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1192,6 +1194,77 @@ func (x *HeartbeatRequest) GetPacedMoves() []uint64 {
 	return nil
 }
 
+func (x *HeartbeatRequest) GetCopies() *CopyReport {
+	if x != nil {
+		return x.Copies
+	}
+	return nil
+}
+
+// CopyReport summarizes the copies that a node holds and does not serve.
+type CopyReport struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of copies by kind.
+	Counts map[string]uint32 `protobuf:"bytes,1,rep,name=counts,proto3" json:"counts,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// Up to 10 copies of each kind that the cluster status reports.
+	Named []*SetAsideCopy `protobuf:"bytes,2,rep,name=named,proto3" json:"named,omitempty"`
+	// Up to 10 deletions that have been failing for ten seconds. It supersedes HeartbeatRequest.failed_deletions.
+	FailedDeletions []*HealthProblem `protobuf:"bytes,3,rep,name=failed_deletions,json=failedDeletions,proto3" json:"failed_deletions,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *CopyReport) Reset() {
+	*x = CopyReport{}
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CopyReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CopyReport) ProtoMessage() {}
+
+func (x *CopyReport) ProtoReflect() protoreflect.Message {
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CopyReport.ProtoReflect.Descriptor instead.
+func (*CopyReport) Descriptor() ([]byte, []int) {
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *CopyReport) GetCounts() map[string]uint32 {
+	if x != nil {
+		return x.Counts
+	}
+	return nil
+}
+
+func (x *CopyReport) GetNamed() []*SetAsideCopy {
+	if x != nil {
+		return x.Named
+	}
+	return nil
+}
+
+func (x *CopyReport) GetFailedDeletions() []*HealthProblem {
+	if x != nil {
+		return x.FailedDeletions
+	}
+	return nil
+}
+
 // QueuedRecords counts the records for one partition in a node's ingress queue.
 type QueuedRecords struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1204,7 +1277,7 @@ type QueuedRecords struct {
 
 func (x *QueuedRecords) Reset() {
 	*x = QueuedRecords{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[9]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1216,7 +1289,7 @@ func (x *QueuedRecords) String() string {
 func (*QueuedRecords) ProtoMessage() {}
 
 func (x *QueuedRecords) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[9]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1229,7 +1302,7 @@ func (x *QueuedRecords) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueuedRecords.ProtoReflect.Descriptor instead.
 func (*QueuedRecords) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{9}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *QueuedRecords) GetPartition() *Partition {
@@ -1269,7 +1342,7 @@ type CopyDeletion struct {
 
 func (x *CopyDeletion) Reset() {
 	*x = CopyDeletion{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[10]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1281,7 +1354,7 @@ func (x *CopyDeletion) String() string {
 func (*CopyDeletion) ProtoMessage() {}
 
 func (x *CopyDeletion) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[10]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1294,7 +1367,7 @@ func (x *CopyDeletion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyDeletion.ProtoReflect.Descriptor instead.
 func (*CopyDeletion) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{10}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CopyDeletion) GetPartition() *Partition {
@@ -1346,7 +1419,7 @@ type AuditReport struct {
 
 func (x *AuditReport) Reset() {
 	*x = AuditReport{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[11]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1358,7 +1431,7 @@ func (x *AuditReport) String() string {
 func (*AuditReport) ProtoMessage() {}
 
 func (x *AuditReport) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[11]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1371,7 +1444,7 @@ func (x *AuditReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditReport.ProtoReflect.Descriptor instead.
 func (*AuditReport) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{11}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *AuditReport) GetRunning() uint32 {
@@ -1413,7 +1486,7 @@ type AuditProblem struct {
 
 func (x *AuditProblem) Reset() {
 	*x = AuditProblem{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[12]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1425,7 +1498,7 @@ func (x *AuditProblem) String() string {
 func (*AuditProblem) ProtoMessage() {}
 
 func (x *AuditProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[12]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1438,7 +1511,7 @@ func (x *AuditProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditProblem.ProtoReflect.Descriptor instead.
 func (*AuditProblem) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{12}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *AuditProblem) GetPartition() *Partition {
@@ -1495,7 +1568,7 @@ type OrphanedData struct {
 
 func (x *OrphanedData) Reset() {
 	*x = OrphanedData{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[13]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1507,7 +1580,7 @@ func (x *OrphanedData) String() string {
 func (*OrphanedData) ProtoMessage() {}
 
 func (x *OrphanedData) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[13]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1520,7 +1593,7 @@ func (x *OrphanedData) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrphanedData.ProtoReflect.Descriptor instead.
 func (*OrphanedData) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{13}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *OrphanedData) GetCopy() *SetAsideCopy {
@@ -1556,7 +1629,7 @@ type HealthReport struct {
 
 func (x *HealthReport) Reset() {
 	*x = HealthReport{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[14]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1568,7 +1641,7 @@ func (x *HealthReport) String() string {
 func (*HealthReport) ProtoMessage() {}
 
 func (x *HealthReport) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[14]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1581,7 +1654,7 @@ func (x *HealthReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthReport.ProtoReflect.Descriptor instead.
 func (*HealthReport) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{14}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *HealthReport) GetChecked() uint32 {
@@ -1629,14 +1702,18 @@ type HealthProblem struct {
 	// The underlying error, at most 1 KiB.
 	Detail string `protobuf:"bytes,3,opt,name=detail,proto3" json:"detail,omitempty"`
 	// How long the problem has lasted.
-	Duration      *durationpb.Duration `protobuf:"bytes,4,opt,name=duration,proto3" json:"duration,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Duration *durationpb.Duration `protobuf:"bytes,4,opt,name=duration,proto3" json:"duration,omitempty"`
+	// "recreate" if the partition's files must be repaired or replaced, "kill" if its service hangs, or "unmount".
+	Remedy string `protobuf:"bytes,20,opt,name=remedy,proto3" json:"remedy,omitempty"`
+	// The process IDs to kill, separated by spaces, or the path to unmount.
+	RemedyArgument string `protobuf:"bytes,21,opt,name=remedy_argument,json=remedyArgument,proto3" json:"remedy_argument,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *HealthProblem) Reset() {
 	*x = HealthProblem{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[15]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1648,7 +1725,7 @@ func (x *HealthProblem) String() string {
 func (*HealthProblem) ProtoMessage() {}
 
 func (x *HealthProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[15]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1661,7 +1738,7 @@ func (x *HealthProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthProblem.ProtoReflect.Descriptor instead.
 func (*HealthProblem) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{15}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *HealthProblem) GetPartition() *Partition {
@@ -1692,6 +1769,20 @@ func (x *HealthProblem) GetDuration() *durationpb.Duration {
 	return nil
 }
 
+func (x *HealthProblem) GetRemedy() string {
+	if x != nil {
+		return x.Remedy
+	}
+	return ""
+}
+
+func (x *HealthProblem) GetRemedyArgument() string {
+	if x != nil {
+		return x.RemedyArgument
+	}
+	return ""
+}
+
 // FollowReport sums up the partitions of a following topic that a node owns.
 type FollowReport struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
@@ -1710,7 +1801,7 @@ type FollowReport struct {
 
 func (x *FollowReport) Reset() {
 	*x = FollowReport{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[16]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1722,7 +1813,7 @@ func (x *FollowReport) String() string {
 func (*FollowReport) ProtoMessage() {}
 
 func (x *FollowReport) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[16]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1735,7 +1826,7 @@ func (x *FollowReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowReport.ProtoReflect.Descriptor instead.
 func (*FollowReport) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{16}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *FollowReport) GetTopicId() uint64 {
@@ -1798,7 +1889,7 @@ type LostPeer struct {
 
 func (x *LostPeer) Reset() {
 	*x = LostPeer{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[17]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1810,7 +1901,7 @@ func (x *LostPeer) String() string {
 func (*LostPeer) ProtoMessage() {}
 
 func (x *LostPeer) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[17]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1823,7 +1914,7 @@ func (x *LostPeer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostPeer.ProtoReflect.Descriptor instead.
 func (*LostPeer) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{17}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *LostPeer) GetAddress() string {
@@ -1851,7 +1942,7 @@ type PartitionProblem struct {
 
 func (x *PartitionProblem) Reset() {
 	*x = PartitionProblem{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[18]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1863,7 +1954,7 @@ func (x *PartitionProblem) String() string {
 func (*PartitionProblem) ProtoMessage() {}
 
 func (x *PartitionProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[18]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1876,7 +1967,7 @@ func (x *PartitionProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionProblem.ProtoReflect.Descriptor instead.
 func (*PartitionProblem) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{18}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *PartitionProblem) GetPartition() *Partition {
@@ -1915,7 +2006,7 @@ type HeartbeatResponse struct {
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[19]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1927,7 +2018,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[19]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1940,7 +2031,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{19}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *HeartbeatResponse) GetLeaseTtl() *durationpb.Duration {
@@ -2011,7 +2102,7 @@ type MoveOrder struct {
 
 func (x *MoveOrder) Reset() {
 	*x = MoveOrder{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[20]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2023,7 +2114,7 @@ func (x *MoveOrder) String() string {
 func (*MoveOrder) ProtoMessage() {}
 
 func (x *MoveOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[20]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2036,7 +2127,7 @@ func (x *MoveOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveOrder.ProtoReflect.Descriptor instead.
 func (*MoveOrder) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{20}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *MoveOrder) GetPartition() *Partition {
@@ -2093,7 +2184,7 @@ type WatchNodeRequest struct {
 
 func (x *WatchNodeRequest) Reset() {
 	*x = WatchNodeRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[21]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2105,7 +2196,7 @@ func (x *WatchNodeRequest) String() string {
 func (*WatchNodeRequest) ProtoMessage() {}
 
 func (x *WatchNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[21]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2118,7 +2209,7 @@ func (x *WatchNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchNodeRequest.ProtoReflect.Descriptor instead.
 func (*WatchNodeRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{21}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *WatchNodeRequest) GetNodeId() string {
@@ -2154,7 +2245,7 @@ type WatchNodeResponse struct {
 
 func (x *WatchNodeResponse) Reset() {
 	*x = WatchNodeResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[22]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2166,7 +2257,7 @@ func (x *WatchNodeResponse) String() string {
 func (*WatchNodeResponse) ProtoMessage() {}
 
 func (x *WatchNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[22]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2179,7 +2270,7 @@ func (x *WatchNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchNodeResponse.ProtoReflect.Descriptor instead.
 func (*WatchNodeResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{22}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *WatchNodeResponse) GetRevision() uint64 {
@@ -2261,7 +2352,7 @@ type WatchRoutesRequest struct {
 
 func (x *WatchRoutesRequest) Reset() {
 	*x = WatchRoutesRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[23]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2273,7 +2364,7 @@ func (x *WatchRoutesRequest) String() string {
 func (*WatchRoutesRequest) ProtoMessage() {}
 
 func (x *WatchRoutesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[23]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2286,7 +2377,7 @@ func (x *WatchRoutesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRoutesRequest.ProtoReflect.Descriptor instead.
 func (*WatchRoutesRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{23}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *WatchRoutesRequest) GetAfterRevision() uint64 {
@@ -2322,7 +2413,7 @@ type WatchRoutesResponse struct {
 
 func (x *WatchRoutesResponse) Reset() {
 	*x = WatchRoutesResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[24]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2334,7 +2425,7 @@ func (x *WatchRoutesResponse) String() string {
 func (*WatchRoutesResponse) ProtoMessage() {}
 
 func (x *WatchRoutesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[24]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2347,7 +2438,7 @@ func (x *WatchRoutesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRoutesResponse.ProtoReflect.Descriptor instead.
 func (*WatchRoutesResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{24}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *WatchRoutesResponse) GetRevision() uint64 {
@@ -2428,7 +2519,7 @@ type Snapshot struct {
 
 func (x *Snapshot) Reset() {
 	*x = Snapshot{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[25]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2440,7 +2531,7 @@ func (x *Snapshot) String() string {
 func (*Snapshot) ProtoMessage() {}
 
 func (x *Snapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[25]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2453,7 +2544,7 @@ func (x *Snapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Snapshot.ProtoReflect.Descriptor instead.
 func (*Snapshot) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{25}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Snapshot) GetFirst() bool {
@@ -2487,7 +2578,7 @@ type Delta struct {
 
 func (x *Delta) Reset() {
 	*x = Delta{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[26]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2499,7 +2590,7 @@ func (x *Delta) String() string {
 func (*Delta) ProtoMessage() {}
 
 func (x *Delta) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[26]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2512,7 +2603,7 @@ func (x *Delta) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delta.ProtoReflect.Descriptor instead.
 func (*Delta) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{26}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Delta) GetChanges() []*Change {
@@ -2531,7 +2622,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[27]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2543,7 +2634,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[27]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2556,7 +2647,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{27}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{28}
 }
 
 // GetAssignmentRequest names a partition and, optionally, a move of it.
@@ -2572,7 +2663,7 @@ type GetAssignmentRequest struct {
 
 func (x *GetAssignmentRequest) Reset() {
 	*x = GetAssignmentRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[28]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2584,7 +2675,7 @@ func (x *GetAssignmentRequest) String() string {
 func (*GetAssignmentRequest) ProtoMessage() {}
 
 func (x *GetAssignmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[28]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2597,7 +2688,7 @@ func (x *GetAssignmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAssignmentRequest.ProtoReflect.Descriptor instead.
 func (*GetAssignmentRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{28}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *GetAssignmentRequest) GetTopicId() uint64 {
@@ -2651,7 +2742,7 @@ type GetAssignmentResponse struct {
 
 func (x *GetAssignmentResponse) Reset() {
 	*x = GetAssignmentResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[29]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2663,7 +2754,7 @@ func (x *GetAssignmentResponse) String() string {
 func (*GetAssignmentResponse) ProtoMessage() {}
 
 func (x *GetAssignmentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[29]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2676,7 +2767,7 @@ func (x *GetAssignmentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAssignmentResponse.ProtoReflect.Descriptor instead.
 func (*GetAssignmentResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{29}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *GetAssignmentResponse) GetRevision() uint64 {
@@ -2770,7 +2861,7 @@ type TopicAbsence struct {
 
 func (x *TopicAbsence) Reset() {
 	*x = TopicAbsence{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[30]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2782,7 +2873,7 @@ func (x *TopicAbsence) String() string {
 func (*TopicAbsence) ProtoMessage() {}
 
 func (x *TopicAbsence) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[30]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2795,7 +2886,7 @@ func (x *TopicAbsence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicAbsence.ProtoReflect.Descriptor instead.
 func (*TopicAbsence) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{30}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *TopicAbsence) GetFate() TopicFate {
@@ -2842,7 +2933,7 @@ type GrantHandoffRequest struct {
 
 func (x *GrantHandoffRequest) Reset() {
 	*x = GrantHandoffRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[31]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2854,7 +2945,7 @@ func (x *GrantHandoffRequest) String() string {
 func (*GrantHandoffRequest) ProtoMessage() {}
 
 func (x *GrantHandoffRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[31]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2867,7 +2958,7 @@ func (x *GrantHandoffRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantHandoffRequest.ProtoReflect.Descriptor instead.
 func (*GrantHandoffRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{31}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *GrantHandoffRequest) GetTopicId() uint64 {
@@ -2924,7 +3015,7 @@ type GrantHandoffResponse struct {
 
 func (x *GrantHandoffResponse) Reset() {
 	*x = GrantHandoffResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[32]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2936,7 +3027,7 @@ func (x *GrantHandoffResponse) String() string {
 func (*GrantHandoffResponse) ProtoMessage() {}
 
 func (x *GrantHandoffResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[32]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2949,7 +3040,7 @@ func (x *GrantHandoffResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantHandoffResponse.ProtoReflect.Descriptor instead.
 func (*GrantHandoffResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{32}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *GrantHandoffResponse) GetRevision() uint64 {
@@ -2990,7 +3081,7 @@ type RevokeHandoffRequest struct {
 
 func (x *RevokeHandoffRequest) Reset() {
 	*x = RevokeHandoffRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[33]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3002,7 +3093,7 @@ func (x *RevokeHandoffRequest) String() string {
 func (*RevokeHandoffRequest) ProtoMessage() {}
 
 func (x *RevokeHandoffRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[33]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3015,7 +3106,7 @@ func (x *RevokeHandoffRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeHandoffRequest.ProtoReflect.Descriptor instead.
 func (*RevokeHandoffRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{33}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RevokeHandoffRequest) GetTopicId() uint64 {
@@ -3079,7 +3170,7 @@ type OpenFailure struct {
 
 func (x *OpenFailure) Reset() {
 	*x = OpenFailure{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[34]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3091,7 +3182,7 @@ func (x *OpenFailure) String() string {
 func (*OpenFailure) ProtoMessage() {}
 
 func (x *OpenFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[34]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3104,7 +3195,7 @@ func (x *OpenFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenFailure.ProtoReflect.Descriptor instead.
 func (*OpenFailure) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{34}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *OpenFailure) GetNodeId() string {
@@ -3158,7 +3249,7 @@ type RevokeHandoffResponse struct {
 
 func (x *RevokeHandoffResponse) Reset() {
 	*x = RevokeHandoffResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[35]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3170,7 +3261,7 @@ func (x *RevokeHandoffResponse) String() string {
 func (*RevokeHandoffResponse) ProtoMessage() {}
 
 func (x *RevokeHandoffResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[35]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3183,7 +3274,7 @@ func (x *RevokeHandoffResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeHandoffResponse.ProtoReflect.Descriptor instead.
 func (*RevokeHandoffResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{35}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *RevokeHandoffResponse) GetRevision() uint64 {
@@ -3229,7 +3320,7 @@ type CompleteMoveRequest struct {
 
 func (x *CompleteMoveRequest) Reset() {
 	*x = CompleteMoveRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[36]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3241,7 +3332,7 @@ func (x *CompleteMoveRequest) String() string {
 func (*CompleteMoveRequest) ProtoMessage() {}
 
 func (x *CompleteMoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[36]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3254,7 +3345,7 @@ func (x *CompleteMoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteMoveRequest.ProtoReflect.Descriptor instead.
 func (*CompleteMoveRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{36}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *CompleteMoveRequest) GetTopicId() uint64 {
@@ -3303,7 +3394,7 @@ type CompleteMoveResponse struct {
 
 func (x *CompleteMoveResponse) Reset() {
 	*x = CompleteMoveResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[37]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3315,7 +3406,7 @@ func (x *CompleteMoveResponse) String() string {
 func (*CompleteMoveResponse) ProtoMessage() {}
 
 func (x *CompleteMoveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[37]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3328,7 +3419,7 @@ func (x *CompleteMoveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteMoveResponse.ProtoReflect.Descriptor instead.
 func (*CompleteMoveResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{37}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *CompleteMoveResponse) GetRevision() uint64 {
@@ -3365,7 +3456,7 @@ type ForceCompleteMoveRequest struct {
 
 func (x *ForceCompleteMoveRequest) Reset() {
 	*x = ForceCompleteMoveRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[38]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3377,7 +3468,7 @@ func (x *ForceCompleteMoveRequest) String() string {
 func (*ForceCompleteMoveRequest) ProtoMessage() {}
 
 func (x *ForceCompleteMoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[38]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3390,7 +3481,7 @@ func (x *ForceCompleteMoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceCompleteMoveRequest.ProtoReflect.Descriptor instead.
 func (*ForceCompleteMoveRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{38}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ForceCompleteMoveRequest) GetTopicId() uint64 {
@@ -3453,7 +3544,7 @@ type ForceCompleteMoveResponse struct {
 
 func (x *ForceCompleteMoveResponse) Reset() {
 	*x = ForceCompleteMoveResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[39]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3465,7 +3556,7 @@ func (x *ForceCompleteMoveResponse) String() string {
 func (*ForceCompleteMoveResponse) ProtoMessage() {}
 
 func (x *ForceCompleteMoveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[39]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3478,7 +3569,7 @@ func (x *ForceCompleteMoveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceCompleteMoveResponse.ProtoReflect.Descriptor instead.
 func (*ForceCompleteMoveResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{39}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ForceCompleteMoveResponse) GetRevision() uint64 {
@@ -3513,7 +3604,7 @@ type ReportOpenedRequest struct {
 
 func (x *ReportOpenedRequest) Reset() {
 	*x = ReportOpenedRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[40]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3525,7 +3616,7 @@ func (x *ReportOpenedRequest) String() string {
 func (*ReportOpenedRequest) ProtoMessage() {}
 
 func (x *ReportOpenedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[40]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3538,7 +3629,7 @@ func (x *ReportOpenedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportOpenedRequest.ProtoReflect.Descriptor instead.
 func (*ReportOpenedRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{40}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ReportOpenedRequest) GetTopicId() uint64 {
@@ -3593,7 +3684,7 @@ type ReportOpenedResponse struct {
 
 func (x *ReportOpenedResponse) Reset() {
 	*x = ReportOpenedResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[41]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3605,7 +3696,7 @@ func (x *ReportOpenedResponse) String() string {
 func (*ReportOpenedResponse) ProtoMessage() {}
 
 func (x *ReportOpenedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[41]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3618,7 +3709,7 @@ func (x *ReportOpenedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportOpenedResponse.ProtoReflect.Descriptor instead.
 func (*ReportOpenedResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{41}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ReportOpenedResponse) GetRevision() uint64 {
@@ -3641,7 +3732,7 @@ type ReportReclaimedRequest struct {
 
 func (x *ReportReclaimedRequest) Reset() {
 	*x = ReportReclaimedRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[42]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3653,7 +3744,7 @@ func (x *ReportReclaimedRequest) String() string {
 func (*ReportReclaimedRequest) ProtoMessage() {}
 
 func (x *ReportReclaimedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[42]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3666,7 +3757,7 @@ func (x *ReportReclaimedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportReclaimedRequest.ProtoReflect.Descriptor instead.
 func (*ReportReclaimedRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{42}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ReportReclaimedRequest) GetTopicId() uint64 {
@@ -3707,7 +3798,7 @@ type ReportReclaimedResponse struct {
 
 func (x *ReportReclaimedResponse) Reset() {
 	*x = ReportReclaimedResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[43]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3719,7 +3810,7 @@ func (x *ReportReclaimedResponse) String() string {
 func (*ReportReclaimedResponse) ProtoMessage() {}
 
 func (x *ReportReclaimedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[43]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3732,7 +3823,7 @@ func (x *ReportReclaimedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportReclaimedResponse.ProtoReflect.Descriptor instead.
 func (*ReportReclaimedResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{43}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ReportReclaimedResponse) GetRevision() uint64 {
@@ -3804,7 +3895,7 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"partitions\x18\x01 \x01(\rR\n" +
 	"partitions\x12\x18\n" +
 	"\arecords\x18\x02 \x01(\x04R\arecords\x128\n" +
-	"\amissing\x18\x03 \x03(\v2\x1e.naradplane.v1.PartitionOffsetR\amissing\"\xb7\x0f\n" +
+	"\amissing\x18\x03 \x03(\v2\x1e.naradplane.v1.PartitionOffsetR\amissing\"\xeb\x0f\n" +
 	"\x10HeartbeatRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x121\n" +
@@ -3850,11 +3941,20 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"\fcopied_bytes\x18x \x01(\x04H\x00R\vcopiedBytes\x88\x01\x01\x12C\n" +
 	"\x0erescued_copies\x18\xa0\x01 \x03(\v2\x1b.naradplane.v1.SetAsideCopyR\rrescuedCopies\x12 \n" +
 	"\vpaced_moves\x18\xaa\x01 \x03(\x04R\n" +
-	"pacedMoves\x1a9\n" +
+	"pacedMoves\x122\n" +
+	"\x06copies\x18\xc8\x01 \x01(\v2\x19.naradplane.v1.CopyReportR\x06copies\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x0f\n" +
-	"\r_copied_bytes\"w\n" +
+	"\r_copied_bytes\"\x82\x02\n" +
+	"\n" +
+	"CopyReport\x12=\n" +
+	"\x06counts\x18\x01 \x03(\v2%.naradplane.v1.CopyReport.CountsEntryR\x06counts\x121\n" +
+	"\x05named\x18\x02 \x03(\v2\x1b.naradplane.v1.SetAsideCopyR\x05named\x12G\n" +
+	"\x10failed_deletions\x18\x03 \x03(\v2\x1c.naradplane.v1.HealthProblemR\x0ffailedDeletions\x1a9\n" +
+	"\vCountsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"w\n" +
 	"\rQueuedRecords\x126\n" +
 	"\tpartition\x18\x01 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x18\n" +
 	"\arecords\x18\x02 \x01(\x04R\arecords\x12\x14\n" +
@@ -3887,12 +3987,14 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"\bsettling\x18\x05 \x01(\bR\bsettling\x1a<\n" +
 	"\x0eUnhealthyEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xac\x01\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xed\x01\n" +
 	"\rHealthProblem\x126\n" +
 	"\tpartition\x18\x01 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x14\n" +
 	"\x05cause\x18\x02 \x01(\tR\x05cause\x12\x16\n" +
 	"\x06detail\x18\x03 \x01(\tR\x06detail\x125\n" +
-	"\bduration\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\bduration\"\xc3\x01\n" +
+	"\bduration\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\bduration\x12\x16\n" +
+	"\x06remedy\x18\x14 \x01(\tR\x06remedy\x12'\n" +
+	"\x0fremedy_argument\x18\x15 \x01(\tR\x0eremedyArgument\"\xc3\x01\n" +
 	"\fFollowReport\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x1e\n" +
 	"\n" +
@@ -4087,7 +4189,7 @@ func file_naradplane_v1_node_service_proto_rawDescGZIP() []byte {
 }
 
 var file_naradplane_v1_node_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_naradplane_v1_node_service_proto_msgTypes = make([]protoimpl.MessageInfo, 46)
+var file_naradplane_v1_node_service_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
 var file_naradplane_v1_node_service_proto_goTypes = []any{
 	(MoveState)(0),                    // 0: naradplane.v1.MoveState
 	(TopicFate)(0),                    // 1: naradplane.v1.TopicFate
@@ -4100,150 +4202,156 @@ var file_naradplane_v1_node_service_proto_goTypes = []any{
 	(*PartitionSize)(nil),             // 8: naradplane.v1.PartitionSize
 	(*SetBack)(nil),                   // 9: naradplane.v1.SetBack
 	(*HeartbeatRequest)(nil),          // 10: naradplane.v1.HeartbeatRequest
-	(*QueuedRecords)(nil),             // 11: naradplane.v1.QueuedRecords
-	(*CopyDeletion)(nil),              // 12: naradplane.v1.CopyDeletion
-	(*AuditReport)(nil),               // 13: naradplane.v1.AuditReport
-	(*AuditProblem)(nil),              // 14: naradplane.v1.AuditProblem
-	(*OrphanedData)(nil),              // 15: naradplane.v1.OrphanedData
-	(*HealthReport)(nil),              // 16: naradplane.v1.HealthReport
-	(*HealthProblem)(nil),             // 17: naradplane.v1.HealthProblem
-	(*FollowReport)(nil),              // 18: naradplane.v1.FollowReport
-	(*LostPeer)(nil),                  // 19: naradplane.v1.LostPeer
-	(*PartitionProblem)(nil),          // 20: naradplane.v1.PartitionProblem
-	(*HeartbeatResponse)(nil),         // 21: naradplane.v1.HeartbeatResponse
-	(*MoveOrder)(nil),                 // 22: naradplane.v1.MoveOrder
-	(*WatchNodeRequest)(nil),          // 23: naradplane.v1.WatchNodeRequest
-	(*WatchNodeResponse)(nil),         // 24: naradplane.v1.WatchNodeResponse
-	(*WatchRoutesRequest)(nil),        // 25: naradplane.v1.WatchRoutesRequest
-	(*WatchRoutesResponse)(nil),       // 26: naradplane.v1.WatchRoutesResponse
-	(*Snapshot)(nil),                  // 27: naradplane.v1.Snapshot
-	(*Delta)(nil),                     // 28: naradplane.v1.Delta
-	(*Progress)(nil),                  // 29: naradplane.v1.Progress
-	(*GetAssignmentRequest)(nil),      // 30: naradplane.v1.GetAssignmentRequest
-	(*GetAssignmentResponse)(nil),     // 31: naradplane.v1.GetAssignmentResponse
-	(*TopicAbsence)(nil),              // 32: naradplane.v1.TopicAbsence
-	(*GrantHandoffRequest)(nil),       // 33: naradplane.v1.GrantHandoffRequest
-	(*GrantHandoffResponse)(nil),      // 34: naradplane.v1.GrantHandoffResponse
-	(*RevokeHandoffRequest)(nil),      // 35: naradplane.v1.RevokeHandoffRequest
-	(*OpenFailure)(nil),               // 36: naradplane.v1.OpenFailure
-	(*RevokeHandoffResponse)(nil),     // 37: naradplane.v1.RevokeHandoffResponse
-	(*CompleteMoveRequest)(nil),       // 38: naradplane.v1.CompleteMoveRequest
-	(*CompleteMoveResponse)(nil),      // 39: naradplane.v1.CompleteMoveResponse
-	(*ForceCompleteMoveRequest)(nil),  // 40: naradplane.v1.ForceCompleteMoveRequest
-	(*ForceCompleteMoveResponse)(nil), // 41: naradplane.v1.ForceCompleteMoveResponse
-	(*ReportOpenedRequest)(nil),       // 42: naradplane.v1.ReportOpenedRequest
-	(*ReportOpenedResponse)(nil),      // 43: naradplane.v1.ReportOpenedResponse
-	(*ReportReclaimedRequest)(nil),    // 44: naradplane.v1.ReportReclaimedRequest
-	(*ReportReclaimedResponse)(nil),   // 45: naradplane.v1.ReportReclaimedResponse
-	nil,                               // 46: naradplane.v1.HeartbeatRequest.LabelsEntry
-	nil,                               // 47: naradplane.v1.HealthReport.UnhealthyEntry
-	(*Node)(nil),                      // 48: naradplane.v1.Node
-	(*PartitionOffset)(nil),           // 49: naradplane.v1.PartitionOffset
-	(*Partition)(nil),                 // 50: naradplane.v1.Partition
-	(*Topic)(nil),                     // 51: naradplane.v1.Topic
-	(*MoveProgress)(nil),              // 52: naradplane.v1.MoveProgress
-	(*NodeStore)(nil),                 // 53: naradplane.v1.NodeStore
-	(*Disk)(nil),                      // 54: naradplane.v1.Disk
-	(*SetAsideCopy)(nil),              // 55: naradplane.v1.SetAsideCopy
-	(*durationpb.Duration)(nil),       // 56: google.protobuf.Duration
-	(*Change)(nil),                    // 57: naradplane.v1.Change
-	(*Assignment)(nil),                // 58: naradplane.v1.Assignment
-	(*Outcome)(nil),                   // 59: naradplane.v1.Outcome
-	(*timestamppb.Timestamp)(nil),     // 60: google.protobuf.Timestamp
-	(*MoveStats)(nil),                 // 61: naradplane.v1.MoveStats
+	(*CopyReport)(nil),                // 11: naradplane.v1.CopyReport
+	(*QueuedRecords)(nil),             // 12: naradplane.v1.QueuedRecords
+	(*CopyDeletion)(nil),              // 13: naradplane.v1.CopyDeletion
+	(*AuditReport)(nil),               // 14: naradplane.v1.AuditReport
+	(*AuditProblem)(nil),              // 15: naradplane.v1.AuditProblem
+	(*OrphanedData)(nil),              // 16: naradplane.v1.OrphanedData
+	(*HealthReport)(nil),              // 17: naradplane.v1.HealthReport
+	(*HealthProblem)(nil),             // 18: naradplane.v1.HealthProblem
+	(*FollowReport)(nil),              // 19: naradplane.v1.FollowReport
+	(*LostPeer)(nil),                  // 20: naradplane.v1.LostPeer
+	(*PartitionProblem)(nil),          // 21: naradplane.v1.PartitionProblem
+	(*HeartbeatResponse)(nil),         // 22: naradplane.v1.HeartbeatResponse
+	(*MoveOrder)(nil),                 // 23: naradplane.v1.MoveOrder
+	(*WatchNodeRequest)(nil),          // 24: naradplane.v1.WatchNodeRequest
+	(*WatchNodeResponse)(nil),         // 25: naradplane.v1.WatchNodeResponse
+	(*WatchRoutesRequest)(nil),        // 26: naradplane.v1.WatchRoutesRequest
+	(*WatchRoutesResponse)(nil),       // 27: naradplane.v1.WatchRoutesResponse
+	(*Snapshot)(nil),                  // 28: naradplane.v1.Snapshot
+	(*Delta)(nil),                     // 29: naradplane.v1.Delta
+	(*Progress)(nil),                  // 30: naradplane.v1.Progress
+	(*GetAssignmentRequest)(nil),      // 31: naradplane.v1.GetAssignmentRequest
+	(*GetAssignmentResponse)(nil),     // 32: naradplane.v1.GetAssignmentResponse
+	(*TopicAbsence)(nil),              // 33: naradplane.v1.TopicAbsence
+	(*GrantHandoffRequest)(nil),       // 34: naradplane.v1.GrantHandoffRequest
+	(*GrantHandoffResponse)(nil),      // 35: naradplane.v1.GrantHandoffResponse
+	(*RevokeHandoffRequest)(nil),      // 36: naradplane.v1.RevokeHandoffRequest
+	(*OpenFailure)(nil),               // 37: naradplane.v1.OpenFailure
+	(*RevokeHandoffResponse)(nil),     // 38: naradplane.v1.RevokeHandoffResponse
+	(*CompleteMoveRequest)(nil),       // 39: naradplane.v1.CompleteMoveRequest
+	(*CompleteMoveResponse)(nil),      // 40: naradplane.v1.CompleteMoveResponse
+	(*ForceCompleteMoveRequest)(nil),  // 41: naradplane.v1.ForceCompleteMoveRequest
+	(*ForceCompleteMoveResponse)(nil), // 42: naradplane.v1.ForceCompleteMoveResponse
+	(*ReportOpenedRequest)(nil),       // 43: naradplane.v1.ReportOpenedRequest
+	(*ReportOpenedResponse)(nil),      // 44: naradplane.v1.ReportOpenedResponse
+	(*ReportReclaimedRequest)(nil),    // 45: naradplane.v1.ReportReclaimedRequest
+	(*ReportReclaimedResponse)(nil),   // 46: naradplane.v1.ReportReclaimedResponse
+	nil,                               // 47: naradplane.v1.HeartbeatRequest.LabelsEntry
+	nil,                               // 48: naradplane.v1.CopyReport.CountsEntry
+	nil,                               // 49: naradplane.v1.HealthReport.UnhealthyEntry
+	(*Node)(nil),                      // 50: naradplane.v1.Node
+	(*PartitionOffset)(nil),           // 51: naradplane.v1.PartitionOffset
+	(*Partition)(nil),                 // 52: naradplane.v1.Partition
+	(*Topic)(nil),                     // 53: naradplane.v1.Topic
+	(*MoveProgress)(nil),              // 54: naradplane.v1.MoveProgress
+	(*NodeStore)(nil),                 // 55: naradplane.v1.NodeStore
+	(*Disk)(nil),                      // 56: naradplane.v1.Disk
+	(*SetAsideCopy)(nil),              // 57: naradplane.v1.SetAsideCopy
+	(*durationpb.Duration)(nil),       // 58: google.protobuf.Duration
+	(*Change)(nil),                    // 59: naradplane.v1.Change
+	(*Assignment)(nil),                // 60: naradplane.v1.Assignment
+	(*Outcome)(nil),                   // 61: naradplane.v1.Outcome
+	(*timestamppb.Timestamp)(nil),     // 62: google.protobuf.Timestamp
+	(*MoveStats)(nil),                 // 63: naradplane.v1.MoveStats
 }
 var file_naradplane_v1_node_service_proto_depIdxs = []int32{
-	48, // 0: naradplane.v1.RegisterNodeResponse.node:type_name -> naradplane.v1.Node
-	49, // 1: naradplane.v1.RegisterNodeResponse.known_hwms:type_name -> naradplane.v1.PartitionOffset
-	50, // 2: naradplane.v1.CopyClaim.partition:type_name -> naradplane.v1.Partition
+	50, // 0: naradplane.v1.RegisterNodeResponse.node:type_name -> naradplane.v1.Node
+	51, // 1: naradplane.v1.RegisterNodeResponse.known_hwms:type_name -> naradplane.v1.PartitionOffset
+	52, // 2: naradplane.v1.CopyClaim.partition:type_name -> naradplane.v1.Partition
 	5,  // 3: naradplane.v1.CopyClaim.markers:type_name -> naradplane.v1.OutboundMove
 	4,  // 4: naradplane.v1.ClaimPartitionsRequest.claims:type_name -> naradplane.v1.CopyClaim
-	51, // 5: naradplane.v1.ClaimPartitionsRequest.topics:type_name -> naradplane.v1.Topic
-	51, // 6: naradplane.v1.ClaimPartitionsRequest.retentions:type_name -> naradplane.v1.Topic
-	50, // 7: naradplane.v1.PartitionSize.partition:type_name -> naradplane.v1.Partition
-	49, // 8: naradplane.v1.SetBack.missing:type_name -> naradplane.v1.PartitionOffset
-	52, // 9: naradplane.v1.HeartbeatRequest.moves:type_name -> naradplane.v1.MoveProgress
-	49, // 10: naradplane.v1.HeartbeatRequest.outbound_hwms:type_name -> naradplane.v1.PartitionOffset
+	53, // 5: naradplane.v1.ClaimPartitionsRequest.topics:type_name -> naradplane.v1.Topic
+	53, // 6: naradplane.v1.ClaimPartitionsRequest.retentions:type_name -> naradplane.v1.Topic
+	52, // 7: naradplane.v1.PartitionSize.partition:type_name -> naradplane.v1.Partition
+	51, // 8: naradplane.v1.SetBack.missing:type_name -> naradplane.v1.PartitionOffset
+	54, // 9: naradplane.v1.HeartbeatRequest.moves:type_name -> naradplane.v1.MoveProgress
+	51, // 10: naradplane.v1.HeartbeatRequest.outbound_hwms:type_name -> naradplane.v1.PartitionOffset
 	8,  // 11: naradplane.v1.HeartbeatRequest.sizes:type_name -> naradplane.v1.PartitionSize
-	20, // 12: naradplane.v1.HeartbeatRequest.unserved:type_name -> naradplane.v1.PartitionProblem
-	19, // 13: naradplane.v1.HeartbeatRequest.lost_peers:type_name -> naradplane.v1.LostPeer
+	21, // 12: naradplane.v1.HeartbeatRequest.unserved:type_name -> naradplane.v1.PartitionProblem
+	20, // 13: naradplane.v1.HeartbeatRequest.lost_peers:type_name -> naradplane.v1.LostPeer
 	9,  // 14: naradplane.v1.HeartbeatRequest.set_back:type_name -> naradplane.v1.SetBack
-	50, // 15: naradplane.v1.HeartbeatRequest.opening:type_name -> naradplane.v1.Partition
-	53, // 16: naradplane.v1.HeartbeatRequest.stores:type_name -> naradplane.v1.NodeStore
-	46, // 17: naradplane.v1.HeartbeatRequest.labels:type_name -> naradplane.v1.HeartbeatRequest.LabelsEntry
-	18, // 18: naradplane.v1.HeartbeatRequest.following:type_name -> naradplane.v1.FollowReport
-	16, // 19: naradplane.v1.HeartbeatRequest.health:type_name -> naradplane.v1.HealthReport
-	15, // 20: naradplane.v1.HeartbeatRequest.orphans:type_name -> naradplane.v1.OrphanedData
-	13, // 21: naradplane.v1.HeartbeatRequest.audits:type_name -> naradplane.v1.AuditReport
-	12, // 22: naradplane.v1.HeartbeatRequest.deletions:type_name -> naradplane.v1.CopyDeletion
-	54, // 23: naradplane.v1.HeartbeatRequest.disks:type_name -> naradplane.v1.Disk
-	11, // 24: naradplane.v1.HeartbeatRequest.undelivered:type_name -> naradplane.v1.QueuedRecords
-	55, // 25: naradplane.v1.HeartbeatRequest.rescued_copies:type_name -> naradplane.v1.SetAsideCopy
-	50, // 26: naradplane.v1.QueuedRecords.partition:type_name -> naradplane.v1.Partition
-	50, // 27: naradplane.v1.CopyDeletion.partition:type_name -> naradplane.v1.Partition
-	14, // 28: naradplane.v1.AuditReport.problems:type_name -> naradplane.v1.AuditProblem
-	50, // 29: naradplane.v1.AuditProblem.partition:type_name -> naradplane.v1.Partition
-	55, // 30: naradplane.v1.OrphanedData.copy:type_name -> naradplane.v1.SetAsideCopy
-	17, // 31: naradplane.v1.HealthReport.problems:type_name -> naradplane.v1.HealthProblem
-	47, // 32: naradplane.v1.HealthReport.unhealthy:type_name -> naradplane.v1.HealthReport.UnhealthyEntry
-	17, // 33: naradplane.v1.HealthReport.warnings:type_name -> naradplane.v1.HealthProblem
-	50, // 34: naradplane.v1.HealthProblem.partition:type_name -> naradplane.v1.Partition
-	56, // 35: naradplane.v1.HealthProblem.duration:type_name -> google.protobuf.Duration
-	50, // 36: naradplane.v1.PartitionProblem.partition:type_name -> naradplane.v1.Partition
-	56, // 37: naradplane.v1.HeartbeatResponse.lease_ttl:type_name -> google.protobuf.Duration
-	22, // 38: naradplane.v1.HeartbeatResponse.orders:type_name -> naradplane.v1.MoveOrder
-	50, // 39: naradplane.v1.MoveOrder.partition:type_name -> naradplane.v1.Partition
-	27, // 40: naradplane.v1.WatchNodeResponse.snapshot:type_name -> naradplane.v1.Snapshot
-	28, // 41: naradplane.v1.WatchNodeResponse.delta:type_name -> naradplane.v1.Delta
-	29, // 42: naradplane.v1.WatchNodeResponse.progress:type_name -> naradplane.v1.Progress
-	27, // 43: naradplane.v1.WatchRoutesResponse.snapshot:type_name -> naradplane.v1.Snapshot
-	28, // 44: naradplane.v1.WatchRoutesResponse.delta:type_name -> naradplane.v1.Delta
-	29, // 45: naradplane.v1.WatchRoutesResponse.progress:type_name -> naradplane.v1.Progress
-	57, // 46: naradplane.v1.Snapshot.changes:type_name -> naradplane.v1.Change
-	57, // 47: naradplane.v1.Delta.changes:type_name -> naradplane.v1.Change
-	58, // 48: naradplane.v1.GetAssignmentResponse.assignment:type_name -> naradplane.v1.Assignment
-	0,  // 49: naradplane.v1.GetAssignmentResponse.move_state:type_name -> naradplane.v1.MoveState
-	59, // 50: naradplane.v1.GetAssignmentResponse.outcome:type_name -> naradplane.v1.Outcome
-	48, // 51: naradplane.v1.GetAssignmentResponse.owner:type_name -> naradplane.v1.Node
-	32, // 52: naradplane.v1.GetAssignmentResponse.absence:type_name -> naradplane.v1.TopicAbsence
-	1,  // 53: naradplane.v1.TopicAbsence.fate:type_name -> naradplane.v1.TopicFate
-	60, // 54: naradplane.v1.TopicAbsence.created_at:type_name -> google.protobuf.Timestamp
-	36, // 55: naradplane.v1.RevokeHandoffRequest.open_failure:type_name -> naradplane.v1.OpenFailure
-	61, // 56: naradplane.v1.OpenFailure.stats:type_name -> naradplane.v1.MoveStats
-	59, // 57: naradplane.v1.RevokeHandoffResponse.outcome:type_name -> naradplane.v1.Outcome
-	58, // 58: naradplane.v1.RevokeHandoffResponse.assignment:type_name -> naradplane.v1.Assignment
-	59, // 59: naradplane.v1.CompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
-	59, // 60: naradplane.v1.ForceCompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
-	61, // 61: naradplane.v1.ReportOpenedRequest.stats:type_name -> naradplane.v1.MoveStats
-	2,  // 62: naradplane.v1.NodeService.RegisterNode:input_type -> naradplane.v1.RegisterNodeRequest
-	10, // 63: naradplane.v1.NodeService.Heartbeat:input_type -> naradplane.v1.HeartbeatRequest
-	6,  // 64: naradplane.v1.NodeService.ClaimPartitions:input_type -> naradplane.v1.ClaimPartitionsRequest
-	23, // 65: naradplane.v1.NodeService.WatchNode:input_type -> naradplane.v1.WatchNodeRequest
-	25, // 66: naradplane.v1.NodeService.WatchRoutes:input_type -> naradplane.v1.WatchRoutesRequest
-	30, // 67: naradplane.v1.NodeService.GetAssignment:input_type -> naradplane.v1.GetAssignmentRequest
-	33, // 68: naradplane.v1.NodeService.GrantHandoff:input_type -> naradplane.v1.GrantHandoffRequest
-	35, // 69: naradplane.v1.NodeService.RevokeHandoff:input_type -> naradplane.v1.RevokeHandoffRequest
-	38, // 70: naradplane.v1.NodeService.CompleteMove:input_type -> naradplane.v1.CompleteMoveRequest
-	40, // 71: naradplane.v1.NodeService.ForceCompleteMove:input_type -> naradplane.v1.ForceCompleteMoveRequest
-	42, // 72: naradplane.v1.NodeService.ReportOpened:input_type -> naradplane.v1.ReportOpenedRequest
-	44, // 73: naradplane.v1.NodeService.ReportReclaimed:input_type -> naradplane.v1.ReportReclaimedRequest
-	3,  // 74: naradplane.v1.NodeService.RegisterNode:output_type -> naradplane.v1.RegisterNodeResponse
-	21, // 75: naradplane.v1.NodeService.Heartbeat:output_type -> naradplane.v1.HeartbeatResponse
-	7,  // 76: naradplane.v1.NodeService.ClaimPartitions:output_type -> naradplane.v1.ClaimPartitionsResponse
-	24, // 77: naradplane.v1.NodeService.WatchNode:output_type -> naradplane.v1.WatchNodeResponse
-	26, // 78: naradplane.v1.NodeService.WatchRoutes:output_type -> naradplane.v1.WatchRoutesResponse
-	31, // 79: naradplane.v1.NodeService.GetAssignment:output_type -> naradplane.v1.GetAssignmentResponse
-	34, // 80: naradplane.v1.NodeService.GrantHandoff:output_type -> naradplane.v1.GrantHandoffResponse
-	37, // 81: naradplane.v1.NodeService.RevokeHandoff:output_type -> naradplane.v1.RevokeHandoffResponse
-	39, // 82: naradplane.v1.NodeService.CompleteMove:output_type -> naradplane.v1.CompleteMoveResponse
-	41, // 83: naradplane.v1.NodeService.ForceCompleteMove:output_type -> naradplane.v1.ForceCompleteMoveResponse
-	43, // 84: naradplane.v1.NodeService.ReportOpened:output_type -> naradplane.v1.ReportOpenedResponse
-	45, // 85: naradplane.v1.NodeService.ReportReclaimed:output_type -> naradplane.v1.ReportReclaimedResponse
-	74, // [74:86] is the sub-list for method output_type
-	62, // [62:74] is the sub-list for method input_type
-	62, // [62:62] is the sub-list for extension type_name
-	62, // [62:62] is the sub-list for extension extendee
-	0,  // [0:62] is the sub-list for field type_name
+	52, // 15: naradplane.v1.HeartbeatRequest.opening:type_name -> naradplane.v1.Partition
+	55, // 16: naradplane.v1.HeartbeatRequest.stores:type_name -> naradplane.v1.NodeStore
+	47, // 17: naradplane.v1.HeartbeatRequest.labels:type_name -> naradplane.v1.HeartbeatRequest.LabelsEntry
+	19, // 18: naradplane.v1.HeartbeatRequest.following:type_name -> naradplane.v1.FollowReport
+	17, // 19: naradplane.v1.HeartbeatRequest.health:type_name -> naradplane.v1.HealthReport
+	16, // 20: naradplane.v1.HeartbeatRequest.orphans:type_name -> naradplane.v1.OrphanedData
+	14, // 21: naradplane.v1.HeartbeatRequest.audits:type_name -> naradplane.v1.AuditReport
+	13, // 22: naradplane.v1.HeartbeatRequest.deletions:type_name -> naradplane.v1.CopyDeletion
+	56, // 23: naradplane.v1.HeartbeatRequest.disks:type_name -> naradplane.v1.Disk
+	12, // 24: naradplane.v1.HeartbeatRequest.undelivered:type_name -> naradplane.v1.QueuedRecords
+	57, // 25: naradplane.v1.HeartbeatRequest.rescued_copies:type_name -> naradplane.v1.SetAsideCopy
+	11, // 26: naradplane.v1.HeartbeatRequest.copies:type_name -> naradplane.v1.CopyReport
+	48, // 27: naradplane.v1.CopyReport.counts:type_name -> naradplane.v1.CopyReport.CountsEntry
+	57, // 28: naradplane.v1.CopyReport.named:type_name -> naradplane.v1.SetAsideCopy
+	18, // 29: naradplane.v1.CopyReport.failed_deletions:type_name -> naradplane.v1.HealthProblem
+	52, // 30: naradplane.v1.QueuedRecords.partition:type_name -> naradplane.v1.Partition
+	52, // 31: naradplane.v1.CopyDeletion.partition:type_name -> naradplane.v1.Partition
+	15, // 32: naradplane.v1.AuditReport.problems:type_name -> naradplane.v1.AuditProblem
+	52, // 33: naradplane.v1.AuditProblem.partition:type_name -> naradplane.v1.Partition
+	57, // 34: naradplane.v1.OrphanedData.copy:type_name -> naradplane.v1.SetAsideCopy
+	18, // 35: naradplane.v1.HealthReport.problems:type_name -> naradplane.v1.HealthProblem
+	49, // 36: naradplane.v1.HealthReport.unhealthy:type_name -> naradplane.v1.HealthReport.UnhealthyEntry
+	18, // 37: naradplane.v1.HealthReport.warnings:type_name -> naradplane.v1.HealthProblem
+	52, // 38: naradplane.v1.HealthProblem.partition:type_name -> naradplane.v1.Partition
+	58, // 39: naradplane.v1.HealthProblem.duration:type_name -> google.protobuf.Duration
+	52, // 40: naradplane.v1.PartitionProblem.partition:type_name -> naradplane.v1.Partition
+	58, // 41: naradplane.v1.HeartbeatResponse.lease_ttl:type_name -> google.protobuf.Duration
+	23, // 42: naradplane.v1.HeartbeatResponse.orders:type_name -> naradplane.v1.MoveOrder
+	52, // 43: naradplane.v1.MoveOrder.partition:type_name -> naradplane.v1.Partition
+	28, // 44: naradplane.v1.WatchNodeResponse.snapshot:type_name -> naradplane.v1.Snapshot
+	29, // 45: naradplane.v1.WatchNodeResponse.delta:type_name -> naradplane.v1.Delta
+	30, // 46: naradplane.v1.WatchNodeResponse.progress:type_name -> naradplane.v1.Progress
+	28, // 47: naradplane.v1.WatchRoutesResponse.snapshot:type_name -> naradplane.v1.Snapshot
+	29, // 48: naradplane.v1.WatchRoutesResponse.delta:type_name -> naradplane.v1.Delta
+	30, // 49: naradplane.v1.WatchRoutesResponse.progress:type_name -> naradplane.v1.Progress
+	59, // 50: naradplane.v1.Snapshot.changes:type_name -> naradplane.v1.Change
+	59, // 51: naradplane.v1.Delta.changes:type_name -> naradplane.v1.Change
+	60, // 52: naradplane.v1.GetAssignmentResponse.assignment:type_name -> naradplane.v1.Assignment
+	0,  // 53: naradplane.v1.GetAssignmentResponse.move_state:type_name -> naradplane.v1.MoveState
+	61, // 54: naradplane.v1.GetAssignmentResponse.outcome:type_name -> naradplane.v1.Outcome
+	50, // 55: naradplane.v1.GetAssignmentResponse.owner:type_name -> naradplane.v1.Node
+	33, // 56: naradplane.v1.GetAssignmentResponse.absence:type_name -> naradplane.v1.TopicAbsence
+	1,  // 57: naradplane.v1.TopicAbsence.fate:type_name -> naradplane.v1.TopicFate
+	62, // 58: naradplane.v1.TopicAbsence.created_at:type_name -> google.protobuf.Timestamp
+	37, // 59: naradplane.v1.RevokeHandoffRequest.open_failure:type_name -> naradplane.v1.OpenFailure
+	63, // 60: naradplane.v1.OpenFailure.stats:type_name -> naradplane.v1.MoveStats
+	61, // 61: naradplane.v1.RevokeHandoffResponse.outcome:type_name -> naradplane.v1.Outcome
+	60, // 62: naradplane.v1.RevokeHandoffResponse.assignment:type_name -> naradplane.v1.Assignment
+	61, // 63: naradplane.v1.CompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
+	61, // 64: naradplane.v1.ForceCompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
+	63, // 65: naradplane.v1.ReportOpenedRequest.stats:type_name -> naradplane.v1.MoveStats
+	2,  // 66: naradplane.v1.NodeService.RegisterNode:input_type -> naradplane.v1.RegisterNodeRequest
+	10, // 67: naradplane.v1.NodeService.Heartbeat:input_type -> naradplane.v1.HeartbeatRequest
+	6,  // 68: naradplane.v1.NodeService.ClaimPartitions:input_type -> naradplane.v1.ClaimPartitionsRequest
+	24, // 69: naradplane.v1.NodeService.WatchNode:input_type -> naradplane.v1.WatchNodeRequest
+	26, // 70: naradplane.v1.NodeService.WatchRoutes:input_type -> naradplane.v1.WatchRoutesRequest
+	31, // 71: naradplane.v1.NodeService.GetAssignment:input_type -> naradplane.v1.GetAssignmentRequest
+	34, // 72: naradplane.v1.NodeService.GrantHandoff:input_type -> naradplane.v1.GrantHandoffRequest
+	36, // 73: naradplane.v1.NodeService.RevokeHandoff:input_type -> naradplane.v1.RevokeHandoffRequest
+	39, // 74: naradplane.v1.NodeService.CompleteMove:input_type -> naradplane.v1.CompleteMoveRequest
+	41, // 75: naradplane.v1.NodeService.ForceCompleteMove:input_type -> naradplane.v1.ForceCompleteMoveRequest
+	43, // 76: naradplane.v1.NodeService.ReportOpened:input_type -> naradplane.v1.ReportOpenedRequest
+	45, // 77: naradplane.v1.NodeService.ReportReclaimed:input_type -> naradplane.v1.ReportReclaimedRequest
+	3,  // 78: naradplane.v1.NodeService.RegisterNode:output_type -> naradplane.v1.RegisterNodeResponse
+	22, // 79: naradplane.v1.NodeService.Heartbeat:output_type -> naradplane.v1.HeartbeatResponse
+	7,  // 80: naradplane.v1.NodeService.ClaimPartitions:output_type -> naradplane.v1.ClaimPartitionsResponse
+	25, // 81: naradplane.v1.NodeService.WatchNode:output_type -> naradplane.v1.WatchNodeResponse
+	27, // 82: naradplane.v1.NodeService.WatchRoutes:output_type -> naradplane.v1.WatchRoutesResponse
+	32, // 83: naradplane.v1.NodeService.GetAssignment:output_type -> naradplane.v1.GetAssignmentResponse
+	35, // 84: naradplane.v1.NodeService.GrantHandoff:output_type -> naradplane.v1.GrantHandoffResponse
+	38, // 85: naradplane.v1.NodeService.RevokeHandoff:output_type -> naradplane.v1.RevokeHandoffResponse
+	40, // 86: naradplane.v1.NodeService.CompleteMove:output_type -> naradplane.v1.CompleteMoveResponse
+	42, // 87: naradplane.v1.NodeService.ForceCompleteMove:output_type -> naradplane.v1.ForceCompleteMoveResponse
+	44, // 88: naradplane.v1.NodeService.ReportOpened:output_type -> naradplane.v1.ReportOpenedResponse
+	46, // 89: naradplane.v1.NodeService.ReportReclaimed:output_type -> naradplane.v1.ReportReclaimedResponse
+	78, // [78:90] is the sub-list for method output_type
+	66, // [66:78] is the sub-list for method input_type
+	66, // [66:66] is the sub-list for extension type_name
+	66, // [66:66] is the sub-list for extension extendee
+	0,  // [0:66] is the sub-list for field type_name
 }
 
 func init() { file_naradplane_v1_node_service_proto_init() }
@@ -4254,12 +4362,12 @@ func file_naradplane_v1_node_service_proto_init() {
 	file_naradplane_v1_needs_proto_init()
 	file_naradplane_v1_types_proto_init()
 	file_naradplane_v1_node_service_proto_msgTypes[8].OneofWrappers = []any{}
-	file_naradplane_v1_node_service_proto_msgTypes[22].OneofWrappers = []any{
+	file_naradplane_v1_node_service_proto_msgTypes[23].OneofWrappers = []any{
 		(*WatchNodeResponse_Snapshot)(nil),
 		(*WatchNodeResponse_Delta)(nil),
 		(*WatchNodeResponse_Progress)(nil),
 	}
-	file_naradplane_v1_node_service_proto_msgTypes[24].OneofWrappers = []any{
+	file_naradplane_v1_node_service_proto_msgTypes[25].OneofWrappers = []any{
 		(*WatchRoutesResponse_Snapshot)(nil),
 		(*WatchRoutesResponse_Delta)(nil),
 		(*WatchRoutesResponse_Progress)(nil),
@@ -4270,7 +4378,7 @@ func file_naradplane_v1_node_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_naradplane_v1_node_service_proto_rawDesc), len(file_naradplane_v1_node_service_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   46,
+			NumMessages:   48,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -684,7 +684,15 @@ type SetAsideCopy struct {
 	// It is kept until an operator discards it. Otherwise it is deleted automatically.
 	Kept bool `protobuf:"varint,8,opt,name=kept,proto3" json:"kept,omitempty"`
 	// The owner has not confirmed its own copy, so this one may be the last.
-	OwnerInDoubt  bool `protobuf:"varint,9,opt,name=owner_in_doubt,json=ownerInDoubt,proto3" json:"owner_in_doubt,omitempty"`
+	OwnerInDoubt bool `protobuf:"varint,9,opt,name=owner_in_doubt,json=ownerInDoubt,proto3" json:"owner_in_doubt,omitempty"`
+	// A stable name such as "superseded" or "diverged"; see docs/deletion.md. Later versions may add kinds.
+	Kind string `protobuf:"bytes,10,opt,name=kind,proto3" json:"kind,omitempty"`
+	// What an operator can do about a kept copy, with the commands. Only the controllers' ListCopies sets it.
+	Advice string `protobuf:"bytes,11,opt,name=advice,proto3" json:"advice,omitempty"`
+	// The copy is of a move whose source may have lost writes.
+	Rescued bool `protobuf:"varint,12,opt,name=rescued,proto3" json:"rescued,omitempty"`
+	// The copy is still in the place from which it was served.
+	Active        bool `protobuf:"varint,13,opt,name=active,proto3" json:"active,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -778,6 +786,34 @@ func (x *SetAsideCopy) GetKept() bool {
 func (x *SetAsideCopy) GetOwnerInDoubt() bool {
 	if x != nil {
 		return x.OwnerInDoubt
+	}
+	return false
+}
+
+func (x *SetAsideCopy) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *SetAsideCopy) GetAdvice() string {
+	if x != nil {
+		return x.Advice
+	}
+	return ""
+}
+
+func (x *SetAsideCopy) GetRescued() bool {
+	if x != nil {
+		return x.Rescued
+	}
+	return false
+}
+
+func (x *SetAsideCopy) GetActive() bool {
+	if x != nil {
+		return x.Active
 	}
 	return false
 }
@@ -1539,8 +1575,11 @@ type Assignment struct {
 	ManualCutover bool `protobuf:"varint,91,opt,name=manual_cutover,json=manualCutover,proto3" json:"manual_cutover,omitempty"`
 	// The path on the target's host that receives the data. Empty is the agent's stores_dir.
 	TargetDirectory string `protobuf:"bytes,70,opt,name=target_directory,json=targetDirectory,proto3" json:"target_directory,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The revision at which the partition was last recreated or replaced, or an operator chose its copy after a restore.
+	// The owner's data need not descend from older copies. A move keeps the value. Zero below feature level 5.
+	HistorySince  uint64 `protobuf:"varint,100,opt,name=history_since,json=historySince,proto3" json:"history_since,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Assignment) Reset() {
@@ -1711,6 +1750,13 @@ func (x *Assignment) GetTargetDirectory() string {
 		return x.TargetDirectory
 	}
 	return ""
+}
+
+func (x *Assignment) GetHistorySince() uint64 {
+	if x != nil {
+		return x.HistorySince
+	}
+	return 0
 }
 
 // A move whose destination could not start the partition's service after the flip.
@@ -3177,7 +3223,7 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\aunknown\x18\x03 \x01(\rR\aunknown\x12!\n" +
 	"\fsize_unknown\x18\x04 \x01(\rR\vsizeUnknown\x12\x1d\n" +
 	"\n" +
-	"size_stale\x18\x05 \x01(\rR\tsizeStale\"\xb3\x02\n" +
+	"size_stale\x18\x05 \x01(\rR\tsizeStale\"\x91\x03\n" +
 	"\fSetAsideCopy\x126\n" +
 	"\tpartition\x18\x01 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12\x1a\n" +
@@ -3187,7 +3233,12 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\x05since\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x16\n" +
 	"\x06reason\x18\a \x01(\tR\x06reason\x12\x12\n" +
 	"\x04kept\x18\b \x01(\bR\x04kept\x12$\n" +
-	"\x0eowner_in_doubt\x18\t \x01(\bR\fownerInDoubt\"\xdc\b\n" +
+	"\x0eowner_in_doubt\x18\t \x01(\bR\fownerInDoubt\x12\x12\n" +
+	"\x04kind\x18\n" +
+	" \x01(\tR\x04kind\x12\x16\n" +
+	"\x06advice\x18\v \x01(\tR\x06advice\x12\x18\n" +
+	"\arescued\x18\f \x01(\bR\arescued\x12\x16\n" +
+	"\x06active\x18\r \x01(\bR\x06active\"\xdc\b\n" +
 	"\x04Node\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\tR\astoreId\x12 \n" +
@@ -3268,7 +3319,7 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\tdirectory\x18F \x01(\tR\tdirectory\"I\n" +
 	"\x10AdoptedDirectory\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1c\n" +
-	"\tdirectory\x18\x02 \x01(\tR\tdirectory\"\xba\x05\n" +
+	"\tdirectory\x18\x02 \x01(\tR\tdirectory\"\xdf\x05\n" +
 	"\n" +
 	"Assignment\x126\n" +
 	"\tpartition\x18\x01 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x14\n" +
@@ -3292,7 +3343,8 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\afailure\x18\x1e \x01(\v2\x1a.naradplane.v1.MoveFailureR\afailure\x12!\n" +
 	"\fcutover_held\x18Z \x01(\bR\vcutoverHeld\x12%\n" +
 	"\x0emanual_cutover\x18[ \x01(\bR\rmanualCutover\x12)\n" +
-	"\x10target_directory\x18F \x01(\tR\x0ftargetDirectory\"\xb0\x01\n" +
+	"\x10target_directory\x18F \x01(\tR\x0ftargetDirectory\x12#\n" +
+	"\rhistory_since\x18d \x01(\x04R\fhistorySince\"\xb0\x01\n" +
 	"\vMoveFailure\x12\x17\n" +
 	"\amove_id\x18\x01 \x01(\x04R\x06moveId\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x12 \n" +

@@ -795,8 +795,10 @@ type AssignmentRecord struct {
 	CutoverHeld     bool               `protobuf:"varint,90,opt,name=cutover_held,json=cutoverHeld,proto3" json:"cutover_held,omitempty"`
 	ManualCutover   bool               `protobuf:"varint,91,opt,name=manual_cutover,json=manualCutover,proto3" json:"manual_cutover,omitempty"`
 	TargetDirectory string             `protobuf:"bytes,70,opt,name=target_directory,json=targetDirectory,proto3" json:"target_directory,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The revision at which the partition's data last stopped descending from its earlier copies.
+	HistorySince  uint64 `protobuf:"varint,100,opt,name=history_since,json=historySince,proto3" json:"history_since,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AssignmentRecord) Reset() {
@@ -988,6 +990,13 @@ func (x *AssignmentRecord) GetTargetDirectory() string {
 		return x.TargetDirectory
 	}
 	return ""
+}
+
+func (x *AssignmentRecord) GetHistorySince() uint64 {
+	if x != nil {
+		return x.HistorySince
+	}
+	return 0
 }
 
 // A move whose destination could not start the service.
@@ -2917,7 +2926,7 @@ const file_naradplane_storage_v1_record_proto_rawDesc = "" +
 	"\tdirectory\x18F \x01(\tB\x04\x80\xb5\x18\x04R\tdirectory\"F\n" +
 	"\rAdoptedRecord\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1c\n" +
-	"\tdirectory\x18\x02 \x01(\tR\tdirectory\"\xff\x05\n" +
+	"\tdirectory\x18\x02 \x01(\tR\tdirectory\"\xaa\x06\n" +
 	"\x10AssignmentRecord\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x14\n" +
@@ -2944,7 +2953,8 @@ const file_naradplane_storage_v1_record_proto_rawDesc = "" +
 	"\afailure\x18\x1e \x01(\v2(.naradplane.storage.v1.MoveFailureRecordB\x04\x80\xb5\x18\x03R\afailure\x12'\n" +
 	"\fcutover_held\x18Z \x01(\bB\x04\x80\xb5\x18\x04R\vcutoverHeld\x12+\n" +
 	"\x0emanual_cutover\x18[ \x01(\bB\x04\x80\xb5\x18\x04R\rmanualCutover\x12/\n" +
-	"\x10target_directory\x18F \x01(\tB\x04\x80\xb5\x18\x04R\x0ftargetDirectory\"\xda\x01\n" +
+	"\x10target_directory\x18F \x01(\tB\x04\x80\xb5\x18\x04R\x0ftargetDirectory\x12)\n" +
+	"\rhistory_since\x18d \x01(\x04B\x04\x80\xb5\x18\x05R\fhistorySince\"\xda\x01\n" +
 	"\x11MoveFailureRecord\x12\x1d\n" +
 	"\amove_id\x18\x01 \x01(\x04B\x04\x80\xb5\x18\x03R\x06moveId\x12\x1c\n" +
 	"\x06source\x18\x02 \x01(\tB\x04\x80\xb5\x18\x03R\x06source\x12&\n" +
