@@ -186,8 +186,15 @@ sim: ## simulate: SEED=n replays one run, N=1000 [FROM=n] runs many
 		-sim.commit=$$(git rev-parse --short HEAD) $(SIM)
 
 .PHONY: planted
-planted: ## check that the simulation catches each known bug
+planted: planted-copies planted-sim ## check that each known bug is caught
+
+.PHONY: planted-sim
+planted-sim: ## the bugs of the simulation; PLANTED="-only NAME" selects some
 	@$(GO) run ./test/sim/planted $(PLANTED)
+
+.PHONY: planted-copies
+planted-copies: ## the bugs in the copy paths, on real processes; BUGS=pattern selects some
+	@$(GO) test -vet=off -count=1 -timeout 30m -parallel $(PARALLEL) -v -run 'TestCopies/$(if $(BUGS),($(BUGS)))' ./test/planted
 
 PLANTED_SHORT = flip-before-sync,hwm-not-recovered,snapshot-without-outcomes,retention-too-early,registration-clears-draining,read-without-barrier,absent-topic-presumed-deleted,direct-failure-acknowledged
 .PHONY: planted-short

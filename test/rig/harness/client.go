@@ -68,6 +68,11 @@ func Data(address string) nodev1connect.DataServiceClient {
 	return nodev1connect.NewDataServiceClient(connectTo(address))
 }
 
+// Log returns the log service of an agent.
+func Log(address string) nodev1connect.LogServiceClient {
+	return nodev1connect.NewLogServiceClient(connectTo(address))
+}
+
 // Clients are the services of one controller.
 type Clients struct {
 	planev1connect.ClusterServiceClient

@@ -1,0 +1,198 @@
+// Package planted builds the product with bugs in its copy paths. Its tests move a partition between real processes
+// with each bug, and require that the data arrives intact, or that the source's copy is kept and status says why.
+//
+// The bugs are Go files under testdata, at the path of the package that they join through go build -overlay. No
+// product file contains them. A bug is a function with directives:
+//
+//	// What goes wrong.
+//	//
+//	//planted:bug NAME SCENARIO blind|aimed
+//	//planted:wrap Store.Manifest
+//	func bug(s *Store, p cluster.PartitionID, known []store.File) (store.Manifest, error)
+//
+// While the bug is on, it is called instead of the wrapped function, with the receiver as its first argument. The
+// original is available with the prefix "real", here as s.realManifest. A function that has only a wrap directive
+// belongs to the preceding bug. A bug calls trigger.Fire when it changes something.
+//
+// Blind bugs were written without reading the audits, and aimed ones after reading them.
+package planted
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+const (
+	bugsDir        = "test/planted/testdata"
+	triggerPackage = "github.com/naradctl/naradctl-plane/test/planted/trigger"
+)
+
+// Bug is one planted bug.
+type Bug struct {
+	Name string
+	// Scenario names the data and the clients of its run.
+	Scenario string
+	Blind    bool
+}
+
+// Set holds the bugs of a module.
+type Set struct {
+	Bugs []Bug
+
+	root string
+	// wrappers is keyed by the package's directory and then by the wrapped function, such as "Store.Manifest".
+	wrappers map[string]map[string][]wrapper
+	// overlay holds the text of each added or changed file, by its path.
+	overlay map[string]string
+}
+
+// wrapper is a function of a bug.
+type wrapper struct {
+	bug, function string
+	signature     signature
+}
+
+// Load reads the bugs of the module at root and applies them in memory. It fails if a wrapped function is gone or has
+// another signature.
+func Load(root string) (*Set, error) {
+	root, err := filepath.Abs(root)
+	if err != nil {
+		return nil, err
+	}
+	s := &Set{root: root, wrappers: map[string]map[string][]wrapper{}, overlay: map[string]string{}}
+	err = fs.WalkDir(os.DirFS(filepath.Join(root, bugsDir)), ".", func(path string, _ fs.DirEntry, err error) error {
+		if err != nil || filepath.Ext(path) != ".go" {
+			return err
+		}
+		return s.readBugs(path)
+	})
+	for dir, wrappers := range s.wrappers {
+		err = errors.Join(err, s.wrapPackage(dir, wrappers))
+	}
+	return s, err
+}
+
+// readBugs adds the file at path, which is relative to bugsDir.
+func (s *Set) readBugs(path string) error {
+	f, err := parse(filepath.Join(s.root, bugsDir, path))
+	if err != nil {
+		return err
+	}
+	dir := filepath.Dir(path)
+	s.overlay[filepath.Join(s.root, dir, "planted_"+filepath.Base(path))] = f.text
+	if s.wrappers[dir] == nil {
+		s.wrappers[dir] = map[string][]wrapper{}
+	}
+	var bug string
+	for _, fn := range f.functions {
+		if fn.Doc == nil {
+			continue
+		}
+		for _, line := range fn.Doc.List {
+			switch w := strings.Fields(line.Text); {
+			case w[0] == "//planted:bug" && len(w) == 4 && (w[3] == "blind" || w[3] == "aimed"):
+				if bug = w[1]; slices.ContainsFunc(s.Bugs, func(b Bug) bool { return b.Name == bug }) {
+					return fmt.Errorf("%s: another bug is named %s", path, bug)
+				}
+				s.Bugs = append(s.Bugs, Bug{Name: bug, Scenario: w[2], Blind: w[3] == "blind"})
+			case w[0] == "//planted:wrap" && len(w) == 2 && bug != "":
+				s.wrappers[dir][w[1]] = append(s.wrappers[dir][w[1]], wrapper{bug, fn.Name.Name, signatureOf(fn)})
+			case strings.HasPrefix(w[0], "//planted:"):
+				return fmt.Errorf("%s: invalid directive %q", path, line.Text)
+			}
+		}
+	}
+	return nil
+}
+
+func (s *Set) wrapPackage(dir string, wrappers map[string][]wrapper) error {
+	paths, err := filepath.Glob(filepath.Join(s.root, dir, "*.go"))
+	if err != nil {
+		return err
+	}
+	found := map[string]signature{}
+	for _, path := range paths {
+		if strings.HasSuffix(path, "_test.go") {
+			continue
+		}
+		f, err := parse(path)
+		if err != nil {
+			return err
+		}
+		if text, changed := f.wrap(wrappers); changed {
+			s.overlay[path] = text
+		}
+		for _, fn := range f.functions {
+			found[qualifiedName(fn)] = signatureOf(fn)
+		}
+	}
+	for target, list := range wrappers {
+		for _, w := range list {
+			if have, ok := found[target]; !ok {
+				err = errors.Join(err, fmt.Errorf("bug %s no longer applies: %s has no function %s; update it in %s/%s",
+					w.bug, dir, target, bugsDir, dir))
+			} else if have.String() != w.signature.String() {
+				err = errors.Join(err, fmt.Errorf("bug %s no longer applies: %s is now %s, not %s; update it in %s/%s",
+					w.bug, target, have, w.signature, bugsDir, dir))
+			}
+		}
+	}
+	return err
+}
+
+// Build builds the binary with all bugs in dir, and returns its path.
+func (s *Set) Build(dir string) (string, error) {
+	replace := map[string]string{}
+	for path, text := range s.overlay {
+		replace[path] = filepath.Join(dir, fmt.Sprintf("%d-%s", len(replace), filepath.Base(path)))
+		if err := os.WriteFile(replace[path], []byte(text), 0o600); err != nil {
+			return "", err
+		}
+	}
+	overlay, binary := filepath.Join(dir, "overlay.json"), filepath.Join(dir, "naradctl-plane")
+	text, err := json.Marshal(map[string]any{"Replace": replace})
+	if err = errors.Join(err, os.WriteFile(overlay, text, 0o600)); err != nil {
+		return "", err
+	}
+	cmd := exec.Command("go", "build", "-overlay", overlay, "-ldflags=-w", "-o", binary, "./cmd/naradctl-plane")
+	cmd.Dir, cmd.Env = s.root, append(os.Environ(), "CGO_ENABLED=0")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return "", fmt.Errorf("build with the bugs in %s: %w\n%s", bugsDir, err, out)
+	}
+	return binary, nil
+}
+
+// file is a parsed Go file.
+type file struct {
+	text      string
+	tree      *ast.File
+	functions []*ast.FuncDecl
+}
+
+func parse(path string) (f file, err error) {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return f, err
+	}
+	f.text = string(text)
+	f.tree, err = parser.ParseFile(token.NewFileSet(), path, text, parser.ParseComments|parser.SkipObjectResolution)
+	if err != nil {
+		return f, err
+	}
+	for _, d := range f.tree.Decls {
+		if fn, ok := d.(*ast.FuncDecl); ok {
+			f.functions = append(f.functions, fn)
+		}
+	}
+	return f, nil
+}

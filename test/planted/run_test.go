@@ -1,0 +1,246 @@
+package planted
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+	"github.com/naradctl/naradctl-plane/test/planted/trigger"
+	"github.com/naradctl/naradctl-plane/test/rig/harness"
+	"github.com/naradctl/naradctl-plane/test/rig/need"
+)
+
+const (
+	topic     = "data"
+	partition = topic + "/0"
+
+	// reclaimAfter is how long the source keeps a copy that it may delete.
+	reclaimAfter = 200 * time.Millisecond
+	// A copy counts as kept once status has reported a problem for keptAfterAudit, or for keptWithoutAudit if the move
+	// or its audit has not ended. Both are far longer than reclaimAfter.
+	keptAfterAudit   = 3 * time.Second
+	keptWithoutAudit = 15 * time.Second
+)
+
+// scenario is a partition's data and clients, with an oracle that uses no code of the copy paths or the audits.
+type scenario interface {
+	// agentArgs returns the additional arguments of an agent.
+	agentArgs(agent string) []string
+	// create creates the topic, and fill gives it its data on the source.
+	create()
+	fill()
+	// move starts the move and returns once it needs no further action.
+	move()
+	// oldCopy returns the directory of the source's copy, or "" if it was deleted.
+	oldCopy() string
+	// checkOldCopy and checkArrived return how the copy of the source and of the destination differ from the oracle.
+	checkOldCopy(dir string) error
+	checkArrived() error
+}
+
+var scenarios = map[string]func(*run) scenario{
+	"log":        func(r *run) scenario { return &logScenario{run: r} },
+	"tree":       func(r *run) scenario { return &treeScenario{run: r} },
+	"owned-tree": func(r *run) scenario { return &treeScenario{run: r, owners: true} },
+}
+
+// TestCopies runs each bug, and each scenario without a bug as control-SCENARIO.
+func TestCopies(t *testing.T) {
+	need.Slow(t)
+	set, err := Load("../..")
+	must(t, err)
+	binary, err := set.Build(t.TempDir())
+	must(t, err)
+	for _, name := range slices.Sorted(maps.Keys(scenarios)) {
+		t.Run("control-"+name, func(t *testing.T) {
+			t.Parallel()
+			r, s := start(t, binary, Bug{Scenario: name})
+			if end := r.settle(s); end.problem != "" || end.audit != planev1.AuditState_AUDIT_STATE_PASSED {
+				t.Fatalf("a correct move ended with %s and the problem %q", end.audit, end.problem)
+			}
+			must(t, s.checkArrived())
+		})
+	}
+	for _, bug := range set.Bugs {
+		t.Run(bug.Name, func(t *testing.T) {
+			t.Parallel()
+			r, s := start(t, binary, bug)
+			r.judge(s, r.settle(s))
+		})
+	}
+}
+
+// run is a cluster of one controller and two agents, which both have the bug.
+type run struct {
+	*testing.T
+	ctx      context.Context
+	cluster  *harness.Cluster
+	topicID  uint64
+	from, to *harness.Process
+	// fired is the file that the bug creates.
+	fired string
+}
+
+// start starts a cluster, fills the partition and moves it.
+func start(t *testing.T, binary string, bug Bug) (*run, scenario) {
+	ctx, cancel := context.WithTimeout(context.Background(), 90*time.Second)
+	t.Cleanup(cancel)
+	c, err := harness.New(harness.Options{
+		Dir: t.TempDir(), Release: binary, Controllers: 1,
+		ControllerArgs: []string{"--lease-ttl", "10s", "--dead-after", "30s", "--tick", "50ms"},
+		AgentArgs:      []string{"--heartbeat-interval", "200ms"},
+	})
+	must(t, err)
+	r := &run{T: t, ctx: ctx, cluster: c, fired: filepath.Join(c.Dir, "fired")}
+	s := scenarios[bug.Scenario](r)
+	t.Cleanup(func() {
+		if t.Failed() && os.Getenv("PLANTED_LOGS") != "" {
+			t.Log(c.Logs())
+		}
+		c.KillAll()
+	})
+	must(t, c.Start(ctx))
+	must(t, c.API.UpdateSettings(ctx, &planev1.Settings{
+		RebalancePaused: new(true), ReclaimAfter: durationpb.New(reclaimAfter),
+	}))
+	addAgent := func(name string) *harness.Process {
+		p, err := c.PrepareAgent(name, s.agentArgs(name)...)
+		must(t, err)
+		p.Env = []string{trigger.BugVariable + "=" + bug.Name, trigger.FiredVariable + "=" + r.fired}
+		must(t, c.StartAgain(ctx, p))
+		return p
+	}
+	r.from = addAgent("source")
+	s.create()
+	must(t, c.API.AwaitOpen(ctx, topic))
+	r.topicID = r.assignment().GetPartition().GetTopicId()
+	s.fill()
+	r.to = addAgent("destination")
+	s.move()
+	return r, s
+}
+
+func (r *run) cli(args ...string) {
+	r.Helper()
+	_, err := r.cluster.CLI(r.ctx, args...)
+	must(r.T, err)
+}
+
+func (r *run) until(what string, condition func() error) {
+	r.Helper()
+	must(r.T, harness.Poll(r.ctx, what, condition))
+}
+
+func (r *run) assignment() *planev1.Assignment {
+	r.Helper()
+	all, err := r.cluster.API.Assignments(r.ctx, topic)
+	must(r.T, err)
+	return all[0]
+}
+
+// ending is the state in which a move has settled.
+type ending struct {
+	audit planev1.AuditState
+	// problem is what status reports about the partition. It is empty if the source has deleted its copy.
+	problem string
+}
+
+// settle waits until the source has deleted its copy, or keeps it while status reports a problem.
+func (r *run) settle(s scenario) (end ending) {
+	quiet := time.Now()
+	r.until("the source's copy is deleted, or status reports a problem", func() error {
+		for _, p := range r.cluster.Agents {
+			if !p.Running() {
+				return harness.Fatal(fmt.Errorf("%s has ended: %s", p.Name, p.LogTail(4000)))
+			}
+		}
+		deleted := s.oldCopy() == ""
+		status, statusErr := r.cluster.API.Status(r.ctx)
+		moves, movesErr := r.cluster.API.Moves(r.ctx, true)
+		if err := errors.Join(statusErr, movesErr); err != nil {
+			return err
+		}
+		end = ending{}
+		for _, m := range moves.GetHistory() {
+			end.audit = max(end.audit, m.GetAudit().GetState())
+		}
+		audited := end.audit > planev1.AuditState_AUDIT_STATE_PENDING
+		if deleted {
+			return harness.Check(audited, "the copy is deleted with %s", end.audit)
+		}
+		if end.problem = problemIn(status); end.problem == "" {
+			quiet = time.Now()
+		}
+		kept := time.Since(quiet) > keptWithoutAudit || audited && time.Since(quiet) > keptAfterAudit
+		return harness.Check(kept, "%s, status %v, moves %v", end.audit, status.GetFindings(), moves.GetMoves())
+	})
+	return end
+}
+
+// problemIn returns the findings that name the partition and are worse than MOVING.
+func problemIn(status *planev1.GetClusterStatusResponse) string {
+	var texts []string
+	for _, f := range status.GetFindings() {
+		if min(f.GetVerdict(), status.GetVerdict()) > planev1.ClusterVerdict_CLUSTER_VERDICT_MOVING &&
+			strings.Contains(f.GetText(), partition) {
+			texts = append(texts, f.GetCause()+": "+f.GetText())
+		}
+	}
+	return strings.Join(texts, "; ")
+}
+
+// judge fails the test unless the bug has fired and has lost nothing.
+func (r *run) judge(s scenario, end ending) {
+	if _, err := os.Stat(r.fired); err != nil {
+		r.Fatalf("the bug did not fire, so the run shows nothing: %v", err)
+	}
+	if end.problem == "" {
+		if err := s.checkArrived(); err != nil {
+			r.Fatalf("escaped: the source's copy was deleted with %s, but %v", end.audit, err)
+		}
+		r.Logf("intact: %s", end.audit)
+		return
+	}
+	if err := s.checkOldCopy(s.oldCopy()); err != nil {
+		r.Fatalf("escaped: status reports %q, but the source's copy is not whole: %v", end.problem, err)
+	}
+	r.Logf("kept: %s", end.problem)
+}
+
+// onlyMatch returns the path that matches the first pattern with a match, or "".
+func (r *run) onlyMatch(patterns ...string) string {
+	for _, pattern := range patterns {
+		found, err := filepath.Glob(pattern)
+		if err != nil || len(found) > 1 {
+			r.Fatalf("%s matches %v: %v", pattern, found, err)
+		}
+		if len(found) == 1 {
+			return found[0]
+		}
+	}
+	return ""
+}
+
+// differences describes the first keys in which two maps differ, or returns nil.
+func differences(got, want map[string]string) error {
+	all := map[string]string{}
+	maps.Copy(all, got)
+	maps.Copy(all, want)
+	var found []string
+	for _, key := range slices.Sorted(maps.Keys(all)) {
+		if got[key] != want[key] {
+			found = append(found, fmt.Sprintf("%q is {%s}, want {%s}", key, got[key], want[key]))
+		}
+	}
+	return harness.Check(found == nil, "%d differ: %s", len(found), strings.Join(found[:min(len(found), 2)], "; "))
+}

@@ -1,0 +1,33 @@
+// Package trigger switches a planted bug on and records that it had an effect. Only the binary that package planted
+// builds contains it.
+package trigger
+
+import "os"
+
+const (
+	// BugVariable is the environment variable that names the bug to switch on.
+	BugVariable = "PLANTED_BUG"
+	// FiredVariable is the environment variable that names the file that Fire creates.
+	FiredVariable = "PLANTED_FIRED"
+)
+
+// On reports whether the named bug is switched on.
+func On(bug string) bool { return os.Getenv(BugVariable) == bug }
+
+// Fire records that the bug has changed something, and reports whether this is the first time in any process.
+func Fire() (first bool) {
+	f, err := os.OpenFile(os.Getenv(FiredVariable), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+	if os.IsExist(err) {
+		return false
+	}
+	Must(err)
+	Must(f.Close())
+	return true
+}
+
+// Must panics on an error in a bug's own code. Returning it would fail the move, and look like a detection.
+func Must(err error) {
+	if err != nil {
+		panic("planted bug: " + err.Error())
+	}
+}
