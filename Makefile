@@ -197,8 +197,10 @@ planted-copies: ## the bugs in the copy paths, on real processes; BUGS=pattern s
 	@$(GO) test -vet=off -count=1 -timeout 30m -parallel $(PARALLEL) -v -run 'TestCopies/$(if $(BUGS),($(BUGS)))' ./test/planted
 
 PLANTED_SHORT = flip-before-sync,hwm-not-recovered,snapshot-without-outcomes,retention-too-early,registration-clears-draining,read-without-barrier,absent-topic-presumed-deleted,direct-failure-acknowledged
+PLANTED_COPIES_SHORT = control-log|control-tree|source-sends-wrong-value|staging-drops-keys|digests-trust-size|listing-exposes-private-file
 .PHONY: planted-short
-planted-short: ## the same for one bug of each kind
+planted-short: ## a sample of both kinds of bugs
+	@$(MAKE) --no-print-directory planted-copies BUGS='$(PLANTED_COPIES_SHORT)'
 	@$(GO) run ./test/sim/planted -seeds 300 -only $(PLANTED_SHORT)
 
 .PHONY: model
