@@ -77,6 +77,8 @@ type Deps struct {
 	// OnOpened, if set, is called with the topic of each open partition: soon after the partition opens or the topic
 	// changes, and periodically. It must not block.
 	OnOpened func(p cluster.PartitionID, topic cluster.Topic)
+
+	scheduler *Scheduler // set by NewScheduled
 }
 
 // Agent runs one node. Call New, Attach, Run (once) and Close, in that order. All other methods are safe for concurrent
@@ -244,6 +246,7 @@ func (a *Agent) buildTransfer() (err error) {
 		ID: a.cfg.NodeID, Store: a.store, Control: a.control, Journal: a.db.Journal(), HTTP: a.peers,
 		BaseURL: a.baseURL, Log: a.log, Cluster: a.clusterID, CallTimeout: a.callTimeout(), Pacer: a.deps.Pacer,
 	}
+	a.deps.scheduler.adaptNode(&node)
 	a.source, err = transfer.NewSource(transfer.SourceConfig{
 		Node: node, Session: a.session.Incarnation, OnRedirected: a.rec.touch, OnEnded: a.rec.touch,
 		Authorize: access.Node,
@@ -251,7 +254,7 @@ func (a *Agent) buildTransfer() (err error) {
 	if err != nil {
 		return fmt.Errorf("load outbound markers: %w", err)
 	}
-	a.mover, err = transfer.NewMover(transfer.MoverConfig{
+	a.mover, err = transfer.NewMover(a.deps.scheduler.adaptMover(transfer.MoverConfig{
 		Node:          node,
 		Settings:      cluster.DefaultSettings(),
 		Open:          a.source.Owned,
@@ -267,7 +270,7 @@ func (a *Agent) buildTransfer() (err error) {
 		Holder:       a.holds,
 		Topic:        a.store.Topic,
 		LogTransport: func(address string) connect.Transport { return a.sources.At(address) },
-	})
+	}))
 	if err != nil {
 		return fmt.Errorf("load the move journal: %w", err)
 	}

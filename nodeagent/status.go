@@ -63,12 +63,17 @@ func (a *Agent) report(all bool) *planev1.HeartbeatRequest {
 // housekeep checks the partitions and saves the cached view. It runs apart from the heartbeats, which must continue
 // when a disk hangs.
 func (a *Agent) housekeep(ctx context.Context) {
-	if incarnation, _ := a.session.Incarnation(); incarnation > 1 {
-		a.reporter.health.NoteRestart(time.Now())
-	}
 	var monitor sync.WaitGroup
 	defer monitor.Wait()
 	monitor.Go(func() { a.monitorHealth(ctx) })
+	a.checkPartitions(ctx)
+}
+
+// checkPartitions is the loop of housekeep.
+func (a *Agent) checkPartitions(ctx context.Context) {
+	if incarnation, _ := a.session.Incarnation(); incarnation > 1 {
+		a.reporter.health.NoteRestart(time.Now())
+	}
 	var saved time.Time
 	for {
 		a.reporter.health.Run("the check of its partitions", health.Unreported, func() (health.Cause, error) {

@@ -18,7 +18,10 @@ func (b *Backoff) Reset() { b.next = b.min }
 
 // Wait sleeps for the next interval. It returns false if ctx ends first.
 func (b *Backoff) Wait(ctx context.Context) bool {
-	d := Jitter(b.next)
+	d := b.next
+	if ctx.Value(sleepKey{}) == nil {
+		d = Jitter(d)
+	}
 	b.next = min(2*b.next, b.max)
 	return Sleep(ctx, d)
 }
@@ -31,8 +34,20 @@ func Jitter(d time.Duration) time.Duration {
 	return d - time.Duration(rand.Int64N(int64(d/4)))
 }
 
+type sleepKey struct{}
+
+// WithSleep returns a context in which Sleep and Wait call sleep instead of using a timer, and add no jitter. It is for
+// deterministic simulation.
+func WithSleep(ctx context.Context, sleep func(context.Context, time.Duration)) context.Context {
+	return context.WithValue(ctx, sleepKey{}, sleep)
+}
+
 // Sleep waits for d. It returns false if ctx ends first.
 func Sleep(ctx context.Context, d time.Duration) bool {
+	if sleep, ok := ctx.Value(sleepKey{}).(func(context.Context, time.Duration)); ok {
+		sleep(ctx, d)
+		return ctx.Err() == nil
+	}
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {

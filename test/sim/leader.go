@@ -26,6 +26,9 @@ func (c *controller) config() leading.Config {
 	cfg.ProposeTimeout, cfg.BarrierTimeout = time.Hour, time.Hour
 	cfg.Start = func(propose func(context.Context)) { c.life.spawn(func(p *proc) { propose(p.ctx()) }) }
 	cfg.Now = func() time.Time { return time.Unix(0, int64(c.clk.now())) }
+	if in := c.w.incidents; in != nil {
+		cfg.Now, cfg.Agent = time.Now, in.agentAt
+	}
 	return cfg
 }
 

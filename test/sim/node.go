@@ -89,7 +89,12 @@ type node struct {
 func (n *node) up() bool { return n.life != nil && n.life.alive }
 
 // now returns the node's wall-clock time, which drifts but never jumps.
-func (n *node) now() time.Time { return time.Unix(0, int64(n.clk.now()-n.clk.offset)) }
+func (n *node) now() time.Time {
+	if !n.w.began.IsZero() {
+		return time.Now() // the bubble's
+	}
+	return time.Unix(0, int64(n.clk.now()-n.clk.offset))
+}
 
 func (w *World) addNode(id cluster.NodeID) *node {
 	n := &node{w: w, id: id, host: host(id), mem: emptyDisk(), dbmem: emptyDisk(), clk: w.newClock(),

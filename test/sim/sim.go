@@ -24,6 +24,10 @@ type Options struct {
 	Trace io.Writer
 	// OnlyRestores runs the restore scenario alone, whatever the seed.
 	OnlyRestores bool
+	// OnlyIncidents does the same for the incident scenario.
+	OnlyIncidents bool
+	// Bubble runs a function in a synctest bubble. The incident scenario is skipped without it.
+	Bubble func(func())
 
 	segment cluster.Bytes
 	pace    time.Duration
@@ -60,6 +64,8 @@ type Result struct {
 	Restores int
 	// Added counts the partitions that topics gained, and Regrown the claims that raised a restored partition count.
 	Added, Regrown int
+	// Covered counts what happened in the incident scenario, by name.
+	Covered map[string]int
 
 	Violation *Violation
 	Tail      []string
@@ -68,15 +74,23 @@ type Result struct {
 // Run simulates one cluster from a seed. The caller must seed crypto/rand with the same value, because raft uses it for
 // election timeouts.
 func Run(seed uint64, opts Options) (res Result) {
-	if !opts.OnlyRestores {
+	all := !opts.OnlyRestores && !opts.OnlyIncidents
+	if all {
 		res = runScenario(seed, opts, (*World).run)
 	}
-	if res.Violation != nil || seed%restoresEvery != 1 && !opts.OnlyRestores {
+	var more Result
+	switch {
+	case res.Violation != nil:
+		return res
+	case opts.OnlyRestores || all && seed%restoresEvery == 1:
+		more = runScenario(seed, opts, (*World).runRestores)
+	case opts.Bubble != nil && (opts.OnlyIncidents || seed%incidentsEvery == 3):
+		opts.Bubble(func() { more = runScenario(seed, opts, (*World).runIncidents) })
+	default:
 		return res
 	}
-	more := runScenario(seed, opts, (*World).runRestores)
 	res.Seed, res.Hash, res.Events, res.Restores = seed, res.Hash+more.Hash, res.Events+more.Events, more.Restores
-	res.Violation, res.Tail, res.Regrown = more.Violation, more.Tail, more.Regrown
+	res.Violation, res.Tail, res.Regrown, res.Covered = more.Violation, more.Tail, more.Regrown, more.Covered
 	return res
 }
 
@@ -131,7 +145,7 @@ func runScenario(seed uint64, opts Options, scenario func(*World)) Result {
 		Damages: w.damages, Repairs: w.repairs,
 		Warm: w.warm, Undecided: w.undecided, Violation: w.violation, Tail: w.Tail(),
 		Restores: w.restores.count(), Added: w.growth.added, Regrown: w.growth.recovered,
-		Cutovers: w.cutovers.completed,
+		Cutovers: w.cutovers.completed, Covered: w.incidents.coverage(),
 	}
 }
 

@@ -8,18 +8,20 @@ import (
 	"strings"
 	"testing"
 	"testing/cryptotest"
+	"testing/synctest"
 	"time"
 )
 
 var (
-	seedFlag     = flag.Uint64("sim.seed", 0, "run this seed alone and print its trace's end")
-	nFlag        = flag.Int("sim.n", 0, "how many seeds to run")
-	fromFlag     = flag.Uint64("sim.from", 1, "the first seed")
-	traceFlag    = flag.Bool("sim.trace", false, "print the whole trace")
-	once         = flag.Bool("sim.once", false, "run each seed once, without comparing two traces")
-	stop         = flag.Bool("sim.stop", false, "end with the first seed that shows a violation")
-	restoresFlag = flag.Bool("sim.restores", false, "run only the restore scenario")
-	commit       = flag.String("sim.commit", "unknown", "the commit, for failure messages")
+	seedFlag      = flag.Uint64("sim.seed", 0, "run this seed alone and print its trace's end")
+	nFlag         = flag.Int("sim.n", 0, "how many seeds to run")
+	fromFlag      = flag.Uint64("sim.from", 1, "the first seed")
+	traceFlag     = flag.Bool("sim.trace", false, "print the whole trace")
+	once          = flag.Bool("sim.once", false, "run each seed once, without comparing two traces")
+	stop          = flag.Bool("sim.stop", false, "end with the first seed that shows a violation")
+	restoresFlag  = flag.Bool("sim.restores", false, "run only the restore scenario")
+	incidentsFlag = flag.Bool("sim.incidents", false, "run only the incident scenario")
+	commit        = flag.String("sim.commit", "unknown", "the commit, for failure messages")
 )
 
 // summary is printed as the last line of a multi-seed run.
@@ -43,7 +45,10 @@ func simulate(t *testing.T, seed uint64) (res Result) {
 	t.Helper()
 	t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
 		cryptotest.SetGlobalRandom(t, seed)
-		opts := Options{OnlyRestores: *restoresFlag}
+		opts := Options{OnlyRestores: *restoresFlag, OnlyIncidents: *incidentsFlag}
+		if *incidentsFlag {
+			opts.Bubble = func(run func()) { synctest.Test(t, func(*testing.T) { run() }) }
+		}
 		if *traceFlag {
 			opts.Trace = os.Stdout
 		}
@@ -66,7 +71,7 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 	said := start
 	var events uint64
 	warm, restored, damages, repairs, cutovers := 0, 0, 0, 0, 0
-	added, regrown := 0, 0
+	added, regrown, covered := 0, 0, map[string]int{}
 	violations, acked, flips, forced, taken, returned, resets, carried, undecided := 0, 0, 0, 0, 0, 0, 0, 0, 0
 	for seed := from; seed < from+uint64(n); seed++ {
 		if *nFlag > 0 && time.Since(said) > 15*time.Second {
@@ -83,6 +88,9 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 		added, regrown = added+res.Added, regrown+res.Regrown
 		taken, carried, undecided = taken+res.Taken, carried+res.Carried, undecided+res.Undecided
 		returned, resets = returned+res.Returned, resets+res.Resets
+		for what, count := range res.Covered {
+			covered[what] += count
+		}
 		if res.Violation != nil {
 			violations++
 			if *nFlag > 0 {
@@ -108,6 +116,12 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 				seed, *commit, res.Hash, res.Events, again.Hash, again.Events, seed)
 		}
 	}
+	summary = fmt.Sprintf("sim: seeds=%d violations=%d events=%d events_per_s=%.0f",
+		n, violations, events, float64(events)/time.Since(start).Seconds())
+	t.Logf("incidents: %v", covered)
+	if *incidentsFlag {
+		return
+	}
 	t.Logf("%d records acknowledged, %d flips, %d of directories, %d promotions, "+
 		"%d records taken by followers and %d given back, %d resets of groups; %d histories of assignments took too "+
 		"long to judge", acked, flips, carried, forced, taken, returned, resets, undecided)
@@ -130,8 +144,6 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 	if (warm == 0 || warm == carried) && n > 10 && !*restoresFlag {
 		t.Error("the simulation did not cover both warm moves and file moves")
 	}
-	summary = fmt.Sprintf("sim: seeds=%d violations=%d events=%d events_per_s=%.0f",
-		n, violations, events, float64(events)/time.Since(start).Seconds())
 	if (flips == 0 || taken == 0 || carried == 0 || returned == 0 || resets == 0) && n > 10 && !*restoresFlag {
 		t.Error("nothing was moved, no directory was, nothing followed or was given back, or no group was reset: " +
 			"the simulation shows nothing")

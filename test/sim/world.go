@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"testing/synctest"
 	"time"
 
 	"github.com/zeebo/xxh3"
@@ -24,6 +25,8 @@ type World struct {
 	events eventHeap
 	order  uint64
 	count  uint64
+	// began is the start of a run in a synctest bubble, and zero in other runs.
+	began time.Time
 
 	net   *network
 	ctls  []*controller
@@ -32,8 +35,10 @@ type World struct {
 	truth *truth
 	// restores is set in the restore scenario.
 	restores *restores
-	growth   growth
-	ledger   *ledger
+	// incidents is set in the incident scenario, together with restores.
+	incidents *incidents
+	growth    growth
+	ledger    *ledger
 	// stored holds the keys that services have acknowledged. Their files are under dir.
 	stored map[cluster.PartitionID][]string
 	dir    string
@@ -124,10 +129,21 @@ func (w *World) step() bool {
 		return false
 	}
 	e := w.events.pop()
-	w.now = e.at
+	w.now = w.reach(e.at)
 	w.count++
 	e.fn()
 	return w.violation == nil
+}
+
+// reach returns the time at which an event runs. In a synctest bubble it keeps time.Now equal to the virtual time, and
+// lets goroutines finish. Production code that sleeps on a timer there stalls the whole world, so events can be late.
+func (w *World) reach(at time.Duration) time.Duration {
+	if w.began.IsZero() {
+		return at
+	}
+	time.Sleep(at - time.Since(w.began))
+	synctest.Wait()
+	return time.Since(w.began)
 }
 
 func (w *World) runUntil(end time.Duration, done func() bool) bool {

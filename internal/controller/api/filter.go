@@ -33,6 +33,9 @@ func restored(r fsm.Reader) []cluster.Change {
 // nodeFilter selects the changes that one agent must act on.
 type nodeFilter struct{ node cluster.NodeID }
 
+// SeenByNode reports whether a node's watch delivers a change.
+func SeenByNode(node cluster.NodeID, c cluster.Change) bool { return nodeFilter{node}.pass(c) }
+
 func (f nodeFilter) snapshot(r fsm.Reader) []cluster.Change {
 	settings := r.Settings()
 	out := append(restored(r), cluster.Change{Settings: &settings})
