@@ -8,6 +8,7 @@ import (
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/test/rig/history"
 	"github.com/naradctl/naradctl-plane/transfer"
 )
@@ -103,9 +104,15 @@ func (c control) ReportAudit(ctx context.Context, p cluster.PartitionID, m clust
 func (c control) ReadMove(ctx context.Context, p cluster.PartitionID, m cluster.MoveID) (transfer.MoveView, error) {
 	return ask(procOf(ctx), c.n, func(q *proc, ctl *controller) (v transfer.MoveView, err error) {
 		read := c.n.w.register.Call(p.String(), history.Op{}, c.n.w.now)
-		if err := ctl.lead.Confirm(q.ctx()); err != nil {
+		if !ctl.leads() { // a follower has no health reports, so the agent prefers the leader too
+			return v, cluster.Errorf(cluster.ReasonNoLeader, "%s is not the leader", ctl.host)
+		}
+		res, err := ctl.lead.Handoffs.GetAssignment(q.ctx(),
+			&planev1.GetAssignmentRequest{TopicId: uint64(p.Topic), Index: p.Index, MoveId: uint64(m)})
+		if err != nil {
 			return v, err
 		}
+		v.OwnerDamaged = res.GetOwnerDamaged()
 		ctl.machine.Read(func(r fsm.Reader) {
 			a, ok := r.Assignment(p)
 			if ok {
@@ -125,7 +132,6 @@ func (c control) ReadMove(ctx context.Context, p cluster.PartitionID, m cluster.
 		if err != nil {
 			return transfer.MoveView{}, err
 		}
-		v.OwnerDamaged = v.Outcome != nil && c.n.w.damageBlocksMove(p)
 		if v.Assignment != nil {
 			read.Done(valueOf(*v.Assignment), c.n.w.now)
 		}

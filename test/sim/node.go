@@ -359,7 +359,7 @@ const ingressGrace = 500 * time.Millisecond
 func (n *node) address() string { return string(n.id) + ":1" }
 
 func (n *node) report() *planev1.HeartbeatRequest {
-	r := &planev1.HeartbeatRequest{SizesComplete: true, Level: cluster.AgentLevel}
+	r := &planev1.HeartbeatRequest{SizesComplete: true, Level: cluster.AgentLevel, Health: n.health()}
 	switch {
 	case n.acceptsProduce() == nil:
 		n.refusedSince = 0

@@ -2,24 +2,55 @@ package sim
 
 import (
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"slices"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/health"
+	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
+	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/transfer"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// Simulated heartbeats carry no health report, so the controllers do not learn of an owner's lost or damaged files, and
-// learn of its death late. Only the owner's confirmation keeps the source's copy then.
+// health returns the health report of a heartbeat: the damage that the log store has found. The controllers thus never
+// learn of an owner's missing directory, and learn of its death late. Only its confirmation keeps an old copy then.
+func (n *node) health() *planev1.HealthReport {
+	report := &planev1.HealthReport{Checked: uint32(len(n.view.Owned(n.id)))}
+	for _, found := range n.store.Problems() {
+		if found.Cause == health.Damaged && n.view.Assignments[found.Partition].Owner == n.id {
+			report.Problems = append(report.Problems,
+				&planev1.HealthProblem{Partition: wire.PartitionToProto(found.Partition), Cause: string(found.Cause)})
+		}
+	}
+	return report
+}
 
-// damageBlocksMove stands in for the health report in one case: the owner has found damage while its partition is
-// moving. A move back to the old copy's node postpones the reclaim, so no confirmation would start the repair.
-func (w *World) damageBlocksMove(p cluster.PartitionID) bool {
-	a := w.truth.view.Assignments[p]
-	owner := w.node(a.Owner)
-	return a.Moving() && owner != nil && owner.up() && slices.ContainsFunc(owner.store.Problems(),
-		func(found health.Problem) bool { return found.Partition == p && found.Cause == health.Damaged })
+// noteFreezeResult records whether a destination has learned that its copy is not the last one: the source has the
+// original, or has deleted it with its topic. res is nil if the request timed out.
+func (n *node) noteFreezeResult(request []byte, res *httptest.ResponseRecorder) {
+	w, req := n.w, &nodev1.GetFreezeResultRequest{}
+	if err := proto.Unmarshal(request, req); err != nil {
+		w.violated("I9", "decode a request: %v", err)
+	}
+	ref := req.GetMove()
+	p := cluster.PartitionID{Topic: cluster.TopicID(ref.GetTopicId()), Index: ref.GetIndex()}
+	rescued := func(c store.Copy) bool { return c.Rescued != "" && uint64(c.Identity) == ref.GetMoveId() }
+	if !slices.ContainsFunc(n.copiesOf(p), rescued) {
+		w.reassured[cluster.MoveID(ref.GetMoveId())] = res != nil &&
+			(res.Code == http.StatusOK || res.Code == http.StatusNotFound && w.ledger.deleted[p.Topic])
+	}
+}
+
+// mayBeLast reports whether a rescued copy rightly outlives its topic: the partition was recreated since its move
+// began, or the last question about the original got no such answer.
+func (w *World) mayBeLast(c store.Copy) bool {
+	recreated := w.truth.recreatedAt[c.Partition] > cluster.Revision(c.Identity)
+	return c.Rescued != "" && (recreated || !w.reassured[cluster.MoveID(c.Identity)])
 }
 
 // ownerFailure identifies the current failure of a partition's owner. It is empty if the owner runs and has its files.

@@ -42,6 +42,9 @@ func (t peers) RoundTrip(req *http.Request) (*http.Response, error) {
 			reply(rec)
 		})
 	})
+	if strings.HasSuffix(req.URL.Path, "/GetFreezeResult") {
+		t.n.noteFreezeResult(body, res)
+	}
 	if !ok {
 		return nil, errUnknown
 	}

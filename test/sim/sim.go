@@ -98,7 +98,7 @@ func Run(seed uint64, opts Options) (res Result) {
 func runScenario(seed uint64, opts Options, scenario func(*World)) Result {
 	w := &World{Seed: seed, opts: opts, rng: rand.New(rand.NewPCG(seed, 0x6e61726164))}
 	w.trace.hash.Reset()
-	w.flippedTo = map[ownership]bool{}
+	w.flippedTo, w.reassured = map[ownership]bool{}, map[cluster.MoveID]bool{}
 	w.stored, w.directories = map[cluster.PartitionID][]string{}, map[cluster.TopicID]bool{}
 	w.opts.segment = cluster.Bytes(500 + w.rng.IntN(4000))
 	w.opts.pace = w.between(20*time.Millisecond, 200*time.Millisecond)
@@ -290,8 +290,7 @@ func (w *World) leftovers() string {
 		}
 		copies, _ := n.all.Copies()
 		for _, c := range copies {
-			// A rescued copy may be the last one, and stays until an operator discards it.
-			if _, ok := w.truth.view.Topics[c.Partition.Topic]; !ok && c.Rescued == "" {
+			if _, ok := w.truth.view.Topics[c.Partition.Topic]; !ok && !w.mayBeLast(c) {
 				return fmt.Sprintf("C38: %s keeps its %s copy %d of %s, whose topic is deleted",
 					n.id, c.Place, c.Identity, c.Partition)
 			}

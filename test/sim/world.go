@@ -50,6 +50,8 @@ type World struct {
 	// directories marks the topics in the directory store, and directoryFlips counts their flips.
 	directories    map[cluster.TopicID]bool
 	directoryFlips int
+	// reassured marks the moves whose destination has learned that its copy is not the last one.
+	reassured map[cluster.MoveID]bool
 	// cutovers records which moves must wait for the operator.
 	cutovers *cutovers
 	// lineage tracks the origin of the records in following topics.
