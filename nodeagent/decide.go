@@ -40,6 +40,8 @@ type Situation struct {
 	Marked []store.Identity
 	// FailedAudit holds those of Marked whose audit failed. An operator may have them salvaged.
 	FailedAudit []store.Identity
+	// MovedAway holds those of Marked whose move has flipped, unless Assignment still shows that move.
+	MovedAway []store.Identity
 	// Busy is true while an inbound move controls the active copy.
 	Busy bool
 	// OpenEpoch is the epoch at which this process last opened the active copy, or zero. An assignment with a lower
@@ -77,11 +79,13 @@ const (
 	ActAdopt
 	// ActProblem reports a problem that the agent cannot resolve.
 	ActProblem
+	// ActOutdated quarantines a log that had moved away, and that a disk rollback has put in place of the owner's.
+	ActOutdated
 )
 
 func (k ActionKind) String() string {
 	return [...]string{"none", "create", "open", "reopen", "report", "close", "retire", "remove", "staging", "unbegun",
-		"aside", "adopt", "problem"}[k]
+		"aside", "adopt", "problem", "outdated"}[k]
 }
 
 // Action is one idempotent reconciliation step for a partition.
@@ -99,7 +103,7 @@ func (a Action) String() string {
 	switch a.Kind {
 	case ActOpen, ActReopen, ActReport:
 		s += fmt.Sprintf(" epoch=%d", a.Epoch)
-	case ActCreate, ActRetire, ActStaging, ActAside:
+	case ActCreate, ActRetire, ActStaging, ActAside, ActOutdated:
 		s += fmt.Sprintf(" identity=%d", a.Identity)
 	case ActRemove:
 		s += fmt.Sprintf(" %s identity=%d", a.Place, a.Identity)
@@ -214,6 +218,10 @@ func decideOwned(s Situation, active *store.Copy) []Action {
 			{Kind: ActOpen, Epoch: a.OwnerEpoch},
 			{Kind: ActReport, Epoch: a.OwnerEpoch},
 		}
+	}
+	if s.Synced && !s.Service && a.Opened && slices.Contains(s.MovedAway, active.Identity) {
+		// The partition has since come back in another copy, which is lost. This one can never be opened again.
+		return []Action{{Kind: ActOutdated, Identity: active.Identity}}
 	}
 	if slices.Contains(s.Marked, active.Identity) {
 		return decideMarked(s, active)

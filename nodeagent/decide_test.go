@@ -95,6 +95,12 @@ func TestDecide(t *testing.T) {
 		{"I7 a marked copy is opened by the source alone", Situation{
 			Assignment: mine(4, true), Marked: ids(7), Copies: copies(activeCopy(7, false)),
 		}, "open epoch=4", false},
+		{"a disk rollback has brought back a copy that had moved away", Situation{
+			Assignment: mine(4, true), Marked: ids(7), MovedAway: ids(7), Copies: copies(activeCopy(7, false)),
+		}, "outdated identity=7", false},
+		{"a copy that had moved away may be reinstated", Situation{
+			Assignment: mine(4, false), Marked: ids(7), MovedAway: ids(7), Copies: copies(activeCopy(7, false)),
+		}, "open epoch=4", false},
 		{"I7 a marked, open copy is the source's", Situation{
 			Assignment: leaving(3, 4), Marked: ids(7), Copies: copies(activeCopy(7, true)), OpenEpoch: 2,
 		}, "", false},

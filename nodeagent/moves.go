@@ -114,6 +114,11 @@ func (m Moves) Situation(s Situation) Situation {
 			s.FailedAudit = append(s.FailedAudit, x.Identity)
 		}
 	}
+	for _, x := range m.Source.EndedOf(s.Partition) {
+		if s.Assignment == nil || s.Assignment.MoveID != x.MoveID {
+			s.MovedAway = append(s.MovedAway, x.Identity)
+		}
+	}
 	// The source side reports the moves that have a marker.
 	s.Cancelled = slices.DeleteFunc(s.Cancelled, func(id cluster.MoveID) bool {
 		return m.Source.Began(s.Partition, id)

@@ -109,6 +109,8 @@ func (f *Performer) Act(
 		return 0, "", f.reportCancelled(ctx, p, move, v)
 	case ActAside:
 		return f.quarantineReplaced(p, act.Identity, v)
+	case ActOutdated:
+		return f.quarantineOutdated(p, act.Identity, v)
 	case ActAdopt:
 		return f.adopt(ctx, p, act, v)
 	}
@@ -256,6 +258,24 @@ func (f *Performer) quarantineReplaced(
 	}
 	f.Log.Warn("old copy quarantined because its partition was recreated", zap.Stringer("partition", p),
 		zap.Uint64("identity", uint64(id)))
+	f.Changed(p)
+	return 0, "", nil
+}
+
+// quarantineOutdated quarantines a log that had moved away before this node opened the partition again. The partition
+// then has no copy here, and the status advises a repair.
+func (f *Performer) quarantineOutdated(
+	p cluster.PartitionID, id store.Identity, v transfer.MoveView,
+) (time.Duration, string, error) {
+	a := v.Assignment
+	if a == nil || a.Owner != f.Self || !a.Opened || !slices.Contains(f.Situation(p, nil).MovedAway, id) {
+		return time.Second, "", nil // the view is stale, or the copy was reinstated meanwhile
+	}
+	if err := f.Store.Quarantine(p, id); err != nil {
+		return 0, "", err
+	}
+	f.Log.Error("outdated copy quarantined: the one that this node served last is missing",
+		zap.Stringer("partition", p), zap.Uint64("identity", uint64(id)))
 	f.Changed(p)
 	return 0, "", nil
 }

@@ -2,11 +2,13 @@ package nodeagent
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/health"
+	"github.com/naradctl/naradctl-plane/transfer"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -39,6 +41,17 @@ func (a *Agent) KeptCopy(p cluster.PartitionID) (cluster.NodeID, store.FetchReco
 		return "", nil
 	}
 	return o.Source, a.source.KeptCopy(source.Address, p, o.MoveID)
+}
+
+// MovesEnded reports whether every outbound move of p has ended and left a quarantined copy, so that none concerns the
+// active one.
+func (a *Agent) MovesEnded(p cluster.PartitionID) bool {
+	all, err := a.store.CopiesOf(p)
+	return err == nil && !slices.ContainsFunc(a.source.MarkersOf(p), func(m transfer.Marker) bool {
+		return !slices.ContainsFunc(all, func(c store.Copy) bool {
+			return c.Place == store.Quarantined && c.Identity == m.Identity
+		})
+	})
 }
 
 // ConfirmOpened reports whether a linearizable read shows that this node owns a partition and has opened it before.

@@ -132,6 +132,7 @@ func (n *agentNode) openPlane(c config.Agent) error {
 		Logs:           dataplane.StoreLogs(n.logs, n.agent.Want),
 		Store:          n.logs,
 		ConfirmOpened:  n.agent.ConfirmOpened,
+		MovesEnded:     n.agent.MovesEnded,
 		Repaired:       n.agent.Repaired,
 		KeptCopy:       n.agent.KeptCopy,
 		Router:         n.router,

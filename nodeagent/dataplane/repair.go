@@ -134,6 +134,7 @@ func (h logHandler) RepairPartition(
 	sources, kept := s.repairSources(ctx, p), s.keptCopy(p)
 	opts := partitionlog.RepairOptions{
 		Fetch: kept.before(sources.fetch), AcceptStateLoss: req.GetAcceptStateLoss(), DryRun: req.GetDryRun(),
+		MovesEnded: s.deps.MovesEnded != nil && s.deps.MovesEnded(p),
 	}
 	for _, r := range req.GetAcceptLoss() {
 		accepted := cluster.OffsetRange{From: cluster.Offset(r.GetFirst()), To: cluster.Offset(r.GetLast() + 1)}

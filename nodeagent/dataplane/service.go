@@ -48,6 +48,8 @@ type Deps struct {
 	// ConfirmOpened reports whether the controllers confirm that this node owns a partition and has opened it before.
 	// May be nil: a partition without any files is then not repaired.
 	ConfirmOpened func(context.Context, cluster.PartitionID) bool
+	// MovesEnded supplies partitionlog.RepairOptions.MovesEnded. May be nil.
+	MovesEnded func(cluster.PartitionID) bool
 	// Repaired is called after a repair, to open a closed partition and report its health. May be nil.
 	Repaired func(context.Context, cluster.PartitionID)
 	// KeptCopy returns the node that keeps a partition's copy from before its last move, and a reader of that copy, or

@@ -41,7 +41,7 @@ func (s *Store) rebuildState(sl *slot, o RepairOptions) (Repaired, error) {
 		st.Identity = store.Identity(m.pending.MoveID)
 	default:
 		var err error
-		if st.Identity, err = sl.replacementIdentity(); err != nil {
+		if st.Identity, err = sl.replacementIdentity(o); err != nil {
 			return Repaired{}, err
 		}
 	}

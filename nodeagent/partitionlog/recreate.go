@@ -26,7 +26,7 @@ func (s *Store) Recreate(p cluster.PartitionID, history uint64, o RepairOptions)
 	if !missing {
 		return Repaired{}, notOwner(p)
 	}
-	id, err := sl.replacementIdentity()
+	id, err := sl.replacementIdentity(o)
 	if err != nil {
 		return Repaired{}, err
 	}
@@ -64,8 +64,8 @@ func (s *Store) Recreate(p cluster.PartitionID, history uint64, o RepairOptions)
 
 // replacementIdentity returns an identity for an active copy that has lost its own. It is older than any future move
 // and differs from those of the other copies. The structure lock is held.
-func (sl *slot) replacementIdentity() (store.Identity, error) {
-	if sl.outbound.Load() {
+func (sl *slot) replacementIdentity(o RepairOptions) (store.Identity, error) {
+	if sl.outbound.Load() && !o.MovesEnded {
 		// Invariant I7: the move's marker fences the copy by the identity that was lost.
 		return 0, cluster.Errorf(cluster.ReasonBlocked, "the state file cannot be rebuilt during a move; "+
 			"cancel it with \"naradctl-plane cluster move cancel TOPIC/INDEX\" and try again")

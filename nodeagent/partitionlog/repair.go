@@ -32,6 +32,8 @@ type RepairOptions struct {
 	// AcceptStateLoss allows rebuilding an unreadable state file.
 	AcceptStateLoss bool
 	DryRun          bool
+	// MovesEnded means that the partition's outbound markers all belong to quarantined copies.
+	MovesEnded bool
 }
 
 // checkLoss returns BLOCKED unless the offsets may be given up.

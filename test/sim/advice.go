@@ -136,8 +136,8 @@ func (in *incidents) followAdvice(
 	}
 	next := slices.MinFunc(all, func(a, b advice) int { return tried[a.command] - tried[b.command] })
 	tried[next.command]++
-	if trace := in.w.opts.Trace; trace != nil {
-		_, _ = fmt.Fprintln(trace, next.finding.GetText())
+	if trace := in.w.opts.Trace; trace != nil && tried[next.command] == 1 {
+		_, _ = fmt.Fprintln(trace, next.finding.GetText()) // it may contain file times, so it is not hashed
 	}
 	in.w.log("operator: advised %s: %v", next.command, in.run(p, next.command))
 }
