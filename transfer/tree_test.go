@@ -159,13 +159,6 @@ func mutate(rng *rand.Rand, root string, operations int) {
 			_, err = f.WriteAt(fmt.Append(nil, rng.Uint64()), []int64{0, 5, 200 << 10, 3 << 20}[rng.IntN(4)])
 			return err
 		}
-		rename := func(from, to string) error {
-			// A tree that loses all its entries and gains a backdated one counts as restored, which blocks the move.
-			if from == filepath.Join(root, "keep") {
-				return nil
-			}
-			return os.Rename(from, to)
-		}
 		ops := []func() error{
 			func() error { return write(vacant()) },
 			func() error { return write(vacant()) },
@@ -173,7 +166,7 @@ func mutate(rng *rand.Rand, root string, operations int) {
 			func() error { return os.Mkdir(vacant(), 0o755) },
 			func() error { return os.MkdirAll(filepath.Join(vacant(), "a"), 0o755) },
 			func() error { return os.Truncate(pick(solid), []int64{0, 7, 2 << 20}[rng.IntN(3)]) },
-			func() error { return rename(pick(all), vacant()) },
+			func() error { return os.Rename(pick(all), vacant()) },
 			func() error { return os.Link(pick(all), vacant()) },
 			func() error { return os.Symlink(pick(awkwardNames), vacant()) },
 			func() error { return unix.Mknod(vacant(), []uint32{unix.S_IFIFO, unix.S_IFSOCK}[rng.IntN(2)]|0o640, 0) },
@@ -205,12 +198,47 @@ func TestRandomTreesEqualTheirFrozenSource(t *testing.T) {
 				}
 				return nil
 			})
-			r.move()
+			r.moveDespiteSuspicion()
 			r.compare()
 			if n := r.driver.freezes.Load(); n != 1 {
 				t.Errorf("the source was frozen %d times, want once", n)
 			}
 		})
+	}
+}
+
+// moveDespiteSuspicion moves the tree, and follows the advice of a source that suspects a restore. No agent can tell a
+// restore from a service that replaces all of its entries and backdates one.
+func (r *treeRig) moveDespiteSuspicion() (cancelled int) {
+	m := r.p.setTarget(r.id, "b")
+	eventually.Holds(r.t, "moved", func() bool {
+		if p := progressOf(r.b, r.id); p.MoveID == m && strings.Contains(p.LastError, "cluster move cancel files/0") {
+			r.p.cancel(r.id, m)
+			m = r.p.setTarget(r.id, "b")
+			cancelled++
+		}
+		return r.p.settled(r.id, "b") && r.a.closed()
+	})
+	return cancelled
+}
+
+func TestI9ASuspectedRestoreCostsOneMoveAndKeepsItsCopy(t *testing.T) {
+	r := newTreeRig(t)
+	root, restored := r.dir(r.a), false
+	r.b.beforeEach(func(step string) error {
+		if restored || step != move.Preparing.String() {
+			return nil
+		}
+		restored = true
+		return exec.Command("sh", "-ec", `cd "$0"; touch -d "1 hour ago" backup; rm keep`, root).Run()
+	})
+	if n := r.moveDespiteSuspicion(); n != 1 {
+		t.Fatalf("%d moves were cancelled", n)
+	}
+	r.compare()
+	kept := r.b.copies()[1]
+	if _, err := os.Stat(filepath.Join(r.b.directories.Where(kept), "keep")); err != nil || kept.Rescued == "" {
+		t.Errorf("the first move's copy is %+v: %v", kept, err)
 	}
 }
 

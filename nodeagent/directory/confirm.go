@@ -55,13 +55,20 @@ func (s *Store) ConfirmCopy(
 	if empty && move != 0 && !(probed && s.replicates()) {
 		return store.Confirmation{}, fmt.Errorf("%s is empty", dir)
 	}
-	if emptied(r, dir) || s.driverLostFiles(sl, r, servers) {
-		return store.Confirmation{}, filesDeleted(dir)
+	return store.Confirmation{}, s.checkSupersedes(sl, move)
+}
+
+// checkSupersedes returns the evidence or the suspicion for which the old copy of a move is kept.
+func (s *Store) checkSupersedes(sl *slot, move cluster.MoveID) error {
+	sl.structure.Lock()
+	defer sl.structure.Unlock()
+	if s.checkFiles(sl); sl.lostFiles != nil {
+		return sl.lostFiles
 	}
-	if !s.supersedesCopyOf(sl, r, move) {
-		return store.Confirmation{}, errReplaced
+	if r, _ := sl.active(); r == nil || !s.supersedesCopyOf(sl, *r, move) {
+		return errReplaced
 	}
-	return store.Confirmation{}, nil
+	return nil
 }
 
 // checkServing returns the record and the known processes of a service that runs now.

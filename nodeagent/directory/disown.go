@@ -1,19 +1,12 @@
 package directory
 
-import (
-	"maps"
-
-	"github.com/naradctl/naradctl-plane/transfer/store"
-)
+import "github.com/naradctl/naradctl-plane/transfer/store"
 
 // disownReadopted forgets the quarantined copies whose files have since been adopted by a newer copy. Otherwise a live
 // directory would be listed as a leftover, and could be discarded.
 func (s *Store) disownReadopted() error {
 	for _, sl := range s.allSlots() {
-		sl.view.Lock()
-		copies := maps.Clone(sl.view.copies)
-		sl.view.Unlock()
-		for where, c := range copies {
+		for where, c := range sl.snapshot() {
 			dir, r := s.dir(sl.p, where), c.record
 			if where.place != store.Quarantined || !r.Released && !s.adoptedAgain(r, r.files(dir)) {
 				continue

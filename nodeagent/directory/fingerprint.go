@@ -1,10 +1,14 @@
 package directory
 
 import (
+	"cmp"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/host/fstree"
@@ -54,6 +58,23 @@ func (a anchor) remainsIn(dir string) bool {
 // directoryID follows a symbolic link.
 func directoryID(dir string) (fstree.ID, error) { return fstree.IDOf(dir + "/.") }
 
+// isOf reports whether dir is the directory that f describes. f may be nil.
+func (f *fingerprint) isOf(dir string) bool {
+	id, err := directoryID(dir)
+	return f != nil && err == nil && id == f.Directory
+}
+
+// timed reports whether the file system has birth times. Without them an equal ID proves nothing, because inode numbers
+// are reused. It is true for nil, which identifies no files.
+func (f *fingerprint) timed() bool { return f == nil || f.Directory.Born != 0 }
+
+// mayHaveHeld reports false for a relative path that a complete sample did not include. f may be nil.
+func (f *fingerprint) mayHaveHeld(path string) bool {
+	top, _, _ := strings.Cut(path, "/")
+	return f == nil || f.Sampled == 0 || len(f.Anchors) == maxSampled ||
+		slices.ContainsFunc(f.Anchors, func(a anchor) bool { return string(a.Path) == top })
+}
+
 // takeFingerprint returns nil if the directory or one of the driver's anchors is missing.
 func takeFingerprint(d driver.Driver, p driver.Partition) *fingerprint {
 	id, err := directoryID(p.Directory)
@@ -94,15 +115,15 @@ func (f *fingerprint) matches(d driver.Driver, p driver.Partition) bool {
 		return true
 	}
 	dir := p.Directory
-	if id, err := directoryID(dir); err != nil || id != f.Directory {
+	if !f.isOf(dir) {
 		return false
 	}
 	if f.Sampled != 0 {
 		// A service may replace all of its files, but those that it writes are not older than their inodes.
 		restored := func(name string) bool { return copiedSince(filepath.Join(dir, name), f.Sampled) }
-		return !f.lostAnchors(dir) || !slices.ContainsFunc(sampleEntries(dir), restored)
+		return f.timed() && !f.lostAnchors(dir) || !slices.ContainsFunc(sampleEntries(dir), restored)
 	}
-	if f.lostAnyAnchor(dir) {
+	if slices.ContainsFunc(f.Anchors, func(a anchor) bool { return !a.remainsIn(dir) }) {
 		return false
 	}
 	var generation uint64
@@ -137,13 +158,9 @@ func (f *fingerprint) follow(d driver.Driver, p driver.Partition, uninterrupted 
 	return next
 }
 
-// outdated reports whether a sample has lost all of its entries, or has lost some and is old.
+// outdated reports whether a sample has lost all of its entries, or is old.
 func (f *fingerprint) outdated(dir string) bool {
-	return f.lostAnchors(dir) || time.Now().UnixNano()-f.Sampled > int64(resampleAfter) && f.lostAnyAnchor(dir)
-}
-
-func (f *fingerprint) lostAnyAnchor(dir string) bool {
-	return slices.ContainsFunc(f.Anchors, func(a anchor) bool { return !a.remainsIn(dir) })
+	return f.lostAnchors(dir) || time.Now().UnixNano()-f.Sampled > int64(resampleAfter)
 }
 
 // hadData reports whether a built-in driver's server had written a file with data: a checkpoint, a snapshot, or an
@@ -151,12 +168,13 @@ func (f *fingerprint) lostAnyAnchor(dir string) bool {
 func (f *fingerprint) hadData() bool { return f.Generation > 0 || len(f.Anchors) > 1 }
 
 // copiedSince reports whether an entry was created after a Unix time in nanoseconds, and was given an earlier
-// modification time, as by cp -a, rsync -a or tar.
+// modification time, as by cp -a, rsync -a or tar. The change time stands in for an unknown birth time.
 func copiedSince(path string, since int64) bool {
+	var st unix.Stat_t
 	id, err := fstree.IDOf(path)
-	if err != nil || id.Born < since-int64(clockTick) {
+	if err != nil || unix.Lstat(path, &st) != nil {
 		return false
 	}
-	info, err := os.Lstat(path)
-	return err == nil && info.ModTime().Add(timeSlack).UnixNano() < id.Born
+	born := cmp.Or(id.Born, st.Ctim.Nano())
+	return born >= since-int64(clockTick) && st.Mtim.Nano()+int64(timeSlack) < born
 }

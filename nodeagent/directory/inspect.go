@@ -18,7 +18,6 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/host/fstree"
 	"github.com/naradctl/naradctl-plane/internal/host/mounts"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
-	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
 // maxBlockers limits how many unmovable entries are reported.
@@ -28,7 +27,12 @@ const maxBlockers = 5
 // directory and the problems that would block a move, or an error if the directory cannot be adopted. It modifies
 // nothing.
 func (s *Store) Inspect(ctx context.Context, topic, dir string) (users, hindrances []string, err error) {
-	return s.inspect(ctx, cluster.FormatPartition(topic, 0), dir, "use topic create for a new partition")
+	partition := cluster.FormatPartition(topic, 0)
+	adopted, err := s.checkAdoptable(partition, dir)
+	if err != nil {
+		return nil, nil, err
+	}
+	return s.inspect(ctx, partition, dir, adopted, "use topic create for a new partition")
 }
 
 // PreviewRestored is Inspect for a restored backup that is to replace a lost partition. It modifies nothing.
@@ -41,8 +45,17 @@ func (s *Store) PreviewRestored(ctx context.Context, partition, dir string) (use
 	if dir == "" {
 		return nil, nil, nil
 	}
+	adopted := s.keptAt(partition, dir) != nil
+	if adopted {
+		err = s.checkNotClaimed(partition, dir)
+	} else {
+		adopted, err = s.checkAdoptable(partition, dir)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
 	const ifEmpty = "restore the backup there first, or use --fresh to start empty"
-	users, hindrances, err = s.inspect(ctx, partition, dir, ifEmpty)
+	users, hindrances, err = s.inspect(ctx, partition, dir, adopted, ifEmpty)
 	if d, ok := s.opts.Driver.(restorer); ok && err == nil && len(users) == 0 {
 		hindrances = append(d.RestoreWarnings(driver.Partition{Name: partition, Directory: dir}), hindrances...)
 	}
@@ -66,15 +79,6 @@ func (sl *slot) down() bool {
 	return sl.view.ended || sl.view.thaw.err != nil
 }
 
-// keepsAt reports whether dir holds a quarantined copy of the slot's partition. Such a copy may replace a served one,
-// because it often shows only after an empty directory or an older backup has become the partition. An external
-// driver could not check it, because it knows a partition only by its name.
-func (s *Store) keepsAt(sl *slot, dir string) bool {
-	return s.opts.Starts && slices.ContainsFunc(sl.copies(), func(c store.Copy) bool {
-		return c.Place == store.Quarantined && s.Where(c) == dir
-	})
-}
-
 // withoutTakenPorts removes the errors about taken ports from a joined error.
 func withoutTakenPorts(err error) error {
 	joined, ok := err.(interface{ Unwrap() []error })
@@ -89,6 +93,9 @@ func withoutTakenPorts(err error) error {
 // InspectRestored is PreviewRestored followed by the driver's check, which may run recovery on the files.
 func (s *Store) InspectRestored(ctx context.Context, partition, dir string) (users, hindrances []string, err error) {
 	users, hindrances, err = s.PreviewRestored(ctx, partition, dir)
+	if err == nil {
+		err = s.chooseKept(partition, dir)
+	}
 	if err != nil || len(users) > 0 || dir == "" {
 		return users, hindrances, err
 	}
@@ -106,12 +113,10 @@ func (s *Store) InspectRestored(ctx context.Context, partition, dir string) (use
 	return nil, hindrances, err
 }
 
-// inspect implements Inspect for a partition name. ifEmpty is the advice to give if the directory is empty.
-func (s *Store) inspect(ctx context.Context, partition, dir, ifEmpty string) (users, hindrances []string, err error) {
-	adopted, err := s.checkAdoptable(partition, dir)
-	if err != nil {
-		return nil, nil, err
-	}
+// inspect examines a directory that a partition may adopt, or has adopted. ifEmpty is the advice for an empty one.
+func (s *Store) inspect(
+	ctx context.Context, partition, dir string, adopted bool, ifEmpty string,
+) (users, hindrances []string, err error) {
 	if _, err := s.describe(); err != nil {
 		return nil, nil, cluster.Errorf(cluster.ReasonBlocked, "the store's driver does not answer: %v", err)
 	}

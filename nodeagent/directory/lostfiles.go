@@ -2,9 +2,11 @@ package directory
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"slices"
 
@@ -17,8 +19,11 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
 
-// A service keeps answering from memory and from open files after its directory was deleted, so neither its process nor
-// its probe shows the loss. The store reports it as damage, which also keeps the copies of earlier owners.
+// The agent cannot know who changed a service's files, so it separates evidence from suspicion. This file has the
+// evidence of a loss: the directory is missing, an empty one has taken its place, the service uses deleted data files,
+// or its driver knows that the data is gone. Only that is reported as damage and keeps a service down. Neither a
+// running process nor a probe disproves it, because a service keeps answering from memory. For suspicion, see
+// replaced.go.
 
 // checkFiles reports an active copy whose files are gone, or clears that report. The caller holds sl.structure.
 func (s *Store) checkFiles(sl *slot) {
@@ -28,32 +33,37 @@ func (s *Store) checkFiles(sl *slot) {
 
 func (s *Store) findLostFiles(sl *slot) error {
 	r, open := sl.active()
-	if r == nil || r.Fresh || r.Frozen || r.Released || r.Pending != nil || r.Stranded != nil {
+	if r == nil || r.Fresh || r.Released || r.Pending != nil || r.Stranded != nil || r.Frozen && !open {
 		return nil
 	}
 	at := s.files(sl, *r)
 	dir := at.data
+	if r.Frozen {
+		dir = at.current()
+	}
 	info, err := os.Stat(dir)
-	if (errors.Is(err, fs.ErrNotExist) || err == nil && !info.IsDir()) && !exists(at.away) { // otherwise it is fenced
+	switch {
+	case (errors.Is(err, fs.ErrNotExist) || err == nil && !info.IsDir()) && !exists(at.away): // otherwise it is fenced
 		return fmt.Errorf("the directory %s is missing", dir)
-	}
-	if emptied(*r, dir) {
+	case emptied(*r, dir):
 		return filesDeleted(dir)
-	}
-	if !open {
+	case !open:
 		return nil
 	}
-	// A service may empty its directory, and may use unlinked files, so either alone proves nothing.
-	// The agent cannot start a service on an empty directory, so it is also a loss if a move had found files there.
 	empty, _ := holdsNoData(dir)
-	known := sl.lostFiles != nil || empty && s.opts.Starts && sl.listing.heldData
-	anyFile := func(string) bool { return true }
-	if known && empty || (known || empty) && s.usesDeleted(dir, sl.service.servers, anyFile) ||
-		s.driverLostFiles(sl, *r, sl.service.servers) {
+	fencedInside := r.Frozen && at.mounted() // the files are then in a subdirectory
+	displaced := empty && (sl.lostFiles != nil || !fencedInside && r.Files != nil && !r.Files.isOf(dir))
+	switch {
+	case displaced && sl.view.ended: // whatever appears in it is an operator's restore
+	case displaced, s.usesDeletedData(sl, *r, dir), s.lostData(sl, *r):
 		s.recordEmptied(sl, r)
-		return filesDeleted(dir)
+	default:
+		if empty {
+			s.suspectEmptied(sl, r, dir)
+		}
+		return nil
 	}
-	return nil
+	return filesDeleted(dir)
 }
 
 // emptied reports whether dir is still the directory whose files were deleted. New files in it prove nothing, because
@@ -69,7 +79,7 @@ func inodeOf(dir string) uint64 {
 
 // recordEmptied makes the loss outlast the agent. An external driver manages its own files, and may recover.
 func (s *Store) recordEmptied(sl *slot, r *record) {
-	if !s.opts.Starts {
+	if !s.opts.Starts || r.Frozen {
 		return
 	}
 	r.Emptied = inodeOf(s.files(sl, *r).data)
@@ -78,14 +88,34 @@ func (s *Store) recordEmptied(sl *slot, r *record) {
 	}
 }
 
-// usesDeleted reports whether the service has a deleted file open whose name isData accepts.
-func (s *Store) usesDeleted(dir string, servers []openfiles.Process, isData func(name string) bool) bool {
+// deletedFiles returns the deleted files that the service has open, and whether it can write to each.
+func (s *Store) deletedFiles(sl *slot, dir string) map[string]bool {
+	servers, files := sl.service.servers, map[string]bool{}
 	if len(servers) == 0 && s.opts.Starts { // no Look has found them since the start
 		servers, _ = s.findServers(dir)
 	}
-	return slices.ContainsFunc(servers, func(p openfiles.Process) bool {
-		return slices.ContainsFunc(p.DeletedFiles(dir), isData)
-	})
+	for _, p := range servers {
+		maps.Copy(files, p.DeletedFiles(dir))
+	}
+	return files
+}
+
+// usesDeletedData reports whether the service writes to deleted data files, and its directory has no others or was
+// already lost. A scratch file that was unlinked when it was created is not data.
+func (s *Store) usesDeletedData(sl *slot, r record, dir string) bool {
+	own := func(string) bool { return false }
+	if d, ok := s.opts.Driver.(fileOwner); ok {
+		own = d.OwnsFile
+	}
+	if bare, _ := holdsOnly(dir, own); !bare && sl.lostFiles == nil {
+		return false
+	}
+	for name, writes := range s.deletedFiles(sl, dir) {
+		if writes && !own(name) && r.Files.mayHaveHeld(name) {
+			return true
+		}
+	}
+	return false
 }
 
 func filesDeleted(dir string) error { return fmt.Errorf("the files in %s were deleted", dir) }
@@ -104,49 +134,46 @@ func (s *Store) lostData(sl *slot, r record) bool {
 	return ok && !r.Frozen && r.Files.lostAnchors(p.Directory) && r.Files.hadData() && d.LacksData(p)
 }
 
-// driverLostFiles reports a loss that the files of a built-in driver or its server would hide: see lostData, or the
-// service uses deleted data files and its directory has no others.
-func (s *Store) driverLostFiles(sl *slot, r record, servers []openfiles.Process) bool {
-	d, ok := s.opts.Driver.(fileOwner)
-	if !ok {
-		return false
-	}
-	dir := s.files(sl, r).current()
-	bare, _ := holdsOnly(dir, d.OwnsFile)
-	isData := func(name string) bool { return !d.OwnsFile(name) }
-	return bare && s.usesDeleted(dir, servers, isData) || s.lostData(sl, r)
-}
-
 // checkFilesMovable blocks a file move of a copy whose files are gone or replaced. Invariant I9: a manifest would make
 // the destination delete its copy too, and a freeze would stop a service that may have the only data in memory. The
 // caller holds sl.structure.
 func (s *Store) checkFilesMovable(sl *slot) error {
-	s.checkFiles(sl)
-	lost := sl.lostFiles
+	if s.checkFiles(sl); sl.lostFiles != nil {
+		return blocked("%s, so the destination keeps what it has copied", validText(sl.lostFiles))
+	}
 	r, _ := sl.active()
-	if r.Frozen && s.opts.Starts && sl.listing.heldData {
-		dir := s.files(sl, *r).current()
-		if empty, _ := holdsNoData(dir); empty {
-			lost = filesDeleted(dir)
-		}
-	}
-	if lost != nil {
-		return blocked("%s, so the destination keeps what it has copied", validText(lost))
-	}
 	return cmp.Or(s.checkNotReplaced(sl, *r, r.LastMove), s.checkNotRestoring(sl, *r))
 }
 
-// checkFilesRemain refuses to start a service on the directory that a deletion has left. It would look healthy, and the
-// old copies of its data would be reclaimed. A service that still runs is left alone. The caller holds sl.structure.
-func (s *Store) checkFilesRemain(sl *slot, r record) error {
-	dir := s.files(sl, r).data
-	if empty, _ := holdsNoData(dir); !emptied(r, dir) && (!empty || sl.lostFiles == nil) {
-		return nil
+// checkFilesRemain refuses to start a service on the directory that a deletion has left, because it would look healthy.
+// A service that still runs is left alone. The caller holds sl.structure.
+func (s *Store) checkFilesRemain(sl *slot, r *record) error {
+	if s.lostData(sl, *r) { // while the agent was down, or since its last check
+		s.recordEmptied(sl, r)
 	}
-	if s.restartedByOperator(dir) {
-		return nil
+	if dir := s.files(sl, *r).data; emptied(*r, dir) && !s.restartedByOperator(dir) {
+		return blocked("the files in %s were deleted, so the service of %s is not restarted", dir, r.Name)
 	}
-	return blocked("the files in %s were deleted, so the service of %s is not restarted", dir, r.Name)
+	return nil
+}
+
+// commandRunner is an optional interface of a driver that knows its service only by commands.
+type commandRunner interface {
+	// Start is Open without the refusal of an empty directory.
+	Start(ctx context.Context, p driver.Partition) error
+	// NoteServers tells the driver which processes serve the partition.
+	NoteServers(p driver.Partition, servers []openfiles.Process)
+}
+
+// openDriver has the driver open a copy. A driver takes an empty directory for an unmounted disk, so the store
+// overrules it for the directory that the service last ran on, and for a copy that arrived empty.
+func (s *Store) openDriver(ctx context.Context, sl *slot, r record) error {
+	p := s.partition(sl, r)
+	d, ok := s.opts.Driver.(commandRunner)
+	if ok && !r.Fresh && sl.lostFiles == nil && (r.Files.isOf(p.Directory) || r.Files == nil && r.RunsEmpty) {
+		return d.Start(ctx, p)
+	}
+	return s.opts.Driver.Open(ctx, p, r.Fresh)
 }
 
 // checkReplaceable returns nil if dir may replace an open copy: its service is down, dir is a kept copy, or the files
@@ -156,7 +183,9 @@ func (s *Store) checkReplaceable(sl *slot, r record, dir string) error {
 		return p.Partition == sl.p && p.Cause == health.Damaged
 	})
 	switch {
-	case !lost && (sl.down() || s.keepsAt(sl, dir)):
+	// A kept copy often shows only after an empty directory or an older backup has become the partition. An external
+	// driver could not check it meanwhile, because it knows a partition only by its name.
+	case !lost && (sl.down() || s.opts.Starts && s.keptAt(r.Name, dir) != nil && dir != s.files(sl, r).away):
 	case !lost:
 		return cluster.Errorf(cluster.ReasonBlocked, "%s is served here from %s and needs no replacement",
 			r.Name, s.files(sl, r).current())

@@ -93,7 +93,7 @@ func (s *Store) start(sl *slot, r record) error {
 	defer cancel()
 	ctx, done := sl.calls.during(ctx, cluster.MoveID(r.Identity))
 	defer done()
-	if sl.startError = s.opts.Driver.Open(ctx, s.partition(sl, r), r.Fresh); sl.startError != nil {
+	if sl.startError = s.openDriver(ctx, sl, r); sl.startError != nil {
 		return sl.startError
 	}
 	if err := destroy.RemoveAll(filepath.Join(s.activeDir(sl.p), baselineName), ownMetadata); err != nil {

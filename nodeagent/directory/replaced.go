@@ -10,14 +10,35 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
 
-// An operator may restore a backup at a copy's path. The service then runs normally, but a move's copy or an old copy
-// on another node may be newer. Invariant I9: the store vouches for its copy only while the files match their
-// fingerprint. A mismatch never stops the service, so a false alarm costs only a cancelled move or a kept copy.
+// An operator may restore a backup at a copy's path, or delete its files. The service may then run normally, but a
+// move's copy or an old copy on another node may be newer. The signs of that are only a suspicion. Invariant I9: it
+// keeps those copies, and blocks a move that would overwrite one. It never keeps the service down, and it does not
+// affect a later move.
 
 // sameFiles reports whether the active copy's files match their fingerprint. Fenced files are not compared, because
 // their path is not the operator's to use. It needs no lock.
 func (s *Store) sameFiles(sl *slot, r record) bool {
 	return r.Frozen || r.Files.matches(s.opts.Driver, s.partition(sl, r))
+}
+
+// provesFiles reports whether the file system shows that the files are still the same after a time in which the agent
+// did not see the service run.
+func (s *Store) provesFiles(sl *slot, r record) bool {
+	return r.Files.timed() && !(s.opts.Starts && r.Files.lostAnchors(s.files(sl, r).data))
+}
+
+// suspectEmptied handles an empty directory without evidence of a loss. The first time, it may be a deletion, which
+// matters if a move has copied files or the service uses deleted ones. A service that does it again is taken to work
+// off a queue, which could otherwise never move. The caller holds sl.structure.
+func (s *Store) suspectEmptied(sl *slot, r *record, dir string) {
+	if !s.opts.Starts || r.RunsEmpty || !sl.listing.heldData && !r.Files.lostAnchors(dir) {
+		return
+	}
+	r.RunsEmpty, sl.unsaved = true, true
+	sl.remember(*r)
+	if sl.listing.heldData || len(s.deletedFiles(sl, dir)) > 0 {
+		s.noteReplaced(sl, r)
+	}
 }
 
 // supersedesCopyOf reports whether the active copy descends from what a move read or delivered. It needs no lock.
@@ -84,7 +105,7 @@ func (s *Store) holdsFiles(sl *slot, r record) bool {
 // trackFiles.
 func (s *Store) noteReplaced(sl *slot, r *record) {
 	if r.markReplaced() {
-		s.log.Warn("the service's files were replaced, so earlier copies on other nodes are kept",
+		s.log.Warn("the service's files may have been replaced, so earlier copies on other nodes are kept",
 			zap.String("partition", r.Name), zap.String("directory", s.files(sl, *r).data))
 		sl.remember(*r)
 		sl.unsaved = true
@@ -107,7 +128,7 @@ func (s *Store) renewFingerprint(sl *slot, r *record, matched bool) {
 		s.noteReplaced(sl, r)
 	}
 	next := takeFingerprint(s.opts.Driver, s.partition(sl, *r))
-	if next != nil && r.Files != nil && next.Directory == r.Files.Directory &&
+	if matched && next != nil && r.Files != nil && next.Directory == r.Files.Directory &&
 		next.Generation == r.Files.Generation && slices.Equal(next.Anchors, r.Files.Anchors) {
 		return
 	}

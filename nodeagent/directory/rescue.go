@@ -76,6 +76,7 @@ func (s *Store) lostWrites(sl *slot, move cluster.MoveID) (bool, error) {
 		return false, blocked("partition %s is busy", sl.p)
 	}
 	defer sl.structure.Unlock()
+	s.checkFiles(sl)
 	r, _ := sl.active()
 	switch {
 	case r == nil && sl.startError != nil: // closed since, as when its topic is deleted
@@ -107,9 +108,6 @@ func (s *Store) checkOriginal(sl *slot, r record) error {
 	empty, err := holdsNoData(dir)
 	if empty && s.opts.Starts && s.replicates() { // a built-in driver always keeps its state there
 		err = fmt.Errorf("%s is empty", dir)
-	}
-	if emptied(r, dir) || s.driverLostFiles(sl, r, sl.service.servers) {
-		err = filesDeleted(dir)
 	}
 	if err = cmp.Or(err, sl.lostFiles); err != nil {
 		return unusable(err)

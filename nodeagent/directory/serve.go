@@ -77,14 +77,9 @@ func (s *Store) serve(sl *slot, r record) error {
 	if err := s.unfence(sl, r); err != nil {
 		return err
 	}
-	same := s.sameFiles(sl, r)
-	if s.lostData(sl, r) { // while the agent was down, or since its last check
-		s.recordEmptied(sl, &r)
-	}
-	if r.Emptied != 0 {
-		if err := s.checkFilesRemain(sl, r); err != nil {
-			return err
-		}
+	same := s.sameFiles(sl, r) && (r.Frozen || s.provesFiles(sl, r))
+	if err := s.checkFilesRemain(sl, &r); err != nil {
+		return err
 	}
 	ctx, cancel := s.driverContext()
 	defer cancel()

@@ -25,13 +25,11 @@ type listedCopy struct {
 func (s *Store) adoptedCopies() (out []listedCopy) {
 	for _, owner := range s.nodeStores() {
 		for _, sl := range owner.allSlots() {
-			sl.view.Lock()
-			for where, c := range sl.view.copies {
+			for where, c := range sl.snapshot() {
 				if c.Adopted != "" {
 					out = append(out, listedCopy{c.record, owner, sl, where})
 				}
 			}
-			sl.view.Unlock()
 		}
 	}
 	return out

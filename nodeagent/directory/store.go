@@ -254,6 +254,7 @@ func (s *Store) create(p cluster.PartitionID, id store.Identity, in func() (stri
 	}
 	directory, err := in()
 	if err == nil {
+		directory = s.followChosen(sl, directory)
 		err = allowTraversal(directory)
 	}
 	if err != nil {

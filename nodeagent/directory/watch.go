@@ -214,7 +214,19 @@ func (s *Store) serviceExited(sl *slot, r record, until time.Time) bool {
 	if _, statErr := os.Stat(dir); errors.Is(statErr, os.ErrNotExist) {
 		err = nil // nothing serves a missing directory, and the failed restart reports it
 	}
+	d, commands := s.opts.Driver.(commandRunner)
+	if commands && len(found)+len(sl.service.servers) == 0 { // just opened, and perhaps idle
+		found = openfiles.Containers(dir)
+	}
+	// Invariant I9: a backup may be restored between two processes.
+	gone := len(found) == 0 || !sl.service.succeeded && len(sl.service.servers) > 0 && found[0].PID != 0
+	if err == nil && gone && !r.Files.timed() {
+		s.noteReplaced(sl, &r)
+	}
 	if err != nil || len(found) > 0 {
+		if commands {
+			d.NoteServers(s.partition(sl, r), found)
+		}
 		if err != nil && sl.service.search.IsZero() {
 			s.log.Warn("cannot see the service's processes, so an exit will go unnoticed",
 				zap.String("partition", r.Name), zap.Error(err))
@@ -256,9 +268,6 @@ func (s *Store) checkRestart(sl *slot, r record) error {
 	}
 	if s.restartedByOperator(s.files(sl, r).data) {
 		return nil
-	}
-	if err := s.checkFilesRemain(sl, r); err != nil {
-		return err
 	}
 	if s.opts.Maintenance() {
 		return cluster.Errorf(cluster.ReasonBlocked, "the service of %s exited during the maintenance of its node, "+

@@ -122,7 +122,7 @@ var allowed = map[string][]string{
 	"driver":                  {"internal/rpc/relay", storev1, storeRPC},
 	"internal/rpc/relay":      {},
 	"driver/drivertest":       {"driver", "internal/host/openfiles"},
-	"internal/host/openfiles": {"internal/host/fstree"},
+	"internal/host/openfiles": {"internal/host/fstree", "internal/host/mounts"},
 	"internal/drivers/execdriver": {"internal/host/textfile", "driver", "internal/backoff", "internal/cluster",
 		"internal/host/openfiles", "internal/host/subprocess"},
 

@@ -2,7 +2,6 @@ package cluster_test
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"testing"
@@ -100,13 +99,12 @@ func TestRemedyForAFailedAuditOfAWarmMove(t *testing.T) {
 			problem.run()
 			kept := regexp.MustCompile(`kept in ([^;]+);`).FindStringSubmatch(problem.GetText())[1]
 
-			restored := filepath.Join(b.Dir, "restored")
-			e.must(exec.Command("cp", "-a", kept, restored).Run())
+			e.says(kept, "cluster", "partition", "copies")
 			e.must(e.cluster.Process("node-1").Kill())
 			e.must(a.Stop())
 			e.nodeIs("node-1", planev1.NodeStatus_NODE_STATUS_DEAD)
 			replace := regexp.MustCompile(`"naradctl-plane store replace [^"]*"`).FindString(problem.GetText())
-			e.does(append(e.advice(replace, "DIRECTORY", restored), "--yes")...)
+			e.does(append(e.advice(replace, "DIRECTORY", kept), "--yes")...)
 			e.moved("db", 0, "node-2")
 			if got := read(b); got != "kept" {
 				t.Errorf("the lost value is %q after the return", got)

@@ -249,14 +249,20 @@ func TestRemediesForAFailedAuditOfADirectory(t *testing.T) {
 			}
 			problem.run()
 			if remedy == "replace" {
-				restored := filepath.Join(t.TempDir(), "restored")
-				e.must(os.CopyFS(restored, os.DirFS(filepath.Dir(tables[0]))))
+				kept := filepath.Dir(tables[0])
+				e.says(kept, "cluster", "partition", "copies")
 				e.must(e.cluster.Process(to).Kill())
 				services[to].stop()
 				e.nodeIs(to, planev1.NodeStatus_NODE_STATUS_DEAD)
 				replace := regexp.MustCompile(`"naradctl-plane store replace [^"]*"`).FindString(problem.GetText())
-				e.does(append(e.advice(replace, "DIRECTORY", restored), "--yes")...)
+				e.does(append(e.advice(replace, "DIRECTORY", kept), "--yes")...)
 				e.moved("files", 0, from)
+				e.says("no quarantined copies", "cluster", "partition", "copies", "--from", from)
+				served, err := filepath.Glob(filepath.Join(services[from].storesDir, "files/*/*/*/table"))
+				if err != nil || len(served) != 1 {
+					t.Fatalf("the source has %v: %v", served, err)
+				}
+				e.unchanged(served[0], []byte("differs!\n"))
 			} else {
 				e.does(append(e.advice(problem.GetText()), "--yes")...)
 			}

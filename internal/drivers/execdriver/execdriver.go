@@ -66,6 +66,8 @@ type Driver struct {
 
 	holds sync.Mutex
 	held  map[string]*holdState // by partition
+
+	servers sync.Map // []openfiles.Process by driver.Partition; see NoteServers
 }
 
 var _ driver.Driver = (*Driver)(nil)
@@ -159,23 +161,30 @@ func (d *Driver) Open(ctx context.Context, p driver.Partition, fresh bool) error
 			return err
 		}
 	}
-	if _, err = run(ctx, "start", d.commands.Start, p); err != nil {
+	return d.Start(ctx, p)
+}
+
+// Start is Open for a directory that the caller knows to be the partition's, even if it is empty.
+func (d *Driver) Start(ctx context.Context, p driver.Partition) error {
+	if _, err := run(ctx, "start", d.commands.Start, p); err != nil {
 		return err
 	}
-	if err = awaitServer(ctx, p.Directory); err != nil {
+	if err := d.awaitServer(ctx, p); err != nil {
 		return err
 	}
 	// Release any hold that a previous run of the agent left behind.
-	_, err = run(ctx, "release", d.commands.Release, p)
+	_, err := run(ctx, "release", d.commands.Release, p)
 	return err
 }
 
-// awaitServer waits until a process serves dir. The start command's success is not enough, because another service may
-// have answered its readiness check.
-func awaitServer(ctx context.Context, dir string) error {
+// awaitServer waits until a process serves the partition. The start command's success is not enough, because another
+// service may have answered its readiness check.
+func (d *Driver) awaitServer(ctx context.Context, p driver.Partition) error {
+	dir := p.Directory
 	for end := time.Now().Add(startWait); ; {
 		servers, err := openfiles.Servers(dir)
-		if err != nil || len(servers) > 0 {
+		if err != nil || len(servers) > 0 || len(openfiles.Containers(dir)) > 0 {
+			d.NoteServers(p, servers)
 			return nil // if the processes cannot be inspected, trust the start command
 		}
 		if time.Now().After(end) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -27,10 +28,26 @@ func (d *Driver) Freeze(ctx context.Context, p driver.Partition) (uint64, error)
 	return 0, d.Close(ctx, p)
 }
 
+// NoteServers records the processes that serve a partition. They use its directory for as long as they run, even if
+// they close all of its files.
+func (d *Driver) NoteServers(p driver.Partition, servers []openfiles.Process) {
+	d.servers.Store(p, servers)
+}
+
+func (d *Driver) runningServers(p driver.Partition) []openfiles.Process {
+	noted, _ := d.servers.Load(p)
+	servers, _ := noted.([]openfiles.Process)
+	return slices.DeleteFunc(slices.Clone(servers), func(s openfiles.Process) bool { return !s.Runs() })
+}
+
+func (d *Driver) idle(p driver.Partition) bool {
+	return len(d.runningServers(p)) == 0 && openfiles.Idle(p.Directory)
+}
+
 // Close implements driver.Driver. It skips the stop command if no process uses the directory, because the command
 // could then only stop an unrelated service with the same unit name or port.
 func (d *Driver) Close(ctx context.Context, p driver.Partition) error {
-	if openfiles.Idle(p.Directory) {
+	if d.idle(p) {
 		return nil
 	}
 	if err := d.stop(ctx, p); err != nil {
@@ -41,13 +58,31 @@ func (d *Driver) Close(ctx context.Context, p driver.Partition) error {
 	files := d.files()
 	for {
 		uses, err := openfiles.Writers(p.Directory, func(path string, _ bool) bool { return files.IsOmitted(path) })
-		if err != nil || len(uses) == 0 {
+		if err != nil {
 			return err
 		}
+		remains := d.runningContainer(p)
+		if len(uses) > 0 {
+			remains = uses[0].String()
+		}
+		if remains == "" {
+			d.servers.Delete(p) // a process that serves several partitions may outlive this one
+			return nil
+		}
 		if !backoff.Sleep(ctx, pollStopped) {
-			return fmt.Errorf("stop succeeded, but %s", uses[0])
+			return fmt.Errorf("stop succeeded, but %s", remains)
 		}
 	}
+}
+
+// runningContainer describes a server that still has a bind mount of the directory, which no fence would keep out.
+func (d *Driver) runningContainer(p driver.Partition) string {
+	for _, s := range d.runningServers(p) {
+		if slices.Contains(openfiles.Containers(p.Directory), s) {
+			return fmt.Sprintf("%s still runs with a bind mount of %s", s, p.Directory)
+		}
+	}
+	return ""
 }
 
 // stop runs the stop command. A service may take long to shut down, but a command that outlives it is killed.
@@ -59,7 +94,7 @@ func (d *Driver) stop(ctx context.Context, p driver.Partition) error {
 	watchdog.Go(func() {
 		lastUsed := time.Now()
 		for backoff.Sleep(ctx, d.stopGrace/10) {
-			if !openfiles.Idle(p.Directory) {
+			if !d.idle(p) {
 				lastUsed = time.Now()
 			} else if time.Since(lastUsed) > d.stopGrace {
 				cancel(errStopHung)

@@ -1,5 +1,5 @@
-// Package mounts finds mount points, including bind mounts within one file system. It sees only this process's mount
-// namespace, and does not mount or unmount.
+// Package mounts finds mount points, including bind mounts within one file system. Except for Binds, it sees only this
+// process's mount namespace. It does not mount or unmount.
 package mounts
 
 import (
@@ -52,8 +52,9 @@ func Below(dir string) ([]string, error) {
 		return nil, nil
 	}
 	var found []string
-	for _, point := range mountPoints(string(table)) {
-		if rel, ok := strings.CutPrefix(point, strings.TrimSuffix(dir, "/")+"/"); ok && rel != "" && !hidden(point) {
+	for _, m := range parseTable(string(table)) {
+		rel, ok := strings.CutPrefix(m.point, strings.TrimSuffix(dir, "/")+"/")
+		if ok && rel != "" && !hidden(m.point) {
 			found = append(found, rel)
 		}
 	}
@@ -70,14 +71,17 @@ func hidden(point string) bool {
 	return errors.Is(err, fs.ErrNotExist)
 }
 
-// mountPoints returns the fifth field of each line of a table in the format of proc_pid_mountinfo(5).
-func mountPoints(table string) (points []string) {
+// mount says that the directory root of a device's file system is mounted at point.
+type mount struct{ device, root, point string }
+
+// parseTable parses the format of proc_pid_mountinfo(5).
+func parseTable(table string) (out []mount) {
 	for line := range strings.Lines(table) {
 		if fields := strings.SplitN(line, " ", 6); len(fields) == 6 {
-			points = append(points, unescape(fields[4]))
+			out = append(out, mount{fields[2], unescape(fields[3]), unescape(fields[4])})
 		}
 	}
-	return points
+	return out
 }
 
 // unescape decodes the octal escapes that the kernel writes for spaces, tabs, newlines and backslashes.

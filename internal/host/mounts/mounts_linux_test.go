@@ -52,9 +52,9 @@ func FuzzMountPoints(f *testing.F) {
 	f.Add("/a b\\134\n\\77")
 	escape := strings.NewReplacer(" ", `\040`, "\t", `\011`, "\n", `\012`, `\`, `\134`)
 	f.Fuzz(func(t *testing.T, path string) {
-		mountPoints(path)
+		parseTable(path)
 		table := "36 35 98:0 / " + escape.Replace(path) + " rw - ext4 /dev/root rw\n"
-		if got := mountPoints(table); !slices.Equal(got, []string{path}) {
+		if got := parseTable(table); len(got) != 1 || got[0].point != path {
 			t.Errorf("%q became %q", path, got)
 		}
 	})

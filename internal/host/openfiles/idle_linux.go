@@ -4,9 +4,12 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+
+	"github.com/naradctl/naradctl-plane/internal/host/mounts"
 )
 
 // Idle reports whether dir is certainly unused by any service, including one that is still starting or shutting down.
+// A bind mount counts as use, because a service in a container may have closed all of its files.
 func Idle(dir string) bool {
 	at, err := os.Stat(dir)
 	if err != nil {
@@ -29,6 +32,21 @@ func Idle(dir string) bool {
 			return false
 		}
 	}
-	servers, err := Servers(dir)
-	return err == nil && len(servers) == 0
+	if servers, err := Servers(dir); err != nil || len(servers) > 0 {
+		return false
+	}
+	binds, err := mounts.Binds(dir)
+	return err == nil && len(binds) == 0
+}
+
+// Containers returns the processes that listen on a socket and have a private bind mount of dir. They may merely share
+// the volume, so they stand in for Servers only when a service is known to have been started.
+func Containers(dir string) (out []Process) {
+	binds, _ := mounts.Binds(dir) // if that is unknown, none stands in
+	for _, b := range binds {
+		if b.Private && (Process{PID: b.PID}).Listens() {
+			out = append(out, describeProcess(b.PID))
+		}
+	}
+	return out
 }

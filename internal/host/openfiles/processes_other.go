@@ -35,7 +35,10 @@ func Servers(string) ([]Process, error) { return Processes("") }
 func (Process) Runs() bool { return false }
 
 // DeletedFiles finds none on this platform.
-func (Process) DeletedFiles(string) []string { return nil }
+func (Process) DeletedFiles(string) map[string]bool { return nil }
+
+// Containers finds none on this platform.
+func Containers(string) []Process { return nil }
 
 // Idle is never certain on this platform.
 func Idle(string) bool { return false }

@@ -155,19 +155,21 @@ func isOwner(dir os.FileInfo, uid int) bool {
 	return ok && int64(owner.Uid) == int64(uid)
 }
 
-// DeletedFiles returns the relative paths of the deleted files below dir that the process has open.
-func (p Process) DeletedFiles(dir string) (names []string) {
+// DeletedFiles returns the relative paths of the deleted files below dir that the process has open, and whether it can
+// write to each.
+func (p Process) DeletedFiles(dir string) map[string]bool {
 	if parent, err := filepath.EvalSymlinks(filepath.Dir(dir)); err == nil {
 		dir = filepath.Join(parent, filepath.Base(dir)) // /proc shows resolved paths
 	}
-	descriptors := filepath.Join("/proc", strconv.Itoa(p.PID), "fd")
-	entries, _ := os.ReadDir(descriptors) // a process that is gone or hidden shows nothing
+	process, files := filepath.Join("/proc", strconv.Itoa(p.PID)), map[string]bool{}
+	entries, _ := os.ReadDir(filepath.Join(process, "fd")) // a process that is gone or hidden shows nothing
 	for _, fd := range entries {
-		path, _ := os.Readlink(filepath.Join(descriptors, fd.Name()))
+		path, _ := os.Readlink(filepath.Join(process, "fd", fd.Name()))
 		path, inside := strings.CutPrefix(path, dir+"/")
 		if name, deleted := strings.CutSuffix(path, " (deleted)"); inside && deleted {
-			names = append(names, name)
+			writes, _ := forWriting(filepath.Join(process, "fdinfo", fd.Name())) // it may have been closed
+			files[name] = files[name] || writes
 		}
 	}
-	return names
+	return files
 }

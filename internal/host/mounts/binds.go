@@ -1,0 +1,92 @@
+package mounts
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+// Bind is a process's view of a directory, or of something in it, through another mount.
+type Bind struct {
+	PID int
+	// Private means that the caller does not have this mount, as with a container's volume.
+	Private bool
+}
+
+// Binds returns the bind mounts of dir and its entries in the mount namespaces of all visible processes. A mount of a
+// parent directory does not count, nor does the mount that provides dir.
+func Binds(dir string) ([]Bind, error) {
+	dir, err := filepath.EvalSymlinks(dir)
+	if err != nil {
+		return nil, err
+	}
+	text, err := os.ReadFile("/proc/self/mountinfo")
+	if err != nil {
+		return nil, err
+	}
+	processes, err := os.ReadDir("/proc")
+	if err != nil {
+		return nil, err
+	}
+	own := parseTable(string(text))
+	target, origins := locate(own, dir)
+	ownView := viewOf("/proc/self")
+	var out []Bind
+	tables := map[view][]mount{}
+	for _, e := range processes {
+		pid, err := strconv.Atoi(e.Name())
+		if err != nil {
+			continue
+		}
+		process := filepath.Join("/proc", e.Name())
+		v := viewOf(process)
+		table, known := tables[v]
+		if !known {
+			text, err := os.ReadFile(process + "/mountinfo") // fails if the process has exited
+			if table = parseTable(string(text)); err == nil && v != (view{}) {
+				tables[v] = table
+			}
+		}
+		// A new namespace inherits the caller's mounts. Under another root, the same path is a mount of its own.
+		inherits := v == view{} || v.root == ownView.root
+		for _, m := range table {
+			if m.device == target.device && within(m.root, target.root) && !(inherits && slices.Contains(origins, m)) {
+				out = append(out, Bind{PID: pid, Private: !inherits || !slices.Contains(own, m)})
+			}
+		}
+	}
+	return out, nil
+}
+
+// view determines a process's mount table. Kernel threads may share a namespace with processes, but not their root.
+type view struct {
+	namespace uint64
+	root      [2]uint64 // device and inode
+}
+
+// viewOf returns the zero view for a process that the caller may not inspect. Its table is readable nevertheless.
+func viewOf(process string) view {
+	var namespace, root unix.Stat_t
+	if unix.Stat(process+"/ns/mnt", &namespace) != nil || unix.Stat(process+"/root", &root) != nil {
+		return view{}
+	}
+	return view{namespace.Ino, [2]uint64{uint64(root.Dev), root.Ino}}
+}
+
+// locate returns the entry that a mount of dir would have, and the table up to the mount that provides dir.
+func locate(table []mount, dir string) (target mount, origins []mount) {
+	for i, m := range table {
+		if within(dir, m.point) && len(m.point) >= len(target.point) {
+			target, origins = m, table[:i+1]
+		}
+	}
+	return mount{target.device, filepath.Join(target.root, strings.TrimPrefix(dir, target.point)), dir}, origins
+}
+
+func within(path, dir string) bool {
+	return strings.HasPrefix(path+"/", strings.TrimSuffix(dir, "/")+"/")
+}
