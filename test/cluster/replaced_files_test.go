@@ -12,7 +12,6 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
 	"github.com/naradctl/naradctl-plane/test/stores"
 )
@@ -203,8 +202,10 @@ func TestBuiltinRedisI9DeletesAPassedByStandbyOnlyForAServingOwner(t *testing.T)
 			if name == "owner down" { // the next move to that node must not wait for the copy
 				e.whileStopped("node-3", c, `echo damaged >"$1/naradctl-plane.json"`)
 				e.must(destination.Start())
-				e.nodeIs("node-2", planev1.NodeStatus_NODE_STATUS_ALIVE)
-				e.does("cluster", "move", "start", "db/0", "--to", "node-2")
+				e.until("node-2 accepts the move", func() error { // it may be declared dead just before it registers
+					out, code := e.cli("cluster", "move", "start", "db/0", "--to", "node-2")
+					return harness.Check(code == 0, "exit code %d: %s", code, out)
+				})
 				e.says("may have writes that the owner lacks", "cluster", "partition", "copies", "--from", "node-2")
 				return
 			}
