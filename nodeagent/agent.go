@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/copies"
 	"github.com/naradctl/naradctl-plane/internal/lineage"
 	"github.com/naradctl/naradctl-plane/internal/pacing"
 	"github.com/naradctl/naradctl-plane/internal/rpc/access"
@@ -115,7 +116,7 @@ type Agent struct {
 	// configuring keeps an older retention from overwriting a newer one. It is taken before mu.
 	configuring           sync.Mutex
 	unconfirmedRetentions atomic.Uint32
-	orphans               atomic.Pointer[[]*planev1.OrphanedData]
+	lastOrphanCheck       atomic.Pointer[orphanCheck]
 
 	joined            atomic.Bool      // see Joined
 	unadmitted        atomic.Bool      // see trackAdmission
@@ -493,24 +494,17 @@ func (a *Agent) unknownNode() error {
 	return ErrRemoved
 }
 
-// empty reports whether the disk holds nothing that is needed: no queued records, and no copy that is quarantined or
-// whose move may not have delivered all of it. A stalled audit does not count, because the leader lets the node go.
+// empty reports whether the disk holds nothing that is needed: no queued records, no copy that blocks a drain, and none
+// whose move may not have delivered all of it. The node's removal drops the outcomes of its moves, so a marker's audit
+// stands for them. A stalled audit does not count, because the leader lets the node go.
 func (a *Agent) empty() bool {
-	if a.queued() > 0 {
-		return false
-	}
-	copies, err := a.store.Copies()
-	if err != nil {
-		return false
-	}
-	for _, c := range copies {
-		// The audit is also open if the move was forced, or if the controllers have lost its outcome.
-		needed := c.Place == store.Quarantined && !a.holds.settled(c) || a.latestMarker(c).Audit.Open()
-		if needed && !a.auditStalled(c) || a.isUnlisted(c) || a.isStray(c) || a.isLeftBehind(c) {
-			return false
-		}
-	}
-	return true
+	stored, err := a.store.Copies()
+	return err == nil && a.queued() == 0 && !slices.ContainsFunc(stored, func(c store.Copy) bool {
+		f := a.factsOf(c)
+		open := f.Departure.Audit.State.Open()
+		delivered := f.Departure.Move != 0 && !open && c.Place == store.Active
+		return (open || copies.Judge(f).BlocksDrain && !delivered) && !a.auditStalled(c)
+	})
 }
 
 // orders forwards operators' orders (promote, interrupt, retry) to inbound moves, skipping repeated ones.

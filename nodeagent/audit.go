@@ -83,27 +83,8 @@ func (a *Agent) reportAudits(req *planev1.HeartbeatRequest) {
 // auditStalled reports whether the audit of a copy's latest outbound move has stalled. A drain leaves such a copy on
 // the host.
 func (a *Agent) auditStalled(c store.Copy) bool {
-	m := a.latestMarker(c)
+	m, _ := a.departureOf(c)
 	return m.Audit != cluster.AuditFailed && a.reclaimer.StalledAudit(m) != ""
-}
-
-// drainLeaves reports whether a drain may leave a quarantined copy on the host.
-func (a *Agent) drainLeaves(c store.Copy) bool {
-	if a.auditStalled(c) {
-		_, move := a.lastOutboundMove(c)
-		return move != nil && move.Kind == cluster.OutcomeFlipped
-	}
-	return a.holds.settled(c)
-}
-
-// latestMarker returns the marker of a copy's latest outbound move, or the zero value.
-func (a *Agent) latestMarker(c store.Copy) (latest transfer.Marker) {
-	for _, m := range a.source.MarkersOf(c.Partition) {
-		if c.Place != store.Staged && m.Identity == c.Identity && m.MoveID > latest.MoveID {
-			latest = m
-		}
-	}
-	return latest
 }
 
 // UnauditedCopies returns the directories of the copies whose audits have stalled. They may hold the only intact data.
@@ -143,19 +124,4 @@ func (r *reporter) retainedDirectory(p cluster.PartitionID, id store.Identity) s
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.mu.now.audited[copyKey{p, id}]
-}
-
-// whyRetained is WhyAside, except that an operator may also discard a copy whose audit has stalled.
-func (a *Agent) whyRetained(c store.Copy, m *transfer.Marker, move *cluster.Outcome) (why string, kept bool) {
-	why, kept = WhyAside(a.situation(c.Partition), c, m, move)
-	if why == "" || kept || m == nil {
-		return why, kept
-	}
-	if cause := a.reclaimer.StalledAudit(*m); cause != "" {
-		return why + "; its audit has stalled: " + cause, true
-	}
-	if doubt := a.reclaimer.Doubt(*m); doubt != "" {
-		why += "; " + doubt
-	}
-	return why, false
 }

@@ -96,6 +96,8 @@ type Action struct {
 	Place    store.Place
 	Move     cluster.MoveID
 	Problem  string
+	// lost means that Problem is about files that only an operator can recreate.
+	lost bool
 }
 
 func (a Action) String() string {
@@ -206,12 +208,12 @@ func decideOwned(s Situation, active *store.Copy) []Action {
 		case s.Service && a.Fresh != 0 && !a.Opened && s.Restored.Predates(cluster.Revision(a.Fresh)):
 			// Invariant I9: only the backup says that this copy is still to be created. Its directory may since have
 			// been served and released, and taking it over again would let "topic delete" erase it.
-			return []Action{{Kind: ActProblem, Problem: notCreatedFromBackup}}
+			return []Action{{Kind: ActProblem, Problem: notCreatedFromBackup, lost: true}}
 		case a.Fresh != 0 && !a.Opened:
 			// The old copy was declared lost, by an operator or because no node has it. Start empty.
 		case a.Opened || s.Arrived || len(s.Marked) > 0 || a.OwnerEpoch > 1:
 			// Invariant I9: replacing a lost copy with an empty log would hide the loss.
-			return []Action{{Kind: ActProblem, Problem: missingCopy(s)}}
+			return []Action{{Kind: ActProblem, Problem: missingCopy(s), lost: true}}
 		}
 		return []Action{
 			{Kind: ActCreate, Identity: identity, Epoch: a.OwnerEpoch},
@@ -312,32 +314,6 @@ func decideForeign(s Situation, active *store.Copy) []Action {
 		Problem: "a copy of a partition that another node owns, with no record of a move; " +
 			"\"naradctl-plane cluster partition adopt TOPIC/INDEX --from THIS-NODE\" salvages its records, and " +
 			"\"naradctl-plane cluster partition discard TOPIC/INDEX --from THIS-NODE\" deletes them"}}
-}
-
-// MayDropStaging reports whether orphaned staging data may be deleted, and if not, why. v must come from a linearizable
-// read of its move.
-func MayDropStaging(v transfer.MoveView) (ok bool, why string) {
-	switch {
-	case v.Assignment == nil:
-		return true, ""
-	case v.Current:
-		return false, "its move is current"
-	case v.Owner == nil || v.Owner.Status != cluster.NodeAlive:
-		// Invariant I9: it may be the last copy.
-		return false, fmt.Sprintf("owner %s is dead", v.Assignment.Owner)
-	case !v.Assignment.Opened:
-		return false, fmt.Sprintf("owner %s has not opened the partition", v.Assignment.Owner)
-	}
-	return true, ""
-}
-
-// MayRemove reports whether a quarantined copy may be deleted because its topic is gone, and if not, why.
-func MayRemove(v transfer.MoveView) (ok bool, why string) {
-	if v.Assignment != nil {
-		return false, fmt.Sprintf("its topic exists, owner is %s, and its copy did not come from this one; "+
-			"\"naradctl-plane cluster partition discard TOPIC/INDEX --from THIS-NODE\" removes it", v.Assignment.Owner)
-	}
-	return true, ""
 }
 
 // MayCreate reports whether an empty copy may be created for the given owner epoch. v must come from a linearizable

@@ -16,6 +16,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/destroy"
+	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/transfer/store"
@@ -47,7 +48,7 @@ type deletionLog struct {
 type failedDeletion struct {
 	*planev1.CopyDeletion
 	since time.Time
-	text  string
+	err   error
 }
 
 func deletionKey(d *planev1.CopyDeletion) string {
@@ -114,7 +115,7 @@ func (l *deletionLog) RecordDeletion(
 		l.mu.unreported[key] = d
 		delete(l.mu.failing, key)
 	case err != nil:
-		l.mu.failing[key] = failedDeletion{d, cmp.Or(l.mu.failing[key].since, time.Now()), oneLine(err.Error())}
+		l.mu.failing[key] = failedDeletion{d, cmp.Or(l.mu.failing[key].since, time.Now()), err}
 	}
 	return err
 }
@@ -123,7 +124,14 @@ func (l *deletionLog) RecordDeletion(
 func (l *deletionLog) heartbeat(
 	ctx context.Context, timeout time.Duration, req *planev1.HeartbeatRequest,
 ) (*planev1.HeartbeatResponse, error) {
-	req.Deletions, req.FailedDeletions = l.next(), l.failures()
+	req.Deletions = l.next()
+	failures := l.failures()
+	if req.Copies != nil {
+		req.Copies.FailedDeletions = failures
+	}
+	for _, f := range failures { // for older controllers
+		req.FailedDeletions = append(req.FailedDeletions, f.GetDetail())
+	}
 	res, err := l.a.control.heartbeat(ctx, timeout, req)
 	if err == nil && !res.GetResendDeletions() {
 		l.recorded(req.GetDeletions())
@@ -143,15 +151,20 @@ func (l *deletionLog) next() (out []*planev1.CopyDeletion) {
 }
 
 // failures returns the lasting errors for a heartbeat.
-func (l *deletionLog) failures() (out []string) {
+func (l *deletionLog) failures() (out []*planev1.HealthProblem) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, f := range l.mu.failing {
-		if time.Since(f.since) >= ProblemAfter {
-			out = append(out, f.text)
+		if time.Since(f.since) < ProblemAfter {
+			continue
 		}
+		problem := health.Problem{Detail: f.err.Error(), Since: f.since}
+		if mount, ok := errors.AsType[*destroy.MountError](f.err); ok {
+			problem.Remedy = health.Remedy{Action: health.Unmount, Argument: mount.Path}
+		}
+		out = append(out, problemToProto(problem, nil))
 	}
-	slices.Sort(out)
+	slices.SortFunc(out, func(a, b *planev1.HealthProblem) int { return cmp.Compare(a.GetDetail(), b.GetDetail()) })
 	return out[:min(len(out), failuresPerHeartbeat)]
 }
 

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/copies"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/transfer/store"
@@ -130,9 +131,8 @@ func (a *Agent) awaitsDeletion(c store.Copy) bool {
 	if held := a.holds.find(c); c.Place == store.Staged || held.frees(held.disk) {
 		return false
 	}
-	marker, move := a.lastOutboundMove(c)
-	why, kept := a.whyRetained(c, marker, move)
-	return why != "" && !kept
+	v := copies.Judge(a.factsOf(c))
+	return v.Reason != "" && !v.Kept
 }
 
 // arrivalDisks implements transfer.Disks.

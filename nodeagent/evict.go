@@ -46,17 +46,56 @@ func (c heldCopy) frees(disk diskID) bool {
 	return disk != 0 && c.disk == disk && c.evictable && !c.stuck
 }
 
-// shed evicts copies until the disk of dir will be at most high_disk_percent full after incoming bytes have arrived.
-func (h *holds) shed(dir string, incoming cluster.Bytes, why string) {
+// demand is the space that a move to this node is about to fill. The zero value stands for a disk that is already full.
+type demand struct {
+	partition cluster.PartitionID
+	bytes     cluster.Bytes
+}
+
+// excess returns by how much the disk of dir will exceed high_disk_percent once a demand is met. It is zero if the disk
+// cannot be measured.
+func (h *holds) excess(dir string, d demand) cluster.Bytes {
 	usage, err := h.a.deps.FS.GetDiskUsage(dir)
 	if err != nil {
-		return // the copy has just been deleted, or the disk probe reports the failure
+		return 0 // the copy has just been deleted, or the disk probe reports the failure
 	}
-	used := cluster.Bytes(usage.TotalBytes-min(usage.AvailBytes, usage.TotalBytes)) + incoming
-	limit := cluster.Bytes(usage.TotalBytes * uint64(h.a.settings().HighDiskPercent) / 100)
-	disk := diskOf(dir)
+	h.a.mu.Lock()
+	if h.a.mu.view.Assignments[d.partition].Target != h.a.cfg.NodeID {
+		d.bytes = 0 // the move has ended
+	}
+	percent := h.a.mu.view.Settings.HighDiskPercent
+	h.a.mu.Unlock()
+	used := cluster.Bytes(usage.TotalBytes-min(usage.AvailBytes, usage.TotalBytes)) + d.bytes
+	return used - min(used, cluster.Bytes(usage.TotalBytes*uint64(percent)/100))
+}
+
+// spaceNeeded reports whether the reason for a copy's eviction holds now.
+func (h *holds) spaceNeeded(c heldCopy) bool { return c.evicted != "" && h.excess(c.dir, c.demand) > 0 }
+
+// undoEvictions resumes the holds of the copies whose space is no longer needed.
+func (h *holds) undoEvictions() {
 	h.mu.Lock()
-	evicted := evict(h.mu.copies, disk, used-min(used, limit), why)
+	measured := slices.Clone(h.mu.copies)
+	h.mu.Unlock()
+	for i, c := range measured { // only the caller's goroutine reorders the list
+		if c.evicted != "" && !h.spaceNeeded(c) {
+			h.mu.Lock()
+			h.mu.copies[i].evicted = ""
+			h.mu.Unlock()
+		}
+	}
+}
+
+// shed evicts copies until the disk of dir will be at most high_disk_percent full once a demand is met.
+func (h *holds) shed(dir string, d demand, why string) {
+	disk, excess := diskOf(dir), h.excess(dir, d)
+	h.mu.Lock()
+	evicted := evict(h.mu.copies, disk, excess, why)
+	for i := range h.mu.copies {
+		if c := &h.mu.copies[i]; c.evicted == why && c.disk == disk {
+			c.demand = d
+		}
+	}
 	h.mu.Unlock()
 	for _, p := range evicted {
 		h.a.rec.touch(p)
@@ -69,7 +108,7 @@ func (h *holds) relieveDisks(copies []heldCopy) {
 	for _, c := range copies {
 		if !seen[c.disk] {
 			seen[c.disk] = true
-			h.shed(c.dir, 0, fmt.Sprintf("because its disk was above high_disk_percent=%d",
+			h.shed(c.dir, demand{}, fmt.Sprintf("because its disk was above high_disk_percent=%d",
 				h.a.settings().HighDiskPercent))
 		}
 	}
@@ -126,7 +165,7 @@ func (h *holds) MakeRoom(ctx context.Context, p cluster.PartitionID, bytes clust
 		if err != nil || bytes > free+reclaimable {
 			return
 		}
-		h.shed(dir, bytes, "to make room for a move")
+		h.shed(dir, demand{p, bytes}, "to make room for a move")
 		if bytes <= free || !backoff.Sleep(ctx, roomPoll) {
 			return
 		}

@@ -3,8 +3,12 @@ package nodeagent
 import (
 	"slices"
 	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
 func TestEvictionTakesTheOldestAuditedCopiesOfOneDisk(t *testing.T) {
@@ -35,6 +39,41 @@ func TestEvictionTakesTheOldestAuditedCopiesOfOneDisk(t *testing.T) {
 		}
 		if again := evict(copies, disk, excess, "now"); again != nil {
 			t.Errorf("an excess of %d evicts %v while the first deletions are still running", excess, again)
+		}
+	}
+}
+
+// filledDisk is a disk of 100 bytes.
+type filledDisk struct {
+	vfs.FS
+	used *uint64
+}
+
+func (d filledDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
+	return vfs.DiskUsage{TotalBytes: 100, AvailBytes: 100 - *d.used}, nil
+}
+
+func TestI9EvictionLastsOnlyWhileTheSpaceIsNeeded(t *testing.T) {
+	arriving, dir := pid(8, 0), t.TempDir()
+	old := store.Copy{Partition: pid(7, 0), Identity: 7, AdoptedAs: "db/0"}
+	for name, d := range map[string]demand{"a full disk": {}, "a move": {arriving, 50}} {
+		used := 95 - uint64(d.bytes)
+		a := &Agent{cfg: Config{NodeID: "me"}, deps: Deps{FS: filledDisk{used: &used}}}
+		a.rec, a.mu.view = newReconciler(a), NewView()
+		a.mu.view.Settings = cluster.Settings{HighDiskPercent: 90, ReclaimAdoptedAfter: time.Hour}
+		a.mu.view.Assignments[arriving] = cluster.Assignment{Target: "me"}
+		h := &holds{a: a}
+		h.mu.copies = []heldCopy{
+			{Partition: old.Partition, Identity: old.Identity, bytes: 10, dir: dir, disk: diskOf(dir), evictable: true},
+		}
+		h.shed(dir, d, name)
+		if left, evicted := h.Hold(old); left != 0 || evicted != name {
+			t.Fatalf("%s: the copy is held for %s, and evicted for %q", name, left, evicted)
+		}
+		used = 45
+		delete(a.mu.view.Assignments, arriving)
+		if left, evicted := h.Hold(old); left != time.Hour || evicted != "" {
+			t.Errorf("after %s: the copy is held for %s, and evicted for %q", name, left, evicted)
 		}
 	}
 }

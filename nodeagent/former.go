@@ -98,11 +98,3 @@ func (a *Agent) remembersTopic(id cluster.TopicID) bool {
 	_, ok := a.mu.view.Topics[id]
 	return ok
 }
-
-// isUnlisted reports whether c is the active copy of a topic that only this node remembers. Like a quarantined copy, it
-// keeps the node from leaving.
-func (a *Agent) isUnlisted(c store.Copy) bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return c.Place == store.Active && a.mu.view.Unlisted[c.Partition.Topic]
-}

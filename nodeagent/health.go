@@ -103,14 +103,20 @@ func (a *Agent) partitionFaults(owned map[cluster.PartitionID]bool) []health.Pro
 // partitionsDown returns every owned partition that has no open, running and writable copy. It does no I/O.
 func (a *Agent) partitionsDown(owned map[cluster.PartitionID]bool, copies []store.Copy) []health.Problem {
 	lastError := map[cluster.PartitionID]string{}
+	remedy := map[cluster.PartitionID]health.Remedy{}
 	for _, p := range a.rec.problemList() {
 		if !p.reclaim {
 			lastError[p.Partition] = p.Text
 		}
+		if p.lost {
+			remedy[p.Partition] = health.Remedy{Action: health.Recreate}
+		}
 	}
 	var down []health.Problem
 	add := func(p cluster.PartitionID, cause health.Cause, detail string) {
-		down = append(down, health.Problem{Partition: p, Cause: cause, Detail: cmp.Or(lastError[p], detail)})
+		down = append(down, health.Problem{
+			Partition: p, Cause: cause, Detail: cmp.Or(lastError[p], detail), Remedy: remedy[p],
+		})
 	}
 	closed := maps.Clone(owned)
 	for _, c := range copies {
@@ -187,6 +193,7 @@ func problemToProto(p health.Problem, partition *planev1.Partition) *planev1.Hea
 	return &planev1.HealthProblem{
 		Partition: partition, Cause: string(p.Cause), Detail: oneLine(p.Detail),
 		Duration: durationpb.New(time.Since(p.Since)),
+		Remedy:   string(p.Remedy.Action), RemedyArgument: oneLine(p.Remedy.Argument),
 	}
 }
 

@@ -33,8 +33,9 @@ type heldCopy struct {
 	evictable bool
 	// stuck means that the last attempt to delete the copy failed.
 	stuck bool
-	// evicted says why the hold has ended early.
+	// evicted says why the hold has ended early, and demand is the space that was needed then.
 	evicted string
+	demand  demand
 }
 
 // holds keeps the old copies of adopted data for reclaim_adopted_after. It implements transfer.Holder, and deletes
@@ -90,6 +91,9 @@ func (h *holds) find(c store.Copy) heldCopy {
 // Hold implements transfer.Holder.
 func (h *holds) Hold(c store.Copy) (left time.Duration, evicted string) {
 	held := h.find(c)
+	if !h.spaceNeeded(held) {
+		held.evicted = ""
+	}
 	if c.AdoptedAs == "" || held.evicted != "" || c.Enclosed {
 		return 0, held.evicted
 	}
@@ -124,7 +128,7 @@ func (h *holds) observe(copies []store.Copy) (held []heldCopy, ok bool) {
 		if c.AdoptedAs == "" || c.Place == store.Staged {
 			continue
 		}
-		m, o := a.lastOutboundMove(c)
+		m, o := a.departureOf(c)
 		if o == nil || o.Kind != cluster.OutcomeFlipped {
 			continue
 		}
@@ -160,13 +164,15 @@ func (h *holds) update(copies []store.Copy, now time.Time) error {
 	h.updated = now
 	keep := h.a.settings().ReclaimAdoptedAfter
 
+	h.undoEvictions()
+
 	h.mu.Lock()
 	h.dirty = h.dirty || len(next) != len(h.mu.copies)
 	for i := range next {
 		c := &next[i]
 		old, known := findHeld(h.mu.copies, c.Partition, c.Identity)
 		if known {
-			c.Age, c.evicted = old.Age+elapsed, old.evicted
+			c.Age, c.evicted, c.demand = old.Age+elapsed, old.evicted, old.demand
 		}
 		h.dirty = h.dirty || !known || old.Settled != c.Settled
 	}

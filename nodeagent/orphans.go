@@ -1,21 +1,17 @@
 package nodeagent
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/destroy"
+	"github.com/naradctl/naradctl-plane/internal/copies"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
-	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -26,8 +22,6 @@ const (
 	// queueIdentity names a partition's ingress queue in lists of copies. Revision 1 precedes the first topic, and so
 	// the identities of its copies.
 	queueIdentity store.Identity = 1
-	// maxReportedOrphans bounds the orphans that a heartbeat names.
-	maxReportedOrphans = 5
 	// absenceTTL is how long the controllers' answer about a missing topic is reused for reporting.
 	absenceTTL = 5 * time.Second
 )
@@ -99,13 +93,13 @@ func (a *Agent) watchOrphans(ctx context.Context) {
 
 // checkOrphans asks the controllers about each missing topic, acts on evidence, and publishes the orphans.
 func (a *Agent) checkOrphans(ctx context.Context, lookups map[cluster.TopicID]lookup) error {
-	data, err := a.dataOfMissingTopics()
+	stored, queues, err := a.dataOfMissingTopics()
 	if err != nil {
 		return err
 	}
 	missing := map[cluster.TopicID]bool{}
-	for _, d := range data {
-		missing[d.Partition.Topic] = true
+	for _, c := range slices.Concat(stored, queues) {
+		missing[c.Partition.Topic] = true
 	}
 	if ingress, ok := a.plane.Ingress.(unroutedIngress); ok {
 		for _, id := range ingress.MissingFollowers() {
@@ -128,27 +122,18 @@ func (a *Agent) checkOrphans(ctx context.Context, lookups map[cluster.TopicID]lo
 			a.rec.touchAll()
 		}
 	}
-	var orphans []*planev1.OrphanedData
-	for _, d := range data {
-		if found := lookups[d.Partition.Topic]; found.orphans(d) {
-			orphans = append(orphans, a.describeOrphan(d, found.Absence))
-		}
-	}
-	a.orphans.Store(&orphans)
+	queues = slices.DeleteFunc(queues, func(c store.Copy) bool {
+		found := lookups[c.Partition.Topic]
+		return found.exists || found.dropsQueue
+	})
+	a.lastOrphanCheck.Store(&orphanCheck{maps.Clone(lookups), queues})
 	return nil
 }
 
-// orphans reports whether the answer leaves data of the topic to an operator.
-func (l lookup) orphans(d missingData) bool {
-	switch {
-	case l.exists:
-		return false
-	case d.queue:
-		return !l.dropsQueue
-	case d.active:
-		return l.Fate == cluster.FateUnrecorded // otherwise it is about to be quarantined, or left to its service
-	}
-	return !l.AllowsDeletion()
+// describe adds the answer about a topic that does not exist to the facts of one of its copies.
+func (l lookup) describe(f copies.Facts) copies.Facts {
+	f.Topic, f.Assignment, f.Absence, f.Uncovered = copies.Missing, nil, l.Absence, f.Queue && !l.dropsQueue
+	return f
 }
 
 // applyEvidence lets the reconciler and the data plane act on evidence about a topic.
@@ -162,143 +147,51 @@ func (a *Agent) applyEvidence(id cluster.TopicID, found lookup) {
 	a.forgetUnlisted(id)
 }
 
-// missingData is a copy or a queue whose topic the view does not list.
-type missingData struct {
-	cluster.SetAside
-	active, queue bool
-	adoptedAs     string
-}
-
-// dataOfMissingTopics lists the served or quarantined copies and the queues of such topics, in order. It also drops the
-// records of former topics of which nothing is left.
-func (a *Agent) dataOfMissingTopics() ([]missingData, error) {
-	copies, err := a.store.Copies()
-	if err != nil {
-		return nil, err
+// dataOfMissingTopics lists the served or quarantined copies of topics that the view lacks, and their queues in order.
+// It also drops the records of former topics of which nothing is left.
+func (a *Agent) dataOfMissingTopics() (stored, queues []store.Copy, err error) {
+	if stored, err = a.store.Copies(); err != nil {
+		return nil, nil, err
 	}
-	a.pruneFormerTopics(copies)
+	a.pruneFormerTopics(stored)
 	a.mu.Lock()
-	copies = slices.DeleteFunc(slices.Clone(copies), func(c store.Copy) bool {
+	stored = slices.DeleteFunc(slices.Clone(stored), func(c store.Copy) bool {
 		return a.mu.view.Lists(c.Partition.Topic) || c.Place == store.Staged || c.Pending != nil
 	})
 	a.mu.Unlock()
-	var out []missingData
-	for _, c := range copies {
-		d := missingData{active: c.Place == store.Active, adoptedAs: c.AdoptedAs, SetAside: cluster.SetAside{
-			Partition: c.Partition, Identity: uint64(c.Identity), Bytes: c.Bytes, Directory: a.store.Where(c),
-		}}
-		if !d.active {
-			d.Since = renamedAt(d.Directory)
-		}
-		out = append(out, d)
-	}
 	if ingress, ok := a.plane.Ingress.(unroutedIngress); ok {
 		for p, size := range ingress.UnroutedQueues() {
-			out = append(out, missingData{queue: true, SetAside: cluster.SetAside{
-				Partition: p, Identity: uint64(queueIdentity), Bytes: size, Directory: "the ingress queue",
-			}})
+			queues = append(queues, store.Copy{Partition: p, Identity: queueIdentity, Bytes: size})
 		}
 	}
-	slices.SortFunc(out, func(a, b missingData) int {
-		return cmp.Or(a.Partition.Compare(b.Partition), cmp.Compare(a.Identity, b.Identity))
-	})
-	return out, nil
+	slices.SortFunc(queues, func(a, b store.Copy) int { return a.Partition.Compare(b.Partition) })
+	return stored, queues, nil
 }
 
-// describeOrphan names an orphan by its topic's last known name, or else by the topic's ID.
-func (a *Agent) describeOrphan(d missingData, absence cluster.Absence) *planev1.OrphanedData {
-	a.mu.Lock()
-	remembered := a.rememberedTopicLocked(d.Partition.Topic)
-	a.mu.Unlock()
-	adopted, _, _ := strings.Cut(d.adoptedAs, "/")
-	name := cmp.Or(remembered.Name, absence.Name, adopted, strconv.FormatUint(uint64(d.Partition.Topic), 10))
-	d.Node, d.Kept, d.Reason = a.cfg.NodeID, true, absence.String()
-	return &planev1.OrphanedData{
-		Copy: wire.SetAsideToProto(d.SetAside, name), Released: absence.Fate == cluster.FateReleased,
-	}
+// orphanCheck is the result of checkOrphans. It is never modified.
+type orphanCheck struct {
+	lookups map[cluster.TopicID]lookup
+	// queues holds the ingress queues of topics that do not exist.
+	queues []store.Copy
 }
 
-// currentOrphans returns the result of the last check. Callers must not modify it.
-func (a *Agent) currentOrphans() []*planev1.OrphanedData {
-	if list := a.orphans.Load(); list != nil {
-		return *list
+func (a *Agent) orphans() orphanCheck {
+	if last := a.lastOrphanCheck.Load(); last != nil {
+		return *last
 	}
-	return nil
+	return orphanCheck{}
 }
 
-// reportOrphans adds the orphans and the stray copies to a heartbeat. Those of released topics come last, because they
-// need no attention.
-func (a *Agent) reportOrphans(req *planev1.HeartbeatRequest) {
-	all := slices.Concat(a.currentOrphans(), a.reporter.strays())
-	req.OrphanCount = uint32(len(all))
-	for _, released := range []bool{false, true} {
-		for _, o := range all {
-			if o.GetReleased() == released && len(req.Orphans) < maxReportedOrphans {
-				req.Orphans = append(req.Orphans, o)
-			}
-		}
-	}
-}
-
-func isOrphan(p cluster.PartitionID, id store.Identity) func(*planev1.OrphanedData) bool {
-	return func(o *planev1.OrphanedData) bool {
-		return wire.PartitionFromProto(o.GetCopy().GetPartition()) == p && o.GetCopy().GetIdentity() == uint64(id)
-	}
-}
-
-// withOrphans adds the orphans to a list of retained copies, replacing other descriptions of them.
-func (a *Agent) withOrphans(list []*planev1.SetAsideCopy) []*planev1.SetAsideCopy {
-	orphans := a.currentOrphans()
-	list = slices.DeleteFunc(list, func(c *planev1.SetAsideCopy) bool {
-		p := wire.PartitionFromProto(c.GetPartition())
-		return slices.ContainsFunc(orphans, isOrphan(p, store.Identity(c.GetIdentity())))
-	})
-	for _, o := range orphans {
-		list = append(list, o.GetCopy())
-	}
-	return list
-}
-
-// discardOrphan deletes an orphan on an operator's command.
-func (a *Agent) discardOrphan(ctx context.Context, p cluster.PartitionID, id store.Identity) error {
-	found, err := a.lookUpTopic(ctx, p.Topic)
-	if err != nil {
-		return err
-	}
-	recovered := cluster.Errorf(cluster.ReasonBlocked, "copy %d on node %s is kept: its topic has been recovered",
-		id, a.cfg.NodeID)
-	if found.exists {
-		return recovered
-	}
-	if ingress, ok := a.plane.Ingress.(unroutedIngress); ok && id == queueIdentity {
-		if !ingress.DiscardQueue(p) {
-			return recovered
-		}
-	} else if err := a.deleteOrphanedCopy(p, id); err != nil {
-		return err
-	}
-	a.log.Warn("data of a missing topic removed by an operator", zap.Stringer("partition", p),
-		zap.Uint64("identity", uint64(id)))
-	left := slices.DeleteFunc(slices.Clone(a.currentOrphans()), isOrphan(p, id))
-	a.orphans.Store(&left)
-	if !slices.ContainsFunc(left, func(o *planev1.OrphanedData) bool {
-		return o.GetCopy().GetPartition().GetTopicId() == uint64(p.Topic)
-	}) {
-		a.forgetUnlisted(p.Topic) // which ends the topic's moves and removes its markers and staging
+// orphanDiscarded gives up a topic once an operator has discarded the last of its data. That ends its moves, and
+// removes its markers and staging.
+func (a *Agent) orphanDiscarded(gone store.Copy) {
+	check := a.orphans()
+	check.queues = slices.DeleteFunc(slices.Clone(check.queues), func(c store.Copy) bool { return c == gone })
+	a.lastOrphanCheck.Store(&check)
+	stored, queues, err := a.dataOfMissingTopics()
+	sameTopic := func(c store.Copy) bool { return c.Partition.Topic == gone.Partition.Topic }
+	if err == nil && !slices.ContainsFunc(slices.Concat(stored, queues), sameTopic) {
+		a.forgetUnlisted(gone.Partition.Topic)
 	}
 	a.rec.touchAll()
-	return nil
-}
-
-func (a *Agent) deleteOrphanedCopy(p cluster.PartitionID, id store.Identity) error {
-	copies, err := a.store.CopiesOf(p)
-	if err != nil {
-		return err
-	}
-	if slices.ContainsFunc(copies, func(c store.Copy) bool { return c.Place == store.Active && c.Identity == id }) {
-		if err := a.store.Quarantine(p, id); err != nil {
-			return err
-		}
-	}
-	return destroy.Copy(a.store, p, store.Quarantined, id, destroy.Operator("cluster partition discard"))
 }

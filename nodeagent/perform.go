@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/copies"
 	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/transfer"
 	"github.com/naradctl/naradctl-plane/transfer/store"
@@ -20,7 +21,7 @@ func (r *reconciler) perform(ctx context.Context, k taskKey, actions []Action, c
 	for _, act := range actions {
 		r.a.log.Debug("reconciling", zap.Stringer("partition", k.p), zap.Stringer("action", act))
 		if act.Kind == ActProblem {
-			res.problem = act.Problem
+			res.problem, res.lost = act.Problem, act.lost
 			continue
 		}
 		after, problem, err := r.performer.Act(ctx, k.p, act, confirmed)
@@ -32,7 +33,7 @@ func (r *reconciler) perform(ctx context.Context, k taskKey, actions []Action, c
 			res.retryAfter = after
 		}
 		if problem != "" {
-			res.problem = problem
+			res.problem, res.lost = problem, false
 		}
 	}
 	return res
@@ -181,20 +182,19 @@ func (f *Performer) retire(
 func (f *Performer) remove(
 	ctx context.Context, p cluster.PartitionID, act Action, v transfer.MoveView, confirmed Confirmed,
 ) (time.Duration, string, error) {
-	if ok, why := MayRemove(v); !ok {
-		delete(confirmed, act.Identity)
-		return 0, "quarantined copy kept: " + why, nil
-	}
-	absence := cluster.Absence{Fate: cluster.FatePresumedDeleted}
-	if f.Absence != nil {
+	facts := withRead(copies.Facts{Self: f.Self, Copy: store.Copy{Place: act.Place}}, v)
+	if f.Absence != nil && v.Assignment == nil {
 		var err error
-		if absence, err = f.Absence(ctx, p.Topic); err != nil {
+		if facts.Absence, err = f.Absence(ctx, p.Topic); err != nil {
 			return 0, "", err
 		}
 	}
-	if !absence.AllowsDeletion() {
+	if verdict := copies.Judge(facts); verdict.Step != copies.Delete {
 		delete(confirmed, act.Identity)
-		return f.Resync, "", nil // the heartbeat reports the copy as an orphan
+		if v.Assignment != nil {
+			return 0, "quarantined copy kept: " + verdict.Reason, nil
+		}
+		return f.Resync, "", nil
 	}
 	first, ok := confirmed[act.Identity]
 	if !ok {
@@ -204,7 +204,8 @@ func (f *Performer) remove(
 	if left := f.ReclaimAfter() - f.Now().Sub(first); left > 0 {
 		return left, "", nil
 	}
-	if err := destroy.Copy(f.Store, p, act.Place, act.Identity, destroy.TopicDeleted(absence.String())); err != nil {
+	why := destroy.TopicDeleted(facts.Absence.String())
+	if err := destroy.Copy(f.Store, p, act.Place, act.Identity, why); err != nil {
 		return 0, "", err
 	}
 	delete(confirmed, act.Identity)
@@ -216,13 +217,8 @@ func (f *Performer) remove(
 func (f *Performer) dropStaging(
 	p cluster.PartitionID, move cluster.MoveID, v transfer.MoveView,
 ) (time.Duration, string, error) {
-	if ok, why := MayDropStaging(v); !ok {
-		f.Log.Debug("staging kept", zap.Stringer("partition", p), zap.Uint64("move_id", uint64(move)),
-			zap.String("why", why))
+	if copies.Judge(stagedFacts(move, v)).Step != copies.Delete || f.Moves.Mover.Busy(p) {
 		return f.Resync, "", nil // normal, so not reported as a problem
-	}
-	if f.Moves.Mover.Busy(p) {
-		return f.Resync, "", nil
 	}
 	ended := destroy.Scratch("the staged copy of a move that has ended")
 	if err := destroy.Copy(f.Store, p, store.Staged, store.Identity(move), ended); err != nil {
@@ -230,6 +226,12 @@ func (f *Performer) dropStaging(
 	}
 	f.Log.Info("staging of an ended move removed", zap.Stringer("partition", p), zap.Uint64("move_id", uint64(move)))
 	return 0, "", nil
+}
+
+// stagedFacts describes staging data that no running move uses. v must come from a linearizable read of its move.
+func stagedFacts(move cluster.MoveID, v transfer.MoveView) copies.Facts {
+	arrival := copies.Arrival{Move: move, Current: v.Current}
+	return withRead(copies.Facts{Copy: store.Copy{Place: store.Staged}, Arrival: arrival}, v)
 }
 
 // reportCancelled reports a move as reclaimed if it was cancelled before it reached its source, this node. Without a

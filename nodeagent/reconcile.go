@@ -90,6 +90,7 @@ type taskResult struct {
 	// retryAfter, if not zero, schedules another run.
 	retryAfter time.Duration
 	problem    string
+	lost       bool // see Action
 	err        error
 }
 
@@ -268,7 +269,7 @@ func (r *reconciler) passReclaims(all bool, look map[cluster.PartitionID]bool, d
 	for _, k := range due {
 		t := r.tasks[k]
 		if t != nil && k.move != 0 && !ended[k] && !t.queued && !t.running {
-			r.setProblem(k, "")
+			r.setProblem(k, "", false)
 			delete(r.tasks, k)
 		}
 	}
@@ -399,20 +400,20 @@ func (r *reconciler) situation(p cluster.PartitionID, copies []store.Copy) Situa
 
 // settle clears the problem of a task with nothing to do, and drops the task unless a grace period is running.
 func (r *reconciler) settle(k taskKey, t *task) {
-	r.setProblem(k, "")
+	r.setProblem(k, "", false)
 	if len(t.confirmed) == 0 {
 		delete(r.tasks, k)
 	}
 }
 
-func (r *reconciler) setProblem(k taskKey, text string) {
+func (r *reconciler) setProblem(k taskKey, text string, lost bool) {
 	text = r.a.completeAdvice(k.p, text)
 	r.mu.Lock()
 	now, there := r.mu.problems[k]
 	if !there {
 		now = Problem{Partition: k.p, Since: time.Now(), reclaim: k.move != 0}
 	}
-	now.Text = text
+	now.Text, now.lost = text, lost
 	tell := text != "" && text != now.logged && time.Since(now.Since) >= ProblemAfter
 	if tell {
 		now.logged = text
@@ -438,14 +439,14 @@ func (r *reconciler) finish(res taskResult) {
 	case res.err != nil:
 		t.backoff = min(max(2*t.backoff, retryMin), retryMax)
 		r.retryAt(res.key, t, time.Now().Add(backoff.Jitter(t.backoff)))
-		r.setProblem(res.key, res.err.Error())
+		r.setProblem(res.key, res.err.Error(), false)
 	case res.retryAfter > 0:
 		t.backoff = 0
 		r.retryAt(res.key, t, time.Now().Add(res.retryAfter))
-		r.setProblem(res.key, res.problem)
+		r.setProblem(res.key, res.problem, res.lost)
 	default:
 		t.backoff = 0
-		r.setProblem(res.key, res.problem)
+		r.setProblem(res.key, res.problem, res.lost)
 		if res.problem == "" && !t.again {
 			delete(r.tasks, res.key)
 		}

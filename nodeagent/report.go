@@ -28,8 +28,7 @@ type measurement struct {
 	faults      []health.Problem   // detected by the stores
 	down        []health.Problem   // owned and not served
 	audited     map[copyKey]string // directories of the copies with open audits
-	strays      []*planev1.OrphanedData
-	rescued     []*planev1.SetAsideCopy
+	copies      *planev1.CopyReport
 }
 
 // extent is a copy's size and, while it is open, its high watermark.
@@ -75,13 +74,6 @@ func (r *reporter) set(m measurement) {
 	r.mu.now = m
 }
 
-// strays returns the stray copies of the latest measurement.
-func (r *reporter) strays() []*planev1.OrphanedData {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.mu.now.strays
-}
-
 // fill adds the latest measurement to a request. Sizes are never marked complete before the first measurement.
 func (r *reporter) fill(req *planev1.HeartbeatRequest, all bool) {
 	r.mu.Lock()
@@ -90,7 +82,7 @@ func (r *reporter) fill(req *planev1.HeartbeatRequest, all bool) {
 	req.DiskTotalBytes = uint64(m.diskTotal)
 	req.DiskFreeBytes = uint64(m.diskFree)
 	req.Quarantined = uint32(m.quarantined)
-	req.RescuedCopies = m.rescued
+	req.Copies = &planev1.CopyReport{Counts: m.copies.GetCounts(), Named: m.copies.GetNamed()}
 	req.RetainedCopies = m.held[:min(len(m.held), copiesPerHeartbeat)]
 	if req.Disks, req.DisksRevision = m.disks, uint64(m.revision); len(m.disks) > 0 {
 		req.DiskReclaimableBytes = m.disks[0].GetReclaimableBytes()

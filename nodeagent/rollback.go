@@ -204,11 +204,8 @@ func (a *Agent) checkRollback(known []cluster.PartitionOffset) {
 // handedOff reports whether a copy has moved to another node. It accepts no more appends, and its audit compares
 // offsets with the owner's.
 func (a *Agent) handedOff(c store.Copy) bool {
-	move := a.latestMarker(c).MoveID
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	o, ended := a.mu.view.Outcomes[c.Partition][move]
-	return ended && o.Kind != cluster.OutcomeCancelled
+	_, o := a.departureOf(c)
+	return o != nil && o.Kind != cluster.OutcomeCancelled
 }
 
 // expect records the logs that have to be renumbered. It returns false if they were recorded before.

@@ -38,7 +38,7 @@ func (a *Agent) report(all bool) *planev1.HeartbeatRequest {
 			req.LostPeers = append(req.LostPeers, &planev1.LostPeer{Address: address, Text: lost[address]})
 		}
 	}
-	a.reportOrphans(req)
+	fillLegacyCopies(req)
 	req.UnconfirmedRetentions = a.unconfirmedRetentions.Load()
 	req.Labels = a.cfg.Labels.Map()
 	req.Stores = wire.StoresToProto(a.store.Keeps())
@@ -118,24 +118,21 @@ func (a *Agent) measure() (measurement, error) {
 	m.owned = len(owned)
 	m.faults = a.partitionFaults(owned)
 	m.audited = a.auditedDirectories(copies)
-	m.rescued = a.describeRescued(copies)
 	m.down = a.partitionsDown(owned, copies)
+	var unserved []store.Copy
 	for _, c := range copies {
-		switch {
-		case a.isUnlisted(c), a.isLeftBehind(c), c.Place == store.Quarantined && !a.drainLeaves(c):
-			m.quarantined++
-		case !owned[c.Partition] && a.isStray(c):
-			m.quarantined++
-			m.strays = append(m.strays, a.describeStray(c))
-		case c.Place == store.Active && owned[c.Partition]:
-			m.sizes[c.Partition] = extent{c.Bytes, c.HWM}
-			if a.source.HasMarker(c.Partition) && a.store.HasOffsets(c.Partition) {
-				if mf, err := a.store.Manifest(c.Partition, nil); err == nil {
-					m.outbound = append(m.outbound, cluster.PartitionOffset{Partition: c.Partition, Offset: mf.HWM})
-				}
+		if c.Place != store.Active || !owned[c.Partition] {
+			unserved = append(unserved, c)
+			continue
+		}
+		m.sizes[c.Partition] = extent{c.Bytes, c.HWM}
+		if a.source.HasMarker(c.Partition) && a.store.HasOffsets(c.Partition) {
+			if mf, err := a.store.Manifest(c.Partition, nil); err == nil {
+				m.outbound = append(m.outbound, cluster.PartitionOffset{Partition: c.Partition, Offset: mf.HWM})
 			}
 		}
 	}
+	m.copies, m.quarantined = a.reportCopies(a.census(unserved))
 	return m, nil
 }
 
@@ -244,9 +241,10 @@ type Problem struct {
 	Text string
 	// Since is when the problem first appeared, even if its text has changed.
 	Since time.Time
-	// reclaim is set if the problem concerns reclaiming a copy. told is the text that was last logged.
-	reclaim bool
-	logged  string
+	// reclaim is set if the problem concerns reclaiming a copy, and lost is that of its Action.
+	reclaim, lost bool
+	// logged is the text that was last logged.
+	logged string
 }
 
 // Problems returns the current problems in partition order.

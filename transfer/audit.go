@@ -38,30 +38,19 @@ const (
 // errNoArrival means that the destination's description of what arrived is gone.
 var errNoArrival = errors.New("the destination has no record of what arrived")
 
-// audit advances the audit of a flipped move, and returns the delay before the next call. Zero means that the audit no
-// longer prevents the copy's deletion.
-//
-// Invariant I9: the copy is kept while its audit is pending or has failed, even if the move itself reported success.
-func (r *Reclaimer) audit(ctx context.Context, m *Marker, c store.Copy, v MoveView) (time.Duration, error) {
+// reopenAudit makes the audit of a flipped move pending again if the owner has since lost records. The copy may still
+// be able to repair the owner's.
+func (r *Reclaimer) reopenAudit(m *Marker, v MoveView) {
 	damaged := r.audits.ownerBecameDamaged(*m, v.OwnerDamaged) && m.Audit.Passed() && r.holdsLog(*m)
-	if damaged || r.audits.get(*m).repeat {
-		// The copy may still be able to repair the owner's.
-		if m.Audit == cluster.AuditNone {
-			m.AuditDetail = ""
-		}
-		m.Audit, m.AuditAt = cluster.AuditPending, 0
-		r.source.remember(*m)
-		r.audits.repeating(*m)
+	if !damaged && !r.audits.get(*m).repeat {
+		return
 	}
-	if m.Audit == cluster.AuditPending {
-		if wait, err := r.continueAudit(ctx, m, c, v); wait > 0 || err != nil {
-			return wait, err
-		}
+	if m.Audit == cluster.AuditNone {
+		m.AuditDetail = ""
 	}
-	if m.Audit.Open() {
-		return failedAuditPoll, nil
-	}
-	return 0, nil
+	m.Audit, m.AuditAt = cluster.AuditPending, 0
+	r.source.remember(*m)
+	r.audits.repeating(*m)
 }
 
 func (r *Reclaimer) holdsLog(m Marker) bool {

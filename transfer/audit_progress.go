@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"errors"
 	"sync"
 	"time"
 
@@ -59,6 +60,8 @@ type auditProgress struct {
 	// doubt is why the owner has not confirmed its copy since doubtSince.
 	doubt      string
 	doubtSince time.Duration
+	// refused means that the owner has answered.
+	refused bool
 	// repeat is set until the audit starts again because the owner lacks records. repeatedFor describes those. If that
 	// audit passes, the copy does not have them either.
 	repeat      bool
@@ -143,6 +146,7 @@ func (t *auditTable) ownerBecameDamaged(m Marker, damaged bool) (became bool) {
 // answered records the result of asking the owner for a confirmation at began.
 func (t *auditTable) answered(m Marker, began time.Duration, err error) {
 	t.update(m, func(p *auditProgress) {
+		p.refused = err != nil && !errors.Is(err, ErrOwnerUnreachable)
 		switch {
 		case err == nil:
 			p.doubt, p.doubtSince = "", 0

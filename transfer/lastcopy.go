@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,13 +10,13 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/copies"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
 // A service's staged copy is never promoted without its source, but is the last copy if that host or its data disk is
-// lost. Invariant I9: once everything has been copied, it is deleted only on evidence that the source still serves the
-// original. The controllers' view is none: they declare a host dead late, and show a replacement as a healthy owner.
+// lost. This file journals when a copy becomes worth keeping, and gathers the answers that copies.Judge needs.
 
 // copiedPrefix keys the journal entry of a move that has copied everything once.
 const copiedPrefix = "copied/"
@@ -69,76 +70,134 @@ func (m *Mover) MayBeLast(c store.Copy) bool {
 	return copied || err != nil
 }
 
-// keepIfLast quarantines the staged copy of an ended move if its source is lost. After a nil error, whatever is not
-// quarantined may be deleted.
-func (r *run) keepIfLast(ctx context.Context) error {
-	st := r.rescuer()
-	if st == nil {
-		return nil
+// guardPrefix keys the journal entry of a guarded standby. The frozen source of a store.Volatile holds its latest
+// writes only in memory, so the standby is guarded from the request for the freeze until an offer without blockers.
+const guardPrefix = "guard/"
+
+// volatileStore returns nil unless the partition's source is frozen in memory.
+func (r *run) volatileStore() store.Volatile {
+	if st := r.rescuer(); st != nil && st.FreezesInMemory() {
+		return st
 	}
-	entries, err := r.m.cfg.Journal.Load(r.copiedKey())
-	origin, copied := entries[r.copiedKey()]
-	if err != nil || !copied {
-		return err
-	}
-	if lost, err := r.sourceIsLost(ctx, string(origin) == copiedAdopted); err != nil || !lost {
-		return err
-	}
-	reason := fmt.Sprintf("the original on %s was lost during move %d, whose copy is unverified", r.sourceID, r.move)
-	if v, err := r.m.cfg.readMove(ctx, r.p, r.move); err == nil && v.Assignment == nil {
-		reason = fmt.Sprintf("its topic was deleted, and %s cannot confirm that it has the original", r.sourceID)
-	}
-	if err := st.Rescue(r.p, r.move, reason); err != nil {
-		return fmt.Errorf("keep the copy, because %s: %w", reason, err)
-	}
-	r.log.Error("the move's copy may be the last one, so it is not deleted", zap.String("reason", reason))
 	return nil
 }
 
-// sourceIsLost reports whether the copy that the move read is gone, replaced or given up. It fails while that is
-// undecided.
-func (r *run) sourceIsLost(ctx context.Context, adopted bool) (bool, error) {
-	req := &nodev1.GetFreezeResultRequest{Move: moveRef(r.p, r.move)}
-	res, askErr := askSource(ctx, r, defaultCallTimeout, peer.GetFreezeResult, req)
-	if askErr == nil || connect.CodeOf(askErr) == connect.CodeUnimplemented {
-		return res.GetLostWrites(), nil
+func (r *run) guardKey() string { return journalKey(guardPrefix, r.p, r.move) }
+
+func (r *run) guardStandby() error {
+	if r.volatileStore() == nil {
+		return nil
 	}
-	v, err := r.m.cfg.readMove(ctx, r.p, r.move)
-	if err != nil {
-		return false, err
-	}
-	switch a, answer := v.Assignment, cluster.ReasonOf(askErr); {
-	case a == nil && answer == cluster.ReasonBlocked: // the source is still closing its copy
-	case a == nil:
-		// Deleting a topic keeps adopted data, and a source that no longer serves it cannot show that it is intact.
-		return adopted || answer != cluster.ReasonNotFound, nil
-	case a.Fresh > uint64(r.move):
-		return true, nil // replaced or forgotten
-	case a.Owner != r.sourceID, answer == cluster.ReasonNotFound: // later moves may have taken the original over
-		return r.descendantIsLost(ctx, v, req)
-	case answer == cluster.ReasonCorrupt && a.Target == r.m.cfg.ID:
-		return true, nil // the next move to this node cannot begin before this one ends
-	}
-	return false, fmt.Errorf("the copy is kept until %s confirms that it has the original: %w", r.sourceID, askErr)
+	return r.m.cfg.Journal.Save(r.guardKey(), []byte{1})
 }
 
-// descendantIsLost is sourceIsLost for an owner that no longer has the copy that the move read.
-func (r *run) descendantIsLost(ctx context.Context, v MoveView, req *nodev1.GetFreezeResultRequest) (bool, error) {
-	res, err := ask(ctx, &r.m.cfg.Node, r.connect(v.Owner.Address), defaultCallTimeout, peer.GetFreezeResult, req)
-	if err == nil || connect.CodeOf(err) == connect.CodeUnimplemented {
-		return res.GetLostWrites(), nil
+func (r *run) unguardStandby() error {
+	if r.volatileStore() == nil {
+		return nil
 	}
-	refused := cluster.ReasonOf(err) == cluster.ReasonCorrupt
-	if cluster.ReasonOf(err) == cluster.ReasonNotFound { // it has a later copy, or none
-		if err = r.m.cfg.confirmOwner(ctx, v.Owner, r.p); err == nil {
-			// A replacement confirms its copy too, so the controllers are asked last.
-			v, err = r.m.cfg.readMove(ctx, r.p, r.move)
-			return v.Assignment != nil && v.Assignment.Fresh > uint64(r.move), err
+	return r.m.cfg.Journal.Delete(r.guardKey())
+}
+
+// arrival describes the move for copies.Judge, from its journal entries.
+func (r *run) arrival() (copies.Arrival, error) {
+	m := copies.Arrival{Move: r.move, Source: r.sourceID}
+	if r.rescuer() == nil {
+		return m, nil
+	}
+	copied, err := r.m.cfg.Journal.Load(r.copiedKey())
+	origin, complete := copied[r.copiedKey()]
+	m.Complete, m.Adopted = complete, string(origin) == copiedAdopted
+	if err != nil || r.volatileStore() == nil {
+		return m, err
+	}
+	guards, err := r.m.cfg.Journal.Load(r.guardKey())
+	_, m.Guarded = guards[r.guardKey()]
+	return m, err
+}
+
+// keepIfLast quarantines the staged copy of an ended move if its source is lost. After a nil error, whatever is not
+// quarantined may be deleted.
+func (r *run) keepIfLast(ctx context.Context) error {
+	m, err := r.arrival()
+	if err != nil || !m.Complete && !m.Guarded {
+		return err
+	}
+	_, err = r.inquire(ctx, copies.Facts{Self: r.m.cfg.ID, Copy: store.Copy{Place: store.Staged}, Arrival: m})
+	return err
+}
+
+// inquire asks the nodes that copies.Judge names until it decides about the move's copy, and rescues the copy if
+// necessary. It fails while the verdict is to wait.
+func (r *run) inquire(ctx context.Context, f copies.Facts) (copies.Step, error) {
+	req := &nodev1.GetFreezeResultRequest{Move: moveRef(r.p, r.move)}
+	var v MoveView
+	var askErr error
+	for asked := r.sourceID; ; {
+		var answer copies.Answer
+		switch verdict := copies.Judge(f); verdict.Step {
+		case copies.AskSource:
+			var res *nodev1.GetFreezeResultResponse
+			res, askErr = askSource(ctx, r, defaultCallTimeout, peer.GetFreezeResult, req)
+			answer = answerOf(res, askErr)
+			f.Arrival.FromSource = answer
+		case copies.AskOwner:
+			asked = v.Owner.ID
+			answer, askErr = r.askOwner(ctx, v.Owner, req)
+			f.Arrival.FromOwner = answer
+		case copies.Rescue:
+			if err := r.rescuer().Rescue(r.p, r.move, verdict.Reason); err != nil {
+				return 0, fmt.Errorf("keep the copy, because %s: %w", verdict.Reason, err)
+			}
+			r.log.Error("the move's copy may be the last one, so it is kept", zap.String("reason", verdict.Reason))
+			return copies.Rescue, nil
+		case copies.Wait:
+			return 0, fmt.Errorf("the copy is kept until %s confirms that it has the original: %w",
+				asked, cmp.Or(askErr, errOwnerNotServing))
+		default:
+			return verdict.Step, nil
 		}
-		refused = !errors.Is(err, ErrOwnerUnreachable)
+		if answer == copies.Intact {
+			continue
+		}
+		var err error
+		if v, err = r.m.cfg.readMove(ctx, r.p, r.move); err != nil {
+			return 0, err
+		}
+		f = f.WithRead(v.Assignment, v.Owner, v.OwnerDamaged)
 	}
-	if refused && v.Assignment.Target == r.m.cfg.ID {
-		return true, nil // the next move to this node cannot begin before this one ends
+}
+
+// askOwner asks an owner that may have taken the original over in a later move.
+func (r *run) askOwner(
+	ctx context.Context, owner *cluster.Node, req *nodev1.GetFreezeResultRequest,
+) (copies.Answer, error) {
+	res, err := ask(ctx, &r.m.cfg.Node, r.connect(owner.Address), defaultCallTimeout, peer.GetFreezeResult, req)
+	if answer := answerOf(res, err); answer != copies.NoCopy {
+		return answer, err
 	}
-	return false, fmt.Errorf("the copy is kept until %s confirms that it has the original: %w", v.Owner.ID, err)
+	switch err := r.m.cfg.confirmOwner(ctx, owner, r.p); {
+	case err == nil:
+		return copies.Serves, nil
+	case errors.Is(err, ErrOwnerUnreachable):
+		return copies.Silent, err
+	default:
+		return copies.Refuses, err
+	}
+}
+
+// answerOf interprets the result of GetFreezeResult. A release without that call syncs its source before the freeze.
+func answerOf(res *nodev1.GetFreezeResultResponse, err error) copies.Answer {
+	switch reason := cluster.ReasonOf(err); {
+	case res.GetLostWrites():
+		return copies.Lost
+	case err == nil, connect.CodeOf(err) == connect.CodeUnimplemented:
+		return copies.Intact
+	case reason == cluster.ReasonNotFound:
+		return copies.NoCopy
+	case reason == cluster.ReasonBlocked:
+		return copies.Closing
+	case reason == cluster.ReasonCorrupt:
+		return copies.Refuses
+	}
+	return copies.Silent
 }

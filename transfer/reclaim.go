@@ -12,10 +12,10 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/copies"
 	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/internal/faults"
 	"github.com/naradctl/naradctl-plane/internal/telemetry/tracing"
-	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -56,13 +56,8 @@ func (s *Source) Reclaimer(
 	return &Reclaimer{Node: s.cfg.Node, source: s, producer: producer, After: after, address: address}
 }
 
-const (
-	// pollAfter is the retry interval for a marker whose conditions do not hold yet.
-	pollAfter = time.Second
-	// salvageBatch and salvageBatchBytes limit one Produce call, in records and in bytes of keys and values.
-	salvageBatch      = 500
-	salvageBatchBytes = 1 << 20
-)
+// pollAfter is the retry interval for a marker whose conditions do not hold yet.
+const pollAfter = time.Second
 
 // Step advances the reclaim of one marker of Source.Ended. done means that the marker is gone. Otherwise the caller
 // should call again after retryAfter.
@@ -116,34 +111,131 @@ func (r *Reclaimer) step(ctx context.Context, m Marker) (time.Duration, error) {
 	case v.Assignment == nil && r.source.watchShowsOwned(m.Partition):
 		// Invariant I1: only the marker keeps a stale view from opening the old copy, and the service of a released
 		// topic still runs on the new owner.
+		return pollAfter, nil
 	case v.Assignment == nil:
 		// The topic was deleted, and its deletion removes the copy. Topic ids are never reused.
 		return 0, r.source.Forget(m)
-	case v.Outcome != nil && v.Outcome.Kind == cluster.OutcomeForced:
-		return r.forced(ctx, m, v)
-	case v.Outcome != nil && v.Outcome.Kind == cluster.OutcomeFlipped:
-		return r.flipped(ctx, m, v)
-	case v.Outcome != nil && v.Outcome.Reverted() && v.Outcome.Epoch == v.Assignment.OwnerEpoch:
-		return r.reinstate(m)
-	case v.Forgotten() && r.undoneByRestore(m, *v.Assignment):
-		return r.reinstate(m)
-	case v.Forgotten() && m.Salvaged && v.Assignment.Fresh <= uint64(m.MoveID): // not recreated since
-		if r.holds(m) && (v.Assignment.Unconfirmed || !v.Assignment.Opened || ownerInDoubt(v)) {
-			return pollAfter, nil
-		}
-		return r.finish(ctx, m, v)
-	case !v.Current && !r.holds(m):
-		// The move was cancelled, or was reclaimed just before a crash. The marker is useless without its copy.
-		return 0, r.source.Forget(m)
-	case v.Forgotten() && !r.claimed(m):
-		// This is unexpected, because a copy is deleted before its outcome is. Keep the data and alert the operator.
-		return 0, cluster.Errorf(cluster.ReasonBlocked,
-			"the controllers have no record of move %d, which replaced this copy (identity %d); "+
-				"it is kept: when owner %s serves the whole partition, "+
-				"\"naradctl-plane cluster partition discard TOPIC/INDEX --from THIS-NODE\" removes it",
-			m.MoveID, m.Identity, v.Assignment.Owner)
 	}
-	return pollAfter, nil
+	for {
+		c, ok, err := r.copyOf(m)
+		if err != nil {
+			return 0, err
+		}
+		if !ok {
+			return r.withoutCopy(ctx, m, v)
+		}
+		if err := r.refresh(&m, v); err != nil {
+			return 0, err
+		}
+		wait, again, err := r.take(ctx, copies.Judge(r.facts(m, c, v)), &m, c, v)
+		if !again || err != nil {
+			return wait, err
+		}
+	}
+}
+
+// withoutCopy handles a marker whose copy was discarded, or was deleted just before a crash.
+func (r *Reclaimer) withoutCopy(ctx context.Context, m Marker, v MoveView) (time.Duration, error) {
+	switch {
+	case copies.Reinstated(r.facts(m, store.Copy{}, v)):
+		return r.reinstate(m)
+	case v.Current:
+		return pollAfter, nil
+	case v.Outcome != nil && v.Outcome.Kind != cluster.OutcomeCancelled, v.Forgotten() && m.Salvaged:
+		return r.finish(ctx, m, v)
+	}
+	return 0, r.source.Forget(m)
+}
+
+// refresh updates a marker with what a read shows about its move.
+func (r *Reclaimer) refresh(m *Marker, v MoveView) error {
+	switch o := v.Outcome; {
+	case o == nil:
+	case o.Kind == cluster.OutcomeForced && m.SalvageEpoch != 0 && m.SalvageEpoch < o.Epoch:
+		// The promoted copy was lost, with the records that salvage had skipped or produced to it.
+		m.Salvaged, m.SalvageAt, m.Matched, m.Resalvaged = false, 0, 0, false
+	case o.Kind == cluster.OutcomeFlipped && o.Opened:
+		r.reopenAudit(m, v)
+		if !m.Served && !r.holdsLog(*m) {
+			m.Served = true // restored controllers may learn of the flip from this marker alone
+			return r.source.Update(*m)
+		}
+	}
+	return nil
+}
+
+// facts describes a marker's copy for copies.Judge.
+func (r *Reclaimer) facts(m Marker, c store.Copy, v MoveView) copies.Facts {
+	d := m.departure(v.Outcome)
+	_, evicted := r.hold(c)
+	d.Current, d.ReturnUnaudited, d.Evicted = v.Current, v.ReturnUnaudited, evicted != ""
+	_, service, _ := optional[store.Volatile](r.Store, m.Partition)
+	return copies.Facts{Self: r.ID, Copy: c, Service: service, Departure: d}.
+		WithRead(v.Assignment, v.Owner, v.OwnerDamaged)
+}
+
+// take takes the step of a verdict. again means that the facts have changed, and need a new verdict.
+func (r *Reclaimer) take(
+	ctx context.Context, verdict copies.Verdict, m *Marker, c store.Copy, v MoveView,
+) (wait time.Duration, again bool, err error) {
+	held, evicted := r.hold(c)
+	if verdict.Step != copies.Delete && (verdict.Step != copies.WaitForReturn || held == 0 && evicted == "") {
+		r.unconfirm(*m)
+	}
+	switch verdict.Step {
+	case copies.Reinstate:
+		wait, err = r.reinstate(*m)
+		return wait, false, err
+	case copies.Audit:
+		wait, err = r.continueAudit(ctx, m, c, v)
+		return wait, wait == 0, err
+	case copies.Quarantine:
+		if err := r.Store.Quarantine(m.Partition, m.Identity); err != nil {
+			return 0, false, fmt.Errorf("quarantine the copy of move %d of %s: %w", m.MoveID, m.Partition, err)
+		}
+		return 0, true, hit(faults.SalvageQuarantine, m.Partition, m.MoveID, 0)
+	case copies.Salvage:
+		if *m, err = r.salvage(ctx, *m, v); errors.Is(err, errOwnerNotServing) {
+			return pollAfter, false, nil
+		} else if err != nil {
+			return 0, false, err
+		}
+		return 0, true, hit(faults.SalvageProduced, m.Partition, m.MoveID, 0)
+	case copies.Delete:
+		if wait = r.remaining(*m); wait <= 0 {
+			wait, err = r.finish(ctx, *m, v)
+		}
+		return wait, false, err
+	}
+	switch {
+	case verdict.Kind == copies.Unreadable:
+		return 0, false, keptError(cluster.ReasonCorrupt, verdict, v)
+	case verdict.Kind == copies.Diverged && v.Forgotten() && !r.claimed(*m):
+		return 0, false, keptError(cluster.ReasonBlocked, verdict, v)
+	case verdict.Kind.NeedsAttention():
+		return failedAuditPoll, false, nil
+	}
+	return pollAfter, false, nil
+}
+
+// keptError reports a copy that waits for an operator.
+func keptError(reason cluster.Reason, verdict copies.Verdict, v MoveView) error {
+	return cluster.Errorf(reason, "owner %s has another copy, and this one is kept: %s "+
+		"(see: naradctl-plane cluster status)", v.Assignment.Owner, verdict.Reason)
+}
+
+// Departure describes a marker for the agent's reports. outcome is nil if the node's view has none.
+func (r *Reclaimer) Departure(m Marker, outcome *cluster.Outcome) copies.Departure {
+	d := m.departure(outcome)
+	d.Doubt, d.Stalled, d.Refused = r.Doubt(m), r.StalledAudit(m), r.audits.get(m).refused
+	return d
+}
+
+func (m Marker) departure(outcome *cluster.Outcome) copies.Departure {
+	return copies.Departure{
+		Move: m.MoveID, Outcome: outcome, Audit: cluster.Audit{State: m.Audit, Detail: m.AuditDetail},
+		Salvaged: m.Salvaged, Damage: m.Damage,
+	}
 }
 
 // claimed reports whether a later move has a marker for the same copy. That marker then decides what happens to the
@@ -156,8 +248,8 @@ func (r *Reclaimer) claimed(m Marker) bool {
 
 // copyOf finds the marker's copy, active or quarantined, by its identity.
 func (r *Reclaimer) copyOf(m Marker) (store.Copy, bool, error) {
-	copies, err := CopiesOf(r.Store, m.Partition)
-	for _, c := range copies {
+	all, err := CopiesOf(r.Store, m.Partition)
+	for _, c := range all {
 		if c.Identity == m.Identity && c.Place != store.Staged {
 			return c, true, err
 		}
@@ -170,63 +262,7 @@ func (r *Reclaimer) holds(m Marker) bool {
 	return ok || err != nil
 }
 
-// flipped reclaims the copy of a flipped move, once the new owner has opened the partition, the audit has passed and
-// the grace period is over.
-func (r *Reclaimer) flipped(ctx context.Context, m Marker, v MoveView) (time.Duration, error) {
-	c, ok, err := r.copyOf(m)
-	if err != nil {
-		return 0, err
-	}
-	if ok && v.Outcome.Opened {
-		if !m.Served && !r.holdsLog(m) {
-			// Restored controllers may learn of the flip from this marker alone.
-			m.Served = true
-			if err := r.source.Update(m); err != nil {
-				return 0, err
-			}
-		}
-		if wait, err := r.audit(ctx, &m, c, v); wait > 0 || err != nil {
-			r.unconfirm(m)
-			return wait, err
-		}
-	}
-	a := v.Assignment
-	home := a.Owner == r.ID || a.Target == r.ID
-	// If the partition has moved back to this node, the old copy must be quarantined, so that the deletion cannot hit
-	// the newer copy, and the newer copy must be open.
-	// For a copy that is evicted to make room for that move, the current owner's open copy is enough.
-	held, evicted := r.hold(c)
-	newerOpen := a.Opened && (a.Owner == r.ID || evicted != "")
-	if ok && (!v.Outcome.Opened || home && (c.Place == store.Active || !newerOpen)) {
-		// A new grace period for a held copy would stall the move back, which may need its space.
-		if a.Owner == r.ID || held == 0 && evicted == "" {
-			r.unconfirm(m)
-		}
-		return pollAfter, nil
-	}
-	if ok && c.PathReused && v.ReturnUnaudited {
-		r.unconfirm(m)
-		return pollAfter, nil
-	}
-	if ok && ownerInDoubt(v) {
-		r.unconfirm(m)
-		return pollAfter, nil
-	}
-	if wait := r.remaining(m); ok && wait > 0 {
-		return wait, nil
-	}
-	return r.finish(ctx, m, v)
-}
-
-// ownerInDoubt reports whether the current owner's copy may be lost or incomplete.
-//
-// Invariant I9: a dead owner's disk may be lost, and an old copy is then the best remaining one. The same holds until a
-// damaged copy is repaired.
-func ownerInDoubt(v MoveView) bool {
-	return v.OwnerDamaged || v.Owner != nil && v.Owner.Status == cluster.NodeDead
-}
-
-// remaining returns how much longer the copy of an ordinary flip is kept: the rest of the grace period (see confirm) or
+// remaining returns how much longer a copy is kept: the rest of the grace period (see confirm) or
 // of its hold, whichever is longer.
 func (r *Reclaimer) remaining(m Marker) time.Duration {
 	c, _, err := r.copyOf(m)
@@ -266,7 +302,7 @@ func (r *Reclaimer) finish(ctx context.Context, m Marker, v MoveView) (time.Dura
 		return 0, err
 	}
 	c, ok, err := r.copyOf(m)
-	why := r.evidence(m, c)
+	var why destroy.Evidence
 	if err == nil && ok {
 		if r.Arriving != nil && r.Arriving(m.Partition, cluster.MoveID(m.Identity)) {
 			return pollAfter, nil // the move that brought the copy still has to describe it for its own audit
@@ -274,6 +310,11 @@ func (r *Reclaimer) finish(ctx context.Context, m Marker, v MoveView) (time.Dura
 		if wait, err := r.awaitOwner(ctx, m, c, v); wait > 0 || err != nil {
 			return wait, err
 		}
+		// The owner's answer can take minutes, and the disk space that ended a hold may be needed no longer.
+		if held, _ := r.hold(c); held > 0 {
+			return held, nil
+		}
+		why = r.evidence(m, c)
 		err = destroy.Copy(r.Store, m.Partition, c.Place, m.Identity, why)
 	}
 	if err != nil {
@@ -332,184 +373,8 @@ func (r *Reclaimer) awaitOwner(ctx context.Context, m Marker, c store.Copy, v Mo
 	return 0, nil
 }
 
-// forced handles the copy after a forced promotion: it quarantines it, salvages its records and then deletes it.
-func (r *Reclaimer) forced(ctx context.Context, m Marker, v MoveView) (time.Duration, error) {
-	c, ok, err := r.copyOf(m)
-	if err != nil {
-		return 0, err
-	}
-	if !ok {
-		return r.finish(ctx, m, v)
-	}
-	if c.Place == store.Active {
-		if err := r.Store.Quarantine(m.Partition, m.Identity); err != nil {
-			return 0, fmt.Errorf("quarantine the copy of move %d of %s: %w", m.MoveID, m.Partition, err)
-		}
-		if err := hit(faults.SalvageQuarantine, m.Partition, m.MoveID, 0); err != nil {
-			return 0, err
-		}
-	}
-	if m.SalvageEpoch != 0 && m.SalvageEpoch < v.Outcome.Epoch {
-		// The promoted copy was lost, with the records that salvage had skipped or produced to it.
-		m.Salvaged, m.SalvageAt, m.Matched, m.Resalvaged = false, 0, 0, false
-		r.unconfirm(m)
-	}
-	if !m.Salvaged {
-		if m, err = r.salvage(ctx, m, v); errors.Is(err, errOwnerNotServing) {
-			return pollAfter, nil
-		} else if err != nil {
-			return 0, err
-		}
-	}
-	if err := hit(faults.SalvageProduced, m.Partition, m.MoveID, 0); err != nil {
-		return 0, err
-	}
-	if m.Damage != "" {
-		return 0, cluster.Errorf(cluster.ReasonCorrupt,
-			"the readable part of the quarantined copy was salvaged, the rest is kept: %s; "+
-				"repair its disk, or remove it with "+
-				"\"naradctl-plane cluster partition discard TOPIC/INDEX --from THIS-NODE\"", m.Damage)
-	}
-	// Invariant I9: salvage covers only the records that the promoted copy lacks. The others would exist only in that
-	// copy, so it must be open and intact when this one is deleted.
-	if !v.Outcome.Opened || ownerInDoubt(v) {
-		r.unconfirm(m)
-		return pollAfter, nil
-	}
-	if wait := r.confirm(m); wait > 0 {
-		return wait, nil
-	}
-	return r.finish(ctx, m, v)
-}
-
-// salvage produces every durable record from the first offset at which the copies may differ. It resumes at
-// m.SalvageAt. A batch that was produced but not yet journaled is produced twice.
-func (r *Reclaimer) salvage(ctx context.Context, m Marker, v MoveView) (Marker, error) {
-	m.SalvageEpoch = v.Outcome.Epoch
-	from := m.SalvageAt
-	if from == 0 {
-		var err error
-		from, err = r.salvageFrom(ctx, m, *v.Outcome)
-		if errors.Is(err, errUnknownPromotion) {
-			from, err = r.matchOwner(ctx, m, v)
-			m.Matched = from
-		}
-		if err != nil {
-			return m, err
-		}
-		if m, err = r.recordDamage(ctx, m, from); err != nil {
-			return m, err
-		}
-	}
-	var batch []store.Record
-	var bytes int
-	total := 0
-	flush := func() error {
-		if len(batch) == 0 {
-			return nil
-		}
-		if err := r.producer.Produce(ctx, m.Partition.Topic, batch); err != nil {
-			return fmt.Errorf("produce salvaged records: %w", err)
-		}
-		total += len(batch)
-		m.SalvageAt = batch[len(batch)-1].Offset + 1
-		batch, bytes = nil, 0
-		return r.source.Update(m)
-	}
-	err := r.Store.ReadQuarantined(m.Partition, m.Identity, from, func(rec store.Record) error {
-		rec.Key, rec.Value = append([]byte(nil), rec.Key...), append([]byte(nil), rec.Value...)
-		batch = append(batch, rec)
-		bytes += len(rec.Key) + len(rec.Value)
-		if len(batch) >= salvageBatch || bytes >= salvageBatchBytes {
-			return flush()
-		}
-		return ctx.Err()
-	})
-	if cluster.ReasonOf(err) == cluster.ReasonCorrupt {
-		// ReadQuarantined skips corrupt data, so all readable records have been delivered.
-		m.Damage, err = err.Error(), nil
-	}
-	if err == nil {
-		err = flush()
-	}
-	if err != nil {
-		return m, fmt.Errorf("salvage %s: %w", m.Partition, err)
-	}
-	m.Salvaged = true
-	r.logOf(m.Partition, m.MoveID).Warn("records salvaged from a copy that a promotion left behind",
-		zap.Uint64("from", uint64(from)), zap.Int("records", total))
-	return m, r.source.Update(m)
-}
-
-// recordDamage scans the records to be salvaged, and journals in the marker whether any are unreadable. It runs before
-// salvage starts, because an interrupted salvage resumes after its last batch and would miss earlier damage.
-func (r *Reclaimer) recordDamage(ctx context.Context, m Marker, from cluster.Offset) (Marker, error) {
-	err := r.Store.ReadQuarantined(m.Partition, m.Identity, from, func(store.Record) error { return ctx.Err() })
-	if cluster.ReasonOf(err) == cluster.ReasonCorrupt {
-		m.Damage = err.Error()
-		return m, r.source.Update(m)
-	}
-	if err != nil {
-		return m, fmt.Errorf("read the copy in quarantine: %w", err)
-	}
-	return m, nil
-}
-
-// salvageFrom returns the first offset where the copies may differ, or errUnknownPromotion if no record of a promotion
-// shows that.
-func (r *Reclaimer) salvageFrom(ctx context.Context, m Marker, o cluster.Outcome) (cluster.Offset, error) {
-	if m.Resalvaged {
-		return m.ResalvageFrom, nil
-	}
-	if o.PromotedLEO == 0 {
-		return 0, errUnknownPromotion // the outcome comes from a restore, a lost owner or an operator
-	}
-	mine, err := r.Store.QuarantinedManifest(m.Partition, m.Identity)
-	if cluster.ReasonOf(err) == cluster.ReasonCorrupt {
-		r.logOf(m.Partition,
-			m.MoveID).Warn("the copy in quarantine is damaged; everything that can be read is salvaged", zap.Error(err))
-		return 0, nil
-	}
-	if err != nil {
-		return 0, fmt.Errorf("describe the copy in quarantine: %w", err)
-	}
-	promoted, err := r.fetchPromotion(ctx, m, o.Destination)
-	if err != nil {
-		return 0, err
-	}
-	promoted.LEO = min(promoted.LEO, o.PromotedLEO)
-	return firstDifference(mine, promoted), nil
-}
-
-var errUnknownPromotion = errors.New("the owner has no record of the promotion")
-
-// fetchPromotion fetches the promoted owner's record of the files in its copy.
-func (r *Reclaimer) fetchPromotion(ctx context.Context, m Marker, owner cluster.NodeID) (store.Manifest, error) {
-	address, ok := r.address(owner)
-	if !ok {
-		// The node was removed from the cluster, so its record is unavailable.
-		return store.Manifest{}, errUnknownPromotion
-	}
-	res, err := ask(ctx, &r.Node, r.connect(address), defaultCallTimeout, peer.Manifest,
-		&nodev1.ManifestRequest{Move: moveRef(m.Partition, m.MoveID)})
-	switch {
-	case cluster.ReasonOf(err) == cluster.ReasonMoveMismatch:
-		return store.Manifest{}, errUnknownPromotion
-	case err != nil:
-		return store.Manifest{}, fmt.Errorf("ask %s where the copies differ: %w", owner, err)
-	}
-	return manifestFromProto(res.GetManifest())
-}
-
 // Update journals a changed marker.
 func (s *Source) Update(m Marker) error {
 	s.remember(m)
 	return s.saveMarker(m)
-}
-
-// undoneByRestore reports whether restored controllers, which never knew the marker's move, have confirmed the marked
-// copy as the owner's. That happens if the destination reported its copy just before it learned of the flip.
-func (r *Reclaimer) undoneByRestore(m Marker, a cluster.Assignment) bool {
-	c, ok, err := r.copyOf(m)
-	return err == nil && ok && c.Place == store.Active && a.Owner == r.ID && !a.Opened && a.Fresh == 0
 }

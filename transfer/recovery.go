@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/copies"
 	"github.com/naradctl/naradctl-plane/internal/destroy"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/transfer/move"
@@ -163,22 +164,20 @@ func (r *run) mayResume(v MoveView, s store.Stranding) bool {
 // abandon ends a move whose partition belongs to another node again. Invariant I9: the copy is deleted only if it
 // equals the original, and the owner confirms that it serves the original with all its writes.
 func (r *run) abandon(ctx context.Context, c store.Copy, v MoveView) error {
-	a := v.Assignment
-	redundant := c.Stranded != nil && c.Stranded.Unchanged && a.Owner == r.sourceID && a.Fresh == 0
-	if !redundant {
-		return errAbandoned
+	m, err := r.arrival()
+	if err != nil {
+		return err
 	}
-	if !a.Opened {
-		return fmt.Errorf("waiting for %s to reopen the partition", a.Owner)
-	}
-	if rescued, err := r.rescueIfNeeded(ctx); rescued || err != nil {
+	m.Complete = false // the owner's confirmation below covers that
+	f := copies.Facts{Self: r.m.cfg.ID, Copy: c, Arrival: m}.WithRead(v.Assignment, v.Owner, v.OwnerDamaged)
+	if step, err := r.inquire(ctx, f); step != copies.Delete {
 		return cmp.Or(err, errAbandoned)
 	}
 	if err := r.m.cfg.confirmOwner(ctx, v.Owner, r.p); err != nil {
 		return err
 	}
 	why := destroy.Redundant(fmt.Sprintf("move %d was rolled back unchanged, and %s serves the original",
-		r.move, a.Owner))
+		r.move, r.sourceID))
 	if err := destroy.Copy(r.m.cfg.Store, r.p, store.Active, store.Identity(r.move), why); err != nil {
 		return err
 	}

@@ -414,11 +414,7 @@ func (r *run) dropStaging(ctx context.Context) (move.Event, error) {
 	if err := r.release(); err != nil {
 		return nil, err
 	}
-	rescued, err := r.rescueIfNeeded(ctx)
-	if err == nil && !rescued {
-		err = r.keepIfLast(ctx)
-	}
-	if err != nil {
+	if err := r.keepIfLast(ctx); err != nil {
 		return nil, err
 	}
 	why := destroy.Scratch("the staged copy of a move that has ended without a flip")

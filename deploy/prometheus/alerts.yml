@@ -110,6 +110,14 @@ groups:
           summary: Topic {{ $labels.topic }} lacks records of the topic that it follows
           description: Retention removed them before they were copied. Increase the retention of the followed topic. "naradctl-plane topic describe {{ $labels.topic }}" shows why the follower lags.
           runbook_url: *manual
+      - alert: NaradplaneCopyNeedsAttention
+        expr: sum by (kind) (naradplane_copies{kind=~"audit_failed|diverged|orphaned|rescued|unreadable"} unless on (instance) naradplane:former_leader) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: 'A kept copy may hold data that is not served: {{ $labels.kind }}'
+          description: '"naradctl-plane cluster partition copies" lists it, with the commands that recover or discard it.'
+          runbook_url: https://github.com/naradctl/naradctl-plane/blob/main/docs/deletion.md#kept-copies
       - alert: NaradplaneNodeSetBack
         expr: naradnode_set_back_partitions > 0 unless on (instance) naradplane:silent
         labels: {severity: critical}

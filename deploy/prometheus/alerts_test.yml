@@ -138,6 +138,19 @@ tests:
         eval_time: 6m
         exp_samples:
           - {labels: '{alertname="NaradplaneControllersDown"}', value: 1}
+  # A failed audit keeps a copy for ten minutes. Copies that are deleted automatically need no attention.
+  - interval: 1m
+    input_series:
+      - {series: 'naradplane_revision{instance="c1"}', values: '1x30'}
+      - {series: 'naradplane_leads{instance="c1"}', values: '1x30'}
+      - {series: 'naradplane_copies{instance="c1", kind="superseded"}', values: '5x30'}
+      - {series: 'naradplane_copies{instance="c1", kind="audit_failed"}', values: '0x5 1x10 0x13'}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="NaradplaneCopyNeedsAttention", kind="audit_failed"}', value: 1}
+      - {expr: *firing, eval_time: 20m, exp_samples: []}
   # A drain copies for two hours and is blocked for half an hour of them. Its quarantine then never empties.
   - interval: 1m
     input_series:

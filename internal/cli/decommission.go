@@ -198,7 +198,8 @@ func (d *decommission) retained(ctx context.Context) (lines string, err error) {
 				continue
 			}
 			if strings.HasPrefix(e.GetResult(), cluster.RetainedCopiesPrefix) {
-				lines += fmt.Sprintf("%s: %s; delete them when you no longer need them\n", id, e.GetResult())
+				lines += fmt.Sprintf("%s: %s; delete them once you have checked the new owners' data\n",
+					id, e.GetResult())
 			}
 			break
 		}
@@ -244,9 +245,6 @@ func (d *decommission) waitGone(ctx context.Context, names string) error {
 			result := "%s has left the cluster after %s; you can now delete its data%s\n%s"
 			if len(d.ids) > 1 {
 				result = "%s have left the cluster after %s; you can now delete their data%s\n%s"
-			}
-			if strings.Contains(retained, cluster.UnauditedCopySuffix) {
-				but += "; keep the copies that were not audited until you have checked the new owners' data"
 			}
 			fmt.Fprintf(w, result, names, time.Since(started).Round(100*time.Millisecond), but, retained)
 		})

@@ -114,7 +114,7 @@ data that exists nowhere else, and stays until you delete it with "cluster parti
 				copiesTable(w, m)
 				listed = m.GetCopies()
 			})
-			a.suggestDiscard(cmd.Context(), listed)
+			printAdvice(a.stderr, listed)
 			return err
 		},
 	}
@@ -122,39 +122,19 @@ data that exists nowhere else, and stays until you delete it with "cluster parti
 	return cmd
 }
 
-// suggestDiscard prints the command that deletes the first kept copy, or why that copy cannot be deleted now. For a
-// log, it first prints the command that saves the copy's records.
-func (a *app) suggestDiscard(ctx context.Context, copies []*planev1.SetAsideCopy) {
-	i := slices.IndexFunc(copies, (*planev1.SetAsideCopy).GetKept)
-	if i < 0 {
-		return
+// maxAdvice bounds the kept copies for which "partition copies" prints advice.
+const maxAdvice = 10
+
+// printAdvice prints what can be done about the first kept copies.
+func printAdvice(w io.Writer, copies []*planev1.SetAsideCopy) {
+	printed := 0
+	for _, c := range copies {
+		if c.GetAdvice() != "" && printed < maxAdvice {
+			fmt.Fprintf(w, "copy %d of %s on %s: %s\n",
+				c.GetIdentity(), partitionName(c.GetPartition()), c.GetNodeId(), c.GetAdvice())
+			printed++
+		}
 	}
-	c, name := copies[i], partitionName(copies[i].GetPartition())
-	m, _ := a.readMove(ctx, c.GetPartition(), 0) // without an answer, discard itself refuses what is unsafe
-	if m.GetAssignment().GetUnconfirmed() {
-		fmt.Fprintf(a.stderr, "no copy of %s can be deleted before its owner is confirmed "+
-			"(see: naradctl-plane cluster status)\n", name)
-		return
-	}
-	if at := m.GetAssignment(); at != nil &&
-		(!at.GetOpened() || m.GetOwner().GetStatus() != planev1.NodeStatus_NODE_STATUS_ALIVE) {
-		fmt.Fprintf(a.stderr, "%s does not serve %s, so the copy on %s may be the best one left "+
-			"(see: naradctl-plane cluster status)\n", at.GetOwner(), name, c.GetNodeId())
-		return
-	}
-	if c.GetOwnerInDoubt() {
-		fmt.Fprintf(a.stderr, "the owner of %s has not confirmed its data, so the copy on %s may be the best one left "+
-			"(see: naradctl-plane cluster status)\n", name, c.GetNodeId())
-		return
-	}
-	describe := &planev1.DescribeTopicRequest{Name: c.GetPartition().GetTopic()}
-	described, _ := call(ctx, a, clients.DescribeTopic, describe)
-	if t := described.GetTopic(); t != nil && m.GetAssignment() != nil && t.GetStore() == "" && !t.GetFollows() {
-		fmt.Fprintf(a.stderr, "the copy on %[2]s may have records that %[1]s lacks; to append them: "+
-			"naradctl-plane cluster partition adopt %[1]s --from %[2]s\n", name, c.GetNodeId())
-	}
-	fmt.Fprintf(a.stderr, "to delete a kept copy: naradctl-plane cluster partition discard %s --from %s --copy %d\n",
-		name, c.GetNodeId(), c.GetIdentity())
 }
 
 func copiesTable(w io.Writer, m *planev1.ListCopiesResponse) {

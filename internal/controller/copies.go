@@ -93,7 +93,7 @@ func (s *CopyService) ListCopies(
 						k.Reason += "; outdated: the partition had moved away from it"
 					}
 				}
-				k.OwnerInDoubt = k.GetOwnerInDoubt() || s.ownerReportsFault(wire.PartitionFromProto(k.GetPartition()))
+				s.advise(k)
 				res.Copies = append(res.Copies, k)
 			}
 		})
@@ -109,11 +109,14 @@ func (s *CopyService) ListCopies(
 	return res, nil
 }
 
-// ownerReportsFault reports whether a partition's owner has reported a problem that a lost copy can show as.
-func (s *CopyService) ownerReportsFault(p cluster.PartitionID) bool {
-	var a cluster.Assignment
-	s.machine.Read(func(r fsm.Reader) { a, _ = r.Assignment(p) })
-	return s.live.Session(a.Owner).Damaged(p)
+// advise completes a listed copy with what the leader knows about its owner.
+func (s *CopyService) advise(k *planev1.SetAsideCopy) {
+	p := wire.PartitionFromProto(k.GetPartition())
+	owner := fsm.Get(s.machine, func(r fsm.Reader) report.CopyOwner { return copyOwner(r, p) })
+	k.OwnerInDoubt = k.GetOwnerInDoubt() || s.live.Session(owner.Node).Damaged(p)
+	if k.GetKept() {
+		k.Advice, _ = report.Advise(k, owner)
+	}
 }
 
 // supersededAt returns when a move took the partition away from a copy, or zero if the history does not show that.

@@ -44,6 +44,7 @@ var gaugeHelp = map[string]string{
 	"naradplane_nodes":                "Nodes by status.",
 	"naradplane_nodes_unreachable":    "Live nodes that are unreachable at their advertised address.",
 	"naradplane_drain_blocked":        "Partitions, copies or records that draining nodes wait for, by reason.",
+	"naradplane_copies":               "Copies that live nodes hold and do not serve, by kind.",
 	"naradplane_drain_stalled":        "The part of naradplane_drain_blocked that needs an operator.",
 	"naradplane_revision":             "Revision of this controller's state.",
 	"naradplane_topic_behind_records": "Lag of a follower topic in records, by topic.",
@@ -160,6 +161,7 @@ func (i *instruments) observe(
 	all("naradplane_node_lease_valid", "node", g.Leases)
 	all("naradplane_node_unavailable_partitions", "node", g.Unavailable)
 	all("naradplane_drain_blocked", "reason", g.DrainBlockers)
+	all("naradplane_copies", "kind", g.Copies)
 	all("naradplane_drain_stalled", "reason", g.DrainStalls)
 	all("naradplane_partitions_unserved", "reason", g.Unserved)
 	all("naradplane_partitions_unhealthy", "cause", g.UnhealthyPartitions)

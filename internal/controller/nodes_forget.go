@@ -177,7 +177,7 @@ func spareCopies(r fsm.Reader, c *snapshot.Cluster) (out []report.SpareCopy) {
 	lost := false
 	for _, n := range c.Nodes {
 		lost = lost || n.Status == cluster.NodeDead && c.Holdings[n.ID].Services > 0
-		for _, k := range c.Live.Sessions[n.ID].Report.GetRescuedCopies() {
+		for _, k := range report.Copies(c.Live.Sessions[n.ID].Report).GetNamed() {
 			add(wire.PartitionFromProto(k.GetPartition()), n.ID, k.GetKept())
 		}
 	}

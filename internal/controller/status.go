@@ -48,7 +48,7 @@ func (s *StatusService) statusInput(problems map[consensus.ID][]string, leading 
 	in.Cluster = s.snapshot(state)
 	s.machine.Read(func(r fsm.Reader) {
 		in.QueuedFor, in.Faulty = ownersOfUndelivered(r, in.Cluster), faultyPartitions(r, in.Cluster)
-		in.SpareCopies = spareCopies(r, in.Cluster)
+		in.SpareCopies, in.CopyOwners = spareCopies(r, in.Cluster), copyOwners(r, in.Cluster)
 	})
 	if evidence := s.rollback.Load(); evidence != nil {
 		in.RolledBack = evidence.String()
@@ -67,6 +67,34 @@ func ownersOfUndelivered(r fsm.Reader, c *snapshot.Cluster) map[cluster.Partitio
 		}
 	}
 	return owners
+}
+
+// copyOwners returns report.StatusInput.CopyOwners.
+func copyOwners(r fsm.Reader, c *snapshot.Cluster) map[cluster.PartitionID]report.CopyOwner {
+	owners := map[cluster.PartitionID]report.CopyOwner{}
+	for _, session := range c.Live.Sessions {
+		for _, k := range report.Copies(session.Report).GetNamed() {
+			p := wire.PartitionFromProto(k.GetPartition())
+			if owner := copyOwner(r, p); owner.Node != "" {
+				owner.Intact = owner.Intact && !c.Live.Sessions[owner.Node].Damaged(p)
+				owners[p] = owner
+			}
+		}
+	}
+	return owners
+}
+
+// copyOwner describes a partition by the replicated state. The caller must check the owner's report too.
+func copyOwner(r fsm.Reader, p cluster.PartitionID) report.CopyOwner {
+	a, exists := r.Assignment(p)
+	if !exists {
+		return report.CopyOwner{}
+	}
+	topic, _ := r.Topic(p.Topic)
+	owner, _ := r.Node(a.Owner)
+	return report.CopyOwner{
+		Topic: topic, Node: a.Owner, Unconfirmed: a.Unconfirmed, Intact: a.Opened && owner.Status == cluster.NodeAlive,
+	}
 }
 
 // faultyPartitions returns report.StatusInput.Faulty.

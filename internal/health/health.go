@@ -80,6 +80,7 @@ type Problem struct {
 	Cause     Cause
 	// Detail is the underlying error.
 	Detail string
+	Remedy Remedy
 	// Since is when the problem was first seen.
 	Since time.Time
 }
@@ -115,7 +116,7 @@ func (s *Set) Report(p cluster.PartitionID, cause Cause, err error) {
 	if !known {
 		problem = Problem{Partition: p, Cause: cause, Since: time.Now()}
 	}
-	problem.Detail = err.Error()
+	problem.Detail, problem.Remedy = err.Error(), RemedyOf(err)
 	if s.problems == nil {
 		s.problems = map[key]Problem{}
 	}

@@ -110,7 +110,7 @@ func (s *Store) probe(prober driver.Prober, p driver.Partition, servers []openfi
 	case err == nil:
 		return nil
 	case ctx.Err() != nil:
-		return fmt.Errorf("the health probe got no answer within %s%s", probeTimeout, killAdvice(servers))
+		return hungError(servers)
 	default:
 		return fmt.Errorf("the health probe failed: %w", err)
 	}
@@ -127,8 +127,9 @@ func (s *Store) checkArchive(sl *slot, r record) {
 	}
 }
 
-// killAdvice returns a message suffix with the command that ends a hung service, or "" if its processes are unknown.
-func killAdvice(servers []openfiles.Process) string {
+// hungError reports a probe without an answer, and how to end the service if its processes are known.
+func hungError(servers []openfiles.Process) error {
+	err := fmt.Errorf("the health probe got no answer within %s", probeTimeout)
 	var names, pids []string
 	for _, p := range servers {
 		if p.PID != os.Getpid() && p.Runs() {
@@ -137,10 +138,12 @@ func killAdvice(servers []openfiles.Process) string {
 		}
 	}
 	if len(pids) == 0 {
-		return ""
+		return err
 	}
-	return fmt.Sprintf(` (if %s stays hung, run "kill -KILL %s" on its host, which loses data that is only in memory)`,
-		strings.Join(slices.Compact(names), ", "), strings.Join(pids, " "))
+	kill := health.Remedy{Action: health.Kill, Argument: strings.Join(pids, " ")}
+	return health.WithRemedy(fmt.Errorf(
+		`%w (if %s stays hung, run "kill -KILL %s" on its host, which loses data that is only in memory)`,
+		err, strings.Join(slices.Compact(names), ", "), kill.Argument), kill)
 }
 
 func (s *Store) recordProbe(sl *slot, state *probeState, started time.Time, err error) {

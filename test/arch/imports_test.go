@@ -45,6 +45,7 @@ var allowed = map[string][]string{
 
 	// Pure decisions.
 	"planner":          {"internal/cluster"},
+	"internal/copies":  {"internal/cluster", "transfer/store"},
 	"transfer/move":    {"internal/cluster"},
 	"transfer/handoff": {"internal/cluster"},
 
@@ -71,7 +72,7 @@ var allowed = map[string][]string{
 	"transfer/store/storetest": {"internal/cluster", "transfer/store"},
 	"transfer": {"internal/delta", "internal/rpc/relay", "internal/health", "internal/cluster",
 		"internal/faults", "internal/telemetry/tracing", "internal/rpc/wire", "transfer/move", "transfer/handoff",
-		"transfer/store", "internal/pacing", planev1, nodev1, nodeRPC},
+		"transfer/store", "internal/pacing", "internal/copies", planev1, nodev1, nodeRPC},
 	"nodeagent/partitionlog": {"internal/health", "internal/backoff", "internal/cluster", "internal/faults",
 		"internal/host/resync", "internal/pacing", "transfer/store"},
 	"internal/delta":       {},
@@ -84,7 +85,7 @@ var allowed = map[string][]string{
 	"nodeagent/dataplane": {"internal/health", "internal/cluster", "internal/rpc/dial", "internal/faults",
 		"internal/rpc/frames", "internal/host/hostclock", "nodeagent/partitionlog", "transfer/store", nodev1, nodeRPC},
 	"nodeagent": {"internal/lineage", "internal/host/diskspace", "internal/rpc/access", "internal/health",
-		"nodeagent/stores", "internal/pacing",
+		"nodeagent/stores", "internal/pacing", "internal/copies",
 		"internal/backoff", "internal/cluster", "internal/host/datadir", "internal/rpc/dial", "internal/rpc/failover",
 		"internal/faults", "internal/host/hostclock", "internal/rpc/wire", "internal/telemetry/tracing", "transfer",
 		"transfer/store", "transfer/move", "transfer/handoff", planev1, planeRPC, nodev1, nodeRPC},
@@ -96,7 +97,8 @@ var allowed = map[string][]string{
 		"consensus", "fsm", "planner", planev1},
 	"internal/controller/drain": {"internal/cluster", "internal/controller/snapshot", "consensus", "planner"},
 	"internal/controller/report": {"internal/cluster", "internal/controller/drain", "internal/controller/liveness",
-		"internal/controller/snapshot", "internal/health", "internal/rpc/wire", "consensus", "planner", planev1},
+		"internal/controller/snapshot", "internal/health", "internal/rpc/wire", "consensus", "planner", planev1,
+		"internal/copies"},
 
 	// Controllers.
 	"internal/rpc/wire": {"internal/cluster", planev1},

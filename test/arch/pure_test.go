@@ -17,7 +17,7 @@ func pureFile(f goFile) bool {
 		return false
 	}
 	switch path.Dir(f.path) {
-	case "planner", "transfer/move", "transfer/handoff", "internal/lineage",
+	case "planner", "transfer/move", "transfer/handoff", "internal/lineage", "internal/copies",
 		"internal/controller/snapshot", "internal/controller/drain", "internal/controller/report":
 		return true
 	case "internal/pacing":

@@ -97,14 +97,12 @@ func TestRemedyForAFailedAuditOfAWarmMove(t *testing.T) {
 			e.says("kept in /", "cluster", "status")
 			problem := e.problem("audit_failed", item)
 			problem.run()
-			kept := regexp.MustCompile(`kept in ([^;]+);`).FindStringSubmatch(problem.GetText())[1]
 
-			e.says(kept, "cluster", "partition", "copies")
 			e.must(e.cluster.Process("node-1").Kill())
 			e.must(a.Stop())
 			e.nodeIs("node-1", planev1.NodeStatus_NODE_STATUS_DEAD)
 			replace := regexp.MustCompile(`"naradctl-plane store replace [^"]*"`).FindString(problem.GetText())
-			e.does(append(e.advice(replace, "DIRECTORY", kept), "--yes")...)
+			e.does(append(e.advice(replace), "--yes")...)
 			e.moved("db", 0, "node-2")
 			if got := read(b); got != "kept" {
 				t.Errorf("the lost value is %q after the return", got)

@@ -3,6 +3,7 @@ package cluster_test
 import (
 	"bytes"
 	"fmt"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -247,15 +248,21 @@ func TestRemediesForAFailedAuditOfADirectory(t *testing.T) {
 			if detail := e.auditIs(move, planev1.AuditState_AUDIT_STATE_FAILED); !strings.Contains(detail, "table") {
 				t.Errorf("the result does not name the file: %s", detail)
 			}
+			e.says("audit_failed", "cluster", "events")
+			e.until("the metric counts the copy", func() error {
+				_, text, err := rest(e.ctx, http.MethodGet, "http://"+e.leader().Address+"/metrics", nil)
+				counted := regexp.MustCompile(`naradplane_copies\{kind="audit_failed".*\} 1\n`).MatchString(text)
+				return harness.Check(counted, "it does not: %v", err)
+			})
+			e.says("store replace files/0 --node "+from+" --dir "+filepath.Dir(tables[0]),
+				"cluster", "partition", "copies")
 			problem.run()
 			if remedy == "replace" {
-				kept := filepath.Dir(tables[0])
-				e.says(kept, "cluster", "partition", "copies")
 				e.must(e.cluster.Process(to).Kill())
 				services[to].stop()
 				e.nodeIs(to, planev1.NodeStatus_NODE_STATUS_DEAD)
 				replace := regexp.MustCompile(`"naradctl-plane store replace [^"]*"`).FindString(problem.GetText())
-				e.does(append(e.advice(replace, "DIRECTORY", kept), "--yes")...)
+				e.does(append(e.advice(replace), "--yes")...)
 				e.moved("files", 0, from)
 				e.says("no quarantined copies", "cluster", "partition", "copies", "--from", from)
 				served, err := filepath.Glob(filepath.Join(services[from].storesDir, "files/*/*/*/table"))

@@ -158,7 +158,7 @@ func TestRetryOfATruncatedCopyKeepsTheOriginal(t *testing.T) {
 	f.destination.set("before-start", "")
 	f.follow(changed.GetText())
 	f.moved("db", 0, "agent-2")
-	copies := f.says("to delete a kept copy", "cluster", "partition", "copies")
+	copies := f.says("to delete it", "cluster", "partition", "copies")
 	if !strings.Contains(copies, a.dir+".away") {
 		t.Fatalf("the original is not listed: %s", copies)
 	}

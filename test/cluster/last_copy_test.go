@@ -250,3 +250,23 @@ func TestBuiltinRedisI9NoticesAnEmptiedDirectoryWithANewLog(t *testing.T) {
 	e.does("cluster", "move", "cancel", "db/0")
 	e.says("may have left newer data on node-2", "cluster", "status")
 }
+
+// The replacement has moved on by the time that the destination returns, so its owner knows nothing of the loss.
+func TestBuiltinRedisI9KeepsTheStandbyAfterTheReplacementHasMoved(t *testing.T) {
+	t.Parallel()
+	m := adoptInMemory(t)
+	m.does("cluster", "move", "start", "db/0", "--to", "node-2", "--cutover", "manual", "--wait")
+	destination := m.cluster.Process("node-2")
+	m.must(destination.Kill())
+	m.must(errors.Join(os.Rename(m.a.Dir+"/existing", m.a.Dir+"/lost"), m.server.Signal(syscall.SIGKILL)))
+	m.does("cluster", "move", "cancel", "db/0")
+	m.says("replace", "cluster", "status")
+	m.does("store", "replace", "db/0", "--node", "node-1", "--fresh", "--yes")
+	m.moved("db", 0, "node-1")
+	m.a = m.database("node-3", "redis", "db")
+	m.does("cluster", "move", "start", "db/0", "--to", "node-3", "--wait")
+	m.must(m.cluster.Process("node-1").Kill())
+
+	m.starts(destination)
+	m.recoverKey(m.problem("writes_lost", "was lost during move"))
+}

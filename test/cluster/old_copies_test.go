@@ -56,13 +56,15 @@ func TestI9OldCopyOutlivesAnOwnerThatLostItsFiles(t *testing.T) {
 		t.Errorf("discarding is suggested:\n%s\n%s", listed, status)
 	}
 	e.starts(e.cluster.Process(to))
-	e.awaitOK()
-	discard := append(e.advice(e.finding("discard files/0 --from "+from).GetText()), "--yes")
+	diverged := e.problem("diverged", "discard files/0 --from "+from).run()
+	discard := append(e.advice(diverged.GetText()), "--yes")
 	e.until("the owner serves again and allows the discard", func() error {
 		out, code := e.cli(discard...)
 		return harness.Check(code == 0, "exit code %d: %s", code, out)
 	})
 	e.says("no quarantined copies", "cluster", "partition", "copies")
+	diverged.resolved()
+	e.awaitOK()
 }
 
 // The service keeps running, so the owner's health report shows nothing.
@@ -164,5 +166,8 @@ func TestStatusDoesNotChooseBetweenTwoServedCopies(t *testing.T) {
 	e.moved("files", 0, from)
 	e.says("did not come from this one", "cluster", "partition", "copies", "--from", to)
 	e.unchanged(filepath.Join(filepath.Dir(old), "data/table"), []byte("original\n"))
+	diverged := e.problem("diverged", "node "+to+" keeps an old copy").run()
+	e.does(append(e.advice(diverged.GetText()), "--yes")...)
+	diverged.resolved()
 	e.awaitOK()
 }

@@ -221,8 +221,7 @@ func TestEveryCauseHasATestedRemedy(t *testing.T) {
 	// No test reaches every branch of every finding, so also check the commands in the source. These ones are quoted
 	// in a finding's text, or follow a move that needs no operator.
 	asides := []string{
-		"cluster members forget %s --dry-run", "cluster partition %s %s --from %s",
-		"cluster moves", "cluster moves -o wide",
+		"cluster members forget %s --dry-run", "cluster moves", "cluster moves -o wide",
 	}
 	for _, command := range matchesIn(t, "../../internal/controller/report/*.go", `"naradctl-plane ([a-z][^"]*)"`) {
 		excepted := slices.ContainsFunc(remedy.Exceptions, func(x remedy.Exception) bool {

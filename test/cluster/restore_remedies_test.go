@@ -286,8 +286,8 @@ func TestCopiesOffersToAdoptARejectedLog(t *testing.T) {
 	e.starts(destination)
 
 	adopt := "cluster partition adopt orders/0 --from " + destination.Name
-	e.says("to append them: naradctl-plane "+adopt, "cluster", "partition", "copies")
-	e.does(strings.Fields(adopt)...)
+	e.says(`to append them, run "naradctl-plane `+adopt, "cluster", "partition", "copies")
+	e.problem("diverged", "records that the topic lacks").run().resolved()
 	e.hasNumbered("orders", 20)
 	e.does("cluster", "settings", "set", "reclaim_after=0s")
 	e.awaitOK()

@@ -25,12 +25,15 @@ func TestI9StatusOffersNoDiscardOfWhatMayBeTheLastCopy(t *testing.T) {
 		if tc.failed {
 			audits.Failed = 1
 		}
-		c.Live.Sessions = map[cluster.NodeID]liveness.Session{"a": {Report: &planev1.HeartbeatRequest{Audits: audits}}}
+		c.Live.Sessions = map[cluster.NodeID]liveness.Session{"a": {
+			Report: &planev1.HeartbeatRequest{NodeId: "a", Audits: audits},
+		}}
 		s := status{StatusInput{Cluster: c}, &planev1.GetClusterStatusResponse{}}
-		if tc.faulty {
-			s.Faulty = map[cluster.PartitionID]cluster.NodeID{{Topic: 7}: "a"}
+		s.CopyOwners = map[cluster.PartitionID]CopyOwner{
+			{Topic: 7}: {Topic: c.Topics[7], Node: "b", Intact: !tc.faulty},
 		}
 		s.checkAudits()
+		s.checkCopies(c.Nodes[0])
 		text := s.out.GetFindings()[0].GetText()
 		if strings.Contains(text, "discard") != tc.discard || !strings.Contains(text, "store replace db/0 --node a") {
 			t.Errorf("%s: %s", name, text)

@@ -24,6 +24,7 @@ const (
 	causeNodeRolledBack       Cause = "node_rolled_back"
 	causeServiceLost          Cause = "service_lost"
 	causeWritesLost           Cause = "writes_lost"
+	causeDiverged             Cause = "diverged"
 	causeNotSalvaged          Cause = "not_salvaged"
 	causeUnconfirmed          Cause = "unconfirmed"
 	causeDeletionFailed       Cause = "deletion_failed"

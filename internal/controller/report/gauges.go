@@ -9,6 +9,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/controller/drain"
 	"github.com/naradctl/naradctl-plane/internal/controller/liveness"
 	"github.com/naradctl/naradctl-plane/internal/controller/snapshot"
+	"github.com/naradctl/naradctl-plane/internal/copies"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -24,6 +25,8 @@ type Gauges struct {
 	// DrainBlockers counts everything that drains wait for, and DrainStalls the part that needs an operator.
 	DrainBlockers, DrainStalls map[string]int
 	Unserved                   map[string]int
+	// Copies counts the copies that live nodes hold and do not serve, by copies.Kind.
+	Copies map[string]int
 	// UnhealthyNodes and UnhealthyPartitions are keyed by health.Cause.
 	UnhealthyNodes, UnhealthyPartitions map[string]int
 	// Leases and Unavailable are keyed by node. A node is omitted while its value is unknown.
@@ -71,6 +74,7 @@ func Measure(in StatusInput) Gauges {
 		DrainBlockers: zeros(drain.Reasons...),
 		DrainStalls:   zeros(drain.Reasons...),
 		Unserved:      zeros("owner_dead", "unconfirmed", "opening", "problem"),
+		Copies:        zeros(copies.Kinds...),
 		Followers:     Followers(c),
 
 		UnhealthyNodes:      zeros(append(slices.Concat(health.NodeCauses, health.LeaderCauses), health.StopFailed)...),
@@ -146,6 +150,10 @@ func (g *Gauges) addLiveNode(c *snapshot.Cluster, n cluster.Node) {
 		g.Unreachable++
 	}
 	r := c.Live.Sessions[n.ID].Report
+	counts := Copies(r).GetCounts()
+	for kind := range g.Copies { // the kinds of newer agents are left out, so that the number of series stays bounded
+		g.Copies[kind] += int(counts[kind])
+	}
 	g.Unserved["problem"] += int(r.GetUnservedCount())
 	g.Unserved["opening"] += int(r.GetOpeningCount())
 }

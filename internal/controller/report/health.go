@@ -75,26 +75,6 @@ func outages(c *snapshot.Cluster, n cluster.Node) []outage {
 	return out
 }
 
-// healthOf returns a heartbeat's health report. For older agents it is built from the fields that they do send.
-func healthOf(req *planev1.HeartbeatRequest) *planev1.HealthReport {
-	if req.GetHealth() != nil {
-		return req.GetHealth()
-	}
-	out := &planev1.HealthReport{Unhealthy: map[string]uint32{
-		string(health.OpenFailed): req.GetUnservedCount(),
-		string(health.Opening):    req.GetOpeningCount(),
-	}}
-	for _, p := range req.GetUnserved() {
-		out.Problems = append(out.Problems,
-			&planev1.HealthProblem{Partition: p.GetPartition(), Cause: string(health.OpenFailed), Detail: p.GetText()})
-	}
-	if req.GetOpeningCount() > 0 {
-		out.Problems = append(out.Problems,
-			&planev1.HealthProblem{Partition: req.GetOpening(), Cause: string(health.Opening)})
-	}
-	return out
-}
-
 // deadOutage describes a dead node. One that owns nothing may have left after the backup that was restored.
 func deadOutage(c *snapshot.Cluster, n cluster.Node) outage {
 	o := outage{cause: health.OwnerDead, wholeNode: true, affected: c.Holdings[n.ID].Owned}
@@ -208,15 +188,16 @@ func partitionOutage(c *snapshot.Cluster, n cluster.Node, p *planev1.HealthProbl
 	if !isLog && opened && !n.Maintenance && o.cause != health.Opening {
 		o.service = id
 	}
+	lost := remedyOf(p).Action == health.Recreate
 	switch {
-	case !isLog && strings.Contains(p.GetDetail(), `"`+replace):
+	case !isLog && lost:
 		o.next, o.replaces = replace+" --dir DIRECTORY", true
 	case !isLog && o.cause == health.Damaged && opened:
 		state = "has lost its files"
 		remedy = "if the service still runs, export its data first, and then stop it; put the directory back, or " +
 			"restore a backup into a new one"
 		o.next, o.replaces = replace+" --dir DIRECTORY", true
-	case isLog && strings.Contains(p.GetDetail(), `"`+repair+`"`):
+	case lost:
 		remedy = "the repair first shows what would be lost"
 		o.next = repair
 	case o.cause == health.Damaged && isLog:
@@ -243,7 +224,7 @@ func partitionOutage(c *snapshot.Cluster, n cluster.Node, p *planev1.HealthProbl
 		o.next = endMaintenanceCommand(n.ID)
 	case o.cause == health.ServiceDown:
 		remedy = "check the service's log; the agent restarts a service that has exited, but never kills a hung one"
-		o.next = killCommand(n, p.GetDetail())
+		o.next = hostRemedy(n, p)
 	case isLog:
 		remedy = "fix the cause and restart the agent"
 		o.next = restartAgent(n)

@@ -12,6 +12,7 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/controller/snapshot"
+	"github.com/naradctl/naradctl-plane/internal/health"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -22,9 +23,9 @@ var (
 	hostName = regexp.MustCompile(`^[\w:][\w.:-]*$`)
 	// plainWords matches a command that a local shell passes to ssh unchanged.
 	plainWords = regexp.MustCompile(`^[\w./= -]*$`)
-	// hungService and mountPoint find the arguments of a remedy in an agent's error.
-	hungService = regexp.MustCompile(`run "(kill -KILL(?: [1-9]\d*)+)" on its host`)
-	mountPoint  = regexp.MustCompile(`(?:^|: )(/[\w./@+-]+) is a mount point, and deletion stops`)
+	// processIDs and plainPath match the arguments of remedies that need no quoting.
+	processIDs = regexp.MustCompile(`^[1-9]\d*( [1-9]\d*)*$`)
+	plainPath  = regexp.MustCompile(`^/[\w./@+-]+$`)
 )
 
 // splitAddress splits host:port, and removes the brackets of an IPv6 address. A pure package cannot import net.
@@ -179,18 +180,13 @@ func largestFiles(n cluster.Node, d *planev1.Disk) string {
 	return onHost(n.Address, `du -xah "$(stat -c %m `+path+`)" | sort -h | tail -20`)
 }
 
-// killCommand returns the command that ends a hung service, if the agent's report names its processes.
-func killCommand(n cluster.Node, detail string) string {
-	if match := hungService.FindStringSubmatch(detail); match != nil {
-		return onHost(n.Address, match[1])
-	}
-	return ""
-}
-
-// unmountCommand returns the command that removes the mount which has stopped a deletion, if one has.
-func unmountCommand(n cluster.Node, failure string) string {
-	if match := mountPoint.FindStringSubmatch(failure); match != nil {
-		return onHost(n.Address, "umount "+match[1])
+// hostRemedy returns the command that ends a hung service or removes a mount, if a problem names one.
+func hostRemedy(n cluster.Node, p *planev1.HealthProblem) string {
+	switch r := remedyOf(p); {
+	case r.Action == health.Kill && processIDs.MatchString(r.Argument):
+		return onHost(n.Address, "kill -KILL "+r.Argument)
+	case r.Action == health.Unmount && plainPath.MatchString(r.Argument):
+		return onHost(n.Address, "umount "+r.Argument)
 	}
 	return ""
 }

@@ -23,19 +23,27 @@ func TestHostCommands(t *testing.T) {
 		return c
 	}
 	fast := cluster.Topic{Require: "disk=ssd,tier!=db"}
+	older := func(detail string) string { return hostRemedy(at("db-2:7500"), &planev1.HealthProblem{Detail: detail}) }
+	typed := func(action, argument string) string {
+		return hostRemedy(at("db-2:7500"), &planev1.HealthProblem{Remedy: action, RemedyArgument: argument})
+	}
 	for _, tc := range [][2]string{
+		{typed("kill", "71 72"), "ssh db-2 kill -KILL 71 72"},
+		{typed("kill", "71; reboot"), ""},
+		{typed("unmount", "/srv/wal"), "ssh db-2 umount /srv/wal"},
+		{typed("unmount", "/srv/$(reboot)"), ""},
 		{restartAgent(at("db-2.example:7500"), at("[fd00::2]:7500")),
 			"ssh db-2.example " + restart + "; ssh fd00::2 " + restart},
 		{restartAgent(at("127.0.0.1:7501")), restart + "  # without systemd, restart a as before"},
 		{restartAgent(at("-v:7500")), "ssh HOST " + restart},
 		{restartAgent(at("two words:7500")), "ssh HOST " + restart},
 		{restartAgent(), ""},
-		{killCommand(at("db-2:7500"), `timeout (if redis stays hung, run "kill -KILL 71 72" on its host, which`),
+		{older(`timeout (if redis stays hung, run "kill -KILL 71 72" on its host, which`),
 			"ssh db-2 kill -KILL 71 72"},
-		{killCommand(at("db-2:7500"), `run "kill -KILL -1" on its host`), ""},
-		{unmountCommand(at("db-2:7500"), "delete: /srv/db.away/wal is a mount point, and deletion stops at mounts"),
+		{older(`run "kill -KILL -1" on its host`), ""},
+		{older("delete: /srv/db.away/wal is a mount point, and deletion stops at mounts"),
 			"ssh db-2 umount /srv/db.away/wal"},
-		{unmountCommand(at("db-2:7500"), "delete: /srv/my /db is a mount point, and deletion stops at mounts"), ""},
+		{older("delete: /srv/my /db is a mount point, and deletion stops at mounts"), ""},
 		{addAgent(withController("db-1:7400"), fast), "ssh NEW-HOST systemctl enable --now naradctl-plane-agent && " +
 			"naradctl-plane cluster members label NEW-NODE disk=ssd"},
 		{addAgent(withController("127.0.0.1:7400"), fast), "naradctl-plane agent --node-id node-7503 " +

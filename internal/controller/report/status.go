@@ -29,6 +29,7 @@ var severity = []planev1.ClusterVerdict{fine, moving, stalled, degraded, leaderl
 // The commands that findings suggest.
 const (
 	nextResume = "naradctl-plane cluster rebalance resume"
+	nextCopies = "naradctl-plane cluster partition copies"
 	nextSave   = "naradctl-plane cluster snapshot save plane.snap"
 )
 
@@ -59,6 +60,8 @@ type StatusInput struct {
 	// Faulty has the partitions whose owners report a problem that a lost copy can show as. The value is the live node
 	// that keeps the newest earlier copy, or empty.
 	Faulty map[cluster.PartitionID]cluster.NodeID
+	// CopyOwners describes the existing partitions of the copies that heartbeats name.
+	CopyOwners map[cluster.PartitionID]CopyOwner
 	// SpareCopies has the copies of services that other nodes than their owners hold.
 	SpareCopies []SpareCopy
 }

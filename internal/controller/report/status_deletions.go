@@ -7,8 +7,8 @@ import (
 
 // checkDeletions reports the copies that a node keeps failing to delete.
 func (s status) checkDeletions(n cluster.Node, r *planev1.HeartbeatRequest) {
-	for _, failure := range r.GetFailedDeletions() {
-		s.add(degraded, causeDeletionFailed, unmountCommand(n, failure),
-			"node %s cannot delete an old copy, and keeps trying: %s", n.ID, failure).Node = string(n.ID)
+	for _, failure := range Copies(r).GetFailedDeletions() {
+		s.add(degraded, causeDeletionFailed, hostRemedy(n, failure),
+			"node %s cannot delete an old copy, and keeps trying: %s", n.ID, failure.GetDetail()).Node = string(n.ID)
 	}
 }

@@ -126,8 +126,7 @@ func (s status) checkLiveNodes() {
 		s.checkDisks(n)
 		s.checkRollback(n, s.Live.Sessions[n.ID].Report)
 		s.checkDeletions(n, s.Live.Sessions[n.ID].Report)
-		s.checkOrphans(n, s.Live.Sessions[n.ID].Report)
-		s.checkRescuedCopies(n, s.Live.Sessions[n.ID].Report)
+		s.checkCopies(n)
 		s.checkSpareCopies(n)
 		s.checkRetention(n, s.Live.Sessions[n.ID].Report)
 	}

@@ -47,7 +47,7 @@ var Exceptions = []Exception{
 	{"open_failed service_down command_hung stop_failed archive_failing", "", "",
 		"the fault is in the service's configuration or commands; the finding quotes the error, and the agent retries"},
 	{"deletion_failed", "", "", "a process uses the copy, or the mount's path is unusual; the finding says which"},
-	{"audit_failed", "", "cluster partition copies",
+	{"audit_failed diverged", "", "cluster partition copies",
 		"keeping either copy of a service loses the other's data; the finding has the commands for both choices"},
 	{"unconfirmed", "is unconfirmed again", "cluster partition copies",
 		"either copy of the service may have writes that the other lacks; the finding has the commands for both"},

@@ -7,9 +7,41 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/controller/liveness"
 	"github.com/naradctl/naradctl-plane/internal/controller/snapshot"
+	"github.com/naradctl/naradctl-plane/internal/copies"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
+
+// checkReport runs checkCopies on a heartbeat of node a.
+func (s status) checkReport(r *planev1.HeartbeatRequest) {
+	r.NodeId = "a"
+	s.Live.Sessions = map[cluster.NodeID]liveness.Session{"a": {Report: r}}
+	s.checkCopies(cluster.Node{ID: "a"})
+}
+
+func TestStatusIsDegradedByEveryCopyThatNeedsAttention(t *testing.T) {
+	p := cluster.PartitionID{Topic: 7}
+	for _, kind := range copies.Kinds {
+		for _, topic := range []cluster.Topic{{Name: "t"}, {Name: "t", Follows: true}, {Name: "t", Store: "redis"}} {
+			for _, intact := range []bool{true, false} {
+				s := status{StatusInput{
+					Cluster:    &snapshot.Cluster{},
+					CopyOwners: map[cluster.PartitionID]CopyOwner{p: {Topic: topic, Node: "b", Intact: intact}},
+				}, &planev1.GetClusterStatusResponse{}}
+				k := &planev1.SetAsideCopy{Partition: &planev1.Partition{TopicId: 7}, NodeId: "a", Kind: string(kind)}
+				s.checkReport(&planev1.HeartbeatRequest{Copies: &planev1.CopyReport{Named: []*planev1.SetAsideCopy{k}}})
+				out := s.conclude()
+				if kind.NeedsAttention() != (out.GetVerdict() == degraded && out.GetNextCommand() != "") {
+					t.Errorf("%s of %+v: %v", kind, topic, out)
+				}
+				if text := strings.Join(out.GetReasons(), ""); !intact && strings.Contains(text, "partition discard") {
+					t.Errorf("%s: the advice is to discard what may be the best copy: %s", kind, text)
+				}
+			}
+		}
+	}
+}
 
 func TestStatusDoesNotAdviseDiscardingAServiceThatLostItsName(t *testing.T) {
 	state := snapshot.State{Topics: map[cluster.TopicID]cluster.Topic{12: {ID: 12, Name: "db"}}}
@@ -28,7 +60,7 @@ func TestStatusDoesNotAdviseDiscardingAServiceThatLostItsName(t *testing.T) {
 		c := &planev1.SetAsideCopy{
 			Partition: &planev1.Partition{TopicId: 22, Topic: tc.topic}, Identity: tc.identity, Since: tc.since,
 		}
-		s.checkOrphans(cluster.Node{ID: "a"}, &planev1.HeartbeatRequest{Orphans: []*planev1.OrphanedData{{Copy: c}}})
+		s.checkReport(&planev1.HeartbeatRequest{Orphans: []*planev1.OrphanedData{{Copy: c}}})
 		if next := s.out.GetFindings()[0].GetNextCommand(); !strings.Contains(next, tc.want) {
 			t.Errorf("%s: the next command is %q, want %q", what, next, tc.want)
 		}
@@ -41,7 +73,7 @@ func TestRescuedCopyOfAReleasedTopicIsNotCalledOutdated(t *testing.T) {
 	}
 	for identity, want := range map[uint64]string{9: "may have writes", 15: "is outdated"} {
 		s := status{StatusInput{Cluster: &snapshot.Cluster{}}, &planev1.GetClusterStatusResponse{}}
-		s.checkOrphans(cluster.Node{ID: "a"}, &planev1.HeartbeatRequest{
+		s.checkReport(&planev1.HeartbeatRequest{
 			Orphans:       []*planev1.OrphanedData{{Copy: at(identity), Released: true}},
 			RescuedCopies: []*planev1.SetAsideCopy{at(9)},
 		})

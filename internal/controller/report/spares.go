@@ -8,33 +8,10 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/controller/snapshot"
+	"github.com/naradctl/naradctl-plane/internal/copies"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
-
-// checkRescuedCopies reports the copies that a node keeps because the source of their move may have lost writes. The
-// owner has accepted other writes since, so only an operator can merge the two.
-func (s status) checkRescuedCopies(n cluster.Node, r *planev1.HeartbeatRequest) {
-	for _, c := range r.GetRescuedCopies() {
-		p := wire.PartitionFromProto(c.GetPartition())
-		topic, exists := s.Topics[p.Topic]
-		if !exists || !c.GetKept() {
-			continue
-		}
-		adopt := fmt.Sprintf("naradctl-plane store adopt rescued-%d --store %s --node %s --dir %s --start",
-			c.GetIdentity(), topic.Store, n.ID, shellWord(c.GetDirectory()))
-		discard := fmt.Sprintf("naradctl-plane cluster partition discard %s --from %s --copy %d",
-			s.Name(p), n.ID, c.GetIdentity())
-		advice := fmt.Sprintf(`start it as another topic and take what is missing, or serve it with "store replace" `+
-			"once %s is the owner", n.ID)
-		if !s.ownerInDoubt(p) {
-			advice += fmt.Sprintf(", or delete it with %q", discard)
-		}
-		f := s.add(degraded, causeWritesLost, adopt, "partition %s may lack acknowledged writes: %s; node %s keeps "+
-			"the move's copy in %s: %s", s.Name(p), c.GetReason(), n.ID, c.GetDirectory(), advice)
-		f.Node = string(n.ID)
-	}
-}
 
 // SpareCopy is a copy of a service's partition on a live node, which outlasts the loss of the owner's.
 type SpareCopy struct {
@@ -80,12 +57,13 @@ func (s status) checkSpareCopies(owner cluster.Node) {
 	}
 }
 
-// awaitedOwner explains a drain that waits only for staged copies of ended moves, which "cluster partition copies" does
-// not list. It returns "" in any other case.
+// awaitedOwner explains a drain that waits only for abandoned copies. It returns "" in any other case.
 func awaitedOwner(c *snapshot.Cluster, node cluster.NodeID) string {
 	r := c.Live.Sessions[node].Report
-	staged := slices.DeleteFunc(slices.Clone(r.GetRescuedCopies()), (*planev1.SetAsideCopy).GetKept)
-	if len(staged) == 0 || len(staged) < int(r.GetQuarantined()) {
+	staged := slices.DeleteFunc(slices.Clone(Copies(r).GetNamed()), func(k *planev1.SetAsideCopy) bool {
+		return copies.Kind(k.GetKind()) != copies.Abandoned
+	})
+	if len(staged) == 0 || Copies(r).GetCounts()[string(copies.Abandoned)] < r.GetQuarantined() {
 		return ""
 	}
 	name := "a deleted topic"
@@ -94,14 +72,6 @@ func awaitedOwner(c *snapshot.Cluster, node cluster.NodeID) string {
 	}
 	return fmt.Sprintf("an ended move's copy of %s in %s is kept until the owner confirms that it serves the "+
 		"original, or is replaced", name, staged[0].GetDirectory())
-}
-
-// isRescued reports whether a heartbeat lists c as a rescued copy.
-func isRescued(r *planev1.HeartbeatRequest, c *planev1.SetAsideCopy) bool {
-	return slices.ContainsFunc(r.GetRescuedCopies(), func(k *planev1.SetAsideCopy) bool {
-		return k.GetIdentity() == c.GetIdentity() &&
-			wire.PartitionFromProto(k.GetPartition()) == wire.PartitionFromProto(c.GetPartition())
-	})
 }
 
 var plainWord = regexp.MustCompile(`^[\w./-]+$`)

@@ -1,0 +1,49 @@
+package report
+
+import (
+	"fmt"
+
+	"github.com/dustin/go-humanize/english"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+// checkRetention reports a node that expires records although it cannot confirm their retention.
+func (s status) checkRetention(n cluster.Node, r *planev1.HeartbeatRequest) {
+	count := int(r.GetUnconfirmedRetentions())
+	if count == 0 {
+		return
+	}
+	next, remedy := restartAgent(n), "check that its agent reaches the controllers"
+	if id := s.firstUnclaimed(); id != "" {
+		next = startUnclaimedAgents(s.Cluster)
+		remedy = fmt.Sprintf("start node %s, which may know a longer one; if its host is gone, run %q",
+			id, reviewLossCommand(id))
+	}
+	f := s.add(degraded, causeRetentionUnconfirmed, next, "node %s's disk is nearly full, so it expires records of %s "+
+		"by the last retention that it had confirmed: %s", n.ID, english.Plural(count, "topic", ""), remedy)
+	f.Node = string(n.ID)
+}
+
+// checkSuspendedRetention explains why records outlive their retention after a restore.
+func (s status) checkSuspendedRetention() {
+	id := s.firstUnclaimed()
+	for _, t := range s.Topics {
+		if id != "" && t.Retention > 0 {
+			s.note("retention is suspended until node %s has reported or is forgotten: it may know a longer "+
+				"retention than the backup", id)
+			return
+		}
+	}
+}
+
+// firstUnclaimed returns a node that has not reported since the restore, or "".
+func (s status) firstUnclaimed() cluster.NodeID {
+	for _, n := range s.Nodes {
+		if n.Unclaimed {
+			return n.ID
+		}
+	}
+	return ""
+}

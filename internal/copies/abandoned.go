@@ -1,0 +1,92 @@
+package copies
+
+import (
+	"fmt"
+
+	"github.com/naradctl/naradctl-plane/transfer/store"
+)
+
+// abandoned judges the copy of a move that has not made this node the owner.
+//
+// Invariant I9: a service's copy is the last one if its source is lost. Once it is complete or guarded, it is deleted
+// only on a node's statement that it has the original. The controllers' view is no evidence: they declare a host dead
+// late, and show a replacement as a healthy owner.
+func abandoned(f Facts) Verdict {
+	m, a := f.Arrival, f.Assignment
+	v := Verdict{Kind: Abandoned, Step: Wait, Reason: fmt.Sprintf(
+		"move %d has ended, and its copy is kept until the owner confirms that it serves the original", m.Move)}
+	rolledBack := f.Copy.Place != store.Staged
+	switch {
+	case m.Current:
+		return Verdict{Kind: InUse, Step: Wait}
+	case rolledBack && !equalsOriginal(f):
+		return Verdict{Kind: Diverged, Reason: "its service failed to start here"}
+	case rolledBack && !a.Opened:
+	case m.Guarded || m.Complete:
+		if v.Step = original(f); v.Step == Rescue {
+			v.Reason = rescueReason(f)
+		}
+	case a == nil || f.OwnerAlive && a.Opened:
+		v.Step = Delete
+	}
+	return v
+}
+
+// equalsOriginal reports whether a failed start left the copy unchanged, and the partition has returned to the files
+// that it was copied from.
+func equalsOriginal(f Facts) bool {
+	a, s := f.Assignment, f.Copy.Stranded
+	return s != nil && s.Unchanged && a != nil && a.Owner == f.Arrival.Source && !a.BrokeAfter(f.Arrival.Move)
+}
+
+// original returns the step that follows from the answers about the data that a move read.
+func original(f Facts) Step {
+	m, a := f.Arrival, f.Assignment
+	switch m.FromSource {
+	case NotAsked:
+		return AskSource
+	case Intact:
+		return Delete
+	case Lost:
+		return Rescue
+	}
+	switch {
+	case a != nil && a.BrokeAfter(m.Move):
+		return Rescue
+	case m.Guarded && (a == nil || a.Owner != m.Source || m.FromSource == NoCopy):
+		return Rescue // only the source knows whether its server survived the freeze
+	case m.Guarded, a == nil && m.FromSource == Closing:
+		return Wait
+	case a == nil && !m.Adopted && m.FromSource == NoCopy:
+		return Delete
+	case a == nil:
+		return Rescue // a source that no longer serves adopted data cannot show that it is intact
+	}
+	answer := m.FromSource
+	if a.Owner != m.Source || answer == NoCopy { // later moves may have taken the original over
+		answer = m.FromOwner
+	}
+	switch {
+	case answer == NotAsked:
+		return AskOwner
+	case answer == Intact, answer == Serves:
+		return Delete
+	case answer == Lost, answer == Refuses && f.targeted(): // the next move here cannot begin before this one ends
+		return Rescue
+	}
+	return Wait
+}
+
+func rescueReason(f Facts) string {
+	m := f.Arrival
+	switch {
+	case m.Guarded && m.FromSource == Lost:
+		return fmt.Sprintf("the server on %s exited during the freeze of move %d, or restarted from older files",
+			m.Source, m.Move)
+	case m.Guarded:
+		return fmt.Sprintf("%s cannot confirm that it kept its writes through the freeze of move %d", m.Source, m.Move)
+	case f.Topic == Missing:
+		return fmt.Sprintf("its topic was deleted, and %s cannot confirm that it has the original", m.Source)
+	}
+	return fmt.Sprintf("the original on %s was lost during move %d, whose copy is unverified", m.Source, m.Move)
+}

@@ -1,0 +1,232 @@
+package copies
+
+import (
+	"fmt"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/transfer/store"
+)
+
+// Judge decides what becomes of a copy.
+func Judge(f Facts) Verdict {
+	v := classify(f)
+	v.Kept = v.Kept || v.Kind.NeedsAttention()
+	v.Refusal, v.BlocksDrain = refusal(f, v), blocksDrain(f, v)
+	return v
+}
+
+// classify returns the first rule that applies.
+func classify(f Facts) Verdict {
+	c, d := f.Copy, f.Departure
+	switch {
+	case f.Arrival.Move != 0:
+		return abandoned(f)
+	case c.Place == store.Staged, c.Pending != nil:
+		return Verdict{Kind: InUse, Step: Wait}
+	case f.Topic == Unlisted, f.Topic == Missing:
+		return withoutTopic(f)
+	case Reinstated(f):
+		return Verdict{Kind: InUse, Step: Reinstate}
+	}
+	v := Verdict{Kind: Diverged, Reason: "the owner's copy did not come from this one"}
+	switch {
+	case c.Rescued != "":
+		v = Verdict{Kind: Rescued, Reason: "it may have writes that the owner lacks: " + c.Rescued}
+	case d.ended(cluster.OutcomeFlipped):
+		v = moved(f)
+	case d.ended(cluster.OutcomeForced):
+		v = passedOver(f, v)
+	case d.forgotten() && d.Salvaged && d.Damage == "" && f.Assignment != nil && !f.Assignment.BrokeAfter(d.Move):
+		v = salvaged("it is salvaged", f.Assignment.Opened && !f.unconfirmed() && !f.ownerInDoubt())
+	case c.Stranded != nil:
+		v.Reason = "its service failed to start here"
+	}
+	if v.Step == Delete && c.Place == store.Active && f.owned() {
+		v.Step = Wait // Invariant I9: whatever its marker says, this is the partition's data
+	}
+	// These change how the copy is reported. A recorded outcome still decides its step.
+	switch {
+	case f.unconfirmed():
+		return Verdict{Kind: Undecided, Step: v.Step, Reason: awaitsOwner(f), Kept: true}
+	case c.Place == store.Active && (f.owned() || f.Busy):
+		return Verdict{Kind: InUse, Step: v.Step}
+	case f.Topic == Unknown:
+		return Verdict{Kind: Undecided, Step: v.Step}
+	}
+	return v
+}
+
+// Reinstated reports whether the copy's departure was undone, even if the copy is gone. Either the move was rolled
+// back, or restored controllers that never knew it have confirmed this copy as the owner's.
+func Reinstated(f Facts) bool {
+	a, d := f.Assignment, f.Departure
+	if a == nil {
+		return false
+	}
+	return d.Outcome != nil && d.Outcome.Reverted() && d.Outcome.Epoch == a.OwnerEpoch ||
+		d.forgotten() && f.Copy.Place == store.Active && f.owned() && !a.Opened && a.Fresh == 0
+}
+
+// withoutTopic judges a copy whose topic is not listed. Invariant I9: only a recorded deletion allows deleting it.
+func withoutTopic(f Facts) Verdict {
+	c, why := f.Copy, f.Absence.String()
+	deleted := f.Topic == Unlisted || f.Absence.AllowsDeletion()
+	switch released := f.Absence.Fate == cluster.FateReleased; {
+	case !deleted && !released:
+		return Verdict{Kind: Orphaned, Reason: why}
+	case deleted && f.Uncovered:
+		return Verdict{Kind: Orphaned, Reason: why + ", but this data may have been acknowledged later"}
+	case c.Place == store.Active: // it is about to be quarantined, or left to its service
+		return Verdict{Kind: Obsolete, Step: Wait}
+	case released:
+		return Verdict{Kind: Released, Reason: why, Kept: true}
+	}
+	v := Verdict{Kind: Obsolete, Step: Delete, Reason: "its topic was deleted"}
+	if c.AdoptedAs != "" {
+		v.Step, v.Kept = Keep, true
+	} else if f.Topic == Unlisted {
+		v.Step = Wait
+	}
+	return v
+}
+
+// awaitsOwner describes a copy that an operator can choose while its partition is unconfirmed.
+func awaitsOwner(f Facts) string {
+	const unconfirmed = "no owner is confirmed since the restore; "
+	switch c := f.Copy; {
+	case c.Place == store.Quarantined:
+		return unconfirmed + "this copy is quarantined"
+	case c.Stranded != nil:
+		return unconfirmed + "the service failed to start on this copy"
+	case f.Departure.Move != 0:
+		return unconfirmed + "a move from this copy had begun"
+	case c.Open:
+		return unconfirmed + "this copy is still served"
+	}
+	return unconfirmed + "this copy is not open"
+}
+
+// moved judges the source's copy after a flip.
+//
+// Invariant I9: it is kept while its audit is pending or has failed, even if the move itself reported success.
+func moved(f Facts) Verdict {
+	d, to := f.Departure, f.Departure.Outcome.Destination
+	if d.Audit.State == cluster.AuditFailed {
+		reason := fmt.Sprintf("the audit of its move to %s failed: %s", to, d.Audit.Detail)
+		return Verdict{Kind: AuditFailed, Reason: reason}
+	}
+	v := Verdict{Kind: Superseded, Step: Wait, Reason: "moved to " + string(to), Kept: d.Stalled != ""}
+	if v.Kept {
+		v.Reason += "; its audit has stalled: " + d.Stalled
+	} else if d.Doubt != "" {
+		v.Reason += "; " + d.Doubt
+	}
+	switch {
+	case v.Kept && d.Refused && f.Service: // the owner cannot vouch that its files descend from these
+		v.Kind = Diverged
+	case !d.Outcome.Opened:
+	case d.Audit.State == cluster.AuditPending:
+		v.Step = Audit
+	case f.owned() && !returned(f):
+	case f.targeted() && !returned(f):
+		v.Step = WaitForReturn
+	case f.Copy.PathReused && d.ReturnUnaudited, f.ownerInDoubt():
+	default:
+		v.Step = Delete
+	}
+	return v
+}
+
+// returned reports whether a move back to this node has come far enough. The old copy must be quarantined, so that its
+// deletion cannot hit the newer copy, and the newer copy must be open. If the move needs the old copy's space, the
+// current owner's open copy is enough.
+func returned(f Facts) bool {
+	return f.Copy.Place == store.Quarantined && f.Assignment.Opened && (f.owned() || f.Departure.Evicted)
+}
+
+// passedOver judges a copy after a forced promotion, or after an operator or a restore has chosen another one. A log
+// is salvaged. A service's copy stays diverged.
+func passedOver(f Facts, diverged Verdict) Verdict {
+	d := f.Departure
+	without := fmt.Sprintf("%s was promoted without it; ", d.Outcome.Destination)
+	var v Verdict
+	switch {
+	case f.Service:
+		v = diverged
+	case !d.Salvaged:
+		v = Verdict{Kind: Salvaging, Step: Salvage, Reason: without + "its records are being salvaged"}
+	case d.Damage != "":
+		v.Step = Keep
+	default:
+		v = salvaged(without+"it is salvaged", d.Outcome.Opened && !f.ownerInDoubt())
+	}
+	if d.Damage != "" {
+		v.Kind, v.Reason = Unreadable, "it is partly unreadable: "+d.Damage
+	} else if v.Kind == Superseded && d.Stalled != "" {
+		v.Reason, v.Kept = v.Reason+"; "+d.Stalled, true
+	}
+	if f.Copy.Place == store.Active {
+		v.Step = Quarantine
+	}
+	return v
+}
+
+// salvaged judges a copy whose records were appended to the topic.
+//
+// Invariant I9: salvage covers only the records that the owner's copy lacks. The others would exist only in that copy,
+// so it must be open and intact when this one is deleted.
+func salvaged(reason string, ownerIntact bool) Verdict {
+	v := Verdict{Kind: Superseded, Step: Wait,
+		Reason: reason + ", and is deleted once the owner has been healthy for reclaim_after"}
+	if ownerIntact {
+		v.Step = Delete
+	}
+	return v
+}
+
+// refusal returns Verdict.Refusal.
+func refusal(f Facts, v Verdict) string {
+	c, a := f.Copy, f.Assignment
+	switch {
+	case v.Kind == Abandoned:
+		return v.Reason + ", and is then removed automatically"
+	case c.Place == store.Staged || c.Pending != nil:
+		return "a move is using it"
+	case a == nil && v.Kept && f.Topic == Missing:
+		return ""
+	case a == nil:
+		return "its topic was deleted, and it is removed automatically"
+	case a.Unconfirmed:
+		return "the controllers were restored from a backup, and the partition's owner is not confirmed yet"
+	case v.Kind == InUse && f.owned():
+		return "it is the owner's"
+	case v.Kind == InUse || f.targeted():
+		return "the partition is moving to this node"
+	case !f.OwnerAlive: // Invariant I9
+		return fmt.Sprintf("owner %s is dead, and this may be the best copy that is left", a.Owner)
+	case !a.Opened:
+		return fmt.Sprintf("owner %s does not serve the partition yet", a.Owner)
+	case f.OwnerDamaged:
+		return fmt.Sprintf("owner %s does not report an intact copy, and this may be the best one left", a.Owner)
+	case !v.Kept && !f.Departure.Held:
+		return v.Reason + ", and is then removed automatically"
+	}
+	return ""
+}
+
+// blocksDrain returns Verdict.BlocksDrain. A copy that has just moved is not counted until it is quarantined, because
+// the controllers wait for its outcome.
+func blocksDrain(f Facts, v Verdict) bool {
+	d := f.Departure
+	switch {
+	case f.Queue: // the drain waits for its records
+		return false
+	case v.Kind == Abandoned:
+		return f.Arrival.Complete
+	case d.Stalled != "" && d.ended(cluster.OutcomeFlipped) && v.Kind != AuditFailed, d.Held:
+		return false // it stays on the host
+	case f.Copy.Place == store.Quarantined:
+		return true
+	}
+	return v.Kind == Diverged || v.Kind == Orphaned || f.Topic == Unknown && v.Kind == Undecided
+}

@@ -1,0 +1,217 @@
+package copies
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/transfer/store"
+)
+
+// conditions are the building blocks of a case. Without any, node "me" has a quarantined copy without a marker, and the
+// healthy node "other" serves the partition.
+var conditions = []struct {
+	name  string
+	apply func(*Facts)
+}{
+	{"active", func(f *Facts) { f.Copy.Place = store.Active }},
+	{"staged", func(f *Facts) { f.Copy.Place, f.Arrival.Move, f.Arrival.Source = store.Staged, 9, "other" }},
+	{"rolled back", func(f *Facts) {
+		f.Copy.Place, f.Arrival.Move, f.Arrival.Source = store.Active, 9, "other"
+		f.Copy.Stranded = &store.Stranding{}
+	}},
+	{"unchanged", func(f *Facts) { f.Copy.Stranded = &store.Stranding{Unchanged: true} }},
+	{"queue", func(f *Facts) { f.Copy.Place, f.Queue = 0, true }},
+	{"service", func(f *Facts) { f.Service = true }},
+	{"adopted", func(f *Facts) { f.Copy.AdoptedAs, f.Arrival.Adopted = "db/0", true }},
+	{"rescued", func(f *Facts) { f.Copy.Rescued = "the source was lost" }},
+	{"owned", func(f *Facts) { f.Assignment.Owner = "me" }},
+	{"moved on", func(f *Facts) { f.Assignment.Owner = "third" }},
+	{"moving here", func(f *Facts) { f.Assignment.Target = "me" }},
+	{"not opened", func(f *Facts) { f.Assignment.Opened = false }},
+	{"unconfirmed", func(f *Facts) { f.Assignment.Unconfirmed = true }},
+	{"replaced since", func(f *Facts) { f.Assignment.HistorySince = 10 }},
+	{"owner dead", func(f *Facts) { f.OwnerAlive = false }},
+	{"owner damaged", func(f *Facts) { f.OwnerDamaged = true }},
+	{"flipped", ended(cluster.Outcome{Kind: cluster.OutcomeFlipped})},
+	{"forced", ended(cluster.Outcome{Kind: cluster.OutcomeForced})},
+	{"reverted", ended(cluster.Outcome{Kind: cluster.OutcomeCancelled, Handoff: 1})},
+	{"move forgotten", func(f *Facts) { f.Departure.Move, f.Departure.Outcome = 9, nil }},
+	{"audit pending", func(f *Facts) { f.Departure.Audit.State = cluster.AuditPending }},
+	{"audit passed", func(f *Facts) { f.Departure.Audit.State = cluster.AuditPassed }},
+	{"audit failed", func(f *Facts) { f.Departure.Audit.State = cluster.AuditFailed }},
+	{"stalled", func(f *Facts) { f.Departure.Stalled = "no answer" }},
+	{"owner refuses", func(f *Facts) { f.Departure.Refused = true }},
+	{"held", func(f *Facts) { f.Departure.Held = true }},
+	{"evicted", func(f *Facts) { f.Departure.Evicted = true }},
+	{"return not audited", func(f *Facts) { f.Copy.PathReused, f.Departure.ReturnUnaudited = true, true }},
+	{"salvaged", func(f *Facts) { f.Departure.Salvaged = true }},
+	{"damaged", func(f *Facts) { f.Departure.Damage = "no frame" }},
+	{"move running", func(f *Facts) { f.Arrival.Current = true }},
+	{"complete", func(f *Facts) { f.Arrival.Complete = true }},
+	{"guarded", func(f *Facts) { f.Arrival.Guarded = true }},
+	{"source intact", func(f *Facts) { f.Arrival.FromSource = Intact }},
+	{"source lost writes", func(f *Facts) { f.Arrival.FromSource = Lost }},
+	{"source has no copy", func(f *Facts) { f.Arrival.FromSource = NoCopy }},
+	{"source refuses", func(f *Facts) { f.Arrival.FromSource = Refuses }},
+	{"source closing", func(f *Facts) { f.Arrival.FromSource = Closing }},
+	{"source silent", func(f *Facts) { f.Arrival.FromSource = Silent }},
+	{"owner serves", func(f *Facts) { f.Arrival.FromOwner = Serves }},
+	{"owner lost writes", func(f *Facts) { f.Arrival.FromOwner = Lost }},
+	{"owner silent", func(f *Facts) { f.Arrival.FromOwner = Silent }},
+	{"written later", func(f *Facts) { f.Uncovered = true }},
+	// These remove the assignment, so they come last.
+	{"view not current", func(f *Facts) { f.Topic, f.Assignment = Unknown, nil }},
+	{"topic unlisted", func(f *Facts) { f.Topic, f.Assignment = Unlisted, nil }},
+	{"topic deleted", missing(cluster.FateDeleted)},
+	{"topic released", missing(cluster.FateReleased)},
+	{"topic missing", missing(cluster.FateUnrecorded)},
+}
+
+func ended(o cluster.Outcome) func(*Facts) {
+	return func(f *Facts) {
+		o := o
+		o.Opened = f.Assignment.Opened
+		f.Departure.Move, f.Departure.Outcome = 9, &o
+	}
+}
+
+func missing(fate cluster.TopicFate) func(*Facts) {
+	return func(f *Facts) { f.Topic, f.Assignment, f.Absence.Fate = Missing, nil, fate }
+}
+
+// factsWith applies the conditions that holds selects.
+func factsWith(holds func(name string) bool) Facts {
+	f := Facts{
+		Self: "me", Copy: store.Copy{Place: store.Quarantined, Identity: 7}, Topic: Exists, OwnerAlive: true,
+		Assignment: &cluster.Assignment{Owner: "other", Opened: true},
+	}
+	for _, c := range conditions {
+		if holds(c.name) {
+			c.apply(&f)
+		}
+	}
+	return f
+}
+
+// cases has a line for each situation, with the variations that matter for it after the colon.
+const cases = `active, owned: unconfirmed; reverted; move forgotten, not opened
+no marker: active; owned; owner dead; owner damaged; not opened; moving here; unconfirmed; view not current; rescued
+flipped: active; not opened; audit pending; audit pending, stalled; audit failed; audit failed, owner dead
+flipped, audit passed: active; owner dead; owner damaged; held; owned; owned, not opened; owned, return not audited
+flipped, audit passed, service, stalled: owner refuses
+flipped, audit passed, moving here: evicted; evicted, active
+forced: active; service; service, active
+forced, salvaged: damaged; not opened; owner dead; owner damaged; stalled
+move forgotten: audit passed; salvaged; salvaged, replaced since; salvaged, unconfirmed
+staged: move running; owner dead; not opened; topic deleted
+staged, complete: source intact; source lost writes; source refuses; source refuses, moving here; source has no copy
+staged, complete, source silent: replaced since; topic deleted
+staged, complete, source silent, moved on: owner serves; owner serves, replaced since; owner lost writes; owner silent
+staged, complete, topic deleted: source has no copy; source has no copy, adopted; source closing
+staged, guarded: source intact; source lost writes; source silent; source silent, moved on; source has no copy
+rolled back: unchanged; unchanged, not opened; unchanged, replaced since; unchanged, guarded
+topic unlisted: active
+topic deleted: active; adopted; written later; queue, written later
+topic released: active; adopted
+topic missing: active; queue`
+
+// TestDecisionTable checks that testdata/decisions.md matches Judge. With REWRITE=1 it updates the file.
+func TestDecisionTable(t *testing.T) {
+	const path = "testdata/decisions.md"
+	yes := map[bool]string{true: "yes"}
+	table := "Unless a row says otherwise, the copy is quarantined and a healthy node serves the partition.\n\n" +
+		"| copy | kind | step | kept for an operator | may be discarded | blocks a drain |\n|---|---|---|---|---|---|\n"
+	for line := range strings.SplitSeq(cases, "\n") {
+		situation, variations, _ := strings.Cut(line, ": ")
+		for _, variation := range append([]string{""}, strings.Split(variations, "; ")...) {
+			row := strings.TrimSuffix(situation+", "+variation, ", ")
+			unused := map[string]bool{}
+			for name := range strings.SplitSeq(strings.TrimPrefix(row, "no marker"), ", ") {
+				unused[name] = true
+			}
+			v := Judge(factsWith(func(name string) bool { defer delete(unused, name); return unused[name] }))
+			if delete(unused, ""); len(unused) > 0 {
+				t.Fatalf("unknown conditions: %v", unused)
+			}
+			table += fmt.Sprintf("| %s | %s | %s | %s | %s | %s |\n",
+				row, v.Kind, v.Step, yes[v.Kept], yes[v.Refusal == ""], yes[v.BlocksDrain])
+		}
+	}
+	if os.Getenv("REWRITE") != "" {
+		if err := os.WriteFile(path, []byte(table), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if have, err := os.ReadFile(path); err != nil || string(have) != table {
+		t.Fatalf("%s does not match the verdicts (REWRITE=1 updates it): %v", path, err)
+	}
+}
+
+// evidence restates the table of docs/deletion.md.
+func evidence(f Facts) bool {
+	a, d, m := f.Assignment, f.Departure, f.Arrival
+	ownerIntact := f.OwnerAlive && !f.OwnerDamaged
+	switch {
+	case m.Move != 0 && m.Current:
+		return false
+	case m.Move != 0 && f.Copy.Place != store.Staged && (!f.Copy.Stranded.Unchanged || a == nil || a.HistorySince > 0):
+		return false
+	case m.Move != 0 && m.Guarded:
+		return m.FromSource == Intact
+	case m.Move != 0 && m.Complete:
+		return m.FromSource == Intact || a != nil && a.HistorySince == 0 && m.FromOwner == Serves ||
+			a == nil && !m.Adopted && m.FromSource == NoCopy
+	case m.Move != 0:
+		return a == nil || f.OwnerAlive && a.Opened
+	case f.Topic == Missing:
+		return f.Absence.Fate == cluster.FateDeleted && !f.Uncovered && f.Copy.AdoptedAs == ""
+	case f.Copy.Rescued != "":
+		return false
+	case d.Outcome == nil:
+		return d.Salvaged && d.Damage == "" && ownerIntact && a.Opened && a.HistorySince == 0
+	case d.Outcome.Kind == cluster.OutcomeFlipped:
+		return !d.Audit.State.Open() && d.Outcome.Opened && ownerIntact
+	}
+	return d.Salvaged && d.Damage == "" && !f.Service && d.Outcome.Opened && ownerIntact
+}
+
+func TestI9RandomFactsNeverLoseTheLastCopy(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	kinds, steps := map[Kind]bool{}, map[Step]bool{}
+	for range 200_000 {
+		var names []string
+		f := factsWith(func(name string) bool {
+			holds := random.IntN(7) == 0
+			if holds {
+				names = append(names, name)
+			}
+			return holds
+		})
+		v := Judge(f)
+		kinds[v.Kind], steps[v.Step] = true, true
+		served := f.Copy.Place == store.Active && f.owned() && f.Arrival.Move == 0
+		switch {
+		case v.Step == Delete && (served || !evidence(f)):
+			t.Fatalf("%q: deleted without evidence: %+v", names, v)
+		case v.Refusal == "" && f.Topic != Missing && (served || f.ownerInDoubt() || !f.Assignment.Opened):
+			t.Fatalf("%q: the best copy may be discarded: %+v", names, v)
+		case v.Kind.NeedsAttention() && (!v.Kept || v.Reason == "" || v.Step == Delete):
+			t.Fatalf("%q: it needs attention, but is not kept and explained: %+v", names, v)
+		}
+	}
+	if len(kinds) != len(Kinds)+1 || len(steps) != int(Delete)+1 {
+		t.Errorf("only the kinds %v and the steps %v were reached", kinds, steps)
+	}
+}
+
+func TestUnknownFactsKeepTheCopy(t *testing.T) {
+	for _, place := range []store.Place{store.Active, store.Staged, store.Quarantined} {
+		if v := Judge(Facts{Copy: store.Copy{Place: place}}); v.Step > Wait || v.Refusal == "" {
+			t.Errorf("%s: %+v", place, v)
+		}
+	}
+}

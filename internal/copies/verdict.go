@@ -1,0 +1,92 @@
+package copies
+
+// Verdict is the decision about one copy.
+type Verdict struct {
+	Kind Kind
+	Step Step
+	// Reason describes the copy for an operator. It is empty for a copy that is not listed.
+	Reason string
+	// Kept means that the copy stays until an operator acts.
+	Kept bool
+	// Refusal is why an operator may not discard the copy now. If it is empty, only the owner's confirmation is needed.
+	Refusal string
+	// BlocksDrain means that the copy keeps its node from leaving the cluster.
+	BlocksDrain bool
+}
+
+// Kind classifies a copy. Its values appear in the API and as metric labels, so they never change.
+type Kind string
+
+// The values of Kind.
+const (
+	// InUse is the owner's copy, or that of a running move.
+	InUse Kind = "in_use"
+	// Undecided waits for the controllers, usually to confirm an owner after a restore.
+	Undecided Kind = "undecided"
+	// Superseded has moved to another node, or was salvaged.
+	Superseded Kind = "superseded"
+	// Salvaging has records that are being appended to the topic.
+	Salvaging Kind = "salvaging"
+	// Abandoned was written by a move that did not complete.
+	Abandoned Kind = "abandoned"
+	// Obsolete belongs to a deleted topic.
+	Obsolete Kind = "obsolete"
+	// Released belongs to a released topic.
+	Released Kind = "released"
+	// Orphaned belongs to a missing topic, and no recorded deletion covers it.
+	Orphaned Kind = "orphaned"
+	// Diverged is not an ancestor of the owner's copy.
+	Diverged Kind = "diverged"
+	// Rescued was written by a move whose source may have lost the original.
+	Rescued Kind = "rescued"
+	// AuditFailed differs from what its move delivered.
+	AuditFailed Kind = "audit_failed"
+	// Unreadable was salvaged, except for damaged records.
+	Unreadable Kind = "unreadable"
+)
+
+// Kinds lists the kinds of the copies that are not in use.
+var Kinds = []Kind{
+	Undecided, Superseded, Salvaging, Abandoned, Obsolete, Released, Orphaned, Diverged, Rescued, AuditFailed,
+	Unreadable,
+}
+
+// NeedsAttention reports whether such a copy may hold acknowledged data that is not served. The cluster is then
+// degraded.
+func (k Kind) NeedsAttention() bool {
+	return k == Orphaned || k == Diverged || k == Rescued || k == AuditFailed || k == Unreadable
+}
+
+// Step is what the agent does next with a copy. After a step that changes a fact, it asks for a new verdict.
+type Step uint8
+
+// The values of Step.
+const (
+	// Keep leaves the copy alone until an operator acts.
+	Keep Step = iota
+	// Wait leaves the copy alone for now, and restarts its grace period.
+	Wait
+	// WaitForReturn is like Wait, but the grace period of a held copy continues: the returning move may need its space.
+	WaitForReturn
+	Audit
+	Quarantine
+	Salvage
+	// Reinstate makes the copy the served one again.
+	Reinstate
+	// AskSource and AskOwner obtain the answers of Arrival. The controllers must be read again afterwards, because a
+	// replacement answers too.
+	AskSource
+	AskOwner
+	// Rescue quarantines the copy with Verdict.Reason, which makes it Rescued.
+	Rescue
+	// Delete deletes the copy. One that was ever served first needs its grace period and, unless its topic was deleted,
+	// the owner's confirmation.
+	Delete
+)
+
+func (s Step) String() string {
+	return [...]string{
+		"keep", "wait", "wait for return", "audit", "quarantine", "salvage", "reinstate", "ask source", "ask owner",
+		"rescue", "delete",
+	}[s]
+}

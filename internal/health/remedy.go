@@ -1,0 +1,41 @@
+package health
+
+import "errors"
+
+// Remedy is what an operator can do about a problem. The controllers turn it into a command. The zero value means that
+// the cause alone decides.
+type Remedy struct {
+	Action   Action
+	Argument string
+}
+
+// Action is the type of a Remedy. Its values appear in the API, so they never change.
+type Action string
+
+// The values of Action.
+const (
+	// Recreate repairs a log or replaces a service whose files are missing.
+	Recreate Action = "recreate"
+	// Kill ends a hung service. The argument lists its process IDs, separated by spaces.
+	Kill Action = "kill"
+	// Unmount removes a mount that stops a deletion. The argument is its path.
+	Unmount Action = "unmount"
+)
+
+// remedyError is an error with a known remedy.
+type remedyError struct {
+	error
+	remedy Remedy
+}
+
+func (e remedyError) Unwrap() error { return e.error }
+
+// WithRemedy attaches a remedy to an error.
+func WithRemedy(err error, r Remedy) error { return remedyError{err, r} }
+
+// RemedyOf returns the remedy that is attached to an error, or the zero value.
+func RemedyOf(err error) Remedy {
+	var e remedyError
+	errors.As(err, &e)
+	return e.remedy
+}

@@ -1,0 +1,81 @@
+package nodeagent
+
+import (
+	"google.golang.org/protobuf/proto"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/copies"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+	"github.com/naradctl/naradctl-plane/transfer"
+	"github.com/naradctl/naradctl-plane/transfer/store"
+)
+
+// WhyAside returns why a copy is retained, or "" if it is not, and whether it is kept until an operator discards it.
+// move is the outcome of the copy's latest outbound move and m its marker; both may be nil. It is a pure function.
+func WhyAside(s Situation, c store.Copy, m *transfer.Marker, move *cluster.Outcome) (why string, kept bool) {
+	s.Synced = true
+	f := s.facts(c)
+	f.Departure.Outcome = move
+	if d := &f.Departure; m != nil && move != nil {
+		d.Audit, d.Salvaged, d.Damage = cluster.Audit{State: m.Audit, Detail: m.AuditDetail}, m.Salvaged, m.Damage
+	}
+	if v := copies.Judge(f); v.Kind != copies.Undecided {
+		return v.Reason, v.Kept
+	}
+	return "", false
+}
+
+// MayDiscard reports whether an operator may delete a retained copy, and if not, why. v must come from a linearizable
+// read.
+func MayDiscard(v transfer.MoveView, self cluster.NodeID, c store.Copy) (ok bool, why string) {
+	why = copies.Judge(withRead(copies.Facts{Self: self, Copy: c}, v)).Refusal
+	return why == "", why
+}
+
+// MayRemove reports whether a quarantined copy may be deleted because its topic is gone, and if not, why.
+func MayRemove(v transfer.MoveView) (ok bool, why string) {
+	return mayDelete(withRead(copies.Facts{Copy: store.Copy{Place: store.Quarantined}}, v))
+}
+
+// MayDropStaging reports whether orphaned staging data may be deleted, and if not, why. v must come from a linearizable
+// read of its move.
+func MayDropStaging(v transfer.MoveView) (ok bool, why string) {
+	if v.Current {
+		return false, "its move is current"
+	}
+	return mayDelete(stagedFacts(1, v))
+}
+
+func mayDelete(f copies.Facts) (ok bool, why string) {
+	if v := copies.Judge(f); v.Step != copies.Delete {
+		return false, v.Reason
+	}
+	return true, ""
+}
+
+// maxLegacyOrphans is the limit of HeartbeatRequest.orphans.
+const maxLegacyOrphans = 5
+
+// fillLegacyCopies repeats a heartbeat's copies in the fields that controllers before 0.5 read. Those of released
+// topics come last, because they need no attention.
+func fillLegacyCopies(req *planev1.HeartbeatRequest) {
+	var orphans, released []*planev1.OrphanedData
+	for _, c := range req.GetCopies().GetNamed() {
+		kind := copies.Kind(c.GetKind())
+		switch {
+		case kind == copies.Orphaned:
+			orphans = append(orphans, &planev1.OrphanedData{Copy: c})
+		case kind == copies.Released:
+			released = append(released, &planev1.OrphanedData{Copy: c, Released: true})
+		case kind == copies.Diverged && c.GetActive():
+			stray := proto.CloneOf(c)
+			stray.Reason = "" // which is how they recognize it
+			orphans = append(orphans, &planev1.OrphanedData{Copy: stray})
+		}
+		if c.GetRescued() || kind == copies.Abandoned {
+			req.RescuedCopies = append(req.RescuedCopies, c)
+		}
+	}
+	orphans = append(orphans, released...)
+	req.Orphans, req.OrphanCount = orphans[:min(len(orphans), maxLegacyOrphans)], uint32(len(orphans))
+}
