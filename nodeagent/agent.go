@@ -295,7 +295,7 @@ func (a *Agent) newReclaimer() *transfer.Reclaimer {
 	}
 	r := a.source.Reclaimer(producer, a.reclaimAfter, a.addressOf)
 	r.Busy, r.Arriving = a.mover.Busy, a.mover.Arriving
-	r.Observed = a.observedMove
+	r.Observed, r.Topic = a.observedMove, a.store.Topic
 	r.Holder = a.holds
 	return r
 }

@@ -120,67 +120,6 @@ func (r *Reclaimer) compare(ctx context.Context, m *Marker, c store.Copy, v Move
 
 var errOwnerDead = errors.New("the owner is dead")
 
-// compareLog has the current owner compare the next segments. That need not be the move's destination: later moves
-// carry the same records.
-func (r *Reclaimer) compareLog(ctx context.Context, st store.LogAuditor, m *Marker, v MoveView) (cluster.Audit, error) {
-	if v.Owner == nil || v.Owner.Status == cluster.NodeDead {
-		return cluster.Audit{}, errOwnerDead
-	}
-	if !m.KnowsHWM {
-		hwm, err := st.CopyHWM(ctx, m.Partition, m.Identity)
-		if err != nil {
-			return cluster.Audit{}, err
-		}
-		m.FrozenHWM, m.KnowsHWM = hwm, true
-		r.source.remember(*m)
-	}
-	segments, err := st.DigestCopy(ctx, m.Partition, m.Identity, m.AuditAt, m.FrozenHWM)
-	if err != nil {
-		return cluster.Audit{}, err
-	}
-	result := cluster.Audit{State: cluster.AuditPassed, Detail: m.AuditDetail}
-	if len(segments) > 0 {
-		found, err := r.askOwner(ctx, *m, *v.Owner, segments)
-		if err != nil {
-			return cluster.Audit{}, err
-		}
-		if len(found.Mismatches) > 0 {
-			return verdict(found.Mismatches), nil
-		}
-		for _, name := range found.Repaired {
-			result.Detail = strings.TrimPrefix(result.Detail+", "+name, ", ")
-		}
-		if m.AuditAt = segments[len(segments)-1].Records.To; m.AuditAt < m.FrozenHWM {
-			result.State = cluster.AuditPending
-			return result, nil
-		}
-	}
-	if result.Detail != "" {
-		result.State = cluster.AuditRepaired
-	}
-	return result, nil
-}
-
-func (r *Reclaimer) askOwner(
-	ctx context.Context, m Marker, owner cluster.Node, segments []store.SegmentDigest,
-) (store.LogAudit, error) {
-	self, ok := r.address(r.ID)
-	if !ok {
-		return store.LogAudit{}, errors.New("this node's address is not known yet")
-	}
-	req := &nodev1.AuditLogRequest{Move: moveRef(m.Partition, m.MoveID), SourceAddress: self}
-	var size cluster.Bytes
-	for _, s := range segments {
-		req.Segments = append(req.Segments, segmentToProto(s))
-		size += s.Size
-	}
-	res, err := ask(ctx, &r.Node, r.connect(owner.Address), auditTime(size), peer.AuditLog, req)
-	if err != nil {
-		return store.LogAudit{}, fmt.Errorf("owner %s: %w", owner.ID, err)
-	}
-	return logAuditFromProto(res), nil
-}
-
 // compareArrival compares the frozen copy with the destination's record, which outlives a later move.
 func (r *Reclaimer) compareArrival(
 	ctx context.Context, st store.ArrivalAuditor, m Marker, c store.Copy, v MoveView,

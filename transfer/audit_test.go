@@ -212,6 +212,7 @@ func TestAuditExemptsExpiredSegments(t *testing.T) {
 	c.flip()
 	l, err := c.b.store.Log(c.id)
 	must.OK(t, err)
+	c.a.retention.Store(int64(time.Hour))
 	l.SetRetention(time.Hour)
 	must.OK(t, c.b.store.EnforceRetention())
 	if l.LogStart() != 40 {

@@ -236,6 +236,7 @@ func TestC21RetentionDuringTheCopy(t *testing.T) {
 	fill(t, a, id, "old", 60, 1000)
 	l, err := a.store.Log(id)
 	must.OK(t, err)
+	a.retention.Store(int64(time.Hour))
 	l.SetRetention(time.Hour) // the records' timestamps are in 1970
 	var passes atomic.Int64
 	var failed atomic.Value

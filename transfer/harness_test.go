@@ -46,7 +46,9 @@ type node struct {
 	openDirectories func() (*directory.Store, error)
 	directories     *directory.Store
 	// maxPause is the limit of every topic. unauthorized makes the source reject callers as other nodes.
-	maxPause     atomic.Int64
+	maxPause atomic.Int64
+	// retention is the retention by which the node audits.
+	retention    atomic.Int64
 	unauthorized atomic.Bool
 	// freeDisk must be set before start. If it is nil, free space is not checked.
 	freeDisk func() (cluster.Bytes, error)
@@ -244,6 +246,9 @@ func (n *node) boot() {
 func (n *node) reclaimer(st store.PartitionStore) *transfer.Reclaimer {
 	r := n.source.Reclaimer(n, func() time.Duration { return 0 }, n.p.address)
 	r.Store = st
+	r.Topic = func(cluster.TopicID) (cluster.Topic, bool) {
+		return cluster.Topic{Retention: time.Duration(n.retention.Load())}, true
+	}
 	return r
 }
 

@@ -37,7 +37,8 @@ type Marker struct {
 	AuditDetail string             `json:"audit_detail,omitempty"`
 	// AuditAt is the offset at which the audit of a log resumes.
 	AuditAt cluster.Offset `json:"audit_at,omitempty"`
-	// FrozenHWM is the high watermark of the final manifest, if KnowsHWM is set. A restart before the audit loses it.
+	// FrozenHWM is the copy's high watermark, if KnowsHWM is set. It comes from the final manifest, until the audit
+	// reads it from the copy's files. A restart before the audit loses it.
 	FrozenHWM cluster.Offset `json:"frozen_hwm,omitempty"`
 	KnowsHWM  bool           `json:"knows_hwm,omitempty"`
 }

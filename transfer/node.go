@@ -91,6 +91,7 @@ type peer struct {
 	nodev1connect.TransferServiceClient
 	nodev1connect.FileBatchServiceClient
 	nodev1connect.AuditServiceClient
+	nodev1connect.GroupServiceClient
 }
 
 // ask makes one RPC to another node.
@@ -104,6 +105,7 @@ func ask[Q, A any](
 		nodev1connect.NewTransferServiceClient(c),
 		nodev1connect.NewFileBatchServiceClient(c),
 		nodev1connect.NewAuditServiceClient(c),
+		nodev1connect.NewGroupServiceClient(c),
 	}
 	answer, err := call(client, ctx, req)
 	return answer, wire.ErrorFromConnect(err)

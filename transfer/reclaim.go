@@ -33,6 +33,8 @@ type Reclaimer struct {
 	Arriving func(cluster.PartitionID, cluster.MoveID) bool
 	// Observed, if set, returns a move as the node's watch last showed it. It only ever postpones a reclaim.
 	Observed func(cluster.PartitionID, cluster.MoveID) MoveView
+	// Topic, if set, returns a topic, whose retention the audit of a log applies. Otherwise it trusts the owner's.
+	Topic func(cluster.TopicID) (cluster.Topic, bool)
 	// Holder, if set, keeps copies for longer than After.
 	Holder  Holder
 	address func(cluster.NodeID) (string, bool)

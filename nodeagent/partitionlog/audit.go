@@ -6,12 +6,18 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/zeebo/xxh3"
+
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// This file is the owner's side of an audit. Segments normally equal the source's byte for byte. Only one that does not
-// is surveyed, repaired and compared record by record, because a cut hidden tail or damage on the source is harmless.
+// This file is the owner's side of an audit. The records that it serves, encoded again, normally equal the source's
+// segment byte for byte. Only a segment that does not is surveyed, repaired and compared record by record, because a
+// hidden tail or damage on the source is harmless.
+
+// auditPage is the number of bytes in one read of an audit.
+const auditPage = 768 << 10
 
 // AuditSegments implements store.LogAuditor.
 func (s *Store) AuditSegments(
@@ -19,12 +25,21 @@ func (s *Store) AuditSegments(
 	fetch store.FetchRecords,
 ) (store.LogAudit, error) {
 	a := &audit{store: s, p: p, move: move, fetch: fetch}
+	if l, err := s.Log(p); err == nil {
+		a.saved, _ = readState(s.fs, l.dir) // ConfirmCopy reports an unreadable state file
+	}
 	for _, want := range segments {
 		if err := a.segment(ctx, want); err != nil {
 			return store.LogAudit{}, err
 		}
 	}
-	return a.result, nil
+	l, err := s.Log(p)
+	if err != nil {
+		return store.LogAudit{}, err
+	}
+	a.result.LogStart = l.LogStart() // read last, so that it covers every record that was skipped
+	a.result.Opened, err = s.slot(p).witness.opened.Load().encodeFor(move)
+	return a.result, err
 }
 
 // ReadOwned implements store.LogAuditor.
@@ -53,6 +68,8 @@ type audit struct {
 	move   cluster.MoveID
 	fetch  store.FetchRecords
 	result store.LogAudit
+	// saved is the log's state file, or nil.
+	saved *state
 }
 
 func (a *audit) segment(ctx context.Context, want store.SegmentDigest) error {
@@ -67,15 +84,15 @@ func (a *audit) segment(ctx context.Context, want store.SegmentDigest) error {
 		return nil
 	}
 	if start >= records.To {
-		return nil // expired
+		return nil // the source checks that they have expired
 	}
-	if same, err := l.hasSegment(ctx, want); same || err != nil {
+	if same, err := a.serves(ctx, l, want); same || err != nil {
 		return err
 	}
 	if l, err = a.repair(ctx, l, records); err != nil {
 		return err
 	}
-	if same, err := l.hasSegment(ctx, want); same || err != nil {
+	if same, err := a.serves(ctx, l, want); same || err != nil {
 		return err
 	}
 	return a.compareRecords(ctx, l, records)
@@ -99,36 +116,72 @@ func (l *Log) holding(records cluster.OffsetRange) []*segment {
 	return out
 }
 
-// hasSegment reports whether the disk holds a segment that starts with the bytes of want, and the log serves them.
-func (l *Log) hasSegment(ctx context.Context, want store.SegmentDigest) (bool, error) {
+// serves reports whether consumers get exactly the records of want, by reading them from disk as a consumer does.
+func (a *audit) serves(ctx context.Context, l *Log, want store.SegmentDigest) (bool, error) {
 	segments := l.holding(want.Records)
-	if len(segments) != 1 || segments[0].base != want.Records.From || l.HWM() < want.Records.To {
+	if len(segments) != 1 || l.HWM() < want.Records.To {
 		return false, nil
 	}
 	g := segments[0]
-	l.view.RLock()
-	size, sealed, damaged := g.size, g.sealed, g.survey != nil
-	l.view.RUnlock()
-	if damaged || size < int64(want.Size) {
-		return false, nil
-	}
 	stamp, err := l.store.stampOf(l.path(g.name))
 	if err != nil {
 		return false, err
 	}
-	l.evict(g)
-	digest, err := l.store.digestFile(ctx, l.path(g.name), int64(want.Size))
-	if sealed {
-		l.evict(g) // consumers mostly read the end of the log
+	l.view.RLock()
+	sealed := g.sealed
+	l.view.RUnlock()
+	if l.evict(g); sealed {
+		defer l.evict(g) // consumers mostly read the end of the log
 	}
-	if suggestsDamage(err) {
+	digest, newest, err := l.digestRecords(ctx, want.Records)
+	if suggestsDamage(err) || cluster.ReasonOf(err) == cluster.ReasonCorrupt {
 		return false, nil
 	}
-	same := err == nil && digest == want.Digest
-	if same {
-		l.markVerified(g, stamp)
+	if err != nil || digest != want.Digest {
+		return false, err
 	}
-	return same, err
+	l.markVerified(g, stamp)
+	if listed := a.listedTime(l, g); listed < newest {
+		a.mismatch(want.Records, "the owner would expire it early: it lists the time %d for records of %d",
+			listed, newest)
+	}
+	return true, nil
+}
+
+// digestRecords returns the XXH3-64 of the frames of the records that Read returns, and the newest time among them.
+func (l *Log) digestRecords(ctx context.Context, records cluster.OffsetRange) (digest uint64, newest int64, _ error) {
+	var hash xxh3.Hasher
+	var frames []byte
+	for from := records.From; from < records.To; {
+		page, err := l.Read(from, int(min(records.To-from, auditPage/FrameOverhead)), auditPage)
+		if err != nil || len(page) == 0 {
+			return 0, 0, err
+		}
+		frames = frames[:0]
+		for i := range page {
+			frames, newest = appendFrame(frames, page[i].Offset, &page[i]), max(newest, page[i].Time)
+		}
+		_, _ = hash.Write(frames) // never fails
+		if err := l.store.opts.Pacer.Wait(ctx, len(frames)); err != nil {
+			return 0, 0, err
+		}
+		from = max(from, page[len(page)-1].Offset) + 1
+	}
+	return hash.Sum64(), newest, nil
+}
+
+// listedTime returns the time by which retention judges a segment, now or after a restart.
+func (a *audit) listedTime(l *Log, g *segment) int64 {
+	l.view.RLock()
+	defer l.view.RUnlock()
+	if a.saved != nil {
+		for _, listed := range a.saved.Segments {
+			if listed.Base == g.base && listed.Sealed && listed.Cut == g.cut {
+				return min(g.last, listed.LastTime)
+			}
+		}
+	}
+	return g.last
 }
 
 // repair surveys the segments that hold the records, and restores any damage from the source's copy. It returns the

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/zeebo/xxh3"
@@ -26,7 +28,8 @@ const (
 )
 
 var (
-	_ store.LogAuditor = (*Store)(nil)
+	_ store.LogAuditor    = (*Store)(nil)
+	_ store.SourceAuditor = (*Store)(nil)
 
 	errPageFull = errors.New("the page is full")
 )
@@ -85,7 +88,11 @@ func (s *Store) withClosedCopy(p cluster.PartitionID, id store.Identity, read fu
 func (s *Store) CopyHWM(ctx context.Context, p cluster.PartitionID, id store.Identity) (cluster.Offset, error) {
 	var hwm cluster.Offset
 	err := s.withClosedCopy(p, id, func(c closedCopy) error {
+		st, stateErr := readState(s.fs, c.dir)
 		if len(c.segments) == 0 {
+			if stateErr == nil {
+				hwm = st.LogStart
+			}
 			return nil
 		}
 		last, err := surveyor{fs: s.fs}.run(ctx, c.segments[len(c.segments)-1])
@@ -94,7 +101,7 @@ func (s *Store) CopyHWM(ctx context.Context, p cluster.PartitionID, id store.Ide
 		}
 		hwm = last.next
 		// Without a readable state file, a hidden tail counts as acknowledged. That can only keep the copy.
-		if st, err := readState(s.fs, c.dir); err == nil && st.Hidden {
+		if stateErr == nil && st.Hidden {
 			hwm = min(hwm, st.HWM)
 		}
 		return nil
@@ -188,4 +195,40 @@ func (s *Store) ReadCopy(
 		return nil
 	})
 	return out, err
+}
+
+// Unexpired implements store.SourceAuditor. It takes the times from the records, not from the state file.
+func (s *Store) Unexpired(
+	ctx context.Context, p cluster.PartitionID, id store.Identity, records cluster.OffsetRange, retention time.Duration,
+) (first cluster.Offset, left time.Duration, _ error) {
+	now := s.opts.Clock()
+	check := func(r store.Record) error {
+		if r.Offset < records.From || r.Offset >= records.To || IsPlaceholder(r) {
+			return nil
+		}
+		remains := time.Duration(math.MaxInt64)
+		if retention > 0 {
+			remains = time.UnixMilli(r.Time).Add(retention).Sub(now)
+		}
+		if left == 0 && remains > 0 {
+			first = r.Offset
+		}
+		left = max(left, remains)
+		return nil
+	}
+	err := s.withClosedCopy(p, id, func(c closedCopy) error {
+		if st, err := readState(s.fs, c.dir); err == nil {
+			records.From = max(records.From, st.LogStart) // the source had expired these itself
+		}
+		for _, x := range c.segments {
+			if x.end <= records.From || x.base >= records.To {
+				continue
+			}
+			if _, err := (surveyor{fs: s.fs, pace: s.opts.Pacer.Wait, onRecord: check}).run(ctx, x); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	return first, left, err
 }

@@ -23,7 +23,11 @@ func (s *Store) Freeze(ctx context.Context, p cluster.PartitionID, token store.F
 	if err != nil {
 		return err
 	}
-	return l.freeze(ctx, token)
+	if err := l.freeze(ctx, token); err != nil {
+		return err
+	}
+	s.slot(p).witness.noteFrozen(l, token)
+	return nil
 }
 
 // Thaw implements store.PartitionStore. It does nothing for a partition that is not open.

@@ -67,6 +67,7 @@ func (s *Store) ConfirmFlip(p cluster.PartitionID, move cluster.MoveID) error {
 	if err := removePending(s.fs, s.activeDir(p), *m.pending); err != nil {
 		return fmt.Errorf("confirm flip of partition %s: %w", p, err)
 	}
+	sl.witness.confirmed = move
 	sl.view.Lock()
 	defer sl.view.Unlock()
 	sl.view.active = m.unmarked()

@@ -127,6 +127,7 @@ type slot struct {
 	finalized *finalized
 	// reached is compared with the log when it is next opened. Guarded by structure.
 	reached reached
+	witness witness
 
 	// Writers of view hold both structure and this lock, so either is enough to read it. The exception is held, which
 	// needs this lock.
@@ -443,6 +444,7 @@ func (s *Store) openCopy(p cluster.PartitionID, epoch cluster.Epoch, token *stor
 	if err != nil {
 		return fmt.Errorf("open partition %s: %w", p, err)
 	}
+	sl.witness.noteOpened(l)
 	sl.view.Lock()
 	sl.view.log = l
 	sl.view.Unlock()
@@ -483,7 +485,11 @@ func (s *Store) closeLocked(sl *slot) error {
 		sl.view.active.bytes.Store(int64(l.Size()))
 	}
 	sl.view.Unlock()
-	return l.close()
+	err := l.close()
+	if !l.saved() {
+		sl.witness.frozen.Store(nil) // the state file may lack commits that a manifest had
+	}
+	return err
 }
 
 func (s *Store) placeDir(place string, p cluster.PartitionID) string {

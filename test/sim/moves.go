@@ -45,6 +45,7 @@ func (n *node) buildMoves() (err error) {
 	n.reclaimer = n.moves.Source.Reclaimer(salvager{n}, func() time.Duration { return n.view.Settings.ReclaimAfter },
 		func(id cluster.NodeID) (string, bool) { x, ok := n.view.Nodes[id]; return x.Address, ok })
 	n.reclaimer.Arriving = n.moves.Mover.Arriving
+	n.reclaimer.Topic = func(id cluster.TopicID) (cluster.Topic, bool) { t, ok := n.view.Topics[id]; return t, ok }
 	return err
 }
 

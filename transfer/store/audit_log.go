@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
@@ -18,11 +19,15 @@ type SegmentDigest struct {
 // FetchRecords returns the first readable records in [from, to) of a source's copy, or none.
 type FetchRecords func(ctx context.Context, from, to cluster.Offset) ([]Record, error)
 
-// LogAudit is the result of auditing segments. It is empty if they arrived intact.
+// LogAudit is the result of auditing segments. It has no mismatches if they arrived intact.
 type LogAudit struct {
 	// Repaired names the damaged files that were restored from the source's copy.
 	Repaired   []string
 	Mismatches []Mismatch
+	// LogStart is where the owner's log starts. Records below it were not compared.
+	LogStart cluster.Offset
+	// Opened is opaque input for SourceAuditor.AuditOpened. It may be empty.
+	Opened []byte
 }
 
 // LogAuditor is an optional interface of a PartitionStore whose records never change. Any later owner can therefore be
@@ -42,8 +47,22 @@ type LogAuditor interface {
 	// The records end before any damage, and omit offsets that a repair gave up.
 	ReadOwned(p cluster.PartitionID, from cluster.Offset, limit int) (_ []Record, start cluster.Offset, _ error)
 	// AuditSegments compares the open log with the segments that a move took from its source, and repairs damage with
-	// fetch. Expired segments are exempt.
+	// fetch. It skips the records below the start of the log.
 	AuditSegments(
 		ctx context.Context, p cluster.PartitionID, move cluster.MoveID, segments []SegmentDigest, fetch FetchRecords,
 	) (LogAudit, error)
+}
+
+// SourceAuditor is an optional interface of a LogAuditor, with which a source checks what only its own copy can show.
+type SourceAuditor interface {
+	// Unexpired returns the first record in a range of a source's copy that a retention still covers, and for how long
+	// it covers any of them. left is zero if there is none. A retention of zero covers all records forever.
+	Unexpired(
+		ctx context.Context, p cluster.PartitionID, id Identity, records cluster.OffsetRange, retention time.Duration,
+	) (first cluster.Offset, left time.Duration, err error)
+	// AuditOpened compares the consumer groups and the end of a source's copy with LogAudit.Opened. It also returns
+	// the groups that would skip records, each with the first offset that it would skip.
+	AuditOpened(
+		p cluster.PartitionID, id Identity, move cluster.MoveID, opened []byte,
+	) (found []Mismatch, skipping []GroupOffset, err error)
 }

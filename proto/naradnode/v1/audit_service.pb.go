@@ -147,12 +147,17 @@ func (x *AuditLogRequest) GetSegments() []*SegmentDigest {
 	return nil
 }
 
-// AuditLogResponse is empty if the owner has all records that have not expired.
+// AuditLogResponse has no mismatches if the owner serves all records of the segments from log_start on.
 type AuditLogResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The names of damaged files that were repaired from the source's copy.
-	Repaired      []string         `protobuf:"bytes,1,rep,name=repaired,proto3" json:"repaired,omitempty"`
-	Mismatches    []*AuditMismatch `protobuf:"bytes,2,rep,name=mismatches,proto3" json:"mismatches,omitempty"`
+	Repaired   []string         `protobuf:"bytes,1,rep,name=repaired,proto3" json:"repaired,omitempty"`
+	Mismatches []*AuditMismatch `protobuf:"bytes,2,rep,name=mismatches,proto3" json:"mismatches,omitempty"`
+	// Where the owner's log starts. The source decides whether the records below it have expired. Zero before 0.5.
+	LogStart uint64 `protobuf:"varint,3,opt,name=log_start,json=logStart,proto3" json:"log_start,omitempty"`
+	// Opaque data for the source's store: what the move's destination served when it first opened the log. Empty if the
+	// owner does not know that.
+	Opened        []byte `protobuf:"bytes,4,opt,name=opened,proto3" json:"opened,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -197,6 +202,20 @@ func (x *AuditLogResponse) GetRepaired() []string {
 func (x *AuditLogResponse) GetMismatches() []*AuditMismatch {
 	if x != nil {
 		return x.Mismatches
+	}
+	return nil
+}
+
+func (x *AuditLogResponse) GetLogStart() uint64 {
+	if x != nil {
+		return x.LogStart
+	}
+	return 0
+}
+
+func (x *AuditLogResponse) GetOpened() []byte {
+	if x != nil {
+		return x.Opened
 	}
 	return nil
 }
@@ -905,12 +924,14 @@ const file_naradnode_v1_audit_service_proto_rawDesc = "" +
 	"\x0fAuditLogRequest\x12)\n" +
 	"\x04move\x18\x01 \x01(\v2\x15.naradnode.v1.MoveRefR\x04move\x12%\n" +
 	"\x0esource_address\x18\x02 \x01(\tR\rsourceAddress\x127\n" +
-	"\bsegments\x18\x03 \x03(\v2\x1b.naradnode.v1.SegmentDigestR\bsegments\"k\n" +
+	"\bsegments\x18\x03 \x03(\v2\x1b.naradnode.v1.SegmentDigestR\bsegments\"\xa0\x01\n" +
 	"\x10AuditLogResponse\x12\x1a\n" +
 	"\brepaired\x18\x01 \x03(\tR\brepaired\x12;\n" +
 	"\n" +
 	"mismatches\x18\x02 \x03(\v2\x1b.naradnode.v1.AuditMismatchR\n" +
-	"mismatches\";\n" +
+	"mismatches\x12\x1b\n" +
+	"\tlog_start\x18\x03 \x01(\x04R\blogStart\x12\x16\n" +
+	"\x06opened\x18\x04 \x01(\fR\x06opened\";\n" +
 	"\rAuditMismatch\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\tR\x04file\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\"w\n" +

@@ -1,0 +1,158 @@
+package partitionlog
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"sync/atomic"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/transfer/store"
+)
+
+// This file audits consumer groups. They change on both nodes: the source accepts commits until it closes its copy, and
+// the destination from the moment it opens it. What the destination first served must therefore lie between the
+// source's state file at the freeze and its last one.
+
+// witness holds a partition's readings for the audits of its latest moves. It is not stored: a crash can lose a commit
+// that the manifest had, so the state file is no upper bound after a restart.
+type witness struct {
+	// frozen is the state file at the latest freeze, and opened what the log served when a move's copy was first opened.
+	frozen, opened atomic.Pointer[reading]
+	// confirmed is the move whose copy has yet to be opened. Guarded by the structure lock.
+	confirmed cluster.MoveID
+}
+
+// reading is the consumer groups and notes of a log at one moment. Its JSON form is exchanged between releases.
+type reading struct {
+	token  store.FreezeToken
+	HWM    cluster.Offset    `json:"hwm"`
+	Groups map[string]cursor `json:"groups"`
+}
+
+// cursor is the records that a group has acknowledged: all below Offset, and Acked.
+type cursor struct {
+	Offset cluster.Offset       `json:"offset"`
+	Acked  cluster.OffsetRanges `json:"acked,omitempty"`
+}
+
+func cursorsOf(st *state) map[string]cursor {
+	out := make(map[string]cursor, len(st.Groups))
+	for _, g := range st.Groups {
+		out[g.Group] = cursor{Offset: g.Offset}
+	}
+	for _, g := range st.Progress {
+		out[g.Group] = cursor{out[g.Group].Offset, g.Acked}
+	}
+	return out
+}
+
+// noteFrozen reads the state file of a log that was just frozen, before its final manifest.
+func (w *witness) noteFrozen(l *Log, token store.FreezeToken) {
+	if last := w.frozen.Load(); token.Handoff == cluster.FenceHandoff || last != nil && last.token == token {
+		return
+	}
+	w.frozen.Store(nil)
+	if st, err := readState(l.store.fs, l.dir); err == nil {
+		w.frozen.Store(&reading{token: token, Groups: cursorsOf(st)})
+	}
+}
+
+// noteOpened asks a log that clients cannot reach yet for the positions that it will give them.
+func (w *witness) noteOpened(l *Log) {
+	if w.confirmed == 0 || store.Identity(w.confirmed) != l.copyID {
+		return
+	}
+	r := &reading{token: store.FreezeToken{MoveID: w.confirmed}, HWM: l.HWM(), Groups: map[string]cursor{}}
+	l.view.RLock()
+	names := slices.Collect(maps.Keys(l.view.groups))
+	l.view.RUnlock()
+	for _, name := range names {
+		if offset, acked, ok := l.Position(name); ok {
+			r.Groups[name] = cursor{offset, acked}
+		}
+	}
+	w.confirmed = 0
+	w.opened.Store(r)
+}
+
+// encodeFor returns nil unless the reading belongs to the move.
+func (r *reading) encodeFor(move cluster.MoveID) ([]byte, error) {
+	if r == nil || r.token.MoveID != move {
+		return nil, nil
+	}
+	return json.Marshal(r)
+}
+
+// AuditOpened implements store.SourceAuditor.
+func (s *Store) AuditOpened(
+	p cluster.PartitionID, id store.Identity, move cluster.MoveID, opened []byte,
+) (found []store.Mismatch, skipping []store.GroupOffset, _ error) {
+	frozen := s.slot(p).witness.frozen.Load()
+	if len(opened) == 0 || frozen == nil || frozen.token.MoveID != move {
+		return nil, nil, nil
+	}
+	var arrived reading
+	if err := json.Unmarshal(opened, &arrived); err != nil {
+		return nil, nil, fmt.Errorf("decode the destination's consumer groups: %w", err)
+	}
+	err := s.withClosedCopy(p, id, func(c closedCopy) error {
+		last, err := readState(s.fs, c.dir)
+		if err != nil {
+			return nil // as with a damaged segment, the source has nothing to compare or to offer
+		}
+		found, skipping = compareGroups(frozen.Groups, cursorsOf(last), arrived.Groups)
+		if arrived.HWM < last.LogStart || last.Hidden && arrived.HWM > last.HWM {
+			found = append(found, store.Mismatch{File: stateName, Detail: fmt.Sprintf(
+				"the log arrived with the end offset %d, which is not the source's", arrived.HWM)})
+		}
+		return nil
+	})
+	return found, skipping, err
+}
+
+// compareGroups checks the groups that arrived against the source's at its freeze and at its close.
+func compareGroups(frozen, closed, arrived map[string]cursor) (found []store.Mismatch, skipping []store.GroupOffset) {
+	for _, name := range slices.Sorted(maps.Keys(closed)) {
+		last := closed[name]
+		first, existed := frozen[name]
+		got, there := arrived[name]
+		add := func(format string, args ...any) {
+			found = append(found, store.Mismatch{File: "group " + name, Detail: fmt.Sprintf(format, args...)})
+		}
+		unchanged := existed && first.Offset == last.Offset && slices.Equal(first.Acked, last.Acked)
+		if !there && existed {
+			add("missing on the destination")
+		}
+		if !there || isNote(name) && !unchanged || last.Offset < first.Offset { // the latter was created again
+			continue
+		}
+		if at, skips := got.firstBeyond(last, unchanged); skips {
+			add("arrived past record %d, which it has not acknowledged", at)
+			if !isNote(name) {
+				skipping = append(skipping, store.GroupOffset{Group: name, Offset: last.Offset})
+			}
+		} else if got.Offset < first.Offset {
+			add("arrived at offset %d instead of %d", got.Offset, first.Offset)
+		} else if at, lost := last.firstBeyond(got, true); lost && unchanged {
+			add("arrived without its acknowledgement of record %d", at)
+		}
+	}
+	return found, skipping
+}
+
+// firstBeyond returns the first record that c has acknowledged and other has not. Unless other is complete, it may have
+// dropped its highest ranges (see MaxAckedRanges), so c's ranges above them do not count.
+func (c cursor) firstBeyond(other cursor, complete bool) (cluster.Offset, bool) {
+	if c.Offset > other.Offset {
+		return other.Offset, true
+	}
+	for _, r := range c.Acked {
+		free, _ := other.Acked.Next(max(r.From, other.Offset), r.To)
+		if n := len(other.Acked); free < r.To && (complete || n > 0 && free < other.Acked[n-1].To) {
+			return free, true
+		}
+	}
+	return 0, false
+}

@@ -1,0 +1,153 @@
+package transfer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
+	"github.com/naradctl/naradctl-plane/transfer/store"
+)
+
+// retentionLag is how long the source waits to learn of a shorter retention that the owner may have applied.
+const retentionLag = 3 * time.Second
+
+// compareLog has the current owner compare the next segments. That need not be the move's destination: later moves
+// carry the same records. The range comes from the source's files, never from a manifest or from the owner.
+func (r *Reclaimer) compareLog(ctx context.Context, st store.LogAuditor, m *Marker, v MoveView) (cluster.Audit, error) {
+	if v.Owner == nil || v.Owner.Status == cluster.NodeDead {
+		return cluster.Audit{}, errOwnerDead
+	}
+	if m.AuditAt == 0 || !m.KnowsHWM {
+		hwm, err := st.CopyHWM(ctx, m.Partition, m.Identity)
+		if err != nil {
+			return cluster.Audit{}, err
+		}
+		m.FrozenHWM, m.KnowsHWM = hwm, true
+		r.source.remember(*m)
+	}
+	result := cluster.Audit{State: cluster.AuditPassed, Detail: m.AuditDetail}
+	if m.FrozenHWM == 0 {
+		return result, nil // the log was never written
+	}
+	segments, err := st.DigestCopy(ctx, m.Partition, m.Identity, m.AuditAt, m.FrozenHWM)
+	if err != nil {
+		return cluster.Audit{}, err
+	}
+	found, err := r.askOwner(ctx, *m, *v.Owner, segments)
+	if err != nil {
+		return cluster.Audit{}, err
+	}
+	step := cluster.OffsetRange{From: m.AuditAt, To: m.FrozenHWM}
+	if len(segments) > 0 {
+		step.To = segments[len(segments)-1].Records.To
+	}
+	if own, ok := st.(store.SourceAuditor); ok && len(found.Mismatches) == 0 {
+		found.Mismatches, err = r.checkExpired(ctx, own, *m, step, found.LogStart)
+		if err == nil && len(found.Mismatches) == 0 && step.From == 0 {
+			found.Mismatches, err = r.checkGroups(ctx, own, *m, *v.Owner, found.Opened)
+		}
+	}
+	if err != nil || len(found.Mismatches) > 0 {
+		return verdict(found.Mismatches), err
+	}
+	for _, name := range found.Repaired {
+		result.Detail = strings.TrimPrefix(result.Detail+", "+name, ", ")
+	}
+	if m.AuditAt = step.To; m.AuditAt < m.FrozenHWM {
+		result.State = cluster.AuditPending
+	} else if result.Detail != "" {
+		result.State = cluster.AuditRepaired
+	}
+	return result, nil
+}
+
+func (r *Reclaimer) askOwner(
+	ctx context.Context, m Marker, owner cluster.Node, segments []store.SegmentDigest,
+) (store.LogAudit, error) {
+	self, ok := r.address(r.ID)
+	if !ok {
+		return store.LogAudit{}, errors.New("this node's address is not known yet")
+	}
+	req := &nodev1.AuditLogRequest{Move: moveRef(m.Partition, m.MoveID), SourceAddress: self}
+	var size cluster.Bytes
+	for _, s := range segments {
+		req.Segments = append(req.Segments, segmentToProto(s))
+		size += s.Size
+	}
+	res, err := ask(ctx, &r.Node, r.connect(owner.Address), auditTime(size), peer.AuditLog, req)
+	if err != nil {
+		return store.LogAudit{}, fmt.Errorf("owner %s: %w", owner.ID, err)
+	}
+	return logAuditFromProto(res), nil
+}
+
+// checkExpired requires that the records which the owner skipped, because its log starts after them, have expired by
+// this node's own reading. It returns an error while a lagging view or clock may explain the difference.
+func (r *Reclaimer) checkExpired(
+	ctx context.Context, st store.SourceAuditor, m Marker, skipped cluster.OffsetRange, start cluster.Offset,
+) ([]store.Mismatch, error) {
+	if skipped.To = min(skipped.To, start); skipped.To <= skipped.From || r.Topic == nil {
+		return nil, nil
+	}
+	topic, known := r.Topic(m.Partition.Topic)
+	if !known {
+		return nil, errors.New("the topic's retention is not known yet")
+	}
+	first, left, err := st.Unexpired(ctx, m.Partition, m.Identity, skipped, topic.Retention)
+	if err != nil || left == 0 {
+		return nil, err
+	}
+	lacks := fmt.Sprintf("the owner lacks record %d, which has not expired: its log starts at %d", first, start)
+	since := r.audits.get(m).failingSince
+	if left < auditPatience || since == 0 || r.Runtime.Now()-since < retentionLag {
+		return nil, errors.New(lacks)
+	}
+	return []store.Mismatch{{Detail: lacks}}, nil
+}
+
+// checkGroups compares the consumer groups that the destination first served with the source's. A kept copy does not
+// help a group that skips records, so such a group is also moved back.
+func (r *Reclaimer) checkGroups(
+	ctx context.Context, st store.SourceAuditor, m Marker, owner cluster.Node, opened []byte,
+) ([]store.Mismatch, error) {
+	found, skipping, err := st.AuditOpened(m.Partition, m.Identity, m.MoveID, opened)
+	if err != nil {
+		return nil, err
+	}
+	var resets []store.Mismatch
+	for _, g := range skipping {
+		detail := fmt.Sprintf("was reset to the source's offset %d", g.Offset)
+		if err := r.rewind(ctx, m.Partition, owner, g); err != nil {
+			detail = fmt.Sprintf("reset it to the source's offset %d, which the audit could not: %v", g.Offset, err)
+		}
+		resets = append(resets, store.Mismatch{File: "group " + g.Group, Detail: detail})
+	}
+	return append(found, resets...), nil
+}
+
+// rewind resets a group on the owner, unless that would move it forward.
+func (r *Reclaimer) rewind(ctx context.Context, p cluster.PartitionID, owner cluster.Node, g store.GroupOffset) error {
+	for _, dry := range []bool{true, false} {
+		res, err := ask(ctx, &r.Node, r.connect(owner.Address), r.CallTimeout, peer.ResetGroup,
+			&nodev1.ResetGroupRequest{
+				OwnedTopicId: uint64(p.Topic), Partitions: []uint32{p.Index}, Group: g.Group, DryRun: dry,
+				To: &nodev1.ResetGroupRequest_Offset{Offset: uint64(g.Offset)},
+			})
+		if err != nil {
+			return err
+		}
+		for _, reset := range res.GetPartitions() {
+			if reset.GetReason() != "" {
+				return errors.New(reset.GetMessage())
+			}
+			if reset.GetCreated() || reset.GetFrom() < uint64(g.Offset) {
+				return nil // an operator has deleted it, or moved it further back
+			}
+		}
+	}
+	return nil
+}
