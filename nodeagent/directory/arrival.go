@@ -6,29 +6,36 @@ import (
 	"compress/gzip"
 	"context"
 	"encoding/binary"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
+	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/internal/host/fstree"
+	"github.com/naradctl/naradctl-plane/internal/host/treeaudit"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
 // This file is the destination's side of an audit. An arrival describes a copy as a move installed it. It is its kind,
 // a newline, and a gzip stream of the kind's files, each preceded by its length as a big-endian uint64. Those files
-// stay next to the copy's record for as long as the copy exists.
+// or the reading that they are made from stay next to the copy's record for as long as the copy exists.
 
 // arrivalKind names the format of an arrival. A new format needs a new kind.
 type arrivalKind string
 
 const (
-	// arrivedFiles is the result of a file move.
+	// arrivedFiles is the arrival of a file move. In a record, it means that release 0.4 has stored its files.
 	arrivedFiles arrivalKind = "files/1"
+	// arrivedRead appears only in a record, whose reading is sent as arrivedFiles.
+	arrivedRead arrivalKind = "reading/1"
 	// arrivedStandby is the result of a warm move whose driver took an inventory.
 	arrivedStandby arrivalKind = "inventory/1"
 	// arrivedUnlisted is the result of any other warm move. It has no arrival.
@@ -88,39 +95,128 @@ func (s *Store) Arrival(ctx context.Context, p cluster.PartitionID, move cluster
 		return nil, err
 	case r.Arrival == arrivedUnlisted:
 		return nil, notAuditable(noInventory)
-	case arrivalFiles[r.Arrival] == nil:
+	case r.Arrival != arrivedRead && arrivalFiles[r.Arrival] == nil:
 		return nil, notAuditable("another release installed the copy")
 	}
-	dir, err := fstree.Open(path)
-	if err != nil {
-		return nil, err
+	kind, parts := r.Arrival, map[string][]byte{}
+	if kind == arrivedRead {
+		kind = arrivedFiles
+		parts, err = describeReading(path)
+	} else {
+		parts, err = readParts(path, arrivalFiles[kind]...)
 	}
-	defer dir.Close()
-	out := bytes.NewBufferString(string(r.Arrival) + "\n")
+	if err = cmp.Or(err, ctx.Err()); err != nil {
+		return nil, fmt.Errorf("read what arrived of %s: %w", r.Name, err)
+	}
+	out := bytes.NewBufferString(string(kind) + "\n")
 	w, _ := gzip.NewWriterLevel(out, gzip.BestSpeed) // the level is valid
-	for _, name := range arrivalFiles[r.Arrival] {
-		if err := cmp.Or(ctx.Err(), writeArrivalFile(w, dir, name)); err != nil {
-			return nil, fmt.Errorf("read what arrived of %s: %w", r.Name, err)
-		}
+	for _, name := range arrivalFiles[kind] {
+		// Close returns any error.
+		_, _ = w.Write(binary.BigEndian.AppendUint64(nil, uint64(len(parts[name]))))
+		_, _ = w.Write(parts[name])
 	}
 	err = w.Close()
 	return out.Bytes(), err
 }
 
-func writeArrivalFile(w io.Writer, dir *fstree.Dir, name string) error {
-	f, info, err := dir.OpenRegular(name)
-	if name == changesName && errors.Is(err, fs.ErrNotExist) {
-		return binary.Write(w, binary.BigEndian, uint64(0)) // the manifests were not incremental
+func readParts(dir string, names ...string) (_ map[string][]byte, err error) {
+	parts := map[string][]byte{}
+	for _, name := range names {
+		parts[name], err = os.ReadFile(filepath.Join(dir, name))
+		optional := name == changesName || name == changedName
+		if err != nil && !(optional && errors.Is(err, fs.ErrNotExist)) {
+			return nil, err
+		}
+	}
+	return parts, nil
+}
+
+// describeReading returns the parts of an arrival for the reading in dir. The source's listing contributes only what
+// this host cannot show: see treeaudit.Namer.Name and withoutMountPoint.
+func describeReading(dir string) (map[string][]byte, error) {
+	read, readErr := loadReading(dir)
+	parts, err := readParts(dir, treeName, changesName, changedName)
+	if err = cmp.Or(readErr, err); err != nil {
+		return nil, err
+	}
+	listing, err := decodeArrivedTree(parts[treeName], parts[changesName])
+	if err == nil && listing.Scope != nil && parts[changedName] != nil {
+		err = json.Unmarshal(parts[changedName], &listing.Scope.Changed)
 	}
 	if err != nil {
-		return err
+		return nil, err
 	}
-	defer f.Close()
-	if err := binary.Write(w, binary.BigEndian, uint64(info.Size)); err != nil {
-		return err
+	arrived := tree{Scope: listing.Scope}
+	var namer treeaudit.Namer
+	var digests []byte
+	tick, shared := treeaudit.Tick(read.Entries), fstree.Interner{}
+	for i := range read.Entries {
+		var like treeaudit.Named
+		if j, ok := fstree.Order.Find(listing.Entries, fstree.Name(read.Entries[i].Path)); ok {
+			like = namedOf(listing.Entries[j])
+		}
+		e := namer.Name(&read.Entries[i], like, tick)
+		if read.Mounted {
+			e = withoutMountPoint(e, like)
+		}
+		if e.Path != "" {
+			arrived.Entries = append(arrived.Entries, entryOf(e, shared))
+		}
+		if e.Blocks != nil {
+			digests = appendDigestRecord(digests, e.Path, fileDigests{e.Size, e.Blocks})
+		}
 	}
-	_, err = io.CopyN(w, io.NewSectionReader(f, 0, info.Size), info.Size)
-	return err
+	f, err := arrived.encode(treeName)
+	if err = cmp.Or(namer.Err, err); err != nil {
+		return nil, err
+	}
+	text := make([]byte, f.Size())
+	_, err = f.ReadAt(text, 0)
+	return map[string][]byte{treeName: text, digestLogName: digests}, err
+}
+
+// withoutMountPoint removes from an entry what belongs to the mount point instead of the move: the root's time and
+// additional attributes, and lost+found. like is the source's entry, or zero.
+func withoutMountPoint(e, like treeaudit.Named) treeaudit.Named {
+	switch {
+	case e.Path == ".":
+		e.Modified = like.Modified
+		e.Xattrs = slices.DeleteFunc(e.Xattrs, func(x treeaudit.NamedXattr) bool { return like.Xattr(x.Name).Name == "" })
+	case e.Path == lostAndFound, like.Path == "" && strings.HasPrefix(e.Path, lostAndFound+"/"):
+		return like
+	}
+	return e
+}
+
+func namedOf(e fstree.Entry) treeaudit.Named {
+	at := e.ModTime.Time()
+	n := treeaudit.Named{
+		Path: string(e.Path), Mode: e.Mode, User: e.User, Group: e.Group, Link: string(e.Link),
+		HardLink: string(e.HardLink), Modified: treeaudit.Time{Sec: at.Unix(), Nsec: int64(at.Nanosecond())},
+	}
+	for _, x := range e.Xattrs {
+		named := treeaudit.NamedXattr{Name: string(x.Name), Value: string(x.Value)}
+		for _, g := range x.ACL {
+			named.ACL = append(named.ACL, treeaudit.Grant(g))
+		}
+		n.Xattrs = append(n.Xattrs, named)
+	}
+	return n
+}
+
+func entryOf(n treeaudit.Named, shared fstree.Interner) fstree.Entry {
+	a := fstree.Attrs{
+		Mode: n.Mode, User: n.User, Group: n.Group, Link: fstree.Name(n.Link), HardLink: fstree.Name(n.HardLink),
+	}
+	for _, named := range n.Xattrs {
+		x := fstree.Xattr{Name: fstree.Name(named.Name), Value: []byte(named.Value)}
+		for _, g := range named.ACL {
+			x.ACL = append(x.ACL, fstree.ACLEntry(g))
+		}
+		a.Xattrs = append(a.Xattrs, x)
+	}
+	at := fstree.TimeOf(n.Modified.Sec, n.Modified.Nsec)
+	return fstree.Entry{Path: fstree.Name(n.Path), ModTime: at, Attrs: shared.Intern(a)}
 }
 
 // decodeArrival returns the kind of an arrival, and the contents of its files by name.

@@ -10,17 +10,14 @@ import (
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/host/fstree"
-	"github.com/naradctl/naradctl-plane/internal/pacing"
+	"github.com/naradctl/naradctl-plane/internal/host/treeaudit"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// This file is the source's side of an audit. It shares no state with the listings that made the copy.
+// This file is the source's side of an audit. It shares neither state nor code with the listings that made the copy.
 
 // maxMismatches is how many differences an audit names. It only counts the others.
 const maxMismatches = 100
-
-// entryBytes is the number of bytes that examining a directory entry counts as, for pacing.
-const entryBytes = 1 << 10
 
 // mismatches collects the result of an audit.
 type mismatches struct {
@@ -64,7 +61,7 @@ func (s *Store) AuditCopy(
 	if kind == arrivedStandby {
 		err = s.auditStandby(ctx, frozen, parts[inventoryName], &found)
 	} else {
-		err = auditFiles(ctx, frozen.Directory, parts, s.opts.Pacer, &found)
+		err = s.auditFiles(ctx, s.slot(p), id, frozen.Directory, parts, &found)
 	}
 	if err != nil {
 		return nil, err
@@ -108,10 +105,15 @@ func (s *Store) auditStandby(ctx context.Context, frozen driver.Partition, inven
 	return err
 }
 
-// auditFiles walks the frozen tree in dir and compares it with the tree and the digests that arrived. Modification
-// times are not compared.
-func auditFiles(
-	ctx context.Context, dir string, parts map[string][]byte, pacer *pacing.Pacer, found *mismatches,
+// omittedAtFreeze is the driver's answer when a copy was frozen. A later answer may differ.
+type omittedAtFreeze struct {
+	identity store.Identity
+	patterns []string
+}
+
+// auditFiles reads the frozen tree in dir and compares it with the destination's reading.
+func (s *Store) auditFiles(
+	ctx context.Context, sl *slot, id store.Identity, dir string, parts map[string][]byte, found *mismatches,
 ) error {
 	arrived, err := decodeArrivedTree(parts[treeName], parts[changesName])
 	if err != nil {
@@ -124,44 +126,46 @@ func auditFiles(
 	if err != nil {
 		return err
 	}
-	root, err := fstree.Open(dir)
+	omitted := treeaudit.Matching(arrived.Scope.Omitted) // after a restart, only the manifest has the patterns
+	if own := sl.omitted.Load(); own != nil && own.identity == id {
+		omitted = treeaudit.Matching(own.patterns)
+	}
+	ours, err := s.readFrozen(ctx, dir, func(path string) bool { return isOtherCopy(path) || omitted(path) })
 	if err != nil {
 		return err
 	}
-	defer root.Close()
-	reader, rest := fstree.NewReader(dir), arrived.Entries
-	const extra = "exists only on the destination"
-	err = walk(dir, driver.Files{Omitted: arrived.Scope.Omitted}, func(path string, info fstree.Info) error {
-		for ; len(rest) > 0 && fstree.ComparePaths(rest[0].Path, fstree.Name(path)) < 0; rest = rest[1:] {
-			found.add(string(rest[0].Path), extra)
-		}
-		if len(rest) == 0 || rest[0].Path != fstree.Name(path) {
-			found.add(path, "missing on the destination")
-			return ctx.Err()
-		}
-		theirs := rest[0]
-		rest = rest[1:]
-		ours, err := reader.Describe(path, info)
-		if err != nil {
-			return err
-		}
-		var detail string
-		if ours.ModTime = theirs.ModTime; !ours.Equal(&theirs) {
-			detail = "has another type, owner, mode, link target or attribute on the destination"
-		} else if want, ok := digests[path]; ours.HasContent() && !ok {
-			detail = "has no contents on the destination"
-		} else if ours.HasContent() {
-			detail, err = compareContents(ctx, root, path, want, pacer)
-		}
-		if detail != "" {
-			found.add(path, detail)
-		}
-		return errors.Join(err, pacer.Wait(ctx, entryBytes))
-	})
-	for _, e := range rest {
-		found.add(string(e.Path), extra)
+	theirs := make([]treeaudit.Named, len(arrived.Entries))
+	for i, e := range arrived.Entries {
+		theirs[i] = namedOf(e)
+		theirs[i].Size, theirs[i].Blocks = digests[theirs[i].Path].size, digests[theirs[i].Path].blocks
 	}
-	return err
+	treeaudit.Compare(ours, theirs, found.add)
+	for _, path := range arrived.Scope.Changed {
+		found.add(string(path), "was changed on the destination before the service started")
+	}
+	return nil
+}
+
+func (s *Store) readFrozen(ctx context.Context, dir string, skip func(string) bool) ([]treeaudit.Named, error) {
+	t, err := treeaudit.Open(dir)
+	if err != nil {
+		return nil, err
+	}
+	defer t.Close()
+	t.Pace = s.opts.Pacer.Wait
+	entries, err := t.List(ctx, skip, nil)
+	if err == nil {
+		err = t.Digest(ctx, entries, nil)
+	}
+	if err != nil {
+		return nil, err
+	}
+	var namer treeaudit.Namer
+	named := make([]treeaudit.Named, len(entries))
+	for i := range entries {
+		named[i] = namer.Name(&entries[i], treeaudit.Named{}, 0)
+	}
+	return named, namer.Err
 }
 
 func decodeArrivedTree(whole, changes []byte) (tree, error) {
@@ -172,40 +176,4 @@ func decodeArrivedTree(whole, changes []byte) (tree, error) {
 	t, err := decodeTree(bytes.NewReader(changes))
 	t.Entries = fstree.Order.Apply(base.Entries, t.Entries, t.Removed)
 	return t, err
-}
-
-// compareContents reads a file from disk and describes its first difference from want, or returns "".
-func compareContents(
-	ctx context.Context, dir *fstree.Dir, path string, want fileDigests, pacer *pacing.Pacer,
-) (string, error) {
-	f, info, err := dir.OpenRegular(path)
-	if err != nil {
-		return "", err
-	}
-	defer f.Close()
-	if info.Size != want.size {
-		return fmt.Sprintf("has %d bytes, but %d on the destination", info.Size, want.size), nil
-	}
-	fstree.DropCache(f)
-	defer fstree.DropCache(f) // leave the cache to running services
-	holes := holesOf(f, info.Size)
-	for i, digest := range want.blocks {
-		at := int64(i) * store.BlockSize
-		for len(holes) > 0 && holes[0].To <= at {
-			holes = holes[1:]
-		}
-		got := store.ZeroDigest()
-		if len(holes) == 0 || at < holes[0].From {
-			var d store.Digests
-			end := min(at+store.BlockSize, info.Size)
-			if err := errors.Join(d.AddFrom(f, at, end), pacer.Wait(ctx, int(end-at))); err != nil {
-				return "", err
-			}
-			got = d.Block(0)
-		}
-		if got != digest {
-			return fmt.Sprintf("differs on the destination, first in MiB %d", i), nil
-		}
-	}
-	return "", nil
 }

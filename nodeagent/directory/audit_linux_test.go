@@ -159,9 +159,9 @@ func TestAuditFollowsTheCopyAndBoundsItsResult(t *testing.T) {
 func TestOnlyAnOlderReleaseExcusesAMissingArrival(t *testing.T) {
 	m := newFileMove(t)
 	m.run()
-	must.OK(t, os.Remove(filepath.Join(m.dst.activeDir(part), digestLogName)))
+	must.OK(t, os.Remove(filepath.Join(m.dst.activeDir(part), readingName)))
 	if _, err := m.audit(); err == nil || errors.Is(err, store.ErrNotAuditable) {
-		t.Errorf("with lost digests: %v", err)
+		t.Errorf("with a lost reading: %v", err)
 	}
 	r, _ := m.dst.slot(part).active()
 	r.Arrival = ""
@@ -194,12 +194,16 @@ func TestI5StagedFilesThatChangedAfterTheirComparisonAreNotInstalled(t *testing.
 				awaitSettled(t)
 				must.OK(t, m.st.Prepare(t.Context(), m.pass()))
 			}
-			if _, err := m.freezeAndFinalize(); cluster.ReasonOf(err) != cluster.ReasonCorrupt {
+			_, err := m.freezeAndFinalize()
+			if err == nil {
+				err = m.st.Install(store.Pending{MoveID: 9, Handoff: 1})
+			}
+			if cluster.ReasonOf(err) != cluster.ReasonCorrupt {
 				t.Fatalf("got %v", err)
 			}
-			must.OK(t, m.st.Close())
+			must.OK(t, errors.Join(m.st.Close(), m.dst.Rollback(part, 9)))
 			m.stage()
-			_, err := m.freezeAndFinalize()
+			_, err = m.freezeAndFinalize()
 			must.OK(t, err)
 			shell(t, m.frozenDir(), "for f in large small empty; do cmp $f '"+m.st.data()+"'/$f; done")
 			m.flip()

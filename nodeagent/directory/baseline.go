@@ -55,8 +55,11 @@ var baselineOrder = delta.Order[baselineFile, fstree.Name]{
 	Key: func(f *baselineFile) fstree.Name { return f.Path }, Compare: fstree.ComparePaths,
 }
 
-func statFiles(dir string, patterns driver.Files) (files []baselineFile, err error) {
+func statFiles(dir string, patterns driver.Files, see func(string, fstree.Info)) (files []baselineFile, err error) {
 	err = walk(dir, patterns, func(path string, info fstree.Info) error {
+		if see != nil {
+			see(path, info)
+		}
 		if s := stampOf(info); info.Mode.IsRegular() {
 			files = append(files, baselineFile{
 				Path: fstree.Name(path), Inode: s.inode, Size: s.size, Modified: s.modified,
@@ -80,8 +83,8 @@ func tailSum(path string, end int64) (sum uint32, ok bool) {
 	return hash.Sum32(), err == nil
 }
 
-func takeBaseline(dir string, patterns driver.Files) (baseline, error) {
-	files, err := statFiles(dir, patterns)
+func takeBaseline(dir string, patterns driver.Files, see func(string, fstree.Info)) (baseline, error) {
+	files, err := statFiles(dir, patterns, see)
 	for _, i := range newest(tailFiles, len(files), func(i int) int64 { return files[i].Modified }) {
 		f := &files[i]
 		f.Tail, f.HasTail = tailSum(filepath.Join(dir, string(f.Path)), f.Size)
@@ -91,7 +94,7 @@ func takeBaseline(dir string, patterns driver.Files) (baseline, error) {
 
 // compare returns the worst difference between dir and the baseline, and describes it.
 func (b baseline) compare(dir string) (worst drift, detail string) {
-	now, err := statFiles(dir, b.Patterns)
+	now, err := statFiles(dir, b.Patterns, nil)
 	if err != nil {
 		return driftTruncated, err.Error()
 	}

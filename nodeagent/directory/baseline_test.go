@@ -30,7 +30,7 @@ func TestBaselineClassifiesWhatAStartDid(t *testing.T) {
 			}
 		}
 		sh("seq 1000 >aof; echo 1 >small; touch -t 202001010000 aof small")
-		b, err := takeBaseline(data, driver.Files{Omitted: []string{"*.pid"}})
+		b, err := takeBaseline(data, driver.Files{Omitted: []string{"*.pid"}}, nil)
 		if err == nil {
 			err = b.write(meta)
 		}

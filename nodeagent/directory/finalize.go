@@ -11,8 +11,6 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/host/fstree"
 	"github.com/naradctl/naradctl-plane/transfer/store"
@@ -69,6 +67,13 @@ func discardUnsynced(files []*stagedFile, cause error) error {
 
 // Prepare implements store.TreeStaging.
 func (st *staging) Prepare(ctx context.Context, m store.Manifest) error {
+	if err := st.prepare(ctx, m); err != nil {
+		return err
+	}
+	return blockIfPermanent(st.readFiles(ctx, st.data()))
+}
+
+func (st *staging) prepare(ctx context.Context, m store.Manifest) error {
 	if err := st.flushFor(m); err != nil {
 		return err
 	}
@@ -89,9 +94,6 @@ func (st *staging) Prepare(ctx context.Context, m store.Manifest) error {
 		}
 	}
 	if _, err := st.prove(ctx, unproven); err != nil {
-		return err
-	}
-	if err := st.recordDigests(true); err != nil {
 		return err
 	}
 	t, err := st.readTree()
@@ -219,16 +221,16 @@ func (st *staging) Finalize(ctx context.Context, m store.Manifest) (cluster.Byte
 	if t.Position != uint64(m.LEO) {
 		return read, corrupt(treeName, "it belongs to another freeze")
 	}
-	// The two syncs overlap, because clients are waiting.
-	var digests errgroup.Group
-	digests.Go(func() error { return st.recordDigests(false) })
 	mirror := st.swapMirror(nil)
 	mirror.Around = nil // the stamps are no longer needed
 	unsynced, err := mirror.Finish(ctx, t.Entries)
 	if err == nil {
 		err = st.syncMetadata(unsynced, syncFSInFreezeFrom)
 	}
-	if err = errors.Join(err, digests.Wait()); err != nil {
+	if fstree.Vanished(err) {
+		err = corrupt(treeName, validText(err))
+	}
+	if err != nil {
 		return read, err
 	}
 	st.mu.Lock()

@@ -87,13 +87,13 @@ func (f files) awayTaken() bool {
 }
 
 // unfence makes the active copy's files available to its service. An operator's file under the fenced name does not
-// prevent that, unless the copy may be fenced: it is frozen, or has the baseline of a copy that never started.
+// prevent that, unless the copy may be fenced: it is frozen, or has never started.
 func (s *Store) unfence(sl *slot, r record) error {
 	at := s.files(sl, r)
 	if r.Adopted == "" || !at.awayTaken() {
 		return at.unfence()
 	}
-	if _, err := os.Lstat(filepath.Join(s.activeDir(sl.p), baselineName)); err == nil || r.Frozen {
+	if exists(filepath.Join(s.activeDir(sl.p), baselineName)) || s.awaitsBaseline(sl) || r.Frozen {
 		return blocked("the files of %s are in %s, and %s is in their way: rename or remove it",
 			r.Name, at.away, at.data)
 	}

@@ -54,7 +54,7 @@ func (st *staging) Install(pending store.Pending) error {
 			return fmt.Errorf("install partition %s: %w", p, err)
 		}
 		next := sl.stagedRecord(st.move)
-		next.Name, next.Pending, next.Position, next.Arrival = final.Name, &pending, final.Position, arrivedFiles
+		next.Name, next.Pending, next.Position, next.Arrival = final.Name, &pending, final.Position, arrivedRead
 		next.Replaced = final.Replaced
 		next.RunsEmpty, _ = holdsNoData(next.files(st.dir).current())
 		if err := next.write(st.dir); err != nil {
@@ -82,7 +82,14 @@ func (st *staging) Install(pending store.Pending) error {
 	defer cancel()
 	ctx, done := sl.calls.during(ctx, st.move)
 	defer done()
+	stored, err := st.readInstalled(ctx, at)
+	if err != nil {
+		return fmt.Errorf("install partition %s: %w", p, err)
+	}
 	position, err := s.opts.Driver.Check(ctx, s.partition(sl, *r))
+	if err := stored(); err != nil {
+		return fmt.Errorf("install partition %s: %w", p, err)
+	}
 	if err != nil {
 		return fmt.Errorf("the store rejected the copy of partition %s: %w", p, err)
 	}
@@ -92,6 +99,9 @@ func (st *staging) Install(pending store.Pending) error {
 	}
 	// Fence the copy: the source owns the partition until the flip.
 	if err := at.fence(fmt.Sprintf(whyPending, at.away)); err != nil {
+		return fmt.Errorf("install partition %s: %w", p, err)
+	}
+	if err := markChecked(s.activeDir(p), at, r.Position); err != nil {
 		return fmt.Errorf("install partition %s: %w", p, err)
 	}
 	return st.Close()
@@ -170,7 +180,9 @@ func (s *Store) ConfirmFlip(p cluster.PartitionID, move cluster.MoveID) error {
 	case r.Pending == nil:
 		return s.removeClaim(sl, move)
 	}
-	s.recordBaseline(sl, *r)
+	if !s.awaitsBaseline(sl) {
+		s.recordBaseline(sl, *r, nil)
+	}
 	sl.startError, r.TopicAdopted = nil, s.opts.TopicAdopted(p)
 	r.Pending, r.Position = nil, 0
 	if err := s.set(sl, *r); err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/destroy"
+	"github.com/naradctl/naradctl-plane/internal/host/fstree"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -60,15 +61,15 @@ func (c recovery) Interrupt(move cluster.MoveID) {
 	}
 }
 
-// recordBaseline saves the state of a copy's files before its flip is confirmed. A failure is only logged: it just
-// prevents the partition from returning to its source automatically after a failed start.
-func (s *Store) recordBaseline(sl *slot, r record) {
+// recordBaseline saves the state of a copy's files before its first start, and passes each entry to see, if that is
+// set. A failure is only logged: it just prevents an automatic return to the source after a failed start.
+func (s *Store) recordBaseline(sl *slot, r record, see func(string, fstree.Info)) {
 	ctx, cancel := s.driverContext()
 	defer cancel()
 	var b baseline
 	patterns, err := s.opts.Driver.Files(ctx, s.partition(sl, r), 0)
 	if err == nil {
-		b, err = takeBaseline(s.files(sl, r).current(), patterns)
+		b, err = takeBaseline(s.files(sl, r).current(), patterns, see)
 	}
 	if err == nil {
 		b.Position = r.Position
@@ -81,6 +82,9 @@ func (s *Store) recordBaseline(sl *slot, r record) {
 
 // start has the driver open a copy. Until the first success, it refuses one that an earlier attempt has truncated.
 func (s *Store) start(sl *slot, r record) error {
+	if err := s.beforeFirstStart(sl, r, false); err != nil {
+		return err
+	}
 	if sl.startError != nil {
 		if b, err := readBaseline(s.activeDir(sl.p)); err == nil {
 			if d, _ := b.compare(s.files(sl, r).current()); d == driftTruncated {
@@ -130,6 +134,9 @@ func (c recovery) Strand(epoch cluster.Epoch, cause string) error {
 	}
 	// A failed start has an unknown outcome: the service may be running and accepting writes.
 	if err := s.closeLocked(sl); err != nil {
+		return err
+	}
+	if err := s.beforeFirstStart(sl, *r, false); err != nil {
 		return err
 	}
 	d, detail := driftModified, "the state of the files before the start is unknown"

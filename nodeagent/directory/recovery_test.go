@@ -14,7 +14,7 @@ func TestI2DamagedStrandedCopyIsNotHandedOff(t *testing.T) {
 		s, n := served(t)
 		n.write(t, s, "acknowledged")
 		r, _ := s.slot(part).active()
-		s.recordBaseline(s.slot(part), *r)
+		s.recordBaseline(s.slot(part), *r, nil)
 		if damaged {
 			must.OK(t, os.Truncate(filepath.Join(s.activeDir(part), dataName, "sub", "notes"), 0))
 		}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"go.uber.org/zap"
@@ -88,6 +89,8 @@ func (s *Store) serve(sl *slot, r record) error {
 	runs, err := s.alreadyRunning(ctx, r)
 	if err == nil && !runs {
 		err = s.start(sl, r)
+	} else if err == nil {
+		err = s.beforeFirstStart(sl, r, true)
 	}
 	if err == nil {
 		err = s.noteLostWrites(sl, &r)
@@ -203,6 +206,9 @@ func (s *Store) fenceAndVerify(ctx context.Context, sl *slot, r record, why stri
 	files, err := s.opts.Driver.Files(ctx, s.forListing(sl, r), 0)
 	if err != nil {
 		return err
+	}
+	if why == whyFrozen {
+		sl.omitted.Store(&omittedAtFreeze{r.Identity, slices.Clone(files.Omitted)})
 	}
 	at := s.files(sl, r)
 	if err := errors.Join(sl.listing.probablyUnused(at.current(), files), s.checkStopped(r)); err != nil {

@@ -31,9 +31,7 @@ type stagedFile struct {
 	dirty bool
 	// proven marks the blocks that were read back after a sync and not written since.
 	proven []bool
-	// recorded means that the digest log has the current digests.
-	recorded bool
-	guard    stampGuard
+	guard  stampGuard
 }
 
 // smallFile is the size up to which a file is hashed again from the start when it changes.

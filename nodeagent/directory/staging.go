@@ -16,6 +16,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/internal/host/fstree"
+	"github.com/naradctl/naradctl-plane/internal/host/treeaudit"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -34,9 +35,10 @@ type staging struct {
 	// base caches the decoded treeName, whose digests are baseDigests.
 	base        tree
 	baseDigests []uint64
-	// digestLogSize is zero while the digest log must be written from the start.
-	digestLogSize int64
-	writeback     writeback
+	writeback   writeback
+	// read is the audit's latest reading of the files. recorded means that Install has stored it.
+	read     []treeaudit.Entry
+	recorded bool
 
 	mu struct {
 		sync.Mutex
@@ -148,7 +150,6 @@ func (st *staging) modify(f *stagedFile) error {
 	if f == nil || f.dir != st.root {
 		return nil
 	}
-	f.recorded = false
 	return st.mu.mirror.Touch(f.path)
 }
 

@@ -43,7 +43,7 @@ func (s *Store) takenOver(sl *slot, c *claim) bool {
 		tended = standbyName
 	case r == nil || r.Identity != store.Identity(c.Move):
 		return true // the move's copy is fenced, or was left to the operator earlier
-	case r.Arrival == arrivedFiles:
+	case r.Arrival == arrivedRead || r.Arrival == arrivedFiles:
 		// Install exposes the copy for its check. If its files are fenced instead, these are others.
 		fenced, _ := os.ReadDir(c.files().away)
 		return len(fenced) > 0

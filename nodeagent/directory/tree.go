@@ -41,9 +41,11 @@ type tree struct {
 	Entries []fstree.Entry `json:"entries,omitempty"`
 }
 
-// treeScope says what a tree leaves out. The audit cannot ask the driver, whose answer may have changed by then.
+// treeScope says what a tree leaves out.
 type treeScope struct {
 	Omitted []string `json:"omitted,omitempty"`
+	// Changed is set only in an arrival. See changedName.
+	Changed []fstree.Name `json:"changed,omitempty"`
 }
 
 // treeChunk is the number of entries that are encoded at a time. The text of a large tree takes twice the

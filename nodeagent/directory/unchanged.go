@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/naradctl/naradctl-plane/internal/destroy"
@@ -44,7 +45,7 @@ func (f *stagedFile) revalidate() (changed bool, err error) {
 
 // reset replaces whatever has the file's name with an empty file.
 func (f *stagedFile) reset() error {
-	f.size, f.digests, f.proven, f.dirty, f.recorded, f.guard.stamp = 0, nil, nil, true, false, stamp{}
+	f.size, f.digests, f.proven, f.dirty, f.guard.stamp = 0, nil, nil, true, stamp{}
 	path := f.dir.Join(f.path)
 	if err := destroy.RemoveAll(path, destroy.Scratch("a damaged staged file")); err != nil {
 		return err
@@ -101,13 +102,17 @@ func (st *staging) newMirror() *fstree.Mirror {
 	return mirror
 }
 
-// changedFromOutside returns the files that must be verified again. It costs one lstat per file.
+// changedFromOutside returns the files that must be verified again. It leaves the tree's files of one block to
+// readInstalled, which reads a changed one in full, so that the freeze needs only one lstat for each.
 func (st *staging) changedFromOutside(ctx context.Context, files []store.File) ([]store.File, error) {
 	const filesPerTask = 256
 	var mu sync.Mutex
 	var changed []store.File
 	err := fstree.Each(slices.Collect(slices.Chunk(files, filesPerTask)), func(files []store.File) error {
 		for _, want := range files {
+			if want.Size <= store.BlockSize && strings.HasPrefix(want.Name, filePrefix) {
+				continue
+			}
 			f := st.file(want.Name)
 			isChanged, err := f.revalidate()
 			if err != nil {

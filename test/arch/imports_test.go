@@ -77,7 +77,10 @@ var allowed = map[string][]string{
 		"internal/host/resync", "internal/pacing", "transfer/store"},
 	"internal/delta":       {},
 	"internal/host/fstree": {"internal/host/users", "internal/delta"},
+	// An audit must not share the code that it checks.
+	"internal/host/treeaudit": {"internal/host/users"},
 	"nodeagent/directory": {"internal/host/atomicfile", "internal/delta", "internal/host/fstree",
+		"internal/host/treeaudit",
 		"internal/health", "driver", "internal/host/datadir", "internal/pacing",
 		"internal/backoff", "internal/cluster", "internal/host/openfiles", "transfer/store"},
 	"nodeagent/stores": {"internal/health", "internal/rpc/wire", "internal/cluster", "transfer",

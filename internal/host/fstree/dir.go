@@ -128,7 +128,7 @@ func infoOf(st *unix.Stat_t) Info {
 	return Info{
 		Mode: mode, UID: st.Uid, GID: st.Gid, HardLinked: st.Nlink > 1 && !mode.IsDir(),
 		Device: uint64(st.Dev), Inode: st.Ino, Size: st.Size, Allocated: min(st.Size, st.Blocks*512),
-		ModTime: timeOf(st.Mtim.Unix()), ChangeTime: timeOf(st.Ctim.Unix()),
+		ModTime: TimeOf(st.Mtim.Unix()), ChangeTime: TimeOf(st.Ctim.Unix()),
 	}
 }
 

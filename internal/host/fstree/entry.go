@@ -140,7 +140,8 @@ type Time struct {
 	set  bool
 }
 
-func timeOf(sec, nsec int64) Time { return Time{sec, int32(nsec), true} }
+// TimeOf returns the time with the given Unix seconds and nanoseconds.
+func TimeOf(sec, nsec int64) Time { return Time{sec, int32(nsec), true} }
 
 // IsZero reports whether the time is absent.
 func (t Time) IsZero() bool { return !t.set }
@@ -158,7 +159,7 @@ func (t *Time) UnmarshalText(text []byte) error {
 	whole, fraction, _ := strings.Cut(string(text), ".")
 	sec, secErr := strconv.ParseInt(whole, 10, 64)
 	nsec, nsecErr := strconv.ParseInt(fraction, 10, 32)
-	*t = timeOf(sec, nsec)
+	*t = TimeOf(sec, nsec)
 	return errors.Join(secErr, nsecErr)
 }
 

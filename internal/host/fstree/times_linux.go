@@ -40,11 +40,8 @@ func BirthTime(f Descriptor) Time {
 	if err != nil || st.Mask&unix.STATX_BTIME == 0 || st.Btime.Sec == 0 {
 		return Time{}
 	}
-	return timeOf(st.Btime.Sec, int64(st.Btime.Nsec))
+	return TimeOf(st.Btime.Sec, int64(st.Btime.Nsec))
 }
-
-// DropCache evicts a file's clean pages, so that the next read comes from the disk. It is best effort.
-func DropCache(f Descriptor) { _ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) }
 
 // StartWriteback asks the kernel to start writing a range of a file, without waiting. It is only a hint, and leaves any
 // error to the next sync.

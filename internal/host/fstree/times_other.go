@@ -10,8 +10,5 @@ func UntimedFileSystem(string) (string, error) { return runtime.GOOS, nil }
 // BirthTime is available on Linux only.
 func BirthTime(Descriptor) Time { return Time{} }
 
-// DropCache is available on Linux only.
-func DropCache(Descriptor) {}
-
 // StartWriteback does nothing on this platform.
 func (*Dir) StartWriteback(string, int64, int64) {}
