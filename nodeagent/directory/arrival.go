@@ -181,7 +181,8 @@ func withoutMountPoint(e, like treeaudit.Named) treeaudit.Named {
 	switch {
 	case e.Path == ".":
 		e.Modified = like.Modified
-		e.Xattrs = slices.DeleteFunc(e.Xattrs, func(x treeaudit.NamedXattr) bool { return like.Xattr(x.Name).Name == "" })
+		additional := func(x treeaudit.NamedXattr) bool { return like.Xattr(x.Name).Name == "" }
+		e.Xattrs = slices.DeleteFunc(e.Xattrs, additional)
 	case e.Path == lostAndFound, like.Path == "" && strings.HasPrefix(e.Path, lostAndFound+"/"):
 		return like
 	}

@@ -18,7 +18,7 @@ import (
 // witness holds a partition's readings for the audits of its latest moves. It is not stored: a crash can lose a commit
 // that the manifest had, so the state file is no upper bound after a restart.
 type witness struct {
-	// frozen is the state file at the latest freeze, and opened what the log served when a move's copy was first opened.
+	// frozen is taken at the latest freeze, and opened when a move's copy is first opened.
 	frozen, opened atomic.Pointer[reading]
 	// confirmed is the move whose copy has yet to be opened. Guarded by the structure lock.
 	confirmed cluster.MoveID
@@ -55,7 +55,7 @@ func (w *witness) noteFrozen(l *Log, token store.FreezeToken) {
 	}
 	w.frozen.Store(nil)
 	if st, err := readState(l.store.fs, l.dir); err == nil {
-		w.frozen.Store(&reading{token: token, Groups: cursorsOf(st)})
+		w.frozen.Store(&reading{token: token, HWM: l.HWM(), Groups: cursorsOf(st)})
 	}
 }
 
@@ -103,12 +103,14 @@ func (s *Store) AuditOpened(
 			return nil // as with a damaged segment, the source has nothing to compare or to offer
 		}
 		found, skipping = compareGroups(frozen.Groups, cursorsOf(last), arrived.Groups)
-		if arrived.HWM < last.LogStart || last.Hidden && arrived.HWM > last.HWM {
-			found = append(found, store.Mismatch{File: stateName, Detail: fmt.Sprintf(
-				"the log arrived with the end offset %d, which is not the source's", arrived.HWM)})
-		}
 		return nil
 	})
+	// The comparison of records does not notice additional ones, which look like the owner's own appends.
+	if arrived.HWM != frozen.HWM {
+		found = append(found, store.Mismatch{
+			Detail: fmt.Sprintf("the log arrived with the end offset %d instead of %d", arrived.HWM, frozen.HWM),
+		})
+	}
 	return found, skipping, err
 }
 

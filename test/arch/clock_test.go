@@ -40,8 +40,13 @@ var wallUses = map[string][]string{
 	"nodeagent/partitionlog/scrub.go":    {"UnixMilli"}, // compared with record times
 	"nodeagent/dataplane/produce.go":     {"UnixMilli"}, // a record's time
 	// compared with record times
-	"nodeagent/dataplane/reset.go":    {"AsTime", "UnixMilli"},
-	"nodeagent/directory/baseline.go": {"Unix"}, // a file's time
+	"nodeagent/dataplane/reset.go":       {"AsTime", "UnixMilli"},
+	"nodeagent/directory/arrival.go":     {"Unix"}, // a file's time
+	"internal/host/treeaudit/read.go":    {"Unix"}, // a file's time
+	"internal/host/treeaudit/compare.go": {"UTC"},  // a displayed time
+	// compared with record times
+	"nodeagent/partitionlog/audit_source.go": {"UnixMilli"},
+	"nodeagent/directory/baseline.go":        {"Unix"}, // a file's time
 	// compared with file times
 	"nodeagent/directory/fingerprint.go": {"UnixNano"},
 	"nodeagent/directory/digest.go":      {"UnixNano"},
