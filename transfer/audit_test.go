@@ -276,3 +276,13 @@ func TestAuditStallsWithoutTheOwnerAndResumes(t *testing.T) {
 	c.ends(cluster.AuditPassed, "")
 	c.reclaimed()
 }
+
+func TestI9AuditDoesNotTakeTheOwnersWordForExpiry(t *testing.T) {
+	t.Parallel()
+	c := newAuditCase(t)
+	c.flip()
+	c.expire() // the topic has no retention
+	c.resume()
+	c.ends(cluster.AuditFailed, "the owner lacks record 0, which has not expired")
+	c.kept()
+}

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"golang.org/x/sys/unix"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
@@ -245,4 +246,58 @@ func FuzzArrival(f *testing.F) {
 			}
 		}
 	})
+}
+
+// Each script stands for a bug that changes the copy after the staging has verified it.
+func TestAuditReadsWhatWasInstalled(t *testing.T) {
+	for _, c := range []struct {
+		beforeCheck, beforeStart string
+		want                     []string
+	}{
+		{beforeCheck: "chmod 600 large", want: []string{"large"}},
+		{beforeCheck: "chmod 1777 .", want: []string{"."}},
+		{beforeCheck: "touch -d 2001-01-01 empty", want: []string{"empty"}},
+		{beforeCheck: "rm empty; : >extra", want: []string{".", "empty", "extra"}},
+		{beforeCheck: "ln -sfn large link", want: []string{".", "link"}},
+		{beforeCheck: "rm twin; cp -p small twin", want: []string{".", "twin"}},
+		{beforeStart: "truncate -s 9 sparse", want: []string{"sparse"}},
+		{beforeStart: "chmod 1777 .", want: []string{"."}},
+		{beforeStart: "rm empty", want: []string{"."}},
+	} {
+		t.Run(c.beforeCheck+"|"+c.beforeStart, func(t *testing.T) {
+			t.Parallel()
+			m := newFileMove(t)
+			shell(t, m.dir, "touch -d 2020-01-01 .")
+			m.copyAndCompare()
+			_, err := m.freezeAndFinalize()
+			must.OK(t, err)
+			shell(t, m.st.data(), c.beforeCheck)
+			must.OK(t, m.st.Install(store.Pending{MoveID: 9, Handoff: 1}))
+			if c.beforeStart != "" {
+				awaitSettled(t)
+				shell(t, filepath.Join(m.dst.activeDir(part), awayName), c.beforeStart)
+			}
+			must.OK(t, errors.Join(m.dst.ConfirmFlip(part, 9), m.dst.Open(part, 2), m.src.Close(part)))
+			got, err := m.audit()
+			if diff := cmp.Diff(c.want, got); diff != "" || err != nil {
+				t.Errorf("error %v, mismatches (-want +got):\n%s", err, diff)
+			}
+		})
+	}
+}
+
+func TestAuditComparesAttributes(t *testing.T) {
+	for value, want := range map[string][]string{"": nil, "changed": {"large"}} {
+		m := newFileMove(t)
+		if err := unix.Setxattr(filepath.Join(m.dir, "large"), "user.empty", nil, 0); err != nil {
+			t.Skip(err)
+		}
+		m.copyAndCompare()
+		_, err := m.freezeAndFinalize()
+		must.OK(t, errors.Join(err, unix.Setxattr(filepath.Join(m.st.data(), "large"), "user.empty", []byte(value), 0)))
+		m.flip()
+		if got, err := m.audit(); !slices.Equal(got, want) || err != nil {
+			t.Errorf("with the value %q: %q, %v", value, got, err)
+		}
+	}
 }

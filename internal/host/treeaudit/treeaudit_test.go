@@ -1,0 +1,54 @@
+package treeaudit
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/test/rig/must"
+)
+
+func TestAnExpectedDigestNeverReplacesAReading(t *testing.T) {
+	dir := t.TempDir()
+	read := func(content []byte, earlier []Entry, expected []uint64) []Entry {
+		must.OK(t, os.WriteFile(filepath.Join(dir, "f"), content, 0o600))
+		tree, err := Open(dir)
+		must.OK(t, err)
+		defer tree.Close()
+		entries, err := tree.List(t.Context(), Matching(nil), earlier)
+		must.OK(t, err)
+		must.OK(t, tree.Digest(t.Context(), entries, func(*Entry) []uint64 { return expected }))
+		return entries
+	}
+	content := bytes.Repeat([]byte("x"), 3*BlockSize)
+	first := read(content, nil, nil)
+	content[BlockSize]++
+	expected := read(content, nil, nil)[1].Blocks
+	content[BlockSize]++ // the changed block arrives damaged
+	got, actual := read(content, first, expected)[1].Blocks, read(content, nil, nil)[1].Blocks
+	if !slices.Equal(got, actual) || slices.Equal(got, expected) {
+		t.Errorf("got %x, the file has %x, and %x was expected", got, actual, expected)
+	}
+}
+
+func TestNameFollowsTheSourceOnlyWhereTheHostCannotTell(t *testing.T) {
+	var n Namer
+	e := &Entry{Path: "f", Modified: Time{Sec: 10}}
+	for _, c := range []struct {
+		like Named
+		tick time.Duration
+		user string
+		nsec int64
+	}{
+		{Named{User: "0", Modified: Time{10, 5}}, time.Second, "0", 5},
+		{Named{User: "root", Modified: Time{10, 5}}, time.Nanosecond, "root", 0},
+		{Named{User: "nobody", Modified: Time{11, 5}}, time.Second, "root", 0},
+	} {
+		if got := n.Name(e, c.like, c.tick); got.User != c.user || got.Modified != (Time{10, c.nsec}) || n.Err != nil {
+			t.Errorf("like %+v: got %+v, %v", c.like, got, n.Err)
+		}
+	}
+}

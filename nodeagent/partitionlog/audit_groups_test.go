@@ -1,0 +1,43 @@
+package partitionlog
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+)
+
+func TestI4ArrivedGroupsLieBetweenTheSourcesReadings(t *testing.T) {
+	at := func(offset cluster.Offset, acked ...cluster.Offset) map[string]cursor {
+		c := cursor{Offset: offset}
+		for _, o := range acked {
+			c.Acked = c.Acked.Add(o)
+		}
+		return map[string]cursor{"g": c}
+	}
+	for name, c := range map[string]struct {
+		frozen, closed, arrived map[string]cursor
+		want                    string
+	}{
+		"equal":                     {at(5, 7), at(5, 7), at(5, 7), ""},
+		"commits during the freeze": {at(5, 7), at(9, 11), at(6, 7, 11), ""},
+		"created during the freeze": {nil, at(3), nil, ""},
+		"deleted during the freeze": {at(5), nil, at(5), ""},
+		"highest range dropped":     {at(5, 9), at(5, 7), at(5, 9), ""},
+		"ahead":                     {at(5), at(6), at(7), "past record 6"},
+		"wider acknowledgement":     {at(5, 7), at(5, 7), at(5, 7, 8), "past record 8"},
+		"fills a gap":               {at(5, 9), at(6, 9), at(5, 7, 9), "past record 7"},
+		"behind":                    {at(5), at(6), at(4), "offset 4 instead of 5"},
+		"lost acknowledgement":      {at(5, 7), at(5, 7), at(5), "acknowledgement of record 7"},
+		"lost":                      {at(5), at(5), nil, "missing"},
+	} {
+		found, skipping := compareGroups(c.frozen, c.closed, c.arrived)
+		if (len(found) > 0) != (c.want != "") || c.want != "" && !strings.Contains(found[0].Detail, c.want) {
+			t.Errorf("%s: found %v, want %q", name, found, c.want)
+		}
+		if skips := strings.HasPrefix(c.want, "past"); skips != (len(skipping) > 0) ||
+			skips && skipping[0].Offset != c.closed["g"].Offset {
+			t.Errorf("%s: would reset %v", name, skipping)
+		}
+	}
+}
