@@ -92,6 +92,7 @@ type Agent struct {
 	store     *stores.Stores
 	holds     *holds
 	deletions *deletionLog
+	offline   *offlineWrites
 	client    *Client
 	control   control
 	peers     *http.Client
@@ -225,6 +226,9 @@ func (a *Agent) build() error {
 		return err
 	}
 	if a.deletions, err = loadDeletionLog(a); err != nil {
+		return err
+	}
+	if a.offline, err = loadOfflineWrites(a.db, a.session.contact, a.deps.Room); err != nil {
 		return err
 	}
 	a.store.RecordDeletionsWith(a.deletions)
@@ -415,7 +419,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	}
 	a.watches = []*watcher{a.newWatcher("node", nodeWatch(a.cfg.NodeID), history.guardNode(a.applyNode))}
 	if a.plane.Routes != nil {
-		a.watches = append(a.watches, a.newWatcher("routes", routesWatch, history.guard(a.plane.Routes.Apply)))
+		a.watches = append(a.watches, a.newWatcher("routes", routesWatch, history.guard(a.applyRoutes)))
 	}
 	g, gctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return history.run(gctx) })

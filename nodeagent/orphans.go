@@ -51,6 +51,7 @@ func (a *Agent) lookUpTopic(ctx context.Context, id cluster.TopicID) (lookup, er
 		return lookup{exists: true, at: time.Now()}, err
 	}
 	absence := wire.AbsenceFromProto(res.GetAbsence())
+	absence.OfflineWrites = a.offline.outlive(id, absence.Revision)
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	// Controllers of older releases record no deletions.
@@ -106,6 +107,7 @@ func (a *Agent) checkOrphans(ctx context.Context, lookups map[cluster.TopicID]lo
 			missing[id] = true
 		}
 	}
+	a.settleOfflineWrites()
 	maps.DeleteFunc(lookups, func(id cluster.TopicID, _ lookup) bool { return !missing[id] })
 	for id := range missing {
 		before := lookups[id]
@@ -118,7 +120,7 @@ func (a *Agent) checkOrphans(ctx context.Context, lookups map[cluster.TopicID]lo
 		}
 		lookups[id] = found
 		a.applyEvidence(id, found)
-		if found.Fate != before.Fate {
+		if found.Absence != before.Absence {
 			a.rec.touchAll()
 		}
 	}

@@ -110,6 +110,8 @@ type session struct {
 		ttl         time.Duration // from the latest response; zero before the first
 		problem     string        // why there is no lease; empty if there is one
 		wantSizes   bool
+		// contactAt is the controllers' revision when the lease last began, after a start or an expiry.
+		contactAt cluster.Revision
 		// unreachable is the leader's report of why peers cannot connect to this node; empty if they can.
 		unreachable string
 	}
@@ -142,6 +144,13 @@ func (s *session) LeaseValid() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.mu.registered && s.mu.lease.valid(s.now())
+}
+
+// contact reports whether the lease is valid, and the revision since which it has been valid without a gap.
+func (s *session) contact() (since cluster.Revision, ok bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.contactAt, s.mu.registered && s.mu.lease.valid(s.now())
 }
 
 // Problem returns why the session has no lease, or "" if it has one.
@@ -306,7 +315,7 @@ func (s *session) accept(ctx context.Context, e registration, inc cluster.Incarn
 	s.hooks.checkRollback(e.knownHWMs)
 	s.mu.Lock()
 	s.mu.registered = true
-	s.mu.cluster = e.cluster
+	s.mu.cluster, s.mu.contactAt = e.cluster, e.revision
 	s.mu.wantSizes = true
 	s.mu.problem = "waiting for the first heartbeat's answer"
 	s.mu.Unlock()
@@ -429,6 +438,9 @@ func (s *session) heartbeat(ctx context.Context, inc cluster.Incarnation, sent t
 	}
 	s.mu.Lock()
 	s.mu.ttl = res.GetLeaseTtl().AsDuration()
+	if !s.mu.lease.valid(s.now()) {
+		s.mu.contactAt = max(s.mu.contactAt, cluster.Revision(max(res.GetRevision(), req.GetSeenRevision())))
+	}
 	s.mu.lease.renew(sent, s.mu.ttl)
 	s.mu.problem = ""
 	s.mu.wantSizes = res.GetWantSizes()

@@ -27,10 +27,15 @@ type Absence struct {
 	Name      string
 	CreatedAt time.Time
 	Revision  Revision
+	// OfflineWrites is set by a node that may have acknowledged records for the topic after its deletion, while it had
+	// no contact with the controllers. The deletion does not cover that node's data.
+	OfflineWrites bool
 }
 
 // AllowsDeletion reports whether the topic's data may be deleted without an operator's command.
-func (a Absence) AllowsDeletion() bool { return a.Fate == FateDeleted || a.Fate == FatePresumedDeleted }
+func (a Absence) AllowsDeletion() bool {
+	return (a.Fate == FateDeleted || a.Fate == FatePresumedDeleted) && !a.OfflineWrites
+}
 
 // AllowsDroppingQueue is like AllowsDeletion, for queued records. A tombstone that came from a backup is not enough: an
 // earlier restore may have undone the deletion, and a node may then have accepted records without storing the topic's
@@ -50,6 +55,10 @@ func (a Absence) Of(t Topic) Absence {
 
 // String describes the evidence for an operator.
 func (a Absence) String() string {
+	if a.OfflineWrites {
+		a.OfflineWrites = false
+		return a.String() + ", and this node acknowledged records for it while out of contact with the controllers"
+	}
 	switch a.Fate {
 	case FateDeleted:
 		return fmt.Sprintf("topic %s was deleted at revision %d", a.Name, a.Revision)

@@ -94,6 +94,7 @@ func openAgent(c config.Agent, ln net.Listener, creds *mtls.Credentials, log *za
 		abandon()
 		return nil, errors.Join(err, n.agent.Close())
 	}
+	n.router.KeepQueues(n.agent.HasOfflineWrites)
 	n.agent.Attach(nodeagent.Plane{
 		Routes:    n.router,
 		Ingress:   n.plane,
@@ -139,6 +140,7 @@ func (n *agentNode) openPlane(c config.Agent) error {
 		Self:           cluster.NodeID(c.NodeID),
 		LeaseTTL:       n.agent.LeaseTTL,
 		AcceptsProduce: n.agent.AcceptsProduce,
+		BeforeWrite:    n.agent.BeforeWrite,
 		Allow:          access.Topic,
 		DiskFree:       func() (cluster.Bytes, error) { return n.disk.Space().Free, nil },
 		Room:           n.disk.Check,

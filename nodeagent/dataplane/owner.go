@@ -60,6 +60,9 @@ func (s *Service) appendBatch(
 	if t, ok := s.router.TopicByID(p.Topic); ok && t.Follows {
 		return 0, cluster.Errorf(cluster.ReasonBlocked, "topic %s is a follower and is read-only", t.Name)
 	}
+	if err := s.deps.BeforeWrite(p.Topic); err != nil {
+		return 0, err
+	}
 	return l.Append(ctx, fromWire(in))
 }
 

@@ -165,6 +165,10 @@ func (s *Service) accept(
 			return false, err
 		}
 	}
+	// This precedes the routing, so the router either refuses the records or consults KeepQueues after this call.
+	if err := s.deps.BeforeWrite(topic); err != nil {
+		return false, err
+	}
 	at, err := s.router.place(topic, records, near, s.dispatcher.isStuck)
 	if err != nil {
 		return false, err

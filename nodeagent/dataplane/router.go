@@ -39,6 +39,8 @@ type Router struct {
 		// restored describes the backup that the controllers were restored from, if any.
 		restored cluster.Restored
 		removals removals
+		// keepsQueues is nil unless KeepQueues was called.
+		keepsQueues func(cluster.TopicID) bool
 	}
 }
 
@@ -141,7 +143,9 @@ func (r *Router) fold(c *cluster.Change) {
 		t.wake()
 		r.mu.names[c.Topic.Name] = t
 	case c.TopicRemoved != 0:
-		r.mu.removals.noteDeleted(c.TopicRemoved, fmt.Sprintf("the watch showed it at revision %d", r.mu.revision))
+		if r.mu.keepsQueues == nil || !r.mu.keepsQueues(c.TopicRemoved) {
+			r.mu.removals.noteDeleted(c.TopicRemoved, fmt.Sprintf("the watch showed it at revision %d", r.mu.revision))
+		}
 		if t, ok := r.mu.topics[c.TopicRemoved]; ok {
 			t.wake()
 			delete(r.mu.topics, c.TopicRemoved)

@@ -30,6 +30,9 @@ type Deps struct {
 	LeaseTTL func() time.Duration
 	// AcceptsProduce returns an error if the agent refuses records, such as BLOCKED while it is draining.
 	AcceptsProduce func() error
+	// BeforeWrite is called before records of a topic are queued or appended, and refuses them with an error. May be
+	// nil.
+	BeforeWrite func(cluster.TopicID) error
 	// Allow returns an error if the caller in ctx may not write or read the topic. With an empty topic, the caller must
 	// be another agent. If Allow is nil, everything is allowed.
 	Allow func(ctx context.Context, writes bool, topic string) error
@@ -106,6 +109,9 @@ func New(cfg Config, deps Deps) (*Service, error) {
 	anybody := func(context.Context, bool, string) error { return nil }
 	if deps.Allow == nil {
 		deps.Allow = anybody
+	}
+	if deps.BeforeWrite == nil {
+		deps.BeforeWrite = func(cluster.TopicID) error { return nil }
 	}
 	leaseNow := deps.Now
 	if deps.Now == nil {

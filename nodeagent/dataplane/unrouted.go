@@ -53,6 +53,14 @@ func (r *Router) mayDrop(p cluster.PartitionID) destroy.Evidence {
 	return r.mu.removals.deleted[p.Topic]
 }
 
+// KeepQueues selects the topics whose queued records outlast a deletion that the watch shows, until ConfirmDeleted or
+// DiscardQueue. keeps is called under the router's lock, and must not block.
+func (r *Router) KeepQueues(keeps func(cluster.TopicID) bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.mu.keepsQueues = keeps
+}
+
 // missesFollower notes that a log holds records for a follower topic that is missing from the routes.
 func (r *Router) missesFollower(id cluster.TopicID) {
 	r.mu.Lock()

@@ -39,7 +39,8 @@ func Advise(k *planev1.SetAsideCopy, owner CopyOwner) (text, next string) {
 	case owner.Unconfirmed:
 		return "it cannot be deleted before the partition's owner is confirmed", list
 	case kind == copies.Orphaned:
-		return "start any node that has not reported since a restore; if the data is not needed, " + deletion, discard
+		return "after a restore, first start any node that has not reported; if the data is not needed, " + deletion,
+			discard
 	case kind == copies.Released && k.GetRescued():
 		return `this copy may have writes that the released service lacks: inspect it with "store adopt"; ` + deletion,
 			discard

@@ -164,6 +164,8 @@ type RegisterNodeRequest struct {
 	// A node changes clusters only to one whose revisions begin above this one, so it never returns to an earlier
 	// restore and never sees an ID twice.
 	PriorRevision uint64 `protobuf:"varint,12,opt,name=prior_revision,json=priorRevision,proto3" json:"prior_revision,omitempty"`
+	// The generation of the data directory; see HeartbeatRequest.
+	Generation    uint64 `protobuf:"varint,13,opt,name=generation,proto3" json:"generation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -282,6 +284,13 @@ func (x *RegisterNodeRequest) GetPriorRevision() uint64 {
 	return 0
 }
 
+func (x *RegisterNodeRequest) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
 // RegisterNodeResponse answers RegisterNode.
 type RegisterNodeResponse struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -291,7 +300,9 @@ type RegisterNodeResponse struct {
 	// The clusters that this one was restored from, oldest first.
 	Predecessors []string `protobuf:"bytes,4,rep,name=predecessors,proto3" json:"predecessors,omitempty"`
 	// The high watermarks that the node has reported to this leader for partitions that it still owns.
-	KnownHwms     []*PartitionOffset `protobuf:"bytes,5,rep,name=known_hwms,json=knownHwms,proto3" json:"known_hwms,omitempty"`
+	KnownHwms []*PartitionOffset `protobuf:"bytes,5,rep,name=known_hwms,json=knownHwms,proto3" json:"known_hwms,omitempty"`
+	// The latest generation that the controllers have recorded for the data directory. A lower one was rolled back.
+	Generation    uint64 `protobuf:"varint,6,opt,name=generation,proto3" json:"generation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -359,6 +370,13 @@ func (x *RegisterNodeResponse) GetKnownHwms() []*PartitionOffset {
 		return x.KnownHwms
 	}
 	return nil
+}
+
+func (x *RegisterNodeResponse) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
 }
 
 // CopyClaim is a copy on a node's disk, or the last one that the node served if that is gone.
@@ -871,6 +889,11 @@ type HeartbeatRequest struct {
 	RescuedCopies []*SetAsideCopy `protobuf:"bytes,160,rep,name=rescued_copies,json=rescuedCopies,proto3" json:"rescued_copies,omitempty"`
 	// The moves from or to this node that it has recently slowed down to protect its clients.
 	PacedMoves []uint64 `protobuf:"varint,170,rep,packed,name=paced_moves,json=pacedMoves,proto3" json:"paced_moves,omitempty"`
+	// A counter on the node's disk that rises when its data changes. Zero from older agents.
+	Generation uint64 `protobuf:"varint,230,opt,name=generation,proto3" json:"generation,omitempty"`
+	// How far the node's clock was ahead of the leader's at the last heartbeat, at least; negative if it was behind.
+	// Absent up to one minute.
+	ClockSkew *durationpb.Duration `protobuf:"bytes,231,opt,name=clock_skew,json=clockSkew,proto3" json:"clock_skew,omitempty"`
 	// The copies that the node does not serve. It supersedes orphans and rescued_copies, which older controllers read.
 	Copies        *CopyReport `protobuf:"bytes,200,opt,name=copies,proto3" json:"copies,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1190,6 +1213,20 @@ func (x *HeartbeatRequest) GetRescuedCopies() []*SetAsideCopy {
 func (x *HeartbeatRequest) GetPacedMoves() []uint64 {
 	if x != nil {
 		return x.PacedMoves
+	}
+	return nil
+}
+
+func (x *HeartbeatRequest) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *HeartbeatRequest) GetClockSkew() *durationpb.Duration {
+	if x != nil {
+		return x.ClockSkew
 	}
 	return nil
 }
@@ -2000,8 +2037,11 @@ type HeartbeatResponse struct {
 	AccessVersion uint64 `protobuf:"varint,6,opt,name=access_version,json=accessVersion,proto3" json:"access_version,omitempty"`
 	// The deletions were not recorded: send them again.
 	ResendDeletions bool `protobuf:"varint,80,opt,name=resend_deletions,json=resendDeletions,proto3" json:"resend_deletions,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The leader's revision and clock when it answered. Absent from older controllers.
+	Revision      uint64                 `protobuf:"varint,230,opt,name=revision,proto3" json:"revision,omitempty"`
+	Time          *timestamppb.Timestamp `protobuf:"bytes,231,opt,name=time,proto3" json:"time,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HeartbeatResponse) Reset() {
@@ -2081,6 +2121,20 @@ func (x *HeartbeatResponse) GetResendDeletions() bool {
 		return x.ResendDeletions
 	}
 	return false
+}
+
+func (x *HeartbeatResponse) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *HeartbeatResponse) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
 }
 
 // MoveOrder is an operator's instruction to the destination of a move.
@@ -3837,7 +3891,7 @@ var File_naradplane_v1_node_service_proto protoreflect.FileDescriptor
 
 const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"\n" +
-	" naradplane/v1/node_service.proto\x12\rnaradplane.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19naradplane/v1/needs.proto\x1a\x19naradplane/v1/types.proto\"\x8e\x03\n" +
+	" naradplane/v1/node_service.proto\x12\rnaradplane.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19naradplane/v1/needs.proto\x1a\x19naradplane/v1/types.proto\"\xae\x03\n" +
 	"\x13RegisterNodeRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\tR\astoreId\x12 \n" +
@@ -3853,7 +3907,10 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"\rseen_revision\x18\n" +
 	" \x01(\x04R\fseenRevision\x12*\n" +
 	"\x11origin_cluster_id\x18\v \x01(\tR\x0foriginClusterId\x12%\n" +
-	"\x0eprior_revision\x18\f \x01(\x04R\rpriorRevision\"\xdd\x01\n" +
+	"\x0eprior_revision\x18\f \x01(\x04R\rpriorRevision\x12\x1e\n" +
+	"\n" +
+	"generation\x18\r \x01(\x04R\n" +
+	"generation\"\xfd\x01\n" +
 	"\x14RegisterNodeResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x1d\n" +
 	"\n" +
@@ -3861,7 +3918,10 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"\x04node\x18\x03 \x01(\v2\x13.naradplane.v1.NodeR\x04node\x12\"\n" +
 	"\fpredecessors\x18\x04 \x03(\tR\fpredecessors\x12=\n" +
 	"\n" +
-	"known_hwms\x18\x05 \x03(\v2\x1e.naradplane.v1.PartitionOffsetR\tknownHwms\"\x8e\x02\n" +
+	"known_hwms\x18\x05 \x03(\v2\x1e.naradplane.v1.PartitionOffsetR\tknownHwms\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x06 \x01(\x04R\n" +
+	"generation\"\x8e\x02\n" +
 	"\tCopyClaim\x126\n" +
 	"\tpartition\x18\x01 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x1a\n" +
 	"\bidentity\x18\x02 \x01(\x04R\bidentity\x12\x16\n" +
@@ -3895,7 +3955,7 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"partitions\x18\x01 \x01(\rR\n" +
 	"partitions\x12\x18\n" +
 	"\arecords\x18\x02 \x01(\x04R\arecords\x128\n" +
-	"\amissing\x18\x03 \x03(\v2\x1e.naradplane.v1.PartitionOffsetR\amissing\"\xeb\x0f\n" +
+	"\amissing\x18\x03 \x03(\v2\x1e.naradplane.v1.PartitionOffsetR\amissing\"\xc7\x10\n" +
 	"\x10HeartbeatRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x121\n" +
@@ -3941,7 +4001,12 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"\fcopied_bytes\x18x \x01(\x04H\x00R\vcopiedBytes\x88\x01\x01\x12C\n" +
 	"\x0erescued_copies\x18\xa0\x01 \x03(\v2\x1b.naradplane.v1.SetAsideCopyR\rrescuedCopies\x12 \n" +
 	"\vpaced_moves\x18\xaa\x01 \x03(\x04R\n" +
-	"pacedMoves\x122\n" +
+	"pacedMoves\x12\x1f\n" +
+	"\n" +
+	"generation\x18\xe6\x01 \x01(\x04R\n" +
+	"generation\x129\n" +
+	"\n" +
+	"clock_skew\x18\xe7\x01 \x01(\v2\x19.google.protobuf.DurationR\tclockSkew\x122\n" +
 	"\x06copies\x18\xc8\x01 \x01(\v2\x19.naradplane.v1.CopyReportR\x06copies\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -4010,7 +4075,7 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"\x04text\x18\x02 \x01(\tR\x04text\"^\n" +
 	"\x10PartitionProblem\x126\n" +
 	"\tpartition\x18\x01 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x12\n" +
-	"\x04text\x18\x02 \x01(\tR\x04text\"\xa8\x02\n" +
+	"\x04text\x18\x02 \x01(\tR\x04text\"\xf6\x02\n" +
 	"\x11HeartbeatResponse\x126\n" +
 	"\tlease_ttl\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\bleaseTtl\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x1d\n" +
@@ -4019,7 +4084,9 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"\x06orders\x18\x04 \x03(\v2\x18.naradplane.v1.MoveOrderR\x06orders\x12 \n" +
 	"\vunreachable\x18\x05 \x01(\tR\vunreachable\x12%\n" +
 	"\x0eaccess_version\x18\x06 \x01(\x04R\raccessVersion\x12)\n" +
-	"\x10resend_deletions\x18P \x01(\bR\x0fresendDeletions\"\xc5\x01\n" +
+	"\x10resend_deletions\x18P \x01(\bR\x0fresendDeletions\x12\x1b\n" +
+	"\brevision\x18\xe6\x01 \x01(\x04R\brevision\x12/\n" +
+	"\x04time\x18\xe7\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xc5\x01\n" +
 	"\tMoveOrder\x126\n" +
 	"\tpartition\x18\x01 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x17\n" +
 	"\amove_id\x18\x02 \x01(\x04R\x06moveId\x12\x18\n" +
@@ -4250,10 +4317,10 @@ var file_naradplane_v1_node_service_proto_goTypes = []any{
 	(*Disk)(nil),                      // 56: naradplane.v1.Disk
 	(*SetAsideCopy)(nil),              // 57: naradplane.v1.SetAsideCopy
 	(*durationpb.Duration)(nil),       // 58: google.protobuf.Duration
-	(*Change)(nil),                    // 59: naradplane.v1.Change
-	(*Assignment)(nil),                // 60: naradplane.v1.Assignment
-	(*Outcome)(nil),                   // 61: naradplane.v1.Outcome
-	(*timestamppb.Timestamp)(nil),     // 62: google.protobuf.Timestamp
+	(*timestamppb.Timestamp)(nil),     // 59: google.protobuf.Timestamp
+	(*Change)(nil),                    // 60: naradplane.v1.Change
+	(*Assignment)(nil),                // 61: naradplane.v1.Assignment
+	(*Outcome)(nil),                   // 62: naradplane.v1.Outcome
 	(*MoveStats)(nil),                 // 63: naradplane.v1.MoveStats
 }
 var file_naradplane_v1_node_service_proto_depIdxs = []int32{
@@ -4283,75 +4350,77 @@ var file_naradplane_v1_node_service_proto_depIdxs = []int32{
 	56, // 23: naradplane.v1.HeartbeatRequest.disks:type_name -> naradplane.v1.Disk
 	12, // 24: naradplane.v1.HeartbeatRequest.undelivered:type_name -> naradplane.v1.QueuedRecords
 	57, // 25: naradplane.v1.HeartbeatRequest.rescued_copies:type_name -> naradplane.v1.SetAsideCopy
-	11, // 26: naradplane.v1.HeartbeatRequest.copies:type_name -> naradplane.v1.CopyReport
-	48, // 27: naradplane.v1.CopyReport.counts:type_name -> naradplane.v1.CopyReport.CountsEntry
-	57, // 28: naradplane.v1.CopyReport.named:type_name -> naradplane.v1.SetAsideCopy
-	18, // 29: naradplane.v1.CopyReport.failed_deletions:type_name -> naradplane.v1.HealthProblem
-	52, // 30: naradplane.v1.QueuedRecords.partition:type_name -> naradplane.v1.Partition
-	52, // 31: naradplane.v1.CopyDeletion.partition:type_name -> naradplane.v1.Partition
-	15, // 32: naradplane.v1.AuditReport.problems:type_name -> naradplane.v1.AuditProblem
-	52, // 33: naradplane.v1.AuditProblem.partition:type_name -> naradplane.v1.Partition
-	57, // 34: naradplane.v1.OrphanedData.copy:type_name -> naradplane.v1.SetAsideCopy
-	18, // 35: naradplane.v1.HealthReport.problems:type_name -> naradplane.v1.HealthProblem
-	49, // 36: naradplane.v1.HealthReport.unhealthy:type_name -> naradplane.v1.HealthReport.UnhealthyEntry
-	18, // 37: naradplane.v1.HealthReport.warnings:type_name -> naradplane.v1.HealthProblem
-	52, // 38: naradplane.v1.HealthProblem.partition:type_name -> naradplane.v1.Partition
-	58, // 39: naradplane.v1.HealthProblem.duration:type_name -> google.protobuf.Duration
-	52, // 40: naradplane.v1.PartitionProblem.partition:type_name -> naradplane.v1.Partition
-	58, // 41: naradplane.v1.HeartbeatResponse.lease_ttl:type_name -> google.protobuf.Duration
-	23, // 42: naradplane.v1.HeartbeatResponse.orders:type_name -> naradplane.v1.MoveOrder
-	52, // 43: naradplane.v1.MoveOrder.partition:type_name -> naradplane.v1.Partition
-	28, // 44: naradplane.v1.WatchNodeResponse.snapshot:type_name -> naradplane.v1.Snapshot
-	29, // 45: naradplane.v1.WatchNodeResponse.delta:type_name -> naradplane.v1.Delta
-	30, // 46: naradplane.v1.WatchNodeResponse.progress:type_name -> naradplane.v1.Progress
-	28, // 47: naradplane.v1.WatchRoutesResponse.snapshot:type_name -> naradplane.v1.Snapshot
-	29, // 48: naradplane.v1.WatchRoutesResponse.delta:type_name -> naradplane.v1.Delta
-	30, // 49: naradplane.v1.WatchRoutesResponse.progress:type_name -> naradplane.v1.Progress
-	59, // 50: naradplane.v1.Snapshot.changes:type_name -> naradplane.v1.Change
-	59, // 51: naradplane.v1.Delta.changes:type_name -> naradplane.v1.Change
-	60, // 52: naradplane.v1.GetAssignmentResponse.assignment:type_name -> naradplane.v1.Assignment
-	0,  // 53: naradplane.v1.GetAssignmentResponse.move_state:type_name -> naradplane.v1.MoveState
-	61, // 54: naradplane.v1.GetAssignmentResponse.outcome:type_name -> naradplane.v1.Outcome
-	50, // 55: naradplane.v1.GetAssignmentResponse.owner:type_name -> naradplane.v1.Node
-	33, // 56: naradplane.v1.GetAssignmentResponse.absence:type_name -> naradplane.v1.TopicAbsence
-	1,  // 57: naradplane.v1.TopicAbsence.fate:type_name -> naradplane.v1.TopicFate
-	62, // 58: naradplane.v1.TopicAbsence.created_at:type_name -> google.protobuf.Timestamp
-	37, // 59: naradplane.v1.RevokeHandoffRequest.open_failure:type_name -> naradplane.v1.OpenFailure
-	63, // 60: naradplane.v1.OpenFailure.stats:type_name -> naradplane.v1.MoveStats
-	61, // 61: naradplane.v1.RevokeHandoffResponse.outcome:type_name -> naradplane.v1.Outcome
-	60, // 62: naradplane.v1.RevokeHandoffResponse.assignment:type_name -> naradplane.v1.Assignment
-	61, // 63: naradplane.v1.CompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
-	61, // 64: naradplane.v1.ForceCompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
-	63, // 65: naradplane.v1.ReportOpenedRequest.stats:type_name -> naradplane.v1.MoveStats
-	2,  // 66: naradplane.v1.NodeService.RegisterNode:input_type -> naradplane.v1.RegisterNodeRequest
-	10, // 67: naradplane.v1.NodeService.Heartbeat:input_type -> naradplane.v1.HeartbeatRequest
-	6,  // 68: naradplane.v1.NodeService.ClaimPartitions:input_type -> naradplane.v1.ClaimPartitionsRequest
-	24, // 69: naradplane.v1.NodeService.WatchNode:input_type -> naradplane.v1.WatchNodeRequest
-	26, // 70: naradplane.v1.NodeService.WatchRoutes:input_type -> naradplane.v1.WatchRoutesRequest
-	31, // 71: naradplane.v1.NodeService.GetAssignment:input_type -> naradplane.v1.GetAssignmentRequest
-	34, // 72: naradplane.v1.NodeService.GrantHandoff:input_type -> naradplane.v1.GrantHandoffRequest
-	36, // 73: naradplane.v1.NodeService.RevokeHandoff:input_type -> naradplane.v1.RevokeHandoffRequest
-	39, // 74: naradplane.v1.NodeService.CompleteMove:input_type -> naradplane.v1.CompleteMoveRequest
-	41, // 75: naradplane.v1.NodeService.ForceCompleteMove:input_type -> naradplane.v1.ForceCompleteMoveRequest
-	43, // 76: naradplane.v1.NodeService.ReportOpened:input_type -> naradplane.v1.ReportOpenedRequest
-	45, // 77: naradplane.v1.NodeService.ReportReclaimed:input_type -> naradplane.v1.ReportReclaimedRequest
-	3,  // 78: naradplane.v1.NodeService.RegisterNode:output_type -> naradplane.v1.RegisterNodeResponse
-	22, // 79: naradplane.v1.NodeService.Heartbeat:output_type -> naradplane.v1.HeartbeatResponse
-	7,  // 80: naradplane.v1.NodeService.ClaimPartitions:output_type -> naradplane.v1.ClaimPartitionsResponse
-	25, // 81: naradplane.v1.NodeService.WatchNode:output_type -> naradplane.v1.WatchNodeResponse
-	27, // 82: naradplane.v1.NodeService.WatchRoutes:output_type -> naradplane.v1.WatchRoutesResponse
-	32, // 83: naradplane.v1.NodeService.GetAssignment:output_type -> naradplane.v1.GetAssignmentResponse
-	35, // 84: naradplane.v1.NodeService.GrantHandoff:output_type -> naradplane.v1.GrantHandoffResponse
-	38, // 85: naradplane.v1.NodeService.RevokeHandoff:output_type -> naradplane.v1.RevokeHandoffResponse
-	40, // 86: naradplane.v1.NodeService.CompleteMove:output_type -> naradplane.v1.CompleteMoveResponse
-	42, // 87: naradplane.v1.NodeService.ForceCompleteMove:output_type -> naradplane.v1.ForceCompleteMoveResponse
-	44, // 88: naradplane.v1.NodeService.ReportOpened:output_type -> naradplane.v1.ReportOpenedResponse
-	46, // 89: naradplane.v1.NodeService.ReportReclaimed:output_type -> naradplane.v1.ReportReclaimedResponse
-	78, // [78:90] is the sub-list for method output_type
-	66, // [66:78] is the sub-list for method input_type
-	66, // [66:66] is the sub-list for extension type_name
-	66, // [66:66] is the sub-list for extension extendee
-	0,  // [0:66] is the sub-list for field type_name
+	58, // 26: naradplane.v1.HeartbeatRequest.clock_skew:type_name -> google.protobuf.Duration
+	11, // 27: naradplane.v1.HeartbeatRequest.copies:type_name -> naradplane.v1.CopyReport
+	48, // 28: naradplane.v1.CopyReport.counts:type_name -> naradplane.v1.CopyReport.CountsEntry
+	57, // 29: naradplane.v1.CopyReport.named:type_name -> naradplane.v1.SetAsideCopy
+	18, // 30: naradplane.v1.CopyReport.failed_deletions:type_name -> naradplane.v1.HealthProblem
+	52, // 31: naradplane.v1.QueuedRecords.partition:type_name -> naradplane.v1.Partition
+	52, // 32: naradplane.v1.CopyDeletion.partition:type_name -> naradplane.v1.Partition
+	15, // 33: naradplane.v1.AuditReport.problems:type_name -> naradplane.v1.AuditProblem
+	52, // 34: naradplane.v1.AuditProblem.partition:type_name -> naradplane.v1.Partition
+	57, // 35: naradplane.v1.OrphanedData.copy:type_name -> naradplane.v1.SetAsideCopy
+	18, // 36: naradplane.v1.HealthReport.problems:type_name -> naradplane.v1.HealthProblem
+	49, // 37: naradplane.v1.HealthReport.unhealthy:type_name -> naradplane.v1.HealthReport.UnhealthyEntry
+	18, // 38: naradplane.v1.HealthReport.warnings:type_name -> naradplane.v1.HealthProblem
+	52, // 39: naradplane.v1.HealthProblem.partition:type_name -> naradplane.v1.Partition
+	58, // 40: naradplane.v1.HealthProblem.duration:type_name -> google.protobuf.Duration
+	52, // 41: naradplane.v1.PartitionProblem.partition:type_name -> naradplane.v1.Partition
+	58, // 42: naradplane.v1.HeartbeatResponse.lease_ttl:type_name -> google.protobuf.Duration
+	23, // 43: naradplane.v1.HeartbeatResponse.orders:type_name -> naradplane.v1.MoveOrder
+	59, // 44: naradplane.v1.HeartbeatResponse.time:type_name -> google.protobuf.Timestamp
+	52, // 45: naradplane.v1.MoveOrder.partition:type_name -> naradplane.v1.Partition
+	28, // 46: naradplane.v1.WatchNodeResponse.snapshot:type_name -> naradplane.v1.Snapshot
+	29, // 47: naradplane.v1.WatchNodeResponse.delta:type_name -> naradplane.v1.Delta
+	30, // 48: naradplane.v1.WatchNodeResponse.progress:type_name -> naradplane.v1.Progress
+	28, // 49: naradplane.v1.WatchRoutesResponse.snapshot:type_name -> naradplane.v1.Snapshot
+	29, // 50: naradplane.v1.WatchRoutesResponse.delta:type_name -> naradplane.v1.Delta
+	30, // 51: naradplane.v1.WatchRoutesResponse.progress:type_name -> naradplane.v1.Progress
+	60, // 52: naradplane.v1.Snapshot.changes:type_name -> naradplane.v1.Change
+	60, // 53: naradplane.v1.Delta.changes:type_name -> naradplane.v1.Change
+	61, // 54: naradplane.v1.GetAssignmentResponse.assignment:type_name -> naradplane.v1.Assignment
+	0,  // 55: naradplane.v1.GetAssignmentResponse.move_state:type_name -> naradplane.v1.MoveState
+	62, // 56: naradplane.v1.GetAssignmentResponse.outcome:type_name -> naradplane.v1.Outcome
+	50, // 57: naradplane.v1.GetAssignmentResponse.owner:type_name -> naradplane.v1.Node
+	33, // 58: naradplane.v1.GetAssignmentResponse.absence:type_name -> naradplane.v1.TopicAbsence
+	1,  // 59: naradplane.v1.TopicAbsence.fate:type_name -> naradplane.v1.TopicFate
+	59, // 60: naradplane.v1.TopicAbsence.created_at:type_name -> google.protobuf.Timestamp
+	37, // 61: naradplane.v1.RevokeHandoffRequest.open_failure:type_name -> naradplane.v1.OpenFailure
+	63, // 62: naradplane.v1.OpenFailure.stats:type_name -> naradplane.v1.MoveStats
+	62, // 63: naradplane.v1.RevokeHandoffResponse.outcome:type_name -> naradplane.v1.Outcome
+	61, // 64: naradplane.v1.RevokeHandoffResponse.assignment:type_name -> naradplane.v1.Assignment
+	62, // 65: naradplane.v1.CompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
+	62, // 66: naradplane.v1.ForceCompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
+	63, // 67: naradplane.v1.ReportOpenedRequest.stats:type_name -> naradplane.v1.MoveStats
+	2,  // 68: naradplane.v1.NodeService.RegisterNode:input_type -> naradplane.v1.RegisterNodeRequest
+	10, // 69: naradplane.v1.NodeService.Heartbeat:input_type -> naradplane.v1.HeartbeatRequest
+	6,  // 70: naradplane.v1.NodeService.ClaimPartitions:input_type -> naradplane.v1.ClaimPartitionsRequest
+	24, // 71: naradplane.v1.NodeService.WatchNode:input_type -> naradplane.v1.WatchNodeRequest
+	26, // 72: naradplane.v1.NodeService.WatchRoutes:input_type -> naradplane.v1.WatchRoutesRequest
+	31, // 73: naradplane.v1.NodeService.GetAssignment:input_type -> naradplane.v1.GetAssignmentRequest
+	34, // 74: naradplane.v1.NodeService.GrantHandoff:input_type -> naradplane.v1.GrantHandoffRequest
+	36, // 75: naradplane.v1.NodeService.RevokeHandoff:input_type -> naradplane.v1.RevokeHandoffRequest
+	39, // 76: naradplane.v1.NodeService.CompleteMove:input_type -> naradplane.v1.CompleteMoveRequest
+	41, // 77: naradplane.v1.NodeService.ForceCompleteMove:input_type -> naradplane.v1.ForceCompleteMoveRequest
+	43, // 78: naradplane.v1.NodeService.ReportOpened:input_type -> naradplane.v1.ReportOpenedRequest
+	45, // 79: naradplane.v1.NodeService.ReportReclaimed:input_type -> naradplane.v1.ReportReclaimedRequest
+	3,  // 80: naradplane.v1.NodeService.RegisterNode:output_type -> naradplane.v1.RegisterNodeResponse
+	22, // 81: naradplane.v1.NodeService.Heartbeat:output_type -> naradplane.v1.HeartbeatResponse
+	7,  // 82: naradplane.v1.NodeService.ClaimPartitions:output_type -> naradplane.v1.ClaimPartitionsResponse
+	25, // 83: naradplane.v1.NodeService.WatchNode:output_type -> naradplane.v1.WatchNodeResponse
+	27, // 84: naradplane.v1.NodeService.WatchRoutes:output_type -> naradplane.v1.WatchRoutesResponse
+	32, // 85: naradplane.v1.NodeService.GetAssignment:output_type -> naradplane.v1.GetAssignmentResponse
+	35, // 86: naradplane.v1.NodeService.GrantHandoff:output_type -> naradplane.v1.GrantHandoffResponse
+	38, // 87: naradplane.v1.NodeService.RevokeHandoff:output_type -> naradplane.v1.RevokeHandoffResponse
+	40, // 88: naradplane.v1.NodeService.CompleteMove:output_type -> naradplane.v1.CompleteMoveResponse
+	42, // 89: naradplane.v1.NodeService.ForceCompleteMove:output_type -> naradplane.v1.ForceCompleteMoveResponse
+	44, // 90: naradplane.v1.NodeService.ReportOpened:output_type -> naradplane.v1.ReportOpenedResponse
+	46, // 91: naradplane.v1.NodeService.ReportReclaimed:output_type -> naradplane.v1.ReportReclaimedResponse
+	80, // [80:92] is the sub-list for method output_type
+	68, // [68:80] is the sub-list for method input_type
+	68, // [68:68] is the sub-list for extension type_name
+	68, // [68:68] is the sub-list for extension extendee
+	0,  // [0:68] is the sub-list for field type_name
 }
 
 func init() { file_naradplane_v1_node_service_proto_init() }

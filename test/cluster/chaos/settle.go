@@ -8,6 +8,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -106,13 +107,17 @@ func (r *run) poll(ctx context.Context, what string, fn func(context.Context) er
 	}
 }
 
-// discardRolledBack deletes the old copies whose audit failed because a step had rolled back their owner's disk. The
-// ledger still has to find every record that the rollback did not take.
+// discardable matches the reasons for which faults make a node keep data until an operator decides.
+var discardable = regexp.MustCompile(`log was rolled back|topic scratch\S* was deleted.*out of contact`)
+
+// discardRolledBack deletes the old copies whose audit failed because a step had rolled back their owner's disk, and
+// the offline writes to deleted scratch topics. The ledger still has to find every record that the rollback did not
+// take.
 func (r *run) discardRolledBack(ctx context.Context) {
 	// Errors are ignored, because atRest calls this function again.
 	list, _ := call(ctx, r, harness.Clients.ListCopies, &planev1.ListCopiesRequest{})
 	for _, c := range list.GetCopies() {
-		if p := c.GetPartition(); c.GetKept() && strings.Contains(c.GetReason(), "log was rolled back") {
+		if p := c.GetPartition(); c.GetKept() && discardable.MatchString(c.GetReason()) {
 			_, _ = call(ctx, r, harness.Clients.RemoveCopy, &planev1.RemoveCopyRequest{
 				NodeId: c.GetNodeId(), Topic: p.GetTopic(), Index: p.GetIndex(), Identity: c.GetIdentity(),
 			})

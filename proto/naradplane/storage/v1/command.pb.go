@@ -71,6 +71,7 @@ type Command struct {
 	//	*Command_SetPinned
 	//	*Command_NoteEvents
 	//	*Command_CutOverMove
+	//	*Command_RecordGenerations
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -458,6 +459,15 @@ func (x *Command) GetCutOverMove() *CutOverMove {
 	return nil
 }
 
+func (x *Command) GetRecordGenerations() *RecordGenerations {
+	if x != nil {
+		if x, ok := x.Command.(*Command_RecordGenerations); ok {
+			return x.RecordGenerations
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -607,6 +617,10 @@ type Command_CutOverMove struct {
 	CutOverMove *CutOverMove `protobuf:"bytes,90,opt,name=cut_over_move,json=cutOverMove,proto3,oneof"`
 }
 
+type Command_RecordGenerations struct {
+	RecordGenerations *RecordGenerations `protobuf:"bytes,130,opt,name=record_generations,json=recordGenerations,proto3,oneof"`
+}
+
 func (*Command_RegisterNode) isCommand_Command() {}
 
 func (*Command_MarkDead) isCommand_Command() {}
@@ -678,6 +692,8 @@ func (*Command_SetPinned) isCommand_Command() {}
 func (*Command_NoteEvents) isCommand_Command() {}
 
 func (*Command_CutOverMove) isCommand_Command() {}
+
+func (*Command_RecordGenerations) isCommand_Command() {}
 
 // Noop changes nothing.
 type Noop struct {
@@ -862,6 +878,112 @@ func (x *RegisterNode) GetCapacityWeight() uint32 {
 	return 0
 }
 
+// RecordGenerations raises the recorded generations of data directories. It creates no revision.
+type RecordGenerations struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Nodes         []*NodeGeneration      `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordGenerations) Reset() {
+	*x = RecordGenerations{}
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordGenerations) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordGenerations) ProtoMessage() {}
+
+func (x *RecordGenerations) ProtoReflect() protoreflect.Message {
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordGenerations.ProtoReflect.Descriptor instead.
+func (*RecordGenerations) Descriptor() ([]byte, []int) {
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *RecordGenerations) GetNodes() []*NodeGeneration {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+// NodeGeneration is the generation that an incarnation of a node has reported.
+type NodeGeneration struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Incarnation   uint64                 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Generation    uint64                 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeGeneration) Reset() {
+	*x = NodeGeneration{}
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeGeneration) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeGeneration) ProtoMessage() {}
+
+func (x *NodeGeneration) ProtoReflect() protoreflect.Message {
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeGeneration.ProtoReflect.Descriptor instead.
+func (*NodeGeneration) Descriptor() ([]byte, []int) {
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *NodeGeneration) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *NodeGeneration) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *NodeGeneration) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
 // SetAccess replaces the access list.
 type SetAccess struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -874,7 +996,7 @@ type SetAccess struct {
 
 func (x *SetAccess) Reset() {
 	*x = SetAccess{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[4]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -886,7 +1008,7 @@ func (x *SetAccess) String() string {
 func (*SetAccess) ProtoMessage() {}
 
 func (x *SetAccess) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[4]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -899,7 +1021,7 @@ func (x *SetAccess) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAccess.ProtoReflect.Descriptor instead.
 func (*SetAccess) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{4}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *SetAccess) GetAccess() *AccessRecord {
@@ -928,7 +1050,7 @@ type SetNodeStores struct {
 
 func (x *SetNodeStores) Reset() {
 	*x = SetNodeStores{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[5]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -940,7 +1062,7 @@ func (x *SetNodeStores) String() string {
 func (*SetNodeStores) ProtoMessage() {}
 
 func (x *SetNodeStores) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[5]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -953,7 +1075,7 @@ func (x *SetNodeStores) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetNodeStores.ProtoReflect.Descriptor instead.
 func (*SetNodeStores) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{5}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SetNodeStores) GetNodeId() string {
@@ -991,7 +1113,7 @@ type MarkDead struct {
 
 func (x *MarkDead) Reset() {
 	*x = MarkDead{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[6]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1003,7 +1125,7 @@ func (x *MarkDead) String() string {
 func (*MarkDead) ProtoMessage() {}
 
 func (x *MarkDead) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[6]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1016,7 +1138,7 @@ func (x *MarkDead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkDead.ProtoReflect.Descriptor instead.
 func (*MarkDead) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{6}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *MarkDead) GetNodeId() string {
@@ -1061,7 +1183,7 @@ type SetDraining struct {
 
 func (x *SetDraining) Reset() {
 	*x = SetDraining{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[7]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1073,7 +1195,7 @@ func (x *SetDraining) String() string {
 func (*SetDraining) ProtoMessage() {}
 
 func (x *SetDraining) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[7]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1086,7 +1208,7 @@ func (x *SetDraining) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDraining.ProtoReflect.Descriptor instead.
 func (*SetDraining) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{7}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SetDraining) GetNodeIds() []string {
@@ -1131,7 +1253,7 @@ type RemoveNode struct {
 
 func (x *RemoveNode) Reset() {
 	*x = RemoveNode{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[8]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1143,7 +1265,7 @@ func (x *RemoveNode) String() string {
 func (*RemoveNode) ProtoMessage() {}
 
 func (x *RemoveNode) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[8]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1156,7 +1278,7 @@ func (x *RemoveNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNode.ProtoReflect.Descriptor instead.
 func (*RemoveNode) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{8}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RemoveNode) GetNodeId() string {
@@ -1206,7 +1328,7 @@ type CreateTopic struct {
 
 func (x *CreateTopic) Reset() {
 	*x = CreateTopic{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[9]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1218,7 +1340,7 @@ func (x *CreateTopic) String() string {
 func (*CreateTopic) ProtoMessage() {}
 
 func (x *CreateTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[9]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1231,7 +1353,7 @@ func (x *CreateTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTopic.ProtoReflect.Descriptor instead.
 func (*CreateTopic) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{9}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CreateTopic) GetName() string {
@@ -1331,7 +1453,7 @@ type UpdateTopic struct {
 
 func (x *UpdateTopic) Reset() {
 	*x = UpdateTopic{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[10]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1343,7 +1465,7 @@ func (x *UpdateTopic) String() string {
 func (*UpdateTopic) ProtoMessage() {}
 
 func (x *UpdateTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[10]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1356,7 +1478,7 @@ func (x *UpdateTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateTopic.ProtoReflect.Descriptor instead.
 func (*UpdateTopic) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{10}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *UpdateTopic) GetTopicId() uint64 {
@@ -1434,7 +1556,7 @@ type AddedPartitions struct {
 
 func (x *AddedPartitions) Reset() {
 	*x = AddedPartitions{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[11]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1446,7 +1568,7 @@ func (x *AddedPartitions) String() string {
 func (*AddedPartitions) ProtoMessage() {}
 
 func (x *AddedPartitions) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[11]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1459,7 +1581,7 @@ func (x *AddedPartitions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddedPartitions.ProtoReflect.Descriptor instead.
 func (*AddedPartitions) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{11}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *AddedPartitions) GetTopicId() uint64 {
@@ -1490,7 +1612,7 @@ type SetNodeLabels struct {
 
 func (x *SetNodeLabels) Reset() {
 	*x = SetNodeLabels{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[12]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1502,7 +1624,7 @@ func (x *SetNodeLabels) String() string {
 func (*SetNodeLabels) ProtoMessage() {}
 
 func (x *SetNodeLabels) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[12]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1515,7 +1637,7 @@ func (x *SetNodeLabels) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetNodeLabels.ProtoReflect.Descriptor instead.
 func (*SetNodeLabels) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{12}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SetNodeLabels) GetNodeId() string {
@@ -1550,7 +1672,7 @@ type SetPinned struct {
 
 func (x *SetPinned) Reset() {
 	*x = SetPinned{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[13]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1562,7 +1684,7 @@ func (x *SetPinned) String() string {
 func (*SetPinned) ProtoMessage() {}
 
 func (x *SetPinned) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[13]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1575,7 +1697,7 @@ func (x *SetPinned) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPinned.ProtoReflect.Descriptor instead.
 func (*SetPinned) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{13}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SetPinned) GetPartition() *PartitionRef {
@@ -1606,7 +1728,7 @@ type DeleteTopic struct {
 
 func (x *DeleteTopic) Reset() {
 	*x = DeleteTopic{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[14]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1618,7 +1740,7 @@ func (x *DeleteTopic) String() string {
 func (*DeleteTopic) ProtoMessage() {}
 
 func (x *DeleteTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[14]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1631,7 +1753,7 @@ func (x *DeleteTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopic.ProtoReflect.Descriptor instead.
 func (*DeleteTopic) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{14}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DeleteTopic) GetTopicId() uint64 {
@@ -1676,7 +1798,7 @@ type SetTarget struct {
 
 func (x *SetTarget) Reset() {
 	*x = SetTarget{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[15]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1688,7 +1810,7 @@ func (x *SetTarget) String() string {
 func (*SetTarget) ProtoMessage() {}
 
 func (x *SetTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[15]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1701,7 +1823,7 @@ func (x *SetTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTarget.ProtoReflect.Descriptor instead.
 func (*SetTarget) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{15}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SetTarget) GetPartition() *PartitionRef {
@@ -1779,7 +1901,7 @@ type CancelMove struct {
 
 func (x *CancelMove) Reset() {
 	*x = CancelMove{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[16]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1791,7 +1913,7 @@ func (x *CancelMove) String() string {
 func (*CancelMove) ProtoMessage() {}
 
 func (x *CancelMove) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[16]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1804,7 +1926,7 @@ func (x *CancelMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelMove.ProtoReflect.Descriptor instead.
 func (*CancelMove) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{16}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CancelMove) GetPartition() *PartitionRef {
@@ -1839,7 +1961,7 @@ type CutOverMove struct {
 
 func (x *CutOverMove) Reset() {
 	*x = CutOverMove{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[17]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1851,7 +1973,7 @@ func (x *CutOverMove) String() string {
 func (*CutOverMove) ProtoMessage() {}
 
 func (x *CutOverMove) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[17]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1864,7 +1986,7 @@ func (x *CutOverMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutOverMove.ProtoReflect.Descriptor instead.
 func (*CutOverMove) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{17}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *CutOverMove) GetPartition() *PartitionRef {
@@ -1895,7 +2017,7 @@ type GrantHandoff struct {
 
 func (x *GrantHandoff) Reset() {
 	*x = GrantHandoff{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[18]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1907,7 +2029,7 @@ func (x *GrantHandoff) String() string {
 func (*GrantHandoff) ProtoMessage() {}
 
 func (x *GrantHandoff) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[18]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1920,7 +2042,7 @@ func (x *GrantHandoff) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantHandoff.ProtoReflect.Descriptor instead.
 func (*GrantHandoff) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{18}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *GrantHandoff) GetPartition() *PartitionRef {
@@ -1971,7 +2093,7 @@ type RevokeHandoff struct {
 
 func (x *RevokeHandoff) Reset() {
 	*x = RevokeHandoff{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[19]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1983,7 +2105,7 @@ func (x *RevokeHandoff) String() string {
 func (*RevokeHandoff) ProtoMessage() {}
 
 func (x *RevokeHandoff) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[19]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1996,7 +2118,7 @@ func (x *RevokeHandoff) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeHandoff.ProtoReflect.Descriptor instead.
 func (*RevokeHandoff) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{19}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RevokeHandoff) GetPartition() *PartitionRef {
@@ -2040,7 +2162,7 @@ type CompleteMove struct {
 
 func (x *CompleteMove) Reset() {
 	*x = CompleteMove{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[20]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2052,7 +2174,7 @@ func (x *CompleteMove) String() string {
 func (*CompleteMove) ProtoMessage() {}
 
 func (x *CompleteMove) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[20]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2065,7 +2187,7 @@ func (x *CompleteMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteMove.ProtoReflect.Descriptor instead.
 func (*CompleteMove) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{20}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CompleteMove) GetPartition() *PartitionRef {
@@ -2111,7 +2233,7 @@ type ForceCompleteMove struct {
 
 func (x *ForceCompleteMove) Reset() {
 	*x = ForceCompleteMove{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[21]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2123,7 +2245,7 @@ func (x *ForceCompleteMove) String() string {
 func (*ForceCompleteMove) ProtoMessage() {}
 
 func (x *ForceCompleteMove) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[21]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2136,7 +2258,7 @@ func (x *ForceCompleteMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceCompleteMove.ProtoReflect.Descriptor instead.
 func (*ForceCompleteMove) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{21}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ForceCompleteMove) GetPartition() *PartitionRef {
@@ -2195,7 +2317,7 @@ type ReportOpened struct {
 
 func (x *ReportOpened) Reset() {
 	*x = ReportOpened{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[22]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2207,7 +2329,7 @@ func (x *ReportOpened) String() string {
 func (*ReportOpened) ProtoMessage() {}
 
 func (x *ReportOpened) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[22]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2220,7 +2342,7 @@ func (x *ReportOpened) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportOpened.ProtoReflect.Descriptor instead.
 func (*ReportOpened) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{22}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ReportOpened) GetPartition() *PartitionRef {
@@ -2277,7 +2399,7 @@ type ReportOpenFailed struct {
 
 func (x *ReportOpenFailed) Reset() {
 	*x = ReportOpenFailed{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[23]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2289,7 +2411,7 @@ func (x *ReportOpenFailed) String() string {
 func (*ReportOpenFailed) ProtoMessage() {}
 
 func (x *ReportOpenFailed) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[23]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2302,7 +2424,7 @@ func (x *ReportOpenFailed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportOpenFailed.ProtoReflect.Descriptor instead.
 func (*ReportOpenFailed) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{23}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ReportOpenFailed) GetPartition() *PartitionRef {
@@ -2374,7 +2496,7 @@ type ResolveFailedMove struct {
 
 func (x *ResolveFailedMove) Reset() {
 	*x = ResolveFailedMove{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[24]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2386,7 +2508,7 @@ func (x *ResolveFailedMove) String() string {
 func (*ResolveFailedMove) ProtoMessage() {}
 
 func (x *ResolveFailedMove) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[24]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2399,7 +2521,7 @@ func (x *ResolveFailedMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveFailedMove.ProtoReflect.Descriptor instead.
 func (*ResolveFailedMove) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{24}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ResolveFailedMove) GetPartition() *PartitionRef {
@@ -2435,7 +2557,7 @@ type ReportReclaimed struct {
 
 func (x *ReportReclaimed) Reset() {
 	*x = ReportReclaimed{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[25]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2447,7 +2569,7 @@ func (x *ReportReclaimed) String() string {
 func (*ReportReclaimed) ProtoMessage() {}
 
 func (x *ReportReclaimed) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[25]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2460,7 +2582,7 @@ func (x *ReportReclaimed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportReclaimed.ProtoReflect.Descriptor instead.
 func (*ReportReclaimed) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{25}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ReportReclaimed) GetPartition() *PartitionRef {
@@ -2498,7 +2620,7 @@ type ReportAudit struct {
 
 func (x *ReportAudit) Reset() {
 	*x = ReportAudit{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[26]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2510,7 +2632,7 @@ func (x *ReportAudit) String() string {
 func (*ReportAudit) ProtoMessage() {}
 
 func (x *ReportAudit) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[26]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2523,7 +2645,7 @@ func (x *ReportAudit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportAudit.ProtoReflect.Descriptor instead.
 func (*ReportAudit) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{26}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ReportAudit) GetPartition() *PartitionRef {
@@ -2571,7 +2693,7 @@ type SetSettings struct {
 
 func (x *SetSettings) Reset() {
 	*x = SetSettings{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[27]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2583,7 +2705,7 @@ func (x *SetSettings) String() string {
 func (*SetSettings) ProtoMessage() {}
 
 func (x *SetSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[27]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2596,7 +2718,7 @@ func (x *SetSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetSettings.ProtoReflect.Descriptor instead.
 func (*SetSettings) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{27}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SetSettings) GetSettings() *SettingsRecord {
@@ -2620,7 +2742,7 @@ type PutController struct {
 
 func (x *PutController) Reset() {
 	*x = PutController{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[28]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2632,7 +2754,7 @@ func (x *PutController) String() string {
 func (*PutController) ProtoMessage() {}
 
 func (x *PutController) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[28]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2645,7 +2767,7 @@ func (x *PutController) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutController.ProtoReflect.Descriptor instead.
 func (*PutController) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{28}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *PutController) GetName() string {
@@ -2693,7 +2815,7 @@ type RemoveController struct {
 
 func (x *RemoveController) Reset() {
 	*x = RemoveController{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[29]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2705,7 +2827,7 @@ func (x *RemoveController) String() string {
 func (*RemoveController) ProtoMessage() {}
 
 func (x *RemoveController) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[29]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2718,7 +2840,7 @@ func (x *RemoveController) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveController.ProtoReflect.Descriptor instead.
 func (*RemoveController) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{29}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RemoveController) GetName() string {
@@ -2746,7 +2868,7 @@ type ClaimPartitions struct {
 
 func (x *ClaimPartitions) Reset() {
 	*x = ClaimPartitions{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[30]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2758,7 +2880,7 @@ func (x *ClaimPartitions) String() string {
 func (*ClaimPartitions) ProtoMessage() {}
 
 func (x *ClaimPartitions) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[30]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2771,7 +2893,7 @@ func (x *ClaimPartitions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimPartitions.ProtoReflect.Descriptor instead.
 func (*ClaimPartitions) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{30}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ClaimPartitions) GetNodeId() string {
@@ -2827,7 +2949,7 @@ type SettlePartition struct {
 
 func (x *SettlePartition) Reset() {
 	*x = SettlePartition{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[31]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2839,7 +2961,7 @@ func (x *SettlePartition) String() string {
 func (*SettlePartition) ProtoMessage() {}
 
 func (x *SettlePartition) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[31]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2852,7 +2974,7 @@ func (x *SettlePartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettlePartition.ProtoReflect.Descriptor instead.
 func (*SettlePartition) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{31}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *SettlePartition) GetPartition() *PartitionRef {
@@ -2881,7 +3003,7 @@ type Replacement struct {
 
 func (x *Replacement) Reset() {
 	*x = Replacement{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[32]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2893,7 +3015,7 @@ func (x *Replacement) String() string {
 func (*Replacement) ProtoMessage() {}
 
 func (x *Replacement) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[32]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2906,7 +3028,7 @@ func (x *Replacement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replacement.ProtoReflect.Descriptor instead.
 func (*Replacement) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{32}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Replacement) GetPartition() *PartitionRef {
@@ -2943,7 +3065,7 @@ type ForgetNode struct {
 
 func (x *ForgetNode) Reset() {
 	*x = ForgetNode{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[33]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2955,7 +3077,7 @@ func (x *ForgetNode) String() string {
 func (*ForgetNode) ProtoMessage() {}
 
 func (x *ForgetNode) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[33]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2968,7 +3090,7 @@ func (x *ForgetNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetNode.ProtoReflect.Descriptor instead.
 func (*ForgetNode) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{33}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ForgetNode) GetNodeId() string {
@@ -3008,7 +3130,7 @@ type ReplacePartition struct {
 
 func (x *ReplacePartition) Reset() {
 	*x = ReplacePartition{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[34]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3020,7 +3142,7 @@ func (x *ReplacePartition) String() string {
 func (*ReplacePartition) ProtoMessage() {}
 
 func (x *ReplacePartition) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[34]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3033,7 +3155,7 @@ func (x *ReplacePartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplacePartition.ProtoReflect.Descriptor instead.
 func (*ReplacePartition) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{34}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ReplacePartition) GetPartition() *PartitionRef {
@@ -3082,7 +3204,7 @@ type AdoptCopy struct {
 
 func (x *AdoptCopy) Reset() {
 	*x = AdoptCopy{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[35]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3094,7 +3216,7 @@ func (x *AdoptCopy) String() string {
 func (*AdoptCopy) ProtoMessage() {}
 
 func (x *AdoptCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[35]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3107,7 +3229,7 @@ func (x *AdoptCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptCopy.ProtoReflect.Descriptor instead.
 func (*AdoptCopy) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{35}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *AdoptCopy) GetPartition() *PartitionRef {
@@ -3136,7 +3258,7 @@ type SetMaintenance struct {
 
 func (x *SetMaintenance) Reset() {
 	*x = SetMaintenance{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[36]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3148,7 +3270,7 @@ func (x *SetMaintenance) String() string {
 func (*SetMaintenance) ProtoMessage() {}
 
 func (x *SetMaintenance) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[36]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3161,7 +3283,7 @@ func (x *SetMaintenance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMaintenance.ProtoReflect.Descriptor instead.
 func (*SetMaintenance) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{36}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *SetMaintenance) GetNodeId() string {
@@ -3197,7 +3319,7 @@ type RaiseLevel struct {
 
 func (x *RaiseLevel) Reset() {
 	*x = RaiseLevel{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[37]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3209,7 +3331,7 @@ func (x *RaiseLevel) String() string {
 func (*RaiseLevel) ProtoMessage() {}
 
 func (x *RaiseLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[37]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3222,7 +3344,7 @@ func (x *RaiseLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevel.ProtoReflect.Descriptor instead.
 func (*RaiseLevel) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{37}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *RaiseLevel) GetLevel() uint32 {
@@ -3253,7 +3375,7 @@ type NoteEvent struct {
 
 func (x *NoteEvent) Reset() {
 	*x = NoteEvent{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[38]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3265,7 +3387,7 @@ func (x *NoteEvent) String() string {
 func (*NoteEvent) ProtoMessage() {}
 
 func (x *NoteEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[38]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3278,7 +3400,7 @@ func (x *NoteEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteEvent.ProtoReflect.Descriptor instead.
 func (*NoteEvent) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{38}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *NoteEvent) GetKind() uint32 {
@@ -3326,7 +3448,7 @@ type NoteEvents struct {
 
 func (x *NoteEvents) Reset() {
 	*x = NoteEvents{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[39]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3338,7 +3460,7 @@ func (x *NoteEvents) String() string {
 func (*NoteEvents) ProtoMessage() {}
 
 func (x *NoteEvents) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[39]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3351,7 +3473,7 @@ func (x *NoteEvents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteEvents.ProtoReflect.Descriptor instead.
 func (*NoteEvents) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{39}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *NoteEvents) GetEvents() []*NoteEvent {
@@ -3365,7 +3487,7 @@ var File_naradplane_storage_v1_command_proto protoreflect.FileDescriptor
 
 const file_naradplane_storage_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"#naradplane/storage/v1/command.proto\x12\x15naradplane.storage.v1\x1a!naradplane/storage/v1/level.proto\x1a\"naradplane/storage/v1/record.proto\"\xff\x16\n" +
+	"#naradplane/storage/v1/command.proto\x12\x15naradplane.storage.v1\x1a!naradplane/storage/v1/level.proto\x1a\"naradplane/storage/v1/record.proto\"\xe1\x17\n" +
 	"\aCommand\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\"\n" +
@@ -3417,7 +3539,8 @@ const file_naradplane_storage_v1_command_proto_rawDesc = "" +
 	"set_pinned\x18* \x01(\v2 .naradplane.storage.v1.SetPinnedB\x04\x80\xb5\x18\x03H\x00R\tsetPinned\x12J\n" +
 	"\vnote_events\x18P \x01(\v2!.naradplane.storage.v1.NoteEventsB\x04\x80\xb5\x18\x04H\x00R\n" +
 	"noteEvents\x12N\n" +
-	"\rcut_over_move\x18Z \x01(\v2\".naradplane.storage.v1.CutOverMoveB\x04\x80\xb5\x18\x04H\x00R\vcutOverMoveB\t\n" +
+	"\rcut_over_move\x18Z \x01(\v2\".naradplane.storage.v1.CutOverMoveB\x04\x80\xb5\x18\x04H\x00R\vcutOverMove\x12`\n" +
+	"\x12record_generations\x18\x82\x01 \x01(\v2(.naradplane.storage.v1.RecordGenerationsB\x04\x80\xb5\x18\x05H\x00R\x11recordGenerationsB\t\n" +
 	"\acommand\"\x06\n" +
 	"\x04Noop\"?\n" +
 	"\fPartitionRef\x12\x19\n" +
@@ -3430,7 +3553,15 @@ const file_naradplane_storage_v1_command_proto_rawDesc = "" +
 	"\aaddress\x18\x04 \x01(\tR\aaddress\x12\x12\n" +
 	"\x04zone\x18\x05 \x01(\tR\x04zone\x12\x14\n" +
 	"\x05voter\x18\x06 \x01(\tR\x05voter\x12'\n" +
-	"\x0fcapacity_weight\x18\a \x01(\rR\x0ecapacityWeight\"o\n" +
+	"\x0fcapacity_weight\x18\a \x01(\rR\x0ecapacityWeight\"V\n" +
+	"\x11RecordGenerations\x12A\n" +
+	"\x05nodes\x18\x01 \x03(\v2%.naradplane.storage.v1.NodeGenerationB\x04\x80\xb5\x18\x05R\x05nodes\"}\n" +
+	"\x0eNodeGeneration\x12\x1d\n" +
+	"\anode_id\x18\x01 \x01(\tB\x04\x80\xb5\x18\x05R\x06nodeId\x12&\n" +
+	"\vincarnation\x18\x02 \x01(\x04B\x04\x80\xb5\x18\x05R\vincarnation\x12$\n" +
+	"\n" +
+	"generation\x18\x03 \x01(\x04B\x04\x80\xb5\x18\x05R\n" +
+	"generation\"o\n" +
 	"\tSetAccess\x12;\n" +
 	"\x06access\x18\x01 \x01(\v2#.naradplane.storage.v1.AccessRecordR\x06access\x12%\n" +
 	"\x0eexpect_version\x18\x02 \x01(\x04R\rexpectVersion\"\x8a\x01\n" +
@@ -3646,130 +3777,134 @@ func file_naradplane_storage_v1_command_proto_rawDescGZIP() []byte {
 	return file_naradplane_storage_v1_command_proto_rawDescData
 }
 
-var file_naradplane_storage_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
+var file_naradplane_storage_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
 var file_naradplane_storage_v1_command_proto_goTypes = []any{
 	(*Command)(nil),               // 0: naradplane.storage.v1.Command
 	(*Noop)(nil),                  // 1: naradplane.storage.v1.Noop
 	(*PartitionRef)(nil),          // 2: naradplane.storage.v1.PartitionRef
 	(*RegisterNode)(nil),          // 3: naradplane.storage.v1.RegisterNode
-	(*SetAccess)(nil),             // 4: naradplane.storage.v1.SetAccess
-	(*SetNodeStores)(nil),         // 5: naradplane.storage.v1.SetNodeStores
-	(*MarkDead)(nil),              // 6: naradplane.storage.v1.MarkDead
-	(*SetDraining)(nil),           // 7: naradplane.storage.v1.SetDraining
-	(*RemoveNode)(nil),            // 8: naradplane.storage.v1.RemoveNode
-	(*CreateTopic)(nil),           // 9: naradplane.storage.v1.CreateTopic
-	(*UpdateTopic)(nil),           // 10: naradplane.storage.v1.UpdateTopic
-	(*AddedPartitions)(nil),       // 11: naradplane.storage.v1.AddedPartitions
-	(*SetNodeLabels)(nil),         // 12: naradplane.storage.v1.SetNodeLabels
-	(*SetPinned)(nil),             // 13: naradplane.storage.v1.SetPinned
-	(*DeleteTopic)(nil),           // 14: naradplane.storage.v1.DeleteTopic
-	(*SetTarget)(nil),             // 15: naradplane.storage.v1.SetTarget
-	(*CancelMove)(nil),            // 16: naradplane.storage.v1.CancelMove
-	(*CutOverMove)(nil),           // 17: naradplane.storage.v1.CutOverMove
-	(*GrantHandoff)(nil),          // 18: naradplane.storage.v1.GrantHandoff
-	(*RevokeHandoff)(nil),         // 19: naradplane.storage.v1.RevokeHandoff
-	(*CompleteMove)(nil),          // 20: naradplane.storage.v1.CompleteMove
-	(*ForceCompleteMove)(nil),     // 21: naradplane.storage.v1.ForceCompleteMove
-	(*ReportOpened)(nil),          // 22: naradplane.storage.v1.ReportOpened
-	(*ReportOpenFailed)(nil),      // 23: naradplane.storage.v1.ReportOpenFailed
-	(*ResolveFailedMove)(nil),     // 24: naradplane.storage.v1.ResolveFailedMove
-	(*ReportReclaimed)(nil),       // 25: naradplane.storage.v1.ReportReclaimed
-	(*ReportAudit)(nil),           // 26: naradplane.storage.v1.ReportAudit
-	(*SetSettings)(nil),           // 27: naradplane.storage.v1.SetSettings
-	(*PutController)(nil),         // 28: naradplane.storage.v1.PutController
-	(*RemoveController)(nil),      // 29: naradplane.storage.v1.RemoveController
-	(*ClaimPartitions)(nil),       // 30: naradplane.storage.v1.ClaimPartitions
-	(*SettlePartition)(nil),       // 31: naradplane.storage.v1.SettlePartition
-	(*Replacement)(nil),           // 32: naradplane.storage.v1.Replacement
-	(*ForgetNode)(nil),            // 33: naradplane.storage.v1.ForgetNode
-	(*ReplacePartition)(nil),      // 34: naradplane.storage.v1.ReplacePartition
-	(*AdoptCopy)(nil),             // 35: naradplane.storage.v1.AdoptCopy
-	(*SetMaintenance)(nil),        // 36: naradplane.storage.v1.SetMaintenance
-	(*RaiseLevel)(nil),            // 37: naradplane.storage.v1.RaiseLevel
-	(*NoteEvent)(nil),             // 38: naradplane.storage.v1.NoteEvent
-	(*NoteEvents)(nil),            // 39: naradplane.storage.v1.NoteEvents
-	(*ActorRecord)(nil),           // 40: naradplane.storage.v1.ActorRecord
-	(*AccessRecord)(nil),          // 41: naradplane.storage.v1.AccessRecord
-	(*NodeStoreRecord)(nil),       // 42: naradplane.storage.v1.NodeStoreRecord
-	(*PartitionOffsetRecord)(nil), // 43: naradplane.storage.v1.PartitionOffsetRecord
-	(*AdoptedRecord)(nil),         // 44: naradplane.storage.v1.AdoptedRecord
-	(*MoveStatsRecord)(nil),       // 45: naradplane.storage.v1.MoveStatsRecord
-	(*SettingsRecord)(nil),        // 46: naradplane.storage.v1.SettingsRecord
-	(*ClaimRecord)(nil),           // 47: naradplane.storage.v1.ClaimRecord
-	(*TopicRecord)(nil),           // 48: naradplane.storage.v1.TopicRecord
+	(*RecordGenerations)(nil),     // 4: naradplane.storage.v1.RecordGenerations
+	(*NodeGeneration)(nil),        // 5: naradplane.storage.v1.NodeGeneration
+	(*SetAccess)(nil),             // 6: naradplane.storage.v1.SetAccess
+	(*SetNodeStores)(nil),         // 7: naradplane.storage.v1.SetNodeStores
+	(*MarkDead)(nil),              // 8: naradplane.storage.v1.MarkDead
+	(*SetDraining)(nil),           // 9: naradplane.storage.v1.SetDraining
+	(*RemoveNode)(nil),            // 10: naradplane.storage.v1.RemoveNode
+	(*CreateTopic)(nil),           // 11: naradplane.storage.v1.CreateTopic
+	(*UpdateTopic)(nil),           // 12: naradplane.storage.v1.UpdateTopic
+	(*AddedPartitions)(nil),       // 13: naradplane.storage.v1.AddedPartitions
+	(*SetNodeLabels)(nil),         // 14: naradplane.storage.v1.SetNodeLabels
+	(*SetPinned)(nil),             // 15: naradplane.storage.v1.SetPinned
+	(*DeleteTopic)(nil),           // 16: naradplane.storage.v1.DeleteTopic
+	(*SetTarget)(nil),             // 17: naradplane.storage.v1.SetTarget
+	(*CancelMove)(nil),            // 18: naradplane.storage.v1.CancelMove
+	(*CutOverMove)(nil),           // 19: naradplane.storage.v1.CutOverMove
+	(*GrantHandoff)(nil),          // 20: naradplane.storage.v1.GrantHandoff
+	(*RevokeHandoff)(nil),         // 21: naradplane.storage.v1.RevokeHandoff
+	(*CompleteMove)(nil),          // 22: naradplane.storage.v1.CompleteMove
+	(*ForceCompleteMove)(nil),     // 23: naradplane.storage.v1.ForceCompleteMove
+	(*ReportOpened)(nil),          // 24: naradplane.storage.v1.ReportOpened
+	(*ReportOpenFailed)(nil),      // 25: naradplane.storage.v1.ReportOpenFailed
+	(*ResolveFailedMove)(nil),     // 26: naradplane.storage.v1.ResolveFailedMove
+	(*ReportReclaimed)(nil),       // 27: naradplane.storage.v1.ReportReclaimed
+	(*ReportAudit)(nil),           // 28: naradplane.storage.v1.ReportAudit
+	(*SetSettings)(nil),           // 29: naradplane.storage.v1.SetSettings
+	(*PutController)(nil),         // 30: naradplane.storage.v1.PutController
+	(*RemoveController)(nil),      // 31: naradplane.storage.v1.RemoveController
+	(*ClaimPartitions)(nil),       // 32: naradplane.storage.v1.ClaimPartitions
+	(*SettlePartition)(nil),       // 33: naradplane.storage.v1.SettlePartition
+	(*Replacement)(nil),           // 34: naradplane.storage.v1.Replacement
+	(*ForgetNode)(nil),            // 35: naradplane.storage.v1.ForgetNode
+	(*ReplacePartition)(nil),      // 36: naradplane.storage.v1.ReplacePartition
+	(*AdoptCopy)(nil),             // 37: naradplane.storage.v1.AdoptCopy
+	(*SetMaintenance)(nil),        // 38: naradplane.storage.v1.SetMaintenance
+	(*RaiseLevel)(nil),            // 39: naradplane.storage.v1.RaiseLevel
+	(*NoteEvent)(nil),             // 40: naradplane.storage.v1.NoteEvent
+	(*NoteEvents)(nil),            // 41: naradplane.storage.v1.NoteEvents
+	(*ActorRecord)(nil),           // 42: naradplane.storage.v1.ActorRecord
+	(*AccessRecord)(nil),          // 43: naradplane.storage.v1.AccessRecord
+	(*NodeStoreRecord)(nil),       // 44: naradplane.storage.v1.NodeStoreRecord
+	(*PartitionOffsetRecord)(nil), // 45: naradplane.storage.v1.PartitionOffsetRecord
+	(*AdoptedRecord)(nil),         // 46: naradplane.storage.v1.AdoptedRecord
+	(*MoveStatsRecord)(nil),       // 47: naradplane.storage.v1.MoveStatsRecord
+	(*SettingsRecord)(nil),        // 48: naradplane.storage.v1.SettingsRecord
+	(*ClaimRecord)(nil),           // 49: naradplane.storage.v1.ClaimRecord
+	(*TopicRecord)(nil),           // 50: naradplane.storage.v1.TopicRecord
 }
 var file_naradplane_storage_v1_command_proto_depIdxs = []int32{
-	40, // 0: naradplane.storage.v1.Command.actor:type_name -> naradplane.storage.v1.ActorRecord
+	42, // 0: naradplane.storage.v1.Command.actor:type_name -> naradplane.storage.v1.ActorRecord
 	3,  // 1: naradplane.storage.v1.Command.register_node:type_name -> naradplane.storage.v1.RegisterNode
-	6,  // 2: naradplane.storage.v1.Command.mark_dead:type_name -> naradplane.storage.v1.MarkDead
-	7,  // 3: naradplane.storage.v1.Command.set_draining:type_name -> naradplane.storage.v1.SetDraining
-	8,  // 4: naradplane.storage.v1.Command.remove_node:type_name -> naradplane.storage.v1.RemoveNode
-	9,  // 5: naradplane.storage.v1.Command.create_topic:type_name -> naradplane.storage.v1.CreateTopic
-	14, // 6: naradplane.storage.v1.Command.delete_topic:type_name -> naradplane.storage.v1.DeleteTopic
-	15, // 7: naradplane.storage.v1.Command.set_target:type_name -> naradplane.storage.v1.SetTarget
-	16, // 8: naradplane.storage.v1.Command.cancel_move:type_name -> naradplane.storage.v1.CancelMove
-	18, // 9: naradplane.storage.v1.Command.grant_handoff:type_name -> naradplane.storage.v1.GrantHandoff
-	19, // 10: naradplane.storage.v1.Command.revoke_handoff:type_name -> naradplane.storage.v1.RevokeHandoff
-	20, // 11: naradplane.storage.v1.Command.complete_move:type_name -> naradplane.storage.v1.CompleteMove
-	21, // 12: naradplane.storage.v1.Command.force_complete_move:type_name -> naradplane.storage.v1.ForceCompleteMove
-	22, // 13: naradplane.storage.v1.Command.report_opened:type_name -> naradplane.storage.v1.ReportOpened
-	25, // 14: naradplane.storage.v1.Command.report_reclaimed:type_name -> naradplane.storage.v1.ReportReclaimed
-	23, // 15: naradplane.storage.v1.Command.report_open_failed:type_name -> naradplane.storage.v1.ReportOpenFailed
-	24, // 16: naradplane.storage.v1.Command.resolve_failed_move:type_name -> naradplane.storage.v1.ResolveFailedMove
-	26, // 17: naradplane.storage.v1.Command.report_audit:type_name -> naradplane.storage.v1.ReportAudit
-	27, // 18: naradplane.storage.v1.Command.set_settings:type_name -> naradplane.storage.v1.SetSettings
-	28, // 19: naradplane.storage.v1.Command.put_controller:type_name -> naradplane.storage.v1.PutController
-	29, // 20: naradplane.storage.v1.Command.remove_controller:type_name -> naradplane.storage.v1.RemoveController
+	8,  // 2: naradplane.storage.v1.Command.mark_dead:type_name -> naradplane.storage.v1.MarkDead
+	9,  // 3: naradplane.storage.v1.Command.set_draining:type_name -> naradplane.storage.v1.SetDraining
+	10, // 4: naradplane.storage.v1.Command.remove_node:type_name -> naradplane.storage.v1.RemoveNode
+	11, // 5: naradplane.storage.v1.Command.create_topic:type_name -> naradplane.storage.v1.CreateTopic
+	16, // 6: naradplane.storage.v1.Command.delete_topic:type_name -> naradplane.storage.v1.DeleteTopic
+	17, // 7: naradplane.storage.v1.Command.set_target:type_name -> naradplane.storage.v1.SetTarget
+	18, // 8: naradplane.storage.v1.Command.cancel_move:type_name -> naradplane.storage.v1.CancelMove
+	20, // 9: naradplane.storage.v1.Command.grant_handoff:type_name -> naradplane.storage.v1.GrantHandoff
+	21, // 10: naradplane.storage.v1.Command.revoke_handoff:type_name -> naradplane.storage.v1.RevokeHandoff
+	22, // 11: naradplane.storage.v1.Command.complete_move:type_name -> naradplane.storage.v1.CompleteMove
+	23, // 12: naradplane.storage.v1.Command.force_complete_move:type_name -> naradplane.storage.v1.ForceCompleteMove
+	24, // 13: naradplane.storage.v1.Command.report_opened:type_name -> naradplane.storage.v1.ReportOpened
+	27, // 14: naradplane.storage.v1.Command.report_reclaimed:type_name -> naradplane.storage.v1.ReportReclaimed
+	25, // 15: naradplane.storage.v1.Command.report_open_failed:type_name -> naradplane.storage.v1.ReportOpenFailed
+	26, // 16: naradplane.storage.v1.Command.resolve_failed_move:type_name -> naradplane.storage.v1.ResolveFailedMove
+	28, // 17: naradplane.storage.v1.Command.report_audit:type_name -> naradplane.storage.v1.ReportAudit
+	29, // 18: naradplane.storage.v1.Command.set_settings:type_name -> naradplane.storage.v1.SetSettings
+	30, // 19: naradplane.storage.v1.Command.put_controller:type_name -> naradplane.storage.v1.PutController
+	31, // 20: naradplane.storage.v1.Command.remove_controller:type_name -> naradplane.storage.v1.RemoveController
 	1,  // 21: naradplane.storage.v1.Command.noop:type_name -> naradplane.storage.v1.Noop
-	30, // 22: naradplane.storage.v1.Command.claim_partitions:type_name -> naradplane.storage.v1.ClaimPartitions
-	31, // 23: naradplane.storage.v1.Command.settle_partition:type_name -> naradplane.storage.v1.SettlePartition
-	33, // 24: naradplane.storage.v1.Command.forget_node:type_name -> naradplane.storage.v1.ForgetNode
-	35, // 25: naradplane.storage.v1.Command.adopt_copy:type_name -> naradplane.storage.v1.AdoptCopy
-	36, // 26: naradplane.storage.v1.Command.set_maintenance:type_name -> naradplane.storage.v1.SetMaintenance
-	37, // 27: naradplane.storage.v1.Command.raise_level:type_name -> naradplane.storage.v1.RaiseLevel
-	38, // 28: naradplane.storage.v1.Command.note_event:type_name -> naradplane.storage.v1.NoteEvent
-	5,  // 29: naradplane.storage.v1.Command.set_node_stores:type_name -> naradplane.storage.v1.SetNodeStores
-	4,  // 30: naradplane.storage.v1.Command.set_access:type_name -> naradplane.storage.v1.SetAccess
-	34, // 31: naradplane.storage.v1.Command.replace_partition:type_name -> naradplane.storage.v1.ReplacePartition
-	10, // 32: naradplane.storage.v1.Command.update_topic:type_name -> naradplane.storage.v1.UpdateTopic
-	12, // 33: naradplane.storage.v1.Command.set_node_labels:type_name -> naradplane.storage.v1.SetNodeLabels
-	13, // 34: naradplane.storage.v1.Command.set_pinned:type_name -> naradplane.storage.v1.SetPinned
-	39, // 35: naradplane.storage.v1.Command.note_events:type_name -> naradplane.storage.v1.NoteEvents
-	17, // 36: naradplane.storage.v1.Command.cut_over_move:type_name -> naradplane.storage.v1.CutOverMove
-	41, // 37: naradplane.storage.v1.SetAccess.access:type_name -> naradplane.storage.v1.AccessRecord
-	42, // 38: naradplane.storage.v1.SetNodeStores.stores:type_name -> naradplane.storage.v1.NodeStoreRecord
-	43, // 39: naradplane.storage.v1.MarkDead.hwms:type_name -> naradplane.storage.v1.PartitionOffsetRecord
-	44, // 40: naradplane.storage.v1.CreateTopic.adopted:type_name -> naradplane.storage.v1.AdoptedRecord
-	11, // 41: naradplane.storage.v1.UpdateTopic.added:type_name -> naradplane.storage.v1.AddedPartitions
-	2,  // 42: naradplane.storage.v1.SetPinned.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 43: naradplane.storage.v1.SetTarget.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 44: naradplane.storage.v1.CancelMove.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 45: naradplane.storage.v1.CutOverMove.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 46: naradplane.storage.v1.GrantHandoff.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 47: naradplane.storage.v1.RevokeHandoff.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 48: naradplane.storage.v1.CompleteMove.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 49: naradplane.storage.v1.ForceCompleteMove.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 50: naradplane.storage.v1.ReportOpened.partition:type_name -> naradplane.storage.v1.PartitionRef
-	45, // 51: naradplane.storage.v1.ReportOpened.stats:type_name -> naradplane.storage.v1.MoveStatsRecord
-	2,  // 52: naradplane.storage.v1.ReportOpenFailed.partition:type_name -> naradplane.storage.v1.PartitionRef
-	45, // 53: naradplane.storage.v1.ReportOpenFailed.stats:type_name -> naradplane.storage.v1.MoveStatsRecord
-	2,  // 54: naradplane.storage.v1.ResolveFailedMove.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 55: naradplane.storage.v1.ReportReclaimed.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 56: naradplane.storage.v1.ReportAudit.partition:type_name -> naradplane.storage.v1.PartitionRef
-	46, // 57: naradplane.storage.v1.SetSettings.settings:type_name -> naradplane.storage.v1.SettingsRecord
-	47, // 58: naradplane.storage.v1.ClaimPartitions.claims:type_name -> naradplane.storage.v1.ClaimRecord
-	48, // 59: naradplane.storage.v1.ClaimPartitions.topics:type_name -> naradplane.storage.v1.TopicRecord
-	2,  // 60: naradplane.storage.v1.SettlePartition.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 61: naradplane.storage.v1.Replacement.partition:type_name -> naradplane.storage.v1.PartitionRef
-	32, // 62: naradplane.storage.v1.ForgetNode.replacements:type_name -> naradplane.storage.v1.Replacement
-	2,  // 63: naradplane.storage.v1.ReplacePartition.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 64: naradplane.storage.v1.AdoptCopy.partition:type_name -> naradplane.storage.v1.PartitionRef
-	38, // 65: naradplane.storage.v1.NoteEvents.events:type_name -> naradplane.storage.v1.NoteEvent
-	66, // [66:66] is the sub-list for method output_type
-	66, // [66:66] is the sub-list for method input_type
-	66, // [66:66] is the sub-list for extension type_name
-	66, // [66:66] is the sub-list for extension extendee
-	0,  // [0:66] is the sub-list for field type_name
+	32, // 22: naradplane.storage.v1.Command.claim_partitions:type_name -> naradplane.storage.v1.ClaimPartitions
+	33, // 23: naradplane.storage.v1.Command.settle_partition:type_name -> naradplane.storage.v1.SettlePartition
+	35, // 24: naradplane.storage.v1.Command.forget_node:type_name -> naradplane.storage.v1.ForgetNode
+	37, // 25: naradplane.storage.v1.Command.adopt_copy:type_name -> naradplane.storage.v1.AdoptCopy
+	38, // 26: naradplane.storage.v1.Command.set_maintenance:type_name -> naradplane.storage.v1.SetMaintenance
+	39, // 27: naradplane.storage.v1.Command.raise_level:type_name -> naradplane.storage.v1.RaiseLevel
+	40, // 28: naradplane.storage.v1.Command.note_event:type_name -> naradplane.storage.v1.NoteEvent
+	7,  // 29: naradplane.storage.v1.Command.set_node_stores:type_name -> naradplane.storage.v1.SetNodeStores
+	6,  // 30: naradplane.storage.v1.Command.set_access:type_name -> naradplane.storage.v1.SetAccess
+	36, // 31: naradplane.storage.v1.Command.replace_partition:type_name -> naradplane.storage.v1.ReplacePartition
+	12, // 32: naradplane.storage.v1.Command.update_topic:type_name -> naradplane.storage.v1.UpdateTopic
+	14, // 33: naradplane.storage.v1.Command.set_node_labels:type_name -> naradplane.storage.v1.SetNodeLabels
+	15, // 34: naradplane.storage.v1.Command.set_pinned:type_name -> naradplane.storage.v1.SetPinned
+	41, // 35: naradplane.storage.v1.Command.note_events:type_name -> naradplane.storage.v1.NoteEvents
+	19, // 36: naradplane.storage.v1.Command.cut_over_move:type_name -> naradplane.storage.v1.CutOverMove
+	4,  // 37: naradplane.storage.v1.Command.record_generations:type_name -> naradplane.storage.v1.RecordGenerations
+	5,  // 38: naradplane.storage.v1.RecordGenerations.nodes:type_name -> naradplane.storage.v1.NodeGeneration
+	43, // 39: naradplane.storage.v1.SetAccess.access:type_name -> naradplane.storage.v1.AccessRecord
+	44, // 40: naradplane.storage.v1.SetNodeStores.stores:type_name -> naradplane.storage.v1.NodeStoreRecord
+	45, // 41: naradplane.storage.v1.MarkDead.hwms:type_name -> naradplane.storage.v1.PartitionOffsetRecord
+	46, // 42: naradplane.storage.v1.CreateTopic.adopted:type_name -> naradplane.storage.v1.AdoptedRecord
+	13, // 43: naradplane.storage.v1.UpdateTopic.added:type_name -> naradplane.storage.v1.AddedPartitions
+	2,  // 44: naradplane.storage.v1.SetPinned.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 45: naradplane.storage.v1.SetTarget.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 46: naradplane.storage.v1.CancelMove.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 47: naradplane.storage.v1.CutOverMove.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 48: naradplane.storage.v1.GrantHandoff.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 49: naradplane.storage.v1.RevokeHandoff.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 50: naradplane.storage.v1.CompleteMove.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 51: naradplane.storage.v1.ForceCompleteMove.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 52: naradplane.storage.v1.ReportOpened.partition:type_name -> naradplane.storage.v1.PartitionRef
+	47, // 53: naradplane.storage.v1.ReportOpened.stats:type_name -> naradplane.storage.v1.MoveStatsRecord
+	2,  // 54: naradplane.storage.v1.ReportOpenFailed.partition:type_name -> naradplane.storage.v1.PartitionRef
+	47, // 55: naradplane.storage.v1.ReportOpenFailed.stats:type_name -> naradplane.storage.v1.MoveStatsRecord
+	2,  // 56: naradplane.storage.v1.ResolveFailedMove.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 57: naradplane.storage.v1.ReportReclaimed.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 58: naradplane.storage.v1.ReportAudit.partition:type_name -> naradplane.storage.v1.PartitionRef
+	48, // 59: naradplane.storage.v1.SetSettings.settings:type_name -> naradplane.storage.v1.SettingsRecord
+	49, // 60: naradplane.storage.v1.ClaimPartitions.claims:type_name -> naradplane.storage.v1.ClaimRecord
+	50, // 61: naradplane.storage.v1.ClaimPartitions.topics:type_name -> naradplane.storage.v1.TopicRecord
+	2,  // 62: naradplane.storage.v1.SettlePartition.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 63: naradplane.storage.v1.Replacement.partition:type_name -> naradplane.storage.v1.PartitionRef
+	34, // 64: naradplane.storage.v1.ForgetNode.replacements:type_name -> naradplane.storage.v1.Replacement
+	2,  // 65: naradplane.storage.v1.ReplacePartition.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 66: naradplane.storage.v1.AdoptCopy.partition:type_name -> naradplane.storage.v1.PartitionRef
+	40, // 67: naradplane.storage.v1.NoteEvents.events:type_name -> naradplane.storage.v1.NoteEvent
+	68, // [68:68] is the sub-list for method output_type
+	68, // [68:68] is the sub-list for method input_type
+	68, // [68:68] is the sub-list for extension type_name
+	68, // [68:68] is the sub-list for extension extendee
+	0,  // [0:68] is the sub-list for field type_name
 }
 
 func init() { file_naradplane_storage_v1_command_proto_init() }
@@ -3816,16 +3951,17 @@ func file_naradplane_storage_v1_command_proto_init() {
 		(*Command_SetPinned)(nil),
 		(*Command_NoteEvents)(nil),
 		(*Command_CutOverMove)(nil),
+		(*Command_RecordGenerations)(nil),
 	}
-	file_naradplane_storage_v1_command_proto_msgTypes[10].OneofWrappers = []any{}
-	file_naradplane_storage_v1_command_proto_msgTypes[15].OneofWrappers = []any{}
+	file_naradplane_storage_v1_command_proto_msgTypes[12].OneofWrappers = []any{}
+	file_naradplane_storage_v1_command_proto_msgTypes[17].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_naradplane_storage_v1_command_proto_rawDesc), len(file_naradplane_storage_v1_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   40,
+			NumMessages:   42,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
