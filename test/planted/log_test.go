@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/naradctl/naradctl-plane/internal/faults"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
 )
@@ -18,6 +19,8 @@ import (
 // logScenario is a log of several segments with three consumer groups. It gets more records after the bulk copy.
 type logScenario struct {
 	*run
+	// busy makes clients produce and consume at the new owner before the audit starts.
+	busy bool
 	// The ledger: each record by its offset, and the offsets that each group has acknowledged.
 	records []record
 	acked   map[string]map[uint64]bool
@@ -52,11 +55,27 @@ func (s *logScenario) move() {
 	var err error
 	s.segments, err = readSegments(s.oldCopy())
 	must(s.T, err)
+	if !s.busy {
+		s.cli("cluster", "move", "cutover", partition)
+		return
+	}
+	must(s.T, harness.ArmFault(s.ctx, s.from, harness.Arm{Point: faults.AuditStarting, Action: "block"}))
 	s.cli("cluster", "move", "cutover", partition)
+	s.until("the destination serves the log", func() error {
+		a := s.assignment()
+		return harness.Check(a.GetOwner() == s.to.Name && a.GetOpened(), "it is %v", a)
+	})
+	s.produce(s.to, 50)
+	for group := range s.acked {
+		s.consume(s.to, group, 30, func(uint64) bool { return true })
+	}
+	must(s.T, harness.DisarmFaults(s.ctx, s.from))
 }
 
 // produce appends n records and adds them to the ledger, with the times that the owner gave them.
 func (s *logScenario) produce(owner *harness.Process, n int) {
+	var before *nodev1.PeekResponse
+	s.until("the log is readable", func() (err error) { before, err = s.peek(owner, 0); return err })
 	first := len(s.records)
 	req := &nodev1.ProduceRequest{Topic: topic}
 	for i := first; i < first+n; i++ {
@@ -67,7 +86,7 @@ func (s *logScenario) produce(owner *harness.Process, n int) {
 	_, err := harness.Data(owner.Address).Produce(s.ctx, req)
 	must(s.T, err)
 	s.until("the records are appended", func() error {
-		page, err := s.peek(owner, uint64(first))
+		page, err := s.peek(owner, before.GetEndOffset())
 		for i, r := range page.GetRecords()[:min(n, len(page.GetRecords()))] {
 			s.records[first+i].time = r.GetTime().AsTime()
 		}

@@ -150,7 +150,7 @@ func (s *Set) wrapPackage(dir string, wrappers map[string][]wrapper) error {
 	return err
 }
 
-// Build builds the binary with all bugs in dir, and returns its path.
+// Build builds the binary with all bugs and the fault points in dir, and returns its path.
 func (s *Set) Build(dir string) (string, error) {
 	replace := map[string]string{}
 	for path, text := range s.overlay {
@@ -164,7 +164,8 @@ func (s *Set) Build(dir string) (string, error) {
 	if err = errors.Join(err, os.WriteFile(overlay, text, 0o600)); err != nil {
 		return "", err
 	}
-	cmd := exec.Command("go", "build", "-overlay", overlay, "-ldflags=-w", "-o", binary, "./cmd/naradctl-plane")
+	cmd := exec.Command("go", "build", "-tags", "faults", "-overlay", overlay, "-ldflags=-w", "-o", binary,
+		"./cmd/naradctl-plane")
 	cmd.Dir, cmd.Env = s.root, append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("build with the bugs in %s: %w\n%s", bugsDir, err, out)

@@ -23,6 +23,8 @@ import (
 const (
 	topic     = "data"
 	partition = topic + "/0"
+	// The names of the agents.
+	source, destination = "source", "destination"
 
 	// reclaimAfter is how long the source keeps a copy that it may delete.
 	reclaimAfter = 200 * time.Millisecond
@@ -50,6 +52,8 @@ type scenario interface {
 
 var scenarios = map[string]func(*run) scenario{
 	"log":        func(r *run) scenario { return &logScenario{run: r} },
+	"busy-log":   func(r *run) scenario { return &logScenario{run: r, busy: true} },
+	"busy-tree":  func(r *run) scenario { return &treeScenario{run: r, busy: true} },
 	"tree":       func(r *run) scenario { return &treeScenario{run: r} },
 	"owned-tree": func(r *run) scenario { return &treeScenario{run: r, owners: true} },
 }
@@ -120,12 +124,12 @@ func start(t *testing.T, binary string, bug Bug) (*run, scenario) {
 		must(t, c.StartAgain(ctx, p))
 		return p
 	}
-	r.from = addAgent("source")
+	r.from = addAgent(source)
 	s.create()
 	must(t, c.API.AwaitOpen(ctx, topic))
 	r.topicID = r.assignment().GetPartition().GetTopicId()
 	s.fill()
-	r.to = addAgent("destination")
+	r.to = addAgent(destination)
 	s.move()
 	return r, s
 }

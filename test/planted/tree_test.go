@@ -26,9 +26,10 @@ import (
 type treeScenario struct {
 	*run
 	// owners gives some entries to another user, which needs root.
-	owners  bool
-	control string
-	filled  time.Time
+	owners bool
+	// busy makes the service change files when it starts on the destination.
+	busy   bool
+	filled time.Time
 }
 
 // shutdownScript makes the service's last writes. It sets the times, so that both trees get the same.
@@ -40,11 +41,21 @@ rm db/lock
 chmod 400 db/settings
 touch -t 202102030405 db db/table db/status db/journal db/checkpoint`
 
+// startupScript makes the first writes of a busy service.
+const startupScript = `printf recovered | dd of=db/table bs=1 seek=100 conv=notrunc 2>/dev/null
+echo dirty > db/status
+echo started >> db/journal
+echo 2 > db/lock
+chmod 600 db/lock
+rm db/checkpoint
+touch -t 202202030405 db db/table db/status db/journal db/lock`
+
 // serviceDriver is the exec driver of a service that holds one file open. %[1]s is a path prefix for its own files.
 const serviceDriver = `version: echo 1
 create: umask 077; touch "{directory}"/open
 start: |
   cd "{directory}"
+  if test -e %[1]s.startup; then sh -e %[1]s.startup; rm %[1]s.startup; fi
   if ! test -e %[1]s.pid; then sleep 300 3>>open >/dev/null 2>&1 & echo $! > %[1]s.pid; fi
 stop: |
   if test -e %[1]s.pid; then kill $(cat %[1]s.pid); rm %[1]s.pid; fi
@@ -70,14 +81,12 @@ func (s *treeScenario) create() {
 }
 
 func (s *treeScenario) fill() {
-	s.control = s.TempDir()
-	s.populate(s.control)
-	shutdown := exec.Command("sh", "-ec", shutdownScript)
-	shutdown.Dir = s.control
-	must(s.T, shutdown.Run())
 	s.populate(s.oldCopy())
 	s.filled = time.Now()
 	must(s.T, os.WriteFile(s.prefix(s.from.Name)+".shutdown", []byte(shutdownScript), 0o600))
+	if s.busy {
+		must(s.T, os.WriteFile(s.prefix(destination)+".startup", []byte(startupScript), 0o600))
+	}
 }
 
 // readerACL is a POSIX ACL in the kernel's format: u::rw-, u:0:r--, g::---, m::r--, o::---.
@@ -137,12 +146,23 @@ func (s *treeScenario) copyOn(agent *harness.Process) string {
 
 func (s *treeScenario) oldCopy() string { return s.copyOn(s.from) }
 
-func (s *treeScenario) checkOldCopy(dir string) error { return s.compare(dir) }
+func (s *treeScenario) checkOldCopy(dir string) error { return s.compare(dir, shutdownScript) }
 
-func (s *treeScenario) checkArrived() error { return s.compare(s.copyOn(s.to)) }
+func (s *treeScenario) checkArrived() error {
+	if s.busy {
+		return s.compare(s.copyOn(s.to), shutdownScript+"\n"+startupScript)
+	}
+	return s.compare(s.copyOn(s.to), shutdownScript)
+}
 
-func (s *treeScenario) compare(dir string) error {
-	want, err := describeTree(s.control)
+// compare compares dir with a control tree in which script has run.
+func (s *treeScenario) compare(dir, script string) error {
+	control := s.TempDir()
+	s.populate(control)
+	service := exec.Command("sh", "-ec", script)
+	service.Dir = control
+	must(s.T, service.Run())
+	want, err := describeTree(control)
 	must(s.T, err)
 	got, err := describeTree(dir)
 	if err = cmp.Or(err, differences(got, want)); err != nil {
