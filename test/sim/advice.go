@@ -86,7 +86,7 @@ func (in *incidents) recover(p *proc) {
 			w.violated("remedy", "after %s of following the status, it is %s with %d records unserved %v: %s",
 				recoveryLimit, shown, len(missing), some, reasons)
 		case !ok && w.now-acted >= operatorDelay:
-			in.followAdvice(p, status, tried, len(missing) == 0)
+			in.followAdvice(p, status, tried, missing)
 			acted = w.now
 		}
 	}
@@ -109,9 +109,10 @@ func (in *incidents) reclaiming(p *proc) bool {
 var quotedCommand = regexp.MustCompile(`"(naradctl-plane [^"]+)"`)
 
 // followAdvice runs the next command of a finding, preferring the worst one that was tried least. The operator does not
-// check what a command would lose. Once all records are served, the commands in the findings' texts count too.
+// check what it would lose. Of the alternatives in a finding's text, a return to a copy counts if that has a missing
+// record, and any other once none is missing.
 func (in *incidents) followAdvice(
-	p *proc, status *planev1.GetClusterStatusResponse, tried map[string]int, allServed bool,
+	p *proc, status *planev1.GetClusterStatusResponse, tried map[string]int, missing []string,
 ) {
 	type advice struct {
 		command string
@@ -122,11 +123,15 @@ func (in *incidents) followAdvice(
 		if f.GetVerdict() == verdictOK {
 			continue
 		}
-		if f.GetNextCommand() != "" {
+		if next := f.GetNextCommand(); next != "" && !strings.Contains(next, "partition copies") {
 			all = append(all, advice{f.GetNextCommand(), f})
 		}
 		for _, m := range quotedCommand.FindAllStringSubmatch(f.GetText(), -1) {
-			if allServed {
+			useful := len(missing) == 0
+			if dir := commandLine(strings.Fields(m[1])).after("--dir"); dir != "" {
+				useful = slices.ContainsFunc(in.keysIn(dir), func(k string) bool { return slices.Contains(missing, k) })
+			}
+			if useful {
 				all = append(all, advice{m[1], f})
 			}
 		}
@@ -189,6 +194,8 @@ func (in *incidents) run(p *proc, line string) error {
 		})
 	case has("partition repair"):
 		return in.repair(p, words)
+	case has("store replace") && !has("DIRECTORY"):
+		return in.returnTo(p, in.hostOf(cluster.NodeID(words.after("--node"))), words.after("--dir"))
 	case has("store adopt"):
 		in.covered["advised store adopt"]++
 		return in.adoptDirectory(p, words.after("adopt"), in.hostOf(cluster.NodeID(words.after("--node"))),

@@ -3,6 +3,7 @@ package sim
 import (
 	"context"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"time"
@@ -59,7 +60,8 @@ func (in *incidents) loseSource(p *proc) {
 		return // status asks for the cutover
 	}
 	in.cover("source lost during a move")
-	if w.rng.IntN(2) == 0 {
+	spare := func(h *agentHost) bool { return h != source && h != dest && !h.lost }
+	if w.rng.IntN(2) == 0 && slices.ContainsFunc(in.hosts, spare) {
 		dest.stop(true)
 	}
 	in.replaceOwner(p, source)
@@ -122,6 +124,43 @@ func (in *incidents) replace(p *proc, to *agentHost, backup []string) error {
 		_ = os.RemoveAll(req.Directory) // or it would count as a copy
 	}
 	return err
+}
+
+// returnTo follows the advice to serve a kept copy again. A service's histories cannot be merged, so the operator first
+// exports the records that the owner serves and that copy lacks.
+func (in *incidents) returnTo(p *proc, holder *agentHost, dir string) error {
+	owner, exported := in.anyOwner(), keySet{}
+	if at := owner.service.parts["t/0"]; at != nil && at.file != nil {
+		in.check(findServiceKeys(at.file.Name(), exported))
+	}
+	for _, key := range in.keysIn(dir) {
+		delete(exported, key)
+	}
+	if owner != holder {
+		in.powerOff(p, owner)
+		defer owner.start()
+	} else {
+		owner.service.end()
+		owner.directories.Look()
+	}
+	err := in.do(p, "return to "+dir, func(ctx context.Context, c *leading.Controller) error {
+		return errorOf(c.Directories.ReplacePartition(ctx,
+			&planev1.ReplacePartitionRequest{Topic: "t", NodeId: string(holder.id), Directory: dir, Confirmed: true}))
+	})
+	if err != nil {
+		return err
+	}
+	in.covered["advised store replace"]++
+	maps.DeleteFunc(in.acked, func(key string, _ bool) bool { return exported[key] })
+	// The kept copy becomes the new one, which is no deletion.
+	maps.DeleteFunc(in.lastUsed, func(k heldCopy, _ time.Duration) bool { return k.node == holder.id })
+	return nil
+}
+
+func (in *incidents) keysIn(dir string) []string {
+	keys, err := readKeys(dir)
+	in.check(err)
+	return keys
 }
 
 func (in *incidents) adoptDirectory(p *proc, topic string, h *agentHost, dir string) error {
