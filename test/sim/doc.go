@@ -66,6 +66,12 @@
 // In every third seed, topics gain partitions in both scenarios, while one producer keeps the old count and one agent
 // reports only the backup's. Followers grow with their parent, and one node's claims recover a count (growth.go).
 //
+// Another fourth also runs the incident scenario (incidents.go; -sim.incidents runs it alone). Its nodes run the whole
+// nodeagent.Agent (agent.go) in a synctest bubble, so that time.Now is virtual too. Disks are rolled back, lost or
+// filled, nodes are forgotten, backups restored, services replaced and copies discarded. An operator then follows the
+// cluster status (advice.go). Every acknowledged record must be served, or the status is not OK and its commands
+// recover the record; served.go states the limits. Old copies of adopted data must outlast their hold.
+//
 // The patches in planted/ show that these checks can fail. Each adds a known bug, which some seed must catch (make
 // planted).
 //

@@ -46,9 +46,7 @@ func simulate(t *testing.T, seed uint64) (res Result) {
 	t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
 		cryptotest.SetGlobalRandom(t, seed)
 		opts := Options{OnlyRestores: *restoresFlag, OnlyIncidents: *incidentsFlag}
-		if *incidentsFlag {
-			opts.Bubble = func(run func()) { synctest.Test(t, func(*testing.T) { run() }) }
-		}
+		opts.Bubble = func(run func()) { synctest.Test(t, func(*testing.T) { run() }) }
 		if *traceFlag {
 			opts.Trace = os.Stdout
 		}
@@ -119,6 +117,11 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 	summary = fmt.Sprintf("sim: seeds=%d violations=%d events=%d events_per_s=%.0f",
 		n, violations, events, float64(events)/time.Since(start).Seconds())
 	t.Logf("incidents: %v", covered)
+	for _, what := range []string{"disk rollback", "replace", "discard", "hold expired", "advised partition adopt"} {
+		if covered[what] == 0 && n >= defaultSeeds && !*restoresFlag {
+			t.Errorf("the incidents did not cover %q", what)
+		}
+	}
 	if *incidentsFlag {
 		return
 	}

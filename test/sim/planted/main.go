@@ -1,7 +1,8 @@
 // Command planted shows that the simulation detects bugs. It builds the simulation with each patch in this directory,
 // using go test -overlay, and reports the first seed that catches it.
 //
-// A patch is a one-line description of the bug followed by a unified diff. It is applied to copies of the sources.
+// A patch is a one-line description of the bug followed by a unified diff. It is applied to copies of the sources. If
+// the line "Scenario: incidents" precedes the diff, only that scenario runs.
 package main
 
 import (
@@ -110,7 +111,7 @@ func plant(root, tmp, patch string, seeds int) (what string, seed int, invariant
 		return what, 0, "", fmt.Errorf("build: %w\n%s", err, out)
 	}
 	test := exec.Command(binary, "-test.run", "HoldInSimulation", "-sim.n", strconv.Itoa(seeds),
-		"-sim.once", "-sim.stop")
+		"-sim.once", "-sim.stop", fmt.Sprint("-sim.incidents=", strings.HasPrefix(diff, "Scenario: incidents\n")))
 	test.Dir = filepath.Join(root, "test/sim")
 	out, err := test.CombinedOutput()
 	m := verdict.FindSubmatch(out)
