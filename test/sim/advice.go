@@ -254,14 +254,19 @@ func (in *incidents) repair(p *proc, words commandLine) error {
 
 func (in *incidents) discard(p *proc, req *planev1.RemoveCopyRequest) error {
 	what := fmt.Sprintf("discard copy %d on %s", req.GetIdentity(), req.GetNodeId())
-	return in.do(p, what, func(ctx context.Context, c *leading.Controller) error {
-		res, err := c.Copies.RemoveCopy(ctx, req)
-		if err == nil {
-			in.covered["discard"]++
-			in.discarded[heldCopy{cluster.NodeID(req.GetNodeId()), res.GetCopy().GetIdentity()}] = true
-		}
-		return err
+	h := in.hostOf(cluster.NodeID(req.GetNodeId()))
+	k, life := heldCopy{h.id, req.GetIdentity()}, h.life
+	in.discarded[k] = true // the deletion precedes the answer
+	err := in.do(p, what, func(ctx context.Context, c *leading.Controller) error {
+		return errorOf(c.Copies.RemoveCopy(ctx, req))
 	})
+	if err == nil {
+		in.covered["discard"]++
+	} else if life.alive {
+		in.covered["discard refused"]++
+		delete(in.discarded, k)
+	}
+	return err
 }
 
 // mayDiscard often tries to discard a random copy without advice. That may lose records only if the copy was listed as
@@ -278,19 +283,13 @@ func (in *incidents) mayDiscard(p *proc) {
 	life := owner.life
 	ownerDown := !life.alive
 	in.addCopies(h, before)
-	k := heldCopy{h.id, c.GetIdentity()}
-	in.discarded[k] = true // the deletion precedes the answer
 	err := in.discard(p, &planev1.RemoveCopyRequest{
 		Topic: "t", Index: index, NodeId: c.GetNodeId(), Identity: c.GetIdentity(),
 	})
-	switch {
-	case err == nil && ownerDown && owner.life == life && in.assignments()[index].Owner == owner.id:
+	if err == nil && ownerDown && owner.life == life && in.assignments()[index].Owner == owner.id {
 		w.violated("I9", "copy %d on %s is discarded while owner %s is down", c.GetIdentity(), h.id, owner.id)
-	case err != nil:
-		in.covered["discard refused"]++
-		in.discarded[k] = !h.up()
 	}
-	if after := (keySet{}); c.GetKept() && (err == nil || !h.up()) {
+	if after := (keySet{}); c.GetKept() && in.discarded[heldCopy{h.id, c.GetIdentity()}] {
 		in.addCopies(h, after)
 		in.destroyed(h, before, after)
 	}

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -143,10 +144,15 @@ func (in *incidents) returnTo(p *proc, holder *agentHost, dir string) error {
 		owner.service.end()
 		owner.directories.Look()
 	}
-	err := in.do(p, "return to "+dir, func(ctx context.Context, c *leading.Controller) error {
-		return errorOf(c.Directories.ReplacePartition(ctx,
-			&planev1.ReplacePartitionRequest{Topic: "t", NodeId: string(holder.id), Directory: dir, Confirmed: true}))
-	})
+	req := &planev1.ReplacePartitionRequest{Topic: "t", NodeId: string(holder.id), Directory: dir, Confirmed: true}
+	replace := func(ctx context.Context, c *leading.Controller) error {
+		return errorOf(c.Directories.ReplacePartition(ctx, req))
+	}
+	err := in.do(p, "return to "+dir, replace)
+	if err != nil && strings.Contains(err.Error(), "cp -a") { // the refusal's own advice
+		req.Directory = in.newDirectory(holder, in.keysIn(dir))
+		err = in.do(p, "return to a copy of "+dir, replace)
+	}
 	if err != nil {
 		return err
 	}
