@@ -9,6 +9,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/controller/report"
 	"github.com/naradctl/naradctl-plane/internal/controller/snapshot"
+	"github.com/naradctl/naradctl-plane/internal/rpc/access"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -27,13 +28,19 @@ const placeAttempts = 3
 // CreateTopic places a topic's partitions with the planner and creates the topic in one log entry.
 //
 // Errors: ReasonInvalid; ReasonAlreadyExists; ReasonNotFound for the parent; ReasonBlocked if no node can receive
-// partitions.
+// partitions; ReasonForbidden for a follower of a topic that the caller may not consume.
 func (s *TopicService) CreateTopic(
 	ctx context.Context, req *planev1.CreateTopicRequest,
 ) (*planev1.CreateTopicResponse, error) {
 	id, bad := requestID(ctx, req)
 	if err := cmp.Or(checkTopic(req), bad); err != nil {
 		return nil, err
+	}
+	if req.GetFollow() && req.GetParent() != "" {
+		// A follower exposes its parent's records under another name.
+		if err := access.Topic(ctx, false, req.GetParent()); err != nil {
+			return nil, err
+		}
 	}
 	if err := s.lock(ctx); err != nil {
 		return nil, err

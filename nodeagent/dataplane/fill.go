@@ -155,6 +155,9 @@ func (h followHandler) FillTopic(ctx context.Context, req *nodev1.FillTopicReque
 		return h.s.fillHere(ctx, id, cluster.TopicID(req.GetFromId()), req.GetDryRun()), nil
 	}
 	from, err := h.s.router.Await(ctx, req.GetFrom())
+	if err == nil && !req.GetDryRun() {
+		err = h.allow(ctx, false, from.Name) // a fill exposes the follower's records under the parent's name
+	}
 	if err != nil {
 		return nil, err
 	}

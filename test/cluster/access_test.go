@@ -220,3 +220,33 @@ func TestUnregisteredDirectoryAcceptsNothing(t *testing.T) {
 	e.must(agent.Start())
 	e.until("the registered directory accepts records", produce)
 }
+
+// TestCopyingRecordsNeedsTheirSource: an operator cannot read a topic by copying it to one that it may consume.
+func TestCopyingRecordsNeedsTheirSource(t *testing.T) {
+	e := startSecured(t, 1, 1)
+	e.topic("payroll", 1)
+	e.access("grant", "other", "--role", "viewer", "--token")
+	token := filepath.Join(t.TempDir(), "token")
+	e.must(os.WriteFile(token,
+		[]byte(e.access("grant", "ops", "--role", "operator", "--consume", "ops-*", "--token")), 0o600))
+	operator := func(args ...string) error {
+		_, err := e.cluster.CLI(e.ctx, append(args, "--token-file", token)...)
+		return err
+	}
+	refused := func(source string, args ...string) {
+		t.Helper()
+		if err := operator(args...); err == nil || !strings.Contains(err.Error(), "may not consume topic "+source) {
+			t.Errorf("%v: %v", args, err)
+		}
+	}
+	refused("payroll", "topic", "create", "ops-copy", "--follow", "payroll")
+	e.must(operator("topic", "create", "ops-near", "--partitions", "1", "--parent", "payroll"))
+	e.until("the operator follows its own topic", func() error {
+		return operator("topic", "create", "archive", "--follow", "ops-near")
+	})
+	fill := []string{"topic", "fill", "ops-near", "--from", "archive"}
+	e.until("a dry run copies nothing and is allowed", func() error { return operator(append(fill, "--dry-run")...) })
+	refused("archive", fill...)
+	e.access("grant", "ops", "--role", "operator", "--consume", "archive")
+	e.until("the fill is allowed", func() error { return operator(fill...) })
+}
