@@ -5,8 +5,11 @@ import (
 	"crypto/rand"
 	"crypto/x509"
 	"encoding/base64"
+	"net/url"
 	"slices"
 	"time"
+
+	"connectrpc.com/connect/v2"
 
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -106,11 +109,24 @@ func (s *AccessService) RevokeAccess(
 	ctx context.Context, req *planev1.RevokeAccessRequest,
 ) (*planev1.RevokeAccessResponse, error) {
 	return &planev1.RevokeAccessResponse{}, s.changeAccess(ctx, func(a cluster.Access) (cluster.Access, error) {
-		if _, ok := a.Grant(req.GetName()); !ok {
-			return a, cluster.NotFound("%s has no grant", req.GetName())
+		for _, name := range spellings(ctx, req.GetName()) {
+			if _, ok := a.Grant(name); ok {
+				return a.Without(name), nil
+			}
 		}
-		return a.Without(req.GetName()), nil
+		return a, cluster.NotFound("%s has no grant", req.GetName())
 	})
+}
+
+// spellings returns what a grant's name in a request can mean, in order of precedence. Version 0.3 decoded REST paths
+// twice, so its scripts escape names twice. No other path variable allows a character that needs escaping.
+func spellings(ctx context.Context, name string) []string {
+	if info, ok := connect.CallInfoForServerContext(ctx); ok && info.Protocol == wire.ProtocolREST {
+		if decoded, err := url.PathUnescape(name); err == nil {
+			return []string{name, decoded}
+		}
+	}
+	return []string{name}
 }
 
 // EnforceAccess enables or disables access control. Enabling it also restricts wildcard certificates to the hosts

@@ -57,7 +57,7 @@ func (c *call) serve() {
 		ctx, cancel = context.WithTimeout(ctx, timeout)
 		defer cancel()
 	}
-	info := &connect.CallInfo{PeerAddr: c.r.RemoteAddr, Protocol: "rest", Codec: "json"}
+	info := &connect.CallInfo{PeerAddr: c.r.RemoteAddr, Protocol: wire.ProtocolREST, Codec: "json"}
 	for name, values := range c.r.Header {
 		info.RequestHeader().SetValues(name, values)
 	}

@@ -97,9 +97,8 @@ func TestCharsetSpellings(t *testing.T) {
 	}
 }
 
-func TestOnlyPartitionsAndAdmissionsHaveASecondSpelling(t *testing.T) {
+func TestOnlyPartitionsHaveASecondSpelling(t *testing.T) {
 	for path, want := range map[string]string{
-		"/v1/cluster/access/node%253An1":    "/v1/cluster/access/node:n1",
 		"/v1/cluster/access/a%253Ab":        "/v1/cluster/access/a%253Ab",
 		"/v1/cluster/plan/a.b%2F0":          "/v1/cluster/plan/a.b/0",
 		"/v1/cluster/moves/a%2f12/retry":    "/v1/cluster/moves/a/12/retry",

@@ -56,20 +56,13 @@ func pattern(r *annotations.HttpRule) string {
 // escapedPartition matches a path whose {topic}/{index} is written as one segment, such as orders%2F3.
 var escapedPartition = regexp.MustCompile(`^(/v1/cluster/(?:moves|partitions|plan)/[\w.-]+)%2[Ff](\d+(?:/.*)?)$`)
 
-// escapedAdmission matches the decoded path of node:NAME if its colon was escaped twice, as version 0.3 required.
-var escapedAdmission = regexp.MustCompile(`^(/v1/cluster/access/node)%3[Aa]([^/]+)$`)
-
 // NormalizePaths lets a client escape a partition's name as a whole. No other escaped slash separates segments. It
-// also accepts an escapedAdmission. It must run before access control and forwarding, so that they match the same
-// route as the router.
+// must run before access control and forwarding, so that they match the same route as the router.
 func NormalizePaths(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if parts := escapedPartition.FindStringSubmatch(r.URL.RawPath); parts != nil {
 			r = r.Clone(r.Context())
 			r.URL.RawPath = parts[1] + "/" + parts[2]
-		} else if parts := escapedAdmission.FindStringSubmatch(r.URL.Path); parts != nil && r.URL.RawPath == "" {
-			r = r.Clone(r.Context())
-			r.URL.Path = parts[1] + ":" + parts[2]
 		}
 		next.ServeHTTP(w, r)
 	})

@@ -235,3 +235,6 @@ func RestoredFromProto(r *planev1.Restored) cluster.Restored {
 		At: TimeFromProto(r.GetAt()), Predecessors: cluster.Names[cluster.ClusterID](r.GetPredecessors()),
 	}
 }
+
+// ProtocolREST is the connect.CallInfo.Protocol of a REST call.
+const ProtocolREST = "rest"
