@@ -41,6 +41,12 @@ const maxHops = 2
 // forwardDialTimeout bounds the connection to the leader.
 const forwardDialTimeout = 2 * time.Second
 
+// leaderRoute names the procedure behind a route. It is a Handler only so that a ServeMux can match it.
+type leaderRoute struct {
+	http.Handler
+	procedure string
+}
+
 // leaderRoutes are the routes, RPC and REST, of the procedures that only the leader can answer.
 func leaderRoutes(rpc *connect.Server) *http.ServeMux {
 	mux := http.NewServeMux()
@@ -50,16 +56,17 @@ func leaderRoutes(rpc *connect.Server) *http.ServeMux {
 			continue
 		}
 		for _, p := range append(rest.Patterns(m), spec.Procedure) {
-			mux.Handle(p, http.NotFoundHandler())
+			mux.Handle(p, leaderRoute{procedure: spec.Procedure})
 		}
 	}
 	return mux
 }
 
-// needsLeader reports whether only the leader can serve a request.
-func (s *Server) needsLeader(r *http.Request) bool {
-	_, pattern := s.leaderRoutes.Handler(r)
-	return pattern != ""
+// leaderProcedure returns the procedure that a request calls in any protocol, or "" unless it needs the leader.
+func (s *Server) leaderProcedure(r *http.Request) string {
+	h, _ := s.leaderRoutes.Handler(r)
+	route, _ := h.(leaderRoute)
+	return route.procedure
 }
 
 // forward proxies leader-only requests to the leader, if that is another, known controller. All other requests go to
@@ -99,7 +106,7 @@ func (s *Server) forward(next http.Handler) http.Handler {
 		ErrorHandler:  s.forwardFailed,
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !s.needsLeader(r) {
+		if s.leaderProcedure(r) == "" {
 			next.ServeHTTP(w, r)
 			return
 		}
@@ -157,7 +164,7 @@ func (s *Server) attempt(proxy http.Handler, w http.ResponseWriter, r *http.Requ
 	defer watch.Wait()
 	defer end(nil)
 	// Never repeat a leadership transfer: the new leader would transfer leadership again.
-	if r.URL.Path != planev1connect.ClusterServiceTransferLeadershipProcedure {
+	if s.leaderProcedure(r) != planev1connect.ClusterServiceTransferLeadershipProcedure {
 		watch.Go(func() {
 			if s.deposed(ctx, to.ID) {
 				end(errDeposed)

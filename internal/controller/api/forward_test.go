@@ -90,6 +90,38 @@ func TestForwardIsRepeatedToTheNextLeader(t *testing.T) {
 	}
 }
 
+// A leadership transfer is never resent, whichever way it is spelled: the successor would step down too.
+func TestLeadershipTransferIsForwardedOnce(t *testing.T) {
+	for _, path := range []string{
+		planev1connect.ClusterServiceTransferLeadershipProcedure, "/v1/cluster/leader", "/v1/cluster/%6Ceader",
+	} {
+		t.Run(path, func(t *testing.T) {
+			t.Parallel()
+			forwards := make(chan struct{}, 10)
+			l := newLab(t, 3, fsm.Options{}, func(d *Deps) {
+				d.Forward = roundTrip(func(r *http.Request) (*http.Response, error) {
+					forwards <- struct{}{}
+					// The leader hangs until the transport gives up.
+					ctx, cancel := context.WithTimeout(r.Context(), 4*deposedGrace)
+					defer cancel()
+					<-ctx.Done()
+					return nil, io.ErrUnexpectedEOF
+				})
+			})
+			done := make(chan string, 1)
+			go func() {
+				code, body := l.rest(http.MethodPost, "http://"+l.addr[2]+path, "{}")
+				done <- fmt.Sprint(code, " ", body)
+			}()
+			<-forwards
+			l.g.Lead(2)
+			if got := <-done; !strings.HasPrefix(got, "503") || !strings.Contains(got, "unknown") || len(forwards) > 0 {
+				t.Errorf("resent %d times, with the result %s", len(forwards), got)
+			}
+		})
+	}
+}
+
 // An older leader returns 404 for an RPC that it lacks. A follower turns that into advice to upgrade the leader, and
 // still serves GetUpgrade itself.
 func TestOlderLeaderIsNamed(t *testing.T) {
