@@ -1,6 +1,7 @@
 package dataplane
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -149,7 +150,7 @@ func (h followHandler) ReadBack(_ context.Context, req *nodev1.ReadBackRequest) 
 // FillTopic restores a topic's lost records from one of its followers.
 func (h followHandler) FillTopic(ctx context.Context, req *nodev1.FillTopicRequest) (*nodev1.FillTopicResponse, error) {
 	if id := cluster.TopicID(req.GetOwnedTopicId()); id != 0 {
-		if err := h.allow(ctx, false, ""); err != nil {
+		if err := cmp.Or(h.allow(ctx, false, ""), checkUnnamed(req.GetTopic())); err != nil {
 			return nil, err
 		}
 		return h.s.fillHere(ctx, id, cluster.TopicID(req.GetFromId()), req.GetDryRun()), nil

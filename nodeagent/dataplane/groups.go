@@ -26,7 +26,7 @@ func (h groupHandler) ListGroups(
 	ctx context.Context, req *nodev1.ListGroupsRequest,
 ) (*nodev1.ListGroupsResponse, error) {
 	if topics := req.GetNamesOfTopicIds(); len(topics) > 0 {
-		if err := h.allow(ctx, false, ""); err != nil {
+		if err := cmp.Or(h.allow(ctx, false, ""), checkUnnamed(req.GetTopic())); err != nil {
 			return nil, err
 		}
 		return h.s.groupNames(topics), nil
@@ -75,12 +75,20 @@ func (h groupHandler) DeleteGroup(
 // authorize authorizes a request. One that names the topic by ID (owned) was forwarded and must come from an agent.
 func (h groupHandler) authorize(ctx context.Context, topic string, owned uint64) error {
 	if owned != 0 {
-		return h.allow(ctx, false, "")
+		return cmp.Or(h.allow(ctx, false, ""), checkUnnamed(topic))
 	}
 	if err := cluster.ValidateTopicName(topic); err != nil {
 		return err
 	}
 	return h.allow(ctx, false, topic)
+}
+
+// checkUnnamed refuses a topic name in a request that identifies its topic by ID, which would override the name.
+func checkUnnamed(topic string) error {
+	if topic != "" {
+		return cluster.Invalid("topic", "cannot be combined with a topic ID")
+	}
+	return nil
 }
 
 // askOwners calls ask for each owner of a topic's partitions. It returns all responses, including those that came with

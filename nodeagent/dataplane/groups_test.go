@@ -54,6 +54,18 @@ func TestGroupsAreListedAndDeleted(t *testing.T) {
 	}
 }
 
+// A topic ID, which agents send to each other, never overrides the topic that a request names.
+func TestTopicIDDoesNotOverrideTheName(t *testing.T) {
+	c := newCluster(t, DefaultConfig(), "a")
+	c.topic("scratch", "a")
+	orders, svc := uint64(c.topic("orders", "a")), c.nodes["a"].svc
+	_, err := svc.Groups().DeleteGroup(t.Context(),
+		&nodev1.DeleteGroupRequest{Topic: "scratch", Group: "g", OwnedTopicId: orders})
+	wantReason(t, err, cluster.ReasonInvalid, "topic ID")
+	_, err = svc.Follow().FillTopic(t.Context(), &nodev1.FillTopicRequest{Topic: "scratch", OwnedTopicId: orders})
+	wantReason(t, err, cluster.ReasonInvalid, "topic ID")
+}
+
 // Idle groups are evicted to stay within MaxGroups, without losing their acknowledgements.
 func TestIdleGroupsAreEvicted(t *testing.T) {
 	cfg := DefaultConfig()

@@ -7,8 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math"
 	"net/http"
+	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -77,7 +80,7 @@ func timeoutOf(h http.Header) (timeout time.Duration, given bool, _ error) {
 	if h.Get(name) == "" {
 		name, unit, units = connectTimeoutHeader, time.Millisecond, "milliseconds"
 	}
-	text := h.Get(name)
+	text := headerValue(h, name)
 	if text == "" {
 		return 0, false, nil
 	}
@@ -88,6 +91,11 @@ func timeoutOf(h http.Header) (timeout time.Duration, given bool, _ error) {
 	return time.Duration(min(n, math.MaxInt32) * float64(unit)), true, nil
 }
 
+// headerValue returns a header that takes one value. It joins values that differ, so that parsing them fails.
+func headerValue(h http.Header, name string) string {
+	return strings.Join(slices.Compact(slices.Clone(h.Values(name))), ", ")
+}
+
 // checkFormat refuses a content type other than JSON, and a compression other than gzip.
 func checkFormat(h http.Header) *cluster.Error {
 	kind := strings.Join(h.Values("Content-Type"), ", ")
@@ -96,7 +104,7 @@ func checkFormat(h http.Header) *cluster.Error {
 	default:
 		return cluster.Invalid("Content-Type", "must be application/json, is %q", kind)
 	}
-	switch encoding := h.Get("Content-Encoding"); encoding {
+	switch encoding := headerValue(h, "Content-Encoding"); encoding {
 	case "", "identity", "gzip":
 		return nil
 	default:
@@ -137,16 +145,21 @@ func (c *call) decode(req proto.Message) error {
 			return err
 		}
 	}
+	params := parameters{request: msg}
 	for i, field := range c.variables {
 		if field == nil {
 			continue
 		}
-		if err := setParameter(msg, field, c.segments[i]); err != nil {
+		if err := params.set(string(field.Name()), c.segments[i]); err != nil {
 			return err
 		}
 	}
-	for name, values := range c.r.URL.Query() {
-		if err := setQueryParameter(msg, name, values); err != nil {
+	query, err := url.ParseQuery(c.r.URL.RawQuery)
+	if err != nil {
+		return cluster.Invalid("request", "cannot read the query: %v", err)
+	}
+	for _, name := range slices.Sorted(maps.Keys(query)) {
+		if err := params.set(name, query[name]...); err != nil {
 			return err
 		}
 	}

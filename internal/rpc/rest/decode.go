@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -58,13 +59,30 @@ func invalidBody(err error) error {
 	return e
 }
 
-// setQueryParameter sets the field that name identifies, by JSON or protobuf names with a dot for each nesting level.
-func setQueryParameter(msg protoreflect.Message, name string, values []string) error {
+// parameters applies a request's path and query parameters, after its body. A field may be given more than once only
+// with the same value. In the body, a zero value counts as absent, as it does in protobuf.
+type parameters struct {
+	request protoreflect.Message
+	// given lists the fields that parameters have set, because zero values leave no trace in the message.
+	given []fieldOf
+}
+
+type fieldOf struct {
+	msg   protoreflect.Message
+	field protoreflect.FieldDescriptor
+}
+
+// set sets the field that name identifies, by JSON or protobuf names with a dot for each nesting level.
+func (p *parameters) set(name string, values ...string) error {
+	msg := p.request
 	var field protoreflect.FieldDescriptor
 	for part := range strings.SplitSeq(name, ".") {
 		if field != nil {
 			if !isSingleMessage(field) {
 				return cluster.Invalid("request", "unknown parameter %q: %s has no fields", name, field.Name())
+			}
+			if err := checkOneof(msg, field); err != nil {
+				return err
 			}
 			msg = msg.Mutable(field).Message()
 		}
@@ -78,7 +96,7 @@ func setQueryParameter(msg protoreflect.Message, name string, values []string) e
 		}
 	}
 	for _, text := range values {
-		if err := setParameter(msg, field, text); err != nil {
+		if err := p.setField(msg, field, text); err != nil {
 			return err
 		}
 	}
@@ -89,8 +107,8 @@ func isSingleMessage(f protoreflect.FieldDescriptor) bool {
 	return f.Message() != nil && f.Cardinality() != protoreflect.Repeated
 }
 
-// setParameter sets a field from a path or query parameter. It appends to a repeated field.
-func setParameter(msg protoreflect.Message, field protoreflect.FieldDescriptor, text string) error {
+// setField sets one value. It appends to a repeated field.
+func (p *parameters) setField(msg protoreflect.Message, field protoreflect.FieldDescriptor, text string) error {
 	zero := msg.NewField(field)
 	if field.IsList() {
 		zero = zero.List().NewElement()
@@ -101,8 +119,30 @@ func setParameter(msg protoreflect.Message, field protoreflect.FieldDescriptor, 
 		return cluster.Invalid("request", "invalid parameter %q: %q %v", field.Name(), text, err)
 	case field.IsList():
 		msg.Mutable(field).List().Append(v)
-	default:
-		msg.Set(field, v)
+		return nil
+	}
+	given := slices.Contains(p.given, fieldOf{msg, field})
+	if (given || msg.Has(field)) && !msg.Get(field).Equal(v) {
+		return cluster.Invalid("request", "contradictory values for %q: give it once, in the path, query or body",
+			field.Name())
+	}
+	if err := checkOneof(msg, field); err != nil {
+		return err
+	}
+	if !given {
+		p.given = append(p.given, fieldOf{msg, field})
+	}
+	msg.Set(field, v)
+	return nil
+}
+
+// checkOneof refuses a field that would replace another field of its oneof.
+func checkOneof(msg protoreflect.Message, field protoreflect.FieldDescriptor) error {
+	if oneof := field.ContainingOneof(); oneof != nil {
+		if other := msg.WhichOneof(oneof); other != nil && other != field {
+			return cluster.Invalid("request", "contradictory fields %q and %q: give only one",
+				other.Name(), field.Name())
+		}
 	}
 	return nil
 }
@@ -126,9 +166,9 @@ func parseParameter(
 	case protoreflect.MessageKind, protoreflect.GroupKind, protoreflect.BytesKind:
 		return zero, parseWellKnown(field.Message(), zero, text)
 	}
-	// Numbers and booleans have their JSON syntax.
+	// Numbers and booleans have their JSON syntax. The decoder would leave a zero for null.
 	v := reflect.New(reflect.TypeOf(zero.Interface()))
-	if json.Unmarshal([]byte(text), v.Interface()) != nil {
+	if json.Unmarshal([]byte(text), v.Interface()) != nil || strings.TrimSpace(text) == "null" {
 		return zero, fmt.Errorf("is not a valid %s", kind)
 	}
 	return protoreflect.ValueOf(v.Elem().Interface()), nil

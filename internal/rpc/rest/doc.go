@@ -6,7 +6,8 @@
 // that order, and the RPC is called in-process. Every REST error is a google.rpc.Status in JSON, whether it comes from
 // the service, decoding or routing. A refusal has one naradplane.v1.ErrorDetail.
 //
-//   - Malformed JSON and unknown fields are refused as INVALID, so a misspelled option is never ignored.
+//   - Malformed JSON and unknown fields are refused as INVALID, so a misspelled option is never ignored. So are an
+//     unreadable query, and a field that the body, path and query set to different values.
 //   - An oversized body is refused as LIMIT with status 413, before it is read if its length is known.
 //   - An error with a retry delay also sets the Retry-After header.
 //

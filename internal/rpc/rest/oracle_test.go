@@ -108,6 +108,11 @@ func (o *oracle) compare(t *testing.T, method, path, query, body string, header 
 	ours, procedure, request := send(o.ours)
 	theirs, wantProcedure, wantRequest := send(o.theirs)
 	want := theirs.Code
+	// Vanguard reads null as zero, and lets the last value of a field win. See TestContradictionsAreRefused.
+	if text := ours.Body.String(); strings.Contains(text, "contradictory") && query+body != "" ||
+		strings.Contains(query, "null") && strings.Contains(text, "is not a valid") {
+		want = http.StatusBadRequest
+	}
 	if want == http.StatusInternalServerError {
 		want = http.StatusBadRequest // Vanguard reports some malformed requests as unknown errors
 	}
@@ -134,8 +139,8 @@ func target(m protoreflect.MethodDescriptor, value string) (method, path string)
 	return method, path
 }
 
-// parameters returns the names of a message's fields in both spellings, down to a nesting depth.
-func parameters(m protoreflect.MessageDescriptor, depth int) (names []string) {
+// fieldNames returns the names of a message's fields in both spellings, down to a nesting depth.
+func fieldNames(m protoreflect.MessageDescriptor, depth int) (names []string) {
 	for i := range m.Fields().Len() {
 		f := m.Fields().Get(i)
 		if f.IsMap() || f.IsList() && f.Message() != nil {
@@ -146,7 +151,7 @@ func parameters(m protoreflect.MessageDescriptor, depth int) (names []string) {
 			names = append(names, f.JSONName())
 		}
 		if f.Message() != nil && depth > 1 {
-			for _, inner := range parameters(f.Message(), depth-1) {
+			for _, inner := range fieldNames(f.Message(), depth-1) {
 				names = append(names, f.JSONName()+"."+inner)
 			}
 		}
@@ -183,7 +188,7 @@ func TestParametersMatchVanguard(t *testing.T) {
 	}
 	for _, m := range o.methods {
 		method, path := target(m, "7")
-		for _, name := range append(parameters(m.Input(), 2), "unknown", "topic.name", "") {
+		for _, name := range append(fieldNames(m.Input(), 2), "unknown", "topic.name", "") {
 			for _, value := range values {
 				o.compare(t, method, path, url.Values{name: {value}}.Encode(), "", nil)
 			}
@@ -222,6 +227,52 @@ func TestBodiesMatchVanguard(t *testing.T) {
 	}
 }
 
+// A request that is contradictory or partly unreadable never reaches its handler. Saying the same twice is accepted.
+func TestContradictionsAreRefused(t *testing.T) {
+	o := newOracle(t)
+	const drain, reset = "POST /v1/cluster/members/a/decommission", "POST /v1/topics/t/groups/g/reset"
+	for _, c := range []struct{ request, body, refusal string }{
+		{"DELETE /v1/topics/scratch?name=orders", "", "contradictory"},
+		{"DELETE /v1/topics/scratch?name=", "", "contradictory"},
+		{"DELETE /v1/topics/scratch?name=scratch", "", ""},
+		{"DELETE /v1/cluster/moves/t/0?index=1", "", "contradictory"},
+		{"DELETE /v1/cluster/moves/t/1?index=0", "", "contradictory"},
+		{"DELETE /v1/cluster/moves/t/null", "", "is not a valid"},
+		{"PATCH /v1/topics/scratch", `{"name":"orders"}`, "contradictory"},
+		{"PATCH /v1/topics/scratch", `{"name":"scratch"}`, ""},
+		{"PATCH /v1/topics/scratch", `{"name":""}`, ""},
+		{"PATCH /v1/topics/t?retention=1s", `{"retention":"0s"}`, "contradictory"},
+		{"PATCH /v1/topics/t?retention=1s", `{"retention":"1s"}`, ""},
+		{"PATCH /v1/topics/t?retention.seconds=0&retention.seconds=1", "", "contradictory"},
+		{"PATCH /v1/cluster/settings?settings.handoffTtl=5s", `{"handoffTtl":"9s"}`, "contradictory"},
+		{drain + "?dryRun=false", `{"dryRun":true}`, "contradictory"},
+		{drain + "?dryRun=false&dryRun=true", "", "contradictory"},
+		{drain + "?dryRun=true&dry_run=false", "", "contradictory"},
+		{drain + "?dryRun=true&dry_run=true", `{"dryRun":true}`, ""},
+		{drain + "?dryRun=null", "", "is not a valid"},
+		{drain + "?reason=a;dryRun=true", "", "cannot read the query"},
+		{drain + "?dryRun=true%", "", "cannot read the query"},
+		{reset + "?start=true&end=true", "", "contradictory"},
+		{reset + "?time.seconds=1", `{"offset":"5"}`, "contradictory"},
+		{reset + "?partitions=1&partitions=2", `{"start":true}`, ""},
+	} {
+		method, target, _ := strings.Cut(c.request, " ")
+		w := httptest.NewRecorder()
+		o.procedure = ""
+		o.ours.ServeHTTP(w, httptest.NewRequest(method, target, strings.NewReader(c.body)))
+		if refused := c.refusal != ""; (o.procedure == "") != refused || (w.Code == http.StatusBadRequest) != refused ||
+			!strings.Contains(w.Body.String(), c.refusal) {
+			t.Errorf("%s %s: %d %s, want %q", c.request, c.body, w.Code, w.Body, c.refusal)
+		}
+	}
+	if e := checkFormat(http.Header{"Content-Encoding": {"identity", "gzip"}}); e == nil {
+		t.Error("two encodings are accepted")
+	}
+	if _, _, err := timeoutOf(http.Header{timeoutHeader: {"1", "2"}}); err == nil {
+		t.Error("two timeouts are accepted")
+	}
+}
+
 // FuzzRequest compares requests with a parameter and a body.
 func FuzzRequest(f *testing.F) {
 	o := newOracle(f)
@@ -231,7 +282,7 @@ func FuzzRequest(f *testing.F) {
 		m := o.methods[int(which)%len(o.methods)]
 		method, path := target(m, "7")
 		query := url.Values{}
-		if names := parameters(m.Input(), 2); len(names) > 0 && value != "" {
+		if names := fieldNames(m.Input(), 2); len(names) > 0 && value != "" {
 			query.Set(names[int(parameter)%len(names)], value)
 		}
 		o.compare(t, method, path, query.Encode(), body, nil)
