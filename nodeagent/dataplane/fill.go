@@ -186,8 +186,9 @@ func (h followHandler) FillTopic(ctx context.Context, req *nodev1.FillTopicReque
 
 // fillHere starts a fill on each of a topic's local partitions that needs one, and reports their progress.
 func (s *Service) fillHere(ctx context.Context, topic, from cluster.TopicID, dryRun bool) *nodev1.FillTopicResponse {
-	out := &nodev1.FillTopicResponse{}
+	out := &nodev1.FillTopicResponse{Covered: &nodev1.PartitionIndexes{}}
 	for _, o := range s.ownedOf(topic) {
+		out.Covered.Indexes = append(out.Covered.Indexes, o.partition.Index)
 		records, restored, err := s.fillOne(ctx, o, from, dryRun, s.askFollower)
 		if err != nil {
 			out.Unavailable = append(out.Unavailable, err.Error())

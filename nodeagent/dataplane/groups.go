@@ -3,12 +3,9 @@ package dataplane
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
-	"sync"
-	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
@@ -91,59 +88,6 @@ func checkUnnamed(topic string) error {
 	return nil
 }
 
-// askOwners calls ask for each owner of a topic's partitions. It returns all responses, including those that came with
-// an error, and a message for each owner that was unavailable.
-func askOwners[A any](
-	ctx context.Context, s *Service, timeout time.Duration, name string,
-	ask func(context.Context, cluster.TopicID, *peer) (A, error),
-) (answers []A, unavailable []string, err error) {
-	if err := cluster.ValidateTopicName(name); err != nil {
-		return nil, nil, err
-	}
-	topic, err := s.router.Await(ctx, name)
-	if err != nil {
-		return nil, nil, err
-	}
-	owners, left := map[cluster.NodeID]Route{}, int(topic.Partitions)
-	for _, r := range s.router.Routes(topic.ID) {
-		owners[r.Owner] = r
-		left--
-	}
-	var mu sync.Mutex
-	miss := func(format string, args ...any) {
-		mu.Lock()
-		defer mu.Unlock()
-		unavailable = append(unavailable, fmt.Sprintf(format, args...))
-	}
-	if left > 0 {
-		miss("%d partitions have no known owner", left)
-	}
-	answer := func(a A, err error) error {
-		mu.Lock()
-		defer mu.Unlock()
-		answers = append(answers, a)
-		return err
-	}
-	each(maps.All(owners), func(id cluster.NodeID, route Route) {
-		p := s.peers.to(route)
-		if !p.local && !route.Alive {
-			miss("%s is dead", id)
-			return
-		}
-		err := p.call(ctx, timeout, func(ctx context.Context) error {
-			return answer(ask(ctx, topic.ID, p))
-		})
-		switch {
-		case err != nil && p.local:
-			miss("%s: %v", id, err)
-		case err != nil:
-			miss("%s does not answer, or its version does not support this request: %v", id, err)
-		}
-	})
-	slices.Sort(unavailable)
-	return answers, unavailable, nil
-}
-
 // ownedOf returns the partitions of a topic that this node serves.
 func (s *Service) ownedOf(id cluster.TopicID) []*owned {
 	var out []*owned
@@ -156,12 +100,13 @@ func (s *Service) ownedOf(id cluster.TopicID) []*owned {
 }
 
 func (s *Service) deleteHere(id cluster.TopicID, name string) (*nodev1.DeleteGroupResponse, error) {
-	out := &nodev1.DeleteGroupResponse{}
+	out := &nodev1.DeleteGroupResponse{Covered: &nodev1.PartitionIndexes{}}
 	for _, o := range s.ownedOf(id) {
 		there, err := o.deleteGroup(name)
 		if err != nil {
 			return out, withDiskReason(err)
 		}
+		out.Covered.Indexes = append(out.Covered.Indexes, o.partition.Index)
 		if there {
 			out.Partitions++
 		}

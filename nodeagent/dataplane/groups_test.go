@@ -2,6 +2,7 @@ package dataplane
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -51,6 +52,32 @@ func TestGroupsAreListedAndDeleted(t *testing.T) {
 	c.ok(err)
 	if len(list.GetUnavailable()) != 1 || list.GetGroups()[0].GetPartitions() != 1 {
 		t.Errorf("with a dead owner: %v, want it named", list)
+	}
+}
+
+// A deletion or a fill names the partitions that no owner had open, as during a flip or a restart.
+func TestFanOutNamesPartitionsThatAreNotOpen(t *testing.T) {
+	c := newCluster(t, DefaultConfig(), "a", "b")
+	id := c.topic("orders", "a", "b", "a", "a")
+	c.follower("copy", id, "b", "a", "b", "b")
+	n := c.nodes["a"]
+	n.fill(4, 1)
+	n.consume(&nodev1.ConsumeRequest{Topic: "orders"})
+	// Partition 2 has flipped to b, which has not opened it. Partition 3 is open, but a has a newer route.
+	c.apply(assign(id, 2, "b", 2))
+	c.ok(n.store.Close(cluster.PartitionID{Topic: id, Index: 2}))
+	n.router.Apply(false, n.router.Revision()+1, []cluster.Change{assign(id, 3, "b", 2)})
+	want := []string{"b does not serve orders/2 now"}
+
+	deleted, err := n.svc.Groups().DeleteGroup(t.Context(), &nodev1.DeleteGroupRequest{Topic: "orders", Group: "g"})
+	c.ok(err)
+	if !slices.Equal(deleted.GetUnavailable(), want) {
+		t.Errorf("delete: %v, want %q", deleted, want)
+	}
+	filled, err := n.svc.Follow().FillTopic(t.Context(), &nodev1.FillTopicRequest{Topic: "orders", From: "copy"})
+	c.ok(err)
+	if !slices.Equal(filled.GetUnavailable(), want) {
+		t.Errorf("fill: %v, want %q", filled, want)
 	}
 }
 

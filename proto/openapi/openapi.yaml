@@ -2280,7 +2280,11 @@ components:
                     type: array
                     items:
                         type: string
-                    description: One message per unreachable owner. The group still exists on its partitions.
+                    description: One message per owner that is unreachable or does not serve all its partitions. The group may remain on those.
+                covered:
+                    allOf:
+                        - $ref: '#/components/schemas/naradnode.v1.PartitionIndexes'
+                    description: 'Between agents: the partitions that the call covered. Absent from older agents.'
             description: DeleteGroupResponse answers DeleteGroup.
         naradnode.v1.ExtendRequest:
             type: object
@@ -2362,6 +2366,10 @@ components:
                     items:
                         type: string
                     description: One message per owner that is unreachable or cannot be filled now.
+                covered:
+                    allOf:
+                        - $ref: '#/components/schemas/naradnode.v1.PartitionIndexes'
+                    description: 'Between agents: the partitions that the call covered. Absent from older agents.'
             description: FillTopicResponse reports the progress of the restore.
         naradnode.v1.GroupNames:
             type: object
@@ -2403,6 +2411,15 @@ components:
                         $ref: '#/components/schemas/naradnode.v1.GroupNames'
                     description: The answer to names_of_topic_ids, with at most 5000 names.
             description: ListGroupsResponse lists groups.
+        naradnode.v1.PartitionIndexes:
+            type: object
+            properties:
+                indexes:
+                    type: array
+                    items:
+                        type: integer
+                        format: uint32
+            description: PartitionIndexes selects partitions of a topic.
         naradnode.v1.PartitionReset:
             type: object
             properties:

@@ -115,7 +115,9 @@ type FillTopicResponse struct {
 	Records  uint64 `protobuf:"varint,3,opt,name=records,proto3" json:"records,omitempty"`
 	Restored uint64 `protobuf:"varint,4,opt,name=restored,proto3" json:"restored,omitempty"`
 	// One message per owner that is unreachable or cannot be filled now.
-	Unavailable   []string `protobuf:"bytes,5,rep,name=unavailable,proto3" json:"unavailable,omitempty"`
+	Unavailable []string `protobuf:"bytes,5,rep,name=unavailable,proto3" json:"unavailable,omitempty"`
+	// Between agents: the partitions that the call covered. Absent from older agents.
+	Covered       *PartitionIndexes `protobuf:"bytes,6,opt,name=covered,proto3" json:"covered,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -181,6 +183,13 @@ func (x *FillTopicResponse) GetRestored() uint64 {
 func (x *FillTopicResponse) GetUnavailable() []string {
 	if x != nil {
 		return x.Unavailable
+	}
+	return nil
+}
+
+func (x *FillTopicResponse) GetCovered() *PartitionIndexes {
+	if x != nil {
+		return x.Covered
 	}
 	return nil
 }
@@ -554,13 +563,13 @@ var File_naradnode_v1_follow_service_proto protoreflect.FileDescriptor
 
 const file_naradnode_v1_follow_service_proto_rawDesc = "" +
 	"\n" +
-	"!naradnode/v1/follow_service.proto\x12\fnaradnode.v1\x1a\x1cgoogle/api/annotations.proto\x1a\x1egoogle/protobuf/duration.proto\x1a naradnode/v1/owner_service.proto\x1a\x19naradplane/v1/needs.proto\"\x94\x01\n" +
+	"!naradnode/v1/follow_service.proto\x12\fnaradnode.v1\x1a\x1cgoogle/api/annotations.proto\x1a\x1egoogle/protobuf/duration.proto\x1a naradnode/v1/group_service.proto\x1a naradnode/v1/owner_service.proto\x1a\x19naradplane/v1/needs.proto\"\x94\x01\n" +
 	"\x10FillTopicRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x17\n" +
 	"\adry_run\x18\x03 \x01(\bR\x06dryRun\x12$\n" +
 	"\x0eowned_topic_id\x18\x04 \x01(\x04R\fownedTopicId\x12\x17\n" +
-	"\afrom_id\x18\x05 \x01(\x04R\x06fromId\"\xa3\x01\n" +
+	"\afrom_id\x18\x05 \x01(\x04R\x06fromId\"\xdd\x01\n" +
 	"\x11FillTopicResponse\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\x01 \x01(\rR\n" +
@@ -568,7 +577,8 @@ const file_naradnode_v1_follow_service_proto_rawDesc = "" +
 	"\x06filled\x18\x02 \x01(\rR\x06filled\x12\x18\n" +
 	"\arecords\x18\x03 \x01(\x04R\arecords\x12\x1a\n" +
 	"\brestored\x18\x04 \x01(\x04R\brestored\x12 \n" +
-	"\vunavailable\x18\x05 \x03(\tR\vunavailable\"\xae\x01\n" +
+	"\vunavailable\x18\x05 \x03(\tR\vunavailable\x128\n" +
+	"\acovered\x18\x06 \x01(\v2\x1e.naradnode.v1.PartitionIndexesR\acovered\"\xae\x01\n" +
 	"\x0fReadBackRequest\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x18\n" +
@@ -627,24 +637,26 @@ var file_naradnode_v1_follow_service_proto_goTypes = []any{
 	(*ReadBackResponse)(nil),    // 3: naradnode.v1.ReadBackResponse
 	(*ReadOnRequest)(nil),       // 4: naradnode.v1.ReadOnRequest
 	(*ReadOnResponse)(nil),      // 5: naradnode.v1.ReadOnResponse
-	(*AppendRecord)(nil),        // 6: naradnode.v1.AppendRecord
-	(*durationpb.Duration)(nil), // 7: google.protobuf.Duration
+	(*PartitionIndexes)(nil),    // 6: naradnode.v1.PartitionIndexes
+	(*AppendRecord)(nil),        // 7: naradnode.v1.AppendRecord
+	(*durationpb.Duration)(nil), // 8: google.protobuf.Duration
 }
 var file_naradnode_v1_follow_service_proto_depIdxs = []int32{
-	6, // 0: naradnode.v1.ReadBackResponse.records:type_name -> naradnode.v1.AppendRecord
-	7, // 1: naradnode.v1.ReadOnRequest.wait:type_name -> google.protobuf.Duration
-	6, // 2: naradnode.v1.ReadOnResponse.records:type_name -> naradnode.v1.AppendRecord
-	0, // 3: naradnode.v1.FollowService.FillTopic:input_type -> naradnode.v1.FillTopicRequest
-	4, // 4: naradnode.v1.FollowService.ReadOn:input_type -> naradnode.v1.ReadOnRequest
-	2, // 5: naradnode.v1.FollowService.ReadBack:input_type -> naradnode.v1.ReadBackRequest
-	1, // 6: naradnode.v1.FollowService.FillTopic:output_type -> naradnode.v1.FillTopicResponse
-	5, // 7: naradnode.v1.FollowService.ReadOn:output_type -> naradnode.v1.ReadOnResponse
-	3, // 8: naradnode.v1.FollowService.ReadBack:output_type -> naradnode.v1.ReadBackResponse
-	6, // [6:9] is the sub-list for method output_type
-	3, // [3:6] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	6, // 0: naradnode.v1.FillTopicResponse.covered:type_name -> naradnode.v1.PartitionIndexes
+	7, // 1: naradnode.v1.ReadBackResponse.records:type_name -> naradnode.v1.AppendRecord
+	8, // 2: naradnode.v1.ReadOnRequest.wait:type_name -> google.protobuf.Duration
+	7, // 3: naradnode.v1.ReadOnResponse.records:type_name -> naradnode.v1.AppendRecord
+	0, // 4: naradnode.v1.FollowService.FillTopic:input_type -> naradnode.v1.FillTopicRequest
+	4, // 5: naradnode.v1.FollowService.ReadOn:input_type -> naradnode.v1.ReadOnRequest
+	2, // 6: naradnode.v1.FollowService.ReadBack:input_type -> naradnode.v1.ReadBackRequest
+	1, // 7: naradnode.v1.FollowService.FillTopic:output_type -> naradnode.v1.FillTopicResponse
+	5, // 8: naradnode.v1.FollowService.ReadOn:output_type -> naradnode.v1.ReadOnResponse
+	3, // 9: naradnode.v1.FollowService.ReadBack:output_type -> naradnode.v1.ReadBackResponse
+	7, // [7:10] is the sub-list for method output_type
+	4, // [4:7] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_naradnode_v1_follow_service_proto_init() }
@@ -652,6 +664,7 @@ func file_naradnode_v1_follow_service_proto_init() {
 	if File_naradnode_v1_follow_service_proto != nil {
 		return
 	}
+	file_naradnode_v1_group_service_proto_init()
 	file_naradnode_v1_owner_service_proto_init()
 	file_naradnode_v1_follow_service_proto_msgTypes[2].OneofWrappers = []any{}
 	file_naradnode_v1_follow_service_proto_msgTypes[3].OneofWrappers = []any{}

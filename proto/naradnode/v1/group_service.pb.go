@@ -505,8 +505,10 @@ type DeleteGroupResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The number of partitions that the group was deleted from.
 	Partitions uint32 `protobuf:"varint,1,opt,name=partitions,proto3" json:"partitions,omitempty"`
-	// One message per unreachable owner. The group still exists on its partitions.
-	Unavailable   []string `protobuf:"bytes,2,rep,name=unavailable,proto3" json:"unavailable,omitempty"`
+	// One message per owner that is unreachable or does not serve all its partitions. The group may remain on those.
+	Unavailable []string `protobuf:"bytes,2,rep,name=unavailable,proto3" json:"unavailable,omitempty"`
+	// Between agents: the partitions that the call covered. Absent from older agents.
+	Covered       *PartitionIndexes `protobuf:"bytes,3,opt,name=covered,proto3" json:"covered,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -551,6 +553,13 @@ func (x *DeleteGroupResponse) GetPartitions() uint32 {
 func (x *DeleteGroupResponse) GetUnavailable() []string {
 	if x != nil {
 		return x.Unavailable
+	}
+	return nil
+}
+
+func (x *DeleteGroupResponse) GetCovered() *PartitionIndexes {
+	if x != nil {
+		return x.Covered
 	}
 	return nil
 }
@@ -919,12 +928,13 @@ const file_naradnode_v1_group_service_proto_rawDesc = "" +
 	"\x12DeleteGroupRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12$\n" +
-	"\x0eowned_topic_id\x18\x03 \x01(\x04R\fownedTopicId\"W\n" +
+	"\x0eowned_topic_id\x18\x03 \x01(\x04R\fownedTopicId\"\x91\x01\n" +
 	"\x13DeleteGroupResponse\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\x01 \x01(\rR\n" +
 	"partitions\x12 \n" +
-	"\vunavailable\x18\x02 \x03(\tR\vunavailable\"\x9c\x02\n" +
+	"\vunavailable\x18\x02 \x03(\tR\vunavailable\x128\n" +
+	"\acovered\x18\x03 \x01(\v2\x1e.naradnode.v1.PartitionIndexesR\acovered\"\x9c\x02\n" +
 	"\x11ResetGroupRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x1e\n" +
@@ -994,19 +1004,20 @@ var file_naradnode_v1_group_service_proto_depIdxs = []int32{
 	4,  // 2: naradnode.v1.ConsumerGroup.blocking:type_name -> naradnode.v1.BlockingRecord
 	3,  // 3: naradnode.v1.ListGroupsResponse.groups:type_name -> naradnode.v1.ConsumerGroup
 	2,  // 4: naradnode.v1.ListGroupsResponse.names:type_name -> naradnode.v1.GroupNames
-	12, // 5: naradnode.v1.ResetGroupRequest.time:type_name -> google.protobuf.Timestamp
-	9,  // 6: naradnode.v1.ResetGroupResponse.partitions:type_name -> naradnode.v1.PartitionReset
-	0,  // 7: naradnode.v1.GroupService.ListGroups:input_type -> naradnode.v1.ListGroupsRequest
-	6,  // 8: naradnode.v1.GroupService.DeleteGroup:input_type -> naradnode.v1.DeleteGroupRequest
-	8,  // 9: naradnode.v1.GroupService.ResetGroup:input_type -> naradnode.v1.ResetGroupRequest
-	5,  // 10: naradnode.v1.GroupService.ListGroups:output_type -> naradnode.v1.ListGroupsResponse
-	7,  // 11: naradnode.v1.GroupService.DeleteGroup:output_type -> naradnode.v1.DeleteGroupResponse
-	10, // 12: naradnode.v1.GroupService.ResetGroup:output_type -> naradnode.v1.ResetGroupResponse
-	10, // [10:13] is the sub-list for method output_type
-	7,  // [7:10] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	1,  // 5: naradnode.v1.DeleteGroupResponse.covered:type_name -> naradnode.v1.PartitionIndexes
+	12, // 6: naradnode.v1.ResetGroupRequest.time:type_name -> google.protobuf.Timestamp
+	9,  // 7: naradnode.v1.ResetGroupResponse.partitions:type_name -> naradnode.v1.PartitionReset
+	0,  // 8: naradnode.v1.GroupService.ListGroups:input_type -> naradnode.v1.ListGroupsRequest
+	6,  // 9: naradnode.v1.GroupService.DeleteGroup:input_type -> naradnode.v1.DeleteGroupRequest
+	8,  // 10: naradnode.v1.GroupService.ResetGroup:input_type -> naradnode.v1.ResetGroupRequest
+	5,  // 11: naradnode.v1.GroupService.ListGroups:output_type -> naradnode.v1.ListGroupsResponse
+	7,  // 12: naradnode.v1.GroupService.DeleteGroup:output_type -> naradnode.v1.DeleteGroupResponse
+	10, // 13: naradnode.v1.GroupService.ResetGroup:output_type -> naradnode.v1.ResetGroupResponse
+	11, // [11:14] is the sub-list for method output_type
+	8,  // [8:11] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_naradnode_v1_group_service_proto_init() }

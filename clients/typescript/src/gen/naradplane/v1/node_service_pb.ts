@@ -15,7 +15,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file naradplane/v1/node_service.proto.
  */
 export const file_naradplane_v1_node_service: GenFile = /*@__PURE__*/
-  fileDesc("CiBuYXJhZHBsYW5lL3YxL25vZGVfc2VydmljZS5wcm90bxINbmFyYWRwbGFuZS52MSKGAgoTUmVnaXN0ZXJOb2RlUmVxdWVzdBIPCgdub2RlX2lkGAEgASgJEhAKCHN0b3JlX2lkGAIgASgJEhMKC2luY2FybmF0aW9uGAMgASgEEg8KB2FkZHJlc3MYBCABKAkSDAoEem9uZRgFIAEoCRINCgV2b3RlchgGIAEoCRISCgpyZXF1ZXN0X2lkGAcgASgJEhcKD2NhcGFjaXR5X3dlaWdodBgIIAEoDRISCgpjbHVzdGVyX2lkGAkgASgJEhUKDXNlZW5fcmV2aXNpb24YCiABKAQSGQoRb3JpZ2luX2NsdXN0ZXJfaWQYCyABKAkSFgoOcHJpb3JfcmV2aXNpb24YDCABKAQiqQEKFFJlZ2lzdGVyTm9kZVJlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEEhIKCmNsdXN0ZXJfaWQYAiABKAkSIQoEbm9kZRgDIAEoCzITLm5hcmFkcGxhbmUudjEuTm9kZRIUCgxwcmVkZWNlc3NvcnMYBCADKAkSMgoKa25vd25faHdtcxgFIAMoCzIeLm5hcmFkcGxhbmUudjEuUGFydGl0aW9uT2Zmc2V0IsUBCglDb3B5Q2xhaW0SKwoJcGFydGl0aW9uGAEgASgLMhgubmFyYWRwbGFuZS52MS5QYXJ0aXRpb24SEAoIaWRlbnRpdHkYAiABKAQSDgoGYWN0aXZlGAMgASgIEg4KBmZvcmNlZBgEIAEoCBIsCgdtYXJrZXJzGAUgAygLMhsubmFyYWRwbGFuZS52MS5PdXRib3VuZE1vdmUSFAoMb3BlbmVkX2Vwb2NoGAYgASgEEhUKDXRvcGljX3JlbW92ZWQYByABKAgiRAoMT3V0Ym91bmRNb3ZlEg8KB21vdmVfaWQYASABKAQSEwoLZGVzdGluYXRpb24YAiABKAkSDgoGc2VydmVkGAMgASgIIt4BChZDbGFpbVBhcnRpdGlvbnNSZXF1ZXN0Eg8KB25vZGVfaWQYASABKAkSEwoLaW5jYXJuYXRpb24YAiABKAQSKAoGY2xhaW1zGAMgAygLMhgubmFyYWRwbGFuZS52MS5Db3B5Q2xhaW0SJAoGdG9waWNzGAQgAygLMhQubmFyYWRwbGFuZS52MS5Ub3BpYxIMCgRsYXN0GAUgASgIEigKCnJldGVudGlvbnMYBiADKAsyFC5uYXJhZHBsYW5lLnYxLlRvcGljEhYKDnNlZW5fcmV2aXNpb25zGAcgAygEIisKF0NsYWltUGFydGl0aW9uc1Jlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEIlgKDVBhcnRpdGlvblNpemUSKwoJcGFydGl0aW9uGAEgASgLMhgubmFyYWRwbGFuZS52MS5QYXJ0aXRpb24SDQoFYnl0ZXMYAiABKAQSCwoDaHdtGAMgASgEIl8KB1NldEJhY2sSEgoKcGFydGl0aW9ucxgBIAEoDRIPCgdyZWNvcmRzGAIgASgEEi8KB21pc3NpbmcYAyADKAsyHi5uYXJhZHBsYW5lLnYxLlBhcnRpdGlvbk9mZnNldCKrCwoQSGVhcnRiZWF0UmVxdWVzdBIPCgdub2RlX2lkGAEgASgJEhMKC2luY2FybmF0aW9uGAIgASgEEioKBW1vdmVzGAMgAygLMhsubmFyYWRwbGFuZS52MS5Nb3ZlUHJvZ3Jlc3MSNQoNb3V0Ym91bmRfaHdtcxgEIAMoCzIeLm5hcmFkcGxhbmUudjEuUGFydGl0aW9uT2Zmc2V0EhcKD2luZ3Jlc3NfcmVjb3JkcxgFIAEoBBIVCg1pbmdyZXNzX2J5dGVzGAYgASgEEhgKEGRpc2tfdG90YWxfYnl0ZXMYByABKAQSFwoPZGlza19mcmVlX2J5dGVzGAggASgEEhMKC3F1YXJhbnRpbmVkGAkgASgNEisKBXNpemVzGAogAygLMhwubmFyYWRwbGFuZS52MS5QYXJ0aXRpb25TaXplEhYKDnNpemVzX2NvbXBsZXRlGAsgASgIEg8KB2FkZHJlc3MYDCABKAkSFgoOaW5ncmVzc19jbG9zZWQYDSABKAgSHQoVY2xvc2VkX2RyYWluX3JldmlzaW9uGA4gASgEEjEKCHVuc2VydmVkGA8gAygLMh8ubmFyYWRwbGFuZS52MS5QYXJ0aXRpb25Qcm9ibGVtEhYKDnVuc2VydmVkX2NvdW50GBAgASgNEisKCmxvc3RfcGVlcnMYESADKAsyFy5uYXJhZHBsYW5lLnYxLkxvc3RQZWVyEigKCHNldF9iYWNrGBIgASgLMhYubmFyYWRwbGFuZS52MS5TZXRCYWNrEhUKDW9wZW5pbmdfY291bnQYEyABKA0SKQoHb3BlbmluZxgUIAEoCzIYLm5hcmFkcGxhbmUudjEuUGFydGl0aW9uEigKBnN0b3JlcxgVIAMoCzIYLm5hcmFkcGxhbmUudjEuTm9kZVN0b3JlEjsKBmxhYmVscxgoIAMoCzIrLm5hcmFkcGxhbmUudjEuSGVhcnRiZWF0UmVxdWVzdC5MYWJlbHNFbnRyeRINCgVsZXZlbBgWIAEoDRIuCglmb2xsb3dpbmcYFyADKAsyGy5uYXJhZHBsYW5lLnYxLkZvbGxvd1JlcG9ydBIVCg1zZWVuX3JldmlzaW9uGBggASgEEisKBmhlYWx0aBgZIAEoCzIbLm5hcmFkcGxhbmUudjEuSGVhbHRoUmVwb3J0EhIKCmNsdXN0ZXJfaWQYMiABKAkSLAoHb3JwaGFucxgzIAMoCzIbLm5hcmFkcGxhbmUudjEuT3JwaGFuZWREYXRhEhQKDG9ycGhhbl9jb3VudBg0IAEoDRIeChZ1bmNvbmZpcm1lZF9yZXRlbnRpb25zGDUgASgNEioKBmF1ZGl0cxg8IAEoCzIaLm5hcmFkcGxhbmUudjEuQXVkaXRSZXBvcnQSLgoJZGVsZXRpb25zGFAgAygLMhsubmFyYWRwbGFuZS52MS5Db3B5RGVsZXRpb24SFwoPcmV0YWluZWRfY29waWVzGFEgAygJEh4KFmRpc2tfcmVjbGFpbWFibGVfYnl0ZXMYUiABKAQSGAoQZmFpbGVkX2RlbGV0aW9ucxhTIAMoCRIiCgVkaXNrcxhuIAMoCzITLm5hcmFkcGxhbmUudjEuRGlzaxIWCg5kaXNrc19yZXZpc2lvbhhvIAEoBBIxCgt1bmRlbGl2ZXJlZBhwIAMoCzIcLm5hcmFkcGxhbmUudjEuUXVldWVkUmVjb3JkcxIZCgxjb3BpZWRfYnl0ZXMYeCABKARIAIgBARI0Cg5yZXNjdWVkX2NvcGllcxigASADKAsyGy5uYXJhZHBsYW5lLnYxLlNldEFzaWRlQ29weRIUCgtwYWNlZF9tb3ZlcxiqASADKAQaLQoLTGFiZWxzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4AUIPCg1fY29waWVkX2J5dGVzIlwKDVF1ZXVlZFJlY29yZHMSKwoJcGFydGl0aW9uGAEgASgLMhgubmFyYWRwbGFuZS52MS5QYXJ0aXRpb24SDwoHcmVjb3JkcxgCIAEoBBINCgVieXRlcxgDIAEoBCKBAQoMQ29weURlbGV0aW9uEisKCXBhcnRpdGlvbhgBIAEoCzIYLm5hcmFkcGxhbmUudjEuUGFydGl0aW9uEhAKCGlkZW50aXR5GAIgASgEEg0KBWJ5dGVzGAMgASgEEhEKCWRpcmVjdG9yeRgEIAEoCRIQCghldmlkZW5jZRgFIAEoCSJdCgtBdWRpdFJlcG9ydBIPCgdydW5uaW5nGAEgASgNEg4KBmZhaWxlZBgCIAEoDRItCghwcm9ibGVtcxgDIAMoCzIbLm5hcmFkcGxhbmUudjEuQXVkaXRQcm9ibGVtIpUBCgxBdWRpdFByb2JsZW0SKwoJcGFydGl0aW9uGAEgASgLMhgubmFyYWRwbGFuZS52MS5QYXJ0aXRpb24SEwoLZGVzdGluYXRpb24YAiABKAkSDgoGZmFpbGVkGAMgASgIEg4KBmRldGFpbBgEIAEoCRIQCghpZGVudGl0eRgFIAEoBBIRCglkaXJlY3RvcnkYBiABKAkiSwoMT3JwaGFuZWREYXRhEikKBGNvcHkYASABKAsyGy5uYXJhZHBsYW5lLnYxLlNldEFzaWRlQ29weRIQCghyZWxlYXNlZBgCIAEoCCKCAgoMSGVhbHRoUmVwb3J0Eg8KB2NoZWNrZWQYASABKA0SLgoIcHJvYmxlbXMYAiADKAsyHC5uYXJhZHBsYW5lLnYxLkhlYWx0aFByb2JsZW0SPQoJdW5oZWFsdGh5GAMgAygLMioubmFyYWRwbGFuZS52MS5IZWFsdGhSZXBvcnQuVW5oZWFsdGh5RW50cnkSLgoId2FybmluZ3MYBCADKAsyHC5uYXJhZHBsYW5lLnYxLkhlYWx0aFByb2JsZW0SEAoIc2V0dGxpbmcYBSABKAgaMAoOVW5oZWFsdGh5RW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgNOgI4ASKIAQoNSGVhbHRoUHJvYmxlbRIrCglwYXJ0aXRpb24YASABKAsyGC5uYXJhZHBsYW5lLnYxLlBhcnRpdGlvbhINCgVjYXVzZRgCIAEoCRIOCgZkZXRhaWwYAyABKAkSKwoIZHVyYXRpb24YBCABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24ihQEKDEZvbGxvd1JlcG9ydBIQCgh0b3BpY19pZBgBIAEoBBISCgpwYXJ0aXRpb25zGAIgASgNEg4KBmJlaGluZBgDIAEoBBIOCgZtaXNzZWQYBCABKAQSDwoHc3RhbGxlZBgFIAEoDRIPCgdwcm9ibGVtGAYgASgJEg0KBWFoZWFkGAcgASgEIikKCExvc3RQZWVyEg8KB2FkZHJlc3MYASABKAkSDAoEdGV4dBgCIAEoCSJNChBQYXJ0aXRpb25Qcm9ibGVtEisKCXBhcnRpdGlvbhgBIAEoCzIYLm5hcmFkcGxhbmUudjEuUGFydGl0aW9uEgwKBHRleHQYAiABKAki1gEKEUhlYXJ0YmVhdFJlc3BvbnNlEiwKCWxlYXNlX3R0bBgBIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIOCgZsZWFkZXIYAiABKAkSEgoKd2FudF9zaXplcxgDIAEoCBIoCgZvcmRlcnMYBCADKAsyGC5uYXJhZHBsYW5lLnYxLk1vdmVPcmRlchITCgt1bnJlYWNoYWJsZRgFIAEoCRIWCg5hY2Nlc3NfdmVyc2lvbhgGIAEoBBIYChByZXNlbmRfZGVsZXRpb25zGFAgASgIIo4BCglNb3ZlT3JkZXISKwoJcGFydGl0aW9uGAEgASgLMhgubmFyYWRwbGFuZS52MS5QYXJ0aXRpb24SDwoHbW92ZV9pZBgCIAEoBBIPCgdwcm9tb3RlGAMgASgIEhMKC2FjY2VwdF9sb3NzGAQgASgIEgoKAmlkGB4gASgEEhEKCWludGVycnVwdBgfIAEoCCI7ChBXYXRjaE5vZGVSZXF1ZXN0Eg8KB25vZGVfaWQYASABKAkSFgoOYWZ0ZXJfcmV2aXNpb24YAiABKAQirwEKEVdhdGNoTm9kZVJlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEEisKCHNuYXBzaG90GAIgASgLMhcubmFyYWRwbGFuZS52MS5TbmFwc2hvdEgAEiUKBWRlbHRhGAMgASgLMhQubmFyYWRwbGFuZS52MS5EZWx0YUgAEisKCHByb2dyZXNzGAQgASgLMhcubmFyYWRwbGFuZS52MS5Qcm9ncmVzc0gAQgcKBWV2ZW50IjwKEldhdGNoUm91dGVzUmVxdWVzdBIWCg5hZnRlcl9yZXZpc2lvbhgBIAEoBBIOCgZ0b3BpY3MYAiADKAkisQEKE1dhdGNoUm91dGVzUmVzcG9uc2USEAoIcmV2aXNpb24YASABKAQSKwoIc25hcHNob3QYAiABKAsyFy5uYXJhZHBsYW5lLnYxLlNuYXBzaG90SAASJQoFZGVsdGEYAyABKAsyFC5uYXJhZHBsYW5lLnYxLkRlbHRhSAASKwoIcHJvZ3Jlc3MYBCABKAsyFy5uYXJhZHBsYW5lLnYxLlByb2dyZXNzSABCBwoFZXZlbnQiTwoIU25hcHNob3QSDQoFZmlyc3QYASABKAgSDAoEbGFzdBgCIAEoCBImCgdjaGFuZ2VzGAMgAygLMhUubmFyYWRwbGFuZS52MS5DaGFuZ2UiLwoFRGVsdGESJgoHY2hhbmdlcxgBIAMoCzIVLm5hcmFkcGxhbmUudjEuQ2hhbmdlIgoKCFByb2dyZXNzIkgKFEdldEFzc2lnbm1lbnRSZXF1ZXN0EhAKCHRvcGljX2lkGAEgASgEEg0KBWluZGV4GAIgASgNEg8KB21vdmVfaWQYAyABKAQi8QIKFUdldEFzc2lnbm1lbnRSZXNwb25zZRIQCghyZXZpc2lvbhgBIAEoBBItCgphc3NpZ25tZW50GAIgASgLMhkubmFyYWRwbGFuZS52MS5Bc3NpZ25tZW50EiwKCm1vdmVfc3RhdGUYAyABKA4yGC5uYXJhZHBsYW5lLnYxLk1vdmVTdGF0ZRInCgdvdXRjb21lGAQgASgLMhYubmFyYWRwbGFuZS52MS5PdXRjb21lEiIKBW93bmVyGAUgASgLMhMubmFyYWRwbGFuZS52MS5Ob2RlEhUKDXVua25vd25fdG9waWMYBiABKAgSEgoKcmV2ZXJ0aWJsZRgeIAEoCBIVCg1vd25lcl9kYW1hZ2VkGB8gASgIEhIKCmNsdXN0ZXJfaWQYMiABKAkSLAoHYWJzZW5jZRgzIAEoCzIbLm5hcmFkcGxhbmUudjEuVG9waWNBYnNlbmNlEhgKEHJldHVybl91bmF1ZGl0ZWQYRiABKAgihgEKDFRvcGljQWJzZW5jZRImCgRmYXRlGAEgASgOMhgubmFyYWRwbGFuZS52MS5Ub3BpY0ZhdGUSDAoEbmFtZRgCIAEoCRIuCgpjcmVhdGVkX2F0GAMgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIQCghyZXZpc2lvbhgEIAEoBCKBAQoTR3JhbnRIYW5kb2ZmUmVxdWVzdBIQCgh0b3BpY19pZBgBIAEoBBINCgVpbmRleBgCIAEoDRIPCgdtb3ZlX2lkGAMgASgEEg8KB25vZGVfaWQYBCABKAkSEwoLaW5jYXJuYXRpb24YBSABKAQSEgoKbm9uY2VfaGFzaBgGIAEoDCJIChRHcmFudEhhbmRvZmZSZXNwb25zZRIQCghyZXZpc2lvbhgBIAEoBBIPCgdoYW5kb2ZmGAIgASgNEg0KBWVwb2NoGAMgASgEIpsBChRSZXZva2VIYW5kb2ZmUmVxdWVzdBIQCgh0b3BpY19pZBgBIAEoBBINCgVpbmRleBgCIAEoDRIPCgdtb3ZlX2lkGAMgASgEEg8KB2hhbmRvZmYYBCABKA0SDgoGcmVhc29uGAUgASgJEjAKDG9wZW5fZmFpbHVyZRgeIAEoCzIaLm5hcmFkcGxhbmUudjEuT3BlbkZhaWx1cmUigwEKC09wZW5GYWlsdXJlEg8KB25vZGVfaWQYASABKAkSFAoMZXhwZWN0X2Vwb2NoGAIgASgEEhEKCXVuY2hhbmdlZBgDIAEoCBIQCghjb21wbGV0ZRgEIAEoCBIoCgVzdGF0cxiCASABKAsyGC5uYXJhZHBsYW5lLnYxLk1vdmVTdGF0cyKSAQoVUmV2b2tlSGFuZG9mZlJlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEEg8KB3Jldm9rZWQYAiABKAgSJwoHb3V0Y29tZRgDIAEoCzIWLm5hcmFkcGxhbmUudjEuT3V0Y29tZRItCgphc3NpZ25tZW50GAQgASgLMhkubmFyYWRwbGFuZS52MS5Bc3NpZ25tZW50ImcKE0NvbXBsZXRlTW92ZVJlcXVlc3QSEAoIdG9waWNfaWQYASABKAQSDQoFaW5kZXgYAiABKA0SDwoHbW92ZV9pZBgDIAEoBBIPCgdoYW5kb2ZmGAQgASgNEg0KBW5vbmNlGAUgASgMIlEKFENvbXBsZXRlTW92ZVJlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEEicKB291dGNvbWUYAiABKAsyFi5uYXJhZHBsYW5lLnYxLk91dGNvbWUiowEKGEZvcmNlQ29tcGxldGVNb3ZlUmVxdWVzdBIQCgh0b3BpY19pZBgBIAEoBBINCgVpbmRleBgCIAEoDRIPCgdtb3ZlX2lkGAMgASgEEhoKEnNvdXJjZV9pbmNhcm5hdGlvbhgEIAEoBBISCgpzdGFnZWRfbGVvGAUgASgEEhAKCHJlYWRfaHdtGAYgASgEEhMKC2FjY2VwdF9sb3NzGAcgASgIIlYKGUZvcmNlQ29tcGxldGVNb3ZlUmVzcG9uc2USEAoIcmV2aXNpb24YASABKAQSJwoHb3V0Y29tZRgCIAEoCzIWLm5hcmFkcGxhbmUudjEuT3V0Y29tZSKQAQoTUmVwb3J0T3BlbmVkUmVxdWVzdBIQCgh0b3BpY19pZBgBIAEoBBINCgVpbmRleBgCIAEoDRIPCgdub2RlX2lkGAMgASgJEg0KBWVwb2NoGAQgASgEEg8KB21vdmVfaWQYBSABKAQSJwoFc3RhdHMYBiABKAsyGC5uYXJhZHBsYW5lLnYxLk1vdmVTdGF0cyIoChRSZXBvcnRPcGVuZWRSZXNwb25zZRIQCghyZXZpc2lvbhgBIAEoBCJbChZSZXBvcnRSZWNsYWltZWRSZXF1ZXN0EhAKCHRvcGljX2lkGAEgASgEEg0KBWluZGV4GAIgASgNEg8KB21vdmVfaWQYAyABKAQSDwoHbm9kZV9pZBgEIAEoCSIrChdSZXBvcnRSZWNsYWltZWRSZXNwb25zZRIQCghyZXZpc2lvbhgBIAEoBCpvCglNb3ZlU3RhdGUSGgoWTU9WRV9TVEFURV9VTlNQRUNJRklFRBAAEhYKEk1PVkVfU1RBVEVfQ1VSUkVOVBABEhQKEE1PVkVfU1RBVEVfRU5ERUQQAhIYChRNT1ZFX1NUQVRFX0ZPUkdPVFRFThADKnkKCVRvcGljRmF0ZRIaChZUT1BJQ19GQVRFX1VOU1BFQ0lGSUVEEAASFgoSVE9QSUNfRkFURV9ERUxFVEVEEAESFwoTVE9QSUNfRkFURV9SRUxFQVNFRBACEh8KG1RPUElDX0ZBVEVfUFJFU1VNRURfREVMRVRFRBADMscJCgtOb2RlU2VydmljZRJhCgxSZWdpc3Rlck5vZGUSIi5uYXJhZHBsYW5lLnYxLlJlZ2lzdGVyTm9kZVJlcXVlc3QaIy5uYXJhZHBsYW5lLnYxLlJlZ2lzdGVyTm9kZVJlc3BvbnNlIgiCtRgECAEQBBJYCglIZWFydGJlYXQSHy5uYXJhZHBsYW5lLnYxLkhlYXJ0YmVhdFJlcXVlc3QaIC5uYXJhZHBsYW5lLnYxLkhlYXJ0YmVhdFJlc3BvbnNlIgiCtRgECAEQBBJqCg9DbGFpbVBhcnRpdGlvbnMSJS5uYXJhZHBsYW5lLnYxLkNsYWltUGFydGl0aW9uc1JlcXVlc3QaJi5uYXJhZHBsYW5lLnYxLkNsYWltUGFydGl0aW9uc1Jlc3BvbnNlIgiCtRgECAEQBBJaCglXYXRjaE5vZGUSHy5uYXJhZHBsYW5lLnYxLldhdGNoTm9kZVJlcXVlc3QaIC5uYXJhZHBsYW5lLnYxLldhdGNoTm9kZVJlc3BvbnNlIgiCtRgECAAQBDABEmAKC1dhdGNoUm91dGVzEiEubmFyYWRwbGFuZS52MS5XYXRjaFJvdXRlc1JlcXVlc3QaIi5uYXJhZHBsYW5lLnYxLldhdGNoUm91dGVzUmVzcG9uc2UiCIK1GAQIABABMAESZAoNR2V0QXNzaWdubWVudBIjLm5hcmFkcGxhbmUudjEuR2V0QXNzaWdubWVudFJlcXVlc3QaJC5uYXJhZHBsYW5lLnYxLkdldEFzc2lnbm1lbnRSZXNwb25zZSIIgrUYBAgAEAESYQoMR3JhbnRIYW5kb2ZmEiIubmFyYWRwbGFuZS52MS5HcmFudEhhbmRvZmZSZXF1ZXN0GiMubmFyYWRwbGFuZS52MS5HcmFudEhhbmRvZmZSZXNwb25zZSIIgrUYBAgBEAQSZAoNUmV2b2tlSGFuZG9mZhIjLm5hcmFkcGxhbmUudjEuUmV2b2tlSGFuZG9mZlJlcXVlc3QaJC5uYXJhZHBsYW5lLnYxLlJldm9rZUhhbmRvZmZSZXNwb25zZSIIgrUYBAgBEAQSYQoMQ29tcGxldGVNb3ZlEiIubmFyYWRwbGFuZS52MS5Db21wbGV0ZU1vdmVSZXF1ZXN0GiMubmFyYWRwbGFuZS52MS5Db21wbGV0ZU1vdmVSZXNwb25zZSIIgrUYBAgBEAQScAoRRm9yY2VDb21wbGV0ZU1vdmUSJy5uYXJhZHBsYW5lLnYxLkZvcmNlQ29tcGxldGVNb3ZlUmVxdWVzdBooLm5hcmFkcGxhbmUudjEuRm9yY2VDb21wbGV0ZU1vdmVSZXNwb25zZSIIgrUYBAgBEAQSYQoMUmVwb3J0T3BlbmVkEiIubmFyYWRwbGFuZS52MS5SZXBvcnRPcGVuZWRSZXF1ZXN0GiMubmFyYWRwbGFuZS52MS5SZXBvcnRPcGVuZWRSZXNwb25zZSIIgrUYBAgBEAQSagoPUmVwb3J0UmVjbGFpbWVkEiUubmFyYWRwbGFuZS52MS5SZXBvcnRSZWNsYWltZWRSZXF1ZXN0GiYubmFyYWRwbGFuZS52MS5SZXBvcnRSZWNsYWltZWRSZXNwb25zZSIIgrUYBAgBEARCQFo+Z2l0aHViLmNvbS9uYXJhZGN0bC9uYXJhZGN0bC1wbGFuZS9wcm90by9uYXJhZHBsYW5lL3YxO3BsYW5ldjFiBnByb3RvMw", [file_google_protobuf_duration, file_google_protobuf_timestamp, file_naradplane_v1_needs, file_naradplane_v1_types]);
+  fileDesc("CiBuYXJhZHBsYW5lL3YxL25vZGVfc2VydmljZS5wcm90bxINbmFyYWRwbGFuZS52MSKaAgoTUmVnaXN0ZXJOb2RlUmVxdWVzdBIPCgdub2RlX2lkGAEgASgJEhAKCHN0b3JlX2lkGAIgASgJEhMKC2luY2FybmF0aW9uGAMgASgEEg8KB2FkZHJlc3MYBCABKAkSDAoEem9uZRgFIAEoCRINCgV2b3RlchgGIAEoCRISCgpyZXF1ZXN0X2lkGAcgASgJEhcKD2NhcGFjaXR5X3dlaWdodBgIIAEoDRISCgpjbHVzdGVyX2lkGAkgASgJEhUKDXNlZW5fcmV2aXNpb24YCiABKAQSGQoRb3JpZ2luX2NsdXN0ZXJfaWQYCyABKAkSFgoOcHJpb3JfcmV2aXNpb24YDCABKAQSEgoKZ2VuZXJhdGlvbhgNIAEoBCK9AQoUUmVnaXN0ZXJOb2RlUmVzcG9uc2USEAoIcmV2aXNpb24YASABKAQSEgoKY2x1c3Rlcl9pZBgCIAEoCRIhCgRub2RlGAMgASgLMhMubmFyYWRwbGFuZS52MS5Ob2RlEhQKDHByZWRlY2Vzc29ycxgEIAMoCRIyCgprbm93bl9od21zGAUgAygLMh4ubmFyYWRwbGFuZS52MS5QYXJ0aXRpb25PZmZzZXQSEgoKZ2VuZXJhdGlvbhgGIAEoBCLFAQoJQ29weUNsYWltEisKCXBhcnRpdGlvbhgBIAEoCzIYLm5hcmFkcGxhbmUudjEuUGFydGl0aW9uEhAKCGlkZW50aXR5GAIgASgEEg4KBmFjdGl2ZRgDIAEoCBIOCgZmb3JjZWQYBCABKAgSLAoHbWFya2VycxgFIAMoCzIbLm5hcmFkcGxhbmUudjEuT3V0Ym91bmRNb3ZlEhQKDG9wZW5lZF9lcG9jaBgGIAEoBBIVCg10b3BpY19yZW1vdmVkGAcgASgIIkQKDE91dGJvdW5kTW92ZRIPCgdtb3ZlX2lkGAEgASgEEhMKC2Rlc3RpbmF0aW9uGAIgASgJEg4KBnNlcnZlZBgDIAEoCCLeAQoWQ2xhaW1QYXJ0aXRpb25zUmVxdWVzdBIPCgdub2RlX2lkGAEgASgJEhMKC2luY2FybmF0aW9uGAIgASgEEigKBmNsYWltcxgDIAMoCzIYLm5hcmFkcGxhbmUudjEuQ29weUNsYWltEiQKBnRvcGljcxgEIAMoCzIULm5hcmFkcGxhbmUudjEuVG9waWMSDAoEbGFzdBgFIAEoCBIoCgpyZXRlbnRpb25zGAYgAygLMhQubmFyYWRwbGFuZS52MS5Ub3BpYxIWCg5zZWVuX3JldmlzaW9ucxgHIAMoBCIrChdDbGFpbVBhcnRpdGlvbnNSZXNwb25zZRIQCghyZXZpc2lvbhgBIAEoBCJYCg1QYXJ0aXRpb25TaXplEisKCXBhcnRpdGlvbhgBIAEoCzIYLm5hcmFkcGxhbmUudjEuUGFydGl0aW9uEg0KBWJ5dGVzGAIgASgEEgsKA2h3bRgDIAEoBCJfCgdTZXRCYWNrEhIKCnBhcnRpdGlvbnMYASABKA0SDwoHcmVjb3JkcxgCIAEoBBIvCgdtaXNzaW5nGAMgAygLMh4ubmFyYWRwbGFuZS52MS5QYXJ0aXRpb25PZmZzZXQinAwKEEhlYXJ0YmVhdFJlcXVlc3QSDwoHbm9kZV9pZBgBIAEoCRITCgtpbmNhcm5hdGlvbhgCIAEoBBIqCgVtb3ZlcxgDIAMoCzIbLm5hcmFkcGxhbmUudjEuTW92ZVByb2dyZXNzEjUKDW91dGJvdW5kX2h3bXMYBCADKAsyHi5uYXJhZHBsYW5lLnYxLlBhcnRpdGlvbk9mZnNldBIXCg9pbmdyZXNzX3JlY29yZHMYBSABKAQSFQoNaW5ncmVzc19ieXRlcxgGIAEoBBIYChBkaXNrX3RvdGFsX2J5dGVzGAcgASgEEhcKD2Rpc2tfZnJlZV9ieXRlcxgIIAEoBBITCgtxdWFyYW50aW5lZBgJIAEoDRIrCgVzaXplcxgKIAMoCzIcLm5hcmFkcGxhbmUudjEuUGFydGl0aW9uU2l6ZRIWCg5zaXplc19jb21wbGV0ZRgLIAEoCBIPCgdhZGRyZXNzGAwgASgJEhYKDmluZ3Jlc3NfY2xvc2VkGA0gASgIEh0KFWNsb3NlZF9kcmFpbl9yZXZpc2lvbhgOIAEoBBIxCgh1bnNlcnZlZBgPIAMoCzIfLm5hcmFkcGxhbmUudjEuUGFydGl0aW9uUHJvYmxlbRIWCg51bnNlcnZlZF9jb3VudBgQIAEoDRIrCgpsb3N0X3BlZXJzGBEgAygLMhcubmFyYWRwbGFuZS52MS5Mb3N0UGVlchIoCghzZXRfYmFjaxgSIAEoCzIWLm5hcmFkcGxhbmUudjEuU2V0QmFjaxIVCg1vcGVuaW5nX2NvdW50GBMgASgNEikKB29wZW5pbmcYFCABKAsyGC5uYXJhZHBsYW5lLnYxLlBhcnRpdGlvbhIoCgZzdG9yZXMYFSADKAsyGC5uYXJhZHBsYW5lLnYxLk5vZGVTdG9yZRI7CgZsYWJlbHMYKCADKAsyKy5uYXJhZHBsYW5lLnYxLkhlYXJ0YmVhdFJlcXVlc3QuTGFiZWxzRW50cnkSDQoFbGV2ZWwYFiABKA0SLgoJZm9sbG93aW5nGBcgAygLMhsubmFyYWRwbGFuZS52MS5Gb2xsb3dSZXBvcnQSFQoNc2Vlbl9yZXZpc2lvbhgYIAEoBBIrCgZoZWFsdGgYGSABKAsyGy5uYXJhZHBsYW5lLnYxLkhlYWx0aFJlcG9ydBISCgpjbHVzdGVyX2lkGDIgASgJEiwKB29ycGhhbnMYMyADKAsyGy5uYXJhZHBsYW5lLnYxLk9ycGhhbmVkRGF0YRIUCgxvcnBoYW5fY291bnQYNCABKA0SHgoWdW5jb25maXJtZWRfcmV0ZW50aW9ucxg1IAEoDRIqCgZhdWRpdHMYPCABKAsyGi5uYXJhZHBsYW5lLnYxLkF1ZGl0UmVwb3J0Ei4KCWRlbGV0aW9ucxhQIAMoCzIbLm5hcmFkcGxhbmUudjEuQ29weURlbGV0aW9uEhcKD3JldGFpbmVkX2NvcGllcxhRIAMoCRIeChZkaXNrX3JlY2xhaW1hYmxlX2J5dGVzGFIgASgEEhgKEGZhaWxlZF9kZWxldGlvbnMYUyADKAkSIgoFZGlza3MYbiADKAsyEy5uYXJhZHBsYW5lLnYxLkRpc2sSFgoOZGlza3NfcmV2aXNpb24YbyABKAQSMQoLdW5kZWxpdmVyZWQYcCADKAsyHC5uYXJhZHBsYW5lLnYxLlF1ZXVlZFJlY29yZHMSGQoMY29waWVkX2J5dGVzGHggASgESACIAQESNAoOcmVzY3VlZF9jb3BpZXMYoAEgAygLMhsubmFyYWRwbGFuZS52MS5TZXRBc2lkZUNvcHkSFAoLcGFjZWRfbW92ZXMYqgEgAygEEhMKCmdlbmVyYXRpb24Y5gEgASgEEi4KCmNsb2NrX3NrZXcY5wEgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEioKBmNvcGllcxjIASABKAsyGS5uYXJhZHBsYW5lLnYxLkNvcHlSZXBvcnQaLQoLTGFiZWxzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4AUIPCg1fY29waWVkX2J5dGVzItYBCgpDb3B5UmVwb3J0EjUKBmNvdW50cxgBIAMoCzIlLm5hcmFkcGxhbmUudjEuQ29weVJlcG9ydC5Db3VudHNFbnRyeRIqCgVuYW1lZBgCIAMoCzIbLm5hcmFkcGxhbmUudjEuU2V0QXNpZGVDb3B5EjYKEGZhaWxlZF9kZWxldGlvbnMYAyADKAsyHC5uYXJhZHBsYW5lLnYxLkhlYWx0aFByb2JsZW0aLQoLQ291bnRzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgNOgI4ASJcCg1RdWV1ZWRSZWNvcmRzEisKCXBhcnRpdGlvbhgBIAEoCzIYLm5hcmFkcGxhbmUudjEuUGFydGl0aW9uEg8KB3JlY29yZHMYAiABKAQSDQoFYnl0ZXMYAyABKAQigQEKDENvcHlEZWxldGlvbhIrCglwYXJ0aXRpb24YASABKAsyGC5uYXJhZHBsYW5lLnYxLlBhcnRpdGlvbhIQCghpZGVudGl0eRgCIAEoBBINCgVieXRlcxgDIAEoBBIRCglkaXJlY3RvcnkYBCABKAkSEAoIZXZpZGVuY2UYBSABKAkiXQoLQXVkaXRSZXBvcnQSDwoHcnVubmluZxgBIAEoDRIOCgZmYWlsZWQYAiABKA0SLQoIcHJvYmxlbXMYAyADKAsyGy5uYXJhZHBsYW5lLnYxLkF1ZGl0UHJvYmxlbSKVAQoMQXVkaXRQcm9ibGVtEisKCXBhcnRpdGlvbhgBIAEoCzIYLm5hcmFkcGxhbmUudjEuUGFydGl0aW9uEhMKC2Rlc3RpbmF0aW9uGAIgASgJEg4KBmZhaWxlZBgDIAEoCBIOCgZkZXRhaWwYBCABKAkSEAoIaWRlbnRpdHkYBSABKAQSEQoJZGlyZWN0b3J5GAYgASgJIksKDE9ycGhhbmVkRGF0YRIpCgRjb3B5GAEgASgLMhsubmFyYWRwbGFuZS52MS5TZXRBc2lkZUNvcHkSEAoIcmVsZWFzZWQYAiABKAgiggIKDEhlYWx0aFJlcG9ydBIPCgdjaGVja2VkGAEgASgNEi4KCHByb2JsZW1zGAIgAygLMhwubmFyYWRwbGFuZS52MS5IZWFsdGhQcm9ibGVtEj0KCXVuaGVhbHRoeRgDIAMoCzIqLm5hcmFkcGxhbmUudjEuSGVhbHRoUmVwb3J0LlVuaGVhbHRoeUVudHJ5Ei4KCHdhcm5pbmdzGAQgAygLMhwubmFyYWRwbGFuZS52MS5IZWFsdGhQcm9ibGVtEhAKCHNldHRsaW5nGAUgASgIGjAKDlVuaGVhbHRoeUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoDToCOAEisQEKDUhlYWx0aFByb2JsZW0SKwoJcGFydGl0aW9uGAEgASgLMhgubmFyYWRwbGFuZS52MS5QYXJ0aXRpb24SDQoFY2F1c2UYAiABKAkSDgoGZGV0YWlsGAMgASgJEisKCGR1cmF0aW9uGAQgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEg4KBnJlbWVkeRgUIAEoCRIXCg9yZW1lZHlfYXJndW1lbnQYFSABKAkihQEKDEZvbGxvd1JlcG9ydBIQCgh0b3BpY19pZBgBIAEoBBISCgpwYXJ0aXRpb25zGAIgASgNEg4KBmJlaGluZBgDIAEoBBIOCgZtaXNzZWQYBCABKAQSDwoHc3RhbGxlZBgFIAEoDRIPCgdwcm9ibGVtGAYgASgJEg0KBWFoZWFkGAcgASgEIikKCExvc3RQZWVyEg8KB2FkZHJlc3MYASABKAkSDAoEdGV4dBgCIAEoCSJNChBQYXJ0aXRpb25Qcm9ibGVtEisKCXBhcnRpdGlvbhgBIAEoCzIYLm5hcmFkcGxhbmUudjEuUGFydGl0aW9uEgwKBHRleHQYAiABKAkilAIKEUhlYXJ0YmVhdFJlc3BvbnNlEiwKCWxlYXNlX3R0bBgBIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIOCgZsZWFkZXIYAiABKAkSEgoKd2FudF9zaXplcxgDIAEoCBIoCgZvcmRlcnMYBCADKAsyGC5uYXJhZHBsYW5lLnYxLk1vdmVPcmRlchITCgt1bnJlYWNoYWJsZRgFIAEoCRIWCg5hY2Nlc3NfdmVyc2lvbhgGIAEoBBIYChByZXNlbmRfZGVsZXRpb25zGFAgASgIEhEKCHJldmlzaW9uGOYBIAEoBBIpCgR0aW1lGOcBIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXAijgEKCU1vdmVPcmRlchIrCglwYXJ0aXRpb24YASABKAsyGC5uYXJhZHBsYW5lLnYxLlBhcnRpdGlvbhIPCgdtb3ZlX2lkGAIgASgEEg8KB3Byb21vdGUYAyABKAgSEwoLYWNjZXB0X2xvc3MYBCABKAgSCgoCaWQYHiABKAQSEQoJaW50ZXJydXB0GB8gASgIIjsKEFdhdGNoTm9kZVJlcXVlc3QSDwoHbm9kZV9pZBgBIAEoCRIWCg5hZnRlcl9yZXZpc2lvbhgCIAEoBCKvAQoRV2F0Y2hOb2RlUmVzcG9uc2USEAoIcmV2aXNpb24YASABKAQSKwoIc25hcHNob3QYAiABKAsyFy5uYXJhZHBsYW5lLnYxLlNuYXBzaG90SAASJQoFZGVsdGEYAyABKAsyFC5uYXJhZHBsYW5lLnYxLkRlbHRhSAASKwoIcHJvZ3Jlc3MYBCABKAsyFy5uYXJhZHBsYW5lLnYxLlByb2dyZXNzSABCBwoFZXZlbnQiPAoSV2F0Y2hSb3V0ZXNSZXF1ZXN0EhYKDmFmdGVyX3JldmlzaW9uGAEgASgEEg4KBnRvcGljcxgCIAMoCSKxAQoTV2F0Y2hSb3V0ZXNSZXNwb25zZRIQCghyZXZpc2lvbhgBIAEoBBIrCghzbmFwc2hvdBgCIAEoCzIXLm5hcmFkcGxhbmUudjEuU25hcHNob3RIABIlCgVkZWx0YRgDIAEoCzIULm5hcmFkcGxhbmUudjEuRGVsdGFIABIrCghwcm9ncmVzcxgEIAEoCzIXLm5hcmFkcGxhbmUudjEuUHJvZ3Jlc3NIAEIHCgVldmVudCJPCghTbmFwc2hvdBINCgVmaXJzdBgBIAEoCBIMCgRsYXN0GAIgASgIEiYKB2NoYW5nZXMYAyADKAsyFS5uYXJhZHBsYW5lLnYxLkNoYW5nZSIvCgVEZWx0YRImCgdjaGFuZ2VzGAEgAygLMhUubmFyYWRwbGFuZS52MS5DaGFuZ2UiCgoIUHJvZ3Jlc3MiSAoUR2V0QXNzaWdubWVudFJlcXVlc3QSEAoIdG9waWNfaWQYASABKAQSDQoFaW5kZXgYAiABKA0SDwoHbW92ZV9pZBgDIAEoBCLxAgoVR2V0QXNzaWdubWVudFJlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEEi0KCmFzc2lnbm1lbnQYAiABKAsyGS5uYXJhZHBsYW5lLnYxLkFzc2lnbm1lbnQSLAoKbW92ZV9zdGF0ZRgDIAEoDjIYLm5hcmFkcGxhbmUudjEuTW92ZVN0YXRlEicKB291dGNvbWUYBCABKAsyFi5uYXJhZHBsYW5lLnYxLk91dGNvbWUSIgoFb3duZXIYBSABKAsyEy5uYXJhZHBsYW5lLnYxLk5vZGUSFQoNdW5rbm93bl90b3BpYxgGIAEoCBISCgpyZXZlcnRpYmxlGB4gASgIEhUKDW93bmVyX2RhbWFnZWQYHyABKAgSEgoKY2x1c3Rlcl9pZBgyIAEoCRIsCgdhYnNlbmNlGDMgASgLMhsubmFyYWRwbGFuZS52MS5Ub3BpY0Fic2VuY2USGAoQcmV0dXJuX3VuYXVkaXRlZBhGIAEoCCKGAQoMVG9waWNBYnNlbmNlEiYKBGZhdGUYASABKA4yGC5uYXJhZHBsYW5lLnYxLlRvcGljRmF0ZRIMCgRuYW1lGAIgASgJEi4KCmNyZWF0ZWRfYXQYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhAKCHJldmlzaW9uGAQgASgEIoEBChNHcmFudEhhbmRvZmZSZXF1ZXN0EhAKCHRvcGljX2lkGAEgASgEEg0KBWluZGV4GAIgASgNEg8KB21vdmVfaWQYAyABKAQSDwoHbm9kZV9pZBgEIAEoCRITCgtpbmNhcm5hdGlvbhgFIAEoBBISCgpub25jZV9oYXNoGAYgASgMIkgKFEdyYW50SGFuZG9mZlJlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEEg8KB2hhbmRvZmYYAiABKA0SDQoFZXBvY2gYAyABKAQimwEKFFJldm9rZUhhbmRvZmZSZXF1ZXN0EhAKCHRvcGljX2lkGAEgASgEEg0KBWluZGV4GAIgASgNEg8KB21vdmVfaWQYAyABKAQSDwoHaGFuZG9mZhgEIAEoDRIOCgZyZWFzb24YBSABKAkSMAoMb3Blbl9mYWlsdXJlGB4gASgLMhoubmFyYWRwbGFuZS52MS5PcGVuRmFpbHVyZSKDAQoLT3BlbkZhaWx1cmUSDwoHbm9kZV9pZBgBIAEoCRIUCgxleHBlY3RfZXBvY2gYAiABKAQSEQoJdW5jaGFuZ2VkGAMgASgIEhAKCGNvbXBsZXRlGAQgASgIEigKBXN0YXRzGIIBIAEoCzIYLm5hcmFkcGxhbmUudjEuTW92ZVN0YXRzIpIBChVSZXZva2VIYW5kb2ZmUmVzcG9uc2USEAoIcmV2aXNpb24YASABKAQSDwoHcmV2b2tlZBgCIAEoCBInCgdvdXRjb21lGAMgASgLMhYubmFyYWRwbGFuZS52MS5PdXRjb21lEi0KCmFzc2lnbm1lbnQYBCABKAsyGS5uYXJhZHBsYW5lLnYxLkFzc2lnbm1lbnQiZwoTQ29tcGxldGVNb3ZlUmVxdWVzdBIQCgh0b3BpY19pZBgBIAEoBBINCgVpbmRleBgCIAEoDRIPCgdtb3ZlX2lkGAMgASgEEg8KB2hhbmRvZmYYBCABKA0SDQoFbm9uY2UYBSABKAwiUQoUQ29tcGxldGVNb3ZlUmVzcG9uc2USEAoIcmV2aXNpb24YASABKAQSJwoHb3V0Y29tZRgCIAEoCzIWLm5hcmFkcGxhbmUudjEuT3V0Y29tZSKjAQoYRm9yY2VDb21wbGV0ZU1vdmVSZXF1ZXN0EhAKCHRvcGljX2lkGAEgASgEEg0KBWluZGV4GAIgASgNEg8KB21vdmVfaWQYAyABKAQSGgoSc291cmNlX2luY2FybmF0aW9uGAQgASgEEhIKCnN0YWdlZF9sZW8YBSABKAQSEAoIcmVhZF9od20YBiABKAQSEwoLYWNjZXB0X2xvc3MYByABKAgiVgoZRm9yY2VDb21wbGV0ZU1vdmVSZXNwb25zZRIQCghyZXZpc2lvbhgBIAEoBBInCgdvdXRjb21lGAIgASgLMhYubmFyYWRwbGFuZS52MS5PdXRjb21lIpABChNSZXBvcnRPcGVuZWRSZXF1ZXN0EhAKCHRvcGljX2lkGAEgASgEEg0KBWluZGV4GAIgASgNEg8KB25vZGVfaWQYAyABKAkSDQoFZXBvY2gYBCABKAQSDwoHbW92ZV9pZBgFIAEoBBInCgVzdGF0cxgGIAEoCzIYLm5hcmFkcGxhbmUudjEuTW92ZVN0YXRzIigKFFJlcG9ydE9wZW5lZFJlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEIlsKFlJlcG9ydFJlY2xhaW1lZFJlcXVlc3QSEAoIdG9waWNfaWQYASABKAQSDQoFaW5kZXgYAiABKA0SDwoHbW92ZV9pZBgDIAEoBBIPCgdub2RlX2lkGAQgASgJIisKF1JlcG9ydFJlY2xhaW1lZFJlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEKm8KCU1vdmVTdGF0ZRIaChZNT1ZFX1NUQVRFX1VOU1BFQ0lGSUVEEAASFgoSTU9WRV9TVEFURV9DVVJSRU5UEAESFAoQTU9WRV9TVEFURV9FTkRFRBACEhgKFE1PVkVfU1RBVEVfRk9SR09UVEVOEAMqeQoJVG9waWNGYXRlEhoKFlRPUElDX0ZBVEVfVU5TUEVDSUZJRUQQABIWChJUT1BJQ19GQVRFX0RFTEVURUQQARIXChNUT1BJQ19GQVRFX1JFTEVBU0VEEAISHwobVE9QSUNfRkFURV9QUkVTVU1FRF9ERUxFVEVEEAMyxwkKC05vZGVTZXJ2aWNlEmEKDFJlZ2lzdGVyTm9kZRIiLm5hcmFkcGxhbmUudjEuUmVnaXN0ZXJOb2RlUmVxdWVzdBojLm5hcmFkcGxhbmUudjEuUmVnaXN0ZXJOb2RlUmVzcG9uc2UiCIK1GAQIARAEElgKCUhlYXJ0YmVhdBIfLm5hcmFkcGxhbmUudjEuSGVhcnRiZWF0UmVxdWVzdBogLm5hcmFkcGxhbmUudjEuSGVhcnRiZWF0UmVzcG9uc2UiCIK1GAQIARAEEmoKD0NsYWltUGFydGl0aW9ucxIlLm5hcmFkcGxhbmUudjEuQ2xhaW1QYXJ0aXRpb25zUmVxdWVzdBomLm5hcmFkcGxhbmUudjEuQ2xhaW1QYXJ0aXRpb25zUmVzcG9uc2UiCIK1GAQIARAEEloKCVdhdGNoTm9kZRIfLm5hcmFkcGxhbmUudjEuV2F0Y2hOb2RlUmVxdWVzdBogLm5hcmFkcGxhbmUudjEuV2F0Y2hOb2RlUmVzcG9uc2UiCIK1GAQIABAEMAESYAoLV2F0Y2hSb3V0ZXMSIS5uYXJhZHBsYW5lLnYxLldhdGNoUm91dGVzUmVxdWVzdBoiLm5hcmFkcGxhbmUudjEuV2F0Y2hSb3V0ZXNSZXNwb25zZSIIgrUYBAgAEAEwARJkCg1HZXRBc3NpZ25tZW50EiMubmFyYWRwbGFuZS52MS5HZXRBc3NpZ25tZW50UmVxdWVzdBokLm5hcmFkcGxhbmUudjEuR2V0QXNzaWdubWVudFJlc3BvbnNlIgiCtRgECAAQARJhCgxHcmFudEhhbmRvZmYSIi5uYXJhZHBsYW5lLnYxLkdyYW50SGFuZG9mZlJlcXVlc3QaIy5uYXJhZHBsYW5lLnYxLkdyYW50SGFuZG9mZlJlc3BvbnNlIgiCtRgECAEQBBJkCg1SZXZva2VIYW5kb2ZmEiMubmFyYWRwbGFuZS52MS5SZXZva2VIYW5kb2ZmUmVxdWVzdBokLm5hcmFkcGxhbmUudjEuUmV2b2tlSGFuZG9mZlJlc3BvbnNlIgiCtRgECAEQBBJhCgxDb21wbGV0ZU1vdmUSIi5uYXJhZHBsYW5lLnYxLkNvbXBsZXRlTW92ZVJlcXVlc3QaIy5uYXJhZHBsYW5lLnYxLkNvbXBsZXRlTW92ZVJlc3BvbnNlIgiCtRgECAEQBBJwChFGb3JjZUNvbXBsZXRlTW92ZRInLm5hcmFkcGxhbmUudjEuRm9yY2VDb21wbGV0ZU1vdmVSZXF1ZXN0GigubmFyYWRwbGFuZS52MS5Gb3JjZUNvbXBsZXRlTW92ZVJlc3BvbnNlIgiCtRgECAEQBBJhCgxSZXBvcnRPcGVuZWQSIi5uYXJhZHBsYW5lLnYxLlJlcG9ydE9wZW5lZFJlcXVlc3QaIy5uYXJhZHBsYW5lLnYxLlJlcG9ydE9wZW5lZFJlc3BvbnNlIgiCtRgECAEQBBJqCg9SZXBvcnRSZWNsYWltZWQSJS5uYXJhZHBsYW5lLnYxLlJlcG9ydFJlY2xhaW1lZFJlcXVlc3QaJi5uYXJhZHBsYW5lLnYxLlJlcG9ydFJlY2xhaW1lZFJlc3BvbnNlIgiCtRgECAEQBEJAWj5naXRodWIuY29tL25hcmFkY3RsL25hcmFkY3RsLXBsYW5lL3Byb3RvL25hcmFkcGxhbmUvdjE7cGxhbmV2MWIGcHJvdG8z", [file_google_protobuf_duration, file_google_protobuf_timestamp, file_naradplane_v1_needs, file_naradplane_v1_types]);
 
 /**
  * RegisterNodeRequest begins a node session.
@@ -103,6 +103,13 @@ export type RegisterNodeRequest = Message<"naradplane.v1.RegisterNodeRequest"> &
    * @generated from field: uint64 prior_revision = 12;
    */
   priorRevision: bigint;
+
+  /**
+   * The generation of the data directory; see HeartbeatRequest.
+   *
+   * @generated from field: uint64 generation = 13;
+   */
+  generation: bigint;
 };
 
 /**
@@ -146,6 +153,13 @@ export type RegisterNodeResponse = Message<"naradplane.v1.RegisterNodeResponse">
    * @generated from field: repeated naradplane.v1.PartitionOffset known_hwms = 5;
    */
   knownHwms: PartitionOffset[];
+
+  /**
+   * The latest generation that the controllers have recorded for the data directory. A lower one was rolled back.
+   *
+   * @generated from field: uint64 generation = 6;
+   */
+  generation: bigint;
 };
 
 /**
@@ -669,6 +683,28 @@ export type HeartbeatRequest = Message<"naradplane.v1.HeartbeatRequest"> & {
    * @generated from field: repeated uint64 paced_moves = 170;
    */
   pacedMoves: bigint[];
+
+  /**
+   * A counter on the node's disk that rises when its data changes. Zero from older agents.
+   *
+   * @generated from field: uint64 generation = 230;
+   */
+  generation: bigint;
+
+  /**
+   * How far the node's clock was ahead of the leader's at the last heartbeat, at least; negative if it was behind.
+   * Absent up to one minute.
+   *
+   * @generated from field: google.protobuf.Duration clock_skew = 231;
+   */
+  clockSkew?: Duration | undefined;
+
+  /**
+   * The copies that the node does not serve. It supersedes orphans and rescued_copies, which older controllers read.
+   *
+   * @generated from field: naradplane.v1.CopyReport copies = 200;
+   */
+  copies?: CopyReport | undefined;
 };
 
 /**
@@ -677,6 +713,41 @@ export type HeartbeatRequest = Message<"naradplane.v1.HeartbeatRequest"> & {
  */
 export const HeartbeatRequestSchema: GenMessage<HeartbeatRequest> = /*@__PURE__*/
   messageDesc(file_naradplane_v1_node_service, 8);
+
+/**
+ * CopyReport summarizes the copies that a node holds and does not serve.
+ *
+ * @generated from message naradplane.v1.CopyReport
+ */
+export type CopyReport = Message<"naradplane.v1.CopyReport"> & {
+  /**
+   * The number of copies by kind.
+   *
+   * @generated from field: map<string, uint32> counts = 1;
+   */
+  counts: { [key: string]: number };
+
+  /**
+   * Up to 10 copies of each kind that the cluster status reports.
+   *
+   * @generated from field: repeated naradplane.v1.SetAsideCopy named = 2;
+   */
+  named: SetAsideCopy[];
+
+  /**
+   * Up to 10 deletions that have been failing for ten seconds. It supersedes HeartbeatRequest.failed_deletions.
+   *
+   * @generated from field: repeated naradplane.v1.HealthProblem failed_deletions = 3;
+   */
+  failedDeletions: HealthProblem[];
+};
+
+/**
+ * Describes the message naradplane.v1.CopyReport.
+ * Use `create(CopyReportSchema)` to create a new message.
+ */
+export const CopyReportSchema: GenMessage<CopyReport> = /*@__PURE__*/
+  messageDesc(file_naradplane_v1_node_service, 9);
 
 /**
  * QueuedRecords counts the records for one partition in a node's ingress queue.
@@ -705,7 +776,7 @@ export type QueuedRecords = Message<"naradplane.v1.QueuedRecords"> & {
  * Use `create(QueuedRecordsSchema)` to create a new message.
  */
 export const QueuedRecordsSchema: GenMessage<QueuedRecords> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 9);
+  messageDesc(file_naradplane_v1_node_service, 10);
 
 /**
  * CopyDeletion describes a copy that an agent has deleted.
@@ -748,7 +819,7 @@ export type CopyDeletion = Message<"naradplane.v1.CopyDeletion"> & {
  * Use `create(CopyDeletionSchema)` to create a new message.
  */
 export const CopyDeletionSchema: GenMessage<CopyDeletion> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 10);
+  messageDesc(file_naradplane_v1_node_service, 11);
 
 /**
  * AuditReport describes the audits that have not passed.
@@ -781,7 +852,7 @@ export type AuditReport = Message<"naradplane.v1.AuditReport"> & {
  * Use `create(AuditReportSchema)` to create a new message.
  */
 export const AuditReportSchema: GenMessage<AuditReport> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 11);
+  messageDesc(file_naradplane_v1_node_service, 12);
 
 /**
  * AuditProblem is an audit that has failed or stalled.
@@ -831,7 +902,7 @@ export type AuditProblem = Message<"naradplane.v1.AuditProblem"> & {
  * Use `create(AuditProblemSchema)` to create a new message.
  */
 export const AuditProblemSchema: GenMessage<AuditProblem> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 12);
+  messageDesc(file_naradplane_v1_node_service, 13);
 
 /**
  * OrphanedData is a copy or a queue of a topic that does not exist and has no record of a deletion.
@@ -857,7 +928,7 @@ export type OrphanedData = Message<"naradplane.v1.OrphanedData"> & {
  * Use `create(OrphanedDataSchema)` to create a new message.
  */
 export const OrphanedDataSchema: GenMessage<OrphanedData> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 13);
+  messageDesc(file_naradplane_v1_node_service, 14);
 
 /**
  * HealthReport is the result of an agent's checks of its disks and of the partitions that it owns.
@@ -906,7 +977,7 @@ export type HealthReport = Message<"naradplane.v1.HealthReport"> & {
  * Use `create(HealthReportSchema)` to create a new message.
  */
 export const HealthReportSchema: GenMessage<HealthReport> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 14);
+  messageDesc(file_naradplane_v1_node_service, 15);
 
 /**
  * HealthProblem is one reason why a node or a partition cannot be fully served.
@@ -941,6 +1012,20 @@ export type HealthProblem = Message<"naradplane.v1.HealthProblem"> & {
    * @generated from field: google.protobuf.Duration duration = 4;
    */
   duration?: Duration | undefined;
+
+  /**
+   * "recreate" if the partition's files must be repaired or replaced, "kill" if its service hangs, or "unmount".
+   *
+   * @generated from field: string remedy = 20;
+   */
+  remedy: string;
+
+  /**
+   * The process IDs to kill, separated by spaces, or the path to unmount.
+   *
+   * @generated from field: string remedy_argument = 21;
+   */
+  remedyArgument: string;
 };
 
 /**
@@ -948,7 +1033,7 @@ export type HealthProblem = Message<"naradplane.v1.HealthProblem"> & {
  * Use `create(HealthProblemSchema)` to create a new message.
  */
 export const HealthProblemSchema: GenMessage<HealthProblem> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 15);
+  messageDesc(file_naradplane_v1_node_service, 16);
 
 /**
  * FollowReport sums up the partitions of a following topic that a node owns.
@@ -1001,7 +1086,7 @@ export type FollowReport = Message<"naradplane.v1.FollowReport"> & {
  * Use `create(FollowReportSchema)` to create a new message.
  */
 export const FollowReportSchema: GenMessage<FollowReport> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 16);
+  messageDesc(file_naradplane_v1_node_service, 17);
 
 /**
  * LostPeer is an agent that the reporting agent cannot reach.
@@ -1025,7 +1110,7 @@ export type LostPeer = Message<"naradplane.v1.LostPeer"> & {
  * Use `create(LostPeerSchema)` to create a new message.
  */
 export const LostPeerSchema: GenMessage<LostPeer> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 17);
+  messageDesc(file_naradplane_v1_node_service, 18);
 
 /**
  * PartitionProblem is what keeps a node from serving a partition.
@@ -1049,7 +1134,7 @@ export type PartitionProblem = Message<"naradplane.v1.PartitionProblem"> & {
  * Use `create(PartitionProblemSchema)` to create a new message.
  */
 export const PartitionProblemSchema: GenMessage<PartitionProblem> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 18);
+  messageDesc(file_naradplane_v1_node_service, 19);
 
 /**
  * HeartbeatResponse grants a lease, measured from when the request was sent.
@@ -1103,6 +1188,18 @@ export type HeartbeatResponse = Message<"naradplane.v1.HeartbeatResponse"> & {
    * @generated from field: bool resend_deletions = 80;
    */
   resendDeletions: boolean;
+
+  /**
+   * The leader's revision and clock when it answered. Absent from older controllers.
+   *
+   * @generated from field: uint64 revision = 230;
+   */
+  revision: bigint;
+
+  /**
+   * @generated from field: google.protobuf.Timestamp time = 231;
+   */
+  time?: Timestamp | undefined;
 };
 
 /**
@@ -1110,7 +1207,7 @@ export type HeartbeatResponse = Message<"naradplane.v1.HeartbeatResponse"> & {
  * Use `create(HeartbeatResponseSchema)` to create a new message.
  */
 export const HeartbeatResponseSchema: GenMessage<HeartbeatResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 19);
+  messageDesc(file_naradplane_v1_node_service, 20);
 
 /**
  * MoveOrder is an operator's instruction to the destination of a move.
@@ -1162,7 +1259,7 @@ export type MoveOrder = Message<"naradplane.v1.MoveOrder"> & {
  * Use `create(MoveOrderSchema)` to create a new message.
  */
 export const MoveOrderSchema: GenMessage<MoveOrder> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 20);
+  messageDesc(file_naradplane_v1_node_service, 21);
 
 /**
  * WatchNodeRequest opens a stream.
@@ -1188,7 +1285,7 @@ export type WatchNodeRequest = Message<"naradplane.v1.WatchNodeRequest"> & {
  * Use `create(WatchNodeRequestSchema)` to create a new message.
  */
 export const WatchNodeRequestSchema: GenMessage<WatchNodeRequest> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 21);
+  messageDesc(file_naradplane_v1_node_service, 22);
 
 /**
  * WatchNodeResponse is one event.
@@ -1240,7 +1337,7 @@ export type WatchNodeResponse = Message<"naradplane.v1.WatchNodeResponse"> & {
  * Use `create(WatchNodeResponseSchema)` to create a new message.
  */
 export const WatchNodeResponseSchema: GenMessage<WatchNodeResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 22);
+  messageDesc(file_naradplane_v1_node_service, 23);
 
 /**
  * WatchRoutesRequest opens a stream.
@@ -1268,7 +1365,7 @@ export type WatchRoutesRequest = Message<"naradplane.v1.WatchRoutesRequest"> & {
  * Use `create(WatchRoutesRequestSchema)` to create a new message.
  */
 export const WatchRoutesRequestSchema: GenMessage<WatchRoutesRequest> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 23);
+  messageDesc(file_naradplane_v1_node_service, 24);
 
 /**
  * WatchRoutesResponse is one event.
@@ -1320,7 +1417,7 @@ export type WatchRoutesResponse = Message<"naradplane.v1.WatchRoutesResponse"> &
  * Use `create(WatchRoutesResponseSchema)` to create a new message.
  */
 export const WatchRoutesResponseSchema: GenMessage<WatchRoutesResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 24);
+  messageDesc(file_naradplane_v1_node_service, 25);
 
 /**
  * Snapshot is a part of the state at one revision. The first part replaces what the watcher has.
@@ -1349,7 +1446,7 @@ export type Snapshot = Message<"naradplane.v1.Snapshot"> & {
  * Use `create(SnapshotSchema)` to create a new message.
  */
 export const SnapshotSchema: GenMessage<Snapshot> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 25);
+  messageDesc(file_naradplane_v1_node_service, 26);
 
 /**
  * Delta is all changes of one revision.
@@ -1368,7 +1465,7 @@ export type Delta = Message<"naradplane.v1.Delta"> & {
  * Use `create(DeltaSchema)` to create a new message.
  */
 export const DeltaSchema: GenMessage<Delta> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 26);
+  messageDesc(file_naradplane_v1_node_service, 27);
 
 /**
  * Progress advances the stream's revision without changes.
@@ -1383,7 +1480,7 @@ export type Progress = Message<"naradplane.v1.Progress"> & {
  * Use `create(ProgressSchema)` to create a new message.
  */
 export const ProgressSchema: GenMessage<Progress> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 27);
+  messageDesc(file_naradplane_v1_node_service, 28);
 
 /**
  * GetAssignmentRequest names a partition and, optionally, a move of it.
@@ -1414,7 +1511,7 @@ export type GetAssignmentRequest = Message<"naradplane.v1.GetAssignmentRequest">
  * Use `create(GetAssignmentRequestSchema)` to create a new message.
  */
 export const GetAssignmentRequestSchema: GenMessage<GetAssignmentRequest> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 28);
+  messageDesc(file_naradplane_v1_node_service, 29);
 
 /**
  * GetAssignmentResponse is linearizable.
@@ -1502,7 +1599,7 @@ export type GetAssignmentResponse = Message<"naradplane.v1.GetAssignmentResponse
  * Use `create(GetAssignmentResponseSchema)` to create a new message.
  */
 export const GetAssignmentResponseSchema: GenMessage<GetAssignmentResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 29);
+  messageDesc(file_naradplane_v1_node_service, 30);
 
 /**
  * TopicAbsence is what the controllers know about a topic that does not exist.
@@ -1538,7 +1635,7 @@ export type TopicAbsence = Message<"naradplane.v1.TopicAbsence"> & {
  * Use `create(TopicAbsenceSchema)` to create a new message.
  */
 export const TopicAbsenceSchema: GenMessage<TopicAbsence> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 30);
+  messageDesc(file_naradplane_v1_node_service, 31);
 
 /**
  * GrantHandoffRequest comes from the source.
@@ -1584,7 +1681,7 @@ export type GrantHandoffRequest = Message<"naradplane.v1.GrantHandoffRequest"> &
  * Use `create(GrantHandoffRequestSchema)` to create a new message.
  */
 export const GrantHandoffRequestSchema: GenMessage<GrantHandoffRequest> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 31);
+  messageDesc(file_naradplane_v1_node_service, 32);
 
 /**
  * GrantHandoffResponse answers GrantHandoff.
@@ -1613,7 +1710,7 @@ export type GrantHandoffResponse = Message<"naradplane.v1.GrantHandoffResponse">
  * Use `create(GrantHandoffResponseSchema)` to create a new message.
  */
 export const GrantHandoffResponseSchema: GenMessage<GrantHandoffResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 32);
+  messageDesc(file_naradplane_v1_node_service, 33);
 
 /**
  * RevokeHandoffRequest comes from the source or the destination.
@@ -1661,7 +1758,7 @@ export type RevokeHandoffRequest = Message<"naradplane.v1.RevokeHandoffRequest">
  * Use `create(RevokeHandoffRequestSchema)` to create a new message.
  */
 export const RevokeHandoffRequestSchema: GenMessage<RevokeHandoffRequest> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 33);
+  messageDesc(file_naradplane_v1_node_service, 34);
 
 /**
  * A destination's report that it could not start the service, and has stopped and fenced its copy.
@@ -1710,7 +1807,7 @@ export type OpenFailure = Message<"naradplane.v1.OpenFailure"> & {
  * Use `create(OpenFailureSchema)` to create a new message.
  */
 export const OpenFailureSchema: GenMessage<OpenFailure> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 34);
+  messageDesc(file_naradplane_v1_node_service, 35);
 
 /**
  * RevokeHandoffResponse is definitive: unless the handoff has already flipped, it never will.
@@ -1750,7 +1847,7 @@ export type RevokeHandoffResponse = Message<"naradplane.v1.RevokeHandoffResponse
  * Use `create(RevokeHandoffResponseSchema)` to create a new message.
  */
 export const RevokeHandoffResponseSchema: GenMessage<RevokeHandoffResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 35);
+  messageDesc(file_naradplane_v1_node_service, 36);
 
 /**
  * CompleteMoveRequest comes from the destination.
@@ -1791,7 +1888,7 @@ export type CompleteMoveRequest = Message<"naradplane.v1.CompleteMoveRequest"> &
  * Use `create(CompleteMoveRequestSchema)` to create a new message.
  */
 export const CompleteMoveRequestSchema: GenMessage<CompleteMoveRequest> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 36);
+  messageDesc(file_naradplane_v1_node_service, 37);
 
 /**
  * CompleteMoveResponse answers CompleteMove.
@@ -1815,7 +1912,7 @@ export type CompleteMoveResponse = Message<"naradplane.v1.CompleteMoveResponse">
  * Use `create(CompleteMoveResponseSchema)` to create a new message.
  */
 export const CompleteMoveResponseSchema: GenMessage<CompleteMoveResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 37);
+  messageDesc(file_naradplane_v1_node_service, 38);
 
 /**
  * ForceCompleteMoveRequest comes from the destination of a move whose source is dead.
@@ -1872,7 +1969,7 @@ export type ForceCompleteMoveRequest = Message<"naradplane.v1.ForceCompleteMoveR
  * Use `create(ForceCompleteMoveRequestSchema)` to create a new message.
  */
 export const ForceCompleteMoveRequestSchema: GenMessage<ForceCompleteMoveRequest> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 38);
+  messageDesc(file_naradplane_v1_node_service, 39);
 
 /**
  * ForceCompleteMoveResponse answers ForceCompleteMove.
@@ -1896,7 +1993,7 @@ export type ForceCompleteMoveResponse = Message<"naradplane.v1.ForceCompleteMove
  * Use `create(ForceCompleteMoveResponseSchema)` to create a new message.
  */
 export const ForceCompleteMoveResponseSchema: GenMessage<ForceCompleteMoveResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 39);
+  messageDesc(file_naradplane_v1_node_service, 40);
 
 /**
  * ReportOpenedRequest comes from the owner.
@@ -1946,7 +2043,7 @@ export type ReportOpenedRequest = Message<"naradplane.v1.ReportOpenedRequest"> &
  * Use `create(ReportOpenedRequestSchema)` to create a new message.
  */
 export const ReportOpenedRequestSchema: GenMessage<ReportOpenedRequest> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 40);
+  messageDesc(file_naradplane_v1_node_service, 41);
 
 /**
  * ReportOpenedResponse answers ReportOpened.
@@ -1965,7 +2062,7 @@ export type ReportOpenedResponse = Message<"naradplane.v1.ReportOpenedResponse">
  * Use `create(ReportOpenedResponseSchema)` to create a new message.
  */
 export const ReportOpenedResponseSchema: GenMessage<ReportOpenedResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 41);
+  messageDesc(file_naradplane_v1_node_service, 42);
 
 /**
  * ReportReclaimedRequest comes from the source.
@@ -1999,7 +2096,7 @@ export type ReportReclaimedRequest = Message<"naradplane.v1.ReportReclaimedReque
  * Use `create(ReportReclaimedRequestSchema)` to create a new message.
  */
 export const ReportReclaimedRequestSchema: GenMessage<ReportReclaimedRequest> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 42);
+  messageDesc(file_naradplane_v1_node_service, 43);
 
 /**
  * ReportReclaimedResponse answers ReportReclaimed.
@@ -2018,7 +2115,7 @@ export type ReportReclaimedResponse = Message<"naradplane.v1.ReportReclaimedResp
  * Use `create(ReportReclaimedResponseSchema)` to create a new message.
  */
 export const ReportReclaimedResponseSchema: GenMessage<ReportReclaimedResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 43);
+  messageDesc(file_naradplane_v1_node_service, 44);
 
 /**
  * MoveState is the state of one move, from a linearizable read.
