@@ -104,7 +104,7 @@ func (a *app) root() *cobra.Command {
 	root.SetHelpFunc(warnOfUnknownCommand(root.HelpFunc()))
 	root.CompletionOptions.HiddenDefaultCmd = true
 	root.AddCommand(
-		a.controllerCommand(), a.agentCommand(), a.devCommand(), a.uiCommand(),
+		a.setupCommand(), a.controllerCommand(), a.agentCommand(), a.devCommand(), a.uiCommand(),
 		a.clusterCommand(), a.topicCommand(), a.produceCommand(), a.consumeCommand(), a.groupCommand(),
 		a.routesCommand(), a.storeCommand(), a.tlsCommand(), a.contextCommand(),
 		a.configCommand(), a.versionCommand(), a.manCommand(),

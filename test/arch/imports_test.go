@@ -146,6 +146,11 @@ var allowed = map[string][]string{
 	"internal/cli/contexts": {"internal/host/textfile", "internal/cluster", "internal/config",
 		"internal/host/atomicfile"},
 
+	// Installation over SSH.
+	"internal/setup/plan": {"internal/cluster"},
+	"internal/setup": {"internal/setup/plan", "internal/backoff", "internal/cli/contexts", "internal/cluster",
+		"internal/host/subprocess", "internal/rpc/pki", planev1},
+
 	// Generated.
 	planev1:   {},
 	nodev1:    {planev1},

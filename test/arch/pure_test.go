@@ -20,6 +20,8 @@ func pureFile(f goFile) bool {
 	case "planner", "transfer/move", "transfer/handoff", "internal/lineage", "internal/copies",
 		"internal/controller/snapshot", "internal/controller/drain", "internal/controller/report":
 		return true
+	case "internal/setup/plan":
+		return true
 	case "internal/pacing":
 		return path.Base(f.path) == "law.go"
 	case "fsm":

@@ -1,0 +1,152 @@
+package plan
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Paths on a host. They are those of the packages, so that a package can take over later.
+const (
+	BinaryFile      = "/usr/bin/naradctl-plane"
+	CAFile          = "/etc/naradctl-plane/tls/ca.crt"
+	CertificateFile = "/etc/naradctl-plane/tls/host.crt"
+	KeyFile         = "/etc/naradctl-plane/tls/host.key"
+	UsersFile       = "/usr/lib/sysusers.d/naradctl-plane.conf"
+	StoresFile      = "/etc/systemd/system/naradctl-plane-agent.service.d/stores.conf"
+)
+
+func (d Daemon) unitFile() string { return "/usr/lib/systemd/system/" + d.Unit() + ".service" }
+
+// ManagedFiles lists the files that Host.Files must cover.
+func ManagedFiles() []string {
+	return []string{CAFile, UsersFile, StoresFile, Controller.unitFile(), Agent.unitFile(), Controller.ConfigFile(),
+		Agent.ConfigFile()}
+}
+
+// Content is a file to write.
+type Content struct {
+	Path, Text string
+	// Restarts lists the daemons that must restart to apply it.
+	Restarts []Daemon
+}
+
+// Sum returns the checksum that File.Sum is compared with.
+func Sum(text string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(text))) }
+
+// planFiles sets the files to write on a host. It keeps an edited file, and fails if that lacks something required.
+func (p *planner) planFiles(h *target) error {
+	wanted := []Content{{CAFile, p.CA, Daemons}}
+	if h.Package == "" && (p.binaryFor(h.Host).Sum != "" || !h.Daemons[Agent].HasData) {
+		wanted = append(wanted, Content{UsersFile, p.Units["naradctl-plane.sysusers"], nil})
+		for _, d := range Daemons {
+			wanted = append(wanted, Content{d.unitFile(), p.Units[d.Unit()+".service"], []Daemon{d}})
+		}
+	}
+	if p.founding() || p.Cluster != nil {
+		configs, err := p.configFiles(h)
+		if err != nil {
+			return err
+		}
+		wanted = append(wanted, configs...)
+	}
+	for _, c := range wanted {
+		switch have := h.Files[c.Path]; {
+		case have.Sum == Sum(c.Text):
+		case have.Edited:
+			p.note("%s: kept %s, which was edited", h.SSH, c.Path)
+		default:
+			h.files = append(h.files, c)
+		}
+	}
+	return nil
+}
+
+// configFiles returns the daemons' configuration. That of a controller comes first, because it records the choice of
+// the initial controllers.
+func (p *planner) configFiles(h *target) (files []Content, err error) {
+	for _, d := range Daemons {
+		state := h.Daemons[d]
+		if h.Files[d.ConfigFile()].Edited && state.Config.Advertise == "" && (d == Agent || h.controller) {
+			return nil, fmt.Errorf("%s was edited and sets no advertise address: move it away", d.ConfigFile())
+		}
+	}
+	if have := h.Daemons[Controller]; h.controller && !have.HasData {
+		key, list := "join", p.controllerAddresses(h)
+		if p.founding() {
+			key, list = "peers", p.peers()
+		} else if h.Files[Controller.ConfigFile()].Edited && len(have.Config.Join) == 0 {
+			return nil, fmt.Errorf("%s was edited and would found another cluster: replace its peers with join: %s",
+				Controller.ConfigFile(), yamlList(list))
+		}
+		text := p.configText(h, Controller, "name", key+": "+yamlList(list))
+		files = append(files, Content{Controller.ConfigFile(), text, nil})
+	}
+
+	have := h.Daemons[Agent].Config
+	stores := mergeStores(have.Stores, p.Stores)
+	lines, voter := []string{"controllers: " + yamlList(p.controllerAddresses(nil))}, ""
+	if h.controller {
+		voter = h.Name(Controller)
+		lines = append(lines, "voter: "+strconv.Quote(voter))
+	}
+	if len(stores) > 0 {
+		lines = append(lines, "stores: "+yamlList(stores))
+	}
+	agent := Content{Path: Agent.ConfigFile(), Text: p.configText(h, Agent, "node_id", lines...)}
+	edited := h.Files[agent.Path].Edited
+	switch {
+	case edited && !slices.Equal(stores, have.Stores):
+		return nil, fmt.Errorf("%s was edited: set agent.stores in it to %s", agent.Path, yamlList(stores))
+	case edited && voter != "" && voter != have.Voter:
+		p.note("%s: set agent.voter to %s in %s, so that a decommission also removes the controller",
+			h.SSH, voter, agent.Path)
+	case voter != have.Voter || !slices.Equal(stores, have.Stores):
+		agent.Restarts = []Daemon{Agent} // a running agent discovers changed controllers itself
+	}
+	if len(p.Stores) > 0 || len(stores) > 0 && !edited {
+		files = append(files, Content{StoresFile, p.Units["stores.conf"], []Daemon{Agent}})
+	}
+	return append(files, agent), nil
+}
+
+func (p *planner) configText(h *target, d Daemon, nameKey string, lines ...string) string {
+	return fmt.Sprintf(`# Written by naradctl-plane setup, which no longer updates this file once it is edited.
+# All keys: naradctl-plane config show
+%s:
+  %s: %q
+  listen: 0.0.0.0:%s
+  advertise: %q
+  %s
+tls:
+  cert: %s
+  key: %s
+  ca: %s
+`, d, nameKey, h.Name(d), d.Port(), withPort(h.address, d), strings.Join(lines, "\n  "),
+		CertificateFile, KeyFile, CAFile)
+}
+
+// yamlList relies on YAML's double-quoted strings having all the escapes that Go uses for valid UTF-8.
+func yamlList(items []string) string {
+	quoted := make([]string, len(items))
+	for i, item := range items {
+		quoted[i] = strconv.Quote(item)
+	}
+	return "[" + strings.Join(quoted, ", ") + "]"
+}
+
+// mergeStores adds stores, and replaces those of the same name. It never removes one, since it may hold data.
+func mergeStores(have, requested []string) []string {
+	out := slices.Clone(have)
+	for _, store := range requested {
+		name, _, _ := strings.Cut(store, "=")
+		if i := slices.IndexFunc(out, func(s string) bool { return strings.HasPrefix(s, name+"=") }); i >= 0 {
+			out[i] = store
+		} else {
+			out = append(out, store)
+		}
+	}
+	return out
+}

@@ -1,0 +1,268 @@
+// Package setup installs, extends and upgrades a cluster over SSH, with the steps of docs/installing.md. It gathers
+// facts and performs steps; package plan makes the decisions. It never removes a host or deletes data.
+package setup
+
+import (
+	"context"
+	"embed"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/setup/plan"
+)
+
+const (
+	// contactTimeout bounds a script that only reads.
+	contactTimeout = 45 * time.Second
+	// stepTimeout exceeds the agent unit's start and stop timeouts together.
+	stepTimeout   = 6 * time.Minute
+	uploadTimeout = 30 * time.Minute
+	parallelHosts = 8
+)
+
+// units holds copies of deploy/systemd, which is outside the reach of go:embed. A test keeps them equal.
+//
+//go:embed units
+var units embed.FS
+
+// destination matches [USER@]HOST. It excludes what ssh could take as an option or expand in a ProxyCommand.
+var destination = regexp.MustCompile(`^(\w[\w.@+-]*@)?[\w:][\w.:-]*$`)
+
+// Options describes a run.
+type Options struct {
+	// Hosts are SSH destinations. Controllers and Stores are as in plan.Input.
+	Hosts, Controllers, Stores []string
+	// Binaries are the files to install. For each platform, the first applies.
+	Binaries []string
+	// Context is empty to select it by the hosts' CA.
+	Context string
+	DryRun  bool
+	// Wait bounds the wait for a daemon to become healthy.
+	Wait time.Duration
+	// Interactive means that ssh may prompt, so that hosts must first be contacted one at a time.
+	Interactive bool
+	Out         io.Writer
+	// Command runs this program with arguments, and returns its output.
+	Command func(ctx context.Context, args []string) (string, error)
+}
+
+type run struct {
+	Options
+	hosts   []*host
+	local   *workstation
+	input   plan.Input
+	changed bool
+}
+
+// Run checks all hosts, and then changes them.
+func Run(ctx context.Context, o Options) error {
+	r := &run{Options: o}
+	if err := r.readInput(ctx); err != nil {
+		return err
+	}
+	// The path of a socket must be short, which $TMPDIR is not on macOS.
+	sockets, err := os.MkdirTemp("/tmp", "naradctl-plane-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(sockets)
+	for i, name := range o.Hosts {
+		remote, err := newRemote(ctx, name, filepath.Join(sockets, fmt.Sprint(i)))
+		if err != nil {
+			return fmt.Errorf("%s: %w", name, err)
+		}
+		defer remote.close(ctx)
+		r.hosts = append(r.hosts, &host{remote: remote})
+	}
+	p, err := r.round(ctx)
+	if err == nil && p.Partial && !o.DryRun {
+		if p, err = r.round(ctx); err == nil && p.Partial {
+			err = errors.New("the cluster keeps losing its leader (see: naradctl-plane cluster status)")
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return r.finish(ctx, p)
+}
+
+func (r *run) readInput(ctx context.Context) error {
+	for _, name := range r.Hosts {
+		if !destination.MatchString(name) {
+			return cluster.Invalid("host", "%q is not [USER@]HOST; set ports and other options in ~/.ssh/config", name)
+		}
+	}
+	r.input = plan.Input{Controllers: r.Controllers, Stores: r.Stores, Units: map[string]string{}}
+	for _, file := range r.Binaries {
+		b, err := inspectBinary(ctx, file)
+		if err != nil {
+			return cluster.Invalid("binary", "%v", err)
+		}
+		r.input.Binaries = append(r.input.Binaries, b)
+	}
+	entries, err := units.ReadDir("units")
+	for _, e := range entries {
+		text, readErr := units.ReadFile("units/" + e.Name())
+		r.input.Units[e.Name()], err = string(text), errors.Join(err, readErr)
+	}
+	return err
+}
+
+// onAll calls f for each host, and returns all errors.
+func (r *run) onAll(parallel int, f func(*host) error) error {
+	var group errgroup.Group
+	group.SetLimit(parallel)
+	problems := make([]error, len(r.hosts))
+	for i, h := range r.hosts {
+		group.Go(func() error {
+			if err := f(h); err != nil {
+				problems[i] = fmt.Errorf("%s: %w", h.destination, err)
+			}
+			return nil
+		})
+	}
+	return errors.Join(group.Wait(), errors.Join(problems...))
+}
+
+// round makes a plan and performs it.
+func (r *run) round(ctx context.Context) (plan.Plan, error) {
+	p, err := r.makePlan(ctx)
+	if err != nil {
+		if !r.changed {
+			err = fmt.Errorf("%w\nnothing was changed", err)
+		}
+		return p, cluster.Errorf(cluster.ReasonBlocked, "%v", err)
+	}
+	if due := r.local.due(); len(due) > 0 {
+		for _, name := range due {
+			fmt.Fprintf(r.Out, "issue %s\n", r.local.path(name+".crt"))
+			if r.changed = true; r.DryRun {
+				continue
+			}
+			if err := r.local.renew(name); err != nil {
+				return p, err
+			}
+		}
+		r.input.CA, _ = r.local.certificate("ca")
+		if p, err = plan.Make(&r.input); err != nil {
+			return p, err
+		}
+	}
+	for _, step := range p.Steps {
+		fmt.Fprintln(r.Out, step)
+		if r.changed = true; r.DryRun {
+			continue
+		}
+		if err := r.perform(ctx, step); err != nil {
+			return p, fmt.Errorf("%s: %w\nsetup stopped here; fix the cause and repeat the command", step, err)
+		}
+	}
+	return p, nil
+}
+
+// makePlan gathers the facts. It changes nothing.
+func (r *run) makePlan(ctx context.Context) (_ plan.Plan, err error) {
+	parallel, timeout := parallelHosts, contactTimeout
+	if r.Interactive {
+		parallel, timeout = 1, 3*contactTimeout
+	}
+	fmt.Fprintln(r.Out, "check the hosts")
+	if err := r.onAll(parallel, func(h *host) error { return h.survey(ctx, timeout) }); err != nil {
+		return plan.Plan{}, err
+	}
+	if r.local, err = findWorkstation(r.Context, r.hosts); err != nil {
+		return plan.Plan{}, err
+	}
+	in := &r.input
+	in.Now, in.Context, in.ContextSaved = time.Now(), r.local.name, len(r.local.saved.Addr) > 0
+	in.CA, _ = r.local.certificate("ca")
+	in.Hosts, in.Cluster = nil, nil
+	for _, h := range r.hosts {
+		h.Trust = r.local.trust(h)
+		in.Hosts = append(in.Hosts, h.Host)
+	}
+	slices.SortStableFunc(in.Hosts, func(a, b *plan.Host) int {
+		return slices.Index(r.Hosts, a.SSH) - slices.Index(r.Hosts, b.SSH)
+	})
+	trusts := func(t plan.Trust) bool {
+		return slices.ContainsFunc(in.Hosts, func(h *plan.Host) bool { return h.Trust == t })
+	}
+	if trusts(plan.OwnCA) && !trusts(plan.ForeignCA) {
+		if in.Cluster, err = r.viewWithAdmissions(ctx); err != nil {
+			in.NoLeader = err.Error()
+		}
+	}
+	if err := in.Check(); err != nil {
+		return plan.Plan{}, err
+	}
+	if in.NeedsProbes() {
+		if err := r.probe(ctx); err != nil {
+			return plan.Plan{}, err
+		}
+	}
+	return plan.Make(in)
+}
+
+// finish brings the context up to date and reports the result.
+func (r *run) finish(ctx context.Context, p plan.Plan) error {
+	for _, note := range p.Notes {
+		fmt.Fprintln(r.Out, "note:", note)
+	}
+	if r.DryRun {
+		if p.Partial {
+			fmt.Fprintln(r.Out, "note: further steps depend on what the leader reports")
+		}
+		fmt.Fprintln(r.Out, "dry run: nothing was changed")
+		return nil
+	}
+	// A context with other addresses, such as those of a tunnel, is the user's choice.
+	if slices.ContainsFunc(p.Controllers, func(a string) bool { return slices.Contains(r.local.saved.Addr, a) }) {
+		if err := r.local.save(p.Controllers); err != nil {
+			return err
+		}
+	}
+	if err := r.local.makeDefault(false); err != nil {
+		return err
+	}
+	if _, err := r.await(ctx, func(c *plan.Cluster) (problems error) {
+		for _, h := range r.hosts {
+			if _, member := c.Member(plan.Controller, h.Name(plan.Controller)); member {
+				problems = errors.Join(problems, healthy(c, plan.Controller, h.Name(plan.Controller)))
+			}
+			problems = errors.Join(problems, healthy(c, plan.Agent, h.Name(plan.Agent)))
+		}
+		return problems
+	}); err != nil {
+		return fmt.Errorf("the hosts are set up, but %w (see: naradctl-plane cluster status)", err)
+	}
+	if !slices.ContainsFunc(r.local.saved.Addr, func(address string) bool { return accepts(ctx, address) }) {
+		fmt.Fprintf(r.Out, "note: this machine cannot connect to %s. Other commands need a route to the "+
+			"controllers, such as a VPN\n", r.local.saved.Addr[0])
+	}
+	if slices.ContainsFunc(p.Steps, func(s plan.Step) bool {
+		return s.Action == plan.Install && s.Host.Daemons[plan.Agent].HasData
+	}) {
+		fmt.Fprintln(r.Out, "note: setup does not finish an upgrade (see: naradctl-plane cluster upgrade)")
+	}
+	result := "the cluster is ready"
+	if !r.changed {
+		result = "the cluster is up to date"
+	}
+	fmt.Fprintf(r.Out, "%s: context %s; back up its CA in %s\n", result, r.local.name, r.local.dir)
+	return nil
+}
+
+func accepts(ctx context.Context, address string) bool {
+	conn, err := (&net.Dialer{Timeout: 3 * time.Second}).DialContext(ctx, "tcp", address)
+	return err == nil && conn.Close() == nil
+}
