@@ -108,6 +108,7 @@ func (d *decommission) runDry(ctx context.Context) error {
 	if err := d.print(m, func(w io.Writer) { dryRunTable(w, m) }); err != nil {
 		return err
 	}
+	fmt.Fprint(d.stderr, d.controllerNotes(ctx))
 	names, blockers := strings.Join(d.ids, ", "), joinCapped(m.GetBlockers())
 	switch {
 	case blockers == "":
@@ -165,11 +166,13 @@ func (d *decommission) run(ctx context.Context, in io.Reader) error {
 			return err
 		}
 	}
+	notes := d.controllerNotes(ctx) // an empty node leaves immediately, and its address with it
 	m, err := d.ask(ctx, false)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case d.wait:
+	}
+	defer fmt.Fprint(d.stderr, notes)
+	if d.wait {
 		// Progress goes to stderr, so that stdout has only the final result.
 		fmt.Fprintf(d.stderr, "draining %s; Ctrl-C stops waiting, not the drain\n", names)
 		return d.waitGone(ctx, names)

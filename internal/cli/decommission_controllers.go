@@ -1,0 +1,53 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"slices"
+
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+// controllerNotes returns remainingControllers for the nodes of the decommission. The notes are advice, so a failed
+// lookup omits them.
+func (d *decommission) controllerNotes(ctx context.Context) string {
+	nodes, err := d.members(ctx)
+	if err != nil {
+		return ""
+	}
+	controllers, err := call(ctx, d.app, clients.ListControllers, &planev1.ListControllersRequest{})
+	if err != nil {
+		return ""
+	}
+	return remainingControllers(d.ids, nodes.GetMembers(), controllers.GetControllers())
+}
+
+// remainingControllers returns a line for each controller that shares a name or a host with one of the nodes, but
+// stays in the cluster because agent.voter does not link the two.
+func remainingControllers(ids []string, nodes []*planev1.Member, controllers []*planev1.ControllerState) string {
+	lines := ""
+	for _, m := range nodes {
+		n := m.GetNode()
+		if !slices.Contains(ids, n.GetNodeId()) {
+			continue
+		}
+		for _, s := range controllers {
+			c := s.GetController()
+			colocated := c.GetName() == n.GetNodeId() || sameRemoteHost(c.GetAddress(), n.GetAddress())
+			if colocated && c.GetName() != n.GetVoter() {
+				lines += fmt.Sprintf("note: the controller %s (%s) stays in the cluster, because agent.voter of %s "+
+					"does not name it. Before you shut down its host, run: "+
+					"naradctl-plane cluster controllers remove %[1]s\n", c.GetName(), c.GetAddress(), n.GetNodeId())
+			}
+		}
+	}
+	return lines
+}
+
+// sameRemoteHost compares the hosts of two addresses. It excludes loopback, which all daemons of a local cluster share.
+func sameRemoteHost(a, b string) bool {
+	hostA, _, errA := net.SplitHostPort(a)
+	hostB, _, errB := net.SplitHostPort(b)
+	return errA == nil && errB == nil && hostA == hostB && hostA != "localhost" && !net.ParseIP(hostA).IsLoopback()
+}
