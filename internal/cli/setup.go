@@ -96,7 +96,8 @@ func expandStores(list []string) ([]string, error) {
 			stores[i] = strings.ToLower(name) + "=" + store
 		}
 		if _, driver, _ := strings.Cut(stores[i], "="); !drivers.IsDatabase(driver) && !strings.Contains(driver, ":") {
-			return nil, fmt.Errorf("%q is not a driver: use postgresql, redis, NAME=exec:FILE or NAME=unix:SOCKET", driver)
+			return nil, fmt.Errorf("%q is not a driver: use postgresql, redis, NAME=exec:FILE or NAME=unix:SOCKET",
+				driver)
 		}
 	}
 	c := config.DefaultConfig()

@@ -107,7 +107,8 @@ func (r *remote) stream(
 	go func() {
 		defer stdin.Close()
 		// A failed write shows as a missing end marker.
-		if _, err := fmt.Fprintln(stdin, base64.StdEncoding.EncodeToString([]byte(script))); err == nil && input != nil {
+		_, err := fmt.Fprintln(stdin, base64.StdEncoding.EncodeToString([]byte(script)))
+		if err == nil && input != nil {
 			_, _ = io.Copy(stdin, input)
 		}
 	}()

@@ -58,7 +58,9 @@ func (p *planner) retirement(node Member) (lines []string) {
 		return []string{forgetCommand(Controller, node.Name), setup, leave}
 	}
 	remaining := len(p.Plan.Controllers) - 1
-	spare := slices.IndexFunc(p.targets, func(h *target) bool { return !h.controller && !h.Daemons[Controller].HasData })
+	spare := slices.IndexFunc(p.targets, func(h *target) bool {
+		return !h.controller && !h.Daemons[Controller].HasData
+	})
 	if remaining < defaultControllers && spare >= 0 {
 		lines = append(lines, setup+" --controllers "+shellWord(p.targets[spare].SSH))
 		remaining++
