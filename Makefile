@@ -37,6 +37,14 @@ packages: build ## build .deb and .rpm packages in bin/; VERSION=1.2.3 sets the 
 	@for kind in deb rpm; do VERSION='$(VERSION)' ARCH=$$($(GO) env GOARCH) $(GO) tool -modfile=deploy/package/go.mod nfpm package \
 	  -f deploy/package/nfpm.yaml -p $$kind -t $(BIN)/; done
 
+PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
+.PHONY: dist
+dist: ## build static binaries for Linux and macOS, with checksums, in bin/dist
+	@rm -rf $(BIN)/dist && mkdir -p $(BIN)/dist
+	for platform in $(PLATFORMS); do GOOS=$${platform%/*} GOARCH=$${platform#*/} $(GO) build $(STAMP) \
+	  -o $(BIN)/dist/naradctl-plane-$${platform%/*}-$${platform#*/} ./cmd/naradctl-plane || exit; done
+	cd $(BIN)/dist && $$(command -v sha256sum || echo shasum -a 256) naradctl-plane-* >SHA256SUMS
+
 .PHONY: packages-test
 packages-test: packages ## test the package and docs/installing.md in systemd containers (needs root)
 	@$(NEED) debootstrap systemd-nspawn ip
@@ -45,6 +53,10 @@ packages-test: packages ## test the package and docs/installing.md in systemd co
 .PHONY: databases-systemd
 databases-systemd: ## follow the PostgreSQL and Redis guides in systemd containers (needs root)
 	@STORY=databases $(MAKE) --no-print-directory packages-test
+
+.PHONY: setup-test
+setup-test: ## test setup over SSH in systemd containers (needs root)
+	@for story in setup-databases setup-cluster; do STORY=$$story $(MAKE) --no-print-directory packages-test || exit; done
 
 # The servers' users must be able to reach this directory.
 DATABASES ?= /var/tmp/naradctl-plane-databases

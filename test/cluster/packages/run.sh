@@ -12,11 +12,15 @@ if [ ! -e "$base/etc/debian_version" ]; then
   echo "making a Debian in $base"
   debootstrap --variant=minbase --include=systemd,systemd-sysv,dbus,curl,iproute2,openssl,openssh-server,redis-server bookworm "$base" >"$work/log" 2>&1 || { tail "$work/log"; exit 1; }
 fi
-# STORY=databases runs databases.sh instead of the other two.
-if [ "${STORY:-}" = databases ] && [ ! -d "$base/etc/postgresql" ]; then
+# STORY=NAME runs NAME.sh instead of the other two: databases on node-1, setup-* on a workstation.
+if [ -n "${STORY:-}" ] && ! [ -d "$base/etc/postgresql" -a -e "$base/usr/bin/sudo" -a -e "$base/usr/bin/tcsh" ]; then
   install -m 755 /dev/stdin "$base/usr/sbin/policy-rc.d" <<<$'#!/bin/sh\nexit 101'
-  LC_ALL=C.UTF-8 DEBIAN_FRONTEND=noninteractive chroot "$base" apt-get install -y -qq --no-install-recommends postgresql >/dev/null
+  LC_ALL=C.UTF-8 DEBIAN_FRONTEND=noninteractive chroot "$base" apt-get install -y -qq --no-install-recommends postgresql sudo tcsh >/dev/null
   rm "$base/usr/sbin/policy-rc.d"
+fi
+# The upgrade starts from the latest release, or from the binary that PREVIOUS names.
+if [ "${STORY:-}" = setup-cluster ] && [ ! -e "$work/previous" ]; then
+  if [ -n "${PREVIOUS:-}" ]; then cp "$PREVIOUS" "$work/previous"; else (cd "$here/../../.." && test/released/build.sh "$work/previous" ""); fi
 fi
 [ -n "${WORK:-}" ] || WORK=$work exec unshare --net "$0" "$@"
 ip link set lo up
@@ -33,6 +37,7 @@ host() { # host NAME ADDRESS [STORY]: boots a host and runs the script STORY on 
   cp -a "$base/." "$root"
   echo "$1" >"$root/etc/hostname"
   printf '127.0.0.1 localhost\n10.0.0.1 node-1\n10.0.0.2 node-2\n10.0.0.3 node-3\n' >"$root/etc/hosts"
+  case $1 in db-* | workstation) printf '10.0.0.11 db-1\n10.0.0.12 db-2\n' >>"$root/etc/hosts" ;; esac
   printf '[Match]\nName=host0\n[Network]\nAddress=%s/24\n' "$2" >"$root/etc/systemd/network/10-cluster.network"
   mkdir -p "$root/etc/systemd/system/multi-user.target.wants"
   install -m 600 "$work/key" "$root/etc/ssh/cluster_key"
@@ -43,6 +48,8 @@ host() { # host NAME ADDRESS [STORY]: boots a host and runs the script STORY on 
   if [ $# -gt 2 ]; then
     install -D -m 644 "$package" "$root/srv/bin/naradctl-plane_new.deb"
     install -m 755 "$here/$3" "$root/story.sh"
+    cp "$here/setup-lib.sh" "$root/"
+    [ ! -e "$work/previous" ] || cp "$work/previous" "$root/srv/"
     cp "$here"/../../../docs/{installing,upgrading,postgresql,redis}.md "$root/"
     [ ! -d "$work/released" ] || cp -r "$work/released" "$root/released"
     cat >"$root/etc/systemd/system/story.service" <<UNIT
@@ -63,18 +70,33 @@ boot() { # boot NAME: runs it until power-off; exit code 133 means a reboot
   local code=133
   while [ $code = 133 ]; do
     code=0
-    timeout 900 systemd-nspawn --quiet --boot --register=no --keep-unit --network-bridge=cluster --link-journal=no --machine="$1" -D "$work/$1" || code=$?
+    timeout 1800 systemd-nspawn --quiet --boot --register=no --keep-unit --network-bridge=cluster --link-journal=no --machine="$1" -D "$work/$1" || code=$?
   done
 }
 
 stories=node-1
-if [ -z "${STORY:-}" ]; then
-  stories="alone node-1"
-  host alone 10.0.0.9 one-host.sh
-fi
-host node-2 10.0.0.2
-host node-3 10.0.0.3
-host node-1 10.0.0.1 "${STORY:-three-hosts}.sh"
+case ${STORY:-} in
+setup-databases)
+  stories=workstation
+  host db-1 10.0.0.11
+  host db-2 10.0.0.12
+  host workstation 10.0.0.9 "$STORY.sh"
+  ;;
+setup-cluster)
+  stories=workstation
+  for i in 1 2 3 4; do host node-$i 10.0.0.$i; done
+  host workstation 10.0.0.9 "$STORY.sh"
+  ;;
+*)
+  if [ -z "${STORY:-}" ]; then
+    stories="alone node-1"
+    host alone 10.0.0.9 one-host.sh
+  fi
+  host node-2 10.0.0.2
+  host node-3 10.0.0.3
+  host node-1 10.0.0.1 "${STORY:-three-hosts}.sh"
+  ;;
+esac
 wait
 verdict=0
 for h in $stories; do

@@ -51,7 +51,7 @@ if [ -d /released ]; then
     ssh "$h" "dpkg --force-confold -i /tmp/package.deb && rm /etc/systemd/system/naradctl-plane-*.service && systemctl daemon-reload"
   done
 fi
-manual Upgrade
+manual "Upgrade by hand"
 manual "Access control"
 
 say "a host is restarted"
