@@ -166,12 +166,11 @@ func (d *decommission) run(ctx context.Context, in io.Reader) error {
 			return err
 		}
 	}
-	notes := d.controllerNotes(ctx) // an empty node leaves immediately, and its address with it
 	m, err := d.ask(ctx, false)
 	if err != nil {
 		return err
 	}
-	defer fmt.Fprint(d.stderr, notes)
+	defer fmt.Fprint(d.stderr, d.controllerNotes(ctx)) // looked up now, while the nodes are members
 	if d.wait {
 		// Progress goes to stderr, so that stdout has only the final result.
 		fmt.Fprintf(d.stderr, "draining %s; Ctrl-C stops waiting, not the drain\n", names)

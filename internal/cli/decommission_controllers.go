@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"slices"
 
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -12,11 +11,11 @@ import (
 // controllerNotes returns remainingControllers for the nodes of the decommission. The notes are advice, so a failed
 // lookup omits them.
 func (d *decommission) controllerNotes(ctx context.Context) string {
-	nodes, err := d.members(ctx)
-	if err != nil {
+	controllers, err := call(ctx, d.app, clients.ListControllers, &planev1.ListControllersRequest{})
+	if err != nil || len(controllers.GetControllers()) == 0 {
 		return ""
 	}
-	controllers, err := call(ctx, d.app, clients.ListControllers, &planev1.ListControllersRequest{})
+	nodes, err := d.members(ctx)
 	if err != nil {
 		return ""
 	}
@@ -27,10 +26,12 @@ func (d *decommission) controllerNotes(ctx context.Context) string {
 // stays in the cluster because agent.voter does not link the two.
 func remainingControllers(ids []string, nodes []*planev1.Member, controllers []*planev1.ControllerState) string {
 	lines := ""
-	for _, m := range nodes {
-		n := m.GetNode()
-		if !slices.Contains(ids, n.GetNodeId()) {
-			continue
+	for _, id := range ids {
+		n := &planev1.Node{NodeId: id} // an empty node may have left already
+		for _, m := range nodes {
+			if m.GetNode().GetNodeId() == id {
+				n = m.GetNode()
+			}
 		}
 		for _, s := range controllers {
 			c := s.GetController()

@@ -22,10 +22,11 @@ func TestRemainingControllers(t *testing.T) {
 		"linked":       {"a", "10.0.0.1:7500", "a", false},
 		"another host": {"b", "10.0.0.2:7500", "", false},
 		"loopback":     {"b", "127.0.0.1:7500", "", false},
-		"another node": {"c", "10.0.0.1:7500", "", false},
+		"has left":     {"c", "10.0.0.2:7500", "", true},
 	} {
 		nodes := []*planev1.Member{{Node: &planev1.Node{NodeId: c.id, Address: c.address, Voter: c.voter}}}
-		got := remainingControllers([]string{"a", "b"}, nodes, controllers)
+		id := strings.Replace(c.id, "c", "a", 1) // a is decommissioned, and only c remains
+		got := remainingControllers([]string{id}, nodes, controllers)
 		if (got != "") != c.named || c.named && !strings.HasSuffix(got, "controllers remove a\n") {
 			t.Errorf("%s: got %q", name, got)
 		}

@@ -171,7 +171,8 @@ func forgetCommand(d Daemon, name string) string {
 	if d == Controller {
 		return "naradctl-plane cluster controllers remove " + shellWord(name) + " --force"
 	}
-	return "naradctl-plane cluster members forget " + shellWord(name)
+	// The dry run lists what would be lost, and prints the command that accepts the loss.
+	return fmt.Sprintf("naradctl-plane cluster members forget %s --dry-run", shellWord(name))
 }
 
 // founding reports that nothing proves that the cluster has ever had a leader. Agents start, and the context is saved,
