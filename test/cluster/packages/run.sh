@@ -67,7 +67,14 @@ UNIT
 }
 
 boot() { # boot NAME: runs it until power-off; exit code 133 means a reboot
-  local code=133
+  local code=133 mount own
+  # With --keep-unit, containers would share the caller's cgroup, and with it those of their equally named units.
+  for mount in /sys/fs/cgroup /sys/fs/cgroup/{unified,systemd}; do
+    [ -e "$mount/cgroup.procs" ] || continue
+    own=$(sed -n "s/^$([ "${mount##*/}" = systemd ] && echo '[0-9]*:name=systemd' || echo 0:)://p" /proc/self/cgroup)
+    mkdir -p "$mount$own/${work##*/}-$1"
+    echo $BASHPID >"$mount$own/${work##*/}-$1/cgroup.procs"
+  done
   while [ $code = 133 ]; do
     code=0
     timeout 1800 systemd-nspawn --quiet --boot --register=no --keep-unit --network-bridge=cluster --link-journal=no --machine="$1" -D "$work/$1" || code=$?
@@ -98,6 +105,7 @@ setup-cluster)
   ;;
 esac
 wait
+find /sys/fs/cgroup -depth -type d -path "*/${work##*/}-*" -delete || true
 verdict=0
 for h in $stories; do
   echo "=== $h"
