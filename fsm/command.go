@@ -49,6 +49,7 @@ var handlers = []handler{
 	on((*state).raiseLevel),
 	on((*state).noteEvent),
 	on((*state).noteEvents),
+	on((*state).recordGenerations),
 }
 
 type handler struct {

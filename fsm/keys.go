@@ -27,6 +27,7 @@ const (
 	prefixEvent      = 'e' // id → EventRecord
 	prefixAccess     = 'x'
 	prefixRemoved    = 'r' // store id of a removed node → its last incarnation
+	prefixGeneration = 'g' // node id → the generation of its data directory
 	prefixTombstone  = 'd' // revision of a topic's removal → TombstoneRecord
 )
 

@@ -44,6 +44,8 @@ type state struct {
 	nextRaftID  uint64
 	// removed holds the last incarnation of every data directory whose node was removed and has not rejoined.
 	removed map[cluster.StoreID]cluster.Incarnation
+	// generations holds the latest recorded generation of each node's data directory.
+	generations map[cluster.NodeID]uint64
 	// restored is zero unless the state was restored from a backup.
 	restored   cluster.Restored
 	tombstones tombstones
@@ -92,7 +94,7 @@ func newState(limit uint64) *state {
 		owned:            map[cluster.NodeID]int{}, inbound: map[cluster.NodeID]int{},
 		granted: map[cluster.PartitionID]struct{}{}, requests: map[string]*storagev1.ResultRecord{},
 		claims:  map[cluster.PartitionID]map[claimKey]*storagev1.ClaimRecord{},
-		removed: map[cluster.StoreID]cluster.Incarnation{},
+		removed: map[cluster.StoreID]cluster.Incarnation{}, generations: map[cluster.NodeID]uint64{},
 	}
 }
 
@@ -231,6 +233,7 @@ func (st *state) dropNode(id cluster.NodeID) {
 	n := st.nodes[id]
 	st.removed[n.StoreID] = n.Incarnation
 	st.set(keyString(prefixRemoved, string(n.StoreID)), value64(uint64(n.Incarnation)))
+	st.dropGeneration(id)
 	st.uncacheNode(id)
 	st.delete(keyString(prefixNode, string(id)))
 	st.change(cluster.Change{NodeRemoved: id})
@@ -460,6 +463,11 @@ func (st *state) loadKey(key, value []byte) error {
 			return fmt.Errorf("is damaged")
 		}
 		st.removed[cluster.StoreID(key[1:])] = cluster.Incarnation(decode64(value))
+	case prefixGeneration:
+		if len(value) != 8 {
+			return fmt.Errorf("is damaged")
+		}
+		st.generations[cluster.NodeID(key[1:])] = decode64(value)
 	case prefixRequest:
 		return loadRecord(value, asStored, func(r *storagev1.ResultRecord) { st.requests[r.GetRequestId()] = r })
 	case prefixEnded:

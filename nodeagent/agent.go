@@ -85,26 +85,27 @@ type Deps struct {
 // Agent runs one node. Call New, Attach, Run (once) and Close, in that order. All other methods are safe for concurrent
 // use.
 type Agent struct {
-	cfg       Config
-	deps      Deps
-	log       *zap.Logger
-	db        *DB
-	store     *stores.Stores
-	holds     *holds
-	deletions *deletionLog
-	offline   *offlineWrites
-	client    *Client
-	control   control
-	peers     *http.Client
-	sources   *failover.Conns
-	session   *session
-	source    *transfer.Source
-	mover     *transfer.Mover
-	reclaimer *transfer.Reclaimer
-	plane     Plane
-	rec       *reconciler
-	reporter  reporter
-	watches   []*watcher
+	cfg        Config
+	deps       Deps
+	log        *zap.Logger
+	db         *DB
+	store      *stores.Stores
+	holds      *holds
+	deletions  *deletionLog
+	offline    *offlineWrites
+	generation *generation
+	client     *Client
+	control    control
+	peers      *http.Client
+	sources    *failover.Conns
+	session    *session
+	source     *transfer.Source
+	mover      *transfer.Mover
+	reclaimer  *transfer.Reclaimer
+	plane      Plane
+	rec        *reconciler
+	reporter   reporter
+	watches    []*watcher
 
 	rollback     rollbackState
 	access       accessList
@@ -142,6 +143,7 @@ type Agent struct {
 		// snapshotApplied is like synced, but stays false if the controllers' snapshot was rejected.
 		snapshotApplied bool
 		nearlyFull      bool
+		skewed          bool // the clock differs from the leader's
 		lineage         lineage.Memory
 		// formerTopics holds the last records of topics that have left the view, while copies of them remain.
 		formerTopics map[cluster.TopicID]cluster.Topic
@@ -217,7 +219,7 @@ func (a *Agent) build() error {
 		report: a.report, seen: a.seenRevision, accepted: a.reporter.accepted, superseded: a.fence,
 		registered: a.registered, unknown: a.unknownNode, suspect: a.suspect, claim: a.claim, orders: a.orders,
 		recordedIncarnation: a.recordedIncarnation, checkRollback: a.checkRollback, access: a.access.observeVersion,
-		join: a.joinCluster,
+		join: func(r registration) error { return errors.Join(a.joinCluster(r), a.checkGeneration(r.generation)) },
 	}, a.log)
 	if a.store, err = a.deps.OpenStore(a.session.LeaseValid); err != nil {
 		return fmt.Errorf("open the partition store: %w", err)
@@ -229,6 +231,9 @@ func (a *Agent) build() error {
 		return err
 	}
 	if a.offline, err = loadOfflineWrites(a.db, a.session.contact, a.deps.Room); err != nil {
+		return err
+	}
+	if a.generation, err = loadGeneration(a.db); err != nil {
 		return err
 	}
 	a.store.RecordDeletionsWith(a.deletions)

@@ -60,7 +60,7 @@ func (c control) register(
 	e := registration{
 		cluster: cluster.ClusterID(res.GetClusterId()), claim: res.GetNode().GetUnclaimed() || c.unconfirmed(),
 	}
-	e.knownHWMs = wire.PartitionOffsetsFromProto(res.GetKnownHwms())
+	e.knownHWMs, e.generation = wire.PartitionOffsetsFromProto(res.GetKnownHwms()), res.GetGeneration()
 	for _, id := range res.GetPredecessors() {
 		e.predecessors = append(e.predecessors, cluster.ClusterID(id))
 	}

@@ -111,13 +111,15 @@ func (a *Agent) settleRestore() {
 // enforcedTopicLocked returns a topic with the retention that its logs may enforce. See lineage.Memory.Retention.
 func (a *Agent) enforcedTopicLocked(id cluster.TopicID) (t cluster.Topic, unconfirmed, ok bool) {
 	t, ok = a.mu.view.Topics[id]
-	conditions := lineage.Conditions{Current: a.mu.snapshotApplied && a.mu.resumed, NearlyFull: a.mu.nearlyFull}
+	conditions := lineage.Conditions{
+		Current: a.mu.snapshotApplied && a.mu.resumed && !a.mu.skewed, NearlyFull: a.mu.nearlyFull,
+	}
 	t.Retention, unconfirmed = a.mu.lineage.Retention(a.mu.view.Lineage(), id, conditions)
 	return t, unconfirmed, ok
 }
 
-// checkRetention notes whether the disk is nearly full, and counts the topics to which an unconfirmed retention applies
-// because of that.
+// checkRetention notes whether the clock is wrong and the disk nearly full, and counts the topics to which an
+// unconfirmed retention applies because of the disk.
 func (a *Agent) checkRetention(m measurement) {
 	full := a.deps.Room() != nil
 	topics := map[cluster.TopicID]bool{}
@@ -125,8 +127,9 @@ func (a *Agent) checkRetention(m measurement) {
 	used := m.diskTotal - min(m.diskFree, m.diskTotal)
 	full = full || m.diskTotal > 0 &&
 		float64(used)/float64(m.diskTotal)*100 >= float64(a.mu.view.Settings.HighDiskPercent)
-	changed := full != a.mu.nearlyFull
-	a.mu.nearlyFull = full
+	skewed := a.session.clock.skew() != 0
+	changed := full != a.mu.nearlyFull || skewed != a.mu.skewed
+	a.mu.nearlyFull, a.mu.skewed = full, skewed
 	a.configurePacingLocked()
 	if full {
 		for p := range m.sizes {

@@ -39,7 +39,7 @@ type offlineWrites struct {
 	// routesAt is the revision of the data plane's routes. It is zero while they come from the cache.
 	routesAt atomic.Uint64
 
-	// writing orders the changes of marks, on disk and in memory. It is taken before mu, which is never held during I/O.
+	// writing orders the changes of marks, on disk and in memory. It is taken before mu, which does no I/O.
 	writing sync.Mutex
 	mu      sync.Mutex
 	// lastWrite has an entry for each marked topic. Its time is zero if an earlier process made the mark.

@@ -53,7 +53,9 @@ func TestI9TombstoneDoesNotCoverOfflineWrites(t *testing.T) {
 
 func TestOfflineWriteIsRefusedWithoutItsMark(t *testing.T) {
 	full := errors.New("the disk is full")
-	o := &offlineWrites{contact: func() (cluster.Revision, bool) { return 0, false }, room: func() error { return full }}
+	o := &offlineWrites{
+		contact: func() (cluster.Revision, bool) { return 0, false }, room: func() error { return full },
+	}
 	if err := o.note(5, time.Now()); !errors.Is(err, full) {
 		t.Errorf("the write ends with %v", err)
 	}

@@ -139,16 +139,24 @@ func (a *Agent) recordedIncarnation(ctx context.Context) (cluster.Incarnation, e
 	a.rollback.mu.Unlock()
 	if inc, _ := a.session.Incarnation(); self.Incarnation >= inc {
 		// Persist the mark first: raising the incarnation erases the evidence of the rollback.
-		if err := a.db.SetOlder(true); err != nil {
+		if err := a.markOlder("incarnation", uint64(inc), uint64(self.Incarnation)); err != nil {
 			return 0, err
 		}
-		a.rollback.mu.Lock()
-		a.rollback.found = true
-		a.rollback.mu.Unlock()
-		a.log.Error("the data directory is an older copy: the cluster has seen later incarnations of this agent",
-			zap.Uint64("incarnation", uint64(inc)), zap.Uint64("known", uint64(self.Incarnation)))
 	}
 	return self.Incarnation, nil
+}
+
+// markOlder durably marks the data directory as rolled back, because one of its counters is behind the cluster's.
+func (a *Agent) markOlder(counter string, local, known uint64) error {
+	if err := a.db.SetOlder(true); err != nil {
+		return err
+	}
+	a.rollback.mu.Lock()
+	a.rollback.found = true
+	a.rollback.mu.Unlock()
+	a.log.Error("the data directory is an older copy: the cluster has seen a later "+counter+" of this agent",
+		zap.Uint64(counter, local), zap.Uint64("known", known))
+	return nil
 }
 
 // renumberConcurrency overlaps the fsyncs of several logs. The node sends no heartbeat until all are renumbered.

@@ -96,7 +96,7 @@ func (a Scheduled) Apply(reset bool, rev cluster.Revision, node, routes []cluste
 		a.applyNode(false, 0, nil)
 		return false
 	}
-	a.plane.Routes.Apply(reset, rev, routes)
+	a.applyRoutes(reset, rev, routes)
 	a.applyNode(reset, rev, node)
 	return true
 }

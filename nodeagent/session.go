@@ -55,6 +55,8 @@ type registration struct {
 	claim bool
 	// knownHWMs holds the high watermarks that this node reported earlier.
 	knownHWMs []cluster.PartitionOffset
+	// generation is the latest that the controllers have recorded for the data directory.
+	generation uint64
 }
 
 // sessionHooks are the session's callbacks into the agent. All are required, and run on the session's goroutine.
@@ -96,7 +98,8 @@ type session struct {
 	hooks sessionHooks
 	log   *zap.Logger
 	// now is the lease's clock.
-	now func() time.Time
+	now   func() time.Time
+	clock clockCheck
 	// enroll registers an incarnation. send sends a heartbeat without retrying.
 	enroll func(context.Context, cluster.Incarnation) (registration, error)
 	send   func(context.Context, time.Duration, *planev1.HeartbeatRequest) (*planev1.HeartbeatResponse, error)
@@ -436,6 +439,7 @@ func (s *session) heartbeat(ctx context.Context, inc cluster.Incarnation, sent t
 	if err != nil {
 		return err
 	}
+	s.clock.observe(res.GetTime())
 	s.mu.Lock()
 	s.mu.ttl = res.GetLeaseTtl().AsDuration()
 	if !s.mu.lease.valid(s.now()) {

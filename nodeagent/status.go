@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"go.uber.org/zap"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -24,6 +25,10 @@ func (a *Agent) report(all bool) *planev1.HeartbeatRequest {
 	req := &planev1.HeartbeatRequest{SeenRevision: uint64(a.seenRevision())}
 	a.reporter.fill(req, all)
 	req.SetBack, req.Level = a.rollback.report(), cluster.AgentLevel
+	req.Generation = a.generation.synced.Load()
+	if skew := a.session.clock.skew(); skew != 0 {
+		req.ClockSkew = durationpb.New(skew)
+	}
 	copied := a.mover.CopiedBytes()
 	req.CopiedBytes = &copied
 	for _, m := range a.mover.Progress() {
@@ -79,6 +84,7 @@ func (a *Agent) checkPartitions(ctx context.Context) {
 		a.reporter.health.Run("the check of its partitions", health.Unreported, func() (health.Cause, error) {
 			m, err := a.measure()
 			if err == nil {
+				a.advanceGeneration(m)
 				a.reporter.set(m)
 				a.checkRetention(m)
 			}

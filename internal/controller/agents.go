@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 
+	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
@@ -63,12 +64,15 @@ func (s *AgentService) RegisterNode(
 		return nil, err
 	}
 	n, _ := s.node(node)
+	var generation uint64
+	s.machine.Read(func(r fsm.Reader) { generation = r.Generation(node) })
 	s.live.Registered(n, s.now())
 	s.dialSoon()
 	s.wake()
 	return &planev1.RegisterNodeResponse{
 		Revision: uint64(r.Revision), ClusterId: string(s.cfg.ClusterID), Node: wire.NodeToProto(n),
 		Predecessors: wire.RestoredToProto(from).GetPredecessors(), KnownHwms: wire.PartitionOffsetsToProto(known),
+		Generation: generation,
 	}, nil
 }
 

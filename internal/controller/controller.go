@@ -36,6 +36,8 @@ type Controller struct {
 
 	planning *planning
 	dialer   *dialer
+	// generationsRecorded is when this controller last recorded generations. Only rounds use it.
+	generationsRecorded time.Time
 
 	// refillEnd is closed when the current refill window ends. It is nil outside a window.
 	refillEnd atomic.Pointer[chan struct{}]

@@ -6,6 +6,7 @@ import (
 
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -82,6 +83,7 @@ func (s *AgentService) Heartbeat(
 		AccessVersion:   uint64(s.accessList().Version),
 		ResendDeletions: !s.recordDeletions(ctx, req),
 		Revision:        uint64(revision),
+		Time:            timestamppb.New(s.now()),
 	}, nil
 }
 

@@ -40,6 +40,9 @@ func (c *Controller) Round(ctx context.Context) (time.Duration, error) {
 func (c *Controller) reconcile(ctx context.Context) (time.Duration, error) {
 	w, now := c.readMembers(), c.now()
 	c.live.Sync(w.Nodes, now)
+	if err := c.recordGenerations(ctx, w.Nodes, now); err != nil {
+		return c.cfg.SlowTick, err
+	}
 	if err := c.expireNodes(ctx, w, now); err != nil {
 		return c.cfg.SlowTick, err
 	}

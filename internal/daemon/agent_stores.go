@@ -15,6 +15,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/drivers"
 	"github.com/naradctl/naradctl-plane/internal/drivers/builtin"
+	"github.com/naradctl/naradctl-plane/internal/faults"
 	"github.com/naradctl/naradctl-plane/internal/router/endpoints"
 	"github.com/naradctl/naradctl-plane/nodeagent"
 	"github.com/naradctl/naradctl-plane/nodeagent/directory"
@@ -63,6 +64,8 @@ func (n *agentNode) openLogStore(lease store.LeaseCheck) (*partitionlog.Store, e
 		Lease:         lease,
 		SegmentBytes:  cluster.Bytes(n.cfg.SegmentBytes),
 		Room:          n.disk.Check,
+		Clock:         faults.Now,
+		MayExpire:     func() bool { return n.agent.MayExpire() }, // no log is open before n.agent is set
 		ExpireGroups:  n.cfg.ExpireGroupsAfter,
 		Follows:       n.router.Follows,
 		Renumbered:    events.renumbered,

@@ -2,13 +2,19 @@
 
 package faults
 
-import "net/http"
+import (
+	"net/http"
+	"time"
+)
 
 // Enabled reports whether this binary has fault points.
 const Enabled = false
 
 // Hit does nothing in this binary.
 func Hit(Event) error { return nil }
+
+// Now is time.Now in this binary.
+func Now() time.Time { return time.Now() }
 
 // Handler is nil in this binary.
 func Handler() http.Handler { return nil }

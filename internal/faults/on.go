@@ -10,7 +10,9 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
+	"time"
 )
 
 // Enabled reports whether this binary has fault points.
@@ -115,11 +117,17 @@ func record(path string, e Event) error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
-// setWallStep offsets the wall clock. It is nil unless the binary was built with the clock tag.
-var setWallStep func(seconds int64)
+// wallStep is the offset of Now, in seconds.
+var wallStep atomic.Int64
+
+// setWallStep offsets Now. With the clock tag it offsets time.Now instead, which affects the whole process.
+var setWallStep = wallStep.Store
+
+// Now returns the time by which records expire. A test can offset it.
+func Now() time.Time { return time.Now().Add(time.Duration(wallStep.Load()) * time.Second) }
 
 // Handler serves /debug/faults. GET lists the hits by point, POST arms one fault, and DELETE disarms all faults and
-// releases blocked calls. PUT offsets the wall clock, if supported, with {"wall_step_seconds": N}.
+// releases blocked calls. PUT offsets the wall clock with {"wall_step_seconds": N}.
 func Handler() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.Method {
@@ -142,11 +150,6 @@ func Handler() http.Handler {
 			}
 			if err := json.NewDecoder(r.Body).Decode(&c); err != nil {
 				http.Error(w, err.Error(), http.StatusBadRequest)
-				return
-			}
-			if setWallStep == nil {
-				http.Error(w, "the clock of this binary can't be set; build it with test/cluster/chaos/clock.sh",
-					http.StatusNotImplemented)
 				return
 			}
 			setWallStep(c.Seconds)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
+	"github.com/naradctl/naradctl-plane/test/rig/need"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -289,9 +290,7 @@ func TestAuditReadsWhatWasInstalled(t *testing.T) {
 func TestAuditComparesAttributes(t *testing.T) {
 	for value, want := range map[string][]string{"": nil, "changed": {"large"}} {
 		m := newFileMove(t)
-		if err := unix.Setxattr(filepath.Join(m.dir, "large"), "user.empty", nil, 0); err != nil {
-			t.Skip(err)
-		}
+		need.Available(t, "user attributes", unix.Setxattr(filepath.Join(m.dir, "large"), "user.empty", nil, 0))
 		m.copyAndCompare()
 		_, err := m.freezeAndFinalize()
 		must.OK(t, errors.Join(err, unix.Setxattr(filepath.Join(m.st.data(), "large"), "user.empty", []byte(value), 0)))

@@ -46,7 +46,7 @@ func (l *Log) enforceRetention() error {
 		return nil
 	}
 	oldest := l.store.opts.Clock().Add(-keep).UnixMilli()
-	if l.lock() != nil {
+	if may := l.store.opts.MayExpire; may != nil && !may() || l.lock() != nil {
 		return nil
 	}
 	defer func() { <-l.write }()

@@ -31,6 +31,8 @@ type Options struct {
 	Lease store.LeaseCheck
 	// Clock provides the time for retention. Nil means time.Now.
 	Clock store.Clock
+	// MayExpire is asked before records are deleted by their age, after Clock was read. Nil means always.
+	MayExpire func() bool
 	// SegmentBytes is the size at which a new segment is started. A segment can exceed it by one batch of appends. Zero
 	// means 64 MiB; the maximum is 1 GiB.
 	SegmentBytes cluster.Bytes

@@ -40,10 +40,11 @@ var wallUses = map[string][]string{
 	"nodeagent/partitionlog/scrub.go":    {"UnixMilli"}, // compared with record times
 	"nodeagent/dataplane/produce.go":     {"UnixMilli"}, // a record's time
 	// compared with record times
-	"nodeagent/dataplane/reset.go":       {"AsTime", "UnixMilli"},
-	"nodeagent/directory/arrival.go":     {"Unix"}, // a file's time
-	"internal/host/treeaudit/read.go":    {"Unix"}, // a file's time
-	"internal/host/treeaudit/compare.go": {"UTC"},  // a displayed time
+	"nodeagent/dataplane/reset.go":   {"AsTime", "UnixMilli"},
+	"nodeagent/directory/arrival.go": {"Unix"}, // a file's time
+	// compares the wall clock with the leader's
+	"nodeagent/skew.go": {"Round", "AsTime"},
+	"internal/controller/report/status_retention.go": {"Round"}, // of a duration
 	// compared with record times
 	"nodeagent/partitionlog/audit_source.go": {"UnixMilli"},
 	"nodeagent/directory/baseline.go":        {"Unix"}, // a file's time

@@ -22,6 +22,7 @@ const (
 	causeNoAgents             Cause = "no_agents"
 	causeDiskHigh             Cause = "disk_high"
 	causeNodeRolledBack       Cause = "node_rolled_back"
+	causeClockSkew            Cause = "clock_skew"
 	causeServiceLost          Cause = "service_lost"
 	causeWritesLost           Cause = "writes_lost"
 	causeDiverged             Cause = "diverged"

@@ -128,6 +128,7 @@ func (s status) checkLiveNodes() {
 		s.checkDeletions(n, s.Live.Sessions[n.ID].Report)
 		s.checkCopies(n)
 		s.checkSpareCopies(n)
+		s.checkClock(n, s.Live.Sessions[n.ID].Report)
 		s.checkRetention(n, s.Live.Sessions[n.ID].Report)
 	}
 	s.checkSuspendedRetention()

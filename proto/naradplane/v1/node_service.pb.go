@@ -164,8 +164,6 @@ type RegisterNodeRequest struct {
 	// A node changes clusters only to one whose revisions begin above this one, so it never returns to an earlier
 	// restore and never sees an ID twice.
 	PriorRevision uint64 `protobuf:"varint,12,opt,name=prior_revision,json=priorRevision,proto3" json:"prior_revision,omitempty"`
-	// The generation of the data directory; see HeartbeatRequest.
-	Generation    uint64 `protobuf:"varint,13,opt,name=generation,proto3" json:"generation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -280,13 +278,6 @@ func (x *RegisterNodeRequest) GetOriginClusterId() string {
 func (x *RegisterNodeRequest) GetPriorRevision() uint64 {
 	if x != nil {
 		return x.PriorRevision
-	}
-	return 0
-}
-
-func (x *RegisterNodeRequest) GetGeneration() uint64 {
-	if x != nil {
-		return x.Generation
 	}
 	return 0
 }
@@ -889,10 +880,9 @@ type HeartbeatRequest struct {
 	RescuedCopies []*SetAsideCopy `protobuf:"bytes,160,rep,name=rescued_copies,json=rescuedCopies,proto3" json:"rescued_copies,omitempty"`
 	// The moves from or to this node that it has recently slowed down to protect its clients.
 	PacedMoves []uint64 `protobuf:"varint,170,rep,packed,name=paced_moves,json=pacedMoves,proto3" json:"paced_moves,omitempty"`
-	// A counter on the node's disk that rises when its data changes. Zero from older agents.
+	// A counter on the node's disk that rises when its logs have grown. Zero from older agents.
 	Generation uint64 `protobuf:"varint,230,opt,name=generation,proto3" json:"generation,omitempty"`
-	// How far the node's clock was ahead of the leader's at the last heartbeat, at least; negative if it was behind.
-	// Absent up to one minute.
+	// How far the node's clock is ahead of the leader's; negative if it is behind. Absent up to one minute.
 	ClockSkew *durationpb.Duration `protobuf:"bytes,231,opt,name=clock_skew,json=clockSkew,proto3" json:"clock_skew,omitempty"`
 	// The copies that the node does not serve. It supersedes orphans and rescued_copies, which older controllers read.
 	Copies        *CopyReport `protobuf:"bytes,200,opt,name=copies,proto3" json:"copies,omitempty"`
@@ -3891,7 +3881,7 @@ var File_naradplane_v1_node_service_proto protoreflect.FileDescriptor
 
 const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"\n" +
-	" naradplane/v1/node_service.proto\x12\rnaradplane.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19naradplane/v1/needs.proto\x1a\x19naradplane/v1/types.proto\"\xae\x03\n" +
+	" naradplane/v1/node_service.proto\x12\rnaradplane.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19naradplane/v1/needs.proto\x1a\x19naradplane/v1/types.proto\"\x8e\x03\n" +
 	"\x13RegisterNodeRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\tR\astoreId\x12 \n" +
@@ -3907,10 +3897,7 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"\rseen_revision\x18\n" +
 	" \x01(\x04R\fseenRevision\x12*\n" +
 	"\x11origin_cluster_id\x18\v \x01(\tR\x0foriginClusterId\x12%\n" +
-	"\x0eprior_revision\x18\f \x01(\x04R\rpriorRevision\x12\x1e\n" +
-	"\n" +
-	"generation\x18\r \x01(\x04R\n" +
-	"generation\"\xfd\x01\n" +
+	"\x0eprior_revision\x18\f \x01(\x04R\rpriorRevision\"\xfd\x01\n" +
 	"\x14RegisterNodeResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x1d\n" +
 	"\n" +

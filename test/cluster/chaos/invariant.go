@@ -105,7 +105,7 @@ func (v *statusInvariant) observe(s sample) (violations []string) {
 var (
 	subjectPattern = regexp.MustCompile(`\b(agent-\d+|ctl-\d+|[a-z][a-z0-9-]*/\d+)\b`)
 	// noticePattern matches findings about a node that do not claim an outage.
-	noticePattern = regexp.MustCompile(`older copy|certificate of|high_disk_percent|out of contact`)
+	noticePattern = regexp.MustCompile(`older copy|certificate of|high_disk_percent|out of contact|the clock of`)
 )
 
 // subjects returns the daemons and partitions that a text mentions.
@@ -131,6 +131,9 @@ func (s sample) names(partition, owner string) bool {
 func (s sample) recovered(f *planev1.StatusFinding) bool {
 	if f.GetCause() == "orphaned" && discardable.MatchString(f.GetText()) {
 		return false // it lasts until the data is discarded
+	}
+	if f.GetCause() == "clock_skew" && len(s.faulty) > 0 {
+		return false // the wrong clock may be the leader's, which the finding does not name
 	}
 	if slices.ContainsFunc(subjects(f.GetText()), func(name string) bool { return slices.Contains(s.faulty, name) }) {
 		return false

@@ -31,7 +31,8 @@ func DisarmFaults(ctx context.Context, p *Process) error {
 	return debugFaults(ctx, p, http.MethodDelete, nil)
 }
 
-// SetClock offsets a process's wall clock. It needs the binary that test/cluster/chaos/clock.sh builds.
+// SetClock offsets the clock by which a process expires records. In the binary that test/cluster/chaos/clock.sh builds,
+// it offsets the whole wall clock.
 func SetClock(ctx context.Context, p *Process, by time.Duration) error {
 	body, err := json.Marshal(map[string]int64{"wall_step_seconds": int64(by / time.Second)})
 	if err != nil {

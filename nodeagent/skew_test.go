@@ -1,0 +1,31 @@
+package nodeagent
+
+import (
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+)
+
+func TestI9RecordsExpireOnlyByAConfirmedClock(t *testing.T) {
+	leader := func(ahead time.Duration) *timestamppb.Timestamp { return timestamppb.New(time.Now().Add(ahead)) }
+	a := &Agent{session: &session{}}
+	if a.MayExpire() {
+		t.Error("records may expire before the first heartbeat")
+	}
+	for name, c := range map[string]struct {
+		reported   *timestamppb.Timestamp
+		full, want bool
+	}{
+		"a small skew":    {reported: leader(20 * time.Second), want: true},
+		"ahead":           {reported: leader(-time.Hour)},
+		"behind":          {reported: leader(time.Hour)},
+		"a full disk":     {reported: leader(-time.Hour), full: true, want: true},
+		"an older leader": {want: true},
+	} {
+		a.session.clock.observe(c.reported)
+		if a.mu.nearlyFull = c.full; a.MayExpire() != c.want {
+			t.Errorf("%s: MayExpire is not %t", name, c.want)
+		}
+	}
+}
