@@ -210,7 +210,8 @@ func (n *agentNode) handler(metrics http.Handler) (http.Handler, error) {
 	mountHealth(mux, n.id, n.agent.Ready)
 	mountCommon(mux, metrics)
 	n.creds.AcceptTokens(guard.Tokens)
-	return n.browsers.Wrap(guard.Wrap(known, withControllerHints(n.agent.ControllersAt, mux))), nil
+	guarded := n.browsers.Wrap(guard.Wrap(known, withControllerHints(n.agent.ControllersAt, mux)))
+	return boundRequests(known, agentRequestMemory, guarded), nil
 }
 
 // run serves until ctx is canceled or the cluster rejects the node, then closes everything. It calls started

@@ -137,7 +137,8 @@ func (n *controllerNode) handler(metrics http.Handler) http.Handler {
 	})
 	guard := n.guard()
 	n.creds.AcceptTokens(guard.Tokens)
-	return n.browsers.Wrap(guard.Wrap(access.Routes(), mux))
+	routes := access.Routes()
+	return boundRequests(routes, controllerRequestMemory, n.browsers.Wrap(guard.Wrap(routes, mux)))
 }
 
 // guard authorizes requests from the local replica, so it works without a leader.

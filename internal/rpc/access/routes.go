@@ -44,6 +44,8 @@ type route struct {
 	need planev1.Access
 	// data is false for probes, metrics and other endpoints that describe the process.
 	data bool
+	// unary is set for RPCs with one response.
+	unary bool
 }
 
 // Need returns the permission that an RPC declares.
@@ -88,7 +90,7 @@ func Routes() Table {
 	mux, procedures := http.NewServeMux(), map[string]route{}
 	for _, m := range Methods() {
 		procedure := "/" + string(m.Parent().FullName()) + "/" + string(m.Name())
-		procedures[procedure] = route{name: string(m.Name()), need: Need(m), data: true}
+		procedures[procedure] = route{name: string(m.Name()), need: Need(m), data: true, unary: !m.IsStreamingServer()}
 		for _, pattern := range append(rest.Patterns(m), procedure) {
 			mux.Handle(pattern, procedures[procedure])
 		}
@@ -97,6 +99,12 @@ func Routes() Table {
 		mux.Handle(pattern, route{name: pattern, need: need, data: need == planev1.Access_ACCESS_NODE})
 	}
 	return Table{mux, procedures}
+}
+
+// Classify reports whether a request is Raft traffic, is another call between daemons, and has a single response.
+func (t Table) Classify(r *http.Request) (raft, daemon, unary bool) {
+	to := routeOf(t, r)
+	return to.need == controllersOnly, to.need == planev1.Access_ACCESS_NODE, to.unary
 }
 
 func routeOf(routes Table, r *http.Request) route {

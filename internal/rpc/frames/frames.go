@@ -72,6 +72,11 @@ var errTooLarge = errors.New("the message exceeds the size limit")
 
 // read waits for a frame with a message of up to limit bytes and gives it to use, which must not keep the message.
 func read(r *bufio.Reader, limit int, use func(head string, message []byte) error) error {
+	return readCharged(r, limit, func(int) error { return nil }, use)
+}
+
+// readCharged is read, with a call to charge before each part of the frame. It skips a frame whose charge fails.
+func readCharged(r *bufio.Reader, limit int, charge func(int) error, use func(string, []byte) error) error {
 	start, err := r.Peek(lengthBytes)
 	if err != nil {
 		return err
@@ -91,7 +96,14 @@ func read(r *bufio.Reader, limit int, use func(head string, message []byte) erro
 	b := (*buf)[:0]
 	for len(b) < size {
 		n := len(b)
-		if more := min(size, max(cap(b), firstBytes, 2*n)); more > cap(b) {
+		more := min(size, max(cap(b), firstBytes, 2*n))
+		if charge(more-n) != nil {
+			if _, err := r.Discard(size - n); err != nil {
+				return err
+			}
+			return errTooLarge
+		}
+		if more > cap(b) {
 			b = append(make([]byte, 0, more), b...)
 		}
 		b = b[:min(size, cap(b))]

@@ -17,6 +17,9 @@ import (
 	"connectrpc.com/connect/v2"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/naradctl/naradctl-plane/internal/rpc/budget"
+	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 )
 
 const (
@@ -148,7 +151,21 @@ func (s *served) next() bool {
 	}
 	var res proto.Message
 	refusal := s.TooLarge
-	err := read(s.in, s.MaxBytes, func(name string, message []byte) error {
+	account := budget.Of(s.base.Context())
+	defer account.Reset()
+	charge := func(n int) error {
+		// A request that holds a part of the budget must not stall for as long as an idle connection may.
+		if end := time.Now().Add(budget.Timeout); n > budget.Free && end.Before(s.idleEnd) {
+			s.idleEnd = end
+			_ = s.conn.SetReadDeadline(end) // if this fails, so does the read
+		}
+		err := account.Charge(n)
+		if err != nil {
+			refusal = wire.ErrorToConnect(err)
+		}
+		return err
+	}
+	err := readCharged(s.in, s.MaxBytes, charge, func(name string, message []byte) error {
 		if !s.busy(s.conn, true) {
 			return http.ErrServerClosed
 		}

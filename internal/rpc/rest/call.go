@@ -127,8 +127,12 @@ func (c *call) Receive(msg any) error {
 
 func (c *call) decode(req proto.Message) error {
 	body, err := c.readBody()
-	if _, c.oversized = errors.AsType[*http.MaxBytesError](err); c.oversized {
+	if _, c.oversized = errors.AsType[*http.MaxBytesError](err); c.oversized || isTooLarge(err) {
+		c.oversized = true
 		return tooLarge(c.maxBytes)
+	}
+	if connect.CodeOf(wire.ErrorToConnect(err)) == connect.CodeResourceExhausted {
+		return err
 	}
 	if err != nil {
 		return cluster.Invalid("request", "cannot read the body: %v", err)
@@ -140,6 +144,9 @@ func (c *call) decode(req proto.Message) error {
 	if len(body) > 0 {
 		if !c.hasBody {
 			return cluster.Invalid("request", "this route takes no body: give the parameters in the query")
+		}
+		if err := chargeJSON(c.r.Context(), body); err != nil {
+			return err
 		}
 		if err := decodeJSON(body, into); err != nil {
 			return err
@@ -172,11 +179,7 @@ func (c *call) readBody() ([]byte, error) {
 	if err != nil || len(body) == 0 || c.r.Header.Get("Content-Encoding") != "gzip" {
 		return body, err
 	}
-	plain, err := gzip.NewReader(bytes.NewReader(body))
-	if err != nil {
-		return nil, err
-	}
-	return io.ReadAll(http.MaxBytesReader(c.w, plain, c.maxBytes))
+	return inflate(c.r.Context(), body, c.maxBytes)
 }
 
 // SendHeaders implements connect.ServerStream.

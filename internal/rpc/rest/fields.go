@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/rpc/budget"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -30,9 +31,26 @@ func tooMany() error {
 		"repeated fields have more than %d elements; send several requests", maxElements))
 }
 
-// codecs returns the standard codecs with these bounds applied.
-func codecs() []connect.Codec {
-	return []connect.Codec{binary{connectproto.NewBinaryCodec()}, text{connectproto.NewJSONCodec()}}
+// elementBytes approximates the memory of a decoded element, which may take only two bytes in a request.
+const elementBytes = 64
+
+func chargeJSON(ctx context.Context, b []byte) error {
+	return budget.Of(ctx).Charge(elementBytes * min(bytes.Count(b, []byte{','}), maxCommas))
+}
+
+// countFields returns the number of top-level fields, counting each element of a repeated field.
+func countFields(b []byte) (n int) {
+	for ; len(b) > 0; n++ {
+		b = b[prefix(b, 1):]
+	}
+	return n
+}
+
+// codecs returns the standard codecs with these bounds applied. limit bounds a message after decompression.
+func codecs(limit int64) []connect.Codec {
+	return []connect.Codec{
+		inflating{binary{connectproto.NewBinaryCodec()}, limit}, inflating{text{connectproto.NewJSONCodec()}, limit},
+	}
 }
 
 type binary struct{ *connectproto.BinaryCodec }
@@ -49,8 +67,13 @@ func (c binary) UnmarshalRead(ctx context.Context, src io.Reader, msg any) error
 					return tooMany()
 				}
 				// Decode only a prefix. It still exceeds the handler's own limit.
-				src = bytes.NewReader(b[:prefix(b, maxFields)])
+				src = bytes.NewBuffer(b[:prefix(b, maxFields)])
 			}
+		}
+	}
+	if whole, ok := src.(interface{ Bytes() []byte }); ok {
+		if err := budget.Of(ctx).Charge(elementBytes * countFields(whole.Bytes())); err != nil {
+			return err
 		}
 	}
 	return c.BinaryCodec.UnmarshalRead(ctx, src, msg)
@@ -84,8 +107,13 @@ type text struct{ *connectproto.JSONCodec }
 
 // UnmarshalRead implements connect.Codec.
 func (c text) UnmarshalRead(ctx context.Context, src io.Reader, msg any) error {
-	if whole, ok := src.(interface{ Bytes() []byte }); ok && bytes.Count(whole.Bytes(), []byte{','}) > maxCommas {
-		return tooMany()
+	if whole, ok := src.(interface{ Bytes() []byte }); ok {
+		if bytes.Count(whole.Bytes(), []byte{','}) > maxCommas {
+			return tooMany()
+		}
+		if err := chargeJSON(ctx, whole.Bytes()); err != nil {
+			return err
+		}
 	}
 	return c.JSONCodec.UnmarshalRead(ctx, src, msg)
 }

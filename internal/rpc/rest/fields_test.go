@@ -19,7 +19,7 @@ func TestElementsAreCounted(t *testing.T) {
 	for range many {
 		records.Records = append(records.Records, &nodev1.ProduceRecord{})
 	}
-	binary, text := codecs()[0], codecs()[1]
+	binary, text := codecs(32 << 20)[0], codecs(32 << 20)[1]
 	encode := func(m proto.Message) *bytes.Buffer {
 		b, err := proto.Marshal(m)
 		if err != nil {

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"connectrpc.com/connect/v2"
+	"connectrpc.com/connect/v2/connectgzip"
 	"connectrpc.com/connect/v2/connecthttp"
 	"connectrpc.com/connect/v2/connectproto"
 	"connectrpc.com/grpcreflect/v2"
@@ -54,7 +55,8 @@ func NewHandler(o Options) (http.Handler, error) {
 	}
 	rpc := http.NewServeMux()
 	connecthttp.Mount(rpc, o.Server, connecthttp.WithReadMaxBytes(o.MaxBytes), connecthttp.WithCompressMinBytes(from),
-		connecthttp.WithCodecs(codecs()...))
+		connecthttp.WithCodecs(codecs(int64(o.MaxBytes))...),
+		connecthttp.WithCompressors(deferredGzip{connectgzip.New()}))
 	rpc.Handle(NewHealth(o.Ready, slices.Collect(maps.Keys(services))...))
 	routes, err := newRouter(o.Server, routed, int64(o.MaxBytes), from)
 	if err != nil {

@@ -8,12 +8,14 @@ import (
 
 	connectv1 "connectrpc.com/connect"
 	"connectrpc.com/grpchealth"
+
+	"github.com/naradctl/naradctl-plane/internal/rpc/budget"
 )
 
 // NewHealth returns the gRPC health service and its path. Like /readyz, it reports the named services and the whole
 // process (the empty name) as serving while ready returns no reasons.
 func NewHealth(ready func() []string, services ...string) (string, http.Handler) {
-	return grpchealth.NewHandler(health{ready, services})
+	return grpchealth.NewHandler(health{ready, services}, connectv1.WithReadMaxBytes(budget.Free))
 }
 
 type health struct {

@@ -55,6 +55,9 @@ func ErrorToConnect(err error) error {
 		return nil
 	}
 	if e := cluster.AsError(err); e != nil {
+		if _, wrapped := err.(*connect.Error); wrapped {
+			return domain(e, e.Message) // Connect labels every refusal of a codec as an invalid argument
+		}
 		return domain(e, err.Error())
 	}
 	if ce, ok := errors.AsType[*connect.Error](err); ok && !ce.IsRemote() {

@@ -1,0 +1,163 @@
+// Package budget bounds the memory and time that a daemon's requests in progress take together. A request is charged as
+// its bytes arrive, inflate and decode, and is refused as soon as it does not fit. It never waits, because a stream
+// that is not read stalls the other streams of its HTTP/2 connection. Responses are bounded only in time.
+package budget
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"os"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
+)
+
+const (
+	// Free is the size up to which a request is not charged, so that large requests cannot starve small ones.
+	Free = 16 << 10
+	// Timeout is the default time for receiving a request, and for sending a unary response.
+	Timeout = time.Minute
+)
+
+// Budget is shared by one class of requests. It is safe for concurrent use.
+type Budget struct {
+	Bytes, Calls int64
+	Timeout      time.Duration
+
+	bytes, calls atomic.Int64
+}
+
+// Account holds the charges of one request. A nil Account accepts everything.
+type Account struct {
+	budget *Budget
+
+	mu      sync.Mutex
+	size    int64
+	refusal error
+}
+
+type accountKey struct{}
+
+// Of returns the account of the request that ctx belongs to, or nil.
+func Of(ctx context.Context) *Account {
+	a, _ := ctx.Value(accountKey{}).(*Account)
+	return a
+}
+
+// Charge adds n bytes. If they do not fit, it releases the earlier charges, so that competing requests can finish, and
+// fails until Reset.
+func (a *Account) Charge(n int) error {
+	if a == nil {
+		return nil
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.refusal != nil {
+		return a.refusal
+	}
+	due := max(a.size+int64(n), Free) - max(a.size, Free)
+	a.size += int64(n)
+	if due > 0 && a.budget.bytes.Add(due) > a.budget.Bytes {
+		a.release()
+		a.refusal = cluster.Limit("request_memory", time.Second,
+			"the requests in progress exceed this daemon's limit of %d MiB: retry, or send smaller ones",
+			a.budget.Bytes>>20)
+	}
+	return a.refusal
+}
+
+// Reset releases all charges.
+func (a *Account) Reset() {
+	if a != nil {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		a.release()
+		a.refusal = nil
+	}
+}
+
+func (a *Account) release() {
+	a.budget.bytes.Add(Free - max(a.size, Free))
+	a.size = 0
+}
+
+// close releases all charges and refuses later ones: a proxy may read a body after its handler has returned.
+func (a *Account) close() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.release()
+	a.refusal = http.ErrBodyReadAfterClose
+}
+
+// Reader charges what is read from r. Its refusals are Connect errors, which the protocols pass on unchanged.
+func (a *Account) Reader(r io.ReadCloser) io.ReadCloser { return chargedReader{r, a} }
+
+type chargedReader struct {
+	io.ReadCloser
+	account *Account
+}
+
+func (r chargedReader) Read(p []byte) (int, error) {
+	n, err := r.ReadCloser.Read(p)
+	if refusal := r.account.Charge(n); refusal != nil {
+		return 0, wire.ErrorToConnect(refusal)
+	}
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		err = wire.ErrorToConnect(cluster.Limit("request_time", time.Second,
+			"the request's body did not arrive in time: retry, or send a smaller one"))
+	}
+	return n, err
+}
+
+// Serve passes a request to next, or returns its refusal. Streams set their own write deadlines.
+func (b *Budget) Serve(w http.ResponseWriter, r *http.Request, unary bool, next http.Handler) error {
+	defer b.calls.Add(-1)
+	if b.calls.Add(1) > b.Calls {
+		return cluster.Limit("calls", time.Second, "this daemon has %d calls in progress, which is the limit", b.Calls)
+	}
+	a := &Account{budget: b}
+	defer a.close()
+	head := len(r.RequestURI)
+	for name, values := range r.Header {
+		for _, value := range values {
+			head += len(name) + len(value)
+		}
+	}
+	if err := a.Charge(head); err != nil {
+		return err
+	}
+	r = r.WithContext(context.WithValue(r.Context(), accountKey{}, a))
+	if r.ContentLength != 0 {
+		// The server lifts the deadline at the end of the body. Setting it fails only on a closed connection.
+		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(b.Timeout))
+		r.Body = a.Reader(r.Body)
+	}
+	if unary {
+		w = &timedWriter{ResponseWriter: w, timeout: b.Timeout}
+	}
+	next.ServeHTTP(w, r)
+	return nil
+}
+
+// timedWriter sets the write deadline when the response begins.
+type timedWriter struct {
+	http.ResponseWriter
+	timeout time.Duration
+	once    sync.Once
+}
+
+func (w *timedWriter) Write(p []byte) (int, error) {
+	w.once.Do(func() { _ = http.NewResponseController(w.ResponseWriter).SetWriteDeadline(time.Now().Add(w.timeout)) })
+	return w.ResponseWriter.Write(p)
+}
+
+// Flush implements http.Flusher. The next write reports a failure.
+func (w *timedWriter) Flush() { _ = http.NewResponseController(w.ResponseWriter).Flush() }
+
+// Unwrap supports http.ResponseController.
+func (w *timedWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
