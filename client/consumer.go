@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,10 +46,10 @@ type Consumer struct {
 
 	mu struct {
 		sync.Mutex
-		held        map[string]struct{} // receipts that are reserved and not acknowledged
+		held        map[string]bool // reserved, unacknowledged receipts; true once Next has returned the record
 		acks        []string
 		acking      int
-		changed     chan struct{} // closed when a batch of acknowledgements completes
+		changed     chan struct{} // closed when acknowledgements complete or records are dropped
 		more        chan struct{} // closed when an acknowledgement is queued
 		refused     int
 		unavailable []string
@@ -81,7 +82,7 @@ func (c *Client) Consumer(topic string, o ConsumerOptions) *Consumer {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	k := &Consumer{c: c, topic: topic, opts: o, ready: make(chan *Message, o.Ahead), stop: cancel}
-	k.mu.held = map[string]struct{}{}
+	k.mu.held = map[string]bool{}
 	k.mu.changed, k.mu.more = make(chan struct{}), make(chan struct{})
 	k.wg.Go(func() { k.fetch(ctx) })
 	k.wg.Go(func() { k.acknowledge(ctx) })
@@ -90,22 +91,48 @@ func (c *Client) Consumer(topic string, o ConsumerOptions) *Consumer {
 }
 
 // Next waits for the next record. It returns ctx's error, ErrClosed, or a permanent error such as an unknown
-// topic.
+// topic. It skips prefetched records whose reservations have ended, because the group receives those again.
 func (k *Consumer) Next(ctx context.Context) (*Message, error) {
-	select {
-	case m, ok := <-k.ready:
-		if ok {
-			return m, nil
+	for {
+		select {
+		case m, ok := <-k.ready:
+			if !ok {
+				k.mu.Lock()
+				defer k.mu.Unlock()
+				return nil, cmp.Or(k.mu.err, ErrClosed)
+			}
+			if k.handOut(m.receipt) {
+				return m, nil
+			}
+		case <-ctx.Done():
+			return nil, ctx.Err()
 		}
-		k.mu.Lock()
-		defer k.mu.Unlock()
-		if k.mu.err != nil {
-			return nil, k.mu.err
-		}
-		return nil, ErrClosed
-	case <-ctx.Done():
-		return nil, ctx.Err()
 	}
+}
+
+// handOut marks a prefetched record as returned by Next. It returns false if the record was dropped.
+func (k *Consumer) handOut(receipt string) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	_, held := k.mu.held[receipt]
+	if held {
+		k.mu.held[receipt] = true
+	}
+	return held
+}
+
+// dropStale drops the prefetched records whose reservations have ended. Those that Next has returned stay, so that
+// Flush reports their refused acknowledgements.
+func (k *Consumer) dropStale(refusals []*nodev1.ReceiptError) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, e := range refusals {
+		if e.GetReason() == "STALE_RECEIPT" && !k.mu.held[e.GetReceipt()] {
+			delete(k.mu.held, e.GetReceipt())
+		}
+	}
+	close(k.mu.changed)
+	k.mu.changed = make(chan struct{})
 }
 
 // Unavailable describes the partitions that withheld records from the latest fetch, for example because their owner
@@ -190,7 +217,7 @@ func (k *Consumer) fetch(ctx context.Context) {
 		k.mu.Lock()
 		k.mu.unavailable = res.GetUnavailable()
 		for _, r := range res.GetRecords() {
-			k.mu.held[r.GetReceipt()] = struct{}{}
+			k.mu.held[r.GetReceipt()] = false
 		}
 		k.mu.Unlock()
 		for _, r := range res.GetRecords() {
@@ -279,11 +306,13 @@ func (k *Consumer) extend(ctx context.Context, d time.Duration) error {
 	k.mu.Unlock()
 	for len(receipts) > 0 {
 		n := min(len(receipts), maxReceipts)
-		if _, err := k.c.data.Extend(ctx, &nodev1.ExtendRequest{
+		res, err := k.c.data.Extend(ctx, &nodev1.ExtendRequest{
 			Topic: k.topic, Receipts: receipts[:n], VisibilityTimeout: durationpb.New(d),
-		}); err != nil {
+		})
+		if err != nil {
 			return fmt.Errorf("extend %d reservations of topic %s: %w", len(receipts), k.topic, err)
 		}
+		k.dropStale(res.GetErrors())
 		receipts = receipts[n:]
 	}
 	return nil

@@ -16,6 +16,8 @@ export interface Party {
   addresses(request: unknown, signal?: AbortSignal, through?: string): Promise<string[]>;
   /** at returns the transport for one address. */
   at(address: string): Transport;
+  /** resolved waits until the host of an address has been looked up once. */
+  resolved(address: string, signal?: AbortSignal): Promise<void> | undefined;
   /** answered records the address that responded, and the leader that it named. */
   answered(address: string, leader: string | null): void;
   /** silent records an address that did not respond. */
@@ -74,6 +76,7 @@ export class Failover implements Transport {
         const address = addresses[i]!;
         try {
           const transport = this.party.at(address);
+          await this.party.resolved(address, end);
           const attemptMs = this.attemptTimeout(request);
           const send = (abort: AbortSignal | undefined, ms: number) =>
             transport.unary(method, abort, ms, header, request, contextValues);

@@ -47,7 +47,7 @@ export class Consumer implements AsyncIterable<Message> {
   private readonly end = new AbortController();
   private readonly loops: Promise<void>[];
   private readonly held = new Set<string>(); // receipts that are reserved and not acknowledged
-  private ready: Message[] = [];
+  private ready: ConsumedRecord[] = [];
   private acks: string[] = [];
   private acking = 0;
   private refused = 0;
@@ -67,9 +67,9 @@ export class Consumer implements AsyncIterable<Message> {
   /** next waits for the next record. It rejects with the signal's reason, ClosedError or a permanent error. */
   async next(signal?: AbortSignal): Promise<Message> {
     for (;;) {
-      const m = this.ready.shift();
-      if (m !== undefined) {
-        return m;
+      const r = this.ready.shift();
+      if (r !== undefined) {
+        return this.message(r);
       }
       if (this.ended) {
         const failure: unknown = this.failure ?? new ClosedError();
@@ -146,7 +146,7 @@ export class Consumer implements AsyncIterable<Message> {
         this.unavailable = unavailable;
         for (const r of records) {
           this.held.add(r.receipt);
-          this.ready.push(this.message(r));
+          this.ready.push(r);
         }
         wake(this.arrived);
       } catch (err) {
@@ -217,8 +217,20 @@ export class Consumer implements AsyncIterable<Message> {
   private async extend(ms: number, signal?: AbortSignal): Promise<void> {
     const receipts = [...this.held];
     while (receipts.length > 0) {
-      await this.data.extend({ topic: this.topic, receipts: receipts.splice(0, maxReceipts), visibilityTimeout: durationOf(ms) }, { signal });
+      const { errors } = await this.data.extend({ topic: this.topic, receipts: receipts.splice(0, maxReceipts), visibilityTimeout: durationOf(ms) }, { signal });
+      this.drop(new Set(errors.filter((e) => e.reason === "STALE_RECEIPT").map((e) => e.receipt)));
     }
+  }
+
+  /** drop discards the prefetched records whose reservations have ended, because the group receives them again. */
+  private drop(stale: Set<string>): void {
+    for (const r of this.ready) {
+      if (stale.has(r.receipt)) {
+        this.held.delete(r.receipt);
+      }
+    }
+    this.ready = this.ready.filter((r) => !stale.has(r.receipt));
+    wake(this.acked);
   }
 }
 

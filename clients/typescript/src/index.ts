@@ -4,6 +4,7 @@
  * Each call tries the addresses in turn until one answers. A mutation is retried with the same request id, so it is
  * applied once. `data` calls go to the agents that own the topic's partitions. `watchRoutes` resumes by revision.
  */
+import type { TcpNetConnectOpts } from "node:net";
 import { setTimeout as wait } from "node:timers/promises";
 import { createClient, type Client, type Transport } from "@connectrpc/connect";
 import { createConnectTransport, type ConnectTransportOptions } from "@connectrpc/connect-node";
@@ -17,6 +18,7 @@ import { ErrorReason } from "./gen/naradplane/v1/error_pb.js";
 import { NodeService } from "./gen/naradplane/v1/node_service_pb.js";
 import { TopicService } from "./gen/naradplane/v1/topic_service_pb.js";
 import { UpgradeService } from "./gen/naradplane/v1/upgrade_service_pb.js";
+import { Name } from "./names.js";
 import { Producer, type ProducerOptions } from "./producer.js";
 import { Pool, Routes } from "./routes.js";
 import type { WatchEvent, WatchOptions } from "./watch.js";
@@ -63,6 +65,7 @@ export class Naradplane {
   private readonly routes: Routes;
   private readonly agents: Failover;
   private readonly transports = new Map<string, Transport>();
+  private readonly names = new Map<string, Name>();
 
   constructor(private readonly options: Options) {
     if (options.controllers.length + (options.agents?.length ?? 0) === 0) {
@@ -72,6 +75,7 @@ export class Naradplane {
     this.routes = new Routes((o, failed) => this.watch(o, failed));
     const common = {
       at: (address: string) => this.at(address),
+      resolved: (address: string, signal?: AbortSignal) => this.names.get(address)?.ready(signal),
       attemptTimeoutMs: options.attemptTimeoutMs ?? 5000,
       patienceMs: options.patienceMs ?? 0,
     };
@@ -214,10 +218,12 @@ export class Naradplane {
   private at(address: string): Transport {
     let t = this.transports.get(address);
     if (t === undefined) {
+      const name = new Name(address.replace(/^\[|\]?(:\d+)?$/g, ""), (this.options.tls as TcpNetConnectOpts | undefined)?.lookup);
+      this.names.set(address, name);
       t = createConnectTransport({
         baseUrl: `${this.options.tls === undefined ? "http" : "https"}://${address}`,
         httpVersion: "1.1",
-        nodeOptions: this.options.tls,
+        nodeOptions: { ...this.options.tls, lookup: name.lookup },
       } as ConnectTransportOptions);
       this.transports.set(address, t);
     }

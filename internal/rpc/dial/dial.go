@@ -7,18 +7,45 @@ import (
 	"errors"
 	"net"
 	"net/http"
+	"os"
+	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 )
 
 // keepAlive is the idle time after which TCP probes a connection.
 const keepAlive = 5 * time.Second
 
+// resolveTimeout lets the resolver try three nameservers, for its default of 5 s each.
+const resolveTimeout = 15 * time.Second
+
+// dialer returns a function whose timeout starts once the name is resolved. Otherwise a dead first nameserver would
+// fail every connection. A transport keeps a connection that completes after its request has given up.
+func dialer(timeout time.Duration) func(context.Context, string, string) (net.Conn, error) {
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		ctx, cancel := context.WithCancelCause(ctx)
+		defer cancel(nil)
+		timer := time.AfterFunc(resolveTimeout, func() { cancel(os.ErrDeadlineExceeded) })
+		defer timer.Stop()
+		var resolved sync.Once
+		d := net.Dialer{KeepAlive: keepAlive, Control: func(string, string, syscall.RawConn) error {
+			resolved.Do(func() { timer.Reset(timeout) })
+			return nil
+		}}
+		conn, err := d.DialContext(ctx, network, address)
+		if op, ok := errors.AsType[*net.OpError](err); ok && errors.Is(context.Cause(ctx), os.ErrDeadlineExceeded) {
+			op.Err = os.ErrDeadlineExceeded // it would read as a cancellation by the caller
+		}
+		return conn, err
+	}
+}
+
 // HTTP1 returns a transport that gives each call in flight its own connection, so that a stuck call blocks no other.
 // timeout applies separately to dialling and to the TLS handshake. t is nil without TLS.
 func HTTP1(t *tls.Config, timeout time.Duration, idlePerHost int) *http.Transport {
 	return orPlain(&http.Transport{
-		DialContext:         (&net.Dialer{Timeout: timeout, KeepAlive: keepAlive}).DialContext,
+		DialContext:         dialer(timeout),
 		TLSClientConfig:     t,
 		TLSHandshakeTimeout: timeout,
 		// An empty map keeps HTTP/2 off over TLS, too.
@@ -37,7 +64,7 @@ func HTTP2(t *tls.Config, timeout time.Duration) *http.Transport {
 	p.SetHTTP2(t != nil)
 	p.SetUnencryptedHTTP2(t == nil)
 	return orPlain(&http.Transport{
-		DialContext:         (&net.Dialer{Timeout: timeout, KeepAlive: keepAlive}).DialContext,
+		DialContext:         dialer(timeout),
 		TLSClientConfig:     t,
 		TLSHandshakeTimeout: timeout,
 		Protocols:           p,
