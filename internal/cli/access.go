@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -48,7 +47,7 @@ func (a *app) accessListCommand() *cobra.Command {
 			return show(cmd.Context(), a, clients.ListAccess,
 				&planev1.ListAccessRequest{}, func(w io.Writer, m *planev1.ListAccessResponse) {
 					row(w, "NAME", "ROLE", "PRODUCES INTO", "CONSUMES", "BY", "UNTIL")
-					for _, g := range m.GetGrants() {
+					for _, g := range byName(m.GetGrants(), (*planev1.Grant).GetName) {
 						by := "certificate"
 						if g.GetToken() {
 							by = "token"
@@ -235,13 +234,20 @@ func (a *app) accessCallsCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "calls", Short: "List the API calls and the permission that each requires",
 		RunE: func(*cobra.Command, []string) error {
-			w := tabwriter.NewWriter(a.stdout, 0, 0, 2, ' ', 0)
-			row(w, "CALL", "NEEDS", "ROUTE")
+			var calls []any
+			var rows [][]any
 			for _, m := range access.Methods() {
-				row(w, string(m.Parent().Name())+"."+string(m.Name()), needWord(access.Need(m)),
-					strings.Join(rest.Patterns(m), ", "))
+				name, needs := string(m.Parent().Name())+"."+string(m.Name()), needWord(access.Need(m))
+				route := strings.Join(rest.Patterns(m), ", ")
+				calls = append(calls, map[string]any{"call": name, "needs": needs, "route": route})
+				rows = append(rows, []any{name, needs, route})
 			}
-			return w.Flush()
+			return a.printFields(map[string]any{"calls": calls}, func(w io.Writer) {
+				row(w, "CALL", "NEEDS", "ROUTE")
+				for _, cells := range rows {
+					row(w, cells...)
+				}
+			})
 		},
 	}
 }

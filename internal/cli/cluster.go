@@ -101,10 +101,10 @@ func statusTable(w io.Writer, m *planev1.GetClusterStatusResponse) {
 // findings prints the findings. Consecutive ones with the same remedy share one line with the next command.
 func findings(w io.Writer, list []*planev1.StatusFinding) {
 	for i, f := range list {
-		fmt.Fprintln(w, "  "+f.GetText())
+		fmt.Fprintln(w, "  "+cluster.OneLine(f.GetText()))
 		next := f.GetNextCommand()
 		if next != "" && (i+1 == len(list) || list[i+1].GetNextCommand() != next) {
-			fmt.Fprintln(w, "    next: "+next)
+			fmt.Fprintln(w, "    next: "+cluster.OneLine(next))
 		}
 	}
 }

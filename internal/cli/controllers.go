@@ -32,7 +32,7 @@ func (a *app) controllersCommand() *cobra.Command {
 func controllersTable(w io.Writer, m *planev1.ListControllersResponse) {
 	row(w, "NAME", "ROLE", "LEADER", "ACTIVE", "LAG", "ADDRESS", "RAFT ID")
 	voters, active := 0, 0
-	for _, s := range m.GetControllers() {
+	for _, s := range byName(m.GetControllers(), controllerName) {
 		c := s.GetController()
 		role := "learner"
 		if !c.GetLearner() {
@@ -139,3 +139,5 @@ func (a *app) transferCommand() *cobra.Command {
 		},
 	}
 }
+
+func controllerName(s *planev1.ControllerState) string { return s.GetController().GetName() }

@@ -197,7 +197,7 @@ func (e *events) show(v *planev1.Event) error {
 		if i > 0 {
 			b.WriteString("  ")
 		}
-		b.WriteString(orDash(fmt.Sprint(c)))
+		b.WriteString(orDash(cluster.OneLine(fmt.Sprint(c))))
 	}
 	_, err := fmt.Fprintln(e.stdout, b.String())
 	return err

@@ -27,7 +27,7 @@ func (a *app) groupCommand() *cobra.Command {
 
 func groupTable(w io.Writer, m *nodev1.ListGroupsResponse) {
 	row(w, "GROUP", "PARTITIONS", "NOT ACKNOWLEDGED", "IDLE")
-	for _, g := range m.GetGroups() {
+	for _, g := range byName(m.GetGroups(), (*nodev1.ConsumerGroup).GetGroup) {
 		row(w, g.GetGroup(), g.GetPartitions(), atLeast(g.GetLeft(), len(m.GetUnavailable()) > 0),
 			duration(g.GetIdle()))
 	}

@@ -71,7 +71,7 @@ func (a *app) membersTable(w io.Writer, m *planev1.ListMembersResponse, all bool
 	row(w, append([]any{"NODE", "STATUS", "DRAINING", "OWNED", "IN", "OUT", "BYTES", "DISK FREE", "ZONE", "HEARTBEAT"},
 		a.more("ADDRESS", "INCARNATION", "INGRESS", "QUARANTINE", "UNOPENED", "VOTER", "JOINED", "STORE",
 			"KEEPS")...)...)
-	for _, e := range m.GetMembers() {
+	for _, e := range byName(m.GetMembers(), memberName) {
 		n := e.GetNode()
 		sizes := e.GetPartitionHealth()
 		stale := isStale(e)
@@ -89,7 +89,7 @@ func (a *app) membersTable(w io.Writer, m *planev1.ListMembersResponse, all bool
 		}, a.more(n.GetAddress(), n.GetIncarnation(), ingress, quarantined, e.GetUnopened(), n.GetVoter(),
 			timestamp(n.GetJoinedAt()), n.GetStoreId(), storeNames(n))...)...)
 	}
-	for _, e := range m.GetMembers() {
+	for _, e := range byName(m.GetMembers(), memberName) {
 		if n := e.GetNode(); len(n.GetLabels())+len(n.GetAgentLabels()) > 0 {
 			printLabels(w, n)
 		}
@@ -157,7 +157,7 @@ func because(reason string) string {
 	if reason == "" {
 		return ""
 	}
-	return ": " + reason
+	return ": " + cluster.OneLine(reason)
 }
 
 func (a *app) forgetCommand() *cobra.Command {
@@ -240,3 +240,5 @@ func withBlockers(err error) error {
 	}
 	return withCode(exitCode(err), fmt.Errorf("%w\n  %s", err, strings.Join(e.Blockers, "\n  ")))
 }
+
+func memberName(m *planev1.Member) string { return m.GetNode().GetNodeId() }

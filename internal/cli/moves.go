@@ -244,7 +244,7 @@ func (w *movesWatch) whole(m *planev1.ListMovesResponse) error {
 func watchRow(w io.Writer, cells ...any) {
 	widths := []int{20, 14, 10, 10, 13, 17, 11, 8, 7, 7, 7}
 	for i, c := range cells {
-		text := orDash(fmt.Sprint(c))
+		text := orDash(cluster.OneLine(fmt.Sprint(c)))
 		if i < len(widths) && i < len(cells)-1 {
 			fmt.Fprintf(w, "%-*s  ", widths[i], text)
 		} else {

@@ -20,8 +20,11 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/structpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/controller/report"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -53,6 +56,22 @@ func (a *app) print(m proto.Message, table func(w io.Writer)) error {
 		table(tw)
 	}
 	return tw.Flush()
+}
+
+// printFields is print for a result that is no API response.
+func (a *app) printFields(fields map[string]any, table func(w io.Writer)) error {
+	m, err := structpb.NewStruct(fields)
+	if err != nil {
+		return err
+	}
+	return a.print(m, table)
+}
+
+// byName returns a table's items in natural order, in which a2 precedes a10.
+func byName[T any](items []T, name func(T) string) []T {
+	return slices.SortedStableFunc(slices.Values(items), func(a, b T) int {
+		return report.CompareNames(name(a), name(b))
+	})
 }
 
 // show makes an API call and prints the response with print.
@@ -144,7 +163,7 @@ func blockStyle(n *yaml.Node) {
 func row(w io.Writer, cells ...any) {
 	text := make([]string, len(cells))
 	for i, c := range cells {
-		text[i] = orDash(fmt.Sprint(c))
+		text[i] = orDash(cluster.OneLine(fmt.Sprint(c)))
 	}
 	fmt.Fprintln(w, strings.Join(text, "\t"))
 }

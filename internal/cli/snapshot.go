@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/dustin/go-humanize"
@@ -170,12 +169,16 @@ func (a *app) snapshotShowCommand() *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("%s: %w", args[0], err)
 			}
-			w := tabwriter.NewWriter(a.stdout, 0, 0, 2, ' ', 0)
-			row(w, "cluster", h.ClusterID)
-			row(w, "revision", h.Revision)
-			row(w, "created", h.CreatedAt.Format(time.RFC3339))
-			row(w, "by", fmt.Sprintf("%s (%s)", h.Controller, h.Version))
-			return w.Flush()
+			created := h.CreatedAt.Format(time.RFC3339)
+			return a.printFields(map[string]any{
+				"clusterId": string(h.ClusterID), "revision": fmt.Sprint(uint64(h.Revision)), "createdAt": created,
+				"controller": string(h.Controller), "version": h.Version,
+			}, func(w io.Writer) {
+				row(w, "cluster", h.ClusterID)
+				row(w, "revision", h.Revision)
+				row(w, "created", created)
+				row(w, "by", fmt.Sprintf("%s (%s)", h.Controller, h.Version))
+			})
 		},
 	}
 }
@@ -237,6 +240,7 @@ func (a *app) snapshotRestoreCommand() *cobra.Command {
 			fmt.Fprintf(a.stdout, "restored %s of %s (revision %d of cluster %s) to %s\n",
 				args[0], h.CreatedAt.Format(time.RFC3339), h.Revision, h.ClusterID, dir)
 			fmt.Fprintf(a.stdout, "the new cluster is %s; its revisions begin at %d\n", id, restored.Base)
+			dir := cluster.DirectoryArgument(dir)
 			if backend == config.BackendEtcd {
 				fmt.Fprintf(a.stdout,
 					"next: naradctl-plane controller --name %s --data-dir %s --listen %s --backend etcd "+

@@ -129,7 +129,7 @@ func (a *app) topicListCommand() *cobra.Command {
 			return show(cmd.Context(), a, clients.ListTopics,
 				&planev1.ListTopicsRequest{}, func(w io.Writer, m *planev1.ListTopicsResponse) {
 					row(w, "TOPIC", "PARTITIONS", "PARENT", "RETENTION", "ID", "CREATED")
-					for _, t := range m.GetTopics() {
+					for _, t := range byName(m.GetTopics(), (*planev1.Topic).GetName) {
 						row(w, t.GetName(), t.GetPartitions(), t.GetParent(), duration(t.GetRetention()),
 							t.GetTopicId(), timestamp(t.GetCreatedAt()))
 					}

@@ -2,8 +2,10 @@ package cli
 
 import (
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/cobra/doc"
@@ -12,14 +14,19 @@ import (
 )
 
 func (a *app) versionCommand() *cobra.Command {
-	return &cobra.Command{
-		Use:   "version",
-		Short: "Print the version, and the commit that it was built from",
+	cmd := &cobra.Command{
+		Use:     "version",
+		Short:   "Print the version, and the commit that it was built from",
+		Example: "  naradctl-plane version -o json",
 		RunE: func(*cobra.Command, []string) error {
-			_, err := fmt.Fprintf(a.stdout, "naradctl-plane %s%s\n", buildinfo.Version, buildinfo.Commit())
-			return err
+			commit := strings.Trim(buildinfo.Commit(), " ()")
+			return a.printFields(map[string]any{"version": buildinfo.Version, "commit": commit}, func(w io.Writer) {
+				fmt.Fprintf(w, "naradctl-plane %s (%s)\n", buildinfo.Version, commit)
+			})
 		},
 	}
+	a.outputFlag(cmd)
+	return cmd
 }
 
 // manCommand generates the man pages, for packagers.

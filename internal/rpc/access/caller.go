@@ -95,7 +95,8 @@ func (g *Guard) authenticate(r *http.Request, list cluster.Access) (credentials,
 			return c, errNotForwarder
 		}
 	}
-	if token, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer "); ok {
+	scheme, token, given := strings.Cut(r.Header.Get("Authorization"), " ")
+	if given && strings.EqualFold(scheme, "Bearer") {
 		if r.TLS == nil && !loopback(r.RemoteAddr) {
 			return c, forbidden("the token was sent over plain HTTP and may have been exposed: revoke it and use TLS")
 		}

@@ -106,6 +106,9 @@ func TestHeadersGiveNoAuthority(t *testing.T) {
 	if _, err := admit(g, certFor("n1.example"), peerCall, "Authorization", "Bearer t"); err == nil {
 		t.Error("a token has the access of the connection's certificate")
 	}
+	if _, err := admit(g, nil, "/grpc.health.v1.Health/Check", "Authorization", "bearer t"); err != nil {
+		t.Errorf("the scheme is case-sensitive: %v", err)
+	}
 	for host, want := range map[string]bool{"c1.example": true, "n1.example": false, "alice": false} {
 		c, err := admit(g, certFor(host), "/grpc.health.v1.Health/Check")
 		if err != nil || c.SpeaksForControllers() != want {

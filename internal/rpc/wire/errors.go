@@ -80,8 +80,11 @@ func Errors(next connect.ServerFunc) connect.ServerFunc {
 	}
 }
 
+// maxMessage bounds the text of an error, which may quote the request.
+const maxMessage = 8 << 10
+
 func domain(e *cluster.Error, message string) *connect.Error {
-	ce := connect.NewError(CodeOf(e.Reason), message)
+	ce := connect.NewError(CodeOf(e.Reason), cluster.Shorten(message, maxMessage))
 	detail, err := connectproto.NewErrorDetail(ErrorToProto(e))
 	if err != nil {
 		// Only invalid UTF-8 in a field can do this. Without its detail the answer would read as
@@ -101,7 +104,7 @@ func ErrorToProto(e *cluster.Error) *planev1.ErrorDetail {
 		Field:          e.Field,
 		Cause:          string(e.Cause),
 		Kind:           string(e.Kind),
-		Name:           e.Name,
+		Name:           cluster.Shorten(e.Name, maxMessage),
 		Owner:          string(e.Owner),
 		OwnerAddress:   e.OwnerAddress,
 		Epoch:          uint64(e.Epoch),

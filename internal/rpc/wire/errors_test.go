@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -116,5 +117,12 @@ func TestOtherErrorsAreBugs(t *testing.T) {
 func TestNilStaysNil(t *testing.T) {
 	if ErrorToConnect(nil) != nil || ErrorFromConnect(nil) != nil {
 		t.Fatal("nil became an error")
+	}
+}
+
+func TestErrorsDoNotEchoLargeInput(t *testing.T) {
+	e := cluster.AsError(ErrorFromConnect(ErrorToConnect(cluster.NoTopic(strings.Repeat("é", 1<<20)))))
+	if len(e.Message)+len(e.Name) > 3*maxMessage || !strings.HasSuffix(e.Message, "does not exist") {
+		t.Errorf("the error has %d and %d bytes", len(e.Message), len(e.Name))
 	}
 }
