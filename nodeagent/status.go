@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/naradctl/naradctl-plane/internal/backoff"
+	"github.com/naradctl/naradctl-plane/internal/buildinfo"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
@@ -29,6 +30,7 @@ func (a *Agent) report(all bool) *planev1.HeartbeatRequest {
 	if skew := a.session.clock.skew(); skew != 0 {
 		req.ClockSkew = durationpb.New(skew)
 	}
+	req.Version = buildinfo.Version
 	copied := a.mover.CopiedBytes()
 	req.CopiedBytes = &copied
 	for _, m := range a.mover.Progress() {

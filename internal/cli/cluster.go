@@ -34,7 +34,8 @@ Start with the status, which names each problem and the command to run next:
 }
 
 func (a *app) statusCommand() *cobra.Command {
-	return &cobra.Command{
+	var check bool
+	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show the cluster's health, its problems and their remedies",
 		Long: `Show the cluster's health, its problems and their remedies.
@@ -45,7 +46,9 @@ func (a *app) statusCommand() *cobra.Command {
   STALLED    a required move is blocked
   NO LEADER  a quorum of controllers must be up and connected (exit code 6)
 
-Agents keep serving healthy partitions without a leader, except those being moved.`,
+Agents keep serving healthy partitions without a leader, except those being moved.
+
+For monitoring scripts, --check exits with code 3 if the cluster is DEGRADED or STALLED.`,
 		Example: "  naradctl-plane cluster status\n  naradctl-plane cluster status -o json | jq -r .verdict",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			defer a.warnOfExpiry(time.Now(), time.Now().Add(cluster.CertificateNotice))
@@ -63,9 +66,17 @@ Agents keep serving healthy partitions without a leader, except those being move
 				}
 				return withCode(codeNoLeader, errors.New(why))
 			}
+			healthy := m.GetVerdict() == planev1.ClusterVerdict_CLUSTER_VERDICT_OK ||
+				m.GetVerdict() == planev1.ClusterVerdict_CLUSTER_VERDICT_MOVING
+			if check && !healthy {
+				return &exitError{code: codeRefused, word: enumWord(m.GetVerdict(), "CLUSTER_VERDICT_"),
+					err: errors.New("the cluster needs attention")}
+			}
 			return nil
 		},
 	}
+	cmd.Flags().BoolVar(&check, "check", false, "exit with code 3 if the cluster needs attention")
+	return cmd
 }
 
 func statusTable(w io.Writer, m *planev1.GetClusterStatusResponse) {

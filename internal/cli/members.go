@@ -70,7 +70,7 @@ func (a *app) deadNodes(ctx context.Context) map[string]bool {
 func (a *app) membersTable(w io.Writer, m *planev1.ListMembersResponse, all bool) {
 	row(w, append([]any{"NODE", "STATUS", "DRAINING", "OWNED", "IN", "OUT", "BYTES", "DISK FREE", "ZONE", "HEARTBEAT"},
 		a.more("ADDRESS", "INCARNATION", "INGRESS", "QUARANTINE", "UNOPENED", "VOTER", "JOINED", "STORE",
-			"KEEPS")...)...)
+			"KEEPS", "VERSION")...)...)
 	for _, e := range byName(m.GetMembers(), memberName) {
 		n := e.GetNode()
 		sizes := e.GetPartitionHealth()
@@ -87,7 +87,7 @@ func (a *app) membersTable(w io.Writer, m *planev1.ListMembersResponse, all bool
 			n.GetNodeId(), enumWord(n.GetStatus(), "NODE_STATUS_"), yes(n.GetDraining()), e.GetOwned(), e.GetInbound(),
 			e.GetOutbound(), bytes, free, n.GetZone(), heartbeat,
 		}, a.more(n.GetAddress(), n.GetIncarnation(), ingress, quarantined, e.GetUnopened(), n.GetVoter(),
-			timestamp(n.GetJoinedAt()), n.GetStoreId(), storeNames(n))...)...)
+			timestamp(n.GetJoinedAt()), n.GetStoreId(), storeNames(n), e.GetVersion())...)...)
 	}
 	for _, e := range byName(m.GetMembers(), memberName) {
 		if n := e.GetNode(); len(n.GetLabels())+len(n.GetAgentLabels()) > 0 {

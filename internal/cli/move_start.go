@@ -35,6 +35,7 @@ func (a *app) dryRunMove(ctx context.Context, p *planev1.Partition, to string, d
 		for _, note := range move.GetForecast().GetNotes() {
 			fmt.Fprintln(w, "note:", note)
 		}
+		printSteps(w, "before the move: ", move.GetForecast().GetSteps())
 		fmt.Fprintln(w, "dry run: nothing was changed")
 	})
 	if err == nil && len(blockers) > 0 {
@@ -70,6 +71,7 @@ func forecastTable(w io.Writer, moves []*planev1.PlannedMove) {
 		for _, note := range m.GetForecast().GetNotes() {
 			fmt.Fprintf(w, "note: %s: %s\n", partitionName(m.GetPartition()), note)
 		}
+		printSteps(w, "before "+partitionName(m.GetPartition())+" moves: ", m.GetForecast().GetSteps())
 	}
 }
 
@@ -169,7 +171,7 @@ func (w *moveWaiter) poll(ctx context.Context) (done bool, err error) {
 		return false, err
 	}
 	if ended {
-		return w.ended(state.GetAssignment(), list.GetHistory())
+		return w.ended(ctx, state.GetAssignment(), list.GetHistory())
 	}
 	for _, m := range list.GetMoves() {
 		if m.GetAssignment().GetMoveId() == w.move.GetMoveId() && m.GetProgress() != nil {
@@ -221,7 +223,9 @@ func moveStage(p *planev1.MoveProgress) stage {
 	return s
 }
 
-func (w *moveWaiter) ended(now *planev1.Assignment, history []*planev1.MoveRecord) (done bool, err error) {
+func (w *moveWaiter) ended(
+	ctx context.Context, now *planev1.Assignment, history []*planev1.MoveRecord,
+) (done bool, err error) {
 	if failure := now.GetFailure(); failure.GetMoveId() == w.move.GetMoveId() {
 		result := "was returned to " + failure.GetSource()
 		if failure.GetStranded() {
@@ -246,9 +250,11 @@ func (w *moveWaiter) ended(now *planev1.Assignment, history []*planev1.MoveRecor
 		return false, nil
 	}
 	w.progress.end()
+	record.Service = w.service(ctx, w.move.GetPartition())
 	return true, w.print(record, func(out io.Writer) {
 		fmt.Fprintf(out, "moved %s from %s to %s%s\n",
 			w.name, record.GetSource(), record.GetDestination(), moveSummary(record.GetStats()))
+		printService(out, record.GetService())
 	})
 }
 

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -174,14 +175,18 @@ func (a *app) storeAdoptCommand() *cobra.Command {
 	req := &planev1.AdoptDirectoryRequest{}
 	var rules ruleFlags
 	cmd := &cobra.Command{
-		Use:   "adopt TOPIC --store STORE --node NODE --dir DIRECTORY",
+		Use:   "adopt TOPIC --store STORE --node NODE [--dir DIRECTORY]",
 		Short: "Manage an existing service as a partition",
 		Long: `Make the data directory of a running service the only partition of a new topic. Nothing is copied
 or renamed, and the service keeps running. From then on it moves when its node is drained, with
 "cluster move start", or for balance unless --balance is off.
 
-Output lines that start with "before a move" would block a move, but not the adoption. --dry-run
-only prints them. The command is idempotent, and its default --timeout is 5m.
+A built-in driver finds the directory if the node runs exactly one server that is not adopted yet.
+Otherwise it lists the servers, and --dir selects one.
+
+Output lines that start with "before a move" would block a move, but not the adoption. A line "run:"
+below one is the command that fixes it. --dry-run only prints them.
+The command is idempotent, and its default --timeout is 5m.
 
 A directory that no process uses is refused, because it may be a stale copy. If the service is
 stopped, --start has the agent start it.
@@ -190,14 +195,17 @@ Moves put the data in the new node's stores_dir. With --keep-path they use the s
 host, which backup and archiving tools usually depend on.
 
 "store release" undoes the adoption.`,
-		Example: `  naradctl-plane store adopt redis-main --store redis --node node-1 --dir /var/lib/redis --dry-run
+		Example: `  naradctl-plane store adopt shop --store postgresql --node db-1 --keep-path
   naradctl-plane store adopt redis-main --store redis --node node-1 --dir /var/lib/redis`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			for _, f := range []struct{ name, value string }{{"--store", req.GetStore()}, {"--node", req.GetNodeId()},
-				{"--dir", req.GetDirectory()}} {
+			for _, f := range []struct{ name, value string }{{"--store", req.GetStore()}, {"--node", req.GetNodeId()}} {
 				if f.value == "" {
 					return withCode(codeUsage, errors.New(f.name+" is missing"))
 				}
+			}
+			// An empty variable in a script must not select a server, and a stopped one cannot be found.
+			if req.GetDirectory() == "" && (cmd.Flags().Changed("dir") || req.GetStart()) {
+				return withCode(codeUsage, errors.New("--dir is missing"))
 			}
 			if !a.timeoutSet {
 				a.timeout = openWait
@@ -218,7 +226,7 @@ host, which backup and archiving tools usually depend on.
 	f := cmd.Flags()
 	f.StringVar(&req.Store, "store", "", "store whose driver serves it (see: naradctl-plane cluster members -o wide)")
 	f.StringVar(&req.NodeId, "node", "", "node that has the directory")
-	f.StringVar(&req.Directory, "dir", "", "absolute path of the data directory")
+	f.StringVar(&req.Directory, "dir", "", "absolute path of the data directory (default: that of the only server)")
 	f.BoolVar(&req.DryRun, "dry-run", false, "only list what would block a move")
 	rules.register(cmd)
 	f.BoolVar(&req.KeepPath, "keep-path", false, "have moves put the data at the same path on the new host")
@@ -236,11 +244,14 @@ func adopted(w io.Writer, req *planev1.AdoptDirectoryRequest, m *planev1.AdoptDi
 	} else if req.GetStart() {
 		use = "the agent starts its service"
 	}
-	fmt.Fprintf(w, "%s on %s %s; %s\n", req.GetDirectory(), req.GetNodeId(), state, use)
+	fmt.Fprintf(w, "%s on %s %s; %s\n", cmp.Or(m.GetDirectory(), req.GetDirectory()), req.GetNodeId(), state, use)
 	printBalancing(w, m.GetTopic())
 	for _, h := range m.GetHindrances() {
-		fmt.Fprintf(w, "before a move: %s\n", h)
+		if !hasStep(m.GetSteps(), h) {
+			fmt.Fprintf(w, "before a move: %s\n", h)
+		}
 	}
+	printSteps(w, "before a move: ", m.GetSteps())
 }
 
 func (a *app) storeReleaseCommand() *cobra.Command {
@@ -248,8 +259,9 @@ func (a *app) storeReleaseCommand() *cobra.Command {
 		Use:   "release TOPIC",
 		Short: "Stop managing a topic and leave its services running",
 		Long: `Stop managing a store's topic. Its services keep running on their current nodes, and the command
-prints their directories. Arrange for them to start at boot, and keep those directories when you
-remove the agent. Routers drop the topic, so first point your proxy or clients at the services.
+prints their directories. Keep those when you remove the agent. For PostgreSQL and Redis, it also
+prints the commands that make each server start at boot; arrange that yourself for other services.
+Routers drop the topic, so first point your proxy or clients at the services.
 
 To stop the services instead, use "topic delete".`,
 		Example: "  naradctl-plane store release redis-main",
@@ -263,6 +275,7 @@ To stop the services instead, use "topic delete".`,
 					for i, d := range m.GetDirectories() {
 						fmt.Fprintf(w, "%s is released: %s on %s\n",
 							cluster.FormatPartition(args[0], uint32(i)), d.GetDirectory(), d.GetNodeId())
+						printSteps(w, "", d.GetSteps())
 					}
 					fmt.Fprintln(a.stderr,
 						"note: routers no longer serve this topic; point proxies directly at its services")

@@ -141,7 +141,7 @@ func (a *app) topicListCommand() *cobra.Command {
 func (a *app) topicDescribeCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "describe NAME", SuggestFor: []string{"show", "get", "info"},
-		Short:   "Show a topic's configuration and partition owners",
+		Short:   "Show a topic's configuration, partition owners and services",
 		Example: "  naradctl-plane topic describe orders",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return show(cmd.Context(), a, clients.DescribeTopic,
@@ -174,6 +174,10 @@ func (a *app) topicDescribeCommand() *cobra.Command {
 						}
 						row(w, partitionName(as.GetPartition()), owner, as.GetTarget(), as.GetEpoch(),
 							as.GetMoveId(), handoff, yes(as.GetOpened()), as.GetReason())
+					}
+					for _, s := range m.GetServices() {
+						fmt.Fprintf(w, "\n%s on %s\n", partitionName(s.GetPartition()), s.GetNodeId())
+						printService(w, s)
 					}
 				})
 		},

@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/controller/report"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
@@ -27,6 +29,7 @@ type DirectoryService struct {
 type Agent struct {
 	nodev1connect.DirectoryServiceClient
 	nodev1connect.CopyServiceClient
+	nodev1connect.HostServiceClient
 	nodev1connect.RetentionServiceClient
 }
 
@@ -67,7 +70,14 @@ func (s *DirectoryService) AdoptDirectory(
 		Node: cluster.NodeID(req.GetNodeId()), Path: cluster.CleanDirectory(req.GetDirectory()),
 	}
 	if err := s.Confirm(ctx, cluster.ValidateTopicName(topic), cluster.ValidateStoreName(store),
-		CheckNode("node_id", req.GetNodeId()), cluster.ValidateDirectory(at.Path), bad); err != nil {
+		CheckNode("node_id", req.GetNodeId()), bad); err != nil {
+		return nil, err
+	}
+	var err error
+	if req.GetDirectory() == "" {
+		at.Path, err = s.findDirectory(ctx, req)
+	}
+	if err := cmp.Or(err, cluster.ValidateDirectory(at.Path)); err != nil {
 		return nil, err
 	}
 	var revision cluster.Revision
@@ -115,12 +125,16 @@ func (s *DirectoryService) AdoptDirectory(
 	case !exists && violation != nil:
 		return nil, violation
 	}
-	res := &planev1.AdoptDirectoryResponse{Topic: wire.TopicToProto(wanted)}
+	res := &planev1.AdoptDirectoryResponse{Topic: wire.TopicToProto(wanted), Directory: at.Path}
 	if res.Users, res.Hindrances, err = s.inspect(ctx, n, &nodev1.InspectDirectoryRequest{
 		Store: store, Topic: topic, Directory: at.Path,
-	}); err != nil {
+	}); cluster.ReasonOf(err) == cluster.ReasonInvalid {
+		// The agent's sandbox may hide the directory.
+		return nil, withSteps(err, s.hostSteps(ctx, wanted, 0, at.Path, n, cluster.Node{}))
+	} else if err != nil {
 		return nil, err
 	}
+	res.Steps = s.hostSteps(ctx, wanted, 0, at.Path, n, onlyDestination(nodes, n, wanted))
 	if why := noDestinationReason(nodes, n, store); why != "" {
 		res.Hindrances = append(res.Hindrances, why)
 	}
@@ -217,6 +231,7 @@ func (s *DirectoryService) ReleaseDirectory(
 		}
 		res.Directories = append(res.Directories, &planev1.ReleasedDirectory{
 			NodeId: string(a.Owner), Directory: left.GetDirectory(),
+			Steps: report.HostSteps(nodes[a.Owner], left.GetSteps()),
 		})
 		text = append(text, left.GetDirectory()+" on "+string(a.Owner))
 	}

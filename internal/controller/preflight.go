@@ -103,6 +103,7 @@ func (pf *preflight) forecast(ctx context.Context, m *planev1.PlannedMove, t clu
 	}
 	f := cmp.Or(destination.GetForecast(), &planev1.MoveForecast{})
 	f.SourceDirectory = source.GetDirectory()
+	f.Steps = pf.hostSteps(ctx, t, index, f.GetSourceDirectory(), from, to)
 	if t.Adopted.Path != "" && f.GetDestinationDirectory() != "" {
 		f.Notes = append(f.Notes, pathNote(t, f.GetSourceDirectory(), f.GetDestinationDirectory()))
 	}

@@ -196,6 +196,9 @@ func (s *TopicService) DescribeTopic(
 	if res.Topic == nil {
 		return nil, cluster.NoTopic(req.GetName())
 	}
+	if store := res.GetTopic().GetStore(); store != "" {
+		res.Services = s.describeServices(ctx, store, res.GetAssignments())
+	}
 	for _, f := range report.Followers(s.snapshot(w)) {
 		switch req.GetName() {
 		case f.Topic:

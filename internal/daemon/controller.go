@@ -252,6 +252,7 @@ func (n *controllerNode) assemble(backend runningBackend) (*controller.Controlle
 		return controller.Agent{
 			DirectoryServiceClient: nodev1connect.NewDirectoryServiceClient(at(address)),
 			CopyServiceClient:      nodev1connect.NewCopyServiceClient(at(address)),
+			HostServiceClient:      nodev1connect.NewHostServiceClient(at(address)),
 			RetentionServiceClient: nodev1connect.NewRetentionServiceClient(at(address)),
 		}
 	}

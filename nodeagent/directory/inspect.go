@@ -146,7 +146,7 @@ func (s *Store) inspect(
 		}
 		users = append(users, p.String())
 	}
-	hindrances = s.unitProblems(partition, processes)
+	hindrances = s.unitProblems(ctx, partition, processes)
 	if len(processes) > 0 {
 		offer, err := s.driverOffer(ctx, driver.Partition{Name: partition, Directory: dir})
 		// A built-in driver cannot manage a server that it cannot log in to. For other drivers an error only means
@@ -175,9 +175,12 @@ func (s *Store) inspect(
 }
 
 // unitProblems reports how the systemd units of a directory's processes would interfere with a move.
-func (s *Store) unitProblems(partition string, processes []openfiles.Process) (problems []string) {
+func (s *Store) unitProblems(ctx context.Context, partition string, processes []openfiles.Process) (problems []string) {
 	seen := map[string]bool{"": true}
 	for _, p := range processes {
+		if startsAtBoot(ctx, p) {
+			problems = append(problems, bootProblem(p.Unit)+": systemctl disable "+p.Unit)
+		}
 		if seen[p.Unit] {
 			continue
 		}
@@ -185,10 +188,6 @@ func (s *Store) unitProblems(partition string, processes []openfiles.Process) (p
 		if s.opts.Stops != nil && !s.opts.Stops(partition, p.Unit) {
 			problems = append(problems, fmt.Sprintf(
 				"the store's stop command does not name %s, which runs %s: it would keep running", p.Unit, p))
-		}
-		if enabledAtBoot(p.Unit) {
-			problems = append(problems, fmt.Sprintf(
-				"%s is started at boot, but only the agent may start it: systemctl disable %[1]s", p.Unit))
 		}
 	}
 	return problems

@@ -70,7 +70,7 @@ func (s *Store) Offer(ctx context.Context, p cluster.PartitionID, move cluster.M
 	if r.Adopted != "" && move == 0 {
 		// These are inferred from unit names, so dry runs report them but they do not block a real move.
 		processes, _ := openfiles.Processes(r.Adopted)
-		offer.Blockers = append(offer.Blockers, s.unitProblems(r.Name, processes)...)
+		offer.Blockers = append(offer.Blockers, s.unitProblems(ctx, r.Name, processes)...)
 	}
 	files, size, err := s.planFileMove(ctx, sl, *r, move == 0)
 	if err != nil {

@@ -13,9 +13,10 @@ import (
 	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
 )
 
-// Register registers the directory service, which the leader calls.
+// Register registers the directory and host services, which the leader calls.
 func (s *Stores) Register(server *connect.Server) {
 	nodev1connect.RegisterDirectoryServiceHandler(server, service{s})
+	nodev1connect.RegisterHostServiceHandler(server, service{s})
 }
 
 // previewer is an optional interface of Other: InspectRestored without any step that may modify the files.
@@ -23,7 +24,7 @@ type previewer interface {
 	PreviewRestored(ctx context.Context, partition, dir string) (users, hindrances []string, err error)
 }
 
-// service implements nodev1connect.DirectoryServiceHandler.
+// service implements nodev1connect.DirectoryServiceHandler and HostServiceHandler.
 type service struct{ s *Stores }
 
 func (h service) InspectDirectory(
@@ -60,7 +61,11 @@ func (h service) ReleasePartition(
 		return nil, err
 	}
 	dir, err := other.Release(p)
-	return &nodev1.ReleasePartitionResponse{Directory: dir}, err
+	res := &nodev1.ReleasePartitionResponse{Directory: dir}
+	if store, ok := other.(hosted); ok && err == nil {
+		res.Steps = stepsToProto(store.HandOver(p))
+	}
+	return res, err
 }
 
 // Released lists the directories, in all stores, that hold the files of released partitions.

@@ -2769,7 +2769,9 @@ components:
                     description: The store whose driver will manage the directory.
                 nodeId:
                     type: string
-                    description: The node and path of the directory.
+                    description: |-
+                        The node and path of the directory. With a built-in driver, an empty path selects the only server that runs on
+                         the node and is not managed yet.
                 directory:
                     type: string
                 dryRun:
@@ -2817,6 +2819,14 @@ components:
                     allOf:
                         - $ref: '#/components/schemas/naradplane.v1.Topic'
                     description: The topic, with defaults applied.
+                directory:
+                    type: string
+                    description: The directory that was given or found.
+                steps:
+                    type: array
+                    items:
+                        $ref: '#/components/schemas/naradplane.v1.HostStep'
+                    description: What the host needs before a move, and the destination too if there is only one.
             description: AdoptDirectoryResponse answers AdoptDirectory.
         naradplane.v1.AdoptPartitionRequest:
             type: object
@@ -3175,6 +3185,11 @@ components:
                     items:
                         $ref: '#/components/schemas/naradplane.v1.Following'
                     description: The topics that follow this one.
+                services:
+                    type: array
+                    items:
+                        $ref: '#/components/schemas/naradplane.v1.Service'
+                    description: One for each partition of a store's topic, by index. The call waits up to two seconds for their owners.
             description: DescribeTopicResponse describes a topic.
         naradplane.v1.Disk:
             type: object
@@ -3913,6 +3928,18 @@ components:
                     description: Partitions that the total size includes with their last reported size.
                     format: uint32
             description: HealthCounts sums up the health of a set of partitions. Those in none of the first three counts are available.
+        naradplane.v1.HostStep:
+            type: object
+            properties:
+                nodeId:
+                    type: string
+                reason:
+                    type: string
+                    description: Why the step is needed.
+                command:
+                    type: string
+                    description: One shell command line. In a controller's response it reaches the host through ssh. Empty if no command applies.
+            description: HostStep is something that an operator must do on a host.
         naradplane.v1.LabelNodeRequest:
             type: object
             properties:
@@ -4223,6 +4250,9 @@ components:
                     type: number
                     description: The used share of the fullest disk, 0 to 100, as last reported. Absent if unknown.
                     format: double
+                version:
+                    type: string
+                    description: The agent's version, as last reported. Empty for agents before 0.5.
             description: Member is a node with its soft state.
         naradplane.v1.Move:
             type: object
@@ -4325,6 +4355,11 @@ components:
                     description: Where the data is on the source's host, and where it would be on the destination's. Empty if unknown.
                 destinationDirectory:
                     type: string
+                steps:
+                    type: array
+                    items:
+                        $ref: '#/components/schemas/naradplane.v1.HostStep'
+                    description: What the two hosts need, in order.
             description: MoveForecast is the result of a move's preflight checks.
         naradplane.v1.MoveProgress:
             type: object
@@ -4454,6 +4489,10 @@ components:
                     description: |-
                         The move flipped, and was undone because the service did not start on the destination. Its kind is CANCELLED.
                          Unset for rollbacks before feature level 4.
+                service:
+                    allOf:
+                        - $ref: '#/components/schemas/naradplane.v1.Service'
+                    description: The moved service. Only the output of "cluster move start --wait" has it; see DescribeTopic.
             description: MoveRecord is one ended move of the bounded history.
         naradplane.v1.MoveStats:
             type: object
@@ -4904,6 +4943,11 @@ components:
                     type: string
                 directory:
                     type: string
+                steps:
+                    type: array
+                    items:
+                        $ref: '#/components/schemas/naradplane.v1.HostStep'
+                    description: What makes the server start at boot, in order.
             description: ReleasedDirectory is where a partition's files are.
         naradplane.v1.RemoveControllerResponse:
             type: object
@@ -5030,6 +5074,34 @@ components:
             type: object
             properties: {}
             description: RevokeAccessResponse answers RevokeAccess.
+        naradplane.v1.Service:
+            type: object
+            properties:
+                partition:
+                    $ref: '#/components/schemas/naradplane.v1.Partition'
+                nodeId:
+                    type: string
+                address:
+                    type: string
+                    description: The host:port for clients. Empty if the server has no TCP port, or its driver is external.
+                directory:
+                    type: string
+                    description: The data directory on the node's host.
+                version:
+                    type: string
+                    description: The product and its version, such as "postgresql 15.8".
+                log:
+                    type: string
+                    description: The path of the server's log, or the command that shows it. Empty if unknown.
+                problem:
+                    type: string
+                    description: Why details are missing, such as an owner that does not answer.
+                listeners:
+                    type: array
+                    items:
+                        type: string
+                    description: Every TCP address on which the server listens.
+            description: Service describes the server of a store's partition, as its owner sees it.
         naradplane.v1.SetAsideCopy:
             type: object
             properties:

@@ -66,7 +66,8 @@ var allowed = map[string][]string{
 	// The gate for deletions. Every package of the agent and the drivers may import it; see permitsGate.
 	"internal/destroy": {"internal/backoff", "internal/cluster", "internal/host/mounts", "transfer/store",
 		"internal/pacing"},
-	"internal/host/mounts": {},
+	"internal/host/mounts":  {},
+	"internal/host/hostcmd": {},
 
 	// Moving and storing.
 	"transfer/store":           {"internal/cluster"},
@@ -81,15 +82,16 @@ var allowed = map[string][]string{
 	// An audit must not share the code that it checks.
 	"internal/host/treeaudit": {"internal/host/users"},
 	"nodeagent/directory": {"internal/host/atomicfile", "internal/delta", "internal/host/fstree",
-		"internal/host/treeaudit",
+		"internal/host/treeaudit", "internal/host/hostcmd",
 		"internal/health", "driver", "internal/host/datadir", "internal/pacing",
 		"internal/backoff", "internal/cluster", "internal/host/openfiles", "transfer/store"},
-	"nodeagent/stores": {"internal/health", "internal/rpc/wire", "internal/cluster", "transfer",
+	"nodeagent/stores": {"internal/host/hostcmd",
+		"internal/health", "internal/rpc/wire", "internal/cluster", "transfer",
 		"transfer/store", nodev1, nodeRPC},
 	"nodeagent/dataplane": {"internal/health", "internal/cluster", "internal/rpc/dial", "internal/faults",
 		"internal/rpc/frames", "internal/host/hostclock", "nodeagent/partitionlog", "transfer/store", nodev1, nodeRPC},
 	"nodeagent": {"internal/lineage", "internal/host/diskspace", "internal/rpc/access", "internal/health",
-		"nodeagent/stores", "internal/pacing", "internal/copies",
+		"nodeagent/stores", "internal/pacing", "internal/copies", "internal/buildinfo",
 		"internal/backoff", "internal/cluster", "internal/host/datadir", "internal/rpc/dial", "internal/rpc/failover",
 		"internal/faults", "internal/host/hostclock", "internal/rpc/wire", "internal/telemetry/tracing", "transfer",
 		"transfer/store", "transfer/move", "transfer/handoff", planev1, planeRPC, nodev1, nodeRPC},
@@ -135,11 +137,14 @@ var allowed = map[string][]string{
 	// Built-in database drivers.
 	"internal/drivers/builtin": {"driver", "internal/drivers/dbhost", "internal/drivers/postgresql",
 		"internal/drivers/redis"},
-	"internal/drivers/dbhost": {"internal/host/textfile", "driver", "internal/backoff", "internal/host/atomicfile",
+	"internal/drivers/dbhost": {"internal/host/hostcmd",
+		"internal/host/textfile", "driver", "internal/backoff", "internal/host/atomicfile",
 		"internal/host/fstree", "internal/host/subprocess", "internal/host/users"},
-	"internal/drivers/postgresql": {"driver", "internal/backoff", "internal/drivers/dbhost", "internal/host/diskspace",
+	"internal/drivers/postgresql": {"internal/host/hostcmd",
+		"driver", "internal/backoff", "internal/drivers/dbhost", "internal/host/diskspace",
 		"internal/cluster", "internal/host/fstree"},
-	"internal/drivers/redis": {"driver", "internal/drivers/dbhost", "internal/host/diskspace", "internal/host/mounts"},
+	"internal/drivers/redis": {"internal/host/hostcmd",
+		"driver", "internal/drivers/dbhost", "internal/host/diskspace", "internal/host/mounts"},
 	// Files that the CLI writes.
 	"internal/host/atomicfile": {},
 	"internal/rpc/pki": {"internal/host/textfile", "internal/cluster", "internal/config",

@@ -23,6 +23,8 @@ var (
 	hostName = regexp.MustCompile(`^[\w:][\w.:-]*$`)
 	// plainWords matches a command that a local shell passes to ssh unchanged.
 	plainWords = regexp.MustCompile(`^[\w./= -]*$`)
+	// expandsInQuotes matches what a shell does not keep as it is within double quotes.
+	expandsInQuotes = regexp.MustCompile("[$`\"!]|\\\\([^n]|$)")
 	// processIDs and plainPath match the arguments of remedies that need no quoting.
 	processIDs = regexp.MustCompile(`^[1-9]\d*( [1-9]\d*)*$`)
 	plainPath  = regexp.MustCompile(`^/[\w./@+-]+$`)
@@ -50,7 +52,11 @@ func onHost(address, command string) string {
 	if !hostName.MatchString(host) {
 		host = "HOST"
 	}
-	if !plainWords.MatchString(command) {
+	switch {
+	case plainWords.MatchString(command):
+	case strings.Contains(command, "'") && !expandsInQuotes.MatchString(command):
+		command = `"` + command + `"`
+	default:
 		command = "'" + strings.ReplaceAll(command, "'", `'\''`) + "'"
 	}
 	return "ssh " + host + " " + command

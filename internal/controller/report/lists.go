@@ -27,7 +27,7 @@ func Members(c *snapshot.Cluster) *planev1.ListMembersResponse {
 			m.DiskTotalBytes, m.DiskFreeBytes = e.Report.GetDiskTotalBytes(), e.Report.GetDiskFreeBytes()
 			m.Disks = slices.DeleteFunc(slices.Clone(e.Report.GetDisks()), (*planev1.Disk).GetUnused)
 			m.IngressRecords, m.IngressBytes = e.Report.GetIngressRecords(), e.Report.GetIngressBytes()
-			m.Quarantined = e.Report.GetQuarantined()
+			m.Quarantined, m.Version = e.Report.GetQuarantined(), e.Report.GetVersion()
 			m.HeartbeatAge = durationpb.New(max(0, c.Live.Now.Sub(e.LastSeen)))
 		}
 		if n.Draining {

@@ -197,10 +197,9 @@ func (a Account) CanProvideSocketDir(dir string) bool {
 	return a.CanWrite(dir) || missingInRun(dir) && Self().CanWrite(filepath.Dir(dir))
 }
 
-func missingInRun(dir string) bool {
-	parent := filepath.Dir(dir)
-	return (parent == "/run" || parent == "/var/run") && !Exists(dir)
-}
+func missingInRun(dir string) bool { return inRun(dir) && !Exists(dir) }
+
+func inRun(dir string) bool { return filepath.Dir(dir) == "/run" || filepath.Dir(dir) == "/var/run" }
 
 func (h Host) notePath(dir, name string) string {
 	return filepath.Join(h.StateDir, key(dir)+"."+name)

@@ -24,6 +24,9 @@ const (
 // marker ends each line that the driver adds to a configuration file.
 const marker = "# set by naradctl-plane"
 
+// inlinedMarker begins the comment that replaces an include directive.
+const inlinedMarker = "# inlined by naradctl-plane:"
+
 // settings are server parameters by lower-case name.
 type settings map[string]string
 
@@ -161,7 +164,7 @@ func flattenSome(account dbhost.Account, path string, depth int, follow func(str
 			out = fmt.Appendln(out, line)
 			continue
 		}
-		out = fmt.Appendln(out, "# inlined by naradctl-plane:", line)
+		out = fmt.Appendln(out, inlinedMarker, line)
 		if target = resolve(filepath.Dir(path), target); !follow(target) {
 			continue
 		}

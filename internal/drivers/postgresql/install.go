@@ -129,6 +129,7 @@ type control struct {
 	checkpoint uint64
 	history    string // system identifier and timeline
 	segment    string // the WAL file in which recovery would begin
+	nextOID    uint64 // zero if unknown
 }
 
 func (s *server) readControl(ctx context.Context) (control, error) {
@@ -145,7 +146,9 @@ func (s *server) readControl(ctx context.Context) (control, error) {
 	if _, err := fmt.Sscanf(fields["Latest checkpoint location"], "%X/%X", &high, &low); err != nil {
 		return control{}, fmt.Errorf("pg_controldata printed no checkpoint location: %w", err)
 	}
+	nextOID, _ := strconv.ParseUint(fields["Latest checkpoint's NextOID"], 10, 32)
 	return control{
+		nextOID:    nextOID,
 		clean:      fields["Database cluster state"] == "shut down",
 		checkpoint: high<<32 | low,
 		history:    fields["Database system identifier"] + "/" + fields["Latest checkpoint's TimeLineID"],

@@ -7,7 +7,7 @@
 package nodev1
 
 import (
-	_ "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+	v1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
@@ -224,7 +224,9 @@ func (x *ReleasePartitionRequest) GetIndex() uint32 {
 type ReleasePartitionResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The location of the files, which are left in place.
-	Directory     string `protobuf:"bytes,1,opt,name=directory,proto3" json:"directory,omitempty"`
+	Directory string `protobuf:"bytes,1,opt,name=directory,proto3" json:"directory,omitempty"`
+	// What makes the server start at boot. The commands run on this host.
+	Steps         []*v1.HostStep `protobuf:"bytes,2,rep,name=steps,proto3" json:"steps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -266,11 +268,18 @@ func (x *ReleasePartitionResponse) GetDirectory() string {
 	return ""
 }
 
+func (x *ReleasePartitionResponse) GetSteps() []*v1.HostStep {
+	if x != nil {
+		return x.Steps
+	}
+	return nil
+}
+
 var File_naradnode_v1_directory_service_proto protoreflect.FileDescriptor
 
 const file_naradnode_v1_directory_service_proto_rawDesc = "" +
 	"\n" +
-	"$naradnode/v1/directory_service.proto\x12\fnaradnode.v1\x1a\x19naradplane/v1/needs.proto\"\xb2\x01\n" +
+	"$naradnode/v1/directory_service.proto\x12\fnaradnode.v1\x1a\x19naradplane/v1/needs.proto\x1a\x19naradplane/v1/types.proto\"\xb2\x01\n" +
 	"\x17InspectDirectoryRequest\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\tR\x05store\x12\x1c\n" +
 	"\tdirectory\x18\x02 \x01(\tR\tdirectory\x12\x14\n" +
@@ -285,9 +294,10 @@ const file_naradnode_v1_directory_service_proto_rawDesc = "" +
 	"hindrances\"J\n" +
 	"\x17ReleasePartitionRequest\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
-	"\x05index\x18\x02 \x01(\rR\x05index\"8\n" +
+	"\x05index\x18\x02 \x01(\rR\x05index\"g\n" +
 	"\x18ReleasePartitionResponse\x12\x1c\n" +
-	"\tdirectory\x18\x01 \x01(\tR\tdirectory2\xe8\x01\n" +
+	"\tdirectory\x18\x01 \x01(\tR\tdirectory\x12-\n" +
+	"\x05steps\x18\x02 \x03(\v2\x17.naradplane.v1.HostStepR\x05steps2\xe8\x01\n" +
 	"\x10DirectoryService\x12i\n" +
 	"\x10InspectDirectory\x12%.naradnode.v1.InspectDirectoryRequest\x1a&.naradnode.v1.InspectDirectoryResponse\"\x06\x82\xb5\x18\x02\x10\x03\x12i\n" +
 	"\x10ReleasePartition\x12%.naradnode.v1.ReleasePartitionRequest\x1a&.naradnode.v1.ReleasePartitionResponse\"\x06\x82\xb5\x18\x02\x10\x03B>Z<github.com/naradctl/naradctl-plane/proto/naradnode/v1;nodev1b\x06proto3"
@@ -310,17 +320,19 @@ var file_naradnode_v1_directory_service_proto_goTypes = []any{
 	(*InspectDirectoryResponse)(nil), // 1: naradnode.v1.InspectDirectoryResponse
 	(*ReleasePartitionRequest)(nil),  // 2: naradnode.v1.ReleasePartitionRequest
 	(*ReleasePartitionResponse)(nil), // 3: naradnode.v1.ReleasePartitionResponse
+	(*v1.HostStep)(nil),              // 4: naradplane.v1.HostStep
 }
 var file_naradnode_v1_directory_service_proto_depIdxs = []int32{
-	0, // 0: naradnode.v1.DirectoryService.InspectDirectory:input_type -> naradnode.v1.InspectDirectoryRequest
-	2, // 1: naradnode.v1.DirectoryService.ReleasePartition:input_type -> naradnode.v1.ReleasePartitionRequest
-	1, // 2: naradnode.v1.DirectoryService.InspectDirectory:output_type -> naradnode.v1.InspectDirectoryResponse
-	3, // 3: naradnode.v1.DirectoryService.ReleasePartition:output_type -> naradnode.v1.ReleasePartitionResponse
-	2, // [2:4] is the sub-list for method output_type
-	0, // [0:2] is the sub-list for method input_type
-	0, // [0:0] is the sub-list for extension type_name
-	0, // [0:0] is the sub-list for extension extendee
-	0, // [0:0] is the sub-list for field type_name
+	4, // 0: naradnode.v1.ReleasePartitionResponse.steps:type_name -> naradplane.v1.HostStep
+	0, // 1: naradnode.v1.DirectoryService.InspectDirectory:input_type -> naradnode.v1.InspectDirectoryRequest
+	2, // 2: naradnode.v1.DirectoryService.ReleasePartition:input_type -> naradnode.v1.ReleasePartitionRequest
+	1, // 3: naradnode.v1.DirectoryService.InspectDirectory:output_type -> naradnode.v1.InspectDirectoryResponse
+	3, // 4: naradnode.v1.DirectoryService.ReleasePartition:output_type -> naradnode.v1.ReleasePartitionResponse
+	3, // [3:5] is the sub-list for method output_type
+	1, // [1:3] is the sub-list for method input_type
+	1, // [1:1] is the sub-list for extension type_name
+	1, // [1:1] is the sub-list for extension extendee
+	0, // [0:1] is the sub-list for field type_name
 }
 
 func init() { file_naradnode_v1_directory_service_proto_init() }

@@ -783,8 +783,10 @@ type Member struct {
 	PartitionHealth *HealthCounts `protobuf:"bytes,122,opt,name=partition_health,json=partitionHealth,proto3" json:"partition_health,omitempty"`
 	// The used share of the fullest disk, 0 to 100, as last reported. Absent if unknown.
 	DiskUsedPercent *float64 `protobuf:"fixed64,123,opt,name=disk_used_percent,json=diskUsedPercent,proto3,oneof" json:"disk_used_percent,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The agent's version, as last reported. Empty for agents before 0.5.
+	Version       string `protobuf:"bytes,200,opt,name=version,proto3" json:"version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Member) Reset() {
@@ -955,6 +957,13 @@ func (x *Member) GetDiskUsedPercent() float64 {
 		return *x.DiskUsedPercent
 	}
 	return 0
+}
+
+func (x *Member) GetVersion() string {
+	if x != nil {
+		return x.Version
+	}
+	return ""
 }
 
 // DrainBlocker is a condition that keeps a draining node from being removed.
@@ -4748,7 +4757,7 @@ const file_naradplane_v1_cluster_service_proto_rawDesc = "" +
 	"descending\x18\x06 \x01(\bR\n" +
 	"descending\x12\x16\n" +
 	"\x06offset\x18\a \x01(\rR\x06offset\x12\x14\n" +
-	"\x05limit\x18\b \x01(\rR\x05limit\"\xc6\x06\n" +
+	"\x05limit\x18\b \x01(\rR\x05limit\"\xe1\x06\n" +
 	"\x06Member\x12'\n" +
 	"\x04node\x18\x01 \x01(\v2\x13.naradplane.v1.NodeR\x04node\x12\x14\n" +
 	"\x05owned\x18\x02 \x01(\rR\x05owned\x12\x18\n" +
@@ -4770,7 +4779,8 @@ const file_naradplane_v1_cluster_service_proto_rawDesc = "" +
 	"\x06states\x18x \x03(\x0e2\x1a.naradplane.v1.MemberStateR\x06states\x12\x16\n" +
 	"\x06causes\x18y \x03(\tR\x06causes\x12F\n" +
 	"\x10partition_health\x18z \x01(\v2\x1b.naradplane.v1.HealthCountsR\x0fpartitionHealth\x12/\n" +
-	"\x11disk_used_percent\x18{ \x01(\x01H\x00R\x0fdiskUsedPercent\x88\x01\x01B\x14\n" +
+	"\x11disk_used_percent\x18{ \x01(\x01H\x00R\x0fdiskUsedPercent\x88\x01\x01\x12\x19\n" +
+	"\aversion\x18\xc8\x01 \x01(\tR\aversionB\x14\n" +
 	"\x12_disk_used_percent\"\x9a\x01\n" +
 	"\fDrainBlocker\x126\n" +
 	"\tpartition\x18\x01 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x16\n" +

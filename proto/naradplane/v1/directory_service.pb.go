@@ -30,7 +30,8 @@ type AdoptDirectoryRequest struct {
 	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	// The store whose driver will manage the directory.
 	Store string `protobuf:"bytes,2,opt,name=store,proto3" json:"store,omitempty"`
-	// The node and path of the directory.
+	// The node and path of the directory. With a built-in driver, an empty path selects the only server that runs on
+	// the node and is not managed yet.
 	NodeId    string `protobuf:"bytes,3,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	Directory string `protobuf:"bytes,4,opt,name=directory,proto3" json:"directory,omitempty"`
 	// Run the checks without adopting the directory.
@@ -169,7 +170,11 @@ type AdoptDirectoryResponse struct {
 	// What would keep the partition from moving to another node, each with a remedy.
 	Hindrances []string `protobuf:"bytes,3,rep,name=hindrances,proto3" json:"hindrances,omitempty"`
 	// The topic, with defaults applied.
-	Topic         *Topic `protobuf:"bytes,4,opt,name=topic,proto3" json:"topic,omitempty"`
+	Topic *Topic `protobuf:"bytes,4,opt,name=topic,proto3" json:"topic,omitempty"`
+	// The directory that was given or found.
+	Directory string `protobuf:"bytes,200,opt,name=directory,proto3" json:"directory,omitempty"`
+	// What the host needs before a move, and the destination too if there is only one.
+	Steps         []*HostStep `protobuf:"bytes,201,rep,name=steps,proto3" json:"steps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -228,6 +233,20 @@ func (x *AdoptDirectoryResponse) GetHindrances() []string {
 func (x *AdoptDirectoryResponse) GetTopic() *Topic {
 	if x != nil {
 		return x.Topic
+	}
+	return nil
+}
+
+func (x *AdoptDirectoryResponse) GetDirectory() string {
+	if x != nil {
+		return x.Directory
+	}
+	return ""
+}
+
+func (x *AdoptDirectoryResponse) GetSteps() []*HostStep {
+	if x != nil {
+		return x.Steps
 	}
 	return nil
 }
@@ -709,9 +728,11 @@ func (x *ReleaseDirectoryRequest) GetRequestId() string {
 
 // ReleasedDirectory is where a partition's files are.
 type ReleasedDirectory struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	Directory     string                 `protobuf:"bytes,2,opt,name=directory,proto3" json:"directory,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	NodeId    string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Directory string                 `protobuf:"bytes,2,opt,name=directory,proto3" json:"directory,omitempty"`
+	// What makes the server start at boot, in order.
+	Steps         []*HostStep `protobuf:"bytes,200,rep,name=steps,proto3" json:"steps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -758,6 +779,13 @@ func (x *ReleasedDirectory) GetDirectory() string {
 		return x.Directory
 	}
 	return ""
+}
+
+func (x *ReleasedDirectory) GetSteps() []*HostStep {
+	if x != nil {
+		return x.Steps
+	}
+	return nil
 }
 
 // ReleaseDirectoryResponse answers ReleaseDirectory.
@@ -834,14 +862,16 @@ const file_naradplane_v1_directory_service_proto_rawDesc = "" +
 	" \x01(\v2\x19.google.protobuf.DurationR\bmaxPause\x12\x1b\n" +
 	"\tkeep_path\x18F \x01(\bR\bkeepPathB\n" +
 	"\n" +
-	"\b_balance\"\x96\x01\n" +
+	"\b_balance\"\xe5\x01\n" +
 	"\x16AdoptDirectoryResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x14\n" +
 	"\x05users\x18\x02 \x03(\tR\x05users\x12\x1e\n" +
 	"\n" +
 	"hindrances\x18\x03 \x03(\tR\n" +
 	"hindrances\x12*\n" +
-	"\x05topic\x18\x04 \x01(\v2\x14.naradplane.v1.TopicR\x05topic\"\xe8\x01\n" +
+	"\x05topic\x18\x04 \x01(\v2\x14.naradplane.v1.TopicR\x05topic\x12\x1d\n" +
+	"\tdirectory\x18\xc8\x01 \x01(\tR\tdirectory\x12.\n" +
+	"\x05steps\x18\xc9\x01 \x03(\v2\x17.naradplane.v1.HostStepR\x05steps\"\xe8\x01\n" +
 	"\x17ReplacePartitionRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x17\n" +
@@ -877,10 +907,11 @@ const file_naradplane_v1_directory_service_proto_rawDesc = "" +
 	"\x17ReleaseDirectoryRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x02 \x01(\tR\trequestId\"J\n" +
+	"request_id\x18\x02 \x01(\tR\trequestId\"z\n" +
 	"\x11ReleasedDirectory\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1c\n" +
-	"\tdirectory\x18\x02 \x01(\tR\tdirectory\"z\n" +
+	"\tdirectory\x18\x02 \x01(\tR\tdirectory\x12.\n" +
+	"\x05steps\x18\xc8\x01 \x03(\v2\x17.naradplane.v1.HostStepR\x05steps\"z\n" +
 	"\x18ReleaseDirectoryResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12B\n" +
 	"\vdirectories\x18\x02 \x03(\v2 .naradplane.v1.ReleasedDirectoryR\vdirectories2\xa8\x05\n" +
@@ -921,31 +952,34 @@ var file_naradplane_v1_directory_service_proto_goTypes = []any{
 	(*ReleaseDirectoryResponse)(nil), // 10: naradplane.v1.ReleaseDirectoryResponse
 	(*durationpb.Duration)(nil),      // 11: google.protobuf.Duration
 	(*Topic)(nil),                    // 12: naradplane.v1.Topic
-	(*Partition)(nil),                // 13: naradplane.v1.Partition
-	(*SetAsideCopy)(nil),             // 14: naradplane.v1.SetAsideCopy
+	(*HostStep)(nil),                 // 13: naradplane.v1.HostStep
+	(*Partition)(nil),                // 14: naradplane.v1.Partition
+	(*SetAsideCopy)(nil),             // 15: naradplane.v1.SetAsideCopy
 }
 var file_naradplane_v1_directory_service_proto_depIdxs = []int32{
 	11, // 0: naradplane.v1.AdoptDirectoryRequest.max_pause:type_name -> google.protobuf.Duration
 	12, // 1: naradplane.v1.AdoptDirectoryResponse.topic:type_name -> naradplane.v1.Topic
-	13, // 2: naradplane.v1.ReplacePartitionResponse.partition:type_name -> naradplane.v1.Partition
-	14, // 3: naradplane.v1.ListCopiesResponse.copies:type_name -> naradplane.v1.SetAsideCopy
-	14, // 4: naradplane.v1.RemoveCopyResponse.copy:type_name -> naradplane.v1.SetAsideCopy
-	9,  // 5: naradplane.v1.ReleaseDirectoryResponse.directories:type_name -> naradplane.v1.ReleasedDirectory
-	0,  // 6: naradplane.v1.DirectoryService.AdoptDirectory:input_type -> naradplane.v1.AdoptDirectoryRequest
-	2,  // 7: naradplane.v1.DirectoryService.ReplacePartition:input_type -> naradplane.v1.ReplacePartitionRequest
-	4,  // 8: naradplane.v1.DirectoryService.ListCopies:input_type -> naradplane.v1.ListCopiesRequest
-	6,  // 9: naradplane.v1.DirectoryService.RemoveCopy:input_type -> naradplane.v1.RemoveCopyRequest
-	8,  // 10: naradplane.v1.DirectoryService.ReleaseDirectory:input_type -> naradplane.v1.ReleaseDirectoryRequest
-	1,  // 11: naradplane.v1.DirectoryService.AdoptDirectory:output_type -> naradplane.v1.AdoptDirectoryResponse
-	3,  // 12: naradplane.v1.DirectoryService.ReplacePartition:output_type -> naradplane.v1.ReplacePartitionResponse
-	5,  // 13: naradplane.v1.DirectoryService.ListCopies:output_type -> naradplane.v1.ListCopiesResponse
-	7,  // 14: naradplane.v1.DirectoryService.RemoveCopy:output_type -> naradplane.v1.RemoveCopyResponse
-	10, // 15: naradplane.v1.DirectoryService.ReleaseDirectory:output_type -> naradplane.v1.ReleaseDirectoryResponse
-	11, // [11:16] is the sub-list for method output_type
-	6,  // [6:11] is the sub-list for method input_type
-	6,  // [6:6] is the sub-list for extension type_name
-	6,  // [6:6] is the sub-list for extension extendee
-	0,  // [0:6] is the sub-list for field type_name
+	13, // 2: naradplane.v1.AdoptDirectoryResponse.steps:type_name -> naradplane.v1.HostStep
+	14, // 3: naradplane.v1.ReplacePartitionResponse.partition:type_name -> naradplane.v1.Partition
+	15, // 4: naradplane.v1.ListCopiesResponse.copies:type_name -> naradplane.v1.SetAsideCopy
+	15, // 5: naradplane.v1.RemoveCopyResponse.copy:type_name -> naradplane.v1.SetAsideCopy
+	13, // 6: naradplane.v1.ReleasedDirectory.steps:type_name -> naradplane.v1.HostStep
+	9,  // 7: naradplane.v1.ReleaseDirectoryResponse.directories:type_name -> naradplane.v1.ReleasedDirectory
+	0,  // 8: naradplane.v1.DirectoryService.AdoptDirectory:input_type -> naradplane.v1.AdoptDirectoryRequest
+	2,  // 9: naradplane.v1.DirectoryService.ReplacePartition:input_type -> naradplane.v1.ReplacePartitionRequest
+	4,  // 10: naradplane.v1.DirectoryService.ListCopies:input_type -> naradplane.v1.ListCopiesRequest
+	6,  // 11: naradplane.v1.DirectoryService.RemoveCopy:input_type -> naradplane.v1.RemoveCopyRequest
+	8,  // 12: naradplane.v1.DirectoryService.ReleaseDirectory:input_type -> naradplane.v1.ReleaseDirectoryRequest
+	1,  // 13: naradplane.v1.DirectoryService.AdoptDirectory:output_type -> naradplane.v1.AdoptDirectoryResponse
+	3,  // 14: naradplane.v1.DirectoryService.ReplacePartition:output_type -> naradplane.v1.ReplacePartitionResponse
+	5,  // 15: naradplane.v1.DirectoryService.ListCopies:output_type -> naradplane.v1.ListCopiesResponse
+	7,  // 16: naradplane.v1.DirectoryService.RemoveCopy:output_type -> naradplane.v1.RemoveCopyResponse
+	10, // 17: naradplane.v1.DirectoryService.ReleaseDirectory:output_type -> naradplane.v1.ReleaseDirectoryResponse
+	13, // [13:18] is the sub-list for method output_type
+	8,  // [8:13] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_naradplane_v1_directory_service_proto_init() }

@@ -885,7 +885,9 @@ type HeartbeatRequest struct {
 	// How far the node's clock is ahead of the leader's; negative if it is behind. Absent up to one minute.
 	ClockSkew *durationpb.Duration `protobuf:"bytes,231,opt,name=clock_skew,json=clockSkew,proto3" json:"clock_skew,omitempty"`
 	// The copies that the node does not serve. It supersedes orphans and rescued_copies, which older controllers read.
-	Copies        *CopyReport `protobuf:"bytes,200,opt,name=copies,proto3" json:"copies,omitempty"`
+	Copies *CopyReport `protobuf:"bytes,200,opt,name=copies,proto3" json:"copies,omitempty"`
+	// The program's version. Empty from older agents.
+	Version       string `protobuf:"bytes,210,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1226,6 +1228,13 @@ func (x *HeartbeatRequest) GetCopies() *CopyReport {
 		return x.Copies
 	}
 	return nil
+}
+
+func (x *HeartbeatRequest) GetVersion() string {
+	if x != nil {
+		return x.Version
+	}
+	return ""
 }
 
 // CopyReport summarizes the copies that a node holds and does not serve.
@@ -3942,7 +3951,7 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"partitions\x18\x01 \x01(\rR\n" +
 	"partitions\x12\x18\n" +
 	"\arecords\x18\x02 \x01(\x04R\arecords\x128\n" +
-	"\amissing\x18\x03 \x03(\v2\x1e.naradplane.v1.PartitionOffsetR\amissing\"\xc7\x10\n" +
+	"\amissing\x18\x03 \x03(\v2\x1e.naradplane.v1.PartitionOffsetR\amissing\"\xe2\x10\n" +
 	"\x10HeartbeatRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x121\n" +
@@ -3994,7 +4003,8 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"generation\x129\n" +
 	"\n" +
 	"clock_skew\x18\xe7\x01 \x01(\v2\x19.google.protobuf.DurationR\tclockSkew\x122\n" +
-	"\x06copies\x18\xc8\x01 \x01(\v2\x19.naradplane.v1.CopyReportR\x06copies\x1a9\n" +
+	"\x06copies\x18\xc8\x01 \x01(\v2\x19.naradplane.v1.CopyReportR\x06copies\x12\x19\n" +
+	"\aversion\x18\xd2\x01 \x01(\tR\aversion\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x0f\n" +

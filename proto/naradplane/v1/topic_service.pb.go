@@ -347,7 +347,9 @@ type DescribeTopicResponse struct {
 	// The replication lag; absent unless the topic is a follower.
 	Following *Following `protobuf:"bytes,4,opt,name=following,proto3" json:"following,omitempty"`
 	// The topics that follow this one.
-	Followers     []*Following `protobuf:"bytes,5,rep,name=followers,proto3" json:"followers,omitempty"`
+	Followers []*Following `protobuf:"bytes,5,rep,name=followers,proto3" json:"followers,omitempty"`
+	// One for each partition of a store's topic, by index. The call waits up to two seconds for their owners.
+	Services      []*Service `protobuf:"bytes,200,rep,name=services,proto3" json:"services,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -413,6 +415,13 @@ func (x *DescribeTopicResponse) GetFollowing() *Following {
 func (x *DescribeTopicResponse) GetFollowers() []*Following {
 	if x != nil {
 		return x.Followers
+	}
+	return nil
+}
+
+func (x *DescribeTopicResponse) GetServices() []*Service {
+	if x != nil {
+		return x.Services
 	}
 	return nil
 }
@@ -672,13 +681,14 @@ const file_naradplane_v1_topic_service_proto_rawDesc = "" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12,\n" +
 	"\x06topics\x18\x02 \x03(\v2\x14.naradplane.v1.TopicR\x06topics\"*\n" +
 	"\x14DescribeTopicRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\x8c\x02\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\xc1\x02\n" +
 	"\x15DescribeTopicResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12*\n" +
 	"\x05topic\x18\x02 \x01(\v2\x14.naradplane.v1.TopicR\x05topic\x12;\n" +
 	"\vassignments\x18\x03 \x03(\v2\x19.naradplane.v1.AssignmentR\vassignments\x126\n" +
 	"\tfollowing\x18\x04 \x01(\v2\x18.naradplane.v1.FollowingR\tfollowing\x126\n" +
-	"\tfollowers\x18\x05 \x03(\v2\x18.naradplane.v1.FollowingR\tfollowers\"\xb3\x01\n" +
+	"\tfollowers\x18\x05 \x03(\v2\x18.naradplane.v1.FollowingR\tfollowers\x123\n" +
+	"\bservices\x18\xc8\x01 \x03(\v2\x16.naradplane.v1.ServiceR\bservices\"\xb3\x01\n" +
 	"\tFollowing\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x16\n" +
 	"\x06parent\x18\x02 \x01(\tR\x06parent\x12\x16\n" +
@@ -731,6 +741,7 @@ var file_naradplane_v1_topic_service_proto_goTypes = []any{
 	(*durationpb.Duration)(nil),   // 9: google.protobuf.Duration
 	(*Topic)(nil),                 // 10: naradplane.v1.Topic
 	(*Assignment)(nil),            // 11: naradplane.v1.Assignment
+	(*Service)(nil),               // 12: naradplane.v1.Service
 }
 var file_naradplane_v1_topic_service_proto_depIdxs = []int32{
 	9,  // 0: naradplane.v1.CreateTopicRequest.retention:type_name -> google.protobuf.Duration
@@ -741,20 +752,21 @@ var file_naradplane_v1_topic_service_proto_depIdxs = []int32{
 	11, // 5: naradplane.v1.DescribeTopicResponse.assignments:type_name -> naradplane.v1.Assignment
 	6,  // 6: naradplane.v1.DescribeTopicResponse.following:type_name -> naradplane.v1.Following
 	6,  // 7: naradplane.v1.DescribeTopicResponse.followers:type_name -> naradplane.v1.Following
-	10, // 8: naradplane.v1.DeleteTopicResponse.topic:type_name -> naradplane.v1.Topic
-	0,  // 9: naradplane.v1.TopicService.CreateTopic:input_type -> naradplane.v1.CreateTopicRequest
-	2,  // 10: naradplane.v1.TopicService.ListTopics:input_type -> naradplane.v1.ListTopicsRequest
-	4,  // 11: naradplane.v1.TopicService.DescribeTopic:input_type -> naradplane.v1.DescribeTopicRequest
-	7,  // 12: naradplane.v1.TopicService.DeleteTopic:input_type -> naradplane.v1.DeleteTopicRequest
-	1,  // 13: naradplane.v1.TopicService.CreateTopic:output_type -> naradplane.v1.CreateTopicResponse
-	3,  // 14: naradplane.v1.TopicService.ListTopics:output_type -> naradplane.v1.ListTopicsResponse
-	5,  // 15: naradplane.v1.TopicService.DescribeTopic:output_type -> naradplane.v1.DescribeTopicResponse
-	8,  // 16: naradplane.v1.TopicService.DeleteTopic:output_type -> naradplane.v1.DeleteTopicResponse
-	13, // [13:17] is the sub-list for method output_type
-	9,  // [9:13] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	12, // 8: naradplane.v1.DescribeTopicResponse.services:type_name -> naradplane.v1.Service
+	10, // 9: naradplane.v1.DeleteTopicResponse.topic:type_name -> naradplane.v1.Topic
+	0,  // 10: naradplane.v1.TopicService.CreateTopic:input_type -> naradplane.v1.CreateTopicRequest
+	2,  // 11: naradplane.v1.TopicService.ListTopics:input_type -> naradplane.v1.ListTopicsRequest
+	4,  // 12: naradplane.v1.TopicService.DescribeTopic:input_type -> naradplane.v1.DescribeTopicRequest
+	7,  // 13: naradplane.v1.TopicService.DeleteTopic:input_type -> naradplane.v1.DeleteTopicRequest
+	1,  // 14: naradplane.v1.TopicService.CreateTopic:output_type -> naradplane.v1.CreateTopicResponse
+	3,  // 15: naradplane.v1.TopicService.ListTopics:output_type -> naradplane.v1.ListTopicsResponse
+	5,  // 16: naradplane.v1.TopicService.DescribeTopic:output_type -> naradplane.v1.DescribeTopicResponse
+	8,  // 17: naradplane.v1.TopicService.DeleteTopic:output_type -> naradplane.v1.DeleteTopicResponse
+	14, // [14:18] is the sub-list for method output_type
+	10, // [10:14] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_naradplane_v1_topic_service_proto_init() }

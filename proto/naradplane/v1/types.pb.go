@@ -2125,7 +2125,9 @@ type MoveRecord struct {
 	DownSince *timestamppb.Timestamp `protobuf:"bytes,131,opt,name=down_since,json=downSince,proto3" json:"down_since,omitempty"`
 	// The move flipped, and was undone because the service did not start on the destination. Its kind is CANCELLED.
 	// Unset for rollbacks before feature level 4.
-	RolledBack    bool `protobuf:"varint,160,opt,name=rolled_back,json=rolledBack,proto3" json:"rolled_back,omitempty"`
+	RolledBack bool `protobuf:"varint,160,opt,name=rolled_back,json=rolledBack,proto3" json:"rolled_back,omitempty"`
+	// The moved service. Only the output of "cluster move start --wait" has it; see DescribeTopic.
+	Service       *Service `protobuf:"bytes,200,opt,name=service,proto3" json:"service,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2251,6 +2253,13 @@ func (x *MoveRecord) GetRolledBack() bool {
 	return false
 }
 
+func (x *MoveRecord) GetService() *Service {
+	if x != nil {
+		return x.Service
+	}
+	return nil
+}
+
 // MoveAudit is the result of a move's audit.
 type MoveAudit struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2323,8 +2332,10 @@ type MoveForecast struct {
 	// Where the data is on the source's host, and where it would be on the destination's. Empty if unknown.
 	SourceDirectory      string `protobuf:"bytes,70,opt,name=source_directory,json=sourceDirectory,proto3" json:"source_directory,omitempty"`
 	DestinationDirectory string `protobuf:"bytes,71,opt,name=destination_directory,json=destinationDirectory,proto3" json:"destination_directory,omitempty"`
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	// What the two hosts need, in order.
+	Steps         []*HostStep `protobuf:"bytes,200,rep,name=steps,proto3" json:"steps,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MoveForecast) Reset() {
@@ -2411,6 +2422,13 @@ func (x *MoveForecast) GetDestinationDirectory() string {
 		return x.DestinationDirectory
 	}
 	return ""
+}
+
+func (x *MoveForecast) GetSteps() []*HostStep {
+	if x != nil {
+		return x.Steps
+	}
+	return nil
 }
 
 // MoveProgress is a running move as its destination reports it; soft state of the leader.
@@ -3201,6 +3219,176 @@ func (x *Restored) GetAt() *timestamppb.Timestamp {
 	return nil
 }
 
+// Service describes the server of a store's partition, as its owner sees it.
+type Service struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Partition *Partition             `protobuf:"bytes,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	NodeId    string                 `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// The host:port for clients. Empty if the server has no TCP port, or its driver is external.
+	Address string `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
+	// The data directory on the node's host.
+	Directory string `protobuf:"bytes,4,opt,name=directory,proto3" json:"directory,omitempty"`
+	// The product and its version, such as "postgresql 15.8".
+	Version string `protobuf:"bytes,5,opt,name=version,proto3" json:"version,omitempty"`
+	// The path of the server's log, or the command that shows it. Empty if unknown.
+	Log string `protobuf:"bytes,6,opt,name=log,proto3" json:"log,omitempty"`
+	// Why details are missing, such as an owner that does not answer.
+	Problem string `protobuf:"bytes,7,opt,name=problem,proto3" json:"problem,omitempty"`
+	// Every TCP address on which the server listens.
+	Listeners     []string `protobuf:"bytes,8,rep,name=listeners,proto3" json:"listeners,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Service) Reset() {
+	*x = Service{}
+	mi := &file_naradplane_v1_types_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Service) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Service) ProtoMessage() {}
+
+func (x *Service) ProtoReflect() protoreflect.Message {
+	mi := &file_naradplane_v1_types_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Service.ProtoReflect.Descriptor instead.
+func (*Service) Descriptor() ([]byte, []int) {
+	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *Service) GetPartition() *Partition {
+	if x != nil {
+		return x.Partition
+	}
+	return nil
+}
+
+func (x *Service) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *Service) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *Service) GetDirectory() string {
+	if x != nil {
+		return x.Directory
+	}
+	return ""
+}
+
+func (x *Service) GetVersion() string {
+	if x != nil {
+		return x.Version
+	}
+	return ""
+}
+
+func (x *Service) GetLog() string {
+	if x != nil {
+		return x.Log
+	}
+	return ""
+}
+
+func (x *Service) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *Service) GetListeners() []string {
+	if x != nil {
+		return x.Listeners
+	}
+	return nil
+}
+
+// HostStep is something that an operator must do on a host.
+type HostStep struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	NodeId string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// Why the step is needed.
+	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	// One shell command line. In a controller's response it reaches the host through ssh. Empty if no command applies.
+	Command       string `protobuf:"bytes,3,opt,name=command,proto3" json:"command,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HostStep) Reset() {
+	*x = HostStep{}
+	mi := &file_naradplane_v1_types_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HostStep) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HostStep) ProtoMessage() {}
+
+func (x *HostStep) ProtoReflect() protoreflect.Message {
+	mi := &file_naradplane_v1_types_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HostStep.ProtoReflect.Descriptor instead.
+func (*HostStep) Descriptor() ([]byte, []int) {
+	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *HostStep) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *HostStep) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *HostStep) GetCommand() string {
+	if x != nil {
+		return x.Command
+	}
+	return ""
+}
+
 var File_naradplane_v1_types_proto protoreflect.FileDescriptor
 
 const file_naradplane_v1_types_proto_rawDesc = "" +
@@ -3375,7 +3563,7 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\tconverged\x18\x06 \x01(\bR\tconverged\x12*\n" +
 	"\x11frozen_read_bytes\x18\a \x01(\x04R\x0ffrozenReadBytes\x125\n" +
 	"\bdowntime\x18\x1e \x01(\v2\x19.google.protobuf.DurationR\bdowntime\x12\x12\n" +
-	"\x04warm\x18\x1f \x01(\bR\x04warm\"\xba\x04\n" +
+	"\x04warm\x18\x1f \x01(\bR\x04warm\"\xed\x04\n" +
 	"\n" +
 	"MoveRecord\x126\n" +
 	"\tpartition\x18\x01 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x17\n" +
@@ -3394,10 +3582,11 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\n" +
 	"down_since\x18\x83\x01 \x01(\v2\x1a.google.protobuf.TimestampR\tdownSince\x12 \n" +
 	"\vrolled_back\x18\xa0\x01 \x01(\bR\n" +
-	"rolledBack\"T\n" +
+	"rolledBack\x121\n" +
+	"\aservice\x18\xc8\x01 \x01(\v2\x16.naradplane.v1.ServiceR\aservice\"T\n" +
 	"\tMoveAudit\x12/\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x19.naradplane.v1.AuditStateR\x05state\x12\x16\n" +
-	"\x06detail\x18\x02 \x01(\tR\x06detail\"\xac\x02\n" +
+	"\x06detail\x18\x02 \x01(\tR\x06detail\"\xdc\x02\n" +
 	"\fMoveForecast\x12\x12\n" +
 	"\x04warm\x18\x01 \x01(\bR\x04warm\x12'\n" +
 	"\x0ffallback_reason\x18\x02 \x01(\tR\x0efallbackReason\x12/\n" +
@@ -3406,7 +3595,8 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\tunchecked\x18\x05 \x01(\tR\tunchecked\x12\x14\n" +
 	"\x05notes\x18\x06 \x03(\tR\x05notes\x12)\n" +
 	"\x10source_directory\x18F \x01(\tR\x0fsourceDirectory\x123\n" +
-	"\x15destination_directory\x18G \x01(\tR\x14destinationDirectory\"\xf9\x04\n" +
+	"\x15destination_directory\x18G \x01(\tR\x14destinationDirectory\x12.\n" +
+	"\x05steps\x18\xc8\x01 \x03(\v2\x17.naradplane.v1.HostStepR\x05steps\"\xf9\x04\n" +
 	"\fMoveProgress\x126\n" +
 	"\tpartition\x18\x01 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x17\n" +
 	"\amove_id\x18\x02 \x01(\x04R\x06moveId\x12.\n" +
@@ -3501,7 +3691,20 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\rfrom_revision\x18\x01 \x01(\x04R\ffromRevision\x12#\n" +
 	"\rbase_revision\x18\x02 \x01(\x04R\fbaseRevision\x12\"\n" +
 	"\fpredecessors\x18\x03 \x03(\tR\fpredecessors\x12*\n" +
-	"\x02at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x02at*V\n" +
+	"\x02at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\"\xf6\x01\n" +
+	"\aService\x126\n" +
+	"\tpartition\x18\x01 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x17\n" +
+	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12\x18\n" +
+	"\aaddress\x18\x03 \x01(\tR\aaddress\x12\x1c\n" +
+	"\tdirectory\x18\x04 \x01(\tR\tdirectory\x12\x18\n" +
+	"\aversion\x18\x05 \x01(\tR\aversion\x12\x10\n" +
+	"\x03log\x18\x06 \x01(\tR\x03log\x12\x18\n" +
+	"\aproblem\x18\a \x01(\tR\aproblem\x12\x1c\n" +
+	"\tlisteners\x18\b \x03(\tR\tlisteners\"U\n" +
+	"\bHostStep\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x18\n" +
+	"\acommand\x18\x03 \x01(\tR\acommand*V\n" +
 	"\n" +
 	"NodeStatus\x12\x1b\n" +
 	"\x17NODE_STATUS_UNSPECIFIED\x10\x00\x12\x15\n" +
@@ -3558,7 +3761,7 @@ func file_naradplane_v1_types_proto_rawDescGZIP() []byte {
 }
 
 var file_naradplane_v1_types_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_naradplane_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_naradplane_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_naradplane_v1_types_proto_goTypes = []any{
 	(NodeStatus)(0),               // 0: naradplane.v1.NodeStatus
 	(OutcomeKind)(0),              // 1: naradplane.v1.OutcomeKind
@@ -3589,75 +3792,80 @@ var file_naradplane_v1_types_proto_goTypes = []any{
 	(*Controller)(nil),            // 26: naradplane.v1.Controller
 	(*Change)(nil),                // 27: naradplane.v1.Change
 	(*Restored)(nil),              // 28: naradplane.v1.Restored
-	nil,                           // 29: naradplane.v1.Node.LabelsEntry
-	nil,                           // 30: naradplane.v1.Node.AgentLabelsEntry
-	(*timestamppb.Timestamp)(nil), // 31: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 32: google.protobuf.Duration
+	(*Service)(nil),               // 29: naradplane.v1.Service
+	(*HostStep)(nil),              // 30: naradplane.v1.HostStep
+	nil,                           // 31: naradplane.v1.Node.LabelsEntry
+	nil,                           // 32: naradplane.v1.Node.AgentLabelsEntry
+	(*timestamppb.Timestamp)(nil), // 33: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 34: google.protobuf.Duration
 }
 var file_naradplane_v1_types_proto_depIdxs = []int32{
 	4,  // 0: naradplane.v1.PartitionHealth.state:type_name -> naradplane.v1.PartitionState
 	7,  // 1: naradplane.v1.SetAsideCopy.partition:type_name -> naradplane.v1.Partition
-	31, // 2: naradplane.v1.SetAsideCopy.since:type_name -> google.protobuf.Timestamp
+	33, // 2: naradplane.v1.SetAsideCopy.since:type_name -> google.protobuf.Timestamp
 	0,  // 3: naradplane.v1.Node.status:type_name -> naradplane.v1.NodeStatus
-	31, // 4: naradplane.v1.Node.dead_at:type_name -> google.protobuf.Timestamp
-	31, // 5: naradplane.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
+	33, // 4: naradplane.v1.Node.dead_at:type_name -> google.protobuf.Timestamp
+	33, // 5: naradplane.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
 	14, // 6: naradplane.v1.Node.dead_hwms:type_name -> naradplane.v1.PartitionOffset
-	31, // 7: naradplane.v1.Node.alive_since:type_name -> google.protobuf.Timestamp
+	33, // 7: naradplane.v1.Node.alive_since:type_name -> google.protobuf.Timestamp
 	12, // 8: naradplane.v1.Node.stores:type_name -> naradplane.v1.NodeStore
-	29, // 9: naradplane.v1.Node.labels:type_name -> naradplane.v1.Node.LabelsEntry
-	30, // 10: naradplane.v1.Node.agent_labels:type_name -> naradplane.v1.Node.AgentLabelsEntry
+	31, // 9: naradplane.v1.Node.labels:type_name -> naradplane.v1.Node.LabelsEntry
+	32, // 10: naradplane.v1.Node.agent_labels:type_name -> naradplane.v1.Node.AgentLabelsEntry
 	7,  // 11: naradplane.v1.Disk.partitions:type_name -> naradplane.v1.Partition
-	32, // 12: naradplane.v1.Disk.slow_sync:type_name -> google.protobuf.Duration
+	34, // 12: naradplane.v1.Disk.slow_sync:type_name -> google.protobuf.Duration
 	7,  // 13: naradplane.v1.PartitionOffset.partition:type_name -> naradplane.v1.Partition
-	32, // 14: naradplane.v1.Topic.retention:type_name -> google.protobuf.Duration
-	31, // 15: naradplane.v1.Topic.created_at:type_name -> google.protobuf.Timestamp
+	34, // 14: naradplane.v1.Topic.retention:type_name -> google.protobuf.Duration
+	33, // 15: naradplane.v1.Topic.created_at:type_name -> google.protobuf.Timestamp
 	16, // 16: naradplane.v1.Topic.adopted:type_name -> naradplane.v1.AdoptedDirectory
-	32, // 17: naradplane.v1.Topic.max_pause:type_name -> google.protobuf.Duration
+	34, // 17: naradplane.v1.Topic.max_pause:type_name -> google.protobuf.Duration
 	7,  // 18: naradplane.v1.Assignment.partition:type_name -> naradplane.v1.Partition
-	31, // 19: naradplane.v1.Assignment.move_started_at:type_name -> google.protobuf.Timestamp
-	31, // 20: naradplane.v1.Assignment.moved_at:type_name -> google.protobuf.Timestamp
+	33, // 19: naradplane.v1.Assignment.move_started_at:type_name -> google.protobuf.Timestamp
+	33, // 20: naradplane.v1.Assignment.moved_at:type_name -> google.protobuf.Timestamp
 	18, // 21: naradplane.v1.Assignment.failure:type_name -> naradplane.v1.MoveFailure
 	7,  // 22: naradplane.v1.Outcome.partition:type_name -> naradplane.v1.Partition
 	1,  // 23: naradplane.v1.Outcome.kind:type_name -> naradplane.v1.OutcomeKind
-	32, // 24: naradplane.v1.MoveStats.duration:type_name -> google.protobuf.Duration
-	32, // 25: naradplane.v1.MoveStats.freeze:type_name -> google.protobuf.Duration
-	32, // 26: naradplane.v1.MoveStats.downtime:type_name -> google.protobuf.Duration
+	34, // 24: naradplane.v1.MoveStats.duration:type_name -> google.protobuf.Duration
+	34, // 25: naradplane.v1.MoveStats.freeze:type_name -> google.protobuf.Duration
+	34, // 26: naradplane.v1.MoveStats.downtime:type_name -> google.protobuf.Duration
 	7,  // 27: naradplane.v1.MoveRecord.partition:type_name -> naradplane.v1.Partition
 	1,  // 28: naradplane.v1.MoveRecord.kind:type_name -> naradplane.v1.OutcomeKind
-	31, // 29: naradplane.v1.MoveRecord.started_at:type_name -> google.protobuf.Timestamp
-	31, // 30: naradplane.v1.MoveRecord.ended_at:type_name -> google.protobuf.Timestamp
+	33, // 29: naradplane.v1.MoveRecord.started_at:type_name -> google.protobuf.Timestamp
+	33, // 30: naradplane.v1.MoveRecord.ended_at:type_name -> google.protobuf.Timestamp
 	20, // 31: naradplane.v1.MoveRecord.stats:type_name -> naradplane.v1.MoveStats
 	22, // 32: naradplane.v1.MoveRecord.audit:type_name -> naradplane.v1.MoveAudit
-	31, // 33: naradplane.v1.MoveRecord.down_since:type_name -> google.protobuf.Timestamp
-	5,  // 34: naradplane.v1.MoveAudit.state:type_name -> naradplane.v1.AuditState
-	32, // 35: naradplane.v1.MoveForecast.pause:type_name -> google.protobuf.Duration
-	7,  // 36: naradplane.v1.MoveProgress.partition:type_name -> naradplane.v1.Partition
-	2,  // 37: naradplane.v1.MoveProgress.phase:type_name -> naradplane.v1.MovePhase
-	32, // 38: naradplane.v1.MoveProgress.frozen_for:type_name -> google.protobuf.Duration
-	32, // 39: naradplane.v1.MoveProgress.freeze_forecast:type_name -> google.protobuf.Duration
-	32, // 40: naradplane.v1.Settings.freeze_budget:type_name -> google.protobuf.Duration
-	32, // 41: naradplane.v1.Settings.handoff_ttl:type_name -> google.protobuf.Duration
-	32, // 42: naradplane.v1.Settings.reclaim_after:type_name -> google.protobuf.Duration
-	32, // 43: naradplane.v1.Settings.force_promote_after:type_name -> google.protobuf.Duration
-	32, // 44: naradplane.v1.Settings.rebalance_delay:type_name -> google.protobuf.Duration
-	32, // 45: naradplane.v1.Settings.move_cooldown:type_name -> google.protobuf.Duration
-	6,  // 46: naradplane.v1.Settings.balance_by:type_name -> naradplane.v1.BalanceBy
-	32, // 47: naradplane.v1.Settings.reclaim_adopted_after:type_name -> google.protobuf.Duration
-	11, // 48: naradplane.v1.Change.node:type_name -> naradplane.v1.Node
-	15, // 49: naradplane.v1.Change.topic:type_name -> naradplane.v1.Topic
-	17, // 50: naradplane.v1.Change.assignment:type_name -> naradplane.v1.Assignment
-	7,  // 51: naradplane.v1.Change.assignment_removed:type_name -> naradplane.v1.Partition
-	19, // 52: naradplane.v1.Change.outcome:type_name -> naradplane.v1.Outcome
-	19, // 53: naradplane.v1.Change.outcome_removed:type_name -> naradplane.v1.Outcome
-	25, // 54: naradplane.v1.Change.settings:type_name -> naradplane.v1.Settings
-	26, // 55: naradplane.v1.Change.controller:type_name -> naradplane.v1.Controller
-	28, // 56: naradplane.v1.Change.restored:type_name -> naradplane.v1.Restored
-	31, // 57: naradplane.v1.Restored.at:type_name -> google.protobuf.Timestamp
-	58, // [58:58] is the sub-list for method output_type
-	58, // [58:58] is the sub-list for method input_type
-	58, // [58:58] is the sub-list for extension type_name
-	58, // [58:58] is the sub-list for extension extendee
-	0,  // [0:58] is the sub-list for field type_name
+	33, // 33: naradplane.v1.MoveRecord.down_since:type_name -> google.protobuf.Timestamp
+	29, // 34: naradplane.v1.MoveRecord.service:type_name -> naradplane.v1.Service
+	5,  // 35: naradplane.v1.MoveAudit.state:type_name -> naradplane.v1.AuditState
+	34, // 36: naradplane.v1.MoveForecast.pause:type_name -> google.protobuf.Duration
+	30, // 37: naradplane.v1.MoveForecast.steps:type_name -> naradplane.v1.HostStep
+	7,  // 38: naradplane.v1.MoveProgress.partition:type_name -> naradplane.v1.Partition
+	2,  // 39: naradplane.v1.MoveProgress.phase:type_name -> naradplane.v1.MovePhase
+	34, // 40: naradplane.v1.MoveProgress.frozen_for:type_name -> google.protobuf.Duration
+	34, // 41: naradplane.v1.MoveProgress.freeze_forecast:type_name -> google.protobuf.Duration
+	34, // 42: naradplane.v1.Settings.freeze_budget:type_name -> google.protobuf.Duration
+	34, // 43: naradplane.v1.Settings.handoff_ttl:type_name -> google.protobuf.Duration
+	34, // 44: naradplane.v1.Settings.reclaim_after:type_name -> google.protobuf.Duration
+	34, // 45: naradplane.v1.Settings.force_promote_after:type_name -> google.protobuf.Duration
+	34, // 46: naradplane.v1.Settings.rebalance_delay:type_name -> google.protobuf.Duration
+	34, // 47: naradplane.v1.Settings.move_cooldown:type_name -> google.protobuf.Duration
+	6,  // 48: naradplane.v1.Settings.balance_by:type_name -> naradplane.v1.BalanceBy
+	34, // 49: naradplane.v1.Settings.reclaim_adopted_after:type_name -> google.protobuf.Duration
+	11, // 50: naradplane.v1.Change.node:type_name -> naradplane.v1.Node
+	15, // 51: naradplane.v1.Change.topic:type_name -> naradplane.v1.Topic
+	17, // 52: naradplane.v1.Change.assignment:type_name -> naradplane.v1.Assignment
+	7,  // 53: naradplane.v1.Change.assignment_removed:type_name -> naradplane.v1.Partition
+	19, // 54: naradplane.v1.Change.outcome:type_name -> naradplane.v1.Outcome
+	19, // 55: naradplane.v1.Change.outcome_removed:type_name -> naradplane.v1.Outcome
+	25, // 56: naradplane.v1.Change.settings:type_name -> naradplane.v1.Settings
+	26, // 57: naradplane.v1.Change.controller:type_name -> naradplane.v1.Controller
+	28, // 58: naradplane.v1.Change.restored:type_name -> naradplane.v1.Restored
+	33, // 59: naradplane.v1.Restored.at:type_name -> google.protobuf.Timestamp
+	7,  // 60: naradplane.v1.Service.partition:type_name -> naradplane.v1.Partition
+	61, // [61:61] is the sub-list for method output_type
+	61, // [61:61] is the sub-list for method input_type
+	61, // [61:61] is the sub-list for extension type_name
+	61, // [61:61] is the sub-list for extension extendee
+	0,  // [0:61] is the sub-list for field type_name
 }
 
 func init() { file_naradplane_v1_types_proto_init() }
@@ -3686,7 +3894,7 @@ func file_naradplane_v1_types_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_naradplane_v1_types_proto_rawDesc), len(file_naradplane_v1_types_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   24,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,49 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+// printSteps prints what the operator must do on hosts. Each command is a line of its own, ready to paste.
+func printSteps(w io.Writer, prefix string, steps []*planev1.HostStep) {
+	for _, s := range steps {
+		fmt.Fprintf(w, "%s%s: %s\n", prefix, s.GetNodeId(), s.GetReason())
+		if s.GetCommand() != "" {
+			fmt.Fprintf(w, "  run: %s\n", s.GetCommand())
+		}
+	}
+}
+
+// hasStep reports whether one of the steps already covers a hindrance.
+func hasStep(steps []*planev1.HostStep, hindrance string) bool {
+	return slices.ContainsFunc(steps, func(s *planev1.HostStep) bool {
+		return strings.HasPrefix(hindrance, s.GetReason())
+	})
+}
+
+// printService prints the known details of a service, one on each line.
+func printService(w io.Writer, s *planev1.Service) {
+	for _, detail := range [][2]string{{"address", s.GetAddress()}, {"directory", s.GetDirectory()},
+		{"version", s.GetVersion()}, {"log", s.GetLog()}, {"note", s.GetProblem()}} {
+		if detail[1] != "" {
+			fmt.Fprintf(w, "  %-10s %s\n", detail[0]+":", detail[1])
+		}
+	}
+}
+
+// service returns the service of a partition, or nil for a log. It ignores errors, because it only adds to a result.
+func (a *app) service(ctx context.Context, p *planev1.Partition) *planev1.Service {
+	m, _ := call(ctx, a, clients.DescribeTopic, &planev1.DescribeTopicRequest{Name: p.GetTopic()})
+	for _, s := range m.GetServices() {
+		if s.GetPartition().GetIndex() == p.GetIndex() {
+			return s
+		}
+	}
+	return nil
+}

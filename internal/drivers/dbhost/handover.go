@@ -1,0 +1,120 @@
+package dbhost
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
+)
+
+// Successor is the systemd unit that runs a server after its release.
+type Successor struct {
+	Unit string
+	// Setup are the commands that create or configure it.
+	Setup []string
+}
+
+// OwnUnit returns the unit that exists to run a server, unless the agent has created it.
+func OwnUnit(ctx context.Context, p Process) string {
+	unit, err := foreignUnit(ctx, p)
+	if err != nil || p.PID == 0 {
+		return ""
+	}
+	return unit
+}
+
+// ReturnToUnit returns the steps for a released server that has a unit of its own, and whether it has one.
+func (h Host) ReturnToUnit(ctx context.Context, dir string, p Process) (steps []hostcmd.Step, hasUnit bool) {
+	unit := OwnUnit(ctx, p)
+	if p.PID == 0 {
+		unit = h.Note(dir, unitNote)
+	}
+	if unit == "" {
+		return nil, false
+	}
+	switch hostcmd.UnitProperty(ctx, unit, "UnitFileState") {
+	case "disabled":
+		return []hostcmd.Step{{
+			Reason: unit + " does not start at boot", Command: hostcmd.Root("systemctl", "enable", unit),
+		}}, true
+	case "transient", "":
+		return nil, false
+	}
+	return nil, true
+}
+
+var notInName = regexp.MustCompile(`\W`)
+
+// FreeName derives a name from a partition's for which taken returns false. It has no dash, because Debian's units
+// turn that into a slash.
+func FreeName(partition string, taken func(string) bool) string {
+	base := notInName.ReplaceAllString(fmt.Sprintf("%.100s", strings.TrimSuffix(partition, "/0")), "_")
+	name := base
+	for n := 2; taken(name); n++ {
+		name = fmt.Sprintf("%s_%d", base, n)
+	}
+	return name
+}
+
+// NewUnit returns a new unit that runs the server as the agent's transient unit does. socketDirs are created at each
+// start if they are directly below /run. The unit is world-readable, so s.Command must contain no secret.
+func (s Server) NewUnit(product string, socketDirs []string) Successor {
+	unitOf := func(name string) string { return product + "-" + name + ".service" }
+	unit := unitOf(FreeName(s.Partition, func(name string) bool {
+		return Exists(filepath.Join(hostcmd.UnitDir, unitOf(name))) || Exists("/lib/systemd/system/"+unitOf(name))
+	}))
+	exec := func(args ...string) string {
+		var words []string
+		for _, arg := range args {
+			words = append(words, hostcmd.UnitWord(strings.ReplaceAll(arg, "$", "$$")))
+		}
+		return strings.Join(words, " ")
+	}
+	lines := []string{"[Unit]", "Wants=network-online.target", "After=network-online.target",
+		"RequiresMountsFor=" + hostcmd.UnitWord(s.Dir), "[Service]", "User=" + hostcmd.UnitWord(s.Account.Name)}
+	for _, dir := range socketDirs {
+		// The server's user chooses these paths, so an existing directory must keep its owner.
+		if dir = filepath.Clean(dir); inRun(dir) && hostcmd.IsPlain(dir) && s.Account.CanWrite(dir) {
+			lines = append(lines, "ExecStartPre=-+"+exec("/bin/sh", "-c",
+				"test -e "+dir+" || "+hostcmd.Join("install", "-d", "-o", s.Account.Name, dir)))
+		}
+	}
+	lines = append(lines, "ExecStart="+exec(s.Command...), "Restart=on-failure", "KillMode=mixed",
+		fmt.Sprintf("KillSignal=%d", s.StopSignal), "TimeoutStopSec=1h", "OOMPolicy=continue", "LimitNOFILE=65535",
+		"[Install]", "WantedBy=multi-user.target")
+	return Successor{Unit: unit, Setup: []string{hostcmd.WriteFile(filepath.Join(hostcmd.UnitDir, unit), lines...)}}
+}
+
+// HandOver returns the steps that put a released server, whose process is p, under its successor. If restart is false,
+// the successor takes over only at the next boot.
+func (h Host) HandOver(s Server, p Process, next Successor, restart bool) []hostcmd.Step {
+	if !h.Systemd {
+		return []hostcmd.Step{{Reason: fmt.Sprintf("nothing starts the server at boot: have user %s run %s",
+			s.Account.Name, hostcmd.Join(s.Command...))}}
+	}
+	groups, _ := os.ReadFile(p.path("cgroup")) // a process that has exited has none
+	return s.handOver(next, restart && strings.Contains(string(groups), "/"+s.unit()+"\n"))
+}
+
+func (s Server) handOver(next Successor, restart bool) []hostcmd.Step {
+	steps := []hostcmd.Step{{
+		Reason: "to start the server at boot, as " + next.Unit,
+		Command: hostcmd.Chain(append(next.Setup, hostcmd.Root("systemctl", "daemon-reload"),
+			hostcmd.Root("systemctl", "enable", next.Unit))...),
+	}}
+	if !restart {
+		return steps
+	}
+	// The server is not stopped unless the first step has succeeded. A pattern, unlike a name, may match no unit, as
+	// after a reboot.
+	return append(steps, hostcmd.Step{
+		Reason: "then, to restart it under that unit, which disconnects its clients",
+		Command: hostcmd.Chain(hostcmd.Join("test", "-L", hostcmd.UnitDir+"/multi-user.target.wants/"+next.Unit),
+			hostcmd.Root("systemctl", "stop", strings.TrimSuffix(s.unit(), "service")+"*"),
+			hostcmd.Root("systemctl", "start", next.Unit)),
+	})
+}

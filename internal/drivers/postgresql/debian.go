@@ -1,0 +1,136 @@
+package postgresql
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
+	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
+)
+
+// debianRoot has a directory VERSION/NAME with the configuration of each cluster that Debian's tools manage.
+const debianRoot = "/etc/postgresql"
+
+// firstUserOID is the lowest OID of an object that initdb did not create.
+const firstUserOID = 16384
+
+type debianCluster struct {
+	version, name string
+	dataDir       string
+	port          int
+}
+
+func (c debianCluster) String() string { return c.version + "/" + c.name }
+
+func (c debianCluster) unit() string { return "postgresql@" + c.version + "-" + c.name + ".service" }
+
+var debianName = regexp.MustCompile(`^\d+/\w[\w.-]*$`)
+
+// debianClusters lists the clusters below root whose configuration is readable.
+func debianClusters(root string) (clusters []debianCluster) {
+	files, _ := filepath.Glob(filepath.Join(root, "*", "*", mainFile)) // Glob fails only on a bad pattern
+	for _, file := range files {
+		id := strings.TrimPrefix(filepath.Dir(file), root+"/")
+		owner, err := dbhost.Owner(filepath.Dir(file))
+		if err != nil || !debianName.MatchString(id) {
+			continue
+		}
+		text, err := flatten(owner, file, 0)
+		if values := effective(text); err == nil && filepath.IsAbs(values["data_directory"]) {
+			c := debianCluster{dataDir: filepath.Clean(values["data_directory"])}
+			c.version, c.name, _ = strings.Cut(id, "/")
+			c.port, _ = strconv.Atoi(cmp.Or(values["port"], "5432"))
+			clusters = append(clusters, c)
+		}
+	}
+	return clusters
+}
+
+// Servers returns the process IDs of the host's servers, by data directory.
+func (*Driver) Servers() (map[string]int, error) { return Program.RunningPIDs() }
+
+// Vacate returns the steps that free a directory and ports from Debian's clusters. It advises dropping only a cluster
+// that is proven unused.
+func (d *Driver) Vacate(ctx context.Context, p driver.Partition, ports []int) []hostcmd.Step {
+	return d.vacate(ctx, debianClusters(debianRoot), p, ports)
+}
+
+func (d *Driver) vacate(
+	ctx context.Context, clusters []debianCluster, p driver.Partition, ports []int,
+) (steps []hostcmd.Step) {
+	for _, c := range clusters {
+		inTheWay := c.dataDir == p.Directory || slices.Contains(ports, c.port)
+		if !inTheWay || !dbhost.Exists(filepath.Join(c.dataDir, "PG_VERSION")) ||
+			dbhost.Exists(filepath.Join(c.dataDir, dbhost.StateFile)) {
+			continue
+		}
+		if err := d.checkUnused(ctx, driver.Partition{Name: p.Name, Directory: c.dataDir}); err != nil {
+			steps = append(steps, hostcmd.Step{Reason: fmt.Sprintf(
+				"Debian's cluster %s (port %d, %s) is in the way, and may be in use: %v", c, c.port, c.dataDir, err)})
+			continue
+		}
+		steps = append(steps, hostcmd.Step{
+			Reason:  fmt.Sprintf("Debian's empty cluster %s (port %d, %s) is in the way", c, c.port, c.dataDir),
+			Command: hostcmd.Root("pg_dropcluster", "--stop", c.version, c.name),
+		})
+	}
+	return steps
+}
+
+// checkUnused returns nil only if a cluster has never assigned an OID since initdb, so that it has never had a
+// database, role, table or other object of a user.
+func (d *Driver) checkUnused(ctx context.Context, p driver.Partition) error {
+	s, err := d.load(p)
+	if err == nil {
+		err = s.findPrograms(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	if s.running() {
+		if err := s.checkIdle(ctx); err != nil {
+			return err
+		}
+	}
+	control, err := s.readControl(ctx)
+	switch {
+	case err != nil:
+		return err
+	case !s.running() && !control.clean:
+		return errors.New("it is a standby, or was not shut down cleanly")
+	case control.nextOID == 0 || control.nextOID > firstUserOID:
+		return errUserObjects
+	}
+	return nil
+}
+
+var errUserObjects = errors.New("databases, roles or tables were created in it")
+
+// checkIdle refuses a server that has clients or replicates. It also brings pg_control up to date.
+func (s *server) checkIdle(ctx context.Context) error {
+	if err := s.connect(ctx); err != nil {
+		return err
+	}
+	defer s.disconnect()
+	var busy bool
+	err := s.conn.QueryRow(ctx, `select pg_is_in_recovery() or exists (select from pg_replication_slots)
+		or exists (select from pg_stat_activity where backend_type in ('client backend', 'walsender')
+			and application_name <> 'naradctl-plane')`).Scan(&busy)
+	if err != nil || busy {
+		return cmp.Or(err, errors.New("it has clients, or takes part in replication"))
+	}
+	// Only a cluster that looked unused at its last checkpoint gets another, which would burden a busy one.
+	if control, err := s.readControl(ctx); err != nil || control.nextOID > firstUserOID {
+		return cmp.Or(err, errUserObjects)
+	}
+	_, err = s.conn.Exec(ctx, "checkpoint")
+	return err
+}

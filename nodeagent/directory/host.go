@@ -1,0 +1,171 @@
+package directory
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
+	"github.com/naradctl/naradctl-plane/internal/host/mounts"
+	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
+)
+
+// database is an optional interface of a built-in driver that knows how its servers are installed on a host.
+type database interface {
+	// Servers returns the process IDs of the host's servers, by data directory.
+	Servers() (map[string]int, error)
+	// Details returns a server's version, and its log if that is not its output. It does not contact the server.
+	Details(p driver.Partition) (version, log string)
+	// Vacate returns the steps that free p.Directory, which may be empty, and ports from unused servers.
+	Vacate(ctx context.Context, p driver.Partition, ports []int) []hostcmd.Step
+	// HandOver removes the driver's traces from a released server, and returns the steps that start it at boot.
+	HandOver(ctx context.Context, p driver.Partition) ([]hostcmd.Step, error)
+}
+
+// FindServers lists the store's running servers that the node does not manage.
+func (s *Store) FindServers() (found []cluster.Service, err error) {
+	d, ok := s.opts.Driver.(database)
+	if !ok {
+		return nil, cluster.Invalid("directory", "is missing, and only a built-in driver can find it: pass --dir")
+	}
+	servers, err := d.Servers()
+	for _, dir := range slices.Sorted(maps.Keys(servers)) {
+		if !s.manages(dir) {
+			listeners, _ := openfiles.Process{PID: servers[dir]}.TCPListeners() // the server may have exited
+			found = append(found, cluster.Service{Directory: dir, Listeners: listeners})
+		}
+	}
+	return found, err
+}
+
+// manages reports whether dir holds a partition or a standby of any of the node's stores.
+func (s *Store) manages(dir string) bool {
+	for _, other := range s.nodeStores() {
+		if within(dir, other.opts.Dir) && !slices.Contains(other.Released(), dir) {
+			return true
+		}
+	}
+	return slices.ContainsFunc(s.nodeSlots(), func(sl *slot) bool {
+		r, _ := sl.active()
+		return r != nil && !r.Released && r.Adopted == dir ||
+			slices.ContainsFunc(sl.claims(), func(c *claim) bool { return c.Path == dir })
+	})
+}
+
+// DescribeService describes the server of a partition. It never waits for the server or for a move.
+func (s *Store) DescribeService(p cluster.PartitionID) cluster.Service {
+	var r *record
+	sl := s.slots.find(p)
+	if sl != nil {
+		r, _ = sl.active()
+	}
+	if r == nil {
+		return cluster.Service{Problem: "its owner has not opened it"}
+	}
+	out := cluster.Service{Directory: s.files(sl, *r).data}
+	if d, ok := s.opts.Driver.(database); ok {
+		out.Version, out.Log = d.Details(s.partition(sl, *r))
+	}
+	out.Version = cmp.Or(out.Version, s.driver.currentFits())
+	if !s.opts.Starts {
+		return out
+	}
+	listeners, frozen, err := s.Listeners(p)
+	switch known := sl.listeners.Load(); {
+	case err != nil:
+		out.Problem = validText(err)
+	case frozen:
+		out.Problem = "it is frozen for a move"
+	case known != nil:
+		out.Listeners, out.Log = listeners, cmp.Or(out.Log, outputOf(known.process))
+	}
+	return out
+}
+
+// outputOf returns the file that receives a process's output, or the command that shows it in the journal.
+func outputOf(p openfiles.Process) string {
+	output := fmt.Sprintf("/proc/%d/fd/1", p.PID)
+	switch info, err := os.Stat(output); {
+	case err == nil && info.Mode().IsRegular():
+		path, _ := os.Readlink(output) // the process may have exited
+		return path
+	case err == nil && info.Mode()&os.ModeSocket != 0 && p.Unit != "":
+		return hostcmd.Join("journalctl", "-u", p.Unit)
+	}
+	return ""
+}
+
+// CheckSourceHost returns what this host needs before the service in dir moves away, and that service's TCP ports.
+func (s *Store) CheckSourceHost(ctx context.Context, dir string) (steps []hostcmd.Step, ports []int) {
+	servers, _ := openfiles.Servers(dir) // the move's own checks report a failure
+	for _, p := range servers {
+		if startsAtBoot(ctx, p) {
+			steps = append(steps, hostcmd.Step{
+				Reason: bootProblem(p.Unit), Command: hostcmd.Root("systemctl", "disable", p.Unit),
+			})
+		}
+		listeners, _ := p.TCPListeners() // the process may have exited
+		for _, address := range listeners {
+			if p.WorksIn(dir) {
+				ports = append(ports, int(address.Port()))
+			}
+		}
+	}
+	return append(steps, allowFence(dir)...), ports
+}
+
+// CheckDestinationHost returns what this host needs before a service with the given ports moves to dir, or
+// into the store if that is empty.
+func (s *Store) CheckDestinationHost(ctx context.Context, name, dir string, ports []int) (steps []hostcmd.Step) {
+	if d, ok := s.opts.Driver.(database); ok {
+		steps = d.Vacate(ctx, driver.Partition{Name: name, Directory: dir}, ports)
+	}
+	if dir == "" {
+		return steps
+	}
+	return append(steps, allowFence(dir)...)
+}
+
+// allowFence returns the step that lets the agent fence dir, if its sandbox prevents that.
+func allowFence(dir string) []hostcmd.Step {
+	if mounts.IsMountPoint(dir) {
+		return hostcmd.AllowPath(dir)
+	}
+	return hostcmd.AllowPath(filepath.Dir(dir))
+}
+
+// startsAtBoot reports whether a process has a unit of its own that is enabled.
+func startsAtBoot(ctx context.Context, p openfiles.Process) bool {
+	return p.Unit != "" && enabledAtBoot(p.Unit) && hostcmd.IsMainProcess(ctx, p.Unit, p.PID)
+}
+
+func bootProblem(unit string) string {
+	return unit + " is started at boot, but only the agent may start it"
+}
+
+// HandOver prepares the server of a released partition for life without the agent, and returns what the operator must
+// do for it to start at boot. A failure is such a step too, because the release has already happened.
+func (s *Store) HandOver(p cluster.PartitionID) []hostcmd.Step {
+	sl := s.locked(p)
+	defer sl.structure.Unlock()
+	r, _ := sl.active()
+	d, ok := s.opts.Driver.(database)
+	if !ok || r == nil || !r.Released {
+		return nil
+	}
+	ctx, cancel := s.driverContext()
+	defer cancel()
+	steps, err := d.HandOver(ctx, s.partition(sl, *r))
+	if err != nil {
+		steps = append(steps, hostcmd.Step{
+			Reason: "check the server's configuration, and that it starts at boot: " + validText(err),
+		})
+	}
+	return steps
+}

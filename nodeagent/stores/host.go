@@ -1,0 +1,104 @@
+package stores
+
+import (
+	"context"
+	"strings"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
+	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+// hosted is an optional interface of Other, for a store whose services run on the agent's host.
+type hosted interface {
+	FindServers() ([]cluster.Service, error)
+	DescribeService(p cluster.PartitionID) cluster.Service
+	CheckSourceHost(ctx context.Context, dir string) (steps []hostcmd.Step, ports []int)
+	CheckDestinationHost(ctx context.Context, partition, dir string, ports []int) []hostcmd.Step
+	HandOver(p cluster.PartitionID) []hostcmd.Step
+}
+
+func (s *Stores) hosted(name string) (hosted, error) {
+	other, err := s.other(name)
+	h, ok := other.(hosted)
+	if err == nil && !ok {
+		err = cluster.Invalid("store", "the store %s has no services on this host", name)
+	}
+	return h, err
+}
+
+func (h service) FindServers(_ context.Context, req *nodev1.FindServersRequest) (*nodev1.FindServersResponse, error) {
+	store, err := h.s.hosted(req.GetStore())
+	if err != nil {
+		return nil, err
+	}
+	found, err := store.FindServers()
+	res := &nodev1.FindServersResponse{}
+	for _, server := range found {
+		res.Servers = append(res.Servers, serviceToProto(server))
+	}
+	return res, err
+}
+
+func (h service) DescribeServices(
+	ctx context.Context, req *nodev1.DescribeServicesRequest,
+) (*nodev1.DescribeServicesResponse, error) {
+	store, err := h.s.hosted(req.GetStore())
+	if err != nil {
+		return nil, err
+	}
+	res := &nodev1.DescribeServicesResponse{}
+	for _, index := range req.GetIndexes() {
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
+		p := cluster.PartitionID{Topic: cluster.TopicID(req.GetTopicId()), Index: index}
+		res.Services = append(res.Services, serviceToProto(store.DescribeService(p)))
+	}
+	return res, nil
+}
+
+func (h service) CheckHost(ctx context.Context, req *nodev1.CheckHostRequest) (*nodev1.CheckHostResponse, error) {
+	store, err := h.s.hosted(req.GetStore())
+	if err == nil && (req.GetDirectory() != "" || !req.GetDestination()) {
+		err = cluster.ValidateDirectory(req.GetDirectory())
+	}
+	if err != nil {
+		return nil, err
+	}
+	if req.GetDestination() {
+		ports := convert[int](req.GetPorts())
+		steps := store.CheckDestinationHost(ctx, req.GetPartition(), req.GetDirectory(), ports)
+		return &nodev1.CheckHostResponse{Steps: stepsToProto(steps)}, nil
+	}
+	steps, ports := store.CheckSourceHost(ctx, req.GetDirectory())
+	return &nodev1.CheckHostResponse{Steps: stepsToProto(steps), Ports: convert[uint32](ports)}, nil
+}
+
+func convert[To, From int | uint32](numbers []From) (out []To) {
+	for _, n := range numbers {
+		out = append(out, To(n))
+	}
+	return out
+}
+
+// valid makes text from the host fit a protobuf string.
+func valid(text string) string { return strings.ToValidUTF8(text, "?") }
+
+func serviceToProto(s cluster.Service) *planev1.Service {
+	out := &planev1.Service{
+		Directory: valid(s.Directory), Version: valid(s.Version), Log: valid(s.Log), Problem: valid(s.Problem),
+	}
+	for _, address := range s.Listeners {
+		out.Listeners = append(out.Listeners, address.String())
+	}
+	return out
+}
+
+func stepsToProto(steps []hostcmd.Step) (out []*planev1.HostStep) {
+	for _, s := range steps {
+		out = append(out, &planev1.HostStep{Reason: valid(s.Reason), Command: valid(s.Command)})
+	}
+	return out
+}
