@@ -44,4 +44,5 @@ members:
     states: []
     causes: []
     partitionHealth: null
+    version: ""
 total: 0

@@ -24,6 +24,7 @@ moves:
       cutoverHeld: false
       manualCutover: false
       targetDirectory: ""
+      historySince: "0"
     progress:
       partition: null
       moveId: "0"
@@ -82,6 +83,7 @@ history:
     missingAtLeast: "0"
     downSince: null
     rolledBack: false
+    service: null
 historyKept: 1
 historyKeptLimit: 10000
 estimate:
