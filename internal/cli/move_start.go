@@ -250,11 +250,10 @@ func (w *moveWaiter) ended(
 		return false, nil
 	}
 	w.progress.end()
-	record.Service = w.service(ctx, w.move.GetPartition())
 	return true, w.print(record, func(out io.Writer) {
 		fmt.Fprintf(out, "moved %s from %s to %s%s\n",
 			w.name, record.GetSource(), record.GetDestination(), moveSummary(record.GetStats()))
-		printService(out, record.GetService())
+		printService(out, w.service(ctx, w.move.GetPartition()))
 	})
 }
 

@@ -96,7 +96,8 @@ func (s *DirectoryService) findDirectory(ctx context.Context, req *planev1.Adopt
 	}
 	found, err := host.FindServers(ctx, &nodev1.FindServersRequest{Store: req.GetStore()})
 	if connect.CodeOf(err) == connect.CodeUnimplemented {
-		return "", cluster.Invalid("directory", "is missing, and the agent of %s is too old to find it: pass --dir", n.ID)
+		return "", cluster.Invalid("directory",
+			"is missing, and the agent of %s is too old to find it: pass --dir", n.ID)
 	}
 	if err != nil {
 		return "", agentError(ctx, n, err)
@@ -129,7 +130,8 @@ func (c *core) hostSteps(
 func onlyDestination(nodes []cluster.Node, n cluster.Node, t cluster.Topic) (only cluster.Node) {
 	has, _ := n.Keeps(t.Store)
 	for _, o := range nodes {
-		if other, ok := o.Keeps(t.Store); o.ID == n.ID || !ok || other.Fits != has.Fits || t.CheckConstraints(o) != nil {
+		other, ok := o.Keeps(t.Store)
+		if o.ID == n.ID || !ok || other.Fits != has.Fits || t.CheckConstraints(o) != nil {
 			continue
 		}
 		if only.ID != "" {

@@ -85,7 +85,7 @@ var allowed = map[string][]string{
 		"internal/host/treeaudit", "internal/host/hostcmd",
 		"internal/health", "driver", "internal/host/datadir", "internal/pacing",
 		"internal/backoff", "internal/cluster", "internal/host/openfiles", "transfer/store"},
-	"nodeagent/stores": {"internal/host/hostcmd",
+	"nodeagent/stores": {"internal/host/hostcmd", planev1,
 		"internal/health", "internal/rpc/wire", "internal/cluster", "transfer",
 		"transfer/store", nodev1, nodeRPC},
 	"nodeagent/dataplane": {"internal/health", "internal/cluster", "internal/rpc/dial", "internal/faults",

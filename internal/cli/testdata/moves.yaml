@@ -83,7 +83,6 @@ history:
     missingAtLeast: "0"
     downSince: null
     rolledBack: false
-    service: null
 historyKept: 1
 historyKeptLimit: 10000
 estimate:

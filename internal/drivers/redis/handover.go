@@ -47,7 +47,8 @@ func (d *Driver) Vacate(ctx context.Context, p driver.Partition, ports []int) (s
 			continue
 		}
 		if err := d.checkEmpty(ctx, driver.Partition{Name: p.Name, Directory: dir}); err != nil {
-			steps = append(steps, hostcmd.Step{Reason: fmt.Sprintf("%s is in the way, and may be in use: %v", unit, err)})
+			reason := fmt.Sprintf("%s is in the way, and may be in use: %v", unit, err)
+			steps = append(steps, hostcmd.Step{Reason: reason})
 			continue
 		}
 		commands := []string{hostcmd.Root("systemctl", "disable", "--now", unit)}
