@@ -4489,10 +4489,6 @@ components:
                     description: |-
                         The move flipped, and was undone because the service did not start on the destination. Its kind is CANCELLED.
                          Unset for rollbacks before feature level 4.
-                service:
-                    allOf:
-                        - $ref: '#/components/schemas/naradplane.v1.Service'
-                    description: The moved service. Only the output of "cluster move start --wait" has it; see DescribeTopic.
             description: MoveRecord is one ended move of the bounded history.
         naradplane.v1.MoveStats:
             type: object

@@ -2125,9 +2125,7 @@ type MoveRecord struct {
 	DownSince *timestamppb.Timestamp `protobuf:"bytes,131,opt,name=down_since,json=downSince,proto3" json:"down_since,omitempty"`
 	// The move flipped, and was undone because the service did not start on the destination. Its kind is CANCELLED.
 	// Unset for rollbacks before feature level 4.
-	RolledBack bool `protobuf:"varint,160,opt,name=rolled_back,json=rolledBack,proto3" json:"rolled_back,omitempty"`
-	// The moved service. Only the output of "cluster move start --wait" has it; see DescribeTopic.
-	Service       *Service `protobuf:"bytes,200,opt,name=service,proto3" json:"service,omitempty"`
+	RolledBack    bool `protobuf:"varint,160,opt,name=rolled_back,json=rolledBack,proto3" json:"rolled_back,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2251,13 +2249,6 @@ func (x *MoveRecord) GetRolledBack() bool {
 		return x.RolledBack
 	}
 	return false
-}
-
-func (x *MoveRecord) GetService() *Service {
-	if x != nil {
-		return x.Service
-	}
-	return nil
 }
 
 // MoveAudit is the result of a move's audit.
@@ -3563,7 +3554,7 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\tconverged\x18\x06 \x01(\bR\tconverged\x12*\n" +
 	"\x11frozen_read_bytes\x18\a \x01(\x04R\x0ffrozenReadBytes\x125\n" +
 	"\bdowntime\x18\x1e \x01(\v2\x19.google.protobuf.DurationR\bdowntime\x12\x12\n" +
-	"\x04warm\x18\x1f \x01(\bR\x04warm\"\xed\x04\n" +
+	"\x04warm\x18\x1f \x01(\bR\x04warm\"\xba\x04\n" +
 	"\n" +
 	"MoveRecord\x126\n" +
 	"\tpartition\x18\x01 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x17\n" +
@@ -3582,8 +3573,7 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\n" +
 	"down_since\x18\x83\x01 \x01(\v2\x1a.google.protobuf.TimestampR\tdownSince\x12 \n" +
 	"\vrolled_back\x18\xa0\x01 \x01(\bR\n" +
-	"rolledBack\x121\n" +
-	"\aservice\x18\xc8\x01 \x01(\v2\x16.naradplane.v1.ServiceR\aservice\"T\n" +
+	"rolledBack\"T\n" +
 	"\tMoveAudit\x12/\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x19.naradplane.v1.AuditStateR\x05state\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\"\xdc\x02\n" +
@@ -3834,38 +3824,37 @@ var file_naradplane_v1_types_proto_depIdxs = []int32{
 	20, // 31: naradplane.v1.MoveRecord.stats:type_name -> naradplane.v1.MoveStats
 	22, // 32: naradplane.v1.MoveRecord.audit:type_name -> naradplane.v1.MoveAudit
 	33, // 33: naradplane.v1.MoveRecord.down_since:type_name -> google.protobuf.Timestamp
-	29, // 34: naradplane.v1.MoveRecord.service:type_name -> naradplane.v1.Service
-	5,  // 35: naradplane.v1.MoveAudit.state:type_name -> naradplane.v1.AuditState
-	34, // 36: naradplane.v1.MoveForecast.pause:type_name -> google.protobuf.Duration
-	30, // 37: naradplane.v1.MoveForecast.steps:type_name -> naradplane.v1.HostStep
-	7,  // 38: naradplane.v1.MoveProgress.partition:type_name -> naradplane.v1.Partition
-	2,  // 39: naradplane.v1.MoveProgress.phase:type_name -> naradplane.v1.MovePhase
-	34, // 40: naradplane.v1.MoveProgress.frozen_for:type_name -> google.protobuf.Duration
-	34, // 41: naradplane.v1.MoveProgress.freeze_forecast:type_name -> google.protobuf.Duration
-	34, // 42: naradplane.v1.Settings.freeze_budget:type_name -> google.protobuf.Duration
-	34, // 43: naradplane.v1.Settings.handoff_ttl:type_name -> google.protobuf.Duration
-	34, // 44: naradplane.v1.Settings.reclaim_after:type_name -> google.protobuf.Duration
-	34, // 45: naradplane.v1.Settings.force_promote_after:type_name -> google.protobuf.Duration
-	34, // 46: naradplane.v1.Settings.rebalance_delay:type_name -> google.protobuf.Duration
-	34, // 47: naradplane.v1.Settings.move_cooldown:type_name -> google.protobuf.Duration
-	6,  // 48: naradplane.v1.Settings.balance_by:type_name -> naradplane.v1.BalanceBy
-	34, // 49: naradplane.v1.Settings.reclaim_adopted_after:type_name -> google.protobuf.Duration
-	11, // 50: naradplane.v1.Change.node:type_name -> naradplane.v1.Node
-	15, // 51: naradplane.v1.Change.topic:type_name -> naradplane.v1.Topic
-	17, // 52: naradplane.v1.Change.assignment:type_name -> naradplane.v1.Assignment
-	7,  // 53: naradplane.v1.Change.assignment_removed:type_name -> naradplane.v1.Partition
-	19, // 54: naradplane.v1.Change.outcome:type_name -> naradplane.v1.Outcome
-	19, // 55: naradplane.v1.Change.outcome_removed:type_name -> naradplane.v1.Outcome
-	25, // 56: naradplane.v1.Change.settings:type_name -> naradplane.v1.Settings
-	26, // 57: naradplane.v1.Change.controller:type_name -> naradplane.v1.Controller
-	28, // 58: naradplane.v1.Change.restored:type_name -> naradplane.v1.Restored
-	33, // 59: naradplane.v1.Restored.at:type_name -> google.protobuf.Timestamp
-	7,  // 60: naradplane.v1.Service.partition:type_name -> naradplane.v1.Partition
-	61, // [61:61] is the sub-list for method output_type
-	61, // [61:61] is the sub-list for method input_type
-	61, // [61:61] is the sub-list for extension type_name
-	61, // [61:61] is the sub-list for extension extendee
-	0,  // [0:61] is the sub-list for field type_name
+	5,  // 34: naradplane.v1.MoveAudit.state:type_name -> naradplane.v1.AuditState
+	34, // 35: naradplane.v1.MoveForecast.pause:type_name -> google.protobuf.Duration
+	30, // 36: naradplane.v1.MoveForecast.steps:type_name -> naradplane.v1.HostStep
+	7,  // 37: naradplane.v1.MoveProgress.partition:type_name -> naradplane.v1.Partition
+	2,  // 38: naradplane.v1.MoveProgress.phase:type_name -> naradplane.v1.MovePhase
+	34, // 39: naradplane.v1.MoveProgress.frozen_for:type_name -> google.protobuf.Duration
+	34, // 40: naradplane.v1.MoveProgress.freeze_forecast:type_name -> google.protobuf.Duration
+	34, // 41: naradplane.v1.Settings.freeze_budget:type_name -> google.protobuf.Duration
+	34, // 42: naradplane.v1.Settings.handoff_ttl:type_name -> google.protobuf.Duration
+	34, // 43: naradplane.v1.Settings.reclaim_after:type_name -> google.protobuf.Duration
+	34, // 44: naradplane.v1.Settings.force_promote_after:type_name -> google.protobuf.Duration
+	34, // 45: naradplane.v1.Settings.rebalance_delay:type_name -> google.protobuf.Duration
+	34, // 46: naradplane.v1.Settings.move_cooldown:type_name -> google.protobuf.Duration
+	6,  // 47: naradplane.v1.Settings.balance_by:type_name -> naradplane.v1.BalanceBy
+	34, // 48: naradplane.v1.Settings.reclaim_adopted_after:type_name -> google.protobuf.Duration
+	11, // 49: naradplane.v1.Change.node:type_name -> naradplane.v1.Node
+	15, // 50: naradplane.v1.Change.topic:type_name -> naradplane.v1.Topic
+	17, // 51: naradplane.v1.Change.assignment:type_name -> naradplane.v1.Assignment
+	7,  // 52: naradplane.v1.Change.assignment_removed:type_name -> naradplane.v1.Partition
+	19, // 53: naradplane.v1.Change.outcome:type_name -> naradplane.v1.Outcome
+	19, // 54: naradplane.v1.Change.outcome_removed:type_name -> naradplane.v1.Outcome
+	25, // 55: naradplane.v1.Change.settings:type_name -> naradplane.v1.Settings
+	26, // 56: naradplane.v1.Change.controller:type_name -> naradplane.v1.Controller
+	28, // 57: naradplane.v1.Change.restored:type_name -> naradplane.v1.Restored
+	33, // 58: naradplane.v1.Restored.at:type_name -> google.protobuf.Timestamp
+	7,  // 59: naradplane.v1.Service.partition:type_name -> naradplane.v1.Partition
+	60, // [60:60] is the sub-list for method output_type
+	60, // [60:60] is the sub-list for method input_type
+	60, // [60:60] is the sub-list for extension type_name
+	60, // [60:60] is the sub-list for extension extendee
+	0,  // [0:60] is the sub-list for field type_name
 }
 
 func init() { file_naradplane_v1_types_proto_init() }
