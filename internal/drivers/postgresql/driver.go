@@ -124,7 +124,8 @@ func (d *Driver) lock(p driver.Partition) *instance {
 	return m
 }
 
-// Open implements driver.Driver. It leaves a running server as it is, and promotes a proven standby.
+// Open implements driver.Driver. It promotes a proven standby, and leaves a running server as it is unless its
+// configuration is outdated.
 func (d *Driver) Open(ctx context.Context, p driver.Partition, fresh bool) error {
 	m := d.lock(p)
 	defer m.mu.Unlock()
@@ -154,6 +155,9 @@ func (d *Driver) Open(ctx context.Context, p driver.Partition, fresh bool) error
 		}
 	}
 	if err := s.awaitConnection(ctx); err != nil {
+		return err
+	}
+	if err := s.restartIfOutdated(ctx); err != nil {
 		return err
 	}
 	s.KeptAs = ""
@@ -268,6 +272,9 @@ func (d *Driver) Probe(ctx context.Context, p driver.Partition) error {
 	defer s.disconnect()
 	if !idle || s.Phase != serving {
 		return s.conn.Ping(ctx)
+	}
+	if err := s.checkConfigFile(ctx); err != nil {
+		return err
 	}
 	if err := s.record(ctx); err != nil {
 		return err

@@ -47,6 +47,8 @@ type state struct {
 	Pending settings `json:"pending,omitempty"`
 	// Protocol is the protocol of the source's driver. It is zero for the first release.
 	Protocol int `json:"protocol,omitempty"`
+	// Relocated means that the configuration was moved into the data directory, which outdates any other.
+	Relocated bool `json:"relocated,omitempty"`
 	// KeptAs is the partition of a copy that has outlived its move. It lasts until the copy is served.
 	KeptAs string `json:"kept_as,omitempty"`
 	// Timelines are the archive's history files of the timelines that a standby's promotion must skip.
@@ -125,6 +127,39 @@ func (s *server) discover(ctx context.Context) error {
 	return errors.Join(err, s.readConfig())
 }
 
+var errOutdatedConfig = errors.New("the server was started with its configuration from before a move")
+
+// checkConfigFile detects a start with outdated files, as by Debian's unit on a host to which the server has returned.
+func (s *server) checkConfigFile(ctx context.Context) error {
+	if !s.Relocated || s.Phase != serving || s.Settings["config_file"] != s.path(mainFile) {
+		return nil
+	}
+	var path string
+	if err := s.conn.QueryRow(ctx, "show config_file").Scan(&path); err != nil {
+		return fmt.Errorf("read the server's settings: %w", err)
+	}
+	own, ownErr := os.Stat(s.path(mainFile))
+	used, err := os.Stat(path)
+	if ownErr == nil && err == nil && !os.SameFile(own, used) {
+		return fmt.Errorf("%w (%s): disable the unit that starts it", errOutdatedConfig, path)
+	}
+	return nil
+}
+
+// restartIfOutdated restarts a server that runs with an outdated configuration.
+func (s *server) restartIfOutdated(ctx context.Context) error {
+	if err := s.checkConfigFile(ctx); !errors.Is(err, errOutdatedConfig) {
+		return err
+	}
+	if err := s.shutDown(ctx); err != nil {
+		return err
+	}
+	if err := s.start(ctx); err != nil {
+		return err
+	}
+	return s.awaitConnection(ctx)
+}
+
 func (s *server) readConfig() error {
 	paths := map[string]string{mainFile: s.Settings["config_file"], autoFile: s.path(autoFile),
 		hbaFile: s.Settings["hba_file"], identFile: s.Settings["ident_file"]}
@@ -194,6 +229,7 @@ func (s *server) relocate(ctx context.Context) {
 	s.Settings["config_file"] = s.path(mainFile)
 	s.Settings["hba_file"] = s.path(hbaFile)
 	s.Settings["ident_file"] = s.path(identFile)
+	s.Relocated = true
 	s.Options, s.Dir, s.Addresses = nil, s.partition.Directory, s.host.Addresses(ctx)
 }
 
