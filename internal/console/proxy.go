@@ -33,6 +33,7 @@ func reads(c *client.Client) []connect.Method {
 		forward(planev1connect.ClusterServiceListMovesProcedure, c.Cluster().ListMoves),
 		forward(planev1connect.ClusterServicePlanMovesProcedure, c.Cluster().PlanMoves),
 		forward(planev1connect.ClusterServiceExplainPartitionProcedure, c.Cluster().ExplainPartition),
+		forward(planev1connect.TopicServiceDescribeTopicProcedure, c.Topics().DescribeTopic),
 		forward(planev1connect.DirectoryServiceListCopiesProcedure, c.Directories().ListCopies),
 		forward(planev1connect.InventoryServiceListPartitionsProcedure, c.Inventory().ListPartitions),
 		forward(planev1connect.InventoryServiceListTopicSummariesProcedure, c.Inventory().ListTopicSummaries),

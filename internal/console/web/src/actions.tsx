@@ -3,6 +3,7 @@ import { cluster, cutovers, paged, placement, upgrade } from "./api";
 import { Facts } from "./components";
 import type { Action } from "./dialog";
 import { Figure, exact, leftToCopy, timeLeft } from "./figures";
+import { bytes, duration } from "./format";
 import { Cutover } from "./gen/naradplane/v1/types_pb";
 import { PlannedMoves } from "./views/plan";
 
@@ -128,6 +129,16 @@ export const cutOver = (topic: string, index: number, moveId: bigint): Action =>
   subject: `${topic}/${index}`,
   effect: "Freezes the partition and transfers ownership. A move that is not ready does so once it has caught up.",
   command: () => ["move", "cutover", `${topic}/${index}`, "--move", String(moveId)],
+  dryRun: async () => {
+    const { moves } = await paged({ blocked: 0 }, (o) => cluster.listMoves({}, o));
+    const { assignment, progress } = moves.find((m) => m.assignment?.moveId === moveId) ?? {};
+    const facts = {
+      Destination: assignment?.target,
+      Lag: progress && bytes(progress.lagBytes),
+      "Expected downtime": duration(progress?.freezeForecast),
+    };
+    return { content: <Facts of={facts} /> };
+  },
   run: (_, requestId) => cutovers.cutOverMove({ topic, index, moveId, requestId }),
 });
 

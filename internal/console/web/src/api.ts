@@ -7,6 +7,7 @@ import { CutoverService } from "./gen/naradplane/v1/cutover_service_pb";
 import { DirectoryService } from "./gen/naradplane/v1/directory_service_pb";
 import { InventoryService } from "./gen/naradplane/v1/inventory_service_pb";
 import { PlacementService } from "./gen/naradplane/v1/placement_service_pb";
+import { TopicService } from "./gen/naradplane/v1/topic_service_pb";
 import { UpgradeService } from "./gen/naradplane/v1/upgrade_service_pb";
 
 export const pageSize = 50;
@@ -47,6 +48,7 @@ export const directories = createClient(DirectoryService, transport);
 export const groups = createClient(GroupService, transport);
 export const inventory = createClient(InventoryService, transport);
 export const placement = createClient(PlacementService, transport);
+export const topics = createClient(TopicService, transport);
 export const cutovers = createClient(CutoverService, transport);
 export const upgrade = createClient(UpgradeService, transport);
 

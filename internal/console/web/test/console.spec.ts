@@ -160,8 +160,13 @@ test("a move waits until it is cut over", async ({ page, cluster }) => {
   await card(page, "In flight").getByRole("link", { name: "#" }).click();
   await click(page, "Cut over");
   await expect(page.getByRole("dialog")).toContainText("naradctl-plane cluster move cutover orders/0");
+  await expect(page.getByRole("dialog")).toContainText(/Destinationnode-\dLag\d.*Expected downtime/);
   await confirm(page);
   await expect(card(page, "Result")).toContainText("Flipped");
+  await card(page, "Result").getByRole("link", { name: "orders/0" }).click();
+  await expect(card(page, "Moves")).toContainText("Flipped");
+  await expect(card(page, "Kept copies")).toContainText(/No kept copies|node-\d/);
+  await expect(card(page, "Service")).toHaveCount(0);
 });
 
 test("figures are true with a dead node, a new leader and no leader", async ({ page, cluster }) => {

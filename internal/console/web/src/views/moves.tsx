@@ -6,7 +6,7 @@ import { ActionButton } from "../dialog";
 import { Figure, atLeastIf, estimated, exact, leftToCopy, measured, timeLeft, unknown } from "../figures";
 import { bytes, duration, elapsed, milliseconds, none, partitionName, perSecond, plural, time, words } from "../format";
 import type { Move } from "../gen/naradplane/v1/cluster_service_pb";
-import { MovePhase, type MoveRecord, OutcomeKind } from "../gen/naradplane/v1/types_pb";
+import { AuditState, MovePhase, type MoveRecord, OutcomeKind } from "../gen/naradplane/v1/types_pb";
 import { MovingPartition } from "../health";
 import { Pager, Table } from "../lists";
 import { usePoll } from "../poll";
@@ -29,6 +29,7 @@ function Phase({ of: { progress, stalledFor } }: { of: Move }) {
 }
 
 function Outcome({ of: m }: { of: MoveRecord }) {
+  if (m.audit?.state === AuditState.FAILED) return <Badge tone="bad">Audit failed</Badge>;
   if (m.rolledBack) return <Badge tone="warn">Rolled back</Badge>;
   const tone = m.kind === OutcomeKind.FLIPPED ? "ok" : m.kind === OutcomeKind.FORCED ? "warn" : "idle";
   return <Badge tone={tone}>{words(OutcomeKind[m.kind])}</Badge>;
@@ -118,6 +119,39 @@ function DowntimePlot({ history }: { history: MoveRecord[] }) {
   );
 }
 
+function History({ moves }: { moves: MoveRecord[] }) {
+  return (
+    <Table
+      rows={moves}
+      empty="No move has completed yet."
+      id={(m) => `move:${m.moveId}`}
+      columns={{
+        Partition: (m) => <PartitionLink of={m.partition} />,
+        Outcome: (m) => <Outcome of={m} />,
+        Copied: (m) => copied(m) ?? none,
+        Duration: (m) => duration(statsOf(m)?.duration),
+        Downtime: downtime,
+        Route: (m) => <Route from={m.source} to={m.destination} />,
+        Move: (m) => <MoveLink id={m.moveId} />,
+        Ended: (m) => time(m.endedAt),
+      }}
+    />
+  );
+}
+
+export function MovesOf({ partition }: { partition: string }) {
+  const request = { history: true, historyLimit };
+  const poll = usePoll(() => paged({ blocked: 0 }, (o) => cluster.listMoves(request, o)), [], { intervalMs: 3000 });
+  const concernsIt = (m: MoveRecord) => partitionName(m.partition) === partition;
+  return (
+    <Card title="Moves" note={`Among the cluster's latest ${historyLimit}`}>
+      <Live poll={poll}>
+        {({ history }) => <History moves={history.filter(concernsIt).toReversed().slice(0, pageSize)} />}
+      </Live>
+    </Card>
+  );
+}
+
 export function Moves() {
   const offsets = { moves: numberParam("moves"), blocked: numberParam("blocked") };
   const poll = usePoll(
@@ -168,21 +202,7 @@ export function Moves() {
               <DowntimePlot history={list.history} />
             </div>
             <Card title="History" note={`Latest ${list.history.length} of ${plural(list.historyKept, "move")}`}>
-              <Table
-                rows={list.history.toReversed().slice(start, start + pageSize)}
-                empty="No move has completed yet."
-                id={(m) => `move:${m.moveId}`}
-                columns={{
-                  Partition: (m) => <PartitionLink of={m.partition} />,
-                  Outcome: (m) => <Outcome of={m} />,
-                  Copied: (m) => copied(m) ?? none,
-                  Duration: (m) => duration(statsOf(m)?.duration),
-                  Downtime: downtime,
-                  Route: (m) => <Route from={m.source} to={m.destination} />,
-                  Move: (m) => <MoveLink id={m.moveId} />,
-                  Ended: (m) => time(m.endedAt),
-                }}
-              />
+              <History moves={list.history.toReversed().slice(start, start + pageSize)} />
               <Pager name="history" total={list.history.length} />
             </Card>
           </>
@@ -259,6 +279,7 @@ function Ended({ move: m }: { move: MoveRecord }) {
   const s = statsOf(m);
   return (
     <Card title="Result">
+      <Notices tone="bad" texts={[m.audit?.state === AuditState.FAILED ? m.audit.detail : ""]} />
       <Facts
         of={{
           Outcome: <Outcome of={m} />,

@@ -142,7 +142,8 @@ function Quarantine({ id }: { id: string }) {
                 Partition: (c) => <PartitionLink of={c.partition} />,
                 Size: (c) => bytes(c.bytes),
                 "Last changed": (c) => <span class="nowrap">{time(c.since)}</span>,
-                Reason: (c) => c.reason,
+                Kind: (c) => c.kind || none,
+                Reason: (c) => [c.reason, c.advice].filter(Boolean).join("; "),
                 Deletion: (c) => (c.kept ? "Manual" : "Automatic"),
               }}
             />

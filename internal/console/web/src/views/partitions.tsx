@@ -11,6 +11,8 @@ import { DiskUse, PartitionStatus, diskUse, statesOf } from "../health";
 import { Filters, Pager, Table, chosenState, isFiltered, olderLeader, sorting, thresholds } from "../lists";
 import { usePoll } from "../poll";
 import { numberParam } from "../route";
+import { KeptCopies, ServiceDetails } from "./service";
+import { MovesOf } from "./moves";
 import { Findings } from "./overview";
 
 const list = {
@@ -186,6 +188,7 @@ export function PartitionDetail({
           )
         }
       </Live>
+      <ServiceDetails topic={topic} index={index} />
       <Card title={a?.target ? "Why does this move?" : "Why does this not move?"}>
         <Live poll={why}>
           {({ reasons, nextCommand }) => (
@@ -198,6 +201,8 @@ export function PartitionDetail({
           )}
         </Live>
       </Card>
+      <MovesOf partition={`${topic}/${index}`} />
+      <KeptCopies partition={`${topic}/${index}`} />
     </>
   );
 }
