@@ -16,6 +16,11 @@ eventually() {
   for _ in $(seq 240); do "$@" >/dev/null 2>&1 && return; sleep 0.5; done
   "$@"
 }
+follow() { # follow COMMAND…: runs it, and then the commands that it prints
+  local line
+  "$@" | tee /tmp/output
+  sed -n 's/^  run: //p' /tmp/output | while read -r line; do bash -c "$line" </dev/null; done
+}
 has_data() {
   [ "$(psql -h "$1" -U postgres -Atc 'select count(*) from orders')" = 3 ] && [ "$(redis-cli -h "$1" get greeting)" = hello ]
 }
@@ -37,10 +42,9 @@ runuser -u postgres -- psql -c "alter role postgres password 'secret'; create ta
 redis-cli set greeting hello
 
 say "PostgreSQL moves"
-for h in node-1 node-2; do block postgresql "Prepare the hosts" | ssh "$h" bash -e; done
-ssh node-2 pg_dropcluster --stop 15 main
+for h in node-1 node-2; do block postgresql "Prepare the hosts by hand" | ssh "$h" bash -e; done
 eventually has_stores pg
-naradctl-plane store adopt shop --store pg --node node-1 --dir /var/lib/postgresql/15/main
+follow naradctl-plane store adopt shop --store pg --node node-1
 eventually test -e /var/lib/postgresql/15/main/naradctl-plane.json
 systemctl stop postgresql@15-main
 eventually systemctl is-active postgresql@15-main # the agent restarts an adopted server in its own unit
@@ -49,12 +53,12 @@ guide postgresql
 say "Redis moves"
 for h in node-1 node-2; do
   ssh "$h" "echo secret >/etc/naradctl-plane/redis.password"
-  block redis "Prepare the hosts" |
+  block redis "Prepare the hosts by hand" |
     sed 's|redis=redis|&?password_file=/etc/naradctl-plane/redis.password|' | ssh "$h" bash -e
 done
-ssh node-2 systemctl stop redis-server
 eventually has_stores redis
 has_stores pg
+follow naradctl-plane store adopt sessions --store redis --node node-1
 guide redis
 has_data node-2
 ssh node-2 'REDISCLI_AUTH=secret redis-cli -e -s /run/redis/redis.sock ping && cd / && runuser -u postgres -- psql -Atc "show ssl"'
