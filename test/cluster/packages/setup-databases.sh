@@ -37,6 +37,8 @@ ssh db-1 'set -e; cd /
   printf "bind 127.0.0.1 10.0.0.11\nprotected-mode no\n" >>/etc/redis/redis.conf
   systemctl restart postgresql@15-main redis-server
   runuser -u postgres -- psql' <<<"alter role postgres password 'secret'; create table orders (id int);"
+# What autovacuum does within a minute must not make db-2's cluster look used.
+ssh db-2 'cd /; runuser -u postgres -- vacuumdb -qaZ'
 write insert &
 write add &
 eventually test -s /tmp/insert.acknowledged -a -s /tmp/add.acknowledged
