@@ -108,6 +108,7 @@ prints "node-1 is in the cluster but not listed" setup ops@node-2 node-3 spare
 follow
 voters node-2 node-3 spare
 exits 3 "has left the cluster" setup $three spare
+prints "spare: write agent.yaml" setup ops@node-2 node-3 spare # without the retired controller
 prints "up to date" setup ops@node-2 node-3 spare
 
 touch /tmp/stop
