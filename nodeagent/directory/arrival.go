@@ -98,7 +98,8 @@ func (s *Store) Arrival(ctx context.Context, p cluster.PartitionID, move cluster
 	case r.Arrival != arrivedRead && arrivalFiles[r.Arrival] == nil:
 		return nil, notAuditable("another release installed the copy")
 	}
-	kind, parts := r.Arrival, map[string][]byte{}
+	var parts map[string][]byte
+	kind := r.Arrival
 	if kind == arrivedRead {
 		kind = arrivedFiles
 		parts, err = describeReading(path)
