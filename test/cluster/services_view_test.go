@@ -60,10 +60,10 @@ func TestBuiltinDatabaseIsFoundDescribedAndReleased(t *testing.T) {
 			if code == 0 {
 				t.Fatalf("one of two servers was adopted: %s", out)
 			}
-			shows(out, "runs 2 servers", "--dir "+dir, "--dir "+other.Directory)
+			shows(out, "choose one", "--dir "+dir, "--dir "+other.Directory)
 			e.must(d.Close(e.ctx, other))
+			e.does(append(adopt, "--dir", dir)...) // other tests run servers on this host too
 			shows(e.does(adopt...), dir+" on node-1 is the partition db/0")
-			e.does(adopt...)
 			e.moved("db", 0, "node-1")
 			e.says(a.Address("db/0"), "topic", "describe", "db")
 			e.does("cluster", "status", "--check")

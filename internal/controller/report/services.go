@@ -54,14 +54,6 @@ func ServiceAddress(n cluster.Node, listeners []string) string {
 
 // OnlyServer returns the directory of a node's only server. Otherwise its error lists the candidates.
 func OnlyServer(n cluster.Node, store string, servers []*planev1.Service) (string, error) {
-	// Nodes on loopback share a host, and their servers differ by address.
-	host, _ := splitAddress(n.Address)
-	own := slices.DeleteFunc(slices.Clone(servers), func(s *planev1.Service) bool {
-		return !slices.ContainsFunc(s.GetListeners(), func(a string) bool { return strings.HasPrefix(a, host+":") })
-	})
-	if isLocal(n.Address) && len(own) > 0 {
-		servers = own
-	}
 	switch len(servers) {
 	case 0:
 		return "", cluster.Invalid("directory", "%s runs no server of the store %s that is not adopted yet, or its "+
