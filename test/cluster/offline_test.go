@@ -42,7 +42,8 @@ func TestOfflineWritesOutliveAnEarlierDeletion(t *testing.T) {
 	e.starts(controller, agent)
 
 	later := e.assignment("later", 0).GetPartition().GetTopicId()
-	inLog, inQueue := e.problem("orphaned", "of owned/0"), e.problem("orphaned", "of queued/0 in the ingress queue")
+	inLog, inQueue := e.problem("orphaned", "of owned/0"), e.problem("orphaned", "of queued/0")
+	e.mentions(inQueue.GetText(), "in the ingress queue")
 	e.mentions(inLog.GetText(), "out of contact with the controllers")
 	e.does("topic", "delete", "later", "--yes")
 	e.until("the data of the topic that was deleted later is gone", func() error {

@@ -132,6 +132,10 @@ func TestReusedTopicIDStopsTheAgent(t *testing.T) {
 	e.owners = harness.WatchOwners(e.clients, e.cluster.ControllerAddresses())
 	e.starts(agent)
 	e.confirmed("orders")
+	e.until("the agent routes the recovered topic", func() error {
+		out, code := e.cli("topic", "peek", "orders", "--agent", agent.Address, "--max", "1", "--format", "%o")
+		return harness.Check(code == 0, "%s", out)
+	})
 	e.traffic("orders")
 	e.verdict()
 }
