@@ -116,7 +116,8 @@ func (a *Agent) reportCopies(census []judgedCopy) (report *planev1.CopyReport, b
 			blocking++
 		}
 		report.Counts[string(c.Kind)]++
-		named := c.Kind.NeedsAttention() || c.Kind == copies.Released || c.Kind == copies.Abandoned
+		named := c.Kind.NeedsAttention() || c.Kind == copies.Released || c.Kind == copies.Abandoned ||
+			c.Copy.Rescued != ""
 		if named && report.Counts[string(c.Kind)] <= namedPerKind {
 			report.Named = append(report.Named, a.describe(c))
 		}

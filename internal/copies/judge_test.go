@@ -115,7 +115,7 @@ staged, complete, topic deleted: source has no copy; source has no copy, adopted
 staged, guarded: source intact; source lost writes; source silent; source silent, moved on; source has no copy
 rolled back: unchanged; unchanged, not opened; unchanged, replaced since; unchanged, guarded
 topic unlisted: active
-topic deleted: active; adopted; written later; queue, written later
+topic deleted: active; adopted; rescued; written later; queue, written later
 topic released: active; adopted
 topic missing: active; queue`
 
@@ -167,10 +167,10 @@ func evidence(f Facts) bool {
 			a == nil && !m.Adopted && m.FromSource == NoCopy
 	case m.Move != 0:
 		return a == nil || f.OwnerAlive && a.Opened
-	case f.Topic == Missing:
-		return f.Absence.Fate == cluster.FateDeleted && !f.Uncovered && f.Copy.AdoptedAs == ""
 	case f.Copy.Rescued != "":
 		return false
+	case f.Topic == Missing:
+		return f.Absence.Fate == cluster.FateDeleted && !f.Uncovered && f.Copy.AdoptedAs == ""
 	case d.Outcome == nil:
 		return d.Salvaged && d.Damage == "" && ownerIntact && a.Opened && a.HistorySince == 0
 	case d.Outcome.Kind == cluster.OutcomeFlipped:
