@@ -196,7 +196,7 @@ func lostTable(w io.Writer, id string, m *planev1.ForgetMemberResponse, dryRun b
 	}
 	for _, l := range m.GetLost() {
 		for _, node := range l.GetKeptOn() {
-			fmt.Fprintf(w, "%s has another copy of %s, which may be newer than any backup; it is kept, and listed at "+
+			fmt.Fprintf(w, "%s may have another copy of %s, newer than any backup; if so, it is kept, and listed at "+
 				"the latest once %s is forgotten: naradctl-plane cluster partition copies --from %[1]s\n",
 				node, partitionName(l.GetPartition()), id)
 		}
@@ -212,8 +212,8 @@ func lostTable(w io.Writer, id string, m *planev1.ForgetMemberResponse, dryRun b
 			}
 		}
 		fmt.Fprintf(w, "if its disk is permanently lost: naradctl-plane cluster members forget %s --accept-loss\n", id)
-		fmt.Fprintf(w, "dry run: forgetting %s would lose %s; nothing was changed\n",
-			id, plural(len(m.GetLost()), "partition"))
+		fmt.Fprintf(w, "dry run: forgetting %s would lose %s, and any old copies and queued records on its disk; "+
+			"nothing was changed\n", id, plural(len(m.GetLost()), "partition"))
 		return
 	}
 	fmt.Fprintf(w, "%s is forgotten; %s recreated\n", id, plural(len(m.GetLost()), "partition"))

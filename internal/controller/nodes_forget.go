@@ -58,7 +58,7 @@ func (s *NodeService) ForgetMember(
 		return nil, cluster.Errorf(cluster.ReasonBlocked, "%s", blockers[0]).By(blockers...)
 	case !req.GetAcceptLoss():
 		return nil, cluster.Errorf(cluster.ReasonBlocked,
-			"forgetting %s loses %s (%s), and any records in its ingress queue; "+
+			"forgetting %s loses %s (%s), and any old copies and queued records on its disk; "+
 				"if its disk still exists, restart it instead (override: --accept-loss)",
 			n.ID, partitions(len(lost)), reportedSize(bytes, unknown)).By(lossSentences(lost)...)
 	}
@@ -110,7 +110,7 @@ func lossSentences(lost []*planev1.LostPartition) (out []string) {
 			text += ", unless you restore a backup first: " + report.ReplaceCommand(name)
 		}
 		if kept := l.GetKeptOn(); len(kept) > 0 {
-			text += "; another copy is kept on " + strings.Join(kept, ", ")
+			text += "; another copy may be kept on " + strings.Join(kept, ", ")
 		}
 		out = append(out, text)
 	}

@@ -194,7 +194,7 @@ func (e *env) note(host *stores.Builtin, partition string) (value string) {
 // forgetAndRestore forgets a dead node, and replaces the empty partition on holder with the copy that it keeps.
 func (m *inMemory) forgetAndRestore(dead, holder string, host *stores.Builtin, pattern string) {
 	m.Helper()
-	m.says(holder+" has another copy of db/0", "cluster", "members", "forget", dead, "--dry-run")
+	m.says(holder+" may have another copy of db/0", "cluster", "members", "forget", dead, "--dry-run")
 	m.does("cluster", "members", "forget", dead, "--accept-loss")
 	m.moved("db", 0, holder)
 	m.await(host, "<nil>")

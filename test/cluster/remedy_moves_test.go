@@ -136,7 +136,13 @@ func TestRemediesForDeadNodes(t *testing.T) {
 	}
 	e.does("cluster", "decommission", "agent-4", "--yes")
 	e.problem("node_dead", "agent-4").run().resolved()
-	e.problem("owner_dead", "agent-3 is dead and owns nothing").run().resolved()
+	dead := e.problem("owner_dead", "agent-3 is dead and owns nothing")
+	review := e.follow(dead.GetText())
+	if !strings.Contains(review, "naradctl-plane cluster members forget agent-3 --accept-loss") {
+		t.Fatalf("the dry run says %q", review)
+	}
+	e.does("cluster", "members", "forget", "agent-3", "--accept-loss")
+	dead.resolved()
 	suspended.resolved()
 	e.placed("orders", map[string]int{"agent-1": 2, "agent-2": 2})
 }

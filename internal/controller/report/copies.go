@@ -9,6 +9,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/controller/drain"
+	"github.com/naradctl/naradctl-plane/internal/controller/snapshot"
 	"github.com/naradctl/naradctl-plane/internal/copies"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -41,9 +42,8 @@ func Advise(k *planev1.SetAsideCopy, owner CopyOwner) (text, next string) {
 	case kind == copies.Orphaned:
 		return "after a restore, first start any node that has not reported; if the data is not needed, " + deletion,
 			discard
-	case kind == copies.Released && k.GetRescued():
-		return `this copy may have writes that the released service lacks: inspect it with "store adopt"; ` + deletion,
-			discard
+	case k.GetRescued() && (kind == copies.Released || kind == copies.Obsolete):
+		return `this copy may have writes that exist nowhere else: inspect it with "store adopt"; ` + deletion, discard
 	case kind == copies.Released:
 		return "this copy is outdated; " + deletion, discard
 	case kind == copies.Rescued:
@@ -64,7 +64,7 @@ func Advise(k *planev1.SetAsideCopy, owner CopyOwner) (text, next string) {
 
 // returnAdvice explains how to serve the copy of a service that holder keeps in dir.
 func returnAdvice(partition string, holder, owner cluster.NodeID, dir string) string {
-	stop := "stop the owner's agent and service, and "
+	stop := "stop the owner's agent and service, wait until its node is dead, and "
 	if holder == owner {
 		stop = ""
 	}
@@ -110,7 +110,7 @@ func (s status) addCopy(n cluster.Node, k *planev1.SetAsideCopy) *planev1.Status
 			kept, topic)
 	case kind == copies.Orphaned:
 		return s.add(degraded, causeOrphaned, next, "%s; %s", kept, advice)
-	case kind == copies.Released:
+	case kind == copies.Released, kind == copies.Obsolete && k.GetRescued():
 		return s.note("%s; %s", kept, advice)
 	case !exists || !kind.NeedsAttention(): // the node has yet to see its topic's deletion
 		return nil
@@ -139,6 +139,25 @@ func (s status) nameIsTaken(k *planev1.SetAsideCopy) bool {
 		}
 	}
 	return false
+}
+
+// keptCopies says what a dead node's disk may hold apart from its partitions.
+func keptCopies(c *snapshot.Cluster, n cluster.Node) string {
+	report := c.Live.Sessions[n.ID].Report
+	if report == nil {
+		return ", but its disk may have old copies and queued records"
+	}
+	count := 0
+	for kind, k := range Copies(report).GetCounts() {
+		if copies.Kind(kind).NeedsAttention() {
+			count += int(k)
+		}
+	}
+	if count == 0 {
+		return ""
+	}
+	return fmt.Sprintf(", but it keeps %s with data that may exist nowhere else",
+		english.Plural(count, "old copy", "old copies"))
 }
 
 // addReplacedCopies notes the old copies of services on a node that cannot report them itself.

@@ -82,3 +82,21 @@ func TestRescuedCopyOfAReleasedTopicIsNotCalledOutdated(t *testing.T) {
 		}
 	}
 }
+
+func TestDeadNodeThatOwnsNothingMayKeepTheOnlyCopy(t *testing.T) {
+	counting := func(kind string) *planev1.HeartbeatRequest {
+		return &planev1.HeartbeatRequest{Copies: &planev1.CopyReport{Counts: map[string]uint32{kind: 2}}}
+	}
+	n := cluster.Node{ID: "a", Address: "a:7500", Status: cluster.NodeDead}
+	for want, last := range map[string]*planev1.HeartbeatRequest{
+		"owns nothing, but it keeps 2 old copies":        counting("diverged"),
+		"owns nothing: restart":                          counting("superseded"),
+		"owns nothing, but its disk may have old copies": nil,
+	} {
+		c := &snapshot.Cluster{}
+		c.Live.Sessions = map[cluster.NodeID]liveness.Session{n.ID: {Report: last}}
+		if o := deadOutage(c, n); !strings.Contains(o.text, want) || o.next != restartAgent(n) {
+			t.Errorf("the outage is %q, next %q; want %q and a restart", o.text, o.next, want)
+		}
+	}
+}

@@ -85,9 +85,9 @@ func deadOutage(c *snapshot.Cluster, n cluster.Node) outage {
 		return o
 	}
 	if o.affected == 0 {
-		o.text = fmt.Sprintf("node %s is dead and owns nothing: restart its agent, or forget the node if its host is "+
-			"permanently gone", n.ID)
-		o.next = fmt.Sprintf("naradctl-plane cluster members forget %s --accept-loss", n.ID)
+		o.text = fmt.Sprintf("node %s is dead and owns nothing%s: restart its agent; if its host is permanently gone, "+
+			"run %q", n.ID, keptCopies(c, n), reviewLossCommand(n.ID))
+		o.next = restartAgent(n)
 		return o
 	}
 	o.text = fmt.Sprintf(
