@@ -108,6 +108,7 @@ func open(t *testing.T, name, binary string) *opened {
 	o.set, err = Read(sets, name)
 	o.must(err)
 	o.must(unpack(filepath.Join(sets, name+".tar.gz"), o.dir))
+	o.rebindInodes()
 	t.Cleanup(func() { o.must(o.services.kill()) })
 	options := harness.Options{Dir: o.dir, Release: binary, Place: place, AgentArgs: []string{"--min-disk-free", "0"}}
 	if o.set.Etcd {

@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"time"
 )
 
 // sizeKey stores a file's original size. Trailing zeros are not archived, because logs are preallocated.
@@ -30,10 +31,10 @@ func pack(file, dir string, names []string) error {
 				return err
 			}
 			rel, err := filepath.Rel(dir, path)
-			if err != nil || d.IsDir() {
-				return errors.Join(err, t.WriteHeader(&tar.Header{Typeflag: tar.TypeDir, Name: rel + "/", Mode: 0o755}))
+			if err != nil {
+				return err
 			}
-			return packFile(t, path, rel)
+			return packEntry(t, path, rel)
 		})
 		if err != nil {
 			return err
@@ -45,17 +46,24 @@ func pack(file, dir string, names []string) error {
 	return os.WriteFile(file, b.Bytes(), 0o644)
 }
 
-func packFile(t *tar.Writer, path, name string) error {
+func packEntry(t *tar.Writer, path, name string) error {
+	info, err := os.Stat(path)
+	if err != nil {
+		return err
+	}
+	h := &tar.Header{Typeflag: tar.TypeDir, Name: name + "/", Mode: int64(info.Mode().Perm()),
+		ModTime: info.ModTime(), Format: tar.FormatPAX}
+	if info.IsDir() {
+		return t.WriteHeader(h)
+	}
 	content, err := os.ReadFile(path)
 	if err != nil {
 		return err
 	}
 	cut := bytes.TrimRight(content, "\x00")
-	err = t.WriteHeader(&tar.Header{
-		Typeflag: tar.TypeReg, Name: name, Mode: 0o600, Size: int64(len(cut)), Format: tar.FormatPAX,
-		PAXRecords: map[string]string{sizeKey: strconv.Itoa(len(content))},
-	})
-	if err != nil {
+	h.Typeflag, h.Name, h.Size = tar.TypeReg, name, int64(len(cut))
+	h.PAXRecords = map[string]string{sizeKey: strconv.Itoa(len(content))}
+	if err := t.WriteHeader(h); err != nil {
 		return err
 	}
 	_, err = t.Write(cut)
@@ -73,10 +81,11 @@ func unpack(file, dir string) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", file, err)
 	}
+	times := map[string]time.Time{} // set last, because creating an entry changes its directory's time
 	for t := tar.NewReader(z); ; {
 		h, err := t.Next()
 		if errors.Is(err, io.EOF) {
-			return nil
+			break
 		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", file, err)
@@ -87,10 +96,19 @@ func unpack(file, dir string) error {
 		} else {
 			err = unpackFile(t, path, h)
 		}
-		if err != nil {
+		if err := errors.Join(err, os.Chmod(path, fs.FileMode(h.Mode))); err != nil {
+			return err
+		}
+		if h.ModTime.Unix() > 0 { // older sets have no times
+			times[path] = h.ModTime
+		}
+	}
+	for path, modified := range times {
+		if err := os.Chtimes(path, modified, modified); err != nil {
 			return err
 		}
 	}
+	return nil
 }
 
 func unpackFile(r io.Reader, path string, h *tar.Header) error {
