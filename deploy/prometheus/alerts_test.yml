@@ -146,7 +146,7 @@ tests:
       - {series: 'naradplane_copies{instance="c1", kind="superseded"}', values: '5x30'}
       - {series: 'naradplane_copies{instance="c1", kind="audit_failed"}', values: '0x5 1x10 0x13'}
     promql_expr_test:
-      - expr: *firing
+      - expr: count by (alertname, kind) (ALERTS{alertstate="firing"})
         eval_time: 10m
         exp_samples:
           - {labels: '{alertname="NaradplaneCopyNeedsAttention", kind="audit_failed"}', value: 1}

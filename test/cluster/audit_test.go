@@ -248,7 +248,7 @@ func TestRemediesForAFailedAuditOfADirectory(t *testing.T) {
 			if detail := e.auditIs(move, planev1.AuditState_AUDIT_STATE_FAILED); !strings.Contains(detail, "table") {
 				t.Errorf("the result does not name the file: %s", detail)
 			}
-			e.says("audit_failed", "cluster", "events")
+			e.says("audit failed", "cluster", "events")
 			e.until("the metric counts the copy", func() error {
 				_, text, err := rest(e.ctx, http.MethodGet, "http://"+e.leader().Address+"/metrics", nil)
 				counted := regexp.MustCompile(`naradplane_copies\{kind="audit_failed".*\} 1\n`).MatchString(text)

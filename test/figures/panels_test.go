@@ -344,6 +344,7 @@ var alerts = map[string]func(truth) series{
 	"NaradplanePartitionsUnhealthy":   never,
 	"NaradplanePartitionsUnconfirmed": never,
 	"NaradplaneCopyMissedRecords":     never,
+	"NaradplaneCopyNeedsAttention":    never,
 	"NaradplaneNodeSetBack":           never,
 	"NaradplaneDrainWaits":            never,
 	"NaradplaneCertificateExpires":    never,

@@ -31,9 +31,13 @@ func (u *upgrade) growWithOldAgents(ctx context.Context) error {
 	if _, err := u.cluster.CLI(ctx, "cluster", "snapshot", "save", u.backupFile()); err != nil {
 		return err
 	}
+	help, err := exec.CommandContext(ctx, u.old, "topic", "update", "--help").Output()
+	releaseGrows := err == nil && strings.Contains(string(help), "--partitions")
 	for _, p := range u.cluster.Controllers {
-		if out, err := u.command(ctx, u.present, grow).CombinedOutput(); err == nil {
-			return fmt.Errorf("the topic grew although %s runs the released version: %s", p.Name, out)
+		if !releaseGrows {
+			if out, err := u.command(ctx, u.present, grow).CombinedOutput(); err == nil {
+				return fmt.Errorf("the topic grew although %s runs the released version: %s", p.Name, out)
+			}
 		}
 		if err := u.replace(ctx, p, u.present); err != nil {
 			return err

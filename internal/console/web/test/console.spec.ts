@@ -275,7 +275,7 @@ test("the server refuses foreign origins, used links, data loss, and actions whe
   expect(await pause({ host: "foreign.invalid" })).toBe(403);
   expect(await pause({ authorization: "Bearer wrong" })).toBe(401);
   expect(await pause()).toBe(200);
-  expect(await post(page, "TopicService/DeleteTopic", { name: "orders" })).toBe(404);
+  expect(await post(page, "TopicService/DeleteTopic", { name: "orders" })).toBe(501);
   expect(await post(page, "ClusterService/CancelMove", { topic: "orders", acceptLoss: true })).toBe(403);
   expect(await post(page, "ClusterService/UpdateSettings", { settings: { reclaimAfter: "0s" } })).toBe(403);
   await page.evaluate(() => localStorage.clear());
