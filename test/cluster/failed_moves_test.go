@@ -316,6 +316,7 @@ func TestBlockedReturnFallsBackToTheOriginal(t *testing.T) {
 		t.Errorf("Redis runs in %q", dir)
 	}
 	f.does("cluster", "move", "cancel", "db/0")
+	f.does(append(f.advice(f.finding("its service failed to start here").GetText()), "--yes")...)
 	f.says("OK", "cluster", "status")
 	f.load.kept()
 }

@@ -1,7 +1,9 @@
 package cluster_test
 
 import (
+	"errors"
 	"regexp"
+	"strings"
 	"testing"
 	"time"
 
@@ -37,7 +39,7 @@ func TestOfflineWritesOutliveAnEarlierDeletion(t *testing.T) {
 			return harness.Check(code == 0, "%s", out)
 		})
 	}
-	e.until("the record is in the log", func() error { return harness.Check(e.storesNumbered(agent), "it is not") })
+	e.until("the record is on disk", func() error { return harness.Check(e.storesNumbered(agent), "it is not") })
 	e.must(agent.Kill())
 	e.starts(controller, agent)
 
@@ -56,6 +58,16 @@ func TestOfflineWritesOutliveAnEarlierDeletion(t *testing.T) {
 	}
 	e.follow(inLog.next() + " --yes")
 	e.follow(inQueue.next() + " --yes")
+	// The record of the owned partition may be in the queue as well.
+	e.until("no orphan is left", func() error {
+		for _, f := range e.status().GetFindings() {
+			if f.GetCause() == "orphaned" {
+				out, _ := e.cli(append(strings.Fields(f.GetNextCommand())[1:], "--yes")...)
+				return errors.New(out)
+			}
+		}
+		return nil
+	})
 	inLog.resolved()
 	inQueue.resolved()
 	e.until("the data is deleted", func() error { return harness.Check(!e.storesNumbered(agent), "it is not") })

@@ -69,7 +69,7 @@ func TestBuiltinDatabaseIsFoundDescribedAndReleased(t *testing.T) {
 			e.does("cluster", "status", "--check")
 
 			out = e.does("cluster", "move", "start", "db/0", "--to", "node-2", "--wait")
-			e.onlyOn(a, b)
+			e.onlyOn(b, a)
 			dir = e.serverDir(b)
 			shows(out, "address:   "+b.Host+":"+stores.Port("db/0"), "directory: "+dir, "version:   ")
 			shows(e.does("topic", "describe", "db", "-o", "json"), b.Address("db/0"), dir)
