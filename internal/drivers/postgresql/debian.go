@@ -85,8 +85,7 @@ func (d *Driver) vacate(
 	return steps
 }
 
-// checkUnused returns nil only if a cluster has never assigned an OID since initdb, so that it has never had a
-// database, role, table or other object of a user.
+// checkUnused returns nil only if a cluster has no database, role, table or other object of a user.
 func (d *Driver) checkUnused(ctx context.Context, p driver.Partition) error {
 	s, err := d.load(p)
 	if err == nil {
@@ -96,41 +95,56 @@ func (d *Driver) checkUnused(ctx context.Context, p driver.Partition) error {
 		return err
 	}
 	if s.running() {
-		if err := s.checkIdle(ctx); err != nil {
-			return err
-		}
+		return s.checkCatalogsEmpty(ctx)
 	}
 	control, err := s.readControl(ctx)
 	switch {
 	case err != nil:
 		return err
-	case !s.running() && !control.clean:
+	case !control.clean:
 		return errors.New("it is a standby, or was not shut down cleanly")
-	case control.nextOID == 0 || control.nextOID > firstUserOID:
-		return errUserObjects
+	case control.nextOID == 0 || control.nextOID > firstUserOID: // ANALYZE assigns OIDs too
+		return errors.New("it is stopped, so its content cannot be checked: start it, and try again")
 	}
 	return nil
 }
 
-var errUserObjects = errors.New("databases, roles or tables were created in it")
-
-// checkIdle refuses a server that has clients or replicates. It also brings pg_control up to date.
-func (s *server) checkIdle(ctx context.Context) error {
+// checkCatalogsEmpty refuses a server that has clients or objects of a user, or that replicates.
+func (s *server) checkCatalogsEmpty(ctx context.Context) error {
 	if err := s.connect(ctx); err != nil {
 		return err
 	}
 	defer s.disconnect()
 	var busy bool
+	var databases []string
 	err := s.conn.QueryRow(ctx, `select pg_is_in_recovery() or exists (select from pg_replication_slots)
 		or exists (select from pg_stat_activity where backend_type in ('client backend', 'walsender')
-			and application_name <> 'naradctl-plane')`).Scan(&busy)
+			and application_name <> 'naradctl-plane'),
+		array(select datname::text from pg_database where datallowconn)`).Scan(&busy, &databases)
 	if err != nil || busy {
 		return cmp.Or(err, errors.New("it has clients, or takes part in replication"))
 	}
-	// Only a cluster that looked unused at its last checkpoint gets another, which would burden a busy one.
-	if control, err := s.readControl(ctx); err != nil || control.nextOID > firstUserOID {
-		return cmp.Or(err, errUserObjects)
+	for _, name := range databases {
+		if used, err := s.hasUserObjects(ctx, name); err != nil || used {
+			return cmp.Or(err, errors.New("databases, roles or tables were created in it"))
+		}
 	}
-	_, err = s.conn.Exec(ctx, "checkpoint")
-	return err
+	return nil
+}
+
+// hasUserObjects examines one database and the shared catalogs. pg_depend covers the objects that are in a schema.
+func (s *server) hasUserObjects(ctx context.Context, database string) (used bool, err error) {
+	r := s.route
+	r.database = database
+	conn, err := s.dial(ctx, r)
+	if err != nil {
+		return false, err
+	}
+	defer closeConn(conn)
+	err = conn.QueryRow(ctx, fmt.Sprintf(`select exists (select from pg_largeobject_metadata) or exists (select from (
+		select oid from pg_database union all select oid from pg_authid union all select oid from pg_tablespace
+		union all select oid from pg_subscription union all select oid from pg_namespace
+		union all select oid from pg_class union all select objid from pg_depend) objects where oid >= %d)`,
+		firstUserOID)).Scan(&used)
+	return used, err
 }

@@ -1,0 +1,63 @@
+package postgresql
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
+	"github.com/naradctl/naradctl-plane/test/rig/need"
+)
+
+func TestOnlyAClusterWithoutUserObjectsIsUnused(t *testing.T) {
+	need.Slow(t)
+	need.Programs(t, "psql")
+	dir, err := os.MkdirTemp("", "pg") // the server's user must reach it, and socket paths must be short
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	must(err)
+	t.Cleanup(func() { must(os.RemoveAll(dir)) })
+	must(os.Chmod(dir, 0o755))
+	ctx, d := t.Context(), New(dbhost.Host{Address: "127.99.0.1", StateDir: t.TempDir()})
+	p := driver.Partition{Name: "unused/0", Directory: filepath.Join(dir, "data")}
+	must(os.Mkdir(p.Directory, 0o700))
+	must(d.Open(ctx, p, true))
+	t.Cleanup(func() { must(d.Close(context.Background(), p)) })
+	run := func(database, statement string) {
+		t.Helper()
+		s, err := d.connect(ctx, p)
+		must(err)
+		defer s.disconnect()
+		s.route.database = database
+		conn, err := s.dial(ctx, s.route)
+		must(err)
+		defer closeConn(conn)
+		_, err = conn.Exec(ctx, statement)
+		must(err)
+	}
+
+	run("postgres", "analyze") // as autovacuum does
+	must(d.checkUnused(ctx, p))
+	for _, c := range []struct{ database, create, drop string }{
+		{"postgres", "create table public.t ()", "drop table public.t"},
+		{"template1", "create table public.t ()", "drop table public.t"},
+		{"postgres", "create role r", "drop role r"},
+		{"postgres", "create schema s", "drop schema s"},
+		{"postgres", "create database d allow_connections false", "drop database d"},
+		{"postgres", "create function public.f() returns int language sql as 'select 1'", "drop function public.f"},
+		{"postgres", "select lo_create(7)", "select lo_unlink(7)"},
+	} {
+		run(c.database, c.create)
+		if d.checkUnused(ctx, p) == nil {
+			t.Errorf("the cluster counts as unused after %q in %s", c.create, c.database)
+		}
+		run(c.database, c.drop)
+		must(d.checkUnused(ctx, p))
+	}
+}
