@@ -57,6 +57,11 @@ func (a *Agent) factsOf(c store.Copy) copies.Facts {
 	return f
 }
 
+// isReleased reports whether c is an old copy of a released topic.
+func (a *Agent) isReleased(c store.Copy) bool {
+	return c.Place == store.Quarantined && copies.Judge(a.factsOf(c)).Kind == copies.Released
+}
+
 // facts returns what a situation shows about one of its copies.
 func (s Situation) facts(c store.Copy) copies.Facts {
 	stale := s.Assignment != nil && s.Assignment.Epoch < s.OpenEpoch

@@ -103,17 +103,17 @@ func (h *holds) Hold(c store.Copy) (left time.Duration, evicted string) {
 // settled reports whether a copy waits only for its hold to end. A drain leaves it, and an operator may discard it.
 func (h *holds) settled(c store.Copy) bool { return h.find(c).Settled }
 
-// directories returns where the held copies are, except for those that are reported as unaudited.
+// directories returns where the copies are that a drain leaves, except for those that are reported as unaudited.
 func (h *holds) directories(copies []store.Copy) (dirs []string) {
 	for _, c := range copies {
-		if h.find(c).Identity != 0 && !h.a.auditStalled(c) {
+		if h.find(c).Identity != 0 && !h.a.auditStalled(c) || h.a.isReleased(c) {
 			dirs = append(dirs, strings.ToValidUTF8(h.a.store.Where(c), "?"))
 		}
 	}
 	return dirs
 }
 
-// HeldCopies returns the directories of the old copies of adopted data that this node still keeps.
+// HeldCopies returns the directories of the old copies of adopted or released data that this node still keeps.
 func (a *Agent) HeldCopies() []string {
 	copies, _ := a.store.Copies() // the stores list them from memory
 	return a.holds.directories(copies)

@@ -226,7 +226,8 @@ func blocksDrain(f Facts, v Verdict) bool {
 		return false
 	case v.Kind == Abandoned:
 		return f.Arrival.Complete
-	case d.Stalled != "" && d.ended(cluster.OutcomeFlipped) && v.Kind != AuditFailed, d.Held:
+	case d.Stalled != "" && d.ended(cluster.OutcomeFlipped) && v.Kind != AuditFailed, d.Held,
+		v.Kind == Released && f.Copy.Rescued == "":
 		return false // it stays on the host
 	case f.Copy.Place == store.Quarantined:
 		return true

@@ -116,7 +116,7 @@ staged, guarded: source intact; source lost writes; source silent; source silent
 rolled back: unchanged; unchanged, not opened; unchanged, replaced since; unchanged, guarded
 topic unlisted: active
 topic deleted: active; adopted; rescued; written later; queue, written later
-topic released: active; adopted
+topic released: active; adopted; rescued
 topic missing: active; queue`
 
 // TestDecisionTable checks that testdata/decisions.md matches Judge. With REWRITE=1 it updates the file.
