@@ -72,41 +72,45 @@ func (d *Driver) vacate(
 			dbhost.Exists(filepath.Join(c.dataDir, dbhost.StateFile)) {
 			continue
 		}
-		if err := d.checkUnused(ctx, driver.Partition{Name: p.Name, Directory: c.dataDir}); err != nil {
+		guard, err := d.checkUnused(ctx, driver.Partition{Name: p.Name, Directory: c.dataDir})
+		if err != nil {
 			steps = append(steps, hostcmd.Step{Reason: fmt.Sprintf(
 				"Debian's cluster %s (port %d, %s) is in the way, and may be in use: %v", c, c.port, c.dataDir, err)})
 			continue
 		}
 		steps = append(steps, hostcmd.Step{
 			Reason:  fmt.Sprintf("Debian's empty cluster %s (port %d, %s) is in the way", c, c.port, c.dataDir),
-			Command: hostcmd.Root("pg_dropcluster", "--stop", c.version, c.name),
+			Command: hostcmd.Chain(guard, hostcmd.Root("pg_dropcluster", "--stop", c.version, c.name)),
 		})
 	}
 	return steps
 }
 
-// checkUnused returns nil only if a cluster has no database, role, table or other object of a user.
-func (d *Driver) checkUnused(ctx context.Context, p driver.Partition) error {
+// checkUnused succeeds only if a cluster has no database, role, table or other object of a user. It returns a command
+// that fails once another cluster is in that directory: an operator may repeat a drop after the data has moved there.
+func (d *Driver) checkUnused(ctx context.Context, p driver.Partition) (guard string, err error) {
 	s, err := d.load(p)
 	if err == nil {
 		err = s.findPrograms(ctx)
 	}
 	if err != nil {
-		return err
-	}
-	if s.running() {
-		return s.checkCatalogsEmpty(ctx)
+		return "", err
 	}
 	control, err := s.readControl(ctx)
+	identifier, _, _ := strings.Cut(control.history, "/")
 	switch {
 	case err != nil:
-		return err
+	case identifier == "":
+		err = errors.New("pg_controldata printed no system identifier")
+	case s.running():
+		err = s.checkCatalogsEmpty(ctx)
 	case !control.clean:
-		return errors.New("it is a standby, or was not shut down cleanly")
+		err = errors.New("it is a standby, or was not shut down cleanly")
 	case control.nextOID == 0 || control.nextOID > firstUserOID: // ANALYZE assigns OIDs too
-		return errors.New("it is stopped, so its content cannot be checked: start it, and try again")
+		err = errors.New("it is stopped, so its content cannot be checked: start it, and try again")
 	}
-	return nil
+	return hostcmd.Root(filepath.Join(s.Bin, "pg_controldata"), p.Directory) + " | " +
+		hostcmd.Join("grep", "-qw", identifier), err
 }
 
 // checkCatalogsEmpty refuses a server that has clients or objects of a user, or that replicates.

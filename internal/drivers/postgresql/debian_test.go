@@ -2,8 +2,11 @@ package postgresql
 
 import (
 	"context"
+	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/naradctl/naradctl-plane/driver"
@@ -43,7 +46,9 @@ func TestOnlyAClusterWithoutUserObjectsIsUnused(t *testing.T) {
 	}
 
 	run("postgres", "analyze") // as autovacuum does
-	must(d.checkUnused(ctx, p))
+	guard, err := d.checkUnused(ctx, p)
+	must(err)
+	check := func() error { _, err := d.checkUnused(ctx, p); return err }
 	for _, c := range []struct{ database, create, drop string }{
 		{"postgres", "create table public.t ()", "drop table public.t"},
 		{"template1", "create table public.t ()", "drop table public.t"},
@@ -54,10 +59,17 @@ func TestOnlyAClusterWithoutUserObjectsIsUnused(t *testing.T) {
 		{"postgres", "select lo_create(7)", "select lo_unlink(7)"},
 	} {
 		run(c.database, c.create)
-		if d.checkUnused(ctx, p) == nil {
+		if check() == nil {
 			t.Errorf("the cluster counts as unused after %q in %s", c.create, c.database)
 		}
 		run(c.database, c.drop)
-		must(d.checkUnused(ctx, p))
+		must(check())
+	}
+
+	guard = strings.TrimPrefix(guard, "sudo ")
+	must(exec.CommandContext(ctx, "sh", "-c", guard).Run())
+	must(errors.Join(d.Close(ctx, p), os.RemoveAll(p.Directory), os.Mkdir(p.Directory, 0o700), d.Open(ctx, p, true)))
+	if exec.CommandContext(ctx, "sh", "-c", guard).Run() == nil {
+		t.Errorf("%q succeeds for another cluster in the same directory", guard)
 	}
 }
