@@ -128,7 +128,7 @@ func (r *remote) stream(
 	}
 	if !began {
 		return "", fmt.Errorf("cannot run commands as root: %s\n    setup needs SSH access as root or with "+
-			"passwordless sudo; check it with: ssh %s id", cause, r.destination)
+			"passwordless sudo; check the name, and try: ssh %s 'id; sudo -n id'", cause, r.destination)
 	}
 	return "", errors.New(cause)
 }

@@ -23,50 +23,60 @@ func (p *planner) advise() {
 	if p.Cluster == nil {
 		if len(p.targets) == 2 && !p.targets[0].controller {
 			p.note("to retire %s once its data has moved:%s", p.Hosts[0].SSH,
-				commands(decommissionCommand(p.Hosts[0].Name(Agent))))
+				commands(p.decommissionCommand(p.Hosts[0].Name(Agent))))
 		}
 		return
 	}
 	for _, m := range p.Cluster.Members[Agent] {
 		if !slices.ContainsFunc(p.Hosts, func(h *Host) bool { return h.Name(Agent) == m.Name }) {
-			p.note("%s is in the cluster but not listed, and was left unchanged. To retire it:%s",
-				m.Name, commands(p.retirement(m)...))
+			how := "To retire it"
+			if m.Down {
+				how = "Its agent is down: list it to restart that. Only if the host is permanently gone, run these, " +
+					"and then what the last one prints"
+			}
+			p.note("%s is in the cluster but not listed, and was left unchanged. %s:%s",
+				m.Name, how, commands(p.retirement(m)...))
 		}
 	}
 }
 
 func commands(lines ...string) string { return "\n  run: " + strings.Join(lines, "\n  run: ") }
 
-func decommissionCommand(node string) string {
-	return "naradctl-plane cluster decommission " + shellWord(node) + " --wait"
+// cli returns a command for this cluster. It names the context, because the default may be another cluster's.
+func (in *Input) cli(format string, args ...any) string {
+	return "naradctl-plane " + fmt.Sprintf(format, args...) + " --context " + shellWord(in.Context)
+}
+
+func (in *Input) decommissionCommand(node string) string {
+	return in.cli("cluster decommission %s --wait", shellWord(node))
 }
 
 // retirement returns the commands that remove a node, and replace its controller if a listed host can take it.
 func (p *planner) retirement(node Member) (lines []string) {
-	leave := decommissionCommand(node.Name)
+	leave := p.decommissionCommand(node.Name)
 	if node.Down {
-		leave = forgetCommand(Agent, node.Name)
+		leave = p.forgetCommand(Agent, node.Name)
 	}
 	if _, ok := p.Cluster.Member(Controller, node.Name); !ok {
 		return []string{leave}
 	}
-	setup := "naradctl-plane setup"
+	setup := "setup"
 	for _, h := range p.Hosts {
 		setup += " " + shellWord(h.SSH)
 	}
 	if node.Down {
-		return []string{forgetCommand(Controller, node.Name), setup, leave}
+		return []string{p.forgetCommand(Controller, node.Name), p.cli("%s", setup), leave}
 	}
 	remaining := len(p.Plan.Controllers) - 1
 	spare := slices.IndexFunc(p.targets, func(h *target) bool {
 		return !h.controller && !h.Daemons[Controller].HasData
 	})
 	if remaining < defaultControllers && spare >= 0 {
-		lines = append(lines, setup+" --controllers "+shellWord(p.targets[spare].SSH))
+		lines = append(lines, p.cli("%s --controllers %s", setup, shellWord(p.targets[spare].SSH)))
 		remaining++
 	}
 	if remaining < defaultControllers {
-		lines = append(lines, fmt.Sprintf("naradctl-plane cluster settings set min_voters=%d", max(remaining, 1)))
+		lines = append(lines, p.cli("cluster settings set min_voters=%d", max(remaining, 1)))
 	}
 	return append(lines, leave)
 }

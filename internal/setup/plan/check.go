@@ -135,7 +135,7 @@ func (in *Input) checkDaemons(h *Host) (problems []error) {
 				"to start empty: %s", d, state.DataDir, h.resetCommand(d))
 		case member && !state.HasData:
 			add("the cluster has the %s %s, but this host does not have its data. Check the host's name, and "+
-				"restore %s. If the data is lost: %s", d, name, state.DataDir, forgetCommand(d, name))
+				"restore %s. If the data is lost: %s", d, name, state.DataDir, in.forgetCommand(d, name))
 		case !wanted:
 		case in.hasLeft(h, d):
 			add("its %s has left the cluster. Omit the host, or to add it again: %s", d, h.resetCommand(d))
@@ -167,12 +167,12 @@ func (h *Host) command(script string) string {
 	return fmt.Sprintf("ssh %s %s", shellWord(h.SSH), shellWord(sudo+strings.ReplaceAll(script, "&& ", "&& "+sudo)))
 }
 
-func forgetCommand(d Daemon, name string) string {
+func (in *Input) forgetCommand(d Daemon, name string) string {
 	if d == Controller {
-		return "naradctl-plane cluster controllers remove " + shellWord(name) + " --force"
+		return in.cli("cluster controllers remove %s --force", shellWord(name))
 	}
 	// The dry run lists what would be lost, and prints the command that accepts the loss.
-	return fmt.Sprintf("naradctl-plane cluster members forget %s --dry-run", shellWord(name))
+	return in.cli("cluster members forget %s --dry-run", shellWord(name))
 }
 
 // founding reports that nothing proves that the cluster has ever had a leader. Agents start, and the context is saved,

@@ -97,12 +97,14 @@ func (p *planner) configFiles(h *target) (files []Content, err error) {
 	}
 	agent := Content{Path: Agent.ConfigFile(), Text: p.configText(h, Agent, "node_id", lines...)}
 	edited := h.Files[agent.Path].Edited
+	restart := h.command("systemctl restart " + Agent.Unit())
 	switch {
 	case edited && !slices.Equal(stores, have.Stores):
-		return nil, fmt.Errorf("%s was edited: set agent.stores in it to %s", agent.Path, yamlList(stores))
+		return nil, fmt.Errorf("%s was edited: set agent.stores in it to %s, and run: %s",
+			agent.Path, yamlList(stores), restart)
 	case edited && voter != "" && voter != have.Voter:
-		p.note("%s: set agent.voter to %s in %s, so that a decommission also removes the controller",
-			h.SSH, voter, agent.Path)
+		p.note("%s: set agent.voter to %s in %s, so that a decommission also removes the controller; then run: %s",
+			h.SSH, voter, agent.Path, restart)
 	case voter != have.Voter || !slices.Equal(stores, have.Stores):
 		agent.Restarts = []Daemon{Agent} // a running agent discovers changed controllers itself
 	}
@@ -137,15 +139,16 @@ func yamlList(items []string) string {
 	return "[" + strings.Join(quoted, ", ") + "]"
 }
 
-// mergeStores adds stores, and replaces those of the same name. It never removes one, since it may hold data.
+// mergeStores adds stores, and replaces those of the same name. It never removes one, since it may hold data. A
+// request without options keeps those that the store has for the same driver.
 func mergeStores(have, requested []string) []string {
 	out := slices.Clone(have)
 	for _, store := range requested {
 		name, _, _ := strings.Cut(store, "=")
-		if i := slices.IndexFunc(out, func(s string) bool { return strings.HasPrefix(s, name+"=") }); i >= 0 {
-			out[i] = store
-		} else {
+		if i := slices.IndexFunc(out, func(s string) bool { return strings.HasPrefix(s, name+"=") }); i < 0 {
 			out = append(out, store)
+		} else if !strings.HasPrefix(out[i], store+"?") {
+			out[i] = store
 		}
 	}
 	return out

@@ -70,7 +70,7 @@ func (s Step) String() string {
 		AwaitLeader: "wait for a leader",
 		Secure:      "turn on access control",
 		Grant:       "grant this workstation the admin role",
-		SaveContext: "save the context for " + names,
+		SaveContext: "save the context for " + names + ", and make it the default",
 		Admit:       "admit the " + string(s.Daemon),
 		Start:       "start the " + string(s.Daemon),
 		Restart:     "restart the " + string(s.Daemon),

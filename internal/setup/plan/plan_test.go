@@ -272,9 +272,19 @@ func TestRepeatedRuns(t *testing.T) {
 	expect("b: start the controller wait for a leader")
 
 	w.Hosts = w.all[:1]
-	want := "run: naradctl-plane setup a --controllers a\n  run: naradctl-plane cluster settings set min_voters=1\n" +
-		"  run: naradctl-plane cluster decommission b --wait"
+	want := "run: naradctl-plane setup a --controllers a --context default\n" +
+		"  run: naradctl-plane cluster settings set min_voters=1 --context default\n" +
+		"  run: naradctl-plane cluster decommission b --wait --context default"
 	if notes := strings.Join(w.run(whole).Notes, "\n"); !strings.Contains(notes, want) {
 		t.Errorf("notes:\n%s", notes)
+	}
+}
+
+func TestMergeStoresKeepsOptionsUnlessOthersAreGiven(t *testing.T) {
+	have := []string{"redis=redis?port=1", "pg=postgresql?port=2", "files=exec:a"}
+	got := mergeStores(have, []string{"redis=redis", "pg=postgresql?port=3", "files=exec:b", "new=redis"})
+	want := []string{"redis=redis?port=1", "pg=postgresql?port=3", "files=exec:b", "new=redis"}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }
