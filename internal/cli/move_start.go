@@ -251,9 +251,13 @@ func (w *moveWaiter) ended(
 	}
 	w.progress.end()
 	return true, w.print(record, func(out io.Writer) {
+		if service := w.service(ctx, w.move.GetPartition()); service != nil {
+			fmt.Fprintf(out, "%s is served by %s\n", w.name, record.GetDestination())
+			printService(out, service)
+		}
+		// Scripts read the result from the last line.
 		fmt.Fprintf(out, "moved %s from %s to %s%s\n",
 			w.name, record.GetSource(), record.GetDestination(), moveSummary(record.GetStats()))
-		printService(out, w.service(ctx, w.move.GetPartition()))
 	})
 }
 
