@@ -1,6 +1,6 @@
 // Package transfer executes moves. It is the I/O shell around two pure state machines: transfer/move for the
 // destination and transfer/handoff for the source. It does not decide placement or know file formats, and never acts
-// on its local view of ownership alone. docs/move-protocol.md describes the protocol.
+// on its local view of ownership alone. docs/internals/move-protocol.md describes the protocol.
 //
 // A [Mover] runs a node's inbound moves and a [Source] its outbound ones. A [Reclaimer] deletes or salvages the copies
 // that Source.Ended lists. At startup, call Source.Fence before serving anything. After the node has registered, call

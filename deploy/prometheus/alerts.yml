@@ -17,7 +17,7 @@ groups:
         annotations:
           summary: No controller reports metrics
           description: Start the controllers, or repair metrics collection. Cluster-wide alerts cannot fire until then.
-          runbook_url: &manual https://github.com/naradctl/naradctl-plane/blob/main/docs/recovery.md
+          runbook_url: https://github.com/naradctl/naradctl-plane/blob/main/docs/runbooks/no-leader.md#no-controller-reports-metrics
       - alert: NaradplaneNoLeader
         expr: count(naradplane_revision unless on (instance) naradplane:silent) unless on () naradplane:leader
         for: 1m
@@ -25,7 +25,7 @@ groups:
         annotations:
           summary: The controllers have no leader
           description: Start a quorum of controllers. Agents keep serving all partitions except those being moved.
-          runbook_url: *manual
+          runbook_url: https://github.com/naradctl/naradctl-plane/blob/main/docs/runbooks/no-leader.md
       - alert: NaradplaneNodeDead
         expr: sum(naradplane_nodes{status="dead"} unless on (instance) naradplane:former_leader) > 0
         for: 1m
@@ -33,7 +33,7 @@ groups:
         annotations:
           summary: '{{ $value }} node(s) are dead, and their partitions are unavailable'
           description: Restart the agent with its data directory. "naradctl-plane cluster status" names the node, and what to do when its disk is gone.
-          runbook_url: *manual
+          runbook_url: https://github.com/naradctl/naradctl-plane/blob/main/docs/runbooks/dead-host.md
       - alert: NaradplaneNodeUnreachable
         expr: max(naradplane_nodes_unreachable unless on (instance) naradplane:former_leader) > 0
         for: 5m
@@ -41,7 +41,7 @@ groups:
         annotations:
           summary: '{{ $value }} live node(s) are unreachable'
           description: No partition can move there. "naradctl-plane cluster status" shows whether its address, its certificate or the network is wrong.
-          runbook_url: *manual
+          runbook_url: https://github.com/naradctl/naradctl-plane/blob/main/docs/runbooks/agent-problems.md#a-node-is-unreachable
       - alert: NaradplaneDiskFull
         expr: max by (instance) ({__name__=~"naradnode_disk_full|naradplane_disk_full"} unless on (instance) naradplane:silent) > 0
         for: 1m
@@ -49,7 +49,7 @@ groups:
         annotations:
           summary: The disk of {{ $labels.instance }} is nearly full
           description: A full node rejects records, and a full controller does not lead. Free up space, or move partitions away.
-          runbook_url: *manual
+          runbook_url: https://github.com/naradctl/naradctl-plane/blob/main/docs/runbooks/full-disk.md
       - alert: NaradplaneDiskFillsUp
         expr: |-
           predict_linear({__name__=~"naradnode_disk_free_bytes|naradplane_disk_free_bytes"}[6h], 86400) < 0
@@ -60,7 +60,7 @@ groups:
         annotations:
           summary: The disk of {{ $labels.instance }} will be full within a day
           description: Add disks or nodes, or shorten a retention. "naradctl-plane cluster plan --add 1" shows what another node would take over.
-          runbook_url: *manual
+          runbook_url: https://github.com/naradctl/naradctl-plane/blob/main/docs/runbooks/full-disk.md#before-it-is-full
       - alert: NaradplanePartitionsUnhealthy
         expr: max by (cause) (naradplane_partitions_unhealthy{cause!~"owner_dead|unreachable|disk_.*"} unless on (instance) naradplane:former_leader) > 0
         for: 1m
@@ -68,7 +68,7 @@ groups:
         annotations:
           summary: '{{ $value }} partition(s) cannot be fully read or written: {{ $labels.cause }}'
           description: '"naradctl-plane cluster status" names each partition, the underlying error and the remedy.'
-          runbook_url: &health https://github.com/naradctl/naradctl-plane/blob/main/docs/health.md#causes-and-remedies
+          runbook_url: https://github.com/naradctl/naradctl-plane/blob/main/docs/health.md#availability
       - alert: NaradplaneNodeUnhealthy
         expr: max by (cause) (naradplane_nodes_unhealthy{cause=~"disk_.*|ingress_full|stop_failed"} unless on (instance) naradplane:former_leader) > 0
         for: 1m
@@ -76,7 +76,7 @@ groups:
         annotations:
           summary: '{{ $value }} node(s) are unhealthy: {{ $labels.cause }}'
           description: '"naradctl-plane cluster status" names each node, the underlying error and the remedy.'
-          runbook_url: *health
+          runbook_url: https://github.com/naradctl/naradctl-plane/blob/main/docs/runbooks/agent-problems.md#a-node-is-unhealthy
       - alert: NaradplanePartitionProblems
         expr: naradnode_partition_problems > 0 unless on (instance) naradplane:silent
         for: 5m
@@ -84,7 +84,7 @@ groups:
         annotations:
           summary: '{{ $value }} partition(s) of {{ $labels.instance }} cannot be served or moved'
           description: '"naradctl-plane cluster status" names them with the reason.'
-          runbook_url: *manual
+          runbook_url: https://github.com/naradctl/naradctl-plane/blob/main/docs/runbooks/agent-problems.md#a-partition-is-not-served
       - alert: NaradplaneRecordsWait
         expr: naradnode_ingress_records > 0 unless on (instance) naradplane:silent
         for: 10m
@@ -92,7 +92,7 @@ groups:
         annotations:
           summary: Records have been queued at {{ $labels.instance }} for ten minutes
           description: They are durable, but the partition owners are not accepting them. "naradctl-plane cluster status" names the unreachable node.
-          runbook_url: *manual
+          runbook_url: https://github.com/naradctl/naradctl-plane/blob/main/docs/runbooks/agent-problems.md#records-wait-in-a-queue
       - alert: NaradplanePartitionsUnconfirmed
         expr: max(naradplane_partitions_unserved{reason="unconfirmed"} unless on (instance) naradplane:former_leader) > 0
         for: 5m
@@ -100,7 +100,7 @@ groups:
         annotations:
           summary: '{{ $value }} partition(s) are not served since the controllers were restored from a backup'
           description: Start the agents that "naradctl-plane cluster status" names with their data directories. They report the copies that they hold.
-          runbook_url: *manual
+          runbook_url: https://github.com/naradctl/naradctl-plane/blob/main/docs/runbooks/unconfirmed.md
       - alert: NaradplaneCopyMissedRecords
         expr: |-
           max by (topic) (naradplane_topic_missed_records unless on (instance) naradplane:former_leader)
@@ -109,7 +109,7 @@ groups:
         annotations:
           summary: Topic {{ $labels.topic }} lacks records of the topic that it follows
           description: Retention removed them before they were copied. Increase the retention of the followed topic. "naradctl-plane topic describe {{ $labels.topic }}" shows why the follower lags.
-          runbook_url: *manual
+          runbook_url: https://github.com/naradctl/naradctl-plane/blob/main/docs/topics.md#a-second-copy
       - alert: NaradplaneCopyNeedsAttention
         expr: sum by (kind) (naradplane_copies{kind=~"audit_failed|diverged|orphaned|rescued|unreadable"} unless on (instance) naradplane:former_leader) > 0
         for: 1m
@@ -117,14 +117,14 @@ groups:
         annotations:
           summary: 'A kept copy may hold data that is not served: {{ $labels.kind }}'
           description: '"naradctl-plane cluster partition copies" lists it, with the commands that recover or discard it.'
-          runbook_url: https://github.com/naradctl/naradctl-plane/blob/main/docs/deletion.md#kept-copies
+          runbook_url: https://github.com/naradctl/naradctl-plane/blob/main/docs/runbooks/kept-copy.md
       - alert: NaradplaneNodeSetBack
         expr: naradnode_set_back_partitions > 0 unless on (instance) naradplane:silent
         labels: {severity: critical}
         annotations:
           summary: '{{ $value }} partition(s) of {{ $labels.instance }} were rolled back: its data directory is an older copy'
           description: If the newer disk exists, stop the agent and bring that disk back before more is written. "naradctl-plane cluster status" shows how much is missing.
-          runbook_url: *manual
+          runbook_url: https://github.com/naradctl/naradctl-plane/blob/main/docs/runbooks/rolled-back-disk.md
       - alert: NaradplaneDrainBlocked
         expr: sum by (reason) (naradplane_drain_stalled{reason!="cutover"} unless on (instance) naradplane:former_leader) > 0
         for: 15m
@@ -132,7 +132,7 @@ groups:
         annotations:
           summary: 'A drain is blocked: {{ $labels.reason }}'
           description: '"naradctl-plane cluster status" names what it waits for, and the remedy.'
-          runbook_url: *manual
+          runbook_url: https://github.com/naradctl/naradctl-plane/blob/main/docs/runbooks/stuck-drain.md
       # While a node still owns partitions, it is normal for it to hold queued records and quarantined copies.
       - alert: NaradplaneDrainWaits
         expr: |-
@@ -143,7 +143,7 @@ groups:
         annotations:
           summary: 'A drained node has not left for an hour: {{ $labels.reason }}'
           description: '"naradctl-plane cluster members NODE" shows what it waits for. Copies of adopted data are kept for reclaim_adopted_after.'
-          runbook_url: *manual
+          runbook_url: https://github.com/naradctl/naradctl-plane/blob/main/docs/runbooks/stuck-drain.md#a-drained-node-does-not-leave
       - alert: NaradplaneCertificateExpires
         expr: |-
           {__name__=~"naradplane_certificate_expiry_timestamp_seconds|naradnode_certificate_expiry_timestamp_seconds"} - time() < 14 * 86400
@@ -152,14 +152,14 @@ groups:
         annotations:
           summary: The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}
           description: Replace the file. It is reloaded without a restart.
-          runbook_url: *manual
+          runbook_url: https://github.com/naradctl/naradctl-plane/blob/main/docs/security.md#renew-a-certificate
       - alert: NaradplaneCAExpires
         expr: min({__name__=~"naradplane_ca_expiry_timestamp_seconds|naradnode_ca_expiry_timestamp_seconds"} unless on (instance) naradplane:silent) - time() < 30 * 86400
         labels: {severity: warning}
         annotations:
           summary: The CA expires in {{ $value | humanizeDuration }}
           description: All connections will fail, and renewing the hosts' certificates does not help. Run "naradctl-plane tls init --renew", replace the CA file everywhere, and restart the daemons one at a time.
-          runbook_url: https://github.com/naradctl/naradctl-plane/blob/main/docs/security.md
+          runbook_url: https://github.com/naradctl/naradctl-plane/blob/main/docs/security.md#renew-the-ca
       # This covers the causes that have no alert of their own, such as a lost controller or a failing WAL archive.
       - alert: NaradplaneDegraded
         expr: max(naradplane_status unless on (instance) naradplane:former_leader) == 3
@@ -168,4 +168,4 @@ groups:
         annotations:
           summary: The cluster has been degraded for ten minutes
           description: '"naradctl-plane cluster status" names each cause and its remedy.'
-          runbook_url: *health
+          runbook_url: https://github.com/naradctl/naradctl-plane/blob/main/docs/health.md#causes-and-remedies

@@ -151,7 +151,7 @@ func TestDecisionTable(t *testing.T) {
 	}
 }
 
-// evidence restates the table of docs/deletion.md.
+// evidence restates the table of docs/internals/deletion.md.
 func evidence(f Facts) bool {
 	a, d, m := f.Assignment, f.Departure, f.Arrival
 	ownerIntact := f.OwnerAlive && !f.OwnerDamaged

@@ -188,19 +188,19 @@ func reasonConstants(t *testing.T) []string {
 	return out
 }
 
-// TestEveryPackageIsInTheArchitecture checks that docs/architecture.md describes each package, except tests, tools and
+// TestEveryPackageIsInTheArchitecture checks that the architecture describes each package, except tests, tools and
 // generated code.
 func TestEveryPackageIsInTheArchitecture(t *testing.T) {
-	page := read(t, "docs/architecture.md")
+	page := read(t, "docs/internals/architecture.md")
 	beside := regexp.MustCompile(`^(proto|test|deploy|internal/tools)/|test$`)
 	for _, p := range load(t) {
 		if len(p.GoFiles) > 0 && !beside.MatchString(p.name()) && !strings.Contains(page, "`"+p.name()+"`") {
-			t.Errorf("%s is not in docs/architecture.md", p.name())
+			t.Errorf("%s is not in docs/internals/architecture.md", p.name())
 		}
 	}
 }
 
-// TestDocumentedTestsExist: docs/architecture.md and test/README.md name tests; they must be there.
+// TestDocumentedTestsExist: docs/internals/architecture.md and test/README.md name tests; they must be there.
 func TestDocumentedTestsExist(t *testing.T) {
 	names := map[string]bool{}
 	for _, f := range loadFiles(t) {
@@ -210,7 +210,7 @@ func TestDocumentedTestsExist(t *testing.T) {
 			}
 		}
 	}
-	for _, doc := range []string{"docs/architecture.md", "test/README.md"} {
+	for _, doc := range []string{"docs/internals/architecture.md", "test/README.md"} {
 		found := regexp.MustCompile("`(Test[A-Za-z0-9_]+)[`/]").FindAllStringSubmatch(read(t, doc), -1)
 		if len(found) < 10 {
 			t.Errorf("%s names %d tests, want at least one for each row", doc, len(found))
@@ -249,9 +249,13 @@ func TestCasesHaveTheirTests(t *testing.T) {
 
 // TestDocumentLinksResolve checks that the file and the heading of each relative link exist.
 func TestDocumentLinksResolve(t *testing.T) {
-	docs, err := filepath.Glob(root + "/docs/*.md")
-	if err != nil {
-		t.Fatal(err)
+	var docs []string
+	for _, pattern := range []string{"/docs/*.md", "/docs/*/*.md"} {
+		pages, err := filepath.Glob(root + pattern)
+		if err != nil || len(pages) == 0 {
+			t.Fatalf("no page matches %s: %v", pattern, err)
+		}
+		docs = append(docs, pages...)
 	}
 	docs = append(docs, root+"/README.md", root+"/test/README.md", root+"/CONTRIBUTING.md", root+"/CHANGELOG.md")
 	link := regexp.MustCompile(`\]\(([^)#:]*)(?:#([^)]*))?\)`)

@@ -129,3 +129,20 @@ func TestMonitoringFilesArePackaged(t *testing.T) {
 		}
 	}
 }
+
+func TestEveryAlertHasItsOwnRunbook(t *testing.T) {
+	link := regexp.MustCompile(`runbook_url: \S+/blob/main/(docs/[^#\s]+)#?(\S*)`)
+	used := map[string]bool{}
+	for _, alert := range strings.Split(read(t, "deploy/prometheus/alerts.yml"), "- alert: ")[1:] {
+		name, _, _ := strings.Cut(alert, "\n")
+		m := link.FindStringSubmatch(alert)
+		if m == nil || used[m[0]] {
+			t.Errorf("%s has no runbook of its own", name)
+			continue
+		}
+		used[m[0]] = true
+		if read(t, m[1]) == "" || m[2] != "" && !hasHeading(t, filepath.Join(root, m[1]), m[2]) {
+			t.Errorf("%s: the link to %s#%s leads nowhere", name, m[1], m[2])
+		}
+	}
+}

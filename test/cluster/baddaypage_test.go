@@ -22,22 +22,22 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/mounts"
 )
 
-var update = flag.Bool("update", false, "write what the commands print now into docs/bad-day.md")
+var update = flag.Bool("update", false, "write what the commands print now into the replayed pages")
 
 // passing matches transient lines: progress reports of --wait, and briefly non-empty ingress queues.
 var passing = regexp.MustCompile(`^\d{4}-\S+Z  agent-\d[: ]|ingress queue holds`)
 
 // badDay is the document that TestBadDay runs.
-const badDay = "../../docs/bad-day.md"
+const badDay = "testdata/bad-day.md"
 
-// day is the cluster on which docs/bad-day.md is replayed.
+// day is the cluster on which bad-day.md is replayed.
 type day struct {
 	*env
 	bin   string
 	disk4 *mounts.Small // of agent-4
 }
 
-// TestBadDay replays docs/bad-day.md and compares the output: a node dies during a drain, a disk fills up, quorum is
+// TestBadDay replays bad-day.md and compares the output: a node dies during a drain, a disk fills up, quorum is
 // lost, a controller is replaced, and all controllers are restored from a backup. No record may be lost.
 func TestBadDay(t *testing.T) {
 	t.Parallel()

@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-const page = "../../docs/move-protocol.md"
+const page = "../../docs/internals/move-protocol.md"
 
-// TestPageHasEveryMutation keeps the table of docs/move-protocol.md equal to cases.txt.
+// TestPageHasEveryMutation keeps the table of docs/internals/move-protocol.md equal to cases.txt.
 func TestPageHasEveryMutation(t *testing.T) {
 	all, err := parse(cases)
 	if err != nil {

@@ -1,4 +1,4 @@
-/* The move protocol (docs/move-protocol.md) in Promela: one partition, its source A, its destination B, and
+/* The move protocol (docs/internals/move-protocol.md) in Promela: one partition, its source A, its destination B, and
  * optionally a third node C.
  *
  * The replicated state machine is one atomic object. A request stays in the network forever: it may be applied at

@@ -75,7 +75,7 @@ func (l *Load) produce(ctx context.Context, p Producer) {
 		for i := range n {
 			r := &nodev1.ProduceRecord{Value: Value(block[int(i)*p.Size:int(i+1)*p.Size:int(i+1)*p.Size], id, seq+i)}
 			if p.Keys > 0 {
-				// The partition sizes in docs/bad-day.md depend on these keys.
+				// The partition sizes in bad-day.md depend on these keys.
 				r.Key = fmt.Appendf(nil, "fill-%d", (seq+i)%p.Keys)
 			}
 			req.Records = append(req.Records, r)
