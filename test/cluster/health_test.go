@@ -39,8 +39,13 @@ func (e *env) finding(want string) (found *planev1.StatusFinding) {
 
 func (e *env) awaitOK() {
 	e.Helper()
+	var logged []string
 	e.until("status is OK", func() error {
 		status := e.status()
+		if reasons := status.GetReasons(); !slices.Equal(reasons, logged) {
+			logged = reasons
+			e.Logf("status: %q", reasons)
+		}
 		return harness.Check(status.GetVerdict() == planev1.ClusterVerdict_CLUSTER_VERDICT_OK, "%q",
 			status.GetReasons())
 	})

@@ -137,6 +137,9 @@ func TestRemediesForDeadNodes(t *testing.T) {
 	e.does("cluster", "decommission", "agent-4", "--yes")
 	e.problem("node_dead", "agent-4").run().resolved()
 	dead := e.problem("owner_dead", "agent-3 is dead and owns nothing")
+	if !strings.Contains(dead.next(), "restart agent-3 as") {
+		t.Errorf("the remedy is %q", dead.next())
+	}
 	review := e.follow(dead.GetText())
 	if !strings.Contains(review, "naradctl-plane cluster members forget agent-3 --accept-loss") {
 		t.Fatalf("the dry run says %q", review)
