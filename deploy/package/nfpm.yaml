@@ -39,8 +39,9 @@ contents:
     dst: /usr/share/doc/naradctl-plane/README.md
   - src: CHANGELOG.md
     dst: /usr/share/doc/naradctl-plane/CHANGELOG.md
-  - src: docs/*
-    dst: /usr/share/doc/naradctl-plane/docs/
+  - src: docs
+    dst: /usr/share/doc/naradctl-plane/docs
+    type: tree
   - src: deploy/etcd/*
     dst: /usr/share/doc/naradctl-plane/deploy/etcd/
   - src: deploy/grafana/*.json
