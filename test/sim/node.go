@@ -131,6 +131,7 @@ func (n *node) boot() {
 	n.router.Apply(true, 0, cached)
 	n.life = n.w.newLife(string(n.id))
 	n.w.log("%s boots as incarnation %d", n.id, n.inc)
+	n.forgetFreezeResults()
 	if err := n.buildMoves(); err != nil {
 		n.w.violated("I7", "%s does not take up its moves: %v", n.id, err)
 		return

@@ -46,6 +46,16 @@ func (n *node) noteFreezeResult(request []byte, res *httptest.ResponseRecorder) 
 	}
 }
 
+// forgetFreezeResults reflects that an agent keeps those answers only in memory.
+func (n *node) forgetFreezeResults() {
+	copies, _ := n.all.Copies() // an unlisted copy only keeps the stricter expectation
+	for _, c := range copies {
+		if c.Place == store.Staged {
+			delete(n.w.reassured, cluster.MoveID(c.Identity))
+		}
+	}
+}
+
 // mayBeLast reports whether a rescued copy rightly outlives its topic: the partition was recreated since its move
 // began, or the last question about the original got no such answer.
 func (w *World) mayBeLast(c store.Copy) bool {

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -9,6 +10,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	leading "github.com/naradctl/naradctl-plane/internal/controller"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+	"github.com/naradctl/naradctl-plane/transfer"
 )
 
 // rulesEvery selects the seeds in which retention and placement rules change. Constraints prevent many moves, so the
@@ -66,6 +68,8 @@ func (o *operator) changeRule(p *proc, a cluster.Assignment) {
 func (t *truth) noteRetention(topic cluster.Topic) {
 	if shortest := t.retention[topic.ID]; topic.Retention > 0 && (shortest == 0 || topic.Retention < shortest) {
 		t.retention[topic.ID] = topic.Retention
+	} else if shortest > 0 && topic.Retention != shortest {
+		t.extended[topic.ID] = true
 	}
 }
 
@@ -80,4 +84,11 @@ func (t *truth) checkRules(old, a cluster.Assignment) {
 	if old.Pinned && a.Reason != "operator" {
 		t.w.violated("placement", "move %d (%s) takes the pinned %s", a.MoveID, a.Reason, a.Partition)
 	}
+}
+
+// outlivedExtension reports whether a move's old log rightly stays: the owner expired records by a retention that has
+// since been extended, so only this copy has them. The ledger checks that the owner was allowed to.
+func (w *World) outlivedExtension(m transfer.Marker) bool {
+	return m.Audit == cluster.AuditFailed && w.truth.extended[m.Partition.Topic] &&
+		strings.Contains(m.AuditDetail, "which has not expired")
 }

@@ -247,7 +247,7 @@ func (w *World) unsettled() string {
 			// node is forgotten. And a removed node that restarts before learning of its removal rejoins with its old
 			// disk; it keeps and reports the copies whose moves the controllers have forgotten. Directories have two
 			// more cases.
-			if cluster.Revision(m.MoveID) <= w.truth.left[n.id] || w.keptForOperator(m) {
+			if cluster.Revision(m.MoveID) <= w.truth.left[n.id] || w.keptForOperator(m) || w.outlivedExtension(m) {
 				continue
 			}
 			if !w.lost(w.truth.owner(m.Partition)) && !w.lost(m.Destination) {

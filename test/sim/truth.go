@@ -24,7 +24,9 @@ type truth struct {
 	flips  int
 	forced int
 	// retention is the shortest retention that each topic has had; zero if it always kept everything.
-	retention   map[cluster.TopicID]time.Duration
+	retention map[cluster.TopicID]time.Duration
+	// extended marks the topics that had a longer retention after a shorter one.
+	extended    map[cluster.TopicID]bool
 	ruleChanges int
 	// recreatedAt is the latest revision at which each partition was recreated empty.
 	recreatedAt map[cluster.PartitionID]cluster.Revision
@@ -41,6 +43,7 @@ func newTruth(w *World) *truth {
 		w: w, view: nodeagent.NewView(), deadSince: map[cluster.NodeID]time.Duration{},
 		left: map[cluster.NodeID]cluster.Revision{}, asked: map[moveKey]flip{},
 		retention: map[cluster.TopicID]time.Duration{}, recreatedAt: map[cluster.PartitionID]cluster.Revision{},
+		extended: map[cluster.TopicID]bool{},
 	}
 }
 
