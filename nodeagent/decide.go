@@ -49,6 +49,11 @@ type Situation struct {
 	OpenEpoch cluster.Epoch
 	// Copies are the partition's directories.
 	Copies []store.Copy
+
+	// ended lists the moves whose outcome is in the view.
+	ended []cluster.MoveID
+	// forgotten holds those of Marked whose moves are all unknown to the controllers. They too may be salvaged.
+	forgotten []store.Identity
 }
 
 // ActionKind is the type of an Action.
@@ -98,6 +103,8 @@ type Action struct {
 	Problem  string
 	// lost means that Problem is about files that only an operator can recreate.
 	lost bool
+	// copy is what ActRemove judges.
+	copy store.Copy
 }
 
 func (a Action) String() string {
@@ -147,7 +154,7 @@ func Decide(s Situation) []Action {
 			}
 		case store.Quarantined:
 			if !slices.Contains(s.Marked, c.Identity) && s.Synced && s.Adopted == 0 && c.AdoptedAs == "" {
-				aside = append(aside, Action{Kind: ActRemove, Place: store.Quarantined, Identity: c.Identity})
+				aside = append(aside, Action{Kind: ActRemove, Place: c.Place, Identity: c.Identity, copy: *c})
 			}
 		}
 	}
@@ -181,7 +188,8 @@ func decideAdopted(s Situation) []Action {
 	own := s.Assignment != nil && s.Assignment.Owner == s.Self
 	for _, c := range s.Copies {
 		served := c.Place == store.Active && own
-		moving := slices.Contains(s.Marked, c.Identity) && !slices.Contains(s.FailedAudit, c.Identity)
+		moving := slices.Contains(s.Marked, c.Identity) && !slices.Contains(s.FailedAudit, c.Identity) &&
+			!slices.Contains(s.forgotten, c.Identity)
 		if c.Place == store.Staged || served || c.Pending != nil || moving {
 			continue
 		}

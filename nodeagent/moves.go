@@ -6,6 +6,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/transfer"
+	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
 // Destination returns the directory in which a move of p to this node puts its copy, or "" if the store chooses. Move
@@ -108,12 +109,19 @@ func (m Moves) Fence(
 
 // Situation adds the state of local moves to s.
 func (m Moves) Situation(s Situation) Situation {
+	var managed []store.Identity
 	for _, x := range m.Source.MarkersOf(s.Partition) {
 		s.Marked = append(s.Marked, x.Identity)
 		if x.Audit == cluster.AuditFailed {
 			s.FailedAudit = append(s.FailedAudit, x.Identity)
 		}
+		if x.Salvaged || slices.Contains(s.ended, x.MoveID) || s.Assignment != nil && s.Assignment.MoveID == x.MoveID {
+			managed = append(managed, x.Identity)
+		}
 	}
+	s.forgotten = slices.DeleteFunc(slices.Clone(s.Marked), func(id store.Identity) bool {
+		return slices.Contains(managed, id)
+	})
 	for _, x := range m.Source.EndedOf(s.Partition) {
 		if s.Assignment == nil || s.Assignment.MoveID != x.MoveID {
 			s.MovedAway = append(s.MovedAway, x.Identity)

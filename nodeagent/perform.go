@@ -182,7 +182,8 @@ func (f *Performer) retire(
 func (f *Performer) remove(
 	ctx context.Context, p cluster.PartitionID, act Action, v transfer.MoveView, confirmed Confirmed,
 ) (time.Duration, string, error) {
-	facts := withRead(copies.Facts{Self: f.Self, Copy: store.Copy{Place: act.Place}}, v)
+	act.copy.Place = act.Place // an Action that Decide did not make has no copy
+	facts := withRead(copies.Facts{Self: f.Self, Copy: act.copy}, v)
 	if f.Absence != nil && v.Assignment == nil {
 		var err error
 		if facts.Absence, err = f.Absence(ctx, p.Topic); err != nil {

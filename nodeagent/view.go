@@ -1,6 +1,7 @@
 package nodeagent
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -197,7 +198,7 @@ func (v *View) Cancelled(p cluster.PartitionID, node cluster.NodeID) []cluster.M
 func (v *View) Situation(self cluster.NodeID, p cluster.PartitionID) Situation {
 	s := Situation{
 		Self: self, Partition: p, Adopted: v.Adopted(p, self), Arrived: v.Arrived(p, self),
-		Cancelled: v.Cancelled(p, self), Restored: v.Restored,
+		Cancelled: v.Cancelled(p, self), Restored: v.Restored, ended: slices.Sorted(maps.Keys(v.Outcomes[p])),
 	}
 	if a, ok := v.Assignments[p]; ok {
 		s.Assignment = &a

@@ -82,13 +82,14 @@ func withoutTopic(f Facts) Verdict {
 		return Verdict{Kind: Released, Reason: why, Kept: true}
 	}
 	v := Verdict{Kind: Obsolete, Step: Delete, Reason: "its topic was deleted"}
+	if f.Topic == Unlisted {
+		v.Step, v.Reason = Wait, v.Reason+" or released"
+	}
 	switch {
 	case c.Rescued != "": // the operator may have deleted only the empty replacement
 		v.Step, v.Kept, v.Reason = Keep, true, v.Reason+", but it may have writes that the topic lacked: "+c.Rescued
 	case c.AdoptedAs != "":
 		v.Step, v.Kept = Keep, true
-	case f.Topic == Unlisted:
-		v.Step = Wait
 	}
 	return v
 }

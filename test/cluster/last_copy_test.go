@@ -270,3 +270,25 @@ func TestBuiltinRedisI9KeepsTheStandbyAfterTheReplacementHasMoved(t *testing.T) 
 	m.starts(destination)
 	m.recoverKey(m.problem("writes_lost", "was lost during move"))
 }
+
+// The operator may mean to delete only the empty replacement. The topic was created, so nothing else keeps the copy.
+func TestBuiltinRedisI9RescuedCopyOutlivesItsTopic(t *testing.T) {
+	t.Parallel()
+	e, a, b := databases(t, "redis", "db")
+	m := &inMemory{env: e, a: a, b: b}
+	e.does("cluster", "maintenance", "start", "node-2")
+	e.does("topic", "create", "db", "--store", "db", "--partitions", "1")
+	e.moved("db", 0, "node-1")
+	e.does("cluster", "maintenance", "stop", "node-2")
+	e.redis(a, "set", "key", "acknowledged")
+	e.does("cluster", "move", "start", "db/0", "--to", "node-2", "--cutover", "manual", "--wait")
+	e.must(errors.Join(e.cluster.Process("node-1").Kill(), a.Stop()))
+	e.nodeIs("node-1", planev1.NodeStatus_NODE_STATUS_DEAD)
+	e.does("store", "replace", "db/0", "--node", "node-2", "--fresh", "--yes")
+	e.finding("writes_lost")
+	e.does("topic", "delete", "db", "--yes")
+	e.says("copy deleted", "cluster", "events") // the replacement, which was quarantined after the rescued copy
+	inspect, _, _ := strings.Cut(e.finding("may have writes that exist nowhere else").GetText(), "to delete it")
+	e.follow(inspect, "STORE", "db")
+	m.await(b, "acknowledged")
+}

@@ -31,6 +31,8 @@ func Advise(k *planev1.SetAsideCopy, owner CopyOwner) (text, next string) {
 	name := cluster.FormatPartition(cmp.Or(owner.Topic.Name, k.GetPartition().GetTopic()), k.GetPartition().GetIndex())
 	discard := fmt.Sprintf("naradctl-plane cluster partition discard %s --from %s --copy %d",
 		name, node, k.GetIdentity())
+	inspect := fmt.Sprintf("naradctl-plane store adopt rescued-%d --store %s --node %s --dir %s --start",
+		k.GetIdentity(), cmp.Or(owner.Topic.Store, "STORE"), node, dir)
 	list := copiesCommand(cluster.NodeID(node))
 	deletion := fmt.Sprintf("to delete it, run %q", discard)
 	if owner.Node != "" && (!owner.Intact || k.GetOwnerInDoubt()) {
@@ -43,14 +45,13 @@ func Advise(k *planev1.SetAsideCopy, owner CopyOwner) (text, next string) {
 		return "after a restore, first start any node that has not reported; if the data is not needed, " + deletion,
 			discard
 	case k.GetRescued() && (kind == copies.Released || kind == copies.Obsolete):
-		return `this copy may have writes that exist nowhere else: inspect it with "store adopt"; ` + deletion, discard
+		return fmt.Sprintf("this copy may have writes that exist nowhere else; to start it as another topic, run %q; %s",
+			inspect, deletion), inspect
 	case kind == copies.Released:
 		return "this copy is outdated; " + deletion, discard
 	case kind == copies.Rescued:
-		next = fmt.Sprintf("naradctl-plane store adopt rescued-%d --store %s --node %s --dir %s --start",
-			k.GetIdentity(), owner.Topic.Store, node, dir)
-		return fmt.Sprintf(`start it as another topic and take what is missing, or serve it with "store replace" `+
-			"once %s is the owner; %s", node, deletion), next
+		return fmt.Sprintf(`start it as another topic with %q and take what is missing, or serve it with `+
+			`"store replace" once %s is the owner; %s`, inspect, node, deletion), inspect
 	case owner.Node == "", kind == copies.Unreadable:
 		return deletion, discard
 	case owner.Topic.Follows:
@@ -147,17 +148,13 @@ func keptCopies(c *snapshot.Cluster, n cluster.Node) string {
 	if report == nil {
 		return ", but its disk may have old copies and queued records"
 	}
-	count := 0
-	for kind, k := range Copies(report).GetCounts() {
-		if copies.Kind(kind).NeedsAttention() {
-			count += int(k)
+	for _, k := range Copies(report).GetNamed() {
+		if copies.Kind(k.GetKind()).NeedsAttention() {
+			return fmt.Sprintf(", but it keeps old copies with data that may exist nowhere else, such as %s in %s",
+				cluster.FormatPartition(k.GetPartition().GetTopic(), k.GetPartition().GetIndex()), k.GetDirectory())
 		}
 	}
-	if count == 0 {
-		return ""
-	}
-	return fmt.Sprintf(", but it keeps %s with data that may exist nowhere else",
-		english.Plural(count, "old copy", "old copies"))
+	return ""
 }
 
 // addReplacedCopies notes the old copies of services on a node that cannot report them itself.

@@ -84,13 +84,14 @@ func TestRescuedCopyOfAReleasedTopicIsNotCalledOutdated(t *testing.T) {
 }
 
 func TestDeadNodeThatOwnsNothingMayKeepTheOnlyCopy(t *testing.T) {
-	counting := func(kind string) *planev1.HeartbeatRequest {
-		return &planev1.HeartbeatRequest{Copies: &planev1.CopyReport{Counts: map[string]uint32{kind: 2}}}
+	keeping := func(kind string) *planev1.HeartbeatRequest {
+		k := &planev1.SetAsideCopy{Partition: &planev1.Partition{Topic: "db"}, Kind: kind, Directory: "/old"}
+		return &planev1.HeartbeatRequest{Copies: &planev1.CopyReport{Named: []*planev1.SetAsideCopy{k}}}
 	}
 	n := cluster.Node{ID: "a", Address: "a:7500", Status: cluster.NodeDead}
 	for want, last := range map[string]*planev1.HeartbeatRequest{
-		"owns nothing, but it keeps 2 old copies":        counting("diverged"),
-		"owns nothing: restart":                          counting("superseded"),
+		"nowhere else, such as db/0 in /old":             keeping("diverged"),
+		"owns nothing: restart":                          keeping("released"),
 		"owns nothing, but its disk may have old copies": nil,
 	} {
 		c := &snapshot.Cluster{}
