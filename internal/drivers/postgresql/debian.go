@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
 	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
@@ -72,7 +74,10 @@ func (d *Driver) vacate(
 			dbhost.Exists(filepath.Join(c.dataDir, dbhost.StateFile)) {
 			continue
 		}
-		guard, err := d.checkUnused(ctx, driver.Partition{Name: p.Name, Directory: c.dataDir})
+		guard, err := sameCluster(c.dataDir)
+		if err == nil {
+			err = d.checkUnused(ctx, driver.Partition{Name: p.Name, Directory: c.dataDir})
+		}
 		if err != nil {
 			steps = append(steps, hostcmd.Step{Reason: fmt.Sprintf(
 				"Debian's cluster %s (port %d, %s) is in the way, and may be in use: %v", c, c.port, c.dataDir, err)})
@@ -86,31 +91,37 @@ func (d *Driver) vacate(
 	return steps
 }
 
-// checkUnused succeeds only if a cluster has no database, role, table or other object of a user. It returns a command
-// that fails once another cluster is in that directory: an operator may repeat a drop after the data has moved there.
-func (d *Driver) checkUnused(ctx context.Context, p driver.Partition) (guard string, err error) {
+// sameCluster returns a command that fails once another cluster is in a directory: an operator may repeat a drop after
+// the data has moved there. The system identifier would not do, because hosts that were cloned from an image share it.
+func sameCluster(dir string) (string, error) {
+	var st unix.Stat_t
+	file := filepath.Join(dir, "PG_VERSION")
+	err := unix.Lstat(file, &st)
+	return hostcmd.Prints(hostcmd.Root("stat", "-c", "%i.%Z", file), fmt.Sprintf("%d.%d", st.Ino, st.Ctim.Sec)), err
+}
+
+// checkUnused returns nil only if a cluster has no database, role, table or other object of a user.
+func (d *Driver) checkUnused(ctx context.Context, p driver.Partition) error {
 	s, err := d.load(p)
 	if err == nil {
 		err = s.findPrograms(ctx)
 	}
 	if err != nil {
-		return "", err
+		return err
+	}
+	if s.running() {
+		return s.checkCatalogsEmpty(ctx)
 	}
 	control, err := s.readControl(ctx)
-	identifier, _, _ := strings.Cut(control.history, "/")
 	switch {
 	case err != nil:
-	case identifier == "":
-		err = errors.New("pg_controldata printed no system identifier")
-	case s.running():
-		err = s.checkCatalogsEmpty(ctx)
+		return err
 	case !control.clean:
-		err = errors.New("it is a standby, or was not shut down cleanly")
+		return errors.New("it is a standby, or was not shut down cleanly")
 	case control.nextOID == 0 || control.nextOID > firstUserOID: // ANALYZE assigns OIDs too
-		err = errors.New("it is stopped, so its content cannot be checked: start it, and try again")
+		return errors.New("it is stopped, so its content cannot be checked: start it, and try again")
 	}
-	return hostcmd.Root(filepath.Join(s.Bin, "pg_controldata"), p.Directory) + " | " +
-		hostcmd.Join("grep", "-qw", identifier), err
+	return nil
 }
 
 // checkCatalogsEmpty refuses a server that has clients or objects of a user, or that replicates.

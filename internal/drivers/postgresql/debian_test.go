@@ -3,6 +3,7 @@ package postgresql
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -46,9 +47,8 @@ func TestOnlyAClusterWithoutUserObjectsIsUnused(t *testing.T) {
 	}
 
 	run("postgres", "analyze") // as autovacuum does
-	guard, err := d.checkUnused(ctx, p)
-	must(err)
-	check := func() error { _, err := d.checkUnused(ctx, p); return err }
+	check := func() error { return d.checkUnused(ctx, p) }
+	must(check())
 	for _, c := range []struct{ database, create, drop string }{
 		{"postgres", "create table public.t ()", "drop table public.t"},
 		{"template1", "create table public.t ()", "drop table public.t"},
@@ -65,11 +65,21 @@ func TestOnlyAClusterWithoutUserObjectsIsUnused(t *testing.T) {
 		run(c.database, c.drop)
 		must(check())
 	}
+}
 
-	guard = strings.TrimPrefix(guard, "sudo ")
-	must(exec.CommandContext(ctx, "sh", "-c", guard).Run())
-	must(errors.Join(d.Close(ctx, p), os.RemoveAll(p.Directory), os.Mkdir(p.Directory, 0o700), d.Open(ctx, p, true)))
-	if exec.CommandContext(ctx, "sh", "-c", guard).Run() == nil {
-		t.Errorf("%q succeeds for another cluster in the same directory", guard)
+func TestTheGuardOfADropFailsForACopyOfTheSameCluster(t *testing.T) {
+	dir := t.TempDir()
+	version := filepath.Join(dir, "PG_VERSION")
+	if err := os.WriteFile(version, []byte("15\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	guard, err := sameCluster(dir)
+	run := func(line string) error { return exec.Command("sh", "-c", strings.TrimPrefix(line, "sudo ")).Run() }
+	replace := fmt.Sprintf("cp -a %s %[1]s.new && mv %[1]s.new %[1]s", version)
+	if err := errors.Join(err, run(guard), run(replace)); err != nil {
+		t.Fatal(err)
+	}
+	if run(guard) == nil {
+		t.Errorf("%q succeeds for a copy", guard)
 	}
 }

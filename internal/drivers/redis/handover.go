@@ -51,7 +51,11 @@ func (d *Driver) Vacate(ctx context.Context, p driver.Partition, ports []int) (s
 			steps = append(steps, hostcmd.Step{Reason: reason})
 			continue
 		}
-		commands := []string{hostcmd.Root("systemctl", "disable", "--now", unit)}
+		// After a release, the same unit may run the moved server.
+		mainPID := hostcmd.Join("systemctl", "show", "--value", "--property", "MainPID", unit)
+		commands := []string{
+			hostcmd.Prints(mainPID, fmt.Sprint(servers[dir].PID)), hostcmd.Root("systemctl", "disable", "--now", unit),
+		}
 		if dir == p.Directory && holdsOnlySnapshot(dir) {
 			commands = append(commands, setAside(dir)) // the server writes a snapshot as it stops
 		}

@@ -49,6 +49,10 @@ func As(user string, args ...string) string {
 // Chain returns a line that runs commands in order, and stops at the first failure.
 func Chain(commands ...string) string { return strings.Join(commands, " && ") }
 
+// Prints returns a command that fails unless another prints exactly one given line. It guards a step whose subject may
+// have changed by the time that the operator runs or repeats it.
+func Prints(command, line string) string { return command + " | " + Join("grep", "-qxF", line) }
+
 // WriteFile returns the command that writes a world-readable file.
 func WriteFile(path string, lines ...string) string {
 	return Join(append([]string{"printf", `%s\n`}, lines...)...) + " | " + Root("tee", path)

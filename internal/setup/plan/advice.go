@@ -22,8 +22,8 @@ func (p *planner) advise() {
 	}
 	if p.Cluster == nil {
 		if len(p.targets) == 2 && !p.targets[0].controller {
-			p.note("to retire %s once its data has moved:%s", p.Hosts[0].SSH,
-				commands(p.decommissionCommand(p.Hosts[0].Name(Agent))))
+			p.note("later, once its data has moved, you can retire %s with: %s", p.Hosts[0].SSH,
+				p.decommissionCommand(p.Hosts[0].Name(Agent)))
 		}
 		return
 	}

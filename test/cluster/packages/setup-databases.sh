@@ -11,7 +11,8 @@ guide() { # guide DRIVER TOPIC: the guide's first commands, each followed by tho
   for line in "${lines[@]}"; do
     echo "\$ $line"
     timeout 600 bash -c "$line" </dev/null 2>&1 | tee /tmp/output || grep -q '^  run: ' /tmp/output
-    [[ $line = *" setup "* ]] || follow # setup's advice is for later
+    sed -n 's/^  run: //p' /tmp/output >>/tmp/followed
+    follow
   done
 }
 insert() { psql -h "$1" -qc "insert into orders values ($2)"; }
@@ -65,6 +66,11 @@ for topic in shop sessions; do
   prints released naradctl-plane store release $topic
   follow
 done
+say "repeating the commands that removed the empty servers does no harm"
+mapfile -t removals < <(grep -e pg_dropcluster -e 'disable --now' /tmp/followed)
+[ ${#removals[@]} -ge 2 ]
+for line in "${removals[@]}"; do bash -c "$line" </dev/null || true; done
+eventually complete
 prints "db-1 is in the cluster but not listed" naradctl-plane setup db-2
 follow
 exits 3 "has left the cluster" naradctl-plane setup db-1 db-2
