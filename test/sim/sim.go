@@ -85,7 +85,13 @@ func Run(seed uint64, opts Options) (res Result) {
 	case opts.OnlyRestores || all && seed%restoresEvery == 1:
 		more = runScenario(seed, opts, (*World).runRestores)
 	case opts.Bubble != nil && (opts.OnlyIncidents || seed%incidentsEvery == 3):
-		opts.Bubble(func() { more = runScenario(seed, opts, (*World).runIncidents) })
+		services := false
+		opts.Bubble(func() {
+			more = runScenario(seed, opts, func(w *World) { w.runIncidents(); services = w.incidents.services })
+		})
+		if services {
+			more.Hash = "" // whole agents run goroutines on the real file system, so a busy host changes the trace
+		}
 	default:
 		return res
 	}
