@@ -221,8 +221,14 @@ func (s *Store) stopStandby(sl *slot, sb *standby) error {
 	}
 	ctx, cancel := s.driverContext()
 	defer cancel()
-	if err := s.opts.Driver.Close(ctx, s.partition(sl, sb.record())); err != nil || sb.claim == nil {
-		return err
+	// An external driver knows partitions by name, and a newer topic may have taken this one since a restart.
+	if s.opts.Starts || !s.names.heldByOther(sb.Name, sl.p) {
+		if err := s.opts.Driver.Close(ctx, s.partition(sl, sb.record())); err != nil {
+			return err
+		}
+	}
+	if sb.claim == nil {
+		return nil
 	}
 	return sb.claim.fence()
 }
