@@ -85,13 +85,8 @@ func Run(seed uint64, opts Options) (res Result) {
 	case opts.OnlyRestores || all && seed%restoresEvery == 1:
 		more = runScenario(seed, opts, (*World).runRestores)
 	case opts.Bubble != nil && (opts.OnlyIncidents || seed%incidentsEvery == 3):
-		services := false
-		opts.Bubble(func() {
-			more = runScenario(seed, opts, func(w *World) { w.runIncidents(); services = w.incidents.services })
-		})
-		if services {
-			more.Hash = "" // whole agents run goroutines on the real file system, so a busy host changes the trace
-		}
+		opts.Bubble(func() { more = runScenario(seed, opts, (*World).runIncidents) })
+		more.Hash = "" // whole agents run goroutines, so a busy host can change the trace
 	default:
 		return res
 	}

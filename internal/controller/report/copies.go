@@ -45,8 +45,8 @@ func Advise(k *planev1.SetAsideCopy, owner CopyOwner) (text, next string) {
 		return "after a restore, first start any node that has not reported; if the data is not needed, " + deletion,
 			discard
 	case k.GetRescued() && (kind == copies.Released || kind == copies.Obsolete):
-		return fmt.Sprintf("this copy may have writes that exist nowhere else; to start it as another topic, run %q; %s",
-			inspect, deletion), inspect
+		return fmt.Sprintf("this copy may have writes that exist nowhere else; to start it as another topic, "+
+			"run %q; %s", inspect, deletion), inspect
 	case kind == copies.Released:
 		return "this copy is outdated; " + deletion, discard
 	case kind == copies.Rescued:
