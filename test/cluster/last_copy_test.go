@@ -122,7 +122,8 @@ func TestBuiltinDatabaseI9KeepsTheStandbyOfALostDisk(t *testing.T) {
 			e.must(errors.Join(os.Rename(dir, dir+".lost"), servers[dir].Signal(signal), servers[dir].Wait(e.ctx)))
 			e.does("cluster", "move", "cancel", "db/0")
 			e.says("may have left newer data on node-2", "cluster", "status")
-			e.does("store", "replace", "db/0", "--node", "node-1", "--fresh", "--yes")
+			// It is refused until the agent has seen the server exit.
+			e.says("is an empty directory", "store", "replace", "db/0", "--node", "node-1", "--fresh", "--yes")
 			lost := e.problem("writes_lost", "was lost during move")
 
 			// The replacement takes the copy's path and port, and the printed command must work nevertheless.
