@@ -75,7 +75,10 @@ type Result struct {
 // election timeouts.
 func Run(seed uint64, opts Options) (res Result) {
 	all := !opts.OnlyRestores && !opts.OnlyIncidents
-	if all {
+	if all && opts.Bubble != nil {
+		// Stores compare file times with time.Now, which must not depend on how busy the host is.
+		opts.Bubble(func() { res = runScenario(seed, opts, func(w *World) { w.tick = time.Microsecond; w.run() }) })
+	} else if all {
 		res = runScenario(seed, opts, (*World).run)
 	}
 	var more Result

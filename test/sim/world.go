@@ -50,6 +50,8 @@ type World struct {
 	// directories marks the topics in the directory store, and directoryFlips counts their flips.
 	directories    map[cluster.TopicID]bool
 	directoryFlips int
+	// tick is how far each event advances the clock of a bubble that does not follow the virtual time.
+	tick time.Duration
 	// reassured marks the moves whose destination has learned that its copy is not the last one.
 	reassured map[cluster.MoveID]bool
 	// cutovers records which moves must wait for the operator.
@@ -141,6 +143,7 @@ func (w *World) step() bool {
 // lets goroutines finish. Production code that sleeps on a timer there stalls the whole world, so events can be late.
 func (w *World) reach(at time.Duration) time.Duration {
 	if w.began.IsZero() {
+		time.Sleep(w.tick)
 		return at
 	}
 	time.Sleep(at - time.Since(w.began))
