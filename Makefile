@@ -230,6 +230,11 @@ cluster: build build-faults ## run the tests on real processes
 	$(FULL_SUITE) $(TEST_BINARIES) \
 	$(GO) test -vet=off -count=1 -timeout 60m -parallel $(PARALLEL) $(or $(ONLY),./test/cluster ./test/cluster/chaos ./test/demo ./test/figures ./test/released ./test/stores)
 
+.PHONY: host-faults
+host-faults: build build-faults ## strike each role of a move with each ordinary fault of a host (needs root)
+	$(FULL_SUITE) $(TEST_BINARIES) \
+	$(GO) test -vet=off -count=1 -timeout 60m -parallel $(PARALLEL) -run TestHostFaults ./test/cluster -all-host-faults
+
 .PHONY: upgrade
 upgrade: build ## test a rolling upgrade from each release under load (needs git history)
 	@$(GO) run ./test/released upgrade -present $(BIN)/naradctl-plane $(UPGRADE)

@@ -60,19 +60,20 @@ type Client struct {
 	batcher     produceBatcher
 	hung        hungAgents
 
-	cluster   planev1connect.ClusterServiceClient
-	topics    planev1connect.TopicServiceClient
-	nodes     planev1connect.NodeServiceClient
-	data      nodev1connect.DataServiceClient
-	groups    nodev1connect.GroupServiceClient
-	followers nodev1connect.FollowServiceClient
-	logs      nodev1connect.LogServiceClient
-	upgrade   planev1connect.UpgradeServiceClient
-	inventory planev1connect.InventoryServiceClient
-	placement planev1connect.PlacementServiceClient
-	cutovers  planev1connect.CutoverServiceClient
-	access    planev1connect.AccessServiceClient
-	dirs      planev1connect.DirectoryServiceClient
+	cluster     planev1connect.ClusterServiceClient
+	topics      planev1connect.TopicServiceClient
+	nodes       planev1connect.NodeServiceClient
+	data        nodev1connect.DataServiceClient
+	groups      nodev1connect.GroupServiceClient
+	followers   nodev1connect.FollowServiceClient
+	logs        nodev1connect.LogServiceClient
+	upgrade     planev1connect.UpgradeServiceClient
+	inventory   planev1connect.InventoryServiceClient
+	placement   planev1connect.PlacementServiceClient
+	cutovers    planev1connect.CutoverServiceClient
+	evacuations planev1connect.EvacuationServiceClient
+	access      planev1connect.AccessServiceClient
+	dirs        planev1connect.DirectoryServiceClient
 }
 
 // New returns a client. It connects on the first call.
@@ -120,6 +121,7 @@ func New(o Options) (*Client, error) {
 	c.nodes = planev1connect.NewNodeServiceClient(plane)
 	c.placement = planev1connect.NewPlacementServiceClient(plane)
 	c.cutovers = planev1connect.NewCutoverServiceClient(plane)
+	c.evacuations = planev1connect.NewEvacuationServiceClient(plane)
 	c.upgrade = planev1connect.NewUpgradeServiceClient(plane)
 	c.inventory = planev1connect.NewInventoryServiceClient(plane)
 	c.access = planev1connect.NewAccessServiceClient(plane)
@@ -185,6 +187,9 @@ func (c *Client) Placement() planev1connect.PlacementServiceClient { return c.pl
 
 // Cutovers completes moves that wait for an operator.
 func (c *Client) Cutovers() planev1connect.CutoverServiceClient { return c.cutovers }
+
+// Evacuations returns the client that empties a node for maintenance.
+func (c *Client) Evacuations() planev1connect.EvacuationServiceClient { return c.evacuations }
 
 // Access manages access control.
 func (c *Client) Access() planev1connect.AccessServiceClient { return c.access }

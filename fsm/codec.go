@@ -88,6 +88,7 @@ func nodeRecord(n cluster.Node) *storagev1.NodeRecord {
 		Unclaimed: n.Unclaimed, Maintenance: n.Maintenance, MaintenanceReason: n.MaintenanceReason,
 		DeadHwmsUnknown: n.DeadHWMsUnknown,
 		Labels:          string(n.Labels), AgentLabels: string(n.AgentLabels), DrainOverridesPins: n.DrainOverridesPins,
+		Evacuating: n.Evacuating, EvacuationForced: n.EvacuationForced,
 	}
 	r.Stores = StoreRecords(n.Stores)
 	for _, h := range n.DeadHWMs {
@@ -109,6 +110,7 @@ func node(r *storagev1.NodeRecord) cluster.Node {
 		Unclaimed: r.GetUnclaimed(), Maintenance: r.GetMaintenance(), MaintenanceReason: r.GetMaintenanceReason(),
 		DeadHWMsUnknown: r.GetDeadHwmsUnknown(), DrainOverridesPins: r.GetDrainOverridesPins(),
 		Labels: cluster.Labels(r.GetLabels()), AgentLabels: cluster.Labels(r.GetAgentLabels()),
+		Evacuating: r.GetEvacuating(), EvacuationForced: r.GetEvacuationForced(),
 	}
 	n.DeadHWMs = offsets(r.GetDeadHwms())
 	n.Stores = stores(r.GetStores())
@@ -191,7 +193,7 @@ func assignmentRecord(a cluster.Assignment) *storagev1.AssignmentRecord {
 		Granted: a.Granted, GrantIncarnation: uint64(a.GrantIncarnation), Opened: a.Opened, Reason: a.Reason,
 		MoveStartedAt: nanos(a.MoveStartedAt), MovedAt: nanos(a.MovedAt), Unconfirmed: a.Unconfirmed, Fresh: a.Fresh,
 		Directory: a.Directory, Pinned: a.Pinned, CutoverHeld: a.CutoverHeld, ManualCutover: a.ManualCutover,
-		TargetDirectory: a.TargetDirectory, HistorySince: uint64(a.HistorySince),
+		TargetDirectory: a.TargetDirectory, HistorySince: uint64(a.HistorySince), Home: string(a.Home),
 	}
 	if f := a.Failure; f != (cluster.MoveFailure{}) {
 		r.Failure = &storagev1.MoveFailureRecord{
@@ -216,7 +218,7 @@ func assignment(r *storagev1.AssignmentRecord) cluster.Assignment {
 		MoveStartedAt: fromNanos(r.GetMoveStartedAt()), MovedAt: fromNanos(r.GetMovedAt()),
 		Unconfirmed: r.GetUnconfirmed(), Fresh: r.GetFresh(), Directory: r.GetDirectory(), Pinned: r.GetPinned(),
 		CutoverHeld: r.GetCutoverHeld(), ManualCutover: r.GetManualCutover(), TargetDirectory: r.GetTargetDirectory(),
-		HistorySince: cluster.Revision(r.GetHistorySince()),
+		HistorySince: cluster.Revision(r.GetHistorySince()), Home: cluster.NodeID(r.GetHome()),
 	}
 	f := r.GetFailure()
 	a.Failure = cluster.MoveFailure{

@@ -39,6 +39,7 @@ var handlers = []handler{
 	on((*state).reportReclaimed),
 	on((*state).reportAudit),
 	onPartition((*state).replacePartition),
+	onPartition((*state).placeAtTarget),
 	onPartition((*state).adoptCopy),
 	on((*state).claimPartitions),
 	onPartition((*state).settlePartition),

@@ -16,6 +16,23 @@ import (
 // EventLimit is how many events are kept. All replicas must agree on it.
 const EventLimit = 10_000
 
+// From routineLevel, routine events have a limit of their own and do not count toward EventLimit.
+const (
+	routineLevel = 5
+	routineLimit = 5_000
+)
+
+// routine reports whether an event is of a kind that the cluster can produce in any number, without an operator.
+func routine(e cluster.Event) bool {
+	switch e.Kind {
+	case cluster.EventCopyDeleted, cluster.EventNodeRestarted, cluster.EventNodeReturned, cluster.EventNodeDead:
+		return true
+	case cluster.EventMoveStarted:
+		return e.Actor.Kind != cluster.ActorOperator
+	}
+	return false
+}
+
 // event records an event for the current command. It is written only if the command changes the state.
 //
 // A command without an actor records no event. It was proposed by a release without events, and replaying it must
@@ -41,19 +58,44 @@ func (st *state) reworded(original, current string) string {
 	return current
 }
 
-// writeEvents assigns ids to the current command's events, writes them, and trims the oldest beyond EventLimit.
+// writeEvents assigns ids to the current command's events, writes them, and trims the log.
 func (st *state) writeEvents() {
 	for _, e := range st.pendingEvents {
 		e.ID = st.newestEvent() + 1
 		st.events = append(st.events, e)
 		st.set(key64(prefixEvent, e.ID), marshal(eventRecord(e)))
 	}
-	for len(st.events) > EventLimit {
-		st.delete(key64(prefixEvent, st.events[0].ID))
-		st.events = st.events[1:]
+	if len(st.pendingEvents) > 0 && len(st.events) > routineLimit {
+		st.trimEvents()
 	}
 	st.pendingEvents = nil
 }
+
+// trimEvents deletes the oldest events of each class that exceed its limit.
+func (st *state) trimEvents() {
+	routines, others := -routineLimit, -EventLimit
+	excess := func(e cluster.Event) *int {
+		if st.level >= routineLevel && routine(e) {
+			return &routines
+		}
+		return &others
+	}
+	for _, e := range st.events {
+		*excess(e)++
+	}
+	st.events = slices.DeleteFunc(st.events, func(e cluster.Event) bool {
+		n := excess(e)
+		if *n <= 0 {
+			return false
+		}
+		*n--
+		st.delete(key64(prefixEvent, e.ID))
+		return true
+	})
+}
+
+// RetainedEvents returns the number of events in the log.
+func (r Reader) RetainedEvents() int { return len(r.st.events) }
 
 // noteEvents writes events under the current revision. It skips those that a retry repeats.
 func (st *state) noteEvents(c *storagev1.NoteEvents) Result {

@@ -64,3 +64,23 @@ func TestEventsAreBounded(t *testing.T) {
 		t.Errorf("after a restart: %+v", last)
 	}
 }
+
+func TestRoutineEventsDisplaceNoOthers(t *testing.T) {
+	s := scripted(t, "register id=a store=sa inc=1", "create name=t owners=a by=alice", "delete topic=t by=alice")
+	do(t, s.m, Command(&storagev1.RaiseLevel{Level: routineLevel}))
+	for batch := range (EventLimit + 500) / 500 {
+		notes := &storagev1.NoteEvents{}
+		for i := range 500 {
+			notes.Events = append(notes.Events,
+				&storagev1.NoteEvent{Kind: uint32(cluster.EventCopyDeleted), Subject: fmt.Sprint("t/", 500*batch+i)})
+		}
+		cmd := Command(notes)
+		cmd.Actor = ActorRecord(actorNamed("agent"))
+		do(t, s.m, cmd)
+	}
+	var all []cluster.Event
+	s.m.Read(func(r Reader) { all, _, _ = r.Events(0, 0, nil) })
+	if len(all) != routineLimit+2 || all[1].Kind != cluster.EventTopicDeleted || all[2].Subject != "t/5500" {
+		t.Errorf("%d events are kept, beginning with %v", len(all), all[:3])
+	}
+}

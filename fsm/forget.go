@@ -100,7 +100,7 @@ func (st *state) recreatePartition(a cluster.Assignment, owner cluster.NodeID, d
 	after := stable(a)
 	after.Owner, after.OwnerEpoch, after.Opened, after.Fresh, after.Directory = owner, after.Epoch, false,
 		uint64(st.next), directory
-	after.Failure, after.HistorySince = cluster.MoveFailure{}, st.newHistory()
+	after.Failure, after.HistorySince, after.Home = cluster.MoveFailure{}, st.newHistory(), ""
 	if !a.Unconfirmed {
 		for _, c := range st.claimsOf(a.Partition) {
 			st.dropClaim(c) // the new copy supersedes any that is reported later
@@ -109,6 +109,29 @@ func (st *state) recreatePartition(a cluster.Assignment, owner cluster.NodeID, d
 	st.putAssignment(after)
 	st.salvageEarlierCopies(after, 0)
 	return after
+}
+
+// placeAtTarget gives a log that has never been opened to the target of its move.
+//
+// Invariant I1: an incarnation that has failed to create a log opens it only after its ReportOpened has been applied.
+func (st *state) placeAtTarget(c *storagev1.PlaceAtTarget, a cluster.Assignment) Result {
+	name, owner := st.partitionName(a.Partition), st.nodes[a.Owner]
+	switch move := cluster.MoveID(c.GetMoveId()); {
+	case !a.Moving() || a.MoveID != move:
+		return st.mismatch(a, move)
+	case a.Opened || a.Unconfirmed || st.topics[a.Partition.Topic].Store != "" || !a.MovedAt.IsZero() && a.Fresh == 0:
+		return refused(cluster.Blocked("it may have data", "partition %s may have data on %s", name, a.Owner))
+	case uint64(owner.Incarnation) != c.GetOwnerIncarnation():
+		return refused(cluster.Errorf(cluster.ReasonStaleIncarnation, "node %s has incarnation %d, not %d",
+			owner.ID, owner.Incarnation, c.GetOwnerIncarnation()))
+	}
+	if err := st.checkReceiver(a.Target); err != nil {
+		return refused(err)
+	}
+	st.event(cluster.EventPartitionReplaced, name, string(a.Owner)+" could not create it",
+		string(a.Target)+" creates it instead; it had no records", a.Owner, a.Target)
+	after := st.recreatePartition(a, a.Target, "")
+	return Result{Assignment: &after}
 }
 
 // replacePartition recreates a store's partition whose copy is lost. Either the current owner is dead or

@@ -50,7 +50,7 @@ func (st *state) setTarget(c *storagev1.SetTarget, a cluster.Assignment) Result 
 	a = st.withHold(stable(a), c)
 	a.Target, a.MoveID = target, cluster.MoveID(st.next)
 	a.Reason, a.MoveStartedAt = c.GetReason(), st.now
-	a.TargetDirectory = st.targetDirectory(p, c.Directory)
+	a.TargetDirectory, a.Home = st.targetDirectory(p, c.Directory), st.homeAfter(a, c)
 	if c.GetPin() && !a.Pinned {
 		a.Pinned = true
 		st.emitPinEvent(a)
@@ -96,7 +96,7 @@ func (st *state) checkTarget(a cluster.Assignment, target cluster.NodeID) *clust
 // checkSource refuses a move whose source is dead or in maintenance. With a dead source, a running move may be
 // retargeted only if its target is dead too, because a live target may hold the last copy.
 func (st *state) checkSource(a cluster.Assignment) *cluster.Error {
-	if st.nodes[a.Owner].Maintenance {
+	if st.nodes[a.Owner].KeepsPartitions() {
 		return cluster.Blocked(string(a.Owner)+" is in maintenance",
 			"partition %s: owner %s is in maintenance (override: cluster maintenance stop %s)",
 			st.partitionName(a.Partition), a.Owner, a.Owner)
@@ -123,7 +123,7 @@ func stable(a cluster.Assignment) cluster.Assignment {
 	return cluster.Assignment{
 		Partition: a.Partition, Owner: a.Owner, OwnerEpoch: a.OwnerEpoch, Opened: a.Opened, Epoch: a.Epoch + 1,
 		MovedAt: a.MovedAt, Unconfirmed: a.Unconfirmed, Fresh: a.Fresh, Directory: a.Directory, Pinned: a.Pinned,
-		Failure: a.Failure, ManualCutover: a.ManualCutover, HistorySince: a.HistorySince,
+		Failure: a.Failure, ManualCutover: a.ManualCutover, HistorySince: a.HistorySince, Home: a.Home,
 	}
 }
 
@@ -183,6 +183,9 @@ func (st *state) cancelMove(c *storagev1.CancelMove, a cluster.Assignment) Resul
 	o := st.endMove(a, cluster.OutcomeCancelled, cluster.Outcome{Epoch: a.Epoch + 1})
 	after := stable(a)
 	after.ManualCutover = a.ManualCutover && !st.byOperator()
+	if st.byOperator() && a.Target == a.Home {
+		after.Home = "" // otherwise the planner would start the return again
+	}
 	st.putAssignment(after)
 	if st.byOperator() {
 		st.event(cluster.EventMoveCancelled, st.partitionName(p), c.GetReason(),

@@ -158,8 +158,12 @@ func (st *state) setDraining(c *storagev1.SetDraining) Result {
 		if !ok {
 			return refused(cluster.NoNode(id))
 		}
-		if c.GetDraining() && n.Maintenance && !n.Draining {
+		if c.GetDraining() && n.Maintenance && !n.Decommissioning() {
 			return refused(inMaintenance(n))
+		}
+		if n.Evacuating {
+			return refused(cluster.Blocked("node "+s+" is evacuated",
+				`node %s is evacuated, not decommissioned: end that with "cluster maintenance stop %[1]s"`, id))
 		}
 		drain[id] = true
 	}
@@ -187,6 +191,9 @@ func (st *state) setDraining(c *storagev1.SetDraining) Result {
 		n.Draining, n.DrainOverridesPins = c.GetDraining(), overridePins
 		st.putNode(n)
 		st.event(kind, string(n.ID), c.GetReason(), result, n.ID)
+		if n.Draining {
+			st.abandonReturns(n.ID)
+		}
 	}
 	return Result{}
 }
@@ -201,7 +208,7 @@ func (r Reader) DrainRefusals(ids []cluster.NodeID) (out []*cluster.Error) {
 		out = append(out, err)
 	}
 	for _, n := range r.st.order {
-		if drain[n.ID] && n.Maintenance && !n.Draining {
+		if drain[n.ID] && n.Maintenance && !n.Decommissioning() {
 			out = append(out, inMaintenance(*n))
 		}
 	}
@@ -239,6 +246,9 @@ func (st *state) removeNode(c *storagev1.RemoveNode) Result {
 	if n.Incarnation != cluster.Incarnation(c.GetIncarnation()) {
 		return refused(cluster.Errorf(cluster.ReasonStaleIncarnation,
 			"node %s has incarnation %d, not %d", id, n.Incarnation, c.GetIncarnation()))
+	}
+	if n.Evacuating {
+		return refused(inMaintenance(n)) // a delayed removal from a decommission that was cancelled since
 	}
 	if blockers := st.removalBlockers(n); len(blockers) > 0 {
 		err := cluster.Errorf(cluster.ReasonBlocked, "node %s can't be removed: %s", id, blockers[0].Text)
@@ -300,34 +310,6 @@ func (st *state) partitionName(p cluster.PartitionID) string {
 		return cluster.FormatPartition(t.Name, p.Index)
 	}
 	return p.String()
-}
-
-// inMaintenance returns the refusal to drain a node that is in maintenance.
-func inMaintenance(n cluster.Node) *cluster.Error {
-	return cluster.Blocked("node "+string(n.ID)+" is in maintenance",
-		"node %s is in maintenance: nothing moves off it (override: cluster maintenance stop %s)", n.ID, n.ID)
-}
-
-func (st *state) setMaintenance(c *storagev1.SetMaintenance) Result {
-	n, ok := st.nodes[cluster.NodeID(c.GetNodeId())]
-	if !ok {
-		return refused(cluster.NoNode(cluster.NodeID(c.GetNodeId())))
-	}
-	reason := c.GetReason()
-	if !c.GetMaintenance() {
-		reason = ""
-	}
-	if n.Maintenance == c.GetMaintenance() && n.MaintenanceReason == reason {
-		return Result{}
-	}
-	n.Maintenance, n.MaintenanceReason = c.GetMaintenance(), reason
-	kind := cluster.EventMaintenanceEnded
-	if n.Maintenance {
-		kind = cluster.EventMaintenanceBegun
-	}
-	st.event(kind, string(n.ID), c.GetReason(), "", n.ID)
-	st.putNode(n)
-	return Result{}
 }
 
 func partitions(n int) string { return english.Plural(n, "partition", "") }

@@ -100,8 +100,10 @@ func (st *state) setNodeLabels(c *storagev1.SetNodeLabels) Result {
 
 // setPinned pins or unpins a partition. A move in flight continues.
 func (st *state) setPinned(c *storagev1.SetPinned, a cluster.Assignment) Result {
-	if a.Pinned != c.GetPinned() {
-		a.Pinned = c.GetPinned()
+	if a.Pinned != c.GetPinned() || a.Pinned && a.Home != "" {
+		if a.Pinned = c.GetPinned(); a.Pinned {
+			a.Home = ""
+		}
 		a.Epoch++ // fails the compare-and-swap of a move that was planned before the pin
 		st.putAssignment(a)
 		st.emitPinEvent(a)

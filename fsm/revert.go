@@ -135,6 +135,9 @@ func (st *state) resolveFailedMove(c *storagev1.ResolveFailedMove, a cluster.Ass
 		}
 		a = st.withoutMove(a)
 		a.ManualCutover = a.ManualCutover && !a.Failure.Stranded // the start completes the requested move
+		if !a.Failure.Stranded && a.Failure.Destination == a.Home {
+			a.Home = "" // the operator has dismissed the failed return
+		}
 		a.Failure = cluster.MoveFailure{}
 		st.putAssignment(a)
 		return Result{Assignment: &a}

@@ -158,6 +158,12 @@ func (s *script) run(line string) string {
 	case "drain":
 		what = &storagev1.SetDraining{
 			NodeIds: strings.Split(arg["id"], ","), Draining: !off, Reason: "test"}
+	case "maintenance":
+		_, evacuate := arg["evacuate"]
+		_, stay := arg["stay"]
+		what = &storagev1.SetMaintenance{NodeId: arg["id"], Maintenance: !off, Evacuate: evacuate, NoReturn: stay}
+	case "pin":
+		what = &storagev1.SetPinned{Partition: p, Pinned: !off}
 	case "remove":
 		what = &storagev1.RemoveNode{NodeId: arg["id"], Incarnation: num("inc")}
 	case "create":
@@ -277,7 +283,8 @@ func (s *script) show() string {
 			fmt.Fprintf(&b, "%s owner=%s target=%s epoch=%d/%d move=%d handoff=%d granted=%t opened=%t%s\n",
 				r.PartitionName(a.Partition),
 				a.Owner, a.Target, a.Epoch, a.OwnerEpoch, a.MoveID, a.Handoff, a.Granted, a.Opened,
-				map[bool]string{true: " held"}[a.CutoverHeld])
+				map[bool]string{true: " held"}[a.CutoverHeld]+
+					map[bool]string{true: " home=" + string(a.Home)}[a.Home != ""])
 		}
 		for _, o := range r.Outcomes() {
 			fmt.Fprintf(&b, "outcome %s move=%d %s %s->%s leo=%d missing=%d opened=%t\n",

@@ -52,13 +52,15 @@ type state struct {
 	claims     map[cluster.PartitionID]map[claimKey]*storagev1.ClaimRecord
 
 	// Derived from the above.
-	order             []*cluster.Node // sorted by id; the nodes pointed to are immutable
-	stores            map[cluster.StoreID]cluster.NodeID
-	outcomesAt        map[cluster.PartitionID][]cluster.MoveID   // looked up, never iterated
-	outcomesBy        map[cluster.NodeID]map[outcomeKey]struct{} // by source
-	blockingOutcomes  map[cluster.NodeID]map[outcomeKey]struct{} // by source, the outcomes that block its removal
-	owned             map[cluster.NodeID]int
-	inbound           map[cluster.NodeID]int
+	order            []*cluster.Node // sorted by id; the nodes pointed to are immutable
+	stores           map[cluster.StoreID]cluster.NodeID
+	outcomesAt       map[cluster.PartitionID][]cluster.MoveID   // looked up, never iterated
+	outcomesBy       map[cluster.NodeID]map[outcomeKey]struct{} // by source
+	blockingOutcomes map[cluster.NodeID]map[outcomeKey]struct{} // by source, the outcomes that block its removal
+	owned            map[cluster.NodeID]int
+	inbound          map[cluster.NodeID]int
+	// away counts the partitions that have a node as their home.
+	away              map[cluster.NodeID]int
 	granted           map[cluster.PartitionID]struct{}
 	requests          map[string]*storagev1.ResultRecord
 	recent            []cluster.RevisionChanges // the newest revisions, without a gap
@@ -92,6 +94,7 @@ func newState(limit uint64) *state {
 		blockingOutcomes: map[cluster.NodeID]map[outcomeKey]struct{}{},
 		controllers:      map[cluster.ControllerName]cluster.Controller{},
 		owned:            map[cluster.NodeID]int{}, inbound: map[cluster.NodeID]int{},
+		away:    map[cluster.NodeID]int{},
 		granted: map[cluster.PartitionID]struct{}{}, requests: map[string]*storagev1.ResultRecord{},
 		claims:  map[cluster.PartitionID]map[claimKey]*storagev1.ClaimRecord{},
 		removed: map[cluster.StoreID]cluster.Incarnation{}, generations: map[cluster.NodeID]uint64{},
@@ -230,6 +233,7 @@ func (st *state) nodeIndex(id cluster.NodeID) (int, bool) {
 
 // dropNode removes a node and records its last incarnation.
 func (st *state) dropNode(id cluster.NodeID) {
+	st.abandonReturns(id)
 	n := st.nodes[id]
 	st.removed[n.StoreID] = n.Incarnation
 	st.set(keyString(prefixRemoved, string(n.StoreID)), value64(uint64(n.Incarnation)))
@@ -274,6 +278,9 @@ func (st *state) addAssignments(id cluster.TopicID, as []cluster.Assignment) {
 }
 
 func (st *state) putAssignment(a cluster.Assignment) {
+	if a.Home == a.Owner && a.Opened && !a.Moving() {
+		a.Home = "" // it is served at home
+	}
 	as := st.assignments[a.Partition.Topic]
 	before := as[a.Partition.Index]
 	st.count(before, -1)
@@ -300,6 +307,11 @@ func (st *state) count(a cluster.Assignment, by int) {
 	if a.Target != "" {
 		if st.inbound[a.Target] += by; st.inbound[a.Target] == 0 {
 			delete(st.inbound, a.Target)
+		}
+	}
+	if a.Home != "" {
+		if st.away[a.Home] += by; st.away[a.Home] == 0 {
+			delete(st.away, a.Home)
 		}
 	}
 	if a.Granted && by > 0 {

@@ -209,7 +209,7 @@ func (a *Agent) build() error {
 	a.mu.view = NewView()
 	a.client = NewClient(ClientOptions{
 		Controllers: a.cfg.Controllers, CallTimeout: a.cfg.CallTimeout, DialTimeout: a.cfg.DialTimeout,
-		TLS: a.deps.TLS,
+		TLS: a.deps.TLS, cluster: a.clusterHeader,
 	})
 	a.control = control{
 		client: a.client, node: a.cfg.NodeID, seen: a.seenRevision, origin: a.origin, cluster: a.clusterID,
@@ -493,7 +493,7 @@ func (a *Agent) registered() {
 // unknownNode handles the cluster not knowing this node. A drained, empty node was decommissioned and stops
 // permanently. Any other node still has data, for example after the controllers were restored, and registers again.
 func (a *Agent) unknownNode() error {
-	if !a.drained() || !a.empty() {
+	if !a.leaving() || !a.empty() {
 		a.log.Warn("the cluster does not know this node, registering again")
 		return nil
 	}

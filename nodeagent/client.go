@@ -35,6 +35,9 @@ type ClientOptions struct {
 	Rounds int
 	// Log is ignored. Failures are returned to the caller.
 	Log *zap.Logger
+
+	// cluster returns the value of failover.ClusterHeader. If it is nil, any cluster is accepted.
+	cluster func() string
 }
 
 // rounds is the default for ClientOptions.Rounds.
@@ -42,6 +45,7 @@ const rounds = 3
 
 // Client calls the controllers, failing over between them. It is safe for concurrent use.
 type Client struct {
+	bound *failover.Bound
 	pool  *failover.Pool
 	conns *failover.Conns
 	// framed carries the steps of moves. Other calls are rare enough for HTTP.
@@ -64,8 +68,13 @@ func NewClient(o ClientOptions) *Client {
 	if o.Rounds <= 0 {
 		o.Rounds = rounds
 	}
-	transport := tracing.Carry(dial.HTTP1(o.TLS, o.DialTimeout, 8))
+	if o.cluster == nil {
+		o.cluster = func() string { return "" }
+	}
+	bound := &failover.Bound{Transport: dial.HTTP1(o.TLS, o.DialTimeout, 8), Cluster: o.cluster}
+	transport := tracing.Carry(bound)
 	c := &Client{
+		bound:  bound,
 		framed: framedConns(transport, o.TLS != nil),
 		pool:   failover.NewPool(o.Controllers),
 		// Compression is off: most messages are small, and the leader's CPU is the bottleneck.
@@ -104,6 +113,13 @@ func framedConns(transport http.RoundTripper, secure bool) *failover.Conns {
 func (c *Client) Close() {
 	c.conns.CloseIdle()
 	c.framed.CloseIdle()
+}
+
+// recheckStrays contacts the controllers of other clusters, which calls avoid, to notice when they have been repaired.
+func (c *Client) recheckStrays(ctx context.Context, timeout time.Duration) {
+	for _, address := range c.bound.Strays() {
+		c.conns.Hangs(ctx, address, timeout)
+	}
 }
 
 // Learn replaces the controller addresses learned from the cluster.

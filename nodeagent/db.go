@@ -3,15 +3,13 @@ package nodeagent
 import (
 	"cmp"
 	"encoding/binary"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -63,7 +61,10 @@ type DB struct {
 	lock   io.Closer
 	store  cluster.StoreID
 	seen   seenMark
-	mu     struct {
+	// clusterID mirrors clusterKey, because every request to a controller needs it.
+	clusterID atomic.Value
+	cache     viewCache
+	mu        struct {
 		sync.Mutex
 		incarnation cluster.Incarnation
 	}
@@ -185,6 +186,7 @@ func (db *DB) load(o DBOptions) error {
 	if err != nil {
 		return err
 	}
+	db.clusterID.Store(cluster.ClusterID(meta[clusterKey]))
 	format, node := meta[formatKey], string(meta[nodeKey])
 	if format == nil {
 		return db.initialise(o)
@@ -270,12 +272,17 @@ func (db *DB) raiseIncarnation(min cluster.Incarnation) (cluster.Incarnation, er
 
 // ClusterID returns the cluster that this directory is registered with, or "" before the first registration.
 func (db *DB) ClusterID() (cluster.ClusterID, error) {
-	v, err := db.get(clusterKey)
-	return cluster.ClusterID(v), err
+	return db.clusterID.Load().(cluster.ClusterID), nil
 }
 
 // SetClusterID records the cluster.
-func (db *DB) SetClusterID(id cluster.ClusterID) error { return db.put(clusterKey, []byte(id)) }
+func (db *DB) SetClusterID(id cluster.ClusterID) error {
+	if err := db.put(clusterKey, []byte(id)); err != nil {
+		return err
+	}
+	db.clusterID.Store(id)
+	return nil
+}
 
 // SetRemoved records that the cluster removed this node, so that a restart does not join it again.
 func (db *DB) SetRemoved() error { return db.put(removedKey, []byte{1}) }
@@ -405,66 +412,3 @@ func (j Journal) Load(prefix string) (map[string][]byte, error) {
 
 // PartitionsDir returns the path of the partition store inside a data directory.
 func PartitionsDir(dataDir string) string { return filepath.Join(dataDir, "store") }
-
-// cachedView is the stored form of a View, which lets the agent start without controllers.
-type cachedView struct {
-	Revision    cluster.Revision
-	Nodes       []cluster.Node
-	Topics      []cluster.Topic
-	Assignments []cluster.Assignment
-	Controllers []cluster.Controller
-	Settings    cluster.Settings
-	Restored    cluster.Restored
-}
-
-const cacheKey = cachePrefix + "view"
-
-// SaveView replaces the cached view. The write is not synced, because safety depends only on the markers.
-func (db *DB) SaveView(v *View, self cluster.NodeID) error {
-	return db.saveCachedView(newCachedView(v, self), pebble.NoSync)
-}
-
-func newCachedView(v *View, self cluster.NodeID) cachedView {
-	return cachedView{
-		Revision: v.Revision, Settings: v.Settings, Assignments: v.Owned(self), Restored: v.Restored,
-		Nodes:  slices.Collect(maps.Values(v.Nodes)),
-		Topics: v.listedTopics(), Controllers: slices.Collect(maps.Values(v.Controllers)),
-	}
-}
-
-func (db *DB) saveCachedView(c cachedView, opts *pebble.WriteOptions) error {
-	data, err := json.Marshal(c)
-	if err != nil {
-		return fmt.Errorf("encode the cached view: %w", err)
-	}
-	if err := db.pebble.Set([]byte(cacheKey), data, opts); err != nil {
-		return fmt.Errorf("write the cached view: %w", err)
-	}
-	return nil
-}
-
-// LoadView returns the cached view as a list of changes, and its revision. The list is nil if there is no cache.
-func (db *DB) LoadView() ([]cluster.Change, cluster.Revision, error) {
-	data, err := db.get(cacheKey)
-	if err != nil || data == nil {
-		return nil, 0, err
-	}
-	c := cachedView{Settings: cluster.DefaultSettings()} // an older release did not cache every setting
-	if err := json.Unmarshal(data, &c); err != nil {
-		return nil, 0, fmt.Errorf("decode the cached view: %w", err)
-	}
-	out := []cluster.Change{{Settings: &c.Settings}, {Restored: &c.Restored}}
-	for i := range c.Nodes {
-		out = append(out, cluster.Change{Node: &c.Nodes[i]})
-	}
-	for i := range c.Topics {
-		out = append(out, cluster.Change{Topic: &c.Topics[i]})
-	}
-	for i := range c.Assignments {
-		out = append(out, cluster.Change{Assignment: &c.Assignments[i]})
-	}
-	for i := range c.Controllers {
-		out = append(out, cluster.Change{Controller: &c.Controllers[i]})
-	}
-	return out, c.Revision, nil
-}

@@ -7,10 +7,12 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/copies"
+	"github.com/naradctl/naradctl-plane/internal/host/diskspace"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/transfer/store"
@@ -105,9 +107,21 @@ func (a *Agent) measureDisks(copies []store.Copy, owned map[cluster.PartitionID]
 		if usage, err := a.deps.FS.GetDiskUsage(disk.GetPath()); err == nil {
 			disk.TotalBytes, disk.FreeBytes = usage.TotalBytes, usage.AvailBytes
 		}
+		if vfs.Root(a.deps.FS) == vfs.Default {
+			space, _ := diskspace.Measure(disk.GetPath()) // zero means unknown
+			disk.TotalInodes, disk.FreeInodes = space.TotalInodes, space.FreeInodes
+		}
 		disk.Path = strings.ToValidUTF8(disk.GetPath(), "?")
 	}
 	return s.disks
+}
+
+// Disks returns the latest measurement of the disks that hold the node's data, that of the data directory first.
+// Callers must not modify them.
+func (a *Agent) Disks() []*planev1.Disk {
+	a.reporter.mu.Lock()
+	defer a.reporter.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(a.reporter.mu.now.disks), (*planev1.Disk).GetUnused)
 }
 
 // topicsOf returns the topics of the stores that have a root.

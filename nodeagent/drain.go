@@ -18,16 +18,23 @@ const (
 	drainRecordTimeout = 30 * time.Second
 )
 
-// drained reports whether this node is draining and owns nothing.
-func (a *Agent) drained() bool {
+// leaving reports whether this node is being decommissioned and owns nothing.
+func (a *Agent) leaving() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.drainedLocked()
+	return a.drainedLocked() && !a.mu.self.Evacuating
+}
+
+// evacuating reports whether this node's drain, if it has one, is part of a maintenance.
+func (a *Agent) evacuating() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.mu.self.Evacuating
 }
 
 func (a *Agent) drainedLocked() bool { return a.mu.synced && a.lastSeenDrainedLocked() }
 
-// lastSeenDrained is like drained, but also trusts the cached view.
+// lastSeenDrained reports whether this node is draining and owns nothing. It also trusts the cached view.
 func (a *Agent) lastSeenDrained() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -46,7 +53,7 @@ func (a *Agent) lastSeenDrainedLocked() bool {
 	return true
 }
 
-// ingressClosed reports whether the node may be removed once its queue is empty, and for which drain.
+// ingressClosed reports whether the node may be removed or stopped once its queue is empty, and for which drain.
 func (a *Agent) ingressClosed() (closed bool, drain cluster.Revision) {
 	refused := a.AcceptsProduce() != nil
 	a.mu.Lock()
@@ -64,7 +71,7 @@ func (a *Agent) ingressClosed() (closed bool, drain cluster.Revision) {
 // recheckOwners has the owners confirm their copies while this node is about to leave, until ctx ends.
 func (a *Agent) recheckOwners(ctx context.Context) {
 	for {
-		began, leaving, pause := time.Now(), a.drained(), a.cfg.HeartbeatInterval
+		began, leaving, pause := time.Now(), a.leaving(), a.cfg.HeartbeatInterval
 		a.reclaimer.Recheck(ctx, leaving)
 		if leaving && !a.reclaimer.MayLeave() {
 			pause /= 10 // the drain waits for this

@@ -56,7 +56,17 @@ func (a *Agent) pruneFormerTopics(copies []store.Copy) {
 	for id := range unused {
 		delete(a.mu.formerTopics, id)
 	}
+	deleted := map[cluster.TopicID]bool{}
+	for id := range unused {
+		_, returned := a.mu.view.Topics[id] // a restore can bring a topic back
+		deleted[id] = !returned
+	}
 	a.mu.Unlock()
+	if len(deleted) > 0 {
+		isDeleted := func(id cluster.TopicID) bool { return deleted[id] }
+		a.source.Prune(isDeleted)
+		a.rec.forgetEpochs(isDeleted)
+	}
 	for _, id := range slices.Sorted(maps.Keys(unused)) {
 		var err error
 		if unused[id].Store == "" {

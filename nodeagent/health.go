@@ -48,6 +48,7 @@ func (a *Agent) monitorHealth(ctx context.Context) {
 		loops.Go(func() { a.probeForPacing(ctx, fs, dir) })
 	}
 	every(a.cfg.HeartbeatInterval, func() { monitor.Run("the free space check", health.DiskStalled, a.checkAdmission) })
+	every(5*a.cfg.HeartbeatInterval, func() { a.client.recheckStrays(ctx, a.cfg.CallTimeout) })
 	logged := map[health.Cause]bool{}
 	every(a.cfg.HeartbeatInterval, func() { logged = a.logHealth(logged) })
 }
@@ -108,8 +109,8 @@ func (a *Agent) partitionsDown(owned map[cluster.PartitionID]bool, copies []stor
 		if !p.reclaim {
 			lastError[p.Partition] = p.Text
 		}
-		if p.lost {
-			remedy[p.Partition] = health.Remedy{Action: health.Recreate}
+		if p.remedy != "" {
+			remedy[p.Partition] = health.Remedy{Action: p.remedy}
 		}
 	}
 	var down []health.Problem

@@ -79,6 +79,16 @@ func (a *Agent) origin() (cluster.ClusterID, cluster.Revision) {
 	return a.mu.lineage.Origin, a.mu.lineage.Prior(a.mu.view.Lineage())
 }
 
+// clusterHeader returns the clusters that this node may follow, as a failover.ClusterHeader.
+func (a *Agent) clusterHeader() string {
+	id := a.clusterID()
+	if id == "" {
+		return ""
+	}
+	origin, _ := a.origin()
+	return string(id) + "," + string(origin)
+}
+
 // acceptsSnapshot reports whether a watch's snapshot comes from a cluster that the agent may follow.
 func (a *Agent) acceptsSnapshot(snapshot []cluster.Change) bool {
 	leased := a.LeaseValid()

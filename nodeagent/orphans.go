@@ -156,6 +156,7 @@ func (a *Agent) dataOfMissingTopics() (stored, queues []store.Copy, err error) {
 		return nil, nil, err
 	}
 	a.pruneFormerTopics(stored)
+	a.store.Prune()
 	a.mu.Lock()
 	stored = slices.DeleteFunc(slices.Clone(stored), func(c store.Copy) bool {
 		return a.mu.view.Lists(c.Partition.Topic) || c.Place == store.Staged || c.Pending != nil

@@ -2,7 +2,9 @@ package nodeagent
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 	"time"
 
@@ -11,6 +13,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/copies"
 	"github.com/naradctl/naradctl-plane/internal/destroy"
+	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/transfer"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -21,19 +24,25 @@ func (r *reconciler) perform(ctx context.Context, k taskKey, actions []Action, c
 	for _, act := range actions {
 		r.a.log.Debug("reconciling", zap.Stringer("partition", k.p), zap.Stringer("action", act))
 		if act.Kind == ActProblem {
-			res.problem, res.lost = act.Problem, act.lost
+			if res.problem, res.remedy = act.Problem, ""; act.lost {
+				res.remedy = health.Recreate
+			}
 			continue
 		}
 		after, problem, err := r.performer.Act(ctx, k.p, act, confirmed)
 		if err != nil {
-			res.err = fmt.Errorf("%s: %w", act.Kind, err)
+			res.err, res.remedy = fmt.Errorf("%s: %w", act.Kind, err), ""
+			_, ofDisk := errors.AsType[*fs.PathError](err)
+			if ofDisk && act.Kind == ActCreate && r.a.store.HasOffsets(k.p) {
+				res.remedy = health.Place
+			}
 			return res
 		}
 		if after > 0 && (res.retryAfter == 0 || after < res.retryAfter) {
 			res.retryAfter = after
 		}
 		if problem != "" {
-			res.problem, res.lost = problem, false
+			res.problem, res.remedy = problem, ""
 		}
 	}
 	return res

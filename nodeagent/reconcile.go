@@ -12,6 +12,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/transfer"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -83,6 +84,8 @@ type task struct {
 	backoff   time.Duration
 	copies    []store.Copy
 	confirmed Confirmed
+	// uncreated is set once creating the partition's log has failed.
+	uncreated bool
 }
 
 type taskResult struct {
@@ -90,7 +93,7 @@ type taskResult struct {
 	// retryAfter, if not zero, schedules another run.
 	retryAfter time.Duration
 	problem    string
-	lost       bool // see Action
+	remedy     health.Action
 	err        error
 }
 
@@ -145,6 +148,13 @@ func (r *reconciler) setEpoch(p cluster.PartitionID, e cluster.Epoch) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.mu.epochs[p] = max(r.mu.epochs[p], e)
+}
+
+// forgetEpochs drops the epochs of deleted topics.
+func (r *reconciler) forgetEpochs(deleted func(cluster.TopicID) bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	maps.DeleteFunc(r.mu.epochs, func(p cluster.PartitionID, _ cluster.Epoch) bool { return deleted(p.Topic) })
 }
 
 func (r *reconciler) epoch(p cluster.PartitionID) cluster.Epoch {
@@ -269,7 +279,7 @@ func (r *reconciler) passReclaims(all bool, look map[cluster.PartitionID]bool, d
 	for _, k := range due {
 		t := r.tasks[k]
 		if t != nil && k.move != 0 && !ended[k] && !t.queued && !t.running {
-			r.setProblem(k, "", false)
+			r.setProblem(k, "", "")
 			delete(r.tasks, k)
 		}
 	}
@@ -382,6 +392,9 @@ func (r *reconciler) begin(ctx context.Context, k taskKey, t *task) bool {
 		r.settle(k, t)
 		return false
 	}
+	if t.uncreated {
+		reportBeforeOpening(actions)
+	}
 	confirmed := t.confirmed
 	go func() {
 		tctx, cancel := context.WithTimeout(ctx, taskTimeout)
@@ -389,6 +402,16 @@ func (r *reconciler) begin(ctx context.Context, k taskKey, t *task) bool {
 		r.done <- r.perform(tctx, k, actions, confirmed)
 	}()
 	return true
+}
+
+// reportBeforeOpening reorders the actions for a log that the controllers were told they may give to another node.
+// Invariant I1: it must take no records until they have recorded that it stays.
+func reportBeforeOpening(actions []Action) {
+	open := slices.IndexFunc(actions, func(a Action) bool { return a.Kind == ActOpen })
+	report := slices.IndexFunc(actions, func(a Action) bool { return a.Kind == ActReport })
+	if open >= 0 && report > open {
+		actions[open], actions[report] = actions[report], actions[open]
+	}
 }
 
 func (r *reconciler) situation(p cluster.PartitionID, copies []store.Copy) Situation {
@@ -400,20 +423,20 @@ func (r *reconciler) situation(p cluster.PartitionID, copies []store.Copy) Situa
 
 // settle clears the problem of a task with nothing to do, and drops the task unless a grace period is running.
 func (r *reconciler) settle(k taskKey, t *task) {
-	r.setProblem(k, "", false)
+	r.setProblem(k, "", "")
 	if len(t.confirmed) == 0 {
 		delete(r.tasks, k)
 	}
 }
 
-func (r *reconciler) setProblem(k taskKey, text string, lost bool) {
+func (r *reconciler) setProblem(k taskKey, text string, remedy health.Action) {
 	text = r.a.completeAdvice(k.p, text)
 	r.mu.Lock()
 	now, there := r.mu.problems[k]
 	if !there {
 		now = Problem{Partition: k.p, Since: time.Now(), reclaim: k.move != 0}
 	}
-	now.Text, now.lost = text, lost
+	now.Text, now.remedy = text, remedy
 	tell := text != "" && text != now.logged && time.Since(now.Since) >= ProblemAfter
 	if tell {
 		now.logged = text
@@ -439,14 +462,15 @@ func (r *reconciler) finish(res taskResult) {
 	case res.err != nil:
 		t.backoff = min(max(2*t.backoff, retryMin), retryMax)
 		r.retryAt(res.key, t, time.Now().Add(backoff.Jitter(t.backoff)))
-		r.setProblem(res.key, res.err.Error(), false)
+		t.uncreated = t.uncreated || res.remedy == health.Place
+		r.setProblem(res.key, res.err.Error(), res.remedy)
 	case res.retryAfter > 0:
 		t.backoff = 0
 		r.retryAt(res.key, t, time.Now().Add(res.retryAfter))
-		r.setProblem(res.key, res.problem, res.lost)
+		r.setProblem(res.key, res.problem, res.remedy)
 	default:
 		t.backoff = 0
-		r.setProblem(res.key, res.problem, res.lost)
+		r.setProblem(res.key, res.problem, res.remedy)
 		if res.problem == "" && !t.again {
 			delete(r.tasks, res.key)
 		}

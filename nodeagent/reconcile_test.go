@@ -47,17 +47,17 @@ func TestOnlyLastingProblemsAreLogged(t *testing.T) {
 	core, logs := observer.New(zap.WarnLevel)
 	r := newReconciler(&Agent{log: zap.New(core)})
 	k := taskKey{p: cluster.PartitionID{Topic: 1}, move: 7}
-	r.setProblem(k, "the controllers know nothing of it", false)
-	r.setProblem(k, "", false)
+	r.setProblem(k, "the controllers know nothing of it", "")
+	r.setProblem(k, "", "")
 	if logs.Len() > 0 {
 		t.Errorf("a problem that passed was logged: %v", logs.All())
 	}
-	r.setProblem(k, "no room", false)
+	r.setProblem(k, "no room", "")
 	p := r.mu.problems[k]
 	p.Since = p.Since.Add(-ProblemAfter)
 	r.mu.problems[k] = p
 	for range 3 {
-		r.setProblem(k, "no room", false)
+		r.setProblem(k, "no room", "")
 	}
 	if logs.Len() != 1 {
 		t.Errorf("a problem that lasts was logged %d times", logs.Len())

@@ -128,7 +128,7 @@ func (a *Agent) recordedIncarnation(ctx context.Context) (cluster.Incarnation, e
 	a.mu.Lock()
 	self, ok := a.mu.view.Nodes[a.cfg.NodeID]
 	a.mu.Unlock()
-	if !ok && a.drained() {
+	if !ok && a.leaving() {
 		return 0, a.unknownNode() // the node was removed, but crashed before recording that
 	}
 	if !ok || self.StoreID != a.db.StoreID() {

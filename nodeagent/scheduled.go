@@ -135,5 +135,5 @@ func (a Scheduled) conclude(res taskResult) {
 	if res.err != nil {
 		res.problem = res.err.Error()
 	}
-	a.rec.setProblem(res.key, res.problem, res.lost)
+	a.rec.setProblem(res.key, res.problem, res.remedy)
 }

@@ -30,7 +30,7 @@ func (a *Agent) report(all bool) *planev1.HeartbeatRequest {
 	if skew := a.session.clock.skew(); skew != 0 {
 		req.ClockSkew = durationpb.New(skew)
 	}
-	req.Version = buildinfo.Version
+	req.Version, req.StrayControllers = buildinfo.Version, a.client.bound.Strays()
 	copied := a.mover.CopiedBytes()
 	req.CopiedBytes = &copied
 	for _, m := range a.mover.Progress() {
@@ -55,7 +55,7 @@ func (a *Agent) report(all bool) *planev1.HeartbeatRequest {
 	// Read the refusal before the queue depth. It counts only after a grace period, by which time any request admitted
 	// just before it is in the queue.
 	closed, drain := a.ingressClosed()
-	closed = closed && a.reclaimer.MayLeave() // read before the audits, which show an owner's refusal
+	closed = closed && (a.evacuating() || a.reclaimer.MayLeave()) // before the audits, which show an owner's refusal
 	if a.plane.Ingress != nil {
 		n, b := a.plane.Ingress.Depth()
 		req.IngressRecords, req.IngressBytes = n, uint64(b)
@@ -158,7 +158,7 @@ func (a *Agent) saveCache() {
 	a.mu.Lock()
 	// A node that has left keeps its last cache, whose drain mark tells the next start what happened.
 	_, member := a.mu.view.Nodes[a.cfg.NodeID]
-	if !a.mu.cacheDirty || !a.mu.synced || !member && a.mu.self.Draining {
+	if !a.mu.cacheDirty || !a.mu.synced || !member && a.mu.self.Decommissioning() {
 		a.mu.Unlock()
 		return
 	}
@@ -195,10 +195,12 @@ func (a *Agent) AcceptsProduce() error {
 	if !a.lastSeenDrained() {
 		return nil
 	}
-	others := a.otherAgents(3)
-	err := cluster.Errorf(cluster.ReasonBlocked,
-		"node %s is being decommissioned and owns nothing any more: produce to another agent: %s",
-		a.cfg.NodeID, strings.Join(others, ", "))
+	others, state := a.otherAgents(3), "is being decommissioned"
+	if a.evacuating() {
+		state = "is evacuated"
+	}
+	err := cluster.Errorf(cluster.ReasonBlocked, "node %s %s and owns nothing any more: produce to another agent: %s",
+		a.cfg.NodeID, state, strings.Join(others, ", "))
 	err.Blockers = others
 	return err
 }
@@ -222,6 +224,10 @@ func (a *Agent) Ready() []string {
 	var out []string
 	if p := a.session.Problem(); p != "" {
 		out = append(out, "session: "+p)
+		for _, address := range a.client.bound.Strays() {
+			out = append(out, "controllers: the one at "+address+" belongs to another cluster; check that its disk "+
+				"is mounted, and that agent.controllers and data_dir are correct")
+		}
 	}
 	if p := a.session.Unreachable(); p != "" {
 		out = append(out, "network: "+p)
@@ -249,8 +255,9 @@ type Problem struct {
 	Text string
 	// Since is when the problem first appeared, even if its text has changed.
 	Since time.Time
-	// reclaim is set if the problem concerns reclaiming a copy, and lost is that of its Action.
-	reclaim, lost bool
+	// reclaim is set if the problem concerns reclaiming a copy.
+	reclaim bool
+	remedy  health.Action
 	// logged is the text that was last logged.
 	logged string
 }

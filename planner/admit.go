@@ -41,6 +41,9 @@ const (
 	classes
 )
 
+// mustMove reports whether partition i leaves its owner regardless of the balance.
+func (s *state) mustMove(i int32) bool { return s.kinds[i] == leaving || s.kinds[i] == returning }
+
 func (s *state) classOf(i int32) class {
 	switch {
 	case s.dest[i] == none && (!s.unsettled[i] || s.kinds[i] == leaving && !s.nodes[s.target[i]].Excluded):
@@ -51,7 +54,7 @@ func (s *state) classOf(i int32) class {
 		return retargeted
 	case s.kinds[i] == relieving:
 		return shedding
-	case s.kinds[i] == leaving:
+	case s.mustMove(i):
 		return draining
 	case s.separation.purposes[i] == leaveSharedNode || s.separation.purposes[i] == leaveSharedZone:
 		return separating
@@ -98,8 +101,8 @@ func (m *cachedPlan) admit(lim Limits) (r Result, ok bool) {
 			if m.classOf(i) != c {
 				continue
 			}
-			optional := m.kinds[i] != leaving && c != shedding
-			if lim.WindowClosed && optional {
+			optional := !m.mustMove(i) && c != shedding
+			if (lim.WindowClosed || lim.Evacuation) && optional {
 				a.postpone(i)
 				continue
 			}
@@ -147,14 +150,18 @@ func (a *admission) wait(i int32, why string) {
 	a.hold(i, why)
 }
 
-// postpone defers a balancing move until the window opens. A move that has lost its target is cancelled instead.
+// postpone defers a balancing move. A move that has lost its target is cancelled instead.
 func (a *admission) postpone(i int32) {
 	if a.unsettled[i] && !a.lim.Paused {
 		a.cancel(i)
 		return
 	}
 	a.Deferred++
-	a.hold(i, heldWindow)
+	if a.lim.WindowClosed {
+		a.hold(i, heldWindow)
+	} else {
+		a.hold(i, heldEvacuation)
+	}
 }
 
 // countInFlight reserves the slots and disk space of the moves in flight, and prunes finished moves from moving. It
@@ -234,6 +241,9 @@ func (a *admission) move(i int32) Move {
 	switch {
 	case m.Retarget:
 		m.Reason = "retarget: " + a.whyUnsuitable(target)
+	case a.kinds[i] == returning:
+		m.Reason = "return to " + string(m.To) + " after its maintenance"
+		return m
 	case a.kinds[i] == relieving:
 		k, _ := slices.BinarySearchFunc(a.relief, i, func(r reliefMove, i int32) int { return int(r.partition - i) })
 		m.Reason, m.Relief = a.relief[k].reason, true

@@ -20,6 +20,8 @@ const (
 	// CauseBalanceOff means that the owner violates the topic's constraints, but balancing is off, so only a drain or
 	// an operator may move the partition.
 	CauseBalanceOff Cause = "balance_off"
+	// CauseCannotReturn means that the partition cannot move to its Home.
+	CauseCannotReturn Cause = "cannot_return"
 	// CauseNodeExempt means that a full disk's node has NoRelief. It applies only to relief.
 	CauseNodeExempt Cause = "node_exempt"
 	// CauseNothingToMove means that a full disk holds no more partitions that could move. It applies only to relief.

@@ -31,6 +31,7 @@ type Board struct {
 // NewBoard returns a board of v. It does not retain v.
 func NewBoard(v View) *Board {
 	b := &Board{facts: facts{byID: map[cluster.NodeID]int32{}, staged: map[cluster.PartitionID]cluster.Bytes{}}}
+	b.homeOf = map[cluster.PartitionID]cluster.NodeID{}
 	b.reliefs.last = slices.Clone(v.Relief)
 	b.SetNodes(v.Nodes)
 	parts := sortedBy(v.Partitions, func(a, b Partition) int { return a.ID.Compare(b.ID) })
@@ -58,7 +59,7 @@ func (b *Board) View() View {
 				Stuck: b.marks[i]&stuck != 0, Cooling: b.marks[i]&cooling != 0, Follows: t.follows,
 				Pinned: b.marks[i]&pinned != 0, BalanceOff: b.marks[i]&balanceOff != 0, Held: b.marks[i]&held != 0,
 			}
-			p.Staged = b.staged[p.ID]
+			p.Staged, p.Home = b.staged[p.ID], b.homeOf[p.ID]
 			v.Partitions = append(v.Partitions, p)
 		}
 	}
@@ -142,6 +143,7 @@ func (b *Board) set(p *Partition) {
 		b.changed()
 	}
 	b.record(i, owner, p.Bytes)
+	b.setHome(i, p)
 	if b.cache.valid {
 		b.trackAssignment(i, owner, target, p.Cooling)
 		b.trackSize(i, p.Bytes)
@@ -167,7 +169,9 @@ func (b *Board) DropTopic(id cluster.TopicID) {
 	}
 	t := b.topics[k]
 	for i := t.begin; i < t.end; i++ {
-		delete(b.staged, cluster.PartitionID{Topic: id, Index: b.index[i]})
+		p := cluster.PartitionID{Topic: id, Index: b.index[i]}
+		delete(b.staged, p)
+		delete(b.homeOf, p)
 	}
 	from, to := int(t.begin), int(t.end)
 	b.index = slices.Delete(b.index, from, to)

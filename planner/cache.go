@@ -52,7 +52,7 @@ func (b *Board) replan(lim Limits) {
 		b.changed()
 	}
 	m.reset(&b.facts, lim)
-	m.planAroundRelief()
+	cannotReturn := m.planAroundGivenMoves()
 	b.startRecording()
 	m.planned = 0
 	for c := range m.todo {
@@ -73,9 +73,31 @@ func (b *Board) replan(lim Limits) {
 	}
 	m.unbalanced = m.shares.surplus > 0
 	m.drift, m.progressed = 0, false
-	m.blocked = m.findBlocked()
+	if m.blocked = m.findBlocked(); len(cannotReturn) > 0 {
+		m.blocked = append(m.blocked, cannotReturn...)
+		slices.SortStableFunc(m.blocked, func(a, b Blocked) int { return a.Partition.Compare(b.Partition) })
+	}
 	m.cooling = m.countCooling()
 	m.valid = true
+}
+
+// planAroundGivenMoves computes the placement as if the relief moves and the returns were in flight, and then adds them
+// to the plan. It returns the partitions that cannot return.
+func (m *cachedPlan) planAroundGivenMoves() []Blocked {
+	for _, r := range m.relief {
+		m.reassign(r.partition, r.to)
+	}
+	returns, blocked, lacksSpace := m.planReturns()
+	m.start = totals{slices.Clone(m.count), slices.Clone(m.free), slices.Clone(m.load)}
+	m.computePlacement()
+	for _, r := range m.relief {
+		m.kinds[r.partition], m.dest[r.partition] = relieving, r.to
+	}
+	for _, r := range returns {
+		m.kinds[r.partition], m.dest[r.partition] = returning, r.to
+	}
+	m.spaceLimited = m.spaceLimited || lacksSpace
+	return blocked
 }
 
 // countCooling counts the partitions that would move for balance if they were not in their cooldown.

@@ -175,7 +175,7 @@ const (
 )
 
 // markOf returns the mark that applies to a move of partition i.
-func (s *state) markOf(i int32) diskMark { return s.kinds[i] != leaving }
+func (s *state) markOf(i int32) diskMark { return diskMark(!s.mustMove(i)) }
 
 // space returns how many more bytes the plan can send to node n. It is negative if n must receive nothing.
 func (s *state) space(n int32, mark diskMark) int64 {

@@ -24,7 +24,7 @@
 //  3. Disk relief. A disk above the high mark sheds partitions of any pool down to the low mark, regardless of the
 //     rebalance window. Outgoing moves and pending deletions count as freed. It prefers few moves and few bytes.
 //  4. Drains and constraints. Partitions leave nodes that are draining or violate their constraints, regardless of
-//     cooldown and rebalance window.
+//     cooldown and rebalance window. So do those that return to their [Partition.Home], which also overrides rule 2.
 //  5. Balance. With T partitions and total weight W, a receiver of weight w ends with T·w/W, rounded up or down. If
 //     free space or pins prevent that, the other receivers share the rest. With [Limits.ByBytes], sizes plus 1 MiB per
 //     partition are balanced instead: balancing starts at 10% from a share and stops at 5%. If every weight is 1, those

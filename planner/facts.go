@@ -56,6 +56,8 @@ type facts struct {
 	bytes  []cluster.Bytes
 	marks  []mark
 	staged map[cluster.PartitionID]cluster.Bytes // looked up, never iterated
+	// homeOf has the Partition.Home of the partitions that have one.
+	homeOf map[cluster.PartitionID]cluster.NodeID
 	// moving lists every moving partition. It may also list finished ones, so check target.
 	moving []int32
 

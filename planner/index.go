@@ -29,6 +29,8 @@ const (
 	restrained
 	// relieving partitions are planned to leave a full disk. While the rest of the plan is computed, they are inFlight.
 	relieving
+	// returning partitions are planned to move to their Partition.Home, and are inFlight or fixed in the same way.
+	returning
 )
 
 // indexNodes builds the topology and initializes the per-node totals.
@@ -128,6 +130,41 @@ func (s *state) indexPartitions() {
 		}
 		s.leaving += int(t.leaving)
 		s.total += int(t.counted)
+	}
+}
+
+// reassign classifies and counts stable partition i like a partition that is moving to node to.
+func (s *state) reassign(i, to int32) {
+	t, from, size := &s.topics[s.topicOf(i)], s.owner[i], s.size(i)
+	count := func(n, by int32) {
+		s.total += int(by)
+		t.counted += by
+		if n != none {
+			s.count[n] += by
+			s.load[n] = saturatingAdd(s.load[n], int64(by)*size)
+		}
+	}
+	switch s.kinds[i] {
+	case fixed, restrained:
+	case leaving:
+		s.leaving--
+		t.leaving--
+		count(none, -1)
+	case home:
+		s.homes[from]--
+		count(from, -1)
+	case anchored:
+		s.anchors[from]--
+		count(from, -1)
+	default:
+		count(from, -1)
+	}
+	s.kinds[i], s.pos[i], s.free[to] = fixed, to, take(s.free[to], size)
+	if s.isReceiver[to] {
+		count(to, 1)
+		if s.kinds[i] = inFlight; s.marks[i]&immobile != 0 {
+			s.anchors[to]++
+		}
 	}
 }
 

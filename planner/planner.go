@@ -100,6 +100,9 @@ type Partition struct {
 	BalanceOff bool
 	// Held partitions are left entirely to the caller: never moved, retargeted or cancelled, even in a drain.
 	Held bool
+	// Home is the node that the partition returns to as soon as that node is neither draining nor in maintenance. That
+	// overrides Pinned, BalanceOff and Cooling. It is normally empty.
+	Home cluster.NodeID
 	// Require restricts the nodes that may receive the partition. It is equal for all partitions of a topic.
 	Require Constraints
 }
@@ -124,6 +127,8 @@ type Limits struct {
 	// WindowClosed defers balancing and follower separation. Drains, disk relief and moves required by
 	// constraints continue. A balancing move that loses its target is cancelled.
 	WindowClosed bool
+	// Evacuation defers the same moves as WindowClosed, because a node is empty only temporarily.
+	Evacuation bool
 }
 
 // LimitsOf returns the limits that the cluster's settings ask for.
@@ -139,8 +144,9 @@ func LimitsOf(s cluster.Settings) Limits {
 
 // Result is a plan: the moves to propose now, and a summary of those that must wait or are impossible.
 type Result struct {
-	// Moves is to be proposed in this order: cancellations, disk relief, retargets, drains, follower separation,
-	// rebalancing. Within each, relief and balancing by bytes are ordered by size, and the others by partition.
+	// Moves is to be proposed in this order: cancellations, disk relief, retargets, drains and returns, follower
+	// separation, rebalancing. Within each, relief and balancing by bytes are ordered by size, and the others by
+	// partition.
 	Moves []Move
 	// Blocked lists, by partition, those that should move but cannot, regardless of the concurrency limits.
 	Blocked []Blocked
@@ -154,7 +160,7 @@ type Result struct {
 	Cooling int
 	// Held lists what is waiting or on hold, in the order in which it will be admitted. Only [Foresee] fills it.
 	Held []Held
-	// Deferred counts the moves that WindowClosed postpones. They are not in Waiting.
+	// Deferred counts the moves that WindowClosed or Evacuation postpones. They are not in Waiting.
 	Deferred int
 	// Separable lists, in order, the followers that shared a node with their parent when the plan was made, and that
 	// this plan separates or a plan after the cooldown will.

@@ -478,34 +478,3 @@ func (b *Board) setRelief(moves []reliefMove) {
 	}
 	b.cache.relief = moves
 }
-
-// reassign counts stable partition i on receiver to, like a partition that is moving there.
-func (s *state) reassign(i, to int32) {
-	from, size := s.owner[i], s.size(i)
-	if s.kinds[i] == fixed { // on a settling node
-		s.total++
-		s.topics[s.topicOf(i)].counted++
-	} else {
-		s.count[from]--
-		s.load[from] -= size
-	}
-	if s.kinds[i] == home {
-		s.homes[from]--
-	}
-	s.kinds[i], s.pos[i] = inFlight, to
-	s.count[to]++
-	s.load[to] = saturatingAdd(s.load[to], size)
-	s.free[to] = take(s.free[to], size)
-}
-
-// planAroundRelief computes the placement as if the relief moves were in flight, and then adds them to the plan.
-func (m *cachedPlan) planAroundRelief() {
-	for _, r := range m.relief {
-		m.reassign(r.partition, r.to)
-	}
-	m.start = totals{slices.Clone(m.count), slices.Clone(m.free), slices.Clone(m.load)}
-	m.computePlacement()
-	for _, r := range m.relief {
-		m.kinds[r.partition], m.dest[r.partition] = relieving, r.to
-	}
-}

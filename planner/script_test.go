@@ -147,7 +147,7 @@ func (w *world) run(t *testing.T, d *datadriven.TestData) string {
 
 func scanLimits(t *testing.T, d *datadriven.TestData) Limits {
 	lim := Limits{Paused: d.HasArg("paused"), HoldRebalancing: d.HasArg("hold"), ByBytes: d.HasArg("bytes")}
-	lim.WindowClosed = d.HasArg("closed")
+	lim.WindowClosed, lim.Evacuation = d.HasArg("closed"), d.HasArg("evacuation")
 	d.MaybeScanArgs(t, "max", &lim.MaxInFlight)
 	d.MaybeScanArgs(t, "per", &lim.MaxPerNode)
 	d.MaybeScanArgs(t, "high", &lim.HighDiskPercent)

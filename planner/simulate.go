@@ -20,6 +20,7 @@ const (
 	heldPaused       = "rebalancing is paused"
 	heldOnHold       = "rebalancing is on hold"
 	heldWindow       = "the rebalance window is closed"
+	heldEvacuation   = "a node is evacuated"
 	heldCompensation = "drains and separating moves start first"
 )
 
@@ -397,6 +398,8 @@ func (s *state) whyStays(i int32) (Placement, string) {
 		return Pinned, "its owner " + owner + " is dead, and no other node has its data"
 	case s.marks[i]&held != 0:
 		return Pinned, "it is held in place until an operator retries its move"
+	case s.homeOf[s.id(i)] != "" && s.homeOf[s.id(i)] != s.name(o):
+		return Settled, "it returns to " + string(s.homeOf[s.id(i)]) + " when that node's maintenance ends"
 	case s.marks[i]&pinned != 0:
 		return Pinned, "it is pinned to " + owner
 	case s.marks[i]&balanceOff != 0:

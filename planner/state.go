@@ -50,7 +50,7 @@ type census struct {
 	// Indexed by node.
 	homes   []int32 // partitions that balancing may move
 	anchors []int32 // counted partitions that balancing can never move
-	start   totals  // the node totals that rewind restores; set by planAroundRelief
+	start   totals  // the node totals that rewind restores; set by planAroundGivenMoves
 
 	total    int   // partitions that count toward the shares
 	smallest int64 // bytes of the smallest partition of kind leaving, home or resting

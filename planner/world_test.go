@@ -141,6 +141,8 @@ func setNode(t fataler, n *Node, arg string) {
 		n.Slow = true
 	case "maintenance":
 		n.Maintenance = true
+	case "active":
+		n.Maintenance, n.Draining = false, false
 	case "norelief":
 		n.NoRelief = true
 	case "releasing":
@@ -193,6 +195,8 @@ func parsePartitions(t fataler, in string) []Partition {
 				proto.Store = val
 			case "require":
 				proto.Require = Constraints(val)
+			case "home":
+				proto.Home = cluster.NodeID(val)
 			case "pinned":
 				proto.Pinned = true
 			case "balance-off":

@@ -385,6 +385,15 @@ func (s *Source) ObserveRemoved(id cluster.PartitionID) {
 	}
 }
 
+// Prune forgets the partitions of deleted topics that have no marker. The node must have no copy of those topics.
+func (s *Source) Prune(deleted func(cluster.TopicID) bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.mu.parts, func(id cluster.PartitionID, p *part) bool {
+		return deleted(id.Topic) && p.marked.Load() == 0
+	})
+}
+
 // Owned opens an owned partition, or updates the epoch of an open one. It returns FROZEN for a closed copy that a move
 // has frozen or fenced, because only the handoff may reopen that.
 func (s *Source) Owned(id cluster.PartitionID, epoch cluster.Epoch) error {

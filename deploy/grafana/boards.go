@@ -59,11 +59,13 @@ var clusterPanels = []panel{
 			{"{{instance}}", live("naradnode_lease_valid") + " unless on () " + leader}}},
 	{"Controllers up", "short", "Changes need a quorum. Agents keep serving without one.", []query{
 		{"controllers", "count(" + live("naradplane_revision") + ")"}}},
-	{"Disks", "percentunit", "Fraction of each data directory's disk that is used.", []query{
+	{"Disks", "percentunit", "Fraction used of each disk that holds a data directory or a service.", []query{
 		{"{{instance}}", diskUsed("naradnode", "")},
+		{"{{instance}} {{path}}", diskUsed("naradnode_store", "")},
 		{"{{instance}}", diskUsed("naradplane", "")}}},
 	{"Disks below their reserve", "short", "A full node rejects records, and a full controller does not lead.", []query{
 		{"nodes", sum(live("naradnode_disk_full"))},
+		{"services", sum(live("naradnode_store_disk_full"))},
 		{"controllers", sum(live("naradplane_disk_full"))}}},
 	{"Certificates", "d", "Days until each daemon's certificate expires, and until the first CA does.", []query{
 		{"{{instance}}", daysLeft(live("naradnode_certificate_expiry_timestamp_seconds"))},
@@ -154,8 +156,9 @@ var nodePanels = []panel{
 		{"lease", live("naradnode_lease_valid" + oneNode)}}},
 	{"Partitions with a problem", "short", "Empty while the node does not report.", []query{
 		{"partitions", live("naradnode_partition_problems" + oneNode)}}},
-	{"Disk", "percentunit", "Fraction of the data directory's disk that is used.", []query{
-		{"disk", diskUsed("naradnode", oneNode)}}},
+	{"Disk", "percentunit", "Fraction used of the data directory's disk, and of those of services.", []query{
+		{"disk", diskUsed("naradnode", oneNode)},
+		{"{{path}}", diskUsed("naradnode_store", oneNode)}}},
 	{"CPU", "percentunit", "100% is one core.", []query{{"agent", rate("process_cpu_seconds_total" + oneNode)}}},
 	{"Memory", "bytes", "", []query{{"resident", live("process_resident_memory_bytes" + oneNode)}}},
 }

@@ -43,22 +43,22 @@ groups:
           description: No partition can move there. "naradctl-plane cluster status" shows whether its address, its certificate or the network is wrong.
           runbook_url: https://github.com/naradctl/naradctl-plane/blob/main/docs/runbooks/agent-problems.md#a-node-is-unreachable
       - alert: NaradplaneDiskFull
-        expr: max by (instance) ({__name__=~"naradnode_disk_full|naradplane_disk_full"} unless on (instance) naradplane:silent) > 0
+        expr: max by (instance, path) ({__name__=~"naradnode_disk_full|naradnode_store_disk_full|naradplane_disk_full"} unless on (instance) naradplane:silent) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: The disk of {{ $labels.instance }} is nearly full
+          summary: The disk{{ with $labels.path }} {{ . }}{{ end }} of {{ $labels.instance }} is nearly full
           description: A full node rejects records, and a full controller does not lead. Free up space, or move partitions away.
           runbook_url: https://github.com/naradctl/naradctl-plane/blob/main/docs/runbooks/full-disk.md
       - alert: NaradplaneDiskFillsUp
         expr: |-
-          predict_linear({__name__=~"naradnode_disk_free_bytes|naradplane_disk_free_bytes"}[6h], 86400) < 0
-          and on (instance) {__name__=~"naradnode_disk_free_bytes|naradplane_disk_free_bytes"}
+          predict_linear({__name__=~"naradnode_disk_free_bytes|naradnode_store_disk_free_bytes|naradplane_disk_free_bytes"}[6h], 86400) < 0
+          and on (instance, path) {__name__=~"naradnode_disk_free_bytes|naradnode_store_disk_free_bytes|naradplane_disk_free_bytes"}
           unless on (instance) naradplane:silent
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: The disk of {{ $labels.instance }} will be full within a day
+          summary: The disk{{ with $labels.path }} {{ . }}{{ end }} of {{ $labels.instance }} will be full within a day
           description: Add disks or nodes, or shorten a retention. "naradctl-plane cluster plan --add 1" shows what another node would take over.
           runbook_url: https://github.com/naradctl/naradctl-plane/blob/main/docs/runbooks/full-disk.md#before-it-is-full
       - alert: NaradplanePartitionsUnhealthy

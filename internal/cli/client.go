@@ -18,6 +18,8 @@ import (
 	"github.com/naradctl/naradctl-plane/client"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/config"
+	"github.com/naradctl/naradctl-plane/internal/rpc/dial"
+	"github.com/naradctl/naradctl-plane/internal/rpc/failover"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
 	"github.com/naradctl/naradctl-plane/proto/naradplane/v1/planev1connect"
@@ -29,6 +31,7 @@ type clients struct {
 	planev1connect.TopicServiceClient
 	planev1connect.PlacementServiceClient
 	planev1connect.CutoverServiceClient
+	planev1connect.EvacuationServiceClient
 	planev1connect.NodeServiceClient
 	planev1connect.UpgradeServiceClient
 	planev1connect.AccessServiceClient
@@ -49,16 +52,39 @@ func (a *app) connect() (*client.Client, error) {
 	if a.addrs, err = addresses("--addr or NARADPLANE_ADDR", a.addrs, config.CheckController); err != nil {
 		return nil, err
 	}
-	o.Controllers = a.addrs
 	if o.Agents, err = addresses("--agent", a.agents, config.CheckAgent); err != nil {
 		return nil, err
 	}
+	if err := a.dropStrays(); err != nil {
+		return nil, err
+	}
+	o.Controllers = a.addrs
 	c, err := client.New(o)
 	if err != nil {
 		return nil, withCode(codeUsage, err)
 	}
 	a.client = c
 	return c, nil
+}
+
+// dropStrays removes the addresses at which a controller of another cluster answers.
+func (a *app) dropStrays() error {
+	if len(a.addrs) < 2 || len(a.agents) > 0 {
+		return nil
+	}
+	conns := failover.NewConns(dial.HTTP1(a.creds.Client(), time.Second, 1), a.creds.Client() != nil)
+	defer conns.CloseIdle()
+	kept, err := conns.WithoutStrays(context.Background(), a.addrs)
+	if err != nil {
+		return withCode(codeRefused, fmt.Errorf("%w: check that their disks are mounted, and choose with --addr", err))
+	}
+	for _, address := range a.addrs {
+		if !slices.Contains(kept, address) {
+			fmt.Fprintf(a.stderr, "warning: skipping the controller at %s, which belongs to another cluster\n", address)
+		}
+	}
+	a.addrs = kept
+	return nil
 }
 
 // addresses splits and validates a flag's list of addresses.
@@ -127,8 +153,8 @@ func callWithin[Q, R any](
 	if id := m.Descriptor().Fields().ByName("request_id"); id != nil {
 		m.Set(id, protoreflect.ValueOfString(uuid.NewString()))
 	}
-	res, err := method(clients{c.Cluster(), c.Topics(), c.Placement(), c.Cutovers(), c.Nodes(), c.Upgrade(),
-		c.Access(), c.Directories(), c.Data(), c.Groups(), c.Followers(), c.Logs()}, ctx, req)
+	res, err := method(clients{c.Cluster(), c.Topics(), c.Placement(), c.Cutovers(), c.Evacuations(), c.Nodes(),
+		c.Upgrade(), c.Access(), c.Directories(), c.Data(), c.Groups(), c.Followers(), c.Logs()}, ctx, req)
 	return res, a.explain(err)
 }
 

@@ -109,7 +109,12 @@ func (d *decommission) runDry(ctx context.Context) error {
 		return err
 	}
 	fmt.Fprint(d.stderr, d.controllerNotes(ctx))
-	names, blockers := strings.Join(d.ids, ", "), joinCapped(m.GetBlockers())
+	return dryRunError(m, strings.Join(d.ids, ", "), "decommissioned")
+}
+
+// dryRunError returns an error if the drain of the named nodes would be refused or blocked. goal says what it is for.
+func dryRunError(m *planev1.DecommissionResponse, names, goal string) error {
+	blockers := joinCapped(m.GetBlockers())
 	switch {
 	case blockers == "":
 		return preflightTimeout(m.GetMoves()...)
@@ -119,7 +124,7 @@ func (d *decommission) runDry(ctx context.Context) error {
 				"the drain of %s would start, but cannot finish until this is fixed: %s", names, blockers),
 		}
 	}
-	return withCode(codeRefused, fmt.Errorf("%s cannot be decommissioned: %s", names, blockers))
+	return withCode(codeRefused, fmt.Errorf("%s cannot be %s: %s", names, goal, blockers))
 }
 
 func dryRunTable(w io.Writer, m *planev1.DecommissionResponse) {
@@ -141,6 +146,12 @@ func dryRunTable(w io.Writer, m *planev1.DecommissionResponse) {
 	fmt.Fprintf(w, "dry run: %s; nothing was changed\n", drainTotals(m))
 }
 
+func printBlockers(w io.Writer, m *planev1.DecommissionResponse) {
+	for _, b := range m.GetBlockers() {
+		fmt.Fprintf(w, "  blocked for now: %s\n", b)
+	}
+}
+
 // drainTotals counts a drain's moves and their size.
 func drainTotals(m *planev1.DecommissionResponse) string {
 	return plural(len(m.GetMoves()), "move") + ", " + plannedSize(m.GetBytes(), m.GetMoves()) +
@@ -149,17 +160,12 @@ func drainTotals(m *planev1.DecommissionResponse) string {
 
 func (d *decommission) run(ctx context.Context, in io.Reader) error {
 	names := strings.Join(d.ids, ", ")
-	blocked := func(w io.Writer, m *planev1.DecommissionResponse) {
-		for _, b := range m.GetBlockers() {
-			fmt.Fprintf(w, "  blocked for now: %s\n", b)
-		}
-	}
 	if !d.yes && interactive(in, d.stderr) {
 		m, err := d.ask(ctx, true)
 		if err != nil {
 			return err
 		}
-		blocked(d.stderr, m)
+		printBlockers(d.stderr, m)
 		question := fmt.Sprintf("Drain and remove %s: %s, %s. Continue?", names, plural(len(m.GetMoves()), "move"),
 			estimateLine(m.GetEstimate()))
 		if err := confirm(in, d.stderr, question); err != nil {
@@ -178,7 +184,7 @@ func (d *decommission) run(ctx context.Context, in io.Reader) error {
 	}
 	return d.print(m, func(w io.Writer) {
 		fmt.Fprintf(w, "draining %s: %s\n", names, drainTotals(m))
-		blocked(w, m)
+		printBlockers(w, m)
 		fmt.Fprintln(w, "follow it: naradctl-plane cluster members")
 	})
 }
@@ -226,7 +232,7 @@ func (d *decommission) waitGone(ctx context.Context, names string) error {
 			switch id := e.GetNode().GetNodeId(); {
 			case !slices.Contains(d.ids, id):
 				continue
-			case !e.GetNode().GetDraining():
+			case !e.GetNode().GetDraining() || e.GetNode().GetEvacuating():
 				return true, withCode(codeError,
 					fmt.Errorf("%s is not draining any more: the decommission was cancelled", id))
 			}
@@ -251,14 +257,19 @@ func (d *decommission) waitGone(ctx context.Context, names string) error {
 			fmt.Fprintf(w, result, names, time.Since(started).Round(100*time.Millisecond), but, retained)
 		})
 	}, func(ctx context.Context) error {
-		why := "interrupted"
-		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			why = "timed out"
-		}
 		return withCode(codeTimeout,
 			fmt.Errorf("%s: stopped waiting; the drain of %s continues (progress: naradctl-plane cluster members; "+
-				"to cancel: naradctl-plane cluster decommission --cancel %s)", why, names, strings.Join(d.ids, " ")))
+				"to cancel: naradctl-plane cluster decommission --cancel %s)",
+				whyStopped(ctx), names, strings.Join(d.ids, " ")))
 	})
+}
+
+// whyStopped says why a wait has ended early.
+func whyStopped(ctx context.Context) string {
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return "timed out"
+	}
+	return "interrupted"
 }
 
 // shownBlockers bounds the blockers printed on one line. JSON output has all of them.

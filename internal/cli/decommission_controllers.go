@@ -3,8 +3,9 @@ package cli
 import (
 	"context"
 	"fmt"
-	"net"
 
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -35,7 +36,7 @@ func remainingControllers(ids []string, nodes []*planev1.Member, controllers []*
 		}
 		for _, s := range controllers {
 			c := s.GetController()
-			colocated := c.GetName() == n.GetNodeId() || sameRemoteHost(c.GetAddress(), n.GetAddress())
+			colocated := wire.NodeFromProto(n).Hosts(cluster.ControllerName(c.GetName()), c.GetAddress())
 			if colocated && c.GetName() != n.GetVoter() {
 				lines += fmt.Sprintf("note: the controller %s (%s) stays in the cluster, because agent.voter of %s "+
 					"does not name it. Before you shut down its host, run: "+
@@ -44,11 +45,4 @@ func remainingControllers(ids []string, nodes []*planev1.Member, controllers []*
 		}
 	}
 	return lines
-}
-
-// sameRemoteHost compares the hosts of two addresses. It excludes loopback, which all daemons of a local cluster share.
-func sameRemoteHost(a, b string) bool {
-	hostA, _, errA := net.SplitHostPort(a)
-	hostB, _, errB := net.SplitHostPort(b)
-	return errA == nil && errB == nil && hostA == hostB && hostA != "localhost" && !net.ParseIP(hostA).IsLoopback()
 }

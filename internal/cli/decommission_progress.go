@@ -11,7 +11,6 @@ import (
 // showDrain reports the stage of each draining node, and the blockers that need an operator.
 func showDrain(p *progress, nodes []*planev1.Member) {
 	var stages []stage
-	var notices []string
 	var left int64
 	owned := 0
 	slowest := nodes[0].GetDrain()
@@ -24,25 +23,32 @@ func showDrain(p *progress, nodes []*planev1.Member) {
 		if m.GetDrain().GetEta().AsDuration() > slowest.GetEta().AsDuration() {
 			slowest = m.GetDrain()
 		}
-		for _, b := range m.GetDrainBlockers() {
-			switch {
-			case !b.GetAct():
-			case b.GetPartition() != nil:
-				notices = append(notices, id+" waits for "+b.GetText())
-			default:
-				notices = append(notices, id+" is blocked: "+b.GetText())
-			}
-		}
-	}
-	if more := len(notices) - shownBlockers; more > 0 {
-		notices = append(notices[:shownBlockers], fmt.Sprintf("more blockers: %d", more))
 	}
 	summary := stages[0]
 	if len(nodes) > 1 && owned > 0 {
 		summary = stage{plural(owned, "partition") + " left to move", timeLeft(slowest)}
 	}
 	p.steps(left, summary, stages)
-	p.notify(notices...)
+	p.notify(blockerNotices(nodes)...)
+}
+
+// blockerNotices lists what the nodes need an operator for.
+func blockerNotices(nodes []*planev1.Member) (notices []string) {
+	for _, m := range nodes {
+		for _, b := range m.GetDrainBlockers() {
+			switch {
+			case !b.GetAct():
+			case b.GetPartition() != nil:
+				notices = append(notices, memberName(m)+" waits for "+b.GetText())
+			default:
+				notices = append(notices, memberName(m)+" is blocked: "+b.GetText())
+			}
+		}
+	}
+	if more := len(notices) - shownBlockers; more > 0 {
+		notices = append(notices[:shownBlockers], fmt.Sprintf("more blockers: %d", more))
+	}
+	return notices
 }
 
 // drainStage returns the first thing that a draining node still has to do.
@@ -65,7 +71,9 @@ func drainStage(m *planev1.Member) stage {
 		return stage{"delivering its queued records", fmt.Sprintf("%d left", m.GetIngressRecords())}
 	case waitsFor[drain.Auditing]:
 		return stage{text: "comparing the moved data with its own copies"}
-	case m.GetQuarantined() > 0:
+	case waitsFor[drain.NodeDead]:
+		return stage{text: "its agent is down, so its queued records are unknown"}
+	case m.GetQuarantined() > 0 && !m.GetNode().GetEvacuating():
 		list := "see: naradctl-plane cluster partition copies --from " + m.GetNode().GetNodeId()
 		return stage{"waiting for its old copies to be deleted", list}
 	}

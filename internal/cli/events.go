@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,7 +20,8 @@ import (
 )
 
 const eventsLong = `Show the audit log. Each event is replicated atomically with its effect and is immutable. The newest
-10000 are kept.
+10000 are kept, and in addition the newest 5000 routine ones: deleted copies, disk relief, and nodes that
+restart, die or return.
 
 It covers node lifecycle, drains, settings (with old and new values), topics, placement rules,
 controllers, manual moves, disk relief and forced promotions. For the planner's other moves see
@@ -97,7 +99,7 @@ func (e *events) table(w io.Writer, m *planev1.ListEventsResponse) {
 	}
 	if n := m.GetNewestId(); n > 0 {
 		fmt.Fprintf(w, "%d of %d retained events (limit %d)\n",
-			len(m.GetEvents()), n-m.GetOldestId()+1, m.GetKeptLimit())
+			len(m.GetEvents()), cmp.Or(uint64(m.GetRetained()), n-m.GetOldestId()+1), m.GetKeptLimit())
 	}
 }
 

@@ -2,44 +2,213 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/naradctl/naradctl-plane/internal/cluster"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-func (a *app) maintenanceCommand() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "maintenance",
-		Short: "Suspend moves to and from a node during maintenance",
-		Long: `Suspend moves to and from a node during maintenance. The node keeps serving and in-flight moves
-continue, but it gets no new partitions, and its own are not force-promoted while it is down.
+const maintenanceLong = `Prepare a node for work on its host.
 
-A node in maintenance cannot be decommissioned, and a running drain waits until maintenance ends.`,
+During maintenance the node gets no new partitions, its own are not force-promoted while it is down, and
+its agent does not restart services that you stop. It cannot be decommissioned.
+
+With --evacuate its partitions first move to other nodes, so that stopping the host interrupts nothing.
+They return when the maintenance ends. Without it they stay, and are unavailable while the host is down.`
+
+const evacuateLong = `Put a node into maintenance.
+
+--evacuate drains the node as a decommission does, but it stays a member and keeps its old copies. Its
+host is safe to stop once it serves nothing, its queued records are delivered, and the controllers do not
+need it. An evacuation survives restarts; "cluster maintenance stop" ends or cancels it.`
+
+// maintenance holds the arguments of both maintenance commands.
+type maintenance struct {
+	*app
+	id, reason                                  string
+	evacuate, wait, dryRun, overridePins, force bool
+	noReturn                                    bool
+}
+
+func (a *app) maintenanceCommand() *cobra.Command {
+	m := &maintenance{app: a}
+	cmd := &cobra.Command{
+		Use: "maintenance", SuggestFor: []string{"evacuate", "cordon"},
+		Short: "Prepare a node for a reboot or other work on its host", Long: maintenanceLong,
 	}
-	var reason string
-	set := func(ctx context.Context, id string, on bool) error {
-		req := &planev1.SetMaintenanceRequest{Id: id, Maintenance: on, Reason: reason}
-		return show(ctx, a, clients.SetMaintenance, req, func(w io.Writer, _ *planev1.SetMaintenanceResponse) {
-			if on {
-				fmt.Fprintf(w, "%s is in maintenance; end it: naradctl-plane cluster maintenance stop %s\n", id, id)
-			} else {
-				fmt.Fprintf(w, "%s is not in maintenance any more\n", id)
-			}
-		})
-	}
-	start := &cobra.Command{
-		Use: "start ID", Short: "Put a node into maintenance",
-		Example: "  naradctl-plane cluster maintenance start node-3 --reason \"new memory\"",
-		RunE:    func(cmd *cobra.Command, args []string) error { return set(cmd.Context(), args[0], true) },
-	}
-	start.Flags().StringVar(&reason, "reason", "", "reason to record in the audit log")
-	cmd.AddCommand(start, &cobra.Command{
-		Use: "stop ID", Short: "End a node's maintenance",
-		Example: "  naradctl-plane cluster maintenance stop node-3",
-		RunE:    func(cmd *cobra.Command, args []string) error { return set(cmd.Context(), args[0], false) },
-	})
+	cmd.AddCommand(m.startCommand(), m.stopCommand())
 	return cmd
+}
+
+func (m *maintenance) startCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "start ID", Short: "Put a node into maintenance", Long: evacuateLong,
+		Example: `  naradctl-plane cluster maintenance start node-3 --evacuate --dry-run
+  naradctl-plane cluster maintenance start node-3 --evacuate --wait --reason "kernel update"
+  naradctl-plane cluster maintenance start node-3 --reason "new memory"`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			switch m.id = args[0]; {
+			case m.wait && m.dryRun:
+				return withCode(codeUsage, errors.New("--wait cannot be combined with --dry-run"))
+			case m.evacuate:
+				return m.runEvacuation(cmd.Context())
+			case m.wait || m.dryRun || m.overridePins || m.force:
+				return withCode(codeUsage, errors.New("--wait, --dry-run, --override-pins and --force need --evacuate"))
+			}
+			req := &planev1.SetMaintenanceRequest{Id: m.id, Maintenance: true, Reason: m.reason}
+			return show(cmd.Context(), m.app, clients.SetMaintenance, req,
+				func(w io.Writer, _ *planev1.SetMaintenanceResponse) {
+					fmt.Fprintf(w, "%s is in maintenance; end it: %s\n", m.id, m.stopLine())
+				})
+		},
+	}
+	f := cmd.Flags()
+	f.BoolVar(&m.evacuate, "evacuate", false, "move its partitions to other nodes until the maintenance ends")
+	f.BoolVar(&m.wait, "wait", false, "return when the host is safe to stop")
+	f.BoolVar(&m.dryRun, "dry-run", false, "show the moves and any blockers (exit code 3) without starting")
+	f.BoolVar(&m.overridePins, "override-pins", false, "also move pinned partitions; they stay pinned, and return")
+	f.BoolVar(&m.force, "force", false, "accept that the controllers have no quorum while the host is down")
+	f.StringVar(&m.reason, "reason", "", "reason to record in the audit log")
+	return cmd
+}
+
+func (m *maintenance) stopCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "stop ID", Short: "End a node's maintenance",
+		Long: `End a node's maintenance. Its evacuated partitions return, except those that you have moved or pinned
+elsewhere since. An evacuation that is still running is cancelled.`,
+		Example: `  naradctl-plane cluster maintenance stop node-3 --wait
+  naradctl-plane cluster maintenance stop node-3 --no-return`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			m.id = args[0]
+			return m.runStop(cmd.Context())
+		},
+	}
+	cmd.Flags().BoolVar(&m.wait, "wait", false, "return when the node serves its partitions again")
+	cmd.Flags().BoolVar(&m.noReturn, "no-return", false,
+		"leave the evacuated partitions where they are; ordinary balancing still applies")
+	return cmd
+}
+
+func (m *maintenance) stopLine() string { return "naradctl-plane cluster maintenance stop " + m.id }
+
+func (m *maintenance) runEvacuation(ctx context.Context) error {
+	res, err := call(ctx, m.app, clients.Evacuate, &planev1.EvacuateRequest{
+		Id: m.id, Reason: m.reason, DryRun: m.dryRun, OverridePins: m.overridePins, Force: m.force,
+	})
+	if err != nil {
+		return err
+	}
+	if res.GetWarning() != "" {
+		fmt.Fprintln(m.stderr, "warning: "+res.GetWarning())
+	}
+	switch drain := res.GetDrain(); {
+	case m.dryRun:
+		if err := m.print(res, func(w io.Writer) { dryRunTable(w, drain) }); err != nil {
+			return err
+		}
+		return dryRunError(drain, m.id, "evacuated")
+	case m.wait:
+		fmt.Fprintf(m.stderr, "evacuating %s; Ctrl-C stops waiting, not the evacuation\n", m.id)
+		return m.awaitSafeToStop(ctx)
+	}
+	return m.print(res, func(w io.Writer) {
+		fmt.Fprintf(w, "evacuating %s: %s\n", m.id, drainTotals(res.GetDrain()))
+		printBlockers(w, res.GetDrain())
+		fmt.Fprintf(w, "do not stop its host yet; wait: naradctl-plane cluster maintenance start %s --evacuate "+
+			"--wait\n", m.id)
+	})
+}
+
+func (m *maintenance) awaitSafeToStop(ctx context.Context) error {
+	started := time.Now()
+	member, err := m.awaitMember(ctx, "evacuation of", func(shown *progress, e *planev1.Member) (bool, error) {
+		switch e.GetEvacuation() {
+		case planev1.EvacuationState_EVACUATION_STATE_SAFE_TO_STOP:
+			return true, nil
+		case planev1.EvacuationState_EVACUATION_STATE_DRAINING:
+			showDrain(shown, []*planev1.Member{e})
+			return false, nil
+		}
+		return true, withCode(codeError, fmt.Errorf("the evacuation of %s was cancelled: do not stop its host", m.id))
+	})
+	if err != nil {
+		return err
+	}
+	return m.print(member, func(w io.Writer) {
+		fmt.Fprintf(w, "%s is safe to stop after %s; to bring back its %s afterwards: %s --wait\n", m.id,
+			time.Since(started).Round(100*time.Millisecond), plural(int(member.GetAway()), "partition"), m.stopLine())
+	})
+}
+
+func (m *maintenance) runStop(ctx context.Context) error {
+	res, err := call(ctx, m.app, clients.SetMaintenance, &planev1.SetMaintenanceRequest{Id: m.id, NoReturn: m.noReturn})
+	if err != nil {
+		return err
+	}
+	started, result := time.Now(), ""
+	// Without --wait the count is only a hint, so a failed lookup omits it.
+	if member, err := m.member(ctx); m.wait && (err != nil || member.GetAway() > 0) {
+		if _, err := m.awaitMember(ctx, "return to", showReturn); err != nil {
+			return err
+		}
+		result = fmt.Sprintf("; its partitions have returned after %s", time.Since(started).Round(100*time.Millisecond))
+	} else if away := int(member.GetAway()); away > 0 {
+		result = fmt.Sprintf("; %s will return; wait: %s --wait", plural(away, "partition"), m.stopLine())
+	}
+	return m.print(res, func(w io.Writer) { fmt.Fprintf(w, "%s is not in maintenance any more%s\n", m.id, result) })
+}
+
+// showReturn displays the progress of a return, and reports whether it has ended.
+func showReturn(shown *progress, e *planev1.Member) (done bool, err error) {
+	id := e.GetNode().GetNodeId()
+	switch {
+	case e.GetAway() == 0:
+		return true, nil
+	case e.GetNode().GetMaintenance():
+		return true, withCode(codeError, fmt.Errorf("%s is in maintenance again: its partitions do not return", id))
+	}
+	left := stage{text: id + ": " + plural(int(e.GetAway()), "partition") + " left to return"}
+	shown.steps(int64(e.GetAway()), left, []stage{left})
+	shown.notify(blockerNotices([]*planev1.Member{e})...)
+	return false, nil
+}
+
+func (m *maintenance) member(ctx context.Context) (*planev1.Member, error) {
+	list, err := call(ctx, m.app, clients.ListMembers, &planev1.ListMembersRequest{Prefix: m.id})
+	if err != nil {
+		return nil, err
+	}
+	k := slices.IndexFunc(list.GetMembers(), func(e *planev1.Member) bool { return memberName(e) == m.id })
+	if k < 0 {
+		return nil, cluster.NoNode(cluster.NodeID(m.id))
+	}
+	return list.GetMembers()[k], nil
+}
+
+// awaitMember polls the node until check reports that it is done. what names the operation.
+func (m *maintenance) awaitMember(
+	ctx context.Context, what string, check func(*progress, *planev1.Member) (bool, error),
+) (member *planev1.Member, err error) {
+	shown := newProgress(m.stderr)
+	defer shown.end()
+	err = m.await(ctx, func(ctx context.Context) (done bool, err error) {
+		if member, err = m.member(ctx); err == nil {
+			return check(shown, member)
+		}
+		if ctx.Err() == nil && transient(err) {
+			shown.waiting(err)
+		}
+		return false, err
+	}, func(ctx context.Context) error {
+		return withCode(codeTimeout, fmt.Errorf("%s: stopped waiting; the %s %s continues "+
+			"(progress: naradctl-plane cluster status)", whyStopped(ctx), what, m.id))
+	})
+	return member, err
 }

@@ -108,8 +108,18 @@ func (a *app) membersTable(w io.Writer, m *planev1.ListMembersResponse, all bool
 				blockers = append(blockers, b.GetText())
 			}
 		}
+		state := "is draining"
+		switch away := plural(int(e.GetAway()), "partition"); e.GetEvacuation() {
+		case planev1.EvacuationState_EVACUATION_STATE_DRAINING:
+			state = "is not safe to stop yet"
+		case planev1.EvacuationState_EVACUATION_STATE_SAFE_TO_STOP:
+			fmt.Fprintf(w, "%s is safe to stop; %s will return\n", id, away)
+		case planev1.EvacuationState_EVACUATION_STATE_RETURNING:
+			state = "waits for"
+			fmt.Fprintf(w, "%s is taking back %s\n", id, away)
+		}
 		for _, b := range blockers {
-			fmt.Fprintf(w, "%s is draining: %s\n", id, b)
+			fmt.Fprintf(w, "%s %s: %s\n", id, state, b)
 		}
 		if d := e.GetDrain(); d.GetRemainingBytes() > 0 || d.GetMovesInFlight()+d.GetMovesWaiting() > 0 {
 			fmt.Fprintf(w, "%s is draining: %s\n", id, estimateLine(d))

@@ -72,7 +72,8 @@ To restrict balancing without stopping drains, set a window or turn balancing of
 						s.GetMovesInFlight(), m.GetSettings().GetMaxInFlightMoves()))
 					row(w, "waiting", s.GetMovesWaiting())
 					if deferred := s.GetMovesDeferred(); deferred > 0 {
-						row(w, "deferred", fmt.Sprintf("%d (until the window opens)", deferred))
+						row(w, "deferred",
+							fmt.Sprintf("%d (until the window opens and no node is evacuated)", deferred))
 					}
 					row(w, "blocked", s.GetMovesBlocked())
 				})

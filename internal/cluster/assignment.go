@@ -47,6 +47,9 @@ type Assignment struct {
 	Directory string
 	// Pinned keeps the planner from moving the partition. The pin survives changes of owner.
 	Pinned bool
+	// Home is the evacuated node that the partition returns to. It is set from the start of the evacuation's move until
+	// that node serves the partition again, or an operator places the partition elsewhere.
+	Home NodeID
 	// CutoverHeld means that the move is granted no handoff until an operator requests its cutover.
 	CutoverHeld bool
 	// ManualCutover means that an operator started a move with a manual cutover. Until a move flips or an operator

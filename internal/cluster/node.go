@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"net"
 	"regexp"
 	"slices"
 	"time"
@@ -51,8 +52,8 @@ type Node struct {
 	DeadHWMsUnknown bool
 	// Unclaimed means that the node has not reported its copies since the controllers were restored from a backup.
 	Unclaimed bool
-	// Maintenance prevents new moves to or from the node, and forced promotions away from it. Only an operator sets and
-	// clears it.
+	// Maintenance prevents new moves to the node, forced promotions away from it, and moves off it unless it is
+	// Evacuating. Only an operator sets and clears it.
 	Maintenance       bool
 	MaintenanceReason string
 	// JoinedAt is when the node first registered.
@@ -70,6 +71,26 @@ type Node struct {
 	Labels, AgentLabels Labels
 	// DrainOverridesPins lets the current drain move pinned partitions.
 	DrainOverridesPins bool
+	// Evacuating means that the node's drain is part of its maintenance: the node stays a member, and its partitions
+	// return afterwards. Draining and Maintenance are both set.
+	Evacuating bool
+	// EvacuationForced means that an operator accepts the loss of the quorum while the node's host is down.
+	EvacuationForced bool
+}
+
+// Decommissioning reports whether the node is removed once it is drained.
+func (n Node) Decommissioning() bool { return n.Draining && !n.Evacuating }
+
+// KeepsPartitions reports whether maintenance prevents moves off the node.
+func (n Node) KeepsPartitions() bool { return n.Maintenance && !n.Evacuating }
+
+// Hosts reports whether a controller runs on the node's host: agent.voter names it, or the two have the same name or
+// the same host in their addresses. Loopback does not count, because all daemons of a local cluster share it.
+func (n Node) Hosts(name ControllerName, address string) bool {
+	own, _, _ := net.SplitHostPort(n.Address)
+	other, _, _ := net.SplitHostPort(address)
+	sameHost := own == other && own != "" && own != "localhost" && !net.ParseIP(own).IsLoopback()
+	return name == n.Voter || string(name) == string(n.ID) || sameHost
 }
 
 // Keeps returns the node's store with the given name, or false if it has none. Every node has the log, whose name is

@@ -65,6 +65,7 @@ func actions(c *client.Client) []connect.Method {
 		forward(planev1connect.ClusterServiceRetryMoveProcedure, c.Cluster().RetryMove),
 		forward(planev1connect.ClusterServiceUpdateSettingsProcedure, c.Cluster().UpdateSettings),
 		forward(planev1connect.CutoverServiceCutOverMoveProcedure, c.Cutovers().CutOverMove),
+		forward(planev1connect.EvacuationServiceEvacuateProcedure, c.Evacuations().Evacuate),
 		forward(planev1connect.PlacementServicePinPartitionProcedure, c.Placement().PinPartition),
 	}
 }
@@ -102,7 +103,11 @@ func forward[Q any, R proto.Message](procedure string, call func(context.Context
 			return connect.NewError(connect.CodeOf(err), wire.ErrorFromConnect(err).Error())
 		}
 		if info, ok := connect.CallInfoForServerContext(ctx); ok {
-			info.ResponseHeader().Set(totalsHeader, paginate(res, info.RequestHeader().Get(offsetsHeader)))
+			var lists proto.Message = res
+			if evacuation, ok := lists.(*planev1.EvacuateResponse); ok {
+				lists = evacuation.GetDrain()
+			}
+			info.ResponseHeader().Set(totalsHeader, paginate(lists, info.RequestHeader().Get(offsetsHeader)))
 		}
 		return stream.Send(res)
 	}

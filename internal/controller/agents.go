@@ -60,10 +60,15 @@ func (s *AgentService) RegisterNode(
 		NodeId: req.GetNodeId(), StoreId: req.GetStoreId(), Incarnation: req.GetIncarnation(),
 		Address: req.GetAddress(), Zone: req.GetZone(), Voter: req.GetVoter(), CapacityWeight: req.GetCapacityWeight(),
 	})
+	n, _ := s.node(node)
+	if cluster.ReasonOf(err) == cluster.ReasonForeignStore && n.Address == req.GetAddress() {
+		s.live.NoteRefusal(n, "its agent was started with an empty or different data directory, and has exited: "+
+			"check that its disk is mounted")
+	}
 	if err != nil {
 		return nil, err
 	}
-	n, _ := s.node(node)
+	s.live.NoteRefusal(n, "")
 	var generation uint64
 	s.machine.Read(func(r fsm.Reader) { generation = r.Generation(node) })
 	s.live.Registered(n, s.now())

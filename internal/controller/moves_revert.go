@@ -67,6 +67,9 @@ func (s *MoveService) cancelFailed(ctx context.Context, id string, req *planev1.
 		return nil, cluster.Blocked("",
 			"the failed start on %s changed the files of %s: returning to the original copy "+
 				"on %s drops any writes that %[1]s accepted (override: --accept-loss)", f.Destination, name, f.Source)
+	case !f.Stranded && owner.Evacuating:
+		return nil, cluster.Blocked("", "%s is back on %s, whose evacuation would move it again: pick a node with "+
+			`"cluster move start %[1]s --to NODE", or run "cluster maintenance stop %[2]s" first`, name, a.Owner)
 	case !f.Stranded && owner.Draining:
 		return nil, cluster.Blocked("", "%s is back on %s, whose drain would move it again: pick a node with "+
 			`"cluster move start %[1]s --to NODE", or run "cluster decommission %[2]s --cancel" first`, name, a.Owner)

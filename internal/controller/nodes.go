@@ -117,29 +117,6 @@ func (s *NodeService) setDraining(ctx context.Context, requestID string, cmd *st
 	return uint64(r.Revision), err
 }
 
-// SetMaintenance starts or ends a node's maintenance. During maintenance no move to or from the node starts, and its
-// partitions are not force-promoted.
-func (s *NodeService) SetMaintenance(
-	ctx context.Context, req *planev1.SetMaintenanceRequest,
-) (*planev1.SetMaintenanceResponse, error) {
-	id, bad := requestID(ctx, req)
-	done, err := s.lead(ctx, CheckNode("id", req.GetId()), checkText("reason", req.GetReason(), maxText), bad)
-	if err != nil {
-		return nil, err
-	}
-	defer done()
-	r, err := s.commit(ctx, id, &storagev1.SetMaintenance{
-		NodeId: req.GetId(), Maintenance: req.GetMaintenance(), Reason: req.GetReason(),
-	})
-	if err != nil {
-		return nil, err
-	}
-	s.log.Info("maintenance changed", zap.String("node", req.GetId()), zap.Bool("maintenance", req.GetMaintenance()),
-		zap.String("reason", req.GetReason()))
-	s.wake()
-	return &planev1.SetMaintenanceResponse{Revision: uint64(r.Revision)}, nil
-}
-
 // LabelNode sets and removes a node's labels, and reports what that moves.
 func (s *NodeService) LabelNode(
 	ctx context.Context, req *planev1.LabelNodeRequest,

@@ -17,12 +17,18 @@ func (s *NodeService) GetMember(
 	if err := s.Confirm(ctx, CheckNode("id", req.GetId())); err != nil {
 		return nil, err
 	}
-	id, snap := cluster.NodeID(req.GetId()), s.snapshot(s.readFull())
+	id := cluster.NodeID(req.GetId())
+	snap := s.snapshot(fsm.Get(s.machine, func(r fsm.Reader) snapshot.State { return ofMember(r, id) }))
 	member := report.Member(snap, id)
 	if member == nil {
 		return nil, cluster.NoNode(id)
 	}
 	return &planev1.GetMemberResponse{Revision: uint64(snap.Revision), Member: member}, nil
+}
+
+// ofMember copies what report.Member needs for one node.
+func ofMember(r fsm.Reader, id cluster.NodeID) snapshot.State {
+	return snapshot.UnsettledOrOn(r, []cluster.NodeID{id})
 }
 
 // GetDecommission returns the state of a node's latest decommission. The audit log supplies the outcome, because a
@@ -38,7 +44,7 @@ func (s *NodeService) GetDecommission(
 	var events []cluster.Event
 	// One read, so that a node that has left is always seen together with the event of its removal.
 	s.machine.Read(func(r fsm.Reader) {
-		state = snapshot.Full(r)
+		state = ofMember(r, id)
 		events, _, _ = r.Events(0, 0, func(e cluster.Event) bool { return report.ConcernsDecommission(e, id) })
 	})
 	return report.Decommission(s.snapshot(state), id, events)

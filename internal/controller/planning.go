@@ -51,7 +51,7 @@ func (pl *planning) plannerNodes(w snapshot.State, now time.Time) []planner.Node
 	for _, n := range w.Nodes {
 		s := live.Sessions[n.ID]
 		p := planner.Node{
-			ID: n.ID, Alive: n.Status == cluster.NodeAlive, Draining: n.Draining, Maintenance: n.Maintenance,
+			ID: n.ID, Alive: n.Status == cluster.NodeAlive, Draining: n.Draining, Maintenance: n.KeepsPartitions(),
 			Zone: n.Zone, Weight: int(n.Weight), Labels: n.EffectiveLabels(), OverridePins: n.DrainOverridesPins,
 		}
 		pl.describeDisks(&p, n, s, limits)
@@ -74,7 +74,7 @@ func (pl *planning) plannerPartition(
 		ID: a.Partition, Owner: a.Owner, Target: a.Target, Epoch: a.Epoch,
 		Parent: t.Parent, Store: inDirectory(stores.kind(t.Store, a.Owner), t.Directory),
 		Follows: t.Follows, Require: t.Require, BalanceOff: t.BalanceOff, Pinned: a.Pinned, Held: a.Failed(),
-		Bytes: max(load.Bytes, load.Total), Staged: load.Staged, Stuck: load.Stuck,
+		Bytes: max(load.Bytes, load.Total), Staged: load.Staged, Stuck: load.Stuck, Home: a.Home,
 		// A time in the future comes from a leader with a wrong clock and is ignored.
 		Cooling: coolUntil(a, cooldown).After(now) && !a.MovedAt.After(now),
 	}
@@ -158,5 +158,6 @@ func limitsFor(w snapshot.State, unavailable int, now time.Time) planner.Limits 
 	limits := planner.LimitsOf(w.Settings)
 	limits.HoldRebalancing = unavailable*100 > int(w.Settings.MaxAwayPercent)*len(w.Nodes)
 	limits.WindowClosed = windowAt(w.Settings, now).Closed()
+	limits.Evacuation = w.Evacuating()
 	return limits
 }

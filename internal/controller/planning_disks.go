@@ -30,7 +30,7 @@ func (pl *planning) describeDisks(p *planner.Node, n cluster.Node, s liveness.Se
 		if departed != nil {
 			d.Releasing += departed[k]
 		}
-		if s.Problem(health.DiskFull) != nil {
+		if s.Problem(health.DiskFull) != nil || liveness.InodePercent(r) >= float64(lim.HighDiskPercent) {
 			d.Reserved = d.Free
 		}
 		if k == 0 {

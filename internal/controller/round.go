@@ -15,7 +15,7 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
-// memberTick is the interval between rounds while a learner is joining.
+// memberTick is the interval between rounds while a learner is joining, or the leader has to hand over.
 const memberTick = 500 * time.Millisecond
 
 // Round runs one iteration of the leader loop: it declares silent nodes dead, reconciles the membership, plans moves
@@ -56,6 +56,13 @@ func (c *Controller) reconcile(ctx context.Context) (time.Duration, error) {
 	if err != nil {
 		return c.cfg.SlowTick, err
 	}
+	successor, leaving := drain.Successor(c.backend.Status(), w.Nodes)
+	if successor != 0 && c.handOver(ctx, successor) {
+		return memberTick, nil
+	}
+	if err := c.placeUncreatedLogs(ctx, w.Nodes); err != nil {
+		return c.cfg.SlowTick, err
+	}
 	if !c.live.WarmingUp(w.Nodes, now) {
 		if err := c.plan(ctx, w, now); err != nil {
 			return c.cfg.SlowTick, err
@@ -65,7 +72,7 @@ func (c *Controller) reconcile(ctx context.Context) (time.Duration, error) {
 		return c.cfg.SlowTick, err
 	}
 	next := c.untilNextDeadline(w, now)
-	if busy {
+	if busy || leaving {
 		next = min(next, memberTick)
 	}
 	return next, nil
@@ -115,9 +122,18 @@ func (c *Controller) untilNextDeadline(w snapshot.State, now time.Time) time.Dur
 	return next
 }
 
+// handOver transfers the leadership away from an evacuated host, and reports whether it has.
+func (c *Controller) handOver(ctx context.Context, successor consensus.ID) bool {
+	_, err := c.Membership.transfer(ctx, successor)
+	if err != nil {
+		c.log.Warn("cannot hand over the leadership of an evacuated host; will retry", zap.Error(err))
+	}
+	return err == nil
+}
+
 // removeDrainedNodes removes the draining nodes that have no blockers left.
 func (c *Controller) removeDrainedNodes(ctx context.Context, nodes []cluster.Node) error {
-	if !slices.ContainsFunc(nodes, func(n cluster.Node) bool { return n.Draining }) {
+	if !slices.ContainsFunc(nodes, cluster.Node.Decommissioning) {
 		return nil
 	}
 	w := c.readSummary() // read again: this round may have changed the state

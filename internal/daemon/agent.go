@@ -54,6 +54,8 @@ type agentNode struct {
 	pacer   *pacing.Pacer
 	// abandon cancels writes that are waiting for disk space.
 	abandon context.CancelFunc
+	// release ends the wait of writes that have failed.
+	release context.CancelFunc
 
 	directories map[string]*directory.Store // by store name
 	endpoints   *endpoints.Service
@@ -69,8 +71,9 @@ type agentNode struct {
 //  4. The data plane, which uses the node agent's database and the log store, and is then attached to the node agent.
 func openAgent(c config.Agent, ln net.Listener, creds *mtls.Credentials, log *zap.Logger) (*agentNode, error) {
 	life, abandon := context.WithCancel(context.Background())
+	halted, release := context.WithCancel(life)
 	n := &agentNode{
-		cfg: c, id: cluster.NodeID(c.NodeID), log: log, ln: ln, creds: creds, abandon: abandon,
+		cfg: c, id: cluster.NodeID(c.NodeID), log: log, ln: ln, creds: creds, abandon: abandon, release: release,
 		address: advertised(c.AdvertiseAddress(), ln),
 		router:  dataplane.NewRouter(),
 		disk:    diskspace.New(c.DataDir, log),
@@ -80,7 +83,7 @@ func openAgent(c config.Agent, ln net.Listener, creds *mtls.Credentials, log *za
 	n.agent, err = nodeagent.New(n.agentConfig(), nodeagent.Deps{
 		Log:       log,
 		TLS:       creds.Client(),
-		FS:        n.disk.FS(life, vfs.Default),
+		FS:        n.disk.FS(life, diskspace.Halting(halted, vfs.Default, c.DataDir)),
 		Room:      n.disk.Check,
 		Pacer:     n.pacer,
 		OpenStore: n.openStores,
@@ -242,6 +245,7 @@ func (n *agentNode) run(ctx context.Context, metrics http.Handler, started func(
 			failed <- err
 		}
 	}
+	n.release()
 	// Stop requests while their dependencies still run, then the background loops, then close the files.
 	web.stop(context.WithoutCancel(ctx))
 	end()

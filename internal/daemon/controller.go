@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -33,6 +34,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/host/diskspace"
 	"github.com/naradctl/naradctl-plane/internal/rpc/access"
 	"github.com/naradctl/naradctl-plane/internal/rpc/dial"
+	"github.com/naradctl/naradctl-plane/internal/rpc/failover"
 	"github.com/naradctl/naradctl-plane/internal/rpc/mtls"
 	"github.com/naradctl/naradctl-plane/internal/rpc/rest"
 	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
@@ -64,6 +66,8 @@ type controllerNode struct {
 	// inner serves everything except Raft and metrics. It is replaced once the backend has started.
 	inner   atomic.Pointer[http.Handler]
 	serving atomic.Bool
+	// clusterID is set once the backend has started.
+	clusterID atomic.Pointer[string]
 }
 
 // openController locks and opens the data directory, and joins the cluster if the directory is new and
@@ -138,7 +142,32 @@ func (n *controllerNode) handler(metrics http.Handler) http.Handler {
 	guard := n.guard()
 	n.creds.AcceptTokens(guard.Tokens)
 	routes := access.Routes()
-	return boundRequests(routes, controllerRequestMemory, n.browsers.Wrap(guard.Wrap(routes, mux)))
+	return boundRequests(routes, controllerRequestMemory, n.browsers.Wrap(n.ownClusterOnly(guard.Wrap(routes, mux))))
+}
+
+// clusterHeader returns this controller's failover.ClusterHeader, or "" before it has a cluster.
+func (n *controllerNode) clusterHeader() string {
+	id := n.clusterID.Load()
+	if id == nil {
+		return ""
+	}
+	predecessors := cluster.Names[string](fsm.Get(n.machine, fsm.Reader.Restored).Predecessors)
+	return strings.Join(append([]string{*id}, predecessors...), ",")
+}
+
+// ownClusterOnly refuses the requests of other clusters' daemons, which then try their next controller.
+func (n *controllerNode) ownClusterOnly(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if asked := r.Header.Get(failover.ClusterHeader); asked != "" || r.URL.Path == "/healthz" {
+			own := n.clusterHeader()
+			w.Header().Set(failover.ClusterHeader, own)
+			if asked != "" && own != "" && !failover.Related(asked, own) {
+				http.Error(w, "this controller belongs to another cluster", http.StatusMisdirectedRequest)
+				return
+			}
+		}
+		next.ServeHTTP(w, r)
+	})
 }
 
 // guard authorizes requests from the local replica, so it works without a leader.
@@ -176,6 +205,7 @@ func (n *controllerNode) run(ctx context.Context, metrics http.Handler, started 
 		web.stop(context.WithoutCancel(ctx))
 		return errors.Join(err, n.backend.close(), n.machine.Close())
 	}
+	n.clusterID.Store(new(backend.ClusterID()))
 	lead, server, err := n.assemble(backend)
 	if err != nil {
 		web.stop(context.WithoutCancel(ctx))
@@ -238,7 +268,7 @@ func (n *controllerNode) assemble(backend runningBackend) (*controller.Controlle
 	cfg.Meter = n.meter
 	cfg.Version = buildinfo.Version
 	cfg.Certificate = n.creds.PeerCertificate
-	cfg.Dial = dialer(n.creds, n.addressesFor)
+	cfg.Dial = dialer(n.creds, n.clusterHeader, n.addressesFor)
 	cfg.CheckDiskSpace = n.disk.Check
 	cfg.DiskHealth = n.health.Report
 	cfg.Ask = func(ctx context.Context, address string) (*planev1.GetControllerStateResponse, error) {
@@ -332,7 +362,8 @@ func waitingHandler(why string) http.Handler {
 	mountHealth(mux, "", func() []string { return []string{why} })
 	mux.Handle(rest.NewHealth(func() []string { return []string{why} },
 		planev1connect.NodeServiceName, planev1connect.TopicServiceName, planev1connect.ClusterServiceName,
-		planev1connect.PlacementServiceName, planev1connect.UpgradeServiceName, planev1connect.CutoverServiceName))
+		planev1connect.PlacementServiceName, planev1connect.UpgradeServiceName, planev1connect.CutoverServiceName,
+		planev1connect.EvacuationServiceName))
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		rest.WriteError(w, r, cluster.Unavailable(cluster.CauseStarting, "no leader: %s", why).RetryIn(time.Second))
 	})

@@ -1,12 +1,14 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"net/url"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -67,7 +69,7 @@ func (d *Env) bind(
 		return nil, nil, nil, err
 	}
 	if ln, err = listen(section+".listen", address); err == nil {
-		ln, err = awaitDiskSpace(ctx, d, ln, creds, dir)
+		ln, err = awaitDisk(ctx, d, ln, creds, dir)
 	}
 	if err != nil {
 		end()
@@ -167,28 +169,32 @@ func initialHistograms(service string) []telemetry.Histogram {
 	}
 }
 
-// awaitDiskSpace blocks until the disk of dir has enough free space to start, and returns the listener to use.
-// Meanwhile the daemon reports that it is not ready, and why.
-func awaitDiskSpace(
+// awaitDisk blocks until the disk of dir is writable and has enough free space to start, and returns the listener
+// to use. Meanwhile the daemon reports that it is not ready, and tells the leader why.
+func awaitDisk(
 	ctx context.Context, d *Env, ln net.Listener, creds *mtls.Credentials, dir string,
 ) (net.Listener, error) {
 	guard := diskspace.New(nearestExisting(dir), d.Log)
-	full := guard.CheckStart()
-	if full == nil {
+	check := func() error { return cmp.Or(diskspace.CheckWritable(dir), guard.CheckStart()) }
+	obstacle := check()
+	if obstacle == nil {
 		return ln, nil
 	}
-	d.announce("waiting on %s: %v", ln.Addr(), full)
+	d.announce("waiting on %s: %v", ln.Addr(), obstacle)
 	address := ln.Addr().String()
 	mux := http.NewServeMux()
-	mountHealth(mux, "", func() []string { return []string{full.Error()} })
+	mountHealth(mux, "", func() []string { return []string{obstacle.Error()} })
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		// NO_LEADER makes clients fail over to another daemon.
-		rest.WriteError(w, r, cluster.Unavailable(cluster.CauseDiskFull, "%v", full).RetryIn(time.Second))
+		rest.WriteError(w, r, cluster.Unavailable(cluster.CauseDiskFull, "%v", obstacle).RetryIn(time.Second))
 	})
-	web := serveHTTP(ln, mux, creds, d.Log)
-	// Report READY: a restart by systemd would not free any space.
-	notify := notifyReady(d.Log, full.Error(), func() bool { return true })
-	err := diskspace.Wait(ctx, guard.CheckStart)
+	web := serveHTTP(ln, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set(obstacleHeader, url.PathEscape(obstacle.Error()))
+		mux.ServeHTTP(w, r)
+	}), creds, d.Log)
+	// Report READY: a restart by systemd would not help.
+	notify := notifyReady(d.Log, obstacle.Error(), func() bool { return true })
+	err := diskspace.Wait(ctx, check)
 	notify.end()
 	web.stop(context.WithoutCancel(ctx))
 	if err != nil {

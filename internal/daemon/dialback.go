@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -12,10 +13,13 @@ import (
 	"net/url"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/controller"
+	"github.com/naradctl/naradctl-plane/internal/controller/liveness"
 	"github.com/naradctl/naradctl-plane/internal/rpc/dial"
+	"github.com/naradctl/naradctl-plane/internal/rpc/failover"
 	"github.com/naradctl/naradctl-plane/internal/rpc/mtls"
 )
 
@@ -24,9 +28,9 @@ import (
 const controllersHeader = "Naradplane-Controllers"
 
 // dialer returns a probe that calls a daemon at its advertised address as a peer would: on a new connection,
-// with mutual TLS. controllers returns the controller addresses to send.
+// with mutual TLS. own returns the failover.ClusterHeader, and controllers the controller addresses to send.
 func dialer(
-	creds *mtls.Credentials, controllers func(controller.Daemon) []string,
+	creds *mtls.Credentials, own func() string, controllers func(controller.Daemon) []string,
 ) func(context.Context, controller.Daemon) (cluster.Expiry, error) {
 	transport := dial.HTTP1(creds.Client(), 2*time.Second, 0)
 	transport.DisableKeepAlives = true
@@ -39,6 +43,7 @@ func dialer(
 			return cluster.Expiry{}, err
 		}
 		req.Header.Set(controllersHeader, strings.Join(controllers(d), ","))
+		req.Header.Set(failover.ClusterHeader, own())
 		resp, err := client.Do(req)
 		if err != nil {
 			if bad, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
@@ -56,8 +61,24 @@ func dialer(
 		if json.Unmarshal([]byte(resp.Header.Get(issuerHeader)), &issuer) == nil && resp.TLS != nil {
 			expiry.Issuer = issuer
 		}
-		return expiry, identify(resp, d)
+		return expiry, cmp.Or(obstacleOf(resp), identify(resp, d))
 	}
+}
+
+// obstacleHeader says, percent-encoded, why a daemon that answers a dial cannot start.
+const obstacleHeader = "Naradplane-Obstacle"
+
+// obstacleOf returns why the daemon that answered a dial cannot take part in the cluster, or nil.
+func obstacleOf(resp *http.Response) error {
+	if stray := failover.StrayOf(resp); stray != nil {
+		return liveness.Obstacle(stray.Error() + ", so it has probably started without its data directory: " +
+			"stop it, mount its disk, and start it again")
+	}
+	if text, err := url.PathUnescape(resp.Header.Get(obstacleHeader)); err == nil && text != "" {
+		lines := strings.FieldsFunc(strings.ToValidUTF8(text, "?"), unicode.IsControl)
+		return liveness.Obstacle(strings.Join(lines, " "))
+	}
+	return nil
 }
 
 // withoutAddress strips the method, URL and address from a transport error.

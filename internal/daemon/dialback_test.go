@@ -20,7 +20,8 @@ import (
 // The dialer checks the identity of the daemon that answers. Only agents of the first release, which send no name, are
 // exempt.
 func TestDialerChecksIdentity(t *testing.T) {
-	dial := dialer(nil, func(controller.Daemon) []string { return []string{"10.0.0.1:7400", "10.0.0.2:7400"} })
+	dial := dialer(nil, func() string { return "" },
+		func(controller.Daemon) []string { return []string{"10.0.0.1:7400", "10.0.0.2:7400"} })
 	for _, tc := range []struct {
 		answer string
 		code   int
@@ -74,7 +75,8 @@ func TestDialerReportsCertificateExpiry(t *testing.T) {
 		mux := http.NewServeMux()
 		mountHealth(mux, "n1", func() []string { return nil })
 		web := serveHTTP(ln, mux, theirs, zap.NewNop())
-		expires, err := dialer(mine, func(controller.Daemon) []string { return nil })(t.Context(),
+		expires, err := dialer(mine, func() string { return "" },
+			func(controller.Daemon) []string { return nil })(t.Context(),
 			controller.Daemon{Node: "n1", Address: ln.Addr().String()})
 		if !expires.Certificate.Equal(end) || (err == nil) != (left > 0) {
 			t.Errorf("with %s left: expires %v, want %s; %v", left, expires, end, err)

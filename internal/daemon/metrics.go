@@ -14,6 +14,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/host/diskspace"
 	"github.com/naradctl/naradctl-plane/nodeagent"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
 // observe registers an agent's metrics. Only those of consumer groups have labels, so that their number does not grow
@@ -62,7 +63,33 @@ func (n *agentNode) observe(m metric.Meter) error {
 		func() uint64 { anew, _ := n.agent.SetBack(); return uint64(anew) })
 	b.gauge("naradnode_set_back_missing_records", "Records known to be lost in that rollback.",
 		func() uint64 { _, lost := n.agent.SetBack(); return lost })
-	return errors.Join(b.err, n.observeLag(m), n.observeHealth(m), observeDisk("naradnode", m, n.disk))
+	return errors.Join(b.err, n.observeLag(m), n.observeHealth(m), observeDisk("naradnode", m, n.disk),
+		n.observeStoreDisks(m))
+}
+
+// observeStoreDisks exports the disks that hold services, other than the data disk.
+func (n *agentNode) observeStoreDisks(m metric.Meter) (err error) {
+	gauge := func(name, help string, value func(*planev1.Disk) uint64) {
+		_, failed := m.Int64ObservableGauge(name,
+			metric.WithDescription(help+" each other disk that holds a store or a service, by mount point."),
+			metric.WithInt64Callback(func(_ context.Context, o metric.Int64Observer) error {
+				disks := n.agent.Disks()
+				for _, d := range disks[min(1, len(disks)):] {
+					o.Observe(int64(value(d)), metric.WithAttributes(attribute.String("path", d.GetPath())))
+				}
+				return nil
+			}))
+		err = cmp.Or(err, failed)
+	}
+	gauge("naradnode_store_disk_free_bytes", "Free space on", (*planev1.Disk).GetFreeBytes)
+	gauge("naradnode_store_disk_size_bytes", "Total size of", (*planev1.Disk).GetTotalBytes)
+	gauge("naradnode_store_disk_full", "1 while the reserve is used up on", func(d *planev1.Disk) uint64 {
+		return bit(diskspace.Space{
+			Free: cluster.Bytes(d.GetFreeBytes()), Total: cluster.Bytes(d.GetTotalBytes()),
+			FreeInodes: d.GetFreeInodes(), TotalInodes: d.GetTotalInodes(),
+		}.Full())
+	})
+	return err
 }
 
 // observeHealth exports the agent's health report.

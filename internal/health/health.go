@@ -49,6 +49,8 @@ const (
 	DiskError Cause = "disk_error"
 	// DiskFull means that producers are refused for lack of free space.
 	DiskFull Cause = "disk_full"
+	// NoDescriptors means that the process or its host has reached the limit on open files.
+	NoDescriptors Cause = "no_descriptors"
 	// IngressFull means that producers are refused because the ingress queue is at its limit.
 	IngressFull Cause = "ingress_full"
 	// Unreported means that no recent check covers the node's partitions.
@@ -68,7 +70,7 @@ const (
 // The causes by group, and all of them.
 var (
 	PartitionCauses = []Cause{Damaged, IOError, OpenFailed, Opening, Frozen, CommandHung, ServiceDown}
-	NodeCauses      = []Cause{DiskStalled, DiskError, DiskFull, IngressFull, Unreported}
+	NodeCauses      = []Cause{DiskStalled, DiskError, DiskFull, NoDescriptors, IngressFull, Unreported}
 	LeaderCauses    = []Cause{OwnerDead, OwnerSilent, Unreachable}
 	Causes          = slices.Concat(PartitionCauses, NodeCauses, LeaderCauses, []Cause{StopFailed})
 )

@@ -79,9 +79,9 @@ func (m *Monitor) Run(name string, ifStalled Cause, fn func() (Cause, error)) {
 	case err == nil:
 		c.failed = nil
 	case c.failed != nil && c.failed.Cause == cause:
-		c.failed.Detail = err.Error()
+		c.failed.Detail, c.failed.Remedy = err.Error(), RemedyOf(err)
 	default:
-		c.failed = &Problem{Cause: cause, Detail: err.Error(), Since: started}
+		c.failed = &Problem{Cause: cause, Detail: err.Error(), Remedy: RemedyOf(err), Since: started}
 	}
 }
 

@@ -20,6 +20,12 @@ const (
 	Kill Action = "kill"
 	// Unmount removes a mount that stops a deletion. The argument is its path.
 	Unmount Action = "unmount"
+	// FreeInodes deletes files on a disk that has too many. The argument is a directory on it.
+	FreeInodes Action = "free_inodes"
+	// CopyDisk copies the data off a disk that has become read-only.
+	CopyDisk Action = "copy_disk"
+	// Place gives a log to another node, because its owner could not create it.
+	Place Action = "place"
 )
 
 // remedyError is an error with a known remedy.

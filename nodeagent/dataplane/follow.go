@@ -320,6 +320,8 @@ func (h followHandler) ReadOn(ctx context.Context, req *nodev1.ReadOnRequest) (*
 type holds struct {
 	mu   sync.Mutex
 	last map[heldBy]time.Time
+	// swept is when the outdated entries of last were deleted.
+	swept time.Time
 }
 
 type heldBy struct {
@@ -337,12 +339,12 @@ func (h *holds) note(l Log, child cluster.TopicID, from cluster.Offset, now time
 	}
 	due := now.Sub(h.last[heldBy{l, child}]) >= holdEvery
 	if due {
-		for k, at := range h.last {
-			if now.Sub(at) > 10*holdEvery {
-				delete(h.last, k) // the log was closed or is no longer followed
-			}
-		}
 		h.last[heldBy{l, child}] = now
+	}
+	if now.Sub(h.swept) >= holdEvery {
+		// These logs were closed, or are no longer followed.
+		maps.DeleteFunc(h.last, func(_ heldBy, at time.Time) bool { return now.Sub(at) > 10*holdEvery })
+		h.swept = now
 	}
 	h.mu.Unlock()
 	if !due {

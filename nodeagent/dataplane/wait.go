@@ -22,14 +22,20 @@ func wait(ctx context.Context, sign <-chan struct{}, until time.Time) bool {
 	return false
 }
 
-// maxSelect limits how many channels one consume waits on. Beyond that it polls.
+// maxSelect is how many channels one goroutine waits on. reflect.Select accepts at most 65,536.
 const maxSelect = 4096
 
 // waitAny returns when a channel is closed, at until, or when ctx or stop ends.
 func waitAny(ctx context.Context, stop <-chan struct{}, changed []<-chan struct{}, until time.Time) {
 	if len(changed) > maxSelect {
+		var wake context.CancelFunc
+		ctx, wake = context.WithCancel(ctx)
+		defer wake()
+		go func(rest []<-chan struct{}) {
+			waitAny(ctx, stop, rest, until)
+			wake()
+		}(changed[maxSelect:])
 		changed = changed[:maxSelect]
-		until = minTime(until, time.Now().Add(100*time.Millisecond))
 	}
 	t := time.NewTimer(time.Until(until))
 	defer t.Stop()

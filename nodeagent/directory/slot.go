@@ -43,6 +43,21 @@ func (t *slotTable) ensure(p cluster.PartitionID) *slot {
 	return sl
 }
 
+// prune removes the empty slots of the partitions that satisfy gone.
+func (t *slotTable) prune(gone func(cluster.PartitionID) bool) {
+	for _, sl := range t.all() {
+		sl.view.Lock()
+		empty := len(sl.view.copies)+len(sl.view.held)+len(sl.view.claims) == 0 && sl.standby.Load() == nil
+		sl.view.Unlock()
+		if empty && gone(sl.p) && sl.structure.TryLock() {
+			t.mu.Lock()
+			delete(t.slots, sl.p)
+			t.mu.Unlock()
+			sl.structure.Unlock()
+		}
+	}
+}
+
 // all returns the slots in the order of their partitions.
 func (t *slotTable) all() []*slot {
 	t.mu.Lock()

@@ -176,6 +176,14 @@ func (s *Store) locked(p cluster.PartitionID) *slot {
 
 func (s *Store) allSlots() []*slot { return s.slots.all() }
 
+// Prune forgets the partitions of deleted topics that have no copy here. None can be created without its topic's name.
+func (s *Store) Prune() {
+	s.slots.prune(func(p cluster.PartitionID) bool {
+		_, exists := s.opts.Name(p)
+		return !exists
+	})
+}
+
 // set replaces the active copy's record on disk and in memory.
 func (s *Store) set(sl *slot, r record) error {
 	if err := s.writeRecord(r, s.activeDir(sl.p)); err != nil {

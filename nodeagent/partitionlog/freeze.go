@@ -15,8 +15,7 @@ func (s *Store) SetOutbound(p cluster.PartitionID, outbound bool) { s.slot(p).ou
 func (s *Store) Freeze(ctx context.Context, p cluster.PartitionID, token store.FreezeToken) error {
 	if token.Handoff == cluster.FenceHandoff {
 		// Invariant I7: a repair replaces a damaged log under this lock, and must not lose its fence.
-		sl := s.slot(p)
-		sl.structure.Lock()
+		sl := s.locked(p)
 		defer sl.structure.Unlock()
 	}
 	l, err := s.Log(p)

@@ -9,8 +9,7 @@ import (
 
 // Rollback implements store.PartitionStore.
 func (s *Store) Rollback(p cluster.PartitionID, move cluster.MoveID) error {
-	sl := s.slot(p)
-	sl.structure.Lock()
+	sl := s.locked(p)
 	defer sl.structure.Unlock()
 	to := s.stagingDir(p, move)
 	m := sl.view.active
@@ -52,8 +51,7 @@ func (s *Store) moveActive(sl *slot, to string, arrived func()) error {
 
 // ConfirmFlip implements store.PartitionStore.
 func (s *Store) ConfirmFlip(p cluster.PartitionID, move cluster.MoveID) error {
-	sl := s.slot(p)
-	sl.structure.Lock()
+	sl := s.locked(p)
 	defer sl.structure.Unlock()
 	m := sl.view.active
 	switch {
@@ -81,8 +79,7 @@ func (s *Store) DropStaging(p cluster.PartitionID, move cluster.MoveID) error {
 
 // Quarantine implements store.PartitionStore.
 func (s *Store) Quarantine(p cluster.PartitionID, id store.Identity) error {
-	sl := s.slot(p)
-	sl.structure.Lock()
+	sl := s.locked(p)
 	defer sl.structure.Unlock()
 	to := s.quarantineDir(p, id)
 	m, there := sl.view.active, sl.view.quarantined[id] != nil
@@ -111,8 +108,7 @@ func (s *Store) Quarantine(p cluster.PartitionID, id store.Identity) error {
 // Delete implements store.PartitionStore. Invariant I9: the caller has confirmed that the copy with this identity may
 // be deleted.
 func (s *Store) Delete(p cluster.PartitionID, place store.Place, id store.Identity) error {
-	sl := s.slot(p)
-	sl.structure.Lock()
+	sl := s.locked(p)
 	defer sl.structure.Unlock()
 	m, dir, forget := sl.view.active, s.activeDir(p), func() { sl.view.active = nil }
 	switch place {

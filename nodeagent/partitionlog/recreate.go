@@ -19,8 +19,7 @@ func (s *Store) Missing(p cluster.PartitionID) (Damage, bool) {
 // be a current revision. Invariants I1, I9: the caller has confirmed by a linearizable read that this node is the
 // owner, and an operator accepts the loss.
 func (s *Store) Recreate(p cluster.PartitionID, history uint64, o RepairOptions) (Repaired, error) {
-	sl := s.slot(p)
-	sl.structure.Lock()
+	sl := s.locked(p)
 	defer sl.structure.Unlock()
 	d, missing := s.Missing(p)
 	if !missing {

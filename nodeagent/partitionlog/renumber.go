@@ -56,8 +56,7 @@ func (sl *slot) needsRenumbering(l *Log) bool {
 // that ends below it was rolled back, and is renumbered before any further append: now if it is open, or else when it
 // is opened. If anew is set, the log is renumbered regardless of its length. Renumbering calls Options.Renumbered.
 func (s *Store) Reached(p cluster.PartitionID, hwm cluster.Offset, anew bool) error {
-	sl := s.slot(p)
-	sl.structure.Lock()
+	sl := s.locked(p)
 	defer sl.structure.Unlock()
 	m := sl.view.active
 	if m == nil {

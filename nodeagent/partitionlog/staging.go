@@ -79,8 +79,7 @@ type stagedFile struct {
 
 // Stage implements store.PartitionStore.
 func (s *Store) Stage(ctx context.Context, p cluster.PartitionID, move cluster.MoveID) (store.Staging, error) {
-	sl := s.slot(p)
-	sl.structure.Lock()
+	sl := s.locked(p)
 	defer sl.structure.Unlock()
 	dir := s.stagingDir(p, move)
 	meta, active := sl.view.staged[move], sl.view.active

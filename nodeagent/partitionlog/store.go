@@ -91,8 +91,10 @@ type Store struct {
 		durable map[string]bool
 		closed  bool
 	}
-	trash atomic.Uint64 // the last number used to name an entry in the trash
-	dirty chan struct{} // wakes the sweeper
+	// pruning is held while a topic's directories are removed, and read-locked to consult durable.
+	pruning sync.RWMutex
+	trash   atomic.Uint64 // the last number used to name an entry in the trash
+	dirty   chan struct{} // wakes the sweeper
 
 	// appendReqs is not global because requests hold channels, which must not outlive a testing/synctest bubble.
 	appendReqs sync.Pool
@@ -130,6 +132,8 @@ type slot struct {
 	// reached is compared with the log when it is next opened. Guarded by structure.
 	reached reached
 	witness witness
+	// pruned means that the slot is no longer in the store. Guarded by structure.
+	pruned bool
 
 	// Writers of view hold both structure and this lock, so either is enough to read it. The exception is held, which
 	// needs this lock.
@@ -262,6 +266,17 @@ func (s *Store) slot(p cluster.PartitionID) *slot {
 	return sl
 }
 
+// locked returns p's slot with its structure locked.
+func (s *Store) locked(p cluster.PartitionID) *slot {
+	for {
+		sl := s.slot(p)
+		if sl.structure.Lock(); !sl.pruned {
+			return sl
+		}
+		sl.structure.Unlock()
+	}
+}
+
 // known returns p's slot, or nil. Use it for client requests, which may name any partition and must not allocate slots.
 func (s *Store) known(p cluster.PartitionID) *slot {
 	s.mu.Lock()
@@ -354,8 +369,7 @@ func (sl *slot) appendCopies(out []store.Copy) []store.Copy {
 
 // Create implements store.PartitionStore.
 func (s *Store) Create(p cluster.PartitionID, id store.Identity) error {
-	sl := s.slot(p)
-	sl.structure.Lock()
+	sl := s.locked(p)
 	defer sl.structure.Unlock()
 	if m := sl.view.active; m != nil {
 		if m.identity == id && m.damaged == nil {
@@ -413,8 +427,7 @@ func (s *Store) OpenFrozen(p cluster.PartitionID, epoch cluster.Epoch, token sto
 }
 
 func (s *Store) openCopy(p cluster.PartitionID, epoch cluster.Epoch, token *store.FreezeToken) error {
-	sl := s.slot(p)
-	sl.structure.Lock()
+	sl := s.locked(p)
 	defer sl.structure.Unlock()
 	if l := sl.view.log; l != nil {
 		l.setEpoch(epoch)
@@ -469,8 +482,7 @@ func (s *Store) openChecked(sl *slot, epoch cluster.Epoch, token *store.FreezeTo
 
 // Close implements store.PartitionStore.
 func (s *Store) Close(p cluster.PartitionID) error {
-	sl := s.slot(p)
-	sl.structure.Lock()
+	sl := s.locked(p)
 	defer sl.structure.Unlock()
 	return s.closeLocked(sl)
 }
@@ -511,9 +523,11 @@ func (s *Store) quarantineDir(p cluster.PartitionID, id store.Identity) string {
 
 // makeDir durably creates a directory and its parents.
 func (s *Store) makeDir(dir string) error {
+	s.pruning.RLock()
 	s.mu.Lock()
 	known := s.mu.durable[dir]
 	s.mu.Unlock()
+	s.pruning.RUnlock()
 	if known {
 		return nil
 	}

@@ -128,6 +128,19 @@ func (s *Stores) Shutdown() error {
 	return errors.Join(errs...)
 }
 
+// Prune lets the stores release what they keep for partitions that have no copy here.
+func (s *Stores) Prune() {
+	all := []store.PartitionStore{s.log}
+	for _, other := range s.others {
+		all = append(all, other)
+	}
+	for _, st := range all {
+		if pruner, ok := st.(interface{ Prune() }); ok {
+			pruner.Prune()
+		}
+	}
+}
+
 // Reached calls Log.Reached for a log partition. Other stores have no offsets, so it ignores their partitions.
 func (s *Stores) Reached(p cluster.PartitionID, hwm cluster.Offset, anew bool) error {
 	if st, err := s.of(p); err != nil || st != store.PartitionStore(s.log) {

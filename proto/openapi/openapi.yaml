@@ -513,6 +513,42 @@ paths:
                                 $ref: '#/components/schemas/naradplane.v1.CancelDecommissionResponse'
                 default:
                     $ref: '#/components/responses/Error'
+    /v1/cluster/members/{id}/evacuation:
+        post:
+            tags:
+                - EvacuationService
+                - controller
+            description: |-
+                Evacuate starts a node's maintenance and drains it without removing it. Poll MemberService.GetMember until the
+                 member's evacuation is SAFE_TO_STOP. ClusterService.SetMaintenance ends the maintenance, and the partitions return.
+                 It fails with BLOCKED if no other node can receive partitions, or if the controllers need the node's host for their
+                 quorum and force is not set.
+            summary: Evacuate
+            operationId: EvacuationService_Evacuate
+            parameters:
+                - name: id
+                  in: path
+                  required: true
+                  schema:
+                    type: string
+            requestBody:
+                content:
+                    application/json:
+                        schema:
+                            $ref: '#/components/schemas/naradplane.v1.EvacuateRequest'
+                required: true
+            security:
+                - certificate: [operator]
+                - token: [operator]
+            responses:
+                "200":
+                    description: OK
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/naradplane.v1.EvacuateResponse'
+                default:
+                    $ref: '#/components/responses/Error'
     /v1/cluster/members/{id}/forget:
         post:
             tags:
@@ -582,7 +618,9 @@ paths:
             tags:
                 - ClusterService
                 - controller
-            description: SetMaintenance starts or ends maintenance. During maintenance no move to or from the node starts.
+            description: |-
+                SetMaintenance starts or ends maintenance. During maintenance no move to or from the node starts, except those of
+                 EvacuationService.Evacuate. Ending it returns the evacuated partitions.
             summary: Set maintenance
             operationId: ClusterService_SetMaintenance
             parameters:
@@ -2933,6 +2971,9 @@ components:
                     description: |-
                         The revision at which the partition was last recreated or replaced, or an operator chose its copy after a restore.
                          The owner's data need not descend from older copies. A move keeps the value. Zero below feature level 5.
+                home:
+                    type: string
+                    description: The evacuated node that the partition returns to when that node's maintenance ends; empty if there is none.
             description: Assignment is the replicated record of one partition.
         naradplane.v1.BlockedMove:
             type: object
@@ -3234,6 +3275,11 @@ components:
                 unused:
                     type: boolean
                     description: The disk holds nothing of the node's, and is listed only for its directories.
+                totalInodes:
+                    type: string
+                    description: Zero if the file system does not limit its number of files, and from older agents.
+                freeInodes:
+                    type: string
             description: Disk is a file system that holds a node's data.
         naradplane.v1.DrainBlocker:
             type: object
@@ -3405,6 +3451,36 @@ components:
                     type: boolean
                     description: eta omits something of unknown duration, such as a blocked move or a manual cutover. basis names it.
             description: Estimate is the expected duration of moves, and its basis.
+        naradplane.v1.EvacuateRequest:
+            type: object
+            properties:
+                id:
+                    type: string
+                reason:
+                    type: string
+                dryRun:
+                    type: boolean
+                    description: Only report what would happen.
+                overridePins:
+                    type: boolean
+                    description: Also move pinned partitions. They stay pinned, and return.
+                force:
+                    type: boolean
+                    description: Accept that the controllers have no quorum while the node's host is down.
+                requestId:
+                    type: string
+            description: EvacuateRequest starts an evacuation. Repeating it adds override_pins or force to one that is running.
+        naradplane.v1.EvacuateResponse:
+            type: object
+            properties:
+                drain:
+                    allOf:
+                        - $ref: '#/components/schemas/naradplane.v1.DecommissionResponse'
+                    description: The moves, and what blocks or would refuse them.
+                warning:
+                    type: string
+                    description: What stops while the node's host is down. Empty unless force was needed.
+            description: EvacuateResponse answers Evacuate.
         naradplane.v1.Event:
             type: object
             properties:
@@ -4034,7 +4110,13 @@ components:
                     type: string
                 keptLimit:
                     type: integer
-                    description: The maximum number of retained events.
+                    description: The maximum number of retained events, apart from routine ones.
+                    format: uint32
+                retained:
+                    type: integer
+                    description: |-
+                        The number of retained events. Up to 5,000 routine ones, such as deleted copies and restarts, are kept in addition
+                         to kept_limit, so the IDs of older events have gaps. Zero from older controllers.
                     format: uint32
             description: ListEventsResponse lists events, oldest first.
         naradplane.v1.ListMembersResponse:
@@ -4253,6 +4335,25 @@ components:
                 version:
                     type: string
                     description: The agent's version, as last reported. Empty for agents before 0.5.
+                evacuation:
+                    enum:
+                        - EVACUATION_STATE_UNSPECIFIED
+                        - EVACUATION_STATE_DRAINING
+                        - EVACUATION_STATE_SAFE_TO_STOP
+                        - EVACUATION_STATE_RETURNING
+                    type: string
+                    description: |-
+                        The state of the node's evacuation. Its blockers, and those of the return, are in drain_blockers.
+
+                        - `EVACUATION_STATE_UNSPECIFIED`: The node is not evacuated, and all of its partitions have returned.
+                        - `EVACUATION_STATE_DRAINING`: The node's host is not safe to stop yet.
+                        - `EVACUATION_STATE_SAFE_TO_STOP`: The node serves nothing, its ingress queue is delivered, and the controllers do not need its host.
+                        - `EVACUATION_STATE_RETURNING`: Maintenance has ended, and partitions are returning.
+                    format: enum
+                away:
+                    type: integer
+                    description: The partitions that have yet to return to the node after an evacuation.
+                    format: uint32
             description: Member is a node with its soft state.
         naradplane.v1.Move:
             type: object
@@ -4615,6 +4716,12 @@ components:
                 drainOverridesPins:
                     type: boolean
                     description: The current drain also moves pinned partitions.
+                evacuating:
+                    type: boolean
+                    description: The node is in maintenance and draining, but stays a member. See EvacuationService.
+                evacuationForced:
+                    type: boolean
+                    description: An operator has accepted that the controllers lose their quorum while this node's host is down.
             description: Node is the replicated record of a data node.
         naradplane.v1.NodeForesight:
             type: object
@@ -5150,6 +5257,9 @@ components:
                     type: string
                 requestId:
                     type: string
+                noReturn:
+                    type: boolean
+                    description: 'When maintenance ends, or has ended: leave the node''s evacuated partitions where they are.'
             description: SetMaintenanceRequest names a node.
         naradplane.v1.SetMaintenanceResponse:
             type: object
@@ -5528,6 +5638,8 @@ tags:
       description: DataService serves producers and consumers. Any agent accepts requests and routes them to the owners.
     - name: DirectoryService
       description: DirectoryService manages the directories of existing services, and quarantined copies.
+    - name: EvacuationService
+      description: EvacuationService empties a node for maintenance. Every controller serves it.
     - name: FollowService
       description: FollowService replicates topics into their followers, and back.
     - name: GroupService

@@ -330,9 +330,9 @@ func (n *node) beat(p *proc) (removed bool) {
 	}
 }
 
-// drained reports whether the node is draining and owns nothing, or has already been removed.
+// drained reports whether the node is being decommissioned and owns nothing, or has already been removed.
 func (n *node) drained() bool {
-	return n.synced && n.lastSeenDrained() || n.sawRemoval()
+	return n.synced && n.lastSeenDrained() && !n.view.Nodes[n.id].Evacuating || n.sawRemoval()
 }
 
 // lastSeenDrained also trusts the cached view.
@@ -367,7 +367,8 @@ func (n *node) report() *planev1.HeartbeatRequest {
 	case n.refusedSince == 0 || n.refusedBy != n.view.Nodes[n.id].DrainRevision:
 		n.refusedSince, n.refusedBy = n.clk.now(), n.view.Nodes[n.id].DrainRevision
 	default:
-		r.IngressClosed = n.clk.now()-n.refusedSince >= ingressGrace && n.reclaimer.MayLeave()
+		r.IngressClosed = n.clk.now()-n.refusedSince >= ingressGrace &&
+			(n.view.Nodes[n.id].Evacuating || n.reclaimer.MayLeave())
 	}
 	r.ClosedDrainRevision = uint64(n.view.Nodes[n.id].DrainRevision)
 	records, size := n.plane.Depth()

@@ -110,6 +110,9 @@ func (o *operator) begin(p *proc) {
 	if w.hasCutovers() {
 		o.at.life.spawn(o.cutOver)
 	}
+	if w.evacuates() {
+		o.at.life.spawn(o.rebootHosts)
+	}
 }
 
 func (o *operator) settings() func(context.Context, *leading.Controller) error {

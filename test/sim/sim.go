@@ -58,6 +58,8 @@ type Result struct {
 	RuleChanges int
 	// Cutovers counts the freezes of held moves, each after its cutover was requested.
 	Cutovers int
+	// Reboots counts the evacuated nodes that became safe to stop.
+	Reboots int
 	// Undecided counts the assignment histories whose linearizability check timed out.
 	Undecided int
 	// Restores counts the restores of the controllers.
@@ -149,7 +151,7 @@ func runScenario(seed uint64, opts Options, scenario func(*World)) Result {
 		Damages: w.damages, Repairs: w.repairs,
 		Warm: w.warm, Undecided: w.undecided, Violation: w.violation, Tail: w.Tail(),
 		Restores: w.restores.count(), Added: w.growth.added, Regrown: w.growth.recovered,
-		Cutovers: w.cutovers.completed, Covered: w.incidents.coverage(),
+		Cutovers: w.cutovers.completed, Reboots: w.reboots, Covered: w.incidents.coverage(),
 	}
 }
 
@@ -210,6 +212,9 @@ func (w *World) unsettled() string {
 		}
 		if a.Moving() && !w.lost(a.Target) {
 			return fmt.Sprintf("%s: move %d from %s to %s is current", p, a.MoveID, a.Owner, a.Target)
+		}
+		if why := w.notReturned(a); why != "" {
+			return why
 		}
 		if w.inDirectory(p) {
 			if why := w.directoryUnsettled(n, p); why != "" || !a.Opened {

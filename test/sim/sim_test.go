@@ -69,7 +69,7 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 	said := start
 	var events uint64
 	warm, restored, damages, repairs, cutovers := 0, 0, 0, 0, 0
-	added, regrown, covered := 0, 0, map[string]int{}
+	added, regrown, reboots, covered := 0, 0, 0, map[string]int{}
 	violations, acked, flips, forced, taken, returned, resets, carried, undecided := 0, 0, 0, 0, 0, 0, 0, 0, 0
 	for seed := from; seed < from+uint64(n); seed++ {
 		if *nFlag > 0 && time.Since(said) > 15*time.Second {
@@ -82,7 +82,7 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 		acked, flips, forced = acked+res.Acked, flips+res.Flips, forced+res.Forced
 		warm, cutovers = warm+res.Warm, cutovers+res.Cutovers
 		damages, repairs = damages+res.Damages, repairs+res.Repairs
-		restored += res.Restores
+		restored, reboots = restored+res.Restores, reboots+res.Reboots
 		added, regrown = added+res.Added, regrown+res.Regrown
 		taken, carried, undecided = taken+res.Taken, carried+res.Carried, undecided+res.Undecided
 		returned, resets = returned+res.Returned, resets+res.Resets
@@ -139,6 +139,10 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 	t.Logf("%d held moves froze on command", cutovers)
 	if cutovers == 0 && n > 10 && !*restoresFlag {
 		t.Error("the simulation did not cover manual cutovers")
+	}
+	t.Logf("%d evacuated nodes were restarted", reboots)
+	if reboots == 0 && n >= defaultSeeds && !*restoresFlag {
+		t.Error("the simulation did not cover evacuations")
 	}
 	t.Logf("%d staged segments were damaged, and %d audits repaired one", damages, repairs)
 	if (repairs == 0 || repairs == damages) && n >= defaultSeeds && !*restoresFlag {

@@ -124,6 +124,9 @@ func (t *truth) revision(rc cluster.RevisionChanges) {
 			}
 		case c.NodeRemoved != "":
 			t.left[c.NodeRemoved] = rc.Revision
+			if t.view.Nodes[c.NodeRemoved].Evacuating && !t.w.lost(c.NodeRemoved) {
+				t.w.violated("evacuation", "revision %d removes the evacuated node %s", rc.Revision, c.NodeRemoved)
+			}
 		case c.TopicRemoved != 0:
 			t.w.log("topic %d is deleted", c.TopicRemoved)
 			t.w.ledger.deleted[c.TopicRemoved] = true

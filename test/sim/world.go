@@ -68,6 +68,8 @@ type World struct {
 
 	trace     traceRing
 	violation *Violation
+	// reboots counts the evacuated nodes that became safe to stop.
+	reboots int
 }
 
 // Violation is the first failed check of a run.

@@ -73,6 +73,8 @@ type State struct {
 	LastProgress time.Duration
 	FrozenAt     time.Duration
 	Step         uint64
+	// RetriedAt is when the destination first repeated its PrepareHandoff during the current freeze, or zero.
+	RetriedAt time.Duration
 	// Aborted expires the current freeze regardless of TTL.
 	Aborted bool
 	// BegunAt is when the current freeze began. It is zero without a freeze, and after a restart. Futile counts the

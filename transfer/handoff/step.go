@@ -102,13 +102,20 @@ func (c *stepper) prepared(e Prepared) {
 		c.idle()
 	case Granting, Freezing:
 	case Frozen:
+		if s.RetriedAt != 0 && c.in.Now >= s.RetriedAt+s.TTL && !s.Aborted {
+			s.Aborted, s.Why = true, "the destination kept failing and retrying"
+		}
 		if c.expired() {
 			c.refuse("the freeze has expired")
 			c.idle()
 			return
 		}
-		// The response was lost, or the destination restarted. Reuse the current freeze.
-		s.LastProgress, s.Step, s.Wanted = c.in.Now, 0, false
+		// The response was lost, or the destination restarted. Reuse the current freeze. A retry repeats steps and
+		// reads that look like progress, so retries are accepted for only one TTL.
+		if s.RetriedAt == 0 {
+			s.RetriedAt, s.LastProgress = c.in.Now, c.in.Now
+		}
+		s.Step, s.Wanted = 0, false
 		c.emit(Answer{})
 		c.idle()
 	case Revoking, Thawing, Fenced, Redirecting, Flipped, Unmarking, Gone:
@@ -228,7 +235,7 @@ func (c *stepper) result(e Event) {
 		}
 		c.idle()
 	case Froze:
-		s.Aborted = false
+		s.Aborted, s.RetriedAt = false, 0
 		s.Phase, s.FrozenAt, s.LastProgress, s.Step = Frozen, e.Since, c.in.Now, 0
 		if s.Wanted {
 			s.Wanted = false

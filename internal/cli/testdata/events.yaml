@@ -30,3 +30,4 @@ events:
 oldestId: "1"
 newestId: "2"
 keptLimit: 10000
+retained: 0

@@ -25,6 +25,8 @@ members:
       labels: {}
       agentLabels: {}
       drainOverridesPins: false
+      evacuating: false
+      evacuationForced: false
     owned: 3
     inbound: 0
     outbound: 0
@@ -45,4 +47,6 @@ members:
     causes: []
     partitionHealth: null
     version: ""
+    evacuation: EVACUATION_STATE_UNSPECIFIED
+    away: 0
 total: 0

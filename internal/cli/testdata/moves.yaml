@@ -25,6 +25,7 @@ moves:
       manualCutover: false
       targetDirectory: ""
       historySince: "0"
+      home: ""
     progress:
       partition: null
       moveId: "0"

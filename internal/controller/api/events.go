@@ -54,7 +54,7 @@ func (s *Server) ListEvents(ctx context.Context, req *planev1.ListEventsRequest)
 	res := &planev1.ListEventsResponse{KeptLimit: fsm.EventLimit}
 	var list []cluster.Event
 	s.deps.Machine.Read(func(r fsm.Reader) {
-		res.Revision = uint64(r.Revision())
+		res.Revision, res.Retained = uint64(r.Revision()), uint32(r.RetainedEvents())
 		if req.GetAfterId() > 0 {
 			list, res.OldestId, res.NewestId = r.Events(req.GetAfterId(), limit, match)
 			return
@@ -88,6 +88,10 @@ func (s *Server) WatchEvents(
 	tick := time.NewTicker(s.deps.KeepAlive)
 	defer tick.Stop()
 	after := req.GetAfterId()
+	complete := after // no event after this one may be missing
+	if after == 0 {
+		s.deps.Machine.Read(func(r fsm.Reader) { _, _, complete = r.Events(0, 1, nil) })
+	}
 	send := func(m *planev1.WatchEventsResponse) error {
 		if err := extendWrite(ctx, s.deps.WriteTimeout); err != nil {
 			return err
@@ -97,7 +101,7 @@ func (s *Server) WatchEvents(
 	for {
 		// Get the channel before reading the events, so that none is missed.
 		updated := s.deps.Machine.Updated()
-		list, newest, err := s.eventsAfter(after)
+		list, newest, err := s.eventsAfter(after, complete)
 		if err != nil {
 			return err
 		}
@@ -128,13 +132,19 @@ func (s *Server) WatchEvents(
 	}
 }
 
-// eventsAfter reads the next events of a watch.
-func (s *Server) eventsAfter(after uint64) (list []cluster.Event, newest uint64, err error) {
+// eventsAfter reads the next events of a watch. It fails if one with an ID above complete has been deleted.
+func (s *Server) eventsAfter(after, complete uint64) (list []cluster.Event, newest uint64, err error) {
 	var oldest uint64
 	s.deps.Machine.Read(func(r fsm.Reader) { list, oldest, newest = r.Events(after, watchBatch, nil) })
-	if after > 0 && (after+1 < oldest || after > newest) {
+	missing := after > newest
+	for i := 0; i < len(list) && !missing; i++ {
+		if missing = list[i].ID > max(after, complete)+1; !missing {
+			after = list[i].ID
+		}
+	}
+	if missing {
 		return nil, 0, cluster.Errorf(cluster.ReasonRevisionCompacted,
-			"event %d is no longer retained (retained: %d to %d)", after+1, oldest, newest)
+			"event %d is no longer retained (retained: %d to %d)", max(after, complete)+1, oldest, newest)
 	}
 	return list, newest, nil
 }

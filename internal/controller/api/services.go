@@ -36,6 +36,7 @@ func (s *Server) register(rpc *connect.Server) {
 	planev1connect.RegisterClusterServiceHandler(rpc, h)
 	planev1connect.RegisterMemberServiceHandler(rpc, h)
 	planev1connect.RegisterCutoverServiceHandler(rpc, h)
+	planev1connect.RegisterEvacuationServiceHandler(rpc, h)
 	planev1connect.RegisterMoveAuditServiceHandler(rpc, h)
 	planev1connect.RegisterTopicServiceHandler(rpc, h)
 	planev1connect.RegisterPlacementServiceHandler(rpc, h)

@@ -1,8 +1,11 @@
-// Package drain decides whether a draining node may leave the cluster. Its functions are pure. The leader's loop, the
-// status, the member list and the metrics all use Blockers, so they cannot disagree. Package report formats the result.
+// Package drain decides whether a draining node may leave the cluster or, if it is evacuated, may be stopped. Its
+// functions are pure. The leader's loop, the status, the member list and the metrics all use Blockers, so they cannot
+// disagree. Package report formats the result.
 package drain
 
 import (
+	"slices"
+
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/controller/snapshot"
 	"github.com/naradctl/naradctl-plane/planner"
@@ -19,6 +22,7 @@ const (
 	NoEligibleNode = Reason(planner.CauseNoEligibleNode)
 	Pinned         = Reason(planner.CausePinned)
 	BalanceOff     = Reason(planner.CauseBalanceOff)
+	CannotReturn   = Reason(planner.CauseCannotReturn)
 
 	Paused         Reason = "paused"
 	MoveBlocked    Reason = "move_blocked"
@@ -33,13 +37,18 @@ const (
 	AuditFailed    Reason = "audit_failed"
 	VoterGuard     Reason = "voter_guard"
 	Maintenance    Reason = "maintenance"
+	Quorum         Reason = "quorum"
+	Leader         Reason = "leader"
 )
+
+// notSalvaged is the state machine's reason for an old copy that may hold the only instance of some data.
+const notSalvaged Reason = "not_salvaged"
 
 // Reasons lists every Reason, including those of the state machine.
 var Reasons = []Reason{
 	OwnerDead, NoReceivers, NoSpace, Paused, MoveBlocked, MoveRetrying, NodeDead, NotReported, Ingress, AcceptsRecords,
 	Quarantine, VoterGuard, Maintenance, NoEligibleNode, Pinned, BalanceOff, Auditing, AuditFailed, Cutover,
-	"other", "owned", "inbound", "not_salvaged", "unopened",
+	CannotReturn, Quorum, Leader, "other", "owned", "inbound", notSalvaged, "unopened",
 }
 
 // Blocker is one condition that keeps a node from leaving or a partition from moving.
@@ -62,10 +71,10 @@ type Blocker struct {
 // MayLeave reports whether a node has finished draining. The snapshot needs no assignments: every move that involves
 // the node is also one of the state machine's removal blockers.
 func MayLeave(c *snapshot.Cluster, n cluster.Node) bool {
-	return n.Draining && len(Blockers(c, n)) == 0
+	return n.Decommissioning() && len(Blockers(c, n)) == 0
 }
 
-// Blockers returns everything that keeps a draining node in the cluster.
+// Blockers returns everything that keeps a draining node in the cluster, or an evacuated one from being safe to stop.
 func Blockers(c *snapshot.Cluster, n cluster.Node) []Blocker {
 	out := partitionBlockers(c, n)
 	holding := c.Holdings[n.ID]
@@ -74,13 +83,16 @@ func Blockers(c *snapshot.Cluster, n cluster.Node) []Blocker {
 			Reason: Reason(b.Reason), Count: b.Count, NeedsOperator: b.Act, Partition: b.Partition, Refusal: b.Text,
 		})
 	}
-	if n.Maintenance {
+	if n.KeepsPartitions() {
 		out = append(out, Blocker{Reason: Maintenance, Node: n.ID, Count: 1, NeedsOperator: true})
 	}
 	if holding.Owned > 0 && c.Settings.RebalancePaused {
 		out = append(out, Blocker{Reason: Paused, Node: n.ID, Count: holding.Owned, NeedsOperator: true})
 	}
 	out = append(out, localDataBlockers(c, n)...)
+	if n.Evacuating {
+		return append(slices.DeleteFunc(out, concernsOldCopies), controllerBlockers(c, n)...)
+	}
 	if len(out) > 0 {
 		return out
 	}
@@ -93,7 +105,8 @@ func Blockers(c *snapshot.Cluster, n cluster.Node) []Blocker {
 // localDataBlockers covers data that only the node knows about. Its current incarnation must report that there is none.
 func localDataBlockers(c *snapshot.Cluster, n cluster.Node) (out []Blocker) {
 	if n.Status == cluster.NodeDead {
-		return []Blocker{{Reason: NodeDead, Node: n.ID, Count: 1, NeedsOperator: true}}
+		expected := n.Evacuating && c.Holdings[n.ID].Owned == 0
+		return []Blocker{{Reason: NodeDead, Node: n.ID, Count: 1, NeedsOperator: !expected}}
 	}
 	s := c.Live.Sessions[n.ID]
 	if s.Incarnation != n.Incarnation || !s.Reported() {
@@ -121,7 +134,7 @@ func localDataBlockers(c *snapshot.Cluster, n cluster.Node) (out []Blocker) {
 // partitionBlockers returns the partitions that cannot move to or from a node.
 func partitionBlockers(c *snapshot.Cluster, n cluster.Node) (out []Blocker) {
 	for _, b := range Unplaced(c.Plan.Blocked) {
-		if b.Unplaced.Owner == n.ID || b.Unplaced.Target == n.ID {
+		if b.Reason != CannotReturn && (b.Unplaced.Owner == n.ID || b.Unplaced.Target == n.ID) {
 			out = append(out, b)
 		}
 	}
@@ -130,10 +143,9 @@ func partitionBlockers(c *snapshot.Cluster, n cluster.Node) (out []Blocker) {
 			out = append(out, b)
 		}
 	}
-	for i := range c.Assignments {
-		if a := &c.Assignments[i]; a.Failed() && a.Owner == n.ID && !a.Moving() {
-			out = append(out,
-				Blocker{Reason: MoveBlocked, Count: 1, NeedsOperator: true, Partition: &a.Partition, Move: a})
+	for _, b := range failedMoves(c) {
+		if b.Move.Owner == n.ID {
+			out = append(out, b)
 		}
 	}
 	if n.Status != cluster.NodeDead {
@@ -173,6 +185,17 @@ func StuckMoves(c *snapshot.Cluster) (out []Blocker) {
 			reason = MoveBlocked
 		}
 		out = append(out, Blocker{Reason: reason, Count: 1, NeedsOperator: true, Partition: &a.Partition, Move: a})
+	}
+	return out
+}
+
+// failedMoves returns a Blocker for each partition that stays in place because its service failed to start.
+func failedMoves(c *snapshot.Cluster) (out []Blocker) {
+	for i := range c.Assignments {
+		if a := &c.Assignments[i]; a.Failed() && !a.Moving() {
+			out = append(out,
+				Blocker{Reason: MoveBlocked, Count: 1, NeedsOperator: true, Partition: &a.Partition, Move: a})
+		}
 	}
 	return out
 }

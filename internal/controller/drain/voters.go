@@ -56,7 +56,7 @@ func CheckStart(c *snapshot.Cluster, ids []cluster.NodeID) *cluster.Error {
 	for _, n := range c.Nodes {
 		if slices.Contains(ids, n.ID) {
 			requested = append(requested, n)
-		} else if n.Draining {
+		} else if n.Decommissioning() {
 			draining = append(draining, n)
 		}
 	}

@@ -1,6 +1,7 @@
 package liveness
 
 import (
+	"errors"
 	"slices"
 	"time"
 
@@ -42,10 +43,19 @@ func (d Daemon) String() string {
 // Agent returns the Daemon of a node.
 func Agent(n cluster.Node) Daemon { return Daemon{Node: n.ID, Address: n.Address} }
 
+// Obstacle is the result of a dial that a daemon answered with the reason why it cannot take part in the cluster.
+type Obstacle string
+
+func (o Obstacle) Error() string { return string(o) }
+
 // Contact holds the results of dialling one daemon. The zero value has never been dialled.
 type Contact struct {
 	// LastError is empty if the last dial succeeded.
 	LastError string
+	// Obstacle is why the daemon cannot take part although its host is up, if the last dial has shown that.
+	Obstacle Obstacle
+	// Refusal is why the latest registration under a node's ID was refused. A successful one clears it.
+	Refusal string
 	// Expiry is that of the daemon's certificate. It is zero if it is unknown.
 	Expiry cluster.Expiry
 
@@ -78,6 +88,7 @@ func (c *Contact) record(registration int, expiry cluster.Expiry, err error, now
 	c.inFlight = false
 	c.checked = registration + 1
 	c.finished = now
+	c.Obstacle, _ = errors.AsType[Obstacle](err)
 	if !expiry.Certificate.IsZero() {
 		c.Expiry = expiry
 	}
@@ -105,6 +116,15 @@ func (t *Tracker) contact(d Daemon) Contact {
 		return *c
 	}
 	return Contact{}
+}
+
+// NoteRefusal records why a node could not register, or with "" that it has.
+func (t *Tracker) NoteRefusal(n cluster.Node, why string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if c := t.contacts[Agent(n)]; c != nil {
+		c.Refusal = why
+	}
 }
 
 // Dial is a dial that the caller performs and then passes to FinishDial.

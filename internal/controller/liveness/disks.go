@@ -40,6 +40,12 @@ func UsedPercent(d *planev1.Disk) float64 {
 	return float64(total-min(d.GetFreeBytes(), total)) / float64(max(total, 1)) * 100
 }
 
+// InodePercent returns how many of a disk's inodes are used, or zero if their number is not limited.
+func InodePercent(d *planev1.Disk) float64 {
+	total := d.GetTotalInodes()
+	return float64(total-min(d.GetFreeInodes(), total)) / float64(max(total, 1)) * 100
+}
+
 // DiskAbove reports whether any of the node's disks is more than percent full.
 func (s Session) DiskAbove(percent uint32) bool {
 	return slices.ContainsFunc(s.Disks(), func(d *planev1.Disk) bool { return UsedPercent(d) > float64(percent) })

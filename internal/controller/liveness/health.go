@@ -21,11 +21,13 @@ func (s Session) Problem(causes ...health.Cause) *planev1.HealthProblem {
 
 // DiskProblem returns the problem that makes the node unfit to receive partitions, or nil.
 func (s Session) DiskProblem() *planev1.HealthProblem {
-	return s.Problem(health.DiskStalled, health.DiskError, health.DiskFull)
+	return s.Problem(health.DiskStalled, health.DiskError, health.DiskFull, health.NoDescriptors)
 }
 
-// DiskFailing reports whether the disk hangs or returns errors. Unlike a full disk, it cannot hand partitions off.
-func (s Session) DiskFailing() bool { return s.Problem(health.DiskStalled, health.DiskError) != nil }
+// DiskFailing reports whether disk access hangs or fails. Unlike with a full disk, the node cannot hand partitions off.
+func (s Session) DiskFailing() bool {
+	return s.Problem(health.DiskStalled, health.DiskError, health.NoDescriptors) != nil
+}
 
 // copyFaults are the causes that a lost or corrupt copy can show as. A missing one fails to open, and a corrupt
 // database may only exit.

@@ -79,7 +79,7 @@ func latestDrain(events []cluster.Event) (started, ended cluster.Event) {
 
 // decommissionState returns UNSPECIFIED for a node that is not a member and has no recorded removal.
 func decommissionState(m *planev1.Member, ended cluster.EventKind) planev1.DecommissionState {
-	switch draining := m.GetNode().GetDraining(); {
+	switch draining := m.GetNode().GetDraining() && !m.GetNode().GetEvacuating(); {
 	case draining && slices.ContainsFunc(m.GetDrainBlockers(), (*planev1.DrainBlocker).GetAct):
 		return planev1.DecommissionState_DECOMMISSION_STATE_BLOCKED
 	case draining:

@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -38,7 +39,12 @@ type outage struct {
 // one lease to send its first report.
 func outages(c *snapshot.Cluster, n cluster.Node) []outage {
 	if n.Status == cluster.NodeDead {
-		return []outage{deadOutage(c, n)}
+		o := deadOutage(c, n)
+		if cause := knownCause(c, n); cause != "" {
+			o.text = fmt.Sprintf("node %s is dead and owns %s: %s; then restart its agent",
+				n.ID, partitions(o.affected), cause)
+		}
+		return []outage{o}
 	}
 	session, known := c.Live.Sessions[n.ID]
 	if !known {
@@ -49,15 +55,17 @@ func outages(c *snapshot.Cluster, n cluster.Node) []outage {
 	if silence := c.Live.Now.Sub(session.LastSeen); silence > c.Live.LeaseTTL {
 		out = append(out, outage{
 			cause: health.OwnerSilent, wholeNode: true, affected: owned, next: restartAgent(n),
-			text: fmt.Sprintf("node %s has been silent for %s: check its host and network, and restart its agent",
-				n.ID, silence.Round(time.Second)),
+			text: fmt.Sprintf("node %s has been silent for %s: %s, and restart its agent",
+				n.ID, silence.Round(time.Second), cmp.Or(knownCause(c, n), "check its host and network")),
 		})
 	} else if text := reachability(c, n); text != "" {
 		out = append(out, outage{cause: health.Unreachable, wholeNode: true, affected: owned, text: text})
 	}
 	reported := healthOf(session.Report)
 	for _, p := range reported.GetProblems() {
-		if p.GetPartition() == nil {
+		// After a disk error the checks hang, and the restart that "unreported" advises cannot succeed.
+		consequence := health.Cause(p.GetCause()) == health.Unreported && session.Problem(health.DiskError) != nil
+		if p.GetPartition() == nil && !consequence {
 			out = append(out, nodeOutage(c, n, owned, p))
 		}
 	}
@@ -75,12 +83,24 @@ func outages(c *snapshot.Cluster, n cluster.Node) []outage {
 	return out
 }
 
+// knownCause says why a node sends no heartbeats, if its host has told the leader. Its data is then not lost with it.
+func knownCause(c *snapshot.Cluster, n cluster.Node) string {
+	contact := c.Live.Contacts[liveness.Agent(n)]
+	return cmp.Or(string(contact.Obstacle), contact.Refusal)
+}
+
 // deadOutage describes a dead node. One that owns nothing may have left after the backup that was restored.
 func deadOutage(c *snapshot.Cluster, n cluster.Node) outage {
 	o := outage{cause: health.OwnerDead, wholeNode: true, affected: c.Holdings[n.ID].Owned}
 	if o.affected == 0 && n.Unclaimed && slices.ContainsFunc(c.Assignments, isUnconfirmed) {
 		o.text = fmt.Sprintf("node %s has not reported since the restore and may hold the newest copies: start its "+
 			"agent; only if its host is permanently gone, run %q", n.ID, reviewLossCommand(n.ID))
+		o.next = restartAgent(n)
+		return o
+	}
+	if o.affected == 0 && n.Evacuating {
+		o.text = fmt.Sprintf("node %s is down for maintenance and owns nothing%s: start its agent, and then run %q",
+			n.ID, keptCopies(c, n), endMaintenanceCommand(n.ID))
 		o.next = restartAgent(n)
 		return o
 	}
@@ -128,16 +148,27 @@ func nodeOutage(c *snapshot.Cluster, n cluster.Node, owned int, p *planev1.Healt
 	o := outage{cause: health.Cause(p.GetCause()), wholeNode: true, affected: owned}
 	o.next = restartAgent(n)
 	what, remedy := "is unhealthy", "check its log and restart its agent"
-	switch o.cause {
-	case health.DiskStalled, health.DiskError:
+	switch action := remedyOf(p).Action; {
+	case o.cause == health.NoDescriptors:
+		what = "cannot open files or accept connections"
+		remedy = "find the clients that hold its connections, or raise LimitNOFILE in its unit; a restart closes them"
+	case action == health.CopyDisk:
+		what = "cannot write to its disk"
+		remedy = "its data is still readable: stop its agent, copy its directories to a healthy disk, and start it " +
+			"there; see docs/runbooks/read-only-disk.md"
+		o.next = systemctl("stop", "naradctl-plane-agent", []daemonHost{{string(n.ID), n.Address}})
+	case action == health.FreeInodes:
+		what, remedy = "refuses producers", freeInodesRemedy
+		o.next = mostFiles(n, remedyOf(p).Argument)
+	case o.cause == health.DiskStalled, o.cause == health.DiskError:
 		what = "cannot write to its disk"
 		remedy = "it receives no partitions; check the device and the kernel log, and decommission the node if the " +
 			"disk is unreliable"
 		o.next = fmt.Sprintf("naradctl-plane cluster decommission %s --dry-run", n.ID)
-	case health.DiskFull:
+	case o.cause == health.DiskFull:
 		what = "refuses producers"
 		remedy, o.next = refusalRemedy(c, n)
-	case health.IngressFull:
+	case o.cause == health.IngressFull:
 		what = "refuses producers"
 		remedy = "restore the partitions that its queued records are waiting for, or raise agent.ingress_bytes"
 		o.next = ""    // status.addOutages knows which nodes they wait for
@@ -203,6 +234,10 @@ func partitionOutage(c *snapshot.Cluster, n cluster.Node, p *planev1.HealthProbl
 	case o.cause == health.Damaged && isLog:
 		state, remedy = "is damaged", "the repair first shows what would be lost"
 		o.next = repair
+	case remedyOf(p).Action == health.Place && !a.Moving() && eligibleNode(c, c.Topics[id.Topic], n) != "":
+		remedy = "it has no records yet, so another node can create it instead"
+		o.next = fmt.Sprintf("naradctl-plane cluster move start %s --to %s",
+			o.partition, eligibleNode(c, c.Topics[id.Topic], n))
 	case a.Failure.Stranded:
 		remedy = "it stays stopped until its failed move is resolved"
 		_, o.next = FailedMove(o.partition, a)

@@ -178,12 +178,17 @@ func addAgent(c *snapshot.Cluster, topic cluster.Topic) string {
 }
 
 // largestFiles returns the command that lists what fills one of a node's disks.
-func largestFiles(n cluster.Node, d *planev1.Disk) string {
-	path := "DIRECTORY" // older agents report none, and a relative one depends on the agent's working directory
-	if strings.HasPrefix(d.GetPath(), "/") {
-		path = cluster.DirectoryArgument(d.GetPath())
+func largestFiles(n cluster.Node, d *planev1.Disk) string { return diskUsage(n, "-xah", d.GetPath()) }
+
+// mostFiles returns the command that lists the directories with the most files on the disk of a path.
+func mostFiles(n cluster.Node, path string) string { return diskUsage(n, "-xah --inodes", path) }
+
+func diskUsage(n cluster.Node, options, path string) string {
+	argument := "DIRECTORY" // older agents report none, and a relative one depends on the agent's working directory
+	if strings.HasPrefix(path, "/") {
+		argument = cluster.DirectoryArgument(path)
 	}
-	return onHost(n.Address, `du -xah "$(stat -c %m `+path+`)" | sort -h | tail -20`)
+	return onHost(n.Address, `du `+options+` "$(stat -c %m `+argument+`)" | sort -h | tail -20`)
 }
 
 // hostRemedy returns the command that ends a hung service or removes a mount, if a problem names one.

@@ -30,20 +30,7 @@ func Members(c *snapshot.Cluster) *planev1.ListMembersResponse {
 			m.Quarantined, m.Version = e.Report.GetQuarantined(), e.Report.GetVersion()
 			m.HeartbeatAge = durationpb.New(max(0, c.Live.Now.Sub(e.LastSeen)))
 		}
-		if n.Draining {
-			blockers := drain.Blockers(c, n)
-			m.Blockers = Blockers(c, blockers)
-			for _, b := range blockers {
-				out := &planev1.DrainBlocker{
-					Reason: string(b.Reason), Text: blockerText(c, b), Act: b.NeedsOperator, Count: uint64(b.Count),
-				}
-				if b.Partition != nil {
-					out.Partition = c.Partition(*b.Partition)
-				}
-				m.DrainBlockers = append(m.DrainBlockers, out)
-			}
-			m.Drain = estimate(c, currentWorkload(c, func(id cluster.NodeID) bool { return id == n.ID }))
-		}
+		addDrain(c, n, m)
 		res.Members = append(res.Members, m)
 		at[n.ID] = m
 	}
@@ -59,6 +46,33 @@ func Members(c *snapshot.Cluster) *planev1.ListMembersResponse {
 	}
 	addMemberHealth(c, at)
 	return res
+}
+
+// addDrain describes a node's decommission, evacuation or return.
+func addDrain(c *snapshot.Cluster, n cluster.Node, m *planev1.Member) {
+	var blockers []drain.Blocker
+	switch {
+	case n.Draining:
+		blockers = drain.Blockers(c, n)
+		m.Drain = estimate(c, currentWorkload(c, func(id cluster.NodeID) bool { return id == n.ID }))
+	case drain.Returning(c, n):
+		blockers, m.Evacuation = drain.ReturnBlockers(c, n), planev1.EvacuationState_EVACUATION_STATE_RETURNING
+	}
+	if n.Evacuating && len(blockers) > 0 {
+		m.Evacuation = planev1.EvacuationState_EVACUATION_STATE_DRAINING
+	} else if n.Evacuating {
+		m.Evacuation = planev1.EvacuationState_EVACUATION_STATE_SAFE_TO_STOP
+	}
+	m.Away, m.Blockers = uint32(c.Holdings[n.ID].Away), Blockers(c, blockers)
+	for _, b := range blockers {
+		out := &planev1.DrainBlocker{
+			Reason: string(b.Reason), Text: blockerText(c, b), Act: b.NeedsOperator, Count: uint64(b.Count),
+		}
+		if b.Partition != nil {
+			out.Partition = c.Partition(*b.Partition)
+		}
+		m.DrainBlockers = append(m.DrainBlockers, out)
+	}
 }
 
 // Moves lists the moves in flight and the partitions that should move but cannot.

@@ -24,7 +24,7 @@ func addMemberHealth(c *snapshot.Cluster, members map[cluster.NodeID]*planev1.Me
 	}
 	for _, n := range c.Nodes {
 		m, session := members[n.ID], c.Live.Sessions[n.ID]
-		m.States = memberStates(n, session, len(m.Causes) > 0)
+		m.States = memberStates(n, c.Holdings[n.ID].Owned, session, len(m.Causes) > 0)
 		m.PartitionHealth = &planev1.HealthCounts{}
 		for _, d := range session.Disks() {
 			if used := usedPercent(d); !d.GetUnused() && used >= m.GetDiskUsedPercent() {
@@ -36,7 +36,7 @@ func addMemberHealth(c *snapshot.Cluster, members map[cluster.NodeID]*planev1.Me
 }
 
 // memberStates returns the states of a node, the most severe first.
-func memberStates(n cluster.Node, session liveness.Session, hasProblem bool) (states []planev1.MemberState) {
+func memberStates(n cluster.Node, owned int, session liveness.Session, hasProblem bool) (states []planev1.MemberState) {
 	switch {
 	case n.Status == cluster.NodeDead:
 		states = append(states, planev1.MemberState_MEMBER_STATE_DEAD)
@@ -45,7 +45,7 @@ func memberStates(n cluster.Node, session liveness.Session, hasProblem bool) (st
 	case !session.Reported():
 		states = append(states, planev1.MemberState_MEMBER_STATE_UNKNOWN)
 	}
-	if n.Draining {
+	if n.Draining && (!n.Evacuating || owned > 0) {
 		states = append(states, planev1.MemberState_MEMBER_STATE_DRAINING)
 	}
 	if n.Maintenance {

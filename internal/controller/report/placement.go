@@ -52,6 +52,8 @@ func (s status) checkWindow() {
 		s.add(stalled, causeWindowInvalid, nextOpenWindow, "%s", closedWindowText(s.Cluster))
 	case s.Plan.Deferred > 0 && s.Window.Closed():
 		s.note("%s: %s deferred", closedWindowText(s.Cluster), english.Plural(s.Plan.Deferred, "move", ""))
+	case s.Plan.Deferred > 0 && s.Evacuating():
+		s.note("balancing waits while a node is evacuated: %s deferred", english.Plural(s.Plan.Deferred, "move", ""))
 	}
 }
 

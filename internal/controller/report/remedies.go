@@ -49,6 +49,8 @@ func blockerRemedy(c *snapshot.Cluster, b drain.Blocker) string {
 		return moveRemedy(c, *b.Move)
 	case drain.VoterGuard:
 		return voterGuardRemedy(c)
+	case drain.Quorum:
+		return cmp.Or(controlControllers("start", inactiveVoters(c.Consensus)...), evacuateCommand(b.Node, "--force"))
 	}
 	if b.Unplaced != nil {
 		return unplacedRemedy(c, b.Unplaced.Cause, *b.Partition, b.Unplaced.Owner)
@@ -58,6 +60,27 @@ func blockerRemedy(c *snapshot.Cluster, b drain.Blocker) string {
 
 func endMaintenanceCommand(node cluster.NodeID) string {
 	return "naradctl-plane cluster maintenance stop " + string(node)
+}
+
+func evacuateCommand(node cluster.NodeID, flag string) string {
+	return fmt.Sprintf("naradctl-plane cluster maintenance start %s --evacuate %s", node, flag)
+}
+
+// returnRemedy returns the command that lets a partition return to its home, or else leaves it where it is.
+func returnRemedy(c *snapshot.Cluster, p cluster.PartitionID) string {
+	a, _ := c.Assignment(p)
+	owner, _ := c.Node(a.Owner)
+	switch home, known := c.Node(a.Home); {
+	case !known:
+		return "" // the plan is older than the snapshot
+	case isDown(c, home):
+		return restartAgent(home)
+	case isDown(c, owner):
+		return restartAgent(owner)
+	case owner.Maintenance:
+		return endMaintenanceCommand(owner.ID)
+	}
+	return endMaintenanceCommand(a.Home) + " --no-return"
 }
 
 // unplacedRemedy returns the command that lets the planner move a partition off its owner, or "".
@@ -70,6 +93,8 @@ func unplacedRemedy(c *snapshot.Cluster, cause planner.Cause, p cluster.Partitio
 		return receiverRemedy(c, c.Topics[p.Topic], ownerID)
 	case planner.CauseNoSpace:
 		return addAgent(c, c.Topics[p.Topic])
+	case planner.CauseCannotReturn:
+		return returnRemedy(c, p)
 	}
 	return ruleRemedy(c, cause, p, ownerID)
 }
@@ -79,7 +104,7 @@ func receiverRemedy(c *snapshot.Cluster, topic cluster.Topic, owner cluster.Node
 	for _, n := range c.Nodes {
 		_, hasStore := n.Keeps(topic.Store)
 		switch {
-		case n.ID == owner, n.Draining, topic.Store != "" && !hasStore, topic.CheckConstraints(n) != nil:
+		case n.ID == owner, n.Decommissioning(), topic.Store != "" && !hasStore, topic.CheckConstraints(n) != nil:
 		case isDown(c, n):
 			return restartAgent(n)
 		case n.Maintenance:
@@ -208,6 +233,9 @@ func ruleRemedy(c *snapshot.Cluster, cause planner.Cause, p cluster.PartitionID,
 	owner, _ := c.Node(ownerID)
 	switch cause {
 	case planner.CausePinned:
+		if owner.Evacuating {
+			return evacuateCommand(ownerID, "--override-pins")
+		}
 		// Otherwise the constraints are violated. A dry run of a drain does not mark the node as draining.
 		if owner.Draining || topic.CheckConstraints(owner) == nil {
 			return fmt.Sprintf("naradctl-plane cluster decommission %s --override-pins", ownerID)

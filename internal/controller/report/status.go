@@ -114,6 +114,7 @@ func Status(in StatusInput) *planev1.GetClusterStatusResponse {
 	s.checkAudits()
 	s.checkColocation()
 	s.checkLiveNodes()
+	s.checkStrays()
 	s.checkCertificates()
 	for _, warning := range s.AccessWarnings {
 		s.note("warning: %s", warning)

@@ -58,6 +58,10 @@ func (s status) checkControllers() {
 
 func (s status) addInactiveVoter(m consensus.MemberStatus) *planev1.StatusFinding {
 	contact := s.Live.Contacts[liveness.Daemon{Controller: cluster.ControllerName(m.Name), Address: m.Address}]
+	if contact.Obstacle != "" {
+		return s.add(degraded, causeControllerUnhealthy, "", "controller %s at %s cannot take part: %s",
+			m.Name, m.Address, contact.Obstacle)
+	}
 	if !contact.Responding(s.Live.Now) {
 		return s.add(degraded, causeControllerUnreachable, controlControllers("restart", m),
 			"controller %s is unreachable: restart it with its data directory", m.Name)
@@ -65,6 +69,24 @@ func (s status) addInactiveVoter(m consensus.MemberStatus) *planev1.StatusFindin
 	return s.add(degraded, causeControllerUnhealthy, controlControllers("restart", m),
 		"controller %s responds at %s but is not replicating (%s behind): check its log and its disk",
 		m.Name, m.Address, english.Plural(int(m.Lag), "entry", "entries"))
+}
+
+// checkStrays reports the controllers of other clusters that agents are configured with, unless they are at the address
+// of a member, which has a finding of its own.
+func (s status) checkStrays() {
+	reported := map[string]bool{}
+	for _, m := range s.Consensus.Members {
+		reported[m.Address] = !m.Active
+	}
+	for _, n := range s.Nodes {
+		for _, address := range s.Live.Sessions[n.ID].Report.GetStrayControllers() {
+			if !reported[address] && n.Status == cluster.NodeAlive {
+				reported[address] = true
+				s.note("warning: node %s skips the controller at %s, which belongs to another cluster: "+
+					"correct agent.controllers", n.ID, address).Node = string(n.ID)
+			}
+		}
+	}
 }
 
 // addNoLeader suggests a start rather than a restart: the other voters may have a quorum that this one cannot reach.

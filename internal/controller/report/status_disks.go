@@ -23,6 +23,8 @@ import (
 const freeSpaceRemedy = "delete other files, add disks or nodes, or shorten a retention " +
 	"(naradctl-plane topic update TOPIC --retention DURATION)"
 
+const freeInodesRemedy = "delete files that you do not need, however small they are"
+
 // checkDisks reports a node's disks that are too full or slow.
 func (s status) checkDisks(n cluster.Node) {
 	for k, d := range s.Live.Sessions[n.ID].Disks() {
@@ -34,6 +36,12 @@ func (s status) checkDisks(n cluster.Node) {
 			text, next := fullDiskRemedy(s.Cluster, n, disk.Path, d)
 			f := s.add(degraded, causeDiskHigh, next, "node %s is %.0f %% full (high_disk_percent=%d): %s",
 				disk.DiskName(), liveness.UsedPercent(d), s.Settings.HighDiskPercent, text)
+			f.Node = string(n.ID)
+		}
+		if used := liveness.InodePercent(d); !d.GetUnused() && used >= float64(s.Settings.HighDiskPercent) {
+			f := s.add(degraded, causeDiskHigh, mostFiles(n, d.GetPath()),
+				"node %s has used %.0f %% of its inodes (high_disk_percent=%d): it receives no partitions; %s",
+				disk.DiskName(), used, s.Settings.HighDiskPercent, freeInodesRemedy)
 			f.Node = string(n.ID)
 		}
 		if d.GetSlowSync() != nil {
@@ -52,7 +60,7 @@ func fullDiskRemedy(c *snapshot.Cluster, n cluster.Node, path string, d *planev1
 	}
 	k := slices.IndexFunc(c.Plan.Relief, func(r planner.Relief) bool { return r.Node == n.ID && r.Path == path })
 	switch {
-	case n.Maintenance:
+	case n.KeepsPartitions():
 		return "its partitions stay in place during maintenance", endMaintenanceCommand(n.ID)
 	case n.Draining && c.Settings.RebalancePaused:
 		return "its drain frees the disk, but rebalancing is paused", nextResume

@@ -7,6 +7,7 @@ import (
 
 	"github.com/dustin/go-humanize/english"
 
+	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/controller/drain"
 )
 
@@ -54,7 +55,7 @@ func (s status) checkCutovers() {
 // checkDrains reports draining nodes and the blockers that need an operator.
 func (s status) checkDrains() {
 	for _, n := range s.Nodes {
-		if !n.Draining {
+		if s.checkEvacuation(n); !n.Decommissioning() {
 			continue
 		}
 		draining := s.progress("node %s is draining", n.ID)
@@ -66,10 +67,33 @@ func (s status) checkDrains() {
 			draining.Text += " and waits for its quarantined copies to be deleted"
 			draining.NextCommand = "naradctl-plane cluster partition copies --from " + string(n.ID)
 		}
-		blockers := slices.DeleteFunc(drain.Blockers(s.Cluster, n), func(b drain.Blocker) bool {
-			return !b.NeedsOperator || b.Reason == drain.Cutover // checkCutovers lists those
-		})
-		s.addBlockers(fmt.Sprintf("node %s can't leave: ", n.ID), blockers)
+		s.addBlockers(fmt.Sprintf("node %s can't leave: ", n.ID), stalling(drain.Blockers(s.Cluster, n)))
+	}
+}
+
+// stalling keeps the blockers that need an operator, except for cutovers, which checkCutovers lists.
+func stalling(blockers []drain.Blocker) []drain.Blocker {
+	return slices.DeleteFunc(blockers, func(b drain.Blocker) bool {
+		return !b.NeedsOperator || b.Reason == drain.Cutover
+	})
+}
+
+// checkEvacuation reports a node that is evacuated or takes its partitions back. checkPlan lists what blocks a return.
+func (s status) checkEvacuation(n cluster.Node) {
+	holding := s.Holdings[n.ID]
+	if drain.Returning(s.Cluster, n) {
+		s.progress("%s returning to node %s", english.Plural(holding.Away, "partition is", "partitions are"), n.ID)
+	}
+	if !n.Evacuating {
+		return
+	}
+	switch blockers := drain.Blockers(s.Cluster, n); {
+	case len(blockers) == 0:
+		s.note("node %s is evacuated and safe to stop; when its maintenance ends, it takes back %s",
+			n.ID, partitions(holding.Away)).NextCommand = endMaintenanceCommand(n.ID)
+	case n.Status == cluster.NodeAlive || holding.Owned > 0:
+		s.progress("node %s is being evacuated, and is not safe to stop yet", n.ID)
+		s.addBlockers(fmt.Sprintf("node %s can't be evacuated: ", n.ID), stalling(blockers))
 	}
 }
 
@@ -77,7 +101,7 @@ func (s status) checkDrains() {
 func (s status) blocksDrain(b drain.Blocker) bool {
 	a, _ := s.Assignment(*b.Partition)
 	owner, _ := s.Node(a.Owner)
-	return owner.Draining
+	return owner.Draining && b.Reason != drain.CannotReturn
 }
 
 // addBlockers adds a finding for each blocker.

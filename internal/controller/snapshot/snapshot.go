@@ -53,6 +53,8 @@ type State struct {
 // Holding summarizes what one node holds.
 type Holding struct {
 	Owned int
+	// Away counts the partitions that have the node as their home.
+	Away int
 	// Services counts owned partitions of stores other than the log. FirstService is one of them.
 	Services     int
 	FirstService cluster.PartitionID
@@ -88,7 +90,7 @@ func Summary(r fsm.Reader) State {
 	}
 	for _, n := range s.Nodes {
 		h := s.Holdings[n.ID]
-		h.Owned = r.Owned(n.ID)
+		h.Owned, h.Away = r.Owned(n.ID), r.Away(n.ID)
 		h.Unsalvaged, h.Unopened = r.Held(n.ID)
 		if h.Unsalvaged > 0 {
 			h.Replaced = r.ReplacedCopies(n.ID)
@@ -108,7 +110,8 @@ func Full(r fsm.Reader) State {
 	return s
 }
 
-// Unsettled copies the state with the assignments that are moving, on a draining node, or unconfirmed after a restore.
+// Unsettled copies the state with the assignments that are moving, on a draining node, away from their home, or
+// unconfirmed after a restore.
 func Unsettled(r fsm.Reader) State { return UnsettledOrOn(r, nil) }
 
 // UnsettledOrOn is Unsettled with all assignments of some owners as well.
@@ -121,7 +124,7 @@ func UnsettledOrOn(r fsm.Reader, owners []cluster.NodeID) State {
 		}
 	}
 	for a := range r.Assignments() {
-		if a.Moving() || a.Unconfirmed || a.Failed() || selected[a.Owner] || s.Starting(a) {
+		if a.Moving() || a.Unconfirmed || a.Failed() || a.Home != "" || selected[a.Owner] || s.Starting(a) {
 			s.Assignments = append(s.Assignments, a)
 		}
 	}
@@ -161,6 +164,11 @@ func (s State) Node(id cluster.NodeID) (cluster.Node, bool) {
 		return cluster.Node{}, false
 	}
 	return s.Nodes[i], true
+}
+
+// Evacuating reports whether any node is evacuated or being evacuated.
+func (s State) Evacuating() bool {
+	return slices.ContainsFunc(s.Nodes, func(n cluster.Node) bool { return n.Evacuating })
 }
 
 // Starting reports whether a store's partition has changed its owner, and its service is not up yet.

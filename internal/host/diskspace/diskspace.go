@@ -7,7 +7,10 @@ package diskspace
 
 import (
 	"context"
+	"fmt"
+	"io/fs"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -16,6 +19,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/health"
 )
 
 // reserve is the free space that a daemon keeps on a disk of normal size.
@@ -38,13 +42,29 @@ func Reserve(total cluster.Bytes) cluster.Bytes { return min(reserve, total/10) 
 // freeing space slowly does not cause a new failure after each deleted file.
 func minimum(total cluster.Bytes) cluster.Bytes { return Reserve(total) / 8 }
 
+// inodeReserve returns the free inodes that a daemon keeps: 1,000, or a twentieth of those of a small disk.
+func inodeReserve(total uint64) uint64 { return min(1000, total/20) }
+
 // Space is a file system's available and total size.
-type Space struct{ Free, Total cluster.Bytes }
+type Space struct {
+	Free, Total cluster.Bytes
+	// TotalInodes is zero if the file system does not limit its number of files.
+	FreeInodes, TotalInodes uint64
+}
+
+// Full reports whether the free space or the free inodes are below the reserve.
+func (s Space) Full() bool {
+	return s.Free < Reserve(s.Total) || s.FreeInodes < inodeReserve(s.TotalInodes)
+}
 
 // Measure returns the space of the file system that holds dir, which must exist.
 func Measure(dir string) (Space, error) {
-	du, err := vfs.Default.GetDiskUsage(dir)
-	return Space{cluster.Bytes(du.AvailBytes), cluster.Bytes(du.TotalBytes)}, err
+	var st syscall.Statfs_t
+	if err := syscall.Statfs(dir, &st); err != nil {
+		return Space{}, &fs.PathError{Op: "statfs", Path: dir, Err: err}
+	}
+	block := cluster.Bytes(blockSize(&st))
+	return Space{cluster.Bytes(st.Bavail) * block, cluster.Bytes(st.Blocks) * block, st.Ffree, st.Files}, nil
 }
 
 // Guard checks the free space on one directory's disk. It is safe for concurrent use.
@@ -75,8 +95,8 @@ func (g *Guard) Check() error {
 		return nil
 	}
 	now, s := time.Now(), g.Space()
-	if s.Free < Reserve(s.Total) {
-		return g.short(s, Reserve(s.Total))
+	if err := g.require(s, Reserve(s.Total), inodeReserve(s.TotalInodes)); err != nil {
+		return err
 	}
 	if s.Free > ampleSpace {
 		g.ample.Store(&now)
@@ -86,23 +106,31 @@ func (g *Guard) Check() error {
 
 // CheckStart is like Check, but requires only the minimum that a daemon needs to start.
 func (g *Guard) CheckStart() error {
-	if s := g.Space(); s.Free < minimum(s.Total) {
-		return g.short(s, minimum(s.Total))
+	s := g.Space()
+	return g.require(s, minimum(s.Total), inodeReserve(s.TotalInodes)/2)
+}
+
+// require returns a BLOCKED error unless s has the given bytes and inodes free.
+func (g *Guard) require(s Space, bytes cluster.Bytes, inodes uint64) error {
+	full := func(free, least string) error {
+		return cluster.Errorf(cluster.ReasonBlocked,
+			"the disk of %s is full: %s free, at least %s are needed; "+
+				"the daemon resumes automatically once space is freed",
+			g.dir, free, least).RetryIn(pollInterval)
+	}
+	switch {
+	case s.Free < bytes:
+		return full(humanize.IBytes(uint64(s.Free)), humanize.IBytes(uint64(bytes)))
+	case s.FreeInodes < inodes:
+		return health.WithRemedy(full(fmt.Sprint(s.FreeInodes, " inodes"), fmt.Sprint(inodes)),
+			health.Remedy{Action: health.FreeInodes, Argument: g.dir})
 	}
 	return nil
 }
 
-func (g *Guard) short(s Space, least cluster.Bytes) error {
-	e := cluster.Errorf(cluster.ReasonBlocked,
-		"the disk of %s is full: %s free, at least %s are needed; the daemon resumes automatically once space is freed",
-		g.dir, humanize.IBytes(uint64(s.Free)), humanize.IBytes(uint64(least)))
-	e.RetryAfter = pollInterval
-	return e
-}
-
-// FS wraps fs so that a write to a full disk waits for free space. Once ctx ends, such writes fail instead.
-func (g *Guard) FS(ctx context.Context, fs vfs.FS) vfs.FS {
-	return vfs.OnDiskFull(fs, func() {
+// FS wraps inner so that a write to a full disk waits for free space. Once ctx ends, such writes fail instead.
+func (g *Guard) FS(ctx context.Context, inner vfs.FS) vfs.FS {
+	return vfs.OnDiskFull(inner, func() {
 		// Pebble retries some writes forever without a delay. Always sleep, to avoid a busy loop when the measurement
 		// shows free space, as it does with a quota.
 		backoff.Sleep(ctx, pollInterval)

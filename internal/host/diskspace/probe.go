@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"syscall"
 	"time"
 
@@ -30,13 +32,37 @@ func Probe(ctx context.Context, fs vfs.FS, dir string, monitor *health.Monitor) 
 			if err == nil {
 				monitor.NoteSync(dir, time.Since(began))
 			}
-			if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
-				return health.DiskFull, err
-			}
-			return health.DiskError, err
+			return classify(err)
 		})
 		backoff.Sleep(ctx, probeInterval)
 	}
+}
+
+// classify returns the cause of a failed write, and the error with its remedy.
+func classify(err error) (health.Cause, error) {
+	switch {
+	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
+		return health.DiskFull, err
+	case errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE):
+		return health.NoDescriptors, err
+	case errors.Is(err, syscall.EROFS):
+		return health.DiskError, health.WithRemedy(err, health.Remedy{Action: health.CopyDisk})
+	}
+	return health.DiskError, err
+}
+
+// CheckWritable returns an error if a directory that a daemon has used before is on a disk that has since become
+// read-only or fails. Any other problem with the directory is left to the daemon's start.
+func CheckWritable(dir string) error {
+	if _, err := os.Stat(filepath.Join(dir, probeFile)); errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	err := TestWrite(vfs.Default, dir)
+	if !errors.Is(err, syscall.EROFS) && !errors.Is(err, syscall.EIO) {
+		return nil
+	}
+	return fmt.Errorf("the disk of %s cannot be written (%w): repair it, or copy the directory to another disk; "+
+		"see docs/runbooks/read-only-disk.md", dir, err)
 }
 
 // TestWrite overwrites probeFile in place, so that it needs no new space after the first run.

@@ -30,6 +30,7 @@ func AssignmentToProto(a cluster.Assignment) *planev1.Assignment {
 		CutoverHeld:   a.CutoverHeld,
 		ManualCutover: a.ManualCutover,
 		HistorySince:  uint64(a.HistorySince),
+		Home:          string(a.Home),
 
 		TargetDirectory: a.TargetDirectory,
 	}
@@ -58,6 +59,7 @@ func AssignmentFromProto(a *planev1.Assignment) cluster.Assignment {
 		CutoverHeld:   a.GetCutoverHeld(),
 		ManualCutover: a.GetManualCutover(),
 		HistorySince:  cluster.Revision(a.GetHistorySince()),
+		Home:          cluster.NodeID(a.GetHome()),
 
 		TargetDirectory: a.GetTargetDirectory(),
 	}

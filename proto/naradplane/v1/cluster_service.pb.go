@@ -224,6 +224,63 @@ func (MemberOrder) EnumDescriptor() ([]byte, []int) {
 	return file_naradplane_v1_cluster_service_proto_rawDescGZIP(), []int{2}
 }
 
+// EvacuationState is the progress of a node's evacuation and return.
+type EvacuationState int32
+
+const (
+	// The node is not evacuated, and all of its partitions have returned.
+	EvacuationState_EVACUATION_STATE_UNSPECIFIED EvacuationState = 0
+	// The node's host is not safe to stop yet.
+	EvacuationState_EVACUATION_STATE_DRAINING EvacuationState = 1
+	// The node serves nothing, its ingress queue is delivered, and the controllers do not need its host.
+	EvacuationState_EVACUATION_STATE_SAFE_TO_STOP EvacuationState = 2
+	// Maintenance has ended, and partitions are returning.
+	EvacuationState_EVACUATION_STATE_RETURNING EvacuationState = 3
+)
+
+// Enum value maps for EvacuationState.
+var (
+	EvacuationState_name = map[int32]string{
+		0: "EVACUATION_STATE_UNSPECIFIED",
+		1: "EVACUATION_STATE_DRAINING",
+		2: "EVACUATION_STATE_SAFE_TO_STOP",
+		3: "EVACUATION_STATE_RETURNING",
+	}
+	EvacuationState_value = map[string]int32{
+		"EVACUATION_STATE_UNSPECIFIED":  0,
+		"EVACUATION_STATE_DRAINING":     1,
+		"EVACUATION_STATE_SAFE_TO_STOP": 2,
+		"EVACUATION_STATE_RETURNING":    3,
+	}
+)
+
+func (x EvacuationState) Enum() *EvacuationState {
+	p := new(EvacuationState)
+	*p = x
+	return p
+}
+
+func (x EvacuationState) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (EvacuationState) Descriptor() protoreflect.EnumDescriptor {
+	return file_naradplane_v1_cluster_service_proto_enumTypes[3].Descriptor()
+}
+
+func (EvacuationState) Type() protoreflect.EnumType {
+	return &file_naradplane_v1_cluster_service_proto_enumTypes[3]
+}
+
+func (x EvacuationState) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use EvacuationState.Descriptor instead.
+func (EvacuationState) EnumDescriptor() ([]byte, []int) {
+	return file_naradplane_v1_cluster_service_proto_rawDescGZIP(), []int{3}
+}
+
 // PlacementState relates a partition's owner to its planned location.
 type PlacementState int32
 
@@ -277,11 +334,11 @@ func (x PlacementState) String() string {
 }
 
 func (PlacementState) Descriptor() protoreflect.EnumDescriptor {
-	return file_naradplane_v1_cluster_service_proto_enumTypes[3].Descriptor()
+	return file_naradplane_v1_cluster_service_proto_enumTypes[4].Descriptor()
 }
 
 func (PlacementState) Type() protoreflect.EnumType {
-	return &file_naradplane_v1_cluster_service_proto_enumTypes[3]
+	return &file_naradplane_v1_cluster_service_proto_enumTypes[4]
 }
 
 func (x PlacementState) Number() protoreflect.EnumNumber {
@@ -290,7 +347,7 @@ func (x PlacementState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PlacementState.Descriptor instead.
 func (PlacementState) EnumDescriptor() ([]byte, []int) {
-	return file_naradplane_v1_cluster_service_proto_rawDescGZIP(), []int{3}
+	return file_naradplane_v1_cluster_service_proto_rawDescGZIP(), []int{4}
 }
 
 // GetClusterStatusRequest asks for the status.
@@ -784,7 +841,11 @@ type Member struct {
 	// The used share of the fullest disk, 0 to 100, as last reported. Absent if unknown.
 	DiskUsedPercent *float64 `protobuf:"fixed64,123,opt,name=disk_used_percent,json=diskUsedPercent,proto3,oneof" json:"disk_used_percent,omitempty"`
 	// The agent's version, as last reported. Empty for agents before 0.5.
-	Version       string `protobuf:"bytes,200,opt,name=version,proto3" json:"version,omitempty"`
+	Version string `protobuf:"bytes,200,opt,name=version,proto3" json:"version,omitempty"`
+	// The state of the node's evacuation. Its blockers, and those of the return, are in drain_blockers.
+	Evacuation EvacuationState `protobuf:"varint,201,opt,name=evacuation,proto3,enum=naradplane.v1.EvacuationState" json:"evacuation,omitempty"`
+	// The partitions that have yet to return to the node after an evacuation.
+	Away          uint32 `protobuf:"varint,202,opt,name=away,proto3" json:"away,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -964,6 +1025,20 @@ func (x *Member) GetVersion() string {
 		return x.Version
 	}
 	return ""
+}
+
+func (x *Member) GetEvacuation() EvacuationState {
+	if x != nil {
+		return x.Evacuation
+	}
+	return EvacuationState_EVACUATION_STATE_UNSPECIFIED
+}
+
+func (x *Member) GetAway() uint32 {
+	if x != nil {
+		return x.Away
+	}
+	return 0
 }
 
 // DrainBlocker is a condition that keeps a draining node from being removed.
@@ -3915,11 +3990,13 @@ func (x *ForcePromoteMoveResponse) GetKnownHwm() uint64 {
 
 // SetMaintenanceRequest names a node.
 type SetMaintenanceRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Maintenance   bool                   `protobuf:"varint,2,opt,name=maintenance,proto3" json:"maintenance,omitempty"`
-	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
-	RequestId     string                 `protobuf:"bytes,4,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Id          string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Maintenance bool                   `protobuf:"varint,2,opt,name=maintenance,proto3" json:"maintenance,omitempty"`
+	Reason      string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	RequestId   string                 `protobuf:"bytes,4,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// When maintenance ends, or has ended: leave the node's evacuated partitions where they are.
+	NoReturn      bool `protobuf:"varint,5,opt,name=no_return,json=noReturn,proto3" json:"no_return,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3980,6 +4057,13 @@ func (x *SetMaintenanceRequest) GetRequestId() string {
 		return x.RequestId
 	}
 	return ""
+}
+
+func (x *SetMaintenanceRequest) GetNoReturn() bool {
+	if x != nil {
+		return x.NoReturn
+	}
+	return false
 }
 
 // SetMaintenanceResponse answers SetMaintenance.
@@ -4757,7 +4841,7 @@ const file_naradplane_v1_cluster_service_proto_rawDesc = "" +
 	"descending\x18\x06 \x01(\bR\n" +
 	"descending\x12\x16\n" +
 	"\x06offset\x18\a \x01(\rR\x06offset\x12\x14\n" +
-	"\x05limit\x18\b \x01(\rR\x05limit\"\xe1\x06\n" +
+	"\x05limit\x18\b \x01(\rR\x05limit\"\xb7\a\n" +
 	"\x06Member\x12'\n" +
 	"\x04node\x18\x01 \x01(\v2\x13.naradplane.v1.NodeR\x04node\x12\x14\n" +
 	"\x05owned\x18\x02 \x01(\rR\x05owned\x12\x18\n" +
@@ -4780,7 +4864,11 @@ const file_naradplane_v1_cluster_service_proto_rawDesc = "" +
 	"\x06causes\x18y \x03(\tR\x06causes\x12F\n" +
 	"\x10partition_health\x18z \x01(\v2\x1b.naradplane.v1.HealthCountsR\x0fpartitionHealth\x12/\n" +
 	"\x11disk_used_percent\x18{ \x01(\x01H\x00R\x0fdiskUsedPercent\x88\x01\x01\x12\x19\n" +
-	"\aversion\x18\xc8\x01 \x01(\tR\aversionB\x14\n" +
+	"\aversion\x18\xc8\x01 \x01(\tR\aversion\x12?\n" +
+	"\n" +
+	"evacuation\x18\xc9\x01 \x01(\x0e2\x1e.naradplane.v1.EvacuationStateR\n" +
+	"evacuation\x12\x13\n" +
+	"\x04away\x18\xca\x01 \x01(\rR\x04awayB\x14\n" +
 	"\x12_disk_used_percent\"\x9a\x01\n" +
 	"\fDrainBlocker\x126\n" +
 	"\tpartition\x18\x01 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x16\n" +
@@ -5018,13 +5106,14 @@ const file_naradplane_v1_cluster_service_proto_rawDesc = "" +
 	"acceptLoss\"`\n" +
 	"\x18ForcePromoteMoveResponse\x12'\n" +
 	"\x04move\x18\x01 \x01(\v2\x13.naradplane.v1.MoveR\x04move\x12\x1b\n" +
-	"\tknown_hwm\x18\x02 \x01(\x04R\bknownHwm\"\x80\x01\n" +
+	"\tknown_hwm\x18\x02 \x01(\x04R\bknownHwm\"\x9d\x01\n" +
 	"\x15SetMaintenanceRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12 \n" +
 	"\vmaintenance\x18\x02 \x01(\bR\vmaintenance\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x04 \x01(\tR\trequestId\"4\n" +
+	"request_id\x18\x04 \x01(\tR\trequestId\x12\x1b\n" +
+	"\tno_return\x18\x05 \x01(\bR\bnoReturn\"4\n" +
 	"\x16SetMaintenanceResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\"\x9c\x04\n" +
 	"\rNodeForesight\x12\x17\n" +
@@ -5118,7 +5207,12 @@ const file_naradplane_v1_cluster_service_proto_rawDesc = "" +
 	"\x12MEMBER_ORDER_STATE\x10\x02\x12\x15\n" +
 	"\x11MEMBER_ORDER_SIZE\x10\x03\x12\x19\n" +
 	"\x15MEMBER_ORDER_DISK_USE\x10\x04\x12\x1b\n" +
-	"\x17MEMBER_ORDER_PARTITIONS\x10\x05*\xdd\x01\n" +
+	"\x17MEMBER_ORDER_PARTITIONS\x10\x05*\x95\x01\n" +
+	"\x0fEvacuationState\x12 \n" +
+	"\x1cEVACUATION_STATE_UNSPECIFIED\x10\x00\x12\x1d\n" +
+	"\x19EVACUATION_STATE_DRAINING\x10\x01\x12!\n" +
+	"\x1dEVACUATION_STATE_SAFE_TO_STOP\x10\x02\x12\x1e\n" +
+	"\x1aEVACUATION_STATE_RETURNING\x10\x03*\xdd\x01\n" +
 	"\x0ePlacementState\x12\x1f\n" +
 	"\x1bPLACEMENT_STATE_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17PLACEMENT_STATE_SETTLED\x10\x01\x12\x1a\n" +
@@ -5168,212 +5262,214 @@ func file_naradplane_v1_cluster_service_proto_rawDescGZIP() []byte {
 	return file_naradplane_v1_cluster_service_proto_rawDescData
 }
 
-var file_naradplane_v1_cluster_service_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
+var file_naradplane_v1_cluster_service_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
 var file_naradplane_v1_cluster_service_proto_msgTypes = make([]protoimpl.MessageInfo, 58)
 var file_naradplane_v1_cluster_service_proto_goTypes = []any{
 	(ClusterVerdict)(0),                // 0: naradplane.v1.ClusterVerdict
 	(MemberState)(0),                   // 1: naradplane.v1.MemberState
 	(MemberOrder)(0),                   // 2: naradplane.v1.MemberOrder
-	(PlacementState)(0),                // 3: naradplane.v1.PlacementState
-	(*GetClusterStatusRequest)(nil),    // 4: naradplane.v1.GetClusterStatusRequest
-	(*GetClusterStatusResponse)(nil),   // 5: naradplane.v1.GetClusterStatusResponse
-	(*StatusFinding)(nil),              // 6: naradplane.v1.StatusFinding
-	(*ListMembersRequest)(nil),         // 7: naradplane.v1.ListMembersRequest
-	(*Member)(nil),                     // 8: naradplane.v1.Member
-	(*DrainBlocker)(nil),               // 9: naradplane.v1.DrainBlocker
-	(*ListMembersResponse)(nil),        // 10: naradplane.v1.ListMembersResponse
-	(*ListMovesRequest)(nil),           // 11: naradplane.v1.ListMovesRequest
-	(*Move)(nil),                       // 12: naradplane.v1.Move
-	(*BlockedMove)(nil),                // 13: naradplane.v1.BlockedMove
-	(*Throughput)(nil),                 // 14: naradplane.v1.Throughput
-	(*ListMovesResponse)(nil),          // 15: naradplane.v1.ListMovesResponse
-	(*DecommissionRequest)(nil),        // 16: naradplane.v1.DecommissionRequest
-	(*PlannedMove)(nil),                // 17: naradplane.v1.PlannedMove
-	(*DecommissionResponse)(nil),       // 18: naradplane.v1.DecommissionResponse
-	(*CancelDecommissionRequest)(nil),  // 19: naradplane.v1.CancelDecommissionRequest
-	(*CancelDecommissionResponse)(nil), // 20: naradplane.v1.CancelDecommissionResponse
-	(*StartMoveRequest)(nil),           // 21: naradplane.v1.StartMoveRequest
-	(*StartMoveResponse)(nil),          // 22: naradplane.v1.StartMoveResponse
-	(*CancelMoveRequest)(nil),          // 23: naradplane.v1.CancelMoveRequest
-	(*CancelMoveResponse)(nil),         // 24: naradplane.v1.CancelMoveResponse
-	(*GetSettingsRequest)(nil),         // 25: naradplane.v1.GetSettingsRequest
-	(*GetSettingsResponse)(nil),        // 26: naradplane.v1.GetSettingsResponse
-	(*UpdateSettingsRequest)(nil),      // 27: naradplane.v1.UpdateSettingsRequest
-	(*UpdateSettingsResponse)(nil),     // 28: naradplane.v1.UpdateSettingsResponse
-	(*ListControllersRequest)(nil),     // 29: naradplane.v1.ListControllersRequest
-	(*ControllerState)(nil),            // 30: naradplane.v1.ControllerState
-	(*ListControllersResponse)(nil),    // 31: naradplane.v1.ListControllersResponse
-	(*AddControllerRequest)(nil),       // 32: naradplane.v1.AddControllerRequest
-	(*AddControllerResponse)(nil),      // 33: naradplane.v1.AddControllerResponse
-	(*RemoveControllerRequest)(nil),    // 34: naradplane.v1.RemoveControllerRequest
-	(*RemoveControllerResponse)(nil),   // 35: naradplane.v1.RemoveControllerResponse
-	(*TransferLeadershipRequest)(nil),  // 36: naradplane.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 37: naradplane.v1.TransferLeadershipResponse
-	(*GetControllerStateRequest)(nil),  // 38: naradplane.v1.GetControllerStateRequest
-	(*GetControllerStateResponse)(nil), // 39: naradplane.v1.GetControllerStateResponse
-	(*PromoteControllerRequest)(nil),   // 40: naradplane.v1.PromoteControllerRequest
-	(*PromoteControllerResponse)(nil),  // 41: naradplane.v1.PromoteControllerResponse
-	(*SaveSnapshotRequest)(nil),        // 42: naradplane.v1.SaveSnapshotRequest
-	(*SaveSnapshotResponse)(nil),       // 43: naradplane.v1.SaveSnapshotResponse
-	(*ForgetMemberRequest)(nil),        // 44: naradplane.v1.ForgetMemberRequest
-	(*LostPartition)(nil),              // 45: naradplane.v1.LostPartition
-	(*ForgetMemberResponse)(nil),       // 46: naradplane.v1.ForgetMemberResponse
-	(*AdoptPartitionRequest)(nil),      // 47: naradplane.v1.AdoptPartitionRequest
-	(*AdoptPartitionResponse)(nil),     // 48: naradplane.v1.AdoptPartitionResponse
-	(*RetryMoveRequest)(nil),           // 49: naradplane.v1.RetryMoveRequest
-	(*RetryMoveResponse)(nil),          // 50: naradplane.v1.RetryMoveResponse
-	(*ForcePromoteMoveRequest)(nil),    // 51: naradplane.v1.ForcePromoteMoveRequest
-	(*ForcePromoteMoveResponse)(nil),   // 52: naradplane.v1.ForcePromoteMoveResponse
-	(*SetMaintenanceRequest)(nil),      // 53: naradplane.v1.SetMaintenanceRequest
-	(*SetMaintenanceResponse)(nil),     // 54: naradplane.v1.SetMaintenanceResponse
-	(*NodeForesight)(nil),              // 55: naradplane.v1.NodeForesight
-	(*Estimate)(nil),                   // 56: naradplane.v1.Estimate
-	(*PlanMovesRequest)(nil),           // 57: naradplane.v1.PlanMovesRequest
-	(*PlanMovesResponse)(nil),          // 58: naradplane.v1.PlanMovesResponse
-	(*ExplainPartitionRequest)(nil),    // 59: naradplane.v1.ExplainPartitionRequest
-	(*ExplainPartitionResponse)(nil),   // 60: naradplane.v1.ExplainPartitionResponse
-	nil,                                // 61: naradplane.v1.PlanMovesRequest.AddLabelsEntry
-	(*HealthCounts)(nil),               // 62: naradplane.v1.HealthCounts
-	(*Node)(nil),                       // 63: naradplane.v1.Node
-	(*durationpb.Duration)(nil),        // 64: google.protobuf.Duration
-	(*Disk)(nil),                       // 65: naradplane.v1.Disk
-	(*Partition)(nil),                  // 66: naradplane.v1.Partition
-	(*Assignment)(nil),                 // 67: naradplane.v1.Assignment
-	(*MoveProgress)(nil),               // 68: naradplane.v1.MoveProgress
-	(*PartitionHealth)(nil),            // 69: naradplane.v1.PartitionHealth
-	(*timestamppb.Timestamp)(nil),      // 70: google.protobuf.Timestamp
-	(*MoveRecord)(nil),                 // 71: naradplane.v1.MoveRecord
-	(*MoveForecast)(nil),               // 72: naradplane.v1.MoveForecast
-	(Cutover)(0),                       // 73: naradplane.v1.Cutover
-	(*Outcome)(nil),                    // 74: naradplane.v1.Outcome
-	(*Settings)(nil),                   // 75: naradplane.v1.Settings
-	(*Controller)(nil),                 // 76: naradplane.v1.Controller
-	(*ListEventsRequest)(nil),          // 77: naradplane.v1.ListEventsRequest
-	(*WatchEventsRequest)(nil),         // 78: naradplane.v1.WatchEventsRequest
-	(*ListEventsResponse)(nil),         // 79: naradplane.v1.ListEventsResponse
-	(*WatchEventsResponse)(nil),        // 80: naradplane.v1.WatchEventsResponse
+	(EvacuationState)(0),               // 3: naradplane.v1.EvacuationState
+	(PlacementState)(0),                // 4: naradplane.v1.PlacementState
+	(*GetClusterStatusRequest)(nil),    // 5: naradplane.v1.GetClusterStatusRequest
+	(*GetClusterStatusResponse)(nil),   // 6: naradplane.v1.GetClusterStatusResponse
+	(*StatusFinding)(nil),              // 7: naradplane.v1.StatusFinding
+	(*ListMembersRequest)(nil),         // 8: naradplane.v1.ListMembersRequest
+	(*Member)(nil),                     // 9: naradplane.v1.Member
+	(*DrainBlocker)(nil),               // 10: naradplane.v1.DrainBlocker
+	(*ListMembersResponse)(nil),        // 11: naradplane.v1.ListMembersResponse
+	(*ListMovesRequest)(nil),           // 12: naradplane.v1.ListMovesRequest
+	(*Move)(nil),                       // 13: naradplane.v1.Move
+	(*BlockedMove)(nil),                // 14: naradplane.v1.BlockedMove
+	(*Throughput)(nil),                 // 15: naradplane.v1.Throughput
+	(*ListMovesResponse)(nil),          // 16: naradplane.v1.ListMovesResponse
+	(*DecommissionRequest)(nil),        // 17: naradplane.v1.DecommissionRequest
+	(*PlannedMove)(nil),                // 18: naradplane.v1.PlannedMove
+	(*DecommissionResponse)(nil),       // 19: naradplane.v1.DecommissionResponse
+	(*CancelDecommissionRequest)(nil),  // 20: naradplane.v1.CancelDecommissionRequest
+	(*CancelDecommissionResponse)(nil), // 21: naradplane.v1.CancelDecommissionResponse
+	(*StartMoveRequest)(nil),           // 22: naradplane.v1.StartMoveRequest
+	(*StartMoveResponse)(nil),          // 23: naradplane.v1.StartMoveResponse
+	(*CancelMoveRequest)(nil),          // 24: naradplane.v1.CancelMoveRequest
+	(*CancelMoveResponse)(nil),         // 25: naradplane.v1.CancelMoveResponse
+	(*GetSettingsRequest)(nil),         // 26: naradplane.v1.GetSettingsRequest
+	(*GetSettingsResponse)(nil),        // 27: naradplane.v1.GetSettingsResponse
+	(*UpdateSettingsRequest)(nil),      // 28: naradplane.v1.UpdateSettingsRequest
+	(*UpdateSettingsResponse)(nil),     // 29: naradplane.v1.UpdateSettingsResponse
+	(*ListControllersRequest)(nil),     // 30: naradplane.v1.ListControllersRequest
+	(*ControllerState)(nil),            // 31: naradplane.v1.ControllerState
+	(*ListControllersResponse)(nil),    // 32: naradplane.v1.ListControllersResponse
+	(*AddControllerRequest)(nil),       // 33: naradplane.v1.AddControllerRequest
+	(*AddControllerResponse)(nil),      // 34: naradplane.v1.AddControllerResponse
+	(*RemoveControllerRequest)(nil),    // 35: naradplane.v1.RemoveControllerRequest
+	(*RemoveControllerResponse)(nil),   // 36: naradplane.v1.RemoveControllerResponse
+	(*TransferLeadershipRequest)(nil),  // 37: naradplane.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 38: naradplane.v1.TransferLeadershipResponse
+	(*GetControllerStateRequest)(nil),  // 39: naradplane.v1.GetControllerStateRequest
+	(*GetControllerStateResponse)(nil), // 40: naradplane.v1.GetControllerStateResponse
+	(*PromoteControllerRequest)(nil),   // 41: naradplane.v1.PromoteControllerRequest
+	(*PromoteControllerResponse)(nil),  // 42: naradplane.v1.PromoteControllerResponse
+	(*SaveSnapshotRequest)(nil),        // 43: naradplane.v1.SaveSnapshotRequest
+	(*SaveSnapshotResponse)(nil),       // 44: naradplane.v1.SaveSnapshotResponse
+	(*ForgetMemberRequest)(nil),        // 45: naradplane.v1.ForgetMemberRequest
+	(*LostPartition)(nil),              // 46: naradplane.v1.LostPartition
+	(*ForgetMemberResponse)(nil),       // 47: naradplane.v1.ForgetMemberResponse
+	(*AdoptPartitionRequest)(nil),      // 48: naradplane.v1.AdoptPartitionRequest
+	(*AdoptPartitionResponse)(nil),     // 49: naradplane.v1.AdoptPartitionResponse
+	(*RetryMoveRequest)(nil),           // 50: naradplane.v1.RetryMoveRequest
+	(*RetryMoveResponse)(nil),          // 51: naradplane.v1.RetryMoveResponse
+	(*ForcePromoteMoveRequest)(nil),    // 52: naradplane.v1.ForcePromoteMoveRequest
+	(*ForcePromoteMoveResponse)(nil),   // 53: naradplane.v1.ForcePromoteMoveResponse
+	(*SetMaintenanceRequest)(nil),      // 54: naradplane.v1.SetMaintenanceRequest
+	(*SetMaintenanceResponse)(nil),     // 55: naradplane.v1.SetMaintenanceResponse
+	(*NodeForesight)(nil),              // 56: naradplane.v1.NodeForesight
+	(*Estimate)(nil),                   // 57: naradplane.v1.Estimate
+	(*PlanMovesRequest)(nil),           // 58: naradplane.v1.PlanMovesRequest
+	(*PlanMovesResponse)(nil),          // 59: naradplane.v1.PlanMovesResponse
+	(*ExplainPartitionRequest)(nil),    // 60: naradplane.v1.ExplainPartitionRequest
+	(*ExplainPartitionResponse)(nil),   // 61: naradplane.v1.ExplainPartitionResponse
+	nil,                                // 62: naradplane.v1.PlanMovesRequest.AddLabelsEntry
+	(*HealthCounts)(nil),               // 63: naradplane.v1.HealthCounts
+	(*Node)(nil),                       // 64: naradplane.v1.Node
+	(*durationpb.Duration)(nil),        // 65: google.protobuf.Duration
+	(*Disk)(nil),                       // 66: naradplane.v1.Disk
+	(*Partition)(nil),                  // 67: naradplane.v1.Partition
+	(*Assignment)(nil),                 // 68: naradplane.v1.Assignment
+	(*MoveProgress)(nil),               // 69: naradplane.v1.MoveProgress
+	(*PartitionHealth)(nil),            // 70: naradplane.v1.PartitionHealth
+	(*timestamppb.Timestamp)(nil),      // 71: google.protobuf.Timestamp
+	(*MoveRecord)(nil),                 // 72: naradplane.v1.MoveRecord
+	(*MoveForecast)(nil),               // 73: naradplane.v1.MoveForecast
+	(Cutover)(0),                       // 74: naradplane.v1.Cutover
+	(*Outcome)(nil),                    // 75: naradplane.v1.Outcome
+	(*Settings)(nil),                   // 76: naradplane.v1.Settings
+	(*Controller)(nil),                 // 77: naradplane.v1.Controller
+	(*ListEventsRequest)(nil),          // 78: naradplane.v1.ListEventsRequest
+	(*WatchEventsRequest)(nil),         // 79: naradplane.v1.WatchEventsRequest
+	(*ListEventsResponse)(nil),         // 80: naradplane.v1.ListEventsResponse
+	(*WatchEventsResponse)(nil),        // 81: naradplane.v1.WatchEventsResponse
 }
 var file_naradplane_v1_cluster_service_proto_depIdxs = []int32{
 	0,  // 0: naradplane.v1.GetClusterStatusResponse.verdict:type_name -> naradplane.v1.ClusterVerdict
-	6,  // 1: naradplane.v1.GetClusterStatusResponse.findings:type_name -> naradplane.v1.StatusFinding
-	56, // 2: naradplane.v1.GetClusterStatusResponse.estimate:type_name -> naradplane.v1.Estimate
-	62, // 3: naradplane.v1.GetClusterStatusResponse.partition_health:type_name -> naradplane.v1.HealthCounts
+	7,  // 1: naradplane.v1.GetClusterStatusResponse.findings:type_name -> naradplane.v1.StatusFinding
+	57, // 2: naradplane.v1.GetClusterStatusResponse.estimate:type_name -> naradplane.v1.Estimate
+	63, // 3: naradplane.v1.GetClusterStatusResponse.partition_health:type_name -> naradplane.v1.HealthCounts
 	0,  // 4: naradplane.v1.StatusFinding.verdict:type_name -> naradplane.v1.ClusterVerdict
 	1,  // 5: naradplane.v1.ListMembersRequest.state:type_name -> naradplane.v1.MemberState
 	2,  // 6: naradplane.v1.ListMembersRequest.order:type_name -> naradplane.v1.MemberOrder
-	63, // 7: naradplane.v1.Member.node:type_name -> naradplane.v1.Node
-	64, // 8: naradplane.v1.Member.heartbeat_age:type_name -> google.protobuf.Duration
-	9,  // 9: naradplane.v1.Member.drain_blockers:type_name -> naradplane.v1.DrainBlocker
-	56, // 10: naradplane.v1.Member.drain:type_name -> naradplane.v1.Estimate
-	65, // 11: naradplane.v1.Member.disks:type_name -> naradplane.v1.Disk
+	64, // 7: naradplane.v1.Member.node:type_name -> naradplane.v1.Node
+	65, // 8: naradplane.v1.Member.heartbeat_age:type_name -> google.protobuf.Duration
+	10, // 9: naradplane.v1.Member.drain_blockers:type_name -> naradplane.v1.DrainBlocker
+	57, // 10: naradplane.v1.Member.drain:type_name -> naradplane.v1.Estimate
+	66, // 11: naradplane.v1.Member.disks:type_name -> naradplane.v1.Disk
 	1,  // 12: naradplane.v1.Member.states:type_name -> naradplane.v1.MemberState
-	62, // 13: naradplane.v1.Member.partition_health:type_name -> naradplane.v1.HealthCounts
-	66, // 14: naradplane.v1.DrainBlocker.partition:type_name -> naradplane.v1.Partition
-	8,  // 15: naradplane.v1.ListMembersResponse.members:type_name -> naradplane.v1.Member
-	67, // 16: naradplane.v1.Move.assignment:type_name -> naradplane.v1.Assignment
-	68, // 17: naradplane.v1.Move.progress:type_name -> naradplane.v1.MoveProgress
-	64, // 18: naradplane.v1.Move.eta:type_name -> google.protobuf.Duration
-	69, // 19: naradplane.v1.Move.health:type_name -> naradplane.v1.PartitionHealth
-	64, // 20: naradplane.v1.Move.stalled_for:type_name -> google.protobuf.Duration
-	66, // 21: naradplane.v1.BlockedMove.partition:type_name -> naradplane.v1.Partition
-	69, // 22: naradplane.v1.BlockedMove.health:type_name -> naradplane.v1.PartitionHealth
-	70, // 23: naradplane.v1.Throughput.start:type_name -> google.protobuf.Timestamp
-	64, // 24: naradplane.v1.Throughput.step:type_name -> google.protobuf.Duration
-	12, // 25: naradplane.v1.ListMovesResponse.moves:type_name -> naradplane.v1.Move
-	13, // 26: naradplane.v1.ListMovesResponse.blocked:type_name -> naradplane.v1.BlockedMove
-	71, // 27: naradplane.v1.ListMovesResponse.history:type_name -> naradplane.v1.MoveRecord
-	56, // 28: naradplane.v1.ListMovesResponse.estimate:type_name -> naradplane.v1.Estimate
-	14, // 29: naradplane.v1.ListMovesResponse.throughput:type_name -> naradplane.v1.Throughput
-	66, // 30: naradplane.v1.PlannedMove.partition:type_name -> naradplane.v1.Partition
-	72, // 31: naradplane.v1.PlannedMove.forecast:type_name -> naradplane.v1.MoveForecast
-	69, // 32: naradplane.v1.PlannedMove.health:type_name -> naradplane.v1.PartitionHealth
-	17, // 33: naradplane.v1.DecommissionResponse.moves:type_name -> naradplane.v1.PlannedMove
-	55, // 34: naradplane.v1.DecommissionResponse.nodes:type_name -> naradplane.v1.NodeForesight
-	56, // 35: naradplane.v1.DecommissionResponse.estimate:type_name -> naradplane.v1.Estimate
-	13, // 36: naradplane.v1.DecommissionResponse.blocked:type_name -> naradplane.v1.BlockedMove
-	73, // 37: naradplane.v1.StartMoveRequest.cutover:type_name -> naradplane.v1.Cutover
-	67, // 38: naradplane.v1.StartMoveResponse.assignment:type_name -> naradplane.v1.Assignment
-	74, // 39: naradplane.v1.CancelMoveResponse.outcome:type_name -> naradplane.v1.Outcome
-	75, // 40: naradplane.v1.GetSettingsResponse.settings:type_name -> naradplane.v1.Settings
-	75, // 41: naradplane.v1.UpdateSettingsRequest.settings:type_name -> naradplane.v1.Settings
-	75, // 42: naradplane.v1.UpdateSettingsResponse.settings:type_name -> naradplane.v1.Settings
-	75, // 43: naradplane.v1.UpdateSettingsResponse.previous:type_name -> naradplane.v1.Settings
-	76, // 44: naradplane.v1.ControllerState.controller:type_name -> naradplane.v1.Controller
-	30, // 45: naradplane.v1.ListControllersResponse.controllers:type_name -> naradplane.v1.ControllerState
-	76, // 46: naradplane.v1.AddControllerResponse.controller:type_name -> naradplane.v1.Controller
-	76, // 47: naradplane.v1.AddControllerResponse.controllers:type_name -> naradplane.v1.Controller
-	70, // 48: naradplane.v1.GetControllerStateResponse.started_at:type_name -> google.protobuf.Timestamp
-	66, // 49: naradplane.v1.LostPartition.partition:type_name -> naradplane.v1.Partition
-	45, // 50: naradplane.v1.ForgetMemberResponse.lost:type_name -> naradplane.v1.LostPartition
-	66, // 51: naradplane.v1.AdoptPartitionResponse.partition:type_name -> naradplane.v1.Partition
-	12, // 52: naradplane.v1.RetryMoveResponse.move:type_name -> naradplane.v1.Move
-	12, // 53: naradplane.v1.ForcePromoteMoveResponse.move:type_name -> naradplane.v1.Move
-	64, // 54: naradplane.v1.Estimate.eta:type_name -> google.protobuf.Duration
-	61, // 55: naradplane.v1.PlanMovesRequest.add_labels:type_name -> naradplane.v1.PlanMovesRequest.AddLabelsEntry
-	17, // 56: naradplane.v1.PlanMovesResponse.moves:type_name -> naradplane.v1.PlannedMove
-	13, // 57: naradplane.v1.PlanMovesResponse.blocked:type_name -> naradplane.v1.BlockedMove
-	55, // 58: naradplane.v1.PlanMovesResponse.nodes:type_name -> naradplane.v1.NodeForesight
-	56, // 59: naradplane.v1.PlanMovesResponse.estimate:type_name -> naradplane.v1.Estimate
-	17, // 60: naradplane.v1.PlanMovesResponse.requested:type_name -> naradplane.v1.PlannedMove
-	66, // 61: naradplane.v1.ExplainPartitionResponse.partition:type_name -> naradplane.v1.Partition
-	3,  // 62: naradplane.v1.ExplainPartitionResponse.state:type_name -> naradplane.v1.PlacementState
-	17, // 63: naradplane.v1.ExplainPartitionResponse.planned:type_name -> naradplane.v1.PlannedMove
-	68, // 64: naradplane.v1.ExplainPartitionResponse.progress:type_name -> naradplane.v1.MoveProgress
-	4,  // 65: naradplane.v1.ClusterService.GetClusterStatus:input_type -> naradplane.v1.GetClusterStatusRequest
-	7,  // 66: naradplane.v1.ClusterService.ListMembers:input_type -> naradplane.v1.ListMembersRequest
-	11, // 67: naradplane.v1.ClusterService.ListMoves:input_type -> naradplane.v1.ListMovesRequest
-	57, // 68: naradplane.v1.ClusterService.PlanMoves:input_type -> naradplane.v1.PlanMovesRequest
-	59, // 69: naradplane.v1.ClusterService.ExplainPartition:input_type -> naradplane.v1.ExplainPartitionRequest
-	77, // 70: naradplane.v1.ClusterService.ListEvents:input_type -> naradplane.v1.ListEventsRequest
-	78, // 71: naradplane.v1.ClusterService.WatchEvents:input_type -> naradplane.v1.WatchEventsRequest
-	16, // 72: naradplane.v1.ClusterService.Decommission:input_type -> naradplane.v1.DecommissionRequest
-	19, // 73: naradplane.v1.ClusterService.CancelDecommission:input_type -> naradplane.v1.CancelDecommissionRequest
-	21, // 74: naradplane.v1.ClusterService.StartMove:input_type -> naradplane.v1.StartMoveRequest
-	23, // 75: naradplane.v1.ClusterService.CancelMove:input_type -> naradplane.v1.CancelMoveRequest
-	25, // 76: naradplane.v1.ClusterService.GetSettings:input_type -> naradplane.v1.GetSettingsRequest
-	27, // 77: naradplane.v1.ClusterService.UpdateSettings:input_type -> naradplane.v1.UpdateSettingsRequest
-	29, // 78: naradplane.v1.ClusterService.ListControllers:input_type -> naradplane.v1.ListControllersRequest
-	32, // 79: naradplane.v1.ClusterService.AddController:input_type -> naradplane.v1.AddControllerRequest
-	34, // 80: naradplane.v1.ClusterService.RemoveController:input_type -> naradplane.v1.RemoveControllerRequest
-	36, // 81: naradplane.v1.ClusterService.TransferLeadership:input_type -> naradplane.v1.TransferLeadershipRequest
-	40, // 82: naradplane.v1.ClusterService.PromoteController:input_type -> naradplane.v1.PromoteControllerRequest
-	42, // 83: naradplane.v1.ClusterService.SaveSnapshot:input_type -> naradplane.v1.SaveSnapshotRequest
-	44, // 84: naradplane.v1.ClusterService.ForgetMember:input_type -> naradplane.v1.ForgetMemberRequest
-	47, // 85: naradplane.v1.ClusterService.AdoptPartition:input_type -> naradplane.v1.AdoptPartitionRequest
-	49, // 86: naradplane.v1.ClusterService.RetryMove:input_type -> naradplane.v1.RetryMoveRequest
-	51, // 87: naradplane.v1.ClusterService.ForcePromoteMove:input_type -> naradplane.v1.ForcePromoteMoveRequest
-	53, // 88: naradplane.v1.ClusterService.SetMaintenance:input_type -> naradplane.v1.SetMaintenanceRequest
-	38, // 89: naradplane.v1.ClusterService.GetControllerState:input_type -> naradplane.v1.GetControllerStateRequest
-	5,  // 90: naradplane.v1.ClusterService.GetClusterStatus:output_type -> naradplane.v1.GetClusterStatusResponse
-	10, // 91: naradplane.v1.ClusterService.ListMembers:output_type -> naradplane.v1.ListMembersResponse
-	15, // 92: naradplane.v1.ClusterService.ListMoves:output_type -> naradplane.v1.ListMovesResponse
-	58, // 93: naradplane.v1.ClusterService.PlanMoves:output_type -> naradplane.v1.PlanMovesResponse
-	60, // 94: naradplane.v1.ClusterService.ExplainPartition:output_type -> naradplane.v1.ExplainPartitionResponse
-	79, // 95: naradplane.v1.ClusterService.ListEvents:output_type -> naradplane.v1.ListEventsResponse
-	80, // 96: naradplane.v1.ClusterService.WatchEvents:output_type -> naradplane.v1.WatchEventsResponse
-	18, // 97: naradplane.v1.ClusterService.Decommission:output_type -> naradplane.v1.DecommissionResponse
-	20, // 98: naradplane.v1.ClusterService.CancelDecommission:output_type -> naradplane.v1.CancelDecommissionResponse
-	22, // 99: naradplane.v1.ClusterService.StartMove:output_type -> naradplane.v1.StartMoveResponse
-	24, // 100: naradplane.v1.ClusterService.CancelMove:output_type -> naradplane.v1.CancelMoveResponse
-	26, // 101: naradplane.v1.ClusterService.GetSettings:output_type -> naradplane.v1.GetSettingsResponse
-	28, // 102: naradplane.v1.ClusterService.UpdateSettings:output_type -> naradplane.v1.UpdateSettingsResponse
-	31, // 103: naradplane.v1.ClusterService.ListControllers:output_type -> naradplane.v1.ListControllersResponse
-	33, // 104: naradplane.v1.ClusterService.AddController:output_type -> naradplane.v1.AddControllerResponse
-	35, // 105: naradplane.v1.ClusterService.RemoveController:output_type -> naradplane.v1.RemoveControllerResponse
-	37, // 106: naradplane.v1.ClusterService.TransferLeadership:output_type -> naradplane.v1.TransferLeadershipResponse
-	41, // 107: naradplane.v1.ClusterService.PromoteController:output_type -> naradplane.v1.PromoteControllerResponse
-	43, // 108: naradplane.v1.ClusterService.SaveSnapshot:output_type -> naradplane.v1.SaveSnapshotResponse
-	46, // 109: naradplane.v1.ClusterService.ForgetMember:output_type -> naradplane.v1.ForgetMemberResponse
-	48, // 110: naradplane.v1.ClusterService.AdoptPartition:output_type -> naradplane.v1.AdoptPartitionResponse
-	50, // 111: naradplane.v1.ClusterService.RetryMove:output_type -> naradplane.v1.RetryMoveResponse
-	52, // 112: naradplane.v1.ClusterService.ForcePromoteMove:output_type -> naradplane.v1.ForcePromoteMoveResponse
-	54, // 113: naradplane.v1.ClusterService.SetMaintenance:output_type -> naradplane.v1.SetMaintenanceResponse
-	39, // 114: naradplane.v1.ClusterService.GetControllerState:output_type -> naradplane.v1.GetControllerStateResponse
-	90, // [90:115] is the sub-list for method output_type
-	65, // [65:90] is the sub-list for method input_type
-	65, // [65:65] is the sub-list for extension type_name
-	65, // [65:65] is the sub-list for extension extendee
-	0,  // [0:65] is the sub-list for field type_name
+	63, // 13: naradplane.v1.Member.partition_health:type_name -> naradplane.v1.HealthCounts
+	3,  // 14: naradplane.v1.Member.evacuation:type_name -> naradplane.v1.EvacuationState
+	67, // 15: naradplane.v1.DrainBlocker.partition:type_name -> naradplane.v1.Partition
+	9,  // 16: naradplane.v1.ListMembersResponse.members:type_name -> naradplane.v1.Member
+	68, // 17: naradplane.v1.Move.assignment:type_name -> naradplane.v1.Assignment
+	69, // 18: naradplane.v1.Move.progress:type_name -> naradplane.v1.MoveProgress
+	65, // 19: naradplane.v1.Move.eta:type_name -> google.protobuf.Duration
+	70, // 20: naradplane.v1.Move.health:type_name -> naradplane.v1.PartitionHealth
+	65, // 21: naradplane.v1.Move.stalled_for:type_name -> google.protobuf.Duration
+	67, // 22: naradplane.v1.BlockedMove.partition:type_name -> naradplane.v1.Partition
+	70, // 23: naradplane.v1.BlockedMove.health:type_name -> naradplane.v1.PartitionHealth
+	71, // 24: naradplane.v1.Throughput.start:type_name -> google.protobuf.Timestamp
+	65, // 25: naradplane.v1.Throughput.step:type_name -> google.protobuf.Duration
+	13, // 26: naradplane.v1.ListMovesResponse.moves:type_name -> naradplane.v1.Move
+	14, // 27: naradplane.v1.ListMovesResponse.blocked:type_name -> naradplane.v1.BlockedMove
+	72, // 28: naradplane.v1.ListMovesResponse.history:type_name -> naradplane.v1.MoveRecord
+	57, // 29: naradplane.v1.ListMovesResponse.estimate:type_name -> naradplane.v1.Estimate
+	15, // 30: naradplane.v1.ListMovesResponse.throughput:type_name -> naradplane.v1.Throughput
+	67, // 31: naradplane.v1.PlannedMove.partition:type_name -> naradplane.v1.Partition
+	73, // 32: naradplane.v1.PlannedMove.forecast:type_name -> naradplane.v1.MoveForecast
+	70, // 33: naradplane.v1.PlannedMove.health:type_name -> naradplane.v1.PartitionHealth
+	18, // 34: naradplane.v1.DecommissionResponse.moves:type_name -> naradplane.v1.PlannedMove
+	56, // 35: naradplane.v1.DecommissionResponse.nodes:type_name -> naradplane.v1.NodeForesight
+	57, // 36: naradplane.v1.DecommissionResponse.estimate:type_name -> naradplane.v1.Estimate
+	14, // 37: naradplane.v1.DecommissionResponse.blocked:type_name -> naradplane.v1.BlockedMove
+	74, // 38: naradplane.v1.StartMoveRequest.cutover:type_name -> naradplane.v1.Cutover
+	68, // 39: naradplane.v1.StartMoveResponse.assignment:type_name -> naradplane.v1.Assignment
+	75, // 40: naradplane.v1.CancelMoveResponse.outcome:type_name -> naradplane.v1.Outcome
+	76, // 41: naradplane.v1.GetSettingsResponse.settings:type_name -> naradplane.v1.Settings
+	76, // 42: naradplane.v1.UpdateSettingsRequest.settings:type_name -> naradplane.v1.Settings
+	76, // 43: naradplane.v1.UpdateSettingsResponse.settings:type_name -> naradplane.v1.Settings
+	76, // 44: naradplane.v1.UpdateSettingsResponse.previous:type_name -> naradplane.v1.Settings
+	77, // 45: naradplane.v1.ControllerState.controller:type_name -> naradplane.v1.Controller
+	31, // 46: naradplane.v1.ListControllersResponse.controllers:type_name -> naradplane.v1.ControllerState
+	77, // 47: naradplane.v1.AddControllerResponse.controller:type_name -> naradplane.v1.Controller
+	77, // 48: naradplane.v1.AddControllerResponse.controllers:type_name -> naradplane.v1.Controller
+	71, // 49: naradplane.v1.GetControllerStateResponse.started_at:type_name -> google.protobuf.Timestamp
+	67, // 50: naradplane.v1.LostPartition.partition:type_name -> naradplane.v1.Partition
+	46, // 51: naradplane.v1.ForgetMemberResponse.lost:type_name -> naradplane.v1.LostPartition
+	67, // 52: naradplane.v1.AdoptPartitionResponse.partition:type_name -> naradplane.v1.Partition
+	13, // 53: naradplane.v1.RetryMoveResponse.move:type_name -> naradplane.v1.Move
+	13, // 54: naradplane.v1.ForcePromoteMoveResponse.move:type_name -> naradplane.v1.Move
+	65, // 55: naradplane.v1.Estimate.eta:type_name -> google.protobuf.Duration
+	62, // 56: naradplane.v1.PlanMovesRequest.add_labels:type_name -> naradplane.v1.PlanMovesRequest.AddLabelsEntry
+	18, // 57: naradplane.v1.PlanMovesResponse.moves:type_name -> naradplane.v1.PlannedMove
+	14, // 58: naradplane.v1.PlanMovesResponse.blocked:type_name -> naradplane.v1.BlockedMove
+	56, // 59: naradplane.v1.PlanMovesResponse.nodes:type_name -> naradplane.v1.NodeForesight
+	57, // 60: naradplane.v1.PlanMovesResponse.estimate:type_name -> naradplane.v1.Estimate
+	18, // 61: naradplane.v1.PlanMovesResponse.requested:type_name -> naradplane.v1.PlannedMove
+	67, // 62: naradplane.v1.ExplainPartitionResponse.partition:type_name -> naradplane.v1.Partition
+	4,  // 63: naradplane.v1.ExplainPartitionResponse.state:type_name -> naradplane.v1.PlacementState
+	18, // 64: naradplane.v1.ExplainPartitionResponse.planned:type_name -> naradplane.v1.PlannedMove
+	69, // 65: naradplane.v1.ExplainPartitionResponse.progress:type_name -> naradplane.v1.MoveProgress
+	5,  // 66: naradplane.v1.ClusterService.GetClusterStatus:input_type -> naradplane.v1.GetClusterStatusRequest
+	8,  // 67: naradplane.v1.ClusterService.ListMembers:input_type -> naradplane.v1.ListMembersRequest
+	12, // 68: naradplane.v1.ClusterService.ListMoves:input_type -> naradplane.v1.ListMovesRequest
+	58, // 69: naradplane.v1.ClusterService.PlanMoves:input_type -> naradplane.v1.PlanMovesRequest
+	60, // 70: naradplane.v1.ClusterService.ExplainPartition:input_type -> naradplane.v1.ExplainPartitionRequest
+	78, // 71: naradplane.v1.ClusterService.ListEvents:input_type -> naradplane.v1.ListEventsRequest
+	79, // 72: naradplane.v1.ClusterService.WatchEvents:input_type -> naradplane.v1.WatchEventsRequest
+	17, // 73: naradplane.v1.ClusterService.Decommission:input_type -> naradplane.v1.DecommissionRequest
+	20, // 74: naradplane.v1.ClusterService.CancelDecommission:input_type -> naradplane.v1.CancelDecommissionRequest
+	22, // 75: naradplane.v1.ClusterService.StartMove:input_type -> naradplane.v1.StartMoveRequest
+	24, // 76: naradplane.v1.ClusterService.CancelMove:input_type -> naradplane.v1.CancelMoveRequest
+	26, // 77: naradplane.v1.ClusterService.GetSettings:input_type -> naradplane.v1.GetSettingsRequest
+	28, // 78: naradplane.v1.ClusterService.UpdateSettings:input_type -> naradplane.v1.UpdateSettingsRequest
+	30, // 79: naradplane.v1.ClusterService.ListControllers:input_type -> naradplane.v1.ListControllersRequest
+	33, // 80: naradplane.v1.ClusterService.AddController:input_type -> naradplane.v1.AddControllerRequest
+	35, // 81: naradplane.v1.ClusterService.RemoveController:input_type -> naradplane.v1.RemoveControllerRequest
+	37, // 82: naradplane.v1.ClusterService.TransferLeadership:input_type -> naradplane.v1.TransferLeadershipRequest
+	41, // 83: naradplane.v1.ClusterService.PromoteController:input_type -> naradplane.v1.PromoteControllerRequest
+	43, // 84: naradplane.v1.ClusterService.SaveSnapshot:input_type -> naradplane.v1.SaveSnapshotRequest
+	45, // 85: naradplane.v1.ClusterService.ForgetMember:input_type -> naradplane.v1.ForgetMemberRequest
+	48, // 86: naradplane.v1.ClusterService.AdoptPartition:input_type -> naradplane.v1.AdoptPartitionRequest
+	50, // 87: naradplane.v1.ClusterService.RetryMove:input_type -> naradplane.v1.RetryMoveRequest
+	52, // 88: naradplane.v1.ClusterService.ForcePromoteMove:input_type -> naradplane.v1.ForcePromoteMoveRequest
+	54, // 89: naradplane.v1.ClusterService.SetMaintenance:input_type -> naradplane.v1.SetMaintenanceRequest
+	39, // 90: naradplane.v1.ClusterService.GetControllerState:input_type -> naradplane.v1.GetControllerStateRequest
+	6,  // 91: naradplane.v1.ClusterService.GetClusterStatus:output_type -> naradplane.v1.GetClusterStatusResponse
+	11, // 92: naradplane.v1.ClusterService.ListMembers:output_type -> naradplane.v1.ListMembersResponse
+	16, // 93: naradplane.v1.ClusterService.ListMoves:output_type -> naradplane.v1.ListMovesResponse
+	59, // 94: naradplane.v1.ClusterService.PlanMoves:output_type -> naradplane.v1.PlanMovesResponse
+	61, // 95: naradplane.v1.ClusterService.ExplainPartition:output_type -> naradplane.v1.ExplainPartitionResponse
+	80, // 96: naradplane.v1.ClusterService.ListEvents:output_type -> naradplane.v1.ListEventsResponse
+	81, // 97: naradplane.v1.ClusterService.WatchEvents:output_type -> naradplane.v1.WatchEventsResponse
+	19, // 98: naradplane.v1.ClusterService.Decommission:output_type -> naradplane.v1.DecommissionResponse
+	21, // 99: naradplane.v1.ClusterService.CancelDecommission:output_type -> naradplane.v1.CancelDecommissionResponse
+	23, // 100: naradplane.v1.ClusterService.StartMove:output_type -> naradplane.v1.StartMoveResponse
+	25, // 101: naradplane.v1.ClusterService.CancelMove:output_type -> naradplane.v1.CancelMoveResponse
+	27, // 102: naradplane.v1.ClusterService.GetSettings:output_type -> naradplane.v1.GetSettingsResponse
+	29, // 103: naradplane.v1.ClusterService.UpdateSettings:output_type -> naradplane.v1.UpdateSettingsResponse
+	32, // 104: naradplane.v1.ClusterService.ListControllers:output_type -> naradplane.v1.ListControllersResponse
+	34, // 105: naradplane.v1.ClusterService.AddController:output_type -> naradplane.v1.AddControllerResponse
+	36, // 106: naradplane.v1.ClusterService.RemoveController:output_type -> naradplane.v1.RemoveControllerResponse
+	38, // 107: naradplane.v1.ClusterService.TransferLeadership:output_type -> naradplane.v1.TransferLeadershipResponse
+	42, // 108: naradplane.v1.ClusterService.PromoteController:output_type -> naradplane.v1.PromoteControllerResponse
+	44, // 109: naradplane.v1.ClusterService.SaveSnapshot:output_type -> naradplane.v1.SaveSnapshotResponse
+	47, // 110: naradplane.v1.ClusterService.ForgetMember:output_type -> naradplane.v1.ForgetMemberResponse
+	49, // 111: naradplane.v1.ClusterService.AdoptPartition:output_type -> naradplane.v1.AdoptPartitionResponse
+	51, // 112: naradplane.v1.ClusterService.RetryMove:output_type -> naradplane.v1.RetryMoveResponse
+	53, // 113: naradplane.v1.ClusterService.ForcePromoteMove:output_type -> naradplane.v1.ForcePromoteMoveResponse
+	55, // 114: naradplane.v1.ClusterService.SetMaintenance:output_type -> naradplane.v1.SetMaintenanceResponse
+	40, // 115: naradplane.v1.ClusterService.GetControllerState:output_type -> naradplane.v1.GetControllerStateResponse
+	91, // [91:116] is the sub-list for method output_type
+	66, // [66:91] is the sub-list for method input_type
+	66, // [66:66] is the sub-list for extension type_name
+	66, // [66:66] is the sub-list for extension extendee
+	0,  // [0:66] is the sub-list for field type_name
 }
 
 func init() { file_naradplane_v1_cluster_service_proto_init() }
@@ -5392,7 +5488,7 @@ func file_naradplane_v1_cluster_service_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_naradplane_v1_cluster_service_proto_rawDesc), len(file_naradplane_v1_cluster_service_proto_rawDesc)),
-			NumEnums:      4,
+			NumEnums:      5,
 			NumMessages:   58,
 			NumExtensions: 0,
 			NumServices:   1,

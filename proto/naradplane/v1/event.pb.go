@@ -537,8 +537,11 @@ type ListEventsResponse struct {
 	// The oldest and the newest retained ID; zero if there are no events.
 	OldestId uint64 `protobuf:"varint,3,opt,name=oldest_id,json=oldestId,proto3" json:"oldest_id,omitempty"`
 	NewestId uint64 `protobuf:"varint,4,opt,name=newest_id,json=newestId,proto3" json:"newest_id,omitempty"`
-	// The maximum number of retained events.
-	KeptLimit     uint32 `protobuf:"varint,5,opt,name=kept_limit,json=keptLimit,proto3" json:"kept_limit,omitempty"`
+	// The maximum number of retained events, apart from routine ones.
+	KeptLimit uint32 `protobuf:"varint,5,opt,name=kept_limit,json=keptLimit,proto3" json:"kept_limit,omitempty"`
+	// The number of retained events. Up to 5,000 routine ones, such as deleted copies and restarts, are kept in addition
+	// to kept_limit, so the IDs of older events have gaps. Zero from older controllers.
+	Retained      uint32 `protobuf:"varint,6,opt,name=retained,proto3" json:"retained,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -604,6 +607,13 @@ func (x *ListEventsResponse) GetNewestId() uint64 {
 func (x *ListEventsResponse) GetKeptLimit() uint32 {
 	if x != nil {
 		return x.KeptLimit
+	}
+	return 0
+}
+
+func (x *ListEventsResponse) GetRetained() uint32 {
+	if x != nil {
+		return x.Retained
 	}
 	return 0
 }
@@ -742,14 +752,15 @@ const file_naradplane_v1_event_proto_rawDesc = "" +
 	"\bafter_id\x18\x01 \x01(\x04R\aafterId\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\rR\x05limit\x12\x12\n" +
 	"\x04node\x18\x03 \x01(\tR\x04node\x120\n" +
-	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\xb7\x01\n" +
+	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\xd3\x01\n" +
 	"\x12ListEventsResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12,\n" +
 	"\x06events\x18\x02 \x03(\v2\x14.naradplane.v1.EventR\x06events\x12\x1b\n" +
 	"\toldest_id\x18\x03 \x01(\x04R\boldestId\x12\x1b\n" +
 	"\tnewest_id\x18\x04 \x01(\x04R\bnewestId\x12\x1d\n" +
 	"\n" +
-	"kept_limit\x18\x05 \x01(\rR\tkeptLimit\"C\n" +
+	"kept_limit\x18\x05 \x01(\rR\tkeptLimit\x12\x1a\n" +
+	"\bretained\x18\x06 \x01(\rR\bretained\"C\n" +
 	"\x12WatchEventsRequest\x12\x19\n" +
 	"\bafter_id\x18\x01 \x01(\x04R\aafterId\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\"Q\n" +

@@ -887,9 +887,11 @@ type HeartbeatRequest struct {
 	// The copies that the node does not serve. It supersedes orphans and rescued_copies, which older controllers read.
 	Copies *CopyReport `protobuf:"bytes,200,opt,name=copies,proto3" json:"copies,omitempty"`
 	// The program's version. Empty from older agents.
-	Version       string `protobuf:"bytes,210,opt,name=version,proto3" json:"version,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Version string `protobuf:"bytes,210,opt,name=version,proto3" json:"version,omitempty"`
+	// The configured controller addresses at which a controller of another cluster answers.
+	StrayControllers []string `protobuf:"bytes,211,rep,name=stray_controllers,json=strayControllers,proto3" json:"stray_controllers,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *HeartbeatRequest) Reset() {
@@ -1235,6 +1237,13 @@ func (x *HeartbeatRequest) GetVersion() string {
 		return x.Version
 	}
 	return ""
+}
+
+func (x *HeartbeatRequest) GetStrayControllers() []string {
+	if x != nil {
+		return x.StrayControllers
+	}
+	return nil
 }
 
 // CopyReport summarizes the copies that a node holds and does not serve.
@@ -3951,7 +3960,7 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"partitions\x18\x01 \x01(\rR\n" +
 	"partitions\x12\x18\n" +
 	"\arecords\x18\x02 \x01(\x04R\arecords\x128\n" +
-	"\amissing\x18\x03 \x03(\v2\x1e.naradplane.v1.PartitionOffsetR\amissing\"\xe2\x10\n" +
+	"\amissing\x18\x03 \x03(\v2\x1e.naradplane.v1.PartitionOffsetR\amissing\"\x90\x11\n" +
 	"\x10HeartbeatRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x121\n" +
@@ -4004,7 +4013,8 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"\n" +
 	"clock_skew\x18\xe7\x01 \x01(\v2\x19.google.protobuf.DurationR\tclockSkew\x122\n" +
 	"\x06copies\x18\xc8\x01 \x01(\v2\x19.naradplane.v1.CopyReportR\x06copies\x12\x19\n" +
-	"\aversion\x18\xd2\x01 \x01(\tR\aversion\x1a9\n" +
+	"\aversion\x18\xd2\x01 \x01(\tR\aversion\x12,\n" +
+	"\x11stray_controllers\x18\xd3\x01 \x03(\tR\x10strayControllers\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x0f\n" +

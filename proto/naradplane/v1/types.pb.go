@@ -863,8 +863,12 @@ type Node struct {
 	AgentLabels map[string]string `protobuf:"bytes,26,rep,name=agent_labels,json=agentLabels,proto3" json:"agent_labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The current drain also moves pinned partitions.
 	DrainOverridesPins bool `protobuf:"varint,27,opt,name=drain_overrides_pins,json=drainOverridesPins,proto3" json:"drain_overrides_pins,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// The node is in maintenance and draining, but stays a member. See EvacuationService.
+	Evacuating bool `protobuf:"varint,28,opt,name=evacuating,proto3" json:"evacuating,omitempty"`
+	// An operator has accepted that the controllers lose their quorum while this node's host is down.
+	EvacuationForced bool `protobuf:"varint,29,opt,name=evacuation_forced,json=evacuationForced,proto3" json:"evacuation_forced,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Node) Reset() {
@@ -1065,6 +1069,20 @@ func (x *Node) GetDrainOverridesPins() bool {
 	return false
 }
 
+func (x *Node) GetEvacuating() bool {
+	if x != nil {
+		return x.Evacuating
+	}
+	return false
+}
+
+func (x *Node) GetEvacuationForced() bool {
+	if x != nil {
+		return x.EvacuationForced
+	}
+	return false
+}
+
 // NodeStore is a store that a node has.
 type NodeStore struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1152,7 +1170,10 @@ type Disk struct {
 	// The topics' directories (Topic.directory) that are, or would be created, on this disk.
 	Directories []string `protobuf:"bytes,9,rep,name=directories,proto3" json:"directories,omitempty"`
 	// The disk holds nothing of the node's, and is listed only for its directories.
-	Unused        bool `protobuf:"varint,10,opt,name=unused,proto3" json:"unused,omitempty"`
+	Unused bool `protobuf:"varint,10,opt,name=unused,proto3" json:"unused,omitempty"`
+	// Zero if the file system does not limit its number of files, and from older agents.
+	TotalInodes   uint64 `protobuf:"varint,11,opt,name=total_inodes,json=totalInodes,proto3" json:"total_inodes,omitempty"`
+	FreeInodes    uint64 `protobuf:"varint,12,opt,name=free_inodes,json=freeInodes,proto3" json:"free_inodes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1255,6 +1276,20 @@ func (x *Disk) GetUnused() bool {
 		return x.Unused
 	}
 	return false
+}
+
+func (x *Disk) GetTotalInodes() uint64 {
+	if x != nil {
+		return x.TotalInodes
+	}
+	return 0
+}
+
+func (x *Disk) GetFreeInodes() uint64 {
+	if x != nil {
+		return x.FreeInodes
+	}
+	return 0
 }
 
 // PartitionOffset is an offset in a partition.
@@ -1577,7 +1612,9 @@ type Assignment struct {
 	TargetDirectory string `protobuf:"bytes,70,opt,name=target_directory,json=targetDirectory,proto3" json:"target_directory,omitempty"`
 	// The revision at which the partition was last recreated or replaced, or an operator chose its copy after a restore.
 	// The owner's data need not descend from older copies. A move keeps the value. Zero below feature level 5.
-	HistorySince  uint64 `protobuf:"varint,100,opt,name=history_since,json=historySince,proto3" json:"history_since,omitempty"`
+	HistorySince uint64 `protobuf:"varint,100,opt,name=history_since,json=historySince,proto3" json:"history_since,omitempty"`
+	// The evacuated node that the partition returns to when that node's maintenance ends; empty if there is none.
+	Home          string `protobuf:"bytes,101,opt,name=home,proto3" json:"home,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1757,6 +1794,13 @@ func (x *Assignment) GetHistorySince() uint64 {
 		return x.HistorySince
 	}
 	return 0
+}
+
+func (x *Assignment) GetHome() string {
+	if x != nil {
+		return x.Home
+	}
+	return ""
 }
 
 // A move whose destination could not start the partition's service after the flip.
@@ -3417,7 +3461,7 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	" \x01(\tR\x04kind\x12\x16\n" +
 	"\x06advice\x18\v \x01(\tR\x06advice\x12\x18\n" +
 	"\arescued\x18\f \x01(\bR\arescued\x12\x16\n" +
-	"\x06active\x18\r \x01(\bR\x06active\"\xdc\b\n" +
+	"\x06active\x18\r \x01(\bR\x06active\"\xa9\t\n" +
 	"\x04Node\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\tR\astoreId\x12 \n" +
@@ -3444,7 +3488,11 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\x06stores\x18\x18 \x03(\v2\x18.naradplane.v1.NodeStoreR\x06stores\x127\n" +
 	"\x06labels\x18\x19 \x03(\v2\x1f.naradplane.v1.Node.LabelsEntryR\x06labels\x12G\n" +
 	"\fagent_labels\x18\x1a \x03(\v2$.naradplane.v1.Node.AgentLabelsEntryR\vagentLabels\x120\n" +
-	"\x14drain_overrides_pins\x18\x1b \x01(\bR\x12drainOverridesPins\x1a9\n" +
+	"\x14drain_overrides_pins\x18\x1b \x01(\bR\x12drainOverridesPins\x12\x1e\n" +
+	"\n" +
+	"evacuating\x18\x1c \x01(\bR\n" +
+	"evacuating\x12+\n" +
+	"\x11evacuation_forced\x18\x1d \x01(\bR\x10evacuationForced\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a>\n" +
@@ -3455,7 +3503,7 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04fits\x18\x02 \x01(\tR\x04fits\x12\x1f\n" +
 	"\vbalance_off\x18\x03 \x01(\bR\n" +
-	"balanceOff\"\xf4\x02\n" +
+	"balanceOff\"\xb8\x03\n" +
 	"\x04Disk\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x1f\n" +
 	"\vtotal_bytes\x18\x02 \x01(\x04R\n" +
@@ -3471,7 +3519,10 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\tslow_sync\x18\b \x01(\v2\x19.google.protobuf.DurationR\bslowSync\x12 \n" +
 	"\vdirectories\x18\t \x03(\tR\vdirectories\x12\x16\n" +
 	"\x06unused\x18\n" +
-	" \x01(\bR\x06unused\"a\n" +
+	" \x01(\bR\x06unused\x12!\n" +
+	"\ftotal_inodes\x18\v \x01(\x04R\vtotalInodes\x12\x1f\n" +
+	"\vfree_inodes\x18\f \x01(\x04R\n" +
+	"freeInodes\"a\n" +
 	"\x0fPartitionOffset\x126\n" +
 	"\tpartition\x18\x01 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\"\xa2\x04\n" +
@@ -3498,7 +3549,7 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\tdirectory\x18F \x01(\tR\tdirectory\"I\n" +
 	"\x10AdoptedDirectory\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1c\n" +
-	"\tdirectory\x18\x02 \x01(\tR\tdirectory\"\xdf\x05\n" +
+	"\tdirectory\x18\x02 \x01(\tR\tdirectory\"\xf3\x05\n" +
 	"\n" +
 	"Assignment\x126\n" +
 	"\tpartition\x18\x01 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x14\n" +
@@ -3523,7 +3574,8 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\fcutover_held\x18Z \x01(\bR\vcutoverHeld\x12%\n" +
 	"\x0emanual_cutover\x18[ \x01(\bR\rmanualCutover\x12)\n" +
 	"\x10target_directory\x18F \x01(\tR\x0ftargetDirectory\x12#\n" +
-	"\rhistory_since\x18d \x01(\x04R\fhistorySince\"\xb0\x01\n" +
+	"\rhistory_since\x18d \x01(\x04R\fhistorySince\x12\x12\n" +
+	"\x04home\x18e \x01(\tR\x04home\"\xb0\x01\n" +
 	"\vMoveFailure\x12\x17\n" +
 	"\amove_id\x18\x01 \x01(\x04R\x06moveId\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x12 \n" +

@@ -59,11 +59,11 @@ var Exceptions = []Exception{
 }
 
 // changing matches the commands that change the cluster or a host. Any other command counts as informative.
-var changing = regexp.MustCompile(`^(ssh \S+ '?)?(systemctl (start|restart|enable) |kill |umount |timedatectl ` +
+var changing = regexp.MustCompile(`^(ssh \S+ '?)?(systemctl (start|stop|restart|enable) |kill |umount |timedatectl ` +
 	`set-ntp |naradctl-plane (` +
 	`agent --|controller --|tls (init|issue) |store (adopt|replace|release) |topic (update|fill|delete) |cluster (` +
-	`decommission |settings set |rebalance resume|maintenance stop |controllers remove |members (forget|label) |` +
-	`access admit |` +
+	`decommission |settings set |rebalance resume|maintenance (start|stop) |controllers remove |` +
+	`members (forget|label) |access admit |` +
 	`move (start|cancel|retry|cutover|force-promote) |partition (adopt|discard|repair|unpin) |upgrade --finish)))`)
 
 // Informs reports whether a command changes nothing.

@@ -1,9 +1,10 @@
 // The actions that the console offers. None of them can lose data.
-import { cluster, cutovers, paged, placement, upgrade } from "./api";
+import { cluster, cutovers, evacuations, paged, placement, upgrade } from "./api";
 import { Facts } from "./components";
 import type { Action } from "./dialog";
 import { Figure, exact, leftToCopy, timeLeft } from "./figures";
 import { bytes, duration } from "./format";
+import type { DecommissionResponse } from "./gen/naradplane/v1/cluster_service_pb";
 import { Cutover } from "./gen/naradplane/v1/types_pb";
 import { PlannedMoves } from "./views/plan";
 
@@ -29,6 +30,37 @@ function Obstacles({ refused, reasons }: { refused?: boolean; reasons: string[] 
 
 const noReceivers = "No other node can receive partitions. Add or restart one, or cancel another drain.";
 
+type DrainList = "moves" | "blocked" | "blockers";
+
+/** Describes the dry run of a drain. total is the length of a list before paging. */
+function drainPreview(plan: DecommissionResponse, total: (list: DrainList) => number) {
+  const blocked = total("blockers") > 0;
+  const refused = blocked && !plan.accepted;
+  const hidden = total("blockers") - plan.blockers.length;
+  const blockers = hidden > 0 ? [...plan.blockers, `and ${hidden} more`] : plan.blockers;
+  if (refused) {
+    // Without receivers every partition is blocked, and listing them would bury the reason.
+    const reasons = blockers.includes("no receivers") ? [noReceivers] : blockers;
+    return { refused, content: <Obstacles refused reasons={reasons} /> };
+  }
+  const content = (
+    <>
+      <Facts
+        of={{
+          "New moves": <Figure name="moves" of={exact(total("moves"))} />,
+          "Already in flight": <Figure name="moving" of={exact(plan.estimate?.movesInFlight ?? 0)} />,
+          "Data to copy": <Figure name="left" of={leftToCopy(plan.estimate, total("blocked"))} />,
+          "Time needed": <Figure name="time-left" of={timeLeft(plan.estimate, blocked)} />,
+        }}
+      />
+      {blocked && <Obstacles reasons={blockers} />}
+      <PlannedMoves moves={plan.moves} />
+      {total("moves") > plan.moves.length && <p class="muted">The first {plan.moves.length} are listed.</p>}
+    </>
+  );
+  return { content };
+}
+
 export const decommission = (id: string): Action => ({
   label: "Decommission",
   subject: id,
@@ -45,31 +77,7 @@ export const decommission = (id: string): Action => ({
     const plan = await paged({ moves: 0, blocked: 0, blockers: 0 }, (o) =>
       cluster.decommission({ id, dryRun: true, overridePins }, o),
     );
-    const blocked = plan.total("blockers") > 0;
-    const refused = blocked && !plan.accepted;
-    const hidden = plan.total("blockers") - plan.blockers.length;
-    const blockers = hidden > 0 ? [...plan.blockers, `and ${hidden} more`] : plan.blockers;
-    if (refused) {
-      // Without receivers every partition is blocked, and listing them would bury the reason.
-      const reasons = blockers.includes("no receivers") ? [noReceivers] : blockers;
-      return { refused, content: <Obstacles refused reasons={reasons} /> };
-    }
-    const content = (
-      <>
-        <Facts
-          of={{
-            "New moves": <Figure name="moves" of={exact(plan.total("moves"))} />,
-            "Already in flight": <Figure name="moving" of={exact(plan.estimate?.movesInFlight ?? 0)} />,
-            "Data to copy": <Figure name="left" of={leftToCopy(plan.estimate, plan.total("blocked"))} />,
-            "Time needed": <Figure name="time-left" of={timeLeft(plan.estimate, blocked)} />,
-          }}
-        />
-        {blocked && <Obstacles reasons={blockers} />}
-        <PlannedMoves moves={plan.moves} />
-        {plan.total("moves") > plan.moves.length && <p class="muted">The first {plan.moves.length} are listed.</p>}
-      </>
-    );
-    return { content };
+    return drainPreview(plan, plan.total);
   },
   run: ({ value, checked: [overridePins] }, requestId) =>
     cluster.decommission({ id, reason: value, overridePins, requestId }),
@@ -83,13 +91,45 @@ export const cancelDecommission = (id: string): Action => ({
   run: (_, requestId) => cluster.cancelDecommission({ id, requestId }),
 });
 
-export const maintenance = (id: string, on: boolean): Action => ({
-  label: on ? "Start maintenance" : "End maintenance",
+export const maintenance = (id: string): Action => ({
+  label: "Start maintenance",
   subject: id,
   effect: "During maintenance the node keeps serving, but no move to or from it starts.",
-  field: on ? reason : undefined,
-  command: ({ value }) => ["maintenance", on ? "start" : "stop", id, ...flag(value, "--reason", value)],
-  run: ({ value }, requestId) => cluster.setMaintenance({ id, maintenance: on, reason: value, requestId }),
+  field: reason,
+  command: ({ value }) => ["maintenance", "start", id, ...flag(value, "--reason", value)],
+  run: ({ value }, requestId) => cluster.setMaintenance({ id, maintenance: true, reason: value, requestId }),
+});
+
+export const evacuate = (id: string): Action => ({
+  label: "Evacuate",
+  subject: id,
+  effect: "Starts maintenance and moves every partition to other nodes. They return when the maintenance ends.",
+  field: reason,
+  checkboxes: ["Also move pinned partitions", "Accept a loss of the quorum while the host is down"],
+  command: ({ value, checked: [pins, force] }) => [
+    ...["maintenance", "start", id, "--evacuate"],
+    ...flag(value, "--reason", value),
+    ...flag(pins, "--override-pins"),
+    ...flag(force, "--force"),
+  ],
+  dryRun: async ({ checked: [overridePins, force] }) => {
+    const { drain, total } = await paged({ moves: 0, blocked: 0, blockers: 0 }, (o) =>
+      evacuations.evacuate({ id, dryRun: true, overridePins, force }, o),
+    );
+    if (!drain) throw new Error("The controller did not describe the evacuation.");
+    return drainPreview(drain, total);
+  },
+  run: ({ value, checked: [overridePins, force] }, requestId) =>
+    evacuations.evacuate({ id, reason: value, overridePins, force, requestId }),
+});
+
+export const endMaintenance = (id: string, evacuated: boolean): Action => ({
+  label: "End maintenance",
+  subject: id,
+  effect: evacuated ? "The node's evacuated partitions return to it." : "Moves to and from the node can start again.",
+  checkboxes: evacuated ? ["Leave the partitions where they are"] : undefined,
+  command: ({ checked: [noReturn] }) => ["maintenance", "stop", id, ...flag(noReturn, "--no-return")],
+  run: ({ checked: [noReturn] }, requestId) => cluster.setMaintenance({ id, noReturn, requestId }),
 });
 
 export const move = (topic: string, index: number, choices: string[]): Action => ({

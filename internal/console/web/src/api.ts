@@ -4,6 +4,7 @@ import { createConnectTransport } from "@connectrpc/connect-web";
 import { GroupService } from "./gen/naradnode/v1/group_service_pb";
 import { ClusterService } from "./gen/naradplane/v1/cluster_service_pb";
 import { CutoverService } from "./gen/naradplane/v1/cutover_service_pb";
+import { EvacuationService } from "./gen/naradplane/v1/evacuation_service_pb";
 import { DirectoryService } from "./gen/naradplane/v1/directory_service_pb";
 import { InventoryService } from "./gen/naradplane/v1/inventory_service_pb";
 import { PlacementService } from "./gen/naradplane/v1/placement_service_pb";
@@ -50,6 +51,7 @@ export const inventory = createClient(InventoryService, transport);
 export const placement = createClient(PlacementService, transport);
 export const topics = createClient(TopicService, transport);
 export const cutovers = createClient(CutoverService, transport);
+export const evacuations = createClient(EvacuationService, transport);
 export const upgrade = createClient(UpgradeService, transport);
 
 export type Paged<T> = T & { total: (field: string) => number };

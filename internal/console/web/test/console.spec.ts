@@ -248,6 +248,22 @@ test("data is marked stale without a leader or a connection, and recovers", asyn
   await expect(page.getByRole("status")).toContainText("Disconnected");
 });
 
+test("a node is evacuated, and its partitions return", async ({ page, cluster }) => {
+  await cluster.start();
+  await cluster.fill("orders", 3, 1);
+  await page.goto(`${await cluster.console()}#/nodes/node-1`);
+  await click(page, "Evacuate");
+  await expect(page.getByRole("dialog")).toContainText("drain node-1");
+  await confirm(page);
+  await expect(page.getByText("Safe to stop. 1 partition will return")).toBeVisible({ timeout: 30_000 });
+  expect(await cluster.cli("topic describe orders")).not.toContain("node-1");
+  await click(page, "End maintenance");
+  await confirm(page);
+  await cluster.cli("cluster maintenance stop node-1 --wait");
+  expect(await cluster.cli("topic describe orders")).toContain("node-1");
+  await expect(page.getByRole("button", { name: "Evacuate" })).toBeVisible();
+});
+
 test("a viewer with a client certificate can look but not act", async ({ page, cluster }) => {
   for (const command of ["init", `issue host --host ${host}`, "issue viewer"]) await cluster.cli(`tls ${command}`);
   cluster.credentials = certificate("host");

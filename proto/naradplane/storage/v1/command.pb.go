@@ -72,6 +72,7 @@ type Command struct {
 	//	*Command_NoteEvents
 	//	*Command_CutOverMove
 	//	*Command_RecordGenerations
+	//	*Command_PlaceAtTarget
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -468,6 +469,15 @@ func (x *Command) GetRecordGenerations() *RecordGenerations {
 	return nil
 }
 
+func (x *Command) GetPlaceAtTarget() *PlaceAtTarget {
+	if x != nil {
+		if x, ok := x.Command.(*Command_PlaceAtTarget); ok {
+			return x.PlaceAtTarget
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -621,6 +631,10 @@ type Command_RecordGenerations struct {
 	RecordGenerations *RecordGenerations `protobuf:"bytes,130,opt,name=record_generations,json=recordGenerations,proto3,oneof"`
 }
 
+type Command_PlaceAtTarget struct {
+	PlaceAtTarget *PlaceAtTarget `protobuf:"bytes,131,opt,name=place_at_target,json=placeAtTarget,proto3,oneof"`
+}
+
 func (*Command_RegisterNode) isCommand_Command() {}
 
 func (*Command_MarkDead) isCommand_Command() {}
@@ -694,6 +708,8 @@ func (*Command_NoteEvents) isCommand_Command() {}
 func (*Command_CutOverMove) isCommand_Command() {}
 
 func (*Command_RecordGenerations) isCommand_Command() {}
+
+func (*Command_PlaceAtTarget) isCommand_Command() {}
 
 // Noop changes nothing.
 type Noop struct {
@@ -1950,6 +1966,68 @@ func (x *CancelMove) GetReason() string {
 	return ""
 }
 
+// PlaceAtTarget ends the move of a log that its owner could not create: the target creates it instead.
+type PlaceAtTarget struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Partition *PartitionRef          `protobuf:"bytes,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	MoveId    uint64                 `protobuf:"varint,2,opt,name=move_id,json=moveId,proto3" json:"move_id,omitempty"`
+	// The incarnation of the owner that reported the failure.
+	OwnerIncarnation uint64 `protobuf:"varint,3,opt,name=owner_incarnation,json=ownerIncarnation,proto3" json:"owner_incarnation,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *PlaceAtTarget) Reset() {
+	*x = PlaceAtTarget{}
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PlaceAtTarget) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PlaceAtTarget) ProtoMessage() {}
+
+func (x *PlaceAtTarget) ProtoReflect() protoreflect.Message {
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PlaceAtTarget.ProtoReflect.Descriptor instead.
+func (*PlaceAtTarget) Descriptor() ([]byte, []int) {
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *PlaceAtTarget) GetPartition() *PartitionRef {
+	if x != nil {
+		return x.Partition
+	}
+	return nil
+}
+
+func (x *PlaceAtTarget) GetMoveId() uint64 {
+	if x != nil {
+		return x.MoveId
+	}
+	return 0
+}
+
+func (x *PlaceAtTarget) GetOwnerIncarnation() uint64 {
+	if x != nil {
+		return x.OwnerIncarnation
+	}
+	return 0
+}
+
 // CutOverMove allows a held move to freeze.
 type CutOverMove struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1961,7 +2039,7 @@ type CutOverMove struct {
 
 func (x *CutOverMove) Reset() {
 	*x = CutOverMove{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[19]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1973,7 +2051,7 @@ func (x *CutOverMove) String() string {
 func (*CutOverMove) ProtoMessage() {}
 
 func (x *CutOverMove) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[19]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1986,7 +2064,7 @@ func (x *CutOverMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutOverMove.ProtoReflect.Descriptor instead.
 func (*CutOverMove) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{19}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *CutOverMove) GetPartition() *PartitionRef {
@@ -2017,7 +2095,7 @@ type GrantHandoff struct {
 
 func (x *GrantHandoff) Reset() {
 	*x = GrantHandoff{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[20]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2029,7 +2107,7 @@ func (x *GrantHandoff) String() string {
 func (*GrantHandoff) ProtoMessage() {}
 
 func (x *GrantHandoff) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[20]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2042,7 +2120,7 @@ func (x *GrantHandoff) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantHandoff.ProtoReflect.Descriptor instead.
 func (*GrantHandoff) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{20}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *GrantHandoff) GetPartition() *PartitionRef {
@@ -2093,7 +2171,7 @@ type RevokeHandoff struct {
 
 func (x *RevokeHandoff) Reset() {
 	*x = RevokeHandoff{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[21]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2105,7 +2183,7 @@ func (x *RevokeHandoff) String() string {
 func (*RevokeHandoff) ProtoMessage() {}
 
 func (x *RevokeHandoff) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[21]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2118,7 +2196,7 @@ func (x *RevokeHandoff) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeHandoff.ProtoReflect.Descriptor instead.
 func (*RevokeHandoff) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{21}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RevokeHandoff) GetPartition() *PartitionRef {
@@ -2162,7 +2240,7 @@ type CompleteMove struct {
 
 func (x *CompleteMove) Reset() {
 	*x = CompleteMove{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[22]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2174,7 +2252,7 @@ func (x *CompleteMove) String() string {
 func (*CompleteMove) ProtoMessage() {}
 
 func (x *CompleteMove) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[22]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2187,7 +2265,7 @@ func (x *CompleteMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteMove.ProtoReflect.Descriptor instead.
 func (*CompleteMove) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{22}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CompleteMove) GetPartition() *PartitionRef {
@@ -2233,7 +2311,7 @@ type ForceCompleteMove struct {
 
 func (x *ForceCompleteMove) Reset() {
 	*x = ForceCompleteMove{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[23]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2245,7 +2323,7 @@ func (x *ForceCompleteMove) String() string {
 func (*ForceCompleteMove) ProtoMessage() {}
 
 func (x *ForceCompleteMove) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[23]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2258,7 +2336,7 @@ func (x *ForceCompleteMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceCompleteMove.ProtoReflect.Descriptor instead.
 func (*ForceCompleteMove) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{23}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ForceCompleteMove) GetPartition() *PartitionRef {
@@ -2317,7 +2395,7 @@ type ReportOpened struct {
 
 func (x *ReportOpened) Reset() {
 	*x = ReportOpened{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[24]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2329,7 +2407,7 @@ func (x *ReportOpened) String() string {
 func (*ReportOpened) ProtoMessage() {}
 
 func (x *ReportOpened) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[24]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2342,7 +2420,7 @@ func (x *ReportOpened) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportOpened.ProtoReflect.Descriptor instead.
 func (*ReportOpened) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{24}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ReportOpened) GetPartition() *PartitionRef {
@@ -2399,7 +2477,7 @@ type ReportOpenFailed struct {
 
 func (x *ReportOpenFailed) Reset() {
 	*x = ReportOpenFailed{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[25]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2411,7 +2489,7 @@ func (x *ReportOpenFailed) String() string {
 func (*ReportOpenFailed) ProtoMessage() {}
 
 func (x *ReportOpenFailed) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[25]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2424,7 +2502,7 @@ func (x *ReportOpenFailed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportOpenFailed.ProtoReflect.Descriptor instead.
 func (*ReportOpenFailed) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{25}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ReportOpenFailed) GetPartition() *PartitionRef {
@@ -2496,7 +2574,7 @@ type ResolveFailedMove struct {
 
 func (x *ResolveFailedMove) Reset() {
 	*x = ResolveFailedMove{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[26]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2508,7 +2586,7 @@ func (x *ResolveFailedMove) String() string {
 func (*ResolveFailedMove) ProtoMessage() {}
 
 func (x *ResolveFailedMove) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[26]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2521,7 +2599,7 @@ func (x *ResolveFailedMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveFailedMove.ProtoReflect.Descriptor instead.
 func (*ResolveFailedMove) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{26}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ResolveFailedMove) GetPartition() *PartitionRef {
@@ -2557,7 +2635,7 @@ type ReportReclaimed struct {
 
 func (x *ReportReclaimed) Reset() {
 	*x = ReportReclaimed{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[27]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2569,7 +2647,7 @@ func (x *ReportReclaimed) String() string {
 func (*ReportReclaimed) ProtoMessage() {}
 
 func (x *ReportReclaimed) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[27]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2582,7 +2660,7 @@ func (x *ReportReclaimed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportReclaimed.ProtoReflect.Descriptor instead.
 func (*ReportReclaimed) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{27}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ReportReclaimed) GetPartition() *PartitionRef {
@@ -2620,7 +2698,7 @@ type ReportAudit struct {
 
 func (x *ReportAudit) Reset() {
 	*x = ReportAudit{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[28]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2632,7 +2710,7 @@ func (x *ReportAudit) String() string {
 func (*ReportAudit) ProtoMessage() {}
 
 func (x *ReportAudit) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[28]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2645,7 +2723,7 @@ func (x *ReportAudit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportAudit.ProtoReflect.Descriptor instead.
 func (*ReportAudit) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{28}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ReportAudit) GetPartition() *PartitionRef {
@@ -2693,7 +2771,7 @@ type SetSettings struct {
 
 func (x *SetSettings) Reset() {
 	*x = SetSettings{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[29]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2705,7 +2783,7 @@ func (x *SetSettings) String() string {
 func (*SetSettings) ProtoMessage() {}
 
 func (x *SetSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[29]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2718,7 +2796,7 @@ func (x *SetSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetSettings.ProtoReflect.Descriptor instead.
 func (*SetSettings) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{29}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SetSettings) GetSettings() *SettingsRecord {
@@ -2742,7 +2820,7 @@ type PutController struct {
 
 func (x *PutController) Reset() {
 	*x = PutController{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[30]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2754,7 +2832,7 @@ func (x *PutController) String() string {
 func (*PutController) ProtoMessage() {}
 
 func (x *PutController) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[30]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2767,7 +2845,7 @@ func (x *PutController) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutController.ProtoReflect.Descriptor instead.
 func (*PutController) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{30}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *PutController) GetName() string {
@@ -2815,7 +2893,7 @@ type RemoveController struct {
 
 func (x *RemoveController) Reset() {
 	*x = RemoveController{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[31]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2827,7 +2905,7 @@ func (x *RemoveController) String() string {
 func (*RemoveController) ProtoMessage() {}
 
 func (x *RemoveController) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[31]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2840,7 +2918,7 @@ func (x *RemoveController) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveController.ProtoReflect.Descriptor instead.
 func (*RemoveController) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{31}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RemoveController) GetName() string {
@@ -2868,7 +2946,7 @@ type ClaimPartitions struct {
 
 func (x *ClaimPartitions) Reset() {
 	*x = ClaimPartitions{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[32]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2880,7 +2958,7 @@ func (x *ClaimPartitions) String() string {
 func (*ClaimPartitions) ProtoMessage() {}
 
 func (x *ClaimPartitions) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[32]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2893,7 +2971,7 @@ func (x *ClaimPartitions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimPartitions.ProtoReflect.Descriptor instead.
 func (*ClaimPartitions) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{32}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ClaimPartitions) GetNodeId() string {
@@ -2949,7 +3027,7 @@ type SettlePartition struct {
 
 func (x *SettlePartition) Reset() {
 	*x = SettlePartition{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[33]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2961,7 +3039,7 @@ func (x *SettlePartition) String() string {
 func (*SettlePartition) ProtoMessage() {}
 
 func (x *SettlePartition) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[33]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2974,7 +3052,7 @@ func (x *SettlePartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettlePartition.ProtoReflect.Descriptor instead.
 func (*SettlePartition) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{33}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SettlePartition) GetPartition() *PartitionRef {
@@ -3003,7 +3081,7 @@ type Replacement struct {
 
 func (x *Replacement) Reset() {
 	*x = Replacement{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[34]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3015,7 +3093,7 @@ func (x *Replacement) String() string {
 func (*Replacement) ProtoMessage() {}
 
 func (x *Replacement) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[34]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3028,7 +3106,7 @@ func (x *Replacement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replacement.ProtoReflect.Descriptor instead.
 func (*Replacement) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{34}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Replacement) GetPartition() *PartitionRef {
@@ -3065,7 +3143,7 @@ type ForgetNode struct {
 
 func (x *ForgetNode) Reset() {
 	*x = ForgetNode{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[35]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3077,7 +3155,7 @@ func (x *ForgetNode) String() string {
 func (*ForgetNode) ProtoMessage() {}
 
 func (x *ForgetNode) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[35]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3090,7 +3168,7 @@ func (x *ForgetNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetNode.ProtoReflect.Descriptor instead.
 func (*ForgetNode) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{35}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ForgetNode) GetNodeId() string {
@@ -3130,7 +3208,7 @@ type ReplacePartition struct {
 
 func (x *ReplacePartition) Reset() {
 	*x = ReplacePartition{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[36]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3142,7 +3220,7 @@ func (x *ReplacePartition) String() string {
 func (*ReplacePartition) ProtoMessage() {}
 
 func (x *ReplacePartition) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[36]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3155,7 +3233,7 @@ func (x *ReplacePartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplacePartition.ProtoReflect.Descriptor instead.
 func (*ReplacePartition) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{36}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ReplacePartition) GetPartition() *PartitionRef {
@@ -3204,7 +3282,7 @@ type AdoptCopy struct {
 
 func (x *AdoptCopy) Reset() {
 	*x = AdoptCopy{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[37]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3216,7 +3294,7 @@ func (x *AdoptCopy) String() string {
 func (*AdoptCopy) ProtoMessage() {}
 
 func (x *AdoptCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[37]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3229,7 +3307,7 @@ func (x *AdoptCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptCopy.ProtoReflect.Descriptor instead.
 func (*AdoptCopy) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{37}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *AdoptCopy) GetPartition() *PartitionRef {
@@ -3248,17 +3326,23 @@ func (x *AdoptCopy) GetNodeId() string {
 
 // SetMaintenance marks or unmarks a node.
 type SetMaintenance struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	Maintenance   bool                   `protobuf:"varint,2,opt,name=maintenance,proto3" json:"maintenance,omitempty"`
-	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	NodeId      string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Maintenance bool                   `protobuf:"varint,2,opt,name=maintenance,proto3" json:"maintenance,omitempty"`
+	Reason      string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	// With maintenance: also drain the node, without removing it.
+	Evacuate     bool `protobuf:"varint,4,opt,name=evacuate,proto3" json:"evacuate,omitempty"`
+	OverridePins bool `protobuf:"varint,5,opt,name=override_pins,json=overridePins,proto3" json:"override_pins,omitempty"`
+	Force        bool `protobuf:"varint,6,opt,name=force,proto3" json:"force,omitempty"`
+	// Without maintenance: leave the evacuated partitions where they are.
+	NoReturn      bool `protobuf:"varint,7,opt,name=no_return,json=noReturn,proto3" json:"no_return,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SetMaintenance) Reset() {
 	*x = SetMaintenance{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[38]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3270,7 +3354,7 @@ func (x *SetMaintenance) String() string {
 func (*SetMaintenance) ProtoMessage() {}
 
 func (x *SetMaintenance) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[38]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3283,7 +3367,7 @@ func (x *SetMaintenance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMaintenance.ProtoReflect.Descriptor instead.
 func (*SetMaintenance) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{38}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SetMaintenance) GetNodeId() string {
@@ -3307,6 +3391,34 @@ func (x *SetMaintenance) GetReason() string {
 	return ""
 }
 
+func (x *SetMaintenance) GetEvacuate() bool {
+	if x != nil {
+		return x.Evacuate
+	}
+	return false
+}
+
+func (x *SetMaintenance) GetOverridePins() bool {
+	if x != nil {
+		return x.OverridePins
+	}
+	return false
+}
+
+func (x *SetMaintenance) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
+}
+
+func (x *SetMaintenance) GetNoReturn() bool {
+	if x != nil {
+		return x.NoReturn
+	}
+	return false
+}
+
 // RaiseLevel raises the feature level, which enables that level's commands and fields. The level never decreases.
 type RaiseLevel struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3319,7 +3431,7 @@ type RaiseLevel struct {
 
 func (x *RaiseLevel) Reset() {
 	*x = RaiseLevel{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[39]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3331,7 +3443,7 @@ func (x *RaiseLevel) String() string {
 func (*RaiseLevel) ProtoMessage() {}
 
 func (x *RaiseLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[39]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3344,7 +3456,7 @@ func (x *RaiseLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevel.ProtoReflect.Descriptor instead.
 func (*RaiseLevel) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{39}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *RaiseLevel) GetLevel() uint32 {
@@ -3375,7 +3487,7 @@ type NoteEvent struct {
 
 func (x *NoteEvent) Reset() {
 	*x = NoteEvent{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[40]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3387,7 +3499,7 @@ func (x *NoteEvent) String() string {
 func (*NoteEvent) ProtoMessage() {}
 
 func (x *NoteEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[40]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3400,7 +3512,7 @@ func (x *NoteEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteEvent.ProtoReflect.Descriptor instead.
 func (*NoteEvent) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{40}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *NoteEvent) GetKind() uint32 {
@@ -3448,7 +3560,7 @@ type NoteEvents struct {
 
 func (x *NoteEvents) Reset() {
 	*x = NoteEvents{}
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[41]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3460,7 +3572,7 @@ func (x *NoteEvents) String() string {
 func (*NoteEvents) ProtoMessage() {}
 
 func (x *NoteEvents) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_storage_v1_command_proto_msgTypes[41]
+	mi := &file_naradplane_storage_v1_command_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3473,7 +3585,7 @@ func (x *NoteEvents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteEvents.ProtoReflect.Descriptor instead.
 func (*NoteEvents) Descriptor() ([]byte, []int) {
-	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{41}
+	return file_naradplane_storage_v1_command_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *NoteEvents) GetEvents() []*NoteEvent {
@@ -3487,7 +3599,7 @@ var File_naradplane_storage_v1_command_proto protoreflect.FileDescriptor
 
 const file_naradplane_storage_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"#naradplane/storage/v1/command.proto\x12\x15naradplane.storage.v1\x1a!naradplane/storage/v1/level.proto\x1a\"naradplane/storage/v1/record.proto\"\xe1\x17\n" +
+	"#naradplane/storage/v1/command.proto\x12\x15naradplane.storage.v1\x1a!naradplane/storage/v1/level.proto\x1a\"naradplane/storage/v1/record.proto\"\xb8\x18\n" +
 	"\aCommand\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\"\n" +
@@ -3540,7 +3652,8 @@ const file_naradplane_storage_v1_command_proto_rawDesc = "" +
 	"\vnote_events\x18P \x01(\v2!.naradplane.storage.v1.NoteEventsB\x04\x80\xb5\x18\x04H\x00R\n" +
 	"noteEvents\x12N\n" +
 	"\rcut_over_move\x18Z \x01(\v2\".naradplane.storage.v1.CutOverMoveB\x04\x80\xb5\x18\x04H\x00R\vcutOverMove\x12`\n" +
-	"\x12record_generations\x18\x82\x01 \x01(\v2(.naradplane.storage.v1.RecordGenerationsB\x04\x80\xb5\x18\x05H\x00R\x11recordGenerationsB\t\n" +
+	"\x12record_generations\x18\x82\x01 \x01(\v2(.naradplane.storage.v1.RecordGenerationsB\x04\x80\xb5\x18\x05H\x00R\x11recordGenerations\x12U\n" +
+	"\x0fplace_at_target\x18\x83\x01 \x01(\v2$.naradplane.storage.v1.PlaceAtTargetB\x04\x80\xb5\x18\x05H\x00R\rplaceAtTargetB\t\n" +
 	"\acommand\"\x06\n" +
 	"\x04Noop\"?\n" +
 	"\fPartitionRef\x12\x19\n" +
@@ -3650,7 +3763,11 @@ const file_naradplane_storage_v1_command_proto_rawDesc = "" +
 	"CancelMove\x12A\n" +
 	"\tpartition\x18\x01 \x01(\v2#.naradplane.storage.v1.PartitionRefR\tpartition\x12\x17\n" +
 	"\amove_id\x18\x02 \x01(\x04R\x06moveId\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"u\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\x98\x01\n" +
+	"\rPlaceAtTarget\x12A\n" +
+	"\tpartition\x18\x01 \x01(\v2#.naradplane.storage.v1.PartitionRefR\tpartition\x12\x17\n" +
+	"\amove_id\x18\x02 \x01(\x04R\x06moveId\x12+\n" +
+	"\x11owner_incarnation\x18\x03 \x01(\x04R\x10ownerIncarnation\"u\n" +
 	"\vCutOverMove\x12G\n" +
 	"\tpartition\x18\x01 \x01(\v2#.naradplane.storage.v1.PartitionRefB\x04\x80\xb5\x18\x04R\tpartition\x12\x1d\n" +
 	"\amove_id\x18\x02 \x01(\x04B\x04\x80\xb5\x18\x04R\x06moveId\"\xc4\x01\n" +
@@ -3746,11 +3863,15 @@ const file_naradplane_storage_v1_command_proto_rawDesc = "" +
 	"\tdirectory\x18\x05 \x01(\tR\tdirectory\"g\n" +
 	"\tAdoptCopy\x12A\n" +
 	"\tpartition\x18\x01 \x01(\v2#.naradplane.storage.v1.PartitionRefR\tpartition\x12\x17\n" +
-	"\anode_id\x18\x02 \x01(\tR\x06nodeId\"c\n" +
+	"\anode_id\x18\x02 \x01(\tR\x06nodeId\"\xef\x01\n" +
 	"\x0eSetMaintenance\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
 	"\vmaintenance\x18\x02 \x01(\bR\vmaintenance\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"D\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x12 \n" +
+	"\bevacuate\x18\x04 \x01(\bB\x04\x80\xb5\x18\x05R\bevacuate\x12)\n" +
+	"\roverride_pins\x18\x05 \x01(\bB\x04\x80\xb5\x18\x05R\foverridePins\x12\x1a\n" +
+	"\x05force\x18\x06 \x01(\bB\x04\x80\xb5\x18\x05R\x05force\x12!\n" +
+	"\tno_return\x18\a \x01(\bB\x04\x80\xb5\x18\x05R\bnoReturn\"D\n" +
 	"\n" +
 	"RaiseLevel\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12 \n" +
@@ -3777,7 +3898,7 @@ func file_naradplane_storage_v1_command_proto_rawDescGZIP() []byte {
 	return file_naradplane_storage_v1_command_proto_rawDescData
 }
 
-var file_naradplane_storage_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
+var file_naradplane_storage_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
 var file_naradplane_storage_v1_command_proto_goTypes = []any{
 	(*Command)(nil),               // 0: naradplane.storage.v1.Command
 	(*Noop)(nil),                  // 1: naradplane.storage.v1.Noop
@@ -3798,41 +3919,42 @@ var file_naradplane_storage_v1_command_proto_goTypes = []any{
 	(*DeleteTopic)(nil),           // 16: naradplane.storage.v1.DeleteTopic
 	(*SetTarget)(nil),             // 17: naradplane.storage.v1.SetTarget
 	(*CancelMove)(nil),            // 18: naradplane.storage.v1.CancelMove
-	(*CutOverMove)(nil),           // 19: naradplane.storage.v1.CutOverMove
-	(*GrantHandoff)(nil),          // 20: naradplane.storage.v1.GrantHandoff
-	(*RevokeHandoff)(nil),         // 21: naradplane.storage.v1.RevokeHandoff
-	(*CompleteMove)(nil),          // 22: naradplane.storage.v1.CompleteMove
-	(*ForceCompleteMove)(nil),     // 23: naradplane.storage.v1.ForceCompleteMove
-	(*ReportOpened)(nil),          // 24: naradplane.storage.v1.ReportOpened
-	(*ReportOpenFailed)(nil),      // 25: naradplane.storage.v1.ReportOpenFailed
-	(*ResolveFailedMove)(nil),     // 26: naradplane.storage.v1.ResolveFailedMove
-	(*ReportReclaimed)(nil),       // 27: naradplane.storage.v1.ReportReclaimed
-	(*ReportAudit)(nil),           // 28: naradplane.storage.v1.ReportAudit
-	(*SetSettings)(nil),           // 29: naradplane.storage.v1.SetSettings
-	(*PutController)(nil),         // 30: naradplane.storage.v1.PutController
-	(*RemoveController)(nil),      // 31: naradplane.storage.v1.RemoveController
-	(*ClaimPartitions)(nil),       // 32: naradplane.storage.v1.ClaimPartitions
-	(*SettlePartition)(nil),       // 33: naradplane.storage.v1.SettlePartition
-	(*Replacement)(nil),           // 34: naradplane.storage.v1.Replacement
-	(*ForgetNode)(nil),            // 35: naradplane.storage.v1.ForgetNode
-	(*ReplacePartition)(nil),      // 36: naradplane.storage.v1.ReplacePartition
-	(*AdoptCopy)(nil),             // 37: naradplane.storage.v1.AdoptCopy
-	(*SetMaintenance)(nil),        // 38: naradplane.storage.v1.SetMaintenance
-	(*RaiseLevel)(nil),            // 39: naradplane.storage.v1.RaiseLevel
-	(*NoteEvent)(nil),             // 40: naradplane.storage.v1.NoteEvent
-	(*NoteEvents)(nil),            // 41: naradplane.storage.v1.NoteEvents
-	(*ActorRecord)(nil),           // 42: naradplane.storage.v1.ActorRecord
-	(*AccessRecord)(nil),          // 43: naradplane.storage.v1.AccessRecord
-	(*NodeStoreRecord)(nil),       // 44: naradplane.storage.v1.NodeStoreRecord
-	(*PartitionOffsetRecord)(nil), // 45: naradplane.storage.v1.PartitionOffsetRecord
-	(*AdoptedRecord)(nil),         // 46: naradplane.storage.v1.AdoptedRecord
-	(*MoveStatsRecord)(nil),       // 47: naradplane.storage.v1.MoveStatsRecord
-	(*SettingsRecord)(nil),        // 48: naradplane.storage.v1.SettingsRecord
-	(*ClaimRecord)(nil),           // 49: naradplane.storage.v1.ClaimRecord
-	(*TopicRecord)(nil),           // 50: naradplane.storage.v1.TopicRecord
+	(*PlaceAtTarget)(nil),         // 19: naradplane.storage.v1.PlaceAtTarget
+	(*CutOverMove)(nil),           // 20: naradplane.storage.v1.CutOverMove
+	(*GrantHandoff)(nil),          // 21: naradplane.storage.v1.GrantHandoff
+	(*RevokeHandoff)(nil),         // 22: naradplane.storage.v1.RevokeHandoff
+	(*CompleteMove)(nil),          // 23: naradplane.storage.v1.CompleteMove
+	(*ForceCompleteMove)(nil),     // 24: naradplane.storage.v1.ForceCompleteMove
+	(*ReportOpened)(nil),          // 25: naradplane.storage.v1.ReportOpened
+	(*ReportOpenFailed)(nil),      // 26: naradplane.storage.v1.ReportOpenFailed
+	(*ResolveFailedMove)(nil),     // 27: naradplane.storage.v1.ResolveFailedMove
+	(*ReportReclaimed)(nil),       // 28: naradplane.storage.v1.ReportReclaimed
+	(*ReportAudit)(nil),           // 29: naradplane.storage.v1.ReportAudit
+	(*SetSettings)(nil),           // 30: naradplane.storage.v1.SetSettings
+	(*PutController)(nil),         // 31: naradplane.storage.v1.PutController
+	(*RemoveController)(nil),      // 32: naradplane.storage.v1.RemoveController
+	(*ClaimPartitions)(nil),       // 33: naradplane.storage.v1.ClaimPartitions
+	(*SettlePartition)(nil),       // 34: naradplane.storage.v1.SettlePartition
+	(*Replacement)(nil),           // 35: naradplane.storage.v1.Replacement
+	(*ForgetNode)(nil),            // 36: naradplane.storage.v1.ForgetNode
+	(*ReplacePartition)(nil),      // 37: naradplane.storage.v1.ReplacePartition
+	(*AdoptCopy)(nil),             // 38: naradplane.storage.v1.AdoptCopy
+	(*SetMaintenance)(nil),        // 39: naradplane.storage.v1.SetMaintenance
+	(*RaiseLevel)(nil),            // 40: naradplane.storage.v1.RaiseLevel
+	(*NoteEvent)(nil),             // 41: naradplane.storage.v1.NoteEvent
+	(*NoteEvents)(nil),            // 42: naradplane.storage.v1.NoteEvents
+	(*ActorRecord)(nil),           // 43: naradplane.storage.v1.ActorRecord
+	(*AccessRecord)(nil),          // 44: naradplane.storage.v1.AccessRecord
+	(*NodeStoreRecord)(nil),       // 45: naradplane.storage.v1.NodeStoreRecord
+	(*PartitionOffsetRecord)(nil), // 46: naradplane.storage.v1.PartitionOffsetRecord
+	(*AdoptedRecord)(nil),         // 47: naradplane.storage.v1.AdoptedRecord
+	(*MoveStatsRecord)(nil),       // 48: naradplane.storage.v1.MoveStatsRecord
+	(*SettingsRecord)(nil),        // 49: naradplane.storage.v1.SettingsRecord
+	(*ClaimRecord)(nil),           // 50: naradplane.storage.v1.ClaimRecord
+	(*TopicRecord)(nil),           // 51: naradplane.storage.v1.TopicRecord
 }
 var file_naradplane_storage_v1_command_proto_depIdxs = []int32{
-	42, // 0: naradplane.storage.v1.Command.actor:type_name -> naradplane.storage.v1.ActorRecord
+	43, // 0: naradplane.storage.v1.Command.actor:type_name -> naradplane.storage.v1.ActorRecord
 	3,  // 1: naradplane.storage.v1.Command.register_node:type_name -> naradplane.storage.v1.RegisterNode
 	8,  // 2: naradplane.storage.v1.Command.mark_dead:type_name -> naradplane.storage.v1.MarkDead
 	9,  // 3: naradplane.storage.v1.Command.set_draining:type_name -> naradplane.storage.v1.SetDraining
@@ -3841,70 +3963,72 @@ var file_naradplane_storage_v1_command_proto_depIdxs = []int32{
 	16, // 6: naradplane.storage.v1.Command.delete_topic:type_name -> naradplane.storage.v1.DeleteTopic
 	17, // 7: naradplane.storage.v1.Command.set_target:type_name -> naradplane.storage.v1.SetTarget
 	18, // 8: naradplane.storage.v1.Command.cancel_move:type_name -> naradplane.storage.v1.CancelMove
-	20, // 9: naradplane.storage.v1.Command.grant_handoff:type_name -> naradplane.storage.v1.GrantHandoff
-	21, // 10: naradplane.storage.v1.Command.revoke_handoff:type_name -> naradplane.storage.v1.RevokeHandoff
-	22, // 11: naradplane.storage.v1.Command.complete_move:type_name -> naradplane.storage.v1.CompleteMove
-	23, // 12: naradplane.storage.v1.Command.force_complete_move:type_name -> naradplane.storage.v1.ForceCompleteMove
-	24, // 13: naradplane.storage.v1.Command.report_opened:type_name -> naradplane.storage.v1.ReportOpened
-	27, // 14: naradplane.storage.v1.Command.report_reclaimed:type_name -> naradplane.storage.v1.ReportReclaimed
-	25, // 15: naradplane.storage.v1.Command.report_open_failed:type_name -> naradplane.storage.v1.ReportOpenFailed
-	26, // 16: naradplane.storage.v1.Command.resolve_failed_move:type_name -> naradplane.storage.v1.ResolveFailedMove
-	28, // 17: naradplane.storage.v1.Command.report_audit:type_name -> naradplane.storage.v1.ReportAudit
-	29, // 18: naradplane.storage.v1.Command.set_settings:type_name -> naradplane.storage.v1.SetSettings
-	30, // 19: naradplane.storage.v1.Command.put_controller:type_name -> naradplane.storage.v1.PutController
-	31, // 20: naradplane.storage.v1.Command.remove_controller:type_name -> naradplane.storage.v1.RemoveController
+	21, // 9: naradplane.storage.v1.Command.grant_handoff:type_name -> naradplane.storage.v1.GrantHandoff
+	22, // 10: naradplane.storage.v1.Command.revoke_handoff:type_name -> naradplane.storage.v1.RevokeHandoff
+	23, // 11: naradplane.storage.v1.Command.complete_move:type_name -> naradplane.storage.v1.CompleteMove
+	24, // 12: naradplane.storage.v1.Command.force_complete_move:type_name -> naradplane.storage.v1.ForceCompleteMove
+	25, // 13: naradplane.storage.v1.Command.report_opened:type_name -> naradplane.storage.v1.ReportOpened
+	28, // 14: naradplane.storage.v1.Command.report_reclaimed:type_name -> naradplane.storage.v1.ReportReclaimed
+	26, // 15: naradplane.storage.v1.Command.report_open_failed:type_name -> naradplane.storage.v1.ReportOpenFailed
+	27, // 16: naradplane.storage.v1.Command.resolve_failed_move:type_name -> naradplane.storage.v1.ResolveFailedMove
+	29, // 17: naradplane.storage.v1.Command.report_audit:type_name -> naradplane.storage.v1.ReportAudit
+	30, // 18: naradplane.storage.v1.Command.set_settings:type_name -> naradplane.storage.v1.SetSettings
+	31, // 19: naradplane.storage.v1.Command.put_controller:type_name -> naradplane.storage.v1.PutController
+	32, // 20: naradplane.storage.v1.Command.remove_controller:type_name -> naradplane.storage.v1.RemoveController
 	1,  // 21: naradplane.storage.v1.Command.noop:type_name -> naradplane.storage.v1.Noop
-	32, // 22: naradplane.storage.v1.Command.claim_partitions:type_name -> naradplane.storage.v1.ClaimPartitions
-	33, // 23: naradplane.storage.v1.Command.settle_partition:type_name -> naradplane.storage.v1.SettlePartition
-	35, // 24: naradplane.storage.v1.Command.forget_node:type_name -> naradplane.storage.v1.ForgetNode
-	37, // 25: naradplane.storage.v1.Command.adopt_copy:type_name -> naradplane.storage.v1.AdoptCopy
-	38, // 26: naradplane.storage.v1.Command.set_maintenance:type_name -> naradplane.storage.v1.SetMaintenance
-	39, // 27: naradplane.storage.v1.Command.raise_level:type_name -> naradplane.storage.v1.RaiseLevel
-	40, // 28: naradplane.storage.v1.Command.note_event:type_name -> naradplane.storage.v1.NoteEvent
+	33, // 22: naradplane.storage.v1.Command.claim_partitions:type_name -> naradplane.storage.v1.ClaimPartitions
+	34, // 23: naradplane.storage.v1.Command.settle_partition:type_name -> naradplane.storage.v1.SettlePartition
+	36, // 24: naradplane.storage.v1.Command.forget_node:type_name -> naradplane.storage.v1.ForgetNode
+	38, // 25: naradplane.storage.v1.Command.adopt_copy:type_name -> naradplane.storage.v1.AdoptCopy
+	39, // 26: naradplane.storage.v1.Command.set_maintenance:type_name -> naradplane.storage.v1.SetMaintenance
+	40, // 27: naradplane.storage.v1.Command.raise_level:type_name -> naradplane.storage.v1.RaiseLevel
+	41, // 28: naradplane.storage.v1.Command.note_event:type_name -> naradplane.storage.v1.NoteEvent
 	7,  // 29: naradplane.storage.v1.Command.set_node_stores:type_name -> naradplane.storage.v1.SetNodeStores
 	6,  // 30: naradplane.storage.v1.Command.set_access:type_name -> naradplane.storage.v1.SetAccess
-	36, // 31: naradplane.storage.v1.Command.replace_partition:type_name -> naradplane.storage.v1.ReplacePartition
+	37, // 31: naradplane.storage.v1.Command.replace_partition:type_name -> naradplane.storage.v1.ReplacePartition
 	12, // 32: naradplane.storage.v1.Command.update_topic:type_name -> naradplane.storage.v1.UpdateTopic
 	14, // 33: naradplane.storage.v1.Command.set_node_labels:type_name -> naradplane.storage.v1.SetNodeLabels
 	15, // 34: naradplane.storage.v1.Command.set_pinned:type_name -> naradplane.storage.v1.SetPinned
-	41, // 35: naradplane.storage.v1.Command.note_events:type_name -> naradplane.storage.v1.NoteEvents
-	19, // 36: naradplane.storage.v1.Command.cut_over_move:type_name -> naradplane.storage.v1.CutOverMove
+	42, // 35: naradplane.storage.v1.Command.note_events:type_name -> naradplane.storage.v1.NoteEvents
+	20, // 36: naradplane.storage.v1.Command.cut_over_move:type_name -> naradplane.storage.v1.CutOverMove
 	4,  // 37: naradplane.storage.v1.Command.record_generations:type_name -> naradplane.storage.v1.RecordGenerations
-	5,  // 38: naradplane.storage.v1.RecordGenerations.nodes:type_name -> naradplane.storage.v1.NodeGeneration
-	43, // 39: naradplane.storage.v1.SetAccess.access:type_name -> naradplane.storage.v1.AccessRecord
-	44, // 40: naradplane.storage.v1.SetNodeStores.stores:type_name -> naradplane.storage.v1.NodeStoreRecord
-	45, // 41: naradplane.storage.v1.MarkDead.hwms:type_name -> naradplane.storage.v1.PartitionOffsetRecord
-	46, // 42: naradplane.storage.v1.CreateTopic.adopted:type_name -> naradplane.storage.v1.AdoptedRecord
-	13, // 43: naradplane.storage.v1.UpdateTopic.added:type_name -> naradplane.storage.v1.AddedPartitions
-	2,  // 44: naradplane.storage.v1.SetPinned.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 45: naradplane.storage.v1.SetTarget.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 46: naradplane.storage.v1.CancelMove.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 47: naradplane.storage.v1.CutOverMove.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 48: naradplane.storage.v1.GrantHandoff.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 49: naradplane.storage.v1.RevokeHandoff.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 50: naradplane.storage.v1.CompleteMove.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 51: naradplane.storage.v1.ForceCompleteMove.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 52: naradplane.storage.v1.ReportOpened.partition:type_name -> naradplane.storage.v1.PartitionRef
-	47, // 53: naradplane.storage.v1.ReportOpened.stats:type_name -> naradplane.storage.v1.MoveStatsRecord
-	2,  // 54: naradplane.storage.v1.ReportOpenFailed.partition:type_name -> naradplane.storage.v1.PartitionRef
-	47, // 55: naradplane.storage.v1.ReportOpenFailed.stats:type_name -> naradplane.storage.v1.MoveStatsRecord
-	2,  // 56: naradplane.storage.v1.ResolveFailedMove.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 57: naradplane.storage.v1.ReportReclaimed.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 58: naradplane.storage.v1.ReportAudit.partition:type_name -> naradplane.storage.v1.PartitionRef
-	48, // 59: naradplane.storage.v1.SetSettings.settings:type_name -> naradplane.storage.v1.SettingsRecord
-	49, // 60: naradplane.storage.v1.ClaimPartitions.claims:type_name -> naradplane.storage.v1.ClaimRecord
-	50, // 61: naradplane.storage.v1.ClaimPartitions.topics:type_name -> naradplane.storage.v1.TopicRecord
-	2,  // 62: naradplane.storage.v1.SettlePartition.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 63: naradplane.storage.v1.Replacement.partition:type_name -> naradplane.storage.v1.PartitionRef
-	34, // 64: naradplane.storage.v1.ForgetNode.replacements:type_name -> naradplane.storage.v1.Replacement
-	2,  // 65: naradplane.storage.v1.ReplacePartition.partition:type_name -> naradplane.storage.v1.PartitionRef
-	2,  // 66: naradplane.storage.v1.AdoptCopy.partition:type_name -> naradplane.storage.v1.PartitionRef
-	40, // 67: naradplane.storage.v1.NoteEvents.events:type_name -> naradplane.storage.v1.NoteEvent
-	68, // [68:68] is the sub-list for method output_type
-	68, // [68:68] is the sub-list for method input_type
-	68, // [68:68] is the sub-list for extension type_name
-	68, // [68:68] is the sub-list for extension extendee
-	0,  // [0:68] is the sub-list for field type_name
+	19, // 38: naradplane.storage.v1.Command.place_at_target:type_name -> naradplane.storage.v1.PlaceAtTarget
+	5,  // 39: naradplane.storage.v1.RecordGenerations.nodes:type_name -> naradplane.storage.v1.NodeGeneration
+	44, // 40: naradplane.storage.v1.SetAccess.access:type_name -> naradplane.storage.v1.AccessRecord
+	45, // 41: naradplane.storage.v1.SetNodeStores.stores:type_name -> naradplane.storage.v1.NodeStoreRecord
+	46, // 42: naradplane.storage.v1.MarkDead.hwms:type_name -> naradplane.storage.v1.PartitionOffsetRecord
+	47, // 43: naradplane.storage.v1.CreateTopic.adopted:type_name -> naradplane.storage.v1.AdoptedRecord
+	13, // 44: naradplane.storage.v1.UpdateTopic.added:type_name -> naradplane.storage.v1.AddedPartitions
+	2,  // 45: naradplane.storage.v1.SetPinned.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 46: naradplane.storage.v1.SetTarget.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 47: naradplane.storage.v1.CancelMove.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 48: naradplane.storage.v1.PlaceAtTarget.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 49: naradplane.storage.v1.CutOverMove.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 50: naradplane.storage.v1.GrantHandoff.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 51: naradplane.storage.v1.RevokeHandoff.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 52: naradplane.storage.v1.CompleteMove.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 53: naradplane.storage.v1.ForceCompleteMove.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 54: naradplane.storage.v1.ReportOpened.partition:type_name -> naradplane.storage.v1.PartitionRef
+	48, // 55: naradplane.storage.v1.ReportOpened.stats:type_name -> naradplane.storage.v1.MoveStatsRecord
+	2,  // 56: naradplane.storage.v1.ReportOpenFailed.partition:type_name -> naradplane.storage.v1.PartitionRef
+	48, // 57: naradplane.storage.v1.ReportOpenFailed.stats:type_name -> naradplane.storage.v1.MoveStatsRecord
+	2,  // 58: naradplane.storage.v1.ResolveFailedMove.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 59: naradplane.storage.v1.ReportReclaimed.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 60: naradplane.storage.v1.ReportAudit.partition:type_name -> naradplane.storage.v1.PartitionRef
+	49, // 61: naradplane.storage.v1.SetSettings.settings:type_name -> naradplane.storage.v1.SettingsRecord
+	50, // 62: naradplane.storage.v1.ClaimPartitions.claims:type_name -> naradplane.storage.v1.ClaimRecord
+	51, // 63: naradplane.storage.v1.ClaimPartitions.topics:type_name -> naradplane.storage.v1.TopicRecord
+	2,  // 64: naradplane.storage.v1.SettlePartition.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 65: naradplane.storage.v1.Replacement.partition:type_name -> naradplane.storage.v1.PartitionRef
+	35, // 66: naradplane.storage.v1.ForgetNode.replacements:type_name -> naradplane.storage.v1.Replacement
+	2,  // 67: naradplane.storage.v1.ReplacePartition.partition:type_name -> naradplane.storage.v1.PartitionRef
+	2,  // 68: naradplane.storage.v1.AdoptCopy.partition:type_name -> naradplane.storage.v1.PartitionRef
+	41, // 69: naradplane.storage.v1.NoteEvents.events:type_name -> naradplane.storage.v1.NoteEvent
+	70, // [70:70] is the sub-list for method output_type
+	70, // [70:70] is the sub-list for method input_type
+	70, // [70:70] is the sub-list for extension type_name
+	70, // [70:70] is the sub-list for extension extendee
+	0,  // [0:70] is the sub-list for field type_name
 }
 
 func init() { file_naradplane_storage_v1_command_proto_init() }
@@ -3952,6 +4076,7 @@ func file_naradplane_storage_v1_command_proto_init() {
 		(*Command_NoteEvents)(nil),
 		(*Command_CutOverMove)(nil),
 		(*Command_RecordGenerations)(nil),
+		(*Command_PlaceAtTarget)(nil),
 	}
 	file_naradplane_storage_v1_command_proto_msgTypes[12].OneofWrappers = []any{}
 	file_naradplane_storage_v1_command_proto_msgTypes[17].OneofWrappers = []any{}
@@ -3961,7 +4086,7 @@ func file_naradplane_storage_v1_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_naradplane_storage_v1_command_proto_rawDesc), len(file_naradplane_storage_v1_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   42,
+			NumMessages:   43,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

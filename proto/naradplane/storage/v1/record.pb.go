@@ -56,6 +56,8 @@ type NodeRecord struct {
 	Labels             string `protobuf:"bytes,22,opt,name=labels,proto3" json:"labels,omitempty"`
 	AgentLabels        string `protobuf:"bytes,23,opt,name=agent_labels,json=agentLabels,proto3" json:"agent_labels,omitempty"`
 	DrainOverridesPins bool   `protobuf:"varint,24,opt,name=drain_overrides_pins,json=drainOverridesPins,proto3" json:"drain_overrides_pins,omitempty"`
+	Evacuating         bool   `protobuf:"varint,25,opt,name=evacuating,proto3" json:"evacuating,omitempty"`
+	EvacuationForced   bool   `protobuf:"varint,26,opt,name=evacuation_forced,json=evacuationForced,proto3" json:"evacuation_forced,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -254,6 +256,20 @@ func (x *NodeRecord) GetAgentLabels() string {
 func (x *NodeRecord) GetDrainOverridesPins() bool {
 	if x != nil {
 		return x.DrainOverridesPins
+	}
+	return false
+}
+
+func (x *NodeRecord) GetEvacuating() bool {
+	if x != nil {
+		return x.Evacuating
+	}
+	return false
+}
+
+func (x *NodeRecord) GetEvacuationForced() bool {
+	if x != nil {
+		return x.EvacuationForced
 	}
 	return false
 }
@@ -796,7 +812,9 @@ type AssignmentRecord struct {
 	ManualCutover   bool               `protobuf:"varint,91,opt,name=manual_cutover,json=manualCutover,proto3" json:"manual_cutover,omitempty"`
 	TargetDirectory string             `protobuf:"bytes,70,opt,name=target_directory,json=targetDirectory,proto3" json:"target_directory,omitempty"`
 	// The revision at which the partition's data last stopped descending from its earlier copies.
-	HistorySince  uint64 `protobuf:"varint,100,opt,name=history_since,json=historySince,proto3" json:"history_since,omitempty"`
+	HistorySince uint64 `protobuf:"varint,100,opt,name=history_since,json=historySince,proto3" json:"history_since,omitempty"`
+	// The evacuated node that the partition returns to.
+	Home          string `protobuf:"bytes,101,opt,name=home,proto3" json:"home,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -997,6 +1015,13 @@ func (x *AssignmentRecord) GetHistorySince() uint64 {
 		return x.HistorySince
 	}
 	return 0
+}
+
+func (x *AssignmentRecord) GetHome() string {
+	if x != nil {
+		return x.Home
+	}
+	return ""
 }
 
 // A move whose destination could not start the service.
@@ -2849,7 +2874,7 @@ var File_naradplane_storage_v1_record_proto protoreflect.FileDescriptor
 
 const file_naradplane_storage_v1_record_proto_rawDesc = "" +
 	"\n" +
-	"\"naradplane/storage/v1/record.proto\x12\x15naradplane.storage.v1\x1a!naradplane/storage/v1/level.proto\"\xe5\x06\n" +
+	"\"naradplane/storage/v1/record.proto\x12\x15naradplane.storage.v1\x1a!naradplane/storage/v1/level.proto\"\xbe\a\n" +
 	"\n" +
 	"NodeRecord\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x19\n" +
@@ -2877,7 +2902,11 @@ const file_naradplane_storage_v1_record_proto_rawDesc = "" +
 	"\x06stores\x18\x15 \x03(\v2&.naradplane.storage.v1.NodeStoreRecordB\x04\x80\xb5\x18\x02R\x06stores\x12\x1c\n" +
 	"\x06labels\x18\x16 \x01(\tB\x04\x80\xb5\x18\x03R\x06labels\x12'\n" +
 	"\fagent_labels\x18\x17 \x01(\tB\x04\x80\xb5\x18\x03R\vagentLabels\x126\n" +
-	"\x14drain_overrides_pins\x18\x18 \x01(\bB\x04\x80\xb5\x18\x03R\x12drainOverridesPins\"`\n" +
+	"\x14drain_overrides_pins\x18\x18 \x01(\bB\x04\x80\xb5\x18\x03R\x12drainOverridesPins\x12$\n" +
+	"\n" +
+	"evacuating\x18\x19 \x01(\bB\x04\x80\xb5\x18\x05R\n" +
+	"evacuating\x121\n" +
+	"\x11evacuation_forced\x18\x1a \x01(\bB\x04\x80\xb5\x18\x05R\x10evacuationForced\"`\n" +
 	"\x0fNodeStoreRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04fits\x18\x02 \x01(\tR\x04fits\x12%\n" +
@@ -2926,7 +2955,7 @@ const file_naradplane_storage_v1_record_proto_rawDesc = "" +
 	"\tdirectory\x18F \x01(\tB\x04\x80\xb5\x18\x04R\tdirectory\"F\n" +
 	"\rAdoptedRecord\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1c\n" +
-	"\tdirectory\x18\x02 \x01(\tR\tdirectory\"\xaa\x06\n" +
+	"\tdirectory\x18\x02 \x01(\tR\tdirectory\"\xc4\x06\n" +
 	"\x10AssignmentRecord\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x14\n" +
@@ -2954,7 +2983,8 @@ const file_naradplane_storage_v1_record_proto_rawDesc = "" +
 	"\fcutover_held\x18Z \x01(\bB\x04\x80\xb5\x18\x04R\vcutoverHeld\x12+\n" +
 	"\x0emanual_cutover\x18[ \x01(\bB\x04\x80\xb5\x18\x04R\rmanualCutover\x12/\n" +
 	"\x10target_directory\x18F \x01(\tB\x04\x80\xb5\x18\x04R\x0ftargetDirectory\x12)\n" +
-	"\rhistory_since\x18d \x01(\x04B\x04\x80\xb5\x18\x05R\fhistorySince\"\xda\x01\n" +
+	"\rhistory_since\x18d \x01(\x04B\x04\x80\xb5\x18\x05R\fhistorySince\x12\x18\n" +
+	"\x04home\x18e \x01(\tB\x04\x80\xb5\x18\x05R\x04home\"\xda\x01\n" +
 	"\x11MoveFailureRecord\x12\x1d\n" +
 	"\amove_id\x18\x01 \x01(\x04B\x04\x80\xb5\x18\x03R\x06moveId\x12\x1c\n" +
 	"\x06source\x18\x02 \x01(\tB\x04\x80\xb5\x18\x03R\x06source\x12&\n" +

@@ -319,7 +319,8 @@ type ClusterServiceClient interface {
 	RetryMove(context.Context, *v1.RetryMoveRequest) (*v1.RetryMoveResponse, error)
 	// ForcePromoteMove promotes the destination's copy of a move whose source is dead.
 	ForcePromoteMove(context.Context, *v1.ForcePromoteMoveRequest) (*v1.ForcePromoteMoveResponse, error)
-	// SetMaintenance starts or ends maintenance. During maintenance no move to or from the node starts.
+	// SetMaintenance starts or ends maintenance. During maintenance no move to or from the node starts, except those of
+	// EvacuationService.Evacuate. Ending it returns the evacuated partitions.
 	SetMaintenance(context.Context, *v1.SetMaintenanceRequest) (*v1.SetMaintenanceResponse, error)
 	// GetControllerState reports one controller's own state, not forwarded; for comparing replicas.
 	GetControllerState(context.Context, *v1.GetControllerStateRequest) (*v1.GetControllerStateResponse, error)
@@ -422,7 +423,8 @@ type ClusterServiceHandler interface {
 	RetryMove(context.Context, *v1.RetryMoveRequest) (*v1.RetryMoveResponse, error)
 	// ForcePromoteMove promotes the destination's copy of a move whose source is dead.
 	ForcePromoteMove(context.Context, *v1.ForcePromoteMoveRequest) (*v1.ForcePromoteMoveResponse, error)
-	// SetMaintenance starts or ends maintenance. During maintenance no move to or from the node starts.
+	// SetMaintenance starts or ends maintenance. During maintenance no move to or from the node starts, except those of
+	// EvacuationService.Evacuate. Ending it returns the evacuated partitions.
 	SetMaintenance(context.Context, *v1.SetMaintenanceRequest) (*v1.SetMaintenanceResponse, error)
 	// GetControllerState reports one controller's own state, not forwarded; for comparing replicas.
 	GetControllerState(context.Context, *v1.GetControllerStateRequest) (*v1.GetControllerStateResponse, error)

@@ -1,10 +1,10 @@
-import { cancelDecommission, decommission, maintenance } from "../actions";
+import { cancelDecommission, decommission, endMaintenance, evacuate, maintenance } from "../actions";
 import { cluster, directories, pageSize, paged } from "../api";
 import { Badge, Card, Facts, Live, Notices, PartitionLink, Title } from "../components";
 import { ActionButton } from "../dialog";
 import { Figure, copyRate, exact, leftToCopy, size, timeLeft, unknown } from "../figures";
 import { ago, bytes, none, time } from "../format";
-import type { Member, StatusFinding } from "../gen/naradplane/v1/cluster_service_pb";
+import { EvacuationState, type Member, type StatusFinding } from "../gen/naradplane/v1/cluster_service_pb";
 import { EventKind } from "../gen/naradplane/v1/event_pb";
 import { NodeBadges, reportedBy } from "../health";
 import { Pager, Table } from "../lists";
@@ -28,8 +28,9 @@ export function NodeDetail({ id, findings }: { id: string; findings: StatusFindi
       <Title text={id} badge={poll.data?.member && !poll.error && <NodeBadges of={poll.data.member} />}>
         {node && (
           <>
-            <ActionButton action={maintenance(id, !node.maintenance)} />
-            <ActionButton action={node.draining ? cancelDecommission(id) : decommission(id)} />
+            <ActionButton action={node.maintenance ? endMaintenance(id, node.evacuating) : maintenance(id)} />
+            {!node.draining && <ActionButton action={evacuate(id)} />}
+            {!node.evacuating && <ActionButton action={node.draining ? cancelDecommission(id) : decommission(id)} />}
           </>
         )}
       </Title>
@@ -39,7 +40,8 @@ export function NodeDetail({ id, findings }: { id: string; findings: StatusFindi
             <Findings findings={findings.filter((f) => f.node === id)} />
             {member ? (
               <>
-                {node?.draining && <Drain member={member} />}
+                {node?.draining && member.evacuation !== EvacuationState.SAFE_TO_STOP && <Drain member={member} />}
+                <Evacuation member={member} />
                 <Summary member={member} />
                 <Partitions nodeId={id} />
                 <Quarantine id={id} />
@@ -89,12 +91,25 @@ function Summary({ member: m }: { member: Member }) {
   );
 }
 
+function Evacuation({ member: m }: { member: Member }) {
+  const away = `${m.away} ${m.away === 1 ? "partition" : "partitions"}`;
+  if (m.evacuation === EvacuationState.SAFE_TO_STOP)
+    return <Notices tone="ok" texts={[`Safe to stop. ${away} will return when the maintenance ends.`]} />;
+  if (m.evacuation !== EvacuationState.RETURNING) return null;
+  return (
+    <>
+      <Notices tone="idle" texts={[`${away} left to return.`]} />
+      <Notices texts={m.blockers} />
+    </>
+  );
+}
+
 function Drain({ member: m }: { member: Member }) {
   const poll = usePoll(() => paged({ blocked: 0 }, (o) => cluster.listMoves({}, o)));
   const moves = poll.data?.moves.filter((move) => move.assignment?.owner === m.node?.nodeId) ?? [];
   const blocked = m.drainBlockers.some((b) => b.act);
   return (
-    <Card title="Drain" note={m.node?.drainReason}>
+    <Card title={m.node?.evacuating ? "Evacuation: not safe to stop yet" : "Drain"} note={m.node?.drainReason}>
       <Facts
         of={{
           "Partitions left": <Figure name="partitions-left" of={exact(m.owned)} />,

@@ -1,0 +1,85 @@
+package planner
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+)
+
+// A return has a given destination, so it is planned before everything else in its pool and then counts like a move in
+// flight. The other nodes therefore see the shares that they had before the evacuation.
+
+// plannedReturn is a return in one board's indices.
+type plannedReturn struct{ partition, to int32 }
+
+// setHome records the home of partition i, before the board records the rest of p.
+func (b *Board) setHome(i int32, p *Partition) {
+	old := b.homeOf[p.ID]
+	if old == "" && p.Home == "" {
+		return
+	}
+	if delete(b.homeOf, p.ID); p.Home != "" {
+		b.homeOf[p.ID] = p.Home
+		b.intern(p.Home) // so that Stores adds the node even if it is not eligible
+	}
+	away := func(home NodeID) bool { return home != "" && home != p.Owner }
+	changed := old != p.Home && (away(old) || away(p.Home))
+	moveEnded := p.Target == "" && b.target[i] != none
+	if changed || moveEnded && away(p.Home) && b.takesBack(b.byID[p.Home]) {
+		b.invalidate()
+	}
+}
+
+// takesBack reports whether the maintenance of node n has ended.
+func (f *facts) takesBack(n int32) bool { return !f.nodes[n].Draining && !f.nodes[n].Maintenance }
+
+// planReturns counts the partitions that can return at their homes, and lists those that cannot. lacksSpace is set if
+// more free space would change the result.
+func (s *state) planReturns() (planned []plannedReturn, blocked []Blocked, lacksSpace bool) {
+	for _, p := range slices.SortedFunc(maps.Keys(s.homeOf), PartitionID.Compare) {
+		i := s.at(s.findTopic(p.Topic), p.Index)
+		to, known := s.byID[s.homeOf[p]]
+		busy := s.target[i] != none || s.kinds[i] == inFlight || s.marks[i]&held != 0
+		if !known || busy || to == s.owner[i] || !s.takesBack(to) {
+			continue
+		}
+		why := s.whyNotReturn(i, to)
+		if why == "" && s.size(i) > s.free[to] {
+			lacksSpace = true
+			why = fmt.Sprintf("%s: it needs %s, and %s has %s", BlockedNoSpace, formatBytes(s.bytes[i]), s.name(to),
+				formatBytes(Bytes(max(s.free[to], 0))))
+		}
+		switch {
+		case why == "":
+			s.reassign(i, to)
+			planned = append(planned, plannedReturn{i, to})
+		case s.kinds[i] != leaving && s.kinds[i] != restrained: // those go elsewhere, or are blocked by their drain
+			blocked = append(blocked, Blocked{
+				Partition: p, Owner: s.name(s.owner[i]), Bytes: s.bytes[i], Cause: CauseCannotReturn,
+				Reason: fmt.Sprintf("it cannot return to %s: %s", s.name(to), why),
+			})
+		}
+	}
+	return planned, blocked, lacksSpace
+}
+
+// whyNotReturn explains why the state of its nodes keeps partition i from moving to node to, or returns "". A node that
+// is settling takes its partitions back, because an operator has ended its maintenance.
+func (s *state) whyNotReturn(i, to int32) string {
+	owner, home := &s.nodes[s.owner[i]], &s.nodes[to]
+	switch {
+	case !owner.Alive:
+		return "its owner " + string(owner.ID) + " is dead"
+	case owner.Maintenance:
+		return "its owner " + string(owner.ID) + " is in maintenance"
+	case !home.Alive:
+		return "that node is dead"
+	case home.Lacking:
+		return "that node lacks its store, or has another version of it"
+	case home.Excluded:
+		return "that node does not satisfy " + string(s.pool.require)
+	case home.Unreachable, home.Silent:
+		return "that node " + whyInactive(*home)
+	}
+	return ""
+}
