@@ -79,20 +79,19 @@ func (r Reader) Away(id cluster.NodeID) int { return r.st.away[id] }
 
 // endMaintenance also applies NoReturn to a node whose maintenance has already ended.
 func (st *state) endMaintenance(n cluster.Node, c *storagev1.SetMaintenance) {
-	result := ""
-	if away := st.away[n.ID]; c.GetNoReturn() && away > 0 {
-		result = "not returning " + partitions(away)
-		st.abandonReturns(n.ID)
-	}
-	if !n.Maintenance && result == "" {
-		return
-	}
 	if n.Evacuating {
 		n.Draining, n.DrainRevision, n.DrainOverridesPins = false, 0, false
 		n.Evacuating, n.EvacuationForced = false, false
 		st.cancelDepartures(n.ID)
 	}
-	if away := st.away[n.ID]; away > 0 {
+	result := ""
+	switch away := st.away[n.ID]; {
+	case c.GetNoReturn() && away > 0:
+		result = "not returning " + partitions(away)
+		st.abandonReturns(n.ID)
+	case !n.Maintenance:
+		return
+	case away > 0:
 		result = "returning " + partitions(away)
 	}
 	n.Maintenance, n.MaintenanceReason = false, ""

@@ -155,10 +155,17 @@ func (m *maintenance) runStop(ctx context.Context) error {
 	started, result := time.Now(), ""
 	// Without --wait the count is only a hint, so a failed lookup omits it.
 	if member, err := m.member(ctx); m.wait && (err != nil || member.GetAway() > 0) {
-		if _, err := m.awaitMember(ctx, "return to", showReturn); err != nil {
+		after, err := m.awaitMember(ctx, "return to", showReturn)
+		if err != nil {
 			return err
 		}
-		result = fmt.Sprintf("; its partitions have returned after %s", time.Since(started).Round(100*time.Millisecond))
+		took := time.Since(started).Round(100 * time.Millisecond)
+		result = fmt.Sprintf("; its partitions have returned after %s", took)
+		// Others may have pinned, moved or deleted some, or given up their return.
+		if expected := member.GetOwned() + member.GetAway(); after.GetOwned() < expected {
+			result = fmt.Sprintf("; after %s it owns %s, and no other is left to return", took,
+				plural(int(after.GetOwned()), "partition"))
+		}
 	} else if away := int(member.GetAway()); away > 0 {
 		result = fmt.Sprintf("; %s will return; wait: %s --wait", plural(away, "partition"), m.stopLine())
 	}
@@ -169,6 +176,8 @@ func (m *maintenance) runStop(ctx context.Context) error {
 func showReturn(shown *progress, e *planev1.Member) (done bool, err error) {
 	id := e.GetNode().GetNodeId()
 	switch {
+	case e.GetAway() == 0 && e.GetNode().GetStatus() == planev1.NodeStatus_NODE_STATUS_DEAD:
+		return true, withCode(codeError, fmt.Errorf("%s is still down, and its partitions no longer return", id))
 	case e.GetAway() == 0:
 		return true, nil
 	case e.GetNode().GetMaintenance():

@@ -237,6 +237,10 @@ func (s *MembershipService) removeMember(
 		}
 		return err
 	}
+	if err := drain.CheckVoters(drain.WithoutStopping(st, w.Nodes), remove, 0, force); err != nil && !force {
+		err.Message += " once the evacuated hosts are down; end their maintenance first (override: --force)"
+		return err
+	}
 	if m.ID == st.Self {
 		leader, err := s.transfer(ctx, 0)
 		if err != nil {

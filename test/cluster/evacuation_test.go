@@ -4,11 +4,13 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
 	"github.com/naradctl/naradctl-plane/test/stores"
 )
@@ -124,6 +126,9 @@ func TestEvacuationObstaclesAndTheirRemedies(t *testing.T) {
 	e.wants(3, "--evacuate --override-pins", evacuate("node-1", "--dry-run")...)
 	e.wants(2, "need --evacuate", "cluster", "maintenance", "start", "node-1", "--wait")
 	unchanged()
+	e.does("cluster", "maintenance", "start", "node-2")
+	e.wants(3, "no quorum", evacuate("node-1")...)
+	e.does("cluster", "maintenance", "stop", "node-2")
 	e.does(evacuate("node-1")...)
 	e.problem("pinned", "can't be evacuated").run().resolved()
 	e.restart(e.leader())
@@ -134,6 +139,8 @@ func TestEvacuationObstaclesAndTheirRemedies(t *testing.T) {
 
 	// The quorum needs two of the three hosts.
 	e.wants(3, "no quorum", evacuate("node-2")...)
+	e.does("cluster", "settings", "set", "min_voters=2")
+	e.wants(3, "evacuated hosts are down", "cluster", "controllers", "remove", "ctl-2")
 	e.must(e.cluster.Process("ctl-3").Kill())
 	e.problem("quorum", "node-1").run().resolved()
 
@@ -166,8 +173,21 @@ func TestEvacuationOfTheSoleControllersHostNeedsForce(t *testing.T) {
 	e.wants(3, "cluster commands stop", evacuate...)
 	unchanged()
 	e.mentions(e.does(append(evacuate, "--force")...), "warning: without controller ctl-1", "is safe to stop")
+	e.must(e.cluster.Process("node-1").Kill())
+	e.nodeIs("node-1", planev1.NodeStatus_NODE_STATUS_DEAD)
+	e.wants(0, "is safe to stop", evacuate...)
+	e.must(e.cluster.Process("node-1").Start())
 	e.does("topic", "update", "orders", "--balance", "off")
 	e.does("cluster", "maintenance", "stop", "node-1", "--no-return", "--wait")
 	e.placed("orders", map[string]int{"agent-1": 2})
 	e.awaitOK()
+
+	// Giving up the return also cancels the moves that have not flipped.
+	e.does("topic", "update", "orders", "--cutover", "manual")
+	e.does("cluster", "maintenance", "start", "agent-1", "--evacuate", "--force")
+	e.says("manual cutover", "cluster", "moves", "-o", "wide")
+	e.does("cluster", "maintenance", "stop", "agent-1", "--no-return")
+	if out := e.does("cluster", "moves"); strings.Contains(out, "orders/") {
+		t.Errorf("the evacuation's moves continue: %s", out)
+	}
 }

@@ -192,7 +192,8 @@ func matchesIn(t *testing.T, glob, pattern string) (out []string) {
 // The causes are read from their declarations, so a new one cannot be left out of a list.
 func TestEveryCauseHasATestedRemedy(t *testing.T) {
 	// These drain blockers resolve automatically or wait on purpose, and status does not list them as problems.
-	transient := []string{"not_reported", "ingress", "accepts_records", "quarantine", "auditing", "cutover"}
+	transient := []string{"not_reported", "ingress", "accepts_records", "quarantine", "auditing", "cutover",
+		"leader"}
 	// These only select the remedy of disk_high.
 	details := []string{"node_exempt", "nothing_to_move"}
 	tested := matchesIn(t, "*_test.go", `\.problem\("(\w+)"`)

@@ -32,8 +32,8 @@ func valueOf(a cluster.Assignment) history.Value {
 type pendingCommand struct {
 	w   *World
 	all []*history.Pending
-	// forgets marks a ForgetNode command, which may affect every partition and returns no assignment.
-	forgets bool
+	// spansPartitions marks a command that may affect every partition and returns no assignment.
+	spansPartitions bool
 }
 
 // proposed records that a command is proposed.
@@ -68,6 +68,8 @@ func (r *register) proposed(command []byte) *pendingCommand {
 		ref = x.ReportOpened.GetPartition()
 	case *storagev1.Command_ForgetNode:
 		return r.forgotten(x.ForgetNode)
+	case *storagev1.Command_SetMaintenance:
+		return r.recalled(x.SetMaintenance)
 	default:
 		return nil
 	}
@@ -83,9 +85,22 @@ func (r *register) forgotten(c *storagev1.ForgetNode) *pendingCommand {
 			Topic: cluster.TopicID(x.GetPartition().GetTopicId()), Index: x.GetPartition().GetIndex(),
 		}] = x.GetOwner()
 	}
-	out := &pendingCommand{w: r.w, forgets: true}
+	out := &pendingCommand{w: r.w, spansPartitions: true}
 	for _, p := range r.w.partitions() {
 		o := history.Op{Kind: history.Forget, Expect: history.Value{Owner: c.GetNodeId()}, To: to[p]}
+		out.all = append(out.all, r.Call(p.String(), o, r.w.now))
+	}
+	return out
+}
+
+// recalled records the end of a maintenance, which cancels the moves of its evacuation.
+func (r *register) recalled(c *storagev1.SetMaintenance) *pendingCommand {
+	if c.GetMaintenance() || !r.w.evacuates() {
+		return nil
+	}
+	out := &pendingCommand{w: r.w, spansPartitions: true}
+	for _, p := range r.w.partitions() {
+		o := history.Op{Kind: history.Recall, Expect: history.Value{Owner: c.GetNodeId()}}
 		out.all = append(out.all, r.Call(p.String(), o, r.w.now))
 	}
 	return out
@@ -105,9 +120,9 @@ func (a *pendingCommand) answered(result any) {
 	r, ok := result.(fsm.Result)
 	switch {
 	case a == nil || !ok:
-	case r.Assignment == nil && (r.Err != nil || !a.forgets):
+	case r.Assignment == nil && (r.Err != nil || !a.spansPartitions):
 		a.dropped()
-	case r.Assignment == nil: // ForgetNode: later reads reveal the new assignments
+	case r.Assignment == nil: // later reads reveal the new assignments
 	case r.Err != nil:
 		a.all[0].Refused(valueOf(*r.Assignment), a.w.now)
 	default:

@@ -79,7 +79,7 @@ func Run(seed uint64, opts Options) (res Result) {
 	all := !opts.OnlyRestores && !opts.OnlyIncidents
 	if all && opts.Bubble != nil {
 		// Stores compare file times with time.Now, which must not depend on how busy the host is.
-		opts.Bubble(func() { res = runScenario(seed, opts, func(w *World) { w.tick = time.Microsecond; w.run() }) })
+		res = inBubble(seed, opts, func(w *World) { w.tick = time.Microsecond; w.run() })
 	} else if all {
 		res = runScenario(seed, opts, (*World).run)
 	}
@@ -90,13 +90,24 @@ func Run(seed uint64, opts Options) (res Result) {
 	case opts.OnlyRestores || all && seed%restoresEvery == 1:
 		more = runScenario(seed, opts, (*World).runRestores)
 	case opts.Bubble != nil && (opts.OnlyIncidents || seed%incidentsEvery == 3):
-		opts.Bubble(func() { more = runScenario(seed, opts, (*World).runIncidents) })
+		more = inBubble(seed, opts, (*World).runIncidents)
 		more.Hash = "" // whole agents run goroutines, so a busy host can change the trace
 	default:
 		return res
 	}
 	res.Seed, res.Hash, res.Events, res.Restores = seed, res.Hash+more.Hash, res.Events+more.Events, more.Restores
 	res.Violation, res.Tail, res.Regrown, res.Covered = more.Violation, more.Tail, more.Regrown, more.Covered
+	return res
+}
+
+// inBubble is runScenario in a synctest bubble.
+func inBubble(seed uint64, opts Options, scenario func(*World)) (res Result) {
+	defer func() {
+		if res.Violation != nil {
+			_ = recover() // a violation may leave goroutines behind, and the bubble's panic would hide it
+		}
+	}()
+	opts.Bubble(func() { res = runScenario(seed, opts, scenario) })
 	return res
 }
 

@@ -96,7 +96,8 @@ func Blockers(c *snapshot.Cluster, n cluster.Node) []Blocker {
 	if len(out) > 0 {
 		return out
 	}
-	if err := CheckVoters(c.Consensus, colocatedVoters(c, n), c.Settings.MinVoters, false); err != nil {
+	lasting := WithoutStopping(c.Consensus, c.Nodes)
+	if err := CheckVoters(lasting, colocatedVoters(c, n), c.Settings.MinVoters, false); err != nil {
 		return []Blocker{{Reason: VoterGuard, Node: n.ID, Count: 1, NeedsOperator: true, Refusal: err.Blockers[0]}}
 	}
 	return nil
@@ -104,11 +105,14 @@ func Blockers(c *snapshot.Cluster, n cluster.Node) []Blocker {
 
 // localDataBlockers covers data that only the node knows about. Its current incarnation must report that there is none.
 func localDataBlockers(c *snapshot.Cluster, n cluster.Node) (out []Blocker) {
+	s := c.Live.Sessions[n.ID]
 	if n.Status == cluster.NodeDead {
 		expected := n.Evacuating && c.Holdings[n.ID].Owned == 0
+		if expected && s.Incarnation == n.Incarnation && s.IngressClosed(n) && s.Report.GetIngressRecords() == 0 {
+			return nil // it was safe to stop, and has been stopped
+		}
 		return []Blocker{{Reason: NodeDead, Node: n.ID, Count: 1, NeedsOperator: !expected}}
 	}
-	s := c.Live.Sessions[n.ID]
 	if s.Incarnation != n.Incarnation || !s.Reported() {
 		return []Blocker{{Reason: NotReported, Node: n.ID, Count: 1}}
 	}

@@ -25,6 +25,25 @@ func stopping(nodes []cluster.Node, m consensus.MemberStatus) bool {
 	return slices.ContainsFunc(nodes, func(n cluster.Node) bool { return n.Evacuating && hostedBy(n, m) })
 }
 
+// mayStop reports whether a controller runs on the host of a node in maintenance, evacuated or not.
+func mayStop(nodes []cluster.Node, m consensus.MemberStatus) bool {
+	return slices.ContainsFunc(nodes, func(n cluster.Node) bool { return n.Maintenance && hostedBy(n, m) })
+}
+
+// WithoutStopping returns st as it will be once the hosts of the evacuated nodes are down.
+func WithoutStopping(st consensus.Status, nodes []cluster.Node) consensus.Status {
+	st.Members = slices.Clone(st.Members)
+	for i, m := range st.Members {
+		if !stopping(nodes, m) {
+			continue
+		}
+		if st.Members[i].Active = false; m.ID == st.Self {
+			st.Self = 0
+		}
+	}
+	return st
+}
+
 // Successor reports whether the leader runs on the host of an evacuated node, and returns the most up-to-date active
 // voter that does not. That is zero if there is none.
 func Successor(st consensus.Status, nodes []cluster.Node) (id consensus.ID, leaving bool) {
@@ -43,8 +62,8 @@ func Successor(st consensus.Status, nodes []cluster.Node) (id consensus.ID, leav
 	return best.ID, true
 }
 
-// QuorumLoss says what stops if the host of n goes down in addition to those of the evacuated nodes. It is empty if
-// the controllers do not need that host.
+// QuorumLoss says what stops if the host of n goes down in addition to those of the nodes in maintenance. It is empty
+// if the controllers do not need that host.
 func QuorumLoss(c *snapshot.Cluster, n cluster.Node) string {
 	voters, left, hosted := 0, 0, ""
 	for _, m := range c.Consensus.Members {
@@ -56,7 +75,7 @@ func QuorumLoss(c *snapshot.Cluster, n cluster.Node) string {
 		switch {
 		case active && hostedBy(n, m):
 			hosted = m.Name
-		case active && !stopping(c.Nodes, m):
+		case active && !mayStop(c.Nodes, m):
 			left++
 		}
 	}

@@ -203,6 +203,8 @@ const (
 	Flip
 	// Forget removes the node Expect.Owner: To replaces it as the owner, and it is cleared as the target.
 	Forget
+	// Recall clears the target if the owner is Expect.Owner, as the end of that node's evacuation does.
+	Recall
 )
 
 // Op is the input of an operation.
@@ -226,6 +228,8 @@ func (o Op) String() string {
 		return fmt.Sprintf("flip move %d", o.Move)
 	case Forget:
 		return fmt.Sprintf("forget %s for %s", o.Expect.Owner, o.To)
+	case Recall:
+		return "recall to " + o.Expect.Owner
 	case Read:
 	}
 	return "read"
@@ -286,7 +290,8 @@ func (r register) apply(o Op) (register, bool) {
 		next.Owner, next.Target, next.Move = r.Target, "", 0
 	case o.Kind == Forget && r.Owner == o.Expect.Owner:
 		next.Owner, next.Target, next.Move = o.To, "", 0
-	case o.Kind == Forget && moving && r.Target == o.Expect.Owner:
+	case o.Kind == Forget && moving && r.Target == o.Expect.Owner,
+		o.Kind == Recall && moving && r.Owner == o.Expect.Owner:
 		next.Target, next.Move = "", 0
 	default:
 		return r, false
