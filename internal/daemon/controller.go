@@ -90,7 +90,7 @@ func openController(ctx context.Context, c config.Controller, ln net.Listener, c
 	life, abandon := context.WithCancel(context.WithoutCancel(ctx))
 	n.abandon = abandon
 	n.machine, err = fsm.Open(filepath.Join(c.DataDir, "state"), fsm.Options{
-		FS: n.disk.FS(life, vfs.Default), Abandon: life.Done(),
+		FS: n.disk.FS(life, diskspace.Halting(life, vfs.Default, c.DataDir)), Abandon: life.Done(),
 		Logger: log.Named("state").WithOptions(zap.IncreaseLevel(max(zap.WarnLevel, log.Level()))).Sugar(),
 	})
 	if err != nil {
@@ -238,11 +238,11 @@ func (n *controllerNode) run(ctx context.Context, metrics http.Handler, started 
 	return errors.Join(failure, n.close(backend))
 }
 
-// close stops consensus and the state machine. On a full disk it skips the flush; the next start replays the
-// log.
+// close stops consensus and the state machine. On a full or broken disk it skips the flush, which would never end; the
+// next start replays the log.
 func (n *controllerNode) close(backend consensus.Backend) error {
 	defer n.abandon()
-	if err := n.disk.CheckStart(); err != nil {
+	if err := cmp.Or(diskspace.CheckWritable(n.cfg.DataDir), n.disk.CheckStart()); err != nil {
 		n.log.Warn("stopping without writing the state", zap.Error(err))
 		n.abandon()
 		_ = backend.Stop()
