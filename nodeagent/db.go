@@ -63,7 +63,7 @@ type DB struct {
 	seen   seenMark
 	// clusterID mirrors clusterKey, because every request to a controller needs it.
 	clusterID atomic.Value
-	cache     viewCache
+	cache     *viewCache
 	mu        struct {
 		sync.Mutex
 		incarnation cluster.Incarnation
@@ -169,7 +169,7 @@ func openLocked(o DBOptions) (*DB, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open the agent's database: %w", err)
 	}
-	db := &DB{pebble: p}
+	db := &DB{pebble: p, cache: &viewCache{}}
 	if err := db.load(o); err != nil {
 		return nil, errors.Join(err, p.Close())
 	}

@@ -17,8 +17,8 @@ import (
 type cachedView struct {
 	Revision cluster.Revision
 	Nodes    []cluster.Node
-	// Topics is stored only by older releases. Otherwise each topic has a key of its own, so that a change of the view
-	// does not rewrite them all.
+	// Topics and Assignments are stored only by older releases. Otherwise each has a key of its own, so that a change
+	// of the view does not rewrite them all.
 	Topics      []cluster.Topic
 	Assignments []cluster.Assignment
 	Controllers []cluster.Controller
@@ -29,14 +29,49 @@ type cachedView struct {
 const (
 	cacheKey          = cachePrefix + "view"
 	cachedTopicPrefix = cachePrefix + "topic/"
+	cachedOwnedPrefix = cachePrefix + "owned/"
 )
 
-func cachedTopicKey(id cluster.TopicID) []byte { return fmt.Append(nil, cachedTopicPrefix, uint64(id)) }
-
-// viewCache mirrors the keys under cachedTopicPrefix. topics is nil until the first save.
+// viewCache mirrors the keys under cachedTopicPrefix and cachedOwnedPrefix. Its maps are nil until the first save.
 type viewCache struct {
 	sync.Mutex
 	topics map[cluster.TopicID]cluster.Topic
+	owned  map[cluster.PartitionID]cluster.Assignment
+}
+
+// saveChanged makes the keys under a prefix hold values, by writing those that differ from saved. It returns the new
+// mirror of these keys.
+func saveChanged[K, V comparable](
+	b *pebble.Batch, prefix string, saved map[K]V, values []V, keyOf func(V) K,
+) (next map[K]V, err error) {
+	if saved == nil {
+		err = b.DeleteRange([]byte(prefix), prefixEnd(prefix), nil)
+	}
+	next = make(map[K]V, len(values))
+	for _, v := range values {
+		k := keyOf(v)
+		if old, known := saved[k]; !known || old != v {
+			data, failed := json.Marshal(v)
+			err = errors.Join(err, failed, b.Set(fmt.Append(nil, prefix, k), data, nil))
+		}
+		next[k] = v
+	}
+	for k := range saved {
+		if _, kept := next[k]; !kept {
+			err = errors.Join(err, b.Delete(fmt.Append(nil, prefix, k), nil))
+		}
+	}
+	return next, err
+}
+
+// loadEach appends the values under a prefix.
+func loadEach[V any](db *DB, prefix string, values *[]V) error {
+	return db.scan(prefix, func(_ string, data []byte) error {
+		var v V
+		err := json.Unmarshal(data, &v)
+		*values = append(*values, v)
+		return err
+	})
 }
 
 // SaveView replaces the cached view. The write is not synced, because safety depends only on the markers.
@@ -57,29 +92,19 @@ func (db *DB) saveCachedView(c cachedView, opts *pebble.WriteOptions) (err error
 	defer db.cache.Unlock()
 	b := db.pebble.NewBatch()
 	defer b.Close()
-	if db.cache.topics == nil {
-		err = b.DeleteRange([]byte(cachedTopicPrefix), prefixEnd(cachedTopicPrefix), nil)
-	}
-	topics := make(map[cluster.TopicID]cluster.Topic, len(c.Topics))
-	for _, t := range c.Topics {
-		if topics[t.ID] = t; db.cache.topics[t.ID] != t {
-			err = errors.Join(err, b.Set(cachedTopicKey(t.ID), []byte(encodeTopic(t)), nil))
-		}
-	}
-	for id := range db.cache.topics {
-		if _, kept := topics[id]; !kept {
-			err = errors.Join(err, b.Delete(cachedTopicKey(id), nil))
-		}
-	}
-	c.Topics = nil
+	topics, topicsErr := saveChanged(b, cachedTopicPrefix, db.cache.topics, c.Topics,
+		func(t cluster.Topic) cluster.TopicID { return t.ID })
+	owned, ownedErr := saveChanged(b, cachedOwnedPrefix, db.cache.owned, c.Assignments,
+		func(a cluster.Assignment) cluster.PartitionID { return a.Partition })
+	c.Topics, c.Assignments = nil, nil
 	data, failed := json.Marshal(c)
-	if err = errors.Join(err, failed, b.Set([]byte(cacheKey), data, nil)); err == nil {
+	if err = errors.Join(topicsErr, ownedErr, failed, b.Set([]byte(cacheKey), data, nil)); err == nil {
 		err = b.Commit(opts)
 	}
 	if err != nil {
 		return fmt.Errorf("write the cached view: %w", err)
 	}
-	db.cache.topics = topics
+	db.cache.topics, db.cache.owned = topics, owned
 	return nil
 }
 
@@ -93,13 +118,10 @@ func (db *DB) LoadView() ([]cluster.Change, cluster.Revision, error) {
 	if err := json.Unmarshal(data, &c); err != nil {
 		return nil, 0, fmt.Errorf("decode the cached view: %w", err)
 	}
-	if c.Topics == nil {
-		err := db.scan(cachedTopicPrefix, func(_ string, value []byte) error {
-			c.Topics = append(c.Topics, cluster.Topic{})
-			return json.Unmarshal(value, &c.Topics[len(c.Topics)-1])
-		})
+	if c.Topics == nil && c.Assignments == nil {
+		err := errors.Join(loadEach(db, cachedTopicPrefix, &c.Topics), loadEach(db, cachedOwnedPrefix, &c.Assignments))
 		if err != nil {
-			return nil, 0, fmt.Errorf("decode the cached topics: %w", err)
+			return nil, 0, fmt.Errorf("decode the cached view: %w", err)
 		}
 	}
 	out := []cluster.Change{{Settings: &c.Settings}, {Restored: &c.Restored}}

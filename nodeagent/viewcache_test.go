@@ -10,10 +10,14 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
-func TestSavingTheViewWritesOnlyChangedTopics(t *testing.T) {
+func TestSavingTheViewWritesOnlyWhatChanged(t *testing.T) {
 	db, v := openDB(t, vfs.NewMem(), "data"), NewView()
+	defer db.Close()
 	for id := cluster.TopicID(1); id <= 3000; id++ {
 		v.Topics[id] = cluster.Topic{ID: id, Name: fmt.Sprint("topic-", id), Partitions: 1}
+		v.Fold(false, 0, []cluster.Change{{Assignment: &cluster.Assignment{
+			Partition: cluster.PartitionID{Topic: id}, Owner: "n1", Epoch: 1,
+		}}})
 	}
 	must.OK(t, db.SaveView(v, "n1"))
 	before := db.pebble.Metrics().WAL.BytesIn
@@ -27,6 +31,9 @@ func TestSavingTheViewWritesOnlyChangedTopics(t *testing.T) {
 	must.OK(t, err)
 	loaded := NewView()
 	loaded.Fold(true, 0, changes)
+	if got, want := len(loaded.Owned("n1")), len(v.Owned("n1")); got != want || got < 2999 {
+		t.Errorf("loaded %d assignments of %d", got, want)
+	}
 	if _, stale := loaded.Topics[7]; stale || len(loaded.Topics) != 2999 || loaded.Topics[8].Partitions != 2 {
 		t.Errorf("loaded %d topics, with %v and %v", len(loaded.Topics), loaded.Topics[7], loaded.Topics[8])
 	}
