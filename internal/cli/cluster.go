@@ -51,7 +51,7 @@ Agents keep serving healthy partitions without a leader, except those being move
 For monitoring scripts, --check exits with code 3 if the cluster is DEGRADED or STALLED.`,
 		Example: "  naradctl-plane cluster status\n  naradctl-plane cluster status -o json | jq -r .verdict",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			defer a.warnOfExpiry(time.Now(), time.Now().Add(cluster.CertificateNotice))
+			defer a.warnOfExpiry(time.Now(), time.Now().Add(cluster.IssuerNotice))
 			m, err := call(cmd.Context(), a, clients.GetClusterStatus, &planev1.GetClusterStatusRequest{})
 			if err != nil {
 				return err

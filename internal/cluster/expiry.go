@@ -2,8 +2,11 @@ package cluster
 
 import "time"
 
-// CertificateNotice is how long before its expiry a certificate is reported.
-const CertificateNotice = 7 * 24 * time.Hour
+// How long before their expiry a certificate and its issuer are reported. The shipped alerts use the same times.
+const (
+	CertificateNotice = 14 * 24 * time.Hour
+	IssuerNotice      = 30 * 24 * time.Hour
+)
 
 // Expiry says when a certificate and its issuers expire. The zero value means unknown.
 type Expiry struct {
@@ -21,12 +24,12 @@ type Issuer struct {
 	Intermediate bool      `json:"intermediate,omitempty"`
 }
 
-// Due reports which of the two expire within CertificateNotice. The certificate is not due while it lasts as long as
+// Due reports which of the two expire within their notice. The certificate is not due while it lasts as long as
 // its issuer, because renewing it would change nothing.
 func (e Expiry) Due(now time.Time) (certificate, issuer bool) {
-	due := func(t time.Time) bool { return !t.IsZero() && t.Sub(now) <= CertificateNotice }
-	issuer = due(e.Issuer.Expires)
-	return due(e.Certificate) && (!issuer || e.Certificate.Before(e.Issuer.Expires)), issuer
+	due := func(t time.Time, notice time.Duration) bool { return !t.IsZero() && t.Sub(now) <= notice }
+	issuer = due(e.Issuer.Expires, IssuerNotice)
+	return due(e.Certificate, CertificateNotice) && (!issuer || e.Certificate.Before(e.Issuer.Expires)), issuer
 }
 
 // String returns text such as `the CA "example"`.

@@ -25,7 +25,7 @@ type Authority struct {
 func NewAuthority(name string) (*Authority, error) {
 	cert, key, err := sign(&x509.Certificate{
 		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, IsCA: true, BasicConstraintsValid: true,
-		KeyUsage: x509.KeyUsageCertSign, NotAfter: time.Now().Add(30 * 24 * time.Hour),
+		KeyUsage: x509.KeyUsageCertSign, NotAfter: time.Now().Add(90 * 24 * time.Hour),
 	}, nil)
 	return &Authority{cert, key}, err
 }
@@ -49,7 +49,7 @@ func (a *Authority) Issue(dir, name string, changes ...func(*x509.Certificate)) 
 		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
 		KeyUsage:    x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth,
 			x509.ExtKeyUsageClientAuth},
-		NotAfter: time.Now().Add(30 * 24 * time.Hour), // below seven days the status warns
+		NotAfter: time.Now().Add(90 * 24 * time.Hour), // the status warns of an earlier expiry
 	}
 	for _, change := range changes {
 		change(template)
