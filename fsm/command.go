@@ -40,7 +40,7 @@ var handlers = []handler{
 	on((*state).reportAudit),
 	onPartition((*state).replacePartition),
 	onPartition((*state).placeAtTarget),
-	onPartition((*state).adoptCopy),
+	onPartition((*state).orderSalvage),
 	on((*state).claimPartitions),
 	onPartition((*state).settlePartition),
 	on((*state).putController),

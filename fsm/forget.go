@@ -177,9 +177,9 @@ func (st *state) replacePartition(c *storagev1.ReplacePartition, a cluster.Assig
 	return Result{Assignment: &after}
 }
 
-// adoptCopy makes a node salvage its extra copy of a partition into the topic. It records the outcome of a forced
+// orderSalvage makes a node salvage its extra copy of a partition into the topic. It records the outcome of a forced
 // promotion, so the node deletes the copy only after it has been salvaged.
-func (st *state) adoptCopy(c *storagev1.AdoptCopy, a cluster.Assignment) Result {
+func (st *state) orderSalvage(c *storagev1.AdoptCopy, a cluster.Assignment) Result {
 	p, id := a.Partition, cluster.NodeID(c.GetNodeId())
 	n, known := st.nodes[id]
 	switch {

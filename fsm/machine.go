@@ -100,14 +100,14 @@ func Open(dir string, opts Options) (*Machine, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := m.adopt(db); err != nil {
+	if err := m.useDatabase(db); err != nil {
 		return nil, errors.Join(err, db.release())
 	}
 	return m, nil
 }
 
-// adopt loads the state from db and makes db the machine's database.
-func (m *Machine) adopt(db *handle) error {
+// useDatabase loads the state from db and makes db the machine's database.
+func (m *Machine) useDatabase(db *handle) error {
 	st, applied, err := load(db.DB, m.limit)
 	if err != nil {
 		return err

@@ -203,23 +203,24 @@ func decideAdopted(s Situation) []Action {
 func decideOwned(s Situation, active *store.Copy) []Action {
 	a := s.Assignment
 	identity := store.Identity(s.Partition.Topic)
-	if a.Fresh != 0 && !a.Opened {
+	// The old copy was declared lost, by an operator or because no node has it. Its replacement is not open yet.
+	replacing := a.Fresh != 0 && !a.Opened
+	if replacing {
 		identity = store.Identity(a.Fresh)
 		if active != nil && active.Identity != identity && s.Synced {
 			return []Action{{Kind: ActAside, Identity: active.Identity}}
 		}
 	}
 	if active == nil {
+		hadCopy := a.Opened || s.Arrived || len(s.Marked) > 0 || a.OwnerEpoch > 1
 		switch {
 		case !s.Synced:
 			return nil
-		case s.Service && a.Fresh != 0 && !a.Opened && s.Restored.Predates(cluster.Revision(a.Fresh)):
+		case s.Service && replacing && s.Restored.Predates(cluster.Revision(a.Fresh)):
 			// Invariant I9: only the backup says that this copy is still to be created. Its directory may since have
 			// been served and released, and taking it over again would let "topic delete" erase it.
 			return []Action{{Kind: ActProblem, Problem: notCreatedFromBackup, lost: true}}
-		case a.Fresh != 0 && !a.Opened:
-			// The old copy was declared lost, by an operator or because no node has it. Start empty.
-		case a.Opened || s.Arrived || len(s.Marked) > 0 || a.OwnerEpoch > 1:
+		case hadCopy && !replacing:
 			// Invariant I9: replacing a lost copy with an empty log would hide the loss.
 			return []Action{{Kind: ActProblem, Problem: missingCopy(s), lost: true}}
 		}

@@ -122,7 +122,7 @@ func (f *Performer) Act(
 	case ActOutdated:
 		return f.quarantineOutdated(p, act.Identity, v)
 	case ActAdopt:
-		return f.adopt(ctx, p, act, v)
+		return f.beginSalvage(ctx, p, act, v)
 	}
 	return 0, "", cluster.Errorf(cluster.ReasonBug, "no such action: %s", act)
 }
@@ -292,8 +292,9 @@ func (f *Performer) quarantineOutdated(
 	return 0, "", nil
 }
 
-// adopt writes a marker for the move that requests a copy's records. Salvage then proceeds as after a forced promotion.
-func (f *Performer) adopt(
+// beginSalvage writes a marker for the move that requests a copy's records. Salvage then proceeds as after a forced
+// promotion.
+func (f *Performer) beginSalvage(
 	ctx context.Context, p cluster.PartitionID, act Action, v transfer.MoveView,
 ) (time.Duration, string, error) {
 	if v.Outcome == nil || v.Outcome.Kind != cluster.OutcomeForced || v.Outcome.Source != f.Self {

@@ -22,8 +22,8 @@ type copier interface {
 	rehearse(ctx context.Context) error
 	// beforeFreeze is the last step before the freeze is requested. pause is the freeze's expected length.
 	beforeFreeze(ctx context.Context, pause time.Duration) error
-	// adoptFinal adopts the frozen source's manifest, and returns what a forced promotion needs from the journal.
-	adoptFinal(ctx context.Context, u update, inc cluster.Incarnation) (meta []byte, err error)
+	// applyFinal adopts the frozen source's manifest, and returns what a forced promotion needs from the journal.
+	applyFinal(ctx context.Context, u update, inc cluster.Incarnation) (meta []byte, err error)
 	// copyTail copies the rest during the freeze.
 	copyTail(ctx context.Context) (cluster.Bytes, error)
 	// prove returns once the copy is durable and complete (I5), with the number of bytes that it read.
@@ -66,7 +66,7 @@ type logCopier struct {
 func (logCopier) warm() bool { return false }
 
 func (c logCopier) measure(_ context.Context, u update, inc cluster.Incarnation) (move.Measured, error) {
-	out, err := c.r.adopt(u, inc)
+	out, err := c.r.applyManifest(u, inc)
 	if err == nil {
 		out.Meta, err = encodeMeta(u.Manifest)
 	}
@@ -79,7 +79,7 @@ func (logCopier) rehearse(context.Context) error { return nil }
 
 func (logCopier) beforeFreeze(context.Context, time.Duration) error { return nil }
 
-func (c logCopier) adoptFinal(ctx context.Context, u update, inc cluster.Incarnation) ([]byte, error) {
+func (c logCopier) applyFinal(ctx context.Context, u update, inc cluster.Incarnation) ([]byte, error) {
 	measured, err := c.measure(ctx, u, inc)
 	return measured.Meta, err
 }

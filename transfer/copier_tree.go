@@ -16,7 +16,7 @@ type treeCopier struct {
 }
 
 func (c treeCopier) measure(_ context.Context, u update, inc cluster.Incarnation) (move.Measured, error) {
-	out, err := c.r.adopt(u, inc)
+	out, err := c.r.applyManifest(u, inc)
 	if err == nil {
 		u.Files = nil // only a forced promotion reads them from the journal, and a tree has none
 		out.Meta, err = encodeMeta(u.Manifest)
@@ -60,7 +60,7 @@ func (c treeCopier) beforeFreeze(ctx context.Context, _ time.Duration) error {
 	return ctx.Err()
 }
 
-func (c treeCopier) adoptFinal(ctx context.Context, u update, inc cluster.Incarnation) ([]byte, error) {
+func (c treeCopier) applyFinal(ctx context.Context, u update, inc cluster.Incarnation) ([]byte, error) {
 	measured, err := c.measure(ctx, u, inc)
 	return measured.Meta, err
 }

@@ -33,8 +33,8 @@ func (r *run) patches(f store.File) bool {
 	return r.copy.patching != nil && !f.Sealed
 }
 
-// adoptChanged is adoptFile for a file that may have changed anywhere.
-func (r *run) adoptChanged(want, have store.File) (cluster.Bytes, error) {
+// reuseChanged is reuseFile for a file that may have changed anywhere.
+func (r *run) reuseChanged(want, have store.File) (cluster.Bytes, error) {
 	if have.Size > want.Size {
 		if err := r.copy.staging.Truncate(want.Name, int64(want.Size)); err != nil {
 			return 0, fmt.Errorf("truncate staged %s: %w", want.Name, err)

@@ -95,7 +95,7 @@ func TestOnlyDifferingBlocksAreCopiedAgain(t *testing.T) {
 			r.address.Store(&source.URL)
 			r.forgetStaged()
 			r.useStaging(p)
-			measured, err := r.adopt(update{Manifest: store.Manifest{Files: []store.File{fileOf(now)}}}, 1)
+			measured, err := r.applyManifest(update{Manifest: store.Manifest{Files: []store.File{fileOf(now)}}}, 1)
 			if err != nil || measured.Missing != tc.want {
 				t.Errorf("%d bytes are missing, want %d: %v", measured.Missing, tc.want, err)
 			}

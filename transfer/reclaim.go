@@ -212,7 +212,7 @@ func (r *Reclaimer) take(
 	switch {
 	case verdict.Kind == copies.Unreadable:
 		return 0, false, keptError(cluster.ReasonCorrupt, verdict, v)
-	case verdict.Kind == copies.Diverged && v.Forgotten() && !r.claimed(*m):
+	case verdict.Kind == copies.Diverged && v.Forgotten() && !r.superseded(*m):
 		return 0, false, keptError(cluster.ReasonBlocked, verdict, v)
 	case verdict.Kind.NeedsAttention():
 		return failedAuditPoll, false, nil
@@ -240,9 +240,9 @@ func (m Marker) departure(outcome *cluster.Outcome) copies.Departure {
 	}
 }
 
-// claimed reports whether a later move has a marker for the same copy. That marker then decides what happens to the
+// superseded reports whether a later move has a marker for the same copy. That marker then decides what happens to the
 // copy.
-func (r *Reclaimer) claimed(m Marker) bool {
+func (r *Reclaimer) superseded(m Marker) bool {
 	return slices.ContainsFunc(r.source.MarkersOf(m.Partition), func(o Marker) bool {
 		return o.Identity == m.Identity && o.MoveID > m.MoveID
 	})

@@ -10,9 +10,9 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// adopt makes u the manifest of the next pull. It discards staged bytes that cannot match the listed files, and
+// applyManifest makes u the manifest of the next pull. It discards staged bytes that cannot match the listed files, and
 // measures what remains to be copied.
-func (r *run) adopt(u update, inc cluster.Incarnation) (move.Measured, error) {
+func (r *run) applyManifest(u update, inc cluster.Incarnation) (move.Measured, error) {
 	m := u.Manifest
 	if m.Replication != nil {
 		return move.Measured{}, fmt.Errorf("source %s is still replicating", r.sourceID)
@@ -28,7 +28,7 @@ func (r *run) adopt(u update, inc cluster.Incarnation) (move.Measured, error) {
 	out := move.Measured{Total: m.Bytes(), HWM: m.HWM}
 	for _, f := range pending {
 		have, _ := r.copy.staging.File(f.Name)
-		size, err := r.adoptFile(f, have, inc)
+		size, err := r.reuseFile(f, have, inc)
 		if err != nil {
 			return out, err
 		}
@@ -78,14 +78,14 @@ func (r *run) staged() map[string]store.File {
 	return out
 }
 
-// adoptFile discards the staged bytes of a file that may differ from the source's, and returns how many are kept.
+// reuseFile discards the staged bytes of a file that may differ from the source's, and returns how many are kept.
 //
 // Bytes copied from the same file identity and source incarnation are a valid prefix, because synced data never
 // changes. Other bytes are kept up to the last whole block whose digest matches, or entirely if the size and all
 // digests match.
-func (r *run) adoptFile(want, have store.File, inc cluster.Incarnation) (cluster.Bytes, error) {
+func (r *run) reuseFile(want, have store.File, inc cluster.Incarnation) (cluster.Bytes, error) {
 	if r.patches(want) && have.Size > 0 {
-		return r.adoptChanged(want, have)
+		return r.reuseChanged(want, have)
 	}
 	keep := min(have.Size, want.Size)
 	own := inc == r.copy.incarnation && r.copy.identities[want.Name] == want.Identity

@@ -111,8 +111,8 @@ func (s *standby) close() error {
 	return nil
 }
 
-// adopt records the source's state from a manifest.
-func (s *standby) adopt(m store.Manifest, inc cluster.Incarnation) error {
+// applyManifest records the source's state from a manifest.
+func (s *standby) applyManifest(m store.Manifest, inc cluster.Incarnation) error {
 	if m.Replication == nil {
 		return fmt.Errorf("source %s has stopped replicating", s.r.sourceID)
 	}
@@ -144,7 +144,7 @@ func (s *standby) held() bool { return s.r.snapshot.Load().Held }
 
 // measure compares the standby with the source's manifest.
 func (s *standby) measure(ctx context.Context, u update, inc cluster.Incarnation) (move.Measured, error) {
-	if err := s.adopt(u.Manifest, inc); err != nil {
+	if err := s.applyManifest(u.Manifest, inc); err != nil {
 		return move.Measured{}, err
 	}
 	status, err := s.poll(ctx)
@@ -243,7 +243,7 @@ func (s *standby) checkSource(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(s.adopt(m.Manifest, s.r.copy.incarnation), s.tunnel.takeError())
+	return errors.Join(s.applyManifest(m.Manifest, s.r.copy.incarnation), s.tunnel.takeError())
 }
 
 // newBytes returns how many bytes were replicated since the previous call.
@@ -275,8 +275,8 @@ func (s *standby) beforeFreeze(ctx context.Context, pause time.Duration) error {
 	return nil
 }
 
-func (s *standby) adoptFinal(_ context.Context, u update, inc cluster.Incarnation) ([]byte, error) {
-	return nil, s.adopt(u.Manifest, inc)
+func (s *standby) applyFinal(_ context.Context, u update, inc cluster.Incarnation) ([]byte, error) {
+	return nil, s.applyManifest(u.Manifest, inc)
 }
 
 // copyTail only counts, because the proof waits for the tail.

@@ -326,7 +326,7 @@ func (r *run) prepare(ctx context.Context, st move.State) (move.Event, error) {
 		return nil, fmt.Errorf("source %s has restarted (incarnation %d)", r.sourceID, e.Incarnation)
 	}
 	copy(e.Nonce[:], res.GetNonce())
-	e.Meta, err = r.copier.adoptFinal(ctx, m, e.Incarnation)
+	e.Meta, err = r.copier.applyFinal(ctx, m, e.Incarnation)
 	return e, err
 }
 

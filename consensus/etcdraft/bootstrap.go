@@ -109,7 +109,8 @@ func (n *Node) conclude(peers []Peer, ids []*raftv1.Identity) (*raftv1.Bootstrap
 			continue
 		}
 		if id.GetClusterId() != "" {
-			return n.adopt(&raftv1.Bootstrap{ClusterId: id.GetClusterId(), Members: id.GetMembers()}, peers[i].Name)
+			boot := &raftv1.Bootstrap{ClusterId: id.GetClusterId(), Members: id.GetMembers()}
+			return n.acceptBootstrap(boot, peers[i].Name)
 		}
 		members = append(members, &raftv1.Member{
 			Name: id.GetName(), RaftId: uint64(i + 1), Address: id.GetAddress(), StoreId: id.GetStoreId(),
@@ -128,8 +129,8 @@ func (n *Node) conclude(peers []Peer, ids []*raftv1.Identity) (*raftv1.Bootstrap
 	return boot, nil
 }
 
-// adopt accepts the bootstrap record of an already bootstrapped peer, provided that it lists this store.
-func (n *Node) adopt(boot *raftv1.Bootstrap, from string) (*raftv1.Bootstrap, error) {
+// acceptBootstrap accepts the bootstrap record of an already bootstrapped peer, provided that it lists this store.
+func (n *Node) acceptBootstrap(boot *raftv1.Bootstrap, from string) (*raftv1.Bootstrap, error) {
 	i := slices.IndexFunc(boot.GetMembers(), func(m *raftv1.Member) bool { return m.GetName() == n.cfg.Name })
 	if i < 0 || boot.GetMembers()[i].GetStoreId() != n.dir.storeID {
 		return nil, n.refuseForeign(boot, "controller "+from)

@@ -30,7 +30,7 @@ func (o *owned) skipExpired(g *group, b *budget) {
 	g.mu.res.advance(start)
 	if tracker, ok := o.log.(gapTracker); ok && start != g.mu.logStart {
 		g.mu.logStart = start
-		lineage := lineageOf(o.log) // taking the gaps may drop their notes
+		lineage := historiesOf(o.log) // taking the gaps may drop their notes
 		b.lost = append(b.lost, lossToWire(o.partition, lineage, tracker.TakeExpiredGaps(g.name))...)
 	}
 }
@@ -40,10 +40,10 @@ func lossOf(p cluster.PartitionID, l Log, lost cluster.OffsetRanges) []*nodev1.R
 	if len(lost) == 0 {
 		return nil
 	}
-	return lossToWire(p, lineageOf(l), lost)
+	return lossToWire(p, historiesOf(l), lost)
 }
 
-func lineageOf(l Log) []string {
+func historiesOf(l Log) []string {
 	if l, ok := l.(repairableLog); ok {
 		return l.Lineage()
 	}

@@ -327,7 +327,7 @@ func (o *owned) reserve(g *group, n int, b *budget, stats *Stats) ([]*nodev1.Con
 	}
 	// Continue with new records, skipping ranges that were acknowledged before the log was opened.
 	for hwm := o.log.HWM(); ; {
-		from, room := res.fresh()
+		from, room := res.unread()
 		count := min(n-len(out), b.records, room)
 		if from >= hwm || count <= 0 {
 			return out, nil
@@ -370,7 +370,7 @@ func (o *owned) describeWithheld(g *group, resp *nodev1.ConsumeOwnedResponse) {
 		return
 	}
 	resp.Reserved += uint64(len(res.held))
-	if next, _ := res.fresh(); res.full() && next < o.log.HWM() {
+	if next, _ := res.unread(); res.full() && next < o.log.HWM() {
 		addProblem(resp, o.partition, fmt.Sprintf(
 			"the group has reached the limit of %d unacknowledged records, the oldest at offset %d",
 			res.limit, res.committed))
@@ -414,7 +414,7 @@ func (o *owned) ready(g *group) (ready bool, next time.Time) {
 	if at.After(g.mu.awaited) {
 		g.mu.awaited = at
 	}
-	from, room := g.mu.res.fresh()
+	from, room := g.mu.res.unread()
 	return room > 0 && from < o.log.HWM(), at
 }
 

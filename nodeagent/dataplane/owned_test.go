@@ -24,7 +24,7 @@ func TestI4GroupPositionIsClampedToHWM(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if from, _ := g.mu.res.fresh(); from != 3 || len(g.mu.res.acked) > 0 {
+	if from, _ := g.mu.res.unread(); from != 3 || len(g.mu.res.acked) > 0 {
 		t.Errorf("the next offset is %d, with %v acknowledged; want 3 and nothing",
 			from, g.mu.res.acked)
 	}

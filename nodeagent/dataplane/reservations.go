@@ -47,8 +47,8 @@ func newReservations(committed cluster.Offset, acked cluster.OffsetRanges, limit
 	return r
 }
 
-// fresh returns the next offset that was neither reserved nor acknowledged, and how many from there on may be reserved.
-func (r *reservations) fresh() (from cluster.Offset, room int) {
+// unread returns the next offset that was neither reserved nor acknowledged, and how many may be reserved from it.
+func (r *reservations) unread() (from cluster.Offset, room int) {
 	from, until := r.acked.Next(r.next, math.MaxUint64)
 	return from, int(min(uint64(until-from), r.limit-min(r.limit, uint64(len(r.held)))))
 }
@@ -64,14 +64,14 @@ func (r *reservations) skipDamaged(from, to cluster.Offset, now time.Time) {
 			delete(r.held, o)
 		}
 	}
-	if next, _ := r.fresh(); from <= next && next < to {
+	if next, _ := r.unread(); from <= next && next < to {
 		r.next = to
 	}
 }
 
 // skipLost acknowledges the next fresh offset without delivering it. It returns false for any other offset.
 func (r *reservations) skipLost(o cluster.Offset) bool {
-	if next, _ := r.fresh(); o != next {
+	if next, _ := r.unread(); o != next {
 		return false
 	}
 	r.next = o + 1
@@ -119,7 +119,7 @@ func (r *reservations) reserve(o cluster.Offset, nonce uint64, now, deadline tim
 		return false
 	case ok:
 	default:
-		if from, _ := r.fresh(); o != from {
+		if from, _ := r.unread(); o != from {
 			return false
 		}
 		r.next = o + 1

@@ -38,7 +38,7 @@ func TestI4CommittedOffsetNeverSkips(t *testing.T) {
 				}
 			}
 		}
-		// fresh returns the model's next undelivered offset, and how many consecutive ones may be reserved.
+		// unread returns the model's next undelivered offset, and how many consecutive ones may be reserved.
 		fresh := func() (from cluster.Offset, room int) {
 			from = max(next, committed())
 			for model[from] != nil {
@@ -71,7 +71,7 @@ func TestI4CommittedOffsetNeverSkips(t *testing.T) {
 				if !slices.Equal(due, want) {
 					t.Fatalf("expired: got %v, want %v", due, want)
 				}
-				from, room := r.fresh()
+				from, room := r.unread()
 				if f, n := fresh(); from != f || room != n {
 					t.Fatalf("fresh: got %d with room %d, want %d with room %d", from, room, f, n)
 				}
