@@ -1,5 +1,5 @@
 // Package frames carries unary calls as length-prefixed frames on dedicated connections. For a small call, HTTP costs
-// more CPU than the call itself; docs/performance.md has the measurement.
+// more CPU than the call itself; test/bench/README.md has the measurement.
 //
 // A connection starts as an HTTP/1.1 upgrade, so it shares the port and credentials of the HTTP API. Clients fall back
 // to HTTP if the upgrade is refused. A connection carries one call at a time, and cancelling the call closes it.
