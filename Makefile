@@ -54,6 +54,10 @@ packages-test: packages ## test the package and docs/installing.md in systemd co
 databases-systemd: ## follow the PostgreSQL and Redis guides in systemd containers (needs root)
 	@STORY=databases $(MAKE) --no-print-directory packages-test
 
+.PHONY: services-test
+services-test: ## follow the guides for containers, MariaDB and SQLite in systemd containers (needs root)
+	@STORY=services $(MAKE) --no-print-directory packages-test
+
 .PHONY: setup-test
 setup-test: ## test setup over SSH in systemd containers (needs root)
 	@for story in setup-databases setup-cluster; do STORY=$$story $(MAKE) --no-print-directory packages-test || exit; done

@@ -171,7 +171,7 @@ func TopicRecord(t cluster.Topic) *storagev1.TopicRecord {
 		RetentionNanos: int64(t.Retention), CreatedAt: nanos(t.CreatedAt), Store: t.Store, Follows: t.Follows,
 		Adopted: AdoptedRecord(t.Adopted), Directory: t.Directory,
 		Require: string(t.Require), BalanceOff: t.BalanceOff, MaxPauseNanos: int64(t.MaxPause),
-		ManualCutover: t.ManualCutover,
+		ManualCutover: t.ManualCutover, EmptyUnlogged: t.EmptyUnlogged,
 	}
 }
 
@@ -182,7 +182,7 @@ func topic(r *storagev1.TopicRecord) cluster.Topic {
 		CreatedAt: fromNanos(r.GetCreatedAt()), Store: r.GetStore(), Follows: r.GetFollows(),
 		Adopted: adopted(r.GetAdopted()), Require: cluster.Constraints(r.GetRequire()),
 		BalanceOff: r.GetBalanceOff(), MaxPause: time.Duration(r.GetMaxPauseNanos()),
-		ManualCutover: r.GetManualCutover(), Directory: r.GetDirectory(),
+		ManualCutover: r.GetManualCutover(), Directory: r.GetDirectory(), EmptyUnlogged: r.GetEmptyUnlogged(),
 	}
 }
 

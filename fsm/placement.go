@@ -63,6 +63,9 @@ func UpdatedTopic(t cluster.Topic, c *storagev1.UpdateTopic) cluster.Topic {
 	if c.MaxPauseNanos != nil {
 		t.MaxPause = time.Duration(c.GetMaxPauseNanos())
 	}
+	if c.EmptyUnlogged != nil {
+		t.EmptyUnlogged = c.GetEmptyUnlogged()
+	}
 	if c.ManualCutover != nil {
 		t.ManualCutover = c.GetManualCutover()
 	}

@@ -87,6 +87,9 @@ func (r *run) currentPlan() movePlan { return *cmp.Or(r.plan.Load(), &movePlan{}
 // preflight plans an attempt, publishes the plan and returns an error if the move must not proceed.
 func (r *run) preflight(ctx context.Context) (movePlan, error) {
 	plan, err := r.planMove(ctx)
+	if err == nil {
+		plan, err = r.keepReadyStandby(ctx, plan)
+	}
 	if err != nil {
 		return plan, err
 	}
@@ -96,6 +99,34 @@ func (r *run) preflight(ctx context.Context) (movePlan, error) {
 	}
 	r.plan.Store(&plan)
 	return plan, r.admit(plan)
+}
+
+// standbyHolder is a store that remembers whether a move's standby has been ready.
+type standbyHolder interface {
+	HasReadyStandby(p cluster.PartitionID, move cluster.MoveID) bool
+}
+
+// keepReadyStandby blocks a move with a manual cutover instead of letting it fall back to files. Its operator has seen
+// a ready standby, and consents to a cutover by that method only.
+func (r *run) keepReadyStandby(ctx context.Context, plan movePlan) (movePlan, error) {
+	st, ok, _ := optional[standbyHolder](r.m.cfg.Store, r.p)
+	if plan.Warm || plan.stopped || !ok || !st.HasReadyStandby(r.p, r.move) {
+		return plan, nil
+	}
+	v, err := r.m.cfg.readMove(ctx, r.p, r.move)
+	if err != nil || v.Assignment == nil {
+		return plan, err
+	}
+	manual := v.Assignment.ManualCutover
+	if r.m.cfg.Topic != nil {
+		topic, _ := r.m.cfg.Topic(r.p.Topic)
+		manual = manual || topic.ManualCutover
+	}
+	if manual {
+		plan.Plan = store.Plan{Warm: true, Notes: plan.Notes, Blockers: append(slices.Clone(plan.Blockers),
+			plan.Reason+": change that to use the ready standby, or cancel the move and start it again to copy files")}
+	}
+	return plan, nil
 }
 
 // recheck repeats the preflight immediately before the freeze, because the copy may have taken hours. It returns

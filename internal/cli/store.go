@@ -21,6 +21,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/drivers/builtin"
 	"github.com/naradctl/naradctl-plane/internal/drivers/execdriver"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+	"google.golang.org/protobuf/proto"
 )
 
 func (a *app) storeCommand() *cobra.Command {
@@ -298,10 +299,13 @@ type replacement struct {
 func (a *app) storeReplaceCommand() *cobra.Command {
 	r := &replacement{app: a, req: &planev1.ReplacePartitionRequest{}}
 	cmd := &cobra.Command{
-		Use:   "replace TOPIC/INDEX --node NODE (--dir DIRECTORY | --fresh)",
+		Use:   "replace TOPIC/INDEX --node NODE (--dir DIRECTORY | --standby | --fresh)",
 		Short: "Replace a lost partition with a restored backup",
 		Long: `Replace a partition whose host is lost with a directory restored from a backup. The files stay in
 place, and that node's agent starts the service on them. --fresh starts empty instead.
+
+If the host was lost during a warm move, --standby promotes that move's standby, at the path that the
+move would have served. It has the writes that had reached it.
 
 Writes made after the backup are lost. The owner must be dead and its host powered off, or two
 services could accept writes. If the host returns, its agent stops the service and quarantines the
@@ -310,13 +314,16 @@ copy until you discard it.
 A live owner whose copy is lost or cannot be opened can be given a backup in the same way. A copy
 that "cluster partition copies" lists on the owner can replace even a served one, which is then kept.`,
 		Example: `  naradctl-plane store replace redis-main/0 --node node-2 --dir /var/lib/redis-restored --dry-run
-  naradctl-plane store replace redis-main/0 --node node-2 --dir /var/lib/redis-restored`,
+  naradctl-plane store replace redis-main/0 --node node-2 --dir /var/lib/redis-restored
+  naradctl-plane store replace redis-main/0 --node node-2 --standby`,
 		RunE: onPartition(func(cmd *cobra.Command, p *planev1.Partition) error {
 			r.req.Topic, r.req.Index = p.GetTopic(), p.GetIndex()
 			switch {
 			case r.req.GetNodeId() == "":
 				return withCode(codeUsage, errors.New("--node is missing"))
-			case r.req.GetFresh() == (r.req.GetDirectory() != ""):
+			case r.req.GetStandby() && (r.req.GetFresh() || r.req.GetDirectory() != ""):
+				return withCode(codeUsage, errors.New("--standby cannot be combined with --dir or --fresh"))
+			case !r.req.GetStandby() && r.req.GetFresh() == (r.req.GetDirectory() != ""):
 				return withCode(codeUsage, errors.New("give either --dir, with the restored backup, or --fresh"))
 			}
 			r.req.Directory = cluster.CleanDirectory(r.req.GetDirectory())
@@ -330,6 +337,7 @@ that "cluster partition copies" lists on the owner can replace even a served one
 	f := cmd.Flags()
 	f.StringVar(&r.req.NodeId, "node", "", "node that has the backup and becomes the owner")
 	f.StringVar(&r.req.Directory, "dir", "", "absolute path of the restored directory")
+	f.BoolVar(&r.req.Standby, "standby", false, "promote the standby that a warm move has left on that node")
 	f.BoolVar(&r.req.Fresh, "fresh", false, "start empty, without a backup")
 	f.BoolVar(&r.req.DryRun, "dry-run", false, "only show what would be lost")
 	f.BoolVarP(&r.yes, "yes", "y", false, "confirm that the owner's host is powered off")
@@ -342,13 +350,40 @@ func (r *replacement) name() string {
 
 // what describes the data that replaces the partition.
 func (r *replacement) what() string {
-	if r.req.GetFresh() {
+	switch {
+	case r.req.GetFresh():
 		return "an empty directory"
+	case r.req.GetStandby():
+		return "the standby in " + r.req.GetDirectory()
 	}
 	return r.req.GetDirectory()
 }
 
+func standbyAge(m *planev1.ReplacePartitionResponse) time.Duration {
+	return m.GetStandbyAge().AsDuration().Round(time.Second)
+}
+
+// standbyLevel is the feature level that introduced the promotion of a standby.
+const standbyLevel = 5
+
+// locateStandby puts the standby's path into the request, which makes it safe to repeat.
+func (r *replacement) locateStandby(ctx context.Context) error {
+	if err := r.checkLevel(ctx, standbyLevel, "--standby"); err != nil {
+		return err
+	}
+	preview := proto.CloneOf(r.req)
+	preview.DryRun = true
+	m, err := call(ctx, r.app, clients.ReplacePartition, preview)
+	r.req.Directory = m.GetDirectory()
+	return withBlockers(err)
+}
+
 func (r *replacement) run(ctx context.Context, in io.Reader) error {
+	if r.req.GetStandby() {
+		if err := r.locateStandby(ctx); err != nil {
+			return err
+		}
+	}
 	if !r.req.GetDryRun() && !r.yes && interactive(in, r.stderr) {
 		if err := r.confirm(ctx, in); err != nil {
 			return err
@@ -372,6 +407,10 @@ func (r *replacement) run(ctx context.Context, in io.Reader) error {
 			return
 		}
 		fmt.Fprintf(w, "%s is %s on %s, and is served\n", r.name(), r.what(), r.req.GetNodeId())
+		if m.GetStandbyAge() != nil {
+			fmt.Fprintf(w, "it last followed its source %s ago, and lacks any later writes; make sure that the "+
+				"service on %s is not running\n", standbyAge(m), m.GetPreviousOwner())
+		}
 		if m.GetPreviousOwner() != r.req.GetNodeId() {
 			fmt.Fprintf(w, "when %s returns, its copy will be quarantined\n", m.GetPreviousOwner())
 		}
@@ -405,6 +444,9 @@ func (r *replacement) printConsequences(w io.Writer, m *planev1.ReplacePartition
 	switch {
 	case r.req.GetFresh():
 		fmt.Fprintln(w, "\nall of its data will be lost")
+	case r.req.GetStandby():
+		fmt.Fprintf(w, "\nit last followed its source %s ago; writes that had not reached the standby will be lost\n",
+			standbyAge(m))
 	case len(m.GetUsers()) > 0:
 		fmt.Fprintf(w, ", which %s uses\nwrites made after the backup will be lost\n", strings.Join(m.GetUsers(), ", "))
 	default:

@@ -51,6 +51,25 @@ func (f switchFlag) Set(text string) error {
 	return err
 }
 
+// unloggedLevel is the feature level that introduced the rule for unlogged tables.
+const unloggedLevel = 5
+
+// unloggedFlag sets whether unlogged tables may arrive empty.
+type unloggedFlag struct{ empty **bool }
+
+func (unloggedFlag) Type() string { return "keep|empty" }
+
+func (unloggedFlag) String() string { return "" }
+
+func (f unloggedFlag) Set(text string) error {
+	empty := config.IsKeyword(text, "empty")
+	if !empty && !config.IsKeyword(text, "keep") {
+		return errors.New("must be keep or empty")
+	}
+	*f.empty = &empty
+	return nil
+}
+
 // ruleFlags are the placement flags of topic create, topic update and store adopt.
 type ruleFlags struct {
 	require  []string

@@ -42,7 +42,10 @@ partition before "cluster move cutover". That includes drains, balancing and the
 --cutover auto releases the waiting moves, except those that were started with --cutover manual.
 
 --dir sets the path at which all later moves put adopted data, so that backup tools still find it. It
-moves nothing, and requires the admin role.`,
+moves nothing, and requires the admin role.
+
+--unlogged empty lets a PostgreSQL server with unlogged tables move warm. They then arrive empty, and
+unlogged sequences start over, as after a crash. It requires the admin role.`,
 		Example: `  naradctl-plane topic update orders --retention 7d --dry-run
   naradctl-plane topic update orders --partitions 12
   naradctl-plane topic update orders --require disk=nvme
@@ -54,9 +57,9 @@ moves nothing, and requires the admin role.`,
 				req.Partitions = &partitions
 			}
 			if req.Retention == nil && req.Partitions == nil && req.Directory == nil && !rules.given() &&
-				req.Cutover == planev1.Cutover_CUTOVER_UNSPECIFIED {
+				req.Cutover == planev1.Cutover_CUTOVER_UNSPECIFIED && req.EmptyUnlogged == nil {
 				return withCode(codeUsage, errors.New("nothing to update: "+
-					"use --partitions, --retention, --require, --balance, --max-pause, --cutover or --dir"))
+					"use --partitions, --retention, --require, --balance, --max-pause, --cutover, --dir or --unlogged"))
 			}
 			req.Name, req.Balance, req.MaxPause = args[0], rules.balance, rules.maxPause
 			if rules.require != nil {
@@ -75,6 +78,11 @@ moves nothing, and requires the admin role.`,
 			}
 			if err := a.checkDirectorySupport(cmd.Context(), req.Directory != nil); err != nil {
 				return err
+			}
+			if req.EmptyUnlogged != nil {
+				if err := a.checkLevel(cmd.Context(), unloggedLevel, "--unlogged"); err != nil {
+					return err
+				}
 			}
 			explained := false
 			if !req.DryRun && !yes {
@@ -98,6 +106,7 @@ moves nothing, and requires the admin role.`,
 	f.Var(limitFlag{&req.Retention}, "retention", retentionHelp)
 	f.Var(cutoverFlag{&req.Cutover}, "cutover", `with manual, moves wait for "cluster move cutover" before the freeze`)
 	f.Var(dirFlag{&req.Directory}, "dir", `absolute path at which moves put adopted data; "default" is stores_dir`)
+	f.Var(unloggedFlag{&req.EmptyUnlogged}, "unlogged", "whether moves may empty PostgreSQL's unlogged tables")
 	f.BoolVar(&req.DryRun, "dry-run", false, "show what would be added, deleted or moved, and change nothing")
 	f.BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
 	return cmd

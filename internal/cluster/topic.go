@@ -10,9 +10,9 @@ import (
 )
 
 // AgentLevel is the feature level that an agent reports in its heartbeats. Level 2 added follower topics, level 3
-// retention updates and rollbacks after the flip, and level 4 audits, deletion on evidence and moves to a chosen
-// directory. Agents before level 2 report zero.
-const AgentLevel = 4
+// retention updates and rollbacks after the flip, level 4 audits, deletion on evidence and moves to a chosen
+// directory, and level 5 the promotion of a standby. Agents before level 2 report zero.
+const AgentLevel = 5
 
 // Topic is the replicated record of a topic.
 type Topic struct {
@@ -43,6 +43,8 @@ type Topic struct {
 	MaxPause time.Duration
 	// ManualCutover means that every move of the topic waits for an operator before it freezes.
 	ManualCutover bool
+	// EmptyUnlogged means that a move may empty the unlogged relations of a PostgreSQL server, as a crash does.
+	EmptyUnlogged bool
 }
 
 // AdoptedDirectory is an existing directory on a node that was adopted as a partition.

@@ -20,6 +20,10 @@ func (t Topic) Config() []Property {
 	if t.ManualCutover {
 		cutover = "manual"
 	}
+	unlogged := "keep"
+	if t.EmptyUnlogged {
+		unlogged = "empty"
+	}
 	return []Property{
 		{"retention", formatLimit(t.Retention, "forever")},
 		{"require", cmp.Or(string(t.Require), "none")},
@@ -27,6 +31,7 @@ func (t Topic) Config() []Property {
 		{"max-pause", formatLimit(t.MaxPause, "unlimited")},
 		{"cutover", cutover},
 		{"dir", FormatDirectory(t.Directory)},
+		{"unlogged", unlogged},
 	}
 }
 
@@ -65,6 +70,8 @@ func (t Topic) ValidateConfig() error {
 	switch {
 	case t.Retention < 0:
 		return Invalid("retention", "must not be negative")
+	case t.EmptyUnlogged && t.Store == "":
+		return Invalid("empty_unlogged", "applies only to PostgreSQL, and %s is a log topic", t.Name)
 	case t.MaxPause < 0:
 		return Invalid("max_pause", "must not be negative")
 	}

@@ -15,10 +15,13 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// readOnlyLevel is the first agent level that honours InspectDirectoryRequest.ReadOnly.
-const readOnlyLevel = 3
+// The first agent levels that honor InspectDirectoryRequest.ReadOnly and InspectDirectoryRequest.Standby.
+const (
+	readOnlyLevel = 3
+	standbyLevel  = 5
+)
 
-// ReplacePartition replaces a store's lost partition with a restored backup or an empty one.
+// ReplacePartition replaces a store's lost partition with a restored backup, a move's standby or an empty one.
 //
 // Errors: ReasonNotFound; ReasonInvalid for a log partition or an unsuitable directory; ReasonBlocked, with nothing
 // changed, if the owner is alive or still serves the partition, or the request is not confirmed; ReasonStaleEpoch if
@@ -29,7 +32,7 @@ func (s *DirectoryService) ReplacePartition(
 	id, bad := requestID(ctx, req)
 	by, dir := cluster.NodeID(req.GetNodeId()), cluster.CleanDirectory(req.GetDirectory())
 	a, err := s.confirmedPartition(ctx, req, CheckNode("node_id", req.GetNodeId()), bad,
-		checkReplacement(req.GetFresh(), dir))
+		checkReplacement(req, dir))
 	if err != nil {
 		return nil, err
 	}
@@ -40,6 +43,7 @@ func (s *DirectoryService) ReplacePartition(
 	name := cluster.FormatPartition(req.GetTopic(), req.GetIndex())
 	res := &planev1.ReplacePartitionResponse{
 		Partition: wire.PartitionWithTopic(a.Partition, req.GetTopic()), PreviousOwner: string(a.Owner),
+		Directory: dir,
 	}
 	s.machine.Read(func(r fsm.Reader) {
 		t, _ = r.TopicByName(req.GetTopic())
@@ -69,14 +73,15 @@ func (s *DirectoryService) ReplacePartition(
 		res.Revision = a.Fresh // an earlier request did this; its response may have been lost
 		return res, nil
 	}
-	backup := &nodev1.InspectDirectoryRequest{
-		Store: t.Store, Topic: req.GetTopic(), Index: req.GetIndex(), Directory: dir, Restored: true,
+	if req.GetStandby() {
+		var found *nodev1.InspectDirectoryResponse
+		found, err = s.findStandby(ctx, to, t, a, req)
+		dir = found.GetStandbyDirectory()
+		res.Directory, res.StandbyAge = dir, found.GetStandbyAge()
+	} else {
+		res.Users, res.Hindrances, err = s.inspectBackup(ctx, to, t, req)
 	}
-	backup.ReadOnly = req.GetDryRun() || !req.GetConfirmed()
-	if backup.ReadOnly && dir != "" && s.live.Session(by).Report.GetLevel() < readOnlyLevel {
-		backup.Restored = false // an older agent would run the check regardless
-	}
-	if res.Users, res.Hindrances, err = s.inspect(ctx, to, backup); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	if why := noDestinationReason(nodes, to, t.Store); why != "" {
@@ -104,15 +109,59 @@ func (s *DirectoryService) ReplacePartition(
 	return res, nil
 }
 
-// checkReplacement requires exactly one of fresh and a directory.
-func checkReplacement(fresh bool, dir string) error {
-	switch {
-	case !fresh:
-		return cluster.ValidateDirectory(dir)
-	case dir != "":
-		return cluster.Invalid("fresh", "cannot be combined with a directory (%s)", dir)
+// inspectBackup has a node examine the directory of a request. Only a confirmed request runs the store's check.
+func (s *DirectoryService) inspectBackup(
+	ctx context.Context, n cluster.Node, t cluster.Topic, req *planev1.ReplacePartitionRequest,
+) (users, hindrances []string, err error) {
+	backup := &nodev1.InspectDirectoryRequest{
+		Store: t.Store, Topic: t.Name, Index: req.GetIndex(), Directory: cluster.CleanDirectory(req.GetDirectory()),
+		Restored: true, ReadOnly: req.GetDryRun() || !req.GetConfirmed(),
 	}
-	return nil
+	if backup.ReadOnly && backup.Directory != "" && s.live.Session(n.ID).Report.GetLevel() < readOnlyLevel {
+		backup.Restored = false // an older agent would run the check regardless
+	}
+	return s.inspect(ctx, n, backup)
+}
+
+// findStandby asks a node for its standby of a partition's current copy.
+func (s *DirectoryService) findStandby(
+	ctx context.Context, n cluster.Node, t cluster.Topic, a cluster.Assignment, req *planev1.ReplacePartitionRequest,
+) (*nodev1.InspectDirectoryResponse, error) {
+	name := cluster.FormatPartition(t.Name, req.GetIndex())
+	switch {
+	case a.Owner == n.ID:
+		return nil, cluster.Blocked("", "node %s already owns %s, so there is nothing to promote; "+
+			"see: naradctl-plane topic describe %s", n.ID, name, t.Name)
+	case s.live.Session(n.ID).Report.GetLevel() < standbyLevel:
+		return nil, cluster.Blocked("", "upgrade node %s first: its version cannot serve a standby", n.ID)
+	}
+	res, err := s.cfg.Agent(n.Address).InspectDirectory(ctx,
+		&nodev1.InspectDirectoryRequest{Store: t.Store, Topic: t.Name, Index: req.GetIndex(), Standby: true})
+	if err != nil {
+		return nil, agentError(ctx, n, err)
+	}
+	dir, want := res.GetStandbyDirectory(), cluster.CleanDirectory(req.GetDirectory())
+	switch {
+	case a.BrokeAfter(cluster.MoveID(res.GetStandbyMoveId())):
+		return nil, cluster.Blocked("", "the standby on node %s is from before %s was last replaced: use --dir with "+
+			"a backup", n.ID, name)
+	case want != "" && want != dir:
+		return nil, cluster.Invalid("directory", "the standby on node %s is in %s, not in %s", n.ID, dir, want)
+	}
+	return res, cluster.ValidateDirectory(dir)
+}
+
+// checkReplacement requires exactly one of fresh, a standby and a backup's directory.
+func checkReplacement(req *planev1.ReplacePartitionRequest, dir string) error {
+	switch {
+	case req.GetFresh() && req.GetStandby():
+		return cluster.Invalid("fresh", "cannot be combined with standby")
+	case req.GetFresh() && dir != "":
+		return cluster.Invalid("fresh", "cannot be combined with a directory (%s)", dir)
+	case req.GetFresh(), req.GetStandby():
+		return nil
+	}
+	return cluster.ValidateDirectory(dir)
 }
 
 func sizeOrUnknown(b uint64) string {

@@ -50,6 +50,11 @@ func (s *TopicService) UpdateTopic(
 	if patch.Directory, err = requestedDirectory(ctx, req.Directory); err != nil {
 		return nil, err
 	}
+	if req.GetEmptyUnlogged() && !old.EmptyUnlogged {
+		if err := access.RequireAdmin(ctx, "letting moves empty unlogged tables"); err != nil {
+			return nil, err
+		}
+	}
 	updated := fsm.UpdatedTopic(old, patch)
 	if err := cmp.Or(s.checkRetention(old, updated), s.checkTopicCutover(old, updated),
 		s.checkTopicDirectory(old, updated)); err != nil {
@@ -99,12 +104,13 @@ func topicPatch(req *planev1.UpdateTopicRequest) (*storagev1.UpdateTopic, error)
 		return nil, err
 	}
 	if req.Retention == nil && req.Require == nil && req.Balance == nil && req.MaxPause == nil && manual == nil &&
-		req.Partitions == nil && req.Directory == nil {
+		req.Partitions == nil && req.Directory == nil && req.EmptyUnlogged == nil {
 		return nil, cluster.Invalid("topic",
-			"nothing to update: set partitions, retention, require, balance, max_pause, cutover or directory")
+			"nothing to update: set partitions, retention, require, balance, max_pause, cutover, directory or "+
+				"empty_unlogged")
 	}
 	rules, err := withRules(cluster.Topic{}, req, req.Balance)
-	patch := &storagev1.UpdateTopic{ManualCutover: manual}
+	patch := &storagev1.UpdateTopic{ManualCutover: manual, EmptyUnlogged: req.EmptyUnlogged}
 	if req.Retention != nil {
 		patch.RetentionNanos = new(int64(req.GetRetention().AsDuration()))
 	}
@@ -237,7 +243,8 @@ func (s *TopicService) topicExists(existing, wanted cluster.Topic) error {
 		}
 		return has != want
 	}
-	wanted.ManualCutover = existing.ManualCutover // only an update sets it
+	// Only an update sets these.
+	wanted.ManualCutover, wanted.EmptyUnlogged = existing.ManualCutover, existing.EmptyUnlogged
 	count := func(t cluster.Topic) cluster.Property {
 		return cluster.Property{Name: "the partition count", Value: strconv.Itoa(int(t.Partitions))}
 	}

@@ -99,6 +99,9 @@ func (n *agentNode) openDirectoryStore(name, address, host string) (*directory.S
 	if err != nil {
 		return nil, err
 	}
+	if d, ok := handle.Driver.(interface{ SetUnloggedRule(func(topic string) bool) }); ok {
+		d.SetUnloggedRule(n.emptiesUnlogged)
+	}
 	events := storeEvents{n}
 	return directory.Open(directory.Options{
 		Dir:          dir,
@@ -195,6 +198,11 @@ func (n *agentNode) adopted(p cluster.PartitionID) (string, error) {
 func (n *agentNode) topicAdopted(p cluster.PartitionID) bool {
 	t, _ := n.router.TopicByID(p.Topic)
 	return t.Adopted.Path != ""
+}
+
+func (n *agentNode) emptiesUnlogged(topic string) bool {
+	t, _ := n.router.Topic(topic)
+	return t.EmptyUnlogged
 }
 
 func (n *agentNode) partitionName(p cluster.PartitionID) (string, bool) {

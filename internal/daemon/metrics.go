@@ -98,7 +98,7 @@ func (n *agentNode) observeHealth(m metric.Meter) error {
 		metric.WithDescription("Unhealthy partitions by cause; 1 for a cause that concerns the whole node."),
 		metric.WithInt64Callback(func(_ context.Context, o metric.Int64Observer) error {
 			counts := n.agent.Health().Counts()
-			others := []health.Cause{health.StopFailed, health.ArchiveFailing}
+			others := append([]health.Cause{health.StopFailed}, health.Warnings...)
 			for _, cause := range slices.Concat(health.PartitionCauses, health.NodeCauses, others) {
 				o.Observe(int64(counts[cause]), metric.WithAttributes(attribute.String("cause", string(cause))))
 			}

@@ -38,8 +38,16 @@ const (
 // StopFailed means that a service keeps running although it must not. The node need not own its partition.
 const StopFailed Cause = "stop_failed"
 
-// ArchiveFailing means that a database does not archive its log. It is a warning: the partition is still served.
-const ArchiveFailing Cause = "archive_failing"
+// Warnings about a partition that is still served.
+const (
+	// ArchiveFailing means that a database does not archive its log.
+	ArchiveFailing Cause = "archive_failing"
+	// SubscriptionStopped means that a database receives no changes from a server that it subscribes to.
+	SubscriptionStopped Cause = "subscription_stopped"
+)
+
+// Warnings lists the causes that leave a partition served.
+var Warnings = []Cause{ArchiveFailing, SubscriptionStopped}
 
 // Causes that concern a whole node and make it unready.
 const (

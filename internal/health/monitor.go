@@ -101,7 +101,7 @@ func (m *Monitor) SetPartitions(now time.Time, checked int, faults, down []Probl
 	var problems []Problem
 	m.warnings = nil
 	for _, p := range faults {
-		if p.Cause == ArchiveFailing {
+		if slices.Contains(Warnings, p.Cause) {
 			m.warnings = append(m.warnings, p)
 		} else {
 			problems = append(problems, p)

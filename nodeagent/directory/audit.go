@@ -160,7 +160,7 @@ func (s *Store) readFrozen(ctx context.Context, dir string, skip func(string) bo
 	if err != nil {
 		return nil, err
 	}
-	var namer treeaudit.Namer
+	namer := treeaudit.Namer{Numeric: s.numericOwners()}
 	named := make([]treeaudit.Named, len(entries))
 	for i := range entries {
 		named[i] = namer.Name(&entries[i], treeaudit.Named{}, 0)

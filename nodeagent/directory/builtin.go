@@ -45,6 +45,12 @@ type restorer interface {
 	RestoreWarnings(p driver.Partition) []string
 }
 
+// numericOwners reports whether the driver asks for moves that keep the IDs of owners instead of their names.
+func (s *Store) numericOwners() bool {
+	d, ok := s.opts.Driver.(interface{ NumericOwners() bool })
+	return ok && d.NumericOwners()
+}
+
 // paused reports whether the copy's server is alive in the freeze of a warm move.
 func (s *Store) paused(ctx context.Context, sl *slot, r record) (bool, error) {
 	d, ok := s.opts.Driver.(pauser)

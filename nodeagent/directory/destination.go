@@ -32,21 +32,21 @@ func (s *Store) ManagedDirectory(p cluster.PartitionID) string { return filesIn(
 // CheckDirectory implements store.Placing. It also accepts the directory of the partition's standby.
 func (s *Store) CheckDirectory(p cluster.PartitionID, dir string) error {
 	sl := s.slot(p)
-	if sb := sl.standby.Load(); sb != nil && sb.claim != nil && sb.claim.Path == dir && !sb.claim.displaced() {
+	if sb := sl.standby.Load(); sb != nil && sb.booking != nil && sb.booking.Path == dir && !sb.booking.displaced() {
 		return nil
 	}
 	_, err := s.survey(sl, dir)
 	return err
 }
 
-// survey returns a claim without a move that describes what is at dir. It returns a BLOCKED error unless dir is vacant:
+// survey returns a booking without a move that describes what is at dir. The error is BLOCKED unless dir is vacant:
 // missing, empty, or holding only the partition's own fence and old copies.
-func (s *Store) survey(sl *slot, dir string) (claim, error) {
+func (s *Store) survey(sl *slot, dir string) (booking, error) {
 	name, err := s.name(sl.p)
 	if err != nil {
-		return claim{}, err
+		return booking{}, err
 	}
-	c := claim{Partition: sl.p, Name: name, Path: dir, Mount: mounts.IsMountPoint(dir)}
+	c := booking{Partition: sl.p, Name: name, Path: dir, Mount: mounts.IsMountPoint(dir)}
 	if c.Created, err = s.checkDestinationPath(dir); err != nil {
 		return c, err
 	}
@@ -163,7 +163,7 @@ func (s *Store) ownCopiesAt(sl *slot, dir string) (own []record, err error) {
 
 // checkEmpty returns a BLOCKED error if a directory has entries. A mount point may have lost+found, a fence, and the
 // fenced files of the given copies. checkEmpty returns the names of its placeholders.
-func checkEmpty(c claim, own []record) (placeholders []fstree.Name, err error) {
+func checkEmpty(c booking, own []record) (placeholders []fstree.Name, err error) {
 	entries, err := os.ReadDir(c.Path)
 	if err != nil {
 		return nil, blockIfPermanent(err)
@@ -194,7 +194,7 @@ func (s *Store) enclosedCopyReason(sl *slot, dir string) string {
 	for _, c := range s.adoptedCopies() {
 		at := c.files("")
 		if c.slot == sl && c.Adopted == dir && at.mounted() && exists(at.away) &&
-			sl.claim(cluster.MoveID(c.Identity)) == nil {
+			sl.booking(cluster.MoveID(c.Identity)) == nil {
 			return fmt.Sprintf("the mount point %s holds an old copy (see: naradctl-plane cluster partition copies)",
 				dir)
 		}

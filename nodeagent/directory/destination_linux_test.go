@@ -243,23 +243,23 @@ func (a arrival) complete() {
 	must.OK(a.t, a.to.Open(part, 2))
 }
 
-// claimOnly stops after the first durable write of a move, and returns its claim.
-func (a arrival) claimOnly() *claim {
+// bookingOnly stops after the first durable write of a move, and returns its booking.
+func (a arrival) bookingOnly() *booking {
 	a.t.Helper()
 	sl := a.to.slot(part)
 	c, err := a.to.survey(sl, a.to.path)
 	must.OK(a.t, err)
 	c.Move = 9
 	must.OK(a.t, a.to.markShared(c.record()))
-	must.OK(a.t, a.to.saveClaim(sl, &c))
+	must.OK(a.t, a.to.saveBooking(sl, &c))
 	return &c
 }
 
 // crashPoints bring a move to each state that a crash can leave on the destination.
 var crashPoints = map[string]func(arrival){
-	"claimed": func(a arrival) { a.claimOnly() },
+	"booked": func(a arrival) { a.bookingOnly() },
 	"notice not written": func(a arrival) {
-		c := a.claimOnly()
+		c := a.bookingOnly()
 		_, err := c.prepare()
 		must.OK(a.t, err)
 		must.OK(a.t, os.Truncate(c.files().notice(), 0))
@@ -268,7 +268,7 @@ var crashPoints = map[string]func(arrival){
 	"standby fenced": func(a arrival) {
 		a.catchUp()
 		must.OK(a.t, a.to.lines.Close(a.t.Context(), linesPartition))
-		must.OK(a.t, a.to.slot(part).claim(9).fence())
+		must.OK(a.t, a.to.slot(part).booking(9).fence())
 	},
 	"installed":   arrival.install,
 	"rolled back": func(a arrival) { a.install(); a.rollBack() },
@@ -332,10 +332,10 @@ func TestACancelledMoveRestoresItsPath(t *testing.T) {
 		if r, _ := to.slot(part).active(); r != nil {
 			a.rollBack()
 		}
-		// A crash before the claim is removed repeats the restoration.
+		// A crash before the booking is removed repeats the restoration.
 		sl := to.slot(part)
 		must.OK(t, to.retireStandby(sl))
-		must.OK(t, to.restorePath(sl, sl.claim(9)))
+		must.OK(t, to.restorePath(sl, sl.booking(9)))
 		to.crash()
 		must.OK(t, to.DropStaging(part, 9))
 		to.crash()

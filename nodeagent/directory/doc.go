@@ -29,6 +29,6 @@
 //
 // Each copy holds "copy.json" (see record) and the driver's directory, named "data", or "away" while it is fenced.
 // Between its flip and its first successful start it also holds "baseline". A copy that a move brought keeps the
-// files of its audit (see reading). The files of an adopted directory, and of a move to a chosen path (see claim),
+// files of its audit (see reading). The files of an adopted directory, and of a move to a chosen path (see booking),
 // are at that path instead.
 package directory

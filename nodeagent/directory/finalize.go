@@ -27,7 +27,7 @@ func (st *staging) Flush() error {
 	if len(dirty) >= syncFSFrom {
 		err = st.root.SyncFS()
 	}
-	if err = cmp.Or(st.writeback.wait(), err); err == nil && st.claim != nil {
+	if err = cmp.Or(st.writeback.wait(), err); err == nil && st.booking != nil {
 		// The files that describe the tree may be on another file system.
 		err = fstree.Each(slices.DeleteFunc(slices.Clone(dirty), func(f *stagedFile) bool { return f.dir == st.root }),
 			(*stagedFile).sync)

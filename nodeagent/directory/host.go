@@ -54,7 +54,7 @@ func (s *Store) manages(dir string) bool {
 	return slices.ContainsFunc(s.nodeSlots(), func(sl *slot) bool {
 		r, _ := sl.active()
 		return r != nil && !r.Released && r.Adopted == dir ||
-			slices.ContainsFunc(sl.claims(), func(c *claim) bool { return c.Path == dir })
+			slices.ContainsFunc(sl.bookings(), func(c *booking) bool { return c.Path == dir })
 	})
 }
 

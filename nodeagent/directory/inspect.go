@@ -32,7 +32,14 @@ func (s *Store) Inspect(ctx context.Context, topic, dir string) (users, hindranc
 	if err != nil {
 		return nil, nil, err
 	}
-	return s.inspect(ctx, partition, dir, adopted, "use topic create for a new partition")
+	processes, err := openfiles.Processes(dir)
+	if err != nil {
+		return nil, nil, err
+	}
+	if len(processes) == 0 && s.opts.Starts && !s.replicates() {
+		processes = openfiles.Containers(dir) // an idle application may have no file open
+	}
+	return s.inspect(ctx, partition, dir, processes, adopted, "use topic create for a new partition")
 }
 
 // PreviewRestored is Inspect for a restored backup that is to replace a lost partition. It modifies nothing.
@@ -47,15 +54,19 @@ func (s *Store) PreviewRestored(ctx context.Context, partition, dir string) (use
 	}
 	adopted := s.keptAt(partition, dir) != nil
 	if adopted {
-		err = s.checkNotClaimed(partition, dir)
+		err = s.checkNotBooked(partition, dir)
 	} else {
 		adopted, err = s.checkAdoptable(partition, dir)
 	}
 	if err != nil {
 		return nil, nil, err
 	}
+	processes, err := openfiles.Processes(dir)
+	if err != nil {
+		return nil, nil, err
+	}
 	const ifEmpty = "restore the backup there first, or use --fresh to start empty"
-	users, hindrances, err = s.inspect(ctx, partition, dir, adopted, ifEmpty)
+	users, hindrances, err = s.inspect(ctx, partition, dir, processes, adopted, ifEmpty)
 	if d, ok := s.opts.Driver.(restorer); ok && err == nil && len(users) == 0 {
 		hindrances = append(d.RestoreWarnings(driver.Partition{Name: partition, Directory: dir}), hindrances...)
 	}
@@ -113,18 +124,15 @@ func (s *Store) InspectRestored(ctx context.Context, partition, dir string) (use
 	return nil, hindrances, err
 }
 
-// inspect examines a directory that a partition may adopt, or has adopted. ifEmpty is the advice for an empty one.
+// inspect examines a directory that a partition may adopt, or has adopted, and the processes that use it. ifEmpty is
+// the advice for an empty one.
 func (s *Store) inspect(
-	ctx context.Context, partition, dir string, adopted bool, ifEmpty string,
+	ctx context.Context, partition, dir string, processes []openfiles.Process, adopted bool, ifEmpty string,
 ) (users, hindrances []string, err error) {
 	if _, err := s.describe(); err != nil {
 		return nil, nil, cluster.Errorf(cluster.ReasonBlocked, "the store's driver does not answer: %v", err)
 	}
 	use, err := s.opts.Driver.Files(ctx, driver.Partition{Name: partition, Directory: dir}, 0)
-	if err != nil {
-		return nil, nil, err
-	}
-	processes, err := openfiles.Processes(dir)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -206,7 +214,7 @@ func (s *Store) checkAdoptable(name, dir string) (adopted bool, err error) {
 	if real, err := filepath.EvalSymlinks(dir); err != nil || real != dir {
 		return false, cluster.Invalid("directory", "%s resolves to %s: use that path", dir, real)
 	}
-	if err := s.checkNotClaimed(name, dir); err != nil {
+	if err := s.checkNotBooked(name, dir); err != nil {
 		return false, err
 	}
 	if !info.IsDir() {
@@ -247,7 +255,7 @@ func (s *Store) checkAdoptable(name, dir string) (adopted bool, err error) {
 	if exists(at.away) && !slices.ContainsFunc(s.adoptedCopies(), isOld) {
 		return false, cluster.Invalid("directory", "%s already exists: rename or remove it", at.away)
 	}
-	return false, s.checkUnclaimed(name, dir)
+	return false, s.checkUnused(name, dir)
 }
 
 // quoteNotice returns the text of the file at path, as a message suffix, if the file is a notice written by fence or

@@ -21,6 +21,8 @@ type listing struct {
 	dir    string
 	use    driver.Files
 	frozen bool
+	// numeric means that owners are listed by their IDs.
+	numeric bool
 	// heldData means that the directory was not empty.
 	heldData bool
 	// untimed means that a file may change while its times do not.
@@ -59,6 +61,9 @@ func (l *listing) scan(previous []*node) error {
 	l.taken, l.nodes = time.Now(), make([]*node, 0, len(previous))
 	l.footprint.began = l.taken
 	reader := fstree.NewReader(l.dir)
+	if l.numeric {
+		reader.KeepIDs()
+	}
 	var unread []unreadFile
 	var parents ancestry
 	err = walk(l.dir, l.use, func(path string, info fstree.Info) error {

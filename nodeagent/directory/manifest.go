@@ -84,7 +84,9 @@ func (s *Store) manifest(p cluster.PartitionID, known []store.File, incremental 
 	for _, f := range known {
 		have[f.Name] = f
 	}
-	l := listing{dir: s.files(sl, *r).current(), use: use, frozen: frozen, tree: sl.listing.tree}
+	l := listing{
+		dir: s.files(sl, *r).current(), use: use, frozen: frozen, numeric: s.numericOwners(), tree: sl.listing.tree,
+	}
 	empty, err := holdsNoData(l.dir)
 	l.heldData = err == nil && !empty
 	// The files are checked after the scan, so that a deletion cannot complete between the two.

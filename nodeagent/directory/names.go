@@ -12,8 +12,8 @@ type nameTable struct {
 	holders sync.Map // from string to cluster.PartitionID
 }
 
-// claim gives a free name to p, and reports whether p holds it.
-func (t *nameTable) claim(name string, p cluster.PartitionID) bool {
+// acquire gives a free name to p, and reports whether p holds it.
+func (t *nameTable) acquire(name string, p cluster.PartitionID) bool {
 	holder, _ := t.holders.LoadOrStore(name, p)
 	return holder == p
 }

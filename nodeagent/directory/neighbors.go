@@ -34,9 +34,9 @@ func (s *Store) nodeSlots() (all []*slot) {
 	return all
 }
 
-// checkUnclaimed refuses to let a partition adopt files that another store serves, or the fenced files of an active
+// checkUnused refuses to let a partition adopt files that another store serves, or the fenced files of an active
 // copy. The old copy of a move stays active until it is deleted, and would take the new partition's files along.
-func (s *Store) checkUnclaimed(name, dir string) error {
+func (s *Store) checkUnused(name, dir string) error {
 	for _, other := range s.nodeStores() {
 		for _, sl := range other.allSlots() {
 			r, _ := sl.active()

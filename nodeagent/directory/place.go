@@ -107,10 +107,10 @@ func (st *staging) Install(pending store.Pending) error {
 	return st.Close()
 }
 
-// prepareExposure confirms that nothing has taken a claimed path during the copy. A mount point cannot be replaced by
+// prepareExposure confirms that nothing has taken a booked path during the copy. A mount point cannot be replaced by
 // the copy's directory, so it gets that directory's attributes.
 func (st *staging) prepareExposure() error {
-	c := st.claim
+	c := st.booking
 	if c == nil {
 		return nil
 	}
@@ -178,7 +178,7 @@ func (s *Store) ConfirmFlip(p cluster.PartitionID, move cluster.MoveID) error {
 	case r.Identity != store.Identity(move):
 		return occupied(p, *r)
 	case r.Pending == nil:
-		return s.removeClaim(sl, move)
+		return s.removeBooking(sl, move)
 	}
 	if !s.awaitsBaseline(sl) {
 		s.recordBaseline(sl, *r, nil)
@@ -188,7 +188,7 @@ func (s *Store) ConfirmFlip(p cluster.PartitionID, move cluster.MoveID) error {
 	if err := s.set(sl, *r); err != nil {
 		return fmt.Errorf("confirm flip of partition %s: %w", p, err)
 	}
-	return s.removeClaim(sl, move)
+	return s.removeBooking(sl, move)
 }
 
 // DropStaging implements store.PartitionStore. Invariant I9: the caller has confirmed that the copy may be deleted.
@@ -272,8 +272,8 @@ func (s *Store) Delete(p cluster.PartitionID, place store.Place, id store.Identi
 		}
 	}
 	var err error
-	if claim := sl.claim(cluster.MoveID(id)); claim != nil && (place == store.Staged || c.Pending != nil) {
-		err = s.restorePath(sl, claim)
+	if booking := sl.booking(cluster.MoveID(id)); booking != nil && (place == store.Staged || c.Pending != nil) {
+		err = s.restorePath(sl, booking)
 	} else {
 		err = s.removeAdopted(c.record)
 	}
@@ -281,7 +281,7 @@ func (s *Store) Delete(p cluster.PartitionID, place store.Place, id store.Identi
 		err = s.discard(s.dir(p, where), deletedCopy)
 	}
 	if err == nil {
-		err = s.removeClaim(sl, cluster.MoveID(id))
+		err = s.removeBooking(sl, cluster.MoveID(id))
 	}
 	if err != nil {
 		return fmt.Errorf("delete %s copy of partition %s: %w", place, p, err)

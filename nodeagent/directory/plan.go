@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/driver"
@@ -139,6 +140,13 @@ func (s *Store) driverOffer(ctx context.Context, p driver.Partition) (driver.Off
 		return driver.Offer{}, nil
 	}
 	offer.Warm = offer.Warm && s.replicates()
+	// These name users' objects, in any encoding.
+	offer.Reason = strings.ToValidUTF8(offer.Reason, "?")
+	for _, texts := range [][]string{offer.Blockers, offer.Notes} {
+		for i, text := range texts {
+			texts[i] = strings.ToValidUTF8(text, "?")
+		}
+	}
 	return offer, cmp.Or(err, checkSpec(offer.Spec))
 }
 

@@ -32,7 +32,7 @@ const (
 // implements health.Reporter.
 func (s *Store) Problems() []health.Problem {
 	return slices.DeleteFunc(s.problems.Problems(), func(p health.Problem) bool {
-		probed := p.Cause == health.ServiceDown || p.Cause == health.ArchiveFailing
+		probed := p.Cause == health.ServiceDown || slices.Contains(health.Warnings, p.Cause)
 		return probed && s.slot(p.Partition).serving() == nil
 	})
 }
@@ -92,7 +92,7 @@ func (s *Store) probeServices() {
 			s.done.Go(func() {
 				started := time.Now()
 				s.recordProbe(sl, state, started, s.probe(prober, s.partition(sl, *r), state.servers))
-				s.checkArchive(sl, *r)
+				s.checkWarnings(sl, *r)
 				state.running.Store(false)
 				<-inFlight
 			})
@@ -116,14 +116,18 @@ func (s *Store) probe(prober driver.Prober, p driver.Partition, servers []openfi
 	}
 }
 
-// archiveWatcher is an optional interface of a built-in driver whose probe also checks the archiving of a log.
-type archiveWatcher interface {
+// databaseWatcher is an optional interface of a built-in driver whose probe also checks the archiving of a log, and
+// subscriptions to other servers.
+type databaseWatcher interface {
 	ArchiveFailure(dir string) error
+	SubscriptionFailure(dir string) error
 }
 
-func (s *Store) checkArchive(sl *slot, r record) {
-	if d, ok := s.opts.Driver.(archiveWatcher); ok {
-		s.problems.Report(sl.p, health.ArchiveFailing, d.ArchiveFailure(s.partition(sl, r).Directory))
+func (s *Store) checkWarnings(sl *slot, r record) {
+	if d, ok := s.opts.Driver.(databaseWatcher); ok {
+		dir := s.partition(sl, r).Directory
+		s.problems.Report(sl.p, health.ArchiveFailing, d.ArchiveFailure(dir))
+		s.problems.Report(sl.p, health.SubscriptionStopped, d.SubscriptionFailure(dir))
 	}
 }
 

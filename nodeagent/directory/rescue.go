@@ -152,7 +152,12 @@ func (s *Store) Rescue(p cluster.PartitionID, move cluster.MoveID, reason string
 		}
 		return s.vacate(sl, kept, *r)
 	}
-	name := p.String() // the topic's ID stands for a name that is no longer known
+	return s.rescueStaged(sl, move, reason)
+}
+
+// rescueStaged quarantines the staged copy of a move, if there is one. The caller holds sl.structure.
+func (s *Store) rescueStaged(sl *slot, move cluster.MoveID, reason string) error {
+	name := sl.p.String() // the topic's ID stands for a name that is no longer known
 	if sl.holdsStandby(staged(move)) {
 		name = sl.standby.Load().Name
 		if err := s.retireStandby(sl); err != nil {
@@ -164,10 +169,10 @@ func (s *Store) Rescue(p cluster.PartitionID, move cluster.MoveID, reason string
 			return err
 		}
 	}
-	if sl.at(kept) == nil {
+	if sl.at(spot{store.Quarantined, store.Identity(move)}) == nil {
 		return nil
 	}
-	return s.removeClaim(sl, move)
+	return s.removeBooking(sl, move)
 }
 
 // quarantineStandby turns staged files, such as those of a stopped standby, into a fenced, quarantined copy.
@@ -175,7 +180,7 @@ func (s *Store) Rescue(p cluster.PartitionID, move cluster.MoveID, reason string
 func (s *Store) quarantineStandby(sl *slot, move cluster.MoveID, lastName, reason string) error {
 	r, dir := sl.stagedRecord(move), s.dir(sl.p, staged(move))
 	at := r.files(dir)
-	c := sl.claim(move)
+	c := sl.booking(move)
 	if c != nil && !exists(at.away) {
 		return nil // the standby was left at its chosen path, to an operator
 	}

@@ -66,7 +66,7 @@ func (s *Store) servable(sl *slot) (*record, bool, error) {
 
 // serve has the driver open the copy, then clears Fresh and Frozen in its record. It is idempotent.
 func (s *Store) serve(sl *slot, r record) error {
-	if !s.names.claim(r.Name, sl.p) {
+	if !s.names.acquire(r.Name, sl.p) {
 		return cluster.Errorf(cluster.ReasonBlocked, "%s is still in use by a deleted topic", r.Name)
 	}
 	if r.Released || r.Stranded != nil {
@@ -117,7 +117,10 @@ func (s *Store) serve(sl *slot, r record) error {
 	if recovered {
 		r.Emptied = 0 // the inode may be reused
 	}
-	if same && !r.Fresh && !r.Frozen && !r.Shared && !unmarked && !recovered && took < max(2*r.Opening, time.Second) {
+	// An ordinary restart writes nothing, so that it needs neither a sync nor free space.
+	changed := !same || r.Fresh || r.Frozen || r.Shared || unmarked || recovered
+	slower := took >= max(2*r.Opening, time.Second) // than the estimates of moves assume
+	if !changed && !slower {
 		return nil
 	}
 	r.Fresh, r.Frozen, r.Position, r.Opening = false, false, 0, took
@@ -184,7 +187,7 @@ func (s *Store) closeLocked(sl *slot) (err error) {
 
 func (s *Store) stopAndFence(sl *slot, r record) error {
 	if r.Pending != nil {
-		if left, err := s.leaveIfTakenOver(sl, sl.claim(cluster.MoveID(r.Identity))); left {
+		if left, err := s.leaveIfTakenOver(sl, sl.booking(cluster.MoveID(r.Identity))); left {
 			return err
 		}
 	}

@@ -64,7 +64,7 @@ func (s *Store) markShared(next record) error {
 
 // adoptPath prepares a new copy's record for the existing directory r.Adopted, which earlier copies may have had too.
 func (s *Store) adoptPath(r *record) error {
-	if err := s.checkNotClaimed(r.Name, r.Adopted); err != nil {
+	if err := s.checkNotBooked(r.Name, r.Adopted); err != nil {
 		return err
 	}
 	for _, c := range s.othersAt(*r) {
@@ -81,12 +81,12 @@ func (s *Store) adoptPath(r *record) error {
 	return s.markShared(*r)
 }
 
-// checkNotClaimed refuses to give the named partition a directory that a move will overwrite, or empty once it has
+// checkNotBooked refuses to give the named partition a directory that a move will overwrite, or empty once it has
 // ended. A move's copy outlasts its dead source, so cancelling does not free the path for that source's backup. The
 // backup may therefore take the copy's place.
-func (s *Store) checkNotClaimed(name, dir string) error {
+func (s *Store) checkNotBooked(name, dir string) error {
 	for _, sl := range s.nodeSlots() {
-		for _, c := range sl.claims() {
+		for _, c := range sl.bookings() {
 			switch own := c.Name == name && c.Path == dir && s.slots.find(sl.p) == sl; {
 			case own && !s.takenOver(sl, c):
 				return blocked("%s is in use by the unfinished copy of move %d: stop any standby there, clear the "+

@@ -37,7 +37,7 @@ func (t *slotTable) ensure(p cluster.PartitionID) *slot {
 		sl = &slot{p: p}
 		sl.view.copies = map[spot]*copyInfo{}
 		sl.view.held = map[cluster.MoveID]bool{}
-		sl.view.claims = map[cluster.MoveID]*claim{}
+		sl.view.bookings = map[cluster.MoveID]*booking{}
 		t.slots[p] = sl
 	}
 	return sl
@@ -47,7 +47,7 @@ func (t *slotTable) ensure(p cluster.PartitionID) *slot {
 func (t *slotTable) prune(gone func(cluster.PartitionID) bool) {
 	for _, sl := range t.all() {
 		sl.view.Lock()
-		empty := len(sl.view.copies)+len(sl.view.held)+len(sl.view.claims) == 0 && sl.standby.Load() == nil
+		empty := len(sl.view.copies)+len(sl.view.held)+len(sl.view.bookings) == 0 && sl.standby.Load() == nil
 		sl.view.Unlock()
 		if empty && gone(sl.p) && sl.structure.TryLock() {
 			t.mu.Lock()
@@ -98,12 +98,12 @@ type slot struct {
 	// either is enough to read them.
 	view struct {
 		sync.Mutex
-		copies map[spot]*copyInfo
-		open   bool
-		ended  bool // open and not frozen, but the service has exited
-		token  *store.FreezeToken
-		held   map[cluster.MoveID]bool // moves that have an open Staging
-		claims map[cluster.MoveID]*claim
+		copies   map[spot]*copyInfo
+		open     bool
+		ended    bool // open and not frozen, but the service has exited
+		token    *store.FreezeToken
+		held     map[cluster.MoveID]bool // moves that have an open Staging
+		bookings map[cluster.MoveID]*booking
 
 		thaw, closing attempt
 	}

@@ -27,8 +27,8 @@ type staging struct {
 	sl   *slot
 	move cluster.MoveID
 	dir  string
-	// claim is set if the data directory is at a chosen path instead of in dir.
-	claim *claim
+	// booking is set if the data directory is at a chosen path instead of in dir.
+	booking *booking
 	// top is dir, and root is the data directory. Both are opened before any write, so that a file system sync
 	// reports all errors.
 	top, root *fstree.Dir
@@ -64,11 +64,11 @@ func (s *Store) Stage(ctx context.Context, p cluster.PartitionID, move cluster.M
 	if err := s.retireStandby(sl); err != nil {
 		return nil, fmt.Errorf("stage partition %s: %w", p, err)
 	}
-	claim, err := s.claimPath(sl, move)
+	booking, err := s.bookPath(sl, move)
 	if err != nil {
 		return nil, fmt.Errorf("stage partition %s: %w", p, err)
 	}
-	st := &staging{s: s, sl: sl, move: move, dir: s.dir(p, staged(move)), claim: claim}
+	st := &staging{s: s, sl: sl, move: move, dir: s.dir(p, staged(move)), booking: booking}
 	st.mu.files = map[string]*stagedFile{}
 	if err := st.load(ctx); err != nil {
 		st.closeDirs()
@@ -85,7 +85,7 @@ func (s *Store) Stage(ctx context.Context, p cluster.PartitionID, move cluster.M
 
 // load creates or reopens the staging directory, and hashes the files that it already holds.
 func (st *staging) load(ctx context.Context) (err error) {
-	if err := filesIn(st.dir).unfence(); err != nil {
+	if err := errors.Join(unmarkReady(st.dir), filesIn(st.dir).unfence()); err != nil {
 		return err
 	}
 	if err := errors.Join(makeDir(st.dir), os.MkdirAll(st.data(), 0o700)); err != nil {
@@ -121,16 +121,16 @@ func (st *staging) load(ctx context.Context) (err error) {
 }
 
 func (st *staging) data() string {
-	if st.claim != nil {
-		return st.claim.files().away
+	if st.booking != nil {
+		return st.booking.files().away
 	}
 	return filepath.Join(st.dir, dataName)
 }
 
 // rehearsalDir returns a scratch directory on the file system of the data.
 func (st *staging) rehearsalDir() string {
-	if st.claim != nil {
-		return st.claim.rehearsalDir()
+	if st.booking != nil {
+		return st.booking.rehearsalDir()
 	}
 	return filepath.Join(st.dir, "rehearsal")
 }

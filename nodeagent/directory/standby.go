@@ -28,8 +28,8 @@ type standby struct {
 	Move cluster.MoveID `json:"move"`
 	Name string         `json:"name"`
 
-	// claim is set if the standby runs at a chosen path. It never changes.
-	claim *claim
+	// booking is set if the standby runs at a chosen path. It never changes.
+	booking *booking
 	// detached means that the standby will not follow its source again.
 	detached bool
 	proven   bool
@@ -41,15 +41,15 @@ type standby struct {
 }
 
 func (sb *standby) record() record {
-	if sb.claim != nil {
-		return sb.claim.record()
+	if sb.booking != nil {
+		return sb.booking.record()
 	}
 	return record{Identity: store.Identity(sb.Move), Name: sb.Name}
 }
 
 // lostPath reports whether the standby's chosen path is fenced, or is no longer its directory.
 func (sb *standby) lostPath() bool {
-	return sb.claim != nil && (!sb.claim.exposed() || exists(sb.claim.files().away))
+	return sb.booking != nil && (!sb.booking.exposed() || exists(sb.booking.files().away))
 }
 
 // Standby implements store.Replicating.
@@ -73,7 +73,7 @@ func (s *Store) Standby(
 	}
 	began := time.Now()
 	status, err := d.Standby(ctx, s.partition(sl, sb.record()), driver.Upstream(from))
-	if sb.claim != nil {
+	if sb.booking != nil {
 		s.noteTended(sl, began, err == nil && status.Ready)
 	}
 	switch {
@@ -89,7 +89,10 @@ func (s *Store) Standby(
 		}
 	}
 	sb.comparable = sb.comparable || status.Ready
-	return store.StandbyStatus{Ready: status.Ready, Position: status.Position}, nil
+	if status.Ready {
+		err = markReady(s.activeDir(p))
+	}
+	return store.StandbyStatus{Ready: status.Ready, Position: status.Position}, err
 }
 
 // comparer is an optional interface of a built-in driver that compares a standby with its source.
@@ -133,7 +136,7 @@ func (s *Store) createStandby(sl *slot, move cluster.MoveID) (*standby, error) {
 	if err := s.retireStandby(sl); err != nil {
 		return nil, err
 	}
-	claim, err := s.claimPath(sl, move)
+	booking, err := s.bookPath(sl, move)
 	if err != nil {
 		return nil, err
 	}
@@ -141,15 +144,15 @@ func (s *Store) createStandby(sl *slot, move cluster.MoveID) (*standby, error) {
 	if err := errors.Join(s.discard(s.dir(sl.p, staged(move)), stagedData), s.discardIncomplete(dir)); err != nil {
 		return nil, err
 	}
-	if claim != nil {
-		err = errors.Join(makeDir(dir), emptyDir(claim.files().away, stagedData))
+	if booking != nil {
+		err = errors.Join(makeDir(dir), emptyDir(booking.files().away, stagedData))
 	} else {
 		err = errors.Join(makeDir(dir), os.Mkdir(filepath.Join(dir, dataName), 0o700))
 	}
 	if err != nil {
 		return nil, err
 	}
-	sb := &standby{Move: move, Name: name, claim: claim}
+	sb := &standby{Move: move, Name: name, booking: booking}
 	text, err := json.Marshal(sb)
 	if err != nil {
 		return nil, err
@@ -160,8 +163,8 @@ func (s *Store) createStandby(sl *slot, move cluster.MoveID) (*standby, error) {
 		return nil, err
 	}
 	s.addStandby(sl, sb, 0)
-	if claim != nil {
-		return sb, claim.files().unfence()
+	if booking != nil {
+		return sb, booking.files().unfence()
 	}
 	return sb, nil
 }
@@ -188,7 +191,7 @@ func (s *Store) loadStandby(p cluster.PartitionID) error {
 	if err := json.Unmarshal(text, sb); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
-	sb.claim = s.slot(p).claim(sb.Move)
+	sb.booking = s.slot(p).booking(sb.Move)
 	size, err := sizeOf(s.files(s.slot(p), sb.record()).data)
 	s.addStandby(s.slot(p), sb, size)
 	return err
@@ -216,7 +219,7 @@ func (s *Store) retireStandby(sl *slot) error {
 
 // stopStandby stops a standby and fences its chosen path, unless something else has taken that path.
 func (s *Store) stopStandby(sl *slot, sb *standby) error {
-	if left, err := s.leaveIfTakenOver(sl, sb.claim); left {
+	if left, err := s.leaveIfTakenOver(sl, sb.booking); left {
 		return err
 	}
 	ctx, cancel := s.driverContext()
@@ -227,10 +230,10 @@ func (s *Store) stopStandby(sl *slot, sb *standby) error {
 			return err
 		}
 	}
-	if sb.claim == nil {
+	if sb.booking == nil {
 		return nil
 	}
-	return sb.claim.fence()
+	return sb.booking.fence()
 }
 
 // holdsStandby reports whether the copy at a spot is a standby.

@@ -60,7 +60,7 @@ type Options struct {
 	BeforeFreeze func(context.Context, cluster.PartitionID, store.FreezeToken)
 	// AgentDir is the absolute path of the agent's data directory, in which no move may put a copy. May be empty.
 	AgentDir string
-	// Siblings returns the node's directory stores, which must not claim each other's files. May be nil.
+	// Siblings returns the node's directory stores, which must not use each other's files. May be nil.
 	Siblings func() []*Store
 	// Unwatched disables background monitoring. The caller must then call Look.
 	Unwatched bool
@@ -261,6 +261,12 @@ func (s *Store) create(p cluster.PartitionID, id store.Identity, in func() (stri
 			"create partition %s: the name of its topic is not known yet", p)
 	}
 	directory, err := in()
+	if move, path := s.latestStandby(sl); path != "" && path == directory {
+		if err := s.promoteStandby(sl, move, id); err != nil {
+			return fmt.Errorf("create partition %s from its standby: %w", p, err)
+		}
+		return nil
+	}
 	if err == nil {
 		directory = s.followChosen(sl, directory)
 		err = allowTraversal(directory)
@@ -340,7 +346,7 @@ func (s *Store) load() error {
 	if err := syncDir(s.opts.Dir); err != nil {
 		return err
 	}
-	if err := errors.Join(s.emptyTrash(), s.loadClaims()); err != nil {
+	if err := errors.Join(s.emptyTrash(), s.loadBookings()); err != nil {
 		return err
 	}
 	for _, place := range places {
@@ -354,7 +360,7 @@ func (s *Store) load() error {
 			}
 		}
 	}
-	return errors.Join(s.settleClaims(), s.disownReadopted())
+	return errors.Join(s.settleBookings(), s.disownReadopted())
 }
 
 func (s *Store) loadCopy(place store.Place, name string) error {
@@ -377,7 +383,7 @@ func (s *Store) loadCopy(place store.Place, name string) error {
 	case err != nil:
 		return err
 	}
-	if c := s.slot(p).claim(cluster.MoveID(where.id)); c != nil && place == store.Staged {
+	if c := s.slot(p).booking(cluster.MoveID(where.id)); c != nil && place == store.Staged {
 		r = c.record()
 	}
 	// A crash may have left the marker in a standby that was installed or retired.

@@ -29,8 +29,8 @@ type standbyRecognizer interface {
 // tendedFor is how long a poll accounts for the changes in a standby's directory. Polls are about a second apart.
 const tendedFor = 5 * time.Second
 
-// takenOver reports whether a claimed path holds anything that is not known to be the move's.
-func (s *Store) takenOver(sl *slot, c *claim) bool {
+// takenOver reports whether a booked path holds anything that is not known to be the move's.
+func (s *Store) takenOver(sl *slot, c *booking) bool {
 	if c.displaced() {
 		return true
 	}
@@ -61,7 +61,7 @@ func (s *Store) takenOver(sl *slot, c *claim) bool {
 }
 
 // holdsData reports whether the path is an unfenced directory with entries. One that cannot be read may have some.
-func (c *claim) holdsData() bool {
+func (c *booking) holdsData() bool {
 	if !c.files().inPlace() {
 		return false
 	}
@@ -98,7 +98,7 @@ func (s *Store) noteTended(sl *slot, began time.Time, ready bool) {
 }
 
 // leaveIfTakenOver reports whether the copy of a move that has not flipped must not be stopped and fenced.
-func (s *Store) leaveIfTakenOver(sl *slot, c *claim) (bool, error) {
+func (s *Store) leaveIfTakenOver(sl *slot, c *booking) (bool, error) {
 	if c == nil || !s.takenOver(sl, c) {
 		return false, nil
 	}

@@ -23,7 +23,7 @@ func (h *pathHost) restoreInPlace() {
 			must.OK(h.t, os.Chtimes(path, time.Time{}, time.Now().Add(-time.Minute)))
 		}
 	}
-	if h.top != h.path && !h.slot(part).claim(9).exposed() {
+	if h.top != h.path && !h.slot(part).booking(9).exposed() {
 		must.OK(h.t, os.Remove(h.path))
 		must.OK(h.t, os.Mkdir(h.path, 0o700))
 	}

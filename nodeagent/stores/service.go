@@ -5,12 +5,14 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"connectrpc.com/connect/v2"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
+	"google.golang.org/protobuf/types/known/durationpb"
 )
 
 // Register registers the directory and host services, which the leader calls.
@@ -22,6 +24,11 @@ func (s *Stores) Register(server *connect.Server) {
 // previewer is an optional interface of Other: InspectRestored without any step that may modify the files.
 type previewer interface {
 	PreviewRestored(ctx context.Context, partition, dir string) (users, hindrances []string, err error)
+}
+
+// standbyFinder is a store that can serve the standby of a move whose source is lost.
+type standbyFinder interface {
+	FindStandby(partition string) (dir string, move cluster.MoveID, followed time.Time, err error)
 }
 
 // service implements nodev1connect.DirectoryServiceHandler and HostServiceHandler.
@@ -36,6 +43,12 @@ func (h service) InspectDirectory(
 	}
 	var users, hindrances []string
 	partition := cluster.FormatPartition(req.GetTopic(), req.GetIndex())
+	if finder, ok := other.(standbyFinder); ok && req.GetStandby() {
+		dir, move, followed, err := finder.FindStandby(partition)
+		return &nodev1.InspectDirectoryResponse{
+			StandbyDirectory: dir, StandbyMoveId: uint64(move), StandbyAge: durationpb.New(time.Since(followed)),
+		}, err
+	}
 	switch preview, ok := other.(previewer); {
 	case req.GetRestored() && req.GetReadOnly() && ok:
 		users, hindrances, err = preview.PreviewRestored(ctx, partition, req.GetDirectory())

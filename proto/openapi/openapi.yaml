@@ -5106,6 +5106,11 @@ components:
                 requestId:
                     type: string
                     description: Identifies the request across retries.
+                standby:
+                    type: boolean
+                    description: |-
+                        Promote the standby that a warm move has left on the new owner, at the path that the move would have served. If
+                         directory is set, it must be that path.
             description: ReplacePartitionRequest names a store's partition and its replacement.
         naradplane.v1.ReplacePartitionResponse:
             type: object
@@ -5135,6 +5140,13 @@ components:
                     description: Live nodes that still have a copy from before the partition moved off them.
                 partition:
                     $ref: '#/components/schemas/naradplane.v1.Partition'
+                directory:
+                    type: string
+                    description: Where the partition is served, or would be. Empty with fresh.
+                standbyAge:
+                    pattern: ^-?(?:0|[1-9][0-9]{0,11})(?:\.[0-9]{1,9})?s$
+                    type: string
+                    description: How long ago a standby last followed its source. It lacks all later writes.
             description: ReplacePartitionResponse answers ReplacePartition.
         naradplane.v1.RetentionEffect:
             type: object
@@ -5497,6 +5509,9 @@ components:
                 directory:
                     type: string
                     description: The path at which moves put the topic's adopted data on any host. Empty is the agent's stores_dir.
+                emptyUnlogged:
+                    type: boolean
+                    description: PostgreSQL's unlogged tables and sequences may arrive empty, so that they do not prevent a warm move.
             description: Topic is the replicated record of a topic.
         naradplane.v1.TopicSummary:
             type: object
@@ -5595,6 +5610,9 @@ components:
                 directory:
                     type: string
                     description: 'For adopted data: the path at which later moves put it, or empty for stores_dir. Requires the admin role.'
+                emptyUnlogged:
+                    type: boolean
+                    description: Whether PostgreSQL's unlogged tables and sequences may arrive empty. Allowing it requires the admin role.
             description: UpdateTopicRequest changes the fields that are present, atomically.
         naradplane.v1.UpdateTopicResponse:
             type: object

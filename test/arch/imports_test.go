@@ -143,7 +143,7 @@ var allowed = map[string][]string{
 	"internal/drivers/postgresql": {"internal/host/hostcmd",
 		"driver", "internal/backoff", "internal/drivers/dbhost", "internal/host/diskspace",
 		"internal/cluster", "internal/host/fstree"},
-	"internal/drivers/redis": {"internal/host/hostcmd",
+	"internal/drivers/redis": {"internal/host/hostcmd", "internal/host/fstree",
 		"driver", "internal/drivers/dbhost", "internal/host/diskspace", "internal/host/mounts"},
 	// Files that the CLI writes.
 	"internal/host/atomicfile": {},

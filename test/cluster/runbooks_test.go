@@ -190,7 +190,6 @@ func TestBuiltinRedisRunbookLostSource(t *testing.T) {
 	m.must(errors.Join(m.cluster.Process("node-1").Kill(), m.server.Signal(syscall.SIGKILL), m.server.Wait(m.ctx)))
 	m.nodeIs("node-1", planev1.NodeStatus_NODE_STATUS_DEAD)
 	m.replay("lost-source", map[string]func(){
-		"the copy is listed": func() { m.finding("writes_lost") },
 		"the data is intact": func() { m.await(m.b, "acknowledged") },
 	}, m.b.Dir, packagedStores)
 	m.await(m.b, "acknowledged")

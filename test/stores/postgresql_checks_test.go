@@ -167,3 +167,29 @@ func TestBuiltinPostgreSQLFindsWhatWouldNotMove(t *testing.T) {
 	}
 	contains(t, b.blockers(offer), wanted...)
 }
+
+func TestBuiltinPostgreSQLKeepsAPendingListenAddress(t *testing.T) {
+	t.Parallel()
+	a, b := startPostgreSQL(t), newSide(t, "postgresql")
+	a.sql("alter system set listen_addresses = '"+a.Host+",localhost'", "select pg_reload_conf()")
+	a.until("the edit awaits a restart", func() error {
+		return harness.Check(a.sql("select count(*) from pg_settings where pending_restart") != "0", "nothing does")
+	})
+	b.moveFrom(a)
+	equal(t, "running value", b.sql("show listen_addresses"), b.Host)
+	equal(t, "next value", b.sql(`select setting from pg_file_settings where name = 'listen_addresses'
+		order by seqno desc limit 1`), b.Host+",localhost")
+}
+
+func TestBuiltinPostgreSQLAnnouncesALocalArchive(t *testing.T) {
+	t.Parallel()
+	a := unpackPostgreSQL(t, "archive_mode = on", "archive_command = 'cp %p $HOST/archive/%f'")
+	archive := a.Dir + "/archive"
+	must.OK(t, a.account.MakeDir(archive))
+	a.pgCtl("start")
+	offer := a.offer()
+	contains(t, strings.Join(offer.Notes, "\n"), archive+" does not move")
+	must.OK(t, os.Chmod(archive, 0o500))
+	defer os.Chmod(archive, 0o700)
+	contains(t, newSide(t, "postgresql").blockers(offer), "cannot write to "+archive)
+}

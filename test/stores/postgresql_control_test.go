@@ -170,6 +170,20 @@ var pgConfigurations = map[string]pgConfiguration{
 	},
 	"pending restart": {statements: []string{"alter system set max_connections = 15",
 		"alter system set shared_buffers = '6MB'", "alter system set work_mem = '3MB'", "select pg_reload_conf()"}},
+	"output formats": {
+		settings: []string{"bytea_output = escape", "standard_conforming_strings = off", "client_encoding = LATIN1",
+			"intervalstyle = iso_8601", "datestyle = 'German'", "array_nulls = off", "quote_all_identifiers = on"},
+		statements: []string{"select pg_create_physical_replication_slot('replica', true)"},
+	},
+	"outgoing connections": {
+		statements: []string{"create extension postgres_fdw", "create server crm foreign data wrapper postgres_fdw",
+			"create subscription feed connection 'dbname=other' publication p with (connect = false)"},
+		probes: []string{"select srvname from pg_foreign_server", "select subname, subenabled from pg_subscription"},
+	},
+	"group access": {prepare: func(s *side) string {
+		must.OK(s.t, exec.Command("chmod", "-R", "g+rX", s.p.Directory).Run())
+		return ""
+	}},
 	"two-phase commit": {
 		settings: []string{"max_prepared_transactions = 3", "track_commit_timestamp = on", "wal_level = logical"},
 		statements: []string{"create table held (id int)", "create publication everything for all tables", "begin",
@@ -225,6 +239,9 @@ func (c pgConfiguration) observe(s *side, ignored string) (seen []string) {
 		"select type, database, user_name, address, auth_method from pg_hba_file_rules",
 		"select datname from pg_database union all select slot_name from pg_replication_slots order by 1",
 		"select pg_is_in_recovery(), array_agg(id order by id) from public.orders"}, c.probes...)
+	for _, path := range []string{".", "base", "global/pg_control", "PG_VERSION", "pg_wal"} {
+		seen = append(seen, fmt.Sprint(path, ": ", must.Get(os.Stat(s.path(path))).Mode()))
+	}
 	for _, role := range []string{"postgres", "app"} {
 		conn, err := pgx.Connect(s.ctx, "postgres://"+role+"@"+s.Address(db)+"/postgres?sslmode=prefer")
 		must.OK(s.t, err)

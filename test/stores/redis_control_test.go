@@ -57,6 +57,7 @@ func TestBuiltinRedisEqualsAControl(t *testing.T) {
 			for _, s := range []*side{a, control} {
 				s.configureRedis(config...)
 				s.writeOperatorFiles()
+				must.OK(t, os.Chmod(s.p.Directory, 0o750|os.ModeSetgid))
 				s.startByHand(s.etc("redis.conf"))
 			}
 			a.adopt()
@@ -194,6 +195,7 @@ func (s *side) observe(first *side) map[string]string {
 	for _, name := range []string{"flushall", "flushdb", "save", "keys", "secret-keys"} {
 		seen["command "+name] = fmt.Sprint(ask("command", "info", name) != "[<nil>]")
 	}
+	seen["permissions"] = fmt.Sprint(must.Get(os.Stat(s.p.Directory)).Mode(), s.server().Umask())
 	local := strings.NewReplacer(s.p.Directory, "{data}", first.etc(""), "{etc}", s.Host, "{host}")
 	for pair := range slices.Chunk(must.Get(client.Do(s.ctx, "config", "get", "*")).([]any), 2) {
 		seen["setting "+pair[0].(string)] = local.Replace(pair[1].(string))

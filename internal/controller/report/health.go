@@ -216,10 +216,12 @@ func partitionOutage(c *snapshot.Cluster, n cluster.Node, p *planev1.HealthProbl
 	state, remedy := "is not served", "fix the cause; the agent retries automatically"
 	repair := "naradctl-plane cluster partition repair " + o.partition
 	replace := fmt.Sprintf("naradctl-plane store replace %s --node %s", o.partition, n.ID)
-	if !isLog && opened && !n.Maintenance && o.cause != health.Opening {
+	if shouldRun := opened && !n.Maintenance && o.cause != health.Opening; shouldRun && !isLog {
 		o.service = id
 	}
 	lost := remedyOf(p).Action == health.Recreate
+	neverCreated := remedyOf(p).Action == health.Place && !a.Moving()
+	stoppedByMove := a.Moving() && (o.cause == health.Frozen || o.cause == health.CommandHung)
 	switch {
 	case !isLog && lost:
 		o.next, o.replaces = replace+" --dir DIRECTORY", true
@@ -234,7 +236,7 @@ func partitionOutage(c *snapshot.Cluster, n cluster.Node, p *planev1.HealthProbl
 	case o.cause == health.Damaged && isLog:
 		state, remedy = "is damaged", "the repair first shows what would be lost"
 		o.next = repair
-	case remedyOf(p).Action == health.Place && !a.Moving() && eligibleNode(c, c.Topics[id.Topic], n) != "":
+	case neverCreated && eligibleNode(c, c.Topics[id.Topic], n) != "":
 		remedy = "it has no records yet, so another node can create it instead"
 		o.next = fmt.Sprintf("naradctl-plane cluster move start %s --to %s",
 			o.partition, eligibleNode(c, c.Topics[id.Topic], n))
@@ -251,7 +253,7 @@ func partitionOutage(c *snapshot.Cluster, n cluster.Node, p *planev1.HealthProbl
 		state, remedy = "is not served yet", "partitions that clients request are opened first"
 	case a.Unconfirmed && o.cause == health.Frozen:
 		remedy = "that lasts until its owner is confirmed after the restore"
-	case a.Moving() && (o.cause == health.Frozen || o.cause == health.CommandHung):
+	case stoppedByMove:
 		remedy = fmt.Sprintf("wait for the move to %s, or cancel it to resume service on %s", a.Target, n.ID)
 		o.next = "naradctl-plane cluster move cancel " + o.partition
 	case o.cause == health.ServiceDown && n.Maintenance:
@@ -319,7 +321,11 @@ func (s status) addWarnings(n cluster.Node) {
 	for i, p := range warnings[:min(len(warnings), MaxNamed)] {
 		name := s.Name(wire.PartitionFromProto(p.GetPartition()))
 		text := fmt.Sprintf("partition %s is served, but its owner %s reports %s", name, n.ID, describe(p))
-		if health.Cause(p.GetCause()) == health.ArchiveFailing {
+		switch health.Cause(p.GetCause()) {
+		case health.SubscriptionStopped:
+			text += "; its tables fall behind, and the publisher keeps WAL for it: find the error in the server's " +
+				"log on that host, and fix the connection or disable the subscription; the server retries"
+		case health.ArchiveFailing:
 			text += "; backups lack its latest changes, and its disk fills: find the error in the server's log on " +
 				"that host, and fix archive_command or the archive; the server retries"
 		}

@@ -43,6 +43,18 @@ func (s status) spareCopyAdvice(owner cluster.NodeID) (text string) {
 	return text
 }
 
+// standbyRemedy returns the command that promotes the standby of a partition's warm move, or "" if there is none.
+func (s status) standbyRemedy(p cluster.PartitionID) string {
+	a, _ := s.Assignment(p)
+	target, _ := s.Node(a.Target)
+	progress, _ := s.Live.Progress(a)
+	complete := progress.Warm && progress.Passes > 0
+	if !a.Moving() || !complete || target.Status != cluster.NodeAlive {
+		return ""
+	}
+	return fmt.Sprintf("naradctl-plane store replace %s --node %s --standby", s.Name(p), a.Target)
+}
+
 // checkSpareCopies notes the copies that destinations keep because a live owner does not serve its partition.
 func (s status) checkSpareCopies(owner cluster.Node) {
 	problems := healthOf(s.Live.Sessions[owner.ID].Report).GetProblems()

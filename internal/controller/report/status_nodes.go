@@ -52,6 +52,12 @@ func (s status) addLostServices(n cluster.Node) {
 	if holding.Services > 1 {
 		what += fmt.Sprintf(" and %d more", holding.Services-1)
 	}
+	if promote := s.standbyRemedy(holding.FirstService); promote != "" {
+		s.add(degraded, causeServiceLost, promote, "the current copy of %s is on dead node %s: if its host is "+
+			"permanently gone, power it off and promote the standby of the unfinished move, which may lack the last "+
+			"writes, or replace the partition with a backup", what, n.ID)
+		return
+	}
 	which, spare := "only", s.spareCopyAdvice(n.ID)
 	if spare != "" {
 		which = "current"

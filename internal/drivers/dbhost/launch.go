@@ -31,6 +31,8 @@ type Server struct {
 	Command        []string
 	// StopSignal makes the server shut down cleanly when the host does.
 	StopSignal syscall.Signal
+	// Umask is in octal. Empty leaves the default.
+	Umask string
 }
 
 func (s Server) unit() string {
@@ -56,7 +58,11 @@ func (h Host) Launch(ctx context.Context, s Server) (Process, error) {
 		return Process{}, err
 	}
 	defer log.Close()
-	cmd := s.Account.command(context.Background(), s.Command[0], s.Command[1:]...)
+	command := s.Command
+	if s.Umask != "" && s.Umask != processOf(os.Getpid()).Umask() {
+		command = append([]string{"/bin/sh", "-c", `umask "$0" && exec "$@"`, s.Umask}, command...)
+	}
+	cmd := s.Account.command(context.Background(), command[0], command[1:]...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = s.Dir, log, log
 	if err := cmd.Start(); err != nil {
 		return Process{}, err
@@ -75,7 +81,7 @@ func (s Server) launchUnit(ctx context.Context) (Process, error) {
 	args := []string{"--quiet", "--collect", "--unit", s.unit(), "--description", "naradctl-plane " + s.Partition,
 		"--service-type", "exec", "--uid", s.Account.Name, "--working-directory", s.Dir,
 		"-p", "KillMode=mixed", "-p", fmt.Sprintf("KillSignal=%d", s.StopSignal), "-p", "TimeoutStopSec=1h",
-		"-p", "OOMPolicy=continue", "-p", "LimitNOFILE=65535", "--"}
+		"-p", "OOMPolicy=continue", "-p", "LimitNOFILE=65535", "-p", "UMask=" + cmp.Or(s.Umask, "0022"), "--"}
 	for _, arg := range s.Command {
 		args = append(args, strings.ReplaceAll(arg, "$", "$$"))
 	}

@@ -108,6 +108,14 @@ func (g Program) Kill(ctx context.Context, dir string) error {
 
 func (p Process) path(name string) string { return filepath.Join("/proc", strconv.Itoa(p.PID), name) }
 
+// Umask returns the process's file mode creation mask in octal, or "" if it is unknown.
+func (p Process) Umask() string {
+	status, _ := os.ReadFile(p.path("status")) // a process that has exited has none
+	_, rest, _ := strings.Cut(string(status), "\nUmask:\t")
+	mask, _, _ := strings.Cut(rest, "\n")
+	return mask
+}
+
 func (p Process) parent() Process {
 	s, err := stat(p.PID)
 	if err != nil {

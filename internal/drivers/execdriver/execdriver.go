@@ -47,6 +47,8 @@ type Commands struct {
 	Preflight string `yaml:"preflight"`
 	// Health fails or hangs if the running service does not answer. May be empty.
 	Health string `yaml:"health"`
+	// NumericOwners keeps the IDs of the files' users and groups. Otherwise a move keeps their names.
+	NumericOwners bool `yaml:"numeric_owners"`
 	// Files holds the patterns of driver.Files.
 	Files struct {
 		Sealed   []string `yaml:"sealed"`
@@ -113,6 +115,9 @@ func New(c Commands) (*Driver, error) {
 
 func (d *Driver) files() driver.Files { return driver.Files(d.commands.Files) }
 
+// NumericOwners reports whether a move keeps the IDs of owners instead of their names.
+func (d *Driver) NumericOwners() bool { return d.commands.NumericOwners }
+
 var number = regexp.MustCompile(`[0-9]+`)
 
 // Describe implements driver.Driver.
@@ -139,6 +144,9 @@ func (d *Driver) Describe(ctx context.Context) (driver.Description, error) {
 			return out, err
 		}
 		out.Needs = append(out.Needs, text)
+	}
+	if d.commands.NumericOwners {
+		out.Needs = append(out.Needs, "numeric owners") // a move back must not translate them either
 	}
 	d.described, d.until = out, time.Now().Add(describeEvery)
 	return out, nil

@@ -40,7 +40,8 @@ const (
 	cutoverBacklog  = 12
 	preparedBacklog = 4
 
-	archiveCheckInterval = 3 * time.Second
+	// checkInterval is how often a probe looks at the archiver and the subscriptions.
+	checkInterval = 3 * time.Second
 )
 
 // archiveMemory holds the last known state of a server's archiver. It is used without the instance's lock.
@@ -48,7 +49,7 @@ type archiveMemory struct {
 	hold atomic.Pointer[archiverHold]
 	// drained means that every file that predates the current standby has been archived.
 	drained atomic.Bool
-	checked atomic.Pointer[archiveCheck]
+	checked atomic.Pointer[checkResult]
 }
 
 type archiverHold struct {
@@ -56,7 +57,7 @@ type archiverHold struct {
 	until   time.Time
 }
 
-type archiveCheck struct {
+type checkResult struct {
 	at      time.Time
 	failure error
 }
@@ -150,12 +151,12 @@ func (s *server) watchArchiver(ctx context.Context) error {
 			return err
 		}
 	}
-	if last := memory.checked.Load(); last != nil && time.Since(last.at) < archiveCheckInterval {
+	if last := memory.checked.Load(); last != nil && time.Since(last.at) < checkInterval {
 		return nil
 	}
 	status, err := s.readArchiveStatus(ctx)
 	if err == nil {
-		memory.checked.Store(&archiveCheck{time.Now(), status.failure()})
+		memory.checked.Store(&checkResult{time.Now(), status.failure()})
 	}
 	return err
 }

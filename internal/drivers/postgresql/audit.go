@@ -163,6 +163,9 @@ func (d *Driver) Audit(ctx context.Context, p driver.Partition, encoded []byte) 
 		if exists && theirs >= size || reported[dir] {
 			continue
 		}
+		if d.emptiesUnlogged(p) && isUnlogged(filepath.Join(p.Directory, path)) {
+			continue
+		}
 		lost := true
 		if relationFile.MatchString(filepath.Base(path)) {
 			if lost, err = hasData(ctx, filepath.Join(p.Directory, path), theirs, size, standby.blockSize); err != nil {
@@ -182,6 +185,11 @@ func (d *Driver) Audit(ctx context.Context, p driver.Partition, encoded []byte) 
 		differences = append(differences, difference)
 	}
 	return differences, nil
+}
+
+// isUnlogged reports whether a relation file, or a further segment of one, has an init fork.
+func isUnlogged(path string) bool {
+	return dbhost.Exists(strings.TrimSuffix(path, filepath.Ext(path)) + "_init")
 }
 
 // hasData reports whether a page in the range [from, to) of a relation file holds something that a standby must have.

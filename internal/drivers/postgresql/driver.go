@@ -27,6 +27,9 @@ var Program = dbhost.Program{Names: []string{"postgres", "postmaster"}, WorkerTi
 
 // Driver manages the PostgreSQL servers of one store on one node.
 type Driver struct {
+	// allowsEmpty is nil unless SetUnloggedRule was called.
+	allowsEmpty func(topic string) bool
+
 	host        dbhost.Host
 	description dbhost.DescriptionCache
 	instances   dbhost.Table[instance]
@@ -42,6 +45,8 @@ var (
 type instance struct {
 	route   atomic.Pointer[route] // the last login that worked
 	archive archiveMemory
+	// subscribed is the latest result of watchSubscriptions.
+	subscribed atomic.Pointer[checkResult]
 	// offered is the most recently changed user file at the latest snapshot.
 	offered atomic.Pointer[userFile]
 
@@ -55,6 +60,8 @@ type instance struct {
 	slots    slotState
 	backup   *task
 	relay    *dbhost.Relay
+	// subscriptions belongs to the probes.
+	subscriptions subscriptionWatch
 	// session stays connected to a standby, so that clients do not wait for the logins of Prove and Open.
 	session *pgx.Conn
 	starts  int // how often the current standby was started
@@ -258,7 +265,7 @@ func (d *Driver) Files(_ context.Context, p driver.Partition, _ time.Duration) (
 }
 
 // Probe implements driver.Prober. If no other call is running, it also records configuration changes and checks
-// the archiver.
+// the archiver and the subscriptions.
 func (d *Driver) Probe(ctx context.Context, p driver.Partition) error {
 	m := d.instances.Get(p.Directory)
 	idle := m.mu.TryLock()
@@ -279,5 +286,5 @@ func (d *Driver) Probe(ctx context.Context, p driver.Partition) error {
 	if err := s.record(ctx); err != nil {
 		return err
 	}
-	return s.watchArchiver(ctx)
+	return errors.Join(s.watchArchiver(ctx), s.watchSubscriptions(ctx))
 }

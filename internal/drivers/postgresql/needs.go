@@ -89,10 +89,8 @@ func (s *server) inspectSettings(ctx context.Context, out *spec) error {
 	if gssRule.Match(s.Files[hbaFile]) {
 		paths["krb_server_keyfile"] = strings.TrimPrefix(s.Settings["krb_server_keyfile"], "FILE:")
 	}
-	if config["archive_library"] == "basic_archive" {
-		paths["basic_archive.archive_directory"] = config["basic_archive.archive_directory"]
-	} else if file := archivedFile(config); file != "" && s.Settings["archive_mode"] != "off" {
-		paths["archive_command"] = filepath.Dir(file)
+	if setting, dir := localArchive(config); dir != "" && s.Settings["archive_mode"] != "off" {
+		paths[setting] = dir
 	}
 	for name, path := range paths {
 		if filepath.IsAbs(path) && !s.moves(path) && s.account.CanRead(path) {
@@ -101,6 +99,19 @@ func (s *server) inspectSettings(ctx context.Context, out *spec) error {
 	}
 	return nil
 }
+
+// localArchive returns the directory to which the server archives, if that is evident, and the setting that names it.
+func localArchive(config settings) (setting, dir string) {
+	if config["archive_library"] == "basic_archive" {
+		return archiveDirSetting, config[archiveDirSetting]
+	}
+	if file := archivedFile(config); file != "" {
+		return "archive_command", filepath.Dir(file)
+	}
+	return "", ""
+}
+
+const archiveDirSetting = "basic_archive.archive_directory"
 
 // moves reports whether a path is in the data directory. A bare name is not a path.
 func (s *server) moves(path string) bool {
@@ -196,9 +207,13 @@ func (s *server) checkNeeds(ctx context.Context, source spec) []error {
 		}
 	}
 	for _, path := range slices.Sorted(maps.Keys(source.Needs.Paths)) {
-		if !s.account.CanRead(path) {
+		switch setting := source.Needs.Paths[path]; {
+		case !s.account.CanRead(path):
 			problems = append(problems, fmt.Errorf("user %s cannot read %s (%s): provide it on this host",
-				s.account.Name, path, source.Needs.Paths[path]))
+				s.account.Name, path, setting))
+		case (setting == "archive_command" || setting == archiveDirSetting) && !s.account.CanWrite(path):
+			problems = append(problems, fmt.Errorf("user %s cannot write to %s (%s): chown %[1]s %[2]s",
+				s.account.Name, path, setting))
 		}
 	}
 	return problems

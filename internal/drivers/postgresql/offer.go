@@ -73,7 +73,7 @@ func (d *Driver) Offer(ctx context.Context, p driver.Partition) (offer driver.Of
 		return offer, err
 	}
 	var out spec
-	unlogged, err := s.inspectDatabases(ctx, &out)
+	found, err := s.inspectDatabases(ctx, &out)
 	if err != nil {
 		return offer, err
 	}
@@ -104,7 +104,7 @@ func (d *Driver) Offer(ctx context.Context, p driver.Partition) (offer driver.Of
 	if err != nil {
 		return offer, err
 	}
-	offer.Reason = cmp.Or(unlogged, obstacle)
+	offer.Reason = cmp.Or(s.unloggedReason(found.unlogged), obstacle)
 	if offer.Warm = offer.Reason == ""; offer.Warm {
 		offer.Pause = warmPause + delay
 	}
@@ -113,12 +113,22 @@ func (d *Driver) Offer(ctx context.Context, p driver.Partition) (offer driver.Of
 		if out.Snapshot, err = s.takeSnapshot(ctx); err != nil {
 			return offer, err
 		}
+		// A base backup leaves out the WAL, which may be much of the directory.
+		if err := s.conn.QueryRow(ctx, `select sum(pg_database_size(oid))::bigint from pg_database`).
+			Scan(&offer.Bytes); err != nil {
+			return offer, err
+		}
 	}
 	edited, err := s.unloadedEdits(ctx)
 	if err != nil {
 		return offer, err
 	}
-	offer.Notes = slices.Concat(notes, s.archiveNotes(archive, offer.Warm), s.environmentNotes(), edited)
+	offer.Notes = slices.Concat(notes, s.archiveNotes(archive, offer.Warm), s.localArchiveNotes(archive),
+		outgoingNotes(found.outgoing), s.environmentNotes(), edited)
+	if offer.Warm && found.unlogged != nil {
+		offer.Notes = append(offer.Notes, "a warm move empties the unlogged relations, as the topic allows: "+
+			some(found.unlogged))
+	}
 	if err := s.offerSlots(ctx, &offer, &out); err != nil {
 		return offer, err
 	}
@@ -142,6 +152,26 @@ func (s *server) archiveNotes(archive archiveStatus, warm bool) []string {
 	return notes
 }
 
+// localArchiveNotes warns that a directory on each host would each get a part of the archive.
+func (s *server) localArchiveNotes(archive archiveStatus) []string {
+	_, dir := localArchive(s.configured())
+	if !archive.enabled || !filepath.IsAbs(dir) || s.moves(dir) {
+		return nil
+	}
+	return []string{fmt.Sprintf("the WAL archive in %s does not move: unless both hosts share that directory, copy "+
+		"it to the new host afterwards, or no earlier backup can be recovered past the move", dir)}
+}
+
+// unloggedReason explains why unlogged relations need a file move, or returns "".
+func (s *server) unloggedReason(relations []string) string {
+	if len(relations) == 0 || s.emptiesUnlogged {
+		return ""
+	}
+	topic, _, _ := strings.Cut(s.partition.Name, "/")
+	return fmt.Sprintf("%s is unlogged, so only a file move keeps its data (to let unlogged relations arrive empty: "+
+		"naradctl-plane topic update %s --unlogged empty)", relations[0], topic)
+}
+
 // unloadedEdits warns of configuration files that are newer than the server's last reload.
 func (s *server) unloadedEdits(ctx context.Context) ([]string, error) {
 	return column(ctx, s.conn, `
@@ -163,7 +193,7 @@ func (s *server) blockers(ctx context.Context) ([]string, error) {
 		union all select format('line %s of pg_hba.conf is invalid, so the server could not start again: '
 			'see the view pg_hba_file_rules', line_number)
 		from pg_hba_file_rules where error is not null and type is null`, errStandby.Error())
-	out = append(out, dbhost.Messages(s.process.CheckSupervisor(), s.findPrograms(ctx))...)
+	out = append(out, dbhost.Messages(s.process.CheckSupervisor(), s.findPrograms(ctx), s.checkSpace())...)
 	preloaded := splitList(s.Settings["shared_preload_libraries"])
 	if dbhost.Exists(s.path("patroni.dynamic.json")) || slices.Contains(preloaded, "repmgr") {
 		out = append(out, "the server is managed by Patroni or repmgr: use that tool's switchover instead")
@@ -184,19 +214,21 @@ func (s *server) blockers(ctx context.Context) ([]string, error) {
 // connectableDatabases lists the databases that accept logins. A limit of -2 marks one whose removal was interrupted.
 const connectableDatabases = `select datname::text from pg_database where datallowconn and datconnlimit <> -2`
 
-// inspectDatabases collects what the server uses on its host. It returns a reason for a file move if it finds an
-// unlogged relation.
-func (s *server) inspectDatabases(ctx context.Context, out *spec) (reason string, err error) {
+// contents names the objects of all databases that a move affects.
+type contents struct{ unlogged, outgoing []string }
+
+// inspectDatabases adds what the server uses on its host to a spec.
+func (s *server) inspectDatabases(ctx context.Context, out *spec) (found contents, err error) {
 	if out.Locales, err = column(ctx, s.conn,
 		`select datcollate::text from pg_database union select datctype::text from pg_database`); err != nil {
-		return "", err
+		return found, err
 	}
 	if err := s.inspectSettings(ctx, out); err != nil {
-		return "", err
+		return found, err
 	}
 	names, err := column(ctx, s.conn, connectableDatabases)
 	if err != nil {
-		return "", err
+		return found, err
 	}
 	var allExtensions, allDictionaries []string
 	for _, name := range names {
@@ -205,10 +237,9 @@ func (s *server) inspectDatabases(ctx context.Context, out *spec) (reason string
 			continue
 		}
 		if err != nil {
-			return "", fmt.Errorf("inspect database %q: %w", name, err)
+			return found, fmt.Errorf("inspect database %q: %w", name, err)
 		}
-		var locales, libraries, extensions, dictionaries []string
-		var unlogged string
+		var locales, libraries, extensions, dictionaries, unlogged, outgoing []string
 		err = conn.QueryRow(ctx, `select
 			array(select distinct unnest(array[collcollate::text, collctype::text]) from pg_collation
 				where collprovider = 'c'
@@ -216,23 +247,22 @@ func (s *server) inspectDatabases(ctx context.Context, out *spec) (reason string
 			array(select distinct probin from pg_proc where probin <> ''),
 			array(select extname || '--' || extversion from pg_extension),
 			array(select dictinitoption from pg_ts_dict where dictinitoption is not null),
-			coalesce((select min(oid::regclass::text) from pg_class
-				where relpersistence = 'u' and relkind in ('r', 'S')), '')`).
-			Scan(&locales, &libraries, &extensions, &dictionaries, &unlogged)
+			array(select format('%s in database %s', oid::regclass, current_database()) from pg_class
+				where relpersistence = 'u' and relkind in ('r', 'S') order by 1),
+			array(`+outgoingConnections+`)`).
+			Scan(&locales, &libraries, &extensions, &dictionaries, &unlogged, &outgoing)
 		closeConn(conn)
 		if err != nil {
-			return "", fmt.Errorf("inspect database %q: %w", name, err)
+			return found, fmt.Errorf("inspect database %q: %w", name, err)
 		}
 		out.Locales = append(out.Locales, locales...)
 		out.Libraries = append(out.Libraries, libraries...)
 		allExtensions, allDictionaries = append(allExtensions, extensions...), append(allDictionaries, dictionaries...)
-		if unlogged != "" {
-			reason = fmt.Sprintf("%s in database %s is unlogged, so only a file move keeps its data", unlogged, name)
-		}
+		found.unlogged, found.outgoing = append(found.unlogged, unlogged...), append(found.outgoing, outgoing...)
 	}
 	out.Locales = slices.Compact(slices.Sorted(slices.Values(out.Locales)))
 	out.Libraries = slices.Compact(slices.Sorted(slices.Values(out.Libraries)))
-	return reason, s.addSharedFiles(ctx, &out.Needs, allExtensions, allDictionaries)
+	return found, s.addSharedFiles(ctx, &out.Needs, allExtensions, allDictionaries)
 }
 
 // replicationObstacle explains why a standby is impossible or would lose something, or returns "".
@@ -262,8 +292,11 @@ func (s *server) replicationObstacle(ctx context.Context) (string, error) {
 	return s.skippedFiles(ctx)
 }
 
-// unloggedFiles looks for the init forks of unlogged relations, which does not need a running server.
+// unloggedFiles is unloggedReason for a server that need not be running. It looks for the relations' init forks.
 func (s *server) unloggedFiles() string {
+	if s.emptiesUnlogged {
+		return ""
+	}
 	if forks := append(s.glob("base/*/*_init"), s.glob("pg_tblspc/*/*/*/*_init")...); len(forks) > 0 {
 		return fmt.Sprintf("only a file move keeps the data of an unlogged relation (%s)", forks[0])
 	}

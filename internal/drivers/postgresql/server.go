@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"path/filepath"
 	"slices"
@@ -47,6 +48,8 @@ type server struct {
 	route     route          // how conn logged in
 	// children are the server's other processes when it was found.
 	children []dbhost.Process
+	// emptiesUnlogged means that the topic lets unlogged relations arrive empty.
+	emptiesUnlogged bool
 }
 
 // route is a way to log in to a server.
@@ -56,7 +59,18 @@ type route struct {
 }
 
 func (d *Driver) newServer(p driver.Partition) *server {
-	return &server{host: d.host, partition: p, memory: d.instances.Get(p.Directory)}
+	return &server{
+		host: d.host, partition: p, memory: d.instances.Get(p.Directory), emptiesUnlogged: d.emptiesUnlogged(p),
+	}
+}
+
+// SetUnloggedRule gives the driver a function that reports whether a topic lets unlogged relations arrive empty. It
+// must precede all other calls.
+func (d *Driver) SetUnloggedRule(allowsEmpty func(topic string) bool) { d.allowsEmpty = allowsEmpty }
+
+func (d *Driver) emptiesUnlogged(p driver.Partition) bool {
+	topic, _, _ := strings.Cut(p.Name, "/")
+	return d.allowsEmpty != nil && d.allowsEmpty(topic)
 }
 
 // load reads a partition's state and finds its postmaster.
@@ -118,6 +132,21 @@ func (s *server) postmaster() (status string, endpoints []dbhost.Endpoint) {
 	return strings.TrimSpace(lines[statusLine]), endpoints
 }
 
+// sessionParameters override whatever the server, the role or the database sets that would affect the driver.
+var sessionParameters = map[string]string{
+	"application_name": "naradctl-plane",
+	// Users' objects stay out of a superuser's queries.
+	"search_path": "pg_catalog", "role": "none",
+	// How queries are read and results are written. Text is not converted, so that a name can be sent back unchanged.
+	"client_encoding": "SQL_ASCII", "standard_conforming_strings": "on", "array_nulls": "on",
+	"transform_null_equals": "off", "bytea_output": "hex", "DateStyle": "ISO, MDY", "IntervalStyle": "postgres",
+	"extra_float_digits": "1", "quote_all_identifiers": "off",
+	// A standby refuses serializable mode.
+	"default_transaction_isolation": "read committed", "exit_on_error": "off",
+	"statement_timeout": "0", "lock_timeout": "0", "idle_session_timeout": "0",
+	"idle_in_transaction_session_timeout": "0",
+}
+
 // connConfig returns a configuration that the agent's PG* environment variables do not influence.
 func (s *server) connConfig(r route) (*pgx.ConnConfig, error) {
 	mode := "disable"
@@ -134,10 +163,7 @@ func (s *server) connConfig(r route) (*pgx.ConnConfig, error) {
 		return s.account.Dial(ctx, r.endpoint.Network, r.endpoint.Address)
 	}
 	config.DefaultQueryExecMode = pgx.QueryExecModeExec
-	// A fixed search path keeps users' objects out of a superuser's queries. A standby refuses serializable mode.
-	config.RuntimeParams = map[string]string{"application_name": "naradctl-plane", "search_path": "pg_catalog",
-		"default_transaction_isolation": "read committed", "statement_timeout": "0", "lock_timeout": "0",
-		"idle_session_timeout": "0", "idle_in_transaction_session_timeout": "0"}
+	config.RuntimeParams = maps.Clone(sessionParameters)
 	version, _ := s.account.ReadFile(s.path("PG_VERSION")) // without it, the connection fails anyway
 	if major, _ := strconv.Atoi(strings.TrimSpace(string(version))); major >= 17 {
 		// A login trigger is a user's code, and may write.

@@ -110,6 +110,9 @@ func (d *Driver) PrepareCutover(ctx context.Context, p driver.Partition) error {
 // checkpoint leaves little for the shutdown to write. Each round writes only what changed during the previous one.
 func (s *server) checkpoint(ctx context.Context) error {
 	for range maxCheckpoints {
+		if err := s.checkSpace(); err != nil {
+			return err
+		}
 		start := time.Now()
 		if _, err := s.conn.Exec(ctx, "checkpoint"); err != nil || time.Since(start) < quickCheckpoint {
 			return err
@@ -138,7 +141,7 @@ func (d *Driver) Cutover(ctx context.Context, p driver.Partition) (final driver.
 		return final, err
 	}
 	defer s.disconnect()
-	if err := s.record(ctx); err != nil {
+	if err := cmp.Or(s.checkSpace(), s.record(ctx)); err != nil {
 		return final, err
 	}
 	version, err := s.standbyProtocol(ctx)

@@ -203,8 +203,13 @@ func (s *server) relocate(ctx context.Context) {
 	pinned := settings{}
 	maps.Copy(pinned, s.Options)
 	pinned["port"] = s.Settings["port"]
-	pinned["listen_addresses"] = strings.Join(s.host.Rebind(splitList(s.Settings["listen_addresses"]), s.Addresses),
-		",")
+	rebind := func(list string) string { return strings.Join(s.host.Rebind(splitList(list), s.Addresses), ",") }
+	listening := rebind(s.Settings["listen_addresses"])
+	pinned["listen_addresses"] = listening
+	_, editedAddresses := s.Pending["listen_addresses"]
+	if next, set := s.configured()["listen_addresses"]; editedAddresses && set {
+		pinned["listen_addresses"] = rebind(next)
+	}
 	for name, value := range s.Settings {
 		if moved := relocatePath(name, value, s.Dir); moved != value {
 			pinned[name] = moved
@@ -226,6 +231,9 @@ func (s *server) relocate(ctx context.Context) {
 		return isPinned || slices.Contains(locationSettings, name) || slices.Contains(recoverySettings, name)
 	})
 	maps.Copy(s.Settings, pinned)
+	if s.Settings["listen_addresses"] = listening; listening != pinned["listen_addresses"] {
+		s.Pending["listen_addresses"] = listening // the edit still awaits a restart
+	}
 	s.Settings["config_file"] = s.path(mainFile)
 	s.Settings["hba_file"] = s.path(hbaFile)
 	s.Settings["ident_file"] = s.path(identFile)

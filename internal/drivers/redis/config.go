@@ -58,6 +58,8 @@ type state struct {
 	Bin       string   `json:"bin,omitempty"`
 	// Version is the product and release series, such as "redis 7.0".
 	Version string `json:"version,omitempty"`
+	// Umask is that of the process, in octal. It decides who can read the files that the server writes.
+	Umask string `json:"umask,omitempty"`
 	// Settings are the current values, including temporary changes for a move. Undo holds the values to restore
 	// afterwards.
 	Settings settings `json:"settings"`

@@ -17,6 +17,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
+	"github.com/naradctl/naradctl-plane/internal/host/fstree"
 )
 
 const (
@@ -39,6 +40,8 @@ type spec struct {
 	HasDump bool `json:"has_dump"`
 	// Files are the TLS and ACL files inside the data directory, by relative path.
 	Files map[string][]byte `json:"files,omitempty"`
+	// Root holds the owner, mode and ACLs of the data directory. An older source omits it.
+	Root *fstree.Entry `json:"root,omitempty"`
 	// ACLDigest identifies the content of the aclfile.
 	ACLDigest string `json:"acl_digest,omitempty"`
 	// SocketTime identifies the file of the Unix socket by when it was created, in Unix nanoseconds.
@@ -59,7 +62,12 @@ func (s *server) encodeSpec(info settings, commands catalog) ([]byte, error) {
 		History: info["master_replid"], Offset: info.number("master_repl_offset"), Catalog: commands,
 		SocketTime: modified(s.path("unixsocket")), Aborts: s.memory.aborts.of(s.process)}
 	out.State = state{Dir: s.Dir, Addresses: s.Addresses, Bin: s.Bin, Version: s.Version, Settings: s.original(),
-		Users: s.Users, Directives: s.Directives}
+		Users: s.Users, Directives: s.Directives, Umask: s.Umask}
+	root, err := fstree.DescribeRoot(s.partition.Directory)
+	if err != nil {
+		return nil, err
+	}
+	out.Root = &root
 	if s.enablingAOF(info) {
 		out.State.Settings["appendonly"] = "yes"
 	}

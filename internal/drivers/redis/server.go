@@ -184,6 +184,7 @@ func (s *server) discover(ctx context.Context) (settings, error) {
 		live["appendonly"] = "no"
 	}
 	s.Settings, s.Version, s.ReplicaOf, s.configPath = live, versionOf(info), all["replicaof"], info["config_file"]
+	s.Umask = cmp.Or(s.process.Umask(), s.Umask)
 	if s.Dir != s.partition.Directory || !slices.Contains(s.Addresses, s.host.Address) {
 		s.Dir, s.Addresses = s.partition.Directory, s.host.Addresses(ctx)
 	}
@@ -305,7 +306,7 @@ func (s *server) renderUsers() []byte { return []byte(strings.Join(s.Users, "\n"
 
 func (s *server) service(command ...string) dbhost.Server {
 	return dbhost.Server{Partition: s.partition.Name, Dir: s.partition.Directory, Account: s.account,
-		Command: command, StopSignal: syscall.SIGTERM}
+		Command: command, StopSignal: syscall.SIGTERM, Umask: s.Umask}
 }
 
 // launch starts the server and connects to it. It may still be loading its data.

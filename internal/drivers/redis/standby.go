@@ -12,6 +12,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
+	"github.com/naradctl/naradctl-plane/internal/host/fstree"
 )
 
 // proofStall is how long a standby may apply nothing while the source is frozen.
@@ -134,6 +135,9 @@ func (d *Driver) createStandby(ctx context.Context, p driver.Partition, source s
 	if err := s.account.MakeDir(p.Directory); err != nil {
 		return err
 	}
+	if err := s.copyPermissions(source); err != nil {
+		return err
+	}
 	if err := s.inherit(ctx, source); err != nil {
 		return err
 	}
@@ -149,6 +153,22 @@ func (d *Driver) createStandby(ctx context.Context, p driver.Partition, source s
 	}
 	// This forgets the unit of a server that ran in the same directory before.
 	return s.host.RememberUnit(ctx, s.Dir, s.process)
+}
+
+// copyPermissions gives the data directory the owner, mode and ACLs that it has on the source.
+func (s *server) copyPermissions(source spec) error {
+	if source.Root == nil || source.Root.Attrs == nil {
+		return nil
+	}
+	own, err := fstree.DescribeRoot(s.partition.Directory)
+	want := *source.Root
+	if want.ModTime = own.ModTime; err == nil && !own.Equal(&want) {
+		err = fstree.RestoreRoot(s.partition.Directory, want)
+	}
+	if err != nil {
+		return fmt.Errorf("give the directory the source's owner and permissions: %w", err)
+	}
+	return nil
 }
 
 func (s *server) useLogin(ctx context.Context, login credentials) error {
@@ -239,7 +259,7 @@ func (d *Driver) Prove(ctx context.Context, p driver.Partition, final driver.Fin
 	if err := s.applyChanges(ctx, source); err != nil {
 		return fmt.Errorf("apply the configuration that changed during the move: %w", err)
 	}
-	if err := errors.Join(s.syncAOF(), s.checkPorts()); err != nil {
+	if err := errors.Join(s.copyPermissions(source), s.syncAOF(), s.checkPorts()); err != nil {
 		return err
 	}
 	s.Phase, s.Proof = proven, proof

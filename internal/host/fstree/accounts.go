@@ -12,6 +12,9 @@ import (
 // accounts translates between the IDs and names of users and groups, caching each lookup.
 // It is safe for concurrent use.
 type accounts struct {
+	// numeric makes every account's name its ID.
+	numeric bool
+
 	mu    sync.Mutex
 	names map[accountID]string
 	ids   map[accountName]uint32
@@ -40,6 +43,9 @@ func newAccounts() *accounts {
 
 // name returns the account's name, or its ID in decimal if it has none.
 func (a *accounts) name(kind accountKind, id uint32) (string, error) {
+	if a.numeric {
+		return strconv.FormatUint(uint64(id), 10), nil
+	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if name, ok := a.names[accountID{kind, id}]; ok {

@@ -36,6 +36,9 @@ func NewReader(root string) *Reader {
 	return &Reader{root: root, accounts: newAccounts(), attrs: Interner{}, linked: map[typedInode]Name{}}
 }
 
+// KeepIDs makes the entries name users and groups by their IDs, which then are the same on every host.
+func (r *Reader) KeepIDs() { r.accounts.numeric = true }
+
 // Describe returns the entry for a relative path and its lstat result. The root must be described first. The error
 // is an *UnsupportedError if the entry cannot be reproduced on another host.
 func (r *Reader) Describe(path string, info Info) (e Entry, err error) {

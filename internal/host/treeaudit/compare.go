@@ -46,6 +46,9 @@ const aclUser, aclGroup = 0x02, 0x08
 
 // Namer translates the IDs of this host's accounts. Its zero value is ready, and is not safe for concurrent use.
 type Namer struct {
+	// Numeric names every account by its ID.
+	Numeric bool
+
 	known map[lookup]string
 	// Err is the first failure of a name service. The results are invalid if it is set.
 	Err error
@@ -99,6 +102,9 @@ func field[T any](found *T, err error, get func() string) (string, error) {
 // of the preferred ones that does is chosen.
 func (n *Namer) name(group bool, id uint32, preferred ...string) string {
 	decimal := strconv.FormatUint(uint64(id), 10)
+	if n.Numeric {
+		return decimal
+	}
 	for _, name := range preferred {
 		if name != "" && n.translate(lookup{name, group, true}) == decimal {
 			return name

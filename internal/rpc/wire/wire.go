@@ -182,6 +182,7 @@ func TopicToProto(t cluster.Topic) *planev1.Topic {
 		MaxPause:   durationToProto(t.MaxPause),
 
 		ManualCutover: t.ManualCutover,
+		EmptyUnlogged: t.EmptyUnlogged,
 	}
 }
 
@@ -205,6 +206,7 @@ func TopicFromProto(t *planev1.Topic) cluster.Topic {
 		MaxPause:   t.GetMaxPause().AsDuration(),
 
 		ManualCutover: t.GetManualCutover(),
+		EmptyUnlogged: t.GetEmptyUnlogged(),
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	v1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	durationpb "google.golang.org/protobuf/types/known/durationpb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
@@ -34,7 +35,9 @@ type InspectDirectoryRequest struct {
 	Restored bool   `protobuf:"varint,4,opt,name=restored,proto3" json:"restored,omitempty"`
 	Index    uint32 `protobuf:"varint,5,opt,name=index,proto3" json:"index,omitempty"`
 	// Do not run the store's check on a restored copy, because it may modify the files.
-	ReadOnly      bool `protobuf:"varint,30,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
+	ReadOnly bool `protobuf:"varint,30,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
+	// Instead of inspecting a directory, find the one at which the partition's standby would be served.
+	Standby       bool `protobuf:"varint,31,opt,name=standby,proto3" json:"standby,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -111,6 +114,13 @@ func (x *InspectDirectoryRequest) GetReadOnly() bool {
 	return false
 }
 
+func (x *InspectDirectoryRequest) GetStandby() bool {
+	if x != nil {
+		return x.Standby
+	}
+	return false
+}
+
 // InspectDirectoryResponse is the result of InspectDirectory. A condition that prevents adoption is returned as
 // an error.
 type InspectDirectoryResponse struct {
@@ -118,9 +128,13 @@ type InspectDirectoryResponse struct {
 	// The processes that use the directory.
 	Users []string `protobuf:"bytes,1,rep,name=users,proto3" json:"users,omitempty"`
 	// Conditions that would block a move.
-	Hindrances    []string `protobuf:"bytes,2,rep,name=hindrances,proto3" json:"hindrances,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Hindrances []string `protobuf:"bytes,2,rep,name=hindrances,proto3" json:"hindrances,omitempty"`
+	// The answer to a request for a standby: its path, its move, and how long ago it last followed its source.
+	StandbyDirectory string               `protobuf:"bytes,3,opt,name=standby_directory,json=standbyDirectory,proto3" json:"standby_directory,omitempty"`
+	StandbyMoveId    uint64               `protobuf:"varint,4,opt,name=standby_move_id,json=standbyMoveId,proto3" json:"standby_move_id,omitempty"`
+	StandbyAge       *durationpb.Duration `protobuf:"bytes,5,opt,name=standby_age,json=standbyAge,proto3" json:"standby_age,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *InspectDirectoryResponse) Reset() {
@@ -163,6 +177,27 @@ func (x *InspectDirectoryResponse) GetUsers() []string {
 func (x *InspectDirectoryResponse) GetHindrances() []string {
 	if x != nil {
 		return x.Hindrances
+	}
+	return nil
+}
+
+func (x *InspectDirectoryResponse) GetStandbyDirectory() string {
+	if x != nil {
+		return x.StandbyDirectory
+	}
+	return ""
+}
+
+func (x *InspectDirectoryResponse) GetStandbyMoveId() uint64 {
+	if x != nil {
+		return x.StandbyMoveId
+	}
+	return 0
+}
+
+func (x *InspectDirectoryResponse) GetStandbyAge() *durationpb.Duration {
+	if x != nil {
+		return x.StandbyAge
 	}
 	return nil
 }
@@ -279,19 +314,24 @@ var File_naradnode_v1_directory_service_proto protoreflect.FileDescriptor
 
 const file_naradnode_v1_directory_service_proto_rawDesc = "" +
 	"\n" +
-	"$naradnode/v1/directory_service.proto\x12\fnaradnode.v1\x1a\x19naradplane/v1/needs.proto\x1a\x19naradplane/v1/types.proto\"\xb2\x01\n" +
+	"$naradnode/v1/directory_service.proto\x12\fnaradnode.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x19naradplane/v1/needs.proto\x1a\x19naradplane/v1/types.proto\"\xcc\x01\n" +
 	"\x17InspectDirectoryRequest\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\tR\x05store\x12\x1c\n" +
 	"\tdirectory\x18\x02 \x01(\tR\tdirectory\x12\x14\n" +
 	"\x05topic\x18\x03 \x01(\tR\x05topic\x12\x1a\n" +
 	"\brestored\x18\x04 \x01(\bR\brestored\x12\x14\n" +
 	"\x05index\x18\x05 \x01(\rR\x05index\x12\x1b\n" +
-	"\tread_only\x18\x1e \x01(\bR\breadOnly\"P\n" +
+	"\tread_only\x18\x1e \x01(\bR\breadOnly\x12\x18\n" +
+	"\astandby\x18\x1f \x01(\bR\astandby\"\xe1\x01\n" +
 	"\x18InspectDirectoryResponse\x12\x14\n" +
 	"\x05users\x18\x01 \x03(\tR\x05users\x12\x1e\n" +
 	"\n" +
 	"hindrances\x18\x02 \x03(\tR\n" +
-	"hindrances\"J\n" +
+	"hindrances\x12+\n" +
+	"\x11standby_directory\x18\x03 \x01(\tR\x10standbyDirectory\x12&\n" +
+	"\x0fstandby_move_id\x18\x04 \x01(\x04R\rstandbyMoveId\x12:\n" +
+	"\vstandby_age\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\n" +
+	"standbyAge\"J\n" +
 	"\x17ReleasePartitionRequest\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\"g\n" +
@@ -320,19 +360,21 @@ var file_naradnode_v1_directory_service_proto_goTypes = []any{
 	(*InspectDirectoryResponse)(nil), // 1: naradnode.v1.InspectDirectoryResponse
 	(*ReleasePartitionRequest)(nil),  // 2: naradnode.v1.ReleasePartitionRequest
 	(*ReleasePartitionResponse)(nil), // 3: naradnode.v1.ReleasePartitionResponse
-	(*v1.HostStep)(nil),              // 4: naradplane.v1.HostStep
+	(*durationpb.Duration)(nil),      // 4: google.protobuf.Duration
+	(*v1.HostStep)(nil),              // 5: naradplane.v1.HostStep
 }
 var file_naradnode_v1_directory_service_proto_depIdxs = []int32{
-	4, // 0: naradnode.v1.ReleasePartitionResponse.steps:type_name -> naradplane.v1.HostStep
-	0, // 1: naradnode.v1.DirectoryService.InspectDirectory:input_type -> naradnode.v1.InspectDirectoryRequest
-	2, // 2: naradnode.v1.DirectoryService.ReleasePartition:input_type -> naradnode.v1.ReleasePartitionRequest
-	1, // 3: naradnode.v1.DirectoryService.InspectDirectory:output_type -> naradnode.v1.InspectDirectoryResponse
-	3, // 4: naradnode.v1.DirectoryService.ReleasePartition:output_type -> naradnode.v1.ReleasePartitionResponse
-	3, // [3:5] is the sub-list for method output_type
-	1, // [1:3] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	4, // 0: naradnode.v1.InspectDirectoryResponse.standby_age:type_name -> google.protobuf.Duration
+	5, // 1: naradnode.v1.ReleasePartitionResponse.steps:type_name -> naradplane.v1.HostStep
+	0, // 2: naradnode.v1.DirectoryService.InspectDirectory:input_type -> naradnode.v1.InspectDirectoryRequest
+	2, // 3: naradnode.v1.DirectoryService.ReleasePartition:input_type -> naradnode.v1.ReleasePartitionRequest
+	1, // 4: naradnode.v1.DirectoryService.InspectDirectory:output_type -> naradnode.v1.InspectDirectoryResponse
+	3, // 5: naradnode.v1.DirectoryService.ReleasePartition:output_type -> naradnode.v1.ReleasePartitionResponse
+	4, // [4:6] is the sub-list for method output_type
+	2, // [2:4] is the sub-list for method input_type
+	2, // [2:2] is the sub-list for extension type_name
+	2, // [2:2] is the sub-list for extension extendee
+	0, // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_naradnode_v1_directory_service_proto_init() }

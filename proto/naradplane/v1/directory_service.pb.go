@@ -267,7 +267,10 @@ type ReplacePartitionRequest struct {
 	// Required. Confirms that the old host or service is down and that its data is abandoned.
 	Confirmed bool `protobuf:"varint,7,opt,name=confirmed,proto3" json:"confirmed,omitempty"`
 	// Identifies the request across retries.
-	RequestId     string `protobuf:"bytes,8,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	RequestId string `protobuf:"bytes,8,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// Promote the standby that a warm move has left on the new owner, at the path that the move would have served. If
+	// directory is set, it must be that path.
+	Standby       bool `protobuf:"varint,9,opt,name=standby,proto3" json:"standby,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -358,6 +361,13 @@ func (x *ReplacePartitionRequest) GetRequestId() string {
 	return ""
 }
 
+func (x *ReplacePartitionRequest) GetStandby() bool {
+	if x != nil {
+		return x.Standby
+	}
+	return false
+}
+
 // ReplacePartitionResponse answers ReplacePartition.
 type ReplacePartitionResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -373,6 +383,10 @@ type ReplacePartitionResponse struct {
 	// Live nodes that still have a copy from before the partition moved off them.
 	EarlierOwners []string   `protobuf:"bytes,6,rep,name=earlier_owners,json=earlierOwners,proto3" json:"earlier_owners,omitempty"`
 	Partition     *Partition `protobuf:"bytes,7,opt,name=partition,proto3" json:"partition,omitempty"`
+	// Where the partition is served, or would be. Empty with fresh.
+	Directory string `protobuf:"bytes,8,opt,name=directory,proto3" json:"directory,omitempty"`
+	// How long ago a standby last followed its source. It lacks all later writes.
+	StandbyAge    *durationpb.Duration `protobuf:"bytes,9,opt,name=standby_age,json=standbyAge,proto3" json:"standby_age,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -452,6 +466,20 @@ func (x *ReplacePartitionResponse) GetEarlierOwners() []string {
 func (x *ReplacePartitionResponse) GetPartition() *Partition {
 	if x != nil {
 		return x.Partition
+	}
+	return nil
+}
+
+func (x *ReplacePartitionResponse) GetDirectory() string {
+	if x != nil {
+		return x.Directory
+	}
+	return ""
+}
+
+func (x *ReplacePartitionResponse) GetStandbyAge() *durationpb.Duration {
+	if x != nil {
+		return x.StandbyAge
 	}
 	return nil
 }
@@ -871,7 +899,7 @@ const file_naradplane_v1_directory_service_proto_rawDesc = "" +
 	"hindrances\x12*\n" +
 	"\x05topic\x18\x04 \x01(\v2\x14.naradplane.v1.TopicR\x05topic\x12\x1d\n" +
 	"\tdirectory\x18\xc8\x01 \x01(\tR\tdirectory\x12.\n" +
-	"\x05steps\x18\xc9\x01 \x03(\v2\x17.naradplane.v1.HostStepR\x05steps\"\xe8\x01\n" +
+	"\x05steps\x18\xc9\x01 \x03(\v2\x17.naradplane.v1.HostStepR\x05steps\"\x82\x02\n" +
 	"\x17ReplacePartitionRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x17\n" +
@@ -881,7 +909,8 @@ const file_naradplane_v1_directory_service_proto_rawDesc = "" +
 	"\adry_run\x18\x06 \x01(\bR\x06dryRun\x12\x1c\n" +
 	"\tconfirmed\x18\a \x01(\bR\tconfirmed\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\b \x01(\tR\trequestId\"\x88\x02\n" +
+	"request_id\x18\b \x01(\tR\trequestId\x12\x18\n" +
+	"\astandby\x18\t \x01(\bR\astandby\"\xe2\x02\n" +
 	"\x18ReplacePartitionResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12%\n" +
 	"\x0eprevious_owner\x18\x02 \x01(\tR\rpreviousOwner\x12\x14\n" +
@@ -891,7 +920,10 @@ const file_naradplane_v1_directory_service_proto_rawDesc = "" +
 	"hindrances\x18\x05 \x03(\tR\n" +
 	"hindrances\x12%\n" +
 	"\x0eearlier_owners\x18\x06 \x03(\tR\rearlierOwners\x126\n" +
-	"\tpartition\x18\a \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\",\n" +
+	"\tpartition\x18\a \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x1c\n" +
+	"\tdirectory\x18\b \x01(\tR\tdirectory\x12:\n" +
+	"\vstandby_age\x18\t \x01(\v2\x19.google.protobuf.DurationR\n" +
+	"standbyAge\",\n" +
 	"\x11ListCopiesRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\"c\n" +
 	"\x12ListCopiesResponse\x123\n" +
@@ -961,25 +993,26 @@ var file_naradplane_v1_directory_service_proto_depIdxs = []int32{
 	12, // 1: naradplane.v1.AdoptDirectoryResponse.topic:type_name -> naradplane.v1.Topic
 	13, // 2: naradplane.v1.AdoptDirectoryResponse.steps:type_name -> naradplane.v1.HostStep
 	14, // 3: naradplane.v1.ReplacePartitionResponse.partition:type_name -> naradplane.v1.Partition
-	15, // 4: naradplane.v1.ListCopiesResponse.copies:type_name -> naradplane.v1.SetAsideCopy
-	15, // 5: naradplane.v1.RemoveCopyResponse.copy:type_name -> naradplane.v1.SetAsideCopy
-	13, // 6: naradplane.v1.ReleasedDirectory.steps:type_name -> naradplane.v1.HostStep
-	9,  // 7: naradplane.v1.ReleaseDirectoryResponse.directories:type_name -> naradplane.v1.ReleasedDirectory
-	0,  // 8: naradplane.v1.DirectoryService.AdoptDirectory:input_type -> naradplane.v1.AdoptDirectoryRequest
-	2,  // 9: naradplane.v1.DirectoryService.ReplacePartition:input_type -> naradplane.v1.ReplacePartitionRequest
-	4,  // 10: naradplane.v1.DirectoryService.ListCopies:input_type -> naradplane.v1.ListCopiesRequest
-	6,  // 11: naradplane.v1.DirectoryService.RemoveCopy:input_type -> naradplane.v1.RemoveCopyRequest
-	8,  // 12: naradplane.v1.DirectoryService.ReleaseDirectory:input_type -> naradplane.v1.ReleaseDirectoryRequest
-	1,  // 13: naradplane.v1.DirectoryService.AdoptDirectory:output_type -> naradplane.v1.AdoptDirectoryResponse
-	3,  // 14: naradplane.v1.DirectoryService.ReplacePartition:output_type -> naradplane.v1.ReplacePartitionResponse
-	5,  // 15: naradplane.v1.DirectoryService.ListCopies:output_type -> naradplane.v1.ListCopiesResponse
-	7,  // 16: naradplane.v1.DirectoryService.RemoveCopy:output_type -> naradplane.v1.RemoveCopyResponse
-	10, // 17: naradplane.v1.DirectoryService.ReleaseDirectory:output_type -> naradplane.v1.ReleaseDirectoryResponse
-	13, // [13:18] is the sub-list for method output_type
-	8,  // [8:13] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	11, // 4: naradplane.v1.ReplacePartitionResponse.standby_age:type_name -> google.protobuf.Duration
+	15, // 5: naradplane.v1.ListCopiesResponse.copies:type_name -> naradplane.v1.SetAsideCopy
+	15, // 6: naradplane.v1.RemoveCopyResponse.copy:type_name -> naradplane.v1.SetAsideCopy
+	13, // 7: naradplane.v1.ReleasedDirectory.steps:type_name -> naradplane.v1.HostStep
+	9,  // 8: naradplane.v1.ReleaseDirectoryResponse.directories:type_name -> naradplane.v1.ReleasedDirectory
+	0,  // 9: naradplane.v1.DirectoryService.AdoptDirectory:input_type -> naradplane.v1.AdoptDirectoryRequest
+	2,  // 10: naradplane.v1.DirectoryService.ReplacePartition:input_type -> naradplane.v1.ReplacePartitionRequest
+	4,  // 11: naradplane.v1.DirectoryService.ListCopies:input_type -> naradplane.v1.ListCopiesRequest
+	6,  // 12: naradplane.v1.DirectoryService.RemoveCopy:input_type -> naradplane.v1.RemoveCopyRequest
+	8,  // 13: naradplane.v1.DirectoryService.ReleaseDirectory:input_type -> naradplane.v1.ReleaseDirectoryRequest
+	1,  // 14: naradplane.v1.DirectoryService.AdoptDirectory:output_type -> naradplane.v1.AdoptDirectoryResponse
+	3,  // 15: naradplane.v1.DirectoryService.ReplacePartition:output_type -> naradplane.v1.ReplacePartitionResponse
+	5,  // 16: naradplane.v1.DirectoryService.ListCopies:output_type -> naradplane.v1.ListCopiesResponse
+	7,  // 17: naradplane.v1.DirectoryService.RemoveCopy:output_type -> naradplane.v1.RemoveCopyResponse
+	10, // 18: naradplane.v1.DirectoryService.ReleaseDirectory:output_type -> naradplane.v1.ReleaseDirectoryResponse
+	14, // [14:19] is the sub-list for method output_type
+	9,  // [9:14] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_naradplane_v1_directory_service_proto_init() }

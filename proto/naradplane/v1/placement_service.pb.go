@@ -45,7 +45,9 @@ type UpdateTopicRequest struct {
 	// When the topic's moves may freeze, including those in flight. Unspecified changes nothing.
 	Cutover Cutover `protobuf:"varint,90,opt,name=cutover,proto3,enum=naradplane.v1.Cutover" json:"cutover,omitempty"`
 	// For adopted data: the path at which later moves put it, or empty for stores_dir. Requires the admin role.
-	Directory     *string `protobuf:"bytes,70,opt,name=directory,proto3,oneof" json:"directory,omitempty"`
+	Directory *string `protobuf:"bytes,70,opt,name=directory,proto3,oneof" json:"directory,omitempty"`
+	// Whether PostgreSQL's unlogged tables and sequences may arrive empty. Allowing it requires the admin role.
+	EmptyUnlogged *bool `protobuf:"varint,21,opt,name=empty_unlogged,json=emptyUnlogged,proto3,oneof" json:"empty_unlogged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -148,6 +150,13 @@ func (x *UpdateTopicRequest) GetDirectory() string {
 		return *x.Directory
 	}
 	return ""
+}
+
+func (x *UpdateTopicRequest) GetEmptyUnlogged() bool {
+	if x != nil && x.EmptyUnlogged != nil {
+		return *x.EmptyUnlogged
+	}
+	return false
 }
 
 // UpdateTopicResponse reports the change and its effects.
@@ -721,7 +730,7 @@ var File_naradplane_v1_placement_service_proto protoreflect.FileDescriptor
 
 const file_naradplane_v1_placement_service_proto_rawDesc = "" +
 	"\n" +
-	"%naradplane/v1/placement_service.proto\x12\rnaradplane.v1\x1a\x1cgoogle/api/annotations.proto\x1a\x1egoogle/protobuf/duration.proto\x1a#naradplane/v1/cluster_service.proto\x1a\x19naradplane/v1/needs.proto\x1a\x19naradplane/v1/types.proto\"\xbe\x03\n" +
+	"%naradplane/v1/placement_service.proto\x12\rnaradplane.v1\x1a\x1cgoogle/api/annotations.proto\x1a\x1egoogle/protobuf/duration.proto\x1a#naradplane/v1/cluster_service.proto\x1a\x19naradplane/v1/needs.proto\x1a\x19naradplane/v1/types.proto\"\xfd\x03\n" +
 	"\x12UpdateTopicRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x127\n" +
 	"\tretention\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\tretention\x12\x1d\n" +
@@ -735,14 +744,16 @@ const file_naradplane_v1_placement_service_proto_rawDesc = "" +
 	"partitions\x18\x14 \x01(\rH\x02R\n" +
 	"partitions\x88\x01\x01\x120\n" +
 	"\acutover\x18Z \x01(\x0e2\x16.naradplane.v1.CutoverR\acutover\x12!\n" +
-	"\tdirectory\x18F \x01(\tH\x03R\tdirectory\x88\x01\x01B\n" +
+	"\tdirectory\x18F \x01(\tH\x03R\tdirectory\x88\x01\x01\x12*\n" +
+	"\x0eempty_unlogged\x18\x15 \x01(\bH\x04R\remptyUnlogged\x88\x01\x01B\n" +
 	"\n" +
 	"\b_requireB\n" +
 	"\n" +
 	"\b_balanceB\r\n" +
 	"\v_partitionsB\f\n" +
 	"\n" +
-	"_directory\"\xda\x02\n" +
+	"_directoryB\x11\n" +
+	"\x0f_empty_unlogged\"\xda\x02\n" +
 	"\x13UpdateTopicResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x17\n" +
 	"\adry_run\x18\x02 \x01(\bR\x06dryRun\x12*\n" +

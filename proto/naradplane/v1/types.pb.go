@@ -1376,7 +1376,9 @@ type Topic struct {
 	// Every move of the topic waits for an operator's CutOverMove.
 	ManualCutover bool `protobuf:"varint,90,opt,name=manual_cutover,json=manualCutover,proto3" json:"manual_cutover,omitempty"`
 	// The path at which moves put the topic's adopted data on any host. Empty is the agent's stores_dir.
-	Directory     string `protobuf:"bytes,70,opt,name=directory,proto3" json:"directory,omitempty"`
+	Directory string `protobuf:"bytes,70,opt,name=directory,proto3" json:"directory,omitempty"`
+	// PostgreSQL's unlogged tables and sequences may arrive empty, so that they do not prevent a warm move.
+	EmptyUnlogged bool `protobuf:"varint,14,opt,name=empty_unlogged,json=emptyUnlogged,proto3" json:"empty_unlogged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1514,6 +1516,13 @@ func (x *Topic) GetDirectory() string {
 		return x.Directory
 	}
 	return ""
+}
+
+func (x *Topic) GetEmptyUnlogged() bool {
+	if x != nil {
+		return x.EmptyUnlogged
+	}
+	return false
 }
 
 // AdoptedDirectory is an existing directory that became a partition.
@@ -3525,7 +3534,7 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"freeInodes\"a\n" +
 	"\x0fPartitionOffset\x126\n" +
 	"\tpartition\x18\x01 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x16\n" +
-	"\x06offset\x18\x02 \x01(\x04R\x06offset\"\xa2\x04\n" +
+	"\x06offset\x18\x02 \x01(\x04R\x06offset\"\xc9\x04\n" +
 	"\x05Topic\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1e\n" +
@@ -3546,7 +3555,8 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"balanceOff\x126\n" +
 	"\tmax_pause\x18\r \x01(\v2\x19.google.protobuf.DurationR\bmaxPause\x12%\n" +
 	"\x0emanual_cutover\x18Z \x01(\bR\rmanualCutover\x12\x1c\n" +
-	"\tdirectory\x18F \x01(\tR\tdirectory\"I\n" +
+	"\tdirectory\x18F \x01(\tR\tdirectory\x12%\n" +
+	"\x0eempty_unlogged\x18\x0e \x01(\bR\remptyUnlogged\"I\n" +
 	"\x10AdoptedDirectory\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1c\n" +
 	"\tdirectory\x18\x02 \x01(\tR\tdirectory\"\xf3\x05\n" +

@@ -12,10 +12,16 @@ if [ ! -e "$base/etc/debian_version" ]; then
   echo "making a Debian in $base"
   debootstrap --variant=minbase --include=systemd,systemd-sysv,dbus,curl,iproute2,openssl,openssh-server,redis-server bookworm "$base" >"$work/log" 2>&1 || { tail "$work/log"; exit 1; }
 fi
-# STORY=NAME runs NAME.sh instead of the other two: databases on node-1, setup-* on a workstation.
+# STORY=NAME runs NAME.sh instead of the other two: databases on node-1, services and setup-* on a workstation.
 if [ -n "${STORY:-}" ] && ! [ -d "$base/etc/postgresql" -a -e "$base/usr/bin/sudo" -a -e "$base/usr/bin/tcsh" ]; then
   install -m 755 /dev/stdin "$base/usr/sbin/policy-rc.d" <<<$'#!/bin/sh\nexit 101'
   LC_ALL=C.UTF-8 DEBIAN_FRONTEND=noninteractive chroot "$base" apt-get install -y -qq --no-install-recommends postgresql sudo tcsh >/dev/null
+  rm "$base/usr/sbin/policy-rc.d"
+fi
+if [ "${STORY:-}" = services ] && [ ! -e "$base/usr/bin/podman" ]; then
+  install -m 755 /dev/stdin "$base/usr/sbin/policy-rc.d" <<<$'#!/bin/sh\nexit 101'
+  LC_ALL=C.UTF-8 DEBIAN_FRONTEND=noninteractive chroot "$base" apt-get install -y -qq --no-install-recommends \
+    podman runc docker.io docker-compose mariadb-server rsync python3 sqlite3 >/dev/null
   rm "$base/usr/sbin/policy-rc.d"
 fi
 # The upgrade starts from the latest release, or from the binary that PREVIOUS names.
@@ -36,6 +42,8 @@ host() { # host NAME ADDRESS [STORY]: boots a host and runs the script STORY on 
   local root=$work/$1
   cp -a "$base/." "$root"
   echo "$1" >"$root/etc/hostname"
+  # The services story starts what it needs. Docker's client talks to Podman's socket.
+  rm -f "$root"/etc/systemd/system/*.wants/{docker,containerd,podman,mariadb}*
   printf '127.0.0.1 localhost\n10.0.0.1 node-1\n10.0.0.2 node-2\n10.0.0.3 node-3\n' >"$root/etc/hosts"
   case $1 in db-* | workstation) printf '10.0.0.11 db-1\n10.0.0.12 db-2\n' >>"$root/etc/hosts" ;; esac
   printf '[Match]\nName=host0\n[Network]\nAddress=%s/24\n' "$2" >"$root/etc/systemd/network/10-cluster.network"
@@ -48,9 +56,9 @@ host() { # host NAME ADDRESS [STORY]: boots a host and runs the script STORY on 
   if [ $# -gt 2 ]; then
     install -D -m 644 "$package" "$root/srv/bin/naradctl-plane_new.deb"
     install -m 755 "$here/$3" "$root/story.sh"
-    cp "$here/setup-lib.sh" "$root/"
+    cp "$here/setup-lib.sh" "$here/services_app.py" "$root/"
     [ ! -e "$work/previous" ] || cp "$work/previous" "$root/srv/"
-    cp "$here"/../../../docs/{installing,upgrading,postgresql,redis}.md "$root/"
+    cp "$here"/../../../docs/{installing,upgrading,postgresql,redis,containers,mariadb,sqlite}.md "$root/"
     [ ! -d "$work/released" ] || cp -r "$work/released" "$root/released"
     cat >"$root/etc/systemd/system/story.service" <<UNIT
 [Unit]
@@ -66,6 +74,10 @@ UNIT
   boot "$1" </dev/null >"$work/$1.console" 2>&1 &
 }
 
+# Containers inside a host need more than systemd-nspawn allows by default.
+nested=()
+[ "${STORY:-}" != services ] || nested=(--capability=all --system-call-filter='@keyring bpf')
+
 boot() { # boot NAME: runs it until power-off; exit code 133 means a reboot
   local code=133 mount own
   # With --keep-unit, containers would share the caller's cgroup, and with it those of their equally named units.
@@ -77,13 +89,13 @@ boot() { # boot NAME: runs it until power-off; exit code 133 means a reboot
   done
   while [ $code = 133 ]; do
     code=0
-    timeout 1800 systemd-nspawn --quiet --boot --register=no --keep-unit --network-bridge=cluster --link-journal=no --machine="$1" -D "$work/$1" || code=$?
+    timeout 1800 systemd-nspawn --quiet --boot --register=no --keep-unit --network-bridge=cluster --link-journal=no --machine="$1" "${nested[@]}" -D "$work/$1" || code=$?
   done
 }
 
 stories=node-1
 case ${STORY:-} in
-setup-databases)
+setup-databases | services)
   stories=workstation
   host db-1 10.0.0.11
   host db-2 10.0.0.12

@@ -16,8 +16,7 @@ exits() { # exits CODE TEXT COMMAND…: the command exits with CODE, and its out
   local code=0
   "${@:3}" >/tmp/output 2>&1 || code=$?
   cat /tmp/output
-  [ $code = "$1" ]
-  grep -qF -- "$2" /tmp/output
+  [ $code = "$1" ] && grep -qF -- "$2" /tmp/output || return 1
 }
 follow() { # runs the commands that the last command printed
   local line lines

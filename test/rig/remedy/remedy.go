@@ -44,7 +44,7 @@ var Exceptions = []Exception{
 	{"ingress_full follower_stalled", "", "", "it repeats the command of the owner's outage, and that has none"},
 	{"opening", "", "", "the partition opens automatically"},
 	{"frozen", "", "", "it ends when the owner learns that the move has ended, or is confirmed after a restore"},
-	{"open_failed service_down command_hung stop_failed archive_failing", "", "",
+	{"open_failed service_down command_hung stop_failed archive_failing subscription_stopped", "", "",
 		"the fault is in the service's configuration or commands; the finding quotes the error, and the agent retries"},
 	{"deletion_failed", "", "", "a process uses the copy, or the mount's path is unusual; the finding says which"},
 	{"audit_failed diverged", "", "cluster partition copies",

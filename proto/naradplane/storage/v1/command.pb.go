@@ -1463,6 +1463,7 @@ type UpdateTopic struct {
 	Added         []*AddedPartitions `protobuf:"bytes,21,rep,name=added,proto3" json:"added,omitempty"`
 	ManualCutover *bool              `protobuf:"varint,90,opt,name=manual_cutover,json=manualCutover,proto3,oneof" json:"manual_cutover,omitempty"`
 	Directory     *string            `protobuf:"bytes,70,opt,name=directory,proto3,oneof" json:"directory,omitempty"`
+	EmptyUnlogged *bool              `protobuf:"varint,22,opt,name=empty_unlogged,json=emptyUnlogged,proto3,oneof" json:"empty_unlogged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1558,6 +1559,13 @@ func (x *UpdateTopic) GetDirectory() string {
 		return *x.Directory
 	}
 	return ""
+}
+
+func (x *UpdateTopic) GetEmptyUnlogged() bool {
+	if x != nil && x.EmptyUnlogged != nil {
+		return *x.EmptyUnlogged
+	}
+	return false
 }
 
 // AddedPartitions places the partitions that UpdateTopic adds to one topic.
@@ -3710,7 +3718,7 @@ const file_naradplane_storage_v1_command_proto_rawDesc = "" +
 	"balanceOff\x12,\n" +
 	"\x0fmax_pause_nanos\x18\n" +
 	" \x01(\x03B\x04\x80\xb5\x18\x03R\rmaxPauseNanos\x12\"\n" +
-	"\tdirectory\x18F \x01(\tB\x04\x80\xb5\x18\x04R\tdirectory\"\xf2\x03\n" +
+	"\tdirectory\x18F \x01(\tB\x04\x80\xb5\x18\x04R\tdirectory\"\xb7\x04\n" +
 	"\vUpdateTopic\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12,\n" +
 	"\x0fretention_nanos\x18\x02 \x01(\x03H\x00R\x0eretentionNanos\x88\x01\x01\x12\x1d\n" +
@@ -3723,7 +3731,8 @@ const file_naradplane_storage_v1_command_proto_rawDesc = "" +
 	"partitions\x12B\n" +
 	"\x05added\x18\x15 \x03(\v2&.naradplane.storage.v1.AddedPartitionsB\x04\x80\xb5\x18\x04R\x05added\x120\n" +
 	"\x0emanual_cutover\x18Z \x01(\bB\x04\x80\xb5\x18\x04H\x04R\rmanualCutover\x88\x01\x01\x12'\n" +
-	"\tdirectory\x18F \x01(\tB\x04\x80\xb5\x18\x04H\x05R\tdirectory\x88\x01\x01B\x12\n" +
+	"\tdirectory\x18F \x01(\tB\x04\x80\xb5\x18\x04H\x05R\tdirectory\x88\x01\x01\x120\n" +
+	"\x0eempty_unlogged\x18\x16 \x01(\bB\x04\x80\xb5\x18\x05H\x06R\remptyUnlogged\x88\x01\x01B\x12\n" +
 	"\x10_retention_nanosB\n" +
 	"\n" +
 	"\b_requireB\x0e\n" +
@@ -3731,7 +3740,8 @@ const file_naradplane_storage_v1_command_proto_rawDesc = "" +
 	"\x10_max_pause_nanosB\x11\n" +
 	"\x0f_manual_cutoverB\f\n" +
 	"\n" +
-	"_directory\"P\n" +
+	"_directoryB\x11\n" +
+	"\x0f_empty_unlogged\"P\n" +
 	"\x0fAddedPartitions\x12\x1f\n" +
 	"\btopic_id\x18\x01 \x01(\x04B\x04\x80\xb5\x18\x04R\atopicId\x12\x1c\n" +
 	"\x06owners\x18\x02 \x03(\tB\x04\x80\xb5\x18\x04R\x06owners\"m\n" +

@@ -596,6 +596,7 @@ type TopicRecord struct {
 	ManualCutover bool   `protobuf:"varint,90,opt,name=manual_cutover,json=manualCutover,proto3" json:"manual_cutover,omitempty"`
 	// The path at which moves put the adopted data.
 	Directory     string `protobuf:"bytes,70,opt,name=directory,proto3" json:"directory,omitempty"`
+	EmptyUnlogged bool   `protobuf:"varint,13,opt,name=empty_unlogged,json=emptyUnlogged,proto3" json:"empty_unlogged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -726,6 +727,13 @@ func (x *TopicRecord) GetDirectory() string {
 		return x.Directory
 	}
 	return ""
+}
+
+func (x *TopicRecord) GetEmptyUnlogged() bool {
+	if x != nil {
+		return x.EmptyUnlogged
+	}
+	return false
 }
 
 // AdoptedRecord is a directory that became a partition.
@@ -2932,7 +2940,7 @@ const file_naradplane_storage_v1_record_proto_rawDesc = "" +
 	"expires_at\x18\x05 \x01(\x03R\texpiresAt\x12\x1d\n" +
 	"\n" +
 	"token_hash\x18\x06 \x01(\fR\ttokenHash\x12\x18\n" +
-	"\x04host\x18\a \x01(\tB\x04\x80\xb5\x18\x03R\x04host\"\x89\x04\n" +
+	"\x04host\x18\a \x01(\tB\x04\x80\xb5\x18\x03R\x04host\"\xb6\x04\n" +
 	"\vTopicRecord\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1e\n" +
@@ -2952,7 +2960,8 @@ const file_naradplane_storage_v1_record_proto_rawDesc = "" +
 	"balanceOff\x12,\n" +
 	"\x0fmax_pause_nanos\x18\f \x01(\x03B\x04\x80\xb5\x18\x03R\rmaxPauseNanos\x12+\n" +
 	"\x0emanual_cutover\x18Z \x01(\bB\x04\x80\xb5\x18\x04R\rmanualCutover\x12\"\n" +
-	"\tdirectory\x18F \x01(\tB\x04\x80\xb5\x18\x04R\tdirectory\"F\n" +
+	"\tdirectory\x18F \x01(\tB\x04\x80\xb5\x18\x04R\tdirectory\x12+\n" +
+	"\x0eempty_unlogged\x18\r \x01(\bB\x04\x80\xb5\x18\x05R\remptyUnlogged\"F\n" +
 	"\rAdoptedRecord\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1c\n" +
 	"\tdirectory\x18\x02 \x01(\tR\tdirectory\"\xc4\x06\n" +

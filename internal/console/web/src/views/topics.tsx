@@ -24,6 +24,7 @@ function rules(t?: Topic): string {
     t?.balanceOff && "balancing off",
     t?.maxPause && `max downtime ${duration(t.maxPause)}`,
     t?.manualCutover && "manual cutover",
+    t?.emptyUnlogged && "unlogged tables arrive empty",
     t?.parent && `${t.follows ? "follows" : "avoids"} ${t.parent}`,
   ];
   return all.filter(Boolean).join("; ") || none;

@@ -25,14 +25,14 @@ import (
 //
 //   - While it is staged, it is fenced. Its files are on the path's file system, so installing it is a rename.
 //   - Its fenced name ends with its identity. An old copy that is fenced at the same path therefore stays where it is.
-//   - A claim records what was at the path. It is durable before the path changes, and is removed when the flip is
+//   - A booking records what was at the path. It is durable before the path changes, and is removed when the flip is
 //     confirmed, or after the path has been restored.
 
 const whyArriving = "naradctl-plane is moving a partition here. Its files are in %s until the move completes. " +
 	"Do not change them or this file: cancel the move instead."
 
-// claim reserves a path for a move's copy. It is immutable: updates replace it.
-type claim struct {
+// booking reserves a path for a move's copy. It is immutable: updates replace it.
+type booking struct {
 	Partition cluster.PartitionID `json:"partition"`
 	Move      cluster.MoveID      `json:"move"`
 	Name      string              `json:"name"`
@@ -50,12 +50,12 @@ type claim struct {
 	Placeholders []fstree.Name `json:"placeholders,omitempty"`
 }
 
-func (c *claim) record() record {
+func (c *booking) record() record {
 	id := store.Identity(c.Move)
 	return record{Identity: id, Name: c.Name, Adopted: c.Path, AwaySuffix: awaySuffix(id)}
 }
 
-func (c *claim) files() files {
+func (c *booking) files() files {
 	suffix := awaySuffix(store.Identity(c.Move))
 	if c.Mount {
 		return fencedInside(c.Path, suffix)
@@ -64,17 +64,17 @@ func (c *claim) files() files {
 }
 
 // rehearsalDir is a scratch directory on the copy's file system.
-func (c *claim) rehearsalDir() string { return c.files().away + ".rehearsal" }
+func (c *booking) rehearsalDir() string { return c.files().away + ".rehearsal" }
 
 // exposed reports whether the path is the copy's directory.
-func (c *claim) exposed() bool {
+func (c *booking) exposed() bool {
 	id, err := fstree.IDOf(c.Path)
 	return err == nil && id == c.ID && c.Mount == mounts.IsMountPoint(c.Path)
 }
 
 // displaced reports whether something other than the copy or a fence is at the path, such as a restored backup. It must
 // not be stopped, fenced or deleted.
-func (c *claim) displaced() bool {
+func (c *booking) displaced() bool {
 	if c.Mount {
 		return !mounts.IsMountPoint(c.Path) || c.ID != fstree.ID{} && !c.exposed()
 	}
@@ -90,78 +90,79 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// claim returns the claim of a move, or nil.
-func (sl *slot) claim(move cluster.MoveID) *claim {
+// booking returns the booking of a move, or nil.
+func (sl *slot) booking(move cluster.MoveID) *booking {
 	sl.view.Lock()
 	defer sl.view.Unlock()
-	return sl.view.claims[move]
+	return sl.view.bookings[move]
 }
 
-func (sl *slot) claims() []*claim {
+func (sl *slot) bookings() []*booking {
 	sl.view.Lock()
 	defer sl.view.Unlock()
-	return slices.Collect(maps.Values(sl.view.claims))
+	return slices.Collect(maps.Values(sl.view.bookings))
 }
 
 // stagedRecord returns the record under which a move's staged copy is listed.
 func (sl *slot) stagedRecord(move cluster.MoveID) record {
-	if c := sl.claim(move); c != nil {
+	if c := sl.booking(move); c != nil {
 		return c.record()
 	}
 	return record{Identity: store.Identity(move)}
 }
 
-func (s *Store) claimsDir() string { return filepath.Join(s.opts.Dir, "claims") }
+// bookingsDir has a name that released versions have stored.
+func (s *Store) bookingsDir() string { return filepath.Join(s.opts.Dir, "claims") }
 
-func (s *Store) claimFile(c *claim) string {
-	return filepath.Join(s.claimsDir(), fmt.Sprintf("%d-%d-%d.json", c.Partition.Topic, c.Partition.Index, c.Move))
+func (s *Store) bookingFile(c *booking) string {
+	return filepath.Join(s.bookingsDir(), fmt.Sprintf("%d-%d-%d.json", c.Partition.Topic, c.Partition.Index, c.Move))
 }
 
-func (s *Store) saveClaim(sl *slot, c *claim) error {
+func (s *Store) saveBooking(sl *slot, c *booking) error {
 	text, err := json.Marshal(c)
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(makeDir(s.claimsDir()), syncDir(s.opts.Dir)); err != nil {
+	if err := errors.Join(makeDir(s.bookingsDir()), syncDir(s.opts.Dir)); err != nil {
 		return err
 	}
-	// The claim is listed first: a write that reports an error may still be durable.
+	// The booking is listed first: a write that reports an error may still be durable.
 	sl.view.Lock()
-	sl.view.claims[c.Move] = c
+	sl.view.bookings[c.Move] = c
 	if sl.view.copies[staged(c.Move)] == nil {
 		sl.view.copies[staged(c.Move)] = &copyInfo{record: c.record()}
 	}
 	sl.view.Unlock()
-	return atomicfile.ReplaceState(s.claimFile(c), text)
+	return atomicfile.ReplaceState(s.bookingFile(c), text)
 }
 
-// removeClaim durably removes a move's claim, if it has one.
-func (s *Store) removeClaim(sl *slot, move cluster.MoveID) error {
-	c := sl.claim(move)
+// removeBooking durably removes a move's booking, if it has one.
+func (s *Store) removeBooking(sl *slot, move cluster.MoveID) error {
+	c := sl.booking(move)
 	if c == nil {
 		return nil
 	}
-	if err := errors.Join(destroy.RemoveAll(s.claimFile(c), ownMetadata), syncDir(s.claimsDir())); err != nil {
+	if err := errors.Join(destroy.RemoveAll(s.bookingFile(c), ownMetadata), syncDir(s.bookingsDir())); err != nil {
 		return err
 	}
 	sl.view.Lock()
 	defer sl.view.Unlock()
-	delete(sl.view.claims, move)
+	delete(sl.view.bookings, move)
 	return nil
 }
 
-// loadClaims must precede loading the copies, and settleClaims must follow it.
-func (s *Store) loadClaims() error {
-	entries, err := os.ReadDir(s.claimsDir())
+// loadBookings must precede loading the copies, and settleBookings must follow it.
+func (s *Store) loadBookings() error {
+	entries, err := os.ReadDir(s.bookingsDir())
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	for _, e := range entries {
-		path := filepath.Join(s.claimsDir(), e.Name())
+		path := filepath.Join(s.bookingsDir(), e.Name())
 		if filepath.Ext(path) != ".json" {
 			continue // left by an interrupted write
 		}
-		c := &claim{}
+		c := &booking{}
 		text, err := os.ReadFile(path)
 		if err == nil {
 			err = json.Unmarshal(text, c)
@@ -169,19 +170,19 @@ func (s *Store) loadClaims() error {
 		if err != nil {
 			return fmt.Errorf("%s: %w", path, err)
 		}
-		s.slot(c.Partition).view.claims[c.Move] = c
+		s.slot(c.Partition).view.bookings[c.Move] = c
 	}
 	return err
 }
 
-// settleClaims completes the changes of claims that a crash interrupted.
-func (s *Store) settleClaims() error {
+// settleBookings completes the changes of bookings that a crash interrupted.
+func (s *Store) settleBookings() error {
 	for _, sl := range s.allSlots() {
-		for _, c := range sl.claims() {
+		for _, c := range sl.bookings() {
 			r, _, err := s.locate(sl.p, store.Identity(c.Move))
 			switch {
 			case err == nil && r.Pending == nil:
-				if err := s.removeClaim(sl, c.Move); err != nil {
+				if err := s.removeBooking(sl, c.Move); err != nil {
 					return err
 				}
 			case err != nil && sl.at(staged(c.Move)) == nil:
@@ -192,8 +193,8 @@ func (s *Store) settleClaims() error {
 	return nil
 }
 
-// claiming keeps two partitions, of any stores, from claiming one path. It is taken after slot.structure.
-var claiming sync.Mutex
+// bookingLock keeps two partitions, of any stores, from booking one path. It is taken after slot.structure.
+var bookingLock sync.Mutex
 
 // arrivalObserver is an optional interface of a built-in driver that remembers facts about a path.
 type arrivalObserver interface {
@@ -201,10 +202,10 @@ type arrivalObserver interface {
 	Arriving(dir string) error
 }
 
-// claimPath returns the claim of a move, with its copy fenced, or nil if the copy belongs in the store's directory. It
+// bookPath returns the booking of a move, with its copy fenced, or nil if the copy belongs in the store's directory. It
 // is idempotent. The caller holds sl.structure and has retired the standby.
-func (s *Store) claimPath(sl *slot, move cluster.MoveID) (*claim, error) {
-	c := sl.claim(move)
+func (s *Store) bookPath(sl *slot, move cluster.MoveID) (*booking, error) {
+	c := sl.booking(move)
 	var dir string
 	var err error
 	switch {
@@ -219,15 +220,15 @@ func (s *Store) claimPath(sl *slot, move cluster.MoveID) (*claim, error) {
 	if r, _ := sl.active(); r != nil {
 		return nil, occupied(sl.p, *r)
 	}
-	claiming.Lock()
-	defer claiming.Unlock()
+	bookingLock.Lock()
+	defer bookingLock.Unlock()
 	found, err := s.survey(sl, dir)
 	if err != nil {
 		return nil, err
 	}
 	if c == nil {
 		c, found.Move = &found, move
-		if err := checkNewClaim(sl, c); err != nil {
+		if err := checkNewBooking(sl, c); err != nil {
 			return nil, err
 		}
 	}
@@ -237,7 +238,7 @@ func (s *Store) claimPath(sl *slot, move cluster.MoveID) (*claim, error) {
 	if err := s.markShared(c.record()); err != nil {
 		return nil, err
 	}
-	if err := s.saveClaim(sl, c); err != nil {
+	if err := s.saveBooking(sl, c); err != nil {
 		return nil, err
 	}
 	if d, ok := s.opts.Driver.(arrivalObserver); ok {
@@ -249,12 +250,12 @@ func (s *Store) claimPath(sl *slot, move cluster.MoveID) (*claim, error) {
 	if next.ID, err = c.prepare(); err != nil {
 		return nil, blockIfPermanent(err)
 	}
-	return &next, s.saveClaim(sl, &next)
+	return &next, s.saveBooking(sl, &next)
 }
 
-// checkNewClaim returns an error unless a new claim's names are free.
-func checkNewClaim(sl *slot, c *claim) error {
-	for _, other := range sl.claims() {
+// checkNewBooking returns an error unless a new booking's names are free.
+func checkNewBooking(sl *slot, c *booking) error {
+	for _, other := range sl.bookings() {
 		if other.Path == c.Path {
 			return fmt.Errorf("%s still holds the copy of move %d, which has ended", c.Path, other.Move)
 		}
@@ -267,7 +268,7 @@ func checkNewClaim(sl *slot, c *claim) error {
 
 // prepare creates the fenced directory of the copy, for the agent alone. The path must be vacant; see survey. An empty
 // directory there is reused, so that its quota, subvolume or inode flags apply to the data.
-func (c *claim) prepare() (fstree.ID, error) {
+func (c *booking) prepare() (fstree.ID, error) {
 	at := c.files()
 	if err := makeParents(filepath.Dir(c.Path)); err != nil {
 		return fstree.ID{}, err
@@ -298,7 +299,7 @@ func (c *claim) prepare() (fstree.ID, error) {
 	return fstree.IDOf(at.away)
 }
 
-func (c *claim) fence() error {
+func (c *booking) fence() error {
 	at := c.files()
 	return at.fence(fmt.Sprintf(whyArriving, at.away))
 }
@@ -317,7 +318,7 @@ func makeParents(dir string) error {
 	return errors.Join(os.Chmod(dir, 0o755), syncDir(dir), syncDir(filepath.Dir(dir)))
 }
 
-// emptyDir durably removes the entries of a claim's fenced directory.
+// emptyDir durably removes the entries of a booking's fenced directory.
 func emptyDir(dir string, why destroy.Evidence) error {
 	if info, err := os.Lstat(dir); err == nil && !info.IsDir() {
 		return blocked("%s is not a directory: remove it", dir)
@@ -331,7 +332,7 @@ func emptyDir(dir string, why destroy.Evidence) error {
 
 // restorePath deletes the fenced copy of a move that did not complete, and puts back what was at the path. It is
 // idempotent. Invariant I9: it deletes only below the copy's own fenced name, never what is at the path itself.
-func (s *Store) restorePath(sl *slot, c *claim) error {
+func (s *Store) restorePath(sl *slot, c *booking) error {
 	at := c.files()
 	active, _ := sl.active()
 	taken := c.displaced() || c.holdsData() ||
@@ -386,7 +387,7 @@ func removeEmptyDir(dir string) bool {
 	return err == nil && info.IsDir() && destroy.Remove(dir, fenceFile) == nil
 }
 
-func (s *Store) restoreMount(c *claim) error {
+func (s *Store) restoreMount(c *booking) error {
 	at := c.files()
 	if err := removePlaceholders(c.Path); err != nil {
 		return err
@@ -405,8 +406,8 @@ func (s *Store) restoreMount(c *claim) error {
 	return fstree.RestoreRoot(c.Path, *c.Empty)
 }
 
-// earlierNotice returns the text of the fence that a claim replaced, unless the copy that it refers to is gone.
-func (s *Store) earlierNotice(c *claim) string {
+// earlierNotice returns the text of the fence that a booking replaced, unless the copy that it refers to is gone.
+func (s *Store) earlierNotice(c *booking) string {
 	if isMovedNotice(c.Notice) || len(s.othersAt(c.record())) > 0 {
 		return c.Notice
 	}
