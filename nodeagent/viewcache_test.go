@@ -15,13 +15,13 @@ func TestSavingTheViewWritesOnlyWhatChanged(t *testing.T) {
 	defer db.Close()
 	for id := cluster.TopicID(1); id <= 3000; id++ {
 		v.Topics[id] = cluster.Topic{ID: id, Name: fmt.Sprint("topic-", id), Partitions: 1}
-		v.Fold(false, 0, []cluster.Change{{Assignment: &cluster.Assignment{
-			Partition: cluster.PartitionID{Topic: id}, Owner: "n1", Epoch: 1,
-		}}})
+		p := cluster.PartitionID{Topic: id}
+		v.Assignments[p] = cluster.Assignment{Partition: p, Owner: "n1", Epoch: 1}
 	}
 	must.OK(t, db.SaveView(v, "n1"))
 	before := db.pebble.Metrics().WAL.BytesIn
 	delete(v.Topics, 7)
+	delete(v.Assignments, cluster.PartitionID{Topic: 7})
 	v.Topics[8] = cluster.Topic{ID: 8, Name: "topic-8", Partitions: 2}
 	must.OK(t, db.SaveView(v, "n1"))
 	if written := db.pebble.Metrics().WAL.BytesIn - before; written > 4096 {

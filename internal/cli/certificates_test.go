@@ -21,7 +21,7 @@ func TestClientIsWarnedOfItsOwnExpiry(t *testing.T) {
 		ca, user     time.Duration
 		verb, remedy string
 	}{
-		"nothing is due":         {100 * day, 8 * day, "status", ""},
+		"nothing is due":         {100 * day, 15 * day, "status", ""},
 		"the certificate":        {100 * day, 3 * day, "status", renewUser},
 		"only the CA helps":      {3 * day, 100 * day, "status", renewCA},
 		"no notice elsewhere":    {100 * day, 3 * day, "members", ""},

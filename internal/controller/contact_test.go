@@ -135,13 +135,13 @@ func TestNewLeaderDialsBeforeItPlaces(t *testing.T) {
 // The status reports certificates that are about to expire or have expired.
 func TestExpiringCertificatesAreReported(t *testing.T) {
 	inDialledLab(t, 1, func(l *lab, p *fakeNetwork) {
-		p.expires[address("a")] = time.Now().Add(8 * 24 * time.Hour)
+		p.expires[address("a")] = time.Now().Add(15 * 24 * time.Hour)
 		p.expires[address("b")] = time.Now().Add(3 * 24 * time.Hour)
 		l.join("a", "b")
 		l.pass(10 * time.Second)
 		wantStatus(t, l.status(), degraded, "the certificate of node b expires at", "tls issue NAME --renew")
 		if s := strings.Join(l.status().Reasons, "\n"); strings.Contains(s, "certificate of node a") {
-			t.Errorf("eight days before: %s", s)
+			t.Errorf("15 days before: %s", s)
 		}
 		p.mu.Lock()
 		p.expires[address("b")] = time.Now().Add(-time.Hour)
