@@ -1,7 +1,7 @@
 package cluster_test
 
 import (
-	"net/http"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -183,7 +183,12 @@ func TestRestoreRefusals(t *testing.T) {
 	e.must(os.Rename(olddir, filepath.Join(e.cluster.Dir, ctl.Name)))
 	e.must(ctl.Start())
 	e.until("the agent refuses the old controllers", func() error {
-		return e.ready(e.cluster.Agents[0], http.StatusServiceUnavailable, "belongs to another cluster")
+		if a := e.cluster.Agents[0]; a.Running() {
+			return fmt.Errorf("it runs")
+		} else if log := a.LogTail(3000); !strings.Contains(log, "belongs to cluster") {
+			return harness.Fatal(fmt.Errorf("it ended for another reason: %s", log))
+		}
+		return nil
 	})
 }
 

@@ -170,7 +170,7 @@ func (s *story) issueCertificates() {
 	s.renewCA(caValidity)
 	certificate, err := s.ca.Issue(s.tlsDir, "shared")
 	s.must(err)
-	s.certificateExpiry = time.Now().Add(30 * day)
+	s.certificateExpiry = time.Now().Add(90 * day)
 	pool, err := harness.Trust(s.TempDir(), s.ca)
 	s.must(err)
 	harness.Secure(&tls.Config{
