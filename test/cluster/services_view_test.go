@@ -94,7 +94,9 @@ func TestBuiltinDatabaseIsFoundDescribedAndReleased(t *testing.T) {
 			for _, name := range files {
 				text, err := os.ReadFile(filepath.Join(e.serverDir(b), name))
 				e.must(err)
-				for line := range strings.Lines(strings.ReplaceAll(string(text), b.Dir, "")) {
+				// The test's own directories may have the product's name.
+				own := strings.NewReplacer(b.Dir, "", os.Getenv("STORES_TEST_BIN")+"/postgres ", "")
+				for line := range strings.Lines(own.Replace(string(text))) {
 					if strings.Contains(line, "naradctl") {
 						t.Errorf("%s has a trace of the agent: %s", name, line)
 					}
