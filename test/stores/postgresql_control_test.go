@@ -257,6 +257,31 @@ func (c pgConfiguration) observe(s *side, ignored string) (seen []string) {
 	return seen
 }
 
+// backups returns what a dump of a server contains, and which files a base backup does. The backup must be valid.
+func (s *side) backups() (seen []string) {
+	s.t.Helper()
+	server := []string{"-h", s.Host, "-p", Port(db), "-U", "postgres"}
+	dump, err := s.account.Run(s.ctx, s.Program("pg_dumpall"), server...)
+	must.OK(s.t, err)
+	for line := range strings.Lines(dump) {
+		if !strings.Contains(line, `restrict `) { // a random key for psql
+			seen = append(seen, line)
+		}
+	}
+	dir := s.Dir + "/backup"
+	must.OK(s.t, s.account.MakeDir(dir))
+	defer os.RemoveAll(dir)
+	s.run("pg_basebackup", append(server, "-D", dir, "-c", "fast", "-N")...)
+	s.run("pg_verifybackup", dir)
+	for _, entry := range must.Get(os.ReadDir(dir)) {
+		// Other files differ by design: the driver adds its state, and gathers an external configuration.
+		if name := entry.Name(); entry.IsDir() || strings.HasSuffix(name, ".signal") {
+			seen = append(seen, fmt.Sprint(name, " ", must.Get(entry.Info()).Mode()))
+		}
+	}
+	return seen
+}
+
 // TestBuiltinPostgreSQLMatchesItsControl compares a moved server with an identical one that the driver never touches.
 func TestBuiltinPostgreSQLMatchesItsControl(t *testing.T) {
 	t.Parallel()
@@ -280,6 +305,9 @@ func TestBuiltinPostgreSQLMatchesItsControl(t *testing.T) {
 			b.moveFrom(a)
 			must.OK(t, os.RemoveAll(a.Dir+"/etc"))
 			same("after a move", b, c.untilRestart)
+			if diff := cmp.Diff(control.backups(), b.backups()); diff != "" {
+				t.Fatalf("after a move, the backups differ from the control's:\n%s", diff)
+			}
 
 			// A move that is cancelled in its freeze restarts the source.
 			must.OK(t, os.RemoveAll(a.p.Directory))
