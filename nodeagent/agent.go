@@ -23,6 +23,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/lineage"
 	"github.com/naradctl/naradctl-plane/internal/pacing"
 	"github.com/naradctl/naradctl-plane/internal/rpc/access"
+	"github.com/naradctl/naradctl-plane/internal/rpc/compression"
 	"github.com/naradctl/naradctl-plane/internal/rpc/dial"
 	"github.com/naradctl/naradctl-plane/internal/rpc/failover"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
@@ -253,7 +254,8 @@ func (a *Agent) build() error {
 
 func (a *Agent) buildTransfer() (err error) {
 	node := transfer.Node{
-		ID: a.cfg.NodeID, Store: a.store, Control: a.control, Journal: a.db.Journal(), HTTP: a.peers,
+		ID: a.cfg.NodeID, Store: a.store, Control: a.control, Journal: a.db.Journal(),
+		HTTP:    &http.Client{Transport: compression.Transport(a.peers.Transport)},
 		BaseURL: a.baseURL, Log: a.log, Cluster: a.clusterID, CallTimeout: a.callTimeout(), Pacer: a.deps.Pacer,
 	}
 	a.deps.scheduler.adaptNode(&node)

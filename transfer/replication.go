@@ -1,10 +1,10 @@
 package transfer
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"strconv"
@@ -12,6 +12,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/naradctl/naradctl-plane/internal/rpc/compression"
 	"github.com/naradctl/naradctl-plane/internal/rpc/relay"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/transfer/handoff"
@@ -154,7 +155,7 @@ func (s *Source) serveStream(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer database.Close()
-	peer, err := acceptUpgrade(w)
+	peer, err := acceptUpgrade(w, r)
 	if err != nil {
 		o.log.Warn("cannot accept a replication stream", zap.Error(err))
 		return
@@ -171,17 +172,20 @@ func parseStream(r *http.Request) (*nodev1.MoveRef, error) {
 	return &nodev1.MoveRef{TopicId: topic, Index: uint32(index), MoveId: move}, errors.Join(topicErr, indexErr, moveErr)
 }
 
-func acceptUpgrade(w http.ResponseWriter) (net.Conn, error) {
+func acceptUpgrade(w http.ResponseWriter, r *http.Request) (net.Conn, error) {
 	// The server's read buffer is empty, because the client waits for the response.
 	conn, _, err := http.NewResponseController(w).Hijack()
 	if err != nil {
 		http.Error(w, "replication streams require HTTP/1.1", http.StatusHTTPVersionNotSupported)
 		return nil, err
 	}
-	const response = "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: " +
-		tunnelProtocol + "\r\n\r\n"
-	if _, err := io.WriteString(conn, response); err != nil {
+	w.Header().Set("Connection", "Upgrade")
+	w.Header().Set("Upgrade", tunnelProtocol)
+	response := bytes.NewBufferString("HTTP/1.1 101 Switching Protocols\r\n")
+	_ = w.Header().Write(response) // a buffer does not fail
+	response.WriteString("\r\n")
+	if _, err := response.WriteTo(conn); err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
-	return conn, nil
+	return compression.Upgraded(r, conn), nil
 }

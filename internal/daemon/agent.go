@@ -21,6 +21,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/pacing"
 	"github.com/naradctl/naradctl-plane/internal/router/endpoints"
 	"github.com/naradctl/naradctl-plane/internal/rpc/access"
+	"github.com/naradctl/naradctl-plane/internal/rpc/compression"
 	"github.com/naradctl/naradctl-plane/internal/rpc/dial"
 	"github.com/naradctl/naradctl-plane/internal/rpc/mtls"
 	"github.com/naradctl/naradctl-plane/internal/rpc/rest"
@@ -213,7 +214,8 @@ func (n *agentNode) handler(metrics http.Handler) (http.Handler, error) {
 	mountHealth(mux, n.id, n.agent.Ready)
 	mountCommon(mux, metrics)
 	n.creds.AcceptTokens(guard.Tokens)
-	guarded := n.browsers.Wrap(guard.Wrap(known, withControllerHints(n.agent.ControllersAt, mux)))
+	routes := withControllerHints(n.agent.ControllersAt, compression.Handler(mux))
+	guarded := n.browsers.Wrap(guard.Wrap(known, routes))
 	return boundRequests(known, agentRequestMemory, guarded), nil
 }
 

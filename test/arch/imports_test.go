@@ -72,7 +72,8 @@ var allowed = map[string][]string{
 	// Moving and storing.
 	"transfer/store":           {"internal/cluster"},
 	"transfer/store/storetest": {"internal/cluster", "transfer/store"},
-	"transfer": {"internal/delta", "internal/rpc/relay", "internal/health", "internal/cluster",
+	"transfer": {"internal/delta", "internal/rpc/relay", "internal/rpc/compression", "internal/health",
+		"internal/cluster",
 		"internal/faults", "internal/telemetry/tracing", "internal/rpc/wire", "transfer/move", "transfer/handoff",
 		"transfer/store", "internal/pacing", "internal/copies", planev1, nodev1, nodeRPC},
 	"nodeagent/partitionlog": {"internal/health", "internal/backoff", "internal/cluster", "internal/faults",
@@ -90,7 +91,8 @@ var allowed = map[string][]string{
 		"transfer/store", nodev1, nodeRPC},
 	"nodeagent/dataplane": {"internal/health", "internal/cluster", "internal/rpc/dial", "internal/faults",
 		"internal/rpc/frames", "internal/host/hostclock", "nodeagent/partitionlog", "transfer/store", nodev1, nodeRPC},
-	"nodeagent": {"internal/lineage", "internal/host/diskspace", "internal/rpc/access", "internal/health",
+	"nodeagent": {"internal/rpc/compression",
+		"internal/lineage", "internal/host/diskspace", "internal/rpc/access", "internal/health",
 		"nodeagent/stores", "internal/pacing", "internal/copies", "internal/buildinfo",
 		"internal/backoff", "internal/cluster", "internal/host/datadir", "internal/rpc/dial", "internal/rpc/failover",
 		"internal/faults", "internal/host/hostclock", "internal/rpc/wire", "internal/telemetry/tracing", "transfer",
@@ -127,10 +129,11 @@ var allowed = map[string][]string{
 	"client": {"internal/backoff", "internal/rpc/dial", "internal/rpc/failover", planev1, planeRPC, nodev1, nodeRPC},
 
 	// Stores in other processes. Other programs import driver and its suite.
-	"driver":                  {"internal/rpc/relay", storev1, storeRPC},
-	"internal/rpc/relay":      {},
-	"driver/drivertest":       {"driver", "internal/host/openfiles"},
-	"internal/host/openfiles": {"internal/host/fstree", "internal/host/mounts"},
+	"driver":                   {"internal/rpc/relay", storev1, storeRPC},
+	"internal/rpc/relay":       {},
+	"internal/rpc/compression": {"internal/rpc/relay"},
+	"driver/drivertest":        {"driver", "internal/host/openfiles"},
+	"internal/host/openfiles":  {"internal/host/fstree", "internal/host/mounts"},
 	"internal/drivers/execdriver": {"internal/host/textfile", "driver", "internal/backoff", "internal/cluster",
 		"internal/host/openfiles", "internal/host/subprocess"},
 

@@ -176,7 +176,7 @@ func TestC65CopiesSaturateTheLink(t *testing.T) {
 		})
 	})
 	e.topic("orders", 3)
-	e.fill("orders", 48<<20)
+	e.fillWith("orders", 48<<20, true)
 	source, to := e.way("orders", 0)
 	leader := "ctl-" + strings.TrimPrefix(source, "agent-")
 	e.must2(harness.Call(e.ctx, e.cluster.API, harness.Clients.TransferLeadership,
@@ -205,6 +205,35 @@ func TestC65CopiesSaturateTheLink(t *testing.T) {
 		t.Errorf("a node was declared dead: incarnations %s, before %s", got, incarnations)
 	}
 	net.Heal()
+	e.verdict()
+}
+
+// TestCopiesOverASlowLinkAreCompressed counts the bytes on the wire, and kills the source in the middle of the copy.
+func TestCopiesOverASlowLinkAreCompressed(t *testing.T) {
+	const size = 48 << 20
+	var net *fabric.Proxies
+	e := startWith(t, 1, 2, func(o *harness.Options) {
+		o.ControllerArgs = append(o.ControllerArgs, patient...)
+		net = withFaultyLinks(t, o, func(daemon string) string { return daemon })
+	})
+	e.topic("orders", 1)
+	e.fill("orders", size)
+	e.until("the records are appended", func() error { return e.cluster.API.QueuesEmpty(e.ctx) })
+	source, to := e.way("orders", 0)
+	before := net.Sent(source)
+	net.Rate(source, 1<<20)
+	move := e.begin("orders", 0, to)
+	e.until("the copy has begun", func() error {
+		return harness.Check(net.Sent(source) > before+512<<10, "the source has sent too little")
+	})
+	e.killAndRestart(source)
+	e.moved("orders", 0, to)
+	if sent := net.Sent(source) - before; sent > size/2 {
+		t.Errorf("the source sent %d bytes for a partition of %d", sent, size)
+	}
+	net.Heal()
+	e.auditIs(move, planev1.AuditState_AUDIT_STATE_PASSED)
+	e.traffic("orders")
 	e.verdict()
 }
 

@@ -160,10 +160,15 @@ func (e *env) trafficEvery(topic string, pause time.Duration) {
 }
 
 // fill produces a number of bytes into a topic, in records of 4 KiB, and waits for their acknowledgement.
-func (e *env) fill(topic string, bytes int) {
+func (e *env) fill(topic string, bytes int) { e.fillWith(topic, bytes, false) }
+
+// fillWith is fill with a choice of values: random ones, or ones that compress very well.
+func (e *env) fillWith(topic string, bytes int, random bool) {
 	e.Helper()
 	load := harness.NewLoad(e.ledger, e.cluster.AgentAddresses())
-	load.Produce(e.ctx, harness.Producer{Topic: topic, Batch: 200, Size: 4096, Records: uint64(bytes / 4096), Keys: 64})
+	load.Produce(e.ctx, harness.Producer{
+		Topic: topic, Batch: 200, Size: 4096, Records: uint64(bytes / 4096), Keys: 64, Random: random,
+	})
 	load.WaitProducers()
 }
 

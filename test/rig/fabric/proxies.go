@@ -33,6 +33,7 @@ type Proxies struct {
 		hosts     []string
 		pids      map[int]string
 		rates     map[string]*rate.Limiter
+		sent      map[string]int
 		listeners []net.Listener
 		conns     map[net.Conn]struct{}
 	}
@@ -42,6 +43,7 @@ type Proxies struct {
 func NewProxies(seed uint64) *Proxies {
 	n := &Proxies{rules: newRules(seed)}
 	n.mu.pids = map[int]string{os.Getpid(): Clients}
+	n.mu.sent = map[string]int{}
 	n.mu.rates = map[string]*rate.Limiter{}
 	n.mu.conns = map[net.Conn]struct{}{}
 	n.life, n.end = context.WithCancel(context.Background())
@@ -180,10 +182,19 @@ func (n *Proxies) Rate(host string, bytesPerSecond int) {
 	}
 }
 
-func (n *Proxies) limiter(host string) *rate.Limiter {
+// send counts a host's outbound bytes, and returns its rate limit, or nil.
+func (n *Proxies) send(host string, bytes int) *rate.Limiter {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	n.mu.sent[host] += bytes
 	return n.mu.rates[host]
+}
+
+// Sent returns how many bytes a host has sent.
+func (n *Proxies) Sent(host string) int {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.mu.sent[host]
 }
 
 // Heal implements Network.
@@ -236,7 +247,7 @@ func (n *Proxies) pipe(from, to string, in, out net.Conn) {
 		buf := make([]byte, pieceSize)
 		k, err := in.Read(buf)
 		if k > 0 {
-			if l := n.limiter(from); l != nil {
+			if l := n.send(from, k); l != nil {
 				_ = l.WaitN(context.Background(), k)
 			}
 			late <- piece{buf[:k], time.Now().Add(n.pieceDelay(from, to))}

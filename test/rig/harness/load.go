@@ -2,6 +2,7 @@ package harness
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -55,6 +56,8 @@ type Producer struct {
 	Start int
 	// Patient retries after backpressure, with the delay that the agent asks for, instead of counting a failure.
 	Patient bool
+	// Random fills the values with data that cannot be compressed. Otherwise they are mostly zeros.
+	Random bool
 }
 
 // Produce runs a producer until it is done, ctx ends or StopProducers is called.
@@ -72,6 +75,9 @@ func (l *Load) produce(ctx context.Context, p Producer) {
 		}
 		req := &nodev1.ProduceRequest{Topic: p.Topic}
 		block := make([]byte, int(n)*p.Size)
+		if p.Random {
+			_, _ = rand.Read(block) // it never fails
+		}
 		for i := range n {
 			r := &nodev1.ProduceRecord{Value: Value(block[int(i)*p.Size:int(i+1)*p.Size:int(i+1)*p.Size], id, seq+i)}
 			if p.Keys > 0 {

@@ -1,0 +1,130 @@
+package compression
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"sync"
+	"time"
+)
+
+const (
+	// reportFactor is by how much the estimate must change before the responses in progress are told.
+	reportFactor  = 1.3
+	reportTimeout = 5 * time.Second
+)
+
+type transport struct {
+	next http.RoundTripper
+	name string
+	// peers maps a host and port to its *peer.
+	peers sync.Map
+}
+
+// Transport returns a transport that offers compression on the requests of next, and decompresses their responses.
+// The body of an upgraded response is read-only.
+func Transport(next http.RoundTripper) http.RoundTripper {
+	return &transport{next: next, name: rand.Text()}
+}
+
+func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
+	entry, ok := t.peers.Load(req.URL.Host)
+	if !ok {
+		reports := url.URL{Scheme: req.URL.Scheme, Host: req.URL.Host, Path: reportPath}
+		entry, _ = t.peers.LoadOrStore(req.URL.Host, &peer{transport: t, reportURL: reports.String()})
+	}
+	p := entry.(*peer)
+	if offer, ok := p.offer(); ok {
+		req = req.Clone(req.Context())
+		req.Header.Set(headerName, offer)
+	}
+	res, err := t.next.RoundTrip(req)
+	if err != nil {
+		return nil, err
+	}
+	if res.Header.Get(headerName) != "" {
+		res.Body = body{&reader{in: counted{res.Body, p}, measured: p.measure, lastEnd: time.Now()}, res.Body}
+		res.ContentLength = -1
+		res.Header.Del("Content-Length")
+	} else {
+		res.Body = body{counted{res.Body, p}, res.Body}
+	}
+	return res, nil
+}
+
+type body struct {
+	io.Reader
+	io.Closer
+}
+
+// counted passes the size of each read to the peer's meter.
+type counted struct {
+	in   io.Reader
+	peer *peer
+}
+
+func (c counted) Read(p []byte) (int, error) {
+	n, err := c.in.Read(p)
+	c.peer.mu.Lock()
+	defer c.peer.mu.Unlock()
+	c.peer.meter.received(n, time.Now())
+	return n, err
+}
+
+// peer measures the network from one sender, and keeps that sender informed.
+type peer struct {
+	transport *transport
+	reportURL string
+
+	mu    sync.Mutex
+	meter meter
+	// told is the estimate in the latest request. reporting is set while a report is in flight.
+	told      float64
+	reporting bool
+}
+
+// offer returns the header for a request. A fast network gets none, which saves the cost of framing.
+func (p *peer) offer() (value string, ok bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	now := time.Now()
+	if p.meter.provenFast(now) {
+		return "", false
+	}
+	return p.tellLocked(p.meter.estimate(now)), true
+}
+
+func (p *peer) tellLocked(rate float64) string {
+	p.told = rate
+	return fmt.Sprintf("%s %.0f", p.transport.name, rate)
+}
+
+func (p *peer) measure(s sample) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	now := time.Now()
+	p.meter.add(s, now)
+	rate := p.meter.estimate(now)
+	if changed := rate > p.told*reportFactor || p.told > rate*reportFactor; changed && !p.reporting {
+		p.reporting = true
+		go p.report(p.tellLocked(rate))
+	}
+}
+
+// report sends a new estimate. If it is lost, the sender keeps its level until the next one.
+func (p *peer) report(value string) {
+	ctx, cancel := context.WithTimeout(context.Background(), reportTimeout)
+	defer cancel()
+	if req, err := http.NewRequestWithContext(ctx, http.MethodGet, p.reportURL, nil); err == nil {
+		req.Header.Set(headerName, value)
+		if res, err := p.transport.next.RoundTrip(req); err == nil {
+			_ = res.Body.Close() // it is empty
+		}
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.reporting = false
+}
