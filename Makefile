@@ -303,8 +303,9 @@ bench: bench-build ## run the benchmarks; BENCH="-only copy,freeze" selects some
 	@$(BIN)/bench -release $(BIN)/naradctl-plane $(BENCH)
 
 .PHONY: bench-quick
-bench-quick: bench-build ## measure the headline rows in under 10 minutes
+bench-quick: bench-build ## measure the headline rows in about 12 minutes
 	@$(BIN)/bench -release $(BIN)/naradctl-plane -only rsync,tree,client,produce
+	@$(BIN)/bench -release $(BIN)/naradctl-plane -only 100mbit,1gbit,ext4 -data json -runs 1
 	@$(BIN)/bench -release $(BIN)/naradctl-plane -only freeze,redis,postgresql -size 1 -moves 10 \
 	  -redis-keys 100000 -pg-scales 5 -db-moves 2
 

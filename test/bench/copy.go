@@ -70,7 +70,7 @@ func (e *env) filled(ctx context.Context, opts harness.Options, n, mib int) (*ha
 	return c, t.GetTopicId()
 }
 
-// fill writes mib MiB to a topic and waits until the owners have appended them.
+// fill writes mib MiB of random data to a topic and waits until the owners have appended them.
 func fill(ctx context.Context, c *harness.Cluster, ledger *harness.Ledger, topic string, mib int) {
 	var direct []string // listen addresses, which bypass the delayed link
 	for _, agent := range c.Agents {
@@ -81,6 +81,7 @@ func fill(ctx context.Context, c *harness.Cluster, ledger *harness.Ledger, topic
 	for range producers {
 		load.Produce(ctx, harness.Producer{
 			Topic: topic, Batch: 200, Size: value, Records: uint64(mib<<20) / value / producers, Patient: true,
+			Random: true,
 		})
 	}
 	load.WaitProducers()

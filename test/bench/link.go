@@ -25,7 +25,7 @@ import (
 )
 
 // linkGroups are the groups that need the delayed link.
-var linkGroups = []string{"remote-copy", "tree", "large-tree"}
+var linkGroups = []string{"remote-copy", "tree", "large-tree", "100mbit", "1gbit"}
 
 // transferOptions configure the groups that measure copies and file moves.
 type transferOptions struct {
@@ -36,6 +36,7 @@ type transferOptions struct {
 	remoteMB         int
 	pgFileScale      int
 	moveTimeout      time.Duration
+	dataset          string
 
 	link *fabric.Link
 	// linkErr says why there is no link.
@@ -49,6 +50,7 @@ func (o *transferOptions) registerFlags() {
 	flag.IntVar(&o.treeFiles, "files", 0, "files in a moved tree, instead of each group's own number")
 	flag.IntVar(&o.remoteMB, "remote-size", 500, "`MB` of the partition in remote-copy")
 	flag.IntVar(&o.pgFileScale, "pg-file-scale", 300, "pgbench `scale` in postgresql-files; 300 is 5.5 GB with its WAL")
+	flag.StringVar(&o.dataset, "data", "", "copy only one `kind` over a network: json, postgresql or random")
 	flag.DurationVar(&o.moveTimeout, "move-timeout", 10*time.Minute, "how long a file move may take")
 }
 
@@ -125,9 +127,7 @@ func remoteCopies(ctx context.Context, e *env, _ *harness.Cluster) {
 	name := fmt.Sprintf("copy of one partition of %d MB", e.remoteMB)
 	e.eachRTT(name, []time.Duration{20 * time.Millisecond}, func(name string) {
 		e.remoteCopy(ctx, name, nil, "--insecure")
-		args := must.Get(harness.SecureWith(e.dir, func(cert *x509.Certificate) {
-			cert.IPAddresses = append(cert.IPAddresses, net.ParseIP(fabric.NearHost), net.ParseIP(fabric.FarHost))
-		}))
+		args := e.secureLink()
 		defer harness.Plain()
 		e.remoteCopy(ctx, name+", TLS", loadTLS(e.dir), args...)
 	})

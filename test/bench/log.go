@@ -30,6 +30,8 @@ type logRow struct {
 	goal goal
 	// plain uses HTTP and JSON instead of the Go client. delay compares the median latency instead of the rate.
 	plain, delay bool
+	// keyed gives each producer its own key.
+	keyed bool
 	// headline rows also form the produce group.
 	headline bool
 }
@@ -44,6 +46,7 @@ func logRows(d time.Duration) []logRow {
 			goal: ratioAtLeast(p.goal), headline: true,
 			spec: workload.Spec{Kind: "produce", Producers: p.producers, Batch: 1, Size: 100, For: d}})
 	}
+	rows = append(rows, keyedRows(d, "", reported, reported, reported)...)
 	rows = append(rows,
 		logRow{name: "produce singles by plain HTTP, 16 producers", goal: ratioAtLeast(1), plain: true, headline: true,
 			spec: workload.Spec{Kind: "produce", Producers: 16, Batch: 1, Size: 100, For: d}},
@@ -75,43 +78,60 @@ func headlineLogs(ctx context.Context, e *env, c *harness.Cluster) {
 	e.compareLogs(ctx, c, slices.DeleteFunc(logRows(e.round/2), func(r logRow) bool { return !r.headline }))
 }
 
+// logRivals are the baselines of the log. Either may be nil.
+type logRivals struct {
+	nats *natsServer
+	// noNATS says why there is no NATS.
+	noNATS   string
+	previous *harness.Cluster
+}
+
 func (e *env) compareLogs(ctx context.Context, c *harness.Cluster, rows []logRow) {
-	rival, why := e.startNATS()
+	var rivals logRivals
+	rivals.nats, rivals.noNATS = e.startNATS()
+	if _, err := os.Stat(e.previous); err == nil {
+		opts := harness.Options{Release: must.Get(filepath.Abs(e.previous)), Dir: filepath.Join(e.dir, "previous")}
+		rivals.previous = e.cluster(ctx, opts, len(c.Agents))
+	}
 	for i, r := range rows {
 		e.log("%s", r.name)
-		e.logRow(ctx, c, fmt.Sprintf("log-%d", i), r, rival, why)
+		e.logRow(ctx, c, fmt.Sprintf("log-%d", i), r, rivals)
 	}
 }
 
-func (e *env) logRow(ctx context.Context, c *harness.Cluster, topic string, r logRow, rival *natsServer, why string) {
-	var ours, theirs []float64
-	figureOf := func(m workload.Result) float64 {
-		if r.delay {
-			return m.P50
-		}
-		return m.PerSecond
-	}
-	for round := range e.runs {
-		l := openLog(ctx, c, fmt.Sprintf("%s-%d", topic, round), r.plain)
-		stop := e.profile(ctx, l.topic, c.Agents...)
-		ours = append(ours, figureOf(must.Get(workload.Run(ctx, r.spec, l))))
-		stop()
-		l.close()
-		if rival != nil {
-			theirs = append(theirs, figureOf(rival.run(ctx, r.spec)))
-		}
-	}
-	unit := "/s"
+func (e *env) logRow(ctx context.Context, c *harness.Cluster, topic string, r logRow, rivals logRivals) {
+	unit, figureOf := "/s", func(m workload.Result) float64 { return m.PerSecond }
 	if r.delay {
-		unit = "ms"
+		unit, figureOf = "ms", func(m workload.Result) float64 { return m.P50 }
 	}
-	e.add(against(r.name, ours, theirs, unit, r.goal, "NATS: "+why, "against NATS JetStream, synced"))
+	measure := func(c *harness.Cluster, topic string) float64 {
+		l := openLog(ctx, c, topic, r.plain)
+		defer l.close()
+		l.keyed = r.keyed
+		defer e.profile(ctx, topic, c.Agents...)()
+		return figureOf(must.Get(workload.Run(ctx, r.spec, l)))
+	}
+	var ours, nats, previous []float64
+	for round := range e.runs {
+		ours = append(ours, measure(c, fmt.Sprintf("%s-%d", topic, round)))
+		if rivals.previous != nil {
+			previous = append(previous, measure(rivals.previous, fmt.Sprintf("%s-%d-previous", topic, round)))
+		}
+		if rivals.nats != nil {
+			nats = append(nats, figureOf(rivals.nats.run(ctx, r.spec)))
+		}
+	}
+	e.add(against(r.name, ours, nats, unit, r.goal, "NATS: "+rivals.noNATS, "against NATS JetStream, synced"))
+	if rivals.previous != nil {
+		e.add(againstPrevious(r.name+", previous", ours, previous, unit, reported))
+	}
 }
 
 // benchLog is a topic as workload.Log.
 type benchLog struct {
 	*client.Client
 	topic string
+	keyed bool
 	// agents receive plain HTTP requests in turn. If it is empty, the Go client is used.
 	agents []string
 	turn   atomic.Uint64
@@ -136,13 +156,17 @@ func (l *benchLog) close() {
 }
 
 // Produce implements workload.Log.
-func (l *benchLog) Produce(ctx context.Context, _ int, records [][]byte) error {
+func (l *benchLog) Produce(ctx context.Context, worker int, records [][]byte) error {
 	if len(l.agents) > 0 {
 		return l.post(ctx, records)
 	}
 	req := &nodev1.ProduceRequest{Topic: l.topic}
+	var key []byte
+	if l.keyed {
+		key = fmt.Append(nil, "producer-", worker)
+	}
 	for _, r := range records {
-		req.Records = append(req.Records, &nodev1.ProduceRecord{Value: r})
+		req.Records = append(req.Records, &nodev1.ProduceRecord{Key: key, Value: r})
 	}
 	_, err := l.Data().Produce(ctx, req)
 	return err

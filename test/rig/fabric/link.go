@@ -29,7 +29,7 @@ const (
 	closeInterval = 100 * time.Millisecond
 )
 
-// Link is a lossless, ordered network path with a round-trip time, for benchmarks. It delays IP packets, so TCP's
+// Link is an ordered network path with a round-trip time and a rate, for benchmarks. It delays IP packets, so TCP's
 // handshake, slow start and windows are real. Segmentation and checksums are offloaded, as on a server's NIC.
 //
 // Both ends are in the caller's network namespace: the link returns each packet with its addresses swapped.
@@ -76,6 +76,25 @@ func configureLink(tun int) error {
 
 // SetRTT sets the round-trip time. Open connections keep their estimate of the old one for a while.
 func (l *Link) SetRTT(rtt time.Duration) { l.delay.Store(int64(rtt / 2)) }
+
+// SetRate limits the link to a rate in bits per second, or removes the limit if it is zero. Both directions share a
+// queue of 10 ms, beyond which packets are dropped.
+func (l *Link) SetRate(bitsPerSecond uint64) error {
+	link, err := netlink.LinkByName(device)
+	if err != nil {
+		return err
+	}
+	rate := bitsPerSecond / 8
+	bucket := &netlink.Tbf{QdiscAttrs: netlink.QdiscAttrs{
+		LinkIndex: link.Attrs().Index, Handle: netlink.MakeHandle(1, 0), Parent: netlink.HANDLE_ROOT,
+	}}
+	if rate == 0 {
+		return netlink.QdiscDel(bucket)
+	}
+	const burst = 2 * maxPacket
+	bucket.Rate, bucket.Limit, bucket.Buffer = rate, uint32(rate/100+burst), netlink.Xmittime(rate, burst)
+	return netlink.QdiscReplace(bucket)
+}
 
 // Listen returns a listener on a free port, and the address that reaches it across the link.
 func (l *Link) Listen() (listener net.Listener, far string, err error) {
