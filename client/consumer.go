@@ -46,7 +46,7 @@ type Consumer struct {
 
 	mu struct {
 		sync.Mutex
-		held        map[string]bool // reserved, unacknowledged receipts; true once Next has returned the record
+		reserved    map[string]bool // reserved, unacknowledged receipts; true once Next has returned the record
 		acks        []string
 		acking      int
 		changed     chan struct{} // closed when acknowledgements complete or records are dropped
@@ -82,7 +82,7 @@ func (c *Client) Consumer(topic string, o ConsumerOptions) *Consumer {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	k := &Consumer{c: c, topic: topic, opts: o, ready: make(chan *Message, o.Ahead), stop: cancel}
-	k.mu.held = map[string]bool{}
+	k.mu.reserved = map[string]bool{}
 	k.mu.changed, k.mu.more = make(chan struct{}), make(chan struct{})
 	k.wg.Go(func() { k.fetch(ctx) })
 	k.wg.Go(func() { k.acknowledge(ctx) })
@@ -114,11 +114,11 @@ func (k *Consumer) Next(ctx context.Context) (*Message, error) {
 func (k *Consumer) handOut(receipt string) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	_, held := k.mu.held[receipt]
-	if held {
-		k.mu.held[receipt] = true
+	_, reserved := k.mu.reserved[receipt]
+	if reserved {
+		k.mu.reserved[receipt] = true
 	}
-	return held
+	return reserved
 }
 
 // dropStale drops the prefetched records whose reservations have ended. Those that Next has returned stay, so that
@@ -127,8 +127,8 @@ func (k *Consumer) dropStale(refusals []*nodev1.ReceiptError) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, e := range refusals {
-		if e.GetReason() == "STALE_RECEIPT" && !k.mu.held[e.GetReceipt()] {
-			delete(k.mu.held, e.GetReceipt())
+		if e.GetReason() == "STALE_RECEIPT" && !k.mu.reserved[e.GetReceipt()] {
+			delete(k.mu.reserved, e.GetReceipt())
 		}
 	}
 	close(k.mu.changed)
@@ -148,10 +148,10 @@ func (m *Message) Ack() {
 	k := m.k
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if _, ok := k.mu.held[m.receipt]; !ok {
+	if _, ok := k.mu.reserved[m.receipt]; !ok {
 		return
 	}
-	delete(k.mu.held, m.receipt)
+	delete(k.mu.reserved, m.receipt)
 	k.mu.acks = append(k.mu.acks, m.receipt)
 	close(k.mu.more)
 	k.mu.more = make(chan struct{})
@@ -217,7 +217,7 @@ func (k *Consumer) fetch(ctx context.Context) {
 		k.mu.Lock()
 		k.mu.unavailable = res.GetUnavailable()
 		for _, r := range res.GetRecords() {
-			k.mu.held[r.GetReceipt()] = false
+			k.mu.reserved[r.GetReceipt()] = false
 		}
 		k.mu.Unlock()
 		for _, r := range res.GetRecords() {
@@ -236,7 +236,7 @@ func (k *Consumer) fetch(ctx context.Context) {
 func (k *Consumer) awaitCapacity(ctx context.Context) (int, bool) {
 	for {
 		k.mu.Lock()
-		capacity, changed := k.opts.Ahead-len(k.mu.held)-len(k.mu.acks)-k.mu.acking, k.mu.changed
+		capacity, changed := k.opts.Ahead-len(k.mu.reserved)-len(k.mu.acks)-k.mu.acking, k.mu.changed
 		k.mu.Unlock()
 		if ctx.Err() != nil {
 			return 0, false
@@ -299,8 +299,8 @@ func (k *Consumer) keepReserved(ctx context.Context) {
 
 func (k *Consumer) extend(ctx context.Context, d time.Duration) error {
 	k.mu.Lock()
-	receipts := make([]string, 0, len(k.mu.held))
-	for r := range k.mu.held {
+	receipts := make([]string, 0, len(k.mu.reserved))
+	for r := range k.mu.reserved {
 		receipts = append(receipts, r)
 	}
 	k.mu.Unlock()

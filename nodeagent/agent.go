@@ -26,7 +26,6 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/rpc/compression"
 	"github.com/naradctl/naradctl-plane/internal/rpc/dial"
 	"github.com/naradctl/naradctl-plane/internal/rpc/failover"
-	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	"github.com/naradctl/naradctl-plane/internal/telemetry/tracing"
 	"github.com/naradctl/naradctl-plane/nodeagent/stores"
 	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
@@ -108,7 +107,9 @@ type Agent struct {
 	reporter   reporter
 	watches    []*watcher
 
-	rollback     rollbackState
+	rollback     rollbackRecovery
+	refusing     produceRefusal
+	orders       orderRelay
 	access       accessList
 	topics       topicRecords
 	serviceExits atomic.Uint64
@@ -130,9 +131,6 @@ type Agent struct {
 	registeredFirst chan struct{}
 	firstView       chan struct{} // closed when the first view arrives from the controllers
 
-	// orderIDs identifies the orders of the previous heartbeat response. It is owned by the session's goroutine.
-	orderIDs []uint64
-
 	mu struct {
 		sync.Mutex
 		view *View
@@ -153,11 +151,7 @@ type Agent struct {
 		cacheDirty   bool
 		// self is this node's latest record. It is kept after the node's removal, because the watch may report the
 		// removal before a heartbeat is refused.
-		self         cluster.Node
-		refusedSince time.Time        // when the node began refusing produce requests; zero while it accepts them
-		refusedBy    cluster.Revision // the drain that caused the refusal
-		// drainRecorded is set once the current refusal is durable; see recordDrain.
-		drainRecorded bool
+		self cluster.Node
 	}
 }
 
@@ -218,13 +212,14 @@ func (a *Agent) build() error {
 	}
 	a.session = newSession(a.cfg, a.db, a.control, sessionHooks{
 		report: a.report, seen: a.seenRevision, accepted: a.reporter.accepted, superseded: a.fence,
-		registered: a.registered, unknown: a.unknownNode, suspect: a.suspect, claim: a.claim, orders: a.orders,
-		recordedIncarnation: a.recordedIncarnation, checkRollback: a.checkRollback, access: a.access.observeVersion,
+		registered: a.registered, unknown: a.unknownNode, suspect: a.suspect, claim: a.claim, orders: a.orders.relay,
+		recordedIncarnation: a.recordedIncarnation, checkRollback: a.rollback.check, access: a.access.observeVersion,
 		join: func(r registration) error { return errors.Join(a.joinCluster(r), a.checkGeneration(r.generation)) },
 	}, a.log)
 	if a.store, err = a.deps.OpenStore(a.session.LeaseValid); err != nil {
 		return fmt.Errorf("open the partition store: %w", err)
 	}
+	a.rollback = rollbackRecovery{db: a.db, store: a.store, log: a.log, owned: a.ownedSet, handedOff: a.handedOff}
 	if a.holds, err = loadHolds(a); err != nil {
 		return err
 	}
@@ -286,6 +281,7 @@ func (a *Agent) buildTransfer() (err error) {
 	if err != nil {
 		return fmt.Errorf("load the move journal: %w", err)
 	}
+	a.orders.mover = a.mover
 	return nil
 }
 
@@ -484,27 +480,6 @@ func (a *Agent) fence(ctx context.Context) error {
 
 func (a *Agent) moves() Moves { return Moves{a.source, a.mover} }
 
-// registered lets the source resolve its fenced partitions. The first call also allows journaled moves to resume.
-func (a *Agent) registered() {
-	a.joined.Store(true)
-	a.unadmitted.Store(false)
-	a.source.Registered()
-	a.registeredOnce.Do(func() { close(a.registeredFirst) })
-}
-
-// unknownNode handles the cluster not knowing this node. A drained, empty node was decommissioned and stops
-// permanently. Any other node still has data, for example after the controllers were restored, and registers again.
-func (a *Agent) unknownNode() error {
-	if !a.leaving() || !a.empty() {
-		a.log.Warn("the cluster does not know this node, registering again")
-		return nil
-	}
-	if err := a.db.SetRemoved(); err != nil {
-		return err
-	}
-	return ErrRemoved
-}
-
 // empty reports whether the disk holds nothing that is needed: no queued records, no copy that blocks a drain, and none
 // whose move may not have delivered all of it. The node's removal drops the outcomes of its moves, so a marker's audit
 // stands for them. A stalled audit does not count, because the leader lets the node go.
@@ -516,25 +491,6 @@ func (a *Agent) empty() bool {
 		delivered := f.Departure.Move != 0 && !open && c.Place == store.Active
 		return (open || copies.Judge(f).BlocksDrain && !delivered) && !a.auditStalled(c)
 	})
-}
-
-// orders forwards operators' orders (promote, interrupt, retry) to inbound moves, skipping repeated ones.
-func (a *Agent) orders(list []*planev1.MoveOrder) {
-	repeated := a.orderIDs
-	a.orderIDs = nil
-	for _, o := range list {
-		a.orderIDs = append(a.orderIDs, o.GetId())
-		p, m := wire.PartitionFromProto(o.GetPartition()), cluster.MoveID(o.GetMoveId())
-		switch {
-		case o.GetId() != 0 && slices.Contains(repeated, o.GetId()):
-		case o.GetPromote():
-			a.mover.Promote(p, m, o.GetAcceptLoss())
-		case o.GetInterrupt():
-			a.mover.Interrupt(p, m)
-		default:
-			a.mover.Retry(p)
-		}
-	}
 }
 
 // maxControllers limits the number of addresses that ControllersAt accepts.

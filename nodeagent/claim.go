@@ -18,11 +18,11 @@ const claimBatchSize = 1000
 // claim reports this node's active and quarantined copies, with their outbound moves, to controllers that were restored
 // from a backup. Invariant I7: marked partitions are already fenced, so the claims stay true until the response.
 func (a *Agent) claim(ctx context.Context, inc cluster.Incarnation) error {
-	claims, held, err := a.claims()
+	claims, present, err := a.claims()
 	if err != nil {
 		return err
 	}
-	topics, retentions, seen := a.claimedTopics(held)
+	topics, retentions, seen := a.claimedTopics(present)
 	for last := false; !last; {
 		part := &planev1.ClaimPartitionsRequest{
 			NodeId: string(a.cfg.NodeID), Incarnation: uint64(inc), SeenRevisions: seen,
@@ -47,12 +47,12 @@ func (a *Agent) claim(ctx context.Context, inc cluster.Incarnation) error {
 
 // claimedTopics returns the topics with data here and all others, each with its last confirmed retention and
 // partition count, and the revisions at which the node knew them.
-func (a *Agent) claimedTopics(held map[cluster.TopicID]bool) (topics, others []*planev1.Topic, seen []uint64) {
+func (a *Agent) claimedTopics(present map[cluster.TopicID]bool) (topics, others []*planev1.Topic, seen []uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, id := range slices.Sorted(maps.Keys(a.mu.view.Topics)) {
 		t := wire.TopicToProto(a.mu.lineage.Remembered(a.mu.view.Topics[id]))
-		if held[id] {
+		if present[id] {
 			topics = append(topics, t)
 		} else {
 			others = append(others, t)
@@ -74,23 +74,23 @@ func (a *Agent) seesUnconfirmed() bool {
 }
 
 // claims returns the node's claims, and the topics with claimed copies or queued records.
-func (a *Agent) claims() (claims []*planev1.CopyClaim, held map[cluster.TopicID]bool, err error) {
+func (a *Agent) claims() (claims []*planev1.CopyClaim, present map[cluster.TopicID]bool, err error) {
 	copies, err := a.store.Copies()
 	if err != nil {
 		return nil, nil, err
 	}
-	held = map[cluster.TopicID]bool{}
+	present = map[cluster.TopicID]bool{}
 	if ingress, ok := a.plane.Ingress.(unroutedIngress); ok {
-		held = ingress.QueuedTopics()
+		present = ingress.QueuedTopics()
 	}
-	claims, err = Claims(a.db, a.source, copies, held)
-	return claims, held, err
+	claims, err = Claims(a.db, a.source, copies, present)
+	return claims, present, err
 }
 
 // Claims returns a claim for each of the copies that is not staged, and adds their topics to held. It also returns an
 // inactive claim for each partition whose last opened copy is gone.
 func Claims(
-	db *DB, source *transfer.Source, copies []store.Copy, held map[cluster.TopicID]bool,
+	db *DB, source *transfer.Source, copies []store.Copy, present map[cluster.TopicID]bool,
 ) ([]*planev1.CopyClaim, error) {
 	type copyKey struct {
 		p  cluster.PartitionID
@@ -122,7 +122,7 @@ func Claims(
 			}
 		}
 		claims = append(claims, claim)
-		byCopy[copyKey{c.Partition, c.Identity}], held[c.Partition.Topic] = claim, true
+		byCopy[copyKey{c.Partition, c.Identity}], present[c.Partition.Topic] = claim, true
 	}
 	openings, err := db.loadOpenings(openingPrefix)
 	for _, o := range openings {

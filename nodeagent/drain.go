@@ -11,13 +11,6 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-const (
-	// ingressGrace is how long produce must have been refused before the ingress queue counts as closed.
-	ingressGrace = time.Second
-	// drainRecordTimeout bounds the wait for recordDrain, so that a node with a broken disk can be decommissioned.
-	drainRecordTimeout = 30 * time.Second
-)
-
 // leaving reports whether this node is being decommissioned and owns nothing.
 func (a *Agent) leaving() bool {
 	a.mu.Lock()
@@ -59,13 +52,7 @@ func (a *Agent) ingressClosed() (closed bool, drain cluster.Revision) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	drain = a.mu.self.DrainRevision
-	switch {
-	case !refused:
-		a.mu.refusedSince, a.mu.drainRecorded = time.Time{}, false
-	case a.mu.refusedSince.IsZero() || a.mu.refusedBy != drain:
-		a.mu.refusedSince, a.mu.refusedBy, a.mu.drainRecorded = time.Now(), drain, false
-	}
-	return refused && (a.mu.drainRecorded || time.Since(a.mu.refusedSince) >= drainRecordTimeout), drain
+	return a.refusing.observe(refused, drain, time.Now()), drain
 }
 
 // recheckOwners has the owners confirm their copies while this node is about to leave, until ctx ends.
@@ -86,10 +73,12 @@ func (a *Agent) recheckOwners(ctx context.Context) {
 // recordDrain fsyncs the drained view and the empty ingress queue. This must precede the node's removal: a removed
 // node loses access to the controllers, so after a crash only its own disk can tell it that it has left.
 func (a *Agent) recordDrain() {
+	since, due := a.refusing.due(time.Now())
+	if !due {
+		return
+	}
 	a.mu.Lock()
-	since := a.mu.refusedSince
-	_, member := a.mu.view.Nodes[a.cfg.NodeID]
-	if a.mu.drainRecorded || since.IsZero() || time.Since(since) < ingressGrace || !member || !a.drainedLocked() {
+	if _, member := a.mu.view.Nodes[a.cfg.NodeID]; !member || !a.drainedLocked() {
 		a.mu.Unlock()
 		return
 	}
@@ -102,9 +91,7 @@ func (a *Agent) recordDrain() {
 		a.log.Warn("cannot record the end of the drain", zap.Error(err))
 		return
 	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.mu.drainRecorded = a.mu.refusedSince.Equal(since)
+	a.refusing.markRecorded(since)
 }
 
 // queued returns the number of records in the ingress queue.

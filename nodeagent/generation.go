@@ -76,7 +76,7 @@ func (a *Agent) checkGeneration(recorded uint64) error {
 		return nil
 	}
 	// Persist the mark first: raising the generation erases the evidence of the rollback.
-	if err := a.markOlder("generation", g.synced.Load(), recorded); err != nil {
+	if err := a.rollback.markOlder("generation", g.synced.Load(), recorded); err != nil {
 		return err
 	}
 	return g.storeLocked(recorded)

@@ -2,29 +2,31 @@ package nodeagent
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"maps"
 	"slices"
 	"sync"
-	"time"
 
 	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
+	"github.com/naradctl/naradctl-plane/nodeagent/stores"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// registrationWait is how long a starting agent waits for the controllers before it serves from its cached view. Only
-// the controllers can tell whether its disk was rolled back.
-const registrationWait = 3 * time.Second
+// rollbackRecovery renumbers the logs of a data directory that was rolled back to an older state, and keeps the mark
+// that says so until it is done. It is safe for concurrent use.
+type rollbackRecovery struct {
+	db    *DB
+	store *stores.Stores
+	log   *zap.Logger
+	// owned and handedOff consult the view.
+	owned     func() map[cluster.PartitionID]bool
+	handedOff func(store.Copy) bool
 
-// rollbackState tracks the recovery of a data directory that was rolled back to an older state. It is safe for
-// concurrent use.
-type rollbackState struct {
 	mu    sync.Mutex
 	found bool
 	// deadHWMs holds the high watermarks recorded when the node was declared dead. They survive a change of leader.
@@ -36,29 +38,29 @@ type rollbackState struct {
 	finished bool
 }
 
-func (b *rollbackState) note(p cluster.PartitionID, missing uint64) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.missing == nil {
-		b.missing = map[cluster.PartitionID]uint64{}
+func (r *rollbackRecovery) note(p cluster.PartitionID, missing uint64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.missing == nil {
+		r.missing = map[cluster.PartitionID]uint64{}
 	}
-	b.found = true
-	b.missing[p] += missing
-	delete(b.pending, p)
+	r.found = true
+	r.missing[p] += missing
+	delete(r.pending, p)
 }
 
 // maxMissingListed limits how many partitions with missing records a heartbeat lists.
 const maxMissingListed = 3
 
-func (b *rollbackState) report() *planev1.SetBack {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if !b.found {
+func (r *rollbackRecovery) report() *planev1.SetBack {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.found {
 		return nil
 	}
-	out := &planev1.SetBack{Partitions: uint32(len(b.missing))}
+	out := &planev1.SetBack{Partitions: uint32(len(r.missing))}
 	var missing []cluster.PartitionOffset
-	for p, n := range b.missing {
+	for p, n := range r.missing {
 		if out.Records += n; n > 0 {
 			missing = append(missing, cluster.PartitionOffset{Partition: p, Offset: cluster.Offset(n)})
 		}
@@ -84,77 +86,21 @@ func (a *Agent) Renumbered(p cluster.PartitionID, missing uint64) {
 		zap.Uint64("records_missing", missing))
 }
 
-// awaitRegistration delays opening partitions until registration has checked for a rollback, or registrationWait has
-// passed.
-func (a *Agent) awaitRegistration(ctx context.Context) {
-	t := time.NewTimer(registrationWait)
-	defer t.Stop()
-	if a.Joined() != nil {
-		t.Stop() // nothing in this directory may be served without the controllers
-	}
-	select {
-	case <-a.registeredFirst:
-	case <-t.C:
-		a.log.Warn("no controller has registered this agent yet: serving the partitions that it last owned")
-	case <-ctx.Done():
-	}
-}
-
-// recordedIncarnation returns the incarnation that the cluster has recorded for this data directory, and marks the
-// directory if that reveals a rollback.
-func (a *Agent) recordedIncarnation(ctx context.Context) (cluster.Incarnation, error) {
-	complain := time.NewTimer(2 * time.Second)
-	defer complain.Stop()
-	for viewed := false; !viewed; {
-		select {
-		case <-a.firstView: // the first view is linearizable
-			viewed = true
-		case <-complain.C:
-			err := a.watches[0].failure()
-			if a.removedWhileDown() {
-				return 0, cmp.Or(a.db.SetRemoved(), ErrRemoved)
-			}
-			a.session.setProblem("no state of the cluster yet: %v", err)
-			a.log.Warn("cannot get the cluster state from any controller, retrying",
-				zap.Strings("controllers", a.cfg.Controllers), zap.Uint64("queued_records", a.queued()), zap.Error(err))
-			complain.Reset(10 * time.Second)
-		case <-ctx.Done():
-			return 0, ctx.Err()
-		}
-	}
-	if err := a.awaitAccessList(ctx); err != nil {
-		return 0, err
-	}
-	a.mu.Lock()
-	self, ok := a.mu.view.Nodes[a.cfg.NodeID]
-	a.mu.Unlock()
-	if !ok && a.leaving() {
-		return 0, a.unknownNode() // the node was removed, but crashed before recording that
-	}
-	if !ok || self.StoreID != a.db.StoreID() {
-		return 0, nil
-	}
-	a.rollback.mu.Lock()
-	a.rollback.deadHWMs = self.DeadHWMs
-	a.rollback.mu.Unlock()
-	if inc, _ := a.session.Incarnation(); self.Incarnation >= inc {
-		// Persist the mark first: raising the incarnation erases the evidence of the rollback.
-		if err := a.markOlder("incarnation", uint64(inc), uint64(self.Incarnation)); err != nil {
-			return 0, err
-		}
-	}
-	return self.Incarnation, nil
+func (r *rollbackRecovery) setDeadHWMs(hwms []cluster.PartitionOffset) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.deadHWMs = hwms
 }
 
 // markOlder durably marks the data directory as rolled back, because one of its counters is behind the cluster's.
-func (a *Agent) markOlder(counter string, local, known uint64) error {
-	if err := a.db.SetOlder(true); err != nil {
+func (r *rollbackRecovery) markOlder(counter string, local, known uint64) error {
+	if err := r.db.SetOlder(true); err != nil {
 		return err
 	}
-	a.rollback.mu.Lock()
-	a.rollback.found = true
-	a.rollback.mu.Unlock()
-	a.log.Error("the data directory is an older copy: the cluster has seen a later "+counter+" of this agent",
+	r.mu.Lock()
+	r.found = true
+	r.mu.Unlock()
+	r.log.Error("the data directory is an older copy: the cluster has seen a later "+counter+" of this agent",
 		zap.Uint64(counter, local), zap.Uint64("known", known))
 	return nil
 }
@@ -162,34 +108,34 @@ func (a *Agent) markOlder(counter string, local, known uint64) error {
 // renumberConcurrency overlaps the fsyncs of several logs. The node sends no heartbeat until all are renumbered.
 const renumberConcurrency = 8
 
-// checkRollback compares the local logs with the high watermarks that the cluster knows, and renumbers those that are
+// check compares the local logs with the high watermarks that the cluster knows, and renumbers those that are
 // behind. In a directory marked as rolled back, it also renumbers logs without a known high watermark.
-func (a *Agent) checkRollback(known []cluster.PartitionOffset) {
-	owned, hwms := a.ownedSet(), map[cluster.PartitionID]cluster.Offset{}
-	a.rollback.mu.Lock()
-	for _, k := range slices.Concat(a.rollback.deadHWMs, known) {
+func (r *rollbackRecovery) check(known []cluster.PartitionOffset) {
+	owned, hwms := r.owned(), map[cluster.PartitionID]cluster.Offset{}
+	r.mu.Lock()
+	for _, k := range slices.Concat(r.deadHWMs, known) {
 		if owned[k.Partition] { // a copy that lost ownership is salvaged unchanged
 			hwms[k.Partition] = max(hwms[k.Partition], k.Offset)
 		}
 	}
-	a.rollback.deadHWMs = nil
-	a.rollback.mu.Unlock()
-	older, err := a.db.Older()
-	copies, cerr := a.store.Copies()
+	r.deadHWMs = nil
+	r.mu.Unlock()
+	older, err := r.db.Older()
+	copies, cerr := r.store.Copies()
 	if err = errors.Join(err, cerr); err != nil {
-		a.log.Error("cannot compare the copies with the cluster's state", zap.Error(err))
+		r.log.Error("cannot compare the copies with the cluster's state", zap.Error(err))
 		return
 	}
-	copies = slices.DeleteFunc(slices.Clone(copies), a.handedOff)
+	copies = slices.DeleteFunc(slices.Clone(copies), r.handedOff)
 	unknown := map[cluster.PartitionID]store.Identity{}
 	for _, c := range copies {
-		if _, ok := hwms[c.Partition]; !ok && older && c.Place == store.Active && a.store.HasOffsets(c.Partition) {
+		if _, ok := hwms[c.Partition]; !ok && older && c.Place == store.Active && r.store.HasOffsets(c.Partition) {
 			unknown[c.Partition] = c.Identity
 		}
 	}
 	// Renumber logs without a known high watermark only at the first registration. Renumbering can take longer than
 	// dead_after, which makes the node register again.
-	first := older && a.rollback.expect(unknown)
+	first := older && r.expect(unknown)
 	var g errgroup.Group
 	g.SetLimit(renumberConcurrency)
 	for _, c := range copies {
@@ -198,15 +144,15 @@ func (a *Agent) checkRollback(known []cluster.PartitionOffset) {
 			continue
 		}
 		g.Go(func() error {
-			if err := a.store.Reached(c.Partition, hwm, !ok); err != nil {
-				a.log.Error("cannot renumber a rolled-back log yet: it stays closed",
+			if err := r.store.Reached(c.Partition, hwm, !ok); err != nil {
+				r.log.Error("cannot renumber a rolled-back log yet: it stays closed",
 					zap.Stringer("partition", c.Partition), zap.Error(err))
 			}
 			return nil
 		})
 	}
 	_ = g.Wait() // errors are logged per partition
-	a.finishRollback()
+	r.finish()
 }
 
 // handedOff reports whether a copy has moved to another node. It accepts no more appends, and its audit compares
@@ -217,38 +163,37 @@ func (a *Agent) handedOff(c store.Copy) bool {
 }
 
 // expect records the logs that have to be renumbered. It returns false if they were recorded before.
-func (b *rollbackState) expect(logs map[cluster.PartitionID]store.Identity) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.pending != nil {
+func (r *rollbackRecovery) expect(logs map[cluster.PartitionID]store.Identity) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.pending != nil {
 		return false
 	}
-	b.pending = logs
+	r.pending = logs
 	return true
 }
 
-// finishRollback removes the mark of an older directory once each pending log was renumbered or is gone. A closed log
+// finish removes the mark of an older directory once each pending log was renumbered or is gone. A closed log
 // is renumbered only when it is opened, so until then the mark has to survive a restart.
-func (a *Agent) finishRollback() {
-	b := &a.rollback
-	b.mu.Lock()
-	pending, finished := maps.Clone(b.pending), b.finished
-	b.mu.Unlock()
+func (r *rollbackRecovery) finish() {
+	r.mu.Lock()
+	pending, finished := maps.Clone(r.pending), r.finished
+	r.mu.Unlock()
 	if pending == nil || finished {
 		return
 	}
-	copies, err := a.store.Copies()
+	copies, err := r.store.Copies()
 	if err != nil || slices.ContainsFunc(copies, func(c store.Copy) bool {
 		identity, ok := pending[c.Partition]
 		return ok && c.Place == store.Active && c.Identity == identity
 	}) {
 		return
 	}
-	if err := a.db.SetOlder(false); err != nil {
-		a.log.Error("the data directory stays marked as an older copy", zap.Error(err))
+	if err := r.db.SetOlder(false); err != nil {
+		r.log.Error("the data directory stays marked as an older copy", zap.Error(err))
 		return
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.finished = true
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.finished = true
 }

@@ -122,7 +122,7 @@ func TestDeadHWMsSurviveALeaderChange(t *testing.T) {
 	p := pid(c.createTopic(t, "orders", 1).ID, 0)
 	a.append(t, p, "x")
 	a.rollback.deadHWMs = []cluster.PartitionOffset{{Partition: p, Offset: 5}}
-	a.checkRollback(nil)
+	a.rollback.check(nil)
 	if partitions, records := a.SetBack(); partitions != 1 || records != 4 {
 		t.Errorf("%d partitions miss %d records, want 1 and 4", partitions, records)
 	}
@@ -139,7 +139,7 @@ func TestRolledBackLogIsRenumberedOnce(t *testing.T) {
 	must.OK(t, a.logs.Create(closed, store.Identity(p.Topic)))
 	must.OK(t, a.db.SetOlder(true))
 	register := func() cluster.Offset {
-		a.checkRollback(nil)
+		a.rollback.check(nil)
 		l, err := a.logs.Log(p)
 		must.OK(t, err)
 		return l.LogStart()

@@ -95,7 +95,7 @@ func (a *Agent) checkPartitions(ctx context.Context) {
 				saved = time.Now()
 			}
 			a.recordDrain()
-			a.finishRollback()
+			a.rollback.finish()
 			return health.Unreported, err
 		})
 		if !backoff.Sleep(ctx, a.cfg.HeartbeatInterval) {

@@ -89,7 +89,7 @@ func (m *cachedPlan) admit(lim Limits) (r Result, ok bool) {
 		case m.classOf(i) != cancelled:
 		case lim.Paused:
 			a.Waiting++
-			a.hold(i, "")
+			a.delay(i, "")
 		default:
 			a.cancel(i)
 		}
@@ -108,7 +108,7 @@ func (m *cachedPlan) admit(lim Limits) (r Result, ok bool) {
 			}
 			if lim.HoldRebalancing && optional {
 				a.OnHold++
-				a.hold(i, heldOnHold)
+				a.delay(i, heldOnHold)
 				continue
 			}
 			// A compensating move must not overtake the move that it compensates, or the next plan could undo it.
@@ -147,7 +147,7 @@ func (a *admission) reserve(n int32, bytes int64) {
 func (a *admission) wait(i int32, why string) {
 	a.Waiting++
 	a.WaitingBytes += a.bytes[i]
-	a.hold(i, why)
+	a.delay(i, why)
 }
 
 // postpone defers a balancing move. A move that has lost its target is cancelled instead.
@@ -158,9 +158,9 @@ func (a *admission) postpone(i int32) {
 	}
 	a.Deferred++
 	if a.lim.WindowClosed {
-		a.hold(i, heldWindow)
+		a.delay(i, heldWindow)
 	} else {
-		a.hold(i, heldEvacuation)
+		a.delay(i, heldEvacuation)
 	}
 }
 

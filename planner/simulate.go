@@ -24,8 +24,8 @@ const (
 	heldCompensation = "drains and separating moves start first"
 )
 
-// hold records a delayed move if explanations are enabled. An empty why is derived from the limits.
-func (a *admission) hold(i int32, why string) {
+// delay records a delayed move if explanations are enabled. An empty why is derived from the limits.
+func (a *admission) delay(i int32, why string) {
 	if !a.explain {
 		return
 	}

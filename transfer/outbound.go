@@ -118,9 +118,9 @@ func (o *outbound) fence() {
 	}
 }
 
-// holds reports whether the copy must refuse appends. Invariant I7: a fence takes effect when it is sent, not when loop
-// applies it.
-func (o *outbound) holds() bool { return o.fences.Load() > 0 || o.state().Holds() }
+// refusesAppends reports whether the copy is frozen or fenced. Invariant I7: a fence takes effect when it is sent, not
+// when loop applies it.
+func (o *outbound) refusesAppends() bool { return o.fences.Load() > 0 || o.state().Holds() }
 
 // touch records that the destination has just read data.
 func (o *outbound) touch() { o.lastRead.Store(int64(o.src.cfg.Runtime.Now())) }

@@ -89,7 +89,7 @@ func (r *Reclaimer) postpone(m Marker) time.Duration {
 	}
 	v := r.Observed(m.Partition, m.MoveID)
 	a := v.Assignment
-	if v.Outcome == nil || v.Outcome.Kind != cluster.OutcomeFlipped || !r.holds(m) ||
+	if v.Outcome == nil || v.Outcome.Kind != cluster.OutcomeFlipped || !r.hasCopy(m) ||
 		a == nil || a.Owner == r.ID || a.Target == r.ID || v.Owner == nil || v.Owner.Status != cluster.NodeAlive {
 		return 0
 	}
@@ -259,7 +259,7 @@ func (r *Reclaimer) copyOf(m Marker) (store.Copy, bool, error) {
 	return store.Copy{}, false, err
 }
 
-func (r *Reclaimer) holds(m Marker) bool {
+func (r *Reclaimer) hasCopy(m Marker) bool {
 	_, ok, err := r.copyOf(m)
 	return ok || err != nil
 }
@@ -323,7 +323,7 @@ func (r *Reclaimer) finish(ctx context.Context, m Marker, v MoveView) (time.Dura
 		return 0, fmt.Errorf("delete the copy of move %d of %s: %w", m.MoveID, m.Partition, err)
 	}
 	// A move back to this node may have quarantined the copy since the lookup, in which case nothing was deleted.
-	if r.holds(m) {
+	if r.hasCopy(m) {
 		return pollAfter, nil
 	}
 	if ok { // otherwise an operator or an earlier attempt has deleted it

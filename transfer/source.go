@@ -412,7 +412,7 @@ func (s *Source) Owned(id cluster.PartitionID, epoch cluster.Epoch) error {
 		return s.cfg.Store.Open(id, epoch)
 	}
 	for _, o := range moves {
-		if ok && o.identity == c.Identity && o.holds() {
+		if ok && o.identity == c.Identity && o.refusesAppends() {
 			return cluster.Errorf(cluster.ReasonFrozen, "partition %s waits for the end of move %d", id, o.move)
 		}
 	}

@@ -31,8 +31,8 @@ type term struct {
 	next *proposal
 }
 
-// holds returns a transaction condition that is true as long as the term lasts.
-func (t *term) holds() clientv3.Cmp {
+// lasts returns a transaction condition that is true as long as the term lasts.
+func (t *term) lasts() clientv3.Cmp {
 	return clientv3.Compare(clientv3.CreateRevision(t.key), "=", int64(t.number))
 }
 
@@ -179,7 +179,7 @@ func (t *term) append(ctx context.Context, r record) error {
 	for {
 		attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
 		resp, err := b.cli.Txn(attempt).
-			If(t.holds(), clientv3.Compare(clientv3.Value(b.keys.head()), "=", formatIndex(t.head))).
+			If(t.lasts(), clientv3.Compare(clientv3.Value(b.keys.head()), "=", formatIndex(t.head))).
 			Then(clientv3.OpPut(key, value), clientv3.OpPut(b.keys.head(), formatIndex(last))).
 			Else(clientv3.OpGet(key)).Commit()
 		cancel()
@@ -210,7 +210,7 @@ func (t *term) append(ctx context.Context, r record) error {
 // fenced commits idempotent operations, fenced by the leader key.
 func (t *term) fenced(ctx context.Context, ops ...clientv3.Op) error {
 	resp, err := try(ctx, t.b, func(ctx context.Context) (*clientv3.TxnResponse, error) {
-		return t.b.cli.Txn(ctx).If(t.holds()).Then(ops...).Commit()
+		return t.b.cli.Txn(ctx).If(t.lasts()).Then(ops...).Commit()
 	})
 	switch {
 	case err != nil && refused(err):

@@ -316,8 +316,8 @@ func (h followHandler) ReadOn(ctx context.Context, req *nodev1.ReadOnRequest) (*
 	}
 }
 
-// holds rate-limits Log.Hold, so that a parent log is not written on every follower request.
-type holds struct {
+// holdLimiter rate-limits Log.Hold, so that a parent log is not written on every follower request.
+type holdLimiter struct {
 	mu   sync.Mutex
 	last map[heldBy]time.Time
 	// swept is when the outdated entries of last were deleted.
@@ -329,7 +329,7 @@ type heldBy struct {
 	child cluster.TopicID
 }
 
-func (h *holds) note(l Log, child cluster.TopicID, from cluster.Offset, now time.Time) error {
+func (h *holdLimiter) note(l Log, child cluster.TopicID, from cluster.Offset, now time.Time) error {
 	if child == 0 {
 		return nil
 	}

@@ -164,7 +164,7 @@ const unusedAfter = 2 * MaxConsumeWait
 func (o *owned) evictIdleGroups() {
 	now := o.now()
 	for name, g := range o.mu.groups {
-		if now.Sub(g.used) > unusedAfter && !g.holds(now) {
+		if now.Sub(g.used) > unusedAfter && !g.hasReservations(now) {
 			delete(o.mu.groups, name)
 		}
 	}
@@ -176,17 +176,17 @@ func (o *owned) keepHeld() {
 	defer o.mu.Unlock()
 	now := o.now()
 	for name, g := range o.mu.groups {
-		if g.holds(now) {
+		if g.hasReservations(now) {
 			o.log.Use(name)
 		}
 	}
 }
 
-// holds reports whether the group has an unexpired reservation.
-func (g *group) holds(now time.Time) bool {
+// hasReservations reports whether the group has an unexpired reservation.
+func (g *group) hasReservations(now time.Time) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for _, h := range g.mu.res.held {
+	for _, h := range g.mu.res.reserved {
 		if h.deadline.After(now) {
 			return true
 		}
@@ -215,7 +215,7 @@ func (o *owned) resetGroup(name string, to cluster.Offset, dry bool) (r partitio
 		g.committing.Lock()
 		defer g.committing.Unlock()
 		g.mu.Lock()
-		handedOut = len(g.mu.res.held)
+		handedOut = len(g.mu.res.reserved)
 		g.mu.Unlock()
 	}
 	r, err = o.log.ResetGroup(name, to, dry)
@@ -314,14 +314,14 @@ func (o *owned) reserve(g *group, n int, b *budget, stats *Stats) ([]*nodev1.Con
 		for run < len(due) && due[run] == due[run-1]+1 {
 			run++
 		}
-		had, held := len(out), len(res.held)
+		had, reserved := len(out), len(res.reserved)
 		full, err := take(due[0], run)
 		stats.Redelivered.Add(uint64(len(out) - had))
 		if err != nil || full {
 			return out, err
 		}
 		due = due[run:]
-		if len(res.held) < held { // some were damaged or removed, so others take their place
+		if len(res.reserved) < reserved { // some were damaged or removed, so others take their place
 			due = res.expired(now, min(n-len(out), b.records))
 		}
 	}
@@ -350,7 +350,7 @@ func (o *owned) record(r *store.Record, g *group) *nodev1.ConsumedRecord {
 	out.Receipt = receipt{
 		partition: o.partition, group: g.name, offset: r.Offset, nonce: g.mu.nonce, epoch: o.epoch,
 	}.String()
-	out.DeliveryCount = g.mu.res.held[r.Offset].deliveries
+	out.DeliveryCount = g.mu.res.reserved[r.Offset].deliveries
 	return out
 }
 
@@ -369,7 +369,7 @@ func (o *owned) describeWithheld(g *group, resp *nodev1.ConsumeOwnedResponse) {
 	if len(resp.GetRecords()) > 0 {
 		return
 	}
-	resp.Reserved += uint64(len(res.held))
+	resp.Reserved += uint64(len(res.reserved))
 	if next, _ := res.unread(); res.full() && next < o.log.HWM() {
 		addProblem(resp, o.partition, fmt.Sprintf(
 			"the group has reached the limit of %d unacknowledged records, the oldest at offset %d",
@@ -393,7 +393,7 @@ func (o *owned) blocking(name string) []*nodev1.BlockingRecord {
 	o.mu.Unlock()
 	if g != nil {
 		g.mu.Lock()
-		b.DeliveryCount, b.Stalled = g.mu.res.held[committed].deliveries, g.mu.res.full()
+		b.DeliveryCount, b.Stalled = g.mu.res.reserved[committed].deliveries, g.mu.res.full()
 		g.mu.Unlock()
 	}
 	if len(acked) == 0 && !b.Stalled && b.DeliveryCount < 2 {

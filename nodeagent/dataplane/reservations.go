@@ -19,7 +19,7 @@ import (
 // removed it.
 type reservations struct {
 	committed, next cluster.Offset
-	held            map[cluster.Offset]hold
+	reserved        map[cluster.Offset]reservation
 	acked           cluster.OffsetRanges
 	// acks counts the changes of committed and acked.
 	acks uint64
@@ -30,8 +30,8 @@ type reservations struct {
 	limit    uint64
 }
 
-// hold is one reservation.
-type hold struct {
+// reservation is the latest delivery of an offset.
+type reservation struct {
 	nonce    uint64
 	deadline time.Time
 	// deliveries counts the reservations that may have reached a consumer.
@@ -41,7 +41,8 @@ type hold struct {
 // newReservations starts from a group's stored position. It takes ownership of acked.
 func newReservations(committed cluster.Offset, acked cluster.OffsetRanges, limit int) *reservations {
 	r := &reservations{
-		committed: committed, next: committed, held: map[cluster.Offset]hold{}, acked: acked, limit: uint64(limit),
+		committed: committed, next: committed, reserved: map[cluster.Offset]reservation{}, acked: acked,
+		limit: uint64(limit),
 	}
 	r.settle()
 	return r
@@ -50,18 +51,18 @@ func newReservations(committed cluster.Offset, acked cluster.OffsetRanges, limit
 // unread returns the next offset that was neither reserved nor acknowledged, and how many may be reserved from it.
 func (r *reservations) unread() (from cluster.Offset, room int) {
 	from, until := r.acked.Next(r.next, math.MaxUint64)
-	return from, int(min(uint64(until-from), r.limit-min(r.limit, uint64(len(r.held)))))
+	return from, int(min(uint64(until-from), r.limit-min(r.limit, uint64(len(r.reserved)))))
 }
 
 // full reports whether the limit of unacknowledged records is reached.
-func (r *reservations) full() bool { return uint64(len(r.held)) >= r.limit }
+func (r *reservations) full() bool { return uint64(len(r.reserved)) >= r.limit }
 
 // skipDamaged stops offering the offsets in [from, to) without acknowledging them, so committed stays before them.
 // A repair reopens the log, and the new reservations offer them again.
 func (r *reservations) skipDamaged(from, to cluster.Offset, now time.Time) {
-	for o, h := range r.held {
+	for o, h := range r.reserved {
 		if from <= o && o < to && !h.deadline.After(now) {
-			delete(r.held, o)
+			delete(r.reserved, o)
 		}
 	}
 	if next, _ := r.unread(); from <= next && next < to {
@@ -86,7 +87,7 @@ func (r *reservations) release(o cluster.Offset, nonce uint64, now time.Time) se
 	if s := r.check(o, nonce); s != settled {
 		return s
 	}
-	r.hold(o, nonce, now, max(r.held[o].deliveries, 1)-1)
+	r.put(o, nonce, now, max(r.reserved[o].deliveries, 1)-1)
 	return settled
 }
 
@@ -94,14 +95,14 @@ func (r *reservations) release(o cluster.Offset, nonce uint64, now time.Time) se
 func (r *reservations) expired(now time.Time, n int) []cluster.Offset {
 	for len(r.expiries) > 0 && !r.expiries[0].deadline.After(now) {
 		e := heap.Pop(&r.expiries).(expiry)
-		if h, ok := r.held[e.offset]; ok && h.nonce == e.nonce && h.deadline.Equal(e.deadline) {
+		if h, ok := r.reserved[e.offset]; ok && h.nonce == e.nonce && h.deadline.Equal(e.deadline) {
 			heap.Push(&r.due, e.offset)
 		}
 	}
 	var out []cluster.Offset
 	for len(out) < n && len(r.due) > 0 {
 		o := heap.Pop(&r.due).(cluster.Offset)
-		h, ok := r.held[o]
+		h, ok := r.reserved[o]
 		if ok && !h.deadline.After(now) && (len(out) == 0 || out[len(out)-1] != o) {
 			out = append(out, o)
 		}
@@ -114,7 +115,7 @@ func (r *reservations) expired(now time.Time, n int) []cluster.Offset {
 
 // reserve reserves an offset returned by expired or fresh. For any other offset it returns false.
 func (r *reservations) reserve(o cluster.Offset, nonce uint64, now, deadline time.Time) bool {
-	switch h, ok := r.held[o]; {
+	switch h, ok := r.reserved[o]; {
 	case ok && h.deadline.After(now):
 		return false
 	case ok:
@@ -124,17 +125,17 @@ func (r *reservations) reserve(o cluster.Offset, nonce uint64, now, deadline tim
 		}
 		r.next = o + 1
 	}
-	r.hold(o, nonce, deadline, r.held[o].deliveries+1)
+	r.put(o, nonce, deadline, r.reserved[o].deliveries+1)
 	return true
 }
 
-func (r *reservations) hold(o cluster.Offset, nonce uint64, deadline time.Time, deliveries uint32) {
-	r.held[o] = hold{nonce, deadline, deliveries}
+func (r *reservations) put(o cluster.Offset, nonce uint64, deadline time.Time, deliveries uint32) {
+	r.reserved[o] = reservation{nonce, deadline, deliveries}
 	heap.Push(&r.expiries, expiry{deadline, o, nonce})
 	// Extensions leave stale entries, so rebuild the heap to bound its size.
-	if len(r.expiries) > 2*len(r.held)+64 {
+	if len(r.expiries) > 2*len(r.reserved)+64 {
 		r.expiries = r.expiries[:0]
-		for o, h := range r.held {
+		for o, h := range r.reserved {
 			r.expiries = append(r.expiries, expiry{h.deadline, o, h.nonce})
 		}
 		heap.Init(&r.expiries)
@@ -158,7 +159,7 @@ func (r *reservations) ack(o cluster.Offset, nonce uint64) settlement {
 	if s := r.check(o, nonce); s != settled {
 		return s
 	}
-	delete(r.held, o)
+	delete(r.reserved, o)
 	r.acked = r.acked.Add(o)
 	r.acks++
 	r.settle()
@@ -170,7 +171,7 @@ func (r *reservations) extend(o cluster.Offset, nonce uint64, deadline time.Time
 	if s := r.check(o, nonce); s != settled {
 		return s
 	}
-	r.hold(o, nonce, deadline, r.held[o].deliveries)
+	r.put(o, nonce, deadline, r.reserved[o].deliveries)
 	return settled
 }
 
@@ -178,7 +179,7 @@ func (r *reservations) check(o cluster.Offset, nonce uint64) settlement {
 	if o < r.committed || r.acked.Has(o) {
 		return settledBefore
 	}
-	if h, ok := r.held[o]; !ok || h.nonce != nonce {
+	if h, ok := r.reserved[o]; !ok || h.nonce != nonce {
 		return settleStale
 	}
 	return settled
@@ -197,9 +198,9 @@ func (r *reservations) advance(start cluster.Offset) {
 	if start <= r.committed {
 		return
 	}
-	for o := range r.held {
+	for o := range r.reserved {
 		if o < start {
-			delete(r.held, o)
+			delete(r.reserved, o)
 		}
 	}
 	r.committed = start

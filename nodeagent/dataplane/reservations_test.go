@@ -151,7 +151,7 @@ func TestI4CommittedOffsetNeverSkips(t *testing.T) {
 							t.Fatalf("nextExpiry: got %s, offset %d expires at %s", at, o, s.deadline)
 						}
 					}
-				} else if len(r.held) > 0 {
+				} else if len(r.reserved) > 0 {
 					t.Fatal("reservations exist but none will ever expire")
 				}
 			},

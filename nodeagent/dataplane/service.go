@@ -73,7 +73,7 @@ type Service struct {
 	peers      *peers
 	owned      *ownedPartitions
 	followers  *followers
-	holds      holds
+	holds      holdLimiter
 	lag        lagMemory
 	disk       diskGuard
 	Stats      Stats

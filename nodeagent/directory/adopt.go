@@ -136,7 +136,7 @@ func (s *Store) Release(p cluster.PartitionID) (string, error) {
 		return "", cluster.Errorf(cluster.ReasonBlocked, "partition %s cannot be released: its driver needs an agent",
 			p)
 	case r != nil && r.Released:
-		return s.files(sl, *r).data, nil
+		return sl.files(*r).data, nil
 	case r == nil || !open:
 		return "", notOpen(p)
 	case r.Frozen || r.Pending != nil || sl.view.token != nil:
@@ -147,7 +147,7 @@ func (s *Store) Release(p cluster.PartitionID) (string, error) {
 	}
 	r, _ = sl.active()
 	r.Released = true
-	return s.files(sl, *r).data, s.set(sl, *r)
+	return sl.files(*r).data, s.set(sl, *r)
 }
 
 func released(r record) error {
@@ -158,12 +158,12 @@ func released(r record) error {
 
 // forget removes the record of a released copy and leaves its files in place.
 func (s *Store) forget(sl *slot, r record) error {
-	dir := s.activeDir(sl.p)
+	dir := sl.activeDir()
 	if err := errors.Join(destroy.Remove(filepath.Join(dir, recordName), ownMetadata), syncDir(dir)); err != nil {
 		return err
 	}
 	s.log.Info("released partition is no longer managed; its files remain", zap.String("partition", r.Name),
-		zap.String("directory", s.files(sl, r).data))
+		zap.String("directory", sl.files(r).data))
 	s.names.release(r.Name, sl.p)
 	sl.view.Lock()
 	defer sl.view.Unlock()

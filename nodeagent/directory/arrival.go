@@ -61,14 +61,14 @@ func (s *Store) recordInventory(ctx context.Context, sl *slot, r record) (arriva
 	if !ok {
 		return arrivedUnlisted, nil
 	}
-	inventory, err := d.Inventory(ctx, s.partition(sl, r))
+	inventory, err := d.Inventory(ctx, sl.partition(r))
 	if errors.Is(err, errors.ErrUnsupported) {
 		return arrivedUnlisted, nil
 	}
 	if err != nil {
 		return "", err
 	}
-	path := filepath.Join(s.activeDir(sl.p), inventoryName)
+	path := filepath.Join(sl.activeDir(), inventoryName)
 	f, err := destroy.Create(path, 0o600, destroy.Scratch("the inventory of a standby"))
 	if err != nil {
 		return "", err
@@ -81,7 +81,7 @@ func (s *Store) recordInventory(ctx context.Context, sl *slot, r record) (arriva
 func (s *Store) locate(p cluster.PartitionID, id store.Identity) (record, string, error) {
 	for _, where := range []spot{activeSpot, {store.Quarantined, id}} {
 		if c := s.slot(p).at(where); c != nil && c.Identity == id {
-			return c.record, s.dir(p, where), nil
+			return c.record, s.root.dir(p, where), nil
 		}
 	}
 	return record{}, "", cluster.NotFound("partition %s has no copy of identity %d", p, id)

@@ -92,7 +92,7 @@ func (m *fileMove) freezeAndFinalize() (cluster.Bytes, error) {
 func (m *fileMove) flip() {
 	must.OK(m.t, m.st.Install(store.Pending{MoveID: 9, Handoff: 1}))
 	must.OK(m.t, errors.Join(m.dst.ConfirmFlip(part, 9), m.dst.Open(part, 2), m.src.Close(part)))
-	shell(m.t, filepath.Join(m.dst.activeDir(part), dataName), "echo new >>small; rm sparse")
+	shell(m.t, filepath.Join(m.dst.root.activeDir(part), dataName), "echo new >>small; rm sparse")
 }
 
 func (m *fileMove) run() {
@@ -116,7 +116,7 @@ func (m *fileMove) audit() (files []string, err error) {
 	return files, err
 }
 
-func (m *fileMove) frozenDir() string { return filepath.Join(m.src.activeDir(part), awayName) }
+func (m *fileMove) frozenDir() string { return filepath.Join(m.src.root.activeDir(part), awayName) }
 
 // Changing the frozen source has the same result as a change that the copy missed.
 func TestAuditNamesWhatTheDestinationDidNotStartOn(t *testing.T) {
@@ -161,7 +161,7 @@ func TestAuditFollowsTheCopyAndBoundsItsResult(t *testing.T) {
 func TestOnlyAnOlderReleaseExcusesAMissingArrival(t *testing.T) {
 	m := newFileMove(t)
 	m.run()
-	must.OK(t, os.Remove(filepath.Join(m.dst.activeDir(part), readingName)))
+	must.OK(t, os.Remove(filepath.Join(m.dst.root.activeDir(part), readingName)))
 	if _, err := m.audit(); err == nil || errors.Is(err, store.ErrNotAuditable) {
 		t.Errorf("with a lost reading: %v", err)
 	}
@@ -276,7 +276,7 @@ func TestAuditReadsWhatWasInstalled(t *testing.T) {
 			must.OK(t, m.st.Install(store.Pending{MoveID: 9, Handoff: 1}))
 			if c.beforeStart != "" {
 				awaitSettled(t)
-				shell(t, filepath.Join(m.dst.activeDir(part), awayName), c.beforeStart)
+				shell(t, filepath.Join(m.dst.root.activeDir(part), awayName), c.beforeStart)
 			}
 			must.OK(t, errors.Join(m.dst.ConfirmFlip(part, 9), m.dst.Open(part, 2), m.src.Close(part)))
 			got, err := m.audit()

@@ -112,18 +112,18 @@ func (sl *slot) stagedRecord(move cluster.MoveID) record {
 }
 
 // bookingsDir has a name that released versions have stored.
-func (s *Store) bookingsDir() string { return filepath.Join(s.opts.Dir, "claims") }
+func (d rootDir) bookingsDir() string { return d.join("claims") }
 
-func (s *Store) bookingFile(c *booking) string {
-	return filepath.Join(s.bookingsDir(), fmt.Sprintf("%d-%d-%d.json", c.Partition.Topic, c.Partition.Index, c.Move))
+func (d rootDir) bookingFile(c *booking) string {
+	return filepath.Join(d.bookingsDir(), fmt.Sprintf("%d-%d-%d.json", c.Partition.Topic, c.Partition.Index, c.Move))
 }
 
-func (s *Store) saveBooking(sl *slot, c *booking) error {
+func (d rootDir) saveBooking(sl *slot, c *booking) error {
 	text, err := json.Marshal(c)
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(makeDir(s.bookingsDir()), syncDir(s.opts.Dir)); err != nil {
+	if err := errors.Join(makeDir(d.bookingsDir()), syncDir(string(d))); err != nil {
 		return err
 	}
 	// The booking is listed first: a write that reports an error may still be durable.
@@ -133,16 +133,16 @@ func (s *Store) saveBooking(sl *slot, c *booking) error {
 		sl.view.copies[staged(c.Move)] = &copyInfo{record: c.record()}
 	}
 	sl.view.Unlock()
-	return atomicfile.ReplaceState(s.bookingFile(c), text)
+	return atomicfile.ReplaceState(d.bookingFile(c), text)
 }
 
 // removeBooking durably removes a move's booking, if it has one.
-func (s *Store) removeBooking(sl *slot, move cluster.MoveID) error {
+func (d rootDir) removeBooking(sl *slot, move cluster.MoveID) error {
 	c := sl.booking(move)
 	if c == nil {
 		return nil
 	}
-	if err := errors.Join(destroy.RemoveAll(s.bookingFile(c), ownMetadata), syncDir(s.bookingsDir())); err != nil {
+	if err := errors.Join(destroy.RemoveAll(d.bookingFile(c), ownMetadata), syncDir(d.bookingsDir())); err != nil {
 		return err
 	}
 	sl.view.Lock()
@@ -153,12 +153,12 @@ func (s *Store) removeBooking(sl *slot, move cluster.MoveID) error {
 
 // loadBookings must precede loading the copies, and settleBookings must follow it.
 func (s *Store) loadBookings() error {
-	entries, err := os.ReadDir(s.bookingsDir())
+	entries, err := os.ReadDir(s.root.bookingsDir())
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	for _, e := range entries {
-		path := filepath.Join(s.bookingsDir(), e.Name())
+		path := filepath.Join(s.root.bookingsDir(), e.Name())
 		if filepath.Ext(path) != ".json" {
 			continue // left by an interrupted write
 		}
@@ -182,7 +182,7 @@ func (s *Store) settleBookings() error {
 			r, _, err := s.locate(sl.p, store.Identity(c.Move))
 			switch {
 			case err == nil && r.Pending == nil:
-				if err := s.removeBooking(sl, c.Move); err != nil {
+				if err := s.root.removeBooking(sl, c.Move); err != nil {
 					return err
 				}
 			case err != nil && sl.at(staged(c.Move)) == nil:
@@ -238,7 +238,7 @@ func (s *Store) bookPath(sl *slot, move cluster.MoveID) (*booking, error) {
 	if err := s.markShared(c.record()); err != nil {
 		return nil, err
 	}
-	if err := s.saveBooking(sl, c); err != nil {
+	if err := s.root.saveBooking(sl, c); err != nil {
 		return nil, err
 	}
 	if d, ok := s.opts.Driver.(arrivalObserver); ok {
@@ -250,7 +250,7 @@ func (s *Store) bookPath(sl *slot, move cluster.MoveID) (*booking, error) {
 	if next.ID, err = c.prepare(); err != nil {
 		return nil, blockIfPermanent(err)
 	}
-	return &next, s.saveBooking(sl, &next)
+	return &next, s.root.saveBooking(sl, &next)
 }
 
 // checkNewBooking returns an error unless a new booking's names are free.

@@ -57,7 +57,7 @@ func (s *Store) paused(ctx context.Context, sl *slot, r record) (bool, error) {
 	if !ok || !r.Frozen || r.Replicating == 0 {
 		return false, nil
 	}
-	return d.Paused(ctx, s.partition(sl, r), s.files(sl, r).current())
+	return d.Paused(ctx, sl.partition(r), sl.files(r).current())
 }
 
 // confirmPause runs after the fence. Invariant I1: a server that crashed before it may have been restarted unfrozen.
@@ -76,10 +76,10 @@ func (s *Store) confirmPause(ctx context.Context, sl *slot, r record) error {
 // stopPaused ends a frozen server without lifting the fence. Invariant I1: the partition may have a new owner.
 func (s *Store) stopPaused(sl *slot, r record) error {
 	d, ok := s.opts.Driver.(pauser)
-	if !ok || !r.Frozen || s.names.heldByOther(r.Name, sl.p) {
+	if !ok || !r.Frozen || s.names.takenByOther(r.Name, sl.p) {
 		return nil
 	}
-	return d.StopPaused(s.life, s.partition(sl, r), s.files(sl, r).current())
+	return d.StopPaused(s.life, sl.partition(r), sl.files(r).current())
 }
 
 // settle removes what moves have left on a served partition. The caller holds sl.structure.
@@ -93,7 +93,7 @@ func (s *Store) settle(sl *slot, r record) error {
 	}
 	ctx, cancel := s.driverContext()
 	defer cancel()
-	return d.Settle(ctx, s.partition(sl, r))
+	return d.Settle(ctx, sl.partition(r))
 }
 
 // checkAdoption asks the driver about the service that runs in a directory.

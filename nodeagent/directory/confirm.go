@@ -36,17 +36,17 @@ func (s *Store) ConfirmCopy(
 	if err != nil {
 		return store.Confirmation{}, err
 	}
-	if _, err := readRecord(s.activeDir(p)); err != nil {
+	if _, err := readRecord(s.root.activeDir(p)); err != nil {
 		return store.Confirmation{}, err
 	}
-	dir := s.files(sl, r).data
+	dir := sl.files(r).data
 	empty, err := holdsNoData(dir)
 	if err != nil {
 		return store.Confirmation{}, err
 	}
 	probed := false
 	if prober, ok := s.opts.Driver.(driver.Prober); ok {
-		err := s.probe(prober, s.partition(sl, r), servers)
+		err := probe(s.life, prober, sl.partition(r), servers)
 		if probed = err == nil; !probed && !errors.Is(err, errors.ErrUnsupported) {
 			return store.Confirmation{}, err
 		}
@@ -84,7 +84,8 @@ func (s *Store) checkServing(ctx context.Context, sl *slot) (record, []openfiles
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	return *r, slices.Clone(sl.service.servers), cmp.Or(s.checkStillRuns(ctx, sl, *r), s.checkNotRestoring(sl, *r))
+	return *r, slices.Clone(sl.service.servers),
+		cmp.Or(s.supervisor.checkStillRuns(ctx, sl, *r), s.checkNotRestoring(sl, *r))
 }
 
 // holdsNoData reports whether a directory is empty, except for what a mount point always contains.

@@ -35,7 +35,7 @@ func TestI9ConfirmCopyChecksTheFilesAndTheService(t *testing.T) {
 			s, err := Open(Options{Dir: t.TempDir(), Driver: d, Unwatched: true})
 			must.OK(t, err)
 			defer s.Shutdown()
-			sl, data := s.slot(part), filesIn(s.activeDir(part)).data
+			sl, data := s.slot(part), filesIn(s.root.activeDir(part)).data
 			must.OK(t, os.MkdirAll(filepath.Join(data, lostAndFound), 0o700))
 			must.OK(t, os.WriteFile(filepath.Join(data, "table"), []byte("rows"), 0o600))
 			must.OK(t, s.set(sl, record{Identity: 7}))

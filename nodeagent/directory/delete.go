@@ -22,11 +22,11 @@ var (
 	inTrash     = destroy.Decided("it is in the trash")
 )
 
-func (s *Store) trashDir() string { return filepath.Join(s.opts.Dir, "trash") }
+func (d rootDir) trashDir() string { return d.join("trash") }
 
 // discard removes a directory atomically, by first renaming it into the trash.
-func (s *Store) discard(dir string, why destroy.Evidence) error {
-	trash, err := os.MkdirTemp(s.trashDir(), "")
+func (d rootDir) discard(dir string, why destroy.Evidence) error {
+	trash, err := os.MkdirTemp(d.trashDir(), "")
 	if err != nil {
 		return err
 	}
@@ -42,11 +42,11 @@ func (s *Store) discard(dir string, why destroy.Evidence) error {
 }
 
 // emptyTrash finishes interrupted deletions. What it cannot delete must not keep the services from starting.
-func (s *Store) emptyTrash() error {
-	entries, err := os.ReadDir(s.trashDir())
+func (d rootDir) emptyTrash(log *zap.Logger) error {
+	entries, err := os.ReadDir(d.trashDir())
 	for _, e := range entries {
-		if err := destroy.RemoveAll(filepath.Join(s.trashDir(), e.Name()), inTrash); err != nil {
-			s.log.Warn("cannot empty the trash; the next start tries again", zap.Error(err))
+		if err := destroy.RemoveAll(filepath.Join(d.trashDir(), e.Name()), inTrash); err != nil {
+			log.Warn("cannot empty the trash; the next start tries again", zap.Error(err))
 		}
 	}
 	return err
@@ -65,7 +65,7 @@ func checkNoMounts(dir string) error {
 
 // discardIncomplete removes an active directory without a record, which an interrupted Create leaves. It refuses one
 // that holds files: they belong to a released service, or to a copy whose record is lost.
-func (s *Store) discardIncomplete(dir string) error {
+func (d rootDir) discardIncomplete(dir string) error {
 	at := filesIn(dir)
 	for _, path := range []string{at.data, at.away} {
 		info, err := os.Lstat(path)
@@ -80,5 +80,5 @@ func (s *Store) discardIncomplete(dir string) error {
 			return blocked("%s holds files that belong to no known copy: move them away", path)
 		}
 	}
-	return s.discard(dir, destroy.Scratch("a partition directory without files"))
+	return d.discard(dir, destroy.Scratch("a partition directory without files"))
 }

@@ -26,7 +26,7 @@ func TestAMountInTheTrashIsKeptAndDoesNotPreventAStart(t *testing.T) {
 
 func TestFilesWithoutARecordAreNotScratchData(t *testing.T) {
 	s := adopting(t, t.TempDir(), "", newNotes())
-	notes := filepath.Join(s.activeDir(part), dataName, "notes")
+	notes := filepath.Join(s.root.activeDir(part), dataName, "notes")
 	must.OK(t, os.MkdirAll(filepath.Dir(notes), 0o700))
 	must.OK(t, os.WriteFile(notes, []byte("released\n"), 0o600))
 	if _, err := s.createStandby(s.slot(part), 9); cluster.ReasonOf(err) != cluster.ReasonBlocked {

@@ -27,7 +27,9 @@ const maxBaseName = 190
 var _ store.Placing = (*Store)(nil)
 
 // ManagedDirectory implements store.Placing.
-func (s *Store) ManagedDirectory(p cluster.PartitionID) string { return filesIn(s.activeDir(p)).data }
+func (s *Store) ManagedDirectory(p cluster.PartitionID) string {
+	return filesIn(s.root.activeDir(p)).data
+}
 
 // CheckDirectory implements store.Placing. It also accepts the directory of the partition's standby.
 func (s *Store) CheckDirectory(p cluster.PartitionID, dir string) error {

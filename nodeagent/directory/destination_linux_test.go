@@ -251,7 +251,7 @@ func (a arrival) bookingOnly() *booking {
 	must.OK(a.t, err)
 	c.Move = 9
 	must.OK(a.t, a.to.markShared(c.record()))
-	must.OK(a.t, a.to.saveBooking(sl, &c))
+	must.OK(a.t, a.to.root.saveBooking(sl, &c))
 	return &c
 }
 

@@ -38,7 +38,7 @@ func servedIn(t *testing.T, root string) (*Store, string) {
 	s := open(t, root, patterned{newNotes()})
 	must.OK(t, s.Create(part, topicID))
 	must.OK(t, s.Open(part, 1))
-	return s, filepath.Join(s.activeDir(part), dataName)
+	return s, filepath.Join(s.root.activeDir(part), dataName)
 }
 
 func randomBytes(n int) []byte {

@@ -7,7 +7,7 @@ import "github.com/naradctl/naradctl-plane/transfer/store"
 func (s *Store) disownReadopted() error {
 	for _, sl := range s.allSlots() {
 		for where, c := range sl.snapshot() {
-			dir, r := s.dir(sl.p, where), c.record
+			dir, r := s.root.dir(sl.p, where), c.record
 			if where.place != store.Quarantined || !r.Released && !s.adoptedAgain(r, r.files(dir)) {
 				continue
 			}

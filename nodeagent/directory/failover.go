@@ -44,7 +44,7 @@ func (s *Store) lastReady(sl *slot, where spot) time.Time {
 	if sl.holdsStandby(where) {
 		where = activeSpot
 	}
-	info, err := os.Stat(filepath.Join(s.dir(sl.p, where), readyName))
+	info, err := os.Stat(filepath.Join(s.root.dir(sl.p, where), readyName))
 	if err != nil {
 		return time.Time{}
 	}
@@ -55,7 +55,7 @@ func (s *Store) lastReady(sl *slot, where spot) time.Time {
 // caller holds sl.structure.
 func (s *Store) latestStandby(sl *slot) (move cluster.MoveID, path string) {
 	for where, c := range sl.snapshot() {
-		id, at := cluster.MoveID(where.id), s.files(sl, c.record)
+		id, at := cluster.MoveID(where.id), sl.files(c.record)
 		var intact bool
 		switch booking := sl.booking(id); {
 		case where.place == store.Staged:
@@ -100,11 +100,11 @@ func (s *Store) promoteStandby(sl *slot, move cluster.MoveID, id store.Identity)
 	if c == nil {
 		return fmt.Errorf("the standby of move %d is gone", move)
 	}
-	dir := s.activeDir(sl.p)
-	if err := s.discardIncomplete(dir); err != nil {
+	dir := sl.activeDir()
+	if err := s.root.discardIncomplete(dir); err != nil {
 		return err
 	}
-	if err := rename(s.dir(sl.p, kept), dir); err != nil {
+	if err := rename(s.root.dir(sl.p, kept), dir); err != nil {
 		return err
 	}
 	sl.view.Lock()

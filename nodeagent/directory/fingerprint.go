@@ -68,8 +68,8 @@ func (f *fingerprint) isOf(dir string) bool {
 // are reused. It is true for nil, which identifies no files.
 func (f *fingerprint) timed() bool { return f == nil || f.Directory.Born != 0 }
 
-// mayHaveHeld reports false for a relative path that a complete sample did not include. f may be nil.
-func (f *fingerprint) mayHaveHeld(path string) bool {
+// mayHaveIncluded reports false for a relative path that a complete sample did not include. f may be nil.
+func (f *fingerprint) mayHaveIncluded(path string) bool {
 	top, _, _ := strings.Cut(path, "/")
 	return f == nil || f.Sampled == 0 || len(f.Anchors) == maxSampled ||
 		slices.ContainsFunc(f.Anchors, func(a anchor) bool { return string(a.Path) == top })

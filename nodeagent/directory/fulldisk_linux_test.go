@@ -49,8 +49,8 @@ func TestAStoredCopyLeavesAFullDisk(t *testing.T) {
 	must.OK(t, s.Close(part))
 	must.OK(t, s.Delete(part, store.Active, topicID))
 	disk.Free()
-	s.keepReserve()
-	if info, err := os.Stat(s.reservePath()); err != nil || info.Size() != reserveBytes {
+	s.root.keepReserve()
+	if info, err := os.Stat(s.root.reservePath()); err != nil || info.Size() != reserveBytes {
 		t.Errorf("the reserve is not restored: %v, %v", info, err)
 	}
 }

@@ -68,11 +68,11 @@ func (s *Store) DescribeService(p cluster.PartitionID) cluster.Service {
 	if r == nil {
 		return cluster.Service{Problem: "its owner has not opened it"}
 	}
-	out := cluster.Service{Directory: s.files(sl, *r).data}
+	out := cluster.Service{Directory: sl.files(*r).data}
 	if d, ok := s.opts.Driver.(database); ok {
-		out.Version, out.Log = d.Details(s.partition(sl, *r))
+		out.Version, out.Log = d.Details(sl.partition(*r))
 	}
-	out.Version = cmp.Or(out.Version, s.driver.currentFits())
+	out.Version = cmp.Or(out.Version, s.supervisor.answers.currentFits())
 	if !s.opts.Starts {
 		return out
 	}
@@ -161,7 +161,7 @@ func (s *Store) HandOver(p cluster.PartitionID) []hostcmd.Step {
 	}
 	ctx, cancel := s.driverContext()
 	defer cancel()
-	steps, err := d.HandOver(ctx, s.partition(sl, *r))
+	steps, err := d.HandOver(ctx, sl.partition(*r))
 	if err != nil {
 		steps = append(steps, hostcmd.Step{
 			Reason: "check the server's configuration, and that it starts at boot: " + validText(err),

@@ -129,7 +129,7 @@ func (s *Store) InspectRestored(ctx context.Context, partition, dir string) (use
 func (s *Store) inspect(
 	ctx context.Context, partition, dir string, processes []openfiles.Process, adopted bool, ifEmpty string,
 ) (users, hindrances []string, err error) {
-	if _, err := s.describe(); err != nil {
+	if _, err := s.supervisor.describe(s.life); err != nil {
 		return nil, nil, cluster.Errorf(cluster.ReasonBlocked, "the store's driver does not answer: %v", err)
 	}
 	use, err := s.opts.Driver.Files(ctx, driver.Partition{Name: partition, Directory: dir}, 0)
@@ -231,13 +231,13 @@ func (s *Store) checkAdoptable(name, dir string) (adopted bool, err error) {
 			}
 			return true, nil
 		}
-		if r != nil && overlap(s.files(sl, *r).data, dir) {
+		if r != nil && overlap(sl.files(*r).data, dir) {
 			var remedy string
 			if strings.HasPrefix(filepath.Base(dir), mountAwayName) {
 				remedy = `: copy the kept files out of it with "cp -a", and use that directory`
 			}
 			return false, cluster.Errorf(cluster.ReasonAlreadyExists, "%s is already the directory of %s%s",
-				s.files(sl, *r).data, r.Name, remedy)
+				sl.files(*r).data, r.Name, remedy)
 		}
 	}
 	if s.holdsAgent(dir) {

@@ -14,7 +14,7 @@ func (s *Store) keptAt(partition, dir string) *listedCopy {
 	for _, sl := range s.allSlots() {
 		for where, c := range sl.snapshot() {
 			old := where.place == store.Quarantined || where == activeSpot && c.Pending == nil
-			if old && c.Name == partition && c.files(s.dir(sl.p, where)).away == dir && exists(dir) {
+			if old && c.Name == partition && c.files(s.root.dir(sl.p, where)).away == dir && exists(dir) {
 				return &listedCopy{c.record, s, sl, where}
 			}
 		}
@@ -47,13 +47,13 @@ func (s *Store) chooseKept(partition, dir string) error {
 // followChosen returns where the files are that an operator has named as dir. A replacement first quarantines the
 // active copy, which renames its directory unless it is adopted.
 func (s *Store) followChosen(sl *slot, dir string) string {
-	if dir != filesIn(s.activeDir(sl.p)).away {
+	if dir != filesIn(sl.activeDir()).away {
 		return dir
 	}
 	var latest store.Identity
 	for where, c := range sl.snapshot() {
 		if where.place == store.Quarantined && c.Chosen && where.id > latest {
-			latest, dir = where.id, filesIn(s.dir(sl.p, where)).away
+			latest, dir = where.id, filesIn(s.root.dir(sl.p, where)).away
 		}
 	}
 	return dir

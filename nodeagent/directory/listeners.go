@@ -42,7 +42,7 @@ func (s *Store) Listeners(p cluster.PartitionID) (addresses []netip.AddrPort, fr
 	if known := sl.listeners.Load(); known != nil && time.Since(known.found) < listenersTTL && known.process.Runs() {
 		return known.addresses, false, nil
 	}
-	dir := s.files(sl, *r).data
+	dir := sl.files(*r).data
 	servers, err := openfiles.Servers(dir)
 	if err != nil || len(servers) == 0 {
 		return nil, false, errors.Join(errNotServed, err)

@@ -33,10 +33,10 @@ func (s *Store) checkFiles(sl *slot) {
 
 func (s *Store) findLostFiles(sl *slot) error {
 	r, open := sl.active()
-	if r == nil || r.Fresh || r.Released || r.Pending != nil || r.Stranded != nil || r.Frozen && !open {
+	if r == nil || r.Unopened || r.Released || r.Pending != nil || r.Stranded != nil || r.Frozen && !open {
 		return nil
 	}
-	at := s.files(sl, *r)
+	at := sl.files(*r)
 	dir := at.data
 	if r.Frozen {
 		dir = at.current()
@@ -82,7 +82,7 @@ func (s *Store) recordEmptied(sl *slot, r *record) {
 	if !s.opts.Starts || r.Frozen {
 		return
 	}
-	r.Emptied = inodeOf(s.files(sl, *r).data)
+	r.Emptied = inodeOf(sl.files(*r).data)
 	if err := s.set(sl, *r); err != nil {
 		s.log.Warn("cannot record the loss of a service's files", zap.String("partition", r.Name), zap.Error(err))
 	}
@@ -92,7 +92,7 @@ func (s *Store) recordEmptied(sl *slot, r *record) {
 func (s *Store) deletedFiles(sl *slot, dir string) map[string]bool {
 	servers, files := sl.service.servers, map[string]bool{}
 	if len(servers) == 0 && s.opts.Starts { // no Look has found them since the start
-		servers, _ = s.findServers(dir)
+		servers, _ = s.supervisor.findServers(dir)
 	}
 	for _, p := range servers {
 		maps.Copy(files, p.DeletedFiles(dir))
@@ -111,7 +111,7 @@ func (s *Store) usesDeletedData(sl *slot, r record, dir string) bool {
 		return false
 	}
 	for name, writes := range s.deletedFiles(sl, dir) {
-		if writes && !own(name) && r.Files.mayHaveHeld(name) {
+		if writes && !own(name) && r.Files.mayHaveIncluded(name) {
 			return true
 		}
 	}
@@ -130,7 +130,7 @@ type fileOwner interface {
 // lostData reports whether a built-in driver's directory has lost both its anchors and its data.
 func (s *Store) lostData(sl *slot, r record) bool {
 	d, ok := s.opts.Driver.(fileOwner)
-	p := s.partition(sl, r)
+	p := sl.partition(r)
 	return ok && !r.Frozen && r.Files.lostAnchors(p.Directory) && r.Files.hadData() && d.LacksData(p)
 }
 
@@ -151,7 +151,7 @@ func (s *Store) checkFilesRemain(sl *slot, r *record) error {
 	if s.lostData(sl, *r) { // while the agent was down, or since its last check
 		s.recordEmptied(sl, r)
 	}
-	if dir := s.files(sl, *r).data; emptied(*r, dir) && !s.restartedByOperator(dir) {
+	if dir := sl.files(*r).data; emptied(*r, dir) && !s.supervisor.restartedByOperator(dir) {
 		return blocked("the files in %s were deleted, so the service of %s is not restarted", dir, r.Name)
 	}
 	return nil
@@ -168,12 +168,12 @@ type commandRunner interface {
 // openDriver has the driver open a copy. A driver takes an empty directory for an unmounted disk, so the store
 // overrules it for the directory that the service last ran on, and for a copy that arrived empty.
 func (s *Store) openDriver(ctx context.Context, sl *slot, r record) error {
-	p := s.partition(sl, r)
+	p := sl.partition(r)
 	d, ok := s.opts.Driver.(commandRunner)
-	if ok && !r.Fresh && sl.lostFiles == nil && (r.Files.isOf(p.Directory) || r.Files == nil && r.RunsEmpty) {
+	if ok && !r.Unopened && sl.lostFiles == nil && (r.Files.isOf(p.Directory) || r.Files == nil && r.RunsEmpty) {
 		return d.Start(ctx, p)
 	}
-	return s.opts.Driver.Open(ctx, p, r.Fresh)
+	return s.opts.Driver.Open(ctx, p, r.Unopened)
 }
 
 // checkReplaceable returns nil if dir may replace an open copy: its service is down, dir is a kept copy, or the files
@@ -185,10 +185,10 @@ func (s *Store) checkReplaceable(sl *slot, r record, dir string) error {
 	switch {
 	// A kept copy often shows only after an empty directory or an older backup has become the partition. An external
 	// driver could not check it meanwhile, because it knows a partition only by its name.
-	case !lost && (sl.down() || s.opts.Starts && s.keptAt(r.Name, dir) != nil && dir != s.files(sl, r).away):
+	case !lost && (sl.down() || s.opts.Starts && s.keptAt(r.Name, dir) != nil && dir != sl.files(r).away):
 	case !lost:
 		return cluster.Errorf(cluster.ReasonBlocked, "%s is served here from %s and needs no replacement",
-			r.Name, s.files(sl, r).current())
+			r.Name, sl.files(r).current())
 	case s.opts.Starts && sl.serving() != nil:
 		return blocked("the service of %s still runs, and may have the only copy of its data in memory: "+
 			"export that data, and then stop the service", r.Name)

@@ -85,7 +85,7 @@ func (s *Store) manifest(p cluster.PartitionID, known []store.File, incremental 
 		have[f.Name] = f
 	}
 	l := listing{
-		dir: s.files(sl, *r).current(), use: use, frozen: frozen, numeric: s.numericOwners(), tree: sl.listing.tree,
+		dir: sl.files(*r).current(), use: use, frozen: frozen, numeric: s.numericOwners(), tree: sl.listing.tree,
 	}
 	empty, err := holdsNoData(l.dir)
 	l.heldData = err == nil && !empty
@@ -195,7 +195,7 @@ func (s *Store) OpenFile(p cluster.PartitionID, name string) (store.ReadFile, er
 		return nil, err
 	}
 	if l.dir == "" || l.frozen || r.Frozen {
-		l.dir = s.files(sl, *r).current() // freezing and thawing rename it
+		l.dir = sl.files(*r).current() // freezing and thawing rename it
 	}
 	f, info, err := fstree.OpenRegular(l.dir + "/" + path)
 	if fstree.Vanished(err) {

@@ -80,8 +80,8 @@ func allowTraversal(adopted string) error {
 // forListing returns the partition to pass to Driver.Files. A driver may derive its patterns from the directory, and
 // must not mistake the placeholders in a fenced mount point for the service's own symlinks.
 func (s *Store) forListing(sl *slot, r record) driver.Partition {
-	p := s.partition(sl, r)
-	if at := s.files(sl, r); at.mounted() {
+	p := sl.partition(r)
+	if at := sl.files(r); at.mounted() {
 		p.Directory = at.current()
 	}
 	return p

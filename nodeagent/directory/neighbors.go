@@ -46,7 +46,7 @@ func (s *Store) checkUnused(name, dir string) error {
 			// A replacement first quarantines its partition's old copy. That renames no adopted directory, and
 			// disownReadopted then hands the files over.
 			replaces := other == s && r.Name == name && r.Adopted != ""
-			switch at := other.files(sl, *r); {
+			switch at := sl.files(*r); {
 			case other != s && overlap(at.data, dir):
 				return cluster.Errorf(cluster.ReasonAlreadyExists, "%s is already the directory of %s", at.data, r.Name)
 			case overlap(at.away, dir) && !replaces:
@@ -60,7 +60,7 @@ func (s *Store) checkUnused(name, dir string) error {
 
 // checkMovable returns what blocks a move of the active copy, regardless of its files' contents.
 func (s *Store) checkMovable(sl *slot, r record) error {
-	return cmp.Or(r.checkFenceable(), checkNoMounts(s.files(sl, r).current()))
+	return cmp.Or(r.checkFenceable(), checkNoMounts(sl.files(r).current()))
 }
 
 // checkFenceable returns an error if a freeze would stop the service, and then fail to fence or restore its directory.
@@ -89,11 +89,11 @@ func (f files) awayTaken() bool {
 // unfence makes the active copy's files available to its service. An operator's file under the fenced name does not
 // prevent that, unless the copy may be fenced: it is frozen, or has never started.
 func (s *Store) unfence(sl *slot, r record) error {
-	at := s.files(sl, r)
+	at := sl.files(r)
 	if r.Adopted == "" || !at.awayTaken() {
 		return at.unfence()
 	}
-	if exists(filepath.Join(s.activeDir(sl.p), baselineName)) || s.awaitsBaseline(sl) || r.Frozen {
+	if exists(filepath.Join(sl.activeDir(), baselineName)) || s.awaitsBaseline(sl) || r.Frozen {
 		return blocked("the files of %s are in %s, and %s is in their way: rename or remove it",
 			r.Name, at.away, at.data)
 	}

@@ -60,10 +60,10 @@ func (st *staging) Install(pending store.Pending) error {
 		if err := next.write(st.dir); err != nil {
 			return fmt.Errorf("install partition %s: %w", p, err)
 		}
-		if err := s.discardIncomplete(s.activeDir(p)); err != nil {
+		if err := s.root.discardIncomplete(s.root.activeDir(p)); err != nil {
 			return fmt.Errorf("install partition %s: %w", p, err)
 		}
-		if err := rename(st.dir, s.activeDir(p)); err != nil {
+		if err := rename(st.dir, s.root.activeDir(p)); err != nil {
 			return fmt.Errorf("install partition %s: %w", p, err)
 		}
 		sl.listing = listing{}
@@ -74,7 +74,7 @@ func (st *staging) Install(pending store.Pending) error {
 		sl.view.Unlock()
 		r = &next
 	}
-	at := s.files(sl, *r)
+	at := sl.files(*r)
 	if err := at.unfence(); err != nil {
 		return fmt.Errorf("install partition %s: %w", p, err)
 	}
@@ -86,7 +86,7 @@ func (st *staging) Install(pending store.Pending) error {
 	if err != nil {
 		return fmt.Errorf("install partition %s: %w", p, err)
 	}
-	position, err := s.opts.Driver.Check(ctx, s.partition(sl, *r))
+	position, err := s.opts.Driver.Check(ctx, sl.partition(*r))
 	if err := stored(); err != nil {
 		return fmt.Errorf("install partition %s: %w", p, err)
 	}
@@ -101,7 +101,7 @@ func (st *staging) Install(pending store.Pending) error {
 	if err := at.fence(fmt.Sprintf(whyPending, at.away)); err != nil {
 		return fmt.Errorf("install partition %s: %w", p, err)
 	}
-	if err := markChecked(s.activeDir(p), at, r.Position); err != nil {
+	if err := markChecked(s.root.activeDir(p), at, r.Position); err != nil {
 		return fmt.Errorf("install partition %s: %w", p, err)
 	}
 	return st.Close()
@@ -149,7 +149,7 @@ func (s *Store) Rollback(p cluster.PartitionID, move cluster.MoveID) error {
 	}
 	sl.view.Lock()
 	defer sl.view.Unlock()
-	delete(sl.view.held, move)
+	delete(sl.view.staging, move)
 	return nil
 }
 
@@ -158,7 +158,7 @@ func (s *Store) vacate(sl *slot, to spot, r record) error {
 	if err := s.closeLocked(sl); err != nil {
 		return err
 	}
-	if err := rename(s.activeDir(sl.p), s.dir(sl.p, to)); err != nil {
+	if err := rename(sl.activeDir(), s.root.dir(sl.p, to)); err != nil {
 		return err
 	}
 	sl.view.Lock()
@@ -178,7 +178,7 @@ func (s *Store) ConfirmFlip(p cluster.PartitionID, move cluster.MoveID) error {
 	case r.Identity != store.Identity(move):
 		return occupied(p, *r)
 	case r.Pending == nil:
-		return s.removeBooking(sl, move)
+		return s.root.removeBooking(sl, move)
 	}
 	if !s.awaitsBaseline(sl) {
 		s.recordBaseline(sl, *r, nil)
@@ -188,7 +188,7 @@ func (s *Store) ConfirmFlip(p cluster.PartitionID, move cluster.MoveID) error {
 	if err := s.set(sl, *r); err != nil {
 		return fmt.Errorf("confirm flip of partition %s: %w", p, err)
 	}
-	return s.removeBooking(sl, move)
+	return s.root.removeBooking(sl, move)
 }
 
 // DropStaging implements store.PartitionStore. Invariant I9: the caller has confirmed that the copy may be deleted.
@@ -238,7 +238,7 @@ func (s *Store) noRecords(p cluster.PartitionID, id store.Identity) error {
 	return cluster.Errorf(cluster.ReasonBlocked,
 		"the copy of partition %s in %s cannot be read as records: it is kept until "+
 			"\"naradctl-plane cluster partition discard TOPIC/INDEX --from THIS-NODE\" removes it",
-		p, s.dir(p, spot{store.Quarantined, id}))
+		p, s.root.dir(p, spot{store.Quarantined, id}))
 }
 
 // Delete implements store.PartitionStore. Invariant I9: the caller has confirmed that the copy with this identity may
@@ -249,12 +249,12 @@ func (s *Store) Delete(p cluster.PartitionID, place store.Place, id store.Identi
 	where := spotOf(place, id)
 	c := sl.at(where)
 	sl.view.Lock()
-	held := place == store.Staged && sl.view.held[cluster.MoveID(id)]
+	inUse := place == store.Staged && sl.view.staging[cluster.MoveID(id)]
 	sl.view.Unlock()
 	switch {
 	case place < store.Active || place > store.Quarantined:
 		return cluster.Invalid("place", "%d is not a place", place)
-	case held:
+	case inUse:
 		return cluster.Errorf(cluster.ReasonBlocked, "partition %s: the staging of move %d is in use", p, id)
 	case c == nil:
 		return nil
@@ -278,10 +278,10 @@ func (s *Store) Delete(p cluster.PartitionID, place store.Place, id store.Identi
 		err = s.removeAdopted(c.record)
 	}
 	if err == nil {
-		err = s.discard(s.dir(p, where), deletedCopy)
+		err = s.root.discard(s.root.dir(p, where), deletedCopy)
 	}
 	if err == nil {
-		err = s.removeBooking(sl, cluster.MoveID(id))
+		err = s.root.removeBooking(sl, cluster.MoveID(id))
 	}
 	if err != nil {
 		return fmt.Errorf("delete %s copy of partition %s: %w", place, p, err)

@@ -51,7 +51,7 @@ func (s *Store) Offer(ctx context.Context, p cluster.PartitionID, move cluster.M
 	if err := cmp.Or(r.checkWritesKept(move), s.checkNotReplaced(sl, *r, move)); err != nil {
 		return nil, err
 	}
-	offer, err := s.driverOffer(ctx, s.partition(sl, *r))
+	offer, err := s.driverOffer(ctx, sl.partition(*r))
 	if err != nil {
 		return nil, fmt.Errorf("preflight of %s on the source: %w", r.Name, err)
 	}
@@ -164,7 +164,7 @@ func (s *Store) planFileMove(ctx context.Context, sl *slot, r record, dryRun boo
 	if err != nil {
 		return store.Plan{}, 0, err
 	}
-	dir := s.files(sl, r).current()
+	dir := sl.files(r).current()
 	untimed, err := fstree.UntimedFileSystem(dir)
 	if err != nil {
 		return store.Plan{}, 0, err
@@ -233,7 +233,7 @@ func (s *Store) filePatterns(ctx context.Context, sl *slot, r record) (driver.Fi
 	}
 	sl.structure.Lock()
 	defer sl.structure.Unlock()
-	return s.opts.Driver.Files(ctx, s.partition(sl, r), 0)
+	return s.opts.Driver.Files(ctx, sl.partition(r), 0)
 }
 
 // Preflight implements store.Replicating.
@@ -276,7 +276,7 @@ func (s *Store) PreflightAt(
 	var local driver.Plan
 	if d, ok := s.opts.Driver.(driver.Preflighter); ok {
 		remote := driver.Offer{Plan: driver.Plan(offer.Plan), Bytes: uint64(offer.Bytes), Spec: offer.Spec}
-		local, err = d.Preflight(ctx, s.partition(sl, record{Name: name, Adopted: dir}), remote)
+		local, err = d.Preflight(ctx, sl.partition(record{Name: name, Adopted: dir}), remote)
 		if err != nil && !errors.Is(err, errors.ErrUnsupported) {
 			return store.Plan{}, fmt.Errorf("preflight of %s on the destination: %w", name, err)
 		}

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -51,7 +52,7 @@ func (sl *slot) serving() *record {
 	return &c.record
 }
 
-// probeState is what probeServices remembers about one partition.
+// probeState is what the prober remembers about one partition.
 type probeState struct {
 	frozenSince time.Time
 	// While running is set, the fields below belong to the probe's goroutine.
@@ -61,26 +62,35 @@ type probeState struct {
 	servers      []openfiles.Process
 }
 
-// probeServices probes every served partition until the store shuts down. It only reports: a hung service may be
-// recovering or overloaded, so killing it is the operator's decision.
-func (s *Store) probeServices() {
-	prober, _ := s.opts.Driver.(driver.Prober)
+// prober finds services that are hung, or that do not stop or restart. It reads the slots and writes only problems: a
+// hung service may be recovering or overloaded, so killing it is the operator's decision.
+type prober struct {
+	driver   driver.Driver
+	slots    *slotTable
+	problems *health.Set
+}
+
+// run probes every served partition until ctx ends.
+func (pr *prober) run(ctx context.Context) {
+	var probes sync.WaitGroup
+	defer probes.Wait()
+	target, _ := pr.driver.(driver.Prober)
 	states := map[*slot]*probeState{}
 	inFlight := make(chan struct{}, maxProbes)
-	for backoff.Sleep(s.life, watchInterval) {
-		for _, sl := range s.allSlots() {
+	for backoff.Sleep(ctx, watchInterval) {
+		for _, sl := range pr.slots.all() {
 			if states[sl] == nil {
 				states[sl] = &probeState{}
 			}
 			state := states[sl]
-			s.checkFreeze(sl, state)
-			s.checkClose(sl)
-			if prober == nil || state.running.Load() || time.Now().Before(state.notBefore) {
+			pr.checkFreeze(sl, state)
+			pr.checkClose(sl)
+			if target == nil || state.running.Load() || time.Now().Before(state.notBefore) {
 				continue
 			}
 			r := sl.serving()
 			if r == nil {
-				s.recordProbe(sl, state, time.Now(), nil)
+				pr.recordProbe(sl, state, time.Now(), nil)
 				continue
 			}
 			if sl.structure.TryLock() { // if a hung command holds the lock, keep the last known processes
@@ -89,24 +99,24 @@ func (s *Store) probeServices() {
 			}
 			state.running.Store(true)
 			inFlight <- struct{}{}
-			s.done.Go(func() {
+			probes.Go(func() {
 				started := time.Now()
-				s.recordProbe(sl, state, started, s.probe(prober, s.partition(sl, *r), state.servers))
-				s.checkWarnings(sl, *r)
+				pr.recordProbe(sl, state, started, probe(ctx, target, sl.partition(*r), state.servers))
+				pr.checkWarnings(sl, *r)
 				state.running.Store(false)
 				<-inFlight
 			})
-			if !backoff.Sleep(s.life, time.Second/maxProbes) {
+			if !backoff.Sleep(ctx, time.Second/maxProbes) {
 				return
 			}
 		}
 	}
 }
 
-func (s *Store) probe(prober driver.Prober, p driver.Partition, servers []openfiles.Process) error {
-	ctx, cancel := context.WithTimeout(s.life, probeTimeout)
+func probe(ctx context.Context, target driver.Prober, p driver.Partition, servers []openfiles.Process) error {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	switch err := prober.Probe(ctx, p); {
+	switch err := target.Probe(ctx, p); {
 	case err == nil:
 		return nil
 	case ctx.Err() != nil:
@@ -123,11 +133,11 @@ type databaseWatcher interface {
 	SubscriptionFailure(dir string) error
 }
 
-func (s *Store) checkWarnings(sl *slot, r record) {
-	if d, ok := s.opts.Driver.(databaseWatcher); ok {
-		dir := s.partition(sl, r).Directory
-		s.problems.Report(sl.p, health.ArchiveFailing, d.ArchiveFailure(dir))
-		s.problems.Report(sl.p, health.SubscriptionStopped, d.SubscriptionFailure(dir))
+func (pr *prober) checkWarnings(sl *slot, r record) {
+	if d, ok := pr.driver.(databaseWatcher); ok {
+		dir := sl.partition(r).Directory
+		pr.problems.Report(sl.p, health.ArchiveFailing, d.ArchiveFailure(dir))
+		pr.problems.Report(sl.p, health.SubscriptionStopped, d.SubscriptionFailure(dir))
 	}
 }
 
@@ -150,18 +160,46 @@ func hungError(servers []openfiles.Process) error {
 		err, strings.Join(slices.Compact(names), ", "), kill.Argument), kill)
 }
 
-func (s *Store) recordProbe(sl *slot, state *probeState, started time.Time, err error) {
+func (pr *prober) recordProbe(sl *slot, state *probeState, started time.Time, err error) {
 	if errors.Is(err, errors.ErrUnsupported) {
 		state.notBefore = started.Add(unsupportedRetry)
 		err = nil
 	}
 	if err == nil {
 		state.failingSince = time.Time{}
-		s.problems.Report(sl.p, health.ServiceDown, nil)
+		pr.problems.Report(sl.p, health.ServiceDown, nil)
 		return
 	}
 	state.failingSince = cmp.Or(state.failingSince, started)
 	if time.Since(state.failingSince) >= probeTimeout {
-		s.problems.Report(sl.p, health.ServiceDown, err)
+		pr.problems.Report(sl.p, health.ServiceDown, err)
 	}
+}
+
+func (pr *prober) checkFreeze(sl *slot, state *probeState) {
+	current, err := sl.freezeProblem()
+	if err == nil {
+		state.frozenSince = time.Time{}
+	} else {
+		state.frozenSince = cmp.Or(state.frozenSince, time.Now())
+	}
+	for _, cause := range []health.Cause{health.CommandHung, health.OpenFailed, health.Opening} {
+		if cause == current && time.Since(state.frozenSince) >= probeTimeout {
+			pr.problems.Report(sl.p, cause, err)
+		} else {
+			pr.problems.Report(sl.p, cause, nil)
+		}
+	}
+}
+
+// checkClose reports a service that keeps running although its partition was replaced, deleted or rolled back.
+func (pr *prober) checkClose(sl *slot) {
+	sl.view.Lock()
+	closing := sl.view.closing
+	sl.view.Unlock()
+	var err error
+	if !closing.since.IsZero() && time.Since(closing.since) >= probeTimeout {
+		err = cmp.Or(closing.err, errors.New("the stop has not completed"))
+	}
+	pr.problems.Report(sl.p, health.StopFailed, err)
 }

@@ -41,7 +41,7 @@ func TestProbeReportsOnlyLastingFailures(t *testing.T) {
 		sl := s.slot(part)
 		sl.view.copies[activeSpot] = &copyInfo{}
 		sl.setOpen(true, nil)
-		s.done.Go(s.probeServices)
+		s.done.Go(func() { s.prober.run(s.life) })
 		expect := func(result error, after time.Duration, want string) {
 			t.Helper()
 			d.result.Store(&result)

@@ -90,7 +90,7 @@ func (st *staging) readInstalled(ctx context.Context, at files) (wait func() err
 		}
 	}
 	done := make(chan error, 1)
-	go func() { done <- reading{st.read, at.mounted()}.write(st.s.activeDir(st.sl.p)) }()
+	go func() { done <- reading{st.read, at.mounted()}.write(st.sl.activeDir()) }()
 	return func() error {
 		err := <-done
 		st.recorded = err == nil
@@ -169,13 +169,13 @@ func (m checkedMark) predates(path string, info fstree.Info, mounted bool) bool 
 
 // awaitsBaseline reports whether a file move has installed the active copy, and no start has been tried since.
 func (s *Store) awaitsBaseline(sl *slot) bool {
-	return exists(filepath.Join(s.activeDir(sl.p), checkedName))
+	return exists(filepath.Join(sl.activeDir(), checkedName))
 }
 
 // beforeFirstStart takes the baseline of a copy that awaits it, and records what has changed since the check. If the
 // service is already running, it is too late for both.
 func (s *Store) beforeFirstStart(sl *slot, r record, running bool) error {
-	dir := s.activeDir(sl.p)
+	dir := sl.activeDir()
 	text, err := os.ReadFile(filepath.Join(dir, checkedName))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -185,7 +185,7 @@ func (s *Store) beforeFirstStart(sl *slot, r record, running bool) error {
 	}
 	var mark checkedMark
 	var changed []fstree.Name
-	mounted := s.files(sl, r).mounted()
+	mounted := sl.files(r).mounted()
 	if json.Unmarshal(text, &mark) == nil && !running {
 		r.Position = mark.Position
 		s.recordBaseline(sl, r, func(path string, info fstree.Info) {

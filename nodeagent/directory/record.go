@@ -30,8 +30,8 @@ type record struct {
 	Name string `json:"name,omitempty"`
 	// Pending is set while the copy waits for its flip.
 	Pending *store.Pending `json:"pending,omitempty"`
-	// Fresh is set until the copy is first opened. Only then may its directory be empty.
-	Fresh bool `json:"fresh,omitempty"`
+	// Unopened is set until the copy is first opened. Only then may its directory be empty.
+	Unopened bool `json:"fresh,omitempty"`
 	// Frozen is set before the driver is asked to freeze, and cleared when the partition is served again.
 	Frozen bool `json:"frozen,omitempty"`
 	// Position is the position that the driver returned from the freeze.

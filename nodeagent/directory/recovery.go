@@ -67,13 +67,13 @@ func (s *Store) recordBaseline(sl *slot, r record, see func(string, fstree.Info)
 	ctx, cancel := s.driverContext()
 	defer cancel()
 	var b baseline
-	patterns, err := s.opts.Driver.Files(ctx, s.partition(sl, r), 0)
+	patterns, err := s.opts.Driver.Files(ctx, sl.partition(r), 0)
 	if err == nil {
-		b, err = takeBaseline(s.files(sl, r).current(), patterns, see)
+		b, err = takeBaseline(sl.files(r).current(), patterns, see)
 	}
 	if err == nil {
 		b.Position = r.Position
-		err = b.write(s.activeDir(sl.p))
+		err = b.write(sl.activeDir())
 	}
 	if err != nil {
 		s.log.Warn("cannot record the state of an arriving copy", zap.String("partition", r.Name), zap.Error(err))
@@ -86,8 +86,8 @@ func (s *Store) start(sl *slot, r record) error {
 		return err
 	}
 	if sl.startError != nil {
-		if b, err := readBaseline(s.activeDir(sl.p)); err == nil {
-			if d, _ := b.compare(s.files(sl, r).current()); d == driftTruncated {
+		if b, err := readBaseline(sl.activeDir()); err == nil {
+			if d, _ := b.compare(sl.files(r).current()); d == driftTruncated {
 				return fmt.Errorf("%w (not retried, because data files were damaged)", sl.startError)
 			}
 		}
@@ -100,7 +100,7 @@ func (s *Store) start(sl *slot, r record) error {
 	if sl.startError = s.openDriver(ctx, sl, r); sl.startError != nil {
 		return sl.startError
 	}
-	if err := destroy.RemoveAll(filepath.Join(s.activeDir(sl.p), baselineName), ownMetadata); err != nil {
+	if err := destroy.RemoveAll(filepath.Join(sl.activeDir(), baselineName), ownMetadata); err != nil {
 		s.log.Warn("cannot remove the baseline of a copy", zap.String("partition", r.Name), zap.Error(err))
 	}
 	return nil
@@ -140,11 +140,11 @@ func (c recovery) Strand(epoch cluster.Epoch, cause string) error {
 		return err
 	}
 	d, detail := driftModified, "the state of the files before the start is unknown"
-	b, err := readBaseline(s.activeDir(sl.p))
+	b, err := readBaseline(sl.activeDir())
 	if err == nil {
-		d, detail = b.compare(s.files(sl, *r).current())
+		d, detail = b.compare(sl.files(*r).current())
 	}
-	if sb, ok := s.opts.Driver.(standbyInspector); ok && sb.Unpromoted(s.files(sl, *r).current()) {
+	if sb, ok := s.opts.Driver.(standbyInspector); ok && sb.Unpromoted(sl.files(*r).current()) {
 		d = driftNone
 	}
 	if d == driftModified && b.Position > 0 {
@@ -174,12 +174,12 @@ func (c recovery) Strand(epoch cluster.Epoch, cause string) error {
 
 // checkedPosition returns the position of a closed copy, or zero if the driver rejects it, and closes it again.
 func (s *Store) checkedPosition(sl *slot, r record) (uint64, error) {
-	if err := s.files(sl, r).unfence(); err != nil {
+	if err := sl.files(r).unfence(); err != nil {
 		return 0, err
 	}
 	ctx, cancel := s.driverContext()
 	defer cancel()
-	position, err := s.opts.Driver.Check(ctx, s.partition(sl, r))
+	position, err := s.opts.Driver.Check(ctx, sl.partition(r))
 	if err != nil {
 		position = 0
 	}
@@ -224,7 +224,7 @@ func (c recovery) Reinstate(id store.Identity) error {
 	if err := s.retireStandby(sl); err != nil {
 		return err
 	}
-	if err := rename(s.dir(sl.p, from), s.activeDir(sl.p)); err != nil {
+	if err := rename(s.root.dir(sl.p, from), sl.activeDir()); err != nil {
 		return err
 	}
 	sl.listing = listing{}

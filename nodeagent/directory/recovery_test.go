@@ -16,7 +16,7 @@ func TestI2DamagedStrandedCopyIsNotHandedOff(t *testing.T) {
 		r, _ := s.slot(part).active()
 		s.recordBaseline(s.slot(part), *r, nil)
 		if damaged {
-			must.OK(t, os.Truncate(filepath.Join(s.activeDir(part), dataName, "sub", "notes"), 0))
+			must.OK(t, os.Truncate(filepath.Join(s.root.activeDir(part), dataName, "sub", "notes"), 0))
 		}
 		must.OK(t, s.Close(part))
 		must.OK(t, s.Recovery(part).Strand(1, "exit status 1"))

@@ -18,13 +18,13 @@ import (
 // sameFiles reports whether the active copy's files match their fingerprint. Fenced files are not compared, because
 // their path is not the operator's to use. It needs no lock.
 func (s *Store) sameFiles(sl *slot, r record) bool {
-	return r.Frozen || r.Files.matches(s.opts.Driver, s.partition(sl, r))
+	return r.Frozen || r.Files.matches(s.opts.Driver, sl.partition(r))
 }
 
 // provesFiles reports whether the file system shows that the files are still the same after a time in which the agent
 // did not see the service run.
 func (s *Store) provesFiles(sl *slot, r record) bool {
-	return r.Files.timed() && !(s.opts.Starts && r.Files.lostAnchors(s.files(sl, r).data))
+	return r.Files.timed() && !(s.opts.Starts && r.Files.lostAnchors(sl.files(r).data))
 }
 
 // suspectEmptied handles an empty directory without evidence of a loss. The first time, it may be a deletion, which
@@ -37,7 +37,7 @@ func (s *Store) suspectEmptied(sl *slot, r *record, dir string) {
 	r.RunsEmpty, sl.unsaved = true, true
 	sl.remember(*r)
 	if sl.listing.heldData || len(s.deletedFiles(sl, dir)) > 0 {
-		s.noteReplaced(sl, r)
+		sl.noteReplaced(r, s.log)
 	}
 }
 
@@ -52,7 +52,7 @@ func (s *Store) checkNotReplaced(sl *slot, r record, move cluster.MoveID) error 
 		return nil
 	}
 	return blocked("the files in %s were deleted or replaced during the move, so the destination's copy may be newer "+
-		"(to end the move and keep that copy: naradctl-plane cluster move cancel %s)", s.files(sl, r).data, r.Name)
+		"(to end the move and keep that copy: naradctl-plane cluster move cancel %s)", sl.files(r).data, r.Name)
 }
 
 // markReplaced disowns the copies of all moves so far, and reports whether that changed the record.
@@ -69,15 +69,15 @@ func (s *Store) trackFiles(sl *slot) {
 	if r == nil || !open || r.Frozen || r.Released {
 		return
 	}
-	p := s.partition(sl, *r)
+	p := sl.partition(*r)
 	if r.Files == nil {
 		if sl.serving() != nil {
 			sl.setFingerprint(r, takeFingerprint(s.opts.Driver, p))
 		}
-	} else if next := r.Files.follow(s.opts.Driver, p, s.uninterrupted(sl)); next != nil {
+	} else if next := r.Files.follow(s.opts.Driver, p, sl.uninterrupted()); next != nil {
 		sl.setFingerprint(r, next)
 	} else if s.holdsFiles(sl, *r) {
-		s.noteReplaced(sl, r)
+		sl.noteReplaced(r, s.log)
 	}
 	if sl.unsaved {
 		if err := s.set(sl, *r); err != nil {
@@ -89,7 +89,7 @@ func (s *Store) trackFiles(sl *slot) {
 
 // uninterrupted reports whether the service still runs as the process that was found after it was opened, on intact
 // files. The caller holds sl.structure.
-func (s *Store) uninterrupted(sl *slot) bool {
+func (sl *slot) uninterrupted() bool {
 	return sl.lostFiles == nil && !sl.service.succeeded &&
 		slices.ContainsFunc(sl.service.servers, openfiles.Process.Runs)
 }
@@ -97,16 +97,16 @@ func (s *Store) uninterrupted(sl *slot) bool {
 // holdsFiles reports whether the copy's directory has files that a service may use. An empty one may be a mount point
 // whose disk returns. The caller holds sl.structure and has called checkFiles.
 func (s *Store) holdsFiles(sl *slot, r record) bool {
-	empty, err := holdsNoData(s.files(sl, r).data)
+	empty, err := holdsNoData(sl.files(r).data)
 	return err == nil && !empty && sl.lostFiles == nil
 }
 
 // noteReplaced updates r and the active copy's record in memory. Clients may be waiting, so writing it is left to
 // trackFiles.
-func (s *Store) noteReplaced(sl *slot, r *record) {
+func (sl *slot) noteReplaced(r *record, log *zap.Logger) {
 	if r.markReplaced() {
-		s.log.Warn("the service's files may have been replaced, so earlier copies on other nodes are kept",
-			zap.String("partition", r.Name), zap.String("directory", s.files(sl, *r).data))
+		log.Warn("the service's files may have been replaced, so earlier copies on other nodes are kept",
+			zap.String("partition", r.Name), zap.String("directory", sl.files(*r).data))
 		sl.remember(*r)
 		sl.unsaved = true
 	}
@@ -125,9 +125,9 @@ func (sl *slot) setFingerprint(r *record, f *fingerprint) {
 // caller compares them before it opens the service, because the driver may change them while it starts.
 func (s *Store) renewFingerprint(sl *slot, r *record, matched bool) {
 	if !matched {
-		s.noteReplaced(sl, r)
+		sl.noteReplaced(r, s.log)
 	}
-	next := takeFingerprint(s.opts.Driver, s.partition(sl, *r))
+	next := takeFingerprint(s.opts.Driver, sl.partition(*r))
 	if matched && next != nil && r.Files != nil && next.Directory == r.Files.Directory &&
 		next.Generation == r.Files.Generation && slices.Equal(next.Anchors, r.Files.Anchors) {
 		return
@@ -140,15 +140,15 @@ func (s *Store) renewFingerprint(sl *slot, r *record, matched bool) {
 // down. Another service may be moved while it is down, so there it takes a sample without survivors. The caller holds
 // sl.structure.
 func (s *Store) checkNotRestoring(sl *slot, r record) error {
-	dir := s.files(sl, r).data
-	if r.Frozen || r.Released || r.Files == nil || !s.opts.Starts || s.uninterrupted(sl) {
+	dir := sl.files(r).data
+	if r.Frozen || r.Released || r.Files == nil || !s.opts.Starts || sl.uninterrupted() {
 		return nil
 	}
 	if _, builtin := s.opts.Driver.(identifier); builtin {
-		if s.checkStillRuns(s.life, sl, r) == nil {
+		if s.supervisor.checkStillRuns(s.life, sl, r) == nil {
 			return nil
 		}
-	} else if !r.Files.lostAnchors(dir) || !s.opts.Maintenance() && s.checkStillRuns(s.life, sl, r) == nil {
+	} else if !r.Files.lostAnchors(dir) || !s.opts.Maintenance() && s.supervisor.checkStillRuns(s.life, sl, r) == nil {
 		return nil
 	}
 	return fmt.Errorf("the service of %s is down or in maintenance, and the files in %s may be half restored",

@@ -277,7 +277,7 @@ func TestI2ARestoreInMaintenanceDoesNotStartTheService(t *testing.T) {
 	l.maintenance = true
 	l.kill()
 	l.expectEnded(true)
-	startRestore(t, filepath.Join(l.activeDir(part), dataName))
+	startRestore(t, filepath.Join(l.root.activeDir(part), dataName))
 	if err := l.Open(part, 1); err == nil || !strings.Contains(err.Error(), "maintenance") {
 		t.Errorf("got %v", err)
 	}

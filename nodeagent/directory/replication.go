@@ -97,7 +97,7 @@ func (s *Store) StartReplication(ctx context.Context, p cluster.PartitionID, mov
 		}
 	}
 	sl.replication.expireIn(replicationIdle)
-	spec, err := d.StartReplication(ctx, s.partition(sl, *r))
+	spec, err := d.StartReplication(ctx, sl.partition(*r))
 	if err = cmp.Or(err, checkSpec(spec)); err != nil {
 		return nil, fmt.Errorf("start replication of %s: %w", r.Name, err)
 	}
@@ -130,15 +130,15 @@ func (s *Store) undoReplication(sl *slot) error {
 		return nil
 	}
 	// If the store was reconfigured with a file-only driver, nothing can be undone.
-	if d, ok := s.opts.Driver.(driver.Replicator); ok && !s.names.heldByOther(r.Name, sl.p) {
+	if d, ok := s.opts.Driver.(driver.Replicator); ok && !s.names.takenByOther(r.Name, sl.p) {
 		ctx, cancel := context.WithTimeout(s.life, undoTimeout)
 		defer cancel()
-		if err := d.StopReplication(ctx, s.partition(sl, *r)); err != nil {
+		if err := d.StopReplication(ctx, sl.partition(*r)); err != nil {
 			return fmt.Errorf("stop replication of %s: %w", r.Name, err)
 		}
 		// A driver also succeeds on a stopped service, and Look may not have noticed the exit yet.
 		if open && !sl.view.ended {
-			if err := s.checkStillRuns(ctx, sl, *r); err != nil {
+			if err := s.supervisor.checkStillRuns(ctx, sl, *r); err != nil {
 				return fmt.Errorf("stop replication of %s: %w", r.Name, err)
 			}
 		}
@@ -183,7 +183,7 @@ func (s *Store) source(p cluster.PartitionID, move cluster.MoveID) (driver.Repli
 	}
 	sl.replication.expireIn(replicationIdle)
 	d, err := s.replicator()
-	return d, s.partition(sl, *r), err
+	return d, sl.partition(*r), err
 }
 
 // Replication implements store.Replicating.
@@ -234,7 +234,7 @@ func (s *Store) PrepareCutover(ctx context.Context, p cluster.PartitionID, move 
 	if d, ok := s.opts.Driver.(freezePreparer); ok {
 		sl := s.slot(p)
 		if r, open := sl.active(); r != nil && open && r.Replicating == 0 && !r.Frozen {
-			return d.PrepareFreeze(ctx, s.partition(sl, *r))
+			return d.PrepareFreeze(ctx, sl.partition(*r))
 		}
 	}
 	d, partition, err := s.source(p, move)
@@ -250,7 +250,7 @@ func (s *Store) cutover(ctx context.Context, sl *slot, r record, token store.Fre
 	if err != nil {
 		return err
 	}
-	final, err := d.Cutover(ctx, s.partition(sl, r))
+	final, err := d.Cutover(ctx, sl.partition(r))
 	if err = cmp.Or(err, checkSpec(final.Spec)); err != nil {
 		return err
 	}
@@ -259,7 +259,7 @@ func (s *Store) cutover(ctx context.Context, sl *slot, r record, token store.Fre
 		return errors.Join(fmt.Errorf("falling back to a file move: %s", final.Fallback), s.set(sl, r))
 	}
 	// Invariant I6: the freeze outlasts the service's supervisor, the agent and a reboot.
-	at := s.files(sl, r)
+	at := sl.files(r)
 	if err := at.fence(fmt.Sprintf(whyFrozen, at.away)); err != nil {
 		return err
 	}

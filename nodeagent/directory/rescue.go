@@ -38,7 +38,7 @@ func (s *Store) noteLostWrites(sl *slot, r *record) error {
 	if !ok || !r.Frozen || r.Replicating == 0 {
 		return nil
 	}
-	lost, err := d.LostWrites(s.partition(sl, *r))
+	lost, err := d.LostWrites(sl.partition(*r))
 	if lost {
 		r.LostWrites = r.Replicating
 	}
@@ -104,7 +104,7 @@ func (s *Store) checkOriginal(sl *slot, r record) error {
 	if r.Released || r.Stranded != nil {
 		return nil // the agent does not run these services
 	}
-	dir := s.files(sl, r).current()
+	dir := sl.files(r).current()
 	empty, err := holdsNoData(dir)
 	if empty && s.opts.Starts && s.replicates() { // a built-in driver always keeps its state there
 		err = fmt.Errorf("%s is empty", dir)
@@ -115,7 +115,7 @@ func (s *Store) checkOriginal(sl *slot, r record) error {
 	ctx, cancel := context.WithTimeout(s.life, probeTimeout)
 	defer cancel()
 	if err = errNotServing; sl.serving() != nil {
-		err = cmp.Or(s.checkStillRuns(ctx, sl, r), s.checkNotRestoring(sl, r))
+		err = cmp.Or(s.supervisor.checkStillRuns(ctx, sl, r), s.checkNotRestoring(sl, r))
 	}
 	switch {
 	case err == nil:
@@ -146,7 +146,7 @@ func (s *Store) Rescue(p cluster.PartitionID, move cluster.MoveID, reason string
 			return err
 		}
 		if d, ok := s.opts.Driver.(standbyKeeper); ok {
-			if err := d.KeepStandby(s.partition(sl, *r), s.files(sl, *r).away); err != nil {
+			if err := d.KeepStandby(sl.partition(*r), sl.files(*r).away); err != nil {
 				return err
 			}
 		}
@@ -172,13 +172,13 @@ func (s *Store) rescueStaged(sl *slot, move cluster.MoveID, reason string) error
 	if sl.at(spot{store.Quarantined, store.Identity(move)}) == nil {
 		return nil
 	}
-	return s.removeBooking(sl, move)
+	return s.root.removeBooking(sl, move)
 }
 
 // quarantineStandby turns staged files, such as those of a stopped standby, into a fenced, quarantined copy.
 // lastName is used if the topic is gone.
 func (s *Store) quarantineStandby(sl *slot, move cluster.MoveID, lastName, reason string) error {
-	r, dir := sl.stagedRecord(move), s.dir(sl.p, staged(move))
+	r, dir := sl.stagedRecord(move), s.root.dir(sl.p, staged(move))
 	at := r.files(dir)
 	c := sl.booking(move)
 	if c != nil && !exists(at.away) {
@@ -192,12 +192,12 @@ func (s *Store) quarantineStandby(sl *slot, move cluster.MoveID, lastName, reaso
 	kept := spot{store.Quarantined, r.Identity}
 	// A backup may have been restored at the chosen path.
 	if c == nil || !c.displaced() && !c.holdsData() {
-		if err := at.fence(fmt.Sprintf(whyRescued, r.files(s.dir(sl.p, kept)).away)); err != nil {
+		if err := at.fence(fmt.Sprintf(whyRescued, r.files(s.root.dir(sl.p, kept)).away)); err != nil {
 			return err
 		}
 	}
 	if d, ok := s.opts.Driver.(standbyKeeper); ok {
-		if err := d.KeepStandby(s.partition(sl, r), at.away); err != nil {
+		if err := d.KeepStandby(sl.partition(r), at.away); err != nil {
 			return err
 		}
 	}
@@ -208,7 +208,7 @@ func (s *Store) quarantineStandby(sl *slot, move cluster.MoveID, lastName, reaso
 	if err := r.write(dir); err != nil {
 		return err
 	}
-	if err := rename(dir, s.dir(sl.p, kept)); err != nil {
+	if err := rename(dir, s.root.dir(sl.p, kept)); err != nil {
 		return err
 	}
 	sl.view.Lock()

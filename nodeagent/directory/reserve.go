@@ -3,7 +3,6 @@ package directory
 import (
 	"errors"
 	"os"
-	"path/filepath"
 	"syscall"
 
 	"github.com/naradctl/naradctl-plane/internal/destroy"
@@ -21,19 +20,19 @@ func isDiskFull(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
-func (s *Store) reservePath() string { return filepath.Join(s.opts.Dir, reserveName) }
+func (d rootDir) reservePath() string { return d.join(reserveName) }
 
 // keepReserve creates the reserve if it is missing. That fails while the disk is full, and is retried periodically.
-func (s *Store) keepReserve() {
-	if _, err := os.Lstat(s.reservePath()); err != nil {
-		_ = atomicfile.ReplaceState(s.reservePath(), make([]byte, reserveBytes))
+func (d rootDir) keepReserve() {
+	if _, err := os.Lstat(d.reservePath()); err != nil {
+		_ = atomicfile.ReplaceState(d.reservePath(), make([]byte, reserveBytes))
 	}
 }
 
 // writeRecord writes r in dir, using the reserve if necessary.
-func (s *Store) writeRecord(r record, dir string) error {
+func (d rootDir) writeRecord(r record, dir string) error {
 	err := r.write(dir)
-	if isDiskFull(err) && destroy.Remove(s.reservePath(), reserveFile) == nil {
+	if isDiskFull(err) && destroy.Remove(d.reservePath(), reserveFile) == nil {
 		return r.write(dir)
 	}
 	return err

@@ -39,7 +39,7 @@ func (s *Store) Open(p cluster.PartitionID, _ cluster.Epoch) error {
 		return err
 	}
 	if open {
-		err = s.checkRestart(sl, *r)
+		err = s.supervisor.checkRestart(sl, *r)
 	}
 	if err == nil {
 		err = s.serve(sl, *r)
@@ -64,7 +64,7 @@ func (s *Store) servable(sl *slot) (*record, bool, error) {
 	return r, open, nil
 }
 
-// serve has the driver open the copy, then clears Fresh and Frozen in its record. It is idempotent.
+// serve has the driver open the copy, then clears Unopened and Frozen in its record. It is idempotent.
 func (s *Store) serve(sl *slot, r record) error {
 	if !s.names.acquire(r.Name, sl.p) {
 		return cluster.Errorf(cluster.ReasonBlocked, "%s is still in use by a deleted topic", r.Name)
@@ -85,7 +85,7 @@ func (s *Store) serve(sl *slot, r record) error {
 	ctx, cancel := s.driverContext()
 	defer cancel()
 	begun := time.Now()
-	driver, _ := s.driver.status()
+	driver, _ := s.supervisor.answers.status()
 	runs, err := s.alreadyRunning(ctx, r)
 	if err == nil && !runs {
 		err = s.start(sl, r)
@@ -106,24 +106,24 @@ func (s *Store) serve(sl *slot, r record) error {
 	if !same || !s.opts.Maintenance() { // see checkNotRestoring
 		s.renewFingerprint(sl, &r, same)
 	}
-	s.driver.noteAlive()
+	s.supervisor.answers.noteAlive()
 	took := time.Since(begun) / time.Second * time.Second
 	if runs {
 		took = r.Opening
 	}
 	unmarked := r.adoptedAs() == "" && s.opts.TopicAdopted(sl.p) // moved here by an older version
 	r.TopicAdopted = r.TopicAdopted || unmarked
-	recovered := r.Emptied != 0 && !emptied(r, s.files(sl, r).data)
+	recovered := r.Emptied != 0 && !emptied(r, sl.files(r).data)
 	if recovered {
 		r.Emptied = 0 // the inode may be reused
 	}
 	// An ordinary restart writes nothing, so that it needs neither a sync nor free space.
-	changed := !same || r.Fresh || r.Frozen || r.Shared || unmarked || recovered
+	changed := !same || r.Unopened || r.Frozen || r.Shared || unmarked || recovered
 	slower := took >= max(2*r.Opening, time.Second) // than the estimates of moves assume
 	if !changed && !slower {
 		return nil
 	}
-	r.Fresh, r.Frozen, r.Position, r.Opening = false, false, 0, took
+	r.Unopened, r.Frozen, r.Position, r.Opening = false, false, 0, took
 	r.Shared, r.Inside = false, false // a reinstated copy has its path back
 	return s.set(sl, r)
 }
@@ -193,11 +193,11 @@ func (s *Store) stopAndFence(sl *slot, r record) error {
 	}
 	ctx, cancel := s.driverContext()
 	defer cancel()
-	if !s.names.heldByOther(r.Name, sl.p) {
-		if err := s.exposeIfServed(s.files(sl, r)); err != nil {
+	if !s.names.takenByOther(r.Name, sl.p) {
+		if err := s.exposeIfServed(sl.files(r)); err != nil {
 			return err
 		}
-		if err := s.opts.Driver.Close(ctx, s.partition(sl, r)); err != nil {
+		if err := s.opts.Driver.Close(ctx, sl.partition(r)); err != nil {
 			return err
 		}
 	}
@@ -213,7 +213,7 @@ func (s *Store) fenceAndVerify(ctx context.Context, sl *slot, r record, why stri
 	if why == whyFrozen {
 		sl.omitted.Store(&omittedAtFreeze{r.Identity, slices.Clone(files.Omitted)})
 	}
-	at := s.files(sl, r)
+	at := sl.files(r)
 	if err := errors.Join(sl.listing.probablyUnused(at.current(), files), s.checkStopped(r)); err != nil {
 		return err
 	}
@@ -292,14 +292,14 @@ func notOpen(p cluster.PartitionID) error {
 }
 
 func (s *Store) freezeLocked(ctx context.Context, sl *slot, r record, token store.FreezeToken) error {
-	held := sl.view.token
+	current := sl.view.token
 	switch {
 	case r.Released:
 		return released(r)
-	case supersedes(held, token):
+	case supersedes(current, token):
 		e := cluster.Errorf(cluster.ReasonHandoffRevoked, "partition %s is already frozen for move %d, handoff %d",
-			sl.p, held.MoveID, held.Handoff)
-		e.MoveID, e.Handoff = held.MoveID, held.Handoff
+			sl.p, current.MoveID, current.Handoff)
+		e.MoveID, e.Handoff = current.MoveID, current.Handoff
 		return e
 	case isFenceToken(token) && !r.Frozen:
 		return nil // the service keeps running; see OpenFrozen
@@ -307,7 +307,7 @@ func (s *Store) freezeLocked(ctx context.Context, sl *slot, r record, token stor
 		// Invariant I2: opening this copy on another node would release the intact original.
 		return cluster.Errorf(cluster.ReasonBlocked, "%s cannot move, because a failed start changed its files: %s",
 			r.Name, r.Stranded.Cause)
-	case held != nil, r.Stranded != nil:
+	case current != nil, r.Stranded != nil:
 		sl.setOpen(true, &token)
 		return nil
 	}
@@ -329,7 +329,7 @@ func (s *Store) freezeLocked(ctx context.Context, sl *slot, r record, token stor
 	}
 	sl.finish(&sl.view.thaw, nil)
 	if !r.Frozen {
-		sl.service.keptDown = s.downForMaintenance(sl, r)
+		sl.service.keptDown = s.supervisor.downForMaintenance(sl, r)
 	}
 	r.Frozen = true
 	if err := s.set(sl, r); err != nil {
@@ -355,13 +355,13 @@ func (s *Store) stopWrites(ctx context.Context, sl *slot, r record, token store.
 	if paused, err := s.paused(ctx, sl, r); err != nil {
 		return err
 	} else if paused && isFenceToken(token) {
-		at := s.files(sl, r)
+		at := sl.files(r)
 		return at.fence(fmt.Sprintf(whyFrozen, at.away))
 	}
 	if err := s.stopPaused(sl, r); err != nil {
 		return err
 	}
-	position, err := s.opts.Driver.Freeze(ctx, s.partition(sl, r))
+	position, err := s.opts.Driver.Freeze(ctx, sl.partition(r))
 	if err == nil && position > 0 {
 		r.Position = position
 		err = s.set(sl, r)
@@ -373,8 +373,8 @@ func (s *Store) stopWrites(ctx context.Context, sl *slot, r record, token store.
 }
 
 // supersedes reports whether held belongs to a later move or handoff than t.
-func supersedes(held *store.FreezeToken, t store.FreezeToken) bool {
-	return held != nil && (held.MoveID > t.MoveID || held.MoveID == t.MoveID && held.Handoff > t.Handoff)
+func supersedes(current *store.FreezeToken, t store.FreezeToken) bool {
+	return current != nil && (current.MoveID > t.MoveID || current.MoveID == t.MoveID && current.Handoff > t.Handoff)
 }
 
 // Thaw implements store.PartitionStore. Invariant I6: the caller has a committed revocation or cancellation.
@@ -388,7 +388,7 @@ func (s *Store) Thaw(p cluster.PartitionID, token store.FreezeToken) error {
 		return nil
 	}
 	// A freeze that failed halfway holds no token, so any thaw ends it.
-	if held := sl.view.token; held != nil && *held != token {
+	if current := sl.view.token; current != nil && *current != token {
 		return nil
 	}
 	// Drop the token first. The service may start even if serve fails, so the next freeze must call the driver again.
@@ -426,6 +426,6 @@ func (s *Store) Frozen(p cluster.PartitionID) *store.FreezeToken {
 	if sl.view.token == nil {
 		return nil
 	}
-	held := *sl.view.token
-	return &held
+	current := *sl.view.token
+	return &current
 }

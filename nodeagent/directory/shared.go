@@ -50,7 +50,7 @@ func (s *Store) markShared(next record) error {
 			continue
 		}
 		c.Shared, c.Inside = true, at.mounted()
-		if err := c.write(c.owner.dir(c.slot.p, c.where)); err != nil {
+		if err := c.write(c.owner.root.dir(c.slot.p, c.where)); err != nil {
 			return err
 		}
 		c.slot.view.Lock()

@@ -7,13 +7,15 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// slotTable holds a slot for each partition that the store has dealt with. The zero value is empty, and it is safe for
-// concurrent use.
+// slotTable holds a slot for each partition that the store has dealt with. It is safe for concurrent use.
 type slotTable struct {
+	root rootDir
+
 	mu    sync.Mutex
 	slots map[cluster.PartitionID]*slot
 }
@@ -34,9 +36,9 @@ func (t *slotTable) ensure(p cluster.PartitionID) *slot {
 	}
 	sl := t.slots[p]
 	if sl == nil {
-		sl = &slot{p: p}
+		sl = &slot{p: p, root: t.root}
 		sl.view.copies = map[spot]*copyInfo{}
-		sl.view.held = map[cluster.MoveID]bool{}
+		sl.view.staging = map[cluster.MoveID]bool{}
 		sl.view.bookings = map[cluster.MoveID]*booking{}
 		t.slots[p] = sl
 	}
@@ -47,7 +49,7 @@ func (t *slotTable) ensure(p cluster.PartitionID) *slot {
 func (t *slotTable) prune(gone func(cluster.PartitionID) bool) {
 	for _, sl := range t.all() {
 		sl.view.Lock()
-		empty := len(sl.view.copies)+len(sl.view.held)+len(sl.view.bookings) == 0 && sl.standby.Load() == nil
+		empty := len(sl.view.copies)+len(sl.view.staging)+len(sl.view.bookings) == 0 && sl.standby.Load() == nil
 		sl.view.Unlock()
 		if empty && gone(sl.p) && sl.structure.TryLock() {
 			t.mu.Lock()
@@ -67,7 +69,8 @@ func (t *slotTable) all() []*slot {
 
 // slot holds the state of one partition.
 type slot struct {
-	p cluster.PartitionID
+	p    cluster.PartitionID
+	root rootDir
 
 	// structure is held while a copy changes state or place, including during slow driver calls.
 	structure sync.Mutex
@@ -102,11 +105,21 @@ type slot struct {
 		open     bool
 		ended    bool // open and not frozen, but the service has exited
 		token    *store.FreezeToken
-		held     map[cluster.MoveID]bool // moves that have an open Staging
+		staging  map[cluster.MoveID]bool // moves that have an open Staging
 		bookings map[cluster.MoveID]*booking
 
 		thaw, closing attempt
 	}
+}
+
+func (sl *slot) activeDir() string { return sl.root.activeDir(sl.p) }
+
+// files returns the paths of the active copy's files.
+func (sl *slot) files(r record) files { return r.files(sl.activeDir()) }
+
+// partition returns the argument that identifies the active copy in driver calls.
+func (sl *slot) partition(r record) driver.Partition {
+	return driver.Partition{Name: r.Name, Directory: sl.files(r).data}
 }
 
 // spot is the location of one of a partition's copies. There is at most one active copy, so its spot has no id; its

@@ -56,9 +56,9 @@ func (s *Store) Stage(ctx context.Context, p cluster.PartitionID, move cluster.M
 	sl := s.locked(p)
 	defer sl.structure.Unlock()
 	sl.view.Lock()
-	held := sl.view.held[move]
+	inUse := sl.view.staging[move]
 	sl.view.Unlock()
-	if held {
+	if inUse {
 		return nil, cluster.Errorf(cluster.ReasonBlocked, "partition %s: the staging of move %d is in use", p, move)
 	}
 	if err := s.retireStandby(sl); err != nil {
@@ -68,7 +68,7 @@ func (s *Store) Stage(ctx context.Context, p cluster.PartitionID, move cluster.M
 	if err != nil {
 		return nil, fmt.Errorf("stage partition %s: %w", p, err)
 	}
-	st := &staging{s: s, sl: sl, move: move, dir: s.dir(p, staged(move)), booking: booking}
+	st := &staging{s: s, sl: sl, move: move, dir: s.root.dir(p, staged(move)), booking: booking}
 	st.mu.files = map[string]*stagedFile{}
 	if err := st.load(ctx); err != nil {
 		st.closeDirs()
@@ -76,7 +76,7 @@ func (s *Store) Stage(ctx context.Context, p cluster.PartitionID, move cluster.M
 	}
 	sl.view.Lock()
 	defer sl.view.Unlock()
-	sl.view.held[move] = true
+	sl.view.staging[move] = true
 	if sl.view.copies[staged(move)] == nil {
 		sl.view.copies[staged(move)] = &copyInfo{record: record{Identity: store.Identity(move)}}
 	}
@@ -389,7 +389,7 @@ func (st *staging) Close() (err error) {
 	bytes := st.size()
 	st.sl.view.Lock()
 	defer st.sl.view.Unlock()
-	delete(st.sl.view.held, st.move)
+	delete(st.sl.view.staging, st.move)
 	if c := st.sl.view.copies[staged(st.move)]; c != nil {
 		st.sl.view.copies[staged(st.move)] = &copyInfo{c.record, bytes}
 	}

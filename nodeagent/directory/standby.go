@@ -72,7 +72,7 @@ func (s *Store) Standby(
 		}
 	}
 	began := time.Now()
-	status, err := d.Standby(ctx, s.partition(sl, sb.record()), driver.Upstream(from))
+	status, err := d.Standby(ctx, sl.partition(sb.record()), driver.Upstream(from))
 	if sb.booking != nil {
 		s.noteTended(sl, began, err == nil && status.Ready)
 	}
@@ -83,14 +83,14 @@ func (s *Store) Standby(
 		sb.detached = true
 		return store.StandbyStatus{}, fmt.Errorf("the standby of %s %w: %s", sb.Name, store.ErrStandbyLost, status.Lost)
 	case status.Ready && !sb.measured:
-		if size, err := sizeOf(s.files(sl, sb.record()).data); err == nil {
+		if size, err := sizeOf(sl.files(sb.record()).data); err == nil {
 			sb.measured = true
 			s.addStandby(sl, sb, size)
 		}
 	}
 	sb.comparable = sb.comparable || status.Ready
 	if status.Ready {
-		err = markReady(s.activeDir(p))
+		err = markReady(s.root.activeDir(p))
 	}
 	return store.StandbyStatus{Ready: status.Ready, Position: status.Position}, err
 }
@@ -117,7 +117,7 @@ func (s *Store) compareStandby(ctx context.Context, sl *slot, offer store.Offer)
 	}
 	remote := driver.Offer{Plan: driver.Plan{Warm: true}, Bytes: uint64(offer.Bytes), Spec: offer.Spec}
 	var err error
-	if plan.Blockers, err = d.Compare(ctx, s.partition(sl, sb.record()), remote); err != nil {
+	if plan.Blockers, err = d.Compare(ctx, sl.partition(sb.record()), remote); err != nil {
 		sb.comparable = false
 		return store.Plan{}, fmt.Errorf("compare the standby of %s with its source: %w", sb.Name, err)
 	}
@@ -130,7 +130,7 @@ func (s *Store) createStandby(sl *slot, move cluster.MoveID) (*standby, error) {
 	if err != nil {
 		return nil, err
 	}
-	if s.names.heldByOther(name, sl.p) {
+	if s.names.takenByOther(name, sl.p) {
 		return nil, blocked("%s is still in use by a deleted topic, whose partition must be closed first", name)
 	}
 	if err := s.retireStandby(sl); err != nil {
@@ -140,8 +140,9 @@ func (s *Store) createStandby(sl *slot, move cluster.MoveID) (*standby, error) {
 	if err != nil {
 		return nil, err
 	}
-	dir := s.activeDir(sl.p)
-	if err := errors.Join(s.discard(s.dir(sl.p, staged(move)), stagedData), s.discardIncomplete(dir)); err != nil {
+	dir := sl.activeDir()
+	stagedDir := s.root.dir(sl.p, staged(move))
+	if err := errors.Join(s.root.discard(stagedDir, stagedData), s.root.discardIncomplete(dir)); err != nil {
 		return nil, err
 	}
 	if booking != nil {
@@ -179,7 +180,7 @@ func (s *Store) addStandby(sl *slot, sb *standby, size cluster.Bytes) {
 
 // loadStandby registers the standby in an active directory that has no record, if there is one.
 func (s *Store) loadStandby(p cluster.PartitionID) error {
-	path := filepath.Join(s.activeDir(p), standbyName)
+	path := filepath.Join(s.root.activeDir(p), standbyName)
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -192,7 +193,7 @@ func (s *Store) loadStandby(p cluster.PartitionID) error {
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	sb.booking = s.slot(p).booking(sb.Move)
-	size, err := sizeOf(s.files(s.slot(p), sb.record()).data)
+	size, err := sizeOf(s.slot(p).files(sb.record()).data)
 	s.addStandby(s.slot(p), sb, size)
 	return err
 }
@@ -208,8 +209,8 @@ func (s *Store) retireStandby(sl *slot) error {
 	if err := s.stopStandby(sl, sb); err != nil {
 		return fmt.Errorf("stop the standby of %s: %w", sb.Name, err)
 	}
-	dir := s.dir(sl.p, staged(sb.Move))
-	if err := rename(s.activeDir(sl.p), dir); err != nil {
+	dir := s.root.dir(sl.p, staged(sb.Move))
+	if err := rename(sl.activeDir(), dir); err != nil {
 		return err
 	}
 	s.names.release(sb.Name, sl.p)
@@ -225,8 +226,8 @@ func (s *Store) stopStandby(sl *slot, sb *standby) error {
 	ctx, cancel := s.driverContext()
 	defer cancel()
 	// An external driver knows partitions by name, and a newer topic may have taken this one since a restart.
-	if s.opts.Starts || !s.names.heldByOther(sb.Name, sl.p) {
-		if err := s.opts.Driver.Close(ctx, s.partition(sl, sb.record())); err != nil {
+	if s.opts.Starts || !s.names.takenByOther(sb.Name, sl.p) {
+		if err := s.opts.Driver.Close(ctx, sl.partition(sb.record())); err != nil {
 			return err
 		}
 	}
@@ -264,7 +265,7 @@ func (s *Store) ProveStandby(
 	ctx, done := sl.calls.during(ctx, move)
 	defer done()
 	want := driver.Final{Position: final.Position, History: final.History, Spec: final.Spec}
-	if err := d.Prove(ctx, s.partition(sl, sb.record()), want); err != nil {
+	if err := d.Prove(ctx, sl.partition(sb.record()), want); err != nil {
 		return fmt.Errorf("prove position %d on the standby of %s: %w", final.Position, sb.Name, err)
 	}
 	if sb.arrival, err = s.recordInventory(ctx, sl, sb.record()); err != nil {
@@ -284,7 +285,7 @@ func (s *Store) InstallStandby(p cluster.PartitionID, pending store.Pending) err
 	}
 	r := sb.record()
 	r.Pending, r.Arrival, r.Replaced = &pending, sb.arrival, cluster.MoveID(sl.replaced.Load())
-	if err := r.write(s.activeDir(p)); err != nil {
+	if err := r.write(s.root.activeDir(p)); err != nil {
 		return fmt.Errorf("install partition %s: %w", p, err)
 	}
 	sl.listing = listing{}
@@ -294,5 +295,5 @@ func (s *Store) InstallStandby(p cluster.PartitionID, pending store.Pending) err
 	delete(sl.view.copies, staged(sb.Move))
 	sl.view.Unlock()
 	sl.setOpen(false, nil)
-	return removeStandbyMarker(s.activeDir(p))
+	return removeStandbyMarker(s.root.activeDir(p))
 }

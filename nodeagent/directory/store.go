@@ -75,10 +75,12 @@ type Store struct {
 	opts Options
 	log  *zap.Logger
 
-	slots    slotTable
-	names    nameTable
-	driver   driverState
-	problems health.Set // found by probeServices
+	root       rootDir
+	slots      slotTable
+	names      nameTable
+	supervisor supervisor
+	prober     prober
+	problems   health.Set
 
 	life context.Context
 	end  context.CancelFunc
@@ -113,15 +115,18 @@ func Open(opts Options) (*Store, error) {
 	if opts.Maintenance == nil {
 		opts.Maintenance = func() bool { return false }
 	}
-	s := &Store{opts: opts, log: opts.Log}
+	s := &Store{opts: opts, log: opts.Log, root: rootDir(opts.Dir)}
+	s.slots.root = s.root
+	s.supervisor = supervisor{opts: &s.opts, log: s.log}
+	s.prober = prober{driver: opts.Driver, slots: &s.slots, problems: &s.problems}
 	s.life, s.end = context.WithCancel(context.Background())
 	if err := s.load(); err != nil {
 		return nil, fmt.Errorf("open the store in %s: %w", opts.Dir, err)
 	}
 	if !opts.Unwatched {
 		// The first heartbeat must list the store. If the driver does not answer, watch asks again.
-		_, _ = s.describe()
-		s.keepReserve()
+		_, _ = s.supervisor.describe(s.life)
+		s.root.keepReserve()
 		s.done.Go(s.watch)
 	}
 	return s, nil
@@ -137,7 +142,7 @@ func (s *Store) Shutdown() error {
 // Fits returns the driver's version and requirements, which another host must match to serve this store's data. It
 // returns false while the driver does not answer.
 func (s *Store) Fits() (string, bool) {
-	fits := s.driver.currentFits()
+	fits := s.supervisor.answers.currentFits()
 	return fits, fits != ""
 }
 
@@ -152,7 +157,7 @@ func (s *Store) measure(all bool) {
 		if c := sl.at(activeSpot); !all && (c == nil || c.bytes > 0) {
 			continue
 		}
-		size, err := sizeOf(s.files(sl, *r).current())
+		size, err := sizeOf(sl.files(*r).current())
 		if err != nil {
 			s.log.Warn("cannot measure partition size", zap.Stringer("partition", sl.p), zap.Error(err))
 			continue
@@ -186,7 +191,7 @@ func (s *Store) Prune() {
 
 // set replaces the active copy's record on disk and in memory.
 func (s *Store) set(sl *slot, r record) error {
-	if err := s.writeRecord(r, s.activeDir(sl.p)); err != nil {
+	if err := s.root.writeRecord(r, sl.activeDir()); err != nil {
 		return err
 	}
 	sl.remember(r)
@@ -215,7 +220,7 @@ func (s *Store) CopiesOf(p cluster.PartitionID) ([]store.Copy, error) {
 // Where implements store.Located. For a staged copy that does not exist, it returns where a move would put one.
 func (s *Store) Where(c store.Copy) string {
 	where := spotOf(c.Place, c.Identity)
-	dir, shown := s.dir(c.Partition, where), s.slot(c.Partition).at(where)
+	dir, shown := s.root.dir(c.Partition, where), s.slot(c.Partition).at(where)
 	switch {
 	case shown == nil && c.Place == store.Staged:
 		chosen, _ := s.opts.Destination(c.Partition, 0) // if that is not known yet, the store's directory stands in
@@ -226,7 +231,7 @@ func (s *Store) Where(c store.Copy) string {
 		return shown.files(dir).away
 	}
 	if s.slot(c.Partition).holdsStandby(where) {
-		dir = s.activeDir(c.Partition)
+		dir = s.root.activeDir(c.Partition)
 	}
 	return shown.files(dir).current()
 }
@@ -277,13 +282,13 @@ func (s *Store) create(p cluster.PartitionID, id store.Identity, in func() (stri
 	if err := s.retireStandby(sl); err != nil {
 		return fmt.Errorf("create partition %s: %w", p, err)
 	}
-	next := record{Identity: id, Name: name, Fresh: directory == "", Adopted: directory}
+	next := record{Identity: id, Name: name, Unopened: directory == "", Adopted: directory}
 	if directory != "" {
 		if err := s.adoptPath(&next); err != nil {
 			return fmt.Errorf("create partition %s: %w", p, err)
 		}
 	}
-	dir := s.activeDir(p)
+	dir := s.root.activeDir(p)
 	if err := makeDir(dir); err != nil {
 		return fmt.Errorf("create partition %s: %w", p, err)
 	}
@@ -309,25 +314,6 @@ func occupied(p cluster.PartitionID, r record) error {
 	return e
 }
 
-// dir is the directory of a copy.
-func (s *Store) dir(p cluster.PartitionID, where spot) string {
-	name := fmt.Sprintf("%d-%d", p.Topic, p.Index)
-	if where != activeSpot {
-		name += fmt.Sprintf("-%d", where.id)
-	}
-	return filepath.Join(s.opts.Dir, where.place.String(), name)
-}
-
-func (s *Store) activeDir(p cluster.PartitionID) string { return s.dir(p, activeSpot) }
-
-// partition returns the argument that identifies the active copy in driver calls.
-func (s *Store) partition(sl *slot, r record) driver.Partition {
-	return driver.Partition{Name: r.Name, Directory: s.files(sl, r).data}
-}
-
-// files returns the paths of the active copy's files.
-func (s *Store) files(sl *slot, r record) files { return r.files(s.activeDir(sl.p)) }
-
 func (s *Store) driverContext() (context.Context, context.CancelFunc) {
 	return context.WithTimeout(s.life, s.opts.DriverTimeout)
 }
@@ -340,13 +326,13 @@ func (s *Store) load() error {
 			return err
 		}
 	}
-	if err := makeDir(s.trashDir()); err != nil {
+	if err := makeDir(s.root.trashDir()); err != nil {
 		return err
 	}
 	if err := syncDir(s.opts.Dir); err != nil {
 		return err
 	}
-	if err := errors.Join(s.emptyTrash(), s.loadBookings()); err != nil {
+	if err := errors.Join(s.root.emptyTrash(s.log), s.loadBookings()); err != nil {
 		return err
 	}
 	for _, place := range places {
@@ -398,7 +384,7 @@ func (s *Store) loadCopy(place store.Place, name string) error {
 	if where == activeSpot && r.Stranded != nil {
 		s.slot(p).view.open = true // readable for a move, but not served
 	}
-	if where == activeSpot && !r.Fresh {
+	if where == activeSpot && !r.Unopened {
 		s.names.assign(r.Name, p) // services keep running while the agent is down
 	}
 	return nil

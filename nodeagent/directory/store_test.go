@@ -113,7 +113,7 @@ func (n *notes) write(t *testing.T, s *Store, line string) {
 	t.Helper()
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	f := n.file[filepath.Join(s.activeDir(part), dataName)]
+	f := n.file[filepath.Join(s.root.activeDir(part), dataName)]
 	if f == nil {
 		t.Fatal("a client finds the partition closed")
 	}
@@ -125,7 +125,7 @@ func (n *notes) write(t *testing.T, s *Store, line string) {
 func (n *notes) serves(s *Store) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.file[filepath.Join(s.activeDir(part), dataName)] != nil
+	return n.file[filepath.Join(s.root.activeDir(part), dataName)] != nil
 }
 
 func open(t *testing.T, dir string, d driver.Driver) *Store {
@@ -182,9 +182,9 @@ func TestAPartitionMoves(t *testing.T) {
 	src, a := served(t)
 	a.write(t, src, "one")
 	a.write(t, src, strings.Repeat("x", 3<<20))
-	must.OK(t, os.Symlink("notes", filepath.Join(src.activeDir(part), dataName, "sub", "link")))
-	must.OK(t, os.WriteFile(filepath.Join(src.activeDir(part), dataName, "a.tmp"), []byte("x"), 0o600))
-	must.OK(t, os.WriteFile(filepath.Join(src.activeDir(part), dataName, "empty"), nil, 0o600))
+	must.OK(t, os.Symlink("notes", filepath.Join(src.root.activeDir(part), dataName, "sub", "link")))
+	must.OK(t, os.WriteFile(filepath.Join(src.root.activeDir(part), dataName, "a.tmp"), []byte("x"), 0o600))
+	must.OK(t, os.WriteFile(filepath.Join(src.root.activeDir(part), dataName, "empty"), nil, 0o600))
 	b := newNotes()
 	dst := open(t, t.TempDir(), b)
 
@@ -194,7 +194,7 @@ func TestAPartitionMoves(t *testing.T) {
 	must.OK(t, err)
 	pull(t, src, st, m)
 	a.write(t, src, "two")
-	page, err := os.OpenFile(filepath.Join(src.activeDir(part), dataName, "sub", "notes"), os.O_WRONLY, 0)
+	page, err := os.OpenFile(filepath.Join(src.root.activeDir(part), dataName, "sub", "notes"), os.O_WRONLY, 0)
 	must.OK(t, err)
 	_, err = page.WriteAt([]byte("y"), 1<<20+7)
 	must.OK(t, errors.Join(err, page.Close()))
@@ -234,16 +234,16 @@ func TestAPartitionMoves(t *testing.T) {
 	b.write(t, dst, "three")
 	must.OK(t, src.Close(part))
 
-	text, err := os.ReadFile(filepath.Join(dst.activeDir(part), dataName, "sub", "link"))
+	text, err := os.ReadFile(filepath.Join(dst.root.activeDir(part), dataName, "sub", "link"))
 	if want := "one\n" + strings.Repeat("x", 1<<20+3) + "y" + strings.Repeat("x",
 		2<<20-4) + "\ntwo\nthree\n"; err != nil || string(text) != want {
 		t.Errorf("%d bytes arrived, want %d, %v", len(text), len(want), err)
 	}
 	var names []string
-	must.OK(t, filepath.WalkDir(filepath.Join(dst.activeDir(part),
+	must.OK(t, filepath.WalkDir(filepath.Join(dst.root.activeDir(part),
 		dataName), func(path string, d os.DirEntry, err error) error {
 		info, ierr := d.Info()
-		names = append(names, strings.TrimPrefix(path, dst.activeDir(part))+" "+info.Mode().Perm().String())
+		names = append(names, strings.TrimPrefix(path, dst.root.activeDir(part))+" "+info.Mode().Perm().String())
 		return errors.Join(err, ierr)
 	}))
 	if diff := cmp.Diff([]string{"/data -rwxr-x---", "/data/empty -rw-------", "/data/sub -rwxr-x---",
@@ -251,7 +251,7 @@ func TestAPartitionMoves(t *testing.T) {
 		t.Errorf("the copy (-want +got):\n%s", diff)
 	}
 	// The old copy must be fenced, so that no service can be started on it by mistake.
-	if info, err := os.Stat(filepath.Join(src.activeDir(part), dataName)); err != nil || !info.Mode().IsRegular() {
+	if info, err := os.Stat(filepath.Join(src.root.activeDir(part), dataName)); err != nil || !info.Mode().IsRegular() {
 		t.Errorf("the old copy is still where a service would find it: %v, %v", info, err)
 	}
 }
@@ -342,7 +342,7 @@ func TestFreezeFailsWhileAFileIsOpen(t *testing.T) {
 		!strings.Contains(err.Error(), "sub/notes open for writing") {
 		t.Fatalf("got %v", err)
 	}
-	if _, err := os.Stat(filepath.Join(s.activeDir(part), dataName, "sub")); err != nil {
+	if _, err := os.Stat(filepath.Join(s.root.activeDir(part), dataName, "sub")); err != nil {
 		t.Errorf("its files were taken away: %v", err)
 	}
 	must.OK(t, s.Thaw(part, token(1)))
@@ -368,7 +368,7 @@ func TestFreezeOutlastsTheCallersDeadline(t *testing.T) {
 func TestOnlyANewPartitionMayBeEmpty(t *testing.T) {
 	s, n := served(t)
 	must.OK(t, s.Close(part))
-	must.OK(t, os.RemoveAll(filepath.Join(s.activeDir(part), awayName)))
+	must.OK(t, os.RemoveAll(filepath.Join(s.root.activeDir(part), awayName)))
 	if err := s.Open(part, 2); err == nil {
 		t.Error("a lost directory was opened")
 	}
@@ -415,7 +415,7 @@ func TestI5ACopyThatDoesNotOpenIsNotInstalled(t *testing.T) {
 
 func TestExternalSymlinkBlocksTheMove(t *testing.T) {
 	s, _ := served(t)
-	must.OK(t, os.Symlink("/etc", filepath.Join(s.activeDir(part), dataName, "settings")))
+	must.OK(t, os.Symlink("/etc", filepath.Join(s.root.activeDir(part), dataName, "settings")))
 	if _, err := s.Manifest(part, nil); cluster.ReasonOf(err) != cluster.ReasonBlocked ||
 		!strings.Contains(err.Error(), "settings is a link to /etc") {
 		t.Errorf("got %v", err)
@@ -441,7 +441,7 @@ func TestNamesCannotLeaveTheDirectory(t *testing.T) {
 func TestChangesWithinOneTimestampAreDetected(t *testing.T) {
 	ctx := context.Background()
 	s, _ := served(t)
-	path := filepath.Join(s.activeDir(part), dataName, "page")
+	path := filepath.Join(s.root.activeDir(part), dataName, "page")
 	var last []uint64
 	for i := range 20 {
 		f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY, 0o600)
@@ -480,7 +480,7 @@ func TestRecreatedTopicWaitsForTheOldOne(t *testing.T) {
 	must.OK(t, s.Quarantine(part, topicID))
 	must.OK(t, s.Open(again, 1))
 	must.OK(t, s.Delete(part, store.Quarantined, topicID))
-	if n.file[filepath.Join(s.activeDir(again), dataName)] == nil {
+	if n.file[filepath.Join(s.root.activeDir(again), dataName)] == nil {
 		t.Error("the new partition was closed with the old one")
 	}
 }

@@ -11,23 +11,13 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/driver"
-	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
 
-// This file detects services that crash or are stopped outside the agent. Only the agent may start a service, so the
-// store polls the partitions that are open and not frozen, and reports exits through Options.Ended. It never restarts a
-// service itself: the agent does that by calling Open.
-
 const (
-	watchInterval = 2 * time.Second
-	// measureEvery is the number of watch intervals between measurements of the copies' sizes.
-	measureEvery = 15
 	// driverSilenceLimit is how long a driver may fail to answer before its partitions count as not served.
 	driverSilenceLimit = 10 * time.Second
-	// searchTime bounds the time that one Look spends searching for processes. Checking known processes is cheap.
-	searchTime = 200 * time.Millisecond
 	// searchAgain is the delay before searching again for processes that the agent cannot see.
 	searchAgain = time.Minute
 	// pauseMin and pauseMax bound the restart backoff of a service that keeps exiting. The first restart is immediate.
@@ -36,6 +26,14 @@ const (
 	pauseMax     = 5 * time.Minute
 	stableUptime = 10 * time.Minute
 )
+
+// supervisor detects services that crash or are stopped outside the agent, and decides when they may restart. It owns
+// slot.service and the state of the driver. It never starts or stops a service: the agent does that by calling Open.
+type supervisor struct {
+	opts    *Options
+	log     *zap.Logger
+	answers driverState
+}
 
 // service is the monitoring state of an open partition's service.
 type service struct {
@@ -56,80 +54,40 @@ type service struct {
 	due   time.Time
 }
 
-func (s *Store) watch() {
-	s.done.Go(s.probeServices)
-	for n := 1; ; n++ {
-		if n%measureEvery == 0 {
-			s.keepReserve()
-		}
-		s.measure(n%measureEvery == 0)
-		s.Look()
-		if !backoff.Sleep(s.life, watchInterval) {
-			return
-		}
-	}
-}
-
-// Look checks once that the driver answers and that every open partition is being served. It must not be called
-// concurrently.
-func (s *Store) Look() {
-	d, err := s.describe()
-	back := err == nil && s.noteAnswer(d)
-	until := time.Now().Add(searchTime)
-	for _, sl := range s.allSlots() {
-		// Skip a partition that is being opened, frozen or closed. The next call checks it.
-		if !sl.structure.TryLock() {
-			continue
-		}
-		known := sl.view.ended
-		s.checkFiles(sl)
-		ended := s.hasEnded(sl, until)
-		s.trackFiles(sl)
-		s.expireReplication(sl)
-		if !sl.replication.outbound.Load() && time.Since(sl.listing.taken) > holdTime {
-			sl.listing = listing{} // its move was cancelled
-		}
-		sl.structure.Unlock()
-		if ended || known && back {
-			s.opts.Ended(sl.p, known)
-		}
-	}
-}
-
 // describe calls Driver.Describe and caches the result for Fits.
-func (s *Store) describe() (driver.Description, error) {
-	ctx, cancel := context.WithTimeout(s.life, watchInterval)
+func (v *supervisor) describe(life context.Context) (driver.Description, error) {
+	ctx, cancel := context.WithTimeout(life, watchInterval)
 	defer cancel()
-	d, err := s.opts.Driver.Describe(ctx)
+	d, err := v.opts.Driver.Describe(ctx)
 	fits := strings.Join(append([]string{d.Version}, d.Needs...), ", ")
 	if err != nil {
 		fits = ""
 	}
-	if previous := s.driver.swapFits(fits); err != nil && previous != "" && s.life.Err() == nil {
-		s.log.Warn("store driver does not answer", zap.String("dir", s.opts.Dir), zap.Error(err))
+	if previous := v.answers.swapFits(fits); err != nil && previous != "" && life.Err() == nil {
+		v.log.Warn("store driver does not answer", zap.String("dir", v.opts.Dir), zap.Error(err))
 	}
 	return d, err
 }
 
 // noteAnswer records an answer from the driver, and reports whether the driver has restarted since the previous one.
-func (s *Store) noteAnswer(d driver.Description) (again bool) {
-	if again = s.driver.noteStart(d.Started); again {
-		s.log.Warn("store driver restarted, reopening its partitions", zap.String("dir", s.opts.Dir))
+func (v *supervisor) noteAnswer(d driver.Description) (again bool) {
+	if again = v.answers.noteStart(d.Started); again {
+		v.log.Warn("store driver restarted, reopening its partitions", zap.String("dir", v.opts.Dir))
 	}
 	return again
 }
 
 // hasEnded reports whether the service of an open partition has exited since the last check, and marks it if so. The
 // caller holds sl.structure.
-func (s *Store) hasEnded(sl *slot, until time.Time) bool {
+func (v *supervisor) hasEnded(sl *slot, until time.Time) bool {
 	r, open := sl.active()
 	if r == nil || !open || r.Frozen || r.Released || sl.view.ended {
 		return false
 	}
-	if s.opts.Starts && !s.serviceExited(sl, *r, until) {
+	if v.opts.Starts && !v.serviceExited(sl, *r, until) {
 		return false
 	}
-	if started, silent := s.driver.status(); !s.opts.Starts {
+	if started, silent := v.answers.status(); !v.opts.Starts {
 		if sl.service.driver == "" {
 			sl.service.driver = started // the partition was opened before the first Describe
 		}
@@ -143,9 +101,9 @@ func (s *Store) hasEnded(sl *slot, until time.Time) bool {
 
 // findServers is openfiles.Servers without the processes that a built-in driver knows not to be its server, such as a
 // tool that restores a backup.
-func (s *Store) findServers(dir string) ([]openfiles.Process, error) {
+func (v *supervisor) findServers(dir string) ([]openfiles.Process, error) {
 	found, err := openfiles.Servers(dir)
-	if d, ok := s.opts.Driver.(identifier); ok {
+	if d, ok := v.opts.Driver.(identifier); ok {
 		found = slices.DeleteFunc(found, func(p openfiles.Process) bool { return p.PID != 0 && !d.IsServer(p.Name) })
 	}
 	return found, err
@@ -153,36 +111,36 @@ func (s *Store) findServers(dir string) ([]openfiles.Process, error) {
 
 // restartedByOperator reports whether a service runs on dir again. If that is wrong, opening the partition starts one.
 // In maintenance an operator may be restoring the files, so only a process that listens counts.
-func (s *Store) restartedByOperator(dir string) bool {
-	found, err := s.findServers(dir)
+func (v *supervisor) restartedByOperator(dir string) bool {
+	found, err := v.findServers(dir)
 	return err == nil && slices.ContainsFunc(found, func(p openfiles.Process) bool {
-		return !s.opts.Maintenance() || p.Listens()
+		return !v.opts.Maintenance() || p.Listens()
 	})
 }
 
 // downForMaintenance reports whether an operator may have stopped the service to work on its files. The caller holds
 // sl.structure.
-func (s *Store) downForMaintenance(sl *slot, r record) bool {
-	if !s.opts.Starts || !s.opts.Maintenance() || s.uninterrupted(sl) {
+func (v *supervisor) downForMaintenance(sl *slot, r record) bool {
+	if !v.opts.Starts || !v.opts.Maintenance() || sl.uninterrupted() {
 		return false
 	}
-	found, err := s.findServers(s.files(sl, r).data)
+	found, err := v.findServers(sl.files(r).data)
 	mayServe := func(p openfiles.Process) bool { return p.PID == 0 || p.Listens() }
 	return err == nil && !slices.ContainsFunc(found, mayServe)
 }
 
 // checkStillRuns returns an error if the service of an open partition has exited, or its driver does not answer. Unlike
 // hasEnded, it checks now and changes nothing. The caller holds sl.structure.
-func (s *Store) checkStillRuns(ctx context.Context, sl *slot, r record) error {
+func (v *supervisor) checkStillRuns(ctx context.Context, sl *slot, r record) error {
 	switch {
 	case r.Released || r.Stranded != nil: // the agent does not run these services
-	case s.opts.Starts:
-		if found, err := s.findServers(s.files(sl, r).data); err == nil && len(found) == 0 &&
+	case v.opts.Starts:
+		if found, err := v.findServers(sl.files(r).data); err == nil && len(found) == 0 &&
 			!slices.ContainsFunc(sl.service.servers, openfiles.Process.Runs) {
 			return errors.New("the service has exited")
 		}
 	case sl.service.driver != "":
-		d, err := s.opts.Driver.Describe(ctx)
+		d, err := v.opts.Driver.Describe(ctx)
 		if err == nil && d.Started != "" && d.Started != sl.service.driver {
 			return errors.New("the store's driver has restarted")
 		}
@@ -199,7 +157,7 @@ func (sl *slot) setEnded(ended bool) {
 
 // serviceExited reports whether all of a partition's processes have exited, and schedules the restart if so. It
 // searches for new processes only before the deadline until.
-func (s *Store) serviceExited(sl *slot, r record, until time.Time) bool {
+func (v *supervisor) serviceExited(sl *slot, r record, until time.Time) bool {
 	for _, p := range sl.service.servers {
 		if p.Runs() {
 			return false
@@ -209,26 +167,26 @@ func (s *Store) serviceExited(sl *slot, r record, until time.Time) bool {
 	if now.Before(sl.service.search) || now.After(until) {
 		return false
 	}
-	dir := s.files(sl, r).data
-	found, err := s.findServers(dir)
+	dir := sl.files(r).data
+	found, err := v.findServers(dir)
 	if _, statErr := os.Stat(dir); errors.Is(statErr, os.ErrNotExist) {
 		err = nil // nothing serves a missing directory, and the failed restart reports it
 	}
-	d, commands := s.opts.Driver.(commandRunner)
+	d, commands := v.opts.Driver.(commandRunner)
 	if commands && len(found)+len(sl.service.servers) == 0 { // just opened, and perhaps idle
 		found = openfiles.Containers(dir)
 	}
 	// Invariant I9: a backup may be restored between two processes.
 	gone := len(found) == 0 || !sl.service.succeeded && len(sl.service.servers) > 0 && found[0].PID != 0
 	if err == nil && gone && !r.Files.timed() {
-		s.noteReplaced(sl, &r)
+		sl.noteReplaced(&r, v.log)
 	}
 	if err != nil || len(found) > 0 {
 		if commands {
-			d.NoteServers(s.partition(sl, r), found)
+			d.NoteServers(sl.partition(r), found)
 		}
 		if err != nil && sl.service.search.IsZero() {
-			s.log.Warn("cannot see the service's processes, so an exit will go unnoticed",
+			v.log.Warn("cannot see the service's processes, so an exit will go unnoticed",
 				zap.String("partition", r.Name), zap.Error(err))
 		}
 		sl.service.succeeded = sl.service.succeeded || len(sl.service.servers) > 0
@@ -237,8 +195,8 @@ func (s *Store) serviceExited(sl *slot, r record, until time.Time) bool {
 		}
 		return false
 	}
-	l, log := &sl.service, s.log.With(zap.String("partition", r.Name), zap.String("directory", dir))
-	if s.opts.Maintenance() {
+	l, log := &sl.service, v.log.With(zap.String("partition", r.Name), zap.String("directory", dir))
+	if v.opts.Maintenance() {
 		l.exits = 0
 		log.Warn("service exited and will be restarted when maintenance ends")
 		return true
@@ -262,14 +220,14 @@ func restartDelay(endings int) time.Duration {
 }
 
 // checkRestart returns an error if an exited service must not be restarted yet.
-func (s *Store) checkRestart(sl *slot, r record) error {
-	if !s.opts.Starts {
+func (v *supervisor) checkRestart(sl *slot, r record) error {
+	if !v.opts.Starts {
 		return nil
 	}
-	if s.restartedByOperator(s.files(sl, r).data) {
+	if v.restartedByOperator(sl.files(r).data) {
 		return nil
 	}
-	if s.opts.Maintenance() {
+	if v.opts.Maintenance() {
 		return cluster.Errorf(cluster.ReasonBlocked, "the service of %s exited during the maintenance of its node, "+
 			"and restarts when that ends (naradctl-plane cluster maintenance stop THIS-NODE)", r.Name)
 	}

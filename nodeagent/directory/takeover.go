@@ -50,13 +50,13 @@ func (s *Store) takenOver(sl *slot, c *booking) bool {
 	default:
 		tended = recordName
 	}
-	p := s.partition(sl, c.record())
+	p := sl.partition(c.record())
 	if d, ok := s.opts.Driver.(standbyRecognizer); ok {
 		if ours, known := d.RecognizeStandby(p); known {
 			return !ours
 		}
 	}
-	info, err := os.Stat(filepath.Join(s.activeDir(sl.p), tended))
+	info, err := os.Stat(filepath.Join(sl.activeDir(), tended))
 	return err != nil || !s.unchangedSince(p, info.ModTime().Add(tendedFor))
 }
 
@@ -87,7 +87,7 @@ func (s *Store) unchangedSince(p driver.Partition, t time.Time) bool {
 // noteTended records a poll of a standby that began at the given time. After a gap, during which anything may have been
 // put in the directory, it takes a standby that follows its source to account for the files again.
 func (s *Store) noteTended(sl *slot, began time.Time, ready bool) {
-	marker := filepath.Join(s.activeDir(sl.p), standbyName)
+	marker := filepath.Join(sl.activeDir(), standbyName)
 	info, err := os.Stat(marker)
 	if err == nil && (ready || began.Sub(info.ModTime()) <= tendedFor) {
 		err = os.Chtimes(marker, time.Time{}, time.Now())
@@ -109,5 +109,5 @@ func (s *Store) leaveIfTakenOver(sl *slot, c *booking) (bool, error) {
 	}
 	ctx, cancel := s.driverContext()
 	defer cancel()
-	return true, s.opts.Driver.Close(ctx, s.partition(sl, c.record()))
+	return true, s.opts.Driver.Close(ctx, sl.partition(c.record()))
 }

@@ -19,7 +19,7 @@ func (h *pathHost) restoreInPlace() {
 	h.t.Helper()
 	must.OK(h.t, h.lines.Close(h.t.Context(), linesPartition))
 	for _, name := range []string{standbyName, recordName} {
-		if path := filepath.Join(h.activeDir(part), name); exists(path) {
+		if path := filepath.Join(h.root.activeDir(part), name); exists(path) {
 			must.OK(h.t, os.Chtimes(path, time.Time{}, time.Now().Add(-time.Minute)))
 		}
 	}
@@ -103,7 +103,7 @@ func TestAStandbyThatFollowsItsSourceAgainIsDeleted(t *testing.T) {
 	to := plainHost(t)
 	a, before := plan(t, to, true), to.contents()
 	a.catchUp()
-	must.OK(t, os.Chtimes(filepath.Join(to.activeDir(part), standbyName), time.Time{}, time.Now().Add(-time.Hour)))
+	must.OK(t, os.Chtimes(filepath.Join(to.root.activeDir(part), standbyName), time.Time{}, time.Now().Add(-time.Hour)))
 	a.catchUp()
 	must.OK(t, to.DropStaging(part, 9))
 	to.unchanged(before)

@@ -51,31 +51,3 @@ func (sl *slot) freezeProblem() (health.Cause, error) {
 	}
 	return health.CommandHung, errors.New("stopping the service for a move has not completed")
 }
-
-func (s *Store) checkFreeze(sl *slot, state *probeState) {
-	current, err := sl.freezeProblem()
-	if err == nil {
-		state.frozenSince = time.Time{}
-	} else {
-		state.frozenSince = cmp.Or(state.frozenSince, time.Now())
-	}
-	for _, cause := range []health.Cause{health.CommandHung, health.OpenFailed, health.Opening} {
-		if cause == current && time.Since(state.frozenSince) >= probeTimeout {
-			s.problems.Report(sl.p, cause, err)
-		} else {
-			s.problems.Report(sl.p, cause, nil)
-		}
-	}
-}
-
-// checkClose reports a service that keeps running although its partition was replaced, deleted or rolled back.
-func (s *Store) checkClose(sl *slot) {
-	sl.view.Lock()
-	closing := sl.view.closing
-	sl.view.Unlock()
-	var err error
-	if !closing.since.IsZero() && time.Since(closing.since) >= probeTimeout {
-		err = cmp.Or(closing.err, errors.New("the stop has not completed"))
-	}
-	s.problems.Report(sl.p, health.StopFailed, err)
-}

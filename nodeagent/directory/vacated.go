@@ -16,7 +16,7 @@ import (
 // copy's deletion would erase it. A marker next to the record therefore says that the copy has left the path.
 const vacatedName = "vacated"
 
-func (s *Store) vacatedPath(sl *slot) string { return filepath.Join(s.activeDir(sl.p), vacatedName) }
+func (s *Store) vacatedPath(sl *slot) string { return filepath.Join(sl.activeDir(), vacatedName) }
 
 // vacated reports whether the active copy is a frozen, adopted directory that has been closed and fenced.
 func (s *Store) vacated(sl *slot, r record) bool {
@@ -34,7 +34,7 @@ func (s *Store) markVacated(sl *slot, r record) {
 	}
 	f, err := destroy.Create(s.vacatedPath(sl), 0o600, ownMetadata)
 	if err == nil {
-		err = errors.Join(f.Close(), syncDir(s.activeDir(sl.p)))
+		err = errors.Join(f.Close(), syncDir(sl.activeDir()))
 	}
 	if err != nil {
 		s.log.Warn("cannot record that the directory is fenced", zap.String("partition", r.Name), zap.Error(err))
@@ -50,5 +50,5 @@ func (s *Store) clearVacated(sl *slot, r record) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	return errors.Join(err, syncDir(s.activeDir(sl.p)))
+	return errors.Join(err, syncDir(sl.activeDir()))
 }

@@ -58,7 +58,7 @@ func redis(t *testing.T) *watched {
 
 func (l *watched) servers() []openfiles.Process {
 	l.Helper()
-	p, err := openfiles.Servers(filepath.Join(l.activeDir(part), dataName))
+	p, err := openfiles.Servers(filepath.Join(l.root.activeDir(part), dataName))
 	must.OK(l.T, err)
 	return p
 }
@@ -120,7 +120,7 @@ func TestAnExitIsNoticedIfTheDirectoryIsMissing(t *testing.T) {
 	l := redis(t)
 	l.expectEnded(false)
 	l.kill()
-	dir := filepath.Join(l.activeDir(part), dataName)
+	dir := filepath.Join(l.root.activeDir(part), dataName)
 	must.OK(t, os.Rename(dir, dir+".elsewhere"))
 	l.expectEnded(true)
 	if err := l.Open(part, 1); !errors.Is(err, os.ErrNotExist) {
@@ -173,7 +173,7 @@ func TestI6MonitoringNeverStartsAFrozenService(t *testing.T) {
 		if what != "closed" { // Open is meant to start a closed partition
 			must.OK(t, l.Open(part, 2))
 		}
-		at := l.files(l.slot(part), l.slot(part).view.copies[activeSpot].record).current()
+		at := l.slot(part).files(l.slot(part).view.copies[activeSpot].record).current()
 		if found, err := openfiles.Servers(at); len(found) > 0 || err != nil {
 			t.Errorf("%s: it was started: %v, %v", what, found, err)
 		}
@@ -197,7 +197,7 @@ func TestMaintenanceSuspendsRestarts(t *testing.T) {
 		t.Errorf("it was started: %v", err)
 	}
 	r, _ := l.slot(part).active()
-	must.OK(t, l.opts.Driver.Open(context.Background(), l.partition(l.slot(part), *r), false))
+	must.OK(t, l.opts.Driver.Open(context.Background(), l.slot(part).partition(*r), false))
 	must.OK(t, l.Open(part, 1))
 	l.expectEnded(false)
 	l.kill()
@@ -244,7 +244,7 @@ func TestADriverThatIsGoneServesNothing(t *testing.T) {
 	if ended() {
 		t.Error("a brief silence counts as an exit")
 	}
-	s.driver.heard = time.Now().Add(-driverSilenceLimit)
+	s.supervisor.answers.heard = time.Now().Add(-driverSilenceLimit)
 	if !ended() {
 		t.Error("a lasting silence is not noticed")
 	}
@@ -280,7 +280,7 @@ func TestI9DeletedFilesAreReportedAndNotStartedOn(t *testing.T) {
 			l.expectEnded(false)
 			replaceable("needs no replacement")
 			server := l.servers()[0]
-			must.OK(t, remove(filepath.Join(l.activeDir(part), dataName)))
+			must.OK(t, remove(filepath.Join(l.root.activeDir(part), dataName)))
 			l.expectEnded(false)
 			if got := l.Problems(); len(got) != 1 || got[0].Cause != health.Damaged ||
 				!strings.Contains(got[0].Detail, want) {
@@ -300,7 +300,7 @@ func TestI9DeletedFilesAreReportedAndNotStartedOn(t *testing.T) {
 			}
 
 			// A service may write its log while it stops, and the agent may restart.
-			must.OK(t, os.WriteFile(filepath.Join(l.activeDir(part), dataName, "log"), []byte("bye"), 0o600))
+			must.OK(t, os.WriteFile(filepath.Join(l.root.activeDir(part), dataName, "log"), []byte("bye"), 0o600))
 			l.Look()
 			must.OK(t, l.Shutdown())
 			restarted, err := Open(l.opts)
@@ -319,7 +319,7 @@ func TestI9AFileMoveDoesNotSpreadTheLossOfFiles(t *testing.T) {
 	for name, moving := range map[string]bool{"the service has deleted files open": false, "a move saw files": true} {
 		t.Run(name, func(t *testing.T) {
 			l := redis(t)
-			dir := filepath.Join(l.activeDir(part), dataName)
+			dir := filepath.Join(l.root.activeDir(part), dataName)
 			if moving { // without a Look, the service's processes are unknown
 				_, err := l.IncrementalManifest(part, nil)
 				must.OK(t, err)
@@ -346,7 +346,7 @@ func TestI9AFileMoveDoesNotSpreadALossDuringItsFreeze(t *testing.T) {
 	_, err := l.IncrementalManifest(part, nil)
 	must.OK(t, err)
 	must.OK(t, l.Freeze(t.Context(), part, store.FreezeToken{MoveID: 9, Handoff: 1}))
-	dir := filepath.Join(l.activeDir(part), awayName)
+	dir := filepath.Join(l.root.activeDir(part), awayName)
 	must.OK(t, errors.Join(os.RemoveAll(dir), os.Mkdir(dir, 0o700)))
 	_, err = l.Manifest(part, nil)
 	if cluster.ReasonOf(err) != cluster.ReasonBlocked || !strings.Contains(err.Error(), "were deleted") {

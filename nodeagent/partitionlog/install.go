@@ -57,7 +57,7 @@ func (st *staging) Install(pending store.Pending) error {
 		sl.view.active = m
 		sl.reached.rolledBack = false // the rollback applied to an earlier copy
 		delete(sl.view.staged, st.move)
-		delete(sl.view.held, st.move)
+		delete(sl.view.staging, st.move)
 		sl.view.Unlock()
 		st.installed, st.closed = true, err == nil
 	}

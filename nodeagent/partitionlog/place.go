@@ -116,7 +116,7 @@ func (s *Store) Delete(p cluster.PartitionID, place store.Place, id store.Identi
 	case store.Staged:
 		move := cluster.MoveID(id)
 		m, dir, forget = sl.view.staged[move], s.stagingDir(p, move), func() { delete(sl.view.staged, move) }
-		if sl.held(move) {
+		if sl.isStaging(move) {
 			return cluster.Errorf(cluster.ReasonBlocked, "partition %s: the staging of move %d is in use", p, move)
 		}
 	case store.Quarantined:

@@ -55,7 +55,7 @@ func (sl *slot) empty() bool {
 	sl.view.Lock()
 	defer sl.view.Unlock()
 	v := &sl.view
-	return v.active == nil && len(v.staged)+len(v.quarantined)+len(v.held) == 0 && !sl.outbound.Load()
+	return v.active == nil && len(v.staged)+len(v.quarantined)+len(v.staging) == 0 && !sl.outbound.Load()
 }
 
 // removeIfEmpty needs no sync: a directory that reappears after a crash is removed again.

@@ -86,7 +86,7 @@ func (s *Store) Stage(ctx context.Context, p cluster.PartitionID, move cluster.M
 	if active != nil && active.identity == store.Identity(move) {
 		return nil, occupied(p, active) // already installed; the caller must roll back first
 	}
-	if sl.held(move) {
+	if sl.isStaging(move) {
 		return nil, cluster.Errorf(cluster.ReasonBlocked, "partition %s: the staging of move %d is in use", p, move)
 	}
 	if meta == nil {
@@ -108,16 +108,16 @@ func (s *Store) Stage(ctx context.Context, p cluster.PartitionID, move cluster.M
 	}
 	sl.view.Lock()
 	sl.view.staged[move] = meta
-	sl.view.held[move] = true
+	sl.view.staging[move] = true
 	sl.view.Unlock()
 	return st, nil
 }
 
-// held reports whether the move has an open Staging.
-func (sl *slot) held(move cluster.MoveID) bool {
+// isStaging reports whether the move has an open Staging.
+func (sl *slot) isStaging(move cluster.MoveID) bool {
 	sl.view.Lock()
 	defer sl.view.Unlock()
-	return sl.view.held[move]
+	return sl.view.staging[move]
 }
 
 func (st *staging) measure(ctx context.Context) error {
@@ -489,7 +489,7 @@ func (st *staging) Close() error {
 	st.closed = true
 	err := st.closeFiles()
 	st.sl.view.Lock()
-	delete(st.sl.view.held, st.move)
+	delete(st.sl.view.staging, st.move)
 	st.sl.view.Unlock()
 	return err
 }

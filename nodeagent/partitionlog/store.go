@@ -143,7 +143,7 @@ type slot struct {
 		active      *copyMeta
 		staged      map[cluster.MoveID]*copyMeta
 		quarantined map[store.Identity]*copyMeta
-		held        map[cluster.MoveID]bool // moves that have an open Staging
+		staging     map[cluster.MoveID]bool // moves that have an open Staging
 	}
 }
 
@@ -260,7 +260,7 @@ func (s *Store) slot(p cluster.PartitionID) *slot {
 		sl = &slot{p: p}
 		sl.view.staged = map[cluster.MoveID]*copyMeta{}
 		sl.view.quarantined = map[store.Identity]*copyMeta{}
-		sl.view.held = map[cluster.MoveID]bool{}
+		sl.view.staging = map[cluster.MoveID]bool{}
 		s.mu.slots[p] = sl
 	}
 	return sl

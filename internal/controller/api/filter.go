@@ -49,7 +49,7 @@ func (f nodeFilter) snapshot(r fsm.Reader) []cluster.Change {
 		out = append(out, cluster.Change{Topic: &t})
 	}
 	for a := range r.Assignments() {
-		if f.holds(&a) {
+		if f.concerns(&a) {
 			kept := a // copy here, so that skipped assignments are not allocated
 			out = append(out, cluster.Change{Assignment: &kept})
 		}
@@ -64,7 +64,7 @@ func (f nodeFilter) snapshot(r fsm.Reader) []cluster.Change {
 
 func (nodeFilter) begin(fsm.Reader) {}
 
-func (f nodeFilter) holds(a *cluster.Assignment) bool {
+func (f nodeFilter) concerns(a *cluster.Assignment) bool {
 	// Any node may hold a copy of an unconfirmed partition, and must learn that its owner is undecided.
 	return a != nil && (a.Owner == f.node || a.Target == f.node || a.Unconfirmed)
 }
@@ -73,7 +73,7 @@ func (f nodeFilter) pass(c cluster.Change) bool {
 	switch {
 	case c.Assignment != nil, c.AssignmentRemoved != nil:
 		// Match the previous assignment too, so that a node learns when it loses a partition.
-		return f.holds(c.Assignment) || f.holds(c.Before)
+		return f.concerns(c.Assignment) || f.concerns(c.Before)
 	case c.Outcome != nil:
 		return c.Outcome.Source == f.node || c.Outcome.Destination == f.node
 	case c.OutcomeRemoved != nil:

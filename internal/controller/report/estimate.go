@@ -36,9 +36,9 @@ type work struct {
 type workload struct {
 	in, out           map[cluster.NodeID]work
 	inFlight, waiting int
-	// held are moves that copy nothing for now: they are blocked, stalled or failing, their source is dead or their
+	// stalled are moves that copy nothing for now: they are blocked, stalled or failing, their source is dead or their
 	// destination is silent.
-	held work
+	stalled work
 	// ready counts the moves in flight that wait for their cutover, and manual the others that will.
 	ready, manual int
 	// sizeUnknown means that the bytes omit a partition.
@@ -61,8 +61,10 @@ func (l *workload) add(from, to cluster.NodeID, bytes cluster.Bytes) {
 	}
 }
 
-// hold counts a move that cannot make progress.
-func (l *workload) hold(bytes cluster.Bytes) { l.held = work{l.held.bytes + bytes, l.held.moves + 1} }
+// addStalled counts a move that cannot make progress.
+func (l *workload) addStalled(bytes cluster.Bytes) {
+	l.stalled = work{l.stalled.bytes + bytes, l.stalled.moves + 1}
+}
 
 // qualify notes what is unknown about a move that has not measured its size yet.
 func (l *workload) qualify(c *snapshot.Cluster, p cluster.PartitionID, owner cluster.NodeID) {
@@ -84,8 +86,8 @@ func NotableHealth(c *snapshot.Cluster, a cluster.Assignment) *planev1.Partition
 
 // omissions lists what makes the workload last longer than its copies, by an unknown time.
 func (l *workload) omissions(set cluster.Settings) (out []string) {
-	if l.held.moves > 0 {
-		out = append(out, english.Plural(l.held.moves, "move is", "moves are")+
+	if l.stalled.moves > 0 {
+		out = append(out, english.Plural(l.stalled.moves, "move is", "moves are")+
 			" stalled, or waiting on an unavailable node or a blocker")
 	}
 	if l.ready > 0 {
@@ -158,11 +160,11 @@ func measureHistory(ended []cluster.MoveRecord) history {
 func estimate(c *snapshot.Cluster, l workload) *planev1.Estimate {
 	set, p := c.Settings, measureHistory(c.RecentMoves)
 	if len(l.receivers) == 0 {
-		l.held, l.spread = work{l.held.bytes + l.spread.bytes, l.held.moves + l.spread.moves}, work{}
+		l.stalled, l.spread = work{l.stalled.bytes + l.spread.bytes, l.stalled.moves + l.spread.moves}, work{}
 	}
 	e := &planev1.Estimate{
 		MovesInFlight: uint32(l.inFlight), MovesWaiting: uint32(l.waiting),
-		RemainingBytes: uint64(l.spread.bytes + l.held.bytes), SizeUnknown: l.sizeUnknown,
+		RemainingBytes: uint64(l.spread.bytes + l.stalled.bytes), SizeUnknown: l.sizeUnknown,
 	}
 	left := map[cluster.NodeID]work{}
 	for id, w := range l.in {
@@ -188,7 +190,7 @@ func estimate(c *snapshot.Cluster, l workload) *planev1.Estimate {
 		if r := rate(x); r > 0 {
 			live += r
 			copying++
-			if left[id].moves > 0 && l.inFlight > l.held.moves+l.ready {
+			if left[id].moves > 0 && l.inFlight > l.stalled.moves+l.ready {
 				e.BytesPerSecond += uint64(r)
 			}
 		}
@@ -284,7 +286,7 @@ func currentWorkload(c *snapshot.Cluster, from func(cluster.NodeID) bool) worklo
 			l.waiting++
 			l.qualify(c, a.Partition, a.Owner)
 			if owner, _ := c.Node(a.Owner); blocked[a.Partition] || a.Failed() || owner.Status == cluster.NodeDead {
-				l.hold(c.Live.Sizes[a.Partition])
+				l.addStalled(c.Live.Sizes[a.Partition])
 			} else {
 				l.spread = work{l.spread.bytes + c.Live.Sizes[a.Partition], l.spread.moves + 1}
 			}
@@ -341,7 +343,7 @@ func (l *workload) addMove(c *snapshot.Cluster, a cluster.Assignment) {
 		l.sizeUnknown = true
 	}
 	if unpredictable(c, a) {
-		l.hold(remaining(c, a))
+		l.addStalled(remaining(c, a))
 		return
 	}
 	if a.CutoverHeld {

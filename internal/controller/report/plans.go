@@ -82,7 +82,7 @@ func SimulatedDrain(c *snapshot.Cluster, f planner.Foresight, ids []cluster.Node
 		}
 	}
 	for _, b := range f.Blocked {
-		l.hold(b.Bytes)
+		l.addStalled(b.Bytes)
 	}
 	res.Estimate = estimate(c, l)
 	return res

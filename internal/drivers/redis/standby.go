@@ -234,7 +234,7 @@ func (d *Driver) Prove(ctx context.Context, p driver.Partition, final driver.Fin
 		if info["master_repl_offset"] != offset {
 			offset, since = info["master_repl_offset"], time.Now()
 		}
-		done, err := holds(info, final)
+		done, err := reached(info, final)
 		if !done && err == nil && time.Since(since) > proofStall {
 			err = fmt.Errorf("the standby has stalled at offset %s of %d", offset, final.Position)
 		}
@@ -266,9 +266,9 @@ func (d *Driver) Prove(ctx context.Context, p driver.Partition, final driver.Fin
 	return s.save()
 }
 
-// holds reports whether a standby has written everything up to final to a complete append-only file. It returns an
+// reached reports whether a standby has written everything up to final to a complete append-only file. It returns an
 // error if waiting cannot help.
-func holds(info settings, final driver.Final) (bool, error) {
+func reached(info settings, final driver.Final) (bool, error) {
 	offset := info.number("master_repl_offset")
 	switch {
 	case info["master_replid"] != final.History:

@@ -28,7 +28,7 @@ func TestI5EqualOffsetsAloneProveNothing(t *testing.T) {
 		{change: settings{"aof_rewrite_scheduled": "1"}, fails: true},
 		{change: settings{"aof_last_write_status": "err"}, fails: true},
 	} {
-		got, err := holds(complete.with(c.change), driver.Final{Position: 100, History: "a"})
+		got, err := reached(complete.with(c.change), driver.Final{Position: 100, History: "a"})
 		if got != c.holds || (err != nil) != c.fails {
 			t.Errorf("%v: got %t, %v", c.change, got, err)
 		}

@@ -91,7 +91,7 @@ func movedCopy(s *Store, p cluster.PartitionID) string {
 	sl := s.locked(p)
 	defer sl.structure.Unlock()
 	if r, _ := sl.active(); r != nil && r.Identity != store.Identity(p.Topic) {
-		return s.files(sl, *r).current()
+		return sl.files(*r).current()
 	}
 	return ""
 }

@@ -1,0 +1,96 @@
+package nodeagent
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+)
+
+// registrationWait is how long a starting agent waits for the controllers before it serves from its cached view. Only
+// the controllers can tell whether its disk was rolled back.
+const registrationWait = 3 * time.Second
+
+// awaitRegistration delays opening partitions until registration has checked for a rollback, or registrationWait has
+// passed.
+func (a *Agent) awaitRegistration(ctx context.Context) {
+	t := time.NewTimer(registrationWait)
+	defer t.Stop()
+	if a.Joined() != nil {
+		t.Stop() // nothing in this directory may be served without the controllers
+	}
+	select {
+	case <-a.registeredFirst:
+	case <-t.C:
+		a.log.Warn("no controller has registered this agent yet: serving the partitions that it last owned")
+	case <-ctx.Done():
+	}
+}
+
+// recordedIncarnation returns the incarnation that the cluster has recorded for this data directory, and marks the
+// directory if that reveals a rollback.
+func (a *Agent) recordedIncarnation(ctx context.Context) (cluster.Incarnation, error) {
+	complain := time.NewTimer(2 * time.Second)
+	defer complain.Stop()
+	for viewed := false; !viewed; {
+		select {
+		case <-a.firstView: // the first view is linearizable
+			viewed = true
+		case <-complain.C:
+			err := a.watches[0].failure()
+			if a.removedWhileDown() {
+				return 0, cmp.Or(a.db.SetRemoved(), ErrRemoved)
+			}
+			a.session.setProblem("no state of the cluster yet: %v", err)
+			a.log.Warn("cannot get the cluster state from any controller, retrying",
+				zap.Strings("controllers", a.cfg.Controllers), zap.Uint64("queued_records", a.queued()), zap.Error(err))
+			complain.Reset(10 * time.Second)
+		case <-ctx.Done():
+			return 0, ctx.Err()
+		}
+	}
+	if err := a.awaitAccessList(ctx); err != nil {
+		return 0, err
+	}
+	a.mu.Lock()
+	self, ok := a.mu.view.Nodes[a.cfg.NodeID]
+	a.mu.Unlock()
+	if !ok && a.leaving() {
+		return 0, a.unknownNode() // the node was removed, but crashed before recording that
+	}
+	if !ok || self.StoreID != a.db.StoreID() {
+		return 0, nil
+	}
+	a.rollback.setDeadHWMs(self.DeadHWMs)
+	if inc, _ := a.session.Incarnation(); self.Incarnation >= inc {
+		// Persist the mark first: raising the incarnation erases the evidence of the rollback.
+		if err := a.rollback.markOlder("incarnation", uint64(inc), uint64(self.Incarnation)); err != nil {
+			return 0, err
+		}
+	}
+	return self.Incarnation, nil
+}
+
+// registered lets the source resolve its fenced partitions. The first call also allows journaled moves to resume.
+func (a *Agent) registered() {
+	a.joined.Store(true)
+	a.unadmitted.Store(false)
+	a.source.Registered()
+	a.registeredOnce.Do(func() { close(a.registeredFirst) })
+}
+
+// unknownNode handles the cluster not knowing this node. A drained, empty node was decommissioned and stops
+// permanently. Any other node still has data, for example after the controllers were restored, and registers again.
+func (a *Agent) unknownNode() error {
+	if !a.leaving() || !a.empty() {
+		a.log.Warn("the cluster does not know this node, registering again")
+		return nil
+	}
+	if err := a.db.SetRemoved(); err != nil {
+		return err
+	}
+	return ErrRemoved
+}
