@@ -6,8 +6,8 @@ import (
 )
 
 // throughput runs a governor against a model of a sender and its network, and returns the original bytes per second.
-// The costs and ratios are those of JSON records; slowdown multiplies the costs.
-func throughput(rate, slowdown float64) float64 {
+// The costs and ratios are those of JSON records; slowdown multiplies the costs, and padding the ratios.
+func throughput(rate, slowdown, padding float64) float64 {
 	type model struct{ nanosPerByte, ratio float64 }
 	models := map[*level]model{&levels[0]: {1.4, 4.2}, &levels[1]: {3.8, 6.8}, &levels[2]: {9.6, 7.5}}
 	const blocks = 2000
@@ -17,7 +17,7 @@ func throughput(rate, slowdown float64) float64 {
 		payload := float64(maxBlock)
 		if l := g.choose(maxBlock, rate); l != nil {
 			elapsed := time.Duration(maxBlock * models[l].nanosPerByte * slowdown)
-			payload /= models[l].ratio
+			payload /= models[l].ratio * padding
 			g.compressed(maxBlock, int(payload), elapsed, rate)
 			cpu += elapsed.Seconds()
 		}
@@ -28,17 +28,18 @@ func throughput(rate, slowdown float64) float64 {
 
 func TestGovernorKeepsTheNetworkBusy(t *testing.T) {
 	for _, c := range []struct {
-		name                    string
-		rate, slowdown, minGain float64
+		name                             string
+		rate, slowdown, padding, minGain float64
 	}{
-		{"10 Mbit/s", 1.25e6, 1, 7.4},
-		{"100 Mbit/s", 12.5e6, 1, 6.8},
-		{"1 Gbit/s", 125e6, 1, 3.5},
-		{"1 Gbit/s on a busy host", 125e6, 5, 1.2},
-		{"2 Gbit/s on a busy host", 250e6, 5, 1},
-		{"10 Gbit/s", 1.25e9, 1, 0.999},
+		{"10 Mbit/s", 1.25e6, 1, 1, 7.4},
+		{"100 Mbit/s", 12.5e6, 1, 1, 6.8},
+		{"1 Gbit/s", 125e6, 1, 1, 3.5},
+		{"1 Gbit/s on a busy host", 125e6, 5, 1, 1.2},
+		{"2 Gbit/s on a busy host", 250e6, 5, 1, 1},
+		{"zeros at 100 Mbit/s", 12.5e6, 1, 250, 40},
+		{"10 Gbit/s", 1.25e9, 1, 1, 0.999},
 	} {
-		if gain := throughput(c.rate, c.slowdown) / c.rate; gain < c.minGain {
+		if gain := throughput(c.rate, c.slowdown, c.padding) / c.rate; gain < c.minGain {
 			t.Errorf("%s: %.2f times the network's rate, want at least %v", c.name, gain, c.minGain)
 		}
 	}
@@ -82,6 +83,10 @@ func TestMeter(t *testing.T) {
 
 	disk.add(sample{bytes: 1e6, elapsed: 100 * time.Millisecond, wait: 100 * time.Microsecond}, start)
 	expect("a slow receiver", &disk, start, 0)
+
+	var limited meter
+	limited.add(sample{bytes: 1e6, elapsed: 300 * time.Millisecond, wait: 3 * time.Millisecond}, start)
+	expect("a receiver with a rate limit", &limited, start, 0)
 
 	for i := range 100 {
 		network.received(1e6, start.Add(time.Duration(i)*8*time.Millisecond))

@@ -69,7 +69,12 @@ func (g *governor) compressed(original, payload int, elapsed time.Duration, rate
 		return false
 	}
 	g.backoff = 0
-	g.adjust(elapsed.Seconds() * rate / float64(payload))
+	share := elapsed.Seconds() * rate / float64(payload)
+	if g.effort < 2 && share > encodeShare {
+		// The next step down sends the original. However small the payload, that is better only if it is faster.
+		share = max(encodeShare, elapsed.Seconds()*rate/float64(original))
+	}
+	g.adjust(share)
 	return true
 }
 

@@ -18,8 +18,10 @@ const (
 	// headerName offers frames in a request, as "RECEIVER RATE": an opaque name for the receiver, and its estimate in
 	// bytes per second. In a response it announces them.
 	headerName = "Narad-Frames"
-	// reportPath receives requests that only update the rate of the responses in progress. It is below the path of bulk
-	// reads, so it needs the same permission.
+	// lengthHeader replaces Content-Length in a response with frames, and counts the original bytes.
+	lengthHeader = "Narad-Length"
+	// reportPath receives requests that only update the rate of the responses in progress. A receiver's name is random,
+	// so only that receiver can change its rate.
 	reportPath = "/transfer/v1/rate"
 )
 
@@ -92,18 +94,26 @@ type response struct {
 	frames *writer
 }
 
+// moveLength must precede the sending of the headers.
+func (r *response) moveLength() {
+	if h := r.Header(); h.Get("Content-Length") != "" {
+		h.Set(lengthHeader, h.Get("Content-Length"))
+		h.Del("Content-Length")
+	}
+}
+
 func (r *response) WriteHeader(status int) {
-	r.Header().Del("Content-Length")
+	r.moveLength()
 	r.ResponseWriter.WriteHeader(status)
 }
 
 func (r *response) Write(p []byte) (int, error) {
-	r.Header().Del("Content-Length")
+	r.moveLength()
 	return r.frames.Write(p)
 }
 
 func (r *response) Flush() {
-	r.Header().Del("Content-Length")
+	r.moveLength()
 	if r.frames.flush() == nil { // the next write fails too
 		_ = http.NewResponseController(r.ResponseWriter).Flush()
 	}

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httptrace"
 	"strconv"
 	"sync/atomic"
 	"testing"
@@ -76,13 +77,51 @@ func TestOlderPeers(t *testing.T) {
 	}
 }
 
-func TestAbortedResponseIsAnError(t *testing.T) {
-	res := get(t, Handler(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		_, _ = w.Write(records(1 << 20))
-		panic(http.ErrAbortHandler)
-	})), Transport(&http.Transport{}), nil)
-	if _, err := io.ReadAll(res.Body); err == nil {
-		t.Fatal("the body seems complete")
+func TestIncompleteResponseIsAnError(t *testing.T) {
+	for name, serve := range map[string]http.HandlerFunc{
+		"aborted": func(w http.ResponseWriter, _ *http.Request) {
+			_, _ = w.Write(records(1 << 20))
+			panic(http.ErrAbortHandler)
+		},
+		"shorter than announced": func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Length", "1001")
+			_, _ = w.Write(records(1000))
+		},
+	} {
+		if _, err := io.ReadAll(get(t, Handler(serve), Transport(&http.Transport{}), nil).Body); err == nil {
+			t.Errorf("%s: the body seems complete", name)
+		}
+	}
+}
+
+// A caller that knows the length closes the body without reading its end.
+func TestConnectionsAreReused(t *testing.T) {
+	data := records(300 << 10)
+	s := httptest.NewServer(Handler(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Length", strconv.Itoa(len(data)))
+		_, _ = w.Write(data)
+	})))
+	defer s.Close()
+	client, connections := http.Client{Transport: Transport(s.Client().Transport)}, 0
+	trace := &httptrace.ClientTrace{GotConn: func(c httptrace.GotConnInfo) {
+		if !c.Reused {
+			connections++
+		}
+	}}
+	for range 30 {
+		req, err := http.NewRequestWithContext(httptrace.WithClientTrace(t.Context(), trace), "GET", s.URL, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		res, err := client.Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		expectBody(t, io.LimitReader(res.Body, int64(len(data))), data)
+		_ = res.Body.Close()
+	}
+	if connections > 3 { // a report may occupy one
+		t.Errorf("30 requests opened %d connections", connections)
 	}
 }
 

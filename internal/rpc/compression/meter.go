@@ -55,7 +55,9 @@ func (m *meter) add(s sample, now time.Time) {
 	if m.pending = s; s.elapsed < sampleTime {
 		return
 	}
-	perByte := max(min(s.elapsed, waitFactor*s.wait).Seconds()/float64(s.bytes), 1/(2*fastRate))
+	// Even reads that need not wait take some time. The square keeps that from looking like a network.
+	waiting := min(1, waitFactor*s.wait.Seconds()/s.elapsed.Seconds())
+	perByte := max(waiting*waiting*s.elapsed.Seconds()/float64(s.bytes), 1/(2*fastRate))
 	if now.Sub(m.measured) < proofLifetime {
 		perByte = (perByte + 3/m.rate) / 4
 	}

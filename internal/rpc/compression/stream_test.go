@@ -123,6 +123,16 @@ func TestSizeOnTheWire(t *testing.T) {
 	}
 }
 
+func TestBusyEncodersDoNotDelayABlock(t *testing.T) {
+	for range cap(encoders) {
+		encoders <- struct{}{}
+		defer func() { <-encoders }()
+	}
+	if got := len(framed(t, records(minBlock), 100e6)); got != headerSize+minBlock {
+		t.Errorf("sent %d bytes, want the original", got)
+	}
+}
+
 func TestTruncatedFrameIsAnError(t *testing.T) {
 	for _, data := range [][]byte{records(minBlock), records(100)} {
 		wire := framed(t, data, 1)

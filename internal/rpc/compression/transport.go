@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"strconv"
 	"sync"
 	"time"
 )
@@ -45,19 +46,43 @@ func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
+	var in io.Reader = counted{res.Body, p}
 	if res.Header.Get(headerName) != "" {
-		res.Body = body{&reader{in: counted{res.Body, p}, measured: p.measure, lastEnd: time.Now()}, res.Body}
-		res.ContentLength = -1
+		in, res.ContentLength = &reader{in: in, measured: p.measure, lastEnd: time.Now()}, -1
 		res.Header.Del("Content-Length")
-	} else {
-		res.Body = body{counted{res.Body, p}, res.Body}
+		if length, err := strconv.ParseInt(res.Header.Get(lengthHeader), 10, 64); err == nil && length > 0 {
+			in, res.ContentLength = &sized{in, length}, length
+		}
 	}
+	res.Body = body{in, res.Body}
 	return res, nil
 }
 
 type body struct {
 	io.Reader
 	io.Closer
+}
+
+// sized gives a framed body the behavior of one with a Content-Length.
+type sized struct {
+	in   io.Reader
+	left int64
+}
+
+func (s *sized) Read(p []byte) (int, error) {
+	if s.left == 0 {
+		return 0, io.EOF
+	}
+	n, err := s.in.Read(p[:min(int64(len(p)), s.left)])
+	if s.left -= int64(n); s.left == 0 {
+		// The caller may close the body now, and net/http reuses the connection only if it has seen the end.
+		_, _ = s.in.Read(make([]byte, 1))
+		return n, nil
+	}
+	if err == io.EOF {
+		err = io.ErrUnexpectedEOF
+	}
+	return n, err
 }
 
 // counted passes the size of each read to the peer's meter.

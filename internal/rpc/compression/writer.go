@@ -60,8 +60,7 @@ func (w *writer) send(block []byte) error {
 	frame := buffers.Get().(*buffer)
 	defer buffers.Put(frame)
 	payload := block
-	if level := w.governor.choose(len(block), rate); level != nil {
-		encoders <- struct{}{}
+	if level := w.governor.choose(len(block), rate); level != nil && acquireEncoder(len(block), rate) {
 		encoded := level.encode(frame[headerSize:headerSize], block)
 		<-encoders
 		if w.governor.compressed(len(block), len(encoded), time.Since(start), rate) {
@@ -73,4 +72,16 @@ func (w *writer) send(block []byte) error {
 	_, err := w.out.Write(frame[:headerSize+h.payload])
 	w.lastSent = time.Now()
 	return err
+}
+
+// acquireEncoder waits for an encoder, but for at most half of the time that the block would take uncompressed.
+func acquireEncoder(size int, rate float64) bool {
+	limit := time.NewTimer(time.Duration(float64(size) / rate / 2 * float64(time.Second)))
+	defer limit.Stop()
+	select {
+	case encoders <- struct{}{}:
+		return true
+	case <-limit.C:
+		return false
+	}
 }
