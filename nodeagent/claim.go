@@ -87,8 +87,8 @@ func (a *Agent) claims() (claims []*planev1.CopyClaim, present map[cluster.Topic
 	return claims, present, err
 }
 
-// Claims returns a claim for each of the copies that is not staged, and adds their topics to held. It also returns an
-// inactive claim for each partition whose last opened copy is gone.
+// Claims returns a claim for each of the copies that is not staged, and adds their topics to present. It also returns
+// an inactive claim for each partition whose last opened copy is gone.
 func Claims(
 	db *DB, source *transfer.Source, copies []store.Copy, present map[cluster.TopicID]bool,
 ) ([]*planev1.CopyClaim, error) {

@@ -166,8 +166,8 @@ func (a *app) discardCommand() *cobra.Command {
 		Long: `Permanently delete a copy that "cluster partition copies" marks as kept. Data that exists only in it
 is lost.
 
-This is refused for the owner's copy, for copies that are deleted automatically, and while the owner is
-not serving the partition, because the copy may be the last usable one.`,
+This is refused for the owner's copy, for a copy that is in use or about to be deleted automatically, and
+while the owner is not serving the partition, because the copy may be the last usable one.`,
 		Example: "  naradctl-plane cluster partition discard redis-main/0 --from node-1",
 		RunE: onPartition(func(cmd *cobra.Command, p *planev1.Partition) error {
 			req.Topic, req.Index = p.GetTopic(), p.GetIndex()

@@ -407,6 +407,10 @@ func (r *replacement) run(ctx context.Context, in io.Reader) error {
 			return
 		}
 		fmt.Fprintf(w, "%s is %s on %s, and is served\n", r.name(), r.what(), r.req.GetNodeId())
+		// The agent relocates a copy that was in its own store.
+		if dir := r.service(ctx, m.GetPartition()).GetDirectory(); dir != "" && dir != r.req.GetDirectory() {
+			fmt.Fprintf(w, "its files are now in %s\n", dir)
+		}
 		if m.GetStandbyAge() != nil {
 			fmt.Fprintf(w, "it last followed its source %s ago, and lacks any later writes; make sure that the "+
 				"service on %s is not running\n", standbyAge(m), m.GetPreviousOwner())

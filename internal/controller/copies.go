@@ -166,7 +166,7 @@ func (s *CopyService) RemoveCopy(
 		for _, k := range list {
 			ids = append(ids, fmt.Sprint(k.GetIdentity()))
 		}
-		return nil, cluster.Invalid("identity", "node %s has several copies of %s: specify one of %s",
+		return nil, cluster.Invalid("identity", "node %s has several copies of %s: specify one of %s with --copy",
 			id, name, strings.Join(ids, ", "))
 	}
 	n, _ := s.node(id)

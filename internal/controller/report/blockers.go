@@ -122,7 +122,7 @@ func serviceSourceIsDown(c *snapshot.Cluster, a cluster.Assignment) bool {
 
 func serviceSourceText(a cluster.Assignment) string {
 	return fmt.Sprintf("the agent of %s is down and may have stopped the service for the handoff; restart that agent, "+
-		"because the copy is never promoted without it", a.Owner)
+		"because the move cannot complete without it", a.Owner)
 }
 
 func moveText(c *snapshot.Cluster, b drain.Blocker) string {
