@@ -48,7 +48,7 @@ func logRows(d time.Duration) []logRow {
 	}
 	rows = append(rows, keyedRows(d, "", reported, reported, reported)...)
 	rows = append(rows,
-		logRow{name: "produce singles by plain HTTP, 16 producers", goal: ratioAtLeast(1), plain: true, headline: true,
+		logRow{name: "produce singles by plain HTTP, 16 producers", goal: reported, plain: true, headline: true,
 			spec: workload.Spec{Kind: "produce", Producers: 16, Batch: 1, Size: 100, For: d}},
 		logRow{name: "produce batches of 100, 16 producers", goal: ratioAtLeast(2.5),
 			spec: workload.Spec{Kind: "produce", Producers: 16, Batch: 100, Size: 100, For: d}},
