@@ -165,10 +165,11 @@ func TestReportsReachAResponseInProgress(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var onWire atomic.Int64
-			client := Transport(&http.Transport{Dial: func(network, address string) (net.Conn, error) {
-				conn, err := net.Dial(network, address)
+			dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+				conn, err := new(net.Dialer).DialContext(ctx, network, address)
 				return slowConn{conn, rate.NewLimiter(2e6, 8<<10), &onWire}, err
-			}})
+			}
+			client := Transport(&http.Transport{DialContext: dial})
 			expectBody(t, get(t, Handler(c.serve), client, c.header).Body, append(bytes.Clone(start), rest...))
 			if limit := len(start) + len(rest)/2; onWire.Load() > int64(limit) {
 				t.Errorf("%d bytes on the wire, want at most %d", onWire.Load(), limit)
