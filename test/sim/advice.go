@@ -29,9 +29,7 @@ func errorOf[T any](_ T, err error) error { return err }
 // onLeader runs fn on the controller without the network.
 func (in *incidents) onLeader(p *proc, fn func(context.Context, *leading.Controller) error) error {
 	c := in.w.ctls[0]
-	return runIn(p, c.life, func(q *proc) error {
-		return c.exclusive(q, func(ctx context.Context) error { return fn(ctx, c.lead) })
-	})
+	return runIn(p, c.life, func(q *proc) error { return c.operate(q, fn) })
 }
 
 // do is onLeader for a command that appears in the trace.

@@ -54,6 +54,13 @@ func (c *controller) exclusive(p *proc, fn func(context.Context) error) error {
 	return fn(p.ctx())
 }
 
+// operate runs a request as an operator. Some commands depend on the actor, which the API sets in production.
+func (c *controller) operate(p *proc, fn func(context.Context, *leading.Controller) error) error {
+	return c.exclusive(p, func(ctx context.Context) error {
+		return fn(leading.WithActor(ctx, cluster.Actor{Kind: cluster.ActorOperator}), c.lead)
+	})
+}
+
 // do proposes a command and returns a refusal as an error.
 func (c *controller) do(p *proc, what proto.Message) (fsm.Result, error) {
 	r, err := c.lead.Propose(p.ctx(), fsm.Command(what))

@@ -39,7 +39,7 @@ func (w *World) newOperator() *operator {
 // onLeader runs fn on the leader, holding the controller's lock.
 func (o *operator) onLeader(p *proc, fn func(ctx context.Context, c *leading.Controller) error) error {
 	_, err := ask(p, o.at, func(p *proc, c *controller) (struct{}, error) {
-		return struct{}{}, c.exclusive(p, func(ctx context.Context) error { return fn(ctx, c.lead) })
+		return struct{}{}, c.operate(p, fn)
 	})
 	return err
 }

@@ -256,7 +256,7 @@ func (r *restores) undoDeletion(p *proc, t cluster.Topic) error {
 func (r *restores) command(p *proc, fn func(context.Context, *leading.Controller) error) (err error) {
 	c, done := r.w.ctls[0], false
 	c.life.spawn(func(q *proc) {
-		err, done = c.exclusive(q, func(ctx context.Context) error { return fn(ctx, c.lead) }), true
+		err, done = c.operate(q, fn), true
 	})
 	for !done {
 		p.sleep(20 * time.Millisecond)
