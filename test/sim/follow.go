@@ -97,8 +97,9 @@ type lineage struct {
 	seen map[origin]string
 	// from holds every record ever written at each offset of a follower, newest last.
 	from map[cluster.PartitionID]map[cluster.Offset][]taken
-	// next is the origin of the records that a follower is about to append.
-	next map[cluster.PartitionID]origin
+	// next is the origin of the records that each node is about to append. An old owner can still hold a batch, which
+	// its log will refuse, while the new owner reads.
+	next map[*node]origin
 	// back is the start of the last batch read from a follower for a fill. filled holds, by offset, the records that
 	// may have been restored.
 	back   map[cluster.PartitionID]returned
@@ -134,7 +135,7 @@ func newLineage(w *World) *lineage {
 	return &lineage{
 		w: w, parent: map[cluster.TopicID]cluster.TopicID{}, divergences: map[cluster.PartitionID][]divergence{},
 		seen: map[origin]string{},
-		from: map[cluster.PartitionID]map[cluster.Offset][]taken{}, next: map[cluster.PartitionID]origin{},
+		from: map[cluster.PartitionID]map[cluster.Offset][]taken{}, next: map[*node]origin{},
 		missed: map[cluster.PartitionID]missed{}, back: map[cluster.PartitionID]returned{},
 		filled: map[cluster.PartitionID]map[cluster.Offset]returned{},
 	}
@@ -224,11 +225,12 @@ func (g *lineage) after(child cluster.PartitionID, l *partitionlog.Log, history 
 func (g *lineage) checkBatch(
 	n *node, child, parent cluster.PartitionID, a *nodev1.ReadOnResponse, own map[cluster.Offset]bool,
 ) {
+	first := cluster.Offset(a.GetFirst())
+	g.next[n] = origin{parent, a.GetHistory(), first}
 	l, err := n.store.Log(child)
 	if err != nil || len(a.GetRecords()) == 0 {
 		return
 	}
-	first := cluster.Offset(a.GetFirst())
 	var has map[cluster.Offset]string
 	if own[first] {
 		has = g.w.ledger.read(child, l)
@@ -253,7 +255,6 @@ func (g *lineage) checkBatch(
 			return
 		}
 	}
-	g.next[child] = origin{parent, a.GetHistory(), first}
 	at, began := g.after(child, l, a.GetHistory())
 	given := cluster.Offset(0)
 	for off := at; began && off < first; off++ {
@@ -292,7 +293,7 @@ func (g *lineage) taking(l simLog, records []store.Record) {
 	if g.from[l.p] == nil {
 		g.from[l.p] = map[cluster.Offset][]taken{}
 	}
-	o := g.next[l.p]
+	o := g.next[l.n]
 	g.count += len(records)
 	for i, r := range records {
 		at := l.HWM() + cluster.Offset(i)
