@@ -40,9 +40,8 @@ var errNoArrival = errors.New("the destination has no record of what arrived")
 
 // reopenAudit makes the audit of a flipped move pending again if the owner has since lost records. The copy may still
 // be able to repair the owner's.
-func (r *Reclaimer) reopenAudit(m *Marker, v MoveView) {
-	damaged := r.audits.ownerBecameDamaged(*m, v.OwnerDamaged) && m.Audit.Passed() && r.holdsLog(*m)
-	if !damaged && !r.audits.get(*m).repeat {
+func (r *Reclaimer) reopenAudit(m *Marker) {
+	if !r.audits.get(*m).repeat {
 		return
 	}
 	if m.Audit == cluster.AuditNone {

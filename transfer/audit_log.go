@@ -56,6 +56,7 @@ func (r *Reclaimer) compareLog(ctx context.Context, st store.LogAuditor, m *Mark
 	}
 	for _, name := range found.Repaired {
 		result.Detail = strings.TrimPrefix(result.Detail+", "+name, ", ")
+		r.audits.update(*m, func(p *auditProgress) { p.repeatedFor = "" })
 	}
 	if m.AuditAt = step.To; m.AuditAt < m.FrozenHWM {
 		result.State = cluster.AuditPending

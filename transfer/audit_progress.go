@@ -55,15 +55,13 @@ type auditProgress struct {
 	readDeadline time.Duration
 	// result is set from the end of the comparison until the marker has it.
 	result *cluster.Audit
-	// ownerDamaged is what the previous read showed.
-	ownerDamaged bool
 	// doubt is why the owner has not confirmed its copy since doubtSince.
 	doubt      string
 	doubtSince time.Duration
 	// refused means that the owner has answered.
 	refused bool
 	// repeat is set until the audit starts again because the owner lacks records. repeatedFor describes those. If that
-	// audit passes, the copy does not have them either.
+	// audit passes without a repair, the copy does not have them either.
 	repeat      bool
 	repeatedFor string
 	// checked is the owner that the last audit or confirmation has dealt with.
@@ -135,14 +133,6 @@ func (t *auditTable) observe(m Marker, outcome *cluster.Outcome) {
 	})
 }
 
-func (t *auditTable) ownerBecameDamaged(m Marker, damaged bool) (became bool) {
-	t.update(m, func(p *auditProgress) {
-		became = damaged && !p.ownerDamaged
-		p.ownerDamaged = damaged
-	})
-	return became
-}
-
 // answered records the result of asking the owner for a confirmation at began.
 func (t *auditTable) answered(m Marker, began time.Duration, err error) {
 	t.update(m, func(p *auditProgress) {
@@ -207,9 +197,7 @@ func (t *auditTable) unreported(m Marker) cluster.Audit {
 
 func (t *auditTable) ended(m Marker, owner *cluster.Node) {
 	t.update(m, func(p *auditProgress) {
-		*p = auditProgress{
-			ownerDamaged: p.ownerDamaged, repeat: p.repeat, repeatedFor: p.repeatedFor, checked: processOf(owner),
-		}
+		*p = auditProgress{repeat: p.repeat, repeatedFor: p.repeatedFor, checked: processOf(owner)}
 	})
 }
 

@@ -71,6 +71,27 @@ func TestI9DamageAfterTheAuditIsRepairedBeforeTheReclaim(t *testing.T) {
 	}
 }
 
+// A new leader doubts every owner, so the report of the damage changes nothing in what the source reads.
+func TestOldCopyRepairsAnOwnerThatWasAlreadyInDoubt(t *testing.T) {
+	c := newAuditCase(t)
+	c.p.doubtsOwners.Store(true)
+	c.flip()
+	c.resume()
+	c.ends(cluster.AuditPassed, "")
+	for range 2 { // the same records are damaged again
+		damageSegment(c.b, "store/partitions", 1, segmentDamage["truncated"])
+		eventually.Holds(t, "the segment is repaired", func() bool {
+			_, err := c.b.store.Verify(t.Context(), c.id, 0)
+			l, logErr := c.b.store.Log(c.id)
+			return err == nil && logErr == nil && len(l.Damage()) == 0
+		})
+		exactly(t, c.b, c.id, c.want)
+	}
+	c.kept()
+	c.p.doubtsOwners.Store(false)
+	c.reclaimed()
+}
+
 func TestI9CopyOutlivesAnOwnerThatIsNotKnownToBeDown(t *testing.T) {
 	c, release := audited(t)
 	c.b.kill()

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -20,6 +21,9 @@ import (
 
 // plane is the real state machine without consensus. Each command is applied synchronously as one entry.
 type plane struct {
+	// doubtsOwners makes every read report that the owner may be damaged.
+	doubtsOwners atomic.Bool
+
 	t  *testing.T
 	mu sync.Mutex
 	m  *fsm.Machine
@@ -213,7 +217,7 @@ func (n nodePlane) ReadMove(
 	if err := errors.Join(ctx.Err(), n.p.strike(n.node, "ReadMove", false)); err != nil {
 		return transfer.MoveView{}, err
 	}
-	var v transfer.MoveView
+	v := transfer.MoveView{OwnerDamaged: n.p.doubtsOwners.Load()}
 	n.p.m.Read(func(r fsm.Reader) {
 		a, ok := r.Assignment(p)
 		if !ok {

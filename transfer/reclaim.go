@@ -157,7 +157,7 @@ func (r *Reclaimer) refresh(m *Marker, v MoveView) error {
 		// The promoted copy was lost, with the records that salvage had skipped or produced to it.
 		m.Salvaged, m.SalvageAt, m.Matched, m.Resalvaged = false, 0, 0, false
 	case o.Kind == cluster.OutcomeFlipped && o.Opened:
-		r.reopenAudit(m, v)
+		r.reopenAudit(m)
 		if !m.Served && !r.holdsLog(*m) {
 			m.Served = true // restored controllers may learn of the flip from this marker alone
 			return r.source.Update(*m)
@@ -191,6 +191,10 @@ func (r *Reclaimer) take(
 	case copies.Audit:
 		wait, err = r.continueAudit(ctx, m, c, v)
 		return wait, wait == 0, err
+	case copies.AskOwner:
+		if found, _ := r.checkOwner(ctx, *m, c, v); found.Unfinished { // it records a refusal for the status
+			return nextConfirmStep, false, nil
+		}
 	case copies.Quarantine:
 		if err := r.Store.Quarantine(m.Partition, m.Identity); err != nil {
 			return 0, false, fmt.Errorf("quarantine the copy of move %d of %s: %w", m.MoveID, m.Partition, err)

@@ -131,6 +131,8 @@ func moved(f Facts) Verdict {
 	case !d.Outcome.Opened:
 	case d.Audit.State == cluster.AuditPending:
 		v.Step = Audit
+	case f.OwnerAlive && f.OwnerDamaged && !f.Service:
+		v.Step = AskOwner
 	case f.owned() && !returned(f):
 	case f.targeted() && !returned(f):
 		v.Step = WaitForReturn

@@ -102,8 +102,8 @@ const cases = `active, owned: unconfirmed; reverted; move forgotten, not opened
 no marker: active; owned; owner dead; owner damaged; not opened; moving here; unconfirmed; view not current; rescued
 flipped: active; not opened; audit pending; audit pending, stalled; audit failed; audit failed, owner dead
 flipped, audit passed: active; owner dead; owner damaged; held; owned; owned, not opened; owned, return not audited
-flipped, audit passed, service, stalled: owner refuses
-flipped, audit passed, moving here: evicted; evicted, active
+flipped, audit passed, service: owner damaged; stalled; stalled, owner refuses
+flipped, audit passed, moving here: evicted; evicted, active; owner damaged
 forced: active; service; service, active
 forced, salvaged: damaged; not opened; owner dead; owner damaged; stalled
 move forgotten: audit passed; salvaged; salvaged, replaced since; salvaged, unconfirmed

@@ -74,7 +74,7 @@ const (
 	// Reinstate makes the copy the served one again.
 	Reinstate
 	// AskSource and AskOwner obtain the answers of Arrival. The controllers must be read again afterwards, because a
-	// replacement answers too.
+	// replacement answers too. For a log that has moved, AskOwner finds the records that an audit could repair.
 	AskSource
 	AskOwner
 	// Rescue quarantines the copy with Verdict.Reason, which makes it Rescued.
