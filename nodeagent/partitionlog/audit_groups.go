@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/transfer/store"
@@ -26,9 +27,13 @@ type witness struct {
 
 // reading is the consumer groups and notes of a log at one moment. Its JSON form is exchanged between releases.
 type reading struct {
-	token  store.FreezeToken
+	token store.FreezeToken
+	// uptime is when the source took the reading.
+	uptime time.Duration
 	HWM    cluster.Offset    `json:"hwm"`
 	Groups map[string]cursor `json:"groups"`
+	// Idle holds the time that counts towards each group's expiry, unless it is zero.
+	Idle map[string]time.Duration `json:"idle,omitempty"`
 }
 
 // cursor is the records that a group has acknowledged: all below Offset, and Acked.
@@ -48,6 +53,19 @@ func cursorsOf(st *state) map[string]cursor {
 	return out
 }
 
+// idleTimes returns reading.Idle. It reads memory, because the state file lags behind by design.
+func idleTimes(l *Log) map[string]time.Duration {
+	now, out := l.store.opts.Uptime(), map[string]time.Duration{}
+	l.view.RLock()
+	defer l.view.RUnlock()
+	for name, g := range l.view.groups {
+		if idle := g.idleAt(now); idle > 0 && !isNote(name) {
+			out[name] = idle
+		}
+	}
+	return out
+}
+
 // noteFrozen reads the state file of a log that was just frozen, before its final manifest.
 func (w *witness) noteFrozen(l *Log, token store.FreezeToken) {
 	if last := w.frozen.Load(); token.Handoff == cluster.FenceHandoff || last != nil && last.token == token {
@@ -55,7 +73,9 @@ func (w *witness) noteFrozen(l *Log, token store.FreezeToken) {
 	}
 	w.frozen.Store(nil)
 	if st, err := readState(l.store.fs, l.dir); err == nil {
-		w.frozen.Store(&reading{token: token, HWM: l.HWM(), Groups: cursorsOf(st)})
+		w.frozen.Store(&reading{
+			token: token, uptime: l.store.opts.Uptime(), HWM: l.HWM(), Groups: cursorsOf(st), Idle: idleTimes(l),
+		})
 	}
 }
 
@@ -73,7 +93,7 @@ func (w *witness) noteOpened(l *Log) {
 			r.Groups[name] = cursor{offset, acked}
 		}
 	}
-	w.confirmed = 0
+	r.Idle, w.confirmed = idleTimes(l), 0
 	w.opened.Store(r)
 }
 
@@ -105,6 +125,7 @@ func (s *Store) AuditOpened(
 		found, skipping = compareGroups(frozen.Groups, cursorsOf(last), arrived.Groups)
 		return nil
 	})
+	found = append(found, compareIdle(frozen, &arrived, s.opts.Uptime()-frozen.uptime)...)
 	// The comparison of records does not notice additional ones, which look like the owner's own appends.
 	if arrived.HWM != frozen.HWM {
 		found = append(found, store.Mismatch{
@@ -112,6 +133,19 @@ func (s *Store) AuditOpened(
 		})
 	}
 	return found, skipping, err
+}
+
+// compareIdle finds the groups that have aged by more than the time elapsed since the freeze.
+func compareIdle(frozen, arrived *reading, elapsed time.Duration) (found []store.Mismatch) {
+	const slack = 2 * time.Minute // idle times are rounded down to minutes, and the two clocks may drift
+	for _, name := range slices.Sorted(maps.Keys(arrived.Idle)) {
+		if got, want := arrived.Idle[name], frozen.Idle[name]; got > want+elapsed+slack {
+			found = append(found, store.Mismatch{File: "group " + name, Detail: fmt.Sprintf(
+				"arrived at offset %d as idle for %s instead of %s, so the owner would expire it early",
+				arrived.Groups[name].Offset, got, want)})
+		}
+	}
+	return found
 }
 
 // compareGroups checks the groups that arrived against the source's at its freeze and at its close.

@@ -3,6 +3,7 @@ package partitionlog
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
@@ -38,6 +39,25 @@ func TestI4ArrivedGroupsLieBetweenTheSourcesReadings(t *testing.T) {
 		if skips := strings.HasPrefix(c.want, "past"); skips != (len(skipping) > 0) ||
 			skips && skipping[0].Offset != c.closed["g"].Offset {
 			t.Errorf("%s: would reset %v", name, skipping)
+		}
+	}
+}
+
+func TestGroupsDoNotAgeInAMove(t *testing.T) {
+	const elapsed = 10 * time.Minute
+	idle := func(d time.Duration) *reading { return &reading{Idle: map[string]time.Duration{"g": d}} }
+	for name, c := range map[string]struct {
+		frozen, arrived *reading
+		aged            bool
+	}{
+		"equal":                  {idle(time.Hour), idle(time.Hour), false},
+		"long freeze":            {idle(time.Hour), idle(time.Hour + elapsed + time.Minute), false},
+		"used during the freeze": {idle(time.Hour), &reading{}, false},
+		"older":                  {idle(time.Hour), idle(2 * time.Hour), true},
+		"was not idle":           {&reading{}, idle(time.Hour), true},
+	} {
+		if found := compareIdle(c.frozen, c.arrived, elapsed); (len(found) > 0) != c.aged {
+			t.Errorf("%s: found %v", name, found)
 		}
 	}
 }

@@ -16,11 +16,14 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
 )
 
-// logScenario is a log of several segments with three consumer groups. It gets more records after the bulk copy.
+// logScenario is a log of several segments with three consumer groups. It gets more records and acknowledgements
+// after the bulk copy.
 type logScenario struct {
 	*run
 	// busy makes clients produce and consume at the new owner before the audit starts.
 	busy bool
+	// swept makes the new owner enforce retention before its copy is checked.
+	swept bool
 	// The ledger: each record by its offset, and the offsets that each group has acknowledged.
 	records []record
 	acked   map[string]map[uint64]bool
@@ -52,6 +55,7 @@ func (s *logScenario) fill() {
 func (s *logScenario) move() {
 	s.cli("cluster", "move", "start", partition, "--to", s.to.Name, "--cutover", "manual", "--wait", "--timeout", "2m")
 	s.produce(s.from, 20)
+	s.consume(s.from, "halfway", 20, func(uint64) bool { return true })
 	var err error
 	s.segments, err = readSegments(s.oldCopy())
 	must(s.T, err)
@@ -150,6 +154,14 @@ func (s *logScenario) checkOldCopy(dir string) error {
 
 // checkArrived reads as a client, before and after a restart, because memory and disk can each be wrong.
 func (s *logScenario) checkArrived() error {
+	if s.swept {
+		// A change of the retention starts a pass one second later. A correct pass has no effect to wait for.
+		s.cli("topic", "update", topic, "--retention", "2h")
+		changed := time.Now()
+		s.until("retention has run", func() error {
+			return harness.Check(time.Since(changed) > 3*time.Second, "its pass may not have ended")
+		})
+	}
 	if err := s.checkRecords(); err != nil {
 		return err
 	}

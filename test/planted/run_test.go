@@ -53,6 +53,7 @@ type scenario interface {
 var scenarios = map[string]func(*run) scenario{
 	"log":        func(r *run) scenario { return &logScenario{run: r} },
 	"busy-log":   func(r *run) scenario { return &logScenario{run: r, busy: true} },
+	"swept-log":  func(r *run) scenario { return &logScenario{run: r, swept: true} },
 	"busy-tree":  func(r *run) scenario { return &treeScenario{run: r, busy: true} },
 	"tree":       func(r *run) scenario { return &treeScenario{run: r} },
 	"owned-tree": func(r *run) scenario { return &treeScenario{run: r, owners: true} },

@@ -34,6 +34,10 @@ type treeScenario struct {
 
 // shutdownScript makes the service's last writes. It sets the times, so that both trees get the same.
 const shutdownScript = `printf checkpoint | dd of=db/table bs=1 seek=1100000 conv=notrunc 2>/dev/null
+touch -r db/control db/control.time
+echo stopped 1<> db/control
+touch -r db/control.time db/control
+rm db/control.time
 echo clean > db/status
 echo last entry >> db/journal
 echo new > db/checkpoint
@@ -44,14 +48,16 @@ touch -t 202102030405 db db/table db/status db/journal db/checkpoint`
 // startupScript makes the first writes of a busy service.
 const startupScript = `printf recovered | dd of=db/table bs=1 seek=100 conv=notrunc 2>/dev/null
 echo dirty > db/status
+echo again >> db/control
 echo started >> db/journal
 echo 2 > db/lock
 chmod 600 db/lock
 rm db/checkpoint
-touch -t 202202030405 db db/table db/status db/journal db/lock`
+touch -t 202202030405 db db/table db/status db/journal db/lock db/control`
 
 // serviceDriver is the exec driver of a service that holds one file open. %[1]s is a path prefix for its own files.
 const serviceDriver = `version: echo 1
+files: {omitted: ["cache/page-*"]}
 create: umask 077; touch "{directory}"/open
 start: |
   cd "{directory}"
@@ -104,7 +110,8 @@ func (s *treeScenario) populate(root string) {
 		"open": "", "db/table": string(table), "db/status": "dirty\n", "db/journal": "first entry\n", "db/lock": "1\n",
 		"db/settings": "a=1\n", "db/secret": "password\n", "db/.hidden": "hidden\n", "db/empty": "", "db/acl": "acl\n",
 		"db/Base/1/page-a": "contents of a\n", "db/Base/1/page-b": "contents of b\n", "db/caf\xe9": "Latin-1\n",
-		"db/sparse": "head", "db/linked": "two names\n",
+		"db/sparse": "head", "db/linked": "two names\n", "db/twin": "other two\n", "db/secret2": "tagged\n",
+		"db/control": "running\n", "db/helper": "setuid\n",
 	} {
 		must(s.T, os.WriteFile(at(path), []byte(text), 0o600))
 	}
@@ -113,9 +120,11 @@ func (s *treeScenario) populate(root string) {
 	_, middleErr := sparse.WriteAt([]byte("middle"), 2<<20+100)
 	must(s.T, errors.Join(middleErr, sparse.Truncate(5<<20), sparse.Close(),
 		os.Link(at("db/linked"), at("db/linked-too")), os.Symlink("Base/1/page-a", at("db/current")),
+		os.Link(at("db/twin"), at("db/twin-too")), os.Chmod(at("db/helper"), 0o700|fs.ModeSetuid),
 		unix.Mkfifo(at("db/pipe"), 0o600), os.Chmod(at("db/shared"), 0o770|fs.ModeSetgid), os.Chmod(root, 0o750)))
 	need.Available(s.T, "extended attributes and ACLs", errors.Join(
 		unix.Setxattr(at("db/secret"), "user.label", []byte("confidential"), 0),
+		unix.Setxattr(at("db/secret2"), "user.label", []byte("public"), 0),
 		unix.Setxattr(at("db/shared"), "user.quota", []byte("10"), 0),
 		unix.Setxattr(at("db/acl"), "system.posix_acl_access", []byte(readerACL), 0)))
 	if s.owners {
