@@ -3,6 +3,7 @@ package sim
 import (
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -114,6 +115,15 @@ func asSeenBy(n *node, news []cluster.Change) []cluster.Change {
 	return news
 }
 
+// keepsReadyStandby reports whether a move is blocked because its cutover is manual and it could only copy files. Its
+// error then advises cancelling it.
+func (w *World) keepsReadyStandby(a cluster.Assignment) bool {
+	to := w.node(a.Target)
+	return to != nil && to.up() && slices.ContainsFunc(to.moves.Mover.Progress(), func(m cluster.MoveProgress) bool {
+		return m.MoveID == a.MoveID && m.Phase == cluster.PhaseBlocked && strings.Contains(m.LastError, "ready standby")
+	})
+}
+
 // cutOver switches topics between automatic and manual cutovers, and occasionally completes a held move. After the
 // fault phase it completes all of them.
 func (o *operator) cutOver(p *proc) {
@@ -127,6 +137,10 @@ func (o *operator) cutOver(p *proc) {
 		}
 		for _, id := range w.partitions() {
 			a := w.truth.view.Assignments[id]
+			if w.faultsOver && w.keepsReadyStandby(a) {
+				o.cancelMove(p, a)
+				continue
+			}
 			if !a.CutoverHeld || !w.faultsOver && w.rng.IntN(4) > 0 {
 				continue
 			}

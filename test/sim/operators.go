@@ -281,13 +281,15 @@ func (o *operator) cancel(p *proc) {
 		if !a.Moving() || w.rng.IntN(2) == 0 || dead && w.rng.IntN(5) > 0 {
 			continue
 		}
-		w.log("operator: cancel move %d of %s", a.MoveID, q)
-		w.cutovers.cancelled[moveKey{q, a.MoveID}] = true
-		_, _ = o.at.command(p, &storagev1.CancelMove{
-			Partition: refOf(q), MoveId: uint64(a.MoveID),
-		})
+		o.cancelMove(p, a)
 		return
 	}
+}
+
+func (o *operator) cancelMove(p *proc, a cluster.Assignment) {
+	o.w.log("operator: cancel move %d of %s", a.MoveID, a.Partition)
+	o.w.cutovers.cancelled[moveKey{a.Partition, a.MoveID}] = true
+	_, _ = o.at.command(p, &storagev1.CancelMove{Partition: refOf(a.Partition), MoveId: uint64(a.MoveID)})
 }
 
 // toDrain picks a node to drain, preferring the target of a move.
