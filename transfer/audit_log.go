@@ -55,7 +55,9 @@ func (r *Reclaimer) compareLog(ctx context.Context, st store.LogAuditor, m *Mark
 		return verdict(found.Mismatches), err
 	}
 	for _, name := range found.Repaired {
-		result.Detail = strings.TrimPrefix(result.Detail+", "+name, ", ")
+		if !strings.Contains(result.Detail, name) {
+			result.Detail = strings.TrimPrefix(result.Detail+", "+name, ", ")
+		}
 		r.audits.update(*m, func(p *auditProgress) { p.repeatedFor = "" })
 	}
 	if m.AuditAt = step.To; m.AuditAt < m.FrozenHWM {

@@ -180,6 +180,12 @@ func (r *Reclaimer) facts(m Marker, c store.Copy, v MoveView) copies.Facts {
 func (r *Reclaimer) take(
 	ctx context.Context, verdict copies.Verdict, m *Marker, c store.Copy, v MoveView,
 ) (wait time.Duration, again bool, err error) {
+	if verdict.Step == copies.AskOwner {
+		// Recheck continues after a refusal. A restart of the grace period would postpone the rest of a check.
+		if found, _ := r.checkOwner(ctx, *m, c, v); found.Unfinished {
+			return nextConfirmStep, false, nil
+		}
+	}
 	held, evicted := r.hold(c)
 	if verdict.Step != copies.Delete && (verdict.Step != copies.WaitForReturn || held == 0 && evicted == "") {
 		r.unconfirm(*m)
@@ -191,10 +197,6 @@ func (r *Reclaimer) take(
 	case copies.Audit:
 		wait, err = r.continueAudit(ctx, m, c, v)
 		return wait, wait == 0, err
-	case copies.AskOwner:
-		if found, _ := r.checkOwner(ctx, *m, c, v); found.Unfinished { // it records a refusal for the status
-			return nextConfirmStep, false, nil
-		}
 	case copies.Quarantine:
 		if err := r.Store.Quarantine(m.Partition, m.Identity); err != nil {
 			return 0, false, fmt.Errorf("quarantine the copy of move %d of %s: %w", m.MoveID, m.Partition, err)
