@@ -105,10 +105,13 @@ func (s *Store) auditStandby(ctx context.Context, frozen driver.Partition, inven
 	return err
 }
 
-// omittedAtFreeze is the driver's answer when a copy was frozen. A later answer may differ.
-type omittedAtFreeze struct {
+// atFreeze describes a copy just before its freeze fenced it.
+type atFreeze struct {
 	identity store.Identity
-	patterns []string
+	// omitted is the driver's answer. A later one may differ.
+	omitted []string
+	// access is the treeaudit.Access of the root. The listing and the audit both read it only after the fence.
+	access string
 }
 
 // auditFiles reads the frozen tree in dir and compares it with the destination's reading.
@@ -127,8 +130,11 @@ func (s *Store) auditFiles(
 		return err
 	}
 	omitted := treeaudit.Matching(arrived.Scope.Omitted) // after a restart, only the manifest has the patterns
-	if own := sl.omitted.Load(); own != nil && own.identity == id {
-		omitted = treeaudit.Matching(own.patterns)
+	if own := sl.atFreeze.Load(); own != nil && own.identity == id {
+		omitted = treeaudit.Matching(own.omitted)
+		if accessChanged(dir, own.access) {
+			found.add(".", "has changed on the source, where it had "+own.access)
+		}
 	}
 	ours, err := s.readFrozen(ctx, dir, func(path string) bool { return isOtherCopy(path) || omitted(path) })
 	if err != nil {

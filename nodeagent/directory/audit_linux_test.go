@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -284,6 +285,23 @@ func TestAuditReadsWhatWasInstalled(t *testing.T) {
 				t.Errorf("error %v, mismatches (-want +got):\n%s", err, diff)
 			}
 		})
+	}
+}
+
+// The chmod stands for a bug in the source's fence, which both copies then show.
+func TestAuditKnowsTheRootFromBeforeTheFence(t *testing.T) {
+	m := newFileMove(t)
+	m.copyAndCompare()
+	must.OK(t, m.src.Freeze(t.Context(), part, token(1)))
+	shell(t, m.frozenDir(), "chmod 1777 .")
+	_, err := m.st.Finalize(t.Context(), m.pass())
+	must.OK(t, err)
+	m.flip()
+	arrival, err := m.dst.Arrival(t.Context(), part, 9)
+	must.OK(t, err)
+	got, err := m.src.AuditCopy(t.Context(), part, topicID, 9, arrival)
+	if len(got) != 1 || !strings.Contains(got[0].Detail, "where it had mode 07") || err != nil {
+		t.Errorf("got %q, %v", got, err)
 	}
 }
 

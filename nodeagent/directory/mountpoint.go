@@ -175,6 +175,7 @@ func (f files) makeMountAway() error {
 	if err := errors.Join(destroy.RemoveAll(tmp, fenceFile), os.Mkdir(tmp, 0o700)); err != nil {
 		return err
 	}
+	_ = unix.Removexattr(tmp, "system.posix_acl_access") // it exists only if it was inherited from a default ACL
 	if err := errors.Join(copyXattrs(f.data, tmp), copyOwnerAndMode(f.data, tmp)); err != nil {
 		return err
 	}

@@ -7,8 +7,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/naradctl/naradctl-plane/internal/host/treeaudit"
 	"github.com/naradctl/naradctl-plane/test/rig/mounts"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
+	"github.com/naradctl/naradctl-plane/test/rig/need"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -79,6 +81,19 @@ func TestAnInterruptedMountFenceCanBeCompletedOrUndone(t *testing.T) {
 		if entries, err := os.ReadDir(f.current()); err != nil || len(entries) != len(names) {
 			t.Errorf("%s has %v: %v", f.current(), entries, err)
 		}
+	}
+}
+
+func TestAMountFenceAddsNoACL(t *testing.T) {
+	dir := t.TempDir()
+	// u::rwx, u:1234:r-x, g::---, m::r-x, o::---
+	const acl = "\x02\x00\x00\x00\x01\x00\x07\x00\xff\xff\xff\xff\x02\x00\x05\x00\xd2\x04\x00\x00" +
+		"\x04\x00\x00\x00\xff\xff\xff\xff\x10\x00\x05\x00\xff\xff\xff\xff\x20\x00\x00\x00\xff\xff\xff\xff"
+	need.Available(t, "ACLs", unix.Setxattr(dir, "system.posix_acl_default", []byte(acl), 0))
+	f, before := files{dir, filepath.Join(dir, mountAwayName)}, treeaudit.Access(dir)
+	must.OK(t, f.fence("frozen"))
+	if before == "" || accessChanged(f.away, before) {
+		t.Error("the fenced copy has other attributes than the mount point")
 	}
 }
 

@@ -98,10 +98,7 @@ func (st *staging) Install(pending store.Pending) error {
 			"the copy of partition %s ends at position %d, but its source at %d", p, position, r.Position)
 	}
 	// Fence the copy: the source owns the partition until the flip.
-	if err := at.fence(fmt.Sprintf(whyPending, at.away)); err != nil {
-		return fmt.Errorf("install partition %s: %w", p, err)
-	}
-	if err := markChecked(s.root.activeDir(p), at, r.Position); err != nil {
+	if err := fenceChecked(s.root.activeDir(p), at, r.Position); err != nil {
 		return fmt.Errorf("install partition %s: %w", p, err)
 	}
 	return st.Close()

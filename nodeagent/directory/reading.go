@@ -32,8 +32,8 @@ const (
 	checkedName = "checked"
 	// changedName holds the paths that changed in that time, in JSON. It normally does not exist.
 	changedName = "changed"
-	// rereadBudget is how many bytes of changed files are read again in full. Of further files, only the last block and
-	// those that the move has changed are.
+	// rereadBudget is how many bytes of changed files are read again in full. For further files, see
+	// treeaudit.Tree.Digest.
 	rereadBudget = 16 << 20
 )
 
@@ -124,41 +124,45 @@ type checkedMark struct {
 	// Time is read from the clock of the copy's file system, in Unix nanoseconds.
 	Time     int64
 	Position uint64
-	// Root is the mode and owner of the root, whose change time the fence alters.
-	Root [3]uint32
+	// Access is the treeaudit.Access of the root, whose change time the fence alters.
+	Access string
 }
 
-func rootAttributes(info fstree.Info) [3]uint32 {
-	return [3]uint32{uint32(info.Mode), info.UID, info.GID}
-}
-
-// markChecked records the mark of a copy that has just been fenced. It is not fsynced, as the baseline is not.
-func markChecked(dir string, at files, position uint64) error {
-	parent, err := fstree.Open(filepath.Dir(at.away))
-	if err != nil {
+// fenceChecked fences a copy after its check, and records its mark. That is not fsynced, as the baseline is not.
+func fenceChecked(dir string, at files, position uint64) error {
+	mark := checkedMark{treeaudit.Now(filepath.Dir(at.away)), position, treeaudit.Access(at.data)}
+	if err := at.fence(fmt.Sprintf(whyPending, at.away)); err != nil {
 		return err
 	}
-	defer parent.Close()
-	root, rootErr := parent.Lstat(filepath.Base(at.away))
-	notice, noticeErr := parent.Lstat(filepath.Base(at.notice()))
-	if err := errors.Join(rootErr, noticeErr); err != nil {
-		return err
+	if mark.Time == 0 { // the fence's notice shows the clock a little later
+		parent, err := fstree.Open(filepath.Dir(at.away))
+		if err != nil {
+			return err
+		}
+		defer parent.Close()
+		notice, err := parent.Lstat(filepath.Base(at.notice()))
+		if err != nil {
+			return err
+		}
+		mark.Time = stampOf(notice).changed
 	}
 	f, err := destroy.Create(filepath.Join(dir, checkedName), 0o600, ownMetadata)
 	if err != nil {
 		return err
 	}
-	mark := checkedMark{stampOf(notice).changed, position, rootAttributes(root)}
 	return errors.Join(json.NewEncoder(f).Encode(mark), f.Close())
 }
 
+// accessChanged reports whether a directory differs from an earlier treeaudit.Access, unless that is unknown.
+func accessChanged(dir, before string) bool { return before != "" && treeaudit.Access(dir) != before }
+
 // predates reports whether an entry has changed since the mark. Fencing renames the root, or the entries of a mount
 // point.
-func (m checkedMark) predates(path string, info fstree.Info, mounted bool) bool {
-	s := stampOf(info)
+func (m checkedMark) predates(at files, path string, info fstree.Info) bool {
+	s, mounted := stampOf(info), at.mounted()
 	switch {
 	case path == ".":
-		return rootAttributes(info) != m.Root || !mounted && s.modified > m.Time && s.changed >= s.modified
+		return accessChanged(at.current(), m.Access) || !mounted && s.modified > m.Time && s.changed >= s.modified
 	case mounted && strings.HasPrefix(path, lostAndFound):
 		return false
 	case mounted && (!strings.Contains(path, "/") || info.HardLinked):
@@ -185,11 +189,11 @@ func (s *Store) beforeFirstStart(sl *slot, r record, running bool) error {
 	}
 	var mark checkedMark
 	var changed []fstree.Name
-	mounted := sl.files(r).mounted()
+	at := sl.files(r)
 	if json.Unmarshal(text, &mark) == nil && !running {
 		r.Position = mark.Position
 		s.recordBaseline(sl, r, func(path string, info fstree.Info) {
-			if len(changed) < maxMismatches && mark.predates(path, info, mounted) {
+			if len(changed) < maxMismatches && mark.predates(at, path, info) {
 				changed = append(changed, fstree.Name(path))
 			}
 		})

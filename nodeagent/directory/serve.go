@@ -13,6 +13,7 @@ import (
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
+	"github.com/naradctl/naradctl-plane/internal/host/treeaudit"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -210,10 +211,10 @@ func (s *Store) fenceAndVerify(ctx context.Context, sl *slot, r record, why stri
 	if err != nil {
 		return err
 	}
-	if why == whyFrozen {
-		sl.omitted.Store(&omittedAtFreeze{r.Identity, slices.Clone(files.Omitted)})
-	}
 	at := sl.files(r)
+	if why == whyFrozen {
+		sl.atFreeze.Store(&atFreeze{r.Identity, slices.Clone(files.Omitted), treeaudit.Access(at.current())})
+	}
 	if err := errors.Join(sl.listing.probablyUnused(at.current(), files), s.checkStopped(r)); err != nil {
 		return err
 	}

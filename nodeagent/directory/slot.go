@@ -76,8 +76,8 @@ type slot struct {
 	structure sync.Mutex
 	// listing is empty unless a move has listed the active copy. Guarded by structure.
 	listing listing
-	// omitted is for the audit of the latest freeze.
-	omitted atomic.Pointer[omittedAtFreeze]
+	// atFreeze is for the audit of the latest freeze.
+	atFreeze atomic.Pointer[atFreeze]
 	// service is guarded by structure.
 	service service
 	// lostFiles is the result of the last checkFiles. Guarded by structure.

@@ -56,6 +56,7 @@ var scenarios = map[string]func(*run) scenario{
 	"swept-log":  func(r *run) scenario { return &logScenario{run: r, swept: true} },
 	"busy-tree":  func(r *run) scenario { return &treeScenario{run: r, busy: true} },
 	"tree":       func(r *run) scenario { return &treeScenario{run: r} },
+	"large-tree": func(r *run) scenario { return &treeScenario{run: r, large: true} },
 	"owned-tree": func(r *run) scenario { return &treeScenario{run: r, owners: true} },
 }
 

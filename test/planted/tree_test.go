@@ -28,7 +28,9 @@ type treeScenario struct {
 	// owners gives some entries to another user, which needs root.
 	owners bool
 	// busy makes the service change files when it starts on the destination.
-	busy   bool
+	busy bool
+	// large makes the table larger than what the destination reads again in full during the freeze.
+	large  bool
 	filled time.Time
 }
 
@@ -102,6 +104,9 @@ const readerACL = "\x02\x00\x00\x00" + "\x01\x00\x06\x00\xff\xff\xff\xff" + "\x0
 func (s *treeScenario) populate(root string) {
 	at := func(path string) string { return filepath.Join(root, path) }
 	table := make([]byte, 2<<20+5000)
+	if s.large {
+		table = make([]byte, 18<<20+5000)
+	}
 	_, _ = rand.NewChaCha8([32]byte{}).Read(table) // never fails
 	for _, dir := range []string{"db/Base/1", "db/spool", "db/shared"} {
 		must(s.T, os.MkdirAll(at(dir), 0o750))
@@ -125,6 +130,7 @@ func (s *treeScenario) populate(root string) {
 	need.Available(s.T, "extended attributes and ACLs", errors.Join(
 		unix.Setxattr(at("db/secret"), "user.label", []byte("confidential"), 0),
 		unix.Setxattr(at("db/secret2"), "user.label", []byte("public"), 0),
+		unix.Setxattr(root, "user.service", []byte("db"), 0),
 		unix.Setxattr(at("db/shared"), "user.quota", []byte("10"), 0),
 		unix.Setxattr(at("db/acl"), "system.posix_acl_access", []byte(readerACL), 0)))
 	if s.owners {
@@ -198,6 +204,9 @@ func describeTree(root string) (map[string]string, error) {
 			var data []byte
 			data, err = os.ReadFile(path)
 			text += fmt.Sprintf(" %d bytes %s", len(data), digest(data))
+			if name == "./db/sparse" && stat.Blocks*512 < stat.Size/2 {
+				text += " with holes"
+			}
 		case info.Mode()&fs.ModeSymlink != 0:
 			var target string
 			target, err = os.Readlink(path)

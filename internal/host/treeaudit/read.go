@@ -1,13 +1,14 @@
 // Package treeaudit reads a directory tree for an audit, and compares two such readings.
 //
 // It deliberately shares no code with fstree, which lists and reproduces trees for a move: a bug there must not appear
-// on both sides of the comparison. It changes nothing, and does not decide what a difference leads to.
+// on both sides of the comparison. It changes no file, and does not decide what a difference leads to.
 package treeaudit
 
 import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"os"
@@ -212,6 +213,17 @@ func (t *Tree) describe(e, before *Entry, began time.Time) (err error) {
 	})
 }
 
+// Access describes the mode, owner and extended attributes of a directory. It returns "" if they cannot be read.
+func Access(dir string) string {
+	var st unix.Stat_t
+	xattrs, err := readXattrs(dir + "/.")
+	if err != nil || unix.Stat(dir, &st) != nil {
+		return ""
+	}
+	digest := xxh3.Hash(fmt.Appendf(nil, "%q", xattrs)) // the values may be confidential
+	return fmt.Sprintf("mode %04o, owner %d:%d and attribute digest %x", st.Mode&0o7777, st.Uid, st.Gid, digest)
+}
+
 // readXattrs omits the attributes that each host's security policy assigns.
 func readXattrs(path string) (out []Xattr, _ error) {
 	names, err := sized(func(b []byte) (int, error) { return unix.Llistxattr(path, b) })
@@ -251,8 +263,9 @@ var (
 	zeroDigest = sync.OnceValue(func() uint64 { return xxh3.Hash(make([]byte, BlockSize)) })
 )
 
-// Digest reads the files among the entries that are not Digested. If expect is set and returns digests for a file, a
-// block whose earlier digest is the expected one is not read again. Either way, every digest comes from the file.
+// Digest reads the files among the entries that are not Digested. If expect is set and returns digests for a file,
+// only its last block, those that were expected to change and their successors are read again: a write that is too long
+// damages the successor. Either way, every digest comes from the file.
 func (t *Tree) Digest(ctx context.Context, entries []Entry, expect func(*Entry) []uint64) error {
 	var files []*Entry
 	var expected [][]uint64
@@ -279,11 +292,14 @@ func (t *Tree) digest(ctx context.Context, e *Entry, expected []uint64) error {
 	buf := buffers.Get().(*[BlockSize]byte)
 	defer buffers.Put(buf)
 	blocks := make([]uint64, (e.Size+BlockSize-1)/BlockSize)
+	unchanged := func(i int) bool {
+		return i < 0 || i < min(len(expected), len(e.Blocks), len(blocks)-1) && expected[i] == e.Blocks[i]
+	}
 	for i := range blocks {
 		at := int64(i) * BlockSize
 		b := buf[:min(BlockSize, e.Size-at)]
 		switch {
-		case i < min(len(expected), len(e.Blocks), len(blocks)-1) && expected[i] == e.Blocks[i]:
+		case unchanged(i-1) && unchanged(i):
 			blocks[i] = e.Blocks[i]
 		case len(b) == BlockSize && isHole(fd, at):
 			blocks[i] = zeroDigest()

@@ -23,11 +23,12 @@ func TestAnExpectedDigestNeverReplacesAReading(t *testing.T) {
 		must.OK(t, tree.Digest(t.Context(), entries, func(*Entry) []uint64 { return expected }))
 		return entries
 	}
-	content := bytes.Repeat([]byte("x"), 3*BlockSize)
+	content := bytes.Repeat([]byte("x"), 4*BlockSize)
 	first := read(content, nil, nil)
 	content[BlockSize]++
 	expected := read(content, nil, nil)[1].Blocks
-	content[BlockSize]++ // the changed block arrives damaged
+	content[BlockSize]++   // the changed block arrives damaged
+	content[2*BlockSize]++ // and its write is too long
 	got, actual := read(content, first, expected)[1].Blocks, read(content, nil, nil)[1].Blocks
 	if !slices.Equal(got, actual) || slices.Equal(got, expected) {
 		t.Errorf("got %x, the file has %x, and %x was expected", got, actual, expected)
