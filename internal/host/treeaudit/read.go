@@ -111,7 +111,7 @@ func (t *Tree) open(path string) (fd int, err error) {
 // not changed since the earlier reading costs one lstat. A changed one keeps its old Blocks, but is not Digested.
 func (t *Tree) List(ctx context.Context, skip func(path string) bool, earlier []Entry) ([]Entry, error) {
 	began := time.Now()
-	entries, err := t.appendNames(append(make([]Entry, 0, len(earlier)+1), Entry{Path: "."}), ".", skip)
+	entries, err := t.appendNames(append(make([]Entry, 0, len(earlier)+1), Entry{Path: "."}), ".", skip, earlier)
 	if err != nil {
 		return nil, err
 	}
@@ -153,42 +153,70 @@ func order(a, b string) int {
 	return strings.Compare(key(a), key(b))
 }
 
-func (t *Tree) appendNames(entries []Entry, dir string, skip func(string) bool) ([]Entry, error) {
+func (t *Tree) appendNames(entries []Entry, dir string, skip func(string) bool, earlier []Entry) ([]Entry, error) {
+	children, err := t.children(dir, earlier)
+	for _, c := range children {
+		if err != nil || skip(c.path) {
+			continue
+		}
+		if entries = append(entries, Entry{Path: c.path}); c.isDir {
+			entries, err = t.appendNames(entries, c.path, skip, earlier)
+		}
+	}
+	return entries, err
+}
+
+type child struct {
+	path  string
+	isDir bool
+}
+
+// children lists a directory by name. If it has not changed, the earlier reading has the names.
+func (t *Tree) children(dir string, earlier []Entry) (out []child, _ error) {
+	prefix := strings.TrimPrefix(dir+"/", "./")
+	if i, ok := slices.BinarySearchFunc(earlier, dir, func(e Entry, p string) int { return order(e.Path, p) }); ok {
+		if now := (Entry{Path: dir}); t.stat(&now) == nil && now.unchangedSince(&earlier[i]) {
+			for i++; i < len(earlier) && strings.HasPrefix(earlier[i].Path, prefix); i++ {
+				if e := &earlier[i]; !strings.Contains(e.Path[len(prefix):], "/") {
+					out = append(out, child{e.Path, e.IsDir()})
+				}
+			}
+			return out, nil
+		}
+	}
 	fd, err := t.open(dir)
 	if err != nil {
 		return nil, err
 	}
 	f := os.NewFile(uintptr(fd), t.root+"/"+dir)
-	children, err := f.ReadDir(-1)
-	if err = errors.Join(err, f.Close()); err != nil {
-		return nil, err
+	found, err := f.ReadDir(-1)
+	for _, e := range found {
+		out = append(out, child{prefix + e.Name(), e.IsDir()})
 	}
-	slices.SortFunc(children, func(a, b fs.DirEntry) int { return strings.Compare(a.Name(), b.Name()) })
-	prefix := strings.TrimPrefix(dir+"/", "./")
-	for _, child := range children {
-		path := prefix + child.Name()
-		if skip(path) {
-			continue
-		}
-		if entries = append(entries, Entry{Path: path}); child.IsDir() {
-			if entries, err = t.appendNames(entries, path, skip); err != nil {
-				return nil, err
-			}
-		}
-	}
-	return entries, nil
+	slices.SortFunc(out, func(a, b child) int { return strings.Compare(a.path, b.path) })
+	return out, errors.Join(err, f.Close())
 }
 
-func (t *Tree) describe(e, before *Entry, began time.Time) (err error) {
+// stat sets the fields that lstat returns.
+func (t *Tree) stat(e *Entry) error {
 	var st unix.Stat_t
-	err = t.call("lstat", e.Path, func() error { return unix.Fstatat(t.fd, e.Path, &st, unix.AT_SYMLINK_NOFOLLOW) })
-	if err != nil {
-		return err
-	}
+	err := t.call("lstat", e.Path, func() error { return unix.Fstatat(t.fd, e.Path, &st, unix.AT_SYMLINK_NOFOLLOW) })
 	e.Mode, e.UID, e.GID, e.Size = uint32(st.Mode), st.Uid, st.Gid, st.Size
 	e.Modified.Sec, e.Modified.Nsec = st.Mtim.Unix()
 	e.Changed.Sec, e.Changed.Nsec = st.Ctim.Unix()
 	e.inode, e.linked = [2]uint64{uint64(st.Dev), st.Ino}, st.Nlink > 1 && !e.IsDir()
+	return err
+}
+
+func (e *Entry) unchangedSince(before *Entry) bool {
+	return before.settled && before.inode == e.inode && before.Changed == e.Changed &&
+		before.Modified == e.Modified && before.Size == e.Size
+}
+
+func (t *Tree) describe(e, before *Entry, began time.Time) (err error) {
+	if err := t.stat(e); err != nil {
+		return err
+	}
 	tick := 10 * time.Millisecond
 	if e.Changed.Nsec == 0 {
 		tick = 2 * time.Second
@@ -196,8 +224,7 @@ func (t *Tree) describe(e, before *Entry, began time.Time) (err error) {
 	e.settled = began.Sub(e.Changed.time()) > tick
 	if before != nil {
 		e.Blocks = before.Blocks
-		if before.settled && before.inode == e.inode && before.Changed == e.Changed &&
-			before.Modified == e.Modified && before.Size == e.Size {
+		if e.unchangedSince(before) {
 			e.Link, e.Xattrs, e.digested = before.Link, before.Xattrs, before.digested
 			return nil
 		}

@@ -2,12 +2,15 @@ package treeaudit
 
 import (
 	"bytes"
+	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"testing"
 	"time"
 
+	"github.com/naradctl/naradctl-plane/test/rig/eventually"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
@@ -32,6 +35,33 @@ func TestAnExpectedDigestNeverReplacesAReading(t *testing.T) {
 	got, actual := read(content, first, expected)[1].Blocks, read(content, nil, nil)[1].Blocks
 	if !slices.Equal(got, actual) || slices.Equal(got, expected) {
 		t.Errorf("got %x, the file has %x, and %x was expected", got, actual, expected)
+	}
+}
+
+func TestALaterListingEqualsAFreshOne(t *testing.T) {
+	dir := t.TempDir()
+	run := func(script string) { must.OK(t, exec.Command("sh", "-ec", `cd "$0"; `+script, dir).Run()) }
+	run("mkdir -p a/b/c a-b z; touch a/1 a/b/2 a/b/c/3 a-b/4 z/5")
+	tree, err := Open(dir)
+	must.OK(t, err)
+	defer tree.Close()
+	var earlier []Entry
+	for _, script := range []string{
+		"true", "touch a/b/new", "rm a/b/c/3", "mv a/b z/b", "rm a/1; mkdir a/1; touch a/1/6", "rm -r z; touch z",
+		"touch -r a ref; touch a/hidden; touch -r ref a",
+	} {
+		eventually.Holds(t, "the entries have settled", func() bool {
+			earlier, err = tree.List(t.Context(), Matching(nil), earlier)
+			must.OK(t, err)
+			return !slices.ContainsFunc(earlier, func(e Entry) bool { return !e.settled })
+		})
+		run(script)
+		later, laterErr := tree.List(t.Context(), Matching(nil), earlier)
+		fresh, freshErr := tree.List(t.Context(), Matching(nil), nil)
+		must.OK(t, errors.Join(laterErr, freshErr))
+		if !slices.EqualFunc(later, fresh, func(a, b Entry) bool { return a.Path == b.Path && a.Mode == b.Mode }) {
+			t.Errorf("after %q: got %v, want %v", script, later, fresh)
+		}
 	}
 }
 
