@@ -303,7 +303,7 @@ bench: bench-build ## run the benchmarks; BENCH="-only copy,freeze" selects some
 	@$(BIN)/bench -release $(BIN)/naradctl-plane $(BENCH)
 
 .PHONY: bench-quick
-bench-quick: bench-build ## measure the headline rows in about 12 minutes
+bench-quick: bench-build ## measure the headline rows in about 13 minutes
 	@$(BIN)/bench -release $(BIN)/naradctl-plane -only rsync,tree,client,produce
 	@$(BIN)/bench -release $(BIN)/naradctl-plane -only 100mbit,1gbit,ext4 -data json -runs 1
 	@$(BIN)/bench -release $(BIN)/naradctl-plane -only freeze,redis,postgresql -size 1 -moves 10 \

@@ -74,8 +74,8 @@ func (e *env) copyDataset(ctx context.Context, n network, d dataset, opts harnes
 	current := create(e.release)
 	defer current.stop()
 	var old *shuttle
-	if _, err := os.Stat(e.previous); err == nil {
-		old = create(e.previous)
+	if binary, ok := e.previousBinary(); ok {
+		old = create(binary)
 		defer old.stop()
 	}
 	_, noRsync := exec.LookPath("rsync")

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -45,8 +44,8 @@ func clients(ctx context.Context, e *env, _ *harness.Cluster) {
 	e.drainUnderLoad(ctx, e.release, paced, unpaced)
 	e.add(compared("copy rate in a drain", median(paced.rate), median(unpaced.rate), "MB/s", ratioAtLeast(0.25),
 		"against pacing disabled"))
-	if _, err := os.Stat(e.previous); err == nil {
-		e.drainUnderLoad(ctx, must.Get(filepath.Abs(e.previous)),
+	if binary, ok := e.previousBinary(); ok {
+		e.drainUnderLoad(ctx, binary,
 			newDrainKind("previous release", nil, reported, reported))
 	}
 }

@@ -28,8 +28,8 @@ type relay struct {
 // includes the audit. Each release has one cluster, because filling it takes longer than a decommission.
 func decommissions(ctx context.Context, e *env, _ *harness.Cluster) {
 	ours, previous := e.newRelay(ctx, e.release), &relay{}
-	if _, err := os.Stat(e.previous); err == nil {
-		previous = e.newRelay(ctx, must.Get(filepath.Abs(e.previous)))
+	if binary, ok := e.previousBinary(); ok {
+		previous = e.newRelay(ctx, binary)
 	}
 	for run := range e.runs {
 		if previous.cluster != nil {
@@ -38,7 +38,7 @@ func decommissions(ctx context.Context, e *env, _ *harness.Cluster) {
 		e.decommissionOwner(ctx, ours, run)
 	}
 	name := fmt.Sprintf("decommission of %d MiB", e.sizeMiB)
-	e.add(againstPrevious(name+", until the node has left", ours.total, previous.total, "ms", ratioAtMost(1.5)),
+	e.add(againstPrevious(name+", until the node has left", ours.total, previous.total, "ms", noSlower),
 		againstPrevious("copy in a "+name, ours.rate, previous.rate, "MB/s", reported),
 		againstPrevious("freeze in a "+name, ours.freeze, previous.freeze, "ms", reported))
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"path/filepath"
 	"time"
 
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -35,29 +36,37 @@ var frozenCases = []frozenCase{
 	{"2 GiB", 2048, 0.25, 4},
 }
 
-// freezes measures from the source's lock to the committed flip, by size and write rate.
+// freezes measures from the source's lock to the committed flip, by size and write rate. Its moves alternate with those
+// of the previous release.
 func freezes(ctx context.Context, e *env, c *harness.Cluster) {
+	var previous *harness.Cluster
+	if binary, ok := e.previousBinary(); ok {
+		opts := harness.Options{Release: binary, Dir: filepath.Join(e.dir, "previous")}
+		previous = e.cluster(ctx, opts, len(c.Agents))
+	}
 	for i, k := range frozenCases {
 		if k.mib > e.sizeMiB {
 			e.log("%s is left out: -size is %d", k.size, e.sizeMiB)
 			continue
 		}
-		e.frozen(ctx, c, fmt.Sprintf("frozen-%d", i), k)
+		e.frozen(ctx, c, previous, fmt.Sprintf("frozen-%d", i), k)
 	}
 }
 
-func (e *env) frozen(ctx context.Context, c *harness.Cluster, topic string, k frozenCase) {
+// frozen measures one case. previous may be nil.
+func (e *env) frozen(ctx context.Context, c, previous *harness.Cluster, topic string, k frozenCase) {
 	// The costs of a sync and a commit vary with the machine's load, so measure them for each case.
 	parts := measureCosts(ctx, e, c)
-	var rate uint64
-	if k.writes > 0 {
-		rate = copyRate
-	}
-	must.Do(c.API.UpdateSettings(ctx, &planev1.Settings{CopyRatePerNode: &rate}))
 	var frozen, reads []time.Duration
+	var ours, theirs []float64
 	converged := 0
 	for i := range max(2, e.moves/k.moves) {
-		s := e.frozenOnce(ctx, c, fmt.Sprintf("%s-%d", topic, i), k)
+		topic := fmt.Sprintf("%s-%d", topic, i)
+		if previous != nil {
+			theirs = append(theirs, milli(e.frozenOnce(ctx, previous, topic, k).GetFreeze().AsDuration()))
+		}
+		s := e.frozenOnce(ctx, c, topic, k)
+		ours = append(ours, milli(s.GetFreeze().AsDuration()))
 		frozen = append(frozen, s.GetFreeze().AsDuration())
 		reads = append(reads, time.Duration(s.GetFrozenReadBytes()))
 		if s.GetConverged() {
@@ -69,15 +78,22 @@ func (e *env) frozen(ctx context.Context, c *harness.Cluster, topic string, k fr
 	note := fmt.Sprintf("p50 %.1f, max %.1f, %d moves, %d converged; against 3 x (2 syncs + commit) + drain of the "+
 		"tail, of %.1f MiB at p99",
 		milli(harness.Quantile(frozen, 0.5)), milli(harness.Quantile(frozen, 1)), len(frozen), converged, tail/(1<<20))
-	name := "freeze p99, " + k.size
+	name := k.size
 	if k.writes > 0 {
 		name += fmt.Sprintf(", writes %g of the copy rate", k.writes)
 	}
-	e.add(compared(name, milli(p99), milli(bound), "ms", ratioAtMost(1), note))
+	e.log("freezes %.1f ms, previous release %.1f", ours, theirs)
+	e.add(compared("freeze p99, "+name, milli(p99), milli(bound), "ms", ratioAtMost(1), note),
+		againstPrevious("freeze p50, "+name+", previous", ours, theirs, "ms", noSlower))
 }
 
 // frozenOnce moves a new partition, because a reused one would grow with each move under writes.
 func (e *env) frozenOnce(ctx context.Context, c *harness.Cluster, topic string, k frozenCase) *planev1.MoveStats {
+	var rate uint64
+	if k.writes > 0 {
+		rate = copyRate
+	}
+	must.Do(c.API.UpdateSettings(ctx, &planev1.Settings{CopyRatePerNode: &rate}))
 	t := must.Get(c.API.CreateTopic(ctx, topic, 1))
 	must.Do(c.API.AwaitOpen(ctx, topic))
 	if k.mib > 0 {

@@ -89,8 +89,8 @@ type logRivals struct {
 func (e *env) compareLogs(ctx context.Context, c *harness.Cluster, rows []logRow) {
 	var rivals logRivals
 	rivals.nats, rivals.noNATS = e.startNATS()
-	if _, err := os.Stat(e.previous); err == nil {
-		opts := harness.Options{Release: must.Get(filepath.Abs(e.previous)), Dir: filepath.Join(e.dir, "previous")}
+	if binary, ok := e.previousBinary(); ok {
+		opts := harness.Options{Release: binary, Dir: filepath.Join(e.dir, "previous")}
 		rivals.previous = e.cluster(ctx, opts, len(c.Agents))
 	}
 	for i, r := range rows {

@@ -10,6 +10,15 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
+// noSlower is the goal of freezes and decommissions against the previous release.
+var noSlower = ratioAtMost(1.2)
+
+// previousBinary returns the absolute path of the previous release's binary, and whether it exists.
+func (e *env) previousBinary() (string, bool) {
+	_, err := os.Stat(e.previous)
+	return must.Get(filepath.Abs(e.previous)), err == nil
+}
+
 // alternate calls measure with fresh clusters of the previous release, if its binary exists, and of the current one.
 func (e *env) alternate(ctx context.Context, agents int, measure func(c *harness.Cluster, current bool)) {
 	run := func(binary string, current bool) {
@@ -21,8 +30,8 @@ func (e *env) alternate(ctx context.Context, agents int, measure func(c *harness
 		syscall.Sync()
 	}
 	for range e.runs {
-		if _, err := os.Stat(e.previous); err == nil {
-			run(must.Get(filepath.Abs(e.previous)), false)
+		if binary, ok := e.previousBinary(); ok {
+			run(binary, false)
 		}
 		run(e.release, true)
 	}

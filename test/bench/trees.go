@@ -96,7 +96,7 @@ func largeTrees(ctx context.Context, e *env, _ *harness.Cluster) {
 // treeSamples has one value per run: milliseconds, or MiB for memory.
 type treeSamples struct{ move, freeze, estimate, rsync, noopRsync, memory []float64 }
 
-// trees compares file moves of many 4 KiB files with rsync across the same link, alternating between the two.
+// trees compares file moves of many 4 KiB files with rsync and the previous release, in turn across the same link.
 func (e *env) trees(ctx context.Context, files int, estimateGoal goal, rtts ...time.Duration) {
 	files = cmp.Or(e.treeFiles, files)
 	name := fmt.Sprintf("%d files of 4 KiB", files)
@@ -107,9 +107,12 @@ func (e *env) trees(ctx context.Context, files int, estimateGoal goal, rtts ...t
 	tree := filepath.Join(e.dir, "tree")
 	writeTree(tree, files)
 	e.eachRTT(name, rtts, func(name string) {
-		var s treeSamples
+		var s, previous treeSamples
 		for range e.runs {
-			tree = e.moveTree(ctx, tree, &s)
+			if binary, ok := e.previousBinary(); ok {
+				tree = e.moveTree(ctx, binary, tree, &previous)
+			}
+			tree = e.moveTree(ctx, e.release, tree, &s)
 		}
 		freeze := median(s.freeze)
 		estimate := compared("estimated freeze of "+name, median(s.estimate), freeze, "ms", estimateGoal,
@@ -120,6 +123,7 @@ func (e *env) trees(ctx context.Context, files int, estimateGoal goal, rtts ...t
 		e.add(compared("move of "+name, median(s.move), median(s.rsync), "ms", ratioAtMost(1),
 			"against rsync -a and sync"),
 			compared("freeze of "+name, freeze, median(s.noopRsync), "ms", ratioAtMost(1), "against a no-op rsync"),
+			againstPrevious("freeze of "+name+", previous", s.freeze, previous.freeze, "ms", noSlower),
 			estimate,
 			row("agent memory, "+name, slices.Max(s.memory), "MiB", valueAtMost(300), "peak RSS of either agent"))
 	})
@@ -127,8 +131,10 @@ func (e *env) trees(ctx context.Context, files int, estimateGoal goal, rtts ...t
 
 // moveTree copies a cached tree with rsync and then moves it in a new cluster. It returns rsync's copy, which serves
 // as the next run's tree.
-func (e *env) moveTree(ctx context.Context, tree string, s *treeSamples) (copied string) {
-	c := e.fileCluster(ctx, e.acrossLink("--insecure"))
+func (e *env) moveTree(ctx context.Context, binary, tree string, s *treeSamples) (copied string) {
+	opts := e.acrossLink("--insecure")
+	opts.Release = binary
+	c := e.fileCluster(ctx, opts)
 	defer c.KillAll()
 
 	// rsync runs before the adoption, so that it does not compete with an agent's scan of the tree.
