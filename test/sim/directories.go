@@ -34,6 +34,12 @@ func (n *node) openDirectories() (err error) {
 			t, ok := n.router.TopicByID(p.Topic)
 			return cluster.FormatPartition(t.Name, p.Index), ok
 		},
+		TopicAdopted: func(p cluster.PartitionID) bool {
+			if a := n.view.Assignments[p]; a.Target == n.id {
+				n.w.originKnown[a.MoveID] = true
+			}
+			return false
+		},
 	})
 	if err != nil {
 		return err

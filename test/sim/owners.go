@@ -31,7 +31,7 @@ func (n *node) health() *planev1.HealthReport {
 }
 
 // noteFreezeResult records whether a destination has learned that its copy is not the last one: the source has the
-// original, or has deleted it with its topic. res is nil if the request timed out.
+// original, or has deleted it with its topic, which is known not to be adopted. res is nil if the request timed out.
 func (n *node) noteFreezeResult(request []byte, res *httptest.ResponseRecorder) {
 	w, req := n.w, &nodev1.GetFreezeResultRequest{}
 	if err := proto.Unmarshal(request, req); err != nil {
@@ -41,8 +41,9 @@ func (n *node) noteFreezeResult(request []byte, res *httptest.ResponseRecorder) 
 	p := cluster.PartitionID{Topic: cluster.TopicID(ref.GetTopicId()), Index: ref.GetIndex()}
 	rescued := func(c store.Copy) bool { return c.Rescued != "" && uint64(c.Identity) == ref.GetMoveId() }
 	if !slices.ContainsFunc(n.copiesOf(p), rescued) {
-		w.reassured[cluster.MoveID(ref.GetMoveId())] = res != nil &&
-			(res.Code == http.StatusOK || res.Code == http.StatusNotFound && w.ledger.deleted[p.Topic])
+		move := cluster.MoveID(ref.GetMoveId())
+		deleted := w.ledger.deleted[p.Topic] && w.originKnown[move]
+		w.reassured[move] = res != nil && (res.Code == http.StatusOK || res.Code == http.StatusNotFound && deleted)
 	}
 }
 

@@ -54,6 +54,8 @@ type World struct {
 	tick time.Duration
 	// reassured marks the moves whose destination has learned that its copy is not the last one.
 	reassured map[cluster.MoveID]bool
+	// originKnown holds the moves whose destination has learned, before any deletion, that the topic is not adopted.
+	originKnown map[cluster.MoveID]bool
 	// cutovers records which moves must wait for the operator.
 	cutovers *cutovers
 	// lineage tracks the origin of the records in following topics.
