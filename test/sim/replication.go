@@ -15,8 +15,12 @@ import (
 // The service's replication. A standby takes its bytes directly from the source's service, a random amount per poll,
 // because the agents' tunnel needs real sockets. It keeps them in memory until Prove, so a crash loses them.
 
-// roleFile exists until a standby is promoted. It is empty until the standby is proven.
-const roleFile = "standby"
+// roleFile exists until a standby is promoted, and gets provenMode once it is proven. It stays empty, or its removal
+// would look like the loss of most of a small partition's data.
+const (
+	roleFile   = "standby"
+	provenMode = 0o700
+)
 
 var _ driver.Replicator = (*service)(nil)
 
@@ -96,7 +100,7 @@ func (s *service) Cutover(ctx context.Context, p driver.Partition) (driver.Final
 // Standby implements driver.Replicator.
 func (s *service) Standby(_ context.Context, p driver.Partition, from driver.Upstream) (driver.StandbyStatus, error) {
 	w, at, path := s.n.w, s.part(p), filepath.Join(p.Directory, roleFile)
-	if role, _ := os.ReadFile(path); len(role) > 0 || w.permille(10) {
+	if role, err := os.Stat(path); err == nil && role.Mode() == provenMode || w.permille(10) {
 		return driver.StandbyStatus{Lost: "it cannot follow its source"}, nil
 	}
 	if at.replica == nil {
@@ -133,7 +137,7 @@ func (s *service) Prove(_ context.Context, p driver.Partition, final driver.Fina
 	}
 	return errors.Join(
 		os.WriteFile(filepath.Join(p.Directory, keysFile), received, 0o600),
-		os.WriteFile(filepath.Join(p.Directory, roleFile), []byte("proven"), 0o600),
+		os.Chmod(filepath.Join(p.Directory, roleFile), provenMode),
 		s.fails(),
 	)
 }
