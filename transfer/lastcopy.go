@@ -145,7 +145,11 @@ func (r *run) inquire(ctx context.Context, f copies.Facts) (copies.Step, error) 
 			answer, askErr = r.askOwner(ctx, v.Owner, req)
 			f.Arrival.FromOwner = answer
 		case copies.Rescue:
-			if err := r.rescuer().Rescue(r.p, r.move, verdict.Reason); err != nil {
+			rescuer := r.rescuer()
+			if rescuer == nil { // a deleted topic's store is found only through a copy
+				return 0, fmt.Errorf("keep the copy, because %s: its store cannot be found", verdict.Reason)
+			}
+			if err := rescuer.Rescue(r.p, r.move, verdict.Reason); err != nil {
 				return 0, fmt.Errorf("keep the copy, because %s: %w", verdict.Reason, err)
 			}
 			r.log.Error("the move's copy may be the last one, so it is kept", zap.String("reason", verdict.Reason))
