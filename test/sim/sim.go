@@ -12,6 +12,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/test/rig/history"
+	"github.com/naradctl/naradctl-plane/transfer"
 )
 
 // Options configures a run. The zero value is usable.
@@ -268,7 +269,10 @@ func (w *World) unsettled() string {
 			// node is forgotten. And a removed node that restarts before learning of its removal rejoins with its old
 			// disk; it keeps and reports the copies whose moves the controllers have forgotten. Directories have two
 			// more cases.
-			if cluster.Revision(m.MoveID) <= w.truth.left[n.id] || w.keptForOperator(m) || w.outlivedExtension(m) {
+			outlived := slices.ContainsFunc(n.moves.Source.MarkersOf(m.Partition), func(o transfer.Marker) bool {
+				return o.Identity == m.Identity && w.outlivedExtension(o)
+			})
+			if cluster.Revision(m.MoveID) <= w.truth.left[n.id] || w.keptForOperator(m) || outlived {
 				continue
 			}
 			if !w.lost(w.truth.owner(m.Partition)) && !w.lost(m.Destination) {
