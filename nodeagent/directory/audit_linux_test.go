@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -25,15 +24,6 @@ type fileMove struct {
 	src, dst *Store
 	dir      string // of the source's service
 	st       *staging
-}
-
-func shell(t *testing.T, dir, script string) {
-	t.Helper()
-	cmd := exec.Command("sh", "-ec", script)
-	cmd.Dir = dir
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%s: %v\n%s", script, err, out)
-	}
 }
 
 // overwrite is a shell command that changes one byte of a file in place.
@@ -186,7 +176,6 @@ func TestI5StagedFilesThatChangedAfterTheirComparisonAreNotInstalled(t *testing.
 		"before a new mode": {staged: overwrite("large", 2<<20), source: "chmod 640 large; touch -d 2020-01-01 large"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
 			m := newFileMove(t)
 			awaitSettled(t)
 			m.copyAndCompare()
@@ -218,7 +207,6 @@ func TestI5StagedFilesThatChangedAfterTheirComparisonAreNotInstalled(t *testing.
 }
 
 func TestTheFreezeReadsAgainOnlyWhatWasTouched(t *testing.T) {
-	t.Parallel()
 	m := newFileMove(t)
 	awaitSettled(t)
 	m.copyAndCompare()
@@ -267,7 +255,6 @@ func TestAuditReadsWhatWasInstalled(t *testing.T) {
 		{beforeStart: "rm empty", want: []string{"."}},
 	} {
 		t.Run(c.beforeCheck+"|"+c.beforeStart, func(t *testing.T) {
-			t.Parallel()
 			m := newFileMove(t)
 			shell(t, m.dir, "touch -d 2020-01-01 .")
 			m.copyAndCompare()

@@ -1,7 +1,6 @@
 package directory
 
 import (
-	"os/exec"
 	"testing"
 	"time"
 
@@ -22,14 +21,7 @@ func TestBaselineClassifiesWhatAStartDid(t *testing.T) {
 		"echo more >>small; echo 1 >aof": driftTruncated,
 	} {
 		data, meta := t.TempDir(), t.TempDir()
-		sh := func(script string) {
-			cmd := exec.Command("sh", "-ec", script)
-			cmd.Dir = data
-			if out, err := cmd.CombinedOutput(); err != nil {
-				t.Fatalf("%s: %v: %s", script, err, out)
-			}
-		}
-		sh("seq 1000 >aof; echo 1 >small; touch -t 202001010000 aof small")
+		shell(t, data, "seq 1000 >aof; echo 1 >small; touch -t 202001010000 aof small")
 		b, err := takeBaseline(data, driver.Files{Omitted: []string{"*.pid"}}, nil)
 		if err == nil {
 			err = b.write(meta)
@@ -40,7 +32,7 @@ func TestBaselineClassifiesWhatAStartDid(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		sh(script)
+		shell(t, data, script)
 		if got, detail := b.compare(data); got != want {
 			t.Errorf("%s: drift %d (%s), want %d", script, got, detail, want)
 		}

@@ -2,7 +2,6 @@ package directory
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -15,9 +14,7 @@ import (
 // operatorRuns runs a shell command next to an adopted directory.
 func operatorRuns(t *testing.T, dir, command string) {
 	t.Helper()
-	cmd := exec.Command("sh", "-ec", command)
-	cmd.Dir = filepath.Dir(dir)
-	must.OK(t, cmd.Run())
+	shell(t, filepath.Dir(dir), command)
 }
 
 // leave turns the served copy into the old copy of a move.

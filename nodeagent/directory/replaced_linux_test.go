@@ -61,11 +61,7 @@ func newMovingCopy(t *testing.T, d driver.Driver) *movingCopy {
 
 func (c *movingCopy) sh(script string) {
 	c.Helper()
-	cmd := exec.Command("sh", "-ec", script)
-	cmd.Dir = c.root
-	if out, err := cmd.CombinedOutput(); err != nil {
-		c.Fatalf("%s: %v: %s", script, err, out)
-	}
+	shell(c.T, c.root, script)
 }
 
 func (c *movingCopy) restartAgent() {

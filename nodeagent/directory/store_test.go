@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -136,6 +137,18 @@ func open(t *testing.T, dir string, d driver.Driver) *Store {
 	must.OK(t, err)
 	t.Cleanup(func() { must.OK(t, s.Shutdown()) })
 	return s
+}
+
+// shell runs a script in dir. It must not overlap with other tests: until it calls exec, a child process holds the
+// files that their services have open, so their freezes would fail.
+func shell(t *testing.T, dir, script string) {
+	t.Helper()
+	t.Setenv("LC_ALL", "C") // panics in a parallel test
+	cmd := exec.Command("sh", "-ec", script)
+	cmd.Dir = dir
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v\n%s", script, err, out)
+	}
 }
 
 func served(t *testing.T) (*Store, *notes) {

@@ -1,7 +1,6 @@
 package directory
 
 import (
-	"os/exec"
 	"path/filepath"
 	"testing"
 
@@ -25,9 +24,7 @@ func TestDeletionOfAMovedDirectorySparesTheOperatorsFiles(t *testing.T) {
 				s, n, dir := adopt(t)
 				must.OK(t, s.Freeze(t.Context(), part, token(1)))
 				must.OK(t, s.Close(part))
-				operator := exec.Command("sh", "-ec", c.command)
-				operator.Dir = filepath.Dir(dir)
-				must.OK(t, operator.Run())
+				operatorRuns(t, dir, c.command)
 
 				s = adopting(t, s.opts.Dir, dir, n) // the agent restarts
 				must.OK(t, s.Close(part))
@@ -39,7 +36,7 @@ func TestDeletionOfAMovedDirectorySparesTheOperatorsFiles(t *testing.T) {
 					t.Errorf("copies: %v, %v", copies, err)
 				}
 				if c.kept != "" {
-					has(t, filepath.Join(operator.Dir, c.kept, "sub", "notes"), "before")
+					has(t, filepath.Join(filepath.Dir(dir), c.kept, "sub", "notes"), "before")
 				}
 			})
 		}
