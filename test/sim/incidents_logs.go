@@ -77,6 +77,7 @@ func (in *incidents) restoreController(p *proc) {
 			w.after(w.between(0, 6*time.Second), h.start)
 		}
 	}
+	before := in.assignments()
 	if err == nil {
 		in.cover("restore")
 		err = r.restore(r.backups[len(r.backups)-1])
@@ -84,7 +85,10 @@ func (in *incidents) restoreController(p *proc) {
 	if err != nil {
 		w.violated("I1", "restore: %v", err)
 	}
-	p.sleep(6 * time.Second)
+	for range 30 {
+		p.sleep(200 * time.Millisecond)
+		in.checkOwnersRestored(before)
+	}
 	in.mayDiscard(p)
 }
 

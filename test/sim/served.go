@@ -231,3 +231,13 @@ func (in *incidents) checkRollbackNoticed(p *proc, h *agentHost, reported []repo
 		in.cover("rollback noticed")
 	}
 }
+
+// checkOwnersRestored runs after a restore. A partition that was not moving must wait for its last owner. An earlier
+// owner would reuse offsets, which the check for served records misses, because the newer records are salvaged.
+func (in *incidents) checkOwnersRestored(before []cluster.Assignment) {
+	for i, a := range in.assignments() {
+		if was := before[i]; was.Opened && !was.Moving() && !a.Unconfirmed && a.Owner != was.Owner {
+			in.w.violated("I1", "after the restore, %s owns %s instead of %s", a.Owner, a.Partition, was.Owner)
+		}
+	}
+}
