@@ -94,6 +94,7 @@ func (c control) ReportAudit(ctx context.Context, p cluster.PartitionID, m clust
 	if a.State == cluster.AuditRepaired {
 		c.n.w.repairs++
 	}
+	c.n.w.auditPassed[m] = !a.State.Open()
 	_, err := c.n.command(procOf(ctx), &storagev1.ReportAudit{
 		Partition: refOf(p), MoveId: uint64(m), NodeId: string(c.n.id), State: uint32(a.State), Detail: a.Detail,
 	})

@@ -39,7 +39,7 @@
 //   - Each log, when it is opened, must contain every acknowledged record at its offset, except for those old enough
 //     for retention (ledger.go).
 //   - Staged segments are damaged before and after a move verifies them. No deletion or decommission may destroy the
-//     only intact copy of an acknowledged record (damage.go).
+//     only intact copy of an acknowledged record (damage.go). A moved copy is deleted only after its audit (truth.go).
 //   - Segments are also damaged after their audit. No copy is reclaimed while the owner is down or lacks its directory,
 //     although the controllers do not know that yet (owners.go).
 //   - The consumer group advances from its last reset only over records that were delivered and acknowledged since

@@ -117,7 +117,7 @@ func runScenario(seed uint64, opts Options, scenario func(*World)) Result {
 	w := &World{Seed: seed, opts: opts, rng: rand.New(rand.NewPCG(seed, 0x6e61726164))}
 	w.trace.hash.Reset()
 	w.flippedTo, w.reassured = map[ownership]bool{}, map[cluster.MoveID]bool{}
-	w.originKnown = map[cluster.MoveID]bool{}
+	w.originKnown, w.auditPassed = map[cluster.MoveID]bool{}, map[cluster.MoveID]bool{}
 	w.stored, w.directories = map[cluster.PartitionID][]string{}, map[cluster.TopicID]bool{}
 	w.opts.segment = cluster.Bytes(500 + w.rng.IntN(4000))
 	w.opts.pace = w.between(20*time.Millisecond, 200*time.Millisecond)

@@ -396,10 +396,14 @@ func (w *World) checkDelete(n *node, c store.Copy) {
 		if m.Identity != c.Identity {
 			continue
 		}
-		if x, ok := w.truth.view.Outcomes[c.Partition][m.MoveID]; ok && x.Kind != cluster.OutcomeCancelled &&
-			!x.Opened {
+		switch x, ok := w.truth.view.Outcomes[c.Partition][m.MoveID]; {
+		case !ok || x.Kind == cluster.OutcomeCancelled:
+		case !x.Opened:
 			w.violated("I9", "%s deletes its copy of %s, which %s has not opened after move %d",
 				n.id, c.Partition, x.Destination, m.MoveID)
+		case x.Kind == cluster.OutcomeFlipped && !w.auditPassed[m.MoveID]:
+			w.violated("I9", "%s deletes its copy of %s before the audit of move %d has passed",
+				n.id, c.Partition, m.MoveID)
 		}
 	}
 }

@@ -56,6 +56,8 @@ type World struct {
 	reassured map[cluster.MoveID]bool
 	// originKnown holds the moves whose destination has learned, before any deletion, that the topic is not adopted.
 	originKnown map[cluster.MoveID]bool
+	// auditPassed holds the last result that each move's source has tried to report.
+	auditPassed map[cluster.MoveID]bool
 	// cutovers records which moves must wait for the operator.
 	cutovers *cutovers
 	// lineage tracks the origin of the records in following topics.
