@@ -219,10 +219,13 @@ func (m *Machine) Metadata() []byte {
 type snapshot struct{ state }
 
 // Snapshot implements consensus.StateMachine.
-func (m *Machine) Snapshot() (consensus.Snapshot, error) {
+func (m *Machine) Snapshot() (consensus.Snapshot, error) { return &snapshot{m.sample()}, nil }
+
+// sample returns the whole state at one instant.
+func (m *Machine) sample() state {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return &snapshot{m.mu.copy()}, nil
+	return m.mu.copy()
 }
 
 // Hash returns a hash of the whole state, including the backend's metadata.

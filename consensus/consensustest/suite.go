@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"github.com/naradctl/naradctl-plane/consensus"
 )
@@ -181,7 +182,8 @@ func wantEnd(t testing.TB, b consensus.Backend, want error) {
 	}
 }
 
-// Alike waits until the members have applied everything that is committed and have equal records.
+// Alike waits until the members have applied everything that is committed, checks that their records and
+// metadata are equal, and returns the records.
 func Alike(t testing.TB, c Cluster, among ...int) []Record {
 	t.Helper()
 	if len(among) == 0 {
@@ -192,21 +194,20 @@ func Alike(t testing.TB, c Cluster, among ...int) []Record {
 			t.Fatalf("barrier on member %d: %v", i, err)
 		}
 	}
+	// A new leader can append an entry after the barriers, so each member's index and state come from one sample.
+	states := make([]state, len(among))
 	Eventually(t, fmt.Sprintf("members %v have equal applied indexes", among), func() bool {
-		return !slices.ContainsFunc(among, func(i int) bool {
-			return c.Machine(i).AppliedIndex() != c.Machine(among[0]).AppliedIndex()
-		})
-	})
-	want := c.Machine(among[0]).Records()
-	for _, i := range among[1:] {
-		if a, b := c.Machine(among[0]).Hash(t), c.Machine(i).Hash(t); a != b {
-			t.Errorf("members %d and %d have states with hashes %x and %x", among[0], i, a, b)
+		for k, i := range among {
+			states[k] = c.Machine(i).sample()
 		}
-		if diff := cmp.Diff(want, c.Machine(i).Records()); diff != "" {
+		return !slices.ContainsFunc(states, func(s state) bool { return s.Applied != states[0].Applied })
+	})
+	for k, i := range among {
+		if diff := cmp.Diff(states[0], states[k], cmpopts.EquateEmpty()); diff != "" {
 			t.Fatalf("members %d and %d differ (-%d +%d):\n%s", among[0], i, among[0], i, diff)
 		}
 	}
-	return want
+	return states[0].Records
 }
 
 // others returns the indexes of all members except those in not.
