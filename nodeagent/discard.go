@@ -12,6 +12,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/copies"
 	"github.com/naradctl/naradctl-plane/internal/destroy"
+	"github.com/naradctl/naradctl-plane/internal/extension"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/transfer"
 	"github.com/naradctl/naradctl-plane/transfer/store"
@@ -104,7 +105,7 @@ func withRead(f copies.Facts, v transfer.MoveView) copies.Facts {
 // remove deletes a copy or a queue for an operator, or returns why it has not.
 func (a *Agent) remove(f copies.Facts) (refusal string, _ error) {
 	c := f.Copy
-	if ingress, ok := a.plane.Ingress.(unroutedIngress); ok && f.Queue {
+	if ingress, ok := a.plane.Ingress.(extension.Ingress); ok && f.Queue {
 		if !ingress.DiscardQueue(c.Partition) {
 			return topicRecovered, nil
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/copies"
+	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/host/diskspace"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -165,14 +166,9 @@ func (d arrivalDisks) Shared(p, q cluster.PartitionID) bool {
 	return diskOf(d.a.holds.arrivalDir(p)) == diskOf(d.a.holds.arrivalDir(q))
 }
 
-// backlogReporter is an Ingress that can list the queues whose partitions do not accept records.
-type backlogReporter interface {
-	Undelivered(each func(p cluster.PartitionID, records uint64, bytes cluster.Bytes))
-}
-
 // undelivered returns the longest queues of records that cannot be delivered.
 func (a *Agent) undelivered() (queues []*planev1.QueuedRecords) {
-	if ingress, ok := a.plane.Ingress.(backlogReporter); ok {
+	if ingress, ok := a.plane.Ingress.(extension.Ingress); ok {
 		ingress.Undelivered(func(p cluster.PartitionID, records uint64, bytes cluster.Bytes) {
 			queues = append(queues,
 				&planev1.QueuedRecords{Partition: wire.PartitionToProto(p), Records: records, Bytes: uint64(bytes)})

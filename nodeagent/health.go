@@ -16,6 +16,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/host/diskspace"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
@@ -53,16 +54,11 @@ func (a *Agent) monitorHealth(ctx context.Context) {
 	every(a.cfg.HeartbeatInterval, func() { logged = a.logHealth(logged) })
 }
 
-// admissionChecker is an Ingress that can tell whether it currently refuses producers.
-type admissionChecker interface {
-	CheckAdmission() (health.Cause, error)
-}
-
 func (a *Agent) checkAdmission() (health.Cause, error) {
 	if err := a.deps.Room(); err != nil {
 		return health.DiskFull, err
 	}
-	if ingress, ok := a.plane.Ingress.(admissionChecker); ok {
+	if ingress, ok := a.plane.Ingress.(extension.Ingress); ok {
 		return ingress.CheckAdmission()
 	}
 	return "", nil

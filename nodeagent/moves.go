@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/transfer"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -24,6 +25,8 @@ func (a *Agent) Destination(p cluster.PartitionID, move cluster.MoveID) (string,
 	}
 	return "", cluster.Unavailable(cluster.CauseMetadataPending, "the directory for partition %s is not known yet", p)
 }
+
+var _ extension.RoomMeter = (*holds)(nil)
 
 // RoomAt tells a dry run how many bytes are free or reclaimable on the disk that would hold dir.
 func (h *holds) RoomAt(dir string) (cluster.Bytes, error) {

@@ -11,6 +11,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/copies"
+	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -25,15 +26,6 @@ const (
 	// absenceTTL is how long the controllers' answer about a missing topic is reused for reporting.
 	absenceTTL = 5 * time.Second
 )
-
-// unroutedIngress is an optional interface of Ingress, for records whose topic is missing from the routes.
-type unroutedIngress interface {
-	QueuedTopics() map[cluster.TopicID]bool
-	UnroutedQueues() map[cluster.PartitionID]cluster.Bytes
-	MissingFollowers() []cluster.TopicID
-	ConfirmDeleted(id cluster.TopicID, record string)
-	DiscardQueue(cluster.PartitionID) bool
-}
 
 // lookup is the controllers' answer about a topic that the view lacks.
 type lookup struct {
@@ -102,7 +94,7 @@ func (a *Agent) checkOrphans(ctx context.Context, lookups map[cluster.TopicID]lo
 	for _, c := range slices.Concat(stored, queues) {
 		missing[c.Partition.Topic] = true
 	}
-	if ingress, ok := a.plane.Ingress.(unroutedIngress); ok {
+	if ingress, ok := a.plane.Ingress.(extension.Ingress); ok {
 		for _, id := range ingress.MissingFollowers() {
 			missing[id] = true
 		}
@@ -143,7 +135,7 @@ func (a *Agent) applyEvidence(id cluster.TopicID, found lookup) {
 	if found.Fate == cluster.FateUnrecorded {
 		return
 	}
-	if ingress, ok := a.plane.Ingress.(unroutedIngress); ok && found.dropsQueue {
+	if ingress, ok := a.plane.Ingress.(extension.Ingress); ok && found.dropsQueue {
 		ingress.ConfirmDeleted(id, found.String())
 	}
 	a.forgetUnlisted(id)
@@ -162,7 +154,7 @@ func (a *Agent) dataOfMissingTopics() (stored, queues []store.Copy, err error) {
 		return a.mu.view.Lists(c.Partition.Topic) || c.Place == store.Staged || c.Pending != nil
 	})
 	a.mu.Unlock()
-	if ingress, ok := a.plane.Ingress.(unroutedIngress); ok {
+	if ingress, ok := a.plane.Ingress.(extension.Ingress); ok {
 		for p, size := range ingress.UnroutedQueues() {
 			queues = append(queues, store.Copy{Partition: p, Identity: queueIdentity, Bytes: size})
 		}

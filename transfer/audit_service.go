@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/extension"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -175,10 +176,7 @@ func notAuditableReason(err error) string {
 
 // storeOf returns the store that keeps p, which is st unless st dispatches to several.
 func storeOf(st store.PartitionStore, p cluster.PartitionID) (store.PartitionStore, error) {
-	type router interface {
-		StoreOf(cluster.PartitionID) (store.PartitionStore, error)
-	}
-	if r, ok := st.(router); ok {
+	if r, ok := st.(extension.Dispatcher); ok {
 		return r.StoreOf(p)
 	}
 	return st, nil

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/faults"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -70,14 +71,9 @@ func hit(point string, p cluster.PartitionID, move cluster.MoveID, h cluster.Han
 	})
 }
 
-// copyFinder is an optional interface of a PartitionStore. It finds one partition's copies without listing all of them.
-type copyFinder interface {
-	CopiesOf(p cluster.PartitionID) ([]store.Copy, error)
-}
-
 // CopiesOf returns the copies of one partition.
 func CopiesOf(st store.PartitionStore, p cluster.PartitionID) ([]store.Copy, error) {
-	if f, ok := st.(copyFinder); ok {
+	if f, ok := st.(extension.CopyFinder); ok {
 		return f.CopiesOf(p)
 	}
 	all, err := st.Copies()

@@ -7,6 +7,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/extension"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -47,12 +48,6 @@ func preflightAt(
 	return plan, where, err
 }
 
-// roomMeter is an optional interface of a Holder.
-type roomMeter interface {
-	// RoomAt returns the bytes that are free or reclaimable on the disk that would hold dir.
-	RoomAt(dir string) (cluster.Bytes, error)
-}
-
 // forecastSpace checks the free space for a dry run with the directory dir, whose copy would be at where.
 func (m *Mover) forecastSpace(p cluster.PartitionID, size cluster.Bytes, dir, where string) error {
 	if m.Busy(p) {
@@ -62,7 +57,7 @@ func (m *Mover) forecastSpace(p cluster.PartitionID, size cluster.Bytes, dir, wh
 	if m.cfg.Topic != nil {
 		topic, _ = m.cfg.Topic(p.Topic)
 	}
-	meter, ok := m.cfg.Holder.(roomMeter)
+	meter, ok := m.cfg.Holder.(extension.RoomMeter)
 	if !ok || dir == topic.Directory {
 		return m.checkFreeSpace(p, m.netOfReclaimable(p, size))
 	}

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/extension"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -31,14 +32,8 @@ func (e beforeFreezeError) Unwrap() error { return e.error }
 
 // replicating returns the store of p if it has preflight checks and warm moves, and nil otherwise.
 func replicating(st store.PartitionStore, p cluster.PartitionID) (store.Replicating, error) {
-	type router interface {
-		Replicating(cluster.PartitionID) (store.Replicating, error)
-	}
-	if r, ok := st.(router); ok {
-		return r.Replicating(p)
-	}
-	r, _ := st.(store.Replicating)
-	return r, nil
+	r, _, err := optional[store.Replicating](st, p)
+	return r, err
 }
 
 // requireReplicating is replicating for requests that are invalid for other stores.
@@ -101,15 +96,10 @@ func (r *run) preflight(ctx context.Context) (movePlan, error) {
 	return plan, r.admit(plan)
 }
 
-// standbyHolder is a store that remembers whether a move's standby has been ready.
-type standbyHolder interface {
-	HasReadyStandby(p cluster.PartitionID, move cluster.MoveID) bool
-}
-
 // keepReadyStandby blocks a move with a manual cutover instead of letting it fall back to files. Its operator has seen
 // a ready standby, and consents to a cutover by that method only.
 func (r *run) keepReadyStandby(ctx context.Context, plan movePlan) (movePlan, error) {
-	st, ok, _ := optional[standbyHolder](r.m.cfg.Store, r.p)
+	st, ok, _ := optional[extension.DirectoryStore](r.m.cfg.Store, r.p)
 	if plan.Warm || plan.stopped || !ok || !st.HasReadyStandby(r.p, r.move) {
 		return plan, nil
 	}

@@ -21,6 +21,8 @@ const diskFullRetry = time.Second
 // reopener is an optional interface of a LogStore that can recover from a failed write.
 type reopener interface{ reopen() error }
 
+var _ reopener = (*walLog)(nil)
+
 // write runs fn, a log write, and retries it while the disk is full. The member acknowledges nothing meanwhile, and
 // recovers without a restart.
 func (b *Backend) write(fn func() error) error {

@@ -123,10 +123,15 @@ func (t *trial) whileFenced(fn func() error) error {
 	return errors.Join(err, os.Remove(t.p.Directory), os.Rename(away, t.p.Directory))
 }
 
+// lateOpener is a driver in another process, whose calls can arrive out of order.
+type lateOpener interface {
+	OpenLate(context.Context, driver.Partition) error
+}
+
+var _ lateOpener = (*driver.Client)(nil)
+
 func refusesLate(t *trial, ctx context.Context) error {
-	late, ok := t.Driver.(interface {
-		OpenLate(context.Context, driver.Partition) error
-	})
+	late, ok := t.Driver.(lateOpener)
 	if !ok {
 		return skipped("in-process calls cannot arrive late")
 	}

@@ -21,6 +21,8 @@ type limitFlag struct{ value **durationpb.Duration }
 func (limitFlag) Type() string     { return "duration" }
 func (f limitFlag) String() string { return duration(*f.value) }
 
+var _ config.KeywordValue = limitFlag{}
+
 // Keywords tells config.NormalizeFlag that this flag takes more than durations.
 func (limitFlag) Keywords() []string { return []string{"forever", settingtext.Unlimited} }
 

@@ -19,7 +19,7 @@ func NormalizeFlag(f *pflag.Flag) {
 			return strconv.FormatBool(b), err
 		}}}
 	case kind == "duration":
-		if _, custom := f.Value.(interface{ Keywords() []string }); !custom {
+		if _, custom := f.Value.(KeywordValue); !custom {
 			f.Value = rewritten{f.Value, func(text string) (string, error) {
 				d, err := ParseDuration(text)
 				return d.String(), err
@@ -104,4 +104,10 @@ func (boolValue) IsBoolFlag() bool { return true }
 type listValue struct {
 	rewritten
 	pflag.SliceValue
+}
+
+// KeywordValue is a flag's value that also accepts words, and so parses its own text.
+type KeywordValue interface {
+	// Keywords returns those words.
+	Keywords() []string
 }

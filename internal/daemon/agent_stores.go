@@ -15,6 +15,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/drivers"
 	"github.com/naradctl/naradctl-plane/internal/drivers/builtin"
+	"github.com/naradctl/naradctl-plane/internal/drivers/contract"
 	"github.com/naradctl/naradctl-plane/internal/faults"
 	"github.com/naradctl/naradctl-plane/internal/router/endpoints"
 	"github.com/naradctl/naradctl-plane/nodeagent"
@@ -99,9 +100,7 @@ func (n *agentNode) openDirectoryStore(name, address, host string) (*directory.S
 	if err != nil {
 		return nil, err
 	}
-	if d, ok := handle.Driver.(interface{ SetUnloggedRule(func(topic string) bool) }); ok {
-		d.SetUnloggedRule(n.emptiesUnlogged)
-	}
+	contract.HooksOf(handle.Driver).SetUnloggedRule(n.emptiesUnlogged)
 	events := storeEvents{n}
 	return directory.Open(directory.Options{
 		Dir:          dir,

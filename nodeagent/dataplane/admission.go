@@ -5,8 +5,11 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/health"
 )
+
+var _ extension.Ingress = (*Service)(nil)
 
 // CheckAdmission returns why the service currently refuses producers, or a nil error.
 func (s *Service) CheckAdmission() (health.Cause, error) {

@@ -166,7 +166,7 @@ func (s *Store) readFrozen(ctx context.Context, dir string, skip func(string) bo
 	if err != nil {
 		return nil, err
 	}
-	namer := treeaudit.Namer{Numeric: s.numericOwners()}
+	namer := treeaudit.Namer{Numeric: s.opts.hooks().NumericOwners()}
 	named := make([]treeaudit.Named, len(entries))
 	for i := range entries {
 		named[i] = namer.Name(&entries[i], treeaudit.Named{}, 0)

@@ -196,12 +196,6 @@ func (s *Store) settleBookings() error {
 // bookingLock keeps two partitions, of any stores, from booking one path. It is taken after slot.structure.
 var bookingLock sync.Mutex
 
-// arrivalObserver is an optional interface of a built-in driver that remembers facts about a path.
-type arrivalObserver interface {
-	// Arriving is called before a move puts a copy at dir.
-	Arriving(dir string) error
-}
-
 // bookPath returns the booking of a move, with its copy fenced, or nil if the copy belongs in the store's directory. It
 // is idempotent. The caller holds sl.structure and has retired the standby.
 func (s *Store) bookPath(sl *slot, move cluster.MoveID) (*booking, error) {
@@ -241,10 +235,8 @@ func (s *Store) bookPath(sl *slot, move cluster.MoveID) (*booking, error) {
 	if err := s.root.saveBooking(sl, c); err != nil {
 		return nil, err
 	}
-	if d, ok := s.opts.Driver.(arrivalObserver); ok {
-		if err := d.Arriving(dir); err != nil {
-			return nil, err
-		}
+	if err := s.opts.hooks().Arriving(dir); err != nil {
+		return nil, err
 	}
 	next := *c
 	if next.ID, err = c.prepare(); err != nil {

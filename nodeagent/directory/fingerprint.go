@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/drivers/contract"
 	"github.com/naradctl/naradctl-plane/internal/host/fstree"
 )
 
@@ -22,17 +23,6 @@ const (
 	// timeSlack allows for coarse modification times.
 	timeSlack = time.Second
 )
-
-// identifier is an optional interface of a built-in driver that can recognize its server's files and processes. Its
-// methods change nothing, and may be called concurrently with any other.
-type identifier interface {
-	// Anchors returns the relative paths of entries that the server never deletes or replaces.
-	Anchors(p driver.Partition) []string
-	// Generation returns a number that grows with each checkpoint or snapshot, or zero if it is unknown.
-	Generation(p driver.Partition) uint64
-	// IsServer reports whether a process with this name belongs to a server.
-	IsServer(name string) bool
-}
 
 // fingerprint tells the files of a copy from others that have taken their place. It is immutable.
 type fingerprint struct {
@@ -83,9 +73,10 @@ func takeFingerprint(d driver.Driver, p driver.Partition) *fingerprint {
 	}
 	f := &fingerprint{Directory: id}
 	var paths []string
-	known, named := d.(identifier)
+	hooks := contract.HooksOf(d)
+	named := hooks.Traits().KnowsFiles
 	if named {
-		paths, f.Generation = known.Anchors(p), known.Generation(p)
+		paths, f.Generation = hooks.Anchors(p), hooks.Generation(p)
 	} else {
 		paths, f.Sampled = sampleEntries(p.Directory), time.Now().UnixNano()
 	}
@@ -126,10 +117,7 @@ func (f *fingerprint) matches(d driver.Driver, p driver.Partition) bool {
 	if slices.ContainsFunc(f.Anchors, func(a anchor) bool { return !a.remainsIn(dir) }) {
 		return false
 	}
-	var generation uint64
-	if known, ok := d.(identifier); ok { // the store may have been configured with another driver since
-		generation = known.Generation(p)
-	}
+	generation := contract.HooksOf(d).Generation(p) // zero if the store has been given another driver since
 	return generation == 0 || generation >= f.Generation
 }
 

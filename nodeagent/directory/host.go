@@ -3,6 +3,7 @@ package directory
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -16,25 +17,12 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
 
-// database is an optional interface of a built-in driver that knows how its servers are installed on a host.
-type database interface {
-	// Servers returns the process IDs of the host's servers, by data directory.
-	Servers() (map[string]int, error)
-	// Details returns a server's version, and its log if that is not its output. It does not contact the server.
-	Details(p driver.Partition) (version, log string)
-	// Vacate returns the steps that free p.Directory, which may be empty, and ports from unused servers.
-	Vacate(ctx context.Context, p driver.Partition, ports []int) []hostcmd.Step
-	// HandOver removes the driver's traces from a released server, and returns the steps that start it at boot.
-	HandOver(ctx context.Context, p driver.Partition) ([]hostcmd.Step, error)
-}
-
 // FindServers lists the store's running servers that the node does not manage.
 func (s *Store) FindServers() (found []cluster.Service, err error) {
-	d, ok := s.opts.Driver.(database)
-	if !ok {
+	servers, err := s.opts.hooks().Servers()
+	if errors.Is(err, errors.ErrUnsupported) {
 		return nil, cluster.Invalid("directory", "is missing, and only a built-in driver can find it: pass --dir")
 	}
-	servers, err := d.Servers()
 	for _, dir := range slices.Sorted(maps.Keys(servers)) {
 		if !s.manages(dir) {
 			listeners, _ := openfiles.Process{PID: servers[dir]}.TCPListeners() // the server may have exited
@@ -69,9 +57,7 @@ func (s *Store) DescribeService(p cluster.PartitionID) cluster.Service {
 		return cluster.Service{Problem: "its owner has not opened it"}
 	}
 	out := cluster.Service{Directory: sl.files(*r).data}
-	if d, ok := s.opts.Driver.(database); ok {
-		out.Version, out.Log = d.Details(sl.partition(*r))
-	}
+	out.Version, out.Log = s.opts.hooks().Details(sl.partition(*r))
 	out.Version = cmp.Or(out.Version, s.supervisor.answers.currentFits())
 	if !s.opts.Starts {
 		return out
@@ -123,9 +109,7 @@ func (s *Store) CheckSourceHost(ctx context.Context, dir string) (steps []hostcm
 // CheckDestinationHost returns what this host needs before a service with the given ports moves to dir, or
 // into the store if that is empty.
 func (s *Store) CheckDestinationHost(ctx context.Context, name, dir string, ports []int) (steps []hostcmd.Step) {
-	if d, ok := s.opts.Driver.(database); ok {
-		steps = d.Vacate(ctx, driver.Partition{Name: name, Directory: dir}, ports)
-	}
+	steps = s.opts.hooks().Vacate(ctx, driver.Partition{Name: name, Directory: dir}, ports)
 	if dir == "" {
 		return steps
 	}
@@ -155,13 +139,12 @@ func (s *Store) HandOver(p cluster.PartitionID) []hostcmd.Step {
 	sl := s.locked(p)
 	defer sl.structure.Unlock()
 	r, _ := sl.active()
-	d, ok := s.opts.Driver.(database)
-	if !ok || r == nil || !r.Released {
+	if r == nil || !r.Released {
 		return nil
 	}
 	ctx, cancel := s.driverContext()
 	defer cancel()
-	steps, err := d.HandOver(ctx, sl.partition(*r))
+	steps, err := s.opts.hooks().HandOver(ctx, sl.partition(*r))
 	if err != nil {
 		steps = append(steps, hostcmd.Step{
 			Reason: "check the server's configuration, and that it starts at boot: " + validText(err),

@@ -67,8 +67,9 @@ func (s *Store) PreviewRestored(ctx context.Context, partition, dir string) (use
 	}
 	const ifEmpty = "restore the backup there first, or use --fresh to start empty"
 	users, hindrances, err = s.inspect(ctx, partition, dir, processes, adopted, ifEmpty)
-	if d, ok := s.opts.Driver.(restorer); ok && err == nil && len(users) == 0 {
-		hindrances = append(d.RestoreWarnings(driver.Partition{Name: partition, Directory: dir}), hindrances...)
+	if err == nil && len(users) == 0 {
+		warnings := s.opts.hooks().RestoreWarnings(driver.Partition{Name: partition, Directory: dir})
+		hindrances = append(warnings, hindrances...)
 	}
 	return users, hindrances, err
 }
@@ -162,7 +163,7 @@ func (s *Store) inspect(
 		if s.opts.Starts && s.replicates() {
 			var warnings []string
 			if err == nil {
-				warnings, err = s.checkAdoption(ctx, driver.Partition{Name: partition, Directory: dir})
+				warnings, err = s.opts.hooks().CheckAdoption(ctx, driver.Partition{Name: partition, Directory: dir})
 			}
 			if err != nil {
 				return nil, nil, blocked("%v", err)

@@ -13,10 +13,8 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sys/unix"
 
-	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/health"
-	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
 
 // The agent cannot know who changed a service's files, so it separates evidence from suspicion. This file has the
@@ -103,10 +101,7 @@ func (s *Store) deletedFiles(sl *slot, dir string) map[string]bool {
 // usesDeletedData reports whether the service writes to deleted data files, and its directory has no others or was
 // already lost. A scratch file that was unlinked when it was created is not data.
 func (s *Store) usesDeletedData(sl *slot, r record, dir string) bool {
-	own := func(string) bool { return false }
-	if d, ok := s.opts.Driver.(fileOwner); ok {
-		own = d.OwnsFile
-	}
+	own := s.opts.hooks().OwnsFile
 	if bare, _ := holdsOnly(dir, own); !bare && sl.lostFiles == nil {
 		return false
 	}
@@ -120,18 +115,10 @@ func (s *Store) usesDeletedData(sl *slot, r record, dir string) bool {
 
 func filesDeleted(dir string) error { return fmt.Errorf("the files in %s were deleted", dir) }
 
-// fileOwner is an optional interface of a built-in driver that writes its own files again if they are deleted.
-type fileOwner interface {
-	OwnsFile(name string) bool
-	// LacksData reports whether the server is configured to persist its data, but has no files that hold it.
-	LacksData(p driver.Partition) bool
-}
-
 // lostData reports whether a built-in driver's directory has lost both its anchors and its data.
 func (s *Store) lostData(sl *slot, r record) bool {
-	d, ok := s.opts.Driver.(fileOwner)
 	p := sl.partition(r)
-	return ok && !r.Frozen && r.Files.lostAnchors(p.Directory) && r.Files.hadData() && d.LacksData(p)
+	return !r.Frozen && r.Files.lostAnchors(p.Directory) && r.Files.hadData() && s.opts.hooks().LacksData(p)
 }
 
 // checkFilesMovable blocks a file move of a copy whose files are gone or replaced. Invariant I9: a manifest would make
@@ -157,21 +144,12 @@ func (s *Store) checkFilesRemain(sl *slot, r *record) error {
 	return nil
 }
 
-// commandRunner is an optional interface of a driver that knows its service only by commands.
-type commandRunner interface {
-	// Start is Open without the refusal of an empty directory.
-	Start(ctx context.Context, p driver.Partition) error
-	// NoteServers tells the driver which processes serve the partition.
-	NoteServers(p driver.Partition, servers []openfiles.Process)
-}
-
 // openDriver has the driver open a copy. A driver takes an empty directory for an unmounted disk, so the store
 // overrules it for the directory that the service last ran on, and for a copy that arrived empty.
 func (s *Store) openDriver(ctx context.Context, sl *slot, r record) error {
 	p := sl.partition(r)
-	d, ok := s.opts.Driver.(commandRunner)
-	if ok && !r.Unopened && sl.lostFiles == nil && (r.Files.isOf(p.Directory) || r.Files == nil && r.RunsEmpty) {
-		return d.Start(ctx, p)
+	if !r.Unopened && sl.lostFiles == nil && (r.Files.isOf(p.Directory) || r.Files == nil && r.RunsEmpty) {
+		return s.opts.hooks().Start(ctx, p)
 	}
 	return s.opts.Driver.Open(ctx, p, r.Unopened)
 }

@@ -85,7 +85,8 @@ func (s *Store) manifest(p cluster.PartitionID, known []store.File, incremental 
 		have[f.Name] = f
 	}
 	l := listing{
-		dir: sl.files(*r).current(), use: use, frozen: frozen, numeric: s.numericOwners(), tree: sl.listing.tree,
+		dir: sl.files(*r).current(), use: use, frozen: frozen, tree: sl.listing.tree,
+		numeric: s.opts.hooks().NumericOwners(),
 	}
 	empty, err := holdsNoData(l.dir)
 	l.heldData = err == nil && !empty

@@ -95,20 +95,12 @@ func (s *Store) Offer(ctx context.Context, p cluster.PartitionID, move cluster.M
 	return out, nil
 }
 
-// versioned is an optional interface of a built-in driver whose warm moves carry more than in an earlier release.
-type versioned interface {
-	// OlderDestination explains what a destination of that release would lose in the offered warm move, or returns "".
-	OlderDestination(driver.Offer) string
-}
-
 // protectOlderDestination swaps the plans of a warm offer if an older destination must copy files. Such a destination
 // reads only the first plan. A current one recognizes the warm fallback, and swaps them back.
 func (s *Store) protectOlderDestination(out *store.Offer, offer driver.Offer) {
-	if d, ok := s.opts.Driver.(versioned); ok {
-		if reason := d.OlderDestination(offer); reason != "" {
-			out.Plan, out.Fallback = out.Fallback, out.Plan
-			out.Reason = joinReasons(reason, out.Reason)
-		}
+	if reason := s.opts.hooks().OlderDestination(offer); reason != "" {
+		out.Plan, out.Fallback = out.Fallback, out.Plan
+		out.Reason = joinReasons(reason, out.Reason)
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/backoff"
+	"github.com/naradctl/naradctl-plane/internal/drivers/contract"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
@@ -126,19 +127,10 @@ func probe(ctx context.Context, target driver.Prober, p driver.Partition, server
 	}
 }
 
-// databaseWatcher is an optional interface of a built-in driver whose probe also checks the archiving of a log, and
-// subscriptions to other servers.
-type databaseWatcher interface {
-	ArchiveFailure(dir string) error
-	SubscriptionFailure(dir string) error
-}
-
 func (pr *prober) checkWarnings(sl *slot, r record) {
-	if d, ok := pr.driver.(databaseWatcher); ok {
-		dir := sl.partition(r).Directory
-		pr.problems.Report(sl.p, health.ArchiveFailing, d.ArchiveFailure(dir))
-		pr.problems.Report(sl.p, health.SubscriptionStopped, d.SubscriptionFailure(dir))
-	}
+	d, dir := contract.HooksOf(pr.driver), sl.partition(r).Directory
+	pr.problems.Report(sl.p, health.ArchiveFailing, d.ArchiveFailure(dir))
+	pr.problems.Report(sl.p, health.SubscriptionStopped, d.SubscriptionFailure(dir))
 }
 
 // hungError reports a probe without an answer, and how to end the service if its processes are known.

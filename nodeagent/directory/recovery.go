@@ -118,11 +118,6 @@ func (s *Store) exposeIfServed(at files) error {
 	return at.unfence()
 }
 
-// standbyInspector is an optional interface of a built-in driver whose standby modifies files without accepting writes.
-type standbyInspector interface {
-	Unpromoted(dir string) bool
-}
-
 // Strand leaves the copy in the state of an incomplete freeze, so that a move can read it.
 func (c recovery) Strand(epoch cluster.Epoch, cause string) error {
 	s, sl := c.s, c.sl
@@ -144,7 +139,7 @@ func (c recovery) Strand(epoch cluster.Epoch, cause string) error {
 	if err == nil {
 		d, detail = b.compare(sl.files(*r).current())
 	}
-	if sb, ok := s.opts.Driver.(standbyInspector); ok && sb.Unpromoted(sl.files(*r).current()) {
+	if s.opts.hooks().Unpromoted(sl.files(*r).current()) {
 		d = driftNone
 	}
 	if d == driftModified && b.Position > 0 {

@@ -144,7 +144,7 @@ func (s *Store) checkNotRestoring(sl *slot, r record) error {
 	if r.Frozen || r.Released || r.Files == nil || !s.opts.Starts || sl.uninterrupted() {
 		return nil
 	}
-	if _, builtin := s.opts.Driver.(identifier); builtin {
+	if s.opts.hooks().Traits().KnowsFiles {
 		if s.supervisor.checkStillRuns(s.life, sl, r) == nil {
 			return nil
 		}

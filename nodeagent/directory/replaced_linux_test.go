@@ -11,12 +11,23 @@ import (
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/drivers/contract"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
 // anchored is a driver whose file "control" is an anchor and holds the generation. It may have a second anchor.
-type anchored struct{ *notes }
+type anchored struct {
+	*notes
+	contract.Hooks
+}
+
+func newAnchored() anchored {
+	n := newNotes()
+	return anchored{n, contract.HooksOf(n)}
+}
+
+func (anchored) Traits() contract.Traits { return contract.Traits{KnowsFiles: true} }
 
 func (anchored) Anchors(p driver.Partition) []string {
 	if exists(filepath.Join(p.Directory, "journal-enabled")) {
@@ -111,7 +122,7 @@ func TestI9RestoredFilesVouchForNoOtherCopy(t *testing.T) {
 			t.Run(name+"/"+noticedBy, func(t *testing.T) {
 				var d driver.Driver = newNotes()
 				if test.named {
-					d = anchored{newNotes()}
+					d = newAnchored()
 				}
 				c := newMovingCopy(t, d)
 				c.wantVouched("before", true)
@@ -142,7 +153,7 @@ func TestI9RestoredFilesVouchForNoOtherCopy(t *testing.T) {
 }
 
 func TestAnOriginalThatReturnsIsRecognized(t *testing.T) {
-	c := newMovingCopy(t, anchored{newNotes()})
+	c := newMovingCopy(t, newAnchored())
 	for _, script := range []string{"mv db disk", "mkdir db"} {
 		c.sh(script)
 		c.s.Look()
@@ -163,7 +174,7 @@ func (persistent) LacksData(p driver.Partition) bool {
 }
 
 func TestALossLastsUntilAnotherDirectoryTakesThePath(t *testing.T) {
-	c := newMovingCopy(t, persistent{anchored{newNotes()}})
+	c := newMovingCopy(t, persistent{newAnchored()})
 	c.s.opts.Starts = true
 	for _, step := range []struct {
 		what, script string
@@ -183,7 +194,7 @@ func TestALossLastsUntilAnotherDirectoryTakesThePath(t *testing.T) {
 }
 
 func TestI9AGenerationIsComparedWithTheHighestSeen(t *testing.T) {
-	c := newMovingCopy(t, anchored{newNotes()})
+	c := newMovingCopy(t, newAnchored())
 	c.sh("echo 5 >db/control")
 	c.s.Look()
 	c.sh("echo 4 >db/control")
@@ -192,7 +203,7 @@ func TestI9AGenerationIsComparedWithTheHighestSeen(t *testing.T) {
 }
 
 func TestI9AnchorsFollowTheConfiguration(t *testing.T) {
-	c := newMovingCopy(t, anchored{newNotes()})
+	c := newMovingCopy(t, newAnchored())
 	for _, script := range []string{
 		"touch db/journal db/journal-enabled", "rm db/journal-enabled", "rm db/journal",
 		"touch db/journal db/journal-enabled",
@@ -251,7 +262,7 @@ func TestI9ARestoreInProgressIsNotMirrored(t *testing.T) {
 }
 
 func TestI9ARestoreThatHasNotReachedAnAnchorIsNotMirrored(t *testing.T) {
-	c := newMovingCopy(t, anchored{newNotes()})
+	c := newMovingCopy(t, newAnchored())
 	c.stopService()
 	startRestore(t, filepath.Join(c.root, "db"))
 	c.wantWithheld()

@@ -223,18 +223,12 @@ func (s *Store) DialSource(ctx context.Context, p cluster.PartitionID, move clus
 	return d.DialSource(ctx, partition)
 }
 
-// freezePreparer is an optional interface of a built-in driver. It is a file move's counterpart of PrepareCutover.
-type freezePreparer interface {
-	// PrepareFreeze waits for work that would delay Freeze, while clients are served. The freeze may never come.
-	PrepareFreeze(ctx context.Context, p driver.Partition) error
-}
-
 // PrepareCutover implements store.Replicating.
 func (s *Store) PrepareCutover(ctx context.Context, p cluster.PartitionID, move cluster.MoveID) error {
-	if d, ok := s.opts.Driver.(freezePreparer); ok {
-		sl := s.slot(p)
-		if r, open := sl.active(); r != nil && open && r.Replicating == 0 && !r.Frozen {
-			return d.PrepareFreeze(ctx, sl.partition(*r))
+	sl := s.slot(p)
+	if r, open := sl.active(); r != nil && open && r.Replicating == 0 && !r.Frozen {
+		if err := s.opts.hooks().PrepareFreeze(ctx, sl.partition(*r)); !errors.Is(err, errors.ErrUnsupported) {
+			return err
 		}
 	}
 	d, partition, err := s.source(p, move)

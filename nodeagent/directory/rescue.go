@@ -12,8 +12,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// A pauser's server that exits during a freeze restarts from its files, as after any crash. Its standby then has writes
-// that the source lacks. The source records that, and refuses to continue the move. The destination keeps its copy.
+// A server that exits while it is frozen in memory restarts from its files, as after any crash. Its standby then has
+// writes that the source lacks. The source records that and refuses to continue, and the destination keeps its copy.
 
 const whyRescued = "This partition is not served here. naradctl-plane keeps this copy of a move, which may hold " +
 	"writes that its source has lost; see `naradctl-plane cluster status`. Its files are in %s."
@@ -21,10 +21,7 @@ const whyRescued = "This partition is not served here. naradctl-plane keeps this
 var _ store.Volatile = (*Store)(nil)
 
 // FreezesInMemory implements store.Volatile.
-func (s *Store) FreezesInMemory() bool {
-	_, ok := s.opts.Driver.(pauser)
-	return ok
-}
+func (s *Store) FreezesInMemory() bool { return s.opts.hooks().Traits().FreezesInMemory }
 
 // MayBeAdopted implements store.Volatile.
 func (s *Store) MayBeAdopted(p cluster.PartitionID) bool {
@@ -34,11 +31,10 @@ func (s *Store) MayBeAdopted(p cluster.PartitionID) bool {
 
 // noteLostWrites updates the record of a frozen copy whose service has just been opened again.
 func (s *Store) noteLostWrites(sl *slot, r *record) error {
-	d, ok := s.opts.Driver.(pauser)
-	if !ok || !r.Frozen || r.Replicating == 0 {
+	if !s.FreezesInMemory() || !r.Frozen || r.Replicating == 0 {
 		return nil
 	}
-	lost, err := d.LostWrites(sl.partition(*r))
+	lost, err := s.opts.hooks().LostWrites(sl.partition(*r))
 	if lost {
 		r.LostWrites = r.Replicating
 	}
@@ -145,10 +141,8 @@ func (s *Store) Rescue(p cluster.PartitionID, move cluster.MoveID, reason string
 		if err := s.closeLocked(sl); err != nil { // KeepStandby works on fenced files
 			return err
 		}
-		if d, ok := s.opts.Driver.(standbyKeeper); ok {
-			if err := d.KeepStandby(sl.partition(*r), sl.files(*r).away); err != nil {
-				return err
-			}
+		if err := s.opts.hooks().KeepStandby(sl.partition(*r), sl.files(*r).away); err != nil {
+			return err
 		}
 		return s.vacate(sl, kept, *r)
 	}
@@ -196,10 +190,8 @@ func (s *Store) quarantineStandby(sl *slot, move cluster.MoveID, lastName, reaso
 			return err
 		}
 	}
-	if d, ok := s.opts.Driver.(standbyKeeper); ok {
-		if err := d.KeepStandby(sl.partition(r), at.away); err != nil {
-			return err
-		}
+	if err := s.opts.hooks().KeepStandby(sl.partition(r), at.away); err != nil {
+		return err
 	}
 	size, err := sizeOf(at.away)
 	if err != nil {

@@ -95,18 +95,10 @@ func (s *Store) Standby(
 	return store.StandbyStatus{Ready: status.Ready, Position: status.Position}, err
 }
 
-// comparer is an optional interface of a built-in driver that compares a standby with its source.
-type comparer interface {
-	// Compare returns a blocker for each unintended difference between the standby and the source that made the offer.
-	// It may first update the standby's configuration. It returns an error if the standby is not following its source.
-	Compare(ctx context.Context, p driver.Partition, offer driver.Offer) (blockers []string, err error)
-}
-
 // compareStandby adds the standby's differences to the offer's blockers. A freeze follows only a ready standby and a
 // preflight, so it is never skipped. After an error the next attempt resumes the standby before it compares again.
 func (s *Store) compareStandby(ctx context.Context, sl *slot, offer store.Offer) (store.Plan, error) {
-	d, ok := s.opts.Driver.(comparer)
-	if !ok || !offer.Warm {
+	if !offer.Warm {
 		return offer.Plan, nil
 	}
 	sl.structure.Lock()
@@ -117,7 +109,7 @@ func (s *Store) compareStandby(ctx context.Context, sl *slot, offer store.Offer)
 	}
 	remote := driver.Offer{Plan: driver.Plan{Warm: true}, Bytes: uint64(offer.Bytes), Spec: offer.Spec}
 	var err error
-	if plan.Blockers, err = d.Compare(ctx, sl.partition(sb.record()), remote); err != nil {
+	if plan.Blockers, err = s.opts.hooks().Compare(ctx, sl.partition(sb.record()), remote); err != nil {
 		sb.comparable = false
 		return store.Plan{}, fmt.Errorf("compare the standby of %s with its source: %w", sb.Name, err)
 	}

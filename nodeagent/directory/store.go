@@ -15,6 +15,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/pacing"
 	"github.com/naradctl/naradctl-plane/transfer/store"
@@ -88,8 +89,15 @@ type Store struct {
 }
 
 var (
-	_ store.Restoring = (*Store)(nil)
-	_ store.Opening   = (*staging)(nil)
+	_ store.Restoring          = (*Store)(nil)
+	_ store.Recoverable        = (*Store)(nil)
+	_ store.Located            = (*Store)(nil)
+	_ store.Incremental        = (*Store)(nil)
+	_ health.Reporter          = (*Store)(nil)
+	_ extension.CopyFinder     = (*Store)(nil)
+	_ extension.Pruner         = (*Store)(nil)
+	_ extension.DirectoryStore = (*Store)(nil)
+	_ store.Opening            = (*staging)(nil)
 )
 
 // Open opens the store in opts.Dir and lists its copies. It does not open any copy, or start or stop any service.

@@ -103,10 +103,8 @@ func (v *supervisor) hasEnded(sl *slot, until time.Time) bool {
 // tool that restores a backup.
 func (v *supervisor) findServers(dir string) ([]openfiles.Process, error) {
 	found, err := openfiles.Servers(dir)
-	if d, ok := v.opts.Driver.(identifier); ok {
-		found = slices.DeleteFunc(found, func(p openfiles.Process) bool { return p.PID != 0 && !d.IsServer(p.Name) })
-	}
-	return found, err
+	d := v.opts.hooks()
+	return slices.DeleteFunc(found, func(p openfiles.Process) bool { return p.PID != 0 && !d.IsServer(p.Name) }), err
 }
 
 // restartedByOperator reports whether a service runs on dir again. If that is wrong, opening the partition starts one.
@@ -172,8 +170,8 @@ func (v *supervisor) serviceExited(sl *slot, r record, until time.Time) bool {
 	if _, statErr := os.Stat(dir); errors.Is(statErr, os.ErrNotExist) {
 		err = nil // nothing serves a missing directory, and the failed restart reports it
 	}
-	d, commands := v.opts.Driver.(commandRunner)
-	if commands && len(found)+len(sl.service.servers) == 0 { // just opened, and perhaps idle
+	d := v.opts.hooks()
+	if d.Traits().RunsCommands && len(found)+len(sl.service.servers) == 0 { // just opened, and perhaps idle
 		found = openfiles.Containers(dir)
 	}
 	// Invariant I9: a backup may be restored between two processes.
@@ -182,9 +180,7 @@ func (v *supervisor) serviceExited(sl *slot, r record, until time.Time) bool {
 		sl.noteReplaced(&r, v.log)
 	}
 	if err != nil || len(found) > 0 {
-		if commands {
-			d.NoteServers(sl.partition(r), found)
-		}
+		d.NoteServers(sl.partition(r), found)
 		if err != nil && sl.service.search.IsZero() {
 			v.log.Warn("cannot see the service's processes, so an exit will go unnoticed",
 				zap.String("partition", r.Name), zap.Error(err))

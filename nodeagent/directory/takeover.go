@@ -19,13 +19,6 @@ import (
 // promote it by hand, above all when the source has died. Invariant I9: its files are fenced and deleted only on
 // evidence that they are still the standby's. Otherwise they stay where they are, and can replace a lost partition.
 
-// standbyRecognizer is an optional interface of a built-in driver that can tell its standby from other data.
-type standbyRecognizer interface {
-	// RecognizeStandby reports whether the partition's directory holds a standby that the driver made, or a part of its
-	// initial copy. It changes nothing. If known is false, the directory and its processes do not tell.
-	RecognizeStandby(p driver.Partition) (ours, known bool)
-}
-
 // tendedFor is how long a poll accounts for the changes in a standby's directory. Polls are about a second apart.
 const tendedFor = 5 * time.Second
 
@@ -51,10 +44,8 @@ func (s *Store) takenOver(sl *slot, c *booking) bool {
 		tended = recordName
 	}
 	p := sl.partition(c.record())
-	if d, ok := s.opts.Driver.(standbyRecognizer); ok {
-		if ours, known := d.RecognizeStandby(p); known {
-			return !ours
-		}
+	if ours, known := s.opts.hooks().RecognizeStandby(p); known {
+		return !ours
 	}
 	info, err := os.Stat(filepath.Join(sl.activeDir(), tended))
 	return err != nil || !s.unchangedSince(p, info.ModTime().Add(tendedFor))

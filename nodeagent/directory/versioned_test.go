@@ -6,6 +6,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/drivers/contract"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
@@ -13,6 +14,7 @@ import (
 type improved struct {
 	driver.Driver
 	driver.Replicator
+	contract.Hooks
 }
 
 func (improved) Offer(context.Context, driver.Partition) (driver.Offer, error) {
@@ -26,8 +28,9 @@ func (improved) Preflight(context.Context, driver.Partition, driver.Offer) (driv
 func (improved) OlderDestination(driver.Offer) string { return "a slot would be lost" }
 
 func TestOnlyACurrentDestinationTakesAnImprovedWarmMove(t *testing.T) {
+	n := newNotes()
 	s, err := Open(Options{
-		Dir: t.TempDir(), Driver: improved{Driver: newNotes()}, Unwatched: true,
+		Dir: t.TempDir(), Driver: improved{Driver: n, Hooks: contract.HooksOf(n)}, Unwatched: true,
 		Name: func(cluster.PartitionID) (string, bool) { return "notes/0", true },
 	})
 	must.OK(t, err)

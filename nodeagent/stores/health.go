@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/health"
 )
 
@@ -29,7 +30,7 @@ func (s *Stores) Roots() []string {
 // ServesIn reports whether the store in the directory root, which Roots lists, has a partition that is open to clients.
 func (s *Stores) ServesIn(root string) bool {
 	for name, dir := range s.RootsByStore() {
-		if other, ok := s.others[name].(interface{ Serves() bool }); ok && dir == root && other.Serves() {
+		if other, ok := s.others[name].(extension.DirectoryStore); ok && dir == root && other.Serves() {
 			return true
 		}
 	}
@@ -40,7 +41,7 @@ func (s *Stores) ServesIn(root string) bool {
 func (s *Stores) RootsByStore() map[string]string {
 	roots := map[string]string{}
 	for name, other := range s.others {
-		if r, ok := other.(interface{ Root() string }); ok {
+		if r, ok := other.(extension.DirectoryStore); ok {
 			roots[name] = r.Root()
 		}
 	}
@@ -50,7 +51,7 @@ func (s *Stores) RootsByStore() map[string]string {
 // TrashBytes returns the size of the log's deleted files whose space is not free yet. The other stores list a copy
 // until its files are gone.
 func (s *Stores) TrashBytes() cluster.Bytes {
-	if log, ok := s.log.(interface{ TrashBytes() cluster.Bytes }); ok {
+	if log, ok := s.log.(extension.TrashMeter); ok {
 		return log.TrashBytes()
 	}
 	return 0

@@ -5,23 +5,15 @@ import (
 	"strings"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// hosted is an optional interface of Other, for a store whose services run on the agent's host.
-type hosted interface {
-	FindServers() ([]cluster.Service, error)
-	DescribeService(p cluster.PartitionID) cluster.Service
-	CheckSourceHost(ctx context.Context, dir string) (steps []hostcmd.Step, ports []int)
-	CheckDestinationHost(ctx context.Context, partition, dir string, ports []int) []hostcmd.Step
-	HandOver(p cluster.PartitionID) []hostcmd.Step
-}
-
-func (s *Stores) hosted(name string) (hosted, error) {
+func (s *Stores) hosted(name string) (extension.DirectoryStore, error) {
 	other, err := s.other(name)
-	h, ok := other.(hosted)
+	h, ok := other.(extension.DirectoryStore)
 	if err == nil && !ok {
 		err = cluster.Invalid("store", "the store %s has no services on this host", name)
 	}

@@ -10,6 +10,7 @@ import (
 	"connectrpc.com/connect/v2"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/extension"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -19,16 +20,6 @@ import (
 func (s *Stores) Register(server *connect.Server) {
 	nodev1connect.RegisterDirectoryServiceHandler(server, service{s})
 	nodev1connect.RegisterHostServiceHandler(server, service{s})
-}
-
-// previewer is an optional interface of Other: InspectRestored without any step that may modify the files.
-type previewer interface {
-	PreviewRestored(ctx context.Context, partition, dir string) (users, hindrances []string, err error)
-}
-
-// standbyFinder is a store that can serve the standby of a move whose source is lost.
-type standbyFinder interface {
-	FindStandby(partition string) (dir string, move cluster.MoveID, followed time.Time, err error)
 }
 
 // service implements nodev1connect.DirectoryServiceHandler and HostServiceHandler.
@@ -43,13 +34,13 @@ func (h service) InspectDirectory(
 	}
 	var users, hindrances []string
 	partition := cluster.FormatPartition(req.GetTopic(), req.GetIndex())
-	if finder, ok := other.(standbyFinder); ok && req.GetStandby() {
+	if finder, ok := other.(extension.DirectoryStore); ok && req.GetStandby() {
 		dir, move, followed, err := finder.FindStandby(partition)
 		return &nodev1.InspectDirectoryResponse{
 			StandbyDirectory: dir, StandbyMoveId: uint64(move), StandbyAge: durationpb.New(time.Since(followed)),
 		}, err
 	}
-	switch preview, ok := other.(previewer); {
+	switch preview, ok := other.(extension.DirectoryStore); {
 	case req.GetRestored() && req.GetReadOnly() && ok:
 		users, hindrances, err = preview.PreviewRestored(ctx, partition, req.GetDirectory())
 	case req.GetRestored() && !req.GetReadOnly():
@@ -75,7 +66,7 @@ func (h service) ReleasePartition(
 	}
 	dir, err := other.Release(p)
 	res := &nodev1.ReleasePartitionResponse{Directory: dir}
-	if store, ok := other.(hosted); ok && err == nil {
+	if store, ok := other.(extension.DirectoryStore); ok && err == nil {
 		res.Steps = stepsToProto(store.HandOver(p))
 	}
 	return res, err

@@ -13,6 +13,8 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/destroy"
+	"github.com/naradctl/naradctl-plane/internal/extension"
+	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/transfer"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -57,7 +59,16 @@ type Stores struct {
 	beforeOpen func(c store.Copy, epoch cluster.Epoch, service bool)
 }
 
-var _ store.Restoring = (*Stores)(nil)
+var (
+	_ store.Restoring      = (*Stores)(nil)
+	_ store.Recoverable    = (*Stores)(nil)
+	_ store.Located        = (*Stores)(nil)
+	_ store.Incremental    = (*Stores)(nil)
+	_ destroy.Recorder     = (*Stores)(nil)
+	_ health.Reporter      = (*Stores)(nil)
+	_ extension.CopyFinder = (*Stores)(nil)
+	_ extension.Dispatcher = (*Stores)(nil)
+)
 
 // New combines the log with the other stores, given by name. topic looks up a topic in the node's view.
 func New(log Log, others map[string]Other, topic func(cluster.TopicID) (cluster.Topic, bool)) *Stores {
@@ -135,7 +146,7 @@ func (s *Stores) Prune() {
 		all = append(all, other)
 	}
 	for _, st := range all {
-		if pruner, ok := st.(interface{ Prune() }); ok {
+		if pruner, ok := st.(extension.Pruner); ok {
 			pruner.Prune()
 		}
 	}

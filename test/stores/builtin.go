@@ -17,6 +17,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/naradctl/naradctl-plane/internal/drivers/builtin"
+	"github.com/naradctl/naradctl-plane/internal/drivers/contract"
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
 	pgdriver "github.com/naradctl/naradctl-plane/internal/drivers/postgresql"
 	"github.com/naradctl/naradctl-plane/internal/drivers/redis"
@@ -63,7 +64,7 @@ func (b *Builtin) Driver() string {
 }
 
 // NewDriver returns a fresh driver, as after an agent restart.
-func (b *Builtin) NewDriver() (builtin.Driver, error) {
+func (b *Builtin) NewDriver() (contract.Database, error) {
 	return builtin.New(b.Driver(), b.Host, filepath.Join(b.Dir, "notes"))
 }
 

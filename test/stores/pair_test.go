@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/driver"
-	"github.com/naradctl/naradctl-plane/internal/drivers/builtin"
+	"github.com/naradctl/naradctl-plane/internal/drivers/contract"
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
@@ -26,7 +26,7 @@ type side struct {
 	*Builtin
 	t       *testing.T
 	ctx     context.Context
-	driver  builtin.Driver
+	driver  contract.Database
 	p       driver.Partition
 	account dbhost.Account
 }

@@ -7,23 +7,15 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/drivers/contract"
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
 	"github.com/naradctl/naradctl-plane/internal/drivers/postgresql"
 	"github.com/naradctl/naradctl-plane/internal/drivers/redis"
 )
 
-// Driver is what every built-in driver implements.
-type Driver interface {
-	driver.Driver
-	driver.Replicator
-	driver.Prober
-	driver.Auditor
-}
-
-var constructors = map[string]func(dbhost.Host) Driver{
-	"postgresql": func(host dbhost.Host) Driver { return postgresql.New(host) },
-	"redis":      func(host dbhost.Host) Driver { return redis.New(host) },
+var constructors = map[string]func(dbhost.Host) contract.Database{
+	"postgresql": func(host dbhost.Host) contract.Database { return postgresql.New(host) },
+	"redis":      func(host dbhost.Host) contract.Database { return redis.New(host) },
 }
 
 // Is reports whether an address names a built-in driver.
@@ -34,16 +26,16 @@ func Is(address string) bool {
 
 // New returns the driver that an address names. nodeHost is the node's advertised host, and stateDir a directory for
 // the driver's own files.
-func New(address, nodeHost, stateDir string) (Driver, error) {
+func New(address, nodeHost, stateDir string) (contract.Database, error) {
 	return build(address, nodeHost, "", stateDir)
 }
 
 // NewAt is like New, but the servers listen on host even if the address has a host option.
-func NewAt(address, host, stateDir string) (Driver, error) {
+func NewAt(address, host, stateDir string) (contract.Database, error) {
 	return build(address, host, host, stateDir)
 }
 
-func build(address, defaultHost, forcedHost, stateDir string) (Driver, error) {
+func build(address, defaultHost, forcedHost, stateDir string) (contract.Database, error) {
 	name, options, _ := strings.Cut(address, "?")
 	if !Is(name) {
 		return nil, fmt.Errorf("unknown driver %q: the built-in drivers are postgresql and redis", name)

@@ -72,8 +72,6 @@ type Driver struct {
 	servers sync.Map // []openfiles.Process by driver.Partition; see NoteServers
 }
 
-var _ driver.Driver = (*Driver)(nil)
-
 const (
 	// startWait is how long to wait for a process to serve the directory after the start command has returned.
 	startWait   = 10 * time.Second

@@ -10,11 +10,6 @@ import (
 	"github.com/naradctl/naradctl-plane/driver"
 )
 
-var (
-	_ driver.Preflighter = (*Driver)(nil)
-	_ driver.Prober      = (*Driver)(nil)
-)
-
 // Offer implements driver.Preflighter.
 func (d *Driver) Offer(ctx context.Context, p driver.Partition) (driver.Offer, error) {
 	if d.commands.Offer == "" {

@@ -35,12 +35,6 @@ type Driver struct {
 	instances   dbhost.Table[instance]
 }
 
-var (
-	_ driver.Driver     = (*Driver)(nil)
-	_ driver.Replicator = (*Driver)(nil)
-	_ driver.Prober     = (*Driver)(nil)
-)
-
 // instance is what the driver remembers about a data directory. No guarantee depends on it surviving a restart.
 type instance struct {
 	route   atomic.Pointer[route] // the last login that worked

@@ -39,12 +39,6 @@ type Driver struct {
 	instances   dbhost.Table[instance]
 }
 
-var (
-	_ driver.Driver     = (*Driver)(nil)
-	_ driver.Replicator = (*Driver)(nil)
-	_ driver.Prober     = (*Driver)(nil)
-)
-
 // location is where a server last answered.
 type location struct {
 	process  dbhost.Process

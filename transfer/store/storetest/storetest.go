@@ -16,6 +16,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -273,9 +274,7 @@ func copies(t *testing.T, in *Instance) []store.Copy {
 	t.Helper()
 	cs, err := in.Store.Copies()
 	must(t, err)
-	one, ok := in.Store.(interface {
-		CopiesOf(p cluster.PartitionID) ([]store.Copy, error)
-	})
+	one, ok := in.Store.(extension.CopyFinder)
 	if !ok {
 		return cs
 	}

@@ -1,0 +1,165 @@
+// Package contract declares everything that the agent asks of the drivers compiled into it: exec, PostgreSQL and Redis.
+// It extends the public driver package, which cannot gain methods.
+//
+// Every method is required, and each driver checks at compile time that it has them all, so a renamed method breaks the
+// build. A driver with nothing to do in a hook says so in a method of its own. There is no base type to embed, because
+// its no-op would silently replace a renamed method.
+//
+// The package calls no hook; nodeagent/directory does.
+package contract
+
+import (
+	"context"
+
+	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
+	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
+)
+
+// Driver is what every built-in driver implements.
+type Driver interface {
+	driver.Driver
+	driver.Prober
+	driver.Preflighter
+	Hooks
+}
+
+// Database is a built-in driver with warm moves.
+type Database interface {
+	Driver
+	driver.Replicator
+	driver.Auditor
+}
+
+// Hooks are the calls that the public contract lacks. Each method's comment ends with its no-op.
+type Hooks interface {
+	// Traits returns the same value on every call.
+	Traits() Traits
+
+	Options
+	Identity
+	Host
+	Service
+	Moves
+	Standbys
+	Pauses
+}
+
+// Traits select how the agent treats a driver's services. The zero value describes an external driver.
+type Traits struct {
+	// KnowsFiles means that Anchors and Generation identify a server's files. Otherwise the agent takes a sample.
+	KnowsFiles bool
+	// RunsCommands means that the driver knows its service only by commands. The agent then also looks for the service
+	// among the containers that mount the directory.
+	RunsCommands bool
+	// FreezesInMemory means that Cutover leaves the server running, because its latest writes exist only in memory. The
+	// agent calls the methods of Pauses only if it is set.
+	FreezesInMemory bool
+}
+
+// Options are the operator's choices that change what a move carries.
+type Options interface {
+	// NumericOwners reports whether a file move keeps the IDs of owners instead of their names. No-op: false.
+	NumericOwners() bool
+	// SetUnloggedRule passes a function that reports whether a topic lets unlogged relations arrive empty. It precedes
+	// all other calls. No-op: ignore it.
+	SetUnloggedRule(allowsEmpty func(topic string) bool)
+}
+
+// Identity recognizes a server's files and processes. Its methods change nothing, and may run concurrently with any
+// other call.
+type Identity interface {
+	// Anchors returns the relative paths of entries that the server never deletes or replaces. No-op: nil, without
+	// Traits.KnowsFiles.
+	Anchors(p driver.Partition) []string
+	// Generation returns a number that grows with each checkpoint or snapshot. No-op: zero, which means unknown.
+	Generation(p driver.Partition) uint64
+	// IsServer reports whether a process with this name may belong to a server. No-op: true.
+	IsServer(name string) bool
+	// OwnsFile reports whether an entry of a data directory is one that the driver writes again if it is deleted, and
+	// so holds none of the server's data. No-op: false.
+	OwnsFile(name string) bool
+	// LacksData reports whether the server is configured to persist its data, but has no files that hold it.
+	// No-op: false.
+	LacksData(p driver.Partition) bool
+}
+
+// Host describes how servers are installed on a host.
+type Host interface {
+	// Servers returns the process IDs of the host's servers, by data directory. No-op: errors.ErrUnsupported.
+	Servers() (map[string]int, error)
+	// Details returns a server's version, and its log if that is not its output. It does not contact the server.
+	// No-op: empty strings.
+	Details(p driver.Partition) (version, log string)
+	// Vacate returns the steps that free p.Directory, which may be empty, and ports from unused servers. No-op: nil.
+	Vacate(ctx context.Context, p driver.Partition, ports []int) []hostcmd.Step
+	// HandOver removes the driver's traces from a released server, and returns the steps that start it at boot.
+	// No-op: nil.
+	HandOver(ctx context.Context, p driver.Partition) ([]hostcmd.Step, error)
+}
+
+// Service adopts, starts and monitors a partition's service.
+type Service interface {
+	// CheckAdoption returns an error for a running service that the agent must not manage, and otherwise any warnings.
+	// No-op: nil.
+	CheckAdoption(ctx context.Context, p driver.Partition) (warnings []string, err error)
+	// RestoreWarnings describes how the service of a stopped backup would differ from the original. It changes nothing.
+	// No-op: nil.
+	RestoreWarnings(p driver.Partition) []string
+	// Start is Open for a directory that the agent knows to be the partition's, so it may accept an empty one.
+	// No-op: call Open without fresh.
+	Start(ctx context.Context, p driver.Partition) error
+	// NoteServers tells the driver which processes serve the partition. No-op: ignore them.
+	NoteServers(p driver.Partition, servers []openfiles.Process)
+	// ArchiveFailure returns why the server in dir could not archive its log at a recent probe. It does no I/O.
+	// No-op: nil.
+	ArchiveFailure(dir string) error
+	// SubscriptionFailure returns which subscriptions of the server in dir had stopped at a recent probe. It does no
+	// I/O. No-op: nil.
+	SubscriptionFailure(dir string) error
+}
+
+// Moves takes part in both file moves and warm moves.
+type Moves interface {
+	// OlderDestination explains what a destination of an earlier release would lose in the offered warm move. Such a
+	// destination copies files instead. No-op: "".
+	OlderDestination(offer driver.Offer) string
+	// Arriving is called before a move puts a copy at dir, so that the driver forgets what it knew about that path.
+	// No-op: nil.
+	Arriving(dir string) error
+	// PrepareFreeze is a file move's counterpart of PrepareCutover. It waits for work that would delay Freeze, while
+	// clients are served. The freeze may never come. No-op: errors.ErrUnsupported.
+	PrepareFreeze(ctx context.Context, p driver.Partition) error
+	// Settle waits until a service that a move has opened needs nothing more from the driver. No-op: nil.
+	Settle(ctx context.Context, p driver.Partition) error
+}
+
+// Standbys protects the standby of a warm move.
+type Standbys interface {
+	// Compare runs before the freeze, and returns a blocker for each unintended difference between the standby and the
+	// source that made the offer. It may first update the standby's configuration. It returns an error if the standby
+	// is not following its source. No-op: nil.
+	Compare(ctx context.Context, p driver.Partition, offer driver.Offer) (blockers []string, err error)
+	// RecognizeStandby reports whether the partition's directory holds a standby that the driver made, or a part of its
+	// initial copy. It changes nothing. If known is false, the directory and its processes do not tell. No-op: false.
+	RecognizeStandby(p driver.Partition) (ours, known bool)
+	// Unpromoted reports whether the stopped server in dir is still a standby, which has accepted no write even if its
+	// files have changed. No-op: false.
+	Unpromoted(dir string) bool
+	// KeepStandby makes a closed standby durable, and lets Open promote it even if it was never proven. Opened under
+	// another name, it or a file move's copy may take another port. files is where the fence has put them. No-op: nil.
+	KeepStandby(p driver.Partition, files string) error
+}
+
+// Pauses manages a server that Cutover has left running; see Traits.FreezesInMemory. Methods that take files work
+// behind the fence: it is where the partition's files are.
+type Pauses interface {
+	// Paused reports whether the process that Cutover froze still runs, and is still frozen. No-op: false.
+	Paused(ctx context.Context, p driver.Partition, files string) (bool, error)
+	// StopPaused writes that process's data to the files and ends it. It does nothing if there is no such process. It
+	// has no deadline, because it takes as long as a snapshot, and must fail when it stops making progress. No-op: nil.
+	StopPaused(ctx context.Context, p driver.Partition, files string) error
+	// LostWrites reports whether the open server may lack writes, because the frozen process had exited. The answer
+	// holds until the next StartReplication, and DialSource fails meanwhile. No-op: false.
+	LostWrites(p driver.Partition) (bool, error)
+}

@@ -1,0 +1,83 @@
+package contract
+
+import (
+	"context"
+	"errors"
+
+	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
+	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
+)
+
+// HooksOf returns the hooks of any driver. Those of a driver that is not built in do nothing.
+func HooksOf(d driver.Driver) Hooks {
+	if builtin, ok := d.(Hooks); ok {
+		return builtin
+	}
+	return external{d}
+}
+
+// external has the no-op of every hook. It is unexported so that no driver can embed it.
+type external struct{ driver.Driver }
+
+var _ Hooks = external{}
+
+func (external) Traits() Traits { return Traits{} }
+
+func (external) NumericOwners() bool { return false }
+
+func (external) SetUnloggedRule(func(topic string) bool) {}
+
+func (external) Anchors(driver.Partition) []string { return nil }
+
+func (external) Generation(driver.Partition) uint64 { return 0 }
+
+func (external) IsServer(string) bool { return true }
+
+func (external) OwnsFile(string) bool { return false }
+
+func (external) LacksData(driver.Partition) bool { return false }
+
+func (external) Servers() (map[string]int, error) { return nil, errors.ErrUnsupported }
+
+func (external) Details(driver.Partition) (version, log string) { return "", "" }
+
+func (external) Vacate(context.Context, driver.Partition, []int) []hostcmd.Step { return nil }
+
+func (external) HandOver(context.Context, driver.Partition) ([]hostcmd.Step, error) { return nil, nil }
+
+func (external) CheckAdoption(context.Context, driver.Partition) ([]string, error) { return nil, nil }
+
+func (external) RestoreWarnings(driver.Partition) []string { return nil }
+
+func (d external) Start(ctx context.Context, p driver.Partition) error { return d.Open(ctx, p, false) }
+
+func (external) NoteServers(driver.Partition, []openfiles.Process) {}
+
+func (external) ArchiveFailure(string) error { return nil }
+
+func (external) SubscriptionFailure(string) error { return nil }
+
+func (external) OlderDestination(driver.Offer) string { return "" }
+
+func (external) Arriving(string) error { return nil }
+
+func (external) PrepareFreeze(context.Context, driver.Partition) error { return errors.ErrUnsupported }
+
+func (external) Settle(context.Context, driver.Partition) error { return nil }
+
+func (external) Compare(context.Context, driver.Partition, driver.Offer) ([]string, error) {
+	return nil, nil
+}
+
+func (external) RecognizeStandby(driver.Partition) (ours, known bool) { return false, false }
+
+func (external) Unpromoted(string) bool { return false }
+
+func (external) KeepStandby(driver.Partition, string) error { return nil }
+
+func (external) Paused(context.Context, driver.Partition, string) (bool, error) { return false, nil }
+
+func (external) StopPaused(context.Context, driver.Partition, string) error { return nil }
+
+func (external) LostWrites(driver.Partition) (bool, error) { return false, nil }

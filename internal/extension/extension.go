@@ -1,0 +1,91 @@
+// Package extension declares the methods that the agent's own components have beyond their released interfaces, which
+// cannot gain methods. A caller finds them by type assertion, because another program may supply its own component.
+//
+// Each of the agent's components checks at compile time that it implements its interfaces here, so a renamed method
+// breaks the build instead of disabling a feature. The hooks of drivers are in internal/drivers/contract.
+package extension
+
+import (
+	"context"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/health"
+	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
+	"github.com/naradctl/naradctl-plane/transfer/store"
+)
+
+// CopyFinder extends store.PartitionStore.
+type CopyFinder interface {
+	// CopiesOf returns the copies of one partition without listing all others.
+	CopiesOf(p cluster.PartitionID) ([]store.Copy, error)
+}
+
+// Pruner extends store.PartitionStore.
+type Pruner interface {
+	// Prune releases what the store keeps for partitions that have no copy here.
+	Prune()
+}
+
+// Dispatcher extends a store.PartitionStore that consists of several stores.
+type Dispatcher interface {
+	// StoreOf returns the store that keeps p, so that callers can use its optional interfaces.
+	StoreOf(p cluster.PartitionID) (store.PartitionStore, error)
+}
+
+// TrashMeter extends stores.Log.
+type TrashMeter interface {
+	// TrashBytes returns the size of the deleted files whose space is not free yet.
+	TrashBytes() cluster.Bytes
+}
+
+// DirectoryStore extends stores.Other, for a store whose services run on the agent's host.
+type DirectoryStore interface {
+	// Root returns the directory that contains the store's directory.
+	Root() string
+	// Serves reports whether a partition of the store is open to clients.
+	Serves() bool
+	// PreviewRestored is InspectRestored without any step that may modify the files.
+	PreviewRestored(ctx context.Context, partition, dir string) (users, hindrances []string, err error)
+
+	// HasReadyStandby reports whether the standby of a move has been ready.
+	HasReadyStandby(p cluster.PartitionID, move cluster.MoveID) bool
+	// FindStandby returns where the standby of a partition whose source is lost would be served, its move, and when it
+	// last followed its source.
+	FindStandby(partition string) (dir string, move cluster.MoveID, followed time.Time, err error)
+
+	// FindServers lists the running servers that the node does not manage.
+	FindServers() ([]cluster.Service, error)
+	// DescribeService describes the server of a partition, without waiting for it.
+	DescribeService(p cluster.PartitionID) cluster.Service
+	// CheckSourceHost returns what the host needs before the service in dir moves away, and that service's TCP ports.
+	CheckSourceHost(ctx context.Context, dir string) (steps []hostcmd.Step, ports []int)
+	// CheckDestinationHost returns what the host needs before a service with the given ports moves to dir.
+	CheckDestinationHost(ctx context.Context, partition, dir string, ports []int) []hostcmd.Step
+	// HandOver returns what the operator must do for the server of a released partition to start at boot.
+	HandOver(p cluster.PartitionID) []hostcmd.Step
+}
+
+// RoomMeter extends transfer.Holder.
+type RoomMeter interface {
+	// RoomAt returns the bytes that are free or reclaimable on the disk that would hold dir.
+	RoomAt(dir string) (cluster.Bytes, error)
+}
+
+// Ingress extends nodeagent.Ingress.
+type Ingress interface {
+	// CheckAdmission returns why producers are currently refused, or a nil error.
+	CheckAdmission() (health.Cause, error)
+	// Undelivered calls each for every queue whose partition did not accept the last append.
+	Undelivered(each func(p cluster.PartitionID, records uint64, bytes cluster.Bytes))
+	// QueuedTopics returns the topics that have queued records.
+	QueuedTopics() map[cluster.TopicID]bool
+	// UnroutedQueues returns the size of each queue whose topic is missing from the routes.
+	UnroutedQueues() map[cluster.PartitionID]cluster.Bytes
+	// MissingFollowers returns the follower topics that were found missing since the last call.
+	MissingFollowers() []cluster.TopicID
+	// ConfirmDeleted drops a topic's queued records. record describes the controllers' evidence.
+	ConfirmDeleted(id cluster.TopicID, record string)
+	// DiscardQueue drops a partition's queued records on an operator's command. It returns false if the topic exists.
+	DiscardQueue(p cluster.PartitionID) bool
+}
