@@ -1,5 +1,6 @@
 // Package planted builds the product with bugs in its copy paths. Its tests move a partition between real processes
-// with each bug, and require that the data arrives intact, or that the source's copy is kept and status says why.
+// with each bug, and run the commands that status prints. The data must then be whole, or the source's copy must still
+// be kept while status reports a problem.
 //
 // The bugs are Go files under testdata, at the path of the package that they join through go build -overlay. No
 // product file contains them. A bug is a function with directives:

@@ -2,7 +2,6 @@ package planted
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -28,10 +27,8 @@ const (
 
 	// reclaimAfter is how long the source keeps a copy that it may delete.
 	reclaimAfter = 200 * time.Millisecond
-	// A copy counts as kept once status has reported a problem for keptAfterAudit, or for keptWithoutAudit if the move
-	// or its audit has not ended. Both are far longer than reclaimAfter.
-	keptAfterAudit   = 3 * time.Second
-	keptWithoutAudit = 15 * time.Second
+	// runTimeout bounds one run, including its remedies.
+	runTimeout = 3 * time.Minute
 )
 
 // scenario is a partition's data and clients, with an oracle that uses no code of the copy paths or the audits.
@@ -50,6 +47,23 @@ type scenario interface {
 	checkArrived() error
 }
 
+// methodChecker is a scenario that depends on how the data moves.
+type methodChecker interface {
+	// checkMethod returns an error if a move without a bug did not take the paths that the scenario is meant for.
+	checkMethod() error
+}
+
+// restorer is a scenario whose data a remedy brings back in another form.
+type restorer interface {
+	// checkRestored takes the place of checkArrived once a remedy has run.
+	checkRestored() error
+}
+
+var (
+	_ methodChecker = (*warmScenario)(nil)
+	_ restorer      = (*logScenario)(nil)
+)
+
 var scenarios = map[string]func(*run) scenario{
 	"log":        func(r *run) scenario { return &logScenario{run: r} },
 	"busy-log":   func(r *run) scenario { return &logScenario{run: r, busy: true} },
@@ -58,6 +72,11 @@ var scenarios = map[string]func(*run) scenario{
 	"tree":       func(r *run) scenario { return &treeScenario{run: r} },
 	"large-tree": func(r *run) scenario { return &treeScenario{run: r, large: true} },
 	"owned-tree": func(r *run) scenario { return &treeScenario{run: r, owners: true} },
+
+	"postgresql":            func(r *run) scenario { return newWarmScenario(r, postgreSQL{}) },
+	"compressed-postgresql": func(r *run) scenario { return newWarmScenario(r, postgreSQL{}).compressed() },
+	"redis":                 func(r *run) scenario { return newWarmScenario(r, redis{}) },
+	"compressed-redis":      func(r *run) scenario { return newWarmScenario(r, redis{}).compressed() },
 }
 
 // TestCopies runs each bug, and each scenario without a bug as control-SCENARIO.
@@ -71,17 +90,14 @@ func TestCopies(t *testing.T) {
 		t.Run("control-"+name, func(t *testing.T) {
 			t.Parallel()
 			r, s := start(t, binary, Bug{Scenario: name})
-			if end := r.settle(s); end.problem != "" || end.audit != planev1.AuditState_AUDIT_STATE_PASSED {
-				t.Fatalf("a correct move ended with %s and the problem %q", end.audit, end.problem)
-			}
-			must(t, s.checkArrived())
+			r.judgeControl(s)
 		})
 	}
 	for _, bug := range set.Bugs {
 		t.Run(bug.Name, func(t *testing.T) {
 			t.Parallel()
 			r, s := start(t, binary, bug)
-			r.judge(s, r.settle(s))
+			r.judge(s)
 		})
 	}
 }
@@ -99,7 +115,7 @@ type run struct {
 
 // start starts a cluster, fills the partition and moves it.
 func start(t *testing.T, binary string, bug Bug) (*run, scenario) {
-	ctx, cancel := context.WithTimeout(context.Background(), 90*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), runTimeout)
 	t.Cleanup(cancel)
 	c, err := harness.New(harness.Options{
 		Dir: t.TempDir(), Release: binary, Controllers: 1,
@@ -152,75 +168,6 @@ func (r *run) assignment() *planev1.Assignment {
 	all, err := r.cluster.API.Assignments(r.ctx, topic)
 	must(r.T, err)
 	return all[0]
-}
-
-// ending is the state in which a move has settled.
-type ending struct {
-	audit planev1.AuditState
-	// problem is what status reports about the partition. It is empty if the source has deleted its copy.
-	problem string
-}
-
-// settle waits until the source has deleted its copy, or keeps it while status reports a problem.
-func (r *run) settle(s scenario) (end ending) {
-	quiet := time.Now()
-	r.until("the source's copy is deleted, or status reports a problem", func() error {
-		for _, p := range r.cluster.Agents {
-			if !p.Running() {
-				return harness.Fatal(fmt.Errorf("%s has ended: %s", p.Name, p.LogTail(4000)))
-			}
-		}
-		deleted := s.oldCopy() == ""
-		status, statusErr := r.cluster.API.Status(r.ctx)
-		moves, movesErr := r.cluster.API.Moves(r.ctx, true)
-		if err := errors.Join(statusErr, movesErr); err != nil {
-			return err
-		}
-		end = ending{}
-		for _, m := range moves.GetHistory() {
-			end.audit = max(end.audit, m.GetAudit().GetState())
-		}
-		audited := end.audit > planev1.AuditState_AUDIT_STATE_PENDING
-		if deleted {
-			return harness.Check(audited, "the copy is deleted with %s", end.audit)
-		}
-		if end.problem = problemIn(status); end.problem == "" {
-			quiet = time.Now()
-		}
-		kept := time.Since(quiet) > keptWithoutAudit || audited && time.Since(quiet) > keptAfterAudit
-		return harness.Check(kept, "%s, status %v, moves %v", end.audit, status.GetFindings(), moves.GetMoves())
-	})
-	return end
-}
-
-// problemIn returns the findings that name the partition and are worse than MOVING.
-func problemIn(status *planev1.GetClusterStatusResponse) string {
-	var texts []string
-	for _, f := range status.GetFindings() {
-		if min(f.GetVerdict(), status.GetVerdict()) > planev1.ClusterVerdict_CLUSTER_VERDICT_MOVING &&
-			strings.Contains(f.GetText(), partition) {
-			texts = append(texts, f.GetCause()+": "+f.GetText())
-		}
-	}
-	return strings.Join(texts, "; ")
-}
-
-// judge fails the test unless the bug has fired and has lost nothing.
-func (r *run) judge(s scenario, end ending) {
-	if _, err := os.Stat(r.fired); err != nil {
-		r.Fatalf("the bug did not fire, so the run shows nothing: %v", err)
-	}
-	if end.problem == "" {
-		if err := s.checkArrived(); err != nil {
-			r.Fatalf("escaped: the source's copy was deleted with %s, but %v", end.audit, err)
-		}
-		r.Logf("intact: %s", end.audit)
-		return
-	}
-	if err := s.checkOldCopy(s.oldCopy()); err != nil {
-		r.Fatalf("escaped: status reports %q, but the source's copy is not whole: %v", end.problem, err)
-	}
-	r.Logf("kept: %s", end.problem)
 }
 
 // onlyMatch returns the path that matches the first pattern with a match, or "".

@@ -2,7 +2,11 @@
 // builds contains it.
 package trigger
 
-import "os"
+import (
+	"bytes"
+	"os"
+	"regexp"
+)
 
 const (
 	// BugVariable is the environment variable that names the bug to switch on.
@@ -31,3 +35,27 @@ func Must(err error) {
 		panic("planted bug: " + err.Error())
 	}
 }
+
+// digits matches the inside of a value of the warm scenarios.
+var digits = regexp.MustCompile(`[0-9a-f]{64}`)
+
+// Overwrite replaces some digits of the first value after a marker in b, as a stale buffer would. The format around
+// the value stays valid. It fires, and reports true, if b has such a value.
+func Overwrite(b []byte, marker string) bool {
+	_, rest, _ := bytes.Cut(b, []byte(marker))
+	value := digits.Find(rest)
+	if value == nil {
+		return false
+	}
+	copy(value[16:], "0123456789abcdef0123456789abcdef")
+	Fire()
+	return true
+}
+
+// The markers of the warm scenarios' data.
+const (
+	// InitialRow begins the keys of some rows that are written before the move.
+	InitialRow = "key-0005"
+	// RedisWrite is the command of a write during the move, in Redis's replication stream.
+	RedisWrite = "\r\nmset\r\n"
+)
