@@ -43,6 +43,8 @@ type instance struct {
 	subscribed atomic.Pointer[checkResult]
 	// offered is the most recently changed user file at the latest snapshot.
 	offered atomic.Pointer[userFile]
+	// verification is set while a base backup is being checked.
+	verification atomic.Pointer[verification]
 
 	// mu serializes the calls that change a server or its state file, and guards the remaining fields.
 	mu       sync.Mutex

@@ -11,5 +11,6 @@ var (
 	standbyHelper = destroy.Scratch("a standby's socket, password file or promotion trigger")
 	fetchedFile   = destroy.Scratch("a copy of a history file in the WAL archive")
 
+	checkedManifest   = destroy.Scratch("the manifest of a base backup that has been verified")
 	standbyStatusFile = destroy.Scratch("a standby's note that its source archives a segment")
 )

@@ -34,6 +34,10 @@ func (d *Driver) Preflight(ctx context.Context, p driver.Partition, offer driver
 		plan.Warm = false
 		plan.Reason = "a base backup needs an empty directory (to fix that on the destination: rmdir " + path + ")"
 	}
+	if path := s.missingBackupProgram(); path != "" {
+		plan.Warm = false
+		plan.Reason = "a base backup needs " + path + " (to fix that on the destination: install its package)"
+	}
 	return plan, ctx.Err()
 }
 

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"net"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -99,6 +98,7 @@ func (d *Driver) Standby(ctx context.Context, p driver.Partition, from driver.Up
 		}
 	}
 	if m.backup.running() {
+		status.Position = m.verification.Load().progress()
 		return status, nil
 	}
 	if finished := m.backup; finished != nil {
@@ -146,43 +146,6 @@ func (s *server) openRelay(from driver.Upstream, source spec) error {
 		s.memory.relay, s.memory.active = dbhost.NewRelay(listener, from.Dial, nil), time.Now()
 	}
 	return err
-}
-
-func (s *server) startBackup(ctx context.Context, from driver.Upstream, source spec) error {
-	s.memory.reset()
-	s.memory.final, s.memory.starts = nil, 0
-	if err := s.inherit(ctx, source); err != nil {
-		return err
-	}
-	if err := s.account.MakeDir(s.Dir); err != nil {
-		return err
-	}
-	if err := s.openRelay(from, source); err != nil {
-		return err
-	}
-	s.memory.backup = startTask(s.baseBackup)
-	return nil
-}
-
-// baseBackup copies the source. Saving the state is its last step, and marks the copy as complete.
-func (s *server) baseBackup(ctx context.Context) error {
-	_, err := s.run(ctx, "pg_basebackup", "--pgdata", s.Dir, "--dbname", s.conninfo(backupName), "--no-password",
-		"--checkpoint", "fast", "--wal-method", "stream", "--no-slot", "--write-recovery-conf", "--no-manifest",
-		"--status-interval", "1", "--label", backupLabel)
-	if err != nil {
-		return err
-	}
-	if err := errors.Join(s.account.Remove(s.path(dbhost.LogFile), copiedLog),
-		s.writeConfig(s.Dir, s.standbyConfig())); err != nil {
-		return err
-	}
-	if s.Settings["data_directory_mode"] == "0750" {
-		if err := s.account.Do(func() error { return os.Chmod(s.Dir, 0o750) }); err != nil {
-			return err
-		}
-	}
-	s.Phase = syncing
-	return s.save()
 }
 
 // checkOpens explains a standby that streams, and so is consistent, but has refused connections for a long time. The
