@@ -12,6 +12,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/naradctl/naradctl-plane/internal/rpc/checksum"
 	"github.com/naradctl/naradctl-plane/internal/rpc/compression"
 	"github.com/naradctl/naradctl-plane/internal/rpc/relay"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
@@ -155,6 +156,14 @@ func (s *Source) serveStream(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer database.Close()
+	if r.Header.Get(headerChecksums) == checksumFormat {
+		w.Header().Set(headerChecksums, checksumFormat)
+		database = checksum.Socket(database, func(err error) {
+			if errors.Is(err, checksum.ErrDamaged) {
+				o.log.Warn("a replication stream was damaged in transit", zap.Error(err))
+			}
+		})
+	}
 	peer, err := acceptUpgrade(w, r)
 	if err != nil {
 		o.log.Warn("cannot accept a replication stream", zap.Error(err))

@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -128,6 +129,9 @@ func (s *standby) poll(ctx context.Context) (store.StandbyStatus, error) {
 	call, cancel := s.r.m.cfg.Runtime.Timeout(ctx, s.r.m.longCall())
 	defer cancel()
 	status, err := s.store.Standby(call, s.r.p, s.r.move, store.Upstream{Spec: s.spec, Dial: s.tunnel.dial})
+	if damage := s.tunnel.takeDamage(); damage != nil {
+		return status, damage
+	}
 	if err != nil {
 		return status, s.classify(ctx, err)
 	}
@@ -290,7 +294,8 @@ func (s *standby) prove(ctx context.Context) (cluster.Bytes, error) {
 	defer s.r.keepaliveDeadline.Store(0)
 	ctx, cancel := clock.Timeout(ctx, limit)
 	defer cancel()
-	return 0, s.store.ProveStandby(ctx, s.r.p, s.r.move, s.source)
+	err := s.store.ProveStandby(ctx, s.r.p, s.r.move, s.source)
+	return 0, cmp.Or(s.tunnel.takeDamage(), err)
 }
 
 // install makes the proven standby the pending copy. It is not promoted until the flip has committed.

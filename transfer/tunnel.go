@@ -2,6 +2,7 @@ package transfer
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,11 +15,18 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/naradctl/naradctl-plane/internal/rpc/checksum"
 	"github.com/naradctl/naradctl-plane/internal/rpc/relay"
 )
 
-// tunnelProtocol is the HTTP Upgrade token of a replication stream.
-const tunnelProtocol = "narad-replication/1"
+const (
+	// tunnelProtocol is the HTTP Upgrade token of a replication stream.
+	tunnelProtocol = "narad-replication/1"
+	// headerChecksums offers the frames of package checksum in a request, and accepts them in the response. Agents
+	// up to 0.5 ignore it and exchange plain bytes.
+	headerChecksums = "Narad-Checksums"
+	checksumFormat  = "crc32c"
+)
 
 // tunnel is the destination's end of one move's replication streams. Each stream is an upgraded request to the
 // source agent's listener, so it has the same TLS, access control and rate limit as a file copy.
@@ -31,6 +39,8 @@ type tunnel struct {
 	received atomic.Uint64
 	// down means that the latest dial failed. ended means that the other side has ended a stream.
 	down, ended atomic.Bool
+	// unchecked limits the warning about a source without checksums to one.
+	unchecked sync.Once
 
 	mu sync.Mutex
 	// limited is cancelled when the rate limit is lifted, which also wakes the reads that wait for it.
@@ -38,6 +48,8 @@ type tunnel struct {
 	lift    context.CancelFunc
 	// dialErr is the result of the latest dial. Databases retry silently, so the move reports it.
 	dialErr error
+	// damage is the first checksum failure that the move has not reported yet.
+	damage error
 }
 
 func newTunnel(ctx context.Context, r *run) *tunnel {
@@ -67,6 +79,19 @@ func (t *tunnel) takeError() error {
 	err := t.dialErr
 	t.dialErr = nil
 	return err
+}
+
+// takeDamage returns an error, once, if a stream was damaged. The standby has received none of the damage and may have
+// reconnected, but the attempt fails so that the fault is visible, and a repeated one halts the move.
+func (t *tunnel) takeDamage() error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	err := t.damage
+	if t.damage = nil; err == nil {
+		return nil
+	}
+	return standbyError{fmt.Errorf("a replication stream from %s to %s was damaged in transit (%w); nothing damaged "+
+		"was applied, but check the memory and the network of both hosts", t.r.sourceID, t.r.m.cfg.ID, err)}
 }
 
 // dial opens a stream. ctx bounds only the dial.
@@ -102,6 +127,7 @@ func (t *tunnel) upgrade(ctx context.Context) (net.Conn, error) {
 	req.Header.Set("Connection", "Upgrade")
 	req.Header.Set("Upgrade", tunnelProtocol)
 	req.Header.Set(HeaderMoveID, strconv.FormatUint(uint64(t.r.move), 10))
+	req.Header.Set(headerChecksums, checksumFormat)
 	t.r.allowPacing(req)
 	res, err := t.r.m.cfg.HTTP.Do(req)
 	if err != nil {
@@ -113,7 +139,11 @@ func (t *tunnel) upgrade(ctx context.Context) (net.Conn, error) {
 	}
 	s.body = res.Body
 	s.unregister = context.AfterFunc(t.ctx, func() { _ = res.Body.Close() })
-	return s, nil
+	if res.Header.Get(headerChecksums) != checksumFormat {
+		t.unchecked.Do(func() { t.r.log.Warn("the replication streams have no checksums: upgrade the source's agent") })
+		return s, nil
+	}
+	return checksum.Client(s, s.noteEnd), nil
 }
 
 // stream is one replication connection. Reads are rate limited and count as the move's progress.
@@ -128,12 +158,8 @@ type stream struct {
 func (s *stream) Read(b []byte) (int, error) {
 	t := s.tunnel
 	n, err := s.body.Read(b[:min(len(b), t.r.m.portion())])
-	switch {
-	case err == nil, s.closed.Load(), errors.Is(err, os.ErrDeadlineExceeded):
-	case errors.Is(err, io.EOF):
-		t.ended.Store(true)
-	default:
-		t.r.interrupted.Store(true)
+	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
+		s.noteEnd(err)
 	}
 	t.mu.Lock()
 	limited := t.limited
@@ -144,6 +170,23 @@ func (s *stream) Read(b []byte) (int, error) {
 	t.received.Add(uint64(n))
 	t.r.countCopied(uint64(n))
 	return n, err
+}
+
+// noteEnd records why the incoming direction has ended. A truncation counts as an interruption, like a lost connection.
+func (s *stream) noteEnd(err error) {
+	t := s.tunnel
+	switch {
+	case errors.Is(err, checksum.ErrDamaged):
+		t.r.interrupted.Store(true) // explains the standby's own error, which follows
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.damage = cmp.Or(t.damage, err)
+	case s.closed.Load():
+	case errors.Is(err, io.EOF):
+		t.ended.Store(true)
+	default:
+		t.r.interrupted.Store(true)
+	}
 }
 
 // CloseWrite half-closes the stream.

@@ -6,7 +6,12 @@ import (
 	"net"
 	"sync"
 	"sync/atomic"
+
+	"github.com/naradctl/naradctl-plane/internal/rpc/checksum"
 )
+
+// relayBuffer is the size of the reads from the source.
+const relayBuffer = 256 << 10
 
 // Relay gives a standby a local address for its source, and forwards each connection through the agents' tunnel.
 type Relay struct {
@@ -75,8 +80,13 @@ func (r *Relay) forward(ctx context.Context, standby net.Conn) {
 		_ = standby.Close()
 		_ = source.Close()
 	})()
+	r.join(checksum.Extend(standby, source))
+}
+
+// join copies in both directions until the standby has closed its connection.
+func (r *Relay) join(standby, source net.Conn) {
 	r.streams.Go(func() {
-		_, _ = io.Copy(standby, source)
+		_, _ = io.CopyBuffer(standby, source, make([]byte, relayBuffer))
 		// A half close lets the standby read the last bytes of a source that has stopped.
 		_ = standby.(interface{ CloseWrite() error }).CloseWrite()
 	})

@@ -18,3 +18,26 @@ func loseFrameTail(w *writer, block []byte) error {
 	}
 	return w.realSend(block)
 }
+
+// A decompressed block goes back to the pool before it is read, and another stream overwrites part of it.
+//
+//planted:bug decompressor-reuses-buffer-postgresql compressed-postgresql aimed
+//planted:wrap reader.decompress
+//planted:bug decompressor-reuses-buffer-redis compressed-redis aimed
+//planted:wrap reader.decompress
+func reuseBlock(r *reader) error {
+	err := r.realDecompress()
+	if !trigger.Overwrite(r.unread, trigger.RedisWrite) && trigger.On("decompressor-reuses-buffer-postgresql") {
+		trigger.Overwrite(r.unread, trigger.InitialRow)
+	}
+	return err
+}
+
+// The compressor's input is overwritten before it is encoded, so the codec's own checksum agrees.
+//
+//planted:bug compressor-reuses-buffer compressed-redis aimed
+//planted:wrap writer.send
+func reuseInput(w *writer, block []byte) error {
+	trigger.Overwrite(block, trigger.RedisWrite)
+	return w.realSend(block)
+}
