@@ -54,6 +54,8 @@ var groups = []group{
 	{"sparse", "a file move of a nearly empty file of 379 GiB", noCluster, sparseFiles},
 	{"postgresql-files", "the downtime of a PostgreSQL file move", noCluster, postgresFileMoves},
 	{"freeze", "how long a partition is frozen, by size and write rate, against the previous release", 2, freezes},
+	{"warm", "the duration and the downtime of Redis and PostgreSQL moves, against the previous release", noCluster,
+		warmMoves},
 	{"redis", "the downtime of a Redis move, against a scripted switchover", noCluster, redisPauses},
 	{"redis-replica", "the same with a stalled replica", noCluster, redisStalledReplica},
 	{"redis-stall", "the longest stall in any phase of a Redis move, and a cancel in its freeze", noCluster,
