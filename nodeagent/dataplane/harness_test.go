@@ -53,6 +53,8 @@ type testNode struct {
 	client nodev1connect.DataServiceClient
 	accept func() error
 	free   cluster.Bytes
+	// refusal, if set, fails every append to this node's logs.
+	refusal atomic.Pointer[error]
 	// dialled counts the server's accepted connections, and asked its requests in flight.
 	dialled, asked atomic.Int64
 
@@ -129,7 +131,7 @@ func (n *testNode) start() {
 	n.c.state.Lock()
 	n.router.Apply(true, n.c.state.revision, n.c.state.changes)
 	n.c.state.Unlock()
-	svc, err := New(n.c.cfg, Deps{DB: n.db, Prefix: testPrefix, Logs: StoreLogs(n.store, func(cluster.PartitionID) {}),
+	svc, err := New(n.c.cfg, Deps{DB: n.db, Prefix: testPrefix, Logs: n.log,
 		Router: n.router, Self: cluster.NodeID(n.id), LeaseTTL: func() time.Duration { return 10 * time.Second },
 		AcceptsProduce: func() error {
 			if n.accept != nil {
@@ -167,6 +169,23 @@ func (n *testNode) start() {
 	}(n.done)
 	// Until Run has started, all records are queued.
 	eventually.Holds(t, "direct appends at "+n.id, svc.direct.open.Load)
+}
+
+func (n *testNode) log(p cluster.PartitionID) (Log, error) {
+	l, err := StoreLogs(n.store, func(cluster.PartitionID) {})(p)
+	if refusal := n.refusal.Load(); refusal != nil && err == nil {
+		l = refusingLog{l, *refusal}
+	}
+	return l, err
+}
+
+type refusingLog struct {
+	Log
+	refusal error
+}
+
+func (l refusingLog) Append(context.Context, []store.Record) (cluster.Offset, error) {
+	return 0, l.refusal
 }
 
 func (n *testNode) shutDown() {
