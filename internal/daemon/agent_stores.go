@@ -17,6 +17,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/drivers/builtin"
 	"github.com/naradctl/naradctl-plane/internal/drivers/contract"
 	"github.com/naradctl/naradctl-plane/internal/faults"
+	"github.com/naradctl/naradctl-plane/internal/host/treeaudit"
 	"github.com/naradctl/naradctl-plane/internal/router/endpoints"
 	"github.com/naradctl/naradctl-plane/nodeagent"
 	"github.com/naradctl/naradctl-plane/nodeagent/directory"
@@ -100,6 +101,12 @@ func (n *agentNode) openDirectoryStore(name, address, host string) (*directory.S
 	if err != nil {
 		return nil, err
 	}
+	var storeFile *treeaudit.Options
+	if handle.File != "" {
+		if storeFile, err = treeaudit.ReadOptions(handle.File); err != nil {
+			return nil, err
+		}
+	}
 	contract.HooksOf(handle.Driver).SetUnloggedRule(n.emptiesUnlogged)
 	events := storeEvents{n}
 	return directory.Open(directory.Options{
@@ -108,6 +115,8 @@ func (n *agentNode) openDirectoryStore(name, address, host string) (*directory.S
 		Starts:       handle.StartsService,
 		Stops:        handle.StopsUnit,
 		Name:         n.partitionName,
+		Topic:        n.router.TopicByID,
+		StoreFile:    storeFile,
 		Adopted:      n.adopted,
 		TopicAdopted: n.topicAdopted,
 		Destination:  events.destination,

@@ -18,6 +18,8 @@ type Handle struct {
 	StartsService bool
 	// StopsUnit reports whether stopping the partition stops the given systemd unit. It is nil if unknown.
 	StopsUnit func(partition, unit string) bool
+	// File is the path of an exec store's file, and empty for other drivers.
+	File string
 	// Close releases the connection to the driver. Services keep running.
 	Close func()
 }
@@ -47,7 +49,7 @@ func Open(address string, node Node) (Handle, error) {
 		if err != nil {
 			return Handle{}, err
 		}
-		return Handle{Driver: d, StartsService: true, StopsUnit: d.StopsUnit, Close: func() {}}, nil
+		return Handle{Driver: d, StartsService: true, StopsUnit: d.StopsUnit, File: file, Close: func() {}}, nil
 	}
 	c, err := driver.Dial(address, node.After)
 	if err != nil {

@@ -15,6 +15,7 @@ import (
 )
 
 // This file is the source's side of an audit. It shares neither state nor code with the listings that made the copy.
+// It takes options from Options.Topic and Options.StoreFile, and never from the hooks that the copy has used.
 
 // maxMismatches is how many differences an audit names. It only counts the others.
 const maxMismatches = 100
@@ -59,7 +60,7 @@ func (s *Store) AuditCopy(
 	}
 	var found mismatches
 	if kind == arrivedStandby {
-		err = s.auditStandby(ctx, frozen, parts[inventoryName], &found)
+		err = s.auditStandby(ctx, p.Topic, frozen, parts[inventoryName], &found)
 	} else {
 		err = s.auditFiles(ctx, s.slot(p), id, frozen.Directory, parts, &found)
 	}
@@ -88,7 +89,9 @@ func (s *Store) fencedCopy(p cluster.PartitionID, id store.Identity) (driver.Par
 	return driver.Partition{Name: r.Name, Directory: at.away}, nil
 }
 
-func (s *Store) auditStandby(ctx context.Context, frozen driver.Partition, inventory []byte, found *mismatches) error {
+func (s *Store) auditStandby(
+	ctx context.Context, id cluster.TopicID, frozen driver.Partition, inventory []byte, found *mismatches,
+) error {
 	d, ok := s.opts.Driver.(driver.Auditor)
 	if !ok {
 		return notAuditable(noInventory)
@@ -99,8 +102,14 @@ func (s *Store) auditStandby(ctx context.Context, frozen driver.Partition, inven
 	if errors.Is(err, errors.ErrUnsupported) {
 		return notAuditable(noInventory)
 	}
+	topic, known := s.opts.Topic(id)
+	if len(differences) > 0 && !known {
+		return cluster.Unavailable(cluster.CauseMetadataPending, "the topic of %s is not known yet", frozen.Name)
+	}
 	for _, d := range differences {
-		found.add(d.Item, d.Detail)
+		if !s.opts.hooks().Waives(topic, frozen, d) {
+			found.add(d.Item, d.Detail)
+		}
 	}
 	return err
 }
@@ -136,7 +145,12 @@ func (s *Store) auditFiles(
 			found.add(".", "has changed on the source, where it had "+own.access)
 		}
 	}
-	ours, err := s.readFrozen(ctx, dir, func(path string) bool { return isOtherCopy(path) || omitted(path) })
+	mayOmit := omitted
+	if file := s.opts.StoreFile; file != nil {
+		mayOmit = treeaudit.Matching(file.Omitted) // not instead: a pattern may have been added since the move
+	}
+	skip := func(path string) bool { return isOtherCopy(path) || omitted(path) && mayOmit(path) }
+	ours, err := s.readFrozen(ctx, dir, skip)
 	if err != nil {
 		return err
 	}
@@ -166,7 +180,7 @@ func (s *Store) readFrozen(ctx context.Context, dir string, skip func(string) bo
 	if err != nil {
 		return nil, err
 	}
-	namer := treeaudit.Namer{Numeric: s.opts.hooks().NumericOwners()}
+	namer := treeaudit.Namer{Numeric: s.opts.StoreFile != nil && s.opts.StoreFile.NumericOwners}
 	named := make([]treeaudit.Named, len(entries))
 	for i := range entries {
 		named[i] = namer.Name(&entries[i], treeaudit.Named{}, 0)

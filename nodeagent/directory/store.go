@@ -17,6 +17,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/health"
+	"github.com/naradctl/naradctl-plane/internal/host/treeaudit"
 	"github.com/naradctl/naradctl-plane/internal/pacing"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -29,6 +30,10 @@ type Options struct {
 	Driver driver.Driver
 	// Name returns a partition's name, "topic/index", or false if its topic is not known yet.
 	Name func(cluster.PartitionID) (string, bool)
+	// Topic returns a topic's settings for audits, or false if it is not known yet. If nil, all are the defaults.
+	Topic func(cluster.TopicID) (cluster.Topic, bool)
+	// StoreFile is the audit's own reading of an exec store's file. It is nil for other stores.
+	StoreFile *treeaudit.Options
 	// Adopted returns the directory on this node that a partition adopts, or "" if the partition starts empty. May be
 	// nil.
 	Adopted func(cluster.PartitionID) (string, error)
@@ -108,6 +113,9 @@ func Open(opts Options) (*Store, error) {
 	opts.Log = cmp.Or(opts.Log, zap.NewNop())
 	opts.EndTime = cmp.Or(opts.EndTime, 30*time.Second)
 	opts.DriverTimeout = cmp.Or(opts.DriverTimeout, 5*time.Minute)
+	if opts.Topic == nil {
+		opts.Topic = func(cluster.TopicID) (cluster.Topic, bool) { return cluster.Topic{}, true }
+	}
 	if opts.Adopted == nil {
 		opts.Adopted = func(cluster.PartitionID) (string, error) { return "", nil }
 	}

@@ -84,7 +84,7 @@ var allowed = map[string][]string{
 	"internal/delta":       {},
 	"internal/host/fstree": {"internal/host/users", "internal/delta"},
 	// An audit must not share the code that it checks.
-	"internal/host/treeaudit": {"internal/host/users"},
+	"internal/host/treeaudit": {"internal/host/textfile", "internal/host/users"},
 	"nodeagent/directory": {"internal/extension", "internal/drivers/contract",
 		"internal/host/atomicfile", "internal/delta", "internal/host/fstree",
 		"internal/host/treeaudit", "internal/host/hostcmd",
@@ -147,7 +147,7 @@ var allowed = map[string][]string{
 		"internal/host/openfiles", "internal/host/subprocess"},
 
 	// Built-in drivers.
-	"internal/drivers/contract": {"driver", "internal/host/hostcmd", "internal/host/openfiles"},
+	"internal/drivers/contract": {"driver", "internal/cluster", "internal/host/hostcmd", "internal/host/openfiles"},
 	"internal/drivers/builtin": {"internal/drivers/contract",
 		"driver", "internal/drivers/dbhost", "internal/drivers/postgresql",
 		"internal/drivers/redis"},
@@ -158,7 +158,7 @@ var allowed = map[string][]string{
 		"internal/host/hostcmd",
 		"driver", "internal/backoff", "internal/drivers/dbhost", "internal/host/diskspace",
 		"internal/cluster", "internal/host/fstree"},
-	"internal/drivers/redis": {"internal/drivers/contract", "internal/host/openfiles",
+	"internal/drivers/redis": {"internal/cluster", "internal/drivers/contract", "internal/host/openfiles",
 		"internal/host/hostcmd", "internal/host/fstree",
 		"driver", "internal/drivers/dbhost", "internal/host/diskspace", "internal/host/mounts"},
 	// Files that the CLI writes.

@@ -12,6 +12,7 @@ import (
 	"context"
 
 	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
@@ -57,13 +58,16 @@ type Traits struct {
 	FreezesInMemory bool
 }
 
-// Options are the operator's choices that change what a move carries.
+// Options are the operator's choices that change what a move carries. An audit uses only Waives, so that a
+// mistake in the others cannot excuse itself.
 type Options interface {
 	// NumericOwners reports whether a file move keeps the IDs of owners instead of their names. No-op: false.
 	NumericOwners() bool
 	// SetUnloggedRule passes a function that reports whether a topic lets unlogged relations arrive empty. It precedes
 	// all other calls. No-op: ignore it.
 	SetUnloggedRule(allowsEmpty func(topic string) bool)
+	// Waives reports whether the topic's settings excuse a difference that Audit has returned for p. No-op: false.
+	Waives(topic cluster.Topic, p driver.Partition, d driver.Difference) bool
 }
 
 // Identity recognizes a server's files and processes. Its methods change nothing, and may run concurrently with any

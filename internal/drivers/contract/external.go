@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
@@ -27,6 +28,8 @@ func (external) Traits() Traits { return Traits{} }
 func (external) NumericOwners() bool { return false }
 
 func (external) SetUnloggedRule(func(topic string) bool) {}
+
+func (external) Waives(cluster.Topic, driver.Partition, driver.Difference) bool { return false }
 
 func (external) Anchors(driver.Partition) []string { return nil }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/drivers/contract"
 	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
 )
@@ -18,6 +19,9 @@ func (*Driver) Traits() contract.Traits { return contract.Traits{RunsCommands: t
 
 // SetUnloggedRule ignores the rule: a file move carries every file.
 func (*Driver) SetUnloggedRule(func(topic string) bool) {}
+
+// Waives is false: there are no warm moves.
+func (*Driver) Waives(cluster.Topic, driver.Partition, driver.Difference) bool { return false }
 
 // Anchors has none, so the agent samples the directory.
 func (*Driver) Anchors(driver.Partition) []string { return nil }

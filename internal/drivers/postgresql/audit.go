@@ -13,9 +13,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 
 	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
 	"github.com/naradctl/naradctl-plane/internal/host/fstree"
 )
@@ -36,14 +38,19 @@ var (
 
 const inventoryHeader = "postgresql inventory 1, block size "
 
+// replayedPath stands for the standby's position. Release 0.5 takes it for a file that only the standby has.
+const replayedPath = ":replayed"
+
 // inventory is encoded as its header and one line of "SIZE PATH" per file.
 type inventory struct {
 	blockSize int64
-	sizes     map[string]int64
+	// replayed is the end of the last record that the standby had replayed. It is zero from release 0.5.
+	replayed int64
+	sizes    map[string]int64
 }
 
 func (inv inventory) encode() []byte {
-	text := fmt.Appendf(nil, "%s%d\n", inventoryHeader, inv.blockSize)
+	text := fmt.Appendf(nil, "%s%d\n%d %s\n", inventoryHeader, inv.blockSize, inv.replayed, replayedPath)
 	for path, size := range inv.sizes {
 		text = append(strconv.AppendInt(text, size, 10), ' ')
 		text = append(append(text, path...), '\n')
@@ -69,6 +76,8 @@ func decodeInventory(text []byte) (inv inventory, err error) {
 		}
 		inv.sizes[path] = size
 	}
+	inv.replayed = inv.sizes[replayedPath]
+	delete(inv.sizes, replayedPath)
 	return inv, nil
 }
 
@@ -137,8 +146,13 @@ func (d *Driver) Inventory(ctx context.Context, p driver.Partition) ([]byte, err
 	if st.Phase != proven {
 		return nil, fmt.Errorf("%s holds no proven standby", p.Directory)
 	}
-	sizes, err := databaseFiles(ctx, p.Directory)
-	return inventory{int64(st.number("block_size")), sizes}.encode(), err
+	var inv inventory
+	var listErr error
+	var listing sync.WaitGroup // clients are waiting, so the query runs during the listing
+	listing.Go(func() { inv.sizes, listErr = databaseFiles(ctx, p.Directory) })
+	err := d.askStandby(ctx, p, &inv)
+	listing.Wait()
+	return inv.encode(), errors.Join(err, listErr)
 }
 
 // Audit implements driver.Auditor. Files that only the standby had, or that were longer there, lose nothing.
@@ -151,23 +165,25 @@ func (d *Driver) Audit(ctx context.Context, p driver.Partition, encoded []byte) 
 	if err != nil {
 		return nil, err
 	}
+	differences, err := auditPosition(p.Directory, standby.replayed)
+	if err != nil {
+		return nil, err
+	}
 	// A missing database is reported once, not for each of its files.
 	arrived, reported := map[string]bool{}, map[string]bool{}
 	for path := range standby.sizes {
 		arrived[filepath.Dir(path)] = true
 	}
-	var differences []driver.Difference
 	for _, path := range slices.Sorted(maps.Keys(sizes)) {
 		dir, size := filepath.Dir(path), sizes[path]
 		theirs, exists := standby.sizes[path]
 		if exists && theirs >= size || reported[dir] {
 			continue
 		}
-		if d.emptiesUnlogged(p) && isUnlogged(filepath.Join(p.Directory, path)) {
-			continue
-		}
 		lost := true
-		if relationFile.MatchString(filepath.Base(path)) {
+		if isUnlogged(filepath.Join(p.Directory, path)) {
+			lost = size > 0 // its pages have no LSN, by which hasData would recognize those of a sequence
+		} else if relationFile.MatchString(filepath.Base(path)) {
 			if lost, err = hasData(ctx, filepath.Join(p.Directory, path), theirs, size, standby.blockSize); err != nil {
 				return nil, err
 			}
@@ -185,6 +201,12 @@ func (d *Driver) Audit(ctx context.Context, p driver.Partition, encoded []byte) 
 		differences = append(differences, difference)
 	}
 	return differences, nil
+}
+
+// Waives excuses the files of unlogged relations if the topic lets them arrive empty. It does not use the rule of
+// SetUnloggedRule, which has decided the move.
+func (*Driver) Waives(topic cluster.Topic, p driver.Partition, d driver.Difference) bool {
+	return topic.EmptyUnlogged && isUnlogged(filepath.Join(p.Directory, d.Item))
 }
 
 // isUnlogged reports whether a relation file, or a further segment of one, has an init fork.

@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -46,11 +47,14 @@ func keysOf(info settings) (keys uint64) {
 
 var countedFields = map[string]string{"keys": "keys", "expires": "keys with a TTL"}
 
-// inventory holds both sides at the final offset. The source's census comes with the result of Cutover, because its
-// process is gone by the time of the audit.
+// inventory describes a standby that has detached from its source.
 type inventory struct {
+	// Source comes with the result of Cutover. An audit uses it only if the source has no tally.
 	Source  census `json:"source"`
 	Standby census `json:"standby"`
+	// History and Offset are the standby's own replication ID and offset. Release 0.5 leaves them out.
+	History string `json:"history,omitempty"`
+	Offset  uint64 `json:"offset,omitempty"`
 }
 
 // Inventory implements driver.Auditor. It returns what Prove has found.
@@ -67,19 +71,53 @@ func (d *Driver) Inventory(_ context.Context, p driver.Partition) ([]byte, error
 }
 
 // Audit implements driver.Auditor.
-func (d *Driver) Audit(_ context.Context, _ driver.Partition, encoded []byte) ([]driver.Difference, error) {
+func (d *Driver) Audit(ctx context.Context, p driver.Partition, encoded []byte) ([]driver.Difference, error) {
 	var inv inventory
 	if err := json.Unmarshal(encoded, &inv); err != nil || inv.Source == nil || inv.Standby == nil {
 		return nil, errors.Join(errors.New("the inventory is not one of a Redis standby"), err)
 	}
-	both := maps.Clone(inv.Source)
-	maps.Copy(both, inv.Standby)
-	var differences []driver.Difference
+	source, err := d.sourceTally(ctx, p)
+	if err != nil {
+		return nil, err
+	}
+	return inv.compare(cmp.Or(source, &tally{Census: inv.Source})), nil
+}
+
+// sourceTally asks the frozen server in p.Directory, or else returns the tally that was taken when it was stopped. It
+// returns nil if the server had exited before, or an earlier release has stopped it.
+func (d *Driver) sourceTally(ctx context.Context, p driver.Partition) (found *tally, _ error) {
+	err := d.withPaused(p, p.Directory, func(s *server) error {
+		found = s.takeTally(ctx)
+		return ctx.Err()
+	})
+	if err != nil || found != nil {
+		return found, err
+	}
+	err = d.withFenced(p, p.Directory, func(s *server) error {
+		found = s.Tally
+		return nil
+	})
+	return found, err
+}
+
+func (inv inventory) compare(source *tally) (differences []driver.Difference) {
+	differ := func(item, format string, ours, theirs any) {
+		differences = append(differences, driver.Difference{Item: item, Detail: fmt.Sprintf(format, ours, theirs)})
+	}
+	switch {
+	case source.Offset == 0 || inv.History == "": // one of the positions is unknown
+	case source.History != inv.History:
+		differ("replication ID", "%s on the source, but %s on the destination", source.History, inv.History)
+	case source.Offset > inv.Offset:
+		differ("replication offset", "the source has writes up to %d, but the destination had reached only %d",
+			source.Offset, inv.Offset)
+	}
+	both := maps.Clone(inv.Standby)
+	maps.Copy(both, source.Census)
 	for _, name := range slices.Sorted(maps.Keys(both)) {
-		if ours, theirs := inv.Source[name], inv.Standby[name]; ours != theirs {
-			detail := fmt.Sprintf("%d on the source, but %d on the destination", ours, theirs)
-			differences = append(differences, driver.Difference{Item: name, Detail: detail})
+		if ours, theirs := source.Census[name], inv.Standby[name]; ours != theirs {
+			differ(name, "%d on the source, but %d on the destination", ours, theirs)
 		}
 	}
-	return differences, nil
+	return differences
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/drivers/contract"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
@@ -23,6 +24,9 @@ func (*Driver) NumericOwners() bool { return false }
 
 // SetUnloggedRule ignores the rule: replication carries every key.
 func (*Driver) SetUnloggedRule(func(topic string) bool) {}
+
+// Waives is false: no setting of a topic lets keys be lost.
+func (*Driver) Waives(cluster.Topic, driver.Partition, driver.Difference) bool { return false }
 
 // Start is Open: the directory always holds the driver's state.
 func (d *Driver) Start(ctx context.Context, p driver.Partition) error { return d.Open(ctx, p, false) }

@@ -103,7 +103,7 @@ func (s *server) freeze(ctx context.Context, before settings) (settings, error) 
 	if err != nil {
 		return nil, err
 	}
-	s.Phase, s.Freeze = paused, f
+	s.Phase, s.Freeze, s.Tally = paused, f, nil
 	if err := s.save(); err != nil {
 		return nil, err
 	}
@@ -298,6 +298,9 @@ func (s *server) stopPaused(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("save the data of the frozen server (once another node serves the partition, "+
 			"\"kill -KILL %d\" skips this and leaves an outdated old copy): %w", s.process.PID, err)
+	}
+	if s.Tally = s.takeTally(ctx); s.Tally != nil {
+		_ = s.save() // for an agent that crashes after the kill; killPaused saves again and reports a failure
 	}
 	return s.killPaused(ctx)
 }

@@ -252,7 +252,10 @@ func (d *Driver) Prove(ctx context.Context, p driver.Partition, final driver.Fin
 	if err != nil {
 		return err
 	}
-	m.inventory = &inventory{Source: source.Census, Standby: censusOf(info)}
+	m.inventory = &inventory{
+		Source: source.Census, Standby: censusOf(info),
+		History: info["master_replid"], Offset: info.number("master_repl_offset"),
+	}
 	if !slices.Equal(s.Directives, source.State.Directives) {
 		return errors.New("the source's modules or renamed commands have changed")
 	}
