@@ -77,6 +77,10 @@ var scenarios = map[string]func(*run) scenario{
 	"compressed-postgresql": func(r *run) scenario { return newWarmScenario(r, postgreSQL{}).compressed() },
 	"redis":                 func(r *run) scenario { return newWarmScenario(r, redis{}) },
 	"compressed-redis":      func(r *run) scenario { return newWarmScenario(r, redis{}).compressed() },
+
+	"numeric-tree":            numericTree,
+	"preallocated-postgresql": preallocatedPostgreSQL,
+	"unlogged-postgresql":     unloggedPostgreSQL,
 }
 
 // TestCopies runs each bug, and each scenario without a bug as control-SCENARIO.

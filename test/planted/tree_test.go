@@ -27,6 +27,8 @@ type treeScenario struct {
 	*run
 	// owners gives some entries to another user, which needs root.
 	owners bool
+	// owner is that user's ID. Zero means nobody.
+	owner int
 	// busy makes the service change files when it starts on the destination.
 	busy bool
 	// large makes the table larger than what the destination reads again in full during the freeze.
@@ -134,8 +136,8 @@ func (s *treeScenario) populate(root string) {
 		unix.Setxattr(at("db/shared"), "user.quota", []byte("10"), 0),
 		unix.Setxattr(at("db/acl"), "system.posix_acl_access", []byte(readerACL), 0)))
 	if s.owners {
-		need.Available(s.T, "root", errors.Join(os.Chown(at("db/secret"), 65534, 65534),
-			os.Lchown(at("db/current"), 65534, 65534)))
+		id := cmp.Or(s.owner, 65534)
+		need.Available(s.T, "root", errors.Join(os.Chown(at("db/secret"), id, id), os.Lchown(at("db/current"), id, id)))
 	}
 	old := unix.NsecToTimespec(time.Date(2020, 1, 2, 3, 4, 5, 678_901_234, time.UTC).UnixNano())
 	must(s.T, filepath.WalkDir(root, func(path string, _ fs.DirEntry, err error) error {
