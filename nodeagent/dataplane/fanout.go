@@ -1,6 +1,7 @@
 package dataplane
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -35,48 +36,79 @@ func askOwners[A ownerAnswer](
 	if err != nil {
 		return nil, nil, err
 	}
-	owners, left := map[cluster.NodeID][]Route{}, int(topic.Partitions)
+	round := askRound(ctx, s, timeout, topic, nil, ask)
+	unavailable = append(round.failures, describeMissed(name, round.missed)...)
+	slices.Sort(unavailable)
+	return round.answers, unavailable, nil
+}
+
+// ownersRound is the result of asking each owner once.
+type ownersRound[A ownerAnswer] struct {
+	answers []A
+	// failures describes the owners that are unknown or did not answer.
+	failures []string
+	// missed has the partitions that no answer covers although their owner gave one, as during a handoff.
+	missed []Route
+}
+
+// selection returns a filter for the partitions with some indexes. No indexes select all.
+func selection(indexes []uint32) func(cluster.PartitionID) bool {
+	set := make(map[uint32]bool, len(indexes))
+	for _, i := range indexes {
+		set[i] = true
+	}
+	return func(p cluster.PartitionID) bool { return len(set) == 0 || set[p.Index] }
+}
+
+// askRound calls ask for each owner of a selection of a topic's partitions.
+func askRound[A ownerAnswer](
+	ctx context.Context, s *Service, timeout time.Duration, topic cluster.Topic, indexes []uint32,
+	ask func(context.Context, cluster.TopicID, *peer) (A, error),
+) (round ownersRound[A]) {
+	wanted := selection(indexes)
+	owners, left := map[cluster.NodeID][]Route{}, cmp.Or(len(indexes), int(topic.Partitions))
 	for _, r := range s.router.Routes(topic.ID) {
-		owners[r.Owner] = append(owners[r.Owner], r)
-		left--
+		if wanted(r.Partition) {
+			owners[r.Owner] = append(owners[r.Owner], r)
+			left--
+		}
 	}
 	if left > 0 {
-		unavailable = append(unavailable, fmt.Sprintf("%d partitions have no known owner", left))
+		round.failures = append(round.failures, fmt.Sprintf("%d partitions have no known owner", left))
 	}
 	var mu sync.Mutex
 	covered := map[uint32]bool{}
-	var reporting []cluster.NodeID // owners that listed what they covered; older agents do not
-	each(maps.All(owners), func(id cluster.NodeID, routes []Route) {
+	each(maps.All(owners), func(_ cluster.NodeID, routes []Route) {
 		answer, err := askOneOwner(ctx, s, timeout, routes[0], ask)
 		mu.Lock()
 		defer mu.Unlock()
-		answers = append(answers, answer)
+		round.answers = append(round.answers, answer)
 		if err != nil {
-			unavailable = append(unavailable, err.Error())
-		} else if answer.GetCovered() != nil {
-			reporting = append(reporting, id)
+			round.failures = append(round.failures, err.Error())
+		} else if answer.GetCovered() != nil { // older agents do not list what they covered
+			round.missed = append(round.missed, routes...)
 		}
 		for _, index := range answer.GetCovered().GetIndexes() {
 			covered[index] = true
 		}
 	})
-	for _, id := range reporting {
-		var missed []string
-		for _, r := range owners[id] {
-			if !covered[r.Partition.Index] {
-				missed = append(missed, cluster.FormatPartition(name, r.Partition.Index))
-			}
-		}
-		if more := len(missed) - maxNamedPartitions; more > 0 {
-			missed = append(missed[:maxNamedPartitions], fmt.Sprintf("%d more", more))
-		}
-		if len(missed) > 0 {
-			unavailable = append(unavailable,
-				fmt.Sprintf("%s does not serve %s now", id, english.WordSeries(missed, "and")))
-		}
+	round.missed = slices.DeleteFunc(round.missed, func(r Route) bool { return covered[r.Partition.Index] })
+	return round
+}
+
+// describeMissed returns a message for each owner of the missed partitions of a topic.
+func describeMissed(topic string, missed []Route) (messages []string) {
+	byOwner := map[cluster.NodeID][]string{}
+	for _, r := range missed {
+		byOwner[r.Owner] = append(byOwner[r.Owner], cluster.FormatPartition(topic, r.Partition.Index))
 	}
-	slices.Sort(unavailable)
-	return answers, unavailable, nil
+	for id, names := range byOwner {
+		if more := len(names) - maxNamedPartitions; more > 0 {
+			names = append(names[:maxNamedPartitions], fmt.Sprintf("%d more", more))
+		}
+		messages = append(messages, fmt.Sprintf("%s does not serve %s now", id, english.WordSeries(names, "and")))
+	}
+	return messages
 }
 
 // askOneOwner calls ask for the owner of a route. Its error names the owner.

@@ -350,5 +350,13 @@ func (h *holdLimiter) note(l Log, child cluster.TopicID, from cluster.Offset, no
 	if !due {
 		return nil
 	}
-	return l.Hold(child, from)
+	err := l.Hold(child, from)
+	if cluster.ReasonOf(err) != cluster.ReasonFrozen {
+		return err
+	}
+	// A frozen log expires nothing, so the follower keeps reading. Its next request sets the hold.
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	delete(h.last, heldBy{l, child})
+	return nil
 }

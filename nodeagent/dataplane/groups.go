@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
@@ -48,24 +49,45 @@ func (h groupHandler) DeleteGroup(
 		return nil, err
 	}
 	if id := cluster.TopicID(req.GetOwnedTopicId()); id != 0 {
-		return h.s.deleteHere(id, req.GetGroup())
+		return h.s.deleteHere(id, req)
 	}
-	answers, unavailable, err := askOwners(ctx, h.s, min(h.s.cfg.RequestTimeout, groupTimeout),
-		req.GetTopic(), func(ctx context.Context, id cluster.TopicID, at *peer) (*nodev1.DeleteGroupResponse, error) {
-			return at.groups.DeleteGroup(ctx, &nodev1.DeleteGroupRequest{
-				Group: req.GetGroup(), OwnedTopicId: uint64(id),
-			})
-		})
-	out := &nodev1.DeleteGroupResponse{Unavailable: unavailable}
-	for _, a := range answers {
-		out.Partitions += a.GetPartitions()
-	}
-	if err == nil && out.Partitions == 0 && len(unavailable) == 0 {
-		err = cluster.NoGroup(req.GetTopic(), req.GetGroup())
-	}
+	return h.s.deleteGroup(ctx, req.GetTopic(), req.GetGroup())
+}
+
+// deleteGroup sends the request to the owners, briefly retrying partitions that are being handed off.
+func (s *Service) deleteGroup(ctx context.Context, name, group string) (*nodev1.DeleteGroupResponse, error) {
+	topic, err := s.router.Await(ctx, name)
 	if err != nil {
 		return nil, err
 	}
+	patience, cancel := context.WithTimeout(ctx, groupTimeout)
+	defer cancel()
+	out, remaining := &nodev1.DeleteGroupResponse{}, &nodev1.PartitionIndexes{}
+	ask := func(ctx context.Context, id cluster.TopicID, at *peer) (*nodev1.DeleteGroupResponse, error) {
+		return at.groups.DeleteGroup(ctx, &nodev1.DeleteGroupRequest{
+			Group: group, OwnedTopicId: uint64(id), Remaining: remaining,
+		})
+	}
+	for {
+		round := askRound(ctx, s, min(s.cfg.RequestTimeout, groupTimeout), topic, remaining.GetIndexes(), ask)
+		for _, a := range round.answers {
+			out.Partitions += a.GetPartitions()
+		}
+		out.Unavailable = append(out.Unavailable, round.failures...)
+		if len(round.missed) == 0 || !wait(patience, nil, time.Now().Add(resetRetry)) {
+			out.Unavailable = append(out.Unavailable, describeMissed(name, round.missed)...)
+			break
+		}
+		remaining = &nodev1.PartitionIndexes{}
+		for _, r := range round.missed {
+			remaining.Indexes = append(remaining.Indexes, r.Partition.Index)
+		}
+	}
+	if out.Partitions == 0 && len(out.Unavailable) == 0 {
+		return nil, cluster.NoGroup(name, group)
+	}
+	slices.Sort(out.Unavailable)
+	out.Unavailable = slices.Compact(out.Unavailable)
 	return out, nil
 }
 
@@ -99,10 +121,18 @@ func (s *Service) ownedOf(id cluster.TopicID) []*owned {
 	return out
 }
 
-func (s *Service) deleteHere(id cluster.TopicID, name string) (*nodev1.DeleteGroupResponse, error) {
+// deleteHere deletes a group from this node's partitions. The response does not cover those that are being handed off.
+func (s *Service) deleteHere(id cluster.TopicID, req *nodev1.DeleteGroupRequest) (*nodev1.DeleteGroupResponse, error) {
 	out := &nodev1.DeleteGroupResponse{Covered: &nodev1.PartitionIndexes{}}
+	wanted := selection(req.GetRemaining().GetIndexes())
 	for _, o := range s.ownedOf(id) {
-		there, err := o.deleteGroup(name)
+		if !wanted(o.partition) {
+			continue
+		}
+		there, err := o.deleteGroup(req.GetGroup())
+		if isHandoff(err) && req.GetRemaining() != nil {
+			continue
+		}
 		if err != nil {
 			return out, withDiskReason(err)
 		}

@@ -2,6 +2,7 @@ package dataplane
 
 import (
 	"fmt"
+	"runtime"
 	"slices"
 	"testing"
 	"time"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
+	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
 // Any agent can list and delete groups on all owners. A deleted group starts over, and its old receipts are refused.
@@ -117,5 +119,70 @@ func TestIdleGroupsAreEvicted(t *testing.T) {
 			}
 			ahead += unusedAfter + time.Second
 		}
+	}
+}
+
+// A deletion during a freeze would not reach the new owner. It waits for the handoff, and touches no partition twice.
+func TestDeletionWaitsForAFreeze(t *testing.T) {
+	c := newCluster(t, DefaultConfig(), "a", "b")
+	id := c.topic("orders", "a", "b")
+	a, b := c.nodes["a"], c.nodes["b"]
+	a.fill(2, 1)
+	reserved := a.consume(&nodev1.ConsumeRequest{Topic: "orders"}).GetRecords()
+	p, token := cluster.PartitionID{Topic: id, Index: 1}, store.FreezeToken{MoveID: 9, Handoff: 1}
+	c.ok(b.store.Freeze(t.Context(), p, token))
+
+	// An older agent may ignore what a response covers, so it gets an error. The refusal ends no reservation.
+	_, err := b.svc.Groups().DeleteGroup(t.Context(), &nodev1.DeleteGroupRequest{Group: "g", OwnedTopicId: uint64(id)})
+	wantReason(t, err, cluster.ReasonFrozen, "frozen")
+	if ack := a.ack(receiptsOf(reserved)); ack.GetAcked() != 2 {
+		t.Errorf("after a refused deletion: %v, want two acknowledgements", ack)
+	}
+
+	req := &nodev1.DeleteGroupRequest{Topic: "orders", Group: "g"}
+	unfrozen, err := a.store.Log(cluster.PartitionID{Topic: id})
+	c.ok(err)
+	var deleted *nodev1.DeleteGroupResponse
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		deleted, err = a.svc.Groups().DeleteGroup(t.Context(), req)
+	}()
+	for unfrozen.Use("g") {
+		runtime.Gosched()
+	}
+	c.ok(unfrozen.Commit("g", 1, nil)) // a consumer creates the group again
+	<-done
+	c.ok(err)
+	if want := []string{"b does not serve orders/1 now"}; deleted.GetPartitions() != 1 ||
+		!slices.Equal(deleted.GetUnavailable(), want) || !unfrozen.Use("g") {
+		t.Errorf("during a long freeze: %v, want one deletion and %q", deleted, want)
+	}
+
+	time.AfterFunc(2*resetRetry, func() { _ = b.store.Thaw(p, token) })
+	deleted, err = a.svc.Groups().DeleteGroup(t.Context(), req)
+	c.ok(err)
+	if deleted.GetPartitions() != 2 || len(deleted.GetUnavailable()) > 0 {
+		t.Errorf("during a short freeze: %v, want it deleted on two partitions", deleted)
+	}
+}
+
+// A follower reads a frozen parent, and its hold is set by the first request after the thaw.
+func TestAHoldWaitsForAFreeze(t *testing.T) {
+	n, p := oneNode(t)
+	l, err := n.store.Log(p)
+	n.c.ok(err)
+	token := store.FreezeToken{MoveID: 9, Handoff: 1}
+	n.c.ok(n.store.Freeze(t.Context(), p, token))
+	var holds holdLimiter
+	now := time.Now()
+	for want := range 2 {
+		n.c.ok(holds.note(l, 7, 0, now))
+		m, err := n.store.Manifest(p, nil)
+		n.c.ok(err)
+		if len(m.Groups) != want {
+			t.Errorf("the manifest has %v, want %d holds", m.Groups, want)
+		}
+		n.c.ok(n.store.Thaw(p, token))
 	}
 }

@@ -64,3 +64,10 @@ func StoreLogs(s *partitionlog.Store, missing func(cluster.PartitionID)) Logs {
 		return l, nil
 	}
 }
+
+// isHandoff reports whether a log has refused a change because it is frozen or closed. Nothing has changed, and the
+// partition's next owner will accept it.
+func isHandoff(err error) bool {
+	reason := cluster.ReasonOf(err)
+	return reason == cluster.ReasonFrozen || reason == cluster.ReasonNotOwner
+}

@@ -198,12 +198,16 @@ func (g *group) hasReservations(now time.Time) bool {
 func (o *owned) deleteGroup(name string) (bool, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if g, ok := o.mu.groups[name]; ok {
+	g, ok := o.mu.groups[name]
+	if ok {
 		g.committing.Lock()
 		defer g.committing.Unlock()
+	}
+	existed, err := o.log.DeleteGroup(name)
+	if ok && !isHandoff(err) {
 		o.end(g)
 	}
-	return o.log.DeleteGroup(name)
+	return existed, err
 }
 
 // resetGroup moves a group's position. handedOut is the number of records that were delivered but not acknowledged.

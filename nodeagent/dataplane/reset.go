@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// groupTimeout is how long a call about groups waits for a peer, and a reset for a handoff to finish. It is
+	// groupTimeout is how long a call about groups waits for a peer, and a change for a handoff to finish. It is
 	// shorter than a client's timeout for one attempt, so that the client learns which peer hangs.
 	groupTimeout = 3 * time.Second
 	resetRetry   = 50 * time.Millisecond

@@ -175,6 +175,13 @@ func compareGroups(frozen, closed, arrived map[string]cursor) (found []store.Mis
 			add("arrived without its acknowledgement of record %d", at)
 		}
 	}
+	// No group can be deleted during a freeze, so the last state has all those of the final manifest.
+	for _, name := range slices.Sorted(maps.Keys(arrived)) {
+		if _, exists := closed[name]; !exists && !isNote(name) {
+			found = append(found, store.Mismatch{File: "group " + name, Detail: fmt.Sprintf(
+				"arrived at offset %d, although the source has deleted it", arrived[name].Offset)})
+		}
+	}
 	return found, skipping
 }
 

@@ -12,6 +12,7 @@
 //   - Manifests and reads for copying expose only synced bytes. Exposed bytes never change under the same file
 //     identity: cutting or repairing a segment changes its identity.
 //   - Freezing takes the write lock. An append in progress is in the manifest; queued ones fail with FROZEN.
+//     So do all other changes (change.go), except those to a consumer's progress.
 //   - I5: Finalize verifies names, sizes, digests and the coverage of [log start, log end), and syncs everything.
 //   - I9: a removal names the copy's identity and starts with a rename, so it is atomic. An audit compares the
 //     log with a move's source copy before that is removed, and repairs damage from it.

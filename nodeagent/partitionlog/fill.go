@@ -73,29 +73,21 @@ func (l *Log) BeginFill(ctx context.Context, f Fill) error {
 		l.queue.Unlock()
 		return err
 	}
-	if t := l.queue.frozen; t != nil {
-		l.queue.Unlock()
-		return frozenError(l.p, *t)
-	}
 	l.queue.filling = true
 	reqs := l.queue.drainLocked()
 	l.queue.Unlock()
 	finish(reqs, 0, l.fillingError())
 	defer l.resumeFill() // allows appends again if the fill was not recorded
-	select {
-	case l.write <- struct{}{}:
-		defer func() { <-l.write }()
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-	// No append is in progress and any hidden tail is cut before the next one, so the fill starts at the HWM.
-	if l.fillConflicts(f) {
-		return l.saveStructural()
-	}
-	return l.save(l.changedState(func() {
-		f.At = l.view.hwm
-		l.view.setGroup(f.String(), position{used: l.view.written})
-	}))
+	return l.change(ctx, func() error {
+		// No append is in progress and any hidden tail is cut before the next one, so the fill starts at the HWM.
+		if l.fillConflicts(f) {
+			return l.saveStructural()
+		}
+		return l.save(l.changedState(func() {
+			f.At = l.view.hwm
+			l.view.setGroup(f.String(), position{used: l.view.written})
+		}))
+	})
 }
 
 func (l *Log) fillConflicts(f Fill) bool {
@@ -129,15 +121,17 @@ func (l *Log) saveStructural() error {
 // SkipFill drops the next n records from the newest fill, because the follower no longer has them.
 func (l *Log) SkipFill(n uint64) error {
 	defer l.resumeFill()
-	f, restored, ok := l.Filling()
-	if !ok {
-		return nil
-	}
-	return l.save(l.changedState(func() {
-		l.view.deleteGroup(f.String())
-		f.From += cluster.Offset(min(n, uint64(f.Until-f.From)-restored))
-		l.view.setGroup(f.String(), position{used: l.view.written})
-	}))
+	return l.change(context.Background(), func() error {
+		f, restored, ok := l.Filling()
+		if !ok {
+			return nil
+		}
+		return l.save(l.changedState(func() {
+			l.view.deleteGroup(f.String())
+			f.From += cluster.Offset(min(n, uint64(f.Until-f.From)-restored))
+			l.view.setGroup(f.String(), position{used: l.view.written})
+		}))
+	})
 }
 
 func (l *Log) fillingError() error {

@@ -2,6 +2,7 @@ package partitionlog
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -98,6 +99,10 @@ func (l *Log) Follow(m Mark) error {
 	if err := l.usable(); err != nil {
 		return err
 	}
+	return l.change(context.Background(), func() error { return l.saveMark(m) })
+}
+
+func (l *Log) saveMark(m Mark) error {
 	var marks []Mark
 	err := l.save(l.changedState(func() {
 		marks = l.marksLocked()
@@ -178,39 +183,45 @@ func (l *Log) GoOn(follower cluster.TopicID, history uint64, from cluster.Offset
 
 // Hold keeps the records starting at from beyond their retention, for a follower topic; see Options.FollowHold.
 func (l *Log) Hold(follower cluster.TopicID, from cluster.Offset) error {
-	if err := l.checkOpen(); err != nil {
-		return err
-	}
 	name := fmt.Sprintf("%s%d", holdPrefix, follower)
-	l.view.Lock()
-	old, ok := l.view.groups[name]
-	if ok && old.offset == from {
+	return l.change(context.Background(), func() error {
+		l.view.Lock()
+		old, ok := l.view.groups[name]
+		if ok && old.offset == from {
+			l.view.Unlock()
+			return nil
+		}
+		l.view.setGroup(name, position{offset: from, used: l.view.written})
+		l.view.seq++
+		seq := l.view.seq
 		l.view.Unlock()
-		return nil
-	}
-	l.view.setGroup(name, position{offset: from, used: l.view.written})
-	l.view.seq++
-	seq := l.view.seq
-	l.view.Unlock()
-	return l.save(seq)
+		return l.save(seq)
+	})
 }
 
-// lowestHold returns the lowest offset held for any follower. It drops the holds of topics that no longer follow this
-// one.
-func (l *Log) lowestHold() (from cluster.Offset, any bool) {
+func parseHold(group string) (follower cluster.TopicID, ok bool) {
+	_, err := fmt.Sscanf(group, holdPrefix+"%d", &follower)
+	return follower, err == nil
+}
+
+// dropObsoleteHolds drops the holds of topics that no longer follow this one.
+func (l *Log) dropObsoleteHolds() {
 	l.view.Lock()
 	defer l.view.Unlock()
-	for name, g := range l.view.groups {
-		var id cluster.TopicID
-		if _, err := fmt.Sscanf(name, holdPrefix+"%d", &id); err != nil {
-			continue
-		}
-		if !l.store.opts.Follows(id, l.p.Topic) {
+	for name := range l.view.groups {
+		if id, ok := parseHold(name); ok && !l.store.opts.Follows(id, l.p.Topic) {
 			l.view.deleteGroup(name)
 			l.view.seq++ // persisted by the next save
-			continue
 		}
-		if !any || g.offset < from {
+	}
+}
+
+// lowestHold returns the lowest offset held for any current follower.
+func (l *Log) lowestHold() (from cluster.Offset, any bool) {
+	l.view.RLock()
+	defer l.view.RUnlock()
+	for name, g := range l.view.groups {
+		if id, ok := parseHold(name); ok && l.store.opts.Follows(id, l.p.Topic) && (!any || g.offset < from) {
 			from, any = g.offset, true
 		}
 	}

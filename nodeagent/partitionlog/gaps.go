@@ -2,6 +2,7 @@ package partitionlog
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"math"
@@ -114,6 +115,10 @@ func (l *Log) NoteGaps(records []store.Record) error {
 	if !slices.ContainsFunc(records, IsPlaceholder) {
 		return nil
 	}
+	return l.change(context.Background(), func() error { return l.saveGaps(records) })
+}
+
+func (l *Log) saveGaps(records []store.Record) error {
 	now := l.store.opts.Clock().UnixMilli()
 	return l.save(l.changedState(func() {
 		var runs cluster.OffsetRanges
@@ -177,7 +182,7 @@ func (l *Log) expireGapsLocked(start cluster.Offset) {
 }
 
 // TakeExpiredGaps returns the lost offsets that retention removed before a group reached them. Each is returned once,
-// or again after a crash. The result changes only when the log start does.
+// or again after a crash or a move. The result changes only when the log start does.
 func (l *Log) TakeExpiredGaps(group string) (lost cluster.OffsetRanges) {
 	l.view.Lock()
 	for name := range l.view.groups {

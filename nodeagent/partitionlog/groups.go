@@ -108,7 +108,9 @@ func (l *Log) Position(group string) (cluster.Offset, cluster.OffsetRanges, bool
 // Both are clamped to [log start, HWM]. An offset below the committed one changes nothing.
 //
 // acked must include the group's earlier acknowledgements. The log retains the slice, and keeps only its lowest
-// MaxAckedRanges ranges. Concurrent calls share a sync. Commits are accepted during a freeze.
+// MaxAckedRanges ranges. Concurrent calls share a sync.
+//
+// Commits are accepted during a freeze. If the move then loses one, its records are only delivered again.
 func (l *Log) Commit(group string, off cluster.Offset, acked cluster.OffsetRanges) error {
 	if err := cluster.ValidateGroupName(group); err != nil {
 		return err
@@ -163,15 +165,16 @@ func (l *Log) Use(group string) bool {
 	return true
 }
 
-// DeleteGroup durably deletes a group and reports whether it existed. Its name can be reused.
-func (l *Log) DeleteGroup(group string) (bool, error) {
-	if err := l.checkOpen(); err != nil {
-		return false, err
-	}
-	if _, _, ok := l.Position(group); !ok {
-		return false, nil
-	}
-	return true, l.save(l.changedState(func() { l.view.deleteGroup(group) }))
+// DeleteGroup durably deletes a group and reports whether it existed. Its name can be reused. FROZEN and NOT_OWNER mean
+// that nothing changed.
+func (l *Log) DeleteGroup(group string) (existed bool, err error) {
+	err = l.changeGroup(func() error {
+		if _, _, existed = l.Position(group); !existed {
+			return l.saveStructural() // an earlier deletion may have failed to save
+		}
+		return l.save(l.changedState(func() { l.view.deleteGroup(group) }))
+	})
+	return existed, err
 }
 
 // Group describes a consumer group.
@@ -207,9 +210,13 @@ func (s *Store) Left() map[GroupOf]uint64 {
 // expireGroups deletes the groups that have been idle for at least after. It also saves the idle times of the others
 // periodically, so that frequent restarts do not prevent expiry.
 func (l *Log) expireGroups(after time.Duration) error {
-	if after <= 0 || l.usable() != nil || l.Frozen() != nil {
+	if after <= 0 {
 		return nil
 	}
+	return l.maintain(func() error { return l.deleteIdleGroups(after) })
+}
+
+func (l *Log) deleteIdleGroups(after time.Duration) error {
 	now := l.store.opts.Uptime()
 	var expired []string
 	l.view.Lock()

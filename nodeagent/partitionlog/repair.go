@@ -249,11 +249,14 @@ func (r *repair) install(sl *slot) error {
 	if sl.view.log != old {
 		return notOwner(sl.p)
 	}
-	if t := old.Frozen(); t != nil {
-		return frozenError(sl.p, *t)
+	// No freeze can follow: a damaged log accepts only a fence, which waits for the structure lock.
+	if err := old.change(context.Background(), func() error {
+		old.noteExact(r.result)
+		old.noteLost(r.result.Lost)
+		return nil
+	}); err != nil {
+		return err
 	}
-	old.noteExact(r.result)
-	old.noteLost(r.result.Lost)
 	_ = old.close() // everything acknowledged is synced
 	swapErr := r.swap()
 	l, err := s.openChecked(sl, old.Epoch(), nil)

@@ -32,34 +32,24 @@ func (l *Log) ResetGroup(group string, to cluster.Offset, dry bool) (r Reset, er
 		defer l.view.RUnlock()
 		return l.resetLocked(group, to)
 	}
-	// Take the write lock, which a freeze waits for before the final manifest. A reset is then either included in the
-	// move or refused.
-	if err := l.lock(); err != nil {
-		return Reset{}, err
-	}
-	defer func() { <-l.write }()
-	if err := l.checkOpen(); err != nil {
-		return Reset{}, err
-	}
-	if t := l.Frozen(); t != nil {
-		return Reset{}, frozenError(l.p, *t)
-	}
-	// A structural change replaces both slots of the state file. Otherwise a power failure could restore the previous
-	// state's acknowledgements; see withAcked.
-	seq := l.changedState(func() {
-		if r, err = l.resetLocked(group, to); err == nil {
-			l.view.setGroup(group, position{offset: r.To, used: l.store.opts.Uptime()})
+	err = l.changeGroup(func() (err error) {
+		// A structural change replaces both slots of the state file. Otherwise a power failure could restore the
+		// previous state's acknowledgements; see withAcked.
+		seq := l.changedState(func() {
+			if r, err = l.resetLocked(group, to); err == nil {
+				l.view.setGroup(group, position{offset: r.To, used: l.store.opts.Uptime()})
+			}
+		})
+		if err != nil {
+			return err
 		}
+		if err := l.save(seq); err != nil {
+			return fmt.Errorf("set group %s of partition %s: %w", group, l.p, err)
+		}
+		return nil
 	})
 	if err != nil {
 		return Reset{}, err
-	}
-	if err := l.save(seq); err != nil {
-		return Reset{}, fmt.Errorf("set group %s of partition %s: %w", group, l.p, err)
-	}
-	// Invariant I10: a source that was suspended must not confirm a reset that a promoted destination cannot have.
-	if !l.leased() {
-		return Reset{}, l.leaseExpiredError()
 	}
 	return r, nil
 }

@@ -46,14 +46,16 @@ func (l *Log) enforceRetention() error {
 		return nil
 	}
 	oldest := l.store.opts.Clock().Add(-keep).UnixMilli()
-	if may := l.store.opts.MayExpire; may != nil && !may() || l.lock() != nil {
+	if may := l.store.opts.MayExpire; may != nil && !may() {
 		return nil
 	}
-	defer func() { <-l.write }()
+	return l.maintain(func() error { return l.expireRecords(oldest) })
+}
+
+// expireRecords deletes the segments whose records are all older than oldest. The write lock is held.
+func (l *Log) expireRecords(oldest int64) error {
 	defer l.active.release(l.store.files)
-	if l.usable() != nil || l.Frozen() != nil {
-		return nil
-	}
+	l.dropObsoleteHolds()
 	// Delete sealed segments first, because sealing the active one can fail on a full disk.
 	if err := l.deleteExpired(oldest); err != nil || len(l.view.segs) == 0 {
 		return err

@@ -1861,6 +1861,13 @@ paths:
                   description: As in ListGroupsRequest.
                   schema:
                     type: string
+                - name: remaining.indexes
+                  in: query
+                  schema:
+                    type: array
+                    items:
+                        type: integer
+                        format: uint32
             servers:
                 - url: '{scheme}://{agent}'
                   description: Any agent.

@@ -1,6 +1,7 @@
 package move
 
 import (
+	"bytes"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -72,6 +73,8 @@ func (c *stepper) measured(m Measured, save bool) {
 	}
 	s.Total, s.Missing = m.Total, m.Missing
 	s.ReadHWM = max(s.ReadHWM, m.HWM)
+	// A held move may copy nothing for days. A forced promotion must still not bring back a group that was deleted.
+	save = save || s.Held && m.Missing == 0 && !bytes.Equal(s.Meta, m.Meta)
 	s.Meta = m.Meta
 	if save {
 		c.emit(Save)

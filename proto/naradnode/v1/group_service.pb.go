@@ -444,7 +444,10 @@ type DeleteGroupRequest struct {
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Group string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
 	// As in ListGroupsRequest.
-	OwnedTopicId  uint64 `protobuf:"varint,3,opt,name=owned_topic_id,json=ownedTopicId,proto3" json:"owned_topic_id,omitempty"`
+	OwnedTopicId uint64 `protobuf:"varint,3,opt,name=owned_topic_id,json=ownedTopicId,proto3" json:"owned_topic_id,omitempty"`
+	// Between agents: the partitions that earlier attempts have not covered, or an empty list for all. Absent from older
+	// agents, which do not retry, so a frozen partition fails their request.
+	Remaining     *PartitionIndexes `protobuf:"bytes,4,opt,name=remaining,proto3" json:"remaining,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -498,6 +501,13 @@ func (x *DeleteGroupRequest) GetOwnedTopicId() uint64 {
 		return x.OwnedTopicId
 	}
 	return 0
+}
+
+func (x *DeleteGroupRequest) GetRemaining() *PartitionIndexes {
+	if x != nil {
+		return x.Remaining
+	}
+	return nil
 }
 
 // DeleteGroupResponse answers DeleteGroup.
@@ -924,11 +934,12 @@ const file_naradnode_v1_group_service_proto_rawDesc = "" +
 	"\x06unread\x18\x04 \x01(\x04H\x00R\x06unread\x88\x01\x01\x12\x1b\n" +
 	"\tnot_owned\x18\x05 \x03(\rR\bnotOwned\x12.\n" +
 	"\x05names\x18\x06 \x03(\v2\x18.naradnode.v1.GroupNamesR\x05namesB\t\n" +
-	"\a_unread\"f\n" +
+	"\a_unread\"\xa4\x01\n" +
 	"\x12DeleteGroupRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12$\n" +
-	"\x0eowned_topic_id\x18\x03 \x01(\x04R\fownedTopicId\"\x91\x01\n" +
+	"\x0eowned_topic_id\x18\x03 \x01(\x04R\fownedTopicId\x12<\n" +
+	"\tremaining\x18\x04 \x01(\v2\x1e.naradnode.v1.PartitionIndexesR\tremaining\"\x91\x01\n" +
 	"\x13DeleteGroupResponse\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\x01 \x01(\rR\n" +
@@ -1004,20 +1015,21 @@ var file_naradnode_v1_group_service_proto_depIdxs = []int32{
 	4,  // 2: naradnode.v1.ConsumerGroup.blocking:type_name -> naradnode.v1.BlockingRecord
 	3,  // 3: naradnode.v1.ListGroupsResponse.groups:type_name -> naradnode.v1.ConsumerGroup
 	2,  // 4: naradnode.v1.ListGroupsResponse.names:type_name -> naradnode.v1.GroupNames
-	1,  // 5: naradnode.v1.DeleteGroupResponse.covered:type_name -> naradnode.v1.PartitionIndexes
-	12, // 6: naradnode.v1.ResetGroupRequest.time:type_name -> google.protobuf.Timestamp
-	9,  // 7: naradnode.v1.ResetGroupResponse.partitions:type_name -> naradnode.v1.PartitionReset
-	0,  // 8: naradnode.v1.GroupService.ListGroups:input_type -> naradnode.v1.ListGroupsRequest
-	6,  // 9: naradnode.v1.GroupService.DeleteGroup:input_type -> naradnode.v1.DeleteGroupRequest
-	8,  // 10: naradnode.v1.GroupService.ResetGroup:input_type -> naradnode.v1.ResetGroupRequest
-	5,  // 11: naradnode.v1.GroupService.ListGroups:output_type -> naradnode.v1.ListGroupsResponse
-	7,  // 12: naradnode.v1.GroupService.DeleteGroup:output_type -> naradnode.v1.DeleteGroupResponse
-	10, // 13: naradnode.v1.GroupService.ResetGroup:output_type -> naradnode.v1.ResetGroupResponse
-	11, // [11:14] is the sub-list for method output_type
-	8,  // [8:11] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	1,  // 5: naradnode.v1.DeleteGroupRequest.remaining:type_name -> naradnode.v1.PartitionIndexes
+	1,  // 6: naradnode.v1.DeleteGroupResponse.covered:type_name -> naradnode.v1.PartitionIndexes
+	12, // 7: naradnode.v1.ResetGroupRequest.time:type_name -> google.protobuf.Timestamp
+	9,  // 8: naradnode.v1.ResetGroupResponse.partitions:type_name -> naradnode.v1.PartitionReset
+	0,  // 9: naradnode.v1.GroupService.ListGroups:input_type -> naradnode.v1.ListGroupsRequest
+	6,  // 10: naradnode.v1.GroupService.DeleteGroup:input_type -> naradnode.v1.DeleteGroupRequest
+	8,  // 11: naradnode.v1.GroupService.ResetGroup:input_type -> naradnode.v1.ResetGroupRequest
+	5,  // 12: naradnode.v1.GroupService.ListGroups:output_type -> naradnode.v1.ListGroupsResponse
+	7,  // 13: naradnode.v1.GroupService.DeleteGroup:output_type -> naradnode.v1.DeleteGroupResponse
+	10, // 14: naradnode.v1.GroupService.ResetGroup:output_type -> naradnode.v1.ResetGroupResponse
+	12, // [12:15] is the sub-list for method output_type
+	9,  // [9:12] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_naradnode_v1_group_service_proto_init() }
