@@ -309,35 +309,17 @@ func (st *state) forceCompleteMove(c *storagev1.ForceCompleteMove, a cluster.Ass
 		}
 		return st.mismatch(a, move)
 	}
-	source := st.nodes[a.Owner]
-	// Invariant I10: the source must be dead, in the same incarnation that the copy was made from.
-	if source.Status != cluster.NodeDead {
-		return st.gate(a, "source_dead", "its owner %s is alive with incarnation %d", source.ID, source.Incarnation)
+	source, leo := st.nodes[a.Owner], c.GetStagedLeo()
+	promotion := cluster.Promotion{
+		Source: source, DeadHWM: source.DeadHWM(p), Incarnation: cluster.Incarnation(c.GetSourceIncarnation()),
+		End: cluster.Offset(leo), ReadHWM: cluster.Offset(c.GetReadHwm()), AcceptLoss: c.GetAcceptLoss(),
 	}
-	if source.Incarnation != cluster.Incarnation(c.GetSourceIncarnation()) {
-		return st.gate(a, "source_incarnation", "its owner %s died as incarnation %d, the copy is from %d",
-			source.ID, source.Incarnation, c.GetSourceIncarnation())
+	if gate, reason := promotion.Refusal(); gate != "" {
+		err := cluster.Errorf(cluster.ReasonGate, "partition %s can't be promoted: %s", st.partitionName(p), reason)
+		err.Field, err.Assignment, err.MoveID = string(gate), &a, a.MoveID
+		return Result{Assignment: &a, Err: err}
 	}
-	if source.Maintenance {
-		return st.gate(a, "maintenance", "its owner %s is in maintenance", source.ID)
-	}
-	// A new leader that never heard from the node does not know what it acknowledged.
-	if source.DeadHWMsUnknown && !c.GetAcceptLoss() {
-		return st.gate(a, "completeness",
-			"the copy ends at offset %d, and the high watermark of owner %s was unknown to the controller that "+
-				"declared it dead",
-			c.GetStagedLeo(), source.ID)
-	}
-	leo, need := c.GetStagedLeo(), max(c.GetReadHwm(), deadHWM(source, p))
-	var missing uint64
-	if leo < need {
-		if !c.GetAcceptLoss() {
-			return st.gate(a, "completeness",
-				"the copy ends at offset %d, the last known high watermark is %d: %d records may be missing",
-				leo, need, need-leo)
-		}
-		missing = need - leo
-	}
+	missing := promotion.Missing()
 	o := st.endMove(a, cluster.OutcomeForced, cluster.Outcome{
 		Epoch: a.Epoch + 1, PromotedLEO: cluster.Offset(leo), MissingAtMost: missing})
 	after := st.flip(a)
@@ -363,23 +345,6 @@ func (st *state) salvageEarlierCopies(a cluster.Assignment, but cluster.MoveID) 
 		o.Kind, o.Opened, o.Epoch, o.PromotedLEO = cluster.OutcomeForced, false, a.OwnerEpoch, 0
 		st.putOutcome(o)
 	}
-}
-
-func (st *state) gate(a cluster.Assignment, field, format string, args ...any) Result {
-	err := cluster.Errorf(cluster.ReasonGate, "partition %s can't be promoted: %s",
-		st.partitionName(a.Partition), fmt.Sprintf(format, args...))
-	err.Field, err.Assignment, err.MoveID = field, &a, a.MoveID
-	return Result{Assignment: &a, Err: err}
-}
-
-func deadHWM(n cluster.Node, p cluster.PartitionID) uint64 {
-	var hwm uint64
-	for _, h := range n.DeadHWMs {
-		if h.Partition == p {
-			hwm = max(hwm, uint64(h.Offset))
-		}
-	}
-	return hwm
 }
 
 func (st *state) reportOpened(c *storagev1.ReportOpened, a cluster.Assignment) Result {

@@ -133,3 +133,12 @@ func (r *run) movesLog() bool {
 	topic, ok := r.m.cfg.Topic(r.p.Topic)
 	return ok && topic.Store == ""
 }
+
+// movesService reports whether the partition is known not to be a log.
+func (r *run) movesService() bool {
+	if r.m.cfg.Topic == nil {
+		return false
+	}
+	topic, _ := r.m.cfg.Topic(r.p.Topic)
+	return topic.Store != ""
+}

@@ -23,8 +23,8 @@ func (r *run) promote(ctx context.Context, meta []byte) (move.Event, error) {
 	if len(meta) == 0 {
 		// Only a warm move has no manifest. Its source does not check the lease, and may still be accepting writes.
 		return nil, cluster.Errorf(cluster.ReasonGate,
-			"a standby is never promoted without its source: restart the agent of %s, or restore a backup and run "+
-				`"naradctl-plane store replace TOPIC/INDEX --node NODE --dir DIRECTORY"`,
+			"a standby is never promoted without its source: restart the agent of %s; if its host is permanently "+
+				`gone, power it off and run "naradctl-plane store replace TOPIC/INDEX --node THIS-NODE --standby"`,
 			r.sourceID)
 	}
 	m := r.copy.manifest

@@ -181,13 +181,10 @@ func (r *run) onDisk() (move.Started, error) {
 // observe handles the source's node record, when the move starts and whenever the record changes.
 func (r *run) observe(n cluster.Node) {
 	r.address.Store(&n.Address)
-	e := move.SourceSeen{Dead: n.Status == cluster.NodeDead, Incarnation: n.Incarnation}
-	for _, h := range n.DeadHWMs {
-		if h.Partition == r.p {
-			e.HWM = h.Offset
-		}
-	}
-	r.send(e)
+	r.send(move.SourceSeen{
+		Dead: n.Status == cluster.NodeDead, Incarnation: n.Incarnation, HWM: n.DeadHWM(r.p),
+		Unreported: n.DeadHWMsUnknown, Maintenance: n.Maintenance,
+	})
 }
 
 func (r *run) input(ctx context.Context, e move.Event) {
@@ -195,7 +192,7 @@ func (r *run) input(ctx context.Context, e move.Event) {
 	var effects []move.Effect
 	r.st, effects = move.Step(r.st, move.Input{
 		Now: r.m.cfg.Runtime.Now(), Jitter: jitter(), Settings: r.m.settings(), Held: r.m.held(r.p, r.move),
-		Pacing: r.m.cfg.Pacer != nil, Event: e,
+		Pacing: r.m.cfg.Pacer != nil, Service: r.movesService(), Event: e,
 	})
 	now := r.st
 	r.snapshot.Store(&now)
@@ -348,6 +345,9 @@ func (r *run) progress() cluster.MoveProgress {
 		st.Bandwidth = 0
 	}
 	plan := r.currentPlan()
+	if r.plan.Load() == nil {
+		plan.Warm = st.Stats.Warm // after a restart there is no plan until the source responds, but there is a standby
+	}
 	return cluster.MoveProgress{
 		Warm: plan.Warm, FallbackReason: plan.Reason,
 		Partition: r.p, MoveID: r.move, Phase: shown, Done: st.Total - min(missing, st.Total), Total: st.Total,

@@ -180,7 +180,8 @@ existed only on that disk is lost, including its ingress queue. Older copies on 
 
 This requires --accept-loss. It is refused for a live node, and while an in-flight move has a copy that
 could be promoted instead. If the disk is recovered later, start its agent and salvage its records with
-"cluster partition adopt". A database cannot be salvaged: restore its backup first with "store replace".`,
+"cluster partition adopt". A database cannot be salvaged: first serve its standby or a backup with
+"store replace".`,
 		Example: "  naradctl-plane cluster members forget node-3 --dry-run\n" +
 			"  naradctl-plane cluster members forget node-3 --accept-loss",
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -205,6 +206,9 @@ func lostTable(w io.Writer, id string, m *planev1.ForgetMemberResponse, dryRun b
 		}
 	}
 	for _, l := range m.GetLost() {
+		if saved := l.GetMoveCopy(); saved != "" && dryRun {
+			fmt.Fprintln(w, saved)
+		}
 		for _, node := range l.GetKeptOn() {
 			fmt.Fprintf(w, "%s may have another copy of %s, newer than any backup; if so, it is kept, and listed at "+
 				"the latest once %s is forgotten: naradctl-plane cluster partition copies --from %[1]s\n",

@@ -207,7 +207,9 @@ be dead, and must have responded at least once during this move.
 
 A copy that is known to be incomplete requires --accept-loss. The reported loss is a lower bound: the
 source may have acknowledged more after its last report. If its disk returns, the missing records are
-appended to the topic.`,
+appended to the topic.
+
+A service's copy is never promoted this way. "store replace --standby" serves the standby of a warm move.`,
 		Example: "  naradctl-plane cluster move force-promote orders/3\n" +
 			"  naradctl-plane cluster move force-promote orders/3 --accept-loss",
 		RunE: onPartition(func(cmd *cobra.Command, which *planev1.Partition) error {

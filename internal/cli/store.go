@@ -439,6 +439,9 @@ func (r *replacement) confirm(ctx context.Context, in io.Reader) error {
 
 // printConsequences describes what the replacement would do.
 func (r *replacement) printConsequences(w io.Writer, m *planev1.ReplacePartitionResponse) {
+	if saved := m.GetMoveCopy(); saved != "" {
+		fmt.Fprintln(w, saved)
+	}
 	had := ""
 	if m.GetBytes() > 0 {
 		had = ", " + size(m.GetBytes())

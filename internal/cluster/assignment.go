@@ -206,16 +206,6 @@ const (
 	PhaseBlocked MovePhase = "blocked"
 )
 
-// Gate is a precondition of a forced promotion.
-type Gate string
-
-// The gates that the destination of a move checks.
-const (
-	GateReached      Gate = "reached"      // the source has responded during this move
-	GateIncarnation  Gate = "incarnation"  // the copy is from the source's last incarnation
-	GateCompleteness Gate = "completeness" // the copy has every record that the source acknowledged
-)
-
 // MoveProgress is the progress of a running move, which its destination reports in heartbeats. It is not replicated.
 type MoveProgress struct {
 	Partition      PartitionID

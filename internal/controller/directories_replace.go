@@ -9,6 +9,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/controller/report"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
@@ -53,6 +54,12 @@ func (s *DirectoryService) ReplacePartition(
 		res.EarlierOwners = earlierOwners(r)[a.Partition]
 	})
 	res.Bytes = uint64(s.live.Load(a).Bytes)
+	otherwise := "" // the alternative to a backup or an empty directory
+	if !req.GetStandby() {
+		if res.MoveCopy, _ = report.MoveCopy(s.snapshot(s.readUnsettled()), a); res.MoveCopy != "" {
+			otherwise = res.MoveCopy + "; "
+		}
+	}
 	silence := time.Since(s.live.Session(a.Owner).LastSeen)
 	switch {
 	case t.Store == "":
@@ -62,10 +69,13 @@ func (s *DirectoryService) ReplacePartition(
 	case !known:
 		return nil, cluster.NoNode(by)
 	case by != a.Owner && owner.Status != cluster.NodeDead && !a.Unconfirmed:
+		remedy := otherwise + "move it, or restore the backup on that node"
+		if req.GetStandby() {
+			remedy = "complete the move; if that node has lost the data, stop its agent and its service first"
+		}
 		return nil, cluster.Blocked("",
-			"%s is on node %s, which is alive (last heartbeat %.1fs ago): move it, "+
-				"or restore the backup on that node; a node that is gone is declared dead after %s",
-			name, a.Owner, silence.Seconds(), s.cfg.DeadAfter)
+			"%s is on node %s, which is alive (last heartbeat %.1fs ago): %s; a node that is gone is declared dead "+
+				"after %s", name, a.Owner, silence.Seconds(), remedy, s.cfg.DeadAfter)
 	case to.Status != cluster.NodeAlive:
 		return nil, cluster.Blocked("", "node %s is dead: specify the node that has the restored backup", by)
 	}
@@ -92,9 +102,9 @@ func (s *DirectoryService) ReplacePartition(
 		return res, nil
 	case !req.GetConfirmed():
 		return nil, cluster.Blocked("",
-			"node %s's copy of %s, %s, will be abandoned, and two services will accept writes if that host is still "+
-				"running: power it off first (override: --yes)",
-			a.Owner, name, sizeOrUnknown(res.Bytes))
+			"%snode %s's copy of %s, %s, will be abandoned, and two services will accept writes if that host is "+
+				"still running: power it off first (override: --yes)",
+			otherwise, a.Owner, name, sizeOrUnknown(res.Bytes))
 	}
 	r, err := s.commit(ctx, id, &storagev1.ReplacePartition{
 		Partition: partitionRef(a.Partition), ExpectEpoch: uint64(a.Epoch), Incarnation: uint64(owner.Incarnation),

@@ -168,7 +168,7 @@ func TestDrainOfADeadNodeIsNamed(t *testing.T) {
 		l.pass(6 * time.Second)
 		want := []string{
 			fmt.Sprintf("partition t/%d: its move to b, which holds 1.0 MiB of 2.0 MiB, is waiting: "+
-				"source a is dead; promotion after 2m0s", copied.Partition.Index),
+				"source a is dead, and the copy is not promoted automatically", copied.Partition.Index),
 			fmt.Sprintf("partition t/%d: its move to b, which holds an unknown part of it, is waiting: "+
 				"source a is dead",
 				moving[1].Partition.Index),

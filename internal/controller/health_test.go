@@ -220,3 +220,54 @@ func TestServiceMoveFromADownSourcePromisesNoPromotion(t *testing.T) {
 		l.refused(cluster.ReasonGate)(l.leader().Moves.ForcePromoteMove(l.ctx, promote))
 	})
 }
+
+// Advice about a dead source names the move's copy, with the flags that its promotion needs.
+func TestADeadSourceLeadsToTheMovesCopy(t *testing.T) {
+	const promote = `"naradctl-plane cluster move force-promote t/0`
+	for name, c := range map[string]struct {
+		progress    cluster.MoveProgress
+		maintenance bool
+		want        string
+		promised    bool
+	}{
+		"complete":    {progress: cluster.MoveProgress{Done: 100}, want: promote + `"`, promised: true},
+		"incomplete":  {progress: cluster.MoveProgress{Done: 26}, want: promote + ` --accept-loss"`},
+		"maintenance": {progress: cluster.MoveProgress{Done: 100}, maintenance: true, want: `stop a" and ` + promote},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inLab(t, 1, func(l *lab) {
+				l.join("a")
+				l.topic("t", 1)
+				l.open(l.state().Assignments[0], 0)
+				l.join("b")
+				l.accepted(l.leader().Moves.StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "t", To: "b"}))
+				if c.maintenance {
+					l.accepted(l.leader().Nodes.SetMaintenance(l.ctx,
+						&planev1.SetMaintenanceRequest{Id: "a", Maintenance: true}))
+				}
+				a, p := l.moving()[0], c.progress
+				l.agent("a", func(a *agent) { a.silent = true })
+				// An older agent announces every promotion.
+				p.Partition, p.MoveID, p.Phase, p.Total = a.Partition, a.MoveID, cluster.PhaseWaiting, 100
+				p.LastError = "source a is dead; promotion after 2m0s"
+				l.report("b", p)
+				l.pass(time.Minute)
+				l.wantFinding(degraded, c.want)
+				list, err := l.leader().Moves.ListMoves(l.ctx, &planev1.ListMovesRequest{})
+				must(t, err)
+				if strings.Contains(list.String(), "promotion after") != c.promised {
+					t.Errorf("promised is %t in %v", !c.promised, list)
+				}
+
+				l.agent("b", func(a *agent) { a.silent = true })
+				l.pass(time.Minute)
+				l.wantFinding(degraded, "may have left the newest copy of t/0 on b")
+				list, err = l.leader().Moves.ListMoves(l.ctx, &planev1.ListMovesRequest{})
+				must(t, err)
+				if strings.Contains(list.String(), "promotion after") {
+					t.Errorf("a dead destination promises a promotion: %v", list)
+				}
+			})
+		})
+	}
+}

@@ -2,6 +2,7 @@ package controller
 
 import (
 	"context"
+	"fmt"
 	"math/rand/v2"
 	"time"
 
@@ -37,13 +38,8 @@ func (s *MoveService) ForcePromoteMove(
 	ctx context.Context, req *planev1.ForcePromoteMoveRequest,
 ) (*planev1.ForcePromoteMoveResponse, error) {
 	m, owner, err := s.orderMove(ctx, req, true, req.GetAcceptLoss())
-	res := &planev1.ForcePromoteMoveResponse{Move: m}
-	for _, h := range owner.DeadHWMs {
-		if h.Partition == wire.PartitionFromProto(m.GetAssignment().GetPartition()) {
-			res.KnownHwm = max(res.KnownHwm, uint64(h.Offset))
-		}
-	}
-	return res, err
+	known := owner.DeadHWM(wire.PartitionFromProto(m.GetAssignment().GetPartition()))
+	return &planev1.ForcePromoteMoveResponse{Move: m, KnownHwm: uint64(known)}, err
 }
 
 // orderMove queues an order for the next heartbeat response to a move's destination. It returns the move and its
@@ -74,8 +70,15 @@ func (s *MoveService) orderMove(
 	}
 	switch {
 	case promote && topic.Store != "":
-		err = gate("store", "the copy of a service is never promoted without its source: restart the agent of %s, "+
-			"or restore a backup with %q", a.Owner, report.ReplaceCommand(name))
+		otherwise := fmt.Sprintf("restore a backup with %q", report.ReplaceCommand(name))
+		if saved, _ := report.MoveCopy(s.snapshot(s.readUnsettled()), a); saved != "" {
+			otherwise = saved + "; or " + otherwise
+		}
+		err = gate("store", "the copy of a service is never promoted without its source: restart the agent of %s; "+
+			"if its host is permanently gone, %s", a.Owner, otherwise)
+	case target.Status != cluster.NodeAlive && owner.Status == cluster.NodeDead:
+		err = cluster.Blocked("node "+string(a.Target)+" is unavailable", "the destination of %s, node %s, is "+
+			"unavailable: start it, because it may have the newest copy while %s is dead", name, a.Target, a.Owner)
 	case target.Status != cluster.NodeAlive || !s.live.Session(target.ID).Reported():
 		err = cluster.Blocked("node "+string(a.Target)+" is unavailable",
 			"the destination of %s, node %s, is unavailable: start it, or cancel the move", name, a.Target)

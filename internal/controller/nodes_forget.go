@@ -106,7 +106,10 @@ func lossSentences(lost []*planev1.LostPartition) (out []string) {
 		}
 		name := cluster.FormatPartition(l.GetPartition().GetTopic(), l.GetPartition().GetIndex())
 		text := fmt.Sprintf("%s (%s) is lost", name, reportedSize(l.GetBytes(), l.GetSizeUnknown()))
-		if l.GetStore() != "" {
+		switch saved := l.GetMoveCopy(); {
+		case saved != "":
+			text += ", but " + saved
+		case l.GetStore() != "":
 			text += ", unless you restore a backup first: " + report.ReplaceCommand(name)
 		}
 		if kept := l.GetKeptOn(); len(kept) > 0 {
@@ -164,6 +167,7 @@ func spareCopies(r fsm.Reader, c *snapshot.Cluster) (out []report.SpareCopy) {
 		a, exists := r.Assignment(p)
 		n, _ := r.Node(holder)
 		spare := report.SpareCopy{Partition: p, Owner: a.Owner, Holder: holder, Listed: listed}
+		spare.Standby = !listed && c.Live.Sessions[holder].HasStandby(a)
 		if exists && c.Topics[p.Topic].Store != "" && n.Status == cluster.NodeAlive && holder != a.Owner &&
 			!seen[spare] {
 			seen[spare], out = true, append(out, spare)
@@ -176,6 +180,11 @@ func spareCopies(r fsm.Reader, c *snapshot.Cluster) (out []report.SpareCopy) {
 	}
 	lost := false
 	for _, n := range c.Nodes {
+		for _, m := range c.Live.Sessions[n.ID].Report.GetMoves() {
+			if m.GetWarm() && m.GetPasses() > 0 { // the move may have ended
+				add(wire.PartitionFromProto(m.GetPartition()), n.ID, false)
+			}
+		}
 		lost = lost || n.Status == cluster.NodeDead && c.Holdings[n.ID].Services > 0
 		for _, k := range report.Copies(c.Live.Sessions[n.ID].Report).GetNamed() {
 			add(wire.PartitionFromProto(k.GetPartition()), n.ID, k.GetKept())
@@ -229,6 +238,10 @@ func (s *NodeService) ownedPartitions(
 			l.SalvagedFrom = earlier[a.Partition]
 		}
 		l.KeptOn = keptOn[a.Partition]
+		var command string
+		if a.Moving() || len(l.KeptOn) > 0 {
+			l.MoveCopy, command = report.MoveCopy(snap, a)
+		}
 		for _, f := range following {
 			copied, ok := w.Assignment(cluster.PartitionID{Topic: f.Record.ID, Index: a.Partition.Index})
 			if holder, _ := w.Node(copied.Owner); ok && f.Record.Parent == a.Partition.Topic &&
@@ -240,17 +253,17 @@ func (s *NodeService) ownedPartitions(
 		to, _ := w.Node(a.Target)
 		// Only the destination knows how much it has staged. If the copy had started, assume that it has some data.
 		if p, ok := snap.Live.Progress(a); ok && p.Total > 0 && to.Status == cluster.NodeAlive {
-			name := w.Name(a.Partition)
-			if l.Store != "" { // a service's copy cannot be promoted
+			cancel := fmt.Sprintf("run \"naradctl-plane cluster move cancel %s\" first", w.Name(a.Partition))
+			switch {
+			case command != "":
+				blockers = append(blockers, l.MoveCopy+" first, or cancel the move")
+			case l.Store != "":
 				blockers = append(blockers, fmt.Sprintf("%s holds a copy of %s, which may be newer than any backup: "+
-					"run \"naradctl-plane cluster move cancel %[2]s\" first; unless its first pass is incomplete, "+
-					"the copy is kept, and listed once the node is forgotten", a.Target, name))
-				continue
+					"%s; unless its first pass is incomplete, the copy is kept, and listed once the node is forgotten",
+					a.Target, w.Name(a.Partition), cancel))
+			default:
+				blockers = append(blockers, l.MoveCopy+"; if that disk is gone, "+cancel)
 			}
-			blockers = append(blockers,
-				fmt.Sprintf("%s holds part of %s, which would be lost with the rest: "+
-					"run \"naradctl-plane cluster move force-promote %s --accept-loss\" first, or cancel the move",
-					a.Target, name, name))
 		}
 	}
 	return lost, blockers

@@ -4247,6 +4247,9 @@ components:
                     description: |-
                         Live nodes that have another copy of a store's partition, from an earlier or an unfinished move. These copies
                          are kept, and ReplacePartition can serve one.
+                moveCopy:
+                    type: string
+                    description: What an unfinished move has copied of the partition, and how to save it. Empty if nothing.
             description: LostPartition is a partition whose data was only on the forgotten node.
         naradplane.v1.Member:
             type: object
@@ -5154,6 +5157,9 @@ components:
                     pattern: ^-?(?:0|[1-9][0-9]{0,11})(?:\.[0-9]{1,9})?s$
                     type: string
                     description: How long ago a standby last followed its source. It lacks all later writes.
+                moveCopy:
+                    type: string
+                    description: What an unfinished move had copied of the partition, and how to serve that instead. Empty with standby.
             description: ReplacePartitionResponse answers ReplacePartition.
         naradplane.v1.RetentionEffect:
             type: object

@@ -215,7 +215,7 @@ func TestBuiltinRedisServesTheStandbyOfAForgottenSource(t *testing.T) {
 	m.must(errors.Join(m.cluster.Process("node-1").Kill(), m.server.Signal(syscall.SIGKILL), m.server.Wait(m.ctx)))
 	m.does("cluster", "move", "cancel", "db/0")
 	m.nodeIs("node-1", planev1.NodeStatus_NODE_STATUS_DEAD)
-	m.says("may have left newer data on node-2", "cluster", "status")
+	m.says("next: naradctl-plane store replace db/0 --node node-2 --standby", "cluster", "status")
 	m.forgetAndRestore("node-1", "node-2", m.b, "db/quarantined/*/away")
 }
 

@@ -3,6 +3,7 @@ package cluster_test
 import (
 	"errors"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -30,10 +31,25 @@ func TestBuiltinPostgreSQLServesTheStandbyOfALostSourceAtItsPath(t *testing.T) {
 			e.must(errors.Join(err, e.cluster.Process("node-1").Kill(), servers[dir].Signal(syscall.SIGQUIT)))
 			e.nodeIs("node-1", planev1.NodeStatus_NODE_STATUS_DEAD)
 			if state == "waiting" {
-				e.says(strings.Join(promote, " "), "cluster", "status")
+				// Whatever mentions a backup or a loss names the standby first.
+				standby := strings.Join(promote, " ")
+				e.says(standby, "cluster", "moves", "-o", "wide")
+				for _, command := range []string{
+					"cluster status", "cluster moves", "cluster plan why-not db/0",
+					"cluster move force-promote db/0", "cluster members forget node-1 --dry-run",
+					"cluster members forget node-1 --accept-loss", "store replace db/0 --node node-2 --fresh",
+					"store replace db/0 --node node-2 --fresh --dry-run",
+				} {
+					out, _ := e.cli(strings.Fields(command)...)
+					before, _, named := strings.Cut(out, standby)
+					if !named || anyLoss.MatchString(before) {
+						t.Errorf("%s does not name the standby first:\n%s", command, out)
+					}
+				}
 			} else {
 				e.does("cluster", "move", "cancel", "db/0")
 				e.restart(e.cluster.Process("node-2"))
+				e.says("next: naradctl-plane "+strings.Join(promote, " "), "cluster", "status")
 			}
 			e.says("had not reached the standby", append(promote, "--dry-run")...)
 			e.wants(3, "power it off first", promote...)
@@ -116,3 +132,6 @@ func TestBuiltinPostgreSQLReportsAStoppedSubscription(t *testing.T) {
 	e.query(a, "alter subscription feed disable")
 	stopped.resolved()
 }
+
+// anyLoss matches the advice that gives up a move's copy.
+var anyLoss = regexp.MustCompile(`(restore|with|have) a backup|--fresh|members forget|move cancel|--accept-loss`)

@@ -73,6 +73,7 @@ func (c *stepper) measured(m Measured, save bool) {
 	}
 	s.Total, s.Missing = m.Total, m.Missing
 	s.ReadHWM = max(s.ReadHWM, m.HWM)
+	s.noteStaged(m)
 	// A held move may copy nothing for days. A forced promotion must still not bring back a group that was deleted.
 	save = save || s.Held && m.Missing == 0 && !bytes.Equal(s.Meta, m.Meta)
 	s.Meta = m.Meta
@@ -137,6 +138,7 @@ func copyTime(n, bandwidth cluster.Bytes) time.Duration {
 func (c *stepper) copied(e Copied) {
 	s := &c.s
 	s.Stats.Bytes += e.Bytes
+	s.StagedHWM = s.ReadHWM
 	if s.Phase == CopyingTail {
 		s.Stats.FrozenReadBytes += e.Bytes
 		c.next(Verifying)

@@ -18,7 +18,9 @@ type Input struct {
 	Held bool
 	// Pacing means that passes can be slowed down to protect clients. See State.Unpaced.
 	Pacing bool
-	Event  Event
+	// Service means that the partition is not a log, so its copy cannot be promoted.
+	Service bool
+	Event   Event
 }
 
 // Event is something that happened. Only this package implements it.
@@ -39,8 +41,12 @@ type Ticked struct{}
 type SourceSeen struct {
 	Dead        bool
 	Incarnation cluster.Incarnation
-	// HWM is the partition's last known high watermark when the source was declared dead, or zero.
-	HWM cluster.Offset
+	// HWM is the partition's last known high watermark when the source was declared dead, or zero. Unreported
+	// means that the leader had no report then.
+	HWM        cluster.Offset
+	Unreported bool
+	// Maintenance means that the source is in maintenance, which prevents a promotion.
+	Maintenance bool
 }
 
 // Hinted reports that the watch no longer shows the move as current.

@@ -106,7 +106,7 @@ func (s State) Gate() cluster.Gate {
 		return cluster.GateReached
 	case s.SourceIncarnation != s.DeadIncarnation:
 		return cluster.GateIncarnation
-	case s.ForceRefused == s.SourceIncarnation:
+	case s.ForceRefused == s.SourceIncarnation && !s.SourceInMaintenance:
 		return cluster.GateCompleteness
 	}
 	return ""
@@ -125,6 +125,8 @@ type State struct {
 	SourceIncarnation cluster.Incarnation `json:"source_incarnation,omitempty"`
 	// ReadHWM is the highest high watermark that was read from the source.
 	ReadHWM cluster.Offset `json:"read_hwm,omitempty"`
+	// StagedHWM is the high watermark of the latest manifest that was copied in full.
+	StagedHWM cluster.Offset `json:"staged_hwm,omitempty"`
 	// Meta is the shell's opaque encoding of the latest manifest, which a forced promotion needs.
 	Meta []byte `json:"meta,omitempty"`
 	// Handoff and Nonce are the token of the latest final manifest.
@@ -204,6 +206,9 @@ type State struct {
 	DeadIncarnation cluster.Incarnation `json:"-"`
 	DeadHWM         cluster.Offset      `json:"-"`
 	DeadSince       time.Duration       `json:"-"`
+	// SourceUnreported and SourceInMaintenance are as in SourceSeen.
+	SourceUnreported    bool `json:"-"`
+	SourceInMaintenance bool `json:"-"`
 	// Reaching means that the current passes are copying from a source that was declared dead but may still be
 	// reachable. ReachTried means that this has been tried since the declaration.
 	Reaching   bool `json:"-"`

@@ -172,6 +172,12 @@ func (c *stepper) sourceSeen(e SourceSeen) {
 			s.DeadSince, s.ReachTried = c.in.Now, false
 		}
 	}
+	maintenanceChanged := e.Dead && s.SourceInMaintenance != e.Maintenance
+	s.SourceUnreported, s.SourceInMaintenance = e.Unreported, e.Maintenance
+	if maintenanceChanged && !e.Maintenance {
+		// The host may be about to return, so the delay starts again. An earlier refusal may be due to the maintenance.
+		s.DeadSince, s.ForceRefused = c.in.Now, 0
+	}
 	if !e.Dead && s.PromoteAsked && s.Phase != PromoteInstalling && s.Phase != ForceFlipping {
 		// Drop the promote request: the source has recovered.
 		s.PromoteAsked, s.AcceptLoss = false, false
@@ -180,6 +186,8 @@ func (c *stepper) sourceSeen(e SourceSeen) {
 	news := wasDead != e.Dead || (e.Dead && was != e.Incarnation) ||
 		(!e.Dead && s.Reached && e.Incarnation != s.SourceIncarnation)
 	switch {
+	case !news && maintenanceChanged && s.Phase == Waiting:
+		c.start()
 	case !news:
 	case s.Phase == Waiting, s.resting():
 		c.start()
@@ -259,9 +267,11 @@ func (c *stepper) sourceIsDead() {
 		s.Passes, s.PacedPasses, s.Stalls = 0, 0, 0
 		c.enter(Measuring)
 	case c.in.Now < s.DeadSince+after && !s.PromoteAsked:
-		s.Blocked = false
-		s.LastError = fmt.Sprintf("source %s is dead; promotion after %s", s.Source, after)
+		s.Blocked, s.LastError = false, c.outlook()
 		c.waitUntil(s.DeadSince + after)
+	case s.SourceInMaintenance:
+		s.Blocked, s.LastError = true, c.outlook()
+		c.waitUntil(c.in.Now + MaxBackoff)
 	default:
 		c.enter(Promoting)
 	}

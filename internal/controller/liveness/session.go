@@ -2,6 +2,7 @@ package liveness
 
 import (
 	"math"
+	"slices"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -87,6 +88,13 @@ func (s Session) Progress(a cluster.Assignment) (cluster.MoveProgress, bool) {
 		p.Phase = cluster.PhaseCatchingUp // the report predates the cutover request
 	}
 	return p, ok
+}
+
+// HasStandby reports whether a warm move to the node has copied a partition's current data. The move may have ended.
+func (s Session) HasStandby(a cluster.Assignment) bool {
+	return slices.ContainsFunc(s.moves, func(m cluster.MoveProgress) bool {
+		return m.Partition == a.Partition && m.Warm && m.Passes > 0 && !a.BrokeAfter(m.MoveID)
+	})
 }
 
 // Ready reports whether a move to the node has caught up and waits for its cutover.

@@ -120,11 +120,6 @@ func serviceSourceIsDown(c *snapshot.Cluster, a cluster.Assignment) bool {
 	return c.Topics[a.Partition.Topic].Store != "" && isDown(c, owner)
 }
 
-func serviceSourceText(a cluster.Assignment) string {
-	return fmt.Sprintf("the agent of %s is down and may have stopped the service for the handoff; restart that agent, "+
-		"because the move cannot complete without it", a.Owner)
-}
-
 func moveText(c *snapshot.Cluster, b drain.Blocker) string {
 	a := *b.Move
 	if a.Failed() && !a.Moving() {
@@ -135,19 +130,20 @@ func moveText(c *snapshot.Cluster, b drain.Blocker) string {
 		return fmt.Sprintf("its move to %s is ready and waits for %q", a.Target, CutoverCommand(c.Name(a.Partition)))
 	}
 	if serviceSourceIsDown(c, a) {
-		return fmt.Sprintf("its move to %s is waiting: %s", a.Target, serviceSourceText(a))
+		return fmt.Sprintf("its move to %s is waiting: %s", a.Target, moveError(c, a))
 	}
 	p, _ := c.Live.Progress(a)
 	switch b.Reason {
 	case drain.MoveBlocked:
-		return fmt.Sprintf("its move to %s is blocked: %s", a.Target, p.LastError)
+		return fmt.Sprintf("its move to %s is blocked: %s", a.Target, moveError(c, a))
 	case drain.MoveRetrying:
-		return fmt.Sprintf("its move to %s failed %d times and will be retried: %s", a.Target, p.Attempt, p.LastError)
+		return fmt.Sprintf("its move to %s failed %d times and will be retried: %s", a.Target, p.Attempt,
+			moveError(c, a))
 	}
 	copied := "an unknown part of it"
 	if p.Total > 0 {
 		copied = humanize.IBytes(uint64(p.Done)) + " of " + humanize.IBytes(uint64(p.Total))
 	}
-	why := cmp.Or(p.LastError, fmt.Sprintf("source %s is dead", a.Owner))
+	why := cmp.Or(moveError(c, a), fmt.Sprintf("source %s is dead", a.Owner))
 	return fmt.Sprintf("its move to %s, which holds %s, is waiting: %s", a.Target, copied, why)
 }

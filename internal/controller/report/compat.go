@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/copies"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -81,6 +82,16 @@ func Copies(req *planev1.HeartbeatRequest) *planev1.CopyReport {
 		out.FailedDeletions = append(out.FailedDeletions, &planev1.HealthProblem{Detail: failure})
 	}
 	return out
+}
+
+// outlookLevel is the first cluster.AgentLevel that announces a promotion only if it will happen.
+const outlookLevel = 6
+
+// mayPromiseWrongly reports whether an older destination waits for a promotion that will be refused. Such an agent
+// announces one without checking the gates.
+func mayPromiseWrongly(destination *planev1.HeartbeatRequest, source cluster.Node, p cluster.MoveProgress) bool {
+	gate, _ := cluster.Promotion{Source: source, Incarnation: source.Incarnation}.Refusal()
+	return destination.GetLevel() < outlookLevel && p.Phase == cluster.PhaseWaiting && (gate != "" || p.Done < p.Total)
 }
 
 var (

@@ -110,9 +110,13 @@ func deadOutage(c *snapshot.Cluster, n cluster.Node) outage {
 		o.next = restartAgent(n)
 		return o
 	}
+	saved := firstMoveCopy(c, n.ID)
+	if saved != "" {
+		saved += "; then "
+	}
 	o.text = fmt.Sprintf(
 		"node %s is dead and owns %s: restart its agent with its data directory; if the disk is gone, "+
-			"review what would be lost with %q", n.ID, partitions(o.affected), reviewLossCommand(n.ID))
+			"%sreview what would be lost with %q", n.ID, partitions(o.affected), saved, reviewLossCommand(n.ID))
 	o.next = restartAgent(n)
 	return o
 }
@@ -297,6 +301,10 @@ func (s status) addOutages(n cluster.Node) {
 	for _, o := range outages(s.Cluster, n) {
 		if o.cause == health.IngressFull {
 			o.next = ownersRemedy(s.Cluster, s.awaitedOwners(n))
+		}
+		if spare, ok := s.unfinishedCopy(o.service); ok && o.replaces {
+			o.text += fmt.Sprintf("; before any replacement, consider the copy that an unfinished move has left on %s",
+				spare.Holder)
 		}
 		f := s.add(degraded, Cause(o.cause), o.next, "%s%s", o.text, s.oldCopyAdvice(o))
 		f.Node = string(n.ID)

@@ -93,11 +93,13 @@ func Moves(c *snapshot.Cluster) *planev1.ListMovesResponse {
 			continue
 		}
 		m := Move(a, c.Topics[a.Partition.Topic].Name, c.Live.Sessions[a.Target])
-		if p, ok := c.Live.Progress(a); ok && progressIsStale(c, a) {
+		owner, _ := c.Node(a.Owner)
+		if _, ok := c.Live.Progress(a); ok && progressIsStale(c, a) {
 			m.Progress.BytesPerSecond = 0
-			m.Progress.LastError = fmt.Sprintf("%s is silent; this is its last report", a.Target) + because(p.LastError)
-		} else if ok && serviceSourceIsDown(c, a) {
-			m.Progress.BytesPerSecond, m.Progress.LastError = 0, serviceSourceText(a)
+			m.Progress.LastError = fmt.Sprintf("%s is silent; this is its last report", a.Target) +
+				because(moveError(c, a))
+		} else if ok && (serviceSourceIsDown(c, a) || owner.Status == cluster.NodeDead) {
+			m.Progress.BytesPerSecond, m.Progress.LastError = 0, moveError(c, a)
 		} else if ok {
 			addPace(c, a, m)
 		}

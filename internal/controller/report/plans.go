@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
 	"slices"
@@ -196,7 +197,9 @@ func explainMore(
 		case !reported:
 			add("its destination %s has not reported the move yet", a.Target)
 		case p.LastError != "" && p.Phase == cluster.PhaseBlocked:
-			add("the move is blocked: %s", p.LastError)
+			add("the move is blocked: %s", moveError(c, a))
+		case owner.Status == cluster.NodeDead:
+			add("the move is waiting: %s", moveError(c, a))
 		case p.LastError != "":
 			add("attempt %d of it failed and will be retried: %s", p.Attempt, p.LastError)
 		case p.Total == 0:
@@ -213,9 +216,10 @@ func explainMore(
 		case destination.Ready(a):
 			e.NextCommand = CutoverCommand(c.Name(a.Partition))
 		}
-		if owner.Status == cluster.NodeDead {
-			add("its source %s is dead: the copy is promoted after force_promote_after=%s if it is complete",
-				a.Owner, c.Settings.ForcePromoteAfter)
+		if owner.Status == cluster.NodeDead && !serviceSourceIsDown(c, a) { // moveError says this of a service
+			saved, _ := MoveCopy(c, a)
+			add("its source %s is dead: restart its agent; if its disk is gone, %s", a.Owner,
+				cmp.Or(saved, "the move has copied nothing to serve instead"))
 		}
 	case planner.HeldBack:
 		e.NextCommand = "naradctl-plane cluster moves"

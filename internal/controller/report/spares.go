@@ -19,6 +19,8 @@ type SpareCopy struct {
 	Owner, Holder cluster.NodeID
 	// Listed means that the copy is quarantined. That of a move's destination is only after a replacement.
 	Listed bool
+	// Standby means that the copy is the standby of a warm move, which can be served as it is.
+	Standby bool
 }
 
 // advice says what the copy holds, and how to reach it.
@@ -31,28 +33,26 @@ func (c SpareCopy) advice(partition string) string {
 		"replacement (--fresh needs no backup)", partition, c.Holder, copiesCommand(c.Holder))
 }
 
-// spareCopyAdvice describes the spare copies of the first of a node's partitions that has any.
+// spareCopyAdvice describes the spare copies of the first of a node's partitions that has any, except standbys.
 func (s status) spareCopyAdvice(owner cluster.NodeID) (text string) {
 	var first cluster.PartitionID
 	for _, c := range s.SpareCopies {
-		if c.Owner == owner && (text == "" || c.Partition == first) {
+		if c.Owner == owner && !c.Standby && (text == "" || c.Partition == first) {
 			first = c.Partition
-			text += "; " + c.advice(s.Name(first))
+			text += c.advice(s.Name(first)) + "; "
 		}
 	}
 	return text
 }
 
-// standbyRemedy returns the command that promotes the standby of a partition's warm move, or "" if there is none.
-func (s status) standbyRemedy(p cluster.PartitionID) string {
-	a, _ := s.Assignment(p)
-	target, _ := s.Node(a.Target)
-	progress, _ := s.Live.Progress(a)
-	complete := progress.Warm && progress.Passes > 0
-	if !a.Moving() || !complete || target.Status != cluster.NodeAlive {
-		return ""
+// unfinishedCopy returns the copy that an unfinished move of a service has left, if any.
+func (s status) unfinishedCopy(p cluster.PartitionID) (SpareCopy, bool) {
+	for _, c := range s.SpareCopies {
+		if c.Partition == p && !c.Listed {
+			return c, true
+		}
 	}
-	return fmt.Sprintf("naradctl-plane store replace %s --node %s --standby", s.Name(p), a.Target)
+	return SpareCopy{}, false
 }
 
 // checkSpareCopies notes the copies that destinations keep because a live owner does not serve its partition.
@@ -63,8 +63,13 @@ func (s status) checkSpareCopies(owner cluster.Node) {
 			return p.GetPartition() != nil && wire.PartitionFromProto(p.GetPartition()) == c.Partition
 		}) {
 			name := s.Name(c.Partition)
-			s.note("if the files of %s on %s are lost, run \"naradctl-plane store replace %[1]s --node %[2]s --dir "+
-				"DIRECTORY\" with a backup; %[3]s", name, owner.ID, c.advice(name))
+			saved := c.advice(name)
+			if c.Standby {
+				saved = fmt.Sprintf("an unfinished move may have left newer data on %s than any backup has: to serve "+
+					"its standby, %s run %q", c.Holder, fenceOwner(owner), StandbyCommand(name, c.Holder))
+			}
+			s.note("if the files of %s on %s are lost, %s; with a backup, run \"naradctl-plane store replace %[1]s "+
+				"--node %[2]s --dir DIRECTORY\"", name, owner.ID, saved)
 		}
 	}
 }

@@ -38,7 +38,7 @@ func because(reason string) string {
 	return ": " + reason
 }
 
-// addLostServices reports a dead node's store partitions, which only a backup can replace.
+// addLostServices reports a dead node's store partitions, which only a standby or a backup can replace.
 func (s status) addLostServices(n cluster.Node) {
 	holding := s.Holdings[n.ID]
 	if holding.Services == 0 {
@@ -47,23 +47,38 @@ func (s status) addLostServices(n cluster.Node) {
 	if holder := s.NewestCopies[holding.FirstService]; holder != "" && holder != n.ID {
 		return // only a restored backup names n as the owner, and a replacement could stop a newer copy
 	}
+	standbys, firstHasOne := 0, false
+	for _, c := range s.SpareCopies {
+		if c.Owner != n.ID || !c.Standby {
+			continue
+		}
+		firstHasOne = firstHasOne || c.Partition == holding.FirstService
+		if standbys++; standbys <= MaxNamed {
+			name := s.Name(c.Partition)
+			s.add(degraded, causeServiceLost, StandbyCommand(name, c.Holder), "the current copy of %s is on dead "+
+				"node %s: if its host is permanently gone, power it off and promote the standby of the unfinished "+
+				"move, which may lack the last writes, or replace the partition with a backup", name, n.ID)
+		}
+	}
+	others := holding.Services - standbys
+	if firstHasOne {
+		if others > 0 {
+			s.note("dead node %s also owns %s without a standby, which the status names after that replacement",
+				n.ID, english.Plural(others, "service", ""))
+		}
+		return
+	}
 	what := s.Name(holding.FirstService)
 	next := ReplaceCommand(what)
-	if holding.Services > 1 {
-		what += fmt.Sprintf(" and %d more", holding.Services-1)
-	}
-	if promote := s.standbyRemedy(holding.FirstService); promote != "" {
-		s.add(degraded, causeServiceLost, promote, "the current copy of %s is on dead node %s: if its host is "+
-			"permanently gone, power it off and promote the standby of the unfinished move, which may lack the last "+
-			"writes, or replace the partition with a backup", what, n.ID)
-		return
+	if others > 1 {
+		what += fmt.Sprintf(" and %d more", others-1)
 	}
 	which, spare := "only", s.spareCopyAdvice(n.ID)
 	if spare != "" {
 		which = "current"
 	}
-	s.add(degraded, causeServiceLost, next, "the %s copy of %s is on dead node %s: if its host is permanently "+
-		"gone, restore a backup on another node and replace the partition%s", which, what, n.ID, spare)
+	s.add(degraded, causeServiceLost, next, "the %s copy of %s is on dead node %s: %sif its host is permanently "+
+		"gone, restore a backup on another node and replace the partition", which, what, n.ID, spare)
 }
 
 // ReplaceCommand returns the command that replaces a lost partition with a restored backup.

@@ -3482,7 +3482,9 @@ type LostPartition struct {
 	SizeUnknown bool `protobuf:"varint,130,opt,name=size_unknown,json=sizeUnknown,proto3" json:"size_unknown,omitempty"`
 	// Live nodes that have another copy of a store's partition, from an earlier or an unfinished move. These copies
 	// are kept, and ReplacePartition can serve one.
-	KeptOn        []string `protobuf:"bytes,160,rep,name=kept_on,json=keptOn,proto3" json:"kept_on,omitempty"`
+	KeptOn []string `protobuf:"bytes,160,rep,name=kept_on,json=keptOn,proto3" json:"kept_on,omitempty"`
+	// What an unfinished move has copied of the partition, and how to save it. Empty if nothing.
+	MoveCopy      string `protobuf:"bytes,161,opt,name=move_copy,json=moveCopy,proto3" json:"move_copy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3578,6 +3580,13 @@ func (x *LostPartition) GetKeptOn() []string {
 		return x.KeptOn
 	}
 	return nil
+}
+
+func (x *LostPartition) GetMoveCopy() string {
+	if x != nil {
+		return x.MoveCopy
+	}
+	return ""
 }
 
 // ForgetMemberResponse answers ForgetMember.
@@ -5068,7 +5077,7 @@ const file_naradplane_v1_cluster_service_proto_rawDesc = "" +
 	"acceptLoss\x12\x17\n" +
 	"\adry_run\x18\x03 \x01(\bR\x06dryRun\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x04 \x01(\tR\trequestId\"\xad\x02\n" +
+	"request_id\x18\x04 \x01(\tR\trequestId\"\xcb\x02\n" +
 	"\rLostPartition\x126\n" +
 	"\tpartition\x18\x01 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x1b\n" +
@@ -5079,7 +5088,8 @@ const file_naradplane_v1_cluster_service_proto_rawDesc = "" +
 	"copyBehind\x12\x14\n" +
 	"\x05store\x18\a \x01(\tR\x05store\x12\"\n" +
 	"\fsize_unknown\x18\x82\x01 \x01(\bR\vsizeUnknown\x12\x18\n" +
-	"\akept_on\x18\xa0\x01 \x03(\tR\x06keptOn\"d\n" +
+	"\akept_on\x18\xa0\x01 \x03(\tR\x06keptOn\x12\x1c\n" +
+	"\tmove_copy\x18\xa1\x01 \x01(\tR\bmoveCopy\"d\n" +
 	"\x14ForgetMemberResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x120\n" +
 	"\x04lost\x18\x02 \x03(\v2\x1c.naradplane.v1.LostPartitionR\x04lost\"v\n" +

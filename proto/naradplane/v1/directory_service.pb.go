@@ -386,7 +386,9 @@ type ReplacePartitionResponse struct {
 	// Where the partition is served, or would be. Empty with fresh.
 	Directory string `protobuf:"bytes,8,opt,name=directory,proto3" json:"directory,omitempty"`
 	// How long ago a standby last followed its source. It lacks all later writes.
-	StandbyAge    *durationpb.Duration `protobuf:"bytes,9,opt,name=standby_age,json=standbyAge,proto3" json:"standby_age,omitempty"`
+	StandbyAge *durationpb.Duration `protobuf:"bytes,9,opt,name=standby_age,json=standbyAge,proto3" json:"standby_age,omitempty"`
+	// What an unfinished move had copied of the partition, and how to serve that instead. Empty with standby.
+	MoveCopy      string `protobuf:"bytes,10,opt,name=move_copy,json=moveCopy,proto3" json:"move_copy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -482,6 +484,13 @@ func (x *ReplacePartitionResponse) GetStandbyAge() *durationpb.Duration {
 		return x.StandbyAge
 	}
 	return nil
+}
+
+func (x *ReplacePartitionResponse) GetMoveCopy() string {
+	if x != nil {
+		return x.MoveCopy
+	}
+	return ""
 }
 
 // ListCopiesRequest selects the nodes whose copies are listed.
@@ -910,7 +919,7 @@ const file_naradplane_v1_directory_service_proto_rawDesc = "" +
 	"\tconfirmed\x18\a \x01(\bR\tconfirmed\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\b \x01(\tR\trequestId\x12\x18\n" +
-	"\astandby\x18\t \x01(\bR\astandby\"\xe2\x02\n" +
+	"\astandby\x18\t \x01(\bR\astandby\"\xff\x02\n" +
 	"\x18ReplacePartitionResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12%\n" +
 	"\x0eprevious_owner\x18\x02 \x01(\tR\rpreviousOwner\x12\x14\n" +
@@ -923,7 +932,9 @@ const file_naradplane_v1_directory_service_proto_rawDesc = "" +
 	"\tpartition\x18\a \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x1c\n" +
 	"\tdirectory\x18\b \x01(\tR\tdirectory\x12:\n" +
 	"\vstandby_age\x18\t \x01(\v2\x19.google.protobuf.DurationR\n" +
-	"standbyAge\",\n" +
+	"standbyAge\x12\x1b\n" +
+	"\tmove_copy\x18\n" +
+	" \x01(\tR\bmoveCopy\",\n" +
 	"\x11ListCopiesRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\"c\n" +
 	"\x12ListCopiesResponse\x123\n" +
