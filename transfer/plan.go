@@ -15,6 +15,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/extension"
+	"github.com/naradctl/naradctl-plane/internal/health"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -155,20 +156,20 @@ func (r *run) expectedPause() time.Duration {
 }
 
 func (r *run) admit(plan movePlan) error {
-	if blockers := r.m.blockers(r.p, plan.Plan); len(blockers) > 0 && !plan.stopped {
-		return fmt.Errorf("%w: %s", errPreflight, strings.Join(blockers, "; "))
+	if blockers, remedy := r.m.blockers(r.p, plan.Plan); len(blockers) > 0 && !plan.stopped {
+		return health.WithRemedy(fmt.Errorf("%w: %s", errPreflight, strings.Join(blockers, "; ")), remedy)
 	}
 	return nil
 }
 
-// blockers returns the plan's blockers, and adds one if its pause exceeds the topic's limit.
-func (m *Mover) blockers(p cluster.PartitionID, plan store.Plan) []string {
+// blockers returns the plan's blockers. If its pause exceeds the topic's limit, it adds one, with the remedy.
+func (m *Mover) blockers(p cluster.PartitionID, plan store.Plan) ([]string, cluster.Remedy) {
 	if m.cfg.Topic == nil {
-		return plan.Blockers
+		return plan.Blockers, cluster.Remedy{}
 	}
 	topic, _ := m.cfg.Topic(p.Topic)
 	if topic.MaxPause == 0 || plan.Pause <= topic.MaxPause {
-		return plan.Blockers
+		return plan.Blockers, cluster.Remedy{}
 	}
 	text := fmt.Sprintf("the expected downtime of %s exceeds the topic's limit of %s",
 		plan.Pause.Round(time.Millisecond), topic.MaxPause)
@@ -178,7 +179,8 @@ func (m *Mover) blockers(p cluster.PartitionID, plan store.Plan) []string {
 	// The margin keeps the advice valid when the estimate varies.
 	enough := (plan.Pause*3/2 + time.Second).Truncate(time.Second)
 	text += fmt.Sprintf(" (to allow it: naradctl-plane topic update %s --max-pause %s)", topic.Name, enough)
-	return append(slices.Clone(plan.Blockers), text)
+	remedy := cluster.Remedy{Action: cluster.RaiseMaxPause, Argument: enough.String()}
+	return append(slices.Clone(plan.Blockers), text), remedy
 }
 
 // RegisterConnect registers the DryRunService on server.
@@ -221,7 +223,7 @@ func (s dryRunService) CheckDestination(
 	if err != nil {
 		return nil, err
 	}
-	plan.Blockers = s.m.blockers(p, plan)
+	plan.Blockers, _ = s.m.blockers(p, plan)
 	if err := s.m.forecastSpace(p, offer.Bytes, req.GetDirectory(), where); err != nil {
 		plan.Blockers = append(plan.Blockers, err.Error())
 	}

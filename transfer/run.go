@@ -322,9 +322,10 @@ func (r *run) progress() cluster.MoveProgress {
 	if st.Phase >= move.Installing {
 		missing = 0
 	}
-	text := st.LastError
+	text, remedy := st.LastError, st.Remedy
 	if st.Phase == move.Copying && r.passBytes.Load() > 0 {
-		text = "" // the error is from an earlier attempt, and the current one is making progress
+		// The error is from an earlier attempt, and the current one is making progress.
+		text, remedy = "", cluster.Remedy{}
 	}
 	var frozen time.Duration
 	shown, requestedAt := st.Shown(), time.Duration(r.freezeRequestedAt.Load())
@@ -353,6 +354,6 @@ func (r *run) progress() cluster.MoveProgress {
 		Partition: r.p, MoveID: r.move, Phase: shown, Done: st.Total - min(missing, st.Total), Total: st.Total,
 		BytesPerSecond: st.Bandwidth, Lag: missing, Passes: st.Stats.Passes, Attempt: st.Stats.Attempts,
 		Converged: st.Stats.Converged, NonConverged: st.NonConverged, LastError: text, Gate: st.Gate(),
-		FrozenFor: frozen, FreezeForecast: forecast,
+		FrozenFor: frozen, FreezeForecast: forecast, Remedy: remedy,
 	}
 }

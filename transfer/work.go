@@ -14,6 +14,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/internal/faults"
+	"github.com/naradctl/naradctl-plane/internal/health"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/transfer/move"
 	"github.com/naradctl/naradctl-plane/transfer/store"
@@ -68,12 +69,14 @@ func (r *run) work(ctx context.Context, st move.State) (move.Event, error) {
 
 // failure classifies the error of a phase's work for the state machine.
 func (r *run) failure(phase move.Phase, err error) move.Failed {
-	f := move.Failed{Message: err.Error(), Abandoned: errors.Is(err, errAbandoned)}
+	f := move.Failed{Message: err.Error(), Abandoned: errors.Is(err, errAbandoned), Remedy: health.RemedyOf(err)}
 	_, f.Standby = errors.AsType[standbyError](err)
 	switch {
 	case errors.Is(err, syscall.ENOSPC):
-		f.Blocked, f.Message = true, r.diskFullMessage(err)
-	case errors.Is(err, errNoSpace), errors.Is(err, errPreflight):
+		f.Blocked, f.Message, f.Remedy = true, r.diskFullMessage(err), cluster.Remedy{Action: cluster.FreeSpace}
+	case errors.Is(err, errNoSpace):
+		f.Blocked, f.Remedy = true, cluster.Remedy{Action: cluster.FreeSpace}
+	case errors.Is(err, errPreflight):
 		f.Blocked = true
 	case cluster.ReasonOf(err) == cluster.ReasonMoveMismatch:
 		f.Hint = true

@@ -220,6 +220,8 @@ type MoveProgress struct {
 	Converged      bool
 	NonConverged   bool
 	LastError      string
+	// Remedy is what resolves LastError, unless that is a retry.
+	Remedy Remedy
 	// Gate is the unmet condition that prevents a forced promotion while the source is dead, if any.
 	Gate Gate
 	// FrozenFor is how long the source has been frozen for this move, or zero if it is not frozen.

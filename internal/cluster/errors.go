@@ -83,6 +83,8 @@ type Error struct {
 	Blockers     []string
 	Assignment   *Assignment
 	Outcome      *Outcome
+	// Remedy refines ReasonBlocked. Unlike one that health.WithRemedy attaches, it reaches the caller of an RPC.
+	Remedy Remedy
 }
 
 // Error returns the message.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/health"
@@ -268,6 +269,58 @@ func TestADeadSourceLeadsToTheMovesCopy(t *testing.T) {
 					t.Errorf("a dead destination promises a promotion: %v", list)
 				}
 			})
+		})
+	}
+}
+
+// The text of a current agent may quote anything, so only its typed remedy counts. An older agent has only its text.
+func TestAMovesRemedyIsAValue(t *testing.T) {
+	const retry, cancel = "cluster move retry db/0", "cluster move cancel db/0"
+	for _, c := range []struct {
+		text   string
+		remedy cluster.Remedy
+		want   string
+	}{
+		{"lost (to end the move: naradctl-plane cluster move cancel db/0)",
+			cluster.Remedy{Action: cluster.CancelMove}, cancel},
+		{`lacks files: start the move again with "cluster move cancel" and "cluster move start"`,
+			cluster.Remedy{Action: cluster.CancelMove}, cancel},
+		{"a user differs, then cancel the move and start it again", cluster.Remedy{Action: cluster.CancelMove}, cancel},
+		{"not enough free space: needs 2 GiB", cluster.Remedy{Action: cluster.FreeSpace}, cancel},
+		{"too long (to allow it: naradctl-plane topic update db --max-pause 1m3s)",
+			cluster.Remedy{Action: cluster.RaiseMaxPause, Argument: "1m3s"}, "topic update db --max-pause 1m3s"},
+		{"fix the archive, or cancel the move and start it again to copy files", cluster.Remedy{}, retry},
+	} {
+		inLab(t, 1, func(l *lab) {
+			l.join("a")
+			l.has("a", "7.0")
+			l.accepted(l.leader().Topics.CreateTopic(l.ctx, &planev1.CreateTopicRequest{
+				Name: "db", Partitions: 1, Store: "redis", MaxPause: durationpb.New(time.Second),
+			}))
+			l.join("b")
+			l.has("b", "7.0")
+			l.open(l.state().Assignments[0], 0)
+			l.accepted(l.leader().Moves.StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "db", To: "b"}))
+			a := l.moving()[0]
+			check := func(source, destination uint32, text string, remedy cluster.Remedy, want string) {
+				t.Helper()
+				l.agent("a", func(a *agent) { a.report.Level = source })
+				l.agent("b", func(a *agent) { a.report.Level = destination })
+				l.report("b", cluster.MoveProgress{
+					Partition: a.Partition, MoveID: a.MoveID, Phase: cluster.PhaseBlocked, LastError: text,
+					Remedy: remedy,
+				})
+				findings := l.status().Findings
+				blocked := func(f *planev1.StatusFinding) bool { return f.Cause == "move_blocked" }
+				i := slices.IndexFunc(findings, blocked)
+				if i < 0 || findings[i].NextCommand != "naradctl-plane "+want {
+					t.Errorf("levels %d and %d: want %q in %v", source, destination, want, findings)
+				}
+			}
+			check(cluster.AgentLevel, cluster.AgentLevel, "reworded", c.remedy, c.want)
+			check(cluster.AgentLevel, cluster.AgentLevel, c.text, cluster.Remedy{}, retry)
+			check(5, cluster.AgentLevel, c.text, cluster.Remedy{}, c.want)
+			check(cluster.AgentLevel, 5, c.text, cluster.Remedy{}, c.want)
 		})
 	}
 }

@@ -1,18 +1,19 @@
 package health
 
-import "errors"
+import (
+	"errors"
 
-// Remedy is what an operator can do about a problem. The controllers turn it into a command. The zero value means that
-// the cause alone decides.
-type Remedy struct {
-	Action   Action
-	Argument string
-}
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+)
 
-// Action is the type of a Remedy. Its values appear in the API, so they never change.
-type Action string
+type (
+	// Remedy is what an operator can do about a problem.
+	Remedy = cluster.Remedy
+	// Action is the type of a Remedy.
+	Action = cluster.Action
+)
 
-// The values of Action.
+// The remedies of unhealthy nodes and partitions.
 const (
 	// Recreate repairs a log or replaces a service whose files are missing.
 	Recreate Action = "recreate"
@@ -41,7 +42,11 @@ func WithRemedy(err error, r Remedy) error { return remedyError{err, r} }
 
 // RemedyOf returns the remedy that is attached to an error, or the zero value.
 func RemedyOf(err error) Remedy {
-	var e remedyError
-	errors.As(err, &e)
-	return e.remedy
+	if e, ok := errors.AsType[remedyError](err); ok {
+		return e.remedy
+	}
+	if e := cluster.AsError(err); e != nil {
+		return e.Remedy
+	}
+	return Remedy{}
 }

@@ -163,6 +163,11 @@ func blockIfPermanent(err error) error {
 // validText returns the message of an error that may name any path as UTF-8, which protobuf requires.
 func validText(err error) string { return strings.ToValidUTF8(err.Error(), "?") }
 
+// needsCancel is blocked for a move that no retry can complete.
+func needsCancel(format string, args ...any) error {
+	return cluster.Blocked("", format, args...).WithRemedy(cluster.CancelMove)
+}
+
 func blocked(format string, args ...any) error {
 	e := cluster.Errorf(cluster.ReasonBlocked, format, args...)
 	e.Blockers = []string{e.Message}

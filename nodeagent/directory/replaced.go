@@ -51,8 +51,8 @@ func (s *Store) checkNotReplaced(sl *slot, r record, move cluster.MoveID) error 
 	if s.supersedesCopyOf(sl, r, move) {
 		return nil
 	}
-	return blocked("the files in %s were deleted or replaced during the move, so the destination's copy may be newer "+
-		"(to end the move and keep that copy: naradctl-plane cluster move cancel %s)", sl.files(r).data, r.Name)
+	return needsCancel("the files in %s were deleted or replaced during the move, so the destination's copy may be "+
+		"newer (to end the move and keep that copy: naradctl-plane cluster move cancel %s)", sl.files(r).data, r.Name)
 }
 
 // markReplaced disowns the copies of all moves so far, and reports whether that changed the record.

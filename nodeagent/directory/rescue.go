@@ -47,8 +47,9 @@ func (r record) checkWritesKept(move cluster.MoveID) error {
 	if move == 0 || r.LostWrites != move {
 		return nil
 	}
-	return blocked("the server exited during the freeze and restarted from its files, so the destination's copy may "+
-		"have writes that it lacks (to end the move and keep that copy: naradctl-plane cluster move cancel %s)", r.Name)
+	return needsCancel("the server exited during the freeze and restarted from its files, so the destination's copy "+
+		"may have writes that it lacks (to end the move and keep that copy: naradctl-plane cluster move cancel %s)",
+		r.Name)
 }
 
 // answerPatience is how long LostWrites waits for the thaw or the cleanup that follows the end of a move. The

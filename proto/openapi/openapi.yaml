@@ -3427,6 +3427,11 @@ components:
                     description: |-
                         With NO_LEADER, what is temporarily unavailable, such as "no_quorum", "owner_unavailable" or "stopping".
                          Older servers leave it empty, and later versions may add causes.
+                remedy:
+                    type: string
+                    description: 'Between agents, with BLOCKED: as in MoveProgress.'
+                remedyArgument:
+                    type: string
             description: ErrorDetail is the single detail of a refusal. An error without it leaves the outcome of the request unknown.
         naradplane.v1.Estimate:
             type: object
@@ -4545,6 +4550,13 @@ components:
                 fallbackReason:
                     type: string
                     description: Why a store that supports warm moves uses a file copy.
+                remedy:
+                    type: string
+                    description: |-
+                        What resolves last_error: "cancel_move", "free_space", or "raise_max_pause" with a duration such as "3s" as its
+                         argument. Empty if a retry does once the cause is fixed, and from agents before 0.6.
+                remedyArgument:
+                    type: string
             description: MoveProgress is a running move as its destination reports it; soft state of the leader.
         naradplane.v1.MoveRecord:
             type: object

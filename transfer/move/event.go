@@ -140,6 +140,8 @@ type Succeeded struct{}
 // Failed reports that the phase's work failed, or that its outcome is unknown. The work may be partly done.
 type Failed struct {
 	Message string
+	// Remedy is what an operator can do about it, unless that is a retry.
+	Remedy cluster.Remedy
 	// Blocked means that retrying is useless until something else changes, such as the free disk space.
 	Blocked bool
 	// Hint means that the move may have ended, so it must be read again.

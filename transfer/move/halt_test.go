@@ -132,3 +132,22 @@ func TestPassesDoNotResetTheBackoffOfAnUngrantedFreeze(t *testing.T) {
 		}
 	}
 }
+
+func TestARemedyLastsAsLongAsItsError(t *testing.T) {
+	m := newFailingMove(New(cluster.PartitionID{Topic: 3}, 7, "a"))
+	cancel := cluster.Remedy{Action: cluster.CancelMove}
+	for _, next := range [][]Event{
+		{Failed{Message: "another error"}},
+		{Begun{Incarnation: 1, Measured: Measured{Total: 9, Missing: 9}}, Copied{Bytes: 9}},
+	} {
+		if m.step(Failed{Message: "lost", Blocked: true, Remedy: cancel}); m.Phase != Beginning || m.Remedy != cancel {
+			t.Fatalf("while %s, the remedy is %v", m.Phase, m.Remedy)
+		}
+		for _, e := range next {
+			m.step(e)
+		}
+		if m.Remedy != (cluster.Remedy{}) {
+			t.Errorf("the remedy of %q is %v", m.LastError, m.Remedy)
+		}
+	}
+}

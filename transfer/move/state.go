@@ -213,9 +213,10 @@ type State struct {
 	// reachable. ReachTried means that this has been tried since the declaration.
 	Reaching   bool `json:"-"`
 	ReachTried bool `json:"-"`
-	// Blocked and LastError are shown to operators.
-	Blocked   bool   `json:"-"`
-	LastError string `json:"-"`
+	// Blocked, LastError and its Remedy are shown to operators.
+	Blocked   bool           `json:"-"`
+	LastError string         `json:"-"`
+	Remedy    cluster.Remedy `json:"-"`
 }
 
 // New returns the initial state of a move. Its first input must be Started.

@@ -57,6 +57,12 @@ func Step(s State, in Input) (State, []Effect) {
 			c.result()
 		}
 	}
+	// A remedy lasts as long as the error that it came with.
+	if f, failed := in.Event.(Failed); failed && f.Message == c.s.LastError {
+		c.s.Remedy = f.Remedy
+	} else if c.s.LastError != s.LastError {
+		c.s.Remedy = cluster.Remedy{}
+	}
 	return c.s, c.out
 }
 

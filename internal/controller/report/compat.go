@@ -8,18 +8,38 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/controller/snapshot"
 	"github.com/naradctl/naradctl-plane/internal/copies"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// This file translates the heartbeats of older agents. No other code infers anything from an agent's prose.
+// This file translates the heartbeats of older agents. No other code infers anything from an agent's prose, which
+// TestOnlyOlderAgentsProseIsParsed in test/arch checks.
+
+const (
+	// healthRemedyLevel is the first cluster.AgentLevel that reports the remedies of health problems as values.
+	healthRemedyLevel = 5
+	// moveRemedyLevel is the first that does so for moves, and that announces a promotion only if it will happen.
+	moveRemedyLevel = 6
+)
 
 // healthOf returns a heartbeat's health report. For older agents it is built from the fields that they do send.
 func healthOf(req *planev1.HeartbeatRequest) *planev1.HealthReport {
-	if req.GetHealth() != nil {
+	if req.GetHealth() != nil && req.GetLevel() >= healthRemedyLevel {
 		return req.GetHealth()
 	}
+	out := proto.CloneOf(req.GetHealth())
+	if out == nil {
+		out = healthFromCounts(req)
+	}
+	for _, p := range out.GetProblems() {
+		addRemedy(p)
+	}
+	return out
+}
+
+func healthFromCounts(req *planev1.HeartbeatRequest) *planev1.HealthReport {
 	out := &planev1.HealthReport{Unhealthy: map[string]uint32{
 		string(health.OpenFailed): req.GetUnservedCount(),
 		string(health.Opening):    req.GetOpeningCount(),
@@ -79,40 +99,59 @@ func Copies(req *planev1.HeartbeatRequest) *planev1.CopyReport {
 		}
 	}
 	for _, failure := range req.GetFailedDeletions() {
-		out.FailedDeletions = append(out.FailedDeletions, &planev1.HealthProblem{Detail: failure})
+		p := &planev1.HealthProblem{Detail: failure}
+		addRemedy(p)
+		out.FailedDeletions = append(out.FailedDeletions, p)
 	}
 	return out
 }
-
-// outlookLevel is the first cluster.AgentLevel that announces a promotion only if it will happen.
-const outlookLevel = 6
 
 // mayPromiseWrongly reports whether an older destination waits for a promotion that will be refused. Such an agent
 // announces one without checking the gates.
 func mayPromiseWrongly(destination *planev1.HeartbeatRequest, source cluster.Node, p cluster.MoveProgress) bool {
 	gate, _ := cluster.Promotion{Source: source, Incarnation: source.Incarnation}.Refusal()
-	return destination.GetLevel() < outlookLevel && p.Phase == cluster.PhaseWaiting && (gate != "" || p.Done < p.Total)
+	refused := gate != "" || p.Done < p.Total
+	return destination.GetLevel() < moveRemedyLevel && p.Phase == cluster.PhaseWaiting && refused
 }
 
 var (
 	hungService = regexp.MustCompile(`run "kill -KILL ([^"]+)" on its host`)
 	mountPoint  = regexp.MustCompile(`(?:^|: )(/[^ ]+) is a mount point, and deletion stops`)
+	needsCancel = regexp.MustCompile(`naradctl-plane cluster move cancel \S+$|` +
+		`start the move again with "cluster move cancel"|(, then|:) cancel the move and start it again(;|$)`)
+	longerPause = regexp.MustCompile(`naradctl-plane topic update \S+ --max-pause ([\w.]+)\)`)
 )
 
-// remedyOf returns a problem's remedy. Agents before 0.5 have it only in their text.
-func remedyOf(p *planev1.HealthProblem) health.Remedy {
-	detail := p.GetDetail()
+// addRemedy sets the remedy of a problem from an agent before 0.5, which has it only in its text.
+func addRemedy(p *planev1.HealthProblem) {
 	if p.GetRemedy() != "" {
-		return health.Remedy{Action: health.Action(p.GetRemedy()), Argument: p.GetRemedyArgument()}
+		return
 	}
+	detail := p.GetDetail()
 	if match := hungService.FindStringSubmatch(detail); match != nil {
-		return health.Remedy{Action: health.Kill, Argument: match[1]}
+		p.Remedy, p.RemedyArgument = string(health.Kill), match[1]
+	} else if match := mountPoint.FindStringSubmatch(detail); match != nil {
+		p.Remedy, p.RemedyArgument = string(health.Unmount), match[1]
+	} else if strings.Contains(detail, " store replace ") || strings.Contains(detail, " cluster partition repair ") {
+		p.Remedy = string(health.Recreate)
 	}
-	if match := mountPoint.FindStringSubmatch(detail); match != nil {
-		return health.Remedy{Action: health.Unmount, Argument: match[1]}
+}
+
+// reportedMoveRemedy returns the remedy that a move's destination reports. If either agent is older than 0.6, it may be
+// only in the text, because the destination passes on the source's errors.
+func reportedMoveRemedy(c *snapshot.Cluster, a cluster.Assignment) cluster.Remedy {
+	p, _ := c.Live.Progress(a)
+	level := min(c.Live.Sessions[a.Owner].Report.GetLevel(), c.Live.Sessions[a.Target].Report.GetLevel())
+	if p.Remedy.Action != "" || level >= moveRemedyLevel {
+		return p.Remedy
 	}
-	if strings.Contains(detail, " store replace ") || strings.Contains(detail, " cluster partition repair ") {
-		return health.Remedy{Action: health.Recreate}
+	switch pause := longerPause.FindStringSubmatch(p.LastError); {
+	case needsCancel.MatchString(p.LastError):
+		return cluster.Remedy{Action: cluster.CancelMove}
+	case pause != nil:
+		return cluster.Remedy{Action: cluster.RaiseMaxPause, Argument: pause[1]}
+	case strings.HasPrefix(p.LastError, "not enough free space"):
+		return cluster.Remedy{Action: cluster.FreeSpace}
 	}
-	return health.Remedy{}
+	return cluster.Remedy{}
 }

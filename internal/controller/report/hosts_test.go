@@ -23,7 +23,10 @@ func TestHostCommands(t *testing.T) {
 		return c
 	}
 	fast := cluster.Topic{Require: "disk=ssd,tier!=db"}
-	older := func(detail string) string { return hostRemedy(at("db-2:7500"), &planev1.HealthProblem{Detail: detail}) }
+	older := func(detail string) string {
+		report := &planev1.HealthReport{Problems: []*planev1.HealthProblem{{Detail: detail}}}
+		return hostRemedy(at("db-2:7500"), healthOf(&planev1.HeartbeatRequest{Level: 4, Health: report}).Problems[0])
+	}
 	typed := func(action, argument string) string {
 		return hostRemedy(at("db-2:7500"), &planev1.HealthProblem{Remedy: action, RemedyArgument: argument})
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	"github.com/naradctl/naradctl-plane/planner"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
 // The next command of a problem removes its cause, and runs as printed. It contains an uppercase placeholder only where
@@ -133,24 +134,28 @@ func voterGuardRemedy(c *snapshot.Cluster) string {
 func moveRemedy(c *snapshot.Cluster, a cluster.Assignment) string {
 	name := c.Name(a.Partition)
 	owner, _ := c.Node(a.Owner)
-	progress, _ := c.Live.Progress(a)
+	remedy := reportedMoveRemedy(c, a)
 	switch {
 	case a.Failed() && !a.Moving():
 		_, next := FailedMove(name, a)
 		return next
 	case isDown(c, owner):
 		return restartAgent(owner)
-	case strings.HasSuffix(strings.TrimRight(progress.LastError, `")`), cancelCommand(name)):
+	case remedy.Action == cluster.CancelMove:
 		return cancelCommand(name)
 	}
-	return cmp.Or(repairRemedy(c, a, owner), maxPauseRemedy(c, a), destinationSpaceRemedy(c, a), retryCommand(name))
+	command := ""
+	switch remedy.Action {
+	case cluster.RaiseMaxPause:
+		command = maxPauseRemedy(c.Topics[a.Partition.Topic], remedy.Argument)
+	case cluster.FreeSpace:
+		command = destinationSpaceRemedy(c, a)
+	}
+	return cmp.Or(repairRemedy(c, a, owner), command, retryCommand(name))
 }
 
-// destinationSpaceRemedy returns the command for a move that does not fit on its destination, or "".
+// destinationSpaceRemedy returns the command for a move that does not fit on its destination.
 func destinationSpaceRemedy(c *snapshot.Cluster, a cluster.Assignment) string {
-	if p, _ := c.Live.Progress(a); !strings.HasPrefix(p.LastError, "not enough free space") {
-		return ""
-	}
 	target, _ := c.Node(a.Target)
 	session := c.Live.Sessions[a.Target]
 	disks, k := session.Disks(), session.DiskOf(a.Partition, c.Topics[a.Partition.Topic].Store)
@@ -178,7 +183,7 @@ func ownersRemedy(c *snapshot.Cluster, owners []cluster.NodeID) string {
 
 // repairRemedy returns the next command for a log partition that its owner reports as damaged, or "".
 func repairRemedy(c *snapshot.Cluster, a cluster.Assignment, owner cluster.Node) string {
-	for _, p := range c.Live.Sessions[owner.ID].Report.GetHealth().GetProblems() {
+	for _, p := range healthOf(c.Live.Sessions[owner.ID].Report).GetProblems() {
 		damaged := p.GetCause() == string(health.Damaged) && c.Topics[a.Partition.Topic].Store == ""
 		if damaged && wire.PartitionFromProto(p.GetPartition()) == a.Partition {
 			return partitionOutage(c, owner, p).next
@@ -187,18 +192,18 @@ func repairRemedy(c *snapshot.Cluster, a cluster.Assignment, owner cluster.Node)
 	return ""
 }
 
-// maxPauseRemedy returns the command that raises a topic's max_pause to what the destination asks for, or "". Only the
-// duration is taken from the error, which may also quote a store's output.
-func maxPauseRemedy(c *snapshot.Cluster, a cluster.Assignment) string {
-	topic := c.Topics[a.Partition.Topic]
-	command := fmt.Sprintf("naradctl-plane topic update %s --max-pause ", topic.Name)
-	progress, _ := c.Live.Progress(a)
-	_, value, _ := strings.Cut(progress.LastError, command)
-	value, _, _ = strings.Cut(value, ")")
-	if limit, err := time.ParseDuration(value); err == nil && topic.MaxPause > 0 && limit > topic.MaxPause {
-		return command + limit.String()
+// maxPauseRemedy returns the command that raises a topic's max_pause to what a destination asks for, or "" if it is
+// high enough by now.
+func maxPauseRemedy(topic cluster.Topic, wanted string) string {
+	if limit, err := time.ParseDuration(wanted); err == nil && topic.MaxPause > 0 && limit > topic.MaxPause {
+		return fmt.Sprintf("naradctl-plane topic update %s --max-pause %s", topic.Name, limit)
 	}
 	return ""
+}
+
+// remedyOf returns the remedy of a problem from healthOf or Copies.
+func remedyOf(p *planev1.HealthProblem) health.Remedy {
+	return health.Remedy{Action: health.Action(p.GetRemedy()), Argument: p.GetRemedyArgument()}
 }
 
 // removeControllerCommand includes --force if min_voters would refuse the removal. That flag never risks the quorum.

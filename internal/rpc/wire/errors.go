@@ -112,6 +112,8 @@ func ErrorToProto(e *cluster.Error) *planev1.ErrorDetail {
 		Handoff:        uint32(e.Handoff),
 		OldestRevision: uint64(e.Oldest),
 		Blockers:       e.Blockers,
+		Remedy:         string(e.Remedy.Action),
+		RemedyArgument: e.Remedy.Argument,
 	}
 	if e.RetryAfter != 0 {
 		d.RetryAfter = durationpb.New(e.RetryAfter)
@@ -165,6 +167,7 @@ func errorFromProto(r cluster.Reason, message string, d *planev1.ErrorDetail) *c
 		Handoff:      cluster.Handoff(d.GetHandoff()),
 		Oldest:       cluster.Revision(d.GetOldestRevision()),
 		Blockers:     d.GetBlockers(),
+		Remedy:       cluster.Remedy{Action: cluster.Action(d.GetRemedy()), Argument: d.GetRemedyArgument()},
 	}
 	if d.Assignment != nil {
 		e.Assignment = new(AssignmentFromProto(d.GetAssignment()))

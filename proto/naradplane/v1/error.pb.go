@@ -180,9 +180,12 @@ type ErrorDetail struct {
 	Name string `protobuf:"bytes,14,opt,name=name,proto3" json:"name,omitempty"`
 	// With NO_LEADER, what is temporarily unavailable, such as "no_quorum", "owner_unavailable" or "stopping".
 	// Older servers leave it empty, and later versions may add causes.
-	Cause         string `protobuf:"bytes,15,opt,name=cause,proto3" json:"cause,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Cause string `protobuf:"bytes,15,opt,name=cause,proto3" json:"cause,omitempty"`
+	// Between agents, with BLOCKED: as in MoveProgress.
+	Remedy         string `protobuf:"bytes,16,opt,name=remedy,proto3" json:"remedy,omitempty"`
+	RemedyArgument string `protobuf:"bytes,17,opt,name=remedy_argument,json=remedyArgument,proto3" json:"remedy_argument,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ErrorDetail) Reset() {
@@ -320,11 +323,25 @@ func (x *ErrorDetail) GetCause() string {
 	return ""
 }
 
+func (x *ErrorDetail) GetRemedy() string {
+	if x != nil {
+		return x.Remedy
+	}
+	return ""
+}
+
+func (x *ErrorDetail) GetRemedyArgument() string {
+	if x != nil {
+		return x.RemedyArgument
+	}
+	return ""
+}
+
 var File_naradplane_v1_error_proto protoreflect.FileDescriptor
 
 const file_naradplane_v1_error_proto_rawDesc = "" +
 	"\n" +
-	"\x19naradplane/v1/error.proto\x12\rnaradplane.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x19naradplane/v1/types.proto\"\x87\x04\n" +
+	"\x19naradplane/v1/error.proto\x12\rnaradplane.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x19naradplane/v1/types.proto\"\xc8\x04\n" +
 	"\vErrorDetail\x122\n" +
 	"\x06reason\x18\x01 \x01(\x0e2\x1a.naradplane.v1.ErrorReasonR\x06reason\x12\x14\n" +
 	"\x05field\x18\x02 \x01(\tR\x05field\x12:\n" +
@@ -344,7 +361,9 @@ const file_naradplane_v1_error_proto_rawDesc = "" +
 	"\aoutcome\x18\f \x01(\v2\x16.naradplane.v1.OutcomeR\aoutcome\x12\x12\n" +
 	"\x04kind\x18\r \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x0e \x01(\tR\x04name\x12\x14\n" +
-	"\x05cause\x18\x0f \x01(\tR\x05cause*\xd1\x04\n" +
+	"\x05cause\x18\x0f \x01(\tR\x05cause\x12\x16\n" +
+	"\x06remedy\x18\x10 \x01(\tR\x06remedy\x12'\n" +
+	"\x0fremedy_argument\x18\x11 \x01(\tR\x0eremedyArgument*\xd1\x04\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14ERROR_REASON_INVALID\x10\x01\x12\x1a\n" +

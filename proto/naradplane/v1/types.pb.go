@@ -2504,6 +2504,10 @@ type MoveProgress struct {
 	Warm bool `protobuf:"varint,20,opt,name=warm,proto3" json:"warm,omitempty"`
 	// Why a store that supports warm moves uses a file copy.
 	FallbackReason string `protobuf:"bytes,21,opt,name=fallback_reason,json=fallbackReason,proto3" json:"fallback_reason,omitempty"`
+	// What resolves last_error: "cancel_move", "free_space", or "raise_max_pause" with a duration such as "3s" as its
+	// argument. Empty if a retry does once the cause is fixed, and from agents before 0.6.
+	Remedy         string `protobuf:"bytes,22,opt,name=remedy,proto3" json:"remedy,omitempty"`
+	RemedyArgument string `protobuf:"bytes,23,opt,name=remedy_argument,json=remedyArgument,proto3" json:"remedy_argument,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -2653,6 +2657,20 @@ func (x *MoveProgress) GetWarm() bool {
 func (x *MoveProgress) GetFallbackReason() string {
 	if x != nil {
 		return x.FallbackReason
+	}
+	return ""
+}
+
+func (x *MoveProgress) GetRemedy() string {
+	if x != nil {
+		return x.Remedy
+	}
+	return ""
+}
+
+func (x *MoveProgress) GetRemedyArgument() string {
+	if x != nil {
+		return x.RemedyArgument
 	}
 	return ""
 }
@@ -3648,7 +3666,7 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\x05notes\x18\x06 \x03(\tR\x05notes\x12)\n" +
 	"\x10source_directory\x18F \x01(\tR\x0fsourceDirectory\x123\n" +
 	"\x15destination_directory\x18G \x01(\tR\x14destinationDirectory\x12.\n" +
-	"\x05steps\x18\xc8\x01 \x03(\v2\x17.naradplane.v1.HostStepR\x05steps\"\xf9\x04\n" +
+	"\x05steps\x18\xc8\x01 \x03(\v2\x17.naradplane.v1.HostStepR\x05steps\"\xba\x05\n" +
 	"\fMoveProgress\x126\n" +
 	"\tpartition\x18\x01 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x17\n" +
 	"\amove_id\x18\x02 \x01(\x04R\x06moveId\x12.\n" +
@@ -3671,7 +3689,9 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\x04gate\x18\x0e \x01(\tR\x04gate\x12B\n" +
 	"\x0ffreeze_forecast\x18\x0f \x01(\v2\x19.google.protobuf.DurationR\x0efreezeForecast\x12\x12\n" +
 	"\x04warm\x18\x14 \x01(\bR\x04warm\x12'\n" +
-	"\x0ffallback_reason\x18\x15 \x01(\tR\x0efallbackReason\"\xa1\n" +
+	"\x0ffallback_reason\x18\x15 \x01(\tR\x0efallbackReason\x12\x16\n" +
+	"\x06remedy\x18\x16 \x01(\tR\x06remedy\x12'\n" +
+	"\x0fremedy_argument\x18\x17 \x01(\tR\x0eremedyArgument\"\xa1\n" +
 	"\n" +
 	"\bSettings\x122\n" +
 	"\x13max_in_flight_moves\x18\x01 \x01(\rH\x00R\x10maxInFlightMoves\x88\x01\x01\x120\n" +

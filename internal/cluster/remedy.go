@@ -1,0 +1,27 @@
+package cluster
+
+// Remedy is what an operator can do about a problem. The controllers turn it into a command. The zero value means that
+// the cause alone decides.
+type Remedy struct {
+	Action   Action
+	Argument string
+}
+
+// Action is the type of a Remedy. Its values appear in the API, so they never change.
+type Action string
+
+// The remedies of a stuck move. Without one, the operator fixes the cause and retries. Package health has the others.
+const (
+	// CancelMove ends a move that no retry can complete.
+	CancelMove Action = "cancel_move"
+	// FreeSpace makes room on the move's destination.
+	FreeSpace Action = "free_space"
+	// RaiseMaxPause allows a longer downtime. The argument is a sufficient max_pause, such as "3s".
+	RaiseMaxPause Action = "raise_max_pause"
+)
+
+// WithRemedy sets the action of Remedy and returns e.
+func (e *Error) WithRemedy(action Action) *Error {
+	e.Remedy = Remedy{Action: action}
+	return e
+}
