@@ -220,6 +220,9 @@ func (s dryRunService) CheckDestination(
 	}
 	offer := offerFromProto(req.GetOffer())
 	plan, where, err := preflightAt(ctx, st, p, offer, req.GetDirectory())
+	if health.RemedyOf(err).Action == cluster.CancelMove { // the standby of a running move is beyond repair
+		plan, err = store.Plan{Warm: true, Blockers: []string{err.Error()}}, nil
+	}
 	if err != nil {
 		return nil, err
 	}

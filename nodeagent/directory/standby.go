@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/driver"
@@ -108,10 +109,18 @@ func (s *Store) compareStandby(ctx context.Context, sl *slot, offer store.Offer)
 		return plan, nil
 	}
 	remote := driver.Offer{Plan: driver.Plan{Warm: true}, Bytes: uint64(offer.Bytes), Spec: offer.Spec}
-	var err error
-	if plan.Blockers, err = s.opts.hooks().Compare(ctx, sl.partition(sb.record()), remote); err != nil {
+	differences, err := s.opts.hooks().Compare(ctx, sl.partition(sb.record()), remote)
+	if err != nil {
 		sb.comparable = false
 		return store.Plan{}, fmt.Errorf("compare the standby of %s with its source: %w", sb.Name, err)
+	}
+	permanent := false
+	for _, d := range differences {
+		plan.Blockers = append(plan.Blockers, strings.ToValidUTF8(d.Text, "?")) // it may name a user's object
+		permanent = permanent || d.Permanent
+	}
+	if permanent { // a plan cannot carry the remedy
+		return store.Plan{}, needsCancel("%s", strings.Join(plan.Blockers, "; "))
 	}
 	return plan, nil
 }

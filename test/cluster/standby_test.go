@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"errors"
+	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -135,3 +136,27 @@ func TestBuiltinPostgreSQLReportsAStoppedSubscription(t *testing.T) {
 
 // anyLoss matches the advice that gives up a move's copy.
 var anyLoss = regexp.MustCompile(`(restore|with|have) a backup|--fresh|members forget|move cancel|--accept-loss`)
+
+// No retry restores a file that the standby lacks, so status advises a cancel. The second move has all rows.
+func TestBuiltinPostgreSQLCancelsAnIncompleteStandby(t *testing.T) {
+	t.Parallel()
+	e, a, b := databases(t, "postgresql", "db")
+	e.does("store", "adopt", "db", "--store", "db", "--node", "node-1", "--dir", e.existing(a, "db/0"))
+	e.moved("db", 0, "node-1")
+	file := e.query(a, "create table notes as select 'kept' as note", "select pg_relation_filepath('notes')")
+	chosen := filepath.Join(b.Dir, "chosen")
+	move := []string{"cluster", "move", "start", "db/0", "--to", "node-2", "--dir", chosen, "--wait"}
+	e.does(append(move, "--cutover", "manual")...)
+	e.must(os.Remove(filepath.Join(chosen, file)))
+	e.does("cluster", "move", "cutover", "db/0")
+	blocked := e.problem("move_blocked", "the standby lacks the files of")
+	if next := blocked.GetNextCommand(); next != "naradctl-plane cluster move cancel db/0" {
+		t.Fatalf("the next command is %q", next)
+	}
+	blocked.run().resolved()
+	e.does(move...)
+	e.moved("db", 0, "node-2")
+	if got := e.query(b, "select note from notes"); got != "kept" {
+		t.Errorf("the note is %q", got)
+	}
+}

@@ -2,7 +2,6 @@ package stores
 
 import (
 	"bytes"
-	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -13,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -21,7 +21,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/jackc/pgx/v5"
 
-	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/drivers/contract"
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
@@ -91,13 +91,19 @@ func (s *side) differences(source *side) string {
 	s.t.Helper()
 	blockers, err := s.compareWith(source)
 	must.OK(s.t, err)
-	return strings.Join(blockers, "\n")
+	var lines []string
+	for _, d := range blockers {
+		// The text and the typed remedy must agree.
+		equal(s.t, "permanence of "+d.Text, d.Permanent, restartAdvice.MatchString(d.Text))
+		lines = append(lines, d.Text)
+	}
+	return strings.Join(lines, "\n")
 }
 
-func (s *side) compareWith(source *side) ([]string, error) {
-	return s.driver.(interface {
-		Compare(context.Context, driver.Partition, driver.Offer) ([]string, error)
-	}).Compare(s.ctx, s.p, source.offer())
+var restartAdvice = regexp.MustCompile(`start the move again|cancel the move|more differences`)
+
+func (s *side) compareWith(source *side) ([]contract.Difference, error) {
+	return s.driver.(contract.Driver).Compare(s.ctx, s.p, source.offer())
 }
 
 // moveFrom performs a whole warm move.

@@ -138,12 +138,34 @@ type Moves interface {
 	Settle(ctx context.Context, p driver.Partition) error
 }
 
+// Difference is a difference between a standby and its source. It blocks the move.
+type Difference struct {
+	// Text names the cause and the remedy.
+	Text string
+	// Permanent means that this standby will never lose the difference, so the move has to be cancelled and started
+	// again. Otherwise it continues once the cause is fixed.
+	Permanent bool
+}
+
+// Fixable returns differences that go away once their causes are fixed.
+func Fixable(texts ...string) []Difference { return differences(texts, false) }
+
+// Permanent returns differences that only a new standby removes.
+func Permanent(texts ...string) []Difference { return differences(texts, true) }
+
+func differences(texts []string, permanent bool) (out []Difference) {
+	for _, text := range texts {
+		out = append(out, Difference{Text: text, Permanent: permanent})
+	}
+	return out
+}
+
 // Standbys protects the standby of a warm move.
 type Standbys interface {
-	// Compare runs before the freeze, and returns a blocker for each unintended difference between the standby and the
-	// source that made the offer. It may first update the standby's configuration. It returns an error if the standby
-	// is not following its source. No-op: nil.
-	Compare(ctx context.Context, p driver.Partition, offer driver.Offer) (blockers []string, err error)
+	// Compare runs before the freeze, and returns each unintended difference between the standby and the source that
+	// made the offer. It may first update the standby's configuration. It returns an error if the standby is not
+	// following its source. No-op: nil.
+	Compare(ctx context.Context, p driver.Partition, offer driver.Offer) ([]Difference, error)
 	// RecognizeStandby reports whether the partition's directory holds a standby that the driver made, or a part of its
 	// initial copy. It changes nothing. If known is false, the directory and its processes do not tell. No-op: false.
 	RecognizeStandby(p driver.Partition) (ours, known bool)

@@ -69,7 +69,7 @@ func (external) PrepareFreeze(context.Context, driver.Partition) error { return 
 
 func (external) Settle(context.Context, driver.Partition) error { return nil }
 
-func (external) Compare(context.Context, driver.Partition, driver.Offer) ([]string, error) {
+func (external) Compare(context.Context, driver.Partition, driver.Offer) ([]Difference, error) {
 	return nil, nil
 }
 

@@ -75,7 +75,7 @@ func (*Driver) Settle(context.Context, driver.Partition) error { return nil }
 func (*Driver) OlderDestination(driver.Offer) string { return "" }
 
 // Compare has no standby to compare.
-func (*Driver) Compare(context.Context, driver.Partition, driver.Offer) ([]string, error) {
+func (*Driver) Compare(context.Context, driver.Partition, driver.Offer) ([]contract.Difference, error) {
 	return nil, nil
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/drivers/contract"
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
 )
 
@@ -118,7 +119,7 @@ func differingSettings(source, standby map[string]setting, sourceDir string, int
 
 // Compare returns a blocker for each unintended difference between the standby and the source that made the offer. It
 // first gives the standby the source's current configuration, and finds the timelines that the promotion must skip.
-func (d *Driver) Compare(ctx context.Context, p driver.Partition, offer driver.Offer) ([]string, error) {
+func (d *Driver) Compare(ctx context.Context, p driver.Partition, offer driver.Offer) ([]contract.Difference, error) {
 	defer d.lock(p).mu.Unlock()
 	source, err := decodeSpec(offer.Spec)
 	if err != nil {
@@ -137,7 +138,7 @@ func (d *Driver) Compare(ctx context.Context, p driver.Partition, offer driver.O
 		return nil, err
 	}
 	if problems := dbhost.Messages(current.checkNeeds(ctx, source)...); len(problems) > 0 {
-		return problems, ctx.Err()
+		return contract.Fixable(problems...), ctx.Err()
 	}
 	defer s.disconnect()
 	if err := s.reconfigure(ctx, current.state); err != nil {
@@ -163,7 +164,7 @@ func (d *Driver) Compare(ctx context.Context, p driver.Partition, offer driver.O
 		return nil, err
 	}
 	if s.Timelines, err = s.fetchTimelines(ctx, uint32(timeline)); err != nil {
-		return dbhost.Messages(err), ctx.Err()
+		return contract.Fixable(dbhost.Messages(err)...), ctx.Err()
 	}
 	return nil, s.save()
 }
@@ -195,7 +196,8 @@ func (s *server) reconfigure(ctx context.Context, current state) error {
 		s.process.Wait(ctx))
 }
 
-func (s *server) differences(ctx context.Context, source spec) (blockers []string, err error) {
+func (s *server) differences(ctx context.Context, source spec) ([]contract.Difference, error) {
+	var blockers []string
 	own, err := s.sessionSettings(ctx)
 	if err != nil {
 		return nil, err
@@ -223,7 +225,7 @@ func (s *server) differences(ctx context.Context, source spec) (blockers []strin
 		return nil, err
 	}
 	incomplete, err := s.checkDatabases(ctx)
-	return slices.Concat(blockers, rejected, incomplete), err
+	return append(contract.Fixable(slices.Concat(blockers, rejected)...), incomplete...), err
 }
 
 func some(items []string) string {
@@ -253,7 +255,7 @@ func (s *server) rejectedSettings(ctx context.Context) (blockers []string, err e
 
 // checkDatabases logs in to each database of the standby, and looks for the file of each relation in its catalog. The
 // catalog is replayed together with the files, so lag makes no difference. Sizes are compared by the audit.
-func (s *server) checkDatabases(ctx context.Context) (blockers []string, err error) {
+func (s *server) checkDatabases(ctx context.Context) (blockers []contract.Difference, err error) {
 	const remedy = `: start the move again with "cluster move cancel" and "cluster move start"`
 	missing, err := confirmed(ctx, s.conn, `select datname::text from pg_database
 		where datconnlimit <> -2 and dattablespace = (select oid from pg_tablespace where spcname = 'pg_default')
@@ -262,7 +264,7 @@ func (s *server) checkDatabases(ctx context.Context) (blockers []string, err err
 		return nil, err
 	}
 	if len(missing) > 0 {
-		return []string{"the standby lacks the files of database " + some(missing) + remedy}, nil
+		return contract.Permanent("the standby lacks the files of database " + some(missing) + remedy), nil
 	}
 	names, err := column(ctx, s.conn, connectableDatabases)
 	for _, name := range names {
@@ -272,8 +274,8 @@ func (s *server) checkDatabases(ctx context.Context) (blockers []string, err err
 		case refused && refusal.Code == codeNoDatabase && refusal.Detail == "":
 			continue // it was dropped
 		case refused && !hasCode(err, codeUnavailable) && !hasCode(err, codeResources):
-			blockers = append(blockers, fmt.Sprintf("database %s works on the source, but a login on the standby "+
-				"fails: %s: correct that on this host", name, refusal.Message))
+			blockers = append(blockers, contract.Difference{Text: fmt.Sprintf("database %s works on the source, but "+
+				"a login on the standby fails: %s: correct that on this host", name, refusal.Message)})
 			continue
 		case err != nil:
 			return nil, err
@@ -285,8 +287,8 @@ func (s *server) checkDatabases(ctx context.Context) (blockers []string, err err
 			return nil, fmt.Errorf("check database %q: %w", name, err)
 		}
 		if len(missing) > 0 {
-			blockers = append(blockers, fmt.Sprintf("the standby lacks the files of %s in database %s%s",
-				some(missing), name, remedy))
+			text := fmt.Sprintf("the standby lacks the files of %s in database %s%s", some(missing), name, remedy)
+			blockers = append(blockers, contract.Difference{Text: text, Permanent: true})
 		}
 	}
 	return blockers[:min(len(blockers), maxListed)], err

@@ -12,6 +12,7 @@ import (
 	redigo "github.com/gomodule/redigo/redis"
 
 	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/drivers/contract"
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
 )
 
@@ -149,7 +150,7 @@ func firstDifferences(all []string) []string {
 }
 
 // Compare updates a streaming standby's settings and users from a fresh offer, and returns the differences that remain.
-func (d *Driver) Compare(ctx context.Context, p driver.Partition, offer driver.Offer) ([]string, error) {
+func (d *Driver) Compare(ctx context.Context, p driver.Partition, offer driver.Offer) ([]contract.Difference, error) {
 	const restart = ", then cancel the move and start it again"
 	defer d.lock(p).mu.Unlock()
 	source, err := decodeSpec(offer.Spec)
@@ -192,7 +193,8 @@ func (d *Driver) Compare(ctx context.Context, p driver.Partition, offer driver.O
 				"cancel the move and start it again", name, source.Census[name], have[name]))
 		}
 	}
-	return firstDifferences(append(dbhost.Messages(s.checkACLFile(source)), out...)), nil
+	fixable := contract.Fixable(dbhost.Messages(s.checkACLFile(source))...)
+	return append(fixable, contract.Permanent(firstDifferences(out)...)...), nil
 }
 
 // awaitOffer waits until the standby has applied what the source had when it made an offer.
