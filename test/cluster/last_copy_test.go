@@ -235,7 +235,7 @@ func TestBuiltinRedisServesTheOldCopyOfAForgottenDestination(t *testing.T) {
 // Redis creates its log again, and holds no snapshot open, so only the missing state file shows the loss.
 func TestBuiltinRedisI9NoticesAnEmptiedDirectoryWithANewLog(t *testing.T) {
 	t.Parallel()
-	e, a, _ := databases(t, "redis", "db")
+	e, a, b := databases(t, "redis", "db")
 	dir := e.existing(a, "db/0")
 	e.does("store", "adopt", "db", "--store", "db", "--node", "node-1", "--dir", dir)
 	e.moved("db", 0, "node-1")
@@ -250,6 +250,17 @@ func TestBuiltinRedisI9NoticesAnEmptiedDirectoryWithANewLog(t *testing.T) {
 	e.says("has lost its files", "cluster", "status")
 	e.does("cluster", "move", "cancel", "db/0")
 	e.says("may have left newer data on node-2", "cluster", "status")
+
+	// The printed steps serve the standby.
+	promote := "store replace db/0 --node node-2 --standby"
+	e.says(`stop the agent and the service on node-1, wait until that node is dead, and run "naradctl-plane `+promote,
+		"cluster", "status")
+	e.must(errors.Join(e.cluster.Process("node-1").Kill(), a.Stop()))
+	e.nodeIs("node-1", planev1.NodeStatus_NODE_STATUS_DEAD)
+	e.does(append(strings.Fields(promote), "--yes")...)
+	if got := e.note(b, "db/0"); got != "acknowledged" {
+		t.Errorf("the standby has %q", got)
+	}
 }
 
 // The replacement has moved on by the time that the destination returns, so its owner knows nothing of the loss.
