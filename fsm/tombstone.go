@@ -11,6 +11,8 @@ import (
 const (
 	// tombstoneLevel is the feature level from which the removal of a topic is recorded.
 	tombstoneLevel Level = 4
+	// releasedHistoryLevel is the feature level from which the tombstone of a released topic has its HistorySince.
+	releasedHistoryLevel Level = 6
 	// tombstoneLimit bounds the tombstones. A node that misses more removals than this keeps the data of the oldest.
 	tombstoneLimit = 10_000
 )
@@ -31,7 +33,7 @@ func (st *state) cacheTombstone(t *storagev1.TombstoneRecord) {
 	st.tombstones.order = append(st.tombstones.order, t)
 }
 
-// putTombstone records that the current command removes a topic.
+// putTombstone records that the current command removes a topic, whose assignments must still exist.
 func (st *state) putTombstone(t cluster.Topic, released bool) {
 	if st.level < tombstoneLevel {
 		return
@@ -39,6 +41,12 @@ func (st *state) putTombstone(t cluster.Topic, released bool) {
 	record := &storagev1.TombstoneRecord{
 		TopicId: uint64(t.ID), Name: t.Name, CreatedAt: nanos(t.CreatedAt), Revision: uint64(st.next),
 		Released: released,
+	}
+	if released && st.level >= releasedHistoryLevel {
+		record.HistorySince = uint64(t.ID)
+		for _, a := range st.assignments[t.ID] {
+			record.HistorySince = max(record.HistorySince, uint64(a.HistorySince), a.Fresh)
+		}
 	}
 	st.cacheTombstone(record)
 	st.set(key64(prefixTombstone, record.GetRevision()), marshal(record))
@@ -94,7 +102,7 @@ func (r Reader) Absence(id cluster.TopicID) cluster.Absence {
 	if t, ok := st.tombstones.byTopic[id]; ok {
 		a := cluster.Absence{
 			Fate: cluster.FateDeleted, Name: t.GetName(), CreatedAt: fromNanos(t.GetCreatedAt()),
-			Revision: cluster.Revision(t.GetRevision()),
+			Revision: cluster.Revision(t.GetRevision()), HistorySince: cluster.Revision(t.GetHistorySince()),
 		}
 		switch {
 		case t.GetReleased():

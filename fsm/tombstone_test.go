@@ -150,3 +150,28 @@ func TestPartitionWithOnlyAQuarantinedCopyCanBeSettled(t *testing.T) {
 		t.Errorf("the old copy's move ended as %+v, want a salvage that awaits no report", o)
 	}
 }
+
+func TestAReleaseRecordsWhereTheHistoryLastBroke(t *testing.T) {
+	s := scripted(t, "register id=a store=sa inc=5")
+	since := func(id cluster.TopicID) cluster.Revision {
+		return Get(s.m, func(r Reader) cluster.Revision { return r.Absence(id).HistorySince })
+	}
+	s.takes(&storagev1.RaiseLevel{Level: 5})
+	if got := since(s.removeTopic("early", "/srv on a")); got != 0 {
+		t.Errorf("below level 6, it records %d", got)
+	}
+	s.takes(&storagev1.RaiseLevel{Level: 6})
+	if id := s.removeTopic("unbroken", "/srv on a"); since(id) != cluster.Revision(id) {
+		t.Errorf("the history of topic %d begins at %d", id, since(id))
+	}
+
+	s = withDatabase(t)
+	s.takes(&storagev1.RaiseLevel{Level: 6})
+	p, a := s.partition("db/0")
+	s.takes(&storagev1.ReplacePartition{Partition: p, Owner: "a", ExpectEpoch: uint64(a.Epoch)})
+	_, a = s.partition("db/0")
+	s.takes(&storagev1.DeleteTopic{TopicId: p.GetTopicId(), Released: "/srv on a"})
+	if got := since(a.Partition.Topic); got != cluster.Revision(a.Fresh) || a.Fresh <= p.GetTopicId() {
+		t.Errorf("the history begins at %d, and the replacement was at %d", got, a.Fresh)
+	}
+}

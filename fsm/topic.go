@@ -165,9 +165,9 @@ func (st *state) deleteTopic(c *storagev1.DeleteTopic) Result {
 			st.dropClaim(c)
 		}
 	}
+	st.putTombstone(t, c.GetReleased() != "")
 	st.dropAssignments(t.ID)
 	st.dropTopic(t)
-	st.putTombstone(t, c.GetReleased() != "")
 	if where := c.GetReleased(); where != "" {
 		st.event(cluster.EventDirectoryReleased, t.Name, "", where)
 	} else {

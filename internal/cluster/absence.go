@@ -27,6 +27,9 @@ type Absence struct {
 	Name      string
 	CreatedAt time.Time
 	Revision  Revision
+	// HistorySince is the revision at which a released topic was created, or a partition of it was last replaced. It
+	// is zero if the release did not record that.
+	HistorySince Revision
 	// OfflineWrites is set by a node that may have acknowledged records for the topic after its deletion, while it had
 	// no contact with the controllers. The deletion does not cover that node's data.
 	OfflineWrites bool

@@ -9,7 +9,7 @@ import (
 func AbsenceToProto(a cluster.Absence) *planev1.TopicAbsence {
 	return &planev1.TopicAbsence{
 		Fate: planev1.TopicFate(a.Fate), Name: a.Name, CreatedAt: TimeToProto(a.CreatedAt),
-		Revision: uint64(a.Revision),
+		Revision: uint64(a.Revision), HistorySince: uint64(a.HistorySince),
 	}
 }
 
@@ -17,6 +17,7 @@ func AbsenceToProto(a cluster.Absence) *planev1.TopicAbsence {
 func AbsenceFromProto(m *planev1.TopicAbsence) cluster.Absence {
 	a := cluster.Absence{
 		Name: m.GetName(), CreatedAt: TimeFromProto(m.GetCreatedAt()), Revision: cluster.Revision(m.GetRevision()),
+		HistorySince: cluster.Revision(m.GetHistorySince()),
 	}
 	if _, known := planev1.TopicFate_name[int32(m.GetFate())]; known {
 		a.Fate = cluster.TopicFate(m.GetFate())

@@ -2914,9 +2914,11 @@ type TopicAbsence struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Fate  TopicFate              `protobuf:"varint,1,opt,name=fate,proto3,enum=naradplane.v1.TopicFate" json:"fate,omitempty"`
 	// The topic's name and creation time, and the revision that removed it. Set only if the removal is recorded.
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	CreatedAt     *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=created_at,json=createdAt,proto3" json:"created_at,omitempty"`
-	Revision      uint64                 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`
+	Name      string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	CreatedAt *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=created_at,json=createdAt,proto3" json:"created_at,omitempty"`
+	Revision  uint64                 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`
+	// The revision at which a released topic was created, or a partition of it was last replaced. Zero if unknown.
+	HistorySince  uint64 `protobuf:"varint,5,opt,name=history_since,json=historySince,proto3" json:"history_since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2975,6 +2977,13 @@ func (x *TopicAbsence) GetCreatedAt() *timestamppb.Timestamp {
 func (x *TopicAbsence) GetRevision() uint64 {
 	if x != nil {
 		return x.Revision
+	}
+	return 0
+}
+
+func (x *TopicAbsence) GetHistorySince() uint64 {
+	if x != nil {
+		return x.HistorySince
 	}
 	return 0
 }
@@ -4149,13 +4158,14 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"\n" +
 	"cluster_id\x182 \x01(\tR\tclusterId\x125\n" +
 	"\aabsence\x183 \x01(\v2\x1b.naradplane.v1.TopicAbsenceR\aabsence\x12)\n" +
-	"\x10return_unaudited\x18F \x01(\bR\x0freturnUnaudited\"\xa7\x01\n" +
+	"\x10return_unaudited\x18F \x01(\bR\x0freturnUnaudited\"\xcc\x01\n" +
 	"\fTopicAbsence\x12,\n" +
 	"\x04fate\x18\x01 \x01(\x0e2\x18.naradplane.v1.TopicFateR\x04fate\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x129\n" +
 	"\n" +
 	"created_at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\tcreatedAt\x12\x1a\n" +
-	"\brevision\x18\x04 \x01(\x04R\brevision\"\xb9\x01\n" +
+	"\brevision\x18\x04 \x01(\x04R\brevision\x12#\n" +
+	"\rhistory_since\x18\x05 \x01(\x04R\fhistorySince\"\xb9\x01\n" +
 	"\x13GrantHandoffRequest\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x17\n" +

@@ -1895,8 +1895,11 @@ type TombstoneRecord struct {
 	// The longest retention that a node has reported for the topic after a restore. It applies if a node that reports
 	// later recovers the topic.
 	ClaimedRetentionNanos *int64 `protobuf:"varint,6,opt,name=claimed_retention_nanos,json=claimedRetentionNanos,proto3,oneof" json:"claimed_retention_nanos,omitempty"`
-	unknownFields         protoimpl.UnknownFields
-	sizeCache             protoimpl.SizeCache
+	// The revision at which a released topic was created, or a partition of it was last replaced. Copies that moves left
+	// behind before then are not ancestors of the released data.
+	HistorySince  uint64 `protobuf:"varint,7,opt,name=history_since,json=historySince,proto3" json:"history_since,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TombstoneRecord) Reset() {
@@ -1967,6 +1970,13 @@ func (x *TombstoneRecord) GetReleased() bool {
 func (x *TombstoneRecord) GetClaimedRetentionNanos() int64 {
 	if x != nil && x.ClaimedRetentionNanos != nil {
 		return *x.ClaimedRetentionNanos
+	}
+	return 0
+}
+
+func (x *TombstoneRecord) GetHistorySince() uint64 {
+	if x != nil {
+		return x.HistorySince
 	}
 	return 0
 }
@@ -3085,7 +3095,7 @@ const file_naradplane_storage_v1_record_proto_rawDesc = "" +
 	"\rfrom_revision\x18\x01 \x01(\x04R\ffromRevision\x12#\n" +
 	"\rbase_revision\x18\x02 \x01(\x04R\fbaseRevision\x12\"\n" +
 	"\fpredecessors\x18\x03 \x03(\tR\fpredecessors\x12\x0e\n" +
-	"\x02at\x18\x04 \x01(\x03R\x02at\"\x94\x02\n" +
+	"\x02at\x18\x04 \x01(\x03R\x02at\"\xbf\x02\n" +
 	"\x0fTombstoneRecord\x12\x1f\n" +
 	"\btopic_id\x18\x01 \x01(\x04B\x04\x80\xb5\x18\x04R\atopicId\x12\x18\n" +
 	"\x04name\x18\x02 \x01(\tB\x04\x80\xb5\x18\x04R\x04name\x12#\n" +
@@ -3093,7 +3103,8 @@ const file_naradplane_storage_v1_record_proto_rawDesc = "" +
 	"created_at\x18\x03 \x01(\x03B\x04\x80\xb5\x18\x04R\tcreatedAt\x12 \n" +
 	"\brevision\x18\x04 \x01(\x04B\x04\x80\xb5\x18\x04R\brevision\x12 \n" +
 	"\breleased\x18\x05 \x01(\bB\x04\x80\xb5\x18\x04R\breleased\x12A\n" +
-	"\x17claimed_retention_nanos\x18\x06 \x01(\x03B\x04\x80\xb5\x18\x04H\x00R\x15claimedRetentionNanos\x88\x01\x01B\x1a\n" +
+	"\x17claimed_retention_nanos\x18\x06 \x01(\x03B\x04\x80\xb5\x18\x04H\x00R\x15claimedRetentionNanos\x88\x01\x01\x12)\n" +
+	"\rhistory_since\x18\a \x01(\x04B\x04\x80\xb5\x18\x06R\fhistorySinceB\x1a\n" +
 	"\x18_claimed_retention_nanos\"\xc9\x01\n" +
 	"\fBackupHeader\x12%\n" +
 	"\x0eformat_version\x18\x01 \x01(\rR\rformatVersion\x12\x1d\n" +
