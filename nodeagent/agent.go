@@ -19,7 +19,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/copies"
 	"github.com/naradctl/naradctl-plane/internal/lineage"
 	"github.com/naradctl/naradctl-plane/internal/pacing"
 	"github.com/naradctl/naradctl-plane/internal/rpc/access"
@@ -275,7 +274,7 @@ func (a *Agent) buildTransfer() (err error) {
 		},
 		Disks:        arrivalDisks{a},
 		Holder:       a.holds,
-		Topic:        a.store.Topic,
+		Topic:        a.topic,
 		LogTransport: func(address string) connect.Transport { return a.sources.At(address) },
 	}))
 	if err != nil {
@@ -302,9 +301,19 @@ func (a *Agent) newReclaimer() *transfer.Reclaimer {
 	}
 	r := a.source.Reclaimer(producer, a.reclaimAfter, a.addressOf)
 	r.Busy, r.Arriving = a.mover.Busy, a.mover.Arriving
-	r.Observed, r.Topic = a.observedMove, a.store.Topic
-	r.Holder = a.holds
+	r.Observed, r.Topic = a.observedMove, a.topic
+	r.Holder, r.Settled = a.holds, a.holds.settled
 	return r
+}
+
+// topic looks up a topic as the stores see it, or else in the node's own view.
+func (a *Agent) topic(id cluster.TopicID) (cluster.Topic, bool) {
+	if t, ok := a.store.Topic(id); ok {
+		return t, true
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.mu.view.Topics[id], a.mu.view.Lists(id)
 }
 
 // observedMove returns the local view of a finished move, or a zero MoveView if the view is incomplete.
@@ -486,10 +495,10 @@ func (a *Agent) moves() Moves { return Moves{a.source, a.mover} }
 func (a *Agent) empty() bool {
 	stored, err := a.store.Copies()
 	return err == nil && a.queued() == 0 && !slices.ContainsFunc(stored, func(c store.Copy) bool {
-		f := a.factsOf(c)
+		f := a.judge(c)
 		open := f.Departure.Audit.State.Open()
 		delivered := f.Departure.Move != 0 && !open && c.Place == store.Active
-		return (open || copies.Judge(f).BlocksDrain && !delivered) && !a.auditStalled(c)
+		return (open || f.BlocksDrain && !delivered) && !a.auditStalled(c)
 	})
 }
 

@@ -83,8 +83,11 @@ func (a *Agent) reportAudits(req *planev1.HeartbeatRequest) {
 // auditStalled reports whether the audit of a copy's latest outbound move has stalled. A drain leaves such a copy on
 // the host.
 func (a *Agent) auditStalled(c store.Copy) bool {
-	m, _ := a.departureOf(c)
-	return m.Audit != cluster.AuditFailed && a.reclaimer.StalledAudit(m) != ""
+	if !a.source.HasMarker(c.Partition) {
+		return false
+	}
+	d := a.judge(c).Departure
+	return d.Audit.State != cluster.AuditFailed && d.Stalled != ""
 }
 
 // UnauditedCopies returns the directories of the copies whose audits have stalled. They may hold the only intact data.

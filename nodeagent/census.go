@@ -3,16 +3,18 @@ package nodeagent
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"go.uber.org/zap"
+
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/copies"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
-	"github.com/naradctl/naradctl-plane/transfer"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -26,86 +28,66 @@ type judgedCopy struct {
 }
 
 // census judges copies, and the queues of missing topics, by the cached view. It omits what is in use.
-func (a *Agent) census(stored []store.Copy) (out []judgedCopy) {
+func (a *Agent) census(stored []store.Copy) []judgedCopy {
+	return slices.DeleteFunc(a.judgeAll(stored), func(c judgedCopy) bool { return c.Kind == copies.InUse })
+}
+
+func (a *Agent) judgeAll(stored []store.Copy) (out []judgedCopy) {
 	for _, c := range slices.Concat(stored, a.orphans().queues) {
-		f := a.factsOf(c)
-		if v := copies.Judge(f); v.Kind != copies.InUse {
-			out = append(out, judgedCopy{f, v})
+		if j := a.judge(c); j.Kind != copies.InUse || j.Reason != "" {
+			out = append(out, j)
 		}
 	}
 	return out
 }
 
-// factsOf describes a copy by the cached view.
-func (a *Agent) factsOf(c store.Copy) copies.Facts {
+// judge judges a copy by the cached view. The verdict serves for reports, and permits no deletion.
+func (a *Agent) judge(c store.Copy) judgedCopy {
+	f, err := a.source.Facts(c, a.viewOf(c))
+	if err != nil {
+		a.log.Debug("a copy is reported without its records", zap.Stringer("partition", c.Partition), zap.Error(err))
+	}
+	return judgedCopy{f, copies.Judge(f)}
+}
+
+// viewOf returns the cached view of a copy's partition.
+func (a *Agent) viewOf(c store.Copy) copies.View {
 	s := a.situation(c.Partition)
 	s.OpenEpoch = a.rec.epoch(c.Partition)
-	f := s.facts(c)
+	v := s.view()
+	a.mu.Lock()
+	v.Outcomes = maps.Clone(a.mu.view.Outcomes[c.Partition])
+	a.mu.Unlock()
 	found, asked := a.orphans().lookups[c.Partition.Topic]
-	if asked && !found.exists && (f.Topic != copies.Exists || f.Queue) {
-		f = found.describe(f)
+	if asked && !found.exists && (v.Topic != copies.Exists || isQueue(c)) {
+		v = found.describe(v, c)
 	}
-	if a.mover.MayBeLast(c) {
-		current := s.Assignment != nil && s.Assignment.Target == s.Self
-		f.Arrival = copies.Arrival{Move: cluster.MoveID(c.Identity), Current: current, Complete: true}
-	}
-	if m, outcome := a.departureOf(c); m.MoveID != 0 {
-		f.Departure = a.reclaimer.Departure(m, outcome)
-		f.Departure.Current = s.Assignment != nil && s.Assignment.MoveID == m.MoveID
-	}
-	f.Departure.Held = a.holds.settled(c)
-	return f
+	return v
 }
 
-// isReleased reports whether c is an old copy of a released topic.
+// isReleased reports whether c is an outdated copy of a released topic.
 func (a *Agent) isReleased(c store.Copy) bool {
-	return c.Place == store.Quarantined && copies.Judge(a.factsOf(c)).Kind == copies.Released
+	return c.Place == store.Quarantined && a.judge(c).Kind == copies.Released
 }
 
-// facts returns what a situation shows about one of its copies.
-func (s Situation) facts(c store.Copy) copies.Facts {
+// view returns what a situation shows about its partition.
+func (s Situation) view() copies.View {
 	stale := s.Assignment != nil && s.Assignment.Epoch < s.OpenEpoch
-	f := copies.Facts{
-		Self: s.Self, Copy: c, Queue: c.Identity == queueIdentity && c.Place == 0, Service: s.Service,
-		Busy: s.Busy || stale, Assignment: s.Assignment,
-	}
+	v := copies.View{Service: s.Service, Busy: s.Busy || stale, Assignment: s.Assignment}
 	switch {
 	case s.Unknown || !s.Synced:
 	case s.Topic:
-		f.Topic = copies.Exists
+		v.Topic = copies.Exists
 	default:
-		f.Topic = copies.Unlisted
+		v.Topic = copies.Unlisted
 	}
-	return f
+	return v
 }
 
-// departureOf returns the marker that decides about a copy: the latest one whose move ended without being cancelled, or
-// else the latest. The marker is zero if there is none, and the outcome nil if the view has none.
-func (a *Agent) departureOf(c store.Copy) (latest transfer.Marker, outcome *cluster.Outcome) {
-	for _, m := range slices.Backward(a.source.MarkersOf(c.Partition)) {
-		if m.Identity != c.Identity || c.Place == store.Staged {
-			continue
-		}
-		a.mu.Lock()
-		o, ended := a.mu.view.Outcomes[c.Partition][m.MoveID]
-		a.mu.Unlock()
-		switch {
-		case ended && o.Kind != cluster.OutcomeCancelled:
-			return m, &o
-		case latest.MoveID != 0:
-		case ended:
-			latest, outcome = m, &o
-		default:
-			latest = m
-		}
-	}
-	return latest, outcome
-}
-
-// listCopies describes the copies that this node does not serve.
+// listCopies describes the copies that this node does not serve, including those of running moves.
 func (a *Agent) listCopies() (out []*planev1.SetAsideCopy, err error) {
 	stored, err := a.store.Copies()
-	for _, c := range a.census(stored) {
+	for _, c := range a.judgeAll(stored) {
 		if c.Reason != "" {
 			out = append(out, a.describe(c))
 		}
@@ -137,7 +119,7 @@ func (a *Agent) describe(j judgedCopy) *planev1.SetAsideCopy {
 		Partition: c.Partition, Node: a.cfg.NodeID, Identity: uint64(c.Identity), Bytes: c.Bytes,
 		Reason: j.Reason, Kept: j.Kept, Directory: "the ingress queue",
 	}
-	if !j.Queue {
+	if !j.Queue() {
 		listed.Directory = a.store.Where(c)
 	}
 	if c.Place == store.Quarantined { // other copies were not renamed, so their ctime is that of a write
@@ -155,5 +137,7 @@ func (a *Agent) describe(j judgedCopy) *planev1.SetAsideCopy {
 	out := wire.SetAsideToProto(listed, name)
 	out.Kind, out.Rescued, out.Active = string(j.Kind), c.Rescued != "", c.Place == store.Active
 	out.OwnerInDoubt = j.Departure.Stalled != "" && j.Kind == copies.Superseded
+	out.TopicReleased = j.Absence.Fate == cluster.FateReleased
+	out.NothingRestored = j.Departure.NothingRestored && j.Kind == copies.AuditFailed
 	return out
 }

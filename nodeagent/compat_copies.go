@@ -14,9 +14,13 @@ import (
 // move is the outcome of the copy's latest outbound move and m its marker; both may be nil. It is a pure function.
 func WhyAside(s Situation, c store.Copy, m *transfer.Marker, move *cluster.Outcome) (why string, kept bool) {
 	s.Synced = true
-	f := s.facts(c)
-	f.Departure.Outcome = move
-	if d := &f.Departure; m != nil && move != nil {
+	f := s.view().Of(s.Self, c)
+	d := &f.Departure
+	if d.Outcome = move; move != nil {
+		d.Destination = move.Destination
+	}
+	if m != nil && move != nil {
+		d.Restored = m.SalvageAt > 0
 		d.Audit, d.Salvaged, d.Damage = cluster.Audit{State: m.Audit, Detail: m.AuditDetail}, m.Salvaged, m.Damage
 	}
 	if v := copies.Judge(f); v.Kind != copies.Undecided {
@@ -28,22 +32,24 @@ func WhyAside(s Situation, c store.Copy, m *transfer.Marker, move *cluster.Outco
 // MayDiscard reports whether an operator may delete a retained copy, and if not, why. v must come from a linearizable
 // read.
 func MayDiscard(v transfer.MoveView, self cluster.NodeID, c store.Copy) (ok bool, why string) {
-	why = copies.Judge(withRead(copies.Facts{Self: self, Copy: c}, v)).Refusal
+	why = copies.Judge(withRead(copies.View{}, v).Of(self, c)).Refusal
 	return why == "", why
 }
 
 // MayRemove reports whether a quarantined copy may be deleted because its topic is gone, and if not, why.
 func MayRemove(v transfer.MoveView) (ok bool, why string) {
-	return mayDelete(withRead(copies.Facts{Copy: store.Copy{Place: store.Quarantined}}, v))
+	return mayDelete(withRead(copies.View{}, v).Of("", store.Copy{Place: store.Quarantined}))
 }
 
-// MayDropStaging reports whether orphaned staging data may be deleted, and if not, why. v must come from a linearizable
-// read of its move.
+// MayDropStaging reports whether a staged copy without data may be deleted, and if not, why. v must come from a
+// linearizable read of its move.
 func MayDropStaging(v transfer.MoveView) (ok bool, why string) {
 	if v.Current {
 		return false, "its move is current"
 	}
-	return mayDelete(stagedFacts(1, v))
+	f := withRead(copies.View{}, v).Of("", store.Copy{Place: store.Staged})
+	f.Arrival.Move = 1
+	return mayDelete(f)
 }
 
 func mayDelete(f copies.Facts) (ok bool, why string) {

@@ -182,18 +182,21 @@ func Decide(s Situation) []Action {
 
 // decideAdopted starts the salvage that a forced outcome requests when this node has no marker for that move.
 func decideAdopted(s Situation) []Action {
-	if s.Adopted == 0 || !s.Synced || s.Busy {
+	if s.Adopted == 0 || !s.Synced {
 		return nil
 	}
 	own := s.Assignment != nil && s.Assignment.Owner == s.Self
 	for _, c := range s.Copies {
-		served := c.Place == store.Active && own
+		served := c.Place == store.Active && (own || s.Busy)
 		moving := slices.Contains(s.Marked, c.Identity) && !slices.Contains(s.FailedAudit, c.Identity) &&
 			!slices.Contains(s.forgotten, c.Identity)
 		if c.Place == store.Staged || served || c.Pending != nil || moving {
 			continue
 		}
 		return []Action{{Kind: ActAdopt, Move: s.Adopted, Identity: c.Identity}}
+	}
+	if s.Busy {
+		return nil // the move may yet release a copy
 	}
 	// There is no copy to salvage: all are in use or belong to other moves.
 	return []Action{{Kind: ActAdopt, Move: s.Adopted}}

@@ -44,11 +44,9 @@ func (a *Agent) discard(ctx context.Context, p cluster.PartitionID, id store.Ide
 	if i < 0 {
 		return cluster.NotFound("node %s has no copy %d of the partition", a.cfg.NodeID, id)
 	}
-	f := a.factsOf(all[i])
-	refusal, err := a.refusal(ctx, f)
-	if err == nil && refusal == "" {
-		refusal, err = a.remove(f)
-	}
+	c := all[i]
+	topic := a.viewOf(c).Topic
+	refusal, err := a.remove(ctx, c)
 	switch {
 	case err != nil:
 		return err
@@ -56,68 +54,79 @@ func (a *Agent) discard(ctx context.Context, p cluster.PartitionID, id store.Ide
 		return cluster.Errorf(cluster.ReasonBlocked, "copy %d on node %s is kept: %s", id, a.cfg.NodeID, refusal)
 	}
 	a.log.Warn("copy removed by an operator", zap.Stringer("partition", p), zap.Uint64("identity", uint64(id)),
-		zap.Uint64("bytes", uint64(f.Copy.Bytes)))
+		zap.Uint64("bytes", uint64(c.Bytes)))
 	a.rec.touch(p)
-	if f.Topic == copies.Missing {
-		a.orphanDiscarded(f.Copy)
+	if topic == copies.Missing {
+		a.orphanDiscarded(c)
 	}
 	return nil
 }
 
 const topicRecovered = "its topic has been recovered"
 
-// refusal asks the controllers and the owner about a copy, and returns why it may not be discarded, or "".
-func (a *Agent) refusal(ctx context.Context, f copies.Facts) (string, error) {
-	p := f.Copy.Partition
-	if f.Topic == copies.Missing || f.Topic == copies.Unlisted {
-		found, err := a.lookUpTopic(ctx, p.Topic)
+// judgeDiscard asks the controllers and the owner about a copy. It returns a permit, or why there is none.
+func (a *Agent) judgeDiscard(ctx context.Context, c store.Copy) (_ copies.Permit, refusal string, err error) {
+	cached := a.judge(c)
+	view, read := cached.View, transfer.MoveView{}
+	if view.Topic == copies.Missing || view.Topic == copies.Unlisted {
+		found, err := a.lookUpTopic(ctx, c.Partition.Topic)
 		if err != nil || found.exists {
-			return topicRecovered, err
+			return copies.Permit{}, topicRecovered, err
 		}
-		return copies.Judge(found.describe(f)).Refusal, nil
+		view = found.describe(view.WithRead(nil, nil, false), c)
+	} else {
+		var flip cluster.MoveID // the controllers report the owner's health only with an ended move
+		if o := cached.Departure.Outcome; o != nil && o.Kind == cluster.OutcomeFlipped {
+			flip = o.MoveID
+		}
+		if read, err = a.control.ReadMove(ctx, c.Partition, flip); err != nil {
+			return copies.Permit{}, "", err
+		}
+		view = withRead(view, read)
 	}
-	var flip cluster.MoveID // the controllers report the owner's health only with an ended move
-	if o := f.Departure.Outcome; o != nil && o.Kind == cluster.OutcomeFlipped {
-		flip = o.MoveID
-	}
-	v, err := a.control.ReadMove(ctx, p, flip)
+	f, err := a.source.Facts(c, view)
 	if err != nil {
-		return "", err
+		return copies.Permit{}, "", err
 	}
-	if refusal := copies.Judge(withRead(f, v)).Refusal; refusal != "" || v.Owner == nil {
-		return refusal, nil
+	verdict := copies.Judge(f)
+	if verdict.Refusal != "" || read.Owner == nil {
+		return verdict.Discard(), verdict.Refusal, nil
 	}
 	// Invariant I9: the controllers' view of the owner is several seconds old. After a stall the operator knows that
 	// the owner does not answer, and may overrule its silence, but not its refusal.
-	if err := a.awaitOwner(ctx, v.Owner, p); err != nil && !mayOverrule(err, a.auditStalled(f.Copy)) {
-		return err.Error(), nil
+	if err := a.awaitOwner(ctx, read.Owner, c.Partition); err != nil && !mayOverrule(err, a.auditStalled(c)) {
+		return copies.Permit{}, err.Error(), nil
 	}
-	return "", nil
+	return verdict.Discard(), "", nil
 }
 
-// withRead adds a linearizable read to facts. It does not show why a topic is missing, which the caller must check
+// withRead adds a linearizable read to a view. It does not show why a topic is missing, which the caller must check
 // before it deletes anything but staged data.
-func withRead(f copies.Facts, v transfer.MoveView) copies.Facts {
-	f.Absence = cluster.Absence{Fate: cluster.FatePresumedDeleted}
-	return f.WithRead(v.Assignment, v.Owner, v.OwnerDamaged)
+func withRead(v copies.View, read transfer.MoveView) copies.View {
+	v.Absence = cluster.Absence{Fate: cluster.FatePresumedDeleted}
+	return v.WithRead(read.Assignment, read.Owner, read.OwnerDamaged)
 }
 
 // remove deletes a copy or a queue for an operator, or returns why it has not.
-func (a *Agent) remove(f copies.Facts) (refusal string, _ error) {
-	c := f.Copy
-	if ingress, ok := a.plane.Ingress.(extension.Ingress); ok && f.Queue {
+func (a *Agent) remove(ctx context.Context, c store.Copy) (refusal string, _ error) {
+	permit, refusal, err := a.judgeDiscard(ctx, c)
+	if err != nil || refusal != "" {
+		return refusal, err
+	}
+	if ingress, ok := a.plane.Ingress.(extension.Ingress); ok && isQueue(c) {
 		if !ingress.DiscardQueue(c.Partition) {
 			return topicRecovered, nil
 		}
 		return "", nil
 	}
-	if f.Topic == copies.Missing && c.Place == store.Active { // it may still be open
+	if c.Place == store.Active && a.viewOf(c).Topic == copies.Missing { // it may still be open
 		if err := a.store.Quarantine(c.Partition, c.Identity); err != nil {
 			return "", err
 		}
 		c.Place = store.Quarantined
+		return a.remove(ctx, c)
 	}
-	return "", destroy.Copy(a.store, c.Partition, c.Place, c.Identity, destroy.Operator("cluster partition discard"))
+	return "", destroy.Copy(a.store, permit)
 }
 
 // mayOverrule reports whether an operator may discard a copy although the owner has not confirmed its own.

@@ -11,7 +11,6 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/copies"
 	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/host/diskspace"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
@@ -146,7 +145,7 @@ func (a *Agent) awaitsDeletion(c store.Copy) bool {
 	if held := a.holds.find(c); c.Place == store.Staged || held.frees(held.disk) {
 		return false
 	}
-	v := copies.Judge(a.factsOf(c))
+	v := a.judge(c)
 	return v.Reason != "" && !v.Kept
 }
 

@@ -128,18 +128,19 @@ func (h *holds) observe(copies []store.Copy) (held []heldCopy, ok bool) {
 		if c.AdoptedAs == "" || c.Place == store.Staged {
 			continue
 		}
-		m, o := a.departureOf(c)
+		d := a.judge(c).Departure
+		o := d.Outcome
 		if o == nil || o.Kind != cluster.OutcomeFlipped {
 			continue
 		}
 		if held == nil {
 			problems = a.rec.problemList()
 		}
-		owner, dir := a.observedMove(c.Partition, m.MoveID).Owner, a.store.Where(c)
+		owner, dir := a.observedMove(c.Partition, d.Move).Owner, a.store.Where(c)
 		held = append(held, heldCopy{
-			Partition: c.Partition, Identity: c.Identity, Settled: o.Opened && !m.Audit.Open(),
-			move: m.MoveID, bytes: c.Bytes, dir: dir, disk: diskOf(dir),
-			evictable: m.Audit.Passed() && o.Opened && owner != nil && owner.Status == cluster.NodeAlive,
+			Partition: c.Partition, Identity: c.Identity, Settled: o.Opened && !d.Audit.State.Open(),
+			move: d.Move, bytes: c.Bytes, dir: dir, disk: diskOf(dir),
+			evictable: d.Audit.State.Passed() && o.Opened && owner != nil && owner.Status == cluster.NodeAlive,
 			stuck: slices.ContainsFunc(problems, func(p Problem) bool {
 				return p.reclaim && p.Partition == c.Partition
 			}),

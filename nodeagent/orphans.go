@@ -124,11 +124,13 @@ func (a *Agent) checkOrphans(ctx context.Context, lookups map[cluster.TopicID]lo
 	return nil
 }
 
-// describe adds the answer about a topic that does not exist to the facts of one of its copies.
-func (l lookup) describe(f copies.Facts) copies.Facts {
-	f.Topic, f.Assignment, f.Absence, f.Uncovered = copies.Missing, nil, l.Absence, f.Queue && !l.dropsQueue
-	return f
+// describe adds the answer about a topic that does not exist to the view of one of its copies.
+func (l lookup) describe(v copies.View, c store.Copy) copies.View {
+	v.Topic, v.Assignment, v.Absence, v.Uncovered = copies.Missing, nil, l.Absence, isQueue(c) && !l.dropsQueue
+	return v
 }
+
+func isQueue(c store.Copy) bool { return c.Identity == queueIdentity && c.Place == 0 }
 
 // applyEvidence lets the reconciler and the data plane act on evidence about a topic.
 func (a *Agent) applyEvidence(id cluster.TopicID, found lookup) {

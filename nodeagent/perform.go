@@ -114,7 +114,7 @@ func (f *Performer) Act(
 	case ActRemove:
 		return f.remove(ctx, p, act, v, confirmed)
 	case ActStaging:
-		return f.dropStaging(p, move, v)
+		return f.dropStaging(ctx, p, move, v)
 	case ActUnbegun:
 		return 0, "", f.reportCancelled(ctx, p, move, v)
 	case ActAside:
@@ -191,15 +191,21 @@ func (f *Performer) retire(
 func (f *Performer) remove(
 	ctx context.Context, p cluster.PartitionID, act Action, v transfer.MoveView, confirmed Confirmed,
 ) (time.Duration, string, error) {
-	act.copy.Place = act.Place // an Action that Decide did not make has no copy
-	facts := withRead(copies.Facts{Self: f.Self, Copy: act.copy}, v)
+	c := act.copy // an Action that Decide did not make has none
+	c.Partition, c.Place, c.Identity = p, act.Place, act.Identity
+	view := withRead(copies.View{}, v)
 	if f.Absence != nil && v.Assignment == nil {
 		var err error
-		if facts.Absence, err = f.Absence(ctx, p.Topic); err != nil {
+		if view.Absence, err = f.Absence(ctx, p.Topic); err != nil {
 			return 0, "", err
 		}
 	}
-	if verdict := copies.Judge(facts); verdict.Step != copies.Delete {
+	facts, err := f.Moves.Source.Facts(c, view)
+	if err != nil {
+		return 0, "", err
+	}
+	verdict := copies.Judge(facts)
+	if verdict.Step != copies.Delete || v.Assignment != nil { // the Reclaimer deletes the copies of existing topics
 		delete(confirmed, act.Identity)
 		if v.Assignment != nil {
 			return 0, "quarantined copy kept: " + verdict.Reason, nil
@@ -214,8 +220,7 @@ func (f *Performer) remove(
 	if left := f.ReclaimAfter() - f.Now().Sub(first); left > 0 {
 		return left, "", nil
 	}
-	why := destroy.TopicDeleted(facts.Absence.String())
-	if err := destroy.Copy(f.Store, p, act.Place, act.Identity, why); err != nil {
+	if err := destroy.Copy(f.Store, verdict.Deletion()); err != nil {
 		return 0, "", err
 	}
 	delete(confirmed, act.Identity)
@@ -223,25 +228,20 @@ func (f *Performer) remove(
 	return 0, "", nil
 }
 
-// dropStaging deletes the staging data of a finished move, unless the mover is using the partition.
+// dropStaging has the mover settle the staging data of a finished move, unless it is using the partition.
 func (f *Performer) dropStaging(
-	p cluster.PartitionID, move cluster.MoveID, v transfer.MoveView,
+	ctx context.Context, p cluster.PartitionID, move cluster.MoveID, v transfer.MoveView,
 ) (time.Duration, string, error) {
-	if copies.Judge(stagedFacts(move, v)).Step != copies.Delete || f.Moves.Mover.Busy(p) {
+	if v.Current || f.Moves.Mover.Busy(p) {
 		return f.Resync, "", nil // normal, so not reported as a problem
 	}
-	ended := destroy.Scratch("the staged copy of a move that has ended")
-	if err := destroy.Copy(f.Store, p, store.Staged, store.Identity(move), ended); err != nil {
-		return 0, "", err
+	log := f.Log.With(zap.Stringer("partition", p), zap.Uint64("move_id", uint64(move)))
+	if err := f.Moves.Mover.SettleStaged(ctx, p, move); err != nil {
+		log.Debug("staging of an ended move is kept for now", zap.Error(err))
+		return f.Resync, "", nil // it is listed among the node's copies
 	}
-	f.Log.Info("staging of an ended move removed", zap.Stringer("partition", p), zap.Uint64("move_id", uint64(move)))
+	log.Info("staging of an ended move removed")
 	return 0, "", nil
-}
-
-// stagedFacts describes staging data that no running move uses. v must come from a linearizable read of its move.
-func stagedFacts(move cluster.MoveID, v transfer.MoveView) copies.Facts {
-	arrival := copies.Arrival{Move: move, Current: v.Current}
-	return withRead(copies.Facts{Copy: store.Copy{Place: store.Staged}, Arrival: arrival}, v)
 }
 
 // reportCancelled reports a move as reclaimed if it was cancelled before it reached its source, this node. Without a

@@ -63,7 +63,8 @@ func (a auditService) AuditLog(ctx context.Context, req *nodev1.AuditLogRequest)
 	return res, nil
 }
 
-// KeptCopy returns a reader of the log that a move has left on its source, which is at an address.
+// KeptCopy returns a reader of the log that a move has left on its source, or has staged on its destination. That node
+// is at an address.
 func (s *Source) KeptCopy(address string, p cluster.PartitionID, move cluster.MoveID) store.FetchRecords {
 	return func(ctx context.Context, from, to cluster.Offset) ([]store.Record, error) {
 		node := &s.cfg.Node
@@ -96,13 +97,13 @@ func (a auditService) ReadSourceCopy(
 	if err != nil {
 		return nil, err
 	}
-	m := a.s.Latest(Marker{Partition: p, MoveID: move})
-	if !m.KnowsHWM {
-		return nil, cluster.NotFound("move %d of %s is not being audited by this node", move, p)
+	id, hwm, err := a.s.readableCopy(p, move)
+	if err != nil {
+		return nil, err
 	}
 	// Invariant I3: the owner has reused the offsets of the hidden tail for other records.
 	want := rangeFromProto(req.GetRecords())
-	records, err := st.ReadCopy(ctx, p, m.Identity, want.From, min(want.To, m.FrozenHWM))
+	records, err := st.ReadCopy(ctx, p, id, want.From, min(want.To, hwm))
 	if err != nil {
 		return nil, err
 	}
@@ -113,6 +114,18 @@ func (a auditService) ReadSourceCopy(
 		})
 	}
 	return res, nil
+}
+
+// readableCopy returns this node's copy of a move, and the offset below which its records were acknowledged.
+func (s *Source) readableCopy(p cluster.PartitionID, move cluster.MoveID) (store.Identity, cluster.Offset, error) {
+	if m := s.Latest(Marker{Partition: p, MoveID: move}); m.KnowsHWM {
+		return m.Identity, m.FrozenHWM, nil
+	}
+	arriving, err := s.cfg.journaledMove(p, move)
+	if err == nil && !arriving.Reached {
+		err = cluster.NotFound("this node has no readable copy of move %d of %s", move, p)
+	}
+	return store.Identity(move), arriving.ReadHWM, err
 }
 
 func (a auditService) GetArrival(

@@ -135,6 +135,11 @@ func (r *Reclaimer) checkOwner(ctx context.Context, m Marker, c store.Copy, v Mo
 	if found.Unfinished {
 		return found, nil
 	}
+	if err == nil && end > 0 {
+		var early []cluster.OffsetRange
+		early, err = r.expiredEarly(ctx, m, v.Owner, end)
+		found.Missing = append(early, found.Missing...)
+	}
 	flipped := v.Outcome != nil && v.Outcome.Kind == cluster.OutcomeFlipped
 	if flipped && len(found.Missing) > 0 && r.audits.demandRepeat(m, fmt.Sprint(found.Missing)) {
 		if err == nil {

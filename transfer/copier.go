@@ -65,8 +65,8 @@ type logCopier struct {
 
 func (logCopier) warm() bool { return false }
 
-func (c logCopier) measure(_ context.Context, u update, inc cluster.Incarnation) (move.Measured, error) {
-	out, err := c.r.applyManifest(u, inc)
+func (c logCopier) measure(ctx context.Context, u update, inc cluster.Incarnation) (move.Measured, error) {
+	out, err := c.r.applyManifest(ctx, u, inc)
 	if err == nil {
 		out.Meta, err = encodeMeta(u.Manifest)
 	}

@@ -15,8 +15,8 @@ type treeCopier struct {
 	tree store.TreeStaging
 }
 
-func (c treeCopier) measure(_ context.Context, u update, inc cluster.Incarnation) (move.Measured, error) {
-	out, err := c.r.applyManifest(u, inc)
+func (c treeCopier) measure(ctx context.Context, u update, inc cluster.Incarnation) (move.Measured, error) {
+	out, err := c.r.applyManifest(ctx, u, inc)
 	if err == nil {
 		u.Files = nil // only a forced promotion reads them from the journal, and a tree has none
 		out.Meta, err = encodeMeta(u.Manifest)

@@ -214,7 +214,9 @@ func (n *node) boot() {
 		Observe:  func(_ cluster.PartitionID, effect string) error { return (*n.observe.Load())(effect) },
 		FreeDisk: n.freeDisk,
 		Topic: func(cluster.TopicID) (cluster.Topic, bool) {
-			return cluster.Topic{Name: "t", MaxPause: time.Duration(n.maxPause.Load())}, true
+			return cluster.Topic{
+				Name: "t", MaxPause: time.Duration(n.maxPause.Load()), Retention: time.Duration(n.retention.Load()),
+			}, true
 		},
 	})
 	must.OK(t, err)

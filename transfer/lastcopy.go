@@ -5,18 +5,22 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"connectrpc.com/connect/v2"
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/copies"
+	"github.com/naradctl/naradctl-plane/internal/destroy"
+	"github.com/naradctl/naradctl-plane/internal/extension"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
+	"github.com/naradctl/naradctl-plane/transfer/move"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// A service's staged copy is never promoted without its source, but is the last copy if that host or its data disk is
-// lost. This file journals when a copy becomes worth keeping, and gathers the answers that copies.Judge needs.
+// A staged copy is the last one if its source's host or data disk is lost, even if it is never promoted.
+// This file journals when a service's copy is complete, and obtains the answers that copies.Judge needs.
 
 // copiedPrefix keys the journal entry of a move that has copied everything once.
 const copiedPrefix = "copied/"
@@ -56,6 +60,7 @@ func (r *run) forgetCopied() error {
 	if r.rescuer() == nil {
 		return nil
 	}
+	r.copied = false
 	return r.m.cfg.Journal.Delete(r.copiedKey())
 }
 
@@ -64,10 +69,8 @@ func (m *Mover) MayBeLast(c store.Copy) bool {
 	if c.Place != store.Staged {
 		return false
 	}
-	key := journalKey(copiedPrefix, c.Partition, cluster.MoveID(c.Identity))
-	entries, err := m.cfg.Journal.Load(key)
-	_, copied := entries[key]
-	return copied || err != nil
+	f, err := m.cfg.facts(nil, c, copies.View{})
+	return err != nil || f.Arrival.Content != copies.Nothing
 }
 
 // guardPrefix keys the journal entry of a guarded standby. The frozen source of a store.Volatile holds its latest
@@ -98,77 +101,104 @@ func (r *run) unguardStandby() error {
 	return r.m.cfg.Journal.Delete(r.guardKey())
 }
 
-// arrival describes the move for copies.Judge, from its journal entries.
-func (r *run) arrival() (copies.Arrival, error) {
-	m := copies.Arrival{Move: r.move, Source: r.sourceID}
-	if r.rescuer() == nil {
-		return m, nil
-	}
-	copied, err := r.m.cfg.Journal.Load(r.copiedKey())
-	origin, complete := copied[r.copiedKey()]
-	m.Complete, m.Adopted = complete, string(origin) == copiedAdopted
-	if err != nil || r.volatileStore() == nil {
-		return m, err
-	}
-	guards, err := r.m.cfg.Journal.Load(r.guardKey())
-	_, m.Guarded = guards[r.guardKey()]
-	return m, err
+// SettleStaged deletes the staged copy of an ended move that this Mover does not run, or quarantines it if it may be
+// the last one. It fails while that is undecided.
+func (m *Mover) SettleStaged(ctx context.Context, p cluster.PartitionID, id cluster.MoveID) error {
+	return newRun(m, move.New(p, id, "")).settleStaged(ctx, false)
 }
 
-// keepIfLast quarantines the staged copy of an ended move if its source is lost. After a nil error, whatever is not
-// quarantined may be deleted.
-func (r *run) keepIfLast(ctx context.Context) error {
-	m, err := r.arrival()
-	if err != nil || !m.Complete && !m.Guarded {
+// settleStaged deletes or quarantines the move's staged copy, if there is one. Unless the move is replacing that copy,
+// it must have ended.
+func (r *run) settleStaged(ctx context.Context, replacing bool) error {
+	all, err := CopiesOf(r.m.cfg.Store, r.p)
+	i := slices.IndexFunc(all, func(c store.Copy) bool {
+		return c.Place == store.Staged && c.Identity == store.Identity(r.move)
+	})
+	if err != nil {
 		return err
 	}
-	_, err = r.inquire(ctx, copies.Facts{Self: r.m.cfg.ID, Copy: store.Copy{Place: store.Staged}, Arrival: m})
-	return err
+	c := store.Copy{Partition: r.p, Place: store.Staged, Identity: store.Identity(r.move)}
+	if i >= 0 {
+		c = all[i]
+	}
+	v, err := r.m.cfg.readMove(ctx, r.p, r.move)
+	if err != nil {
+		return err
+	}
+	verdict, err := r.inquire(ctx, c, v, replacing)
+	if err != nil {
+		return err
+	}
+	if verdict.Step == copies.Delete {
+		if err := destroy.Copy(r.m.cfg.Store, verdict.Deletion()); err != nil {
+			return fmt.Errorf("drop staging: %w", err)
+		}
+	}
+	if replacing && verdict.Kind != copies.InUse {
+		return cluster.Errorf(cluster.ReasonMoveMismatch, "move %d of %s has ended", r.move, r.p)
+	}
+	return nil
 }
 
 // inquire asks the nodes that copies.Judge names until it decides about the move's copy, and rescues the copy if
 // necessary. It fails while the verdict is to wait.
-func (r *run) inquire(ctx context.Context, f copies.Facts) (copies.Step, error) {
+func (r *run) inquire(ctx context.Context, c store.Copy, v MoveView, replacing bool) (copies.Verdict, error) {
+	f, err := r.m.cfg.facts(nil, c, viewOf(r.move, v))
+	if err != nil {
+		return copies.Verdict{}, err
+	}
+	f.Arrival.Replacing = replacing
 	req := &nodev1.GetFreezeResultRequest{Move: moveRef(r.p, r.move)}
-	var v MoveView
 	var askErr error
-	for asked := r.sourceID; ; {
+	for asked := cmp.Or(r.sourceID, "the owner"); ; {
 		var answer copies.Answer
 		switch verdict := copies.Judge(f); verdict.Step {
 		case copies.AskSource:
 			var res *nodev1.GetFreezeResultResponse
 			res, askErr = askSource(ctx, r, defaultCallTimeout, peer.GetFreezeResult, req)
-			answer = answerOf(res, askErr)
+			if answer = answerOf(res, askErr); answer == copies.Lost {
+				askErr = errors.New("it may have lost writes")
+			}
 			f.Arrival.FromSource = answer
 		case copies.AskOwner:
-			asked = v.Owner.ID
-			answer, askErr = r.askOwner(ctx, v.Owner, req)
+			if asked = v.Owner.ID; f.Arrival.Content == copies.Records {
+				answer, askErr = r.compareConfirmed(ctx, v.Owner, allRecords)
+			} else {
+				answer, askErr = r.askOwner(ctx, v.Owner, req)
+			}
 			f.Arrival.FromOwner = answer
 		case copies.Rescue:
-			rescuer := r.rescuer()
-			if rescuer == nil { // a deleted topic's store is found only through a copy
-				return 0, fmt.Errorf("keep the copy, because %s: its store cannot be found", verdict.Reason)
-			}
-			if err := rescuer.Rescue(r.p, r.move, verdict.Reason); err != nil {
-				return 0, fmt.Errorf("keep the copy, because %s: %w", verdict.Reason, err)
-			}
-			r.log.Error("the move's copy may be the last one, so it is kept", zap.String("reason", verdict.Reason))
-			return copies.Rescue, nil
+			return verdict, r.rescue(ctx, verdict.Reason)
 		case copies.Wait:
-			return 0, fmt.Errorf("the copy is kept until %s confirms that it has the original: %w",
+			return verdict, fmt.Errorf("the copy is kept until %s confirms that it has the original: %w",
 				asked, cmp.Or(askErr, errOwnerNotServing))
 		default:
-			return verdict.Step, nil
+			return verdict, nil
 		}
 		if answer == copies.Intact {
 			continue
 		}
-		var err error
 		if v, err = r.m.cfg.readMove(ctx, r.p, r.move); err != nil {
-			return 0, err
+			return copies.Verdict{}, err
 		}
-		f = f.WithRead(v.Assignment, v.Owner, v.OwnerDamaged)
+		f.View = f.WithRead(v.Assignment, v.Owner, v.OwnerDamaged)
 	}
+}
+
+// rescue quarantines the copy of an ended move.
+func (r *run) rescue(ctx context.Context, reason string) (err error) {
+	if log, ok, _ := optional[extension.LogKeeper](r.m.cfg.Store, r.p); ok {
+		err = log.QuarantineStaged(ctx, r.p, r.move, false)
+	} else if service := r.rescuer(); service != nil {
+		err = service.Rescue(r.p, r.move, reason)
+	} else { // a deleted topic's store is found only through a copy
+		err = errors.New("its store cannot be found")
+	}
+	if err != nil {
+		return fmt.Errorf("keep the copy, because %s: %w", reason, err)
+	}
+	r.log.Error("the move's copy may be the last one, so it is kept", zap.String("reason", reason))
+	return nil
 }
 
 // askOwner asks an owner that may have taken the original over in a later move.

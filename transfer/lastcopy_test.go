@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/copies"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -20,9 +19,7 @@ func (withoutTopic) StoreOf(cluster.PartitionID) (store.PartitionStore, error) {
 func TestRescueWithoutAStoreIsRetried(t *testing.T) {
 	r := &run{m: &Mover{}}
 	r.m.cfg.Store = withoutTopic{}
-	lost := copies.Arrival{Move: 9, Complete: true, FromSource: copies.Lost}
-	step, err := r.inquire(t.Context(), copies.Facts{Copy: store.Copy{Place: store.Staged}, Arrival: lost})
-	if err == nil || step == copies.Delete {
-		t.Errorf("got %s, %v", step, err)
+	if err := r.rescue(t.Context(), "the source was lost"); err == nil {
+		t.Error("a copy whose store cannot be found counts as kept")
 	}
 }

@@ -32,6 +32,8 @@ type Marker struct {
 	ResalvageFrom cluster.Offset `json:"resalvage_from,omitempty"`
 	// Damage describes data that salvage could not read. Only an operator can remove such a copy.
 	Damage string `json:"damage,omitempty"`
+	// NothingRestored means that the copy was salvaged after its audit had failed, and that the owner lacked no record.
+	NothingRestored bool `json:"nothing_restored,omitempty"`
 	// Audit is AuditNone if an older release made the marker. AuditDetail is the result so far; see cluster.Audit.
 	Audit       cluster.AuditState `json:"audit,omitempty"`
 	AuditDetail string             `json:"audit_detail,omitempty"`

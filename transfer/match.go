@@ -1,22 +1,26 @@
 package transfer
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"time"
 
 	"connectrpc.com/connect/v2"
 	"github.com/zeebo/xxh3"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/extension"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
 // After a restore, the controllers often cannot tell whether the owner's log descends from an old copy, and request a
 // salvage. The old copy's node then compares the records themselves, so that it does not duplicate those that the owner
-// has. The claims cannot prove as much: a forced promotion or an earlier restore may lie between the two copies.
+// has. The claims cannot prove as much: a forced promotion or an earlier restore may lie between the two copies. The
+// destination of a move compares staged records in the same way before it gives them up.
 
 const (
 	// matchBatch and matchBatchBytes limit one MatchRecords call, in records and in the bytes that the owner reads.
@@ -27,11 +31,76 @@ const (
 var (
 	errOwnerNotServing = errors.New("no owner serves the partition")
 	errDiffers         = errors.New("the copies differ")
+	errCannotMatch     = errors.New("the owner runs a release that cannot compare records")
 )
 
-// matchOwner returns the offset below which the owner's log has all records of a marker's quarantined copy, at the same
-// offsets. Records that have expired on the owner count only if a later one is identical: an offset names another
-// record only after the histories have diverged.
+// matcher compares the records of a copy, in the order of their offsets, with those of the owner.
+//
+// Invariant I9: the owner skips the records below the start of its log. They count as expired only by this node's own
+// reading of their times, so the first record that has not expired must be found on the owner.
+type matcher struct {
+	n     *Node
+	owner *cluster.Node
+	p     cluster.PartitionID
+	// unexpired is nil if the start of the owner's log is trusted, or once such a record has been found.
+	unexpired func(store.Record) bool
+	// end is the offset after the last identical record.
+	end cluster.Offset
+
+	offsets, digests []uint64
+	bytes            int
+}
+
+// add queues a record. It and flush return errDiffers once the owner is known to lack one.
+func (m *matcher) add(ctx context.Context, rec store.Record) error {
+	m.offsets, m.digests = append(m.offsets, uint64(rec.Offset)), append(m.digests, recordDigest(rec))
+	if m.unexpired != nil && m.unexpired(rec) {
+		m.unexpired = nil
+		if err := m.flush(ctx); err != nil || m.end > rec.Offset {
+			return err
+		}
+		return errDiffers
+	}
+	if m.bytes += len(rec.Key) + len(rec.Value); len(m.offsets) >= matchBatch || m.bytes >= matchBatchBytes {
+		return m.flush(ctx)
+	}
+	return ctx.Err()
+}
+
+func (m *matcher) flush(ctx context.Context) error {
+	if len(m.offsets) == 0 {
+		return nil
+	}
+	res, err := m.n.askToMatch(ctx, m.owner, &nodev1.MatchRecordsRequest{
+		TopicId: uint64(m.p.Topic), Index: m.p.Index, NodeId: string(m.owner.ID),
+		Offsets: m.offsets, Digests: m.digests,
+	})
+	m.offsets, m.digests, m.bytes = nil, nil, 0
+	if m.end = max(m.end, cluster.Offset(res.GetEndOffset())); res.GetDiffers() {
+		return errDiffers
+	}
+	return err
+}
+
+// retains returns a function that reports whether a log's retention covers a record of a given time, for longer than
+// margin. It is nil if the node has no way to look up topics, or the store is not the built-in log.
+func (n *Node) retains(
+	topics func(cluster.TopicID) (cluster.Topic, bool), p cluster.PartitionID, margin time.Duration,
+) (func(store.Record) bool, error) {
+	st, isLog, err := optional[extension.LogKeeper](n.Store, p)
+	if !isLog || topics == nil {
+		return nil, err
+	}
+	topic, known := topics(p.Topic)
+	if !known {
+		return nil, errors.New("the topic's retention is not known yet")
+	}
+	return func(r store.Record) bool { return topic.Retention == 0 || !st.Expired(r.Time, topic.Retention-margin) }, nil
+}
+
+// matchOwner returns the offset below which the owner's log has all unexpired records of a marker's quarantined copy,
+// at the same offsets. Expired records count only if a later one is identical: an offset names another record only
+// after the histories have diverged.
 //
 // Invariant I9: the owner confirms the skipped records again before the copy is deleted; see reliance.
 func (r *Reclaimer) matchOwner(ctx context.Context, m Marker, v MoveView) (end cluster.Offset, _ error) {
@@ -41,39 +110,54 @@ func (r *Reclaimer) matchOwner(ctx context.Context, m Marker, v MoveView) (end c
 	case a.Unconfirmed || !a.Opened || v.Owner == nil || v.Owner.Status == cluster.NodeDead:
 		return 0, errOwnerNotServing
 	}
-	var offsets, digests []uint64
-	var bytes int
-	flush := func() error {
-		if len(offsets) == 0 {
-			return nil
-		}
-		res, err := r.askToMatch(ctx, v.Owner, &nodev1.MatchRecordsRequest{
-			TopicId: uint64(m.Partition.Topic), Index: m.Partition.Index, NodeId: string(v.Owner.ID),
-			Offsets: offsets, Digests: digests,
-		})
-		offsets, digests, bytes = nil, nil, 0
-		if end = max(end, cluster.Offset(res.GetEndOffset())); res.GetDiffers() {
-			return errDiffers
-		}
-		return err
+	unexpired, err := r.retains(r.Topic, m.Partition, 0)
+	if err != nil {
+		return 0, err
 	}
-	err := r.Store.ReadQuarantined(m.Partition, m.Identity, 0, func(rec store.Record) error {
-		offsets, digests = append(offsets, uint64(rec.Offset)), append(digests, recordDigest(rec))
-		if bytes += len(rec.Key) + len(rec.Value); len(offsets) >= matchBatch || bytes >= matchBatchBytes {
-			return flush()
-		}
-		return ctx.Err()
+	match := matcher{n: &r.Node, owner: v.Owner, p: m.Partition, unexpired: unexpired}
+	err = r.Store.ReadQuarantined(m.Partition, m.Identity, 0, func(rec store.Record) error {
+		return match.add(ctx, rec)
 	})
 	if err == nil || cluster.ReasonOf(err) == cluster.ReasonCorrupt { // all readable records have been delivered
-		err = flush()
+		err = match.flush(ctx)
 	}
-	if err != nil && !errors.Is(err, errDiffers) {
+	if err != nil && !errors.Is(err, errDiffers) && !errors.Is(err, errCannotMatch) {
 		return 0, fmt.Errorf("compare the copy in quarantine: %w", err)
 	}
-	return end, nil
+	return match.end, nil
 }
 
-// askToMatch makes one call. For an owner that runs a release without it, the copies differ.
+// expiredEarly returns the first unexpired record below end of a marker's copy, if the owner's log starts after it. An
+// owner's confirmation covers only the records from the start of its log on.
+func (r *Reclaimer) expiredEarly(
+	ctx context.Context, m Marker, owner *cluster.Node, end cluster.Offset,
+) ([]cluster.OffsetRange, error) {
+	st, isLog, _ := optional[extension.LogKeeper](r.Store, m.Partition)
+	unexpired, err := r.retains(r.Topic, m.Partition, 0)
+	if !isLog || unexpired == nil {
+		return nil, err
+	}
+	var missing []cluster.OffsetRange
+	err = st.ScanCopy(ctx, m.Partition, m.Identity, cluster.OffsetRange{To: end}, func(rec store.Record) error {
+		if !unexpired(rec) {
+			return nil
+		}
+		res, err := r.askToMatch(ctx, owner, &nodev1.MatchRecordsRequest{
+			TopicId: uint64(m.Partition.Topic), Index: m.Partition.Index, NodeId: string(owner.ID),
+			Offsets: []uint64{uint64(rec.Offset)}, Digests: []uint64{recordDigest(rec)},
+		})
+		if err == nil && !res.GetDiffers() && res.GetEndOffset() == 0 {
+			missing = []cluster.OffsetRange{{From: rec.Offset, To: rec.Offset + 1}}
+		}
+		return cmp.Or(err, errFound)
+	})
+	if errors.Is(err, errFound) || errors.Is(err, errCannotMatch) {
+		err = nil
+	}
+	return missing, err
+}
+
+// askToMatch makes one call.
 func (n *Node) askToMatch(
 	ctx context.Context, owner *cluster.Node, req *nodev1.MatchRecordsRequest,
 ) (res *nodev1.MatchRecordsResponse, err error) {
@@ -84,7 +168,7 @@ func (n *Node) askToMatch(
 	}
 	switch {
 	case connect.CodeOf(err) == connect.CodeUnimplemented:
-		return nil, errDiffers
+		return nil, errCannotMatch
 	case err != nil:
 		// Do not wrap the error: the caller would mistake its reason for one of its own copy.
 		return nil, fmt.Errorf("owner %s: %v", owner.ID, err)

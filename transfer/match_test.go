@@ -71,7 +71,8 @@ func TestI9SalvageSkipsOnlyWhatTheOwnerHas(t *testing.T) {
 	}
 }
 
-func TestSalvageSkipsExpiredRecordsBeforeAnIdenticalOne(t *testing.T) {
+// expiredBeforeARecentRecord moves a log with one recent record, and lets the owner expire the others after the audit.
+func expiredBeforeARecentRecord(t *testing.T) *auditCase {
 	c := newAuditCase(t)
 	l, err := c.a.store.Log(c.id)
 	must.OK(t, err)
@@ -82,8 +83,48 @@ func TestSalvageSkipsExpiredRecordsBeforeAnIdenticalOne(t *testing.T) {
 	c.resume()
 	eventually.Holds(t, "the audit is journaled", func() bool { return c.a.source.Ended()[0].Audit.Passed() })
 	c.expire()
+	return c
+}
+
+func TestSalvageSkipsExpiredRecordsBeforeAnIdenticalOne(t *testing.T) {
+	c := expiredBeforeARecentRecord(t)
+	c.a.retention.Store(int64(time.Hour))
 	c.requestSalvage()
 	c.a.salvages(nil)
+}
+
+func TestI9SalvageDoesNotTakeTheOwnersWordForExpiry(t *testing.T) {
+	c := expiredBeforeARecentRecord(t) // the topic has no retention
+	c.requestSalvage()
+	c.a.salvages(append(c.want, "recent"))
+}
+
+func TestI9ConfirmationDoesNotTakeTheOwnersWordForExpiry(t *testing.T) {
+	t.Parallel()
+	c, release := audited(t)
+	c.expire() // the topic has no retention
+	release()
+	eventually.Holds(t, "the audit fails", func() bool { return c.a.source.Ended()[0].Audit == cluster.AuditFailed })
+	c.kept()
+}
+
+func TestI9SalvageThatRestoresNothingLeavesTheFailedAudit(t *testing.T) {
+	t.Parallel()
+	c, release := audited(t)
+	failed := c.a.source.Ended()[0]
+	failed.Audit, failed.AuditDetail = cluster.AuditFailed, "group g: arrived behind"
+	must.OK(t, c.a.source.Update(failed))
+	for range 2 {
+		salvage := cluster.MoveID(c.p.apply(&storagev1.AdoptCopy{Partition: ref(c.id), NodeId: "a"}).Value)
+		must.OK(t, c.a.source.Adopt(c.id, salvage, failed.Identity, "b"))
+		eventually.Holds(t, "the salvage has ended", func() bool { return !c.a.source.Began(c.id, salvage) })
+		release()
+		release = func() {}
+	}
+	if left := c.a.source.Ended(); len(left) != 1 || !left[0].NothingRestored || len(c.a.salvagedValues()) > 0 {
+		t.Fatalf("the markers are %+v, and %d records were salvaged", left, len(c.a.salvagedValues()))
+	}
+	c.kept()
 }
 
 // A restore has lost the record of a forced promotion, after which the owner reused the offsets of the late records.

@@ -95,7 +95,8 @@ func TestOnlyDifferingBlocksAreCopiedAgain(t *testing.T) {
 			r.address.Store(&source.URL)
 			r.forgetStaged()
 			r.useStaging(p)
-			measured, err := r.applyManifest(update{Manifest: store.Manifest{Files: []store.File{fileOf(now)}}}, 1)
+			u := update{Manifest: store.Manifest{Files: []store.File{fileOf(now)}}}
+			measured, err := r.applyManifest(t.Context(), u, 1)
 			if err != nil || measured.Missing != tc.want {
 				t.Errorf("%d bytes are missing, want %d: %v", measured.Missing, tc.want, err)
 			}

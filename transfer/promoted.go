@@ -33,10 +33,10 @@ func promotion(j Journal, p cluster.PartitionID, move cluster.MoveID) ([]byte, e
 	return records[key], nil
 }
 
-// PrunePromotions removes the records of promotions and arrivals that are no longer needed, because the source has
-// deleted its copy or the topic was deleted. It is safe for concurrent use.
+// PrunePromotions removes the records of promotions, arrivals and departures that are no longer needed, because the
+// source has deleted its copy or the topic was deleted. It is safe for concurrent use.
 func (m *Mover) PrunePromotions(ctx context.Context) error {
-	return errors.Join(m.prune(ctx, promotedPrefix), m.prune(ctx, arrivalPrefix))
+	return errors.Join(m.prune(ctx, promotedPrefix), m.prune(ctx, arrivalPrefix), m.cfg.pruneDeparted())
 }
 
 func (m *Mover) prune(ctx context.Context, prefix string) error {

@@ -33,10 +33,13 @@ type Reclaimer struct {
 	Arriving func(cluster.PartitionID, cluster.MoveID) bool
 	// Observed, if set, returns a move as the node's watch last showed it. It only ever postpones a reclaim.
 	Observed func(cluster.PartitionID, cluster.MoveID) MoveView
-	// Topic, if set, returns a topic, whose retention the audit of a log applies. Otherwise it trusts the owner's.
+	// Topic, if set, returns a topic, whose retention decides which records of a log the owner may lack. Otherwise the
+	// start of the owner's log is trusted.
 	Topic func(cluster.TopicID) (cluster.Topic, bool)
 	// Holder, if set, keeps copies for longer than After.
-	Holder  Holder
+	Holder Holder
+	// Settled, if set, reports whether a copy waits only for its hold to end.
+	Settled func(store.Copy) bool
 	address func(cluster.NodeID) (string, bool)
 	audits  auditTable
 	// mayLeave is the result of the last Recheck.
@@ -55,7 +58,9 @@ type Reclaimer struct {
 func (s *Source) Reclaimer(
 	producer Producer, after func() time.Duration, address func(cluster.NodeID) (string, bool),
 ) *Reclaimer {
-	return &Reclaimer{Node: s.cfg.Node, source: s, producer: producer, After: after, address: address}
+	r := &Reclaimer{Node: s.cfg.Node, source: s, producer: producer, After: after, address: address}
+	s.reclaimer.Store(r)
+	return r
 }
 
 // pollAfter is the retry interval for a marker whose conditions do not hold yet.
@@ -129,7 +134,11 @@ func (r *Reclaimer) step(ctx context.Context, m Marker) (time.Duration, error) {
 		if err := r.refresh(&m, v); err != nil {
 			return 0, err
 		}
-		wait, again, err := r.take(ctx, copies.Judge(r.facts(m, c, v)), &m, c, v)
+		f, err := r.source.Facts(c, viewOf(m.MoveID, v))
+		if err != nil {
+			return 0, err
+		}
+		wait, again, err := r.take(ctx, copies.Judge(f), &m, c, v)
 		if !again || err != nil {
 			return wait, err
 		}
@@ -138,13 +147,17 @@ func (r *Reclaimer) step(ctx context.Context, m Marker) (time.Duration, error) {
 
 // withoutCopy handles a marker whose copy was discarded, or was deleted just before a crash.
 func (r *Reclaimer) withoutCopy(ctx context.Context, m Marker, v MoveView) (time.Duration, error) {
+	f, err := r.source.Facts(store.Copy{Partition: m.Partition, Place: store.Quarantined, Identity: m.Identity},
+		viewOf(m.MoveID, v))
 	switch {
-	case copies.Reinstated(r.facts(m, store.Copy{}, v)):
+	case err != nil:
+		return 0, err
+	case copies.Reinstated(f):
 		return r.reinstate(m)
 	case v.Current:
 		return pollAfter, nil
 	case v.Outcome != nil && v.Outcome.Kind != cluster.OutcomeCancelled, v.Forgotten() && m.Salvaged:
-		return r.finish(ctx, m, v)
+		return r.finish(ctx, m, v, copies.Permit{})
 	}
 	return 0, r.source.Forget(m)
 }
@@ -156,6 +169,7 @@ func (r *Reclaimer) refresh(m *Marker, v MoveView) error {
 	case o.Kind == cluster.OutcomeForced && m.SalvageEpoch != 0 && m.SalvageEpoch < o.Epoch:
 		// The promoted copy was lost, with the records that salvage had skipped or produced to it.
 		m.Salvaged, m.SalvageAt, m.Matched, m.Resalvaged = false, 0, 0, false
+		r.source.remember(*m)
 	case o.Kind == cluster.OutcomeFlipped && o.Opened:
 		r.reopenAudit(m)
 		if !m.Served && !r.holdsLog(*m) {
@@ -164,16 +178,6 @@ func (r *Reclaimer) refresh(m *Marker, v MoveView) error {
 		}
 	}
 	return nil
-}
-
-// facts describes a marker's copy for copies.Judge.
-func (r *Reclaimer) facts(m Marker, c store.Copy, v MoveView) copies.Facts {
-	d := m.departure(v.Outcome)
-	_, evicted := r.hold(c)
-	d.Current, d.ReturnUnaudited, d.Evicted = v.Current, v.ReturnUnaudited, evicted != ""
-	_, service, _ := optional[store.Volatile](r.Store, m.Partition)
-	return copies.Facts{Self: r.ID, Copy: c, Service: service, Departure: d}.
-		WithRead(v.Assignment, v.Owner, v.OwnerDamaged)
 }
 
 // take takes the step of a verdict. again means that the facts have changed, and need a new verdict.
@@ -209,9 +213,11 @@ func (r *Reclaimer) take(
 			return 0, false, err
 		}
 		return 0, true, hit(faults.SalvageProduced, m.Partition, m.MoveID, 0)
+	case copies.EndSalvage:
+		return pollAfter, false, r.endSalvage(ctx, *m, v)
 	case copies.Delete:
 		if wait = r.remaining(*m); wait <= 0 {
-			wait, err = r.finish(ctx, *m, v)
+			wait, err = r.finish(ctx, *m, v, verdict.Deletion())
 		}
 		return wait, false, err
 	}
@@ -232,20 +238,6 @@ func keptError(reason cluster.Reason, verdict copies.Verdict, v MoveView) error 
 		"(see: naradctl-plane cluster status)", v.Assignment.Owner, verdict.Reason)
 }
 
-// Departure describes a marker for the agent's reports. outcome is nil if the node's view has none.
-func (r *Reclaimer) Departure(m Marker, outcome *cluster.Outcome) copies.Departure {
-	d := m.departure(outcome)
-	d.Doubt, d.Stalled, d.Refused = r.Doubt(m), r.StalledAudit(m), r.audits.get(m).refused
-	return d
-}
-
-func (m Marker) departure(outcome *cluster.Outcome) copies.Departure {
-	return copies.Departure{
-		Move: m.MoveID, Outcome: outcome, Audit: cluster.Audit{State: m.Audit, Detail: m.AuditDetail},
-		Salvaged: m.Salvaged, Damage: m.Damage,
-	}
-}
-
 // superseded reports whether a later move has a marker for the same copy. That marker then decides what happens to the
 // copy.
 func (r *Reclaimer) superseded(m Marker) bool {
@@ -255,8 +247,8 @@ func (r *Reclaimer) superseded(m Marker) bool {
 }
 
 // copyOf finds the marker's copy, active or quarantined, by its identity.
-func (r *Reclaimer) copyOf(m Marker) (store.Copy, bool, error) {
-	all, err := CopiesOf(r.Store, m.Partition)
+func (n *Node) copyOf(m Marker) (store.Copy, bool, error) {
+	all, err := CopiesOf(n.Store, m.Partition)
 	for _, c := range all {
 		if c.Identity == m.Identity && c.Place != store.Staged {
 			return c, true, err
@@ -304,14 +296,16 @@ func (r *Reclaimer) unconfirm(m Marker) {
 }
 
 // finish deletes the copy if the owner confirms its own, reports the reclaim and removes the marker. The marker goes
-// last, so that a crash repeats the remaining steps.
-func (r *Reclaimer) finish(ctx context.Context, m Marker, v MoveView) (time.Duration, error) {
+// last, so that a crash repeats the remaining steps. permit is zero if the copy is already gone.
+func (r *Reclaimer) finish(ctx context.Context, m Marker, v MoveView, permit copies.Permit) (time.Duration, error) {
 	if err := hit(faults.ReclaimConfirmed, m.Partition, m.MoveID, 0); err != nil {
 		return 0, err
 	}
 	c, ok, err := r.copyOf(m)
-	var why destroy.Evidence
 	if err == nil && ok {
+		if judged, _ := permit.Copy(); judged.Place != c.Place {
+			return nextConfirmStep, nil // a move back to this node has quarantined it since the verdict
+		}
 		if r.Arriving != nil && r.Arriving(m.Partition, cluster.MoveID(m.Identity)) {
 			return pollAfter, nil // the move that brought the copy still has to describe it for its own audit
 		}
@@ -322,8 +316,7 @@ func (r *Reclaimer) finish(ctx context.Context, m Marker, v MoveView) (time.Dura
 		if held, _ := r.hold(c); held > 0 {
 			return held, nil
 		}
-		why = r.evidence(m, c)
-		err = destroy.Copy(r.Store, m.Partition, c.Place, m.Identity, why)
+		err = destroy.Copy(r.Store, permit)
 	}
 	if err != nil {
 		return 0, fmt.Errorf("delete the copy of move %d of %s: %w", m.MoveID, m.Partition, err)
@@ -334,7 +327,7 @@ func (r *Reclaimer) finish(ctx context.Context, m Marker, v MoveView) (time.Dura
 	}
 	if ok { // otherwise an operator or an earlier attempt has deleted it
 		r.logOf(m.Partition, m.MoveID).Info("copy reclaimed", zap.Uint64("identity", uint64(m.Identity)),
-			zap.Stringer("evidence", why), tracing.ID(r.traced(ctx, m.MoveID)))
+			zap.Stringer("evidence", permit), tracing.ID(r.traced(ctx, m.MoveID)))
 	}
 	if err := hit(faults.ReclaimDeleted, m.Partition, m.MoveID, 0); err != nil {
 		return 0, err

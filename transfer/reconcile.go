@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -12,7 +13,7 @@ import (
 
 // applyManifest makes u the manifest of the next pull. It discards staged bytes that cannot match the listed files, and
 // measures what remains to be copied.
-func (r *run) applyManifest(u update, inc cluster.Incarnation) (move.Measured, error) {
+func (r *run) applyManifest(ctx context.Context, u update, inc cluster.Incarnation) (move.Measured, error) {
 	m := u.Manifest
 	if m.Replication != nil {
 		return move.Measured{}, fmt.Errorf("source %s is still replicating", r.sourceID)
@@ -24,11 +25,16 @@ func (r *run) applyManifest(u update, inc cluster.Incarnation) (move.Measured, e
 	} else {
 		removed = r.unlisted(m)
 	}
+	for _, name := range removed { // before anything changes, so that a copy that is kept is whole
+		if err := r.checkRedundant(ctx, name); err != nil {
+			return move.Measured{}, err
+		}
+	}
 	clear(r.copy.differing)
 	out := move.Measured{Total: m.Bytes(), HWM: m.HWM}
 	for _, f := range pending {
 		have, _ := r.copy.staging.File(f.Name)
-		size, err := r.reuseFile(f, have, inc)
+		size, err := r.reuseFile(ctx, f, have, inc)
 		if err != nil {
 			return out, err
 		}
@@ -83,7 +89,7 @@ func (r *run) staged() map[string]store.File {
 // Bytes copied from the same file identity and source incarnation are a valid prefix, because synced data never
 // changes. Other bytes are kept up to the last whole block whose digest matches, or entirely if the size and all
 // digests match.
-func (r *run) reuseFile(want, have store.File, inc cluster.Incarnation) (cluster.Bytes, error) {
+func (r *run) reuseFile(ctx context.Context, want, have store.File, inc cluster.Incarnation) (cluster.Bytes, error) {
 	if r.patches(want) && have.Size > 0 {
 		return r.reuseChanged(want, have)
 	}
@@ -97,6 +103,9 @@ func (r *run) reuseFile(want, have store.File, inc cluster.Incarnation) (cluster
 		keep = 0
 	}
 	if keep < have.Size {
+		if err := r.checkRedundant(ctx, want.Name); err != nil {
+			return 0, err
+		}
 		if err := r.copy.staging.Truncate(want.Name, int64(keep)); err != nil {
 			return 0, fmt.Errorf("truncate staged %s: %w", want.Name, err)
 		}

@@ -164,21 +164,17 @@ func (r *run) mayResume(v MoveView, s store.Stranding) bool {
 // abandon ends a move whose partition belongs to another node again. Invariant I9: the copy is deleted only if it
 // equals the original, and the owner confirms that it serves the original with all its writes.
 func (r *run) abandon(ctx context.Context, c store.Copy, v MoveView) error {
-	m, err := r.arrival()
-	if err != nil {
-		return err
+	if c.Identity != store.Identity(r.move) {
+		return errAbandoned // the move's copy is gone
 	}
-	m.Complete = false // the owner's confirmation below covers that
-	f := copies.Facts{Self: r.m.cfg.ID, Copy: c, Arrival: m}.WithRead(v.Assignment, v.Owner, v.OwnerDamaged)
-	if step, err := r.inquire(ctx, f); step != copies.Delete {
+	verdict, err := r.inquire(ctx, c, v, false)
+	if verdict.Step != copies.Delete {
 		return cmp.Or(err, errAbandoned)
 	}
 	if err := r.m.cfg.confirmOwner(ctx, v.Owner, r.p); err != nil {
 		return err
 	}
-	why := destroy.Redundant(fmt.Sprintf("move %d was rolled back unchanged, and %s serves the original",
-		r.move, r.sourceID))
-	if err := destroy.Copy(r.m.cfg.Store, r.p, store.Active, store.Identity(r.move), why); err != nil {
+	if err := destroy.Copy(r.m.cfg.Store, verdict.Deletion()); err != nil {
 		return err
 	}
 	return errAbandoned

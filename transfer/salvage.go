@@ -77,6 +77,29 @@ func (r *Reclaimer) salvage(ctx context.Context, m Marker, v MoveView) (Marker, 
 	return m, r.source.Update(m)
 }
 
+// endSalvage ends a salvage that has restored nothing after a failed audit. The audit's marker stays, so the copy is
+// reported as before, and an operator can have it salvaged again.
+func (r *Reclaimer) endSalvage(ctx context.Context, m Marker, v MoveView) error {
+	for _, failed := range r.source.MarkersOf(m.Partition) {
+		if failed.Identity == m.Identity && failed.auditFailed() && !failed.NothingRestored {
+			failed.NothingRestored = true
+			if err := r.source.Update(failed); err != nil {
+				return err
+			}
+		}
+	}
+	if v.Outcome != nil {
+		if err := r.Control.ReportReclaimed(ctx, m.Partition, m.MoveID); err != nil {
+			return fmt.Errorf("report the end of the salvage: %w", err)
+		}
+	}
+	if !m.auditFailed() {
+		return r.source.Forget(m)
+	}
+	m.Salvaged, m.Matched, m.NothingRestored = false, 0, true
+	return r.source.Update(m)
+}
+
 // recordDamage scans the records to be salvaged, and journals in the marker whether any are unreadable. It runs before
 // salvage starts, because an interrupted salvage resumes after its last batch and would miss earlier damage.
 func (r *Reclaimer) recordDamage(ctx context.Context, m Marker, from cluster.Offset) (Marker, error) {

@@ -29,6 +29,8 @@ type Source struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
+	// reclaimer is the latest result of Reclaimer, or nil.
+	reclaimer atomic.Pointer[Reclaimer]
 
 	mu struct {
 		sync.Mutex
@@ -458,6 +460,7 @@ func (s *Source) Forget(m Marker) error {
 // removeMarker removes a marker. With the partition's last marker it also turns off the store's lease check. The
 // journal entry is deleted first. If that deletion is lost in a crash, the marker is resolved again.
 func (s *Source) removeMarker(m Marker) error {
+	s.noteDeparted(m)
 	if err := s.cfg.Journal.Delete(m.key()); err != nil {
 		return fmt.Errorf("remove marker of move %d of %s: %w", m.MoveID, m.Partition, err)
 	}

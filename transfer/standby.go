@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/faults"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
@@ -126,9 +127,16 @@ func (s *standby) applyManifest(m store.Manifest, inc cluster.Incarnation) error
 }
 
 func (s *standby) poll(ctx context.Context) (store.StandbyStatus, error) {
-	call, cancel := s.r.m.cfg.Runtime.Timeout(ctx, s.r.m.longCall())
-	defer cancel()
-	status, err := s.store.Standby(call, s.r.p, s.r.move, store.Upstream{Spec: s.spec, Dial: s.tunnel.dial})
+	status, err := s.tend(ctx)
+	if errors.Is(err, extension.ErrStagedCopyExists) {
+		if err := s.r.settleStaged(ctx, true); err != nil {
+			return status, fmt.Errorf("replace the move's copy: %w", err)
+		}
+		if err := s.r.forgetCopied(); err != nil {
+			return status, err
+		}
+		status, err = s.tend(ctx)
+	}
 	if damage := s.tunnel.takeDamage(); damage != nil {
 		return status, damage
 	}
@@ -140,6 +148,17 @@ func (s *standby) poll(ctx context.Context) (store.StandbyStatus, error) {
 		return status, s.r.noteCopied()
 	}
 	return status, nil
+}
+
+// tend starts or resumes the standby.
+func (s *standby) tend(ctx context.Context) (store.StandbyStatus, error) {
+	ctx, cancel := s.r.m.cfg.Runtime.Timeout(ctx, s.r.m.longCall())
+	defer cancel()
+	from := store.Upstream{Spec: s.spec, Dial: s.tunnel.dial}
+	if st, ok := s.store.(extension.StandbyTender); ok {
+		return st.TendStandby(ctx, s.r.p, s.r.move, from)
+	}
+	return s.store.Standby(ctx, s.r.p, s.r.move, from)
 }
 
 // held reports whether the current catch-up is that of a held move. The source then does not prepare for the freeze,

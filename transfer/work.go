@@ -12,7 +12,6 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/internal/faults"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
@@ -417,12 +416,8 @@ func (r *run) dropStaging(ctx context.Context) (move.Event, error) {
 	if err := r.release(); err != nil {
 		return nil, err
 	}
-	if err := r.keepIfLast(ctx); err != nil {
+	if err := r.settleStaged(ctx, false); err != nil {
 		return nil, err
-	}
-	why := destroy.Scratch("the staged copy of a move that has ended without a flip")
-	if err := destroy.Copy(r.m.cfg.Store, r.p, store.Staged, store.Identity(r.move), why); err != nil {
-		return nil, fmt.Errorf("drop staging: %w", err)
 	}
 	return move.Succeeded{}, r.m.cfg.Journal.Delete(journalKey(promotedPrefix, r.p, r.move))
 }

@@ -8,28 +8,62 @@ import (
 
 // abandoned judges the copy of a move that has not made this node the owner.
 //
-// Invariant I9: a service's copy is the last one if its source is lost. Once it is complete or guarded, it is deleted
-// only on a node's statement that it has the original. The controllers' view is no evidence: they declare a host dead
-// late, and show a replacement as a healthy owner.
+// Invariant I9: the copy is the last one if its source is lost. Once it holds data, it is deleted only on a node's
+// statement that it has that data. The controllers' view is no evidence: they declare a host dead late, and show a
+// replacement as a healthy owner.
 func abandoned(f Facts) Verdict {
 	m, a := f.Arrival, f.Assignment
 	v := Verdict{Kind: Abandoned, Step: Wait, Reason: fmt.Sprintf(
 		"move %d has ended, and its copy is kept until the owner confirms that it serves the original", m.Move)}
 	rolledBack := f.Copy.Place != store.Staged
 	switch {
-	case m.Current:
-		return Verdict{Kind: InUse, Step: Wait}
+	case f.Running(m.Move):
+		return arriving(m)
 	case rolledBack && !equalsOriginal(f):
 		return Verdict{Kind: Diverged, Reason: "its service failed to start here"}
 	case rolledBack && !a.Opened:
-	case m.Guarded || m.Complete:
-		if v.Step = original(f); v.Step == Rescue {
-			v.Reason = rescueReason(f)
-		}
-	case a == nil || f.OwnerAlive && a.Opened:
+	case a == nil && !m.Guarded && m.Content != AllFiles:
+		v.Step = Delete
+	case m.Content == Records && !m.Guarded:
+		v.Step = records(f)
+	case m.mayBeLast():
+		v.Step = original(f)
+	case f.OwnerAlive && (a.Opened || f.owned()): // this node cannot open the partition before the move ends
 		v.Step = Delete
 	}
+	if v.Step == Rescue {
+		v.Reason = rescueReason(f)
+	}
 	return v
+}
+
+// arriving judges the copy of a running move. The move may replace it only while its source has the original.
+func arriving(m Arrival) Verdict {
+	v := Verdict{Kind: InUse, Step: Wait}
+	if m.mayBeLast() {
+		v.Reason = fmt.Sprintf("move %d has copied it from %s, and has not completed", m.Move, m.Source)
+	}
+	switch {
+	case !m.Replacing:
+	case !m.mayBeLast(), m.FromSource == Intact:
+		v.Step = Delete
+	case m.FromSource == NotAsked:
+		v.Step = AskSource
+	}
+	return v
+}
+
+// records returns the step for a staged log. Records never change, so any owner can answer for the source.
+func records(f Facts) Step {
+	switch answer := f.Arrival.FromOwner; {
+	case answer == Intact:
+		return Delete
+	case answer == Lost, answer != NotAsked && f.owned(): // this node cannot open the partition before the move ends
+		return Rescue
+	case answer == NotAsked && (f.owned() || f.OwnerAlive && !f.unconfirmed()):
+		return AskOwner
+	}
+	return Wait
 }
 
 // equalsOriginal reports whether a failed start left the copy unchanged, and the partition has returned to the files
@@ -85,6 +119,10 @@ func rescueReason(f Facts) string {
 			m.Source, m.Move)
 	case m.Guarded:
 		return fmt.Sprintf("%s cannot confirm that it kept its writes through the freeze of move %d", m.Source, m.Move)
+	case m.Content == Records:
+		return fmt.Sprintf("the owner lacks records that move %d has copied", m.Move)
+	case m.Content == SomeFiles:
+		return fmt.Sprintf("the original on %s was lost during move %d, whose copy is incomplete", m.Source, m.Move)
 	case f.Topic == Missing:
 		return fmt.Sprintf("its topic was deleted, and %s cannot confirm that it has the original", m.Source)
 	}

@@ -1,7 +1,10 @@
 // Package copies decides what becomes of each copy of a partition that its node does not serve. Deletions, drains,
 // "cluster partition discard", listings, status and metrics all use the verdict of Judge. Its default is to keep.
 //
-// The package gathers no facts and takes no steps: transfer and nodeagent do. testdata/decisions.md lists its verdicts.
+// A whole copy is deleted only with a Permit, which only a verdict can issue.
+//
+// The package gathers no facts and takes no steps. One function in transfer gathers them, and transfer and nodeagent
+// take the steps. testdata/decisions.md lists the verdicts.
 package copies
 
 import (
@@ -10,18 +13,22 @@ import (
 )
 
 // Facts is what a node knows about one of its copies. The zero value of each field means unknown, which never counts as
-// evidence. Kind and Reason may be derived from the node's cached view. Step and Refusal need a linearizable read.
+// evidence.
 type Facts struct {
+	View
 	Self cluster.NodeID
 	Copy store.Copy
-	// Queue means that the copy is the partition's ingress queue. It has no Place.
-	Queue bool
+	// Departure is the latest move that read the copy, and Arrival the move that wrote it but did not complete.
+	Departure Departure
+	Arrival   Arrival
+}
+
+// View is what the controllers say about a copy's partition. Kind and Reason may come from the node's cached view.
+// Step, Refusal and a Permit need a linearizable read.
+type View struct {
+	Topic TopicState
 	// Service means that the data has no records that could be salvaged.
 	Service bool
-	// Busy means that a running move to this node controls the partition.
-	Busy bool
-
-	Topic TopicState
 	// Absence explains a topic that is Missing. Uncovered means that the copy may have data from after its deletion.
 	Absence   cluster.Absence
 	Uncovered bool
@@ -29,11 +36,39 @@ type Facts struct {
 	Assignment *cluster.Assignment
 	// OwnerAlive and OwnerDamaged are the controllers' view of the owner.
 	OwnerAlive, OwnerDamaged bool
+	// Busy means that a running move to this node controls the partition.
+	Busy bool
 
-	// Departure is the latest move that read the copy, and Arrival the move that wrote it but did not complete.
-	Departure Departure
-	Arrival   Arrival
+	// Move is the move by which the copy is judged. If it is zero, the copy's latest move is chosen.
+	Move cluster.MoveID
+	// Outcomes holds the ended moves of the partition, or at least Move.
+	Outcomes map[cluster.MoveID]cluster.Outcome
+	// ReturnUnaudited means that the data has moved back to this node since Move, and that audit has not passed yet.
+	ReturnUnaudited bool
+
+	linearizable bool
 }
+
+// WithRead returns v with the results of a linearizable read. a and owner are nil if the topic does not exist.
+func (v View) WithRead(a *cluster.Assignment, owner *cluster.Node, damaged bool) View {
+	v.Topic, v.Assignment, v.OwnerDamaged, v.linearizable = Missing, a, damaged, true
+	if a != nil {
+		v.Topic = Exists
+	}
+	v.OwnerAlive = owner != nil && owner.Status == cluster.NodeAlive
+	return v
+}
+
+// Running reports whether a move is in progress.
+func (v View) Running(move cluster.MoveID) bool {
+	return move != 0 && v.Assignment != nil && v.Assignment.MoveID == move
+}
+
+// Of returns the facts of a copy without the node's own records of its moves.
+func (v View) Of(self cluster.NodeID, c store.Copy) Facts { return Facts{View: v, Self: self, Copy: c} }
+
+// Queue reports whether the copy is the partition's ingress queue, which has an identity but no place.
+func (f Facts) Queue() bool { return f.Copy.Place == 0 && f.Copy.Identity != 0 }
 
 // TopicState says whether a copy's topic exists.
 type TopicState uint8
@@ -51,38 +86,60 @@ const (
 
 // Departure describes a move away from a copy. It is zero if the copy has no outbound marker.
 type Departure struct {
-	Move cluster.MoveID
-	// Current means that the move is in progress. Outcome is nil until it ends, and once the controllers forget it.
-	Current bool
+	Move        cluster.MoveID
+	Destination cluster.NodeID
+	// Outcome is nil until the move ends, and once the controllers forget it.
 	Outcome *cluster.Outcome
-	Audit   cluster.Audit
+	// Served means that the destination has started the service.
+	Served bool
+	// Audit is the failed audit of any move of the copy, or else the audit of this one.
+	Audit cluster.Audit
 	// Doubt is why the owner did not confirm its copy when it was last asked. Stalled is why the audit or that
 	// confirmation has failed for a minute.
 	Doubt, Stalled string
 	// Refused means that Doubt is the owner's answer, rather than the lack of one.
 	Refused bool
-	// Salvaged means that the copy's records were appended to the topic, except for those that Damage describes.
-	Salvaged bool
-	Damage   string
-	// ReturnUnaudited means that the data has since moved back to this node, and that audit has not passed yet.
-	ReturnUnaudited bool
+	// Salvaged means that the records which the owner lacked were appended to the topic, except for those that Damage
+	// describes. Restored means that there were any.
+	Salvaged, Restored bool
+	Damage             string
+	// NothingRestored means that an earlier salvage has left the failed audit standing.
+	NothingRestored bool
 	// Held means that the copy is adopted data that needs no further audit, and waits for reclaim_adopted_after.
-	// Evicted means that its disk space is needed.
-	Held, Evicted bool
+	// Evicted says why its disk space is needed sooner.
+	Held    bool
+	Evicted string
 }
 
 // Arrival describes the move that wrote a staged copy, or a copy whose flip was rolled back.
 type Arrival struct {
 	Move   cluster.MoveID
 	Source cluster.NodeID
-	// Current means that the move is in progress.
-	Current bool
-	// Complete means that a service's files were all copied once. Guarded means that the source was frozen with its
-	// latest writes only in memory. Adopted means that deleting the topic keeps its data.
-	Complete, Guarded, Adopted bool
+	// Content says what the copy would save if its source were lost.
+	Content Content
+	// Guarded means that the source was frozen with its latest writes only in memory. Adopted means that deleting the
+	// topic keeps its data.
+	Guarded, Adopted bool
+	// Replacing means that the move is in progress, and has to begin its copy again.
+	Replacing bool
 	// FromSource and FromOwner say whether those nodes still have the data that the move read.
 	FromSource, FromOwner Answer
 }
+
+// Content classifies what a move has copied.
+type Content uint8
+
+// The values of Content.
+const (
+	// Nothing is an empty copy, or a standby that has never been able to start.
+	Nothing Content = iota
+	// Records are records of a log, which can be compared with those of any owner.
+	Records
+	// SomeFiles are a part of a service's files.
+	SomeFiles
+	// AllFiles are a service's files after a complete pass, or a standby that has been ready.
+	AllFiles
+)
 
 // Answer is a node's statement about the data that a move read.
 type Answer uint8
@@ -106,16 +163,6 @@ const (
 	Silent
 )
 
-// WithRead returns f with the results of a linearizable read. a and owner are nil if the topic does not exist.
-func (f Facts) WithRead(a *cluster.Assignment, owner *cluster.Node, damaged bool) Facts {
-	f.Topic, f.Assignment, f.OwnerDamaged = Missing, a, damaged
-	if a != nil {
-		f.Topic = Exists
-	}
-	f.OwnerAlive = owner != nil && owner.Status == cluster.NodeAlive
-	return f
-}
-
 func (f Facts) owned() bool { return f.Assignment != nil && f.Assignment.Owner == f.Self }
 
 func (f Facts) targeted() bool { return f.Assignment != nil && f.Assignment.Target == f.Self }
@@ -133,4 +180,10 @@ func (d Departure) ended(kind cluster.OutcomeKind) bool {
 }
 
 // forgotten reports whether the copy has a marker of a move that the controllers do not know.
-func (d Departure) forgotten() bool { return d.Move != 0 && !d.Current && d.Outcome == nil }
+func (f Facts) forgotten() bool {
+	d := f.Departure
+	return d.Move != 0 && !f.Running(d.Move) && d.Outcome == nil
+}
+
+// mayBeLast reports whether the copy would be worth keeping if its source were lost.
+func (m Arrival) mayBeLast() bool { return m.Content != Nothing || m.Guarded }

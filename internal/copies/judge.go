@@ -12,7 +12,7 @@ func Judge(f Facts) Verdict {
 	v := classify(f)
 	v.Kept = v.Kept || v.Kind.NeedsAttention()
 	v.Refusal, v.BlocksDrain = refusal(f, v), blocksDrain(f, v)
-	return v
+	return withPermits(f, v)
 }
 
 // classify returns the first rule that applies.
@@ -29,14 +29,22 @@ func classify(f Facts) Verdict {
 		return Verdict{Kind: InUse, Step: Reinstate}
 	}
 	v := Verdict{Kind: Diverged, Reason: "the owner's copy did not come from this one"}
+	failed := d.Audit.State == cluster.AuditFailed
 	switch {
 	case c.Rescued != "":
-		v = Verdict{Kind: Rescued, Reason: "it may have writes that the owner lacks: " + c.Rescued}
+		v = rescued(c)
+	case failed && d.Salvaged && !d.Restored && d.Damage == "":
+		// Invariant I9: the salvage has not corrected what the audit found.
+		v = auditFailed(d)
+		v.Step = EndSalvage
+	case failed && (d.ended(cluster.OutcomeFlipped) || f.forgotten() && !d.Salvaged):
+		// Invariant I9: the copy is kept, even if the move itself reported success.
+		v = auditFailed(d)
 	case d.ended(cluster.OutcomeFlipped):
 		v = moved(f)
 	case d.ended(cluster.OutcomeForced):
 		v = passedOver(f, v)
-	case d.forgotten() && d.Salvaged && d.Damage == "" && f.Assignment != nil && !f.Assignment.BrokeAfter(d.Move):
+	case f.forgotten() && d.Salvaged && d.Damage == "" && f.Assignment != nil && !f.Assignment.BrokeAfter(d.Move):
 		v = salvaged("it is salvaged", f.Assignment.Opened && !f.unconfirmed() && !f.ownerInDoubt())
 	case c.Stranded != nil:
 		v.Reason = "its service failed to start here"
@@ -56,6 +64,15 @@ func classify(f Facts) Verdict {
 	return v
 }
 
+func rescued(c store.Copy) Verdict {
+	return Verdict{Kind: Rescued, Reason: "it may have writes that the owner lacks: " + c.Rescued}
+}
+
+func auditFailed(d Departure) Verdict {
+	reason := fmt.Sprintf("the audit of its move to %s failed: %s", d.Destination, d.Audit.Detail)
+	return Verdict{Kind: AuditFailed, Reason: reason}
+}
+
 // Reinstated reports whether the copy's departure was undone, even if the copy is gone. Either the move was rolled
 // back, or restored controllers that never knew it have confirmed this copy as the owner's.
 func Reinstated(f Facts) bool {
@@ -64,7 +81,7 @@ func Reinstated(f Facts) bool {
 		return false
 	}
 	return d.Outcome != nil && d.Outcome.Reverted() && d.Outcome.Epoch == a.OwnerEpoch ||
-		d.forgotten() && f.Copy.Place == store.Active && f.owned() && !a.Opened && a.Fresh == 0
+		f.forgotten() && f.Copy.Place == store.Active && f.owned() && !a.Opened && a.Fresh == 0
 }
 
 // withoutTopic judges a copy whose topic is not listed. Invariant I9: only a recorded deletion allows deleting it.
@@ -79,7 +96,7 @@ func withoutTopic(f Facts) Verdict {
 	case c.Place == store.Active: // it is about to be quarantined, or left to its service
 		return Verdict{Kind: Obsolete, Step: Wait}
 	case released:
-		return Verdict{Kind: Released, Reason: why, Kept: true}
+		return afterRelease(f)
 	}
 	v := Verdict{Kind: Obsolete, Step: Delete, Reason: "its topic was deleted"}
 	if f.Topic == Unlisted {
@@ -90,7 +107,32 @@ func withoutTopic(f Facts) Verdict {
 		v.Step, v.Kept, v.Reason = Keep, true, v.Reason+", but it may have writes that the topic lacked: "+c.Rescued
 	case c.AdoptedAs != "":
 		v.Step, v.Kept = Keep, true
+		if f.Departure.Audit.State == cluster.AuditFailed {
+			v.Reason += ", but " + auditFailed(f.Departure).Reason
+		}
 	}
+	return v
+}
+
+// afterRelease judges an old copy of a released topic. A release changes no data, so the copy counts as outdated only
+// on evidence that the released service descends from it.
+func afterRelease(f Facts) Verdict {
+	d, since := f.Departure, f.Absence.HistorySince
+	v := Verdict{Kind: Diverged, Reason: "the owner's copy did not come from this one"}
+	switch {
+	case f.Copy.Rescued != "":
+		v = rescued(f.Copy)
+	case d.Audit.State == cluster.AuditFailed:
+		v = auditFailed(d)
+	case d.Stalled != "" && d.Refused:
+		v.Reason = fmt.Sprintf("moved to %s; %s", d.Destination, d.Stalled)
+	case since > cluster.Revision(d.Move):
+	case since > 0 && d.Audit.State == cluster.AuditPending:
+		v.Reason = fmt.Sprintf("its move to %s was not audited in time", d.Destination)
+	case since == 0, d.Served, d.Audit.State.Passed(): // a release before feature level 6 has left no evidence
+		return Verdict{Kind: Released, Reason: f.Absence.String(), Kept: true}
+	}
+	v.Reason += "; " + f.Absence.String()
 	return v
 }
 
@@ -112,31 +154,28 @@ func awaitsOwner(f Facts) string {
 
 // moved judges the source's copy after a flip.
 //
-// Invariant I9: it is kept while its audit is pending or has failed, even if the move itself reported success.
+// Invariant I9: it is kept while its audit is pending.
 func moved(f Facts) Verdict {
-	d, to := f.Departure, f.Departure.Outcome.Destination
-	if d.Audit.State == cluster.AuditFailed {
-		reason := fmt.Sprintf("the audit of its move to %s failed: %s", to, d.Audit.Detail)
-		return Verdict{Kind: AuditFailed, Reason: reason}
-	}
-	v := Verdict{Kind: Superseded, Step: Wait, Reason: "moved to " + string(to), Kept: d.Stalled != ""}
+	d := f.Departure
+	v := Verdict{Kind: Superseded, Step: Wait, Reason: "moved to " + string(d.Destination), Kept: d.Stalled != ""}
 	if v.Kept {
 		v.Reason += "; its audit has stalled: " + d.Stalled
 	} else if d.Doubt != "" {
 		v.Reason += "; " + d.Doubt
 	}
-	switch {
-	case v.Kept && d.Refused && f.Service: // the owner cannot vouch that its files descend from these
+	if v.Kept && d.Refused && f.Service { // the owner cannot vouch that its files descend from these
 		v.Kind = Diverged
+	}
+	switch {
 	case !d.Outcome.Opened:
 	case d.Audit.State == cluster.AuditPending:
 		v.Step = Audit
-	case f.OwnerAlive && f.OwnerDamaged && !f.Service:
+	case f.OwnerAlive && f.OwnerDamaged && !f.Service, f.OwnerAlive && v.Kind == Diverged:
 		v.Step = AskOwner
 	case f.owned() && !returned(f):
 	case f.targeted() && !returned(f):
 		v.Step = WaitForReturn
-	case f.Copy.PathReused && d.ReturnUnaudited, f.ownerInDoubt():
+	case f.Copy.PathReused && f.ReturnUnaudited, f.ownerInDoubt():
 	default:
 		v.Step = Delete
 	}
@@ -147,7 +186,7 @@ func moved(f Facts) Verdict {
 // deletion cannot hit the newer copy, and the newer copy must be open. If the move needs the old copy's space, the
 // current owner's open copy is enough.
 func returned(f Facts) bool {
-	return f.Copy.Place == store.Quarantined && f.Assignment.Opened && (f.owned() || f.Departure.Evicted)
+	return f.Copy.Place == store.Quarantined && f.Assignment.Opened && (f.owned() || f.Departure.Evicted != "")
 }
 
 // passedOver judges a copy after a forced promotion, or after an operator or a restore has chosen another one. A log
@@ -225,12 +264,11 @@ func refusal(f Facts, v Verdict) string {
 func blocksDrain(f Facts, v Verdict) bool {
 	d := f.Departure
 	switch {
-	case f.Queue: // the drain waits for its records
+	case f.Queue(): // the drain waits for its records
 		return false
 	case v.Kind == Abandoned:
-		return f.Arrival.Complete
-	case d.Stalled != "" && d.ended(cluster.OutcomeFlipped) && v.Kind != AuditFailed, d.Held,
-		v.Kind == Released && f.Copy.Rescued == "":
+		return f.Arrival.Content != Nothing
+	case d.Stalled != "" && d.ended(cluster.OutcomeFlipped) && v.Kind != AuditFailed, d.Held, v.Kind == Released:
 		return false // it stays on the host
 	case f.Copy.Place == store.Quarantined:
 		return true

@@ -24,7 +24,7 @@ var conditions = []struct {
 		f.Copy.Stranded = &store.Stranding{}
 	}},
 	{"unchanged", func(f *Facts) { f.Copy.Stranded = &store.Stranding{Unchanged: true} }},
-	{"queue", func(f *Facts) { f.Copy.Place, f.Queue = 0, true }},
+	{"queue", func(f *Facts) { f.Copy.Place = 0 }},
 	{"service", func(f *Facts) { f.Service = true }},
 	{"adopted", func(f *Facts) { f.Copy.AdoptedAs, f.Arrival.Adopted = "db/0", true }},
 	{"rescued", func(f *Facts) { f.Copy.Rescued = "the source was lost" }},
@@ -46,12 +46,17 @@ var conditions = []struct {
 	{"stalled", func(f *Facts) { f.Departure.Stalled = "no answer" }},
 	{"owner refuses", func(f *Facts) { f.Departure.Refused = true }},
 	{"held", func(f *Facts) { f.Departure.Held = true }},
-	{"evicted", func(f *Facts) { f.Departure.Evicted = true }},
-	{"return not audited", func(f *Facts) { f.Copy.PathReused, f.Departure.ReturnUnaudited = true, true }},
+	{"evicted", func(f *Facts) { f.Departure.Evicted = "for space" }},
+	{"return not audited", func(f *Facts) { f.Copy.PathReused, f.ReturnUnaudited = true, true }},
+	{"served", func(f *Facts) { f.Departure.Served = true }},
 	{"salvaged", func(f *Facts) { f.Departure.Salvaged = true }},
+	{"records restored", func(f *Facts) { f.Departure.Restored = true }},
 	{"damaged", func(f *Facts) { f.Departure.Damage = "no frame" }},
-	{"move running", func(f *Facts) { f.Arrival.Current = true }},
-	{"complete", func(f *Facts) { f.Arrival.Complete = true }},
+	{"move running", func(f *Facts) { f.Assignment.MoveID = 9 }},
+	{"replacing", func(f *Facts) { f.Arrival.Replacing = true }},
+	{"records", func(f *Facts) { f.Arrival.Content = Records }},
+	{"incomplete", func(f *Facts) { f.Arrival.Content = SomeFiles }},
+	{"complete", func(f *Facts) { f.Arrival.Content = AllFiles }},
 	{"guarded", func(f *Facts) { f.Arrival.Guarded = true }},
 	{"source intact", func(f *Facts) { f.Arrival.FromSource = Intact }},
 	{"source lost writes", func(f *Facts) { f.Arrival.FromSource = Lost }},
@@ -60,6 +65,7 @@ var conditions = []struct {
 	{"source closing", func(f *Facts) { f.Arrival.FromSource = Closing }},
 	{"source silent", func(f *Facts) { f.Arrival.FromSource = Silent }},
 	{"owner serves", func(f *Facts) { f.Arrival.FromOwner = Serves }},
+	{"owner intact", func(f *Facts) { f.Arrival.FromOwner = Intact }},
 	{"owner lost writes", func(f *Facts) { f.Arrival.FromOwner = Lost }},
 	{"owner silent", func(f *Facts) { f.Arrival.FromOwner = Silent }},
 	{"written later", func(f *Facts) { f.Uncovered = true }},
@@ -67,7 +73,13 @@ var conditions = []struct {
 	{"view not current", func(f *Facts) { f.Topic, f.Assignment = Unknown, nil }},
 	{"topic unlisted", func(f *Facts) { f.Topic, f.Assignment = Unlisted, nil }},
 	{"topic deleted", missing(cluster.FateDeleted)},
-	{"topic released", missing(cluster.FateReleased)},
+	{"topic released", func(f *Facts) {
+		if f.Absence.HistorySince = 1; f.Assignment != nil {
+			f.Absence.HistorySince = max(1, f.Assignment.HistorySince)
+		}
+		missing(cluster.FateReleased)(f)
+	}},
+	{"topic released before level 6", missing(cluster.FateReleased)},
 	{"topic missing", missing(cluster.FateUnrecorded)},
 }
 
@@ -85,10 +97,9 @@ func missing(fate cluster.TopicFate) func(*Facts) {
 
 // factsWith applies the conditions that holds selects.
 func factsWith(holds func(name string) bool) Facts {
-	f := Facts{
-		Self: "me", Copy: store.Copy{Place: store.Quarantined, Identity: 7}, Topic: Exists, OwnerAlive: true,
-		Assignment: &cluster.Assignment{Owner: "other", Opened: true},
-	}
+	owner := &cluster.Node{Status: cluster.NodeAlive}
+	f := View{}.WithRead(&cluster.Assignment{Owner: "other", Opened: true}, owner, false).
+		Of("me", store.Copy{Place: store.Quarantined, Identity: 7})
 	for _, c := range conditions {
 		if holds(c.name) {
 			c.apply(&f)
@@ -106,8 +117,13 @@ flipped, audit passed, service: owner damaged; stalled; stalled, owner refuses
 flipped, audit passed, moving here: evicted; evicted, active; owner damaged
 forced: active; service; service, active
 forced, salvaged: damaged; not opened; owner dead; owner damaged; stalled
+forced, audit failed: salvaged; salvaged, records restored; salvaged, damaged
+move forgotten, audit failed: salvaged; salvaged, records restored
 move forgotten: audit passed; salvaged; salvaged, replaced since; salvaged, unconfirmed
-staged: move running; owner dead; not opened; topic deleted
+staged: move running; owner dead; not opened; not opened, owned; topic deleted
+staged, records: owner intact; owner lost writes; owner silent; owner silent, owned; owner dead; topic deleted
+staged, incomplete: source intact; source lost writes; source silent; source silent, replaced since; topic deleted
+staged, move running, replacing: complete; complete, source intact; complete, source lost writes; guarded, source silent
 staged, complete: source intact; source lost writes; source refuses; source refuses, moving here; source has no copy
 staged, complete, source silent: replaced since; topic deleted
 staged, complete, source silent, moved on: owner serves; owner serves, replaced since; owner lost writes; owner silent
@@ -117,6 +133,9 @@ rolled back: unchanged; unchanged, not opened; unchanged, replaced since; unchan
 topic unlisted: active
 topic deleted: active; adopted; rescued; written later; queue, written later
 topic released: active; adopted; rescued
+topic released, flipped: audit passed; served; audit pending; audit failed; audit passed, replaced since
+topic released, flipped, audit passed: stalled; stalled, owner refuses
+topic released before level 6: rescued; flipped, audit failed
 topic missing: active; queue`
 
 // TestDecisionTable checks that testdata/decisions.md matches Judge. With REWRITE=1 it updates the file.
@@ -155,22 +174,27 @@ func TestDecisionTable(t *testing.T) {
 func evidence(f Facts) bool {
 	a, d, m := f.Assignment, f.Departure, f.Arrival
 	ownerIntact := f.OwnerAlive && !f.OwnerDamaged
+	ownerHasFiles := m.FromOwner == Serves || m.FromOwner == Intact
 	switch {
-	case m.Move != 0 && m.Current:
-		return false
+	case f.Running(m.Move):
+		return m.Replacing && (m.FromSource == Intact || m.Content == Nothing && !m.Guarded)
 	case m.Move != 0 && f.Copy.Place != store.Staged && (!f.Copy.Stranded.Unchanged || a == nil || a.HistorySince > 0):
 		return false
 	case m.Move != 0 && m.Guarded:
 		return m.FromSource == Intact
-	case m.Move != 0 && m.Complete:
-		return m.FromSource == Intact || a != nil && a.HistorySince == 0 && m.FromOwner == Serves ||
-			a == nil && !m.Adopted && m.FromSource == NoCopy
+	case m.Move != 0 && m.Content == Records:
+		return a == nil || m.FromOwner == Intact
+	case m.Move != 0 && m.Content != Nothing:
+		return m.FromSource == Intact || a != nil && a.HistorySince == 0 && ownerHasFiles ||
+			a == nil && (m.Content == SomeFiles || !m.Adopted && m.FromSource == NoCopy)
 	case m.Move != 0:
-		return a == nil || f.OwnerAlive && a.Opened
+		return a == nil || f.OwnerAlive && (a.Opened || f.owned())
 	case f.Copy.Rescued != "":
 		return false
 	case f.Topic == Missing:
 		return f.Absence.Fate == cluster.FateDeleted && !f.Uncovered && f.Copy.AdoptedAs == ""
+	case d.Audit.State == cluster.AuditFailed && !d.Restored:
+		return false
 	case d.Outcome == nil:
 		return d.Salvaged && d.Damage == "" && ownerIntact && a.Opened && a.HistorySince == 0
 	case d.Outcome.Kind == cluster.OutcomeFlipped:
@@ -194,7 +218,13 @@ func TestI9RandomFactsNeverLoseTheLastCopy(t *testing.T) {
 		v := Judge(f)
 		kinds[v.Kind], steps[v.Step] = true, true
 		served := f.Copy.Place == store.Active && f.owned() && f.Arrival.Move == 0
+		_, mayDelete := v.Deletion().Copy()
+		_, mayDiscard := v.Discard().Copy()
 		switch {
+		case mayDelete != (v.Step == Delete), mayDiscard != (v.Refusal == ""):
+			t.Fatalf("%q: the permits do not match the verdict: %+v", names, v)
+		case v.Kind == Released && (f.Copy.Rescued != "" || f.Departure.Audit.State == cluster.AuditFailed):
+			t.Fatalf("%q: the release ends a warning: %+v", names, v)
 		case v.Step == Delete && (served || !evidence(f)):
 			t.Fatalf("%q: deleted without evidence: %+v", names, v)
 		case v.Refusal == "" && f.Topic != Missing && (served || f.ownerInDoubt() || !f.Assignment.Opened):
@@ -212,6 +242,19 @@ func TestUnknownFactsKeepTheCopy(t *testing.T) {
 	for _, place := range []store.Place{store.Active, store.Staged, store.Quarantined} {
 		if v := Judge(Facts{Copy: store.Copy{Place: place}}); v.Step > Wait || v.Refusal == "" {
 			t.Errorf("%s: %+v", place, v)
+		}
+	}
+}
+
+func TestI9ACachedViewPermitsNothing(t *testing.T) {
+	cached := View{Topic: Missing, Absence: cluster.Absence{Fate: cluster.FateDeleted}}
+	for _, c := range []store.Copy{{Place: store.Quarantined}, {Place: store.Quarantined, AdoptedAs: "db/0"}} {
+		v := Judge(cached.Of("me", c))
+		if v.Step != Delete && v.Refusal != "" {
+			t.Fatalf("%+v: %+v allows neither a deletion nor a discard", c, v)
+		}
+		if v.Deletion() != (Permit{}) || v.Discard() != (Permit{}) {
+			t.Errorf("%+v: %+v has a permit", c, v)
 		}
 	}
 }

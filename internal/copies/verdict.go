@@ -4,7 +4,7 @@ package copies
 type Verdict struct {
 	Kind Kind
 	Step Step
-	// Reason describes the copy for an operator. It is empty for a copy that is not listed.
+	// Reason describes the copy for an operator. It is empty for a copy that is never listed.
 	Reason string
 	// Kept means that the copy stays until an operator acts.
 	Kept bool
@@ -12,6 +12,8 @@ type Verdict struct {
 	Refusal string
 	// BlocksDrain means that the copy keeps its node from leaving the cluster.
 	BlocksDrain bool
+
+	deletion, discard Permit
 }
 
 // Kind classifies a copy. Its values appear in the API and as metric labels, so they never change.
@@ -31,7 +33,7 @@ const (
 	Abandoned Kind = "abandoned"
 	// Obsolete belongs to a deleted topic.
 	Obsolete Kind = "obsolete"
-	// Released belongs to a released topic.
+	// Released belongs to a released topic, whose service has taken over its data.
 	Released Kind = "released"
 	// Orphaned belongs to a missing topic, and no recorded deletion covers it.
 	Orphaned Kind = "orphaned"
@@ -71,13 +73,16 @@ const (
 	Audit
 	Quarantine
 	Salvage
+	// EndSalvage ends a salvage that has restored nothing, and leaves the copy with its failed audit.
+	EndSalvage
 	// Reinstate makes the copy the served one again.
 	Reinstate
 	// AskSource and AskOwner obtain the answers of Arrival. The controllers must be read again afterwards, because a
-	// replacement answers too. For a log that has moved, AskOwner finds the records that an audit could repair.
+	// replacement answers too. For a copy that has moved, AskOwner repeats the owner's confirmation, which finds
+	// the records that an audit could repair.
 	AskSource
 	AskOwner
-	// Rescue quarantines the copy with Verdict.Reason, which makes it Rescued.
+	// Rescue quarantines the copy with Verdict.Reason. A service's copy is then Rescued, and a log Diverged.
 	Rescue
 	// Delete deletes the copy. One that was ever served first needs its grace period and, unless its topic was deleted,
 	// the owner's confirmation.
@@ -86,7 +91,7 @@ const (
 
 func (s Step) String() string {
 	return [...]string{
-		"keep", "wait", "wait for return", "audit", "quarantine", "salvage", "reinstate", "ask source", "ask owner",
-		"rescue", "delete",
+		"keep", "wait", "wait for return", "audit", "quarantine", "salvage", "end salvage", "reinstate", "ask source",
+		"ask owner", "rescue", "delete",
 	}[s]
 }

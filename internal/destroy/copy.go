@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/copies"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -13,37 +14,23 @@ type Recorder interface {
 	RecordDeletion(p cluster.PartitionID, place store.Place, id store.Identity, why Evidence, remove func() error) error
 }
 
-// Copy deletes a copy of a partition. Like the store's Delete, it succeeds if the copy does not exist.
+// Copy deletes the copy that a permit names. Like the store's Delete, it succeeds if the copy does not exist.
 //
-// Invariant I9: the evidence comes from a linearizable read that names this copy.
-func Copy(s store.PartitionStore, p cluster.PartitionID, place store.Place, id store.Identity, why Evidence) error {
-	what := fmt.Sprintf("%s copy %d of partition %s", place, id, p)
-	if err := why.Check(what); err != nil {
-		return err
-	}
-	if !why.covers(place) {
-		return fmt.Errorf("%s is kept: %w (%s)", what, ErrNoEvidence, why)
+// Invariant I9: only a verdict on a linearizable read issues a permit.
+func Copy(s store.PartitionStore, permit copies.Permit) error {
+	c, allowed := permit.Copy()
+	if !allowed {
+		return fmt.Errorf("the copy is kept: %w", ErrNoEvidence)
 	}
 	remove := func() error {
-		if place == store.Staged {
-			return s.DropStaging(p, cluster.MoveID(id))
+		if c.Place == store.Staged {
+			return s.DropStaging(c.Partition, cluster.MoveID(c.Identity))
 		}
-		return s.Delete(p, place, id)
+		return s.Delete(c.Partition, c.Place, c.Identity)
 	}
 	if r, ok := s.(Recorder); ok {
-		return r.RecordDeletion(p, place, id, why, remove)
+		grounds, detail := permit.Evidence()
+		return r.RecordDeletion(c.Partition, c.Place, c.Identity, Evidence{kind(grounds), detail}, remove)
 	}
 	return remove()
-}
-
-// covers reports whether the evidence can justify deleting a whole copy. A copy that may have been served is never
-// scratch data.
-func (e Evidence) covers(place store.Place) bool {
-	switch e.kind {
-	case audited, notAudited, salvaged, topicDeleted, operator, redundant:
-		return true
-	case scratch:
-		return place == store.Staged
-	}
-	return false
 }

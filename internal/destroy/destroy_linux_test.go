@@ -72,7 +72,7 @@ func TestNothingIsDestroyedWithoutEvidence(t *testing.T) {
 	must.OK(t, err)
 	defer f.Close()
 	disk := On(vfs.Default)
-	for _, why := range []Evidence{{}, Audited(""), Scratch("")} {
+	for _, why := range []Evidence{{}, Operator(""), Scratch("")} {
 		_, createErr := Create(path, 0o600, why)
 		_, vfsCreateErr := disk.Create(path, why)
 		for i, err := range []error{

@@ -1,8 +1,9 @@
 // Package destroy is the only code in the agent and the drivers that deletes or truncates files; test/arch enforces
 // that. Every call states its [Evidence], and is refused without it.
 //
-// [Copy] deletes a whole copy of a partition through its store. The other functions act on files. They never enter a
-// mount, follow a symbolic link at or below the path that they are given, or shorten a file that has another name.
+// [Copy] deletes a whole copy of a partition through its store, and takes the permit of a verdict instead. The other
+// functions act on files. They never enter a mount, follow a symbolic link at or below the path that they are given, or
+// shorten a file that has another name.
 //
 // The package does not gather evidence: the caller decides, and names the fact that it relies on.
 package destroy
@@ -10,18 +11,17 @@ package destroy
 import (
 	"errors"
 	"fmt"
+
+	"github.com/naradctl/naradctl-plane/internal/copies"
 )
 
 // kind classifies evidence.
 type kind string
 
 const (
-	audited      kind = "audited move"
-	notAudited   kind = "move without an audit"
-	salvaged     kind = "salvaged"
 	topicDeleted kind = "topic deleted"
 	expired      kind = "retention"
-	operator     kind = "operator's command"
+	operator     kind = copies.OperatorsCommand
 	redundant    kind = "redundant"
 	uncommitted  kind = "never acknowledged"
 	scratch      kind = "scratch data"
@@ -29,20 +29,11 @@ const (
 )
 
 // Evidence is the fact that justifies a deletion. The zero value is refused. Each constructor takes a short phrase
-// that identifies the fact for an operator, such as "move 12 to node-2".
+// that identifies the fact for an operator, such as "a write that a crash interrupted".
 type Evidence struct {
 	kind   kind
 	detail string
 }
-
-// Audited justifies deleting a source's copy whose move passed its audit.
-func Audited(move string) Evidence { return Evidence{audited, move} }
-
-// NotAudited justifies deleting a source's copy whose move cannot be audited, and whose new owner serves the partition.
-func NotAudited(move string) Evidence { return Evidence{notAudited, move} }
-
-// Salvaged justifies deleting a copy whose records were appended to the topic again.
-func Salvaged(move string) Evidence { return Evidence{salvaged, move} }
 
 // TopicDeleted justifies deleting the data of a topic that the controllers confirm as deleted.
 func TopicDeleted(record string) Evidence { return Evidence{topicDeleted, record} }
@@ -59,7 +50,7 @@ func Redundant(where string) Evidence { return Evidence{redundant, where} }
 // Uncommitted justifies deleting bytes that were never acknowledged to a client, such as a torn write.
 func Uncommitted(what string) Evidence { return Evidence{uncommitted, what} }
 
-// Scratch justifies deleting files that this program created and that hold no partition's only data: staged copies,
+// Scratch justifies deleting files that this program created and that hold no partition's only data: staged files,
 // markers, sockets and temporary files.
 func Scratch(what string) Evidence { return Evidence{scratch, what} }
 

@@ -22,6 +22,7 @@ const syncFSInFreezeFrom = 2048
 
 // Flush implements store.TreeStaging.
 func (st *staging) Flush() error {
+	st.publishSize()
 	dirty := st.dirty()
 	err := errors.ErrUnsupported
 	if len(dirty) >= syncFSFrom {

@@ -386,15 +386,22 @@ func (st *staging) Close() (err error) {
 	if err = st.writeback.wait(); err != nil {
 		err = discardUnsynced(st.dirty(), err) // the next attempt would not learn of the failure
 	}
-	bytes := st.size()
+	st.publishSize()
 	st.sl.view.Lock()
 	defer st.sl.view.Unlock()
 	delete(st.sl.view.staging, st.move)
+	st.closeDirs()
+	return err
+}
+
+// publishSize updates the size that Copies lists.
+func (st *staging) publishSize() {
+	bytes := st.size()
+	st.sl.view.Lock()
+	defer st.sl.view.Unlock()
 	if c := st.sl.view.copies[staged(st.move)]; c != nil {
 		st.sl.view.copies[staged(st.move)] = &copyInfo{c.record, bytes}
 	}
-	st.closeDirs()
-	return err
 }
 
 func (st *staging) closeDirs() {

@@ -14,6 +14,7 @@ import (
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/destroy"
+	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/host/atomicfile"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -53,8 +54,25 @@ func (sb *standby) lostPath() bool {
 	return sb.booking != nil && (!sb.booking.exposed() || exists(sb.booking.files().away))
 }
 
-// Standby implements store.Replicating.
+var _ extension.StandbyTender = (*Store)(nil)
+
+// Standby implements store.Replicating. As with DropStaging, the caller has confirmed that the move's staged copy may
+// be deleted if a new standby is needed. The agent calls TendStandby instead.
 func (s *Store) Standby(
+	ctx context.Context, p cluster.PartitionID, move cluster.MoveID, from store.Upstream,
+) (store.StandbyStatus, error) {
+	status, err := s.TendStandby(ctx, p, move, from)
+	if !errors.Is(err, extension.ErrStagedCopyExists) {
+		return status, err
+	}
+	if err := s.DropStaging(p, move); err != nil {
+		return status, err
+	}
+	return s.TendStandby(ctx, p, move, from)
+}
+
+// TendStandby implements extension.StandbyTender.
+func (s *Store) TendStandby(
 	ctx context.Context, p cluster.PartitionID, move cluster.MoveID, from store.Upstream,
 ) (store.StandbyStatus, error) {
 	d, err := s.replicator()
@@ -125,7 +143,7 @@ func (s *Store) compareStandby(ctx context.Context, sl *slot, offer store.Offer)
 	return plan, nil
 }
 
-// createStandby replaces the move's staged copy, if any, with an empty standby directory.
+// createStandby stops any earlier standby, and creates an empty standby directory unless the move has a staged copy.
 func (s *Store) createStandby(sl *slot, move cluster.MoveID) (*standby, error) {
 	name, err := s.name(sl.p)
 	if err != nil {
@@ -137,19 +155,19 @@ func (s *Store) createStandby(sl *slot, move cluster.MoveID) (*standby, error) {
 	if err := s.retireStandby(sl); err != nil {
 		return nil, err
 	}
+	if sl.at(staged(move)) != nil {
+		return nil, extension.ErrStagedCopyExists
+	}
 	booking, err := s.bookPath(sl, move)
 	if err != nil {
 		return nil, err
 	}
 	dir := sl.activeDir()
-	stagedDir := s.root.dir(sl.p, staged(move))
-	if err := errors.Join(s.root.discard(stagedDir, stagedData), s.root.discardIncomplete(dir)); err != nil {
+	if err := s.root.discardIncomplete(dir); err != nil {
 		return nil, err
 	}
-	if booking != nil {
-		err = errors.Join(makeDir(dir), emptyDir(booking.files().away, stagedData))
-	} else {
-		err = errors.Join(makeDir(dir), os.Mkdir(filepath.Join(dir, dataName), 0o700))
+	if err = makeDir(dir); err == nil && booking == nil {
+		err = os.Mkdir(filepath.Join(dir, dataName), 0o700)
 	}
 	if err != nil {
 		return nil, err

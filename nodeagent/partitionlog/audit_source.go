@@ -34,7 +34,7 @@ var (
 	errPageFull = errors.New("the page is full")
 )
 
-// closedCopy is the listing of a copy that a move left behind.
+// closedCopy is the listing of a copy that a move has left behind or staged.
 type closedCopy struct {
 	dir      string
 	segments []extent
@@ -49,6 +49,8 @@ func (s *Store) closedCopyDir(p cluster.PartitionID, id store.Identity) (string,
 		return s.quarantineDir(p, id), nil
 	case active != nil && active.identity == id && sl.view.log == nil:
 		return s.activeDir(p), nil
+	case sl.view.staged[cluster.MoveID(id)] != nil:
+		return s.stagingDir(p, cluster.MoveID(id)), nil
 	}
 	return "", cluster.NotFound("partition %s has no closed copy of identity %d", p, id)
 }
@@ -202,10 +204,7 @@ func (s *Store) Unexpired(
 	ctx context.Context, p cluster.PartitionID, id store.Identity, records cluster.OffsetRange, retention time.Duration,
 ) (first cluster.Offset, left time.Duration, _ error) {
 	now := s.opts.Clock()
-	check := func(r store.Record) error {
-		if r.Offset < records.From || r.Offset >= records.To || IsPlaceholder(r) {
-			return nil
-		}
+	err := s.ScanCopy(ctx, p, id, records, func(r store.Record) error {
 		remains := time.Duration(math.MaxInt64)
 		if retention > 0 {
 			remains = time.UnixMilli(r.Time).Add(retention).Sub(now)
@@ -214,20 +213,6 @@ func (s *Store) Unexpired(
 			first = r.Offset
 		}
 		left = max(left, remains)
-		return nil
-	}
-	err := s.withClosedCopy(p, id, func(c closedCopy) error {
-		if st, err := readState(s.fs, c.dir); err == nil {
-			records.From = max(records.From, st.LogStart) // the source had expired these itself
-		}
-		for _, x := range c.segments {
-			if x.end <= records.From || x.base >= records.To {
-				continue
-			}
-			if _, err := (surveyor{fs: s.fs, pace: s.opts.Pacer.Wait, onRecord: check}).run(ctx, x); err != nil {
-				return err
-			}
-		}
 		return nil
 	})
 	return first, left, err

@@ -67,7 +67,8 @@ func (sl *slot) replacementIdentity(o RepairOptions) (store.Identity, error) {
 	if sl.outbound.Load() && !o.MovesEnded {
 		// Invariant I7: the move's marker fences the copy by the identity that was lost.
 		return 0, cluster.Errorf(cluster.ReasonBlocked, "the state file cannot be rebuilt during a move; "+
-			"cancel it with \"naradctl-plane cluster move cancel TOPIC/INDEX\" and try again")
+			"cancel it with \"naradctl-plane cluster move cancel TOPIC/INDEX\" and try again; "+
+			"the destination keeps its copy for as long as this node lacks any of its records")
 	}
 	id := store.Identity(sl.p.Topic)
 	for sl.view.quarantined[id] != nil || sl.view.staged[cluster.MoveID(id)] != nil {

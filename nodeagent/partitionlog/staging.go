@@ -100,8 +100,7 @@ func (s *Store) Stage(ctx context.Context, p cluster.PartitionID, move cluster.M
 		}
 		meta = &copyMeta{identity: store.Identity(move)}
 	}
-	st := &staging{s: s, sl: sl, meta: meta, move: move, dir: dir}
-	st.mu.files, st.mu.durable, st.mu.synced = map[string]*stagedFile{}, -1, map[string]int64{}
+	st := s.newStaging(sl, meta, move)
 	// Invariant I8: determine what is staged from the disk, never from memory.
 	if err := st.measure(ctx); err != nil {
 		return nil, fmt.Errorf("stage partition %s: %w", p, errors.Join(err, st.closeFiles()))
@@ -111,6 +110,12 @@ func (s *Store) Stage(ctx context.Context, p cluster.PartitionID, move cluster.M
 	sl.view.staging[move] = true
 	sl.view.Unlock()
 	return st, nil
+}
+
+func (s *Store) newStaging(sl *slot, meta *copyMeta, move cluster.MoveID) *staging {
+	st := &staging{s: s, sl: sl, meta: meta, move: move, dir: s.stagingDir(sl.p, move)}
+	st.mu.files, st.mu.durable, st.mu.synced = map[string]*stagedFile{}, -1, map[string]int64{}
+	return st
 }
 
 // isStaging reports whether the move has an open Staging.

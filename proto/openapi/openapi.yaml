@@ -5060,6 +5060,13 @@ components:
                     items:
                         $ref: '#/components/schemas/naradplane.v1.ReleasedDirectory'
                     description: One for each partition, by index.
+                keptCopies:
+                    type: array
+                    items:
+                        $ref: '#/components/schemas/naradplane.v1.SetAsideCopy'
+                    description: |-
+                        The topic's old copies that may hold data which the released services lack. The cluster stays degraded until they
+                         are discarded.
             description: ReleaseDirectoryResponse answers ReleaseDirectory.
         naradplane.v1.ReleasedDirectory:
             type: object
@@ -5282,6 +5289,12 @@ components:
                 active:
                     type: boolean
                     description: The copy is still in the place from which it was served.
+                topicReleased:
+                    type: boolean
+                    description: The copy's topic was released.
+                nothingRestored:
+                    type: boolean
+                    description: The copy's audit has failed, and a salvage has found no record that the topic lacks.
             description: SetAsideCopy is a quarantined copy of a partition.
         naradplane.v1.SetMaintenanceRequest:
             type: object

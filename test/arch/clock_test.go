@@ -27,9 +27,10 @@ var wallUses = map[string][]string{
 	"internal/controller/report/estimate.go": {"Round"}, // of a duration
 	"internal/controller/report/health.go":   {"Round"}, // of a duration
 	// the rebalance window is in wall-clock time
-	"internal/controller/window.go":     {"In", "Truncate"},
-	"nodeagent/partitionlog/preview.go": {"UnixMilli"}, // compared with record times
-	"internal/rpc/wire/wire.go":         {"AsTime"},    // stored timestamps
+	"internal/controller/window.go":      {"In", "Truncate"},
+	"nodeagent/partitionlog/preview.go":  {"UnixMilli"}, // compared with record times
+	"nodeagent/partitionlog/unserved.go": {"UnixMilli"}, // the same
+	"internal/rpc/wire/wire.go":          {"AsTime"},    // stored timestamps
 	// displayed age of a copy
 	"nodeagent/ctime_linux.go":     {"Unix"},
 	"nodeagent/dataplane/owned.go": {"UnixMilli"},           // a record's time

@@ -184,3 +184,32 @@ func runsDestructiveProgram(info *types.Info, call *ast.CallExpr) bool {
 		return slices.Contains(destructivePrograms, filepath.Base(program))
 	})
 }
+
+// factGatherers may make the input of copies.Judge: the one function, and the released pure functions that only answer.
+var factGatherers = []string{"transfer/facts.go", "nodeagent/compat_copies.go"}
+
+// TestI9OneFunctionGathersTheFacts checks that no caller can judge a copy by facts of its own choice.
+func TestI9OneFunctionGathersTheFacts(t *testing.T) {
+	found := map[string]bool{}
+	for _, f := range loadFiles(t) {
+		if f.test() || !isGated(filepath.Dir(f.path)) {
+			continue
+		}
+		ast.Inspect(f.tree, func(n ast.Node) bool {
+			switch n := n.(type) {
+			case *ast.CompositeLit:
+				if len(n.Elts) > 0 && n.Type != nil && types.ExprString(n.Type) == "copies.Facts" {
+					found[f.path] = true
+				}
+			case *ast.CallExpr: // copies.View.Of
+				if method, ok := n.Fun.(*ast.SelectorExpr); ok && method.Sel.Name == "Of" && len(n.Args) == 2 {
+					found[f.path] = true
+				}
+			}
+			return true
+		})
+	}
+	if got := slices.Sorted(maps.Keys(found)); !slices.Equal(got, slices.Sorted(slices.Values(factGatherers))) {
+		t.Errorf("facts are made in %v, want only %v", got, factGatherers)
+	}
+}

@@ -65,7 +65,7 @@ var allowed = map[string][]string{
 
 	// The gate for deletions. Every package of the agent and the drivers may import it; see permitsGate.
 	"internal/destroy": {"internal/backoff", "internal/cluster", "internal/host/mounts", "transfer/store",
-		"internal/pacing"},
+		"internal/pacing", "internal/copies"},
 	"internal/host/mounts":  {},
 	"internal/host/hostcmd": {},
 
@@ -118,7 +118,7 @@ var allowed = map[string][]string{
 	// Controllers.
 	"internal/rpc/wire": {"internal/cluster", planev1},
 	"internal/controller": {"internal/health", "internal/controller/liveness", "internal/controller/snapshot",
-		"internal/controller/drain", "internal/controller/report",
+		"internal/controller/drain", "internal/controller/report", "internal/copies", "internal/backoff",
 		"internal/rpc/access", "internal/cluster", "internal/faults", "internal/telemetry/tracing", "internal/rpc/wire",
 		"internal/backoff", "planner", "fsm", "consensus", storagev1, planev1, nodev1, nodeRPC},
 	"internal/settingtext": {"internal/config", planev1},

@@ -83,7 +83,7 @@ func (in *incidents) operate(p *proc) {
 		w.violated("I1", "set up: %v", err)
 		return
 	}
-	kinds := []func(*proc){in.rollBackDisk, in.rollBackDisk, in.forgetLiveDisk, in.restoreController}
+	kinds := []func(*proc){in.rollBackDisk, in.rollBackDisk, in.forgetLiveDisk, in.restoreController, in.rollBackSource}
 	if in.services {
 		kinds = []func(*proc){in.fillDiskDuringHold, in.loseSource, in.loseOwner}
 	}
@@ -220,6 +220,20 @@ func waitFor(p *proc, limit time.Duration, done func() bool) bool {
 		}
 	}
 	return true
+}
+
+// holdMove starts a move with a manual cutover, and reports whether it has become ready.
+func (in *incidents) holdMove(p *proc, index uint32, to *agentHost) bool {
+	return in.startMove(p, index, to, planev1.Cutover_CUTOVER_MANUAL) == nil && waitFor(p, 30*time.Second, func() bool {
+		var list *planev1.ListMovesResponse
+		_ = in.onLeader(p, func(ctx context.Context, c *leading.Controller) (err error) {
+			list, err = c.Moves.ListMoves(ctx, &planev1.ListMovesRequest{})
+			return err
+		})
+		return slices.ContainsFunc(list.GetMoves(), func(m *planev1.Move) bool {
+			return m.GetProgress().GetPhase() == planev1.MovePhase_MOVE_PHASE_READY
+		})
+	})
 }
 
 // powerOff stops a host until the incident starts it again. It returns once the host's messages have arrived, and the

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/naradctl/naradctl-plane/internal/cluster"
 	leading "github.com/naradctl/naradctl-plane/internal/controller"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -47,6 +48,33 @@ func (in *incidents) rollBackDisk(p *proc) {
 	h.start()
 	in.checkRollbackNoticed(p, h, reported)
 	w.faultsOver = false
+}
+
+// rollBackSource rolls the source of a ready move back to before records that the move has copied. The move is often
+// cancelled meanwhile. Those records are never excused, although only a staged copy has them.
+func (in *incidents) rollBackSource(p *proc) {
+	w, a := in.w, pick(in.w, in.assignments())
+	h := in.hostOf(a.Owner)
+	h.pinned = true
+	h.start()
+	mem, dbmem := h.mem.PowerCut(nil), h.dbmem.PowerCut(nil)
+	p.sleep(w.between(time.Second, 3*time.Second))
+	copied := h.recordsOf(a.Partition)
+	if !in.holdMove(p, a.Partition.Index, in.other(h)) {
+		return // status asks for the cutover
+	}
+	in.cover("source rolled back during a move")
+	h.stop(true)
+	if w.rng.IntN(2) == 0 {
+		_ = in.run(p, "move cancel "+cluster.FormatPartition("t", a.Partition.Index))
+	}
+	in.powerOff(p, h)
+	before := in.onDisk(h)
+	h.mem, h.dbmem = mem, dbmem
+	in.destroyed(h, before, in.onDisk(h))
+	for _, key := range copied {
+		delete(in.excused, key)
+	}
 }
 
 // forgetLiveDisk forgets a node whose disk then reappears.

@@ -44,20 +44,7 @@ func (in *incidents) loseSource(p *proc) {
 	source.pinned, dest.pinned = true, true
 	source.start()
 	dest.start()
-	if in.startMove(p, 0, dest, planev1.Cutover_CUTOVER_MANUAL) != nil {
-		return
-	}
-	ready := waitFor(p, 30*time.Second, func() bool {
-		var list *planev1.ListMovesResponse
-		_ = in.onLeader(p, func(ctx context.Context, c *leading.Controller) (err error) {
-			list, err = c.Moves.ListMoves(ctx, &planev1.ListMovesRequest{})
-			return err
-		})
-		return slices.ContainsFunc(list.GetMoves(), func(m *planev1.Move) bool {
-			return m.GetProgress().GetPhase() == planev1.MovePhase_MOVE_PHASE_READY
-		})
-	})
-	if !ready {
+	if !in.holdMove(p, 0, dest) {
 		return // status asks for the cutover
 	}
 	in.cover("source lost during a move")

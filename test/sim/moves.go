@@ -31,7 +31,7 @@ func (n *node) buildMoves() (err error) {
 	n.handler = serve(n.moves.Source)
 	n.moves.Mover, err = transfer.NewMover(transfer.MoverConfig{
 		Node: self, Settings: n.view.Settings, Streams: 1, ProgressTimeout: time.Hour, // wall-clock time
-		Open: n.moves.Source.Owned,
+		Open: n.moves.Source.Owned, Topic: n.topic,
 		OnOpened: func(p cluster.PartitionID, epoch cluster.Epoch) {
 			n.epochs[p] = max(n.epochs[p], epoch)
 			n.w.checkArrived(n, p)
@@ -45,8 +45,13 @@ func (n *node) buildMoves() (err error) {
 	n.reclaimer = n.moves.Source.Reclaimer(salvager{n}, func() time.Duration { return n.view.Settings.ReclaimAfter },
 		func(id cluster.NodeID) (string, bool) { x, ok := n.view.Nodes[id]; return x.Address, ok })
 	n.reclaimer.Arriving = n.moves.Mover.Arriving
-	n.reclaimer.Topic = func(id cluster.TopicID) (cluster.Topic, bool) { t, ok := n.view.Topics[id]; return t, ok }
+	n.reclaimer.Topic = n.topic
 	return err
+}
+
+func (n *node) topic(id cluster.TopicID) (cluster.Topic, bool) {
+	t, ok := n.view.Topics[id]
+	return t, ok
 }
 
 // fence freezes every marked copy. It runs at startup and before each new incarnation.

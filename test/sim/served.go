@@ -23,7 +23,7 @@ import (
 //
 // The limits are:
 //   - A record is excused if an incident destroys its last copy, or if the operator discards a copy that was listed as
-//     kept for that decision. A log's staged or unflipped copy does not count as a copy.
+//     kept for that decision. A log's staged or unflipped copy counts as a copy only once its move is ready.
 //   - The status may be OK for detectionLimit after all nodes are back.
 //   - A disk rollback must be noticed only if the node had reported the lost records, and restarts with a controller.
 type accounts struct {

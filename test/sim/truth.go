@@ -379,7 +379,7 @@ func (w *World) checkDrop(n *node, k moveKey) {
 	since, dead := w.truth.deadSince[a.Owner]
 	switch {
 	case a.Owner == "":
-	case a.MoveID == k.m:
+	case a.MoveID == k.m && !w.inDirectory(k.p): // only a standby is ever replaced
 		w.violated("I9", "%s drops the staging of the current move %d of %s", n.id, k.m, k.p)
 	case dead && w.now-since > 15*time.Second:
 		w.violated("I9", "%s drops the staging of move %d of %s, whose owner %s is dead", n.id, k.m, k.p, a.Owner)

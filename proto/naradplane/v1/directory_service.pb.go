@@ -830,7 +830,10 @@ type ReleaseDirectoryResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Revision uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
 	// One for each partition, by index.
-	Directories   []*ReleasedDirectory `protobuf:"bytes,2,rep,name=directories,proto3" json:"directories,omitempty"`
+	Directories []*ReleasedDirectory `protobuf:"bytes,2,rep,name=directories,proto3" json:"directories,omitempty"`
+	// The topic's old copies that may hold data which the released services lack. The cluster stays degraded until they
+	// are discarded.
+	KeptCopies    []*SetAsideCopy `protobuf:"bytes,3,rep,name=kept_copies,json=keptCopies,proto3" json:"kept_copies,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -875,6 +878,13 @@ func (x *ReleaseDirectoryResponse) GetRevision() uint64 {
 func (x *ReleaseDirectoryResponse) GetDirectories() []*ReleasedDirectory {
 	if x != nil {
 		return x.Directories
+	}
+	return nil
+}
+
+func (x *ReleaseDirectoryResponse) GetKeptCopies() []*SetAsideCopy {
+	if x != nil {
+		return x.KeptCopies
 	}
 	return nil
 }
@@ -954,10 +964,12 @@ const file_naradplane_v1_directory_service_proto_rawDesc = "" +
 	"\x11ReleasedDirectory\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1c\n" +
 	"\tdirectory\x18\x02 \x01(\tR\tdirectory\x12.\n" +
-	"\x05steps\x18\xc8\x01 \x03(\v2\x17.naradplane.v1.HostStepR\x05steps\"z\n" +
+	"\x05steps\x18\xc8\x01 \x03(\v2\x17.naradplane.v1.HostStepR\x05steps\"\xb8\x01\n" +
 	"\x18ReleaseDirectoryResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12B\n" +
-	"\vdirectories\x18\x02 \x03(\v2 .naradplane.v1.ReleasedDirectoryR\vdirectories2\xa8\x05\n" +
+	"\vdirectories\x18\x02 \x03(\v2 .naradplane.v1.ReleasedDirectoryR\vdirectories\x12<\n" +
+	"\vkept_copies\x18\x03 \x03(\v2\x1b.naradplane.v1.SetAsideCopyR\n" +
+	"keptCopies2\xa8\x05\n" +
 	"\x10DirectoryService\x12\x87\x01\n" +
 	"\x0eAdoptDirectory\x12$.naradplane.v1.AdoptDirectoryRequest\x1a%.naradplane.v1.AdoptDirectoryResponse\"(\x82\xb5\x18\x04\b\x01\x10\x03\x82\xd3\xe4\x93\x02\x1a:\x01*\"\x15/v1/directories/adopt\x12\x8f\x01\n" +
 	"\x10ReplacePartition\x12&.naradplane.v1.ReplacePartitionRequest\x1a'.naradplane.v1.ReplacePartitionResponse\"*\x82\xb5\x18\x04\b\x01\x10\x03\x82\xd3\xe4\x93\x02\x1c:\x01*\"\x17/v1/directories/replace\x12m\n" +
@@ -1009,21 +1021,22 @@ var file_naradplane_v1_directory_service_proto_depIdxs = []int32{
 	15, // 6: naradplane.v1.RemoveCopyResponse.copy:type_name -> naradplane.v1.SetAsideCopy
 	13, // 7: naradplane.v1.ReleasedDirectory.steps:type_name -> naradplane.v1.HostStep
 	9,  // 8: naradplane.v1.ReleaseDirectoryResponse.directories:type_name -> naradplane.v1.ReleasedDirectory
-	0,  // 9: naradplane.v1.DirectoryService.AdoptDirectory:input_type -> naradplane.v1.AdoptDirectoryRequest
-	2,  // 10: naradplane.v1.DirectoryService.ReplacePartition:input_type -> naradplane.v1.ReplacePartitionRequest
-	4,  // 11: naradplane.v1.DirectoryService.ListCopies:input_type -> naradplane.v1.ListCopiesRequest
-	6,  // 12: naradplane.v1.DirectoryService.RemoveCopy:input_type -> naradplane.v1.RemoveCopyRequest
-	8,  // 13: naradplane.v1.DirectoryService.ReleaseDirectory:input_type -> naradplane.v1.ReleaseDirectoryRequest
-	1,  // 14: naradplane.v1.DirectoryService.AdoptDirectory:output_type -> naradplane.v1.AdoptDirectoryResponse
-	3,  // 15: naradplane.v1.DirectoryService.ReplacePartition:output_type -> naradplane.v1.ReplacePartitionResponse
-	5,  // 16: naradplane.v1.DirectoryService.ListCopies:output_type -> naradplane.v1.ListCopiesResponse
-	7,  // 17: naradplane.v1.DirectoryService.RemoveCopy:output_type -> naradplane.v1.RemoveCopyResponse
-	10, // 18: naradplane.v1.DirectoryService.ReleaseDirectory:output_type -> naradplane.v1.ReleaseDirectoryResponse
-	14, // [14:19] is the sub-list for method output_type
-	9,  // [9:14] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	15, // 9: naradplane.v1.ReleaseDirectoryResponse.kept_copies:type_name -> naradplane.v1.SetAsideCopy
+	0,  // 10: naradplane.v1.DirectoryService.AdoptDirectory:input_type -> naradplane.v1.AdoptDirectoryRequest
+	2,  // 11: naradplane.v1.DirectoryService.ReplacePartition:input_type -> naradplane.v1.ReplacePartitionRequest
+	4,  // 12: naradplane.v1.DirectoryService.ListCopies:input_type -> naradplane.v1.ListCopiesRequest
+	6,  // 13: naradplane.v1.DirectoryService.RemoveCopy:input_type -> naradplane.v1.RemoveCopyRequest
+	8,  // 14: naradplane.v1.DirectoryService.ReleaseDirectory:input_type -> naradplane.v1.ReleaseDirectoryRequest
+	1,  // 15: naradplane.v1.DirectoryService.AdoptDirectory:output_type -> naradplane.v1.AdoptDirectoryResponse
+	3,  // 16: naradplane.v1.DirectoryService.ReplacePartition:output_type -> naradplane.v1.ReplacePartitionResponse
+	5,  // 17: naradplane.v1.DirectoryService.ListCopies:output_type -> naradplane.v1.ListCopiesResponse
+	7,  // 18: naradplane.v1.DirectoryService.RemoveCopy:output_type -> naradplane.v1.RemoveCopyResponse
+	10, // 19: naradplane.v1.DirectoryService.ReleaseDirectory:output_type -> naradplane.v1.ReleaseDirectoryResponse
+	15, // [15:20] is the sub-list for method output_type
+	10, // [10:15] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_naradplane_v1_directory_service_proto_init() }

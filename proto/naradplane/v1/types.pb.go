@@ -692,9 +692,13 @@ type SetAsideCopy struct {
 	// The copy is of a move whose source may have lost writes.
 	Rescued bool `protobuf:"varint,12,opt,name=rescued,proto3" json:"rescued,omitempty"`
 	// The copy is still in the place from which it was served.
-	Active        bool `protobuf:"varint,13,opt,name=active,proto3" json:"active,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Active bool `protobuf:"varint,13,opt,name=active,proto3" json:"active,omitempty"`
+	// The copy's topic was released.
+	TopicReleased bool `protobuf:"varint,14,opt,name=topic_released,json=topicReleased,proto3" json:"topic_released,omitempty"`
+	// The copy's audit has failed, and a salvage has found no record that the topic lacks.
+	NothingRestored bool `protobuf:"varint,15,opt,name=nothing_restored,json=nothingRestored,proto3" json:"nothing_restored,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *SetAsideCopy) Reset() {
@@ -814,6 +818,20 @@ func (x *SetAsideCopy) GetRescued() bool {
 func (x *SetAsideCopy) GetActive() bool {
 	if x != nil {
 		return x.Active
+	}
+	return false
+}
+
+func (x *SetAsideCopy) GetTopicReleased() bool {
+	if x != nil {
+		return x.TopicReleased
+	}
+	return false
+}
+
+func (x *SetAsideCopy) GetNothingRestored() bool {
+	if x != nil {
+		return x.NothingRestored
 	}
 	return false
 }
@@ -3473,7 +3491,7 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\aunknown\x18\x03 \x01(\rR\aunknown\x12!\n" +
 	"\fsize_unknown\x18\x04 \x01(\rR\vsizeUnknown\x12\x1d\n" +
 	"\n" +
-	"size_stale\x18\x05 \x01(\rR\tsizeStale\"\x91\x03\n" +
+	"size_stale\x18\x05 \x01(\rR\tsizeStale\"\xe3\x03\n" +
 	"\fSetAsideCopy\x126\n" +
 	"\tpartition\x18\x01 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12\x1a\n" +
@@ -3488,7 +3506,9 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	" \x01(\tR\x04kind\x12\x16\n" +
 	"\x06advice\x18\v \x01(\tR\x06advice\x12\x18\n" +
 	"\arescued\x18\f \x01(\bR\arescued\x12\x16\n" +
-	"\x06active\x18\r \x01(\bR\x06active\"\xa9\t\n" +
+	"\x06active\x18\r \x01(\bR\x06active\x12%\n" +
+	"\x0etopic_released\x18\x0e \x01(\bR\rtopicReleased\x12)\n" +
+	"\x10nothing_restored\x18\x0f \x01(\bR\x0fnothingRestored\"\xa9\t\n" +
 	"\x04Node\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\tR\astoreId\x12 \n" +

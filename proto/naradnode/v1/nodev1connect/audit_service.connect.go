@@ -90,7 +90,8 @@ type AuditServiceClient interface {
 	// AuditLog has the current owner of a log read segments from disk, repair them if they are damaged, and compare them
 	// with the source's.
 	AuditLog(context.Context, *v1.AuditLogRequest) (*v1.AuditLogResponse, error)
-	// ReadSourceCopy returns records of the copy that a move left on its source. The owner calls it during AuditLog.
+	// ReadSourceCopy returns records of the copy that a move left on its source, or has staged on its destination. The
+	// owner calls it during AuditLog and during a repair.
 	ReadSourceCopy(context.Context, *v1.ReadSourceCopyRequest) (*v1.ReadSourceCopyResponse, error)
 	// GetArrival returns the destination's description of the directory or standby that it started on.
 	GetArrival(context.Context, *v1.GetArrivalRequest) (*v1.GetArrivalResponse, error)
@@ -116,7 +117,8 @@ type AuditServiceHandler interface {
 	// AuditLog has the current owner of a log read segments from disk, repair them if they are damaged, and compare them
 	// with the source's.
 	AuditLog(context.Context, *v1.AuditLogRequest) (*v1.AuditLogResponse, error)
-	// ReadSourceCopy returns records of the copy that a move left on its source. The owner calls it during AuditLog.
+	// ReadSourceCopy returns records of the copy that a move left on its source, or has staged on its destination. The
+	// owner calls it during AuditLog and during a repair.
 	ReadSourceCopy(context.Context, *v1.ReadSourceCopyRequest) (*v1.ReadSourceCopyResponse, error)
 	// GetArrival returns the destination's description of the directory or standby that it started on.
 	GetArrival(context.Context, *v1.GetArrivalRequest) (*v1.GetArrivalResponse, error)

@@ -1,0 +1,82 @@
+package partitionlog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/extension"
+	"github.com/naradctl/naradctl-plane/transfer/store"
+)
+
+var _ extension.LogKeeper = (*Store)(nil)
+
+// ScanCopy implements extension.LogKeeper. It omits placeholders, and the records that the copy had expired itself.
+func (s *Store) ScanCopy(
+	ctx context.Context, p cluster.PartitionID, id store.Identity, records cluster.OffsetRange,
+	fn func(store.Record) error,
+) error {
+	inRange := func(r store.Record) error {
+		if r.Offset < records.From || r.Offset >= records.To || IsPlaceholder(r) {
+			return nil
+		}
+		return fn(r)
+	}
+	return s.withClosedCopy(p, id, func(c closedCopy) error {
+		if st, err := readState(s.fs, c.dir); err == nil {
+			records.From = max(records.From, st.LogStart)
+		}
+		for _, x := range c.segments {
+			if x.end <= records.From || x.base >= records.To {
+				continue
+			}
+			if _, err := (surveyor{fs: s.fs, pace: s.opts.Pacer.Wait, onRecord: inRange}).run(ctx, x); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// Expired implements extension.LogKeeper.
+func (s *Store) Expired(recordTime int64, age time.Duration) bool {
+	return s.opts.Clock().Sub(time.UnixMilli(recordTime)) >= age
+}
+
+// QuarantineStaged implements extension.LogKeeper.
+func (s *Store) QuarantineStaged(ctx context.Context, p cluster.PartitionID, move cluster.MoveID, running bool) error {
+	sl := s.locked(p)
+	defer sl.structure.Unlock()
+	m := sl.view.staged[move]
+	if m == nil {
+		return nil
+	}
+	if sl.isStaging(move) {
+		return cluster.Errorf(cluster.ReasonBlocked, "partition %s: the staging of move %d is in use", p, move)
+	}
+	// Measuring syncs the files, and removes incomplete frames and the markers of an installation.
+	st := s.newStaging(sl, m, move)
+	if err := errors.Join(st.measure(ctx), st.closeFiles(), syncDir(s.fs, st.dir)); err != nil {
+		return fmt.Errorf("sync the staged copy of partition %s: %w", p, err)
+	}
+	id := store.Identity(move)
+	for running && id == store.Identity(move) || sl.view.quarantined[id] != nil ||
+		sl.view.active != nil && sl.view.active.identity == id {
+		id-- // later moves have higher IDs
+	}
+	moved, err := s.move(st.dir, s.quarantineDir(p, id))
+	if moved {
+		kept := &copyMeta{identity: id}
+		kept.bytes.Store(m.bytes.Load())
+		sl.view.Lock()
+		defer sl.view.Unlock()
+		sl.view.quarantined[id] = kept
+		delete(sl.view.staged, move)
+	}
+	if err != nil {
+		return fmt.Errorf("quarantine the staged copy of partition %s: %w", p, err)
+	}
+	return nil
+}

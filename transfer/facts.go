@@ -1,0 +1,161 @@
+package transfer
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/copies"
+	"github.com/naradctl/naradctl-plane/internal/extension"
+	"github.com/naradctl/naradctl-plane/transfer/move"
+	"github.com/naradctl/naradctl-plane/transfer/store"
+)
+
+// Facts adds what this node has recorded about a copy to the controllers' view of its partition.
+func (s *Source) Facts(c store.Copy, v copies.View) (copies.Facts, error) {
+	return s.cfg.facts(s, c, v)
+}
+
+// facts is the only function that gathers the input of copies.Judge. source is nil for a Mover, whose copies have no
+// markers. After an error the result still describes the copy, but must not decide a step.
+func (n *Node) facts(source *Source, c store.Copy, v copies.View) (f copies.Facts, err error) {
+	_, service, _ := optional[store.Volatile](n.Store, c.Partition)
+	v.Service = v.Service || service
+	f = v.Of(n.ID, c)
+	switch {
+	case f.Queue():
+	case c.Place == store.Staged, v.Move != 0 && store.Identity(v.Move) == c.Identity:
+		f.Arrival, err = n.arrival(c)
+	case source != nil:
+		f.Departure, err = source.departure(c, v)
+	}
+	return f, err
+}
+
+// viewOf converts a linearizable read of a move.
+func viewOf(id cluster.MoveID, read MoveView) copies.View {
+	v := copies.View{Move: id, ReturnUnaudited: read.ReturnUnaudited}
+	if read.Outcome != nil {
+		v.Outcomes = map[cluster.MoveID]cluster.Outcome{id: *read.Outcome}
+	}
+	return v.WithRead(read.Assignment, read.Owner, read.OwnerDamaged)
+}
+
+// arrival describes the move that wrote a copy, from its journal entries.
+func (n *Node) arrival(c store.Copy) (copies.Arrival, error) {
+	p, id := c.Partition, cluster.MoveID(c.Identity)
+	m := copies.Arrival{Move: id}
+	st, err := n.journaledMove(p, id)
+	if err != nil {
+		return m, err
+	}
+	m.Source = st.Source
+	// A store that cannot be found has no copy.
+	if _, isLog, _ := optional[extension.LogKeeper](n.Store, p); isLog && c.Place == store.Staged && c.Bytes > 0 {
+		m.Content = copies.Records
+	}
+	service, ok, _ := optional[store.Volatile](n.Store, p)
+	if !ok {
+		return m, nil
+	}
+	origin, err := n.journaled(journalKey(copiedPrefix, p, id))
+	m.Adopted = string(origin) == copiedAdopted
+	switch {
+	case err != nil:
+		return m, err
+	case c.Place != store.Staged: // the owner's confirmation covers a copy that was rolled back
+	case origin != nil:
+		m.Content = copies.AllFiles
+	case !st.Stats.Warm && (st.Reached || c.Bytes > 0):
+		m.Content = copies.SomeFiles
+	}
+	guard, err := n.journaled(journalKey(guardPrefix, p, id))
+	m.Guarded = guard != nil && service.FreezesInMemory()
+	return m, err
+}
+
+// journaled returns the value of a key, or nil.
+func (n *Node) journaled(key string) ([]byte, error) {
+	entries, err := n.Journal.Load(key)
+	if err != nil {
+		return nil, fmt.Errorf("load %s: %w", key, err)
+	}
+	return entries[key], nil
+}
+
+// journaledMove returns the saved state of a move to this node. It is zero if there is none.
+func (n *Node) journaledMove(p cluster.PartitionID, id cluster.MoveID) (move.State, error) {
+	b, err := n.journaled(journalKey(movePrefix, p, id))
+	if b == nil {
+		return move.State{}, err
+	}
+	return move.Decode(b)
+}
+
+// departure describes the move that read a copy, from the copy's markers.
+func (s *Source) departure(c store.Copy, v copies.View) (copies.Departure, error) {
+	own := slices.DeleteFunc(s.MarkersOf(c.Partition), func(m Marker) bool { return m.Identity != c.Identity })
+	m, outcome := deciding(own, v)
+	if m.MoveID == 0 && v.Topic != copies.Exists {
+		return s.formerDeparture(c)
+	}
+	if m.MoveID == 0 {
+		return copies.Departure{}, nil
+	}
+	d := m.departure(outcome)
+	if r := s.reclaimer.Load(); r != nil {
+		d = r.Departure(m, outcome)
+		d.Held = r.Settled != nil && r.Settled(c)
+		_, d.Evicted = r.hold(c)
+	}
+	// Invariant I9: a later move or salvage of the same copy does not hide a failed audit.
+	if i := slices.IndexFunc(own, Marker.auditFailed); i >= 0 && !m.auditFailed() {
+		failed := own[i].departure(nil)
+		d.Destination, d.Audit, d.NothingRestored = failed.Destination, failed.Audit, failed.NothingRestored
+	}
+	return d, nil
+}
+
+// deciding returns the marker of the view's move. Otherwise it returns the latest one whose move ended without being
+// cancelled, or else the latest. The marker is zero if there is none, and the outcome nil if the view has none.
+func deciding(markers []Marker, v copies.View) (chosen Marker, outcome *cluster.Outcome) {
+	for _, m := range slices.Backward(markers) {
+		o, ended := v.Outcomes[m.MoveID]
+		switch {
+		case v.Move != 0 && m.MoveID != v.Move:
+		case ended && o.Kind != cluster.OutcomeCancelled:
+			return m, &o
+		case chosen.MoveID != 0:
+		case ended:
+			chosen, outcome = m, &o
+		default:
+			chosen = m
+		}
+	}
+	return chosen, outcome
+}
+
+// Departure describes a marker and the progress of its audit. outcome is nil if the node's view has none.
+func (r *Reclaimer) Departure(m Marker, outcome *cluster.Outcome) copies.Departure {
+	d := m.departure(outcome)
+	d.Doubt, d.Stalled, d.Refused = r.Doubt(m), r.StalledAudit(m), r.audits.get(m).refused
+	return d
+}
+
+func (m Marker) departure(outcome *cluster.Outcome) copies.Departure {
+	return copies.Departure{
+		Move: m.MoveID, Destination: m.Destination, Outcome: outcome, Served: m.Served,
+		Audit:    cluster.Audit{State: m.Audit, Detail: m.AuditDetail},
+		Salvaged: m.Salvaged, Restored: m.SalvageAt > 0, Damage: m.Damage, NothingRestored: m.NothingRestored,
+	}
+}
+
+func (m Marker) auditFailed() bool { return m.Audit == cluster.AuditFailed }
+
+func (r *Reclaimer) hold(c store.Copy) (left time.Duration, evicted string) {
+	if r.Holder == nil {
+		return 0, ""
+	}
+	return r.Holder.Hold(c)
+}

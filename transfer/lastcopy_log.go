@@ -1,0 +1,124 @@
+package transfer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/copies"
+	"github.com/naradctl/naradctl-plane/internal/extension"
+	"github.com/naradctl/naradctl-plane/transfer/store"
+)
+
+// A log's staged records are the last ones if the source loses its own. They are compared with the owner's before any
+// of them is deleted: all of them when the move has ended, and those of a segment that the source no longer lists as it
+// was copied.
+
+// expiryMargin is how far the owner's clock may be ahead without a clock_skew problem. Staged records that expire
+// within it are not missed.
+const expiryMargin = time.Minute
+
+var (
+	errSourceLacksRecords = errors.New("the source lacks records that were already copied")
+
+	// allRecords is the range of a whole log.
+	allRecords = cluster.OffsetRange{To: math.MaxInt64}
+)
+
+// compareStaged asks an owner whether it has the staged records in a range that were acknowledged and have not expired.
+func (r *run) compareStaged(
+	ctx context.Context, owner *cluster.Node, records cluster.OffsetRange,
+) (copies.Answer, error) {
+	n := &r.m.cfg.Node
+	st, _, err := optional[extension.LogKeeper](n.Store, r.p)
+	if err != nil {
+		return copies.Silent, err
+	}
+	unexpired, err := n.retains(r.m.cfg.Topic, r.p, expiryMargin)
+	if err != nil {
+		return copies.Silent, err
+	}
+	if moved := r.snapshot.Load(); moved.Reached {
+		records.To = min(records.To, moved.ReadHWM) // Invariant I3: the source may drop its hidden tail
+	}
+	match := matcher{n: n, owner: owner, p: r.p, unexpired: unexpired}
+	err = st.ScanCopy(ctx, r.p, store.Identity(r.move), records, func(rec store.Record) error {
+		if unexpired != nil && !unexpired(rec) {
+			return nil
+		}
+		return match.add(ctx, rec)
+	})
+	if err == nil {
+		err = match.flush(ctx)
+	}
+	if errors.Is(err, errCannotMatch) {
+		err = n.confirmOwner(ctx, owner, r.p)
+	}
+	switch {
+	case errors.Is(err, errDiffers):
+		return copies.Lost, nil
+	case err != nil:
+		return copies.Silent, err
+	}
+	return copies.Intact, nil
+}
+
+// checkRedundant returns nil if a staged file may be shortened or removed. If the source has lost some of its records,
+// the staged copy is quarantined, and the next attempt begins a new one.
+//
+// Invariant I9: a source whose disk was rolled back, or whose repair has given records up, would otherwise overwrite
+// their last copy.
+func (r *run) checkRedundant(ctx context.Context, name string) error {
+	st, isLog, _ := optional[extension.LogKeeper](r.m.cfg.Store, r.p)
+	if !isLog {
+		return nil
+	}
+	f, _ := r.copy.staging.File(name)
+	unexpired, err := r.m.cfg.retains(r.m.cfg.Topic, r.p, expiryMargin)
+	if err != nil || f.Size == 0 || unexpired != nil && !unexpired(store.Record{Time: f.LastRecordTime}) {
+		return err
+	}
+	records := cluster.OffsetRange{From: f.BaseOffset, To: allRecords.To}
+	for _, other := range r.copy.staging.Files() {
+		if other.BaseOffset > f.BaseOffset {
+			records.To = min(records.To, other.BaseOffset)
+		}
+	}
+	address, err := r.sourceAddress()
+	if err != nil {
+		return err
+	}
+	source := &cluster.Node{ID: r.sourceID, Address: address}
+	if answer, err := r.compareConfirmed(ctx, source, records); answer != copies.Lost {
+		return err
+	}
+	if err := r.release(); err != nil {
+		return err
+	}
+	r.forgetStaged()
+	if err := st.QuarantineStaged(ctx, r.p, r.move, true); err != nil {
+		return fmt.Errorf("keep the copy, because %v: %w", errSourceLacksRecords, err)
+	}
+	r.log.Error("the move's copy may be the last one, so it is kept", zap.Error(errSourceLacksRecords))
+	return fmt.Errorf("%w, so that copy is kept and the move begins again", errSourceLacksRecords)
+}
+
+// compareConfirmed is compareStaged, but repeats a negative result once this node has had time to learn of a shorter
+// retention.
+func (r *run) compareConfirmed(
+	ctx context.Context, owner *cluster.Node, records cluster.OffsetRange,
+) (copies.Answer, error) {
+	answer, err := r.compareStaged(ctx, owner, records)
+	if answer != copies.Lost {
+		return answer, err
+	}
+	if err := sleep(ctx, r.m.cfg.Runtime, retentionLag); err != nil {
+		return copies.Silent, err
+	}
+	return r.compareStaged(ctx, owner, records)
+}
