@@ -43,6 +43,18 @@ func (a *Agent) KeptCopy(p cluster.PartitionID) (cluster.NodeID, store.FetchReco
 	return o.Source, a.source.KeptCopy(source.Address, p, o.MoveID)
 }
 
+// MoveCopy is like KeptCopy, for the destination of the running move away from this node.
+func (a *Agent) MoveCopy(p cluster.PartitionID) (cluster.NodeID, store.FetchRecords) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	as := a.mu.view.Assignments[p]
+	target, known := a.mu.view.Nodes[as.Target]
+	if as.Owner != a.cfg.NodeID || !known {
+		return "", nil
+	}
+	return as.Target, a.source.KeptCopy(target.Address, p, as.MoveID)
+}
+
 // MovesEnded reports whether every outbound move of p has ended and left a quarantined copy, so that none concerns the
 // active one.
 func (a *Agent) MovesEnded(p cluster.PartitionID) bool {

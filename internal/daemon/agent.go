@@ -140,6 +140,7 @@ func (n *agentNode) openPlane(c config.Agent) error {
 		MovesEnded:     n.agent.MovesEnded,
 		Repaired:       n.agent.Repaired,
 		KeptCopy:       n.agent.KeptCopy,
+		MoveCopy:       n.agent.MoveCopy,
 		Router:         n.router,
 		Self:           cluster.NodeID(c.NodeID),
 		LeaseTTL:       n.agent.LeaseTTL,

@@ -131,9 +131,11 @@ func (h logHandler) RepairPartition(
 	if err != nil {
 		return nil, err
 	}
-	sources, kept := s.repairSources(ctx, p), s.keptCopy(p)
+	sources := s.repairSources(ctx, p)
+	kept, staged := findCopy("the old copy", s.deps.KeptCopy, p), findCopy("the move's copy", s.deps.MoveCopy, p)
 	opts := partitionlog.RepairOptions{
-		Fetch: kept.before(sources.fetch), AcceptStateLoss: req.GetAcceptStateLoss(), DryRun: req.GetDryRun(),
+		Fetch:           kept.before(staged.before(sources.fetch)),
+		AcceptStateLoss: req.GetAcceptStateLoss(), DryRun: req.GetDryRun(),
 		MovesEnded: s.deps.MovesEnded != nil && s.deps.MovesEnded(p),
 	}
 	for _, r := range req.GetAcceptLoss() {
@@ -165,7 +167,11 @@ func (h logHandler) RepairPartition(
 			out.Warnings = append(out.Warnings, fmt.Sprintf("topic %s cannot be used: %v", source.name, source.err))
 		}
 	}
-	kept.describe(out, s.router.nameOf(p), vanished)
+	kept.describe(out)
+	staged.describe(out)
+	if vanished {
+		kept.describeReturn(out, s.router.nameOf(p))
+	}
 	if !req.GetDryRun() && len(done.Damage) > 0 {
 		s.log.Warn("partition repaired", zap.String("partition", s.router.nameOf(p)),
 			zap.Any("restored", done.Restored),

@@ -11,18 +11,22 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// keptCopy is the copy that the source of a partition's last move still keeps. It has the owner's offsets.
+// keptCopy is a copy on another node that has the owner's offsets: the one that the source of the partition's last move
+// still keeps, or the one that a running move has staged.
 type keptCopy struct {
+	name string
 	node cluster.NodeID
 	read store.FetchRecords // nil if there is no such copy
 	used bool
 	err  error
 }
 
-func (s *Service) keptCopy(p cluster.PartitionID) *keptCopy {
-	k := &keptCopy{}
-	if s.deps.KeptCopy != nil {
-		k.node, k.read = s.deps.KeptCopy(p)
+func findCopy(
+	name string, find func(cluster.PartitionID) (cluster.NodeID, store.FetchRecords), p cluster.PartitionID,
+) *keptCopy {
+	k := &keptCopy{name: name}
+	if find != nil {
+		k.node, k.read = find(p)
 	}
 	return k
 }
@@ -63,16 +67,20 @@ func (k *keptCopy) fetch(ctx context.Context, from, to cluster.Offset) []store.R
 	return nil
 }
 
-// describe adds the copy to the result of a repair. A log that is recreated has new offsets, so the copy's records can
-// only be appended to it afterwards.
-func (k *keptCopy) describe(out *nodev1.RepairPartitionResponse, partition string, recreated bool) {
+// describe adds the copy to the result of a repair.
+func (k *keptCopy) describe(out *nodev1.RepairPartitionResponse) {
 	if k.used {
-		out.Sources = append(out.Sources, "the old copy on "+string(k.node))
+		out.Sources = append(out.Sources, fmt.Sprintf("%s on %s", k.name, k.node))
 	}
-	switch {
-	case k.err != nil:
-		out.Warnings = append(out.Warnings, fmt.Sprintf("the old copy on %s cannot be used: %v", k.node, k.err))
-	case recreated && k.read != nil:
+	if k.err != nil {
+		out.Warnings = append(out.Warnings, fmt.Sprintf("%s on %s cannot be used: %v", k.name, k.node, k.err))
+	}
+}
+
+// describeReturn explains how an old copy's records return to a log that is recreated. That log has new offsets, so
+// they can only be appended to it afterwards.
+func (k *keptCopy) describeReturn(out *nodev1.RepairPartitionResponse, partition string) {
+	if k.read != nil {
 		out.Warnings = append(out.Warnings, fmt.Sprintf("%s keeps the records from before the last move; "+
 			"shortly after the repair the status reports a failed audit, and then "+
 			`"naradctl-plane cluster partition adopt %s --from %[1]s" restores them`, k.node, partition))

@@ -58,6 +58,8 @@ type Deps struct {
 	// KeptCopy returns the node that keeps a partition's copy from before its last move, and a reader of that copy, or
 	// nil if there is none. May be nil: repairs then do not use such copies.
 	KeptCopy func(cluster.PartitionID) (cluster.NodeID, store.FetchRecords)
+	// MoveCopy is like KeptCopy, for the copy that a running move has staged on its destination. It may be nil.
+	MoveCopy func(cluster.PartitionID) (cluster.NodeID, store.FetchRecords)
 	// Logger may be nil.
 	Logger *zap.Logger
 }

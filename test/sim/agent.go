@@ -103,6 +103,7 @@ func (h *agentHost) assemble() (err error) {
 		DB: h.agent.Pebble(), Prefix: []byte(nodeagent.IngressPrefix), Router: h.router, Self: h.id,
 		Logs: dataplane.StoreLogs(h.store, h.agent.Want), Store: h.store, LeaseTTL: h.agent.LeaseTTL,
 		ConfirmOpened: h.agent.ConfirmOpened, KeptCopy: h.agent.KeptCopy, AcceptsProduce: h.agent.AcceptsProduce,
+		MoveCopy:   h.agent.MoveCopy,
 		MovesEnded: h.agent.MovesEnded,
 	})
 	if err != nil {
