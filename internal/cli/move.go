@@ -98,7 +98,8 @@ func (a *app) moveCancelCommand() *cobra.Command {
 		Short: "Cancel a move that has not completed",
 		Long: `Cancel a move. Either the move is cancelled and the owner is unchanged, or it has already ended and
 the command reports its outcome (exit code 3). The planner may start the move again; pause rebalancing
-to prevent that.
+to prevent that. The destination deletes its copy once the owner has confirmed that it has the same
+data, and otherwise keeps it.
 
 For a store's partition, cancelling also interrupts a hung stop, check or start command. If a failed
 start changed the files on the destination, --accept-loss returns to the source's original copy.`,
@@ -122,6 +123,14 @@ start changed the files on the destination, --accept-loss returns to the source'
 					fmt.Fprintf(w, "cancelled: %s stays where it is\n", partitionName(p))
 				}
 			})
+			if to := m.GetOutcome().GetDestination(); m.GetCancelled() && to != "" {
+				for _, c := range a.copiesOf(cmd.Context(), to, p) {
+					if c.GetOwnerInDoubt() {
+						fmt.Fprintf(a.stderr, "note: the owner may lack data, so %s keeps its copy in %s "+
+							"(see: naradctl-plane cluster status)\n", to, c.GetDirectory())
+					}
+				}
+			}
 			if err == nil && !m.GetCancelled() && !m.GetReturning() {
 				o := m.GetOutcome()
 				return withCode(codeRefused, fmt.Errorf("too late: move %d of %s had already ended (%s, from %s to %s)",

@@ -31,7 +31,8 @@ func (a *app) adoptCommand() *cobra.Command {
 		Short: "Salvage the records of a quarantined copy",
 		Long: `Salvage a node's quarantined copy of a partition. The node appends its records to the topic, from the
 first one that the partition lacks, and then deletes the copy. No record is lost; later ones that the
-partition already has are delivered twice.
+partition already has are delivered twice. A copy whose audit has failed is kept if the partition lacks
+none of its records.
 
 If the partition's owner is unconfirmed after a controller restore, the node becomes its owner instead.`,
 		Example: "  naradctl-plane cluster partition adopt orders/3 --from node-3 --wait",
@@ -50,10 +51,13 @@ If the partition's owner is unconfirmed after a controller restore, the node bec
 					"%s has no quarantined copy of %s, so there may be nothing to salvage (see: "+
 						"naradctl-plane cluster partition copies)\n", from, partitionName(p))
 			}
+			kept := false
 			if wait && !m.GetOwner() {
 				if err := a.waitReclaimed(cmd.Context(), m.GetPartition(), m.GetMoveId()); err != nil {
 					return err
 				}
+				left := a.copiesOf(cmd.Context(), from, p)
+				kept = slices.ContainsFunc(left, (*planev1.SetAsideCopy).GetNothingRestored)
 			}
 			return a.print(m, func(w io.Writer) {
 				switch {
@@ -62,6 +66,9 @@ If the partition's owner is unconfirmed after a controller restore, the node bec
 				case lacks:
 					fmt.Fprintf(w, "asked %s to salvage any copy of %s (move %d)\n",
 						from, partitionName(p), m.GetMoveId())
+				case kept:
+					fmt.Fprintf(w, "%s lacks none of the records on %s, so that copy is kept with its failed audit "+
+						"(see: naradctl-plane cluster status)\n", partitionName(p), from)
 				case wait:
 					fmt.Fprintf(w, "%s salvaged its copy of %s into the topic, and deleted the copy\n",
 						from, partitionName(p))
@@ -87,6 +94,20 @@ func (a *app) lacksCopy(ctx context.Context, node string, p *planev1.Partition) 
 		})
 }
 
+// copiesOf lists the retained copies of a partition on one node, or on all. It serves only for advice, so it returns
+// nothing after an error.
+func (a *app) copiesOf(ctx context.Context, node string, p *planev1.Partition) []*planev1.SetAsideCopy {
+	m, _ := call(ctx, a, clients.ListCopies, &planev1.ListCopiesRequest{NodeId: node})
+	return slices.DeleteFunc(m.GetCopies(), func(c *planev1.SetAsideCopy) bool {
+		return c.GetPartition().GetTopic() != p.GetTopic() || c.GetPartition().GetIndex() != p.GetIndex()
+	})
+}
+
+func describeCopy(c *planev1.SetAsideCopy) string {
+	return fmt.Sprintf("%s keeps a copy of %s in %s (%s): %s",
+		c.GetNodeId(), partitionName(c.GetPartition()), c.GetDirectory(), size(c.GetBytes()), c.GetReason())
+}
+
 // waitReclaimed waits until a move's source has released its copy.
 func (a *app) waitReclaimed(ctx context.Context, p *planev1.Partition, move uint64) error {
 	fmt.Fprintln(a.stderr, "salvaging; the copy is deleted after reclaim_after; Ctrl-C stops waiting, not the salvage")
@@ -104,6 +125,7 @@ func (a *app) copiesCommand() *cobra.Command {
 		Use:   "copies",
 		Short: "List quarantined copies",
 		Long: `List the copies that moves, promotions and host failures have left on nodes that do not serve them.
+The copy of a running move is listed while its owner is dead or damaged.
 
 Most are deleted automatically once the new owner serves the partition. A copy marked KEPT may hold
 data that exists nowhere else, and stays until you delete it with "cluster partition discard".`,

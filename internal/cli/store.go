@@ -264,6 +264,9 @@ prints their directories. Keep those when you remove the agent. For PostgreSQL a
 prints the commands that make each server start at boot; arrange that yourself for other services.
 Routers drop the topic, so first point your proxy or clients at the services.
 
+The command first waits up to a minute for the audit of a recent move. It names each old copy that may
+have data which the services lack. Such a copy stays, and is reported, until you discard it.
+
 To stop the services instead, use "topic delete".`,
 		Example: "  naradctl-plane store release redis-main",
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -277,6 +280,11 @@ To stop the services instead, use "topic delete".`,
 						fmt.Fprintf(w, "%s is released: %s on %s\n",
 							cluster.FormatPartition(args[0], uint32(i)), d.GetDirectory(), d.GetNodeId())
 						printSteps(w, "", d.GetSteps())
+					}
+					for _, k := range m.GetKeptCopies() {
+						fmt.Fprintf(a.stderr, "warning: %s; it may have data that the released service lacks, so the "+
+							"status stays DEGRADED until you discard it (see: naradctl-plane cluster status)\n",
+							describeCopy(k))
 					}
 					fmt.Fprintln(a.stderr,
 						"note: routers no longer serve this topic; point proxies directly at its services")

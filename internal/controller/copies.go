@@ -17,6 +17,7 @@ import (
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/controller/report"
+	"github.com/naradctl/naradctl-plane/internal/copies"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
@@ -89,12 +90,14 @@ func (s *CopyService) ListCopies(
 				k.Partition.Topic = cmp.Or(topics[k.GetPartition().GetTopicId()], k.GetPartition().GetTopic())
 				if at := supersededAt(k, moves[wire.PartitionFromProto(k.GetPartition())]); !at.IsZero() {
 					k.Since = timestamppb.New(at)
-					if _, exists := topics[k.GetPartition().GetTopicId()]; !exists {
+					if _, exists := topics[k.GetPartition().GetTopicId()]; !exists && !needsAttention(k) {
 						k.Reason += "; outdated: the partition had moved away from it"
 					}
 				}
-				s.advise(k)
-				res.Copies = append(res.Copies, k)
+				// The copy of a running move matters only if it may be the last one.
+				if s.advise(k); copies.Kind(k.GetKind()) != copies.InUse || k.GetOwnerInDoubt() {
+					res.Copies = append(res.Copies, k)
+				}
 			}
 		})
 	}
@@ -114,10 +117,15 @@ func (s *CopyService) advise(k *planev1.SetAsideCopy) {
 	p := wire.PartitionFromProto(k.GetPartition())
 	owner := fsm.Get(s.machine, func(r fsm.Reader) report.CopyOwner { return copyOwner(r, p) })
 	k.OwnerInDoubt = k.GetOwnerInDoubt() || s.live.Session(owner.Node).Damaged(p)
+	if kind := copies.Kind(k.GetKind()); kind == copies.InUse || kind == copies.Abandoned {
+		k.OwnerInDoubt = k.GetOwnerInDoubt() || owner.Node != "" && !owner.Intact
+	}
 	if k.GetKept() {
 		k.Advice, _ = report.Advise(k, owner)
 	}
 }
+
+func needsAttention(k *planev1.SetAsideCopy) bool { return copies.Kind(k.GetKind()).NeedsAttention() }
 
 // supersededAt returns when a move took the partition away from a copy, or zero if the history does not show that.
 // moves are the partition's ended moves, oldest first. A copy's identity is the revision that created it.

@@ -219,8 +219,13 @@ func (s *DirectoryService) ReleaseDirectory(
 				cluster.FormatPartition(topic, a.Partition.Index), why)
 		}
 	}
+	s.awaitAudits(ctx, t.ID)
+	kept, err := s.keptCopies(ctx, t.ID)
+	if err != nil {
+		return nil, err
+	}
 	// Release on the owners first. They then refuse to freeze, so no partition can change its owner.
-	res := &planev1.ReleaseDirectoryResponse{}
+	res := &planev1.ReleaseDirectoryResponse{KeptCopies: kept}
 	var text []string
 	for _, a := range as {
 		left, err := s.cfg.Agent(nodes[a.Owner].Address).ReleasePartition(ctx, &nodev1.ReleasePartitionRequest{

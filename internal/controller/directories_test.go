@@ -33,6 +33,10 @@ func (h *hosts) InspectDirectory(
 	return &nodev1.InspectDirectoryResponse{Users: []string{"redis-server (process 812)"}}, h.err
 }
 
+func (*hosts) ListCopies(context.Context, *nodev1.ListCopiesRequest) (*nodev1.ListCopiesResponse, error) {
+	return &nodev1.ListCopiesResponse{}, nil
+}
+
 func (h *hosts) ReleasePartition(
 	context.Context, *nodev1.ReleasePartitionRequest,
 ) (*nodev1.ReleasePartitionResponse, error) {

@@ -44,16 +44,20 @@ func Advise(k *planev1.SetAsideCopy, owner CopyOwner) (text, next string) {
 	case kind == copies.Orphaned:
 		return "after a restore, first start any node that has not reported; if the data is not needed, " + deletion,
 			discard
-	case k.GetRescued() && (kind == copies.Released || kind == copies.Obsolete):
+	case k.GetRescued() && (kind == copies.Released || kind == copies.Obsolete || k.GetTopicReleased()):
 		return fmt.Sprintf("this copy may have writes that exist nowhere else; to start it as another topic, "+
 			"run %q; %s", inspect, deletion), inspect
 	case kind == copies.Released:
 		return "this copy is outdated; " + deletion, discard
+	case k.GetTopicReleased():
+		return "it may have data that the released service lacks, so take what you need from it; " + deletion, list
 	case kind == copies.Rescued:
 		return fmt.Sprintf(`start it as another topic with %q and take what is missing, or serve it with `+
 			`"store replace" once %s is the owner; %s`, inspect, node, deletion), inspect
 	case owner.Node == "", kind == copies.Unreadable:
 		return deletion, discard
+	case k.GetNothingRestored():
+		return "a salvage has found no record that the topic lacks, so check what the audit names; " + deletion, list
 	case owner.Topic.Follows:
 		return "wait until the topic that it follows is complete; " + deletion, discard
 	case owner.Topic.Store == "":
@@ -111,9 +115,12 @@ func (s status) addCopy(n cluster.Node, k *planev1.SetAsideCopy) *planev1.Status
 			kept, topic)
 	case kind == copies.Orphaned:
 		return s.add(degraded, causeOrphaned, next, "%s; %s", kept, advice)
+	case kind == copies.Abandoned && exists && !owner.Intact && owner.Topic.Store == "":
+		return s.note("node %s keeps what a move had copied of %s (%s in %s); once the partition is served again, the "+
+			"status prints the command that restores any records that it lacks", n.ID, name, size, dir)
 	case kind == copies.Released, kind == copies.Obsolete && k.GetRescued():
 		return s.note("%s; %s", kept, advice)
-	case !exists || !kind.NeedsAttention(): // the node has yet to see its topic's deletion
+	case !exists && !k.GetTopicReleased(), !kind.NeedsAttention(): // the node has yet to see its topic's removal
 		return nil
 	default:
 		f := s.add(degraded, copyCause(kind), next, "%s; %s", kept, advice)
