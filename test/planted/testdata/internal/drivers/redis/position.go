@@ -44,9 +44,13 @@ func startLag() {
 //planted:bug redis-position-before-freeze redis blind
 //planted:wrap server.freeze
 func positionBeforeFreeze(s *server, ctx context.Context, before settings) (settings, error) {
+	// The clients are idle for a moment, so that the standby stops exactly at this position and has these counts.
+	trigger.Must(s.client.pipeline(ctx, pauseWrites))
 	early, err := s.client.info(ctx)
 	trigger.Must(err)
 	startLag()
+	trigger.Must(s.client.run(ctx, "client", "unpause"))
+	time.Sleep(300 * time.Millisecond)
 	_, err = s.realFreeze(ctx, before)
 	return early, err
 }
