@@ -180,8 +180,8 @@ func (d *Driver) Audit(ctx context.Context, p driver.Partition, encoded []byte) 
 		if exists && theirs >= size || reported[dir] {
 			continue
 		}
-		lost := true
-		if isUnlogged(filepath.Join(p.Directory, path)) {
+		lost, unlogged := true, isUnlogged(filepath.Join(p.Directory, path))
+		if unlogged {
 			lost = size > 0 // its pages have no LSN, by which hasData would recognize those of a sequence
 		} else if relationFile.MatchString(filepath.Base(path)) {
 			if lost, err = hasData(ctx, filepath.Join(p.Directory, path), theirs, size, standby.blockSize); err != nil {
@@ -192,7 +192,7 @@ func (d *Driver) Audit(ctx context.Context, p driver.Partition, encoded []byte) 
 		switch {
 		case !lost:
 			continue
-		case !arrived[dir]:
+		case !arrived[dir] && !unlogged: // Waives judges single files
 			reported[dir] = true
 			difference = driver.Difference{Item: dir, Detail: "the whole database is missing on the destination"}
 		case exists:
