@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"connectrpc.com/connect/v2"
 	"go.uber.org/zap"
@@ -43,6 +42,7 @@ func (r *run) rescuer() store.Volatile {
 
 // noteCopied records that the staged copy is worth keeping.
 func (r *run) noteCopied() error {
+	r.whole.Store(true)
 	st := r.rescuer()
 	if r.copied || st == nil {
 		return nil
@@ -56,7 +56,36 @@ func (r *run) noteCopied() error {
 	return err
 }
 
+// stagedBytes is the size of a staged copy, and that of its source as far as it is known.
+type stagedBytes struct{ done, total cluster.Bytes }
+
+// noteResumed describes the copy of a journaled move, so that advice can name it even if the source is lost.
+func (r *run) noteResumed() {
+	if !r.st.Reached {
+		return
+	}
+	copied, _ := r.m.cfg.journaled(r.copiedKey())
+	r.whole.Store(copied != nil || r.rescuer() == nil)
+	if c, ok, _ := r.findStaged(); ok && !r.st.Stats.Warm {
+		listed, _ := decodeMeta(r.st.Meta) // that of a directory has no files
+		r.resumed.Store(&stagedBytes{c.Bytes, max(c.Bytes, listed.Bytes())})
+	}
+}
+
+// findStaged returns the move's staged copy. If there is none, it returns false and a copy without data.
+func (r *run) findStaged() (store.Copy, bool, error) {
+	none := store.Copy{Partition: r.p, Place: store.Staged, Identity: store.Identity(r.move)}
+	all, err := CopiesOf(r.m.cfg.Store, r.p)
+	for _, c := range all {
+		if c.Place == none.Place && c.Identity == none.Identity {
+			return c, true, err
+		}
+	}
+	return none, false, err
+}
+
 func (r *run) forgetCopied() error {
+	r.whole.Store(false)
 	if r.rescuer() == nil {
 		return nil
 	}
@@ -110,16 +139,9 @@ func (m *Mover) SettleStaged(ctx context.Context, p cluster.PartitionID, id clus
 // settleStaged deletes or quarantines the move's staged copy, if there is one. Unless the move is replacing that copy,
 // it must have ended.
 func (r *run) settleStaged(ctx context.Context, replacing bool) error {
-	all, err := CopiesOf(r.m.cfg.Store, r.p)
-	i := slices.IndexFunc(all, func(c store.Copy) bool {
-		return c.Place == store.Staged && c.Identity == store.Identity(r.move)
-	})
+	c, _, err := r.findStaged()
 	if err != nil {
 		return err
-	}
-	c := store.Copy{Partition: r.p, Place: store.Staged, Identity: store.Identity(r.move)}
-	if i >= 0 {
-		c = all[i]
 	}
 	v, err := r.m.cfg.readMove(ctx, r.p, r.move)
 	if err != nil {

@@ -54,6 +54,10 @@ type run struct {
 	strandingRecorded bool
 	// copied means that noteCopied has written its journal entry. It is owned by the work in flight.
 	copied bool
+	// whole means that the move's present copy has had all of the source's data.
+	whole atomic.Bool
+	// resumed is what a restarted agent has found staged. It is reported until the source responds.
+	resumed atomic.Pointer[stagedBytes]
 	// interrupted means that the source or the driver has been unreachable, or an agent has restarted, since the
 	// standby last failed.
 	interrupted atomic.Bool
@@ -123,6 +127,7 @@ func (r *run) loop(ctx context.Context) {
 		}
 		started, err = r.onDisk()
 	}
+	r.noteResumed()
 	r.input(ctx, started)
 	for r.st.Phase != move.Done && r.crashed == nil {
 		e := r.inbox.next(ctx, r.m.cfg.Runtime, r.wakeAt)
@@ -317,6 +322,9 @@ func (r *run) save(ctx context.Context, cause move.Event) error {
 
 func (r *run) progress() cluster.MoveProgress {
 	st := *r.snapshot.Load()
+	if found := r.resumed.Load(); found != nil && st.Total == 0 {
+		st.Total, st.Missing = found.total, found.total-found.done
+	}
 	// Bytes staged by a pass are kept even if it fails. Subtract them until the next measurement includes them.
 	missing := st.Missing - min(st.Missing, cluster.Bytes(r.passBytes.Load()))
 	if st.Phase >= move.Installing {
@@ -348,6 +356,9 @@ func (r *run) progress() cluster.MoveProgress {
 	plan := r.currentPlan()
 	if r.plan.Load() == nil {
 		plan.Warm = st.Stats.Warm // after a restart there is no plan until the source responds, but there is a standby
+	}
+	if plan.Warm && !r.whole.Load() {
+		st.Stats.Passes = 0 // the leader takes a pass for a usable standby, and the earlier ones were replaced
 	}
 	return cluster.MoveProgress{
 		Warm: plan.Warm, FallbackReason: plan.Reason,

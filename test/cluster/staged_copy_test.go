@@ -60,10 +60,14 @@ func TestI9CancelKeepsTheOnlyCopyOfALog(t *testing.T) {
 func TestI9ForgettingTheSourceKeepsACancelledCopy(t *testing.T) {
 	t.Parallel()
 	e := startWithRecords(t, 2)
+	e.does("cluster", "settings", "set", "force_promote_after=1h")
 	source, to := e.stagedOrders()
 	e.must(source.Kill())
-	e.does("cluster", "move", "cancel", "orders/0")
+	e.restartAgent(to)
 	e.nodeIs(source.Name, planev1.NodeStatus_NODE_STATUS_DEAD)
+	e.says(to+" holds", "cluster", "members", "forget", source.Name, "--dry-run")
+	e.wants(3, to+" holds", "cluster", "members", "forget", source.Name, "--accept-loss")
+	e.does("cluster", "move", "cancel", "orders/0")
 	e.does("cluster", "members", "forget", source.Name, "--accept-loss")
 
 	e.problem("diverged", "node "+to+" keeps an old copy of orders/0").run().resolved()
