@@ -87,7 +87,7 @@ func (s *DirectoryService) ReplacePartition(
 		var found *nodev1.InspectDirectoryResponse
 		found, err = s.findStandby(ctx, to, t, a, req)
 		dir = found.GetStandbyDirectory()
-		res.Directory, res.StandbyAge = dir, found.GetStandbyAge()
+		res.Directory, res.StandbyAge, res.Hindrances = dir, found.GetStandbyAge(), found.GetHindrances()
 	} else {
 		res.Users, res.Hindrances, err = s.inspectBackup(ctx, to, t, req)
 	}

@@ -53,6 +53,8 @@ type DirectoryStore interface {
 	// FindStandby returns where the standby of a partition whose source is lost would be served, its move, and when it
 	// last followed its source.
 	FindStandby(partition string) (dir string, move cluster.MoveID, followed time.Time, err error)
+	// StandbyDefects returns the permanent differences from its source that were found in a move's standby, or "".
+	StandbyDefects(partition string, move cluster.MoveID) (string, error)
 
 	// FindServers lists the running servers that the node does not manage.
 	FindServers() ([]cluster.Service, error)

@@ -18,7 +18,8 @@ import (
 // path that the move would have served, and the standby becomes the partition's copy at that path.
 
 // readyName marks a standby that has had all of its source's data. It stays with the copy when that is set aside, until
-// a file move reuses it. Its modification time is when the standby was last seen following its source.
+// a file move reuses it. Its modification time is when the standby was last seen following its source. It holds any
+// permanent differences that a comparison with the source has found.
 const readyName = "standby-ready"
 
 func markReady(dir string) error {
@@ -27,6 +28,26 @@ func markReady(dir string) error {
 		return err
 	}
 	return atomicfile.ReplaceState(path, nil)
+}
+
+// markDefective adds permanent differences to the marker of a standby that has been ready.
+func markDefective(dir, differences string) error {
+	path := filepath.Join(dir, readyName)
+	if known, err := os.ReadFile(path); err != nil || string(known) == differences {
+		return err
+	}
+	return atomicfile.ReplaceState(path, []byte(differences))
+}
+
+// StandbyDefects implements extension.DirectoryStore.
+func (s *Store) StandbyDefects(partition string, move cluster.MoveID) (string, error) {
+	for _, sl := range s.allSlots() {
+		if name, _ := s.opts.Name(sl.p); name == partition && sl.at(staged(move)) != nil {
+			differences, err := os.ReadFile(s.readyPath(sl, staged(move)))
+			return string(differences), err
+		}
+	}
+	return "", nil
 }
 
 func unmarkReady(dir string) error {
@@ -39,12 +60,16 @@ func (s *Store) HasReadyStandby(p cluster.PartitionID, move cluster.MoveID) bool
 	return sl.at(staged(move)) != nil && !s.lastReady(sl, staged(move)).IsZero()
 }
 
-// lastReady returns the time of a copy's readyName, or zero.
-func (s *Store) lastReady(sl *slot, where spot) time.Time {
+func (s *Store) readyPath(sl *slot, where spot) string {
 	if sl.holdsStandby(where) {
 		where = activeSpot
 	}
-	info, err := os.Stat(filepath.Join(s.root.dir(sl.p, where), readyName))
+	return filepath.Join(s.root.dir(sl.p, where), readyName)
+}
+
+// lastReady returns the time of a copy's readyName, or zero.
+func (s *Store) lastReady(sl *slot, where spot) time.Time {
+	info, err := os.Stat(s.readyPath(sl, where))
 	if err != nil {
 		return time.Time{}
 	}

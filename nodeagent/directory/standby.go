@@ -11,6 +11,8 @@ import (
 	"strings"
 	"time"
 
+	"go.uber.org/zap"
+
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/destroy"
@@ -138,7 +140,11 @@ func (s *Store) compareStandby(ctx context.Context, sl *slot, offer store.Offer)
 		permanent = permanent || d.Permanent
 	}
 	if permanent { // a plan cannot carry the remedy
-		return store.Plan{}, needsCancel("%s", strings.Join(plan.Blockers, "; "))
+		text := strings.Join(plan.Blockers, "; ")
+		if err := markDefective(sl.activeDir(), text); err != nil {
+			s.log.Warn("cannot record that a standby differs from its source", zap.Error(err))
+		}
+		return store.Plan{}, needsCancel("%s", text)
 	}
 	return plan, nil
 }

@@ -36,8 +36,17 @@ func (h service) InspectDirectory(
 	partition := cluster.FormatPartition(req.GetTopic(), req.GetIndex())
 	if finder, ok := other.(extension.DirectoryStore); ok && req.GetStandby() {
 		dir, move, followed, err := finder.FindStandby(partition)
+		if err != nil {
+			return nil, err
+		}
+		defects, err := finder.StandbyDefects(partition, move)
+		if defects != "" {
+			hindrances = []string{"this standby is incomplete, so check it against a backup; its move had reported: " +
+				defects}
+		}
 		return &nodev1.InspectDirectoryResponse{
 			StandbyDirectory: dir, StandbyMoveId: uint64(move), StandbyAge: durationpb.New(time.Since(followed)),
+			Hindrances: hindrances,
 		}, err
 	}
 	switch preview, ok := other.(extension.DirectoryStore); {

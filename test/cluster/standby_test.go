@@ -160,3 +160,23 @@ func TestBuiltinPostgreSQLCancelsAnIncompleteStandby(t *testing.T) {
 		t.Errorf("the note is %q", got)
 	}
 }
+
+// The standby may be the last copy, so it can be served, but not without what its move has found.
+func TestBuiltinPostgreSQLWarnsOfAnIncompleteStandby(t *testing.T) {
+	t.Parallel()
+	e, a, b := databases(t, "postgresql", "db")
+	e.does("store", "adopt", "db", "--store", "db", "--node", "node-1", "--dir", e.existing(a, "db/0"))
+	e.moved("db", 0, "node-1")
+	file := e.query(a, "create table notes as select 'kept' as note", "select pg_relation_filepath('notes')")
+	chosen := filepath.Join(b.Dir, "chosen")
+	e.does("cluster", "move", "start", "db/0", "--to", "node-2", "--dir", chosen, "--wait", "--cutover", "manual")
+	e.must(os.Remove(filepath.Join(chosen, file)))
+	e.does("cluster", "move", "cutover", "db/0")
+	e.finding("the standby lacks the files of")
+	e.must(e.cluster.Process("node-1").Kill())
+	e.must(a.Stop())
+	e.restartAgent("node-2")
+	e.nodeIs("node-1", planev1.NodeStatus_NODE_STATUS_DEAD)
+	e.wants(0, "the standby lacks the files of",
+		"store", "replace", "db/0", "--node", "node-2", "--standby", "--dry-run")
+}
