@@ -219,10 +219,12 @@ func lostTable(w io.Writer, id string, m *planev1.ForgetMemberResponse, dryRun b
 	if dryRun {
 		for _, l := range m.GetLost() {
 			if l.GetStore() != "" {
-				name := partitionName(l.GetPartition())
-				fmt.Fprintf(w,
-					"if you have a backup of %s, restore it first: naradctl-plane store replace %s --node NODE --dir "+
-						"DIRECTORY\n", name, name)
+				name, otherwise := partitionName(l.GetPartition()), ""
+				if l.GetMoveCopy() != "" {
+					otherwise = "otherwise, "
+				}
+				fmt.Fprintf(w, "%sif you have a backup of %s, restore it first: naradctl-plane store replace %[2]s "+
+					"--node NODE --dir DIRECTORY\n", otherwise, name)
 			}
 		}
 		fmt.Fprintf(w, "if its disk is permanently lost: naradctl-plane cluster members forget %s --accept-loss\n", id)
