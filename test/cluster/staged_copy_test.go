@@ -128,3 +128,24 @@ func TestI9IncompleteCopyOfAServiceOutlivesItsSource(t *testing.T) {
 	}
 	e.unchanged(tables[0], []byte("original\n"))
 }
+
+// Both hosts fail during a later pass, and the source loses what that pass has staged.
+func TestI9RecordsOfAnInterruptedPassAreNotOverwritten(t *testing.T) {
+	t.Parallel()
+	e := startWithRecords(t, 2)
+	source, to := e.stagedOrders()
+	_, before := e.filesOf("orders")
+	staged := e.arm(to, faults.MoveSealedSynced, "block", 0)
+	e.numbered("orders", source, 300, 400)
+	e.struck(staged)
+	e.must(e.cluster.Process(to).Kill())
+	e.numbered("orders", source, 400, 500) // with a later segment, the loss is damage and not a rollback
+	e.says("-0499", "topic", "peek", "orders")
+	e.must(source.Kill())
+	_, files := e.filesOf("orders")
+	e.must(os.Truncate(files[len(before)], 0))
+	e.starts(e.cluster.Process(to), source)
+
+	e.says("from the move's copy on "+to, "cluster", "partition", "repair", "orders/0")
+	e.servesAll(500)
+}

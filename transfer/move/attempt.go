@@ -2,6 +2,7 @@ package move
 
 import (
 	"bytes"
+	"slices"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -100,6 +101,10 @@ func (c *stepper) measured(m Measured, save bool) {
 		c.caughtUp(small)
 	default:
 		c.next(Copying)
+	}
+	// Invariant I9: staged records count as acknowledged only below the journaled ReadHWM, so it precedes the pass.
+	if s.Phase == Copying && m.HWM > 0 && !slices.Contains(c.out, Save) {
+		c.out = slices.Insert(c.out, 0, Save)
 	}
 }
 
