@@ -143,7 +143,7 @@ func (a *Agent) applyEvidence(id cluster.TopicID, found lookup) {
 	a.forgetUnlisted(id)
 }
 
-// dataOfMissingTopics lists the served or quarantined copies of topics that the view lacks, and their queues in order.
+// dataOfMissingTopics lists the copies with data of topics that the view lacks, and their queues in order.
 // It also drops the records of former topics of which nothing is left.
 func (a *Agent) dataOfMissingTopics() (stored, queues []store.Copy, err error) {
 	if stored, err = a.store.Copies(); err != nil {
@@ -153,9 +153,12 @@ func (a *Agent) dataOfMissingTopics() (stored, queues []store.Copy, err error) {
 	a.store.Prune()
 	a.mu.Lock()
 	stored = slices.DeleteFunc(slices.Clone(stored), func(c store.Copy) bool {
-		return a.mu.view.Lists(c.Partition.Topic) || c.Place == store.Staged || c.Pending != nil
+		return a.mu.view.Lists(c.Partition.Topic) || c.Pending != nil
 	})
 	a.mu.Unlock()
+	stored = slices.DeleteFunc(stored, func(c store.Copy) bool {
+		return c.Place == store.Staged && !a.mover.MayBeLast(c)
+	})
 	if ingress, ok := a.plane.Ingress.(extension.Ingress); ok {
 		for p, size := range ingress.UnroutedQueues() {
 			queues = append(queues, store.Copy{Partition: p, Identity: queueIdentity, Bytes: size})

@@ -33,9 +33,10 @@ func (n *Node) facts(source *Source, c store.Copy, v copies.View) (f copies.Fact
 	return f, err
 }
 
-// viewOf converts a linearizable read of a move.
+// viewOf converts a linearizable read of a move. Such a read fails for a topic that a restore may have lost.
 func viewOf(id cluster.MoveID, read MoveView) copies.View {
 	v := copies.View{Move: id, ReturnUnaudited: read.ReturnUnaudited}
+	v.Absence.Fate = cluster.FatePresumedDeleted // if this read or a later one finds no topic
 	if read.Outcome != nil {
 		v.Outcomes = map[cluster.MoveID]cluster.Outcome{id: *read.Outcome}
 	}

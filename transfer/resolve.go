@@ -2,6 +2,7 @@ package transfer
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -121,6 +122,10 @@ func (r *run) notCurrent(ctx context.Context, message string) (move.Event, error
 // read returns the state of the move from a linearizable read.
 func (r *run) read(ctx context.Context) (e move.MoveRead, err error) {
 	v, err := r.m.cfg.readMove(ctx, r.p, r.move)
+	if refusal, ok := errors.AsType[*cluster.Error](err); ok && refusal.Cause == cluster.CauseMetadataPending {
+		// A restore has ended the move. Its topic may never return, and an operator must be able to discard the copy.
+		return e, errors.Join(err, r.release())
+	}
 	if err != nil {
 		return e, err
 	}

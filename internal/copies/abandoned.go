@@ -3,6 +3,7 @@ package copies
 import (
 	"fmt"
 
+	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -22,6 +23,8 @@ func abandoned(f Facts) Verdict {
 	case rolledBack && !equalsOriginal(f):
 		return Verdict{Kind: Diverged, Reason: "its service failed to start here"}
 	case rolledBack && !a.Opened:
+	case f.Topic == Missing && f.Absence.Fate == cluster.FateUnrecorded && m.mayBeLast():
+		return Verdict{Kind: Orphaned, Reason: f.Absence.String()}
 	case a == nil && !m.Guarded && m.Content != AllFiles:
 		v.Step = Delete
 	case m.Content == Records && !m.Guarded:

@@ -235,7 +235,7 @@ func refusal(f Facts, v Verdict) string {
 	switch {
 	case v.Kind == Abandoned:
 		return v.Reason + ", and is then removed automatically"
-	case c.Place == store.Staged || c.Pending != nil:
+	case c.Place == store.Staged && v.Kind != Orphaned, c.Pending != nil:
 		return "a move is using it"
 	case a == nil && v.Kept && f.Topic == Missing:
 		return ""

@@ -136,7 +136,7 @@ topic released: active; adopted; rescued
 topic released, flipped: audit passed; served; audit pending; audit failed; audit passed, replaced since
 topic released, flipped, audit passed: stalled; stalled, owner refuses
 topic released before level 6: rescued; flipped, audit failed
-topic missing: active; queue`
+topic missing: active; queue; staged, records; staged, complete`
 
 // TestDecisionTable checks that testdata/decisions.md matches Judge. With REWRITE=1 it updates the file.
 func TestDecisionTable(t *testing.T) {
@@ -180,6 +180,8 @@ func evidence(f Facts) bool {
 		return m.Replacing && (m.FromSource == Intact || m.Content == Nothing && !m.Guarded)
 	case m.Move != 0 && f.Copy.Place != store.Staged && (!f.Copy.Stranded.Unchanged || a == nil || a.HistorySince > 0):
 		return false
+	case m.Move != 0 && f.Topic == Missing && f.Absence.Fate == cluster.FateUnrecorded:
+		return m.Content == Nothing && !m.Guarded
 	case m.Move != 0 && m.Guarded:
 		return m.FromSource == Intact
 	case m.Move != 0 && m.Content == Records:

@@ -149,3 +149,27 @@ func TestI9RecordsOfAnInterruptedPassAreNotOverwritten(t *testing.T) {
 	e.says("from the move's copy on "+to, "cluster", "partition", "repair", "orders/0")
 	e.servesAll(500)
 }
+
+// The controllers are lost together with the source, and their backup predates the topic.
+func TestI9StagedCopyOfATopicThatARestoreLostIsReported(t *testing.T) {
+	t.Parallel()
+	e := start(t, 1, 2, patient...)
+	backup := e.snapshot()
+	e.create("orders", 1)
+	owner, _ := e.filesOf("orders")
+	e.numbered("orders", owner, 0, 100)
+	source, to := e.stagedOrders()
+	e.must(source.Kill())
+	e.disaster(backup)
+	e.says("would lose", "cluster", "members", "forget", source.Name, "--dry-run")
+	e.says("forgotten", "cluster", "members", "forget", source.Name, "--accept-loss")
+
+	orphan := e.problem("orphaned", "node "+to+" keeps an old copy of orders/0")
+	if !e.storesNumbered(e.cluster.Process(to)) {
+		t.Fatal("the records are gone")
+	}
+	e.says("is removed", append(e.advice(orphan.next()), "--yes")...)
+	orphan.resolved()
+	e.says("no quarantined copies", "cluster", "partition", "copies")
+	e.awaitOK()
+}
