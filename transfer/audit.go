@@ -80,6 +80,10 @@ func (r *Reclaimer) continueAudit(ctx context.Context, m *Marker, c store.Copy, 
 		}
 	}
 	m.Audit, m.AuditDetail = result.State, auditDetail(result.Detail)
+	if r.Topic != nil {
+		topic, _ := r.Topic(m.Partition.Topic)
+		m.Retention = topic.Retention
+	}
 	if err := r.source.Update(*m); err != nil {
 		return 0, err
 	}

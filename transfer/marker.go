@@ -3,6 +3,7 @@ package transfer
 import (
 	"encoding/json"
 	"fmt"
+	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/transfer/store"
@@ -37,6 +38,8 @@ type Marker struct {
 	// Audit is AuditNone if an older release made the marker. AuditDetail is the result so far; see cluster.Audit.
 	Audit       cluster.AuditState `json:"audit,omitempty"`
 	AuditDetail string             `json:"audit_detail,omitempty"`
+	// Retention is the log's retention when its audit ended, or zero if it had none.
+	Retention time.Duration `json:"retention,omitempty"`
 	// AuditAt is the offset at which the audit of a log resumes.
 	AuditAt cluster.Offset `json:"audit_at,omitempty"`
 	// FrozenHWM is the copy's high watermark, if KnowsHWM is set. It comes from the final manifest, until the audit

@@ -139,7 +139,8 @@ func (r *Reclaimer) expiredEarly(
 	}
 	var missing []cluster.OffsetRange
 	err = st.ScanCopy(ctx, m.Partition, m.Identity, cluster.OffsetRange{To: end}, func(rec store.Record) error {
-		if !unexpired(rec) {
+		// An extension of the retention does not bring back what the owner had already expired.
+		if !unexpired(rec) || m.Retention > 0 && st.Expired(rec.Time, m.Retention) {
 			return nil
 		}
 		res, err := r.askToMatch(ctx, owner, &nodev1.MatchRecordsRequest{

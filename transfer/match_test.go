@@ -108,6 +108,20 @@ func TestI9ConfirmationDoesNotTakeTheOwnersWordForExpiry(t *testing.T) {
 	c.kept()
 }
 
+func TestExtendingTheRetentionAfterTheAuditKeepsNoCopy(t *testing.T) {
+	t.Parallel()
+	c := newAuditCase(t)
+	c.a.retention.Store(int64(time.Hour))
+	release := c.a.keepCopies()
+	c.flip()
+	c.resume()
+	eventually.Holds(t, "the audit is journaled", func() bool { return c.a.source.Ended()[0].Audit.Passed() })
+	c.expire()
+	c.a.retention.Store(0)
+	release()
+	c.reclaimed()
+}
+
 func TestI9SalvageThatRestoresNothingLeavesTheFailedAudit(t *testing.T) {
 	t.Parallel()
 	c, release := audited(t)
