@@ -100,7 +100,8 @@ func (s *Store) Stage(ctx context.Context, p cluster.PartitionID, move cluster.M
 		}
 		meta = &copyMeta{identity: store.Identity(move)}
 	}
-	st := s.newStaging(sl, meta, move)
+	st := &staging{s: s, sl: sl, meta: meta, move: move, dir: dir}
+	st.mu.files, st.mu.durable, st.mu.synced = map[string]*stagedFile{}, -1, map[string]int64{}
 	// Invariant I8: determine what is staged from the disk, never from memory.
 	if err := st.measure(ctx); err != nil {
 		return nil, fmt.Errorf("stage partition %s: %w", p, errors.Join(err, st.closeFiles()))
@@ -112,10 +113,15 @@ func (s *Store) Stage(ctx context.Context, p cluster.PartitionID, move cluster.M
 	return st, nil
 }
 
-func (s *Store) newStaging(sl *slot, meta *copyMeta, move cluster.MoveID) *staging {
-	st := &staging{s: s, sl: sl, meta: meta, move: move, dir: s.stagingDir(sl.p, move)}
-	st.mu.files, st.mu.durable, st.mu.synced = map[string]*stagedFile{}, -1, map[string]int64{}
-	return st
+// syncedSizes returns the durable lengths that saveSynced has recorded in a staging directory, by base offset.
+func (s *Store) syncedSizes(dir string) map[cluster.Offset]int64 {
+	synced := map[cluster.Offset]int64{}
+	if st, err := readState(s.fs, dir); err == nil {
+		for _, g := range st.Segments {
+			synced[g.Base] = g.Size
+		}
+	}
+	return synced
 }
 
 // isStaging reports whether the move has an open Staging.
@@ -130,12 +136,7 @@ func (st *staging) measure(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	synced := map[cluster.Offset]int64{}
-	if s, err := readState(st.s.fs, st.dir); err == nil {
-		for _, g := range s.Segments {
-			synced[g.Base] = g.Size
-		}
-	}
+	synced := st.s.syncedSizes(st.dir)
 	var total int64
 	for _, n := range names {
 		path := st.s.fs.PathJoin(st.dir, n)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/extension"
+	"github.com/naradctl/naradctl-plane/internal/host/resync"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -56,9 +57,8 @@ func (s *Store) QuarantineStaged(ctx context.Context, p cluster.PartitionID, mov
 	if sl.isStaging(move) {
 		return cluster.Errorf(cluster.ReasonBlocked, "partition %s: the staging of move %d is in use", p, move)
 	}
-	// Measuring syncs the files, and removes incomplete frames and the markers of an installation.
-	st := s.newStaging(sl, m, move)
-	if err := errors.Join(st.measure(ctx), st.closeFiles(), syncDir(s.fs, st.dir)); err != nil {
+	dir := s.stagingDir(p, move)
+	if err := s.syncSegments(ctx, dir); err != nil {
 		return fmt.Errorf("sync the staged copy of partition %s: %w", p, err)
 	}
 	id := store.Identity(move)
@@ -66,7 +66,7 @@ func (s *Store) QuarantineStaged(ctx context.Context, p cluster.PartitionID, mov
 		sl.view.active != nil && sl.view.active.identity == id {
 		id-- // later moves have higher IDs
 	}
-	moved, err := s.move(st.dir, s.quarantineDir(p, id))
+	moved, err := s.move(dir, s.quarantineDir(p, id))
 	if moved {
 		kept := &copyMeta{identity: id}
 		kept.bytes.Store(m.bytes.Load())
@@ -79,4 +79,21 @@ func (s *Store) QuarantineStaged(ctx context.Context, p cluster.PartitionID, mov
 		return fmt.Errorf("quarantine the staged copy of partition %s: %w", p, err)
 	}
 	return nil
+}
+
+// syncSegments makes the staged segments in dir durable as they are. Unlike Stage, it cuts none at a damaged frame.
+func (s *Store) syncSegments(ctx context.Context, dir string) error {
+	files, _, err := readDir(s.fs, dir)
+	if err != nil {
+		return err
+	}
+	synced := s.syncedSizes(dir)
+	for _, f := range files {
+		if from := synced[f.base]; from < f.size {
+			if err := errors.Join(ctx.Err(), resync.Path(s.fs, s.fs.PathJoin(dir, f.name), from, f.size)); err != nil {
+				return err
+			}
+		}
+	}
+	return syncDir(s.fs, dir)
 }
