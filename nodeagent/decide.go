@@ -186,10 +186,12 @@ func decideAdopted(s Situation) []Action {
 		return nil
 	}
 	own := s.Assignment != nil && s.Assignment.Owner == s.Self
-	for _, c := range s.Copies {
+	// A copy whose audit has failed may outlast its salvage, so the others go first.
+	failed := func(c store.Copy) bool { return slices.Contains(s.FailedAudit, c.Identity) }
+	others := slices.DeleteFunc(slices.Clone(s.Copies), failed)
+	for _, c := range slices.Concat(others, s.Copies) {
 		served := c.Place == store.Active && (own || s.Busy)
-		moving := slices.Contains(s.Marked, c.Identity) && !slices.Contains(s.FailedAudit, c.Identity) &&
-			!slices.Contains(s.forgotten, c.Identity)
+		moving := slices.Contains(s.Marked, c.Identity) && !failed(c) && !slices.Contains(s.forgotten, c.Identity)
 		if c.Place == store.Staged || served || c.Pending != nil || moving {
 			continue
 		}
