@@ -282,9 +282,8 @@ To stop the services instead, use "topic delete".`,
 						printSteps(w, "", d.GetSteps())
 					}
 					for _, k := range m.GetKeptCopies() {
-						fmt.Fprintf(a.stderr, "warning: %s; it may have data that the released service lacks, so the "+
-							"status stays DEGRADED until you discard it (see: naradctl-plane cluster status)\n",
-							describeCopy(k))
+						fmt.Fprintf(a.stderr, "warning: %s; it may have data that the released service lacks, so "+
+							"check it before you discard it\n", describeCopy(k))
 					}
 					fmt.Fprintln(a.stderr,
 						"note: routers no longer serve this topic; point proxies directly at its services")
