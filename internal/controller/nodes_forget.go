@@ -14,6 +14,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/controller/report"
 	"github.com/naradctl/naradctl-plane/internal/controller/snapshot"
+	"github.com/naradctl/naradctl-plane/internal/copies"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	"github.com/naradctl/naradctl-plane/planner"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
@@ -226,6 +227,15 @@ func (s *NodeService) ownedPartitions(
 	for _, c := range fsm.Get(s.machine, func(r fsm.Reader) []report.SpareCopy { return spareCopies(r, snap) }) {
 		if !slices.Contains(keptOn[c.Partition], string(c.Holder)) {
 			keptOn[c.Partition] = append(keptOn[c.Partition], string(c.Holder))
+		}
+	}
+	for _, holder := range snap.Nodes {
+		for _, k := range report.Copies(snap.Live.Sessions[holder.ID].Report).GetNamed() {
+			p := wire.PartitionFromProto(k.GetPartition())
+			if copies.Kind(k.GetKind()) == copies.Abandoned && holder.Status == cluster.NodeAlive &&
+				snap.Topics[p.Topic].Store == "" {
+				keptOn[p] = append(keptOn[p], string(holder.ID))
+			}
 		}
 	}
 	for _, a := range w.Assignments {

@@ -68,6 +68,7 @@ func TestI9ForgettingTheSourceKeepsACancelledCopy(t *testing.T) {
 	e.says(to+" holds", "cluster", "members", "forget", source.Name, "--dry-run")
 	e.wants(3, to+" holds", "cluster", "members", "forget", source.Name, "--accept-loss")
 	e.does("cluster", "move", "cancel", "orders/0")
+	e.says(to+" may have another copy of orders/0", "cluster", "members", "forget", source.Name, "--dry-run")
 	e.does("cluster", "members", "forget", source.Name, "--accept-loss")
 
 	e.problem("diverged", "node "+to+" keeps an old copy of orders/0").run().resolved()

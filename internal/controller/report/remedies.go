@@ -184,8 +184,8 @@ func ownersRemedy(c *snapshot.Cluster, owners []cluster.NodeID) string {
 // repairRemedy returns the next command for a log partition that its owner reports as damaged, or "".
 func repairRemedy(c *snapshot.Cluster, a cluster.Assignment, owner cluster.Node) string {
 	for _, p := range healthOf(c.Live.Sessions[owner.ID].Report).GetProblems() {
-		damaged := p.GetCause() == string(health.Damaged) && c.Topics[a.Partition.Topic].Store == ""
-		if damaged && wire.PartitionFromProto(p.GetPartition()) == a.Partition {
+		damaged := p.GetCause() == string(health.Damaged) || remedyOf(p).Action == health.Recreate
+		if damaged && c.Topics[a.Partition.Topic].Store == "" && wire.PartitionFromProto(p.GetPartition()) == a.Partition {
 			return partitionOutage(c, owner, p).next
 		}
 	}
