@@ -37,6 +37,16 @@ func TestI9RecordsThatOnlyTheOwnerCallsExpiredAreRestored(t *testing.T) {
 				e.disaster(backup)
 				e.confirmed("orders")
 				e.does("cluster", "settings", "set", "reclaim_after=1s")
+				// By the order in which the nodes report, the restore has started a salvage or kept the failed audit.
+				e.until("the old copy is salvaged", func() error {
+					for _, f := range e.status().GetFindings() {
+						if f.GetCause() == "audit_failed" {
+							e.cli(e.advice(f.GetNextCommand())...)
+						}
+					}
+					out, _ := e.cli("cluster", "partition", "copies")
+					return harness.Check(strings.Contains(out, "no quarantined copies"), "%s", out)
+				})
 			case "move back":
 				e.move("orders", 0, from)
 				fallthrough
