@@ -44,6 +44,8 @@ moves:
       freezeForecast: null
       warm: false
       fallbackReason: ""
+      remedy: ""
+      remedyArgument: ""
     eta: 1s
     health: null
     stalledFor: null
