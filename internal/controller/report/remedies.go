@@ -185,7 +185,8 @@ func ownersRemedy(c *snapshot.Cluster, owners []cluster.NodeID) string {
 func repairRemedy(c *snapshot.Cluster, a cluster.Assignment, owner cluster.Node) string {
 	for _, p := range healthOf(c.Live.Sessions[owner.ID].Report).GetProblems() {
 		damaged := p.GetCause() == string(health.Damaged) || remedyOf(p).Action == health.Recreate
-		if damaged && c.Topics[a.Partition.Topic].Store == "" && wire.PartitionFromProto(p.GetPartition()) == a.Partition {
+		isLog := c.Topics[a.Partition.Topic].Store == ""
+		if damaged && isLog && wire.PartitionFromProto(p.GetPartition()) == a.Partition {
 			return partitionOutage(c, owner, p).next
 		}
 	}
