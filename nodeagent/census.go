@@ -43,7 +43,7 @@ func (a *Agent) judgeAll(stored []store.Copy) (out []judgedCopy) {
 
 // judge judges a copy by the cached view. The verdict serves for reports, and permits no deletion.
 func (a *Agent) judge(c store.Copy) judgedCopy {
-	f, err := a.source.Facts(c, a.viewOf(c))
+	f, err := a.source.Facts(a.reclaimer, c, a.viewOf(c))
 	if err != nil {
 		a.log.Debug("a copy is reported without its records", zap.Stringer("partition", c.Partition), zap.Error(err))
 	}

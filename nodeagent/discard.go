@@ -84,7 +84,7 @@ func (a *Agent) judgeDiscard(ctx context.Context, c store.Copy) (_ copies.Permit
 		}
 		view = withRead(view, read)
 	}
-	f, err := a.source.Facts(c, view)
+	f, err := a.source.Facts(a.reclaimer, c, view)
 	if err != nil {
 		return copies.Permit{}, "", err
 	}

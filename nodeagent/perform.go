@@ -200,7 +200,7 @@ func (f *Performer) remove(
 			return 0, "", err
 		}
 	}
-	facts, err := f.Moves.Source.Facts(c, view)
+	facts, err := f.Moves.Source.Facts(nil, c, view)
 	if err != nil {
 		return 0, "", err
 	}

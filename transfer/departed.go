@@ -39,11 +39,7 @@ func (s *Source) noteDeparted(m Marker) {
 	if _, remains, _ := s.cfg.copyOf(m); !remains {
 		return
 	}
-	entry := departed{Marker: m}
-	if r := s.reclaimer.Load(); r != nil && r.audits.get(m).refused {
-		entry.Refusal = r.StalledAudit(m)
-	}
-	b, err := json.Marshal(entry)
+	b, err := json.Marshal(departed{Marker: m, Refusal: m.refusal})
 	if err == nil {
 		err = s.cfg.Journal.Save(departedKey(m.Partition, m.Identity), b)
 	}

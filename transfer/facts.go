@@ -12,14 +12,15 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// Facts adds what this node has recorded about a copy to the controllers' view of its partition.
-func (s *Source) Facts(c store.Copy, v copies.View) (copies.Facts, error) {
-	return s.cfg.facts(s, c, v)
+// Facts adds what this node has recorded about a copy to the controllers' view of its partition. r knows the progress
+// of audits and holds, and may be nil.
+func (s *Source) Facts(r *Reclaimer, c store.Copy, v copies.View) (copies.Facts, error) {
+	return s.cfg.facts(s, r, c, v)
 }
 
 // facts is the only function that gathers the input of copies.Judge. source is nil for a Mover, whose copies have no
 // markers. After an error the result still describes the copy, but must not decide a step.
-func (n *Node) facts(source *Source, c store.Copy, v copies.View) (f copies.Facts, err error) {
+func (n *Node) facts(source *Source, r *Reclaimer, c store.Copy, v copies.View) (f copies.Facts, err error) {
 	_, service, _ := optional[store.Volatile](n.Store, c.Partition)
 	v.Service = v.Service || service
 	f = v.Of(n.ID, c)
@@ -28,7 +29,7 @@ func (n *Node) facts(source *Source, c store.Copy, v copies.View) (f copies.Fact
 	case c.Place == store.Staged, v.Move != 0 && store.Identity(v.Move) == c.Identity:
 		f.Arrival, err = n.arrival(c)
 	case source != nil:
-		f.Departure, err = source.departure(c, v)
+		f.Departure, err = source.departure(r, c, v)
 	}
 	return f, err
 }
@@ -95,7 +96,7 @@ func (n *Node) journaledMove(p cluster.PartitionID, id cluster.MoveID) (move.Sta
 }
 
 // departure describes the move that read a copy, from the copy's markers.
-func (s *Source) departure(c store.Copy, v copies.View) (copies.Departure, error) {
+func (s *Source) departure(r *Reclaimer, c store.Copy, v copies.View) (copies.Departure, error) {
 	own := slices.DeleteFunc(s.MarkersOf(c.Partition), func(m Marker) bool { return m.Identity != c.Identity })
 	m, outcome := deciding(own, v)
 	if m.MoveID == 0 && v.Topic != copies.Exists {
@@ -105,7 +106,7 @@ func (s *Source) departure(c store.Copy, v copies.View) (copies.Departure, error
 		return copies.Departure{}, nil
 	}
 	d := m.departure(outcome)
-	if r := s.reclaimer.Load(); r != nil {
+	if r != nil {
 		d = r.Departure(m, outcome)
 		d.Held = r.Settled != nil && r.Settled(c)
 		_, d.Evicted = r.hold(c)

@@ -98,7 +98,7 @@ func (m *Mover) MayBeLast(c store.Copy) bool {
 	if c.Place != store.Staged {
 		return false
 	}
-	f, err := m.cfg.facts(nil, c, copies.View{})
+	f, err := m.cfg.facts(nil, nil, c, copies.View{})
 	return err != nil || f.Arrival.Content != copies.Nothing
 }
 
@@ -165,7 +165,7 @@ func (r *run) settleStaged(ctx context.Context, replacing bool) error {
 // inquire asks the nodes that copies.Judge names until it decides about the move's copy, and rescues the copy if
 // necessary. It fails while the verdict is to wait.
 func (r *run) inquire(ctx context.Context, c store.Copy, v MoveView, replacing bool) (copies.Verdict, error) {
-	f, err := r.m.cfg.facts(nil, c, viewOf(r.move, v))
+	f, err := r.m.cfg.facts(nil, nil, c, viewOf(r.move, v))
 	if err != nil {
 		return copies.Verdict{}, err
 	}

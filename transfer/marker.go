@@ -46,6 +46,9 @@ type Marker struct {
 	// reads it from the copy's files. A restart before the audit loses it.
 	FrozenHWM cluster.Offset `json:"frozen_hwm,omitempty"`
 	KnowsHWM  bool           `json:"knows_hwm,omitempty"`
+
+	// refusal is departed.Refusal, for a marker that is being removed.
+	refusal string
 }
 
 const (

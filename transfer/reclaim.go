@@ -58,9 +58,7 @@ type Reclaimer struct {
 func (s *Source) Reclaimer(
 	producer Producer, after func() time.Duration, address func(cluster.NodeID) (string, bool),
 ) *Reclaimer {
-	r := &Reclaimer{Node: s.cfg.Node, source: s, producer: producer, After: after, address: address}
-	s.reclaimer.Store(r)
-	return r
+	return &Reclaimer{Node: s.cfg.Node, source: s, producer: producer, After: after, address: address}
 }
 
 // pollAfter is the retry interval for a marker whose conditions do not hold yet.
@@ -121,6 +119,9 @@ func (r *Reclaimer) step(ctx context.Context, m Marker) (time.Duration, error) {
 		return pollAfter, nil
 	case v.Assignment == nil:
 		// The topic was deleted, and its deletion removes the copy. Topic ids are never reused.
+		if r.audits.get(m).refused {
+			m.refusal = r.StalledAudit(m)
+		}
 		return 0, r.source.Forget(m)
 	}
 	for {
@@ -134,7 +135,7 @@ func (r *Reclaimer) step(ctx context.Context, m Marker) (time.Duration, error) {
 		if err := r.refresh(&m, v); err != nil {
 			return 0, err
 		}
-		f, err := r.source.Facts(c, viewOf(m.MoveID, v))
+		f, err := r.source.Facts(r, c, viewOf(m.MoveID, v))
 		if err != nil {
 			return 0, err
 		}
@@ -147,7 +148,7 @@ func (r *Reclaimer) step(ctx context.Context, m Marker) (time.Duration, error) {
 
 // withoutCopy handles a marker whose copy was discarded, or was deleted just before a crash.
 func (r *Reclaimer) withoutCopy(ctx context.Context, m Marker, v MoveView) (time.Duration, error) {
-	f, err := r.source.Facts(store.Copy{Partition: m.Partition, Place: store.Quarantined, Identity: m.Identity},
+	f, err := r.source.Facts(r, store.Copy{Partition: m.Partition, Place: store.Quarantined, Identity: m.Identity},
 		viewOf(m.MoveID, v))
 	switch {
 	case err != nil:

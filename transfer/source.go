@@ -29,8 +29,6 @@ type Source struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
-	// reclaimer is the latest result of Reclaimer, or nil.
-	reclaimer atomic.Pointer[Reclaimer]
 
 	mu struct {
 		sync.Mutex
