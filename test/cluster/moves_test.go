@@ -324,7 +324,7 @@ func TestC23ThousandEmptyPartitions(t *testing.T) {
 func (e *env) stagedBytes(node string) (n int64) {
 	_ = filepath.WalkDir(filepath.Join(e.cluster.Dir, node, "store",
 		"staging"), func(_ string, d fs.DirEntry, err error) error {
-		if err == nil && !d.IsDir() {
+		if err == nil && filepath.Ext(d.Name()) == ".log" {
 			if info, err := d.Info(); err == nil {
 				n += info.Size()
 			}
