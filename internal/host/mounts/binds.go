@@ -12,6 +12,8 @@ import (
 // Bind is a process's view of a directory, or of something in it, through another mount.
 type Bind struct {
 	PID int
+	// Path is what is mounted, relative to the root of its file system.
+	Path string
 	// Private means that the caller does not have this mount, as with a container's volume.
 	Private  bool
 	ReadOnly bool
@@ -57,7 +59,7 @@ func Binds(dir string) ([]Bind, error) {
 		inherits := v == view{} || v.root == ownView.root
 		for _, m := range table {
 			if m.device == target.device && within(m.root, target.root) && !(inherits && m.isIn(origins)) {
-				b := Bind{PID: pid, Private: !inherits || !m.isIn(own), ReadOnly: m.readOnly}
+				b := Bind{PID: pid, Path: m.root, Private: !inherits || !m.isIn(own), ReadOnly: m.readOnly}
 				if !inherits {
 					b.Container = v.namespace
 				}

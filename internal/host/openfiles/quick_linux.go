@@ -6,17 +6,18 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 
 	"github.com/naradctl/naradctl-plane/internal/host/fstree"
+	"github.com/naradctl/naradctl-plane/internal/host/mounts"
 )
 
 // A lease costs three system calls per file, and clients wait for several such checks during a move. In a large tree,
-// the quick checks therefore take leases only on the files whose name some process has open or mapped. They miss a
-// writer that /proc does not show under that name, as through a hard link, so they never prove that a copy is frozen.
+// the quick checks therefore visit only the entries whose name is part of a path that some process has open or mapped.
+// They miss a writer that /proc shows under another name, as through a hard link, so they never prove that a copy is
+// frozen.
 
 const (
-	// quickFrom is the number of files beyond which reading /proc is cheaper than their leases.
+	// quickFrom is the number of entries beyond which reading /proc is cheaper than their leases.
 	quickFrom = 4096
 	// initialPIDNamespace is the kernel's constant for the namespace that sees all processes.
 	initialPIDNamespace = "pid:[4026531836]"
@@ -24,7 +25,7 @@ const (
 
 // QuickWriters is a quick Writers.
 func QuickWriters(dir string, omit func(path string, isDir bool) bool) ([]Use, error) {
-	return writers("/proc", dir, omit, quickLease(quickFrom, hostNamesInUse))
+	return Writers(dir, omitUnused(omit, quickFrom, func() map[string]bool { return hostNamesInUse(dir) }))
 }
 
 // QuickProcesses is a quick Processes.
@@ -39,8 +40,8 @@ type writersFunc func(dir string, omit func(path string, isDir bool) bool) ([]Us
 // someWriters returns the writers that the quick check finds, or all if it has skipped files and found none.
 func someWriters(dir string, omit func(path string, isDir bool) bool) ([]Use, error) {
 	skipped := false
-	uses, err := writers("/proc", dir, omit, quickLease(quickFrom, func() map[string]bool {
-		names := hostNamesInUse()
+	uses, err := Writers(dir, omitUnused(omit, quickFrom, func() map[string]bool {
+		names := hostNamesInUse(dir)
 		skipped = names != nil
 		return names
 	}))
@@ -50,40 +51,51 @@ func someWriters(dir string, omit func(path string, isDir bool) bool) ([]Use, er
 	return uses, err
 }
 
-// quickLease is leased for the first files. Further ones count as free unless inUse has their name or returns nil.
-func quickLease(first int64, inUse func() map[string]bool) leaseFunc {
-	var count atomic.Int64
-	var busy sync.Map
+// omitUnused extends omit for one walk. After the first entries, it also skips those whose name inUse lacks, unless
+// inUse returns nil.
+func omitUnused(omit fstree.Omit, first int, inUse func() map[string]bool) fstree.Omit {
 	inUse = sync.OnceValue(inUse)
-	return func(dir *fstree.Dir, path string) (free, known bool, err error) {
-		if count.Add(1) > first {
-			_, again := busy.Load(path)
-			if names := inUse(); names != nil && !names[filepath.Base(path)] && !again {
-				return true, true, nil
-			}
+	return func(path string, isDir bool) bool {
+		if omit != nil && omit(path, isDir) {
+			return true
 		}
-		if free, known, err = leased(dir, path); !free {
-			busy.Store(path, true)
-		}
-		return free, known, err
+		first--
+		return first < 0 && inUse() != nil && !inUse()[filepath.Base(path)]
 	}
 }
 
-func hostNamesInUse() map[string]bool {
+func hostNamesInUse(dir string) map[string]bool {
 	if namespace, _ := os.Readlink("/proc/self/ns/pid"); namespace != initialPIDNamespace {
 		return nil
 	}
-	return namesInUse("/proc")
+	// A container's paths lack the directories above its mounts.
+	binds, err := mounts.Binds(dir)
+	if err != nil {
+		return nil
+	}
+	var mounted []string
+	for _, b := range binds {
+		mounted = append(mounted, b.Path)
+	}
+	return namesInUse("/proc", mounted)
 }
 
-// namesInUse returns the base names of all files that are open or in a shared mapping, or nil if that is unknown.
-func namesInUse(proc string) map[string]bool {
+// namesInUse returns the elements of the given paths, and of all that are open or in a shared mapping. It returns nil
+// if those are unknown.
+func namesInUse(proc string, paths []string) map[string]bool {
 	entries, err := os.ReadDir(proc)
 	if _, hidden := os.Stat(filepath.Join(proc, "1")); err != nil || hidden != nil {
 		return nil
 	}
 	names := map[string]bool{}
-	add := func(path string) { names[filepath.Base(strings.TrimSuffix(path, " (deleted)"))] = true }
+	add := func(path string) {
+		for name := range strings.SplitSeq(strings.TrimSuffix(path, " (deleted)"), "/") {
+			names[name] = true
+		}
+	}
+	for _, path := range paths {
+		add(path)
+	}
 	for _, e := range entries {
 		if _, err := strconv.Atoi(e.Name()); err != nil {
 			continue
