@@ -114,7 +114,7 @@ func (s *Store) exposeIfServed(at files) error {
 	if !s.opts.Starts {
 		return nil
 	}
-	if servers, err := openfiles.Servers(at.away); err != nil || len(servers) == 0 {
+	if servers, err := openfiles.QuickServers(at.away); err != nil || len(servers) == 0 {
 		return nil
 	}
 	return at.unfence()

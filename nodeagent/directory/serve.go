@@ -237,11 +237,15 @@ func (s *Store) fenceAndVerify(ctx context.Context, sl *slot, r record, why stri
 	if err := errors.Join(sl.listing.probablyUnused(at.current(), files), s.checkStopped(r)); err != nil {
 		return err
 	}
+	writers := openfiles.Writers
+	if sl.view.token != nil && r.Replicating == 0 && !at.inPlace() {
+		writers = openfiles.QuickWriters // a file move's freeze has made the full check, and its fence still stands
+	}
 	if err := at.fence(fmt.Sprintf(why, at.away)); err != nil {
 		return err
 	}
 	// Check again: a process may have opened a file between the first check and the rename.
-	return unused(at.current(), files)
+	return blockIfUsed(writers(at.current(), omitted(files)))
 }
 
 func unused(dir string, files driver.Files) error {
