@@ -121,7 +121,7 @@ func (t *Tree) List(ctx context.Context, skip func(path string) bool, earlier []
 			earlier = earlier[1:]
 		}
 		if len(earlier) > 0 && earlier[0].Path == entries[i].Path {
-			before[i] = &earlier[0]
+			before[i], earlier = &earlier[0], earlier[1:]
 		}
 	}
 	const entryCost = 1 << 10
