@@ -81,12 +81,13 @@ func (a *Agent) seesDead(id cluster.NodeID) bool {
 	return a.mu.view.Nodes[id].Status == cluster.NodeDead
 }
 
-func findHeld(copies []heldCopy, p cluster.PartitionID, id store.Identity) (heldCopy, bool) {
-	if i := slices.IndexFunc(copies, func(c heldCopy) bool { return c.Partition == p && c.Identity == id }); i >= 0 {
-		return copies[i], true
-	}
-	return heldCopy{}, false
+// heldKey identifies a held copy.
+type heldKey struct {
+	partition cluster.PartitionID
+	identity  store.Identity
 }
+
+func (c heldCopy) key() heldKey { return heldKey{c.Partition, c.Identity} }
 
 func (h *holds) find(c store.Copy) heldCopy {
 	if c.AdoptedAs == "" && !h.a.reclaimer.Returning(c) {
@@ -94,8 +95,12 @@ func (h *holds) find(c store.Copy) heldCopy {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	held, _ := findHeld(h.mu.copies, c.Partition, c.Identity)
-	return held
+	for i := range h.mu.copies {
+		if held := &h.mu.copies[i]; held.Partition == c.Partition && held.Identity == c.Identity {
+			return *held
+		}
+	}
+	return heldCopy{}
 }
 
 // Hold implements transfer.Holder.
@@ -181,9 +186,13 @@ func (h *holds) update(copies []store.Copy, now time.Time) error {
 
 	h.mu.Lock()
 	h.dirty = h.dirty || len(next) != len(h.mu.copies)
+	previous := make(map[heldKey]heldCopy, len(h.mu.copies))
+	for _, c := range h.mu.copies {
+		previous[c.key()] = c
+	}
 	for i := range next {
 		c := &next[i]
-		old, known := findHeld(h.mu.copies, c.Partition, c.Identity)
+		old, known := previous[c.key()]
 		if known {
 			c.Age, c.evicted, c.demand = old.Age+elapsed, old.evicted, old.demand
 		}

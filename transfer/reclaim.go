@@ -202,7 +202,7 @@ func (r *Reclaimer) take(
 	case copies.WaitForReturn:
 		if returning && v.Assignment.Target != r.ID {
 			r.confirm(*m)
-			return returnPoll, false, nil
+			return r.returnPoll(), false, nil
 		}
 	case copies.Reinstate:
 		wait, err = r.reinstate(*m)
