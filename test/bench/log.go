@@ -11,11 +11,13 @@ import (
 	"path/filepath"
 	"slices"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/naradctl/naradctl-plane/client"
+	"github.com/naradctl/naradctl-plane/internal/backoff"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/test/bench/workload"
@@ -46,7 +48,7 @@ func logRows(d time.Duration) []logRow {
 			goal: ratioAtLeast(p.goal), headline: true,
 			spec: workload.Spec{Kind: "produce", Producers: p.producers, Batch: 1, Size: 100, For: d}})
 	}
-	rows = append(rows, keyedRows(d, "", reported, reported, reported)...)
+	rows = append(rows, keyedRows(d, "", 1, 16, 128)...)
 	rows = append(rows,
 		logRow{name: "produce singles by plain HTTP, 16 producers", goal: reported, plain: true, headline: true,
 			spec: workload.Spec{Kind: "produce", Producers: 16, Batch: 1, Size: 100, For: d}},
@@ -113,12 +115,21 @@ func (e *env) logRow(ctx context.Context, c *harness.Cluster, topic string, r lo
 	}
 	var ours, nats, previous []float64
 	for round := range e.runs {
-		ours = append(ours, measure(c, fmt.Sprintf("%s-%d", topic, round)))
+		name := fmt.Sprintf("%s-%d", topic, round)
+		turns := []func(){func() { ours = append(ours, measure(c, name)) }}
 		if rivals.previous != nil {
-			previous = append(previous, measure(rivals.previous, fmt.Sprintf("%s-%d-previous", topic, round)))
+			turns = append(turns, func() { previous = append(previous, measure(rivals.previous, name+"-previous")) })
+		}
+		if round%2 == 1 { // each turn is affected by the one before it
+			slices.Reverse(turns)
 		}
 		if rivals.nats != nil {
-			nats = append(nats, figureOf(rivals.nats.run(ctx, r.spec)))
+			turns = append(turns, func() { nats = append(nats, figureOf(rivals.nats.run(ctx, r.spec))) })
+		}
+		for _, turn := range turns {
+			turn()
+			backoff.Sleep(ctx, settled) // the turn's data is deleted in the background
+			syscall.Sync()
 		}
 	}
 	e.add(against(r.name, ours, nats, unit, r.goal, "NATS: "+rivals.noNATS, "against NATS JetStream, synced"))
