@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/extension"
 )
 
 // A new connection costs up to three round trips, which must not fall into a freeze. So a move opens those that the
@@ -87,9 +89,11 @@ func (r *run) openConnections(ctx context.Context) {
 
 // openMeanwhile is openConnections in the background, for an attempt that has no copier yet. The caller must call wait.
 func (r *run) openMeanwhile(ctx context.Context) (wait func(cancel bool)) {
+	st, known, _ := optional[extension.OldCopyReader](r.m.cfg.Store, r.p) // the attempt reports an error
+	tree := r.movesService() && !(known && st.MovesWarm())
 	done := newInbox(r.m.cfg.Runtime)
 	stop := r.m.cfg.Runtime.Go(ctx, func(ctx context.Context) {
-		r.openFor(ctx, r.movesService())
+		r.openFor(ctx, tree)
 		done.post(true)
 	})
 	return func(cancel bool) {
