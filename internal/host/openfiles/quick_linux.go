@@ -68,21 +68,16 @@ func hostNamesInUse(dir string) map[string]bool {
 	if namespace, _ := os.Readlink("/proc/self/ns/pid"); namespace != initialPIDNamespace {
 		return nil
 	}
-	// A container's paths lack the directories above its mounts.
+	return namesInUse("/proc", dir)
+}
+
+// namesInUse returns the elements of all paths that are open, in a shared mapping, or mounted from dir. It returns nil
+// if those are unknown.
+func namesInUse(proc, dir string) map[string]bool {
 	binds, err := mounts.Binds(dir)
 	if err != nil {
 		return nil
 	}
-	var mounted []string
-	for _, b := range binds {
-		mounted = append(mounted, b.Path)
-	}
-	return namesInUse("/proc", mounted)
-}
-
-// namesInUse returns the elements of the given paths, and of all that are open or in a shared mapping. It returns nil
-// if those are unknown.
-func namesInUse(proc string, paths []string) map[string]bool {
 	entries, err := os.ReadDir(proc)
 	if _, hidden := os.Stat(filepath.Join(proc, "1")); err != nil || hidden != nil {
 		return nil
@@ -93,8 +88,8 @@ func namesInUse(proc string, paths []string) map[string]bool {
 			names[name] = true
 		}
 	}
-	for _, path := range paths {
-		add(path)
+	for _, b := range binds {
+		add(b.Path) // a container's paths lack the directories above its mounts
 	}
 	for _, e := range entries {
 		if _, err := strconv.Atoi(e.Name()); err != nil {

@@ -5,7 +5,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"syscall"
 	"testing"
 
@@ -27,11 +26,11 @@ func TestTheQuickCheckFindsOpenAndMappedFiles(t *testing.T) {
 			must.OK(t, f.Close())
 		}
 	}
-	if namesInUse(proc, nil) != nil {
+	if namesInUse(proc, dir) != nil {
 		t.Error("a /proc that hides the first process counts as complete")
 	}
 	must.OK(t, os.Symlink("/proc/self", filepath.Join(proc, "1")))
-	names := namesInUse(proc, nil)
+	names := namesInUse(proc, dir)
 	if names["idle"] || !names["open"] || !names["mapped file"] {
 		t.Fatalf("in use: %v", names)
 	}
@@ -48,14 +47,8 @@ func TestTheQuickCheckFindsOpenAndMappedFiles(t *testing.T) {
 
 func TestTheQuickCheckEntersOnlyDirectoriesThatAreInUse(t *testing.T) {
 	dir, elsewhere := t.TempDir(), t.TempDir()
-	if hostNamesInUse(dir) == nil {
-		t.Skip("/proc does not show all processes")
-	}
-	for _, path := range []string{"all", "deep/er", "idle/unvisited", "volumes/database"} {
+	for _, path := range []string{"deep/er", "idle/unvisited", "volumes/database"} {
 		must.OK(t, os.MkdirAll(filepath.Join(dir, path), 0o700))
-	}
-	for i := range quickFrom {
-		must.OK(t, os.Symlink(".", filepath.Join(dir, "all", strconv.Itoa(i))))
 	}
 	defer must.Get(os.Create(filepath.Join(dir, "deep/er/open"))).Close()
 	need.Available(t, "a mount namespace", exec.Command("unshare", "--mount", "true").Run())
@@ -67,12 +60,13 @@ func TestTheQuickCheckEntersOnlyDirectoriesThatAreInUse(t *testing.T) {
 		_, err := os.Stat(filepath.Join(dir, "volumes/database/mounted"))
 		return err == nil
 	})
-	uses, err := QuickWriters(dir, func(path string, _ bool) bool {
+	omit := func(path string, _ bool) bool {
 		if path == "idle/unvisited" {
 			t.Error("an idle directory was read")
 		}
 		return false
-	})
+	}
+	uses, err := Writers(dir, omitUnused(omit, 0, func() map[string]bool { return namesInUse("/proc", dir) }))
 	must.OK(t, err)
 	for _, file := range []string{"deep/er/open", "volumes/database/mounted"} {
 		if !slices.ContainsFunc(uses, func(u Use) bool { return u.File == file }) {
