@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
@@ -75,6 +76,11 @@ func TestI9OldCopyOutlivesFilesThatVanishedUnnoticed(t *testing.T) {
 	if err != nil || len(found) != 1 {
 		t.Fatalf("the owner's files are %v: %v", found, err)
 	}
+	// The agent finds the service by its open file, every two seconds. Before that, the rename would look like an exit.
+	moved := time.Now()
+	e.until("the agent has found the service's process", func() error {
+		return harness.Check(time.Since(moved) > 5*time.Second, "it may not have")
+	})
 	hidden := filepath.Join(owner.storesDir, "table")
 	e.must(os.Rename(found[0], hidden))
 	e.does("cluster", "settings", "set", "reclaim_after=0s")
