@@ -12,7 +12,7 @@ import (
 // Bind is a process's view of a directory, or of something in it, through another mount.
 type Bind struct {
 	PID int
-	// Path is what is mounted, relative to the root of its file system.
+	// Path is the mount's source directory or file, relative to the root of its file system.
 	Path string
 	// Private means that the caller does not have this mount, as with a container's volume.
 	Private  bool
