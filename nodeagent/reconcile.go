@@ -54,6 +54,8 @@ type reconciler struct {
 	priority []taskKey    // laneServe tasks that clients are waiting for; also in queue
 	running  [2]int
 	nextPass time.Time
+	// resyncDue makes the next pass scan all partitions, although nothing is known to have changed.
+	resyncDue bool
 }
 
 const (
@@ -183,7 +185,7 @@ func (r *reconciler) run(ctx context.Context) {
 		case <-r.wake:
 		case <-timer.C:
 		case <-resync.C:
-			r.touchAll()
+			r.resyncDue = true
 		case res := <-r.done:
 			r.finish(res)
 		}
@@ -206,7 +208,7 @@ func (r *reconciler) run(ctx context.Context) {
 func (r *reconciler) until(now time.Time) time.Duration {
 	next := now.Add(r.a.cfg.ResyncInterval)
 	r.mu.Lock()
-	if r.mu.all || len(r.mu.dirty) > 0 {
+	if r.resyncDue || r.mu.all || len(r.mu.dirty) > 0 {
 		next = r.nextPass
 	}
 	r.mu.Unlock()
@@ -216,16 +218,19 @@ func (r *reconciler) until(now time.Time) time.Duration {
 	return max(0, next.Sub(now), r.nextPass.Sub(now))
 }
 
-// pass queues the partitions that are dirty or due for a retry. It scans all partitions only after touchAll, because a
-// source may hold thousands of markers. The next pass is delayed by four times the duration of listing the copies.
+// pass queues the partitions that are dirty or due for a retry. It scans all partitions only after touchAll and for a
+// resync, because a source may hold thousands of markers. The next pass is delayed by four times the duration of
+// listing the copies.
 func (r *reconciler) pass(now time.Time) {
 	r.mu.Lock()
-	look, all := r.mu.dirty, r.mu.all // partitions to examine; true if changed, false if only due
+	look, allChanged := r.mu.dirty, r.mu.all // partitions to examine; true if changed, false if only due
 	r.mu.dirty, r.mu.all = map[cluster.PartitionID]bool{}, false
 	r.mu.Unlock()
+	all := allChanged || r.resyncDue
+	r.resyncDue = false
 	due := r.takeDue(now)
 	for _, k := range due {
-		look[k.p] = look[k.p] || all
+		look[k.p] = look[k.p] || allChanged
 	}
 	if !all && len(look) == 0 {
 		return
@@ -241,6 +246,7 @@ func (r *reconciler) pass(now time.Time) {
 		return
 	}
 	r.nextPass = time.Now().Add(max(time.Millisecond, 4*time.Since(now)))
+	r.passReclaims(all, allChanged, look, due, now)
 	if all {
 		for p, copies := range copies {
 			look[p] = true
@@ -253,13 +259,14 @@ func (r *reconciler) pass(now time.Time) {
 		}
 	}
 	for p, changed := range look {
-		r.enqueue(taskKey{p: p}, copies[p], changed, now)
+		r.enqueue(taskKey{p: p}, copies[p], all || changed, now)
 	}
-	r.passReclaims(all, look, due, now)
 }
 
 // passReclaims queues the reclaims of finished moves, and drops the tasks whose marker was deleted.
-func (r *reconciler) passReclaims(all bool, look map[cluster.PartitionID]bool, due []taskKey, now time.Time) {
+func (r *reconciler) passReclaims(
+	all, allChanged bool, look map[cluster.PartitionID]bool, due []taskKey, now time.Time,
+) {
 	var markers []transfer.Marker
 	if all {
 		markers = r.a.source.Ended()
@@ -274,7 +281,7 @@ func (r *reconciler) passReclaims(all bool, look map[cluster.PartitionID]bool, d
 		k := taskKey{m.Partition, m.MoveID}
 		ended[k] = true
 		r.task(k).marker = m
-		r.enqueue(k, nil, all || look[m.Partition], now)
+		r.enqueue(k, nil, allChanged || look[m.Partition] || all && !r.a.reclaimer.Polls(m), now)
 	}
 	for _, k := range due {
 		t := r.tasks[k]

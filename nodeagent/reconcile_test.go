@@ -1,15 +1,19 @@
 package nodeagent
 
 import (
+	"fmt"
+	"slices"
 	"testing"
 	"time"
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+	"github.com/naradctl/naradctl-plane/transfer"
 )
 
 // A partition that a client requests is opened first, and only once.
@@ -85,5 +89,45 @@ func TestUnopenedPartitionsAreReported(t *testing.T) {
 		if req.GetOpeningCount() != c.want {
 			t.Errorf("after %s, %d are reported, want %d", c.after, req.GetOpeningCount(), c.want)
 		}
+	}
+}
+
+// Without the limit, each copy would cost at least one read per resync and one per second.
+func TestCopiesThatWaitForADeadOwnerShareOneReadRate(t *testing.T) {
+	t.Parallel()
+	const copies, rate = 40, 20
+	c := startController(t)
+	c.set(t, &planev1.Settings{ReclaimAfter: durationpb.New(time.Hour)})
+	a := c.agent(t, "n1")
+	topic := c.createTopic(t, "orders", copies)
+	waitOwner(t, c, pid(topic.ID, copies-1), "n1")
+	b := c.agent(t, "n2")
+	for i := range uint32(copies) {
+		c.move(t, "orders", i, "n2")
+		waitOwner(t, c, pid(topic.ID, i), "n2")
+	}
+	all := func(holds func(transfer.Marker) bool) func() error {
+		return func() error {
+			ended := a.source.Ended()
+			if n := len(slices.DeleteFunc(ended, func(m transfer.Marker) bool { return !holds(m) })); n < copies {
+				return fmt.Errorf("only %d are", n)
+			}
+			return nil
+		}
+	}
+	eventually(t, "the copies are audited", all(func(m transfer.Marker) bool { return m.Audit.Passed() }))
+	b.stop()
+	eventually(t, "the copies are polled", all(a.reclaimer.Polls))
+
+	// The first polls were scheduled while fewer copies were waiting.
+	began, before := time.Now(), c.reads.Load()
+	eventually(t, "more reads", func() error {
+		if n := c.reads.Load() - before; n < 3*copies {
+			return fmt.Errorf("there were %d", n)
+		}
+		return nil
+	})
+	if n, took := c.reads.Load()-before, time.Since(began); float64(n) > 2*copies+rate*took.Seconds() {
+		t.Errorf("%d reads in %s", n, took)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"path/filepath"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -49,6 +50,8 @@ type testController struct {
 	machine *fsm.Machine
 	address string
 	stop    func()
+	// reads counts the calls of GetAssignment.
+	reads atomic.Int64
 }
 
 func startController(t *testing.T) *testController {
@@ -71,7 +74,12 @@ func startControllerIn(t *testing.T, dir string) *testController {
 	raft := node.Handler()
 	inner.Store(&raft)
 	web := &http.Server{
-		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { (*inner.Load()).ServeHTTP(w, r) }),
+		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if strings.HasSuffix(r.URL.Path, "/GetAssignment") {
+				c.reads.Add(1)
+			}
+			(*inner.Load()).ServeHTTP(w, r)
+		}),
 	}
 	var wg sync.WaitGroup
 	wg.Go(func() { _ = web.Serve(ln) })

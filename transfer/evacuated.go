@@ -11,19 +11,9 @@ import (
 // An evacuated node keeps its audited old copies, so that the returning moves send only what has changed. The watch
 // omits the partitions that have left the node, so the Reclaimer learns of their home from its reads.
 
-const (
-	minReturnPoll = 5 * time.Second
-	// returnReadRate bounds the linearizable reads per second that a node makes for all waiting copies.
-	returnReadRate = 20
-)
-
-// returnPoll returns the interval at which a copy that waits for its partition's return is judged again. The return
+// returnPoll is the shortest interval at which a copy that waits for its partition's return is judged again. The return
 // and an eviction do not wait for it.
-func (r *Reclaimer) returnPoll() time.Duration {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return max(minReturnPoll, time.Duration(len(r.mu.confirmed))*time.Second/returnReadRate)
-}
+const returnPoll = 5 * time.Second
 
 // observeHome notes whether a marker's partition will return to this node by a move that reads old copies.
 func (r *Reclaimer) observeHome(m Marker, v MoveView) {

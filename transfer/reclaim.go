@@ -42,6 +42,7 @@ type Reclaimer struct {
 	Settled func(store.Copy) bool
 	address func(cluster.NodeID) (string, bool)
 	audits  auditTable
+	polls   pollSet
 	// mayLeave is the result of the last Recheck.
 	mayLeave atomic.Bool
 
@@ -71,6 +72,7 @@ const pollAfter = time.Second
 // within the same call.
 func (r *Reclaimer) Step(ctx context.Context, m Marker) (done bool, retryAfter time.Duration, err error) {
 	m = r.source.Latest(m) // with the progress of its audit or salvage
+	r.polls.remove(m)
 	if wait := r.postpone(m); wait > 0 {
 		return false, wait, nil
 	}
@@ -79,9 +81,16 @@ func (r *Reclaimer) Step(ctx context.Context, m Marker) (done bool, retryAfter t
 		return false, pollAfter, err
 	}
 	if wait == 0 {
-		r.audits.forget(m)
+		r.forget(m)
 	}
 	return wait == 0, wait, nil
+}
+
+// forget drops what is held in memory for a marker that is gone.
+func (r *Reclaimer) forget(m Marker) {
+	r.audits.forget(m)
+	r.polls.remove(m)
+	r.unconfirm(m)
 }
 
 // postpone returns how long the reclaim of an ordinary flip can wait according to the watch. This saves linearizable
@@ -202,7 +211,7 @@ func (r *Reclaimer) take(
 	case copies.WaitForReturn:
 		if returning && v.Assignment.Target != r.ID {
 			r.confirm(*m)
-			return r.returnPoll(), false, nil
+			return r.polls.add(*m, returnPoll), false, nil
 		}
 	case copies.Reinstate:
 		wait, err = r.reinstate(*m)
@@ -237,6 +246,8 @@ func (r *Reclaimer) take(
 		return 0, false, keptError(cluster.ReasonBlocked, verdict, v)
 	case verdict.Kind.NeedsAttention():
 		return failedAuditPoll, false, nil
+	case v.Assignment.Owner != r.ID && v.Assignment.Target != r.ID: // a move to this node may need the copy's space
+		return r.polls.add(*m, pollAfter), false, nil
 	}
 	return pollAfter, false, nil
 }
@@ -352,7 +363,6 @@ func (r *Reclaimer) finish(ctx context.Context, m Marker, v MoveView, permit cop
 			return 0, fmt.Errorf("report reclaimed: %w", err)
 		}
 	}
-	r.unconfirm(m)
 	if err := r.source.Forget(m); err != nil {
 		return 0, err
 	}
@@ -363,6 +373,7 @@ func (r *Reclaimer) finish(ctx context.Context, m Marker, v MoveView, permit cop
 			if err := r.source.Forget(o); err != nil {
 				return 0, err
 			}
+			r.forget(o)
 		}
 	}
 	return 0, nil

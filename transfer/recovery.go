@@ -197,6 +197,7 @@ func (r *Reclaimer) reinstate(m Marker) (time.Duration, error) {
 		if err := r.source.Forget(ended); err != nil {
 			return 0, err
 		}
+		r.forget(ended)
 	}
 	r.logOf(m.Partition, m.MoveID).Warn("move rolled back, reopening the original copy")
 	if changed := r.source.cfg.OnEnded; changed != nil {
