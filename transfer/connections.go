@@ -3,6 +3,7 @@ package transfer
 import (
 	"context"
 	"io"
+	"maps"
 	"net/http"
 	"net/http/httptrace"
 	"sync"
@@ -54,6 +55,13 @@ func (o *openPools) opened(p pool, roundTrip time.Duration, err error) {
 	} else {
 		o.roundTrip[p.address] = roundTrip
 	}
+}
+
+// taken records that a connection to a source has left the pools for good.
+func (o *openPools) taken(address string) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	maps.DeleteFunc(o.openedAt, func(p pool, _ time.Duration) bool { return p.address == address })
 }
 
 // roundTrip returns the round-trip time to the source, or zero if it is unknown.

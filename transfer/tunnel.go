@@ -137,6 +137,7 @@ func (t *tunnel) upgrade(ctx context.Context) (net.Conn, error) {
 		text, _ := io.ReadAll(io.LimitReader(res.Body, 1<<10)) // best effort: the status code is enough
 		return nil, errors.Join(&statusError{res.StatusCode, string(bytes.TrimSpace(text))}, res.Body.Close())
 	}
+	t.r.m.pools.taken(address)
 	s.body = res.Body
 	s.unregister = context.AfterFunc(t.ctx, func() { _ = res.Body.Close() })
 	if res.Header.Get(headerChecksums) != checksumFormat {

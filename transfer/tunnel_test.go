@@ -127,3 +127,30 @@ func TestOlderAgentsReplicateWithoutChecksums(t *testing.T) {
 		t.Error("the source has sent frames that were not requested")
 	}
 }
+
+// A stream keeps the connection that it takes, so the freeze would have to open another.
+func TestConnectionsAreOpenedAgainAfterAStreamTookOne(t *testing.T) {
+	r := newWarmRig(t)
+	var opened, openAtFreeze atomic.Bool
+	r.a.wrap = func(next http.Handler) http.Handler {
+		return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+			switch {
+			case req.Header.Get("Upgrade") != "":
+				opened.Store(false)
+			case req.URL.Path == "/healthz":
+				opened.Store(true)
+			case strings.HasSuffix(req.URL.Path, "/PrepareHandoff"):
+				openAtFreeze.Store(opened.Load())
+			}
+			next.ServeHTTP(w, req)
+		})
+	}
+	r.held = true
+	r.start()
+	awaitPhase(r.b, r.id, cluster.PhaseReady)
+	r.p.cutOver(r.id)
+	r.endsOn(r.b)
+	if !openAtFreeze.Load() {
+		t.Error("no connection was opened between the last stream and the freeze")
+	}
+}
