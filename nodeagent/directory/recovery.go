@@ -109,12 +109,16 @@ func (s *Store) start(sl *slot, r record) error {
 }
 
 // exposeIfServed removes the fence if a service started just before it was set. A driver stops only a service that runs
-// on the unfenced path.
-func (s *Store) exposeIfServed(at files) error {
+// on the unfenced path. proven is as for fenceAndVerify.
+func (s *Store) exposeIfServed(at files, proven bool) error {
 	if !s.opts.Starts {
 		return nil
 	}
-	if servers, err := openfiles.QuickServers(at.away); err != nil || len(servers) == 0 {
+	search := openfiles.Servers
+	if proven {
+		search = openfiles.QuickServers
+	}
+	if servers, err := search(at.away); err != nil || len(servers) == 0 {
 		return nil
 	}
 	return at.unfence()

@@ -211,21 +211,26 @@ func (s *Store) stopAndFence(sl *slot, r record) error {
 			return err
 		}
 	}
+	// A file move's freeze has made the full checks, if its fence still stands. A close that fails is repeated in full.
+	proven := sl.view.token != nil && *sl.view.token == sl.provenFreeze && !isFenceToken(sl.provenFreeze) &&
+		!sl.files(r).inPlace()
+	sl.provenFreeze = store.FreezeToken{}
 	ctx, cancel := s.driverContext()
 	defer cancel()
 	if !s.names.takenByOther(r.Name, sl.p) {
-		if err := s.exposeIfServed(sl.files(r)); err != nil {
+		if err := s.exposeIfServed(sl.files(r), proven); err != nil {
 			return err
 		}
 		if err := s.opts.Driver.Close(ctx, sl.partition(r)); err != nil {
 			return err
 		}
 	}
-	return s.fenceAndVerify(ctx, sl, r, whyClosed)
+	return s.fenceAndVerify(ctx, sl, r, whyClosed, proven)
 }
 
-// fenceAndVerify fences the copy's files and verifies that no process can still write to them.
-func (s *Store) fenceAndVerify(ctx context.Context, sl *slot, r record, why string) error {
+// fenceAndVerify fences the copy's files and verifies that no process can still write to them. proven means that
+// this has been verified behind the current fence, so that a quick check is enough.
+func (s *Store) fenceAndVerify(ctx context.Context, sl *slot, r record, why string, proven bool) error {
 	files, err := s.opts.Driver.Files(ctx, s.forListing(sl, r), 0)
 	if err != nil {
 		return err
@@ -238,8 +243,8 @@ func (s *Store) fenceAndVerify(ctx context.Context, sl *slot, r record, why stri
 		return err
 	}
 	writers := openfiles.Writers
-	if sl.view.token != nil && r.Replicating == 0 && !at.inPlace() {
-		writers = openfiles.QuickWriters // a file move's freeze has made the full check, and its fence still stands
+	if proven && !at.inPlace() {
+		writers = openfiles.QuickWriters
 	}
 	if err := at.fence(fmt.Sprintf(why, at.away)); err != nil {
 		return err
@@ -392,7 +397,10 @@ func (s *Store) stopWrites(ctx context.Context, sl *slot, r record, token store.
 		err = s.set(sl, r)
 	}
 	if err == nil {
-		err = s.fenceAndVerify(ctx, sl, r, whyFrozen)
+		err = s.fenceAndVerify(ctx, sl, r, whyFrozen, false)
+	}
+	if err == nil {
+		sl.provenFreeze = token
 	}
 	return err
 }

@@ -78,6 +78,8 @@ type slot struct {
 	listing listing
 	// atFreeze is for the audit of the latest freeze.
 	atFreeze atomic.Pointer[atFreeze]
+	// provenFreeze is the latest freeze that has checked every file for writers. Guarded by structure.
+	provenFreeze store.FreezeToken
 	// service is guarded by structure.
 	service service
 	// lostFiles is the result of the last checkFiles. Guarded by structure.
