@@ -161,6 +161,22 @@ func TestFailingMoveHasNoETA(t *testing.T) {
 	})
 }
 
+func TestTheLagOfAReadyMoveIsLeftToCopy(t *testing.T) {
+	inLab(t, 1, func(l *lab) {
+		l.join("a")
+		l.topic("t", 1)
+		l.join("b")
+		l.accepted(l.leader().Moves.StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "t", To: "b"}))
+		a := l.moving()[0]
+		l.report("b", cluster.MoveProgress{
+			Partition: a.Partition, MoveID: a.MoveID, Phase: cluster.PhaseReady, Done: 100, Total: 100, Lag: 12,
+		})
+		if left := l.status().GetEstimate().GetRemainingBytes(); left != 12 {
+			t.Errorf("%d bytes are left to copy", left)
+		}
+	})
+}
+
 func TestNextCommandAddressesTheCause(t *testing.T) {
 	inLab(t, 1, func(l *lab) {
 		l.join("a")

@@ -264,7 +264,8 @@ func remaining(c *snapshot.Cluster, a cluster.Assignment) cluster.Bytes {
 			// Total is that of the current pass, and the log may have grown since it began.
 			p.Total = max(p.Total, c.Live.Sizes[a.Partition])
 		}
-		return p.Total - min(p.Done, p.Total)
+		// While a file move waits for its cutover, only Lag includes the writes since the last survey.
+		return max(p.Total-min(p.Done, p.Total), p.Lag)
 	}
 	return c.Live.Sizes[a.Partition]
 }
