@@ -1,6 +1,7 @@
 package nodeagent
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -117,17 +118,25 @@ func TestCopiesThatWaitForADeadOwnerShareOneReadRate(t *testing.T) {
 	}
 	eventually(t, "the copies are audited", all(func(m transfer.Marker) bool { return m.Audit.Passed() }))
 	b.stop()
+	// Until the owner counts as dead, it is now asked in vain to confirm each copy.
+	c.set(t, &planev1.Settings{ReclaimAfter: durationpb.New(0)})
+	eventually(t, "the owner is dead", func() error {
+		if !a.seesDead("n2") {
+			return errors.New("it is not")
+		}
+		return nil
+	})
 	eventually(t, "the copies are polled", all(a.reclaimer.Polls))
 
-	// The first polls were scheduled while fewer copies were waiting.
+	// The first polls were scheduled while fewer copies were waiting, and a check of the owner may be under way.
 	began, before := time.Now(), c.reads.Load()
 	eventually(t, "more reads", func() error {
-		if n := c.reads.Load() - before; n < 3*copies {
+		if n := c.reads.Load() - before; n < 5*copies {
 			return fmt.Errorf("there were %d", n)
 		}
 		return nil
 	})
-	if n, took := c.reads.Load()-before, time.Since(began); float64(n) > 2*copies+rate*took.Seconds() {
+	if n, took := c.reads.Load()-before, time.Since(began); float64(n) > 3*copies+rate*took.Seconds() {
 		t.Errorf("%d reads in %s", n, took)
 	}
 }

@@ -68,6 +68,8 @@ type auditProgress struct {
 	checked ownerProcess
 	// returning is copies.Departure.Returning, as of the last read.
 	returning bool
+	// owner is the partition's owner as of the last read.
+	owner cluster.NodeID
 }
 
 // ownerProcess identifies one incarnation of an owner.
@@ -124,9 +126,10 @@ func (t *auditTable) update(m Marker, change func(*auditProgress)) {
 	t.progress[m.key()] = p
 }
 
-// observe notes how the marker's move has ended.
-func (t *auditTable) observe(m Marker, outcome *cluster.Outcome) {
+// observe notes how the marker's move has ended, and who owns its partition.
+func (t *auditTable) observe(m Marker, outcome *cluster.Outcome, owner *cluster.Node) {
 	t.update(m, func(p *auditProgress) {
+		p.owner = processOf(owner).id
 		p.inapplicable = outcome == nil || outcome.Kind != cluster.OutcomeFlipped
 		// A stall outlives only the node's removal, which drops the outcome.
 		if p.inapplicable && outcome != nil {

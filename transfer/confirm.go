@@ -217,7 +217,11 @@ func (r *Reclaimer) Recheck(ctx context.Context, leaving bool) {
 	}
 	unreachable := map[cluster.NodeID]error{}
 	for _, m := range r.source.Ended() {
-		doubted := r.audits.get(m).doubt != ""
+		progress := r.audits.get(m)
+		doubted := progress.doubt != ""
+		if doubted && !leaving && unreachable[progress.owner] != nil && r.Polls(m) {
+			continue // its polls would notice another owner
+		}
 		if doubted || !m.Audit.Open() && (leaving || r.ownerRestarted(m)) {
 			complete = r.recheck(ctx, m, doubted, unreachable) && complete
 		}

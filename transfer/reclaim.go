@@ -120,7 +120,7 @@ func (r *Reclaimer) step(ctx context.Context, m Marker) (time.Duration, error) {
 	if err != nil {
 		return 0, fmt.Errorf("read move %d of %s: %w", m.MoveID, m.Partition, err)
 	}
-	r.audits.observe(m, v.Outcome)
+	r.audits.observe(m, v.Outcome, v.Owner)
 	r.observeHome(m, v)
 	switch {
 	case v.Assignment == nil && r.source.watchShowsOwned(m.Partition):
