@@ -29,10 +29,18 @@ func (e *env) disaster(file string) {
 	e.restore(file)
 }
 
-// numbered produces the numbered records [from, to) through an agent.
+// numbered produces the numbered records [from, to) through an agent. After an outage of the controllers, the agent
+// may learn of a topic seconds after it has registered, and accepts nothing for it until then.
 func (e *env) numbered(topic string, via *harness.Process, from, to int) {
 	e.Helper()
-	e.does(append([]string{"produce", topic, "--agent", via.Address}, numberedValues(from, to)...)...)
+	const notFound = 5
+	e.until(via.Name+" knows "+topic, func() error {
+		out, code := e.cli(append([]string{"produce", topic, "--agent", via.Address}, numberedValues(from, to)...)...)
+		if code != 0 && code != notFound {
+			e.Fatalf("produce: exit code %d\n%s", code, out)
+		}
+		return harness.Check(code == 0, "%s", out)
+	})
 }
 
 // hasNumbered waits until a topic of one partition holds exactly the first count numbered records.
