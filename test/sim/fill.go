@@ -63,6 +63,9 @@ func (o *operator) fillTopic(p *proc, child cluster.Topic) (done bool) {
 		if to == nil || to.lost || w.lost(w.truth.owner(cluster.PartitionID{Topic: child.ID, Index: i})) {
 			continue
 		}
+		// Until a replacement is open, its owner may answer for an older copy, which has lost nothing.
+		a := w.truth.view.Assignments[q]
+		done = done && (a.Fresh == 0 || a.Opened)
 		all, ok := call(p, o.at.host, to.host, 3*callTimeout, func(reply func(bool)) {
 			if to.up() {
 				to.life.spawn(func(p *proc) {
