@@ -118,7 +118,7 @@ func TestCopiesThatWaitForADeadOwnerShareOneReadRate(t *testing.T) {
 	}
 	eventually(t, "the copies are audited", all(func(m transfer.Marker) bool { return m.Audit.Passed() }))
 	b.stop()
-	// Until the owner counts as dead, it is now asked in vain to confirm each copy.
+	// Requests to confirm each copy now fail, until the owner is declared dead.
 	c.set(t, &planev1.Settings{ReclaimAfter: durationpb.New(0)})
 	eventually(t, "the owner is dead", func() error {
 		if !a.seesDead("n2") {
@@ -128,7 +128,7 @@ func TestCopiesThatWaitForADeadOwnerShareOneReadRate(t *testing.T) {
 	})
 	eventually(t, "the copies are polled", all(a.reclaimer.Polls))
 
-	// The first polls were scheduled while fewer copies were waiting, and a check of the owner may be under way.
+	// The first polls were scheduled while fewer copies were waiting, and a check of the owner may be in progress.
 	began, before := time.Now(), c.reads.Load()
 	eventually(t, "more reads", func() error {
 		if n := c.reads.Load() - before; n < 5*copies {

@@ -57,7 +57,7 @@ func (o *openPools) opened(p pool, roundTrip time.Duration, err error) {
 	}
 }
 
-// taken records that a connection to a source has left the pools for good.
+// taken records that a connection to a source has been permanently removed from the pools.
 func (o *openPools) taken(address string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
