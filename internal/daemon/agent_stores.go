@@ -109,7 +109,9 @@ func (n *agentNode) openDirectoryStore(name, address, host string) (*directory.S
 			return nil, err
 		}
 	}
-	contract.HooksOf(handle.Driver).SetUnloggedRule(n.emptiesUnlogged)
+	if unlogged := contract.HooksOf(handle.Driver).Extras().Unlogged; unlogged != nil {
+		unlogged.SetUnloggedRule(n.emptiesUnlogged)
+	}
 	events := storeEvents{n}
 	return directory.Open(directory.Options{
 		Dir:          dir,

@@ -106,8 +106,9 @@ func (s *Store) auditStandby(
 	if len(differences) > 0 && !known {
 		return cluster.Unavailable(cluster.CauseMetadataPending, "the topic of %s is not known yet", frozen.Name)
 	}
+	unlogged := s.opts.extras().Unlogged
 	for _, d := range differences {
-		if !s.opts.hooks().Waives(topic, frozen, d) {
+		if unlogged == nil || !unlogged.Waives(topic, frozen, d) {
 			found.add(d.Item, d.Detail)
 		}
 	}

@@ -8,6 +8,9 @@ import (
 // A service in containers may have no file open, and a shell in its directory is no part of it. The agent therefore
 // asks a driver that can locate its service, and searches the host's processes only for other drivers.
 
+// locates reports whether the driver finds its services itself.
+func (o *Options) locates() bool { return o.extras().Containers != nil }
+
 // servers returns the processes that serve dir.
 func (o *Options) servers(dir string) ([]openfiles.Process, error) {
 	return o.find(dir, openfiles.Servers)
@@ -20,17 +23,19 @@ func (o *Options) users(dir string) ([]openfiles.Process, error) {
 
 // find returns the processes that the driver locates in dir, or else those that search finds.
 func (o *Options) find(dir string, search func(string) ([]openfiles.Process, error)) ([]openfiles.Process, error) {
-	if !o.hooks().Traits().Locates {
+	if !o.locates() {
 		return search(dir)
 	}
-	running, err := o.hooks().Locate(dir)
+	running, err := o.extras().Containers.Locate(dir)
 	return running.Processes, err
 }
 
 // nameServer describes the service in dir without its workers. It returns "" if it finds none.
 func (o *Options) nameServer(dir string) string {
-	if running, err := o.hooks().Locate(dir); err == nil {
-		return running.Name
+	if o.locates() {
+		if running, err := o.extras().Containers.Locate(dir); err == nil {
+			return running.Name
+		}
 	}
 	if servers, _ := openfiles.Servers(dir); len(servers) > 0 {
 		return servers[0].String()

@@ -72,7 +72,7 @@ func (s *Store) checkIntact(sl *slot, r record) error {
 		why = validText(sl.lostFiles)
 	case r.Untried || !r.Files.matches(s.opts.Driver, p) || r.Files.lostAnchors(p.Directory):
 		why = fmt.Sprintf("the files in %s were replaced since it last ran, and may be incomplete", p.Directory)
-	case r.Files != nil && r.Files.hadData() && s.opts.hooks().LacksData(p):
+	case r.Files != nil && r.Files.hadData() && s.lacksData(p):
 		why = fmt.Sprintf("the files with its data are missing from %s", p.Directory)
 	case r.Frozen && r.Replicating != 0 && s.FreezesInMemory():
 		why = "it exited during the freeze of a warm move, so its files may lack writes"

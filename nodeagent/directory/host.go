@@ -90,7 +90,10 @@ func outputOf(p openfiles.Process) string {
 
 // CheckSourceHost returns what this host needs before the service in dir moves away, and that service's TCP ports.
 func (s *Store) CheckSourceHost(ctx context.Context, dir string) (steps []hostcmd.Step, ports []int) {
-	steps = append(s.opts.hooks().DisableAutostart(ctx, dir), s.opts.hooks().MakeMovable(ctx, dir)...)
+	steps = s.opts.hooks().DisableAutostart(ctx, dir)
+	if containers := s.opts.extras().Containers; containers != nil {
+		steps = append(steps, containers.MakeMovable(ctx, dir)...)
+	}
 	servers, _ := openfiles.Servers(dir) // the move's own checks report a failure
 	for _, p := range servers {
 		if disable := hostcmd.DisableUnit(p.Unit); startsAtBoot(ctx, p) && !slices.Contains(steps, disable) {

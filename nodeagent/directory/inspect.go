@@ -37,7 +37,7 @@ func (s *Store) Inspect(ctx context.Context, topic, dir string) (users, hindranc
 	if err != nil {
 		return nil, nil, err
 	}
-	if len(processes) == 0 && s.opts.Starts && !s.replicates() && !s.opts.hooks().Traits().Locates {
+	if len(processes) == 0 && s.opts.Starts && !s.replicates() && !s.opts.locates() {
 		processes = openfiles.Containers(dir) // an idle application may have no file open
 	}
 	return s.inspect(ctx, partition, dir, processes, adopted, "use topic create for a new partition")
@@ -68,9 +68,8 @@ func (s *Store) PreviewRestored(ctx context.Context, partition, dir string) (use
 	}
 	const ifEmpty = "restore the backup there first, or use --fresh to start empty"
 	users, hindrances, err = s.inspect(ctx, partition, dir, processes, adopted, ifEmpty)
-	if err == nil && len(users) == 0 {
-		warnings := s.opts.hooks().RestoreWarnings(driver.Partition{Name: partition, Directory: dir})
-		hindrances = append(warnings, hindrances...)
+	if warnings := s.opts.extras().RestoreWarnings; warnings != nil && err == nil && len(users) == 0 {
+		hindrances = append(warnings(driver.Partition{Name: partition, Directory: dir}), hindrances...)
 	}
 	return users, hindrances, err
 }
@@ -161,7 +160,7 @@ func (s *Store) inspect(
 		offer, err := s.driverOffer(ctx, driver.Partition{Name: partition, Directory: dir})
 		// A built-in driver cannot manage a server that it cannot log in to. For other drivers an error only means
 		// that they cannot tell yet, and every move repeats the check.
-		if s.opts.Starts && s.replicates() || s.opts.hooks().Traits().Locates {
+		if s.opts.Starts && s.replicates() || s.opts.locates() {
 			var warnings []string
 			if err == nil {
 				warnings, err = s.opts.hooks().CheckAdoption(ctx, driver.Partition{Name: partition, Directory: dir})

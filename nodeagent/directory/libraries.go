@@ -15,16 +15,21 @@ import (
 var _ extension.StandbyChecker = (*Store)(nil)
 
 // WarmFits implements extension.StandbyChecker.
-func (s *Store) WarmFits(fits string) string { return s.opts.hooks().WarmFits(fits) }
+func (s *Store) WarmFits(fits string) string {
+	if libraries := s.opts.extras().Libraries; libraries != nil {
+		return libraries.WarmFits(fits)
+	}
+	return ""
+}
 
 // StandbyCheck implements extension.StandbyChecker.
 func (s *Store) StandbyCheck(p cluster.PartitionID) string {
 	sl := s.slot(p)
-	sb := sl.standby.Load()
-	if sb == nil {
+	sb, libraries := sl.standby.Load(), s.opts.extras().Libraries
+	if sb == nil || libraries == nil {
 		return ""
 	}
-	return strings.ToValidUTF8(s.opts.hooks().Checking(sl.partition(sb.record()).Directory), "?")
+	return strings.ToValidUTF8(libraries.Checking(sl.partition(sb.record()).Directory), "?")
 }
 
 // forbidFallback blocks a plan that would copy files to a host whose libraries differ from the source's.
@@ -38,7 +43,11 @@ func (s *Store) forbidFallback(
 	if err != nil {
 		return store.Plan{}, err
 	}
-	why, err := s.opts.hooks().RequiresWarm(ctx, s.slot(p).partition(record{Name: name, Adopted: dir}),
+	libraries := s.opts.extras().Libraries
+	if libraries == nil {
+		return plan, nil
+	}
+	why, err := libraries.RequiresWarm(ctx, s.slot(p).partition(record{Name: name, Adopted: dir}),
 		driver.Offer{Spec: spec})
 	if err != nil {
 		return store.Plan{}, fmt.Errorf("preflight of %s on the destination: %w", name, err)

@@ -54,8 +54,8 @@ var errNotServed = errors.New("its service is not running")
 
 // findListeners searches for the server of dir and its addresses.
 func (o *Options) findListeners(dir string) (*listeners, error) {
-	if o.hooks().Traits().Locates {
-		running, err := o.hooks().Locate(dir)
+	if o.locates() {
+		running, err := o.extras().Containers.Locate(dir)
 		if err != nil || len(running.Processes) == 0 {
 			return nil, errors.Join(errNotServed, err)
 		}

@@ -13,6 +13,7 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sys/unix"
 
+	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/health"
 )
@@ -118,7 +119,13 @@ func filesDeleted(dir string) error { return fmt.Errorf("the files in %s were de
 // lostData reports whether a built-in driver's directory has lost both its anchors and its data.
 func (s *Store) lostData(sl *slot, r record) bool {
 	p := sl.partition(r)
-	return !r.Frozen && r.Files.lostAnchors(p.Directory) && r.Files.hadData() && s.opts.hooks().LacksData(p)
+	return !r.Frozen && r.Files.lostAnchors(p.Directory) && r.Files.hadData() && s.lacksData(p)
+}
+
+// lacksData reports whether the driver knows that the files with a server's data are missing.
+func (s *Store) lacksData(p driver.Partition) bool {
+	lacks := s.opts.extras().LacksData
+	return lacks != nil && lacks(p)
 }
 
 // checkFilesMovable blocks a file move of a copy whose files are gone or replaced. Invariant I9: a manifest would make

@@ -262,8 +262,8 @@ func (s *Store) Preflight(ctx context.Context, p cluster.PartitionID, offer stor
 		return store.Plan{}, err
 	}
 	plan, err := s.PreflightAt(ctx, p, offer, dir)
-	if err == nil && len(plan.Blockers) == 0 {
-		plan.Blockers, err = s.opts.hooks().Provision(ctx, offer.Spec)
+	if containers := s.opts.extras().Containers; containers != nil && err == nil && len(plan.Blockers) == 0 {
+		plan.Blockers, err = containers.Provision(ctx, offer.Spec)
 	}
 	return plan, err
 }

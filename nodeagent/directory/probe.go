@@ -67,7 +67,7 @@ type probeState struct {
 // hung service may be recovering or overloaded, so killing it is the operator's decision.
 type prober struct {
 	driver   driver.Driver
-	hooks    contract.Hooks
+	extras   contract.Extras
 	slots    *slotTable
 	problems *health.Set
 }
@@ -130,12 +130,18 @@ func probe(ctx context.Context, target driver.Prober, p driver.Partition, server
 }
 
 func (pr *prober) checkWarnings(sl *slot, r record, servers []openfiles.Process) {
-	d, dir := contract.HooksOf(pr.driver), sl.partition(r).Directory
-	pr.problems.Report(sl.p, health.ArchiveFailing, d.ArchiveFailure(dir))
-	pr.problems.Report(sl.p, health.SubscriptionStopped, d.SubscriptionFailure(dir))
-	notice, failure := d.CollationStatus(dir)
-	pr.problems.Report(sl.p, health.IndexSuspect, failure)
-	pr.problems.Report(sl.p, health.CollationChanged, notice)
+	d, dir := pr.extras, sl.partition(r).Directory
+	if d.ArchiveFailure != nil {
+		pr.problems.Report(sl.p, health.ArchiveFailing, d.ArchiveFailure(dir))
+	}
+	if d.SubscriptionFailure != nil {
+		pr.problems.Report(sl.p, health.SubscriptionStopped, d.SubscriptionFailure(dir))
+	}
+	if d.Libraries != nil {
+		notice, failure := d.Libraries.CollationStatus(dir)
+		pr.problems.Report(sl.p, health.IndexSuspect, failure)
+		pr.problems.Report(sl.p, health.CollationChanged, notice)
+	}
 	pr.problems.Report(sl.p, health.RestartNeeded, replacedProgram(servers))
 }
 
@@ -217,5 +223,8 @@ func (pr *prober) withinGrace(sl *slot) bool {
 		r = c.record
 	}
 	sl.view.Unlock()
-	return c != nil && time.Now().Before(pr.hooks.StopDeadline(sl.partition(r)).Add(probeTimeout))
+	if c == nil || pr.extras.Containers == nil {
+		return false
+	}
+	return time.Now().Before(pr.extras.Containers.StopDeadline(sl.partition(r)).Add(probeTimeout))
 }

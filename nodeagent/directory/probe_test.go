@@ -72,7 +72,7 @@ func TestProbeReportsOnlyLastingFailures(t *testing.T) {
 
 // gracefulStop is a driver whose stop has a time limit of its own.
 type gracefulStop struct {
-	contract.Hooks
+	contract.Containers
 	deadline time.Time
 }
 
@@ -91,7 +91,7 @@ func TestStopWithinItsOwnLimitIsNotHung(t *testing.T) {
 			sl.view.copies[activeSpot] = &copyInfo{}
 			sl.setOpen(true, nil)
 			begin(sl)
-			s.prober.hooks = gracefulStop{deadline: time.Now().Add(time.Minute)}
+			s.prober.extras.Containers = gracefulStop{deadline: time.Now().Add(time.Minute)}
 			s.done.Go(func() { s.prober.run(s.life) })
 			<-time.After(time.Minute + time.Second)
 			if got := s.Problems(); len(got) > 0 {

@@ -145,7 +145,7 @@ func (c recovery) Strand(epoch cluster.Epoch, cause string) error {
 	if err == nil {
 		d, detail = b.compare(sl.files(*r).current())
 	}
-	if s.opts.hooks().Unpromoted(sl.files(*r).current()) {
+	if unpromoted := s.opts.extras().Unpromoted; unpromoted != nil && unpromoted(sl.files(*r).current()) {
 		d = driftNone
 	}
 	if d == driftModified && b.Position > 0 {

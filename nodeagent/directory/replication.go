@@ -226,10 +226,9 @@ func (s *Store) DialSource(ctx context.Context, p cluster.PartitionID, move clus
 // PrepareCutover implements store.Replicating.
 func (s *Store) PrepareCutover(ctx context.Context, p cluster.PartitionID, move cluster.MoveID) error {
 	sl := s.slot(p)
-	if r, open := sl.active(); r != nil && open && r.Replicating == 0 && !r.Frozen {
-		if err := s.opts.hooks().PrepareFreeze(ctx, sl.partition(*r)); !errors.Is(err, errors.ErrUnsupported) {
-			return err
-		}
+	prepare := s.opts.extras().PrepareFreeze
+	if r, open := sl.active(); prepare != nil && r != nil && open && r.Replicating == 0 && !r.Frozen {
+		return prepare(ctx, sl.partition(*r))
 	}
 	d, partition, err := s.source(p, move)
 	if err != nil {

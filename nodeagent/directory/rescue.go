@@ -21,7 +21,7 @@ const whyRescued = "This partition is not served here. naradctl-plane keeps this
 var _ store.Volatile = (*Store)(nil)
 
 // FreezesInMemory implements store.Volatile.
-func (s *Store) FreezesInMemory() bool { return s.opts.hooks().Traits().FreezesInMemory }
+func (s *Store) FreezesInMemory() bool { return s.opts.extras().Pauses != nil }
 
 // MayBeAdopted implements store.Volatile.
 func (s *Store) MayBeAdopted(p cluster.PartitionID) bool {
@@ -34,7 +34,7 @@ func (s *Store) noteLostWrites(sl *slot, r *record) error {
 	if !s.FreezesInMemory() || !r.Frozen || r.Replicating == 0 {
 		return nil
 	}
-	lost, err := s.opts.hooks().LostWrites(sl.partition(*r))
+	lost, err := s.opts.extras().Pauses.LostWrites(sl.partition(*r))
 	if lost {
 		r.LostWrites = r.Replicating
 	}

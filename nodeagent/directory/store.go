@@ -138,7 +138,7 @@ func Open(opts Options) (*Store, error) {
 	s := &Store{opts: opts, log: opts.Log, root: rootDir(opts.Dir)}
 	s.slots.root = s.root
 	s.supervisor = supervisor{opts: &s.opts, log: s.log}
-	s.prober = prober{driver: opts.Driver, hooks: opts.hooks(), slots: &s.slots, problems: &s.problems}
+	s.prober = prober{driver: opts.Driver, extras: opts.extras(), slots: &s.slots, problems: &s.problems}
 	s.life, s.end = context.WithCancel(context.Background())
 	if err := s.load(); err != nil {
 		return nil, fmt.Errorf("open the store in %s: %w", opts.Dir, err)

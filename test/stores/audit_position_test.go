@@ -128,15 +128,16 @@ func TestPostgreSQLAuditFindsAWriteAfterTheFinalPosition(t *testing.T) {
 
 func TestPostgreSQLAuditWaivesUnloggedRelationsOnlyByTheTopic(t *testing.T) {
 	a, b := newPair(t, "postgresql")
-	a.driver.SetUnloggedRule(func(string) bool { return true })
+	unlogged := a.driver.Extras().Unlogged
+	unlogged.SetUnloggedRule(func(string) bool { return true })
 	a.sql("create unlogged table jobs (id serial)", "insert into jobs default values")
 	b.follow(a)
 	differences := a.audit(b.prove(a.cutover()))
 	equal(t, "the differences of a table and a sequence", len(differences), 2)
 	for _, d := range differences {
-		equal(t, "waived by default", a.driver.Waives(cluster.Topic{}, a.p, d), false)
-		equal(t, "waived by consent", a.driver.Waives(cluster.Topic{EmptyUnlogged: true}, a.p, d), true)
+		equal(t, "waived by default", unlogged.Waives(cluster.Topic{}, a.p, d), false)
+		equal(t, "waived by consent", unlogged.Waives(cluster.Topic{EmptyUnlogged: true}, a.p, d), true)
 	}
 	logged := driver.Difference{Item: "global/1262"}
-	equal(t, "a logged table is waived", a.driver.Waives(cluster.Topic{EmptyUnlogged: true}, a.p, logged), false)
+	equal(t, "a logged table is waived", unlogged.Waives(cluster.Topic{EmptyUnlogged: true}, a.p, logged), false)
 }

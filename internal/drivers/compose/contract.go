@@ -5,7 +5,6 @@ import (
 	"errors"
 
 	"github.com/naradctl/naradctl-plane/driver"
-	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/drivers/contract"
 	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
 )
@@ -13,7 +12,10 @@ import (
 var _ contract.Driver = (*Driver)(nil)
 
 // Traits implements contract.Hooks.
-func (*Driver) Traits() contract.Traits { return contract.Traits{Locates: true, KeepsPath: true} }
+func (*Driver) Traits() contract.Traits { return contract.Traits{KeepsPath: true} }
+
+// Extras implements contract.Hooks.
+func (d *Driver) Extras() contract.Extras { return contract.Extras{Containers: d} }
 
 // NumericOwners is true: a container's IDs mean nothing on the host.
 func (*Driver) NumericOwners() bool { return true }
@@ -40,12 +42,6 @@ func (*Driver) OwnsFile(name string) bool { return name == stateName }
 
 // The remaining methods are the hooks in which this driver has nothing to do.
 
-// SetUnloggedRule ignores the rule: a file move carries every file.
-func (*Driver) SetUnloggedRule(func(topic string) bool) {}
-
-// Waives is false: there are no warm moves.
-func (*Driver) Waives(cluster.Topic, driver.Partition, driver.Difference) bool { return false }
-
 // Anchors has none, so the agent samples the directory.
 func (*Driver) Anchors(driver.Partition) []string { return nil }
 
@@ -54,9 +50,6 @@ func (*Driver) Generation(driver.Partition) uint64 { return 0 }
 
 // IsServer is true: Locate returns only the project's processes.
 func (*Driver) IsServer(string) bool { return true }
-
-// LacksData is false: the driver does not know the service's files.
-func (*Driver) LacksData(driver.Partition) bool { return false }
 
 // Servers is unsupported: a project is adopted by its directory.
 func (*Driver) Servers() (map[string]int, error) { return nil, errors.ErrUnsupported }
@@ -70,23 +63,8 @@ func (*Driver) DisableAutostart(context.Context, string) []hostcmd.Step { return
 // HandOver has no steps: the containers have kept their restart policies.
 func (*Driver) HandOver(context.Context, driver.Partition) ([]hostcmd.Step, error) { return nil, nil }
 
-// RestoreWarnings has none: the project's files are part of the backup.
-func (*Driver) RestoreWarnings(driver.Partition) []string { return nil }
-
-// ArchiveFailure is nil: the driver does not look inside containers.
-func (*Driver) ArchiveFailure(string) error { return nil }
-
-// SubscriptionFailure is nil: the driver does not look inside containers.
-func (*Driver) SubscriptionFailure(string) error { return nil }
-
 // Arriving has nothing to forget.
 func (*Driver) Arriving(string) error { return nil }
-
-// PrepareFreeze is unsupported: a stop needs no preparation.
-func (*Driver) PrepareFreeze(context.Context, driver.Partition) error { return errors.ErrUnsupported }
-
-// Settle has nothing to wait for once Open has returned.
-func (*Driver) Settle(context.Context, driver.Partition) error { return nil }
 
 // OlderDestination is empty: there are no warm moves.
 func (*Driver) OlderDestination(driver.Offer) string { return "" }
@@ -99,31 +77,5 @@ func (*Driver) Compare(context.Context, driver.Partition, driver.Offer) ([]contr
 // RecognizeStandby knows no standby.
 func (*Driver) RecognizeStandby(driver.Partition) (ours, known bool) { return false, false }
 
-// Unpromoted is false: there are no standbys.
-func (*Driver) Unpromoted(string) bool { return false }
-
 // KeepStandby has nothing to do: a file move's copy starts as it is.
 func (*Driver) KeepStandby(driver.Partition, string) error { return nil }
-
-// Paused is false: Freeze stops the service.
-func (*Driver) Paused(context.Context, driver.Partition, string) (bool, error) { return false, nil }
-
-// StopPaused has nothing to stop.
-func (*Driver) StopPaused(context.Context, driver.Partition, string) error { return nil }
-
-// LostWrites is false: StopWarning reports a killed service.
-func (*Driver) LostWrites(driver.Partition) (bool, error) { return false, nil }
-
-// WarmFits is empty: only a warm move can check the data.
-func (*Driver) WarmFits(string) string { return "" }
-
-// RequiresWarm has no reason: the images bring their own libraries.
-func (*Driver) RequiresWarm(context.Context, driver.Partition, driver.Offer) (string, error) {
-	return "", nil
-}
-
-// Checking is empty: no check runs in the background.
-func (*Driver) Checking(string) string { return "" }
-
-// CollationStatus is nil: no move changes a collation.
-func (*Driver) CollationStatus(string) (notice, failure error) { return nil, nil }

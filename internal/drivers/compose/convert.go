@@ -322,7 +322,7 @@ func (d *Driver) convertCommand(dir string) string {
 	return hostcmd.Root(args...)
 }
 
-// MakeMovable implements contract.Hooks.
+// MakeMovable implements contract.Containers.
 func (d *Driver) MakeMovable(ctx context.Context, dir string) []hostcmd.Step {
 	p, err := d.find(ctx, dir)
 	if err != nil {

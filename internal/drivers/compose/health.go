@@ -205,7 +205,7 @@ func misplacedMount(c container, s service) string {
 	return ""
 }
 
-// Locate implements contract.Hooks.
+// Locate implements contract.Containers.
 func (d *Driver) Locate(dir string) (out contract.Running, _ error) {
 	ctx, cancel := context.WithTimeout(context.Background(), locateTime)
 	defer cancel()

@@ -91,7 +91,7 @@ func (d *Driver) transferCommand(from spec, want image) string {
 		hostcmd.Join("ssh", d.host, "sudo", d.engine.Program(), "load")
 }
 
-// Provision implements contract.Hooks. It pulls the missing images by their digests.
+// Provision implements contract.Containers. It pulls the missing images by their digests.
 func (d *Driver) Provision(ctx context.Context, text []byte) (blockers []string, err error) {
 	var from spec
 	if err := json.Unmarshal(text, &from); err != nil {

@@ -209,7 +209,7 @@ func (g *graces) extend(dir string, grace time.Duration) {
 	}
 }
 
-// StopDeadline implements contract.Hooks. It advances as the stop reaches each container.
+// StopDeadline implements contract.Containers. It advances as the stop reaches each container.
 func (d *Driver) StopDeadline(p driver.Partition) time.Time {
 	d.graces.mu.Lock()
 	defer d.graces.mu.Unlock()

@@ -3,7 +3,8 @@
 //
 // Every method is required, and each driver checks at compile time that it has them all, so a renamed method breaks the
 // build. A driver with nothing to do in a hook says so in a method of its own. There is no base type to embed, because
-// its no-op would silently replace a renamed method.
+// its no-op would silently replace a renamed method. A hook that only one driver has is in [Extras] instead, and needs
+// no no-op.
 //
 // The package calls no hook; nodeagent/directory does.
 package contract
@@ -12,7 +13,6 @@ import (
 	"context"
 
 	"github.com/naradctl/naradctl-plane/driver"
-	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
@@ -36,16 +36,14 @@ type Database interface {
 type Hooks interface {
 	// Traits returns the same value on every call.
 	Traits() Traits
+	// Extras returns the hooks that only this driver has, and the same ones on every call. No-op: the zero value.
+	Extras() Extras
 
-	Options
 	Identity
 	Host
 	Service
 	Moves
 	Standbys
-	Libraries
-	Containers
-	Pauses
 }
 
 // Traits select how the agent treats a driver's services. The zero value describes an external driver.
@@ -55,30 +53,13 @@ type Traits struct {
 	// RunsCommands means that the driver knows its service only by commands. The agent then also looks for the service
 	// among the containers that mount the directory.
 	RunsCommands bool
-	// Locates means that Locate finds the service. Otherwise the agent looks for the processes that use the directory.
-	Locates bool
 	// KeepsPath means that a service needs the same path on every host.
 	KeepsPath bool
-	// FreezesInMemory means that Cutover leaves the server running, because its latest writes exist only in memory. The
-	// agent calls the methods of Pauses only if it is set.
-	FreezesInMemory bool
 	// MapsAddresses means that the driver adapts a server's listening addresses to its new host, and that Preflight has
 	// a note with the result.
 	MapsAddresses bool
 	// ListenAdvice is the step, before a restart, that makes a server accept connections from other hosts.
 	ListenAdvice string
-}
-
-// Options are the operator's choices that change what a move carries. An audit uses only Waives, so that a
-// mistake in the others cannot excuse itself.
-type Options interface {
-	// NumericOwners reports whether a file move keeps the IDs of owners instead of their names. No-op: false.
-	NumericOwners() bool
-	// SetUnloggedRule passes a function that reports whether a topic lets unlogged relations arrive empty. It precedes
-	// all other calls. No-op: ignore it.
-	SetUnloggedRule(allowsEmpty func(topic string) bool)
-	// Waives reports whether the topic's settings excuse a difference that Audit has returned for p. No-op: false.
-	Waives(topic cluster.Topic, p driver.Partition, d driver.Difference) bool
 }
 
 // Identity recognizes a server's files and processes. Its methods change nothing, and may run concurrently with any
@@ -94,9 +75,6 @@ type Identity interface {
 	// OwnsFile reports whether an entry of a data directory is one that the driver writes again if it is deleted, and
 	// so holds none of the server's data. No-op: false.
 	OwnsFile(name string) bool
-	// LacksData reports whether the server is configured to persist its data, but has no files that hold it.
-	// No-op: false.
-	LacksData(p driver.Partition) bool
 }
 
 // Host describes how servers are installed on a host.
@@ -121,24 +99,18 @@ type Service interface {
 	// CheckAdoption returns an error for a running service that the agent must not manage, and otherwise any warnings.
 	// No-op: nil.
 	CheckAdoption(ctx context.Context, p driver.Partition) (warnings []string, err error)
-	// RestoreWarnings describes how the service of a stopped backup would differ from the original. It changes nothing.
-	// No-op: nil.
-	RestoreWarnings(p driver.Partition) []string
 	// Start is Open for a directory that the agent knows to be the partition's, so it may accept an empty one.
 	// No-op: call Open without fresh.
 	Start(ctx context.Context, p driver.Partition) error
 	// NoteServers tells the driver which processes serve the partition. No-op: ignore them.
 	NoteServers(p driver.Partition, servers []openfiles.Process)
-	// ArchiveFailure returns why the server in dir could not archive its log at a recent probe. It does no I/O.
-	// No-op: nil.
-	ArchiveFailure(dir string) error
-	// SubscriptionFailure returns which subscriptions of the server in dir had stopped at a recent probe. It does no
-	// I/O. No-op: nil.
-	SubscriptionFailure(dir string) error
 }
 
 // Moves takes part in both file moves and warm moves.
 type Moves interface {
+	// NumericOwners reports whether a file move keeps the IDs of owners instead of their names. It is the operator's
+	// choice. An audit does not use it, so that a mistake in it cannot excuse itself. No-op: false.
+	NumericOwners() bool
 	// OfferDown is Offer for a service that is down, and whose files an operator moves. It reads only those, and writes
 	// nothing, because the disk may be full. The move is never warm. No-op: errors.ErrUnsupported.
 	OfferDown(ctx context.Context, p driver.Partition) (driver.Offer, error)
@@ -148,11 +120,8 @@ type Moves interface {
 	// Arriving is called before a move puts a copy at dir, so that the driver forgets what it knew about that path.
 	// No-op: nil.
 	Arriving(dir string) error
-	// PrepareFreeze is a file move's counterpart of PrepareCutover. It waits for work that would delay Freeze, while
-	// clients are served. The freeze may never come. No-op: errors.ErrUnsupported.
-	PrepareFreeze(ctx context.Context, p driver.Partition) error
-	// Settle waits until a service that a move has opened needs nothing more from the driver. No-op: nil.
-	Settle(ctx context.Context, p driver.Partition) error
+	// StopWarning says what the latest Freeze may have lost, because it had to kill a process. No-op: "".
+	StopWarning(p driver.Partition) string
 }
 
 // Difference is a difference between a standby and its source. It blocks the move.
@@ -186,23 +155,7 @@ type Standbys interface {
 	// RecognizeStandby reports whether the partition's directory holds a standby that the driver made, or a part of its
 	// initial copy. It changes nothing. If known is false, the directory and its processes do not tell. No-op: false.
 	RecognizeStandby(p driver.Partition) (ours, known bool)
-	// Unpromoted reports whether the stopped server in dir is still a standby, which has accepted no write even if its
-	// files have changed. No-op: false.
-	Unpromoted(dir string) bool
 	// KeepStandby makes a closed standby durable, and lets Open promote it even if it was never proven. Opened under
 	// another name, it or a file move's copy may take another port. files is where the fence has put them. No-op: nil.
 	KeepStandby(p driver.Partition, files string) error
-}
-
-// Pauses manages a server that Cutover has left running; see Traits.FreezesInMemory. Methods that take files work
-// behind the fence: it is where the partition's files are.
-type Pauses interface {
-	// Paused reports whether the process that Cutover froze still runs, and is still frozen. No-op: false.
-	Paused(ctx context.Context, p driver.Partition, files string) (bool, error)
-	// StopPaused writes that process's data to the files and ends it. It does nothing if there is no such process. It
-	// has no deadline, because it takes as long as a snapshot, and must fail when it stops making progress. No-op: nil.
-	StopPaused(ctx context.Context, p driver.Partition, files string) error
-	// LostWrites reports whether the open server may lack writes, because the frozen process had exited. The answer
-	// holds until the next StartReplication, and DialSource fails meanwhile. No-op: false.
-	LostWrites(p driver.Partition) (bool, error)
 }

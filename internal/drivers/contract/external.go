@@ -5,7 +5,6 @@ import (
 	"errors"
 
 	"github.com/naradctl/naradctl-plane/driver"
-	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
@@ -25,11 +24,9 @@ var _ Hooks = external{}
 
 func (external) Traits() Traits { return Traits{} }
 
+func (external) Extras() Extras { return Extras{} }
+
 func (external) NumericOwners() bool { return false }
-
-func (external) SetUnloggedRule(func(topic string) bool) {}
-
-func (external) Waives(cluster.Topic, driver.Partition, driver.Difference) bool { return false }
 
 func (external) Anchors(driver.Partition) []string { return nil }
 
@@ -38,8 +35,6 @@ func (external) Generation(driver.Partition) uint64 { return 0 }
 func (external) IsServer(string) bool { return true }
 
 func (external) OwnsFile(string) bool { return false }
-
-func (external) LacksData(driver.Partition) bool { return false }
 
 func (external) Servers() (map[string]int, error) { return nil, errors.ErrUnsupported }
 
@@ -53,15 +48,11 @@ func (external) HandOver(context.Context, driver.Partition) ([]hostcmd.Step, err
 
 func (external) CheckAdoption(context.Context, driver.Partition) ([]string, error) { return nil, nil }
 
-func (external) RestoreWarnings(driver.Partition) []string { return nil }
-
 func (d external) Start(ctx context.Context, p driver.Partition) error { return d.Open(ctx, p, false) }
 
 func (external) NoteServers(driver.Partition, []openfiles.Process) {}
 
-func (external) ArchiveFailure(string) error { return nil }
-
-func (external) SubscriptionFailure(string) error { return nil }
+func (external) StopWarning(driver.Partition) string { return "" }
 
 func (external) OfferDown(context.Context, driver.Partition) (driver.Offer, error) {
 	return driver.Offer{}, errors.ErrUnsupported
@@ -71,22 +62,10 @@ func (external) OlderDestination(driver.Offer) string { return "" }
 
 func (external) Arriving(string) error { return nil }
 
-func (external) PrepareFreeze(context.Context, driver.Partition) error { return errors.ErrUnsupported }
-
-func (external) Settle(context.Context, driver.Partition) error { return nil }
-
 func (external) Compare(context.Context, driver.Partition, driver.Offer) ([]Difference, error) {
 	return nil, nil
 }
 
 func (external) RecognizeStandby(driver.Partition) (ours, known bool) { return false, false }
 
-func (external) Unpromoted(string) bool { return false }
-
 func (external) KeepStandby(driver.Partition, string) error { return nil }
-
-func (external) Paused(context.Context, driver.Partition, string) (bool, error) { return false, nil }
-
-func (external) StopPaused(context.Context, driver.Partition, string) error { return nil }
-
-func (external) LostWrites(driver.Partition) (bool, error) { return false, nil }

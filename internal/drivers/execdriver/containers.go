@@ -1,29 +1,13 @@
 package execdriver
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/naradctl/naradctl-plane/driver"
-	"github.com/naradctl/naradctl-plane/internal/drivers/contract"
-	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 	"github.com/naradctl/naradctl-plane/internal/listen"
 )
-
-// Locate is unsupported: the agent finds the service by its files.
-func (*Driver) Locate(string) (contract.Running, error) {
-	return contract.Running{}, errors.ErrUnsupported
-}
-
-// MakeMovable has no steps: each blocker names its own remedy.
-func (*Driver) MakeMovable(context.Context, string) []hostcmd.Step { return nil }
-
-// Provision installs nothing: that is left to the operator.
-func (*Driver) Provision(context.Context, []byte) ([]string, error) { return nil, nil }
 
 // StopWarning implements contract.Hooks.
 func (d *Driver) StopWarning(p driver.Partition) string {
@@ -64,6 +48,3 @@ func names(processes []openfiles.Process) string {
 	}
 	return strings.Join(list, ", ")
 }
-
-// StopDeadline is zero: any limit is hidden in the stop command.
-func (*Driver) StopDeadline(driver.Partition) time.Time { return time.Time{} }

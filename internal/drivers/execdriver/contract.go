@@ -5,7 +5,6 @@ import (
 	"errors"
 
 	"github.com/naradctl/naradctl-plane/driver"
-	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/drivers/contract"
 	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
 )
@@ -15,13 +14,10 @@ var _ contract.Driver = (*Driver)(nil)
 // Traits implements contract.Hooks.
 func (*Driver) Traits() contract.Traits { return contract.Traits{RunsCommands: true} }
 
+// Extras has none: the driver knows its service only by commands.
+func (*Driver) Extras() contract.Extras { return contract.Extras{} }
+
 // The remaining methods are the hooks in which this driver has nothing to do.
-
-// SetUnloggedRule ignores the rule: a file move carries every file.
-func (*Driver) SetUnloggedRule(func(topic string) bool) {}
-
-// Waives is false: there are no warm moves.
-func (*Driver) Waives(cluster.Topic, driver.Partition, driver.Difference) bool { return false }
 
 // Anchors has none, so the agent samples the directory.
 func (*Driver) Anchors(driver.Partition) []string { return nil }
@@ -34,9 +30,6 @@ func (*Driver) IsServer(string) bool { return true }
 
 // OwnsFile is false: the driver writes no files.
 func (*Driver) OwnsFile(string) bool { return false }
-
-// LacksData is false: the driver does not know the service's files.
-func (*Driver) LacksData(driver.Partition) bool { return false }
 
 // Servers is unsupported: the commands cannot list services.
 func (*Driver) Servers() (map[string]int, error) { return nil, errors.ErrUnsupported }
@@ -56,23 +49,8 @@ func (*Driver) HandOver(context.Context, driver.Partition) ([]hostcmd.Step, erro
 // CheckAdoption accepts every service.
 func (*Driver) CheckAdoption(context.Context, driver.Partition) ([]string, error) { return nil, nil }
 
-// RestoreWarnings has none: the driver does not know the service's configuration.
-func (*Driver) RestoreWarnings(driver.Partition) []string { return nil }
-
-// ArchiveFailure is nil: the probe command reports only health.
-func (*Driver) ArchiveFailure(string) error { return nil }
-
-// SubscriptionFailure is nil: the probe command reports only health.
-func (*Driver) SubscriptionFailure(string) error { return nil }
-
 // Arriving has nothing to forget.
 func (*Driver) Arriving(string) error { return nil }
-
-// PrepareFreeze is unsupported: there is no command for it.
-func (*Driver) PrepareFreeze(context.Context, driver.Partition) error { return errors.ErrUnsupported }
-
-// Settle has nothing to wait for once Open has returned.
-func (*Driver) Settle(context.Context, driver.Partition) error { return nil }
 
 // OlderDestination is empty: there are no warm moves.
 func (*Driver) OlderDestination(driver.Offer) string { return "" }
@@ -85,17 +63,5 @@ func (*Driver) Compare(context.Context, driver.Partition, driver.Offer) ([]contr
 // RecognizeStandby knows no standby.
 func (*Driver) RecognizeStandby(driver.Partition) (ours, known bool) { return false, false }
 
-// Unpromoted is false: there are no standbys.
-func (*Driver) Unpromoted(string) bool { return false }
-
 // KeepStandby has nothing to do: a file move's copy starts as it is.
 func (*Driver) KeepStandby(driver.Partition, string) error { return nil }
-
-// Paused is false: Freeze stops the service.
-func (*Driver) Paused(context.Context, driver.Partition, string) (bool, error) { return false, nil }
-
-// StopPaused has nothing to stop.
-func (*Driver) StopPaused(context.Context, driver.Partition, string) error { return nil }
-
-// LostWrites is false: a stopped service has all of its writes on disk.
-func (*Driver) LostWrites(driver.Partition) (bool, error) { return false, nil }

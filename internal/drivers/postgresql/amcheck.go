@@ -86,7 +86,7 @@ func (c *indexChecks) failed(indexes []index) []index {
 	return slices.DeleteFunc(slices.Clone(indexes), func(i index) bool { return c.results[i.indexID].err == nil })
 }
 
-// Checking implements contract.Hooks.
+// Checking implements contract.Libraries.
 func (d *Driver) Checking(dir string) string {
 	if text := d.instances.Get(dir).checks.activity.Load(); text != nil {
 		return *text

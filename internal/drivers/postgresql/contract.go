@@ -18,6 +18,15 @@ func (*Driver) Traits() contract.Traits {
 	}
 }
 
+// Extras implements contract.Hooks.
+func (d *Driver) Extras() contract.Extras {
+	return contract.Extras{
+		Libraries: d, Unlogged: d,
+		ArchiveFailure: d.ArchiveFailure, SubscriptionFailure: d.SubscriptionFailure,
+		PrepareFreeze: d.PrepareFreeze, Unpromoted: d.Unpromoted,
+	}
+}
+
 // The remaining methods are the hooks in which this driver has nothing to do.
 
 // NumericOwners is false: the files belong to the server's user on each host.
@@ -26,14 +35,8 @@ func (*Driver) NumericOwners() bool { return false }
 // OwnsFile is false: the driver does not recreate deleted files.
 func (*Driver) OwnsFile(string) bool { return false }
 
-// LacksData is false: PostgreSQL itself refuses to start without its files.
-func (*Driver) LacksData(driver.Partition) bool { return false }
-
 // CheckAdoption accepts every server: Offer reports what would block its move.
 func (*Driver) CheckAdoption(context.Context, driver.Partition) ([]string, error) { return nil, nil }
-
-// RestoreWarnings has none: a backup does not start without its configuration.
-func (*Driver) RestoreWarnings(driver.Partition) []string { return nil }
 
 // Start is Open: an empty directory is never a cluster.
 func (d *Driver) Start(ctx context.Context, p driver.Partition) error { return d.Open(ctx, p, false) }
@@ -41,14 +44,5 @@ func (d *Driver) Start(ctx context.Context, p driver.Partition) error { return d
 // NoteServers ignores the processes: the driver finds the postmaster itself.
 func (*Driver) NoteServers(driver.Partition, []openfiles.Process) {}
 
-// Settle has nothing to wait for once Open has returned.
-func (*Driver) Settle(context.Context, driver.Partition) error { return nil }
-
-// Paused is false: Cutover stops the server.
-func (*Driver) Paused(context.Context, driver.Partition, string) (bool, error) { return false, nil }
-
-// StopPaused has nothing to stop.
-func (*Driver) StopPaused(context.Context, driver.Partition, string) error { return nil }
-
-// LostWrites is false: a stopped server has all of its writes on disk.
-func (*Driver) LostWrites(driver.Partition) (bool, error) { return false, nil }
+// StopWarning is empty: a stop that loses writes fails the freeze.
+func (*Driver) StopWarning(driver.Partition) string { return "" }

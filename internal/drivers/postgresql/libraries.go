@@ -59,7 +59,7 @@ func (v versions) of(l libraries) (out []string) {
 	return out
 }
 
-// WarmFits implements contract.Hooks. It keeps the libraries' names, because a standby cannot run without them.
+// WarmFits implements contract.Libraries. It keeps the libraries' names, because a standby cannot run without them.
 func (*Driver) WarmFits(fits string) string {
 	parts := strings.Split(fits, ", ")
 	for i, part := range parts {
@@ -109,7 +109,7 @@ func (s *server) noteCrossing(ctx context.Context, source spec) error {
 	return ctx.Err()
 }
 
-// RequiresWarm implements contract.Hooks.
+// RequiresWarm implements contract.Libraries.
 func (d *Driver) RequiresWarm(ctx context.Context, p driver.Partition, offer driver.Offer) (string, error) {
 	source, err := decodeSpec(offer.Spec)
 	if err != nil {

@@ -24,7 +24,7 @@ const (
 // collationReport has at most one error.
 type collationReport struct{ notice, failure error }
 
-// CollationStatus implements contract.Hooks.
+// CollationStatus implements contract.Libraries.
 func (d *Driver) CollationStatus(dir string) (notice, failure error) {
 	if r := d.instances.Get(dir).checks.report.Load(); r != nil {
 		return r.notice, r.failure

@@ -1,0 +1,109 @@
+package contract
+
+import (
+	"context"
+	"net/netip"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
+	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
+)
+
+// Extras are the hooks that only one driver has. A driver sets its own, and the agent skips those that are nil. Hooks
+// that depend on each other form an interface.
+type Extras struct {
+	// Compose:
+
+	Containers Containers
+
+	// PostgreSQL:
+
+	Libraries Libraries
+	Unlogged  Unlogged
+	// ArchiveFailure returns why the server in dir could not archive its log at a recent probe. It does no I/O.
+	ArchiveFailure func(dir string) error
+	// SubscriptionFailure returns which subscriptions of the server in dir had stopped at a recent probe. It does no
+	// I/O.
+	SubscriptionFailure func(dir string) error
+	// PrepareFreeze is a file move's counterpart of PrepareCutover. It waits for work that would delay Freeze, while
+	// clients are served. The freeze may never come.
+	PrepareFreeze func(ctx context.Context, p driver.Partition) error
+	// Unpromoted reports whether the stopped server in dir is still a standby, which has accepted no write even if its
+	// files have changed.
+	Unpromoted func(dir string) bool
+
+	// Redis:
+
+	Pauses Pauses
+	// LacksData reports whether the server is configured to persist its data, but has no files that hold it. It changes
+	// nothing, and may run concurrently with any other call.
+	LacksData func(p driver.Partition) bool
+	// RestoreWarnings describes how the service of a stopped backup would differ from the original. It changes nothing.
+	RestoreWarnings func(p driver.Partition) []string
+	// Settle waits until a service that a move has opened needs nothing more from the driver.
+	Settle func(ctx context.Context, p driver.Partition) error
+}
+
+// Containers serves a driver whose services are run by a container engine.
+type Containers interface {
+	// Locate returns the service in dir within a few seconds. It may run concurrently with any other call. The agent
+	// uses it instead of looking for the processes that use the directory.
+	Locate(dir string) (Running, error)
+	// MakeMovable returns the steps that bring all data of the service into dir.
+	MakeMovable(ctx context.Context, dir string) []hostcmd.Step
+	// Provision installs what the offered service needs on this host, such as images. A real move calls it after each
+	// Preflight that has found no blocker. An error means that it has not finished.
+	Provision(ctx context.Context, spec []byte) (blockers []string, err error)
+	// StopDeadline returns when the grace period ends that the service's configuration gives its latest stop. Until
+	// then, that stop is not reported as hung. It does no I/O, and may run concurrently with any other call.
+	StopDeadline(p driver.Partition) time.Time
+}
+
+// Running describes a service as its driver sees it.
+type Running struct {
+	// Name describes it to an operator.
+	Name string
+	// Processes is empty if the service does not run.
+	Processes []openfiles.Process
+	// Listeners are the TCP addresses at which other hosts reach it.
+	Listeners []netip.AddrPort
+}
+
+// Libraries lets an operator's warm move cross versions of the libraries that the order of a service's data depends on.
+type Libraries interface {
+	// WarmFits returns a store's compatibility string without what Compare checks the data against.
+	WarmFits(fits string) string
+	// RequiresWarm explains why this host must not receive the offered service as files, or returns "".
+	RequiresWarm(ctx context.Context, p driver.Partition, offer driver.Offer) (string, error)
+	// Checking describes a check that Compare has left running on the standby in dir, and that may delay its replay.
+	// It does no I/O.
+	Checking(dir string) string
+	// CollationStatus returns the state of that check's repetition on the promoted server: a notice while it runs or
+	// leaves a step to the operator, or a failure. It does no I/O.
+	CollationStatus(dir string) (notice, failure error)
+}
+
+// Unlogged lets an operator accept that a warm move leaves unlogged relations empty. An audit uses only Waives, so that
+// a mistake in the rule cannot excuse itself.
+type Unlogged interface {
+	// SetUnloggedRule passes a function that reports whether a topic lets unlogged relations arrive empty. It precedes
+	// all other calls.
+	SetUnloggedRule(allowsEmpty func(topic string) bool)
+	// Waives reports whether the topic's settings excuse a difference that Audit has returned for p.
+	Waives(topic cluster.Topic, p driver.Partition, d driver.Difference) bool
+}
+
+// Pauses manages a server that Cutover leaves running, because its latest writes exist only in memory. Methods that
+// take files work behind the fence: it is where the partition's files are.
+type Pauses interface {
+	// Paused reports whether the process that Cutover froze still runs, and is still frozen.
+	Paused(ctx context.Context, p driver.Partition, files string) (bool, error)
+	// StopPaused writes that process's data to the files and ends it. It does nothing if there is no such process. It
+	// has no deadline, because it takes as long as a snapshot, and must fail when it stops making progress.
+	StopPaused(ctx context.Context, p driver.Partition, files string) error
+	// LostWrites reports whether the open server may lack writes, because the frozen process had exited. The answer
+	// holds until the next StartReplication, and DialSource fails meanwhile.
+	LostWrites(p driver.Partition) (bool, error)
+}
