@@ -35,8 +35,6 @@ var (
 // copiesOver returns a group that moves each dataset over a network, with TLS.
 func copiesOver(n network) func(context.Context, *env, *harness.Cluster) {
 	return func(ctx context.Context, e *env, _ *harness.Cluster) {
-		args := e.secureLink()
-		defer harness.Plain()
 		measure := func(opts harness.Options) {
 			for _, d := range datasets {
 				if strings.Contains(strings.ToLower(d.name), strings.ToLower(e.dataset)) {
@@ -45,22 +43,23 @@ func copiesOver(n network) func(context.Context, *env, *harness.Cluster) {
 			}
 		}
 		if n.bitsPerSecond == 0 {
-			measure(harness.Options{ControllerArgs: args, AgentArgs: args})
+			measure(e.withTLS(harness.Options{}))
 			return
 		}
 		e.eachRTT("copies at "+n.name, []time.Duration{time.Millisecond}, func(string) {
 			must.Do(e.link.SetRate(n.bitsPerSecond))
 			defer func() { must.Do(e.link.SetRate(0)) }()
-			measure(e.acrossLink(args...))
+			measure(e.withTLS(e.acrossLink()))
 		})
 	}
 }
 
-// secureLink returns the daemons' arguments for TLS on loopback and across the link. Undo it with harness.Plain.
-func (e *env) secureLink() []string {
-	return must.Get(harness.SecureWith(e.dir, func(cert *x509.Certificate) {
+// withTLS adds TLS to opts, with a certificate that is valid on loopback and across the link.
+func (e *env) withTLS(opts harness.Options) harness.Options {
+	must.Do(opts.SecureWith(e.dir, func(cert *x509.Certificate) {
 		cert.IPAddresses = append(cert.IPAddresses, net.ParseIP(fabric.NearHost), net.ParseIP(fabric.FarHost))
 	}))
+	return opts
 }
 
 // copyDataset alternates between moves by the previous release, moves by this one, and rsync.

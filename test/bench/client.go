@@ -60,7 +60,7 @@ func (e *env) drainUnderLoad(ctx context.Context, binary string, kinds ...*drain
 	// Let the consumers work off the backlog first.
 	ledger := harness.NewLedger()
 	consuming, end := context.WithCancel(ctx)
-	load := harness.NewLoad(ledger, c.AgentAddresses()[:2])
+	load := c.NewLoad(ledger, c.AgentAddresses()[:2])
 	defer load.WaitConsumers()
 	defer end()
 	for i := range 2 {

@@ -54,7 +54,7 @@ func proposeSoon(ctx context.Context, c *harness.Cluster, but string, n uint32) 
 	for ctx.Err() == nil {
 		for _, a := range addresses {
 			attempt, cancel := context.WithTimeout(ctx, time.Second)
-			_, err := harness.ClientsOf(a).UpdateSettings(attempt, &planev1.UpdateSettingsRequest{
+			_, err := c.ClientsOf(a).UpdateSettings(attempt, &planev1.UpdateSettingsRequest{
 				Settings: &planev1.Settings{MaxPasses: &passes},
 			})
 			cancel()
@@ -102,7 +102,7 @@ func (e *env) assign(ctx context.Context, c *harness.Cluster) {
 			if err != nil {
 				return nil, err
 			}
-			return harness.ClientsOf(address).CreateTopic(long, req)
+			return c.ClientsOf(address).CreateTopic(long, req)
 		}
 		must.Get(harness.Call(ctx, c.API, create, &planev1.CreateTopicRequest{
 			Name: fmt.Sprintf("large-%d", i), Partitions: n, RequestId: fmt.Sprintf("bench-large-%d", i),
@@ -130,7 +130,7 @@ func awaitCaughtUp(ctx context.Context, c *harness.Cluster, p *harness.Process) 
 	must.Do(harness.Poll(ctx, p.Name+" is current", func() error {
 		attempt, cancel := context.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
-		_, err := harness.ClientsOf(p.Address).GetAssignment(attempt, &planev1.GetAssignmentRequest{TopicId: 1})
+		_, err := c.ClientsOf(p.Address).GetAssignment(attempt, &planev1.GetAssignmentRequest{TopicId: 1})
 		return err
 	}))
 }

@@ -25,9 +25,7 @@ func copies(ctx context.Context, e *env, _ *harness.Cluster) {
 		ratioAtLeast(0.9), "against a bare loop: read, one loopback TCP connection, write, sync"),
 		compared(fmt.Sprintf("copy of 8 partitions at once, %d MiB in all", e.sizeMiB), eight, bareEight, "MB/s",
 			ratioAtLeast(0.9), "against 8 such loops at once"))
-	credentials := must.Get(harness.SecureWith(e.dir))
-	defer harness.Plain()
-	secured, _ := e.copyOnce(ctx, harness.Options{ControllerArgs: credentials, AgentArgs: credentials}, 1)
+	secured, _ := e.copyOnce(ctx, e.withTLS(harness.Options{}), 1)
 	e.add(compared(fmt.Sprintf("copy of one partition of %d MiB with TLS", e.sizeMiB), secured, plain, "MB/s", reported,
 		"against the same without"))
 }
@@ -76,7 +74,7 @@ func fill(ctx context.Context, c *harness.Cluster, ledger *harness.Ledger, topic
 	for _, agent := range c.Agents {
 		direct = append(direct, agent.Listen)
 	}
-	load := harness.NewLoad(ledger, direct)
+	load := c.NewLoad(ledger, direct)
 	const producers, value = 4, 4096
 	for range producers {
 		load.Produce(ctx, harness.Producer{

@@ -62,7 +62,7 @@ func logOf(record func(n int) []byte) func(context.Context, *env, harness.Option
 				value := record(n)
 				req.Records, size = append(req.Records, &nodev1.ProduceRecord{Value: value}), size-len(value)
 			}
-			must.Get(harness.Data(c.Agents[0].Listen).Produce(ctx, req))
+			must.Get(c.Data(c.Agents[0].Listen).Produce(ctx, req))
 		}
 		must.Do(harness.Poll(ctx, "the ingress queues are empty", func() error { return c.API.QueuesEmpty(ctx) }))
 		must.Get(c.AddAgent(ctx, "agent-2"))

@@ -68,7 +68,7 @@ func estimates(ctx context.Context, e *env, c *harness.Cluster) {
 	must.Do(c.API.UpdateSettings(ctx, &planev1.Settings{
 		RebalancePaused: new(false), CopyRatePerNode: new(uint64(estimateRate)),
 	}))
-	load := harness.NewLoad(ledger, c.AgentAddresses()[:2])
+	load := c.NewLoad(ledger, c.AgentAddresses()[:2])
 	load.Produce(ctx, harness.Producer{Topic: "estimated", Batch: 10, Size: 1024, Every: 50 * time.Millisecond})
 	defer load.StopProducers()
 

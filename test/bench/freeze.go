@@ -99,7 +99,7 @@ func (e *env) frozenOnce(ctx context.Context, c *harness.Cluster, topic string, 
 	if k.mib > 0 {
 		fill(ctx, c, harness.NewLedger(), topic, k.mib)
 	}
-	load := harness.NewLoad(harness.NewLedger(), c.AgentAddresses())
+	load := c.NewLoad(harness.NewLedger(), c.AgentAddresses())
 	write(ctx, load, topic, k.writes*copyRate)
 	defer load.StopProducers()
 	move := must.Get(start(ctx, c, topic, 0, "agent-1", "agent-2"))

@@ -94,7 +94,7 @@ func startConsumers(ctx context.Context, c *harness.Cluster) (printed <-chan tim
 	var wg sync.WaitGroup
 	for i := range idleClients {
 		args := []string{"consume", idleTopic, "--follow", "--ack", "--group", fmt.Sprint("group-", i)}
-		cmd := exec.CommandContext(ctx, c.Release, append(args, harness.Reach(c.ControllerAddresses()...)...)...)
+		cmd := exec.CommandContext(ctx, c.Release, append(args, c.Reach(c.ControllerAddresses()...)...)...)
 		cmd.Stderr = os.Stderr
 		out := bufio.NewScanner(must.Get(cmd.StdoutPipe()))
 		must.Do(cmd.Start())
@@ -120,7 +120,7 @@ func deliver(ctx context.Context, c *harness.Cluster, printed <-chan time.Time, 
 	defer cancel()
 	records := []*nodev1.ProduceRecord{{Key: []byte(strconv.Itoa(key)), Value: []byte("value")}}
 	began := time.Now()
-	must.Get(harness.Data(c.Agents[0].Address).Produce(ctx, &nodev1.ProduceRequest{Topic: idleTopic, Records: records}))
+	must.Get(c.Data(c.Agents[0].Address).Produce(ctx, &nodev1.ProduceRequest{Topic: idleTopic, Records: records}))
 	for range idleClients {
 		select {
 		case at := <-printed:

@@ -131,18 +131,17 @@ func (e *env) acrossLink(daemonArgs ...string) harness.Options {
 func remoteCopies(ctx context.Context, e *env, _ *harness.Cluster) {
 	name := fmt.Sprintf("copy of one partition of %d MB", e.remoteMB)
 	e.eachRTT(name, []time.Duration{20 * time.Millisecond}, func(name string) {
-		e.remoteCopy(ctx, name, nil, "--insecure")
-		args := e.secureLink()
-		defer harness.Plain()
-		e.remoteCopy(ctx, name+", TLS", loadTLS(e.dir), args...)
+		e.remoteCopy(ctx, name, nil, e.acrossLink("--insecure"))
+		opts := e.withTLS(e.acrossLink())
+		e.remoteCopy(ctx, name+", TLS", loadTLS(e.dir), opts)
 	})
 }
 
 // remoteCopy alternates between a bare stream, a move between idle agents, and a move back while both agents serve a
 // producer of another topic, to which the copy yields.
-func (e *env) remoteCopy(ctx context.Context, name string, secure *tls.Config, daemonArgs ...string) {
+func (e *env) remoteCopy(ctx context.Context, name string, secure *tls.Config, opts harness.Options) {
 	size := e.remoteMB * 1e6
-	c, topicID := e.filled(ctx, e.acrossLink(daemonArgs...), 1, size>>20)
+	c, topicID := e.filled(ctx, opts, 1, size>>20)
 	defer c.KillAll()
 	must.Get(c.API.CreateTopic(ctx, "served", 4))
 	must.Do(c.API.AwaitOpen(ctx, "served"))
@@ -154,7 +153,7 @@ func (e *env) remoteCopy(ctx context.Context, name string, secure *tls.Config, d
 	for range e.runs {
 		stream = append(stream, e.bareStream(secure, size)/1e6)
 		idle = append(idle, moveFrom(c.Agents[0]))
-		load := harness.NewLoad(harness.NewLedger(), c.AgentAddresses())
+		load := c.NewLoad(harness.NewLedger(), c.AgentAddresses())
 		load.Produce(ctx, harness.Producer{Topic: "served", Batch: 100, Size: 100, Every: 20 * time.Millisecond})
 		backoff.Sleep(ctx, 500*time.Millisecond) // lets the producer reach both agents
 		serving = append(serving, moveFrom(c.Agents[1]))

@@ -61,7 +61,7 @@ func (e *env) throughProxy(ctx context.Context, kind string) (result stores.Prox
 	newHost := func(dir string) (stores.Store, error) { return stores.NewBuiltin(kind, dir) }
 	e.withStorePair(ctx, newHost, func(p *storePair) {
 		proxy, err := stores.StartProxy(ctx, examples, p.Release, kind, "db", filepath.Join(p.dir, "proxy"),
-			harness.Reach(p.ControllerAddresses()...)...)
+			p.Reach(p.ControllerAddresses()...)...)
 		defer proxy.Stop()
 		must.Do(err)
 		result = must.Get(proxy.UnderLoad(ctx, 16, func(more func() error) {

@@ -32,8 +32,7 @@ type reusable struct {
 // eachReusable measures a log and a directory, with TLS across the link.
 func (e *env) eachReusable(ctx context.Context, what string, measure func(name string, r reusable)) {
 	e.eachRTT(what, []time.Duration{20 * time.Millisecond}, func(string) {
-		opts := e.acrossLink(e.secureLink()...)
-		defer harness.Plain()
+		opts := e.withTLS(e.acrossLink())
 		for _, kind := range []struct {
 			name   string
 			create func(context.Context, harness.Options) reusable

@@ -32,8 +32,7 @@ type rewritten struct {
 
 // withRewriter calls measure with a new cluster of a release. fill may add files to the service's directory.
 func (e *env) withRewriter(ctx context.Context, binary string, mib int64, fill func(string), measure func(rewritten)) {
-	opts := e.acrossLink(e.secureLink()...)
-	defer harness.Plain()
+	opts := e.withTLS(e.acrossLink())
 	opts.Release, opts.Dir = binary, must.Get(os.MkdirTemp(e.dir, "cluster-"))
 	r := rewritten{e.cluster(ctx, opts, 0), rewriterControl(must.Get(os.MkdirTemp(e.dir, "control-")))}
 	defer r.control.kill()
@@ -153,7 +152,7 @@ func expectedDowntimes(ctx context.Context, e *env, _ *harness.Cluster) {
 			e.withRewriter(ctx, e.release, 48, nil, func(r rewritten) {
 				r.control.set("rate", 1500)
 				e.atRate(40e6, func() {
-					leader := harness.ClientsOf(must.Get(leaderAddress(ctx, r.Cluster)))
+					leader := r.ClientsOf(must.Get(leaderAddress(ctx, r.Cluster)))
 					plan := must.Get(leader.PlanMoves(ctx, &planev1.PlanMovesRequest{Topic: "db", To: "agent-2"}))
 					dryRun = append(dryRun, milli(plan.GetRequested().GetForecast().GetPause().AsDuration()))
 					forecast := followForecast(ctx, r.Cluster)

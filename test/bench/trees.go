@@ -147,7 +147,7 @@ func (e *env) moveTree(ctx context.Context, binary, tree string, s *treeSamples)
 
 	adoptFiles(ctx, c, "tree", tree)
 	dryRun := &planev1.PlanMovesRequest{Topic: "tree", To: "agent-2"}
-	plan := must.Get(harness.ClientsOf(must.Get(leaderAddress(ctx, c))).PlanMoves(ctx, dryRun))
+	plan := must.Get(c.ClientsOf(must.Get(leaderAddress(ctx, c))).PlanMoves(ctx, dryRun))
 	s.estimate = append(s.estimate, milli(plan.GetRequested().GetForecast().GetPause().AsDuration()))
 	elapsed, record := e.timeMove(ctx, c, "tree", "agent-2")
 	s.move = append(s.move, milli(elapsed))

@@ -28,7 +28,6 @@ import (
 
 func startSecured(t *testing.T, controllers, agents int) *env {
 	t.Helper()
-	usesTLS(t)
 	return startWith(t, controllers, agents, func(o *harness.Options) {
 		o.Secured, o.ControllerArgs = true, slices.Concat(o.ControllerArgs, patient)
 	})
@@ -48,7 +47,7 @@ func (e *env) followAdmitAdvice(p *harness.Process) {
 	advice := regexp.MustCompile(`naradctl-plane cluster access (admit ` + p.Name + ` --host [\d.]+)`)
 	var command [][]byte
 	e.until(p.Name+" is refused", func() error {
-		resp, err := harness.Get(e.ctx, p.Address, "/readyz")
+		resp, err := e.cluster.Get(e.ctx, p.Address, "/readyz")
 		if err != nil {
 			return err
 		}
@@ -94,7 +93,7 @@ func TestSecuredClusterChangesItsHosts(t *testing.T) {
 	p.Args[slices.Index(p.Args, p.DataDir)] = backup
 	e.must(p.Start())
 	e.until("the removed node refuses producers", func() error {
-		_, err := harness.Data(p.Address).Produce(e.ctx,
+		_, err := e.cluster.Data(p.Address).Produce(e.ctx,
 			&nodev1.ProduceRequest{Topic: "unused", Records: []*nodev1.ProduceRecord{{Value: []byte("x")}}})
 		return harness.Check(err != nil && strings.Contains(err.Error(), "not a member"), "%v", err)
 	})
@@ -201,7 +200,7 @@ func TestUnregisteredDirectoryAcceptsNothing(t *testing.T) {
 	e.until("the agent is refused", func() error { return harness.Check(!agent.Running(), "it runs") })
 	e.must(e.cluster.Controllers[0].Kill())
 	produce := func() error {
-		_, err := harness.Data(agent.Address).Produce(e.ctx,
+		_, err := e.cluster.Data(agent.Address).Produce(e.ctx,
 			&nodev1.ProduceRequest{Topic: "orders", Records: []*nodev1.ProduceRecord{{Value: []byte("x")}}})
 		return err
 	}

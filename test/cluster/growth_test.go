@@ -19,7 +19,7 @@ import (
 // inBackground runs a command until the test ends, and returns its output lines.
 func (e *env) inBackground(args ...string) *bufio.Scanner {
 	ctx, cancel := context.WithCancel(e.ctx)
-	args = append(args, harness.Reach(e.cluster.ControllerAddresses()...)...)
+	args = append(args, e.cluster.Reach(e.cluster.ControllerAddresses()...)...)
 	cmd := exec.CommandContext(ctx, binaries.release, args...)
 	out, err := cmd.StdoutPipe()
 	e.must(err)

@@ -44,7 +44,7 @@ func (c *historyClients) readOne(ctx context.Context, address string, index uint
 	p := c.register.Call(fmt.Sprint(index), history.Op{}, c.now())
 	attempt, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	got, err := harness.ClientsOf(address).GetAssignment(attempt,
+	got, err := c.cluster.ClientsOf(address).GetAssignment(attempt,
 		&planev1.GetAssignmentRequest{TopicId: c.topic.GetTopicId(), Index: index})
 	if err != nil {
 		p.Drop()
@@ -64,7 +64,7 @@ func (c *historyClients) move(ctx context.Context, address string, agents []stri
 		index, to := uint32(i)%c.topic.GetPartitions(), agents[i/int(c.topic.GetPartitions())%len(agents)]
 		p := c.register.Call(fmt.Sprint(index), history.Op{Kind: history.SetTarget, To: to}, c.now())
 		attempt, cancel := context.WithTimeout(ctx, 5*time.Second)
-		got, err := harness.ClientsOf(address).StartMove(attempt, &planev1.StartMoveRequest{
+		got, err := c.cluster.ClientsOf(address).StartMove(attempt, &planev1.StartMoveRequest{
 			Topic: c.topic.GetName(), Index: index, To: to,
 		})
 		cancel()

@@ -140,7 +140,7 @@ func TestI10SuspendedSourceAppendsNothing(t *testing.T) {
 		return bytes
 	}
 	before := stored()
-	direct := harness.NewLoad(s.ledger, []string{source.Address})
+	direct := s.cluster.NewLoad(s.ledger, []string{source.Address})
 	for range 4 {
 		direct.Produce(s.ctx, harness.Producer{
 			Topic: "orders", Batch: 5, Size: 1000, Pause: time.Millisecond, Keys: 64,
@@ -242,7 +242,7 @@ func (e *env) terms() string {
 	e.Helper()
 	var out []string
 	for _, p := range e.cluster.Controllers {
-		s, err := harness.ClientsOf(p.Address).GetControllerState(e.ctx, &planev1.GetControllerStateRequest{})
+		s, err := e.cluster.ClientsOf(p.Address).GetControllerState(e.ctx, &planev1.GetControllerStateRequest{})
 		e.must(err)
 		out = append(out, fmt.Sprintf("%s: %s leads in term %d", p.Name, s.GetLeader(), s.GetTerm()))
 	}

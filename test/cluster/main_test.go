@@ -4,7 +4,7 @@
 // main_test.go starts a cluster with clients, and steps_test.go has the shared actions and waits. pages_test.go replays
 // the transcripts in the manual. Each other file covers one feature or class of faults.
 //
-// Tests mostly wait, so they call t.Parallel, unless they use TLS or saturate the machine.
+// Tests mostly wait, so they call t.Parallel, unless a comment says why they need the machine to themselves.
 package cluster_test
 
 import (
@@ -95,16 +95,10 @@ func startWith(t *testing.T, controllers, agents int, change func(*harness.Optio
 		HandoffTtl: durationpb.New(2 * time.Second), ForcePromoteAfter: durationpb.New(time.Second),
 		ReclaimAdoptedAfter: durationpb.New(0),
 	}))
-	e.owners = harness.WatchOwners(e.clients, c.ControllerAddresses())
-	e.load = harness.NewLoad(e.ledger, c.AgentAddresses())
+	e.owners = e.cluster.WatchOwners(e.clients, c.ControllerAddresses())
+	e.load = e.cluster.NewLoad(e.ledger, c.AgentAddresses())
 	t.Cleanup(func() { e.finish(); e.load.WaitConsumers(); e.owners.Wait() })
 	return e
-}
-
-// usesTLS declares that the test switches the harness, and so the whole process, to TLS. Such a test must run alone.
-func usesTLS(t *testing.T) {
-	t.Setenv("CLUSTER_TEST_TLS", t.Name()) // panics in a parallel test
-	t.Cleanup(harness.Plain)
 }
 
 func (e *env) must(err error) {
@@ -165,7 +159,7 @@ func (e *env) fill(topic string, bytes int) { e.fillWith(topic, bytes, false) }
 // fillWith is fill with a choice of values: random ones, or ones that compress very well.
 func (e *env) fillWith(topic string, bytes int, random bool) {
 	e.Helper()
-	load := harness.NewLoad(e.ledger, e.cluster.AgentAddresses())
+	load := e.cluster.NewLoad(e.ledger, e.cluster.AgentAddresses())
 	load.Produce(e.ctx, harness.Producer{
 		Topic: topic, Batch: 200, Size: 4096, Records: uint64(bytes / 4096), Keys: 64, Random: random,
 	})

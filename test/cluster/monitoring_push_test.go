@@ -104,7 +104,7 @@ func (e *env) pushedLikeScraped(prometheus string, p *harness.Process, instance 
 		e.must(err)
 		queries = append(queries, text...)
 	}
-	res, err := harness.Get(e.ctx, p.Address, "/metrics")
+	res, err := e.cluster.Get(e.ctx, p.Address, "/metrics")
 	e.must(err)
 	defer res.Body.Close()
 	page, err := io.ReadAll(res.Body)

@@ -143,7 +143,6 @@ func TestMovesTellWhatClientsWillSee(t *testing.T) {
 	if !inOwnNetwork(t) {
 		return
 	}
-	usesTLS(t)
 	networkHost{t: t}.sh(`ip link set lo up
 		ip link add name public up type bridge; ip address add %s254/24 dev public
 		ip link add name private up type bridge; ip address add %s254/24 dev private`, publicNetwork, privateNetwork)

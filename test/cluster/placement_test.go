@@ -56,8 +56,8 @@ func (e *env) joinWithRedis(node string) stores.Store {
 // A secured cluster with two pools and a pinned database goes through a join outside the rebalance window, a drain
 // and a full disk. Each obstacle is cleared with the command that the cluster suggests.
 func TestPlacementRulesAndRetention(t *testing.T) {
+	t.Parallel()
 	disk := mounts.NewSmall(t, 100<<20)
-	usesTLS(t)
 	e := startWith(t, 1, 0, func(o *harness.Options) {
 		o.Secured, o.ControllerArgs = true, slices.Concat(o.ControllerArgs, patient)
 		o.Place = func(name string) (p harness.Placement, err error) {
@@ -115,7 +115,7 @@ func TestPlacementRulesAndRetention(t *testing.T) {
 	e.verdict()
 
 	// A disk without a single free byte recovers when the retention is shortened.
-	archive := harness.NewLoad(harness.NewLedger(), []string{e.cluster.Process("fast-2").Address})
+	archive := e.cluster.NewLoad(harness.NewLedger(), []string{e.cluster.Process("fast-2").Address})
 	archive.Produce(e.ctx, harness.Producer{Topic: "archive", Batch: 100, Size: 4096, Records: 8000, Keys: 64})
 	archive.WaitProducers()
 	e.says("would delete 8000 records", "topic", "update", "archive", "--retention", "1s", "--dry-run")

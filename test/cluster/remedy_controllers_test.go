@@ -99,11 +99,10 @@ func TestRemedyForUnconfirmedPartitions(t *testing.T) {
 }
 
 func TestRemedyForAnExpiringCertificate(t *testing.T) {
-	usesTLS(t)
+	t.Parallel()
 	e := startWith(t, 1, 1, func(o *harness.Options) {
-		flags := secureWith(t, o.Dir, "tls init", "tls issue host --host 127.0.0.1 --days 1")
-		o.ControllerArgs = slices.Concat(o.ControllerArgs, patient, flags)
-		o.AgentArgs = slices.Concat(o.AgentArgs, flags)
+		secureWith(t, o, "tls init", "tls issue host --host 127.0.0.1 --days 1")
+		o.ControllerArgs = slices.Concat(o.ControllerArgs, patient)
 	})
 	expiring := e.problem("certificate_expiry", "node agent-1").run()
 	agent := e.cluster.Agents[0]
@@ -122,11 +121,10 @@ func TestRemedyForAnExpiringCertificate(t *testing.T) {
 }
 
 func TestRemedyForAnExpiringCA(t *testing.T) {
-	usesTLS(t)
+	t.Parallel()
 	e := startWith(t, 1, 1, func(o *harness.Options) {
-		flags := secureWith(t, o.Dir, "tls init --days 3", "tls issue host --host 127.0.0.1")
-		o.ControllerArgs = slices.Concat(o.ControllerArgs, patient, flags)
-		o.AgentArgs = slices.Concat(o.AgentArgs, flags)
+		secureWith(t, o, "tls init --days 3", "tls issue host --host 127.0.0.1")
+		o.ControllerArgs = slices.Concat(o.ControllerArgs, patient)
 	})
 	controller := e.cluster.Controllers[0]
 	expiring := e.problem("ca_expiry", "controller "+controller.Name+", node agent-1:")
@@ -142,16 +140,19 @@ func TestRemedyForAnExpiringCA(t *testing.T) {
 	e.create("orders", 1)
 }
 
-// secureWith runs commands that create a CA and host.crt, switches the harness to TLS, and returns daemon flags.
-func secureWith(t *testing.T, dir string, commands ...string) []string {
+// secureWith runs commands that create a CA and host.crt, and makes the daemons and the clients use them.
+func secureWith(t *testing.T, o *harness.Options, commands ...string) {
+	dir := o.Dir
 	for _, line := range commands {
 		cmd := exec.CommandContext(t.Context(), binaries.release, append(strings.Fields(line), "--dir", dir)...)
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("%s: %v\n%s", line, err, out)
 		}
 	}
-	harness.Secure(clientTLS(t, dir))
-	return []string{"--tls-ca", dir + "/ca.crt", "--tls-cert", dir + "/host.crt", "--tls-key", dir + "/host.key"}
+	o.Dialer = new(harness.Dialer)
+	o.Secure(clientTLS(t, dir))
+	flags := []string{"--tls-ca", dir + "/ca.crt", "--tls-cert", dir + "/host.crt", "--tls-key", dir + "/host.key"}
+	o.ControllerArgs, o.AgentArgs = slices.Concat(o.ControllerArgs, flags), slices.Concat(o.AgentArgs, flags)
 }
 
 func clientTLS(t *testing.T, dir string) *tls.Config {

@@ -93,7 +93,7 @@ func TestRemediesForASilentOwner(t *testing.T) {
 	produce := func() error {
 		record := &nodev1.ProduceRecord{Value: make([]byte, 900<<10)}
 		req := &nodev1.ProduceRequest{Topic: "orders", Records: []*nodev1.ProduceRecord{record}}
-		res, err := harness.Data(other.Address).Produce(e.ctx, req)
+		res, err := e.cluster.Data(other.Address).Produce(e.ctx, req)
 		accepted += int(res.GetAccepted())
 		return err
 	}

@@ -42,7 +42,7 @@ func (e *env) follow(message string, values ...string) string {
 	e.Helper()
 	args := e.advice(message, values...)
 	if !slices.Contains([]string{"agent", "controller", "tls"}, args[0]) {
-		args = append(args, harness.Reach(e.cluster.ControllerAddresses()...)...)
+		args = append(args, e.cluster.Reach(e.cluster.ControllerAddresses()...)...)
 	}
 	cmd := exec.CommandContext(e.ctx, binaries.release, args...)
 	cmd.Dir = e.cluster.Dir

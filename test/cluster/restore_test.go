@@ -221,7 +221,7 @@ func TestAllControllersRolledBack(t *testing.T) {
 	e.loseControllers()
 	e.restore(filepath.Join(e.cluster.Dir, "plane.snap"))
 	rolledBack.resolved()
-	e.owners = harness.WatchOwners(e.clients, e.cluster.ControllerAddresses()) // the previous watchers saw the rollback
+	e.owners = e.cluster.WatchOwners(e.clients, e.cluster.ControllerAddresses()) // the old watchers saw the rollback
 	e.confirmed("orders", "later")
 	if a := e.assignment("orders", 0); a.GetOwner() != to {
 		t.Errorf("orders/0 is owned by %s, want %s: that is who has its records", a.GetOwner(), to)

@@ -129,7 +129,7 @@ func TestReusedTopicIDStopsTheAgent(t *testing.T) {
 	e.must(controller.Kill())
 	e.restoreOnto("raft", backup)
 	// The first watcher has seen both histories, which this test forked on purpose.
-	e.owners = harness.WatchOwners(e.clients, e.cluster.ControllerAddresses())
+	e.owners = e.cluster.WatchOwners(e.clients, e.cluster.ControllerAddresses())
 	e.starts(agent)
 	e.confirmed("orders")
 	e.until("the agent routes the recovered topic", func() error {

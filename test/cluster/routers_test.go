@@ -25,7 +25,7 @@ func proxied(t *testing.T, kind string) (*env, *stores.Proxy) {
 	e.does("topic", "create", "db", "--partitions", "1", "--store", "db")
 	e.moved("db", 0, "node-1")
 	e.database("node-2", kind, "db")
-	args := append(harness.Reach(e.cluster.ControllerAddresses()...), "--tls-cert=", "--tls-key=",
+	args := append(e.cluster.Reach(e.cluster.ControllerAddresses()...), "--tls-cert=", "--tls-key=",
 		"--token-file", token, "--drain-timeout", "5s", "--hold-timeout", "10m")
 	p, err := stores.StartProxy(e.ctx, "../../deploy/stores", binaries.release, kind, "db", stores.ShortDir(e), args...)
 	t.Cleanup(func() {

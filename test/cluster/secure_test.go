@@ -13,8 +13,8 @@ import (
 // TestClusterIsSecuredWhileItServes switches a plain cluster to TLS and then to another CA, by rolling restarts.
 // Clients must see no errors, and in the end a certificate is required.
 func TestClusterIsSecuredWhileItServes(t *testing.T) {
+	t.Parallel()
 	e := start(t, 3, 3, patient...)
-	usesTLS(t)
 	e.orders(6, 0)
 	dir := t.TempDir()
 	daemons := slices.Concat(e.cluster.Controllers, e.cluster.Agents)
@@ -38,7 +38,9 @@ func TestClusterIsSecuredWhileItServes(t *testing.T) {
 	trust := func(cert tls.Certificate, as ...*harness.Authority) {
 		pool, err := harness.Trust(dir, as...)
 		e.must(err)
-		harness.Secure(&tls.Config{MinVersion: tls.VersionTLS13, RootCAs: pool, Certificates: []tls.Certificate{cert}})
+		e.cluster.Secure(&tls.Config{
+			MinVersion: tls.VersionTLS13, RootCAs: pool, Certificates: []tls.Certificate{cert},
+		})
 	}
 	first, second := authority("first"), authority("second")
 	cert, err := first.Issue(dir, "part")

@@ -23,7 +23,7 @@ import (
 func (e *env) cli(args ...string) (string, int) {
 	e.Helper()
 	cmd := exec.CommandContext(e.ctx, binaries.release,
-		append(args, harness.Reach(e.cluster.ControllerAddresses()...)...)...)
+		append(args, e.cluster.Reach(e.cluster.ControllerAddresses()...)...)...)
 	out, err := cmd.CombinedOutput()
 	code := cmd.ProcessState.ExitCode()
 	if err != nil && code <= 0 {

@@ -82,7 +82,7 @@ func (d *records) play(ctx context.Context) (string, error) {
 		{"start 3 controllers and 3 agents", d.startCluster},
 		{"create topics", d.createTopics},
 		{"start producers and consumers, load", func(ctx context.Context) {
-			d.owners = harness.WatchOwners(watchCtx, d.cluster.ControllerAddresses())
+			d.owners = d.cluster.WatchOwners(watchCtx, d.cluster.ControllerAddresses())
 			d.loadTopics(ctx, consumeCtx)
 		}},
 		{"add agent-4: rebalance; kill -9 the source agent-2 while it is frozen", d.rebalance},
@@ -137,7 +137,7 @@ func (d *records) createTopics(ctx context.Context) {
 }
 
 func (d *records) loadTopics(ctx, consumeCtx context.Context) {
-	d.load = harness.NewLoad(d.ledger, d.cluster.AgentAddresses())
+	d.load = d.cluster.NewLoad(d.ledger, d.cluster.AgentAddresses())
 	for i, topic := range []string{topicOrders, topicAudit} {
 		for n := range 2 {
 			d.load.Consume(consumeCtx, topic, "demo", i+n)
@@ -146,7 +146,7 @@ func (d *records) loadTopics(ctx, consumeCtx context.Context) {
 			})
 		}
 	}
-	bulk := harness.NewLoad(d.ledger, d.cluster.AgentAddresses())
+	bulk := d.cluster.NewLoad(d.ledger, d.cluster.AgentAddresses())
 	records := uint64(d.loadMiB) << 20 / bulkSize
 	for i := range 4 {
 		p := harness.Producer{Topic: topicOrders, Batch: 200, Size: bulkSize, Records: records / 4, Start: i, Keys: 499}
@@ -323,7 +323,7 @@ const maxAckDelay = time.Second
 // dropRecord simulates a disk that lied about a sync. It produces one record that is not consumed, and truncates it
 // while its owner is down.
 func (d *records) dropRecord(ctx context.Context) {
-	single := harness.NewLoad(d.ledger, d.cluster.AgentAddresses()[1:])
+	single := d.cluster.NewLoad(d.ledger, d.cluster.AgentAddresses()[1:])
 	single.Produce(ctx, harness.Producer{Topic: topicEmpty, Batch: 1, Size: 100, Records: 1, Keys: 1})
 	single.WaitProducers()
 	pattern := filepath.Join(d.dir, "agent-*", "store", "partitions", strconv.FormatUint(d.emptyID, 10), "*", "*.log")

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"path/filepath"
 
-	"github.com/naradctl/naradctl-plane/test/rig/harness"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/test/stores"
 )
@@ -13,7 +12,7 @@ import (
 // startProxy puts PgBouncer or HAProxy in front of a topic, and returns its router as a victim.
 func (d *services) startProxy(ctx context.Context, topic string) (*stores.Proxy, victim) {
 	proxy, err := stores.StartProxy(ctx, stores.Examples(d.examples), d.cluster.Release, topic, topic,
-		filepath.Join(d.dir, topic+"-proxy"), harness.Reach(d.cluster.ControllerAddresses()...)...)
+		filepath.Join(d.dir, topic+"-proxy"), d.cluster.Reach(d.cluster.ControllerAddresses()...)...)
 	if err != nil {
 		must.Do(errors.Join(err, proxy.Stop()))
 	}

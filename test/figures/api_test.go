@@ -13,12 +13,11 @@ import (
 
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
-	"github.com/naradctl/naradctl-plane/test/rig/harness"
 )
 
 // readAPI reads the figures from the API's messages. A call that fails leaves its figures unknown.
 func (s *story) readAPI(ctx context.Context, t truth) readings {
-	api := harness.ClientsOf(s.cluster.Process(t.running("ctl")[0]).Address)
+	api := s.cluster.ClientsOf(s.cluster.Process(t.running("ctl")[0]).Address)
 	status, err := api.GetClusterStatus(ctx, &planev1.GetClusterStatusRequest{})
 	if err != nil {
 		return readings{"verdict": {text: err.Error()}}
@@ -83,7 +82,7 @@ func seconds(d *durationpb.Duration) reading {
 
 // readLag asks an agent over REST.
 func (s *story) readLag(ctx context.Context) reading {
-	res, err := harness.Get(ctx, s.cluster.Process(survivor).Address, "/v1/topics/orders/groups")
+	res, err := s.cluster.Get(ctx, s.cluster.Process(survivor).Address, "/v1/topics/orders/groups")
 	if err != nil {
 		return reading{text: err.Error()}
 	}

@@ -114,13 +114,13 @@ func newStory(t *testing.T) *story {
 			consumed: map[string]int{}, redelivered: map[string]int{}, acked: map[string]int{},
 		},
 	}}
-	s.issueCertificates()
+	dialer := s.issueCertificates()
 	receiver := harness.FreeAddress()
 	common := append(harness.TLSArgs(s.tlsDir),
 		"--telemetry-otlp-endpoint", "http://"+receiver, "--telemetry-interval", interval.String())
 	var err error
 	s.cluster, err = harness.New(harness.Options{
-		Dir: t.TempDir(), Release: binary,
+		Dir: t.TempDir(), Release: binary, Dialer: dialer,
 		ControllerArgs: slices.Concat(common,
 			[]string{"--lease-ttl", "5s", "--dead-after", "12s", "--tick", "200ms", "--plan-interval", "1s"}),
 		AgentArgs: slices.Concat(common, []string{"--heartbeat-interval", "500ms", "--min-disk-free", "8MiB"}),
@@ -163,7 +163,8 @@ func newStory(t *testing.T) *story {
 	return s
 }
 
-func (s *story) issueCertificates() {
+// issueCertificates writes the credentials that all daemons share, and returns a dialer that uses them.
+func (s *story) issueCertificates() *harness.Dialer {
 	var err error
 	s.ca, err = harness.NewAuthority("figures")
 	s.must(err)
@@ -173,10 +174,11 @@ func (s *story) issueCertificates() {
 	s.certificateExpiry = time.Now().Add(90 * day)
 	pool, err := harness.Trust(s.TempDir(), s.ca)
 	s.must(err)
-	harness.Secure(&tls.Config{
+	dialer := new(harness.Dialer)
+	dialer.Secure(&tls.Config{
 		MinVersion: tls.VersionTLS13, RootCAs: pool, Certificates: []tls.Certificate{certificate},
 	})
-	s.Cleanup(harness.Plain)
+	return dialer
 }
 
 // renewCA replaces the daemons' CA file with a certificate for the same key.
@@ -267,7 +269,7 @@ func (s *story) produce(agent, topic, key string, count int) {
 		// The call fails without accepting anything until the agent has learned of a new topic.
 		s.until("the records are accepted", func() error {
 			s.produceCalls++
-			_, err := harness.Data(s.cluster.Process(agent).Address).Produce(s.ctx, req)
+			_, err := s.cluster.Data(s.cluster.Process(agent).Address).Produce(s.ctx, req)
 			return err
 		})
 		s.accepted[agent] += len(req.Records)
@@ -292,7 +294,7 @@ func (s *story) produceAll() {
 	s.awaitRecords("audit-copy", 20)
 	for range 7 {
 		began := time.Now()
-		_, err := harness.Data(s.cluster.Process(survivor).Address).Extend(s.ctx,
+		_, err := s.cluster.Data(s.cluster.Process(survivor).Address).Extend(s.ctx,
 			&nodev1.ExtendRequest{Topic: "nothing", Receipts: []string{"none"}})
 		s.must(harness.Check(err != nil, "a call for a missing topic succeeded"))
 		s.failedCalls++
@@ -305,7 +307,7 @@ func (s *story) produceAll() {
 func (s *story) consume(topic string, count int, visibility time.Duration) (receipts []string) {
 	owners := s.now().partitions
 	s.until("the records are delivered", func() error {
-		res, err := harness.Data(s.cluster.Process(survivor).Address).Consume(s.ctx, &nodev1.ConsumeRequest{
+		res, err := s.cluster.Data(s.cluster.Process(survivor).Address).Consume(s.ctx, &nodev1.ConsumeRequest{
 			Topic: topic, Group: "slow", MaxRecords: uint32(count - len(receipts)),
 			VisibilityTimeout: durationpb.New(visibility),
 		})
@@ -322,7 +324,7 @@ func (s *story) consume(topic string, count int, visibility time.Duration) (rece
 }
 
 func (s *story) consumeAndAck(topic string, count int) {
-	_, err := harness.Data(s.cluster.Process(survivor).Address).Ack(s.ctx,
+	_, err := s.cluster.Data(s.cluster.Process(survivor).Address).Ack(s.ctx,
 		&nodev1.AckRequest{Topic: topic, Receipts: s.consume(topic, count, 5*time.Minute)})
 	s.must(err)
 	s.acked[topic] += count

@@ -87,7 +87,7 @@ func (s *logScenario) produce(owner *harness.Process, n int) {
 		s.records = append(s.records, r)
 		req.Records = append(req.Records, &nodev1.ProduceRecord{Key: []byte(r.key), Value: []byte(r.value)})
 	}
-	_, err := harness.Data(owner.Address).Produce(s.ctx, req)
+	_, err := s.cluster.Data(owner.Address).Produce(s.ctx, req)
 	must(s.T, err)
 	s.until("the records are appended", func() error {
 		page, err := s.peek(owner, before.GetEndOffset())
@@ -99,13 +99,13 @@ func (s *logScenario) produce(owner *harness.Process, n int) {
 }
 
 func (s *logScenario) peek(owner *harness.Process, from uint64) (*nodev1.PeekResponse, error) {
-	return harness.Log(owner.Address).Peek(s.ctx, &nodev1.PeekRequest{
+	return s.cluster.Log(owner.Address).Peek(s.ctx, &nodev1.PeekRequest{
 		Topic: topic, Offset: int64(from), MaxRecords: 1000,
 	})
 }
 
 func (s *logScenario) fetch(owner *harness.Process, group string, n int) ([]*nodev1.ConsumedRecord, error) {
-	resp, err := harness.Data(owner.Address).Consume(s.ctx, &nodev1.ConsumeRequest{
+	resp, err := s.cluster.Data(owner.Address).Consume(s.ctx, &nodev1.ConsumeRequest{
 		Topic: topic, Group: group, MaxRecords: uint32(n), VisibilityTimeout: durationpb.New(5 * time.Minute),
 	})
 	return resp.GetRecords(), errors.Join(err, harness.Check(resp.GetUnavailable() == nil, "%v", resp.GetUnavailable()))
@@ -127,7 +127,7 @@ func (s *logScenario) consume(owner *harness.Process, group string, n int, ack f
 		n -= len(records)
 		return cmp.Or(err, harness.Check(n == 0, "%d are missing", n))
 	})
-	resp, err := harness.Data(owner.Address).Ack(s.ctx, req)
+	resp, err := s.cluster.Data(owner.Address).Ack(s.ctx, req)
 	must(s.T, cmp.Or(err, harness.Check(resp.GetErrors() == nil, "%v", resp.GetErrors())))
 }
 

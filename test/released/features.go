@@ -99,7 +99,7 @@ func (s *Stage) addFollower(ctx context.Context) error {
 	}
 	seen := 0
 	return harness.Poll(ctx, "the follower catches up", func() error {
-		resp, err := harness.Data(s.cluster.Agents[0].Address).Consume(ctx, &nodev1.ConsumeRequest{
+		resp, err := s.cluster.Data(s.cluster.Agents[0].Address).Consume(ctx, &nodev1.ConsumeRequest{
 			Topic: followerTopic, Group: group, MaxRecords: settled, VisibilityTimeout: durationpb.New(time.Hour),
 		})
 		seen += len(resp.GetRecords())

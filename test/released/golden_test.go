@@ -219,7 +219,7 @@ func (o *opened) consume(topic, group string, enough func(map[uint64]bool) bool)
 	o.Helper()
 	out, seen := map[position]uint64{}, map[uint64]bool{}
 	o.must(harness.Poll(o.ctx, "group "+group+" gets every record", func() error {
-		resp, err := harness.Data(o.cluster.Agents[0].Address).Consume(o.ctx, &nodev1.ConsumeRequest{
+		resp, err := o.cluster.Data(o.cluster.Agents[0].Address).Consume(o.ctx, &nodev1.ConsumeRequest{
 			Topic: topic, Group: group, MaxRecords: 1000, MaxBytes: 1 << 20, Wait: durationpb.New(time.Second),
 			VisibilityTimeout: durationpb.New(time.Hour),
 		})
@@ -289,7 +289,7 @@ func (o *opened) backup() {
 	p.Args = []string{"controller", "--name", p.Name, "--listen", p.Listen, "--data-dir", p.DataDir}
 	o.must(p.Start())
 	o.must(o.cluster.WaitReady(o.ctx, p))
-	as, err := harness.NewAPI([]string{p.Address}).Assignments(o.ctx, topic)
+	as, err := o.cluster.NewAPI([]string{p.Address}).Assignments(o.ctx, topic)
 	o.must(err)
 	if len(as) != len(o.set.Partitions) {
 		o.Errorf("the restored cluster has %d partitions of %s, want %d", len(as), topic, len(o.set.Partitions))

@@ -21,7 +21,7 @@ func (u *upgrade) backupFile() string { return filepath.Join(u.dir, "released.sn
 
 // command returns a command line of one version, directed at the cluster.
 func (u *upgrade) command(ctx context.Context, binary, line string) *exec.Cmd {
-	args := append(strings.Fields(line), harness.Reach(u.cluster.ControllerAddresses()...)...)
+	args := append(strings.Fields(line), u.cluster.Reach(u.cluster.ControllerAddresses()...)...)
 	return exec.CommandContext(ctx, binary, args...)
 }
 

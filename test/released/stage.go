@@ -162,7 +162,7 @@ func (s *Stage) settle(ctx context.Context) error {
 	if err := s.produce(ctx, 0, settled); err != nil {
 		return err
 	}
-	data := harness.Data(s.cluster.Agents[0].Address)
+	data := s.cluster.Data(s.cluster.Agents[0].Address)
 	var receipts [][]string
 	for range s.set.Partitions {
 		receipts = append(receipts, nil)
@@ -303,7 +303,7 @@ func (s *Stage) produce(ctx context.Context, from, to uint64) error {
 				Key: fmt.Appendf(nil, "key-%d", i%97), Value: harness.Value(make([]byte, recordSize), 0, i),
 			})
 		}
-		if _, err := harness.Data(s.cluster.Agents[from/10%3].Address).Produce(ctx, req); err != nil {
+		if _, err := s.cluster.Data(s.cluster.Agents[from/10%3].Address).Produce(ctx, req); err != nil {
 			return fmt.Errorf("produce: %w", err)
 		}
 	}

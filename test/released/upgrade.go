@@ -119,7 +119,6 @@ func (u *upgrade) sayf(format string, args ...any) {
 func (u *upgrade) run(ctx context.Context) verdict {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
 	defer cancel()
-	defer harness.Plain()
 	err := u.start(ctx)
 	if u.cluster != nil {
 		defer u.cluster.KillAll()
@@ -147,20 +146,18 @@ func (u *upgrade) run(ctx context.Context) verdict {
 }
 
 func (u *upgrade) start(ctx context.Context) error {
-	var err error
-	var credentials []string
+	opts := harness.Options{
+		Dir: u.dir, Release: u.old,
+		ControllerArgs: []string{"--lease-ttl", "2s", "--dead-after", "10s", "--tick", "50ms", "--plan-interval", "1s"},
+		AgentArgs:      []string{"--heartbeat-interval", "200ms", "--min-disk-free", "0"},
+	}
 	if u.secured {
-		if credentials, err = harness.SecureWith(filepath.Join(u.dir, "certificates")); err != nil {
+		if err := opts.SecureWith(filepath.Join(u.dir, "certificates")); err != nil {
 			return err
 		}
 	}
-	u.cluster, err = harness.New(harness.Options{
-		Dir: u.dir, Release: u.old,
-		ControllerArgs: append([]string{"--lease-ttl", "2s", "--dead-after", "10s", "--tick", "50ms",
-			"--plan-interval", "1s"}, credentials...),
-		AgentArgs: append([]string{"--heartbeat-interval", "200ms", "--min-disk-free", "0"}, credentials...),
-	})
-	if err != nil {
+	var err error
+	if u.cluster, err = harness.New(opts); err != nil {
 		return err
 	}
 	if err := u.cluster.Start(ctx); err != nil {
@@ -186,9 +183,9 @@ func (u *upgrade) start(ctx context.Context) error {
 // underLoad runs the upgrade with concurrent clients and moves, and then waits for both to stop.
 func (u *upgrade) underLoad(ctx context.Context) error {
 	u.ledger = harness.NewLedger()
-	u.load = harness.NewLoad(u.ledger, u.cluster.AgentAddresses())
+	u.load = u.cluster.NewLoad(u.ledger, u.cluster.AgentAddresses())
 	working, stop := context.WithCancel(ctx)
-	u.owners = harness.WatchOwners(working, u.cluster.ControllerAddresses())
+	u.owners = u.cluster.WatchOwners(working, u.cluster.ControllerAddresses())
 	for i := range 2 {
 		u.load.Consume(working, topic, "upgrade", i)
 		u.load.Produce(ctx, harness.Producer{
@@ -340,7 +337,7 @@ func (u *upgrade) versions(ctx context.Context, p *harness.Process) error {
 		return nil
 	}
 	out, err := exec.CommandContext(ctx, u.present,
-		append([]string{"cluster", "upgrade"}, harness.Reach(p.Address)...)...).CombinedOutput()
+		append([]string{"cluster", "upgrade"}, u.cluster.Reach(p.Address)...)...).CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("cluster upgrade at %s: %w: %s", p.Name, err, out)
 	}

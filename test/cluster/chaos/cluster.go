@@ -266,8 +266,8 @@ func (r *run) start(ctx, life context.Context) error {
 			return err
 		}
 	}
-	r.load = harness.NewLoad(r.ledger, r.cluster.AgentAddresses())
-	r.owners = harness.WatchOwners(life, r.cluster.ControllerAddresses())
+	r.load = r.cluster.NewLoad(r.ledger, r.cluster.AgentAddresses())
+	r.owners = r.cluster.WatchOwners(life, r.cluster.ControllerAddresses())
 	if err := r.cluster.API.UpdateSettings(ctx, defaultSettings()); err != nil {
 		return err
 	}
@@ -338,7 +338,6 @@ func (r *run) stop() error {
 		r.cluster.KillAll()
 	}
 	r.stopServices()
-	harness.Plain()
 	errs := []error{r.Network.Close()}
 	if r.etcd != nil {
 		errs = append(errs, r.etcd.Stop())

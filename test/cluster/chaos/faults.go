@@ -132,17 +132,17 @@ func (r *run) clock(d *daemon, s Step) (string, func()) {
 		return "", nil
 	}
 	// Confirm through the daemon's reported time that the step took effect.
-	if off, err := clockOffset(d); err == nil && (off-step).Abs() > time.Minute {
+	if off, err := r.clockOffset(d); err == nil && (off-step).Abs() > time.Minute {
 		r.violate("the clock of %s was set by %s and is off by %s", d.Name, step, off)
 	}
 	return fmt.Sprintf("of %s by %s, back after %s", d.Name, step, seconds(s.For)), func() { _ = set(0) }
 }
 
 // clockOffset returns the offset of a daemon's wall clock from that of this process.
-func clockOffset(d *daemon) (time.Duration, error) {
+func (r *run) clockOffset(d *daemon) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	resp, err := harness.Get(ctx, d.Address, "/healthz")
+	resp, err := r.cluster.Get(ctx, d.Address, "/healthz")
 	if err != nil {
 		return 0, err
 	}

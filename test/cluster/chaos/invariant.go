@@ -14,7 +14,6 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
-	"github.com/naradctl/naradctl-plane/test/rig/harness"
 )
 
 const (
@@ -225,7 +224,7 @@ func (r *run) ask(ctx context.Context, address string) *sample {
 	// Slower answers are not cancelled when one has arrived, because that would close their connections.
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	api := harness.ClientsOf(address)
+	api := r.cluster.ClientsOf(address)
 	status, err := api.GetClusterStatus(ctx, &planev1.GetClusterStatusRequest{})
 	if err != nil || status.GetLeader() == "" {
 		return nil

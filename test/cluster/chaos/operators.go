@@ -178,7 +178,7 @@ func (r *run) topics(ctx context.Context, s Step) string {
 		return describeOutcome("make "+name, err)
 	}
 	written := harness.NewLedger()
-	load := harness.NewLoad(written, addressesOf(r.daemons(isAgent)))
+	load := r.cluster.NewLoad(written, addressesOf(r.daemons(isAgent)))
 	wait, cancel := context.WithTimeout(ctx, min(s.For, 3*time.Second))
 	load.Produce(wait, harness.Producer{
 		Topic: name, Batch: 20, Size: recordSize, Records: 400, Pause: 5 * time.Millisecond,

@@ -82,7 +82,7 @@ func (r *run) ownerOf(ctx context.Context, topic string) (*daemon, *planev1.Assi
 
 // fillFragile writes enough to seal several segments.
 func (r *run) fillFragile(ctx context.Context) {
-	load := harness.NewLoad(harness.NewLedger(), r.cluster.AgentAddresses())
+	load := r.cluster.NewLoad(harness.NewLedger(), r.cluster.AgentAddresses())
 	load.Produce(ctx, harness.Producer{Topic: fragile, Batch: 50, Size: 1000, Records: 1000})
 	load.WaitProducers()
 }
@@ -105,7 +105,7 @@ func (r *run) damage(ctx context.Context, s Step) error {
 	}
 	replay, cancel := context.WithTimeout(ctx, requestTimeout)
 	for range 3 {
-		_, _ = harness.Data(d.Address).Consume(replay, // it is meant to fail
+		_, _ = r.cluster.Data(d.Address).Consume(replay, // it is meant to fail
 			&nodev1.ConsumeRequest{
 				Topic: fragile, Group: fmt.Sprint("replay-", s.Choice), MaxRecords: 10000, MaxBytes: 4 << 20,
 			})

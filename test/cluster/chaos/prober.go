@@ -125,7 +125,7 @@ func (r *run) probeWriter(topic string, partitions uint32) probeFunc {
 			req.Records = append(req.Records, &nodev1.ProduceRecord{Key: key, Value: value})
 			seq++
 		}
-		_, err := harness.Data(address).Produce(ctx, req)
+		_, err := r.cluster.Data(address).Produce(ctx, req)
 		r.prober.failed("produce to "+topic, err) // only reading it back counts as success
 		return false
 	}
@@ -134,7 +134,7 @@ func (r *run) probeWriter(topic string, partitions uint32) probeFunc {
 func (r *run) probeReader(topic string) probeFunc {
 	const batch = 300
 	return func(ctx context.Context, address string) bool {
-		data := harness.Data(address)
+		data := r.cluster.Data(address)
 		res, err := data.Consume(ctx, &nodev1.ConsumeRequest{
 			Topic: topic, Group: "prober", MaxRecords: batch, VisibilityTimeout: durationpb.New(probeTimeout),
 		})

@@ -273,7 +273,7 @@ func (r *run) idleUsage(ctx context.Context, d *daemon) (usage, error) {
 	for i := range 20 {
 		var u usage
 		err := harness.Poll(ctx, "its usage is measured", func() (err error) {
-			u, err = measure(d.Process)
+			u, err = r.measure(d.Process)
 			return err
 		})
 		if err != nil {
@@ -288,13 +288,13 @@ func (r *run) idleUsage(ctx context.Context, d *daemon) (usage, error) {
 	return least, ctx.Err()
 }
 
-func measure(p *harness.Process) (u usage, err error) {
+func (r *run) measure(p *harness.Process) (u usage, err error) {
 	files, err := os.ReadDir(filepath.Join("/proc", strconv.Itoa(p.PID()), "fd"))
 	if err != nil {
 		return u, err
 	}
 	u.files = len(files)
-	resp, err := harness.Get(context.Background(), p.Address, "/metrics")
+	resp, err := r.cluster.Get(context.Background(), p.Address, "/metrics")
 	if err != nil {
 		return u, err
 	}

@@ -1,6 +1,7 @@
 package harness
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -43,34 +44,39 @@ func newWire(scheme string, credentials *tls.Config, flags ...string) *wire {
 	return &wire{scheme, &http.Client{Transport: t}, &http.Client{Transport: t, Timeout: 5 * time.Second}, flags}
 }
 
-var present atomic.Pointer[wire]
+var plain = newWire("http", nil)
 
-func init() { Plain() }
+// Dialer makes the clients of one cluster. A zero or nil Dialer uses plain HTTP.
+type Dialer struct{ secured atomic.Pointer[wire] }
 
-// Plain switches the whole process to plain HTTP, which is the default.
-func Plain() { present.Store(newWire("http", nil)) }
+// Secure switches to TLS with these credentials. Existing APIs, loads and watchers use them from their next call on.
+func (d *Dialer) Secure(credentials *tls.Config) { d.secured.Store(newWire("https", credentials)) }
 
-// Secure switches the whole process to TLS with these credentials.
-func Secure(credentials *tls.Config) { present.Store(newWire("https", credentials)) }
-
-// Reach returns the CLI flags for connecting to the given controllers.
-func Reach(addresses ...string) []string {
-	return slices.Concat([]string{"--addr", strings.Join(addresses, ",")}, present.Load().flags)
+func (d *Dialer) wire() *wire {
+	if d == nil {
+		return plain
+	}
+	return cmp.Or(d.secured.Load(), plain)
 }
 
-func connectTo(address string) *connect.Client {
-	w := present.Load()
+// Reach returns the CLI flags for connecting to the given controllers.
+func (d *Dialer) Reach(addresses ...string) []string {
+	return slices.Concat([]string{"--addr", strings.Join(addresses, ",")}, d.wire().flags)
+}
+
+func (d *Dialer) connectTo(address string) *connect.Client {
+	w := d.wire()
 	return connect.NewClient(connecthttp.NewTransport(w.calls, w.scheme+"://"+address))
 }
 
 // Data returns the data service of an agent.
-func Data(address string) nodev1connect.DataServiceClient {
-	return nodev1connect.NewDataServiceClient(connectTo(address))
+func (d *Dialer) Data(address string) nodev1connect.DataServiceClient {
+	return nodev1connect.NewDataServiceClient(d.connectTo(address))
 }
 
 // Log returns the log service of an agent.
-func Log(address string) nodev1connect.LogServiceClient {
-	return nodev1connect.NewLogServiceClient(connectTo(address))
+func (d *Dialer) Log(address string) nodev1connect.LogServiceClient {
+	return nodev1connect.NewLogServiceClient(d.connectTo(address))
 }
 
 // Clients are the services of one controller.
@@ -82,18 +88,21 @@ type Clients struct {
 }
 
 // ClientsOf returns the services of one controller.
-func ClientsOf(address string) Clients {
-	c := connectTo(address)
+func (d *Dialer) ClientsOf(address string) Clients {
+	c := d.connectTo(address)
 	return Clients{planev1connect.NewClusterServiceClient(c), planev1connect.NewTopicServiceClient(c),
 		planev1connect.NewNodeServiceClient(c), planev1connect.NewDirectoryServiceClient(c)}
 }
 
 // API calls the controllers, whichever answers.
-type API struct{ addresses atomic.Pointer[[]string] }
+type API struct {
+	dialer    *Dialer
+	addresses atomic.Pointer[[]string]
+}
 
 // NewAPI returns an API over the addresses.
-func NewAPI(addresses []string) *API {
-	a := &API{}
+func (d *Dialer) NewAPI(addresses []string) *API {
+	a := &API{dialer: d}
 	a.SetAddresses(addresses)
 	return a
 }
@@ -110,7 +119,7 @@ func Call[Q, R any](
 	for {
 		for _, address := range *a.addresses.Load() {
 			attempt, cancel := context.WithTimeout(ctx, 5*time.Second)
-			v, err := method(ClientsOf(address), attempt, req)
+			v, err := method(a.dialer.ClientsOf(address), attempt, req)
 			cancel()
 			if err == nil {
 				return v, nil

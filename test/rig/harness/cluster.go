@@ -35,8 +35,10 @@ type Options struct {
 	// ControllerArgs and AgentArgs are added to every command line.
 	ControllerArgs, AgentArgs []string
 	// Secured gives each daemon its own host and certificate, and enforces access control before any agent joins.
-	// It switches the whole process to TLS as an admin, until Plain is called.
+	// The Dialer then authenticates as an admin.
 	Secured bool
+	// Dialer reaches the daemons; nil means a new one for plain HTTP.
+	*Dialer
 	// Debug makes each daemon serve profiles at its Process.Debug.
 	Debug bool
 	// FaultsFor selects the processes that run the binary with fault points; nil selects none.
@@ -69,6 +71,9 @@ func New(opts Options) (*Cluster, error) {
 	if opts.Controllers == 0 {
 		opts.Controllers = 3
 	}
+	if opts.Dialer == nil {
+		opts.Dialer = new(Dialer)
+	}
 	c := &Cluster{Options: opts}
 	if err := c.createCA(); err != nil {
 		return nil, err
@@ -85,7 +90,7 @@ func New(opts Options) (*Cluster, error) {
 	for _, p := range c.Controllers {
 		p.Args = c.controllerArgs(p, c.discoveryArgs("--peers", peers)...)
 	}
-	c.API = NewAPI(c.ControllerAddresses())
+	c.API = c.NewAPI(c.ControllerAddresses())
 	return c, nil
 }
 
@@ -95,7 +100,7 @@ func (c *Cluster) process(name string) (*Process, error) {
 		return nil, err
 	}
 	p := &Process{Name: name, Address: place.Advertise, Listen: place.Listen, DataDir: place.DataDir,
-		Spawn: place.Start, Binary: c.Release, LogPath: filepath.Join(c.Dir, "logs", name+".log")}
+		Spawn: place.Start, Binary: c.Release, LogPath: filepath.Join(c.Dir, "logs", name+".log"), dialer: c.Dialer}
 	if c.FaultsFor != nil && c.FaultsFor(name) {
 		p.Binary = c.Faults
 	}
@@ -243,7 +248,7 @@ func (c *Cluster) AddAgents(ctx context.Context, n int) error {
 // CLI runs a command of the release binary against the cluster, and returns what it printed.
 func (c *Cluster) CLI(ctx context.Context, args ...string) (string, error) {
 	text, err := exec.CommandContext(ctx, c.Release,
-		append(args, Reach(c.ControllerAddresses()...)...)...).CombinedOutput()
+		append(args, c.Reach(c.ControllerAddresses()...)...)...).CombinedOutput()
 	if err != nil {
 		err = fmt.Errorf("%s: %w\n%s", strings.Join(args, " "), err, text)
 	}
@@ -283,7 +288,7 @@ func stateOf(ctx context.Context, controllers []*Process) (revision uint64, hash
 	g, gctx := errgroup.WithContext(ctx) // concurrently, because the state may be changing
 	for i, p := range controllers {
 		g.Go(func() (err error) {
-			answers[i], err = ClientsOf(p.Address).GetControllerState(gctx,
+			answers[i], err = p.dialer.ClientsOf(p.Address).GetControllerState(gctx,
 				&planev1.GetControllerStateRequest{StateHash: true})
 			return err
 		})
@@ -322,7 +327,7 @@ func (c *Cluster) Logs() string {
 
 // WaitReady waits until a daemon's /readyz answers 200.
 func (c *Cluster) WaitReady(ctx context.Context, p *Process) error {
-	w := present.Load()
+	w := c.wire()
 	return p.waitFor(ctx, w.brief, w.scheme+"://"+p.Address+"/readyz")
 }
 

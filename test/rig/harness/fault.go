@@ -42,12 +42,12 @@ func SetClock(ctx context.Context, p *Process, by time.Duration) error {
 }
 
 func debugFaults(ctx context.Context, p *Process, method string, body []byte) error {
-	req, err := http.NewRequestWithContext(ctx, method, present.Load().scheme+"://"+p.Address+"/debug/faults",
-		bytes.NewReader(body))
+	w := p.dialer.wire()
+	req, err := http.NewRequestWithContext(ctx, method, w.scheme+"://"+p.Address+"/debug/faults", bytes.NewReader(body))
 	if err != nil {
 		return err
 	}
-	resp, err := present.Load().brief.Do(req)
+	resp, err := w.brief.Do(req)
 	if err != nil {
 		return fmt.Errorf("%s /debug/faults of %s: %w", method, p.Name, err)
 	}

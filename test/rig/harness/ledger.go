@@ -214,7 +214,7 @@ func (l *Ledger) of(topic string) *Ledger {
 // AuditCopy consumes a following topic until it has seen every record acknowledged in its parent. The parent's
 // producers must have stopped.
 func (l *Load) AuditCopy(ctx context.Context, topic, follower string) (Tally, error) {
-	audit := NewLoad(l.Ledger.of(topic), *l.agents.Load())
+	audit := l.dialer.NewLoad(l.Ledger.of(topic), *l.agents.Load())
 	reading, stop := context.WithCancel(ctx)
 	for i := range 2 {
 		audit.Consume(reading, follower, "audit", i)

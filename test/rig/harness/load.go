@@ -18,6 +18,7 @@ import (
 // Load runs producers and consumers over a changing list of agents.
 type Load struct {
 	Ledger    *Ledger
+	dialer    *Dialer
 	agents    atomic.Pointer[[]string]
 	producers sync.WaitGroup
 	consumers sync.WaitGroup
@@ -26,8 +27,8 @@ type Load struct {
 }
 
 // NewLoad returns a load over agents.
-func NewLoad(l *Ledger, agents []string) *Load {
-	load := &Load{Ledger: l, stopping: make(chan struct{})}
+func (d *Dialer) NewLoad(l *Ledger, agents []string) *Load {
+	load := &Load{Ledger: l, dialer: d, stopping: make(chan struct{})}
 	load.SetAgents(agents)
 	return load
 }
@@ -128,7 +129,7 @@ func (l *Load) send(ctx context.Context, agent int, req *nodev1.ProduceRequest) 
 	var last error
 	for range *l.agents.Load() {
 		attempt, cancel := context.WithTimeout(ctx, 10*time.Second)
-		_, err := Data(l.agent(agent)).Produce(attempt, req)
+		_, err := l.dialer.Data(l.agent(agent)).Produce(attempt, req)
 		cancel()
 		if err == nil {
 			return agent, nil
@@ -158,7 +159,7 @@ func (l *Load) Consume(ctx context.Context, topic, group string, start int) {
 func (l *Load) consumeOnce(ctx context.Context, address, topic, group string) error {
 	attempt, cancel := context.WithTimeout(ctx, 15*time.Second)
 	defer cancel()
-	data := Data(address)
+	data := l.dialer.Data(address)
 	resp, err := data.Consume(attempt, &nodev1.ConsumeRequest{
 		Topic: topic, Group: group, MaxRecords: 2000, MaxBytes: 2 << 20,
 		Wait: durationpb.New(500 * time.Millisecond), VisibilityTimeout: durationpb.New(10 * time.Second),

@@ -15,6 +15,7 @@ import (
 
 // Owners watches all controllers. It checks the watch guarantees, and that they agree on the owner of each epoch.
 type Owners struct {
+	dialer  *Dialer
 	wg      sync.WaitGroup
 	watches history.Watches
 	mu      struct {
@@ -32,8 +33,8 @@ type ownership struct {
 }
 
 // WatchOwners follows the controllers at addresses until ctx ends.
-func WatchOwners(ctx context.Context, addresses []string) *Owners {
-	o := &Owners{}
+func (d *Dialer) WatchOwners(ctx context.Context, addresses []string) *Owners {
+	o := &Owners{dialer: d}
 	o.mu.owners = map[ownership]string{}
 	for _, a := range addresses {
 		stream := o.watches.Stream(a)
@@ -50,7 +51,7 @@ func WatchOwners(ctx context.Context, addresses []string) *Owners {
 
 // follow reads one stream to its end and returns the revision to resume after; zero starts from a snapshot.
 func (o *Owners) follow(ctx context.Context, address string, record *history.Stream, after uint64) uint64 {
-	stream, err := ClientsOf(address).WatchRoutes(ctx, &planev1.WatchRoutesRequest{AfterRevision: after})
+	stream, err := o.dialer.ClientsOf(address).WatchRoutes(ctx, &planev1.WatchRoutesRequest{AfterRevision: after})
 	if err != nil {
 		return after
 	}

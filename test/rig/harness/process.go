@@ -37,6 +37,7 @@ type Process struct {
 	// LogPath receives standard output and error of every run, appended.
 	LogPath string
 
+	dialer   *Dialer
 	starting sync.Mutex
 	last     atomic.Pointer[run]
 }

@@ -39,9 +39,9 @@ func FreeHostAddress() string {
 	return freeAddressOn(fmt.Sprintf("127.77.%d.%d", n/250, n%250+1))
 }
 
-// Get requests a path from a daemon, with the harness's current credentials.
-func Get(ctx context.Context, address, path string) (*http.Response, error) {
-	w := present.Load()
+// Get requests a path from a daemon.
+func (d *Dialer) Get(ctx context.Context, address, path string) (*http.Response, error) {
+	w := d.wire()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, w.scheme+"://"+address+path, nil)
 	if err != nil {
 		return nil, err
@@ -66,7 +66,7 @@ func (c *Cluster) issue(name string, ips ...net.IP) (*tls.Config, error) {
 	return &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: pool, Certificates: []tls.Certificate{cert}}, err
 }
 
-// createCA creates the CA of a secured cluster and switches the harness to the admin's certificate.
+// createCA creates the CA of a secured cluster and switches its Dialer to the admin's certificate.
 func (c *Cluster) createCA() (err error) {
 	if !c.Secured {
 		return nil
@@ -76,7 +76,7 @@ func (c *Cluster) createCA() (err error) {
 	}
 	admin, err := c.issue(adminName)
 	if err == nil {
-		present.Store(newWire("https", admin, TLSArgs(c.TLSDir(adminName))...))
+		c.secured.Store(newWire("https", admin, TLSArgs(c.TLSDir(adminName))...))
 	}
 	return err
 }

@@ -12,6 +12,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 )
 
@@ -84,29 +85,30 @@ func TLSArgs(dir string) []string {
 		"--tls-ca", filepath.Join(dir, "ca.pem")}
 }
 
-// SecureWith creates a CA and one shared certificate, switches the harness and Reach to TLS, and returns the daemon
-// flags.
-func SecureWith(dir string, changes ...func(*x509.Certificate)) ([]string, error) {
+// SecureWith creates a CA and one shared certificate in dir, and makes the daemons and the Dialer use them.
+func (o *Options) SecureWith(dir string, changes ...func(*x509.Certificate)) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return nil, err
+		return err
 	}
 	a, err := NewAuthority("harness")
 	if err != nil {
-		return nil, err
+		return err
 	}
 	cert, err := a.Issue(dir, "part", changes...)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	pool, err := Trust(dir, a)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	flags := TLSArgs(dir)
-	present.Store(newWire("https", &tls.Config{
+	o.ControllerArgs, o.AgentArgs = slices.Concat(o.ControllerArgs, flags), slices.Concat(o.AgentArgs, flags)
+	o.Dialer = new(Dialer)
+	o.secured.Store(newWire("https", &tls.Config{
 		MinVersion: tls.VersionTLS13, RootCAs: pool, Certificates: []tls.Certificate{cert},
 	}, flags...))
-	return flags, nil
+	return nil
 }
 
 func writePEM(path, kind string, ders ...[]byte) error {
