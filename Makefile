@@ -45,10 +45,21 @@ dist: ## build static binaries for Linux and macOS, with checksums, in bin/dist
 	  -o $(BIN)/dist/naradctl-plane-$${platform%/*}-$${platform#*/} ./cmd/naradctl-plane || exit; done
 	cd $(BIN)/dist && $$(command -v sha256sum || echo shasum -a 256) naradctl-plane-* >SHA256SUMS
 
+# The tests in systemd containers cache their Debian images in /var/tmp/naradctl-plane-images, or in IMAGES.
+.PHONY: hosts-image
+hosts-image: ## build and cache the Debian 13 image of hosts-test (needs root)
+	@$(NEED) mmdebstrap
+	@test/cluster/packages/image.sh debian13-docker >/dev/null
+
+.PHONY: hosts-test
+hosts-test: build hosts-image ## run the README's PostgreSQL example and a Compose move with Docker in systemd containers (needs root)
+	@$(NEED) systemd-nspawn ip ssh-keygen
+	@STORY=hosts test/cluster/packages/run.sh $(BIN)/naradctl-plane
+
 .PHONY: packages-test
 packages-test: packages ## test the package and docs/installing.md in systemd containers (needs root)
-	@$(NEED) debootstrap systemd-nspawn ip
-	@test/cluster/packages/run.sh "$$(ls -t $(BIN)/*.deb | head -n 1)" $(ROOT)
+	@$(NEED) mmdebstrap systemd-nspawn ip ssh-keygen
+	@test/cluster/packages/run.sh "$$(ls -t $(BIN)/*.deb | head -n 1)"
 
 .PHONY: databases-systemd
 databases-systemd: ## follow the PostgreSQL and Redis guides in systemd containers (needs root)
@@ -150,7 +161,7 @@ test-rest: need ## run what make test leaves out
 
 .PHONY: need
 need: ## install the test dependencies, or print how to
-	@$(NEED) git gcc curl spin nginx node npm prometheus python3 redis-server postgres psql rsync grpc_python_plugin etcd ruff mypy setfacl chromium pgbouncer haproxy pgbackrest ip
+	@$(NEED) git gcc curl spin nginx node npm prometheus python3 redis-server postgres psql rsync grpc_python_plugin etcd ruff mypy setfacl chromium pgbouncer haproxy pgbackrest ip mmdebstrap systemd-nspawn ssh-keygen
 
 .PHONY: cross
 cross: ## check that the binary compiles for macOS and Linux on arm64

@@ -28,6 +28,8 @@ follow() { # runs the commands that the last command printed, and accepts each c
   done
 }
 
-dpkg -x bin/naradctl-plane_new.deb /tmp/package
-install /tmp/package/usr/bin/naradctl-plane /usr/local/bin/
+if [ -e bin/naradctl-plane_new.deb ]; then
+  dpkg -x bin/naradctl-plane_new.deb /tmp/package
+  install /tmp/package/usr/bin/naradctl-plane /usr/local/bin/
+fi
 for h in $hosts; do eventually ssh "root@$h" systemctl is-active multi-user.target; done
