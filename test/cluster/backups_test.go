@@ -9,9 +9,11 @@ import (
 	"testing"
 
 	"github.com/naradctl/naradctl-plane/fsm"
-	"github.com/naradctl/naradctl-plane/internal/backups"
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
 )
+
+// backupsFolder is where an agent keeps the controllers' backups. Operators look there, so it must not change.
+const backupsFolder = "controller-backups"
 
 func inspectBackup(file string) (fsm.BackupContents, error) {
 	f, err := os.Open(file)
@@ -26,7 +28,7 @@ func inspectBackup(file string) (fsm.BackupContents, error) {
 func (e *env) backupWith(agent *harness.Process, grant string) (path string) {
 	e.Helper()
 	e.until(agent.Name+" has a backup with "+grant, func() error {
-		files, _ := filepath.Glob(filepath.Join(agent.DataDir, backups.Folder, "*.snap"))
+		files, _ := filepath.Glob(filepath.Join(agent.DataDir, backupsFolder, "*.snap"))
 		for _, path = range files {
 			c, _ := inspectBackup(path) // it may have been deleted since
 			if _, ok := c.Access.Grant(grant); ok {
@@ -45,7 +47,7 @@ func TestRestoreFromAnAgentsBackup(t *testing.T) {
 	e.topic("orders", 1)
 
 	// A file in the place of the directory makes the only agent fail.
-	dir := filepath.Join(agent.DataDir, backups.Folder)
+	dir := filepath.Join(agent.DataDir, backupsFolder)
 	e.access("grant", "early", "--role", "viewer")
 	e.backupWith(agent, "early")
 	e.must(os.Rename(dir, dir+".moved"))
