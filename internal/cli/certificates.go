@@ -12,8 +12,8 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cli/contexts"
 	"github.com/naradctl/naradctl-plane/internal/config"
-	"github.com/naradctl/naradctl-plane/internal/controller/report"
 	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
+	"github.com/naradctl/naradctl-plane/internal/reporttext"
 	"github.com/naradctl/naradctl-plane/internal/rpc/pki"
 )
 
@@ -155,11 +155,11 @@ func (a *app) warnOfExpiry(from, until time.Time) {
 			remedy = "have its issuer renew it"
 		}
 		fmt.Fprintf(a.stderr, "warning: on this client, %s %s: %s\n",
-			e.Issuer, report.ExpiryText(e.Issuer.Expires, now), remedy)
+			e.Issuer, reporttext.ExpiryText(e.Issuer.Expires, now), remedy)
 	}
 	if certificate && within(e.Certificate) {
 		fmt.Fprintf(a.stderr, "warning: your certificate %s %s: renew it (%s)\n",
-			a.tls.Cert, report.ExpiryText(e.Certificate, now), report.RenewCommand(e.Name))
+			a.tls.Cert, reporttext.ExpiryText(e.Certificate, now), reporttext.RenewCommand(e.Name))
 	}
 }
 

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/naradctl/naradctl-plane/internal/controller/drain"
+	"github.com/naradctl/naradctl-plane/internal/reporttext"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -56,9 +56,9 @@ func drainStage(m *planev1.Member) stage {
 	if owned := int(m.GetOwned()); owned > 0 {
 		return stage{plural(owned, "partition") + " left to move", copyFigures(m.GetDrain())}
 	}
-	waitsFor := map[drain.Reason]bool{}
+	waitsFor := map[reporttext.Cause]bool{}
 	for _, b := range m.GetDrainBlockers() {
-		waitsFor[drain.Reason(b.GetReason())] = true
+		waitsFor[reporttext.Cause(b.GetReason())] = true
 	}
 	switch {
 	case m.GetInbound() > 0:
@@ -69,9 +69,9 @@ func drainStage(m *planev1.Member) stage {
 		return stage{text: "waiting for its old copies to be salvaged or discarded"}
 	case m.GetIngressRecords() > 0:
 		return stage{"delivering its queued records", fmt.Sprintf("%d left", m.GetIngressRecords())}
-	case waitsFor[drain.Auditing]:
+	case waitsFor[reporttext.Auditing]:
 		return stage{text: "comparing the moved data with its own copies"}
-	case waitsFor[drain.NodeDead]:
+	case waitsFor[reporttext.NodeDead]:
 		return stage{text: "its agent is down, so its queued records are unknown"}
 	case m.GetQuarantined() > 0 && !m.GetNode().GetEvacuating():
 		list := "see: naradctl-plane cluster partition copies --from " + m.GetNode().GetNodeId()

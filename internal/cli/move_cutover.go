@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/naradctl/naradctl-plane/internal/config"
-	"github.com/naradctl/naradctl-plane/internal/controller/report"
+	"github.com/naradctl/naradctl-plane/internal/reporttext"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -104,7 +104,7 @@ func startedLine(as *planev1.Assignment) string {
 	name := partitionName(as.GetPartition())
 	line := fmt.Sprintf("moving %s from %s to %s (move %d)", name, as.GetOwner(), as.GetTarget(), as.GetMoveId())
 	if as.GetCutoverHeld() {
-		line += fmt.Sprintf(", which waits for %q", report.CutoverCommand(name))
+		line += fmt.Sprintf(", which waits for %q", reporttext.CutoverCommand(name))
 	}
 	return line
 }
@@ -119,6 +119,6 @@ func (w *moveWaiter) ready(m *planev1.Move) error {
 			detail += ", expected downtime ~" + duration(p.GetFreezeForecast())
 		}
 		fmt.Fprintf(out, "%s is ready on %s (%s); to complete the move: %s --wait\n",
-			w.name, w.move.GetTarget(), detail, report.CutoverCommand(w.name))
+			w.name, w.move.GetTarget(), detail, reporttext.CutoverCommand(w.name))
 	})
 }

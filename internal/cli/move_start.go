@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/controller/report"
+	"github.com/naradctl/naradctl-plane/internal/reporttext"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -48,7 +48,7 @@ func (a *app) dryRunMove(ctx context.Context, p *planev1.Partition, to string, d
 // preflightTimeout returns an error if the checks of any move timed out: such a dry run proves nothing.
 func preflightTimeout(moves ...*planev1.PlannedMove) error {
 	for _, m := range moves {
-		if note := m.GetForecast().GetUnchecked(); strings.HasSuffix(note, report.PreflightTimedOut) {
+		if note := m.GetForecast().GetUnchecked(); strings.HasSuffix(note, reporttext.PreflightTimedOut) {
 			return withCode(codeTimeout, fmt.Errorf("%s was not checked: %s", partitionName(m.GetPartition()), note))
 		}
 	}
@@ -202,7 +202,7 @@ func (w *moveWaiter) outlook(ctx context.Context, m *planev1.Move) string {
 	}
 	topic := w.move.GetPartition().GetTopic()
 	res, err := call(ctx, w.app, clients.DescribeTopic, &planev1.DescribeTopicRequest{Name: topic})
-	return report.BlockedOutlook(wire.MoveProgressFromProto(m.GetProgress()), topic,
+	return reporttext.BlockedOutlook(wire.MoveProgressFromProto(m.GetProgress()), topic,
 		m.GetAssignment().GetCutoverHeld(), err != nil || res.GetTopic().GetStore() != "")
 }
 

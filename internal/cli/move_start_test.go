@@ -3,7 +3,7 @@ package cli
 import (
 	"testing"
 
-	"github.com/naradctl/naradctl-plane/internal/controller/report"
+	"github.com/naradctl/naradctl-plane/internal/reporttext"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -45,7 +45,7 @@ func TestMoveWaitJoinsAnActiveMove(t *testing.T) {
 func TestDryRunFailsIfItsChecksTimeOut(t *testing.T) {
 	server := serveAnswers(t)
 	for note, code := range map[string]int{
-		"a " + report.PreflightTimedOut:                 codeTimeout,
+		"a " + reporttext.PreflightTimedOut:             codeTimeout,
 		"upgrade a for preflight checks and warm moves": codeDone,
 	} {
 		move := &planev1.PlannedMove{

@@ -12,8 +12,8 @@ import (
 	"github.com/naradctl/naradctl-plane/client"
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/controller/report"
 	"github.com/naradctl/naradctl-plane/internal/listen"
+	"github.com/naradctl/naradctl-plane/internal/reporttext"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -82,7 +82,7 @@ func (a *app) warnUnreached(ctx context.Context, partition string) (names []stri
 		}
 		findings = slices.DeleteFunc(status.GetFindings(), func(f *planev1.StatusFinding) bool {
 			other := partition != "" && partition != f.GetPartition()
-			return other || f.GetCause() != string(report.CauseServiceUnreachable)
+			return other || f.GetCause() != string(reporttext.ServiceUnreachable)
 		})
 		pending := slices.ContainsFunc(findings, func(f *planev1.StatusFinding) bool {
 			return f.GetVerdict() == planev1.ClusterVerdict_CLUSTER_VERDICT_OK

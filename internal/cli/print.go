@@ -24,7 +24,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/controller/report"
+	"github.com/naradctl/naradctl-plane/internal/reporttext"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -70,7 +70,7 @@ func (a *app) printFields(fields map[string]any, table func(w io.Writer)) error 
 // byName returns a table's items in natural order, in which a2 precedes a10.
 func byName[T any](items []T, name func(T) string) []T {
 	return slices.SortedStableFunc(slices.Values(items), func(a, b T) int {
-		return report.CompareNames(name(a), name(b))
+		return reporttext.CompareNames(name(a), name(b))
 	})
 }
 

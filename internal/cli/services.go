@@ -7,14 +7,14 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/naradctl/naradctl-plane/internal/controller/report"
+	"github.com/naradctl/naradctl-plane/internal/reporttext"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
 // printSteps prints what the operator must do on hosts. Each command is a line of its own, ready to paste.
 func printSteps(w io.Writer, prefix string, steps []*planev1.HostStep) {
 	for _, s := range steps {
-		fmt.Fprintln(w, prefix+report.StepText(s))
+		fmt.Fprintln(w, prefix+reporttext.StepText(s))
 	}
 }
 

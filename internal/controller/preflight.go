@@ -12,7 +12,7 @@ import (
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/controller/report"
+	"github.com/naradctl/naradctl-plane/internal/reporttext"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -163,7 +163,7 @@ func failedForecast(node string, err error) *planev1.MoveForecast {
 	case connect.CodeUnimplemented:
 		return &planev1.MoveForecast{Unchecked: fmt.Sprintf("upgrade %s for preflight checks and warm moves", node)}
 	case connect.CodeDeadlineExceeded:
-		return &planev1.MoveForecast{Unchecked: node + " " + report.PreflightTimedOut}
+		return &planev1.MoveForecast{Unchecked: node + " " + reporttext.PreflightTimedOut}
 	}
 	text := fmt.Sprintf("%s: %v", node, wire.ErrorFromConnect(err))
 	return &planev1.MoveForecast{Unchecked: "the checks failed on " + node, Blockers: []string{text}}

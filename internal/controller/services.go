@@ -11,6 +11,7 @@ import (
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/controller/report"
+	"github.com/naradctl/naradctl-plane/internal/reporttext"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -169,7 +170,7 @@ func withSteps(err error, steps []*planev1.HostStep) error {
 	}
 	extended := *e
 	for _, s := range steps {
-		extended.Message += "\n" + report.StepText(s)
+		extended.Message += "\n" + reporttext.StepText(s)
 	}
 	return &extended
 }

@@ -21,6 +21,7 @@ var wallUses = map[string][]string{
 	// of a backup's displayed age
 	"internal/controller/report/status_backups.go": {"Round"},
 	// displayed certificate expiry
+	"internal/reporttext/reporttext.go":                 {"UTC"},
 	"internal/controller/report/status_certificates.go": {"UTC"},
 	"internal/controller/controller.go":                 {"Round"},    // the leader's reconcile round
 	"internal/controller/propose.go":                    {"UnixNano"}, // stored timestamps
@@ -96,7 +97,7 @@ func TestC54NoDecisionByTheWallClock(t *testing.T) {
 }
 
 func timed(file string) bool {
-	for _, dir := range []string{"consensus", "fsm", "internal/controller/api", "internal/controller",
+	for _, dir := range []string{"consensus", "fsm", "internal/controller", "internal/reporttext",
 		"internal/rpc/wire", "nodeagent", "planner", "transfer"} {
 		if strings.HasPrefix(path.Dir(file)+"/", dir+"/") {
 			return true

@@ -114,16 +114,18 @@ var allowed = map[string][]string{
 	"internal/controller/snapshot": {"internal/cluster", "internal/controller/liveness", "internal/rpc/wire",
 		"consensus", "fsm", "planner", planev1},
 	"internal/controller/backupplan": {"internal/cluster"},
+	"internal/reporttext":            {"internal/cluster", planev1},
 
-	"internal/controller/drain": {"internal/cluster", "internal/controller/snapshot", "consensus", "planner"},
+	"internal/controller/drain": {"internal/cluster", "internal/controller/snapshot", "consensus", "planner",
+		"internal/reporttext"},
 	"internal/controller/report": {"internal/cluster", "internal/controller/drain", "internal/controller/liveness",
 		"internal/controller/snapshot", "internal/health", "internal/rpc/wire", "consensus", "planner", planev1,
-		"internal/copies", "internal/controller/backupplan"},
+		"internal/copies", "internal/controller/backupplan", "internal/reporttext"},
 
 	// Controllers.
 	"internal/rpc/wire": {"internal/cluster", planev1},
 	"internal/controller": {"internal/health", "internal/controller/liveness", "internal/controller/snapshot",
-		"internal/controller/backupplan", "internal/listen",
+		"internal/controller/backupplan", "internal/listen", "internal/reporttext",
 		"internal/controller/drain", "internal/controller/report", "internal/copies", "internal/backoff",
 		"internal/rpc/access", "internal/cluster", "internal/faults", "internal/telemetry/tracing", "internal/rpc/wire",
 		"internal/backoff", "planner", "fsm", "consensus", storagev1, planev1, nodev1, nodeRPC},

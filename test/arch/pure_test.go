@@ -20,7 +20,7 @@ func pureFile(f goFile) bool {
 	case "planner", "transfer/move", "transfer/handoff", "internal/lineage", "internal/copies",
 		"internal/controller/snapshot", "internal/controller/drain", "internal/controller/report":
 		return true
-	case "internal/setup/plan", "internal/controller/backupplan", "internal/listen":
+	case "internal/setup/plan", "internal/controller/backupplan", "internal/listen", "internal/reporttext":
 		return true
 	case "internal/pacing":
 		return path.Base(f.path) == "law.go"

@@ -199,7 +199,7 @@ func TestEveryCauseHasATestedRemedy(t *testing.T) {
 	tested := matchesIn(t, "*_test.go", `\.problem\("(\w+)"`)
 	documented := matchesIn(t, "../../docs/health.md", "`(\\w+)`")
 	for _, pkg := range []string{"internal/health", "internal/controller/report", "internal/controller/drain",
-		"planner"} {
+		"internal/reporttext", "planner"} {
 		for _, cause := range matchesIn(t, "../../"+pkg+"/*.go", `\s(?:Cause|Reason)(?:\s+= |\()"(\w+)"`) {
 			if slices.Contains(transient, cause) || slices.Contains(details, cause) {
 				continue

@@ -8,6 +8,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/controller/snapshot"
+	"github.com/naradctl/naradctl-plane/internal/reporttext"
 	"github.com/naradctl/naradctl-plane/planner"
 )
 
@@ -23,18 +24,18 @@ const (
 	Pinned         = Reason(planner.CausePinned)
 	BalanceOff     = Reason(planner.CauseBalanceOff)
 	CannotReturn   = Reason(planner.CauseCannotReturn)
+	NodeDead       = Reason(reporttext.NodeDead)
+	Auditing       = Reason(reporttext.Auditing)
 
 	Paused         Reason = "paused"
 	MoveBlocked    Reason = "move_blocked"
 	MoveRetrying   Reason = "move_retrying"
 	MoveStalled    Reason = "move_stalled"
 	Cutover        Reason = "cutover"
-	NodeDead       Reason = "node_dead"
 	NotReported    Reason = "not_reported"
 	Ingress        Reason = "ingress"
 	AcceptsRecords Reason = "accepts_records"
 	Quarantine     Reason = "quarantine"
-	Auditing       Reason = "auditing"
 	AuditFailed    Reason = "audit_failed"
 	VoterGuard     Reason = "voter_guard"
 	Maintenance    Reason = "maintenance"

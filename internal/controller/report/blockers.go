@@ -12,6 +12,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/controller/drain"
 	"github.com/naradctl/naradctl-plane/internal/controller/snapshot"
+	"github.com/naradctl/naradctl-plane/internal/reporttext"
 )
 
 // MaxNamed bounds how many partitions a list names individually.
@@ -127,7 +128,8 @@ func moveText(c *snapshot.Cluster, b drain.Blocker) string {
 		return text
 	}
 	if b.Reason == drain.Cutover {
-		return fmt.Sprintf("its move to %s is ready and waits for %q", a.Target, CutoverCommand(c.Name(a.Partition)))
+		return fmt.Sprintf("its move to %s is ready and waits for %q", a.Target,
+			reporttext.CutoverCommand(c.Name(a.Partition)))
 	}
 	if drain.AwaitsDestination(c, a) {
 		return fmt.Sprintf("its move to %s waits for that node, which is down; it catches up when the node is back, "+
@@ -158,7 +160,7 @@ func moveText(c *snapshot.Cluster, b drain.Blocker) string {
 	return fmt.Sprintf("its move to %s, which holds %s, is waiting: %s", a.Target, copied, why)
 }
 
-// outlook returns the BlockedOutlook of a move, unless an outage blocks it.
+// outlook returns the reporttext.BlockedOutlook of a move, unless an outage blocks it.
 func outlook(c *snapshot.Cluster, a cluster.Assignment) string {
 	owner, _ := c.Node(a.Owner)
 	if isDown(c, owner) || a.Failure.Stranded {
@@ -167,21 +169,5 @@ func outlook(c *snapshot.Cluster, a cluster.Assignment) string {
 	p, _ := c.Live.Progress(a)
 	p.Remedy = reportedMoveRemedy(c, a)
 	topic := c.Topics[a.Partition.Topic]
-	return BlockedOutlook(p, topic.Name, a.CutoverHeld, topic.Store != "")
-}
-
-// BlockedOutlook says what happens once the blocker of a move is fixed, as the end of a sentence. It is empty if the
-// move needs a command even then. Only the cutover of a service interrupts clients, so only that is worth timing.
-func BlockedOutlook(p cluster.MoveProgress, topic string, held, isService bool) string {
-	const continues = "; once that is fixed, the move continues automatically"
-	switch {
-	case p.Halted() || p.Gate != "" || p.Remedy.Action == cluster.CancelMove:
-		return ""
-	case held:
-		return continues + " and waits for its cutover"
-	case !isService:
-		return continues
-	}
-	return fmt.Sprintf("%s and cuts over (to choose the time instead: naradctl-plane topic update %s --cutover manual)",
-		continues, topic)
+	return reporttext.BlockedOutlook(p, topic.Name, a.CutoverHeld, topic.Store != "")
 }

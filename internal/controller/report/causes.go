@@ -1,5 +1,7 @@
 package report
 
+import "github.com/naradctl/naradctl-plane/internal/reporttext"
+
 // Cause classifies a problem in the cluster status. It is a health.Cause, a drain.Reason or one of the constants below.
 // Its values appear in the API, so they never change. TestEveryCauseHasATestedRemedy requires a test for each.
 type Cause string
@@ -37,11 +39,9 @@ const (
 	causeFollowerStalled      Cause = "follower_stalled"
 	causeFollowerAhead        Cause = "follower_ahead"
 	causeFollowerColocated    Cause = "follower_colocated"
-)
 
-// CauseServiceUnreachable means that clients may not reach a service that has moved. Commands that wait for moves
-// print its findings. One with the verdict OK means that the check has no result yet.
-const CauseServiceUnreachable Cause = "service_unreachable"
+	causeServiceUnreachable = Cause(reporttext.ServiceUnreachable)
+)
 
 // Problems of moves and balancing.
 const (

@@ -10,6 +10,7 @@ import (
 	"github.com/dustin/go-humanize/english"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/reporttext"
 )
 
 // effect classifies the impact on the clients of a partition. A greater value is worse.
@@ -112,7 +113,7 @@ func clause(
 	var otherTopics, otherPartitions int
 	plural := len(indexes) > 1
 	byName := func(a, b cluster.TopicID) int {
-		return cmp.Or(CompareNames(topics[a].Name, topics[b].Name), cmp.Compare(a, b))
+		return cmp.Or(reporttext.CompareNames(topics[a].Name, topics[b].Name), cmp.Compare(a, b))
 	}
 	for _, id := range slices.SortedFunc(maps.Keys(indexes), byName) {
 		t, count := topics[id], len(indexes[id])

@@ -11,6 +11,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/controller/liveness"
 	"github.com/naradctl/naradctl-plane/internal/controller/snapshot"
+	"github.com/naradctl/naradctl-plane/internal/reporttext"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -108,7 +109,7 @@ func TopicsToSummarize(
 	switch req.GetOrder() {
 	case planev1.TopicOrder_TOPIC_ORDER_UNSPECIFIED:
 	case planev1.TopicOrder_TOPIC_ORDER_NAME:
-		slices.SortFunc(topics, func(a, b cluster.Topic) int { return CompareNames(a.Name, b.Name) })
+		slices.SortFunc(topics, func(a, b cluster.Topic) int { return reporttext.CompareNames(a.Name, b.Name) })
 	default:
 		return topics, page
 	}

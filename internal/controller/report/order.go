@@ -4,40 +4,13 @@ import (
 	"cmp"
 	"math"
 	"slices"
-	"strings"
+
+	"github.com/naradctl/naradctl-plane/internal/reporttext"
 )
-
-// CompareNames orders names naturally: runs of digits compare as numbers, so node-2 precedes node-10. Names that differ
-// only in leading zeros compare by their bytes.
-func CompareNames(a, b string) int {
-	x, y := a, b
-	for x != "" && y != "" {
-		i, j := leadingDigits(x), leadingDigits(y)
-		var order int
-		if i > 0 && j > 0 {
-			m, n := strings.TrimLeft(x[:i], "0"), strings.TrimLeft(y[:j], "0")
-			order = cmp.Or(cmp.Compare(len(m), len(n)), strings.Compare(m, n))
-		} else {
-			i, j, order = 1, 1, cmp.Compare(x[0], y[0])
-		}
-		if order != 0 {
-			return order
-		}
-		x, y = x[i:], y[j:]
-	}
-	return cmp.Or(cmp.Compare(len(x), len(y)), strings.Compare(a, b))
-}
-
-func leadingDigits(s string) (n int) {
-	for n < len(s) && '0' <= s[n] && s[n] <= '9' {
-		n++
-	}
-	return n
-}
 
 // rankByName returns the position of each key in the natural order of its name.
 func rankByName[K comparable](keys []K, name func(K) string) map[K]int {
-	slices.SortFunc(keys, func(a, b K) int { return CompareNames(name(a), name(b)) })
+	slices.SortFunc(keys, func(a, b K) int { return reporttext.CompareNames(name(a), name(b)) })
 	ranks := make(map[K]int, len(keys))
 	for i, k := range keys {
 		ranks[k] = i
@@ -74,7 +47,9 @@ func sortRows(rows []sortRow, descending bool) {
 // sortByKey returns items in the order of key, with ties in the natural order of their names. key also receives the
 // item's position in that order.
 func sortByKey[T any](items []T, name func(T) string, descending bool, key func(T, int) float64) []T {
-	byName := slices.SortedFunc(slices.Values(items), func(a, b T) int { return CompareNames(name(a), name(b)) })
+	byName := slices.SortedFunc(slices.Values(items), func(a, b T) int {
+		return reporttext.CompareNames(name(a), name(b))
+	})
 	rows := make([]sortRow, len(byName))
 	for i, item := range byName {
 		rows[i] = sortRow{key(item, i), int64(i), i}

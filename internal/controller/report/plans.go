@@ -11,12 +11,10 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/controller/drain"
 	"github.com/naradctl/naradctl-plane/internal/controller/snapshot"
+	"github.com/naradctl/naradctl-plane/internal/reporttext"
 	"github.com/naradctl/naradctl-plane/planner"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
-
-// PreflightTimedOut ends the note of a move whose preflight checks did not finish in time.
-const PreflightTimedOut = "did not answer in time; raise --timeout"
 
 // SimulatedPlan describes a simulated plan.
 func SimulatedPlan(c *snapshot.Cluster, f planner.Foresight) *planev1.PlanMovesResponse {
@@ -215,13 +213,13 @@ func explainMore(
 				humanize.IBytes(uint64(p.Total)))
 		}
 		if a.CutoverHeld {
-			add("its cutover is manual: it does not freeze before %q", CutoverCommand(c.Name(a.Partition)))
+			add("its cutover is manual: it does not freeze before %q", reporttext.CutoverCommand(c.Name(a.Partition)))
 		}
 		switch destination := c.Live.Sessions[a.Target]; {
 		case destination.Stuck(a) || isDown(c, owner) || drain.AwaitsDestination(c, a):
 			e.NextCommand = moveRemedy(c, a)
 		case destination.Ready(a):
-			e.NextCommand = CutoverCommand(c.Name(a.Partition))
+			e.NextCommand = reporttext.CutoverCommand(c.Name(a.Partition))
 		}
 		if owner.Status == cluster.NodeDead && !serviceSourceIsDown(c, a) { // moveError says this of a service
 			saved, _ := MoveCopy(c, a)

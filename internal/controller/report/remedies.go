@@ -25,11 +25,6 @@ func retryCommand(partition string) string { return "naradctl-plane cluster move
 
 func cancelCommand(partition string) string { return "naradctl-plane cluster move cancel " + partition }
 
-// CutoverCommand returns the command that completes a held move.
-func CutoverCommand(partition string) string {
-	return "naradctl-plane cluster move cutover " + partition
-}
-
 func reviewLossCommand(node cluster.NodeID) string {
 	return fmt.Sprintf("naradctl-plane cluster members forget %s --dry-run", node)
 }

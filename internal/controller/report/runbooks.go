@@ -94,7 +94,7 @@ var manual = map[Cause]struct {
 	causeClockSkew:            {pageNodesAndData, routine},
 	causeNodeRolledBack:       {pageRolledBack, toData},
 	causeServiceLost:          {"docs/runbooks/lost-database.md", toClients},
-	CauseServiceUnreachable:   {"docs/stores.md#what-clients-will-see", toClients},
+	causeServiceUnreachable:   {"docs/stores.md#what-clients-will-see", toClients},
 	causeWritesLost:           {pageKeptCopy, toData},
 	causeDiverged:             {pageKeptCopy, toData},
 	causeOrphaned:             {pageKeptCopy, toData},

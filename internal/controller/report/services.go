@@ -19,15 +19,6 @@ func HostSteps(n cluster.Node, steps []*planev1.HostStep) []*planev1.HostStep {
 	return steps
 }
 
-// StepText returns a step's node and reason, and its command on a line of its own.
-func StepText(s *planev1.HostStep) string {
-	text := s.GetNodeId() + ": " + s.GetReason()
-	if s.GetCommand() != "" {
-		text += cluster.Offer(s.GetEffect(), s.GetCommand())
-	}
-	return text
-}
-
 // OnlyServer returns the directory of a node's only server. Otherwise its error lists the candidates.
 func OnlyServer(n cluster.Node, store string, servers []*planev1.Service) (string, error) {
 	switch len(servers) {

@@ -26,7 +26,7 @@ func (s status) checkArrivals() {
 		} else if pending++; pending <= MaxNamed {
 			f := s.note("partition %s has moved to %s, and the check that clients reach it has no result yet",
 				u.Partition, u.Node)
-			f.Cause, f.Node, f.Partition = string(CauseServiceUnreachable), string(u.Node), u.Partition
+			f.Cause, f.Node, f.Partition = string(causeServiceUnreachable), string(u.Node), u.Partition
 		}
 	}
 	for i, u := range failed[:min(len(failed), MaxNamed)] {
@@ -41,7 +41,7 @@ func (s status) checkArrivals() {
 		if more := len(failed) - MaxNamed; more > 0 && i == MaxNamed-1 {
 			text += fmt.Sprintf(" (more moved services with this problem: %d)", more)
 		}
-		f := s.add(degraded, CauseServiceUnreachable, "", "partition %s has moved to %s, but %s",
+		f := s.add(degraded, causeServiceUnreachable, "", "partition %s has moved to %s, but %s",
 			u.Partition, u.Node, text)
 		f.Node, f.Partition = string(u.Node), u.Partition
 	}

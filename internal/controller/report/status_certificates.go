@@ -2,14 +2,11 @@ package report
 
 import (
 	"fmt"
-	"regexp"
 	"strings"
-	"time"
-
-	"github.com/dustin/go-humanize"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/controller/liveness"
+	"github.com/naradctl/naradctl-plane/internal/reporttext"
 )
 
 const nextRenewCA = "naradctl-plane tls init --renew"
@@ -48,7 +45,7 @@ func (s status) checkCertificates() {
 				"and in any tls.ca file, which needs a restart"
 		}
 		s.add(degraded, causeCAExpiry, next, "%s %s, and with it the certificates of %s: %s",
-			i, ExpiryText(i.Expires, now), strings.Join(names, ", "), remedy)
+			i, reporttext.ExpiryText(i.Expires, now), strings.Join(names, ", "), remedy)
 	}
 	for _, d := range daemons {
 		e := s.Live.Contacts[d].Expiry
@@ -57,30 +54,9 @@ func (s status) checkCertificates() {
 			if !e.Certificate.After(now) {
 				cost = "connections to it fail; "
 			}
-			s.add(degraded, causeCertificateExpiry, RenewCommand(e.Name),
+			s.add(degraded, causeCertificateExpiry, reporttext.RenewCommand(e.Name),
 				"the certificate of %s %s: %sreplace it; the files are reloaded without a restart",
-				d, ExpiryText(e.Certificate, now), cost)
+				d, reporttext.ExpiryText(e.Certificate, now), cost)
 		}
 	}
-}
-
-// plainName matches the common names that "tls issue" accepts, which need no quoting.
-var plainName = regexp.MustCompile(`^[\pL\pN][\pL\pN_.@:+-]{0,63}$`)
-
-// RenewCommand returns the command that renews the certificate with a common name.
-func RenewCommand(name string) string {
-	if !plainName.MatchString(name) {
-		name = "NAME"
-	}
-	return "naradctl-plane tls issue " + name + " --renew"
-}
-
-// ExpiryText returns text such as "expires at 2027-01-31T08:00:00Z, 2 days from now".
-func ExpiryText(expires, now time.Time) string {
-	verb := "expires"
-	if !expires.After(now) {
-		verb = "expired"
-	}
-	return fmt.Sprintf("%s at %s, %s", verb, expires.UTC().Format(time.RFC3339),
-		humanize.RelTime(expires, now, "ago", "from now"))
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/controller/drain"
+	"github.com/naradctl/naradctl-plane/internal/reporttext"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -48,7 +49,7 @@ func (s status) checkCutovers() {
 	for _, b := range ready[:min(len(ready), MaxNamed)] {
 		name := s.Name(*b.Partition)
 		finding := s.progress("partition %s is ready to cut over from %s to %s", name, b.Move.Owner, b.Move.Target)
-		finding.NextCommand = CutoverCommand(name)
+		finding.NextCommand = reporttext.CutoverCommand(name)
 	}
 	if more := len(ready) - MaxNamed; more > 0 {
 		s.progress("%s ready to cut over", english.Plural(more, "more move is", "more moves are"))

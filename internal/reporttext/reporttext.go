@@ -1,0 +1,82 @@
+// Package reporttext holds what the controller's reports and the command line must say in the same way: causes,
+// phrases, suggested commands and the order of names. It does not decide what to report.
+package reporttext
+
+import (
+	"fmt"
+	"regexp"
+	"time"
+
+	"github.com/dustin/go-humanize"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+// Cause is the cause of a status problem or a drain blocker, as it appears in the API.
+type Cause string
+
+// The causes that commands act on. The controller declares the others.
+const (
+	// ServiceUnreachable means that clients may not reach a service that has moved. Commands that wait for moves print
+	// its findings. One with the verdict OK means that the check has no result yet.
+	ServiceUnreachable Cause = "service_unreachable"
+	// NodeDead blocks the drain of a node that has been declared dead.
+	NodeDead Cause = "node_dead"
+	// Auditing blocks the removal of a drained node until its moves have been audited.
+	Auditing Cause = "auditing"
+)
+
+// PreflightTimedOut ends the note of a move whose preflight checks did not finish in time.
+const PreflightTimedOut = "did not answer in time; raise --timeout"
+
+// BlockedOutlook says what happens once the blocker of a move is fixed, as the end of a sentence. It is empty if the
+// move needs a command even then. Only the cutover of a service interrupts clients, so only that is worth timing.
+func BlockedOutlook(p cluster.MoveProgress, topic string, held, isService bool) string {
+	const continues = "; once that is fixed, the move continues automatically"
+	switch {
+	case p.Halted() || p.Gate != "" || p.Remedy.Action == cluster.CancelMove:
+		return ""
+	case held:
+		return continues + " and waits for its cutover"
+	case !isService:
+		return continues
+	}
+	return fmt.Sprintf("%s and cuts over (to choose the time instead: naradctl-plane topic update %s --cutover manual)",
+		continues, topic)
+}
+
+// CutoverCommand returns the command that completes a held move.
+func CutoverCommand(partition string) string {
+	return "naradctl-plane cluster move cutover " + partition
+}
+
+// StepText returns a step's node and reason, and its command on a line of its own.
+func StepText(s *planev1.HostStep) string {
+	text := s.GetNodeId() + ": " + s.GetReason()
+	if s.GetCommand() != "" {
+		text += cluster.Offer(s.GetEffect(), s.GetCommand())
+	}
+	return text
+}
+
+// plainName matches the common names that "tls issue" accepts, which need no quoting.
+var plainName = regexp.MustCompile(`^[\pL\pN][\pL\pN_.@:+-]{0,63}$`)
+
+// RenewCommand returns the command that renews the certificate with a common name.
+func RenewCommand(name string) string {
+	if !plainName.MatchString(name) {
+		name = "NAME"
+	}
+	return "naradctl-plane tls issue " + name + " --renew"
+}
+
+// ExpiryText returns text such as "expires at 2027-01-31T08:00:00Z, 2 days from now".
+func ExpiryText(expires, now time.Time) string {
+	verb := "expires"
+	if !expires.After(now) {
+		verb = "expired"
+	}
+	return fmt.Sprintf("%s at %s, %s", verb, expires.UTC().Format(time.RFC3339),
+		humanize.RelTime(expires, now, "ago", "from now"))
+}
