@@ -216,7 +216,7 @@ breaking: ## check the Go and protobuf APIs against every release
 	done; echo "buf breaking: no main to compare with"
 
 CONCURRENT = $(filter-out $(shell $(GO) list $(PURE)),$(shell $(GO) list \
-  ./client/... ./cmd/... ./consensus/... ./driver/... ./fsm/... ./internal/... ./nodeagent/... ./transfer/...))
+  ./client/... ./cmd/... ./consensus/... ./controller/... ./driver/... ./fsm/... ./internal/... ./nodeagent/... ./transfer/...))
 
 # This test starts no goroutines, and takes five minutes under the race detector.
 SEQUENTIAL = TestI1RestoreNeverConfirmsAnOutdatedCopy

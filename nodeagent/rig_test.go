@@ -18,15 +18,13 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest"
-
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/naradctl/naradctl-plane/consensus/etcdraft"
+	"github.com/naradctl/naradctl-plane/controller"
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/controller"
-	"github.com/naradctl/naradctl-plane/internal/controller/api"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	"github.com/naradctl/naradctl-plane/nodeagent/partitionlog"
 	"github.com/naradctl/naradctl-plane/nodeagent/stores"
@@ -92,7 +90,7 @@ func startControllerIn(t *testing.T, dir string) *testController {
 	cfg.Name, cfg.ClusterID = "c1", cluster.ClusterID(backend.ClusterID())
 	cfg.LeaseTTL, cfg.DeadAfter, cfg.SlowTick = testLease, testDeadAfter, 100*time.Millisecond
 	c.Controller = controller.New(cfg, backend, c.machine, zap.NewNop())
-	server, err := api.New(api.Deps{
+	server, err := controller.NewServer(controller.ServerDeps{
 		Controller: c.Controller, Backend: backend, Machine: c.machine, KeepAlive: 200 * time.Millisecond,
 	})
 	must.OK(t, err)

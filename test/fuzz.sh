@@ -26,6 +26,6 @@ while IFS=: read -r file line; do
     sed 's/^/      /' "$log"
   fi
   rm -f "$log"
-done < <(grep -rHoE --include='*_test.go' '^func Fuzz[A-Za-z0-9]+\(f \*testing\.F\)' cmd consensus fsm internal nodeagent planner test/bench transfer | sort)
+done < <(grep -rHoE --include='*_test.go' '^func Fuzz[A-Za-z0-9]+\(f \*testing\.F\)' cmd consensus controller fsm internal nodeagent planner test/bench transfer | sort)
 printf 'fuzz: %s, %d min %d s, %d failed\n' "$([ $failed -eq 0 ] && echo PASS || echo FAIL)" $((total / 60)) $((total % 60)) "$failed"
 [ "$failed" -eq 0 ]

@@ -143,8 +143,8 @@ func TestSuggestedCommandsExist(t *testing.T) {
 			}
 		}
 	}
-	for _, dir := range []string{"client", "consensus", "deploy", "fsm", "internal", "nodeagent", "planner",
-		"transfer"} {
+	for _, dir := range []string{"client", "cmd", "consensus", "controller", "deploy", "fsm", "internal",
+		"nodeagent", "planner", "transfer"} {
 		err := filepath.WalkDir(filepath.Join("../..", dir), func(path string, _ fs.DirEntry, err error) error {
 			switch {
 			case strings.HasSuffix(path, "alerts.yml"):

@@ -24,12 +24,11 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus"
 	"github.com/naradctl/naradctl-plane/consensus/etcd"
 	"github.com/naradctl/naradctl-plane/consensus/etcdraft"
+	"github.com/naradctl/naradctl-plane/controller"
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/buildinfo"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/config"
-	"github.com/naradctl/naradctl-plane/internal/controller"
-	"github.com/naradctl/naradctl-plane/internal/controller/api"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/host/diskspace"
 	"github.com/naradctl/naradctl-plane/internal/rpc/access"
@@ -256,7 +255,7 @@ func (n *controllerNode) close(backend consensus.Backend) error {
 }
 
 // assemble creates the leader loop and the API server in front of it.
-func (n *controllerNode) assemble(backend runningBackend) (*controller.Controller, *api.Server, error) {
+func (n *controllerNode) assemble(backend runningBackend) (*controller.Controller, *controller.Server, error) {
 	peers := dial.HTTP2(n.creds.Client(), 2*time.Second)
 	at := func(address string) *connect.Client {
 		return connect.NewClient(connecthttp.NewTransport(&http.Client{Transport: peers},
@@ -307,7 +306,7 @@ func (n *controllerNode) assemble(backend runningBackend) (*controller.Controlle
 		return nil, nil, err
 	}
 	guard, routes := n.guard(), access.Routes()
-	server, err := api.New(api.Deps{
+	server, err := controller.NewServer(controller.ServerDeps{
 		Interceptors: []connect.ServerInterceptor{measured, budget.Interceptor, access.Interceptor},
 		Controller:   lead, Backend: backend, Machine: n.machine, Logger: n.log,
 		Forward: peers, Scheme: n.creds.Scheme(),

@@ -15,9 +15,8 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/naradctl/naradctl-plane/controller"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/controller"
-	"github.com/naradctl/naradctl-plane/internal/controller/liveness"
 	"github.com/naradctl/naradctl-plane/internal/rpc/dial"
 	"github.com/naradctl/naradctl-plane/internal/rpc/failover"
 	"github.com/naradctl/naradctl-plane/internal/rpc/mtls"
@@ -71,12 +70,12 @@ const obstacleHeader = "Naradplane-Obstacle"
 // obstacleOf returns why the daemon that answered a dial cannot take part in the cluster, or nil.
 func obstacleOf(resp *http.Response) error {
 	if stray := failover.StrayOf(resp); stray != nil {
-		return liveness.Obstacle(stray.Error() + ", so it has probably started without its data directory: " +
+		return controller.Obstacle(stray.Error() + ", so it has probably started without its data directory: " +
 			"stop it, mount its disk, and start it again")
 	}
 	if text, err := url.PathUnescape(resp.Header.Get(obstacleHeader)); err == nil && text != "" {
 		lines := strings.FieldsFunc(strings.ToValidUTF8(text, "?"), unicode.IsControl)
-		return liveness.Obstacle(strings.Join(lines, " "))
+		return controller.Obstacle(strings.Join(lines, " "))
 	}
 	return nil
 }

@@ -123,6 +123,8 @@ var allowed = map[string][]string{
 		"internal/copies", "internal/controller/backupplan", "internal/reporttext"},
 
 	// Controllers.
+	"controller": {"consensus", "fsm", "internal/cluster", "internal/controller", "internal/controller/api",
+		"internal/controller/liveness"},
 	"internal/rpc/wire": {"internal/cluster", planev1},
 	"internal/controller": {"internal/health", "internal/controller/liveness", "internal/controller/snapshot",
 		"internal/controller/backupplan", "internal/listen", "internal/reporttext",

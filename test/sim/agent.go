@@ -14,9 +14,9 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 
+	leading "github.com/naradctl/naradctl-plane/controller"
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/controller/api"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	"github.com/naradctl/naradctl-plane/nodeagent"
 	"github.com/naradctl/naradctl-plane/nodeagent/dataplane"
@@ -187,7 +187,9 @@ func (h *agentHost) stop(powerCut bool) {
 func (h *agentHost) watch(p *proc) {
 	var after cluster.Revision
 	apply := func(reset bool, rev cluster.Revision, changes []cluster.Change) {
-		own := slices.DeleteFunc(slices.Clone(changes), func(c cluster.Change) bool { return !api.SeenByNode(h.id, c) })
+		own := slices.DeleteFunc(slices.Clone(changes), func(c cluster.Change) bool {
+			return !leading.SeenByNode(h.id, c)
+		})
 		if h.agent.Apply(reset, rev, own, changes) {
 			after = rev
 		}

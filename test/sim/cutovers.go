@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
+	leading "github.com/naradctl/naradctl-plane/controller"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	leading "github.com/naradctl/naradctl-plane/internal/controller"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
+	leading "github.com/naradctl/naradctl-plane/controller"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	leading "github.com/naradctl/naradctl-plane/internal/controller"
 	"github.com/naradctl/naradctl-plane/nodeagent/directory"
 	"github.com/naradctl/naradctl-plane/nodeagent/stores"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	leading "github.com/naradctl/naradctl-plane/controller"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	leading "github.com/naradctl/naradctl-plane/internal/controller"
 	"github.com/naradctl/naradctl-plane/nodeagent/partitionlog"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"

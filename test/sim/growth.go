@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
+	leading "github.com/naradctl/naradctl-plane/controller"
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	leading "github.com/naradctl/naradctl-plane/internal/controller"
 	"github.com/naradctl/naradctl-plane/nodeagent/dataplane"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )

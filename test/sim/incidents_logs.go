@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
+	leading "github.com/naradctl/naradctl-plane/controller"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	leading "github.com/naradctl/naradctl-plane/internal/controller"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
