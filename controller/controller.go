@@ -21,11 +21,11 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/consensus"
+	"github.com/naradctl/naradctl-plane/controller/internal/api"
+	"github.com/naradctl/naradctl-plane/controller/internal/leader"
+	"github.com/naradctl/naradctl-plane/controller/internal/liveness"
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	leader "github.com/naradctl/naradctl-plane/internal/controller"
-	"github.com/naradctl/naradctl-plane/internal/controller/api"
-	"github.com/naradctl/naradctl-plane/internal/controller/liveness"
 )
 
 type (

@@ -17,23 +17,23 @@ var wallCalls = []string{"UTC", "Local", "In", "Round", "Truncate", "Unix", "Uni
 var wallUses = map[string][]string{
 	"fsm/restore.go":                    {"UnixMicro"},               // orders restores
 	"fsm/codec.go":                      {"UnixNano", "Unix", "UTC"}, // stored timestamps
-	"internal/controller/api/health.go": {"Round"},                   // of a duration
+	"controller/internal/api/health.go": {"Round"},                   // of a duration
 	// of a backup's displayed age
-	"internal/controller/report/status_backups.go": {"Round"},
+	"controller/internal/report/status_backups.go": {"Round"},
 	// displayed certificate expiry
 	"internal/reporttext/reporttext.go":                 {"UTC"},
-	"internal/controller/report/status_certificates.go": {"UTC"},
-	"internal/controller/controller.go":                 {"Round"},    // the leader's reconcile round
-	"internal/controller/propose.go":                    {"UnixNano"}, // stored timestamps
+	"controller/internal/report/status_certificates.go": {"UTC"},
+	"controller/internal/leader/controller.go":          {"Round"},    // the leader's reconcile round
+	"controller/internal/leader/propose.go":             {"UnixNano"}, // stored timestamps
 	// filters events by timestamp
-	"internal/controller/api/events.go":      {"AsTime"},
-	"internal/controller/report/estimate.go": {"Round"}, // of a duration
-	"internal/controller/report/health.go":   {"Round"}, // of a duration
+	"controller/internal/api/events.go":      {"AsTime"},
+	"controller/internal/report/estimate.go": {"Round"}, // of a duration
+	"controller/internal/report/health.go":   {"Round"}, // of a duration
 	// the rebalance window is in wall-clock time
-	"internal/controller/window.go":      {"In", "Truncate"},
-	"nodeagent/partitionlog/preview.go":  {"UnixMilli"}, // compared with record times
-	"nodeagent/partitionlog/unserved.go": {"UnixMilli"}, // the same
-	"internal/rpc/wire/wire.go":          {"AsTime"},    // stored timestamps
+	"controller/internal/leader/window.go": {"In", "Truncate"},
+	"nodeagent/partitionlog/preview.go":    {"UnixMilli"}, // compared with record times
+	"nodeagent/partitionlog/unserved.go":   {"UnixMilli"}, // the same
+	"internal/rpc/wire/wire.go":            {"AsTime"},    // stored timestamps
 	// displayed age of a copy
 	"nodeagent/ctime_linux.go":     {"Unix"},
 	"nodeagent/dataplane/owned.go": {"UnixMilli"},           // a record's time
@@ -48,7 +48,7 @@ var wallUses = map[string][]string{
 	"nodeagent/directory/arrival.go": {"Unix"}, // a file's time
 	// compares the wall clock with the leader's
 	"nodeagent/skew.go": {"Round", "AsTime"},
-	"internal/controller/report/status_retention.go": {"Round"}, // of a duration
+	"controller/internal/report/status_retention.go": {"Round"}, // of a duration
 	// compared with record times
 	"nodeagent/partitionlog/audit_source.go": {"UnixMilli"},
 	"nodeagent/directory/baseline.go":        {"Unix"}, // a file's time
@@ -97,7 +97,7 @@ func TestC54NoDecisionByTheWallClock(t *testing.T) {
 }
 
 func timed(file string) bool {
-	for _, dir := range []string{"consensus", "fsm", "internal/controller", "internal/reporttext",
+	for _, dir := range []string{"consensus", "fsm", "controller", "internal/reporttext",
 		"internal/rpc/wire", "nodeagent", "planner", "transfer"} {
 		if strings.HasPrefix(path.Dir(file)+"/", dir+"/") {
 			return true

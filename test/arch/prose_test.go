@@ -12,8 +12,8 @@ import (
 
 // advisers are the packages that turn agents' reports into advice.
 var advisers = []string{
-	"internal/controller/report", "internal/controller/drain", "internal/controller/liveness",
-	"internal/controller/snapshot", "internal/reporttext",
+	"controller/internal/report", "controller/internal/drain", "controller/internal/liveness",
+	"controller/internal/snapshot", "internal/reporttext",
 }
 
 // textReaders lists the functions of the advisers that look into a string, with what that string is.

@@ -18,9 +18,9 @@ func pureFile(f goFile) bool {
 	}
 	switch path.Dir(f.path) {
 	case "planner", "transfer/move", "transfer/handoff", "internal/lineage", "internal/copies",
-		"internal/controller/snapshot", "internal/controller/drain", "internal/controller/report":
+		"controller/internal/snapshot", "controller/internal/drain", "controller/internal/report":
 		return true
-	case "internal/setup/plan", "internal/controller/backupplan", "internal/listen", "internal/reporttext":
+	case "internal/setup/plan", "controller/internal/backupplan", "internal/listen", "internal/reporttext":
 		return true
 	case "internal/pacing":
 		return path.Base(f.path) == "law.go"

@@ -198,7 +198,7 @@ func TestEveryCauseHasATestedRemedy(t *testing.T) {
 	details := []string{"node_exempt", "nothing_to_move"}
 	tested := matchesIn(t, "*_test.go", `\.problem\("(\w+)"`)
 	documented := matchesIn(t, "../../docs/health.md", "`(\\w+)`")
-	for _, pkg := range []string{"internal/health", "internal/controller/report", "internal/controller/drain",
+	for _, pkg := range []string{"internal/health", "controller/internal/report", "controller/internal/drain",
 		"internal/reporttext", "planner"} {
 		for _, cause := range matchesIn(t, "../../"+pkg+"/*.go", `\s(?:Cause|Reason)(?:\s+= |\()"(\w+)"`) {
 			if slices.Contains(transient, cause) || slices.Contains(details, cause) {
@@ -224,7 +224,7 @@ func TestEveryCauseHasATestedRemedy(t *testing.T) {
 	asides := []string{
 		"cluster members forget %s --dry-run", "cluster moves", "cluster moves -o wide",
 	}
-	for _, command := range matchesIn(t, "../../internal/controller/report/*.go", `"naradctl-plane ([a-z][^"]*)"`) {
+	for _, command := range matchesIn(t, "../../controller/internal/report/*.go", `"naradctl-plane ([a-z][^"]*)"`) {
 		excepted := slices.ContainsFunc(remedy.Exceptions, func(x remedy.Exception) bool {
 			return x.Command != "" && strings.HasPrefix(command, x.Command)
 		})

@@ -1,0 +1,244 @@
+// Package drain decides whether a draining node may leave the cluster or, if it is evacuated, may be stopped. Its
+// functions are pure. The leader's loop, the status, the member list and the metrics all use Blockers, so they cannot
+// disagree. Package report formats the result.
+package drain
+
+import (
+	"slices"
+
+	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/reporttext"
+	"github.com/naradctl/naradctl-plane/planner"
+)
+
+// Reason classifies a Blocker. Its values appear in the API and as metric labels.
+type Reason string
+
+// The reasons that this package assigns. The state machine adds its own.
+const (
+	OwnerDead      = Reason(planner.CauseOwnerDead)
+	NoReceivers    = Reason(planner.CauseNoReceivers)
+	NoSpace        = Reason(planner.CauseNoSpace)
+	NoEligibleNode = Reason(planner.CauseNoEligibleNode)
+	Pinned         = Reason(planner.CausePinned)
+	BalanceOff     = Reason(planner.CauseBalanceOff)
+	CannotReturn   = Reason(planner.CauseCannotReturn)
+	NodeDead       = Reason(reporttext.NodeDead)
+	Auditing       = Reason(reporttext.Auditing)
+
+	Paused         Reason = "paused"
+	MoveBlocked    Reason = "move_blocked"
+	MoveRetrying   Reason = "move_retrying"
+	MoveStalled    Reason = "move_stalled"
+	Cutover        Reason = "cutover"
+	NotReported    Reason = "not_reported"
+	Ingress        Reason = "ingress"
+	AcceptsRecords Reason = "accepts_records"
+	Quarantine     Reason = "quarantine"
+	AuditFailed    Reason = "audit_failed"
+	VoterGuard     Reason = "voter_guard"
+	Maintenance    Reason = "maintenance"
+	Quorum         Reason = "quorum"
+	Leader         Reason = "leader"
+)
+
+// notSalvaged is the state machine's reason for an old copy that may hold the only instance of some data.
+const notSalvaged Reason = "not_salvaged"
+
+// Reasons lists every Reason, including those of the state machine.
+var Reasons = []Reason{
+	OwnerDead, NoReceivers, NoSpace, Paused, MoveBlocked, MoveRetrying, NodeDead, NotReported, Ingress, AcceptsRecords,
+	Quarantine, VoterGuard, Maintenance, NoEligibleNode, Pinned, BalanceOff, Auditing, AuditFailed, Cutover,
+	CannotReturn, Quorum, Leader, MoveStalled, "other", "owned", "inbound", notSalvaged, "unopened",
+}
+
+// Blocker is one condition that keeps a node from leaving or a partition from moving.
+type Blocker struct {
+	Reason Reason
+	// Count is the number of partitions, copies or records concerned.
+	Count int
+	// NeedsOperator is set if the condition does not resolve automatically.
+	NeedsOperator bool
+	// Node is set if the blocker concerns a node as a whole, and Partition if it concerns one partition.
+	Node      cluster.NodeID
+	Partition *cluster.PartitionID
+	// Move is set if that partition is moving, and Unplaced if the planner cannot place it.
+	Move     *cluster.Assignment
+	Unplaced *planner.Blocked
+	// Refusal is the message of the state machine or the voter guard.
+	Refusal string
+}
+
+// MayLeave reports whether a node has finished draining. The snapshot needs no assignments: every move that involves
+// the node is also one of the state machine's removal blockers.
+func MayLeave(c *snapshot.Cluster, n cluster.Node) bool {
+	return n.Decommissioning() && len(Blockers(c, n)) == 0
+}
+
+// Blockers returns everything that keeps a draining node in the cluster, or an evacuated one from being safe to stop.
+func Blockers(c *snapshot.Cluster, n cluster.Node) []Blocker {
+	out := partitionBlockers(c, n)
+	holding := c.Holdings[n.ID]
+	for _, b := range holding.RemovalBlockers {
+		out = append(out, Blocker{
+			Reason: Reason(b.Reason), Count: b.Count, NeedsOperator: b.Act, Partition: b.Partition, Refusal: b.Text,
+		})
+	}
+	if n.KeepsPartitions() {
+		out = append(out, Blocker{Reason: Maintenance, Node: n.ID, Count: 1, NeedsOperator: true})
+	}
+	if holding.Owned > 0 && c.Settings.RebalancePaused {
+		out = append(out, Blocker{Reason: Paused, Node: n.ID, Count: holding.Owned, NeedsOperator: true})
+	}
+	out = append(out, localDataBlockers(c, n)...)
+	if n.Evacuating {
+		return append(slices.DeleteFunc(out, concernsOldCopies), controllerBlockers(c, n)...)
+	}
+	if len(out) > 0 {
+		return out
+	}
+	lasting := WithoutStopping(c.Consensus, c.Nodes)
+	if err := CheckVoters(lasting, colocatedVoters(c, n), c.Settings.MinVoters, false); err != nil {
+		return []Blocker{{Reason: VoterGuard, Node: n.ID, Count: 1, NeedsOperator: true, Refusal: err.Blockers[0]}}
+	}
+	return nil
+}
+
+// localDataBlockers covers data that only the node knows about. Its current incarnation must report that there is none.
+func localDataBlockers(c *snapshot.Cluster, n cluster.Node) (out []Blocker) {
+	s := c.Live.Sessions[n.ID]
+	if n.Status == cluster.NodeDead {
+		expected := n.Evacuating && c.Holdings[n.ID].Owned == 0
+		if expected && s.Incarnation == n.Incarnation && s.IngressClosed(n) && s.Report.GetIngressRecords() == 0 {
+			return nil // it was safe to stop, and has been stopped
+		}
+		return []Blocker{{Reason: NodeDead, Node: n.ID, Count: 1, NeedsOperator: !expected}}
+	}
+	if s.Incarnation != n.Incarnation || !s.Reported() {
+		return []Blocker{{Reason: NotReported, Node: n.ID, Count: 1}}
+	}
+	if queued := s.Report.GetIngressRecords(); queued > 0 {
+		out = append(out, Blocker{Reason: Ingress, Node: n.ID, Count: int(queued)})
+	} else if !s.IngressClosed(n) && c.Holdings[n.ID].Owned == 0 && s.Report.GetAudits().GetRunning() == 0 {
+		// An empty queue only stays empty once the node refuses records.
+		out = append(out, Blocker{Reason: AcceptsRecords, Node: n.ID, Count: 1})
+	}
+	// While the node owns partitions, the count includes moves that have not flipped.
+	if audits := s.Report.GetAudits().GetRunning(); audits > 0 && c.Holdings[n.ID].Owned == 0 {
+		out = append(out, Blocker{Reason: Auditing, Node: n.ID, Count: int(audits)})
+	}
+	if audits := s.Report.GetAudits().GetFailed(); audits > 0 {
+		out = append(out, Blocker{Reason: AuditFailed, Node: n.ID, Count: int(audits), NeedsOperator: true})
+	}
+	if copies := s.Report.GetQuarantined(); copies > 0 {
+		out = append(out, Blocker{Reason: Quarantine, Node: n.ID, Count: int(copies)})
+	}
+	return out
+}
+
+// partitionBlockers returns the partitions that cannot move to or from a node.
+func partitionBlockers(c *snapshot.Cluster, n cluster.Node) (out []Blocker) {
+	for _, b := range Unplaced(c.Plan.Blocked) {
+		if b.Reason != CannotReturn && (b.Unplaced.Owner == n.ID || b.Unplaced.Target == n.ID) {
+			out = append(out, b)
+		}
+	}
+	for _, b := range append(StuckMoves(c), ReadyMoves(c)...) {
+		if b.Move.Owner == n.ID || b.Move.Target == n.ID {
+			out = append(out, b)
+		}
+	}
+	for _, b := range failedMoves(c) {
+		if b.Move.Owner == n.ID {
+			out = append(out, b)
+		}
+	}
+	if n.Status != cluster.NodeDead {
+		return out
+	}
+	listed := map[cluster.PartitionID]bool{}
+	for _, b := range out {
+		listed[*b.Partition] = true
+	}
+	for i := range c.Assignments {
+		if a := &c.Assignments[i]; a.Owner == n.ID && a.Moving() && !listed[a.Partition] {
+			out = append(out, Blocker{Reason: OwnerDead, Count: 1, Partition: &a.Partition, Move: a})
+		}
+	}
+	return out
+}
+
+// Unplaced returns a Blocker for each partition that the planner cannot place.
+func Unplaced(blocked []planner.Blocked) (out []Blocker) {
+	for i := range blocked {
+		b := &blocked[i]
+		reason := Reason(b.Cause)
+		out = append(out, Blocker{Reason: reason, Count: 1, NeedsOperator: true, Partition: &b.Partition, Unplaced: b})
+	}
+	return out
+}
+
+// StuckMoves returns a Blocker for each move that is blocked, keeps failing or makes no headway.
+func StuckMoves(c *snapshot.Cluster) (out []Blocker) {
+	for i := range c.Assignments {
+		a := &c.Assignments[i]
+		if reason := WhyStuck(c, *a); reason != "" {
+			out = append(out, Blocker{Reason: reason, Count: 1, NeedsOperator: true, Partition: &a.Partition, Move: a})
+		}
+	}
+	return out
+}
+
+// WhyStuck returns MoveBlocked, MoveRetrying or MoveStalled, or "" if a partition has no such move.
+func WhyStuck(c *snapshot.Cluster, a cluster.Assignment) Reason {
+	if !a.Moving() {
+		return ""
+	}
+	destination := c.Live.Sessions[a.Target]
+	progress, _ := destination.Progress(a)
+	switch _, stalled := destination.Stall(a); {
+	case AwaitsDestination(c, a), destination.Stuck(a) && progress.Phase == cluster.PhaseBlocked:
+		return MoveBlocked
+	case destination.Stuck(a):
+		return MoveRetrying
+	case stalled && !isDown(c, a.Owner) && !isDown(c, a.Target): // an outage has its own finding
+		return MoveStalled
+	}
+	return ""
+}
+
+// AwaitsDestination reports whether a prepared move waits for its destination to come back, and for nothing else.
+func AwaitsDestination(c *snapshot.Cluster, a cluster.Assignment) bool {
+	return a.Prepared() && isDown(c, a.Target) && !isDown(c, a.Owner)
+}
+
+func isDown(c *snapshot.Cluster, id cluster.NodeID) bool {
+	n, _ := c.Node(id)
+	return n.Status == cluster.NodeDead || c.Live.Silent(id)
+}
+
+// failedMoves returns a Blocker for each partition that stays in place because its service failed to start.
+func failedMoves(c *snapshot.Cluster) (out []Blocker) {
+	for i := range c.Assignments {
+		if a := &c.Assignments[i]; a.Failed() && !a.Moving() {
+			out = append(out,
+				Blocker{Reason: MoveBlocked, Count: 1, NeedsOperator: true, Partition: &a.Partition, Move: a})
+		}
+	}
+	return out
+}
+
+// ReadyMoves returns a Blocker for each move that has caught up and waits for its cutover, while both nodes are up.
+func ReadyMoves(c *snapshot.Cluster) (out []Blocker) {
+	for i := range c.Assignments {
+		a := &c.Assignments[i]
+		if !c.Live.Sessions[a.Target].Ready(*a) || c.Live.Silent(a.Target) {
+			continue
+		}
+		if owner, _ := c.Node(a.Owner); owner.Status == cluster.NodeAlive {
+			out = append(out, Blocker{Reason: Cutover, Count: 1, NeedsOperator: true, Partition: &a.Partition, Move: a})
+		}
+	}
+	return out
+}

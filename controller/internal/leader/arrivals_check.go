@@ -1,0 +1,139 @@
+package leader
+
+import (
+	"context"
+	"errors"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/controller/internal/report"
+	"github.com/naradctl/naradctl-plane/fsm"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/listen"
+	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+const (
+	// maxDialers bounds the nodes that try to connect to one service.
+	maxDialers = 3
+	// dialCallTimeout exceeds the time that an agent gives its connection attempt.
+	dialCallTimeout = 3 * time.Second
+)
+
+// check looks for evidence that clients reach a service: a connection from another host, or a real client. It returns
+// previous if it learns nothing.
+func (ar *arrivals) check(ctx context.Context, a arrival, previous arrivalResult) arrivalResult {
+	owner, _ := ar.node(a.move.Destination)
+	p := a.move.Partition
+	partition := &planev1.Partition{TopicId: uint64(p.Topic), Index: p.Index}
+	service := ar.describeServices(ctx, a.topic.Store,
+		[]*planev1.Assignment{{Partition: partition, Owner: string(owner.ID)}})[0]
+	switch {
+	case service.GetDirectory() == "": // its owner has not answered
+		return previous
+	case service.GetAddress() == "": // it has no port yet, or another finding says that it is down
+		return arrivalResult{portless: true}
+	}
+	problem := &report.UnreachedService{Partition: a.name(), Node: owner.ID, Address: service.GetAddress()}
+	// The clients on the host where a service was adopted have never left.
+	home := owner.ID == a.topic.Adopted.Node
+	localOnly := onLoopback(service.GetAddress()) && !onLoopback(owner.Address)
+	if localOnly && home {
+		return arrivalResult{reached: true}
+	}
+	if !localOnly {
+		problem.From, problem.Failure = ar.dialFromElsewhere(ctx, a, service.GetAddress())
+		if problem.From != "" && problem.Failure == "" {
+			return arrivalResult{reached: true}
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, describeTimeout)
+	defer cancel()
+	clients, err := ar.cfg.Reachability(owner.Address).CountClients(ctx, &nodev1.CountClientsRequest{
+		Store: a.topic.Store, TopicId: uint64(p.Topic), Index: p.Index,
+	})
+	switch {
+	case clients.GetRemote() > 0, clients.GetLocal() > 0 && (localOnly || home):
+		return arrivalResult{reached: true}
+	case err != nil, !localOnly && problem.From == "":
+		return previous
+	}
+	return arrivalResult{problem: problem}
+}
+
+func onLoopback(address string) bool {
+	host, _, _ := net.SplitHostPort(address) // an invalid address is not on loopback
+	return listen.IsLoopback(host)
+}
+
+// dialFromElsewhere has other nodes connect to a service, because a firewall does not filter its own host. It returns
+// one that has connected, or else one that has failed, with the reason. from is empty if no daemon tried.
+func (ar *arrivals) dialFromElsewhere(ctx context.Context, a arrival, address string) (from, failure string) {
+	nodes := ar.dialers(a)
+	results := make([]*nodev1.DialServiceResponse, len(nodes))
+	callCtx, cancel := context.WithTimeout(ctx, dialCallTimeout)
+	defer cancel()
+	var calls sync.WaitGroup
+	for i, n := range nodes {
+		calls.Go(func() {
+			req := &nodev1.DialServiceRequest{Address: address}
+			res, err := ar.cfg.Reachability(n.Address).DialService(callCtx, req)
+			if err != nil {
+				return // an agent that is down or older has no opinion
+			}
+			if results[i] = res; res.GetFailure() == "" {
+				cancel()
+			}
+		})
+	}
+	calls.Wait()
+	for i, res := range results {
+		if res != nil && (from == "" || res.GetFailure() == "") {
+			from, failure = string(nodes[i].ID), res.GetFailure()
+		}
+	}
+	if from == "" {
+		return ar.dialFromHere(ctx, address)
+	}
+	return from, failure
+}
+
+// dialers returns live nodes other than a service's owner. The move's source is first: it is on the clients' network.
+func (ar *arrivals) dialers(a arrival) (out []cluster.Node) {
+	for _, n := range fsm.Get(ar.machine, fsm.Reader.Nodes) {
+		if n.ID == a.move.Destination || len(out) >= maxDialers && n.ID != a.move.Source {
+			continue
+		}
+		if _, err := ar.host(n); err != nil {
+			continue
+		}
+		if n.ID == a.move.Source {
+			out = slices.Insert(out, 0, n)
+		} else {
+			out = append(out, n)
+		}
+	}
+	return out[:min(len(out), maxDialers)]
+}
+
+// dialFromHere is dialFromElsewhere for a cluster without another node, as after the source's decommission.
+func (ar *arrivals) dialFromHere(ctx context.Context, address string) (from, failure string) {
+	from = "controller " + string(ar.cfg.Name)
+	dialer := net.Dialer{Timeout: dialTimeout}
+	conn, err := dialer.DialContext(ctx, "tcp", address)
+	if err != nil {
+		if op, ok := errors.AsType[*net.OpError](err); ok {
+			err = op.Err // without the address
+		}
+		return from, err.Error()
+	}
+	defer conn.Close()
+	local, remote := conn.LocalAddr().(*net.TCPAddr).IP, conn.RemoteAddr().(*net.TCPAddr).IP
+	if local.Equal(remote) && !remote.IsLoopback() {
+		return "", "" // this controller is on the service's host
+	}
+	return from, ""
+}

@@ -1,0 +1,80 @@
+package leader
+
+import (
+	"context"
+	"crypto/x509"
+	"time"
+
+	"go.opentelemetry.io/otel/metric"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/health"
+	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+// Config configures a controller. Start from DefaultConfig.
+type Config struct {
+	// Name identifies this controller, for example in heartbeat responses.
+	Name cluster.ControllerName
+	// ClusterID is handed to agents and joining controllers.
+	ClusterID cluster.ClusterID
+	// LeaseTTL is how long after sending a heartbeat a node may acknowledge writes to partitions with an outbound
+	// marker. A shorter lease allows dead sources to be detected sooner, but with less than a few heartbeat intervals a
+	// single lost packet stops writes.
+	LeaseTTL time.Duration
+	// DeadAfter is how long a node may miss heartbeats before it is declared dead. It must exceed twice LeaseTTL, so
+	// that the node stops acknowledging writes well before its partitions are reassigned.
+	DeadAfter time.Duration
+	// SlowTick is the longest interval between rounds, a safety net for missed events.
+	SlowTick time.Duration
+	// ProposeTimeout bounds one proposal. The outcome of a proposal that times out is unknown.
+	ProposeTimeout time.Duration
+	// BarrierTimeout bounds the confirmation of leadership. A timeout is reported as ReasonNoLeader.
+	BarrierTimeout time.Duration
+	// Version is the version of this binary.
+	Version string
+	// Dial checks a daemon at its advertised address, as a peer would. It fails if there is no answer, a different
+	// daemon answers, or the certificate is rejected. expires is the certificate's expiry, even if it was rejected, and
+	// zero without TLS. If Dial is nil, all daemons count as reachable.
+	Dial func(ctx context.Context, d Daemon) (expires cluster.Expiry, err error)
+	// Certificate returns the certificate that the daemon at an address serves. It may be nil.
+	Certificate func(ctx context.Context, address string) (*x509.Certificate, error)
+	// CheckDiskSpace returns an error if this controller's disk is too full for new topics and moves.
+	CheckDiskSpace func() error
+	// DiskHealth returns the result of probing this controller's disk. It may be nil.
+	DiskHealth func() health.Report
+	// Meter creates the metrics. It may be nil.
+	Meter metric.Meter
+	// Now is the clock for leases, grace periods and failure detection. It must be monotonic.
+	Now func() time.Time
+	// Ask fetches another controller's version and problems. If it is nil, all controllers are assumed to be healthy
+	// and to run this version.
+	Ask func(ctx context.Context, address string) (*planev1.GetControllerStateResponse, error)
+	// Agent returns the API of the agent at an address.
+	Agent func(address string) Agent
+	// RememberServices makes this controller ask agents for the details of services before an operator does.
+	RememberServices bool
+	// DryRun returns the client for an agent's preflight checks. If it is nil, dry runs skip them.
+	DryRun func(address string) nodev1connect.DryRunServiceClient
+	// Reachability returns the client with which an agent checks a moved service. If it is nil, none is checked.
+	Reachability func(address string) nodev1connect.ReachabilityServiceClient
+	// Backups returns the client that stores backups on an agent. If it is nil, none are sent.
+	Backups func(address string) nodev1connect.BackupServiceClient
+	// ForeignCaller returns the host of another cluster's daemon that has called recently, or "". It may be nil.
+	ForeignCaller func() string
+	// TLS tells whether the controller requires TLS.
+	TLS bool
+	// Start runs the proposal of a planned move concurrently with the rounds. If it is nil, each proposal gets a
+	// goroutine that Run waits for.
+	Start func(propose func(context.Context))
+}
+
+// DefaultConfig returns the defaults.
+func DefaultConfig() Config {
+	return Config{
+		LeaseTTL: 10 * time.Second, DeadAfter: 30 * time.Second, SlowTick: 5 * time.Second,
+		ProposeTimeout: 10 * time.Second, BarrierTimeout: 3 * time.Second,
+		CheckDiskSpace: func() error { return nil }, Now: time.Now,
+	}
+}

@@ -1,0 +1,183 @@
+package leader
+
+import (
+	"context"
+	"time"
+
+	"github.com/dustin/go-humanize"
+	"go.uber.org/zap"
+
+	"github.com/naradctl/naradctl-plane/controller/internal/report"
+	"github.com/naradctl/naradctl-plane/fsm"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
+	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
+	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+// The first agent levels that honor InspectDirectoryRequest.ReadOnly and InspectDirectoryRequest.Standby.
+const (
+	readOnlyLevel = 3
+	standbyLevel  = 5
+)
+
+// ReplacePartition replaces a store's lost partition with a restored backup, a move's standby or an empty one.
+//
+// Errors: ReasonNotFound; ReasonInvalid for a log partition or an unsuitable directory; ReasonBlocked, with nothing
+// changed, if the owner is alive or still serves the partition, or the request is not confirmed; ReasonStaleEpoch if
+// the assignment changed concurrently.
+func (s *DirectoryService) ReplacePartition(
+	ctx context.Context, req *planev1.ReplacePartitionRequest,
+) (*planev1.ReplacePartitionResponse, error) {
+	id, bad := requestID(ctx, req)
+	by, dir := cluster.NodeID(req.GetNodeId()), cluster.CleanDirectory(req.GetDirectory())
+	a, err := s.confirmedPartition(ctx, req, CheckNode("node_id", req.GetNodeId()), bad,
+		checkReplacement(req, dir))
+	if err != nil {
+		return nil, err
+	}
+	var t cluster.Topic
+	var nodes []cluster.Node
+	var owner, to cluster.Node
+	var known bool
+	name := cluster.FormatPartition(req.GetTopic(), req.GetIndex())
+	res := &planev1.ReplacePartitionResponse{
+		Partition: wire.PartitionWithTopic(a.Partition, req.GetTopic()), PreviousOwner: string(a.Owner),
+		Directory: dir,
+	}
+	s.machine.Read(func(r fsm.Reader) {
+		t, _ = r.TopicByName(req.GetTopic())
+		nodes = r.Nodes()
+		owner, _ = r.Node(a.Owner)
+		to, known = r.Node(by)
+		res.EarlierOwners = earlierOwners(r)[a.Partition]
+	})
+	res.Bytes = uint64(s.live.Load(a).Bytes)
+	otherwise := "" // the alternative to a backup or an empty directory
+	if !req.GetStandby() {
+		if res.MoveCopy, _ = report.MoveCopy(s.snapshot(s.readUnsettled()), a); res.MoveCopy != "" {
+			otherwise = res.MoveCopy + "; "
+		}
+	}
+	silence := time.Since(s.live.Session(a.Owner).LastSeen)
+	switch {
+	case t.Store == "":
+		return nil, cluster.Invalid("topic", "%s is a log partition: "+
+			`"naradctl-plane cluster move force-promote %[1]s" promotes a copy of it, `+
+			`and "naradctl-plane cluster members forget %s --accept-loss" recreates it empty`, name, a.Owner)
+	case !known:
+		return nil, cluster.NoNode(by)
+	case by != a.Owner && owner.Status != cluster.NodeDead && !a.Unconfirmed:
+		remedy := otherwise + "move it, or restore the backup on that node"
+		if req.GetStandby() {
+			remedy = "complete the move; if that node has lost the data, stop its agent and its service first"
+		}
+		return nil, cluster.Blocked("",
+			"%s is on node %s, which is alive (last heartbeat %.1fs ago): %s; a node that is gone is declared dead "+
+				"after %s", name, a.Owner, silence.Seconds(), remedy, s.cfg.DeadAfter)
+	case to.Status != cluster.NodeAlive:
+		return nil, cluster.Blocked("", "node %s is dead: specify the node that has the restored backup", by)
+	}
+	if a.Owner == by && dir != "" && a.Directory == dir && !s.restored().Predates(cluster.Revision(a.Fresh)) {
+		res.Revision = a.Fresh // an earlier request did this; its response may have been lost
+		return res, nil
+	}
+	if req.GetStandby() {
+		var found *nodev1.InspectDirectoryResponse
+		found, err = s.findStandby(ctx, to, t, a, req)
+		dir = found.GetStandbyDirectory()
+		res.Directory, res.StandbyAge, res.Hindrances = dir, found.GetStandbyAge(), found.GetHindrances()
+	} else {
+		res.Users, res.Hindrances, err = s.inspectBackup(ctx, to, t, req)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if why := noDestinationReason(nodes, to, t.Store); why != "" {
+		res.Hindrances = append(res.Hindrances, why)
+	}
+	switch {
+	case req.GetDryRun():
+		return res, nil
+	case !req.GetConfirmed():
+		return nil, cluster.Blocked("",
+			"%snode %s's copy of %s, %s, will be abandoned, and two services will accept writes if that host is "+
+				"still running, or boots without reaching the cluster: it must stay off, or its agent disabled, so "+
+				"power it off first (override: --yes)",
+			otherwise, a.Owner, name, sizeOrUnknown(res.Bytes))
+	}
+	r, err := s.commit(ctx, id, &storagev1.ReplacePartition{
+		Partition: partitionRef(a.Partition), ExpectEpoch: uint64(a.Epoch), Incarnation: uint64(owner.Incarnation),
+		Owner: string(by), Directory: dir,
+	})
+	if err != nil {
+		return nil, err
+	}
+	s.log.Warn("a lost partition was replaced", zap.String("partition", name), zap.String("lost", string(a.Owner)),
+		zap.String("node", string(by)), zap.String("directory", dir), zap.Uint64("revision", uint64(r.Revision)))
+	res.Revision = uint64(r.Revision)
+	return res, nil
+}
+
+// inspectBackup has a node examine the directory of a request. Only a confirmed request runs the store's check.
+func (s *DirectoryService) inspectBackup(
+	ctx context.Context, n cluster.Node, t cluster.Topic, req *planev1.ReplacePartitionRequest,
+) (users, hindrances []string, err error) {
+	backup := &nodev1.InspectDirectoryRequest{
+		Store: t.Store, Topic: t.Name, Index: req.GetIndex(), Directory: cluster.CleanDirectory(req.GetDirectory()),
+		Restored: true, ReadOnly: req.GetDryRun() || !req.GetConfirmed(),
+	}
+	if backup.ReadOnly && backup.Directory != "" && s.live.Session(n.ID).Report.GetLevel() < readOnlyLevel {
+		backup.Restored = false // an older agent would run the check regardless
+	}
+	return s.inspect(ctx, n, backup)
+}
+
+// findStandby asks a node for its standby of a partition's current copy.
+func (s *DirectoryService) findStandby(
+	ctx context.Context, n cluster.Node, t cluster.Topic, a cluster.Assignment, req *planev1.ReplacePartitionRequest,
+) (*nodev1.InspectDirectoryResponse, error) {
+	name := cluster.FormatPartition(t.Name, req.GetIndex())
+	switch {
+	case a.Owner == n.ID:
+		return nil, cluster.Blocked("", "node %s already owns %s, so there is nothing to promote; "+
+			"see: naradctl-plane topic describe %s", n.ID, name, t.Name)
+	case s.live.Session(n.ID).Report.GetLevel() < standbyLevel:
+		return nil, cluster.Blocked("", "upgrade node %s first: its version cannot serve a standby", n.ID)
+	}
+	res, err := s.cfg.Agent(n.Address).InspectDirectory(ctx,
+		&nodev1.InspectDirectoryRequest{Store: t.Store, Topic: t.Name, Index: req.GetIndex(), Standby: true})
+	if err != nil {
+		return nil, agentError(ctx, n, err)
+	}
+	dir, want := res.GetStandbyDirectory(), cluster.CleanDirectory(req.GetDirectory())
+	switch {
+	case a.BrokeAfter(cluster.MoveID(res.GetStandbyMoveId())):
+		return nil, cluster.Blocked("", "the standby on node %s is from before %s was last replaced: use --dir with "+
+			"a backup", n.ID, name)
+	case want != "" && want != dir:
+		return nil, cluster.Invalid("directory", "the standby on node %s is in %s, not in %s", n.ID, dir, want)
+	}
+	return res, cluster.ValidateDirectory(dir)
+}
+
+// checkReplacement requires exactly one of fresh, a standby and a backup's directory.
+func checkReplacement(req *planev1.ReplacePartitionRequest, dir string) error {
+	switch {
+	case req.GetFresh() && req.GetStandby():
+		return cluster.Invalid("fresh", "cannot be combined with standby")
+	case req.GetFresh() && dir != "":
+		return cluster.Invalid("fresh", "cannot be combined with a directory (%s)", dir)
+	case req.GetFresh(), req.GetStandby():
+		return nil
+	}
+	return cluster.ValidateDirectory(dir)
+}
+
+func sizeOrUnknown(b uint64) string {
+	if b == 0 {
+		return "of unknown size"
+	}
+	return humanize.IBytes(b)
+}

@@ -1,0 +1,41 @@
+package leader
+
+import (
+	"context"
+
+	"github.com/naradctl/naradctl-plane/fsm"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+// AcceptRestore ends the findings about what a restore has changed.
+func (s *MembershipService) AcceptRestore(
+	ctx context.Context, req *planev1.AcceptRestoreRequest,
+) (*planev1.AcceptRestoreResponse, error) {
+	if err := s.Confirm(ctx); err != nil {
+		return nil, err
+	}
+	if !req.GetGrants() && !req.GetControllers() {
+		return nil, cluster.Invalid("grants", "set grants or controllers")
+	}
+	open := fsm.Get(s.machine, fsm.Reader.Recovery)
+	cmd := &storagev1.AcceptRestore{
+		Grants: req.GetGrants() && !open.GrantsAsOf.IsZero(), Controllers: req.GetControllers() && open.Voters > 0,
+	}
+	var err error
+	if cmd.GetGrants() || cmd.GetControllers() { // otherwise the feature level need not be raised
+		_, err = s.commit(ctx, "", cmd)
+	}
+	return &planev1.AcceptRestoreResponse{}, err
+}
+
+// restoreWarnings asks for a review of the grants after a restore. With TLS it does so even if the backup has none,
+// because access control may have been turned on later.
+func (s *AccessService) restoreWarnings() []string {
+	open := fsm.Get(s.machine, fsm.Reader.Recovery)
+	if open.GrantsAsOf.IsZero() || !s.cfg.TLS && s.accessList().Version == 0 {
+		return nil
+	}
+	return []string{open.GrantsWarning()}
+}

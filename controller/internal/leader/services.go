@@ -1,0 +1,176 @@
+package leader
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"connectrpc.com/connect/v2"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/naradctl/naradctl-plane/controller/internal/report"
+	"github.com/naradctl/naradctl-plane/fsm"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/reporttext"
+	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
+	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+const (
+	// describeTimeout bounds the wait for all owners of a topic.
+	describeTimeout = 2 * time.Second
+	// hostCheckTimeout bounds the check of one host, which may log in to servers there.
+	hostCheckTimeout = 15 * time.Second
+	// ownerSilent is the problem of a service whose owner could not be asked.
+	ownerSilent = "its owner does not answer"
+)
+
+// host returns the client for a node's host, or an error if the node is not worth waiting for.
+func (c *core) host(n cluster.Node) (nodev1connect.HostServiceClient, error) {
+	session := c.live.Session(n.ID)
+	// Only the leader receives heartbeats, so the sessions of a former one are outdated.
+	silent := session.Reported() && c.now().Sub(session.LastSeen) > c.cfg.LeaseTTL && c.backend.Status().IsLeader()
+	if n.Status != cluster.NodeAlive || silent {
+		return nil, cluster.Blocked("", "node %s sends no heartbeats: start its agent or check the network", n.ID)
+	}
+	if c.cfg.Agent == nil || c.cfg.Agent(n.Address).HostServiceClient == nil {
+		return nil, cluster.Blocked("", "this controller does not call agents")
+	}
+	return c.cfg.Agent(n.Address), nil
+}
+
+// describeServices asks the owners of a store's partitions about their servers. A failure is part of the result.
+func (c *core) describeServices(ctx context.Context, store string, as []*planev1.Assignment) []*planev1.Service {
+	ctx, cancel := context.WithTimeout(ctx, describeTimeout)
+	defer cancel()
+	positions := map[string][]int{}
+	for i, a := range as {
+		positions[a.GetOwner()] = append(positions[a.GetOwner()], i)
+	}
+	services := make([]*planev1.Service, len(as))
+	var group errgroup.Group
+	group.SetLimit(maxAgentCalls)
+	for owner, owned := range positions {
+		group.Go(func() error {
+			n, _ := c.node(cluster.NodeID(owner))
+			req := &nodev1.DescribeServicesRequest{Store: store, TopicId: as[0].GetPartition().GetTopicId()}
+			for _, i := range owned {
+				req.Indexes = append(req.Indexes, as[i].GetPartition().GetIndex())
+			}
+			var res *nodev1.DescribeServicesResponse
+			host, err := c.host(n)
+			if err == nil {
+				res, err = host.DescribeServices(ctx, req)
+			}
+			for k, i := range owned {
+				s := &planev1.Service{Problem: ownerSilent}
+				if connect.CodeOf(err) == connect.CodeUnimplemented {
+					s.Problem = "upgrade its owner to see details"
+				} else if err == nil && k < len(res.GetServices()) {
+					s = res.GetServices()[k]
+				}
+				s.Partition, s.NodeId = as[i].GetPartition(), owner
+				s.Address = n.ServiceAddress(s.GetListeners())
+				if services[i] = s; err == nil && s.GetDirectory() != "" {
+					c.services.remember(s, c.now())
+				}
+			}
+			return nil
+		})
+	}
+	_ = group.Wait()
+	return services
+}
+
+// findDirectory returns the directory that a request to adopt means if it names none.
+func (s *DirectoryService) findDirectory(ctx context.Context, req *planev1.AdoptDirectoryRequest) (string, error) {
+	var t cluster.Topic
+	s.machine.Read(func(r fsm.Reader) { t, _ = r.TopicByName(req.GetTopic()) })
+	n, known := s.node(cluster.NodeID(req.GetNodeId()))
+	switch {
+	case !known:
+		return "", cluster.NoNode(cluster.NodeID(req.GetNodeId()))
+	case t.Store == req.GetStore() && t.Adopted.Node == n.ID:
+		return t.Adopted.Path, nil // the request is repeated
+	case t.Name != "":
+		return "", cluster.Errorf(cluster.ReasonAlreadyExists, "topic %s already exists and was not adopted on %s",
+			t.Name, n.ID)
+	}
+	host, err := s.host(n)
+	if err != nil {
+		return "", err
+	}
+	found, err := host.FindServers(ctx, &nodev1.FindServersRequest{Store: req.GetStore()})
+	if connect.CodeOf(err) == connect.CodeUnimplemented {
+		return "", cluster.Invalid("directory",
+			"is missing, and the agent of %s is too old to find it: pass --dir", n.ID)
+	}
+	if err != nil {
+		return "", agentError(ctx, n, err)
+	}
+	return report.OnlyServer(n, req.GetStore(), found.GetServers())
+}
+
+// hostSteps returns what the source of a partition needs before a move, and its destination unless that is zero. The
+// steps are only advice, so a host that does not answer has none; the move's own checks report it.
+func (c *core) hostSteps(
+	ctx context.Context, t cluster.Topic, index uint32, dir string, from, to cluster.Node,
+) []*planev1.HostStep {
+	check := func(n cluster.Node, req *nodev1.CheckHostRequest) (res *nodev1.CheckHostResponse) {
+		ctx, cancel := context.WithTimeout(ctx, hostCheckTimeout)
+		defer cancel()
+		req.Store, req.Partition = t.Store, cluster.FormatPartition(t.Name, index)
+		if host, err := c.host(n); err == nil {
+			res, _ = host.CheckHost(ctx, req)
+		}
+		return res
+	}
+	source := check(from, &nodev1.CheckHostRequest{Directory: dir})
+	destination := check(to, &nodev1.CheckHostRequest{
+		Directory: t.Directory, Destination: true, Ports: source.GetPorts(),
+	})
+	return append(c.stepsOn(from, source.GetSteps()), c.stepsOn(to, destination.GetSteps())...)
+}
+
+// effectLevel is the first agent level that states the effect of a step.
+const effectLevel = 6
+
+// stepsOn prepares a node's steps for an operator. An older agent's command may delete data, so it becomes a choice.
+func (c *core) stepsOn(n cluster.Node, steps []*planev1.HostStep) []*planev1.HostStep {
+	if c.live.Session(n.ID).Report.GetLevel() < effectLevel {
+		for _, s := range steps {
+			s.Effect = cmp.Or(s.GetEffect(), "unknown, because this agent is older than 0.6: read the command first")
+		}
+	}
+	return report.HostSteps(n, steps)
+}
+
+// onlyDestination returns the only node other than n that could receive a topic's partition, or else zero.
+func onlyDestination(nodes []cluster.Node, n cluster.Node, t cluster.Topic) (only cluster.Node) {
+	has, _ := n.Keeps(t.Store)
+	for _, o := range nodes {
+		other, ok := o.Keeps(t.Store)
+		if o.ID == n.ID || !ok || !has.FitsWarm(other) || t.CheckConstraints(o) != nil {
+			continue
+		}
+		if only.ID != "" {
+			return cluster.Node{}
+		}
+		only = o
+	}
+	return only
+}
+
+// withSteps adds the commands of steps to a refusal.
+func withSteps(err error, steps []*planev1.HostStep) error {
+	e := cluster.AsError(err)
+	if e == nil || len(steps) == 0 {
+		return err
+	}
+	extended := *e
+	for _, s := range steps {
+		extended.Message += "\n" + reporttext.StepText(s)
+	}
+	return &extended
+}

@@ -1,0 +1,94 @@
+package leader
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/planner"
+)
+
+// storeTable holds the stores of each node that has any.
+type storeTable map[cluster.NodeID][]cluster.NodeStore
+
+func storesOf(nodes []cluster.Node) storeTable {
+	out := storeTable{}
+	for _, n := range nodes {
+		if len(n.Stores) > 0 {
+			out[n.ID] = n.Stores
+		}
+	}
+	return out
+}
+
+func (t storeTable) equal(o storeTable) bool {
+	return maps.EqualFunc(t, o, func(a, b []cluster.NodeStore) bool { return slices.Equal(a, b) })
+}
+
+// kind returns the planner's pool for a partition: its store and the owner's compatibility key. Partitions can move
+// only between nodes with the same key.
+func (t storeTable) kind(store string, owner cluster.NodeID) string {
+	if store == "" {
+		return ""
+	}
+	has, _ := cluster.Node{Stores: t[owner]}.Keeps(store)
+	return kindOf(store, has.Fits)
+}
+
+func kindOf(store, fits string) string { return store + " " + fits }
+
+// inDirectory returns the pool of a kind's topics that have the given directory, which may be empty. They are pools of
+// their own, because on each node the directory can be on another disk than the store.
+func inDirectory(kind, dir string) string {
+	if dir == "" {
+		return kind
+	}
+	return kind + "\x00" + dir
+}
+
+// keepersWith is keepers, extended by the pools of the topics' directories.
+func (t storeTable) keepersWith(topics map[cluster.TopicID]cluster.Topic) planner.Keepers {
+	kinds := t.keepers()
+	if len(kinds) == 0 {
+		return kinds
+	}
+	out := maps.Clone(kinds)
+	for _, topic := range topics {
+		if topic.Directory == "" {
+			continue
+		}
+		for kind, nodes := range kinds {
+			if strings.HasPrefix(kind, kindOf(topic.Store, "")) {
+				out[inDirectory(kind, topic.Directory)] = nodes
+			}
+		}
+	}
+	return out
+}
+
+// keepers returns the nodes that can hold each kind.
+func (t storeTable) keepers() planner.Keepers {
+	out := planner.Keepers{}
+	for _, id := range slices.Sorted(maps.Keys(t)) {
+		for _, s := range t[id] {
+			k := kindOf(s.Name, s.Fits)
+			out[k] = append(out[k], id)
+		}
+	}
+	return out
+}
+
+// commonKind returns the kind of a store that the most nodes can hold. New partitions get this kind.
+func (t storeTable) commonKind(store string) string {
+	if store == "" {
+		return ""
+	}
+	best, most, keepers := kindOf(store, ""), 0, t.keepers()
+	for _, kind := range slices.Sorted(maps.Keys(keepers)) {
+		if name, _, _ := strings.Cut(kind, " "); name == store && len(keepers[kind]) > most {
+			best, most = kind, len(keepers[kind])
+		}
+	}
+	return best
+}

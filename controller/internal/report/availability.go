@@ -1,0 +1,231 @@
+package report
+
+import (
+	"fmt"
+
+	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/health"
+	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+const (
+	stateAvailable   = planev1.PartitionState_PARTITION_STATE_AVAILABLE
+	stateDegraded    = planev1.PartitionState_PARTITION_STATE_DEGRADED
+	stateUnknown     = planev1.PartitionState_PARTITION_STATE_UNKNOWN
+	stateUnavailable = planev1.PartitionState_PARTITION_STATE_UNAVAILABLE
+)
+
+// condition is the health of one partition. It is a value, so that listing many partitions allocates nothing.
+type condition struct {
+	state                  planev1.PartitionState
+	cause, detail          string
+	sizeUnknown, sizeStale bool
+}
+
+func (c condition) proto() *planev1.PartitionHealth {
+	return &planev1.PartitionHealth{
+		State: c.state, Cause: c.cause, Detail: c.detail, SizeUnknown: c.sizeUnknown, SizeStale: c.sizeStale,
+	}
+}
+
+// addTo counts n partitions that are in this condition.
+func (c condition) addTo(counts *planev1.HealthCounts, n int) {
+	switch c.state {
+	case stateUnavailable:
+		counts.Unavailable += uint32(n)
+	case stateDegraded:
+		counts.Degraded += uint32(n)
+	case stateUnknown:
+		counts.Unknown += uint32(n)
+	}
+	if c.sizeUnknown {
+		counts.SizeUnknown += uint32(n)
+	}
+	if c.sizeStale {
+		counts.SizeStale += uint32(n)
+	}
+}
+
+// ownerHealth is what the leader knows about the partitions of one node.
+type ownerHealth struct {
+	// named has the partitions that the node's report names, and others applies to the rest.
+	named  map[cluster.PartitionID]condition
+	others condition
+	// unnamed counts the partitions that are known to be unavailable, although it is not known which they are.
+	unnamed int
+	// sized means that the node has reported all sizes to this leader, and measuring that it still updates them.
+	sized, measuring bool
+}
+
+// availability derives the health of partitions from the outages of their owners, so that it agrees with the cluster
+// status and the gauges.
+type availability struct {
+	c      *snapshot.Cluster
+	owners map[cluster.NodeID]*ownerHealth // filled on demand
+}
+
+func newAvailability(c *snapshot.Cluster) availability {
+	return availability{c, map[cluster.NodeID]*ownerHealth{}}
+}
+
+func (v availability) owner(id cluster.NodeID) *ownerHealth {
+	o := v.owners[id]
+	if o == nil {
+		n, _ := v.c.Node(id)
+		o = assessOwner(v.c, n)
+		v.owners[id] = o
+	}
+	return o
+}
+
+func assessOwner(c *snapshot.Cluster, n cluster.Node) *ownerHealth {
+	session := c.Live.Sessions[n.ID]
+	o := &ownerHealth{sized: session.SizesComplete, others: condition{state: stateAvailable}}
+	o.measuring = o.sized && n.Status != cluster.NodeDead && !c.Live.Silent(n.ID) && !session.DiskFailing()
+	for _, x := range outages(c, n) {
+		if x.wholeNode && x.affected > 0 && x.affected >= c.Holdings[n.ID].Owned {
+			o.others = condition{
+				state: stateUnavailable, cause: string(x.cause), detail: session.Problem(x.cause).GetDetail(),
+			}
+			return o
+		}
+	}
+	reported := healthOf(session.Report)
+	o.named = map[cluster.PartitionID]condition{}
+	name := func(p *planev1.HealthProblem, state planev1.PartitionState) {
+		o.named[wire.PartitionFromProto(p.GetPartition())] = condition{
+			state: state, cause: p.GetCause(), detail: p.GetDetail(),
+		}
+	}
+	for _, p := range reported.GetWarnings() {
+		if !isNotice(p) {
+			name(p, stateDegraded)
+		}
+	}
+	// A service that fails to stop runs on an obsolete copy, so it says nothing about the owner's.
+	for cause, count := range reported.GetUnhealthy() {
+		if health.Cause(cause) != health.StopFailed {
+			o.unnamed += int(count)
+		}
+	}
+	for _, p := range reported.GetProblems() {
+		if p.GetPartition() != nil && health.Cause(p.GetCause()) != health.StopFailed {
+			name(p, stateUnavailable)
+			o.unnamed--
+		}
+	}
+	o.unnamed = max(0, o.unnamed) + session.Unreported
+	switch {
+	case !session.Reported():
+		o.others = condition{state: stateUnknown, detail: "its owner has not reported to this leader yet"}
+	case o.unnamed > 0:
+		o.others = condition{state: stateUnknown, detail: fmt.Sprintf(
+			"its owner does not serve %s that its report does not name", partitions(o.unnamed))}
+	case reported.GetSettling():
+		o.others = condition{state: stateUnknown, detail: "its owner has just restarted"}
+	}
+	return o
+}
+
+// reported returns a partition's condition according to its owner.
+func (o *ownerHealth) reported(p cluster.PartitionID) condition {
+	if c, ok := o.named[p]; ok {
+		return c
+	}
+	return o.others
+}
+
+// withheld returns the cause for which the replicated state keeps a partition from being served, or "".
+func (v availability) withheld(a cluster.Assignment) (cause, detail string) {
+	switch {
+	case a.Unconfirmed:
+		return string(causeUnconfirmed), ""
+	case a.Failure.Stranded:
+		return string(causeMoveStranded), a.Failure.Cause
+	case v.c.Starting(a):
+		return string(health.Opening), ""
+	}
+	return "", ""
+}
+
+// of returns a partition's condition. Its size must be in the snapshot.
+func (v availability) of(a cluster.Assignment) condition {
+	o := v.owner(a.Owner)
+	c := o.reported(a.Partition)
+	if cause, detail := v.withheld(a); cause != "" && c.state != stateUnavailable {
+		c = condition{state: stateUnavailable, cause: cause, detail: detail}
+	}
+	if !o.measuring {
+		c.sizeStale = o.sized || v.c.Live.Sizes[a.Partition] > 0
+		c.sizeUnknown = !c.sizeStale
+	}
+	return c
+}
+
+// ifNotable returns a partition's health, or nil if it is available and its size is current.
+func (v availability) ifNotable(p cluster.PartitionID, owner cluster.NodeID) *planev1.PartitionHealth {
+	a, ok := v.c.Assignment(p)
+	if !ok { // the snapshot leaves out only settled partitions, which nothing withholds
+		a = cluster.Assignment{Partition: p, Owner: owner}
+	}
+	if c := v.of(a); c != (condition{state: stateAvailable}) {
+		return c.proto()
+	}
+	return nil
+}
+
+// countByNode adds the health of each node's partitions to the counts that into returns for it. Unlike a sum over
+// conditions, it includes the unavailable partitions that a report does not name, and it needs only the assignments of
+// snapshot.Unsettled.
+func (v availability) countByNode(into func(cluster.NodeID) *planev1.HealthCounts) {
+	// withheld counts the partitions that only the replicated state shows to be unavailable.
+	withheld, degraded := map[cluster.NodeID]int{}, map[cluster.NodeID]int{}
+	for _, a := range v.c.Assignments {
+		if cause, _ := v.withheld(a); cause == "" {
+			continue
+		}
+		state := v.owner(a.Owner).reported(a.Partition).state
+		if state != stateUnavailable {
+			withheld[a.Owner]++
+		}
+		if state == stateDegraded {
+			degraded[a.Owner]--
+		}
+	}
+	for _, n := range v.c.Nodes {
+		o, counts, left := v.owner(n.ID), into(n.ID), v.c.Holdings[n.ID].Owned
+		condition{sizeUnknown: !o.sized, sizeStale: o.sized && !o.measuring}.addTo(counts, left)
+		// The unnamed partitions may be among those that are withheld.
+		unavailable := max(o.unnamed, withheld[n.ID])
+		for _, c := range o.named {
+			if c.state == stateUnavailable {
+				unavailable++
+			} else {
+				degraded[n.ID]++
+			}
+		}
+		take := func(state planev1.PartitionState, k int) {
+			k = min(k, left) // a report may still name partitions that have moved away
+			condition{state: state}.addTo(counts, k)
+			left -= k
+		}
+		take(stateUnavailable, unavailable)
+		take(stateDegraded, degraded[n.ID])
+		if o.unnamed == 0 {
+			take(o.others.state, left)
+		}
+	}
+}
+
+// countPartitions sums up the health of all partitions. Without a leader, this controller's reports are outdated, so
+// only the replicated state counts.
+func (s status) countPartitions() {
+	c := s.Cluster
+	if !s.Leading {
+		c = &snapshot.Cluster{State: s.State}
+	}
+	s.out.PartitionHealth = &planev1.HealthCounts{}
+	newAvailability(c).countByNode(func(cluster.NodeID) *planev1.HealthCounts { return s.out.PartitionHealth })
+}

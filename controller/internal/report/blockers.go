@@ -1,0 +1,173 @@
+package report
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/dustin/go-humanize"
+	"github.com/dustin/go-humanize/english"
+
+	"github.com/naradctl/naradctl-plane/controller/internal/drain"
+	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/reporttext"
+)
+
+// MaxNamed bounds how many partitions a list names individually.
+const MaxNamed = 10
+
+// Blockers formats blockers, naming at most MaxNamed partitions.
+func Blockers(c *snapshot.Cluster, blockers []drain.Blocker) []string {
+	var out []string
+	for _, line := range blockerLines(c, blockers) {
+		out = append(out, line.text)
+	}
+	return out
+}
+
+// blockerLine is a formatted blocker. The line that counts the unnamed partitions has a zero blocker.
+type blockerLine struct {
+	blocker drain.Blocker
+	text    string
+}
+
+func blockerLines(c *snapshot.Cluster, blockers []drain.Blocker) []blockerLine {
+	var out []blockerLine
+	named, end := 0, 0
+	for _, b := range blockers {
+		if b.Partition != nil {
+			named++
+			if named > MaxNamed {
+				continue
+			}
+			end = len(out) + 1
+		}
+		out = append(out, blockerLine{blocker: b, text: blockerText(c, b)})
+	}
+	if named > MaxNamed {
+		out = slices.Insert(out, end, blockerLine{text: fmt.Sprintf("and %d more partitions", named-MaxNamed)})
+	}
+	return out
+}
+
+// blockerText describes a blocker, with its remedy if it needs an operator.
+func blockerText(c *snapshot.Cluster, b drain.Blocker) string {
+	text := blockerCause(c, b)
+	if remedy := blockerRemedy(c, b); b.NeedsOperator && !strings.Contains(text, remedy) {
+		text += remedyNote(remedy)
+	}
+	return text
+}
+
+func blockerCause(c *snapshot.Cluster, b drain.Blocker) string {
+	switch {
+	case b.Refusal != "":
+		return b.Refusal
+	case b.Unplaced != nil:
+		return fmt.Sprintf("partition %s: %s", c.Name(*b.Partition), unplacedText(c, b))
+	case b.Move != nil:
+		return fmt.Sprintf("partition %s: %s", c.Name(*b.Partition), moveText(c, b))
+	}
+	switch b.Reason {
+	case drain.Maintenance:
+		return fmt.Sprintf("node %s is in maintenance", b.Node)
+	case drain.Paused:
+		return "rebalancing is paused"
+	case drain.NodeDead:
+		return fmt.Sprintf("node %s is dead: its ingress queue and quarantine are unknown", b.Node)
+	case drain.NotReported:
+		return fmt.Sprintf("node %s has not reported to the current leader yet", b.Node)
+	case drain.Ingress:
+		return "ingress queue holds " + english.Plural(b.Count, "record", "")
+	case drain.AcceptsRecords:
+		return fmt.Sprintf("node %s still accepts records", b.Node)
+	case drain.Auditing:
+		return english.Plural(b.Count, "move is", "moves are") + " being audited"
+	case drain.AuditFailed:
+		return english.Plural(b.Count, "copy is", "copies are") + " kept after a failed audit"
+	case drain.Quarantine:
+		if text := awaitedOwner(c, b.Node); text != "" {
+			return text
+		}
+		return fmt.Sprintf(
+			"quarantine holds %s: moved copies are deleted after reclaim_after, force-promoted ones once "+
+				"salvaged, others must be adopted or discarded "+
+				"(see: naradctl-plane cluster partition copies --from %s)",
+			english.Plural(b.Count, "copy", "copies"), b.Node)
+	}
+	return string(b.Reason)
+}
+
+// remedyNote formats a command for the middle of a line, where a shell comment would swallow what follows.
+func remedyNote(command string) string {
+	command, _, _ = strings.Cut(command, localHint)
+	return " (to resolve: " + command + ")"
+}
+
+func unplacedText(c *snapshot.Cluster, b drain.Blocker) string {
+	text := b.Unplaced.Reason
+	if store := c.Topics[b.Partition.Topic].Store; store != "" && b.Reason == drain.NoReceivers {
+		text += fmt.Sprintf(" with the store %s: add it to agent.stores on a destination node", store)
+	}
+	return text
+}
+
+// serviceSourceIsDown reports whether a service is being moved off a dead or silent node. Its destination cannot tell
+// whether the service still runs.
+func serviceSourceIsDown(c *snapshot.Cluster, a cluster.Assignment) bool {
+	owner, _ := c.Node(a.Owner)
+	return c.Topics[a.Partition.Topic].Store != "" && isDown(c, owner)
+}
+
+func moveText(c *snapshot.Cluster, b drain.Blocker) string {
+	a := *b.Move
+	if a.Failed() && !a.Moving() {
+		text, _ := FailedMove(c.Name(a.Partition), a)
+		return text
+	}
+	if b.Reason == drain.Cutover {
+		return fmt.Sprintf("its move to %s is ready and waits for %q", a.Target,
+			reporttext.CutoverCommand(c.Name(a.Partition)))
+	}
+	if drain.AwaitsDestination(c, a) {
+		return fmt.Sprintf("its move to %s waits for that node, which is down; it catches up when the node is back, "+
+			"and still waits for its cutover", a.Target)
+	}
+	if serviceSourceIsDown(c, a) {
+		return fmt.Sprintf("its move to %s is waiting: %s", a.Target, moveError(c, a))
+	}
+	if takeOverRemedy(c, a) != "" && b.Reason == drain.MoveRetrying {
+		return fmt.Sprintf("its move to %s waits for its service, which is down: get that to start, or move its files "+
+			"as they are, and have it recover on %[1]s", a.Target)
+	}
+	p, _ := c.Live.Progress(a)
+	switch b.Reason {
+	case drain.MoveBlocked:
+		return fmt.Sprintf("its move to %s is blocked: %s%s", a.Target, moveError(c, a), outlook(c, a))
+	case drain.MoveStalled:
+		return fmt.Sprintf("its move to %s makes no progress: %s", a.Target, stallText(c, a))
+	case drain.MoveRetrying:
+		return fmt.Sprintf("its move to %s failed %d times and will be retried: %s", a.Target, p.Attempt,
+			moveError(c, a))
+	}
+	copied := "an unknown part of it"
+	if p.Total > 0 {
+		copied = humanize.IBytes(uint64(p.Done)) + " of " + humanize.IBytes(uint64(p.Total))
+	}
+	why := cmp.Or(moveError(c, a), fmt.Sprintf("source %s is dead", a.Owner))
+	return fmt.Sprintf("its move to %s, which holds %s, is waiting: %s", a.Target, copied, why)
+}
+
+// outlook returns the reporttext.BlockedOutlook of a move, unless an outage blocks it.
+func outlook(c *snapshot.Cluster, a cluster.Assignment) string {
+	owner, _ := c.Node(a.Owner)
+	if isDown(c, owner) || a.Failure.Stranded {
+		return ""
+	}
+	p, _ := c.Live.Progress(a)
+	p.Remedy = reportedMoveRemedy(c, a)
+	topic := c.Topics[a.Partition.Topic]
+	return reporttext.BlockedOutlook(p, topic.Name, a.CutoverHeld, topic.Store != "")
+}

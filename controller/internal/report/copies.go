@@ -1,0 +1,215 @@
+package report
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/dustin/go-humanize"
+	"github.com/dustin/go-humanize/english"
+
+	"github.com/naradctl/naradctl-plane/controller/internal/drain"
+	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/copies"
+	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+// CopyOwner describes the partition that a kept copy belongs to. It is zero if the partition does not exist.
+type CopyOwner struct {
+	Topic       cluster.Topic
+	Node        cluster.NodeID
+	Unconfirmed bool
+	// Intact means that the owner is alive, serves the partition and reports no fault.
+	Intact bool
+}
+
+// Advise explains what an operator can do about a kept copy, and returns the command to run next. Either copy of a
+// service may have writes that the other lacks, so that command then only lists the choices.
+func Advise(k *planev1.SetAsideCopy, owner CopyOwner) (text, next string) {
+	node, dir := k.GetNodeId(), shellWord(k.GetDirectory())
+	name := cluster.FormatPartition(cmp.Or(owner.Topic.Name, k.GetPartition().GetTopic()), k.GetPartition().GetIndex())
+	discard := fmt.Sprintf("naradctl-plane cluster partition discard %s --from %s --copy %d",
+		name, node, k.GetIdentity())
+	inspect := fmt.Sprintf("naradctl-plane store adopt rescued-%d --store %s --node %s --dir %s --start",
+		k.GetIdentity(), cmp.Or(owner.Topic.Store, "STORE"), node, dir)
+	list := copiesCommand(cluster.NodeID(node))
+	deletion := fmt.Sprintf("to delete it, run %q", discard)
+	if owner.Node != "" && (!owner.Intact || k.GetOwnerInDoubt()) {
+		deletion = fmt.Sprintf("owner %s has not confirmed its data, so this copy may be the best one left", owner.Node)
+	}
+	switch kind := copies.Kind(k.GetKind()); {
+	case owner.Unconfirmed:
+		return "it cannot be deleted before the partition's owner is confirmed", list
+	case kind == copies.Orphaned:
+		return "after a restore, first start any node that has not reported; if the data is not needed, " + deletion,
+			discard
+	case k.GetRescued() && (kind == copies.Released || kind == copies.Obsolete || k.GetTopicReleased()):
+		return fmt.Sprintf("this copy may have writes that exist nowhere else; to start it as another topic, "+
+			"run %q; %s", inspect, deletion), inspect
+	case kind == copies.Released:
+		return "this copy is outdated; " + deletion, discard
+	case k.GetTopicReleased():
+		return "it may have data that the released service lacks, so take what you need from it; " + deletion, list
+	case kind == copies.Rescued:
+		return fmt.Sprintf(`start it as another topic with %q and take what is missing, or serve it with `+
+			`"store replace" once %s is the owner; %s`, inspect, node, deletion), inspect
+	case owner.Node == "", kind == copies.Unreadable:
+		return deletion, discard
+	case k.GetNothingRestored():
+		return "a salvage has found no record that the topic lacks, so check what the audit names; " + deletion, list
+	case owner.Topic.Follows:
+		return "wait until the topic that it follows is complete; " + deletion, discard
+	case owner.Topic.Store == "":
+		next = fmt.Sprintf("naradctl-plane cluster partition adopt %s --from %s", name, node)
+		return fmt.Sprintf("it may have records that the topic lacks; to append them, run %q; %s", next, deletion), next
+	}
+	return returnAdvice(name, cluster.NodeID(node), owner.Node, dir) + "; " + deletion, list
+}
+
+// returnAdvice explains how to serve the copy of a service that holder keeps in dir.
+func returnAdvice(partition string, holder, owner cluster.NodeID, dir string) string {
+	stop := "stop the owner's agent and service, wait until its node is dead, and "
+	if holder == owner {
+		stop = ""
+	}
+	return fmt.Sprintf(`to return to it and lose the owner's writes since, %srun "naradctl-plane store replace %s `+
+		`--node %s --dir %s"`, stop, partition, holder, dir)
+}
+
+// checkCopies reports the copies that a node keeps for an operator.
+//
+// The status is never OK while a node reports a copy that may hold acknowledged data that is not served.
+func (s status) checkCopies(n cluster.Node) {
+	report := Copies(s.Live.Sessions[n.ID].Report)
+	named := map[string]uint32{}
+	for _, k := range report.GetNamed() {
+		named[k.GetKind()]++
+		if f := s.addCopy(n, k); f != nil {
+			s.explain(f, s.copyBrief(n, k, f)).Node = string(n.ID)
+		}
+	}
+	for _, kind := range copies.Kinds {
+		total, shown := report.GetCounts()[string(kind)], named[string(kind)]
+		if shown > 0 && total > shown && kind != copies.Abandoned {
+			s.note("node %s keeps %s of the kind %s (see: %s)", n.ID,
+				english.Plural(int(total-shown), "more copy", "more copies"), kind, copiesCommand(n.ID))
+		}
+	}
+}
+
+// addCopy returns nil for a copy that needs no finding.
+func (s status) addCopy(n cluster.Node, k *planev1.SetAsideCopy) *planev1.StatusFinding {
+	p := wire.PartitionFromProto(k.GetPartition())
+	owner, exists := s.CopyOwners[p]
+	advice, next := Advise(k, owner)
+	name := cluster.FormatPartition(cmp.Or(owner.Topic.Name, k.GetPartition().GetTopic()), p.Index)
+	size, dir := humanize.IBytes(k.GetBytes()), cmp.Or(k.GetDirectory(), "its store")
+	kept := fmt.Sprintf("node %s keeps an old copy of %s: %s; its %s are kept in %s",
+		n.ID, name, k.GetReason(), size, dir)
+	switch kind := copies.Kind(k.GetKind()); {
+	case kind == copies.Orphaned && k.GetActive() && s.nameIsTaken(k):
+		topic := k.GetPartition().GetTopic()
+		return s.add(degraded, causeOrphaned, "naradctl-plane topic describe "+topic, "%s; its service may be "+
+			"running, but another topic is named %s: delete or release that topic, save a snapshot, and restore it",
+			kept, topic)
+	case kind == copies.Orphaned:
+		return s.add(degraded, causeOrphaned, next, "%s; %s", kept, advice)
+	case kind == copies.Abandoned && exists && !owner.Intact && owner.Topic.Store == "":
+		return s.note("node %s keeps what a move had copied of %s (%s in %s); once the partition is served again, the "+
+			"status prints the command that restores any records that it lacks", n.ID, name, size, dir)
+	case kind == copies.Released, kind == copies.Obsolete && k.GetRescued():
+		return s.note("%s; %s", kept, advice)
+	case !exists && !k.GetTopicReleased(), !kind.NeedsAttention(): // the node has yet to see its topic's removal
+		return nil
+	default:
+		f := s.add(degraded, copyCause(kind), next, "%s; %s", kept, advice)
+		f.Partition = name
+		return f
+	}
+}
+
+// copyBrief describes the finding about a kept copy. The command that lists the copies also prints the choices.
+func (s status) copyBrief(n cluster.Node, k *planev1.SetAsideCopy, f *planev1.StatusFinding) brief {
+	p := wire.PartitionFromProto(k.GetPartition())
+	owner, kind := s.CopyOwners[p], copies.Kind(k.GetKind())
+	name := cluster.FormatPartition(cmp.Or(owner.Topic.Name, k.GetPartition().GetTopic()), p.Index)
+	b := brief{
+		cause: fmt.Sprintf("node %s keeps an old copy of %s: %s", n.ID, name, k.GetReason()),
+		details: []string{fmt.Sprintf("the copy has %s in %s", humanize.IBytes(k.GetBytes()),
+			cmp.Or(k.GetDirectory(), "its store"))},
+	}
+	switch {
+	case kind == copies.Abandoned:
+		return brief{
+			follows: when(nodeDown.on(owner.Node), partitionDown.at(p)),
+			also:    fmt.Sprintf("node %s keeps what a move had copied of %s", n.ID, name),
+		}
+	case kind == copies.Orphaned && k.GetActive() && s.nameIsTaken(k):
+		b.details = append(b.details, "its service may be running, but another topic has its name")
+		return b
+	case f.GetPartition() != "" && owner.Node != "":
+		b.cause = fmt.Sprintf("%s may lack data that an old copy on %s has: %s", name, n.ID, k.GetReason())
+	}
+	if kind == copies.AuditFailed {
+		b.explains = when(auditFailed.on(n.ID))
+	}
+	if next := f.GetNextCommand(); next == "" || losesData(next) {
+		b.command = copiesCommand(n.ID)
+	}
+	return b
+}
+
+func copyCause(kind copies.Kind) Cause {
+	switch kind {
+	case copies.Rescued:
+		return causeWritesLost
+	case copies.AuditFailed:
+		return Cause(drain.AuditFailed)
+	}
+	return causeDiverged
+}
+
+// nameIsTaken reports whether another topic has the name of an orphan's topic, so that a restore cannot recover it.
+func (s status) nameIsTaken(k *planev1.SetAsideCopy) bool {
+	for _, t := range s.Topics {
+		if t.Name == k.GetPartition().GetTopic() {
+			return true
+		}
+	}
+	return false
+}
+
+// keptCopies says what a dead node's disk may hold apart from its partitions.
+func keptCopies(c *snapshot.Cluster, n cluster.Node) string {
+	report := c.Live.Sessions[n.ID].Report
+	if report == nil {
+		return ", but its disk may have old copies and queued records"
+	}
+	for _, k := range Copies(report).GetNamed() {
+		if copies.Kind(k.GetKind()).NeedsAttention() {
+			return fmt.Sprintf(", but it keeps old copies with data that may exist nowhere else, such as %s in %s",
+				cluster.FormatPartition(k.GetPartition().GetTopic(), k.GetPartition().GetIndex()), k.GetDirectory())
+		}
+	}
+	return ""
+}
+
+// addReplacedCopies notes the old copies of services on a node that cannot report them itself.
+func (s status) addReplacedCopies(n cluster.Node) {
+	replaced := s.Holdings[n.ID].Replaced
+	if len(replaced) == 0 || n.Status == cluster.NodeAlive && s.Live.Sessions[n.ID].Report.GetCopies() != nil {
+		return
+	}
+	what := "an old copy of " + s.Name(replaced[0].Partition)
+	if len(replaced) > 1 {
+		what += fmt.Sprintf(" and %d more", len(replaced)-1)
+	}
+	f := s.note("node %s keeps %s, which may have data that the owner's copy lacks (see: %s)",
+		n.ID, what, copiesCommand(n.ID))
+	s.explain(f, brief{follows: when(nodeDown.on(n.ID))})
+}
+
+func copiesCommand(node cluster.NodeID) string {
+	return "naradctl-plane cluster partition copies --from " + string(node)
+}

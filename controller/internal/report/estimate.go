@@ -1,0 +1,388 @@
+package report
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/dustin/go-humanize"
+	"github.com/dustin/go-humanize/english"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/naradctl/naradctl-plane/controller/internal/drain"
+	"github.com/naradctl/naradctl-plane/controller/internal/liveness"
+	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/planner"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+const (
+	// smallMove is the size below which a move's time counts as overhead. Larger moves yield a rate.
+	smallMove = 1 << 20
+	// assumedOverhead is the per-move overhead until one has been measured.
+	assumedOverhead = 100 * time.Millisecond
+)
+
+// work is the remaining work of one node.
+type work struct {
+	bytes cluster.Bytes
+	moves int
+}
+
+// workload is the input of an estimate. Waiting moves without a known destination are spread evenly over the
+// receivers, as the planner spreads them.
+type workload struct {
+	in, out           map[cluster.NodeID]work
+	inFlight, waiting int
+	// stalled are moves that copy nothing for now: they are blocked, stalled or failing, their source is dead or their
+	// destination is silent.
+	stalled work
+	// ready counts the moves in flight that wait for their cutover, and manual the others that will.
+	ready, manual int
+	// sizeUnknown means that the bytes omit a partition.
+	sizeUnknown bool
+	spread      work
+	receivers   []cluster.NodeID
+}
+
+func newWorkload() workload {
+	return workload{in: map[cluster.NodeID]work{}, out: map[cluster.NodeID]work{}}
+}
+
+func (l *workload) add(from, to cluster.NodeID, bytes cluster.Bytes) {
+	for _, side := range []struct {
+		m  map[cluster.NodeID]work
+		id cluster.NodeID
+	}{{l.out, from}, {l.in, to}} {
+		w := side.m[side.id]
+		side.m[side.id] = work{w.bytes + bytes, w.moves + 1}
+	}
+}
+
+// addStalled counts a move that cannot make progress.
+func (l *workload) addStalled(bytes cluster.Bytes) {
+	l.stalled = work{l.stalled.bytes + bytes, l.stalled.moves + 1}
+}
+
+// qualify notes what is unknown about a move that has not measured its size yet.
+func (l *workload) qualify(c *snapshot.Cluster, p cluster.PartitionID, owner cluster.NodeID) {
+	l.sizeUnknown = l.sizeUnknown || SizeUnknown(c, p, owner)
+	if a, _ := c.Assignment(p); a.ManualCutover || c.Topics[p.Topic].ManualCutover {
+		l.manual++
+	}
+}
+
+// SizeUnknown reports whether this leader has no size for a partition that is in the snapshot.
+func SizeUnknown(c *snapshot.Cluster, p cluster.PartitionID, owner cluster.NodeID) bool {
+	return c.Live.Sizes[p] == 0 && !c.Live.Sessions[owner].SizesComplete
+}
+
+// NotableHealth returns a partition's health, or nil if it is available and its size is current.
+func NotableHealth(c *snapshot.Cluster, a cluster.Assignment) *planev1.PartitionHealth {
+	return newAvailability(c).ifNotable(a.Partition, a.Owner)
+}
+
+// omissions lists what makes the workload last longer than its copies, by an unknown time.
+func (l *workload) omissions(set cluster.Settings) (out []string) {
+	if l.stalled.moves > 0 {
+		out = append(out, english.Plural(l.stalled.moves, "move is", "moves are")+
+			" stalled, or waiting on an unavailable node or a blocker")
+	}
+	if l.ready > 0 {
+		out = append(out, english.Plural(l.ready, "move is", "moves are")+" ready to cut over")
+	}
+	if l.manual > 0 {
+		out = append(out, english.Plural(l.manual, "move needs", "moves need")+" a manual cutover")
+	}
+	if l.waiting > 0 && set.RebalancePaused {
+		out = append(out, "rebalancing is paused")
+	}
+	if l.sizeUnknown {
+		out = append(out, "some sizes are unknown")
+	}
+	return out
+}
+
+// history summarizes finished moves.
+type history struct {
+	// rate is the throughput of one destination in bytes per second, or zero if only small moves were measured.
+	// overhead is the time that a move takes in addition to its copy.
+	rate     float64
+	moves    int // number of moves that rate was measured from
+	overhead time.Duration
+}
+
+// measureHistory derives a copy rate and a per-move overhead from finished moves.
+func measureHistory(ended []cluster.MoveRecord) history {
+	p := history{overhead: assumedOverhead}
+	type span struct{ from, to time.Time }
+	spans := map[cluster.NodeID][]span{}
+	var bytes cluster.Bytes
+	var small []time.Duration
+	for _, m := range ended {
+		switch {
+		case m.Stats.Duration <= 0:
+		case m.Stats.Bytes < smallMove:
+			small = append(small, m.Stats.Duration)
+		default:
+			bytes += m.Stats.Bytes
+			p.moves++
+			spans[m.Destination] = append(spans[m.Destination], span{m.EndedAt.Add(-m.Stats.Duration), m.EndedAt})
+		}
+	}
+	var busy time.Duration
+	for _, list := range spans {
+		slices.SortFunc(list, func(a, b span) int { return a.from.Compare(b.from) })
+		end := time.Time{}
+		for _, s := range list {
+			if s.from.Before(end) {
+				s.from = end
+			}
+			if s.to.After(s.from) {
+				busy += s.to.Sub(s.from)
+				end = s.to
+			}
+		}
+	}
+	if busy > 0 {
+		p.rate = float64(bytes) / busy.Seconds()
+	}
+	if len(small) > 0 {
+		slices.Sort(small)
+		p.overhead = small[len(small)/2]
+	}
+	return p
+}
+
+// estimate predicts when the last move of a workload will have flipped.
+func estimate(c *snapshot.Cluster, l workload) *planev1.Estimate {
+	set, p := c.Settings, measureHistory(c.RecentMoves)
+	if len(l.receivers) == 0 {
+		l.stalled, l.spread = work{l.stalled.bytes + l.spread.bytes, l.stalled.moves + l.spread.moves}, work{}
+	}
+	e := &planev1.Estimate{
+		MovesInFlight: uint32(l.inFlight), MovesWaiting: uint32(l.waiting),
+		RemainingBytes: uint64(l.spread.bytes + l.stalled.bytes), SizeUnknown: l.sizeUnknown,
+	}
+	left := map[cluster.NodeID]work{}
+	for id, w := range l.in {
+		left[id] = w
+		e.RemainingBytes += uint64(w.bytes)
+	}
+	for _, id := range l.receivers {
+		n := len(l.receivers)
+		w := left[id]
+		left[id] = work{w.bytes + l.spread.bytes/cluster.Bytes(n), w.moves + (l.spread.moves+n-1)/n}
+	}
+	limit, common := float64(set.CopyRatePerNode), p.rate
+	// The limit may be newer than the measured rate.
+	rate := func(x liveness.Session) float64 {
+		if r := x.CopyRate(c.Live.Now); limit == 0 || r < limit {
+			return r
+		}
+		return limit
+	}
+	var live float64
+	copying := 0
+	for id, x := range c.Live.Sessions {
+		if r := rate(x); r > 0 {
+			live += r
+			copying++
+			if left[id].moves > 0 && l.inFlight > l.stalled.moves+l.ready {
+				e.BytesPerSecond += uint64(r)
+			}
+		}
+	}
+	omitted := strings.Join(l.omissions(set), ", and ")
+	switch {
+	case len(left) == 0 && omitted != "":
+		e.Basis = "unknown: " + omitted
+		return e
+	case len(left) == 0:
+		e.Eta, e.Basis = durationpb.New(0), "nothing is left to move"
+		return e
+	case omitted != "":
+		defer func() { e.Basis, e.EtaAtLeast = e.Basis+"; in addition, "+omitted, e.Eta != nil }()
+	}
+	var basis []string
+	switch {
+	case copying > 0:
+		common = live / float64(copying)
+		basis = append(basis, fmt.Sprintf("the current rate of %s, %s per node",
+			english.Plural(copying, "destination", ""), perSecond(common)))
+	case p.rate > 0 && (limit == 0 || p.rate < limit):
+		basis = append(basis, fmt.Sprintf("%s, %s per node", english.Plural(p.moves, "recent move", ""),
+			perSecond(common)))
+	case limit > 0:
+		common = limit
+		basis = append(basis, "copy_rate_per_node="+perSecond(limit))
+	case e.RemainingBytes > 0:
+		e.Basis = "unknown: no copy rate has been measured yet, and copy_rate_per_node is unlimited"
+		return e
+	}
+	basis = append(basis, fmt.Sprintf("%s overhead per move", p.overhead.Round(time.Millisecond)))
+	e.Basis = strings.Join(basis, ", and ")
+	per := max(1, float64(set.MaxMovesPerNode))
+	var longest, sum float64
+	for id, w := range left {
+		own := common
+		if limit > 0 {
+			own = min(own, limit)
+		}
+		if r := rate(c.Live.Sessions[id]); r > 0 {
+			own = r
+		}
+		t := p.overhead.Seconds() * float64(w.moves) / per
+		if w.bytes > 0 {
+			t += float64(w.bytes) / own
+		}
+		longest, sum = max(longest, t), sum+t
+	}
+	// At most max_in_flight_moves destinations copy concurrently.
+	longest = max(longest, sum/float64(min(len(left), max(1, int(set.MaxInFlightMoves)))))
+	for _, w := range l.out {
+		longest = max(longest, p.overhead.Seconds()*float64(w.moves)/per)
+	}
+	e.Eta = seconds(longest)
+	return e
+}
+
+// seconds converts an estimate, which may exceed the range of a duration under a very low limit.
+func seconds(s float64) *durationpb.Duration {
+	return durationpb.New(time.Duration(min(s, math.MaxInt32) * float64(time.Second)))
+}
+
+func perSecond(r float64) string { return humanize.IBytes(uint64(r)) + "/s" }
+
+// remaining returns the bytes that a move in flight has left to copy.
+func remaining(c *snapshot.Cluster, a cluster.Assignment) cluster.Bytes {
+	if p, ok := c.Live.Progress(a); ok && p.Total > 0 {
+		if c.Topics[a.Partition.Topic].Store == "" && p.Done < p.Total {
+			// Total is that of the current pass, and the log may have grown since it began.
+			p.Total = max(p.Total, c.Live.Sizes[a.Partition])
+		}
+		// While a file move waits for its cutover, only Lag includes the writes since the last survey.
+		return max(p.Total-min(p.Done, p.Total), p.Lag)
+	}
+	return c.Live.Sizes[a.Partition]
+}
+
+// currentWorkload covers the moves in flight and those queued in the last round. If from is set, it covers everything
+// that has to leave those nodes instead.
+func currentWorkload(c *snapshot.Cluster, from func(cluster.NodeID) bool) workload {
+	l := newWorkload()
+	all := from == nil
+	blocked := map[cluster.PartitionID]bool{}
+	for _, b := range c.Plan.Blocked {
+		blocked[b.Partition] = true
+	}
+	for _, a := range c.Assignments {
+		switch {
+		case !all && !from(a.Owner):
+		case a.Moving():
+			l.addMove(c, a)
+		case !all:
+			l.waiting++
+			l.qualify(c, a.Partition, a.Owner)
+			if owner, _ := c.Node(a.Owner); blocked[a.Partition] || a.Failed() || owner.Status == cluster.NodeDead {
+				l.addStalled(c.Live.Sizes[a.Partition])
+			} else {
+				l.spread = work{l.spread.bytes + c.Live.Sizes[a.Partition], l.spread.moves + 1}
+			}
+		}
+	}
+	if all {
+		l.spread = work{c.Plan.WaitingBytes, c.Plan.Waiting}
+		l.waiting = c.Plan.Waiting
+	}
+	if l.spread.moves > 0 {
+		l.receivers = receivers(c)
+	}
+	return l
+}
+
+// progressIsStale reports whether a move's destination has fallen silent since its last report.
+func progressIsStale(c *snapshot.Cluster, a cluster.Assignment) bool {
+	return c.Live.Sessions[a.Target].Reported() && c.Live.Silent(a.Target)
+}
+
+// unpredictable reports whether a move's end depends on more than its copy rate, so that it has no ETA.
+func unpredictable(c *snapshot.Cluster, a cluster.Assignment) bool {
+	owner, _ := c.Node(a.Owner)
+	target := c.Live.Sessions[a.Target]
+	_, stalled := target.Stall(a)
+	return stalled || target.Failing(a) || target.StalledFor(a) > 0 || owner.Status == cluster.NodeDead ||
+		progressIsStale(c, a) || drain.AwaitsDestination(c, a)
+}
+
+// addPace sets the rate, the ETA and the pacing nodes of a move whose destination is reporting.
+func addPace(c *snapshot.Cluster, a cluster.Assignment, m *planev1.Move) {
+	target := c.Live.Sessions[a.Target]
+	rate := target.RateOf(a, c.Settings.CopyRatePerNode)
+	m.Progress.BytesPerSecond = uint64(rate)
+	for _, node := range []cluster.NodeID{a.Owner, a.Target} {
+		if !c.Live.Silent(node) && slices.Contains(c.Live.Sessions[node].Report.GetPacedMoves(), uint64(a.MoveID)) {
+			m.PacedBy = append(m.PacedBy, string(node))
+		}
+	}
+	if idle := target.StalledFor(a); idle > 0 {
+		m.StalledFor = durationpb.New(idle)
+	}
+	if left := remaining(c, a); rate > 0 && left > 0 && !unpredictable(c, a) {
+		m.Eta = seconds(float64(left) / float64(rate))
+	}
+}
+
+// addMove counts a move in flight.
+func (l *workload) addMove(c *snapshot.Cluster, a cluster.Assignment) {
+	l.inFlight++
+	if c.Live.Sessions[a.Target].Ready(a) && !unpredictable(c, a) {
+		l.ready++
+		return
+	}
+	if p, _ := c.Live.Progress(a); p.Total == 0 && SizeUnknown(c, a.Partition, a.Owner) {
+		l.sizeUnknown = true
+	}
+	if unpredictable(c, a) {
+		l.addStalled(remaining(c, a))
+		return
+	}
+	if a.CutoverHeld {
+		l.manual++
+	}
+	l.add(a.Owner, a.Target, remaining(c, a))
+}
+
+// simulatedWorkload covers a simulated plan and the moves in flight.
+func simulatedWorkload(c *snapshot.Cluster, f planner.Foresight) workload {
+	l := newWorkload()
+	replaced := map[cluster.PartitionID]bool{}
+	for m := range allMoves(f) {
+		l.waiting++
+		replaced[m.Partition] = true
+		if !m.Cancel() {
+			l.add(m.From, m.To, m.Bytes)
+			l.qualify(c, m.Partition, m.From)
+		}
+	}
+	for _, a := range c.Assignments {
+		if a.Moving() && !replaced[a.Partition] {
+			l.addMove(c, a)
+		}
+	}
+	return l
+}
+
+// receivers returns the nodes that may receive partitions.
+func receivers(c *snapshot.Cluster) []cluster.NodeID {
+	var out []cluster.NodeID
+	for _, n := range c.Nodes {
+		if n.Status == cluster.NodeAlive && !n.Draining {
+			out = append(out, n.ID)
+		}
+	}
+	return out
+}

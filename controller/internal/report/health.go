@@ -1,0 +1,384 @@
+package report
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/dustin/go-humanize/english"
+
+	"github.com/naradctl/naradctl-plane/controller/internal/liveness"
+	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/health"
+	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+// outage is one reason why a node, or some of its partitions, cannot be fully served. Status findings and health
+// gauges are both derived from outages, so they always agree.
+type outage struct {
+	cause health.Cause
+	// wholeNode is set if the problem is the node's rather than that of particular partitions.
+	wholeNode bool
+	// affected is the number of partitions that are unhealthy because of it. partition names the only one, if known.
+	affected  int
+	partition string
+	// text describes the problem and its remedy, and next is the command to run.
+	text, next string
+	// service is set if the partition is a service whose files may be lost. replaces means that next replaces them.
+	service  cluster.PartitionID
+	replaces bool
+	// problem is the agent's report, if the outage has one, and remedy is the part of text that says what to do.
+	problem *planev1.HealthProblem
+	remedy  string
+	// others lists the known partitions of an outage that sums up several.
+	others []cluster.PartitionID
+}
+
+// outages returns what is wrong with a node, most fundamental first. It is empty only while the node holds a lease, is
+// reachable, and reports that it serves every partition that it owns. After an election or a registration, the node has
+// one lease to send its first report.
+func outages(c *snapshot.Cluster, n cluster.Node) []outage {
+	if n.Status == cluster.NodeDead {
+		o := deadOutage(c, n)
+		if cause := knownCause(c, n); cause != "" {
+			o.text = fmt.Sprintf("node %s is dead and owns %s: %s; then restart its agent",
+				n.ID, partitions(o.affected), cause)
+		}
+		return []outage{o}
+	}
+	session, known := c.Live.Sessions[n.ID]
+	if !known {
+		return nil // it has only just registered
+	}
+	owned := c.Holdings[n.ID].Owned
+	var out []outage
+	if silence := c.Live.Now.Sub(session.LastSeen); silence > c.Live.LeaseTTL {
+		out = append(out, outage{
+			cause: health.OwnerSilent, wholeNode: true, affected: owned, next: restartAgent(n),
+			text: fmt.Sprintf("node %s has been silent for %s: %s, and restart its agent",
+				n.ID, silence.Round(time.Second), cmp.Or(knownCause(c, n), "check its host and network")),
+		})
+	} else if text := reachability(c, n); text != "" {
+		out = append(out, outage{cause: health.Unreachable, wholeNode: true, affected: owned, text: text})
+	}
+	reported := healthOf(session.Report)
+	for _, p := range reported.GetProblems() {
+		// After a disk error the checks hang, and the restart that "unreported" advises cannot succeed.
+		consequence := health.Cause(p.GetCause()) == health.Unreported && session.Problem(health.DiskError) != nil
+		if p.GetPartition() == nil && !consequence {
+			out = append(out, nodeOutage(c, n, owned, p))
+		}
+	}
+	if session.Unreported > 0 {
+		out = append(out, outage{
+			cause: health.Unreported, wholeNode: true, affected: session.Unreported, next: restartAgent(n),
+			text: fmt.Sprintf("node %s has not picked up %s assigned to it: its view is stuck at revision %d; "+
+				"check its log and restart its agent", n.ID, partitions(session.Unreported),
+				session.Report.GetSeenRevision()),
+		})
+	}
+	for _, cause := range slices.Sorted(maps.Keys(reported.GetUnhealthy())) {
+		out = append(out, partitionOutages(c, n, reported, health.Cause(cause))...)
+	}
+	return out
+}
+
+// knownCause says why a node sends no heartbeats, if its host has told the leader. Its data is then not lost with it.
+func knownCause(c *snapshot.Cluster, n cluster.Node) string {
+	contact := c.Live.Contacts[liveness.Agent(n)]
+	return cmp.Or(string(contact.Obstacle), contact.Refusal)
+}
+
+// deadOutage describes a dead node. One that owns nothing may have left after the backup that was restored.
+func deadOutage(c *snapshot.Cluster, n cluster.Node) outage {
+	o := outage{cause: health.OwnerDead, wholeNode: true, affected: c.Holdings[n.ID].Owned}
+	if o.affected == 0 && n.Unclaimed && slices.ContainsFunc(c.Assignments, isUnconfirmed) {
+		o.text = fmt.Sprintf("node %s has not reported since the restore and may hold the newest copies: start its "+
+			"agent; only if its host is permanently gone, run %q", n.ID, reviewLossCommand(n.ID))
+		o.next = restartAgent(n)
+		return o
+	}
+	if o.affected == 0 && n.Evacuating {
+		o.text = fmt.Sprintf("node %s is down for maintenance and owns nothing%s: start its agent, and then run %q",
+			n.ID, keptCopies(c, n), endMaintenanceCommand(n.ID))
+		o.next = restartAgent(n)
+		return o
+	}
+	if o.affected == 0 {
+		o.text = fmt.Sprintf("node %s is dead and owns nothing%s: restart its agent; if its host is permanently gone, "+
+			"run %q", n.ID, keptCopies(c, n), reviewLossCommand(n.ID))
+		o.next = restartAgent(n)
+		return o
+	}
+	saved := firstMoveCopy(c, n.ID)
+	if saved != "" {
+		saved += "; then "
+	}
+	o.text = fmt.Sprintf(
+		"node %s is dead and owns %s: restart its agent with its data directory; if the disk is gone, "+
+			"%sreview what would be lost with %q", n.ID, partitions(o.affected), saved, reviewLossCommand(n.ID))
+	o.next = restartAgent(n)
+	return o
+}
+
+func isUnconfirmed(a cluster.Assignment) bool { return a.Unconfirmed }
+
+// reachability explains why the leader or other agents cannot reach a node. It is empty if they can.
+func reachability(c *snapshot.Cluster, n cluster.Node) string {
+	owned := c.Holdings[n.ID].Owned
+	if why := DialFailure(c.Self, n, c.Live.Contacts[liveness.Agent(n)]); why != "" {
+		impact := "it receives no partitions"
+		if owned > 0 {
+			impact = fmt.Sprintf("other agents cannot use the %s that it owns, and %s", partitions(owned), impact)
+		}
+		return fmt.Sprintf("%s; %s: check its agent.advertise, its certificate and the network", why, impact)
+	}
+	failures := c.Live.PeerFailures[n.Address]
+	// Calls to a node with a stalled disk time out too, and the network is not to blame.
+	if len(failures) == 0 || c.Live.Sessions[n.ID].Problem(health.DiskStalled) != nil {
+		return ""
+	}
+	impact := ""
+	if c.Live.Isolated(n) {
+		impact = ", and it receives no partitions"
+	}
+	return fmt.Sprintf("%d of %d other agents do not reach node %s at %s (%s: %s); "+
+		"they cannot use the %s that it owns%s: check the network between them",
+		len(failures), c.Live.Reporting-1, n.ID, n.Address, failures[0].From, failures[0].Error,
+		partitions(owned), impact)
+}
+
+func nodeOutage(c *snapshot.Cluster, n cluster.Node, owned int, p *planev1.HealthProblem) outage {
+	o := outage{cause: health.Cause(p.GetCause()), wholeNode: true, affected: owned, problem: p}
+	o.next = restartAgent(n)
+	what, remedy := "is unhealthy", "check its log and restart its agent"
+	switch action := remedyOf(p).Action; {
+	case o.cause == health.NoDescriptors:
+		what = "cannot open files or accept connections"
+		remedy = "find the clients that hold its connections, or raise LimitNOFILE in its unit; a restart closes them"
+	case action == health.CopyDisk:
+		what = "cannot write to its disk"
+		remedy = "its data is still readable: stop its agent, copy its directories to a healthy disk, and start it " +
+			"there; see docs/runbooks/read-only-disk.md"
+		o.next = systemctl("stop", "naradctl-plane-agent", []daemonHost{{string(n.ID), n.Address}})
+	case action == health.FreeInodes:
+		what, remedy = "refuses producers", freeInodesRemedy
+		o.next = mostFiles(n, remedyOf(p).Argument)
+	case o.cause == health.DiskStalled, o.cause == health.DiskError:
+		what = "cannot write to its disk"
+		remedy = "it receives no partitions; check the device and the kernel log, and decommission the node if the " +
+			"disk is unreliable"
+		o.next = fmt.Sprintf("naradctl-plane cluster decommission %s --dry-run", n.ID)
+	case o.cause == health.DiskFull:
+		what = "refuses producers"
+		remedy, o.next = refusalRemedy(c, n)
+	case o.cause == health.IngressFull:
+		what = "refuses producers"
+		remedy = "restore the partitions that its queued records are waiting for, or raise agent.ingress_bytes"
+		o.next = ""    // status.addOutages knows which nodes they wait for
+		o.affected = 0 // its partitions still take records through other agents
+	}
+	o.text = fmt.Sprintf("node %s %s: it reports %s; %s", n.ID, what, describe(p), remedy)
+	return o
+}
+
+// partitionOutages describes up to MaxNamed of a node's partitions with one cause, and sums up the rest.
+func partitionOutages(c *snapshot.Cluster, n cluster.Node, r *planev1.HealthReport, cause health.Cause) (out []outage) {
+	var others []cluster.PartitionID
+	for _, p := range r.GetProblems() {
+		switch {
+		case p.GetPartition() == nil || p.GetCause() != string(cause):
+		case len(out) < MaxNamed:
+			out = append(out, partitionOutage(c, n, p))
+		default:
+			others = append(others, wire.PartitionFromProto(p.GetPartition()))
+		}
+	}
+	if more := int(r.GetUnhealthy()[string(cause)]) - len(out); more > 0 {
+		text := fmt.Sprintf("node %s reports %s for %s", n.ID, cause, english.Plural(more, "more partition", ""))
+		if len(others) > 0 {
+			text += ", including " + strings.Join(partitionNames(c, others), ", ")
+		}
+		rest := outage{cause: cause, affected: more, text: text, others: others}
+		if len(out) > 0 {
+			rest.next = out[len(out)-1].next // fixing a named partition makes room for the next
+		}
+		out = append(out, rest)
+	}
+	return out
+}
+
+func partitionOutage(c *snapshot.Cluster, n cluster.Node, p *planev1.HealthProblem) outage {
+	id := wire.PartitionFromProto(p.GetPartition())
+	o := outage{cause: health.Cause(p.GetCause()), affected: 1, partition: c.Name(id), problem: p}
+	if o.cause == health.StopFailed {
+		return stopOutage(c, n, id, p)
+	}
+	a, unsettled := c.Assignment(id)
+	opened := a.Opened || !unsettled // the snapshot may omit settled partitions
+	isLog := c.Topics[id.Topic].Store == ""
+	state, remedy := "is not served", "fix the cause; the agent retries automatically"
+	repair := "naradctl-plane cluster partition repair " + o.partition
+	replace := fmt.Sprintf("naradctl-plane store replace %s --node %s", o.partition, n.ID)
+	if shouldRun := opened && !n.Maintenance && o.cause != health.Opening; shouldRun && !isLog {
+		o.service = id
+	}
+	lost := remedyOf(p).Action == health.Recreate
+	neverCreated := remedyOf(p).Action == health.Place && !a.Moving()
+	stoppedByMove := a.Moving() && (o.cause == health.Frozen || o.cause == health.CommandHung)
+	switch {
+	case !isLog && lost:
+		o.next, o.replaces = replace+" --dir DIRECTORY", true
+	case !isLog && o.cause == health.Damaged && opened:
+		state = "has lost its files"
+		remedy = "if the service still runs, export its data first, and then stop it; put the directory back, or " +
+			"restore a backup into a new one"
+		o.next, o.replaces = replace+" --dir DIRECTORY", true
+	case lost:
+		remedy = "the repair first shows what would be lost"
+		o.next = repair
+	case o.cause == health.Damaged && isLog:
+		state, remedy = "is damaged", "the repair first shows what would be lost"
+		o.next = repair
+	case neverCreated && eligibleNode(c, c.Topics[id.Topic], n) != "":
+		remedy = "it has no records yet, so another node can create it instead"
+		o.next = fmt.Sprintf("naradctl-plane cluster move start %s --to %s",
+			o.partition, eligibleNode(c, c.Topics[id.Topic], n))
+	case a.Failure.Stranded:
+		remedy = "it stays stopped until its failed move is resolved"
+		_, o.next = FailedMove(o.partition, a)
+	case o.cause == health.Opening && c.Starting(a):
+		state = "is not served yet"
+		remedy = "wait for its start and release commands, or cancel the move to return it to its source"
+		o.next = "naradctl-plane cluster move cancel " + o.partition
+	case o.cause == health.Opening && !isLog:
+		state, remedy = "is not served yet", "if that lasts, check the service's log"
+	case o.cause == health.Opening:
+		state, remedy = "is not served yet", "partitions that clients request are opened first"
+	case a.Unconfirmed && o.cause == health.Frozen:
+		remedy = "that lasts until its owner is confirmed after the restore"
+	case stoppedByMove:
+		remedy = fmt.Sprintf("wait for the move to %s, or cancel it to resume service on %s", a.Target, n.ID)
+		o.next = "naradctl-plane cluster move cancel " + o.partition
+	case o.cause == health.ServiceDown && n.Maintenance:
+		remedy = "services are not restarted during maintenance"
+		o.next = endMaintenanceCommand(n.ID)
+	case exhaustedDisk(c, n, p) != nil:
+		remedy, o.next = noSpaceToStart(c, n, p)
+	case o.cause == health.ServiceDown:
+		remedy = "check the service's log; the agent restarts a service that has exited, but never kills a hung one"
+		o.next = hostRemedy(n, p)
+	case isLog:
+		remedy = "fix the cause and restart the agent"
+		o.next = restartAgent(n)
+	}
+	if o.replaces && n.Maintenance {
+		remedy += fmt.Sprintf("; a replacement needs %q first", endMaintenanceCommand(n.ID))
+	}
+	o.remedy = remedy
+	o.text = fmt.Sprintf("partition %s %s: its owner %s reports %s; %s", o.partition, state, n.ID, describe(p), remedy)
+	return o
+}
+
+// stopOutage describes a service that its node has to stop but cannot. Its remedy is on that host.
+func stopOutage(c *snapshot.Cluster, n cluster.Node, id cluster.PartitionID, p *planev1.HealthProblem) outage {
+	o, name := outage{cause: health.StopFailed, wholeNode: true}, "a deleted topic"
+	if _, exists := c.Topics[id.Topic]; exists {
+		o.partition, name = c.Name(id), c.Name(id)
+	}
+	o.text = fmt.Sprintf("node %s may still accept writes to an obsolete copy of %s: it reports %s; "+
+		"fix the store's stop command, or stop the service on that host; the agent retries", n.ID, name, describe(p))
+	return o
+}
+
+// describe formats a problem as "open_failed for 12s: exit status 1".
+func describe(p *planev1.HealthProblem) string {
+	text := p.GetCause()
+	if d := p.GetDuration().AsDuration(); d >= time.Second {
+		text += " for " + d.Round(time.Second).String()
+	}
+	return text + because(p.GetDetail())
+}
+
+func (s status) addOutages(n cluster.Node) {
+	for _, o := range outages(s.Cluster, n) {
+		if o.cause == health.IngressFull {
+			o.next = ownersRemedy(s.Cluster, s.awaitedOwners(n))
+		}
+		if spare, ok := s.unfinishedCopy(o.service); ok && o.replaces {
+			o.text += fmt.Sprintf("; before any replacement, consider the copy that an unfinished move has left on %s",
+				spare.Holder)
+		}
+		f := s.add(degraded, Cause(o.cause), o.next, "%s%s", o.text, s.oldCopyAdvice(o))
+		f.Node = string(n.ID)
+		f.Partition = o.partition
+		s.explain(f, s.outageBrief(n, o))
+	}
+	if n.Status != cluster.NodeDead {
+		s.addWarnings(n)
+	}
+}
+
+// awaitedOwners returns the nodes that a node's queued records wait for.
+func (s status) awaitedOwners(n cluster.Node) (owners []cluster.NodeID) {
+	for _, q := range s.Live.Sessions[n.ID].Report.GetUndelivered() {
+		owners = append(owners, s.QueuedFor[wire.PartitionFromProto(q.GetPartition())])
+	}
+	return owners
+}
+
+// addWarnings reports the problems of a node's partitions that are still served.
+func (s status) addWarnings(n cluster.Node) {
+	warnings := s.Live.Sessions[n.ID].Report.GetHealth().GetWarnings()
+	s.noteRestarts(n, warnings)
+	s.noteCollations(n, warnings)
+	warnings = slices.DeleteFunc(slices.Clone(warnings), isNotice)
+	for i, p := range warnings[:min(len(warnings), MaxNamed)] {
+		name := s.Name(wire.PartitionFromProto(p.GetPartition()))
+		text := fmt.Sprintf("partition %s is served, but its owner %s reports %s", name, n.ID, describe(p))
+		next := ""
+		switch health.Cause(p.GetCause()) {
+		case health.Released:
+			text = fmt.Sprintf("partition %s was taken back from the agent on %s, which no longer starts, watches or "+
+				"moves it: release its topic; to have it managed again, adopt it afterwards", name, n.ID)
+			next = "naradctl-plane store release " + s.Topics[cluster.TopicID(p.GetPartition().GetTopicId())].Name
+		case health.SubscriptionStopped:
+			text += "; its tables fall behind, and the publisher keeps WAL for it: find the error in the server's " +
+				"log on that host, and fix the connection or disable the subscription; the server retries"
+		case health.IndexSuspect:
+			text += suspectIndexAdvice
+		case health.ArchiveFailing:
+			text += "; backups lack its latest changes, and its disk fills: find the error in the server's log on " +
+				"that host, and fix archive_command or the archive; the server retries"
+		}
+		if more := len(warnings) - MaxNamed; more > 0 && i == MaxNamed-1 {
+			text += fmt.Sprintf(" (%s has warnings for %s)", n.ID, english.Plural(more, "more partition", ""))
+		}
+		f := s.add(degraded, Cause(p.GetCause()), next, "%s", text)
+		f.Node, f.Partition = string(n.ID), name
+	}
+}
+
+// addOutages counts each of a node's partitions under its most fundamental cause only.
+func (g *Gauges) addOutages(c *snapshot.Cluster, n cluster.Node) {
+	uncounted := c.Holdings[n.ID].Owned
+	nodeCauses := map[string]bool{}
+	for _, o := range outages(c, n) {
+		label := string(o.cause)
+		if !slices.Contains(health.Causes, o.cause) {
+			label = "other" // from a newer agent; the number of series stays bounded
+		}
+		if o.wholeNode && !nodeCauses[label] {
+			nodeCauses[label] = true
+			g.UnhealthyNodes[label]++
+		}
+		count := min(o.affected, uncounted)
+		g.UnhealthyPartitions[label] += count
+		uncounted -= count
+	}
+}

@@ -1,0 +1,90 @@
+package report
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/dustin/go-humanize/english"
+
+	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/planner"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+const nextOpenWindow = "naradctl-plane cluster settings set rebalance_window=always"
+
+// PlacementEffect returns the moves and blocked partitions that are in after but not in before.
+func PlacementEffect(c *snapshot.Cluster, before, after planner.Foresight) *planev1.PlacementEffect {
+	destinations := map[cluster.PartitionID]cluster.NodeID{}
+	for m := range allMoves(before) {
+		destinations[m.Partition] = m.To
+	}
+	reasons := map[cluster.PartitionID]string{}
+	for _, b := range before.Blocked {
+		reasons[b.Partition] = b.Reason
+	}
+	blocked := slices.DeleteFunc(slices.Clone(after.Blocked), func(b planner.Blocked) bool {
+		return reasons[b.Partition] == b.Reason
+	})
+	effect := &planev1.PlacementEffect{Blocked: blockedToProto(c, blocked)}
+	for m, waits := range allMoves(after) {
+		if to, planned := destinations[m.Partition]; !planned || to != m.To {
+			effect.Moves = append(effect.Moves, moveToProto(c, m, waits))
+		}
+	}
+	return effect
+}
+
+// closedWindowText describes a closed rebalance window.
+func closedWindowText(c *snapshot.Cluster) string {
+	if c.Window.Err != nil {
+		return fmt.Sprintf("the rebalance window stays closed (%v)", c.Window.Err)
+	}
+	return fmt.Sprintf("the rebalance window (%s) is closed until %s",
+		c.Settings.RebalanceWindow, c.Window.NextChange().Format("Mon 2006-01-02 15:04 MST"))
+}
+
+// checkWindow reports deferred balancing. That is what the operator asked for, so it is not a problem.
+func (s status) checkWindow() {
+	switch {
+	case s.Window.Err != nil:
+		s.add(stalled, causeWindowInvalid, nextOpenWindow, "%s", closedWindowText(s.Cluster))
+	case s.Plan.Deferred > 0 && s.Window.Closed():
+		s.note("%s: %s deferred", closedWindowText(s.Cluster), english.Plural(s.Plan.Deferred, "move", ""))
+	case s.Plan.Deferred > 0 && s.Evacuating():
+		s.note("balancing waits while a node is evacuated: %s deferred", english.Plural(s.Plan.Deferred, "move", ""))
+	}
+}
+
+// explainRules adds the placement rules that apply to a partition, and the command that lifts the decisive one.
+func explainRules(
+	c *snapshot.Cluster, a cluster.Assignment, why planner.Explanation, e *planev1.ExplainPartitionResponse,
+) {
+	t := c.Topics[a.Partition.Topic]
+	owner, _ := c.Node(a.Owner)
+	exempt := why.Placement == planner.Pinned && e.NextCommand == ""
+	balancing := !owner.Draining && t.CheckConstraints(owner) == nil && (why.Move == nil || !why.Move.Relief)
+	switch remedy := ruleRemedy(c, why.Cause, a.Partition, a.Owner); {
+	case remedy != "":
+		e.NextCommand = remedy
+	case exempt && a.Failed():
+		_, e.NextCommand = FailedMove(c.Name(a.Partition), a)
+	case exempt && a.Pinned:
+		e.NextCommand = "naradctl-plane cluster partition unpin " + c.Name(a.Partition)
+	case exempt && t.BalanceOff:
+		e.State = planev1.PlacementState_PLACEMENT_STATE_SETTLED // unlike a pin, this does not block a drain
+		e.NextCommand = fmt.Sprintf("naradctl-plane topic update %s --balance on", t.Name)
+	case why.Placement == planner.HeldBack && balancing && c.Window.Closed():
+		e.Reasons = append(e.Reasons, closedWindowText(c))
+		e.NextCommand = nextOpenWindow
+	}
+	if t.Require != "" {
+		e.Reasons = append(e.Reasons, fmt.Sprintf("topic %s requires %s", t.Name, t.Require))
+	}
+	if parent, ok := c.Assignment(cluster.PartitionID{Topic: t.Parent, Index: a.Partition.Index}); ok && t.Follows {
+		e.Reasons = append(e.Reasons, fmt.Sprintf(
+			"it follows %s on %s, and is kept off that node and its zone as far as balance, pins and constraints allow",
+			c.Name(parent.Partition), parent.Owner))
+	}
+}

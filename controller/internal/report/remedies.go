@@ -1,0 +1,302 @@
+package report
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/consensus"
+	"github.com/naradctl/naradctl-plane/controller/internal/drain"
+	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/health"
+	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
+	"github.com/naradctl/naradctl-plane/planner"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+// The next command of a problem removes its cause, and runs as printed. It contains an uppercase placeholder only where
+// the cluster cannot know the value, such as the directory of a backup. test/rig/remedy lists the problems that have no
+// such command, with the reason.
+
+func retryCommand(partition string) string { return "naradctl-plane cluster move retry " + partition }
+
+func cancelCommand(partition string) string { return "naradctl-plane cluster move cancel " + partition }
+
+func reviewLossCommand(node cluster.NodeID) string {
+	return fmt.Sprintf("naradctl-plane cluster members forget %s --dry-run", node)
+}
+
+// blockerRemedy returns the command that removes a blocker, or "" if there is none.
+func blockerRemedy(c *snapshot.Cluster, b drain.Blocker) string {
+	node, _ := c.Node(b.Node)
+	switch b.Reason {
+	case drain.Paused:
+		return nextResume
+	case drain.Maintenance:
+		return endMaintenanceCommand(b.Node)
+	case drain.AuditFailed:
+		return auditRemedy(c, b.Node)
+	case drain.NodeDead:
+		return restartAgent(node)
+	case drain.MoveBlocked, drain.MoveRetrying:
+		return moveRemedy(c, *b.Move)
+	case drain.MoveStalled:
+		return stallRemedy(c, *b.Move)
+	case drain.VoterGuard:
+		return voterGuardRemedy(c)
+	case drain.Quorum:
+		return cmp.Or(controlControllers("start", inactiveVoters(c.Consensus)...), evacuateCommand(b.Node, "--force"))
+	}
+	if b.Unplaced != nil {
+		return unplacedRemedy(c, b.Unplaced.Cause, *b.Partition, b.Unplaced.Owner)
+	}
+	return ""
+}
+
+func endMaintenanceCommand(node cluster.NodeID) string {
+	return "naradctl-plane cluster maintenance stop " + string(node)
+}
+
+func evacuateCommand(node cluster.NodeID, flag string) string {
+	return fmt.Sprintf("naradctl-plane cluster maintenance start %s --evacuate %s", node, flag)
+}
+
+// returnRemedy returns the command that lets a partition return to its home, or else leaves it where it is.
+func returnRemedy(c *snapshot.Cluster, p cluster.PartitionID) string {
+	a, _ := c.Assignment(p)
+	owner, _ := c.Node(a.Owner)
+	switch home, known := c.Node(a.Home); {
+	case !known:
+		return "" // the plan is older than the snapshot
+	case isDown(c, home):
+		return restartAgent(home)
+	case isDown(c, owner):
+		return restartAgent(owner)
+	case owner.Maintenance:
+		return endMaintenanceCommand(owner.ID)
+	case needsWarmMove(c.Topics[p.Topic], owner, home):
+		return warmMoveCommand(c, p, home.ID)
+	}
+	return endMaintenanceCommand(a.Home) + " --no-return"
+}
+
+// unplacedRemedy returns the command that lets the planner move a partition off its owner, or "".
+func unplacedRemedy(c *snapshot.Cluster, cause planner.Cause, p cluster.PartitionID, ownerID cluster.NodeID) string {
+	switch cause {
+	case planner.CauseOwnerDead:
+		owner, _ := c.Node(ownerID)
+		return restartAgent(owner)
+	case planner.CauseNoReceivers:
+		return cmp.Or(warmMoveRemedy(c, p, ownerID), receiverRemedy(c, c.Topics[p.Topic], ownerID))
+	case planner.CauseNoSpace:
+		return addAgent(c, c.Topics[p.Topic])
+	case planner.CauseCannotReturn:
+		return returnRemedy(c, p)
+	}
+	return ruleRemedy(c, cause, p, ownerID)
+}
+
+// receiverRemedy returns the command that makes a node available for a topic. It prefers an existing node.
+func receiverRemedy(c *snapshot.Cluster, topic cluster.Topic, owner cluster.NodeID) string {
+	for _, n := range c.Nodes {
+		_, hasStore := n.Keeps(topic.Store)
+		switch {
+		case n.ID == owner, n.Decommissioning(), topic.Store != "" && !hasStore, topic.CheckConstraints(n) != nil:
+		case isDown(c, n):
+			return restartAgent(n)
+		case n.Maintenance:
+			return endMaintenanceCommand(n.ID)
+		}
+	}
+	return addAgent(c, topic)
+}
+
+// voterGuardRemedy returns the command that lets a drain remove its node's controller.
+func voterGuardRemedy(c *snapshot.Cluster) string {
+	voters := uint32(0)
+	for _, m := range c.Consensus.Members {
+		if m.Role == consensus.Voter {
+			voters++
+		}
+	}
+	if voters > 1 && voters <= c.Settings.MinVoters {
+		return fmt.Sprintf("naradctl-plane cluster settings set min_voters=%d", voters-1)
+	}
+	return cmp.Or(controlControllers("start", inactiveVoters(c.Consensus)...), addController(c))
+}
+
+// moveRemedy returns the command that resumes a stuck move. A retry comes last, because it cannot succeed before the
+// other causes are removed.
+func moveRemedy(c *snapshot.Cluster, a cluster.Assignment) string {
+	name := c.Name(a.Partition)
+	owner, _ := c.Node(a.Owner)
+	remedy := reportedMoveRemedy(c, a)
+	switch {
+	case a.Failed() && !a.Moving():
+		_, next := FailedMove(name, a)
+		return next
+	case isDown(c, owner):
+		return restartAgent(owner)
+	case drain.AwaitsDestination(c, a):
+		target, _ := c.Node(a.Target)
+		return restartAgent(target)
+	case remedy.Action == cluster.CancelMove:
+		return cancelCommand(name)
+	}
+	command := ""
+	switch remedy.Action {
+	case cluster.RaiseMaxPause:
+		command = maxPauseRemedy(c.Topics[a.Partition.Topic], remedy.Argument)
+	case cluster.FreeSpace:
+		command = destinationSpaceRemedy(c, a)
+	}
+	return cmp.Or(repairRemedy(c, a, owner), command, takeOverRemedy(c, a), retryCommand(name))
+}
+
+// destinationSpaceRemedy returns the command for a move that does not fit on its destination.
+func destinationSpaceRemedy(c *snapshot.Cluster, a cluster.Assignment) string {
+	target, _ := c.Node(a.Target)
+	session := c.Live.Sessions[a.Target]
+	disks, k := session.Disks(), session.DiskOf(a.Partition, c.Topics[a.Partition.Topic].Store)
+	if k < len(disks) && isHigh(c, disks[k]) && holdsOtherData(c, target, disks[k]) {
+		return largestFiles(target, disks[k])
+	}
+	return cancelCommand(c.Name(a.Partition)) // the planner then chooses a node with space
+}
+
+// ownersRemedy returns the command for the first of some nodes that has an outage, or "". It is the remedy for a
+// problem that only follows from that outage.
+func ownersRemedy(c *snapshot.Cluster, owners []cluster.NodeID) string {
+	for _, n := range c.Nodes {
+		if !slices.Contains(owners, n.ID) {
+			continue
+		}
+		for _, o := range outages(c, n) {
+			if o.next != "" {
+				return o.next
+			}
+		}
+	}
+	return ""
+}
+
+// repairRemedy returns the next command for a log partition that its owner reports as damaged, or "".
+func repairRemedy(c *snapshot.Cluster, a cluster.Assignment, owner cluster.Node) string {
+	for _, p := range healthOf(c.Live.Sessions[owner.ID].Report).GetProblems() {
+		damaged := p.GetCause() == string(health.Damaged) || remedyOf(p).Action == health.Recreate
+		isLog := c.Topics[a.Partition.Topic].Store == ""
+		if damaged && isLog && wire.PartitionFromProto(p.GetPartition()) == a.Partition {
+			return partitionOutage(c, owner, p).next
+		}
+	}
+	return ""
+}
+
+// maxPauseRemedy returns the command that raises a topic's max_pause to what a destination asks for, or "" if it is
+// high enough by now.
+func maxPauseRemedy(topic cluster.Topic, wanted string) string {
+	if limit, err := time.ParseDuration(wanted); err == nil && topic.MaxPause > 0 && limit > topic.MaxPause {
+		return fmt.Sprintf("naradctl-plane topic update %s --max-pause %s", topic.Name, limit)
+	}
+	return ""
+}
+
+// remedyOf returns the remedy of a problem from healthOf or Copies.
+func remedyOf(p *planev1.HealthProblem) health.Remedy {
+	return health.Remedy{Action: health.Action(p.GetRemedy()), Argument: p.GetRemedyArgument()}
+}
+
+// removeControllerCommand includes --force if min_voters would refuse the removal. That flag never risks the quorum.
+func (s status) removeControllerCommand(m consensus.MemberStatus) string {
+	command := "naradctl-plane cluster controllers remove " + m.Name
+	if s.out.Voters <= s.Settings.MinVoters {
+		command += " --force"
+	}
+	return command
+}
+
+// adoptCommand confirms the newest reported copy of an unconfirmed partition. Without one, it gives a log to its
+// last known owner for a repair, and a store's partition has to be replaced.
+func (s status) adoptCommand(p cluster.PartitionID) string {
+	holder := s.NewestCopies[p]
+	if holder == "" && s.Topics[p.Topic].Store != "" {
+		return ReplaceCommand(s.Name(p))
+	}
+	if a, _ := s.Assignment(p); holder == "" {
+		holder = cmp.Or(s.MissingCopies[p].Node, a.Owner)
+	}
+	return s.adoptFrom(p, holder)
+}
+
+func (s status) adoptFrom(p cluster.PartitionID, node cluster.NodeID) string {
+	return fmt.Sprintf("naradctl-plane cluster partition adopt %s --from %s", s.Name(p), node)
+}
+
+// ruleRemedy returns the command that unblocks a partition which a placement rule keeps on its owner, or "".
+func ruleRemedy(c *snapshot.Cluster, cause planner.Cause, p cluster.PartitionID, ownerID cluster.NodeID) string {
+	topic := c.Topics[p.Topic]
+	owner, _ := c.Node(ownerID)
+	switch cause {
+	case planner.CausePinned:
+		if owner.Evacuating {
+			return evacuateCommand(ownerID, "--override-pins")
+		}
+		// Otherwise the constraints are violated. A dry run of a drain does not mark the node as draining.
+		if owner.Draining || topic.CheckConstraints(owner) == nil {
+			return fmt.Sprintf("naradctl-plane cluster decommission %s --override-pins", ownerID)
+		}
+		return "naradctl-plane cluster partition unpin " + c.Name(p)
+	case planner.CauseBalanceOff:
+		if to := eligibleNode(c, topic, owner); to != "" {
+			return fmt.Sprintf("naradctl-plane cluster move start %s --to %s", c.Name(p), to)
+		}
+		return constraintRemedy(topic)
+	case planner.CauseNoEligibleNode:
+		return constraintRemedy(topic)
+	}
+	return ""
+}
+
+// eligibleNode returns the node with the fewest partitions that can take one of a topic from owner, or "".
+func eligibleNode(c *snapshot.Cluster, topic cluster.Topic, owner cluster.Node) (best cluster.NodeID) {
+	required, _ := owner.Keeps(topic.Store)
+	for _, n := range c.Nodes {
+		store, hasStore := n.Keeps(topic.Store)
+		switch {
+		case n.ID == owner.ID, n.Status != cluster.NodeAlive, n.Draining, n.Maintenance:
+		case c.Live.Silent(n.ID), c.Live.Sessions[n.ID].DiskProblem() != nil:
+		case topic.Store != "" && (!hasStore || store.Fits != required.Fits):
+		case topic.CheckConstraints(n) != nil:
+		case best == "" || c.Holdings[n.ID].Owned < c.Holdings[best].Owned:
+			best = n.ID
+		}
+	}
+	return best
+}
+
+// requiredLabels returns the labels that a node must have for a topic.
+func requiredLabels(topic cluster.Topic) (labels []string) {
+	for term := range strings.SplitSeq(string(topic.Require), ",") {
+		if term != "" && !strings.Contains(term, "!=") && !strings.HasPrefix(term, "zone=") {
+			labels = append(labels, term)
+		}
+	}
+	return labels
+}
+
+// constraintRemedy returns the command that makes a node eligible for a topic. Labels describe hardware, so the
+// operator chooses the node.
+func constraintRemedy(topic cluster.Topic) string {
+	var labels []string
+	for term := range strings.SplitSeq(string(topic.Require), ",") {
+		// No label sets a zone, and an exclusion does not determine a value.
+		if term == "" || strings.Contains(term, "!=") || strings.HasPrefix(term, "zone=") {
+			return fmt.Sprintf("naradctl-plane topic update %s --require CONSTRAINTS", topic.Name)
+		}
+		labels = append(labels, term)
+	}
+	return "naradctl-plane cluster members label NODE " + strings.Join(labels, " ")
+}

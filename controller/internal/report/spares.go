@@ -1,0 +1,116 @@
+package report
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/copies"
+	"github.com/naradctl/naradctl-plane/internal/health"
+	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+// SpareCopy is a copy of a service's partition on a live node, which outlasts the loss of the owner's.
+type SpareCopy struct {
+	Partition     cluster.PartitionID
+	Owner, Holder cluster.NodeID
+	// Listed means that the copy is quarantined. That of a move's destination is only after a replacement.
+	Listed bool
+	// Standby means that the copy is the standby of a warm move, which can be served as it is.
+	Standby bool
+}
+
+// freshHint follows the advice for an unfinished move's copy, unless the owner's files may well be intact.
+const freshHint = " (--fresh needs no backup)"
+
+// advice says what the copy holds, and how to reach it.
+func (c SpareCopy) advice(partition string) string {
+	if c.Listed {
+		return fmt.Sprintf("%s has an earlier copy of %s, which may be newer than the backup: %q shows its directory",
+			c.Holder, partition, copiesCommand(c.Holder))
+	}
+	return fmt.Sprintf("an unfinished move of %s may have left newer data on %s, which %q lists after the "+
+		"replacement", partition, c.Holder, copiesCommand(c.Holder))
+}
+
+// spareCopyAdvice describes the spare copies of the first of a node's partitions that has any, except standbys.
+func (s status) spareCopyAdvice(owner cluster.NodeID) (text string) {
+	var first cluster.PartitionID
+	for _, c := range s.SpareCopies {
+		if c.Owner == owner && !c.Standby && (text == "" || c.Partition == first) {
+			first = c.Partition
+			if text += c.advice(s.Name(first)); !c.Listed {
+				text += freshHint
+			}
+			text += "; "
+		}
+	}
+	return text
+}
+
+// unfinishedCopy returns the copy that an unfinished move of a service has left, if any.
+func (s status) unfinishedCopy(p cluster.PartitionID) (SpareCopy, bool) {
+	for _, c := range s.SpareCopies {
+		if c.Partition == p && !c.Listed {
+			return c, true
+		}
+	}
+	return SpareCopy{}, false
+}
+
+// checkSpareCopies notes the copies that destinations keep because a live owner does not serve its partition.
+func (s status) checkSpareCopies(owner cluster.Node) {
+	problems := healthOf(s.Live.Sessions[owner.ID].Report).GetProblems()
+	for _, c := range s.SpareCopies {
+		k := slices.IndexFunc(problems, func(p *planev1.HealthProblem) bool {
+			return p.GetPartition() != nil && wire.PartitionFromProto(p.GetPartition()) == c.Partition
+		})
+		// A full disk explains the outage without any loss.
+		if c.Owner == owner.ID && !c.Listed && k >= 0 && exhaustedDisk(s.Cluster, owner, problems[k]) == nil {
+			name := s.Name(c.Partition)
+			saved := c.advice(name)
+			if p := problems[k]; health.Cause(p.GetCause()) == health.Damaged || remedyOf(p).Action == health.Recreate {
+				saved += freshHint
+			}
+			if c.Standby {
+				saved = fmt.Sprintf("an unfinished move may have left newer data on %s than any backup has: to serve "+
+					"its standby, %s run %q", c.Holder, fenceOwner(owner), StandbyCommand(name, c.Holder))
+			}
+			f := s.note("if the files of %s on %s are lost, %s; with a backup, run \"naradctl-plane store replace "+
+				"%[1]s --node %[2]s --dir DIRECTORY\"", name, owner.ID, saved)
+			s.explain(f, brief{follows: when(partitionDown.at(c.Partition)), cause: fmt.Sprintf(
+				"an unfinished move of %s may have left newer data on %s than any backup has", name, c.Holder)})
+		}
+	}
+}
+
+// awaitedOwner explains a drain that waits only for abandoned copies. It returns "" in any other case.
+func awaitedOwner(c *snapshot.Cluster, node cluster.NodeID) string {
+	r := c.Live.Sessions[node].Report
+	staged := slices.DeleteFunc(slices.Clone(Copies(r).GetNamed()), func(k *planev1.SetAsideCopy) bool {
+		return copies.Kind(k.GetKind()) != copies.Abandoned
+	})
+	if len(staged) == 0 || Copies(r).GetCounts()[string(copies.Abandoned)] < r.GetQuarantined() {
+		return ""
+	}
+	name := "a deleted topic"
+	if p := wire.PartitionFromProto(staged[0].GetPartition()); c.Topics[p.Topic].Name != "" {
+		name = c.Name(p)
+	}
+	return fmt.Sprintf("an ended move's copy of %s in %s is kept until the owner confirms that it serves the "+
+		"original, or is replaced", name, staged[0].GetDirectory())
+}
+
+var plainWord = regexp.MustCompile(`^[\w./-]+$`)
+
+// shellWord quotes text for a POSIX shell if necessary.
+func shellWord(text string) string {
+	if plainWord.MatchString(text) {
+		return text
+	}
+	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+}

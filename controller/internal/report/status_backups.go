@@ -1,0 +1,110 @@
+package report
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/consensus"
+	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+)
+
+// checkBackups reports that no other host has a current backup. Only an agent's failure to store one changes the
+// verdict: a single host or older agents may be the operator's choice, and a dead node has its own finding.
+func (s status) checkBackups() {
+	b := s.Backups
+	if b.Exposed <= s.Live.DeadAfter {
+		return
+	}
+	text := "no other host has a recent backup of the controllers"
+	if !b.Last.IsZero() {
+		text += " (the last is " + s.Live.Now.Sub(b.Last).Round(time.Second).String() + " old)"
+	}
+	const meanwhile = `until then, copy the file of "` + nextSave + `" to another host`
+	remote := func(n cluster.Node) bool { return !isLocal(n.Address) }
+	switch {
+	case b.Problem != "" && !b.Unsupported:
+		f := s.add(degraded, causeBackupFailing, "", "%s: node %s cannot store it: %s; fix that, and %s",
+			text, b.Node, b.Problem, meanwhile)
+		s.explain(f, brief{
+			follows: when(nodeDown.on(b.Node), nodeFull.on(b.Node), nodeFaulty.on(b.Node)), also: text,
+			cause: fmt.Sprintf("%s: node %s cannot store it: %s", text, b.Node, b.Problem),
+			step:  "fix that, and " + meanwhile,
+		}).Node = string(b.Node)
+	case b.Problem != "":
+		s.note("warning: %s: node %s cannot store it: %s; %s", text, b.Node, b.Problem, meanwhile)
+	case b.Alone && slices.ContainsFunc(s.Nodes, remote):
+		s.note("warning: %s: it needs a running agent on another host; %s", text, meanwhile)
+	}
+}
+
+// checkRestoredVoters reports a restore that has not brought back all voters yet.
+func (s status) checkRestoredVoters() {
+	if s.out.Voters < s.Recovery.Voters {
+		cause := fmt.Sprintf("the cluster had %d voting controllers before the restore, and has %d",
+			s.Recovery.Voters, s.out.Voters)
+		f := s.add(degraded, causeControllersMissing, addController(s.Cluster),
+			`%s: add the others, or run "naradctl-plane cluster snapshot accept controllers" to keep fewer`, cause)
+		s.explain(f, brief{explains: when(voterInactive.of("")), cause: cause})
+	}
+}
+
+// checkForeignCaller reports a controller that has probably started without its disk: its cluster is unused, and the
+// daemon of another one calls it.
+func (s status) checkForeignCaller() {
+	if s.ForeignCaller != "" && len(s.Topics) == 0 && !s.Enforced {
+		b := brief{
+			cause: fmt.Sprintf("this cluster is empty, and a daemon at %s expects another one here", s.ForeignCaller),
+			step:  "if the controller has started without its disk, stop it and mount that",
+		}
+		s.explain(s.add(degraded, causeControllerEmpty, "", "%s: %s; if it is lost, %s",
+			b.cause, b.step, cluster.RestoreAdvice), b)
+	}
+}
+
+// setupCommand returns the command that runs setup on nodes. It names nodes after their SSH destinations.
+func setupCommand(nodes []cluster.Node) string {
+	var names []string
+	for _, n := range nodes {
+		names = append(names, string(n.ID))
+	}
+	return "naradctl-plane setup " + strings.Join(names, " ")
+}
+
+// restoreHint returns a suffix for the "no leader" finding of a cluster from setup.
+func (s status) restoreHint() string {
+	const maxListed = 10
+	switch {
+	case !s.FromSetup || s.Consensus.Keeper != "" || len(inactiveVoters(s.Consensus)) == 0:
+		return ""
+	case len(s.Nodes) == 0 || len(s.Nodes) > maxListed:
+		return "; if their disks are lost, " + cluster.RestoreAdvice
+	}
+	return `; if their disks are lost, run "` + setupCommand(s.Nodes) + ` --restore", without any host that is gone`
+}
+
+// addControllerBySetup returns the command that adds a controller on a node that has none, or else on a new host.
+func addControllerBySetup(c *snapshot.Cluster) string {
+	hasController := func(n cluster.Node) bool {
+		return slices.ContainsFunc(c.Consensus.Members, func(m consensus.MemberStatus) bool {
+			return m.Name == string(n.Voter)
+		})
+	}
+	up := slices.DeleteFunc(slices.Clone(c.Nodes), func(n cluster.Node) bool { return isDown(c, n) || n.Draining })
+	hosts := slices.DeleteFunc(slices.Clone(up), func(n cluster.Node) bool { return !hasController(n) })
+	spare := cluster.Node{ID: "NEW-HOST"}
+	if i := slices.IndexFunc(up, func(n cluster.Node) bool { return !hasController(n) }); i >= 0 {
+		spare = up[i]
+	}
+	return setupCommand(append(hosts, spare)) + " --controllers " + string(spare.ID)
+}
+
+// rejoinAdvice says how a removed controller with an empty directory joins again.
+func (s status) rejoinAdvice() string {
+	if s.FromSetup {
+		return "run setup again"
+	}
+	return "start it with --join"
+}

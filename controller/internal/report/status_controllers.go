@@ -1,0 +1,150 @@
+package report
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"github.com/dustin/go-humanize/english"
+
+	"github.com/naradctl/naradctl-plane/consensus"
+	"github.com/naradctl/naradctl-plane/controller/internal/liveness"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+// checkControllers counts the controllers and reports those that are failing or missing.
+func (s status) checkControllers() {
+	st := s.Consensus
+	for _, m := range st.Members {
+		for _, problem := range s.ControllerProblems[m.ID] {
+			s.explain(s.add(degraded, causeControllerUnhealthy, "", "controller %s: %s", m.Name, problem),
+				brief{follows: s.onHostOf(m, nodeFull, nodeFaulty)})
+		}
+		if m.Role == consensus.Learner {
+			s.out.Learners++
+		} else {
+			s.out.Voters++
+		}
+	}
+	if !s.Leading {
+		return
+	}
+	active, restoreQuorum := 0, ""
+	for _, m := range st.Members {
+		switch {
+		case m.Role == consensus.Learner:
+		case m.Outdated:
+			restoreQuorum = s.removeControllerCommand(m)
+			f := s.add(degraded, causeControllerRolledBack, s.removeControllerCommand(m),
+				"controller %s was started on an older copy of its data directory, and has exited: "+
+					"remove it, empty that directory, and %s", m.Name, s.rejoinAdvice())
+			s.explain(f, brief{explains: when(voterInactive.of(""))})
+		case m.Active || m.ID == st.Self:
+			active++
+		default:
+			restoreQuorum = s.explain(s.addInactiveVoter(m), s.inactiveVoterBrief(m)).GetNextCommand()
+		}
+	}
+	for _, text := range st.Trouble {
+		s.add(degraded, causeEtcdUnhealthy, "", "%s", text)
+	}
+	// A single voter is a deliberate choice. Several voters of which none may fail are not.
+	voters := int(s.out.Voters)
+	if quorum := voters/2 + 1; st.Keeper == "" && voters > 1 && active <= quorum {
+		f := s.add(degraded, causeQuorumAtRisk, cmp.Or(restoreQuorum, addController(s.Cluster)),
+			"quorum at risk: of %d voters %d are active and %d are needed; losing one more stops all changes",
+			voters, active, quorum)
+		b := brief{follows: when(voterInactive.of("")), cause: fmt.Sprintf(
+			"one more failure stops all changes: a quorum needs %d of the %d controllers", quorum, voters)}
+		if active < voters {
+			b.also = fmt.Sprintf("%d of %d controllers remain, so one more failure stops all changes", active, voters)
+		}
+		s.explain(f, b)
+	}
+}
+
+func (s status) inactiveVoterBrief(m consensus.MemberStatus) brief {
+	b := brief{explains: when(voterInactive.of("")), follows: s.onHostOf(m, nodeFull, nodeFaulty)}
+	if !s.isUnreachable(m) {
+		return b
+	}
+	b.cause = fmt.Sprintf("controller %s is unreachable", m.Name)
+	for _, n := range s.Nodes {
+		if sharesHost(n, m) && isDown(s.Cluster, n) && knownCause(s.Cluster, n) == "" {
+			b.follows, b.covered = when(nodeDown.on(n.ID)), true
+		}
+	}
+	return b
+}
+
+func (s status) addInactiveVoter(m consensus.MemberStatus) *planev1.StatusFinding {
+	contact := s.Live.Contacts[liveness.Daemon{Controller: cluster.ControllerName(m.Name), Address: m.Address}]
+	if contact.Obstacle != "" {
+		return s.add(degraded, causeControllerUnhealthy, "", "controller %s at %s cannot take part: %s",
+			m.Name, m.Address, contact.Obstacle)
+	}
+	if !contact.Responding(s.Live.Now) {
+		return s.add(degraded, causeControllerUnreachable, controlControllers("restart", m),
+			"controller %s is unreachable: restart it with its data directory", m.Name)
+	}
+	return s.add(degraded, causeControllerUnhealthy, controlControllers("restart", m),
+		"controller %s responds at %s but is not replicating (%s behind): check its log and its disk",
+		m.Name, m.Address, english.Plural(int(m.Lag), "entry", "entries"))
+}
+
+// checkStrays reports the controllers of other clusters that agents are configured with, unless they are at the address
+// of a member, which has a finding of its own.
+func (s status) checkStrays() {
+	reported := map[string]bool{}
+	for _, m := range s.Consensus.Members {
+		reported[m.Address] = !m.Active
+	}
+	for _, n := range s.Nodes {
+		for _, address := range s.Live.Sessions[n.ID].Report.GetStrayControllers() {
+			if !reported[address] && n.Status == cluster.NodeAlive {
+				reported[address] = true
+				s.note("warning: node %s skips the controller at %s, which belongs to another cluster: "+
+					"correct agent.controllers", n.ID, address).Node = string(n.ID)
+			}
+		}
+	}
+}
+
+// addNoLeader suggests a start rather than a restart: the other voters may have a quorum that this one cannot reach.
+func (s status) addNoLeader() {
+	next := controlControllers("start", inactiveVoters(s.Consensus)...)
+	remedy := "a quorum of controllers must be up and connected"
+	if s.Consensus.Keeper != "" {
+		next, remedy = "", "they need "+s.Consensus.Keeper
+	}
+	detail := NoLeaderDetail(s.Consensus)
+	b := brief{cause: "nothing can change or move: the controllers have no leader" + detail}
+	if next == "" {
+		b.step = "wait for the election, and check the network between the controllers"
+	}
+	if s.Consensus.Keeper != "" {
+		b.step = "check " + s.Consensus.Keeper
+	}
+	if detail != "" && s.Consensus.Keeper == "" {
+		detail += "; if they run at other addresses, restart each with all current ones in --peers, and without --join"
+	}
+	s.explain(s.add(leaderless, causeNoLeader, next, "the controllers have no leader: %s%s%s",
+		remedy, detail, s.restoreHint()), b)
+}
+
+// NoLeaderDetail returns a suffix for a "no leader" message: the unreachable voters, or the problems of the external
+// log. It is empty if there are none.
+func NoLeaderDetail(st consensus.Status) string {
+	if st.Keeper != "" {
+		return strings.Join(append([]string{""}, st.Trouble...), "; ")
+	}
+	var out []string
+	for _, m := range inactiveVoters(st) {
+		out = append(out, fmt.Sprintf("%s (%s)", m.Name, m.Address))
+	}
+	if len(out) == 0 {
+		return ""
+	}
+	return "; unreachable: " + strings.Join(out, ", ")
+}

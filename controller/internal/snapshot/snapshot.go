@@ -1,0 +1,183 @@
+// Package snapshot defines the immutable copies of cluster state that the leader decides and reports on. It only
+// copies and looks up; decisions are in the packages drain and planner, and formatting is in report.
+package snapshot
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/naradctl/naradctl-plane/consensus"
+	"github.com/naradctl/naradctl-plane/controller/internal/liveness"
+	"github.com/naradctl/naradctl-plane/fsm"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
+	"github.com/naradctl/naradctl-plane/planner"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+// recentMoves is how many finished moves a State holds.
+const recentMoves = 100
+
+// Cluster is everything that the leader knows at one moment.
+type Cluster struct {
+	State
+	// Self is the controller that took the snapshot.
+	Self      cluster.ControllerName
+	Consensus consensus.Status
+	Live      liveness.Snapshot
+	Plan      Plan
+	Window    Window
+}
+
+// Plan is the result of the last planning round.
+type Plan struct {
+	planner.Result
+	// Unavailable counts the nodes that were dead or silent.
+	Unavailable int
+}
+
+// State is a consistent copy of the replicated state.
+type State struct {
+	Revision cluster.Revision
+	Nodes    []cluster.Node // sorted by id
+	// Assignments holds only those that the reader selected, sorted by partition. Partitions counts all.
+	Assignments []cluster.Assignment
+	Partitions  int
+	Topics      map[cluster.TopicID]cluster.Topic
+	Settings    cluster.Settings
+	Controllers []cluster.Controller
+	Holdings    map[cluster.NodeID]Holding
+	RecentMoves []cluster.MoveRecord // oldest first
+	// FromSetup means that "setup" manages the cluster's hosts, so that remedies can use it.
+	FromSetup bool
+	// Enforced means that access control is on.
+	Enforced bool
+}
+
+// Holding summarizes what one node holds.
+type Holding struct {
+	Owned int
+	// Away counts the partitions that have the node as their home.
+	Away int
+	// Services counts owned partitions of stores other than the log. FirstService is one of them.
+	Services     int
+	FirstService cluster.PartitionID
+	// Unsalvaged and Unopened count copies of partitions that other nodes have taken over.
+	Unsalvaged, Unopened int
+	// Replaced has the current assignment for each of the Unsalvaged copies that belongs to a service.
+	Replaced []cluster.Assignment
+	// RemovalBlockers lists why the state machine would refuse to remove the node. It is set for draining nodes.
+	RemovalBlockers []cluster.Blocker
+}
+
+// Summary copies the state without assignments.
+func Summary(r fsm.Reader) State {
+	s := State{
+		Revision: r.Revision(), Nodes: r.Nodes(), Settings: r.Settings(), Controllers: r.Controllers(),
+		Topics: map[cluster.TopicID]cluster.Topic{}, Holdings: map[cluster.NodeID]Holding{},
+	}
+	s.Enforced = r.Access().Enforced
+	_, s.FromSetup = r.Access().Grant(cluster.SetupAdmin)
+	s.RecentMoves, _ = r.NewestMoves(recentMoves)
+	for _, t := range r.Topics() {
+		s.Topics[t.ID] = t
+		s.Partitions += int(t.Partitions)
+		if t.Store == "" {
+			continue
+		}
+		for _, a := range r.TopicAssignments(t.ID) {
+			h := s.Holdings[a.Owner]
+			if h.Services == 0 {
+				h.FirstService = a.Partition
+			}
+			h.Services++
+			s.Holdings[a.Owner] = h
+		}
+	}
+	for _, n := range s.Nodes {
+		h := s.Holdings[n.ID]
+		h.Owned, h.Away = r.Owned(n.ID), r.Away(n.ID)
+		h.Unsalvaged, h.Unopened = r.Held(n.ID)
+		if h.Unsalvaged > 0 {
+			h.Replaced = r.ReplacedCopies(n.ID)
+		}
+		if n.Draining {
+			h.RemovalBlockers = r.RemovalBlockers(n.ID)
+		}
+		s.Holdings[n.ID] = h
+	}
+	return s
+}
+
+// Full copies the state with all assignments, which takes 200 MB for a million partitions.
+func Full(r fsm.Reader) State {
+	s := Summary(r)
+	s.Assignments = slices.AppendSeq(make([]cluster.Assignment, 0, s.Partitions), r.Assignments())
+	return s
+}
+
+// Unsettled copies the state with the assignments that are moving, on a draining node, away from their home, or
+// unconfirmed after a restore.
+func Unsettled(r fsm.Reader) State { return UnsettledOrOn(r, nil) }
+
+// UnsettledOrOn is Unsettled with all assignments of some owners as well.
+func UnsettledOrOn(r fsm.Reader, owners []cluster.NodeID) State {
+	s := Summary(r)
+	selected := map[cluster.NodeID]bool{}
+	for _, n := range s.Nodes {
+		if n.Draining || slices.Contains(owners, n.ID) {
+			selected[n.ID] = true
+		}
+	}
+	for a := range r.Assignments() {
+		if a.Moving() || a.Unconfirmed || a.Failed() || a.Home != "" || selected[a.Owner] || s.Starting(a) {
+			s.Assignments = append(s.Assignments, a)
+		}
+	}
+	return s
+}
+
+// Name returns a partition's display name, such as "orders/3".
+func (s State) Name(p cluster.PartitionID) string {
+	if t, ok := s.Topics[p.Topic]; ok {
+		return cluster.FormatPartition(t.Name, p.Index)
+	}
+	return p.String()
+}
+
+// Partition returns a partition's API message, including the topic name.
+func (s State) Partition(p cluster.PartitionID) *planev1.Partition {
+	return wire.PartitionWithTopic(p, s.Topics[p.Topic].Name)
+}
+
+// Assignment looks up a partition in Assignments.
+func (s State) Assignment(p cluster.PartitionID) (cluster.Assignment, bool) {
+	i, ok := slices.BinarySearchFunc(s.Assignments, p, func(a cluster.Assignment, p cluster.PartitionID) int {
+		return a.Partition.Compare(p)
+	})
+	if !ok {
+		return cluster.Assignment{}, false
+	}
+	return s.Assignments[i], true
+}
+
+// Node looks up a node.
+func (s State) Node(id cluster.NodeID) (cluster.Node, bool) {
+	i, ok := slices.BinarySearchFunc(s.Nodes, id, func(n cluster.Node, id cluster.NodeID) int {
+		return cmp.Compare(n.ID, id)
+	})
+	if !ok {
+		return cluster.Node{}, false
+	}
+	return s.Nodes[i], true
+}
+
+// Evacuating reports whether any node is evacuated or being evacuated.
+func (s State) Evacuating() bool {
+	return slices.ContainsFunc(s.Nodes, func(n cluster.Node) bool { return n.Evacuating })
+}
+
+// Starting reports whether a store's partition has changed its owner, and its service is not up yet.
+func (s State) Starting(a cluster.Assignment) bool {
+	return !a.Opened && !a.MovedAt.IsZero() && !a.Failure.Stranded && s.Topics[a.Partition.Topic].Store != ""
+}
