@@ -313,7 +313,7 @@ fuzz: ## run each fuzz target for T=60s; FUZZ=pattern selects targets
 clients: build ## test the Go and TypeScript clients, gRPC, OpenAPI and docs/clients.md
 	$(FULL_SUITE) $(TEST_BINARIES) $(GO) test -vet=off -count=1 -timeout 15m ./test/cluster/clients/...
 
-WEB := internal/console/web
+WEB := cmd/naradctl-plane/internal/console/web
 PLAYWRIGHT := cd $(WEB) && NARADCTL_PLANE=$(CURDIR)/$(BIN)/naradctl-plane npx playwright test -c test
 
 .PHONY: console-deps
@@ -329,7 +329,7 @@ console: console-deps ## rebuild the web console's committed assets, after chang
 .PHONY: console-test
 console-test: console-deps build ## lint the web console, check its assets, and test it in Chromium on real processes
 	cd $(WEB) && npm run -s lint && npm run -s build -- --outdir=$(CURDIR)/$(BIN)/console
-	@diff -rq $(BIN)/console internal/console/dist || { echo "stale: internal/console/dist (run make console)"; exit 1; }
+	@diff -rq $(BIN)/console $(WEB)/../dist || { echo "stale: the console's assets (run make console)"; exit 1; }
 	$(PLAYWRIGHT) console.spec
 
 .PHONY: screenshot
@@ -388,7 +388,7 @@ release: ## record this commit's APIs as a release
 	mkdir -p $(RELEASED)/$(HEAD)
 	$(BUF) build --exclude-source-info -o $(RELEASED)/$(HEAD)/proto.binpb
 	$(GO) run -C internal/tools ./goapi -dir $(CURDIR) -w $(RELEASED)/$(HEAD)
-	$(GO) test ./internal/cli -run TestReleasedNamesRemain -release
+	$(GO) test ./cmd/naradctl-plane/internal/cli -run TestReleasedNamesRemain -release
 	$(GO) test ./fsm -run TestNewFieldsHaveTheirLevel -release
 	grep -qx $(HEAD) test/released/RELEASES || echo $(HEAD) >>test/released/RELEASES
 

@@ -1,5 +1,5 @@
 // Command naradctl-plane moves single-owner partitions between hosts. One binary contains the controller, the agent
-// and the operator CLI. This package only sets up the process: commands are in internal/cli, daemons in
+// and the operator CLI. This package only sets up the process: commands are in its internal/cli, daemons in its
 // internal/daemon.
 package main
 
@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/naradctl/naradctl-plane/internal/cli"
+	"github.com/naradctl/naradctl-plane/cmd/naradctl-plane/internal/cli"
 )
 
 func main() {

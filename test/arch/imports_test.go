@@ -7,6 +7,9 @@ import (
 )
 
 const (
+	// program is the folder of the packages that only the binary uses.
+	program = "cmd/naradctl-plane/internal/"
+
 	planev1   = "proto/naradplane/v1"
 	planeRPC  = "proto/naradplane/v1/planev1connect"
 	nodev1    = "proto/naradnode/v1"
@@ -137,7 +140,8 @@ var allowed = map[string][]string{
 		"internal/rpc/budget", "proto/openapi"},
 	"controller/internal/api": {"internal/settingtext",
 		"controller/internal/report", "internal/rpc/access", "internal/cluster",
-		"internal/rpc/dial", "internal/faults", "internal/rpc/wire", "internal/rpc/rest", "controller/internal/leader", "fsm",
+		"internal/rpc/dial", "internal/faults", "internal/rpc/wire", "internal/rpc/rest", "controller/internal/leader",
+		"fsm",
 		"consensus", "planner", storagev1, planev1, planeRPC},
 
 	// Clients depend only on the API.
@@ -181,17 +185,17 @@ var allowed = map[string][]string{
 	"internal/host/atomicfile": {},
 	"internal/rpc/pki": {"internal/host/textfile", "internal/cluster", "internal/config",
 		"internal/host/atomicfile"},
-	"internal/cli/contexts": {"internal/host/textfile", "internal/cluster", "internal/config",
+	"internal/contexts": {"internal/host/textfile", "internal/cluster", "internal/config",
 		"internal/host/atomicfile", "internal/rpc/tunnel"},
 	"internal/rpc/tunnel": {"internal/rpc/dial", "internal/host/subprocess"},
 
 	// The controllers' backups on an agent's disk.
-	"internal/backups": {"fsm", "internal/cluster", "internal/host/atomicfile"},
+	program + "backups": {"fsm", "internal/cluster", "internal/host/atomicfile"},
 
 	// Installation over SSH.
-	"internal/setup/plan": {"internal/cluster"},
-	"internal/setup": {"fsm", "internal/backups",
-		"internal/setup/plan", "internal/backoff", "internal/cli/contexts", "internal/cluster",
+	program + "setup/plan": {"internal/cluster"},
+	program + "setup": {"fsm", program + "backups",
+		program + "setup/plan", "internal/backoff", "internal/contexts", "internal/cluster",
 		"internal/config", "internal/host/atomicfile", "internal/rpc/mtls", "internal/rpc/tunnel",
 		"internal/host/subprocess", "internal/rpc/pki", planev1},
 
@@ -208,17 +212,18 @@ var allowed = map[string][]string{
 	storeRPC:        {storev1},
 
 	// Wiring and tests may import any library package.
-	"cmd/...":         {"internal/cli"},
-	"internal/cli":    {"*"},
-	"internal/daemon": {"*"},
+	"cmd/naradctl-plane": {program + "cli"},
+	program + "cli":      {"*"},
+	program + "daemon":   {"*"},
 
-	"internal/router": {"internal/host/textfile", "internal/host/atomicfile", "client", "internal/cluster",
+	program + "router": {"internal/host/textfile", "internal/host/atomicfile", "client", "internal/cluster",
 		planev1, nodev1},
-	"internal/router/endpoints": {"internal/cluster", "transfer/store", nodev1},
+	program + "router/endpoints": {"internal/cluster", "transfer/store", nodev1},
 
 	"internal/buildinfo": {},
-	"internal/console":   {"client", "internal/cluster", "internal/rpc/wire", planev1, planeRPC, nodev1, nodeRPC},
-	"internal/rpc/mtls":  {"internal/cluster", "internal/host/textfile", "internal/config", "internal/rpc/dial"},
+	program + "console": {"client", "internal/cluster", "internal/rpc/wire", planev1, planeRPC,
+		nodev1, nodeRPC},
+	"internal/rpc/mtls": {"internal/cluster", "internal/host/textfile", "internal/config", "internal/rpc/dial"},
 	"internal/drivers": {"driver", "internal/drivers/builtin", "internal/drivers/compose",
 		"internal/drivers/execdriver"},
 
@@ -266,8 +271,8 @@ func permitsGate(p pkg, name string) bool {
 }
 
 func permits(row []string, name string) bool {
-	if strings.HasPrefix(name, "cmd/") {
-		return false // commands cannot be imported
+	if name == "cmd/naradctl-plane" {
+		return false // a command cannot be imported
 	}
 	return slices.Contains(row, name) || slices.Contains(row, "*")
 }
@@ -289,12 +294,12 @@ func TestImportCheckCanFail(t *testing.T) {
 // owners are the packages that alone may import a library.
 var owners = map[string][]string{
 	"github.com/spf13/viper":    {"internal/config"},
-	"github.com/spf13/cobra":    {"internal/cli"},
+	"github.com/spf13/cobra":    {program + "cli"},
 	"go.etcd.io/raft/v3":        {"consensus/etcdraft", "consensus/etcdraft/logstoretest"},
 	"go.etcd.io/etcd/server/v3": {"consensus/etcdraft"},
 	"go.etcd.io/etcd/client/v3": {"consensus/etcd"},
 	"github.com/cockroachdb/pebble": {"fsm", "internal/destroy", "internal/host/resync", "internal/host/diskspace",
-		"nodeagent", "nodeagent/partitionlog", "nodeagent/dataplane", "internal/daemon"},
+		"nodeagent", "nodeagent/partitionlog", "nodeagent/dataplane", program + "daemon"},
 }
 
 // TestOnlyOwnersImportALibrary checks that only its owners import a library.

@@ -20,7 +20,8 @@ func pureFile(f goFile) bool {
 	case "planner", "transfer/move", "transfer/handoff", "internal/lineage", "internal/copies",
 		"controller/internal/snapshot", "controller/internal/drain", "controller/internal/report":
 		return true
-	case "internal/setup/plan", "controller/internal/backupplan", "internal/listen", "internal/reporttext":
+	case "cmd/naradctl-plane/internal/setup/plan", "controller/internal/backupplan", "internal/listen",
+		"internal/reporttext":
 		return true
 	case "internal/pacing":
 		return path.Base(f.path) == "law.go"

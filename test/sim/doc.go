@@ -13,7 +13,7 @@
 //   - consensus/etcdraft: the Driver on a crashable MemLog, including configuration changes and snapshots. Elections
 //     use crypto/rand, which the caller must make deterministic (testing/cryptotest).
 //   - fsm: the Machine and its snapshots, on Pebble on a file system that loses unsynced data.
-//   - controller/internal/leader: the Controller, driven one round at a time, including planning, failure detection, leases,
+//   - controller: the Controller, driven one round at a time, including planning, failure detection, leases,
 //     placement, drains and membership. Its backend calls park the calling proc (backend.go).
 //   - transfer: both sides of a move with their journal and HTTP traffic, and the Reclaimer with salvage. They run on a
 //     transfer.Runtime that uses procs for goroutines (runtime.go), with one stream per move.

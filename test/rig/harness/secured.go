@@ -12,7 +12,7 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/naradctl/naradctl-plane/internal/cli/contexts"
+	"github.com/naradctl/naradctl-plane/internal/contexts"
 )
 
 // adminName is the user that the harness acts as in a secured cluster.

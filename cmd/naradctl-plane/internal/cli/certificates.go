@@ -1,0 +1,222 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/naradctl/naradctl-plane/internal/config"
+	"github.com/naradctl/naradctl-plane/internal/contexts"
+	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
+	"github.com/naradctl/naradctl-plane/internal/reporttext"
+	"github.com/naradctl/naradctl-plane/internal/rpc/pki"
+)
+
+// maxCertificateDays bounds --days.
+const maxCertificateDays = 36500
+
+func (a *app) tlsCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "tls", SuggestFor: []string{"cert", "certs", "certificate", "pki"},
+		Short: "Create a CA and certificates",
+		Long: `Create a CA and certificates for mutual TLS. These commands only write local files, and never
+overwrite a key.
+
+Without --dir, they use the current directory. If that has no CA, "tls issue" and --renew use the CA of the
+context, such as the one that "setup" created.`,
+		// --context only locates the CA, so its credentials are not loaded.
+		PersistentPreRunE: func(*cobra.Command, []string) error { return nil },
+		Example: `  naradctl-plane tls init
+  naradctl-plane tls issue node-1 --host node-1.example.com --host 10.0.0.1
+  naradctl-plane tls issue alice`,
+	}
+	cmd.PersistentFlags().StringVar(&a.context, "context", os.Getenv(variableOf("context")),
+		"context whose CA to use (environment: NARADPLANE_CONTEXT)")
+	cmd.AddCommand(a.tlsInitCommand(), a.tlsIssueCommand())
+	return cmd
+}
+
+// certificateFlags are common to the tls commands.
+type certificateFlags struct {
+	dir  string
+	days int
+}
+
+func (f *certificateFlags) add(cmd *cobra.Command, days int) {
+	cmd.Flags().StringVar(&f.dir, "dir", ".", "directory of the CA and the certificates")
+	cmd.Flags().IntVar(&f.days, "days", days, "validity in days")
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		if f.days < 1 || f.days > maxCertificateDays {
+			return withCode(codeUsage, fmt.Errorf("--days must be 1 to %d", maxCertificateDays))
+		}
+		if err := config.CheckPath(f.dir); err != nil {
+			return withCode(codeUsage, fmt.Errorf("--dir: %w", err))
+		}
+		return nil
+	}
+}
+
+// findCA sets the directory to that of the context's CA, unless the user means another. It returns that context.
+func (a *app) findCA(cmd *cobra.Command, f *certificateFlags) (*contexts.Context, error) {
+	_, err := os.Stat("ca.crt")
+	if cmd.Flags().Changed("dir") || err == nil && !cmd.Flags().Changed("context") {
+		return nil, nil
+	}
+	saved, err := a.selectContext()
+	if err != nil || saved.CA == "" {
+		return nil, err
+	}
+	f.dir = filepath.Dir(saved.CA)
+	if _, err := os.Stat(filepath.Join(f.dir, "ca.key")); err != nil {
+		return nil, fmt.Errorf("the key of the CA of context %s is not on this machine (%w): set --dir to its "+
+			"directory, or ask its holder for the certificate; if it is lost, see docs/runbooks/lost-ca-key.md",
+			a.context, err)
+	}
+	return &saved, nil
+}
+
+// explainUserCertificate prints how a user connects with a new certificate.
+func (a *app) explainUserCertificate(name string, c *contexts.Context) {
+	save := []string{"--addr", strings.Join(c.Addr, ","), "--tls-ca", filepath.Base(c.CA),
+		"--tls-cert", name + ".crt", "--tls-key", name + ".key"}
+	if len(c.SSH) > 0 {
+		save = append(save, "--ssh", "USER@HOST")
+	}
+	fmt.Fprintf(a.stderr, "Grant a role: naradctl-plane cluster access grant %s --role viewer --context %s\n"+
+		"Hand over both files and %s. The user connects with: naradctl-plane context save %[2]s --use %[4]s\n",
+		hostcmd.Join(name), a.context, c.CA, hostcmd.Join(save...))
+}
+
+func (f *certificateFlags) validity() time.Duration { return time.Duration(f.days) * 24 * time.Hour }
+
+func (a *app) printPair(kind string, p *pki.Pair) {
+	fmt.Fprintf(a.stdout, "%s certificate: %s (valid until %s)\n",
+		kind, p.CertFile, p.Cert.NotAfter.Format(time.DateOnly))
+	fmt.Fprintf(a.stdout, "%s key: %s\n", kind, p.KeyFile)
+}
+
+func (a *app) tlsInitCommand() *cobra.Command {
+	var flags certificateFlags
+	var renew bool
+	cmd := &cobra.Command{
+		Use:   "init",
+		Short: "Create a CA for a cluster",
+		Long: `Create a CA as ca.crt and ca.key. Every daemon and client needs ca.crt. Only "tls issue" needs
+ca.key: anyone who has it can get full access to the cluster.
+
+--renew extends the CA and keeps its key, so existing certificates stay valid until their own expiry.`,
+		Example: "  naradctl-plane tls init --dir pki\n  naradctl-plane tls init --dir pki --renew",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if renew {
+				if _, err := a.findCA(cmd, &flags); err != nil {
+					return err
+				}
+				return a.renewCA(flags)
+			}
+			ca, err := pki.Init(flags.dir, flags.validity())
+			if err != nil {
+				return err
+			}
+			a.printPair("CA", ca)
+			fmt.Fprintln(a.stdout, "Keep the key private, and do not copy it to the cluster's hosts.")
+			return nil
+		},
+	}
+	flags.add(cmd, 3650)
+	cmd.Flags().BoolVar(&renew, "renew", false, "replace ca.crt, keeping its key and name")
+	return cmd
+}
+
+func (a *app) renewCA(flags certificateFlags) error {
+	ca, err := pki.RenewCA(flags.dir, flags.validity())
+	if err != nil {
+		return err
+	}
+	a.printPair("CA", ca)
+	fmt.Fprintln(a.stdout, "Copy the certificate to every host and client, and restart the daemons one at a time.")
+	fmt.Fprintln(a.stdout, "Renew the certificates that ended with the old CA: naradctl-plane tls issue NAME --renew")
+	return nil
+}
+
+// warnOfExpiry reports the caller's own certificate and CA if they expire in a period. The controllers cannot see a
+// client's files.
+func (a *app) warnOfExpiry(from, until time.Time) {
+	within := func(t time.Time) bool { return t.After(from) && t.Before(until) }
+	e, now := a.creds.Expiry(), time.Now()
+	certificate, issuer := e.Due(now)
+	if issuer && within(e.Issuer.Expires) {
+		remedy := "renew it (naradctl-plane tls init --renew), and replace " + a.tls.CA
+		if e.Issuer.Intermediate {
+			remedy = "have its issuer renew it"
+		}
+		fmt.Fprintf(a.stderr, "warning: on this client, %s %s: %s\n",
+			e.Issuer, reporttext.ExpiryText(e.Issuer.Expires, now), remedy)
+	}
+	if certificate && within(e.Certificate) {
+		fmt.Fprintf(a.stderr, "warning: your certificate %s %s: renew it (%s)\n",
+			a.tls.Cert, reporttext.ExpiryText(e.Certificate, now), reporttext.RenewCommand(e.Name))
+	}
+}
+
+func (a *app) tlsIssueCommand() *cobra.Command {
+	var flags certificateFlags
+	var hosts []string
+	var renew bool
+	cmd := &cobra.Command{
+		Use: "issue NAME", SuggestFor: []string{"create", "sign", "renew"},
+		Short: "Issue or renew a host or user certificate",
+		Long: `Create NAME.crt and NAME.key, next to the CA that signs them. A certificate never outlives its CA.
+
+With --host, the certificate is for the daemons on one host, and must include the name or IP address
+that they advertise. Without --host, it is for a user or a program, and grants refer to it by NAME.`,
+		Example: `  naradctl-plane tls issue node-1 --host node-1.example.com --host 10.0.0.1
+  naradctl-plane tls issue alice --days 90
+  naradctl-plane tls issue node-1 --renew`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			saved, err := a.findCA(cmd, &flags)
+			if err != nil {
+				return err
+			}
+			hosts, err := config.ParseList(hosts)
+			var p *pki.Pair
+			wanted := time.Now().Add(flags.validity() - 24*time.Hour) // a CA of the same age is no cause to warn
+			switch {
+			case err != nil:
+				return withCode(codeUsage, fmt.Errorf("--host: %w", err))
+			case cmd.Flags().Changed("host") && len(hosts) == 0:
+				return withCode(codeUsage, errors.New("--host is empty"))
+			case renew && len(hosts) > 0:
+				return withCode(codeUsage, errors.New("--renew keeps the hosts and cannot be combined with --host"))
+			case renew:
+				p, err = pki.Renew(flags.dir, args[0], flags.validity())
+			default:
+				p, err = pki.Issue(flags.dir, args[0], hosts, flags.validity())
+			}
+			if err != nil {
+				return err
+			}
+			kind := "user"
+			if len(p.Cert.DNSNames)+len(p.Cert.IPAddresses) > 0 {
+				kind = "host"
+			}
+			a.printPair(kind, p)
+			if saved != nil && kind == "user" && !renew {
+				a.explainUserCertificate(args[0], saved)
+			}
+			if p.Cert.NotAfter.Before(wanted) {
+				fmt.Fprintln(a.stderr, "warning: the certificate ends early, when the CA does. "+
+					"To extend the CA: naradctl-plane tls init --renew")
+			}
+			return nil
+		},
+	}
+	flags.add(cmd, 365)
+	cmd.Flags().StringSliceVar(&hosts, "host", nil, "DNS name or IP address of the host (repeatable)")
+	cmd.Flags().BoolVar(&renew, "renew", false, "replace NAME.crt, keeping its key and hosts")
+	return cmd
+}

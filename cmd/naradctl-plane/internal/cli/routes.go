@@ -1,0 +1,180 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/naradctl/naradctl-plane/client"
+	"github.com/naradctl/naradctl-plane/cmd/naradctl-plane/internal/router"
+	"github.com/naradctl/naradctl-plane/cmd/naradctl-plane/internal/router/endpoints"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+const routesLong = `Show which node serves each partition, or keep a proxy pointed at those nodes.
+
+--template renders the routes with a Go template (https://pkg.go.dev/text/template).
+Each element of .Partitions has these fields:
+
+  .Topic .Index                  the partition
+  .Node .Host .Address           its node, and the host and address of that node's agent
+  .Endpoint .ServiceHost .Port   where its service listens; .Port is 0 while that is unknown
+  .ListenPort                    its port on the proxy: --listen-port plus .Index
+
+{{add 6379 .Index}} adds two numbers. Partitions that would share a listen port are refused.
+
+--write replaces a file atomically, and --run runs a command at startup and after each change.
+With --follow, failures are retried, and the file is kept while no controller is reachable.
+
+With --pgbouncer or --haproxy, clients wait during a move instead of failing. PgBouncer is
+paused before the freeze, repointed and resumed. HAProxy retries new connections until it is
+repointed. --run then runs only at startup and when partitions are added or removed.
+See docs/routing.md.`
+
+func (a *app) routesCommand() *cobra.Command {
+	var (
+		o                  = router.Options{File: &router.File{}}
+		pgbouncer, haproxy string
+		watchdog           bool
+	)
+	cmd := &cobra.Command{
+		Use: "routes [TOPIC...]", SuggestFor: []string{"route", "where"},
+		Short: "Show where partitions are served, or keep a proxy up to date",
+		Long:  routesLong,
+		Example: `  naradctl-plane routes tenants
+  naradctl-plane routes --follow -o json
+  naradctl-plane routes tenants --follow --template tenants.tmpl --write /etc/nginx/tenants.conf --run 'nginx -s reload'
+  naradctl-plane routes shop --follow --template pgbouncer.tmpl --write routes.ini --pgbouncer 'port=6432 user=pgbouncer'
+  naradctl-plane routes cache --follow --template haproxy.tmpl --write haproxy.cfg --haproxy /run/haproxy/admin.sock`,
+		RunE: func(cmd *cobra.Command, topics []string) (err error) {
+			o.Topics, o.File.Out, o.File.Log = topics, a.stdout, a.stderr
+			if o.Proxy, err = chooseProxy(pgbouncer, haproxy); err != nil {
+				return withCode(codeUsage, err)
+			}
+			if watchdog && o.Proxy != nil {
+				return router.Watchdog(cmd.Context(), os.Stdin, o.Proxy, o.File.Path, a.stderr)
+			}
+			if err := checkRouterOptions(o); err != nil {
+				return withCode(codeUsage, err)
+			}
+			if o.Proxy != nil {
+				self, err := os.Executable()
+				if err != nil {
+					return err
+				}
+				o.Watchdog = append([]string{self, "routes", "--watchdog", "--write", o.File.Path},
+					"--pgbouncer", pgbouncer, "--haproxy", haproxy)
+			}
+			return a.routes(cmd.Context(), o)
+		},
+	}
+	a.clientFlags(cmd)
+	flags := cmd.Flags()
+	flags.BoolVarP(&o.Follow, "follow", "f", false, "follow changes until interrupted")
+	flags.StringVar(&o.File.Template, "template", "", "template file")
+	flags.StringVar(&o.File.Path, "write", "", "file to write the rendered template to")
+	flags.StringVar(&o.File.Command, "run", "", "shell command to run after the file has changed")
+	flags.StringToIntVar(&o.File.ListenPorts, "listen-port", nil,
+		"`TOPIC=PORT` sets the .ListenPort of a topic's first partition, otherwise 7000; repeatable")
+	flags.StringVar(&pgbouncer, "pgbouncer", "", "libpq connection string of PgBouncer's admin console")
+	flags.StringVar(&haproxy, "haproxy", "", "path of HAProxy's stats socket, with level admin")
+	flags.DurationVar(&o.DrainTimeout, "drain-timeout", 2*time.Second,
+		"how long a move waits for PgBouncer's open transactions, at most 5s")
+	flags.DurationVar(&o.HoldTimeout, "hold-timeout", 30*time.Second, "how long PgBouncer holds clients in one freeze")
+	flags.BoolVar(&watchdog, "watchdog", false, "resume the proxy when the router on standard input has exited")
+	flags.Lookup("watchdog").Hidden = true
+	flags.Lookup("listen-port").DefValue = ""
+	return cmd
+}
+
+func chooseProxy(pgbouncer, haproxy string) (router.Proxy, error) {
+	switch {
+	case pgbouncer != "" && haproxy != "":
+		return nil, errors.New("--pgbouncer cannot be combined with --haproxy: run one router for each proxy")
+	case pgbouncer != "":
+		return router.NewPgBouncer(pgbouncer)
+	case haproxy != "":
+		return router.NewHAProxy(haproxy), nil
+	}
+	return nil, nil
+}
+
+func checkRouterOptions(o router.Options) error {
+	if o.DrainTimeout < 0 || o.DrainTimeout > endpoints.MaxDrainTimeout {
+		return fmt.Errorf("--drain-timeout must be between 0s and %s", endpoints.MaxDrainTimeout)
+	}
+	if err := o.File.Load(); err != nil {
+		return err
+	}
+	return o.Validate()
+}
+
+func (a *app) routes(ctx context.Context, o router.Options) (err error) {
+	ctx, stop := a.watching(ctx, o.Follow)
+	defer stop()
+	for _, t := range o.Topics { // a mistyped name would produce an empty file
+		if _, err := a.partitionsOf(ctx, t); err != nil {
+			return err
+		}
+	}
+	if o.Client, err = a.connect(); err != nil {
+		return err
+	}
+	if o.File.Template == "" {
+		err = a.printRoutes(ctx, o)
+	} else {
+		err = router.Run(ctx, o)
+	}
+	switch {
+	case err == nil || o.Follow && errors.Is(ctx.Err(), context.Canceled):
+		return nil
+	case errors.Is(err, router.ErrListenPort):
+		return withCode(codeUsage, err)
+	}
+	return a.explain(err)
+}
+
+func (a *app) printRoutes(ctx context.Context, o router.Options) error {
+	table := router.NewTable()
+	for e, err := range o.Client.WatchRoutes(ctx, client.WatchOptions{Topics: o.Topics}) {
+		if err != nil {
+			return err
+		}
+		if changed := table.Apply(e); len(changed) > 0 || e.Reset {
+			if err := a.showRoutes(e, changed, o.Follow); err != nil || !o.Follow {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// showRoutes prints an event, or the routes that it changed.
+func (a *app) showRoutes(e client.Event, changed []router.Route, follow bool) error {
+	m := &planev1.WatchRoutesResponse{
+		Revision: e.Revision, Event: &planev1.WatchRoutesResponse_Delta{Delta: &planev1.Delta{Changes: e.Changes}},
+	}
+	if e.Reset {
+		m.Event = &planev1.WatchRoutesResponse_Snapshot{
+			Snapshot: &planev1.Snapshot{First: true, Last: true, Changes: e.Changes},
+		}
+	}
+	if follow {
+		if done, err := a.streamed(m); done {
+			return err
+		}
+	}
+	return a.print(m, func(w io.Writer) {
+		if e.Reset {
+			row(w, "PARTITION", "NODE", "HOST", "ADDRESS")
+		}
+		for _, r := range changed {
+			row(w, fmt.Sprintf("%s/%d", r.Topic, r.Index), r.Node, r.Host, r.Address)
+		}
+	})
+}
