@@ -1,20 +1,14 @@
 package leader
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"slices"
 
-	"go.uber.org/zap"
-
-	"github.com/naradctl/naradctl-plane/controller/internal/drain"
 	"github.com/naradctl/naradctl-plane/controller/internal/report"
 	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
-	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
-	"github.com/naradctl/naradctl-plane/planner"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -25,98 +19,6 @@ type NodeService struct {
 	planning   *planning
 	dialer     *dialer
 	redirector *redirector
-}
-
-// Decommission marks nodes as draining. The leader loop removes them once they are empty.
-//
-// Errors: ReasonNotFound for an unknown node; ReasonBlocked, with nothing changed, if no node would be left to receive
-// partitions or a colocated voter could not be removed; ReasonNoLeader. A dry run lists these refusals as blockers.
-func (s *NodeService) Decommission(
-	ctx context.Context, req *planev1.DecommissionRequest,
-) (*planev1.DecommissionResponse, error) {
-	res, err := s.decommission(ctx, req)
-	if err == nil && req.GetDryRun() {
-		ids, _ := drainIDs(req) // decommission has checked them
-		what := planner.WhatIf{Drain: ids, OverridePins: req.GetOverridePins()}
-		res.Blockers = append(res.Blockers, s.redirector.forecastDrain(ctx, res, what)...)
-	}
-	return res, err
-}
-
-func (s *NodeService) decommission(
-	ctx context.Context, req *planev1.DecommissionRequest,
-) (*planev1.DecommissionResponse, error) {
-	ids, badIDs := drainIDs(req)
-	id, badID := requestID(ctx, req)
-	done, err := s.lead(ctx, badIDs, checkText("reason", req.GetReason(), maxText), badID)
-	if err != nil {
-		return nil, err
-	}
-	defer done()
-	w := s.readFull()
-	plan, err := s.planning.simulate(w, planner.WhatIf{Drain: ids, OverridePins: req.GetOverridePins()})
-	if err != nil {
-		return nil, err
-	}
-	snap := s.snapshot(w)
-	res := report.SimulatedDrain(snap, plan, ids)
-	refusals := fsm.Get(s.machine, func(r fsm.Reader) []*cluster.Error { return r.DrainRefusals(ids) })
-	if err := drain.CheckStart(snap, ids); err != nil {
-		refusals = append(refusals, err)
-	}
-	switch {
-	case req.GetDryRun():
-		res.DryRun, res.Accepted = true, len(refusals) == 0
-		for _, e := range refusals {
-			res.Blockers = append(res.Blockers, e.Blockers...)
-		}
-		return res, nil
-	case len(refusals) > 0:
-		return nil, refusals[0]
-	}
-	res.Revision, err = s.setDraining(ctx, id, &storagev1.SetDraining{
-		NodeIds: cluster.Names[string](ids), Draining: true, Reason: req.GetReason(),
-		OverridePins: req.GetOverridePins(),
-	})
-	s.wake()
-	return res, err
-}
-
-func drainIDs(req *planev1.DecommissionRequest) ([]cluster.NodeID, error) {
-	if len(req.GetOtherIds()) >= maxDrainIDs {
-		return nil, cluster.Invalid("other_ids", "must be fewer than %d, are %d", maxDrainIDs, len(req.GetOtherIds()))
-	}
-	ids, err := []cluster.NodeID{cluster.NodeID(req.GetId())}, CheckNode("id", req.GetId())
-	for _, v := range req.GetOtherIds() {
-		err = cmp.Or(err, CheckNode("other_ids", v))
-		if id := cluster.NodeID(v); !slices.Contains(ids, id) {
-			ids = append(ids, id)
-		}
-	}
-	return ids, err
-}
-
-// CancelDecommission clears the draining mark, and cancels the drain's moves that have not flipped.
-func (s *NodeService) CancelDecommission(
-	ctx context.Context, req *planev1.CancelDecommissionRequest,
-) (*planev1.CancelDecommissionResponse, error) {
-	id, bad := requestID(ctx, req)
-	done, err := s.lead(ctx, CheckNode("id", req.GetId()), bad)
-	if err != nil {
-		return nil, err
-	}
-	defer done()
-	rev, err := s.setDraining(ctx, id, &storagev1.SetDraining{NodeIds: []string{req.GetId()}})
-	return &planev1.CancelDecommissionResponse{Revision: rev}, err
-}
-
-func (s *NodeService) setDraining(ctx context.Context, requestID string, cmd *storagev1.SetDraining) (uint64, error) {
-	r, err := s.commit(ctx, requestID, cmd)
-	if err == nil {
-		s.log.Info("draining changed", zap.Strings("nodes", cmd.GetNodeIds()), zap.Bool("draining", cmd.GetDraining()),
-			zap.String("reason", cmd.GetReason()), zap.Uint64("revision", uint64(r.Revision)))
-	}
-	return uint64(r.Revision), err
 }
 
 // LabelNode sets and removes a node's labels, and reports what that moves.

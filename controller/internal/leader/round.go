@@ -2,7 +2,6 @@ package leader
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"go.uber.org/zap"
@@ -12,7 +11,6 @@ import (
 	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
 // memberTick is the interval between rounds while a learner is joining, or the leader has to hand over.
@@ -129,61 +127,4 @@ func (c *Controller) handOver(ctx context.Context, successor consensus.ID) bool 
 		c.log.Warn("cannot hand over the leadership of an evacuated host; will retry", zap.Error(err))
 	}
 	return err == nil
-}
-
-// removeDrainedNodes removes the draining nodes that have no blockers left.
-func (c *Controller) removeDrainedNodes(ctx context.Context, nodes []cluster.Node) error {
-	if !slices.ContainsFunc(nodes, cluster.Node.Decommissioning) {
-		return nil
-	}
-	w := c.readSummary() // read again: this round may have changed the state
-	snap := c.snapshot(w)
-	leaving := slices.DeleteFunc(slices.Clone(w.Nodes), func(n cluster.Node) bool { return !drain.MayLeave(snap, n) })
-	for _, n := range leaving {
-		if err := c.removeDrainedNode(ctx, w, n); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// removeDrainedNode removes one empty node. Its colocated controller is removed first, because only the node's record
-// links the two.
-func (c *Controller) removeDrainedNode(ctx context.Context, w snapshot.State, n cluster.Node) error {
-	if n.Voter != "" && c.backend.Status().Keeper == "" {
-		if err := c.Membership.removeMember(ctx, w, n.Voter, false); err != nil {
-			if cluster.ReasonOf(err) == cluster.ReasonBlocked {
-				c.log.Warn("drained node not removed: its controller cannot be removed yet",
-					zap.String("node", string(n.ID)), zap.Error(err))
-				return nil
-			}
-			return err
-		}
-	}
-	// The state machine repeats the checks that depend on replicated state.
-	r, err := c.Propose(ctx, c.removeNodeCommand(n))
-	if err != nil {
-		return err
-	}
-	if r.Err != nil {
-		c.log.Info("node removal refused; will retry", zap.String("node", string(n.ID)), zap.Error(r.Err))
-		return nil
-	}
-	c.live.Remove(n.ID)
-	c.log.Info("node removed: decommissioned", zap.String("node", string(n.ID)),
-		zap.Uint64("revision", uint64(r.Revision)))
-	return nil
-}
-
-// removeNodeCommand names the old copies that the node leaves behind, if all controllers can record them.
-func (c *Controller) removeNodeCommand(n cluster.Node) *storagev1.Command {
-	remove := &storagev1.RemoveNode{NodeId: string(n.ID), Incarnation: uint64(n.Incarnation)}
-	dirs := c.live.Session(n.ID).Report.GetRetainedCopies()
-	for _, dir := range dirs[:min(len(dirs), maxReportedCopies)] {
-		remove.RetainedCopies = append(remove.RetainedCopies, clipReported(dir))
-	}
-	if c.Level() < fsm.LevelOf(fsm.Command(remove)) {
-		remove.RetainedCopies = nil
-	}
-	return fsm.Command(remove)
 }
