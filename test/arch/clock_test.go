@@ -55,17 +55,17 @@ var wallUses = map[string][]string{
 	// compared with file times
 	"nodeagent/directory/fingerprint.go": {"UnixNano"},
 	"nodeagent/directory/digest.go":      {"UnixNano"},
-	"transfer/batch.go":                  {"Truncate"},          // of a staged file
-	"transfer/plan.go":                   {"Round", "Truncate"}, // of a duration
+	"transfer/fetch_batch.go":            {"Truncate"},          // of a staged file
+	"transfer/dest_begin.go":             {"Round", "Truncate"}, // of a duration
 	"nodeagent/directory/stagedfile.go":  {"Truncate"},          // of a file
 	// retention uses record times
 	"nodeagent/partitionlog/retention.go":   {"UnixMilli"},
 	"nodeagent/partitionlog/tail.go":        {"Truncate"}, // of a file
 	"nodeagent/partitionlog/recover.go":     {"Truncate"}, // of a file
 	"nodeagent/partitionlog/staging.go":     {"Truncate"}, // of a file
-	"transfer/patch.go":                     {"Truncate"}, // of a staged file
-	"transfer/pull.go":                      {"Truncate"}, // of a staged file
-	"transfer/reconcile.go":                 {"Truncate"}, // of a staged file
+	"transfer/fetch_patch.go":               {"Truncate"}, // of a staged file
+	"transfer/fetch.go":                     {"Truncate"}, // of a staged file
+	"transfer/dest_precopy.go":              {"Truncate"}, // of a staged file
 	"transfer/store/storetest/serve.go":     {"UnixMilli"},
 	"transfer/store/storetest/staging.go":   {"Truncate"},
 	"transfer/store/storetest/storetest.go": {"UnixMilli"},

@@ -187,7 +187,7 @@ func runsDestructiveProgram(info *types.Info, call *ast.CallExpr) bool {
 }
 
 // factGatherers may make the input of copies.Judge: the one function, and the released pure functions that only answer.
-var factGatherers = []string{"transfer/facts.go", "nodeagent/compat_copies.go"}
+var factGatherers = []string{"transfer/reclaim_facts.go", "nodeagent/compat_copies.go"}
 
 // TestI9OneFunctionGathersTheFacts checks that no caller can judge a copy by facts of its own choice.
 func TestI9OneFunctionGathersTheFacts(t *testing.T) {

@@ -1,4 +1,4 @@
-/* The rollback after a failed start (fsm/revert.go, transfer/recovery.go). move.pml includes it with FAILED_START.
+/* The rollback after a failed start (fsm/revert.go, transfer/dest_failedstart.go). move.pml includes it with FAILED_START.
  *
  * B's service may fail to start up to FAILS times on the copy of move 1. A start that fails may have acknowledged
  * writes, and may destroy the copy. Only B's own writes may be lost, and only if the start destroyed them or an
