@@ -10,6 +10,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -192,4 +193,34 @@ func decodeMeta(b []byte) (store.Manifest, error) {
 		return store.Manifest{}, cluster.Errorf(cluster.ReasonCorrupt, "manifest record: %v", err)
 	}
 	return store.Manifest(m), nil
+}
+
+func planToProto(p store.Plan) *planev1.MoveForecast {
+	return &planev1.MoveForecast{
+		Warm: p.Warm, FallbackReason: p.Reason, Pause: durationpb.New(p.Pause), Blockers: p.Blockers, Notes: p.Notes,
+	}
+}
+
+func planFromProto(p *planev1.MoveForecast) store.Plan {
+	return store.Plan{
+		Warm: p.GetWarm(), Reason: p.GetFallbackReason(), Pause: p.GetPause().AsDuration(), Blockers: p.GetBlockers(),
+		Notes: p.GetNotes(),
+	}
+}
+
+func offerToProto(o *store.Offer) *nodev1.MoveOffer {
+	if o == nil {
+		return nil
+	}
+	return &nodev1.MoveOffer{
+		Plan: planToProto(o.Plan), Fallback: planToProto(o.Fallback), Bytes: uint64(o.Bytes), Spec: o.Spec,
+		ReplacedAfterMoveId: uint64(o.Replaced),
+	}
+}
+
+func offerFromProto(o *nodev1.MoveOffer) store.Offer {
+	return store.Offer{
+		Plan: planFromProto(o.GetPlan()), Fallback: planFromProto(o.GetFallback()),
+		Bytes: cluster.Bytes(o.GetBytes()), Spec: o.GetSpec(), Replaced: cluster.MoveID(o.GetReplacedAfterMoveId()),
+	}
 }

@@ -9,53 +9,6 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// copier does the work that depends on the kind of move: logCopier, treeCopier or standby. An attempt selects one when
-// it begins, or when it reopens its staged copy. The methods are listed in the order of the phases that call them.
-type copier interface {
-	// warm reports whether the store's own replication carries the data.
-	warm() bool
-	// measure adopts a manifest and returns what is left to copy.
-	measure(ctx context.Context, u update, inc cluster.Incarnation) (move.Measured, error)
-	// copyPass copies the adopted manifest while the source serves clients.
-	copyPass(ctx context.Context) (cluster.Bytes, error)
-	// rehearse detects predictable failures while clients are still served. It precedes the last preflight check.
-	rehearse(ctx context.Context) error
-	// beforeFreeze is the last step before the freeze is requested. pause is the freeze's expected length.
-	beforeFreeze(ctx context.Context, pause time.Duration) error
-	// applyFinal adopts the frozen source's manifest, and returns what a forced promotion needs from the journal.
-	applyFinal(ctx context.Context, u update, inc cluster.Incarnation) (meta []byte, err error)
-	// copyTail copies the rest during the freeze.
-	copyTail(ctx context.Context) (cluster.Bytes, error)
-	// prove returns once the copy is durable and complete (I5), with the number of bytes that it read.
-	prove(ctx context.Context) (cluster.Bytes, error)
-	// install makes the copy active, pending its flip. Success ends the copier.
-	install(pending store.Pending) error
-	// close ends the copier and keeps the data.
-	close() error
-}
-
-// useStaging selects the copier for an open staging directory.
-func (r *run) useStaging(s store.Staging) {
-	r.copy.staging = s
-	r.copy.patching, _ = s.(store.Patching)
-	files := logCopier{r: r}
-	files.opening, _ = s.(store.Opening)
-	r.copier = files
-	if tree, ok := s.(store.TreeStaging); ok {
-		r.copier = treeCopier{files, tree}
-	}
-}
-
-// release closes the copier, if there is one.
-func (r *run) release() error {
-	c := r.copier
-	if c == nil {
-		return nil
-	}
-	r.copier = nil
-	return c.close()
-}
-
 // logCopier copies an ordered list of files into r.copy.staging.
 type logCopier struct {
 	r *run

@@ -9,19 +9,102 @@ import (
 	"strings"
 	"time"
 
-	"connectrpc.com/connect/v2"
 	"go.uber.org/zap"
-	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
-	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
-	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/transfer/move"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
+
+func (r *run) begin(ctx context.Context) (move.Event, error) {
+	plan, err := r.preflight(ctx)
+	if err == nil {
+		err = r.reviewRefusal()
+	}
+	if err == nil {
+		err = r.unguardStandby()
+	}
+	if err != nil {
+		return nil, err
+	}
+	req := &nodev1.BeginRequest{Move: moveRef(r.p, r.move), Destination: string(r.m.cfg.ID), Warm: plan.Warm}
+	req.FullMetadata, req.HonorsDirectory = true, true
+	res, err := askSource(ctx, r, r.m.longCall(), peer.Begin, req)
+	if err != nil {
+		return nil, fmt.Errorf("begin at %s: %w", r.sourceID, err)
+	}
+	r.outageUntil.Store(0) // the move has outlasted any outage
+	m, err := r.copy.receive(res.GetManifest())
+	if err != nil {
+		return nil, err
+	}
+	inc := cluster.Incarnation(res.GetIncarnation())
+	if plan.Warm {
+		return r.beginWarm(ctx, m, inc, plan.bytes)
+	}
+	if err := r.stage(ctx); err != nil {
+		return nil, err
+	}
+	e, err := r.copier.measure(ctx, m, inc)
+	if err != nil {
+		return nil, err
+	}
+	if err := r.m.makeRoom(ctx, r.p, r.growth(e.Missing)); err != nil {
+		return nil, err
+	}
+	return move.Begun{Incarnation: inc, Measured: e}, nil
+}
+
+// stage opens the staging directory if necessary, after quarantining any stale active copy.
+func (r *run) stage(ctx context.Context) error {
+	if r.copy.staging != nil {
+		return nil
+	}
+	if err := r.release(); err != nil {
+		return err
+	}
+	if err := r.quarantineStaleCopy(ctx); err != nil {
+		return err
+	}
+	s, err := r.m.cfg.Store.Stage(ctx, r.p, r.move)
+	if err != nil {
+		return fmt.Errorf("stage: %w", err)
+	}
+	r.forgetStaged()
+	r.useStaging(s)
+	return nil
+}
+
+// quarantineStaleCopy quarantines a stale active copy. One exists if the partition moves back to this node before its
+// earlier copy was reclaimed. The move only reads that copy, and the Reclaimer deletes or salvages it.
+func (r *run) quarantineStaleCopy(ctx context.Context) error {
+	c, ok, err := activeCopy(r.m.cfg.Store, r.p)
+	if err != nil || !ok || c.Identity == store.Identity(r.move) {
+		return err
+	}
+	if c.Pending != nil {
+		return fmt.Errorf("the copy of move %d still waits for its flip", c.Pending.MoveID)
+	}
+	v, err := r.m.cfg.readMove(ctx, r.p, r.move)
+	if err != nil {
+		return err
+	}
+	// Invariant I9: quarantine requires a linearizable read, not just the local view.
+	if !v.Current || v.Assignment == nil || v.Assignment.Owner == r.m.cfg.ID {
+		return cluster.Errorf(cluster.ReasonMoveMismatch, "move %d of %s is not current", r.move, r.p)
+	}
+	if err := r.m.cfg.Store.Quarantine(r.p, c.Identity); err != nil {
+		return fmt.Errorf("quarantine the stale copy: %w", err)
+	}
+	r.log.Info("stale copy quarantined", zap.Uint64("identity", uint64(c.Identity)))
+	if r.m.cfg.OnClosedStale != nil {
+		r.m.cfg.OnClosedStale(r.p)
+	}
+	return nil
+}
 
 // errPreflight marks the errors of checks that block a move before anything is stopped.
 var errPreflight = errors.New("preflight failed")
@@ -158,92 +241,4 @@ func (m *Mover) blockers(p cluster.PartitionID, plan store.Plan) ([]string, clus
 	text += fmt.Sprintf(" (to allow it: naradctl-plane topic update %s --max-pause %s)", topic.Name, enough)
 	remedy := cluster.Remedy{Action: cluster.RaiseMaxPause, Argument: enough.String()}
 	return append(slices.Clone(plan.Blockers), text), remedy
-}
-
-// RegisterConnect registers the DryRunService on server.
-func (m *Mover) RegisterConnect(server *connect.Server) {
-	nodev1connect.RegisterDryRunServiceHandler(server, dryRunService{m})
-}
-
-// dryRunService runs the checks of a real move without starting one.
-type dryRunService struct{ m *Mover }
-
-func (s dryRunService) CheckSource(
-	ctx context.Context, req *nodev1.CheckSourceRequest,
-) (*nodev1.CheckSourceResponse, error) {
-	p := cluster.PartitionID{Topic: cluster.TopicID(req.GetTopicId()), Index: req.GetIndex()}
-	st, err := requireReplicating(s.m.cfg.Store, p)
-	if err != nil {
-		return nil, err
-	}
-	var offer *store.Offer
-	if down, ok := st.(extension.DownSource); ok && req.GetByOperator() && down.IsDown(p) {
-		offer, err = down.ForecastDown(ctx, p)
-	} else {
-		offer, err = st.Offer(ctx, p, 0)
-	}
-	res := &nodev1.CheckSourceResponse{Offer: offerToProto(offer)}
-	if located, ok := st.(store.Located); ok {
-		res.Directory = located.Where(store.Copy{Partition: p, Place: store.Active})
-	}
-	return res, err
-}
-
-func (s dryRunService) CheckDestination(
-	ctx context.Context, req *nodev1.CheckDestinationRequest,
-) (*nodev1.CheckDestinationResponse, error) {
-	p := cluster.PartitionID{Topic: cluster.TopicID(req.GetTopicId()), Index: req.GetIndex()}
-	st, err := requireReplicating(s.m.cfg.Store, p)
-	if err != nil {
-		return nil, err
-	}
-	if placing, ok := st.(store.Placing); ok && req.GetOffer() == nil {
-		return &nodev1.CheckDestinationResponse{}, placing.CheckDirectory(p, req.GetDirectory())
-	}
-	offer := offerFromProto(req.GetOffer())
-	plan, where, err := preflightAt(ctx, st, p, offer, req.GetDirectory())
-	if health.RemedyOf(err).Action == cluster.CancelMove { // the standby of a running move is beyond repair
-		plan, err = store.Plan{Warm: true, Blockers: []string{err.Error()}}, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	plan = s.m.forecastTail(ctx, p, plan, offer.Bytes)
-	plan.Blockers, _ = s.m.blockers(p, plan)
-	if err := s.m.forecastSpace(p, offer.Bytes, req.GetDirectory(), where); err != nil {
-		plan.Blockers = append(plan.Blockers, err.Error())
-	}
-	forecast := planToProto(plan)
-	forecast.DestinationDirectory = where
-	return &nodev1.CheckDestinationResponse{Forecast: forecast}, nil
-}
-
-func planToProto(p store.Plan) *planev1.MoveForecast {
-	return &planev1.MoveForecast{
-		Warm: p.Warm, FallbackReason: p.Reason, Pause: durationpb.New(p.Pause), Blockers: p.Blockers, Notes: p.Notes,
-	}
-}
-
-func planFromProto(p *planev1.MoveForecast) store.Plan {
-	return store.Plan{
-		Warm: p.GetWarm(), Reason: p.GetFallbackReason(), Pause: p.GetPause().AsDuration(), Blockers: p.GetBlockers(),
-		Notes: p.GetNotes(),
-	}
-}
-
-func offerToProto(o *store.Offer) *nodev1.MoveOffer {
-	if o == nil {
-		return nil
-	}
-	return &nodev1.MoveOffer{
-		Plan: planToProto(o.Plan), Fallback: planToProto(o.Fallback), Bytes: uint64(o.Bytes), Spec: o.Spec,
-		ReplacedAfterMoveId: uint64(o.Replaced),
-	}
-}
-
-func offerFromProto(o *nodev1.MoveOffer) store.Offer {
-	return store.Offer{
-		Plan: planFromProto(o.GetPlan()), Fallback: planFromProto(o.GetFallback()),
-		Bytes: cluster.Bytes(o.GetBytes()), Spec: o.GetSpec(), Replaced: cluster.MoveID(o.GetReplacedAfterMoveId()),
-	}
 }

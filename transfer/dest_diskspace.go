@@ -3,7 +3,11 @@ package transfer
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
+
+	"github.com/dustin/go-humanize"
+	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/transfer/store"
@@ -66,4 +70,41 @@ func (m *Mover) netOfReclaimable(p cluster.PartitionID, bytes cluster.Bytes) clu
 		return bytes
 	}
 	return bytes - min(bytes, m.cfg.Holder.Reclaimable(p))
+}
+
+var errNoSpace = errors.New("not enough free space")
+
+// checkFreeSpace returns an error if the missing bytes do not fit on the disk, allowing for other copies in progress.
+func (m *Mover) checkFreeSpace(p cluster.PartitionID, missing cluster.Bytes) error {
+	if m.disks() == nil || missing == 0 {
+		return nil
+	}
+	free, err := m.disks().Free(p)
+	if err != nil {
+		return fmt.Errorf("measure free disk: %w", err)
+	}
+	others := m.reservedBytes(p)
+	if missing <= free-min(others, free) {
+		return nil
+	}
+	err = fmt.Errorf("%w: needs %s, has %s", errNoSpace, humanize.IBytes(uint64(missing)),
+		humanize.IBytes(uint64(free)))
+	if others > 0 {
+		err = fmt.Errorf("%w, of which other copies need %s", err, humanize.IBytes(uint64(others)))
+	}
+	return err
+}
+
+// diskFullMessage returns the message for an ENOSPC error, with the required and the available space.
+func (r *run) diskFullMessage(err error) string {
+	if r.m.disks() == nil {
+		return err.Error()
+	}
+	free, ferr := r.m.disks().Free(r.p)
+	if ferr != nil {
+		return errors.Join(err, ferr).Error()
+	}
+	r.log.Warn("the disk is full", zap.Error(err))
+	return fmt.Sprintf("%v: needs %s, has %s", errNoSpace, humanize.IBytes(uint64(r.progress().Lag)),
+		humanize.IBytes(uint64(free)))
 }

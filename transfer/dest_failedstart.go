@@ -77,32 +77,6 @@ func (m *Mover) Interrupt(p cluster.PartitionID, id cluster.MoveID) {
 	}
 }
 
-// openOrReturn opens the copy after its flip, and gives the partition back if the service does not start.
-func (r *run) openOrReturn(ctx context.Context, st move.State) (move.Event, error) {
-	rec := r.recovery()
-	if rec == nil {
-		return r.open(st.Epoch)
-	}
-	// Invariant I1: only the attempt that directly follows the flip may assume that this node is the owner.
-	if first := st.FrozenAt > 0 && st.Failures == 0; !first {
-		if err := r.mayOpen(ctx, st, rec); err != nil {
-			return nil, err
-		}
-	}
-	begun := r.m.cfg.Runtime.Now()
-	event, cause := r.open(st.Epoch)
-	quick := r.m.cfg.Runtime.Now()-begun < quickFailure && !errors.Is(cause, context.Canceled)
-	if cause == nil || ctx.Err() != nil || !st.Revertible || quick && st.Failures == 0 {
-		return event, cause
-	}
-	v, err := r.m.cfg.readMove(ctx, r.p, r.move)
-	if err == nil && v.Revertible {
-		// The next attempt finds the copy stranded and reports it.
-		err = rec.Strand(v.Assignment.Epoch, cause.Error())
-	}
-	return nil, errors.Join(cause, err)
-}
-
 // mayOpen returns nil if the service may be started. It reports a stranded copy and applies the controllers' decision.
 func (r *run) mayOpen(ctx context.Context, st move.State, rec store.Recovery) error {
 	c, _, err := activeCopy(r.m.cfg.Store, r.p)

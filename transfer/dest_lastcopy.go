@@ -257,3 +257,16 @@ func answerOf(res *nodev1.GetFreezeResultResponse, err error) copies.Answer {
 	}
 	return copies.Silent
 }
+
+func (r *run) dropStaging(ctx context.Context, st move.State) (move.Event, error) {
+	if err := r.release(); err != nil {
+		return nil, err
+	}
+	if err := r.holdStaged(ctx, st); err != nil {
+		return nil, err
+	}
+	if err := r.settleStaged(ctx, false); err != nil {
+		return nil, err
+	}
+	return move.Succeeded{}, r.m.cfg.Journal.Delete(journalKey(promotedPrefix, r.p, r.move))
+}

@@ -7,9 +7,72 @@ import (
 	"slices"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/faults"
+	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/transfer/move"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
+
+// measure fetches a new manifest from the same source incarnation and measures what is left to copy. After a restart or
+// a failed verification it reopens the staging directory, and keeps the staged data whose digests match.
+func (r *run) measure(ctx context.Context, st move.State) (move.Event, error) {
+	if st.Reaching && len(st.Meta) == 0 {
+		// A standby is never promoted without its source, so catching up with a dead one gains nothing.
+		return nil, fmt.Errorf("source %s is dead", r.sourceID)
+	}
+	if r.copier == nil {
+		if err := r.stage(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if st.Rehearsing {
+		if err := r.rehearseCutover(ctx, st); err != nil {
+			return nil, err
+		}
+	}
+	if !st.Ready && !st.Reaching {
+		r.openConnections(ctx) // after the last manifest, this would lengthen the tail
+	}
+	m, err := r.fetchManifest(ctx, st.SourceIncarnation)
+	if err != nil {
+		return nil, err
+	}
+	return r.copier.measure(ctx, m, st.SourceIncarnation)
+}
+
+// fetchManifest returns the source's manifest, unless the source has restarted since the given incarnation.
+func (r *run) fetchManifest(ctx context.Context, copied cluster.Incarnation) (update, error) {
+	req := &nodev1.ManifestRequest{Move: moveRef(r.p, r.move), Known: filesToProto(r.known()), Base: r.copy.checksum}
+	req.Paced = r.pacing.Paced()
+	res, err := askSource(ctx, r, r.m.longCall(), peer.Manifest, req)
+	if err != nil {
+		return update{}, fmt.Errorf("manifest of %s: %w", r.sourceID, err)
+	}
+	if inc := cluster.Incarnation(res.GetIncarnation()); inc != copied {
+		return update{}, fmt.Errorf("source %s has restarted (incarnation %d)", r.sourceID, inc)
+	}
+	return r.copy.receive(res.GetManifest())
+}
+
+func (r *run) copyPass(ctx context.Context) (move.Event, error) {
+	start := r.m.cfg.Runtime.Now()
+	fetched, err := r.reuseOldCopies(ctx)
+	if err != nil {
+		return nil, err
+	}
+	n, err := r.copier.copyPass(ctx)
+	if n += fetched; err == nil {
+		err = r.noteCopied()
+	}
+	if err != nil {
+		return nil, err
+	}
+	elapsed := r.m.cfg.Runtime.Now() - start
+	if err := r.hit(faults.MoveSealedSynced, 0); err != nil {
+		return nil, err
+	}
+	return move.Copied{Bytes: n, Elapsed: elapsed}, nil
+}
 
 // applyManifest makes u the manifest of the next pull. It discards staged bytes that cannot match the listed files, and
 // measures what remains to be copied.

@@ -3,21 +3,11 @@ package transfer
 import (
 	"context"
 	"fmt"
-	"time"
-
-	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/extension"
-	"github.com/naradctl/naradctl-plane/internal/faults"
-	"github.com/naradctl/naradctl-plane/internal/telemetry/tracing"
-	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/transfer/move"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
-
-// notifyTimeout is the timeout of NotifyOpened. It is short because the source also learns of the flip from its watch.
-const notifyTimeout = time.Second
 
 // promote finalizes the staged copy without its source, and records which of the source's files it contains.
 func (r *run) promote(ctx context.Context, meta []byte) (move.Event, error) {
@@ -57,42 +47,4 @@ func (r *run) promote(ctx context.Context, meta []byte) (move.Event, error) {
 		return nil, fmt.Errorf("record the promotion: %w", err)
 	}
 	return move.Promotable{LEO: leo}, nil
-}
-
-// report reports the opened partition to the control plane and then notifies the source. A refusal means that the owner
-// has changed again, so the report is no longer needed.
-func (r *run) report(ctx context.Context, st move.State) (move.Event, error) {
-	call, cancel := r.m.cfg.call(ctx)
-	defer cancel()
-	stats := st.Stats
-	if services, ok, _ := optional[extension.DirectoryStore](r.m.cfg.Store, r.p); ok {
-		stats.StopWarning = services.StopWarning(r.p)
-	}
-	if err := r.m.cfg.Control.ReportOpened(call, r.p, st.Epoch, r.move, &stats); err != nil {
-		if !Definite(err) {
-			return nil, fmt.Errorf("report opened: %w", err)
-		}
-		r.log.Info("report of an opened partition refused", zap.Error(err))
-	}
-	r.log.Info("partition moved here", zap.String("from", string(r.sourceID)),
-		zap.Uint64("bytes", uint64(stats.Bytes)), zap.Duration("took", stats.Duration), zap.Duration("frozen",
-			stats.Freeze),
-		zap.Uint32("passes", stats.Passes), zap.Uint32("attempts", stats.Attempts), zap.Bool("forced", st.Forced),
-		tracing.ID(ctx))
-	if err := r.saveArrival(ctx); err != nil {
-		// Not fatal: the store can still describe the arrival for as long as the copy stays on this node.
-		r.log.Warn("cannot journal what arrived for the audit", zap.Error(err))
-	}
-	if err := r.hit(faults.MoveReported, 0); err != nil {
-		return nil, err
-	}
-	// The source of an empty log has nothing stale to serve, so it can wait for its watch to show the flip.
-	if st.Forced || st.ReadHWM == 0 && r.movesLog() {
-		return move.Succeeded{}, nil
-	}
-	if _, err := askSource(ctx, r, notifyTimeout, peer.NotifyOpened,
-		&nodev1.NotifyOpenedRequest{Move: moveRef(r.p, r.move)}); err != nil {
-		r.log.Debug("notify the source", zap.Error(err))
-	}
-	return move.Succeeded{}, nil
 }

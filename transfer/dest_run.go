@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"go.uber.org/zap"
@@ -416,4 +417,103 @@ func (r *run) progress() cluster.MoveProgress {
 		Converged: st.Stats.Converged, NonConverged: st.NonConverged, LastError: text, Gate: st.Gate(),
 		FrozenFor: frozen, FreezeForecast: forecast, Remedy: remedy,
 	}
+}
+
+// work performs the I/O of the current phase. An error means that it failed or that its outcome is unknown. It owns
+// r.copy while it runs.
+func (r *run) work(ctx context.Context, st move.State) (move.Event, error) {
+	switch st.Phase {
+	case move.Beginning:
+		wait := r.openMeanwhile(ctx) // the first pass uses the connections too
+		e, err := r.begin(ctx)
+		wait(err != nil)
+		return e, err
+	case move.Measuring:
+		return r.measure(ctx, st)
+	case move.Copying:
+		return r.copyPass(ctx)
+	case move.Preparing:
+		return r.prepare(ctx, st)
+	case move.CopyingTail:
+		defer r.keepFrozen(ctx, st.Handoff)()
+		return r.copyTail(ctx, st.Handoff)
+	case move.Verifying:
+		defer r.keepFrozen(ctx, st.Handoff)()
+		return r.verify(ctx, st.Handoff)
+	case move.Installing:
+		defer r.keepFrozen(ctx, st.Handoff)()
+		return r.install(st.Handoff)
+	case move.Flipping:
+		return r.complete(ctx, st)
+	case move.Revoking:
+		return r.revoke(ctx, st.Handoff)
+	case move.RollingBack:
+		return r.rollback()
+	case move.Promoting:
+		return r.promote(ctx, st.Meta)
+	case move.PromoteInstalling:
+		return r.install(0)
+	case move.ForceFlipping:
+		return r.force(ctx, st)
+	case move.Confirming:
+		return move.Succeeded{}, r.m.cfg.Store.ConfirmFlip(r.p, r.move)
+	case move.Opening:
+		return r.openOrReturn(ctx, st)
+	case move.Reporting:
+		return r.report(ctx, st)
+	case move.Querying:
+		return r.read(ctx)
+	case move.Dropping:
+		return r.dropStaging(ctx, st)
+	}
+	return nil, fmt.Errorf("nothing to do while %s", st.Phase)
+}
+
+// failure classifies the error of a phase's work for the state machine.
+func (r *run) failure(phase move.Phase, err error) move.Failed {
+	f := move.Failed{Message: err.Error(), Abandoned: errors.Is(err, errAbandoned), Remedy: health.RemedyOf(err)}
+	_, f.Standby = errors.AsType[standbyError](err)
+	switch {
+	case errors.Is(err, syscall.ENOSPC):
+		f.Blocked, f.Message, f.Remedy = true, r.diskFullMessage(err), cluster.Remedy{Action: cluster.FreeSpace}
+	case errors.Is(err, errNoSpace):
+		f.Blocked, f.Remedy = true, cluster.Remedy{Action: cluster.FreeSpace}
+	case errors.Is(err, errPreflight):
+		f.Blocked = true
+	case cluster.ReasonOf(err) == cluster.ReasonMoveMismatch:
+		f.Hint = true
+	}
+	switch phase {
+	case move.Beginning, move.Measuring, move.Preparing:
+		// These phases precede the freeze, so the source keeps serving while the move is blocked.
+		f.Blocked = f.Blocked || cluster.ReasonOf(err) == cluster.ReasonBlocked
+	case move.Confirming, move.Opening:
+		found, err := r.onDisk()
+		f.Gone = err == nil && found == move.Started{}
+	}
+	return f
+}
+
+func (r *run) hit(point string, h cluster.Handoff) error { return hit(point, r.p, r.move, h) }
+
+// askSource makes one RPC to the move's source.
+func askSource[Q, A any](
+	ctx context.Context, r *run, timeout time.Duration, call func(peer, context.Context, *Q) (*A, error), req *Q,
+) (*A, error) {
+	address, err := r.sourceAddress()
+	if err != nil {
+		return nil, err
+	}
+	answer, err := ask(ctx, &r.m.cfg.Node, r.connect(address), timeout, call, req)
+	if err != nil {
+		r.interrupted.Store(true)
+	}
+	return answer, err
+}
+
+func (r *run) sourceAddress() (string, error) {
+	if a := r.address.Load(); a != nil && *a != "" {
+		return *a, nil
+	}
+	return "", fmt.Errorf("the address of source %s is not known yet", r.sourceID)
 }

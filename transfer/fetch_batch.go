@@ -2,16 +2,13 @@ package transfer
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/faults"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
-	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
 const (
@@ -27,74 +24,6 @@ const (
 	// stuck.
 	metadataTimePerFile = time.Millisecond
 )
-
-// fileBatchService implements the source's side of FileBatchService.
-type fileBatchService struct{ s *Source }
-
-// outbound returns the move that a request belongs to, unless the source has restarted since the caller's manifest.
-func (b fileBatchService) outbound(move *nodev1.MoveRef, incarnation uint64) (*outbound, error) {
-	inc, o, err := b.s.begun(move)
-	if err == nil && inc != cluster.Incarnation(incarnation) {
-		err = cluster.Errorf(cluster.ReasonStaleIncarnation, "this is incarnation %d", inc)
-	}
-	return o, err
-}
-
-func (b fileBatchService) ReadFiles(
-	ctx context.Context, req *nodev1.ReadFilesRequest,
-) (*nodev1.ReadFilesResponse, error) {
-	o, err := b.outbound(req.GetMove(), req.GetIncarnation())
-	if err != nil {
-		return nil, err
-	}
-	o.setPaced(req.GetPaced())
-	res := &nodev1.ReadFilesResponse{}
-	budget := uint64(maxBatchBytes)
-	for i, f := range req.GetFiles() {
-		if i == maxBatchFiles || f.GetSize() > budget {
-			return nil, cluster.Invalid("files", "a batch is limited to %d files and %d bytes",
-				maxBatchFiles, maxBatchBytes)
-		}
-		budget -= f.GetSize()
-		if err := o.pacing.Wait(ctx, int(f.GetSize())); err != nil {
-			return nil, err
-		}
-		content, err := o.readWhole(f)
-		if err != nil {
-			return nil, fmt.Errorf("read %s: %w", f.GetName(), err)
-		}
-		res.Contents = append(res.Contents, content)
-		o.touch()
-	}
-	return res, nil
-}
-
-// openListed opens a file of the published manifest. It returns nil if the file has been removed or replaced.
-func (o *outbound) openListed(want *nodev1.ManifestFile) (store.ReadFile, error) {
-	if listed, ok := o.file(want.GetName()); !ok || listed.Identity != want.GetIdentity() {
-		return nil, nil
-	}
-	f, err := o.src.cfg.Store.OpenFile(o.p, want.GetName())
-	if cluster.ReasonOf(err) == cluster.ReasonNotFound {
-		return nil, nil
-	}
-	return f, err
-}
-
-// readWhole returns a listed file's contents, or nil if the file is gone or has shrunk.
-func (o *outbound) readWhole(want *nodev1.ManifestFile) ([]byte, error) {
-	f, err := o.openListed(want)
-	if f == nil {
-		return nil, err
-	}
-	defer f.Close()
-	content := make([]byte, want.GetSize())
-	_, err = io.ReadFull(io.NewSectionReader(f, 0, f.Size()), content)
-	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return nil, nil
-	}
-	return content, err
-}
 
 // pullTree runs the jobs of a directory tree. Files that fit a batch are verified after one flush.
 func (r *round) pullTree(ctx context.Context, jobs []job) error {

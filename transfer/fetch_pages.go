@@ -4,12 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"math"
-	"slices"
 	"sync"
 
-	"github.com/naradctl/naradctl-plane/internal/cluster"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -24,43 +20,6 @@ const (
 	// pageWindow is how much the source reads at a time, so that it hashes from the CPU cache.
 	pageWindow = 256 << 10
 )
-
-func (b fileBatchService) ReadChangedPages(
-	ctx context.Context, req *nodev1.ReadChangedPagesRequest,
-) (*nodev1.ReadChangedPagesResponse, error) {
-	o, err := b.outbound(req.GetMove(), req.GetIncarnation())
-	if err != nil {
-		return nil, err
-	}
-	digests := req.GetPageDigests()
-	if len(digests) > maxPageRange/pageSize || req.GetOffset() > math.MaxInt64-maxPageRange {
-		return nil, cluster.Invalid("page_digests", "a request is limited to %d pages of a file", maxPageRange/pageSize)
-	}
-	o.setPaced(req.GetPaced())
-	if err := o.pacing.Wait(ctx, len(digests)*pageSize); err != nil {
-		return nil, err
-	}
-	gone := &nodev1.ReadChangedPagesResponse{Gone: true}
-	f, err := o.openListed(req.GetFile())
-	if f == nil {
-		return gone, err
-	}
-	defer f.Close()
-	defer o.touch()
-	res := &nodev1.ReadChangedPagesResponse{}
-	from := int64(req.GetOffset())
-	err = eachChangedPage(f, span{from, from + int64(len(digests))*pageSize}, digests, func(i int, page []byte) {
-		res.Pages = append(res.Pages, uint32(i))
-		if len(res.Contents) == cap(res.Contents) {
-			res.Contents = slices.Grow(res.Contents, len(res.Contents)) // append alone would grow by a quarter
-		}
-		res.Contents = append(res.Contents, page...)
-	})
-	if errors.Is(err, io.EOF) {
-		return gone, nil
-	}
-	return res, err
-}
 
 // pageRange is a run of whole blocks in a staged file that one request compares.
 type pageRange struct {

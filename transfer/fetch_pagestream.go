@@ -20,7 +20,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// This file is the destination's side of page streams. See pagestream_source.go for the protocol.
+// This file is the destination's side of page streams. See source_pagestream.go for the protocol.
 
 const (
 	// Ranges are spread over concurrent requests, which share the hashing and each have their own TCP window. A request

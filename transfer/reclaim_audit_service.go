@@ -11,7 +11,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/extension"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -185,21 +184,6 @@ func (r *run) saveArrival(ctx context.Context) error {
 func notAuditableReason(err error) string {
 	own := store.ErrNotAuditable.Error()
 	return strings.TrimSuffix(strings.TrimPrefix(err.Error(), own+": "), ": "+own)
-}
-
-// storeOf returns the store that keeps p, which is st unless st dispatches to several.
-func storeOf(st store.PartitionStore, p cluster.PartitionID) (store.PartitionStore, error) {
-	if r, ok := st.(extension.Dispatcher); ok {
-		return r.StoreOf(p)
-	}
-	return st, nil
-}
-
-// optional returns the store that keeps p if it implements the optional interface T.
-func optional[T any](st store.PartitionStore, p cluster.PartitionID) (T, bool, error) {
-	st, err := storeOf(st, p)
-	implementation, ok := st.(T)
-	return implementation, ok && err == nil, err
 }
 
 func rangeToProto(r cluster.OffsetRange) *nodev1.OffsetRange {

@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -71,4 +72,24 @@ func (o *outbound) fileManifest(known []store.File) (store.Manifest, error) {
 		return m, err
 	}
 	return m, o.legacy.Load().check(m)
+}
+
+// checkHonorsDirectory blocks a move to a chosen directory if its destination would put the copy elsewhere. The
+// controllers refuse an operator's request for such a move, but a drain can start one.
+func (s *Source) checkHonorsDirectory(
+	ctx context.Context, p cluster.PartitionID, move cluster.MoveID, req *nodev1.BeginRequest,
+) error {
+	if req.GetHonorsDirectory() {
+		return nil
+	}
+	if _, ok, err := optional[store.Placing](s.cfg.Store, p); !ok {
+		return err
+	}
+	v, err := s.cfg.readMove(ctx, p, move)
+	if err != nil || !v.Current || v.Assignment.TargetDirectory == "" {
+		return err
+	}
+	text := "the agent on " + req.GetDestination() + " cannot move data to " + v.Assignment.TargetDirectory +
+		": upgrade it"
+	return cluster.Blocked(text, "%s", text)
 }

@@ -1,0 +1,72 @@
+package transfer
+
+import (
+	"context"
+
+	"connectrpc.com/connect/v2"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/extension"
+	"github.com/naradctl/naradctl-plane/internal/health"
+	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
+	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
+	"github.com/naradctl/naradctl-plane/transfer/store"
+)
+
+// RegisterConnect registers the DryRunService on server.
+func (m *Mover) RegisterConnect(server *connect.Server) {
+	nodev1connect.RegisterDryRunServiceHandler(server, dryRunService{m})
+}
+
+// dryRunService runs the checks of a real move without starting one.
+type dryRunService struct{ m *Mover }
+
+func (s dryRunService) CheckSource(
+	ctx context.Context, req *nodev1.CheckSourceRequest,
+) (*nodev1.CheckSourceResponse, error) {
+	p := cluster.PartitionID{Topic: cluster.TopicID(req.GetTopicId()), Index: req.GetIndex()}
+	st, err := requireReplicating(s.m.cfg.Store, p)
+	if err != nil {
+		return nil, err
+	}
+	var offer *store.Offer
+	if down, ok := st.(extension.DownSource); ok && req.GetByOperator() && down.IsDown(p) {
+		offer, err = down.ForecastDown(ctx, p)
+	} else {
+		offer, err = st.Offer(ctx, p, 0)
+	}
+	res := &nodev1.CheckSourceResponse{Offer: offerToProto(offer)}
+	if located, ok := st.(store.Located); ok {
+		res.Directory = located.Where(store.Copy{Partition: p, Place: store.Active})
+	}
+	return res, err
+}
+
+func (s dryRunService) CheckDestination(
+	ctx context.Context, req *nodev1.CheckDestinationRequest,
+) (*nodev1.CheckDestinationResponse, error) {
+	p := cluster.PartitionID{Topic: cluster.TopicID(req.GetTopicId()), Index: req.GetIndex()}
+	st, err := requireReplicating(s.m.cfg.Store, p)
+	if err != nil {
+		return nil, err
+	}
+	if placing, ok := st.(store.Placing); ok && req.GetOffer() == nil {
+		return &nodev1.CheckDestinationResponse{}, placing.CheckDirectory(p, req.GetDirectory())
+	}
+	offer := offerFromProto(req.GetOffer())
+	plan, where, err := preflightAt(ctx, st, p, offer, req.GetDirectory())
+	if health.RemedyOf(err).Action == cluster.CancelMove { // the standby of a running move is beyond repair
+		plan, err = store.Plan{Warm: true, Blockers: []string{err.Error()}}, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	plan = s.m.forecastTail(ctx, p, plan, offer.Bytes)
+	plan.Blockers, _ = s.m.blockers(p, plan)
+	if err := s.m.forecastSpace(p, offer.Bytes, req.GetDirectory(), where); err != nil {
+		plan.Blockers = append(plan.Blockers, err.Error())
+	}
+	forecast := planToProto(plan)
+	forecast.DestinationDirectory = where
+	return &nodev1.CheckDestinationResponse{Forecast: forecast}, nil
+}

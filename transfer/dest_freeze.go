@@ -1,0 +1,99 @@
+package transfer
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"go.uber.org/zap"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/faults"
+	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
+	"github.com/naradctl/naradctl-plane/transfer/move"
+)
+
+func (r *run) prepare(ctx context.Context, st move.State) (move.Event, error) {
+	if err := r.copier.rehearse(ctx); err != nil {
+		return nil, err
+	}
+	r.openConnections(ctx)
+	pause, err := r.recheck(ctx, st)
+	if err == nil {
+		err = r.copier.beforeFreeze(ctx, pause)
+	}
+	if err != nil {
+		return nil, beforeFreezeError{err}
+	}
+	r.openConnections(ctx) // the source may have taken minutes to prepare
+	if err := r.hit(faults.MoveConverged, 0); err != nil {
+		return nil, err
+	}
+	r.freezeRequestedAt.Store(int64(r.m.cfg.Runtime.Now()))
+	call, responseAge := r.timeResponse(ctx)
+	res, err := askSource(call, r, r.m.longCall(), peer.PrepareHandoff, &nodev1.PrepareHandoffRequest{
+		Move: moveRef(r.p, r.move), Ttl: durationpb.New(r.m.settings().HandoffTTL), Known: filesToProto(r.known()),
+		Base: r.copy.checksum,
+	})
+	if err != nil {
+		return nil, fmt.Errorf("prepare handoff at %s: %w", r.sourceID, err)
+	}
+	responseAge() // marks the arrival, unless the first byte has
+	m, err := r.copy.receive(res.GetManifest())
+	if err != nil {
+		return nil, err
+	}
+	e := move.FreezeGranted{
+		Incarnation: cluster.Incarnation(res.GetIncarnation()), Handoff: cluster.Handoff(res.GetHandoff()),
+		HWM: m.HWM, FrozenFor: res.GetFrozenFor().AsDuration(), Revertible: res.GetRevertible(),
+	}
+	if len(res.GetNonce()) != len(e.Nonce) || e.Handoff == 0 {
+		return nil, cluster.Errorf(cluster.ReasonCorrupt, "handoff %d with a nonce of %d bytes",
+			e.Handoff, len(res.GetNonce()))
+	}
+	if e.Incarnation != r.copy.incarnation {
+		// The omitted digests refer to files of the previous incarnation. The next attempt reuses the freeze.
+		return nil, fmt.Errorf("source %s has restarted (incarnation %d)", r.sourceID, e.Incarnation)
+	}
+	copy(e.Nonce[:], res.GetNonce())
+	e.Meta, err = r.copier.applyFinal(ctx, m, e.Incarnation)
+	e.FrozenFor += responseAge()
+	return e, err
+}
+
+// keepFrozen reports progress to the source until stop is called, so that a long tail copy keeps its freeze and a stuck
+// one loses it.
+func (r *run) keepFrozen(ctx context.Context, h cluster.Handoff) (stop func()) {
+	r.steps.Add(1)
+	r.m.wg.Add(1)
+	return r.m.cfg.Runtime.Go(ctx, func(ctx context.Context) {
+		defer r.m.wg.Done()
+		every := max(r.m.settings().HandoffTTL/5, 10*time.Millisecond)
+		var sent uint64
+		for sleep(ctx, r.m.cfg.Runtime, every) == nil {
+			step := r.steps.Load()
+			if step == sent && r.m.cfg.Runtime.Now() < time.Duration(r.keepaliveDeadline.Load()) {
+				step = r.steps.Add(1)
+			}
+			if step == sent {
+				continue
+			}
+			req := &nodev1.KeepFrozenRequest{Move: moveRef(r.p, r.move), Handoff: uint32(h), Step: step}
+			if _, err := askSource(ctx, r, every, peer.KeepFrozen, req); err != nil {
+				// If this keeps failing, the freeze expires and the flip is refused.
+				r.log.Debug("keep frozen", zap.Error(err))
+				continue
+			}
+			sent = step
+		}
+	})
+}
+
+func (r *run) copyTail(ctx context.Context, h cluster.Handoff) (move.Event, error) {
+	n, err := r.copier.copyTail(ctx)
+	if err == nil {
+		err = r.hit(faults.MoveTailStaged, h)
+	}
+	return move.Copied{Bytes: n}, err
+}

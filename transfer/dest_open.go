@@ -1,0 +1,100 @@
+package transfer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/extension"
+	"github.com/naradctl/naradctl-plane/internal/faults"
+	"github.com/naradctl/naradctl-plane/internal/telemetry/tracing"
+	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
+	"github.com/naradctl/naradctl-plane/transfer/move"
+)
+
+// openOrReturn opens the copy after its flip, and gives the partition back if the service does not start.
+func (r *run) openOrReturn(ctx context.Context, st move.State) (move.Event, error) {
+	rec := r.recovery()
+	if rec == nil {
+		return r.open(st.Epoch)
+	}
+	// Invariant I1: only the attempt that directly follows the flip may assume that this node is the owner.
+	if first := st.FrozenAt > 0 && st.Failures == 0; !first {
+		if err := r.mayOpen(ctx, st, rec); err != nil {
+			return nil, err
+		}
+	}
+	begun := r.m.cfg.Runtime.Now()
+	event, cause := r.open(st.Epoch)
+	quick := r.m.cfg.Runtime.Now()-begun < quickFailure && !errors.Is(cause, context.Canceled)
+	if cause == nil || ctx.Err() != nil || !st.Revertible || quick && st.Failures == 0 {
+		return event, cause
+	}
+	v, err := r.m.cfg.readMove(ctx, r.p, r.move)
+	if err == nil && v.Revertible {
+		// The next attempt finds the copy stranded and reports it.
+		err = rec.Strand(v.Assignment.Epoch, cause.Error())
+	}
+	return nil, errors.Join(cause, err)
+}
+
+func (r *run) open(epoch cluster.Epoch) (move.Event, error) {
+	err := r.m.cfg.Open(r.p, epoch)
+	if cluster.ReasonOf(err) == cluster.ReasonFrozen {
+		// Invariant I1: a later move has frozen this copy, so it was opened before. This call is a repeat after a
+		// restart or from a lagging watch, and the later move decides whether the copy is served.
+		return move.Succeeded{}, nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("open: %w", err)
+	}
+	if r.m.cfg.OnOpened != nil {
+		r.m.cfg.OnOpened(r.p, epoch)
+	}
+	return move.Succeeded{}, r.hit(faults.MoveOpened, 0)
+}
+
+// notifyTimeout is the timeout of NotifyOpened. It is short because the source also learns of the flip from its watch.
+const notifyTimeout = time.Second
+
+// report reports the opened partition to the control plane and then notifies the source. A refusal means that the owner
+// has changed again, so the report is no longer needed.
+func (r *run) report(ctx context.Context, st move.State) (move.Event, error) {
+	call, cancel := r.m.cfg.call(ctx)
+	defer cancel()
+	stats := st.Stats
+	if services, ok, _ := optional[extension.DirectoryStore](r.m.cfg.Store, r.p); ok {
+		stats.StopWarning = services.StopWarning(r.p)
+	}
+	if err := r.m.cfg.Control.ReportOpened(call, r.p, st.Epoch, r.move, &stats); err != nil {
+		if !Definite(err) {
+			return nil, fmt.Errorf("report opened: %w", err)
+		}
+		r.log.Info("report of an opened partition refused", zap.Error(err))
+	}
+	r.log.Info("partition moved here", zap.String("from", string(r.sourceID)),
+		zap.Uint64("bytes", uint64(stats.Bytes)), zap.Duration("took", stats.Duration), zap.Duration("frozen",
+			stats.Freeze),
+		zap.Uint32("passes", stats.Passes), zap.Uint32("attempts", stats.Attempts), zap.Bool("forced", st.Forced),
+		tracing.ID(ctx))
+	if err := r.saveArrival(ctx); err != nil {
+		// Not fatal: the store can still describe the arrival for as long as the copy stays on this node.
+		r.log.Warn("cannot journal what arrived for the audit", zap.Error(err))
+	}
+	if err := r.hit(faults.MoveReported, 0); err != nil {
+		return nil, err
+	}
+	// The source of an empty log has nothing stale to serve, so it can wait for its watch to show the flip.
+	if st.Forced || st.ReadHWM == 0 && r.movesLog() {
+		return move.Succeeded{}, nil
+	}
+	if _, err := askSource(ctx, r, notifyTimeout, peer.NotifyOpened,
+		&nodev1.NotifyOpenedRequest{Move: moveRef(r.p, r.move)}); err != nil {
+		r.log.Debug("notify the source", zap.Error(err))
+	}
+	return move.Succeeded{}, nil
+}
