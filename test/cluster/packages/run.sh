@@ -15,7 +15,7 @@ engine=
 case ${STORY:-} in
 "") image=debian12 ;;
 services | compose) image=debian12-podman engine=yes ;;
-hosts) image=debian13-docker engine=yes limit=900 ;;
+hosts) image=debian13-docker engine=yes limit=1200 ;;
 *) image=debian12-databases ;;
 esac
 base=$("$here/image.sh" $image)
