@@ -78,7 +78,7 @@ func TestSecuredClusterChangesItsHosts(t *testing.T) {
 
 	e.must(p.Stop(time.Minute))
 	backup := t.TempDir()
-	e.must(os.CopyFS(backup, os.DirFS(p.DataDir)))
+	e.must(harness.CopyDir(backup, p.DataDir))
 	moved := harness.FreeHostAddress()
 	p.Args[slices.Index(p.Args, p.Listen)] = moved
 	p.Address, p.Listen = moved, moved

@@ -21,7 +21,7 @@ func TestRollbackIsDetectedAfterALeaderChange(t *testing.T) {
 	e.numbered("orders", agent, 0, 10)
 	older := agent.DataDir + ".older"
 	e.must(agent.Signal(syscall.SIGSTOP))
-	e.must(os.CopyFS(older, os.DirFS(agent.DataDir)))
+	e.must(harness.CopyDir(older, agent.DataDir))
 	e.must(agent.Signal(syscall.SIGCONT))
 	e.must(e.cluster.WaitReady(e.ctx, agent))
 	size := func() uint64 { return e.members()[agent.Name].GetBytes() }

@@ -18,7 +18,7 @@ func (e *env) backUp(p *harness.Process) (rollBack func()) {
 	e.Helper()
 	older := p.DataDir + ".older"
 	e.must(p.Kill())
-	e.must(os.CopyFS(older, os.DirFS(p.DataDir)))
+	e.must(harness.CopyDir(older, p.DataDir))
 	e.starts(p)
 	return func() {
 		e.Helper()

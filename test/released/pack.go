@@ -27,7 +27,7 @@ func pack(file, dir string, names []string) error {
 	t := tar.NewWriter(z)
 	for _, name := range names {
 		err := filepath.WalkDir(filepath.Join(dir, name), func(path string, d fs.DirEntry, err error) error {
-			if err != nil {
+			if err != nil || d.Type() == fs.ModeSocket { // a killed agent leaves its socket
 				return err
 			}
 			rel, err := filepath.Rel(dir, path)
