@@ -31,7 +31,7 @@ func TestMain(m *testing.M) {
 	if code, ran := mounts.RerunAsRoot(); ran {
 		os.Exit(code)
 	}
-	os.Exit(harness.Main(m, &binaries.release, &binaries.faults))
+	os.Exit(harness.Main(withRemedyCheck{m}, &binaries.release, &binaries.faults))
 }
 
 // env is a running cluster with a ledger.

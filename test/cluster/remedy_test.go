@@ -1,6 +1,7 @@
 package cluster_test
 
 import (
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -13,6 +14,7 @@ import (
 
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
+	"github.com/naradctl/naradctl-plane/test/rig/need"
 	"github.com/naradctl/naradctl-plane/test/rig/remedy"
 )
 
@@ -78,7 +80,9 @@ func (e *env) problem(cause, text string) *problem {
 	e.Logf("%s: %s; next: %s", cause, p.GetText(), p.GetNextCommand())
 	e.must(remedy.Check(p.StatusFinding))
 	e.Cleanup(func() {
-		if followed := p.gone && (p.ran || p.GetNextCommand() == ""); !followed && !e.Failed() {
+		if p.gone && (p.ran || p.GetNextCommand() == "") {
+			e.must(remedy.Followed(cause))
+		} else if !e.Failed() {
 			e.Errorf("the remedy for %s was not followed to recovery", cause)
 		}
 	})
@@ -189,7 +193,32 @@ func matchesIn(t *testing.T, glob, pattern string) (out []string) {
 	return out
 }
 
-// The causes are read from their declarations, so a new one cannot be left out of a list.
+// needRemedies are the causes that TestEveryCauseHasATestedRemedy has found.
+var needRemedies []string
+
+// withRemedyCheck runs the tests. If the full suite passes without a filter, the remedy of every cause must also have
+// been followed.
+type withRemedyCheck struct{ *testing.M }
+
+func (m withRemedyCheck) Run() (code int) {
+	flag.Parse()
+	isSet := func(name string) bool { return flag.Lookup(name).Value.String() != "" }
+	if !need.FullSuite() || slices.ContainsFunc([]string{"test.run", "test.skip", "test.list"}, isSet) {
+		return m.M.Run()
+	}
+	followed, err := remedy.Record(func() { code = m.M.Run() })
+	if err == nil && code == 0 {
+		err = remedy.CheckCoverage(needRemedies, followed)
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "FAIL:", err)
+		return 1
+	}
+	return code
+}
+
+// The causes are read from their declarations, so a new one cannot be left out of a list. This test finds a missing
+// test early, in the source. withRemedyCheck verifies that the tests ran.
 func TestEveryCauseHasATestedRemedy(t *testing.T) {
 	// These drain blockers resolve automatically or wait on purpose, and status does not list them as problems.
 	transient := []string{"not_reported", "ingress", "accepts_records", "quarantine", "auditing", "cutover",
@@ -204,6 +233,7 @@ func TestEveryCauseHasATestedRemedy(t *testing.T) {
 			if slices.Contains(transient, cause) || slices.Contains(details, cause) {
 				continue
 			}
+			needRemedies = append(needRemedies, cause)
 			if !slices.Contains(tested, cause) {
 				t.Errorf("no test follows the remedy for %s: use env.problem", cause)
 			}

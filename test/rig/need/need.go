@@ -12,12 +12,13 @@ import (
 // FullSuiteVariable is the environment variable that selects the full suite. The Makefile sets it.
 const FullSuiteVariable = "NARADCTL_TEST_ALL"
 
-func fullSuite() bool { return os.Getenv(FullSuiteVariable) != "" }
+// FullSuite reports whether the full suite is running.
+func FullSuite() bool { return os.Getenv(FullSuiteVariable) != "" }
 
 // Slow marks a test that takes too long for `make test`. It runs in the full suite, and when -run selects it.
 func Slow(t testing.TB) {
 	t.Helper()
-	if run := flag.Lookup("test.run"); !fullSuite() && (run == nil || run.Value.String() == "") {
+	if run := flag.Lookup("test.run"); !FullSuite() && (run == nil || run.Value.String() == "") {
 		t.Skip("slow: select it with -run, or run `make test-all`")
 	}
 }
@@ -36,7 +37,7 @@ func Available(t testing.TB, what string, err error) {
 	t.Helper()
 	switch {
 	case err == nil:
-	case fullSuite():
+	case FullSuite():
 		t.Fatalf("the full suite needs %s: %v", what, err)
 	default:
 		t.Skipf("needs %s: %v", what, err)

@@ -1,9 +1,12 @@
 package remedy
 
 import (
+	"strings"
 	"testing"
 
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
 func TestOnlyRemediesPass(t *testing.T) {
@@ -26,5 +29,19 @@ func TestOnlyRemediesPass(t *testing.T) {
 		if err := Check(&planev1.StatusFinding{Cause: tc.cause, NextCommand: tc.next}); (err == nil) != tc.passes {
 			t.Errorf("%s with %q: %v", tc.cause, tc.next, err)
 		}
+	}
+}
+
+func TestCoverageNamesRemediesThatWereNotFollowed(t *testing.T) {
+	must.OK(t, Followed("damaged")) // before the recording
+	followed, err := Record(func() { must.OK(t, Followed("paused")) })
+	must.OK(t, err)
+	must.OK(t, CheckCoverage([]string{"paused"}, followed))
+	err = CheckCoverage([]string{"pinned", "paused", "damaged", "pinned"}, followed)
+	if err == nil || !strings.HasSuffix(err.Error(), "for damaged, pinned") {
+		t.Errorf("got %v, want damaged and pinned", err)
+	}
+	if CheckCoverage(nil, followed) == nil {
+		t.Error("a run that required no remedy passes")
 	}
 }
