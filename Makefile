@@ -247,7 +247,7 @@ planted-sim: ## the bugs of the simulation; PLANTED="-only NAME" selects some
 
 .PHONY: planted-copies
 planted-copies: ## the bugs in the copy paths, on real processes; BUGS=pattern selects some
-	@$(GO) test -vet=off -count=1 -timeout 30m -parallel $(PARALLEL) -v -run 'TestCopies/$(if $(BUGS),($(BUGS)))' ./test/planted
+	@$(FULL_SUITE) $(GO) test -vet=off -count=1 -timeout 30m -parallel $(PARALLEL) -v -run 'TestCopies/$(if $(BUGS),($(BUGS)))' ./test/planted
 
 PLANTED_SHORT = flip-before-sync,hwm-not-recovered,snapshot-without-outcomes,retention-too-early,registration-clears-draining,read-without-barrier,absent-topic-presumed-deleted,direct-failure-acknowledged
 PLANTED_COPIES_SHORT = control-log|control-tree|source-sends-wrong-value|staging-drops-keys|digests-trust-size|listing-exposes-private-file|control-redis|relay-shares-buffer|redis-position-before-freeze
@@ -271,7 +271,7 @@ LONG = ^($(shell paste -sd '|' test/cluster/long-tests))$$
 .PHONY: cluster
 cluster: build build-faults ## run the tests on real processes, except those of cluster-long
 	@$(FULL_SUITE) $(TEST_BINARIES) \
-	$(GO) test -vet=off -count=1 -timeout 60m -parallel $(PARALLEL) -skip '$(LONG)' $(or $(ONLY),./test/cluster ./test/cluster/chaos ./test/demo ./test/figures ./test/released ./test/stores)
+	$(GO) test -vet=off -count=1 -timeout 60m -parallel $(PARALLEL) -skip '$(LONG)' $(or $(ONLY),./test/cluster ./test/cluster/chaos ./test/demo ./test/figures ./test/released ./test/rig/fabric ./test/rig/mounts ./test/stores)
 
 .PHONY: cluster-long
 cluster-long: build build-faults ## run the tests in test/cluster/long-tests, which take about a minute each

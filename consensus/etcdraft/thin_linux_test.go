@@ -16,9 +16,6 @@ import (
 // durable, so the batch must survive a power cut. The disk and page cache are real.
 func TestC51ReadAfterAFailedSync(t *testing.T) {
 	thin := mounts.NewThin(t)
-	if thin == nil {
-		return
-	}
 	dir := filepath.Join(thin.Dir, "wal")
 	open := func() etcdraft.LogStore {
 		t.Helper()

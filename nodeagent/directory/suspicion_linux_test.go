@@ -153,15 +153,15 @@ func TestI9EvidenceKeepsAServiceDown(t *testing.T) {
 	}
 }
 
-// withoutBirthTimes mounts an ext4 whose inodes are too small for birth times. It returns "" if that is impossible.
+// withoutBirthTimes mounts an ext4 whose inodes are too small for birth times.
 func withoutBirthTimes(t *testing.T) string {
 	dir := t.TempDir()
 	out, err := exec.Command("sh", "-ec", `mkfs.ext4 -q -I 128 "$0" 8M; mount -o loop "$0" "$1"`,
 		filepath.Join(t.TempDir(), "disk"), dir).CombinedOutput()
 	if err != nil {
-		t.Logf("NOT SHOWN HERE: this needs root, mkfs.ext4 and a loop device: %v: %s", err, out)
-		return ""
+		err = fmt.Errorf("%w: %s", err, out)
 	}
+	need.Available(t, "ext4 on a loop device", err)
 	t.Cleanup(func() { must.OK(t, unix.Unmount(dir, unix.MNT_DETACH)) })
 	return dir
 }
@@ -194,11 +194,7 @@ func TestI9UnknownBirthTimesProveNothing(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			root := withoutBirthTimes(t)
-			if root == "" {
-				return
-			}
-			s := newSpool(t, root, "")
+			s := newSpool(t, withoutBirthTimes(t), "")
 			_, err := s.ConfirmCopy(t.Context(), part, 8, 0)
 			must.OK(t, err)
 			disturb(s)

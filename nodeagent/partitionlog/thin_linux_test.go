@@ -29,9 +29,6 @@ func TestI2AckedAfterAFailedWrite(t *testing.T) {
 	}{{"in one process", false}, {"after a restart", true}} {
 		t.Run(tc.what, func(t *testing.T) {
 			thin := mounts.NewThin(t)
-			if thin == nil {
-				return
-			}
 			dir := filepath.Join(thin.Dir, "d")
 			s := openReal(t, dir)
 			l := openPart(t, s)
@@ -72,9 +69,6 @@ func TestI2AckedAfterAFailedWrite(t *testing.T) {
 // once, to awaitWriteback and not to the later sync.
 func TestI5LostWriteback(t *testing.T) {
 	thin := mounts.NewThin(t)
-	if thin == nil {
-		return
-	}
 	src := openReal(t, t.TempDir())
 	defer src.Shutdown() //nolint:errcheck // The source is not under test.
 	l := openPart(t, src)

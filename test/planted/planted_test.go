@@ -3,6 +3,8 @@ package planted
 import (
 	"os"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -15,6 +17,25 @@ func TestEveryBugApplies(t *testing.T) {
 	for _, bug := range set.Bugs {
 		if scenarios[bug.Scenario] == nil {
 			t.Errorf("bug %s has the unknown scenario %s", bug.Name, bug.Scenario)
+		}
+	}
+}
+
+// go test passes if its pattern selects nothing, so a renamed bug would silently leave the sample.
+func TestTheSampleNamesExistingRuns(t *testing.T) {
+	set, err := Load("../..")
+	must(t, err)
+	makefile, err := os.ReadFile("../../Makefile")
+	must(t, err)
+	sample := regexp.MustCompile(`(?m)^PLANTED_COPIES_SHORT = (.+)$`).FindSubmatch(makefile)
+	if sample == nil {
+		t.Fatal("the Makefile has no PLANTED_COPIES_SHORT")
+	}
+	for name := range strings.SplitSeq(string(sample[1]), "|") {
+		scenario, control := strings.CutPrefix(name, "control-")
+		isControl := control && scenarios[scenario] != nil
+		if !isControl && !slices.ContainsFunc(set.Bugs, func(b Bug) bool { return b.Name == name }) {
+			t.Errorf("PLANTED_COPIES_SHORT names %s, which is neither a bug nor a control run", name)
 		}
 	}
 }

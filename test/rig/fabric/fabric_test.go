@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
 // With one of these variables set, the test binary acts as a host's echo server or as its client.
@@ -187,13 +189,12 @@ func (l *lab) checkFaults() {
 // TestProxyFaults needs no privileges.
 func TestProxyFaults(t *testing.T) { newLab(t, NewProxies(1)).checkFaults() }
 
-// TestNamespaceFaults reruns itself in a private network namespace, if permitted.
+// TestNamespaceFaults reruns itself in a private network namespace.
 func TestNamespaceFaults(t *testing.T) {
 	if !Isolated() {
 		code, err := Isolate("-test.run=^TestNamespaceFaults$", "-test.v")
-		if err != nil {
-			t.Logf("NOT SHOWN HERE: %v", err)
-		} else if code != 0 {
+		need.Available(t, "namespaces", err)
+		if code != 0 {
 			t.Errorf("in a network of its own it ended with code %d, see above", code)
 		}
 		return
@@ -201,8 +202,7 @@ func TestNamespaceFaults(t *testing.T) {
 	n, err := NewNamespaces(1)
 	if err != nil {
 		if strings.Contains(err.Error(), "operation not permitted") || os.IsNotExist(err) {
-			t.Logf("NOT SHOWN HERE: %v", err)
-			return
+			need.Available(t, "namespaces", err)
 		}
 		t.Fatal(err)
 	}

@@ -13,22 +13,21 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/naradctl/naradctl-plane/test/rig/must"
+	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
 func TestLinkDelaysTheHandshakeAndCarriesAStream(t *testing.T) {
 	if !Isolated() {
 		code, err := Isolate("-test.run=^"+t.Name()+"$", "-test.v")
-		if err != nil {
-			t.Logf("NOT SHOWN HERE: %v", err)
-		} else if code != 0 {
+		need.Available(t, "namespaces", err)
+		if code != 0 {
 			t.Errorf("the isolated test exited with %d", code)
 		}
 		return
 	}
 	link, err := NewLink()
 	if errors.Is(err, fs.ErrPermission) || errors.Is(err, fs.ErrNotExist) {
-		t.Logf("NOT SHOWN HERE: %v", err)
-		return
+		need.Available(t, "a TUN device", err)
 	}
 	must.Do(err)
 	defer func() { must.Do(link.Close()) }()

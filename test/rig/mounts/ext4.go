@@ -17,7 +17,7 @@ type Ext4 struct {
 	image string
 }
 
-// NewExt4 mounts one until the test ends. It skips the test if that is not possible.
+// NewExt4 mounts one until the test ends. It needs root, loop devices and mkfs.ext4.
 func NewExt4(t testing.TB) *Ext4 {
 	t.Helper()
 	d := &Ext4{Small: &Small{t.TempDir(), t}, image: filepath.Join(t.TempDir(), "disk")}

@@ -22,6 +22,8 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fs"
 	"github.com/hanwen/go-fuse/v2/fuse"
+
+	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
 // Faults selects a disk's faults. The zero value is a healthy disk.
@@ -413,11 +415,10 @@ func (f *FS) PowerCut() error {
 }
 
 // NewFaulty mounts a file system with injectable faults until the test ends, and returns it with its mount point.
-// Without FUSE the test is skipped.
+// It needs FUSE.
 func NewFaulty(t testing.TB) (*FS, string) {
-	if err := Unavailable(); err != nil {
-		t.Skip(err)
-	}
+	t.Helper()
+	need.Available(t, "FUSE", Unavailable())
 	dir := t.TempDir()
 	disk, err := Mount(t.TempDir(), dir)
 	if err != nil {

@@ -8,17 +8,16 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
-// mount mounts a fresh directory. If mounting is not possible, it logs the reason and returns nil.
+// mount mounts a fresh directory.
 func mount(t *testing.T) (*FS, string) {
 	t.Helper()
 	at := filepath.Join(t.TempDir(), "mnt")
 	f, err := Mount(t.TempDir(), at)
-	if err != nil {
-		t.Logf("NOT SHOWN HERE: %v", err)
-		return nil, ""
-	}
+	need.Available(t, "FUSE", err)
 	t.Cleanup(func() {
 		if err := f.Unmount(); err != nil {
 			t.Error(err)
@@ -39,9 +38,6 @@ func write(at, name string) error {
 // TestDiskFaults checks that a writer sees each fault, and no longer sees it once it is removed.
 func TestDiskFaults(t *testing.T) {
 	f, at := mount(t)
-	if f == nil {
-		return
-	}
 	if err := write(at, "good"); err != nil {
 		t.Fatal(err)
 	}
@@ -95,9 +91,6 @@ func TestDiskFaults(t *testing.T) {
 // rewritten.
 func TestPowerCut(t *testing.T) {
 	f, at := mount(t)
-	if f == nil {
-		return
-	}
 	path := filepath.Join(at, "file")
 	put := func(text string, off int64) (write, sync error) {
 		t.Helper()
@@ -151,9 +144,6 @@ func TestPowerCut(t *testing.T) {
 // TestSignalsDoNotEndASync: a sync that waits while signals arrive succeeds in the end, as on a local disk.
 func TestSignalsDoNotEndASync(t *testing.T) {
 	f, at := mount(t)
-	if f == nil {
-		return
-	}
 	open, err := os.Create(filepath.Join(at, "open"))
 	if err != nil {
 		t.Fatal(err)

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
 // Thin is ext4 on a thin-provisioned loop device. While the backing store is full, writes to unallocated blocks fail
@@ -27,7 +29,7 @@ const (
 )
 
 // NewThin creates a Thin and mounts it until the test ends, when no file in it may be open. It needs root, loop devices
-// and mkfs.ext4. If one is missing, it logs the reason and returns nil.
+// and mkfs.ext4.
 func NewThin(t testing.TB) *Thin {
 	t.Helper()
 	pool, err := newSmall(t, thinBackingSize)
@@ -35,10 +37,7 @@ func NewThin(t testing.TB) *Thin {
 	if err == nil {
 		err = thin.mount()
 	}
-	if err != nil {
-		t.Logf("NOT SHOWN HERE: %v", err)
-		return nil
-	}
+	need.Available(t, "ext4 on a loop device", err)
 	return thin
 }
 
