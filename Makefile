@@ -157,7 +157,7 @@ test-all: need ## run everything that CI runs; as root on Debian it installs the
 
 .PHONY: test-rest
 test-rest: need ## run what make test leaves out
-	@$(MAKE) --no-print-directory lint unit planted-short model-short cluster clients console-test upgrade-short cross
+	@$(MAKE) --no-print-directory lint unit planted-short model-short cluster clients console-test upgrade cross
 
 .PHONY: need
 need: ## install the test dependencies, or print how to
@@ -283,13 +283,17 @@ host-faults: build build-faults ## strike each role of a move with each ordinary
 	$(FULL_SUITE) $(TEST_BINARIES) \
 	$(GO) test -vet=off -count=1 -timeout 60m -parallel $(PARALLEL) -run TestHostFaults ./test/cluster -all-host-faults
 
-.PHONY: upgrade
-upgrade: build ## test a rolling upgrade from each release under load (needs git history)
-	@$(GO) run ./test/released upgrade -present $(BIN)/naradctl-plane $(UPGRADE)
+# A release never changes, so it is built once.
+$(BIN)/releases/%:
+	RELEASE=$* test/released/build.sh $@
 
-.PHONY: upgrade-short
-upgrade-short: ## the same from the oldest and the latest release
-	@$(MAKE) --no-print-directory upgrade UPGRADE=-short
+.PHONY: upgrade-build
+upgrade-build: $(addprefix $(BIN)/releases/,$(shell cat test/released/RELEASES)) ## build each release in bin/releases (needs git history)
+	@$(GO) build -o $(BIN)/released ./test/released
+
+.PHONY: upgrade
+upgrade: build upgrade-build ## test a rolling upgrade from each release under load; UPGRADE="-parallel 1" runs one at a time
+	@$(BIN)/released upgrade -present $(BIN)/naradctl-plane -releases $(BIN)/releases $(UPGRADE)
 
 D ?= 10m
 .PHONY: chaos

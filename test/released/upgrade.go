@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -24,8 +25,6 @@ const (
 	partitions = 9
 	// waitTimeout is the timeout of every wait. It is generous, for slow machines.
 	waitTimeout = 60 * time.Second
-	// noHistory is the exit code of build.sh in a clone without the released commit.
-	noHistory = 3
 	// refused is the exit code of a command that the cluster declined without changing anything.
 	refused = 3
 )
@@ -35,15 +34,18 @@ var releases string
 
 // upgradeAll upgrades two clusters per release under load: one with the leader last, and one with the leader first
 // and TLS. Some daemons are downgraded along the way. A third cluster keeps its released agents and adds partitions.
-// Releases are built from git history; one that a shallow clone lacks is reported as not tested.
 func upgradeAll(ctx context.Context, args []string) error {
 	flags := flag.NewFlagSet("upgrade", flag.ExitOnError)
 	present := flags.String("present", "bin/naradctl-plane", "the present version's `binary`")
-	old := flags.String("released", "", "the released version's `binary`, instead of one from history")
+	old := flags.String("released", "", "upgrade only from this `binary`")
+	built := flags.String("releases", "bin/releases", "the `directory` with a binary for each release")
 	keep := flags.Bool("keep", false, "keep the directories, for a look")
 	secured := flags.Bool("tls", false, "use TLS with the leader last, too")
-	short := flags.Bool("short", false, "upgrade only from the oldest and the latest release")
+	parallel := flags.Int("parallel", 3, "how many releases are tested at a time")
 	_ = flags.Parse(args) // exits on an error
+	if *old == "" {
+		return upgradeFromEach(ctx, *built, max(*parallel, 1), args)
+	}
 	dir, err := os.MkdirTemp("", "naradctl-plane-upgrade-")
 	if err != nil {
 		return err
@@ -53,34 +55,40 @@ func upgradeAll(ctx context.Context, args []string) error {
 	} else {
 		defer os.RemoveAll(dir)
 	}
-	if *old != "" {
-		return upgradeFrom(ctx, *old, *present, dir, *secured)
+	return upgradeFrom(ctx, *old, *present, dir, *secured)
+}
+
+// upgradeFromEach reruns this program with args for each release's binary in dir. It prints a release's output when its
+// test ends, so that outputs do not interleave.
+func upgradeFromEach(ctx context.Context, dir string, parallel int, args []string) error {
+	self, err := os.Executable()
+	if err != nil {
+		return err
 	}
 	commits := strings.Fields(releases)
-	if *short {
-		commits = []string{commits[0], commits[len(commits)-1]}
+	failures := make([]error, len(commits))
+	var group errgroup.Group
+	group.SetLimit(parallel)
+	for i, commit := range commits {
+		group.Go(func() error {
+			began, binary := time.Now(), filepath.Join(dir, commit)
+			cmd := exec.CommandContext(ctx, self, slices.Concat([]string{"upgrade", "-released", binary}, args)...)
+			cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // it must stop its daemons
+			out, err := cmd.CombinedOutput()
+			fmt.Printf("upgrade from %s, in %s:\n%s", commit, time.Since(began).Round(time.Second), out)
+			if err != nil {
+				failures[i] = fmt.Errorf("upgrade from %s: %w", commit, err)
+			}
+			return nil
+		})
 	}
-	for _, commit := range commits {
-		fmt.Println("upgrading from", commit)
-		binary := filepath.Join(dir, "released-"+commit)
-		build := exec.CommandContext(ctx, "test/released/build.sh", binary)
-		build.Env = append(os.Environ(), "RELEASE="+commit)
-		out, err := build.CombinedOutput()
-		if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == noHistory {
-			fmt.Printf("upgrade: not tested: %s", out)
-			continue
-		}
-		if err != nil {
-			return fmt.Errorf("build release %s: %w\n%s", commit, err, out)
-		}
-		if err := upgradeFrom(ctx, binary, *present, filepath.Join(dir, commit), *secured); err != nil {
-			return fmt.Errorf("from %s: %w", commit, err)
-		}
-	}
-	return nil
+	return errors.Join(group.Wait(), errors.Join(failures...))
 }
 
 func upgradeFrom(ctx context.Context, old, present, dir string, secured bool) error {
+	if _, err := os.Stat(old); err != nil {
+		return fmt.Errorf("%w (make upgrade-build builds the releases)", err)
+	}
 	sum := verdict{}
 	for _, leaderFirst := range []bool{false, true} {
 		u := &upgrade{
