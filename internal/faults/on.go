@@ -120,11 +120,19 @@ func record(path string, e Event) error {
 // wallStep is the offset of Now, in seconds.
 var wallStep atomic.Int64
 
-// setWallStep offsets Now. With the clock tag it offsets time.Now instead, which affects the whole process.
-var setWallStep = wallStep.Store
+// patchedClock is set by test/cluster/chaos/clock.sh, which links a time.Now that adds wallStepSeconds to the wall
+// clock of the whole process. The monotonic clock is unaffected, as when an administrator sets the time.
+var patchedClock string
+
+func wallStepSeconds() int64 { return wallStep.Load() }
 
 // Now returns the time by which records expire. A test can offset it.
-func Now() time.Time { return time.Now().Add(time.Duration(wallStep.Load()) * time.Second) }
+func Now() time.Time {
+	if patchedClock != "" {
+		return time.Now()
+	}
+	return time.Now().Add(time.Duration(wallStepSeconds()) * time.Second)
+}
 
 // Handler serves /debug/faults. GET lists the hits by point, POST arms one fault, and DELETE disarms all faults and
 // releases blocked calls. PUT offsets the wall clock with {"wall_step_seconds": N}.
@@ -152,7 +160,7 @@ func Handler() http.Handler {
 				http.Error(w, err.Error(), http.StatusBadRequest)
 				return
 			}
-			setWallStep(c.Seconds)
+			wallStep.Store(c.Seconds)
 		case http.MethodDelete:
 			armed.Lock()
 			defer armed.Unlock()
