@@ -118,11 +118,14 @@ func TestI1AssignmentsAreLinearizable(t *testing.T) {
 	stop()
 	wg.Wait()
 	all, unknown := c.register.Len()
-	faults, undecided := c.register.Check(30 * time.Second)
+	faults, undecided := c.register.Check(history.SearchLimit)
 	if all == unknown {
 		t.Error("nothing was answered: the test showed nothing")
 	}
-	t.Logf("%d operations, %d of them without an answer; %d histories took too long to judge", all, unknown, undecided)
+	t.Logf("%d operations, %d of them without an answer", all, unknown)
+	if undecided > 0 {
+		t.Errorf("the linearizability of %d histories is undecided", undecided)
+	}
 	for _, f := range faults {
 		t.Errorf("linearizable: %s", f)
 	}

@@ -174,7 +174,7 @@ func (o *operator) reader(p *proc) {
 
 // checkLinear checks that all recorded histories are linearizable.
 func (w *World) checkLinear() {
-	faults, undecided := w.register.Check(5 * time.Second)
+	faults, undecided := w.register.Check(history.SearchLimit)
 	for _, f := range faults {
 		w.violated("linearizable", "%s", f)
 	}

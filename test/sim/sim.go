@@ -63,7 +63,7 @@ type Result struct {
 	Reboots int
 	// Reused counts the moves that took data from an old copy, and PassedOn those that got an ended move's.
 	Reused, PassedOn int
-	// Undecided counts the assignment histories whose linearizability check timed out.
+	// Undecided counts the assignment histories whose linearizability check reached its limit.
 	Undecided int
 	// Restores counts the restores of the controllers.
 	Restores int

@@ -81,7 +81,7 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 	warm, restored, damages, repairs, cutovers := 0, 0, 0, 0, 0
 	reused, passedOn := 0, 0
 	added, regrown, reboots, covered := 0, 0, 0, map[string]int{}
-	violations, acked, flips, forced, taken, returned, resets, carried, undecided := 0, 0, 0, 0, 0, 0, 0, 0, 0
+	violations, acked, flips, forced, taken, returned, resets, carried := 0, 0, 0, 0, 0, 0, 0, 0
 	for seed := from; seed < from+uint64(n); seed++ {
 		if *nFlag > 0 && time.Since(said) > 15*time.Second {
 			said = time.Now()
@@ -96,7 +96,7 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 		restored, reboots = restored+res.Restores, reboots+res.Reboots
 		reused, passedOn = reused+res.Reused, passedOn+res.PassedOn
 		added, regrown = added+res.Added, regrown+res.Regrown
-		taken, carried, undecided = taken+res.Taken, carried+res.Carried, undecided+res.Undecided
+		taken, carried = taken+res.Taken, carried+res.Carried
 		returned, resets = returned+res.Returned, resets+res.Resets
 		for what, count := range res.Covered {
 			covered[what] += count
@@ -105,6 +105,9 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 		if *nFlag == 0 && *seedFlag == 0 && seed == from+uint64(n)-1 && n < maxDefaultSeeds &&
 			(len(missingIncidents(covered)) > 0 || reboots == 0) {
 			n++
+		}
+		if res.Undecided > 0 {
+			t.Errorf("seed %d: the linearizability of %d histories is undecided", seed, res.Undecided)
 		}
 		if res.Violation != nil {
 			violations++
@@ -141,8 +144,8 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 		return
 	}
 	t.Logf("%d records acknowledged, %d flips, %d of directories, %d promotions, "+
-		"%d records taken by followers and %d given back, %d resets of groups; %d histories of assignments took too "+
-		"long to judge", acked, flips, carried, forced, taken, returned, resets, undecided)
+		"%d records taken by followers and %d given back, %d resets of groups",
+		acked, flips, carried, forced, taken, returned, resets)
 	t.Logf("%d moves were warm; the controllers were restored %d times", warm, restored)
 	if restored == 0 && n > 10 {
 		t.Error("the simulation did not cover restores")

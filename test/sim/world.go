@@ -64,7 +64,7 @@ type World struct {
 	lineage *lineage
 	// watches records every node's watch events.
 	watches *history.Watches
-	// register records the operations on assignments. undecided counts the histories whose check timed out.
+	// register records the operations on assignments. undecided counts the histories that were too hard to check.
 	register  *register
 	undecided int
 	// faultsOver is set once the fault phase has ended.

@@ -90,9 +90,12 @@ func (r *Assignments) Len() (all, unknown int) {
 	return all, unknown
 }
 
+// SearchLimit is a limit for Check that takes some seconds of CPU time to reach.
+const SearchLimit = 20_000_000
+
 // Check describes each partition whose history is not linearizable, and counts those that could not be decided within
-// limit. Zero means no limit.
-func (r *Assignments) Check(limit time.Duration) (faults []string, undecided int) {
+// limit steps of the model. Unlike a timeout, that limit does not depend on the machine's load.
+func (r *Assignments) Check(limit int) (faults []string, undecided int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var names []string
@@ -116,12 +119,12 @@ func (r *Assignments) Check(limit time.Duration) (faults []string, undecided int
 			}
 		}
 		// Operations with unknown outcomes rarely took effect, so try the cheaper history without them first.
-		if porcupine.CheckOperationsTimeout(m, known, limit) == porcupine.Ok {
+		if search(m, known, limit) == porcupine.Ok {
 			continue
 		}
-		switch porcupine.CheckOperationsTimeout(m, all, limit) {
+		switch search(m, all, limit) {
 		case porcupine.Illegal:
-			faults = append(faults, fmt.Sprintf("%s: %s", q, shortest(m, all)))
+			faults = append(faults, fmt.Sprintf("%s: %s", q, shortest(m, all, limit)))
 		case porcupine.Unknown:
 			undecided++
 		case porcupine.Ok:
@@ -130,8 +133,27 @@ func (r *Assignments) Check(limit time.Duration) (faults []string, undecided int
 	return faults, undecided
 }
 
+// search checks a history within limit steps of the model.
+func search(m porcupine.Model, ops []porcupine.Operation, limit int) porcupine.CheckResult {
+	step, steps := m.Step, 0
+	m.Step = func(state, input, output any) (bool, any) {
+		if steps++; steps > limit {
+			return false, state // rejecting every step ends the search
+		}
+		return step(state, input, output)
+	}
+	linearizable := porcupine.CheckOperations(m, ops)
+	switch {
+	case linearizable:
+		return porcupine.Ok
+	case steps > limit:
+		return porcupine.Unknown
+	}
+	return porcupine.Illegal
+}
+
 // shortest describes the last operations of the shortest prefix that is not linearizable.
-func shortest(m porcupine.Model, ops []porcupine.Operation) string {
+func shortest(m porcupine.Model, ops []porcupine.Operation, limit int) string {
 	ends := make([]int64, 0, len(ops))
 	for _, o := range ops {
 		ends = append(ends, o.Return)
@@ -154,7 +176,7 @@ func shortest(m porcupine.Model, ops []porcupine.Operation) string {
 		return some
 	}
 	i, _ := slices.BinarySearchFunc(ends, true, func(at int64, _ bool) int {
-		if porcupine.CheckOperationsTimeout(m, until(at), time.Second) == porcupine.Illegal {
+		if search(m, until(at), limit/10) == porcupine.Illegal {
 			return 0
 		}
 		return -1

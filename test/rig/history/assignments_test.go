@@ -42,7 +42,7 @@ func check(closed bool, steps []step) []string {
 			p.Done(*s.seen, at(s.to))
 		}
 	}
-	faults, _ := r.Check(0)
+	faults, _ := r.Check(SearchLimit)
 	return faults
 }
 
@@ -143,7 +143,7 @@ func TestFaultNamesTheRead(t *testing.T) {
 	r.Call("t/0", Op{}, at(6)).Done(a2, at(7))
 	r.Call("t/1", Op{}, at(6)).Done(a1, at(7))
 	r.Call("t/1", Op{}, at(8)).Drop()
-	faults, undecided := r.Check(0)
+	faults, undecided := r.Check(SearchLimit)
 	if len(faults) != 1 || undecided != 0 || !strings.HasPrefix(faults[0], "t/0: ") ||
 		!strings.HasSuffix(faults[0], "[4ns..5ns] read: a@1") {
 		t.Fatal(faults, undecided)
@@ -154,3 +154,16 @@ func TestFaultNamesTheRead(t *testing.T) {
 }
 
 func at(i int) time.Duration { return time.Duration(i) }
+
+func TestAnExhaustedSearchIsUndecided(t *testing.T) {
+	const reads = 10
+	r := NewAssignments(true)
+	for i := range time.Duration(reads) {
+		r.Call("t/0", Op{}, 2*i).Done(Value{Owner: "a", Epoch: 1}, 2*i+1)
+	}
+	for limit, want := range map[int]int{reads - 1: 1, reads: 0} {
+		if faults, undecided := r.Check(limit); len(faults) != 0 || undecided != want {
+			t.Errorf("within %d steps: faults %q and %d undecided, want none and %d", limit, faults, undecided, want)
+		}
+	}
+}
