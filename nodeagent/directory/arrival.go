@@ -16,7 +16,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/internal/host/fstree"
@@ -57,8 +56,8 @@ const noInventory = "the store's driver has no inventory"
 
 // recordInventory durably stores the inventory of a proven standby. Its name becomes durable with the copy's record.
 func (s *Store) recordInventory(ctx context.Context, sl *slot, r record) (arrivalKind, error) {
-	d, ok := s.opts.Driver.(driver.Auditor)
-	if !ok {
+	d := s.opts.abilities.Auditor
+	if d == nil {
 		return arrivedUnlisted, nil
 	}
 	inventory, err := d.Inventory(ctx, sl.partition(r))

@@ -92,8 +92,8 @@ func (s *Store) fencedCopy(p cluster.PartitionID, id store.Identity) (driver.Par
 func (s *Store) auditStandby(
 	ctx context.Context, id cluster.TopicID, frozen driver.Partition, inventory []byte, found *mismatches,
 ) error {
-	d, ok := s.opts.Driver.(driver.Auditor)
-	if !ok {
+	d := s.opts.abilities.Auditor
+	if d == nil {
 		return notAuditable(noInventory)
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.opts.DriverTimeout)

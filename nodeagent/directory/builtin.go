@@ -8,10 +8,10 @@ import (
 )
 
 // hooks returns what the driver does beyond the public contract.
-func (o *Options) hooks() contract.Hooks { return contract.HooksOf(o.Driver) }
+func (o *Options) hooks() contract.Hooks { return o.abilities.Hooks }
 
 // extras returns the hooks that only this driver has.
-func (o *Options) extras() contract.Extras { return o.hooks().Extras() }
+func (o *Options) extras() contract.Extras { return o.abilities.Extras }
 
 // paused reports whether the copy's server is alive in the freeze of a warm move.
 func (s *Store) paused(ctx context.Context, sl *slot, r record) (bool, error) {

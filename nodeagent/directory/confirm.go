@@ -9,7 +9,6 @@ import (
 	"os"
 	"slices"
 
-	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 	"github.com/naradctl/naradctl-plane/transfer/store"
@@ -45,7 +44,7 @@ func (s *Store) ConfirmCopy(
 		return store.Confirmation{}, err
 	}
 	probed := false
-	if prober, ok := s.opts.Driver.(driver.Prober); ok {
+	if prober := s.opts.abilities.Prober; prober != nil {
 		err := probe(s.life, prober, sl.partition(r), servers)
 		if probed = err == nil; !probed && !errors.Is(err, errors.ErrUnsupported) {
 			return store.Confirmation{}, err

@@ -140,8 +140,8 @@ func stillFrozen(r record) error {
 
 // driverOffer returns the driver's offer, which is empty if it has no preflight checks.
 func (s *Store) driverOffer(ctx context.Context, p driver.Partition) (driver.Offer, error) {
-	d, ok := s.opts.Driver.(driver.Preflighter)
-	if !ok {
+	d := s.opts.abilities.Preflighter
+	if d == nil {
 		return driver.Offer{}, nil
 	}
 	return s.checkedOffer(d.Offer(ctx, p))
@@ -308,7 +308,7 @@ func (s *Store) selectMethod(
 		return store.Plan{}, err
 	}
 	var local driver.Plan
-	if d, ok := s.opts.Driver.(driver.Preflighter); ok {
+	if d := s.opts.abilities.Preflighter; d != nil {
 		remote := driver.Offer{Plan: driver.Plan(offer.Plan), Bytes: uint64(offer.Bytes), Spec: offer.Spec}
 		local, err = d.Preflight(ctx, sl.partition(record{Name: name, Adopted: dir}), remote)
 		if err != nil && !errors.Is(err, errors.ErrUnsupported) {

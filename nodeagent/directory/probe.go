@@ -66,7 +66,7 @@ type probeState struct {
 // prober finds services that are hung, or that do not stop or restart. It reads the slots and writes only problems: a
 // hung service may be recovering or overloaded, so killing it is the operator's decision.
 type prober struct {
-	driver   driver.Driver
+	driver   driver.Prober // nil if the driver has no probe
 	extras   contract.Extras
 	slots    *slotTable
 	problems *health.Set
@@ -76,7 +76,6 @@ type prober struct {
 func (pr *prober) run(ctx context.Context) {
 	var probes sync.WaitGroup
 	defer probes.Wait()
-	target, _ := pr.driver.(driver.Prober)
 	states := map[*slot]*probeState{}
 	inFlight := make(chan struct{}, maxProbes)
 	for backoff.Sleep(ctx, watchInterval) {
@@ -88,7 +87,7 @@ func (pr *prober) run(ctx context.Context) {
 			pr.checkFreeze(sl, state)
 			pr.checkClose(sl)
 			pr.checkReleased(sl)
-			if target == nil || state.running.Load() || time.Now().Before(state.notBefore) {
+			if pr.driver == nil || state.running.Load() || time.Now().Before(state.notBefore) {
 				continue
 			}
 			r := sl.serving()
@@ -104,7 +103,7 @@ func (pr *prober) run(ctx context.Context) {
 			inFlight <- struct{}{}
 			probes.Go(func() {
 				started := time.Now()
-				pr.recordProbe(sl, state, started, probe(ctx, target, sl.partition(*r), state.servers))
+				pr.recordProbe(sl, state, started, probe(ctx, pr.driver, sl.partition(*r), state.servers))
 				pr.checkWarnings(sl, *r, state.servers)
 				state.running.Store(false)
 				<-inFlight

@@ -52,14 +52,11 @@ func (rs *replicationState) expireIn(d time.Duration) {
 	rs.expires.Store(&at)
 }
 
-func (s *Store) replicates() bool {
-	_, ok := s.opts.Driver.(driver.Replicator)
-	return ok
-}
+func (s *Store) replicates() bool { return s.opts.abilities.Replicator != nil }
 
 func (s *Store) replicator() (driver.Replicator, error) {
-	d, ok := s.opts.Driver.(driver.Replicator)
-	if !ok {
+	d := s.opts.abilities.Replicator
+	if d == nil {
 		return nil, errors.New("the store's driver does not support warm moves")
 	}
 	return d, nil
@@ -130,7 +127,7 @@ func (s *Store) undoReplication(sl *slot) error {
 		return nil
 	}
 	// If the store was reconfigured with a file-only driver, nothing can be undone.
-	if d, ok := s.opts.Driver.(driver.Replicator); ok && !s.names.takenByOther(r.Name, sl.p) {
+	if d := s.opts.abilities.Replicator; d != nil && !s.names.takenByOther(r.Name, sl.p) {
 		ctx, cancel := context.WithTimeout(s.life, undoTimeout)
 		defer cancel()
 		if err := d.StopReplication(ctx, sl.partition(*r)); err != nil {

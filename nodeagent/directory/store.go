@@ -15,6 +15,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/drivers/contract"
 	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/host/treeaudit"
@@ -74,6 +75,9 @@ type Options struct {
 	Siblings func() []*Store
 	// Unwatched disables background monitoring. The caller must then call Look.
 	Unwatched bool
+
+	// abilities are those of Driver. Open resolves them.
+	abilities contract.Abilities
 }
 
 // holdTime is how long the driver is asked not to rewrite large files. Each manifest renews the hold.
@@ -135,10 +139,11 @@ func Open(opts Options) (*Store, error) {
 	if opts.Maintenance == nil {
 		opts.Maintenance = func() bool { return false }
 	}
+	opts.abilities = contract.Resolve(opts.Driver)
 	s := &Store{opts: opts, log: opts.Log, root: rootDir(opts.Dir)}
 	s.slots.root = s.root
 	s.supervisor = supervisor{opts: &s.opts, log: s.log}
-	s.prober = prober{driver: opts.Driver, extras: opts.extras(), slots: &s.slots, problems: &s.problems}
+	s.prober = prober{driver: opts.abilities.Prober, extras: opts.extras(), slots: &s.slots, problems: &s.problems}
 	s.life, s.end = context.WithCancel(context.Background())
 	if err := s.load(); err != nil {
 		return nil, fmt.Errorf("open the store in %s: %w", opts.Dir, err)

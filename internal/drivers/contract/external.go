@@ -9,14 +9,6 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
 
-// HooksOf returns the hooks of any driver. Those of a driver that is not built in do nothing.
-func HooksOf(d driver.Driver) Hooks {
-	if builtin, ok := d.(Hooks); ok {
-		return builtin
-	}
-	return external{d}
-}
-
 // external has the no-op of every hook. It is unexported so that no driver can embed it.
 type external struct{ driver.Driver }
 
