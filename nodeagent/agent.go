@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/lineage"
 	"github.com/naradctl/naradctl-plane/internal/pacing"
 	"github.com/naradctl/naradctl-plane/internal/rpc/access"
@@ -85,27 +86,28 @@ type Deps struct {
 // Agent runs one node. Call New, Attach, Run (once) and Close, in that order. All other methods are safe for concurrent
 // use.
 type Agent struct {
-	cfg        Config
-	deps       Deps
-	log        *zap.Logger
-	db         *DB
-	store      *stores.Stores
-	holds      *holds
-	deletions  *deletionLog
-	offline    *offlineWrites
-	generation *generation
-	client     *Client
-	control    control
-	peers      *http.Client
-	sources    *failover.Conns
-	session    *session
-	source     *transfer.Source
-	mover      *transfer.Mover
-	reclaimer  *transfer.Reclaimer
-	plane      Plane
-	rec        *reconciler
-	reporter   reporter
-	watches    []*watcher
+	cfg            Config
+	deps           Deps
+	log            *zap.Logger
+	db             *DB
+	store          *stores.Stores
+	holds          *holds
+	deletions      *deletionLog
+	offline        *offlineWrites
+	generation     *generation
+	client         *Client
+	control        control
+	peers          *http.Client
+	sources        *failover.Conns
+	session        *session
+	source         *transfer.Source
+	mover          *transfer.Mover
+	reclaimer      *transfer.Reclaimer
+	plane          Plane
+	planeAbilities extension.PlaneAbilities
+	rec            *reconciler
+	reporter       reporter
+	watches        []*watcher
 
 	rollback     rollbackRecovery
 	offlineStart offlineStart
@@ -378,7 +380,9 @@ func (a *Agent) baseURL(address string) string {
 }
 
 // Attach gives the agent its data plane. Call it before Run.
-func (a *Agent) Attach(p Plane) { a.plane = p }
+func (a *Agent) Attach(p Plane) {
+	a.plane, a.planeAbilities = p, extension.ResolvePlane(p.Ingress, p.Routes)
+}
 
 // Pebble returns the agent's database, which the ingress queue uses under IngressPrefix. It is open until Close.
 func (a *Agent) Pebble() *pebble.DB { return a.db.Pebble() }

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/transfer"
@@ -81,7 +80,7 @@ func (a *Agent) claims() (claims []*planev1.CopyClaim, present map[cluster.Topic
 		return nil, nil, err
 	}
 	present = map[cluster.TopicID]bool{}
-	if ingress, ok := a.plane.Ingress.(extension.Ingress); ok {
+	if ingress := a.planeAbilities.Ingress; ingress != nil {
 		present = ingress.QueuedTopics()
 	}
 	claims, err = Claims(a.db, a.source, copies, present)

@@ -12,7 +12,6 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/copies"
 	"github.com/naradctl/naradctl-plane/internal/destroy"
-	"github.com/naradctl/naradctl-plane/internal/extension"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/transfer"
 	"github.com/naradctl/naradctl-plane/transfer/store"
@@ -113,7 +112,7 @@ func (a *Agent) remove(ctx context.Context, c store.Copy) (refusal string, _ err
 	if err != nil || refusal != "" {
 		return refusal, err
 	}
-	if ingress, ok := a.plane.Ingress.(extension.Ingress); ok && isQueue(c) {
+	if ingress := a.planeAbilities.Ingress; ingress != nil && isQueue(c) {
 		if !ingress.DiscardQueue(c.Partition) {
 			return topicRecovered, nil
 		}

@@ -11,7 +11,6 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/host/diskspace"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -170,7 +169,7 @@ func (d arrivalDisks) Shared(p, q cluster.PartitionID) bool {
 
 // undelivered returns the longest queues of records that cannot be delivered.
 func (a *Agent) undelivered() (queues []*planev1.QueuedRecords) {
-	if ingress, ok := a.plane.Ingress.(extension.Ingress); ok {
+	if ingress := a.planeAbilities.Ingress; ingress != nil {
 		ingress.Undelivered(func(p cluster.PartitionID, records uint64, bytes cluster.Bytes) {
 			queues = append(queues,
 				&planev1.QueuedRecords{Partition: wire.PartitionToProto(p), Records: records, Bytes: uint64(bytes)})

@@ -16,7 +16,6 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/host/diskspace"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
@@ -58,7 +57,7 @@ func (a *Agent) checkAdmission() (health.Cause, error) {
 	if err := a.deps.Room(); err != nil {
 		return health.DiskFull, err
 	}
-	if ingress, ok := a.plane.Ingress.(extension.Ingress); ok {
+	if ingress := a.planeAbilities.Ingress; ingress != nil {
 		return ingress.CheckAdmission()
 	}
 	return "", nil

@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/extension"
 )
 
 // homePath returns where the data of a service is that is being evacuated from this node. It is zero for any other
@@ -17,13 +16,12 @@ func (a *Agent) homePath(p cluster.PartitionID) cluster.HomePath {
 	if home != a.cfg.NodeID {
 		return cluster.HomePath{}
 	}
-	st, _ := a.store.StoreOf(p) // the move fails without its store
-	services, ok := st.(extension.DirectoryStore)
-	if !ok {
+	st, err := a.store.AbilitiesOf(p)
+	if err != nil || st.Directory == nil { // the move fails without its store
 		return cluster.HomePath{}
 	}
-	dir := services.ChosenDirectory(p)
-	disk := mountPoint(existingAncestor(cmp.Or(dir, services.Root())))
+	dir := st.Directory.ChosenDirectory(p)
+	disk := mountPoint(existingAncestor(cmp.Or(dir, st.Directory.Root())))
 	return cluster.HomePath{Directory: dir, Disk: strings.ToValidUTF8(disk, "?")}
 }
 

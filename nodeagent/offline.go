@@ -12,7 +12,6 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -162,7 +161,7 @@ func (a *Agent) settleOfflineWrites() {
 
 // mayStore reports whether this node has a copy or queued records of a topic, or cannot tell.
 func (a *Agent) mayStore(id cluster.TopicID) bool {
-	if ingress, ok := a.plane.Ingress.(extension.Ingress); ok && ingress.QueuedTopics()[id] {
+	if ingress := a.planeAbilities.Ingress; ingress != nil && ingress.QueuedTopics()[id] {
 		return true
 	}
 	copies, err := a.store.Copies()

@@ -11,7 +11,6 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/copies"
-	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -94,7 +93,7 @@ func (a *Agent) checkOrphans(ctx context.Context, lookups map[cluster.TopicID]lo
 	for _, c := range slices.Concat(stored, queues) {
 		missing[c.Partition.Topic] = true
 	}
-	if ingress, ok := a.plane.Ingress.(extension.Ingress); ok {
+	if ingress := a.planeAbilities.Ingress; ingress != nil {
 		for _, id := range ingress.MissingFollowers() {
 			missing[id] = true
 		}
@@ -137,7 +136,7 @@ func (a *Agent) applyEvidence(id cluster.TopicID, found lookup) {
 	if found.Fate == cluster.FateUnrecorded {
 		return
 	}
-	if ingress, ok := a.plane.Ingress.(extension.Ingress); ok && found.dropsQueue {
+	if ingress := a.planeAbilities.Ingress; ingress != nil && found.dropsQueue {
 		ingress.ConfirmDeleted(id, found.String())
 	}
 	a.forgetUnlisted(id)
@@ -159,7 +158,7 @@ func (a *Agent) dataOfMissingTopics() (stored, queues []store.Copy, err error) {
 	stored = slices.DeleteFunc(stored, func(c store.Copy) bool {
 		return c.Place == store.Staged && !a.mover.MayBeLast(c)
 	})
-	if ingress, ok := a.plane.Ingress.(extension.Ingress); ok {
+	if ingress := a.planeAbilities.Ingress; ingress != nil {
 		for p, size := range ingress.UnroutedQueues() {
 			queues = append(queues, store.Copy{Partition: p, Identity: queueIdentity, Bytes: size})
 		}

@@ -12,7 +12,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/proto/naradplane/v1/planev1connect"
@@ -34,8 +33,8 @@ func (s ownershipService) GetKnownOwners(
 	_ context.Context, req *planev1.GetKnownOwnersRequest,
 ) (*planev1.GetKnownOwnersResponse, error) {
 	res := &planev1.GetKnownOwnersResponse{}
-	routes, ok := s.a.plane.Routes.(extension.OwnerFinder)
-	if origin, _ := s.a.origin(); !ok || origin == "" || string(origin) != req.GetOriginClusterId() {
+	routes := s.a.planeAbilities.Owners
+	if origin, _ := s.a.origin(); routes == nil || origin == "" || string(origin) != req.GetOriginClusterId() {
 		return res, nil
 	}
 	for _, p := range req.GetPartitions() {

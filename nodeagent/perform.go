@@ -172,8 +172,8 @@ func (f *Performer) reopen(p cluster.PartitionID, epoch cluster.Epoch, v transfe
 
 // actOffline performs ActResume or ActYield. The store checks the copy's record again, under its lock.
 func (f *Performer) actOffline(p cluster.PartitionID, act Action) error {
-	st, ok := f.Store.(extension.OfflineStore)
-	if !ok {
+	st := extension.Resolve(f.Store).Offline // a Performer has no constructor, and these actions are rare
+	if st == nil {
 		return cluster.Errorf(cluster.ReasonBlocked, "the store of %s needs the controllers", p)
 	}
 	if act.Kind == ActYield {

@@ -1,5 +1,8 @@
 // Package extension declares the methods that the agent's own components have beyond their released interfaces, which
-// cannot gain methods. A caller finds them by type assertion, because another program may supply its own component.
+// cannot gain methods. Another program may supply components without them, so they are found by type assertion.
+//
+// Those assertions are all in this package. [Resolve] gathers a store's optional interfaces, released or not, into
+// [Abilities], and callers test its fields. Staging directories, holders and data planes have such a value too.
 //
 // Each of the agent's components checks at compile time that it implements its interfaces here, so a renamed method
 // breaks the build instead of disabling a feature. The hooks of drivers are in internal/drivers/contract.
@@ -27,7 +30,13 @@ type Pruner interface {
 	Prune()
 }
 
-// Dispatcher extends a store.PartitionStore that consists of several stores.
+// Composite extends a store.PartitionStore that consists of several stores, and has resolved each of them.
+type Composite interface {
+	// AbilitiesOf returns the abilities of the store that keeps p.
+	AbilitiesOf(p cluster.PartitionID) (*Abilities, error)
+}
+
+// Dispatcher is the form of Composite that another program can implement.
 type Dispatcher interface {
 	// StoreOf returns the store that keeps p, so that callers can use its optional interfaces.
 	StoreOf(p cluster.PartitionID) (store.PartitionStore, error)

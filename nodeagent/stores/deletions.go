@@ -1,6 +1,7 @@
 package stores
 
 import (
+	"cmp"
 	"errors"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -25,10 +26,9 @@ var _ destroy.Restager = (*Stores)(nil)
 
 // Restage implements destroy.Restager.
 func (s *Stores) Restage(p cluster.PartitionID, from, to cluster.MoveID) error {
-	return s.do(p, func(st store.PartitionStore) error {
-		if r, ok := st.(destroy.Restager); ok {
-			return r.Restage(p, from, to)
-		}
-		return errors.ErrUnsupported
-	})
+	st, err := s.of(p)
+	if err != nil || st.Restager == nil {
+		return cmp.Or(err, errors.ErrUnsupported)
+	}
+	return st.Restager.Restage(p, from, to)
 }

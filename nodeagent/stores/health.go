@@ -5,17 +5,16 @@ import (
 	"slices"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/health"
 )
 
 // Problems returns the problems that the stores have detected. It implements health.Reporter.
 func (s *Stores) Problems() (out []health.Problem) {
-	if r, ok := s.log.(health.Reporter); ok {
+	if r := s.log.abilities.Health; r != nil {
 		out = append(out, r.Problems()...)
 	}
 	for _, other := range s.others {
-		if r, ok := other.(health.Reporter); ok {
+		if r := other.abilities.Health; r != nil {
 			out = append(out, r.Problems()...)
 		}
 	}
@@ -30,7 +29,7 @@ func (s *Stores) Roots() []string {
 // ServesIn reports whether the store in the directory root, which Roots lists, has a partition that is open to clients.
 func (s *Stores) ServesIn(root string) bool {
 	for name, dir := range s.RootsByStore() {
-		if other, ok := s.others[name].(extension.DirectoryStore); ok && dir == root && other.Serves() {
+		if dir == root && s.others[name].abilities.Directory.Serves() {
 			return true
 		}
 	}
@@ -41,7 +40,7 @@ func (s *Stores) ServesIn(root string) bool {
 func (s *Stores) RootsByStore() map[string]string {
 	roots := map[string]string{}
 	for name, other := range s.others {
-		if r, ok := other.(extension.DirectoryStore); ok {
+		if r := other.abilities.Directory; r != nil {
 			roots[name] = r.Root()
 		}
 	}
@@ -51,7 +50,7 @@ func (s *Stores) RootsByStore() map[string]string {
 // TrashBytes returns the size of the log's deleted files whose space is not free yet. The other stores list a copy
 // until its files are gone.
 func (s *Stores) TrashBytes() cluster.Bytes {
-	if log, ok := s.log.(extension.TrashMeter); ok {
+	if log := s.log.abilities.Trash; log != nil {
 		return log.TrashBytes()
 	}
 	return 0

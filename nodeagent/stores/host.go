@@ -13,11 +13,13 @@ import (
 
 func (s *Stores) hosted(name string) (extension.DirectoryStore, error) {
 	other, err := s.other(name)
-	h, ok := other.(extension.DirectoryStore)
-	if err == nil && !ok {
-		err = cluster.Invalid("store", "the store %s has no services on this host", name)
+	if err != nil {
+		return nil, err
 	}
-	return h, err
+	if other.abilities.Directory == nil {
+		return nil, cluster.Invalid("store", "the store %s has no services on this host", name)
+	}
+	return other.abilities.Directory, nil
 }
 
 func (h service) FindServers(_ context.Context, req *nodev1.FindServersRequest) (*nodev1.FindServersResponse, error) {

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/extension"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -15,8 +14,8 @@ import (
 // LocalServices describes the services of all stores from local evidence alone, sorted by name.
 func (s *Stores) LocalServices() (out []*nodev1.ManagedService) {
 	for name, other := range s.others {
-		store, ok := other.(extension.DirectoryStore)
-		if !ok {
+		store := other.abilities.Directory
+		if store == nil {
 			continue
 		}
 		for _, local := range store.LocalServices() {

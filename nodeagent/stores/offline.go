@@ -3,7 +3,6 @@ package stores
 import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/extension"
-	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
 var _ extension.OfflineStore = (*Stores)(nil)
@@ -19,11 +18,12 @@ func (s *Stores) Yield(p cluster.PartitionID, owner cluster.NodeID) error {
 }
 
 func (s *Stores) doOffline(p cluster.PartitionID, fn func(extension.OfflineStore) error) error {
-	return s.do(p, func(st store.PartitionStore) error {
-		offline, ok := st.(extension.OfflineStore)
-		if !ok {
-			return cluster.Errorf(cluster.ReasonBlocked, "the store of partition %s needs the controllers", p)
-		}
-		return fn(offline)
-	})
+	st, err := s.of(p)
+	if err != nil {
+		return err
+	}
+	if st.Offline == nil {
+		return cluster.Errorf(cluster.ReasonBlocked, "the store of partition %s needs the controllers", p)
+	}
+	return fn(st.Offline)
 }

@@ -10,7 +10,6 @@ import (
 	"connectrpc.com/connect/v2"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/extension"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -37,12 +36,13 @@ func (h service) InspectDirectory(
 	}
 	var users, hindrances []string
 	partition := cluster.FormatPartition(req.GetTopic(), req.GetIndex())
-	if finder, ok := other.(extension.DirectoryStore); ok && req.GetStandby() {
-		dir, move, followed, err := finder.FindStandby(partition)
+	services := other.abilities.Directory
+	if services != nil && req.GetStandby() {
+		dir, move, followed, err := services.FindStandby(partition)
 		if err != nil {
 			return nil, err
 		}
-		defects, err := finder.StandbyDefects(partition, move)
+		defects, err := services.StandbyDefects(partition, move)
 		if defects != "" {
 			hindrances = []string{"this standby is incomplete, so check it against a backup; its move had reported: " +
 				defects}
@@ -52,17 +52,16 @@ func (h service) InspectDirectory(
 			Hindrances: hindrances,
 		}, err
 	}
-	switch preview, ok := other.(extension.DirectoryStore); {
-	case req.GetRestored() && req.GetReadOnly() && ok:
-		users, hindrances, err = preview.PreviewRestored(ctx, partition, req.GetDirectory())
+	switch {
+	case req.GetRestored() && req.GetReadOnly() && services != nil:
+		users, hindrances, err = services.PreviewRestored(ctx, partition, req.GetDirectory())
 	case req.GetRestored() && !req.GetReadOnly():
 		users, hindrances, err = other.InspectRestored(ctx, partition, req.GetDirectory())
 	default:
 		users, hindrances, err = other.Inspect(ctx, req.GetTopic(), req.GetDirectory())
 	}
-	services, ok := other.(extension.DirectoryStore)
 	return &nodev1.InspectDirectoryResponse{
-		Users: users, Hindrances: hindrances, KeepPath: ok && services.KeepsPath(),
+		Users: users, Hindrances: hindrances, KeepPath: services != nil && services.KeepsPath(),
 	}, err
 }
 
@@ -81,7 +80,7 @@ func (h service) ReleasePartition(
 	}
 	dir, err := other.Release(p)
 	res := &nodev1.ReleasePartitionResponse{Directory: dir}
-	if store, ok := other.(extension.DirectoryStore); ok && err == nil {
+	if store := other.abilities.Directory; store != nil && err == nil {
 		res.Steps = stepsToProto(store.HandOver(p))
 	}
 	return res, err
@@ -106,7 +105,7 @@ func (s *Stores) Released() (dirs []string) {
 }
 
 // other returns the non-log store with the given name.
-func (s *Stores) other(name string) (Other, error) {
+func (s *Stores) other(name string) (otherStore, error) {
 	if o, ok := s.others[name]; ok {
 		return o, nil
 	}
@@ -114,6 +113,6 @@ func (s *Stores) other(name string) (Other, error) {
 	if len(s.others) > 0 {
 		has = strings.Join(slices.Sorted(maps.Keys(s.others)), ", ")
 	}
-	return nil, cluster.Invalid("store", "the agent's configuration has no store %s other than the log; it has %s",
-		name, has)
+	return otherStore{}, cluster.Invalid("store",
+		"the agent's configuration has no store %s other than the log; it has %s", name, has)
 }

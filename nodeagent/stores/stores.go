@@ -15,7 +15,6 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/health"
-	"github.com/naradctl/naradctl-plane/transfer"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -48,11 +47,24 @@ type Other interface {
 	Released() []string
 }
 
+// logStore and otherStore pair a store with its abilities.
+type (
+	logStore struct {
+		Log
+		abilities *extension.Abilities
+	}
+	otherStore struct {
+		Other
+		abilities *extension.Abilities
+	}
+)
+
 // Stores combines all stores of a node. It implements store.PartitionStore and is safe for concurrent use.
 type Stores struct {
-	log    Log
-	others map[string]Other
-	topic  func(cluster.TopicID) (cluster.Topic, bool)
+	log     logStore
+	others  map[string]otherStore
+	nothing *extension.Abilities
+	topic   func(cluster.TopicID) (cluster.Topic, bool)
 	// balanceOff names the stores whose new topics default to balancing off.
 	balanceOff []string
 	recorder   destroy.Recorder
@@ -67,12 +79,28 @@ var (
 	_ destroy.Recorder     = (*Stores)(nil)
 	_ health.Reporter      = (*Stores)(nil)
 	_ extension.CopyFinder = (*Stores)(nil)
+	_ extension.Composite  = (*Stores)(nil)
 	_ extension.Dispatcher = (*Stores)(nil)
 )
 
 // New combines the log with the other stores, given by name. topic looks up a topic in the node's view.
 func New(log Log, others map[string]Other, topic func(cluster.TopicID) (cluster.Topic, bool)) *Stores {
-	return &Stores{log: log, others: others, topic: topic}
+	s := &Stores{
+		log: logStore{log, extension.Resolve(log)}, others: map[string]otherStore{},
+		nothing: extension.Resolve(nothing{log}), topic: topic,
+	}
+	for name, other := range others {
+		s.others[name] = otherStore{other, extension.Resolve(other)}
+	}
+	return s
+}
+
+// Topic returns what the node knows of a topic.
+func (s *Stores) Topic(id cluster.TopicID) (cluster.Topic, bool) {
+	if s.topic == nil {
+		return cluster.Topic{}, false
+	}
+	return s.topic(id)
 }
 
 // DisableBalancing makes new topics of a store default to balancing off. Call it before s is used concurrently.
@@ -84,7 +112,7 @@ func (s *Stores) Keeps() []cluster.NodeStore {
 	for _, name := range slices.Sorted(maps.Keys(s.others)) {
 		if fits, ok := s.others[name].Fits(); ok {
 			kept := cluster.NodeStore{Name: name, Fits: fits, BalanceOff: slices.Contains(s.balanceOff, name)}
-			if checker, ok := s.others[name].(extension.StandbyChecker); ok {
+			if checker := s.others[name].abilities.StandbyChecker; checker != nil {
 				kept.WarmFits = checker.WarmFits(fits)
 			}
 			out = append(out, kept)
@@ -94,29 +122,29 @@ func (s *Stores) Keeps() []cluster.NodeStore {
 }
 
 // of returns the store that keeps p.
-func (s *Stores) of(p cluster.PartitionID) (store.PartitionStore, error) {
+func (s *Stores) of(p cluster.PartitionID) (*extension.Abilities, error) {
 	if len(s.others) == 0 {
-		return s.log, nil
+		return s.log.abilities, nil
 	}
 	if t, ok := s.topic(p.Topic); ok {
 		switch other, ok := s.others[t.Store]; {
 		case t.Store == "":
-			return s.log, nil
+			return s.log.abilities, nil
 		case ok:
-			return other, nil
+			return other.abilities, nil
 		}
 		return nil, cluster.Errorf(cluster.ReasonBlocked,
 			"partition %s is kept by the store %s, which this agent's configuration does not have", p, t.Store)
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.others)) {
-		if copies, err := transfer.CopiesOf(s.others[name], p); err != nil || len(copies) > 0 {
-			return s.others[name], err
+		if copies, err := s.others[name].abilities.CopiesOf(p); err != nil || len(copies) > 0 {
+			return s.others[name].abilities, err
 		}
 	}
-	if copies, err := transfer.CopiesOf(s.log, p); err != nil || len(copies) > 0 {
-		return s.log, err
+	if copies, err := s.log.abilities.CopiesOf(p); err != nil || len(copies) > 0 {
+		return s.log.abilities, err
 	}
-	return nothing{s.log}, nil
+	return s.nothing, nil
 }
 
 // nothing is the placeholder store for a partition that has no local copy and whose topic is not known yet.
@@ -143,12 +171,11 @@ func (s *Stores) Shutdown() error {
 
 // Prune lets the stores release what they keep for partitions that have no copy here.
 func (s *Stores) Prune() {
-	all := []store.PartitionStore{s.log}
-	for _, other := range s.others {
-		all = append(all, other)
+	if pruner := s.log.abilities.Pruner; pruner != nil {
+		pruner.Prune()
 	}
-	for _, st := range all {
-		if pruner, ok := st.(extension.Pruner); ok {
+	for _, other := range s.others {
+		if pruner := other.abilities.Pruner; pruner != nil {
 			pruner.Prune()
 		}
 	}
@@ -156,7 +183,7 @@ func (s *Stores) Prune() {
 
 // Reached calls Log.Reached for a log partition. Other stores have no offsets, so it ignores their partitions.
 func (s *Stores) Reached(p cluster.PartitionID, hwm cluster.Offset, anew bool) error {
-	if st, err := s.of(p); err != nil || st != store.PartitionStore(s.log) {
+	if st, err := s.of(p); err != nil || st != s.log.abilities {
 		return err
 	}
 	return s.log.Reached(p, hwm, anew)
@@ -166,7 +193,7 @@ func (s *Stores) Reached(p cluster.PartitionID, hwm cluster.Offset, anew bool) e
 // other stores, which require reading every changed file.
 func (s *Stores) HasOffsets(p cluster.PartitionID) bool {
 	st, err := s.of(p)
-	return err == nil && st == store.PartitionStore(s.log)
+	return err == nil && st == s.log.abilities
 }
 
 func (s *Stores) Copies() ([]store.Copy, error) {
@@ -190,19 +217,17 @@ func (s *Stores) Copies() ([]store.Copy, error) {
 
 // CopiesOf returns the copies of one partition.
 func (s *Stores) CopiesOf(p cluster.PartitionID) ([]store.Copy, error) {
-	out, err := transfer.CopiesOf(s.log, p)
+	out, err := s.log.abilities.CopiesOf(p)
 	for _, name := range slices.Sorted(maps.Keys(s.others)) {
-		more, oerr := transfer.CopiesOf(s.others[name], p)
+		more, oerr := s.others[name].abilities.CopiesOf(p)
 		out, err = append(out, more...), errors.Join(err, oerr)
 	}
 	return out, err
 }
 
 func (s *Stores) Where(c store.Copy) string {
-	if st, err := s.of(c.Partition); err == nil {
-		if located, ok := st.(store.Located); ok {
-			return located.Where(c)
-		}
+	if st, err := s.of(c.Partition); err == nil && st.Located != nil {
+		return st.Located.Where(c)
 	}
 	return ""
 }
@@ -215,7 +240,7 @@ func (s *Stores) do(p cluster.PartitionID, fn func(store.PartitionStore) error) 
 	if err != nil {
 		return err
 	}
-	return fn(st)
+	return fn(st.Store)
 }
 
 func (s *Stores) Create(p cluster.PartitionID, id store.Identity) error {
@@ -223,14 +248,15 @@ func (s *Stores) Create(p cluster.PartitionID, id store.Identity) error {
 }
 
 func (s *Stores) CreateAt(p cluster.PartitionID, id store.Identity, directory string) error {
-	return s.do(p, func(st store.PartitionStore) error {
-		other, ok := st.(store.Restoring)
-		if !ok {
-			return cluster.Errorf(cluster.ReasonBlocked,
-				"partition %s cannot be created from %s: its store does not use directories", p, directory)
-		}
-		return other.CreateAt(p, id, directory)
-	})
+	st, err := s.of(p)
+	if err != nil {
+		return err
+	}
+	if st.Restoring == nil {
+		return cluster.Errorf(cluster.ReasonBlocked,
+			"partition %s cannot be created from %s: its store does not use directories", p, directory)
+	}
+	return st.Restoring.CreateAt(p, id, directory)
 }
 
 // BeforeOpen makes Open call fn first, with the copy that it opens. service is false for a log. Call it before s is
@@ -240,20 +266,22 @@ func (s *Stores) BeforeOpen(fn func(c store.Copy, epoch cluster.Epoch, service b
 }
 
 func (s *Stores) Open(p cluster.PartitionID, epoch cluster.Epoch) error {
-	return s.do(p, func(st store.PartitionStore) error {
-		if s.beforeOpen != nil {
-			copies, err := transfer.CopiesOf(st, p)
-			if err != nil {
-				return err
-			}
-			for _, c := range copies {
-				if c.Place == store.Active && c.Pending == nil {
-					s.beforeOpen(c, epoch, s.isService(p))
-				}
+	st, err := s.of(p)
+	if err != nil {
+		return err
+	}
+	if s.beforeOpen != nil {
+		copies, err := st.CopiesOf(p)
+		if err != nil {
+			return err
+		}
+		for _, c := range copies {
+			if c.Place == store.Active && c.Pending == nil {
+				s.beforeOpen(c, epoch, s.isService(p))
 			}
 		}
-		return st.Open(p, epoch)
-	})
+	}
+	return st.Store.Open(p, epoch)
 }
 
 // isService reports whether a partition may belong to a store other than the log.
@@ -287,14 +315,13 @@ func (s *Stores) Manifest(p cluster.PartitionID, known []store.File) (store.Mani
 	if err != nil {
 		return store.Manifest{}, err
 	}
-	return st.Manifest(p, known)
+	return st.Store.Manifest(p, known)
 }
 
 // IncrementalManifest implements store.Incremental.
 func (s *Stores) IncrementalManifest(p cluster.PartitionID, known []store.File) (store.Manifest, error) {
-	st, _ := s.of(p) // Manifest reports the error
-	if st, ok := st.(store.Incremental); ok {
-		return st.IncrementalManifest(p, known)
+	if st, _ := s.of(p); st != nil && st.Incremental != nil { // otherwise Manifest reports the error
+		return st.Incremental.IncrementalManifest(p, known)
 	}
 	return s.Manifest(p, known)
 }
@@ -304,7 +331,7 @@ func (s *Stores) OpenFile(p cluster.PartitionID, name string) (store.ReadFile, e
 	if err != nil {
 		return nil, err
 	}
-	return st.OpenFile(p, name)
+	return st.Store.OpenFile(p, name)
 }
 
 func (s *Stores) Freeze(ctx context.Context, p cluster.PartitionID, token store.FreezeToken) error {
@@ -317,7 +344,7 @@ func (s *Stores) Thaw(p cluster.PartitionID, token store.FreezeToken) error {
 
 func (s *Stores) Frozen(p cluster.PartitionID) *store.FreezeToken {
 	if st, err := s.of(p); err == nil {
-		return st.Frozen(p)
+		return st.Store.Frozen(p)
 	}
 	return nil
 }
@@ -327,7 +354,7 @@ func (s *Stores) Stage(ctx context.Context, p cluster.PartitionID, move cluster.
 	if err != nil {
 		return nil, err
 	}
-	return st.Stage(ctx, p, move)
+	return st.Store.Stage(ctx, p, move)
 }
 
 func (s *Stores) Rollback(p cluster.PartitionID, move cluster.MoveID) error {
@@ -357,7 +384,7 @@ func (s *Stores) QuarantinedManifest(p cluster.PartitionID, id store.Identity) (
 	if err != nil {
 		return store.Manifest{}, err
 	}
-	return st.QuarantinedManifest(p, id)
+	return st.Store.QuarantinedManifest(p, id)
 }
 
 func (s *Stores) Delete(p cluster.PartitionID, place store.Place, id store.Identity) error {

@@ -28,6 +28,7 @@ func isForeign(method string) bool {
 // namesakes are the types that have an asserted interface's methods, but are never the subject of that assertion.
 var namesakes = map[string][]string{
 	"internal/health.Reporter":      {"internal/health.Set", "nodeagent.Agent"},
+	"internal/extension.CopyFinder": {"internal/extension.Abilities"},
 	"internal/extension.Pruner":     {"nodeagent/stores.Stores"},
 	"internal/extension.TrashMeter": {"nodeagent/stores.Stores"},
 	"internal/destroy.Recorder":     {"nodeagent.deletionLog"},

@@ -78,7 +78,8 @@ var allowed = map[string][]string{
 	// Moving and storing.
 	"transfer/store":           {"internal/cluster"},
 	"transfer/store/storetest": {"internal/cluster", "transfer/store", "internal/extension"},
-	"internal/extension":       {"internal/cluster", "internal/health", "internal/host/hostcmd", "transfer/store"},
+	"internal/extension": {"internal/cluster", "internal/destroy", "internal/health", "internal/host/hostcmd",
+		"transfer/store"},
 	"transfer": {"internal/extension",
 		"internal/delta", "internal/rpc/relay", "internal/rpc/compression", "internal/health",
 		"internal/cluster", "internal/rpc/checksum",
@@ -98,7 +99,7 @@ var allowed = map[string][]string{
 		"internal/backoff", "internal/cluster", "internal/host/openfiles", "transfer/store"},
 	"nodeagent/stores": {"internal/extension",
 		"internal/host/hostcmd", planev1,
-		"internal/health", "internal/rpc/wire", "internal/cluster", "transfer",
+		"internal/health", "internal/rpc/wire", "internal/cluster",
 		"transfer/store", nodev1, nodeRPC},
 	"nodeagent/dataplane": {"internal/extension",
 		"internal/health", "internal/cluster", "internal/rpc/budget", "internal/rpc/dial", "internal/faults",

@@ -274,8 +274,8 @@ func copies(t *testing.T, in *Instance) []store.Copy {
 	t.Helper()
 	cs, err := in.Store.Copies()
 	must(t, err)
-	one, ok := in.Store.(extension.CopyFinder)
-	if !ok {
+	one := extension.Resolve(in.Store).CopyFinder
+	if one == nil {
 		return cs
 	}
 	// If the store implements CopiesOf, its results must agree with Copies.
