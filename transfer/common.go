@@ -6,9 +6,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/faults"
-	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
 // Headers that a bulk read carries in addition to Range.
@@ -69,33 +67,4 @@ func hit(point string, p cluster.PartitionID, move cluster.MoveID, h cluster.Han
 	return faults.Hit(faults.Event{
 		Point: point, TopicID: uint64(p.Topic), Index: p.Index, MoveID: uint64(move), Handoff: uint32(h),
 	})
-}
-
-// CopiesOf returns the copies of one partition.
-func CopiesOf(st store.PartitionStore, p cluster.PartitionID) ([]store.Copy, error) {
-	if f, ok := st.(extension.CopyFinder); ok {
-		return f.CopiesOf(p)
-	}
-	all, err := st.Copies()
-	if err != nil {
-		return nil, err
-	}
-	var out []store.Copy
-	for _, c := range all {
-		if c.Partition == p {
-			out = append(out, c)
-		}
-	}
-	return out, nil
-}
-
-// activeCopy returns p's active copy, as opposed to a staged or quarantined one.
-func activeCopy(st store.PartitionStore, p cluster.PartitionID) (store.Copy, bool, error) {
-	copies, err := CopiesOf(st, p)
-	for _, c := range copies {
-		if c.Place == store.Active {
-			return c, true, err
-		}
-	}
-	return store.Copy{}, false, err
 }

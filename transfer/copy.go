@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/transfer/move"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -36,12 +37,10 @@ type copier interface {
 
 // useStaging selects the copier for an open staging directory.
 func (r *run) useStaging(s store.Staging) {
-	r.copy.staging = s
-	r.copy.patching, _ = s.(store.Patching)
-	files := logCopier{r: r}
-	files.opening, _ = s.(store.Opening)
+	r.copy.staging, r.copy.abilities = s, extension.ResolveStaging(s)
+	files := logCopier{r: r, opening: r.copy.abilities.Opening}
 	r.copier = files
-	if tree, ok := s.(store.TreeStaging); ok {
+	if tree := r.copy.abilities.Tree; tree != nil {
 		r.copier = treeCopier{files, tree}
 	}
 }

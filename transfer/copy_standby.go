@@ -37,7 +37,7 @@ var errStandbyNotReady = errors.New("the standby has stopped streaming")
 // attempts, so that they do not interrupt replication. The work in flight owns it.
 type standby struct {
 	r      *run
-	store  store.Replicating
+	store  *extension.Abilities
 	tunnel *tunnel
 
 	spec []byte
@@ -72,7 +72,7 @@ func (r *run) useStandby(ctx context.Context, m store.Manifest, size cluster.Byt
 	}
 	s, ok := r.copier.(*standby)
 	if !ok {
-		st, err := requireReplicating(r.m.cfg.Store, r.p)
+		st, err := r.m.cfg.requireReplicating(r.p)
 		if err = errors.Join(err, r.release()); err != nil {
 			return err
 		}
@@ -93,7 +93,7 @@ func (r *run) useStandby(ctx context.Context, m store.Manifest, size cluster.Byt
 
 // checkSpaceForStandby checks the free space for the part of a standby that earlier attempts have not written.
 func (r *run) checkSpaceForStandby(ctx context.Context, size cluster.Bytes) error {
-	copies, err := CopiesOf(r.m.cfg.Store, r.p)
+	copies, err := r.m.cfg.stores().CopiesOf(r.p)
 	if err != nil {
 		return err
 	}
@@ -155,10 +155,10 @@ func (s *standby) tend(ctx context.Context) (store.StandbyStatus, error) {
 	ctx, cancel := s.r.m.cfg.Runtime.Timeout(ctx, s.r.m.longCall())
 	defer cancel()
 	from := store.Upstream{Spec: s.spec, Dial: s.tunnel.dial}
-	if st, ok := s.store.(extension.StandbyTender); ok {
+	if st := s.store.StandbyTender; st != nil {
 		return st.TendStandby(ctx, s.r.p, s.r.move, from)
 	}
-	return s.store.Standby(ctx, s.r.p, s.r.move, from)
+	return s.store.Replicating.Standby(ctx, s.r.p, s.r.move, from)
 }
 
 // held reports whether the current catch-up is that of a held move. The source then does not prepare for the freeze,
@@ -316,7 +316,7 @@ func (s *standby) prove(ctx context.Context) (cluster.Bytes, error) {
 	defer s.r.keepaliveDeadline.Store(0)
 	ctx, cancel := clock.Timeout(ctx, limit)
 	defer cancel()
-	err := s.store.ProveStandby(ctx, s.r.p, s.r.move, s.source)
+	err := s.store.Replicating.ProveStandby(ctx, s.r.p, s.r.move, s.source)
 	return 0, cmp.Or(s.tunnel.takeDamage(), err)
 }
 
@@ -325,5 +325,5 @@ func (s *standby) install(pending store.Pending) error {
 	if err := s.r.release(); err != nil {
 		return err
 	}
-	return s.store.InstallStandby(s.r.p, pending)
+	return s.store.Replicating.InstallStandby(s.r.p, pending)
 }

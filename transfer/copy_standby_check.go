@@ -3,8 +3,6 @@ package transfer
 import (
 	"context"
 	"time"
-
-	"github.com/naradctl/naradctl-plane/internal/extension"
 )
 
 // checkPoll is how often a move asks whether its standby's check has ended.
@@ -12,7 +10,7 @@ const checkPoll = 500 * time.Millisecond
 
 // standbyCheck describes a check that the comparison before the freeze has left running on the standby, or returns "".
 func (r *run) standbyCheck() string {
-	if st, ok, _ := optional[extension.StandbyChecker](r.m.cfg.Store, r.p); ok {
+	if st := r.abilities().StandbyChecker; st != nil {
 		return st.StandbyCheck(r.p)
 	}
 	return ""

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/transfer/move"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -24,6 +25,7 @@ import (
 // NewMover and stop it with Close. It is safe for concurrent use.
 type Mover struct {
 	cfg     MoverConfig
+	holder  extension.HolderAbilities
 	limiter *pace
 	copied  atomic.Uint64
 	pools   openPools
@@ -95,7 +97,7 @@ func NewMover(cfg MoverConfig) (*Mover, error) {
 	}
 	cfg.Streams = cmp.Or(cfg.Streams, defaultStreams)
 	cfg.ProgressTimeout = cmp.Or(cfg.ProgressTimeout, defaultProgressTimeout)
-	m := &Mover{cfg: cfg, limiter: newPace(rate.Inf)}
+	m := &Mover{cfg: cfg, holder: extension.ResolveHolder(cfg.Holder), limiter: newPace(rate.Inf)}
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	m.mu.runs = map[cluster.PartitionID]*run{}
 	m.mu.next = map[cluster.PartitionID]cluster.Assignment{}

@@ -12,7 +12,6 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/transfer/move"
@@ -81,7 +80,7 @@ func (r *run) stage(ctx context.Context) error {
 // quarantineStaleCopy quarantines a stale active copy. One exists if the partition moves back to this node before its
 // earlier copy was reclaimed. The move only reads that copy, and the Reclaimer deletes or salvages it.
 func (r *run) quarantineStaleCopy(ctx context.Context) error {
-	c, ok, err := activeCopy(r.m.cfg.Store, r.p)
+	c, ok, err := r.m.cfg.activeCopy(r.p)
 	if err != nil || !ok || c.Identity == store.Identity(r.move) {
 		return err
 	}
@@ -114,21 +113,6 @@ type beforeFreezeError struct{ error }
 
 func (e beforeFreezeError) Unwrap() error { return e.error }
 
-// replicating returns the store of p if it has preflight checks and warm moves, and nil otherwise.
-func replicating(st store.PartitionStore, p cluster.PartitionID) (store.Replicating, error) {
-	r, _, err := optional[store.Replicating](st, p)
-	return r, err
-}
-
-// requireReplicating is replicating for requests that are invalid for other stores.
-func requireReplicating(st store.PartitionStore, p cluster.PartitionID) (store.Replicating, error) {
-	r, err := replicating(st, p)
-	if err == nil && r == nil {
-		err = cluster.Invalid("partition", "the store of %s has no preflight checks or warm moves", p)
-	}
-	return r, err
-}
-
 // movePlan is the method of an attempt. The zero value is a file move without an estimate.
 type movePlan struct {
 	store.Plan
@@ -139,8 +123,8 @@ type movePlan struct {
 
 // planMove runs the preflight checks of both nodes and selects the method.
 func (r *run) planMove(ctx context.Context) (movePlan, error) {
-	st, err := replicating(r.m.cfg.Store, r.p)
-	if st == nil || err != nil {
+	st, err := r.m.cfg.storeOf(r.p)
+	if st.Replicating == nil {
 		return movePlan{}, err
 	}
 	req := &nodev1.BeginRequest{Move: moveRef(r.p, r.move), Destination: string(r.m.cfg.ID), OfferOnly: true}
@@ -157,7 +141,7 @@ func (r *run) planMove(ctx context.Context) (movePlan, error) {
 	offer := offerFromProto(res.GetOffer())
 	ctx, cancel := r.m.cfg.Runtime.Timeout(ctx, r.m.longCall())
 	defer cancel()
-	plan, err := st.Preflight(ctx, r.p, offer)
+	plan, err := st.Replicating.Preflight(ctx, r.p, offer)
 	return movePlan{Plan: plan, bytes: offer.Bytes}, err
 }
 
@@ -183,8 +167,8 @@ func (r *run) preflight(ctx context.Context) (movePlan, error) {
 // keepReadyStandby blocks a move with a manual cutover instead of letting it fall back to files. Its operator has seen
 // a ready standby, and consents to a cutover by that method only.
 func (r *run) keepReadyStandby(ctx context.Context, plan movePlan) (movePlan, error) {
-	st, ok, _ := optional[extension.DirectoryStore](r.m.cfg.Store, r.p)
-	if plan.Warm || plan.stopped || !ok || !st.HasReadyStandby(r.p, r.move) {
+	st := r.abilities().Directory
+	if plan.Warm || plan.stopped || st == nil || !st.HasReadyStandby(r.p, r.move) {
 		return plan, nil
 	}
 	v, err := r.m.cfg.readMove(ctx, r.p, r.move)

@@ -13,17 +13,16 @@ import (
 
 // preflightAt runs the destination's checks for a dry run, and returns where the copy would be, if that is known.
 func preflightAt(
-	ctx context.Context, st store.Replicating, p cluster.PartitionID, offer store.Offer, dir string,
+	ctx context.Context, st *extension.Abilities, p cluster.PartitionID, offer store.Offer, dir string,
 ) (plan store.Plan, where string, err error) {
-	placing, ok := st.(store.Placing)
-	if !ok {
-		plan, err = st.Preflight(ctx, p, offer)
+	if st.Placing == nil {
+		plan, err = st.Replicating.Preflight(ctx, p, offer)
 		return plan, "", err
 	}
 	if where = dir; dir == "" {
-		where = placing.ManagedDirectory(p)
+		where = st.Placing.ManagedDirectory(p)
 	}
-	plan, err = placing.PreflightAt(ctx, p, offer, dir)
+	plan, err = st.Placing.PreflightAt(ctx, p, offer, dir)
 	return plan, where, err
 }
 
@@ -36,12 +35,11 @@ func (m *Mover) forecastSpace(p cluster.PartitionID, size cluster.Bytes, dir, wh
 	if m.cfg.Topic != nil {
 		topic, _ = m.cfg.Topic(p.Topic)
 	}
-	meter, ok := m.cfg.Holder.(extension.RoomMeter)
-	if !ok || dir == topic.Directory {
+	if m.holder.Room == nil || dir == topic.Directory {
 		return m.checkFreeSpace(p, m.netOfReclaimable(p, size))
 	}
 	// The node expects the partition on another disk.
-	room, err := meter.RoomAt(where)
+	room, err := m.holder.Room.RoomAt(where)
 	if err != nil {
 		return fmt.Errorf("measure the free space for %s: %w", where, err)
 	}

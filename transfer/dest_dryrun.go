@@ -6,7 +6,6 @@ import (
 	"connectrpc.com/connect/v2"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
@@ -25,19 +24,19 @@ func (s dryRunService) CheckSource(
 	ctx context.Context, req *nodev1.CheckSourceRequest,
 ) (*nodev1.CheckSourceResponse, error) {
 	p := cluster.PartitionID{Topic: cluster.TopicID(req.GetTopicId()), Index: req.GetIndex()}
-	st, err := requireReplicating(s.m.cfg.Store, p)
+	st, err := s.m.cfg.requireReplicating(p)
 	if err != nil {
 		return nil, err
 	}
 	var offer *store.Offer
-	if down, ok := st.(extension.DownSource); ok && req.GetByOperator() && down.IsDown(p) {
-		offer, err = down.ForecastDown(ctx, p)
+	if st.Down != nil && req.GetByOperator() && st.Down.IsDown(p) {
+		offer, err = st.Down.ForecastDown(ctx, p)
 	} else {
-		offer, err = st.Offer(ctx, p, 0)
+		offer, err = st.Replicating.Offer(ctx, p, 0)
 	}
 	res := &nodev1.CheckSourceResponse{Offer: offerToProto(offer)}
-	if located, ok := st.(store.Located); ok {
-		res.Directory = located.Where(store.Copy{Partition: p, Place: store.Active})
+	if st.Located != nil {
+		res.Directory = st.Located.Where(store.Copy{Partition: p, Place: store.Active})
 	}
 	return res, err
 }
@@ -46,12 +45,12 @@ func (s dryRunService) CheckDestination(
 	ctx context.Context, req *nodev1.CheckDestinationRequest,
 ) (*nodev1.CheckDestinationResponse, error) {
 	p := cluster.PartitionID{Topic: cluster.TopicID(req.GetTopicId()), Index: req.GetIndex()}
-	st, err := requireReplicating(s.m.cfg.Store, p)
+	st, err := s.m.cfg.requireReplicating(p)
 	if err != nil {
 		return nil, err
 	}
-	if placing, ok := st.(store.Placing); ok && req.GetOffer() == nil {
-		return &nodev1.CheckDestinationResponse{}, placing.CheckDirectory(p, req.GetDirectory())
+	if st.Placing != nil && req.GetOffer() == nil {
+		return &nodev1.CheckDestinationResponse{}, st.Placing.CheckDirectory(p, req.GetDirectory())
 	}
 	offer := offerFromProto(req.GetOffer())
 	plan, where, err := preflightAt(ctx, st, p, offer, req.GetDirectory())

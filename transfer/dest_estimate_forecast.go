@@ -38,7 +38,7 @@ func (s *Source) serveSample(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	var found extension.ChangeSample
-	if st, ok, _ := optional[extension.PageSource](s.cfg.Store, p); ok {
+	if st := s.cfg.abilitiesOf(p).Pages; st != nil {
 		found = st.SampleChanges(r.Context(), p)
 	}
 	if found.Changed == 0 {

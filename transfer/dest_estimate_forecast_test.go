@@ -35,7 +35,9 @@ func TestADryRunAddsWhatTheLinkCannotCarryBeforeTheFreeze(t *testing.T) {
 		older, adds bool
 	}{"busy": {100 << 20, false, true}, "idle": {}, "older": {100 << 20, true, false}} {
 		owner := &busyOwner{changed: c.changed}
-		handler := (&Source{cfg: SourceConfig{Node: Node{Store: owner}}}).Handler()
+		s := &Source{cfg: SourceConfig{Node: Node{Store: owner}}}
+		s.cfg.resolveStore()
+		handler := s.Handler()
 		if c.older {
 			handler = http.NotFoundHandler()
 		}

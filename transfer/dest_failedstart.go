@@ -44,7 +44,7 @@ const (
 
 var errAbandoned = errors.New("this node no longer owns the partition through this move")
 
-func (r *run) recovery() store.Recovery { return store.RecoveryOf(r.m.cfg.Store, r.p) }
+func (r *run) recovery() store.Recovery { return r.m.cfg.stores().RecoveryOf(r.p) }
 
 // releaseSource asks the source to reopen after an attempt has failed during the freeze. It reports whether the
 // failure cost downtime and is likely to recur. A lost request is harmless, because the freeze also expires.
@@ -72,14 +72,14 @@ func (r *run) releaseSource(ctx context.Context, st move.State, cause error) (ou
 
 // Interrupt aborts a running check or start of a move's copy. After the flip, the partition then returns to its source.
 func (m *Mover) Interrupt(p cluster.PartitionID, id cluster.MoveID) {
-	if rec := store.RecoveryOf(m.cfg.Store, p); rec != nil {
+	if rec := m.cfg.stores().RecoveryOf(p); rec != nil {
 		rec.Interrupt(id)
 	}
 }
 
 // mayOpen returns nil if the service may be started. It reports a stranded copy and applies the controllers' decision.
 func (r *run) mayOpen(ctx context.Context, st move.State, rec store.Recovery) error {
-	c, _, err := activeCopy(r.m.cfg.Store, r.p)
+	c, _, err := r.m.cfg.activeCopy(r.p)
 	if err != nil {
 		return err
 	}
@@ -159,7 +159,7 @@ func (r *Reclaimer) reinstate(m Marker) (time.Duration, error) {
 	if r.Busy != nil && r.Busy(m.Partition) {
 		return pollAfter, nil // a cancelled move back to this node is still working on the partition
 	}
-	if rec := store.RecoveryOf(r.Store, m.Partition); rec != nil {
+	if rec := r.stores().RecoveryOf(m.Partition); rec != nil {
 		if err := rec.Reinstate(m.Identity); err != nil {
 			return 0, fmt.Errorf("reinstate the original copy: %w", err)
 		}

@@ -138,7 +138,7 @@ func (r *run) read(ctx context.Context) (e move.MoveRead, err error) {
 		// Invariant I5: the partition was recreated, which cancels the move and may drop its outcome. Even if this node
 		// is the new owner, it does not own the partition through this move.
 	case v.Forgotten() && v.Assignment != nil && v.Assignment.Owner == r.m.cfg.ID:
-		c, ok, err := activeCopy(r.m.cfg.Store, r.p)
+		c, ok, err := r.m.cfg.activeCopy(r.p)
 		if err != nil {
 			return e, err
 		}

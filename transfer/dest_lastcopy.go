@@ -12,7 +12,6 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/copies"
 	"github.com/naradctl/naradctl-plane/internal/destroy"
-	"github.com/naradctl/naradctl-plane/internal/extension"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/transfer/move"
 	"github.com/naradctl/naradctl-plane/transfer/store"
@@ -32,18 +31,10 @@ const (
 
 func (r *run) copiedKey() string { return journalKey(copiedPrefix, r.p, r.move) }
 
-// rescuer returns nil unless the partition's store can keep the copy of an ended move.
-func (r *run) rescuer() store.Volatile {
-	if st, ok, _ := optional[store.Volatile](r.m.cfg.Store, r.p); ok {
-		return st
-	}
-	return nil
-}
-
 // noteCopied records that the staged copy is worth keeping.
 func (r *run) noteCopied() error {
 	r.whole.Store(true)
-	st := r.rescuer()
+	st := r.abilities().Volatile
 	if r.copied || st == nil {
 		return nil
 	}
@@ -65,7 +56,7 @@ func (r *run) noteResumed() {
 		return
 	}
 	copied, _ := r.m.cfg.journaled(r.copiedKey())
-	r.whole.Store(copied != nil || r.rescuer() == nil)
+	r.whole.Store(copied != nil || r.abilities().Volatile == nil)
 	if c, ok, _ := r.findStaged(); ok && !r.st.Stats.Warm {
 		listed, _ := decodeMeta(r.st.Meta) // that of a directory has no files
 		r.resumed.Store(&stagedBytes{c.Bytes, max(c.Bytes, listed.Bytes())})
@@ -75,7 +66,7 @@ func (r *run) noteResumed() {
 // findStaged returns the move's staged copy. If there is none, it returns false and a copy without data.
 func (r *run) findStaged() (store.Copy, bool, error) {
 	none := store.Copy{Partition: r.p, Place: store.Staged, Identity: store.Identity(r.move)}
-	all, err := CopiesOf(r.m.cfg.Store, r.p)
+	all, err := r.m.cfg.stores().CopiesOf(r.p)
 	for _, c := range all {
 		if c.Place == none.Place && c.Identity == none.Identity {
 			return c, true, err
@@ -86,7 +77,7 @@ func (r *run) findStaged() (store.Copy, bool, error) {
 
 func (r *run) forgetCopied() error {
 	r.whole.Store(false)
-	if r.rescuer() == nil {
+	if r.abilities().Volatile == nil {
 		return nil
 	}
 	r.copied = false
@@ -108,7 +99,7 @@ const guardPrefix = "guard/"
 
 // volatileStore returns nil unless the partition's source is frozen in memory.
 func (r *run) volatileStore() store.Volatile {
-	if st := r.rescuer(); st != nil && st.FreezesInMemory() {
+	if st := r.abilities().Volatile; st != nil && st.FreezesInMemory() {
 		return st
 	}
 	return nil
@@ -209,9 +200,9 @@ func (r *run) inquire(ctx context.Context, c store.Copy, v MoveView, replacing b
 
 // rescue quarantines the copy of an ended move.
 func (r *run) rescue(ctx context.Context, reason string) (err error) {
-	if log, ok, _ := optional[extension.LogKeeper](r.m.cfg.Store, r.p); ok {
+	if log := r.abilities().LogKeeper; log != nil {
 		err = log.QuarantineStaged(ctx, r.p, r.move, false)
-	} else if service := r.rescuer(); service != nil {
+	} else if service := r.abilities().Volatile; service != nil {
 		err = service.Rescue(r.p, r.move, reason)
 	} else { // a deleted topic's store is found only through a copy
 		err = errors.New("its store cannot be found")

@@ -10,7 +10,6 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/copies"
 	"github.com/naradctl/naradctl-plane/internal/destroy"
-	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/transfer/move"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -106,8 +105,8 @@ func (m *Mover) canSpareSpace(p cluster.PartitionID) bool {
 	m.mu.Lock()
 	leaving := m.mu.nodes[m.cfg.ID].Decommissioning()
 	m.mu.Unlock()
-	disks, ok := m.cfg.Holder.(extension.DiskWatcher)
-	return !leaving && !(ok && disks.AboveHighMark(p))
+	disks := m.holder.Disks
+	return !leaving && (disks == nil || !disks.AboveHighMark(p))
 }
 
 // passOn gives the staged copy of an ended move to the next move, if there is one, and reports whether it has. A copy
@@ -133,12 +132,12 @@ func (r *run) passOn(ctx context.Context, permit copies.Permit) bool {
 // checkAllCompared refuses a staged log with records that were never acknowledged. The source may have dropped them
 // (I3), and the next move would take that for a loss.
 func (r *run) checkAllCompared(ctx context.Context, hwm cluster.Offset) error {
-	log, isLog, err := optional[extension.LogKeeper](r.m.cfg.Store, r.p)
-	if !isLog {
+	st, err := r.m.cfg.storeOf(r.p)
+	if st.LogKeeper == nil {
 		return err
 	}
 	hidden := cluster.OffsetRange{From: hwm, To: allRecords.To}
-	return log.ScanCopy(ctx, r.p, store.Identity(r.move), hidden, func(store.Record) error {
+	return st.LogKeeper.ScanCopy(ctx, r.p, store.Identity(r.move), hidden, func(store.Record) error {
 		return errors.ErrUnsupported
 	})
 }

@@ -11,7 +11,6 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/copies"
-	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -35,7 +34,7 @@ func (r *run) compareStaged(
 	ctx context.Context, owner *cluster.Node, records cluster.OffsetRange,
 ) (copies.Answer, error) {
 	n := &r.m.cfg.Node
-	st, _, err := optional[extension.LogKeeper](n.Store, r.p)
+	st, err := n.storeOf(r.p)
 	if err != nil {
 		return copies.Silent, err
 	}
@@ -47,7 +46,7 @@ func (r *run) compareStaged(
 		records.To = min(records.To, moved.ReadHWM) // Invariant I3: the source may drop its hidden tail
 	}
 	match := matcher{n: n, owner: owner, p: r.p, unexpired: unexpired}
-	err = st.ScanCopy(ctx, r.p, store.Identity(r.move), records, func(rec store.Record) error {
+	err = st.LogKeeper.ScanCopy(ctx, r.p, store.Identity(r.move), records, func(rec store.Record) error {
 		if unexpired != nil && !unexpired(rec) {
 			return nil
 		}
@@ -74,8 +73,8 @@ func (r *run) compareStaged(
 // Invariant I9: a source whose disk was rolled back, or whose repair has given records up, would otherwise overwrite
 // their last copy.
 func (r *run) checkRedundant(ctx context.Context, name string) error {
-	st, isLog, _ := optional[extension.LogKeeper](r.m.cfg.Store, r.p)
-	if !isLog {
+	st := r.abilities().LogKeeper
+	if st == nil {
 		return nil
 	}
 	f, _ := r.copy.staging.File(name)

@@ -9,7 +9,6 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/faults"
 	"github.com/naradctl/naradctl-plane/internal/telemetry/tracing"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
@@ -67,7 +66,7 @@ func (r *run) report(ctx context.Context, st move.State) (move.Event, error) {
 	call, cancel := r.m.cfg.call(ctx)
 	defer cancel()
 	stats := st.Stats
-	if services, ok, _ := optional[extension.DirectoryStore](r.m.cfg.Store, r.p); ok {
+	if services := r.abilities().Directory; services != nil {
 		stats.StopWarning = services.StopWarning(r.p)
 	}
 	if err := r.m.cfg.Control.ReportOpened(call, r.p, st.Epoch, r.move, &stats); err != nil {

@@ -101,8 +101,8 @@ type run struct {
 // stagedCopy is an attempt's view of the source's files and of the staged copy.
 type stagedCopy struct {
 	staging store.Staging
-	// patching is staging if its files can be changed in place, and nil otherwise.
-	patching    store.Patching
+	// abilities are those of the latest staging.
+	abilities   extension.StagingAbilities
 	incarnation cluster.Incarnation
 	manifest    store.Manifest
 	// checksum identifies manifest to the source. It is zero if the next manifest must be complete.
@@ -210,7 +210,7 @@ func (r *run) close(ctx context.Context) {
 
 // onDisk reports whether this move's copy is installed, and whether its flip has been confirmed.
 func (r *run) onDisk() (move.Started, error) {
-	c, ok, err := activeCopy(r.m.cfg.Store, r.p)
+	c, ok, err := r.m.cfg.activeCopy(r.p)
 	if err != nil || !ok || c.Identity != store.Identity(r.move) {
 		return move.Started{}, err
 	}

@@ -201,7 +201,7 @@ func (r *round) stageFile(ctx context.Context, j job) error {
 	write, done := r.stagger(j)
 	defer done()
 	for _, s := range j.differing { // empty unless the staging supports patching
-		if err := r.stageSpan(ctx, *j.file, s, r.copy.patching.Patch); err != nil {
+		if err := r.stageSpan(ctx, *j.file, s, r.copy.abilities.Patching.Patch); err != nil {
 			return err
 		}
 	}

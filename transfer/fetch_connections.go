@@ -9,8 +9,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/naradctl/naradctl-plane/internal/extension"
 )
 
 // A new connection costs up to three round trips, which must not fall into a freeze. So a move opens those that the
@@ -97,8 +95,8 @@ func (r *run) openConnections(ctx context.Context) {
 
 // openMeanwhile is openConnections in the background, for an attempt that has no copier yet. The caller must call wait.
 func (r *run) openMeanwhile(ctx context.Context) (wait func(cancel bool)) {
-	st, known, _ := optional[extension.OldCopyReader](r.m.cfg.Store, r.p) // the attempt reports an error
-	tree := r.movesService() && !(known && st.MovesWarm())
+	st := r.abilities().OldCopies // the attempt reports an error
+	tree := r.movesService() && (st == nil || !st.MovesWarm())
 	done := newInbox(r.m.cfg.Runtime)
 	stop := r.m.cfg.Runtime.Go(ctx, func(ctx context.Context) {
 		r.openFor(ctx, tree)

@@ -15,7 +15,6 @@ import (
 	"google.golang.org/protobuf/encoding/protodelim"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/extension"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -43,8 +42,8 @@ type streamRange struct {
 // probePageStreams finds out whether an incarnation of the source supports page streams.
 func (r *run) probePageStreams(ctx context.Context) error {
 	c := &r.copy
-	pages, ok := c.staging.(extension.PageStaging)
-	if c.probed != c.incarnation && ok && c.batches {
+	pages := c.abilities.Pages
+	if c.probed != c.incarnation && pages != nil && c.batches {
 		w := r.watch(ctx)
 		defer w.close()
 		body, err := r.openPageStream(w, nil, false)

@@ -30,7 +30,7 @@ func differing(want, have store.File) []span {
 
 // patches reports whether f can be patched in place, rather than truncated at its first difference.
 func (r *run) patches(f store.File) bool {
-	return r.copy.patching != nil && !f.Sealed
+	return r.copy.abilities.Patching != nil && !f.Sealed
 }
 
 // reuseChanged is reuseFile for a file that may have changed anywhere.

@@ -64,16 +64,16 @@ type reuse struct {
 // bytes that it has fetched from the source.
 func (r *run) reuseOldCopies(ctx context.Context) (cluster.Bytes, error) {
 	r.reusedBytes.Store(0)
-	reader, ok, _ := optional[extension.OldCopyReader](r.m.cfg.Store, r.p)
-	if !ok || r.copier.warm() || r.copy.reused {
+	reader := r.abilities().OldCopies
+	if reader == nil || r.copier.warm() || r.copy.reused {
 		return 0, nil
 	}
-	all, err := CopiesOf(r.m.cfg.Store, r.p)
+	all, err := r.m.cfg.stores().CopiesOf(r.p)
 	if err != nil {
 		return 0, err
 	}
 	u := reuse{round: &round{run: r}, reader: reader}
-	u.tree, _ = r.copy.staging.(store.TreeStaging)
+	u.tree = r.copy.abilities.Tree
 	for _, c := range slices.Backward(all) {
 		if c.Place == store.Quarantined {
 			u.old = append(u.old, c.Identity)

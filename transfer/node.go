@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/pacing"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	"github.com/naradctl/naradctl-plane/internal/telemetry/tracing"
@@ -41,6 +42,9 @@ type Node struct {
 	CallTimeout time.Duration
 	// Pacer, when set, slows copies down to protect the node's clients.
 	Pacer *pacing.Pacer
+
+	// stores returns the abilities of Store itself, which may consist of several stores. See resolveStore.
+	stores func() *extension.Abilities
 }
 
 // applyDefaults validates the required fields and sets defaults for the others.
@@ -54,6 +58,7 @@ func (n *Node) applyDefaults() error {
 	n.Log = cmp.Or(n.Log, zap.NewNop())
 	n.Runtime = cmp.Or(n.Runtime, Goroutines())
 	n.CallTimeout = cmp.Or(n.CallTimeout, defaultCallTimeout)
+	n.resolveStore()
 	return nil
 }
 

@@ -59,7 +59,9 @@ type Reclaimer struct {
 func (s *Source) Reclaimer(
 	producer Producer, after func() time.Duration, address func(cluster.NodeID) (string, bool),
 ) *Reclaimer {
-	return &Reclaimer{Node: s.cfg.Node, source: s, producer: producer, After: after, address: address}
+	r := &Reclaimer{Node: s.cfg.Node, source: s, producer: producer, After: after, address: address}
+	r.resolveStore()
+	return r
 }
 
 // pollAfter is the retry interval for a marker whose conditions do not hold yet.
@@ -268,7 +270,7 @@ func (r *Reclaimer) superseded(m Marker) bool {
 
 // copyOf finds the marker's copy, active or quarantined, by its identity.
 func (n *Node) copyOf(m Marker) (store.Copy, bool, error) {
-	all, err := CopiesOf(n.Store, m.Partition)
+	all, err := n.stores().CopiesOf(m.Partition)
 	for _, c := range all {
 		if c.Identity == m.Identity && c.Place != store.Staged {
 			return c, true, err

@@ -12,7 +12,6 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/faults"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/transfer/store"
@@ -56,8 +55,8 @@ func (r *Reclaimer) reopenAudit(m *Marker) {
 // revokeAudit turns a passed audit into a failed one if the copy has been written to since, and reports whether it did.
 // Invariant I9: the owner lacks those writes.
 func (r *Reclaimer) revokeAudit(ctx context.Context, m Marker) (bool, error) {
-	st, ok, _ := optional[extension.DirectoryStore](r.Store, m.Partition)
-	if !ok {
+	st := r.abilitiesOf(m.Partition).Directory
+	if st == nil {
 		return false, nil
 	}
 	file, err := st.ChangedSinceAudit(m.Partition, m.Identity, m.MoveID)
@@ -73,8 +72,7 @@ func (r *Reclaimer) revokeAudit(ctx context.Context, m Marker) (bool, error) {
 }
 
 func (r *Reclaimer) holdsLog(m Marker) bool {
-	_, ok, _ := optional[store.LogAuditor](r.Store, m.Partition)
-	return ok
+	return r.abilitiesOf(m.Partition).LogAuditor != nil
 }
 
 // continueAudit does one step of a pending audit, and records the result after the last one.
@@ -119,16 +117,16 @@ func (r *Reclaimer) compare(ctx context.Context, m *Marker, c store.Copy, v Move
 	if err := hit(faults.AuditStarting, m.Partition, m.MoveID, 0); err != nil {
 		return cluster.Audit{}, err
 	}
-	st, err := storeOf(r.Store, m.Partition)
+	st, err := r.storeOf(m.Partition)
 	if err != nil {
 		return cluster.Audit{}, err
 	}
 	var result cluster.Audit
-	switch st := st.(type) {
-	case store.LogAuditor:
+	switch {
+	case st.LogAuditor != nil:
 		result, err = r.compareLog(ctx, st, m, v)
-	case store.ArrivalAuditor:
-		result, err = r.compareArrival(ctx, st, *m, c, v)
+	case st.ArrivalAuditor != nil:
+		result, err = r.compareArrival(ctx, st.ArrivalAuditor, *m, c, v)
 	default:
 		return cluster.Audit{Detail: "the store does not support audits"}, nil
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/extension"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -17,12 +18,14 @@ const retentionLag = 3 * time.Second
 
 // compareLog has the current owner compare the next segments. That need not be the move's destination: later moves
 // carry the same records. The range comes from the source's files, never from a manifest or from the owner.
-func (r *Reclaimer) compareLog(ctx context.Context, st store.LogAuditor, m *Marker, v MoveView) (cluster.Audit, error) {
+func (r *Reclaimer) compareLog(
+	ctx context.Context, st *extension.Abilities, m *Marker, v MoveView,
+) (cluster.Audit, error) {
 	if v.Owner == nil || v.Owner.Status == cluster.NodeDead {
 		return cluster.Audit{}, errOwnerDead
 	}
 	if m.AuditAt == 0 || !m.KnowsHWM {
-		hwm, err := st.CopyHWM(ctx, m.Partition, m.Identity)
+		hwm, err := st.LogAuditor.CopyHWM(ctx, m.Partition, m.Identity)
 		if err != nil {
 			return cluster.Audit{}, err
 		}
@@ -33,7 +36,7 @@ func (r *Reclaimer) compareLog(ctx context.Context, st store.LogAuditor, m *Mark
 	if m.FrozenHWM == 0 {
 		return result, nil // the log was never written
 	}
-	segments, err := st.DigestCopy(ctx, m.Partition, m.Identity, m.AuditAt, m.FrozenHWM)
+	segments, err := st.LogAuditor.DigestCopy(ctx, m.Partition, m.Identity, m.AuditAt, m.FrozenHWM)
 	if err != nil {
 		return cluster.Audit{}, err
 	}
@@ -45,7 +48,7 @@ func (r *Reclaimer) compareLog(ctx context.Context, st store.LogAuditor, m *Mark
 	if len(segments) > 0 {
 		step.To = segments[len(segments)-1].Records.To
 	}
-	if own, ok := st.(store.SourceAuditor); ok && len(found.Mismatches) == 0 {
+	if own := st.SourceAuditor; own != nil && len(found.Mismatches) == 0 {
 		found.Mismatches, err = r.checkExpired(ctx, own, *m, step, found.LogStart)
 		if err == nil && len(found.Mismatches) == 0 && step.From == 0 {
 			found.Mismatches, err = r.checkGroups(ctx, own, *m, *v.Owner, found.Opened)

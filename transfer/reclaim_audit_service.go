@@ -23,11 +23,11 @@ const arrivalPrefix = "arrival/"
 type auditService struct{ s *Source }
 
 func (a auditService) logAuditor(p cluster.PartitionID) (store.LogAuditor, error) {
-	st, ok, err := optional[store.LogAuditor](a.s.cfg.Store, p)
-	if err == nil && !ok {
+	st, err := a.s.cfg.storeOf(p)
+	if err == nil && st.LogAuditor == nil {
 		err = cluster.Invalid("move", "partition %s is not a log", p)
 	}
-	return st, err
+	return st.LogAuditor, err
 }
 
 func (a auditService) AuditLog(ctx context.Context, req *nodev1.AuditLogRequest) (*nodev1.AuditLogResponse, error) {
@@ -143,14 +143,14 @@ func (a auditService) GetArrival(
 		res := &nodev1.GetArrivalResponse{}
 		return res, proto.Unmarshal(b, res)
 	}
-	st, ok, err := optional[store.ArrivalAuditor](a.s.cfg.Store, p)
+	st, err := a.s.cfg.storeOf(p)
 	if err != nil {
 		return nil, err
 	}
-	if !ok {
+	if st.ArrivalAuditor == nil {
 		return &nodev1.GetArrivalResponse{NotAuditable: "the destination's store does not support audits"}, nil
 	}
-	return describeArrival(ctx, st, p, move)
+	return describeArrival(ctx, st.ArrivalAuditor, p, move)
 }
 
 func describeArrival(
@@ -165,11 +165,11 @@ func describeArrival(
 
 // saveArrival journals the description of the copy that the move installed, if its store has one.
 func (r *run) saveArrival(ctx context.Context) error {
-	st, ok, err := optional[store.ArrivalAuditor](r.m.cfg.Store, r.p)
-	if !ok {
+	st, err := r.m.cfg.storeOf(r.p)
+	if st.ArrivalAuditor == nil {
 		return err
 	}
-	res, err := describeArrival(ctx, st, r.p, r.move)
+	res, err := describeArrival(ctx, st.ArrivalAuditor, r.p, r.move)
 	if err != nil {
 		return err
 	}
@@ -216,9 +216,9 @@ func (a auditService) GetFreezeResult(
 		return nil, err
 	}
 	res := &nodev1.GetFreezeResultResponse{}
-	st, ok, err := optional[store.Volatile](a.s.cfg.Store, p)
-	if ok {
-		res.LostWrites, err = st.LostWrites(p, move)
+	st, err := a.s.cfg.storeOf(p)
+	if st.Volatile != nil {
+		res.LostWrites, err = st.Volatile.LostWrites(p, move)
 	}
 	return res, err
 }

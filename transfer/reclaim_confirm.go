@@ -49,11 +49,11 @@ func (n *Node) checkOwnCopy(ctx context.Context, req *nodev1.ConfirmCopyRequest)
 	if err := n.checkServes(cluster.NodeID(req.GetNodeId()), p); err != nil {
 		return none, err
 	}
-	st, ok, err := optional[store.Confirmer](n.Store, p)
-	if !ok {
+	st, err := n.storeOf(p)
+	if st.Confirmer == nil {
 		return none, err
 	}
-	return st.ConfirmCopy(ctx, p, cluster.MoveID(req.GetMoveId()), cluster.Offset(req.GetEndOffset()))
+	return st.Confirmer.ConfirmCopy(ctx, p, cluster.MoveID(req.GetMoveId()), cluster.Offset(req.GetEndOffset()))
 }
 
 // checkServes returns an error unless this node is owner, and serves a partition.
@@ -61,7 +61,7 @@ func (n *Node) checkServes(owner cluster.NodeID, p cluster.PartitionID) error {
 	if owner != n.ID {
 		return fmt.Errorf("node %s answers at its address", n.ID)
 	}
-	switch c, ok, err := activeCopy(n.Store, p); {
+	switch c, ok, err := n.activeCopy(p); {
 	case err != nil:
 		return err
 	case !ok:
@@ -173,9 +173,9 @@ func (r *Reclaimer) reliance(
 	case c.Bytes == 0:
 		return 0, 0, nil
 	}
-	st, isLog, err := optional[store.LogAuditor](r.Store, m.Partition)
-	if end = m.FrozenHWM; isLog && !m.KnowsHWM {
-		end, err = st.CopyHWM(ctx, m.Partition, m.Identity)
+	st, err := r.storeOf(m.Partition)
+	if end = m.FrozenHWM; st.LogAuditor != nil && !m.KnowsHWM {
+		end, err = st.LogAuditor.CopyHWM(ctx, m.Partition, m.Identity)
 	}
 	return m.MoveID, end, err
 }

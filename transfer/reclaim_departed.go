@@ -32,8 +32,7 @@ func departedKey(p cluster.PartitionID, id store.Identity) string {
 // failure is only logged: it must not prevent a deletion on a full disk, and a copy without an entry counts as
 // diverged.
 func (s *Source) noteDeparted(m Marker) {
-	if _, service, _ := optional[store.Volatile](s.cfg.Store, m.Partition); !service ||
-		!m.Served && !m.Audit.Passed() && !m.auditFailed() {
+	if s.cfg.abilitiesOf(m.Partition).Volatile == nil || !m.Served && !m.Audit.Passed() && !m.auditFailed() {
 		return
 	}
 	if _, remains, _ := s.cfg.copyOf(m); !remains {

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -17,8 +16,8 @@ const returnPoll = 5 * time.Second
 
 // observeHome notes whether a marker's partition will return to this node by a move that reads old copies.
 func (r *Reclaimer) observeHome(m Marker, v MoveView) {
-	st, reads, _ := optional[extension.OldCopyReader](r.Store, m.Partition)
-	returning := reads && !st.MovesWarm() && v.Assignment != nil && v.Assignment.Home == r.ID
+	st := r.abilitiesOf(m.Partition).OldCopies
+	returning := st != nil && !st.MovesWarm() && v.Assignment != nil && v.Assignment.Home == r.ID
 	r.audits.update(m, func(p *auditProgress) { p.returning = returning })
 }
 

@@ -7,7 +7,6 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/copies"
-	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/transfer/move"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -21,8 +20,7 @@ func (s *Source) Facts(r *Reclaimer, c store.Copy, v copies.View) (copies.Facts,
 // facts is the only function that gathers the input of copies.Judge. source is nil for a Mover, whose copies have no
 // markers. After an error the result still describes the copy, but must not decide a step.
 func (n *Node) facts(source *Source, r *Reclaimer, c store.Copy, v copies.View) (f copies.Facts, err error) {
-	_, service, _ := optional[store.Volatile](n.Store, c.Partition)
-	v.Service = v.Service || service
+	v.Service = v.Service || n.abilitiesOf(c.Partition).Volatile != nil
 	f = v.Of(n.ID, c)
 	switch {
 	case f.Queue():
@@ -54,11 +52,11 @@ func (n *Node) arrival(c store.Copy) (copies.Arrival, error) {
 	}
 	m.Source = st.Source
 	// A store that cannot be found has no copy.
-	if _, isLog, _ := optional[extension.LogKeeper](n.Store, p); isLog && c.Place == store.Staged && c.Bytes > 0 {
+	if n.abilitiesOf(p).LogKeeper != nil && c.Place == store.Staged && c.Bytes > 0 {
 		m.Content = copies.Records
 	}
-	service, ok, _ := optional[store.Volatile](n.Store, p)
-	if !ok {
+	service := n.abilitiesOf(p).Volatile
+	if service == nil {
 		return m, nil
 	}
 	origin, err := n.journaled(journalKey(copiedPrefix, p, id))

@@ -12,7 +12,6 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/extension"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -87,15 +86,17 @@ func (m *matcher) flush(ctx context.Context) error {
 func (n *Node) retains(
 	topics func(cluster.TopicID) (cluster.Topic, bool), p cluster.PartitionID, margin time.Duration,
 ) (func(store.Record) bool, error) {
-	st, isLog, err := optional[extension.LogKeeper](n.Store, p)
-	if !isLog || topics == nil {
+	st, err := n.storeOf(p)
+	if st.LogKeeper == nil || topics == nil {
 		return nil, err
 	}
 	topic, known := topics(p.Topic)
 	if !known {
 		return nil, errors.New("the topic's retention is not known yet")
 	}
-	return func(r store.Record) bool { return topic.Retention == 0 || !st.Expired(r.Time, topic.Retention-margin) }, nil
+	return func(r store.Record) bool {
+		return topic.Retention == 0 || !st.LogKeeper.Expired(r.Time, topic.Retention-margin)
+	}, nil
 }
 
 // matchOwner returns the offset below which the owner's log has all unexpired records of a marker's quarantined copy,
@@ -132,9 +133,9 @@ func (r *Reclaimer) matchOwner(ctx context.Context, m Marker, v MoveView) (end c
 func (r *Reclaimer) expiredEarly(
 	ctx context.Context, m Marker, owner *cluster.Node, end cluster.Offset,
 ) ([]cluster.OffsetRange, error) {
-	st, isLog, _ := optional[extension.LogKeeper](r.Store, m.Partition)
+	st := r.abilitiesOf(m.Partition).LogKeeper
 	unexpired, err := r.retains(r.Topic, m.Partition, 0)
-	if !isLog || unexpired == nil {
+	if st == nil || unexpired == nil {
 		return nil, err
 	}
 	var missing []cluster.OffsetRange
@@ -193,9 +194,9 @@ func (n *Node) matchRecords(req *nodev1.MatchRecordsRequest) (*nodev1.MatchRecor
 	if err := n.checkServes(cluster.NodeID(req.GetNodeId()), p); err != nil {
 		return nil, cluster.Errorf(cluster.ReasonBlocked, "%v", err)
 	}
-	st, isLog, err := optional[store.LogAuditor](n.Store, p)
+	st, err := n.storeOf(p)
 	res := &nodev1.MatchRecordsResponse{Differs: true}
-	if !isLog {
+	if st.LogAuditor == nil {
 		return res, err
 	}
 	var own []store.Record
@@ -206,7 +207,7 @@ func (n *Node) matchRecords(req *nodev1.MatchRecordsRequest) (*nodev1.MatchRecor
 			own = own[1:]
 		}
 		if len(own) == 0 && at >= start {
-			if own, start, err = st.ReadOwned(p, at, len(offsets)-i); err != nil {
+			if own, start, err = st.LogAuditor.ReadOwned(p, at, len(offsets)-i); err != nil {
 				return nil, err
 			}
 		}

@@ -283,7 +283,7 @@ func (s *Source) Fence(ctx context.Context, epoch func(cluster.PartitionID) (clu
 
 // fencePart freezes the active copy if a marker refers to it. p.gate and p.mu must be held.
 func (s *Source) fencePart(ctx context.Context, p *part, epoch func(cluster.PartitionID) (cluster.Epoch, bool)) error {
-	c, ok, err := activeCopy(s.cfg.Store, p.id)
+	c, ok, err := s.cfg.activeCopy(p.id)
 	if err != nil || !ok || c.Pending != nil {
 		return err
 	}
@@ -349,7 +349,7 @@ func (s *Source) Observe(a cluster.Assignment) {
 		case a.Owner != s.cfg.ID && o.seen() != 0 && a.Epoch > o.seen():
 			o.send(handoff.MovedAway{})
 		case a.Owner != s.cfg.ID || a.MoveID != o.move:
-			if rec := store.RecoveryOf(s.cfg.Store, o.p); rec != nil && o.seen() != 0 && a.Epoch > o.seen() {
+			if rec := s.cfg.stores().RecoveryOf(o.p); rec != nil && o.seen() != 0 && a.Epoch > o.seen() {
 				rec.CancelFreeze(o.move)
 			}
 			o.send(handoff.Hinted{})
@@ -418,7 +418,7 @@ func (s *Source) Owned(id cluster.PartitionID, epoch cluster.Epoch) error {
 	if len(moves) == 0 {
 		return s.cfg.Store.Open(id, epoch)
 	}
-	c, ok, err := activeCopy(s.cfg.Store, id)
+	c, ok, err := s.cfg.activeCopy(id)
 	if err != nil {
 		return err
 	}

@@ -64,7 +64,7 @@ func (o *outbound) noteDestination(req *nodev1.BeginRequest) {
 
 // fileManifest returns the manifest of a file move, unless the destination could not reproduce it.
 func (o *outbound) fileManifest(known []store.File) (store.Manifest, error) {
-	if st, ok := o.src.cfg.Store.(store.Incremental); ok && o.legacy.Load() == nil {
+	if st := o.src.cfg.stores().Incremental; st != nil && o.legacy.Load() == nil {
 		return st.IncrementalManifest(o.p, known)
 	}
 	m, err := o.src.cfg.Store.Manifest(o.p, known)
@@ -82,7 +82,7 @@ func (s *Source) checkHonorsDirectory(
 	if req.GetHonorsDirectory() {
 		return nil
 	}
-	if _, ok, err := optional[store.Placing](s.cfg.Store, p); !ok {
+	if st, err := s.cfg.storeOf(p); st.Placing == nil {
 		return err
 	}
 	v, err := s.cfg.readMove(ctx, p, move)

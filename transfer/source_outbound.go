@@ -250,7 +250,7 @@ func (o *outbound) perform(ctx context.Context, e handoff.Effect) {
 			Incarnation: uint64(o.step.Incarnation), Handoff: uint32(o.step.Handoff), Nonce: nonce[:],
 			Manifest:   o.publish(o.manifest, o.base),
 			FrozenFor:  durationpb.New(o.src.cfg.Runtime.Now() - o.step.FrozenAt),
-			Revertible: store.RecoveryOf(o.src.cfg.Store, o.p) != nil,
+			Revertible: o.src.cfg.stores().RecoveryOf(o.p) != nil,
 		})
 		o.crashed = o.observe(o.nameOf(e), true)
 	case handoff.Refuse:
@@ -395,7 +395,7 @@ func (o *outbound) thaw(h cluster.Handoff) (err error) {
 // redirect closes the copy that has moved away. It leaves alone a newer copy that has replaced it.
 func (o *outbound) redirect() error {
 	o.part.gate.Lock()
-	c, ok, err := activeCopy(o.src.cfg.Store, o.p)
+	c, ok, err := o.src.cfg.activeCopy(o.p)
 	if err == nil && ok && c.Identity == o.identity {
 		err = o.src.cfg.Store.Close(o.p)
 	}

@@ -15,7 +15,6 @@ import (
 	"google.golang.org/protobuf/encoding/protodelim"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/extension"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -132,8 +131,9 @@ func (p *pageReader) open(want *nodev1.ManifestFile) (err error) {
 		return err
 	}
 	// A file that is written every few seconds would otherwise always be outdated before its pages are fetched.
-	st, ok, _ := optional[extension.PageSource](p.o.src.cfg.Store, p.o.p) // openListed has found the store
-	if listed, found := p.o.file(p.name); !ok || !found || listed.Sealed || listed.Identity != want.GetIdentity() {
+	st := p.o.src.cfg.abilitiesOf(p.o.p).Pages // openListed has found the store
+	listed, found := p.o.file(p.name)
+	if st == nil || !found || listed.Sealed || listed.Identity != want.GetIdentity() {
 		return nil
 	}
 	p.outdated = true

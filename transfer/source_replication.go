@@ -58,7 +58,7 @@ func (s *Source) PrepareCutover(
 // authorize admits only the move's destination if the store can replicate. Specs contain credentials, and a stream
 // reaches the database itself.
 func (o *outbound) authorize(ctx context.Context) error {
-	if st, err := replicating(o.src.cfg.Store, o.p); st == nil || o.src.cfg.Authorize == nil {
+	if st, err := o.src.cfg.storeOf(o.p); st.Replicating == nil || o.src.cfg.Authorize == nil {
 		return err
 	}
 	return o.src.cfg.Authorize(ctx, o.markerNow().Destination)
@@ -68,7 +68,8 @@ func (o *outbound) authorizedStore(ctx context.Context) (store.Replicating, erro
 	if err := o.authorize(ctx); err != nil {
 		return nil, err
 	}
-	return requireReplicating(o.src.cfg.Store, o.p)
+	st, err := o.src.cfg.requireReplicating(o.p)
+	return st.Replicating, err
 }
 
 // begin switches the source to the method that the destination selected, and returns the first manifest.
@@ -99,12 +100,12 @@ func (o *outbound) begin(ctx context.Context, warm bool) (store.Manifest, error)
 
 // currentManifest returns the replication position in a warm move, and the files otherwise.
 func (o *outbound) currentManifest(ctx context.Context, known []store.File) (store.Manifest, error) {
-	st, err := replicating(o.src.cfg.Store, o.p)
+	st, err := o.src.cfg.storeOf(o.p)
 	if err != nil {
 		return store.Manifest{}, err
 	}
-	if st != nil {
-		if state, err := st.Replication(ctx, o.p, o.move); state != nil || err != nil {
+	if st.Replicating != nil {
+		if state, err := st.Replicating.Replication(ctx, o.p, o.move); state != nil || err != nil {
 			return store.Manifest{Replication: state}, err
 		}
 	}
@@ -112,7 +113,7 @@ func (o *outbound) currentManifest(ctx context.Context, known []store.File) (sto
 }
 
 func (o *outbound) stopReplication() error {
-	st, _ := replicating(o.src.cfg.Store, o.p) // a partition without a store has nothing to undo
+	st := o.src.cfg.abilitiesOf(o.p).Replicating // a partition without a store has nothing to undo
 	if st == nil {
 		return nil
 	}

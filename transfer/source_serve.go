@@ -14,7 +14,6 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/faults"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/transfer/handoff"
@@ -59,11 +58,11 @@ func (s *Source) Begin(ctx context.Context, req *nodev1.BeginRequest) (*nodev1.B
 
 // admitDown lets an operator's move read the files of a service that is down. Any other move waits for the service.
 func (s *Source) admitDown(ctx context.Context, id cluster.PartitionID, move cluster.MoveID) error {
-	st, ok, _ := optional[extension.DownSource](s.cfg.Store, id) // mark reports a missing store
-	if !ok {
+	st := s.cfg.abilitiesOf(id).Down // mark reports a missing store
+	if st == nil {
 		return nil
 	}
-	c, _, _ := activeCopy(s.cfg.Store, id)
+	c, _, _ := s.cfg.activeCopy(id)
 	stranded := c.Stranded != nil && !c.Stranded.Complete
 	if !stranded && !st.IsDown(id) {
 		return nil
@@ -117,7 +116,7 @@ func (s *Source) mark(ctx context.Context, p *part, move cluster.MoveID, dest cl
 		e.Assignment = now
 		return nil, e
 	}
-	c, ok, err := activeCopy(s.cfg.Store, p.id)
+	c, ok, err := s.cfg.activeCopy(p.id)
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("find the copy of %s: %w", p.id, err)

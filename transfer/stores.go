@@ -1,22 +1,54 @@
 package transfer
 
 import (
+	"sync"
+
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// storeOf returns the store that keeps p, which is st unless st dispatches to several.
-func storeOf(st store.PartitionStore, p cluster.PartitionID) (store.PartitionStore, error) {
-	if r, ok := st.(extension.Dispatcher); ok {
-		return r.StoreOf(p)
-	}
-	return st, nil
+// resolveStore sets n.stores. It resolves Store on first use, because a caller may still replace the Store of a new
+// Reclaimer.
+func (n *Node) resolveStore() {
+	n.stores = sync.OnceValue(func() *extension.Abilities { return extension.Resolve(n.Store) })
 }
 
-// optional returns the store that keeps p if it implements the optional interface T.
-func optional[T any](st store.PartitionStore, p cluster.PartitionID) (T, bool, error) {
-	st, err := storeOf(st, p)
-	implementation, ok := st.(T)
-	return implementation, ok && err == nil, err
+// storeOf returns the abilities of the store that keeps p. With an error, all of them are nil.
+func (n *Node) storeOf(p cluster.PartitionID) (*extension.Abilities, error) {
+	return n.stores().For(p)
+}
+
+// abilitiesOf is storeOf for callers that treat a missing store like one without the ability.
+func (n *Node) abilitiesOf(p cluster.PartitionID) *extension.Abilities {
+	st, _ := n.storeOf(p)
+	return st
+}
+
+// abilities is Node.abilitiesOf for the move's partition.
+func (r *run) abilities() *extension.Abilities { return r.m.cfg.abilitiesOf(r.p) }
+
+// requireReplicating is storeOf for requests that are valid only for a store with preflight checks and warm moves.
+func (n *Node) requireReplicating(p cluster.PartitionID) (*extension.Abilities, error) {
+	st, err := n.storeOf(p)
+	if err == nil && st.Replicating == nil {
+		err = cluster.Invalid("partition", "the store of %s has no preflight checks or warm moves", p)
+	}
+	return st, err
+}
+
+// CopiesOf returns the copies of one partition.
+func CopiesOf(st store.PartitionStore, p cluster.PartitionID) ([]store.Copy, error) {
+	return extension.Resolve(st).CopiesOf(p)
+}
+
+// activeCopy returns p's active copy, as opposed to a staged or quarantined one.
+func (n *Node) activeCopy(p cluster.PartitionID) (store.Copy, bool, error) {
+	copies, err := n.stores().CopiesOf(p)
+	for _, c := range copies {
+		if c.Place == store.Active {
+			return c, true, err
+		}
+	}
+	return store.Copy{}, false, err
 }
