@@ -41,7 +41,28 @@ var unchecked = []string{
 	"transfer/handoff.Event", "transfer/move.Event",
 }
 
-// TestAssertedInterfacesAreChecked checks that renaming a method cannot silently disable a type assertion.
+const (
+	storeResolver  = "internal/extension/abilities.go"
+	driverResolver = "internal/drivers/contract/abilities.go"
+)
+
+// resolvers lists, by package, the files and folders that may assert to its interfaces. All other code tests a field of
+// the value that the first of them declares.
+var resolvers = map[string][]string{
+	"transfer/store":            {storeResolver, "transfer/store/recovery.go"}, // RecoveryOf is released
+	"internal/extension":        {storeResolver},
+	"internal/health":           {storeResolver},
+	"internal/destroy":          {storeResolver, "internal/destroy/"}, // the gate takes plain stores
+	"driver":                    {driverResolver, "driver/"},          // a driver's own process, and its test suite
+	"internal/drivers/contract": {driverResolver},
+}
+
+// subjects maps the usual names of a store and a driver to the package of their optional interfaces. An interface that
+// is declared elsewhere would otherwise evade resolvers.
+var subjects = map[string]string{"store": "transfer/store", "staging": "transfer/store", "driver": "driver"}
+
+// TestAssertedInterfacesAreChecked checks that renaming a method cannot silently disable a type assertion, and that the
+// abilities of stores and drivers are resolved in one place.
 func TestAssertedInterfacesAreChecked(t *testing.T) {
 	product := slices.DeleteFunc(slices.Clone(loadFiles(t)), func(f goFile) bool {
 		return f.test() || f.generated() || strings.HasPrefix(f.path, "test/")
@@ -66,7 +87,13 @@ func TestAssertionCheckCanFail(t *testing.T) {
 		{"p", hook + asserted, "no type"},
 		{"p", hook + "func f(v any) { optional[hook](v) }", "no type"},
 		{"p", hook + checked + asserted + "type b struct{}\nfunc (*b) Keep() {}", "p.b has the methods"},
-		{"nodeagent/directory", hook + checked + "func f() { _ = s.opts.Driver.(hook) }", "contract.Hooks"},
+		{"nodeagent/directory", hook + checked + "func f() { _ = s.opts.Driver.(hook) }", driverResolver},
+		{"transfer", hook + checked + "func f() { _ = r.m.cfg.Store.(hook) }", storeResolver},
+		{"transfer", hook + checked + "func f() { _ = staging.(hook) }", storeResolver},
+		{"transfer/store", hook + checked + asserted, storeResolver},
+		{"internal/extension", hook + checked + "func f(v any) { switch v.(type) { case hook: } }", storeResolver},
+		{"internal/extension", hook + checked + "func f(v any) { optional[hook](v) }", storeResolver},
+		{"internal/destroy", hook + checked + asserted, ""},
 	} {
 		f := goFile{path: tc.dir + "/f.go", fset: token.NewFileSet()}
 		var err error
@@ -142,9 +169,9 @@ func (d declarations) check(f goFile, subject, asserted ast.Expr) (problems []st
 	if all(methods, isForeign) || slices.Contains(unchecked, name) { // another module's type has no methods here
 		return nil
 	}
-	if field, ok := subject.(*ast.SelectorExpr); ok && strings.EqualFold(field.Sel.Name, "driver") &&
-		!strings.HasPrefix(name, "driver.") && !strings.HasPrefix(f.path, "driver/") {
-		return []string{"assertion of a driver to " + name + ": declare the method in contract.Hooks"}
+	if allowed := resolversOf(subject, name); allowed != nil &&
+		!slices.ContainsFunc(allowed, func(prefix string) bool { return strings.HasPrefix(f.path, prefix) }) {
+		return []string{"assertion to " + name + ": resolve it once in " + allowed[0] + ", and test that field"}
 	}
 	checked := func(typ string) bool { return slices.Contains(d.closure(d.checks[typ]...), name) }
 	if !slices.ContainsFunc(slices.Collect(maps.Keys(d.checks)), checked) {
@@ -157,6 +184,20 @@ func (d declarations) check(f goFile, subject, asserted ast.Expr) (problems []st
 		}
 	}
 	return problems
+}
+
+// resolversOf returns where subject may be asserted to the named interface, or nil if that is allowed anywhere.
+func resolversOf(subject ast.Expr, name string) []string {
+	if allowed, ok := resolvers[strings.TrimSuffix(name, path.Ext(name))]; ok {
+		return allowed
+	}
+	if field, ok := subject.(*ast.SelectorExpr); ok {
+		subject = field.Sel
+	}
+	if variable, ok := subject.(*ast.Ident); ok {
+		return resolvers[subjects[strings.ToLower(variable.Name)]]
+	}
+	return nil
 }
 
 // closure returns the named interfaces and all that they embed.
