@@ -33,7 +33,7 @@ type crashable func(t *testing.T) (s *Store, d *durable, crash func())
 func crashableProcess(t *testing.T) (*Store, *durable, func()) {
 	l := redis(t)
 	d := &durable{Driver: l.opts.Driver, runs: func() bool { return len(l.servers()) > 0 }}
-	l.opts.Driver = d
+	l.replaceDriver(d)
 	return l.Store, d, l.kill
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/drivers/contract"
 	"github.com/naradctl/naradctl-plane/internal/drivers/execdriver"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
@@ -158,7 +159,7 @@ func TestI6MonitoringNeverStartsAFrozenService(t *testing.T) {
 		"half frozen after it had ended": func(l *watched) {
 			l.kill()
 			l.expectEnded(true)
-			l.opts.Driver = stuck{l.opts.Driver}
+			l.replaceDriver(stuck{l.opts.Driver})
 			if l.Freeze(context.Background(), part, token(1)) == nil {
 				t.Fatal("it was frozen")
 			}
@@ -178,6 +179,11 @@ func TestI6MonitoringNeverStartsAFrozenService(t *testing.T) {
 			t.Errorf("%s: it was started: %v, %v", what, found, err)
 		}
 	}
+}
+
+// replaceDriver gives the open store another driver.
+func (l *watched) replaceDriver(d driver.Driver) {
+	l.opts.Driver, l.opts.abilities = d, contract.Resolve(d)
 }
 
 // stuck is a driver whose Freeze fails.
