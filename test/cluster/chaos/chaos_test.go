@@ -14,6 +14,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/test/rig/fabric"
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
@@ -45,14 +46,13 @@ func TestSecuredChaos(t *testing.T) {
 
 func shortRun(t *testing.T, o Options) *Verdict {
 	need.Slow(t)
-	var err error
-	if o.Binary, err = harness.Build(t.TempDir(), "faults"); err != nil {
-		t.Fatal(err)
+	if o.Binary == "" {
+		o.Binary = must.Get(harness.Build(t.TempDir(), "faults"))
 	}
 	o.Dir = cmp.Or(o.Dir, t.TempDir())
-	o.Agents = 3
+	o.Agents = cmp.Or(o.Agents, 3)
 	o.Say = t.Logf
-	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Minute)
 	defer cancel()
 	v, err := Run(ctx, o)
 	if err != nil {

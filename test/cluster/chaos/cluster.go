@@ -24,6 +24,8 @@ import (
 type Options struct {
 	Seed     uint64
 	Duration time.Duration
+	// Each replaces the schedule: the run injects every possible kind once, and fails if it cannot.
+	Each bool
 	// Only permits these kinds of faults; all when empty.
 	Only []string
 	// Dir holds everything and is not removed.

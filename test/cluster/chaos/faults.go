@@ -41,6 +41,9 @@ func (r *run) killAll(s Step) (string, func()) {
 	for _, d := range r.daemons(func(d *daemon) bool { return d.held == 0 && want(d) }) {
 		undos = append(undos, r.kill(d))
 	}
+	if len(undos) == 0 {
+		return "", nil
+	}
 	return s.during("all " + role), func() {
 		for _, undo := range undos {
 			undo()
@@ -98,19 +101,29 @@ func (r *run) version(d *daemon, _ Step) (string, func()) {
 	return fmt.Sprintf("%s goes on with %s", d.Name, filepath.Base(d.Binary)), undo
 }
 
-// point arms a kill at a named fault point of one daemon. It is disarmed when the step ends.
+// point arms a kill at a named fault point of one daemon. It is disarmed when the step ends, and counts only if the
+// daemon has died by then.
 func (r *run) point(d *daemon, s Step) (string, func()) {
 	points := faults.Points()
 	point := points[s.Choice%len(points)]
+	if agent := r.pick(s.Target, isStaying); r.Each && agent != nil {
+		d, point = agent, faults.AppendWritten // the load reaches it on every owner
+	}
+	exited := d.Done()
 	if callBriefly(func(ctx context.Context) error {
 		return harness.ArmFault(ctx, d.Process, harness.Arm{Point: point, Action: "kill"})
 	}) != nil {
 		return "", nil
 	}
-	return fmt.Sprintf("%s of %s, within %s", point, d.Name, seconds(s.For)), func() {
+	return "", r.announce(s, fmt.Sprintf("%s of %s, within %s", point, d.Name, seconds(s.For)), func() {
 		// the daemon may be dead
 		_ = callBriefly(func(ctx context.Context) error { return harness.DisarmFaults(ctx, d.Process) })
-	}
+		select {
+		case <-exited:
+			r.count(s)
+		default:
+		}
+	})
 }
 
 // callBriefly runs a call with a timeout of one second.
@@ -132,10 +145,15 @@ func (r *run) clock(d *daemon, s Step) (string, func()) {
 		return "", nil
 	}
 	// Confirm through the daemon's reported time that the step took effect.
-	if off, err := r.clockOffset(d); err == nil && (off-step).Abs() > time.Minute {
+	undo := func() { _ = set(0) }
+	off, err := r.clockOffset(d)
+	if err != nil {
+		return "", undo
+	}
+	if (off - step).Abs() > time.Minute {
 		r.violate("the clock of %s was set by %s and is off by %s", d.Name, step, off)
 	}
-	return fmt.Sprintf("of %s by %s, back after %s", d.Name, step, seconds(s.For)), func() { _ = set(0) }
+	return fmt.Sprintf("of %s by %s, back after %s", d.Name, step, seconds(s.For)), undo
 }
 
 // clockOffset returns the offset of a daemon's wall clock from that of this process.

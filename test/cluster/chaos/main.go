@@ -53,6 +53,7 @@ func command() int {
 	flag.StringVar(&o.Dir, "dir", "", "work `directory`, kept; empty makes one that is removed after a pass")
 	flag.StringVar(&network, "network", "auto", "namespaces, proxies, or auto: the former where they can be made")
 	flag.StringVar(&only, "only", "", "kinds of faults, separated by commas; all when empty")
+	flag.BoolVar(&o.Each, "each", false, "inject every possible kind once, instead of following a schedule")
 	flag.BoolVar(&planOnly, "plan", false, "only print the schedule")
 	flag.BoolVar(&o.Outages, "outages", true,
 		"add hung disks, damaged files and a failing Redis store; off with -released")

@@ -23,19 +23,23 @@ const (
 )
 
 // operator queues an action for the goroutine that runs operator actions one at a time, or drops it if the queue is
-// full. The action returns its outcome for the log, or "" if it did nothing.
-func operator(action func(*run, context.Context, Step) string) func(*run, Step) (string, func()) {
+// full. The action returns its outcome for the log, which may be empty, and whether it took effect.
+func operator(action func(*run, context.Context, Step) (string, bool)) func(*run, Step) (string, func()) {
 	return func(r *run, s Step) (string, func()) {
 		select {
 		case r.operators <- func(ctx context.Context) {
-			if said := action(r, ctx, s); said != "" {
+			said, done := action(r, ctx, s)
+			if done {
+				r.count(s)
+			}
+			if said != "" {
 				r.sayf("%-10s %s", s.Kind, said)
 			}
 		}:
-			return "asked for", nil
+			r.sayf("%-10s asked for", s.Kind)
 		default:
-			return "", nil
 		}
+		return "", nil
 	}
 }
 
@@ -57,10 +61,10 @@ func describeOutcome(what string, err error) string {
 }
 
 // moves starts up to four moves.
-func (r *run) moves(ctx context.Context, s Step) string {
+func (r *run) moves(ctx context.Context, s Step) (string, bool) {
 	agents := r.daemons(isStaying)
 	if len(agents) == 0 {
-		return ""
+		return "", false
 	}
 	done := 0
 	for i := range 1 + s.Choice%4 {
@@ -75,26 +79,37 @@ func (r *run) moves(ctx context.Context, s Step) string {
 			done++
 		}
 	}
-	return fmt.Sprintf("%d of %d were taken", done, 1+s.Choice%4)
+	return fmt.Sprintf("%d of %d were taken", done, 1+s.Choice%4), done > 0
 }
 
-// cancel cancels the moves in flight.
-func (r *run) cancel(ctx context.Context, _ Step) string {
+// cancel cancels the moves in flight. If there is none, it starts one first.
+func (r *run) cancel(ctx context.Context, s Step) (string, bool) {
 	list, err := call(ctx, r, harness.Clients.ListMoves, &planev1.ListMovesRequest{})
 	if err != nil {
-		return describeOutcome("list moves", err)
+		return describeOutcome("list moves", err), false
+	}
+	var moving []*planev1.Assignment
+	for _, m := range list.GetMoves() {
+		moving = append(moving, m.GetAssignment())
+	}
+	if to := r.pick(s.Other, isStaying); len(moving) == 0 && to != nil {
+		started, err := call(ctx, r, harness.Clients.StartMove,
+			&planev1.StartMoveRequest{Topic: "orders", Index: uint32(s.Target % orders), To: to.Name})
+		if err != nil {
+			return describeOutcome("start a move", err), false
+		}
+		moving = append(moving, started.GetAssignment())
 	}
 	done := 0
-	for _, m := range list.GetMoves() {
-		p := m.GetAssignment().GetPartition()
-		_, err := call(ctx, r, harness.Clients.CancelMove, &planev1.CancelMoveRequest{
-			Topic: p.GetTopic(), Index: p.GetIndex(), MoveId: m.GetAssignment().GetMoveId(),
+	for _, a := range moving {
+		res, _ := call(ctx, r, harness.Clients.CancelMove, &planev1.CancelMoveRequest{ // a failure is not counted
+			Topic: a.GetPartition().GetTopic(), Index: a.GetPartition().GetIndex(), MoveId: a.GetMoveId(),
 		})
-		if err == nil {
+		if res.GetCancelled() {
 			done++
 		}
 	}
-	return fmt.Sprintf("%d of %d moves", done, len(list.GetMoves()))
+	return fmt.Sprintf("%d of %d moves", done, len(moving)), done > 0
 }
 
 func (r *run) decommission(ctx context.Context, id string) error {
@@ -103,7 +118,7 @@ func (r *run) decommission(ctx context.Context, id string) error {
 }
 
 // drain adds an agent and decommissions another one.
-func (r *run) drain(ctx context.Context, s Step) string {
+func (r *run) drain(ctx context.Context, s Step) (string, bool) {
 	staying := r.daemons(isStaying)
 	text := ""
 	if len(r.daemons(isAgent)) < maxAgents {
@@ -118,35 +133,37 @@ func (r *run) drain(ctx context.Context, s Step) string {
 		r.updateAddresses()
 	}
 	if len(staying) < minAgents {
-		return text + "nobody can go"
+		return text + "nobody can go", false
 	}
 	gone := staying[s.Target%len(staying)]
 	// The drain may start even if the reply is lost, and the agent then exits.
 	r.setLeaving(gone, true)
-	return text + describeOutcome(gone.Name+" is to go", r.decommission(ctx, gone.Name))
+	err := r.decommission(ctx, gone.Name)
+	return text + describeOutcome(gone.Name+" is to go", err), err == nil
 }
 
 // undrain starts a decommission and cancels it.
-func (r *run) undrain(ctx context.Context, s Step) string {
+func (r *run) undrain(ctx context.Context, s Step) (string, bool) {
 	staying := r.daemons(isStaying)
 	if len(staying) < minAgents {
-		return ""
+		return "", false
 	}
 	d := staying[s.Target%len(staying)]
 	r.setLeaving(d, true)
-	text := describeOutcome(d.Name+" is to go", r.decommission(ctx, d.Name))
-	backoff.Sleep(ctx, min(s.For, 2*time.Second))
+	refusal := r.decommission(ctx, d.Name)
+	text := describeOutcome(d.Name+" is to go", refusal)
+	backoff.Sleep(ctx, time.Duration(s.Amount*float64(2*time.Second)))
 	_, err := call(ctx, r, harness.Clients.CancelDecommission, &planev1.CancelDecommissionRequest{Id: d.Name})
 	if err != nil {
 		// the drain may continue, so expect the agent to exit
-		return text + "; " + describeOutcome("and may not stay", err)
+		return text + "; " + describeOutcome("and may not stay", err), false
 	}
 	r.setLeaving(d, false)
-	return text + "; and stays"
+	return text + "; and stays", refusal == nil
 }
 
 // settings changes cluster settings at random.
-func (r *run) settings(ctx context.Context, s Step) string {
+func (r *run) settings(ctx context.Context, s Step) (string, bool) {
 	set := defaultSettings()
 	switch s.Choice % 6 {
 	case 0:
@@ -165,17 +182,17 @@ func (r *run) settings(ctx context.Context, s Step) string {
 		set.ReclaimAfter = durationpb.New(0)
 	}
 	_, err := call(ctx, r, harness.Clients.UpdateSettings, &planev1.UpdateSettingsRequest{Settings: set})
-	return describeOutcome(fmt.Sprintf("kind %d", s.Choice%6), err)
+	return describeOutcome(fmt.Sprintf("kind %d", s.Choice%6), err), err == nil
 }
 
 // topics creates a topic, writes to it and deletes it. Its records are not in the run's ledger.
-func (r *run) topics(ctx context.Context, s Step) string {
+func (r *run) topics(ctx context.Context, s Step) (string, bool) {
 	name := r.name("scratch")
 	_, err := call(ctx, r, harness.Clients.CreateTopic, &planev1.CreateTopicRequest{
 		Name: name, Partitions: uint32(1 + s.Choice%6),
 	})
 	if err != nil {
-		return describeOutcome("make "+name, err)
+		return describeOutcome("make "+name, err), false
 	}
 	written := harness.NewLedger()
 	load := r.cluster.NewLoad(written, addressesOf(r.daemons(isAgent)))
@@ -186,12 +203,13 @@ func (r *run) topics(ctx context.Context, s Step) string {
 	load.WaitProducers()
 	cancel()
 	_, err = call(ctx, r, harness.Clients.DeleteTopic, &planev1.DeleteTopicRequest{Name: name})
-	return describeOutcome(fmt.Sprintf("%s made, %d records written, deleted", name, written.Tally().Acknowledged), err)
+	text := fmt.Sprintf("%s made, %d records written, deleted", name, written.Tally().Acknowledged)
+	return describeOutcome(text, err), err == nil
 }
 
-func (r *run) transfer(ctx context.Context, _ Step) string {
+func (r *run) transfer(ctx context.Context, _ Step) (string, bool) {
 	resp, err := call(ctx, r, harness.Clients.TransferLeadership, &planev1.TransferLeadershipRequest{})
-	return describeOutcome("to "+resp.GetLeader(), err)
+	return describeOutcome("to "+resp.GetLeader(), err), err == nil
 }
 
 // stopRemoved stops removed controllers in a secured run, where they may lose access before they learn of it.
@@ -214,7 +232,7 @@ func (r *run) stopRemoved(ctx context.Context) {
 }
 
 // replace adds a controller, waits until it votes, and removes another one.
-func (r *run) replace(ctx context.Context, s Step) string {
+func (r *run) replace(ctx context.Context, s Step) (string, bool) {
 	r.stopRemoved(ctx)
 	defer r.stopRemoved(ctx)
 	text := ""
@@ -222,7 +240,7 @@ func (r *run) replace(ctx context.Context, s Step) string {
 		name := r.name("ctl")
 		p, err := r.cluster.AddController(name)
 		if p == nil {
-			return describeOutcome("add "+name, err)
+			return describeOutcome("add "+name, err), false
 		}
 		r.admit(p, false)
 		r.updateAddresses()
@@ -236,14 +254,14 @@ func (r *run) replace(ctx context.Context, s Step) string {
 			"%d voters, %d learners", st.GetVoters(), st.GetLearners()))
 	})
 	if err != nil {
-		return text + describeOutcome("and waits", err)
+		return text + describeOutcome("and waits", err), false
 	}
 	all := r.daemons(func(d *daemon) bool { return !d.agent && !d.leaving })
 	if len(all) == 0 {
-		return text + "the removal of every controller was already requested"
+		return text + "the removal of every controller was already requested", false
 	}
 	gone := all[s.Target%len(all)]
 	r.setLeaving(gone, true)
 	_, err = call(ctx, r, harness.Clients.RemoveController, &planev1.RemoveControllerRequest{Name: gone.Name})
-	return text + describeOutcome(gone.Name+" is to go", err)
+	return text + describeOutcome(gone.Name+" is to go", err), err == nil
 }

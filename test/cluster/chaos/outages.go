@@ -62,8 +62,12 @@ func (r *run) hangDisk(ctx context.Context, s Step) error {
 		return errors.New("no daemon is running")
 	}
 	r.mu.Lock()
-	d.disk.Hang(d.held == 0) // a kill that is in progress would wait for the sync
+	hangs := d.held == 0 // a kill that is in progress would wait for the sync
+	d.disk.Hang(hangs)
 	r.mu.Unlock()
+	if !hangs {
+		return errors.New("the daemon is being killed")
+	}
 	defer d.disk.Hang(false)
 	r.hold(ctx, s, "of "+d.Name)
 	return nil

@@ -14,8 +14,8 @@ type kind struct {
 	weight int
 	// can reports whether a run supports it; nil means always.
 	can func(Options) bool
-	// act starts a step. It returns a description, which is empty if nothing was done, and a function that ends the
-	// fault, or nil.
+	// act starts a step. It returns a description and a function that ends the fault, or nil. A step with a description
+	// counts as injected. Without one, act did nothing, or calls run.count itself once the outcome is known.
 	act func(*run, Step) (what string, undo func())
 }
 

@@ -24,33 +24,33 @@ import (
 // rollBack replaces an agent's directory with a copy taken seconds earlier, like the restore of a VM snapshot. The node
 // is in maintenance meanwhile, so that no partition moves. Only records missing from the copy may be lost. The agent
 // must report the rollback and start an unused incarnation.
-func (r *run) rollBack(ctx context.Context, s Step) (what string) {
+func (r *run) rollBack(ctx context.Context, s Step) (what string, done bool) {
 	d := r.pick(s.Target, isStaying)
 	if d == nil {
-		return ""
+		return "", false
 	}
 	release, ok := r.claim(fragile) // the copies are read, so they must be intact
 	if !ok {
-		return ""
+		return "", false
 	}
 	defer release()
-	err := must.Catch(func() { what = r.rollBackAgent(ctx, d, s) })
+	err := must.Catch(func() { what, done = r.rollBackAgent(ctx, d, s) })
 	if errors.Is(err, errArriving) {
-		return describeOutcome(d.Name+" is not at rest", err)
+		return describeOutcome(d.Name+" is not at rest", err), false
 	}
 	if err != nil {
 		r.violate("the directory of %s cannot be rolled back: %v", d.Name, err)
 	}
-	return what
+	return what, done
 }
 
-func (r *run) rollBackAgent(ctx context.Context, d *daemon, s Step) string {
+func (r *run) rollBackAgent(ctx context.Context, d *daemon, s Step) (string, bool) {
 	defer r.maintain(ctx, d.Name, false)
 	if err := r.maintain(ctx, d.Name, true); err != nil {
-		return describeOutcome("maintenance of "+d.Name, err)
+		return describeOutcome("maintenance of "+d.Name, err), false
 	}
 	if err := r.awaitNoMoves(ctx, d.Name); err != nil {
-		return describeOutcome(d.Name+" is not at rest", err)
+		return describeOutcome(d.Name+" is not at rest", err), false
 	}
 	images := filepath.Join(r.Dir, "images", r.name(d.Name))
 	defer os.RemoveAll(images)
@@ -59,21 +59,21 @@ func (r *run) rollBackAgent(ctx context.Context, d *daemon, s Step) string {
 	start()
 	must.Do(err)
 	if _, err := r.awaitIncarnation(ctx, d.Name, before.incarnation+1); err != nil {
-		return describeOutcome(d.Name+" has not come back", err)
+		return describeOutcome(d.Name+" has not come back", err), false
 	}
 	if !backoff.Sleep(ctx, s.For) {
-		return ""
+		return "", false
 	}
 
 	start = r.kill(d)
 	defer start()
 	last, err := r.awaitIncarnation(ctx, d.Name, 0)
 	if err != nil {
-		return describeOutcome("nobody knows "+d.Name, err)
+		return describeOutcome("nobody knows "+d.Name, err), false
 	}
 	newer := must.Get(snapshotDir(d, filepath.Join(images, "newer")))
 	if !maps.Equal(newer.copies, before.copies) {
-		return fmt.Sprintf("%s holds other partitions than before: %v, %v", d.Name, newer.copies, before.copies)
+		return fmt.Sprintf("%s holds other partitions now: %v, %v", d.Name, newer.copies, before.copies), false
 	}
 	if d.disk != nil {
 		d.disk.Set(mounts.Faults{})
@@ -82,12 +82,12 @@ func (r *run) rollBackAgent(ctx context.Context, d *daemon, s Step) string {
 	taken := r.excuseMissing(before, newer)
 	must.Do(d.Start())
 	if err := r.awaitRollbackEvent(ctx, d, last); errors.Is(err, errEnded) {
-		return d.Name + " was set back, and ended before it could say so"
+		return d.Name + " was set back, and ended before it could say so", false
 	} else if err != nil {
 		r.violate("%s runs on an older copy of its directory: %v", d.Name, err)
 	}
 	return fmt.Sprintf("%s has its directory of %s before; %d records were only in the newer one",
-		d.Name, seconds(s.For), taken)
+		d.Name, seconds(s.For), taken), true
 }
 
 // maintain begins or ends a node's maintenance.
@@ -189,7 +189,7 @@ func snapshotDir(d *daemon, to string) (c content, err error) {
 	read := to + "-read"
 	defer os.RemoveAll(read)
 	err = must.Catch(func() {
-		must.Do(os.CopyFS(to, os.DirFS(d.DataDir)))
+		must.Do(harness.CopyDir(to, d.DataDir))
 		must.Do(os.CopyFS(read, os.DirFS(to)))
 		c = contentOf(read, cluster.NodeID(d.Name))
 	})

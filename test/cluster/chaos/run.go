@@ -20,14 +20,12 @@ import (
 // Run performs a chaos run. Violations are reported in the verdict; an error means that the run could not be carried
 // out.
 func Run(ctx context.Context, o Options) (v *Verdict, err error) {
-	r := &run{Options: o, ledger: harness.NewLedger(), began: time.Now(),
-		operators: make(chan func(context.Context), 4), topicNames: map[cluster.TopicID]string{}}
+	r := &run{Options: o, ledger: harness.NewLedger(), began: time.Now(), topicNames: map[cluster.TopicID]string{}}
 	r.mu.disks, r.mu.performed = map[string]*mounts.FS{}, map[string]int{}
 	can, err := possible(o)
 	if err != nil {
 		return nil, errors.Join(err, o.Network.Close())
 	}
-	steps := Plan(o.Seed, o.Duration, can)
 	life, end := context.WithCancel(ctx)
 	r.life, r.abort = life, end
 	defer func() {
@@ -45,8 +43,7 @@ func Run(ctx context.Context, o Options) (v *Verdict, err error) {
 	consuming, stopConsumers := context.WithCancel(life)
 	defer stopConsumers()
 	r.traffic(consuming)
-	r.sayf("cluster of %d controllers and %d agents over %s, %d steps",
-		controllers, o.Agents, o.Network.Kind(), len(steps))
+	r.sayf("cluster of %d controllers and %d agents over %s", controllers, o.Agents, o.Network.Kind())
 	tending, enough := context.WithCancel(life)
 	var supervisor sync.WaitGroup
 	supervisor.Go(func() {
@@ -56,7 +53,12 @@ func Run(ctx context.Context, o Options) (v *Verdict, err error) {
 		}
 	})
 	stopProber := r.watchStatus(life)
-	r.perform(life, steps)
+	if o.Each {
+		r.performEach(life, can)
+	} else {
+		r.perform(life, Plan(o.Seed, o.Duration, can))
+	}
+	r.outages.Wait()
 	if life.Err() == nil {
 		r.settle(life, stopProber)
 	}
@@ -84,8 +86,9 @@ type due struct {
 	undo func()
 }
 
-// perform starts and ends each step on schedule. When it returns, all faults and operator actions have ended.
+// perform starts and ends each step on schedule. When it returns, only outages may still be in progress.
 func (r *run) perform(ctx context.Context, steps []Step) {
+	r.operators = make(chan func(context.Context), 4)
 	var worker sync.WaitGroup
 	worker.Go(func() {
 		for act := range r.operators {
@@ -121,7 +124,6 @@ func (r *run) perform(ctx context.Context, steps []Step) {
 	}
 	close(r.operators)
 	worker.Wait()
-	r.outages.Wait()
 }
 
 // begin starts a step and returns the function that ends it, or nil.
@@ -131,6 +133,11 @@ func (r *run) begin(s Step) func() {
 		return undo
 	}
 	r.count(s)
+	return r.announce(s, what, undo)
+}
+
+// announce logs a step and marks what it strikes as faulty. It returns the function that ends the step, or nil.
+func (r *run) announce(s Step, what string, undo func()) func() {
 	r.sayf("%-10s %s", s.Kind, what)
 	if undo == nil {
 		return nil
@@ -142,6 +149,7 @@ func (r *run) begin(s Step) func() {
 	}
 }
 
+// count records that a step was injected.
 func (r *run) count(s Step) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -224,7 +232,7 @@ func killed(err error) bool {
 // Verdict is the result of a run.
 type Verdict struct {
 	Seed uint64
-	// Faults counts the performed steps by kind.
+	// Faults counts the injected steps by kind. It omits those that were skipped or refused.
 	Faults     map[string]int
 	Tally      harness.Tally
 	Status     StatusTally

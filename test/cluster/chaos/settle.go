@@ -42,7 +42,9 @@ func (r *run) settle(ctx context.Context, stopProber func()) {
 			return
 		}
 	}
-	r.poll(ctx, "no fault point is armed", r.disarm)
+	if len(r.Only) == 0 || slices.Contains(r.Only, "point") { // other runs need no binary with fault points
+		r.poll(ctx, "no fault point is armed", r.disarm)
+	}
 	r.poll(ctx, "the settings are as usual", func(ctx context.Context) error {
 		settings := defaultSettings()
 		settings.MoveCooldown = durationpb.New(time.Second) // the default can delay balancing by two minutes
