@@ -16,7 +16,7 @@ var verdictLine = regexp.MustCompile(`(?m)^verdict: (PASS|FAIL) acknowledged=(\d
 	`freeze_p50_ms=[\d.]+ freeze_p99_ms=[\d.]+ produce_p99_ms=[\d.]+ produce_max_ms=[\d.]+ consume_gap_max_ms=[\d.]+\n\z`)
 
 // TestVerdict checks that the demo passes normally, and fails if a record is dropped or a kill is skipped. The exit
-// code must agree, and the directory must be removed.
+// code must agree, and the directory must be removed. The cases run in turn, because each loads the machine fully.
 func TestVerdict(t *testing.T) {
 	need.Slow(t)
 	bin := t.TempDir()

@@ -35,6 +35,7 @@ const (
 	caValidity = 365 * day
 )
 
+// TestEveryFigureIsTrue runs alone, because its daemons, Prometheus servers and browser load the machine fully.
 func TestEveryFigureIsTrue(t *testing.T) {
 	need.Slow(t)
 	need.Programs(t, "prometheus", "chromium")

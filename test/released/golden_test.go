@@ -68,7 +68,7 @@ type opened struct {
 
 // TestReleasedDataOpensWhole opens the data that each release left when it was killed. The controllers' state, every
 // record's offset and the groups' positions must be intact, the interrupted moves must finish, and the backup must
-// restore.
+// restore. The sets run in turn, because their data records the same addresses.
 func TestReleasedDataOpensWhole(t *testing.T) {
 	need.Slow(t)
 	names, err := Names(sets)

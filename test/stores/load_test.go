@@ -16,6 +16,7 @@ import (
 
 // TestLoadDetectsLossAndTwoOwners checks that Load detects two concurrent owners and a lost write.
 func TestLoadDetectsLossAndTwoOwners(t *testing.T) {
+	t.Parallel()
 	need.Programs(t, "python3")
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()

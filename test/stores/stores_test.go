@@ -34,6 +34,7 @@ func storeTest(t *testing.T, args ...string) (string, error) {
 
 // TestTenants runs "store test" on the Python example driver, including a kill and a restart.
 func TestTenants(t *testing.T) {
+	t.Parallel()
 	need.Slow(t)
 	need.Programs(t, "python3")
 	dir := ShortDir(t)
@@ -73,6 +74,7 @@ func await(t *testing.T, ready func() bool) {
 
 // TestExamples runs "store test" on the exec examples, with the databases' own clients.
 func TestExamples(t *testing.T) {
+	t.Parallel()
 	need.Slow(t)
 	need.Programs(t, "redis-server", "psql")
 	for name, c := range map[string]struct {
@@ -84,6 +86,7 @@ func TestExamples(t *testing.T) {
 			`"select from {key}"`},
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			dir := ShortDir(t)
 			s, err := c.host(examples, dir)
 			must.OK(t, err)

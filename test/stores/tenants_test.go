@@ -14,6 +14,7 @@ import (
 
 // The damage is in a page that only a full scan reads, so it shows which call scans.
 func TestTenantIsScannedBeforeTheFreezeOrElseInIt(t *testing.T) {
+	t.Parallel()
 	need.Programs(t, "python3")
 	ctx, dir := t.Context(), ShortDir(t)
 	host := require.Get(NewTenants("../../deploy/stores", dir))

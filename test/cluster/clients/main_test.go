@@ -24,7 +24,8 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
-// live is the cluster of all tests of this package: three controllers and three agents.
+// live is the cluster of all tests of this package: three controllers and three agents. Some tests transfer its
+// leadership or list all its topics, so only those that mostly wait, and keep to their own topics, call t.Parallel.
 var live struct {
 	binary  string
 	cluster *harness.Cluster

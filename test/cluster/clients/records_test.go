@@ -26,6 +26,7 @@ import (
 // TestProducerAndConsumer checks that each record gets its own result, that keys keep their order, and that
 // acknowledged records are not redelivered.
 func TestProducerAndConsumer(t *testing.T) {
+	t.Parallel()
 	for i := range 5 { // the first records race with the opening of a new topic's partitions
 		produceAndConsume(t, fmt.Sprintf("flow-%d", i))
 	}
@@ -86,6 +87,7 @@ func produceAndConsume(t *testing.T, flow string) {
 // TestConsumerExtendsReservations checks that a consumer holds a record beyond the visibility timeout, and releases it
 // on Close.
 func TestConsumerExtendsReservations(t *testing.T) {
+	t.Parallel()
 	ctx := within(t, time.Minute)
 	c := dial(t, client.Options{})
 	create(t, c, "slow", 1)

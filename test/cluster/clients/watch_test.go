@@ -59,6 +59,7 @@ func startNginx(t *testing.T, target string) string {
 // TestC61WatchThroughNginx checks that an HTTP/1.1 watch through nginx delivers changes without buffering, and that an
 // idle stream outlives the idle timeout.
 func TestC61WatchThroughNginx(t *testing.T) {
+	t.Parallel()
 	need.Slow(t)
 	need.Programs(t, "nginx")
 	ctx := within(t, 3*time.Minute)
