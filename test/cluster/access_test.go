@@ -66,6 +66,7 @@ func (e *env) followAdmitAdvice(p *harness.Process) {
 // TestSecuredClusterChangesItsHosts: with access control enforced, a node joins from a new host, moves to another
 // one, and exits when it is decommissioned.
 func TestSecuredClusterChangesItsHosts(t *testing.T) {
+	t.Parallel()
 	e := startSecured(t, 1, 2)
 	e.create("orders", 3)
 	e.trafficEvery("orders", 50*time.Millisecond)
@@ -103,6 +104,7 @@ func TestSecuredClusterChangesItsHosts(t *testing.T) {
 // TestSecuredControllerAcceptsANewLeader: a controller joins from a new host and becomes the leader while another one
 // is down. That one has never heard of it, and still catches up.
 func TestSecuredControllerAcceptsANewLeader(t *testing.T) {
+	t.Parallel()
 	e := startSecured(t, 3, 1)
 	down := e.cluster.Controllers[2]
 	e.must(down.Stop(time.Minute))
@@ -129,6 +131,7 @@ func (b bearer) Do(r *http.Request) (*http.Response, error) {
 
 // TestRevocationEndsOpenCalls: a token survives a role change, and revoking it ends watches and waiting consumes.
 func TestRevocationEndsOpenCalls(t *testing.T) {
+	t.Parallel()
 	e := startSecured(t, 1, 1)
 	e.topic("orders", 1)
 	// A token grant keeps the listeners open to clients without a certificate.
@@ -222,6 +225,7 @@ func TestUnregisteredDirectoryAcceptsNothing(t *testing.T) {
 
 // TestCopyingRecordsNeedsTheirSource: an operator cannot read a topic by copying it to one that it may consume.
 func TestCopyingRecordsNeedsTheirSource(t *testing.T) {
+	t.Parallel()
 	e := startSecured(t, 1, 1)
 	e.topic("payroll", 1)
 	e.access("grant", "other", "--role", "viewer", "--token")

@@ -42,6 +42,7 @@ func (e *env) backupWith(agent *harness.Process, grant string) (path string) {
 
 // Three secured controllers are lost, and restored from an agent's backup with the printed commands.
 func TestRestoreFromAnAgentsBackup(t *testing.T) {
+	t.Parallel()
 	e := startSecured(t, 3, 1)
 	agent, first, others := e.cluster.Agents[0], e.cluster.Controllers[0], e.cluster.Controllers[1:]
 	e.topic("orders", 1)

@@ -146,6 +146,7 @@ func TestBuiltinRedisReturnsWhenItsPortIsTakenAfterTheProof(t *testing.T) {
 // TestBuiltinInstancesShareAHost drains a node with a warm and a file move of instances that the driver has created.
 // TLS and access control are on.
 func TestBuiltinInstancesShareAHost(t *testing.T) {
+	t.Parallel()
 	e := startSecured(t, 1, 0)
 	e.set(&settings{HandoffTtl: durationpb.New(10 * time.Second)})
 	a := e.database("node-1", "postgresql", "db")

@@ -294,6 +294,7 @@ func TestCancelInterruptsHungCommands(t *testing.T) {
 }
 
 func TestFailedStartReturnsToTheSource(t *testing.T) {
+	t.Parallel()
 	f, a, b := adoptedIn(startSecured(t, 1, 0))
 	retry := []string{"cluster", "move", "retry", "db/0"}
 
@@ -433,6 +434,7 @@ func TestDeletedAdoptedTopicCanBeRestored(t *testing.T) {
 	}
 }
 
+// This test runs alone, because it times out on a loaded machine.
 func TestFailedPromotionReturnsToTheSource(t *testing.T) {
 	for _, kind := range []string{"redis", "postgresql"} {
 		t.Run(kind, func(t *testing.T) {

@@ -40,7 +40,8 @@ type split struct {
 }
 
 // startSplit starts a move from agent-2 to agent-1, and then cuts the links between agent-2 and the controllers. The
-// copy continues, but no handoff can be granted.
+// copy continues, but no handoff can be granted. Its tests run alone: they need exactly one node to be
+// declared dead, and time out on a loaded machine.
 func startSplit(t *testing.T, controllerArgs ...string) *split {
 	t.Helper()
 	s := &split{}
@@ -165,7 +166,7 @@ func TestI10SuspendedSourceAppendsNothing(t *testing.T) {
 
 // TestC65CopiesSaturateTheLink saturates the links of three hosts, each with a controller and an agent, with bulk
 // copies. Raft messages and heartbeats must get through: the leader, on the source's host, stays, and no node is
-// declared dead.
+// declared dead. It runs alone, because a starved CPU could cause an election too.
 func TestC65CopiesSaturateTheLink(t *testing.T) {
 	const link = 2 << 20 // bytes per second
 	var net *fabric.Proxies
@@ -209,6 +210,7 @@ func TestC65CopiesSaturateTheLink(t *testing.T) {
 }
 
 // TestCopiesOverASlowLinkAreCompressed counts the bytes on the wire, and kills the source in the middle of the copy.
+// It runs alone, because the source compresses less when the CPU, not the link, is the bottleneck.
 func TestCopiesOverASlowLinkAreCompressed(t *testing.T) {
 	const size = 48 << 20
 	var net *fabric.Proxies

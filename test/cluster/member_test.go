@@ -89,6 +89,7 @@ func (s script) reaches(node, state string) *planev1.GetDecommissionResponse {
 
 // TestScriptPollsADrain follows every state of a decommission as a viewer, over TLS and through a follower.
 func TestScriptPollsADrain(t *testing.T) {
+	t.Parallel()
 	e := startSecured(t, 3, 3)
 	e.topic("orders", 6) // pauses rebalancing
 	e.fill("orders", 6<<20)

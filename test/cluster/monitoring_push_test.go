@@ -21,6 +21,7 @@ import (
 // TestShippedPushThroughACollector follows docs/monitoring.md with a real Collector, Prometheus and Jaeger, for a
 // cluster with TLS and access control. `make monitoring-test` builds the programs and runs it.
 func TestShippedPushThroughACollector(t *testing.T) {
+	t.Parallel()
 	bin, err := filepath.Abs("../../bin")
 	if err != nil {
 		t.Fatal(err)

@@ -111,6 +111,7 @@ func targets(daemons []*harness.Process) string {
 
 // TestShippedScrapeWithAToken follows docs/monitoring.md to scrape a cluster with TLS and access control.
 func TestShippedScrapeWithAToken(t *testing.T) {
+	t.Parallel()
 	need.Slow(t)
 	need.Programs(t, "prometheus", "promtool")
 	for _, config := range []string{"scrape.yml", "push.yml"} {

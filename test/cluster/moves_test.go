@@ -297,8 +297,9 @@ func TestC43DecommissionTheLeadersHost(t *testing.T) {
 }
 
 // TestC23ThousandEmptyPartitions drains a thousand never-written partitions, with traffic on other partitions.
+// It runs alone, because it saturates the CPU and the disk.
 func TestC23ThousandEmptyPartitions(t *testing.T) {
-	e := start(t, 3, 2)
+	e := start(t, 3, 2, "--lease-ttl", "3s", "--dead-after", "8s")
 	e.create("empty", 2000)
 	e.create("orders", 2)
 	e.traffic("orders")

@@ -199,6 +199,7 @@ func TestI1TakenBackServiceIsReportedAfterItsReplacement(t *testing.T) {
 
 // The only witness is a controller that has no quorum, and that no longer knows the returning node.
 func TestI1ReplacedServiceDoesNotStartIfAControllerKnows(t *testing.T) {
+	t.Parallel()
 	e := startSecured(t, 3, 0)
 	e.pause()
 	a, b := e.database("node-1", "redis", "db"), e.database("node-2", "redis", "db")

@@ -158,6 +158,7 @@ func TestAdoptedDataReturnsToAMountPoint(t *testing.T) {
 }
 
 func TestChoosingADirectoryRequiresTheAdminRole(t *testing.T) {
+	t.Parallel()
 	e := startSecured(t, 1, 0)
 	l, dir := e.adoptLines(), filepath.Join(t.TempDir(), "main")
 	token := filepath.Join(t.TempDir(), "token")

@@ -46,6 +46,7 @@ func (e *env) freezeForMove(to string) (resume func()) {
 }
 
 func TestRouterCarriesClientsThroughMoves(t *testing.T) {
+	t.Parallel()
 	for _, kind := range []string{"redis", "postgresql"} {
 		t.Run(kind, func(t *testing.T) {
 			e, p := proxied(t, kind)

@@ -4,4 +4,7 @@ package cluster_test
 
 import "testing"
 
-func TestBuiltinPostgreSQLConsumersFollowTenMoves(t *testing.T) { startConsumers(t).run(10) }
+func TestBuiltinPostgreSQLConsumersFollowTenMoves(t *testing.T) {
+	t.Parallel()
+	startConsumers(t).run(10)
+}

@@ -174,4 +174,7 @@ func (c *consumers) run(moves int) {
 	}
 }
 
-func TestBuiltinPostgreSQLConsumersFollowMoves(t *testing.T) { startConsumers(t).run(3) }
+func TestBuiltinPostgreSQLConsumersFollowMoves(t *testing.T) {
+	t.Parallel()
+	startConsumers(t).run(3)
+}

@@ -73,13 +73,16 @@ func (s *spans) parts() (names []string) {
 // TestAMoveIsOneTrace checks that the spans of the controller, the source and the destination form one tree, from
 // setting the target to reclaiming the source's copy.
 func TestAMoveIsOneTrace(t *testing.T) {
+	t.Parallel()
 	got := &spans{byID: map[string]*tracev1.Span{}}
 	collector := httptest.NewServer(got)
 	t.Cleanup(collector.Close)
-	t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", collector.URL)
-	t.Setenv("OTEL_METRICS_EXPORTER", "none")
-	t.Setenv("OTEL_BSP_SCHEDULE_DELAY", "200")
-	e := start(t, 3, 2)
+	e := startWith(t, 3, 2, func(o *harness.Options) {
+		o.ControllerArgs = slices.Concat(o.ControllerArgs, patient)
+		o.Env = []string{
+			"OTEL_EXPORTER_OTLP_ENDPOINT=" + collector.URL, "OTEL_METRICS_EXPORTER=none", "OTEL_BSP_SCHEDULE_DELAY=200",
+		}
+	})
 	e.orders(1, 1<<20)
 	_, to := e.way("orders", 0)
 	e.move("orders", 0, to)

@@ -44,6 +44,7 @@ func (e *env) externalStore(node string) *externalStore {
 
 // TestDryRunsPredictMoves runs with TLS and access control.
 func TestDryRunsPredictMoves(t *testing.T) {
+	t.Parallel()
 	e := startSecured(t, 1, 0)
 	e.does("cluster", "settings", "set", "handoff_ttl=1m")
 	a, db := e.externalStore("node-1"), driver.Partition{Name: "db/0"}

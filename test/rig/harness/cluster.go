@@ -34,6 +34,8 @@ type Options struct {
 	Etcd []string
 	// ControllerArgs and AgentArgs are added to every command line.
 	ControllerArgs, AgentArgs []string
+	// Env is each daemon's initial Process.Env.
+	Env []string
 	// Secured gives each daemon its own host and certificate, and enforces access control before any agent joins.
 	// The Dialer then authenticates as an admin.
 	Secured bool
@@ -100,7 +102,8 @@ func (c *Cluster) process(name string) (*Process, error) {
 		return nil, err
 	}
 	p := &Process{Name: name, Address: place.Advertise, Listen: place.Listen, DataDir: place.DataDir,
-		Spawn: place.Start, Binary: c.Release, LogPath: filepath.Join(c.Dir, "logs", name+".log"), dialer: c.Dialer}
+		Spawn: place.Start, Binary: c.Release, LogPath: filepath.Join(c.Dir, "logs", name+".log"), dialer: c.Dialer,
+		Env: slices.Clone(c.Env)}
 	if c.FaultsFor != nil && c.FaultsFor(name) {
 		p.Binary = c.Faults
 	}
