@@ -266,17 +266,10 @@ model-short: ## the same for a small configuration and a few rules
 
 # These tests mostly wait, so more of them than there are CPUs can run at once.
 PARALLEL ?= 3
-# The pattern of the tests that CI has no time for.
-LONG = ^($(shell paste -sd '|' test/cluster/long-tests))$$
 .PHONY: cluster
-cluster: build build-faults ## run the tests on real processes, except those of cluster-long
+cluster: build build-faults ## run the tests on real processes
 	@$(FULL_SUITE) $(TEST_BINARIES) \
-	$(GO) test -vet=off -count=1 -timeout 60m -parallel $(PARALLEL) -skip '$(LONG)' $(or $(ONLY),./test/cluster ./test/cluster/chaos ./test/demo ./test/figures ./test/released ./test/rig/fabric ./test/rig/mounts ./test/stores)
-
-.PHONY: cluster-long
-cluster-long: build build-faults ## run the tests in test/cluster/long-tests, which take about a minute each
-	@$(FULL_SUITE) $(TEST_BINARIES) \
-	$(GO) test -vet=off -count=1 -timeout 60m -parallel $(PARALLEL) -run '$(LONG)' ./test/cluster
+	$(GO) test -vet=off -count=1 -timeout 60m -parallel $(PARALLEL) $(or $(ONLY),./test/cluster ./test/cluster/chaos ./test/demo ./test/figures ./test/released ./test/rig/fabric ./test/rig/mounts ./test/stores)
 
 .PHONY: host-faults
 host-faults: build build-faults ## strike each role of a move with each ordinary fault of a host (needs root)
