@@ -25,6 +25,12 @@
 // Once the destination has opened the partition, the Reclaimer audits the move: it compares the source's copy with
 // what arrived, through the AuditService.
 //
+// # Files
+//
+// A file's prefix names its actor: dest for the Mover, source for the Source and reclaim for the Reclaimer. A move
+// passes through dest_begin, dest_precopy, dest_freeze, dest_verify, dest_flip and dest_open, in that order. The copy
+// files hold the three kinds of copier, and the fetch files the destination's requests for bytes.
+//
 // # Invariants
 //
 //   - I5, I8: an installed copy is rolled back only after a final answer.

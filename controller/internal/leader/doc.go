@@ -8,14 +8,6 @@
 //     method each. A service's fields name the collaborators it needs, such as planning, dialer and preflight.
 //   - core reads the state, proposes commands, confirms leadership, and holds the leader lock and in-memory state.
 //
-// The subpackages have one job each:
-//
-//   - api forwards requests to the leader and serves streams.
-//   - liveness tracks heartbeats, leases and reachability, in memory.
-//   - snapshot holds immutable copies of the replicated and the in-memory state.
-//   - drain decides from a snapshot whether a node may leave.
-//   - report derives status, lists, estimates and gauges from a snapshot.
-//
 // # Rules
 //
 //   - Every decision (lease, death, plan, placement, removal) follows LeaderBarrier, which proves that this member
