@@ -164,9 +164,8 @@ need: ## install the test dependencies, or print how to
 	@$(NEED) git gcc curl spin nginx node npm prometheus python3 redis-server postgres psql rsync grpc_python_plugin etcd ruff mypy setfacl chromium pgbouncer haproxy pgbackrest ip mmdebstrap systemd-nspawn ssh-keygen
 
 .PHONY: cross
-cross: ## check that the binary compiles for macOS and Linux on arm64
-	GOOS=darwin GOARCH=arm64 $(GO) build -o /dev/null ./cmd/naradctl-plane
-	GOOS=linux GOARCH=arm64 $(GO) build -o /dev/null ./cmd/naradctl-plane
+cross: ## type-check the binary for macOS and Linux on arm64
+	@$(GO) run -C internal/tools ./typecheck $(CURDIR)/cmd/naradctl-plane darwin/arm64 linux/arm64
 
 .PHONY: lint-typescript
 lint-typescript:
