@@ -149,15 +149,16 @@ test: build build-faults ## run the tests that need only Go: unit tests, a short
 	@$(TEST_BINARIES) $(GO) test -vet=off -timeout 30m $$($(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...)
 	@echo
 	@echo "Passed. Left out: linters, the race detector, planted bugs, the model, most real-process tests, databases, etcd,"
-	@echo "TypeScript, the console, upgrades, and unit tests whose program is not installed. 'make test-all' runs everything."
+	@echo "systemd, Docker, TypeScript, the console, upgrades, and unit tests whose program is not installed."
+	@echo "'make test-all' adds those, as CI does, and 'make test-long' runs the suites that take too long for CI."
 
 .PHONY: test-all
-test-all: need ## run everything that CI runs; as root on Debian it installs the dependencies
-	@$(MAKE) --no-print-directory test test-rest
+test-all: ## run everything that CI runs, in about an hour (needs root; on Debian it installs the dependencies)
+	@.ci/run
 
-.PHONY: test-rest
-test-rest: need ## run what make test leaves out
-	@$(MAKE) --no-print-directory lint unit planted-short model-short cluster clients console-test upgrade cross
+.PHONY: test-long
+test-long: ## run every suite that CI leaves out, for several hours (needs root and micromamba); SUITES=... selects some
+	@test/long.sh $(SUITES)
 
 .PHONY: need
 need: ## install the test dependencies, or print how to
@@ -178,11 +179,17 @@ lint-python:
 	git ls-files -z '*.py' | xargs -0 mypy --strict --cache-dir /dev/null
 
 .PHONY: lint
-lint: modules lint-typescript lint-python ## lint Go, protobuf, TypeScript and Python; check generated code and compatibility
+lint: lint-go lint-proto lint-python lint-typescript ## lint Go, protobuf, Python and TypeScript; check generated code and compatibility
+
+.PHONY: lint-go
+lint-go: modules
 	$(GO) vet ./...
 	$(GO) vet -tags faults ./...
 	$(TOOL) staticcheck ./...
 	@out=$$(gofmt -l $$(git ls-files '*.go')); test -z "$$out" || { echo "gofmt: $$out"; exit 1; }
+
+.PHONY: lint-proto
+lint-proto:
 	$(BUF) lint
 	$(BUF) format -d --exit-code proto
 	@$(MAKE) --no-print-directory breaking
@@ -224,6 +231,11 @@ unit: ## run the unit tests of concurrent packages with the race detector; ONLY=
 	@$(FULL_SUITE) CGO_ENABLED=1 $(GO) test -vet=off -timeout 30m -race -skip $(SEQUENTIAL) $(or $(ONLY),$(CONCURRENT))
 	@$(if $(ONLY),,$(GO) test -vet=off -run $(SEQUENTIAL) ./fsm)
 
+# Compiles what `make unit` needs, and links and runs nothing.
+.PHONY: unit-build
+unit-build:
+	@CGO_ENABLED=1 $(GO) list -race -test -export $(CONCURRENT) >/dev/null
+
 .PHONY: sim-short
 sim-short:
 	$(GO) test -count=1 ./test/sim/...
@@ -251,8 +263,14 @@ planted-copies: ## the bugs in the copy paths, on real processes; BUGS=pattern s
 PLANTED_SHORT = flip-before-sync,hwm-not-recovered,snapshot-without-outcomes,retention-too-early,registration-clears-draining,read-without-barrier,absent-topic-presumed-deleted,direct-failure-acknowledged
 PLANTED_COPIES_SHORT = control-log|control-tree|source-sends-wrong-value|staging-drops-keys|digests-trust-size|listing-exposes-private-file|control-redis|relay-shares-buffer|redis-position-before-freeze
 .PHONY: planted-short
-planted-short: ## a sample of both kinds of bugs
+planted-short: planted-copies-short planted-sim-short ## a sample of both kinds of bugs
+
+.PHONY: planted-copies-short
+planted-copies-short:
 	@$(MAKE) --no-print-directory planted-copies BUGS='$(PLANTED_COPIES_SHORT)'
+
+.PHONY: planted-sim-short
+planted-sim-short:
 	@$(GO) run ./test/sim/planted -seeds 300 -only $(PLANTED_SHORT)
 
 .PHONY: model

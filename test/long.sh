@@ -1,0 +1,20 @@
+#!/usr/bin/env bash
+# long.sh [TARGET...] runs the suites that CI leaves out, or the given ones. It needs root and micromamba.
+set -u
+cd "$(dirname "$0")/.." || exit
+. internal/tools/stages.sh
+
+suites=(
+  dist demo demo-stores
+  planted-copies planted-sim model sim fuzz
+  chaos chaos-upgrade host-faults
+  databases-current monitoring-test
+  packages-test setup-test jump-test restore-test reboot-test
+  databases-systemd newer-os-test services-test compose-test
+)
+[ $# -eq 0 ] || suites=("$@")
+
+begin
+stage make need
+for suite in "${suites[@]}"; do stage make "$suite"; done
+report
