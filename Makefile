@@ -221,8 +221,9 @@ breaking: ## check the Go and protobuf APIs against every release
 	  git archive -o "$$tmp/base.tar" $$base && $(BUF) breaking --against "$$tmp/base.tar"; exit; \
 	done; echo "buf breaking: no main to compare with"
 
+# The slowest packages come first, so that none of them runs alone at the end.
 CONCURRENT = $(filter-out $(shell $(GO) list $(PURE)),$(shell $(GO) list \
-  ./client/... ./cmd/... ./consensus/... ./controller/... ./driver/... ./fsm/... ./internal/... ./nodeagent/... ./transfer/...))
+  ./transfer/... ./nodeagent/... ./controller/... ./consensus/... ./fsm/... ./cmd/... ./client/... ./driver/... ./internal/...))
 
 # This test starts no goroutines, and takes five minutes under the race detector.
 SEQUENTIAL = TestI1RestoreNeverConfirmsAnOutdatedCopy
@@ -282,11 +283,16 @@ model-short: ## the same for a small configuration and a few rules
 	@$(GO) run ./test/model -short
 
 # These tests mostly wait, so more of them than there are CPUs can run at once.
-PARALLEL ?= 3
+PARALLEL ?= 4
+REAL_PROCESSES := ./test/cluster ./test/stores ./test/demo ./test/figures ./test/released ./test/rig/fabric ./test/rig/mounts
 .PHONY: cluster
-cluster: build build-faults ## run the tests on real processes
+cluster: build build-faults ## run the tests on real processes, except chaos; ONLY=./test/stores selects packages
 	@$(FULL_SUITE) $(TEST_BINARIES) \
-	$(GO) test -vet=off -count=1 -timeout 60m -parallel $(PARALLEL) $(or $(ONLY),./test/cluster ./test/cluster/chaos ./test/demo ./test/figures ./test/released ./test/rig/fabric ./test/rig/mounts ./test/stores)
+	$(GO) test -vet=off -count=1 -timeout 60m -parallel $(PARALLEL) $(or $(ONLY),$(REAL_PROCESSES))
+
+.PHONY: chaos-short
+chaos-short: ## inject each kind of chaos fault once, and run two short schedules (needs root)
+	@$(MAKE) --no-print-directory cluster ONLY=./test/cluster/chaos
 
 .PHONY: host-faults
 host-faults: build build-faults ## strike each role of a move with each ordinary fault of a host (needs root)
