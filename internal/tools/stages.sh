@@ -8,7 +8,7 @@
 #   report                  waits for the background, prints the table of durations, and fails if anything failed
 
 begin() {
-  stages=$(mktemp -d) began=$SECONDS lane=
+  stages=$(mktemp -d) began=$SECONDS lane= failed=0
   : >"$stages/table"
   trap 'kill -- $(jobs -p) ${lane:+"-$lane"} 2>/dev/null; rm -rf "$stages"' EXIT
   trap 'exit 130' INT TERM
@@ -24,7 +24,7 @@ timed() {
   local name=${*:2} log result=ok wall user system TIMEFORMAT='%0R %0U %0S'
   log=$(log_of "$name")
   echo "=== $name" >>"$log"
-  { time "${@:2}" >>"$log" 2>&1 </dev/null; } 2>"$log.time" || result=FAILED
+  { time "${@:2}" >>"$log" 2>&1 </dev/null; } 2>"$log.time" || result=FAILED failed=1
   read -r wall user system < <(tail -n 1 "$log.time")
   echo "=== $name: $result after $(clock "$wall")" >>"$log"
   printf '%s\t%s\t%s\t%s\t%s\n' "$name" "$1" "$(clock "$wall")" "$(clock $((user + system)))" $result >>"$stages/table"
@@ -50,7 +50,8 @@ background() {
   # shellcheck disable=SC2016
   setsid bash -c '. internal/tools/stages.sh; stages=$0
     { echo 19 >/proc/self/autogroup; chrt --idle -p 0 $$ || renice -n 19 $$; } >/dev/null 2>&1
-    for target; do timed background make "$target"; done' "$stages" "$@" &
+    for target; do timed background make "$target"; done
+    exit "${failed:-0}"' "$stages" "$@" &
   lane=$! queued=("$@")
 }
 
@@ -59,9 +60,9 @@ finished() { grep -q "^make $1"$'\t' "$stages/table"; }
 await() { until finished "$1" || ! kill -0 "$lane" 2>/dev/null; do sleep 1; done; }
 
 report() {
-  local name target failed=0
+  local name target
   if [ -n "$lane" ]; then
-    wait "$lane"
+    wait "$lane" || failed=1
     lane=
     for target in "${queued[@]}"; do
       cat "$(log_of "make $target")"
@@ -69,7 +70,6 @@ report() {
     done
   fi
   while read -r name; do
-    failed=1
     printf '\n=== %s failed. Its output ended with:\n' "$name"
     tail -n 60 "$(log_of "$name")"
   done < <(awk -F '\t' '$5 != "ok" { print $1 }' "$stages/table")

@@ -48,6 +48,7 @@ func TestAFailedStageFailsItsSuite(t *testing.T) {
 		{"background good; await good", `make good +background .* ok`, true},
 		{"stage make bad", `make bad +foreground .* FAILED`, false},
 		{"background bad good", `make bad +background .* FAILED`, false},
+		{`rm -r "$stages"; timed foreground make bad; mkdir "$stages"`, "total", false},
 	} {
 		dir := t.TempDir()
 		must.OK(t, os.MkdirAll(filepath.Join(dir, "internal/tools"), 0o700))
