@@ -278,9 +278,10 @@ planted-sim-short:
 model: ## model-check the move protocol with and without each rule (needs spin and gcc)
 	@$(GO) run ./test/model $(MODEL)
 
+# CI runs this at idle priority, so a search may wait long for a CPU.
 .PHONY: model-short
 model-short: ## the same for a small configuration and a few rules
-	@$(GO) run ./test/model -short
+	@$(GO) run ./test/model -short -limit 1h
 
 # These tests mostly wait, so more of them than there are CPUs can run at once.
 PARALLEL ?= 4
