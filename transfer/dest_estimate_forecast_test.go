@@ -36,7 +36,6 @@ func TestADryRunAddsWhatTheLinkCannotCarryBeforeTheFreeze(t *testing.T) {
 	}{"busy": {100 << 20, false, true}, "idle": {}, "older": {100 << 20, true, false}} {
 		owner := &busyOwner{changed: c.changed}
 		s := &Source{cfg: SourceConfig{Node: Node{Store: owner}}}
-		s.cfg.resolveStore()
 		handler := s.Handler()
 		if c.older {
 			handler = http.NotFoundHandler()

@@ -62,7 +62,6 @@ func TestWhenAStrandedCopyResumes(t *testing.T) {
 		n := &strandedNode{stranding: store.Stranding{Epoch: 5, Complete: c.complete}, reportErr: c.reportErr}
 		r := &run{m: &Mover{}}
 		r.m.cfg.Node = Node{Store: n, Control: n, Runtime: Goroutines(), CallTimeout: time.Minute}
-		r.m.cfg.resolveStore()
 		for _, n.assignment = range c.reads {
 			_ = r.mayOpen(t.Context(), move.State{}, n) // it fails unless the copy resumes
 		}

@@ -19,7 +19,6 @@ func (withoutTopic) StoreOf(cluster.PartitionID) (store.PartitionStore, error) {
 func TestRescueWithoutAStoreIsRetried(t *testing.T) {
 	r := &run{m: &Mover{}}
 	r.m.cfg.Store = withoutTopic{}
-	r.m.cfg.resolveStore()
 	if err := r.rescue(t.Context(), "the source was lost"); err == nil {
 		t.Error("a copy whose store cannot be found counts as kept")
 	}

@@ -43,8 +43,8 @@ type Node struct {
 	// Pacer, when set, slows copies down to protect the node's clients.
 	Pacer *pacing.Pacer
 
-	// stores returns the abilities of Store itself, which may consist of several stores. See resolveStore.
-	stores func() *extension.Abilities
+	// resolved holds the abilities of Store. It is nil in a Reclaimer, whose fields a caller may replace.
+	resolved *extension.Abilities
 }
 
 // applyDefaults validates the required fields and sets defaults for the others.
@@ -58,7 +58,7 @@ func (n *Node) applyDefaults() error {
 	n.Log = cmp.Or(n.Log, zap.NewNop())
 	n.Runtime = cmp.Or(n.Runtime, Goroutines())
 	n.CallTimeout = cmp.Or(n.CallTimeout, defaultCallTimeout)
-	n.resolveStore()
+	n.resolved = extension.Resolve(n.Store)
 	return nil
 }
 

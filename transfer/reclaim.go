@@ -60,7 +60,7 @@ func (s *Source) Reclaimer(
 	producer Producer, after func() time.Duration, address func(cluster.NodeID) (string, bool),
 ) *Reclaimer {
 	r := &Reclaimer{Node: s.cfg.Node, source: s, producer: producer, After: after, address: address}
-	r.resolveStore()
+	r.resolved = nil
 	return r
 }
 

@@ -1,17 +1,17 @@
 package transfer
 
 import (
-	"sync"
-
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// resolveStore sets n.stores. It resolves Store on first use, because a caller may still replace the Store of a new
-// Reclaimer.
-func (n *Node) resolveStore() {
-	n.stores = sync.OnceValue(func() *extension.Abilities { return extension.Resolve(n.Store) })
+// stores returns the abilities of Store itself, which may consist of several stores.
+func (n *Node) stores() *extension.Abilities {
+	if n.resolved != nil {
+		return n.resolved
+	}
+	return extension.Resolve(n.Store)
 }
 
 // storeOf returns the abilities of the store that keeps p. With an error, all of them are nil.
