@@ -82,7 +82,9 @@ func Resolve(st store.PartitionStore) *Abilities {
 	a.ArrivalAuditor, _ = st.(store.ArrivalAuditor)
 	a.LogAuditor, _ = st.(store.LogAuditor)
 	a.SourceAuditor, _ = st.(store.SourceAuditor)
-	a.composite, _ = st.(Composite)
+	if c, ok := st.(Composite); ok && c.Unwrapped() == st { // a wrapper may override StoreOf
+		a.composite = c
+	}
 	a.dispatcher, _ = st.(Dispatcher)
 	return a
 }

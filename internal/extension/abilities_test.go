@@ -52,6 +52,11 @@ func (d dispatcher) StoreOf(cluster.PartitionID) (store.PartitionStore, error) {
 	return d.member, d.err
 }
 
+// overriding is another program's wrapper that chooses the stores itself.
+type overriding struct{ *stores.Stores }
+
+func (overriding) StoreOf(cluster.PartitionID) (store.PartitionStore, error) { return volatile{}, nil }
+
 func TestForFindsThePartitionsStore(t *testing.T) {
 	combined := func(name string) *stores.Stores {
 		return stores.New(new(partitionlog.Store), map[string]stores.Other{"volatile": volatile{}},
@@ -64,6 +69,7 @@ func TestForFindsThePartitionsStore(t *testing.T) {
 		"single":            {st: volatile{}},
 		"composite":         {st: combined("volatile")},
 		"wrapped composite": {st: struct{ *stores.Stores }{combined("volatile")}},
+		"overriding":        {st: overriding{combined("other")}},
 		"dispatcher":        {st: dispatcher{member: volatile{}}},
 		"missing store":     {st: combined("other"), fails: true},
 		"failed dispatcher": {st: dispatcher{member: volatile{}, err: errors.New("unknown")}, fails: true},

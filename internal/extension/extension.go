@@ -34,6 +34,8 @@ type Pruner interface {
 type Composite interface {
 	// AbilitiesOf returns the abilities of the store that keeps p.
 	AbilitiesOf(p cluster.PartitionID) (*Abilities, error)
+	// Unwrapped returns the receiver, which tells it from another program's type that embeds it.
+	Unwrapped() store.PartitionStore
 }
 
 // Dispatcher is the form of Composite that another program can implement.

@@ -83,7 +83,8 @@ var (
 	_ extension.Dispatcher = (*Stores)(nil)
 )
 
-// New combines the log with the other stores, given by name. topic looks up a topic in the node's view.
+// New combines the log with the other stores, given by name in a map that it copies. topic looks up a topic in the
+// node's view.
 func New(log Log, others map[string]Other, topic func(cluster.TopicID) (cluster.Topic, bool)) *Stores {
 	s := &Stores{
 		log: logStore{log, extension.Resolve(log)}, others: map[string]otherStore{},
