@@ -169,6 +169,8 @@ type persistent struct{ anchored }
 
 func (persistent) OwnsFile(name string) bool { return name == "state" }
 
+func (d persistent) Extras() contract.Extras { return contract.Extras{LacksData: d.LacksData} }
+
 func (persistent) LacksData(p driver.Partition) bool {
 	return !exists(filepath.Join(p.Directory, "sub"))
 }
