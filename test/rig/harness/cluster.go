@@ -391,7 +391,8 @@ func Check(ok bool, format string, args ...any) error {
 
 // Poll calls fn until it returns nil or a Fatal error, or ctx ends. On timeout it reports fn's last error.
 func Poll(ctx context.Context, what string, fn func() error) error {
-	for {
+	for began := time.Now(); ; {
+		called := time.Now()
 		err := fn()
 		var fatal fatalError
 		switch {
@@ -400,10 +401,16 @@ func Poll(ctx context.Context, what string, fn func() error) error {
 		case errors.As(err, &fatal):
 			return fmt.Errorf("%s: %w", what, fatal.error)
 		}
-		if !backoff.Sleep(ctx, 50*time.Millisecond) {
+		if !backoff.Sleep(ctx, pollPause(time.Since(called), time.Since(began))) {
 			return fmt.Errorf("%s: %w: %w", what, ctx.Err(), err)
 		}
 	}
+}
+
+// pollPause returns the pause after a check that took cost, in a wait that has lasted waited. A cheap check is repeated
+// often, so that it sees short states. One that starts the CLI would otherwise keep half a CPU busy during a long wait.
+func pollPause(cost, waited time.Duration) time.Duration {
+	return max(50*time.Millisecond, min(4*cost, waited/2, 400*time.Millisecond))
 }
 
 // Main builds the release binary and, unless faults is nil, the one with fault points, and then runs a package's tests.
