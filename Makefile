@@ -144,9 +144,11 @@ FULL_SUITE := NARADCTL_TEST_ALL=1
 quick: ## test the pure packages and the code rules
 	$(GO) test -vet=off $(PURE) ./test/arch
 
+# The slowest packages come first, so that none of them runs alone at the end.
 .PHONY: test
 test: build build-faults ## run the tests that need only Go: unit tests, a short simulation, a move, a drain and a kill
-	@$(TEST_BINARIES) $(GO) test -vet=off -timeout 30m $$($(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...)
+	@$(TEST_BINARIES) $(GO) test -vet=off -timeout 30m $$($(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' \
+	  ./transfer ./test/sim ./nodeagent/... ./...)
 	@echo
 	@echo "Passed. Left out: linters, the race detector, planted bugs, the model, most real-process tests, databases, etcd,"
 	@echo "systemd, Docker, TypeScript, the console, upgrades, and unit tests whose program is not installed."
@@ -221,7 +223,7 @@ breaking: ## check the Go and protobuf APIs against every release
 	  git archive -o "$$tmp/base.tar" $$base && $(BUF) breaking --against "$$tmp/base.tar"; exit; \
 	done; echo "buf breaking: no main to compare with"
 
-# The slowest packages come first, so that none of them runs alone at the end.
+# Here too, the slowest packages come first.
 CONCURRENT = $(filter-out $(shell $(GO) list $(PURE)),$(shell $(GO) list \
   ./transfer/... ./nodeagent/... ./controller/... ./consensus/... ./fsm/... ./cmd/... ./client/... ./driver/... ./internal/...))
 
