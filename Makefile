@@ -288,9 +288,10 @@ model-short: ## the same for a small configuration and a few rules
 # These tests mostly wait, so more of them than there are CPUs can run at once.
 PARALLEL ?= 4
 REAL_PROCESSES := ./test/cluster ./test/stores ./test/demo ./test/figures ./test/released ./test/rig/fabric ./test/rig/mounts
+# Their processes have small heaps, and save CPU time by collecting garbage less often.
 .PHONY: cluster
 cluster: build build-faults ## run the tests on real processes, except chaos; ONLY=./test/stores selects packages
-	@$(FULL_SUITE) $(TEST_BINARIES) \
+	@$(FULL_SUITE) $(TEST_BINARIES) GOGC=400 \
 	$(GO) test -vet=off -count=1 -timeout 60m -parallel $(PARALLEL) $(or $(ONLY),$(REAL_PROCESSES))
 
 .PHONY: chaos-short
