@@ -307,13 +307,19 @@ host-faults: build build-faults ## strike each role of a move with each ordinary
 $(BIN)/releases/%:
 	RELEASE=$* test/released/build.sh $@
 
-.PHONY: upgrade-build
-upgrade-build: $(addprefix $(BIN)/releases/,$(shell cat test/released/RELEASES)) ## build each release in bin/releases (needs git history)
-	@$(GO) build -o $(BIN)/released ./test/released
-
+RELEASES ?= $(shell cat test/released/RELEASES)
 .PHONY: upgrade
-upgrade: build upgrade-build ## test a rolling upgrade from each release under load; UPGRADE="-parallel 1" runs one at a time
-	@$(BIN)/released upgrade -present $(BIN)/naradctl-plane -releases $(BIN)/releases $(UPGRADE)
+upgrade: build $(addprefix $(BIN)/releases/,$(RELEASES)) ## test a rolling upgrade from each release under load (needs git history); RELEASES=... selects some
+	@$(GO) run ./test/released upgrade -present $(BIN)/naradctl-plane -releases $(BIN)/releases -from '$(RELEASES)' $(UPGRADE)
+
+OLDEST_AND_LATEST = $(firstword $(RELEASES)) $(lastword $(RELEASES))
+.PHONY: upgrade-short
+upgrade-short: ## the same from the oldest and the latest release
+	@$(MAKE) --no-print-directory upgrade RELEASES='$(OLDEST_AND_LATEST)'
+
+# Builds the releases that `make upgrade-short` and `make chaos-short` need.
+.PHONY: upgrade-build
+upgrade-build: $(addprefix $(BIN)/releases/,$(OLDEST_AND_LATEST))
 
 D ?= 10m
 .PHONY: chaos

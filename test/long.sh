@@ -7,7 +7,7 @@ cd "$(dirname "$0")/.." || exit
 suites=(
   dist demo demo-stores
   planted-copies planted-sim model sim fuzz
-  chaos chaos-upgrade host-faults
+  upgrade chaos chaos-upgrade host-faults
   databases-current monitoring-test
   packages-test setup-test jump-test restore-test reboot-test
   databases-systemd newer-os-test services-test compose-test

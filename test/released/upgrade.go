@@ -39,12 +39,13 @@ func upgradeAll(ctx context.Context, args []string) error {
 	present := flags.String("present", "bin/naradctl-plane", "the present version's `binary`")
 	old := flags.String("released", "", "upgrade only from this `binary`")
 	built := flags.String("releases", "bin/releases", "the `directory` with a binary for each release")
+	from := flags.String("from", releases, "the released `commits` to upgrade from, separated by spaces")
 	keep := flags.Bool("keep", false, "keep the directories, for a look")
 	secured := flags.Bool("tls", false, "use TLS with the leader last, too")
 	parallel := flags.Int("parallel", 3, "how many releases are tested at a time")
 	_ = flags.Parse(args) // exits on an error
 	if *old == "" {
-		return upgradeFromEach(ctx, *built, max(*parallel, 1), args)
+		return upgradeFromEach(ctx, *built, strings.Fields(*from), max(*parallel, 1), args)
 	}
 	dir, err := os.MkdirTemp("", "naradctl-plane-upgrade-")
 	if err != nil {
@@ -60,12 +61,14 @@ func upgradeAll(ctx context.Context, args []string) error {
 
 // upgradeFromEach reruns this program with args for each release's binary in dir. It prints a release's output when its
 // test ends, so that outputs do not interleave.
-func upgradeFromEach(ctx context.Context, dir string, parallel int, args []string) error {
+func upgradeFromEach(ctx context.Context, dir string, commits []string, parallel int, args []string) error {
 	self, err := os.Executable()
 	if err != nil {
 		return err
 	}
-	commits := strings.Fields(releases)
+	if len(commits) == 0 {
+		return errors.New("-from names no release")
+	}
 	failures := make([]error, len(commits))
 	var group errgroup.Group
 	group.SetLimit(parallel)
