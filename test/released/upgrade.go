@@ -90,7 +90,7 @@ func upgradeFromEach(ctx context.Context, dir string, commits []string, parallel
 
 func upgradeFrom(ctx context.Context, old, present, dir string, secured bool) error {
 	if _, err := os.Stat(old); err != nil {
-		return fmt.Errorf("%w (make upgrade-build builds the releases)", err)
+		return fmt.Errorf("%w (make upgrade builds the releases)", err)
 	}
 	sum := verdict{}
 	for _, leaderFirst := range []bool{false, true} {
