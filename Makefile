@@ -295,8 +295,8 @@ cluster: build build-faults ## run the tests on real processes, except chaos; ON
 	$(GO) test -vet=off -count=1 -timeout 60m -parallel $(PARALLEL) $(or $(ONLY),$(REAL_PROCESSES))
 
 .PHONY: chaos-short
-chaos-short: ## inject each kind of chaos fault once, and run two short schedules (needs root)
-	@$(MAKE) --no-print-directory cluster ONLY=./test/cluster/chaos
+chaos-short: build build-faults ## inject each kind of chaos fault once, and run two short schedules (needs root)
+	@$(FULL_SUITE) $(TEST_BINARIES) $(GO) test -vet=off -count=1 -timeout 60m -parallel $(PARALLEL) ./test/cluster/chaos
 
 .PHONY: host-faults
 host-faults: build build-faults ## strike each role of a move with each ordinary fault of a host (needs root)
