@@ -128,7 +128,7 @@ func (s sample) names(partition, owner string) bool {
 // recovered reports whether nothing justifies a finding: no fault affects what it mentions, and the prober succeeds on
 // every partition that it covers.
 func (s sample) recovered(f *planev1.StatusFinding) bool {
-	if f.GetCause() == "orphaned" && discardable.MatchString(f.GetText()) {
+	if (f.GetCause() == "orphaned" || f.GetCause() == "audit_failed") && discardable.MatchString(f.GetText()) {
 		return false // it lasts until the data is discarded
 	}
 	if f.GetCause() == "clock_skew" && len(s.faulty) > 0 {

@@ -17,6 +17,8 @@ func TestStatusInvariant(t *testing.T) {
 	}
 	dead := degraded("owner_dead", "agent-1", "", "node agent-1 is dead")
 	damaged := degraded("damaged", "agent-1", "orders/1", "partition orders/1 is damaged")
+	rolledBack := degraded("audit_failed", "agent-2", "orders/1", "the owner's log was rolled back or recreated")
+	differs := degraded("audit_failed", "agent-2", "orders/1", "record 7 differs")
 	const hidden, stale = "status names neither", "status still says"
 	for name, tc := range map[string]struct {
 		works   bool
@@ -34,6 +36,8 @@ func TestStatusInvariant(t *testing.T) {
 		"node recovered":        {works: true, finding: dead, faulty: []string{"agent-2"}, want: stale},
 		"partition recovered":   {works: true, finding: damaged, want: stale},
 		"fault still active":    {works: true, finding: dead, faulty: []string{"agent-1"}},
+		"kept after a rollback": {works: true, finding: rolledBack},
+		"another failed audit":  {works: true, finding: differs, want: stale},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var v statusInvariant
