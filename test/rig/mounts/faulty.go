@@ -14,6 +14,7 @@ import (
 	"io"
 	"log"
 	"os"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -73,7 +74,22 @@ func Mount(dir, mountpoint string) (*FS, error) {
 	if err != nil {
 		return nil, fmt.Errorf("mount %s at %s (it needs /dev/fuse and CAP_SYS_ADMIN): %w", dir, mountpoint, err)
 	}
+	closeDevicesOnExec()
 	return f, nil
+}
+
+// closeDevicesOnExec keeps child processes from inheriting /dev/fuse, which the library opens without O_CLOEXEC. An
+// inherited descriptor keeps the connection open after its server has died, and the children that use the mount then
+// cannot be killed.
+func closeDevicesOnExec() {
+	const dir = "/proc/self/fd/"
+	entries, _ := os.ReadDir(dir)
+	for _, e := range entries {
+		fd, _ := strconv.Atoi(e.Name())
+		if target, _ := os.Readlink(dir + e.Name()); target == "/dev/fuse" {
+			syscall.CloseOnExec(fd)
+		}
+	}
 }
 
 // Unavailable returns the reason why FUSE cannot be mounted here, or nil.

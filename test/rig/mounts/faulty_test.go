@@ -3,8 +3,10 @@ package mounts
 import (
 	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -33,6 +35,14 @@ func write(at, name string) error {
 	}
 	_, err = f.Write([]byte("x"))
 	return errors.Join(err, f.Sync(), f.Close())
+}
+
+func TestChildrenDoNotInheritTheDevice(t *testing.T) {
+	mount(t)
+	out, err := exec.CommandContext(t.Context(), "ls", "-l", "/proc/self/fd/").Output()
+	if err != nil || strings.Contains(string(out), "/dev/fuse") {
+		t.Errorf("%v: a child has these descriptors:\n%s", err, out)
+	}
 }
 
 // TestDiskFaults checks that a writer sees each fault, and no longer sees it once it is removed.
