@@ -101,7 +101,7 @@ func (a *Agent) partitionsDown(owned map[cluster.PartitionID]bool, copies []stor
 	lastError := map[cluster.PartitionID]string{}
 	remedy := map[cluster.PartitionID]health.Remedy{}
 	for _, p := range a.rec.problemList() {
-		if !p.reclaim {
+		if !p.reclaim && !p.awaitsMetadata {
 			lastError[p.Partition] = p.Text
 		}
 		if p.remedy != "" {

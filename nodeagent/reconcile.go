@@ -2,6 +2,7 @@ package nodeagent
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -460,6 +461,17 @@ func (r *reconciler) setProblem(k taskKey, text string, remedy health.Action) {
 	}
 }
 
+// markAwaitingMetadata records whether a task's error only means that the agent's view is incomplete.
+func (r *reconciler) markAwaitingMetadata(k taskKey, err error) {
+	refusal, ok := errors.AsType[*cluster.Error](err)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if p, there := r.mu.problems[k]; there {
+		p.awaitsMetadata = ok && refusal.Cause == cluster.CauseMetadataPending
+		r.mu.problems[k] = p
+	}
+}
+
 // finish records a task's result and schedules any retry.
 func (r *reconciler) finish(res taskResult) {
 	t := r.tasks[res.key]
@@ -482,6 +494,7 @@ func (r *reconciler) finish(res taskResult) {
 			delete(r.tasks, res.key)
 		}
 	}
+	r.markAwaitingMetadata(res.key, res.err)
 	if t.again {
 		t.again = false
 		r.touch(res.key.p)

@@ -140,3 +140,21 @@ func TestCopiesThatWaitForADeadOwnerShareOneReadRate(t *testing.T) {
 		t.Errorf("%d reads in %s", n, took)
 	}
 }
+
+// A task may run before its topic has arrived. Its next attempt may take long, and nothing has failed meanwhile.
+func TestWaitingForMetadataIsNotAFailedOpen(t *testing.T) {
+	p := cluster.PartitionID{Topic: 1}
+	for want, err := range map[health.Cause]error{
+		health.Opening:    fmt.Errorf("create: %w", cluster.Unavailable(cluster.CauseMetadataPending, "not known yet")),
+		health.OpenFailed: errors.New("no such program"),
+	} {
+		a := &Agent{log: zap.NewNop()}
+		a.rec = newReconciler(a)
+		k := taskKey{p: p}
+		a.rec.task(k)
+		a.rec.finish(taskResult{key: k, err: err})
+		if down := a.partitionsDown(map[cluster.PartitionID]bool{p: true}, nil); len(down) != 1 || down[0].Cause != want {
+			t.Errorf("after %q the agent reports %+v, want %s", err, down, want)
+		}
+	}
+}

@@ -266,6 +266,8 @@ type Problem struct {
 	// reclaim is set if the problem concerns reclaiming a copy.
 	reclaim bool
 	remedy  health.Action
+	// awaitsMetadata is set if the task ran before the agent received what it needs, which is not a failure.
+	awaitsMetadata bool
 	// logged is the text that was last logged.
 	logged string
 }
