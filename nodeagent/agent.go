@@ -514,8 +514,8 @@ func (a *Agent) empty() bool {
 	stored, err := a.store.Copies()
 	return err == nil && a.queued() == 0 && !slices.ContainsFunc(stored, func(c store.Copy) bool {
 		f := a.judge(c)
-		open := f.Departure.Audit.State.Open()
-		delivered := f.Departure.Move != 0 && !open && c.Place == store.Active
+		open := f.Departure.Audit.Value.State.Open()
+		delivered := f.Departure.Move.Value != 0 && !open && c.Place == store.Active
 		return (open || f.BlocksDrain && !delivered) && !a.auditStalled(c)
 	})
 }

@@ -87,7 +87,7 @@ func (a *Agent) auditStalled(c store.Copy) bool {
 		return false
 	}
 	d := a.judge(c).Departure
-	return d.Audit.State != cluster.AuditFailed && d.Stalled != ""
+	return d.Audit.Value.State != cluster.AuditFailed && d.Stalled.Value != ""
 }
 
 // UnauditedCopies returns the directories of the copies whose audits have stalled. They may hold the only intact data.

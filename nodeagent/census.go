@@ -73,7 +73,7 @@ func (a *Agent) isReleased(c store.Copy) bool {
 // view returns what a situation shows about its partition.
 func (s Situation) view() copies.View {
 	stale := s.Assignment != nil && s.Assignment.Epoch < s.OpenEpoch
-	v := copies.View{Service: s.Service, Busy: s.Busy || stale, Assignment: s.Assignment}
+	v := copies.View{Service: copies.Known(s.Service), Busy: copies.Known(s.Busy || stale), Assignment: s.Assignment}
 	switch {
 	case s.Unknown || !s.Synced:
 	case s.Topic:
@@ -125,7 +125,7 @@ func (a *Agent) describe(j judgedCopy) *planev1.SetAsideCopy {
 	if c.Place == store.Quarantined { // other copies were not renamed, so their ctime is that of a write
 		listed.Since = renamedAt(listed.Directory)
 	}
-	if left, _ := a.holds.Hold(c); left >= time.Second && !j.Kept && j.Departure.Held {
+	if left, _ := a.holds.Hold(c); left >= time.Second && !j.Kept && j.Departure.Held.Value {
 		listed.Reason += fmt.Sprintf("; adopted data is kept for another %s", left/time.Second*time.Second)
 	}
 	if j.Kind == copies.Abandoned && a.mover.HoldsStaged(c) {
@@ -137,11 +137,11 @@ func (a *Agent) describe(j judgedCopy) *planev1.SetAsideCopy {
 	remembered := a.rememberedTopicLocked(c.Partition.Topic)
 	a.mu.Unlock()
 	adopted, _, _ := strings.Cut(c.AdoptedAs, "/")
-	name := cmp.Or(remembered.Name, j.Absence.Name, adopted, strconv.FormatUint(uint64(c.Partition.Topic), 10))
+	name := cmp.Or(remembered.Name, j.Absence.Value.Name, adopted, strconv.FormatUint(uint64(c.Partition.Topic), 10))
 	out := wire.SetAsideToProto(listed, name)
 	out.Kind, out.Rescued, out.Active = string(j.Kind), c.Rescued != "", c.Place == store.Active
-	out.OwnerInDoubt = j.Departure.Stalled != "" && j.Kind == copies.Superseded
-	out.TopicReleased = j.Absence.Fate == cluster.FateReleased
+	out.OwnerInDoubt = j.Departure.Stalled.Value != "" && j.Kind == copies.Superseded
+	out.TopicReleased = j.Absence.Value.Fate == cluster.FateReleased
 	out.NothingRestored = j.Departure.NothingRestored && j.Kind == copies.AuditFailed
 	return out
 }

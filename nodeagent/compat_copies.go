@@ -1,6 +1,8 @@
 package nodeagent
 
 import (
+	"context"
+
 	"google.golang.org/protobuf/proto"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -16,12 +18,12 @@ func WhyAside(s Situation, c store.Copy, m *transfer.Marker, move *cluster.Outco
 	s.Synced = true
 	f := s.view().Of(s.Self, c)
 	d := &f.Departure
-	if d.Outcome = move; move != nil {
+	if d.Outcome.Value = move; move != nil {
 		d.Destination = move.Destination
 	}
 	if m != nil && move != nil {
-		d.Restored = m.SalvageAt > 0
-		d.Audit, d.Salvaged, d.Damage = cluster.Audit{State: m.Audit, Detail: m.AuditDetail}, m.Salvaged, m.Damage
+		d.Audit.Value = cluster.Audit{State: m.Audit, Detail: m.AuditDetail}
+		d.Salvaged.Value, d.Restored.Value, d.Damage.Value = m.Salvaged, m.SalvageAt > 0, m.Damage
 	}
 	if v := copies.Judge(f); v.Kind != copies.Undecided {
 		return v.Reason, v.Kept
@@ -32,13 +34,13 @@ func WhyAside(s Situation, c store.Copy, m *transfer.Marker, move *cluster.Outco
 // MayDiscard reports whether an operator may delete a retained copy, and if not, why. v must come from a linearizable
 // read.
 func MayDiscard(v transfer.MoveView, self cluster.NodeID, c store.Copy) (ok bool, why string) {
-	why = copies.Judge(withRead(copies.View{}, v).Of(self, c)).Refusal
+	why = copies.Judge(viewForAnswers(v).Of(self, c)).Refusal
 	return why == "", why
 }
 
 // MayRemove reports whether a quarantined copy may be deleted because its topic is gone, and if not, why.
 func MayRemove(v transfer.MoveView) (ok bool, why string) {
-	return mayDelete(withRead(copies.View{}, v).Of("", store.Copy{Place: store.Quarantined}))
+	return mayDelete(viewForAnswers(v).Of("", store.Copy{Place: store.Quarantined}))
 }
 
 // MayDropStaging reports whether a staged copy without data may be deleted, and if not, why. v must come from a
@@ -47,9 +49,31 @@ func MayDropStaging(v transfer.MoveView) (ok bool, why string) {
 	if v.Current {
 		return false, "its move is current"
 	}
-	f := withRead(copies.View{}, v).Of("", store.Copy{Place: store.Staged})
-	f.Arrival.Move = 1
+	f := viewForAnswers(v).Of("", store.Copy{Place: store.Staged})
+	f.Arrival.Move.Value = 1
 	return mayDelete(f)
+}
+
+// presumedDeleted is what the released API assumes about a topic that does not exist.
+var presumedDeleted = cluster.Absence{Fate: cluster.FatePresumedDeleted}
+
+// viewForAnswers converts a view that its caller vouches for. A verdict on it carries no permit.
+func viewForAnswers(read transfer.MoveView) copies.View {
+	if read.Assignment == nil {
+		return copies.View{}.WithAbsence(presumedDeleted, false)
+	}
+	return copies.View{
+		Topic: copies.Exists, Assignment: read.Assignment, OwnerDamaged: copies.Known(read.OwnerDamaged),
+		OwnerAlive: read.Owner != nil && read.Owner.Status == cluster.NodeAlive,
+	}
+}
+
+// absence calls f.Absence. Only a Performer of another program lacks it.
+func (f *Performer) absence(ctx context.Context, id cluster.TopicID) (cluster.Absence, error) {
+	if f.Absence == nil {
+		return presumedDeleted, nil
+	}
+	return f.Absence(ctx, id)
 }
 
 func mayDelete(f copies.Facts) (ok bool, why string) {

@@ -67,21 +67,22 @@ const topicRecovered = "its topic has been recovered"
 func (a *Agent) judgeDiscard(ctx context.Context, c store.Copy) (_ copies.Permit, refusal string, err error) {
 	cached := a.judge(c)
 	view, read := cached.View, transfer.MoveView{}
+	var reading copies.Reading
 	if view.Topic == copies.Missing || view.Topic == copies.Unlisted {
-		found, err := a.lookUpTopic(ctx, c.Partition.Topic)
-		if err != nil || found.exists {
+		topic := &topicReader{a: a}
+		if _, reading, err = copies.Read(ctx, topic, c.Partition, 0); err != nil || topic.found.exists {
 			return copies.Permit{}, topicRecovered, err
 		}
-		view = found.describe(view.WithRead(nil, nil, false), c)
+		view = topic.found.describe(view.With(reading), c)
 	} else {
 		var flip cluster.MoveID // the controllers report the owner's health only with an ended move
-		if o := cached.Departure.Outcome; o != nil && o.Kind == cluster.OutcomeFlipped {
+		if o := cached.Departure.Outcome.Value; o != nil && o.Kind == cluster.OutcomeFlipped {
 			flip = o.MoveID
 		}
-		if read, err = a.control.ReadMove(ctx, c.Partition, flip); err != nil {
+		if read, reading, err = copies.Read(ctx, a.control, c.Partition, flip); err != nil {
 			return copies.Permit{}, "", err
 		}
-		view = withRead(view, read)
+		view = view.With(reading)
 	}
 	f, err := a.source.Facts(a.reclaimer, c, view)
 	if err != nil {
@@ -97,13 +98,6 @@ func (a *Agent) judgeDiscard(ctx context.Context, c store.Copy) (_ copies.Permit
 		return copies.Permit{}, err.Error(), nil
 	}
 	return verdict.Discard(), "", nil
-}
-
-// withRead adds a linearizable read to a view. It does not show why a topic is missing, which the caller must check
-// before it deletes anything but staged data.
-func withRead(v copies.View, read transfer.MoveView) copies.View {
-	v.Absence = cluster.Absence{Fate: cluster.FatePresumedDeleted}
-	return v.WithRead(read.Assignment, read.Owner, read.OwnerDamaged)
 }
 
 // remove deletes a copy or a queue for an operator, or returns why it has not.

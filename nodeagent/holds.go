@@ -144,7 +144,7 @@ func (h *holds) observe(copies []store.Copy) (held []heldCopy, ok bool) {
 			continue
 		}
 		d := a.judge(c).Departure
-		o := d.Outcome
+		o := d.Outcome.Value
 		if o == nil || o.Kind != cluster.OutcomeFlipped {
 			continue
 		}
@@ -152,12 +152,12 @@ func (h *holds) observe(copies []store.Copy) (held []heldCopy, ok bool) {
 			problems = a.rec.problemList()
 		}
 		// After a restart the view lacks the partitions that have left. The Reclaimer still asks their owners.
-		owner, dir := a.observedMove(c.Partition, d.Move).Owner, a.store.Where(c)
+		owner, dir := a.observedMove(c.Partition, d.Move.Value).Owner, a.store.Where(c)
 		ownerDead := owner != nil && owner.Status == cluster.NodeDead || owner == nil && a.seesDead(o.Destination)
 		held = append(held, heldCopy{
-			Partition: c.Partition, Identity: c.Identity, Settled: o.Opened && !d.Audit.State.Open(),
-			move: d.Move, bytes: c.Bytes, dir: dir, disk: diskOf(dir),
-			evictable: d.Audit.State.Passed() && o.Opened && !ownerDead,
+			Partition: c.Partition, Identity: c.Identity, Settled: o.Opened && !d.Audit.Value.State.Open(),
+			move: d.Move.Value, bytes: c.Bytes, dir: dir, disk: diskOf(dir),
+			evictable: d.Audit.Value.State.Passed() && o.Opened && !ownerDead,
 			stuck: slices.ContainsFunc(problems, func(p Problem) bool {
 				return p.reclaim && p.Partition == c.Partition
 			}),

@@ -55,6 +55,20 @@ func (a *Agent) lookUpTopic(ctx context.Context, id cluster.TopicID) (lookup, er
 	return lookup{Absence: absence, dropsQueue: dropsQueue, at: time.Now()}, nil
 }
 
+// topicReader reads a topic that the view lacks. Unlike control.ReadMove, it also answers for a topic that a restore
+// has lost. Its result is in found.
+type topicReader struct {
+	a     *Agent
+	found lookup
+}
+
+func (r *topicReader) ReadMove(
+	ctx context.Context, p cluster.PartitionID, _ cluster.MoveID,
+) (none copies.MoveView, err error) {
+	r.found, err = r.a.lookUpTopic(ctx, p.Topic)
+	return none, err
+}
+
 // absence implements Performer.Absence.
 func (a *Agent) absence(ctx context.Context, id cluster.TopicID) (cluster.Absence, error) {
 	found, err := a.lookUpTopic(ctx, id)
@@ -125,8 +139,7 @@ func (a *Agent) checkOrphans(ctx context.Context, lookups map[cluster.TopicID]lo
 
 // describe adds the answer about a topic that does not exist to the view of one of its copies.
 func (l lookup) describe(v copies.View, c store.Copy) copies.View {
-	v.Topic, v.Assignment, v.Absence, v.Uncovered = copies.Missing, nil, l.Absence, isQueue(c) && !l.dropsQueue
-	return v
+	return v.WithAbsence(l.Absence, isQueue(c) && !l.dropsQueue)
 }
 
 func isQueue(c store.Copy) bool { return c.Identity == queueIdentity && c.Place == 0 }

@@ -107,7 +107,7 @@ func (f *Performer) Act(
 	if act.Kind == ActStaging {
 		move = cluster.MoveID(act.Identity)
 	}
-	v, err := f.Control.ReadMove(ctx, p, move)
+	v, read, err := copies.Read(ctx, f.Control, p, move)
 	if err != nil && act.Kind == ActReopen {
 		err = fmt.Errorf(
 			"its service has exited, and restarts once a controller confirms that this node still owns it: %w", err)
@@ -123,7 +123,7 @@ func (f *Performer) Act(
 	case ActRetire:
 		return f.retire(p, act.Identity, v)
 	case ActRemove:
-		return f.remove(ctx, p, act, v, confirmed)
+		return f.remove(ctx, p, act, read, confirmed)
 	case ActStaging:
 		return f.dropStaging(ctx, p, move, v)
 	case ActUnbegun:
@@ -217,25 +217,26 @@ func (f *Performer) retire(
 
 // remove deletes a quarantined copy. It requires two confirmations, one now and one at least a grace period ago (I9).
 func (f *Performer) remove(
-	ctx context.Context, p cluster.PartitionID, act Action, v transfer.MoveView, confirmed Confirmed,
+	ctx context.Context, p cluster.PartitionID, act Action, read copies.Reading, confirmed Confirmed,
 ) (time.Duration, string, error) {
 	c := act.copy // an Action that Decide did not make has none
 	c.Partition, c.Place, c.Identity = p, act.Place, act.Identity
-	view := withRead(copies.View{}, v)
-	if f.Absence != nil && v.Assignment == nil {
-		var err error
-		if view.Absence, err = f.Absence(ctx, p.Topic); err != nil {
+	view := copies.View{Busy: copies.Known(false)}.With(read) // no move uses a quarantined copy
+	if view.Assignment == nil {
+		absence, err := f.absence(ctx, p.Topic)
+		if err != nil {
 			return 0, "", err
 		}
+		view = view.WithAbsence(absence, false)
 	}
 	facts, err := f.Moves.Source.Facts(nil, c, view)
 	if err != nil {
 		return 0, "", err
 	}
 	verdict := copies.Judge(facts)
-	if verdict.Step != copies.Delete || v.Assignment != nil { // the Reclaimer deletes the copies of existing topics
+	if verdict.Step != copies.Delete || view.Assignment != nil { // the Reclaimer deletes the copies of existing topics
 		delete(confirmed, act.Identity)
-		if v.Assignment != nil {
+		if view.Assignment != nil || verdict.Incomplete {
 			return 0, "quarantined copy kept: " + verdict.Reason, nil
 		}
 		return f.Resync, "", nil

@@ -158,7 +158,7 @@ func (r *rollbackRecovery) check(known []cluster.PartitionOffset) {
 // handedOff reports whether a copy has moved to another node. It accepts no more appends, and its audit compares
 // offsets with the owner's.
 func (a *Agent) handedOff(c store.Copy) bool {
-	o := a.judge(c).Departure.Outcome
+	o := a.judge(c).Departure.Outcome.Value
 	return o != nil && o.Kind != cluster.OutcomeCancelled
 }
 

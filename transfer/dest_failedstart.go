@@ -83,7 +83,7 @@ func (r *run) mayOpen(ctx context.Context, st move.State, rec store.Recovery) er
 	if err != nil {
 		return err
 	}
-	v, err := r.m.cfg.readMove(ctx, r.p, r.move)
+	v, read, err := r.m.cfg.readEvidence(ctx, r.p, r.move)
 	if err != nil {
 		return err
 	}
@@ -92,7 +92,7 @@ func (r *run) mayOpen(ctx context.Context, st move.State, rec store.Recovery) er
 	case a == nil:
 		return errAbandoned
 	case a.Owner != r.m.cfg.ID:
-		return r.abandon(ctx, c, v)
+		return r.abandon(ctx, c, v, read)
 	case a.Fresh != 0 || a.OwnerEpoch != st.Epoch && c.Stranded == nil:
 		return errAbandoned // replaced, or confirmed after a restore: the reconciler takes over
 	case c.Stranded == nil:
@@ -137,11 +137,11 @@ func (r *run) mayResume(v MoveView, s store.Stranding) bool {
 
 // abandon ends a move whose partition belongs to another node again. Invariant I9: the copy is deleted only if it
 // equals the original, and the owner confirms that it serves the original with all its writes.
-func (r *run) abandon(ctx context.Context, c store.Copy, v MoveView) error {
+func (r *run) abandon(ctx context.Context, c store.Copy, v MoveView, read copies.Reading) error {
 	if c.Identity != store.Identity(r.move) {
 		return errAbandoned // the move's copy is gone
 	}
-	verdict, err := r.inquire(ctx, c, v, false)
+	verdict, err := r.inquire(ctx, c, v, read, false)
 	if verdict.Step != copies.Delete {
 		return cmp.Or(err, errAbandoned)
 	}

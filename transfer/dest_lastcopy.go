@@ -90,7 +90,7 @@ func (m *Mover) MayBeLast(c store.Copy) bool {
 		return false
 	}
 	f, err := m.cfg.facts(nil, nil, c, copies.View{})
-	return err != nil || f.Arrival.Content != copies.Nothing
+	return err != nil || f.Arrival.Content != copies.Known(copies.Nothing)
 }
 
 // guardPrefix keys the journal entry of a guarded standby. The frozen source of a store.Volatile holds its latest
@@ -134,11 +134,11 @@ func (r *run) settleStaged(ctx context.Context, replacing bool) error {
 	if err != nil {
 		return err
 	}
-	v, err := r.m.cfg.readMove(ctx, r.p, r.move)
+	v, read, err := r.m.cfg.readEvidence(ctx, r.p, r.move)
 	if err != nil {
 		return err
 	}
-	verdict, err := r.inquire(ctx, c, v, replacing)
+	verdict, err := r.inquire(ctx, c, v, read, replacing)
 	if err != nil {
 		return err
 	}
@@ -155,8 +155,10 @@ func (r *run) settleStaged(ctx context.Context, replacing bool) error {
 
 // inquire asks the nodes that copies.Judge names until it decides about the move's copy, and rescues the copy if
 // necessary. It fails while the verdict is to wait.
-func (r *run) inquire(ctx context.Context, c store.Copy, v MoveView, replacing bool) (copies.Verdict, error) {
-	f, err := r.m.cfg.facts(nil, nil, c, viewOf(r.move, v))
+func (r *run) inquire(
+	ctx context.Context, c store.Copy, v MoveView, read copies.Reading, replacing bool,
+) (copies.Verdict, error) {
+	f, err := r.m.cfg.facts(nil, nil, c, viewOf(r.move, v.Outcome, read))
 	if err != nil {
 		return copies.Verdict{}, err
 	}
@@ -174,7 +176,7 @@ func (r *run) inquire(ctx context.Context, c store.Copy, v MoveView, replacing b
 			}
 			f.Arrival.FromSource = answer
 		case copies.AskOwner:
-			if asked = v.Owner.ID; f.Arrival.Content == copies.Records {
+			if asked = v.Owner.ID; f.Arrival.Content.Value == copies.Records {
 				answer, askErr = r.compareConfirmed(ctx, v.Owner, allRecords)
 			} else {
 				answer, askErr = r.askOwner(ctx, v.Owner, req)
@@ -183,6 +185,9 @@ func (r *run) inquire(ctx context.Context, c store.Copy, v MoveView, replacing b
 		case copies.Rescue:
 			return verdict, r.rescue(ctx, verdict.Reason)
 		case copies.Wait:
+			if verdict.Incomplete {
+				return verdict, cluster.Errorf(cluster.ReasonBug, "the copy is kept: %s", verdict.Reason)
+			}
 			return verdict, fmt.Errorf("the copy is kept until %s confirms that it has the original: %w",
 				asked, cmp.Or(askErr, errOwnerNotServing))
 		default:
@@ -191,10 +196,10 @@ func (r *run) inquire(ctx context.Context, c store.Copy, v MoveView, replacing b
 		if answer == copies.Intact {
 			continue
 		}
-		if v, err = r.m.cfg.readMove(ctx, r.p, r.move); err != nil {
+		if v, read, err = r.m.cfg.readEvidence(ctx, r.p, r.move); err != nil {
 			return copies.Verdict{}, err
 		}
-		f.View = f.WithRead(v.Assignment, v.Owner, v.OwnerDamaged)
+		f.View = f.With(read)
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/copies"
 	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/pacing"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
@@ -69,13 +70,21 @@ func (n *Node) call(ctx context.Context) (context.Context, context.CancelFunc) {
 
 // readMove calls Control.ReadMove with the call timeout.
 func (n *Node) readMove(ctx context.Context, p cluster.PartitionID, move cluster.MoveID) (MoveView, error) {
+	v, _, err := n.readEvidence(ctx, p, move)
+	return v, err
+}
+
+// readEvidence is readMove for callers that judge a copy.
+func (n *Node) readEvidence(
+	ctx context.Context, p cluster.PartitionID, move cluster.MoveID,
+) (MoveView, copies.Reading, error) {
 	ctx, cancel := n.call(ctx)
 	defer cancel()
-	v, err := n.Control.ReadMove(ctx, p, move)
+	v, read, err := copies.Read(ctx, n.Control, p, move)
 	if err != nil {
-		return v, fmt.Errorf("read move %d of %s: %w", move, p, err)
+		err = fmt.Errorf("read move %d of %s: %w", move, p, err)
 	}
-	return v, nil
+	return v, read, err
 }
 
 // traced returns a context whose spans belong to the move's trace.

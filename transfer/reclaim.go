@@ -118,7 +118,7 @@ func (r *Reclaimer) postpone(m Marker) time.Duration {
 
 // step returns the delay before the next call, or zero once the marker is gone.
 func (r *Reclaimer) step(ctx context.Context, m Marker) (time.Duration, error) {
-	v, err := r.Control.ReadMove(ctx, m.Partition, m.MoveID)
+	v, read, err := copies.Read(ctx, r.Control, m.Partition, m.MoveID)
 	if err != nil {
 		return 0, fmt.Errorf("read move %d of %s: %w", m.MoveID, m.Partition, err)
 	}
@@ -136,18 +136,19 @@ func (r *Reclaimer) step(ctx context.Context, m Marker) (time.Duration, error) {
 		}
 		return 0, r.source.Forget(m)
 	}
+	view := viewOf(m.MoveID, v.Outcome, read)
 	for {
 		c, ok, err := r.copyOf(m)
 		if err != nil {
 			return 0, err
 		}
 		if !ok {
-			return r.withoutCopy(ctx, m, v)
+			return r.withoutCopy(ctx, m, v, view)
 		}
 		if err := r.refresh(&m, v); err != nil {
 			return 0, err
 		}
-		f, err := r.source.Facts(r, c, viewOf(m.MoveID, v))
+		f, err := r.source.Facts(r, c, view)
 		if err != nil {
 			return 0, err
 		}
@@ -159,9 +160,9 @@ func (r *Reclaimer) step(ctx context.Context, m Marker) (time.Duration, error) {
 }
 
 // withoutCopy handles a marker whose copy was discarded, or was deleted just before a crash.
-func (r *Reclaimer) withoutCopy(ctx context.Context, m Marker, v MoveView) (time.Duration, error) {
-	f, err := r.source.Facts(r, store.Copy{Partition: m.Partition, Place: store.Quarantined, Identity: m.Identity},
-		viewOf(m.MoveID, v))
+func (r *Reclaimer) withoutCopy(ctx context.Context, m Marker, v MoveView, view copies.View) (time.Duration, error) {
+	gone := store.Copy{Partition: m.Partition, Place: store.Quarantined, Identity: m.Identity}
+	f, err := r.source.Facts(r, gone, view)
 	switch {
 	case err != nil:
 		return 0, err
@@ -242,6 +243,8 @@ func (r *Reclaimer) take(
 		return wait, false, err
 	}
 	switch {
+	case verdict.Incomplete:
+		return 0, false, keptError(cluster.ReasonBug, verdict, v)
 	case verdict.Kind == copies.Unreadable:
 		return 0, false, keptError(cluster.ReasonCorrupt, verdict, v)
 	case verdict.Kind == copies.Diverged && v.Forgotten() && !r.superseded(*m):

@@ -47,18 +47,21 @@ func (s *Source) noteDeparted(m Marker) {
 	}
 }
 
-// formerDeparture describes the last move away from a copy whose markers are gone. It is zero if there is no entry.
+// formerDeparture describes the last move away from a copy whose markers are gone.
 func (s *Source) formerDeparture(c store.Copy) (copies.Departure, error) {
 	b, err := s.cfg.journaled(departedKey(c.Partition, c.Identity))
-	if b == nil {
+	if err != nil {
 		return copies.Departure{}, err
+	}
+	if b == nil {
+		return copies.NoDeparture(), nil
 	}
 	var entry departed
 	if err := json.Unmarshal(b, &entry); err != nil {
 		return copies.Departure{}, cluster.Errorf(cluster.ReasonCorrupt, "record of an old copy: %v", err)
 	}
-	d := entry.Marker.departure(nil)
-	d.Stalled, d.Refused = entry.Refusal, entry.Refusal != ""
+	d := entry.Marker.departureAtRest(nil)
+	d.Stalled, d.Refused = copies.Known(entry.Refusal), copies.Known(entry.Refusal != "")
 	return d, nil
 }
 

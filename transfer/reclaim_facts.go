@@ -20,58 +20,67 @@ func (s *Source) Facts(r *Reclaimer, c store.Copy, v copies.View) (copies.Facts,
 // facts is the only function that gathers the input of copies.Judge. source is nil for a Mover, whose copies have no
 // markers. After an error the result still describes the copy, but must not decide a step.
 func (n *Node) facts(source *Source, r *Reclaimer, c store.Copy, v copies.View) (f copies.Facts, err error) {
-	v.Service = v.Service || n.abilitiesOf(c.Partition).Volatile != nil
+	v.Service = copies.Known(v.Service.Value || n.abilitiesOf(c.Partition).Volatile != nil)
 	f = v.Of(n.ID, c)
 	switch {
 	case f.Queue():
+		f.Arrival, f.Departure = copies.NoArrival(), copies.NoDeparture()
 	case c.Place == store.Staged, v.Move != 0 && store.Identity(v.Move) == c.Identity:
+		f.Departure = copies.NoDeparture()
 		f.Arrival, err = n.arrival(c)
 	case source != nil:
+		f.Arrival = copies.NoArrival()
 		f.Departure, err = source.departure(r, c, v)
 	}
 	return f, err
 }
 
-// viewOf converts a linearizable read of a move. Such a read fails for a topic that a restore may have lost.
-func viewOf(id cluster.MoveID, read MoveView) copies.View {
-	v := copies.View{Move: id, ReturnUnaudited: read.ReturnUnaudited}
-	v.Absence.Fate = cluster.FatePresumedDeleted // if this read or a later one finds no topic
-	if read.Outcome != nil {
-		v.Outcomes = map[cluster.MoveID]cluster.Outcome{id: *read.Outcome}
+// viewOf converts a linearizable read of a move. Busy is false, because it changes no step.
+func viewOf(id cluster.MoveID, outcome *cluster.Outcome, read copies.Reading) copies.View {
+	v := copies.View{Move: id, Busy: copies.Known(false)}
+	if outcome != nil {
+		v.Outcomes = map[cluster.MoveID]cluster.Outcome{id: *outcome}
 	}
-	return v.WithRead(read.Assignment, read.Owner, read.OwnerDamaged)
+	return v.With(read)
 }
 
 // arrival describes the move that wrote a copy, from its journal entries.
 func (n *Node) arrival(c store.Copy) (copies.Arrival, error) {
 	p, id := c.Partition, cluster.MoveID(c.Identity)
-	m := copies.Arrival{Move: id}
+	m := copies.Arrival{Move: copies.Known(id)}
 	st, err := n.journaledMove(p, id)
 	if err != nil {
 		return m, err
 	}
-	m.Source = st.Source
-	// A store that cannot be found has no copy.
-	if n.abilitiesOf(p).LogKeeper != nil && c.Place == store.Staged && c.Bytes > 0 {
-		m.Content = copies.Records
-	}
+	m.Source = copies.Known(st.Source)
 	service := n.abilitiesOf(p).Volatile
 	if service == nil {
+		m.Guarded, m.Adopted = copies.Known(false), copies.Known(false)
+		// A store that cannot be found has no copy.
+		if n.abilitiesOf(p).LogKeeper != nil && c.Place == store.Staged && c.Bytes > 0 {
+			m.Content = copies.Known(copies.Records)
+		} else {
+			m.Content = copies.Known(copies.Nothing)
+		}
 		return m, nil
 	}
 	origin, err := n.journaled(journalKey(copiedPrefix, p, id))
-	m.Adopted = string(origin) == copiedAdopted
-	switch {
-	case err != nil:
+	if err != nil {
 		return m, err
-	case c.Place != store.Staged: // the owner's confirmation covers a copy that was rolled back
-	case origin != nil:
-		m.Content = copies.AllFiles
-	case !st.Stats.Warm && (st.Reached || c.Bytes > 0):
-		m.Content = copies.SomeFiles
+	}
+	m.Adopted = copies.Known(string(origin) == copiedAdopted)
+	switch staged := c.Place == store.Staged; { // the owner's confirmation covers a copy that was rolled back
+	case staged && origin != nil:
+		m.Content = copies.Known(copies.AllFiles)
+	case staged && !st.Stats.Warm && (st.Reached || c.Bytes > 0):
+		m.Content = copies.Known(copies.SomeFiles)
+	default:
+		m.Content = copies.Known(copies.Nothing)
 	}
 	guard, err := n.journaled(journalKey(guardPrefix, p, id))
-	m.Guarded = guard != nil && service.FreezesInMemory()
+	if err == nil {
+		m.Guarded = copies.Known(guard != nil && service.FreezesInMemory())
+	}
 	return m, err
 }
 
@@ -101,13 +110,15 @@ func (s *Source) departure(r *Reclaimer, c store.Copy, v copies.View) (copies.De
 		return s.formerDeparture(c)
 	}
 	if m.MoveID == 0 {
-		return copies.Departure{}, nil
+		return copies.NoDeparture(), nil
 	}
-	d := m.departure(outcome)
-	if r != nil {
+	var d copies.Departure
+	if r == nil {
+		d = m.departureAtRest(outcome)
+	} else {
 		d = r.Departure(m, outcome)
-		d.Held = r.Settled != nil && r.Settled(c)
-		_, d.Evicted = r.hold(c)
+		_, evicted := r.hold(c)
+		d.Held, d.Evicted = copies.Known(r.Settled != nil && r.Settled(c)), copies.Known(evicted)
 	}
 	// Invariant I9: a later move or salvage of the same copy does not hide a failed audit.
 	if i := slices.IndexFunc(own, Marker.auditFailed); i >= 0 && !m.auditFailed() {
@@ -139,17 +150,28 @@ func deciding(markers []Marker, v copies.View) (chosen Marker, outcome *cluster.
 // Departure describes a marker and the progress of its audit. outcome is nil if the node's view has none.
 func (r *Reclaimer) Departure(m Marker, outcome *cluster.Outcome) copies.Departure {
 	d := m.departure(outcome)
-	d.Doubt, d.Stalled, d.Refused = r.Doubt(m), r.StalledAudit(m), r.audits.get(m).refused
-	d.Returning = r.audits.get(m).returning
+	progress := r.audits.get(m)
+	d.Doubt, d.Stalled, d.Refused = r.Doubt(m), copies.Known(r.StalledAudit(m)), copies.Known(progress.refused)
+	d.Returning = copies.Known(progress.returning)
 	return d
 }
 
+// departure returns what a marker itself records.
 func (m Marker) departure(outcome *cluster.Outcome) copies.Departure {
 	return copies.Departure{
-		Move: m.MoveID, Destination: m.Destination, Outcome: outcome, Served: m.Served,
-		Audit:    cluster.Audit{State: m.Audit, Detail: m.AuditDetail},
-		Salvaged: m.Salvaged, Restored: m.SalvageAt > 0, Damage: m.Damage, NothingRestored: m.NothingRestored,
+		Move: copies.Known(m.MoveID), Destination: m.Destination, Outcome: copies.Known(outcome), Served: m.Served,
+		Audit:    copies.Known(cluster.Audit{State: m.Audit, Detail: m.AuditDetail}),
+		Salvaged: copies.Known(m.Salvaged), Restored: copies.Known(m.SalvageAt > 0), Damage: copies.Known(m.Damage),
+		NothingRestored: m.NothingRestored,
 	}
+}
+
+// departureAtRest describes a marker that no Reclaimer is auditing or holding.
+func (m Marker) departureAtRest(outcome *cluster.Outcome) copies.Departure {
+	d, no := m.departure(outcome), copies.Known(false)
+	d.Stalled, d.Refused = copies.Known(""), no
+	d.Held, d.Evicted, d.Returning = no, copies.Known(""), no
+	return d
 }
 
 func (m Marker) auditFailed() bool { return m.Audit == cluster.AuditFailed }

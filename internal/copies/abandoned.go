@@ -15,10 +15,10 @@ import (
 func abandoned(f Facts) Verdict {
 	m, a := f.Arrival, f.Assignment
 	v := Verdict{Kind: Abandoned, Step: Wait, Reason: fmt.Sprintf(
-		"move %d has ended, and its copy is kept until the owner confirms that it serves the original", m.Move)}
+		"move %d has ended, and its copy is kept until the owner confirms that it serves the original", m.Move.Value)}
 	rolledBack := f.Copy.Place != store.Staged
 	switch {
-	case f.Running(m.Move):
+	case f.Running(m.Move.Value):
 		return arriving(m)
 	case rolledBack && !equalsOriginal(f):
 		return Verdict{Kind: Diverged, Reason: "its service failed to start here"}
@@ -27,14 +27,15 @@ func abandoned(f Facts) Verdict {
 	case rolledBack && !a.Opened && f.targeted() && m.FromSource == Refuses:
 		// The original does not start either, and the next move here cannot begin before this one ends.
 		v.Step = Rescue
-		v.Reason = fmt.Sprintf("move %d was rolled back, and the service did not start on %s either", m.Move, m.Source)
+		v.Reason = fmt.Sprintf("move %d was rolled back, and the service did not start on %s either",
+			m.Move.Value, m.Source.Value)
 		return v
 	case rolledBack && !a.Opened:
-	case f.Topic == Missing && f.Absence.Fate == cluster.FateUnrecorded && m.mayBeLast():
-		return Verdict{Kind: Orphaned, Reason: f.Absence.String()}
-	case a == nil && !m.Guarded && m.Content != AllFiles:
+	case f.Topic == Missing && f.Absence.Value.Fate == cluster.FateUnrecorded && m.mayBeLast():
+		return Verdict{Kind: Orphaned, Reason: f.Absence.Value.String()}
+	case a == nil && !m.Guarded.Value && m.Content.Value != AllFiles:
 		v.Step = Delete
-	case m.Content == Records && !m.Guarded:
+	case m.Content.Value == Records && !m.Guarded.Value:
 		v.Step = records(f)
 	case m.mayBeLast():
 		v.Step = original(f)
@@ -51,7 +52,7 @@ func abandoned(f Facts) Verdict {
 func arriving(m Arrival) Verdict {
 	v := Verdict{Kind: InUse, Step: Wait}
 	if m.mayBeLast() {
-		v.Reason = fmt.Sprintf("move %d has copied it from %s, and has not completed", m.Move, m.Source)
+		v.Reason = fmt.Sprintf("move %d has copied it from %s, and has not completed", m.Move.Value, m.Source.Value)
 	}
 	switch {
 	case !m.Replacing:
@@ -79,8 +80,8 @@ func records(f Facts) Step {
 // equalsOriginal reports whether a failed start left the copy unchanged, and the partition has returned to the files
 // that it was copied from.
 func equalsOriginal(f Facts) bool {
-	a, s := f.Assignment, f.Copy.Stranded
-	return s != nil && s.Unchanged && a != nil && a.Owner == f.Arrival.Source && !a.BrokeAfter(f.Arrival.Move)
+	a, s, m := f.Assignment, f.Copy.Stranded, f.Arrival
+	return s != nil && s.Unchanged && a != nil && a.Owner == m.Source.Value && !a.BrokeAfter(m.Move.Value)
 }
 
 // original returns the step that follows from the answers about the data that a move read.
@@ -95,19 +96,19 @@ func original(f Facts) Step {
 		return Rescue
 	}
 	switch {
-	case a != nil && a.BrokeAfter(m.Move):
+	case a != nil && a.BrokeAfter(m.Move.Value):
 		return Rescue
-	case m.Guarded && (a == nil || a.Owner != m.Source || m.FromSource == NoCopy):
+	case m.Guarded.Value && (a == nil || a.Owner != m.Source.Value || m.FromSource == NoCopy):
 		return Rescue // only the source knows whether its server survived the freeze
-	case m.Guarded, a == nil && m.FromSource == Closing:
+	case m.Guarded.Value, a == nil && m.FromSource == Closing:
 		return Wait
-	case a == nil && !m.Adopted && m.FromSource == NoCopy:
+	case a == nil && !m.Adopted.Value && m.FromSource == NoCopy:
 		return Delete
 	case a == nil:
 		return Rescue // a source that no longer serves adopted data cannot show that it is intact
 	}
 	answer := m.FromSource
-	if a.Owner != m.Source || answer == NoCopy { // later moves may have taken the original over
+	if a.Owner != m.Source.Value || answer == NoCopy { // later moves may have taken the original over
 		answer = m.FromOwner
 	}
 	switch {
@@ -123,18 +124,19 @@ func original(f Facts) Step {
 
 func rescueReason(f Facts) string {
 	m := f.Arrival
+	source, move := m.Source.Value, m.Move.Value
 	switch {
-	case m.Guarded && m.FromSource == Lost:
+	case m.Guarded.Value && m.FromSource == Lost:
 		return fmt.Sprintf("the server on %s exited during the freeze of move %d, or restarted from older files",
-			m.Source, m.Move)
-	case m.Guarded:
-		return fmt.Sprintf("%s cannot confirm that it kept its writes through the freeze of move %d", m.Source, m.Move)
-	case m.Content == Records:
-		return fmt.Sprintf("the owner lacks records that move %d has copied", m.Move)
-	case m.Content == SomeFiles:
-		return fmt.Sprintf("the original on %s was lost during move %d, whose copy is incomplete", m.Source, m.Move)
-	case f.Topic == Missing:
-		return fmt.Sprintf("its topic was deleted, and %s cannot confirm that it has the original", m.Source)
+			source, move)
+	case m.Guarded.Value:
+		return fmt.Sprintf("%s cannot confirm that it kept its writes through the freeze of move %d", source, move)
+	case m.Content.Value == Records:
+		return fmt.Sprintf("the owner lacks records that move %d has copied", move)
+	case m.Content.Value == SomeFiles:
+		return fmt.Sprintf("the original on %s was lost during move %d, whose copy is incomplete", source, move)
+	case f.Topic == Missing, f.Topic == Unlisted:
+		return fmt.Sprintf("its topic was deleted, and %s cannot confirm that it has the original", source)
 	}
-	return fmt.Sprintf("the original on %s was lost during move %d, whose copy is unverified", m.Source, m.Move)
+	return fmt.Sprintf("the original on %s was lost during move %d, whose copy is unverified", source, move)
 }

@@ -3,8 +3,8 @@
 //
 // A whole copy is deleted only with a Permit, which only a verdict can issue.
 //
-// The package gathers no facts and takes no steps. One function in transfer gathers them, and transfer and nodeagent
-// take the steps. testdata/decisions.md lists the verdicts.
+// Except for Read, the package gathers no facts and takes no steps. One function in transfer gathers them, and transfer
+// and nodeagent take the steps. testdata/decisions.md lists the verdicts.
 package copies
 
 import (
@@ -12,8 +12,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// Facts is what a node knows about one of its copies. The zero value of each field means unknown, which never counts as
-// evidence.
+// Facts is what a node knows about one of its copies. A zero value is never evidence: a field whose zero is a possible
+// finding, such as "not audited" or "no content", is a Fact.
 type Facts struct {
 	View
 	Self cluster.NodeID
@@ -24,38 +24,34 @@ type Facts struct {
 }
 
 // View is what the controllers say about a copy's partition. Kind and Reason may come from the node's cached view.
-// Step, Refusal and a Permit need a linearizable read.
+// Step, Refusal and a Permit need a Reading.
 type View struct {
 	Topic TopicState
 	// Service means that the data has no records that could be salvaged.
-	Service bool
+	Service Fact[bool]
 	// Absence explains a topic that is Missing. Uncovered means that the copy may have data from after its deletion.
-	Absence   cluster.Absence
-	Uncovered bool
+	Absence   Fact[cluster.Absence]
+	Uncovered Fact[bool]
 	// Assignment is nil if the topic does not exist, and in the view of a node that has no role in the partition.
 	Assignment *cluster.Assignment
 	// OwnerAlive and OwnerDamaged are the controllers' view of the owner.
-	OwnerAlive, OwnerDamaged bool
+	OwnerAlive   bool
+	OwnerDamaged Fact[bool]
 	// Busy means that a running move to this node controls the partition.
-	Busy bool
-
+	Busy Fact[bool]
 	// Move is the move by which the copy is judged. If it is zero, the copy's latest move is chosen.
 	Move cluster.MoveID
 	// Outcomes holds the ended moves of the partition, or at least Move.
 	Outcomes map[cluster.MoveID]cluster.Outcome
 	// ReturnUnaudited means that the data has moved back to this node since Move, and that audit has not passed yet.
-	ReturnUnaudited bool
+	ReturnUnaudited Fact[bool]
 
 	linearizable bool
 }
 
-// WithRead returns v with the results of a linearizable read. a and owner are nil if the topic does not exist.
-func (v View) WithRead(a *cluster.Assignment, owner *cluster.Node, damaged bool) View {
-	v.Topic, v.Assignment, v.OwnerDamaged, v.linearizable = Missing, a, damaged, true
-	if a != nil {
-		v.Topic = Exists
-	}
-	v.OwnerAlive = owner != nil && owner.Status == cluster.NodeAlive
+// WithAbsence returns v with the controllers' answer about a topic that does not exist.
+func (v View) WithAbsence(absence cluster.Absence, uncovered bool) View {
+	v.Topic, v.Assignment, v.Absence, v.Uncovered = Missing, nil, Known(absence), Known(uncovered)
 	return v
 }
 
@@ -84,44 +80,47 @@ const (
 	Missing
 )
 
-// Departure describes a move away from a copy. It is zero if the copy has no outbound marker.
+// Departure describes a move away from a copy.
 type Departure struct {
-	Move        cluster.MoveID
+	// Move is known to be zero if the copy has no outbound marker.
+	Move        Fact[cluster.MoveID]
 	Destination cluster.NodeID
 	// Outcome is nil until the move ends, and once the controllers forget it.
-	Outcome *cluster.Outcome
+	Outcome Fact[*cluster.Outcome]
 	// Served means that the destination has started the service.
 	Served bool
 	// Audit is the failed audit of any move of the copy, or else the audit of this one.
-	Audit cluster.Audit
+	Audit Fact[cluster.Audit]
 	// Doubt is why the owner did not confirm its copy when it was last asked. Stalled is why the audit or that
 	// confirmation has failed for a minute.
-	Doubt, Stalled string
+	Doubt   string
+	Stalled Fact[string]
 	// Refused means that Doubt is the owner's answer, rather than the lack of one.
-	Refused bool
+	Refused Fact[bool]
 	// Salvaged means that the records which the owner lacked were appended to the topic, except for those that Damage
 	// describes. Restored means that there were any.
-	Salvaged, Restored bool
-	Damage             string
+	Salvaged, Restored Fact[bool]
+	Damage             Fact[string]
 	// NothingRestored means that an earlier salvage has left the failed audit standing.
 	NothingRestored bool
 	// Held means that the copy is adopted data that needs no further audit, and waits for reclaim_adopted_after.
 	// Evicted says why its disk space is needed sooner.
-	Held    bool
-	Evicted string
+	Held    Fact[bool]
+	Evicted Fact[string]
 	// Returning means that the partition was evacuated from this node, and that its move back could reuse the copy.
-	Returning bool
+	Returning Fact[bool]
 }
 
 // Arrival describes the move that wrote a staged copy, or a copy whose flip was rolled back.
 type Arrival struct {
-	Move   cluster.MoveID
-	Source cluster.NodeID
+	// Move is known to be zero if there is no such move.
+	Move   Fact[cluster.MoveID]
+	Source Fact[cluster.NodeID]
 	// Content says what the copy would save if its source were lost.
-	Content Content
+	Content Fact[Content]
 	// Guarded means that the source was frozen with its latest writes only in memory. Adopted means that deleting the
 	// topic keeps its data.
-	Guarded, Adopted bool
+	Guarded, Adopted Fact[bool]
 	// Replacing means that the move is in progress, and has to begin its copy again.
 	Replacing bool
 	// FromSource and FromOwner say whether those nodes still have the data that the move read.
@@ -175,22 +174,22 @@ func (f Facts) unconfirmed() bool { return f.Assignment != nil && f.Assignment.U
 //
 // Invariant I9: a dead owner's disk may be lost, and another copy is then the best remaining one. The same holds until
 // a damaged copy is repaired.
-func (f Facts) ownerInDoubt() bool { return !f.OwnerAlive || f.OwnerDamaged }
+func (f Facts) ownerInDoubt() bool { return !f.OwnerAlive || f.OwnerDamaged.Value }
 
 func (d Departure) ended(kind cluster.OutcomeKind) bool {
-	return d.Outcome != nil && d.Outcome.Kind == kind
+	return d.Outcome.Value != nil && d.Outcome.Value.Kind == kind
 }
 
 // AwaitsReturn reports whether the copy is kept for the return of an evacuated partition.
 func (d Departure) AwaitsReturn() bool {
-	return d.Returning && d.Audit.State.Passed() && d.Evicted == ""
+	return d.Returning.Value && d.Audit.Value.State.Passed() && d.Evicted.Value == ""
 }
 
 // forgotten reports whether the copy has a marker of a move that the controllers do not know.
 func (f Facts) forgotten() bool {
 	d := f.Departure
-	return d.Move != 0 && !f.Running(d.Move) && d.Outcome == nil
+	return d.Move.Value != 0 && !f.Running(d.Move.Value) && d.Outcome.Value == nil
 }
 
 // mayBeLast reports whether the copy would be worth keeping if its source were lost.
-func (m Arrival) mayBeLast() bool { return m.Content != Nothing || m.Guarded }
+func (m Arrival) mayBeLast() bool { return m.Content.Value != Nothing || m.Guarded.Value }

@@ -9,6 +9,12 @@ import (
 
 // Judge decides what becomes of a copy.
 func Judge(f Facts) Verdict {
+	if name := f.ungathered(); f.linearizable && name != "" {
+		why := "the agent has not determined " + name
+		return Verdict{
+			Kind: Undecided, Step: Wait, Reason: why, Kept: true, Refusal: why, BlocksDrain: true, Incomplete: true,
+		}
+	}
 	v := classify(f)
 	v.Kept = v.Kept || v.Kind.NeedsAttention()
 	v.Refusal, v.BlocksDrain = refusal(f, v), blocksDrain(f, v)
@@ -19,7 +25,7 @@ func Judge(f Facts) Verdict {
 func classify(f Facts) Verdict {
 	c, d := f.Copy, f.Departure
 	switch {
-	case f.Arrival.Move != 0:
+	case f.Arrival.Move.Value != 0:
 		return abandoned(f)
 	case c.Place == store.Staged, c.Pending != nil:
 		return Verdict{Kind: InUse, Step: Wait}
@@ -29,22 +35,23 @@ func classify(f Facts) Verdict {
 		return Verdict{Kind: InUse, Step: Reinstate}
 	}
 	v := Verdict{Kind: Diverged, Reason: "the owner's copy did not come from this one"}
-	failed := d.Audit.State == cluster.AuditFailed
+	failed := d.Audit.Value.State == cluster.AuditFailed
 	switch {
 	case c.Rescued != "":
 		v = rescued(c)
-	case failed && d.Salvaged && !d.Restored && d.Damage == "":
+	case failed && d.Salvaged.Value && !d.Restored.Value && d.Damage.Value == "":
 		// Invariant I9: the salvage has not corrected what the audit found.
 		v = auditFailed(d)
 		v.Step = EndSalvage
-	case failed && (d.ended(cluster.OutcomeFlipped) || f.forgotten() && !d.Salvaged):
+	case failed && (d.ended(cluster.OutcomeFlipped) || f.forgotten() && !d.Salvaged.Value):
 		// Invariant I9: the copy is kept, even if the move itself reported success.
 		v = auditFailed(d)
 	case d.ended(cluster.OutcomeFlipped):
 		v = moved(f)
 	case d.ended(cluster.OutcomeForced):
 		v = passedOver(f, v)
-	case f.forgotten() && d.Salvaged && d.Damage == "" && f.Assignment != nil && !f.Assignment.BrokeAfter(d.Move):
+	case f.forgotten() && d.Salvaged.Value && d.Damage.Value == "" &&
+		f.Assignment != nil && !f.Assignment.BrokeAfter(d.Move.Value):
 		v = salvaged("it is salvaged", f.Assignment.Opened && !f.unconfirmed() && !f.ownerInDoubt())
 	case c.Stranded != nil:
 		v.Reason = "its service failed to start here"
@@ -60,7 +67,7 @@ func classify(f Facts) Verdict {
 	switch {
 	case f.unconfirmed():
 		return Verdict{Kind: Undecided, Step: v.Step, Reason: awaitsOwner(f), Kept: true}
-	case c.Place == store.Active && (f.owned() || f.Busy):
+	case c.Place == store.Active && (f.owned() || f.Busy.Value):
 		return Verdict{Kind: InUse, Step: v.Step}
 	case f.Topic == Unknown:
 		return Verdict{Kind: Undecided, Step: v.Step}
@@ -73,7 +80,7 @@ func rescued(c store.Copy) Verdict {
 }
 
 func auditFailed(d Departure) Verdict {
-	reason := fmt.Sprintf("the audit of its move to %s failed: %s", d.Destination, d.Audit.Detail)
+	reason := fmt.Sprintf("the audit of its move to %s failed: %s", d.Destination, d.Audit.Value.Detail)
 	return Verdict{Kind: AuditFailed, Reason: reason}
 }
 
@@ -84,18 +91,18 @@ func Reinstated(f Facts) bool {
 	if a == nil {
 		return false
 	}
-	return d.Outcome != nil && d.Outcome.Reverted() && d.Outcome.Epoch == a.OwnerEpoch ||
+	return d.Outcome.Value != nil && d.Outcome.Value.Reverted() && d.Outcome.Value.Epoch == a.OwnerEpoch ||
 		f.forgotten() && f.Copy.Place == store.Active && f.owned() && !a.Opened && a.Fresh == 0
 }
 
 // withoutTopic judges a copy whose topic is not listed. Invariant I9: only a recorded deletion allows deleting it.
 func withoutTopic(f Facts) Verdict {
-	c, why := f.Copy, f.Absence.String()
-	deleted := f.Topic == Unlisted || f.Absence.AllowsDeletion()
-	switch released := f.Absence.Fate == cluster.FateReleased; {
+	c, why := f.Copy, f.Absence.Value.String()
+	deleted := f.Topic == Unlisted || f.Absence.Value.AllowsDeletion()
+	switch released := f.Absence.Value.Fate == cluster.FateReleased; {
 	case !deleted && !released:
 		return Verdict{Kind: Orphaned, Reason: why}
-	case deleted && f.Uncovered:
+	case deleted && f.Uncovered.Value:
 		return Verdict{Kind: Orphaned, Reason: why + ", but this data may have been acknowledged later"}
 	case c.Place == store.Active: // it is about to be quarantined, or left to its service
 		return Verdict{Kind: Obsolete, Step: Wait}
@@ -111,7 +118,7 @@ func withoutTopic(f Facts) Verdict {
 		v.Step, v.Kept, v.Reason = Keep, true, v.Reason+", but it may have writes that the topic lacked: "+c.Rescued
 	case c.AdoptedAs != "":
 		v.Step, v.Kept = Keep, true
-		if f.Departure.Audit.State == cluster.AuditFailed {
+		if f.Departure.Audit.Value.State == cluster.AuditFailed {
 			v.Reason += ", but " + auditFailed(f.Departure).Reason
 		}
 	}
@@ -121,22 +128,22 @@ func withoutTopic(f Facts) Verdict {
 // afterRelease judges an old copy of a released topic. A release changes no data, so the copy counts as outdated only
 // on evidence that the released service descends from it.
 func afterRelease(f Facts) Verdict {
-	d, since := f.Departure, f.Absence.HistorySince
+	d, since := f.Departure, f.Absence.Value.HistorySince
 	v := Verdict{Kind: Diverged, Reason: "the owner's copy did not come from this one"}
 	switch {
 	case f.Copy.Rescued != "":
 		v = rescued(f.Copy)
-	case d.Audit.State == cluster.AuditFailed:
+	case d.Audit.Value.State == cluster.AuditFailed:
 		v = auditFailed(d)
-	case d.Stalled != "" && d.Refused:
-		v.Reason = fmt.Sprintf("moved to %s; %s", d.Destination, d.Stalled)
-	case since > cluster.Revision(d.Move):
-	case since > 0 && d.Audit.State == cluster.AuditPending:
+	case d.Stalled.Value != "" && d.Refused.Value:
+		v.Reason = fmt.Sprintf("moved to %s; %s", d.Destination, d.Stalled.Value)
+	case since > cluster.Revision(d.Move.Value):
+	case since > 0 && d.Audit.Value.State == cluster.AuditPending:
 		v.Reason = fmt.Sprintf("its move to %s was not audited in time", d.Destination)
-	case since == 0, d.Served, d.Audit.State.Passed(): // a release before feature level 6 has left no evidence
-		return Verdict{Kind: Released, Reason: f.Absence.String(), Kept: true}
+	case since == 0, d.Served, d.Audit.Value.State.Passed(): // a release before feature level 6 has left no evidence
+		return Verdict{Kind: Released, Reason: f.Absence.Value.String(), Kept: true}
 	}
-	v.Reason += "; " + f.Absence.String()
+	v.Reason += "; " + f.Absence.Value.String()
 	return v
 }
 
@@ -148,7 +155,7 @@ func awaitsOwner(f Facts) string {
 		return unconfirmed + "this copy is quarantined"
 	case c.Stranded != nil:
 		return unconfirmed + "the service failed to start on this copy"
-	case f.Departure.Move != 0:
+	case f.Departure.Move.Value != 0:
 		return unconfirmed + "a move from this copy had begun"
 	case c.Open:
 		return unconfirmed + "this copy is still served"
@@ -161,27 +168,27 @@ func awaitsOwner(f Facts) string {
 // Invariant I9: it is kept while its audit is pending.
 func moved(f Facts) Verdict {
 	d := f.Departure
-	v := Verdict{Kind: Superseded, Step: Wait, Reason: "moved to " + string(d.Destination), Kept: d.Stalled != ""}
+	v := Verdict{Kind: Superseded, Step: Wait, Reason: "moved to " + string(d.Destination), Kept: d.Stalled.Value != ""}
 	if v.Kept {
-		v.Reason += "; its audit has stalled: " + d.Stalled
+		v.Reason += "; its audit has stalled: " + d.Stalled.Value
 	} else if d.Doubt != "" {
 		v.Reason += "; " + d.Doubt
 	} else if d.AwaitsReturn() {
 		v.Reason += "; it is kept to shorten the partition's return"
 	}
-	if v.Kept && d.Refused && f.Service { // the owner cannot vouch that its files descend from these
+	if v.Kept && d.Refused.Value && f.Service.Value { // the owner cannot vouch that its files descend from these
 		v.Kind = Diverged
 	}
 	switch {
-	case !d.Outcome.Opened:
-	case d.Audit.State == cluster.AuditPending:
+	case !d.Outcome.Value.Opened:
+	case d.Audit.Value.State == cluster.AuditPending:
 		v.Step = Audit
-	case f.OwnerAlive && f.OwnerDamaged && !f.Service, f.OwnerAlive && v.Kind == Diverged:
+	case f.OwnerAlive && f.OwnerDamaged.Value && !f.Service.Value, f.OwnerAlive && v.Kind == Diverged:
 		v.Step = AskOwner
 	case f.owned() && !returned(f):
 	case f.targeted() && !returned(f):
 		v.Step = WaitForReturn
-	case f.Copy.PathReused && f.ReturnUnaudited, f.ownerInDoubt():
+	case f.Copy.PathReused && f.ReturnUnaudited.Value, f.ownerInDoubt():
 	case d.AwaitsReturn() && !f.owned():
 		v.Step = WaitForReturn
 	default:
@@ -194,29 +201,29 @@ func moved(f Facts) Verdict {
 // deletion cannot hit the newer copy, and the newer copy must be open. If the move needs the old copy's space, the
 // current owner's open copy is enough.
 func returned(f Facts) bool {
-	return f.Copy.Place == store.Quarantined && f.Assignment.Opened && (f.owned() || f.Departure.Evicted != "")
+	return f.Copy.Place == store.Quarantined && f.Assignment.Opened && (f.owned() || f.Departure.Evicted.Value != "")
 }
 
 // passedOver judges a copy after a forced promotion, or after an operator or a restore has chosen another one. A log
 // is salvaged. A service's copy stays diverged.
 func passedOver(f Facts, diverged Verdict) Verdict {
 	d := f.Departure
-	without := fmt.Sprintf("%s was promoted without it; ", d.Outcome.Destination)
+	without := fmt.Sprintf("%s was promoted without it; ", d.Outcome.Value.Destination)
 	var v Verdict
 	switch {
-	case f.Service:
+	case f.Service.Value:
 		v = diverged
-	case !d.Salvaged:
+	case !d.Salvaged.Value:
 		v = Verdict{Kind: Salvaging, Step: Salvage, Reason: without + "its records are being salvaged"}
-	case d.Damage != "":
+	case d.Damage.Value != "":
 		v.Step = Keep
 	default:
-		v = salvaged(without+"it is salvaged", d.Outcome.Opened && !f.ownerInDoubt())
+		v = salvaged(without+"it is salvaged", d.Outcome.Value.Opened && !f.ownerInDoubt())
 	}
-	if d.Damage != "" {
-		v.Kind, v.Reason = Unreadable, "it is partly unreadable: "+d.Damage
-	} else if v.Kind == Superseded && d.Stalled != "" {
-		v.Reason, v.Kept = v.Reason+"; "+d.Stalled, true
+	if d.Damage.Value != "" {
+		v.Kind, v.Reason = Unreadable, "it is partly unreadable: "+d.Damage.Value
+	} else if v.Kind == Superseded && d.Stalled.Value != "" {
+		v.Reason, v.Kept = v.Reason+"; "+d.Stalled.Value, true
 	}
 	if f.Copy.Place == store.Active {
 		v.Step = Quarantine
@@ -259,9 +266,9 @@ func refusal(f Facts, v Verdict) string {
 		return fmt.Sprintf("owner %s is dead, and this may be the best copy that is left", a.Owner)
 	case !a.Opened:
 		return fmt.Sprintf("owner %s does not serve the partition yet", a.Owner)
-	case f.OwnerDamaged:
+	case f.OwnerDamaged.Value:
 		return fmt.Sprintf("owner %s does not report an intact copy, and this may be the best one left", a.Owner)
-	case !v.Kept && !f.Departure.Held && !f.Departure.AwaitsReturn():
+	case !v.Kept && !f.Departure.Held.Value && !f.Departure.AwaitsReturn():
 		return v.Reason + ", and is then removed automatically"
 	}
 	return ""
@@ -275,8 +282,9 @@ func blocksDrain(f Facts, v Verdict) bool {
 	case f.Queue(): // the drain waits for its records
 		return false
 	case v.Kind == Abandoned:
-		return f.Arrival.Content != Nothing
-	case d.Stalled != "" && d.ended(cluster.OutcomeFlipped) && v.Kind != AuditFailed, d.Held, v.Kind == Released:
+		return f.Arrival.Content.Value != Nothing
+	case d.Stalled.Value != "" && d.ended(cluster.OutcomeFlipped) && v.Kind != AuditFailed,
+		d.Held.Value, v.Kind == Released:
 		return false // it stays on the host
 	case f.Copy.Place == store.Quarantined:
 		return true

@@ -18,15 +18,17 @@ var conditions = []struct {
 	apply func(*Facts)
 }{
 	{"active", func(f *Facts) { f.Copy.Place = store.Active }},
-	{"staged", func(f *Facts) { f.Copy.Place, f.Arrival.Move, f.Arrival.Source = store.Staged, 9, "other" }},
+	{"staged", func(f *Facts) {
+		f.Copy.Place, f.Arrival.Move.Value, f.Arrival.Source.Value = store.Staged, 9, "other"
+	}},
 	{"rolled back", func(f *Facts) {
-		f.Copy.Place, f.Arrival.Move, f.Arrival.Source = store.Active, 9, "other"
+		f.Copy.Place, f.Arrival.Move.Value, f.Arrival.Source.Value = store.Active, 9, "other"
 		f.Copy.Stranded = &store.Stranding{}
 	}},
 	{"unchanged", func(f *Facts) { f.Copy.Stranded = &store.Stranding{Unchanged: true} }},
 	{"queue", func(f *Facts) { f.Copy.Place = 0 }},
-	{"service", func(f *Facts) { f.Service = true }},
-	{"adopted", func(f *Facts) { f.Copy.AdoptedAs, f.Arrival.Adopted = "db/0", true }},
+	{"service", func(f *Facts) { f.Service.Value = true }},
+	{"adopted", func(f *Facts) { f.Copy.AdoptedAs, f.Arrival.Adopted.Value = "db/0", true }},
 	{"rescued", func(f *Facts) { f.Copy.Rescued = "the source was lost" }},
 	{"owned", func(f *Facts) { f.Assignment.Owner = "me" }},
 	{"moved on", func(f *Facts) { f.Assignment.Owner = "third" }},
@@ -35,30 +37,30 @@ var conditions = []struct {
 	{"unconfirmed", func(f *Facts) { f.Assignment.Unconfirmed = true }},
 	{"replaced since", func(f *Facts) { f.Assignment.HistorySince = 10 }},
 	{"owner dead", func(f *Facts) { f.OwnerAlive = false }},
-	{"owner damaged", func(f *Facts) { f.OwnerDamaged = true }},
+	{"owner damaged", func(f *Facts) { f.OwnerDamaged.Value = true }},
 	{"flipped", ended(cluster.Outcome{Kind: cluster.OutcomeFlipped})},
 	{"forced", ended(cluster.Outcome{Kind: cluster.OutcomeForced})},
 	{"reverted", ended(cluster.Outcome{Kind: cluster.OutcomeCancelled, Handoff: 1})},
-	{"move forgotten", func(f *Facts) { f.Departure.Move, f.Departure.Outcome = 9, nil }},
-	{"audit pending", func(f *Facts) { f.Departure.Audit.State = cluster.AuditPending }},
-	{"audit passed", func(f *Facts) { f.Departure.Audit.State = cluster.AuditPassed }},
-	{"audit failed", func(f *Facts) { f.Departure.Audit.State = cluster.AuditFailed }},
-	{"stalled", func(f *Facts) { f.Departure.Stalled = "no answer" }},
-	{"owner refuses", func(f *Facts) { f.Departure.Refused = true }},
-	{"held", func(f *Facts) { f.Departure.Held = true }},
-	{"evicted", func(f *Facts) { f.Departure.Evicted = "for space" }},
-	{"evacuated", func(f *Facts) { f.Departure.Returning = true }},
-	{"return not audited", func(f *Facts) { f.Copy.PathReused, f.ReturnUnaudited = true, true }},
+	{"move forgotten", func(f *Facts) { f.Departure.Move.Value, f.Departure.Outcome.Value = 9, nil }},
+	{"audit pending", func(f *Facts) { f.Departure.Audit.Value.State = cluster.AuditPending }},
+	{"audit passed", func(f *Facts) { f.Departure.Audit.Value.State = cluster.AuditPassed }},
+	{"audit failed", func(f *Facts) { f.Departure.Audit.Value.State = cluster.AuditFailed }},
+	{"stalled", func(f *Facts) { f.Departure.Stalled.Value = "no answer" }},
+	{"owner refuses", func(f *Facts) { f.Departure.Refused.Value = true }},
+	{"held", func(f *Facts) { f.Departure.Held.Value = true }},
+	{"evicted", func(f *Facts) { f.Departure.Evicted.Value = "for space" }},
+	{"evacuated", func(f *Facts) { f.Departure.Returning.Value = true }},
+	{"return not audited", func(f *Facts) { f.Copy.PathReused, f.ReturnUnaudited.Value = true, true }},
 	{"served", func(f *Facts) { f.Departure.Served = true }},
-	{"salvaged", func(f *Facts) { f.Departure.Salvaged = true }},
-	{"records restored", func(f *Facts) { f.Departure.Restored = true }},
-	{"damaged", func(f *Facts) { f.Departure.Damage = "no frame" }},
+	{"salvaged", func(f *Facts) { f.Departure.Salvaged.Value = true }},
+	{"records restored", func(f *Facts) { f.Departure.Restored.Value = true }},
+	{"damaged", func(f *Facts) { f.Departure.Damage.Value = "no frame" }},
 	{"move running", func(f *Facts) { f.Assignment.MoveID = 9 }},
 	{"replacing", func(f *Facts) { f.Arrival.Replacing = true }},
-	{"records", func(f *Facts) { f.Arrival.Content = Records }},
-	{"incomplete", func(f *Facts) { f.Arrival.Content = SomeFiles }},
-	{"complete", func(f *Facts) { f.Arrival.Content = AllFiles }},
-	{"guarded", func(f *Facts) { f.Arrival.Guarded = true }},
+	{"records", func(f *Facts) { f.Arrival.Content.Value = Records }},
+	{"incomplete", func(f *Facts) { f.Arrival.Content.Value = SomeFiles }},
+	{"complete", func(f *Facts) { f.Arrival.Content.Value = AllFiles }},
+	{"guarded", func(f *Facts) { f.Arrival.Guarded.Value = true }},
 	{"source intact", func(f *Facts) { f.Arrival.FromSource = Intact }},
 	{"source lost writes", func(f *Facts) { f.Arrival.FromSource = Lost }},
 	{"source has no copy", func(f *Facts) { f.Arrival.FromSource = NoCopy }},
@@ -69,14 +71,14 @@ var conditions = []struct {
 	{"owner intact", func(f *Facts) { f.Arrival.FromOwner = Intact }},
 	{"owner lost writes", func(f *Facts) { f.Arrival.FromOwner = Lost }},
 	{"owner silent", func(f *Facts) { f.Arrival.FromOwner = Silent }},
-	{"written later", func(f *Facts) { f.Uncovered = true }},
+	{"written later", func(f *Facts) { f.Uncovered.Value = true }},
 	// These remove the assignment, so they come last.
-	{"view not current", func(f *Facts) { f.Topic, f.Assignment = Unknown, nil }},
+	{"view not current", func(f *Facts) { f.Topic, f.Assignment, f.linearizable = Unknown, nil, false }},
 	{"topic unlisted", func(f *Facts) { f.Topic, f.Assignment = Unlisted, nil }},
 	{"topic deleted", missing(cluster.FateDeleted)},
 	{"topic released", func(f *Facts) {
-		if f.Absence.HistorySince = 1; f.Assignment != nil {
-			f.Absence.HistorySince = max(1, f.Assignment.HistorySince)
+		if f.Absence.Value.HistorySince = 1; f.Assignment != nil {
+			f.Absence.Value.HistorySince = max(1, f.Assignment.HistorySince)
 		}
 		missing(cluster.FateReleased)(f)
 	}},
@@ -88,19 +90,22 @@ func ended(o cluster.Outcome) func(*Facts) {
 	return func(f *Facts) {
 		o := o
 		o.Opened = f.Assignment.Opened
-		f.Departure.Move, f.Departure.Outcome = 9, &o
+		f.Departure.Move.Value, f.Departure.Outcome.Value = 9, &o
 	}
 }
 
 func missing(fate cluster.TopicFate) func(*Facts) {
-	return func(f *Facts) { f.Topic, f.Assignment, f.Absence.Fate = Missing, nil, fate }
+	return func(f *Facts) { f.Topic, f.Assignment, f.Absence.Value.Fate = Missing, nil, fate }
 }
 
 // factsWith applies the conditions that holds selects.
 func factsWith(holds func(name string) bool) Facts {
 	owner := &cluster.Node{Status: cluster.NodeAlive}
-	f := View{}.WithRead(&cluster.Assignment{Owner: "other", Opened: true}, owner, false).
+	read := Reading{MoveView{Assignment: &cluster.Assignment{Owner: "other", Opened: true}, Owner: owner}, true}
+	f := View{Service: Known(false), Busy: Known(false)}.With(read).
 		Of("me", store.Copy{Place: store.Quarantined, Identity: 7})
+	f.Arrival, f.Departure = NoArrival(), NoDeparture()
+	f.Absence, f.Uncovered = Known(cluster.Absence{}), Known(false)
 	for _, c := range conditions {
 		if holds(c.name) {
 			c.apply(&f)
@@ -177,36 +182,37 @@ func TestDecisionTable(t *testing.T) {
 // evidence restates the table of docs/internals/deletion.md.
 func evidence(f Facts) bool {
 	a, d, m := f.Assignment, f.Departure, f.Arrival
-	ownerIntact := f.OwnerAlive && !f.OwnerDamaged
+	ownerIntact := f.OwnerAlive && !f.OwnerDamaged.Value
 	ownerHasFiles := m.FromOwner == Serves || m.FromOwner == Intact
 	switch {
-	case f.Running(m.Move):
-		return m.Replacing && (m.FromSource == Intact || m.Content == Nothing && !m.Guarded)
-	case m.Move != 0 && f.Copy.Place != store.Staged && (!f.Copy.Stranded.Unchanged || a == nil || a.HistorySince > 0):
+	case f.Running(m.Move.Value):
+		return m.Replacing && (m.FromSource == Intact || m.Content.Value == Nothing && !m.Guarded.Value)
+	case m.Move.Value != 0 && f.Copy.Place != store.Staged &&
+		(!f.Copy.Stranded.Unchanged || a == nil || a.HistorySince > 0):
 		return false
-	case m.Move != 0 && f.Topic == Missing && f.Absence.Fate == cluster.FateUnrecorded:
-		return m.Content == Nothing && !m.Guarded
-	case m.Move != 0 && m.Guarded:
+	case m.Move.Value != 0 && f.Topic == Missing && f.Absence.Value.Fate == cluster.FateUnrecorded:
+		return m.Content.Value == Nothing && !m.Guarded.Value
+	case m.Move.Value != 0 && m.Guarded.Value:
 		return m.FromSource == Intact
-	case m.Move != 0 && m.Content == Records:
+	case m.Move.Value != 0 && m.Content.Value == Records:
 		return a == nil || m.FromOwner == Intact
-	case m.Move != 0 && m.Content != Nothing:
+	case m.Move.Value != 0 && m.Content.Value != Nothing:
 		return m.FromSource == Intact || a != nil && a.HistorySince == 0 && ownerHasFiles ||
-			a == nil && (m.Content == SomeFiles || !m.Adopted && m.FromSource == NoCopy)
-	case m.Move != 0:
+			a == nil && (m.Content.Value == SomeFiles || !m.Adopted.Value && m.FromSource == NoCopy)
+	case m.Move.Value != 0:
 		return a == nil || f.OwnerAlive && (a.Opened || f.owned())
 	case f.Copy.Rescued != "":
 		return false
 	case f.Topic == Missing:
-		return f.Absence.Fate == cluster.FateDeleted && !f.Uncovered && f.Copy.AdoptedAs == ""
-	case d.Audit.State == cluster.AuditFailed && !d.Restored:
+		return f.Absence.Value.Fate == cluster.FateDeleted && !f.Uncovered.Value && f.Copy.AdoptedAs == ""
+	case d.Audit.Value.State == cluster.AuditFailed && !d.Restored.Value:
 		return false
-	case d.Outcome == nil:
-		return d.Salvaged && d.Damage == "" && ownerIntact && a.Opened && a.HistorySince == 0
-	case d.Outcome.Kind == cluster.OutcomeFlipped:
-		return !d.Audit.State.Open() && d.Outcome.Opened && ownerIntact
+	case d.Outcome.Value == nil:
+		return d.Salvaged.Value && d.Damage.Value == "" && ownerIntact && a.Opened && a.HistorySince == 0
+	case d.Outcome.Value.Kind == cluster.OutcomeFlipped:
+		return !d.Audit.Value.State.Open() && d.Outcome.Value.Opened && ownerIntact
 	}
-	return d.Salvaged && d.Damage == "" && !f.Service && d.Outcome.Opened && ownerIntact
+	return d.Salvaged.Value && d.Damage.Value == "" && !f.Service.Value && d.Outcome.Value.Opened && ownerIntact
 }
 
 func TestI9RandomFactsNeverLoseTheLastCopy(t *testing.T) {
@@ -223,13 +229,13 @@ func TestI9RandomFactsNeverLoseTheLastCopy(t *testing.T) {
 		})
 		v := Judge(f)
 		kinds[v.Kind], steps[v.Step] = true, true
-		served := f.Copy.Place == store.Active && f.owned() && f.Arrival.Move == 0
+		served := f.Copy.Place == store.Active && f.owned() && f.Arrival.Move.Value == 0
 		_, mayDelete := v.Deletion().Copy()
 		_, mayDiscard := v.Discard().Copy()
 		switch {
-		case mayDelete != (v.Step == Delete), mayDiscard != (v.Refusal == ""):
+		case mayDelete != (f.linearizable && v.Step == Delete), mayDiscard != (f.linearizable && v.Refusal == ""):
 			t.Fatalf("%q: the permits do not match the verdict: %+v", names, v)
-		case v.Kind == Released && (f.Copy.Rescued != "" || f.Departure.Audit.State == cluster.AuditFailed):
+		case v.Kind == Released && (f.Copy.Rescued != "" || f.Departure.Audit.Value.State == cluster.AuditFailed):
 			t.Fatalf("%q: the release ends a warning: %+v", names, v)
 		case v.Step == Delete && (served || !evidence(f)):
 			t.Fatalf("%q: deleted without evidence: %+v", names, v)
@@ -253,7 +259,7 @@ func TestUnknownFactsKeepTheCopy(t *testing.T) {
 }
 
 func TestI9ACachedViewPermitsNothing(t *testing.T) {
-	cached := View{Topic: Missing, Absence: cluster.Absence{Fate: cluster.FateDeleted}}
+	cached := View{}.WithAbsence(cluster.Absence{Fate: cluster.FateDeleted}, false)
 	for _, c := range []store.Copy{{Place: store.Quarantined}, {Place: store.Quarantined, AdoptedAs: "db/0"}} {
 		v := Judge(cached.Of("me", c))
 		if v.Step != Delete && v.Refusal != "" {

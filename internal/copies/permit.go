@@ -49,22 +49,22 @@ func withPermits(f Facts, v Verdict) Verdict {
 func groundsOf(f Facts) (grounds, detail string) {
 	m, d := f.Arrival, f.Departure
 	switch {
-	case m.Move != 0 && f.Copy.Place != store.Staged:
+	case m.Move.Value != 0 && f.Copy.Place != store.Staged:
 		return "redundant", fmt.Sprintf("move %d was rolled back unchanged, and %s serves the original",
-			m.Move, m.Source)
-	case m.Move != 0:
-		return "redundant", fmt.Sprintf("the staged copy of move %d holds no data that is needed", m.Move)
+			m.Move.Value, m.Source.Value)
+	case m.Move.Value != 0:
+		return "redundant", fmt.Sprintf("the staged copy of move %d holds no data that is needed", m.Move.Value)
 	case f.Topic == Missing:
-		return "topic deleted", f.Absence.String()
+		return "topic deleted", f.Absence.Value.String()
 	}
-	detail = fmt.Sprintf("move %d to %s", d.Move, d.Destination)
-	if d.Evicted != "" {
-		detail += ", deleted early " + d.Evicted
+	detail = fmt.Sprintf("move %d to %s", d.Move.Value, d.Destination)
+	if d.Evicted.Value != "" {
+		detail += ", deleted early " + d.Evicted.Value
 	}
 	switch {
-	case d.Salvaged:
+	case d.Salvaged.Value:
 		return "salvaged", detail
-	case d.Audit.State.Passed():
+	case d.Audit.Value.State.Passed():
 		return "audited move", detail
 	}
 	return "move without an audit", detail

@@ -12,6 +12,8 @@ type Verdict struct {
 	Refusal string
 	// BlocksDrain means that the copy keeps its node from leaving the cluster.
 	BlocksDrain bool
+	// Incomplete means that a fact was not gathered, which is a bug in the caller.
+	Incomplete bool
 
 	deletion, discard Permit
 }

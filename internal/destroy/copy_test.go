@@ -1,6 +1,7 @@
 package destroy_test
 
 import (
+	"context"
 	"errors"
 	"testing"
 
@@ -13,13 +14,28 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
+// withoutTopics are controllers that know no topic.
+type withoutTopics struct{}
+
+func (withoutTopics) ReadMove(context.Context, cluster.PartitionID, cluster.MoveID) (copies.MoveView, error) {
+	return copies.MoveView{}, nil
+}
+
 func TestI9ACopyNeedsEvidenceThatCoversIt(t *testing.T) {
 	p := cluster.PartitionID{Topic: 1}
 	judge := func(view copies.View, fate cluster.TopicFate) copies.Verdict {
-		view.Topic, view.Absence.Fate = copies.Missing, fate
-		return copies.Judge(view.Of("me", store.Copy{Partition: p, Place: store.Quarantined, Identity: 1}))
+		no := copies.Known(false)
+		view.Service, view.Busy = no, no
+		f := view.WithAbsence(cluster.Absence{Fate: fate}, false).
+			Of("me", store.Copy{Partition: p, Place: store.Quarantined, Identity: 1})
+		f.Arrival, f.Departure = copies.NoArrival(), copies.NoDeparture()
+		return copies.Judge(f)
 	}
-	read := copies.View{}.WithRead(nil, nil, false)
+	_, reading, err := copies.Read(t.Context(), withoutTopics{}, p, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	read := copies.View{}.With(reading)
 	for why, deletes := range map[copies.Permit]bool{
 		{}: false,
 		copies.Verdict{Step: copies.Delete}.Deletion():       false,

@@ -17,12 +17,14 @@ func pureFile(f goFile) bool {
 		return false
 	}
 	switch path.Dir(f.path) {
-	case "planner", "transfer/move", "transfer/handoff", "internal/lineage", "internal/copies",
+	case "planner", "transfer/move", "transfer/handoff", "internal/lineage",
 		"controller/internal/snapshot", "controller/internal/drain", "controller/internal/report":
 		return true
 	case "cmd/naradctl-plane/internal/setup/plan", "controller/internal/backupplan", "internal/listen",
 		"internal/reporttext":
 		return true
+	case "internal/copies":
+		return path.Base(f.path) != "read.go"
 	case "internal/pacing":
 		return path.Base(f.path) == "law.go"
 	case "fsm":
