@@ -78,6 +78,8 @@ host() { # host NAME ADDRESSES [STORY]: boots a host and runs the script STORY o
   # STORY=compose needs a later Compose than Debian's, whose program COMPOSE names.
   [ "${STORY:-}" != compose ] || install -D "$COMPOSE" "$root/usr/local/lib/docker/cli-plugins/docker-compose"
   echo "$1" >"$root/etc/hostname"
+  # Debian chose another port if this machine used 5432 while the image was built.
+  find "$root/etc" -path '*/main/postgresql.conf' -exec sed -Ei 's/^port = [0-9]+/port = 5432/' {} +
   # The stories start the engine that they need.
   rm -f "$root"/etc/systemd/system/*.wants/{docker,containerd,podman,mariadb}*
   printf '127.0.0.1 localhost\n10.0.0.1 node-1\n10.0.0.2 node-2\n10.0.0.3 node-3\n' >"$root/etc/hosts"
