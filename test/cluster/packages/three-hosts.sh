@@ -113,7 +113,9 @@ done
 for _ in $(seq 100); do [ "$(ssh node-3 redis-cli get old100)" != 100 ] || break; sleep 0.2; done
 [ "$(ssh node-3 redis-cli get old100)" = 100 ]
 
-say "a host goes"
+say "a host goes, with its controller"
+fails naradctl-plane cluster decommission node-3 --wait --timeout 3m
+naradctl-plane cluster settings set min_voters=2
 naradctl-plane cluster decommission node-3 --wait --timeout 3m
 for p in 0 1; do
   [ "$(ssh node-1 "redis-cli -s /run/redis-sessions-$p/redis.sock get key20")" = value20 ]
