@@ -46,8 +46,9 @@ func (a *Agent) judge(c store.Copy) judgedCopy {
 	f, err := a.source.Facts(a.reclaimer, c, a.viewOf(c))
 	if err != nil {
 		a.log.Debug("a copy is reported without its records", zap.Stringer("partition", c.Partition), zap.Error(err))
+		return judgedCopy{f, copies.Judge(f)}
 	}
-	return judgedCopy{f, copies.Judge(f)}
+	return judgedCopy{f, copies.Report(f)}
 }
 
 // viewOf returns the cached view of a copy's partition.

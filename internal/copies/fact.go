@@ -31,31 +31,44 @@ func NoDeparture() Departure {
 	}
 }
 
-// ungathered names the first fact that a verdict on a Reading needs and f lacks, or returns "".
-func (f Facts) ungathered() string {
-	d, m := f.Departure, f.Arrival
-	for _, fact := range []struct {
-		name     string
-		gathered bool
-	}{
-		{"this node's name", f.Self != ""},
-		{"where the copy is", f.Copy != store.Copy{}},
+// requirement names a fact for an operator, and says whether it was gathered.
+type requirement struct {
+	name     string
+	gathered bool
+}
+
+func firstMissing(required []requirement) string {
+	for _, r := range required {
+		if !r.gathered {
+			return r.name
+		}
+	}
+	return ""
+}
+
+// lacksInView names the first missing fact about the copy's partition, or returns "".
+func (f Facts) lacksInView() string {
+	return firstMissing([]requirement{
 		{"whether its topic exists", f.Topic != Unknown && (f.Topic == Exists) == (f.Assignment != nil)},
 		{"why its topic is missing", f.Topic != Missing || f.Absence.gathered && f.Uncovered.gathered},
-		{"its kind of store", f.Service.gathered},
 		{"whether a move is using it", f.Busy.gathered},
 		{"the owner's health", f.OwnerDamaged.gathered},
 		{"the audit of its return", f.ReturnUnaudited.gathered},
+	})
+}
+
+// lacksInRecords names the first missing fact that comes from the node's own records, or returns "".
+func (f Facts) lacksInRecords() string {
+	d, m := f.Departure, f.Arrival
+	return firstMissing([]requirement{
+		{"this node's name", f.Self != ""},
+		{"where the copy is", f.Copy != store.Copy{}},
+		{"its kind of store", f.Service.gathered},
 		{"the move that read it", d.Move.gathered && d.Outcome.gathered},
 		{"its audit", d.Audit.gathered && d.Stalled.gathered && d.Refused.gathered},
 		{"its salvage", d.Salvaged.gathered && d.Restored.gathered && d.Damage.gathered},
 		{"how long it is held", d.Held.gathered && d.Evicted.gathered && d.Returning.gathered},
 		{"the move that wrote it", m.Move.gathered && m.Source.gathered},
 		{"what it holds", m.Content.gathered && m.Guarded.gathered && m.Adopted.gathered},
-	} {
-		if !fact.gathered {
-			return fact.name
-		}
-	}
-	return ""
+	})
 }

@@ -1,6 +1,7 @@
 package copies
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -9,16 +10,30 @@ import (
 
 // Judge decides what becomes of a copy.
 func Judge(f Facts) Verdict {
-	if name := f.ungathered(); f.linearizable && name != "" {
-		why := "the agent has not determined " + name
-		return Verdict{
-			Kind: Undecided, Step: Wait, Reason: why, Kept: true, Refusal: why, BlocksDrain: true, Incomplete: true,
-		}
+	if name := cmp.Or(f.lacksInView(), f.lacksInRecords()); f.linearizable && name != "" {
+		return incomplete(name)
 	}
 	v := classify(f)
 	v.Kept = v.Kept || v.Kind.NeedsAttention()
 	v.Refusal, v.BlocksDrain = refusal(f, v), blocksDrain(f, v)
 	return withPermits(f, v)
+}
+
+// Report is Judge for the facts that a node has gathered with its cached view. A copy that Judge would keep for lack of
+// a fact needs attention.
+func Report(f Facts) Verdict {
+	v := Judge(f)
+	if name := f.lacksInRecords(); name != "" && v.Kind != InUse && !v.Kind.NeedsAttention() {
+		return incomplete(name)
+	}
+	return v
+}
+
+func incomplete(fact string) Verdict {
+	why := "the agent has not determined " + fact + ", which is a bug"
+	return Verdict{
+		Kind: Diverged, Step: Wait, Reason: why, Kept: true, Refusal: why, BlocksDrain: true, Incomplete: true,
+	}
 }
 
 // classify returns the first rule that applies.
