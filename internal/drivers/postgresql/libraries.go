@@ -138,7 +138,9 @@ func (s *server) planCrossing(plan *driver.Plan, source spec) {
 	default:
 		note += "no B-tree index depends on that"
 	}
-	plan.Notes = append(plan.Notes, note+"; the check is repeated after the flip, and cluster status shows the result")
+	plan.Notes = append(plan.Notes, note+"; the check is repeated after the flip, and cluster status shows the result",
+		"a physical standby of this server must be rebuilt on the new operating system: with the old "+
+			c.changed.String()+", it would return wrong results from the indexes that the new host writes")
 	if found != nil {
 		plan.Blockers = append(plan.Blockers, describeObstacles(found.Obstacles, c.changed)...)
 	}

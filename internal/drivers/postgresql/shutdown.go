@@ -160,7 +160,7 @@ func (s *server) thirdParties(ctx context.Context) (notes []string, delay time.D
 		case "subscriber":
 			effect = "is disconnected at the freeze: point it at the new host"
 		case "standby":
-			effect += ": point it at the new host afterwards"
+			effect += ": afterwards, point it at the new host if both have the same glibc and ICU, or else rebuild it"
 		case "client":
 			effect = "reads slowly, and " + effect
 		default:
