@@ -100,6 +100,9 @@ func (r *run) diskFullMessage(err error) string {
 	if r.m.disks() == nil {
 		return err.Error()
 	}
+	if r.progress().Lag == 0 { // all data has arrived, and the error says what else does not fit
+		return fmt.Sprintf("%v: %v", errNoSpace, err)
+	}
 	free, ferr := r.m.disks().Free(r.p)
 	if ferr != nil {
 		return errors.Join(err, ferr).Error()

@@ -38,9 +38,10 @@ type knownFile struct {
 	valid bool
 	// born is the file's birth time, which distinguishes a sealed or appended file from a later one with the same inode
 	// number. It is zero if it is unknown or too recent for that; see birthOf.
-	born   fstree.Time
-	blocks []uint64
-	holes  []store.Hole
+	born       fstree.Time
+	blocks     []uint64
+	holes      []store.Hole
+	allocation fstree.Allocation
 }
 
 // unreadFile is a file that may have changed since it was last read.
@@ -144,7 +145,7 @@ func (l *listing) digest(dir *fstree.Dir, path string, old knownFile, syncedAt t
 	}
 	sameFile := !born.IsZero() && born == old.born && old.stamp.inode == before.inode && old.blocks != nil
 	if sameFile && sealed && old.stamp.size == before.size && old.stamp.modified == before.modified {
-		old.stamp = before
+		old.stamp, old.allocation = before, fstree.AllocationOf(f, info)
 		return old, nil
 	}
 	// A sync write-protects mapped pages, so any later write updates the file's times. Before the freeze, a small file
@@ -155,7 +156,7 @@ func (l *listing) digest(dir *fstree.Dir, path string, old knownFile, syncedAt t
 			return knownFile{}, err
 		}
 	}
-	k := knownFile{stamp: before, born: born, holes: holesOf(f, before.size)}
+	k := knownFile{stamp: before, born: born, holes: holesOf(f, before.size), allocation: fstree.AllocationOf(f, info)}
 	settled := before.settledAt(syncedAt)
 	// Without reliable times, any file may be written to at this moment.
 	if !l.frozen && (!settled || l.untimed) && !sealed && !appended {

@@ -101,6 +101,9 @@ func (st *staging) prepare(ctx context.Context, m store.Manifest) error {
 	if err != nil {
 		return err
 	}
+	if err := st.allocate(t); err != nil {
+		return err
+	}
 	if err := fstree.Rehearse(ctx, st.rehearsalDir(), t.Entries); err != nil {
 		return blockIfPermanent(err)
 	}
@@ -221,6 +224,9 @@ func (st *staging) Finalize(ctx context.Context, m store.Manifest) (cluster.Byte
 	}
 	if t.Position != uint64(m.LEO) {
 		return read, corrupt(treeName, "it belongs to another freeze")
+	}
+	if err := st.allocate(t); err != nil {
+		return read, err
 	}
 	mirror := st.swapMirror(nil)
 	mirror.Around = nil // the stamps are no longer needed

@@ -148,7 +148,7 @@ func (l *listing) manifest(r record, confirmed map[string]store.File, incrementa
 	m = store.Manifest{LEO: cluster.Offset(r.Position), HWM: cluster.Offset(r.Position), Tree: &store.Tree{}}
 	m.Files = make([]store.File, 0, len(l.nodes)+2)
 	t := tree{Name: r.Name, Position: r.Position, Opening: r.Opening, Entries: make([]fstree.Entry, len(l.nodes))}
-	t.Scope, t.Replaced = &treeScope{Omitted: l.use.Omitted}, r.Replaced
+	t.Scope, t.Replaced = &treeScope{Omitted: l.use.Omitted, Allocations: true}, r.Replaced
 	if l.frozen {
 		t.StopWarning = r.StopWarning
 	}
@@ -156,9 +156,12 @@ func (l *listing) manifest(r record, confirmed map[string]store.File, incrementa
 	for i, n := range l.nodes {
 		t.Entries[i] = n.Entry
 		if !l.frozen && !(incremental && n.quiet) {
-			// Omit the modification time. It would change the listing with every write, so the copy would never
-			// converge.
+			// Omit the modification time and the allocation. They would change the listing with every write, so the
+			// copy would never converge.
 			t.Entries[i].ModTime = fstree.Time{}
+		} else if n.allocation != "" {
+			attrs := *n.Attrs
+			attrs.Allocation, t.Entries[i].Attrs = n.allocation, &attrs
 		}
 		if !incremental {
 			describeForOlderAgents(m.Tree, n.Entry)

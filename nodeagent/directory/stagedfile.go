@@ -32,6 +32,8 @@ type stagedFile struct {
 	// proven marks the blocks that were read back after a sync and not written since.
 	proven []bool
 	guard  stampGuard
+	// allocation is what the file was last given. It is nil once its length has changed.
+	allocation *fstree.Allocation
 }
 
 // smallFile is the size up to which a file is hashed again from the start when it changes.
@@ -101,6 +103,7 @@ func (f *stagedFile) grow(data []byte, hole int64) error {
 	return f.with(os.O_CREATE|os.O_RDWR, func(file *os.File) error {
 		n := int64(len(data)) + hole
 		f.touch(f.size, n)
+		f.allocation = nil
 		err := writeSparse(file, f.size, data)
 		if err == nil && hole > 0 {
 			err = destroy.Truncate(file, f.size+n, stagedData)
@@ -142,7 +145,7 @@ func (f *stagedFile) truncateOpen(file *os.File, size int64) error {
 	if err != nil {
 		return err
 	}
-	f.digests, f.size, f.dirty = &d, size, true
+	f.digests, f.size, f.dirty, f.allocation = &d, size, true, nil
 	f.proven = f.proven[:min(int64(len(f.proven)), whole)]
 	return nil
 }
@@ -256,7 +259,8 @@ func (f *stagedFile) proveHoles(file *os.File, want store.File) {
 
 var zeros [64 << 10]byte
 
-// writeSparse appends data at off, leaving holes for runs of zeros so that sparse files stay sparse.
+// writeSparse appends data at off, leaving holes for runs of zeros so that sparse files stay sparse. See
+// staging.allocate for the other zeros.
 func writeSparse(f *os.File, off int64, data []byte) error {
 	for len(data) > 0 {
 		n := min(len(data), len(zeros))

@@ -46,8 +46,11 @@ type tree struct {
 // treeScope says what a tree leaves out.
 type treeScope struct {
 	Omitted []string `json:"omitted,omitempty"`
-	// Changed is set only in an arrival. See changedName.
+	// Allocations means that the entries with a modification time have their Allocation.
+	Allocations bool `json:"allocations,omitempty"`
+	// Changed and Report are set only in an arrival. See changedName and reportName.
 	Changed []fstree.Name `json:"changed,omitempty"`
+	Report  string        `json:"report,omitempty"`
 }
 
 // treeChunk is the number of entries that are encoded at a time. The text of a large tree takes twice the

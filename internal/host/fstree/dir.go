@@ -82,8 +82,8 @@ type Info struct {
 	Device, Inode       uint64
 	Size                int64
 	ModTime, ChangeTime Time
-	// Allocated is the size, or the disk space that the file occupies if that is less.
-	Allocated int64
+	// Allocated is the size, or the disk space that the file occupies if that is less. Excess is any space beyond that.
+	Allocated, Excess int64
 }
 
 // Lstat describes a path without following a symbolic link.
@@ -127,7 +127,8 @@ func infoOf(st *unix.Stat_t) Info {
 	}
 	return Info{
 		Mode: mode, UID: st.Uid, GID: st.Gid, HardLinked: st.Nlink > 1 && !mode.IsDir(),
-		Device: uint64(st.Dev), Inode: st.Ino, Size: st.Size, Allocated: min(st.Size, st.Blocks*512),
+		Device: uint64(st.Dev), Inode: st.Ino, Size: st.Size,
+		Allocated: min(st.Size, st.Blocks*512), Excess: max(0, st.Blocks*512-st.Size),
 		ModTime: TimeOf(st.Mtim.Unix()), ChangeTime: TimeOf(st.Ctim.Unix()),
 	}
 }

@@ -47,6 +47,8 @@ type Attrs struct {
 	// HardLink is the path of an earlier entry with the same inode.
 	HardLink Name    `json:"hard_link,omitempty"`
 	Xattrs   []Xattr `json:"xattrs,omitempty"`
+	// Allocation is neither set by a Reader nor applied by a Mirror, because they open no files.
+	Allocation Allocation `json:"allocation,omitempty"`
 }
 
 // Order sorts entries as a walk visits them.
@@ -66,9 +68,12 @@ type attrsKey struct {
 	mode           fs.FileMode
 	user, group    string
 	link, hardLink Name
+	allocation     Allocation
 }
 
-func (a *Attrs) key() attrsKey { return attrsKey{a.Mode, a.User, a.Group, a.Link, a.HardLink} }
+func (a *Attrs) key() attrsKey {
+	return attrsKey{a.Mode, a.User, a.Group, a.Link, a.HardLink, a.Allocation}
+}
 
 // Interner lets entries share equal Attrs.
 type Interner map[attrsKey]*Attrs

@@ -1,0 +1,45 @@
+package fstree
+
+import (
+	"math"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+// fiemap is struct fiemap of linux/fiemap.h, followed by its extents.
+type fiemap struct {
+	start, length           uint64
+	flags, mapped, count, _ uint32
+	extents                 [256]struct {
+		logical, physical, length uint64
+		_                         [2]uint64
+		flags                     uint32
+		_                         [3]uint32
+	}
+}
+
+// allocatedRanges returns a file's extents, with adjacent ones merged. Unlike SEEK_DATA, FS_IOC_FIEMAP includes those
+// that fallocate has reserved.
+func allocatedRanges(f Descriptor) (ranges []Range, _ error) {
+	const ioctlFiemap, lastExtent = 0xC020660B, 0x1
+	m := new(fiemap)
+	for {
+		m.length, m.count = math.MaxInt64-m.start, uint32(len(m.extents))
+		if _, _, errno := unix.Syscall(unix.SYS_IOCTL, f.Fd(), ioctlFiemap, uintptr(unsafe.Pointer(m))); errno != 0 {
+			return nil, errno
+		}
+		for _, e := range m.extents[:m.mapped] {
+			from, to := int64(e.logical), int64(e.logical+e.length)
+			if n := len(ranges); n > 0 && ranges[n-1].To >= from {
+				ranges[n-1].To = max(ranges[n-1].To, to)
+			} else {
+				ranges = append(ranges, Range{from, to})
+			}
+			m.start = uint64(to)
+		}
+		if m.mapped == 0 || m.extents[m.mapped-1].flags&lastExtent != 0 {
+			return ranges, nil
+		}
+	}
+}

@@ -1,0 +1,7 @@
+//go:build !linux
+
+package fstree
+
+import "errors"
+
+func allocatedRanges(Descriptor) ([]Range, error) { return nil, errors.ErrUnsupported }

@@ -1,0 +1,96 @@
+package directory
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"syscall"
+
+	"github.com/dustin/go-humanize"
+
+	"github.com/naradctl/naradctl-plane/internal/destroy"
+	"github.com/naradctl/naradctl-plane/internal/host/diskspace"
+	"github.com/naradctl/naradctl-plane/internal/host/fstree"
+)
+
+// The copy writes no zeros, so the space that a service has reserved, such as a journal or ballast, is allocated
+// separately. Otherwise a write into it could fail on a full disk.
+
+// allocate durably gives the staged files the space that they occupy on the source. Before the freeze it skips the
+// files that are being written.
+func (st *staging) allocate(t tree) error {
+	if t.Scope == nil || !t.Scope.Allocations {
+		return nil
+	}
+	changed := false
+	for f, want := range st.unallocated(t) {
+		did, err := st.allocateFile(f, want)
+		if err != nil {
+			return err
+		}
+		f.allocation, changed = &want, changed || did
+	}
+	if !changed {
+		return nil
+	}
+	return st.Flush()
+}
+
+// unallocated returns the files that are not known to have their entry's allocation. A freeze calls it, so it looks up
+// no ordinary file that has not changed.
+func (st *staging) unallocated(t tree) map[*stagedFile]fstree.Allocation {
+	found := map[*stagedFile]fstree.Allocation{}
+	check := func(f *stagedFile, e *fstree.Entry) {
+		if f != nil && e.HasContent() && !e.ModTime.IsZero() && (f.allocation == nil || *f.allocation != e.Allocation) {
+			found[f] = e.Allocation
+		}
+	}
+	for i := range t.Entries {
+		if e := &t.Entries[i]; e.Allocation != "" {
+			check(st.file(encodeName(string(e.Path))), e)
+		}
+	}
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	for _, f := range st.mu.files {
+		if f.dir != st.root || f.allocation != nil && *f.allocation == "" {
+			continue
+		}
+		if i, ok := fstree.Order.Find(t.Entries, fstree.Name(f.path)); ok {
+			check(f, &t.Entries[i])
+		}
+	}
+	return found
+}
+
+func (st *staging) allocateFile(f *stagedFile, want fstree.Allocation) (changed bool, _ error) {
+	info, err := f.dir.Lstat(f.path)
+	ranges := want.Ranges(f.size)
+	if err != nil || len(ranges) == 0 || want == "" && info.Allocated == f.size {
+		return false, nil // the verification reports a missing file
+	}
+	missing := -(info.Allocated + info.Excess)
+	for _, r := range ranges {
+		missing += r.To - r.From
+	}
+	// A failed fallocate keeps what it got, which would fill the disk for the other services.
+	if space, err := diskspace.Measure(st.data()); err == nil && missing > int64(space.Free) {
+		return false, fmt.Errorf("reserve another %s for %q, as on the source: %w",
+			humanize.IBytes(uint64(missing)), f.path, syscall.ENOSPC)
+	}
+	err = st.change(f, func() error {
+		file, err := f.dir.OpenFile(f.path, os.O_RDWR)
+		if err != nil {
+			return err
+		}
+		f.dirty = true
+		for i := 0; i < len(ranges) && err == nil; i++ {
+			err = destroy.Allocate(file, ranges[i].From, ranges[i].To)
+		}
+		if errors.Is(err, errors.ErrUnsupported) {
+			err = nil
+		}
+		return errors.Join(err, file.Close())
+	})
+	return true, err
+}
