@@ -123,7 +123,7 @@ func readParts(dir string, names ...string) (_ map[string][]byte, err error) {
 	parts := map[string][]byte{}
 	for _, name := range names {
 		parts[name], err = os.ReadFile(filepath.Join(dir, name))
-		optional := name == changesName || name == changedName
+		optional := name == changesName || name == changedName || name == reportName
 		if err != nil && !(optional && errors.Is(err, fs.ErrNotExist)) {
 			return nil, err
 		}
@@ -135,7 +135,7 @@ func readParts(dir string, names ...string) (_ map[string][]byte, err error) {
 // this host cannot show: see treeaudit.Namer.Name and withoutMountPoint.
 func describeReading(dir string) (map[string][]byte, error) {
 	read, readErr := loadReading(dir)
-	parts, err := readParts(dir, treeName, changesName, changedName)
+	parts, err := readParts(dir, treeName, changesName, changedName, reportName)
 	if err = cmp.Or(readErr, err); err != nil {
 		return nil, err
 	}
@@ -147,6 +147,9 @@ func describeReading(dir string) (map[string][]byte, error) {
 		return nil, err
 	}
 	arrived := tree{Scope: listing.Scope}
+	if arrived.Scope != nil {
+		arrived.Scope.Report = string(parts[reportName])
+	}
 	var namer treeaudit.Namer
 	var digests []byte
 	tick, shared := treeaudit.Tick(read.Entries), fstree.Interner{}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/drivers/contract"
 	"github.com/naradctl/naradctl-plane/internal/host/fstree"
 	"github.com/naradctl/naradctl-plane/internal/host/treeaudit"
 	"github.com/naradctl/naradctl-plane/transfer/store"
@@ -150,8 +151,17 @@ func (s *Store) auditFiles(
 	if file := s.opts.StoreFile; file != nil {
 		mayOmit = treeaudit.Matching(file.Omitted) // not instead: a pattern may have been added since the move
 	}
-	skip := func(path string) bool { return isOtherCopy(path) || omitted(path) && mayOmit(path) }
-	ours, err := s.readFrozen(ctx, dir, skip)
+	var leftOut []string
+	ours, err := s.readFrozen(ctx, dir, func(path string) bool {
+		if isOtherCopy(path) {
+			return true
+		}
+		skip := omitted(path) && mayOmit(path)
+		if skip {
+			leftOut = append(leftOut, path)
+		}
+		return skip
+	})
 	if err != nil {
 		return err
 	}
@@ -164,7 +174,28 @@ func (s *Store) auditFiles(
 	for _, path := range arrived.Scope.Changed {
 		found.add(string(path), "was changed on the destination before the service started")
 	}
-	return nil
+	return s.auditDatabase(ctx, sl, id, contract.FrozenFiles{Dir: dir, Omitted: leftOut, Report: arrived.Scope.Report},
+		found)
+}
+
+// auditDatabase checks what a built-in database has left out, and what its server has found on the destination.
+func (s *Store) auditDatabase(
+	ctx context.Context, sl *slot, id store.Identity, files contract.FrozenFiles, found *mismatches,
+) error {
+	audit := s.opts.extras().FileAudit
+	if audit == nil {
+		return nil
+	}
+	r, _, err := s.locate(sl.p, id)
+	if err != nil {
+		return err
+	}
+	files.Home = sl.partition(r).Directory
+	differences, err := audit.Compare(ctx, files)
+	for _, d := range differences {
+		found.add(d.Item, d.Detail)
+	}
+	return err
 }
 
 func (s *Store) readFrozen(ctx context.Context, dir string, skip func(string) bool) ([]treeaudit.Named, error) {

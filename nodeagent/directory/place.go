@@ -97,6 +97,7 @@ func (st *staging) Install(pending store.Pending) error {
 		return cluster.Errorf(cluster.ReasonCorrupt,
 			"the copy of partition %s ends at position %d, but its source at %d", p, position, r.Position)
 	}
+	s.saveReport(sl, *r)
 	// Fence the copy: the source owns the partition until the flip.
 	if err := fenceChecked(s.root.activeDir(p), at, r.Position); err != nil {
 		return fmt.Errorf("install partition %s: %w", p, err)

@@ -99,8 +99,10 @@ func (st *staging) readInstalled(ctx context.Context, at files) (wait func() err
 }
 
 func (r reading) write(dir string) error {
-	if err := destroy.RemoveAll(filepath.Join(dir, checkedName), ownMetadata); err != nil { // of an earlier attempt
-		return err
+	for _, name := range []string{checkedName, reportName} { // of an earlier attempt
+		if err := destroy.RemoveAll(filepath.Join(dir, name), ownMetadata); err != nil {
+			return err
+		}
 	}
 	f, err := destroy.Create(filepath.Join(dir, readingName), 0o600, ownMetadata)
 	if err != nil {

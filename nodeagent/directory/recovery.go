@@ -102,6 +102,7 @@ func (s *Store) start(sl *slot, r record) error {
 	if sl.startError = s.openDriver(ctx, sl, r); sl.startError != nil {
 		return sl.startError
 	}
+	s.saveReport(sl, r)
 	if err := destroy.RemoveAll(filepath.Join(sl.activeDir(), baselineName), ownMetadata); err != nil {
 		s.log.Warn("cannot remove the baseline of a copy", zap.String("partition", r.Name), zap.Error(err))
 	}

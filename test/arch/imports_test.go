@@ -94,7 +94,7 @@ var allowed = map[string][]string{
 	"internal/host/treeaudit": {"internal/host/textfile", "internal/host/users"},
 	"nodeagent/directory": {"internal/listen", "internal/extension", "internal/drivers/contract",
 		"internal/host/atomicfile", "internal/delta", "internal/host/fstree",
-		"internal/host/treeaudit", "internal/host/hostcmd", "internal/errtext",
+		"internal/host/treeaudit", "internal/host/hostcmd", "internal/errtext", "internal/host/diskspace",
 		"internal/health", "driver", "internal/host/datadir", "internal/pacing",
 		"internal/backoff", "internal/cluster", "internal/host/openfiles", "transfer/store"},
 	"nodeagent/stores": {"internal/extension",
@@ -168,6 +168,8 @@ var allowed = map[string][]string{
 	"internal/drivers/compose/engine": {},
 
 	"internal/drivers/contract": {"driver", "internal/cluster", "internal/host/hostcmd", "internal/host/openfiles"},
+	// Like treeaudit, it must not share the code that it checks.
+	"internal/drivers/dbaudit": {"driver", "internal/drivers/contract"},
 	"internal/drivers/builtin": {"internal/drivers/contract",
 		"driver", "internal/drivers/dbhost", "internal/drivers/postgresql",
 		"internal/drivers/redis"},
@@ -177,11 +179,12 @@ var allowed = map[string][]string{
 		"internal/host/interfaces", "internal/listen"},
 	"internal/drivers/postgresql": {"internal/drivers/contract", "internal/host/openfiles",
 		"internal/host/hostcmd", "internal/listen",
-		"driver", "internal/backoff", "internal/drivers/dbhost", "internal/host/diskspace",
+		"driver", "internal/backoff", "internal/drivers/dbhost", "internal/host/diskspace", "internal/drivers/dbaudit",
 		"internal/cluster", "internal/host/fstree"},
 	"internal/drivers/redis": {"internal/cluster", "internal/drivers/contract", "internal/host/openfiles",
 		"internal/host/hostcmd", "internal/host/fstree", "internal/listen",
-		"driver", "internal/drivers/dbhost", "internal/host/diskspace", "internal/host/mounts"},
+		"driver", "internal/drivers/dbhost", "internal/host/diskspace", "internal/host/mounts",
+		"internal/drivers/dbaudit"},
 	// Files that the CLI writes.
 	"internal/host/atomicfile": {},
 	"internal/rpc/pki": {"internal/host/textfile", "internal/cluster", "internal/config",

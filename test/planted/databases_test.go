@@ -122,7 +122,8 @@ func (s postgresSession) dump(ctx context.Context) (map[string]string, error) {
 
 func (s postgresSession) close() { _ = s.conn.Close(context.Background()) } // the server may be gone
 
-type redis struct{}
+// redis keeps its data in an append-only file, unless snapshots is set.
+type redis struct{ snapshots bool }
 
 func (redis) kind() string   { return "redis" }
 func (redis) server() string { return "redis-server" }
@@ -145,8 +146,9 @@ func (db redis) open(r *run, host *stores.Builtin, dir string) (conn session, er
 		conn, err = connectRedis(r.ctx, &stores.RedisClient{Network: "unix", Address: socket})
 		return err
 	}
+	appendOnly := map[bool]string{false: "yes", true: "no"}[db.snapshots]
 	err = runServer(r, host, db, dir, connect,
-		"--dir", dir, "--port", "0", "--unixsocket", socket, "--appendonly", "yes", "--loglevel", "warning")
+		"--dir", dir, "--port", "0", "--unixsocket", socket, "--appendonly", appendOnly, "--loglevel", "warning")
 	return conn, err
 }
 

@@ -78,6 +78,9 @@ var scenarios = map[string]func(*run) scenario{
 	"redis":                 func(r *run) scenario { return newWarmScenario(r, redis{}) },
 	"compressed-redis":      func(r *run) scenario { return newWarmScenario(r, redis{}).compressed() },
 
+	"down-postgresql": downPostgreSQL,
+	"down-redis":      downRedis,
+
 	"returning-log":  returningLog,
 	"returning-tree": returningTree,
 

@@ -208,6 +208,9 @@ func (s *side) copyFrom(source *side) {
 	// Without --checksum, rsync skips a file of unchanged size that was rewritten within the same second.
 	args := []string{"-a", "--checksum", "--delete", "--delete-excluded", source.p.Directory + "/", s.p.Directory}
 	for _, pattern := range files.Omitted {
+		if strings.Contains(pattern, "/]") { // rsync's form of dbhost.AtTop
+			pattern = "/" + strings.Replace(pattern, "/]", "]", 1)
+		}
 		args = append(args, "--exclude", pattern)
 	}
 	_, err = dbhost.Self().Run(s.ctx, "rsync", args...)

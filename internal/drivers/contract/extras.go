@@ -11,12 +11,16 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
 
-// Extras are the hooks that only one driver has. A driver sets its own, and the agent skips those that are nil. Hooks
+// Extras are the hooks that few drivers have. A driver sets its own, and the agent skips those that are nil. Hooks
 // that depend on each other form an interface.
 type Extras struct {
 	// Compose:
 
 	Containers Containers
+
+	// PostgreSQL and Redis:
+
+	FileAudit *FileAudit
 
 	// PostgreSQL:
 
@@ -69,6 +73,25 @@ type Running struct {
 	Processes []openfiles.Process
 	// Listeners are the TCP addresses at which other hosts reach it.
 	Listeners []netip.AddrPort
+}
+
+// FileAudit adds knowledge of a database to the audit of its file move.
+type FileAudit struct {
+	// Report returns what the destination's server has said about its data in the latest Check or Open, or "". It does
+	// no I/O.
+	Report func(p driver.Partition) string
+	// Compare runs on the source after the flip. It must use no code of the driver.
+	Compare func(context.Context, FrozenFiles) ([]driver.Difference, error)
+}
+
+// FrozenFiles describes the source's copy after a file move.
+type FrozenFiles struct {
+	// Dir is where the files are, and Home where the server ran on them.
+	Dir, Home string
+	// Omitted holds the relative paths that the move has left out, with everything below them.
+	Omitted []string
+	// Report is that of the destination. It is empty if there is none.
+	Report string
 }
 
 // Libraries lets an operator's warm move cross versions of the libraries that the order of a service's data depends on.

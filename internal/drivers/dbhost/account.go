@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"os/exec"
@@ -129,7 +130,13 @@ func (a Account) command(ctx context.Context, program string, args ...string) *e
 
 // Run runs a program as the account and returns its standard output. The program ends with ctx or with the agent.
 func (a Account) Run(ctx context.Context, program string, args ...string) (string, error) {
+	return a.RunWith(ctx, nil, program, args...)
+}
+
+// RunWith is Run with a standard input.
+func (a Account) RunWith(ctx context.Context, input io.Reader, program string, args ...string) (string, error) {
 	cmd := a.command(ctx, program, args...)
+	cmd.Stdin = input
 	var stdout, stderr strings.Builder
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	if err := subprocess.Run(cmd); err != nil {

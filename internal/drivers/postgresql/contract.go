@@ -5,6 +5,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/drivers/contract"
+	"github.com/naradctl/naradctl-plane/internal/drivers/dbaudit"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
 
@@ -21,6 +22,7 @@ func (*Driver) Traits() contract.Traits {
 // Extras implements contract.Hooks.
 func (d *Driver) Extras() contract.Extras {
 	return contract.Extras{
+		FileAudit: &contract.FileAudit{Report: d.report, Compare: dbaudit.PostgreSQL},
 		Libraries: d, Unlogged: d,
 		ArchiveFailure: d.ArchiveFailure, SubscriptionFailure: d.SubscriptionFailure,
 		PrepareFreeze: d.PrepareFreeze, Unpromoted: d.Unpromoted,

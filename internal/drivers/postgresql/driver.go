@@ -12,6 +12,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
+	"regexp"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -43,6 +46,8 @@ type instance struct {
 	subscribed atomic.Pointer[checkResult]
 	// offered is the most recently changed user file at the latest snapshot.
 	offered atomic.Pointer[userFile]
+	// report is the position that the latest Check has replayed.
+	report atomic.Pointer[string]
 	// verification is set while a base backup is being checked.
 	verification atomic.Pointer[verification]
 
@@ -240,7 +245,9 @@ func (d *Driver) stop(ctx context.Context, p driver.Partition) (*server, error) 
 
 // Check implements driver.Driver. It opens the copy in single-user mode, which also runs crash recovery.
 func (d *Driver) Check(ctx context.Context, p driver.Partition) (uint64, error) {
-	defer d.lock(p).mu.Unlock()
+	m := d.lock(p)
+	defer m.mu.Unlock()
+	m.report.Store(nil)
 	s, err := d.load(p)
 	if err != nil {
 		return 0, err
@@ -255,9 +262,33 @@ func (d *Driver) Check(ctx context.Context, p driver.Partition) (uint64, error) 
 	} else if err = s.checkRecoveryAction(ctx, args); err == nil {
 		// In recent versions, archive recovery in single-user mode fails if it also prepares for queries.
 		args = append(args, "-c", "hot_standby=off", "template1")
-		_, err = s.run(ctx, "postgres", append([]string{"--single"}, args...)...)
+		err = s.recoverAlone(ctx, args)
 	}
 	return 0, errors.Join(err, s.checkPorts())
+}
+
+// replayedQuery asks where recovery has ended. A server that needed none is just past its shutdown checkpoint.
+const replayedQuery = "select coalesce(pg_catalog.pg_last_wal_replay_lsn(), pg_catalog.pg_current_wal_insert_lsn()) " +
+	"as replayed\n"
+
+var replayedAnswer = regexp.MustCompile(`replayed = "([0-9A-F]+/[0-9A-F]+)"`)
+
+// recoverAlone runs the server in single-user mode, and remembers how far it has replayed.
+func (s *server) recoverAlone(ctx context.Context, args []string) error {
+	out, err := s.account.RunWith(ctx, strings.NewReader(replayedQuery), filepath.Join(s.Bin, "postgres"),
+		append([]string{"--single"}, args...)...)
+	if answer := replayedAnswer.FindStringSubmatch(out); answer != nil {
+		s.memory.report.Store(&answer[1])
+	}
+	return err
+}
+
+// report implements contract.FileAudit.Report.
+func (d *Driver) report(p driver.Partition) string {
+	if position := d.instances.Get(p.Directory).report.Load(); position != nil {
+		return *position
+	}
+	return ""
 }
 
 // Files implements driver.Driver.
@@ -265,7 +296,7 @@ func (d *Driver) Files(_ context.Context, p driver.Partition, _ time.Duration) (
 	omitted := []string{"postmaster.pid", "postmaster.opts", "pgsql_tmp", "pg_internal.init*", ".s.PGSQL.*",
 		dbhost.TempFiles, dbhost.LogFile}
 	if d.newServer(p).hasExternalWAL() {
-		omitted = append(omitted, walDir)
+		omitted = append(omitted, dbhost.AtTop(walDir))
 	}
 	return driver.Files{Omitted: omitted}, nil
 }

@@ -235,6 +235,7 @@ func (s *server) compactAOF(ctx context.Context, binary string) error {
 	if found, err := s.aofHasTransactions(); !found {
 		return err
 	}
+	s.memory.compacted.Store(true)
 	private := s.state
 	private.Users, private.ReplicaOf = nil, ""
 	private.Directives = slices.DeleteFunc(slices.Clone(s.Directives), func(line string) bool {

@@ -121,3 +121,25 @@ func (inv inventory) compare(source *tally) (differences []driver.Difference) {
 	}
 	return differences
 }
+
+// noteLoaded keeps the persistence fields of INFO for the audit of a file move.
+func (m *instance) noteLoaded(info settings) {
+	fields := settings{}
+	for name, value := range info {
+		if strings.HasPrefix(name, "rdb_last_load_") || strings.HasPrefix(name, "aof_") {
+			fields[name] = value
+		}
+	}
+	if text, err := json.Marshal(fields); err == nil && fields["rdb_last_load_keys_loaded"] != "" {
+		m.report.Store(new(string(text)))
+	}
+}
+
+// report implements contract.FileAudit.Report.
+func (d *Driver) report(p driver.Partition) string {
+	m := d.instances.Get(p.Directory)
+	if text := m.report.Load(); text != nil && !m.compacted.Load() {
+		return *text
+	}
+	return ""
+}

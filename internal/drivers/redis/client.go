@@ -132,10 +132,14 @@ func (c *client) await(ctx context.Context, what string, done func(settings) (bo
 
 // awaitLoaded waits until the server has loaded its data.
 func (c *client) awaitLoaded(ctx context.Context) error {
-	_, err := c.await(ctx, "Redis to load its data", func(info settings) (bool, error) {
+	_, err := c.infoOnceLoaded(ctx)
+	return err
+}
+
+func (c *client) infoOnceLoaded(ctx context.Context) (settings, error) {
+	return c.await(ctx, "Redis to load its data", func(info settings) (bool, error) {
 		return info["loading"] == "0", nil
 	})
-	return err
 }
 
 // command is a command's name followed by its arguments. An empty one is not sent.

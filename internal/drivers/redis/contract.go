@@ -5,6 +5,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/drivers/contract"
+	"github.com/naradctl/naradctl-plane/internal/drivers/dbaudit"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
 
@@ -21,7 +22,10 @@ func (*Driver) Traits() contract.Traits {
 
 // Extras implements contract.Hooks.
 func (d *Driver) Extras() contract.Extras {
-	return contract.Extras{Pauses: d, LacksData: d.LacksData, RestoreWarnings: d.RestoreWarnings, Settle: d.Settle}
+	return contract.Extras{
+		FileAudit: &contract.FileAudit{Report: d.report, Compare: dbaudit.Redis},
+		Pauses:    d, LacksData: d.LacksData, RestoreWarnings: d.RestoreWarnings, Settle: d.Settle,
+	}
 }
 
 // The remaining methods are the hooks in which this driver has nothing to do.

@@ -55,6 +55,10 @@ type instance struct {
 	aborts   abortCount // of a source
 	// sourceDown means that the latest preflight of a move to the directory was for a server that is down.
 	sourceDown atomic.Bool
+	// report is what the server had loaded at the latest Open. compacted means that the driver has rewritten the
+	// append-only file since the latest Check, so that it cannot be compared with the source's.
+	report    atomic.Pointer[string]
+	compacted atomic.Bool
 
 	// mu serializes the calls that change a server or its state file, and guards the remaining fields.
 	mu       sync.Mutex
@@ -194,6 +198,8 @@ func (d *Driver) Check(ctx context.Context, p driver.Partition) (uint64, error) 
 	if err != nil {
 		return 0, err
 	}
+	s.memory.report.Store(nil)
+	s.memory.compacted.Store(false)
 	if err := s.configure(ctx, false); err != nil {
 		return 0, err
 	}
@@ -242,13 +248,12 @@ func (s *server) checkFiles(ctx context.Context, binary string) error {
 
 // Files implements driver.Driver.
 func (d *Driver) Files(ctx context.Context, p driver.Partition, hold time.Duration) (driver.Files, error) {
+	omitted, err := d.omitted(p)
 	files := driver.Files{
-		Sealed:   []string{"*.base.rdb", "*.base.aof"},
-		Appended: []string{"*.incr.aof"},
-		Omitted:  []string{"temp-*", "*.sock", "*.pid", dbhost.TempFiles, dbhost.LogFile},
+		Sealed: []string{"*.base.rdb", "*.base.aof"}, Appended: []string{"*.incr.aof"}, Omitted: omitted,
 	}
-	if hold == 0 {
-		return files, nil
+	if hold == 0 || err != nil {
+		return files, err
 	}
 	m := d.lock(p)
 	defer m.mu.Unlock()

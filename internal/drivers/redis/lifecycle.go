@@ -88,9 +88,11 @@ func (s *server) start(ctx context.Context, fresh bool) (err error) {
 
 // serve waits until a connected server has loaded its data, and makes it available to clients.
 func (s *server) serve(ctx context.Context) error {
-	if err := s.client.awaitLoaded(ctx); err != nil {
+	info, err := s.client.infoOnceLoaded(ctx)
+	if err != nil {
 		return s.explain(ctx, err)
 	}
+	s.memory.noteLoaded(info)
 	// A restart takes the users from an aclfile. If a move caused it, the changes that were not saved there are kept.
 	if s.Phase != serving && s.Settings["aclfile"] != "" {
 		if err := s.applyUsers(ctx); err != nil {

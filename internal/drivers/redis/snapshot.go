@@ -26,6 +26,8 @@ const (
 	saveLimit = 5 * time.Minute
 	// markBytes is the length of the random mark that ends a streamed snapshot.
 	markBytes = 40
+	// partialDump receives a streamed snapshot.
+	partialDump = "temp-naradctl-plane.rdb"
 )
 
 // snapshotBytes estimates the size of a snapshot. Data often compresses well, so a recent one is the better guide.
@@ -78,7 +80,7 @@ func (s *server) requestSnapshot(ctx context.Context, info settings) (net.Conn, 
 func (s *server) receiveSnapshot(ctx context.Context, conn net.Conn) error {
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	temp := s.resolve("temp-naradctl-plane.rdb")
+	temp := s.resolve(partialDump)
 	return s.account.Do(func() error {
 		f, err := destroy.Create(temp, 0o600, partialSnapshot)
 		if err != nil {
