@@ -153,7 +153,8 @@ func TestWaitingForMetadataIsNotAFailedOpen(t *testing.T) {
 		k := taskKey{p: p}
 		a.rec.task(k)
 		a.rec.finish(taskResult{key: k, err: err})
-		if down := a.partitionsDown(map[cluster.PartitionID]bool{p: true}, nil); len(down) != 1 || down[0].Cause != want {
+		down := a.partitionsDown(map[cluster.PartitionID]bool{p: true}, nil)
+		if len(down) != 1 || down[0].Cause != want {
 			t.Errorf("after %q the agent reports %+v, want %s", err, down, want)
 		}
 	}

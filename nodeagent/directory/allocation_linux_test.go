@@ -1,6 +1,7 @@
 package directory
 
 import (
+	"errors"
 	"os/exec"
 	"path/filepath"
 	"testing"
@@ -15,7 +16,7 @@ func TestAMoveKeepsReservedSpaceAndHoles(t *testing.T) {
 	need.Programs(t, "fallocate")
 	var fs unix.Statfs_t
 	if must.OK(t, unix.Statfs(t.TempDir(), &fs)); fs.Type == unix.TMPFS_MAGIC {
-		t.Skip("tmpfs does not report which ranges are reserved")
+		need.Available(t, "FIEMAP", errors.New("the temporary directory is on tmpfs"))
 	}
 	need.Available(t, "fallocate", exec.Command("fallocate", "-l", "1M", filepath.Join(t.TempDir(), "probe")).Run())
 	m := newFileMove(t)
