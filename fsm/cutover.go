@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
@@ -29,11 +30,11 @@ func (st *state) otherCutover(a cluster.Assignment, c *storagev1.SetTarget) *clu
 		c.ManualCutover == nil || c.GetManualCutover() == a.CutoverHeld:
 		return nil
 	case a.CutoverHeld:
-		return cluster.Invalid("cutover", `%s is already moving to %s with a manual cutover: `+
-			`complete it with "naradctl-plane cluster move cutover %[1]s"`, name, a.Target)
+		return cluster.Invalid("cutover", "%s is already moving to %s with a manual cutover: complete it with %q",
+			name, a.Target, cmdline.MoveCutover.With(name))
 	}
-	return cluster.Invalid("cutover", `%s is already moving to %s, and that move does not wait for a cutover: `+
-		`run "naradctl-plane cluster move cancel %[1]s", and start it again`, name, a.Target)
+	return cluster.Invalid("cutover", "%s is already moving to %s, and that move does not wait for a cutover: run "+
+		"%q, and start it again", name, a.Target, cmdline.MoveCancel.With(name))
 }
 
 // cutOverMove releases a held move. The result's value is 1 if the move was held.
@@ -70,8 +71,8 @@ func (st *state) applyTopicCutover(t cluster.Topic) {
 // heldBack returns the refusal of a handoff of a held move. An older destination shows it as the move's error.
 func (st *state) heldBack(a cluster.Assignment) *cluster.Error {
 	err := cluster.Blocked("the cutover is manual",
-		`move %d of %s waits for an operator: run "naradctl-plane cluster move cutover %[2]s"`,
-		a.MoveID, st.partitionName(a.Partition))
+		"move %d of %s waits for an operator: run %q", a.MoveID, st.partitionName(a.Partition),
+		cmdline.MoveCutover.With(st.partitionName(a.Partition)))
 	err.Field = cluster.HeldField
 	return err
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
 // checkMove is checkTarget for a move whose directory may be given. A move to another directory may replace the
@@ -55,9 +56,9 @@ func (st *state) checkDirectoryChange(old, updated cluster.Topic) *cluster.Error
 	for _, a := range st.assignments[old.ID] {
 		if a.Moving() && old.Directory != updated.Directory {
 			return cluster.Blocked("it is moving",
-				"%s is moving: wait for the move, or redirect it with: naradctl-plane cluster move start %[1]s "+
-					"--to %s --dir %s",
-				st.partitionName(a.Partition), a.Target, cluster.DirectoryArgument(updated.Directory))
+				"%s is moving: wait for the move, or redirect it with: %s", st.partitionName(a.Partition),
+				cmdline.MoveStart.With(st.partitionName(a.Partition), "--to", a.Target,
+					"--dir", cluster.FormatDirectory(updated.Directory)))
 		}
 	}
 	return nil

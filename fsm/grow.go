@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
@@ -52,8 +53,8 @@ func (st *state) checkCount(t cluster.Topic, count uint32) *cluster.Error {
 		return cluster.Invalid("partitions", "%s is one adopted directory and cannot gain partitions: "+
 			"adopt or create another topic", t.Name)
 	case t.Follows:
-		return cluster.Invalid("partitions", "%s is a follower and grows only with %s: "+
-			`run "naradctl-plane topic update %[2]s --partitions %d"`, t.Name, st.followedRoot(t).Name, count)
+		return cluster.Invalid("partitions", "%s is a follower and grows only with %s: run %q", t.Name,
+			st.followedRoot(t).Name, cmdline.TopicUpdate.With(st.followedRoot(t).Name, "--partitions", count))
 	}
 	return nil
 }

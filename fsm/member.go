@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
@@ -46,10 +47,9 @@ func (st *state) controllerPut(c cluster.Controller) Result {
 	old, known := st.controllers[c.Name]
 	if known && old.StoreID != c.StoreID {
 		return refused(cluster.Errorf(cluster.ReasonForeignStore,
-			"controller %s is known with data directory %s, not %s: "+
-				"its disk was wiped or belongs to another controller; "+
-				"run \"naradctl-plane cluster controllers remove %s\", then start it with --join",
-			c.Name, old.StoreID, c.StoreID, c.Name))
+			"controller %s is known with data directory %s, not %s: its disk was wiped or belongs to another "+
+				"controller; run %q, then start it with --join", c.Name, old.StoreID, c.StoreID,
+			cmdline.ControllersRemove.With(c.Name)))
 	}
 	if c.RaftID == 0 {
 		if known {

@@ -9,6 +9,7 @@ import (
 	"github.com/dustin/go-humanize/english"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
@@ -84,8 +85,8 @@ func (st *state) checkStore(id cluster.NodeID, store cluster.StoreID, old cluste
 	if known && old.StoreID != store {
 		return cluster.Errorf(cluster.ReasonForeignStore,
 			"node %s is known with data directory %s, not %s: its disk was wiped, or another host uses its id; "+
-				"bring the old directory back, or give this host a node_id of its own and run "+
-				"\"naradctl-plane cluster decommission %s\" once that node owns nothing", id, old.StoreID, store, id)
+				"bring the old directory back, or give this host a node_id of its own and run %q once that node "+
+				"owns nothing", id, old.StoreID, store, cmdline.Decommission.With(id))
 	}
 	if other, taken := st.stores[store]; taken && other != id {
 		return cluster.Errorf(cluster.ReasonForeignStore,
@@ -291,8 +292,8 @@ func (st *state) removalBlockers(n cluster.Node) []cluster.Blocker {
 	}
 	for _, o := range st.outcomesIn(st.blockingOutcomes[n.ID]) {
 		if name := st.partitionName(o.Partition); o.Kind == cluster.OutcomeForced && st.replaceable(o.Partition.Topic) {
-			add("not_salvaged", &o.Partition, 1, "its old copy of %s is kept until "+
-				"\"naradctl-plane cluster partition discard %[1]s --from %s\" deletes it", name, n.ID)
+			add("not_salvaged", &o.Partition, 1, "its old copy of %s is kept until %q deletes it", name,
+				cmdline.PartitionDiscard.With(name, "--from", n.ID))
 			continue
 		}
 		if o.Kind == cluster.OutcomeForced {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/transfer"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -300,18 +301,18 @@ func decideOwned(s Situation, active *store.Copy) []Action {
 	return out
 }
 
-const notCreatedFromBackup = "the restored backup lists the partition as not started yet, and this node has no copy " +
+var notCreatedFromBackup = "the restored backup lists the partition as not started yet, and this node has no copy " +
 	"of it: it may have been released since. To leave its files unmanaged, delete the topic. To serve it, run " +
-	"\"naradctl-plane store replace TOPIC/INDEX --node THIS-NODE\" with --dir DIRECTORY or --fresh"
+	fmt.Sprintf("%q with --dir DIRECTORY or --fresh", cmdline.StoreReplace.With("TOPIC/INDEX", "--node", "THIS-NODE"))
 
 // missingCopy describes an owned partition without files, and the remedy.
 func missingCopy(s Situation) string {
 	const problem = "this node owns the partition and has no copy of it: restore the data directory, or "
 	if s.Service {
-		return problem + "run \"naradctl-plane store replace TOPIC/INDEX --node THIS-NODE --dir DIRECTORY\" " +
-			"with a backup or an old copy"
+		return fmt.Sprintf("%srun %q with a backup or an old copy", problem,
+			cmdline.StoreReplace.With("TOPIC/INDEX", "--node", "THIS-NODE", "--dir", "DIRECTORY"))
 	}
-	repair := problem + "run \"naradctl-plane cluster partition repair TOPIC/INDEX\""
+	repair := fmt.Sprintf("%srun %q", problem, cmdline.PartitionRepair.With("TOPIC/INDEX"))
 	if s.KeptBy == "" {
 		return repair
 	}
@@ -361,9 +362,10 @@ func decideForeign(s Situation, active *store.Copy) []Action {
 		return []Action{{Kind: ActClose, Identity: active.Identity}}
 	}
 	return []Action{{Kind: ActProblem,
-		Problem: "a copy of a partition that another node owns, with no record of a move; " +
-			"\"naradctl-plane cluster partition adopt TOPIC/INDEX --from THIS-NODE\" salvages its records, and " +
-			"\"naradctl-plane cluster partition discard TOPIC/INDEX --from THIS-NODE\" deletes them"}}
+		Problem: fmt.Sprintf("a copy of a partition that another node owns, with no record of a move; "+
+			"%q salvages its records, and %q deletes them",
+			cmdline.PartitionAdopt.With("TOPIC/INDEX", "--from", "THIS-NODE"),
+			cmdline.PartitionDiscard.With("TOPIC/INDEX", "--from", "THIS-NODE"))}}
 }
 
 // MayCreate reports whether an empty copy may be created for the given owner epoch. v must come from a linearizable

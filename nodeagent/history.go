@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
 // errDiverged means that the controllers were rolled back and then reused the id of a topic that this node knows.
@@ -119,11 +120,10 @@ func (g *historyGuard) resolve(snapshot []cluster.Change) error {
 }
 
 func divergence(t cluster.Topic) error {
-	return fmt.Errorf("%w: id %d belongs to topic %s (created %s), but they were rolled back and reused it. "+
-		"This node's data is unchanged. Restore the controllers from a backup taken before the rollback "+
-		`("naradctl-plane cluster snapshot restore FILE --data-dir DIRECTORY --name NAME --advertise ADDRESS"), `+
-		"then start this agent",
-		errDiverged, t.ID, t.Name, t.CreatedAt.Format(time.RFC3339))
+	return fmt.Errorf("%w: id %d belongs to topic %s (created %s), but they were rolled back and reused it. This "+
+		"node's data is unchanged. Restore the controllers from a backup taken before the rollback (%q), then start "+
+		"this agent", errDiverged, t.ID, t.Name, t.CreatedAt.Format(time.RFC3339),
+		cmdline.SnapshotRestore.With("FILE", "--data-dir", "DIRECTORY", "--name", "NAME", "--advertise", "ADDRESS"))
 }
 
 // reusesID reports whether two records with the same id are different topics. The creation time never changes, whereas

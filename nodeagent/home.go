@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
 // homePath returns where the data of a service is that is being evacuated from this node. It is zero for any other
@@ -36,8 +37,7 @@ func checkHomeDisk(as cluster.Assignment, topic string) error {
 	if path.Disk == "/" || !strings.HasPrefix(path.Disk, below) {
 		return nil
 	}
-	text := "the disk of " + path.Directory + " is not mounted at " + path.Disk + ": mount it, or leave the " +
-		"service where it is with: naradctl-plane cluster move cancel " +
-		cluster.FormatPartition(topic, as.Partition.Index)
+	text := "the disk of " + path.Directory + " is not mounted at " + path.Disk + ": mount it, or leave the service " +
+		"where it is with: " + cmdline.MoveCancel.With(cluster.FormatPartition(topic, as.Partition.Index)).String()
 	return cluster.Blocked(text, "%s", text)
 }

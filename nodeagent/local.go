@@ -8,6 +8,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
@@ -91,7 +92,7 @@ func (s localService) ReleaseLocalService(
 	released, err := s.a.store.ReleaseLocally(ctx, p)
 	if cluster.ReasonOf(err) == cluster.ReasonNotOwner {
 		return nil, cluster.Errorf(cluster.ReasonBlocked, "the service cannot be released, because it was not being "+
-			"served here; \"naradctl-plane store local list\" shows its directory")
+			"served here; %q shows its directory", cmdline.StoreLocalList)
 	}
 	if err != nil {
 		return nil, err

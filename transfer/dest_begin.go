@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/transfer/move"
@@ -222,7 +223,7 @@ func (m *Mover) blockers(p cluster.PartitionID, plan store.Plan) ([]string, clus
 	}
 	// The margin keeps the advice valid when the estimate varies.
 	enough := (plan.Pause*3/2 + time.Second).Truncate(time.Second)
-	text += fmt.Sprintf(" (to allow it: naradctl-plane topic update %s --max-pause %s)", topic.Name, enough)
+	text += fmt.Sprintf(" (to allow it: %s)", cmdline.TopicUpdate.With(topic.Name, "--max-pause", enough))
 	remedy := cluster.Remedy{Action: cluster.RaiseMaxPause, Argument: enough.String()}
 	return append(slices.Clone(plan.Blockers), text), remedy
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/transfer/move"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -15,8 +16,8 @@ func (r *run) promote(ctx context.Context, meta []byte) (move.Event, error) {
 		// Only a warm move has no manifest. Its source does not check the lease, and may still be accepting writes.
 		return nil, cluster.Errorf(cluster.ReasonGate,
 			"a standby is never promoted without its source: restart the agent of %s; if its host is permanently "+
-				`gone, power it off and run "naradctl-plane store replace TOPIC/INDEX --node THIS-NODE --standby"`,
-			r.sourceID)
+				"gone, power it off and run %q", r.sourceID,
+			cmdline.StoreReplace.With("TOPIC/INDEX", "--node", "THIS-NODE", "--standby"))
 	}
 	m := r.copy.manifest
 	if r.copy.staging == nil || r.copy.incarnation == 0 {

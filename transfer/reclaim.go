@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/copies"
 	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/internal/faults"
@@ -259,8 +260,8 @@ func (r *Reclaimer) take(
 
 // keptError reports a copy that waits for an operator.
 func keptError(reason cluster.Reason, verdict copies.Verdict, v MoveView) error {
-	return cluster.Errorf(reason, "owner %s has another copy, and this one is kept: %s "+
-		"(see: naradctl-plane cluster status)", v.Assignment.Owner, verdict.Reason)
+	return cluster.Errorf(reason, "owner %s has another copy, and this one is kept: %s (see: %s)", v.Assignment.Owner,
+		verdict.Reason, cmdline.Status)
 }
 
 // superseded reports whether a later move has a marker for the same copy. That marker then decides what happens to the

@@ -10,6 +10,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/naradctl/naradctl-plane/consensus"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/host/atomicfile"
 	"github.com/naradctl/naradctl-plane/internal/host/datadir"
 )
@@ -45,8 +46,8 @@ func ClusterOf(raw []byte) (string, error) {
 	}
 	var m metadata
 	if err := json.Unmarshal(raw, &m); err != nil || m.EtcdCluster == "" {
-		return "", fmt.Errorf("%w: the state in the data directory belongs to the raft backend; migrate it with "+
-			"\"naradctl-plane cluster snapshot save plane.snap\" and \"restore --backend etcd\"", ErrForeign)
+		return "", fmt.Errorf("%w: the state in the data directory belongs to the raft backend; migrate it with %q "+
+			`and "restore --backend etcd"`, ErrForeign, cmdline.SnapshotSave.With("plane.snap"))
 	}
 	return m.EtcdCluster, nil
 }

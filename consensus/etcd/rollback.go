@@ -8,14 +8,13 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
-	"strings"
 
 	"github.com/zeebo/xxh3"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/host/atomicfile"
 )
 
@@ -117,15 +116,7 @@ func (b *Backend) checkHead(kvs []*mvccpb.KeyValue, applied uint64) (uint64, err
 }
 
 func (b *Backend) rolledBack(format string, args ...any) error {
-	dir := b.cfg.DataDir
-	if !plainWord.MatchString(dir) {
-		dir = "'" + strings.ReplaceAll(dir, "'", `'\''`) + "'"
-	}
-	return fatal("%w: %s. Keep this data directory: it holds the newer state. Stop all controllers, run "+
-		`"naradctl-plane cluster snapshot save plane.snap --data-dir %s", and restore that backup under a new `+
-		`prefix (docs/etcd.md, "Recover from an etcd rollback")`,
-		ErrSetBack, fmt.Sprintf(format, args...), dir)
+	return fatal("%w: %s. Keep this data directory: it holds the newer state. Stop all controllers, run %q, and "+
+		`restore that backup under a new prefix (docs/etcd.md, "Recover from an etcd rollback")`, ErrSetBack,
+		fmt.Sprintf(format, args...), cmdline.SnapshotSave.With("plane.snap", "--data-dir", b.cfg.DataDir))
 }
-
-// plainWord matches what a shell reads as one word without quotes.
-var plainWord = regexp.MustCompile(`^[\w./-]+$`)

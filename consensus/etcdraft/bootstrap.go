@@ -18,6 +18,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/consensus"
 	"github.com/naradctl/naradctl-plane/internal/backoff"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	raftv1 "github.com/naradctl/naradctl-plane/proto/naradplane/raft/v1"
 )
 
@@ -140,8 +141,8 @@ func (n *Node) acceptBootstrap(boot *raftv1.Bootstrap, from string) (*raftv1.Boo
 
 // refuseForeign returns the error for a fresh directory that is not the one that the cluster knows under this name.
 func (n *Node) refuseForeign(boot *raftv1.Bootstrap, by string) error {
-	remedy := fmt.Sprintf("run `naradctl-plane cluster controllers remove %s --force` against a running "+
-		"controller, then start this one with --join", n.cfg.Name)
+	remedy := fmt.Sprintf("run `%s` against a running controller, then start this one with --join",
+		cmdline.ControllersRemove.With(n.cfg.Name, "--force"))
 	for _, m := range boot.GetMembers() {
 		if m.GetName() == n.cfg.Name {
 			if n.runsElsewhere(m) {

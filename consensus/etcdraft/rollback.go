@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/host/atomicfile"
 )
 
@@ -52,9 +53,8 @@ func (b *Backend) checkRollback(m *raftpb.Message) bool {
 
 // rejoin returns the commands that recover this member.
 func (n *Node) rejoin() string {
-	return fmt.Sprintf("run \"naradctl-plane cluster controllers remove %s --force\" against another controller, "+
-		"empty %s, and start this one with --join",
-		n.cfg.Name, n.cfg.DataDir)
+	return fmt.Sprintf("run %q against another controller, empty %s, and start this one with --join",
+		cmdline.ControllersRemove.With(n.cfg.Name, "--force"), n.cfg.DataDir)
 }
 
 // checkRollbackMark refuses a directory in which a rollback was detected earlier.

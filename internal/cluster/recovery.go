@@ -1,6 +1,11 @@
 package cluster
 
-import "time"
+import (
+	"fmt"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
+)
 
 // SetupAdmin is the user to whom "setup" grants the admin role. No node can have this name.
 const SetupAdmin = "admin@setup"
@@ -15,13 +20,14 @@ type Recovery struct {
 
 // GrantsWarning describes the rollback of the grants, and how to review them.
 func (r Recovery) GrantsWarning() string {
-	return "the restore rolled grants and tokens back to " + r.GrantsAsOf.UTC().Format(time.RFC3339) +
-		": any that were revoked later are valid again, and newer ones are gone; review " +
-		`"naradctl-plane cluster access list", then run "naradctl-plane cluster snapshot accept grants"`
+	return fmt.Sprintf("the restore rolled grants and tokens back to %s: any that were revoked later are valid "+
+		"again, and newer ones are gone; review %q, then run %q", r.GrantsAsOf.UTC().Format(time.RFC3339),
+		cmdline.AccessList, cmdline.SnapshotAccept.With("grants"))
 }
 
 // RestoreAdvice ends a message about controllers that may be lost.
-const RestoreAdvice = `restore the controllers: "naradctl-plane setup --restore HOST…", with all hosts that remain`
+var RestoreAdvice = fmt.Sprintf(`restore the controllers: "%s HOST…", with all hosts that remain`,
+	cmdline.Setup.With("--restore"))
 
 // Resets lists what a restore has reset and the agents cannot recover. enforced tells whether the backup has access
 // control.

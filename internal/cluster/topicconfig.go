@@ -91,15 +91,6 @@ const DefaultDirectory = "default"
 // FormatDirectory formats a Topic.Directory.
 func FormatDirectory(dir string) string { return cmp.Or(dir, DefaultDirectory) }
 
-// DirectoryArgument formats a Topic.Directory as one word of a shell command.
-func DirectoryArgument(dir string) string {
-	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/._-+,:=@%"
-	if strings.Trim(dir, plain) == "" {
-		return FormatDirectory(dir)
-	}
-	return "'" + strings.ReplaceAll(dir, "'", `'\''`) + "'"
-}
-
 // ValidateDirectory returns a ReasonInvalid error unless moves could put the topic's data in t.Directory.
 func (t Topic) ValidateDirectory() error {
 	switch {

@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"github.com/spf13/pflag"
+
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
 // EnvPrefix begins the name of every environment variable that sets a key.
@@ -84,7 +86,7 @@ func Load(src Sources) (Config, error) {
 		*keyword = strings.ToLower(*keyword)
 	}
 	if len(faults) > 0 {
-		return Config{}, fmt.Errorf("configuration: %w (see: naradctl-plane config show)", errors.Join(faults...))
+		return Config{}, fmt.Errorf("configuration: %w (see: %s)", errors.Join(faults...), cmdline.ConfigShow)
 	}
 	return c, c.resolve()
 }

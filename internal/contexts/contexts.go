@@ -14,6 +14,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/config"
 	"github.com/naradctl/naradctl-plane/internal/host/atomicfile"
 	"github.com/naradctl/naradctl-plane/internal/host/textfile"
@@ -90,7 +91,7 @@ func (s Store) Names() (names []string, err error) {
 
 func (s Store) notFound(name string) error {
 	names, _ := s.Names() // only for the suggestion
-	return fmt.Errorf("%w: %s%s (see: naradctl-plane context list)", ErrNotFound, name, config.DidYouMean(name, names))
+	return fmt.Errorf("%w: %s%s (see: %s)", ErrNotFound, name, config.DidYouMean(name, names), cmdline.ContextList)
 }
 
 // Load reads a context. Relative paths in a hand-written file are relative to the store.

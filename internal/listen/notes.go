@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
 // WarningPrefix starts a move's note that needs an action from the operator.
@@ -50,8 +52,8 @@ func (s Service) Notes() (notes []string) {
 	}
 	if len(ports) == 0 {
 		notes = append(notes, fmt.Sprintf("%sit accepts only local connections, so after the move only programs on "+
-			"the new host can reach it: to admit others, first %s, and restart it (naradctl-plane store restart %s)",
-			WarningPrefix, cmp.Or(s.Advice, "make it listen on an address of its host"), s.Partition))
+			"the new host can reach it: to admit others, first %s, and restart it (%s)", WarningPrefix,
+			cmp.Or(s.Advice, "make it listen on an address of its host"), cmdline.StoreRestart.With(s.Partition)))
 	}
 	switch {
 	case len(s.Remote) > 0:

@@ -10,6 +10,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -42,33 +43,33 @@ func BlockedOutlook(p cluster.MoveProgress, topic string, held, isService bool) 
 	case !isService:
 		return continues
 	}
-	return fmt.Sprintf("%s and cuts over (to choose the time instead: naradctl-plane topic update %s --cutover manual)",
-		continues, topic)
+	return fmt.Sprintf("%s and cuts over (to choose the time instead: %s)", continues,
+		cmdline.TopicUpdate.With(topic, "--cutover", "manual"))
 }
 
 // CutoverCommand returns the command that completes a held move.
-func CutoverCommand(partition string) string {
-	return "naradctl-plane cluster move cutover " + partition
+func CutoverCommand(partition string) cmdline.Command {
+	return cmdline.MoveCutover.With(partition)
 }
 
 // StepText returns a step's node and reason, and its command on a line of its own.
 func StepText(s *planev1.HostStep) string {
 	text := s.GetNodeId() + ": " + s.GetReason()
 	if s.GetCommand() != "" {
-		text += cluster.Offer(s.GetEffect(), s.GetCommand())
+		text += cmdline.Offer(s.GetEffect(), cmdline.Script(s.GetCommand()))
 	}
 	return text
 }
 
-// plainName matches the common names that "tls issue" accepts, which need no quoting.
+// plainName matches the common names that "tls issue" accepts.
 var plainName = regexp.MustCompile(`^[\pL\pN][\pL\pN_.@:+-]{0,63}$`)
 
 // RenewCommand returns the command that renews the certificate with a common name.
-func RenewCommand(name string) string {
+func RenewCommand(name string) cmdline.Command {
 	if !plainName.MatchString(name) {
 		name = "NAME"
 	}
-	return "naradctl-plane tls issue " + name + " --renew"
+	return cmdline.TLSIssue.With(name, "--renew")
 }
 
 // ExpiryText returns text such as "expires at 2027-01-31T08:00:00Z, 2 days from now".

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 )
 
@@ -221,8 +222,7 @@ func (c *consumer) collect(ctx context.Context, owners []ownerParts) error {
 func (c *consumer) noteWithheld(resp *nodev1.ConsumeOwnedResponse) {
 	for _, d := range resp.GetDamaged() {
 		name := cluster.FormatPartition(c.topic.Name, d.GetPartition())
-		c.markUnavailable(fmt.Sprintf("it has damaged records; run \"naradctl-plane cluster partition repair %s\"",
-			name),
+		c.markUnavailable(fmt.Sprintf("it has damaged records; run %q", cmdline.PartitionRepair.With(name)),
 			d.GetPartition())
 		if len(c.resp.Damaged) < maxUnavailable {
 			c.resp.Damaged = append(c.resp.Damaged, d)

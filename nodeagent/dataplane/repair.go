@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/nodeagent/partitionlog"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/transfer/store"
@@ -60,7 +61,7 @@ func (s *Service) explainStoreError(p cluster.PartitionID, err error) error {
 	case cluster.ReasonNotOwner:
 		// Not retryable: the client would end with another agent's redirect instead of this error.
 		return cluster.Errorf(cluster.ReasonBlocked,
-			"%s is not open on %s; \"naradctl-plane cluster status\" shows the cause", name, s.deps.Self)
+			"%s is not open on %s; %q shows the cause", name, s.deps.Self, cmdline.Status)
 	case cluster.ReasonBlocked:
 		// The store does not know the topic's name.
 		named := *cluster.AsError(err)

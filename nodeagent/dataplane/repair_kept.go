@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/nodeagent/partitionlog"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/transfer/store"
@@ -81,8 +82,8 @@ func (k *keptCopy) describe(out *nodev1.RepairPartitionResponse) {
 // they can only be appended to it afterwards.
 func (k *keptCopy) describeReturn(out *nodev1.RepairPartitionResponse, partition string) {
 	if k.read != nil {
-		out.Warnings = append(out.Warnings, fmt.Sprintf("%s keeps the records from before the last move; "+
-			"shortly after the repair the status reports a failed audit, and then "+
-			`"naradctl-plane cluster partition adopt %s --from %[1]s" restores them`, k.node, partition))
+		out.Warnings = append(out.Warnings, fmt.Sprintf("%s keeps the records from before the last move; shortly "+
+			"after the repair the status reports a failed audit, and then %q restores them", k.node,
+			cmdline.PartitionAdopt.With(partition, "--from", k.node)))
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
@@ -163,7 +164,7 @@ func (s *Store) Release(p cluster.PartitionID) (string, error) {
 func released(r record) error {
 	topic, _, _ := strings.Cut(r.Name, "/")
 	return cluster.Errorf(cluster.ReasonBlocked,
-		`%s was released from its agent: run "naradctl-plane store release %s" to finish`, r.Name, topic)
+		"%s was released from its agent: run %q to finish", r.Name, cmdline.StoreRelease.With(topic))
 }
 
 // forget removes the record of a released copy and leaves its files in place.

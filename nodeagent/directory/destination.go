@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/host/fstree"
 	"github.com/naradctl/naradctl-plane/internal/host/mounts"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
@@ -215,8 +216,7 @@ func (s *Store) enclosedCopyReason(sl *slot, dir string) string {
 		at := c.files("")
 		if c.slot == sl && c.Adopted == dir && at.mounted() && exists(at.away) &&
 			sl.booking(cluster.MoveID(c.Identity)) == nil {
-			return fmt.Sprintf("the mount point %s holds an old copy (see: naradctl-plane cluster partition copies)",
-				dir)
+			return fmt.Sprintf("the mount point %s holds an old copy (see: %s)", dir, cmdline.PartitionCopies)
 		}
 	}
 	return ""

@@ -9,6 +9,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -189,6 +190,6 @@ func (s *Store) explainDown(sl *slot, r record, err error) error {
 	if !s.IsDown(sl.p) || errors.Is(err, context.Canceled) {
 		return err
 	}
-	return fmt.Errorf("%w; this move waits for the service to start (to move its files instead: cancel the move if an "+
-		"operator started it, and run naradctl-plane cluster move start %s --to NODE)", err, r.Name)
+	return fmt.Errorf("%w; this move waits for the service to start (to move its files instead: cancel the move if "+
+		"an operator started it, and run %s)", err, cmdline.MoveStart.With(r.Name, "--to", "NODE"))
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/internal/host/atomicfile"
 	"github.com/naradctl/naradctl-plane/transfer/store"
@@ -111,7 +112,7 @@ func (s *Store) FindStandby(partition string) (path string, move cluster.MoveID,
 		}
 	}
 	return "", 0, followed, blocked("this node has no complete standby of the current %s: use --dir with a backup, "+
-		`or with a copy that "naradctl-plane cluster partition copies" lists`, partition)
+		"or with a copy that %q lists", partition, cmdline.PartitionCopies)
 }
 
 // promoteStandby makes a move's standby the active copy with the given identity. It is promoted when it is opened. If

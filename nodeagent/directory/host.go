@@ -13,6 +13,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
 	"github.com/naradctl/naradctl-plane/internal/host/mounts"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
@@ -83,7 +84,7 @@ func outputOf(p openfiles.Process) string {
 		path, _ := os.Readlink(output) // the process may have exited
 		return path
 	case err == nil && info.Mode()&os.ModeSocket != 0 && p.Unit != "":
-		return hostcmd.Join("journalctl", "-u", p.Unit)
+		return cmdline.New("journalctl", "-u", p.Unit).String()
 	}
 	return ""
 }

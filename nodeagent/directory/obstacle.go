@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -17,9 +18,9 @@ func (c listedCopy) discardAdvice() string {
 	if at := c.files(""); at.inPlace() && !c.Shared { // see removeAdopted
 		effect = "gives it up, after which you can rename or delete its directory"
 	}
-	return fmt.Sprintf(`; "naradctl-plane cluster partition copies --from %s" says why that old copy is kept, and if `+
-		`you do not need it, "naradctl-plane cluster partition discard %s --from %[1]s --copy %[3]d" %s`,
-		node, c.Name, c.Identity, effect)
+	return fmt.Sprintf("; %q says why that old copy is kept, and if you do not need it, %q %s",
+		cmdline.PartitionCopies.With("--from", node),
+		cmdline.PartitionDiscard.With(c.Name, "--from", node, "--copy", c.Identity), effect)
 }
 
 // explainKeptCopy returns a suffix for the refusal of a path, if it is the fence or the fenced directory of a

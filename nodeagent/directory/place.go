@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -234,9 +235,9 @@ func (s *Store) QuarantinedManifest(p cluster.PartitionID, id store.Identity) (s
 
 func (s *Store) noRecords(p cluster.PartitionID, id store.Identity) error {
 	return cluster.Errorf(cluster.ReasonBlocked,
-		"the copy of partition %s in %s cannot be read as records: it is kept until "+
-			"\"naradctl-plane cluster partition discard TOPIC/INDEX --from THIS-NODE\" removes it",
-		p, s.root.dir(p, spot{store.Quarantined, id}))
+		"the copy of partition %s in %s cannot be read as records: it is kept until %q removes it", p,
+		s.root.dir(p, spot{store.Quarantined, id}),
+		cmdline.PartitionDiscard.With("TOPIC/INDEX", "--from", "THIS-NODE"))
 }
 
 // Delete implements store.PartitionStore. Invariant I9: the caller has confirmed that the copy with this identity may

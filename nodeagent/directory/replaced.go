@@ -7,6 +7,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
 
@@ -52,7 +53,7 @@ func (s *Store) checkNotReplaced(sl *slot, r record, move cluster.MoveID) error 
 		return nil
 	}
 	return needsCancel("the files in %s were deleted or replaced during the move, so the destination's copy may be "+
-		"newer (to end the move and keep that copy: naradctl-plane cluster move cancel %s)", sl.files(r).data, r.Name)
+		"newer (to end the move and keep that copy: %s)", sl.files(r).data, cmdline.MoveCancel.With(r.Name))
 }
 
 // markReplaced disowns the copies of all moves so far, and reports whether that changed the record.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -48,8 +49,7 @@ func (r record) checkWritesKept(move cluster.MoveID) error {
 		return nil
 	}
 	return needsCancel("the server exited during the freeze and restarted from its files, so the destination's copy "+
-		"may have writes that it lacks (to end the move and keep that copy: naradctl-plane cluster move cancel %s)",
-		r.Name)
+		"may have writes that it lacks (to end the move and keep that copy: %s)", cmdline.MoveCancel.With(r.Name))
 }
 
 // answerPatience is how long LostWrites waits for the thaw or the cleanup that follows the end of a move. The

@@ -11,6 +11,7 @@ import (
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
@@ -100,15 +101,15 @@ func (s *Store) checkRestartable(sl *slot) (record, error) {
 	case r != nil && r.Released:
 		return record{}, released(*r)
 	case r == nil || !open && !down:
-		return record{}, blocked("partition %s is not open here yet: see naradctl-plane cluster status", sl.p)
+		return record{}, blocked("partition %s is not open here yet: see %s", sl.p, cmdline.Status)
 	case r.Frozen && !down:
-		why = "a move has stopped it: see naradctl-plane cluster status"
+		why = "a move has stopped it: see " + cmdline.Status.String()
 	case sl.lostFiles != nil:
 		why = validText(sl.lostFiles) + ", and a server that still runs may have the only copy of its data: see " +
 			"docs/runbooks/deleted-files.md"
 	case sl.startError == nil && s.supervisor.downForMaintenance(sl, *r): // its files may be half restored
-		why = "it is stopped during the maintenance of its node, and starts when that ends " +
-			"(naradctl-plane cluster maintenance stop NODE)"
+		why = "it is stopped during the maintenance of its node, and starts when that ends (" +
+			cmdline.MaintenanceStop.With("NODE").String() + ")"
 	default:
 		return *r, nil
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
 
@@ -225,13 +226,12 @@ func (v *supervisor) checkRestart(sl *slot, r record) error {
 	}
 	if v.opts.Maintenance() {
 		return cluster.Errorf(cluster.ReasonBlocked, "the service of %s exited during the maintenance of its node, "+
-			"and restarts when that ends (naradctl-plane cluster maintenance stop THIS-NODE)", r.Name)
+			"and restarts when that ends (%s)", r.Name, cmdline.MaintenanceStop.With("THIS-NODE"))
 	}
 	if time.Now().Before(sl.service.due) {
-		return cluster.Errorf(cluster.ReasonBlocked, "the service of %s exited %d times in a row and restarts at %s: "+
-			"see its log; to keep it stopped, "+
-			"put its node into maintenance first (naradctl-plane cluster maintenance start THIS-NODE)",
-			r.Name, sl.service.exits, sl.service.due.Format(time.TimeOnly))
+		return cluster.Errorf(cluster.ReasonBlocked, "the service of %s exited %d times in a row and restarts at "+
+			"%s: see its log; to keep it stopped, put its node into maintenance first (%s)", r.Name, sl.service.exits,
+			sl.service.due.Format(time.TimeOnly), cmdline.MaintenanceStart.With("THIS-NODE"))
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -247,6 +248,6 @@ func (l *Log) deleteIdleGroups(after time.Duration) error {
 }
 
 func tooManyGroups() error {
-	return limit("groups", "a partition has at most %d; delete unused ones (naradctl-plane group list TOPIC), "+
-		"or let them expire sooner (agent.expire_groups_after)", MaxGroups)
+	return limit("groups", "a partition has at most %d; delete unused ones (%s), or let them expire sooner "+
+		"(agent.expire_groups_after)", MaxGroups, cmdline.GroupList.With("TOPIC"))
 }

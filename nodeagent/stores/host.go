@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
@@ -93,7 +94,8 @@ func serviceToProto(s cluster.Service) *planev1.Service {
 func stepsToProto(steps []hostcmd.Step) (out []*planev1.HostStep) {
 	for _, s := range steps {
 		out = append(out, &planev1.HostStep{
-			Reason: valid(s.Reason), Command: valid(s.Command), Effect: valid(s.Effect),
+			Reason: valid(s.Reason), Command: valid(s.Command.String()),
+			Effect: valid(cmdline.Describe(s.Effect, s.Command)),
 		})
 	}
 	return out

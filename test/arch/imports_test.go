@@ -25,6 +25,7 @@ const (
 var allowed = map[string][]string{
 	// Shared types and leaf packages.
 	"internal/cluster":           {},
+	"internal/cmdline":           {},
 	"internal/faults":            {},
 	"internal/lineage":           {"internal/cluster"},
 	"internal/health":            {"internal/cluster"},
@@ -256,12 +257,16 @@ func TestImportsFollowTheTable(t *testing.T) {
 			continue
 		}
 		for _, imp := range p.Imports {
-			if name, ok := strings.CutPrefix(imp, module+"/"); ok && !permits(row, name) && !permitsGate(p, name) {
+			if name, ok := strings.CutPrefix(imp, module+"/"); ok && !permits(row, name) && !permitsGate(p, name) &&
+				name != everywhere {
 				t.Errorf("%s must not import %s", p.name(), name)
 			}
 		}
 	}
 }
+
+// everywhere is the package that any other may import, because any error may suggest a command.
+const everywhere = "internal/cmdline"
 
 // gated lists the packages, with those below them, that delete only through internal/destroy.
 var gated = []string{"nodeagent", "transfer", "internal/drivers", "internal/host/fstree"}

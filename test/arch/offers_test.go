@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/naradctl/naradctl-plane/test/rig/suggested"
 )
 
 var (
@@ -20,6 +22,9 @@ var (
 	// inlineOffer matches a command that follows "run:" within a message.
 	inlineOffer = regexp.MustCompile(`(?:^|[^y] |\()run: ([^\n;]*)`)
 	runLine     = regexp.MustCompile(`(?m)^\s*run: `)
+	// formatVerb matches a verb of a format, with the "run: " before it if there is one.
+	formatVerb  = regexp.MustCompile(`((?:^|[^y] |\()run: )?%[-+#.\d]*[a-zA-Z]`)
+	ownCommands = suggested.Load("../..")
 )
 
 // offerCheck finds the commands that one package offers as safe to run.
@@ -54,12 +59,22 @@ func (c *offerCheck) visit(n ast.Node, scope ast.Node) bool {
 	case *ast.BasicLit, *ast.BinaryExpr:
 		text := joinedText(n.(ast.Expr))
 		if runLine.MatchString(text) {
-			c.report(n, "print a run: line only with cluster.Offer")
+			c.report(n, "print a run: line only with cmdline.Offer")
 		}
 		for _, match := range inlineOffer.FindAllStringSubmatch(text, -1) {
 			c.requireSafe(n, match[1])
+			if _, isSum := n.(*ast.BinaryExpr); isSum {
+				c.requireSafe(n, commandsIn(n))
+			}
 		}
 	case *ast.CallExpr:
+		for i, format := range n.Args {
+			for k, verb := range formatVerb.FindAllStringSubmatch(joinedText(format), -1) {
+				if verb[1] != "" && i+1+k < len(n.Args) {
+					c.requireSafe(n, commandsIn(n.Args[i+1+k]))
+				}
+			}
+		}
 		if lastName(n.Fun) == "Offer" && joinedText(n.Args[0]) == "" {
 			for _, command := range n.Args[1:] {
 				c.requireSafe(n, c.words(command, scope, map[ast.Node]bool{}))
@@ -97,6 +112,7 @@ func (c *offerCheck) words(root, scope ast.Node, seen map[ast.Node]bool) (text s
 		return ""
 	}
 	seen[root] = true
+	text = commandsIn(root)
 	ast.Inspect(root, func(n ast.Node) bool {
 		switch n := n.(type) {
 		case *ast.BasicLit:
@@ -114,6 +130,16 @@ func (c *offerCheck) words(root, scope ast.Node, seen map[ast.Node]bool) (text s
 			})
 		}
 		return true
+	})
+	return text
+}
+
+// commandsIn returns the product's own commands that a node builds.
+func commandsIn(root ast.Node) (text string) {
+	ast.Inspect(root, func(n ast.Node) bool {
+		line := ownCommands.Text(n)
+		text += strings.TrimRight(" "+line, " ")
+		return line == ""
 	})
 	return text
 }
@@ -175,11 +201,13 @@ func TestRunLineCheckCanFail(t *testing.T) {
 	for body, safe := range map[string]bool{
 		`print("\n  run: " + command)`:                                              false,
 		`print("to fix it, run: " + "naradctl-plane cluster decommission " + node)`: false,
-		`print(cluster.Offer("", drop()))`:                                          false,
+		`print(cmdline.Offer("", drop()))`:                                          false,
+		`printf("%s: to fix it, run: %s", node, cmdline.Decommission.With(node))`:   false,
+		`print(cmdline.Offer("", cmdline.MoveCancel.With(name).AcceptingLoss()))`:   false,
 		`line := drop(); print(Step{Reason: "in the way", Command: line})`:          false,
 		`print(Step{Reason: "in the way", Command: drop(), Effect: "deletes it"})`:  true,
-		`print(cluster.Offer("deletes it", drop()), "dry run: would delete it")`:    true,
-		`print(cluster.Offer("", Root("systemctl", "enable", unit)))`:               true,
+		`print(cmdline.Offer("deletes it", drop()), "dry run: would delete it")`:    true,
+		`print(cmdline.Offer("", Root("systemctl", "enable", unit)))`:               true,
 	} {
 		fset := token.NewFileSet()
 		file, err := parser.ParseFile(fset, "", `package p; func drop() string { return Root("rm", "-r", dir) }

@@ -24,14 +24,12 @@ var textReaders = map[string]string{
 	"requiredLabels":   "a topic's constraints",
 	"constraintRemedy": "a topic's constraints",
 	"splitAddress":     "a node's address",
-	"onHost":           "a command of this package",
-	"listsFiles":       "a command of this package",
-	"losesData":        "a command of this package",
+	"onHost":           "a host name, before it enters a command",
+	"systemctl":        "the names of units",
 	"diskUsage":        "a path",
 	"SelectMembers":    "a node's name",
 	"CompareNames":     "names to sort",
 	"RenewCommand":     "a name to quote",
-	"shellWord":        "a word to quote",
 	"hostRemedy":       "a remedy's argument, before it enters a command",
 }
 

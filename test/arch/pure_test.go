@@ -17,7 +17,7 @@ func pureFile(f goFile) bool {
 		return false
 	}
 	switch path.Dir(f.path) {
-	case "planner", "transfer/move", "transfer/handoff", "internal/lineage",
+	case "planner", "transfer/move", "transfer/handoff", "internal/lineage", "internal/cmdline",
 		"controller/internal/snapshot", "controller/internal/drain", "controller/internal/report":
 		return true
 	case "cmd/naradctl-plane/internal/setup/plan", "controller/internal/backupplan", "internal/listen",

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
 // A move halts when another attempt would probably repeat an expensive failure. Only an operator's retry resumes it.
@@ -29,8 +30,8 @@ func (s State) haltMessage() string {
 	if s.StandbyCause != "" {
 		cause, avoids = s.StandbyCause, "repeating the initial copy"
 	}
-	return fmt.Sprintf(`%s; %s %s: fix the cause and run "naradctl-plane cluster move retry TOPIC/INDEX"`,
-		cause, cluster.HaltedMarker, avoids)
+	return fmt.Sprintf("%s; %s %s: fix the cause and run %q", cause, cluster.HaltedMarker, avoids,
+		cmdline.MoveRetry.With("TOPIC/INDEX"))
 }
 
 // resume lets a halted move continue until it fails in the same way again.

@@ -8,6 +8,7 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus"
 	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
 // CheckVoters refuses to remove voters if fewer than minVoters would remain, or if the active ones among those that
@@ -55,8 +56,8 @@ func checkVoters(
 		return blocked(fmt.Sprintf("min_voters=%d, voters=%d, removing %s leaves none", minVoters, voters, who), "")
 	case left < int(minVoters) && !force:
 		return blocked(fmt.Sprintf("min_voters=%d, voters=%d, removing %s leaves %d", minVoters, voters, who, left),
-			fmt.Sprintf("add a controller first, or accept fewer: naradctl-plane cluster settings set min_voters=%d",
-				left))
+			fmt.Sprintf("add a controller first, or accept fewer: %s",
+				cmdline.SettingsSet.With(fmt.Sprintf("min_voters=%d", left))))
 	case active < left/2+1:
 		return blocked(fmt.Sprintf("voters=%d, removing %s leaves %d of which %d are active: no majority",
 			voters, who, left, active), "")
@@ -85,11 +86,12 @@ func CheckStart(c *snapshot.Cluster, ids []cluster.NodeID) *cluster.Error {
 // evacuationAdvice names the command that empties the first of nodes that has a voter, and keeps that voter.
 func evacuationAdvice(c *snapshot.Cluster, nodes []cluster.Node) string {
 	n := nodes[slices.IndexFunc(nodes, func(n cluster.Node) bool { return len(colocatedVoters(c, n)) > 0 })]
-	command := "naradctl-plane cluster maintenance start " + string(n.ID) + " --evacuate"
+	command := cmdline.MaintenanceStart.With(n.ID, "--evacuate")
 	if QuorumLoss(c, n) != "" {
-		return "; to empty the host now, which must keep running for the quorum: " + command + " --force"
+		return "; to empty the host now, which must keep running for the quorum: " +
+			command.With("--force").String()
 	}
-	return "; to empty the host now: " + command
+	return "; to empty the host now: " + command.String()
 }
 
 // colocatedVoters returns the voters that leave together with nodes. With an external log there are none.

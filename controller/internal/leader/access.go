@@ -13,6 +13,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/rpc/access"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
@@ -138,7 +139,7 @@ func (s *AccessService) EnforceAccess(
 	if who := access.CallerOf(ctx); req.GetEnforced() && !who.IsAdmin() {
 		step := "connect with TLS as a user with the admin role"
 		if who != nil && who.Name != "" {
-			step = "first run: naradctl-plane cluster access grant " + who.Name + " --role admin"
+			step = "first run: " + cmdline.AccessGrant.With(who.Name, "--role", "admin").String()
 		}
 		return nil, cluster.Errorf(cluster.ReasonBlocked, "this would lock you out; %s", step)
 	}

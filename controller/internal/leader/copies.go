@@ -17,6 +17,7 @@ import (
 	"github.com/naradctl/naradctl-plane/controller/internal/report"
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/copies"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
@@ -167,8 +168,8 @@ func (s *CopyService) RemoveCopy(
 		if _, err := s.partition(req); err != nil {
 			return nil, err
 		}
-		return nil, cluster.NotFound("no such copy of %s is quarantined on node %s "+
-			"(see: naradctl-plane cluster partition copies)", name, id)
+		return nil, cluster.NotFound("no such copy of %s is quarantined on node %s (see: %s)", name, id,
+			cmdline.PartitionCopies)
 	case len(list) > 1:
 		var ids []string
 		for _, k := range list {

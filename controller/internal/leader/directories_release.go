@@ -8,6 +8,7 @@ import (
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -56,9 +57,8 @@ func (c *core) takenBack(a cluster.Assignment) bool {
 func (c *core) checkNotTakenBack(topic string, assignments ...cluster.Assignment) error {
 	if i := slices.IndexFunc(assignments, c.takenBack); i >= 0 {
 		a := assignments[i]
-		return cluster.Blocked("", "%s was taken back from the agent on %s, which neither moves nor deletes it: "+
-			"run \"naradctl-plane store release %s\"",
-			cluster.FormatPartition(topic, a.Partition.Index), a.Owner, topic)
+		return cluster.Blocked("", "%s was taken back from the agent on %s, which neither moves nor deletes it: run "+
+			"%q", cluster.FormatPartition(topic, a.Partition.Index), a.Owner, cmdline.StoreRelease.With(topic))
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/naradctl/naradctl-plane/controller/internal/report"
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
@@ -63,9 +64,8 @@ func (s *DirectoryService) ReplacePartition(
 	silence := time.Since(s.live.Session(a.Owner).LastSeen)
 	switch {
 	case t.Store == "":
-		return nil, cluster.Invalid("topic", "%s is a log partition: "+
-			`"naradctl-plane cluster move force-promote %[1]s" promotes a copy of it, `+
-			`and "naradctl-plane cluster members forget %s --accept-loss" recreates it empty`, name, a.Owner)
+		return nil, cluster.Invalid("topic", "%s is a log partition: %q promotes a copy of it, and %q recreates it "+
+			"empty", name, cmdline.MoveForcePromote.With(name), cmdline.MembersForget.With(a.Owner).AcceptingLoss())
 	case !known:
 		return nil, cluster.NoNode(by)
 	case by != a.Owner && owner.Status != cluster.NodeDead && !a.Unconfirmed:
@@ -141,8 +141,8 @@ func (s *DirectoryService) findStandby(
 	name := cluster.FormatPartition(t.Name, req.GetIndex())
 	switch {
 	case a.Owner == n.ID:
-		return nil, cluster.Blocked("", "node %s already owns %s, so there is nothing to promote; "+
-			"see: naradctl-plane topic describe %s", n.ID, name, t.Name)
+		return nil, cluster.Blocked("", "node %s already owns %s, so there is nothing to promote; see: %s", n.ID, name,
+			cmdline.TopicDescribe.With(t.Name))
 	case s.live.Session(n.ID).Report.GetLevel() < standbyLevel:
 		return nil, cluster.Blocked("", "upgrade node %s first: its version cannot serve a standby", n.ID)
 	}

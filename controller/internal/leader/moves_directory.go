@@ -7,6 +7,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/rpc/access"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
@@ -119,8 +120,7 @@ func pathNote(t cluster.Topic, from, to string) string {
 	note := fmt.Sprintf("the path changes from %s to %s, which breaks backups and archiving that are configured with "+
 		"the old one", from, to)
 	if t.Directory == "" && from == t.Adopted.Path {
-		note += fmt.Sprintf(" (to keep it: naradctl-plane topic update %s --dir %s)", t.Name,
-			cluster.DirectoryArgument(from))
+		note += fmt.Sprintf(" (to keep it: %s)", cmdline.TopicUpdate.With(t.Name, "--dir", from))
 	}
 	return note
 }

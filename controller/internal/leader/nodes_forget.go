@@ -14,6 +14,7 @@ import (
 	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/copies"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	"github.com/naradctl/naradctl-plane/planner"
@@ -111,7 +112,7 @@ func lossSentences(lost []*planev1.LostPartition) (out []string) {
 		case saved != "":
 			text += ", but " + saved
 		case l.GetStore() != "":
-			text += ", unless you restore a backup first: " + report.ReplaceCommand(name)
+			text += ", unless you restore a backup first: " + report.ReplaceCommand(name).String()
 		}
 		if kept := l.GetKeptOn(); len(kept) > 0 {
 			text += "; another copy may be kept on " + strings.Join(kept, ", ")
@@ -248,7 +249,7 @@ func (s *NodeService) ownedPartitions(
 			l.SalvagedFrom = earlier[a.Partition]
 		}
 		l.KeptOn = keptOn[a.Partition]
-		var command string
+		var command cmdline.Command
 		if a.Moving() || len(l.KeptOn) > 0 {
 			l.MoveCopy, command = report.MoveCopy(snap, a)
 		}
@@ -263,9 +264,9 @@ func (s *NodeService) ownedPartitions(
 		to, _ := w.Node(a.Target)
 		// Only the destination knows how much it has staged. If the copy had started, assume that it has some data.
 		if p, ok := snap.Live.Progress(a); ok && p.Total > 0 && to.Status == cluster.NodeAlive {
-			cancel := fmt.Sprintf("run \"naradctl-plane cluster move cancel %s\" first", w.Name(a.Partition))
+			cancel := fmt.Sprintf("run %q first", cmdline.MoveCancel.With(w.Name(a.Partition)))
 			switch {
-			case command != "":
+			case command != cmdline.None:
 				blockers = append(blockers, l.MoveCopy+" first, or cancel the move")
 			case l.Store != "":
 				blockers = append(blockers, fmt.Sprintf("%s holds a copy of %s, which may be newer than any backup: "+

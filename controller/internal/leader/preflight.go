@@ -12,6 +12,7 @@ import (
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/reporttext"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
@@ -148,8 +149,8 @@ func (pf *preflight) failedSourceForecast(m *planev1.PlannedMove, err error) *pl
 		owner := pf.snapshot(pf.readUnsettled()).Live.Sessions[cluster.NodeID(m.GetFrom())]
 		for _, p := range owner.Report.GetHealth().GetProblems() {
 			if wire.PartitionFromProto(p.GetPartition()) == wire.PartitionFromProto(m.GetPartition()) {
-				text := fmt.Sprintf("%s reports %s: %s (see: naradctl-plane cluster status)",
-					m.GetFrom(), p.GetCause(), p.GetDetail())
+				text := fmt.Sprintf("%s reports %s: %s (see: %s)", m.GetFrom(), p.GetCause(), p.GetDetail(),
+					cmdline.Status)
 				return &planev1.MoveForecast{Unchecked: "the service did not answer", Blockers: []string{text}}
 			}
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/rpc/access"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
@@ -264,8 +265,8 @@ func (s *TopicService) topicExists(existing, wanted cluster.Topic) error {
 	if immutable {
 		detail = ": " + strings.Join(differences, "; ") + " (partitions cannot be removed; store and parent are fixed)"
 	} else if len(flags) > 0 {
-		detail = fmt.Sprintf(": %s (to change it: naradctl-plane topic update %s %s)",
-			strings.Join(differences, "; "), existing.Name, strings.Join(flags, " "))
+		detail = fmt.Sprintf(": %s (to change it: %s)",
+			strings.Join(differences, "; "), cmdline.TopicUpdate.With(existing.Name).WithAll(flags))
 	}
 	return cluster.Errorf(cluster.ReasonAlreadyExists, "topic %s exists with %s%s",
 		existing.Name, partitions(int(existing.Partitions)), detail)

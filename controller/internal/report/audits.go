@@ -6,6 +6,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/copies"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -37,7 +38,7 @@ func (s status) checkAudits() {
 				"retried: %s", s.Name(p), n.ID, problem.GetDestination(), problem.GetDetail())
 			kept := fmt.Sprintf("the source's copy is kept in %s until the audit passes, and may be the only intact "+
 				"one", cmp.Or(dir, "its store"))
-			f := s.note("%s; %s%s", cause, kept, s.wayBack(p, n.ID, shellWord(cmp.Or(dir, "DIRECTORY"))))
+			f := s.note("%s; %s%s", cause, kept, s.wayBack(p, n.ID, cmp.Or(dir, "DIRECTORY")))
 			s.explain(f, brief{
 				follows: when(nodeDown.of(problem.GetDestination()), nodeDown.on(n.ID), partitionDown.at(p)),
 				cause:   cause, details: []string{kept},
@@ -70,7 +71,7 @@ func (s status) oldCopyAdvice(o outage) string {
 }
 
 // auditRemedy returns the command for the first failed audit of a node's moves.
-func auditRemedy(c *snapshot.Cluster, source cluster.NodeID) string {
+func auditRemedy(c *snapshot.Cluster, source cluster.NodeID) cmdline.Command {
 	for _, k := range Copies(c.Live.Sessions[source].Report).GetNamed() {
 		if copies.Kind(k.GetKind()) == copies.AuditFailed {
 			topic := c.Topics[cluster.TopicID(k.GetPartition().GetTopicId())]

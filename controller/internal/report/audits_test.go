@@ -7,6 +7,7 @@ import (
 	"github.com/naradctl/naradctl-plane/controller/internal/liveness"
 	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -45,7 +46,8 @@ func TestUnconfirmedFreezeNeedsNoRestart(t *testing.T) {
 	c := &snapshot.Cluster{}
 	c.Assignments = []cluster.Assignment{{Partition: cluster.PartitionID{Topic: 7}, Owner: "a", Unconfirmed: true}}
 	frozen := &planev1.HealthProblem{Partition: &planev1.Partition{TopicId: 7}, Cause: "frozen"}
-	if o := partitionOutage(c, cluster.Node{ID: "a"}, frozen); o.next != "" || strings.Contains(o.text, "restart") {
+	o := partitionOutage(c, cluster.Node{ID: "a"}, frozen)
+	if o.next != cmdline.None || strings.Contains(o.text, "restart") {
 		t.Errorf("%s; next: %s", o.text, o.next)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/naradctl/naradctl-plane/controller/internal/drain"
 	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/reporttext"
 )
 
@@ -55,7 +56,7 @@ func blockerLines(c *snapshot.Cluster, blockers []drain.Blocker) []blockerLine {
 // blockerText describes a blocker, with its remedy if it needs an operator.
 func blockerText(c *snapshot.Cluster, b drain.Blocker) string {
 	text := blockerCause(c, b)
-	if remedy := blockerRemedy(c, b); b.NeedsOperator && !strings.Contains(text, remedy) {
+	if remedy := blockerRemedy(c, b); b.NeedsOperator && !strings.Contains(text, remedy.String()) {
 		text += remedyNote(remedy)
 	}
 	return text
@@ -92,18 +93,19 @@ func blockerCause(c *snapshot.Cluster, b drain.Blocker) string {
 			return text
 		}
 		return fmt.Sprintf(
-			"quarantine holds %s: moved copies are deleted after reclaim_after, force-promoted ones once "+
-				"salvaged, others must be adopted or discarded "+
-				"(see: naradctl-plane cluster partition copies --from %s)",
-			english.Plural(b.Count, "copy", "copies"), b.Node)
+			"quarantine holds %s: moved copies are deleted after reclaim_after, force-promoted ones once salvaged, "+
+				"others must be adopted or discarded (see: %s)", english.Plural(b.Count, "copy", "copies"),
+			cmdline.PartitionCopies.With("--from", b.Node))
 	}
 	return string(b.Reason)
 }
 
 // remedyNote formats a command for the middle of a line, where a shell comment would swallow what follows.
-func remedyNote(command string) string {
-	command, _, _ = strings.Cut(command, localHint)
-	return " (to resolve: " + command + ")"
+func remedyNote(command cmdline.Command) string {
+	if strings.HasPrefix(command.Comment(), localHint) {
+		command = command.Noting("")
+	}
+	return fmt.Sprintf(" (to resolve: %s)", command)
 }
 
 func unplacedText(c *snapshot.Cluster, b drain.Blocker) string {
@@ -138,7 +140,7 @@ func moveText(c *snapshot.Cluster, b drain.Blocker) string {
 	if serviceSourceIsDown(c, a) {
 		return fmt.Sprintf("its move to %s is waiting: %s", a.Target, moveError(c, a))
 	}
-	if takeOverRemedy(c, a) != "" && b.Reason == drain.MoveRetrying {
+	if takeOverRemedy(c, a) != cmdline.None && b.Reason == drain.MoveRetrying {
 		return fmt.Sprintf("its move to %s waits for its service, which is down: get that to start, or move its files "+
 			"as they are, and have it recover on %[1]s", a.Target)
 	}

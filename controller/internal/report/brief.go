@@ -2,6 +2,7 @@ package report
 
 import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -25,8 +26,9 @@ type brief struct {
 	covered bool
 
 	// step is the next step in words. command replaces the finding's command, and manual drops it.
-	step, command string
-	manual        bool
+	step    string
+	command cmdline.Command
+	manual  bool
 	// runbook replaces the page for the finding's cause.
 	runbook string
 	// urgent makes the step and the runbook of a consequence those of its group.

@@ -9,6 +9,7 @@ import (
 	"github.com/naradctl/naradctl-plane/controller/internal/liveness"
 	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -178,7 +179,7 @@ func (s status) diskFullBrief(n cluster.Node, o outage) brief {
 }
 
 // diskBrief describes one of a node's disks that is above the high mark.
-func (s status) diskBrief(n cluster.Node, k int, cause, next string) brief {
+func (s status) diskBrief(n cluster.Node, k int, cause string, next cmdline.Command) brief {
 	b := brief{explains: when(diskHigh.of(diskKey(n, k)), nodeFull.on(n.ID)), cause: cause, step: spaceStep(next)}
 	services := servicesOnDisk(s.Cluster, n, k)
 	if s.Live.Sessions[n.ID].Disks()[k].GetFreeBytes() < startSpace {
@@ -193,13 +194,13 @@ func (s status) diskBrief(n cluster.Node, k int, cause, next string) brief {
 func diskKey(n cluster.Node, k int) string { return fmt.Sprint(n.ID, " ", k) }
 
 // spaceStep says what the next command for a full disk is for, unless that is evident.
-func spaceStep(next string) string {
+func spaceStep(next cmdline.Command) string {
 	switch {
-	case next == "":
+	case next == cmdline.None:
 		return "wait while the cluster frees the disk"
 	case listsFiles(next):
 		return "find files that you can delete, outside the data of partitions"
-	case losesData(next):
+	case next.LosesData():
 		return "enlarge the disk"
 	}
 	return ""
@@ -226,7 +227,7 @@ func (s status) partitionBrief(n cluster.Node, o outage) brief {
 		harms: suffered.on(s.Topics, id), cause: fmt.Sprintf("node %s reports %s", n.ID, describe(o.problem)),
 	}
 	b.also = o.partition + ": " + b.cause
-	if o.next == "" {
+	if o.next == cmdline.None {
 		b.step = o.remedy
 	}
 	isLog, lost := s.Topics[id.Topic].Store == "", o.cause == health.Damaged || o.replaces
@@ -257,7 +258,7 @@ func (s status) partitionBrief(n cluster.Node, o outage) brief {
 		b.follows = append(b.follows, nodeFull.on(n.ID))
 	case o.next == cancelCommand(o.partition):
 		b.step = "wait for its move, or cancel that"
-	case o.next != "" && o.next == hostRemedy(n, o.problem):
+	case o.next != cmdline.None && o.next == hostRemedy(n, o.problem):
 		b.step = "check the service's log, and end the service if it hangs"
 	}
 	if source := s.Faulty[o.service]; source != "" && lost {

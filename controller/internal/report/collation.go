@@ -1,10 +1,9 @@
 package report
 
 import (
-	"fmt"
-
 	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -29,7 +28,7 @@ func (s status) noteCollations(n cluster.Node, warnings []*planev1.HealthProblem
 		}
 		named++
 		name := s.Name(wire.PartitionFromProto(p.GetPartition()))
-		f := s.add(fine, Cause(health.CollationChanged), "", "partition %s has moved to %s, and %s",
+		f := s.add(fine, Cause(health.CollationChanged), cmdline.None, "partition %s has moved to %s, and %s",
 			name, n.ID, p.GetDetail())
 		f.Node, f.Partition = string(n.ID), name
 	}
@@ -37,7 +36,7 @@ func (s status) noteCollations(n cluster.Node, warnings []*planev1.HealthProblem
 
 // warmMoveRemedy returns the command that moves a partition to a node with other libraries, which the planner never
 // chooses. It returns "" if there is no such node, or if a node with the owner's libraries may become available.
-func warmMoveRemedy(c *snapshot.Cluster, p cluster.PartitionID, ownerID cluster.NodeID) (command string) {
+func warmMoveRemedy(c *snapshot.Cluster, p cluster.PartitionID, ownerID cluster.NodeID) (command cmdline.Command) {
 	topic := c.Topics[p.Topic]
 	owner, _ := c.Node(ownerID)
 	own, _ := owner.Keeps(topic.Store)
@@ -46,8 +45,8 @@ func warmMoveRemedy(c *snapshot.Cluster, p cluster.PartitionID, ownerID cluster.
 		switch {
 		case !ok, n.ID == ownerID, n.Decommissioning(), !own.FitsWarm(other), topic.CheckConstraints(n) != nil:
 		case own.Fits == other.Fits:
-			return ""
-		case command == "" && !isDown(c, n) && !n.Maintenance:
+			return cmdline.None
+		case command == cmdline.None && !isDown(c, n) && !n.Maintenance:
 			command = warmMoveCommand(c, p, n.ID)
 		}
 	}
@@ -61,6 +60,6 @@ func needsWarmMove(topic cluster.Topic, from, to cluster.Node) bool {
 	return ok && own.Fits != other.Fits && own.FitsWarm(other) && topic.CheckConstraints(to) == nil
 }
 
-func warmMoveCommand(c *snapshot.Cluster, p cluster.PartitionID, to cluster.NodeID) string {
-	return fmt.Sprintf("naradctl-plane cluster move start %s --to %s", c.Name(p), to)
+func warmMoveCommand(c *snapshot.Cluster, p cluster.PartitionID, to cluster.NodeID) cmdline.Command {
+	return cmdline.MoveStart.With(c.Name(p), "--to", to)
 }

@@ -23,7 +23,7 @@ func TestReturnToAnUpgradedHostNamesTheMove(t *testing.T) {
 			Assignments: []cluster.Assignment{{Partition: p, Owner: "db-2", Home: "db-1"}},
 		}}
 		c.Live.WarmingUp = true // so that neither node is silent
-		if got := returnRemedy(c, p); !strings.HasSuffix(got, want) {
+		if got := returnRemedy(c, p).String(); !strings.HasSuffix(got, want) {
 			t.Errorf("the remedy is %q, want %q", got, want)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/naradctl/naradctl-plane/controller/internal/drain"
 	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/copies"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -26,13 +27,12 @@ type CopyOwner struct {
 
 // Advise explains what an operator can do about a kept copy, and returns the command to run next. Either copy of a
 // service may have writes that the other lacks, so that command then only lists the choices.
-func Advise(k *planev1.SetAsideCopy, owner CopyOwner) (text, next string) {
-	node, dir := k.GetNodeId(), shellWord(k.GetDirectory())
+func Advise(k *planev1.SetAsideCopy, owner CopyOwner) (text string, next cmdline.Command) {
+	node, dir := k.GetNodeId(), k.GetDirectory()
 	name := cluster.FormatPartition(cmp.Or(owner.Topic.Name, k.GetPartition().GetTopic()), k.GetPartition().GetIndex())
-	discard := fmt.Sprintf("naradctl-plane cluster partition discard %s --from %s --copy %d",
-		name, node, k.GetIdentity())
-	inspect := fmt.Sprintf("naradctl-plane store adopt rescued-%d --store %s --node %s --dir %s --start",
-		k.GetIdentity(), cmp.Or(owner.Topic.Store, "STORE"), node, dir)
+	discard := cmdline.PartitionDiscard.With(name, "--from", node, "--copy", k.GetIdentity())
+	inspect := cmdline.StoreAdopt.With(fmt.Sprintf("rescued-%d", k.GetIdentity()),
+		"--store", cmp.Or(owner.Topic.Store, "STORE"), "--node", node, "--dir", dir, "--start")
 	list := copiesCommand(cluster.NodeID(node))
 	deletion := fmt.Sprintf("to delete it, run %q", discard)
 	if owner.Node != "" && (!owner.Intact || k.GetOwnerInDoubt()) {
@@ -61,7 +61,7 @@ func Advise(k *planev1.SetAsideCopy, owner CopyOwner) (text, next string) {
 	case owner.Topic.Follows:
 		return "wait until the topic that it follows is complete; " + deletion, discard
 	case owner.Topic.Store == "":
-		next = fmt.Sprintf("naradctl-plane cluster partition adopt %s --from %s", name, node)
+		next = cmdline.PartitionAdopt.With(name, "--from", node)
 		return fmt.Sprintf("it may have records that the topic lacks; to append them, run %q; %s", next, deletion), next
 	}
 	return returnAdvice(name, cluster.NodeID(node), owner.Node, dir) + "; " + deletion, list
@@ -73,8 +73,8 @@ func returnAdvice(partition string, holder, owner cluster.NodeID, dir string) st
 	if holder == owner {
 		stop = ""
 	}
-	return fmt.Sprintf(`to return to it and lose the owner's writes since, %srun "naradctl-plane store replace %s `+
-		`--node %s --dir %s"`, stop, partition, holder, dir)
+	return fmt.Sprintf("to return to it and lose the owner's writes since, %srun %q", stop,
+		cmdline.StoreReplace.With(partition, "--node", holder, "--dir", dir))
 }
 
 // checkCopies reports the copies that a node keeps for an operator.
@@ -110,7 +110,7 @@ func (s status) addCopy(n cluster.Node, k *planev1.SetAsideCopy) *planev1.Status
 	switch kind := copies.Kind(k.GetKind()); {
 	case kind == copies.Orphaned && k.GetActive() && s.nameIsTaken(k):
 		topic := k.GetPartition().GetTopic()
-		return s.add(degraded, causeOrphaned, "naradctl-plane topic describe "+topic, "%s; its service may be "+
+		return s.add(degraded, causeOrphaned, cmdline.TopicDescribe.With(topic), "%s; its service may be "+
 			"running, but another topic is named %s: delete or release that topic, save a snapshot, and restore it",
 			kept, topic)
 	case kind == copies.Orphaned:
@@ -154,7 +154,7 @@ func (s status) copyBrief(n cluster.Node, k *planev1.SetAsideCopy, f *planev1.St
 	if kind == copies.AuditFailed {
 		b.explains = when(auditFailed.on(n.ID))
 	}
-	if next := f.GetNextCommand(); next == "" || losesData(next) {
+	if next := s.next[f]; next == cmdline.None || next.LosesData() {
 		b.command = copiesCommand(n.ID)
 	}
 	return b
@@ -210,6 +210,6 @@ func (s status) addReplacedCopies(n cluster.Node) {
 	s.explain(f, brief{follows: when(nodeDown.on(n.ID))})
 }
 
-func copiesCommand(node cluster.NodeID) string {
-	return "naradctl-plane cluster partition copies --from " + string(node)
+func copiesCommand(node cluster.NodeID) cmdline.Command {
+	return cmdline.PartitionCopies.With("--from", node)
 }

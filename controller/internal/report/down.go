@@ -7,6 +7,7 @@ import (
 	"github.com/naradctl/naradctl-plane/controller/internal/liveness"
 	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -47,7 +48,9 @@ func exhaustedDisk(c *snapshot.Cluster, n cluster.Node, p *planev1.HealthProblem
 }
 
 // noSpaceToStart returns the remedy for a service that is down on a full disk, and the command to run next.
-func noSpaceToStart(c *snapshot.Cluster, n cluster.Node, p *planev1.HealthProblem) (remedy, next string) {
+func noSpaceToStart(
+	c *snapshot.Cluster, n cluster.Node, p *planev1.HealthProblem,
+) (remedy string, next cmdline.Command) {
 	id, d := wire.PartitionFromProto(p.GetPartition()), exhaustedDisk(c, n, p)
 	remedy = fmt.Sprintf("its disk has %s free: free up at least %s outside its data directory, or enlarge the disk, "+
 		"and the agent restarts it", size(cluster.Bytes(d.GetFreeBytes())), size(startSpace))
@@ -60,15 +63,15 @@ func noSpaceToStart(c *snapshot.Cluster, n cluster.Node, p *planev1.HealthProble
 	return remedy, largestFiles(n, d)
 }
 
-func moveCommand(partition string, to cluster.NodeID) string {
-	return fmt.Sprintf("naradctl-plane cluster move start %s --to %s", partition, to)
+func moveCommand(partition string, to cluster.NodeID) cmdline.Command {
+	return cmdline.MoveStart.With(partition, "--to", to)
 }
 
 // takeOverRemedy returns the command for a planned move that waits for a service that is down, or "".
-func takeOverRemedy(c *snapshot.Cluster, a cluster.Assignment) string {
+func takeOverRemedy(c *snapshot.Cluster, a cluster.Assignment) cmdline.Command {
 	if !a.Moving() || a.Reason == cluster.OperatorReason || c.Topics[a.Partition.Topic].Store == "" ||
 		!CanMoveWhileDown(c.Live.Sessions[a.Owner], a.Partition) {
-		return ""
+		return cmdline.None
 	}
 	return moveCommand(c.Name(a.Partition), a.Target)
 }

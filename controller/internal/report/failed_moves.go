@@ -5,20 +5,21 @@ import (
 	"fmt"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
 // FailedMove describes the state of a partition whose destination could not start the service, and returns the
 // command that resolves it.
-func FailedMove(name string, a cluster.Assignment) (text, next string) {
+func FailedMove(name string, a cluster.Assignment) (text string, next cmdline.Command) {
 	f, retry := a.Failure, retryCommand(name)
-	original := "naradctl-plane cluster move cancel " + name + " --accept-loss"
+	original := cmdline.MoveCancel.With(name).AcceptingLoss()
 	switch {
 	case !f.Stranded:
 		return fmt.Sprintf("failed to start on %s and was returned to %s: %s; fix the cause and run %q",
 			f.Destination, f.Source, f.Cause, retry), retry
 	case a.Moving():
 		return fmt.Sprintf("failed to start on %s and is down while it moves back to %s: %s; if that move is blocked, "+
-			"%q returns to the original copy", f.Destination, f.Source, f.Cause, original), ""
+			"%q returns to the original copy", f.Destination, f.Source, f.Cause, original), cmdline.None
 	case f.Untruncated:
 		back := moveCommand(name, f.Source)
 		return fmt.Sprintf("is down after a failed start on %s that changed its files: %s; %q moves them back without "+

@@ -8,6 +8,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -67,8 +68,7 @@ func (s status) checkFollowers() {
 				b.also, f.Problem), b)
 		}
 		if f.Ahead > 0 {
-			s.add(degraded, causeFollowerAhead, fmt.Sprintf("naradctl-plane topic fill %s --from %s",
-				f.Parent, f.Topic),
+			s.add(degraded, causeFollowerAhead, cmdline.TopicFill.With(f.Parent, "--from", f.Topic),
 				"topic %s may have lost up to %d records that topic %s still has", f.Parent, f.Ahead, f.Topic)
 		}
 	}
@@ -97,7 +97,7 @@ func (s status) checkColocation() {
 }
 
 // separationDelay explains what the separation of followers from their parents is waiting for, and what to run.
-func (s status) separationDelay() (text, next string) {
+func (s status) separationDelay() (text string, next cmdline.Command) {
 	switch {
 	case s.Settings.RebalancePaused:
 		return "they will be separated when rebalancing is resumed", nextResume
@@ -106,7 +106,7 @@ func (s status) separationDelay() (text, next string) {
 	case s.Plan.OnHold > 0:
 		return "they will be separated when enough nodes are back", restartDownAgents(s.Cluster)
 	case s.out.MovesInFlight > 0:
-		return "moves are in progress", ""
+		return "moves are in progress", cmdline.None
 	}
-	return fmt.Sprintf("they will be separated within move_cooldown=%s", s.Settings.MoveCooldown), ""
+	return fmt.Sprintf("they will be separated within move_cooldown=%s", s.Settings.MoveCooldown), cmdline.None
 }

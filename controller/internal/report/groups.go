@@ -3,21 +3,15 @@ package report
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"slices"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
 // maxAlso bounds the lines below a group's summary.
 const maxAlso = 5
-
-var lossyCommand = regexp.MustCompile(
-	`naradctl-plane (store replace|topic delete|cluster partition discard) | --accept-loss| --retention `)
-
-// losesData reports whether a command deletes data or gives it up. A group never suggests one, whatever its briefs say.
-func losesData(command string) bool { return lossyCommand.MatchString(command) }
 
 // group is a root cause and its consequences, as positions in the list of findings. The root cause is first.
 type group struct {
@@ -32,7 +26,7 @@ type group struct {
 // groupFindings returns one entry for each root cause, worst impact first. Findings must be sorted by severity.
 func groupFindings(
 	findings []*planev1.StatusFinding, briefs map[*planev1.StatusFinding]brief,
-	topics map[cluster.TopicID]cluster.Topic,
+	next map[*planev1.StatusFinding]cmdline.Command, topics map[cluster.TopicID]cluster.Topic,
 ) []*planev1.StatusGroup {
 	roots, consequent := rootCauses(findings, briefs)
 	byRoot := map[int]*group{}
@@ -79,7 +73,7 @@ func groupFindings(
 			}
 		}
 		entry.Also = abridge(lines)
-		advise(entry, adviser, briefs[adviser])
+		advise(entry, adviser, next[adviser], briefs[adviser])
 		out = append(out, entry)
 	}
 	return out
@@ -149,14 +143,15 @@ func abridge(lines []string) (out []string) {
 	return out
 }
 
-// advise sets a group's next step and runbook to those of one of its findings.
-func advise(g *planev1.StatusGroup, f *planev1.StatusFinding, b brief) {
+// advise sets a group's next step and runbook to those of one of its findings. A group never suggests a command that
+// loses data, whatever its briefs say.
+func advise(g *planev1.StatusGroup, f *planev1.StatusFinding, next cmdline.Command, b brief) {
 	g.NextStep, g.Runbook = b.step, cmp.Or(b.runbook, manual[Cause(f.GetCause())].page)
-	switch command := cmp.Or(b.command, f.GetNextCommand()); {
+	switch command := cmp.Or(b.command, next); {
 	case b.manual:
-	case losesData(command):
+	case command.LosesData():
 		g.NextStep = cmp.Or(b.step, "choose a remedy in the runbook, because data may be lost")
 	default:
-		g.NextCommand = command
+		g.NextCommand = command.String()
 	}
 }

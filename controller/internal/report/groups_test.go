@@ -274,7 +274,7 @@ func TestFindingsThatFollowEachOtherFormOneGroup(t *testing.T) {
 	groups := groupFindings([]*planev1.StatusFinding{a, b}, map[*planev1.StatusFinding]brief{
 		a: {explains: when(nodeFull.on("a")), follows: when(nodeFull.on("b"))},
 		b: {explains: when(nodeFull.on("b")), follows: when(nodeFull.on("a"))},
-	}, nil)
+	}, nil, nil)
 	if len(groups) != 1 || len(groups[0].GetFindings()) != 2 {
 		t.Errorf("got %v", groups)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/naradctl/naradctl-plane/controller/internal/liveness"
 	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -28,7 +29,8 @@ type outage struct {
 	affected  int
 	partition string
 	// text describes the problem and its remedy, and next is the command to run.
-	text, next string
+	text string
+	next cmdline.Command
 	// service is set if the partition is a service whose files may be lost. replaces means that next replaces them.
 	service  cluster.PartitionID
 	replaces bool
@@ -173,15 +175,15 @@ func nodeOutage(c *snapshot.Cluster, n cluster.Node, owned int, p *planev1.Healt
 		what = "cannot write to its disk"
 		remedy = "it receives no partitions; check the device and the kernel log, and decommission the node if the " +
 			"disk is unreliable"
-		o.next = fmt.Sprintf("naradctl-plane cluster decommission %s --dry-run", n.ID)
+		o.next = cmdline.Decommission.With(n.ID, "--dry-run")
 	case o.cause == health.DiskFull:
 		what = "refuses producers"
 		remedy, o.next = refusalRemedy(c, n)
 	case o.cause == health.IngressFull:
 		what = "refuses producers"
 		remedy = "restore the partitions that its queued records are waiting for, or raise agent.ingress_bytes"
-		o.next = ""    // status.addOutages knows which nodes they wait for
-		o.affected = 0 // its partitions still take records through other agents
+		o.next = cmdline.None // status.addOutages knows which nodes they wait for
+		o.affected = 0        // its partitions still take records through other agents
 	}
 	o.text = fmt.Sprintf("node %s %s: it reports %s; %s", n.ID, what, describe(p), remedy)
 	return o
@@ -223,8 +225,8 @@ func partitionOutage(c *snapshot.Cluster, n cluster.Node, p *planev1.HealthProbl
 	opened := a.Opened || !unsettled // the snapshot may omit settled partitions
 	isLog := c.Topics[id.Topic].Store == ""
 	state, remedy := "is not served", "fix the cause; the agent retries automatically"
-	repair := "naradctl-plane cluster partition repair " + o.partition
-	replace := fmt.Sprintf("naradctl-plane store replace %s --node %s", o.partition, n.ID)
+	repair := cmdline.PartitionRepair.With(o.partition)
+	replace := cmdline.StoreReplace.With(o.partition, "--node", n.ID)
 	if shouldRun := opened && !n.Maintenance && o.cause != health.Opening; shouldRun && !isLog {
 		o.service = id
 	}
@@ -233,12 +235,12 @@ func partitionOutage(c *snapshot.Cluster, n cluster.Node, p *planev1.HealthProbl
 	stoppedByMove := a.Moving() && (o.cause == health.Frozen || o.cause == health.CommandHung)
 	switch {
 	case !isLog && lost:
-		o.next, o.replaces = replace+" --dir DIRECTORY", true
+		o.next, o.replaces = replace.With("--dir", "DIRECTORY"), true
 	case !isLog && o.cause == health.Damaged && opened:
 		state = "has lost its files"
 		remedy = "if the service still runs, export its data first, and then stop it; put the directory back, or " +
 			"restore a backup into a new one"
-		o.next, o.replaces = replace+" --dir DIRECTORY", true
+		o.next, o.replaces = replace.With("--dir", "DIRECTORY"), true
 	case lost:
 		remedy = "the repair first shows what would be lost"
 		o.next = repair
@@ -247,15 +249,14 @@ func partitionOutage(c *snapshot.Cluster, n cluster.Node, p *planev1.HealthProbl
 		o.next = repair
 	case neverCreated && eligibleNode(c, c.Topics[id.Topic], n) != "":
 		remedy = "it has no records yet, so another node can create it instead"
-		o.next = fmt.Sprintf("naradctl-plane cluster move start %s --to %s",
-			o.partition, eligibleNode(c, c.Topics[id.Topic], n))
+		o.next = cmdline.MoveStart.With(o.partition, "--to", eligibleNode(c, c.Topics[id.Topic], n))
 	case a.Failure.Stranded:
 		remedy = "it stays stopped until its failed move is resolved"
 		_, o.next = FailedMove(o.partition, a)
 	case o.cause == health.Opening && c.Starting(a):
 		state = "is not served yet"
 		remedy = "wait for its start and release commands, or cancel the move to return it to its source"
-		o.next = "naradctl-plane cluster move cancel " + o.partition
+		o.next = cmdline.MoveCancel.With(o.partition)
 	case o.cause == health.Opening && !isLog:
 		state, remedy = "is not served yet", "if that lasts, check the service's log"
 	case o.cause == health.Opening:
@@ -264,7 +265,7 @@ func partitionOutage(c *snapshot.Cluster, n cluster.Node, p *planev1.HealthProbl
 		remedy = "that lasts until its owner is confirmed after the restore"
 	case stoppedByMove:
 		remedy = fmt.Sprintf("wait for the move to %s, or cancel it to resume service on %s", a.Target, n.ID)
-		o.next = "naradctl-plane cluster move cancel " + o.partition
+		o.next = cmdline.MoveCancel.With(o.partition)
 	case o.cause == health.ServiceDown && n.Maintenance:
 		remedy = "services are not restarted during maintenance"
 		o.next = endMaintenanceCommand(n.ID)
@@ -341,12 +342,12 @@ func (s status) addWarnings(n cluster.Node) {
 	for i, p := range warnings[:min(len(warnings), MaxNamed)] {
 		name := s.Name(wire.PartitionFromProto(p.GetPartition()))
 		text := fmt.Sprintf("partition %s is served, but its owner %s reports %s", name, n.ID, describe(p))
-		next := ""
+		next := cmdline.None
 		switch health.Cause(p.GetCause()) {
 		case health.Released:
 			text = fmt.Sprintf("partition %s was taken back from the agent on %s, which no longer starts, watches or "+
 				"moves it: release its topic; to have it managed again, adopt it afterwards", name, n.ID)
-			next = "naradctl-plane store release " + s.Topics[cluster.TopicID(p.GetPartition().GetTopicId())].Name
+			next = cmdline.StoreRelease.With(s.Topics[cluster.TopicID(p.GetPartition().GetTopicId())].Name)
 		case health.SubscriptionStopped:
 			text += "; its tables fall behind, and the publisher keeps WAL for it: find the error in the server's " +
 				"log on that host, and fix the connection or disable the subscription; the server retries"

@@ -12,6 +12,7 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus"
 	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -21,10 +22,6 @@ import (
 
 var (
 	hostName = regexp.MustCompile(`^[\w:][\w.:-]*$`)
-	// plainWords matches a command that a local shell passes to ssh unchanged.
-	plainWords = regexp.MustCompile(`^[\w./= -]*$`)
-	// expandsInQuotes matches what a shell does not keep as it is within double quotes.
-	expandsInQuotes = regexp.MustCompile("[$`\"!]|\\\\([^n]|$)")
 	// processIDs and plainPath match the arguments of remedies that need no quoting.
 	processIDs = regexp.MustCompile(`^[1-9]\d*( [1-9]\d*)*$`)
 	plainPath  = regexp.MustCompile(`^/[\w./@+-]+$`)
@@ -43,8 +40,8 @@ func isLocal(address string) bool {
 	return host == "localhost" || err == nil && ip.IsLoopback()
 }
 
-// onHost returns a command line that runs command on the host of the daemon at address.
-func onHost(address, command string) string {
+// onHost returns a command as it is run on the host of the daemon at address.
+func onHost(address string, command cmdline.Command) cmdline.Command {
 	if isLocal(address) {
 		return command
 	}
@@ -52,44 +49,39 @@ func onHost(address, command string) string {
 	if !hostName.MatchString(host) {
 		host = "HOST"
 	}
-	switch {
-	case plainWords.MatchString(command):
-	case strings.Contains(command, "'") && !expandsInQuotes.MatchString(command):
-		command = `"` + command + `"`
-	default:
-		command = "'" + strings.ReplaceAll(command, "'", `'\''`) + "'"
-	}
-	return "ssh " + host + " " + command
+	return command.On(host)
 }
 
 // localHint begins the comment that follows a command for daemons on loopback.
-const localHint = "  # without systemd, "
+const localHint = "without systemd, "
 
 // daemonHost is a daemon that a command concerns.
 type daemonHost struct{ name, address string }
 
 // systemctl returns the command that applies a verb to a unit on the daemons' hosts, or "" if there are none. Daemons
 // on loopback are often started from a shell, so a comment names them.
-func systemctl(verb, unit string, daemons []daemonHost) string {
-	var commands, local []string
+func systemctl(verb, units string, daemons []daemonHost) cmdline.Command {
+	var commands []cmdline.Command
+	var local []string
 	for _, d := range daemons[:min(len(daemons), MaxNamed)] {
-		if command := onHost(d.address, "systemctl "+verb+" "+unit); !slices.Contains(commands, command) {
+		command := onHost(d.address, cmdline.New("systemctl", verb).WithAll(strings.Fields(units)))
+		if !slices.Contains(commands, command) {
 			commands = append(commands, command)
 		}
 		if isLocal(d.address) {
 			local = append(local, d.name)
 		}
 	}
-	line := strings.Join(commands, "; ")
+	line := cmdline.Each(commands...)
 	if len(local) > 0 {
-		line += fmt.Sprintf("%s%s %s as before", localHint, verb, strings.Join(local, ", "))
+		line = line.Noting(fmt.Sprintf("%s%s %s as before", localHint, verb, strings.Join(local, ", ")))
 	}
 	return line
 }
 
 // restartAgent returns the command that restarts the nodes' agents, whether they have exited or hang. The services
 // that they have started keep running.
-func restartAgent(nodes ...cluster.Node) string {
+func restartAgent(nodes ...cluster.Node) cmdline.Command {
 	var daemons []daemonHost
 	for _, n := range nodes {
 		daemons = append(daemons, daemonHost{string(n.ID), n.Address})
@@ -98,13 +90,13 @@ func restartAgent(nodes ...cluster.Node) string {
 }
 
 // restartHost returns the command that restarts a node's agent and the controller on its host.
-func restartHost(n cluster.Node, m consensus.MemberStatus) string {
+func restartHost(n cluster.Node, m consensus.MemberStatus) cmdline.Command {
 	return systemctl("restart", "naradctl-plane-controller naradctl-plane-agent",
 		[]daemonHost{{m.Name + " and " + string(n.ID), n.Address}})
 }
 
 // restartAgents is restartAgent for the nodes that satisfy a condition.
-func restartAgents(c *snapshot.Cluster, selected func(cluster.Node) bool) string {
+func restartAgents(c *snapshot.Cluster, selected func(cluster.Node) bool) cmdline.Command {
 	return restartAgent(slices.DeleteFunc(slices.Clone(c.Nodes), func(n cluster.Node) bool { return !selected(n) })...)
 }
 
@@ -114,17 +106,17 @@ func isDown(c *snapshot.Cluster, n cluster.Node) bool {
 }
 
 // restartDownAgents returns the command that brings back all dead and silent nodes.
-func restartDownAgents(c *snapshot.Cluster) string {
+func restartDownAgents(c *snapshot.Cluster) cmdline.Command {
 	return restartAgents(c, func(n cluster.Node) bool { return isDown(c, n) })
 }
 
 // startUnclaimedAgents returns the command that brings back the nodes that have not reported since a restore.
-func startUnclaimedAgents(c *snapshot.Cluster) string {
+func startUnclaimedAgents(c *snapshot.Cluster) cmdline.Command {
 	return restartAgents(c, func(n cluster.Node) bool { return n.Unclaimed })
 }
 
 // controlControllers returns the command that starts or restarts controllers.
-func controlControllers(verb string, members ...consensus.MemberStatus) string {
+func controlControllers(verb string, members ...consensus.MemberStatus) cmdline.Command {
 	var daemons []daemonHost
 	for _, m := range members {
 		daemons = append(daemons, daemonHost{m.Name, m.Address})
@@ -145,35 +137,39 @@ func controllerAddresses(c *snapshot.Cluster) string {
 	for _, m := range c.Consensus.Members {
 		addresses = append(addresses, m.Address)
 	}
-	return cluster.DirectoryArgument(cmp.Or(strings.Join(addresses, ","), "ADDRESSES")) // quotes IPv6 brackets
+	return cmp.Or(strings.Join(addresses, ","), "ADDRESSES")
 }
 
 // addController returns the command that starts another controller.
-func addController(c *snapshot.Cluster) string {
+func addController(c *snapshot.Cluster) cmdline.Command {
 	if c.FromSetup {
 		return addControllerBySetup(c)
 	}
-	command := "naradctl-plane controller --name NAME --listen ADDRESS --join " + controllerAddresses(c)
+	command := cmdline.Controller.With("--name", "NAME", "--listen", "ADDRESS", "--join", controllerAddresses(c))
 	if members := c.Consensus.Members; len(members) > 0 && !isLocal(members[0].Address) {
-		command = "ssh NEW-HOST systemctl enable --now naradctl-plane-controller  # with an empty data directory, " +
-			"and join: " + controllerAddresses(c) + " instead of peers in controller.yaml"
+		command = enableOnNewHost("naradctl-plane-controller").Noting("with an empty data directory, and join: " +
+			cmdline.Quote(controllerAddresses(c)) + " instead of peers in controller.yaml")
 	} else if c.Enforced {
-		command += " --tls-ca FILE --tls-cert FILE --tls-key FILE"
+		command = command.With("--tls-ca", "FILE", "--tls-cert", "FILE", "--tls-key", "FILE")
 	}
 	if c.Enforced {
-		command = "naradctl-plane cluster access admit NAME --host NEW-HOST --controller && " + command
+		command = cmdline.All(cmdline.AccessAdmit.With("NAME", "--host", "NEW-HOST", "--controller"), command)
 	}
 	return command
 }
 
+func enableOnNewHost(unit string) cmdline.Command {
+	return cmdline.New("systemctl", "enable", "--now", unit).On("NEW-HOST")
+}
+
 // addAgent returns the command that starts another agent, with the labels that a topic requires.
-func addAgent(c *snapshot.Cluster, topic cluster.Topic) string {
+func addAgent(c *snapshot.Cluster, topic cluster.Topic) cmdline.Command {
 	labels := requiredLabels(topic)
 	remote := slices.ContainsFunc(c.Nodes, func(n cluster.Node) bool { return !isLocal(n.Address) })
 	if members := c.Consensus.Members; remote || len(members) == 0 || !isLocal(members[0].Address) {
-		command := "ssh NEW-HOST systemctl enable --now naradctl-plane-agent"
+		command := enableOnNewHost("naradctl-plane-agent")
 		if len(labels) > 0 {
-			command += " && naradctl-plane cluster members label NEW-NODE " + strings.Join(labels, " ")
+			command = cmdline.All(command, cmdline.MembersLabel.With("NEW-NODE").WithAll(labels))
 		}
 		return command
 	}
@@ -185,41 +181,46 @@ func addAgent(c *snapshot.Cluster, topic cluster.Topic) string {
 		}
 	}
 	// The port makes the name unique, also among the directories of removed nodes.
-	command := fmt.Sprintf("naradctl-plane agent --node-id node-%d --listen 127.0.0.1:%[1]d --data-dir node-%[1]d "+
-		"--controllers %s", port, controllerAddresses(c))
+	name := fmt.Sprint("node-", port)
+	command := cmdline.Agent.With("--node-id", name, "--listen", fmt.Sprint("127.0.0.1:", port), "--data-dir", name,
+		"--controllers", controllerAddresses(c))
 	if len(labels) > 0 {
-		command += " --labels " + strings.Join(labels, ",")
+		command = command.With("--labels", strings.Join(labels, ","))
 	}
 	if topic.Store != "" {
-		command += " --stores " + topic.Store + "=DRIVER"
+		command = command.With("--stores", topic.Store+"=DRIVER")
 	}
 	return command
 }
 
 // largestFiles returns the command that lists what fills one of a node's disks.
-func largestFiles(n cluster.Node, d *planev1.Disk) string { return diskUsage(n, "-xah", d.GetPath()) }
+func largestFiles(n cluster.Node, d *planev1.Disk) cmdline.Command {
+	return diskUsage(n, "-xah", d.GetPath())
+}
 
 // mostFiles returns the command that lists the directories with the most files on the disk of a path.
-func mostFiles(n cluster.Node, path string) string { return diskUsage(n, "-xah --inodes", path) }
+func mostFiles(n cluster.Node, path string) cmdline.Command {
+	return diskUsage(n, "-xah --inodes", path)
+}
 
 // listsFiles reports whether a command is from largestFiles or mostFiles.
-func listsFiles(command string) bool { return strings.Contains(command, "du -xah ") }
+func listsFiles(command cmdline.Command) bool { return command.Program() == "du" }
 
-func diskUsage(n cluster.Node, options, path string) string {
+func diskUsage(n cluster.Node, options, path string) cmdline.Command {
 	argument := "DIRECTORY" // older agents report none, and a relative one depends on the agent's working directory
 	if strings.HasPrefix(path, "/") {
-		argument = cluster.DirectoryArgument(path)
+		argument = cmdline.Quote(path)
 	}
-	return onHost(n.Address, `du `+options+` "$(stat -c %m `+argument+`)" | sort -h | tail -20`)
+	return onHost(n.Address, cmdline.Script(`du `+options+` "$(stat -c %m `+argument+`)" | sort -h | tail -20`))
 }
 
 // hostRemedy returns the command that ends a hung service or removes a mount, if a problem names one.
-func hostRemedy(n cluster.Node, p *planev1.HealthProblem) string {
+func hostRemedy(n cluster.Node, p *planev1.HealthProblem) cmdline.Command {
 	switch r := remedyOf(p); {
 	case r.Action == health.Kill && processIDs.MatchString(r.Argument):
-		return onHost(n.Address, "kill -KILL "+r.Argument)
+		return onHost(n.Address, cmdline.New("kill", "-KILL").WithAll(strings.Fields(r.Argument)))
 	case r.Action == health.Unmount && plainPath.MatchString(r.Argument):
-		return onHost(n.Address, "umount "+r.Argument)
+		return onHost(n.Address, cmdline.New("umount", r.Argument))
 	}
-	return ""
+	return cmdline.None
 }

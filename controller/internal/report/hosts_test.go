@@ -10,6 +10,7 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus"
 	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -23,14 +24,17 @@ func TestHostCommands(t *testing.T) {
 		return c
 	}
 	fast := cluster.Topic{Require: "disk=ssd,tier!=db"}
-	older := func(detail string) string {
+	older := func(detail string) cmdline.Command {
 		report := &planev1.HealthReport{Problems: []*planev1.HealthProblem{{Detail: detail}}}
 		return hostRemedy(at("db-2:7500"), healthOf(&planev1.HeartbeatRequest{Level: 4, Health: report}).Problems[0])
 	}
-	typed := func(action, argument string) string {
+	typed := func(action, argument string) cmdline.Command {
 		return hostRemedy(at("db-2:7500"), &planev1.HealthProblem{Remedy: action, RemedyArgument: argument})
 	}
-	for _, tc := range [][2]string{
+	for _, tc := range []struct {
+		got  cmdline.Command
+		want string
+	}{
 		{typed("kill", "71 72"), "ssh db-2 kill -KILL 71 72"},
 		{typed("kill", "71; reboot"), ""},
 		{typed("unmount", "/srv/wal"), "ssh db-2 umount /srv/wal"},
@@ -52,8 +56,8 @@ func TestHostCommands(t *testing.T) {
 		{addAgent(withController("127.0.0.1:7400"), fast), "naradctl-plane agent --node-id node-7503 " +
 			"--listen 127.0.0.1:7503 --data-dir node-7503 --controllers 127.0.0.1:7400 --labels disk=ssd"},
 	} {
-		if tc[0] != tc[1] {
-			t.Errorf("got  %q\nwant %q", tc[0], tc[1])
+		if tc.got.String() != tc.want {
+			t.Errorf("got  %q\nwant %q", tc.got, tc.want)
 		}
 	}
 }
@@ -71,7 +75,7 @@ func TestPathsSurviveBothShells(t *testing.T) {
 	}
 	for _, address := range []string{"db-2:7500", "127.0.0.1:7500"} {
 		command := largestFiles(cluster.Node{Address: address}, &planev1.Disk{Path: path})
-		shell := exec.Command("sh", "-c", command)
+		shell := exec.Command("sh", "-c", command.String())
 		shell.Env = []string{"PATH=" + bin + ":" + os.Getenv("PATH")}
 		if out, err := shell.CombinedOutput(); err != nil || strings.TrimSpace(string(out)) != path {
 			t.Errorf("%s printed %q, %v", command, out, err)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
 // What an unfinished move has copied is usually the newest data that outlasts its source. Any advice to restore a
@@ -14,7 +15,7 @@ import (
 
 // MoveCopy says what an unfinished move has copied of a partition, and how to save that if the owner's copy is lost.
 // The text includes the command, if there is one. Both are empty if nothing is known to be copied.
-func MoveCopy(c *snapshot.Cluster, a cluster.Assignment) (text, command string) {
+func MoveCopy(c *snapshot.Cluster, a cluster.Assignment) (text string, command cmdline.Command) {
 	name, isLog := c.Name(a.Partition), c.Topics[a.Partition.Topic].Store == ""
 	owner, _ := c.Node(a.Owner)
 	target, _ := c.Node(a.Target)
@@ -26,22 +27,22 @@ func MoveCopy(c *snapshot.Cluster, a cluster.Assignment) (text, command string) 
 	}
 	switch {
 	case !a.Moving():
-		return "", ""
+		return "", cmdline.None
 	case isDown(c, target):
 		return fmt.Sprintf("an unfinished move may have left the newest copy of %s on %s, which is down: start its "+
-			"agent", name, a.Target), ""
+			"agent", name, a.Target), cmdline.None
 	case reported && progress.Total == 0 && progress.Passes == 0:
-		return "", ""
+		return "", cmdline.None
 	case !isLog:
-		return SpareCopy{Partition: a.Partition, Holder: a.Target}.advice(name), ""
+		return SpareCopy{Partition: a.Partition, Holder: a.Target}.advice(name), cmdline.None
 	case progress.Gate == cluster.GateReached, progress.Gate == cluster.GateIncarnation:
 		return fmt.Sprintf("%s holds part of %s, which cannot be promoted (%s): only the disk of %s can complete it",
-			a.Target, name, progress.LastError, a.Owner), ""
+			a.Target, name, progress.LastError, a.Owner), cmdline.None
 	}
-	command = "naradctl-plane cluster move force-promote " + name
+	command = cmdline.MoveForcePromote.With(name)
 	held, first := "a copy", ""
 	if mayLackRecords(owner, progress) {
-		held, command = "part", command+" --accept-loss"
+		held, command = "part", command.AcceptingLoss()
 	}
 	if owner.Maintenance {
 		first = fmt.Sprintf("%q and ", endMaintenanceCommand(owner.ID))
@@ -50,8 +51,8 @@ func MoveCopy(c *snapshot.Cluster, a cluster.Assignment) (text, command string) 
 }
 
 // StandbyCommand returns the command that serves a standby instead of a lost partition.
-func StandbyCommand(partition string, holder cluster.NodeID) string {
-	return fmt.Sprintf("naradctl-plane store replace %s --node %s --standby", partition, holder)
+func StandbyCommand(partition string, holder cluster.NodeID) cmdline.Command {
+	return cmdline.StoreReplace.With(partition, "--node", holder, "--standby")
 }
 
 // fenceOwner lists the steps before another node may serve an owner's service.

@@ -8,11 +8,12 @@ import (
 
 	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/planner"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-const nextOpenWindow = "naradctl-plane cluster settings set rebalance_window=always"
+var nextOpenWindow = cmdline.SettingsSet.With("rebalance_window=always")
 
 // PlacementEffect returns the moves and blocked partitions that are in after but not in before.
 func PlacementEffect(c *snapshot.Cluster, before, after planner.Foresight) *planev1.PlacementEffect {
@@ -66,18 +67,19 @@ func explainRules(
 	exempt := why.Placement == planner.Pinned && e.NextCommand == ""
 	balancing := !owner.Draining && t.CheckConstraints(owner) == nil && (why.Move == nil || !why.Move.Relief)
 	switch remedy := ruleRemedy(c, why.Cause, a.Partition, a.Owner); {
-	case remedy != "":
-		e.NextCommand = remedy
+	case remedy != cmdline.None:
+		e.NextCommand = remedy.String()
 	case exempt && a.Failed():
-		_, e.NextCommand = FailedMove(c.Name(a.Partition), a)
+		_, next := FailedMove(c.Name(a.Partition), a)
+		e.NextCommand = next.String()
 	case exempt && a.Pinned:
-		e.NextCommand = "naradctl-plane cluster partition unpin " + c.Name(a.Partition)
+		e.NextCommand = cmdline.PartitionUnpin.With(c.Name(a.Partition)).String()
 	case exempt && t.BalanceOff:
 		e.State = planev1.PlacementState_PLACEMENT_STATE_SETTLED // unlike a pin, this does not block a drain
-		e.NextCommand = fmt.Sprintf("naradctl-plane topic update %s --balance on", t.Name)
+		e.NextCommand = cmdline.TopicUpdate.With(t.Name, "--balance", "on").String()
 	case why.Placement == planner.HeldBack && balancing && c.Window.Closed():
 		e.Reasons = append(e.Reasons, closedWindowText(c))
-		e.NextCommand = nextOpenWindow
+		e.NextCommand = nextOpenWindow.String()
 	}
 	if t.Require != "" {
 		e.Reasons = append(e.Reasons, fmt.Sprintf("topic %s requires %s", t.Name, t.Require))

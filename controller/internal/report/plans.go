@@ -11,6 +11,7 @@ import (
 	"github.com/naradctl/naradctl-plane/controller/internal/drain"
 	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/reporttext"
 	"github.com/naradctl/naradctl-plane/planner"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -31,12 +32,12 @@ func SimulatedPlan(c *snapshot.Cluster, f planner.Foresight) *planev1.PlanMovesR
 		note("%s: balancing moves wait until then", closedWindowText(c))
 	}
 	if f.Paused {
-		note("rebalancing is paused: none of these moves will start (resume: naradctl-plane cluster rebalance resume)")
+		note("rebalancing is paused: none of these moves will start (resume: %s)", cmdline.RebalanceResume)
 	}
 	for _, r := range f.Relief {
 		text, next := reliefNote(c, r)
 		if r.Manual != nil {
-			text += " (" + next + ")"
+			text += " (" + next.String() + ")"
 		}
 		note("%s", text)
 	}
@@ -192,7 +193,7 @@ func explainMore(
 	owner, _ := c.Node(a.Owner)
 	switch why.Placement {
 	case planner.Moving:
-		e.NextCommand = "naradctl-plane cluster moves -o wide"
+		e.NextCommand = cmdline.Moves.With("-o", "wide").String()
 		switch p, reported := c.Live.Progress(a); {
 		case drain.AwaitsDestination(c, a):
 			add("the move waits for its destination %s, which is down", a.Target)
@@ -217,9 +218,9 @@ func explainMore(
 		}
 		switch destination := c.Live.Sessions[a.Target]; {
 		case destination.Stuck(a) || isDown(c, owner) || drain.AwaitsDestination(c, a):
-			e.NextCommand = moveRemedy(c, a)
+			e.NextCommand = moveRemedy(c, a).String()
 		case destination.Ready(a):
-			e.NextCommand = reporttext.CutoverCommand(c.Name(a.Partition))
+			e.NextCommand = reporttext.CutoverCommand(c.Name(a.Partition)).String()
 		}
 		if owner.Status == cluster.NodeDead && !serviceSourceIsDown(c, a) { // moveError says this of a service
 			saved, _ := MoveCopy(c, a)
@@ -227,16 +228,16 @@ func explainMore(
 				cmp.Or(saved, "the move has copied nothing to serve instead"))
 		}
 	case planner.HeldBack:
-		e.NextCommand = "naradctl-plane cluster moves"
+		e.NextCommand = cmdline.Moves.String()
 		if c.Settings.RebalancePaused {
-			e.NextCommand = "naradctl-plane cluster rebalance resume"
+			e.NextCommand = cmdline.RebalanceResume.String()
 		}
 	case planner.Stuck:
-		e.NextCommand = unplacedRemedy(c, why.Cause, a.Partition, a.Owner)
+		e.NextCommand = unplacedRemedy(c, why.Cause, a.Partition, a.Owner).String()
 	case planner.Pinned:
 		if owner.Status == cluster.NodeDead {
 			add("restart the agent of %s with its data directory", a.Owner)
-			e.NextCommand = restartAgent(owner)
+			e.NextCommand = restartAgent(owner).String()
 		}
 	}
 	if c.Settings.RebalancePaused && why.Placement == planner.Settled {

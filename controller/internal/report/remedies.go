@@ -11,6 +11,7 @@ import (
 	"github.com/naradctl/naradctl-plane/controller/internal/drain"
 	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	"github.com/naradctl/naradctl-plane/planner"
@@ -21,16 +22,16 @@ import (
 // the cluster cannot know the value, such as the directory of a backup. test/rig/remedy lists the problems that have no
 // such command, with the reason.
 
-func retryCommand(partition string) string { return "naradctl-plane cluster move retry " + partition }
+func retryCommand(partition string) cmdline.Command { return cmdline.MoveRetry.With(partition) }
 
-func cancelCommand(partition string) string { return "naradctl-plane cluster move cancel " + partition }
+func cancelCommand(partition string) cmdline.Command { return cmdline.MoveCancel.With(partition) }
 
-func reviewLossCommand(node cluster.NodeID) string {
-	return fmt.Sprintf("naradctl-plane cluster members forget %s --dry-run", node)
+func reviewLossCommand(node cluster.NodeID) cmdline.Command {
+	return cmdline.MembersForget.With(node, "--dry-run")
 }
 
 // blockerRemedy returns the command that removes a blocker, or "" if there is none.
-func blockerRemedy(c *snapshot.Cluster, b drain.Blocker) string {
+func blockerRemedy(c *snapshot.Cluster, b drain.Blocker) cmdline.Command {
 	node, _ := c.Node(b.Node)
 	switch b.Reason {
 	case drain.Paused:
@@ -53,24 +54,24 @@ func blockerRemedy(c *snapshot.Cluster, b drain.Blocker) string {
 	if b.Unplaced != nil {
 		return unplacedRemedy(c, b.Unplaced.Cause, *b.Partition, b.Unplaced.Owner)
 	}
-	return ""
+	return cmdline.None
 }
 
-func endMaintenanceCommand(node cluster.NodeID) string {
-	return "naradctl-plane cluster maintenance stop " + string(node)
+func endMaintenanceCommand(node cluster.NodeID) cmdline.Command {
+	return cmdline.MaintenanceStop.With(node)
 }
 
-func evacuateCommand(node cluster.NodeID, flag string) string {
-	return fmt.Sprintf("naradctl-plane cluster maintenance start %s --evacuate %s", node, flag)
+func evacuateCommand(node cluster.NodeID, flag string) cmdline.Command {
+	return cmdline.MaintenanceStart.With(node, "--evacuate", flag)
 }
 
 // returnRemedy returns the command that lets a partition return to its home, or else leaves it where it is.
-func returnRemedy(c *snapshot.Cluster, p cluster.PartitionID) string {
+func returnRemedy(c *snapshot.Cluster, p cluster.PartitionID) cmdline.Command {
 	a, _ := c.Assignment(p)
 	owner, _ := c.Node(a.Owner)
 	switch home, known := c.Node(a.Home); {
 	case !known:
-		return "" // the plan is older than the snapshot
+		return cmdline.None // the plan is older than the snapshot
 	case isDown(c, home):
 		return restartAgent(home)
 	case isDown(c, owner):
@@ -80,11 +81,13 @@ func returnRemedy(c *snapshot.Cluster, p cluster.PartitionID) string {
 	case needsWarmMove(c.Topics[p.Topic], owner, home):
 		return warmMoveCommand(c, p, home.ID)
 	}
-	return endMaintenanceCommand(a.Home) + " --no-return"
+	return endMaintenanceCommand(a.Home).With("--no-return")
 }
 
 // unplacedRemedy returns the command that lets the planner move a partition off its owner, or "".
-func unplacedRemedy(c *snapshot.Cluster, cause planner.Cause, p cluster.PartitionID, ownerID cluster.NodeID) string {
+func unplacedRemedy(
+	c *snapshot.Cluster, cause planner.Cause, p cluster.PartitionID, ownerID cluster.NodeID,
+) cmdline.Command {
 	switch cause {
 	case planner.CauseOwnerDead:
 		owner, _ := c.Node(ownerID)
@@ -100,7 +103,7 @@ func unplacedRemedy(c *snapshot.Cluster, cause planner.Cause, p cluster.Partitio
 }
 
 // receiverRemedy returns the command that makes a node available for a topic. It prefers an existing node.
-func receiverRemedy(c *snapshot.Cluster, topic cluster.Topic, owner cluster.NodeID) string {
+func receiverRemedy(c *snapshot.Cluster, topic cluster.Topic, owner cluster.NodeID) cmdline.Command {
 	for _, n := range c.Nodes {
 		_, hasStore := n.Keeps(topic.Store)
 		switch {
@@ -115,7 +118,7 @@ func receiverRemedy(c *snapshot.Cluster, topic cluster.Topic, owner cluster.Node
 }
 
 // voterGuardRemedy returns the command that lets a drain remove its node's controller.
-func voterGuardRemedy(c *snapshot.Cluster) string {
+func voterGuardRemedy(c *snapshot.Cluster) cmdline.Command {
 	voters := uint32(0)
 	for _, m := range c.Consensus.Members {
 		if m.Role == consensus.Voter {
@@ -123,14 +126,14 @@ func voterGuardRemedy(c *snapshot.Cluster) string {
 		}
 	}
 	if voters > 1 && voters <= c.Settings.MinVoters {
-		return fmt.Sprintf("naradctl-plane cluster settings set min_voters=%d", voters-1)
+		return cmdline.SettingsSet.With(fmt.Sprintf("min_voters=%d", voters-1))
 	}
 	return cmp.Or(controlControllers("start", inactiveVoters(c.Consensus)...), addController(c))
 }
 
 // moveRemedy returns the command that resumes a stuck move. A retry comes last, because it cannot succeed before the
 // other causes are removed.
-func moveRemedy(c *snapshot.Cluster, a cluster.Assignment) string {
+func moveRemedy(c *snapshot.Cluster, a cluster.Assignment) cmdline.Command {
 	name := c.Name(a.Partition)
 	owner, _ := c.Node(a.Owner)
 	remedy := reportedMoveRemedy(c, a)
@@ -146,7 +149,7 @@ func moveRemedy(c *snapshot.Cluster, a cluster.Assignment) string {
 	case remedy.Action == cluster.CancelMove:
 		return cancelCommand(name)
 	}
-	command := ""
+	command := cmdline.None
 	switch remedy.Action {
 	case cluster.RaiseMaxPause:
 		command = maxPauseRemedy(c.Topics[a.Partition.Topic], remedy.Argument)
@@ -157,7 +160,7 @@ func moveRemedy(c *snapshot.Cluster, a cluster.Assignment) string {
 }
 
 // destinationSpaceRemedy returns the command for a move that does not fit on its destination.
-func destinationSpaceRemedy(c *snapshot.Cluster, a cluster.Assignment) string {
+func destinationSpaceRemedy(c *snapshot.Cluster, a cluster.Assignment) cmdline.Command {
 	target, _ := c.Node(a.Target)
 	session := c.Live.Sessions[a.Target]
 	disks, k := session.Disks(), session.DiskOf(a.Partition, c.Topics[a.Partition.Topic].Store)
@@ -169,22 +172,22 @@ func destinationSpaceRemedy(c *snapshot.Cluster, a cluster.Assignment) string {
 
 // ownersRemedy returns the command for the first of some nodes that has an outage, or "". It is the remedy for a
 // problem that only follows from that outage.
-func ownersRemedy(c *snapshot.Cluster, owners []cluster.NodeID) string {
+func ownersRemedy(c *snapshot.Cluster, owners []cluster.NodeID) cmdline.Command {
 	for _, n := range c.Nodes {
 		if !slices.Contains(owners, n.ID) {
 			continue
 		}
 		for _, o := range outages(c, n) {
-			if o.next != "" {
+			if o.next != cmdline.None {
 				return o.next
 			}
 		}
 	}
-	return ""
+	return cmdline.None
 }
 
 // repairRemedy returns the next command for a log partition that its owner reports as damaged, or "".
-func repairRemedy(c *snapshot.Cluster, a cluster.Assignment, owner cluster.Node) string {
+func repairRemedy(c *snapshot.Cluster, a cluster.Assignment, owner cluster.Node) cmdline.Command {
 	for _, p := range healthOf(c.Live.Sessions[owner.ID].Report).GetProblems() {
 		damaged := p.GetCause() == string(health.Damaged) || remedyOf(p).Action == health.Recreate
 		isLog := c.Topics[a.Partition.Topic].Store == ""
@@ -192,16 +195,16 @@ func repairRemedy(c *snapshot.Cluster, a cluster.Assignment, owner cluster.Node)
 			return partitionOutage(c, owner, p).next
 		}
 	}
-	return ""
+	return cmdline.None
 }
 
 // maxPauseRemedy returns the command that raises a topic's max_pause to what a destination asks for, or "" if it is
 // high enough by now.
-func maxPauseRemedy(topic cluster.Topic, wanted string) string {
+func maxPauseRemedy(topic cluster.Topic, wanted string) cmdline.Command {
 	if limit, err := time.ParseDuration(wanted); err == nil && topic.MaxPause > 0 && limit > topic.MaxPause {
-		return fmt.Sprintf("naradctl-plane topic update %s --max-pause %s", topic.Name, limit)
+		return cmdline.TopicUpdate.With(topic.Name, "--max-pause", limit)
 	}
-	return ""
+	return cmdline.None
 }
 
 // remedyOf returns the remedy of a problem from healthOf or Copies.
@@ -210,17 +213,17 @@ func remedyOf(p *planev1.HealthProblem) health.Remedy {
 }
 
 // removeControllerCommand includes --force if min_voters would refuse the removal. That flag never risks the quorum.
-func (s status) removeControllerCommand(m consensus.MemberStatus) string {
-	command := "naradctl-plane cluster controllers remove " + m.Name
+func (s status) removeControllerCommand(m consensus.MemberStatus) cmdline.Command {
+	command := cmdline.ControllersRemove.With(m.Name)
 	if s.out.Voters <= s.Settings.MinVoters {
-		command += " --force"
+		command = command.With("--force")
 	}
 	return command
 }
 
 // adoptCommand confirms the newest reported copy of an unconfirmed partition. Without one, it gives a log to its
 // last known owner for a repair, and a store's partition has to be replaced.
-func (s status) adoptCommand(p cluster.PartitionID) string {
+func (s status) adoptCommand(p cluster.PartitionID) cmdline.Command {
 	holder := s.NewestCopies[p]
 	if holder == "" && s.Topics[p.Topic].Store != "" {
 		return ReplaceCommand(s.Name(p))
@@ -231,12 +234,14 @@ func (s status) adoptCommand(p cluster.PartitionID) string {
 	return s.adoptFrom(p, holder)
 }
 
-func (s status) adoptFrom(p cluster.PartitionID, node cluster.NodeID) string {
-	return fmt.Sprintf("naradctl-plane cluster partition adopt %s --from %s", s.Name(p), node)
+func (s status) adoptFrom(p cluster.PartitionID, node cluster.NodeID) cmdline.Command {
+	return cmdline.PartitionAdopt.With(s.Name(p), "--from", node)
 }
 
 // ruleRemedy returns the command that unblocks a partition which a placement rule keeps on its owner, or "".
-func ruleRemedy(c *snapshot.Cluster, cause planner.Cause, p cluster.PartitionID, ownerID cluster.NodeID) string {
+func ruleRemedy(
+	c *snapshot.Cluster, cause planner.Cause, p cluster.PartitionID, ownerID cluster.NodeID,
+) cmdline.Command {
 	topic := c.Topics[p.Topic]
 	owner, _ := c.Node(ownerID)
 	switch cause {
@@ -246,18 +251,18 @@ func ruleRemedy(c *snapshot.Cluster, cause planner.Cause, p cluster.PartitionID,
 		}
 		// Otherwise the constraints are violated. A dry run of a drain does not mark the node as draining.
 		if owner.Draining || topic.CheckConstraints(owner) == nil {
-			return fmt.Sprintf("naradctl-plane cluster decommission %s --override-pins", ownerID)
+			return cmdline.Decommission.With(ownerID, "--override-pins")
 		}
-		return "naradctl-plane cluster partition unpin " + c.Name(p)
+		return cmdline.PartitionUnpin.With(c.Name(p))
 	case planner.CauseBalanceOff:
 		if to := eligibleNode(c, topic, owner); to != "" {
-			return fmt.Sprintf("naradctl-plane cluster move start %s --to %s", c.Name(p), to)
+			return cmdline.MoveStart.With(c.Name(p), "--to", to)
 		}
 		return constraintRemedy(topic)
 	case planner.CauseNoEligibleNode:
 		return constraintRemedy(topic)
 	}
-	return ""
+	return cmdline.None
 }
 
 // eligibleNode returns the node with the fewest partitions that can take one of a topic from owner, or "".
@@ -289,14 +294,14 @@ func requiredLabels(topic cluster.Topic) (labels []string) {
 
 // constraintRemedy returns the command that makes a node eligible for a topic. Labels describe hardware, so the
 // operator chooses the node.
-func constraintRemedy(topic cluster.Topic) string {
+func constraintRemedy(topic cluster.Topic) cmdline.Command {
 	var labels []string
 	for term := range strings.SplitSeq(string(topic.Require), ",") {
 		// No label sets a zone, and an exclusion does not determine a value.
 		if term == "" || strings.Contains(term, "!=") || strings.HasPrefix(term, "zone=") {
-			return fmt.Sprintf("naradctl-plane topic update %s --require CONSTRAINTS", topic.Name)
+			return cmdline.TopicUpdate.With(topic.Name, "--require", "CONSTRAINTS")
 		}
 		labels = append(labels, term)
 	}
-	return "naradctl-plane cluster members label NODE " + strings.Join(labels, " ")
+	return cmdline.MembersLabel.With("NODE").WithAll(labels)
 }

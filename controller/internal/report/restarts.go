@@ -6,6 +6,7 @@ import (
 	"github.com/dustin/go-humanize/english"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -21,7 +22,7 @@ func (s status) noteRestarts(n cluster.Node, warnings []*planev1.HealthProblem) 
 	stale := slices.DeleteFunc(slices.Clone(warnings), func(p *planev1.HealthProblem) bool { return !needsRestart(p) })
 	for _, p := range stale[:min(len(stale), MaxNamed)] {
 		name := s.Name(wire.PartitionFromProto(p.GetPartition()))
-		f := s.add(fine, Cause(health.RestartNeeded), "naradctl-plane store restart "+name,
+		f := s.add(fine, Cause(health.RestartNeeded), cmdline.StoreRestart.With(name),
 			"partition %s on %s runs an outdated program: %s; restart it when its clients can reconnect",
 			name, n.ID, p.GetDetail())
 		f.Node, f.Partition = string(n.ID), name

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -13,7 +14,7 @@ import (
 func HostSteps(n cluster.Node, steps []*planev1.HostStep) []*planev1.HostStep {
 	for _, s := range steps {
 		if s.NodeId = string(n.ID); s.GetCommand() != "" {
-			s.Command = onHost(n.Address, s.GetCommand())
+			s.Command = onHost(n.Address, cmdline.Script(s.GetCommand())).String()
 		}
 	}
 	return steps
@@ -30,7 +31,7 @@ func OnlyServer(n cluster.Node, store string, servers []*planev1.Service) (strin
 	}
 	var list strings.Builder
 	for _, s := range servers {
-		fmt.Fprintf(&list, "\n  --dir %s  # %s", cluster.DirectoryArgument(s.GetDirectory()),
+		fmt.Fprintf(&list, "\n  --dir %s  # %s", cmdline.Quote(s.GetDirectory()),
 			cmp.Or(n.ServiceAddress(s.GetListeners()), "no TCP port"))
 	}
 	return "", cluster.Invalid("directory", "%s runs %d servers of the store %s; choose one:%s",

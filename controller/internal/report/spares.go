@@ -2,12 +2,11 @@ package report
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
-	"strings"
 
 	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/copies"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
@@ -80,8 +79,8 @@ func (s status) checkSpareCopies(owner cluster.Node) {
 				saved = fmt.Sprintf("an unfinished move may have left newer data on %s than any backup has: to serve "+
 					"its standby, %s run %q", c.Holder, fenceOwner(owner), StandbyCommand(name, c.Holder))
 			}
-			f := s.note("if the files of %s on %s are lost, %s; with a backup, run \"naradctl-plane store replace "+
-				"%[1]s --node %[2]s --dir DIRECTORY\"", name, owner.ID, saved)
+			f := s.note("if the files of %s on %s are lost, %s; with a backup, run %q", name, owner.ID, saved,
+				cmdline.StoreReplace.With(name, "--node", owner.ID, "--dir", "DIRECTORY"))
 			s.explain(f, brief{follows: when(partitionDown.at(c.Partition)), cause: fmt.Sprintf(
 				"an unfinished move of %s may have left newer data on %s than any backup has", name, c.Holder)})
 		}
@@ -103,14 +102,4 @@ func awaitedOwner(c *snapshot.Cluster, node cluster.NodeID) string {
 	}
 	return fmt.Sprintf("an ended move's copy of %s in %s is kept until the owner confirms that it serves the "+
 		"original, or is replaced", name, staged[0].GetDirectory())
-}
-
-var plainWord = regexp.MustCompile(`^[\w./-]+$`)
-
-// shellWord quotes text for a POSIX shell if necessary.
-func shellWord(text string) string {
-	if plainWord.MatchString(text) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }

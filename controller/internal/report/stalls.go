@@ -7,6 +7,7 @@ import (
 	"github.com/naradctl/naradctl-plane/controller/internal/liveness"
 	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
 // trickle is the rate, in bytes per second, that keepalives and failing reconnections can account for.
@@ -45,11 +46,11 @@ func stallText(c *snapshot.Cluster, a cluster.Assignment) string {
 }
 
 // stallRemedy returns the command that lets a copy overtake the writes, or "" if no setting slows it down.
-func stallRemedy(c *snapshot.Cluster, a cluster.Assignment) string {
+func stallRemedy(c *snapshot.Cluster, a cluster.Assignment) cmdline.Command {
 	switch stall, _ := c.Live.Sessions[a.Target].Stall(a); {
 	case stall.Idle:
 	case isPaced(c, a):
-		return "naradctl-plane cluster settings set pacing_disabled=true"
+		return cmdline.SettingsSet.With("pacing_disabled=true")
 	case isThrottled(c, a):
 		// The move gets only a part of the limit, and that part should be twice the write rate. Doubling keeps the
 		// advice the same while the measurements vary.
@@ -57,9 +58,9 @@ func stallRemedy(c *snapshot.Cluster, a cluster.Assignment) string {
 		for part := max(1, min(stall.CopyRate, limit)); part < 2*stall.WriteRate; part *= 2 {
 			limit *= 2
 		}
-		return fmt.Sprintf("naradctl-plane cluster settings set copy_rate_per_node=%dKiB", (limit+1023)>>10)
+		return cmdline.SettingsSet.With(fmt.Sprintf("copy_rate_per_node=%dKiB", (limit+1023)>>10))
 	}
-	return ""
+	return cmdline.None
 }
 
 // isThrottled reports whether the moves that share a node with a's use at least half of copy_rate_per_node.

@@ -13,6 +13,7 @@ import (
 	"github.com/naradctl/naradctl-plane/controller/internal/backupplan"
 	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -28,10 +29,10 @@ const (
 var severity = []planev1.ClusterVerdict{fine, moving, stalled, degraded, leaderless}
 
 // The commands that findings suggest.
-const (
-	nextResume = "naradctl-plane cluster rebalance resume"
-	nextCopies = "naradctl-plane cluster partition copies"
-	nextSave   = "naradctl-plane cluster snapshot save plane.snap"
+var (
+	nextResume = cmdline.RebalanceResume
+	nextCopies = cmdline.PartitionCopies
+	nextSave   = cmdline.SnapshotSave.With("plane.snap")
 )
 
 // StatusInput is what the cluster status is derived from.
@@ -83,10 +84,15 @@ type status struct {
 	StatusInput
 	out    *planev1.GetClusterStatusResponse
 	briefs map[*planev1.StatusFinding]brief
+	// next holds the commands of the findings, which themselves have only the text.
+	next map[*planev1.StatusFinding]cmdline.Command
 }
 
 func newStatus(in StatusInput) status {
-	return status{in, &planev1.GetClusterStatusResponse{}, map[*planev1.StatusFinding]brief{}}
+	return status{
+		StatusInput: in, out: &planev1.GetClusterStatusResponse{},
+		briefs: map[*planev1.StatusFinding]brief{}, next: map[*planev1.StatusFinding]cmdline.Command{},
+	}
 }
 
 // Status returns the cluster's verdict, the findings behind it, and their groups.
@@ -153,9 +159,17 @@ func Status(in StatusInput) *planev1.GetClusterStatusResponse {
 }
 
 // add appends a problem. next is the command to run next, if there is one.
-func (s status) add(v planev1.ClusterVerdict, cause Cause, next, format string, args ...any) *planev1.StatusFinding {
+func (s status) add(
+	v planev1.ClusterVerdict, cause Cause, next cmdline.Command, format string, args ...any,
+) *planev1.StatusFinding {
 	f := s.note(format, args...)
-	f.Verdict, f.Cause, f.NextCommand = v, string(cause), next
+	f.Verdict, f.Cause = v, string(cause)
+	return s.suggest(f, next)
+}
+
+// suggest sets a finding's next command.
+func (s status) suggest(f *planev1.StatusFinding, next cmdline.Command) *planev1.StatusFinding {
+	f.NextCommand, s.next[f] = next.String(), next
 	return f
 }
 
@@ -189,7 +203,7 @@ func (s status) conclude() *planev1.GetClusterStatusResponse {
 			out.NextCommand = cmp.Or(out.NextCommand, f.GetNextCommand())
 		}
 	}
-	out.Groups = groupFindings(out.Findings, s.briefs, s.Topics)
+	out.Groups = groupFindings(out.Findings, s.briefs, s.next, s.Topics)
 	return out
 }
 

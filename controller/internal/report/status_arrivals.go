@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
 // UnreachedService is a service that has moved, and that neither a client nor a check has reached since.
@@ -36,12 +37,12 @@ func (s status) checkArrivals() {
 		if u.From == "" {
 			text = fmt.Sprintf("accepts only local connections, at %s, and no client has connected: run the clients "+
 				"on %s, or make the service listen on an address of that host and admit them (see docs/stores.md), "+
-				"and then run %q", u.Address, u.Node, "naradctl-plane store restart "+u.Partition)
+				"and then run %q", u.Address, u.Node, cmdline.StoreRestart.With(u.Partition))
 		}
 		if more := len(failed) - MaxNamed; more > 0 && i == MaxNamed-1 {
 			text += fmt.Sprintf(" (more moved services with this problem: %d)", more)
 		}
-		f := s.add(degraded, causeServiceUnreachable, "", "partition %s has moved to %s, but %s",
+		f := s.add(degraded, causeServiceUnreachable, cmdline.None, "partition %s has moved to %s, but %s",
 			u.Partition, u.Node, text)
 		f.Node, f.Partition = string(u.Node), u.Partition
 	}

@@ -3,12 +3,12 @@ package report
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/consensus"
 	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
 // checkBackups reports that no other host has a current backup. Only an agent's failure to store one changes the
@@ -22,11 +22,11 @@ func (s status) checkBackups() {
 	if !b.Last.IsZero() {
 		text += " (the last is " + s.Live.Now.Sub(b.Last).Round(time.Second).String() + " old)"
 	}
-	const meanwhile = `until then, copy the file of "` + nextSave + `" to another host`
+	meanwhile := fmt.Sprintf("until then, copy the file of %q to another host", nextSave)
 	remote := func(n cluster.Node) bool { return !isLocal(n.Address) }
 	switch {
 	case b.Problem != "" && !b.Unsupported:
-		f := s.add(degraded, causeBackupFailing, "", "%s: node %s cannot store it: %s; fix that, and %s",
+		f := s.add(degraded, causeBackupFailing, cmdline.None, "%s: node %s cannot store it: %s; fix that, and %s",
 			text, b.Node, b.Problem, meanwhile)
 		s.explain(f, brief{
 			follows: when(nodeDown.on(b.Node), nodeFull.on(b.Node), nodeFaulty.on(b.Node)), also: text,
@@ -46,7 +46,7 @@ func (s status) checkRestoredVoters() {
 		cause := fmt.Sprintf("the cluster had %d voting controllers before the restore, and has %d",
 			s.Recovery.Voters, s.out.Voters)
 		f := s.add(degraded, causeControllersMissing, addController(s.Cluster),
-			`%s: add the others, or run "naradctl-plane cluster snapshot accept controllers" to keep fewer`, cause)
+			"%s: add the others, or run %q to keep fewer", cause, cmdline.SnapshotAccept.With("controllers"))
 		s.explain(f, brief{explains: when(voterInactive.of("")), cause: cause})
 	}
 }
@@ -59,18 +59,18 @@ func (s status) checkForeignCaller() {
 			cause: fmt.Sprintf("this cluster is empty, and a daemon at %s expects another one here", s.ForeignCaller),
 			step:  "if the controller has started without its disk, stop it and mount that",
 		}
-		s.explain(s.add(degraded, causeControllerEmpty, "", "%s: %s; if it is lost, %s",
+		s.explain(s.add(degraded, causeControllerEmpty, cmdline.None, "%s: %s; if it is lost, %s",
 			b.cause, b.step, cluster.RestoreAdvice), b)
 	}
 }
 
 // setupCommand returns the command that runs setup on nodes. It names nodes after their SSH destinations.
-func setupCommand(nodes []cluster.Node) string {
+func setupCommand(nodes []cluster.Node) cmdline.Command {
 	var names []string
 	for _, n := range nodes {
 		names = append(names, string(n.ID))
 	}
-	return "naradctl-plane setup " + strings.Join(names, " ")
+	return cmdline.Setup.WithAll(names)
 }
 
 // restoreHint returns a suffix for the "no leader" finding of a cluster from setup.
@@ -82,11 +82,12 @@ func (s status) restoreHint() string {
 	case len(s.Nodes) == 0 || len(s.Nodes) > maxListed:
 		return "; if their disks are lost, " + cluster.RestoreAdvice
 	}
-	return `; if their disks are lost, run "` + setupCommand(s.Nodes) + ` --restore", without any host that is gone`
+	return fmt.Sprintf("; if their disks are lost, run %q, without any host that is gone",
+		setupCommand(s.Nodes).With("--restore"))
 }
 
 // addControllerBySetup returns the command that adds a controller on a node that has none, or else on a new host.
-func addControllerBySetup(c *snapshot.Cluster) string {
+func addControllerBySetup(c *snapshot.Cluster) cmdline.Command {
 	hasController := func(n cluster.Node) bool {
 		return slices.ContainsFunc(c.Consensus.Members, func(m consensus.MemberStatus) bool {
 			return m.Name == string(n.Voter)
@@ -98,7 +99,7 @@ func addControllerBySetup(c *snapshot.Cluster) string {
 	if i := slices.IndexFunc(up, func(n cluster.Node) bool { return !hasController(n) }); i >= 0 {
 		spare = up[i]
 	}
-	return setupCommand(append(hosts, spare)) + " --controllers " + string(spare.ID)
+	return setupCommand(append(hosts, spare)).With("--controllers", spare.ID)
 }
 
 // rejoinAdvice says how a removed controller with an empty directory joins again.

@@ -6,10 +6,11 @@ import (
 
 	"github.com/naradctl/naradctl-plane/controller/internal/liveness"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/reporttext"
 )
 
-const nextRenewCA = "naradctl-plane tls init --renew"
+var nextRenewCA = cmdline.TLSInit.With("--renew")
 
 // checkCertificates reports certificates that have expired or expire soon. A CA is reported once, for all daemons that
 // have loaded it.
@@ -41,8 +42,8 @@ func (s status) checkCertificates() {
 		next, remedy := nextRenewCA, "renew it, replace the tls.ca file of every daemon and client, and restart the "+
 			"daemons one at a time"
 		if i.Intermediate {
-			next, remedy = "", "have its issuer renew it, and replace it in the tls.cert files, which are reloaded, "+
-				"and in any tls.ca file, which needs a restart"
+			next, remedy = cmdline.None, "have its issuer renew it, and replace it in the tls.cert files, which are "+
+				"reloaded, and in any tls.ca file, which needs a restart"
 		}
 		s.add(degraded, causeCAExpiry, next, "%s %s, and with it the certificates of %s: %s",
 			i, reporttext.ExpiryText(i.Expires, now), strings.Join(names, ", "), remedy)

@@ -10,6 +10,7 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus"
 	"github.com/naradctl/naradctl-plane/controller/internal/liveness"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -18,7 +19,7 @@ func (s status) checkControllers() {
 	st := s.Consensus
 	for _, m := range st.Members {
 		for _, problem := range s.ControllerProblems[m.ID] {
-			s.explain(s.add(degraded, causeControllerUnhealthy, "", "controller %s: %s", m.Name, problem),
+			s.explain(s.add(degraded, causeControllerUnhealthy, cmdline.None, "controller %s: %s", m.Name, problem),
 				brief{follows: s.onHostOf(m, nodeFull, nodeFaulty)})
 		}
 		if m.Role == consensus.Learner {
@@ -30,7 +31,7 @@ func (s status) checkControllers() {
 	if !s.Leading {
 		return
 	}
-	active, restoreQuorum := 0, ""
+	active, restoreQuorum := 0, cmdline.None
 	for _, m := range st.Members {
 		switch {
 		case m.Role == consensus.Learner:
@@ -43,11 +44,11 @@ func (s status) checkControllers() {
 		case m.Active || m.ID == st.Self:
 			active++
 		default:
-			restoreQuorum = s.explain(s.addInactiveVoter(m), s.inactiveVoterBrief(m)).GetNextCommand()
+			restoreQuorum = s.next[s.explain(s.addInactiveVoter(m), s.inactiveVoterBrief(m))]
 		}
 	}
 	for _, text := range st.Trouble {
-		s.add(degraded, causeEtcdUnhealthy, "", "%s", text)
+		s.add(degraded, causeEtcdUnhealthy, cmdline.None, "%s", text)
 	}
 	// A single voter is a deliberate choice. Several voters of which none may fail are not.
 	voters := int(s.out.Voters)
@@ -81,7 +82,7 @@ func (s status) inactiveVoterBrief(m consensus.MemberStatus) brief {
 func (s status) addInactiveVoter(m consensus.MemberStatus) *planev1.StatusFinding {
 	contact := s.Live.Contacts[liveness.Daemon{Controller: cluster.ControllerName(m.Name), Address: m.Address}]
 	if contact.Obstacle != "" {
-		return s.add(degraded, causeControllerUnhealthy, "", "controller %s at %s cannot take part: %s",
+		return s.add(degraded, causeControllerUnhealthy, cmdline.None, "controller %s at %s cannot take part: %s",
 			m.Name, m.Address, contact.Obstacle)
 	}
 	if !contact.Responding(s.Live.Now) {
@@ -116,11 +117,11 @@ func (s status) addNoLeader() {
 	next := controlControllers("start", inactiveVoters(s.Consensus)...)
 	remedy := "a quorum of controllers must be up and connected"
 	if s.Consensus.Keeper != "" {
-		next, remedy = "", "they need "+s.Consensus.Keeper
+		next, remedy = cmdline.None, "they need "+s.Consensus.Keeper
 	}
 	detail := NoLeaderDetail(s.Consensus)
 	b := brief{cause: "nothing can change or move: the controllers have no leader" + detail}
-	if next == "" {
+	if next == cmdline.None {
 		b.step = "wait for the election, and check the network between the controllers"
 	}
 	if s.Consensus.Keeper != "" {

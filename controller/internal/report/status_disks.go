@@ -14,14 +14,15 @@ import (
 	"github.com/naradctl/naradctl-plane/controller/internal/liveness"
 	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	"github.com/naradctl/naradctl-plane/planner"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-const freeSpaceRemedy = "delete other files, add disks or nodes, or shorten a retention " +
-	"(naradctl-plane topic update TOPIC --retention DURATION)"
+var freeSpaceRemedy = "delete other files, add disks or nodes, or shorten a retention (" +
+	cmdline.ShortenRetention("TOPIC").String() + ")"
 
 const freeInodesRemedy = "delete files that you do not need, however small they are"
 
@@ -44,19 +45,21 @@ func (s status) checkDisks(n cluster.Node) {
 			f := s.add(degraded, causeDiskHigh, mostFiles(n, d.GetPath()),
 				"%s (high_disk_percent=%d): it receives no partitions; %s",
 				cause, s.Settings.HighDiskPercent, freeInodesRemedy)
-			s.explain(f, s.diskBrief(n, k, cause, f.GetNextCommand())).Node = string(n.ID)
+			s.explain(f, s.diskBrief(n, k, cause, s.next[f])).Node = string(n.ID)
 		}
 		if d.GetSlowSync() != nil {
 			f := s.note("warning: node %s is slow: a synced write takes %.1fs; it receives partitions only if no "+
 				"other node can; check the device and its load, and decommission the node if it stays slow",
 				disk.DiskName(), d.GetSlowSync().AsDuration().Seconds())
-			f.Node, f.NextCommand = string(n.ID), fmt.Sprintf("naradctl-plane cluster decommission %s --dry-run", n.ID)
+			s.suggest(f, cmdline.Decommission.With(n.ID, "--dry-run")).Node = string(n.ID)
 		}
 	}
 }
 
 // fullDiskRemedy says what is being done about one of a node's disks, and returns the command to run next.
-func fullDiskRemedy(c *snapshot.Cluster, n cluster.Node, path string, d *planev1.Disk) (text, next string) {
+func fullDiskRemedy(
+	c *snapshot.Cluster, n cluster.Node, path string, d *planev1.Disk,
+) (text string, next cmdline.Command) {
 	withoutOldCopies := &planev1.Disk{
 		TotalBytes: d.GetTotalBytes(), FreeBytes: d.GetFreeBytes() + d.GetReclaimableBytes(),
 	}
@@ -67,13 +70,13 @@ func fullDiskRemedy(c *snapshot.Cluster, n cluster.Node, path string, d *planev1
 	case n.Draining && c.Settings.RebalancePaused:
 		return "its drain frees the disk, but rebalancing is paused", nextResume
 	case n.Draining:
-		return "its drain frees the disk", ""
+		return "its drain frees the disk", cmdline.None
 	case k >= 0:
 		return reliefText(c, c.Plan.Relief[k])
 	case !isHigh(c, d):
 		return belowMarkRemedy(c, n, d)
 	case !isHigh(c, withoutOldCopies):
-		return "it is deleting old copies of moved partitions", ""
+		return "it is deleting old copies of moved partitions", cmdline.None
 	case c.Live.Silent(n.ID) || c.Live.Unreachable(n) || c.Live.Sessions[n.ID].DiskFailing():
 		return "it sheds partitions once it is reachable and its disk works", largestFiles(n, d)
 	}
@@ -106,7 +109,7 @@ func holdsOtherData(c *snapshot.Cluster, n cluster.Node, d *planev1.Disk) bool {
 }
 
 // spaceCommand returns the command for a disk that no move can relieve. Another node helps only if partitions fill it.
-func spaceCommand(c *snapshot.Cluster, n cluster.Node, d *planev1.Disk, topic cluster.Topic) string {
+func spaceCommand(c *snapshot.Cluster, n cluster.Node, d *planev1.Disk, topic cluster.Topic) cmdline.Command {
 	if holdsOtherData(c, n, d) {
 		return largestFiles(n, d)
 	}
@@ -126,7 +129,7 @@ func reliefDisk(c *snapshot.Cluster, r planner.Relief) (cluster.Node, *planev1.D
 
 // refusalRemedy is fullDiskRemedy for a node that reports disk_full. That concerns its first disk above the high mark,
 // or else its data disk.
-func refusalRemedy(c *snapshot.Cluster, n cluster.Node) (text, next string) {
+func refusalRemedy(c *snapshot.Cluster, n cluster.Node) (text string, next cmdline.Command) {
 	disks := c.Live.Sessions[n.ID].Disks()
 	k := slices.IndexFunc(disks, func(d *planev1.Disk) bool { return isHigh(c, d) })
 	if k > 0 {
@@ -145,7 +148,7 @@ const lowestAdvisedMark = 50
 
 // belowMarkRemedy is for a node that lacks space although its disk is below the high mark, because of min_disk_free or
 // a quota. It suggests a lower mark only if all other disks have space below it.
-func belowMarkRemedy(c *snapshot.Cluster, n cluster.Node, d *planev1.Disk) (text, next string) {
+func belowMarkRemedy(c *snapshot.Cluster, n cluster.Node, d *planev1.Disk) (text string, next cmdline.Command) {
 	text = fmt.Sprintf("it receives no partitions, and sheds them only above high_disk_percent=%d; "+
 		"lower that setting or agent.min_disk_free, %s", c.Settings.HighDiskPercent, freeSpaceRemedy)
 	lowered := planner.Limits{HighDiskPercent: int(math.Ceil(liveness.UsedPercent(d))) - 1}
@@ -156,11 +159,11 @@ func belowMarkRemedy(c *snapshot.Cluster, n cluster.Node, d *planev1.Disk) (text
 		slices.ContainsFunc(c.Nodes, tooFull) {
 		return text, spaceCommand(c, n, d, cluster.Topic{})
 	}
-	return text, fmt.Sprintf("naradctl-plane cluster settings set high_disk_percent=%d", lowered.HighDiskPercent)
+	return text, cmdline.SettingsSet.With(fmt.Sprintf("high_disk_percent=%d", lowered.HighDiskPercent))
 }
 
 // noSpaceRemedy is for a full disk whose partitions fit on no other node.
-func noSpaceRemedy(c *snapshot.Cluster, r planner.Relief, low int) (why, next string) {
+func noSpaceRemedy(c *snapshot.Cluster, r planner.Relief, low int) (why string, next cmdline.Command) {
 	topic := c.Topics[r.Smallest.Topic]
 	n, d := reliefDisk(c, r)
 	why = fmt.Sprintf("no partition fits on an eligible node within %d %% (the smallest, %s, has %s); ",
@@ -175,7 +178,7 @@ func noSpaceRemedy(c *snapshot.Cluster, r planner.Relief, low int) (why, next st
 		return why, addAgent(c, topic)
 	}
 	return why + ", or shorten the retention",
-		fmt.Sprintf("naradctl-plane topic update %s --retention DURATION", topic.Name)
+		cmdline.ShortenRetention(topic.Name)
 }
 
 // smallestCapacity returns the disk size of the smallest node.
@@ -196,7 +199,7 @@ func smallestCapacity(c *snapshot.Cluster) cluster.Bytes {
 }
 
 // reliefText describes the relief of a disk, and returns the command that advances it, if it needs one.
-func reliefText(c *snapshot.Cluster, r planner.Relief) (text, next string) {
+func reliefText(c *snapshot.Cluster, r planner.Relief) (text string, next cmdline.Command) {
 	var parts []string
 	add := func(format string, args ...any) { parts = append(parts, fmt.Sprintf(format, args...)) }
 	low := planner.LimitsOf(c.Settings).LowDiskPercent()
@@ -220,13 +223,13 @@ func reliefText(c *snapshot.Cluster, r planner.Relief) (text, next string) {
 	}
 	if m := r.Manual; m != nil {
 		add("moving %s (%s) to %s would help", c.Name(m.Partition), size(m.Bytes), m.To)
-		next = fmt.Sprintf("naradctl-plane cluster move start %s --to %s", c.Name(m.Partition), m.To)
+		next = cmdline.MoveStart.With(c.Name(m.Partition), "--to", m.To)
 	}
 	return cmp.Or(strings.Join(parts, "; "), "it sheds partitions once other disks are relieved"), next
 }
 
 // whyNotRelieved explains the cause of a disk's remaining excess.
-func whyNotRelieved(c *snapshot.Cluster, r planner.Relief, low int) (why, next string) {
+func whyNotRelieved(c *snapshot.Cluster, r planner.Relief, low int) (why string, next cmdline.Command) {
 	n, d := reliefDisk(c, r)
 	olderAgent := len(c.Live.Sessions[r.Node].Report.GetDisks()) == 0
 	switch r.Cause {
@@ -251,7 +254,7 @@ func whyNotRelieved(c *snapshot.Cluster, r planner.Relief, low int) (why, next s
 }
 
 // reliefNote describes a disk's relief in a plan or an explanation.
-func reliefNote(c *snapshot.Cluster, r planner.Relief) (note, next string) {
+func reliefNote(c *snapshot.Cluster, r planner.Relief) (note string, next cmdline.Command) {
 	text, next := reliefText(c, r)
 	return fmt.Sprintf("node %s is %d %% full (high_disk_percent=%d): %s",
 		r.DiskName(), r.Percent(), c.Settings.HighDiskPercent, text), next
@@ -265,7 +268,7 @@ func explainRelief(c *snapshot.Cluster, why planner.Explanation, e *planev1.Expl
 	note, next := reliefNote(c, *why.Relief)
 	e.Reasons = append(e.Reasons, note)
 	if why.Relief.Manual != nil && why.Move == nil || why.Placement == planner.Stuck && why.Cause == why.Relief.Cause {
-		e.NextCommand = next
+		e.NextCommand = next.String()
 	}
 }
 

@@ -49,7 +49,7 @@ func (s status) checkCutovers() {
 	for _, b := range ready[:min(len(ready), MaxNamed)] {
 		name := s.Name(*b.Partition)
 		finding := s.progress("partition %s is ready to cut over from %s to %s", name, b.Move.Owner, b.Move.Target)
-		finding.NextCommand = reporttext.CutoverCommand(name)
+		s.suggest(finding, reporttext.CutoverCommand(name))
 	}
 	if more := len(ready) - MaxNamed; more > 0 {
 		s.progress("%s ready to cut over", english.Plural(more, "more move is", "more moves are"))
@@ -77,7 +77,7 @@ func (s status) checkDrains() {
 			// The leader cannot tell whether these copies are deleted automatically or need an operator, so suggest the
 			// command that asks the node.
 			draining.Text += " and waits for its quarantined copies to be deleted"
-			draining.NextCommand = "naradctl-plane cluster partition copies --from " + string(n.ID)
+			s.suggest(draining, copiesCommand(n.ID))
 		} else {
 			s.explain(draining, brief{follows: when(movesBlocked.on(n.ID)), covered: true})
 		}
@@ -103,8 +103,9 @@ func (s status) checkEvacuation(n cluster.Node) {
 	}
 	switch blockers := drain.Blockers(s.Cluster, n); {
 	case len(blockers) == 0:
-		s.note("node %s is evacuated and safe to stop; when its maintenance ends, it takes back %s",
-			n.ID, partitions(holding.Away)).NextCommand = endMaintenanceCommand(n.ID)
+		f := s.note("node %s is evacuated and safe to stop; when its maintenance ends, it takes back %s",
+			n.ID, partitions(holding.Away))
+		s.suggest(f, endMaintenanceCommand(n.ID))
 	case n.Status == cluster.NodeAlive || holding.Owned > 0:
 		s.explain(s.progress("node %s is being evacuated, and is not safe to stop yet", n.ID),
 			brief{follows: when(movesBlocked.on(n.ID))})
@@ -162,7 +163,7 @@ func (s status) blockerBrief(blocker drain.Blocker, f *planev1.StatusFinding) (b
 	case a != nil:
 		b.follows = when(nodeDown.on(a.Owner), nodeDown.on(a.Target), startFailed.at(a.Partition),
 			nodeFaulty.on(a.Owner), nodeFaulty.on(a.Target))
-		if reportedMoveRemedy(s.Cluster, *a).Action == cluster.FreeSpace && listsFiles(f.GetNextCommand()) {
+		if reportedMoveRemedy(s.Cluster, *a).Action == cluster.FreeSpace && listsFiles(s.next[f]) {
 			b.follows = append(b.follows, nodeFull.on(a.Target))
 		}
 	case blocker.Unplaced != nil:

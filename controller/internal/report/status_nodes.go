@@ -9,6 +9,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/controller/internal/liveness"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -93,8 +94,8 @@ func (s status) addLostServices(n cluster.Node) {
 }
 
 // ReplaceCommand returns the command that replaces a lost partition with a restored backup.
-func ReplaceCommand(partition string) string {
-	return "naradctl-plane store replace " + partition + " --node NODE --dir DIRECTORY"
+func ReplaceCommand(partition string) cmdline.Command {
+	return cmdline.StoreReplace.With(partition, "--node", "NODE", "--dir", "DIRECTORY")
 }
 
 // checkRestore reports partitions whose owner is unconfirmed after a restore.
@@ -124,7 +125,8 @@ func (s status) checkRestore() {
 		b.step, b.manual = "start any agent that joined after the backup, because it may have a newer copy", true
 		next = s.adoptCommand(first)
 		unheard = "none; first start any agent that joined after the backup, because it may have a newer copy " +
-			`(access control refuses it until you run "naradctl-plane cluster access admit NODE --host HOST")`
+			`(access control refuses it until you run "` + cmdline.AccessAdmit.With("NODE", "--host", "HOST").String() +
+			`")`
 		if s.NewestCopies[first] == "" {
 			unheard += "; no node has reported a copy of it, so if its topic was deleted, delete it again"
 		}
@@ -150,7 +152,7 @@ func (s status) checkSalvage() {
 				"only %s has the last records of %s that moved off it", n.ID, partitions(k))})
 		default:
 			f := s.progress("node %s is salvaging %s from quarantine", n.ID, english.Plural(k, "copy", "copies"))
-			f.NextCommand = copiesCommand(n.ID)
+			s.suggest(f, copiesCommand(n.ID))
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
 // MissingCopy names the node that served an unconfirmed partition last, but has not reported that copy as usable.
@@ -60,7 +61,8 @@ func (s status) lacksLastCopy(p cluster.PartitionID) bool {
 	if missing.TopicRemoved {
 		return s.Topics[p.Topic].Store != "" || s.NewestCopies[p] != ""
 	}
-	return ok && startUnclaimedAgents(s.Cluster) == "" // otherwise the partition may have moved on to such a node
+	// The partition may have moved on to a node that has not reported.
+	return ok && startUnclaimedAgents(s.Cluster) == cmdline.None
 }
 
 // checkMissingCopies reports the first such partition of a removed topic, and the first of another topic.
@@ -90,10 +92,10 @@ func (s status) checkMissingCopies() {
 		if topic.Store != "" {
 			keep = ReplaceCommand(s.Name(p))
 		}
-		f := s.add(degraded, causeUnconfirmed, "naradctl-plane topic delete "+topic.Name, "partition %s%s is "+
+		f := s.add(degraded, causeUnconfirmed, cmdline.TopicDelete.With(topic.Name), "partition %s%s is "+
 			"unconfirmed after the restore: its topic was deleted or released after the backup, when %s served it; "+
-			`delete the topic again, or keep it with %q (see "naradctl-plane cluster partition copies")`,
-			s.Name(p), andOthers(list), s.MissingCopies[p].Node, keep)
+			"delete the topic again, or keep it with %q (see %q)", s.Name(p), andOthers(list), s.MissingCopies[p].Node,
+			keep, cmdline.PartitionCopies)
 		b := s.unconfirmedBrief(list, fmt.Sprintf("the restore has brought back the topic %s, which was deleted or "+
 			"released after the backup", topic.Name))
 		b.step = "decide whether to delete the topic again"

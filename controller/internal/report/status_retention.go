@@ -7,6 +7,7 @@ import (
 	"github.com/dustin/go-humanize/english"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -25,7 +26,9 @@ func (s status) checkClock(n cluster.Node, r *planev1.HeartbeatRequest) {
 	f.Node = string(n.ID)
 }
 
-func synchronizeClock(n cluster.Node) string { return onHost(n.Address, "timedatectl set-ntp true") }
+func synchronizeClock(n cluster.Node) cmdline.Command {
+	return onHost(n.Address, cmdline.New("timedatectl", "set-ntp", "true"))
+}
 
 // checkRetention reports a node that expires records although it cannot confirm their retention.
 func (s status) checkRetention(n cluster.Node, r *planev1.HeartbeatRequest) {
@@ -44,7 +47,7 @@ func (s status) checkRetention(n cluster.Node, r *planev1.HeartbeatRequest) {
 	cause := fmt.Sprintf("node %s's disk is nearly full, so it expires records of %s by the last retention that it "+
 		"had confirmed", n.ID, english.Plural(count, "topic", ""))
 	f := s.add(degraded, causeRetentionUnconfirmed, next, "%s: %s", cause, remedy)
-	s.explain(f, brief{follows: when(sameCommand.of(next)), cause: cause}).Node = string(n.ID)
+	s.explain(f, brief{follows: when(sameCommand.of(next.String())), cause: cause}).Node = string(n.ID)
 }
 
 // checkSuspendedRetention explains why records outlive their retention after a restore.

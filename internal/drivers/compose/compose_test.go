@@ -15,6 +15,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"go.yaml.in/yaml/v3"
 
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/drivers/compose/engine"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
@@ -109,7 +110,7 @@ func TestI2NothingWritableStaysBehind(t *testing.T) {
 				i.Config.Volumes = map[string]any{"/v/": nil}
 				s.images = map[string]engine.Image{"i": i}
 			}
-			s.checkMounts("convert")
+			s.checkMounts(cmdline.New("convert"))
 			got := strings.Join(s.plan.Blockers, "; ")
 			if !strings.Contains(got, test.blocker) || test.blocker == "" && got != "" {
 				t.Errorf("blockers: %q, want %q", got, test.blocker)

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/drivers/contract"
 	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
 )
@@ -32,7 +33,7 @@ func (d *Driver) CheckAdoption(ctx context.Context, part driver.Partition) ([]st
 // Details returns the command that shows the project's log.
 func (*Driver) Details(p driver.Partition) (version, log string) {
 	if recorded, err := readState(p.Directory); err == nil && recorded.Project != "" {
-		log = hostcmd.Join("docker", "compose", "--project-name", recorded.Project, "logs")
+		log = cmdline.New("docker", "compose", "--project-name", recorded.Project, "logs").String()
 	}
 	return "Compose", log
 }

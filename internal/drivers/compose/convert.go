@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/internal/drivers/compose/engine"
 	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
@@ -314,12 +315,12 @@ func (s service) mountAt(target string) serviceMount {
 	return serviceMount{}
 }
 
-func (d *Driver) convertCommand(dir string) string {
-	args := []string{"naradctl-plane", "store", "convert", dir}
+func (d *Driver) convertCommand(dir string) cmdline.Command {
+	convert := cmdline.StoreConvert.With(dir)
 	if d.socket != "" {
-		args = append(args, "--socket", d.socket)
+		convert = convert.With("--socket", d.socket)
 	}
-	return hostcmd.Root(args...)
+	return hostcmd.AsRoot(convert)
 }
 
 // MakeMovable implements contract.Containers.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/drivers/compose/engine"
 	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
 	"github.com/naradctl/naradctl-plane/internal/listen"
@@ -86,9 +87,9 @@ func (d *Driver) has(ctx context.Context, ref string, want image) (bool, error) 
 }
 
 // transferCommand returns the command that copies an image from the source to this host.
-func (d *Driver) transferCommand(from spec, want image) string {
-	return hostcmd.Join("ssh", from.Host, "sudo", from.Program, "save", want.Ref) + " | " +
-		hostcmd.Join("ssh", d.host, "sudo", d.engine.Program(), "load")
+func (d *Driver) transferCommand(from spec, want image) cmdline.Command {
+	return cmdline.Pipe(cmdline.New("sudo", from.Program, "save", want.Ref).On(from.Host),
+		cmdline.New("sudo", d.engine.Program(), "load").On(d.host))
 }
 
 // Provision implements contract.Containers. It pulls the missing images by their digests.

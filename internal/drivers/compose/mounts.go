@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/drivers/compose/engine"
 	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
 	"github.com/naradctl/naradctl-plane/internal/listen"
@@ -23,7 +24,7 @@ const volumesReason = "its volumes are outside its directory"
 // at the containers as well as the files, because either may have a mount that the other lacks.
 //
 // Invariant I2.
-func (s *survey) checkMounts(convert string) {
+func (s *survey) checkMounts(convert cmdline.Command) {
 	convertible := len(linkedVolumes(s.workDir()))+len(s.volumes) > 0
 	volume := func(service string, r resource) {
 		if problem := r.unconvertible(); problem != "" {

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/drivers/compose/engine"
-	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 	"github.com/naradctl/naradctl-plane/internal/listen"
 )
@@ -246,6 +246,6 @@ func (s *survey) describe() {
 			strings.Join(s.spec.Networks, ", "))
 	}
 	if len(s.spec.Paths) > 0 {
-		s.note("it will use the new host's own %s", hostcmd.Join(s.spec.Paths...))
+		s.note("it will use the new host's own %s", cmdline.New(s.spec.Paths...))
 	}
 }

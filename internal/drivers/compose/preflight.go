@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/drivers/compose/engine"
 	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
@@ -25,7 +26,7 @@ func (d *Driver) Preflight(ctx context.Context, p driver.Partition, offer driver
 	}
 	block := func(format string, args ...any) { plan.Blockers = append(plan.Blockers, fmt.Sprintf(format, args...)) }
 	if p.Directory != from.Directory {
-		block("a Compose project keeps its path: move it with --dir %s", hostcmd.Join(from.Directory))
+		block("a Compose project keeps its path: move it with --dir %s", cmdline.New(from.Directory))
 	}
 	_, programErr := d.findProgram(ctx)
 	all, engineErr := d.engine.Containers(ctx)

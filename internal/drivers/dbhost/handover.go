@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
 )
 
@@ -17,13 +18,13 @@ import (
 type Successor struct {
 	Unit string
 	// Setup are the commands that create or configure it.
-	Setup []string
+	Setup []cmdline.Command
 	// Enabled means that the unit starts at boot once Setup has run, without "systemctl enable".
 	Enabled bool
 	// Guard is a command that fails unless Setup has run. If it is empty, the unit must have been enabled.
-	Guard string
+	Guard cmdline.Command
 	// Cleanup are the commands that follow the restart under the unit.
-	Cleanup []string
+	Cleanup []cmdline.Command
 }
 
 // OwnUnit returns the unit that exists to run a server, unless the agent has created it.
@@ -84,15 +85,16 @@ func (s Server) NewUnit(product string, socketDirs []string) Successor {
 		"RequiresMountsFor=" + hostcmd.UnitWord(s.Dir), "[Service]", "User=" + hostcmd.UnitWord(s.Account.Name)}
 	for _, dir := range socketDirs {
 		// The server's user chooses these paths, so an existing directory must keep its owner.
-		if dir = filepath.Clean(dir); inRun(dir) && hostcmd.IsPlain(dir) && s.Account.CanWrite(dir) {
+		if dir = filepath.Clean(dir); inRun(dir) && cmdline.IsPlain(dir) && s.Account.CanWrite(dir) {
 			lines = append(lines, "ExecStartPre=-+"+exec("/bin/sh", "-c",
-				"test -e "+dir+" || "+hostcmd.Join("install", "-d", "-o", s.Account.Name, dir)))
+				"test -e "+dir+" || "+cmdline.New("install", "-d", "-o", s.Account.Name, dir).String()))
 		}
 	}
 	lines = append(lines, "ExecStart="+exec(s.Command...), "Restart=on-failure", "KillMode=mixed",
 		fmt.Sprintf("KillSignal=%d", s.StopSignal), "TimeoutStopSec=1h", "OOMPolicy=continue", "LimitNOFILE=65535",
 		"[Install]", "WantedBy=multi-user.target")
-	return Successor{Unit: unit, Setup: []string{hostcmd.WriteFile(filepath.Join(hostcmd.UnitDir, unit), lines...)}}
+	write := hostcmd.WriteFile(filepath.Join(hostcmd.UnitDir, unit), lines...)
+	return Successor{Unit: unit, Setup: []cmdline.Command{write}}
 }
 
 // HandOver returns the steps that put a released server, whose process is p, under its successor. If restart is false,
@@ -100,7 +102,7 @@ func (s Server) NewUnit(product string, socketDirs []string) Successor {
 func (h Host) HandOver(s Server, p Process, next Successor, restart bool) []hostcmd.Step {
 	if !h.Systemd {
 		return []hostcmd.Step{{Reason: fmt.Sprintf("nothing starts the server at boot: have user %s run %s",
-			s.Account.Name, hostcmd.Join(s.Command...))}}
+			s.Account.Name, cmdline.New(s.Command...))}}
 	}
 	groups, _ := os.ReadFile(p.path("cgroup")) // a process that has exited has none
 	return s.handOver(next, restart && strings.Contains(string(groups), "/"+s.unit()+"\n"))
@@ -112,7 +114,7 @@ func (next Successor) Prepare() hostcmd.Step {
 	if !next.Enabled {
 		commands = append(commands, hostcmd.Root("systemctl", "enable", next.Unit))
 	}
-	return hostcmd.Step{Reason: "to start the server at boot, as " + next.Unit, Command: hostcmd.Chain(commands...)}
+	return hostcmd.Step{Reason: "to start the server at boot, as " + next.Unit, Command: cmdline.All(commands...)}
 }
 
 func (s Server) handOver(next Successor, restart bool) []hostcmd.Step {
@@ -121,14 +123,14 @@ func (s Server) handOver(next Successor, restart bool) []hostcmd.Step {
 	}
 	// The server is not stopped unless the first step has succeeded. A pattern, unlike a name, may match no unit, as
 	// after a reboot.
-	commands := append([]string{
-		cmp.Or(next.Guard, hostcmd.Join("test", "-L", hostcmd.UnitDir+"/multi-user.target.wants/"+next.Unit)),
+	commands := append([]cmdline.Command{
+		cmp.Or(next.Guard, cmdline.New("test", "-L", hostcmd.UnitDir+"/multi-user.target.wants/"+next.Unit)),
 		hostcmd.Root("systemctl", "stop", strings.TrimSuffix(s.unit(), "service")+"*"),
 		hostcmd.Root("systemctl", "start", next.Unit),
 	}, next.Cleanup...)
 	return []hostcmd.Step{next.Prepare(), {
 		Reason:  "then, to run it under that unit before the next boot",
 		Effect:  "restarts the server, which disconnects its clients",
-		Command: hostcmd.Chain(commands...),
+		Command: cmdline.All(commands...),
 	}}
 }

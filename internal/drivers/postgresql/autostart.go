@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
 	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
 )
@@ -28,21 +29,21 @@ func (c debianCluster) startsAutomatically() bool {
 }
 
 // setStart returns the command that writes a mode to start.conf, and keeps its comments.
-func (c debianCluster) setStart(mode string) string {
+func (c debianCluster) setStart(mode string) cmdline.Command {
 	path := filepath.Join(c.confDir, startFile)
 	if !dbhost.Exists(path) {
-		return hostcmd.Join("echo", mode) + " | " + hostcmd.As(c.owner.Name, "tee", path)
+		return cmdline.Pipe(cmdline.New("echo", mode), hostcmd.As(c.owner.Name, "tee", path))
 	}
 	return hostcmd.As(c.owner.Name, "sed", "-Ei", "s/^[[:space:]]*[a-z]+/"+mode+"/", path)
 }
 
 // successor returns the cluster's unit as that of a released server. It is enabled only if postgresql.service is not,
 // because pg_upgradecluster retires a cluster through start.conf alone.
-func (c debianCluster) successor(ctx context.Context, setup ...string) dbhost.Successor {
+func (c debianCluster) successor(ctx context.Context, setup ...cmdline.Command) dbhost.Successor {
 	return dbhost.Successor{
 		Unit: c.unit(), Setup: append(setup, c.setStart("auto")),
 		Enabled: hostcmd.UnitProperty(ctx, metaUnit, "UnitFileState") == "enabled",
-		Guard:   hostcmd.Join("test", "-L", "/run/systemd/generator/"+metaUnit+".wants/"+c.unit()),
+		Guard:   cmdline.New("test", "-L", "/run/systemd/generator/"+metaUnit+".wants/"+c.unit()),
 	}
 }
 
@@ -59,7 +60,7 @@ func disableAutostart(ctx context.Context, clusters []debianCluster, dir string)
 		if c.startsAutomatically() {
 			steps = append(steps, hostcmd.Step{
 				Reason:  "Debian starts the cluster " + c.String() + " at boot, but only the agent may start it",
-				Command: hostcmd.Chain(c.setStart("manual"), hostcmd.Root("systemctl", "daemon-reload")),
+				Command: cmdline.All(c.setStart("manual"), hostcmd.Root("systemctl", "daemon-reload")),
 			})
 		}
 		if hostcmd.UnitProperty(ctx, c.unit(), "UnitFileState") == "enabled" {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
@@ -24,8 +25,8 @@ func TestAutostartIsDisabledAndRestored(t *testing.T) {
 			must.OK(t, os.WriteFile(filepath.Join(conf, startFile), []byte(start), 0o600))
 		}
 		clusters := debianClusters(root)
-		run := func(command string) {
-			must.OK(t, exec.Command("sh", "-c", asOwner.ReplaceAllString(command, "")).Run())
+		run := func(command cmdline.Command) {
+			must.OK(t, exec.Command("sh", "-c", asOwner.ReplaceAllString(command.String(), "")).Run())
 		}
 		steps := disableAutostart(t.Context(), clusters, "/srv/db")
 		if other := disableAutostart(t.Context(), clusters, "/srv/other"); len(steps) != 1 || other != nil {

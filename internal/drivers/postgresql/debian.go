@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
 	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
 )
@@ -88,9 +89,10 @@ func (d *Driver) vacate(
 			continue
 		}
 		steps = append(steps, hostcmd.Step{
-			Reason:  fmt.Sprintf("Debian's empty cluster %s (port %d, %s) is in the way", c, c.port, c.dataDir),
-			Command: hostcmd.Chain(guard, hostcmd.Root("pg_dropcluster", "--stop", c.version, c.name)),
-			Effect:  "stops that cluster and deletes it, with its configuration and anything stored in it from now on",
+			Reason: fmt.Sprintf("Debian's empty cluster %s (port %d, %s) is in the way", c, c.port, c.dataDir),
+			Command: cmdline.All(guard, hostcmd.Root("pg_dropcluster", "--stop", c.version, c.name).
+				Having(cmdline.LosesData)),
+			Effect: "stops that cluster and deletes it, with its configuration and anything stored in it from now on",
 		})
 	}
 	return steps
@@ -98,7 +100,7 @@ func (d *Driver) vacate(
 
 // sameCluster returns a command that fails once another cluster is in a directory: an operator may repeat a drop after
 // the data has moved there. The system identifier would not do, because hosts that were cloned from an image share it.
-func sameCluster(dir string) (string, error) {
+func sameCluster(dir string) (cmdline.Command, error) {
 	var st unix.Stat_t
 	file := filepath.Join(dir, "PG_VERSION")
 	err := unix.Lstat(file, &st)

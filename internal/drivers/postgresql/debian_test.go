@@ -76,10 +76,10 @@ func TestTheGuardOfADropFailsForACopyOfTheSameCluster(t *testing.T) {
 	guard, err := sameCluster(dir)
 	run := func(line string) error { return exec.Command("sh", "-c", strings.TrimPrefix(line, "sudo ")).Run() }
 	replace := fmt.Sprintf("cp -a %s %[1]s.new && mv %[1]s.new %[1]s", version)
-	if err := errors.Join(err, run(guard), run(replace)); err != nil {
+	if err := errors.Join(err, run(guard.String()), run(replace)); err != nil {
 		t.Fatal(err)
 	}
-	if run(guard) == nil {
+	if run(guard.String()) == nil {
 		t.Errorf("%q succeeds for a copy", guard)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
 	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
@@ -102,7 +103,7 @@ func (s *server) successor(ctx context.Context, service dbhost.Server) (dbhost.S
 	version := fmt.Sprint(s.number("server_version_num") / 10000)
 	const withoutOptions = 3
 	fits := len(service.Command) == withoutOptions && s.Bin == "/usr/lib/postgresql/"+version+"/bin" &&
-		hostcmd.IsPlain(service.Dir) && dbhost.Exists("/usr/bin/pg_conftool")
+		cmdline.IsPlain(service.Dir) && dbhost.Exists("/usr/bin/pg_conftool")
 	for _, path := range s.configFiles() {
 		text, err := s.account.ReadFile(path)
 		fits = fits && err == nil && !refersToFiles.Match(text)
@@ -134,10 +135,10 @@ func (s *server) debianSuccessor(ctx context.Context, root, version string) dbho
 		}
 	}
 	conf, user := filepath.Join(root, c.String()), s.account.Name
-	install := func(mode string, paths ...string) string {
-		return hostcmd.As(user, append([]string{"install", "--backup=numbered", "-m", mode}, paths...)...)
+	install := func(mode string, paths ...string) cmdline.Command {
+		return hostcmd.As(user, "install", "--backup=numbered", "-m", mode).WithAll(paths)
 	}
-	set := func(name, value string) string {
+	set := func(name, value string) cmdline.Command {
 		return hostcmd.Root("pg_conftool", version, c.name, "set", name, value)
 	}
 	c.confDir = conf
@@ -151,8 +152,8 @@ func (s *server) debianSuccessor(ctx context.Context, root, version string) dbho
 		set("hba_file", filepath.Join(conf, hbaFile)), set("ident_file", filepath.Join(conf, identFile)),
 		hostcmd.As(user, "ln", "-sf", filepath.Join(conf, mainFile), filepath.Join(conf, hbaFile),
 			filepath.Join(conf, identFile), c.dataDir))
-	next.Guard = hostcmd.Chain(hostcmd.Root("test", "-L", s.path(identFile)), next.Guard)
-	next.Cleanup = []string{hostcmd.As(user, append([]string{"rm"}, s.configFiles()...)...)}
+	next.Guard = cmdline.All(hostcmd.Root("test", "-L", s.path(identFile)), next.Guard)
+	next.Cleanup = []cmdline.Command{hostcmd.As(user, "rm").WithAll(s.configFiles())}
 	return next
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
 )
 
@@ -173,7 +174,7 @@ func (s *server) unloggedReason(relations []string) string {
 	}
 	topic, _, _ := strings.Cut(s.partition.Name, "/")
 	return fmt.Sprintf("%s is unlogged, so only a file move keeps its data (to let unlogged relations arrive empty: "+
-		"naradctl-plane topic update %s --unlogged empty)", relations[0], topic)
+		"%s)", relations[0], cmdline.TopicUpdate.With(topic, "--unlogged", "empty"))
 }
 
 // unloadedEdits warns of configuration files that are newer than the server's last reload.

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
 )
 
@@ -35,7 +36,7 @@ var (
 // archiveCommand returns archive_command, or for basic_archive the path that it writes.
 func archiveCommand(config settings) string {
 	if config["archive_library"] == "basic_archive" {
-		return shellQuote(config["basic_archive.archive_directory"] + "/%f")
+		return cmdline.AlwaysQuote(config["basic_archive.archive_directory"] + "/%f")
 	}
 	return config["archive_command"]
 }
@@ -63,15 +64,13 @@ func fetchCommands(config settings) (commands []string) {
 		args := strings.NewReplacer(`"%p"`, "%f %p", `'%p'`, "%f %p", "%p", "%f %p").Replace(push[3])
 		commands = append(commands, push[1]+verb+args)
 	case strings.HasSuffix(path, "%f"):
-		commands = append(commands, "cp "+shellQuote(path)+" %p")
+		commands = append(commands, "cp "+cmdline.AlwaysQuote(path)+" %p")
 	case path != "":
 		// The file is compressed or encrypted. A promotion only needs to know that it exists.
-		commands = append(commands, "test -f "+shellQuote(path)+" && echo '# in use in the archive' >%p")
+		commands = append(commands, "test -f "+cmdline.AlwaysQuote(path)+" && echo '# in use in the archive' >%p")
 	}
 	return commands
 }
-
-func shellQuote(word string) string { return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'" }
 
 // fetchTimelines returns the archive's history files of the timelines after the current one.
 func (s *server) fetchTimelines(ctx context.Context, current uint32) (map[string][]byte, error) {

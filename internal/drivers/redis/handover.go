@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
 	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
 )
@@ -52,8 +53,8 @@ func (d *Driver) Vacate(ctx context.Context, p driver.Partition, ports []int) (s
 			continue
 		}
 		// After a release, the same unit may run the moved server.
-		mainPID := hostcmd.Join("systemctl", "show", "--value", "--property", "MainPID", unit)
-		commands := []string{
+		mainPID := cmdline.New("systemctl", "show", "--value", "--property", "MainPID", unit)
+		commands := []cmdline.Command{
 			hostcmd.Prints(mainPID, fmt.Sprint(servers[dir].PID)), hostcmd.Root("systemctl", "disable", "--now", unit),
 		}
 		effect := "stops that server and keeps it from starting at boot"
@@ -62,7 +63,7 @@ func (d *Driver) Vacate(ctx context.Context, p driver.Partition, ports []int) (s
 			commands = append(commands, setAside(dir)) // the server writes a snapshot as it stops
 		}
 		steps = append(steps, hostcmd.Step{
-			Reason: "the empty server of " + unit + " is in the way", Command: hostcmd.Chain(commands...),
+			Reason: "the empty server of " + unit + " is in the way", Command: cmdline.All(commands...),
 			Effect: effect,
 		})
 	}
@@ -89,7 +90,7 @@ func (*Driver) DisableAutostart(ctx context.Context, dir string) []hostcmd.Step 
 }
 
 // setAside returns the command that renames a directory. Once it has run, repeating it changes nothing.
-func setAside(dir string) string {
+func setAside(dir string) cmdline.Command {
 	to := dir + "." + dbhost.FreeName("unused", func(name string) bool { return dbhost.Exists(dir + "." + name) })
 	return hostcmd.Root("mv", "-nT", dir, to)
 }
@@ -165,7 +166,7 @@ func (d *Driver) HandOver(ctx context.Context, p driver.Partition) ([]hostcmd.St
 	service := s.service(binary, config)
 	next := service.NewUnit("redis", []string{filepath.Dir(s.path("unixsocket"))})
 	if s.fitsPackagedUnit(ctx, binary) {
-		next = dbhost.Successor{Unit: packagedUnit, Setup: []string{
+		next = dbhost.Successor{Unit: packagedUnit, Setup: []cmdline.Command{
 			hostcmd.As(s.account.Name, "install", "--backup=numbered", "-m", "640", config, packagedConfig),
 		}}
 	}

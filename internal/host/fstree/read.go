@@ -5,8 +5,9 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 	"syscall"
+
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
 // Reader describes the entries of a tree during one walk. It is not safe for concurrent use.
@@ -94,7 +95,7 @@ func (r *Reader) readLink(path string) (Name, error) {
 	}
 	if filepath.IsAbs(target) && within(target, r.root) {
 		return "", unsupported("%s is an absolute link into the partition, which has another path on the destination; "+
-			"make it relative: ln -sfnr %s %s", path, shellQuote(target), shellQuote(full))
+			"make it relative: ln -sfnr %s %s", path, cmdline.AlwaysQuote(target), cmdline.AlwaysQuote(full))
 	}
 	if !staysInside(path, target) || r.resolvesOutside(full) {
 		return "", unsupported("%s is a link to %s, outside of the partition: its target would not be moved",
@@ -121,5 +122,3 @@ func within(path, dir string) bool {
 	rel, err := filepath.Rel(dir, path)
 	return err == nil && filepath.IsLocal(rel)
 }
-
-func shellQuote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }

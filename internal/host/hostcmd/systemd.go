@@ -13,6 +13,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
 // UnitDir holds the operator's systemd units.
@@ -71,7 +73,7 @@ func allowPath(unit, dir string, create bool) Step {
 	sum := sha256.Sum256([]byte(dir))
 	return Step{
 		Reason: fmt.Sprintf("the sandbox of %s does not allow %s", unit, dir),
-		Command: Chain(Root(mkdir...), WriteFile(fmt.Sprintf("%s/path-%x.conf", dropIns, sum[:4]), lines...),
+		Command: cmdline.All(Root(mkdir...), WriteFile(fmt.Sprintf("%s/path-%x.conf", dropIns, sum[:4]), lines...),
 			Root("systemctl", "daemon-reload"), Root("systemctl", "restart", unit)),
 	}
 }

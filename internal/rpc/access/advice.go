@@ -2,17 +2,15 @@ package access
 
 import (
 	"cmp"
-	"regexp"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
 // grantCommand returns the command that adds one flag's permission to the caller's grant. A grant replaces the
 // previous one, so the command repeats the current role, topics and expiry.
-func (c *Caller) grantCommand(flag, value string) string {
+func (c *Caller) grantCommand(flag, value string) cmdline.Command {
 	args := []string{cmp.Or(c.Name, "NAME")}
 	if flag != "--role" && c.grant.Role != cluster.RoleNone {
 		args = append(args, "--role", c.grant.Role.String())
@@ -26,18 +24,5 @@ func (c *Caller) grantCommand(flag, value string) string {
 	if !c.grant.Expires.IsZero() {
 		args = append(args, "--until", c.grant.Expires.UTC().Format(time.RFC3339))
 	}
-	return "naradctl-plane cluster access grant " + shellJoin(append(args, flag, value))
-}
-
-var plainWord = regexp.MustCompile(`^[\w.@:+-]+$`)
-
-// shellJoin quotes arguments for a POSIX shell.
-func shellJoin(args []string) string {
-	args = slices.Clone(args)
-	for i, arg := range args {
-		if !plainWord.MatchString(arg) {
-			args[i] = "'" + strings.ReplaceAll(arg, "'", `'\''`) + "'"
-		}
-	}
-	return strings.Join(args, " ")
+	return cmdline.AccessGrant.WithAll(args).With(flag, value)
 }

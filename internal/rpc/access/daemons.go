@@ -3,13 +3,13 @@ package access
 import (
 	"cmp"
 	"crypto/x509"
-	"fmt"
 	"net"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -146,14 +146,14 @@ func (c *Caller) actFor(req nodeRequest) error {
 }
 
 // admitCommand is meant to be pasted into a shell, so it only repeats values that are well-formed.
-func admitCommand(name, host string) string {
+func admitCommand(name, host string) cmdline.Command {
 	if cluster.ValidateNodeID(cluster.NodeID(name)) != nil {
 		name = "NAME"
 	}
 	if cluster.ValidateHost(host) != nil {
 		host = "HOST"
 	}
-	return fmt.Sprintf("naradctl-plane cluster access admit %s --host %s", name, host)
+	return cmdline.AccessAdmit.With(name, "--host", host)
 }
 
 // suggestedHost picks the name by which to admit a certificate. It avoids names that many certificates share.

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/rpc/rest"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -166,7 +167,7 @@ func (c *Caller) describe() string {
 	return c.Name + " has the " + c.grant.Role.String() + " role"
 }
 
-func (c *Caller) remedy(to route) string {
+func (c *Caller) remedy(to route) cmdline.Command {
 	host := ""
 	if c.cert != nil {
 		host = suggestedHost(c.cert)
@@ -175,7 +176,7 @@ func (c *Caller) remedy(to route) string {
 	case to.need == planev1.Access_ACCESS_NODE:
 		return admitCommand("", host)
 	case to.need == controllersOnly, to.name == "AddController" && host != "" && c.grant.Name == "":
-		return admitCommand("", host) + " --controller"
+		return admitCommand("", host).With("--controller")
 	case to.need == planev1.Access_ACCESS_PRODUCE, to.need == planev1.Access_ACCESS_CONSUME:
 		return c.grantCommand("--"+permissionName(to.need), "TOPIC")
 	}

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
 const (
@@ -59,20 +60,21 @@ func WildcardHosts(list cluster.Access, addresses []string, fetch func(string) (
 
 // Warnings describes how wildcard certificates weaken access control for the daemons at addresses.
 func Warnings(list cluster.Access, addresses []string) []string {
-	const enforce = "naradctl-plane cluster access enforce on"
+	enforce := cmdline.AccessEnforce.With("on")
 	switch {
 	case !list.Enforced:
 		return nil
 	case !list.ExactHosts && slices.ContainsFunc(addresses, hasDNSName):
 		return []string{"any wildcard certificate that covers a daemon's host has that daemon's access; " +
-			"to restrict this, run: naradctl-plane cluster upgrade --finish && " + enforce}
+			"to restrict this, run: " + cmdline.All(cmdline.Upgrade.With("--finish"), enforce).String()}
 	case len(list.WildcardHosts) > 0:
 		hosts := strings.Join(list.WildcardHosts[:min(len(list.WildcardHosts), maxHostsNamed)], ", ")
 		if more := len(list.WildcardHosts) - maxHostsNamed; more > 0 {
 			hosts += fmt.Sprintf(" and %d more", more)
 		}
 		return []string{"any wildcard certificate that covers " + hosts + " has the access of the daemons there, " +
-			"because they used one or were unreachable; give each host its own certificate, then run: " + enforce}
+			"because they used one or were unreachable; give each host its own certificate, then run: " +
+			enforce.String()}
 	}
 	return nil
 }

@@ -18,6 +18,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/config"
 	"github.com/naradctl/naradctl-plane/internal/host/textfile"
 	"github.com/naradctl/naradctl-plane/internal/rpc/dial"
@@ -131,8 +132,8 @@ func (c *Credentials) verify(cert *tls.Certificate, address string) error {
 	leaf := cert.Leaf
 	if leaf.VerifyHostname(host) != nil {
 		return fmt.Errorf("tls.cert: %s does not name %s, the advertised host (subject alternative names: %s); "+
-			"advertise one of those, or issue another certificate: naradctl-plane tls issue NAME --host %s",
-			c.files.Cert, host, namesOf(leaf), host)
+			"advertise one of those, or issue another certificate: %s", c.files.Cert, host, namesOf(leaf),
+			cmdline.TLSIssue.With("NAME", "--host", host))
 	}
 	options := x509.VerifyOptions{
 		Roots: c.pool, Intermediates: poolOf(parseChain(cert.Certificate[1:])), CurrentTime: time.Now(),

@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/host/atomicfile"
 	"github.com/naradctl/naradctl-plane/internal/host/textfile"
 )
@@ -150,14 +151,14 @@ func prepare(dir, name string, validFor time.Duration) (*Pair, *x509.Certificate
 	ca := pairAt(dir, caName)
 	switch err := ca.load(); {
 	case errors.Is(err, fs.ErrNotExist):
-		return nil, nil, fmt.Errorf("no CA: %w; set --dir, or create one with: naradctl-plane tls init", err)
+		return nil, nil, fmt.Errorf("no CA: %w; set --dir, or create one with: %s", err, cmdline.TLSInit)
 	case err != nil:
 		return nil, nil, fmt.Errorf("read the CA: %w", err)
 	case !ca.Cert.IsCA:
 		return nil, nil, fmt.Errorf("%s is not a CA certificate", ca.CertFile)
 	case time.Now().After(ca.Cert.NotAfter):
-		return nil, nil, fmt.Errorf("%s expired on %s: renew it with: naradctl-plane tls init --renew",
-			ca.CertFile, ca.Cert.NotAfter.Format(time.DateOnly))
+		return nil, nil, fmt.Errorf("%s expired on %s: renew it with: %s", ca.CertFile,
+			ca.Cert.NotAfter.Format(time.DateOnly), cmdline.TLSInit.With("--renew"))
 	}
 	template := &x509.Certificate{
 		Subject:               pkix.Name{CommonName: name},

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/config"
 	"github.com/naradctl/naradctl-plane/internal/rpc/access"
 	"github.com/naradctl/naradctl-plane/internal/rpc/rest"
@@ -165,7 +166,7 @@ joined stays a member after the admission expires.`,
 				})
 			if e := cluster.AsError(err); e != nil && e.Field == "role" { // an older leader ignores the host
 				return withCode(codeRefused,
-					errors.New("upgrade the controllers first (see: naradctl-plane cluster upgrade)"))
+					errors.New("upgrade the controllers first (see: "+cmdline.Upgrade.String()+")"))
 			}
 			return err
 		},

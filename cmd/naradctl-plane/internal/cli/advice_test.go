@@ -19,6 +19,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/naradctl/naradctl-plane/test/rig/must"
+	"github.com/naradctl/naradctl-plane/test/rig/suggested"
 )
 
 // suggestion matches a command in a message: after the program's name, or in quotes without it.
@@ -94,14 +95,18 @@ func concatenation(expr ast.Expr, visitOther func(ast.Node) bool) string {
 	return "%s"
 }
 
-// stringsIn returns the string expressions of a Go file.
-func stringsIn(t *testing.T, path string) (out []string) {
+// stringsIn returns the string expressions of a Go file, and the lines of the commands that it builds.
+func stringsIn(t *testing.T, own suggested.Commands, path string) (out []string) {
 	file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
 	if err != nil {
 		t.Fatal(err)
 	}
 	var visit func(ast.Node) bool
 	visit = func(node ast.Node) bool {
+		if line := own.Text(node); line != "" {
+			out = append(out, line)
+			return false
+		}
 		sum, isBinary := node.(*ast.BinaryExpr)
 		if _, isLiteral := node.(*ast.BasicLit); !isLiteral && (!isBinary || sum.Op != token.ADD) {
 			return true
@@ -128,7 +133,7 @@ func TestSuggestedCommandsExist(t *testing.T) {
 			t.Errorf("%q was accepted", incomplete)
 		}
 	}
-	checked := 0
+	checked, own := 0, suggested.Load("../../../..")
 	check := func(path, text string) {
 		text = strings.ReplaceAll(text, "\\\n", "") // a continued line
 		text = port.ReplaceAllString(text, "")
@@ -152,7 +157,7 @@ func TestSuggestedCommandsExist(t *testing.T) {
 				check(path, string(text))
 				return err
 			case strings.HasSuffix(path, ".go") && !strings.HasSuffix(path, "_test.go"):
-				check(path, strings.Join(stringsIn(t, path), "\n"))
+				check(path, strings.Join(stringsIn(t, own, path), "\n"))
 			}
 			return err
 		})
@@ -160,7 +165,7 @@ func TestSuggestedCommandsExist(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if checked < 100 {
+	if checked < 200 {
 		t.Errorf("only %d suggestions were found", checked)
 	}
 }

@@ -10,9 +10,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/config"
 	"github.com/naradctl/naradctl-plane/internal/contexts"
-	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
 	"github.com/naradctl/naradctl-plane/internal/reporttext"
 	"github.com/naradctl/naradctl-plane/internal/rpc/pki"
 )
@@ -87,9 +87,9 @@ func (a *app) explainUserCertificate(name string, c *contexts.Context) {
 	if len(c.SSH) > 0 {
 		save = append(save, "--ssh", "USER@HOST")
 	}
-	fmt.Fprintf(a.stderr, "Grant a role: naradctl-plane cluster access grant %s --role viewer --context %s\n"+
-		"Hand over both files and %s. The user connects with: naradctl-plane context save %[2]s --use %[4]s\n",
-		hostcmd.Join(name), a.context, c.CA, hostcmd.Join(save...))
+	fmt.Fprintf(a.stderr, "Grant a role: %s\nHand over both files and %s. The user connects with: %s\n",
+		cmdline.AccessGrant.With(name, "--role", "viewer", "--context", a.context), c.CA,
+		cmdline.ContextSave.With(a.context, "--use").WithAll(save))
 }
 
 func (f *certificateFlags) validity() time.Duration { return time.Duration(f.days) * 24 * time.Hour }
@@ -139,7 +139,8 @@ func (a *app) renewCA(flags certificateFlags) error {
 	}
 	a.printPair("CA", ca)
 	fmt.Fprintln(a.stdout, "Copy the certificate to every host and client, and restart the daemons one at a time.")
-	fmt.Fprintln(a.stdout, "Renew the certificates that ended with the old CA: naradctl-plane tls issue NAME --renew")
+	fmt.Fprintln(a.stdout, "Renew the certificates that ended with the old CA: "+
+		cmdline.TLSIssue.With("NAME", "--renew").String())
 	return nil
 }
 
@@ -150,7 +151,7 @@ func (a *app) warnOfExpiry(from, until time.Time) {
 	e, now := a.creds.Expiry(), time.Now()
 	certificate, issuer := e.Due(now)
 	if issuer && within(e.Issuer.Expires) {
-		remedy := "renew it (naradctl-plane tls init --renew), and replace " + a.tls.CA
+		remedy := "renew it (" + cmdline.TLSInit.With("--renew").String() + "), and replace " + a.tls.CA
 		if e.Issuer.Intermediate {
 			remedy = "have its issuer renew it"
 		}
@@ -209,8 +210,8 @@ that they advertise. Without --host, it is for a user or a program, and grants r
 				a.explainUserCertificate(args[0], saved)
 			}
 			if p.Cert.NotAfter.Before(wanted) {
-				fmt.Fprintln(a.stderr, "warning: the certificate ends early, when the CA does. "+
-					"To extend the CA: naradctl-plane tls init --renew")
+				fmt.Fprintln(a.stderr, "warning: the certificate ends early, when the CA does. To extend the CA: "+
+					cmdline.TLSInit.With("--renew").String())
 			}
 			return nil
 		},

@@ -17,6 +17,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/client"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/config"
 	"github.com/naradctl/naradctl-plane/internal/rpc/dial"
 	"github.com/naradctl/naradctl-plane/internal/rpc/failover"
@@ -178,8 +179,7 @@ func (a *app) explain(err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, client.ErrNoAgent):
-		return fmt.Errorf("%w: start one; \"naradctl-plane cluster status\" prints the command",
-			client.ErrNoAgent)
+		return fmt.Errorf("%w: start one; %q prints the command", client.ErrNoAgent, cmdline.Status)
 	case errors.As(err, &nobody):
 		flag := "--addr"
 		switch {

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/config"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -200,7 +201,7 @@ func (d *decommission) run(ctx context.Context, in io.Reader) error {
 	return d.print(m, func(w io.Writer) {
 		fmt.Fprintf(w, "draining %s: %s\n", names, drainTotals(m))
 		printBlockers(w, m)
-		fmt.Fprintln(w, "follow it: naradctl-plane cluster members")
+		fmt.Fprintln(w, "follow it: "+cmdline.Members.String())
 	})
 }
 
@@ -210,7 +211,7 @@ func (d *decommission) retained(ctx context.Context) (lines string, err error) {
 	for _, id := range d.ids {
 		m, err := call(ctx, d.app, clients.ListEvents, &planev1.ListEventsRequest{Node: id})
 		if err != nil {
-			lines += fmt.Sprintf("%s may have left old copies; see: naradctl-plane cluster events --node %[1]s\n", id)
+			lines += fmt.Sprintf("%s may have left old copies; see: %s\n", id, cmdline.Events.With("--node", id))
 		}
 		for _, e := range slices.Backward(m.GetEvents()) {
 			if e.GetKind() == planev1.EventKind_EVENT_KIND_NODE_FORGOTTEN {
@@ -274,9 +275,8 @@ func (d *decommission) waitGone(ctx context.Context, names string) error {
 		})
 	}, func(ctx context.Context) error {
 		return withCode(codeTimeout,
-			fmt.Errorf("%s: stopped waiting; the drain of %s continues (progress: naradctl-plane cluster members; "+
-				"to cancel: naradctl-plane cluster decommission --cancel %s)",
-				whyStopped(ctx), names, strings.Join(d.ids, " ")))
+			fmt.Errorf("%s: stopped waiting; the drain of %s continues (progress: %s; to cancel: %s)", whyStopped(ctx),
+				names, cmdline.Members, cmdline.Decommission.With("--cancel").WithAll(d.ids)))
 	})
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -39,8 +40,8 @@ func remainingControllers(ids []string, nodes []*planev1.Member, controllers []*
 			colocated := wire.NodeFromProto(n).Hosts(cluster.ControllerName(c.GetName()), c.GetAddress())
 			if colocated && c.GetName() != n.GetVoter() {
 				lines += fmt.Sprintf("note: the controller %s (%s) stays in the cluster, because agent.voter of %s "+
-					"does not name it. If you shut down its host, first take it out of the quorum: "+
-					"naradctl-plane cluster controllers remove %[1]s\n", c.GetName(), c.GetAddress(), n.GetNodeId())
+					"does not name it. If you shut down its host, first take it out of the quorum: %s\n", c.GetName(),
+					c.GetAddress(), n.GetNodeId(), cmdline.ControllersRemove.With(c.GetName()))
 			}
 		}
 	}

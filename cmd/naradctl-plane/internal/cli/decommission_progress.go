@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/reporttext"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -74,7 +75,7 @@ func drainStage(m *planev1.Member) stage {
 	case waitsFor[reporttext.NodeDead]:
 		return stage{text: "its agent is down, so its queued records are unknown"}
 	case m.GetQuarantined() > 0 && !m.GetNode().GetEvacuating():
-		list := "see: naradctl-plane cluster partition copies --from " + m.GetNode().GetNodeId()
+		list := "see: " + cmdline.PartitionCopies.With("--from", m.GetNode().GetNodeId()).String()
 		return stage{"waiting for its old copies to be deleted", list}
 	}
 	return stage{text: "all partitions have moved; waiting for its agent to finish"}

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -26,8 +27,8 @@ func (a *app) cancelDrain(ctx context.Context, id string, cancel func() error) e
 	}
 	list, err := a.moves(ctx, true, watchedHistory)
 	if err != nil {
-		fmt.Fprintf(a.stderr, "warning: cannot tell which moves were cancelled (see: naradctl-plane cluster moves "+
-			"--history): %v\n", err)
+		fmt.Fprintf(a.stderr, "warning: cannot tell which moves were cancelled (see: %s): %v\n",
+			cmdline.Moves.With("--history"), err)
 		return nil
 	}
 	drain.report(a.stderr, list)
@@ -66,8 +67,8 @@ func (d *runningDrain) report(w io.Writer, after *planev1.ListMovesResponse) {
 				why = "an operator started it"
 			}
 			continuing = append(continuing, fmt.Sprintf(
-				"the move of %s to %s continues (%s); to cancel it: naradctl-plane cluster move cancel %[1]s",
-				partitionName(as.GetPartition()), as.GetTarget(), why))
+				"the move of %s to %s continues (%s); to cancel it: %s", partitionName(as.GetPartition()),
+				as.GetTarget(), why, cmdline.MoveCancel.With(partitionName(as.GetPartition()))))
 		}
 	}
 	for _, r := range after.GetHistory() {
@@ -83,8 +84,8 @@ func (d *runningDrain) report(w io.Writer, after *planev1.ListMovesResponse) {
 			late = append(late, fmt.Sprintf("too late to cancel: %s has moved to %s", name, r.GetDestination()))
 		default:
 			late = append(late, fmt.Sprintf(
-				"too late to cancel: %s has moved to %s; to move it back: naradctl-plane cluster move start %[1]s "+
-					"--to %[3]s", name, r.GetDestination(), id))
+				"too late to cancel: %s has moved to %s; to move it back: %s", name, r.GetDestination(),
+				cmdline.MoveStart.With(name, "--to", id)))
 		}
 	}
 	for _, lines := range [][]string{cancelled, late, continuing} {
@@ -92,7 +93,7 @@ func (d *runningDrain) report(w io.Writer, after *planev1.ListMovesResponse) {
 			fmt.Fprintln(w, line)
 		}
 		if more := len(lines) - shownBlockers; more > 0 {
-			fmt.Fprintf(w, "  and %d more (see: naradctl-plane cluster moves --history)\n", more)
+			fmt.Fprintf(w, "  and %d more (see: %s)\n", more, cmdline.Moves.With("--history"))
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -102,7 +103,7 @@ that the partitions do not return to a host that is shutting down.`,
 	return cmd
 }
 
-func (m *maintenance) stopLine() string { return "naradctl-plane cluster maintenance stop " + m.id }
+func (m *maintenance) stopLine() cmdline.Command { return cmdline.MaintenanceStop.With(m.id) }
 
 func (m *maintenance) runEvacuation(ctx context.Context) error {
 	if !m.dryRun {
@@ -137,8 +138,8 @@ func (m *maintenance) runEvacuation(ctx context.Context) error {
 	return m.print(res, func(w io.Writer) {
 		fmt.Fprintf(w, "evacuating %s: %s\n", m.id, drainTotals(res.GetDrain()))
 		printBlockers(w, res.GetDrain())
-		fmt.Fprintf(w, "do not stop its host yet; wait: naradctl-plane cluster maintenance start %s --evacuate "+
-			"--wait\n", m.id)
+		fmt.Fprintf(w, "do not stop its host yet; wait: %s\n",
+			cmdline.MaintenanceStart.With(m.id, "--evacuate", "--wait"))
 	})
 }
 
@@ -215,7 +216,7 @@ func (m *maintenance) runStop(ctx context.Context) error {
 				plural(int(after.GetOwned()), "partition"))
 		}
 	} else if away := int(member.GetAway()); away > 0 {
-		result = fmt.Sprintf("; %s will return; wait: %s --wait", plural(away, "partition"), m.stopLine())
+		result = fmt.Sprintf("; %s will return; wait: %s", plural(away, "partition"), m.stopLine().With("--wait"))
 	}
 	return m.print(res, func(w io.Writer) { fmt.Fprintf(w, "%s is not in maintenance any more%s\n", m.id, result) })
 }
@@ -264,8 +265,8 @@ func (m *maintenance) awaitMember(
 		}
 		return false, err
 	}, func(ctx context.Context) error {
-		return withCode(codeTimeout, fmt.Errorf("%s: stopped waiting; the %s %s continues "+
-			"(progress: naradctl-plane cluster status)", whyStopped(ctx), what, m.id))
+		return withCode(codeTimeout, fmt.Errorf("%s: stopped waiting; the %s %s continues (progress: %s)",
+			whyStopped(ctx), what, m.id, cmdline.Status))
 	})
 	return member, err
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -125,7 +126,7 @@ func (a *app) membersTable(w io.Writer, m *planev1.ListMembersResponse, all bool
 			fmt.Fprintf(w, "%s is draining: %s\n", id, estimateLine(d))
 		}
 		if n := len(e.GetDrainBlockers()); n > len(e.GetBlockers()) && !all {
-			fmt.Fprintf(w, "all blockers of %s: naradctl-plane cluster members %s\n", id, id)
+			fmt.Fprintf(w, "all blockers of %s: %s\n", id, cmdline.Members.With(id))
 		}
 	}
 }
@@ -211,8 +212,8 @@ func lostTable(w io.Writer, id string, m *planev1.ForgetMemberResponse, dryRun b
 		}
 		for _, node := range l.GetKeptOn() {
 			fmt.Fprintf(w, "%s may have another copy of %s, newer than any backup; if so, it is kept, and listed at "+
-				"the latest once %s is forgotten: naradctl-plane cluster partition copies --from %[1]s\n",
-				node, partitionName(l.GetPartition()), id)
+				"the latest once %s is forgotten: %s\n", node, partitionName(l.GetPartition()), id,
+				cmdline.PartitionCopies.With("--from", node))
 		}
 	}
 	defer copiesLines(w, m.GetLost())
@@ -223,11 +224,11 @@ func lostTable(w io.Writer, id string, m *planev1.ForgetMemberResponse, dryRun b
 				if l.GetMoveCopy() != "" {
 					otherwise = "otherwise, "
 				}
-				fmt.Fprintf(w, "%sif you have a backup of %s, restore it first: naradctl-plane store replace %[2]s "+
-					"--node NODE --dir DIRECTORY\n", otherwise, name)
+				fmt.Fprintf(w, "%sif you have a backup of %s, restore it first: %s\n", otherwise, name,
+					cmdline.StoreReplace.With(name, "--node", "NODE", "--dir", "DIRECTORY"))
 			}
 		}
-		fmt.Fprintf(w, "if its disk is permanently lost: naradctl-plane cluster members forget %s --accept-loss\n", id)
+		fmt.Fprintf(w, "if its disk is permanently lost: %s\n", cmdline.MembersForget.With(id).AcceptingLoss())
 		fmt.Fprintf(w, "dry run: forgetting %s would lose %s, and any old copies and queued records on its disk; "+
 			"nothing was changed\n", id, plural(len(m.GetLost()), "partition"))
 		return
@@ -242,8 +243,8 @@ func copiesLines(w io.Writer, lost []*planev1.LostPartition) {
 		if topic := l.GetPartition().GetTopic(); l.GetCopyIn() != "" && !told[topic] {
 			told[topic] = true
 			fmt.Fprintf(w, "%s has the records of %s, except those that were not replicated yet (at least %d); "+
-				"after forgetting the node, restore them: naradctl-plane topic fill %s --from %s\n",
-				l.GetCopyIn(), topic, l.GetCopyBehind(), topic, l.GetCopyIn())
+				"after forgetting the node, restore them: %s\n", l.GetCopyIn(), topic, l.GetCopyBehind(),
+				cmdline.TopicFill.With(topic, "--from", l.GetCopyIn()))
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -57,7 +58,7 @@ blocker is fixed, it continues and cuts over automatically. To choose the time, 
   naradctl-plane cluster move start db/0 --to node-2 --cutover manual`,
 		RunE: onPartition(func(cmd *cobra.Command, p *planev1.Partition) error {
 			if to == "" {
-				return withCode(codeUsage, errors.New("--to must name a node (see: naradctl-plane cluster members)"))
+				return withCode(codeUsage, fmt.Errorf("--to must name a node (see: %s)", cmdline.Members))
 			}
 			if dryRun && wait {
 				return withCode(codeUsage, errors.New("--dry-run cannot be combined with --wait"))
@@ -88,7 +89,7 @@ blocker is fixed, it continues and cuts over automatically. To choose the time, 
 				return a.moveAndWait(cmd.Context(), req)
 			}
 			return show(cmd.Context(), a, clients.StartMove, req, func(w io.Writer, m *planev1.StartMoveResponse) {
-				fmt.Fprintf(w, "%s; watch it: naradctl-plane cluster moves --watch\n", startedLine(m.GetAssignment()))
+				fmt.Fprintf(w, "%s; watch it: %s\n", startedLine(m.GetAssignment()), cmdline.Moves.With("--watch"))
 			})
 		}),
 	}
@@ -138,8 +139,8 @@ start changed the files on the destination, --accept-loss returns to the source'
 			if to := m.GetOutcome().GetDestination(); m.GetCancelled() && to != "" {
 				for _, c := range a.copiesOf(cmd.Context(), to, p) {
 					if c.GetOwnerInDoubt() {
-						fmt.Fprintf(a.stderr, "note: the owner may lack data, so %s keeps its copy in %s "+
-							"(see: naradctl-plane cluster status)\n", to, c.GetDirectory())
+						fmt.Fprintf(a.stderr, "note: the owner may lack data, so %s keeps its copy in %s (see: %s)\n",
+							to, c.GetDirectory(), cmdline.Status)
 					}
 				}
 			}
@@ -174,7 +175,7 @@ or rolled back because the service did not start on the destination.`,
 			}, func(w io.Writer, m *planev1.RetryMoveResponse) {
 				v := m.GetMove()
 				if v.GetProgress() == nil {
-					fmt.Fprintf(w, "retrying %s; watch it: naradctl-plane cluster moves --watch\n", partitionName(p))
+					fmt.Fprintf(w, "retrying %s; watch it: %s\n", partitionName(p), cmdline.Moves.With("--watch"))
 					return
 				}
 				was := enumWord(v.GetProgress().GetPhase(), "MOVE_PHASE_")
@@ -285,8 +286,8 @@ func (p *promotion) run(ctx context.Context) error {
 		return false, err
 	}, func(context.Context) error {
 		return withCode(codeTimeout,
-			fmt.Errorf("%s is not promoted yet (%s); see: naradctl-plane cluster moves -o wide",
-				p.name, orDash(last.GetLastError())))
+			fmt.Errorf("%s is not promoted yet (%s); see: %s", p.name, orDash(last.GetLastError()),
+				cmdline.Moves.With("-o", "wide")))
 	})
 }
 

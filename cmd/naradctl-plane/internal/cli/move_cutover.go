@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/config"
 	"github.com/naradctl/naradctl-plane/internal/reporttext"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -77,7 +78,7 @@ with code 3 if the move is blocked.`,
 				return a.waitForMove(cmd.Context(), res.GetMove(), cutoverLine(res))
 			}
 			return a.print(res, func(w io.Writer) {
-				fmt.Fprintf(w, "%s; watch it: naradctl-plane cluster moves --watch\n", cutoverLine(res))
+				fmt.Fprintf(w, "%s; watch it: %s\n", cutoverLine(res), cmdline.Moves.With("--watch"))
 			})
 		}),
 	}

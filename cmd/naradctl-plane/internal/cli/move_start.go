@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/reporttext"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -163,8 +164,8 @@ func (a *app) waitForMove(ctx context.Context, res *planev1.Move, intro string) 
 }
 
 func (w *moveWaiter) continues() string {
-	return "the move remains active (follow it: naradctl-plane cluster moves --watch; " +
-		"cancel it: naradctl-plane cluster move cancel " + w.name + ")"
+	return "the move remains active (follow it: " + cmdline.Moves.With("--watch").String() + "; cancel it: " +
+		cmdline.MoveCancel.With(w.name).String() + ")"
 }
 
 func (w *moveWaiter) poll(ctx context.Context) (done bool, err error) {
@@ -250,12 +251,12 @@ func (w *moveWaiter) ended(
 	ctx context.Context, now *planev1.Assignment, history []*planev1.MoveRecord,
 ) (done bool, err error) {
 	if failure := now.GetFailure(); failure.GetMoveId() == w.move.GetMoveId() {
-		result, advice := "was returned to "+failure.GetSource(), "see: naradctl-plane cluster status"
+		result, advice := "was returned to "+failure.GetSource(), "see: "+cmdline.Status.String()
 		if failure.GetStranded() {
 			result = "is down"
 			if failure.GetUntruncated() {
-				advice = fmt.Sprintf("to move its current files back: "+
-					"naradctl-plane cluster move start %s --to %s --wait", w.name, failure.GetSource())
+				advice = fmt.Sprintf("to move its current files back: %s",
+					cmdline.MoveStart.With(w.name, "--to", failure.GetSource(), "--wait"))
 			}
 		}
 		return true, fmt.Errorf("%s failed to start on %s and %s: %s (%s)",

@@ -12,6 +12,7 @@ import (
 	"github.com/naradctl/naradctl-plane/client"
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/listen"
 	"github.com/naradctl/naradctl-plane/internal/reporttext"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -103,5 +104,5 @@ func unreachedClause(names []string) string {
 	if len(names) == 0 {
 		return ""
 	}
-	return ", but clients may not reach " + strings.Join(names, ", ") + " (see: naradctl-plane cluster status)"
+	return ", but clients may not reach " + strings.Join(names, ", ") + " (see: " + cmdline.Status.String() + ")"
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -38,7 +39,7 @@ If the partition's owner is unconfirmed after a controller restore, the node bec
 		Example: "  naradctl-plane cluster partition adopt orders/3 --from node-3 --wait",
 		RunE: onPartition(func(cmd *cobra.Command, p *planev1.Partition) error {
 			if from == "" {
-				return withCode(codeUsage, errors.New("--from must name a node (see: naradctl-plane cluster members)"))
+				return withCode(codeUsage, fmt.Errorf("--from must name a node (see: %s)", cmdline.Members))
 			}
 			lacks := a.lacksCopy(cmd.Context(), from, p) // ask first: the salvage that follows deletes the copy
 			req := &planev1.AdoptPartitionRequest{Topic: p.GetTopic(), Index: p.GetIndex(), From: from}
@@ -48,8 +49,8 @@ If the partition's owner is unconfirmed after a controller restore, the node bec
 			}
 			if lacks && !m.GetOwner() {
 				fmt.Fprintf(a.stderr,
-					"%s has no quarantined copy of %s, so there may be nothing to salvage (see: "+
-						"naradctl-plane cluster partition copies)\n", from, partitionName(p))
+					"%s has no quarantined copy of %s, so there may be nothing to salvage (see: %s)\n", from,
+					partitionName(p), cmdline.PartitionCopies)
 			}
 			kept := false
 			if wait && !m.GetOwner() {
@@ -68,7 +69,7 @@ If the partition's owner is unconfirmed after a controller restore, the node bec
 						from, partitionName(p), m.GetMoveId())
 				case kept:
 					fmt.Fprintf(w, "%s lacks none of the records on %s, so that copy is kept with its failed audit "+
-						"(see: naradctl-plane cluster status)\n", partitionName(p), from)
+						"(see: %s)\n", partitionName(p), from, cmdline.Status)
 				case wait:
 					fmt.Fprintf(w, "%s salvaged its copy of %s into the topic, and deleted the copy\n",
 						from, partitionName(p))
@@ -195,7 +196,7 @@ while the owner is not serving the partition, because the copy may be the last u
 			req.Topic, req.Index = p.GetTopic(), p.GetIndex()
 			if req.GetNodeId() == "" {
 				return withCode(codeUsage,
-					errors.New("--from must name a node (see: naradctl-plane cluster partition copies)"))
+					fmt.Errorf("--from must name a node (see: %s)", cmdline.PartitionCopies))
 			}
 			if !yes {
 				question := fmt.Sprintf("Delete the copy of %s on %s? Data that exists only there is lost.",

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -156,8 +157,8 @@ func (p *peek) read(ctx context.Context, index uint32) error {
 			p.printed++
 		}
 		if len(m.GetDamaged()) > 0 {
-			p.problems.add(name, fmt.Sprintf("%s damaged; run \"naradctl-plane cluster partition repair %s\"",
-				describeRanges(m.GetDamaged()), name))
+			p.problems.add(name, fmt.Sprintf("%s damaged; run %q", describeRanges(m.GetDamaged()),
+				cmdline.PartitionRepair.With(name)))
 		}
 		lost = append(lost, m.GetLost()...)
 		if len(m.GetRecords())+len(m.GetDamaged())+len(m.GetLost()) == 0 {

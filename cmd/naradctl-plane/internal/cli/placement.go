@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -106,9 +107,8 @@ func (a *app) setPinned(pinned bool) func(*cobra.Command, []string) error {
 			case as.GetTarget() == "":
 				fmt.Fprintf(w, "%s is pinned to %s\n", name, as.GetOwner())
 			default:
-				fmt.Fprintf(w, "%s is pinned, but its move to %s continues "+
-					"(to keep it on %s: naradctl-plane cluster move cancel %s)\n", name, as.GetTarget(),
-					as.GetOwner(), name)
+				fmt.Fprintf(w, "%s is pinned, but its move to %s continues (to keep it on %s: %s)\n", name,
+					as.GetTarget(), as.GetOwner(), cmdline.MoveCancel.With(name))
 			}
 		})
 	})

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -41,7 +42,8 @@ Agents also do this in the background, at agent.scrub_rate.`,
 			if err != nil || len(m.GetDamage()) == 0 {
 				return err
 			}
-			return fmt.Errorf("%s is damaged; run: naradctl-plane cluster partition repair %[1]s", partitionName(p))
+			return fmt.Errorf("%s is damaged; run: %s", partitionName(p),
+				cmdline.PartitionRepair.With(partitionName(p)))
 		}),
 	}
 	a.agentFlag(cmd)
@@ -198,9 +200,9 @@ func (r *partitionRepair) confirmLoss(in io.Reader, name, loss string) error {
 	case loss == "":
 		return nil
 	case !r.acceptLoss:
-		return withCode(codeRefused, fmt.Errorf("repairing %s would lose %s; nothing was changed. "+
-			`After a recent move, "cluster partition copies" may list intact files. `+
-			"If you accept the loss, use: naradctl-plane cluster partition repair %[1]s --accept-loss", name, loss))
+		return withCode(codeRefused, fmt.Errorf("repairing %s would lose %s; nothing was changed. After a recent "+
+			`move, "cluster partition copies" may list intact files. If you accept the loss, use: %s`, name, loss,
+			cmdline.PartitionRepair.With(name).AcceptingLoss()))
 	case r.yes || !interactive(in, r.stderr):
 		return nil
 	}

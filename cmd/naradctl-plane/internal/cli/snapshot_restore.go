@@ -16,6 +16,7 @@ import (
 	"github.com/naradctl/naradctl-plane/client"
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/config"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -50,27 +51,26 @@ func (a *app) explainRestore(file string, c restoredController) error {
 func (c restoredController) nextSteps(b fsm.BackupContents) (steps []string) {
 	dir, _ := filepath.Abs(c.dir) // without it, the command for a shell applies
 	packaged := dir == packagedControllerDir
-	start := fmt.Sprintf("naradctl-plane controller --name %s --data-dir %s --listen %s",
-		c.name, cluster.DirectoryArgument(c.dir), cluster.DirectoryArgument(c.advertise))
+	start := cmdline.Controller.With("--name", c.name, "--data-dir", c.dir, "--listen", c.advertise)
 	if c.backend == config.BackendEtcd {
-		start += " --backend etcd --etcd-endpoints URL,…"
+		start = cmdline.Script(start.With("--backend", "etcd", "--etcd-endpoints").String() + " URL,…")
 	}
 	switch {
 	case packaged:
-		start = "chown -R naradplane: " + dir + " && systemctl enable --now naradctl-plane-controller"
+		start = cmdline.All(cmdline.New("chown", "-R", "naradplane:", dir),
+			cmdline.New("systemctl", "enable", "--now", "naradctl-plane-controller"))
 	case b.Access.Enforced:
-		start += " --tls-ca FILE --tls-cert FILE --tls-key FILE"
+		start = start.With("--tls-ca", "FILE", "--tls-cert", "FILE", "--tls-key", "FILE")
 	case !isLoopbackAddress(c.advertise):
-		start += "  # with its --tls-* flags, or --insecure"
+		start = start.Noting("with its --tls-* flags, or --insecure")
 	}
-	steps = append(steps, start)
+	steps = append(steps, start.String())
 	if b.Recovery.Voters == 0 {
 		return steps
 	}
 	for _, other := range b.Controllers {
 		if host, _, _ := net.SplitHostPort(other.Address); b.Access.Enforced && string(other.Name) != c.name {
-			steps = append(steps, fmt.Sprintf("naradctl-plane cluster access admit %s --host %s --controller",
-				other.Name, cluster.DirectoryArgument(host)))
+			steps = append(steps, cmdline.AccessAdmit.With(other.Name, "--host", host, "--controller").String())
 		}
 	}
 	how := "--join " + c.advertise + " instead of --peers"

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/naradctl/naradctl-plane/client"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/contexts"
 	"github.com/naradctl/naradctl-plane/internal/rpc/tunnel"
 )
@@ -49,8 +50,8 @@ func (a *app) openTunnel(ctx context.Context) error {
 		a.ssh.tunnel = tunnel.New(gateways)
 		switch gateway, err := a.ssh.tunnel.Open(ctx); {
 		case err != nil:
-			a.ssh.err = fmt.Errorf("context %s goes through ssh, and no host answers: %w (to check a host: "+
-				"ssh %s naradctl-plane version)", a.context, err, gateways[0])
+			a.ssh.err = fmt.Errorf("context %s goes through ssh, and no host answers: %w (to check a host: ssh %s %s)",
+				a.context, err, gateways[0], cmdline.Version)
 		case gateway != gateways[0]:
 			store.PreferGateway(a.context, gateway)
 		}

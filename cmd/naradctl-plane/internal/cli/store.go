@@ -18,6 +18,7 @@ import (
 	"github.com/naradctl/naradctl-plane/driver/drivertest"
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/drivers"
 	"github.com/naradctl/naradctl-plane/internal/drivers/builtin"
 	"github.com/naradctl/naradctl-plane/internal/drivers/execdriver"
@@ -524,8 +525,8 @@ func (r *replacement) opened(ctx context.Context, p *planev1.Partition) error {
 		m, err := r.readMove(ctx, p, 0)
 		return err == nil && m.GetAssignment().GetOpened(), err
 	}, func(context.Context) error {
-		return withCode(codeTimeout, fmt.Errorf("%s is %s on %s, but is not served yet; "+
-			"see: naradctl-plane cluster status", r.name(), r.what(), r.req.GetNodeId()))
+		return withCode(codeTimeout, fmt.Errorf("%s is %s on %s, but is not served yet; see: %s", r.name(), r.what(),
+			r.req.GetNodeId(), cmdline.Status))
 	})
 }
 
@@ -539,9 +540,9 @@ func printUndoDelete(w io.Writer, m *planev1.DeleteTopicResponse) {
 	if t.GetAdopted() == nil {
 		return
 	}
-	fmt.Fprintf(w, `its service is being stopped, and the adopted data stays quarantined
-  find it:   naradctl-plane cluster partition copies (skip those marked as outdated)
-  undo:      naradctl-plane store adopt %s --store %s --node NODE --dir DIRECTORY --start
-  erase it:  naradctl-plane cluster partition discard %[1]s/0 --from NODE
-`, t.GetName(), t.GetStore())
+	fmt.Fprintf(w, "its service is being stopped, and the adopted data stays quarantined\n  find it:   %s (skip "+
+		"those marked as outdated)\n  undo:      %s\n  erase it:  %s\n", cmdline.PartitionCopies,
+		cmdline.StoreAdopt.With(t.GetName(), "--store", t.GetStore(), "--node", "NODE",
+			"--dir", "DIRECTORY", "--start"),
+		cmdline.PartitionDiscard.With(t.GetName()+"/0", "--from", "NODE"))
 }

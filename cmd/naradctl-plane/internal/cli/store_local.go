@@ -18,6 +18,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/client"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/host/datadir"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
@@ -68,8 +69,8 @@ A service that a move has frozen is refused, because another host may have taken
 func suggestLocal(err error) error {
 	nobody, unreachable := errors.AsType[*client.UnreachableError](err)
 	if unreachable && nobody.Party == "controller" || cluster.ReasonOf(err) == cluster.ReasonNoLeader {
-		return fmt.Errorf("%w\nto see a host's services without the controllers, run there: "+
-			"sudo naradctl-plane store local list", err)
+		return fmt.Errorf("%w\nto see a host's services without the controllers, run there: sudo %s", err,
+			cmdline.StoreLocalList)
 	}
 	return err
 }
@@ -129,7 +130,7 @@ func (l *localAgent) list(ctx context.Context) error {
 			fmt.Fprintln(w, "no controller answers; the agent still starts and restarts its services")
 		default:
 			fmt.Fprintln(w, "no controller answers, and the agent starts no service until one does; to run one "+
-				"yourself: naradctl-plane store local release TOPIC")
+				"yourself: "+cmdline.StoreLocalRelease.With("TOPIC").String())
 		}
 	})
 }
@@ -148,8 +149,8 @@ func (l *localAgent) find(ctx context.Context, name string) (*nodev1.ManagedServ
 	}
 	switch len(found) {
 	case 0:
-		return nil, cluster.NotFound("node %s has no service %q; see: naradctl-plane store local list",
-			m.GetNodeId(), name)
+		return nil, cluster.NotFound("node %s has no service %q; see: %s", m.GetNodeId(), name,
+			cmdline.StoreLocalList)
 	case 1:
 		return found[0], nil
 	}
@@ -174,6 +175,6 @@ func (l *localAgent) release(ctx context.Context, name string) error {
 		if local.GetState() == string(extension.ServiceDown) {
 			fmt.Fprintln(w, "it is not running, and the agent no longer starts it: start it yourself")
 		}
-		fmt.Fprintf(w, "once a controller answers, finish with: naradctl-plane store release %s\n", p.GetTopic())
+		fmt.Fprintf(w, "once a controller answers, finish with: %s\n", cmdline.StoreRelease.With(p.GetTopic()))
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -58,8 +59,8 @@ func (a *app) restart(ctx context.Context, topic string, index uint32) error {
 	deadline := time.Now().Add(timeout)
 	m, err := callWithin(ctx, a, timeout, clients.RestartPartition, req)
 	if err != nil && time.Until(deadline) < timeout/10 { // a server's copy of the deadline may expire first
-		return withCode(codeTimeout, fmt.Errorf("stopped waiting after %s; %s may still be restarting (see: "+
-			"naradctl-plane cluster status): %w", timeout, name, err))
+		return withCode(codeTimeout, fmt.Errorf("stopped waiting after %s; %s may still be restarting (see: %s): %w",
+			timeout, name, cmdline.Status, err))
 	}
 	if err != nil {
 		return err

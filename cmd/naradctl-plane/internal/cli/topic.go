@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -112,8 +113,8 @@ func followingLine(f *planev1.Following) string {
 		line += fmt.Sprintf("; retention removed %s before they were replicated", plural(int(f.GetMissed()), "record"))
 	}
 	if f.GetAhead() > 0 {
-		line += fmt.Sprintf("; it has %s that %s may have lost (naradctl-plane topic fill %s --from %s)",
-			plural(int(f.GetAhead()), "record"), f.GetParent(), f.GetParent(), f.GetTopic())
+		line += fmt.Sprintf("; it has %s that %s may have lost (%s)", plural(int(f.GetAhead()), "record"),
+			f.GetParent(), cmdline.TopicFill.With(f.GetParent(), "--from", f.GetTopic()))
 	}
 	if f.GetStalled() > 0 {
 		line += fmt.Sprintf("; %s can't follow now: %s", plural(int(f.GetStalled()), "partition"), f.GetProblem())
@@ -256,8 +257,8 @@ command exits; run it again to see the progress.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if from == "" {
 				return withCode(codeUsage,
-					fmt.Errorf("--from must name the topic that follows %s (see: naradctl-plane topic describe %s)",
-						args[0], args[0]))
+					fmt.Errorf("--from must name the topic that follows %s (see: %s)", args[0],
+						cmdline.TopicDescribe.With(args[0])))
 			}
 			shown := newProgress(a.stderr)
 			defer shown.end()
@@ -306,9 +307,8 @@ func printFill(w io.Writer, topic, from string, m *nodev1.FillTopicResponse, dry
 		fmt.Fprintf(w, "dry run: %d of %s are restored from %s, and the rest would be; nothing was changed\n",
 			m.GetRestored(), what, from)
 	case m.GetRestored() < m.GetRecords():
-		fmt.Fprintf(w, "%s: restoring %s from %s in the background, %d so far\n"+
-			"to wait for the rest: naradctl-plane topic fill %[1]s --from %[3]s --wait\n",
-			topic, what, from, m.GetRestored())
+		fmt.Fprintf(w, "%s: restoring %s from %s in the background, %d so far\nto wait for the rest: %s\n", topic,
+			what, from, m.GetRestored(), cmdline.TopicFill.With(topic, "--from", from, "--wait"))
 	default:
 		fmt.Fprintf(w, "%s: %d of %s restored from %s\n", topic, m.GetRestored(), what, from)
 	}

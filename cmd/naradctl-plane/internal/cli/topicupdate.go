@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -208,7 +209,7 @@ func printBalancing(w io.Writer, t *planev1.Topic) {
 		fmt.Fprintln(w,
 			"balancing would be on: it could be moved and restarted automatically (to prevent that: --balance off)")
 	default:
-		fmt.Fprintf(w, "balancing is on: it can be moved and restarted automatically "+
-			"(to prevent that: naradctl-plane topic update %s --balance off)\n", t.GetName())
+		fmt.Fprintf(w, "balancing is on: it can be moved and restarted automatically (to prevent that: %s)\n",
+			cmdline.TopicUpdate.With(t.GetName(), "--balance", "off"))
 	}
 }

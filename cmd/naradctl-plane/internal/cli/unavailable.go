@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
 // retryAdvice has the remedy for each cause of a NO_LEADER error that outlasted the command's own retries.
@@ -22,7 +23,7 @@ var retryAdvice = map[cluster.Cause]string{
 // explainUnavailable adds the cause and a remedy to a NO_LEADER error. Older servers send no cause.
 func (a *app) explainUnavailable(err error) error {
 	cause := cluster.AsError(err).Cause
-	advice := cmp.Or(retryAdvice[cause], `retry, or run "naradctl-plane cluster status"`)
+	advice := cmp.Or(retryAdvice[cause], fmt.Sprintf("retry, or run %q", cmdline.Status))
 	if !a.toAgents {
 		advice += "; asked: " + strings.Join(a.addrs, ", ")
 	}

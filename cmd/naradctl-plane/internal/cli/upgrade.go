@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -57,7 +58,7 @@ func upgradeTable(w io.Writer, m *planev1.GetUpgradeResponse) {
 			m.GetLevel(), m.GetNewest())
 	default:
 		fmt.Fprintf(w,
-			"the state uses level %d of %d: a downgrade is still possible; "+
-				"finish with \"naradctl-plane cluster upgrade --finish\"\n", m.GetLevel(), m.GetNewest())
+			"the state uses level %d of %d: a downgrade is still possible; finish with %q\n", m.GetLevel(),
+			m.GetNewest(), cmdline.Upgrade.With("--finish"))
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/config"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -193,7 +194,7 @@ func (a *app) suggestName(ctx context.Context, err error) string {
 	case e == nil, strings.Contains(e.Message, "naradctl-plane "): // it has a more specific suggestion
 		return ""
 	case e.Reason == cluster.ReasonAlreadyExists:
-		return " (see: naradctl-plane topic list)"
+		return " (see: " + cmdline.TopicList.String() + ")"
 	case e.Reason == cluster.ReasonInvalid && e.Kind == cluster.KindNode:
 		return config.DidYouMean(e.Name, a.nodeNames(ctx))
 	case e.Reason != cluster.ReasonNotFound:

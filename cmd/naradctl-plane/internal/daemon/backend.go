@@ -14,6 +14,7 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus/etcd"
 	"github.com/naradctl/naradctl-plane/consensus/etcdraft"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/config"
 	"github.com/naradctl/naradctl-plane/internal/host/textfile"
 	"github.com/naradctl/naradctl-plane/internal/rpc/dial"
@@ -60,10 +61,9 @@ func checkBackend(dir, backend string) error {
 		return nil
 	}
 	return permanent(cluster.Errorf(cluster.ReasonBlocked,
-		"%s is the data directory of a controller with backend %s: set controller.backend to %s; "+
-			"to change the backend, run \"naradctl-plane cluster snapshot save plane.snap\", and restore that backup "+
-			"with --backend into an empty directory",
-		dir, is, is))
+		"%s is the data directory of a controller with backend %s: set controller.backend to %s; to change the "+
+			"backend, run %q, and restore that backup with --backend into an empty directory", dir, is, is,
+		cmdline.SnapshotSave.With("plane.snap")))
 }
 
 func (n *controllerNode) openRaft(ctx context.Context) (openedBackend, error) {

@@ -28,6 +28,7 @@ import (
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/buildinfo"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/config"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/host/diskspace"
@@ -76,9 +77,9 @@ type controllerNode struct {
 func openController(ctx context.Context, c config.Controller, ln net.Listener, creds *mtls.Credentials, join JoinFunc,
 	log *zap.Logger, meter metric.Meter) (*controllerNode, error) {
 	if _, err := os.Stat(filepath.Join(c.DataDir, restoringDir)); err == nil {
-		return nil, cluster.Errorf(cluster.ReasonBlocked, "a restore into %s was not completed: repeat it with "+
-			"\"naradctl-plane cluster snapshot restore FILE --data-dir %s --name %s --advertise %s\"",
-			c.DataDir, cluster.DirectoryArgument(c.DataDir), c.Name, cmp.Or(c.Advertise, c.Listen))
+		return nil, cluster.Errorf(cluster.ReasonBlocked, "a restore into %s was not completed: repeat it with %q",
+			c.DataDir, cmdline.SnapshotRestore.With("FILE", "--data-dir", c.DataDir, "--name", c.Name,
+				"--advertise", cmp.Or(c.Advertise, c.Listen)))
 	}
 	n := &controllerNode{
 		cfg: c, log: log, meter: meter, creds: creds, join: join, ln: ln, address: advertised(c.AdvertiseAddress(), ln),

@@ -8,6 +8,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/config"
 	"github.com/naradctl/naradctl-plane/internal/rpc/access"
 	"github.com/naradctl/naradctl-plane/internal/rpc/mtls"
@@ -40,8 +41,8 @@ func warnOfWildcard(creds *mtls.Credentials, address string, log *zap.Logger) {
 	if leaf := creds.Leaf(); leaf != nil && access.ReliesOnWildcard(leaf, address) {
 		host, _, _ := net.SplitHostPort(address)
 		log.Warn(
-			"the certificate covers this host only by a wildcard, so every such certificate has this daemon's access; "+
-				"give each host its own: naradctl-plane tls issue "+host+" --host "+host,
+			"the certificate covers this host only by a wildcard, so every such certificate has this daemon's "+
+				"access; give each host its own: "+cmdline.TLSIssue.With(host, "--host", host).String(),
 			zap.String("file", creds.Files().Cert))
 	}
 }

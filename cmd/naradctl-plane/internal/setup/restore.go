@@ -14,6 +14,7 @@ import (
 	"github.com/naradctl/naradctl-plane/cmd/naradctl-plane/internal/setup/plan"
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
 // electionPause outlasts an election, so that a quorum that is between leaders does not count as lost.
@@ -434,7 +435,7 @@ func (x *restore) conclude(ctx context.Context, chosen *source, p plan.Restore) 
 	}
 	if err == nil {
 		x.printf("the controllers are restored; see what is left to do:%s",
-			cluster.Offer("", "naradctl-plane cluster status --context "+cluster.DirectoryArgument(x.local.name)))
+			cmdline.Offer("", cmdline.Status.With("--context", x.local.name)))
 	}
 	return err
 }

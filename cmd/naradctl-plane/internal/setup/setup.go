@@ -19,6 +19,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/cmd/naradctl-plane/internal/setup/plan"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/rpc/tunnel"
 )
 
@@ -89,7 +90,7 @@ func Run(ctx context.Context, o Options) error {
 			return r.finish(ctx, p)
 		}
 	}
-	return errors.New("the cluster keeps losing its leader (see: naradctl-plane cluster status)")
+	return errors.New("the cluster keeps losing its leader (see: " + cmdline.Status.String() + ")")
 }
 
 // connect validates the options, and prepares a connection to each host. The caller disconnects.
@@ -302,7 +303,7 @@ func (r *run) finish(ctx context.Context, p plan.Plan) error {
 		return problems
 	})
 	if err != nil {
-		return fmt.Errorf("the hosts are set up, but %w (see: naradctl-plane cluster status)", err)
+		return fmt.Errorf("the hosts are set up, but %w (see: %s)", err, cmdline.Status)
 	}
 	if err := r.connectContext(ctx, c); err != nil {
 		return err
@@ -310,7 +311,7 @@ func (r *run) finish(ctx context.Context, p plan.Plan) error {
 	if slices.ContainsFunc(p.Steps, func(s plan.Step) bool {
 		return s.Action == plan.Install && s.Host.Daemons[plan.Agent].HasData
 	}) {
-		fmt.Fprintln(r.Out, "note: setup does not finish an upgrade (see: naradctl-plane cluster upgrade)")
+		fmt.Fprintln(r.Out, "note: setup does not finish an upgrade (see: "+cmdline.Upgrade.String()+")")
 	}
 	result := "the cluster is ready"
 	if !r.changed {

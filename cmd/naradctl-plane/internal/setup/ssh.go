@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/host/subprocess"
 )
 
@@ -137,7 +138,7 @@ func (r *remote) stream(
 func sh(format string, words ...string) string {
 	args := make([]any, len(words))
 	for i, word := range words {
-		args[i] = "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+		args[i] = cmdline.AlwaysQuote(word)
 	}
 	return fmt.Sprintf(format, args...)
 }

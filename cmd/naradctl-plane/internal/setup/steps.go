@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/naradctl/naradctl-plane/cmd/naradctl-plane/internal/setup/plan"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
 // lock begins a script that changes a host. It waits for a script that an interrupted run has left running.
@@ -152,7 +153,7 @@ func (r *run) restart(ctx context.Context, h *host, s plan.Step) error {
 		return r.othersHealthy(c, d, name)
 	})
 	if err != nil {
-		return fmt.Errorf("not attempted, because %w (see: naradctl-plane cluster status)", err)
+		return fmt.Errorf("not attempted, because %w (see: %s)", err, cmdline.Status)
 	}
 	if err := h.start(ctx, d); err != nil {
 		return err

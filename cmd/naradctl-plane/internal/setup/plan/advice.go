@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
 // advise adds notes on what setup leaves to the operator.
@@ -13,7 +13,10 @@ func (p *planner) advise() {
 	for _, h := range p.Hosts {
 		if offered := p.binaryFor(h); h.Package != "" && offered.Version != h.Installed.Version &&
 			!Older(offered.Version, h.Installed.Version) {
-			install := map[string]string{"dpkg": "dpkg --force-confold -i PACKAGE.deb", "rpm": "rpm -U PACKAGE.rpm"}
+			install := map[string]cmdline.Command{
+				"dpkg": cmdline.New("dpkg", "--force-confold", "-i", "PACKAGE.deb"),
+				"rpm":  cmdline.New("rpm", "-U", "PACKAGE.rpm"),
+			}
 			p.note("%s keeps its package, version %s. To upgrade, copy the new package there, install it, and "+
 				"repeat this command: %s", h.SSH, h.Installed.Version, h.command(install[h.Package]))
 		}
@@ -37,24 +40,22 @@ func (p *planner) advise() {
 					"the command that accepts the loss"
 			}
 			p.note("%s is in the cluster but not listed, and was left unchanged. %s:%s",
-				m.Name, how, cluster.Offer(effect, p.retirement(m)...))
+				m.Name, how, cmdline.Offer(effect, p.retirement(m)...))
 		}
 	}
 }
 
 // cli returns a command for this cluster. It names the context, because the default may be another cluster's.
-func (in *Input) cli(format string, args ...any) string {
-	return "naradctl-plane " + fmt.Sprintf(format, args...) + " --context " + shellWord(in.Context)
+func (in *Input) cli(c cmdline.Command) cmdline.Command { return c.With("--context", in.Context) }
+
+func (in *Input) decommissionCommand(node string) cmdline.Command {
+	return in.cli(cmdline.Decommission.With(node, "--wait"))
 }
 
-func (in *Input) decommissionCommand(node string) string {
-	return in.cli("cluster decommission %s --wait", shellWord(node))
-}
-
-func (in *Input) setupCommand() string {
-	setup := "setup"
+func (in *Input) setupCommand() cmdline.Command {
+	setup := cmdline.Setup
 	for _, h := range in.Hosts {
-		setup += " " + shellWord(h.SSH)
+		setup = setup.With(h.SSH)
 	}
 	return setup
 }
@@ -65,28 +66,28 @@ func retirementEffect(node string) string {
 }
 
 // retirement returns the commands that remove a node, and replace its controller if a listed host can take it.
-func (p *planner) retirement(node Member) (lines []string) {
+func (p *planner) retirement(node Member) (lines []cmdline.Command) {
 	leave := p.decommissionCommand(node.Name)
 	if node.Down {
 		leave = p.forgetCommand(Agent, node.Name)
 	}
 	if _, ok := p.Cluster.Member(Controller, node.Name); !ok {
-		return []string{leave}
+		return []cmdline.Command{leave}
 	}
 	setup := p.setupCommand()
 	if node.Down {
-		return []string{p.forgetCommand(Controller, node.Name), p.cli("%s", setup), leave}
+		return []cmdline.Command{p.forgetCommand(Controller, node.Name), p.cli(setup), leave}
 	}
 	remaining := len(p.Plan.Controllers) - 1
 	spare := slices.IndexFunc(p.targets, func(h *target) bool {
 		return !h.controller && !h.Daemons[Controller].HasData
 	})
 	if remaining < defaultControllers && spare >= 0 {
-		lines = append(lines, p.cli("%s --controllers %s", setup, shellWord(p.targets[spare].SSH)))
+		lines = append(lines, p.cli(setup.With("--controllers", p.targets[spare].SSH)))
 		remaining++
 	}
 	if remaining < defaultControllers {
-		lines = append(lines, p.cli("cluster settings set min_voters=%d", max(remaining, 1)))
+		lines = append(lines, p.cli(cmdline.SettingsSet.With(fmt.Sprint("min_voters=", max(remaining, 1)))))
 	}
 	return append(lines, leave)
 }

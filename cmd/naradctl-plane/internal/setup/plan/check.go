@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
 const (
@@ -43,9 +44,6 @@ func CheckVersion(offered, installed string) error {
 }
 
 func validName(name string) bool { return cluster.ValidateNodeID(cluster.NodeID(name)) == nil }
-
-// shellWord quotes an argument of a printed command.
-func shellWord(word string) string { return cluster.DirectoryArgument(word) }
 
 // Check returns every reason not to proceed that does not depend on probes.
 func (in *Input) Check() error {
@@ -158,26 +156,28 @@ func (in *Input) hasLeft(h *Host, d Daemon) bool {
 }
 
 // resetCommand returns the command that stops a daemon and sets its data aside.
-func (h *Host) resetCommand(d Daemon) string {
-	dir := shellWord(h.Daemons[d].DataDir)
-	return h.command(fmt.Sprintf("systemctl disable --now %s && mv -T --backup=numbered %s %[2]s.old", d.Unit(), dir))
+func (h *Host) resetCommand(d Daemon) cmdline.Command {
+	dir := h.Daemons[d].DataDir
+	return h.command(cmdline.New("systemctl", "disable", "--now", d.Unit()),
+		cmdline.New("mv", "-T", "--backup=numbered", dir, dir+".old"))
 }
 
-// command returns the command line that runs a script on the host as root.
-func (h *Host) command(script string) string {
-	sudo := ""
-	if h.Sudo {
-		sudo = "sudo "
+// command returns the line that runs commands on the host as root.
+func (h *Host) command(commands ...cmdline.Command) cmdline.Command {
+	for i := range commands {
+		if h.Sudo {
+			commands[i] = commands[i].Under("sudo")
+		}
 	}
-	return fmt.Sprintf("ssh %s %s", shellWord(h.SSH), shellWord(sudo+strings.ReplaceAll(script, "&& ", "&& "+sudo)))
+	return cmdline.All(commands...).On(h.SSH)
 }
 
-func (in *Input) forgetCommand(d Daemon, name string) string {
+func (in *Input) forgetCommand(d Daemon, name string) cmdline.Command {
 	if d == Controller {
-		return in.cli("cluster controllers remove %s --force", shellWord(name))
+		return in.cli(cmdline.ControllersRemove.With(name, "--force"))
 	}
 	// The dry run lists what would be lost, and prints the command that accepts the loss.
-	return in.cli("cluster members forget %s --dry-run", shellWord(name))
+	return in.cli(cmdline.MembersForget.With(name, "--dry-run"))
 }
 
 // founding reports that nothing proves that the cluster has ever had a leader. Agents start, and the context is saved,

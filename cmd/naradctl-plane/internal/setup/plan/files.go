@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
 // Paths on a host. They are those of the packages, so that a package can take over later.
@@ -102,7 +104,7 @@ func (p *planner) configFiles(h *target) (files []Content, err error) {
 	}
 	agent := Content{Path: Agent.ConfigFile(), Text: p.configText(h, Agent, "node_id", lines...)}
 	edited := h.Files[agent.Path].Edited
-	restart := h.command("systemctl restart " + Agent.Unit())
+	restart := h.command(cmdline.New("systemctl", "restart", Agent.Unit()))
 	switch {
 	case edited && !slices.Equal(stores, have.Stores):
 		return nil, fmt.Errorf("%s was edited: set agent.stores in it to %s, and run: %s",

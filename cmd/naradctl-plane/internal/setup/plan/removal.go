@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
 // Removal is the extent of a removal. A host records it before its agent stops, so that an interrupted removal can
@@ -51,7 +51,7 @@ func (in *Input) CheckRemoval(topics []Topic) (Removal, error) {
 			name := h.Name(Agent)
 			problems = append(problems, fmt.Errorf("%s is in the cluster. To remove the whole cluster, also list %s. "+
 				"To remove only this host, retire it first:%s", h.SSH, strings.Join(in.unlisted(), ", "),
-				cluster.Offer(retirementEffect(name), in.decommissionCommand(name))))
+				cmdline.Offer(retirementEffect(name), in.decommissionCommand(name))))
 		}
 	default:
 		for _, t := range topics {
@@ -94,9 +94,9 @@ func (in *Input) checkRemovable(h *Host) error {
 func (in *Input) topicInTheWay(t Topic) error {
 	if t.Store == "" {
 		return fmt.Errorf("the cluster has the topic %s:%s", t.Name,
-			cluster.Offer("deletes all its records", in.cli("topic delete %s", shellWord(t.Name))))
+			cmdline.Offer("deletes all its records", in.cli(cmdline.TopicDelete.With(t.Name))))
 	}
 	return fmt.Errorf("the cluster still manages %s. Release it, and follow what that prints:%s", t.Name,
-		cluster.Offer("its services keep running, but agents no longer restart them, and routers drop them",
-			in.cli("store release %s", shellWord(t.Name))))
+		cmdline.Offer("its services keep running, but agents no longer restart them, and routers drop them",
+			in.cli(cmdline.StoreRelease.With(t.Name))))
 }

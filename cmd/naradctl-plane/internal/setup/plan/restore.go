@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
 // Backup is a copy of the controllers' state that a restore could use.
@@ -258,21 +259,13 @@ func (r *restorer) start() {
 }
 
 // setupAgain returns the command that brings all listed hosts up, with the stores that the others have.
-func (r *restorer) setupAgain() string {
-	command := "setup" + r.destinations()
+func (r *restorer) setupAgain() cmdline.Command {
 	for _, h := range r.out.Agents {
 		if stores := h.Daemons[Agent].Config.Stores; len(stores) > 0 {
-			return r.cli("%s --stores %s", command, shellWord(strings.Join(stores, ",")))
+			return r.cli(r.setupCommand().With("--stores", strings.Join(stores, ",")))
 		}
 	}
-	return r.cli("%s", command)
-}
-
-func (in *Input) destinations() (text string) {
-	for _, h := range in.Hosts {
-		text += " " + shellWord(h.SSH)
-	}
-	return text
+	return r.cli(r.setupCommand())
 }
 
 // adviseAfterRestore adds notes on the hosts that the restore leaves to the operator.
@@ -285,28 +278,28 @@ func (r *restorer) adviseAfterRestore() {
 	}
 	incomplete := false
 	for _, m := range r.Backup.Nodes {
-		forget := r.cli("cluster members forget %s --accept-loss", shellWord(m.Name))
+		forget := r.cli(cmdline.MembersForget.With(m.Name).AcceptingLoss())
 		effect := fmt.Sprintf("gives up the data that only %s had, which this lists: %s", m.Name,
 			r.forgetCommand(Agent, m.Name))
 		switch h := r.host(m.Name); {
 		case h == nil && r.relocated():
 			r.note("%s was not listed, and its agent does not know the new controllers: list it in setup. Only if "+
-				"the host is permanently gone:%s", m.Name, cluster.Offer(effect, forget))
+				"the host is permanently gone:%s", m.Name, cmdline.Offer(effect, forget))
 		case h == nil, r.keepsAgent(h):
 		default:
 			incomplete = true
-			commands := []string{forget}
+			commands := []cmdline.Command{forget}
 			if h.Daemons[Agent].HasData {
 				commands = append(commands, h.resetCommand(Agent))
 				effect += "; and sets aside what its agent has stored since the loss"
 			}
 			r.note("%s has lost its agent's data too. Services stay unconfirmed, and are not restarted, until it "+
 				"reports or is forgotten. Mount that disk if you can. Otherwise:%s", h.SSH,
-				cluster.Offer(effect, commands...))
+				cmdline.Offer(effect, commands...))
 		}
 	}
 	if incomplete || slices.ContainsFunc(r.Hosts, func(h *Host) bool { return !h.Daemons[Agent].HasData }) {
-		r.note("then start the missing agents:%s", cluster.Offer("adds the hosts as empty nodes, to which logs are "+
+		r.note("then start the missing agents:%s", cmdline.Offer("adds the hosts as empty nodes, to which logs are "+
 			"then balanced", r.setupAgain()))
 	}
 	if voters := int(r.Backup.Recovery.Voters); len(r.out.Hosts) < voters {
@@ -317,8 +310,8 @@ func (r *restorer) adviseAfterRestore() {
 
 // restoreOffer offers the restore for the listed hosts.
 func (in *Input) restoreOffer() string {
-	return cluster.Offer("disables the old controllers, and restores the newest state that the listed hosts have; "+
-		"list all hosts that remain", in.cli("setup%s --restore", in.destinations()))
+	return cmdline.Offer("disables the old controllers, and restores the newest state that the listed hosts have; "+
+		"list all hosts that remain", in.cli(in.setupCommand().With("--restore")))
 }
 
 // CheckLeader refuses a leader that started without its data and founded another cluster. Such a cluster has no grants,

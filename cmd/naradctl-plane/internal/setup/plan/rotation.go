@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
 // Rotation is the part of a change of the CA that a run performs.
@@ -92,5 +94,5 @@ func (p *planner) spreadCA() {
 	p.saveContext()
 	p.note("the daemons trust the old and the new CA. Give each user and program the new ca.crt and a new "+
 		"certificate (%s). Then finish, which locks out the certificates of the old CA: %s",
-		p.cli("tls issue NAME"), p.cli("%s --rotate-ca finish", p.setupCommand()))
+		p.cli(cmdline.TLSIssue.With("NAME")), p.cli(p.setupCommand().With("--rotate-ca", "finish")))
 }
