@@ -205,6 +205,9 @@ func (c *stepper) sourceSeen(e SourceSeen) {
 		c.start()
 	case e.Dead && s.InFlight && interruptible(s.Phase):
 		c.emit(Interrupt)
+	case !e.Dead && !s.InFlight && (s.Phase == Querying || s.Phase == Dropping):
+		// The source may have returned without records that only the staged copy has, which status must soon report.
+		c.perform()
 	}
 }
 
