@@ -169,6 +169,9 @@ func (r *run) inquire(
 		var answer copies.Answer
 		switch verdict := copies.Judge(f); verdict.Step {
 		case copies.AskSource:
+			if err := r.awaitsNodes(); err != nil {
+				return copies.Verdict{}, err
+			}
 			var res *nodev1.GetFreezeResultResponse
 			res, askErr = askSource(ctx, r, defaultCallTimeout, peer.GetFreezeResult, req)
 			if answer = answerOf(res, askErr); answer == copies.Lost {
@@ -201,6 +204,17 @@ func (r *run) inquire(
 		}
 		f.View = f.With(read)
 	}
+}
+
+// awaitsNodes returns an error while a resumed move lacks its source's address because the watch has not delivered the
+// nodes yet. The source would otherwise count as silent without having been asked.
+func (r *run) awaitsNodes() error {
+	r.m.mu.Lock()
+	defer r.m.mu.Unlock()
+	if _, err := r.sourceAddress(); r.sourceID != "" && len(r.m.mu.nodes) == 0 {
+		return err
+	}
+	return nil
 }
 
 // rescue quarantines the copy of an ended move.
