@@ -112,6 +112,7 @@ type run struct {
 	invariant  statusInvariant
 	outages    sync.WaitGroup
 	claimed    sync.Map // resources that a long fault is using
+	rolledBack sync.Map // the names of the partitions whose owner's disk was rolled back
 	increments sync.Map // counter values that the service has acknowledged, and where
 
 	operators chan func(context.Context)

@@ -34,6 +34,8 @@ type sample struct {
 	lastOK map[string]time.Time // by partition, from the prober
 	// faulty names the daemons and partitions that an injected fault currently affects.
 	faulty []string
+	// awaitingDiscard holds the findings about copies that are rightly kept after an injected rollback.
+	awaitingDiscard []*planev1.StatusFinding
 }
 
 // statusInvariant compares samples of the cluster status with the prober's results.
@@ -128,7 +130,8 @@ func (s sample) names(partition, owner string) bool {
 // recovered reports whether nothing justifies a finding: no fault affects what it mentions, and the prober succeeds on
 // every partition that it covers.
 func (s sample) recovered(f *planev1.StatusFinding) bool {
-	if (f.GetCause() == "orphaned" || f.GetCause() == "audit_failed") && discardable.MatchString(f.GetText()) {
+	kept := f.GetCause() == "orphaned" || f.GetCause() == "audit_failed"
+	if kept && discardable.MatchString(f.GetText()) || slices.Contains(s.awaitingDiscard, f) {
 		return false // it lasts until the data is discarded
 	}
 	if f.GetCause() == "clock_skew" && len(s.faulty) > 0 {
@@ -213,6 +216,11 @@ func (r *run) sample(ctx context.Context) (sample, bool) {
 			s.at = time.Now()
 			s.lastOK = r.prober.results()
 			s.faulty = faulty
+			for _, f := range s.status.GetFindings() {
+				if r.keptAfterRollback(f.GetPartition(), f.GetText()) {
+					s.awaitingDiscard = append(s.awaitingDiscard, f)
+				}
+			}
 			return *s, true
 		}
 	}

@@ -80,6 +80,9 @@ func (r *run) rollBackAgent(ctx context.Context, d *daemon, s Step) (string, boo
 	}
 	replace(d.DataDir, filepath.Join(images, "older"))
 	taken := r.excuseMissing(before, newer)
+	for p := range before.copies {
+		r.rolledBack.Store(cluster.FormatPartition(r.topicNames[p.Topic], p.Index), true)
+	}
 	must.Do(d.Start())
 	if err := r.awaitRollbackEvent(ctx, d, last); errors.Is(err, errEnded) {
 		return d.Name + " was set back, and ended before it could say so", false

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/naradctl/naradctl-plane/internal/backoff"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
 	"github.com/naradctl/naradctl-plane/test/rig/mounts"
@@ -112,14 +113,22 @@ func (r *run) poll(ctx context.Context, what string, fn func(context.Context) er
 // discardable matches the reasons for which faults make a node keep data until an operator decides.
 var discardable = regexp.MustCompile(`log was rolled back|topic scratch\S* was deleted.*out of contact`)
 
-// discardRolledBack deletes the old copies whose audit failed because a step had rolled back their owner's disk, and
-// the offline writes to deleted scratch topics. The ledger still has to find every record that the rollback did not
-// take.
+// keptAfterRollback reports whether a copy of a partition is what a move had staged before its source's disk was rolled
+// back.
+func (r *run) keptAfterRollback(partition, reason string) bool {
+	_, rolledBack := r.rolledBack.Load(partition)
+	return rolledBack && strings.Contains(reason, "the owner's copy did not come from this one")
+}
+
+// discardRolledBack deletes the copies that are kept because a step had rolled back their owner's disk, and the
+// offline writes to deleted scratch topics. The ledger still has to find every record that the rollback did not take.
 func (r *run) discardRolledBack(ctx context.Context) {
 	// Errors are ignored, because atRest calls this function again.
 	list, _ := call(ctx, r, harness.Clients.ListCopies, &planev1.ListCopiesRequest{})
 	for _, c := range list.GetCopies() {
-		if p := c.GetPartition(); c.GetKept() && discardable.MatchString(c.GetReason()) {
+		p, reason := c.GetPartition(), c.GetReason()
+		name := cluster.FormatPartition(p.GetTopic(), p.GetIndex())
+		if c.GetKept() && (discardable.MatchString(reason) || r.keptAfterRollback(name, reason)) {
 			_, _ = call(ctx, r, harness.Clients.RemoveCopy, &planev1.RemoveCopyRequest{
 				NodeId: c.GetNodeId(), Topic: p.GetTopic(), Index: p.GetIndex(), Identity: c.GetIdentity(),
 			})
