@@ -23,3 +23,20 @@ func TestRescueWithoutAStoreIsRetried(t *testing.T) {
 		t.Error("a copy whose store cannot be found counts as kept")
 	}
 }
+
+// lookupFails has a staged copy, and cannot tell which of its stores keeps it.
+type lookupFails struct {
+	withoutTopic
+	staged store.Copy
+}
+
+func (s lookupFails) Copies() ([]store.Copy, error) { return []store.Copy{s.staged}, nil }
+
+func TestACopyIsNotTakenForEmptyWhileItsStoreCannotBeFound(t *testing.T) {
+	c := store.Copy{Partition: cluster.PartitionID{Topic: 1}, Place: store.Staged, Identity: 9, Bytes: 1}
+	m := &Mover{}
+	m.cfg.Store, m.cfg.Journal = lookupFails{staged: c}, completeCopy{}
+	if !m.MayBeLast(c) {
+		t.Error("the copy counts as empty")
+	}
+}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/copies"
+	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/transfer/move"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -20,19 +21,28 @@ func (s *Source) Facts(r *Reclaimer, c store.Copy, v copies.View) (copies.Facts,
 // facts is the only function that gathers the input of copies.Judge. source is nil for a Mover, whose copies have no
 // markers. After an error the result still describes the copy, but must not decide a step.
 func (n *Node) facts(source *Source, r *Reclaimer, c store.Copy, v copies.View) (f copies.Facts, err error) {
-	v.Service = copies.Known(v.Service.Value || n.abilitiesOf(c.Partition).Volatile != nil)
+	st, lookupErr := n.storeOf(c.Partition)
+	v.Service = copies.Known(v.Service.Value || st.Volatile != nil)
 	f = v.Of(n.ID, c)
 	switch {
 	case f.Queue():
 		f.Arrival, f.Departure = copies.NoArrival(), copies.NoDeparture()
+	case lookupErr != nil && n.mayHaveCopies(c.Partition): // only its store knows what a copy contains
+		err = lookupErr
 	case c.Place == store.Staged, v.Move != 0 && store.Identity(v.Move) == c.Identity:
 		f.Departure = copies.NoDeparture()
-		f.Arrival, err = n.arrival(c)
+		f.Arrival, err = n.arrival(c, st)
 	case source != nil:
 		f.Arrival = copies.NoArrival()
 		f.Departure, err = source.departure(r, c, v)
 	}
 	return f, err
+}
+
+// mayHaveCopies reports whether any store has a copy of a partition, or cannot tell.
+func (n *Node) mayHaveCopies(p cluster.PartitionID) bool {
+	all, err := n.stores().CopiesOf(p)
+	return err != nil || len(all) > 0
 }
 
 // viewOf converts a linearizable read of a move. Busy is false, because it changes no step.
@@ -45,7 +55,7 @@ func viewOf(id cluster.MoveID, outcome *cluster.Outcome, read copies.Reading) co
 }
 
 // arrival describes the move that wrote a copy, from its journal entries.
-func (n *Node) arrival(c store.Copy) (copies.Arrival, error) {
+func (n *Node) arrival(c store.Copy, abilities *extension.Abilities) (copies.Arrival, error) {
 	p, id := c.Partition, cluster.MoveID(c.Identity)
 	m := copies.Arrival{Move: copies.Known(id)}
 	st, err := n.journaledMove(p, id)
@@ -53,11 +63,10 @@ func (n *Node) arrival(c store.Copy) (copies.Arrival, error) {
 		return m, err
 	}
 	m.Source = copies.Known(st.Source)
-	service := n.abilitiesOf(p).Volatile
+	service := abilities.Volatile
 	if service == nil {
 		m.Guarded, m.Adopted = copies.Known(false), copies.Known(false)
-		// A store that cannot be found has no copy.
-		if n.abilitiesOf(p).LogKeeper != nil && c.Place == store.Staged && c.Bytes > 0 {
+		if abilities.LogKeeper != nil && c.Place == store.Staged && c.Bytes > 0 {
 			m.Content = copies.Known(copies.Records)
 		} else {
 			m.Content = copies.Known(copies.Nothing)
