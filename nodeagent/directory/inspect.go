@@ -15,6 +15,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/host/fstree"
 	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
 	"github.com/naradctl/naradctl-plane/internal/host/mounts"
@@ -188,7 +189,8 @@ func (s *Store) unitProblems(ctx context.Context, partition string, processes []
 	seen := map[string]bool{"": true}
 	for _, p := range processes {
 		if startsAtBoot(ctx, p) {
-			problems = append(problems, hostcmd.DisableUnit(p.Unit).Reason+": systemctl disable "+p.Unit)
+			problems = append(problems, fmt.Sprintf("%s: %s",
+				hostcmd.DisableUnit(p.Unit).Reason, cmdline.New("systemctl", "disable", p.Unit)))
 		}
 		if seen[p.Unit] {
 			continue

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
 )
 
@@ -59,7 +60,8 @@ func (s *server) skippedFiles(ctx context.Context) (reason string, err error) {
 			reason = fmt.Sprintf("a base backup fails on %s, whose path in the data directory is over %d bytes",
 				full, maxBackupPath)
 		case !readable(full, kind.IsDir()):
-			reason = fmt.Sprintf("a base backup cannot read %s (to fix that: chown %s %[1]s)", full, s.account.Name)
+			reason = fmt.Sprintf("a base backup cannot read %s (to fix that: %s)",
+				full, cmdline.New("chown", s.account.Name, full))
 		default:
 			return nil
 		}

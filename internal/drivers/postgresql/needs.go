@@ -15,6 +15,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
 )
 
@@ -214,8 +215,8 @@ func (s *server) checkNeeds(ctx context.Context, source spec) []error {
 			problems = append(problems, fmt.Errorf("user %s cannot read %s (%s): provide it on this host",
 				s.account.Name, path, setting))
 		case (setting == "archive_command" || setting == archiveDirSetting) && !s.account.CanWrite(path):
-			problems = append(problems, fmt.Errorf("user %s cannot write to %s (%s): chown %[1]s %[2]s",
-				s.account.Name, path, setting))
+			problems = append(problems, fmt.Errorf("user %s cannot write to %s (%s): %s",
+				s.account.Name, path, setting, cmdline.New("chown", s.account.Name, path)))
 		}
 	}
 	return problems
