@@ -85,6 +85,8 @@ func (s *server) packWAL(ctx context.Context) error {
 func (s *server) neededWAL(control control) (paths []string, err error) {
 	entries, err := os.ReadDir(s.path(walDir))
 	needsOlder := len(s.slots()) > 0 || len(s.unarchived()) > 0
+	// After a promotion, the previous timeline also has a segment with the checkpoint's number.
+	number := func(segment string) string { return segment[min(8, len(segment)):] }
 	later := 0
 	for _, entry := range entries {
 		name := entry.Name()
@@ -93,7 +95,7 @@ func (s *server) neededWAL(control control) (paths []string, err error) {
 			later++
 		}
 		// The final checkpoint may extend into the next segment. The ones after that are merely preallocated.
-		obsolete := isSegment && control.clean && (later > 1 || name < control.segment && !needsOlder)
+		obsolete := isSegment && control.clean && (later > 1 || number(name) < number(control.segment) && !needsOlder)
 		if !obsolete && name != "lost+found" {
 			paths = append(paths, filepath.Join(s.path(walDir), name))
 		}
