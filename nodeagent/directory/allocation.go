@@ -16,24 +16,22 @@ import (
 // The copy writes no zeros, so the space that a service has reserved, such as a journal or ballast, is allocated
 // separately. Otherwise a write into it could fail on a full disk.
 
-// allocate durably gives the staged files the space that they occupy on the source. Before the freeze it skips the
-// files that are being written.
-func (st *staging) allocate(t tree) error {
+// allocate gives the staged files the space that they occupy on the source, and returns the paths that the caller must
+// sync. Before the freeze it skips the files that are being written.
+func (st *staging) allocate(t tree) (unsynced []string, _ error) {
 	if t.Scope == nil || !t.Scope.Allocations {
-		return nil
+		return nil, nil
 	}
-	changed := false
 	for f, want := range st.unallocated(t) {
-		did, err := st.allocateFile(f, want)
+		changed, err := st.allocateFile(f, want)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		f.allocation, changed = &want, changed || did
+		if f.allocation = &want; changed {
+			unsynced = append(unsynced, f.path)
+		}
 	}
-	if !changed {
-		return nil
-	}
-	return st.Flush()
+	return unsynced, nil
 }
 
 // unallocated returns the files that are not known to have their entry's allocation. A freeze calls it, so it looks up
@@ -83,7 +81,7 @@ func (st *staging) allocateFile(f *stagedFile, want fstree.Allocation) (changed 
 		if err != nil {
 			return err
 		}
-		f.dirty = true
+		ranges = fstree.Without(ranges, fstree.AllocationOf(file, info).Ranges(f.size))
 		for i := 0; i < len(ranges) && err == nil; i++ {
 			err = destroy.Allocate(file, ranges[i].From, ranges[i].To)
 		}
@@ -92,5 +90,5 @@ func (st *staging) allocateFile(f *stagedFile, want fstree.Allocation) (changed 
 		}
 		return errors.Join(err, file.Close())
 	})
-	return true, err
+	return len(ranges) > 0, err
 }

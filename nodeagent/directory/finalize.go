@@ -101,7 +101,8 @@ func (st *staging) prepare(ctx context.Context, m store.Manifest) error {
 	if err != nil {
 		return err
 	}
-	if err := st.allocate(t); err != nil {
+	allocated, err := st.allocate(t)
+	if err != nil {
 		return err
 	}
 	if err := fstree.Rehearse(ctx, st.rehearsalDir(), t.Entries); err != nil {
@@ -110,7 +111,7 @@ func (st *staging) prepare(ctx context.Context, m store.Manifest) error {
 	mirror := st.swapMirror(nil)
 	unsynced, err := mirror.Prepare(ctx, t.Entries)
 	if err == nil {
-		err = st.syncMetadata(unsynced, syncFSFrom)
+		err = st.syncMetadata(append(unsynced, allocated...), syncFSFrom)
 	}
 	if err == nil {
 		st.swapMirror(mirror)
@@ -225,14 +226,15 @@ func (st *staging) Finalize(ctx context.Context, m store.Manifest) (cluster.Byte
 	if t.Position != uint64(m.LEO) {
 		return read, corrupt(treeName, "it belongs to another freeze")
 	}
-	if err := st.allocate(t); err != nil {
+	allocated, err := st.allocate(t)
+	if err != nil {
 		return read, err
 	}
 	mirror := st.swapMirror(nil)
 	mirror.Around = nil // the stamps are no longer needed
 	unsynced, err := mirror.Finish(ctx, t.Entries)
 	if err == nil {
-		err = st.syncMetadata(unsynced, syncFSInFreezeFrom)
+		err = st.syncMetadata(append(unsynced, allocated...), syncFSInFreezeFrom)
 	}
 	if fstree.Vanished(err) {
 		err = corrupt(treeName, validText(err))
@@ -287,5 +289,6 @@ func (st *staging) syncMetadata(paths []string, threshold int) error {
 			return err
 		}
 	}
-	return fstree.Each(paths, st.root.Sync)
+	slices.Sort(paths)
+	return fstree.Each(slices.Compact(paths), st.root.Sync)
 }

@@ -219,7 +219,7 @@ type footprint struct {
 func (f *footprint) add(use driver.Files, path string, info fstree.Info) error {
 	f.entries++
 	if info.Mode.IsRegular() {
-		f.size += info.Allocated
+		f.size += info.Allocated + info.Reserved()
 		age := f.began.Sub(info.ModTime.Time())
 		if age <= hotSmallFileAge || age <= hotFileAge && info.Size > smallFile {
 			f.reread += rereadBytes(use, path, info.Allocated)

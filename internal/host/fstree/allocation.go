@@ -22,9 +22,17 @@ type Allocation string
 // Range is a part of a file. To is exclusive.
 type Range struct{ From, To int64 }
 
+// Reserved returns Excess if it is large enough to be kept.
+func (i Info) Reserved() int64 {
+	if i.Excess < minRange {
+		return 0
+	}
+	return i.Excess
+}
+
 // AllocationOf returns the Allocation of an open file. It makes no system call for an ordinary file.
 func AllocationOf(f Descriptor, info Info) Allocation {
-	if info.Allocated == info.Size && info.Excess < minRange {
+	if info.Allocated == info.Size && info.Reserved() == 0 {
 		return ""
 	}
 	ranges, err := allocatedRanges(f)
@@ -65,4 +73,17 @@ func (a Allocation) Ranges(size int64) (ranges []Range) {
 		}
 	}
 	return ranges
+}
+
+// Without returns the ranges that lie within none of others. Both lists are in ascending order.
+func Without(ranges, others []Range) (rest []Range) {
+	for _, r := range ranges {
+		for len(others) > 0 && others[0].To < r.To {
+			others = others[1:]
+		}
+		if len(others) == 0 || others[0].From > r.From {
+			rest = append(rest, r)
+		}
+	}
+	return rest
 }
