@@ -149,7 +149,7 @@ func TestWaitingForMetadataIsNotAFailedOpen(t *testing.T) {
 		health.OpenFailed: errors.New("no such program"),
 	} {
 		a := &Agent{log: zap.NewNop()}
-		a.rec = newReconciler(a)
+		a.rec, a.mu.view = newReconciler(a), &View{}
 		k := taskKey{p: p}
 		a.rec.task(k)
 		a.rec.finish(taskResult{key: k, err: err})
