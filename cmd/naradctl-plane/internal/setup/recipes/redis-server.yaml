@@ -88,7 +88,7 @@ check: |
     fail "there is no append-only file, so Redis would start empty: redis.conf has appendonly yes"
   [ ! -e "{directory}/dump.rdb" ] || redis-check-rdb "{directory}/dump.rdb"
 
+# Nothing is omitted, because redis.conf can give the data any name.
 files:
   sealed: ["*.base.rdb", "*.base.aof"]
   appended: ["*.incr.aof"]
-  omitted: ["temp-*"]

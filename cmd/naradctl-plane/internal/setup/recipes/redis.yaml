@@ -50,4 +50,4 @@ check: redis-check-aof "{directory}"/appendonlydir/*.manifest
 files:
   sealed: ["*.base.rdb", "*.base.aof"]
   appended: ["*.incr.aof"]
-  omitted: ["temp-*", "dump.rdb"]
+  omitted: ["temp-[0-9]*.rdb", "temp-rewriteaof-*.aof"]
