@@ -176,7 +176,7 @@ func (s *server) holdArchiver(ctx context.Context, limit time.Duration) error {
 		return nil
 	}
 	var held dbhost.Process
-	start := time.Now()
+	var firstSignal time.Time // the limit counts from then, because finding the process is slow on a busy host
 	return dbhost.Poll(ctx, "the archiver to finish its current file", func() (bool, error) {
 		var pid int
 		var idle bool
@@ -197,9 +197,12 @@ func (s *server) holdArchiver(ctx context.Context, limit time.Duration) error {
 			if err := held.Signal(syscall.SIGTERM); err != nil {
 				return false, err
 			}
+			if firstSignal.IsZero() {
+				firstSignal = time.Now()
+			}
 		}
 		s.memory.archive.hold.Store(&archiverHold{held, time.Now().Add(holdTime)})
-		if !idle && held.PID == pid && time.Since(start) > limit {
+		if !idle && held.PID == pid && time.Since(firstSignal) > limit {
 			return false, errors.New("an archive command is still running, and the server is not stopped until it " +
 				"has finished")
 		}
