@@ -56,7 +56,7 @@ type DirectoryStore interface {
 	Root() string
 	// Serves reports whether a partition of the store is open to clients.
 	Serves() bool
-	// ChosenDirectory returns the path of a partition's active copy, or "" if it is in the store's own directory.
+	// ChosenDirectory returns the path of a partition's active copy, or "" if it is among the agent's own files.
 	ChosenDirectory(p cluster.PartitionID) string
 	// PreviewRestored is InspectRestored without any step that may modify the files.
 	PreviewRestored(ctx context.Context, partition, dir string) (users, hindrances []string, err error)

@@ -22,9 +22,6 @@ import (
 
 // This file decides whether a path can receive a move's copy. It modifies nothing.
 
-// maxBaseName leaves room for the longest suffixes of a fenced directory within NAME_MAX.
-const maxBaseName = 190
-
 var _ store.Placing = (*Store)(nil)
 
 // ManagedDirectory implements store.Placing.
@@ -34,7 +31,8 @@ func (s *Store) ManagedDirectory(p cluster.PartitionID) string {
 
 // ChosenDirectory implements extension.DirectoryStore.
 func (s *Store) ChosenDirectory(p cluster.PartitionID) string {
-	if r, _ := s.slot(p).active(); r != nil {
+	// A kept copy may have been adopted among the agent's own files, where no move can put it back.
+	if r, _ := s.slot(p).active(); r != nil && r.Adopted != "" && !s.overlapsAgent(r.Adopted) {
 		return r.Adopted
 	}
 	return ""
@@ -113,18 +111,7 @@ func (s *Store) checkDestinationPath(dir string) (missing string, err error) {
 	if err := cluster.ValidateDirectory(dir); err != nil {
 		return "", blocked("%v", err)
 	}
-	if len(filepath.Base(dir)) > maxBaseName {
-		return "", blocked("the last element of %s is longer than %d bytes", dir, maxBaseName)
-	}
-	overlaps := func(own string) bool {
-		real, err := filepath.EvalSymlinks(own)
-		return own != "" && (overlap(dir, own) || err == nil && overlap(dir, real))
-	}
-	if s.holdsAgent(dir) || overlaps(s.opts.AgentDir) ||
-		slices.ContainsFunc(s.nodeStores(), func(other *Store) bool { return overlaps(other.opts.Dir) }) {
-		return "", blocked("%s holds the agent's own files, or is among them: choose another directory", dir)
-	}
-	if err := checkNoController(dir); err != nil {
+	if err := s.checkDataPath(dir); err != nil {
 		return "", err
 	}
 	existing := dir

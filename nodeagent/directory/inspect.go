@@ -244,10 +244,7 @@ func (s *Store) checkAdoptable(name, dir string) (adopted bool, err error) {
 				sl.files(*r).data, r.Name, remedy)
 		}
 	}
-	if s.holdsAgent(dir) {
-		return false, cluster.Invalid("directory", "%s holds the agent's own files", dir)
-	}
-	if err := checkNoController(dir); err != nil {
+	if err := s.checkDataPath(dir); err != nil && !s.isManagedCopy(dir) {
 		return false, cluster.Invalid("directory", "%v", err)
 	}
 	at := record{Adopted: dir}.files("")
@@ -274,12 +271,6 @@ func quoteNotice(path string) string {
 
 // isTopLevel reports whether dir is the root directory or directly below it.
 func isTopLevel(dir string) bool { return filepath.Dir(filepath.Dir(dir)) == filepath.Dir(dir) }
-
-// holdsAgent reports whether dir contains the agent's program or the store's directory.
-func (s *Store) holdsAgent(dir string) bool {
-	program, err := os.Executable()
-	return err == nil && overlap(dir, program) || within(s.opts.Dir, dir)
-}
 
 // within reports whether path is dir or below it.
 func within(path, dir string) bool {

@@ -1,0 +1,54 @@
+package directory
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+)
+
+// maxBaseName leaves room for the longest suffixes of a fenced directory within NAME_MAX.
+const maxBaseName = 190
+
+// checkDataPath returns a BLOCKED error if a service's data may not be at dir, whatever dir holds. Adoptions and moves
+// share this check, so that a service can return to the path at which it was adopted.
+func (s *Store) checkDataPath(dir string) error {
+	if len(filepath.Base(dir)) > maxBaseName {
+		return blocked("the last element of %s is longer than %d bytes", dir, maxBaseName)
+	}
+	if s.overlapsAgent(dir) {
+		return blocked("%s holds the agent's own files, or is among them: use a directory outside its data_dir and "+
+			"the directories of its stores", dir)
+	}
+	return checkNoController(dir)
+}
+
+// overlapsAgent reports whether dir overlaps the agent's program, its data directory, or that of any of its stores.
+func (s *Store) overlapsAgent(dir string) bool {
+	program, _ := os.Executable() // empty if it is unknown
+	own := []string{program, s.opts.AgentDir}
+	for _, other := range s.nodeStores() {
+		own = append(own, other.opts.Dir)
+	}
+	return slices.ContainsFunc(own, func(path string) bool {
+		return path != "" && (overlap(dir, path) || overlap(dir, resolved(path)))
+	})
+}
+
+// isManagedCopy reports whether dir is where a store's layout has the files of a copy. An operator recovers such a copy
+// by adopting it in place, because the disk may have no space for a second one.
+func (s *Store) isManagedCopy(dir string) bool {
+	copyDir := filepath.Dir(dir)
+	if at := filesIn(copyDir); dir != at.data && dir != at.away {
+		return false
+	}
+	root := filepath.Dir(filepath.Dir(copyDir))
+	return slices.ContainsFunc(s.nodeStores(), func(other *Store) bool { return resolved(other.opts.Dir) == root })
+}
+
+// resolved returns path without symbolic links, or unchanged if it cannot be resolved.
+func resolved(path string) string {
+	if real, err := filepath.EvalSymlinks(path); err == nil {
+		return real
+	}
+	return path
+}
