@@ -180,6 +180,9 @@ func (s *server) start(ctx context.Context) error {
 	if err := errors.Join(s.memory.stopped.Wait(ctx), Program.Kill(ctx, dir)); err != nil {
 		return err
 	}
+	if err := s.host.AwaitAddresses(ctx, splitList(s.Settings["listen_addresses"])); err != nil {
+		return err
+	}
 	if err := s.yieldPort(ctx); err != nil {
 		return err
 	}

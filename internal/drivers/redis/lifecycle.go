@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"syscall"
 	"time"
 
@@ -41,6 +42,9 @@ func (s *server) configure(ctx context.Context, fresh bool) error {
 // start starts a stopped server and connects to it.
 func (s *server) start(ctx context.Context, fresh bool) (err error) {
 	if err := s.configure(ctx, fresh); err != nil {
+		return err
+	}
+	if err := s.host.AwaitAddresses(ctx, strings.Fields(s.Settings["bind"])); err != nil {
 		return err
 	}
 	// The unit's configuration file lacks runtime changes, which may select the files that hold the latest writes.

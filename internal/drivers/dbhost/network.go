@@ -1,0 +1,68 @@
+package dbhost
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/backoff"
+	"github.com/naradctl/naradctl-plane/internal/listen"
+)
+
+const (
+	onlineTarget = "network-online.target"
+	// addressPoll is the interval at which a missing address is looked for.
+	addressPoll = 250 * time.Millisecond
+)
+
+// AwaitAddresses delays a server's start while the host is still configuring one of its listening addresses. The agent
+// does not wait for the network at boot, and a server that can bind only some of its addresses never retries the
+// others. The wait ends when systemd reports the network as configured, even if an address is still missing.
+func (h Host) AwaitAddresses(ctx context.Context, addresses []string) error {
+	if !h.Systemd {
+		return nil
+	}
+	return awaitAddresses(ctx, addresses, networkPending)
+}
+
+func awaitAddresses(ctx context.Context, addresses []string, pending func(context.Context) bool) error {
+	for {
+		i := slices.IndexFunc(addresses, func(address string) bool { return lacksAddress(ctx, address) })
+		if i < 0 || !pending(ctx) {
+			return ctx.Err()
+		}
+		if !backoff.Sleep(ctx, addressPoll) {
+			return fmt.Errorf("waiting for the host's network to configure %s: %w", addresses[i], ctx.Err())
+		}
+	}
+}
+
+// lacksAddress reports whether an address that the network provides is not assigned to this host, or does not resolve.
+// It accepts the wildcards of both databases, and Redis's prefix for an optional address.
+func lacksAddress(ctx context.Context, address string) bool {
+	address = strings.TrimPrefix(address, "-")
+	if strings.HasSuffix(address, "*") || listen.IsLoopback(address) {
+		return false
+	}
+	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", net.JoinHostPort(address, "0"))
+	if err == nil {
+		_ = listener.Close()
+	}
+	return errors.Is(err, syscall.EADDRNOTAVAIL) || errors.As(err, new(*net.DNSError))
+}
+
+// networkPending reports whether systemd is still waiting for the network. It requests the target, which is reached
+// only if something wants it.
+func networkPending(ctx context.Context) bool {
+	state, err := systemctl(ctx, "show", "--value", "--property", "ActiveState", onlineTarget)
+	if err != nil || state == "active" {
+		return false
+	}
+	_, err = systemctl(ctx, "start", "--no-block", onlineTarget)
+	return err == nil
+}
