@@ -90,6 +90,7 @@ func (s Server) NewUnit(product string, socketDirs []string) Successor {
 				"test -e "+dir+" || "+cmdline.New("install", "-d", "-o", s.Account.Name, dir).String()))
 		}
 	}
+	lines = append(lines, s.Directives...)
 	lines = append(lines, "ExecStart="+exec(s.Command...), "Restart=on-failure", "KillMode=mixed",
 		fmt.Sprintf("KillSignal=%d", s.StopSignal), "TimeoutStopSec=1h", "OOMPolicy=continue", "LimitNOFILE=65535",
 		"[Install]", "WantedBy=multi-user.target")

@@ -34,6 +34,10 @@ type Server struct {
 	StopSignal syscall.Signal
 	// Umask is in octal. Empty leaves the default.
 	Umask string
+	// Before is a unit that dependent services are ordered after, so that they stop before the server does.
+	Before string
+	// Directives are further assignments for the [Service] section of its unit.
+	Directives []string
 }
 
 func (s Server) unit() string {
@@ -82,7 +86,15 @@ func (s Server) launchUnit(ctx context.Context) (Process, error) {
 	args := []string{"--quiet", "--collect", "--unit", s.unit(), "--description", "naradctl-plane " + s.Partition,
 		"--service-type", "exec", "--uid", s.Account.Name, "--working-directory", s.Dir,
 		"-p", "KillMode=mixed", "-p", fmt.Sprintf("KillSignal=%d", s.StopSignal), "-p", "TimeoutStopSec=1h",
-		"-p", "OOMPolicy=continue", "-p", "LimitNOFILE=65535", "-p", "UMask=" + cmp.Or(s.Umask, "0022"), "--"}
+		"-p", "OOMPolicy=continue", "-p", "LimitNOFILE=65535", "-p", "UMask=" + cmp.Or(s.Umask, "0022"),
+		"-p", "After=network.target"}
+	if s.Before != "" {
+		args = append(args, "-p", "Before="+s.Before)
+	}
+	for _, directive := range s.Directives {
+		args = append(args, "-p", directive)
+	}
+	args = append(args, "--")
 	for _, arg := range s.Command {
 		args = append(args, strings.ReplaceAll(arg, "$", "$$"))
 	}

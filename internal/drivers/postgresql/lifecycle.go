@@ -166,8 +166,12 @@ func (s *server) checkPorts() error {
 
 func (s *server) service(command ...string) dbhost.Server {
 	return dbhost.Server{Partition: s.partition.Name, Dir: s.partition.Directory, Account: s.account,
-		Command: command, StopSignal: syscall.SIGINT}
+		Command: command, StopSignal: syscall.SIGINT, Before: metaUnit, Directives: oomProtection}
 }
+
+// oomProtection makes the kernel kill a backend rather than the postmaster, as under Debian's unit. The variable makes
+// each child reset the score that it inherits.
+var oomProtection = []string{"OOMScoreAdjust=-900", "Environment=PG_OOM_ADJUST_FILE=/proc/self/oom_score_adj"}
 
 // start launches a stopped server. It does not wait until it is ready.
 func (s *server) start(ctx context.Context) error {
