@@ -30,6 +30,8 @@ type needs struct {
 	Programs map[string]string `json:"programs,omitempty"`
 	// Paths are the files and directories that settings name, each with the name of its setting.
 	Paths map[string]string `json:"paths,omitempty"`
+	// Files are compared with the destination's.
+	Files dbhost.HostFiles `json:"files,omitempty"`
 }
 
 var (
@@ -78,6 +80,7 @@ func (s *server) addConfiguredNeeds(out *spec, assignments []string) {
 		}
 	}
 
+	out.Needs.Files = s.hostFiles()
 	out.Needs.Programs, out.Needs.Paths = map[string]string{}, map[string]string{}
 	for _, name := range commandSettings {
 		if name != "ssl_passphrase_command" && s.Settings["archive_mode"] == "off" {

@@ -36,6 +36,7 @@ func (d *Driver) Preflight(ctx context.Context, p driver.Partition, offer driver
 	if unbindable == nil {
 		plan.Notes = []string{listen.NewAddressesNote(splitList(s.Settings["listen_addresses"]), s.number("port"))}
 	}
+	plan.Notes = append(plan.Notes, source.Needs.Files.Compare(s.account)...)
 	if path := filepath.Join(p.Directory, "lost+found"); dbhost.Exists(path) {
 		plan.Warm = false
 		plan.Reason = "a base backup needs an empty directory (to fix that on the destination: rmdir " + path + ")"

@@ -58,6 +58,8 @@ type spec struct {
 	Down bool `json:"down,omitempty"`
 	// Catalog is set only in an offer.
 	Catalog catalog `json:"catalog,omitempty"`
+	// HostFiles are compared with the destination's. Only an offer has them.
+	HostFiles dbhost.HostFiles `json:"host_files,omitempty"`
 }
 
 func (s *server) encodeSpec(info settings, commands catalog) ([]byte, error) {
@@ -70,6 +72,9 @@ func (s *server) encodeSpec(info settings, commands catalog) ([]byte, error) {
 	}
 	out.State = state{Dir: s.Dir, Addresses: s.Addresses, Bin: s.Bin, Version: s.Version, Settings: s.original(),
 		Users: s.Users, Directives: s.Directives, Umask: s.Umask, Advertised: s.Advertised}
+	if out.Down || commands != nil {
+		out.HostFiles = s.hostFiles()
+	}
 	root, err := fstree.DescribeRoot(s.partition.Directory)
 	if err != nil {
 		return nil, err
@@ -318,6 +323,7 @@ func (d *Driver) Preflight(ctx context.Context, p driver.Partition, offer driver
 	if unbindable == nil {
 		plan.Notes = []string{s.addressesNote()}
 	}
+	plan.Notes = append(plan.Notes, from.HostFiles.Compare(s.account)...)
 	plan.Blockers = dbhost.Messages(err, s.account.CheckReach(p.Directory), unbindable,
 		s.checkSocket(ctx, from), dbhost.CheckMemory(from.Memory))
 	var differences []string
