@@ -29,6 +29,7 @@ type debianCluster struct {
 	version, name string
 	dataDir       string
 	port          int
+	pidFile       string
 	// confDir holds the configuration, and belongs to owner.
 	confDir string
 	owner   dbhost.Account
@@ -51,7 +52,7 @@ func debianClusters(root string) (clusters []debianCluster) {
 		}
 		text, err := flatten(owner, file, 0)
 		if values := effective(text); err == nil && filepath.IsAbs(values["data_directory"]) {
-			c := debianCluster{confDir: filepath.Dir(file), owner: owner}
+			c := debianCluster{confDir: filepath.Dir(file), owner: owner, pidFile: values["external_pid_file"]}
 			c.dataDir = filepath.Clean(values["data_directory"])
 			c.version, c.name, _ = strings.Cut(id, "/")
 			c.port, _ = strconv.Atoi(cmp.Or(values["port"], "5432"))

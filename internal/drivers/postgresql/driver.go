@@ -317,6 +317,7 @@ func (d *Driver) Probe(ctx context.Context, p driver.Partition) error {
 	if !idle || s.Phase != serving {
 		return s.conn.Ping(ctx)
 	}
+	s.publishPID(debianClusters(debianRoot))
 	if err := s.checkConfigFile(ctx); err != nil {
 		return err
 	}

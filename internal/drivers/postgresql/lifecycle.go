@@ -215,6 +215,7 @@ func (s *server) launch(ctx context.Context, args []string) error {
 	if s.process, err = s.host.Launch(ctx, s.service(command...)); err != nil {
 		return err
 	}
+	s.publishPID(debianClusters(debianRoot))
 	return dbhost.Poll(ctx, "PostgreSQL to bind its sockets", func() (bool, error) {
 		if !s.process.Alive() {
 			return false, s.host.Exited(ctx, s.service(), "")

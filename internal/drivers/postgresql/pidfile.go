@@ -1,0 +1,28 @@
+package postgresql
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+)
+
+// publishPID writes the server's PID to the external_pid_file of each Debian cluster that names its directory. A server
+// that has returned to that directory no longer reads the cluster's configuration. Without the file, Debian's tools take
+// it for stopped, and pg_dropcluster deletes it.
+//
+// It is repeated at each probe, because systemd removes the file whenever the cluster's unit stops or fails to start.
+// The file stays when the server stops: the tools ignore a PID without a process.
+func (s *server) publishPID(clusters []debianCluster) {
+	pid := fmt.Sprintln(s.process.PID)
+	for _, c := range clusters {
+		// The configuration's owner chooses the path, so it must not be another unprivileged user.
+		trusted := c.owner.Name == s.account.Name || c.owner.Name == "root"
+		if !trusted || c.dataDir != s.partition.Directory || !filepath.IsAbs(c.pidFile) {
+			continue
+		}
+		// Like PostgreSQL, the driver runs a server whose file cannot be written.
+		if s.account.WriteFile(c.pidFile, []byte(pid)) == nil {
+			_ = s.account.Do(func() error { return os.Chmod(c.pidFile, 0o644) })
+		}
+	}
+}
