@@ -38,6 +38,8 @@ type spec struct {
 	// Versions are those of the source's libraries. A cutover lacks them. Only a warm offer has Dependents.
 	Versions   *versions   `json:"versions,omitempty"`
 	Dependents *dependents `json:"dependents,omitempty"`
+	// Protection is set only in the offer of a running server.
+	Protection dbhost.Protection `json:"protection,omitzero"`
 	// Unarchived is the result of leftToArchive. Only a cutover has it.
 	Unarchived map[string][]byte `json:"unarchived,omitempty"`
 	// SlotNames are the slots that a warm offer includes, and Slots is their state after a cutover.
@@ -76,7 +78,7 @@ func (d *Driver) Offer(ctx context.Context, p driver.Partition) (offer driver.Of
 	if offer.Blockers, err = s.blockers(ctx); err != nil {
 		return offer, err
 	}
-	out := spec{Versions: readVersions(ctx, s.Bin)}
+	out := spec{Versions: readVersions(ctx, s.Bin), Protection: s.service().ProtectionOf(ctx, s.process)}
 	found, err := s.inspectDatabases(ctx, &out)
 	if err != nil {
 		return offer, err
@@ -129,7 +131,7 @@ func (d *Driver) Offer(ctx context.Context, p driver.Partition) (offer driver.Of
 		return offer, err
 	}
 	offer.Notes = slices.Concat(notes, s.archiveNotes(archive, offer.Warm), s.localArchiveNotes(archive),
-		outgoingNotes(found.outgoing), s.environmentNotes(), edited)
+		outgoingNotes(found.outgoing), s.environmentNotes(), s.environmentFileNotes(debianClusters(debianRoot)), edited)
 	if offer.Warm && found.unlogged != nil {
 		offer.Notes = append(offer.Notes, "a warm move empties the unlogged relations, as the topic allows: "+
 			some(found.unlogged))

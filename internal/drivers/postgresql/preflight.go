@@ -36,7 +36,8 @@ func (d *Driver) Preflight(ctx context.Context, p driver.Partition, offer driver
 	if unbindable == nil {
 		plan.Notes = []string{listen.NewAddressesNote(splitList(s.Settings["listen_addresses"]), s.number("port"))}
 	}
-	plan.Notes = append(plan.Notes, source.Needs.Files.Compare(s.account)...)
+	plan.Notes = slices.Concat(plan.Notes, source.Needs.Files.Compare(s.account),
+		s.host.ProtectionNotes(s.service(), source.Protection), dbhost.SELinuxNotes(p.Directory))
 	if path := filepath.Join(p.Directory, "lost+found"); dbhost.Exists(path) {
 		plan.Warm = false
 		plan.Reason = "a base backup needs an empty directory (to fix that on the destination: rmdir " + path + ")"

@@ -60,6 +60,8 @@ type spec struct {
 	Catalog catalog `json:"catalog,omitempty"`
 	// HostFiles are compared with the destination's. Only an offer has them.
 	HostFiles dbhost.HostFiles `json:"host_files,omitempty"`
+	// Protection is set only in the offer of a running server.
+	Protection dbhost.Protection `json:"protection,omitzero"`
 }
 
 func (s *server) encodeSpec(info settings, commands catalog) ([]byte, error) {
@@ -73,7 +75,7 @@ func (s *server) encodeSpec(info settings, commands catalog) ([]byte, error) {
 	out.State = state{Dir: s.Dir, Addresses: s.Addresses, Bin: s.Bin, Version: s.Version, Settings: s.original(),
 		Users: s.Users, Directives: s.Directives, Umask: s.Umask, Advertised: s.Advertised}
 	if out.Down || commands != nil {
-		out.HostFiles = s.hostFiles()
+		out.HostFiles, out.Protection = s.hostFiles(), s.protection
 	}
 	root, err := fstree.DescribeRoot(s.partition.Directory)
 	if err != nil {
@@ -182,6 +184,7 @@ func (d *Driver) Offer(ctx context.Context, p driver.Partition) (offer driver.Of
 	}
 	offer.Blockers = dbhost.Messages(s.checkStandalone(info, clients), s.process.CheckSupervisor(),
 		s.checkSnapshotSpace(info), s.client.require(ctx, needed...))
+	s.protection = s.service().ProtectionOf(ctx, s.process)
 	offer.Spec, err = s.encodeSpec(info, commands)
 	return offer, errors.Join(err, ctx.Err())
 }
@@ -323,7 +326,8 @@ func (d *Driver) Preflight(ctx context.Context, p driver.Partition, offer driver
 	if unbindable == nil {
 		plan.Notes = []string{s.addressesNote()}
 	}
-	plan.Notes = append(plan.Notes, from.HostFiles.Compare(s.account)...)
+	plan.Notes = slices.Concat(plan.Notes, from.HostFiles.Compare(s.account),
+		s.host.ProtectionNotes(s.service(), from.Protection), dbhost.SELinuxNotes(p.Directory))
 	plan.Blockers = dbhost.Messages(err, s.account.CheckReach(p.Directory), unbindable,
 		s.checkSocket(ctx, from), dbhost.CheckMemory(from.Memory))
 	var differences []string

@@ -28,6 +28,8 @@ type server struct {
 	client    *client        // nil until connected
 	// configPath is the file from which the server was started, as discover found it.
 	configPath string
+	// protection is set by Offer.
+	protection dbhost.Protection
 }
 
 func (d *Driver) newServer(p driver.Partition) *server {
