@@ -44,6 +44,8 @@ const (
 	ArchiveFailing Cause = "archive_failing"
 	// SubscriptionStopped means that a database receives no changes from a server that it subscribes to.
 	SubscriptionStopped Cause = "subscription_stopped"
+	// ClientsRefused means that a database answers its driver, but would refuse a new client or its writes.
+	ClientsRefused Cause = "clients_refused"
 	// RestartNeeded means that a service runs a program that an upgrade has replaced. It degrades nothing.
 	RestartNeeded Cause = "restart_needed"
 	// IndexSuspect means that a database has moved to another collation library, and has since failed its check.
@@ -55,7 +57,9 @@ const (
 )
 
 // Warnings lists the causes that leave a partition served.
-var Warnings = []Cause{ArchiveFailing, SubscriptionStopped, Released, RestartNeeded, IndexSuspect, CollationChanged}
+var Warnings = []Cause{
+	ArchiveFailing, SubscriptionStopped, ClientsRefused, Released, RestartNeeded, IndexSuspect, CollationChanged,
+}
 
 // Causes that concern a whole node and make it unready.
 const (

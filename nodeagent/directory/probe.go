@@ -136,6 +136,9 @@ func (pr *prober) checkWarnings(sl *slot, r record, servers []openfiles.Process)
 	if d.SubscriptionFailure != nil {
 		pr.problems.Report(sl.p, health.SubscriptionStopped, d.SubscriptionFailure(dir))
 	}
+	if d.Refusal != nil {
+		pr.problems.Report(sl.p, health.ClientsRefused, d.Refusal(dir))
+	}
 	if d.Libraries != nil {
 		notice, failure := d.Libraries.CollationStatus(dir)
 		pr.problems.Report(sl.p, health.IndexSuspect, failure)

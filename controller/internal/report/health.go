@@ -351,6 +351,8 @@ func (s status) addWarnings(n cluster.Node) {
 		case health.SubscriptionStopped:
 			text += "; its tables fall behind, and the publisher keeps WAL for it: find the error in the server's " +
 				"log on that host, and fix the connection or disable the subscription; the server retries"
+		case health.ClientsRefused:
+			text = fmt.Sprintf("partition %s refuses some clients: its owner %s reports %s", name, n.ID, describe(p))
 		case health.IndexSuspect:
 			text += suspectIndexAdvice
 		case health.ArchiveFailing:

@@ -63,6 +63,7 @@ var manual = map[Cause]struct {
 	Cause(health.OwnerDead):           {pageDeadHost, toChanges},
 	Cause(health.ArchiveFailing):      {pageNodesAndData, toData},
 	Cause(health.SubscriptionStopped): {pageNodesAndData, toData},
+	Cause(health.ClientsRefused):      {pageNodesAndData, toClients},
 	Cause(health.IndexSuspect):        {pageNewerSystem, toData},
 	Cause(health.CollationChanged):    {pageNewerSystem, routine},
 	Cause(health.Released):            {"docs/stores.md#without-the-controllers", routine},

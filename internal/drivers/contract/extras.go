@@ -21,6 +21,9 @@ type Extras struct {
 	// PostgreSQL and Redis:
 
 	FileAudit *FileAudit
+	// Refusal returns why the server in dir, which answers the driver, has refused new clients or their writes at the
+	// recent probes. It does no I/O.
+	Refusal func(dir string) error
 
 	// PostgreSQL:
 

@@ -66,3 +66,20 @@ func networkPending(ctx context.Context) bool {
 	_, err = systemctl(ctx, "start", "--no-block", onlineTarget)
 	return err == nil
 }
+
+// Unbound returns the IP addresses in a list on which the process does not listen, other than loopback.
+func (p Process) Unbound(addresses []string, port int) (unbound []string) {
+	listeners, err := p.Listeners()
+	if err != nil || slices.ContainsFunc(addresses, func(a string) bool {
+		return a == "*" || net.ParseIP(a).IsUnspecified()
+	}) {
+		return nil
+	}
+	for _, address := range addresses {
+		ip := net.ParseIP(address)
+		if ip.IsGlobalUnicast() && !slices.Contains(listeners, TCP(ip.String(), port)) {
+			unbound = append(unbound, address)
+		}
+	}
+	return unbound
+}

@@ -138,7 +138,7 @@ func selinuxNotes(modeFile, dir string) []string {
 	if mode, _ := os.ReadFile(modeFile); strings.TrimSpace(string(mode)) != "1" {
 		return nil
 	}
-	return []string{fmt.Sprintf("%sthe new host enforces SELinux, with which moves are untested: its policy may confine "+
-		"the server to labeled directories, and the agent labels neither %s nor %s; label them with semanage "+
-		"fcontext, and move a test server first", listen.WarningPrefix, dir, filepath.Dir(RunDir(dir)))}
+	return []string{fmt.Sprintf("%sthe new host enforces SELinux, with which moves are untested: its policy may "+
+		"confine the server to labeled directories, and the agent labels neither %s nor %s; label them with "+
+		"semanage fcontext, and move a test server first", listen.WarningPrefix, dir, filepath.Dir(RunDir(dir)))}
 }

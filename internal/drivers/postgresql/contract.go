@@ -25,7 +25,7 @@ func (d *Driver) Extras() contract.Extras {
 		FileAudit: &contract.FileAudit{Report: d.report, Compare: dbaudit.PostgreSQL},
 		Libraries: d, Unlogged: d,
 		ArchiveFailure: d.ArchiveFailure, SubscriptionFailure: d.SubscriptionFailure,
-		PrepareFreeze: d.PrepareFreeze, Unpromoted: d.Unpromoted,
+		PrepareFreeze: d.PrepareFreeze, Unpromoted: d.Unpromoted, Refusal: d.refusal,
 	}
 }
 

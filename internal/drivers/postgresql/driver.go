@@ -66,6 +66,7 @@ type instance struct {
 	relay    *dbhost.Relay
 	// subscriptions belongs to the probes.
 	subscriptions subscriptionWatch
+	refusals      refusalWatch
 	// session stays connected to a standby, so that clients do not wait for the logins of Prove and Open.
 	session *pgx.Conn
 	starts  int // how often the current standby was started
@@ -302,7 +303,7 @@ func (d *Driver) Files(_ context.Context, p driver.Partition, _ time.Duration) (
 }
 
 // Probe implements driver.Prober. If no other call is running, it also records configuration changes and checks
-// the archiver, the subscriptions and, after a move to other libraries, the indexes.
+// the archiver, the subscriptions, the connection limits and, after a move to other libraries, the indexes.
 func (d *Driver) Probe(ctx context.Context, p driver.Partition) error {
 	m := d.instances.Get(p.Directory)
 	idle := m.mu.TryLock()
@@ -324,5 +325,5 @@ func (d *Driver) Probe(ctx context.Context, p driver.Partition) error {
 	if err := s.record(ctx); err != nil {
 		return err
 	}
-	return errors.Join(s.watchCollation(), s.watchArchiver(ctx), s.watchSubscriptions(ctx))
+	return errors.Join(s.watchCollation(), s.watchArchiver(ctx), s.watchSubscriptions(ctx), s.watchRefusals(ctx))
 }

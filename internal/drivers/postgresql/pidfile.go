@@ -7,8 +7,8 @@ import (
 )
 
 // publishPID writes the server's PID to the external_pid_file of each Debian cluster that names its directory. A server
-// that has returned to that directory no longer reads the cluster's configuration. Without the file, Debian's tools take
-// it for stopped, and pg_dropcluster deletes it.
+// that has returned to that directory no longer reads the cluster's configuration. Without the file, Debian's tools
+// take it for stopped, and pg_dropcluster deletes it.
 //
 // It is repeated at each probe, because systemd removes the file whenever the cluster's unit stops or fails to start.
 // The file stays when the server stops: the tools ignore a PID without a process.

@@ -25,6 +25,7 @@ func (d *Driver) Extras() contract.Extras {
 	return contract.Extras{
 		FileAudit: &contract.FileAudit{Report: d.report, Compare: dbaudit.Redis},
 		Pauses:    d, LacksData: d.LacksData, RestoreWarnings: d.RestoreWarnings, Settle: d.Settle,
+		Refusal: d.refusal,
 	}
 }
 

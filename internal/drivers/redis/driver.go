@@ -59,6 +59,7 @@ type instance struct {
 	// append-only file since the latest Check, so that it cannot be compared with the source's.
 	report    atomic.Pointer[string]
 	compacted atomic.Bool
+	refusal   dbhost.Refusal
 
 	// mu serializes the calls that change a server or its state file, and guards the remaining fields.
 	mu       sync.Mutex
@@ -269,8 +270,8 @@ func (d *Driver) Files(ctx context.Context, p driver.Partition, hold time.Durati
 	return files, s.change(ctx, settings{"auto-aof-rewrite-percentage": "0"})
 }
 
-// Probe implements driver.Prober. If no other call is running, it also records configuration changes and continues
-// to undo the settings of a finished move.
+// Probe implements driver.Prober. If no other call is running, it also records configuration changes, continues
+// to undo the settings of a finished move, and checks that writes are accepted.
 func (d *Driver) Probe(ctx context.Context, p driver.Partition) error {
 	m := d.instances.Get(p.Directory)
 	idle := m.mu.TryLock()
@@ -285,5 +286,6 @@ func (d *Driver) Probe(ctx context.Context, p driver.Partition) error {
 	if err := s.client.run(ctx, "ping"); err != nil || !idle || s.Phase != serving {
 		return err
 	}
+	defer s.watchRefusals(ctx)
 	return s.maintain(ctx)
 }

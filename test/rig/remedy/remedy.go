@@ -48,6 +48,7 @@ var Exceptions = []Exception{
 	{"frozen", "", "", "it ends when the owner learns that the move has ended, or is confirmed after a restore"},
 	{"open_failed service_down command_hung stop_failed archive_failing subscription_stopped", "", "",
 		"the fault is in the service's configuration or commands; the finding quotes the error, and the agent retries"},
+	{"clients_refused", "", "", "the fault is in the database's limits or its clients; the finding names the limit"},
 	{"index_suspect", "", "", "the remedy is SQL, and the product changes no schema; the finding has the statements"},
 	{"collation_changed", "", "", "the check ends automatically, and the finding then has the SQL statements to run"},
 	{"service_unreachable", "", "", "the fault is in a firewall or the service's configuration; the finding names it"},
