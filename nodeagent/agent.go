@@ -57,6 +57,8 @@ type Plane struct {
 	LostPeers func() map[string]string
 	// Following summarizes, by topic, the local partitions that replicate another topic.
 	Following func() []*planev1.FollowReport
+	// TakeOver is transfer.MoverConfig.TakeOver.
+	TakeOver func(p cluster.PartitionID, source cluster.NodeID, token store.FreezeToken, open func() error) error
 }
 
 // Deps holds an agent's dependencies.
@@ -278,6 +280,7 @@ func (a *Agent) buildTransfer() (err error) {
 		Node:          node,
 		Settings:      cluster.DefaultSettings(),
 		Open:          a.source.Owned,
+		TakeOver:      a.takeOver,
 		OnOpened:      a.opened,
 		OnClosedStale: a.rec.touch,
 		OnFinished: func(p cluster.PartitionID, m cluster.MoveID, st cluster.MoveStats) {

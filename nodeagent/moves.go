@@ -26,6 +26,16 @@ func (a *Agent) Destination(p cluster.PartitionID, move cluster.MoveID) (string,
 	return "", cluster.Unavailable(cluster.CauseMetadataPending, "the directory for partition %s is not known yet", p)
 }
 
+// takeOver implements transfer.MoverConfig.TakeOver. The data plane is attached only after the mover is built.
+func (a *Agent) takeOver(
+	p cluster.PartitionID, source cluster.NodeID, token store.FreezeToken, open func() error,
+) error {
+	if a.plane.TakeOver == nil {
+		return open()
+	}
+	return a.plane.TakeOver(p, source, token, open)
+}
+
 var _ extension.RoomMeter = (*holds)(nil)
 
 // RoomAt tells a dry run how many bytes are free or reclaimable on the disk that would hold dir.

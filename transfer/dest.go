@@ -60,6 +60,9 @@ type MoverConfig struct {
 	// Open starts serving a copy that has arrived. The default is Store.Open. A node that is also a source sets it to
 	// Source.Owned, so that an earlier move cannot reopen a copy that a later move has frozen.
 	Open func(p cluster.PartitionID, epoch cluster.Epoch) error
+	// TakeOver, when set, wraps the first Open of a log that has records, directly after the flip of token. It is not
+	// called after a forced promotion, a restart or a failed attempt, so the copy has never been served.
+	TakeOver func(p cluster.PartitionID, source cluster.NodeID, token store.FreezeToken, open func() error) error
 	// OnOpened, when set, is called after a moved partition was opened here. It must not block.
 	OnOpened func(p cluster.PartitionID, epoch cluster.Epoch)
 	// OnClosedStale, when set, is called after a stale copy was quarantined to make way for an arriving one.

@@ -13,22 +13,23 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/telemetry/tracing"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/transfer/move"
+	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
 // openOrReturn opens the copy after its flip, and gives the partition back if the service does not start.
 func (r *run) openOrReturn(ctx context.Context, st move.State) (move.Event, error) {
 	rec := r.recovery()
 	if rec == nil {
-		return r.open(st.Epoch)
+		return r.open(st)
 	}
 	// Invariant I1: only the attempt that directly follows the flip may assume that this node is the owner.
-	if first := st.FrozenAt > 0 && st.Failures == 0; !first {
+	if !followsFlip(st) {
 		if err := r.mayOpen(ctx, st, rec); err != nil {
 			return nil, err
 		}
 	}
 	begun := r.m.cfg.Runtime.Now()
-	event, cause := r.open(st.Epoch)
+	event, cause := r.open(st)
 	quick := r.m.cfg.Runtime.Now()-begun < quickFailure && !errors.Is(cause, context.Canceled)
 	if cause == nil || ctx.Err() != nil || !st.Revertible || quick && st.Failures == 0 {
 		return event, cause
@@ -41,8 +42,20 @@ func (r *run) openOrReturn(ctx context.Context, st move.State) (move.Event, erro
 	return nil, errors.Join(cause, err)
 }
 
-func (r *run) open(epoch cluster.Epoch) (move.Event, error) {
-	err := r.m.cfg.Open(r.p, epoch)
+// followsFlip reports whether this is the first attempt to open the copy, in the process that saw its freeze.
+func followsFlip(st move.State) bool { return st.FrozenAt > 0 && st.Failures == 0 }
+
+// openCopy opens the copy. A log with records also takes over the source's consumers.
+func (r *run) openCopy(st move.State) error {
+	open := func() error { return r.m.cfg.Open(r.p, st.Epoch) }
+	if r.m.cfg.TakeOver == nil || !followsFlip(st) || st.Forced || st.ReadHWM == 0 || !r.movesLog() {
+		return open()
+	}
+	return r.m.cfg.TakeOver(r.p, r.sourceID, store.FreezeToken{MoveID: r.move, Handoff: st.Handoff}, open)
+}
+
+func (r *run) open(st move.State) (move.Event, error) {
+	err := r.openCopy(st)
 	if cluster.ReasonOf(err) == cluster.ReasonFrozen {
 		// Invariant I1: a later move has frozen this copy, so it was opened before. This call is a repeat after a
 		// restart or from a lagging watch, and the later move decides whether the copy is served.
@@ -52,7 +65,7 @@ func (r *run) open(epoch cluster.Epoch) (move.Event, error) {
 		return nil, fmt.Errorf("open: %w", err)
 	}
 	if r.m.cfg.OnOpened != nil {
-		r.m.cfg.OnOpened(r.p, epoch)
+		r.m.cfg.OnOpened(r.p, st.Epoch)
 	}
 	return move.Succeeded{}, r.hit(faults.MoveOpened, 0)
 }

@@ -3,6 +3,7 @@ package dataplane
 import (
 	"context"
 	"maps"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -50,7 +51,7 @@ func extending(visibility time.Duration) settleCall {
 	}
 }
 
-// settle forwards receipts to their owners. If the routes changed meanwhile, it retries NOT_OWNER failures once.
+// settle validates a request, and forwards its receipts to their owners.
 func (s *Service) settle(ctx context.Context, name string, texts []string, call settleCall) (*outcome, error) {
 	if err := cluster.ValidateTopicName(name); err != nil {
 		return nil, err
@@ -68,27 +69,37 @@ func (s *Service) settle(ctx context.Context, name string, texts []string, call 
 	if err != nil {
 		return nil, err
 	}
-	revision := s.router.Revision()
+	return s.settleAtOwners(ctx, topic, texts, call), nil
+}
+
+const (
+	// flipPatience is how long receipts that meet NOT_OWNER are sent again. Around a flip, the routes may name a source
+	// that has stopped, or a new owner that has not opened the log yet.
+	flipPatience = time.Second
+	// maxFlipBackoff bounds the pause between those attempts.
+	maxFlipBackoff = 50 * time.Millisecond
+)
+
+// settleAtOwners is settleOnce that follows partitions through a flip.
+func (s *Service) settleAtOwners(ctx context.Context, topic cluster.Topic, texts []string, call settleCall) *outcome {
 	out := s.settleOnce(ctx, topic, texts, call)
-	if s.router.Revision() == revision {
-		return out, nil
-	}
-	// The routes changed: resend the receipts that reached a former owner.
-	var again []string
-	kept := out.errors[:0]
-	for _, e := range out.errors {
-		if e.GetReason() == cluster.ReasonNotOwner.String() {
-			again = append(again, e.GetReceipt())
-		} else {
-			kept = append(kept, e)
+	notOwner := func(e *nodev1.ReceiptError) bool { return e.GetReason() == cluster.ReasonNotOwner.String() }
+	for tries, end := 1, time.Now().Add(flipPatience); slices.ContainsFunc(out.errors, notOwner); tries++ {
+		now := time.Now()
+		if now.After(end) || !wait(ctx, s.life.Done(), now.Add(min(backoff(tries), maxFlipBackoff))) {
+			break
 		}
+		var again []string
+		for _, e := range out.errors {
+			if notOwner(e) {
+				again = append(again, e.GetReceipt())
+			}
+		}
+		next := s.settleOnce(ctx, topic, again, call)
+		out.errors = slices.DeleteFunc(out.errors, notOwner)
+		out.add(next.done, next.errors...)
 	}
-	out.errors = kept
-	if len(again) > 0 {
-		second := s.settleOnce(ctx, topic, again, call)
-		out.add(second.done, second.errors...)
-	}
-	return out, nil
+	return out
 }
 
 func (s *Service) settleOnce(ctx context.Context, topic cluster.Topic, texts []string, call settleCall) *outcome {

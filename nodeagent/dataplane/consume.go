@@ -253,7 +253,7 @@ func (c *consumer) take(records []*nodev1.ConsumedRecord) bool {
 
 // release releases reservations that the client will not receive. If that fails, they expire.
 func (c *consumer) release(ctx context.Context, records []*nodev1.ConsumedRecord) {
-	out := c.s.settleOnce(context.WithoutCancel(ctx), c.topic, receiptsOf(records), extending(0))
+	out := c.s.settleAtOwners(context.WithoutCancel(ctx), c.topic, receiptsOf(records), extending(0))
 	if len(out.errors) > 0 {
 		c.s.log.Debug("cannot release reservations; they will expire", zap.Int("records", len(out.errors)),
 			zap.String("why", out.errors[0].GetMessage()))

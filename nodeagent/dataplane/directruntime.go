@@ -8,8 +8,8 @@ import (
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 )
 
-// DirectRuntime replaces the goroutines and connections of direct appends in a simulation. Each ctx identifies the
-// caller: it is that of the Produce call, or the one that Go passed on.
+// DirectRuntime replaces the goroutines and connections of direct appends in a simulation, and the goroutines of
+// hand-overs. Each ctx identifies the caller: it is that of the request, or the one that Go passed on.
 type DirectRuntime interface {
 	// Go runs fn concurrently.
 	Go(fn func(context.Context))

@@ -46,6 +46,10 @@
 // the end of the contiguous acknowledged prefix (I4). Later acknowledgements are stored with it as ranges. A receipt
 // names the epoch at which its log was opened, and is refused with STALE_RECEIPT in any other.
 //
+// A move is the exception (handover.go). Its source serves consumers through the freeze. After the flip, the new owner
+// fetches the reservations and the acknowledgements that the final manifest lacks, and accepts their receipts. This is
+// best effort: without a timely answer it starts from the manifest, and records are delivered again.
+//
 // Damaged records stay unacknowledged and are reported in every response, while the records around them are
 // delivered. Placeholders of lost records are reported once and acknowledged automatically.
 //

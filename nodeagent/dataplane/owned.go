@@ -20,7 +20,7 @@ import (
 )
 
 // ownedPartitions holds the reservations of the partitions that this node serves. Closing a log ends all of its
-// reservations.
+// reservations, unless a move hands them over (handover.go).
 type ownedPartitions struct {
 	cfg   Config
 	logs  Logs
@@ -32,6 +32,8 @@ type ownedPartitions struct {
 	mu struct {
 		sync.Mutex
 		parts map[cluster.PartitionID]*owned
+		// arriving holds the hand-overs of the logs that a move is opening.
+		arriving map[cluster.PartitionID]*arrival
 	}
 }
 
@@ -43,16 +45,25 @@ type owned struct {
 	// epoch is the log's epoch when this state was created. It does not change when a move starts or is cancelled, so
 	// receipts stay valid. A partition that moves away and returns has a higher epoch.
 	epoch cluster.Epoch
+	// arrival is nil unless a move opened the log. handedOver is the freeze after which the consumers left this node.
+	arrival    *arrival
+	handedOver atomic.Pointer[store.FreezeToken]
+	// closedAt is when the log was first found closed. It is guarded by ownedPartitions.mu.
+	closedAt time.Time
 
 	mu struct {
 		sync.Mutex
 		groups map[string]*group
+		// superseded lists the groups that were reset or deleted while the hand-over was pending.
+		superseded []string
 	}
 }
 
 // group is a consumer group's in-memory state on one open log.
 type group struct {
 	name string
+	// firstEpoch is the lowest epoch of a valid receipt. It is below the log's epoch only after a hand-over.
+	firstEpoch cluster.Epoch
 	// used is the time of the last access. It is guarded by owned.mu.
 	used time.Time
 	mu   struct {
@@ -84,7 +95,7 @@ func newOwnedPartitions(cfg Config, deps Deps, stats *Stats) *ownedPartitions {
 func (op *ownedPartitions) clear() {
 	op.mu.Lock()
 	defer op.mu.Unlock()
-	op.mu.parts = map[cluster.PartitionID]*owned{}
+	op.mu.parts, op.mu.arriving = map[cluster.PartitionID]*owned{}, map[cluster.PartitionID]*arrival{}
 }
 
 // get returns the state of an open partition, or NOT_OWNER.
@@ -92,14 +103,18 @@ func (op *ownedPartitions) get(p cluster.PartitionID) (*owned, error) {
 	l, err := op.logs(p)
 	op.mu.Lock()
 	defer op.mu.Unlock()
-	if err != nil {
-		delete(op.mu.parts, p)
+	if o, ok := op.mu.parts[p]; ok && err == nil && o.log == l {
+		return o, nil
+	}
+	// Look again under the lock: an outdated result must not discard the state of a log that was just opened.
+	if l, err = op.logs(p); err != nil {
+		op.closedLocked(p)
 		return nil, err
 	}
 	if o, ok := op.mu.parts[p]; ok && o.log == l {
 		return o, nil
 	}
-	o := &owned{partition: p, log: l, now: op.now, epoch: l.Epoch()}
+	o := &owned{partition: p, log: l, now: op.now, epoch: l.Epoch(), arrival: op.mu.arriving[p]}
 	o.mu.groups = map[string]*group{}
 	op.mu.parts[p] = o
 	return o, nil
@@ -121,6 +136,13 @@ func (op *ownedPartitions) sweep() {
 func (o *owned) group(name string, create bool, cfg Config) (*group, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	return o.groupLocked(name, create, cfg)
+}
+
+func (o *owned) groupLocked(name string, create bool, cfg Config) (*group, error) {
+	if err := o.checkServing(); err != nil {
+		return nil, err
+	}
 	exists := o.log.Use(name)
 	if g, ok := o.mu.groups[name]; ok && exists {
 		g.used = o.now()
@@ -143,7 +165,7 @@ func (o *owned) group(name string, create bool, cfg Config) (*group, error) {
 		}
 	}
 	committed, acked, _ := o.log.Position(name)
-	g := &group{name: name, used: o.now()}
+	g := &group{name: name, firstEpoch: o.epoch, used: o.now()}
 	// Invariant I4: clamp the position to the HWM, or the group would skip the next records written.
 	hwm := o.log.HWM()
 	g.mu.res = newReservations(min(committed, hwm), slices.Clone(acked.Within(committed, hwm)), cfg.MaxReservations)
@@ -203,6 +225,7 @@ func (o *owned) deleteGroup(name string) (bool, error) {
 		g.committing.Lock()
 		defer g.committing.Unlock()
 	}
+	o.supersedeLocked(name)
 	existed, err := o.log.DeleteGroup(name)
 	if ok && !isHandoff(err) {
 		o.end(g)
@@ -229,6 +252,9 @@ func (o *owned) resetGroup(name string, to cluster.Offset, dry bool) (r partitio
 	}
 	if ok && !dry {
 		o.end(g)
+	}
+	if !dry {
+		o.supersedeLocked(name)
 	}
 	return r, handedOut, err
 }
@@ -267,6 +293,9 @@ func consumedSize(key, value []byte, group string) cluster.Bytes {
 func (o *owned) reserve(g *group, n int, b *budget, stats *Stats) ([]*nodev1.ConsumedRecord, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	if err := o.checkServing(); err != nil {
+		return nil, err
+	}
 	res := g.mu.res
 	o.skipExpired(g, b)
 	now := o.now()

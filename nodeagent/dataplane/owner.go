@@ -120,7 +120,9 @@ const createGroupBudget = 500 * time.Millisecond
 
 // createGroup creates a new group on many partitions concurrently, and returns those left for the next round. Each
 // costs an fsync, so thousands of them would exceed the consumer's timeout.
-func (op *ownedPartitions) createGroup(req *nodev1.ConsumeOwnedRequest) (postponed map[uint32]bool) {
+func (op *ownedPartitions) createGroup(
+	ctx context.Context, req *nodev1.ConsumeOwnedRequest,
+) (postponed map[uint32]bool) {
 	if len(req.GetIndexes()) <= parallel {
 		return nil
 	}
@@ -130,6 +132,7 @@ func (op *ownedPartitions) createGroup(req *nodev1.ConsumeOwnedRequest) (postpon
 		if err != nil {
 			continue
 		}
+		o.awaitHandover(ctx)
 		if _, _, exists := o.log.Position(req.GetGroup()); !exists {
 			lacking = append(lacking, o)
 		}
@@ -162,7 +165,7 @@ func (op *ownedPartitions) round(
 	}
 	var sources []source
 	var failed error
-	postponed := op.createGroup(req)
+	postponed := op.createGroup(ctx, req)
 	for _, i := range req.GetIndexes() {
 		p := cluster.PartitionID{Topic: cluster.TopicID(req.GetTopicId()), Index: i}
 		o, err := op.get(p)
@@ -176,12 +179,15 @@ func (op *ownedPartitions) round(
 			w.until = op.now()
 			continue
 		}
+		o.awaitHandover(ctx)
 		// Get the channel before reading, so that no append is missed.
 		changed := o.log.Changed()
 		g, err := o.group(req.GetGroup(), true, op.cfg)
 		if err != nil {
 			failed = err
-			addProblem(resp, p, err.Error())
+			if cluster.ReasonOf(err) != cluster.ReasonNotOwner {
+				addProblem(resp, p, err.Error())
+			}
 			resp.NotOwned = append(resp.NotOwned, i)
 			continue
 		}

@@ -46,6 +46,7 @@ type peer struct {
 	groups   nodev1connect.GroupServiceClient
 	follow   nodev1connect.FollowServiceClient
 	logs     nodev1connect.LogServiceClient
+	handover nodev1connect.HandoverServiceClient
 	// slots limits the appends in flight, which bounds the memory that an unresponsive owner can tie up.
 	slots chan struct{}
 
@@ -107,7 +108,7 @@ func (ps *peers) at(address string) *peer {
 	})
 	patient := connect.NewClient(dial(ps.deps.WaitingClient))
 	p := &peer{address: address, client: nodev1connect.NewOwnerServiceClient(often),
-		groups:   nodev1connect.NewGroupServiceClient(often),
+		groups: nodev1connect.NewGroupServiceClient(often), handover: nodev1connect.NewHandoverServiceClient(often),
 		longPoll: nodev1connect.NewOwnerServiceClient(patient), follow: nodev1connect.NewFollowServiceClient(patient),
 		logs: nodev1connect.NewLogServiceClient(patient), slots: make(chan struct{}, ps.slots)}
 	ps.mu.byAddress[address] = p

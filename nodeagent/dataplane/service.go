@@ -14,6 +14,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/host/hostclock"
 	"github.com/naradctl/naradctl-plane/nodeagent/partitionlog"
+	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -60,6 +61,11 @@ type Deps struct {
 	KeptCopy func(cluster.PartitionID) (cluster.NodeID, store.FetchRecords)
 	// MoveCopy is like KeptCopy, for the copy that a running move has staged on its destination. It may be nil.
 	MoveCopy func(cluster.PartitionID) (cluster.NodeID, store.FetchRecords)
+	// FetchHandover replaces the call to a move's source in a simulation. It must give up after HandoverTimeout, and
+	// return no response with an error. May be nil.
+	FetchHandover func(
+		context.Context, cluster.NodeID, *nodev1.HandOverConsumersRequest,
+	) (*nodev1.HandOverConsumersResponse, error)
 	// Logger may be nil.
 	Logger *zap.Logger
 }
@@ -124,6 +130,9 @@ func New(cfg Config, deps Deps) (*Service, error) {
 		return nil, err
 	}
 	s := &Service{cfg: cfg, deps: deps, router: deps.Router, in: in, log: deps.Logger}
+	if deps.FetchHandover == nil {
+		s.deps.FetchHandover = s.fetchHandover
+	}
 	s.life, s.end = context.WithCancel(context.Background())
 	s.peers = newPeers(deps, cfg.AppendsPerOwner)
 	s.disk = diskGuard{free: deps.DiskFree, reserve: cfg.DiskReserve, now: deps.Now}
@@ -146,6 +155,7 @@ func (s *Service) Register(server *connect.Server) {
 	nodev1connect.RegisterGroupServiceHandler(server, s.Groups())
 	nodev1connect.RegisterFollowServiceHandler(server, s.Follow())
 	nodev1connect.RegisterLogServiceHandler(server, logHandler{s})
+	nodev1connect.RegisterHandoverServiceHandler(server, s.Handover())
 }
 
 // Data returns the handler for producers and consumers. It and the following accessors are for callers without a

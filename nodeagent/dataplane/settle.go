@@ -104,20 +104,21 @@ func (s *Service) settleOwned(
 	var out outcome
 	groups := parseReceipts(texts, func(r receipt) (key, error) { return key{r.partition, r.group}, nil }, &out)
 	each(maps.All(groups), func(k key, receipts []parsedReceipt) {
-		s.owned.settle(k.partition, k.group, receipts, fn, &out)
+		s.owned.settle(ctx, k.partition, k.group, receipts, fn, &out)
 	})
 	return out.done, out.errors, ctx.Err()
 }
 
 // settle applies fn to the receipts of one group and partition, and then persists the group's position.
 func (op *ownedPartitions) settle(
-	p cluster.PartitionID, name string, receipts []parsedReceipt, fn settleFunc, out *outcome,
+	ctx context.Context, p cluster.PartitionID, name string, receipts []parsedReceipt, fn settleFunc, out *outcome,
 ) {
 	o, err := op.get(p)
 	if err != nil {
 		out.refuse(err, receipts...)
 		return
 	}
+	o.awaitHandover(ctx)
 	g, err := o.group(name, false, op.cfg)
 	if err != nil {
 		out.refuse(err, receipts...)
@@ -125,19 +126,15 @@ func (op *ownedPartitions) settle(
 	}
 	var done []parsedReceipt
 	for _, r := range receipts {
-		if g == nil || r.epoch != o.epoch {
+		if g == nil || r.epoch < g.firstEpoch || r.epoch > o.epoch {
 			out.refuse(cluster.Errorf(cluster.ReasonStaleReceipt,
 				"the receipt is from epoch %d, but partition %s was reopened at epoch %d; "+
 					"the record may be delivered again",
 				r.epoch, p, o.epoch), r)
 			continue
 		}
-		g.mu.Lock()
-		settlement := fn(g.mu.res, r.offset, r.nonce)
-		g.mu.Unlock()
-		if settlement == settleStale {
-			out.refuse(cluster.Errorf(cluster.ReasonStaleReceipt,
-				"offset %d of partition %s is no longer reserved by this receipt", r.offset, p), r)
+		if err := o.settle(g, r.receipt, fn); err != nil {
+			out.refuse(err, r)
 			continue
 		}
 		done = append(done, r)
@@ -151,4 +148,18 @@ func (op *ownedPartitions) settle(
 		return
 	}
 	out.add(uint32(len(done)))
+}
+
+// settle applies fn to one reservation, in memory.
+func (o *owned) settle(g *group, r receipt, fn settleFunc) error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if err := o.checkServing(); err != nil {
+		return err
+	}
+	if fn(g.mu.res, r.offset, r.nonce) == settleStale {
+		return cluster.Errorf(cluster.ReasonStaleReceipt,
+			"offset %d of partition %s is no longer reserved by this receipt", r.offset, o.partition)
+	}
+	return nil
 }

@@ -73,6 +73,7 @@ var groups = []group{
 	{"sqlite", "the downtime of a large SQLite tenant, against a small one", noCluster, sqlitePauses},
 	{"pgbouncer", "failed transactions while PostgreSQL moves behind PgBouncer", noCluster, throughPgBouncer},
 	{"haproxy", "lost writes and reconnects while Redis moves behind HAProxy", noCluster, throughHAProxy},
+	{"handover", "redeliveries and gaps of consumers in 100 moves, against the previous release", noCluster, handovers},
 	{"client", "what clients see of a drain, with and without pacing", noCluster, clients},
 	{"log", "producing and consuming against NATS JetStream", 3, logs},
 	{"produce", "the headline rows of log, in about a minute", 3, headlineLogs},

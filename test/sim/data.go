@@ -197,11 +197,11 @@ func (w *World) consume(p *proc, from host, via *node, topic cluster.Topic) {
 			MaxBytes: 1 << 16, VisibilityTimeout: durationpb.New(w.between(time.Second, 3*time.Second)),
 		}
 		got, ok := call(p, from, to.host, callTimeout, func(reply func(handed)) {
-			if to.up() {
-				if resp, err := to.plane.Owner().ConsumeOwned(context.Background(), req); err == nil {
+			to.handle(func(ctx context.Context) {
+				if resp, err := to.plane.Owner().ConsumeOwned(ctx, req); err == nil {
 					reply(handed{resp.GetRecords(), w.handsOut(to, topic.ID, resp.GetRecords())})
 				}
-			}
+			})
 		})
 		if ok && len(got.records) > 0 {
 			w.settle(p, from, to, topic, got)
@@ -226,6 +226,7 @@ func (w *World) settle(p *proc, from host, to *node, topic cluster.Topic, got ha
 	if w.chance(10) {
 		p.sleep(w.between(0, 4*time.Second))
 	}
+	w.holdThroughMove(p, cluster.PartitionID{Topic: topic.ID, Index: records[0].GetPartition()})
 	// Acknowledge one partition per request, because an owner handles several partitions in real goroutines.
 	slices.SortStableFunc(records, func(a, b *nodev1.ConsumedRecord) int {
 		return cmp.Compare(a.GetPartition(), b.GetPartition())
@@ -240,15 +241,11 @@ func (w *World) settle(p *proc, from host, to *node, topic cluster.Topic, got ha
 				receipts = append(receipts, records[n].GetReceipt())
 			}
 		}
+		q := cluster.PartitionID{Topic: topic.ID, Index: records[0].GetPartition()}
 		records = records[n:]
 		if len(receipts) == 0 {
 			continue
 		}
-		call(p, from, to.host, callTimeout, func(reply func(bool)) {
-			if to.up() {
-				_, err := to.plane.Owner().AckOwned(context.Background(), &nodev1.AckOwnedRequest{Receipts: receipts})
-				reply(err == nil)
-			}
-		})
+		w.ack(p, from, to, q, receipts)
 	}
 }

@@ -19,7 +19,7 @@
 //     transfer.Runtime that uses procs for goroutines (runtime.go), with one stream per move.
 //   - nodeagent: View, Moves, Decide, Performer, and the database on a crashable file system.
 //   - nodeagent/dataplane: direct appends (direct.go), the ingress queue, Router, the dispatcher's delivery steps,
-//     following topics, reservations and receipts.
+//     following topics, reservations and receipts, and their hand-over in a move (handover.go).
 //   - nodeagent/partitionlog, on a file system that can crash, fill up and fail syncs (test/rig/memdisk).
 //   - nodeagent/stores and nodeagent/directory, on real files. In half of the runs, one topic belongs to a simulated
 //     service (service.go). The service outlives its agent, crashes, loses responses, leaves stray processes and is

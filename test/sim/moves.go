@@ -32,7 +32,7 @@ func (n *node) buildMoves() (err error) {
 	n.handler = serve(n.moves.Source)
 	n.moves.Mover, err = transfer.NewMover(transfer.MoverConfig{
 		Node: self, Settings: n.view.Settings, Streams: 1, ProgressTimeout: time.Hour, // wall-clock time
-		Open: n.moves.Source.Owned, Topic: n.topic,
+		Open: n.moves.Source.Owned, Topic: n.topic, TakeOver: n.plane.TakeOver,
 		OnOpened: func(p cluster.PartitionID, epoch cluster.Epoch) {
 			n.epochs[p] = max(n.epochs[p], epoch)
 			n.w.checkArrived(n, p)

@@ -63,6 +63,8 @@ type Result struct {
 	Reboots int
 	// Reused counts the moves that took data from an old copy, and PassedOn those that got an ended move's.
 	Reused, PassedOn int
+	// HandedOver counts the reservations that moves handed over, and AckedAfterMove the receipts that a new owner took.
+	HandedOver, AckedAfterMove int
 	// Undecided counts the assignment histories whose linearizability check reached its limit.
 	Undecided int
 	// Restores counts the restores of the controllers.
@@ -167,7 +169,7 @@ func runScenario(seed uint64, opts Options, scenario func(*World)) Result {
 		Warm: w.warm, Undecided: w.undecided, Violation: w.violation, Tail: w.Tail(),
 		Restores: w.restores.count(), Added: w.growth.added, Regrown: w.growth.recovered,
 		Cutovers: w.cutovers.completed, Reboots: w.reboots, Covered: w.incidents.coverage(),
-		Reused: w.reused, PassedOn: w.passedOn,
+		Reused: w.reused, PassedOn: w.passedOn, HandedOver: w.handedOver, AckedAfterMove: w.ackedAfterMove,
 	}
 }
 

@@ -79,7 +79,7 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 	said := start
 	var events uint64
 	warm, restored, damages, repairs, cutovers := 0, 0, 0, 0, 0
-	reused, passedOn := 0, 0
+	reused, passedOn, handedOver, ackedAfterMove := 0, 0, 0, 0
 	added, regrown, reboots, covered := 0, 0, 0, map[string]int{}
 	violations, acked, flips, forced, taken, returned, resets, carried := 0, 0, 0, 0, 0, 0, 0, 0
 	for seed := from; seed < from+uint64(n); seed++ {
@@ -95,6 +95,7 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 		damages, repairs = damages+res.Damages, repairs+res.Repairs
 		restored, reboots = restored+res.Restores, reboots+res.Reboots
 		reused, passedOn = reused+res.Reused, passedOn+res.PassedOn
+		handedOver, ackedAfterMove = handedOver+res.HandedOver, ackedAfterMove+res.AckedAfterMove
 		added, regrown = added+res.Added, regrown+res.Regrown
 		taken, carried = taken+res.Taken, carried+res.Carried
 		returned, resets = returned+res.Returned, resets+res.Resets
@@ -103,7 +104,7 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 		}
 		// Any change to the product shifts the traces, so the default run adds seeds until it has had the rare events.
 		if *nFlag == 0 && *seedFlag == 0 && seed == from+uint64(n)-1 && n < maxDefaultSeeds &&
-			(len(missingIncidents(covered)) > 0 || reboots == 0) {
+			(len(missingIncidents(covered)) > 0 || reboots == 0 || ackedAfterMove == 0) {
 			n++
 		}
 		if res.Undecided > 0 {
@@ -165,6 +166,10 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 	t.Logf("%d moves reused an old copy, and %d continued with an interrupted one", reused, passedOn)
 	if (reused == 0 || passedOn == 0) && n >= defaultSeeds && !*restoresFlag {
 		t.Error("the simulation did not cover the reuse of both old and interrupted copies")
+	}
+	t.Logf("%d reservations were handed over, and new owners took %d old receipts", handedOver, ackedAfterMove)
+	if ackedAfterMove == 0 && n >= defaultSeeds && !*restoresFlag {
+		t.Error("the simulation did not cover the hand-over of consumers")
 	}
 	t.Logf("%d staged segments were damaged, and %d audits repaired one", damages, repairs)
 	if (repairs == 0 || repairs == damages) && n >= defaultSeeds && !*restoresFlag {

@@ -76,6 +76,8 @@ type World struct {
 	reboots int
 	// reused counts the moves that have taken data from an old copy, and passedOn those that got an ended move's.
 	reused, passedOn int
+	// handedOver and ackedAfterMove are the counts of the same names in Result.
+	handedOver, ackedAfterMove int
 }
 
 // Violation is the first failed check of a run.

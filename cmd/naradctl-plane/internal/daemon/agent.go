@@ -110,6 +110,7 @@ func openAgent(c config.Agent, ln net.Listener, creds *mtls.Credentials, log *za
 		Producer:  n.plane,
 		LostPeers: n.lostPeers,
 		Following: n.following,
+		TakeOver:  n.plane.TakeOver,
 	})
 	return n, nil
 }
