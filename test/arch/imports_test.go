@@ -222,7 +222,8 @@ var allowed = map[string][]string{
 	program + "daemon":   {"*"},
 
 	program + "router": {"internal/host/textfile", "internal/host/atomicfile", "client", "internal/cluster",
-		planev1, nodev1},
+		program + "router/forward", planev1, nodev1},
+	program + "router/forward":   {},
 	program + "router/endpoints": {"internal/cluster", "transfer/store", nodev1},
 
 	"internal/buildinfo": {},

@@ -73,6 +73,8 @@ var groups = []group{
 	{"sqlite", "the downtime of a large SQLite tenant, against a small one", noCluster, sqlitePauses},
 	{"pgbouncer", "failed transactions while PostgreSQL moves behind PgBouncer", noCluster, throughPgBouncer},
 	{"haproxy", "lost writes and reconnects while Redis moves behind HAProxy", noCluster, throughHAProxy},
+	{"proxy", "lost writes and gaps while databases move behind routes --listen", noCluster, movesBehindListener},
+	{"proxy-rate", "pgbench through routes --listen, against HAProxy", noCluster, listenerThroughput},
 	{"handover", "redeliveries and gaps of consumers in 100 moves, against the previous release", noCluster, handovers},
 	{"client", "what clients see of a drain, with and without pacing", noCluster, clients},
 	{"log", "producing and consuming against NATS JetStream", 3, logs},

@@ -44,6 +44,8 @@ type partition struct {
 	last   time.Time
 	runs   []run
 	pauses []time.Duration
+	// gap is the longest time between two acknowledgements since TakeLongestGap.
+	gap time.Duration
 }
 
 // run is a series of writes that one host acknowledged without a failure in between. The host served at least from
@@ -141,6 +143,9 @@ func (p *partition) acknowledged(host, number, serves int, sent time.Time) int {
 	if p.owner >= 0 && p.owner != host {
 		p.pauses = append(p.pauses, now.Sub(p.last))
 	}
+	if p.owner >= 0 {
+		p.gap = max(p.gap, now.Sub(p.last))
+	}
 	p.owner, p.last = host, now
 	return serves
 }
@@ -188,6 +193,16 @@ func (l *Load) Pauses(names ...string) []time.Duration {
 		p.mu.Unlock()
 	}
 	return out
+}
+
+// TakeLongestGap returns the longest time between two acknowledgements of a partition since the previous call.
+func (l *Load) TakeLongestGap() (longest time.Duration) {
+	for _, p := range l.partitions {
+		p.mu.Lock()
+		longest, p.gap = max(longest, p.gap), 0
+		p.mu.Unlock()
+	}
+	return longest
 }
 
 // OwnersAtOnce is the largest number of hosts that acknowledged writes of one partition at the same time.

@@ -211,7 +211,9 @@ type ServiceEndpoint struct {
 	// The service is stopped for a move, or about to be.
 	Frozen bool `protobuf:"varint,3,opt,name=frozen,proto3" json:"frozen,omitempty"`
 	// Why there is no address.
-	Problem       string `protobuf:"bytes,4,opt,name=problem,proto3" json:"problem,omitempty"`
+	Problem string `protobuf:"bytes,4,opt,name=problem,proto3" json:"problem,omitempty"`
+	// HOST:PORT of each port that other hosts can reach, in ascending order of the ports. Agents before 0.7 omit it.
+	Addresses     []string `protobuf:"bytes,5,rep,name=addresses,proto3" json:"addresses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -274,6 +276,13 @@ func (x *ServiceEndpoint) GetProblem() string {
 	return ""
 }
 
+func (x *ServiceEndpoint) GetAddresses() []string {
+	if x != nil {
+		return x.Addresses
+	}
+	return nil
+}
+
 var File_naradnode_v1_router_service_proto protoreflect.FileDescriptor
 
 const file_naradnode_v1_router_service_proto_rawDesc = "" +
@@ -292,12 +301,13 @@ const file_naradnode_v1_router_service_proto_rawDesc = "" +
 	"heldMoveId\x12!\n" +
 	"\fheld_handoff\x18\x04 \x01(\rR\vheldHandoff\"T\n" +
 	"\x15PollEndpointsResponse\x12;\n" +
-	"\tendpoints\x18\x01 \x03(\v2\x1d.naradnode.v1.ServiceEndpointR\tendpoints\"k\n" +
+	"\tendpoints\x18\x01 \x03(\v2\x1d.naradnode.v1.ServiceEndpointR\tendpoints\"\x89\x01\n" +
 	"\x0fServiceEndpoint\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x12\n" +
 	"\x04port\x18\x02 \x01(\rR\x04port\x12\x16\n" +
 	"\x06frozen\x18\x03 \x01(\bR\x06frozen\x12\x18\n" +
-	"\aproblem\x18\x04 \x01(\tR\aproblem2q\n" +
+	"\aproblem\x18\x04 \x01(\tR\aproblem\x12\x1c\n" +
+	"\taddresses\x18\x05 \x03(\tR\taddresses2q\n" +
 	"\rRouterService\x12`\n" +
 	"\rPollEndpoints\x12\".naradnode.v1.PollEndpointsRequest\x1a#.naradnode.v1.PollEndpointsResponse\"\x06\x82\xb5\x18\x02\x10\x01B>Z<github.com/naradctl/naradctl-plane/proto/naradnode/v1;nodev1b\x06proto3"
 

@@ -18,6 +18,11 @@ import (
 
 const routesLong = `Show which node serves each partition, or keep a proxy pointed at those nodes.
 
+--listen runs a TCP proxy for one service, named as TOPIC or TOPIC/INDEX, until it is interrupted.
+It follows moves, during which new connections wait for up to --hold-timeout. Each address leads
+to the service's port of the same number if it has one, and otherwise to its lowest port.
+ADDRESS=PORT chooses the port.
+
 --template renders the routes with a Go template (https://pkg.go.dev/text/template).
 Each element of .Partitions has these fields:
 
@@ -41,12 +46,15 @@ func (a *app) routesCommand() *cobra.Command {
 		o                  = router.Options{File: &router.File{}}
 		pgbouncer, haproxy string
 		watchdog           bool
+		addresses          []string
+		listen             router.Listen
 	)
 	cmd := &cobra.Command{
 		Use: "routes [TOPIC...]", SuggestFor: []string{"route", "where"},
-		Short: "Show where partitions are served, or keep a proxy up to date",
+		Short: "Show where partitions are served, or route their clients",
 		Long:  routesLong,
 		Example: `  naradctl-plane routes tenants
+  naradctl-plane routes shop --listen 127.0.0.1:5432
   naradctl-plane routes --follow -o json
   naradctl-plane routes tenants --follow --template tenants.tmpl --write /etc/nginx/tenants.conf --run 'nginx -s reload'
   naradctl-plane routes shop --follow --template pgbouncer.tmpl --write routes.ini --pgbouncer 'port=6432 user=pgbouncer'
@@ -58,6 +66,14 @@ func (a *app) routesCommand() *cobra.Command {
 			}
 			if watchdog && o.Proxy != nil {
 				return router.Watchdog(cmd.Context(), os.Stdin, o.Proxy, o.File.Path, a.stderr)
+			}
+			if listen.Listeners, err = parseListeners(addresses); err != nil {
+				return withCode(codeUsage, err)
+			}
+			if len(addresses) > 0 {
+				o.Listen, o.Follow = &listen, true
+			} else if cmd.Flags().Changed("max-connections") {
+				return withCode(codeUsage, errors.New("--max-connections needs --listen"))
 			}
 			if err := checkRouterOptions(o); err != nil {
 				return withCode(codeUsage, err)
@@ -76,6 +92,10 @@ func (a *app) routesCommand() *cobra.Command {
 	a.clientFlags(cmd)
 	flags := cmd.Flags()
 	flags.BoolVarP(&o.Follow, "follow", "f", false, "follow changes until interrupted")
+	flags.StringSliceVar(&addresses, "listen", nil,
+		"forward the TCP connections to `ADDRESS` (HOST:PORT, or HOST:PORT=PORT) to the service; repeatable")
+	flags.IntVar(&listen.MaxConnections, "max-connections", router.DefaultMaxConnections,
+		"how many connections --listen forwards or holds; further ones are reset")
 	flags.StringVar(&o.File.Template, "template", "", "template file")
 	flags.StringVar(&o.File.Path, "write", "", "file to write the rendered template to")
 	flags.StringVar(&o.File.Command, "run", "", "shell command to run after the file has changed")
@@ -85,7 +105,8 @@ func (a *app) routesCommand() *cobra.Command {
 	flags.StringVar(&haproxy, "haproxy", "", "path of HAProxy's stats socket, with level admin")
 	flags.DurationVar(&o.DrainTimeout, "drain-timeout", 2*time.Second,
 		"how long a move waits for PgBouncer's open transactions, at most 5s")
-	flags.DurationVar(&o.HoldTimeout, "hold-timeout", 30*time.Second, "how long PgBouncer holds clients in one freeze")
+	flags.DurationVar(&o.HoldTimeout, "hold-timeout", 30*time.Second,
+		"how long --listen or PgBouncer holds clients in one freeze")
 	flags.BoolVar(&watchdog, "watchdog", false, "resume the proxy when the router on standard input has exited")
 	flags.Lookup("watchdog").Hidden = true
 	flags.Lookup("listen-port").DefValue = ""
@@ -117,6 +138,13 @@ func checkRouterOptions(o router.Options) error {
 func (a *app) routes(ctx context.Context, o router.Options) (err error) {
 	ctx, stop := a.watching(ctx, o.Follow)
 	defer stop()
+	if o.Listen != nil {
+		p, err := a.routedService(ctx, o.Topics)
+		if err != nil {
+			return err
+		}
+		o.Topics, o.Listen.Index = []string{p.GetTopic()}, p.GetIndex()
+	}
 	for _, t := range o.Topics { // a mistyped name would produce an empty file
 		if _, err := a.partitionsOf(ctx, t); err != nil {
 			return err
@@ -125,7 +153,7 @@ func (a *app) routes(ctx context.Context, o router.Options) (err error) {
 	if o.Client, err = a.connect(); err != nil {
 		return err
 	}
-	if o.File.Template == "" {
+	if o.File.Template == "" && o.Listen == nil {
 		err = a.printRoutes(ctx, o)
 	} else {
 		err = router.Run(ctx, o)

@@ -1,11 +1,11 @@
 // Package router implements the routes command. It renders the locations of partitions into a file, and drives
-// PgBouncer or HAProxy so that clients wait during a move instead of failing.
+// PgBouncer, HAProxy or its own proxy (package forward) so that clients wait during a move instead of failing.
 //
 // The controllers' watch names each partition's owner and announces a freeze. The owner's agent reports the endpoint,
 // and learns when clients are held (package endpoints). Each step compares the proxy with the desired state, so either
 // side can restart at any time.
 //
-// A router carries no traffic and fences nothing: a stale one causes errors, never a second writer.
+// A router fences nothing: a stale one causes errors, never a second writer.
 package router
 
 import (
@@ -45,7 +45,9 @@ type Options struct {
 	// Follow keeps the file up to date until the context ends.
 	Follow bool
 
-	// Proxy may be nil. The remaining fields apply only to PgBouncer.
+	// Listen, if set, runs the built-in proxy instead of rendering a file. It implies Follow.
+	Listen *Listen
+	// Proxy may be nil. The remaining fields apply only to PgBouncer, except that Listen uses HoldTimeout too.
 	Proxy Proxy
 	// DrainTimeout is how long a freeze waits for this router. HoldTimeout is how long clients are held.
 	DrainTimeout, HoldTimeout time.Duration
@@ -61,6 +63,11 @@ func (o Options) Validate() error {
 		}
 	}
 	switch {
+	case o.Listen != nil && (o.File.Template != "" || o.Proxy != nil || len(o.File.ListenPorts) > 0):
+		return errors.New("--listen is a proxy of its own: use it without --template, --listen-port, --pgbouncer " +
+			"and --haproxy")
+	case o.Listen != nil && (o.HoldTimeout <= 0 || o.Listen.MaxConnections <= 0):
+		return errors.New("--hold-timeout and --max-connections must be positive")
 	case o.Proxy == nil:
 	case !o.Follow || o.File.Path == "":
 		return errors.New("--pgbouncer and --haproxy need --follow, --template and --write")
@@ -82,6 +89,8 @@ type Router struct {
 	services map[cluster.PartitionID]*service
 	state    *state
 	watchdog watchdog
+	// forwarder is nil unless Listen is set.
+	forwarder *forwarder
 
 	polls   map[string]*poll // the latest, by agent address
 	answers chan *poll
@@ -99,6 +108,14 @@ func Run(ctx context.Context, o Options) (err error) {
 	r := &Router{
 		Options: o, started: time.Now(), table: NewTable(), state: &state{}, watchdog: watchdog{command: o.Watchdog},
 		polls: map[string]*poll{}, answers: make(chan *poll),
+	}
+	if o.Listen != nil {
+		o.File.usesEndpoints = true
+		r.forwarder = newForwarder(*o.Listen, o.HoldTimeout, o.File.Log)
+		defer r.forwarder.close()
+		if err := r.forwarder.open(); err != nil {
+			return fmt.Errorf("--listen: %w: choose a free address of this host", err)
+		}
 	}
 	if o.Follow && o.File.usesEndpoints && o.File.Path != "" {
 		held, err := lock(ctx, o.File.Path, proxyTimeout)
@@ -218,6 +235,11 @@ func (r *Router) routes() []Route {
 // step brings the file and the proxy up to date. Its error is fatal.
 func (r *Router) step(ctx context.Context) (done bool, err error) {
 	routes, first := r.routes(), !r.ready
+	if r.forwarder != nil {
+		r.forwarder.follow(r.forwarder.find(r), time.Now())
+		r.report(nil)
+		return false, nil
+	}
 	if first {
 		if ready, err := r.checkReady(routes); !ready {
 			return false, err
@@ -351,12 +373,18 @@ func (r *Router) report(err error) {
 			notes["trying again: "+line] = true
 		}
 	}
+	if r.forwarder != nil {
+		for _, note := range r.forwarder.notes(r.forwarder.find(r)) {
+			notes[note] = true
+		}
+	}
+	holds := r.pauser != nil || r.forwarder != nil
 	for _, s := range r.services {
 		note := fmt.Sprintf("served by %s at %s", s.route.Node, s.route.Endpoint())
 		switch {
-		case r.pauser != nil && s.downWithin(r.HoldTimeout, time.Now()):
+		case holds && s.downWithin(r.HoldTimeout, time.Now()):
 			note = "holding clients for a move"
-		case r.pauser != nil && !s.downSince.IsZero():
+		case holds && !s.downSince.IsZero():
 			note = "not served within --hold-timeout; releasing clients: " + cmp.Or(s.problem, "the move has stalled")
 		case s.problem != "":
 			note = fmt.Sprintf("no endpoint on %s: %s", s.owner.Node, s.problem)

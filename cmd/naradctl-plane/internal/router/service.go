@@ -1,6 +1,7 @@
 package router
 
 import (
+	"strings"
 	"time"
 
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
@@ -11,6 +12,8 @@ type service struct {
 	placement
 	// route is where the partition was last served.
 	route Route
+	// addresses holds the HOST:PORT of all its ports there, separated by spaces so that a service stays comparable.
+	addresses string
 	// downSince is when a move began to interrupt the service. It is zero while the service is up.
 	downSince time.Time
 	// answered reports that the owner was polled for the current assignment, and problem why that gave no endpoint.
@@ -49,6 +52,7 @@ func (s *service) observe(e *nodev1.ServiceEndpoint, now time.Time) {
 	case e.GetPort() != 0 && !s.assignment.GetUnconfirmed():
 		s.route = s.owner
 		s.route.ServiceHost, s.route.Port = e.GetHost(), int(e.GetPort())
+		s.addresses = strings.Join(e.GetAddresses(), " ")
 		if !s.assignment.GetGranted() {
 			s.downSince = time.Time{}
 		}

@@ -10,8 +10,10 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"net/netip"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
 
@@ -95,7 +97,21 @@ func (s *Service) endpoint(p cluster.PartitionID) *nodev1.ServiceEndpoint {
 	if err = cmp.Or(err, unreachable); err != nil {
 		return &nodev1.ServiceEndpoint{Problem: err.Error()}
 	}
-	return &nodev1.ServiceEndpoint{Host: host, Port: uint32(port)}
+	return &nodev1.ServiceEndpoint{Host: host, Port: uint32(port), Addresses: chooseEach(s.host, addresses)}
+}
+
+// chooseEach returns a HOST:PORT for each port that other hosts can reach, in ascending order.
+func chooseEach(node string, addresses []netip.AddrPort) (chosen []string) {
+	byPort := map[uint16][]netip.AddrPort{}
+	for _, a := range addresses {
+		byPort[a.Port()] = append(byPort[a.Port()], a)
+	}
+	for _, port := range slices.Sorted(maps.Keys(byPort)) {
+		if host, _, err := choose(node, byPort[port]); err == nil {
+			chosen = append(chosen, net.JoinHostPort(host, strconv.Itoa(int(port))))
+		}
+	}
+	return chosen
 }
 
 // choose returns the lowest port that other hosts can reach, on the node's own address if possible.

@@ -34,6 +34,16 @@ func TestChooseReturnsAReachableAddress(t *testing.T) {
 	}
 }
 
+func TestEveryReachablePortIsReported(t *testing.T) {
+	var addresses []netip.AddrPort
+	for a := range strings.FieldsSeq("[::]:443 0.0.0.0:443 127.0.0.1:22 [fd00::1]:9000 0.0.0.0:80") {
+		addresses = append(addresses, netip.MustParseAddrPort(a))
+	}
+	if got := strings.Join(chooseEach("db-1", addresses), " "); got != "db-1:80 db-1:443 [fd00::1]:9000" {
+		t.Errorf("got %s", got)
+	}
+}
+
 func TestFreezeWaitsOnlyBrieflyForRouters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New("db-1", func(cluster.PartitionID) ([]netip.AddrPort, bool, error) { return nil, true, nil })

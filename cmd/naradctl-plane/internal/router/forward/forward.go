@@ -1,0 +1,322 @@
+// Package forward is a TCP proxy whose backends change. It copies bytes without interpreting them, so TLS passes
+// through, and it makes new connections wait while there is no backend that accepts them.
+//
+// It does not find the backends, and never carries an established connection over to another one.
+package forward
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+)
+
+const (
+	// dialTimeout bounds one attempt to connect, and redialInterval is the pause after a failed one.
+	dialTimeout    = 3 * time.Second
+	redialInterval = 100 * time.Millisecond
+	// lingerTime is how long connections to a replaced backend may still deliver its last responses. They are then
+	// closed, because a backend whose host has died never closes them.
+	lingerTime = 5 * time.Second
+	// bufferBytes is the memory of each direction of a connection.
+	bufferBytes = 16 << 10
+	// warnInterval is the least time between two warnings of one kind.
+	warnInterval = 10 * time.Second
+)
+
+// Limits bound a Proxy's connections.
+type Limits struct {
+	// Connections counts both forwarded and waiting connections. Further ones are reset.
+	Connections int
+	// Wait is how long a new connection waits for a backend before it is reset.
+	Wait time.Duration
+}
+
+// Proxy forwards the connections of its listeners, each to its own backend. It is safe for concurrent use.
+type Proxy struct {
+	limits    Limits
+	logf      func(format string, args ...any)
+	listeners []*net.TCPListener
+	slots     chan struct{}
+	linger    time.Duration
+	life      context.Context
+	end       context.CancelFunc
+	running   sync.WaitGroup
+
+	mu     sync.Mutex
+	route  *route
+	warned map[string]time.Time
+	// connected holds the forwarded connections, by client.
+	connected map[*net.TCPConn]*link
+}
+
+// route is an immutable set of backends, by listener. Its context ends when it is replaced.
+type route struct {
+	backends []string
+	ctx      context.Context
+	cancel   context.CancelFunc
+}
+
+// link is the backend's side of a forwarded connection.
+type link struct {
+	server   *net.TCPConn
+	listener int
+	backend  string
+	retired  bool
+}
+
+// Listen binds all addresses or none. Connections wait until Route is called. The caller must call Close.
+func Listen(addresses []string, limits Limits, logf func(format string, args ...any)) (*Proxy, error) {
+	p := &Proxy{
+		limits: limits, logf: logf, slots: make(chan struct{}, limits.Connections), linger: lingerTime,
+		warned: map[string]time.Time{}, connected: map[*net.TCPConn]*link{},
+	}
+	p.life, p.end = context.WithCancel(context.Background())
+	p.route = p.newRoute(nil)
+	for _, address := range addresses {
+		ln, err := net.Listen(network(address), address)
+		if err != nil {
+			p.Close()
+			return nil, err
+		}
+		p.listeners = append(p.listeners, ln.(*net.TCPListener))
+	}
+	for i := range p.listeners {
+		p.running.Go(func() { p.accept(i) })
+	}
+	return p, nil
+}
+
+// network restricts an IP address to its own family. Otherwise 0.0.0.0 would also take [::].
+func network(address string) string {
+	switch a, err := netip.ParseAddrPort(address); {
+	case err != nil:
+		return "tcp"
+	case a.Addr().Unmap().Is4():
+		return "tcp4"
+	}
+	return "tcp6"
+}
+
+// Addresses returns the bound addresses, in the order that Listen was given.
+func (p *Proxy) Addresses() (addresses []netip.AddrPort) {
+	for _, ln := range p.listeners {
+		addresses = append(addresses, addrPort(ln.Addr()))
+	}
+	return addresses
+}
+
+func addrPort(a net.Addr) netip.AddrPort {
+	ap := a.(*net.TCPAddr).AddrPort()
+	return netip.AddrPortFrom(ap.Addr().Unmap(), ap.Port())
+}
+
+// Close frees the addresses, ends all connections and waits for their goroutines.
+func (p *Proxy) Close() {
+	p.end()
+	for _, ln := range p.listeners {
+		_ = ln.Close()
+	}
+	p.running.Wait()
+}
+
+func (p *Proxy) newRoute(backends []string) *route {
+	r := &route{backends: slices.Clone(backends)}
+	r.ctx, r.cancel = context.WithCancel(p.life)
+	return r
+}
+
+// Route sets the HOST:PORT of each listener's backend. Nil makes new connections wait, and leaves established ones
+// alone. Those that lead to any other backend end within lingerTime.
+func (p *Proxy) Route(backends []string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if slices.Equal(backends, p.route.backends) {
+		return
+	}
+	replaced := p.route
+	p.route = p.newRoute(backends)
+	replaced.cancel()
+	for client, l := range p.connected {
+		p.retireLocked(client, l)
+	}
+}
+
+// retireLocked sets a deadline on a connection if its backend has been replaced.
+func (p *Proxy) retireLocked(client *net.TCPConn, l *link) {
+	if now := p.route.backends; !l.retired && now != nil && now[l.listener] != l.backend {
+		l.retired = true
+		end := time.Now().Add(p.linger)
+		_, _ = client.SetDeadline(end), l.server.SetDeadline(end) // these fail only on closed connections
+	}
+}
+
+func (p *Proxy) current() *route {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.route
+}
+
+// warn logs a message, unless one with the same format was logged recently.
+func (p *Proxy) warn(format string, args ...any) {
+	p.mu.Lock()
+	due := time.Since(p.warned[format]) >= warnInterval
+	if due {
+		p.warned[format] = time.Now()
+	}
+	p.mu.Unlock()
+	if due {
+		p.logf(format, args...)
+	}
+}
+
+func (p *Proxy) accept(listener int) {
+	for {
+		client, err := p.listeners[listener].AcceptTCP()
+		if errors.Is(err, net.ErrClosed) {
+			return
+		}
+		if err != nil {
+			p.warn("cannot accept connections: %v", err)
+			pause(p.life)
+			continue
+		}
+		select {
+		case p.slots <- struct{}{}:
+			p.running.Go(func() {
+				defer func() { <-p.slots }()
+				p.serve(client, listener)
+			})
+		default:
+			p.warn("refusing connections at the limit of %d: raise --max-connections", p.limits.Connections)
+			reset(client)
+		}
+	}
+}
+
+func pause(ctx context.Context) {
+	select {
+	case <-ctx.Done():
+	case <-time.After(redialInterval):
+	}
+}
+
+// reset closes a connection so that its peer sees an error instead of a regular end.
+func reset(conn *net.TCPConn) {
+	_ = conn.SetLinger(0)
+	_ = conn.Close()
+}
+
+func (p *Proxy) serve(client *net.TCPConn, listener int) {
+	l, err := p.connect(listener)
+	if err != nil {
+		if p.life.Err() == nil {
+			p.warn("a connection has waited for --hold-timeout (%s), and is closed: %v", p.limits.Wait, err)
+		}
+		reset(client)
+		return
+	}
+	p.mu.Lock()
+	p.connected[client] = l
+	p.retireLocked(client, l)
+	p.mu.Unlock()
+
+	stop := context.AfterFunc(p.life, func() { reset(client); reset(l.server) })
+	var upstream sync.WaitGroup
+	upstream.Go(func() { relay(l.server, client) })
+	relay(client, l.server)
+	upstream.Wait()
+	stop()
+	_, _ = client.Close(), l.server.Close()
+
+	p.mu.Lock()
+	delete(p.connected, client)
+	p.mu.Unlock()
+}
+
+var errHeld = errors.New("the service is not available")
+
+// connect dials a listener's backend until that succeeds or the wait is over. A new route restarts it immediately.
+func (p *Proxy) connect(listener int) (*link, error) {
+	end, problem := time.Now().Add(p.limits.Wait), errHeld
+	for p.life.Err() == nil && time.Now().Before(end) {
+		r := p.current()
+		ctx, cancel := context.WithDeadline(r.ctx, end)
+		if r.backends == nil {
+			<-ctx.Done()
+			cancel()
+			continue
+		}
+		server, err := p.dial(ctx, r.backends[listener])
+		if err == nil {
+			cancel()
+			return &link{server: server, listener: listener, backend: r.backends[listener]}, nil
+		}
+		if problem == errHeld || ctx.Err() == nil && time.Now().Before(end) {
+			problem = err
+		}
+		pause(ctx)
+		cancel()
+	}
+	return nil, problem
+}
+
+func (p *Proxy) dial(ctx context.Context, backend string) (*net.TCPConn, error) {
+	conn, err := (&net.Dialer{Timeout: dialTimeout, ControlContext: p.refuseLoop}).DialContext(ctx, "tcp", backend)
+	if err != nil {
+		return nil, err
+	}
+	return conn.(*net.TCPConn), nil
+}
+
+// refuseLoop refuses to dial one of the proxy's own listeners, where each connection would cause another.
+func (p *Proxy) refuseLoop(_ context.Context, _, address string, _ syscall.RawConn) error {
+	to, err := netip.ParseAddrPort(address)
+	if err != nil {
+		return err
+	}
+	for _, own := range p.Addresses() {
+		if own.Port() == to.Port() && (own.Addr() == to.Addr() || own.Addr().IsUnspecified() && isLocal(to.Addr())) {
+			return fmt.Errorf("that is this proxy's own address %s: listen on another port", own)
+		}
+	}
+	return nil
+}
+
+// isLocal reports whether ip belongs to this host, which is then the source of the route to it.
+func isLocal(ip netip.Addr) bool {
+	conn, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(netip.AddrPortFrom(ip, 1))) // sends nothing
+	if err != nil {
+		return false
+	}
+	defer conn.Close()
+	return ip.IsLoopback() || conn.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap() == ip
+}
+
+// relay copies one direction, and passes its end on as a half-close or as a reset. It does not use io.Copy, whose
+// splice would hold two more descriptors for each direction.
+func relay(to, from *net.TCPConn) {
+	buf := make([]byte, bufferBytes)
+	for {
+		n, err := from.Read(buf)
+		if n > 0 {
+			if _, err := to.Write(buf[:n]); err != nil {
+				return // the opposite direction delivers what that peer has sent, and then ends too
+			}
+		}
+		switch {
+		case err == io.EOF:
+			_ = to.CloseWrite()
+			return
+		case err != nil:
+			reset(to)
+			return
+		}
+	}
+}
