@@ -18,6 +18,8 @@ const (
 	onlineTarget = "network-online.target"
 	// addressPoll is the interval at which a missing address is looked for.
 	addressPoll = 250 * time.Millisecond
+	// partialWait bounds the wait of a server that other hosts could already reach at another address.
+	partialWait = 30 * time.Second
 )
 
 // AwaitAddresses delays a server's start while the host is still configuring one of its listening addresses. The agent
@@ -27,28 +29,34 @@ func (h Host) AwaitAddresses(ctx context.Context, addresses []string) error {
 	if !h.Systemd {
 		return nil
 	}
-	return awaitAddresses(ctx, addresses, networkPending)
+	return awaitAddresses(ctx, addresses, partialWait, networkPending)
 }
 
-func awaitAddresses(ctx context.Context, addresses []string, pending func(context.Context) bool) error {
-	for {
-		i := slices.IndexFunc(addresses, func(address string) bool { return lacksAddress(ctx, address) })
-		if i < 0 || !pending(ctx) {
+func awaitAddresses(
+	ctx context.Context, addresses []string, partialWait time.Duration, pending func(context.Context) bool,
+) error {
+	var wanted []string
+	for _, address := range addresses {
+		// Redis marks an optional address with a dash, and has the wildcard "::*".
+		address = strings.TrimPrefix(address, "-")
+		if !strings.HasSuffix(address, "*") && !listen.IsLoopback(address) {
+			wanted = append(wanted, address)
+		}
+	}
+	for start := time.Now(); ; {
+		missing := slices.DeleteFunc(slices.Clone(wanted), func(a string) bool { return !lacksAddress(ctx, a) })
+		partial := len(missing) < len(wanted)
+		if len(missing) == 0 || partial && time.Since(start) >= partialWait || !pending(ctx) {
 			return ctx.Err()
 		}
 		if !backoff.Sleep(ctx, addressPoll) {
-			return fmt.Errorf("waiting for the host's network to configure %s: %w", addresses[i], ctx.Err())
+			return fmt.Errorf("waiting for the host's network to configure %s: %w", missing[0], ctx.Err())
 		}
 	}
 }
 
-// lacksAddress reports whether an address that the network provides is not assigned to this host, or does not resolve.
-// It accepts the wildcards of both databases, and Redis's prefix for an optional address.
+// lacksAddress reports whether an address is not assigned to this host, or does not resolve.
 func lacksAddress(ctx context.Context, address string) bool {
-	address = strings.TrimPrefix(address, "-")
-	if strings.HasSuffix(address, "*") || listen.IsLoopback(address) {
-		return false
-	}
 	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", net.JoinHostPort(address, "0"))
 	if err == nil {
 		_ = listener.Close()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
@@ -18,18 +19,19 @@ func TestStartWaitsOnlyForAMissingAddress(t *testing.T) {
 		return asked == 1
 	}
 	present := []string{"*", "::*", "-::*", "0.0.0.0", "localhost", "127.0.0.1", "-::1"}
-	must.OK(t, awaitAddresses(t.Context(), present, pendingOnce))
+	must.OK(t, awaitAddresses(t.Context(), present, time.Hour, pendingOnce))
+	must.OK(t, awaitAddresses(t.Context(), append(present, absent), 0, pendingOnce))
 	if asked != 0 {
-		t.Fatal("a start without a missing address depends on the network")
+		t.Fatal("a server that is reachable keeps depending on the network")
 	}
-	must.OK(t, awaitAddresses(t.Context(), append(present, "-"+absent), pendingOnce))
+	must.OK(t, awaitAddresses(t.Context(), append(present, "-"+absent), time.Hour, pendingOnce))
 	if asked != 2 {
 		t.Fatalf("the network's state was read %d times", asked)
 	}
 
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	err := awaitAddresses(ctx, []string{absent}, func(context.Context) bool {
+	err := awaitAddresses(ctx, []string{"localhost", absent}, 0, func(context.Context) bool {
 		cancel()
 		return true
 	})
