@@ -60,6 +60,12 @@ func (s Server) missingDirectives(directives map[string]string) (names []string)
 	return names
 }
 
+// DropInDir returns the directory whose drop-ins apply to the partition's transient unit, wherever its data is.
+func (s Server) DropInDir() string {
+	unit := s.unit()
+	return filepath.Join(hostcmd.UnitDir, unit[:strings.LastIndex(unit, "-")]+"-.service.d")
+}
+
 // dropIns returns the files below root that apply to the server's transient unit by a prefix of its name.
 func (s Server) dropIns(root string) (files []string) {
 	unit := s.unit()
@@ -108,18 +114,18 @@ func (h Host) ProtectionNotes(s Server, source Protection) []string {
 	if h.Systemd {
 		dropIns = s.dropIns(hostcmd.UnitDir)
 	}
-	return source.lostWith(readDirectives(dropIns))
+	return source.lostWith(readDirectives(dropIns), s.DropInDir())
 }
 
-func (p Protection) lostWith(local map[string]string) (notes []string) {
+func (p Protection) lostWith(local map[string]string, dropInDir string) (notes []string) {
 	lost := slices.DeleteFunc(slices.Clone(p.Directives), func(name string) bool {
 		_, set := local[name]
 		return set || name == "Restart"
 	})
 	if len(lost) > 0 {
 		notes = append(notes, fmt.Sprintf("%sthe server loses these limits, sandbox options and other settings of %s: "+
-			"%s; add those that you need, with the new host's paths, to a drop-in in %s/%s.service.d there",
-			listen.WarningPrefix, p.Unit, strings.Join(lost, ", "), hostcmd.UnitDir, unitPrefix))
+			"%s; add those that you need, with the new host's paths, to a drop-in in %s there",
+			listen.WarningPrefix, p.Unit, strings.Join(lost, ", "), dropInDir))
 	}
 	if slices.Contains(p.Directives, "Restart") {
 		notes = append(notes, "after a crash, the agent restarts the server instead of systemd, so it stays down "+

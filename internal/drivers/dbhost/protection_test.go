@@ -48,12 +48,12 @@ func TestLostProtection(t *testing.T) {
 		must.OK(t, os.Mkdir(dir, 0o755))
 		must.OK(t, os.WriteFile(dir+"/a.conf", []byte("[Service]\n"+directive), 0o644))
 	}
-	notes := source.lostWith(readDirectives(s.dropIns(root)))
+	notes := source.lostWith(readDirectives(s.dropIns(root)), s.DropInDir())
 	if len(notes) != 2 || !strings.Contains(notes[0], "db.service: CapabilityBoundingSet, ProtectSystem;") ||
-		!strings.Contains(notes[1], "after a crash") {
+		!strings.Contains(notes[0], "db-my-shop-0-.service.d") || !strings.Contains(notes[1], "after a crash") {
 		t.Errorf("the notes are %q", notes)
 	}
-	if notes := (Protection{}).lostWith(nil); notes != nil {
+	if notes := (Protection{}).lostWith(nil, ""); notes != nil {
 		t.Errorf("a server without a unit has the notes %q", notes)
 	}
 }

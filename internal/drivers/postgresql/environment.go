@@ -23,6 +23,6 @@ func (s *server) environmentFileNotes(clusters []debianCluster) []string {
 		return nil
 	}
 	return []string{fmt.Sprintf("%sthe server loses the variables in %s (%s): set those that you need with "+
-		"Environment= in a drop-in in /etc/systemd/system/naradctl-plane-db-.service.d on the new host",
-		listen.WarningPrefix, path, strings.ToUpper(strings.Join(names, ", ")))}
+		"Environment= in a drop-in in %s on the new host",
+		listen.WarningPrefix, path, strings.ToUpper(strings.Join(names, ", ")), s.service().DropInDir())}
 }
