@@ -75,6 +75,8 @@ type instance struct {
 	abortsSeen  abortWatch // of a standby's source
 	linked      bool       // the standby was streaming at the previous poll
 	inventory   *inventory // of the standby that was proven last
+	// hadRDBChannel means that useOneConnection has changed a standby.
+	hadRDBChannel bool
 }
 
 // New returns the driver for a host.

@@ -102,12 +102,16 @@ func (s *server) copyFailure(ctx context.Context, info settings, aborts uint64) 
 	}
 	s.memory.connects.Store(1)
 	// The cause is the first warning of the latest attempt that has one.
-	cause, first := "see the logs of both servers", true
+	const unknown = "see the logs of both servers"
+	cause, first := unknown, true
 	for line := range strings.Lines(s.host.LogTail(ctx, s.service(), s.path("logfile"), 40)) {
 		if _, warning, ok := strings.Cut(line, " # "); ok && first {
 			cause, first = strings.TrimSpace(warning), false
 		}
 		first = first || strings.Contains(line, "REPLICA sync started")
+		if strings.Contains(line, " * REPLICAOF ") {
+			cause = unknown // earlier warnings are about another primary
+		}
 	}
 	return fmt.Errorf("the standby's copy has failed: %.500s", cause)
 }
@@ -181,6 +185,9 @@ func (s *server) follow(ctx context.Context, from driver.Upstream, login credent
 	if err := s.useLogin(ctx, login); err != nil {
 		return err
 	}
+	if err := s.useOneConnection(ctx); err != nil {
+		return err
+	}
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return err
@@ -199,6 +206,19 @@ func (s *server) follow(ctx context.Context, from driver.Upstream, login credent
 		m.closeRelay()
 	}
 	return err
+}
+
+// rdbChannel makes Redis 8 copy over two connections. CONFIG GET shows it only by name, so it is not in the state.
+const rdbChannel = "repl-rdb-channel"
+
+// useOneConnection turns rdbChannel off until Prove, because copyFailure takes a second connection for a second copy.
+func (s *server) useOneConnection(ctx context.Context) error {
+	live, err := s.client.get(ctx, rdbChannel)
+	if err != nil || live[rdbChannel] != "yes" {
+		return err
+	}
+	s.memory.hadRDBChannel = true
+	return s.client.set(ctx, settings{rdbChannel: "no"})
 }
 
 // Prove implements driver.Replicator. Invariant I5.
@@ -248,6 +268,11 @@ func (d *Driver) Prove(ctx context.Context, p driver.Partition, final driver.Fin
 		return err
 	}
 	m.closeRelay()
+	if m.hadRDBChannel {
+		if err := s.client.set(ctx, settings{rdbChannel: "yes"}); err != nil {
+			return err
+		}
+	}
 	info, err := s.client.await(ctx, "the standby to detach", holdsFinal)
 	if err != nil {
 		return err
