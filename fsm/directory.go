@@ -51,6 +51,18 @@ func (st *state) keepDirectory(o cluster.Outcome) {
 		strings.Join(cluster.ConfigChanges(old, t), ", "), o.Destination)
 }
 
+// dropUnit leaves a topic's server to the agent if its replacement cannot run in the package's unit.
+func (st *state) dropUnit(id cluster.TopicID, owner cluster.NodeID, dir string) {
+	t := st.topics[id]
+	if !t.LosesUnit(st.nodes[owner], dir) {
+		return
+	}
+	st.event(cluster.EventTopicUpdated, t.Name, "its replacement cannot run in that unit",
+		"unit: "+t.Unit+" → none", owner)
+	t.Unit = ""
+	st.putTopic(t)
+}
+
 // checkDirectoryChange refuses a new directory for a topic during a move, whose own directory would replace it.
 func (st *state) checkDirectoryChange(old, updated cluster.Topic) *cluster.Error {
 	for _, a := range st.assignments[old.ID] {

@@ -99,6 +99,7 @@ func (st *state) recreatePartition(a cluster.Assignment, owner cluster.NodeID, d
 		st.noteDropped(a, "the partition was replaced")
 		st.endMove(a, cluster.OutcomeCancelled, cluster.Outcome{Epoch: a.Epoch + 1})
 	}
+	st.dropUnit(a.Partition.Topic, owner, directory)
 	after := stable(a)
 	after.Owner, after.OwnerEpoch, after.Opened, after.Fresh, after.Directory = owner, after.Epoch, false,
 		uint64(st.next), directory

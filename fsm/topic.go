@@ -41,7 +41,7 @@ func (st *state) createTopic(c *storagev1.CreateTopic) Result {
 		Retention: time.Duration(c.GetRetentionNanos()), CreatedAt: st.now,
 		Store: c.GetStore(), Follows: c.GetFollows(), Adopted: adopted(c.GetAdopted()),
 		Require: cluster.Constraints(c.GetRequire()), BalanceOff: c.GetBalanceOff(),
-		MaxPause: time.Duration(c.GetMaxPauseNanos()), Directory: c.GetDirectory(),
+		MaxPause: time.Duration(c.GetMaxPauseNanos()), Directory: c.GetDirectory(), Unit: c.GetUnit(),
 	}
 	if err := t.ValidateConfig(); err != nil {
 		return refused(err)

@@ -151,6 +151,8 @@ type NodeStore struct {
 	BalanceOff bool
 	// WarmFits is Fits without the properties that a standby can check the data against. It is empty if there are none.
 	WarmFits string
+	// Units lists the systemd unit files of the store's packages on the node, separated by spaces.
+	Units string
 }
 
 // FitsWarm reports whether a warm move that an operator starts may carry data between two nodes' stores. If their Fits
@@ -191,7 +193,7 @@ func ValidateStores(stores []NodeStore) error {
 		if err := ValidateStoreName(s.Name); err != nil {
 			return err
 		}
-		if max(len(s.Fits), len(s.WarmFits)) > MaxFitsLen {
+		if max(len(s.Fits), len(s.WarmFits), len(s.Units)) > MaxFitsLen {
 			return Invalid("stores", "%s: its compatibility string is longer than %d bytes", s.Name, MaxFitsLen)
 		}
 		if i > 0 && stores[i-1].Name >= s.Name {

@@ -46,6 +46,9 @@ type Topic struct {
 	ManualCutover bool
 	// EmptyUnlogged means that a move may empty the unlogged relations of a PostgreSQL server, as a crash does.
 	EmptyUnlogged bool
+	// Unit is the systemd unit of the server's package, in which it runs on every host, always at Adopted.Path. It is
+	// empty if the agent runs the server.
+	Unit string
 }
 
 // AdoptedDirectory is an existing directory on a node that was adopted as a partition.

@@ -72,6 +72,8 @@ func (t Topic) ValidateConfig() error {
 		return Invalid("retention", "must not be negative")
 	case t.EmptyUnlogged && t.Store == "":
 		return Invalid("empty_unlogged", "applies only to PostgreSQL, and %s is a log topic", t.Name)
+	case t.Unit != "" && (t.Adopted.Path == "" || !IsUnitName(t.Unit)):
+		return Invalid("unit", "%q is not the systemd service of an adopted server", t.Unit)
 	case t.MaxPause < 0:
 		return Invalid("max_pause", "must not be negative")
 	}
@@ -94,6 +96,8 @@ func FormatDirectory(dir string) string { return cmp.Or(dir, DefaultDirectory) }
 // ValidateDirectory returns a ReasonInvalid error unless moves could put the topic's data in t.Directory.
 func (t Topic) ValidateDirectory() error {
 	switch {
+	case t.Unit != "" && t.Directory != t.Adopted.Path:
+		return Invalid("directory", "must be %s, because %s runs in %s on every host", t.Adopted.Path, t.Name, t.Unit)
 	case t.Directory == "":
 		return nil
 	case t.Adopted.Path == "":

@@ -2923,6 +2923,11 @@ components:
                 keepPath:
                     type: boolean
                     description: Moves put the data at the same path on the new host, instead of in its stores_dir.
+                keepUnit:
+                    type: boolean
+                    description: |-
+                        The server runs in its package's systemd unit on every host. This implies keep_path, applies to the built-in
+                         database drivers, and needs feature level 7.
             description: AdoptDirectoryRequest names a directory and the topic to create from it.
         naradplane.v1.AdoptDirectoryResponse:
             type: object
@@ -2952,6 +2957,9 @@ components:
                     items:
                         $ref: '#/components/schemas/naradplane.v1.HostStep'
                     description: What the host needs before a move, and the destination too if there is only one.
+                unit:
+                    type: string
+                    description: The unit that keep_unit keeps, or would keep if it were set. Empty if it does not apply.
             description: AdoptDirectoryResponse answers AdoptDirectory.
         naradplane.v1.AdoptPartitionRequest:
             type: object
@@ -4949,6 +4957,9 @@ components:
                     description: |-
                         If set, a warm move that an operator starts needs only this key to be equal. The destination then checks the data
                          against what else differs, such as the version of glibc.
+                units:
+                    type: string
+                    description: The systemd unit files of the store's packages on the node, separated by spaces.
             description: NodeStore is a store that a node has.
         naradplane.v1.Outcome:
             type: object
@@ -5778,6 +5789,9 @@ components:
                 emptyUnlogged:
                     type: boolean
                     description: PostgreSQL's unlogged tables and sequences may arrive empty, so that they do not prevent a warm move.
+                unit:
+                    type: string
+                    description: The systemd unit of the server's package, in which it runs on every host. Empty if the agent runs the server.
             description: Topic is the replicated record of a topic.
         naradplane.v1.TopicSummary:
             type: object

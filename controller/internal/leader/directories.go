@@ -11,6 +11,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
@@ -114,10 +115,13 @@ func (s *DirectoryService) AdoptDirectory(
 	}
 	// An error in the request takes precedence over inspectErr.
 	found, inspectErr := s.cfg.Agent(n.Address).InspectDirectory(ctx, &nodev1.InspectDirectoryRequest{
-		Store: store, Topic: topic, Directory: at.Path,
+		Store: store, Topic: topic, Directory: at.Path, KeepUnit: req.GetKeepUnit() || t.Unit != "",
 	})
 	wanted, err := withRules(t, req, req.Balance)
-	if err == nil && (req.GetKeepPath() || found.GetKeepPath()) {
+	if err == nil && inspectErr == nil && req.GetKeepUnit() {
+		wanted.Unit, err = s.keptUnit(n, t, found)
+	}
+	if err == nil && (req.GetKeepPath() || req.GetKeepUnit() || found.GetKeepPath()) {
 		wanted.Directory = at.Path
 		err = s.checkTopicDirectory(t, wanted)
 	}
@@ -138,10 +142,10 @@ func (s *DirectoryService) AdoptDirectory(
 	}
 	res := &planev1.AdoptDirectoryResponse{
 		Topic: wire.TopicToProto(wanted), Directory: at.Path,
-		Users: found.GetUsers(), Hindrances: found.GetHindrances(),
+		Users: found.GetUsers(), Hindrances: found.GetHindrances(), Unit: found.GetUnit(),
 	}
 	res.Steps = s.hostSteps(ctx, wanted, 0, at.Path, n, onlyDestination(nodes, n, wanted))
-	if why := noDestinationReason(nodes, n, store); why != "" {
+	if why := noDestinationReason(nodes, n, wanted); why != "" {
 		res.Hindrances = append(res.Hindrances, why)
 	}
 	switch {
@@ -160,16 +164,36 @@ func (s *DirectoryService) AdoptDirectory(
 	return res, err
 }
 
-// noDestinationReason explains why no other node can receive a store's partition from n. It returns "" if one can.
-func noDestinationReason(nodes []cluster.Node, n cluster.Node, store string) string {
+// keptUnit returns the unit that an adoption keeps. existing has an ID if the request is repeated.
+func (s *DirectoryService) keptUnit(
+	n cluster.Node, existing cluster.Topic, found *nodev1.InspectDirectoryResponse,
+) (string, error) {
+	switch {
+	case s.Level() < unitLevel:
+		return "", cluster.Blocked("", "keeping a unit needs feature level %d: upgrade all controllers", unitLevel)
+	case found.GetUnit() == "":
+		return "", cluster.Blocked("", "upgrade node %s first: its version cannot keep a unit", n.ID)
+	case existing.ID != 0 && existing.Unit == "":
+		return "", cluster.Errorf(cluster.ReasonAlreadyExists, "topic %s was adopted without its unit: run %q, "+
+			"follow what it prints, and adopt the server again", existing.Name,
+			cmdline.StoreRelease.With(existing.Name))
+	}
+	return found.GetUnit(), nil
+}
+
+// noDestinationReason explains why no other node can receive a topic's partition from n. It returns "" if one can.
+func noDestinationReason(nodes []cluster.Node, n cluster.Node, t cluster.Topic) string {
+	store := t.Store
 	has, _ := n.Keeps(store)
 	var differ []string
 	for _, o := range nodes {
 		other, ok := o.Keeps(store)
 		switch {
 		case o.ID == n.ID || !ok:
-		case has.FitsWarm(other):
+		case has.FitsWarm(other) && o.HasUnitOf(t):
 			return ""
+		case has.FitsWarm(other):
+			differ = append(differ, fmt.Sprintf("%s lacks the unit %s", o.ID, cluster.UnitFile(t.Unit)))
 		default:
 			differ = append(differ, fmt.Sprintf("%s has %s", o.ID, other.Fits))
 		}

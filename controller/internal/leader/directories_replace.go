@@ -2,6 +2,7 @@ package leader
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/dustin/go-humanize"
@@ -94,7 +95,16 @@ func (s *DirectoryService) ReplacePartition(
 	if err != nil {
 		return nil, err
 	}
-	if why := noDestinationReason(nodes, to, t.Store); why != "" {
+	if t.Unit != "" && by != a.Owner {
+		masking := fmt.Sprintf("systemd starts the old server without its agent, unless %s is masked there", t.Unit)
+		res.Hindrances, otherwise = append(res.Hindrances, masking), otherwise+masking+"; "
+	}
+	if t.LosesUnit(to, dir) {
+		res.Hindrances = append(res.Hindrances, fmt.Sprintf("from now on the agent runs the server, instead of %s: "+
+			"that unit needs the data in %s, on a node that has its package", t.Unit, t.Directory))
+		t.Unit = ""
+	}
+	if why := noDestinationReason(nodes, to, t); why != "" {
 		res.Hindrances = append(res.Hindrances, why)
 	}
 	switch {

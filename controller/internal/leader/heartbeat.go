@@ -107,17 +107,23 @@ func (s *AgentService) recordAgentLabels(ctx context.Context, req *planev1.Heart
 	s.wake()
 }
 
-// warmFitsLevel is the feature level of NodeStoreRecord's warm_fits.
-const warmFitsLevel = 6
+// The feature levels of NodeStoreRecord's warm_fits, and of a kept unit.
+const (
+	warmFitsLevel = 6
+	unitLevel     = 7
+)
 
 // recordStores replicates the stores in a heartbeat if they have changed. A failure, for example because a controller
 // is too old to support stores, does not fail the heartbeat; the next one retries.
 func (s *AgentService) recordStores(
 	ctx context.Context, id cluster.NodeID, inc cluster.Incarnation, stores []cluster.NodeStore,
 ) {
-	if s.Level() < warmFitsLevel {
-		for i := range stores {
+	for i := range stores {
+		if s.Level() < warmFitsLevel {
 			stores[i].WarmFits = ""
+		}
+		if s.Level() < unitLevel {
+			stores[i].Units = ""
 		}
 	}
 	if n, _ := s.node(id); slices.Equal(n.Stores, stores) {

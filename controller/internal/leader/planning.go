@@ -72,7 +72,7 @@ func (pl *planning) plannerPartition(
 	load := pl.live.Load(a)
 	p := planner.Partition{
 		ID: a.Partition, Owner: a.Owner, Target: a.Target, Epoch: a.Epoch,
-		Parent: t.Parent, Store: inDirectory(stores.kind(t.Store, a.Owner), t.Directory),
+		Parent: t.Parent, Store: poolOf(stores.kind(t.Store, a.Owner), t),
 		Follows: t.Follows, Require: t.Require, BalanceOff: t.BalanceOff, Pinned: a.Pinned, Held: a.Failed(),
 		Bytes: max(load.Bytes, load.Total), Staged: load.Staged, Stuck: load.Stuck, Home: a.Home,
 		AwaitsTarget: a.Prepared(),

@@ -2,6 +2,7 @@ package leader
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/naradctl/naradctl-plane/controller/internal/liveness"
 	"github.com/naradctl/naradctl-plane/fsm"
@@ -56,6 +57,9 @@ func diskContents(n cluster.Node, disks []*planev1.Disk) *planner.Disks {
 			}
 			for _, dir := range d.GetDirectories() {
 				out.Stores[inDirectory(kind, dir)] = k
+				for file := range strings.FieldsSeq(store.Units) {
+					out.Stores[inUnit(inDirectory(kind, dir), file)] = k
+				}
 			}
 		}
 		for _, p := range d.GetPartitions() {

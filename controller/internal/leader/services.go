@@ -120,7 +120,7 @@ func (c *core) hostSteps(
 	check := func(n cluster.Node, req *nodev1.CheckHostRequest) (res *nodev1.CheckHostResponse) {
 		ctx, cancel := context.WithTimeout(ctx, hostCheckTimeout)
 		defer cancel()
-		req.Store, req.Partition = t.Store, cluster.FormatPartition(t.Name, index)
+		req.Store, req.Partition, req.Unit = t.Store, cluster.FormatPartition(t.Name, index), t.Unit
 		if host, err := c.host(n); err == nil {
 			res, _ = host.CheckHost(ctx, req)
 		}
@@ -151,7 +151,7 @@ func onlyDestination(nodes []cluster.Node, n cluster.Node, t cluster.Topic) (onl
 	has, _ := n.Keeps(t.Store)
 	for _, o := range nodes {
 		other, ok := o.Keeps(t.Store)
-		if o.ID == n.ID || !ok || !has.FitsWarm(other) || t.CheckConstraints(o) != nil {
+		if o.ID == n.ID || !ok || !has.FitsWarm(other) || !o.HasUnitOf(t) || t.CheckConstraints(o) != nil {
 			continue
 		}
 		if only.ID != "" {

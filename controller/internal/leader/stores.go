@@ -47,7 +47,20 @@ func inDirectory(kind, dir string) string {
 	return kind + "\x00" + dir
 }
 
-// keepersWith is keepers, extended by the pools of the topics' directories.
+// inUnit returns the pool of those topics in another pool that keep a unit from the given file, which may be empty.
+func inUnit(pool, file string) string {
+	if file == "" {
+		return pool
+	}
+	return pool + "\x00" + file
+}
+
+// poolOf returns the pool of a topic's partitions of one kind.
+func poolOf(kind string, t cluster.Topic) string {
+	return inUnit(inDirectory(kind, t.Directory), cluster.UnitFile(t.Unit))
+}
+
+// keepersWith is keepers, extended by the pools of the topics' directories and units.
 func (t storeTable) keepersWith(topics map[cluster.TopicID]cluster.Topic) planner.Keepers {
 	kinds := t.keepers()
 	if len(kinds) == 0 {
@@ -60,7 +73,9 @@ func (t storeTable) keepersWith(topics map[cluster.TopicID]cluster.Topic) planne
 		}
 		for kind, nodes := range kinds {
 			if strings.HasPrefix(kind, kindOf(topic.Store, "")) {
-				out[inDirectory(kind, topic.Directory)] = nodes
+				out[poolOf(kind, topic)] = slices.DeleteFunc(slices.Clone(nodes), func(id cluster.NodeID) bool {
+					return !cluster.Node{Stores: t[id]}.HasUnitOf(topic)
+				})
 			}
 		}
 	}

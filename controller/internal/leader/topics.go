@@ -131,7 +131,7 @@ func createCommand(t cluster.Topic, parent string, owners []string) *storagev1.C
 	return &storagev1.CreateTopic{
 		Name: t.Name, Parent: parent, Owners: owners, RetentionNanos: int64(t.Retention),
 		Store: t.Store, Follows: t.Follows, Adopted: fsm.AdoptedRecord(t.Adopted), Directory: t.Directory,
-		Require: string(t.Require), BalanceOff: t.BalanceOff, MaxPauseNanos: int64(t.MaxPause),
+		Require: string(t.Require), BalanceOff: t.BalanceOff, MaxPauseNanos: int64(t.MaxPause), Unit: t.Unit,
 	}
 }
 

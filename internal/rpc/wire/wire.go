@@ -116,7 +116,7 @@ func StoresToProto(stores []cluster.NodeStore) []*planev1.NodeStore {
 	var out []*planev1.NodeStore
 	for _, s := range stores {
 		out = append(out, &planev1.NodeStore{
-			Name: s.Name, Fits: s.Fits, BalanceOff: s.BalanceOff, WarmFits: s.WarmFits,
+			Name: s.Name, Fits: s.Fits, BalanceOff: s.BalanceOff, WarmFits: s.WarmFits, Units: s.Units,
 		})
 	}
 	return out
@@ -128,6 +128,7 @@ func StoresFromProto(stores []*planev1.NodeStore) []cluster.NodeStore {
 	for _, s := range stores {
 		out = append(out, cluster.NodeStore{
 			Name: s.GetName(), Fits: s.GetFits(), BalanceOff: s.GetBalanceOff(), WarmFits: s.GetWarmFits(),
+			Units: s.GetUnits(),
 		})
 	}
 	return out
@@ -187,6 +188,7 @@ func TopicToProto(t cluster.Topic) *planev1.Topic {
 
 		ManualCutover: t.ManualCutover,
 		EmptyUnlogged: t.EmptyUnlogged,
+		Unit:          t.Unit,
 	}
 }
 
@@ -211,6 +213,7 @@ func TopicFromProto(t *planev1.Topic) cluster.Topic {
 
 		ManualCutover: t.GetManualCutover(),
 		EmptyUnlogged: t.GetEmptyUnlogged(),
+		Unit:          t.GetUnit(),
 	}
 }
 

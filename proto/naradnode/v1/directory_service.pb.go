@@ -37,7 +37,9 @@ type InspectDirectoryRequest struct {
 	// Do not run the store's check on a restored copy, because it may modify the files.
 	ReadOnly bool `protobuf:"varint,30,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
 	// Instead of inspecting a directory, find the one at which the partition's standby would be served.
-	Standby       bool `protobuf:"varint,31,opt,name=standby,proto3" json:"standby,omitempty"`
+	Standby bool `protobuf:"varint,31,opt,name=standby,proto3" json:"standby,omitempty"`
+	// The server is to stay in its package's systemd unit. It is an error if it cannot.
+	KeepUnit      bool `protobuf:"varint,32,opt,name=keep_unit,json=keepUnit,proto3" json:"keep_unit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -121,6 +123,13 @@ func (x *InspectDirectoryRequest) GetStandby() bool {
 	return false
 }
 
+func (x *InspectDirectoryRequest) GetKeepUnit() bool {
+	if x != nil {
+		return x.KeepUnit
+	}
+	return false
+}
+
 // InspectDirectoryResponse is the result of InspectDirectory. A condition that prevents adoption is returned as
 // an error.
 type InspectDirectoryResponse struct {
@@ -134,7 +143,9 @@ type InspectDirectoryResponse struct {
 	StandbyMoveId    uint64               `protobuf:"varint,4,opt,name=standby_move_id,json=standbyMoveId,proto3" json:"standby_move_id,omitempty"`
 	StandbyAge       *durationpb.Duration `protobuf:"bytes,5,opt,name=standby_age,json=standbyAge,proto3" json:"standby_age,omitempty"`
 	// The store's services need the same path on every host.
-	KeepPath      bool `protobuf:"varint,6,opt,name=keep_path,json=keepPath,proto3" json:"keep_path,omitempty"`
+	KeepPath bool `protobuf:"varint,6,opt,name=keep_path,json=keepPath,proto3" json:"keep_path,omitempty"`
+	// The package's systemd unit in which the server can stay, if any.
+	Unit          string `protobuf:"bytes,7,opt,name=unit,proto3" json:"unit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -209,6 +220,13 @@ func (x *InspectDirectoryResponse) GetKeepPath() bool {
 		return x.KeepPath
 	}
 	return false
+}
+
+func (x *InspectDirectoryResponse) GetUnit() string {
+	if x != nil {
+		return x.Unit
+	}
+	return ""
 }
 
 // ReleasePartitionRequest names a partition that the node owns.
@@ -323,7 +341,7 @@ var File_naradnode_v1_directory_service_proto protoreflect.FileDescriptor
 
 const file_naradnode_v1_directory_service_proto_rawDesc = "" +
 	"\n" +
-	"$naradnode/v1/directory_service.proto\x12\fnaradnode.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x19naradplane/v1/needs.proto\x1a\x19naradplane/v1/types.proto\"\xcc\x01\n" +
+	"$naradnode/v1/directory_service.proto\x12\fnaradnode.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x19naradplane/v1/needs.proto\x1a\x19naradplane/v1/types.proto\"\xe9\x01\n" +
 	"\x17InspectDirectoryRequest\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\tR\x05store\x12\x1c\n" +
 	"\tdirectory\x18\x02 \x01(\tR\tdirectory\x12\x14\n" +
@@ -331,7 +349,8 @@ const file_naradnode_v1_directory_service_proto_rawDesc = "" +
 	"\brestored\x18\x04 \x01(\bR\brestored\x12\x14\n" +
 	"\x05index\x18\x05 \x01(\rR\x05index\x12\x1b\n" +
 	"\tread_only\x18\x1e \x01(\bR\breadOnly\x12\x18\n" +
-	"\astandby\x18\x1f \x01(\bR\astandby\"\xfe\x01\n" +
+	"\astandby\x18\x1f \x01(\bR\astandby\x12\x1b\n" +
+	"\tkeep_unit\x18  \x01(\bR\bkeepUnit\"\x92\x02\n" +
 	"\x18InspectDirectoryResponse\x12\x14\n" +
 	"\x05users\x18\x01 \x03(\tR\x05users\x12\x1e\n" +
 	"\n" +
@@ -341,7 +360,8 @@ const file_naradnode_v1_directory_service_proto_rawDesc = "" +
 	"\x0fstandby_move_id\x18\x04 \x01(\x04R\rstandbyMoveId\x12:\n" +
 	"\vstandby_age\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\n" +
 	"standbyAge\x12\x1b\n" +
-	"\tkeep_path\x18\x06 \x01(\bR\bkeepPath\"J\n" +
+	"\tkeep_path\x18\x06 \x01(\bR\bkeepPath\x12\x12\n" +
+	"\x04unit\x18\a \x01(\tR\x04unit\"J\n" +
 	"\x17ReleasePartitionRequest\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\"g\n" +

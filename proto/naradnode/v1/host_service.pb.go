@@ -227,8 +227,10 @@ type CheckHostRequest struct {
 	// The data directory on this host. Empty on a destination that uses its stores_dir.
 	Directory string `protobuf:"bytes,3,opt,name=directory,proto3" json:"directory,omitempty"`
 	// The host is the destination, and the service needs these TCP ports.
-	Destination   bool     `protobuf:"varint,4,opt,name=destination,proto3" json:"destination,omitempty"`
-	Ports         []uint32 `protobuf:"varint,5,rep,packed,name=ports,proto3" json:"ports,omitempty"`
+	Destination bool     `protobuf:"varint,4,opt,name=destination,proto3" json:"destination,omitempty"`
+	Ports       []uint32 `protobuf:"varint,5,rep,packed,name=ports,proto3" json:"ports,omitempty"`
+	// The systemd unit that the server keeps, if any.
+	Unit          string `protobuf:"bytes,6,opt,name=unit,proto3" json:"unit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -296,6 +298,13 @@ func (x *CheckHostRequest) GetPorts() []uint32 {
 		return x.Ports
 	}
 	return nil
+}
+
+func (x *CheckHostRequest) GetUnit() string {
+	if x != nil {
+		return x.Unit
+	}
+	return ""
 }
 
 // CheckHostResponse answers CheckHost.
@@ -367,13 +376,14 @@ const file_naradnode_v1_host_service_proto_rawDesc = "" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x18\n" +
 	"\aindexes\x18\x03 \x03(\rR\aindexes\"N\n" +
 	"\x18DescribeServicesResponse\x122\n" +
-	"\bservices\x18\x01 \x03(\v2\x16.naradplane.v1.ServiceR\bservices\"\x9c\x01\n" +
+	"\bservices\x18\x01 \x03(\v2\x16.naradplane.v1.ServiceR\bservices\"\xb0\x01\n" +
 	"\x10CheckHostRequest\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\tR\x05store\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\tR\tpartition\x12\x1c\n" +
 	"\tdirectory\x18\x03 \x01(\tR\tdirectory\x12 \n" +
 	"\vdestination\x18\x04 \x01(\bR\vdestination\x12\x14\n" +
-	"\x05ports\x18\x05 \x03(\rR\x05ports\"X\n" +
+	"\x05ports\x18\x05 \x03(\rR\x05ports\x12\x12\n" +
+	"\x04unit\x18\x06 \x01(\tR\x04unit\"X\n" +
 	"\x11CheckHostResponse\x12-\n" +
 	"\x05steps\x18\x01 \x03(\v2\x17.naradplane.v1.HostStepR\x05steps\x12\x14\n" +
 	"\x05ports\x18\x02 \x03(\rR\x05ports2\xaa\x02\n" +

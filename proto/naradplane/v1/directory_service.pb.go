@@ -48,7 +48,10 @@ type AdoptDirectoryRequest struct {
 	// The longest predicted downtime with which a move may freeze a partition. Absent is unlimited.
 	MaxPause *durationpb.Duration `protobuf:"bytes,10,opt,name=max_pause,json=maxPause,proto3" json:"max_pause,omitempty"`
 	// Moves put the data at the same path on the new host, instead of in its stores_dir.
-	KeepPath      bool `protobuf:"varint,70,opt,name=keep_path,json=keepPath,proto3" json:"keep_path,omitempty"`
+	KeepPath bool `protobuf:"varint,70,opt,name=keep_path,json=keepPath,proto3" json:"keep_path,omitempty"`
+	// The server runs in its package's systemd unit on every host. This implies keep_path, applies to the built-in
+	// database drivers, and needs feature level 7.
+	KeepUnit      bool `protobuf:"varint,71,opt,name=keep_unit,json=keepUnit,proto3" json:"keep_unit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -160,6 +163,13 @@ func (x *AdoptDirectoryRequest) GetKeepPath() bool {
 	return false
 }
 
+func (x *AdoptDirectoryRequest) GetKeepUnit() bool {
+	if x != nil {
+		return x.KeepUnit
+	}
+	return false
+}
+
 // AdoptDirectoryResponse answers AdoptDirectory.
 type AdoptDirectoryResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -174,7 +184,9 @@ type AdoptDirectoryResponse struct {
 	// The directory that was given or found.
 	Directory string `protobuf:"bytes,200,opt,name=directory,proto3" json:"directory,omitempty"`
 	// What the host needs before a move, and the destination too if there is only one.
-	Steps         []*HostStep `protobuf:"bytes,201,rep,name=steps,proto3" json:"steps,omitempty"`
+	Steps []*HostStep `protobuf:"bytes,201,rep,name=steps,proto3" json:"steps,omitempty"`
+	// The unit that keep_unit keeps, or would keep if it were set. Empty if it does not apply.
+	Unit          string `protobuf:"bytes,202,opt,name=unit,proto3" json:"unit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -249,6 +261,13 @@ func (x *AdoptDirectoryResponse) GetSteps() []*HostStep {
 		return x.Steps
 	}
 	return nil
+}
+
+func (x *AdoptDirectoryResponse) GetUnit() string {
+	if x != nil {
+		return x.Unit
+	}
+	return ""
 }
 
 // ReplacePartitionRequest names a store's partition and its replacement.
@@ -893,7 +912,7 @@ var File_naradplane_v1_directory_service_proto protoreflect.FileDescriptor
 
 const file_naradplane_v1_directory_service_proto_rawDesc = "" +
 	"\n" +
-	"%naradplane/v1/directory_service.proto\x12\rnaradplane.v1\x1a\x1cgoogle/api/annotations.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x19naradplane/v1/needs.proto\x1a\x19naradplane/v1/types.proto\"\xe2\x02\n" +
+	"%naradplane/v1/directory_service.proto\x12\rnaradplane.v1\x1a\x1cgoogle/api/annotations.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x19naradplane/v1/needs.proto\x1a\x19naradplane/v1/types.proto\"\xff\x02\n" +
 	"\x15AdoptDirectoryRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\tR\x05store\x12\x17\n" +
@@ -907,9 +926,10 @@ const file_naradplane_v1_directory_service_proto_rawDesc = "" +
 	"\abalance\x18\t \x01(\bH\x00R\abalance\x88\x01\x01\x126\n" +
 	"\tmax_pause\x18\n" +
 	" \x01(\v2\x19.google.protobuf.DurationR\bmaxPause\x12\x1b\n" +
-	"\tkeep_path\x18F \x01(\bR\bkeepPathB\n" +
+	"\tkeep_path\x18F \x01(\bR\bkeepPath\x12\x1b\n" +
+	"\tkeep_unit\x18G \x01(\bR\bkeepUnitB\n" +
 	"\n" +
-	"\b_balance\"\xe5\x01\n" +
+	"\b_balance\"\xfa\x01\n" +
 	"\x16AdoptDirectoryResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x14\n" +
 	"\x05users\x18\x02 \x03(\tR\x05users\x12\x1e\n" +
@@ -918,7 +938,8 @@ const file_naradplane_v1_directory_service_proto_rawDesc = "" +
 	"hindrances\x12*\n" +
 	"\x05topic\x18\x04 \x01(\v2\x14.naradplane.v1.TopicR\x05topic\x12\x1d\n" +
 	"\tdirectory\x18\xc8\x01 \x01(\tR\tdirectory\x12.\n" +
-	"\x05steps\x18\xc9\x01 \x03(\v2\x17.naradplane.v1.HostStepR\x05steps\"\x82\x02\n" +
+	"\x05steps\x18\xc9\x01 \x03(\v2\x17.naradplane.v1.HostStepR\x05steps\x12\x13\n" +
+	"\x04unit\x18\xca\x01 \x01(\tR\x04unit\"\x82\x02\n" +
 	"\x17ReplacePartitionRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x17\n" +

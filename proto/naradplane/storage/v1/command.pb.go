@@ -1406,7 +1406,9 @@ type CreateTopic struct {
 	BalanceOff    bool   `protobuf:"varint,9,opt,name=balance_off,json=balanceOff,proto3" json:"balance_off,omitempty"`
 	MaxPauseNanos int64  `protobuf:"varint,10,opt,name=max_pause_nanos,json=maxPauseNanos,proto3" json:"max_pause_nanos,omitempty"`
 	// The path at which moves put the adopted data.
-	Directory     string `protobuf:"bytes,70,opt,name=directory,proto3" json:"directory,omitempty"`
+	Directory string `protobuf:"bytes,70,opt,name=directory,proto3" json:"directory,omitempty"`
+	// The systemd unit in which the server runs on every host.
+	Unit          string `protobuf:"bytes,11,opt,name=unit,proto3" json:"unit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1514,6 +1516,13 @@ func (x *CreateTopic) GetMaxPauseNanos() int64 {
 func (x *CreateTopic) GetDirectory() string {
 	if x != nil {
 		return x.Directory
+	}
+	return ""
+}
+
+func (x *CreateTopic) GetUnit() string {
+	if x != nil {
+		return x.Unit
 	}
 	return ""
 }
@@ -3804,7 +3813,7 @@ const file_naradplane_storage_v1_command_proto_rawDesc = "" +
 	"RemoveNode\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12-\n" +
-	"\x0fretained_copies\x18\x03 \x03(\tB\x04\x80\xb5\x18\x04R\x0eretainedCopies\"\x95\x03\n" +
+	"\x0fretained_copies\x18\x03 \x03(\tB\x04\x80\xb5\x18\x04R\x0eretainedCopies\"\xaf\x03\n" +
 	"\vCreateTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06parent\x18\x02 \x01(\tR\x06parent\x12'\n" +
@@ -3818,7 +3827,8 @@ const file_naradplane_storage_v1_command_proto_rawDesc = "" +
 	"balanceOff\x12,\n" +
 	"\x0fmax_pause_nanos\x18\n" +
 	" \x01(\x03B\x04\x80\xb5\x18\x03R\rmaxPauseNanos\x12\"\n" +
-	"\tdirectory\x18F \x01(\tB\x04\x80\xb5\x18\x04R\tdirectory\"\xb7\x04\n" +
+	"\tdirectory\x18F \x01(\tB\x04\x80\xb5\x18\x04R\tdirectory\x12\x18\n" +
+	"\x04unit\x18\v \x01(\tB\x04\x80\xb5\x18\aR\x04unit\"\xb7\x04\n" +
 	"\vUpdateTopic\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12,\n" +
 	"\x0fretention_nanos\x18\x02 \x01(\x03H\x00R\x0eretentionNanos\x88\x01\x01\x12\x1d\n" +
