@@ -1,0 +1,97 @@
+package gate
+
+import (
+	"errors"
+	"os"
+	"os/exec"
+	"reflect"
+	"strconv"
+	"testing"
+)
+
+func newGate(t *testing.T) Gate {
+	g := In(t.TempDir(), "redis-server.service")
+	g.Run = t.TempDir()
+	return g
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func agree(Question) error { return nil }
+
+func TestI1ClosedGateRefusesWithoutAsking(t *testing.T) {
+	g := newGate(t)
+	for _, prepare := range []func() error{
+		func() error { return nil },
+		func() error { return errors.Join(g.Open(Question{}), g.Permit(), g.Close()) },
+	} {
+		must(t, prepare())
+		err := g.Pass(func(Question) error { t.Error("it has asked"); return nil })
+		if !errors.Is(err, ErrClosed) || !g.Owed() {
+			t.Errorf("Pass returned %v; owed: %v", err, g.Owed())
+		}
+	}
+}
+
+func TestOpenGateFollowsTheAnswer(t *testing.T) {
+	g, want := newGate(t), Question{Node: "a", Epoch: 3, Controllers: []string{"c:7400"}, OfflineStart: true}
+	must(t, g.Open(want))
+	refusal := errors.New("replaced")
+	if err := g.Pass(func(Question) error { return refusal }); !errors.Is(err, refusal) || !g.Owed() {
+		t.Errorf("Pass returned %v; owed: %v", err, g.Owed())
+	}
+	must(t, g.Pass(func(q Question) error {
+		if !reflect.DeepEqual(q, want) {
+			t.Errorf("it asks %+v", q)
+		}
+		return nil
+	}))
+	if g.Owed() {
+		t.Error("a start is still owed")
+	}
+}
+
+func TestI1GateThatClosesDuringItsQuestionRefuses(t *testing.T) {
+	g := newGate(t)
+	must(t, g.Open(Question{}))
+	if err := g.Pass(func(Question) error { return g.Close() }); !errors.Is(err, ErrClosed) {
+		t.Errorf("Pass returned %v", err)
+	}
+}
+
+func TestDamagedGateRefuses(t *testing.T) {
+	g := newGate(t)
+	must(t, os.WriteFile(g.Path, []byte("{"), 0o600))
+	if g.Pass(agree) == nil {
+		t.Error("the start has passed")
+	}
+}
+
+func TestI1PermitLetsOneStartPass(t *testing.T) {
+	g := newGate(t)
+	must(t, g.Permit())
+	must(t, g.Pass(agree))
+	if err := g.Pass(agree); !errors.Is(err, ErrClosed) {
+		t.Errorf("a restart gets %v", err)
+	}
+}
+
+func TestI1PermitEndsWithItsAgent(t *testing.T) {
+	g, agent := newGate(t), exec.Command("true")
+	must(t, agent.Run())
+	must(t, g.mark(g.permit(), strconv.Itoa(agent.Process.Pid)))
+	if err := g.Pass(agree); !errors.Is(err, ErrClosed) {
+		t.Errorf("Pass returned %v", err)
+	}
+}
+
+func TestPermitOverridesAQuestionInFlight(t *testing.T) {
+	g := newGate(t)
+	must(t, g.Open(Question{}))
+	must(t, g.Pass(func(Question) error { return errors.Join(errors.New("nobody answers"), g.Permit()) }))
+}
