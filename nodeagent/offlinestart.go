@@ -186,16 +186,5 @@ func (a *Agent) serviceEpochs() map[cluster.PartitionID]cluster.Epoch {
 
 // peerAddresses returns the addresses of all controllers, and then those of the other agents.
 func (a *Agent) peerAddresses() []string {
-	controllers := slices.Concat(a.cfg.Controllers, a.ControllerMembers())
-	var agents []string
-	a.mu.Lock()
-	for id, n := range a.mu.view.Nodes {
-		if id != a.cfg.NodeID {
-			agents = append(agents, n.Address)
-		}
-	}
-	a.mu.Unlock()
-	slices.Sort(controllers)
-	slices.Sort(agents)
-	return append(slices.Compact(controllers), agents...)
+	return slices.Concat(a.peersByRole())
 }

@@ -52,6 +52,8 @@ type TrashMeter interface {
 
 // DirectoryStore extends stores.Other, for a store whose services run on the agent's host.
 type DirectoryStore interface {
+	UnitKeeper
+
 	// Root returns the directory that contains the store's directory.
 	Root() string
 	// Serves reports whether a partition of the store is open to clients.

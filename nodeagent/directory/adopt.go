@@ -147,7 +147,7 @@ func (s *Store) Release(p cluster.PartitionID) (string, error) {
 		return "", cluster.Errorf(cluster.ReasonBlocked, "partition %s cannot be released: its driver needs an agent",
 			p)
 	case r != nil && r.Released:
-		return sl.files(*r).data, nil
+		return sl.files(*r).data, s.releaseUnit(*r)
 	case r == nil || !open && !sl.mayResume(*r):
 		return "", notOpen(p)
 	case r.Frozen || r.Pending != nil || sl.view.token != nil:
@@ -158,7 +158,10 @@ func (s *Store) Release(p cluster.PartitionID) (string, error) {
 	}
 	r, _ = sl.active()
 	r.Released = true
-	return sl.files(*r).data, s.set(sl, *r)
+	if err := s.set(sl, *r); err != nil {
+		return "", err
+	}
+	return sl.files(*r).data, s.releaseUnit(*r)
 }
 
 func released(r record) error {

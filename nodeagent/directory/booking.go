@@ -238,6 +238,9 @@ func (s *Store) bookPath(sl *slot, move cluster.MoveID) (*booking, error) {
 	if err := s.opts.hooks().Arriving(dir); err != nil {
 		return nil, err
 	}
+	if err := s.reserveUnit(sl, dir); err != nil {
+		return nil, err
+	}
 	next := *c
 	if next.ID, err = c.prepare(); err != nil {
 		return nil, blockIfPermanent(err)

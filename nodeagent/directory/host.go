@@ -100,6 +100,13 @@ func (s *Store) CheckSourceHost(ctx context.Context, dir string) (steps []hostcm
 		if disable := hostcmd.DisableUnit(p.Unit); startsAtBoot(ctx, p) && !slices.Contains(steps, disable) {
 			steps = append(steps, disable)
 		}
+	}
+	return append(steps, allowFence(dir)...), portsIn(dir, servers)
+}
+
+// portsIn returns the TCP ports of the servers that work in dir.
+func portsIn(dir string, servers []openfiles.Process) (ports []int) {
+	for _, p := range servers {
 		listeners, _ := p.TCPListeners() // the process may have exited
 		for _, address := range listeners {
 			if p.WorksIn(dir) {
@@ -107,7 +114,19 @@ func (s *Store) CheckSourceHost(ctx context.Context, dir string) (steps []hostcm
 			}
 		}
 	}
-	return append(steps, allowFence(dir)...), ports
+	return ports
+}
+
+// CheckUnitHost implements extension.UnitKeeper. The gate takes the place of disabling the unit.
+func (s *Store) CheckUnitHost(
+	ctx context.Context, name, dir string, destination bool, ports []int,
+) ([]hostcmd.Step, []int) {
+	if destination {
+		steps := s.opts.hooks().Vacate(ctx, driver.Partition{Name: name, Directory: dir}, ports)
+		return append(steps, allowFence(dir)...), nil
+	}
+	servers, _ := openfiles.Servers(dir) // the move's own checks report a failure
+	return allowFence(dir), portsIn(dir, servers)
 }
 
 // CheckDestinationHost returns what this host needs before a service with the given ports moves to dir, or

@@ -156,7 +156,7 @@ func (s *Store) inspect(
 		}
 		users = append(users, p.String())
 	}
-	hindrances = s.unitProblems(ctx, partition, processes)
+	hindrances = s.unitProblems(ctx, partition, dir, processes)
 	if len(processes) > 0 {
 		offer, err := s.driverOffer(ctx, driver.Partition{Name: partition, Directory: dir})
 		// A built-in driver cannot manage a server that it cannot log in to. For other drivers an error only means
@@ -185,10 +185,12 @@ func (s *Store) inspect(
 }
 
 // unitProblems reports how the systemd units of a directory's processes would interfere with a move.
-func (s *Store) unitProblems(ctx context.Context, partition string, processes []openfiles.Process) (problems []string) {
+func (s *Store) unitProblems(
+	ctx context.Context, partition, dir string, processes []openfiles.Process,
+) (problems []string) {
 	seen := map[string]bool{"": true}
 	for _, p := range processes {
-		if startsAtBoot(ctx, p) {
+		if p.Unit != s.opts.keptUnit(dir) && startsAtBoot(ctx, p) {
 			problems = append(problems, fmt.Sprintf("%s: %s",
 				hostcmd.DisableUnit(p.Unit).Reason, cmdline.New("systemctl", "disable", p.Unit)))
 		}

@@ -272,7 +272,9 @@ func (s *Store) Delete(p cluster.PartitionID, place store.Place, id store.Identi
 	}
 	var err error
 	if booking := sl.booking(cluster.MoveID(id)); booking != nil && (place == store.Staged || c.Pending != nil) {
-		err = s.restorePath(sl, booking)
+		if err = s.restorePath(sl, booking); err == nil {
+			err = s.unreserveUnit(sl, booking)
+		}
 	} else {
 		err = s.removeAdopted(c.record)
 	}

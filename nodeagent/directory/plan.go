@@ -88,7 +88,7 @@ func (s *Store) completeOffer(
 	if r.Adopted != "" && move == 0 {
 		// These are inferred from unit names, so dry runs report them but they do not block a real move.
 		processes, _ := openfiles.Processes(r.Adopted)
-		offer.Blockers = append(offer.Blockers, s.unitProblems(ctx, r.Name, processes)...)
+		offer.Blockers = append(offer.Blockers, s.unitProblems(ctx, r.Name, r.Adopted, processes)...)
 	}
 	files, size, err := s.planFileMove(ctx, sl, r, move == 0)
 	if err != nil {

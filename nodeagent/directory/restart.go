@@ -51,6 +51,11 @@ func (s *Store) restart(sl *slot) error {
 		return err
 	}
 	s.log.Info("restarting the service at an operator's request", zap.String("partition", r.Name))
+	if units := s.opts.units(r.Adopted); units != nil {
+		if err := units.OweStart(r.Adopted); err != nil {
+			return err
+		}
+	}
 	var stopErr error
 	if sl.serving() != nil || sl.view.ended && s.stopped(sl) == nil {
 		sl.setEnded(true)

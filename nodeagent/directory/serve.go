@@ -43,7 +43,7 @@ func (s *Store) openLocked(sl *slot) error {
 	if err != nil || open && !sl.view.ended {
 		return err
 	}
-	if open {
+	if err = s.checkUnitWanted(sl, *r); err == nil && open {
 		err = s.supervisor.checkRestart(sl, *r)
 	}
 	if err == nil {
@@ -70,8 +70,9 @@ func (s *Store) servable(sl *slot) (*record, bool, error) {
 	return r, open, nil
 }
 
-// serve has the driver open the copy, then clears Unopened and Frozen in its record. It is idempotent.
-func (s *Store) serve(sl *slot, r record) error {
+// serve has the driver open the copy, then clears Unopened and Frozen in its record. It then opens the gate of a
+// kept unit. It is idempotent.
+func (s *Store) serve(sl *slot, r record) (err error) {
 	if !s.names.acquire(r.Name, sl.p) {
 		return cluster.Errorf(cluster.ReasonBlocked, "%s is still in use by a deleted topic", r.Name)
 	}
@@ -81,9 +82,14 @@ func (s *Store) serve(sl *slot, r record) error {
 	if err := s.clearVacated(sl, r); err != nil {
 		return err
 	}
-	if err := s.unfence(sl, r); err != nil {
+	if err := cmp.Or(s.keepUnit(sl, r), s.unfence(sl, r)); err != nil {
 		return err
 	}
+	defer func() {
+		if err == nil {
+			s.servedInUnit(sl, r)
+		}
+	}()
 	first := r.Files == nil
 	same := s.sameFiles(sl, r) && (r.Frozen || s.provesFiles(sl, r))
 	if err := s.checkFilesRemain(sl, &r); err != nil {
@@ -156,7 +162,10 @@ func (s *Store) OpenFrozen(p cluster.PartitionID, _ cluster.Epoch, token store.F
 		if r.YieldedTo != "" { // Invariant I1: the caller's view may predate that owner
 			return blocked("%s was stopped because node %s has become its owner", r.Name, r.YieldedTo)
 		}
-		if err := s.serve(sl, *r); err != nil {
+		if err = s.checkUnitWanted(sl, *r); err == nil {
+			err = s.serve(sl, *r)
+		}
+		if err != nil {
 			sl.noteFailedOpen(*r)
 			return fmt.Errorf("open partition %s: %w", p, err)
 		}
@@ -183,6 +192,10 @@ func (s *Store) closeLocked(sl *slot) (err error) {
 		return released(*r)
 	}
 	sl.startError = cmp.Or(sl.startError, sl.lostFiles) // LostWrites must still know that the copy is unusable
+	var gateErr error                                   // a failing disk must not keep the service running
+	if !s.names.takenByOther(r.Name, sl.p) {
+		gateErr = s.closeGate(*r)
+	}
 	// Saving a paused server may take minutes, so only its failure counts as a stop that does not complete.
 	if !s.vacated(sl, *r) {
 		err = s.stopPaused(sl, *r)
@@ -198,6 +211,9 @@ func (s *Store) closeLocked(sl *slot) (err error) {
 			return fmt.Errorf("close partition %s: %w", sl.p, err)
 		}
 		s.markVacated(sl, *r)
+	}
+	if gateErr != nil {
+		return fmt.Errorf("close partition %s: %w", sl.p, gateErr)
 	}
 	s.names.release(r.Name, sl.p)
 	sl.setOpen(false, nil)
@@ -225,7 +241,10 @@ func (s *Store) stopAndFence(sl *slot, r record) error {
 			return err
 		}
 	}
-	return s.fenceAndVerify(ctx, sl, r, whyClosed, proven)
+	if err := s.fenceAndVerify(ctx, sl, r, whyClosed, proven); err != nil || r.Files != nil {
+		return err
+	}
+	return s.undoArrival(r.Adopted)
 }
 
 // fenceAndVerify fences the copy's files and verifies that no process can still write to them. proven means that
@@ -360,6 +379,9 @@ func (s *Store) freezeLocked(ctx context.Context, sl *slot, r record, token stor
 	if !r.Frozen {
 		sl.service.keptDown = s.supervisor.downForMaintenance(sl, r)
 	}
+	if err := s.closeGate(r); err != nil {
+		return fmt.Errorf("freeze partition %s: %w", sl.p, err)
+	}
 	r.Frozen = true
 	if err := s.set(sl, r); err != nil {
 		return fmt.Errorf("freeze partition %s: %w", sl.p, err)
@@ -449,7 +471,11 @@ func (s *Store) thawStopped(sl *slot, r record) error {
 		return err
 	}
 	r.Frozen, r.Position = false, 0
-	return s.set(sl, r)
+	if err := s.set(sl, r); err != nil {
+		return err
+	}
+	s.noteUnitError(sl, s.openGate(sl))
+	return nil
 }
 
 func (s *Store) Frozen(p cluster.PartitionID) *store.FreezeToken {

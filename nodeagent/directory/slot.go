@@ -89,6 +89,8 @@ type slot struct {
 	// startError is the result of the last start of the active copy. Guarded by structure.
 	startError error
 	calls      interrupter
+	// unitError is the latest failure to update the copy's unit. Guarded by structure.
+	unitError string
 	// restarted is the result of the latest Restart. Guarded by structure.
 	restarted restartResult
 

@@ -259,7 +259,10 @@ func (s *Store) stopStandby(sl *slot, sb *standby) error {
 	if sb.booking == nil {
 		return nil
 	}
-	return sb.booking.fence()
+	if err := sb.booking.fence(); err != nil {
+		return err
+	}
+	return s.undoArrival(sb.booking.Path)
 }
 
 // holdsStandby reports whether the copy at a spot is a standby.

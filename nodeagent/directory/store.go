@@ -17,6 +17,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/drivers/contract"
 	"github.com/naradctl/naradctl-plane/internal/extension"
+	"github.com/naradctl/naradctl-plane/internal/gate"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/host/treeaudit"
 	"github.com/naradctl/naradctl-plane/internal/pacing"
@@ -73,6 +74,8 @@ type Options struct {
 	AgentDir string
 	// Siblings returns the node's directory stores, which must not use each other's files. May be nil.
 	Siblings func() []*Store
+	// Question returns what the gate of a partition's unit asks before a start. If nil, gates stay closed.
+	Question func(cluster.PartitionID) gate.Question
 	// Unwatched disables background monitoring. The caller must then call Look.
 	Unwatched bool
 

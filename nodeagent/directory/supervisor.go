@@ -48,7 +48,8 @@ type service struct {
 	search  time.Time
 	// succeeded means that other processes have taken the place of those that were found first.
 	succeeded bool
-	// keptDown means that the service was down for maintenance when it was frozen.
+	// keptDown means that the service was down for maintenance when it was frozen, or, if it keeps its unit, at any
+	// time since it last ran.
 	keptDown bool
 	// exits counts consecutive unexpected exits soon after a start. The service is not restarted before due.
 	exits int
@@ -193,6 +194,15 @@ func (v *supervisor) serviceExited(sl *slot, r record, until time.Time) bool {
 		return false
 	}
 	l, log := &sl.service, v.log.With(zap.String("partition", r.Name), zap.String("directory", dir))
+	busy, held := v.opts.unitActivity(r.Adopted)
+	if busy {
+		return false
+	}
+	if held {
+		l.exits = 0
+		log.Warn("the service's unit was stopped on this host")
+		return true
+	}
 	if v.opts.Maintenance() {
 		l.exits = 0
 		log.Warn("service exited and will be restarted when maintenance ends")

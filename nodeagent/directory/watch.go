@@ -44,6 +44,7 @@ func (s *Store) Look() {
 		s.checkFiles(sl)
 		ended := s.supervisor.hasEnded(sl, until)
 		s.trackFiles(sl)
+		s.tendUnit(sl)
 		s.expireReplication(sl)
 		if !sl.replication.outbound.Load() && time.Since(sl.listing.taken) > holdTime {
 			sl.listing = listing{} // its move was cancelled

@@ -62,8 +62,12 @@ func (h service) CheckHost(ctx context.Context, req *nodev1.CheckHostRequest) (*
 	if err != nil {
 		return nil, err
 	}
+	ports := convert[int](req.GetPorts())
+	if req.GetUnit() != "" {
+		steps, ports := store.CheckUnitHost(ctx, req.GetPartition(), req.GetDirectory(), req.GetDestination(), ports)
+		return &nodev1.CheckHostResponse{Steps: stepsToProto(steps), Ports: convert[uint32](ports)}, nil
+	}
 	if req.GetDestination() {
-		ports := convert[int](req.GetPorts())
 		steps := store.CheckDestinationHost(ctx, req.GetPartition(), req.GetDirectory(), ports)
 		return &nodev1.CheckHostResponse{Steps: stepsToProto(steps)}, nil
 	}

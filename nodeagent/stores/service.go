@@ -35,6 +35,7 @@ func (h service) InspectDirectory(
 		return nil, err
 	}
 	var users, hindrances []string
+	var unit string
 	partition := cluster.FormatPartition(req.GetTopic(), req.GetIndex())
 	services := other.abilities.Directory
 	if services != nil && req.GetStandby() {
@@ -59,9 +60,15 @@ func (h service) InspectDirectory(
 		users, hindrances, err = other.InspectRestored(ctx, partition, req.GetDirectory())
 	default:
 		users, hindrances, err = other.Inspect(ctx, req.GetTopic(), req.GetDirectory())
+		if services != nil && err == nil {
+			var unitErr error
+			if unit, unitErr = services.InspectUnit(ctx, req.GetTopic(), req.GetDirectory()); req.GetKeepUnit() {
+				hindrances, err = services.WithoutAutostart(hindrances, unit), unitErr
+			}
+		}
 	}
 	return &nodev1.InspectDirectoryResponse{
-		Users: users, Hindrances: hindrances, KeepPath: services != nil && services.KeepsPath(),
+		Users: users, Hindrances: hindrances, KeepPath: services != nil && services.KeepsPath(), Unit: unit,
 	}, err
 }
 

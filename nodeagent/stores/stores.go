@@ -10,6 +10,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/destroy"
@@ -115,6 +116,9 @@ func (s *Stores) Keeps() []cluster.NodeStore {
 			kept := cluster.NodeStore{Name: name, Fits: fits, BalanceOff: slices.Contains(s.balanceOff, name)}
 			if checker := s.others[name].abilities.StandbyChecker; checker != nil {
 				kept.WarmFits = checker.WarmFits(fits)
+			}
+			if services := s.others[name].abilities.Directory; services != nil {
+				kept.Units = strings.Join(services.InstalledUnits(), " ")
 			}
 			out = append(out, kept)
 		}

@@ -73,6 +73,7 @@ var allowed = map[string][]string{
 	// The gate for deletions. Every package of the agent and the drivers may import it; see permitsGate.
 	"internal/destroy": {"internal/backoff", "internal/cluster", "internal/host/mounts", "transfer/store",
 		"internal/pacing", "internal/copies"},
+	"internal/gate":         {"internal/cluster", "internal/destroy", "internal/host/atomicfile"},
 	"internal/host/mounts":  {},
 	"internal/host/hostcmd": {},
 
@@ -93,7 +94,7 @@ var allowed = map[string][]string{
 	"internal/host/fstree": {"internal/host/users", "internal/delta"},
 	// An audit must not share the code that it checks.
 	"internal/host/treeaudit": {"internal/host/textfile", "internal/host/users"},
-	"nodeagent/directory": {"internal/listen", "internal/extension", "internal/drivers/contract",
+	"nodeagent/directory": {"internal/gate", "internal/listen", "internal/extension", "internal/drivers/contract",
 		"internal/host/atomicfile", "internal/delta", "internal/host/fstree",
 		"internal/host/treeaudit", "internal/host/hostcmd", "internal/errtext", "internal/host/diskspace",
 		"internal/health", "driver", "internal/host/datadir", "internal/pacing",
@@ -105,7 +106,7 @@ var allowed = map[string][]string{
 	"nodeagent/dataplane": {"internal/extension",
 		"internal/health", "internal/cluster", "internal/rpc/budget", "internal/rpc/dial", "internal/faults",
 		"internal/rpc/frames", "internal/host/hostclock", "nodeagent/partitionlog", "transfer/store", nodev1, nodeRPC},
-	"nodeagent": {"internal/extension", "internal/errtext",
+	"nodeagent": {"internal/gate", "internal/extension", "internal/errtext",
 		"internal/rpc/compression",
 		"internal/lineage", "internal/host/diskspace", "internal/rpc/access", "internal/health",
 		"nodeagent/stores", "internal/pacing", "internal/copies", "internal/buildinfo",
@@ -168,7 +169,8 @@ var allowed = map[string][]string{
 		"internal/host/openfiles", "internal/host/subprocess", "internal/listen"},
 	"internal/drivers/compose/engine": {},
 
-	"internal/drivers/contract": {"driver", "internal/cluster", "internal/host/hostcmd", "internal/host/openfiles"},
+	"internal/drivers/contract": {"driver", "internal/cluster", "internal/host/hostcmd", "internal/host/openfiles",
+		"internal/gate"},
 	// Like treeaudit, it must not share the code that it checks.
 	"internal/drivers/dbaudit": {"driver", "internal/drivers/contract"},
 	"internal/drivers/builtin": {"internal/drivers/contract",
@@ -177,7 +179,7 @@ var allowed = map[string][]string{
 	"internal/drivers/dbhost": {"internal/host/hostcmd", "internal/rpc/checksum", "internal/host/openfiles",
 		"internal/host/textfile", "driver", "internal/backoff", "internal/host/atomicfile",
 		"internal/host/fstree", "internal/host/subprocess", "internal/host/users",
-		"internal/host/interfaces", "internal/listen"},
+		"internal/host/interfaces", "internal/listen", "internal/cluster", "internal/gate"},
 	"internal/drivers/postgresql": {"internal/drivers/contract", "internal/host/openfiles",
 		"internal/host/hostcmd", "internal/listen",
 		"driver", "internal/backoff", "internal/drivers/dbhost", "internal/host/diskspace", "internal/drivers/dbaudit",
@@ -196,6 +198,10 @@ var allowed = map[string][]string{
 
 	// The controllers' backups on an agent's disk.
 	program + "backups": {"fsm", "internal/cluster", "internal/host/atomicfile"},
+
+	// The question of a unit's gate.
+	program + "gatekeeper": {"internal/backoff", "internal/cluster", "internal/config", "internal/gate",
+		"internal/rpc/dial", "internal/rpc/mtls", "internal/rpc/wire", planev1, planeRPC},
 
 	// Installation over SSH.
 	program + "setup/plan": {"internal/cluster"},

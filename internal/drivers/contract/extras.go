@@ -24,6 +24,7 @@ type Extras struct {
 	// Refusal returns why the server in dir, which answers the driver, has refused new clients or their writes at the
 	// recent probes. It does no I/O.
 	Refusal func(dir string) error
+	Units   Units
 
 	// PostgreSQL:
 

@@ -38,6 +38,8 @@ type Server struct {
 	Before string
 	// Directives are further assignments for the [Service] section of its unit.
 	Directives []string
+	// Log is the file to which a kept unit sends the server's output, if any.
+	Log string
 }
 
 func (s Server) unit() string {
@@ -139,6 +141,12 @@ func exitCause(log string) string {
 // file, if it has one.
 func (h Host) LogTail(ctx context.Context, s Server, logFile string, lines int) (output string) {
 	n := strconv.Itoa(lines)
+	if unit := h.KeptUnit(s.Dir); unit != "" {
+		if output, _ = s.Account.Run(ctx, "tail", "-n", n, cmp.Or(logFile, s.Log)); output == "" {
+			output, _ = Self().Run(ctx, "journalctl", "--quiet", "--lines="+n, "--output=cat", "_SYSTEMD_UNIT="+unit)
+		}
+		return output
+	}
 	if h.Systemd {
 		output, _ = Self().Run(ctx, "journalctl", "--quiet", "--lines="+n, "--output=cat", "_SYSTEMD_UNIT="+s.unit())
 	} else {
@@ -171,6 +179,9 @@ func foreignUnit(ctx context.Context, p Process) (string, error) {
 
 // RememberUnit records the systemd unit of an adopted server, for StopUnit and StartUnit.
 func (h Host) RememberUnit(ctx context.Context, dir string, p Process) error {
+	if h.KeptUnit(dir) != "" {
+		return nil // KeepUnit has recorded it
+	}
 	unit, err := foreignUnit(ctx, p)
 	if err != nil || !p.Alive() {
 		return err
@@ -185,12 +196,17 @@ func (h Host) ForgetUnit(dir string) error { return h.SetNote(dir, unitNote, "")
 // does nothing unless p runs in that unit.
 func (h Host) StopUnit(ctx context.Context, dir string, p Process) error {
 	unit := h.Note(dir, unitNote)
-	groups, _ := os.ReadFile(p.path("cgroup")) // a process that has exited has none
-	if unit == "" || !strings.Contains(string(groups), "/"+unit+"\n") {
+	if unit == "" || !p.InUnit(unit) {
 		return nil
 	}
 	_, err := systemctl(ctx, "stop", "--no-block", unit)
 	return err
+}
+
+// InUnit reports whether the process belongs to a systemd unit.
+func (p Process) InUnit(unit string) bool {
+	groups, _ := os.ReadFile(p.path("cgroup")) // a process that has exited has none
+	return strings.Contains(string(groups), "/"+unit+"\n")
 }
 
 // ResetUnit clears the failure that systemd records if a server exits before its unit's stop command has run. The host

@@ -65,7 +65,7 @@ func (s *server) baseBackup(ctx context.Context) error {
 		return err
 	}
 	if err := errors.Join(s.account.Remove(s.path(dbhost.LogFile), copiedLog),
-		s.account.Remove(s.path(manifestFile), checkedManifest), s.writeConfig(s.Dir, s.standbyConfig())); err != nil {
+		s.account.Remove(s.path(manifestFile), checkedManifest), s.applyConfig(true)); err != nil {
 		return err
 	}
 	if s.Settings["data_directory_mode"] == "0750" {

@@ -137,7 +137,8 @@ func (d *Driver) Compare(ctx context.Context, p driver.Partition, offer driver.O
 	if err := current.inherit(ctx, source); err != nil {
 		return nil, err
 	}
-	if problems := dbhost.Messages(current.checkNeeds(ctx, source)...); len(problems) > 0 {
+	_, unitProblems := current.checkUnit(ctx, source)
+	if problems := dbhost.Messages(append(current.checkNeeds(ctx, source), unitProblems...)...); len(problems) > 0 {
 		return contract.Fixable(problems...), ctx.Err()
 	}
 	defer s.disconnect()
@@ -176,8 +177,8 @@ func (d *Driver) Compare(ctx context.Context, p driver.Partition, offer driver.O
 // stops the standby and returns an error, and the next call of Standby starts it.
 func (s *server) reconfigure(ctx context.Context, current state) error {
 	s.Settings, s.Files, s.Pending, s.Protocol = current.Settings, current.Files, current.Pending, current.Protocol
-	s.Collation = current.Collation
-	if err := s.writeConfig(s.Dir, s.standbyConfig()); err != nil {
+	s.Collation, s.Unit = current.Collation, current.Unit
+	if err := s.applyConfig(true); err != nil {
 		return err
 	}
 	// The postmaster reloads before it accepts the next connection.

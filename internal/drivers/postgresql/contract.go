@@ -23,7 +23,7 @@ func (*Driver) Traits() contract.Traits {
 func (d *Driver) Extras() contract.Extras {
 	return contract.Extras{
 		FileAudit: &contract.FileAudit{Report: d.report, Compare: dbaudit.PostgreSQL},
-		Libraries: d, Unlogged: d,
+		Units:     units{d.host, d}, Libraries: d, Unlogged: d,
 		ArchiveFailure: d.ArchiveFailure, SubscriptionFailure: d.SubscriptionFailure,
 		PrepareFreeze: d.PrepareFreeze, Unpromoted: d.Unpromoted, Refusal: d.refusal,
 	}

@@ -35,6 +35,7 @@ func (d *Driver) OfferDown(ctx context.Context, p driver.Partition) (offer drive
 	}
 	out := spec{Versions: readVersions(ctx, s.Bin)}
 	s.addConfiguredNeeds(&out, nil)
+	offer.Blockers = append(offer.Blockers, s.offerUnit(ctx, &out)...)
 	offer.Spec, err = s.encodeSpec(out)
 	return offer, err
 }

@@ -156,6 +156,7 @@ func (d *Driver) Open(ctx context.Context, p driver.Partition, fresh bool) error
 		return err
 	}
 	defer s.disconnect()
+	s.leaveUnit()
 	if s.Phase == syncing || m.backup != nil {
 		return fmt.Errorf("%s holds a standby that was never proven complete", p.Directory)
 	}
@@ -237,6 +238,10 @@ func (d *Driver) stop(ctx context.Context, p driver.Partition) (*server, error) 
 		if err := s.stop(ctx); err != nil {
 			return nil, err
 		}
+	} else if err == nil {
+		if err := d.host.StopKeptUnit(ctx, p.Directory); err != nil {
+			return nil, err
+		}
 	}
 	if err := errors.Join(m.stopped.Wait(ctx), Program.Kill(ctx, p.Directory)); err != nil {
 		return nil, err
@@ -253,10 +258,18 @@ func (d *Driver) Check(ctx context.Context, p driver.Partition) (uint64, error) 
 	if err != nil {
 		return 0, err
 	}
+	if s.Unit != nil {
+		return 0, s.checkWithRecord(ctx)
+	}
 	args, err := s.configure(ctx)
 	if err != nil {
 		return 0, err
 	}
+	return 0, s.check(ctx, args)
+}
+
+// check is Check with the arguments that select a configuration.
+func (s *server) check(ctx context.Context, args []string) (err error) {
 	if s.Phase == proven || dbhost.Exists(s.path(standbySignal)) {
 		// Single-user mode refuses a standby.
 		_, err = s.readControl(ctx)
@@ -265,7 +278,7 @@ func (d *Driver) Check(ctx context.Context, p driver.Partition) (uint64, error) 
 		args = append(args, "-c", "hot_standby=off", "template1")
 		err = s.recoverAlone(ctx, args)
 	}
-	return 0, errors.Join(err, s.checkPorts())
+	return errors.Join(err, s.checkPorts())
 }
 
 // replayedQuery asks where recovery has ended. A server that needed none is just past its shutdown checkpoint.

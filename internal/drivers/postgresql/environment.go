@@ -13,7 +13,7 @@ import (
 // environmentFileNotes names the variables that pg_ctlcluster gives the server, and a transient unit does not.
 func (s *server) environmentFileNotes(clusters []debianCluster) []string {
 	c, ok := s.ownCluster(clusters)
-	if !ok {
+	if !ok || s.Unit != nil {
 		return nil
 	}
 	path := filepath.Join(c.confDir, "environment")

@@ -27,6 +27,7 @@ func (d *Driver) Details(p driver.Partition) (version, log string) {
 	if s.Settings["logging_collector"] == "on" {
 		log = resolve(p.Directory, s.Settings["log_directory"])
 	}
+	log = cmp.Or(log, d.newServer(p).unitLog())
 	number := s.number("server_version_num")
 	return fmt.Sprintf("postgresql %d.%d", number/10000, number%10000), log
 }
@@ -38,6 +39,9 @@ func (d *Driver) HandOver(ctx context.Context, p driver.Partition) ([]hostcmd.St
 	s, err := d.load(p)
 	if err != nil {
 		return nil, err
+	}
+	if s.Unit != nil {
+		return nil, s.removeTraces() // it stays in its unit
 	}
 	// The state is gone if the call is repeated. For a server that does not answer, the recorded one suffices.
 	if s.connect(ctx) == nil {

@@ -86,16 +86,21 @@ func driverMap(user, login string) string {
 
 func hbaToken(name string) string { return `"` + strings.ReplaceAll(name, `"`, `""`) + `"` }
 
+// prepareFiles is the part of configure that does not depend on the configuration.
+func (s *server) prepareFiles(ctx context.Context) error {
+	if err := s.findPrograms(ctx); err != nil {
+		return err
+	}
+	if err := s.unpackWAL(); err != nil {
+		return err
+	}
+	return s.hideTimelines()
+}
+
 // configure prepares a stopped directory, which may be a copy from elsewhere, and returns the server's arguments.
 func (s *server) configure(ctx context.Context) ([]string, error) {
 	dir := s.partition.Directory
-	if err := s.findPrograms(ctx); err != nil {
-		return nil, err
-	}
-	if err := s.unpackWAL(); err != nil {
-		return nil, err
-	}
-	if err := s.hideTimelines(); err != nil {
+	if err := s.prepareFiles(ctx); err != nil {
 		return nil, err
 	}
 	if s.Settings != nil && !s.atHome() {
@@ -129,11 +134,7 @@ func (s *server) configure(ctx context.Context) ([]string, error) {
 // rewriteConfig relocates the state, and saves it with the configuration files for its phase.
 func (s *server) rewriteConfig(ctx context.Context) error {
 	s.relocate(ctx)
-	files := s.Files
-	if s.Phase != serving {
-		files = s.standbyConfig()
-	}
-	if err := s.writeConfig(s.partition.Directory, files); err != nil {
+	if err := s.applyConfig(s.Phase != serving); err != nil {
 		return err
 	}
 	return s.save()
@@ -166,7 +167,7 @@ func (s *server) checkPorts() error {
 
 func (s *server) service(command ...string) dbhost.Server {
 	return dbhost.Server{Partition: s.partition.Name, Dir: s.partition.Directory, Account: s.account,
-		Command: command, StopSignal: syscall.SIGINT, Before: metaUnit, Directives: oomProtection}
+		Command: command, StopSignal: syscall.SIGINT, Before: metaUnit, Directives: oomProtection, Log: s.unitLog()}
 }
 
 // oomProtection makes the kernel kill a backend rather than the postmaster, as under Debian's unit. The variable makes
@@ -176,6 +177,9 @@ var oomProtection = []string{"OOMScoreAdjust=-900", "Environment=PG_OOM_ADJUST_F
 // start launches a stopped server. It does not wait until it is ready.
 func (s *server) start(ctx context.Context) error {
 	dir := s.partition.Directory
+	if s.host.KeptUnit(dir) != "" {
+		return s.startInUnit(ctx)
+	}
 	args, err := s.configure(ctx)
 	if err != nil {
 		return err
@@ -205,7 +209,7 @@ func (s *server) start(ctx context.Context) error {
 
 var socketLock = regexp.MustCompile(`\.s\.PGSQL\.\d+\.lock`)
 
-// launch starts the postmaster and waits until it has bound its sockets, which it does before it reports a status.
+// launch starts the postmaster and waits until it has bound its sockets.
 func (s *server) launch(ctx context.Context, args []string) error {
 	sockets, err := s.socketDirs(ctx, args)
 	if err != nil {
@@ -216,6 +220,11 @@ func (s *server) launch(ctx context.Context, args []string) error {
 		return err
 	}
 	s.publishPID(debianClusters(debianRoot))
+	return s.awaitSockets(ctx)
+}
+
+// awaitSockets waits until the postmaster has bound its sockets, which it does before it reports a status.
+func (s *server) awaitSockets(ctx context.Context) error {
 	return dbhost.Poll(ctx, "PostgreSQL to bind its sockets", func() (bool, error) {
 		if !s.process.Alive() {
 			return false, s.host.Exited(ctx, s.service(), "")
@@ -280,7 +289,7 @@ func (s *server) stop(ctx context.Context) error {
 	if s.Phase != serving {
 		// A standby is either disposable or has flushed the WAL that Prove saw.
 		s.memory.stopped = s.process
-		return s.process.Signal(syscall.SIGQUIT)
+		return errors.Join(s.host.StopKeptUnit(ctx, s.partition.Directory), s.process.Signal(syscall.SIGQUIT))
 	}
 	// A server that refuses connections must still stop. Its configuration was recorded when it last answered.
 	if s.connect(ctx) == nil {

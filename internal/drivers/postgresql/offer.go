@@ -45,6 +45,8 @@ type spec struct {
 	// SlotNames are the slots that a warm offer includes, and Slots is their state after a cutover.
 	SlotNames []string    `json:"slot_names,omitempty"`
 	Slots     *finalSlots `json:"slots,omitempty"`
+	// Definition is that of the unit in State. Only an offer has it.
+	Definition *dbhost.Definition `json:"definition,omitempty"`
 }
 
 func (s *server) encodeSpec(out spec) (_ []byte, err error) {
@@ -83,6 +85,7 @@ func (d *Driver) Offer(ctx context.Context, p driver.Partition) (offer driver.Of
 	if err != nil {
 		return offer, err
 	}
+	offer.Blockers = append(offer.Blockers, s.offerUnit(ctx, &out)...)
 	obstacle, err := s.replicationObstacle(ctx)
 	if err != nil {
 		return offer, err
@@ -215,6 +218,9 @@ func (s *server) configBlockers() (out []string) {
 			"ALTER SYSTEM SET synchronous_standby_names = '' and reload")
 	}
 	for _, match := range nameListFile.FindAllSubmatch(s.Files[hbaFile], -1) {
+		if s.Unit.Carries(resolve(filepath.Dir(s.Settings["hba_file"]), string(match[1]))) {
+			continue
+		}
 		if !filepath.IsLocal(string(match[1])) || filepath.Dir(s.Settings["hba_file"]) != s.Dir {
 			out = append(out, fmt.Sprintf("pg_hba.conf reads names from @%s, which does not move: "+
 				"list them in pg_hba.conf itself", match[1]))

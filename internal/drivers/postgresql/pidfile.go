@@ -13,6 +13,9 @@ import (
 // It is repeated at each probe, because systemd removes the file whenever the cluster's unit stops or fails to start.
 // The file stays when the server stops: the tools ignore a PID without a process.
 func (s *server) publishPID(clusters []debianCluster) {
+	if s.Unit != nil {
+		return // the server writes the file itself
+	}
 	pid := fmt.Sprintln(s.process.PID)
 	for _, c := range clusters {
 		// The configuration's owner chooses the path, so it must not be another unprivileged user.

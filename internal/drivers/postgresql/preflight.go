@@ -32,12 +32,19 @@ func (d *Driver) Preflight(ctx context.Context, p driver.Partition, offer driver
 		dbhost.CheckMemory(uint64(s.number("shared_buffers")) * uint64(s.number("block_size"))),
 		s.checkLogin(source),
 	}, s.checkNeeds(ctx, source))
+	unitNotes, unitProblems := s.checkUnit(ctx, source)
+	if problems = append(problems, unitProblems...); s.Unit != nil {
+		problems = append(problems, dbhost.CheckUnitIdle(ctx, s.Unit.Name))
+	}
 	plan := driver.Plan{Warm: true, Blockers: dbhost.Messages(problems...)}
 	if unbindable == nil {
 		plan.Notes = []string{listen.NewAddressesNote(splitList(s.Settings["listen_addresses"]), s.number("port"))}
 	}
 	plan.Notes = slices.Concat(plan.Notes, source.Needs.Files.Compare(s.account),
-		s.host.ProtectionNotes(s.service(), source.Protection), dbhost.SELinuxNotes(p.Directory))
+		s.host.ProtectionNotes(s.service(), source.Protection), dbhost.SELinuxNotes(p.Directory), unitNotes)
+	if s.Unit != nil && s.Settings["unix_socket_directories"] == "" {
+		plan.Warm, plan.Reason = false, "a standby in the package's unit needs unix_socket_directories"
+	}
 	if path := filepath.Join(p.Directory, "lost+found"); dbhost.Exists(path) {
 		plan.Warm = false
 		plan.Reason = "a base backup needs an empty directory (to fix that on the destination: rmdir " + path + ")"
@@ -82,13 +89,15 @@ func (s *server) checkLogin(source spec) error {
 // checkPaths looks for the files outside the data directory that belong to a host and therefore do not move.
 func (s *server) checkPaths() (problems []error) {
 	for _, name := range tlsFileSettings {
-		if path := s.Settings[name]; s.Settings["ssl"] == "on" && filepath.IsAbs(path) && !s.account.CanRead(path) {
+		path := s.Settings[name]
+		if s.Settings["ssl"] == "on" && filepath.IsAbs(path) && !s.travels(path) && !s.account.CanRead(path) {
 			problems = append(problems, fmt.Errorf("user %s cannot read %s (%s): install that file on this host",
 				s.account.Name, path, name))
 		}
 	}
 	logs := s.Settings["log_directory"]
-	if s.Settings["logging_collector"] == "on" && filepath.IsAbs(logs) && !s.account.CanWrite(logs) {
+	external := filepath.IsAbs(logs) && !s.travels(logs)
+	if s.Settings["logging_collector"] == "on" && external && !s.account.CanWrite(logs) {
 		problems = append(problems, fmt.Errorf("log_directory is not writable: install -d -o %s %s",
 			s.account.Name, logs))
 	}
@@ -132,7 +141,7 @@ func (s *server) checkConfig(ctx context.Context, locales []string) (problems []
 				locale))
 		}
 	}
-	if err = s.writeConfig(scratch, s.Files); err == nil {
+	if err = s.writeConfig(scratch, s.portable(ctx).Files); err == nil {
 		_, err = s.run(ctx, "postgres", "-C", "port", "-D", scratch)
 	}
 	if err != nil {

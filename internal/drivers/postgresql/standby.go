@@ -331,7 +331,7 @@ func (s *server) promote(ctx context.Context) error {
 	if err := s.notePromotion(ctx); err != nil {
 		return err
 	}
-	if err := s.writeConfig(s.Dir, s.Files); err != nil {
+	if err := s.applyConfig(false); err != nil {
 		return err
 	}
 	if err := s.process.Signal(syscall.SIGHUP); err != nil {

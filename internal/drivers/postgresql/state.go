@@ -57,6 +57,8 @@ type state struct {
 	Timelines map[string][]byte `json:"timelines,omitempty"`
 	// Collation is set from a move to other libraries until its checks and the operator's steps are done.
 	Collation collationChange `json:"collation,omitzero"`
+	// Unit is set if the server runs in Debian's unit on every host.
+	Unit *dbhost.Unit `json:"unit,omitempty"`
 }
 
 // protocol is the version of the exchange between two drivers. Since version 2 a standby takes over archiving.
@@ -178,6 +180,7 @@ func (s *server) readConfig() error {
 		}
 		s.Files[name] = text
 	}
+	s.Unit = s.readUnit(s.host.KeptUnit(s.partition.Directory))
 	return nil
 }
 
@@ -202,8 +205,14 @@ func (s *server) atHome() bool {
 	return s.Dir == s.partition.Directory && slices.Contains(s.Addresses, s.host.Address)
 }
 
-// relocate adapts state from another node or directory, in memory. Afterwards "postgres -D DIR" needs no options.
+// relocate adapts state from another node or directory, in memory. Afterwards "postgres -D DIR" needs no options,
+// unless the server keeps its unit.
 func (s *server) relocate(ctx context.Context) {
+	if s.Unit != nil && s.Dir == s.partition.Directory {
+		s.relocateInUnit(ctx)
+		return
+	}
+	s.Unit = nil
 	pinned := settings{}
 	maps.Copy(pinned, s.Options)
 	pinned["port"] = s.Settings["port"]

@@ -118,11 +118,11 @@ func (s *server) applyUsers(ctx context.Context) error {
 
 func digest(data []byte) string { return fmt.Sprintf("%x", sha256.Sum256(data)) }
 
-// checkACLFile verifies that this host has the source's ACL file, if that lies outside the data directory. The file
-// belongs to the operator, and the driver never writes it.
+// checkACLFile verifies that this host has the source's ACL file, unless the move brings it. Such a file belongs
+// to the operator, and the driver never writes it.
 func (s *server) checkACLFile(from spec) error {
 	path := s.Settings["aclfile"]
-	if !filepath.IsAbs(path) {
+	if !filepath.IsAbs(path) || s.Unit.Carries(path) || s.Unit != nil && strings.HasPrefix(path, s.Dir+"/") {
 		return nil
 	}
 	text, err := s.account.ReadFile(path)

@@ -22,6 +22,9 @@ func (d *Driver) RecognizeStandby(p driver.Partition) (ours, known bool) {
 	if !s.running() {
 		return false, false
 	}
+	if s.Unit != nil {
+		return s.process.InUnit(s.Unit.Name), true // the gate is closed, so only the driver starts the unit
+	}
 	// Only the driver starts a server with this socket.
 	listeners, err := s.process.Listeners()
 	private := func(e dbhost.Endpoint) bool { return e.Address == s.privateSocket() }

@@ -193,7 +193,8 @@ func (d *Driver) Compare(ctx context.Context, p driver.Partition, offer driver.O
 				"cancel the move and start it again", name, source.Census[name], have[name]))
 		}
 	}
-	fixable := contract.Fixable(dbhost.Messages(s.checkACLFile(source))...)
+	_, unitProblems := s.checkUnit(ctx, source)
+	fixable := contract.Fixable(dbhost.Messages(append(unitProblems, s.checkACLFile(source))...)...)
 	return append(fixable, contract.Permanent(firstDifferences(out)...)...), nil
 }
 

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
 )
 
 // Files that the driver generates in the data directory.
@@ -86,6 +88,8 @@ type state struct {
 	Directives []string `json:"directives,omitempty"`
 	// TempDump marks a snapshot that was written only to restart a server without persistence.
 	TempDump bool `json:"temp_dump,omitempty"`
+	// Unit is set if the server runs in its package's unit on every host.
+	Unit *dbhost.Unit `json:"unit,omitempty"`
 
 	// fenced is the path of the files while the agent has moved them away from Dir.
 	fenced string

@@ -24,8 +24,8 @@ func (*Driver) Traits() contract.Traits {
 func (d *Driver) Extras() contract.Extras {
 	return contract.Extras{
 		FileAudit: &contract.FileAudit{Report: d.report, Compare: dbaudit.Redis},
-		Pauses:    d, LacksData: d.LacksData, RestoreWarnings: d.RestoreWarnings, Settle: d.Settle,
-		Refusal: d.refusal,
+		Units:     units{d.host, d}, Pauses: d, Refusal: d.refusal,
+		LacksData: d.LacksData, RestoreWarnings: d.RestoreWarnings, Settle: d.Settle,
 	}
 }
 

@@ -113,6 +113,9 @@ func (d *Driver) Open(ctx context.Context, p driver.Partition, fresh bool) error
 		return err
 	}
 	defer s.disconnect()
+	if s.host.KeptUnit(p.Directory) == "" {
+		s.Unit = nil // this copy is run by the agent
+	}
 	if s.Phase == syncing {
 		return fmt.Errorf("%s holds a standby that was never proven complete", p.Directory)
 	}

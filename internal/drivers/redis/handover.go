@@ -148,6 +148,10 @@ func (d *Driver) HandOver(ctx context.Context, p driver.Partition) ([]hostcmd.St
 	if err != nil {
 		return nil, err
 	}
+	if s.Unit != nil {
+		s.Unit = nil // the files in /etc are the operator's from now on, and must never be replaced by this record
+		return nil, s.save()
+	}
 	if steps, hasUnit := s.host.ReturnToUnit(ctx, p.Directory, s.process); hasUnit {
 		return steps, nil
 	}

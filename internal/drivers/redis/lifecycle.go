@@ -41,6 +41,9 @@ func (s *server) configure(ctx context.Context, fresh bool) error {
 
 // start starts a stopped server and connects to it.
 func (s *server) start(ctx context.Context, fresh bool) (err error) {
+	if s.host.KeptUnit(s.partition.Directory) != "" {
+		return s.startInUnit(ctx)
+	}
 	if err := s.configure(ctx, fresh); err != nil {
 		return err
 	}
@@ -66,13 +69,8 @@ func (s *server) start(ctx context.Context, fresh bool) (err error) {
 	if err := s.checkPorts(); err != nil {
 		return err
 	}
-	if s.Settings["appendonly"] == "yes" && s.existingAOF() == "" && dbhost.Exists(s.dump()) {
-		if s.isStandby() {
-			return fmt.Errorf("the append-only file %s is missing", s.manifest())
-		}
-		// With appendonly, Redis would ignore the snapshot and start empty. maintain enables it after loading.
-		s.journal(settings{"appendonly": "no"})
-		s.Settings["appendonly"] = "no"
+	if err := s.preferSnapshot(); err != nil {
+		return err
 	}
 	binary, upgraded, err := s.currentBinary(ctx)
 	if err == nil && upgraded {
@@ -90,6 +88,20 @@ func (s *server) start(ctx context.Context, fresh bool) (err error) {
 	return s.launch(ctx, binary)
 }
 
+// preferSnapshot turns appendonly off if only a snapshot holds the data, because Redis would ignore that and start
+// empty. maintain turns it on again after loading.
+func (s *server) preferSnapshot() error {
+	if s.Settings["appendonly"] != "yes" || s.existingAOF() != "" || !dbhost.Exists(s.dump()) {
+		return nil
+	}
+	if s.isStandby() {
+		return fmt.Errorf("the append-only file %s is missing", s.manifest())
+	}
+	s.journal(settings{"appendonly": "no"})
+	s.Settings["appendonly"] = "no"
+	return nil
+}
+
 // serve waits until a connected server has loaded its data, and makes it available to clients.
 func (s *server) serve(ctx context.Context) error {
 	info, err := s.client.infoOnceLoaded(ctx)
@@ -98,7 +110,7 @@ func (s *server) serve(ctx context.Context) error {
 	}
 	s.memory.noteLoaded(info)
 	// A restart takes the users from an aclfile. If a move caused it, the changes that were not saved there are kept.
-	if s.Phase != serving && s.Settings["aclfile"] != "" {
+	if s.Phase != serving && s.Settings["aclfile"] != "" || s.arrived {
 		if err := s.applyUsers(ctx); err != nil {
 			return err
 		}
@@ -119,6 +131,9 @@ func (s *server) serve(ctx context.Context) error {
 		// A later probe undoes a temporary append-only file. That forks, which would prolong the pause for clients
 		// that have not reconnected yet.
 		s.memory.holdUntil = time.Now().Add(reconnectTime)
+		if s.Unit != nil {
+			return errors.Join(s.guardConfig(), s.save())
+		}
 		return errors.Join(s.save(), s.writeConfig(s.Settings))
 	}
 	if err := s.maintain(ctx); err != nil || !tempDump {
@@ -193,8 +208,12 @@ func (s *server) intact(ctx context.Context) (bool, error) {
 // kill ends the server and its children without saving.
 func (s *server) kill(ctx context.Context) error {
 	dir := s.partition.Directory
-	if err := s.host.StopUnit(ctx, dir, s.process); err != nil {
-		return err
+	stop := s.host.StopUnit(ctx, dir, s.process)
+	if !s.running() {
+		stop = s.host.StopKeptUnit(ctx, dir) // its Restart= may be pending
+	}
+	if stop != nil {
+		return stop
 	}
 	if err := errors.Join(s.process.Signal(syscall.SIGKILL), s.process.Wait(ctx), Program.Kill(ctx, dir)); err != nil {
 		return err

@@ -62,6 +62,8 @@ type spec struct {
 	HostFiles dbhost.HostFiles `json:"host_files,omitempty"`
 	// Protection is set only in the offer of a running server.
 	Protection dbhost.Protection `json:"protection,omitzero"`
+	// Definition is that of the unit in State. Only an offer has it.
+	Definition *dbhost.Definition `json:"definition,omitempty"`
 }
 
 func (s *server) encodeSpec(info settings, commands catalog) ([]byte, error) {
@@ -73,7 +75,8 @@ func (s *server) encodeSpec(info settings, commands catalog) ([]byte, error) {
 		out.Login = s.client.login
 	}
 	out.State = state{Dir: s.Dir, Addresses: s.Addresses, Bin: s.Bin, Version: s.Version, Settings: s.original(),
-		Users: s.Users, Directives: s.Directives, Umask: s.Umask, Advertised: s.Advertised}
+		Users: s.Users, Directives: s.Directives, Umask: s.Umask, Advertised: s.Advertised, Unit: s.Unit}
+	out.Definition = s.definition
 	if out.Down || commands != nil {
 		out.HostFiles, out.Protection = s.hostFiles(), s.protection
 	}
@@ -185,12 +188,13 @@ func (d *Driver) Offer(ctx context.Context, p driver.Partition) (offer driver.Of
 	offer.Blockers = dbhost.Messages(s.checkStandalone(info, clients), s.process.CheckSupervisor(),
 		s.checkSnapshotSpace(info), s.client.require(ctx, needed...))
 	s.protection = s.service().ProtectionOf(ctx, s.process)
+	offer.Blockers = append(offer.Blockers, s.offerUnit(ctx)...)
 	offer.Spec, err = s.encodeSpec(info, commands)
 	return offer, errors.Join(err, ctx.Err())
 }
 
 // OfferDown implements contract.Hooks. The recorded state stands in for the server.
-func (d *Driver) OfferDown(_ context.Context, p driver.Partition) (offer driver.Offer, err error) {
+func (d *Driver) OfferDown(ctx context.Context, p driver.Partition) (offer driver.Offer, err error) {
 	s, err := d.load(p)
 	switch {
 	case err != nil:
@@ -202,6 +206,7 @@ func (d *Driver) OfferDown(_ context.Context, p driver.Partition) (offer driver.
 		offer.Blockers = dbhost.Messages(errReplica)
 	}
 	offer.Notes = []string{"the server is down, so it arrives with the data that it had saved"}
+	offer.Blockers = append(offer.Blockers, s.offerUnit(ctx)...)
 	offer.Spec, err = s.encodeSpec(settings{}, nil)
 	return offer, err
 }
@@ -330,6 +335,12 @@ func (d *Driver) Preflight(ctx context.Context, p driver.Partition, offer driver
 		s.host.ProtectionNotes(s.service(), from.Protection), dbhost.SELinuxNotes(p.Directory))
 	plan.Blockers = dbhost.Messages(err, s.account.CheckReach(p.Directory), unbindable,
 		s.checkSocket(ctx, from), dbhost.CheckMemory(from.Memory))
+	unitNotes, unitProblems := s.checkUnit(ctx, from)
+	if s.Unit != nil {
+		unitProblems = append(unitProblems, dbhost.CheckUnitIdle(ctx, s.Unit.Name))
+	}
+	plan.Notes = append(plan.Notes, unitNotes...)
+	plan.Blockers = append(plan.Blockers, dbhost.Messages(unitProblems...)...)
 	var differences []string
 	if err = s.checkACLFile(from); err == nil {
 		differences, err = s.rehearse(ctx, from)
@@ -372,6 +383,9 @@ func (s *server) rehearse(ctx context.Context, from spec) (differences []string,
 		trial.partition = driver.Partition{Name: s.partition.Name, Directory: scratch}
 		err := trial.inherit(ctx, from)
 		trial.Settings = trial.Settings.with(settings{"appendonly": "no", "logfile": ""})
+		if s.Unit.Carries(s.Settings["aclfile"]) {
+			trial.Settings["aclfile"] = "" // it is not here yet, so the trial gets the recorded users
+		}
 		values := trial.effective()
 		if s.Settings.number("tls-port") != 0 {
 			values["tls-replication"] = "yes" // loads the certificates without opening a port

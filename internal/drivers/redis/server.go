@@ -30,6 +30,10 @@ type server struct {
 	configPath string
 	// protection is set by Offer.
 	protection dbhost.Protection
+	// definition is that of the server's unit, once offerUnit has read it.
+	definition *dbhost.Definition
+	// arrived means that this call has started a copy with its recorded configuration, in its unit.
+	arrived bool
 }
 
 func (d *Driver) newServer(p driver.Partition) *server {
@@ -187,7 +191,7 @@ func (s *server) discover(ctx context.Context) (settings, error) {
 	}
 	s.Settings, s.Version, s.ReplicaOf, s.configPath = live, versionOf(info), all["replicaof"], info["config_file"]
 	s.Umask, s.Advertised = cmp.Or(s.process.Umask(), s.Umask), s.host.Advertised
-	if s.Dir != s.partition.Directory || !slices.Contains(s.Addresses, s.host.Address) {
+	if !s.atHome() {
 		s.Dir, s.Addresses = s.partition.Directory, s.host.Addresses(ctx)
 	}
 	if s.Users, err = s.client.users(ctx); err != nil {
@@ -201,6 +205,7 @@ func (s *server) discover(ctx context.Context) (settings, error) {
 		return nil, err
 	}
 	s.Directives = append(s.Directives, renamed...)
+	s.Unit = s.readUnit(s.host.KeptUnit(s.Dir))
 	s.Bin, err = s.process.BinDir()
 	return info, err
 }
@@ -220,11 +225,21 @@ func (s *server) record(ctx context.Context) (settings, error) {
 	return info, s.save()
 }
 
+// atHome reports whether the state was recorded for this directory on this node.
+func (s *server) atHome() bool {
+	return s.Dir == s.partition.Directory && slices.Contains(s.Addresses, s.host.Address)
+}
+
 // relocate adapts state that comes from another node or directory. The original is not modified.
 func (s *server) relocate(ctx context.Context) {
-	if s.Dir == s.partition.Directory && slices.Contains(s.Addresses, s.host.Address) {
+	if s.atHome() {
 		return
 	}
+	if s.Unit != nil && s.Dir == s.partition.Directory {
+		s.relocateInUnit(ctx)
+		return
+	}
+	s.Unit = nil
 	bind, _ := s.host.Rebind(ctx, strings.Fields(s.Settings["bind"]), s.Addresses, s.Advertised) // see checkAddresses
 	s.Settings, s.Advertised = s.Settings.with(settings{"bind": strings.Join(bind, " ")}), s.host.Advertised
 	s.Settings["aclfile"], s.ReplicaOf = s.path("aclfile"), ""
@@ -279,6 +294,9 @@ func (s *server) standbyOverrides() settings {
 		"appendfsync": "no",
 		// A standby may wait for hours, so its append-only file must not grow without bound.
 		"auto-aof-rewrite-percentage": "100", "auto-aof-rewrite-min-size": "67108864"}
+	if s.Unit != nil {
+		overrides["bind"] = "127.0.0.1" // see startBlock
+	}
 	maps.DeleteFunc(overrides, func(name, _ string) bool {
 		_, supported := s.Settings[name]
 		return !supported
@@ -307,7 +325,7 @@ func (s *server) renderUsers() []byte { return []byte(strings.Join(s.Users, "\n"
 
 func (s *server) service(command ...string) dbhost.Server {
 	return dbhost.Server{Partition: s.partition.Name, Dir: s.partition.Directory, Account: s.account,
-		Command: command, StopSignal: syscall.SIGTERM, Umask: s.Umask}
+		Command: command, StopSignal: syscall.SIGTERM, Umask: s.Umask, Log: s.path("logfile")}
 }
 
 // launch starts the server and connects to it. It may still be loading its data.

@@ -138,7 +138,7 @@ func replicasOf(info settings) (replicas []settings) {
 // replica-announce-ip, if that is set.
 func (s *server) isOurs(replica settings) bool {
 	ip := replica["ip"]
-	return replica["port"] == "0" && (ip == standbyName || ip == s.Settings["replica-announce-ip"])
+	return ip == standbyName || replica["port"] == "0" && ip == s.Settings["replica-announce-ip"]
 }
 
 // acknowledged returns the offset that the standby has confirmed.

@@ -148,6 +148,9 @@ func (d *Driver) createStandby(ctx context.Context, p driver.Partition, source s
 	if err := s.save(); err != nil {
 		return err
 	}
+	if s.Unit != nil {
+		return s.startInUnit(ctx)
+	}
 	binary, err := s.sameBinary(ctx)
 	if err != nil {
 		return err
@@ -331,7 +334,7 @@ func (s *server) applyChanges(ctx context.Context, source spec) error {
 		}
 		err = s.client.pipeline(ctx, commands...)
 	}
-	return errors.Join(err, s.applyUsers(ctx), s.save())
+	return errors.Join(err, s.applyUsers(ctx), s.updateConfig(), s.save())
 }
 
 // promote makes a proven standby writable and opens its ports. Both steps can be repeated.

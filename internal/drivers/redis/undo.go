@@ -105,8 +105,11 @@ func (s *server) maintain(ctx context.Context) error {
 
 func (s *server) usesGeneratedConfig() bool { return s.configPath == filepath.Join(s.Dir, configFile) }
 
-// refreshConfig updates the generated configuration file, if the server was started from it.
+// refreshConfig updates the generated configuration file if the server was started from it, or else its unit's.
 func (s *server) refreshConfig() error {
+	if s.Unit != nil {
+		return s.guardConfig()
+	}
 	if !s.usesGeneratedConfig() {
 		return nil
 	}
@@ -181,14 +184,15 @@ func (s *server) dropAOF(ctx context.Context, info settings) (done bool, err err
 		}
 	}
 	s.Settings["appendonly"] = "no"
-	if err := s.save(); err != nil {
+	// A restart by systemd must stop loading the append-only file before the server stops writing it.
+	if err := errors.Join(s.save(), s.refreshConfig()); err != nil {
 		return false, err
 	}
 	if err := s.client.set(ctx, settings{"appendonly": "no"}); err != nil {
 		return false, err
 	}
 	// With "appendonly yes" in its configuration file and no such file, the server would start empty.
-	if err := errors.Join(s.refreshConfig(), s.unpersist(ctx, settings{"appendonly": "yes"})); err != nil {
+	if err := s.unpersist(ctx, settings{"appendonly": "yes"}); err != nil {
 		return false, err
 	}
 	return true, s.account.Do(func() error {

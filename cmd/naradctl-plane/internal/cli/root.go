@@ -75,7 +75,7 @@ between hosts, without losing an acknowledged write.
 Move a running PostgreSQL, with SSH access to both hosts:
 
   naradctl-plane setup node-1 node-2 --stores postgresql
-  naradctl-plane store adopt shop --store postgresql --node node-1 --keep-path  # follow what it prints
+  naradctl-plane store adopt shop --store postgresql --node node-1 --keep-unit  # follow what it prints
   naradctl-plane cluster move start shop/0 --to node-2 --wait
 
 Try the log on this host, without configuration:
@@ -123,7 +123,7 @@ func (a *app) root() *cobra.Command {
 		a.setupCommand(), a.controllerCommand(), a.agentCommand(), a.devCommand(), a.uiCommand(),
 		a.clusterCommand(), a.topicCommand(), a.produceCommand(), a.consumeCommand(), a.groupCommand(),
 		a.routesCommand(), a.storeCommand(), a.tlsCommand(), a.contextCommand(),
-		a.configCommand(), a.versionCommand(), a.manCommand(), a.relayCommand(),
+		a.configCommand(), a.versionCommand(), a.manCommand(), a.relayCommand(), a.gateCommand(),
 	)
 	normalizeFlags(root)
 	usageErrors(root)

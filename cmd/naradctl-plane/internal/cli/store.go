@@ -195,12 +195,16 @@ The command is idempotent, and its default --timeout is 5m.
 A directory that no process uses is refused, because it may be a stale copy. If the service is
 stopped, --start has the agent start it.
 
-Moves put the data in the new node's stores_dir. With --keep-path they use the same path on every
-host, which backup and archiving tools usually depend on. A Compose project always keeps its path.
+Use --keep-unit for a PostgreSQL, Redis or Valkey that runs in its package's systemd unit. It then
+runs in that unit on every host, with the same paths for its data, configuration and logs.
+
+Otherwise the agent runs the service after a move, and the data goes to the new node's stores_dir.
+With --keep-path it has the same path on every host, which backup and archiving tools usually depend
+on. A Compose project always keeps its path.
 
 "store release" undoes the adoption.`,
-		Example: `  naradctl-plane store adopt shop --store postgresql --node node-1 --keep-path
-  naradctl-plane store adopt redis-main --store redis --node node-1 --dir /var/lib/redis
+		Example: `  naradctl-plane store adopt shop --store postgresql --node node-1 --keep-unit
+  naradctl-plane store adopt redis-main --store redis --node node-1 --dir /var/lib/redis --keep-unit
   naradctl-plane store adopt cloud --store compose --node app-1 --dir /srv/cloud`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			for _, f := range []struct{ name, value string }{{"--store", req.GetStore()}, {"--node", req.GetNodeId()}} {
@@ -221,6 +225,11 @@ host, which backup and archiving tools usually depend on. A Compose project alwa
 			if err := a.checkDirectorySupport(cmd.Context(), req.GetKeepPath()); err != nil {
 				return err
 			}
+			if req.GetKeepUnit() {
+				if err := a.checkLevel(cmd.Context(), unitLevel, "--keep-unit"); err != nil {
+					return err
+				}
+			}
 			req.Require, req.Balance, req.MaxPause = rules.constraints(), rules.balance, rules.maxPause
 			req.Topic, req.Directory = args[0], cluster.CleanDirectory(req.GetDirectory())
 			m, err := call(cmd.Context(), a, clients.AdoptDirectory, req)
@@ -240,10 +249,15 @@ host, which backup and archiving tools usually depend on. A Compose project alwa
 	f.StringVar(&req.Directory, "dir", "", "absolute path of the data directory (default: that of the only server)")
 	f.BoolVar(&req.DryRun, "dry-run", false, "only list what would block a move")
 	rules.register(cmd)
+	f.BoolVar(&req.KeepUnit, "keep-unit", false,
+		"run the database in its package's systemd unit on every host; implies --keep-path")
 	f.BoolVar(&req.KeepPath, "keep-path", false, "have moves put the data at the same path on the new host")
 	f.BoolVar(&req.Start, "start", false, "have the agent start a service that is stopped")
 	return cmd
 }
+
+// unitLevel is the feature level that introduced --keep-unit.
+const unitLevel = 7
 
 // takeoverWait bounds the wait for an agent to take over a running service.
 const takeoverWait = 10 * time.Second
@@ -274,6 +288,12 @@ func adopted(w io.Writer, req *planev1.AdoptDirectoryRequest, m *planev1.AdoptDi
 	}
 	fmt.Fprintf(w, "%s on %s %s; %s\n", cmp.Or(m.GetDirectory(), req.GetDirectory()), req.GetNodeId(), state, use)
 	printBalancing(w, m.GetTopic())
+	if unit := m.GetTopic().GetUnit(); unit != "" {
+		fmt.Fprintf(w, "it runs in %s on every host\n", unit)
+	} else if m.GetUnit() != "" {
+		fmt.Fprintf(w, "note: after a move the agent runs it, instead of %s; to keep that unit, adopt it with "+
+			"--keep-unit\n", m.GetUnit())
+	}
 	for _, h := range m.GetHindrances() {
 		if !hasStep(m.GetSteps(), h) {
 			fmt.Fprintf(w, "before a move: %s\n", h)

@@ -18,6 +18,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/drivers/builtin"
 	"github.com/naradctl/naradctl-plane/internal/drivers/contract"
 	"github.com/naradctl/naradctl-plane/internal/faults"
+	"github.com/naradctl/naradctl-plane/internal/gate"
 	"github.com/naradctl/naradctl-plane/internal/host/treeaudit"
 	"github.com/naradctl/naradctl-plane/nodeagent"
 	"github.com/naradctl/naradctl-plane/nodeagent/directory"
@@ -129,6 +130,7 @@ func (n *agentNode) openDirectoryStore(name, address, host string) (*directory.S
 		Ended:        events.serviceExited,
 		BeforeFreeze: n.awaitRouters,
 		Maintenance:  events.inMaintenance,
+		Question:     n.startQuestion,
 		AgentDir:     dataDir,
 		Pacer:        n.pacer,
 		Siblings:     func() []*directory.Store { return slices.Collect(maps.Values(n.directories)) },
@@ -207,6 +209,21 @@ func (n *agentNode) adopted(p cluster.PartitionID) (string, error) {
 	default:
 		return at.Path, nil
 	}
+}
+
+// startQuestion returns what the gate of a partition's unit asks. The gate runs in another working directory.
+func (n *agentNode) startQuestion(p cluster.PartitionID) gate.Question {
+	q := n.agent.StartQuestion(p)
+	if n.creds != nil {
+		absolute := func(path string) string {
+			abs, _ := filepath.Abs(path) // the gate reports a file that it cannot read
+			return abs
+		}
+		files := n.creds.Files()
+		q.Cert, q.Key, q.CA = absolute(files.Cert), absolute(files.Key), absolute(files.CA)
+		q.TLSOptional = files.Optional
+	}
+	return q
 }
 
 func (n *agentNode) topicAdopted(p cluster.PartitionID) bool {

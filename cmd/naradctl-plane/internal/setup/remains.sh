@@ -32,6 +32,9 @@ data "$restore" "the backup of an unfinished restore"
 systemctl list-units --plain --no-legend --state=active 'naradctl-plane-db-*' | while read -r unit _; do
   echo "$unit (runs a released server until the next boot: check that the server's own unit is enabled)"
 done
+for dropin in /etc/systemd/system/*.service.d/naradctl-plane-gate.conf; do
+  show "$dropin" "keeps that unit from starting on an old copy: remove it to use the unit again"
+done
 find /etc/naradctl-plane /etc/systemd/system/naradctl-plane-* ! -type d | while read -r file; do
   show "$file" "not written by setup, or edited"
 done

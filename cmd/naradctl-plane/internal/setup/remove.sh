@@ -18,6 +18,14 @@ if [ -e "$written" ]; then
     if [ -f "$file" ] && [ ! -L "$file" ] && [ "$(sha256sum <"$file")" = "$sum  -" ]; then rm "$file"; fi
   done <"$written"
 fi
+# A database whose gate is open must still start without the program. A closed gate stays closed.
+for dropin in /etc/systemd/system/*.service.d/naradctl-plane-gate.conf; do
+  [ -f "$dropin" ] || continue
+  if [ -e "$(sed -n 's/^# Open while this file exists: //p' "$dropin")" ]; then
+    rm "$dropin"
+    rmdir "${dropin%/*}" 2>/dev/null || true
+  fi
+done
 [ -n "$package" ] || rm -f /usr/bin/naradctl-plane /usr/bin/.naradctl-plane.new
 systemctl daemon-reload
 systemctl reset-failed naradctl-plane-agent naradctl-plane-controller 2>/dev/null || true

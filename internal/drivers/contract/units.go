@@ -1,0 +1,42 @@
+package contract
+
+import (
+	"context"
+
+	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/gate"
+)
+
+// Units serves a driver whose servers can stay in their packages' systemd units. The agent decides when a unit's gate
+// is open, and the driver starts and stops the unit. Methods that take a directory do nothing unless it has such a
+// unit, and are idempotent.
+type Units interface {
+	// InstalledUnits returns the sorted names of the packages' unit files on this host.
+	InstalledUnits() []string
+	// FindUnit returns the unit that the server of a directory could keep, or why there is none. It changes nothing.
+	FindUnit(ctx context.Context, p driver.Partition) (string, error)
+
+	// KeptUnit returns the unit that runs the server in dir, or "" if the agent does.
+	KeptUnit(dir string) string
+	// KeepUnit sets the result of KeptUnit. It precedes Open.
+	KeepUnit(dir, unit string) error
+	// ReserveUnit is KeepUnit for a copy that a move is about to bring. It closes the gate.
+	ReserveUnit(ctx context.Context, dir, unit string) error
+	// SettleUnit completes an adoption or arrival once the server is served. It may take a second.
+	SettleUnit(ctx context.Context, dir string) error
+	// RestoreConfig puts back the files that a copy has replaced, once it has left dir without having been served.
+	RestoreConfig(ctx context.Context, dir string) error
+
+	// OpenGate lets the unit start without the agent, after asking the question.
+	OpenGate(ctx context.Context, dir string, q gate.Question) error
+	// CloseGate durably lets only the driver start the unit.
+	CloseGate(ctx context.Context, dir string) error
+	// RemoveGate leaves the unit to the host.
+	RemoveGate(ctx context.Context, dir string) error
+
+	// UnitActivity describes a unit without a server. busy means that systemd is starting or stopping it, and held that
+	// the host's administrator wants it stopped.
+	UnitActivity(ctx context.Context, dir string) (busy, held bool, err error)
+	// OweStart keeps the unit from counting as held until it has been started again.
+	OweStart(dir string) error
+}

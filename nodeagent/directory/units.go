@@ -1,0 +1,225 @@
+package directory
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"go.uber.org/zap"
+
+	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
+	"github.com/naradctl/naradctl-plane/internal/drivers/contract"
+	"github.com/naradctl/naradctl-plane/internal/extension"
+	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
+)
+
+// A topic may keep its server's systemd unit. systemd then starts the server, and the store decides when it may.
+//
+// Invariant I1: the unit's gate opens only while the copy is open and resumable. It closes durably before the copy is
+// frozen or closed, and before a move brings one.
+
+var _ extension.UnitKeeper = (*Store)(nil)
+
+// units returns nil unless the driver can keep a unit for a copy at dir.
+func (o *Options) units(dir string) contract.Units {
+	if dir == "" {
+		return nil
+	}
+	return o.extras().Units
+}
+
+// keptUnit returns the unit that runs the server in dir, or "".
+func (o *Options) keptUnit(dir string) string {
+	if units := o.units(dir); units != nil {
+		return units.KeptUnit(dir)
+	}
+	return ""
+}
+
+// InstalledUnits implements extension.UnitKeeper.
+func (s *Store) InstalledUnits() []string {
+	if units := s.opts.extras().Units; units != nil {
+		return units.InstalledUnits()
+	}
+	return nil
+}
+
+// InspectUnit implements extension.UnitKeeper.
+func (s *Store) InspectUnit(ctx context.Context, topic, dir string) (string, error) {
+	units := s.opts.units(dir)
+	if units == nil {
+		return "", cluster.Invalid("keep_unit", "applies only to the built-in PostgreSQL and Redis drivers")
+	}
+	unit, err := units.FindUnit(ctx, driver.Partition{Name: cluster.FormatPartition(topic, 0), Directory: dir})
+	if err == nil && !cluster.IsUnitName(unit) {
+		err = fmt.Errorf("the name %q is not supported", unit)
+	}
+	if err != nil {
+		return "", blocked("the server cannot keep its unit: %s; with --keep-path instead, the agent runs it",
+			validText(err))
+	}
+	return unit, nil
+}
+
+// WithoutAutostart implements extension.UnitKeeper.
+func (*Store) WithoutAutostart(hindrances []string, unit string) []string {
+	return slices.DeleteFunc(hindrances, func(text string) bool {
+		return strings.HasPrefix(text, hostcmd.DisableUnit(unit).Reason)
+	})
+}
+
+// unitOf returns the unit that a partition's topic keeps for a copy at dir, or "". known is false without the topic.
+func (s *Store) unitOf(p cluster.PartitionID, dir string) (unit string, known bool) {
+	t, known := s.opts.Topic(p.Topic)
+	if t.Directory != dir {
+		return "", known
+	}
+	return t.Unit, known
+}
+
+// keepUnit tells the driver who runs the server of a copy that is about to be served.
+func (s *Store) keepUnit(sl *slot, r record) error {
+	units := s.opts.units(r.Adopted)
+	if unit, known := s.unitOf(sl.p, r.Adopted); units != nil && known {
+		return units.KeepUnit(r.Adopted, unit)
+	}
+	return nil
+}
+
+// reserveUnit is keepUnit for a copy that a move is about to put at dir.
+func (s *Store) reserveUnit(sl *slot, dir string) error {
+	return s.withUnit(dir, func(units contract.Units, ctx context.Context, dir string) error {
+		unit, known := s.unitOf(sl.p, dir)
+		if !known {
+			return cluster.Unavailable(cluster.CauseMetadataPending, "the topic of partition %s is not known yet", sl.p)
+		}
+		return units.ReserveUnit(ctx, dir, unit)
+	})
+}
+
+// withUnit calls a hook for a copy at dir, if the driver has it.
+func (s *Store) withUnit(dir string, hook func(contract.Units, context.Context, string) error) error {
+	units := s.opts.units(dir)
+	if units == nil {
+		return nil
+	}
+	ctx, cancel := s.driverContext()
+	defer cancel()
+	return hook(units, ctx, dir)
+}
+
+func (s *Store) closeGate(r record) error { return s.withUnit(r.Adopted, contract.Units.CloseGate) }
+
+// releaseUnit leaves the unit of a released copy to its host.
+func (s *Store) releaseUnit(r record) error {
+	if err := s.withUnit(r.Adopted, contract.Units.SettleUnit); err != nil {
+		return err
+	}
+	return s.withUnit(r.Adopted, contract.Units.RemoveGate)
+}
+
+// undoArrival restores the host's configuration once a copy that was never served has left dir.
+func (s *Store) undoArrival(dir string) error { return s.withUnit(dir, contract.Units.RestoreConfig) }
+
+// unreserveUnit removes the gate that a move has added, once its path is as it was. A fence there keeps its gate, so
+// that the unit does not fail at boot.
+func (s *Store) unreserveUnit(sl *slot, c *booking) error {
+	if r, _ := sl.active(); r != nil && r.Pending == nil || c.holdsData() {
+		return nil // another copy uses the unit, or an operator's files may
+	}
+	if err := s.undoArrival(c.Path); err != nil || c.Notice != "" || len(s.othersAt(c.record())) > 0 {
+		return err
+	}
+	return s.withUnit(c.Path, contract.Units.RemoveGate)
+}
+
+// openGate opens the gate of a resumable copy, or updates its question. The caller holds sl.structure, and knows that
+// the copy is not closed.
+func (s *Store) openGate(sl *slot) error {
+	r, _ := sl.active()
+	if r == nil || !r.resumable() || s.opts.Question == nil || s.opts.keptUnit(r.Adopted) == "" {
+		return nil
+	}
+	return s.withUnit(r.Adopted, func(units contract.Units, ctx context.Context, dir string) error {
+		return units.OpenGate(ctx, dir, s.opts.Question(sl.p))
+	})
+}
+
+// servedInUnit follows a successful serve. The rest of the work on the unit is left to the background, because clients
+// may be waiting. The caller holds sl.structure.
+func (s *Store) servedInUnit(sl *slot, r record) {
+	if s.opts.keptUnit(r.Adopted) == "" {
+		return
+	}
+	s.noteUnitError(sl, s.openGate(sl))
+	s.done.Go(func() {
+		sl.structure.Lock()
+		defer sl.structure.Unlock()
+		s.tendUnit(sl)
+	})
+}
+
+// tendUnit keeps the gate and the unit of an open copy up to date. The caller holds sl.structure.
+func (s *Store) tendUnit(sl *slot) {
+	r, open := sl.active()
+	if r == nil || !open || !r.resumable() || s.life.Err() != nil || s.opts.keptUnit(r.Adopted) == "" {
+		return
+	}
+	err := errors.Join(s.openGate(sl), s.withUnit(r.Adopted, contract.Units.SettleUnit))
+	if sl.view.ended && s.opts.Maintenance() {
+		sl.service.keptDown = true
+	}
+	s.noteUnitError(sl, err)
+}
+
+// noteUnitError logs each new failure to maintain a unit. The agent can still start the unit, and a freeze fails unless
+// its gate is in place.
+func (s *Store) noteUnitError(sl *slot, err error) {
+	text := ""
+	if err != nil {
+		text = err.Error()
+	}
+	if text != "" && text != sl.unitError {
+		s.log.Warn("cannot update the server's unit, so it may not start at boot; retrying",
+			zap.Stringer("partition", sl.p), zap.Error(err))
+	}
+	sl.unitError = text
+}
+
+// unitActivity is contract.Units.UnitActivity. If systemd does not answer, the unit counts as busy.
+func (o *Options) unitActivity(dir string) (busy, held bool) {
+	if o.keptUnit(dir) == "" {
+		return false, false
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), probeTimeout)
+	defer cancel()
+	busy, held, err := o.extras().Units.UnitActivity(ctx, dir)
+	return busy || err != nil, held
+}
+
+// checkUnitWanted returns an error if the server of a copy is down, and the host rather than the agent is to start it.
+// The caller holds sl.structure.
+func (s *Store) checkUnitWanted(sl *slot, r record) error {
+	unit := s.opts.keptUnit(r.Adopted)
+	if unit == "" || !r.resumable() || s.supervisor.restartedByOperator(r.Adopted) {
+		return nil
+	}
+	busy, held := s.opts.unitActivity(r.Adopted)
+	switch maintenance := s.opts.Maintenance(); {
+	case busy:
+		return blocked("systemd is starting or stopping %s: see %s", unit, cmdline.New("systemctl", "status", unit))
+	case held && maintenance:
+		sl.service.keptDown = true
+		return blocked("%s is stopped during the maintenance of its node, and starts when that ends (%s)", unit,
+			cmdline.MaintenanceStop.With("THIS-NODE"))
+	case held && !sl.service.keptDown:
+		topic, _, _ := strings.Cut(r.Name, "/")
+		return blocked("%s was stopped on its host or is not enabled, so the agent leaves it stopped: start it there, "+
+			"or run %q", unit, cmdline.StoreRestart.With(topic))
+	}
+	return nil
+}
