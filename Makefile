@@ -56,6 +56,16 @@ hosts-test: build hosts-image ## run the README's PostgreSQL example and a Compo
 	@$(NEED) systemd-nspawn ip ssh-keygen
 	@STORY=hosts test/cluster/packages/run.sh $(BIN)/naradctl-plane
 
+.PHONY: units-test
+units-test: build ## move, reboot and reinstall databases that keep their units, in systemd containers (needs root)
+	@$(NEED) mmdebstrap systemd-nspawn ip ssh-keygen
+	@STORY=units test/cluster/packages/run.sh $(BIN)/naradctl-plane
+
+.PHONY: units-kills
+units-kills: build-faults ## kill their servers, agents and hosts in each phase of a move; PHASES and TOPICS select some (needs root)
+	@$(NEED) mmdebstrap systemd-nspawn ip ssh-keygen
+	@STORY=units-kills test/cluster/packages/run.sh $(BIN)/naradctl-plane-faults
+
 .PHONY: packages-test
 packages-test: packages ## test the package and docs/installing.md in systemd containers (needs root)
 	@$(NEED) mmdebstrap systemd-nspawn ip ssh-keygen

@@ -10,7 +10,7 @@ suites=(
   upgrade chaos chaos-upgrade host-faults
   databases-current monitoring-test
   packages-test setup-test jump-test restore-test reboot-test
-  databases-systemd newer-os-test services-test compose-test
+  databases-systemd units-test units-kills newer-os-test services-test compose-test
 )
 [ $# -eq 0 ] || suites=("$@")
 

@@ -9,8 +9,8 @@ trap 'for h in node-2 node-3; do ssh "$h" systemctl poweroff || true; done >/dev
 block() { # block PAGE HEADING: the shell commands below a heading
   awk -v heading="## $2" '/^## / {on = $0 == heading} /^```/ {code = on && $0 == "```sh"; next} code' "/$1.md" | grep ''
 }
-guide() { # guide PAGE: its console commands, except the release
-  sed -n '/store release/d; s/^\$ //p' "/$1.md" | sed '/store adopt/a sleep 3' | timeout 300 bash -ev
+guide() { # guide PAGE: its console commands, except the release. units.sh covers --keep-unit
+  sed -n '/store release/d; s/ --keep-unit//; s/^\$ //p' "/$1.md" | sed '/store adopt/a sleep 3' | timeout 300 bash -ev
 }
 eventually() {
   for _ in $(seq 240); do "$@" >/dev/null 2>&1 && return; sleep 0.5; done

@@ -11,12 +11,16 @@ debian12) suite=bookworm packages=$base,redis-server ;;
 debian12-databases) suite=bookworm packages=$base,$databases ;;
 debian12-podman) suite=bookworm packages=$base,$databases,$engines,mariadb-server,rsync,python3,sqlite3 ;;
 debian13) suite=trixie packages=$base,locales,sudo ;;
+debian13-databases) suite=trixie packages=$base,sudo,postgresql,redis-server ;;
 debian13-docker) suite=trixie packages=$base,sudo,postgresql,docker.io,docker-cli,docker-compose,python3 ;;
 *) echo "unknown image: $1" >&2 && exit 2 ;;
 esac
 [ "$(id -u)" = 0 ] || { echo "the tests in systemd containers need root" >&2 && exit 1; }
 
 options=(--mode=root --variant=minbase --include="$packages" --dpkgopt=force-unsafe-io --aptopt='Acquire::Retries "5"')
+# shellcheck disable=SC2016 # units.sh installs these packages again
+[ "$1" != debian13-databases ] || options+=(--customize-hook='mkdir "$1/var/cache/debs" &&
+  cp "$1"/var/cache/apt/archives/postgresql-17_*.deb "$1"/var/cache/apt/archives/redis-server_*.deb "$1/var/cache/debs"')
 image=$images/$1-$(echo "$suite ${options[*]}" | sha256sum | cut -c 1-12)
 install -d -m 700 "$images"
 exec 9>"$image.lock"

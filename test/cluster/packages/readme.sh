@@ -40,4 +40,8 @@ has_every_write node-2
 [ "$(writers)" = "node-1 node-2" ]
 [ "$(servers node-1)" = 0 ]
 [ "$(servers node-2)" -gt 0 ]
+say "it runs in Debian's unit, which the old host cannot start"
+ssh node-2 'pg_lsclusters -h' | grep -q ' online '
+eventually ssh node-2 systemctl is-active -q postgresql@17-main
+ssh node-1 'systemctl start postgresql@17-main; [ "$(systemctl is-active postgresql@17-main)" = inactive ]'
 echo "verdict: PASS $(wc -l <$ledger) writes kept in ${SECONDS}s"

@@ -3,7 +3,7 @@
 # and three-hosts.sh on node-1 of three. FROM=released starts those three on the latest release.
 #
 # STORY=NAME runs NAME.sh instead: databases on node-1, and the others on a workstation. STORY=hosts runs readme.sh and
-# docker.sh concurrently, and takes the binary in place of the package.
+# docker.sh concurrently. It and the stories of units take the binary in place of the package.
 #
 # Needs root, mmdebstrap, systemd-nspawn, ip and ssh-keygen.
 set -euo pipefail
@@ -15,6 +15,7 @@ engine=
 case ${STORY:-} in
 "") image=debian12 ;;
 services | compose) image=debian12-podman engine=yes ;;
+units | units-kills) image=debian13-databases limit=7200 ;;
 hosts) image=debian13-docker engine=yes limit=1200 ;;
 *) image=debian12-databases ;;
 esac
@@ -90,6 +91,11 @@ host() { # host NAME ADDRESSES [STORY]: boots a host and runs the script STORY o
     rm -f "$root"/etc/systemd/system/timers.target.wants/*
     case $1 in node-*) ;; *) rm "$root"/etc/systemd/system/*.wants/postgresql* ;; esac
   fi
+  case ${STORY:-} in units*)
+    : >"$root/etc/resolv.conf"
+    rm -f "$root"/usr/sbin/policy-rc.d "$root"/etc/systemd/system/{timers.target.wants/*,*.wants/postgresql*,*.wants/redis*}
+    ;;
+  esac
   # shellcheck disable=SC2086
   { printf '[Match]\nName=host0\n[Network]\n' && printf 'Address=%s/24\n' $2; } >"$root/etc/systemd/network/10-cluster.network"
   mkdir -p "$root/etc/systemd/system/multi-user.target.wants"
@@ -104,7 +110,7 @@ host() { # host NAME ADDRESSES [STORY]: boots a host and runs the script STORY o
     *) install "$package" "$root/usr/local/bin/naradctl-plane" ;;
     esac
     install -m 755 "$here/$3" "$root/story.sh"
-    cp "$here"/{setup-lib.sh,hosts-lib.sh,services_app.py,compose_app.py,compose-projects.sh} "$root/"
+    cp "$here"/{setup-lib.sh,hosts-lib.sh,units-lib.sh,services_app.py,compose_app.py,compose-projects.sh} "$root/"
     [ ! -e "$work/previous" ] || cp "$work/previous" "$root/srv/"
     cp "$here"/../../../docs/{installing,upgrading,operations,postgresql,redis,compose,containers,mariadb,sqlite}.md "$root/"
     cp "$here"/../../../{README,docs/routing,docs/runbooks/lost-ca-key}.md "$root/"
@@ -119,6 +125,7 @@ After=network-online.target dbus.service ssh.service
 Type=oneshot
 User=root
 WorkingDirectory=/srv
+Environment="PHASES=${PHASES:-}" "TOPICS=${TOPICS:-}"
 ExecStart=/bin/sh -c '/story.sh >/story.log 2>&1; systemctl poweroff'
 UNIT
     ln -sf /etc/systemd/system/story.service "$root/etc/systemd/system/multi-user.target.wants/"
@@ -203,6 +210,11 @@ setup-jump)
   host client 10.0.0.13
   host jump "10.0.0.8 192.168.7.8"
   host workstation 192.168.7.9 "$STORY.sh"
+  ;;
+units | units-kills)
+  stories=workstation
+  for i in 1 2 3; do host node-$i 10.0.0.$i; done
+  host workstation 10.0.0.9 "$STORY.sh"
   ;;
 setup-cluster)
   stories=workstation
