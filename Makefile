@@ -97,6 +97,12 @@ restore-test: ## lose and restore the controllers of a PostgreSQL in systemd con
 reboot-test: ## evacuate and reboot the host of a PostgreSQL in systemd containers (needs root)
 	@STORY=setup-reboot $(MAKE) --no-print-directory packages-test
 
+.PHONY: keep-address-test
+keep-address-test: build ## move services behind the proxy and their old address, in systemd containers (needs root); MOVES=20 measures more
+	@$(NEED) systemd-nspawn ip ssh-keygen
+	@STORY=keep-databases test/cluster/packages/run.sh $(BIN)/naradctl-plane
+	@STORY=keep-compose test/cluster/packages/run.sh $(BIN)/naradctl-plane
+
 .PHONY: jump-test
 jump-test: ## test the README's story behind a jump host, a new CA and the removal, in systemd containers (needs root)
 	@STORY=setup-jump $(MAKE) --no-print-directory packages-test

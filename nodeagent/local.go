@@ -16,13 +16,14 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// LocalHandlers registers the service for the host's administrator. It checks no credentials, so the caller must serve
-// it only on a socket that other users cannot open, and must convert its errors with wire.Errors.
+// LocalHandlers registers the services for the host's administrator. It checks no credentials, so the caller must serve
+// them only on a socket that other users cannot open, and must convert their errors with wire.Errors.
 func (a *Agent) LocalHandlers(server *connect.Server) {
 	nodev1connect.RegisterLocalServiceHandler(server, localService{a})
+	nodev1connect.RegisterForwardingServiceHandler(server, localService{a})
 }
 
-// localService implements nodev1connect.LocalServiceHandler.
+// localService implements nodev1connect.LocalServiceHandler and ForwardingServiceHandler.
 type localService struct{ a *Agent }
 
 func (s localService) ListLocalServices(

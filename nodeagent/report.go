@@ -29,6 +29,7 @@ type measurement struct {
 	down        []health.Problem   // owned and not served
 	audited     map[copyKey]string // directories of the copies with open audits
 	copies      *planev1.CopyReport
+	kept        []*planev1.KeptAddress
 }
 
 // extent is a copy's size and, while it is open, its high watermark.
@@ -81,7 +82,7 @@ func (r *reporter) fill(req *planev1.HeartbeatRequest, all bool) {
 	m := r.mu.now
 	req.DiskTotalBytes = uint64(m.diskTotal)
 	req.DiskFreeBytes = uint64(m.diskFree)
-	req.Quarantined = uint32(m.quarantined)
+	req.Quarantined, req.KeptAddresses = uint32(m.quarantined), m.kept
 	req.Copies = &planev1.CopyReport{Counts: m.copies.GetCounts(), Named: m.copies.GetNamed()}
 	req.RetainedCopies = m.held[:min(len(m.held), copiesPerHeartbeat)]
 	if req.Disks, req.DisksRevision = m.disks, uint64(m.revision); len(m.disks) > 0 {

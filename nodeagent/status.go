@@ -91,6 +91,7 @@ func (a *Agent) checkPartitions(ctx context.Context) {
 			m, err := a.measure()
 			if err == nil {
 				a.advanceGeneration(m)
+				m.kept = a.keptAddresses()
 				a.reporter.set(m)
 				a.checkRetention(m)
 			}

@@ -11,6 +11,7 @@ var (
 	ContextList = own("context list", KeepsData)
 	ContextSave = own("context save", KeepsData)
 	GroupList   = own("group list", KeepsData)
+	Routes      = own("routes", KeepsData)
 	TLSInit     = own("tls init", KeepsData)
 	TLSIssue    = own("tls issue", KeepsData)
 	Version     = own("version", KeepsData)

@@ -77,6 +77,9 @@ type DirectoryStore interface {
 	DescribeService(p cluster.PartitionID) cluster.Service
 	// CountClients counts the connections to a partition's service from its host and from others, except the agent's.
 	CountClients(p cluster.PartitionID) (local, remote int, err error)
+	// PlanForwarding returns the addresses that the host would forward after a partition's service has left, and what
+	// must change first.
+	PlanForwarding(ctx context.Context, p cluster.PartitionID) (addresses, obstacles []string, err error)
 	// LocalServices describes the store's services whose current files are on this host, without waiting for them.
 	LocalServices() []LocalService
 	// CheckSourceHost returns what the host needs before the service in dir moves away, and that service's TCP ports.

@@ -36,6 +36,8 @@ type Service struct {
 	Mapped bool
 	// Advice says how to make it accept other hosts. It may be empty.
 	Advice string
+	// Kept means that its host will forward its TCP addresses.
+	Kept bool
 }
 
 // Notes tells an operator what a move means for the service's clients.
@@ -45,10 +47,12 @@ func (s Service) Notes() (notes []string) {
 			"through a container's published ports, the new host's firewall must admit them"}
 	}
 	ports := s.openPorts()
-	if len(s.Local) > 0 {
+	lost := maps.Clone(s.Local)
+	maps.DeleteFunc(lost, func(to string, _ int) bool { return s.Kept && parse([]string{to}) != nil })
+	if len(lost) > 0 {
 		notes = append(notes, fmt.Sprintf("%sclients on its own host are connected to %s, which they lose with the "+
 			"move: point them at the new host, run them there, or give them a local proxy (see docs/routing.md)",
-			WarningPrefix, counted(s.Local)))
+			WarningPrefix, counted(lost)))
 	}
 	if len(ports) == 0 {
 		notes = append(notes, fmt.Sprintf("%sit accepts only local connections, so after the move only programs on "+

@@ -46,6 +46,7 @@ func (s *Store) clientNotes(p cluster.PartitionID, name string) []string {
 	traits := s.opts.hooks().Traits()
 	notes := listen.Service{
 		Sockets: sockets, Partition: name, Host: s.opts.Host, Mapped: traits.MapsAddresses, Advice: traits.ListenAdvice,
+		Kept: keptAddresses(p, name) != nil,
 	}.Notes()
 	for i, note := range notes {
 		notes[i] = strings.ToValidUTF8(note, "?") // it may have the path of a socket

@@ -58,7 +58,7 @@ func (s *Store) Offer(ctx context.Context, p cluster.PartitionID, move cluster.M
 	}
 	var clients []string
 	if move == 0 { // before the driver connects, so that it is not taken for a client
-		clients = s.clientNotes(p, r.Name)
+		clients = append(s.clientNotes(p, r.Name), s.forwardingNotes(ctx, p, r.Name)...)
 	}
 	offer, err := s.driverOffer(ctx, sl.partition(*r))
 	if err != nil {

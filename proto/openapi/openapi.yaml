@@ -4142,6 +4142,22 @@ components:
                         Set if the command moves or deletes data, or interrupts a service: what it does. The operator must choose such a
                          step. Any other command is safe to run unread.
             description: HostStep is something that an operator must do on a host.
+        naradplane.v1.KeptAddress:
+            type: object
+            properties:
+                partition:
+                    allOf:
+                        - $ref: '#/components/schemas/naradplane.v1.Partition'
+                    description: The topic is given by name only, because the proxy outlives a release.
+                addresses:
+                    type: array
+                    items:
+                        type: string
+                    description: HOST:PORT. An empty host stands for all addresses.
+                forwarding:
+                    type: boolean
+                    description: False until the service has left the host.
+            description: KeptAddress is a proxy that "routes --keep-address" has installed on a host.
         naradplane.v1.LabelNodeRequest:
             type: object
             properties:
@@ -4509,6 +4525,11 @@ components:
                     description: |-
                         Whether the host has rebooted during the node's maintenance, and after its evacuation. Absent without a heartbeat,
                          for agents before 0.6, and on other systems than Linux.
+                keptAddresses:
+                    type: array
+                    items:
+                        $ref: '#/components/schemas/naradplane.v1.KeptAddress'
+                    description: The services whose addresses the node's host keeps, as last reported.
             description: Member is a node with its soft state.
         naradplane.v1.Move:
             type: object

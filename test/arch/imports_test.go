@@ -76,6 +76,7 @@ var allowed = map[string][]string{
 	"internal/gate":         {"internal/cluster", "internal/destroy", "internal/host/atomicfile"},
 	"internal/host/mounts":  {},
 	"internal/host/hostcmd": {},
+	"internal/host/kept":    {"internal/host/atomicfile", "internal/host/textfile"},
 
 	// Moving and storing.
 	"transfer/store":           {"internal/cluster"},
@@ -94,7 +95,8 @@ var allowed = map[string][]string{
 	"internal/host/fstree": {"internal/host/users", "internal/delta"},
 	// An audit must not share the code that it checks.
 	"internal/host/treeaudit": {"internal/host/textfile", "internal/host/users"},
-	"nodeagent/directory": {"internal/gate", "internal/listen", "internal/extension", "internal/drivers/contract",
+	"nodeagent/directory": {"internal/gate", "internal/host/kept",
+		"internal/listen", "internal/extension", "internal/drivers/contract",
 		"internal/host/atomicfile", "internal/delta", "internal/host/fstree",
 		"internal/host/treeaudit", "internal/host/hostcmd", "internal/errtext", "internal/host/diskspace",
 		"internal/health", "driver", "internal/host/datadir", "internal/pacing",
@@ -106,7 +108,8 @@ var allowed = map[string][]string{
 	"nodeagent/dataplane": {"internal/extension",
 		"internal/health", "internal/cluster", "internal/rpc/budget", "internal/rpc/dial", "internal/faults",
 		"internal/rpc/frames", "internal/host/hostclock", "nodeagent/partitionlog", "transfer/store", nodev1, nodeRPC},
-	"nodeagent": {"internal/gate", "internal/extension", "internal/errtext",
+	"nodeagent": {"internal/gate", "internal/host/kept",
+		"internal/extension", "internal/errtext",
 		"internal/rpc/compression",
 		"internal/lineage", "internal/host/diskspace", "internal/rpc/access", "internal/health",
 		"nodeagent/stores", "internal/pacing", "internal/copies", "internal/buildinfo",
@@ -205,7 +208,7 @@ var allowed = map[string][]string{
 
 	// Installation over SSH.
 	program + "setup/plan": {"internal/cluster"},
-	program + "setup": {"fsm", program + "backups",
+	program + "setup": {"fsm", "internal/host/kept", program + "backups",
 		program + "setup/plan", "internal/backoff", "internal/contexts", "internal/cluster",
 		"internal/config", "internal/host/atomicfile", "internal/rpc/mtls", "internal/rpc/tunnel",
 		"internal/host/subprocess", "internal/rpc/pki", planev1},
@@ -228,8 +231,8 @@ var allowed = map[string][]string{
 	program + "daemon":   {"*"},
 
 	program + "router": {"internal/host/textfile", "internal/host/atomicfile", "client", "internal/cluster",
-		program + "router/forward", planev1, nodev1},
-	program + "router/forward":   {},
+		program + "router/forward", "internal/host/kept", planev1, nodev1},
+	program + "router/forward":   {"internal/host/kept"},
 	program + "router/endpoints": {"internal/cluster", "transfer/store", nodev1},
 
 	"internal/buildinfo": {},

@@ -21,6 +21,8 @@ type board struct {
 	cooldown time.Duration    // the setting that the partitions were added with
 	cools    coolingHeap
 	stores   storeTable // the nodes' stores when the partitions were added
+	// forwarders holds the hosts that forwarded old addresses at that time.
+	forwarders forwarders
 	// topics holds the record with which each topic was added to the planner.
 	topics map[cluster.TopicID]cluster.Topic
 }
@@ -33,7 +35,7 @@ func (pl *planning) updateBoard(w snapshot.State, now time.Time) error {
 	b := &pl.board
 	term := pl.live.Term()
 	if b.planner == nil || b.term != term || b.cooldown != w.Settings.MoveCooldown ||
-		!b.stores.equal(storesOf(w.Nodes)) {
+		!b.stores.equal(storesOf(w.Nodes)) || !b.forwarders.equal(pl.forwardersOf(w.Nodes)) {
 		pl.rebuild(w, term, now)
 	}
 	changed, err := pl.changedPartitions()
@@ -59,7 +61,7 @@ func (pl *planning) updateBoard(w snapshot.State, now time.Time) error {
 func (pl *planning) rebuild(w snapshot.State, term uint64, now time.Time) {
 	b := &pl.board
 	*b = board{planner: planner.NewStores(planner.View{Relief: pl.plans.result().Relief}), term: term,
-		cooldown: w.Settings.MoveCooldown, stores: storesOf(w.Nodes)}
+		cooldown: w.Settings.MoveCooldown, stores: storesOf(w.Nodes), forwarders: pl.forwardersOf(w.Nodes)}
 	b.topics = map[cluster.TopicID]cluster.Topic{}
 	var topics []cluster.Topic
 	pl.machine.Read(func(r fsm.Reader) { b.revision, topics = r.Revision(), r.Topics() })
@@ -157,6 +159,7 @@ func (pl *planning) putPartition(a cluster.Assignment, t cluster.Topic, now time
 		b.topics[t.ID] = t
 	}
 	p := pl.plannerPartition(a, b.topics[t.ID], b.stores, b.cooldown, now)
+	p.Store = b.forwarders.pool(p.Store, t.Name)
 	if p.Cooling {
 		heap.Push(&b.cools, cooling{a.Partition, coolUntil(a, b.cooldown)})
 	}
@@ -165,7 +168,9 @@ func (pl *planning) putPartition(a cluster.Assignment, t cluster.Topic, now time
 
 // putNodes updates the planner's nodes.
 func (pl *planning) putNodes(w snapshot.State, now time.Time) {
-	pl.board.planner.SetNodes(pl.plannerNodes(w, now), pl.board.stores.keepersWith(pl.board.topics))
+	b := &pl.board
+	b.planner.SetNodes(b.forwarders.extendDisks(pl.plannerNodes(w, now)),
+		b.forwarders.extend(b.stores.keepersWith(b.topics)))
 }
 
 // cooling is a partition in its cooldown after a move.

@@ -69,6 +69,9 @@ func (s *MoveService) StartMove(
 		return nil, err
 	}
 	to := cluster.NodeID(req.GetTo())
+	if err := s.checkNotForwarder(req.GetTopic(), a, to); err != nil {
+		return nil, err
+	}
 	dir, err := s.moveDirectory(ctx, a, to, req.Directory)
 	if err != nil {
 		return nil, err

@@ -23,13 +23,13 @@ type planning struct {
 // because placing a new partition moves no data.
 func (pl *planning) view(w snapshot.State, now time.Time, placing bool) planner.View {
 	pl.live.Sync(w.Nodes, now)
-	stores := storesOf(w.Nodes)
+	stores, forwarders := storesOf(w.Nodes), pl.forwardersOf(w.Nodes)
 	last := pl.plans.result()
 	v := planner.View{
 		Relief:     last.Relief,
 		Moved:      last.Moved,
-		Keepers:    stores.keepersWith(w.Topics),
-		Nodes:      pl.plannerNodes(w, now),
+		Keepers:    forwarders.extend(stores.keepersWith(w.Topics)),
+		Nodes:      forwarders.extendDisks(pl.plannerNodes(w, now)),
 		Partitions: make([]planner.Partition, 0, len(w.Assignments)),
 	}
 	if placing {
@@ -39,6 +39,7 @@ func (pl *planning) view(w snapshot.State, now time.Time, placing bool) planner.
 	}
 	for _, a := range w.Assignments {
 		p := pl.plannerPartition(a, w.Topics[a.Partition.Topic], stores, w.Settings.MoveCooldown, now)
+		p.Store = forwarders.pool(p.Store, w.Topics[a.Partition.Topic].Name)
 		v.Partitions = append(v.Partitions, p)
 	}
 	return v
@@ -101,7 +102,9 @@ func coolUntil(a cluster.Assignment, cooldown time.Duration) time.Time {
 // simulate plans a hypothetical change.
 func (pl *planning) simulate(w snapshot.State, what planner.WhatIf) (planner.Foresight, error) {
 	now := pl.now()
-	return planner.Foresee(pl.view(w, now, false), pl.limits(w, now), what)
+	f, err := planner.Foresee(pl.view(w, now, false), pl.limits(w, now), what)
+	f.Blocked = pl.forwardersOf(w.Nodes).explain(w, f.Blocked)
+	return f, err
 }
 
 // limits returns the limits of the planner's next round.

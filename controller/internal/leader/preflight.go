@@ -64,6 +64,9 @@ func (pf *preflight) forecastMovesTo(
 		if topic.Store != "" && m.GetTo() != "" {
 			group.Go(func() error {
 				m.Forecast = pf.forecast(ctx, m, topic)
+				if from, _ := pf.node(cluster.NodeID(m.GetFrom())); from.Evacuating {
+					dropKeepNotes(m)
+				}
 				return nil
 			})
 		}

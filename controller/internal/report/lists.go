@@ -28,6 +28,7 @@ func Members(c *snapshot.Cluster) *planev1.ListMembersResponse {
 			m.Disks = slices.DeleteFunc(slices.Clone(e.Report.GetDisks()), (*planev1.Disk).GetUnused)
 			m.IngressRecords, m.IngressBytes = e.Report.GetIngressRecords(), e.Report.GetIngressBytes()
 			m.Quarantined, m.Version = e.Report.GetQuarantined(), e.Report.GetVersion()
+			m.KeptAddresses = e.Report.GetKeptAddresses()
 			if e.Report.Rebooted != nil {
 				m.Rebooted = new(n.Maintenance && e.Report.GetRebooted())
 			}

@@ -24,7 +24,11 @@ type Extras struct {
 	// Refusal returns why the server in dir, which answers the driver, has refused new clients or their writes at the
 	// recent probes. It does no I/O.
 	Refusal func(dir string) error
-	Units   Units
+	// ForwardingObstacles returns what must change before this host may forward the server's clients to another, each
+	// as an imperative. address is where this host reaches the server without loopback. It changes nothing, and may run
+	// concurrently with any other call.
+	ForwardingObstacles func(ctx context.Context, p driver.Partition, address string) ([]string, error)
+	Units               Units
 
 	// PostgreSQL:
 

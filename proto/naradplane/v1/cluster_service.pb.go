@@ -975,7 +975,9 @@ type Member struct {
 	Away uint32 `protobuf:"varint,202,opt,name=away,proto3" json:"away,omitempty"`
 	// Whether the host has rebooted during the node's maintenance, and after its evacuation. Absent without a heartbeat,
 	// for agents before 0.6, and on other systems than Linux.
-	Rebooted      *bool `protobuf:"varint,203,opt,name=rebooted,proto3,oneof" json:"rebooted,omitempty"`
+	Rebooted *bool `protobuf:"varint,203,opt,name=rebooted,proto3,oneof" json:"rebooted,omitempty"`
+	// The services whose addresses the node's host keeps, as last reported.
+	KeptAddresses []*KeptAddress `protobuf:"bytes,240,rep,name=kept_addresses,json=keptAddresses,proto3" json:"kept_addresses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1176,6 +1178,13 @@ func (x *Member) GetRebooted() bool {
 		return *x.Rebooted
 	}
 	return false
+}
+
+func (x *Member) GetKeptAddresses() []*KeptAddress {
+	if x != nil {
+		return x.KeptAddresses
+	}
+	return nil
 }
 
 // DrainBlocker is a condition that keeps a draining node from being removed.
@@ -4998,7 +5007,7 @@ const file_naradplane_v1_cluster_service_proto_rawDesc = "" +
 	"descending\x18\x06 \x01(\bR\n" +
 	"descending\x12\x16\n" +
 	"\x06offset\x18\a \x01(\rR\x06offset\x12\x14\n" +
-	"\x05limit\x18\b \x01(\rR\x05limit\"\xe6\a\n" +
+	"\x05limit\x18\b \x01(\rR\x05limit\"\xaa\b\n" +
 	"\x06Member\x12'\n" +
 	"\x04node\x18\x01 \x01(\v2\x13.naradplane.v1.NodeR\x04node\x12\x14\n" +
 	"\x05owned\x18\x02 \x01(\rR\x05owned\x12\x18\n" +
@@ -5026,7 +5035,8 @@ const file_naradplane_v1_cluster_service_proto_rawDesc = "" +
 	"evacuation\x18\xc9\x01 \x01(\x0e2\x1e.naradplane.v1.EvacuationStateR\n" +
 	"evacuation\x12\x13\n" +
 	"\x04away\x18\xca\x01 \x01(\rR\x04away\x12 \n" +
-	"\brebooted\x18\xcb\x01 \x01(\bH\x01R\brebooted\x88\x01\x01B\x14\n" +
+	"\brebooted\x18\xcb\x01 \x01(\bH\x01R\brebooted\x88\x01\x01\x12B\n" +
+	"\x0ekept_addresses\x18\xf0\x01 \x03(\v2\x1a.naradplane.v1.KeptAddressR\rkeptAddressesB\x14\n" +
 	"\x12_disk_used_percentB\v\n" +
 	"\t_rebooted\"\x9a\x01\n" +
 	"\fDrainBlocker\x126\n" +
@@ -5493,21 +5503,22 @@ var file_naradplane_v1_cluster_service_proto_goTypes = []any{
 	(*Node)(nil),                       // 65: naradplane.v1.Node
 	(*durationpb.Duration)(nil),        // 66: google.protobuf.Duration
 	(*Disk)(nil),                       // 67: naradplane.v1.Disk
-	(*Partition)(nil),                  // 68: naradplane.v1.Partition
-	(*Assignment)(nil),                 // 69: naradplane.v1.Assignment
-	(*MoveProgress)(nil),               // 70: naradplane.v1.MoveProgress
-	(*PartitionHealth)(nil),            // 71: naradplane.v1.PartitionHealth
-	(*timestamppb.Timestamp)(nil),      // 72: google.protobuf.Timestamp
-	(*MoveRecord)(nil),                 // 73: naradplane.v1.MoveRecord
-	(*MoveForecast)(nil),               // 74: naradplane.v1.MoveForecast
-	(Cutover)(0),                       // 75: naradplane.v1.Cutover
-	(*Outcome)(nil),                    // 76: naradplane.v1.Outcome
-	(*Settings)(nil),                   // 77: naradplane.v1.Settings
-	(*Controller)(nil),                 // 78: naradplane.v1.Controller
-	(*ListEventsRequest)(nil),          // 79: naradplane.v1.ListEventsRequest
-	(*WatchEventsRequest)(nil),         // 80: naradplane.v1.WatchEventsRequest
-	(*ListEventsResponse)(nil),         // 81: naradplane.v1.ListEventsResponse
-	(*WatchEventsResponse)(nil),        // 82: naradplane.v1.WatchEventsResponse
+	(*KeptAddress)(nil),                // 68: naradplane.v1.KeptAddress
+	(*Partition)(nil),                  // 69: naradplane.v1.Partition
+	(*Assignment)(nil),                 // 70: naradplane.v1.Assignment
+	(*MoveProgress)(nil),               // 71: naradplane.v1.MoveProgress
+	(*PartitionHealth)(nil),            // 72: naradplane.v1.PartitionHealth
+	(*timestamppb.Timestamp)(nil),      // 73: google.protobuf.Timestamp
+	(*MoveRecord)(nil),                 // 74: naradplane.v1.MoveRecord
+	(*MoveForecast)(nil),               // 75: naradplane.v1.MoveForecast
+	(Cutover)(0),                       // 76: naradplane.v1.Cutover
+	(*Outcome)(nil),                    // 77: naradplane.v1.Outcome
+	(*Settings)(nil),                   // 78: naradplane.v1.Settings
+	(*Controller)(nil),                 // 79: naradplane.v1.Controller
+	(*ListEventsRequest)(nil),          // 80: naradplane.v1.ListEventsRequest
+	(*WatchEventsRequest)(nil),         // 81: naradplane.v1.WatchEventsRequest
+	(*ListEventsResponse)(nil),         // 82: naradplane.v1.ListEventsResponse
+	(*WatchEventsResponse)(nil),        // 83: naradplane.v1.WatchEventsResponse
 }
 var file_naradplane_v1_cluster_service_proto_depIdxs = []int32{
 	0,  // 0: naradplane.v1.GetClusterStatusResponse.verdict:type_name -> naradplane.v1.ClusterVerdict
@@ -5527,112 +5538,113 @@ var file_naradplane_v1_cluster_service_proto_depIdxs = []int32{
 	1,  // 14: naradplane.v1.Member.states:type_name -> naradplane.v1.MemberState
 	64, // 15: naradplane.v1.Member.partition_health:type_name -> naradplane.v1.HealthCounts
 	3,  // 16: naradplane.v1.Member.evacuation:type_name -> naradplane.v1.EvacuationState
-	68, // 17: naradplane.v1.DrainBlocker.partition:type_name -> naradplane.v1.Partition
-	10, // 18: naradplane.v1.ListMembersResponse.members:type_name -> naradplane.v1.Member
-	69, // 19: naradplane.v1.Move.assignment:type_name -> naradplane.v1.Assignment
-	70, // 20: naradplane.v1.Move.progress:type_name -> naradplane.v1.MoveProgress
-	66, // 21: naradplane.v1.Move.eta:type_name -> google.protobuf.Duration
-	71, // 22: naradplane.v1.Move.health:type_name -> naradplane.v1.PartitionHealth
-	66, // 23: naradplane.v1.Move.stalled_for:type_name -> google.protobuf.Duration
-	68, // 24: naradplane.v1.BlockedMove.partition:type_name -> naradplane.v1.Partition
-	71, // 25: naradplane.v1.BlockedMove.health:type_name -> naradplane.v1.PartitionHealth
-	72, // 26: naradplane.v1.Throughput.start:type_name -> google.protobuf.Timestamp
-	66, // 27: naradplane.v1.Throughput.step:type_name -> google.protobuf.Duration
-	14, // 28: naradplane.v1.ListMovesResponse.moves:type_name -> naradplane.v1.Move
-	15, // 29: naradplane.v1.ListMovesResponse.blocked:type_name -> naradplane.v1.BlockedMove
-	73, // 30: naradplane.v1.ListMovesResponse.history:type_name -> naradplane.v1.MoveRecord
-	58, // 31: naradplane.v1.ListMovesResponse.estimate:type_name -> naradplane.v1.Estimate
-	16, // 32: naradplane.v1.ListMovesResponse.throughput:type_name -> naradplane.v1.Throughput
-	68, // 33: naradplane.v1.PlannedMove.partition:type_name -> naradplane.v1.Partition
-	74, // 34: naradplane.v1.PlannedMove.forecast:type_name -> naradplane.v1.MoveForecast
-	71, // 35: naradplane.v1.PlannedMove.health:type_name -> naradplane.v1.PartitionHealth
-	19, // 36: naradplane.v1.DecommissionResponse.moves:type_name -> naradplane.v1.PlannedMove
-	57, // 37: naradplane.v1.DecommissionResponse.nodes:type_name -> naradplane.v1.NodeForesight
-	58, // 38: naradplane.v1.DecommissionResponse.estimate:type_name -> naradplane.v1.Estimate
-	15, // 39: naradplane.v1.DecommissionResponse.blocked:type_name -> naradplane.v1.BlockedMove
-	75, // 40: naradplane.v1.StartMoveRequest.cutover:type_name -> naradplane.v1.Cutover
-	69, // 41: naradplane.v1.StartMoveResponse.assignment:type_name -> naradplane.v1.Assignment
-	76, // 42: naradplane.v1.CancelMoveResponse.outcome:type_name -> naradplane.v1.Outcome
-	77, // 43: naradplane.v1.GetSettingsResponse.settings:type_name -> naradplane.v1.Settings
-	77, // 44: naradplane.v1.UpdateSettingsRequest.settings:type_name -> naradplane.v1.Settings
-	77, // 45: naradplane.v1.UpdateSettingsResponse.settings:type_name -> naradplane.v1.Settings
-	77, // 46: naradplane.v1.UpdateSettingsResponse.previous:type_name -> naradplane.v1.Settings
-	78, // 47: naradplane.v1.ControllerState.controller:type_name -> naradplane.v1.Controller
-	32, // 48: naradplane.v1.ListControllersResponse.controllers:type_name -> naradplane.v1.ControllerState
-	78, // 49: naradplane.v1.AddControllerResponse.controller:type_name -> naradplane.v1.Controller
-	78, // 50: naradplane.v1.AddControllerResponse.controllers:type_name -> naradplane.v1.Controller
-	72, // 51: naradplane.v1.GetControllerStateResponse.started_at:type_name -> google.protobuf.Timestamp
-	68, // 52: naradplane.v1.LostPartition.partition:type_name -> naradplane.v1.Partition
-	47, // 53: naradplane.v1.ForgetMemberResponse.lost:type_name -> naradplane.v1.LostPartition
-	68, // 54: naradplane.v1.AdoptPartitionResponse.partition:type_name -> naradplane.v1.Partition
-	14, // 55: naradplane.v1.RetryMoveResponse.move:type_name -> naradplane.v1.Move
-	14, // 56: naradplane.v1.ForcePromoteMoveResponse.move:type_name -> naradplane.v1.Move
-	66, // 57: naradplane.v1.Estimate.eta:type_name -> google.protobuf.Duration
-	63, // 58: naradplane.v1.PlanMovesRequest.add_labels:type_name -> naradplane.v1.PlanMovesRequest.AddLabelsEntry
-	19, // 59: naradplane.v1.PlanMovesResponse.moves:type_name -> naradplane.v1.PlannedMove
-	15, // 60: naradplane.v1.PlanMovesResponse.blocked:type_name -> naradplane.v1.BlockedMove
-	57, // 61: naradplane.v1.PlanMovesResponse.nodes:type_name -> naradplane.v1.NodeForesight
-	58, // 62: naradplane.v1.PlanMovesResponse.estimate:type_name -> naradplane.v1.Estimate
-	19, // 63: naradplane.v1.PlanMovesResponse.requested:type_name -> naradplane.v1.PlannedMove
-	68, // 64: naradplane.v1.ExplainPartitionResponse.partition:type_name -> naradplane.v1.Partition
-	4,  // 65: naradplane.v1.ExplainPartitionResponse.state:type_name -> naradplane.v1.PlacementState
-	19, // 66: naradplane.v1.ExplainPartitionResponse.planned:type_name -> naradplane.v1.PlannedMove
-	70, // 67: naradplane.v1.ExplainPartitionResponse.progress:type_name -> naradplane.v1.MoveProgress
-	5,  // 68: naradplane.v1.ClusterService.GetClusterStatus:input_type -> naradplane.v1.GetClusterStatusRequest
-	9,  // 69: naradplane.v1.ClusterService.ListMembers:input_type -> naradplane.v1.ListMembersRequest
-	13, // 70: naradplane.v1.ClusterService.ListMoves:input_type -> naradplane.v1.ListMovesRequest
-	59, // 71: naradplane.v1.ClusterService.PlanMoves:input_type -> naradplane.v1.PlanMovesRequest
-	61, // 72: naradplane.v1.ClusterService.ExplainPartition:input_type -> naradplane.v1.ExplainPartitionRequest
-	79, // 73: naradplane.v1.ClusterService.ListEvents:input_type -> naradplane.v1.ListEventsRequest
-	80, // 74: naradplane.v1.ClusterService.WatchEvents:input_type -> naradplane.v1.WatchEventsRequest
-	18, // 75: naradplane.v1.ClusterService.Decommission:input_type -> naradplane.v1.DecommissionRequest
-	21, // 76: naradplane.v1.ClusterService.CancelDecommission:input_type -> naradplane.v1.CancelDecommissionRequest
-	23, // 77: naradplane.v1.ClusterService.StartMove:input_type -> naradplane.v1.StartMoveRequest
-	25, // 78: naradplane.v1.ClusterService.CancelMove:input_type -> naradplane.v1.CancelMoveRequest
-	27, // 79: naradplane.v1.ClusterService.GetSettings:input_type -> naradplane.v1.GetSettingsRequest
-	29, // 80: naradplane.v1.ClusterService.UpdateSettings:input_type -> naradplane.v1.UpdateSettingsRequest
-	31, // 81: naradplane.v1.ClusterService.ListControllers:input_type -> naradplane.v1.ListControllersRequest
-	34, // 82: naradplane.v1.ClusterService.AddController:input_type -> naradplane.v1.AddControllerRequest
-	36, // 83: naradplane.v1.ClusterService.RemoveController:input_type -> naradplane.v1.RemoveControllerRequest
-	38, // 84: naradplane.v1.ClusterService.TransferLeadership:input_type -> naradplane.v1.TransferLeadershipRequest
-	42, // 85: naradplane.v1.ClusterService.PromoteController:input_type -> naradplane.v1.PromoteControllerRequest
-	44, // 86: naradplane.v1.ClusterService.SaveSnapshot:input_type -> naradplane.v1.SaveSnapshotRequest
-	46, // 87: naradplane.v1.ClusterService.ForgetMember:input_type -> naradplane.v1.ForgetMemberRequest
-	49, // 88: naradplane.v1.ClusterService.AdoptPartition:input_type -> naradplane.v1.AdoptPartitionRequest
-	51, // 89: naradplane.v1.ClusterService.RetryMove:input_type -> naradplane.v1.RetryMoveRequest
-	53, // 90: naradplane.v1.ClusterService.ForcePromoteMove:input_type -> naradplane.v1.ForcePromoteMoveRequest
-	55, // 91: naradplane.v1.ClusterService.SetMaintenance:input_type -> naradplane.v1.SetMaintenanceRequest
-	40, // 92: naradplane.v1.ClusterService.GetControllerState:input_type -> naradplane.v1.GetControllerStateRequest
-	6,  // 93: naradplane.v1.ClusterService.GetClusterStatus:output_type -> naradplane.v1.GetClusterStatusResponse
-	12, // 94: naradplane.v1.ClusterService.ListMembers:output_type -> naradplane.v1.ListMembersResponse
-	17, // 95: naradplane.v1.ClusterService.ListMoves:output_type -> naradplane.v1.ListMovesResponse
-	60, // 96: naradplane.v1.ClusterService.PlanMoves:output_type -> naradplane.v1.PlanMovesResponse
-	62, // 97: naradplane.v1.ClusterService.ExplainPartition:output_type -> naradplane.v1.ExplainPartitionResponse
-	81, // 98: naradplane.v1.ClusterService.ListEvents:output_type -> naradplane.v1.ListEventsResponse
-	82, // 99: naradplane.v1.ClusterService.WatchEvents:output_type -> naradplane.v1.WatchEventsResponse
-	20, // 100: naradplane.v1.ClusterService.Decommission:output_type -> naradplane.v1.DecommissionResponse
-	22, // 101: naradplane.v1.ClusterService.CancelDecommission:output_type -> naradplane.v1.CancelDecommissionResponse
-	24, // 102: naradplane.v1.ClusterService.StartMove:output_type -> naradplane.v1.StartMoveResponse
-	26, // 103: naradplane.v1.ClusterService.CancelMove:output_type -> naradplane.v1.CancelMoveResponse
-	28, // 104: naradplane.v1.ClusterService.GetSettings:output_type -> naradplane.v1.GetSettingsResponse
-	30, // 105: naradplane.v1.ClusterService.UpdateSettings:output_type -> naradplane.v1.UpdateSettingsResponse
-	33, // 106: naradplane.v1.ClusterService.ListControllers:output_type -> naradplane.v1.ListControllersResponse
-	35, // 107: naradplane.v1.ClusterService.AddController:output_type -> naradplane.v1.AddControllerResponse
-	37, // 108: naradplane.v1.ClusterService.RemoveController:output_type -> naradplane.v1.RemoveControllerResponse
-	39, // 109: naradplane.v1.ClusterService.TransferLeadership:output_type -> naradplane.v1.TransferLeadershipResponse
-	43, // 110: naradplane.v1.ClusterService.PromoteController:output_type -> naradplane.v1.PromoteControllerResponse
-	45, // 111: naradplane.v1.ClusterService.SaveSnapshot:output_type -> naradplane.v1.SaveSnapshotResponse
-	48, // 112: naradplane.v1.ClusterService.ForgetMember:output_type -> naradplane.v1.ForgetMemberResponse
-	50, // 113: naradplane.v1.ClusterService.AdoptPartition:output_type -> naradplane.v1.AdoptPartitionResponse
-	52, // 114: naradplane.v1.ClusterService.RetryMove:output_type -> naradplane.v1.RetryMoveResponse
-	54, // 115: naradplane.v1.ClusterService.ForcePromoteMove:output_type -> naradplane.v1.ForcePromoteMoveResponse
-	56, // 116: naradplane.v1.ClusterService.SetMaintenance:output_type -> naradplane.v1.SetMaintenanceResponse
-	41, // 117: naradplane.v1.ClusterService.GetControllerState:output_type -> naradplane.v1.GetControllerStateResponse
-	93, // [93:118] is the sub-list for method output_type
-	68, // [68:93] is the sub-list for method input_type
-	68, // [68:68] is the sub-list for extension type_name
-	68, // [68:68] is the sub-list for extension extendee
-	0,  // [0:68] is the sub-list for field type_name
+	68, // 17: naradplane.v1.Member.kept_addresses:type_name -> naradplane.v1.KeptAddress
+	69, // 18: naradplane.v1.DrainBlocker.partition:type_name -> naradplane.v1.Partition
+	10, // 19: naradplane.v1.ListMembersResponse.members:type_name -> naradplane.v1.Member
+	70, // 20: naradplane.v1.Move.assignment:type_name -> naradplane.v1.Assignment
+	71, // 21: naradplane.v1.Move.progress:type_name -> naradplane.v1.MoveProgress
+	66, // 22: naradplane.v1.Move.eta:type_name -> google.protobuf.Duration
+	72, // 23: naradplane.v1.Move.health:type_name -> naradplane.v1.PartitionHealth
+	66, // 24: naradplane.v1.Move.stalled_for:type_name -> google.protobuf.Duration
+	69, // 25: naradplane.v1.BlockedMove.partition:type_name -> naradplane.v1.Partition
+	72, // 26: naradplane.v1.BlockedMove.health:type_name -> naradplane.v1.PartitionHealth
+	73, // 27: naradplane.v1.Throughput.start:type_name -> google.protobuf.Timestamp
+	66, // 28: naradplane.v1.Throughput.step:type_name -> google.protobuf.Duration
+	14, // 29: naradplane.v1.ListMovesResponse.moves:type_name -> naradplane.v1.Move
+	15, // 30: naradplane.v1.ListMovesResponse.blocked:type_name -> naradplane.v1.BlockedMove
+	74, // 31: naradplane.v1.ListMovesResponse.history:type_name -> naradplane.v1.MoveRecord
+	58, // 32: naradplane.v1.ListMovesResponse.estimate:type_name -> naradplane.v1.Estimate
+	16, // 33: naradplane.v1.ListMovesResponse.throughput:type_name -> naradplane.v1.Throughput
+	69, // 34: naradplane.v1.PlannedMove.partition:type_name -> naradplane.v1.Partition
+	75, // 35: naradplane.v1.PlannedMove.forecast:type_name -> naradplane.v1.MoveForecast
+	72, // 36: naradplane.v1.PlannedMove.health:type_name -> naradplane.v1.PartitionHealth
+	19, // 37: naradplane.v1.DecommissionResponse.moves:type_name -> naradplane.v1.PlannedMove
+	57, // 38: naradplane.v1.DecommissionResponse.nodes:type_name -> naradplane.v1.NodeForesight
+	58, // 39: naradplane.v1.DecommissionResponse.estimate:type_name -> naradplane.v1.Estimate
+	15, // 40: naradplane.v1.DecommissionResponse.blocked:type_name -> naradplane.v1.BlockedMove
+	76, // 41: naradplane.v1.StartMoveRequest.cutover:type_name -> naradplane.v1.Cutover
+	70, // 42: naradplane.v1.StartMoveResponse.assignment:type_name -> naradplane.v1.Assignment
+	77, // 43: naradplane.v1.CancelMoveResponse.outcome:type_name -> naradplane.v1.Outcome
+	78, // 44: naradplane.v1.GetSettingsResponse.settings:type_name -> naradplane.v1.Settings
+	78, // 45: naradplane.v1.UpdateSettingsRequest.settings:type_name -> naradplane.v1.Settings
+	78, // 46: naradplane.v1.UpdateSettingsResponse.settings:type_name -> naradplane.v1.Settings
+	78, // 47: naradplane.v1.UpdateSettingsResponse.previous:type_name -> naradplane.v1.Settings
+	79, // 48: naradplane.v1.ControllerState.controller:type_name -> naradplane.v1.Controller
+	32, // 49: naradplane.v1.ListControllersResponse.controllers:type_name -> naradplane.v1.ControllerState
+	79, // 50: naradplane.v1.AddControllerResponse.controller:type_name -> naradplane.v1.Controller
+	79, // 51: naradplane.v1.AddControllerResponse.controllers:type_name -> naradplane.v1.Controller
+	73, // 52: naradplane.v1.GetControllerStateResponse.started_at:type_name -> google.protobuf.Timestamp
+	69, // 53: naradplane.v1.LostPartition.partition:type_name -> naradplane.v1.Partition
+	47, // 54: naradplane.v1.ForgetMemberResponse.lost:type_name -> naradplane.v1.LostPartition
+	69, // 55: naradplane.v1.AdoptPartitionResponse.partition:type_name -> naradplane.v1.Partition
+	14, // 56: naradplane.v1.RetryMoveResponse.move:type_name -> naradplane.v1.Move
+	14, // 57: naradplane.v1.ForcePromoteMoveResponse.move:type_name -> naradplane.v1.Move
+	66, // 58: naradplane.v1.Estimate.eta:type_name -> google.protobuf.Duration
+	63, // 59: naradplane.v1.PlanMovesRequest.add_labels:type_name -> naradplane.v1.PlanMovesRequest.AddLabelsEntry
+	19, // 60: naradplane.v1.PlanMovesResponse.moves:type_name -> naradplane.v1.PlannedMove
+	15, // 61: naradplane.v1.PlanMovesResponse.blocked:type_name -> naradplane.v1.BlockedMove
+	57, // 62: naradplane.v1.PlanMovesResponse.nodes:type_name -> naradplane.v1.NodeForesight
+	58, // 63: naradplane.v1.PlanMovesResponse.estimate:type_name -> naradplane.v1.Estimate
+	19, // 64: naradplane.v1.PlanMovesResponse.requested:type_name -> naradplane.v1.PlannedMove
+	69, // 65: naradplane.v1.ExplainPartitionResponse.partition:type_name -> naradplane.v1.Partition
+	4,  // 66: naradplane.v1.ExplainPartitionResponse.state:type_name -> naradplane.v1.PlacementState
+	19, // 67: naradplane.v1.ExplainPartitionResponse.planned:type_name -> naradplane.v1.PlannedMove
+	71, // 68: naradplane.v1.ExplainPartitionResponse.progress:type_name -> naradplane.v1.MoveProgress
+	5,  // 69: naradplane.v1.ClusterService.GetClusterStatus:input_type -> naradplane.v1.GetClusterStatusRequest
+	9,  // 70: naradplane.v1.ClusterService.ListMembers:input_type -> naradplane.v1.ListMembersRequest
+	13, // 71: naradplane.v1.ClusterService.ListMoves:input_type -> naradplane.v1.ListMovesRequest
+	59, // 72: naradplane.v1.ClusterService.PlanMoves:input_type -> naradplane.v1.PlanMovesRequest
+	61, // 73: naradplane.v1.ClusterService.ExplainPartition:input_type -> naradplane.v1.ExplainPartitionRequest
+	80, // 74: naradplane.v1.ClusterService.ListEvents:input_type -> naradplane.v1.ListEventsRequest
+	81, // 75: naradplane.v1.ClusterService.WatchEvents:input_type -> naradplane.v1.WatchEventsRequest
+	18, // 76: naradplane.v1.ClusterService.Decommission:input_type -> naradplane.v1.DecommissionRequest
+	21, // 77: naradplane.v1.ClusterService.CancelDecommission:input_type -> naradplane.v1.CancelDecommissionRequest
+	23, // 78: naradplane.v1.ClusterService.StartMove:input_type -> naradplane.v1.StartMoveRequest
+	25, // 79: naradplane.v1.ClusterService.CancelMove:input_type -> naradplane.v1.CancelMoveRequest
+	27, // 80: naradplane.v1.ClusterService.GetSettings:input_type -> naradplane.v1.GetSettingsRequest
+	29, // 81: naradplane.v1.ClusterService.UpdateSettings:input_type -> naradplane.v1.UpdateSettingsRequest
+	31, // 82: naradplane.v1.ClusterService.ListControllers:input_type -> naradplane.v1.ListControllersRequest
+	34, // 83: naradplane.v1.ClusterService.AddController:input_type -> naradplane.v1.AddControllerRequest
+	36, // 84: naradplane.v1.ClusterService.RemoveController:input_type -> naradplane.v1.RemoveControllerRequest
+	38, // 85: naradplane.v1.ClusterService.TransferLeadership:input_type -> naradplane.v1.TransferLeadershipRequest
+	42, // 86: naradplane.v1.ClusterService.PromoteController:input_type -> naradplane.v1.PromoteControllerRequest
+	44, // 87: naradplane.v1.ClusterService.SaveSnapshot:input_type -> naradplane.v1.SaveSnapshotRequest
+	46, // 88: naradplane.v1.ClusterService.ForgetMember:input_type -> naradplane.v1.ForgetMemberRequest
+	49, // 89: naradplane.v1.ClusterService.AdoptPartition:input_type -> naradplane.v1.AdoptPartitionRequest
+	51, // 90: naradplane.v1.ClusterService.RetryMove:input_type -> naradplane.v1.RetryMoveRequest
+	53, // 91: naradplane.v1.ClusterService.ForcePromoteMove:input_type -> naradplane.v1.ForcePromoteMoveRequest
+	55, // 92: naradplane.v1.ClusterService.SetMaintenance:input_type -> naradplane.v1.SetMaintenanceRequest
+	40, // 93: naradplane.v1.ClusterService.GetControllerState:input_type -> naradplane.v1.GetControllerStateRequest
+	6,  // 94: naradplane.v1.ClusterService.GetClusterStatus:output_type -> naradplane.v1.GetClusterStatusResponse
+	12, // 95: naradplane.v1.ClusterService.ListMembers:output_type -> naradplane.v1.ListMembersResponse
+	17, // 96: naradplane.v1.ClusterService.ListMoves:output_type -> naradplane.v1.ListMovesResponse
+	60, // 97: naradplane.v1.ClusterService.PlanMoves:output_type -> naradplane.v1.PlanMovesResponse
+	62, // 98: naradplane.v1.ClusterService.ExplainPartition:output_type -> naradplane.v1.ExplainPartitionResponse
+	82, // 99: naradplane.v1.ClusterService.ListEvents:output_type -> naradplane.v1.ListEventsResponse
+	83, // 100: naradplane.v1.ClusterService.WatchEvents:output_type -> naradplane.v1.WatchEventsResponse
+	20, // 101: naradplane.v1.ClusterService.Decommission:output_type -> naradplane.v1.DecommissionResponse
+	22, // 102: naradplane.v1.ClusterService.CancelDecommission:output_type -> naradplane.v1.CancelDecommissionResponse
+	24, // 103: naradplane.v1.ClusterService.StartMove:output_type -> naradplane.v1.StartMoveResponse
+	26, // 104: naradplane.v1.ClusterService.CancelMove:output_type -> naradplane.v1.CancelMoveResponse
+	28, // 105: naradplane.v1.ClusterService.GetSettings:output_type -> naradplane.v1.GetSettingsResponse
+	30, // 106: naradplane.v1.ClusterService.UpdateSettings:output_type -> naradplane.v1.UpdateSettingsResponse
+	33, // 107: naradplane.v1.ClusterService.ListControllers:output_type -> naradplane.v1.ListControllersResponse
+	35, // 108: naradplane.v1.ClusterService.AddController:output_type -> naradplane.v1.AddControllerResponse
+	37, // 109: naradplane.v1.ClusterService.RemoveController:output_type -> naradplane.v1.RemoveControllerResponse
+	39, // 110: naradplane.v1.ClusterService.TransferLeadership:output_type -> naradplane.v1.TransferLeadershipResponse
+	43, // 111: naradplane.v1.ClusterService.PromoteController:output_type -> naradplane.v1.PromoteControllerResponse
+	45, // 112: naradplane.v1.ClusterService.SaveSnapshot:output_type -> naradplane.v1.SaveSnapshotResponse
+	48, // 113: naradplane.v1.ClusterService.ForgetMember:output_type -> naradplane.v1.ForgetMemberResponse
+	50, // 114: naradplane.v1.ClusterService.AdoptPartition:output_type -> naradplane.v1.AdoptPartitionResponse
+	52, // 115: naradplane.v1.ClusterService.RetryMove:output_type -> naradplane.v1.RetryMoveResponse
+	54, // 116: naradplane.v1.ClusterService.ForcePromoteMove:output_type -> naradplane.v1.ForcePromoteMoveResponse
+	56, // 117: naradplane.v1.ClusterService.SetMaintenance:output_type -> naradplane.v1.SetMaintenanceResponse
+	41, // 118: naradplane.v1.ClusterService.GetControllerState:output_type -> naradplane.v1.GetControllerStateResponse
+	94, // [94:119] is the sub-list for method output_type
+	69, // [69:94] is the sub-list for method input_type
+	69, // [69:69] is the sub-list for extension type_name
+	69, // [69:69] is the sub-list for extension extendee
+	0,  // [0:69] is the sub-list for field type_name
 }
 
 func init() { file_naradplane_v1_cluster_service_proto_init() }

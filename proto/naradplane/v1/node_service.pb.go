@@ -891,7 +891,9 @@ type HeartbeatRequest struct {
 	// The configured controller addresses at which a controller of another cluster answers.
 	StrayControllers []string `protobuf:"bytes,211,rep,name=stray_controllers,json=strayControllers,proto3" json:"stray_controllers,omitempty"`
 	// Whether the host has rebooted during the node's maintenance. Absent if the agent cannot tell.
-	Rebooted      *bool `protobuf:"varint,212,opt,name=rebooted,proto3,oneof" json:"rebooted,omitempty"`
+	Rebooted *bool `protobuf:"varint,212,opt,name=rebooted,proto3,oneof" json:"rebooted,omitempty"`
+	// Up to 100 services whose addresses the host keeps.
+	KeptAddresses []*KeptAddress `protobuf:"bytes,240,rep,name=kept_addresses,json=keptAddresses,proto3" json:"kept_addresses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1253,6 +1255,13 @@ func (x *HeartbeatRequest) GetRebooted() bool {
 		return *x.Rebooted
 	}
 	return false
+}
+
+func (x *HeartbeatRequest) GetKeptAddresses() []*KeptAddress {
+	if x != nil {
+		return x.KeptAddresses
+	}
+	return nil
 }
 
 // CopyReport summarizes the copies that a node holds and does not serve.
@@ -4005,7 +4014,7 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"partitions\x18\x01 \x01(\rR\n" +
 	"partitions\x12\x18\n" +
 	"\arecords\x18\x02 \x01(\x04R\arecords\x128\n" +
-	"\amissing\x18\x03 \x03(\v2\x1e.naradplane.v1.PartitionOffsetR\amissing\"\xbf\x11\n" +
+	"\amissing\x18\x03 \x03(\v2\x1e.naradplane.v1.PartitionOffsetR\amissing\"\x83\x12\n" +
 	"\x10HeartbeatRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x121\n" +
@@ -4060,7 +4069,8 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"\x06copies\x18\xc8\x01 \x01(\v2\x19.naradplane.v1.CopyReportR\x06copies\x12\x19\n" +
 	"\aversion\x18\xd2\x01 \x01(\tR\aversion\x12,\n" +
 	"\x11stray_controllers\x18\xd3\x01 \x03(\tR\x10strayControllers\x12 \n" +
-	"\brebooted\x18\xd4\x01 \x01(\bH\x01R\brebooted\x88\x01\x01\x1a9\n" +
+	"\brebooted\x18\xd4\x01 \x01(\bH\x01R\brebooted\x88\x01\x01\x12B\n" +
+	"\x0ekept_addresses\x18\xf0\x01 \x03(\v2\x1a.naradplane.v1.KeptAddressR\rkeptAddresses\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x0f\n" +
@@ -4375,12 +4385,13 @@ var file_naradplane_v1_node_service_proto_goTypes = []any{
 	(*Disk)(nil),                      // 56: naradplane.v1.Disk
 	(*SetAsideCopy)(nil),              // 57: naradplane.v1.SetAsideCopy
 	(*durationpb.Duration)(nil),       // 58: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),     // 59: google.protobuf.Timestamp
-	(*Change)(nil),                    // 60: naradplane.v1.Change
-	(*Assignment)(nil),                // 61: naradplane.v1.Assignment
-	(*Outcome)(nil),                   // 62: naradplane.v1.Outcome
-	(*HomePath)(nil),                  // 63: naradplane.v1.HomePath
-	(*MoveStats)(nil),                 // 64: naradplane.v1.MoveStats
+	(*KeptAddress)(nil),               // 59: naradplane.v1.KeptAddress
+	(*timestamppb.Timestamp)(nil),     // 60: google.protobuf.Timestamp
+	(*Change)(nil),                    // 61: naradplane.v1.Change
+	(*Assignment)(nil),                // 62: naradplane.v1.Assignment
+	(*Outcome)(nil),                   // 63: naradplane.v1.Outcome
+	(*HomePath)(nil),                  // 64: naradplane.v1.HomePath
+	(*MoveStats)(nil),                 // 65: naradplane.v1.MoveStats
 }
 var file_naradplane_v1_node_service_proto_depIdxs = []int32{
 	50, // 0: naradplane.v1.RegisterNodeResponse.node:type_name -> naradplane.v1.Node
@@ -4411,76 +4422,77 @@ var file_naradplane_v1_node_service_proto_depIdxs = []int32{
 	57, // 25: naradplane.v1.HeartbeatRequest.rescued_copies:type_name -> naradplane.v1.SetAsideCopy
 	58, // 26: naradplane.v1.HeartbeatRequest.clock_skew:type_name -> google.protobuf.Duration
 	11, // 27: naradplane.v1.HeartbeatRequest.copies:type_name -> naradplane.v1.CopyReport
-	48, // 28: naradplane.v1.CopyReport.counts:type_name -> naradplane.v1.CopyReport.CountsEntry
-	57, // 29: naradplane.v1.CopyReport.named:type_name -> naradplane.v1.SetAsideCopy
-	18, // 30: naradplane.v1.CopyReport.failed_deletions:type_name -> naradplane.v1.HealthProblem
-	52, // 31: naradplane.v1.QueuedRecords.partition:type_name -> naradplane.v1.Partition
-	52, // 32: naradplane.v1.CopyDeletion.partition:type_name -> naradplane.v1.Partition
-	15, // 33: naradplane.v1.AuditReport.problems:type_name -> naradplane.v1.AuditProblem
-	52, // 34: naradplane.v1.AuditProblem.partition:type_name -> naradplane.v1.Partition
-	57, // 35: naradplane.v1.OrphanedData.copy:type_name -> naradplane.v1.SetAsideCopy
-	18, // 36: naradplane.v1.HealthReport.problems:type_name -> naradplane.v1.HealthProblem
-	49, // 37: naradplane.v1.HealthReport.unhealthy:type_name -> naradplane.v1.HealthReport.UnhealthyEntry
-	18, // 38: naradplane.v1.HealthReport.warnings:type_name -> naradplane.v1.HealthProblem
-	52, // 39: naradplane.v1.HealthProblem.partition:type_name -> naradplane.v1.Partition
-	58, // 40: naradplane.v1.HealthProblem.duration:type_name -> google.protobuf.Duration
-	52, // 41: naradplane.v1.PartitionProblem.partition:type_name -> naradplane.v1.Partition
-	58, // 42: naradplane.v1.HeartbeatResponse.lease_ttl:type_name -> google.protobuf.Duration
-	23, // 43: naradplane.v1.HeartbeatResponse.orders:type_name -> naradplane.v1.MoveOrder
-	59, // 44: naradplane.v1.HeartbeatResponse.time:type_name -> google.protobuf.Timestamp
-	52, // 45: naradplane.v1.MoveOrder.partition:type_name -> naradplane.v1.Partition
-	28, // 46: naradplane.v1.WatchNodeResponse.snapshot:type_name -> naradplane.v1.Snapshot
-	29, // 47: naradplane.v1.WatchNodeResponse.delta:type_name -> naradplane.v1.Delta
-	30, // 48: naradplane.v1.WatchNodeResponse.progress:type_name -> naradplane.v1.Progress
-	28, // 49: naradplane.v1.WatchRoutesResponse.snapshot:type_name -> naradplane.v1.Snapshot
-	29, // 50: naradplane.v1.WatchRoutesResponse.delta:type_name -> naradplane.v1.Delta
-	30, // 51: naradplane.v1.WatchRoutesResponse.progress:type_name -> naradplane.v1.Progress
-	60, // 52: naradplane.v1.Snapshot.changes:type_name -> naradplane.v1.Change
-	60, // 53: naradplane.v1.Delta.changes:type_name -> naradplane.v1.Change
-	61, // 54: naradplane.v1.GetAssignmentResponse.assignment:type_name -> naradplane.v1.Assignment
-	0,  // 55: naradplane.v1.GetAssignmentResponse.move_state:type_name -> naradplane.v1.MoveState
-	62, // 56: naradplane.v1.GetAssignmentResponse.outcome:type_name -> naradplane.v1.Outcome
-	50, // 57: naradplane.v1.GetAssignmentResponse.owner:type_name -> naradplane.v1.Node
-	33, // 58: naradplane.v1.GetAssignmentResponse.absence:type_name -> naradplane.v1.TopicAbsence
-	1,  // 59: naradplane.v1.TopicAbsence.fate:type_name -> naradplane.v1.TopicFate
-	59, // 60: naradplane.v1.TopicAbsence.created_at:type_name -> google.protobuf.Timestamp
-	63, // 61: naradplane.v1.GrantHandoffRequest.home_path:type_name -> naradplane.v1.HomePath
-	37, // 62: naradplane.v1.RevokeHandoffRequest.open_failure:type_name -> naradplane.v1.OpenFailure
-	64, // 63: naradplane.v1.OpenFailure.stats:type_name -> naradplane.v1.MoveStats
-	62, // 64: naradplane.v1.RevokeHandoffResponse.outcome:type_name -> naradplane.v1.Outcome
-	61, // 65: naradplane.v1.RevokeHandoffResponse.assignment:type_name -> naradplane.v1.Assignment
-	62, // 66: naradplane.v1.CompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
-	62, // 67: naradplane.v1.ForceCompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
-	64, // 68: naradplane.v1.ReportOpenedRequest.stats:type_name -> naradplane.v1.MoveStats
-	2,  // 69: naradplane.v1.NodeService.RegisterNode:input_type -> naradplane.v1.RegisterNodeRequest
-	10, // 70: naradplane.v1.NodeService.Heartbeat:input_type -> naradplane.v1.HeartbeatRequest
-	6,  // 71: naradplane.v1.NodeService.ClaimPartitions:input_type -> naradplane.v1.ClaimPartitionsRequest
-	24, // 72: naradplane.v1.NodeService.WatchNode:input_type -> naradplane.v1.WatchNodeRequest
-	26, // 73: naradplane.v1.NodeService.WatchRoutes:input_type -> naradplane.v1.WatchRoutesRequest
-	31, // 74: naradplane.v1.NodeService.GetAssignment:input_type -> naradplane.v1.GetAssignmentRequest
-	34, // 75: naradplane.v1.NodeService.GrantHandoff:input_type -> naradplane.v1.GrantHandoffRequest
-	36, // 76: naradplane.v1.NodeService.RevokeHandoff:input_type -> naradplane.v1.RevokeHandoffRequest
-	39, // 77: naradplane.v1.NodeService.CompleteMove:input_type -> naradplane.v1.CompleteMoveRequest
-	41, // 78: naradplane.v1.NodeService.ForceCompleteMove:input_type -> naradplane.v1.ForceCompleteMoveRequest
-	43, // 79: naradplane.v1.NodeService.ReportOpened:input_type -> naradplane.v1.ReportOpenedRequest
-	45, // 80: naradplane.v1.NodeService.ReportReclaimed:input_type -> naradplane.v1.ReportReclaimedRequest
-	3,  // 81: naradplane.v1.NodeService.RegisterNode:output_type -> naradplane.v1.RegisterNodeResponse
-	22, // 82: naradplane.v1.NodeService.Heartbeat:output_type -> naradplane.v1.HeartbeatResponse
-	7,  // 83: naradplane.v1.NodeService.ClaimPartitions:output_type -> naradplane.v1.ClaimPartitionsResponse
-	25, // 84: naradplane.v1.NodeService.WatchNode:output_type -> naradplane.v1.WatchNodeResponse
-	27, // 85: naradplane.v1.NodeService.WatchRoutes:output_type -> naradplane.v1.WatchRoutesResponse
-	32, // 86: naradplane.v1.NodeService.GetAssignment:output_type -> naradplane.v1.GetAssignmentResponse
-	35, // 87: naradplane.v1.NodeService.GrantHandoff:output_type -> naradplane.v1.GrantHandoffResponse
-	38, // 88: naradplane.v1.NodeService.RevokeHandoff:output_type -> naradplane.v1.RevokeHandoffResponse
-	40, // 89: naradplane.v1.NodeService.CompleteMove:output_type -> naradplane.v1.CompleteMoveResponse
-	42, // 90: naradplane.v1.NodeService.ForceCompleteMove:output_type -> naradplane.v1.ForceCompleteMoveResponse
-	44, // 91: naradplane.v1.NodeService.ReportOpened:output_type -> naradplane.v1.ReportOpenedResponse
-	46, // 92: naradplane.v1.NodeService.ReportReclaimed:output_type -> naradplane.v1.ReportReclaimedResponse
-	81, // [81:93] is the sub-list for method output_type
-	69, // [69:81] is the sub-list for method input_type
-	69, // [69:69] is the sub-list for extension type_name
-	69, // [69:69] is the sub-list for extension extendee
-	0,  // [0:69] is the sub-list for field type_name
+	59, // 28: naradplane.v1.HeartbeatRequest.kept_addresses:type_name -> naradplane.v1.KeptAddress
+	48, // 29: naradplane.v1.CopyReport.counts:type_name -> naradplane.v1.CopyReport.CountsEntry
+	57, // 30: naradplane.v1.CopyReport.named:type_name -> naradplane.v1.SetAsideCopy
+	18, // 31: naradplane.v1.CopyReport.failed_deletions:type_name -> naradplane.v1.HealthProblem
+	52, // 32: naradplane.v1.QueuedRecords.partition:type_name -> naradplane.v1.Partition
+	52, // 33: naradplane.v1.CopyDeletion.partition:type_name -> naradplane.v1.Partition
+	15, // 34: naradplane.v1.AuditReport.problems:type_name -> naradplane.v1.AuditProblem
+	52, // 35: naradplane.v1.AuditProblem.partition:type_name -> naradplane.v1.Partition
+	57, // 36: naradplane.v1.OrphanedData.copy:type_name -> naradplane.v1.SetAsideCopy
+	18, // 37: naradplane.v1.HealthReport.problems:type_name -> naradplane.v1.HealthProblem
+	49, // 38: naradplane.v1.HealthReport.unhealthy:type_name -> naradplane.v1.HealthReport.UnhealthyEntry
+	18, // 39: naradplane.v1.HealthReport.warnings:type_name -> naradplane.v1.HealthProblem
+	52, // 40: naradplane.v1.HealthProblem.partition:type_name -> naradplane.v1.Partition
+	58, // 41: naradplane.v1.HealthProblem.duration:type_name -> google.protobuf.Duration
+	52, // 42: naradplane.v1.PartitionProblem.partition:type_name -> naradplane.v1.Partition
+	58, // 43: naradplane.v1.HeartbeatResponse.lease_ttl:type_name -> google.protobuf.Duration
+	23, // 44: naradplane.v1.HeartbeatResponse.orders:type_name -> naradplane.v1.MoveOrder
+	60, // 45: naradplane.v1.HeartbeatResponse.time:type_name -> google.protobuf.Timestamp
+	52, // 46: naradplane.v1.MoveOrder.partition:type_name -> naradplane.v1.Partition
+	28, // 47: naradplane.v1.WatchNodeResponse.snapshot:type_name -> naradplane.v1.Snapshot
+	29, // 48: naradplane.v1.WatchNodeResponse.delta:type_name -> naradplane.v1.Delta
+	30, // 49: naradplane.v1.WatchNodeResponse.progress:type_name -> naradplane.v1.Progress
+	28, // 50: naradplane.v1.WatchRoutesResponse.snapshot:type_name -> naradplane.v1.Snapshot
+	29, // 51: naradplane.v1.WatchRoutesResponse.delta:type_name -> naradplane.v1.Delta
+	30, // 52: naradplane.v1.WatchRoutesResponse.progress:type_name -> naradplane.v1.Progress
+	61, // 53: naradplane.v1.Snapshot.changes:type_name -> naradplane.v1.Change
+	61, // 54: naradplane.v1.Delta.changes:type_name -> naradplane.v1.Change
+	62, // 55: naradplane.v1.GetAssignmentResponse.assignment:type_name -> naradplane.v1.Assignment
+	0,  // 56: naradplane.v1.GetAssignmentResponse.move_state:type_name -> naradplane.v1.MoveState
+	63, // 57: naradplane.v1.GetAssignmentResponse.outcome:type_name -> naradplane.v1.Outcome
+	50, // 58: naradplane.v1.GetAssignmentResponse.owner:type_name -> naradplane.v1.Node
+	33, // 59: naradplane.v1.GetAssignmentResponse.absence:type_name -> naradplane.v1.TopicAbsence
+	1,  // 60: naradplane.v1.TopicAbsence.fate:type_name -> naradplane.v1.TopicFate
+	60, // 61: naradplane.v1.TopicAbsence.created_at:type_name -> google.protobuf.Timestamp
+	64, // 62: naradplane.v1.GrantHandoffRequest.home_path:type_name -> naradplane.v1.HomePath
+	37, // 63: naradplane.v1.RevokeHandoffRequest.open_failure:type_name -> naradplane.v1.OpenFailure
+	65, // 64: naradplane.v1.OpenFailure.stats:type_name -> naradplane.v1.MoveStats
+	63, // 65: naradplane.v1.RevokeHandoffResponse.outcome:type_name -> naradplane.v1.Outcome
+	62, // 66: naradplane.v1.RevokeHandoffResponse.assignment:type_name -> naradplane.v1.Assignment
+	63, // 67: naradplane.v1.CompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
+	63, // 68: naradplane.v1.ForceCompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
+	65, // 69: naradplane.v1.ReportOpenedRequest.stats:type_name -> naradplane.v1.MoveStats
+	2,  // 70: naradplane.v1.NodeService.RegisterNode:input_type -> naradplane.v1.RegisterNodeRequest
+	10, // 71: naradplane.v1.NodeService.Heartbeat:input_type -> naradplane.v1.HeartbeatRequest
+	6,  // 72: naradplane.v1.NodeService.ClaimPartitions:input_type -> naradplane.v1.ClaimPartitionsRequest
+	24, // 73: naradplane.v1.NodeService.WatchNode:input_type -> naradplane.v1.WatchNodeRequest
+	26, // 74: naradplane.v1.NodeService.WatchRoutes:input_type -> naradplane.v1.WatchRoutesRequest
+	31, // 75: naradplane.v1.NodeService.GetAssignment:input_type -> naradplane.v1.GetAssignmentRequest
+	34, // 76: naradplane.v1.NodeService.GrantHandoff:input_type -> naradplane.v1.GrantHandoffRequest
+	36, // 77: naradplane.v1.NodeService.RevokeHandoff:input_type -> naradplane.v1.RevokeHandoffRequest
+	39, // 78: naradplane.v1.NodeService.CompleteMove:input_type -> naradplane.v1.CompleteMoveRequest
+	41, // 79: naradplane.v1.NodeService.ForceCompleteMove:input_type -> naradplane.v1.ForceCompleteMoveRequest
+	43, // 80: naradplane.v1.NodeService.ReportOpened:input_type -> naradplane.v1.ReportOpenedRequest
+	45, // 81: naradplane.v1.NodeService.ReportReclaimed:input_type -> naradplane.v1.ReportReclaimedRequest
+	3,  // 82: naradplane.v1.NodeService.RegisterNode:output_type -> naradplane.v1.RegisterNodeResponse
+	22, // 83: naradplane.v1.NodeService.Heartbeat:output_type -> naradplane.v1.HeartbeatResponse
+	7,  // 84: naradplane.v1.NodeService.ClaimPartitions:output_type -> naradplane.v1.ClaimPartitionsResponse
+	25, // 85: naradplane.v1.NodeService.WatchNode:output_type -> naradplane.v1.WatchNodeResponse
+	27, // 86: naradplane.v1.NodeService.WatchRoutes:output_type -> naradplane.v1.WatchRoutesResponse
+	32, // 87: naradplane.v1.NodeService.GetAssignment:output_type -> naradplane.v1.GetAssignmentResponse
+	35, // 88: naradplane.v1.NodeService.GrantHandoff:output_type -> naradplane.v1.GrantHandoffResponse
+	38, // 89: naradplane.v1.NodeService.RevokeHandoff:output_type -> naradplane.v1.RevokeHandoffResponse
+	40, // 90: naradplane.v1.NodeService.CompleteMove:output_type -> naradplane.v1.CompleteMoveResponse
+	42, // 91: naradplane.v1.NodeService.ForceCompleteMove:output_type -> naradplane.v1.ForceCompleteMoveResponse
+	44, // 92: naradplane.v1.NodeService.ReportOpened:output_type -> naradplane.v1.ReportOpenedResponse
+	46, // 93: naradplane.v1.NodeService.ReportReclaimed:output_type -> naradplane.v1.ReportReclaimedResponse
+	82, // [82:94] is the sub-list for method output_type
+	70, // [70:82] is the sub-list for method input_type
+	70, // [70:70] is the sub-list for extension type_name
+	70, // [70:70] is the sub-list for extension extendee
+	0,  // [0:70] is the sub-list for field type_name
 }
 
 func init() { file_naradplane_v1_node_service_proto_init() }

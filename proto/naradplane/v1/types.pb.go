@@ -3535,6 +3535,70 @@ func (x *Service) GetLastKnownAt() *timestamppb.Timestamp {
 	return nil
 }
 
+// KeptAddress is a proxy that "routes --keep-address" has installed on a host.
+type KeptAddress struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The topic is given by name only, because the proxy outlives a release.
+	Partition *Partition `protobuf:"bytes,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	// HOST:PORT. An empty host stands for all addresses.
+	Addresses []string `protobuf:"bytes,2,rep,name=addresses,proto3" json:"addresses,omitempty"`
+	// False until the service has left the host.
+	Forwarding    bool `protobuf:"varint,3,opt,name=forwarding,proto3" json:"forwarding,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeptAddress) Reset() {
+	*x = KeptAddress{}
+	mi := &file_naradplane_v1_types_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeptAddress) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeptAddress) ProtoMessage() {}
+
+func (x *KeptAddress) ProtoReflect() protoreflect.Message {
+	mi := &file_naradplane_v1_types_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeptAddress.ProtoReflect.Descriptor instead.
+func (*KeptAddress) Descriptor() ([]byte, []int) {
+	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *KeptAddress) GetPartition() *Partition {
+	if x != nil {
+		return x.Partition
+	}
+	return nil
+}
+
+func (x *KeptAddress) GetAddresses() []string {
+	if x != nil {
+		return x.Addresses
+	}
+	return nil
+}
+
+func (x *KeptAddress) GetForwarding() bool {
+	if x != nil {
+		return x.Forwarding
+	}
+	return false
+}
+
 // HostStep is something that an operator must do on a host.
 type HostStep struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -3552,7 +3616,7 @@ type HostStep struct {
 
 func (x *HostStep) Reset() {
 	*x = HostStep{}
-	mi := &file_naradplane_v1_types_proto_msgTypes[24]
+	mi := &file_naradplane_v1_types_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3564,7 +3628,7 @@ func (x *HostStep) String() string {
 func (*HostStep) ProtoMessage() {}
 
 func (x *HostStep) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_types_proto_msgTypes[24]
+	mi := &file_naradplane_v1_types_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3577,7 +3641,7 @@ func (x *HostStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostStep.ProtoReflect.Descriptor instead.
 func (*HostStep) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{24}
+	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *HostStep) GetNodeId() string {
@@ -3943,7 +4007,13 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\x03log\x18\x06 \x01(\tR\x03log\x12\x18\n" +
 	"\aproblem\x18\a \x01(\tR\aproblem\x12\x1c\n" +
 	"\tlisteners\x18\b \x03(\tR\tlisteners\x12>\n" +
-	"\rlast_known_at\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\vlastKnownAt\"m\n" +
+	"\rlast_known_at\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\vlastKnownAt\"\x83\x01\n" +
+	"\vKeptAddress\x126\n" +
+	"\tpartition\x18\x01 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x1c\n" +
+	"\taddresses\x18\x02 \x03(\tR\taddresses\x12\x1e\n" +
+	"\n" +
+	"forwarding\x18\x03 \x01(\bR\n" +
+	"forwarding\"m\n" +
 	"\bHostStep\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x18\n" +
@@ -4005,7 +4075,7 @@ func file_naradplane_v1_types_proto_rawDescGZIP() []byte {
 }
 
 var file_naradplane_v1_types_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_naradplane_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_naradplane_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_naradplane_v1_types_proto_goTypes = []any{
 	(NodeStatus)(0),               // 0: naradplane.v1.NodeStatus
 	(OutcomeKind)(0),              // 1: naradplane.v1.OutcomeKind
@@ -4038,63 +4108,64 @@ var file_naradplane_v1_types_proto_goTypes = []any{
 	(*Change)(nil),                // 28: naradplane.v1.Change
 	(*Restored)(nil),              // 29: naradplane.v1.Restored
 	(*Service)(nil),               // 30: naradplane.v1.Service
-	(*HostStep)(nil),              // 31: naradplane.v1.HostStep
-	nil,                           // 32: naradplane.v1.Node.LabelsEntry
-	nil,                           // 33: naradplane.v1.Node.AgentLabelsEntry
-	(*timestamppb.Timestamp)(nil), // 34: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 35: google.protobuf.Duration
+	(*KeptAddress)(nil),           // 31: naradplane.v1.KeptAddress
+	(*HostStep)(nil),              // 32: naradplane.v1.HostStep
+	nil,                           // 33: naradplane.v1.Node.LabelsEntry
+	nil,                           // 34: naradplane.v1.Node.AgentLabelsEntry
+	(*timestamppb.Timestamp)(nil), // 35: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 36: google.protobuf.Duration
 }
 var file_naradplane_v1_types_proto_depIdxs = []int32{
 	4,  // 0: naradplane.v1.PartitionHealth.state:type_name -> naradplane.v1.PartitionState
 	7,  // 1: naradplane.v1.SetAsideCopy.partition:type_name -> naradplane.v1.Partition
-	34, // 2: naradplane.v1.SetAsideCopy.since:type_name -> google.protobuf.Timestamp
+	35, // 2: naradplane.v1.SetAsideCopy.since:type_name -> google.protobuf.Timestamp
 	0,  // 3: naradplane.v1.Node.status:type_name -> naradplane.v1.NodeStatus
-	34, // 4: naradplane.v1.Node.dead_at:type_name -> google.protobuf.Timestamp
-	34, // 5: naradplane.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
+	35, // 4: naradplane.v1.Node.dead_at:type_name -> google.protobuf.Timestamp
+	35, // 5: naradplane.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
 	14, // 6: naradplane.v1.Node.dead_hwms:type_name -> naradplane.v1.PartitionOffset
-	34, // 7: naradplane.v1.Node.alive_since:type_name -> google.protobuf.Timestamp
+	35, // 7: naradplane.v1.Node.alive_since:type_name -> google.protobuf.Timestamp
 	12, // 8: naradplane.v1.Node.stores:type_name -> naradplane.v1.NodeStore
-	32, // 9: naradplane.v1.Node.labels:type_name -> naradplane.v1.Node.LabelsEntry
-	33, // 10: naradplane.v1.Node.agent_labels:type_name -> naradplane.v1.Node.AgentLabelsEntry
+	33, // 9: naradplane.v1.Node.labels:type_name -> naradplane.v1.Node.LabelsEntry
+	34, // 10: naradplane.v1.Node.agent_labels:type_name -> naradplane.v1.Node.AgentLabelsEntry
 	7,  // 11: naradplane.v1.Disk.partitions:type_name -> naradplane.v1.Partition
-	35, // 12: naradplane.v1.Disk.slow_sync:type_name -> google.protobuf.Duration
+	36, // 12: naradplane.v1.Disk.slow_sync:type_name -> google.protobuf.Duration
 	7,  // 13: naradplane.v1.PartitionOffset.partition:type_name -> naradplane.v1.Partition
-	35, // 14: naradplane.v1.Topic.retention:type_name -> google.protobuf.Duration
-	34, // 15: naradplane.v1.Topic.created_at:type_name -> google.protobuf.Timestamp
+	36, // 14: naradplane.v1.Topic.retention:type_name -> google.protobuf.Duration
+	35, // 15: naradplane.v1.Topic.created_at:type_name -> google.protobuf.Timestamp
 	16, // 16: naradplane.v1.Topic.adopted:type_name -> naradplane.v1.AdoptedDirectory
-	35, // 17: naradplane.v1.Topic.max_pause:type_name -> google.protobuf.Duration
+	36, // 17: naradplane.v1.Topic.max_pause:type_name -> google.protobuf.Duration
 	7,  // 18: naradplane.v1.Assignment.partition:type_name -> naradplane.v1.Partition
-	34, // 19: naradplane.v1.Assignment.move_started_at:type_name -> google.protobuf.Timestamp
-	34, // 20: naradplane.v1.Assignment.moved_at:type_name -> google.protobuf.Timestamp
+	35, // 19: naradplane.v1.Assignment.move_started_at:type_name -> google.protobuf.Timestamp
+	35, // 20: naradplane.v1.Assignment.moved_at:type_name -> google.protobuf.Timestamp
 	19, // 21: naradplane.v1.Assignment.failure:type_name -> naradplane.v1.MoveFailure
 	18, // 22: naradplane.v1.Assignment.home_path:type_name -> naradplane.v1.HomePath
 	7,  // 23: naradplane.v1.Outcome.partition:type_name -> naradplane.v1.Partition
 	1,  // 24: naradplane.v1.Outcome.kind:type_name -> naradplane.v1.OutcomeKind
-	35, // 25: naradplane.v1.MoveStats.duration:type_name -> google.protobuf.Duration
-	35, // 26: naradplane.v1.MoveStats.freeze:type_name -> google.protobuf.Duration
-	35, // 27: naradplane.v1.MoveStats.downtime:type_name -> google.protobuf.Duration
+	36, // 25: naradplane.v1.MoveStats.duration:type_name -> google.protobuf.Duration
+	36, // 26: naradplane.v1.MoveStats.freeze:type_name -> google.protobuf.Duration
+	36, // 27: naradplane.v1.MoveStats.downtime:type_name -> google.protobuf.Duration
 	7,  // 28: naradplane.v1.MoveRecord.partition:type_name -> naradplane.v1.Partition
 	1,  // 29: naradplane.v1.MoveRecord.kind:type_name -> naradplane.v1.OutcomeKind
-	34, // 30: naradplane.v1.MoveRecord.started_at:type_name -> google.protobuf.Timestamp
-	34, // 31: naradplane.v1.MoveRecord.ended_at:type_name -> google.protobuf.Timestamp
+	35, // 30: naradplane.v1.MoveRecord.started_at:type_name -> google.protobuf.Timestamp
+	35, // 31: naradplane.v1.MoveRecord.ended_at:type_name -> google.protobuf.Timestamp
 	21, // 32: naradplane.v1.MoveRecord.stats:type_name -> naradplane.v1.MoveStats
 	23, // 33: naradplane.v1.MoveRecord.audit:type_name -> naradplane.v1.MoveAudit
-	34, // 34: naradplane.v1.MoveRecord.down_since:type_name -> google.protobuf.Timestamp
+	35, // 34: naradplane.v1.MoveRecord.down_since:type_name -> google.protobuf.Timestamp
 	5,  // 35: naradplane.v1.MoveAudit.state:type_name -> naradplane.v1.AuditState
-	35, // 36: naradplane.v1.MoveForecast.pause:type_name -> google.protobuf.Duration
-	31, // 37: naradplane.v1.MoveForecast.steps:type_name -> naradplane.v1.HostStep
+	36, // 36: naradplane.v1.MoveForecast.pause:type_name -> google.protobuf.Duration
+	32, // 37: naradplane.v1.MoveForecast.steps:type_name -> naradplane.v1.HostStep
 	7,  // 38: naradplane.v1.MoveProgress.partition:type_name -> naradplane.v1.Partition
 	2,  // 39: naradplane.v1.MoveProgress.phase:type_name -> naradplane.v1.MovePhase
-	35, // 40: naradplane.v1.MoveProgress.frozen_for:type_name -> google.protobuf.Duration
-	35, // 41: naradplane.v1.MoveProgress.freeze_forecast:type_name -> google.protobuf.Duration
-	35, // 42: naradplane.v1.Settings.freeze_budget:type_name -> google.protobuf.Duration
-	35, // 43: naradplane.v1.Settings.handoff_ttl:type_name -> google.protobuf.Duration
-	35, // 44: naradplane.v1.Settings.reclaim_after:type_name -> google.protobuf.Duration
-	35, // 45: naradplane.v1.Settings.force_promote_after:type_name -> google.protobuf.Duration
-	35, // 46: naradplane.v1.Settings.rebalance_delay:type_name -> google.protobuf.Duration
-	35, // 47: naradplane.v1.Settings.move_cooldown:type_name -> google.protobuf.Duration
+	36, // 40: naradplane.v1.MoveProgress.frozen_for:type_name -> google.protobuf.Duration
+	36, // 41: naradplane.v1.MoveProgress.freeze_forecast:type_name -> google.protobuf.Duration
+	36, // 42: naradplane.v1.Settings.freeze_budget:type_name -> google.protobuf.Duration
+	36, // 43: naradplane.v1.Settings.handoff_ttl:type_name -> google.protobuf.Duration
+	36, // 44: naradplane.v1.Settings.reclaim_after:type_name -> google.protobuf.Duration
+	36, // 45: naradplane.v1.Settings.force_promote_after:type_name -> google.protobuf.Duration
+	36, // 46: naradplane.v1.Settings.rebalance_delay:type_name -> google.protobuf.Duration
+	36, // 47: naradplane.v1.Settings.move_cooldown:type_name -> google.protobuf.Duration
 	6,  // 48: naradplane.v1.Settings.balance_by:type_name -> naradplane.v1.BalanceBy
-	35, // 49: naradplane.v1.Settings.reclaim_adopted_after:type_name -> google.protobuf.Duration
+	36, // 49: naradplane.v1.Settings.reclaim_adopted_after:type_name -> google.protobuf.Duration
 	11, // 50: naradplane.v1.Change.node:type_name -> naradplane.v1.Node
 	15, // 51: naradplane.v1.Change.topic:type_name -> naradplane.v1.Topic
 	17, // 52: naradplane.v1.Change.assignment:type_name -> naradplane.v1.Assignment
@@ -4104,14 +4175,15 @@ var file_naradplane_v1_types_proto_depIdxs = []int32{
 	26, // 56: naradplane.v1.Change.settings:type_name -> naradplane.v1.Settings
 	27, // 57: naradplane.v1.Change.controller:type_name -> naradplane.v1.Controller
 	29, // 58: naradplane.v1.Change.restored:type_name -> naradplane.v1.Restored
-	34, // 59: naradplane.v1.Restored.at:type_name -> google.protobuf.Timestamp
+	35, // 59: naradplane.v1.Restored.at:type_name -> google.protobuf.Timestamp
 	7,  // 60: naradplane.v1.Service.partition:type_name -> naradplane.v1.Partition
-	34, // 61: naradplane.v1.Service.last_known_at:type_name -> google.protobuf.Timestamp
-	62, // [62:62] is the sub-list for method output_type
-	62, // [62:62] is the sub-list for method input_type
-	62, // [62:62] is the sub-list for extension type_name
-	62, // [62:62] is the sub-list for extension extendee
-	0,  // [0:62] is the sub-list for field type_name
+	35, // 61: naradplane.v1.Service.last_known_at:type_name -> google.protobuf.Timestamp
+	7,  // 62: naradplane.v1.KeptAddress.partition:type_name -> naradplane.v1.Partition
+	63, // [63:63] is the sub-list for method output_type
+	63, // [63:63] is the sub-list for method input_type
+	63, // [63:63] is the sub-list for extension type_name
+	63, // [63:63] is the sub-list for extension extendee
+	0,  // [0:63] is the sub-list for field type_name
 }
 
 func init() { file_naradplane_v1_types_proto_init() }
@@ -4140,7 +4212,7 @@ func file_naradplane_v1_types_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_naradplane_v1_types_proto_rawDesc), len(file_naradplane_v1_types_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   27,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

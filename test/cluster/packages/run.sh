@@ -3,7 +3,8 @@
 # and three-hosts.sh on node-1 of three. FROM=released starts those three on the latest release.
 #
 # STORY=NAME runs NAME.sh instead: databases on node-1, and the others on a workstation. STORY=hosts runs readme.sh and
-# docker.sh concurrently. It and the stories of units take the binary in place of the package.
+# docker.sh concurrently. STORY=keep-databases and keep-compose run keep-address.sh with MOVES moves. These and the
+# stories of units take the binary in place of the package.
 #
 # Needs root, mmdebstrap, systemd-nspawn, ip and ssh-keygen.
 set -euo pipefail
@@ -17,6 +18,7 @@ case ${STORY:-} in
 services | compose) image=debian12-podman engine=yes ;;
 units | units-kills) image=debian13-databases limit=7200 ;;
 hosts) image=debian13-docker engine=yes limit=1200 ;;
+keep-compose) image=debian13-docker engine=yes ;;
 *) image=debian12-databases ;;
 esac
 base=$("$here/image.sh" $image)
@@ -84,7 +86,7 @@ host() { # host NAME ADDRESSES [STORY]: boots a host and runs the script STORY o
   # The stories start the engine that they need.
   rm -f "$root"/etc/systemd/system/*.wants/{docker,containerd,podman,mariadb}*
   printf '127.0.0.1 localhost\n10.0.0.1 node-1\n10.0.0.2 node-2\n10.0.0.3 node-3\n' >"$root/etc/hosts"
-  case ${STORY:-}:$1 in setup-jump:*) ;; *:db-* | *:workstation | setup-restore:*) printf '10.0.0.11 db-1\n10.0.0.12 db-2\n' >>"$root/etc/hosts" ;; esac
+  case ${STORY:-}:$1 in setup-jump:*) ;; *:db-* | *:workstation | setup-restore:* | keep-*) printf '10.0.0.11 db-1\n10.0.0.12 db-2\n' >>"$root/etc/hosts" ;; esac
   if [ "${STORY:-}" = hosts ]; then
     printf '10.0.0.21 app-1\n10.0.0.22 app-2\n' >>"$root/etc/hosts"
     : >"$root/etc/resolv.conf"
@@ -111,6 +113,7 @@ host() { # host NAME ADDRESSES [STORY]: boots a host and runs the script STORY o
     esac
     install -m 755 "$here/$3" "$root/story.sh"
     cp "$here"/{setup-lib.sh,hosts-lib.sh,units-lib.sh,services_app.py,compose_app.py,compose-projects.sh} "$root/"
+    [ ! -e "$work/moves" ] || cp "$work/moves" "$root/"
     [ ! -e "$work/previous" ] || cp "$work/previous" "$root/srv/"
     cp "$here"/../../../docs/{installing,upgrading,operations,postgresql,redis,compose,containers,mariadb,sqlite}.md "$root/"
     cp "$here"/../../../{README,docs/routing,docs/runbooks/lost-ca-key}.md "$root/"
@@ -202,6 +205,14 @@ setup-restore)
   host db-2 10.0.0.12
   host node-3 10.0.0.3
   host workstation 10.0.0.9 "$STORY.sh"
+  ;;
+keep-*)
+  stories=workstation
+  echo "${MOVES:-2}" >"$work/moves"
+  host db-1 10.0.0.11
+  host db-2 10.0.0.12
+  host node-3 10.0.0.3
+  host workstation 10.0.0.9 keep-address.sh
   ;;
 setup-jump)
   stories=workstation

@@ -117,6 +117,7 @@ func (d *decommission) runDry(ctx context.Context) error {
 		return err
 	}
 	fmt.Fprint(d.stderr, d.controllerNotes(ctx))
+	d.warnKeptAddresses(ctx)
 	return dryRunError(m, strings.Join(d.ids, ", "), "decommissioned")
 }
 
@@ -175,6 +176,7 @@ func (d *decommission) run(ctx context.Context, in io.Reader) error {
 		}
 		d.printForecasts(m.GetMoves()...)
 		printBlockers(d.stderr, m)
+		d.warnKeptAddresses(ctx)
 		question := fmt.Sprintf("Drain and remove %s: %s, %s. Continue?", names, plural(len(m.GetMoves()), "move"),
 			estimateLine(m.GetEstimate()))
 		if err := confirm(in, d.stderr, question); err != nil {
@@ -187,6 +189,9 @@ func (d *decommission) run(ctx context.Context, in io.Reader) error {
 		}
 		d.printForecasts(m.GetMoves()...)
 		d.warnBlocked(m.GetMoves()...)
+		if m != nil {
+			d.warnKeptAddresses(ctx)
+		}
 	}
 	m, err := d.ask(ctx, false)
 	if err != nil {

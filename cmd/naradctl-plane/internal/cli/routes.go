@@ -23,6 +23,10 @@ It follows moves, during which new connections wait for up to --hold-timeout. Ea
 to the service's port of the same number if it has one, and otherwise to its lowest port.
 ADDRESS=PORT chooses the port.
 
+--keep-address, run with sudo on a service's host before a move, installs that proxy there as a
+systemd unit. Once another host serves, it takes the service's present TCP addresses, so clients
+need no change. The service then sees the old host's address, and cannot move back to it.
+
 --template renders the routes with a Go template (https://pkg.go.dev/text/template).
 Each element of .Partitions has these fields:
 
@@ -48,6 +52,7 @@ func (a *app) routesCommand() *cobra.Command {
 		watchdog           bool
 		addresses          []string
 		listen             router.Listen
+		keep               keepFlags
 	)
 	cmd := &cobra.Command{
 		Use: "routes [TOPIC...]", SuggestFor: []string{"route", "where"},
@@ -55,6 +60,7 @@ func (a *app) routesCommand() *cobra.Command {
 		Long:  routesLong,
 		Example: `  naradctl-plane routes tenants
   naradctl-plane routes shop --listen 127.0.0.1:5432
+  sudo naradctl-plane routes shop --keep-address
   naradctl-plane routes --follow -o json
   naradctl-plane routes tenants --follow --template tenants.tmpl --write /etc/nginx/tenants.conf --run 'nginx -s reload'
   naradctl-plane routes shop --follow --template pgbouncer.tmpl --write routes.ini --pgbouncer 'port=6432 user=pgbouncer'
@@ -66,6 +72,19 @@ func (a *app) routesCommand() *cobra.Command {
 			}
 			if watchdog && o.Proxy != nil {
 				return router.Watchdog(cmd.Context(), os.Stdin, o.Proxy, o.File.Path, a.stderr)
+			}
+			if err := keep.check(cmd); err != nil {
+				return withCode(codeUsage, err)
+			}
+			if keep.install || keep.node != "" {
+				k, err := a.keptAddressOf(topics)
+				if err != nil {
+					return err
+				}
+				if keep.install {
+					return k.run(cmd, keep, topics)
+				}
+				listen.Index, listen.Keep = k.index, k.options(keep.node)
 			}
 			if listen.Listeners, err = parseListeners(addresses); err != nil {
 				return withCode(codeUsage, err)
@@ -90,6 +109,7 @@ func (a *app) routesCommand() *cobra.Command {
 		},
 	}
 	a.clientFlags(cmd)
+	keep.register(cmd)
 	flags := cmd.Flags()
 	flags.BoolVarP(&o.Follow, "follow", "f", false, "follow changes until interrupted")
 	flags.StringSliceVar(&addresses, "listen", nil,
@@ -138,17 +158,8 @@ func checkRouterOptions(o router.Options) error {
 func (a *app) routes(ctx context.Context, o router.Options) (err error) {
 	ctx, stop := a.watching(ctx, o.Follow)
 	defer stop()
-	if o.Listen != nil {
-		p, err := a.routedService(ctx, o.Topics)
-		if err != nil {
-			return err
-		}
-		o.Topics, o.Listen.Index = []string{p.GetTopic()}, p.GetIndex()
-	}
-	for _, t := range o.Topics { // a mistyped name would produce an empty file
-		if _, err := a.partitionsOf(ctx, t); err != nil {
-			return err
-		}
+	if err := a.resolveRoutes(ctx, &o); err != nil {
+		return err
 	}
 	if o.Client, err = a.connect(); err != nil {
 		return err
@@ -165,6 +176,26 @@ func (a *app) routes(ctx context.Context, o router.Options) (err error) {
 		return withCode(codeUsage, err)
 	}
 	return a.explain(err)
+}
+
+// resolveRoutes checks that the routed topics exist, because a mistyped name would produce an empty file. A kept
+// address must work without its topic and the controllers.
+func (a *app) resolveRoutes(ctx context.Context, o *router.Options) error {
+	switch {
+	case o.Listen != nil && o.Listen.Keep != nil:
+		o.Topics = []string{o.Listen.Keep.Topic}
+	case o.Listen != nil:
+		p, err := a.routedService(ctx, o.Topics)
+		o.Topics, o.Listen.Index = []string{p.GetTopic()}, p.GetIndex()
+		return err
+	default:
+		for _, t := range o.Topics {
+			if _, err := a.partitionsOf(ctx, t); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 func (a *app) printRoutes(ctx context.Context, o router.Options) error {

@@ -11,6 +11,8 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
+var errOneService = errors.New("a proxy forwards to one service: name one TOPIC or TOPIC/INDEX")
+
 // parseListeners parses the values of --listen.
 func parseListeners(addresses []string) (listeners []router.Listener, _ error) {
 	for _, text := range addresses {
@@ -26,7 +28,7 @@ func parseListeners(addresses []string) (listeners []router.Listener, _ error) {
 // routedService resolves the only argument, TOPIC or TOPIC/INDEX, to a partition of a store.
 func (a *app) routedService(ctx context.Context, args []string) (*planev1.Partition, error) {
 	if len(args) != 1 {
-		return nil, withCode(codeUsage, errors.New("a proxy forwards to one service: name one TOPIC or TOPIC/INDEX"))
+		return nil, withCode(codeUsage, errOneService)
 	}
 	name, suffix, indexed := strings.Cut(args[0], "/")
 	m, err := call(ctx, a, clients.DescribeTopic, &planev1.DescribeTopicRequest{Name: name})

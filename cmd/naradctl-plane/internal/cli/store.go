@@ -322,7 +322,7 @@ To stop the services instead, use "topic delete".`,
 				a.timeout = openWait // right after a move, a Redis may still have to write a snapshot
 			}
 			req := &planev1.ReleaseDirectoryRequest{Topic: args[0]}
-			return suggestLocal(withBlockers(show(cmd.Context(), a, clients.ReleaseDirectory,
+			err := suggestLocal(withBlockers(show(cmd.Context(), a, clients.ReleaseDirectory,
 				req, func(w io.Writer, m *planev1.ReleaseDirectoryResponse) {
 					for i, d := range m.GetDirectories() {
 						fmt.Fprintf(w, "%s is released: %s on %s\n",
@@ -336,6 +336,11 @@ To stop the services instead, use "topic delete".`,
 					fmt.Fprintln(a.stderr,
 						"note: routers no longer serve this topic; point proxies directly at its services")
 				})))
+			if err == nil {
+				a.warnKept(cmd.Context(), "and goes on forwarding to its last host until it is removed",
+					func(_, topic string) bool { return topic == args[0] })
+			}
+			return err
 		},
 	}
 	a.clientFlags(cmd)

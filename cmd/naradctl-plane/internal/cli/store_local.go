@@ -80,6 +80,14 @@ func callLocal[Q, R any](
 	ctx context.Context, l *localAgent, method func(nodev1connect.LocalServiceClient, context.Context, Q) (R, error),
 	req Q,
 ) (R, error) {
+	return callSocket(ctx, l, nodev1connect.NewLocalServiceClient, method, req)
+}
+
+// callSocket is callLocal for any service on that socket.
+func callSocket[C, Q, R any](
+	ctx context.Context, l *localAgent, newClient func(*connect.Client) C, method func(C, context.Context, Q) (R, error),
+	req Q,
+) (R, error) {
 	dir := cmp.Or(l.dataDir, os.Getenv("NARADPLANE_AGENT_DATA_DIR"), packagedAgentDir)
 	transport := &http.Transport{
 		DisableKeepAlives: true,
@@ -88,7 +96,7 @@ func callLocal[Q, R any](
 	ctx, cancel := context.WithTimeout(ctx, openWait)
 	defer cancel()
 	agent := connect.NewClient(connecthttp.NewTransport(&http.Client{Transport: transport}, "http://localhost"))
-	res, err := method(nodev1connect.NewLocalServiceClient(agent), ctx, req)
+	res, err := method(newClient(agent), ctx, req)
 	switch {
 	case errors.Is(err, fs.ErrPermission):
 		return res, fmt.Errorf("you may not open %s: run the command with sudo", dir)

@@ -73,6 +73,8 @@ type Listen struct {
 	Index          uint32
 	Listeners      []Listener
 	MaxConnections int
+	// Keep may be nil.
+	Keep *Keep
 }
 
 // forwarder runs the built-in proxy for a Router.
@@ -83,6 +85,7 @@ type forwarder struct {
 	proxy *forward.Proxy
 	// backends holds the last known backend of each listener.
 	backends []string
+	clients  *forward.Clients
 }
 
 func newForwarder(l Listen, wait time.Duration, log io.Writer) *forwarder {
@@ -104,8 +107,8 @@ func (f *forwarder) open() (err error) {
 	for _, l := range f.Listeners {
 		addresses = append(addresses, l.Address)
 	}
-	f.proxy, err = forward.Listen(addresses, forward.Limits{Connections: f.MaxConnections, Wait: f.wait},
-		func(format string, args ...any) { logf(f.log, format, args...) })
+	limits := forward.Limits{Connections: f.MaxConnections, Wait: f.wait, Clients: f.clients}
+	f.proxy, err = forward.Listen(addresses, limits, func(format string, args ...any) { logf(f.log, format, args...) })
 	return err
 }
 
@@ -126,15 +129,25 @@ func (f *forwarder) find(r *Router) *service {
 	return nil
 }
 
-// follow points the proxy at a service, which may be nil. A hold ends after the wait, because the watch may have been
-// cut off during a move that has since been canceled.
+// follow points the proxy at a service, which may be nil.
 func (f *forwarder) follow(s *service, now time.Time) {
 	f.backends = nil
 	if s != nil && s.route.Port != 0 {
-		for i := range f.Listeners {
-			f.backends = append(f.backends, f.Listeners[i].backend(s.route, strings.Fields(s.addresses)))
-		}
+		f.backends = f.backendsOf(s)
 	}
+	f.route(s, now)
+}
+
+func (f *forwarder) backendsOf(s *service) (backends []string) {
+	for i := range f.Listeners {
+		backends = append(backends, f.Listeners[i].backend(s.route, strings.Fields(s.addresses)))
+	}
+	return backends
+}
+
+// route passes the backends to the proxy, unless s is moving. A hold ends after the wait, because the watch may have
+// been cut off during a move that has since been canceled.
+func (f *forwarder) route(s *service, now time.Time) {
 	if s != nil && s.downWithin(f.wait, now) {
 		f.proxy.Route(nil)
 		return
@@ -144,7 +157,7 @@ func (f *forwarder) follow(s *service, now time.Time) {
 
 // notes describes where connections go.
 func (f *forwarder) notes(s *service) (notes []string) {
-	if s == nil {
+	if s == nil && f.Keep == nil {
 		return []string{"the partition no longer exists, so new connections fail"}
 	}
 	for i, backend := range f.backends {

@@ -91,6 +91,11 @@ type Router struct {
 	watchdog watchdog
 	// forwarder is nil unless Listen is set.
 	forwarder *forwarder
+	// keeper is nil unless Listen.Keep is set. following means that the watch has delivered the routes, and watchErr is
+	// why it has since ended.
+	keeper    *keeper
+	following bool
+	watchErr  error
 
 	polls   map[string]*poll // the latest, by agent address
 	answers chan *poll
@@ -113,7 +118,9 @@ func Run(ctx context.Context, o Options) (err error) {
 		o.File.usesEndpoints = true
 		r.forwarder = newForwarder(*o.Listen, o.HoldTimeout, o.File.Log)
 		defer r.forwarder.close()
-		if err := r.forwarder.open(); err != nil {
+		if o.Listen.Keep != nil {
+			r.keeper = newKeeper(*o.Listen.Keep, r.forwarder)
+		} else if err := r.forwarder.open(); err != nil {
 			return fmt.Errorf("--listen: %w: choose a free address of this host", err)
 		}
 	}
@@ -152,12 +159,25 @@ func (r *Router) loop(ctx context.Context) error {
 	defer cancel()
 	changed, failed := make(chan struct{}, 1), make(chan error, 1)
 	r.calls.Go(func() { failed <- r.watch(ctx, changed) })
-	var tick <-chan time.Time
+	var tick, rewatch <-chan time.Time
+	var stopped <-chan struct{} // otherwise the watch reports the end of ctx
+	if r.keeper != nil {
+		tick, stopped = time.After(routesPatience), ctx.Done()
+	}
 	for {
 		select {
 		case err := <-failed:
-			return err
+			if r.keeper == nil || ctx.Err() != nil {
+				return err
+			}
+			// A kept address outlives its host's membership, and must work after a reboot without the controllers.
+			r.watchErr, rewatch = fmt.Errorf("follow the routes: %w", err), time.After(retryInterval)
+		case <-rewatch:
+			r.calls.Go(func() { failed <- r.watch(ctx, changed) })
+		case <-stopped:
+			return ctx.Err()
 		case <-changed:
+			r.following, r.watchErr = true, nil
 			r.place()
 		case p := <-r.answers:
 			if !p.apply(time.Now()) {
@@ -169,7 +189,11 @@ func (r *Router) loop(ctx context.Context) error {
 			return err
 		}
 		if r.File.usesEndpoints || r.fileError != nil {
-			tick = time.After(r.startPolls(ctx))
+			next := r.startPolls(ctx)
+			if r.keeper != nil && r.keeper.unbound() {
+				next = min(next, bindInterval)
+			}
+			tick = time.After(next)
 		}
 	}
 }
@@ -235,6 +259,10 @@ func (r *Router) routes() []Route {
 // step brings the file and the proxy up to date. Its error is fatal.
 func (r *Router) step(ctx context.Context) (done bool, err error) {
 	routes, first := r.routes(), !r.ready
+	if r.keeper != nil {
+		r.report(r.keeper.follow(ctx, r.forwarder.find(r), r.following, r.watchErr))
+		return false, nil
+	}
 	if r.forwarder != nil {
 		r.forwarder.follow(r.forwarder.find(r), time.Now())
 		r.report(nil)
@@ -378,7 +406,7 @@ func (r *Router) report(err error) {
 			notes[note] = true
 		}
 	}
-	holds := r.pauser != nil || r.forwarder != nil
+	holds := r.pauser != nil || r.forwarder != nil && r.forwarder.proxy != nil
 	for _, s := range r.services {
 		note := fmt.Sprintf("served by %s at %s", s.route.Node, s.route.Endpoint())
 		switch {

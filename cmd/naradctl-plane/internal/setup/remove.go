@@ -37,6 +37,9 @@ func Remove(ctx context.Context, o Options, confirm func(question string) error)
 	if err != nil {
 		return cluster.Errorf(cluster.ReasonBlocked, "%v\nnothing was changed", err)
 	}
+	if err := r.warnKeptAddresses(ctx); err != nil {
+		return err
+	}
 	question := "Remove naradctl-plane from " + strings.Join(o.Hosts, ", ") + "?"
 	if extent == plan.RemoveCluster {
 		question += " This ends the cluster, and deletes its grants, settings and history."

@@ -30,12 +30,14 @@ const (
 	warnInterval = 10 * time.Second
 )
 
-// Limits bound a Proxy's connections.
+// Limits bound and count a Proxy's connections.
 type Limits struct {
 	// Connections counts both forwarded and waiting connections. Further ones are reset.
 	Connections int
 	// Wait is how long a new connection waits for a backend before it is reset.
 	Wait time.Duration
+	// Clients, if set, counts the connections that are within the limit.
+	Clients *Clients
 }
 
 // Proxy forwards the connections of its listeners, each to its own backend. It is safe for concurrent use.
@@ -214,6 +216,9 @@ func reset(conn *net.TCPConn) {
 }
 
 func (p *Proxy) serve(client *net.TCPConn, listener int) {
+	if peer, ok := client.RemoteAddr().(*net.TCPAddr); ok {
+		defer p.limits.Clients.connected(addrPort(peer).Addr())()
+	}
 	l, err := p.connect(listener)
 	if err != nil {
 		if p.life.Err() == nil {

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"os"
 	"strings"
 	"sync"
@@ -234,5 +235,18 @@ func TestCloseEndsConnectionsAndFreesTheAddresses(t *testing.T) {
 		if _, err := io.ReadAll(conn); !errors.Is(err, syscall.ECONNRESET) {
 			t.Errorf("got %v, want a reset", err)
 		}
+	}
+}
+
+func TestClientsAreCountedAndBounded(t *testing.T) {
+	var c Clients
+	address := func(i int) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, byte(i >> 8), byte(i)}) }
+	c.connected(address(0))()
+	c.connected(address(0))
+	for i := range maxClients + 10 {
+		c.connected(address(i + 1))()
+	}
+	if list := c.List(); len(list) != maxClients || list[0].Open != 1 || list[0].Total != 2 || list[1].Open != 0 {
+		t.Errorf("%d clients, beginning with %+v", len(list), list[:2])
 	}
 }

@@ -1,0 +1,122 @@
+package router
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/cmd/naradctl-plane/internal/router/forward"
+	"github.com/naradctl/naradctl-plane/internal/host/kept"
+	"github.com/naradctl/naradctl-plane/internal/host/textfile"
+)
+
+const (
+	// bindInterval is how often a keeper tries to take addresses that the old server still holds.
+	bindInterval = 20 * time.Millisecond
+	// publishInterval is how often it publishes the counts of its clients.
+	publishInterval = time.Second
+	// routesPatience is how long it waits for the routes at startup, before it uses its saved backends.
+	routesPatience = 2 * time.Second
+)
+
+// Keep makes the built-in proxy keep the addresses that a service has on the proxy's own host.
+type Keep struct {
+	// Node is that host's node, and Topic the service's topic.
+	Node, Topic string
+	// RunDir and StateDir each hold a directory with the proxy's kept.Name.
+	RunDir, StateDir string
+	// Hosted reports whether the local agent has the service. It is asked only while the routes do not tell.
+	Hosted func(context.Context) bool
+}
+
+// keeper opens and closes a forwarder, so that it has the addresses only while the service is on another host.
+type keeper struct {
+	Keep
+	*forwarder
+	// saved is the content of the file that holds the backends across a reboot.
+	saved       []string
+	status      kept.Status
+	publishedAt time.Time
+}
+
+func newKeeper(k Keep, f *forwarder) *keeper {
+	f.clients = &forward.Clients{}
+	out := &keeper{Keep: k, forwarder: f}
+	out.status = kept.Status{Node: k.Node, Topic: k.Topic, Index: f.Index, Since: time.Now()}
+	for _, l := range f.Listeners {
+		out.status.Addresses = append(out.status.Addresses, l.Address)
+	}
+	text, _ := textfile.Read(out.savedPath()) // without it, the proxy waits for the routes
+	if out.saved = strings.Fields(string(text)); len(out.saved) == len(f.Listeners) {
+		f.backends = out.saved
+	}
+	return out
+}
+
+func (k *keeper) savedPath() string {
+	return filepath.Join(k.StateDir, kept.Name(k.Topic, k.Index), "backends")
+}
+
+// unbound reports whether the addresses should be taken, and are not.
+func (k *keeper) unbound() bool { return k.backends != nil && k.proxy == nil }
+
+// follow applies what is known of the service, which is nil without the routes and after a release. The last backends
+// then stay, because the clients have no other address. watchErr says why the routes are not being followed.
+func (k *keeper) follow(ctx context.Context, s *service, following bool, watchErr error) error {
+	now := time.Now()
+	switch {
+	case s == nil || s.assignment.GetUnconfirmed():
+		if s = nil; k.backends != nil && k.Hosted(ctx) {
+			k.backends = nil
+		}
+	case s.owner.Node == k.Node || s.assignment.GetTarget() == k.Node:
+		k.backends = nil // the service needs its addresses here, as in a rollback
+	case s.route.Port != 0 && s.route.Node != k.Node:
+		k.backends = k.backendsOf(s)
+	}
+	var bindErr error
+	if k.backends == nil {
+		k.close()
+	} else if k.proxy == nil {
+		bindErr = k.open()
+	}
+	if k.proxy != nil {
+		k.route(s, now)
+	}
+	problem := cmp.Or(bindErr, watchErr)
+	return errors.Join(problem, k.save(), k.publish(following, problem, now))
+}
+
+func (k *keeper) save() error {
+	if slices.Equal(k.saved, k.backends) {
+		return nil
+	}
+	if _, err := replace(k.savedPath(), []byte(strings.Join(k.backends, "\n"))); err != nil {
+		return fmt.Errorf("save the backends: %w", err)
+	}
+	k.saved = k.backends
+	return nil
+}
+
+func (k *keeper) publish(following bool, problem error, now time.Time) error {
+	s := k.status
+	s.Backends, s.Following, s.Problem = k.backends, following, ""
+	if problem != nil {
+		s.Problem = problem.Error()
+	}
+	if now.Sub(k.publishedAt) < publishInterval && slices.Equal(s.Backends, k.status.Backends) &&
+		s.Following == k.status.Following {
+		return nil
+	}
+	s.Clients = k.clients.List()
+	k.status, k.publishedAt = s, now
+	if err := s.Publish(k.RunDir); err != nil {
+		return fmt.Errorf("publish the status: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,27 @@
+package setup
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
+	"github.com/naradctl/naradctl-plane/internal/host/kept"
+)
+
+// warnKeptAddresses names the proxies of "routes --keep-address", which need the program that a removal deletes.
+func (r *run) warnKeptAddresses(ctx context.Context) error {
+	for _, h := range r.hosts {
+		units, err := h.run(ctx, contactTimeout,
+			sh(`find /etc/systemd/system -maxdepth 1 -name %s -printf '%%f\n'`, kept.UnitPattern), nil)
+		if err != nil {
+			return fmt.Errorf("%s: list the kept addresses: %w", h.SSH, err)
+		}
+		for unit := range strings.FieldsSeq(units) {
+			fmt.Fprintf(r.Out, "warning: %s keeps a service's old addresses with %s, which cannot start again after "+
+				"the removal: first point its clients at the service, and remove it with %s\n", h.SSH, unit,
+				cmdline.Routes.With("TOPIC", "--keep-address", "--remove"))
+		}
+	}
+	return nil
+}

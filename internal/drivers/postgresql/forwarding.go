@@ -1,0 +1,155 @@
+package postgresql
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgproto3"
+
+	"github.com/naradctl/naradctl-plane/driver"
+)
+
+const (
+	// passwordProbeTimeout bounds one connection that tests whether the server asks for a password.
+	passwordProbeTimeout = 5 * time.Second
+	maxPasswordProbes    = 8
+)
+
+// remoteRule is a rule of pg_hba.conf that can match other hosts.
+type remoteRule struct {
+	Line int
+	// Address is a network, a host name or a keyword.
+	Address, Method string
+	// Database and User are the first of their lists.
+	Database, User string
+}
+
+// remoteRulesQuery treats the networks that hold all addresses as "all", and leaves out loopback.
+const remoteRulesQuery = `
+	with rules as (select *, case when netmask is not null then address::inet end as ip from pg_hba_file_rules
+		where type <> 'local' and address is distinct from 'localhost')
+	select line_number,
+		case when netmask in ('0.0.0.0', '::') then 'all' else concat_ws('/', address, netmask) end,
+		auth_method, database[1], user_name[1]
+	from rules
+	where ip is null or not (ip <<= '127.0.0.0/8' and netmask like '255.%' or ip = '::1' and netmask like 'ffff:%')
+	order by line_number`
+
+// ForwardingObstacles implements contract.Extras. Forwarded clients all come from this host's address, so the rules
+// must not tell clients apart by theirs. Whether they admit this host is left to the server.
+func (d *Driver) ForwardingObstacles(ctx context.Context, p driver.Partition, address string) ([]string, error) {
+	s, err := d.connect(ctx, p)
+	if err != nil {
+		return nil, err
+	}
+	defer s.disconnect()
+	rows, _ := s.conn.Query(ctx, remoteRulesQuery) // CollectRows returns the error
+	rules, err := pgx.CollectRows(rows, pgx.RowToStructByPos[remoteRule])
+	if err != nil {
+		return nil, err
+	}
+	if obstacles := ruleObstacles(rules); obstacles != nil {
+		return obstacles, nil
+	}
+	for _, r := range rules[:min(len(rules), maxPasswordProbes)] {
+		if asked, err := asksForPassword(ctx, address, r.startup()); asked || err != nil {
+			return nil, err
+		}
+	}
+	host, _, _ := net.SplitHostPort(address)
+	return []string{fmt.Sprintf("make pg_hba.conf ask %s for a password: give all remote rules one address range "+
+		"that includes it, with the method scram-sha-256, and reload", host)}, nil
+}
+
+// ruleObstacles lists the rules that would admit or refuse other clients than before, once all come from one address.
+func ruleObstacles(rules []remoteRule) (obstacles []string) {
+	var addresses []string
+	for _, r := range rules {
+		switch {
+		case r.Method == "trust" || r.Method == "ident" || r.Method == "reject":
+			obstacles = append(obstacles, fmt.Sprintf("remove line %d of pg_hba.conf or give it a password method, "+
+				"because %s depends on the client's address", r.Line, r.Method))
+		case r.Address == "samehost":
+			obstacles = append(obstacles, fmt.Sprintf("replace samehost in line %d of pg_hba.conf, because it will "+
+				"mean the new host", r.Line))
+		}
+		if !slices.Contains(addresses, r.Address) {
+			addresses = append(addresses, r.Address)
+		}
+	}
+	if len(addresses) > 1 {
+		obstacles = append(obstacles, fmt.Sprintf("give all remote rules of pg_hba.conf one address range that "+
+			"includes this host, because it could no longer tell %s apart", some(addresses)))
+	}
+	return obstacles
+}
+
+// startup returns the parameters of a connection that the rule is meant for. The keywords all and sameuser also match
+// a name that is spelled like them.
+func (r remoteRule) startup() map[string]string {
+	user := strings.TrimPrefix(r.User, "+") // a role is a member of itself
+	switch r.Database {
+	case "replication":
+		return map[string]string{"user": user, "replication": "true"}
+	case "sameuser", "samerole", "samegroup":
+		return map[string]string{"user": user, "database": user}
+	}
+	return map[string]string{"user": user, "database": r.Database}
+}
+
+// asksForPassword reports whether the server requests a password, with or without TLS. It sends none, so the server
+// logs no failed login.
+func asksForPassword(ctx context.Context, address string, parameters map[string]string) (bool, error) {
+	for _, withTLS := range []bool{true, false} {
+		reply, err := firstReply(ctx, address, parameters, withTLS)
+		if err != nil {
+			return false, fmt.Errorf("connect to %s: %w", address, err)
+		}
+		switch reply.(type) {
+		case *pgproto3.AuthenticationSASL, *pgproto3.AuthenticationMD5Password,
+			*pgproto3.AuthenticationCleartextPassword:
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
+// firstReply returns the server's answer to a startup message, or nil if it has no TLS.
+func firstReply(
+	ctx context.Context, address string, parameters map[string]string, withTLS bool,
+) (pgproto3.BackendMessage, error) {
+	ctx, cancel := context.WithTimeout(ctx, passwordProbeTimeout)
+	defer cancel()
+	socket, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+	if err != nil {
+		return nil, err
+	}
+	defer socket.Close()
+	defer context.AfterFunc(ctx, func() { _ = socket.Close() })()
+	frontend := pgproto3.NewFrontend(socket, socket)
+	if withTLS {
+		frontend.Send(&pgproto3.SSLRequest{})
+		if err := frontend.Flush(); err != nil {
+			return nil, err
+		}
+		var answer [1]byte
+		if _, err := io.ReadFull(socket, answer[:]); err != nil || answer[0] != 'S' {
+			return nil, err
+		}
+		secured := tls.Client(socket, &tls.Config{InsecureSkipVerify: true}) // no secret is sent
+		defer secured.Close()
+		frontend = pgproto3.NewFrontend(secured, secured)
+	}
+	frontend.Send(&pgproto3.StartupMessage{ProtocolVersion: pgproto3.ProtocolVersion30, Parameters: parameters})
+	if err := frontend.Flush(); err != nil {
+		return nil, err
+	}
+	return frontend.Receive()
+}

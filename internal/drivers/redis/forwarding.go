@@ -1,0 +1,31 @@
+package redis
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/naradctl/naradctl-plane/driver"
+)
+
+// ForwardingObstacles implements contract.Extras. Redis has no rules by address, but without a password a firewall or
+// protected mode is its only guard, and forwarding would bypass the first and be stopped by the second.
+func (d *Driver) ForwardingObstacles(ctx context.Context, p driver.Partition, _ string) ([]string, error) {
+	s, err := d.connect(ctx, p)
+	if err != nil {
+		return nil, err
+	}
+	defer s.disconnect()
+	users, err := s.client.users(ctx)
+	if err != nil || !slices.ContainsFunc(users, admitsAnybody) {
+		return nil, err
+	}
+	return []string{"make it ask for a password: give the store a password_file on each host, and set that password " +
+		"with CONFIG SET requirepass"}, nil
+}
+
+// admitsAnybody reports whether a line of ACL LIST lets new connections in without a login.
+func admitsAnybody(line string) bool {
+	words := strings.Fields(line)
+	return strings.HasPrefix(line, "user default ") && slices.Contains(words, "on") && slices.Contains(words, "nopass")
+}

@@ -1,0 +1,94 @@
+// Package kept describes the proxies that keep the addresses of services on their former host: their names, and the
+// status that each publishes for the agent and the CLI.
+//
+// It neither installs nor runs them. A status exists only while its unit runs, because systemd removes the directory.
+package kept
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/netip"
+	"path/filepath"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/host/atomicfile"
+	"github.com/naradctl/naradctl-plane/internal/host/textfile"
+)
+
+const (
+	// prefix starts the name of each proxy's unit and directories.
+	prefix     = "naradctl-plane-keep-"
+	statusFile = "status.json"
+	// UnitPattern matches the units of all proxies.
+	UnitPattern = prefix + "*.service"
+	// RunDir and StateDir are where systemd creates a unit's RuntimeDirectory and StateDirectory.
+	RunDir   = "/run"
+	StateDir = "/var/lib"
+
+	maxStatusBytes = 1 << 20
+)
+
+// Name returns the name of a partition's proxy, which is also that of its unit and its directories.
+func Name(topic string, index uint32) string { return fmt.Sprintf("%s%s-%d", prefix, topic, index) }
+
+// Status is what a running proxy publishes.
+type Status struct {
+	Node  string `json:"node"`
+	Topic string `json:"topic"`
+	Index uint32 `json:"index"`
+	// Addresses are the kept ones. Backends says where each leads, and is empty until the service has left the host.
+	Addresses []string `json:"addresses"`
+	Backends  []string `json:"backends"`
+	// Following means that the proxy has received the routes since it started.
+	Following bool `json:"following"`
+	// Problem says why it cannot listen, or cannot follow the service.
+	Problem string `json:"problem,omitempty"`
+	// Clients lists those that have connected since Since.
+	Since   time.Time `json:"since"`
+	Clients []Client  `json:"clients"`
+}
+
+// Client counts the connections from one address.
+type Client struct {
+	Address netip.Addr `json:"address"`
+	Open    int        `json:"open"`
+	Total   uint64     `json:"total"`
+	// Last is when its latest connection began or ended.
+	Last time.Time `json:"last"`
+}
+
+// Publish replaces the status in the proxy's directory below runDir.
+func (s Status) Publish(runDir string) error {
+	text, err := json.Marshal(s)
+	if err != nil {
+		return err
+	}
+	return atomicfile.Replace(filepath.Join(runDir, Name(s.Topic, s.Index), statusFile), text, 0o644)
+}
+
+// Read returns the status of a partition's proxy. The error is fs.ErrNotExist if none runs.
+func Read(runDir, topic string, index uint32) (Status, error) {
+	return read(filepath.Join(runDir, Name(topic, index), statusFile))
+}
+
+func read(path string) (s Status, err error) {
+	text, err := textfile.ReadBytes(path, maxStatusBytes)
+	if err != nil {
+		return s, err
+	}
+	if err := json.Unmarshal(text, &s); err != nil {
+		return Status{}, fmt.Errorf("read %s: %w", path, err)
+	}
+	return s, nil
+}
+
+// List returns the readable statuses of a node's proxies.
+func List(runDir, node string) (all []Status) {
+	paths, _ := filepath.Glob(filepath.Join(runDir, prefix+"*", statusFile)) // the pattern is valid
+	for _, path := range paths {
+		if s, err := read(path); err == nil && s.Node == node {
+			all = append(all, s)
+		}
+	}
+	return all
+}
