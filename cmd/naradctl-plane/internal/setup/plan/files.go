@@ -116,7 +116,7 @@ func (p *planner) configFiles(h *target) (files []Content, err error) {
 		agent.Restarts = []Daemon{Agent} // a running agent discovers changed controllers itself
 	}
 	if len(p.Stores) > 0 || len(stores) > 0 && !edited {
-		files = append(files, Content{StoresFile, p.Units["stores.conf"], []Daemon{Agent}})
+		files = append(files, Content{StoresFile, p.Units["stores.conf"] + composePaths(stores), []Daemon{Agent}})
 	}
 	return append(files, agent), nil
 }
