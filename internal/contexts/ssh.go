@@ -29,7 +29,7 @@ func (c Context) CheckSSH() (err error) {
 }
 
 // sshCommand matches ssh, its host and the remote program.
-var sshCommand = regexp.MustCompile(`(^|[\s(])ssh ([\w:][\w.:-]*) (['"]?)([\w-]+)`)
+var sshCommand = regexp.MustCompile(`(^|[\s("])ssh ([\w:][\w.:-]*) (['"]?)([\w-]+)`)
 
 // needsRoot lists the programs that the controllers' remedies run without sudo.
 var needsRoot = []string{"systemctl", "journalctl", "kill", "umount", "du"}

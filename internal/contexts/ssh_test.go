@@ -11,6 +11,7 @@ func TestWithLogins(t *testing.T) {
 		"ssh 10.0.0.1 systemctl stop x; ssh 10.0.0.2 kill 1": "ssh ops@a sudo systemctl stop x; ssh b kill 1",
 		"x\n  run: ssh 10.0.0.1 'sudo mkdir x'":              "x\n  run: ssh ops@a 'sudo mkdir x'",
 		`ssh 10.0.0.1 "du -x '/a b'"`:                        `ssh ops@a "sudo du -x '/a b'"`,
+		`with "ssh 10.0.0.1 sudo x | ssh 10.0.0.2 y"`:        `with "ssh ops@a sudo x | ssh b y"`,
 		"ssh 10.0.0.12 systemctl stop x":                     "ssh 10.0.0.12 systemctl stop x",
 	} {
 		if got := c.WithLogins(text); got != want {
