@@ -295,7 +295,7 @@ func TestTheDowntimeIncludesTheFinalManifestsJourney(t *testing.T) {
 		next.ServeHTTP(w, req)
 	}))
 	// The margin is for a destination that notices the first byte late.
-	if stats := r.p.record(r.move()).Stats; stats.Freeze < journey/2 {
+	if stats := r.p.record(r.move()).Stats; stats.Freeze < journey/2 || stats.Duration < stats.Downtime {
 		t.Errorf("%+v", stats)
 	}
 }

@@ -69,6 +69,7 @@ func (c *stepper) succeeded() {
 	case Opening:
 		if !s.Forced && s.FrozenAt > 0 {
 			s.Stats.Downtime = s.FrozenFor + c.in.Now - s.FrozenAt
+			s.Stats.Duration += s.Stats.Downtime - s.Stats.Freeze // the time since the flip
 		}
 		c.enter(Reporting)
 	default: // Reporting, Dropping

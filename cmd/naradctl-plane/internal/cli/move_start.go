@@ -289,6 +289,10 @@ func (w *moveWaiter) ended(
 		if service != nil {
 			fmt.Fprintf(out, "%s is served by %s\n", w.name, record.GetDestination())
 			printService(out, service)
+			if n := record.GetStats().GetAttempts(); n > 1 {
+				fmt.Fprintf(out, "note: the downtime is that of the last of %d attempts, and earlier ones may have "+
+					"added to it\n", n)
+			}
 		}
 		// Scripts read the result from the last line.
 		fmt.Fprintf(out, "moved %s from %s to %s%s\n",
