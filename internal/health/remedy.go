@@ -19,6 +19,8 @@ const (
 	Recreate Action = "recreate"
 	// Kill ends a hung service. The argument lists its process IDs, separated by spaces.
 	Kill Action = "kill"
+	// StopUser stops a process or container that was started on a kept copy.
+	StopUser Action = "stop_user"
 	// Unmount removes a mount that stops a deletion. The argument is its path.
 	Unmount Action = "unmount"
 	// FreeInodes deletes files on a disk that has too many. The argument is a directory on it.

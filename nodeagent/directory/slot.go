@@ -97,6 +97,7 @@ type slot struct {
 	freezing  atomic.Int32  // calls of Freeze in progress
 	replaced  atomic.Uint64 // from the latest offer, which precedes every attempt of a warm move
 	listeners atomic.Pointer[listeners]
+	keptUser  atomic.Pointer[error] // see checkKept
 	heldFiles atomic.Pointer[heldFiles]
 	footprint atomic.Pointer[footprint] // of the latest manifest
 	// hot holds the files that the latest estimate sampled.

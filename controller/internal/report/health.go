@@ -292,8 +292,12 @@ func stopOutage(c *snapshot.Cluster, n cluster.Node, id cluster.PartitionID, p *
 	if _, exists := c.Topics[id.Topic]; exists {
 		o.partition, name = c.Name(id), c.Name(id)
 	}
-	o.text = fmt.Sprintf("node %s may still accept writes to an obsolete copy of %s: it reports %s; "+
-		"fix the store's stop command, or stop the service on that host; the agent retries", n.ID, name, describe(p))
+	remedy := "fix the store's stop command, or stop the service on that host; the agent retries"
+	if remedyOf(p).Action == health.StopUser {
+		remedy = "stop it on that host, and remove what starts it; anything that it has written is only in that copy"
+	}
+	o.text = fmt.Sprintf("node %s may still accept writes to an obsolete copy of %s: it reports %s; %s",
+		n.ID, name, describe(p), remedy)
 	return o
 }
 

@@ -60,3 +60,9 @@ func (Process) Companions() []Process { return nil }
 
 // CanWriteThroughMount is not supported here.
 func (Process) CanWriteThroughMount(string) bool { return false }
+
+// Users finds none on this platform.
+func Users([]string) map[string]Process { return nil }
+
+// ContainerID returns "" on this platform.
+func (Process) ContainerID() string { return "" }

@@ -1,0 +1,66 @@
+package openfiles
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+)
+
+// Users returns, by directory, one process that writes to a file in it, listens while it works in it, or is a container
+// that mounts a part of it. An idle shell, a reader and the caller do not count. It reads only /proc, so its cost is
+// independent of the number of files, and it misses a process that the caller may not inspect.
+func Users(dirs []string) map[string]Process {
+	users, byRealPath := map[string]Process{}, map[string]string{}
+	for _, dir := range dirs {
+		if real, err := filepath.EvalSymlinks(dir); err == nil {
+			byRealPath[real] = dir
+		}
+	}
+	enclosing := func(link string) string {
+		path, _ := os.Readlink(link) // the process may have exited
+		for ; filepath.IsAbs(path) && path != "/"; path = filepath.Dir(path) {
+			if dir, ok := byRealPath[path]; ok {
+				return dir
+			}
+		}
+		return ""
+	}
+	entries, _ := os.ReadDir("/proc") // without it no process is visible
+	for _, e := range entries {
+		pid, err := strconv.Atoi(e.Name())
+		if err != nil || pid == os.Getpid() {
+			continue
+		}
+		process := filepath.Join("/proc", e.Name())
+		if dir := enclosing(process + "/cwd"); dir != "" && users[dir].PID == 0 && listens(process) {
+			users[dir] = describeProcess(pid)
+		}
+		fds, _ := os.ReadDir(process + "/fd") // a process that is gone or hidden shows nothing
+		for _, fd := range fds {
+			if dir := enclosing(process + "/fd/" + fd.Name()); dir != "" && users[dir].PID == 0 {
+				if writes, _ := forWriting(process + "/fdinfo/" + fd.Name()); writes { // it may have been closed
+					users[dir] = describeProcess(pid)
+				}
+			}
+		}
+	}
+	for _, dir := range byRealPath {
+		if writers, readers := Sharers(dir); len(writers)+len(readers) > 0 {
+			users[dir] = append(writers, readers...)[0]
+		}
+	}
+	return users
+}
+
+// containerID matches the ID by which Docker and Podman name a container's cgroup.
+var containerID = regexp.MustCompile(`[/-]([0-9a-f]{12})[0-9a-f]{52}\b`)
+
+// ContainerID returns the short ID of the process's container, or "" if it is unknown.
+func (p Process) ContainerID() string {
+	groups, _ := os.ReadFile(filepath.Join("/proc", strconv.Itoa(p.PID), "cgroup")) // the process may have exited
+	if all := containerID.FindAllSubmatch(groups, -1); len(all) > 0 && p.InContainer() {
+		return string(all[len(all)-1][1])
+	}
+	return ""
+}
