@@ -314,6 +314,9 @@ func unmovableEntries(dir string, use driver.Files, anyLink bool) ([]string, err
 		}
 		_, err := reader.Describe(path, info)
 		if isPermanent(err) {
+			if info.Mode&fs.ModeDevice != 0 {
+				err = fmt.Errorf("%w; %q removes it", err, hostcmd.Root("rm", filepath.Join(dir, path)))
+			}
 			out = append(out, validText(err))
 			if len(out) == maxBlockers {
 				return fs.SkipAll
