@@ -105,7 +105,7 @@ func (s *Store) alreadyRunning(ctx context.Context, sl *slot, r record) (bool, e
 		search = openfiles.QuickServers // clients are waiting, and the copy has been fenced since it arrived
 	}
 	for end := time.Now().Add(s.opts.EndTime); ; {
-		users, err := s.opts.find(r.Adopted, search)
+		users, err := s.opts.findWhole(r.Adopted, search)
 		if err != nil || len(users) == 0 {
 			return false, err
 		}

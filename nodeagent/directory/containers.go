@@ -1,7 +1,11 @@
 package directory
 
 import (
+	"time"
+
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
+	"github.com/naradctl/naradctl-plane/internal/drivers/contract"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
 
@@ -13,7 +17,63 @@ func (o *Options) locates() bool { return o.extras().Containers != nil }
 
 // servers returns the processes that serve dir.
 func (o *Options) servers(dir string) ([]openfiles.Process, error) {
-	return o.find(dir, openfiles.Servers)
+	return o.findWhole(dir, openfiles.Servers)
+}
+
+// findWhole is find, except that a service which has only partly returned after an outage counts as not running.
+func (o *Options) findWhole(dir string, search func(string) ([]openfiles.Process, error)) ([]openfiles.Process, error) {
+	if !o.locates() {
+		return search(dir)
+	}
+	running, err := o.extras().Containers.Locate(dir)
+	if running.Incomplete {
+		return nil, err
+	}
+	return running.Processes, err
+}
+
+// located returns what the driver knows about the containers in dir, or the zero value.
+func (o *Options) located(dir string) (running contract.Running) {
+	if o.locates() {
+		running, _ = o.extras().Containers.Locate(dir) // the start reports an engine that does not answer
+	}
+	return running
+}
+
+// checkTakenDown returns an error while a partition's containers are left to a user who may be replacing them. The
+// caller holds sl.structure.
+func (v *supervisor) checkTakenDown(sl *slot, r record) error {
+	running := v.opts.located(sl.files(r).data)
+	wasLeftAlone := sl.service.leftAlone
+	if sl.service.leftAlone = time.Now().Before(running.LeftAloneUntil); sl.service.leftAlone {
+		return blocked("the containers of %s were stopped or taken down, and are started again at %s; to keep them "+
+			"stopped, put their node into maintenance (%s)", r.Name,
+			running.LeftAloneUntil.Local().Format(time.TimeOnly), cmdline.MaintenanceStart.With("THIS-NODE"))
+	}
+	if wasLeftAlone && len(running.Processes) > 0 {
+		sl.service.exits = 0 // the user has started them again
+	}
+	return nil
+}
+
+// noLongerLeftAlone reports once that a postponed restart is due or needless, so that it need not wait for the agent's
+// backoff. The caller holds sl.structure.
+func (v *supervisor) noLongerLeftAlone(sl *slot) bool {
+	r, _ := sl.active()
+	return sl.service.leftAlone && r != nil && v.checkTakenDown(sl, *r) == nil
+}
+
+// checkRecreatable returns an error if a restart would not reproduce the containers that run now.
+func (s *Store) checkRecreatable(sl *slot, r record) error {
+	if !s.opts.locates() {
+		return nil
+	}
+	ctx, cancel := s.driverContext()
+	defer cancel()
+	if err := s.opts.extras().Containers.CheckRestart(ctx, sl.files(r).data); err != nil {
+		return blocked("%s cannot be restarted: %s", r.Name, validText(err))
+	}
+	return nil
 }
 
 // users returns the processes that may hold data of dir.

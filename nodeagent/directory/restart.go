@@ -116,7 +116,7 @@ func (s *Store) checkRestartable(sl *slot) (record, error) {
 		why = "it is stopped during the maintenance of its node, and starts when that ends (" +
 			cmdline.MaintenanceStop.With("NODE").String() + ")"
 	default:
-		return *r, nil
+		return *r, s.checkRecreatable(sl, *r)
 	}
 	return record{}, blocked("%s cannot be restarted: %s", r.Name, why)
 }

@@ -143,6 +143,9 @@ func Open(opts Options) (*Store, error) {
 		opts.Maintenance = func() bool { return false }
 	}
 	opts.abilities = contract.Resolve(opts.Driver)
+	if opts.locates() {
+		opts.extras().Containers.SetMaintenance(opts.Maintenance)
+	}
 	s := &Store{opts: opts, log: opts.Log, root: rootDir(opts.Dir)}
 	s.slots.root = s.root
 	s.supervisor = supervisor{opts: &s.opts, log: s.log}

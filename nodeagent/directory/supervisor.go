@@ -51,6 +51,8 @@ type service struct {
 	// keptDown means that the service was down for maintenance when it was frozen, or, if it keeps its unit, at any
 	// time since it last ran.
 	keptDown bool
+	// leftAlone means that checkTakenDown has postponed the restart.
+	leftAlone bool
 	// exits counts consecutive unexpected exits soon after a start. The service is not restarted before due.
 	exits int
 	due   time.Time
@@ -193,6 +195,9 @@ func (v *supervisor) serviceExited(sl *slot, r record, until time.Time) bool {
 		}
 		return false
 	}
+	if v.opts.located(dir).Converting {
+		return false
+	}
 	l, log := &sl.service, v.log.With(zap.String("partition", r.Name), zap.String("directory", dir))
 	busy, held := v.opts.unitActivity(r.Adopted)
 	if busy {
@@ -237,6 +242,9 @@ func (v *supervisor) checkRestart(sl *slot, r record) error {
 	if v.opts.Maintenance() {
 		return cluster.Errorf(cluster.ReasonBlocked, "the service of %s exited during the maintenance of its node, "+
 			"and restarts when that ends (%s)", r.Name, cmdline.MaintenanceStop.With("THIS-NODE"))
+	}
+	if err := v.checkTakenDown(sl, r); err != nil {
+		return err
 	}
 	if time.Now().Before(sl.service.due) {
 		return cluster.Errorf(cluster.ReasonBlocked, "the service of %s exited %d times in a row and restarts at "+

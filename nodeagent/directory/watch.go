@@ -44,6 +44,7 @@ func (s *Store) Look() {
 		known := sl.view.ended
 		s.checkFiles(sl)
 		ended := s.supervisor.hasEnded(sl, until)
+		back := s.supervisor.noLongerLeftAlone(sl) || back
 		s.trackFiles(sl)
 		s.tendUnit(sl)
 		s.expireReplication(sl)

@@ -169,7 +169,8 @@ var allowed = map[string][]string{
 	// Built-in drivers.
 	"internal/drivers/compose": {"driver", "internal/backoff", "internal/cluster", "internal/drivers/compose/engine",
 		"internal/drivers/contract", "internal/host/atomicfile", "internal/host/fstree", "internal/host/hostcmd",
-		"internal/host/openfiles", "internal/host/subprocess", "internal/listen"},
+		"internal/host/interfaces", "internal/host/openfiles", "internal/host/subprocess", "internal/host/users",
+		"internal/listen"},
 	"internal/drivers/compose/engine": {},
 
 	"internal/drivers/contract": {"driver", "internal/cluster", "internal/host/hostcmd", "internal/host/openfiles",

@@ -137,7 +137,10 @@ func TestContainerThatDiffersFromTheFilesBlocks(t *testing.T) {
 		c := runningContainer("a", volumeAt("old", "/v"))
 		c.Config.Env, c.Config.Cmd = []string{"PRICE=$5"}, []string{"serve"}
 		s := &survey{project: emptyProject(t, c), config: configOf(t, "", "services: {a: {"+declared+"}}")}
-		s.checkContainers(time.Now())
+		var own engine.Image
+		own.Config.Cmd = c.Config.Cmd
+		s.images = map[string]engine.Image{c.Image: own, s.config.image("a"): own}
+		s.checkContainers()
 		got := strings.Join(s.plan.Blockers, "; ")
 		if !strings.Contains(got, want) || want == "" && got != "" || strings.Contains(got, "secret") {
 			t.Errorf("%s: got %q, want %q", declared, got, want)

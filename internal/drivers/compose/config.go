@@ -26,9 +26,17 @@ type config struct {
 	Volumes, Networks map[string]resource
 	Secrets, Configs  map[string]resource
 
-	// dir and options make further Compose commands read the same files.
-	dir     string
-	options []string
+	source
+	// text is Compose's output, and unset has the variables that it has warned about.
+	text  []byte
+	unset []string
+}
+
+// source makes further Compose commands read the same files in the same way.
+type source struct {
+	dir          string
+	in           invocation
+	options, env []string
 }
 
 type service struct {
@@ -44,13 +52,25 @@ type service struct {
 	Volumes             []serviceMount
 	Tmpfs               []string
 	Ports               []servicePort
-	Networks            map[string]any
+	Networks            map[string]serviceNetwork
 	NetworkMode         string `json:"network_mode"`
 	// Devices are strings in older versions of Compose, and objects in newer ones.
-	Devices          []any
-	Secrets, Configs []struct{ Source string }
-	PreStop          []any `json:"pre_stop"`
+	Devices           []any
+	Secrets, Configs  []fileUse
+	PreStop           []any    `json:"pre_stop"`
+	VolumesFrom       []string `json:"volumes_from"`
+	UseAPISocket      bool     `json:"use_api_socket"`
+	Models            any
+	Runtime, Pid, Ipc string
+	Logging           struct{ Driver string }
 }
+
+type serviceNetwork struct {
+	IPv4 string `json:"ipv4_address"`
+	IPv6 string `json:"ipv6_address"`
+}
+
+type fileUse struct{ Source, Target string }
 
 type dependency struct {
 	Condition string
@@ -70,7 +90,10 @@ type serviceMount struct {
 	// Type is "bind", "volume" or another kind that stores nothing. The Source of an anonymous volume is empty.
 	Type, Source, Target string
 	ReadOnly             bool `json:"read_only"`
-	Volume               struct{ Subpath string }
+	Volume               struct {
+		Subpath string
+		NoCopy  bool
+	}
 }
 
 type servicePort struct {
@@ -85,10 +108,24 @@ type resource struct {
 	Name, File, Driver string
 	External           bool
 	DriverOpts         map[string]string `json:"driver_opts"`
+
+	// A secret or a config without a file has its Content, or takes it from the variable Environment.
+	Content, Environment string
+
+	Internal, Attachable bool
+	EnableIPv6           bool `json:"enable_ipv6"`
+	IPAM                 struct {
+		Driver string
+		Config []struct {
+			Subnet  string
+			IPRange string `json:"ip_range"`
+			Gateway string
+		}
+	}
 }
 
 func parseConfig(text []byte) (*config, error) {
-	var c config
+	c := config{text: text}
 	// The output is a Compose file itself, so dollar signs are doubled.
 	if err := json.Unmarshal(bytes.ReplaceAll(text, []byte("$$"), []byte("$")), &c); err != nil {
 		return nil, fmt.Errorf("read the output of compose config: %w", err)
@@ -130,6 +167,8 @@ func (c *config) selection(recorded map[string]serviceState) []string {
 	return slices.Sorted(maps.Keys(selected))
 }
 
+const snapDocker = "/snap/bin/docker"
+
 // findProgram returns the command line of Compose. Version 1 cannot print JSON.
 func (d *Driver) findProgram(ctx context.Context) ([]string, error) {
 	if found := d.program.Load(); found != nil {
@@ -139,34 +178,44 @@ func (d *Driver) findProgram(ctx context.Context) ([]string, error) {
 		{"docker", "compose"}, {"docker-compose"},
 		{"/usr/local/lib/docker/cli-plugins/docker-compose"}, {"/usr/libexec/docker/cli-plugins/docker-compose"},
 	} {
-		version, err := d.execute(ctx, "/", append(program, "version", "--short"))
+		version, _, err := d.execute(ctx, source{dir: "/"}, nil, append(program, "version", "--short"))
 		if err == nil && !bytes.HasPrefix(version, []byte("1.")) {
 			d.program.Store(&program)
 			return program, nil
 		}
 	}
+	if _, err := os.Lstat(snapDocker); err == nil {
+		return nil, errors.Join(errors.New("Docker is installed as a snap, whose programs cannot run in the agent's "+
+			"sandbox: install Docker and Compose from the packages of Docker or of the distribution"), ctx.Err())
+	}
 	return nil, errors.Join(errors.New(`neither "docker compose" nor "docker-compose" is Compose 2 or later: `+
 		"install it for all users"), ctx.Err())
 }
 
-// execute runs a program in dir and returns its standard output. The caller's environment is left out, because its
-// variables would be substituted in the project's files.
-func (d *Driver) execute(ctx context.Context, dir string, args []string) ([]byte, error) {
+// execute runs a program for a project. The caller's environment is left out, because its variables would be
+// substituted in the project's files.
+func (d *Driver) execute(
+	ctx context.Context, from source, input []byte, args []string,
+) (output []byte, unset []string, _ error) {
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
-	cmd.Dir, cmd.WaitDelay = dir, time.Second
-	cmd.Env = []string{
-		"PATH=" + os.Getenv("PATH"), "HOME=" + os.Getenv("HOME"), "PWD=" + dir,
+	cmd.Dir, cmd.WaitDelay = from.dir, time.Second
+	cmd.Env = append([]string{
+		"PATH=" + os.Getenv("PATH"), "HOME=" + from.in.home(), "PWD=" + from.dir,
 		"DOCKER_HOST=unix://" + d.engine.Socket(),
-	}
+		// The client would otherwise run the plugins in another user's home directory.
+		"DOCKER_CONFIG=" + filepath.Join(invocation{}.home(), ".docker"),
+	}, from.env...)
 	var stdout, stderr bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &stdout, &stderr
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(input), &stdout, &stderr
 	if err := subprocess.Run(cmd); err != nil {
 		if ctx.Err() != nil {
-			return nil, ctx.Err()
+			return nil, nil, ctx.Err()
 		}
-		return nil, fmt.Errorf("%w: %s", err, cluster.Excerpt(lastLines(stderr.String(), 3)))
+		// The name of an unset variable may be a part of a password.
+		text := strings.ReplaceAll(unsetWarning.ReplaceAllString(stderr.String(), "\x00"), "\x00\n", "")
+		return nil, nil, fmt.Errorf("%w: %s", err, cluster.Excerpt(lastLines(text, 3)))
 	}
-	return stdout.Bytes(), nil
+	return stdout.Bytes(), unsetVariables(stderr.String()), nil
 }
 
 func lastLines(text string, n int) string {
@@ -180,11 +229,29 @@ func (d *Driver) compose(ctx context.Context, c *config, args ...string) ([]byte
 	if err != nil {
 		return nil, err
 	}
-	out, err := d.execute(ctx, c.dir, slices.Concat(program, c.options, args))
+	out, _, err := d.execute(ctx, c.source, nil, slices.Concat(program, c.options, args))
 	if err != nil {
 		return nil, fmt.Errorf("compose %s: %w", args[0], err)
 	}
 	return out, nil
+}
+
+// render has Compose resolve files. input is the one that is named "-".
+func (d *Driver) render(ctx context.Context, from source, input []byte) (*config, error) {
+	program, err := d.findProgram(ctx)
+	if err != nil {
+		return nil, err
+	}
+	args := slices.Concat(program, from.options, []string{"config", "--format", "json"})
+	text, unset, err := d.execute(ctx, from, input, args)
+	if err != nil {
+		return nil, fmt.Errorf("compose config: %w", err)
+	}
+	c, err := parseConfig(text)
+	if err == nil {
+		c.source, c.unset = from, unset
+	}
+	return c, err
 }
 
 // files returns the project's Compose files. The generated override counts even if the latest "compose up" skipped it.
@@ -212,12 +279,18 @@ func (in invocation) files(dir string) (paths []string) {
 }
 
 func (in invocation) options(dir string) []string {
+	options := in.environmentOptions(dir)
+	for _, path := range in.files(dir) {
+		options = append(options, "--file", path)
+	}
+	return options
+}
+
+// environmentOptions returns the options that determine the project's variables.
+func (in invocation) environmentOptions(dir string) []string {
 	options := []string{"--project-directory", absolute(dir, in.WorkDir)}
 	if in.Project != "" {
 		options = append(options, "--project-name", in.Project)
-	}
-	for _, path := range in.files(dir) {
-		options = append(options, "--file", path)
 	}
 	for _, path := range in.EnvFiles {
 		options = append(options, "--env-file", absolute(dir, path))
@@ -230,23 +303,22 @@ func (d *Driver) readConfig(ctx context.Context, dir string, in invocation) (*co
 	if len(in.Files) == 0 && findComposeFile(absolute(dir, in.WorkDir)) == "" {
 		return nil, fmt.Errorf("%s has no Compose file", dir) // Compose would search its parents
 	}
-	key := in.cacheKey(dir)
-	source := &config{dir: dir, options: append(in.options(dir), "--profile", "*")}
-	text, err := d.compose(ctx, source, "config", "--format", "json")
+	c, err := d.render(ctx, source{dir: dir, in: in, options: append(in.options(dir), "--profile", "*")}, nil)
 	if err != nil { // a profile that is not in use may be incomplete
-		source.options = in.options(dir)
-		text, err = d.compose(ctx, source, "config", "--format", "json")
+		return d.render(ctx, source{dir: dir, in: in, options: in.options(dir)}, nil)
 	}
-	if err != nil {
-		return nil, err
-	}
-	c, err := parseConfig(text)
-	if err != nil {
-		return nil, err
-	}
-	c.dir, c.options = dir, source.options
-	d.configs.Store(dir, cachedConfig{c, key, time.Now()})
 	return c, nil
+}
+
+// currentConfig resolves a project as its user did, and sets p.Home.
+func (d *Driver) currentConfig(ctx context.Context, p *project) (*config, error) {
+	key := p.cacheKey()
+	c, err := d.readAsUser(ctx, p)
+	if err == nil {
+		p.Home = c.in.Home
+		d.configs.Store(p.dir, cachedConfig{c, key, p.otherHomes(c), time.Now()})
+	}
+	return c, err
 }
 
 // configLife bounds how long a change to an included file goes unnoticed by recentConfig.
@@ -254,26 +326,30 @@ const configLife = time.Minute
 
 type cachedConfig struct {
 	*config
-	key  string
-	read time.Time
+	key        string
+	otherHomes []string
+	read       time.Time
 }
 
 // cacheKey changes with the options and with the files that they name.
-func (in invocation) cacheKey(dir string) string {
-	key := fmt.Sprint(in.options(dir))
-	for _, path := range slices.Concat(in.files(dir), in.EnvFiles, []string{filepath.Join(in.WorkDir, ".env")}) {
-		if info, err := os.Stat(absolute(dir, path)); err == nil {
+func (p *project) cacheKey() string {
+	key := fmt.Sprint(p.options(p.dir))
+	for _, path := range slices.Concat(p.files(p.dir), p.EnvFiles, []string{filepath.Join(p.WorkDir, ".env")}) {
+		if info, err := os.Stat(absolute(p.dir, path)); err == nil {
 			key += fmt.Sprint(info.ModTime(), info.Size())
 		}
 	}
 	return key
 }
 
-// recentConfig is readConfig for probes, and for steps that clients wait for.
-func (d *Driver) recentConfig(ctx context.Context, dir string, in invocation) (*config, error) {
-	stored, _ := d.configs.Load(dir)
-	if c, ok := stored.(cachedConfig); ok && time.Since(c.read) < configLife && c.key == in.cacheKey(dir) {
-		return c.config, nil
+// recentConfig is currentConfig for probes, and for steps that clients wait for.
+func (d *Driver) recentConfig(ctx context.Context, p *project) (*config, error) {
+	stored, _ := d.configs.Load(p.dir)
+	c, ok := stored.(cachedConfig)
+	if !ok || time.Since(c.read) >= configLife || c.key != p.cacheKey() ||
+		!slices.Equal(c.otherHomes, p.otherHomes(c.config)) { // another user may have created the containers again
+		return d.currentConfig(ctx, p)
 	}
-	return d.readConfig(ctx, dir, in)
+	p.Home = c.in.Home
+	return c.config, nil
 }

@@ -25,7 +25,7 @@ func (*Driver) NumericOwners() bool { return true }
 func (d *Driver) CheckAdoption(ctx context.Context, part driver.Partition) ([]string, error) {
 	p, err := d.find(ctx, part.Directory)
 	if err == nil {
-		_, err = d.recentConfig(ctx, p.dir, p.invocation)
+		_, err = d.recentConfig(ctx, p)
 	}
 	return nil, err
 }
@@ -57,12 +57,6 @@ func (*Driver) Servers() (map[string]int, error) { return nil, errors.ErrUnsuppo
 
 // Vacate has no steps: Preflight names what is in the way.
 func (*Driver) Vacate(context.Context, driver.Partition, []int) []hostcmd.Step { return nil }
-
-// DisableAutostart has no steps: a freeze removes the containers that an engine would start.
-func (*Driver) DisableAutostart(context.Context, string) []hostcmd.Step { return nil }
-
-// HandOver has no steps: the containers have kept their restart policies.
-func (*Driver) HandOver(context.Context, driver.Partition) ([]hostcmd.Step, error) { return nil, nil }
 
 // Arriving has nothing to forget.
 func (*Driver) Arriving(string) error { return nil }

@@ -40,8 +40,9 @@ func (r *Refusal) Error() string { return r.Text }
 func refuse(format string, args ...any) error { return &Refusal{fmt.Sprintf(format, args...)} }
 
 // Convert turns the volumes of the project in dir into bind mounts inside it, and restarts the project. It describes
-// its steps to out. With dryRun it only describes them. Once the project stops, ctx no longer interrupts it.
-func (d *Driver) Convert(ctx context.Context, dir string, dryRun bool, out io.Writer) error {
+// its steps to out. With dryRun it only describes them. external names the external volumes to include. Once the
+// project stops, ctx no longer interrupts it.
+func (d *Driver) Convert(ctx context.Context, dir string, external []string, dryRun bool, out io.Writer) error {
 	unlock, err := lock(ctx, dir)
 	if err != nil {
 		return err
@@ -52,7 +53,7 @@ func (d *Driver) Convert(ctx context.Context, dir string, dryRun bool, out io.Wr
 		return err
 	}
 	if p.Conversion == nil {
-		if p.Conversion, err = d.planConversion(ctx, p, dryRun); err != nil {
+		if p.Conversion, err = d.planConversion(ctx, p, external, dryRun); err != nil {
 			return err
 		}
 	}
@@ -103,12 +104,16 @@ func (p *project) volumePath(volume string) string {
 }
 
 // planConversion returns nil if the project has no volumes.
-func (d *Driver) planConversion(ctx context.Context, p *project, dryRun bool) (*conversion, error) {
+func (d *Driver) planConversion(ctx context.Context, p *project, external []string, dryRun bool) (*conversion, error) {
 	if !p.runs() {
 		return nil, refuse("no Compose project runs in %s: start it first, because only its containers show all of "+
 			"its volumes", p.dir)
 	}
-	c, err := d.readConfig(ctx, p.dir, p.invocation)
+	original, err := d.currentConfig(ctx, p)
+	if err != nil {
+		return nil, err
+	}
+	c, err := original.owning(external)
 	if err != nil {
 		return nil, err
 	}
@@ -116,19 +121,28 @@ func (d *Driver) planConversion(ctx context.Context, p *project, dryRun bool) (*
 	if err != nil {
 		return nil, err
 	}
-	volumes, binds, err := nameVolumes(p, c, declared)
+	unused, err := d.unusedVolumes(ctx, p, c)
+	if err != nil {
+		return nil, err
+	}
+	volumes, binds, err := nameVolumes(p, c, append(declared, slices.Sorted(maps.Keys(unused))...))
 	if err != nil || len(volumes) == 0 {
 		return nil, err
 	}
-	if err := d.checkConvertible(ctx, p, c, volumes); err != nil {
+	if err := d.checkConvertible(ctx, p, original, volumes); err != nil {
 		return nil, err
+	}
+	if !dryRun {
+		if err := d.createVolumes(ctx, c, unused); err != nil {
+			return nil, err
+		}
 	}
 	plan := &conversion{Volumes: volumes}
 	if len(binds) == 0 {
 		return plan, nil
 	}
 	path := p.overridePath()
-	if path == "" {
+	if path == "" || slices.ContainsFunc(findUnits(ctx, p.dir), func(u unit) bool { return u.selectsFiles }) {
 		return nil, d.askForBinds(ctx, p, volumes, binds, dryRun)
 	}
 	existing, _ := os.ReadFile(path) // there is none before the first conversion
@@ -163,6 +177,9 @@ func (d *Driver) checkConvertible(ctx context.Context, p *project, c *config, vo
 	for _, name := range slices.Sorted(maps.Keys(volumes)) {
 		// A volume that was created by hand may have options that the files lack. A stop would unmount its data.
 		v, err := d.engine.Volume(ctx, name)
+		if errors.Is(err, engine.ErrNotFound) {
+			continue // see unusedVolumes
+		}
 		if err != nil {
 			return fmt.Errorf("inspect volume %s: %w", name, err)
 		}
@@ -178,12 +195,11 @@ func (d *Driver) checkConvertible(ctx context.Context, p *project, c *config, vo
 			}
 		}
 	}
-	s := &survey{project: p, config: c, services: c.selection(p.wanted(time.Now()))}
-	if s.images, err = d.inspectImages(ctx, s); err != nil {
+	s, err := d.checkReproducible(ctx, p, c)
+	if err != nil {
 		return err
 	}
-	s.checkContainers(time.Now())
-	if s.checkImages(); len(s.plan.Blockers) > 0 {
+	if s.checkDependencies(time.Now()); len(s.plan.Blockers) > 0 {
 		return refuse("%s", strings.Join(s.plan.Blockers, "; "))
 	}
 	return nil
@@ -278,7 +294,7 @@ func nameVolumes(p *project, c *config, existing []string) (volumes map[string]s
 				continue
 			}
 			if key == "" {
-				key = strings.Trim(unsafeInName.ReplaceAllString(one.service()+m.Destination, "-"), "-.")
+				key = anonymousName(one.service(), m.Destination)
 			}
 			source := filepath.Join(choose(m.Name, key), own.Volume.Subpath)
 			if err := add(bind{one.service(), source, m.Destination, !m.RW}); err != nil {
@@ -329,16 +345,20 @@ func (d *Driver) MakeMovable(ctx context.Context, dir string) []hostcmd.Step {
 	if err != nil {
 		return nil // Offer reports it
 	}
-	c, err := d.recentConfig(ctx, dir, p.invocation)
+	c, err := d.recentConfig(ctx, p)
 	if err != nil {
 		return nil
 	}
+	external := c.externalVolumes(c.selection(p.wanted(time.Now())))
 	declared, _ := d.declaredVolumes(ctx, c) // Offer reports the error
-	if volumes, _, err := nameVolumes(p, c, declared); err == nil && len(volumes) == 0 && p.Conversion == nil {
+	volumes, _, err := nameVolumes(p, c, declared)
+	if err == nil && len(volumes)+len(external) == 0 && p.Conversion == nil {
 		return nil
 	}
-	return []hostcmd.Step{{
-		Reason: volumesReason, Command: d.convertCommand(dir),
-		Effect: "restarts the project once, with the data of its volumes in " + filepath.Join(p.workDir(), volumesDir),
-	}}
+	effect := "restarts the project once, with the data of its volumes in " + filepath.Join(p.workDir(), volumesDir)
+	if len(external) > 0 {
+		effect += "; no other project can use the external " + strings.Join(external, ", ") + " afterwards"
+	}
+	convert := withExternal(d.convertCommand(dir), external)
+	return []hostcmd.Step{{Reason: volumesReason, Command: convert, Effect: effect}}
 }

@@ -10,6 +10,7 @@
 //     directory, and only Start creates them.
 //   - How the project was started is known only from its containers' labels, so it is recorded in the directory before
 //     they are removed (see state).
+//   - Offer, CheckRestart and Convert refuse to stop containers that the files would not recreate (see drift.go).
 //   - I2: Offer blocks a move while any container can write outside the directory. Convert brings volumes inside.
 //   - Start, Close and Convert exclude each other, also across processes, by a lock on the directory.
 package compose

@@ -35,6 +35,11 @@ type Driver struct {
 	graces  graces
 	killed  sync.Map // state.Killed by directory, because a full disk may not take it
 	pulls   pulls
+
+	absences     absences
+	examinations sync.Map   // see examined
+	trials       sync.Mutex // held while trial networks exist
+	maintenance  func() bool
 }
 
 // Is reports whether an address names this driver.
@@ -81,7 +86,7 @@ func (d *Driver) Open(ctx context.Context, p driver.Partition, fresh bool) error
 func (d *Driver) Check(ctx context.Context, p driver.Partition) (uint64, error) {
 	recorded, err := readState(p.Directory)
 	if err == nil {
-		_, err = d.readConfig(ctx, p.Directory, recorded.invocation)
+		_, err = d.currentConfig(ctx, &project{dir: p.Directory, state: recorded})
 	}
 	return 0, err
 }
@@ -108,6 +113,16 @@ func lock(ctx context.Context, dir string) (unlock func(), err error) {
 		}
 	}
 	return func() { _ = f.Close() }, nil // nothing was written
+}
+
+// isLocked reports whether the lock of a project's directory is held.
+func isLocked(dir string) bool {
+	f, err := os.Open(dir)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	return errors.Is(unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB), unix.EWOULDBLOCK)
 }
 
 // inside reports whether path is dir or below it.

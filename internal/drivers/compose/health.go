@@ -30,7 +30,9 @@ const (
 	checkPause = 200 * time.Millisecond
 	// locateTime bounds a search for the project's containers.
 	locateTime = 5 * time.Second
-	logLines   = 8
+	// rememberTime is the part of a probe's time that may go into updating the record.
+	rememberTime = 3 * time.Second
+	logLines     = 8
 )
 
 // The engines' defaults for a health check.
@@ -146,7 +148,12 @@ func (d *Driver) Probe(ctx context.Context, part driver.Partition) error {
 		return fmt.Errorf("its volumes are being converted: if that was interrupted, repeat %q",
 			d.convertCommand(p.dir))
 	}
-	c, _ := d.recentConfig(ctx, p.dir, p.invocation) // the project keeps running while its files are being edited
+	c, _ := d.recentConfig(ctx, p) // the project keeps running while its files are being edited
+	if d.outdated(p, c, time.Now()) && !isLocked(p.dir) {
+		ctx, cancel := context.WithTimeout(ctx, rememberTime)
+		defer cancel()
+		d.remember(ctx, p.dir, false)
+	}
 	return p.checkHealth(c, time.Now())
 }
 
@@ -165,6 +172,8 @@ func (p *project) checkHealth(c *config, now time.Time) error {
 		}
 		problem := misplacedMount(one, s)
 		switch {
+		case p.interrupted(one):
+			problem = "ran before the project's latest outage, and has not started again"
 		case one.finished(), !one.State.Running && len(s.Profiles) > 0:
 			continue
 		case !one.State.Running:
@@ -210,9 +219,14 @@ func (d *Driver) Locate(dir string) (out contract.Running, _ error) {
 	ctx, cancel := context.WithTimeout(context.Background(), locateTime)
 	defer cancel()
 	p, err := d.find(ctx, dir)
+	if errors.Is(err, errEngineStopped) {
+		return out, nil
+	}
 	if err != nil {
 		return out, err
 	}
+	out.Incomplete, out.LeftAloneUntil = slices.ContainsFunc(p.containers, p.interrupted), p.leftAloneUntil()
+	out.Converting = (p.Conversion != nil || p.Stopping) && isLocked(dir)
 	for _, c := range p.containers {
 		if c.runs() && c.State.Pid != 0 {
 			out.Processes = append(out.Processes, openfiles.Find(c.State.Pid))
@@ -254,18 +268,9 @@ func parseAddress(text string) netip.Addr {
 	return netip.IPv4Unspecified()
 }
 
-// NoteServers implements contract.Hooks. It records how the project was started, which only its containers show.
+// NoteServers implements contract.Hooks.
 func (d *Driver) NoteServers(part driver.Partition, _ []openfiles.Process) {
 	ctx, cancel := context.WithTimeout(context.Background(), locateTime)
 	defer cancel()
-	unlock, err := lock(ctx, part.Directory)
-	if err != nil {
-		return
-	}
-	defer unlock()
-	if p, err := d.find(ctx, part.Directory); err == nil && p.runs() {
-		d.killed.Delete(p.dir)
-		p.Services, p.Killed, p.Stopping = p.known(time.Now()), nil, false
-		_ = p.write(p.dir) // the next stop tries again
-	}
+	d.remember(ctx, part.Directory, true)
 }

@@ -3,6 +3,7 @@ package compose
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -26,10 +27,28 @@ const (
 
 // image is an image that the destination must have under the same reference.
 type image struct {
-	Ref    string   `json:"ref"`
-	Layers []string `json:"layers"`
+	Ref string `json:"ref"`
+	identity
 	// Pinned is "repository@digest", or empty if no registry has the image.
 	Pinned string `json:"pinned,omitempty"`
+}
+
+// identity tells images apart across engines. Docker's two image stores give one image different IDs.
+type identity struct {
+	Layers []string `json:"layers"`
+	// ID and Config are empty if the source is of an earlier release. Config is a digest of the configuration.
+	ID     string `json:"id,omitempty"`
+	Config string `json:"config,omitempty"`
+}
+
+func identify(i engine.Image) identity {
+	text, _ := json.Marshal(i.Config) // it was decoded from JSON
+	return identity{i.RootFS.Layers, i.ID, fmt.Sprintf("%x", sha256.Sum256(text))}
+}
+
+// matches reports whether an image of this host is the wanted one.
+func (i identity) matches(want identity) bool {
+	return slices.Equal(i.Layers, want.Layers) && (i.ID == want.ID || want.Config == "" || i.Config == want.Config)
 }
 
 // checkImages lists the images of the services to start.
@@ -41,7 +60,7 @@ func (s *survey) checkImages() {
 		case !exists:
 			s.block("the image %s of service %s is missing: pull or build it", ref, name)
 		case !slices.ContainsFunc(s.spec.Images, func(i image) bool { return i.Ref == ref }):
-			need := image{Ref: ref, Layers: found.RootFS.Layers}
+			need := image{Ref: ref, identity: identify(found)}
 			if s.config.Services[name].Build == nil {
 				need.Pinned = pin(ref, found.RepoDigests)
 			}
@@ -77,19 +96,22 @@ func sameTag(a, b string) bool {
 	return repositoryOf(a) == repositoryOf(b) && cmp.Or(tagA, "latest") == cmp.Or(tagB, "latest")
 }
 
-// has reports whether a reference names an image with the wanted layers on this host.
+// has reports whether a reference names the wanted image on this host.
 func (d *Driver) has(ctx context.Context, ref string, want image) (bool, error) {
 	found, err := d.engine.Image(ctx, ref)
 	if errors.Is(err, engine.ErrNotFound) {
 		return false, nil
 	}
-	return err == nil && slices.Equal(found.RootFS.Layers, want.Layers), err
+	return err == nil && identify(found).matches(want.identity), err
 }
 
 // transferCommand returns the command that copies an image from the source to this host.
 func (d *Driver) transferCommand(from spec, want image) cmdline.Command {
-	return cmdline.Pipe(cmdline.New("sudo", from.Program, "save", want.Ref).On(from.Host),
-		cmdline.New("sudo", d.engine.Program(), "load").On(d.host))
+	save := cmdline.New(from.Program, "save", want.Ref)
+	if !from.NoSudo {
+		save = save.Under("sudo")
+	}
+	return cmdline.Pipe(save.On(from.Host), hostcmd.Root(d.engine.Program(), "load").On(d.host))
 }
 
 // Provision implements contract.Containers. It pulls the missing images by their digests.
@@ -126,8 +148,8 @@ func (d *Driver) pullNote(ctx context.Context, from spec, want image) string {
 	ctx, cancel := context.WithTimeout(ctx, locateTime)
 	defer cancel()
 	if d.engine.Program() == "docker" && d.engine.AskRegistry(ctx, want.Pinned) != nil {
-		return fmt.Sprintf("%sits registry does not offer the image %s without credentials: %s", listen.WarningPrefix,
-			want.Ref, d.pullAdvice(from, want))
+		return fmt.Sprintf("%sno registry offers the image %s to the new host, as when it was never pushed or needs "+
+			"credentials: %s", listen.WarningPrefix, want.Ref, d.pullAdvice(from, want))
 	}
 	return "the new host pulls the image " + want.Ref + " before anything stops"
 }
@@ -137,10 +159,11 @@ func (d *Driver) pullAdvice(from spec, want image) string {
 	if isPinned(want.Ref) { // a transfer does not keep the digest
 		return fmt.Sprintf("on %s, run %q", d.host, pull)
 	}
-	return fmt.Sprintf("on %s, run %q, or transfer it with %q", d.host, pull, d.transferCommand(from, want))
+	return fmt.Sprintf("transfer it with %q, or if a registry has it, run %q on %s", d.transferCommand(from, want),
+		pull, d.host)
 }
 
-// pull makes an image's reference name the wanted layers.
+// pull makes an image's reference name the wanted image.
 func (d *Driver) pull(ctx context.Context, want image) error {
 	present, err := d.has(ctx, want.Pinned, want)
 	if err == nil && !present {
@@ -152,7 +175,7 @@ func (d *Driver) pull(ctx context.Context, want image) error {
 	case err != nil:
 		return err
 	case !present:
-		return errors.New("the registry has other layers under its digest")
+		return errors.New("the registry has another image under its digest")
 	case isPinned(want.Ref):
 		return nil
 	}

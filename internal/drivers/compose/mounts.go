@@ -27,7 +27,10 @@ const volumesReason = "its volumes are outside its directory"
 func (s *survey) checkMounts(convert cmdline.Command) {
 	convertible := len(linkedVolumes(s.workDir()))+len(s.volumes) > 0
 	volume := func(service string, r resource) {
-		if problem := r.unconvertible(); problem != "" {
+		if r.External {
+			s.block("service %s uses the volume %s, which is external and would not move: if no other project needs "+
+				"it, %q brings it inside", service, r.Name, withExternal(convert, s.config.externalVolumes(s.services)))
+		} else if problem := r.unconvertible(); problem != "" {
 			s.block("service %s uses the volume %s, which %s", service, r.Name, problem)
 		} else if !r.isTmpfs() {
 			convertible = true
@@ -72,7 +75,8 @@ func (s *survey) checkMounts(convert cmdline.Command) {
 		}
 	}
 	if convertible {
-		s.block("%s: %q brings them inside, with one restart", volumesReason, convert)
+		s.block("%s: %q brings them inside, with one restart", volumesReason,
+			withExternal(convert, s.config.externalVolumes(s.services)))
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/drivers/compose/engine"
+	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 	"github.com/naradctl/naradctl-plane/internal/listen"
 )
@@ -26,6 +27,8 @@ type spec struct {
 	// Host and Program are the source's host and its engine's client, for advice.
 	Host    string `json:"host"`
 	Program string `json:"program"`
+	// NoSudo means that the source lacks sudo.
+	NoSudo bool `json:"no_sudo,omitempty"`
 
 	Images []image `json:"images,omitempty"`
 	// Networks are external, and Paths are outside the directory.
@@ -34,6 +37,10 @@ type spec struct {
 	// Names are the containers' fixed names.
 	Names []string `json:"names,omitempty"`
 	Ports []port   `json:"ports,omitempty"`
+	// Nets describes all networks, including the external ones.
+	Nets []network `json:"nets,omitempty"`
+	// Engine is nil if the source is of an earlier release.
+	Engine *engineNeeds `json:"engine,omitempty"`
 }
 
 type port struct {
@@ -52,6 +59,10 @@ type survey struct {
 	images map[string]engine.Image
 	// volumes is the result of declaredVolumes.
 	volumes []string
+	// injected and variables are the results of readInjected.
+	injected  map[containerFile]string
+	variables map[string]string
+	podman    bool
 
 	spec spec
 	plan driver.Plan
@@ -73,24 +84,24 @@ func (d *Driver) Offer(ctx context.Context, part driver.Partition) (driver.Offer
 	if err != nil {
 		return driver.Offer{}, err
 	}
-	c, err := d.readConfig(ctx, p.dir, p.invocation)
+	c, err := d.currentConfig(ctx, p)
 	if err != nil {
 		return driver.Offer{Plan: driver.Plan{Blockers: []string{err.Error()}}}, ctx.Err()
 	}
-	s := &survey{project: p, config: c, services: c.selection(p.wanted(time.Now()))}
-	s.spec = spec{Directory: p.dir, Project: c.Name, Host: d.host, Program: d.engine.Program()}
-	if s.images, err = d.inspectImages(ctx, s); err != nil {
+	s, err := d.checkReproducible(ctx, p, c)
+	if err != nil {
 		return driver.Offer{}, err
 	}
+	s.spec.Directory, s.spec.Project, s.spec.Host, s.spec.Program = p.dir, c.Name, d.host, d.engine.Program()
+	s.spec.NoSudo = hostcmd.Root("true").Program() != "sudo"
 	if s.volumes, err = d.declaredVolumes(ctx, c); err != nil {
 		return driver.Offer{}, err
 	}
 	s.checkMounts(d.convertCommand(p.dir))
 	s.checkFiles()
-	s.checkContainers(time.Now())
-	s.checkImages()
+	s.checkDependencies(time.Now())
 	s.listNeeds()
-	if err := s.checkWriters(); err != nil {
+	if err := errors.Join(s.checkWriters(), d.listNetworks(ctx, s), d.listEngineNeeds(ctx, s)); err != nil {
 		return driver.Offer{}, err
 	}
 	s.describe()
@@ -122,12 +133,8 @@ func (d *Driver) inspectImages(ctx context.Context, s *survey) (map[string]engin
 	return images, nil
 }
 
-// applyAdvice ends the blocker for a container that differs from the project's files.
-const applyAdvice = `a move starts what the files say, so put any variables of your shell into .env, and apply ` +
-	`the files with "docker compose up -d"`
-
 // checkContainers blocks a move whose start would not reproduce what runs now.
-func (s *survey) checkContainers(now time.Time) {
+func (s *survey) checkContainers() {
 	if s.Conversion != nil {
 		s.block("the conversion of its volumes has not finished")
 	}
@@ -144,9 +151,13 @@ func (s *survey) checkContainers(now time.Time) {
 			s.block(`service %s runs, but the project's files lack it: remove it with `+
 				`"docker compose up -d --remove-orphans"`, c.service())
 		case difference != "":
-			s.block("service %s %s: %s", c.service(), difference, applyAdvice)
+			s.block("service %s %s: %s", c.service(), difference, applyAdvice(c.service()))
 		}
 	}
+}
+
+// checkDependencies blocks a move or a conversion whose start would wait in vain. A restart may be the remedy.
+func (s *survey) checkDependencies(now time.Time) {
 	observed := s.observed(now)
 	for _, name := range s.services {
 		for _, other := range slices.Sorted(maps.Keys(s.config.Services[name].DependsOn)) {
@@ -190,6 +201,12 @@ func (s *survey) listNeeds() {
 		if other, ok := strings.CutPrefix(declared.NetworkMode, "container:"); ok {
 			s.block("service %s uses the network of container %s, which would not move: use \"service:NAME\"",
 				name, other)
+		}
+		for _, use := range append([]string{declared.Pid, declared.Ipc}, declared.VolumesFrom...) {
+			if other, ok := strings.CutPrefix(use, "container:"); ok {
+				s.block("service %s depends on container %s, which would not move: make that a service of the project",
+					name, other)
+			}
 		}
 		if declared.ContainerName != "" {
 			s.spec.Names = append(s.spec.Names, declared.ContainerName)
@@ -240,10 +257,6 @@ func (s *survey) describe() {
 	if len(local) > 0 {
 		s.note("%sprograms on its own host, such as a proxy, lose %s with the move: run them on the new host",
 			listen.WarningPrefix, strings.Join(local, ", "))
-	}
-	if len(s.spec.Networks) > 0 {
-		s.note("%scontainers on the external network %s, such as a proxy, do not move", listen.WarningPrefix,
-			strings.Join(s.spec.Networks, ", "))
 	}
 	if len(s.spec.Paths) > 0 {
 		s.note("it will use the new host's own %s", cmdline.New(s.spec.Paths...))

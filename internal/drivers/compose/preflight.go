@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -8,13 +9,13 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/drivers/compose/engine"
-	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
 
@@ -29,7 +30,7 @@ func (d *Driver) Preflight(ctx context.Context, p driver.Partition, offer driver
 		block("a Compose project keeps its path: move it with --dir %s", cmdline.New(from.Directory))
 	}
 	_, programErr := d.findProgram(ctx)
-	all, engineErr := d.engine.Containers(ctx)
+	all, engineErr := d.listContainers(ctx)
 	if err := errors.Join(programErr, engineErr); err != nil {
 		block("on %s, %v", d.host, err)
 		return plan, ctx.Err()
@@ -50,13 +51,13 @@ func (d *Driver) Preflight(ctx context.Context, p driver.Partition, offer driver
 			block("%s lacks %s, which the project mounts: provide it there", d.host, path)
 		}
 	}
-	for _, name := range from.Networks {
-		if exists, err := d.engine.HasNetwork(ctx, name); err != nil {
+	type check func(context.Context, spec, []engine.Summary) ([]string, error)
+	for _, check := range []check{d.checkEngine, d.checkNetworks} {
+		blockers, err := check(ctx, from, all)
+		if err != nil {
 			return plan, err
-		} else if !exists {
-			block("%s lacks the external network %s: create it there with %q", d.host, name,
-				hostcmd.Root(d.engine.Program(), "network", "create", name))
 		}
+		plan.Blockers = append(plan.Blockers, blockers...)
 	}
 	for _, want := range from.Images {
 		user := slices.IndexFunc(all, func(c engine.Summary) bool { return sameTag(c.Image, want.Ref) })
@@ -75,6 +76,83 @@ func (d *Driver) Preflight(ctx context.Context, p driver.Partition, offer driver
 		}
 	}
 	return plan, nil
+}
+
+// engineNeeds is what the project's containers need from an engine.
+type engineNeeds struct {
+	// Remapping is that of the source's engine. It determines the owners of the project's files.
+	Remapping  string   `json:"remapping,omitempty"`
+	Runtimes   []string `json:"runtimes,omitempty"`
+	LogDrivers []string `json:"log_drivers,omitempty"`
+	// CPUs is the highest limit of a container.
+	CPUs float64 `json:"cpus,omitempty"`
+}
+
+func (d *Driver) listEngineNeeds(ctx context.Context, s *survey) error {
+	info, err := d.engineInfo(ctx)
+	needs := &engineNeeds{Remapping: info.Remapping()}
+	for _, name := range s.services {
+		declared := s.config.Services[name]
+		needs.Runtimes = append(needs.Runtimes, declared.Runtime)
+		needs.LogDrivers = append(needs.LogDrivers, declared.Logging.Driver)
+	}
+	for _, list := range []*[]string{&needs.Runtimes, &needs.LogDrivers} {
+		*list = slices.Compact(slices.Sorted(slices.Values(slices.DeleteFunc(*list, isEmpty))))
+	}
+	for _, c := range s.containers {
+		needs.CPUs = max(needs.CPUs, float64(c.HostConfig.NanoCpus)/1e9)
+	}
+	s.spec.Engine = needs
+	return err
+}
+
+// engineInfo describes Docker. It returns the zero value for Podman, whose answer is slow and only imitates Docker's.
+func (d *Driver) engineInfo(ctx context.Context) (engine.Info, error) {
+	if d.engine.Program() != "docker" {
+		return engine.Info{}, nil
+	}
+	return d.engine.Info(ctx)
+}
+
+// checkEngine returns why this host's engine would refuse the containers, or run them as other users.
+func (d *Driver) checkEngine(ctx context.Context, from spec, _ []engine.Summary) (blockers []string, _ error) {
+	info, err := d.engineInfo(ctx)
+	if err != nil || from.Engine == nil {
+		return nil, err
+	}
+	for _, problem := range from.Engine.unmet(info) {
+		blockers = append(blockers, fmt.Sprintf("on %s, %s", d.host, problem))
+	}
+	return blockers, nil
+}
+
+func (n engineNeeds) unmet(info engine.Info) (problems []string) {
+	add := func(format string, args ...any) { problems = append(problems, fmt.Sprintf(format, args...)) }
+	if n.Remapping != info.Remapping() {
+		add("the engine's userns-remap is %s, but the source's is %s, so the containers would not own their files: "+
+			"configure both engines alike, with the same ranges in /etc/subuid and /etc/subgid",
+			cmp.Or(info.Remapping(), "off"), cmp.Or(n.Remapping, "off"))
+	}
+	if info.NCPU == 0 {
+		return problems
+	}
+	for _, name := range n.Runtimes {
+		// Docker also accepts the full name of any containerd shim.
+		if _, known := info.Runtimes[name]; !known && !strings.Contains(name, ".") {
+			add("the engine lacks the runtime %s: install it there", name)
+		}
+	}
+	for _, name := range n.LogDrivers {
+		if name != "none" && !slices.Contains(info.Plugins.Log, name) &&
+			!slices.Contains(info.Plugins.Log, name+":latest") {
+			add("the engine lacks the logging driver %s: install it there", name)
+		}
+	}
+	if n.CPUs > float64(info.NCPU) {
+		add("the engine refuses a limit of %g CPUs, because the host has %d: lower it, or choose another node",
+			n.CPUs, info.NCPU)
+	}
+	return problems
 }
 
 func isPinned(ref string) bool {

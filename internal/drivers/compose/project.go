@@ -35,6 +35,9 @@ type project struct {
 	containers, oneOffs []container
 	// foreign are the host's other containers.
 	foreign []engine.Summary
+	// absent is when the driver first missed the containers that it had seen, if it has.
+	absent      time.Time
+	engineStart time.Time
 }
 
 type container struct {
@@ -102,14 +105,15 @@ func (d *Driver) find(ctx context.Context, dir string) (*project, error) {
 	if err != nil {
 		return nil, err
 	}
-	all, err := d.engine.Containers(ctx)
+	all, err := d.listContainers(ctx)
 	if err != nil {
 		return nil, err
 	}
-	p := &project{dir: dir, state: recorded}
+	p := &project{dir: dir, state: recorded, engineStart: d.engineStart()}
 	slices.SortFunc(all, func(a, b engine.Summary) int { return cmp.Compare(a.Name(), b.Name()) })
 	if newest := newestIn(dir, recorded.WorkDir, all); newest != nil {
 		p.invocation = invocationOf(dir, newest.Labels)
+		p.Home = recorded.Home
 	}
 	for _, s := range all {
 		if s.Labels[labelProject] != p.Project || !inside(workDirOf(s), dir) {
@@ -127,6 +131,7 @@ func (d *Driver) find(ctx context.Context, dir string) (*project, error) {
 			p.containers = append(p.containers, container{inspected, s})
 		}
 	}
+	p.absent = d.absences.note(dir, len(p.containers) > 0, time.Now())
 	return p, nil
 }
 
@@ -199,10 +204,16 @@ func (p *project) known(now time.Time) map[string]serviceState {
 
 // wanted returns the services that a stop and a start at this moment would run.
 func (p *project) wanted(now time.Time) map[string]serviceState {
-	if p.runs() {
-		return p.observed(now)
+	if !p.runs() {
+		return p.known(now)
 	}
-	return p.known(now)
+	services := p.observed(now)
+	for _, c := range p.containers {
+		if p.interrupted(c) {
+			services[c.service()] = p.Services[c.service()]
+		}
+	}
+	return services
 }
 
 // checkName returns an error if Compose would take the containers of another directory for the project's.

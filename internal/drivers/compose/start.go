@@ -44,22 +44,29 @@ func (d *Driver) Start(ctx context.Context, part driver.Partition) error {
 	return d.start(ctx, p)
 }
 
-// findQuiet is find, after waiting for quietTime if the containers have just stopped for an unknown reason.
+// findQuiet is find, after waiting for a user who seems to be stopping, starting or replacing the containers.
 func (d *Driver) findQuiet(ctx context.Context, dir string) (*project, error) {
-	for end := time.Now().Add(3 * quietTime); ; {
+	for end := time.Now().Add(downTime + 3*quietTime); ; {
 		p, err := d.find(ctx, dir)
-		if err != nil || p.runs() || p.Stopping || time.Now().After(end) {
+		if err != nil || p.Stopping || time.Now().After(end) || !p.inFlux() {
 			return p, err
-		}
-		if !slices.ContainsFunc(p.containers, func(c container) bool {
-			return time.Since(c.State.FinishedAt) < quietTime || time.Since(time.Unix(c.summary.Created, 0)) < quietTime
-		}) {
-			return p, nil
 		}
 		if !backoff.Sleep(ctx, quietTime/10) {
 			return nil, ctx.Err()
 		}
 	}
+}
+
+func (p *project) inFlux() bool {
+	if len(p.containers) == 0 {
+		return time.Now().Before(p.leftAloneUntil())
+	}
+	if p.runs() && !slices.ContainsFunc(p.containers, p.interrupted) {
+		return false
+	}
+	return slices.ContainsFunc(p.containers, func(c container) bool {
+		return time.Since(c.State.FinishedAt) < quietTime || time.Since(time.Unix(c.summary.Created, 0)) < quietTime
+	})
 }
 
 // start creates the missing containers, and starts the services in dependency order. The caller holds the directory's
@@ -68,7 +75,7 @@ func (d *Driver) findQuiet(ctx context.Context, dir string) (*project, error) {
 // Compose would wait for the engine's first health check, which may come only after a whole interval. So it starts one
 // service at a time here, and the driver runs the checks.
 func (d *Driver) start(ctx context.Context, p *project) error {
-	c, err := d.recentConfig(ctx, p.dir, p.invocation)
+	c, err := d.recentConfig(ctx, p)
 	if err == nil {
 		err = p.checkName(c.Name)
 	}
@@ -79,6 +86,12 @@ func (d *Driver) start(ctx context.Context, p *project) error {
 	names := c.selection(recorded)
 	if len(names) == 0 {
 		return fmt.Errorf("the project in %s has no service to start", p.dir)
+	}
+	observed := p.observed(time.Now())
+	if slices.ContainsFunc(names, func(name string) bool { return observed[name].Replicas == 0 }) {
+		if err := d.checkVariables(ctx, p, c); err != nil {
+			return err
+		}
 	}
 	options := slices.Clone(upOptions)
 	for _, name := range names {
@@ -96,7 +109,14 @@ func (d *Driver) start(ctx context.Context, p *project) error {
 		return err
 	}
 	d.killed.Delete(p.dir)
-	p.Services, p.Killed, p.Stopping = recorded, nil, false
+	if now, err := d.find(ctx, p.dir); err == nil {
+		for _, one := range now.containers {
+			if one.finished() { // a one-shot service that was recorded while it ran
+				recorded[one.service()] = serviceState{Replicas: recorded[one.service()].Replicas, Condition: stopped}
+			}
+		}
+	}
+	p.Services, p.Killed, p.Stopping, p.Home = recorded, nil, false, c.in.Home
 	_ = p.write(p.dir) // the project runs, and the next stop writes the state again
 	return nil
 }

@@ -26,6 +26,8 @@ type state struct {
 	Stopping bool `json:"stopping,omitempty"`
 	// Killed has the services that the latest stop had to kill.
 	Killed []string `json:"killed,omitempty"`
+	// Variables has the names of those that the containers seem to have had from a shell.
+	Variables []string `json:"variables,omitempty"`
 	// Conversion is set while one is unfinished.
 	Conversion *conversion `json:"conversion,omitempty"`
 }
@@ -37,6 +39,8 @@ type invocation struct {
 	WorkDir  string   `json:"work_dir,omitempty"`
 	Files    []string `json:"files,omitempty"`
 	EnvFiles []string `json:"env_files,omitempty"`
+	// Home is the home directory of the user who started it, if the files depend on that.
+	Home string `json:"home,omitempty"`
 }
 
 type serviceState struct {

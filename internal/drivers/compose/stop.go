@@ -53,6 +53,7 @@ func (d *Driver) Close(ctx context.Context, part driver.Partition) error {
 	if err := d.stop(ctx, p); err != nil {
 		return err
 	}
+	defer d.absences.forget(p.dir) // its user has not taken it down
 	// Removing a container would detach its anonymous volumes. A project with volumes never moves.
 	return d.remove(ctx, slices.DeleteFunc(slices.Concat(p.containers, p.oneOffs), func(c container) bool {
 		return slices.ContainsFunc(c.Mounts, func(m engine.Mount) bool {
@@ -70,13 +71,13 @@ func (d *Driver) isTmpfs(ctx context.Context, name string) bool {
 // stop records the project's state and stops its containers, each after those that depend on it. The caller holds the
 // directory's lock.
 func (d *Driver) stop(ctx context.Context, p *project) error {
+	c, _ := d.recentConfig(ctx, p) // without it, only hooks are skipped
 	// After an interrupted stop or a failed start, the earlier record still says what must run.
 	first := !p.Stopping
 	if first {
 		p.Services, p.Killed, p.Stopping = p.wanted(time.Now()), nil, true
 		_ = p.write(p.dir) // a full or missing disk must not keep the project running; see Freeze
 	}
-	c, _ := d.recentConfig(ctx, p.dir, p.invocation) // without it, only hooks are skipped
 
 	all := slices.Concat(p.containers, p.oneOffs)
 	done := make([]chan struct{}, len(all))

@@ -68,6 +68,11 @@ type Containers interface {
 	// Provision installs what the offered service needs on this host, such as images. A real move calls it after each
 	// Preflight that has found no blocker. An error means that it has not finished.
 	Provision(ctx context.Context, spec []byte) (blockers []string, err error)
+	// CheckRestart returns an error if a stop and a start would not reproduce the service that runs in dir.
+	CheckRestart(ctx context.Context, dir string) error
+	// SetMaintenance passes a function that reports whether the node is in maintenance, during which a stopped engine
+	// must not be started. It precedes all other calls.
+	SetMaintenance(active func() bool)
 	// StopDeadline returns when the grace period ends that the service's configuration gives its latest stop. Until
 	// then, that stop is not reported as hung. It does no I/O, and may run concurrently with any other call.
 	StopDeadline(p driver.Partition) time.Time
@@ -81,6 +86,12 @@ type Running struct {
 	Processes []openfiles.Process
 	// Listeners are the TCP addresses at which other hosts reach it.
 	Listeners []netip.AddrPort
+	// Incomplete means that only a part of the service has returned after an outage. Start starts the rest.
+	Incomplete bool
+	// LeftAloneUntil is when the agent may start a service that its user seems to have taken down.
+	LeftAloneUntil time.Time
+	// Converting means that another process has stopped the service, and will start it again.
+	Converting bool
 }
 
 // FileAudit adds knowledge of a database to the audit of its file move.

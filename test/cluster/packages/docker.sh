@@ -73,11 +73,11 @@ eventually acknowledged_by app-1
 
 say "the guide's commands"
 mapfile -t lines < <(example compose.md '--store compose')
-[ ${#lines[@]} -gt 0 ]
+[ ${#lines[@]} = 4 ]
 for line in "${lines[@]}"; do
-  case $line in *--dry-run*)
+  case $line in *--wait*)
     # No registry has the image, so the move is blocked until the printed command has transferred it.
-    eventually exits 3 "only the source has this version of the image" bash -c "$line"
+    eventually exits 3 "only the source has this version of the image" bash -c "$(example compose.md --dry-run)"
     cat /tmp/output
     enter "$(sed -n 's/.*transfer it with "\([^"]*\)".*/\1/p' /tmp/output)"
     ;;

@@ -14,6 +14,7 @@ import (
 
 func (a *app) storeConvertCommand() *cobra.Command {
 	var socket string
+	var external []string
 	var dryRun bool
 	cmd := &cobra.Command{
 		Use:   "convert DIRECTORY",
@@ -39,7 +40,7 @@ read that file, the command prints the lines to add, and exits with 3. Add them,
 			}
 			// A lost terminal must not leave the project stopped.
 			signal.Ignore(syscall.SIGHUP, syscall.SIGPIPE)
-			err = compose.New(socket, "").Convert(cmd.Context(), dir, dryRun, a.stdout)
+			err = compose.New(socket, "").Convert(cmd.Context(), dir, external, dryRun, a.stdout)
 			switch {
 			case errors.As(err, new(*compose.Refusal)):
 				return withCode(codeRefused, err)
@@ -52,6 +53,8 @@ read that file, the command prints the lines to add, and exits with 3. Add them,
 		},
 	}
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only show what would be converted")
+	cmd.Flags().StringSliceVar(&external, "external", nil,
+		"external volumes to convert too; no other project can use them afterwards")
 	cmd.Flags().StringVar(&socket, "socket", "",
 		"the engine's socket (default: $DOCKER_HOST, /run/docker.sock or /run/podman/podman.sock)")
 	return cmd

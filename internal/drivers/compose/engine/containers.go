@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"archive/tar"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -27,6 +28,8 @@ type Summary struct {
 	Labels  map[string]string
 	Mounts  []Mount
 	Ports   []Port
+
+	NetworkSettings Attachments
 }
 
 // Name returns the container's own name. Docker also lists the aliases of links, which contain a slash.
@@ -71,10 +74,16 @@ type Container struct {
 		NetworkMode   string
 		RestartPolicy struct{ Name string }
 		// PortBindings is keyed by the port inside the container, such as "80/tcp".
-		PortBindings map[string][]struct{ HostPort string }
+		PortBindings map[string][]Binding
+		// NanoCpus is the limit on CPUs, in billionths.
+		NanoCpus int64
 	}
-	Mounts []Mount
+	Mounts          []Mount
+	NetworkSettings Attachments
 }
+
+// Binding is where a port is published. An empty HostIP means all addresses.
+type Binding struct{ HostIP, HostPort string }
 
 // State is the state of a container. Running is also set while Docker waits to restart it.
 type State struct {
@@ -140,6 +149,24 @@ func (c *Client) Remove(ctx context.Context, id string) error {
 		return err
 	}
 	return nil
+}
+
+// maxFile limits what ReadFile returns.
+const maxFile = 16 << 20
+
+// ReadFile returns the content of a file in a container.
+func (c *Client) ReadFile(ctx context.Context, id, path string) (string, error) {
+	stream, err := c.open(ctx, http.MethodGet, "/containers/"+id+"/archive", url.Values{"path": {path}}, nil)
+	if err != nil {
+		return "", err
+	}
+	defer stream.Close()
+	archive := tar.NewReader(stream)
+	if _, err := archive.Next(); err != nil {
+		return "", err
+	}
+	content, err := io.ReadAll(io.LimitReader(archive, maxFile))
+	return string(content), err
 }
 
 // Log returns the last lines of a container's output.

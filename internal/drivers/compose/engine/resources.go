@@ -7,19 +7,24 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"path"
+	"slices"
 	"strings"
 )
 
 // Image describes an image.
 type Image struct {
+	ID string
 	// RepoDigests have the form "repository@sha256:…".
 	RepoDigests []string
 	RootFS      struct{ Layers []string }
 	Config      struct {
-		Env  []string
-		User string
+		Env, Cmd, Entrypoint         []string `json:",omitempty"`
+		User, WorkingDir, StopSignal string
+		Labels                       map[string]string `json:",omitempty"`
 		// Volumes holds the paths at which each container gets an anonymous volume.
-		Volumes map[string]any
+		Volumes, ExposedPorts map[string]any `json:",omitempty"`
+		Healthcheck           Healthcheck
 	}
 }
 
@@ -89,11 +94,40 @@ func (c *Client) Volume(ctx context.Context, name string) (Volume, error) {
 	return get[Volume](ctx, c, "/volumes/"+name)
 }
 
-// HasNetwork reports whether a network exists.
-func (c *Client) HasNetwork(ctx context.Context, name string) (bool, error) {
-	err := c.do(ctx, http.MethodGet, "/networks/"+name, nil)
-	if errors.Is(err, ErrNotFound) {
-		return false, nil
+// CreateVolume creates a local volume, unless it exists. If image is not empty, Docker fills an empty volume with
+// that image's files at target, as it does for the first container that mounts it.
+func (c *Client) CreateVolume(ctx context.Context, name string, labels map[string]string, image, target string) error {
+	volume := map[string]any{"Name": name, "Labels": labels}
+	if _, err := call[struct{}](ctx, c, http.MethodPost, "/volumes/create", nil, volume); err != nil || image == "" {
+		return err
 	}
-	return err == nil, err
+	created, err := call[struct{ ID string }](ctx, c, http.MethodPost, "/containers/create", nil, map[string]any{
+		"Image": image, "Cmd": []string{"never-started"},
+		"HostConfig": map[string]any{"Binds": []string{name + ":" + target}, "NetworkMode": "none"},
+	})
+	if err != nil {
+		return err
+	}
+	// This also removes the container's own anonymous volumes, which nothing has written to.
+	return c.do(ctx, http.MethodDelete, "/containers/"+created.ID, url.Values{"v": {"1"}})
+}
+
+// Info describes an engine and its host.
+type Info struct {
+	NCPU            int
+	DockerRootDir   string
+	SecurityOptions []string
+	Runtimes        map[string]any
+	Plugins         struct{ Log []string }
+}
+
+// Info describes the engine.
+func (c *Client) Info(ctx context.Context) (Info, error) { return get[Info](ctx, c, "/info") }
+
+// Remapping returns the "UID.GID" to which Docker's userns-remap maps a container's root, or "" if that is off.
+func (i Info) Remapping() string {
+	if slices.Contains(i.SecurityOptions, "name=userns") {
+		return path.Base(i.DockerRootDir)
+	}
+	return ""
 }

@@ -1,0 +1,281 @@
+package compose
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
+	"github.com/naradctl/naradctl-plane/internal/drivers/compose/engine"
+	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
+	"github.com/naradctl/naradctl-plane/internal/host/interfaces"
+	"github.com/naradctl/naradctl-plane/internal/listen"
+)
+
+const (
+	labelNetwork = "com.docker.compose.network"
+	labelHash    = "com.docker.compose.config-hash"
+	// trialPrefix begins the name of a network that exists only while Preflight asks whether the engine accepts it.
+	trialPrefix = "naradctl-plane-trial-"
+	trialTime   = 30 * time.Second
+)
+
+// network is a network that a project needs. An external one is described as the source's engine has it, and any other
+// as the files declare it.
+type network struct {
+	engine.Network
+	// Key is the name under which the project declares its own network. It is empty for an external one.
+	Key string `json:"key,omitempty"`
+	// Addresses are the project's fixed ones. Fixed means that any container on the source has one.
+	Addresses []string `json:"addresses,omitempty"`
+	Fixed     bool     `json:"fixed,omitempty"`
+}
+
+// listNetworks fills in the networks that the destination must have or accept, and names those who share them.
+func (d *Driver) listNetworks(ctx context.Context, s *survey) error {
+	addresses := map[string][]string{}
+	for _, name := range s.services {
+		for key, use := range s.config.Services[name].Networks {
+			addresses[key] = slices.DeleteFunc(append(addresses[key], use.IPv4, use.IPv6), isEmpty)
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(addresses)) {
+		declared := s.config.Networks[key]
+		actual, err := d.engine.Network(ctx, declared.Name)
+		if err != nil && !errors.Is(err, engine.ErrNotFound) {
+			return fmt.Errorf("inspect network %s: %w", declared.Name, err)
+		}
+		n := network{Network: actual, Addresses: addresses[key], Fixed: len(addresses[key]) > 0}
+		if !declared.External {
+			n.Network, n.Key = declared.network(), key
+			n.Labels = map[string]string{labelHash: actual.Labels[labelHash]}
+		}
+		n.Name = declared.Name
+		users := slices.DeleteFunc(attachedTo(n.Name, s.foreign), func(c engine.Summary) bool { return !c.Active() })
+		for _, c := range users {
+			n.Fixed = n.Fixed || c.NetworkSettings.Networks[n.Name].IPAMConfig.IPv4Address != ""
+		}
+		s.spec.Nets = append(s.spec.Nets, n)
+		s.noteSharing(n.Name, actual.Labels[labelProject], users)
+	}
+	return nil
+}
+
+func isEmpty(text string) bool { return text == "" }
+
+// network returns the request with which Compose creates a declared network.
+func (r resource) network() engine.Network {
+	n := engine.Network{
+		Name: r.Name, Driver: r.Driver, Options: r.DriverOpts,
+		Internal: r.Internal, Attachable: r.Attachable, EnableIPv6: r.EnableIPv6,
+	}
+	n.IPAM.Driver = r.IPAM.Driver
+	for _, pool := range r.IPAM.Config {
+		n.IPAM.Config = append(n.IPAM.Config, engine.Subnet(pool))
+	}
+	return n
+}
+
+func attachedTo(network string, all []engine.Summary) []engine.Summary {
+	return slices.DeleteFunc(slices.Clone(all), func(c engine.Summary) bool {
+		_, attached := c.NetworkSettings.Networks[network]
+		return !attached
+	})
+}
+
+// noteSharing warns that a move separates the project from the other users of a network. owner is the project that has
+// created it, or "".
+func (s *survey) noteSharing(network, owner string, users []engine.Summary) {
+	var names []string
+	for _, c := range users {
+		if project := c.Labels[labelProject]; project != "" {
+			names = append(names, "project "+project)
+		} else {
+			names = append(names, "container "+c.Name())
+		}
+	}
+	if names = slices.Compact(slices.Sorted(slices.Values(names))); len(names) == 0 {
+		return
+	}
+	order := "move the others right after it"
+	if owner == s.config.Name {
+		order = "move " + owner + " first, which creates the network, and the others right after it"
+	} else if slices.Contains(names, "project "+owner) {
+		order = "move " + owner + " first, which creates the network, and " + s.config.Name + " right after it"
+	}
+	s.note("%sit shares the network %s with %s, so whatever they serve through each other is down until all have "+
+		"moved: %s", listen.WarningPrefix, network, strings.Join(names, ", "), order)
+}
+
+// checkNetworks returns why this host's engine would refuse the project's networks. Only the engine knows its drivers,
+// options and free address pools, so each missing network is created under another name, and removed again.
+func (d *Driver) checkNetworks(ctx context.Context, from spec, all []engine.Summary) (blockers []string, err error) {
+	d.trials.Lock()
+	defer d.trials.Unlock()
+	// The engine finishes a request that its client has abandoned.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), trialTime)
+	defer cancel()
+	wanted := from.Nets
+	for _, name := range from.Networks { // an earlier release sends only these
+		if !slices.ContainsFunc(wanted, func(n network) bool { return n.Name == name }) {
+			wanted = append(wanted, network{Network: engine.Network{Name: name}})
+		}
+	}
+	var missing []network
+	for _, want := range wanted {
+		switch existing, err := d.engine.Network(ctx, want.Name); {
+		case errors.Is(err, engine.ErrNotFound):
+			missing = append(missing, want)
+		case err != nil:
+			return nil, fmt.Errorf("inspect network %s: %w", want.Name, err)
+		default:
+			blockers = append(blockers, d.checkExisting(want, existing, attachedTo(want.Name, all)))
+		}
+	}
+	removeTrials := func() (err error) {
+		for _, want := range missing {
+			err = errors.Join(err, d.engine.RemoveNetwork(ctx, trialPrefix+want.Name))
+		}
+		return err
+	}
+	if err := removeTrials(); err != nil { // of an agent that was killed
+		return nil, err
+	}
+	// A subnet that the engine chooses must not take the place of a declared one.
+	slices.SortStableFunc(missing, func(a, b network) int { return len(b.IPAM.Config) - len(a.IPAM.Config) })
+	for _, want := range missing {
+		blockers = append(blockers, d.checkMissing(ctx, want))
+	}
+	return slices.DeleteFunc(blockers, isEmpty), removeTrials()
+}
+
+// checkMissing returns why the project cannot start while this host lacks a network, or "".
+func (d *Driver) checkMissing(ctx context.Context, want network) string {
+	refusal := d.tryNetwork(ctx, want.Network)
+	if refusal != nil && want.Key == "" && !want.Fixed && isBridge(want.Network) {
+		want.IPAM.Config = nil // any subnet will do
+		refusal = d.tryNetwork(ctx, want.Network)
+	}
+	switch {
+	case refusal != nil:
+		return fmt.Sprintf("%s cannot create the network %s (%v): remove what is in its way there, change the "+
+			"network, or choose another node", d.host, want.Name, refusal)
+	case want.Key == "":
+		return fmt.Sprintf("%s lacks the external network %s: create it there with %q", d.host, want.Name,
+			d.createCommand(want.Network))
+	}
+	return ""
+}
+
+func isBridge(n engine.Network) bool { return cmp.Or(n.Driver, "bridge") == "bridge" }
+
+func (d *Driver) tryNetwork(ctx context.Context, n engine.Network) error {
+	// An engine accepts a bridge that takes over the route to one of the host's own networks.
+	own, _ := interfaces.Addresses() // the engine still checks its own
+	for _, pool := range n.IPAM.Config {
+		subnet, _ := netip.ParsePrefix(pool.Subnet) // the engine rejects an invalid one
+		if i := slices.IndexFunc(own, subnet.Overlaps); i >= 0 && isBridge(n) {
+			return fmt.Errorf("its subnet %s overlaps the host's address %s", subnet, own[i])
+		}
+	}
+	n.Name, n.Labels = trialPrefix+n.Name, nil
+	return d.engine.CreateNetwork(ctx, n)
+}
+
+// createCommand returns the command that creates an external network as the source has it. Its labels let the project
+// that declares it follow. Without Compose's hash, that project accepts it whichever version of Compose reads it.
+func (d *Driver) createCommand(n engine.Network) cmdline.Command {
+	args := []string{d.engine.Program(), "network", "create"}
+	option := func(flag, value string) {
+		if value != "" {
+			args = append(args, flag, value)
+		}
+	}
+	if !isBridge(n) {
+		option("--driver", n.Driver)
+	}
+	if n.Internal {
+		args = append(args, "--internal")
+	}
+	if n.EnableIPv6 {
+		args = append(args, "--ipv6")
+	}
+	for _, pool := range n.IPAM.Config {
+		option("--subnet", pool.Subnet)
+		option("--ip-range", pool.IPRange)
+		option("--gateway", pool.Gateway)
+	}
+	for _, key := range slices.Sorted(maps.Keys(n.Options)) {
+		option("--opt", key+"="+n.Options[key])
+	}
+	for _, key := range slices.Sorted(maps.Keys(n.Labels)) {
+		if key == labelNetwork || key == labelProject || !isToolLabel(key) {
+			option("--label", key+"="+n.Labels[key])
+		}
+	}
+	return hostcmd.Root(append(args, n.Name)...)
+}
+
+// checkExisting returns why the project cannot use a network of this host, or "". users are the containers in it.
+func (d *Driver) checkExisting(want network, existing engine.Network, users []engine.Summary) string {
+	for _, c := range users {
+		e := c.NetworkSettings.Networks[want.Name]
+		for _, address := range want.Addresses {
+			if c.Active() && (address == e.IPAddress || address == e.GlobalIPv6Address) {
+				return fmt.Sprintf("on %s, container %s has the address %s in the network %s: give one of them another",
+					d.host, c.Name(), address, want.Name)
+			}
+		}
+	}
+	problem := mismatch(want, existing, len(users) > 0)
+	switch {
+	case problem == "":
+		return ""
+	case len(users) == 0:
+		return fmt.Sprintf("on %s, the unused network %s %s: remove it there with %q", d.host, want.Name, problem,
+			hostcmd.Root(d.engine.Program(), "network", "rm", want.Name))
+	}
+	remedy := "change the project's addresses"
+	if want.Key != "" {
+		remedy = `declare it with "external: true", or under another name`
+	}
+	return fmt.Sprintf("on %s, the network %s %s, and container %s uses it: %s", d.host, want.Name, problem,
+		users[0].Name(), remedy)
+}
+
+// mismatch describes how an existing network differs from the wanted one in a way that fails a start, or returns "".
+func mismatch(want network, existing engine.Network, used bool) string {
+	pools := existing.IPAM.Config
+	for _, text := range want.Addresses {
+		address, _ := netip.ParseAddr(text) // the source's engine has accepted it
+		if !slices.ContainsFunc(pools, func(pool engine.Subnet) bool {
+			subnet, _ := netip.ParsePrefix(pool.Subnet) // an invalid one contains nothing
+			return subnet.Contains(address)
+		}) {
+			return "has no subnet for the address " + text
+		}
+	}
+	if want.Key == "" {
+		return ""
+	}
+	if existing.Labels[labelNetwork] != want.Key {
+		return "was not created for this project"
+	}
+	for _, declared := range want.IPAM.Config {
+		if declared.Subnet != "" &&
+			!slices.ContainsFunc(pools, func(pool engine.Subnet) bool { return pool.Subnet == declared.Subnet }) {
+			return "lacks the subnet " + declared.Subnet
+		}
+	}
+	// Compose replaces such a network, which fails while it is in use.
+	if a, b := want.Labels[labelHash], existing.Labels[labelHash]; used && a != "" && b != "" && a != b {
+		return "has other settings than the project's"
+	}
+	return ""
+}
