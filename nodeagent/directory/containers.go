@@ -32,6 +32,14 @@ func (o *Options) findWhole(dir string, search func(string) ([]openfiles.Process
 	return running.Processes, err
 }
 
+// searchPause returns the delay after a search that has failed. An engine that is restarting soon answers again.
+func (o *Options) searchPause() time.Duration {
+	if o.locates() {
+		return probeTimeout
+	}
+	return searchAgain
+}
+
 // located returns what the driver knows about the containers in dir, or the zero value.
 func (o *Options) located(dir string) (running contract.Running) {
 	if o.locates() {

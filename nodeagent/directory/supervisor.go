@@ -191,7 +191,7 @@ func (v *supervisor) serviceExited(sl *slot, r record, until time.Time) bool {
 		}
 		sl.service.succeeded = sl.service.succeeded || len(sl.service.servers) > 0
 		if sl.service.servers = found; err != nil || found[0].PID == 0 {
-			sl.service.search = now.Add(searchAgain)
+			sl.service.search = now.Add(v.opts.searchPause())
 		}
 		return false
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"net/netip"
 	"slices"
 	"strings"
@@ -176,6 +177,9 @@ func (d *Driver) checkMissing(ctx context.Context, want network) string {
 func isBridge(n engine.Network) bool { return cmp.Or(n.Driver, "bridge") == "bridge" }
 
 func (d *Driver) tryNetwork(ctx context.Context, n engine.Network) error {
+	if _, err := net.InterfaceByName(n.Options["com.docker.network.bridge.name"]); err == nil {
+		return nil // a trial would configure a bridge that the host already uses
+	}
 	// An engine accepts a bridge that takes over the route to one of the host's own networks.
 	own, _ := interfaces.Addresses() // the engine still checks its own
 	for _, pool := range n.IPAM.Config {

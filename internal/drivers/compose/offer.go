@@ -147,6 +147,9 @@ func (s *survey) checkContainers() {
 		declared, exists := s.config.Services[c.service()]
 		switch difference := s.difference(c, declared); {
 		case !c.State.Running:
+			if lack := s.differentFile(c, declared); lack != "" && slices.Contains(s.services, c.service()) {
+				s.block("service %s %s: put it into .env", c.service(), lack)
+			}
 		case !exists:
 			s.block(`service %s runs, but the project's files lack it: remove it with `+
 				`"docker compose up -d --remove-orphans"`, c.service())

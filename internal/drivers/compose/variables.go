@@ -48,6 +48,11 @@ func (c *config) uncompared(services []string, compared func(service string) boo
 				settings[fmt.Sprintf("%s of service %s", key, name)] = value
 			}
 		}
+		for _, f := range c.injectedFiles(c.Services[name]) {
+			if !compared(name) {
+				settings[fmt.Sprintf("file %s of service %s", f.target, name)] = f.Content
+			}
+		}
 		for key := range c.Services[name].Networks {
 			settings["network "+key] = tree.Networks[key]
 		}
@@ -72,7 +77,12 @@ func (d *Driver) changedSetting(ctx context.Context, s *survey, variables []stri
 		return "a setting", ctx.Err() // only a setting with a syntax of its own rejects a value
 	}
 	compared := func(name string) bool {
-		return slices.ContainsFunc(s.containers, func(c container) bool { return c.service() == name })
+		return slices.ContainsFunc(s.containers, func(c container) bool {
+			// The difference of a stopped container does not block.
+			declared := s.config.Services[name]
+			return c.service() == name &&
+				(c.runs() || s.difference(c, declared) == "" && len(s.config.injectedFiles(declared)) == 0)
+		})
 	}
 	before, after := s.config.uncompared(s.services, compared), other.uncompared(s.services, compared)
 	for _, key := range slices.Concat(slices.Sorted(maps.Keys(before)), slices.Sorted(maps.Keys(after))) {

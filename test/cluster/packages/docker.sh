@@ -93,4 +93,29 @@ arrived app-1 app-2 2
 stop_client
 has_every_write app-1
 [ "$(writers)" = "app-1 app-2 app-1" ]
+
+say "a project that has a secret and a home directory from its user's shell"
+ssh app-2 bash -eu <<'SH'
+mkdir /opt/notes
+cd /opt/notes
+cat >compose.yaml <<'YAML'
+x-idle: &idle {image: "cloud:1", init: true, command: [python3, -c, "import signal, sys; signal.signal(15, lambda *_: sys.exit()); signal.pause()"]}
+services:
+  web: {<<: *idle, restart: always, secrets: [password], volumes: ["~/data:/data"]}
+  db: *idle
+secrets: {password: {environment: PASSWORD}}
+YAML
+HOME=/opt/notes/home PASSWORD=hunter2 docker compose --progress quiet up -d </dev/null
+SH
+naradctl-plane store adopt notes --store compose --node app-2 --dir /opt/notes
+eventually exits 3 "from the variable PASSWORD, which is not set" naradctl-plane store restart notes
+ssh app-2 'echo PASSWORD=hunter2 >/opt/notes/.env; touch /opt/notes/home/data/kept'
+naradctl-plane store restart notes
+ssh app-2 "docker exec notes-web-1 sh -c '[ -e /data/kept ]'"
+
+say "its service without a restart policy returns after a restart of the engine"
+ssh app-2 systemctl restart docker
+both_run() { [ "$(services app-2)" = "notes-db-1:running notes-web-1:running" ]; }
+eventually both_run
+eventually status_is_ok
 echo "verdict: PASS $(wc -l <$ledger) writes kept in ${SECONDS}s"
