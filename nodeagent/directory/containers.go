@@ -54,9 +54,8 @@ func (v *supervisor) checkTakenDown(sl *slot, r record) error {
 	running := v.opts.located(sl.files(r).data)
 	wasLeftAlone := sl.service.leftAlone
 	if sl.service.leftAlone = time.Now().Before(running.LeftAloneUntil); sl.service.leftAlone {
-		return blocked("the containers of %s were stopped or taken down, and are started again at %s; to keep them "+
-			"stopped, put their node into maintenance (%s)", r.Name,
-			running.LeftAloneUntil.Local().Format(time.TimeOnly), cmdline.MaintenanceStart.With("THIS-NODE"))
+		return blocked("the containers of %s were stopped or taken down, and are started again shortly; to keep them "+
+			"stopped, put their node into maintenance (%s)", r.Name, cmdline.MaintenanceStart.With("THIS-NODE"))
 	}
 	if wasLeftAlone && len(running.Processes) > 0 {
 		sl.service.exits = 0 // the user has started them again
