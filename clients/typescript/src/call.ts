@@ -6,6 +6,7 @@ import { createContextKey, type ContextValues, type StreamResponse, type Transpo
 import { allRejected, rejected } from "./denial.js";
 import { detailOf, isCancelled, neverSent, OutcomeUnknownError, UnreachableError } from "./errors.js";
 import { ConsumeRequestSchema, ProduceRequestSchema } from "./gen/naradnode/v1/data_service_pb.js";
+import { ClusterVerdict, GetClusterStatusResponseSchema } from "./gen/naradplane/v1/cluster_service_pb.js";
 import { ErrorReason } from "./gen/naradplane/v1/error_pb.js";
 import { HungAgents } from "./hung.js";
 import type { Duration } from "@bufbuild/protobuf/wkt";
@@ -73,6 +74,7 @@ export class Failover implements Transport {
       }
       const tried: { address: string; error: unknown }[] = [];
       let passed: unknown;
+      let fallback: UnaryResponse<I, O> | undefined; // the result, unless another address does better
       for (let i = 0; i < addresses.length; i++) {
         const address = addresses[i]!;
         try {
@@ -93,12 +95,16 @@ export class Failover implements Transport {
           const res = await (mayAbandon
             ? this.hung.watch(address, transport, (abandon) => attempt(AbortSignal.any([abandon, ...signals])))
             : attempt(end));
+          if (provisional(res.message)) {
+            fallback ??= res;
+            continue;
+          }
           this.party.answered(address, res.header.get(leaderHeader));
           return res;
         } catch (err) {
           const detail = detailOf(err);
           if (detail === undefined) {
-            if (isCancelled(end) && unknown === undefined && !mutates(this.party, method)) {
+            if (isCancelled(end) && fallback === undefined && unknown === undefined && !mutates(this.party, method)) {
               throw err;
             }
             this.party.silent(address);
@@ -122,6 +128,9 @@ export class Failover implements Transport {
             break;
           }
         }
+      }
+      if (fallback !== undefined) {
+        return fallback;
       }
       const over = isCancelled(end) || (passed === undefined && (allRejected(tried) || Date.now() - start >= this.party.patienceMs));
       if (!over) {
@@ -185,4 +194,9 @@ function withRequestId<I extends DescMessage>(desc: I, input: MessageInitShape<I
     }
   }
   return message;
+}
+
+/** provisional reports whether a response is from a controller without a leader, which a majority may still have. */
+function provisional(response: unknown): boolean {
+  return isMessage(response, GetClusterStatusResponseSchema) && response.verdict === ClusterVerdict.NO_LEADER;
 }

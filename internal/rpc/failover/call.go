@@ -64,6 +64,8 @@ type call struct {
 
 	tried   []Attempt // the addresses that did not respond in this round
 	unknown error     // the first attempt that may have been applied
+	// fallback is the first provisional response. It is the result unless another address of the round does better.
+	fallback proto.Message
 }
 
 // Call retries until it gets a response or a final refusal. It fills in the request's request_id field if that is
@@ -79,6 +81,11 @@ func (p *Party) Call(ctx context.Context, spec connect.Spec, req, res proto.Mess
 		passed, err, final := c.round(addresses, res)
 		if final {
 			return err
+		}
+		if c.fallback != nil {
+			proto.Reset(res)
+			proto.Merge(res, c.fallback)
+			return nil
 		}
 		wait := pause
 		if d := DetailOf(passed).GetRetryAfter().AsDuration(); d > 0 {
@@ -97,12 +104,19 @@ func (c *call) round(addresses []string, res proto.Message) (passed, err error, 
 	c.tried = nil
 	for i := 0; i < len(addresses); i++ {
 		address := addresses[i]
+		if c.fallback != nil && c.Pool != nil && c.Pool.shuns(address) {
+			continue // during an outage, every poll would otherwise wait for the hosts that are down
+		}
 		err := c.attempt(address, i+1 == len(addresses), res)
-		if err == nil {
+		if err == nil && !provisional(res) {
 			return nil, nil, true
 		}
 		detail := DetailOf(err)
 		switch {
+		case err == nil:
+			if c.fallback == nil {
+				c.fallback = proto.Clone(res)
+			}
 		case detail == nil:
 			c.tried = append(c.tried, Attempt{address, err})
 			if neverApplied(err) {
@@ -127,10 +141,17 @@ func (c *call) round(addresses []string, res proto.Message) (passed, err error, 
 			return nil, err, true
 		}
 		if c.ctx.Err() != nil {
-			return nil, c.ended(passed), true
+			return nil, c.ended(passed), c.fallback == nil
 		}
 	}
 	return passed, nil, false
+}
+
+// provisional reports whether a response is only the view of a controller without a leader. That controller may be cut
+// off from a majority that has one.
+func provisional(res proto.Message) bool {
+	status, ok := res.(*planev1.GetClusterStatusResponse)
+	return ok && status.GetVerdict() == planev1.ClusterVerdict_CLUSTER_VERDICT_NO_LEADER
 }
 
 func (c *call) attempt(address string, last bool, res proto.Message) error {
@@ -146,7 +167,7 @@ func (c *call) attempt(address string, last bool, res proto.Message) error {
 	case errors.Is(c.ctx.Err(), context.Canceled): // cancelled by the caller, so the address is not at fault
 	case err != nil && detail == nil:
 		c.Pool.Silent(address)
-	case err != nil && c.retryable(detail):
+	case err != nil && c.retryable(detail), err == nil && provisional(res):
 		c.Pool.Passed(address)
 	default:
 		leader := ""

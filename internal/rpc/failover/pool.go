@@ -98,6 +98,13 @@ func (p *Pool) Silent(address string) {
 	p.mu.shunned[address] = time.Now().Add(shunFor)
 }
 
+// shuns reports whether address has recently failed to respond.
+func (p *Pool) shuns(address string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return time.Now().Before(p.mu.shunned[address])
+}
+
 func (p *Pool) leave(address string) {
 	if p.mu.leader == address {
 		p.mu.leader = ""
