@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"connectrpc.com/connect/v2"
+
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/rpc/rest"
@@ -45,6 +47,10 @@ func (g *Guard) available() error {
 func (g *Guard) Wrap(routes Table, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		c, err := g.check(r, routeOf(routes, r))
+		if err == errUnlisted {
+			rest.WriteNoRoute(w, r, routes.methodsAt(r))
+			return
+		}
 		if err != nil || c.unrecognizedHost() {
 			// A connection keeps the certificate of its handshake. The peer may have a new one by now.
 			w.Header().Set("Connection", "close")
@@ -102,7 +108,13 @@ func (c *Caller) authorize(to route) error {
 	return c.refuse(to)
 }
 
+// errUnlisted refuses a request that matches no endpoint. No grant would help, so it suggests none.
+var errUnlisted error = connect.NewError(connect.CodeUnimplemented, "this daemon has no such procedure")
+
 func (c *Caller) refuse(to route) error {
+	if to.unlisted {
+		return errUnlisted
+	}
 	if c.anonymous() {
 		return forbidden("%s requires %s, but the caller is anonymous: connect over TLS with a certificate or a token",
 			to.name, required(to.need))

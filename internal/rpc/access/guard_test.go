@@ -160,3 +160,31 @@ func TestWildcardMigration(t *testing.T) {
 	enforce(controllerAddress)
 	expect("all migrated, controller down", false, false, "")
 }
+
+func TestUnlistedRoutesSuggestNoGrant(t *testing.T) {
+	list := cluster.Access{Enforced: true}.With(cluster.Grant{Name: "caller", Role: cluster.RoleOperator})
+	handler := guardOf(&list).Wrap(allRoutes, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		t.Errorf("%s %s has passed the guard", r.Method, r.URL)
+	}))
+	for _, c := range []struct {
+		method, path string
+		status       int
+		allow        string
+	}{
+		{"GET", "/v1/topic", 404, ""},
+		{"GET", "/v1//topics", 404, ""},
+		{"GET", "/v1/cluster/members/a1/evacuation", 405, "POST"},
+		{"PUT", "/v1/topics", 405, "GET,POST"},
+		{"POST", "/metrics", 405, "GET"},
+		{"POST", "/naradplane.v1.ClusterService/ListMember", 404, ""},
+		{"POST", adminCall, 403, ""},
+	} {
+		r, w := httptest.NewRequest(c.method, c.path, nil), httptest.NewRecorder()
+		r.TLS = &tls.ConnectionState{PeerCertificates: []*x509.Certificate{certFor()}}
+		handler.ServeHTTP(w, r)
+		if w.Code != c.status || w.Header().Get("Allow") != c.allow ||
+			strings.Contains(w.Body.String(), "--role admin") != (c.status == http.StatusForbidden) {
+			t.Errorf("%s %s: %d, Allow %q: %s", c.method, c.path, w.Code, w.Header().Get("Allow"), w.Body)
+		}
+	}
+}

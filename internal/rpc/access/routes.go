@@ -21,7 +21,8 @@ const (
 	controllersOnly planev1.Access = -2
 )
 
-// paths are the endpoints other than our RPCs. An endpoint that is listed nowhere requires the admin role.
+// paths are the endpoints other than our RPCs. An endpoint that is listed nowhere requires the admin role, and
+// does not exist for other callers.
 var paths = map[string]planev1.Access{
 	"GET /healthz":            anyCaller,
 	"GET /readyz":             anyCaller,
@@ -46,6 +47,8 @@ type route struct {
 	data bool
 	// unary is set for RPCs with one response.
 	unary bool
+	// unlisted is set if the request matches no endpoint.
+	unlisted bool
 }
 
 // Need returns the permission that an RPC declares.
@@ -119,5 +122,13 @@ func routeOf(routes Table, r *http.Request) route {
 	if to, ok := h.(route); ok {
 		return to
 	}
-	return route{name: r.URL.Path, need: planev1.Access_ACCESS_ADMIN}
+	return route{name: r.URL.Path, need: planev1.Access_ACCESS_ADMIN, unlisted: true}
+}
+
+// methodsAt returns the HTTP methods that are listed for a request's path, sorted.
+func (t Table) methodsAt(r *http.Request) []string {
+	methods := []string{http.MethodDelete, http.MethodGet, http.MethodPatch, http.MethodPost, http.MethodPut}
+	return slices.DeleteFunc(methods, func(method string) bool {
+		return routeOf(t, &http.Request{Method: method, Host: r.Host, URL: r.URL}).unlisted
+	})
 }

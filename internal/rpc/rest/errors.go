@@ -123,8 +123,20 @@ func tooLarge(limit int64) *cluster.Error {
 // notServedText begins the error for an unknown route. UnknownRoute relies on it in the responses of older daemons.
 const notServedText = "nothing is served at "
 
-func notServed(r *http.Request) *cluster.Error {
-	return cluster.NotFound("%s%s %s (see /openapi.yaml)", notServedText, r.Method, r.URL.EscapedPath())
+// WriteNoRoute answers a request that matches no route. methods are those that its path does have.
+func WriteNoRoute(w http.ResponseWriter, r *http.Request, methods []string) {
+	path, allow := r.URL.EscapedPath(), strings.Join(methods, ",")
+	switch {
+	case allow != "":
+		w.Header().Set("Allow", allow)
+		writeRefusal(w, http.StatusMethodNotAllowed,
+			cluster.Invalid("method", "%s is not served at %s, only %s", r.Method, path, allow))
+	case strings.HasPrefix(path, "/v1/"):
+		writeRefusal(w, http.StatusNotFound,
+			cluster.NotFound("%s%s %s (see /openapi.yaml)", notServedText, r.Method, path))
+	default:
+		http.NotFound(w, r) // clients of Connect and gRPC take it for an unimplemented procedure
+	}
 }
 
 // UnknownRoute reports whether another daemon has refused a request because its version lacks the RPC or REST route.

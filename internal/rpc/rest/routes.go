@@ -14,8 +14,6 @@ import (
 	"google.golang.org/genproto/googleapis/api/annotations"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
-
-	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
 // Patterns returns the http.ServeMux patterns of a method's REST routes, if it has any.
@@ -173,16 +171,13 @@ func (h *router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		})
 	})
 	if at < 0 {
-		writeRefusal(w, http.StatusNotFound, notServed(r))
+		WriteNoRoute(w, r, nil)
 		return
 	}
 	routes := h.resources[at].routes
 	to := routes[r.Method]
 	if to == nil {
-		allow := strings.Join(slices.Sorted(maps.Keys(routes)), ",")
-		w.Header().Set("Allow", allow)
-		writeRefusal(w, http.StatusMethodNotAllowed,
-			cluster.Invalid("method", "%s is not served at %s, only %s", r.Method, r.URL.EscapedPath(), allow))
+		WriteNoRoute(w, r, slices.Sorted(maps.Keys(routes)))
 		return
 	}
 	(&call{router: h, route: to, w: w, r: r, segments: segments}).serve()
