@@ -115,6 +115,10 @@ func (s *state) appendRemotePeer(peers []peer, r remoteTopic, index uint32) []pe
 		n = b.cache.finalNode(j)
 	case b.target[j] != none:
 		n = b.target[j]
+	default: // the other pool is planned after this one, and will plan its returns first
+		if to, known := b.byID[b.homeOf[b.id(j)]]; known && b.takesBack(to) && b.nodes[to].Alive {
+			n = to
+		}
 	}
 	translate := func(n int32) int32 {
 		if local, ok := s.byID[b.name(n)]; ok {

@@ -12,7 +12,7 @@ import (
 // One Stores follows a whole evacuation, move by move. Each partition of the node must move exactly twice, and no other
 // partition at all.
 func TestEvacuationMovesOnlyTheNodesPartitions(t *testing.T) {
-	for seed := range uint64(300) {
+	for seed := range uint64(900) {
 		rng, w := rand.New(rand.NewPCG(seed, 57)), &world{}
 		for i := range 2 + rng.IntN(5) {
 			w.Nodes = append(w.Nodes, Node{ID: NodeID(fmt.Sprint("n", i)), Alive: true, Weight: 1 + rng.IntN(3)})
@@ -25,6 +25,9 @@ func TestEvacuationMovesOnlyTheNodesPartitions(t *testing.T) {
 					Epoch: 1, BalanceOff: off,
 				})
 			}
+		}
+		if seed >= 300 {
+			addConstrainedPair(rng, w)
 		}
 		lim := Limits{MaxPerNode: 1 + rng.IntN(3)}
 		w.settle(t, lim, func(Result) {})
@@ -61,6 +64,22 @@ func TestEvacuationMovesOnlyTheNodesPartitions(t *testing.T) {
 				t.Fatalf("seed %d: %s began on %s and is on %s after %d moves, want %d",
 					seed, p.ID, before[i].Owner, p.Owner, moves[p.ID], want)
 			}
+		}
+	}
+}
+
+// addConstrainedPair adds a topic and its follower, one of which is limited to some nodes. They are in different pools.
+func addConstrainedPair(rng *rand.Rand, w *world) {
+	for i := range 2 + rng.IntN(len(w.Nodes)-1) {
+		w.Nodes[i].Labels = "disk=ssd"
+	}
+	parent, follower := Partition{Epoch: 1}, Partition{Epoch: 1, Parent: 8, Follows: true}
+	[]*Partition{&parent, &follower}[rng.IntN(2)].Require = "disk=ssd"
+	count := uint32(1 + rng.IntN(8))
+	for topic, p := range []Partition{parent, follower} {
+		for index := range count {
+			p.ID, p.Owner = PartitionID{Topic: cluster.TopicID(8 + topic), Index: index}, w.Nodes[rng.IntN(2)].ID
+			w.Partitions = append(w.Partitions, p)
 		}
 	}
 }
