@@ -247,7 +247,7 @@ func (st *state) newestActiveClaim(p cluster.PartitionID) *storagev1.ClaimRecord
 func (st *state) confirm(a cluster.Assignment, owner cluster.NodeID, top *storagev1.ClaimRecord) {
 	after := stable(a)
 	after.Owner, after.OwnerEpoch, after.Opened, after.Unconfirmed = owner, after.Epoch, false, false
-	after.Failure = cluster.MoveFailure{}
+	after.Failure, after.Home = cluster.MoveFailure{}, st.homeAfterRestore(a, owner)
 	if top != nil {
 		after.Fresh = 0 // a copy exists, so the owner must not create an empty one
 	} else if after.Fresh == 0 {

@@ -146,3 +146,14 @@ func (st *state) homeAfter(a cluster.Assignment, c *storagev1.SetTarget) cluster
 	}
 	return a.Home
 }
+
+// homeAfterRestore returns the home of a restored assignment whose newest copy was found on owner.
+func (st *state) homeAfterRestore(a cluster.Assignment, owner cluster.NodeID) cluster.NodeID {
+	switch {
+	case st.level < 7 || owner == a.Owner:
+		return a.Home
+	case st.nodes[a.Owner].Evacuating: // the evacuation continued after the backup
+		return cmp.Or(a.Home, a.Owner)
+	}
+	return "" // it has moved again since the backup, perhaps on an operator's order
+}

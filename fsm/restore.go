@@ -120,7 +120,7 @@ func rebaseState(db *pebble.DB, limit uint64, h BackupHeader, b Rebirth) (cluste
 			// Rebase epochs like revisions, because an agent ignores an epoch below one that it has seen.
 			a.Epoch = max(a.Epoch, cluster.Epoch(base))
 			after := stable(a)
-			after.OwnerEpoch, after.Unconfirmed, after.Home = after.Epoch, true, ""
+			after.OwnerEpoch, after.Unconfirmed = after.Epoch, true
 			st.putAssignment(after)
 		}
 	}

@@ -282,3 +282,31 @@ func TestAcceptedLossSalvagesEarlierCopies(t *testing.T) {
 		t.Errorf("a's copy would be reclaimed, though c may lack some of it: %+v", o)
 	}
 }
+
+// The backup is taken halfway through the evacuation of node a.
+func TestRestoreKeepsTheHomesOfEvacuatedPartitions(t *testing.T) {
+	s := scripted(t, "register id=a store=sa inc=5", "register id=b store=sb inc=5", "register id=c store=sc inc=5",
+		"create name=t owners=a,a,a,b", "opened p=t/0 node=a epoch=1", "opened p=t/1 node=a epoch=1",
+		"opened p=t/2 node=a epoch=1", "opened p=t/3 node=b epoch=1")
+	s.takes(&storagev1.RaiseLevel{Level: uint32(NewestLevel)})
+	s.run("maintenance id=a evacuate")
+	for _, p := range []string{"t/0", "t/1"} {
+		s.run("target p=" + p + " to=b")
+		s.run("grant p=" + p + " node=a inc=5 nonce=x")
+		s.run("flip p=" + p + " handoff=1 nonce=x")
+	}
+	topic := s.topic("t")
+	s.is(topic, "b", "b", "a", "b")
+	s = imported(t, s.backup())
+	s.claim(topic, "a")
+	s.claim(topic, "b", "0 50", "2 52")
+	s.claim(topic, "c", "1 51", "3 53")
+	s.is(topic, "b", "c", "b", "c")
+	s.m.Read(func(r Reader) {
+		for i, want := range []cluster.NodeID{"a", "", "a", ""} {
+			if got := r.TopicAssignments(cluster.TopicID(topic))[i].Home; got != want {
+				t.Errorf("partition %d returns to %q, want %q", i, got, want)
+			}
+		}
+	})
+}

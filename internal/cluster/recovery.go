@@ -38,7 +38,7 @@ func (r Recovery) Resets(enforced bool) []string {
 	}
 	return []string{
 		grants,
-		"evacuated partitions no longer return to their hosts automatically",
+		"partitions whose evacuation began after the backup do not return to their hosts",
 		"moves in flight are cancelled, including those that waited for a cutover",
 		"later drains, setting changes and deletions of topics are undone",
 	}

@@ -191,3 +191,17 @@ func TestEvacuationOfTheSoleControllersHostNeedsForce(t *testing.T) {
 		t.Errorf("the evacuation's moves continue: %s", out)
 	}
 }
+
+func TestEvacuationAcrossARestore(t *testing.T) {
+	t.Parallel()
+	e := start(t, 1, 2, patient...)
+	e.does("topic", "create", "orders", "--partitions", "2", "--balance", "off")
+	e.placed("orders", map[string]int{"agent-1": 1, "agent-2": 1})
+	e.does("cluster", "maintenance", "start", "agent-2", "--evacuate", "--force", "--wait")
+	file := e.snapshot()
+	e.loseControllers()
+	e.restore(file)
+	e.wants(0, "have returned", "cluster", "maintenance", "stop", "agent-2", "--wait")
+	e.placed("orders", map[string]int{"agent-1": 1, "agent-2": 1})
+	e.wants(0, "controllers were restored", "cluster", "maintenance", "stop", "agent-1", "--wait")
+}
