@@ -4,20 +4,22 @@ set +e
 exec 2>/dev/null
 show() { [ ! -e "$1" ] || printf '%s (%s)\n' "$1" "$2"; }
 data() { [ ! -e "$1" ] || show "$1" "$(timeout 10 du -sxh "$1" | cut -f 1), $2"; }
+old_copy="an old copy, which may hold data that the service lacks: check before you delete it"
 
 for root in /var/lib/naradctl-plane-stores "$agent-stores" "$agent/stores" ${stores:+"$stores"}; do
   for copy in "$root"/*/active/* "$root"/*/staged/* "$root"/*/quarantined/*; do
     case $copy in
-    */active/*) what="a service's data: keep it" ;;
-    *) what="an old copy, which may hold data that the service lacks: check before you delete it" ;;
+    "$root"/*/active/*) what="a service's data: keep it" ;;
+    *) what=$old_copy ;;
     esac
-    data "$copy/data" "$what"
-    data "$copy/away" "$what"
+    # A copy that has moved away stays in "active", but is fenced: its files are in "away", and "data" is a notice.
+    [ ! -d "$copy/data" ] || data "$copy/data" "$what"
+    data "$copy/away" "$old_copy"
     adopted=$(sed -n 's/.*"adopted":"\([^"]*\)".*/\1/p' "$copy/copy.json")
     [ -n "$adopted" ] || continue
     suffix=$(sed -n 's/.*"away_suffix":"\([^"]*\)".*/\1/p' "$copy/copy.json")
     if [ -e "$adopted.away$suffix" ]; then
-      data "$adopted.away$suffix" "$what"
+      data "$adopted.away$suffix" "$old_copy"
       [ -d "$adopted" ] || show "$adopted" "the fence that keeps a server from starting on that copy"
     else
       data "$adopted" "a service's data or an old copy: check before you delete it"

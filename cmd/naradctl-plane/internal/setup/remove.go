@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/naradctl/naradctl-plane/cmd/naradctl-plane/internal/setup/plan"
@@ -68,6 +69,9 @@ func (r *run) checkRemoval(ctx context.Context) (plan.Removal, error) {
 	if err := r.gather(ctx); err != nil {
 		return "", err
 	}
+	if err := r.awaitLeavingAgents(ctx); err != nil {
+		return "", err
+	}
 	if err := r.input.CheckLeader(r.fromSetup()); err != nil {
 		return "", err
 	}
@@ -82,6 +86,29 @@ func (r *run) checkRemoval(ctx context.Context) (plan.Removal, error) {
 		}
 	}
 	return r.input.CheckRemoval(topics)
+}
+
+// exitPatience is how many seconds an agent that has left the cluster gets to exit. It is below contactTimeout.
+const exitPatience = 30
+
+// awaitLeavingAgents lets a removal directly follow a decommission. If it has waited, it gathers the facts again.
+func (r *run) awaitLeavingAgents(ctx context.Context) error {
+	if !slices.ContainsFunc(r.input.Hosts, r.input.Leaving) {
+		return nil
+	}
+	script := sh(`for _ in $(seq %s); do systemctl is-active -q %s || break; sleep 1; done`,
+		strconv.Itoa(exitPatience), plan.Agent.Unit())
+	fmt.Fprintln(r.Out, "wait for the agents that have left the cluster to exit")
+	err := r.onAll(parallelHosts, func(h *host) (err error) {
+		if r.input.Leaving(h.Host) {
+			_, err = h.run(ctx, contactTimeout, script, nil)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return r.gather(ctx)
 }
 
 type removalStep struct {

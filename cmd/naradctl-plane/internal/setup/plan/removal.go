@@ -68,6 +68,12 @@ func (in *Input) isMember(h *Host) bool {
 	})
 }
 
+// Leaving reports whether a host's agent still runs although the cluster no longer has it. After a decommission, it
+// exits once it has checked its disk.
+func (in *Input) Leaving(h *Host) bool {
+	return in.Cluster != nil && h.Trust == OwnCA && h.Daemons[Agent].Running && !in.isMember(h)
+}
+
 // checkRemovable requires evidence that a host which is not a member serves nothing.
 func (in *Input) checkRemovable(h *Host) error {
 	agent, controller := h.Daemons[Agent], h.Daemons[Controller]
