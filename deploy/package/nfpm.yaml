@@ -37,10 +37,17 @@ contents:
     dst: /usr/share/doc/naradctl-plane/stores/stores.conf
   - src: README.md
     dst: /usr/share/doc/naradctl-plane/README.md
+  - src: SECURITY.md
+    dst: /usr/share/doc/naradctl-plane/SECURITY.md
   - src: CHANGELOG.md
     dst: /usr/share/doc/naradctl-plane/CHANGELOG.md
-  - src: docs
-    dst: /usr/share/doc/naradctl-plane/docs
+  - src: docs/*.{md,png}
+    dst: /usr/share/doc/naradctl-plane/docs/
+  - src: docs/internals
+    dst: /usr/share/doc/naradctl-plane/docs/internals
+    type: tree
+  - src: docs/runbooks
+    dst: /usr/share/doc/naradctl-plane/docs/runbooks
     type: tree
   - src: deploy/etcd/*
     dst: /usr/share/doc/naradctl-plane/deploy/etcd/

@@ -31,6 +31,7 @@ var allowed = map[string][]string{
 	"internal/health":            {"internal/cluster"},
 	"internal/errtext":           {"internal/cluster"},
 	"consensus":                  {},
+	"docs":                       {},
 	"internal/config":            {"internal/host/textfile", "internal/cluster"},
 	"internal/telemetry":         {"internal/telemetry/tracing"},
 	"internal/telemetry/tracing": {},
@@ -209,7 +210,7 @@ var allowed = map[string][]string{
 
 	// Installation over SSH.
 	program + "setup/plan": {"internal/cluster"},
-	program + "setup": {"fsm", "internal/host/kept", program + "backups",
+	program + "setup": {"fsm", "docs", "internal/host/kept", program + "backups",
 		program + "setup/plan", "internal/backoff", "internal/contexts", "internal/cluster",
 		"internal/config", "internal/host/atomicfile", "internal/rpc/mtls", "internal/rpc/tunnel",
 		"internal/host/subprocess", "internal/rpc/pki", planev1},

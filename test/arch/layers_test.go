@@ -14,7 +14,7 @@ var layers = [][]string{
 	{"planner", "fsm", "consensus"},
 	{"client", "driver"},
 	{"internal"},
-	{"proto"},
+	{"proto", "docs"},
 }
 
 // contracts are the two public packages that libraries may import from above, because they implement or use them.

@@ -31,5 +31,6 @@ systemctl daemon-reload
 systemctl reset-failed naradctl-plane-agent naradctl-plane-controller 2>/dev/null || true
 sync -f /etc
 rm -rf "$written" "$pending"
-rmdir $etc/tls $etc $dropins $lib/controller $lib/agent $lib /usr/share/doc/naradctl-plane/stores \
-  /usr/share/doc/naradctl-plane /var/lib/naradctl-plane-stores 2>/dev/null || true
+doc=/usr/share/doc/naradctl-plane
+rmdir $etc/tls $etc $dropins $lib/controller $lib/agent $lib $doc/stores $doc/docs/*/ $doc/docs $doc \
+  /var/lib/naradctl-plane-stores 2>/dev/null || true

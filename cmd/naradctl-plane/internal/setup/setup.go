@@ -9,15 +9,18 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/naradctl/naradctl-plane/cmd/naradctl-plane/internal/setup/plan"
+	"github.com/naradctl/naradctl-plane/docs"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/rpc/tunnel"
@@ -136,21 +139,27 @@ func (r *run) readInput(ctx context.Context) (err error) {
 		}
 		r.input.Binaries = append(r.input.Binaries, b)
 	}
-	if r.input.Units, err = readPackaged("units"); err != nil {
+	if r.input.Units, err = readFiles(packaged, "units"); err != nil {
 		return err
 	}
-	r.input.Recipes, err = readPackaged("recipes")
+	if r.input.Recipes, err = readFiles(packaged, "recipes"); err != nil {
+		return err
+	}
+	r.input.Manual, err = readFiles(docs.Pages, ".")
 	return err
 }
 
-// readPackaged returns the content of the files in a directory of packaged, by name.
-func readPackaged(dir string) (map[string]string, error) {
+// readFiles returns the content of the files below a directory, by their paths relative to it.
+func readFiles(from embed.FS, dir string) (map[string]string, error) {
 	files := map[string]string{}
-	entries, err := packaged.ReadDir(dir)
-	for _, e := range entries {
-		text, readErr := packaged.ReadFile(dir + "/" + e.Name())
-		files[e.Name()], err = string(text), errors.Join(err, readErr)
-	}
+	err := fs.WalkDir(from, dir, func(name string, e fs.DirEntry, err error) error {
+		if err != nil || e.IsDir() {
+			return err
+		}
+		text, err := from.ReadFile(name)
+		files[strings.TrimPrefix(name, dir+"/")] = string(text)
+		return err
+	})
 	return files, err
 }
 

@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -109,4 +110,40 @@ func FuzzSurvey(f *testing.F) {
 			t.Errorf("steps: %v", p.Steps)
 		}
 	})
+}
+
+func TestTheWholeManualIsInstalled(t *testing.T) {
+	var r run
+	must.OK(t, r.readInput(t.Context()))
+	manual := os.DirFS("../../../../docs")
+	must.OK(t, fs.WalkDir(manual, ".", func(name string, _ fs.DirEntry, err error) error {
+		if err == nil && strings.HasSuffix(name, ".md") && r.input.Manual[name] == "" {
+			t.Errorf("%s is not embedded in package docs", name)
+		}
+		return err
+	}))
+}
+
+func TestRemainsTellOldCopiesFromLiveData(t *testing.T) {
+	root := t.TempDir()
+	for name, text := range map[string]string{
+		"db/active/1-0/data/file": "", "db/active/2-0/away/file": "", "db/active/2-0/data": "a notice",
+		"db/active/3-0/copy.json": `{"adopted":"` + root + `/main"}`, "main.away/file": "", "main": "a notice",
+	} {
+		must.OK(t, os.MkdirAll(filepath.Dir(filepath.Join(root, name)), 0o700))
+		must.OK(t, os.WriteFile(filepath.Join(root, name), []byte(text), 0o600))
+	}
+	h, _ := localHost(t, shellLogin)
+	variables := sh("stores=%s agent=%[1]s/none controller=%[1]s/none restore= package=\n", root)
+	out, err := h.run(t.Context(), time.Minute, variables+remainsScript, nil)
+	must.OK(t, err)
+	for path, want := range map[string]string{
+		"/db/active/1-0/data": "keep it", "/db/active/2-0/away": "an old copy", "/main.away": "an old copy",
+		"/db/active/2-0/data": "",
+	} {
+		_, rest, _ := strings.Cut(out, root+path+" (")
+		if got, _, _ := strings.Cut(rest, "\n"); !strings.Contains(got, want) || (got == "") != (want == "") {
+			t.Errorf("%s is called %q, want %q", path, got, want)
+		}
+	}
 }

@@ -16,6 +16,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/naradctl/naradctl-plane/cmd/naradctl-plane/internal/setup/plan"
+	"github.com/naradctl/naradctl-plane/docs"
 )
 
 const (
@@ -42,6 +43,10 @@ func (h *host) survey(ctx context.Context, timeout time.Duration) error {
 	recipes, _ := packaged.ReadDir("recipes") // readInput has read it
 	for _, recipe := range recipes {
 		files = append(files, plan.RecipesDir+recipe.Name())
+	}
+	pages, _ := readFiles(docs.Pages, ".") // likewise
+	for name := range pages {
+		files = append(files, plan.ManualDir+name)
 	}
 	script := sh("files=%s written=%s pending=%s\n", strings.Join(files, " "), writtenFile, pendingDir)
 	before := time.Now()

@@ -20,11 +20,12 @@ const (
 	UsersFile       = "/usr/lib/sysusers.d/naradctl-plane.conf"
 	StoresFile      = "/etc/systemd/system/naradctl-plane-agent.service.d/stores.conf"
 	RecipesDir      = "/usr/share/doc/naradctl-plane/stores/"
+	ManualDir       = "/usr/share/doc/naradctl-plane/docs/"
 )
 
 func (d Daemon) unitFile() string { return "/usr/lib/systemd/system/" + d.Unit() + ".service" }
 
-// ManagedFiles lists the files that Host.Files must cover, besides the recipes.
+// ManagedFiles lists the files that Host.Files must cover, besides the recipes and the manual.
 func ManagedFiles() []string {
 	return []string{CAFile, UsersFile, StoresFile, Controller.unitFile(), Agent.unitFile(), Controller.ConfigFile(),
 		Agent.ConfigFile()}
@@ -50,6 +51,9 @@ func (p *planner) planFiles(h *target) error {
 		}
 		for _, name := range slices.Sorted(maps.Keys(p.Recipes)) {
 			wanted = append(wanted, Content{RecipesDir + name, p.Recipes[name], nil})
+		}
+		for _, name := range slices.Sorted(maps.Keys(p.Manual)) {
+			wanted = append(wanted, Content{ManualDir + name, p.Manual[name], nil})
 		}
 	}
 	if p.founding() || p.Cluster != nil {

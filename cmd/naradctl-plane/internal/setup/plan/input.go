@@ -172,6 +172,8 @@ type Input struct {
 	Units map[string]string
 	// Recipes does the same for the stores' recipes and the routers' templates.
 	Recipes map[string]string
+	// Manual maps the paths of the manual's pages, below ManualDir, to their content.
+	Manual map[string]string
 	// Network, if valid, must contain each advertised address.
 	Network  netip.Prefix
 	Rotation Rotation

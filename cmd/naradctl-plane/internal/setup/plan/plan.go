@@ -59,9 +59,12 @@ type Step struct {
 func (s Step) String() string {
 	var paths []string
 	for _, f := range s.Files {
-		if strings.HasPrefix(f.Path, RecipesDir) {
+		switch {
+		case strings.HasPrefix(f.Path, RecipesDir):
 			paths = append(paths, "recipes")
-		} else {
+		case strings.HasPrefix(f.Path, ManualDir):
+			paths = append(paths, "the manual")
+		default:
 			paths = append(paths, f.Path[strings.LastIndexByte(f.Path, '/')+1:])
 		}
 	}
