@@ -71,6 +71,7 @@ func (s status) inactiveVoterBrief(m consensus.MemberStatus) brief {
 		return b
 	}
 	b.cause = fmt.Sprintf("controller %s is unreachable", m.Name)
+	b.step = "restart it, unless its data directory is lost"
 	for _, n := range s.Nodes {
 		if sharesHost(n, m) && isDown(s.Cluster, n) && knownCause(s.Cluster, n) == "" {
 			b.follows, b.covered = when(nodeDown.on(n.ID)), true
@@ -87,7 +88,8 @@ func (s status) addInactiveVoter(m consensus.MemberStatus) *planev1.StatusFindin
 	}
 	if !contact.Responding(s.Live.Now) {
 		return s.add(degraded, causeControllerUnreachable, controlControllers("restart", m),
-			"controller %s is unreachable: restart it with its data directory", m.Name)
+			"controller %s is unreachable: restart it with its data directory; if that is lost, a restart fails, so "+
+				"remove the controller and add it again", m.Name)
 	}
 	return s.add(degraded, causeControllerUnhealthy, controlControllers("restart", m),
 		"controller %s responds at %s but is not replicating (%s behind): check its log and its disk",

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"crypto/tls"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -58,4 +59,18 @@ func TestClientIsWarnedOfItsOwnExpiry(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestAHostsExpiredCertificateNamesSetup(t *testing.T) {
+	dir := t.TempDir()
+	ca := must.Get(pki.Init(dir, time.Hour))
+	user := must.Get(pki.Issue(dir, "alice", nil, time.Hour))
+	host := must.Get(pki.Issue(dir, "host", []string{"127.0.0.1"}, time.Nanosecond))
+	server := httptest.NewUnstartedServer(http.NotFoundHandler())
+	pair := must.Get(tls.LoadX509KeyPair(host.CertFile, host.KeyFile))
+	server.TLS = &tls.Config{Certificates: []tls.Certificate{pair}}
+	server.StartTLS()
+	defer server.Close()
+	run(t, "", "cluster", "members", "--addr", server.Listener.Addr().String(), "--tls-ca", ca.CertFile,
+		"--tls-cert", user.CertFile, "--tls-key", user.KeyFile).is(t, codeError, "naradctl-plane setup")
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/config"
+	"github.com/naradctl/naradctl-plane/internal/reporttext"
 	"github.com/naradctl/naradctl-plane/internal/rpc/dial"
 	"github.com/naradctl/naradctl-plane/internal/rpc/failover"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
@@ -237,6 +238,10 @@ func (a *app) remedy(nobody *client.UnreachableError, flag string) string {
 			"and use --context none"
 	case a.token != "" && said("certificate required"):
 		return "the cluster has no tokens: this one was revoked, or belongs to another cluster"
+	case said("certificate has expired or is not yet valid"):
+		return fmt.Sprintf("the host's certificate or its CA has expired, or a clock is wrong: renew them with %q, "+
+			"or on hosts that were installed by hand with %q",
+			cmdline.Setup.With("HOST"), reporttext.RenewCommand(""))
 	case said("x509: "), said("tls: "):
 		return "the TLS handshake failed: both certificates must be valid and signed by the same CA"
 	}

@@ -74,7 +74,7 @@ func warnOfExpiry(c *mtls.Credentials, now time.Time, log *zap.Logger) bool {
 			zap.String("ca", e.Issuer.Name))
 	}
 	if certificate {
-		warn("the certificate", "replace the files; no restart is needed", e.Certificate,
+		warn("the certificate", "run setup again, or replace the files; no restart is needed", e.Certificate,
 			zap.String("file", c.Files().Cert))
 	}
 	return certificate || issuer

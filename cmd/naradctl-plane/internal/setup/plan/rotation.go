@@ -46,8 +46,8 @@ func (in *Input) checkRotation() error {
 		case in.Rotation != "" && h.Trust == NoCA:
 			return fmt.Errorf("%s is not in the cluster: add it before or after the change of the CA", h.SSH)
 		case in.Rotation == "" && h.LacksIssuer && h.Files[CAFile].Edited:
-			return fmt.Errorf("%s: %s was edited, and lacks the CA of context %s: append that", h.SSH, CAFile,
-				in.Context)
+			return fmt.Errorf("%s: %s was edited, and lacks the CA of context %s: append the context's "+
+				"ca.crt from this machine to that file, and repeat the command", h.SSH, CAFile, in.Context)
 		}
 	}
 	if in.Cluster != nil && len(in.unlisted()) > 0 {
