@@ -176,7 +176,7 @@ func spareCopies(r fsm.Reader, c *snapshot.Cluster) (out []report.SpareCopy) {
 		}
 	}
 	for _, a := range c.Assignments {
-		if a.Moving() {
+		if a.Moving() && !report.CopiedNothing(c, a) {
 			add(a.Partition, a.Target, false)
 		}
 	}

@@ -19,7 +19,7 @@ func MoveCopy(c *snapshot.Cluster, a cluster.Assignment) (text string, command c
 	name, isLog := c.Name(a.Partition), c.Topics[a.Partition.Topic].Store == ""
 	owner, _ := c.Node(a.Owner)
 	target, _ := c.Node(a.Target)
-	progress, reported := c.Live.Progress(a)
+	progress, _ := c.Live.Progress(a)
 	if holder := standbyHolder(c, a); holder != "" && !isLog {
 		command = StandbyCommand(name, holder)
 		return fmt.Sprintf("%s has a standby of %s, which may be newer than any backup: to serve it, %s run %q",
@@ -31,7 +31,7 @@ func MoveCopy(c *snapshot.Cluster, a cluster.Assignment) (text string, command c
 	case isDown(c, target):
 		return fmt.Sprintf("an unfinished move may have left the newest copy of %s on %s, which is down: start its "+
 			"agent", name, a.Target), cmdline.None
-	case reported && progress.Total == 0 && progress.Passes == 0:
+	case CopiedNothing(c, a):
 		return "", cmdline.None
 	case !isLog:
 		return SpareCopy{Partition: a.Partition, Holder: a.Target}.advice(name), cmdline.None
@@ -48,6 +48,12 @@ func MoveCopy(c *snapshot.Cluster, a cluster.Assignment) (text string, command c
 		first = fmt.Sprintf("%q and ", endMaintenanceCommand(owner.ID))
 	}
 	return fmt.Sprintf("%s holds %s of %s: to serve it, run %s%q", a.Target, held, name, first, command), command
+}
+
+// CopiedNothing reports whether the destination of a move has reported that it has not begun to copy.
+func CopiedNothing(c *snapshot.Cluster, a cluster.Assignment) bool {
+	progress, reported := c.Live.Progress(a)
+	return reported && progress.Total == 0 && progress.Passes == 0
 }
 
 // StandbyCommand returns the command that serves a standby instead of a lost partition.
