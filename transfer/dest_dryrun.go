@@ -2,6 +2,8 @@ package transfer
 
 import (
 	"context"
+	"fmt"
+	"slices"
 
 	"connectrpc.com/connect/v2"
 
@@ -65,7 +67,20 @@ func (s dryRunService) CheckDestination(
 	if err := s.m.forecastSpace(p, offer.Bytes, req.GetDirectory(), where); err != nil {
 		plan.Blockers = append(plan.Blockers, err.Error())
 	}
+	if !plan.Warm && st.OldCopies != nil && s.m.hasOldCopy(p) {
+		plan.Notes = append(plan.Notes, fmt.Sprintf("%s has an old copy: unless it is deleted first, the move sends "+
+			"only what has changed since", s.m.cfg.ID))
+	}
 	forecast := planToProto(plan)
 	forecast.DestinationDirectory = where
 	return &nodev1.CheckDestinationResponse{Forecast: forecast}, nil
+}
+
+// hasOldCopy reports whether a move to this node would find a copy to reuse. The active copy that an earlier move has
+// left counts, because the move quarantines it first.
+func (m *Mover) hasOldCopy(p cluster.PartitionID) bool {
+	all, _ := m.cfg.stores().CopiesOf(p) // the answer is only a hint
+	return !m.Busy(p) && slices.ContainsFunc(all, func(c store.Copy) bool {
+		return c.Place == store.Active || c.Place == store.Quarantined
+	})
 }

@@ -32,6 +32,7 @@ func movedFiles(t *testing.T) (e *env, from, to string, owner idleService, old s
 func TestI9OldCopyOutlivesAnOwnerThatLostItsFiles(t *testing.T) {
 	t.Parallel()
 	e, from, to, owner, old := movedFiles(t)
+	e.wants(0, from+" has an old copy", "cluster", "move", "start", "files/0", "--to", from, "--dry-run")
 	e.must(e.cluster.Process(to).Kill())
 	owner.stop()
 	e.must(os.RemoveAll(filepath.Join(owner.storesDir, "files/active")))
