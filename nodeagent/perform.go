@@ -174,7 +174,7 @@ func (f *Performer) reopen(p cluster.PartitionID, epoch cluster.Epoch, v transfe
 func (f *Performer) actOffline(p cluster.PartitionID, act Action) error {
 	st := extension.Resolve(f.Store).Offline // a Performer has no constructor, and these actions are rare
 	if st == nil {
-		return cluster.Errorf(cluster.ReasonBlocked, "the store of %s needs the controllers", p)
+		return cluster.Errorf(cluster.ReasonBlocked, "the store of partition %s needs the controllers", p)
 	}
 	if act.Kind == ActYield {
 		return st.Yield(p, act.Owner)

@@ -94,7 +94,7 @@ func (r *run) quarantineStaleCopy(ctx context.Context) error {
 	}
 	// Invariant I9: quarantine requires a linearizable read, not just the local view.
 	if !v.Current || v.Assignment == nil || v.Assignment.Owner == r.m.cfg.ID {
-		return cluster.Errorf(cluster.ReasonMoveMismatch, "move %d of %s is not current", r.move, r.p)
+		return cluster.Errorf(cluster.ReasonMoveMismatch, "move %d of partition %s is not current", r.move, r.p)
 	}
 	if err := r.m.cfg.Store.Quarantine(r.p, c.Identity); err != nil {
 		return fmt.Errorf("quarantine the stale copy: %w", err)

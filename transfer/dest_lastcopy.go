@@ -148,7 +148,7 @@ func (r *run) settleStaged(ctx context.Context, replacing bool) error {
 		}
 	}
 	if replacing && verdict.Kind != copies.InUse {
-		return cluster.Errorf(cluster.ReasonMoveMismatch, "move %d of %s has ended", r.move, r.p)
+		return cluster.Errorf(cluster.ReasonMoveMismatch, "move %d of partition %s has ended", r.move, r.p)
 	}
 	return nil
 }

@@ -46,7 +46,7 @@ func (r *run) fetchManifest(ctx context.Context, copied cluster.Incarnation) (up
 	req.Paced = r.pacing.Paced()
 	res, err := askSource(ctx, r, r.m.longCall(), peer.Manifest, req)
 	if err != nil {
-		return update{}, fmt.Errorf("manifest of %s: %w", r.sourceID, err)
+		return update{}, fmt.Errorf("manifest of partition %s: %w", r.sourceID, err)
 	}
 	if inc := cluster.Incarnation(res.GetIncarnation()); inc != copied {
 		return update{}, fmt.Errorf("source %s has restarted (incarnation %d)", r.sourceID, inc)

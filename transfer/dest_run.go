@@ -348,7 +348,7 @@ func (r *run) save(ctx context.Context, cause move.Event) error {
 		}
 		r.log.Error("journal a move", zap.Error(err))
 		if sleep(ctx, r.m.cfg.Runtime, wait) != nil {
-			return fmt.Errorf("journal move %d of %s: %w", r.move, r.p, err)
+			return fmt.Errorf("journal move %d of partition %s: %w", r.move, r.p, err)
 		}
 	}
 	if point := savedPoint(cause); point != "" {

@@ -82,7 +82,7 @@ func (n *Node) readEvidence(
 	defer cancel()
 	v, read, err := copies.Read(ctx, n.Control, p, move)
 	if err != nil {
-		err = fmt.Errorf("read move %d of %s: %w", move, p, err)
+		err = fmt.Errorf("read move %d of partition %s: %w", move, p, err)
 	}
 	return v, read, err
 }

@@ -121,7 +121,7 @@ func (r *Reclaimer) postpone(m Marker) time.Duration {
 func (r *Reclaimer) step(ctx context.Context, m Marker) (time.Duration, error) {
 	v, read, err := copies.Read(ctx, r.Control, m.Partition, m.MoveID)
 	if err != nil {
-		return 0, fmt.Errorf("read move %d of %s: %w", m.MoveID, m.Partition, err)
+		return 0, fmt.Errorf("read move %d of partition %s: %w", m.MoveID, m.Partition, err)
 	}
 	r.audits.observe(m, v.Outcome, v.Owner)
 	r.observeHome(m, v)
@@ -225,7 +225,8 @@ func (r *Reclaimer) take(
 		return wait, wait == 0, err
 	case copies.Quarantine:
 		if err := r.Store.Quarantine(m.Partition, m.Identity); err != nil {
-			return 0, false, fmt.Errorf("quarantine the copy of move %d of %s: %w", m.MoveID, m.Partition, err)
+			return 0, false, fmt.Errorf("quarantine the copy of move %d of partition %s: %w",
+				m.MoveID, m.Partition, err)
 		}
 		return 0, true, hit(faults.SalvageQuarantine, m.Partition, m.MoveID, 0)
 	case copies.Salvage:
@@ -348,7 +349,7 @@ func (r *Reclaimer) finish(ctx context.Context, m Marker, v MoveView, permit cop
 		err = destroy.Copy(r.Store, permit)
 	}
 	if err != nil {
-		return 0, fmt.Errorf("delete the copy of move %d of %s: %w", m.MoveID, m.Partition, err)
+		return 0, fmt.Errorf("delete the copy of move %d of partition %s: %w", m.MoveID, m.Partition, err)
 	}
 	// A move back to this node may have quarantined the copy since the lookup, in which case nothing was deleted.
 	if r.hasCopy(m) {

@@ -122,7 +122,7 @@ func (s *Source) readableCopy(p cluster.PartitionID, move cluster.MoveID) (store
 	}
 	arriving, err := s.cfg.journaledMove(p, move)
 	if err == nil && !arriving.Reached {
-		err = cluster.NotFound("this node has no readable copy of move %d of %s", move, p)
+		err = cluster.NotFound("this node has no readable copy of move %d of partition %s", move, p)
 	}
 	return store.Identity(move), arriving.ReadHWM, err
 }

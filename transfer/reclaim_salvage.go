@@ -69,7 +69,7 @@ func (r *Reclaimer) salvage(ctx context.Context, m Marker, v MoveView) (Marker, 
 		err = flush()
 	}
 	if err != nil {
-		return m, fmt.Errorf("salvage %s: %w", m.Partition, err)
+		return m, fmt.Errorf("salvage partition %s: %w", m.Partition, err)
 	}
 	m.Salvaged = true
 	r.logOf(m.Partition, m.MoveID).Warn("records salvaged from a copy that a promotion left behind",

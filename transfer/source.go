@@ -275,7 +275,7 @@ func (s *Source) Fence(ctx context.Context, epoch func(cluster.PartitionID) (clu
 		p.mu.Unlock()
 		p.gate.Unlock()
 		if err != nil {
-			errs = append(errs, fmt.Errorf("fence %s: %w", p.id, err))
+			errs = append(errs, fmt.Errorf("fence partition %s: %w", p.id, err))
 		}
 	}
 	return errors.Join(errs...)
@@ -474,7 +474,7 @@ func (s *Source) Forget(m Marker) error {
 func (s *Source) removeMarker(m Marker) error {
 	s.noteDeparted(m)
 	if err := s.cfg.Journal.Delete(m.key()); err != nil {
-		return fmt.Errorf("remove marker of move %d of %s: %w", m.MoveID, m.Partition, err)
+		return fmt.Errorf("remove marker of move %d of partition %s: %w", m.MoveID, m.Partition, err)
 	}
 	p := s.known(m.Partition)
 	if p == nil {
@@ -497,7 +497,7 @@ func (s *Source) saveMarker(m Marker) error {
 		err = s.cfg.Journal.Save(m.key(), b)
 	}
 	if err != nil {
-		return fmt.Errorf("save marker of move %d of %s: %w", m.MoveID, m.Partition, err)
+		return fmt.Errorf("save marker of move %d of partition %s: %w", m.MoveID, m.Partition, err)
 	}
 	return nil
 }

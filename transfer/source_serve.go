@@ -46,7 +46,7 @@ func (s *Source) Begin(ctx context.Context, req *nodev1.BeginRequest) (*nodev1.B
 	o.noteDestination(req)
 	m, err := o.begin(ctx, req.GetWarm())
 	if err != nil {
-		return nil, fmt.Errorf("manifest of %s: %w", id, err)
+		return nil, fmt.Errorf("manifest of partition %s: %w", id, err)
 	}
 	// The manifest is valid only for this incarnation, and the node may have registered again in the meantime.
 	if now, err := s.registered(); err != nil || now != inc {
@@ -58,7 +58,8 @@ func (s *Source) Begin(ctx context.Context, req *nodev1.BeginRequest) (*nodev1.B
 
 // admitDown lets an operator's move read the files of a service that is down. Any other move waits for the service.
 func (s *Source) admitDown(ctx context.Context, id cluster.PartitionID, move cluster.MoveID) error {
-	st := s.cfg.abilitiesOf(id).Down // mark reports a missing store
+	// The lookup's error can be ignored: without a store the move fails in mark, which returns that error.
+	st := s.cfg.abilitiesOf(id).Down
 	if st == nil {
 		return nil
 	}
@@ -98,7 +99,8 @@ func (s *Source) mark(ctx context.Context, p *part, move cluster.MoveID, dest cl
 		}
 		a = v.Assignment
 		if a == nil || !v.Current || a.Owner != s.cfg.ID || a.Target != dest {
-			e := cluster.Errorf(cluster.ReasonMoveMismatch, "move %d of %s to %s is not current", move, p.id, dest)
+			e := cluster.Errorf(cluster.ReasonMoveMismatch, "move %d of partition %s to %s is not current",
+				move, p.id, dest)
 			e.Assignment, e.Outcome = v.Assignment, v.Outcome
 			return nil, e
 		}
@@ -112,18 +114,19 @@ func (s *Source) mark(ctx context.Context, p *part, move cluster.MoveID, dest cl
 	}
 	if now := p.mu.assignment; p.mu.removals > removals || now != nil && now.Epoch > a.Epoch && now.MoveID != move {
 		// The move ended after the read, or its topic was deleted. A marker created now would miss that notification.
-		e := cluster.Errorf(cluster.ReasonMoveMismatch, "move %d of %s is not current", move, p.id)
+		e := cluster.Errorf(cluster.ReasonMoveMismatch, "move %d of partition %s is not current", move, p.id)
 		e.Assignment = now
 		return nil, e
 	}
 	c, ok, err := s.cfg.activeCopy(p.id)
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("find the copy of %s: %w", p.id, err)
+		return nil, fmt.Errorf("find the copy of partition %s: %w", p.id, err)
 	case !ok || c.Pending != nil || !c.Open && c.Stranded == nil:
 		return nil, cluster.Errorf(cluster.ReasonNotOwner, "partition %s is not open here yet", p.id)
 	case cluster.MoveID(c.Identity) >= move:
-		return nil, cluster.Errorf(cluster.ReasonMoveMismatch, "move %d of %s is older than its copy", move, p.id)
+		return nil, cluster.Errorf(cluster.ReasonMoveMismatch, "move %d of partition %s is older than its copy",
+			move, p.id)
 	}
 	m := Marker{Partition: p.id, MoveID: move, Destination: dest, Identity: c.Identity, Audit: cluster.AuditPending}
 	// Enable the lease check first: as soon as the marker may be durable, every acknowledgement requires a lease.
@@ -144,7 +147,7 @@ func (s *Source) mark(ctx context.Context, p *part, move cluster.MoveID, dest cl
 func (o *outbound) usable() error {
 	switch o.phase() {
 	case handoff.Redirecting, handoff.Flipped, handoff.Unmarking, handoff.Gone:
-		return cluster.Errorf(cluster.ReasonMoveMismatch, "move %d of %s is over", o.move, o.p)
+		return cluster.Errorf(cluster.ReasonMoveMismatch, "move %d of partition %s is over", o.move, o.p)
 	case handoff.Fenced:
 		return cluster.Unavailable(cluster.CauseStarting,
 			"the source has just restarted and is confirming the owner of partition %s", o.p)
@@ -166,7 +169,8 @@ func (s *Source) begun(ref *nodev1.MoveRef) (cluster.Incarnation, *outbound, err
 	}
 	o := s.outbound(p, move)
 	if o == nil {
-		return 0, nil, cluster.Errorf(cluster.ReasonMoveMismatch, "move %d of %s was not started on this node", move, p)
+		return 0, nil, cluster.Errorf(cluster.ReasonMoveMismatch,
+			"move %d of partition %s was not started on this node", move, p)
 	}
 	return inc, o, o.usable()
 }
@@ -186,7 +190,7 @@ func (s *Source) Manifest(ctx context.Context, req *nodev1.ManifestRequest) (*no
 	o.setPaced(req.GetPaced())
 	m, err := o.currentManifest(ctx, filesFromProto(req.GetKnown()))
 	if err != nil {
-		return nil, fmt.Errorf("manifest of %s: %w", o.p, err)
+		return nil, fmt.Errorf("manifest of partition %s: %w", o.p, err)
 	}
 	return &nodev1.ManifestResponse{Incarnation: uint64(inc), Manifest: o.publish(m, req.GetBase())}, nil
 }
@@ -210,7 +214,7 @@ func (s *Source) PrepareHandoff(
 	_, _ = rand.Read(ev.Nonce[:]) // never fails
 	reply := newInbox(s.cfg.Runtime)
 	if !o.inbox.post(message{event: ev, reply: reply, known: filesFromProto(req.GetKnown()), base: req.GetBase()}) {
-		return nil, cluster.Unavailable(cluster.CauseMoveEnding, "move %d of %s is ending", o.move, o.p)
+		return nil, cluster.Unavailable(cluster.CauseMoveEnding, "move %d of partition %s is ending", o.move, o.p)
 	}
 	switch answer := reply.next(ctx, s.cfg.Runtime, never).(type) {
 	case *nodev1.PrepareHandoffResponse:
@@ -229,7 +233,7 @@ func (s *Source) KeepFrozen(ctx context.Context, req *nodev1.KeepFrozenRequest) 
 	}
 	st, h := o.state(), cluster.Handoff(req.GetHandoff())
 	if st.Phase != handoff.Frozen || st.Handoff != h {
-		return nil, cluster.Errorf(cluster.ReasonHandoffRevoked, "handoff %d of move %d of %s is not frozen",
+		return nil, cluster.Errorf(cluster.ReasonHandoffRevoked, "handoff %d of move %d of partition %s is not frozen",
 			h, o.move, o.p)
 	}
 	if cause := req.GetAbort(); cause != "" {
@@ -371,7 +375,7 @@ func (s *Source) parseBulk(r *http.Request) (b bulk, status int, err error) {
 	}
 	b.o = o
 	if b.file, ok = o.file(parts[2]); !ok {
-		return b, http.StatusNotFound, cluster.NotFound("no file %s in the manifest of %s", parts[2], p)
+		return b, http.StatusNotFound, cluster.NotFound("no file %s in the manifest of partition %s", parts[2], p)
 	}
 	if b.file.Identity != r.Header.Get(HeaderFileIdentity) {
 		return b, http.StatusPreconditionFailed, cluster.Errorf(cluster.ReasonStaleIncarnation, "%s was replaced",

@@ -32,7 +32,7 @@ func (r *run) abilities() *extension.Abilities { return r.m.cfg.abilitiesOf(r.p)
 func (n *Node) requireReplicating(p cluster.PartitionID) (*extension.Abilities, error) {
 	st, err := n.storeOf(p)
 	if err == nil && st.Replicating == nil {
-		err = cluster.Invalid("partition", "the store of %s has no preflight checks or warm moves", p)
+		err = cluster.Invalid("partition", "the store of partition %s has no preflight checks or warm moves", p)
 	}
 	return st, err
 }

@@ -233,7 +233,7 @@ const FormatVersion = 1
 func (s State) Encode() ([]byte, error) {
 	b, err := json.Marshal(s)
 	if err != nil {
-		return nil, fmt.Errorf("encode state of move %d of %s: %w", s.MoveID, s.Partition, err)
+		return nil, fmt.Errorf("encode state of move %d of partition %s: %w", s.MoveID, s.Partition, err)
 	}
 	return append([]byte{FormatVersion}, b...), nil
 }
