@@ -526,6 +526,11 @@ func TestConfigShow(t *testing.T) {
 	run(t, "", "config", "show", "--effective", "--config", file, "-o", "json").is(t, codeDone, `"zone": "by-variable"`)
 	run(t, "", "config", "show", "agent", "--effective", "--config", file, "--zone", "by-flag").is(t, codeDone,
 		"zone: by-flag")
+	malformed := filepath.Join(t.TempDir(), "malformed.yaml")
+	must.OK(t, os.WriteFile(malformed, []byte("agent: [\n"), 0o600))
+	for _, command := range []string{"config show --effective", "config show agent --effective", "agent"} {
+		run(t, "", append(strings.Fields(command), "--config", malformed)...).is(t, codeUsage, "line 1")
+	}
 	t.Setenv("NARADPLANE_AGENT_ZONNE", "x")
 	run(t, "", "config", "show", "--effective").is(t, codeUsage, "NARADPLANE_AGENT_ZONNE")
 	run(t, "", "config", "show").is(t, codeDone, "# Failure zone")
