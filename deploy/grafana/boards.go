@@ -131,15 +131,16 @@ var recordPanels = []panel{
 }
 
 // notBlocking excludes the methods whose duration is chosen by the caller: streams and long polls.
-const notBlocking = `{rpc_method!~".*/(Watch.*|SaveSnapshot|Consume|ReadOn)"}`
+const notBlocking = `{` + ownCalls + `,rpc_method!~".*/(Watch.*|SaveSnapshot|Consume|ReadOn)"}`
 
 var callPanels = []panel{
 	{"Request rate", "reqps",
 		"By method, excluding per-record calls between agents. A forwarded request counts at both daemons.", []query{
-			{"{{rpc_method}}", sumBy("rpc_method", rate("rpc_server_call_duration_seconds_count")) + " > 0"}}},
+			{"{{rpc_method}}",
+				sumBy("rpc_method", rate("rpc_server_call_duration_seconds_count{"+ownCalls+"}")) + " > 0"}}},
 	{"Errors", "reqps", "By method and code. The manual lists what each means.", []query{
 		{"{{rpc_method}} {{rpc_response_status_code}}", sumBy("rpc_method, rpc_response_status_code",
-			rate(`rpc_server_call_failures_total{rpc_response_status_code!="CANCELED"}`)) + " > 0"}}},
+			rate(`rpc_server_call_failures_total{`+ownCalls+`,rpc_response_status_code!="CANCELED"}`)) + " > 0"}}},
 	{"Latency (p99)", "s", "By method, without streams and long polls. 10 s means 10 s or more.", []query{
 		{"{{rpc_method}}",
 			quantile(0.99, "rpc_method, le", "rpc_server_call_duration_seconds_bucket"+notBlocking) + " > 0"}}},
@@ -159,6 +160,7 @@ var nodePanels = []panel{
 	{"Disk", "percentunit", "Fraction used of the data directory's disk, and of those of services.", []query{
 		{"disk", diskUsed("naradnode", oneNode)},
 		{"{{path}}", diskUsed("naradnode_store", oneNode)}}},
-	{"CPU", "percentunit", "100% is one core.", []query{{"agent", rate("process_cpu_seconds_total" + oneNode)}}},
-	{"Memory", "bytes", "", []query{{"resident", live("process_resident_memory_bytes" + oneNode)}}},
+	{"CPU", "percentunit", "100% is one core.", []query{
+		{"agent", rate("process_cpu_seconds_total"+oneNode) + ofAgent}}},
+	{"Memory", "bytes", "", []query{{"resident", live("process_resident_memory_bytes"+oneNode) + ofAgent}}},
 }

@@ -81,11 +81,12 @@ func build(b board) (dashboard.Dashboard, error) {
 		d.WithVariable(dashboard.NewQueryVariableBuilder("node").Label("Node").Datasource(source).
 			Query(dashboard.StringOrMap{String: &values}).Refresh(dashboard.VariableRefreshOnTimeRangeChanged))
 	}
-	for _, t := range b.tiles {
-		d.WithPanel(t.build())
+	// Links to a single panel refer to its id.
+	for i, t := range b.tiles {
+		d.WithPanel(t.build().Id(uint32(1 + i)))
 	}
-	for _, p := range b.panels {
-		d.WithPanel(p.build())
+	for i, p := range b.panels {
+		d.WithPanel(p.build().Id(uint32(1 + len(b.tiles) + i)))
 	}
 	return d.Build()
 }

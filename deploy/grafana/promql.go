@@ -13,6 +13,15 @@ const (
 	leader = "topk(1, timestamp(naradplane_leads) and naradplane_leads == 1 unless on (instance) " + silent + ")"
 )
 
+// Other services in a shared Prometheus export metrics with the standard names too. A filter by job would not do,
+// because operators choose the names of scrape jobs.
+const (
+	// ownCalls matches the methods of this product's APIs.
+	ownCalls = `rpc_method=~"narad(plane|node)[.]v1[.].*"`
+	// ofAgent follows an expression, and keeps the series of agents.
+	ofAgent = " and on (job, instance) naradnode_lease_valid"
+)
+
 // live selects a gauge of the daemons that still report.
 func live(gauge string) string { return fmt.Sprintf("(%s unless on (instance) %s)", gauge, silent) }
 

@@ -146,3 +146,34 @@ func TestEveryAlertHasItsOwnRunbook(t *testing.T) {
 		}
 	}
 }
+
+// Metrics with standard names must be limited to this product's series, for a Prometheus that other services share.
+func TestPanelsHaveIDsAndShowOnlyOwnSeries(t *testing.T) {
+	limits := map[string]string{"rpc_server_": `rpc_method=~"narad`, "process_": "and on (job, instance) narad"}
+	for _, file := range glob(t, "deploy/grafana/*.json") {
+		var board struct {
+			Panels []struct {
+				ID      int
+				Title   string
+				Targets []struct{ Expr string }
+			}
+		}
+		if err := json.Unmarshal([]byte(read(t, file)), &board); err != nil {
+			t.Fatal(err)
+		}
+		taken := map[int]bool{0: true}
+		for _, p := range board.Panels {
+			if taken[p.ID] {
+				t.Errorf("%s: %s has no id of its own", file, p.Title)
+			}
+			taken[p.ID] = true
+			for _, target := range p.Targets {
+				for metric, limit := range limits {
+					if strings.Contains(target.Expr, metric) && !strings.Contains(target.Expr, limit) {
+						t.Errorf("%s: %s also shows other services", file, p.Title)
+					}
+				}
+			}
+		}
+	}
+}
