@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -230,8 +231,9 @@ func (a *app) snapshotRestoreCommand() *cobra.Command {
 			if err := cluster.ValidateControllerName(cluster.ControllerName(name)); err != nil {
 				return withCode(codeUsage, err)
 			}
-			if backend != config.BackendRaft && backend != config.BackendEtcd {
-				return withCode(codeUsage, fmt.Errorf("--backend must be raft or etcd, is %q", backend))
+			if known := daemon.Backends(); !slices.Contains(known, backend) {
+				return withCode(codeUsage,
+					fmt.Errorf("--backend must be %s, is %q", strings.Join(known, " or "), backend))
 			}
 			if after > maxAfterRevision {
 				return withCode(codeUsage, fmt.Errorf("--after-revision must be at most %d", maxAfterRevision))

@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -38,25 +40,57 @@ type openedBackend struct {
 	awaits string
 }
 
+// backendKind is what the program needs to know about a consensus backend.
+type backendKind struct {
+	// identity is the first file that the backend writes to a data directory. marker is the entry that commits the
+	// directory to this backend.
+	identity, marker string
+	// open locks the data directory.
+	open func(*controllerNode, context.Context) (openedBackend, error)
+	// first prepares an empty data directory for the first member of a restored cluster.
+	first func(dir, clusterID string, self consensus.Member) (firstMember, error)
+	// clusterOf returns the cluster's ID from the state's metadata. It fails for that of another backend.
+	clusterOf func(metadata []byte) (string, error)
+	// replay applies a stopped controller's log to its state. It is nil if the log is not on the controller's disk.
+	replay func(dir string, sm consensus.StateMachine) (term uint64, err error)
+}
+
+// backends registers the consensus backends by their values of controller.backend. CONTRIBUTING.md has a checklist.
+var backends = map[string]backendKind{
+	config.BackendRaft: {
+		identity: "store-id", marker: "wal", open: (*controllerNode).openRaft, first: firstOfRaft,
+		clusterOf: etcdraft.ClusterOf, replay: etcdraft.Replay,
+	},
+	config.BackendEtcd: {
+		identity: etcd.IdentityFile, marker: etcd.IdentityFile, open: (*controllerNode).openEtcd, first: firstOfEtcd,
+		clusterOf: etcd.ClusterOf,
+	},
+}
+
+// Backends returns the names of the consensus backends, sorted.
+func Backends() []string { return slices.Sorted(maps.Keys(backends)) }
+
 // openBackend opens the configured backend.
 func (n *controllerNode) openBackend(ctx context.Context) (openedBackend, error) {
 	if err := checkBackend(n.cfg.DataDir, n.cfg.Backend); err != nil {
 		return openedBackend{}, err
 	}
-	if n.cfg.Backend == config.BackendEtcd {
-		return n.openEtcd()
+	return backends[n.cfg.Backend].open(n, ctx)
+}
+
+// backendAt returns the backend that has used a data directory, or "".
+func backendAt(dir string) string {
+	for _, name := range Backends() {
+		if _, err := os.Stat(filepath.Join(dir, backends[name].marker)); err == nil {
+			return name
+		}
 	}
-	return n.openRaft(ctx)
+	return ""
 }
 
 // checkBackend refuses the data directory of a controller with another backend.
 func checkBackend(dir, backend string) error {
-	is := ""
-	for file, b := range map[string]string{"wal": config.BackendRaft, etcd.IdentityFile: config.BackendEtcd} {
-		if _, err := os.Stat(filepath.Join(dir, file)); err == nil {
-			is = b
-		}
-	}
+	is := backendAt(dir)
 	if is == "" || is == backend {
 		return nil
 	}
@@ -92,7 +126,7 @@ func (n *controllerNode) openRaft(ctx context.Context) (openedBackend, error) {
 	}, nil
 }
 
-func (n *controllerNode) openEtcd() (openedBackend, error) {
+func (n *controllerNode) openEtcd(context.Context) (openedBackend, error) {
 	e := n.cfg.Etcd
 	cfg := etcd.Config{
 		Name: n.cfg.Name, AdvertiseAddress: n.address, DataDir: n.cfg.DataDir, Endpoints: e.Endpoints, Prefix: e.Prefix,

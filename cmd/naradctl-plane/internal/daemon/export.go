@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -10,12 +11,11 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/consensus"
-	"github.com/naradctl/naradctl-plane/consensus/etcd"
-	"github.com/naradctl/naradctl-plane/consensus/etcdraft"
 	"github.com/naradctl/naradctl-plane/controller"
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/buildinfo"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/config"
 	"github.com/naradctl/naradctl-plane/internal/host/datadir"
 )
 
@@ -49,18 +49,18 @@ func ExportBackup(dir string, w io.Writer, warn func(error)) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, machine.Close()) }()
-	var term uint64
-	if _, statErr := os.Stat(filepath.Join(dir, etcd.IdentityFile)); statErr != nil {
-		if term, err = replayLog(dir, machine, warn); err != nil {
-			return err
-		}
+	term, err := replayLog(dir, machine, warn)
+	if err != nil {
+		return err
 	}
 	if fsm.Get(machine, fsm.Reader.Revision) == 0 {
 		return fmt.Errorf("%s holds no flushed state: use another controller's directory", dir)
 	}
-	id, err := etcd.ClusterOf(machine.Metadata())
-	if err != nil {
-		id, err = etcdraft.ClusterOf(machine.Metadata())
+	var id string
+	for _, name := range Backends() { // a damaged directory may lack its marker
+		if id, err = backends[name].clusterOf(machine.Metadata()); err == nil {
+			break
+		}
 	}
 	if err != nil {
 		return err
@@ -76,10 +76,15 @@ func ExportBackup(dir string, w io.Writer, warn func(error)) (err error) {
 	})
 }
 
-// replayLog applies the Raft log. An unreadable log only causes a warning, unless the state was changed in part.
+// replayLog applies the log in dir, if its backend keeps one there. An unreadable log only causes a warning, unless the
+// state was changed in part.
 func replayLog(dir string, machine *fsm.Machine, warn func(error)) (term uint64, err error) {
+	replay := backends[cmp.Or(backendAt(dir), config.BackendRaft)].replay
+	if replay == nil {
+		return 0, nil
+	}
 	sm := &replayedMachine{StateMachine: controller.StateMachine{Machine: machine}}
-	if term, err = etcdraft.Replay(dir, sm); err != nil && !sm.applying {
+	if term, err = replay(dir, sm); err != nil && !sm.applying {
 		warn(fmt.Errorf("the backup may lack the controller's last changes: %w", err))
 		return 0, nil
 	}

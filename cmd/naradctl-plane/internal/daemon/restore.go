@@ -18,7 +18,6 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus/etcdraft"
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/config"
 	"github.com/naradctl/naradctl-plane/internal/host/atomicfile"
 	"github.com/naradctl/naradctl-plane/internal/host/datadir"
 )
@@ -36,6 +35,7 @@ func isRestored(dir string) bool {
 }
 
 // Restore creates a controller's data directory from a backup. After a crash the restore must be run again.
+// backend must be one of Backends.
 func Restore(file, dir, name, advertise, backend, operator string, after cluster.Revision) (
 	h fsm.BackupHeader, id cluster.ClusterID, restored cluster.Restored, err error,
 ) {
@@ -53,7 +53,7 @@ func Restore(file, dir, name, advertise, backend, operator string, after cluster
 		return h, "", restored, err
 	}
 	id = cluster.ClusterID(strings.ReplaceAll(uuid.NewString(), "-", ""))
-	first, err := newFirst(backend, dir, string(id), consensus.Member{
+	first, err := backends[backend].first(dir, string(id), consensus.Member{
 		ID: consensus.ID(raftID), Name: name, Address: advertise, Role: consensus.Voter,
 	})
 	if err != nil {
@@ -102,11 +102,12 @@ type firstMember struct {
 	close    func() error
 }
 
-func newFirst(backend, dir, id string, self consensus.Member) (firstMember, error) {
-	if backend == config.BackendEtcd {
-		storeID, release, err := etcd.Restored(dir, self.Name, id, self.ID)
-		return firstMember{storeID, etcd.Metadata(id), etcd.FirstIndex, release}, err
-	}
+func firstOfEtcd(dir, id string, self consensus.Member) (firstMember, error) {
+	storeID, release, err := etcd.Restored(dir, self.Name, id, self.ID)
+	return firstMember{storeID, etcd.Metadata(id), etcd.FirstIndex, release}, err
+}
+
+func firstOfRaft(dir, id string, self consensus.Member) (firstMember, error) {
 	node, err := etcdraft.New(etcdraft.Config{
 		Name: self.Name, AdvertiseAddress: self.Address, DataDir: dir, InitialMembers: []etcdraft.Peer{
 			{Name: self.Name, Address: self.Address},
@@ -128,7 +129,10 @@ func emptyForRestore(dir string) error {
 	}
 	left := []string{datadir.LockFile, "lost+found"} // acquiring the lock detects a running daemon
 	if slices.ContainsFunc(entries, func(e os.DirEntry) bool { return e.Name() == restoringDir }) {
-		left = append(left, restoringDir, "store-id", etcd.IdentityFile)
+		left = append(left, restoringDir)
+		for _, kind := range backends {
+			left = append(left, kind.identity)
+		}
 	}
 	for _, f := range entries {
 		if slices.Contains(left, f.Name()) {
