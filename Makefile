@@ -356,7 +356,7 @@ fuzz: ## run each fuzz target for T=60s; FUZZ=pattern selects targets
 	@test/fuzz.sh $(T) '$(or $(FUZZ),.)'
 
 .PHONY: clients
-clients: build ## test the Go and TypeScript clients, gRPC, OpenAPI and docs/clients.md
+clients: build ## test the Go, TypeScript and Python clients, gRPC, OpenAPI and docs/clients.md
 	$(FULL_SUITE) $(TEST_BINARIES) $(GO) test -vet=off -count=1 -timeout 15m ./test/cluster/clients/...
 
 WEB := cmd/naradctl-plane/internal/console/web
@@ -391,6 +391,11 @@ bench-console: console-deps build ## measure the web console with 200 nodes and 
 generate-typescript: ## regenerate the TypeScript messages from proto/
 	cd clients/typescript && npm ci --no-audit --no-fund
 	$(BUF) generate --template clients/typescript/buf.gen.yaml
+
+.PHONY: generate-python
+generate-python: ## generate the Python client from proto/, in bin/python
+	@$(NEED) grpc_python_plugin
+	$(BUF) generate --template clients/python/buf.gen.yaml
 
 .PHONY: bench
 bench: bench-build ## run the benchmarks; BENCH="-only copy,freeze" selects some, BENCH=-list lists them

@@ -32,12 +32,12 @@ func TestGuide(t *testing.T) {
 	ctx := within(t, 5*time.Minute)
 	text, _ := guide(t)
 	blocks := snippets.FindAllStringSubmatch(text, -1)
-	ran, generated, bin := map[string]int{}, t.TempDir(), t.TempDir()
+	ran, bin := map[string]int{}, t.TempDir()
 	must.OK(t, os.Symlink(live.binary, filepath.Join(bin, "naradctl-plane")))
 	for i, b := range blocks {
 		kind := b[1]
 		code := strings.NewReplacer("localhost:7400", live.cluster.Controllers[0].Address, "localhost:7500",
-			live.cluster.Agents[0].Address, "/tmp/naradplane-python", generated).Replace(b[2])
+			live.cluster.Agents[0].Address).Replace(b[2])
 		dir, want := t.TempDir(), ""
 		var cmd *exec.Cmd
 		switch kind {
@@ -49,7 +49,10 @@ func TestGuide(t *testing.T) {
 		case "python":
 			// The system's Python has Debian's packages.
 			cmd, want = exec.CommandContext(ctx, "/usr/bin/python3", "-c", code), "hello"
-			cmd.Env = append(os.Environ(), "PYTHONPATH="+generated)
+			cmd.Env = append(os.Environ(), pythonPath)
+		case "yaml":
+			generateWith(ctx, t, code)
+			continue
 		case "go":
 			file := filepath.Join(dir, "main.go")
 			must.OK(t, os.WriteFile(file, []byte(code), 0o644))

@@ -74,26 +74,29 @@ func (s *secured) tls(ca, name string) *tls.Config {
 	return c
 }
 
+// ca is the directory of the CA and its certificates.
+const ca = ".config/naradctl-plane/clusters/default"
+
+// daemon starts a controller or an agent with a data directory. It ends with the test.
+func (s *secured) daemon(dir string, args ...string) {
+	daemon := s.command(live.binary, append(args, "--data-dir", dir,
+		"--tls-ca", ca+"/ca.crt", "--tls-cert", ca+"/host.crt", "--tls-key", ca+"/host.key")...)
+	must.OK(s, daemon.Start())
+	s.Cleanup(func() { _ = daemon.Process.Kill(); _ = daemon.Wait() })
+}
+
 func startSecured(t *testing.T) *secured {
 	s := &secured{t, within(t, 5*time.Minute), t.TempDir(), harness.FreeAddress(), harness.FreeAddress()}
 	must.OK(t, os.Mkdir(filepath.Join(s.home, "bin"), 0o755))
 	must.OK(t, os.Symlink(live.binary, filepath.Join(s.home, "bin", "naradctl-plane")))
-	const ca = ".config/naradctl-plane/clusters/default"
 	s.sh(false, `mkdir -p other `+ca+`
 		(cd other; naradctl-plane tls init; naradctl-plane tls issue app)
 		cd `+ca+`; naradctl-plane tls init; naradctl-plane tls issue admin
 		naradctl-plane tls issue host --host 127.0.0.1
 		naradctl-plane context save default --use --addr `+s.controller+` \
 			--tls-ca ca.crt --tls-cert admin.crt --tls-key admin.key`)
-	for _, args := range [][]string{
-		{"controller", "--name", "ctl-1", "--listen", s.controller},
-		{"agent", "--node-id", "node-1", "--listen", s.agent, "--controllers", s.controller},
-	} {
-		daemon := s.command(live.binary, append(args, "--data-dir", args[0],
-			"--tls-ca", ca+"/ca.crt", "--tls-cert", ca+"/host.crt", "--tls-key", ca+"/host.key")...)
-		must.OK(t, daemon.Start())
-		t.Cleanup(func() { _ = daemon.Process.Kill(); _ = daemon.Wait() })
-	}
+	s.daemon("ctl-1", "controller", "--name", "ctl-1", "--listen", s.controller)
+	s.daemon("node-1", "agent", "--node-id", "node-1", "--listen", s.agent, "--controllers", s.controller)
 	s.sh(true, "naradctl-plane topic create payroll --partitions 1")
 	s.sh(true, "naradctl-plane cluster access grant admin --role admin")
 	s.sh(false, `naradctl-plane cluster access enforce on
@@ -125,16 +128,17 @@ func TestSecuredCluster(t *testing.T) {
 		}
 	})
 	t.Run("revocation", s.revocation)
+	t.Run("Python decommissions a node", s.pythonDecommission)
 }
 
 // followGuide runs the snippets of the guide's section on secured clusters.
 func (s *secured) followGuide() {
-	plain, section := guide(s.T)
-	generated := s.TempDir()
-	protoc := regexp.MustCompile("(?s)```sh\n(out=/tmp/naradplane-python.*?)```").FindStringSubmatch(plain)[1]
+	_, section := guide(s.T)
 	root, err := filepath.Abs("../../..")
 	must.OK(s, err)
-	s.sh(false, "cd '"+root+"'\n"+strings.ReplaceAll(protoc, "/tmp/naradplane-python", generated))
+	if out, err := exec.CommandContext(s.ctx, "make", "-C", root, "generate-python").CombinedOutput(); err != nil {
+		s.Fatalf("%v\n%s", err, out)
+	}
 	ran := map[string]bool{}
 	for _, b := range snippets.FindAllStringSubmatch(section, -1) {
 		code := strings.NewReplacer("node-1:7400", s.controller, "node-1:7500", s.agent).Replace(b[2])
@@ -145,7 +149,7 @@ func (s *secured) followGuide() {
 			continue
 		case "python":
 			cmd = s.command("/usr/bin/python3", "-c", code)
-			cmd.Env = append(cmd.Env, "PYTHONPATH="+generated)
+			cmd.Env = append(cmd.Env, pythonPath)
 		case "go":
 			file := filepath.Join(s.home, "main.go")
 			must.OK(s, os.WriteFile(file, []byte(code), 0o644))
