@@ -16,8 +16,8 @@ export PATH := $(PATH):/usr/sbin
 # need DWARF; for a debugger, run `make build DWARF=true`.
 DWARF ?= false
 export CGO_ENABLED := 0
-export GOFLAGS := $(shell $(GO) env GOFLAGS 2>/dev/null) -trimpath -gcflags=all=-dwarf=$(DWARF) \
-  '-toolexec=env GOGC=400 GOMEMLIMIT=3GiB'
+BUILD_FLAGS := -trimpath -gcflags=all=-dwarf=$(DWARF) '-toolexec=env GOGC=400 GOMEMLIMIT=3GiB'
+export GOFLAGS := $(shell $(GO) env GOFLAGS 2>/dev/null) $(BUILD_FLAGS)
 
 .PHONY: help
 help: ## list the targets
@@ -38,12 +38,21 @@ packages: build ## build .deb and .rpm packages in bin/; VERSION=1.2.3 sets the 
 	  -f deploy/package/nfpm.yaml -p $$kind -t $(BIN)/; done
 
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
+DIST_VERSION = $(shell sed -n 's/^var Version = "\(.*\)"/\1/p' internal/buildinfo/buildinfo.go)+$(COMMIT)
+# A binary must depend only on the commit and the version of Go. So the builder's own settings are overridden, and Go
+# does not record the state of the checkout, which includes its tags and untracked files.
+DIST_ENV = GOFLAGS="$(BUILD_FLAGS) -buildvcs=false" GOWORK=off GOAMD64=v1 GOARM64=v8.0 GOEXPERIMENT= GOFIPS140=off
 .PHONY: dist
-dist: ## build static binaries for Linux and macOS, with checksums, in bin/dist
+dist: ## build reproducible static binaries for Linux and macOS, with bills of materials and checksums, in bin/dist
 	@rm -rf $(BIN)/dist && mkdir -p $(BIN)/dist
-	for platform in $(PLATFORMS); do GOOS=$${platform%/*} GOARCH=$${platform#*/} $(GO) build $(STAMP) \
-	  -o $(BIN)/dist/naradctl-plane-$${platform%/*}-$${platform#*/} ./cmd/naradctl-plane || exit; done
+	for platform in $(PLATFORMS); do out=$(CURDIR)/$(BIN)/dist/naradctl-plane-$${platform%/*}-$${platform#*/}; \
+	  $(DIST_ENV) GOOS=$${platform%/*} GOARCH=$${platform#*/} $(GO) build $(STAMP) -o $$out ./cmd/naradctl-plane && \
+	  $(DIST_ENV) $(GO) run -C internal/tools ./sbom $$out $(DIST_VERSION) $(CURDIR)/$(WEB)/package-lock.json >$$out.cdx.json || exit; done
 	cd $(BIN)/dist && $$(command -v sha256sum || echo shasum -a 256) naradctl-plane-* >SHA256SUMS
+
+.PHONY: dist-test
+dist-test: ## build this commit twice, the second time with an empty cache, and compare the results
+	@test/reproducible.sh
 
 # The tests in systemd containers cache their Debian images in /var/tmp/naradctl-plane-images, or in IMAGES.
 .PHONY: hosts-image

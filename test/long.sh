@@ -5,7 +5,7 @@ cd "$(dirname "$0")/.." || exit
 . internal/tools/stages.sh
 
 suites=(
-  dist demo demo-stores
+  dist dist-test demo demo-stores
   planted-copies planted-sim model sim fuzz
   upgrade chaos chaos-upgrade host-faults
   databases-current monitoring-test
