@@ -18,7 +18,7 @@ import (
 // copy waits for a while, and the next move to this node continues with it.
 
 const (
-	// maxStagedHold limits how long the duration of a move keeps its staged copy.
+	// A staged copy is kept for as long as its move had run, but at most for maxStagedHold.
 	maxStagedHold = 24 * time.Hour
 	// outageWindow is how long after an outage the end of a move is attributed to it.
 	outageWindow = time.Minute

@@ -80,7 +80,8 @@ func (c *stepper) measured(m Measured, save bool) {
 	s.Total, s.Missing = m.Total, m.Missing
 	s.ReadHWM = max(s.ReadHWM, m.HWM)
 	s.noteStaged(m)
-	// A held move may copy nothing for days. A forced promotion must still not bring back a group that was deleted.
+	// A held move may copy nothing for days, and then has no pass that would save its state. Save changed metadata
+	// here, or a forced promotion after a restart would bring back a group that was deleted.
 	save = save || s.Held && m.Missing == 0 && !bytes.Equal(s.Meta, m.Meta)
 	s.Meta = m.Meta
 	if save {

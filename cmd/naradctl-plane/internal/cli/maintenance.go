@@ -218,15 +218,15 @@ func (m *maintenance) runStop(ctx context.Context) error {
 	} else if away := int(member.GetAway()); away > 0 {
 		result = fmt.Sprintf("; %s will return; wait: %s", plural(away, "partition"), m.stopLine().With("--wait"))
 	} else if !m.noReturn && m.mayBeForgotten(ctx) {
-		fmt.Fprintf(m.stderr, "warning: nothing returns to %s: the controllers were restored from a backup in which it "+
-			"was not in maintenance; move a partition back with: %s\n", m.id,
+		fmt.Fprintf(m.stderr, "warning: nothing returns to %s: the controllers were restored from a backup in which "+
+			"it was not in maintenance; move a partition back with: %s\n", m.id,
 			cmdline.MoveStart.With("TOPIC/INDEX", "--to", m.id))
 	}
 	return m.print(res, func(w io.Writer) { fmt.Fprintf(w, "%s is not in maintenance any more%s\n", m.id, result) })
 }
 
-// mayBeForgotten reports whether the controllers were restored recently, and no maintenance of the node has ended since.
-// The result is only a hint, so a failed lookup counts as false.
+// mayBeForgotten reports whether the controllers were restored recently, and no maintenance of the node has ended
+// since. The result is only a hint, so a failed lookup counts as false.
 func (m *maintenance) mayBeForgotten(ctx context.Context) bool {
 	const recentEvents = 1000
 	list, _ := call(ctx, m.app, clients.ListEvents, &planev1.ListEventsRequest{Limit: recentEvents})

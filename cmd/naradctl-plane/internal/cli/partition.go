@@ -124,7 +124,7 @@ func (a *app) copiesCommand() *cobra.Command {
 	req := &planev1.ListCopiesRequest{}
 	cmd := &cobra.Command{
 		Use:   "copies",
-		Short: "List quarantined copies",
+		Short: "List old, quarantined and staged copies",
 		Long: `List the copies that moves, promotions and host failures have left on nodes that do not serve them.
 The copy of a running move is listed while its owner is dead or damaged.
 
