@@ -43,5 +43,8 @@ func TestRemovalNeedsEvidenceThatNothingIsServed(t *testing.T) {
 		if got := fmt.Sprint(extent, " ", err); !strings.Contains(got, c.want) || strings.Contains(got, "run:") {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
+		if leaving := w.Leaving(w.Hosts[0]); leaving != (name == "an unknown agent") {
+			t.Errorf("%s: waiting for the agent to exit is %t", name, leaving)
+		}
 	}
 }
