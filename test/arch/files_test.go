@@ -200,7 +200,7 @@ func TestEveryPackageIsInTheArchitecture(t *testing.T) {
 	}
 }
 
-// TestDocumentedTestsExist: docs/internals/architecture.md and test/README.md name tests; they must be there.
+// TestDocumentedTestsExist: the tests that these pages name must exist.
 func TestDocumentedTestsExist(t *testing.T) {
 	names := map[string]bool{}
 	for _, f := range loadFiles(t) {
@@ -210,10 +210,12 @@ func TestDocumentedTestsExist(t *testing.T) {
 			}
 		}
 	}
-	for _, doc := range []string{"docs/internals/architecture.md", "test/README.md"} {
+	for doc, least := range map[string]int{
+		"docs/internals/architecture.md": 10, "test/cases.md": 10, "test/README.md": 1,
+	} {
 		found := regexp.MustCompile("`(Test[A-Za-z0-9_]+)[`/]").FindAllStringSubmatch(read(t, doc), -1)
-		if len(found) < 10 {
-			t.Errorf("%s names %d tests, want at least one for each row", doc, len(found))
+		if len(found) < least {
+			t.Errorf("%s names %d tests, want at least %d", doc, len(found), least)
 		}
 		for _, m := range found {
 			if !names[m[1]] {
@@ -223,10 +225,10 @@ func TestDocumentedTestsExist(t *testing.T) {
 	}
 }
 
-// TestCasesHaveTheirTests: test/README.md has a row for each number that a test is named after, and a test for each
+// TestCasesHaveTheirTests: test/cases.md has a row for each number that a test is named after, and a test for each
 // row.
 func TestCasesHaveTheirTests(t *testing.T) {
-	table := read(t, "test/README.md")
+	table := read(t, "test/cases.md")
 	// Matches test functions (TestC05SilentDestination) and subtests of suites ("C21_retention").
 	named := regexp.MustCompile(`func TestC[0-9]{2}\w*|"C[0-9]{2}_\w*`)
 	number := regexp.MustCompile(`C[0-9]{2}`)
@@ -235,14 +237,14 @@ func TestCasesHaveTheirTests(t *testing.T) {
 		for _, name := range named.FindAll(f.text, -1) {
 			for _, c := range number.FindAllString(string(name), -1) {
 				if tested[c] = true; !strings.Contains(table, "| "+c+" |") {
-					t.Errorf("%s: %s, but test/README.md has no row %s", f.path, name, c)
+					t.Errorf("%s: %s, but test/cases.md has no row %s", f.path, name, c)
 				}
 			}
 		}
 	}
 	for _, row := range regexp.MustCompile(`(?m)^\| (C[0-9]{2}) \| .* \| *(.*)\|$`).FindAllStringSubmatch(table, -1) {
 		if !tested[row[1]] && row[2] == "" {
-			t.Errorf("test/README.md: no test for %s", row[1])
+			t.Errorf("test/cases.md: no test for %s", row[1])
 		}
 	}
 }
@@ -250,14 +252,13 @@ func TestCasesHaveTheirTests(t *testing.T) {
 // TestDocumentLinksResolve checks that the file and the heading of each relative link exist.
 func TestDocumentLinksResolve(t *testing.T) {
 	var docs []string
-	for _, pattern := range []string{"/docs/*.md", "/docs/*/*.md"} {
+	for _, pattern := range []string{"/*.md", "/docs/*.md", "/docs/*/*.md", "/test/*.md", "/test/bench/*.md"} {
 		pages, err := filepath.Glob(root + pattern)
 		if err != nil || len(pages) == 0 {
 			t.Fatalf("no page matches %s: %v", pattern, err)
 		}
 		docs = append(docs, pages...)
 	}
-	docs = append(docs, root+"/README.md", root+"/test/README.md", root+"/CONTRIBUTING.md", root+"/CHANGELOG.md")
 	link := regexp.MustCompile(`\]\(([^)#:]*)(?:#([^)]*))?\)`)
 	for _, doc := range docs {
 		text, err := os.ReadFile(doc)
