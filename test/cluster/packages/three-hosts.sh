@@ -8,7 +8,7 @@ fails() { ! "$@"; } # set -e ignores a command that is negated in place
 trap 'echo "verdict: FAIL in line $LINENO"; journalctl -n 30 --no-pager' ERR
 trap 'for h in node-2 node-3; do ssh "$h" systemctl poweroff || true; done >/dev/null 2>&1' EXIT
 manual() { # manual HEADING: runs the shell commands below a heading
-  awk -v heading="## $1" '/^## / {on = $0 == heading} /^```/ {code = on && $0 == "```sh"; next} code' /installing.md /upgrading.md >/tmp/commands
+  awk -v heading="$1" 'sub(/^##+ /, "") {on = $0 == heading} /^```/ {code = on && $0 == "```sh"; next} code' /installing.md /upgrading.md >/tmp/commands
   [ -s /tmp/commands ]
   sed 's/^/$ /' /tmp/commands
   . /tmp/commands
