@@ -115,11 +115,11 @@ host() { # host NAME ADDRESSES [STORY]: boots a host and runs the script STORY o
     cp "$here"/{setup-lib.sh,hosts-lib.sh,units-lib.sh,services_app.py,compose_app.py,compose-projects.sh} "$root/"
     [ ! -e "$work/moves" ] || cp "$work/moves" "$root/"
     [ ! -e "$work/previous" ] || cp "$work/previous" "$root/srv/"
-    cp "$here"/../../../docs/{installing,upgrading,operations,postgresql,redis,compose,containers,mariadb,sqlite}.md "$root/"
+    cp "$here"/../../../docs/{installing,upgrading,operations,postgresql,redis,compose,containers,mariadb,sqlite,stores}.md "$root/"
     cp "$here"/../../../{README,docs/routing,docs/runbooks/lost-ca-key}.md "$root/"
     install -D -m 644 -t "$root/manual" "$here"/../../../{README,docs/compose}.md # never edited
     # The stories that follow these pages name their hosts db-N.
-    sed -i 's/\bnode-\([0-9]\)/db-\1/g' "$root"/{README,containers,mariadb,sqlite,routing,lost-ca-key}.md
+    sed -i 's/\bnode-\([0-9]\)/db-\1/g' "$root"/{README,containers,mariadb,sqlite,stores,routing,lost-ca-key}.md
     [ ! -d "$work/released" ] || cp -r "$work/released" "$root/released"
     cat >"$root/etc/systemd/system/story.service" <<UNIT
 [Unit]

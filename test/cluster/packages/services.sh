@@ -141,12 +141,13 @@ blocked notes "must mount $volume at /data"
 ssh db-2 "podman rm notes; docker volume create notes_data; podman create --name notes -p 22:8080 -v notes_data:/data app:1 /bin/sh"
 blocked notes "port 22 is in use"
 ssh db-2 'podman rm notes; podman volume rm notes_data; cd /opt/notes; docker-compose up --no-start'
-guide mariadb '/dry-run/d'
+guide mariadb ''
 blocked shop "/var/lib/mysql"
 ssh db-2 'mv /var/lib/mysql /var/lib/mysql.unused; echo "max_connections = 77" >>/etc/mysql/mariadb.conf.d/99-shop.cnf'
 blocked shop "options differ"
 ssh db-2 "sed -i /max_connections/d /etc/mysql/mariadb.conf.d/99-shop.cnf"
 guide sqlite 's/app/wiki/g'
+guide stores 's/redis-main/wiki/'
 ssh db-1 systemctl enable wiki
 blocked wiki "systemctl disable wiki.service"
 ssh db-1 systemctl disable wiki
