@@ -267,8 +267,9 @@ func (p *Producer) deliver(ctx context.Context, batch []*Sent) {
 	}
 }
 
-// noteAttempt records the result of a request, and returns the error to give the batch up with, or nil. A batch that
-// was buffered during an earlier denial does not get another denialGrace, or a full buffer would take many of them.
+// noteAttempt records the result of a request, and returns the error to give the batch up with, or nil. A denied batch
+// that was buffered before an earlier denial fails immediately. If each waited for its own denialGrace, a full buffer
+// would take many times that long to fail.
 func (p *Producer) noteAttempt(batch []*Sent, err, final error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -176,7 +176,8 @@ func (r *routes) follow(t *table, topic string, purpose protoreflect.FullName) {
 		case err == nil:
 			known = true
 			t.apply(e)
-		case ctx.Err() == nil, r.ctx.Err() != nil: // otherwise failed has ended the watch
+		case ctx.Err() == nil, r.ctx.Err() != nil:
+			// An error is not reported again if failed itself has cancelled ctx.
 			failed(err)
 		}
 	}

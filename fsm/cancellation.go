@@ -20,7 +20,7 @@ func (st *state) cancelDrainMoves(n cluster.Node) {
 	}
 	for _, topic := range slices.Sorted(maps.Keys(st.assignments)) {
 		for _, a := range st.assignments[topic] {
-			// A stranded service is down until its move completes.
+			// The move of a stranded service is not cancelled, because the service is down until that move completes.
 			if a.Owner == n.ID && a.Moving() && cluster.Revision(a.MoveID) > n.DrainRevision &&
 				a.Reason != cluster.OperatorReason && a.Target != a.Home && !a.Failure.Stranded {
 				st.putAssignment(st.withoutMove(a))

@@ -34,7 +34,8 @@ func (st *state) recoveryAfterRestore(saved time.Time) cluster.Recovery {
 		r.GrantsAsOf = st.recovery.GrantsAsOf
 	}
 	if r.Voters == 1 {
-		r.Voters = 0 // the restore itself creates one
+		// The restore itself creates one voter, so there is none to wait for.
+		r.Voters = 0
 	}
 	return r
 }

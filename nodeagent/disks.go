@@ -90,7 +90,9 @@ func (a *Agent) measureDisks(copies []store.Copy, owned map[cluster.PartitionID]
 		if !current && a.awaitsDeletion(c) {
 			disk.ReleasingBytes += uint64(c.Bytes)
 		}
-		if a.mover.HoldsStaged(c) { // otherwise it could keep the planner from starting the move that it waits for
+		// A held staged copy counts as free space. Otherwise it could keep the planner from starting the move that
+		// would reuse it.
+		if a.mover.HoldsStaged(c) {
 			disk.ReclaimableBytes += uint64(c.Bytes)
 		}
 	}

@@ -151,7 +151,8 @@ func (h *holds) observe(copies []store.Copy) (held []heldCopy, ok bool) {
 		if held == nil {
 			problems = a.rec.problemList()
 		}
-		// After a restart the view lacks the partitions that have left. The Reclaimer still asks their owners.
+		// After a restart, the view lacks the partitions that have left this node, so the move's destination stands in
+		// for their owner. A wrong guess deletes nothing, because the Reclaimer asks the owner before a deletion.
 		owner, dir := a.observedMove(c.Partition, d.Move.Value).Owner, a.store.Where(c)
 		ownerDead := owner != nil && owner.Status == cluster.NodeDead || owner == nil && a.seesDead(o.Destination)
 		held = append(held, heldCopy{

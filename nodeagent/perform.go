@@ -172,7 +172,9 @@ func (f *Performer) reopen(p cluster.PartitionID, epoch cluster.Epoch, v transfe
 
 // actOffline performs ActResume or ActYield. The store checks the copy's record again, under its lock.
 func (f *Performer) actOffline(p cluster.PartitionID, act Action) error {
-	st := extension.Resolve(f.Store).Offline // a Performer has no constructor, and these actions are rare
+	// The abilities are resolved on each call, because a Performer has no constructor that could keep them. These
+	// actions are rare, so the cost does not matter.
+	st := extension.Resolve(f.Store).Offline
 	if st == nil {
 		return cluster.Errorf(cluster.ReasonBlocked, "the store of partition %s needs the controllers", p)
 	}

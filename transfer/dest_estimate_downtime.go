@@ -21,7 +21,8 @@ func (r *run) expectedPause(st move.State) time.Duration {
 	c := r.treeChanges()
 	tail := c.rewritten + c.added
 	if st.Ready {
-		// These changes took a whole rest. The cutover copies them first, and leaves only those of that pass.
+		// A ready move has collected these changes over a whole rest. Its cutover copies them in one more pass, so the
+		// freeze gets only what changes during that pass.
 		tail = c.within(c.took + c.copyTime(tail))
 	}
 	return r.pauseWith(c.copyTime(tail))

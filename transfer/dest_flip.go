@@ -123,7 +123,8 @@ func (r *run) notCurrent(ctx context.Context, message string) (move.Event, error
 func (r *run) read(ctx context.Context) (e move.MoveRead, err error) {
 	v, err := r.m.cfg.readMove(ctx, r.p, r.move)
 	if refusal, ok := errors.AsType[*cluster.Error](err); ok && refusal.Cause == cluster.CauseMetadataPending {
-		// A restore has ended the move. Its topic may never return, and an operator must be able to discard the copy.
+		// A restore has ended the move, and its topic may never return. Release the copy, so that an operator can
+		// discard it.
 		return e, errors.Join(err, r.release())
 	}
 	if err != nil {

@@ -26,7 +26,8 @@ func (r *run) prepare(ctx context.Context, st move.State) (move.Event, error) {
 	if err != nil {
 		return nil, beforeFreezeError{err}
 	}
-	r.openConnections(ctx) // the source may have taken minutes to prepare
+	// The source may have taken minutes to prepare, in which the idle connections have been closed.
+	r.openConnections(ctx)
 	if err := r.hit(faults.MoveConverged, 0); err != nil {
 		return nil, err
 	}

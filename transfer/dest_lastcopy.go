@@ -58,7 +58,8 @@ func (r *run) noteResumed() {
 	copied, _ := r.m.cfg.journaled(r.copiedKey())
 	r.whole.Store(copied != nil || r.abilities().Volatile == nil)
 	if c, ok, _ := r.findStaged(); ok && !r.st.Stats.Warm {
-		listed, _ := decodeMeta(r.st.Meta) // that of a directory has no files
+		// Only a log's metadata lists files. For a directory, the staged size stands in for the source's.
+		listed, _ := decodeMeta(r.st.Meta)
 		r.resumed.Store(&stagedBytes{c.Bytes, max(c.Bytes, listed.Bytes())})
 	}
 }

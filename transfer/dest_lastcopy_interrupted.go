@@ -18,7 +18,7 @@ import (
 // copy waits for a while, and the next move to this node continues with it.
 
 const (
-	// A staged copy is kept for as long as its move had run, but at most for maxStagedHold.
+	// maxStagedHold limits the time for which holdStaged keeps a staged copy, which is as long as its move had run.
 	maxStagedHold = 24 * time.Hour
 	// outageWindow is how long after an outage the end of a move is attributed to it.
 	outageWindow = time.Minute

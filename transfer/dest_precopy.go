@@ -31,7 +31,8 @@ func (r *run) measure(ctx context.Context, st move.State) (move.Event, error) {
 		}
 	}
 	if !st.Ready && !st.Reaching {
-		r.openConnections(ctx) // after the last manifest, this would lengthen the tail
+		// Open them before the manifest is fetched. Afterwards, the delay would add to the tail that the freeze copies.
+		r.openConnections(ctx)
 	}
 	m, err := r.fetchManifest(ctx, st.SourceIncarnation)
 	if err != nil {

@@ -131,7 +131,8 @@ func newRun(m *Mover, st move.State) *run {
 		inbox: newInbox(m.cfg.Runtime), wakeAt: never, log: m.cfg.logOf(st.Partition, st.MoveID),
 	}
 	r.snapshot.Store(&st)
-	if st.Reached { // it comes from the journal
+	// A new run has reached its source only if it was resumed from the journal, so this node has been down.
+	if st.Reached {
 		r.noteOutage()
 	}
 	r.pacing.Set(m.cfg.Pacer, true)
@@ -408,7 +409,9 @@ func (r *run) progress() cluster.MoveProgress {
 		plan.Warm = st.Stats.Warm // after a restart there is no plan until the source responds, but there is a standby
 	}
 	if plan.Warm && !r.whole.Load() {
-		st.Stats.Passes = 0 // the leader takes a pass for a usable standby, and the earlier ones were replaced
+		// The leader takes a completed pass as proof of a usable standby. Report none, because any earlier passes
+		// belong to a standby that has been replaced.
+		st.Stats.Passes = 0
 	}
 	return cluster.MoveProgress{
 		Warm: plan.Warm, FallbackReason: plan.Reason,

@@ -134,7 +134,8 @@ func (m *Mover) open(ctx context.Context, p pool) (time.Duration, error) {
 	ctx, cancel := m.cfg.call(ctx)
 	defer cancel()
 	err := m.ping(ctx, p)
-	fastest := never // of two, because a busy host delays some responses
+	// Take the faster of two pings, because a busy host delays some responses.
+	fastest := never
 	for i := 0; i < 2 && err == nil; i++ {
 		began := m.cfg.Runtime.Now()
 		err = m.ping(ctx, pool{p.address, 1})

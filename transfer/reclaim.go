@@ -253,7 +253,9 @@ func (r *Reclaimer) take(
 		return 0, false, keptError(cluster.ReasonBlocked, verdict, v)
 	case verdict.Kind.NeedsAttention():
 		return failedAuditPoll, false, nil
-	case v.Assignment.Owner != r.ID && v.Assignment.Target != r.ID: // a move to this node may need the copy's space
+	case v.Assignment.Owner != r.ID && v.Assignment.Target != r.ID:
+		// Only a copy that no move to this node waits for is polled at the limited rate. Such a move may need its
+		// space.
 		return r.polls.add(*m, pollAfter), false, nil
 	}
 	return pollAfter, false, nil

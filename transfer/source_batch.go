@@ -108,7 +108,8 @@ func (b fileBatchService) ReadChangedPages(
 	err = eachChangedPage(f, span{from, from + int64(len(digests))*pageSize}, digests, func(i int, page []byte) {
 		res.Pages = append(res.Pages, uint32(i))
 		if len(res.Contents) == cap(res.Contents) {
-			res.Contents = slices.Grow(res.Contents, len(res.Contents)) // append alone would grow by a quarter
+			// Double the buffer. append would grow it by only a quarter, and so copy it more often.
+			res.Contents = slices.Grow(res.Contents, len(res.Contents))
 		}
 		res.Contents = append(res.Contents, page...)
 	})

@@ -130,7 +130,8 @@ func (p *pageReader) open(want *nodev1.ManifestFile) (err error) {
 	if p.file, err = p.o.openListed(want); p.file != nil || err != nil {
 		return err
 	}
-	// A file that is written every few seconds would otherwise always be outdated before its pages are fetched.
+	// The file has changed since the manifest, so open its current version. Otherwise a file that is written every few
+	// seconds would always be outdated before its pages are fetched.
 	st := p.o.src.cfg.abilitiesOf(p.o.p).Pages // openListed has found the store
 	listed, found := p.o.file(p.name)
 	if st == nil || !found || listed.Sealed || listed.Identity != want.GetIdentity() {

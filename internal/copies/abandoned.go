@@ -25,7 +25,8 @@ func abandoned(f Facts) Verdict {
 	case rolledBack && !a.Opened && f.targeted() && m.FromSource == NotAsked:
 		v.Step = AskSource
 	case rolledBack && !a.Opened && f.targeted() && m.FromSource == Refuses:
-		// The original does not start either, and the next move here cannot begin before this one ends.
+		// The original does not start either, so the source cannot confirm it. Quarantine the copy instead of waiting,
+		// because the next move to this node cannot begin before this one ends.
 		v.Step = Rescue
 		v.Reason = fmt.Sprintf("move %d was rolled back, and the service did not start on %s either",
 			m.Move.Value, m.Source.Value)

@@ -89,7 +89,9 @@ func (h dataHandler) Consume(ctx context.Context, req *nodev1.ConsumeRequest) (*
 	for fruitless := 0; ; fruitless++ {
 		if c.bytes, err = reserveResponse(ctx, want); err != nil {
 			if len(c.resp.GetLost()) > 0 {
-				return c.answer(), nil // a loss is reported only once
+				// Return the lost offsets instead of the error. The owner reports them only once, so a retry would miss
+				// them.
+				return c.answer(), nil
 			}
 			return nil, err
 		}

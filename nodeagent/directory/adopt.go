@@ -128,7 +128,8 @@ func (s *Store) checkStopped(r record) error {
 	if r.Adopted == "" || !s.opts.Starts {
 		return nil
 	}
-	users, err := s.opts.find(r.files("").current(), openfiles.QuickProcesses) // the fence's check is the proof
+	// A quick check is enough here, because fenceAndVerify checks every file afterwards.
+	users, err := s.opts.find(r.files("").current(), openfiles.QuickProcesses)
 	if err == nil && len(users) > 0 {
 		err = cluster.Errorf(cluster.ReasonBlocked, "%s still runs in %s: the store's stop command did not stop it",
 			users[0], r.Adopted)

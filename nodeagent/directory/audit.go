@@ -149,7 +149,9 @@ func (s *Store) auditFiles(
 	}
 	mayOmit := omitted
 	if file := s.opts.StoreFile; file != nil {
-		mayOmit = treeaudit.Matching(file.Omitted) // not instead: a pattern may have been added since the move
+		// The store's file narrows the move's own patterns, and does not replace them. A pattern that was added to the
+		// file since the move must not excuse a missing file.
+		mayOmit = treeaudit.Matching(file.Omitted)
 	}
 	var leftOut []string
 	ours, err := s.readFrozen(ctx, dir, func(path string) bool {

@@ -49,7 +49,8 @@ func (s *Store) clientNotes(p cluster.PartitionID, name string) []string {
 		Kept: keptAddresses(p, name) != nil,
 	}.Notes()
 	for i, note := range notes {
-		notes[i] = strings.ToValidUTF8(note, "?") // it may have the path of a socket
+		// A note may contain the path of a socket, which need not be valid UTF-8.
+		notes[i] = strings.ToValidUTF8(note, "?")
 	}
 	return notes
 }

@@ -99,7 +99,8 @@ func (st *staging) readInstalled(ctx context.Context, at files) (wait func() err
 }
 
 func (r reading) write(dir string) error {
-	for _, name := range []string{checkedName, reportName} { // of an earlier attempt
+	// Remove what an earlier attempt has left.
+	for _, name := range []string{checkedName, reportName} {
 		if err := destroy.RemoveAll(filepath.Join(dir, name), ownMetadata); err != nil {
 			return err
 		}

@@ -60,7 +60,7 @@ func (s *Store) Restage(p cluster.PartitionID, from, to cluster.MoveID) error {
 		return errors.ErrUnsupported
 	}
 	dir := s.root.dir(p, staged(from))
-	// A copy that was installed and rolled back has a record, which names its move.
+	// A copy that was installed and rolled back has a record. Remove it, because it names the earlier move.
 	if err := errors.Join(destroy.RemoveAll(filepath.Join(dir, recordName), ownMetadata), syncDir(dir)); err != nil {
 		return err
 	}

@@ -130,7 +130,9 @@ func (s *Store) serve(sl *slot, r record) (err error) {
 	if recovered {
 		r.Emptied = 0 // the inode may be reused
 	}
-	if r.DownMove != 0 { // Invariant I9: the destination's copy may from now on be newer than restored files
+	// Invariant I9: the service runs again, so its move loses the right to copy it while it is down. Its files could
+	// later be restored from a backup that is older than the destination's copy.
+	if r.DownMove != 0 {
 		r.DownMove, sl.unsaved = 0, true
 		sl.remember(r)
 	}

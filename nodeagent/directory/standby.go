@@ -136,10 +136,12 @@ func (s *Store) compareStandby(ctx context.Context, sl *slot, offer store.Offer)
 	}
 	permanent := false
 	for _, d := range differences {
-		plan.Blockers = append(plan.Blockers, strings.ToValidUTF8(d.Text, "?")) // it may name a user's object
+		// The text may contain the name of a user's object, which need not be valid UTF-8.
+		plan.Blockers = append(plan.Blockers, strings.ToValidUTF8(d.Text, "?"))
 		permanent = permanent || d.Permanent
 	}
-	if permanent { // a plan cannot carry the remedy
+	// Return an error instead of a blocked plan, because only an error can carry the remedy.
+	if permanent {
 		text := strings.Join(plan.Blockers, "; ")
 		if err := markDefective(sl.activeDir(), text); err != nil {
 			s.log.Warn("cannot record that a standby differs from its source", zap.Error(err))

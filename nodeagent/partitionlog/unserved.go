@@ -64,7 +64,8 @@ func (s *Store) QuarantineStaged(ctx context.Context, p cluster.PartitionID, mov
 	id := store.Identity(move)
 	for running && id == store.Identity(move) || sl.view.quarantined[id] != nil ||
 		sl.view.active != nil && sl.view.active.identity == id {
-		id-- // later moves have higher IDs
+		// Search downwards, because a higher identity could collide with the ID of a later move.
+		id--
 	}
 	moved, err := s.move(dir, s.quarantineDir(p, id))
 	if moved {

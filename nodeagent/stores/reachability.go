@@ -24,7 +24,8 @@ func (service) DialService(ctx context.Context, req *nodev1.DialServiceRequest) 
 		return &nodev1.DialServiceResponse{}, nil
 	}
 	if op, ok := errors.AsType[*net.OpError](err); ok {
-		err = op.Err // without the address
+		// Drop the address from the error, because the caller already knows it.
+		err = op.Err
 	}
 	return &nodev1.DialServiceResponse{Failure: valid(err.Error())}, ctx.Err()
 }

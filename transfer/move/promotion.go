@@ -25,7 +25,7 @@ func (c *stepper) outlook() string {
 	case c.in.Service:
 		return dead + ", and a service's copy is never promoted without its source"
 	case gate == cluster.GateCompleteness:
-		// The reason would state the copy's end, which is exact only once the copy is finalized.
+		// Leave out the gate's reason. It states where the copy ends, which is exact only once the copy is finalized.
 		return dead + ", and the copy may lack records; an incomplete copy is not promoted automatically"
 	case gate != "":
 		return dead + ", and the copy is not promoted: " + reason

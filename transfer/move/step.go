@@ -187,7 +187,8 @@ func (c *stepper) sourceSeen(e SourceSeen) {
 	maintenanceChanged := e.Dead && s.SourceInMaintenance != e.Maintenance
 	s.SourceUnreported, s.SourceInMaintenance = e.Unreported, e.Maintenance
 	if maintenanceChanged && !e.Maintenance {
-		// The host may be about to return, so the delay starts again. An earlier refusal may be due to the maintenance.
+		// The maintenance has ended, and the host may be about to return, so the delay starts again. An earlier refusal
+		// is forgotten, because the maintenance may have caused it.
 		s.DeadSince, s.ForceRefused = c.in.Now, 0
 	}
 	if !e.Dead && s.PromoteAsked && s.Phase != PromoteInstalling && s.Phase != ForceFlipping {
@@ -206,7 +207,8 @@ func (c *stepper) sourceSeen(e SourceSeen) {
 	case e.Dead && s.InFlight && interruptible(s.Phase):
 		c.emit(Interrupt)
 	case !e.Dead && !s.InFlight && (s.Phase == Querying || s.Phase == Dropping):
-		// The source may have returned without records that only the staged copy has, which status must soon report.
+		// Ask the source now instead of after the backoff. It may have returned without records that only the staged
+		// copy has, and status must report that soon.
 		c.perform()
 	}
 }

@@ -38,7 +38,7 @@ func (ar *arrivals) check(ctx context.Context, a arrival, previous arrivalResult
 		return arrivalResult{portless: true}
 	}
 	problem := &report.UnreachedService{Partition: a.name(), Node: owner.ID, Address: service.GetAddress()}
-	// The clients on the host where a service was adopted have never left.
+	// On the host where a service was adopted, its local clients can still reach it, so loopback is enough there.
 	home := owner.ID == a.topic.Adopted.Node
 	localOnly := onLoopback(service.GetAddress()) && !onLoopback(owner.Address)
 	if localOnly && home {
@@ -126,7 +126,8 @@ func (ar *arrivals) dialFromHere(ctx context.Context, address string) (from, fai
 	conn, err := dialer.DialContext(ctx, "tcp", address)
 	if err != nil {
 		if op, ok := errors.AsType[*net.OpError](err); ok {
-			err = op.Err // without the address
+			// Drop the address from the error, because the finding already names it.
+			err = op.Err
 		}
 		return from, err.Error()
 	}

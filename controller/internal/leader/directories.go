@@ -278,7 +278,9 @@ func (s *DirectoryService) ReleaseDirectory(
 // unsettledReason explains why a partition's owner cannot be asked to act on its service now, or returns "".
 func (s *DirectoryService) unsettledReason(a cluster.Assignment, owner cluster.Node) string {
 	switch {
-	case a.Moving() && !s.takenBack(a): // otherwise the move can never freeze it, and ends with the topic
+	case a.Moving() && !s.takenBack(a):
+		// A move does not count once the owner has released the service. It can then never freeze the service, and ends
+		// when the topic is removed.
 		return fmt.Sprintf("it is moving to %s: wait for the move, or cancel it", a.Target)
 	case owner.Status != cluster.NodeAlive:
 		return fmt.Sprintf("its owner %s is dead: start it", a.Owner)

@@ -67,7 +67,8 @@ func (c *core) checkNotTakenBack(topic string, assignments ...cluster.Assignment
 func (s *DirectoryService) keptCopies(ctx context.Context, t cluster.TopicID) ([]*planev1.SetAsideCopy, error) {
 	listed, err := (&CopyService{s.core}).ListCopies(ctx, &planev1.ListCopiesRequest{})
 	return slices.DeleteFunc(listed.GetCopies(), func(k *planev1.SetAsideCopy) bool {
-		k.Advice = "" // it assumes that the topic exists
+		// Drop the advice, because its commands need the topic, which is being released.
+		k.Advice = ""
 		return k.GetPartition().GetTopicId() != uint64(t) || !needsAttention(k)
 	}), err
 }

@@ -27,7 +27,8 @@ func (s *MoveService) CutOverMove(
 		return nil, err
 	}
 	if target, _ := s.node(a.Target); a.Prepared() && target.Status == cluster.NodeDead {
-		// The planner would cancel the released move.
+		// Only a move that waits for its cutover outlasts a dead destination. If the request were accepted, the planner
+		// would cancel the move.
 		return nil, cluster.Blocked("node "+string(a.Target)+" is dead", "the destination of %s, node %s, is dead: "+
 			"start it and wait until the move is ready again, or cancel the move",
 			cluster.FormatPartition(req.GetTopic(), req.GetIndex()), a.Target)

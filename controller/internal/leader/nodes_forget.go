@@ -183,7 +183,8 @@ func spareCopies(r fsm.Reader, c *snapshot.Cluster) (out []report.SpareCopy) {
 	lost := false
 	for _, n := range c.Nodes {
 		for _, m := range c.Live.Sessions[n.ID].Report.GetMoves() {
-			if m.GetWarm() && m.GetPasses() > 0 { // the move may have ended
+			// A node keeps reporting a standby after its move has ended, when no assignment names that node.
+			if m.GetWarm() && m.GetPasses() > 0 {
 				add(wire.PartitionFromProto(m.GetPartition()), n.ID, false)
 			}
 		}

@@ -131,7 +131,8 @@ func (rd *redirector) alternative(
 		if k < 0 || view.Nodes[k].Unreachable {
 			return nil
 		}
-		view.Nodes[k].Unreachable = true // it receives nothing, and keeps what it has
+		// Exclude the destination from the next plan. An unreachable node receives nothing, but keeps what it has.
+		view.Nodes[k].Unreachable = true
 		plan, err := planner.Foresee(view, limits, what)
 		to, waits := plannedDestination(plan, id)
 		if err != nil || to == "" {

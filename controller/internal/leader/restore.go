@@ -24,7 +24,8 @@ func (s *MembershipService) AcceptRestore(
 		Grants: req.GetGrants() && !open.GrantsAsOf.IsZero(), Controllers: req.GetControllers() && open.Voters > 0,
 	}
 	var err error
-	if cmd.GetGrants() || cmd.GetControllers() { // otherwise the feature level need not be raised
+	// Propose only if there is something to accept, because the command would raise the feature level.
+	if cmd.GetGrants() || cmd.GetControllers() {
 		_, err = s.commit(ctx, "", cmd)
 	}
 	return &planev1.AcceptRestoreResponse{}, err

@@ -10,7 +10,7 @@ import (
 // HeadwayWindow is how long a move must fail to get closer to its end before that is reported.
 const HeadwayWindow = 30 * time.Second
 
-// maxTail tells the tail of a move that has converged from a copy that has fallen behind again.
+// maxTail is the largest lag that a converged move may leave to its freeze. With more, it has fallen behind again.
 const maxTail = 16 << 20
 
 // Stall explains why a move has made no headway for HeadwayWindow. The zero value means that it has.
@@ -42,7 +42,8 @@ type backlog struct {
 // began. It does not modify h.
 func (h headway) observe(m cluster.MoveProgress, size cluster.Bytes, now time.Time) headway {
 	arrived := m.Done - min(m.Done, h.done)
-	// The checks that follow the catch-up copy nothing, and may take long. The tail waits for the freeze.
+	// A move that has caught up is not stalled, although no data arrives: the checks after the catch-up copy nothing
+	// and may take long, and the tail is copied only in the freeze.
 	complete := m.Done >= m.Total && (m.Total > 0 || m.Passes > 0) || m.NonConverged || m.Converged && m.Lag <= maxTail
 	if arrived > 0 || complete || h.arrivedAt.IsZero() {
 		h.arrivedAt = now

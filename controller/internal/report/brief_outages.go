@@ -90,7 +90,8 @@ func (s status) absence(n cluster.Node) string {
 	return fmt.Sprintf(" for %dd", d/day)
 }
 
-// sharesHost reports whether a controller runs on a node's host. On loopback, only the node's own word counts.
+// sharesHost reports whether a controller runs on a node's host. Loopback addresses are equal for all daemons, so for
+// those only the node's agent.voter counts.
 func sharesHost(n cluster.Node, m consensus.MemberStatus) bool {
 	nodeHost, _ := splitAddress(n.Address)
 	controllerHost, _ := splitAddress(m.Address)

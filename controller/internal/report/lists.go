@@ -99,7 +99,7 @@ func Moves(c *snapshot.Cluster) *planev1.ListMovesResponse {
 		m := Move(a, c.Topics[a.Partition.Topic].Name, c.Live.Sessions[a.Target])
 		owner, _ := c.Node(a.Owner)
 		if drain.AwaitsDestination(c, a) {
-			// Its last report says that it is ready.
+			// Replace the destination's last report, which would still show the move as ready.
 			m.Progress = progressToProto(cluster.MoveProgress{
 				Partition: a.Partition, MoveID: a.MoveID, Phase: cluster.PhaseWaiting,
 				LastError: fmt.Sprintf("its destination %s is down", a.Target),

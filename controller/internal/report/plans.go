@@ -222,7 +222,8 @@ func explainMore(
 		case destination.Ready(a):
 			e.NextCommand = reporttext.CutoverCommand(c.Name(a.Partition)).String()
 		}
-		if owner.Status == cluster.NodeDead && !serviceSourceIsDown(c, a) { // moveError says this of a service
+		// For a service, moveError already reports the dead source.
+		if owner.Status == cluster.NodeDead && !serviceSourceIsDown(c, a) {
 			saved, _ := MoveCopy(c, a)
 			add("its source %s is dead: restart its agent; if its disk is gone, %s", a.Owner,
 				cmp.Or(saved, "the move has copied nothing to serve instead"))

@@ -68,7 +68,7 @@ func (s status) checkSpareCopies(owner cluster.Node) {
 		k := slices.IndexFunc(problems, func(p *planev1.HealthProblem) bool {
 			return p.GetPartition() != nil && wire.PartitionFromProto(p.GetPartition()) == c.Partition
 		})
-		// A full disk explains the outage without any loss.
+		// If the service is down on a full disk, its files are intact, so the move's copy is not suggested.
 		if c.Owner == owner.ID && !c.Listed && k >= 0 && exhaustedDisk(s.Cluster, owner, problems[k]) == nil {
 			name := s.Name(c.Partition)
 			saved := c.advice(name)

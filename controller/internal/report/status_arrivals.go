@@ -18,7 +18,7 @@ type UnreachedService struct {
 }
 
 func (s status) checkArrivals() {
-	// Pending checks must not displace failed ones.
+	// Count the pending checks separately, so that they cannot push failed ones out of the list.
 	var failed []UnreachedService
 	pending := 0
 	for _, u := range s.Unreached {

@@ -64,7 +64,8 @@ func (s status) checkForeignCaller() {
 	}
 }
 
-// setupCommand returns the command that runs setup on nodes. It names nodes after their SSH destinations.
+// setupCommand returns the command that runs setup on nodes. Their IDs serve as SSH destinations, because setup names
+// each node after the destination that it was given.
 func setupCommand(nodes []cluster.Node) cmdline.Command {
 	var names []string
 	for _, n := range nodes {

@@ -193,7 +193,7 @@ func (s status) checkRollback(n cluster.Node, r *planev1.HeartbeatRequest) {
 	cause := fmt.Sprintf("node %s runs on an older copy of its data directory: %s", n.ID, loss)
 	f := s.add(degraded, causeNodeRolledBack, restartAgent(n),
 		"%s; reattach the newer disk if it exists, or restart the agent to clear this notice", cause)
-	// The restart accepts the loss.
+	// The entry suggests no command, because the restart in the finding would accept the loss.
 	s.explain(f, brief{cause: cause, step: "if the newer disk exists, stop the agent and reattach it", manual: true})
 }
 

@@ -44,7 +44,8 @@ func (files *HostFiles) Add(a Account, dir, setting, path string, role FileRole)
 		path = filepath.Join(dir, path)
 	}
 	if strings.HasPrefix(path, dir+"/") {
-		// A link moves, but its target does not.
+		// A file in the data directory moves with it. If it is a link to a file outside, that target stays behind, so
+		// it is recorded instead.
 		if path, _ = os.Readlink(path); !filepath.IsAbs(path) || strings.HasPrefix(path, dir+"/") {
 			return
 		}

@@ -38,7 +38,8 @@ var (
 
 const inventoryHeader = "postgresql inventory 1, block size "
 
-// replayedPath stands for the standby's position. Release 0.5 takes it for a file that only the standby has.
+// replayedPath is the path of the inventory line that holds the standby's position. Release 0.5 does not know it, and
+// ignores it like any file that only the standby has.
 const replayedPath = ":replayed"
 
 // inventory is encoded as its header and one line of "SIZE PATH" per file.

@@ -157,7 +157,8 @@ func (s *server) eachDatabase(ctx context.Context, visit func(name string, conn 
 			closeConn(conn)
 		}
 		if err != nil {
-			// Another list is needed even if the database is gone, because it may have been renamed.
+			// A database that is gone fails the survey too. It may have been renamed, so the databases must be listed
+			// again.
 			return fmt.Errorf("read the catalogs of database %q: %w", name, err)
 		}
 	}

@@ -18,12 +18,12 @@ func (s *server) publishPID(clusters []debianCluster) {
 	}
 	pid := fmt.Sprintln(s.process.PID)
 	for _, c := range clusters {
-		// The configuration's owner chooses the path, so it must not be another unprivileged user.
+		// The configuration's owner chooses the path that is written, so only the server's user and root are trusted.
 		trusted := c.owner.Name == s.account.Name || c.owner.Name == "root"
 		if !trusted || c.dataDir != s.partition.Directory || !filepath.IsAbs(c.pidFile) {
 			continue
 		}
-		// Like PostgreSQL, the driver runs a server whose file cannot be written.
+		// A failed write is ignored, as PostgreSQL itself does for this file.
 		if s.account.WriteFile(c.pidFile, []byte(pid)) == nil {
 			_ = s.account.Do(func() error { return os.Chmod(c.pidFile, 0o644) })
 		}

@@ -85,7 +85,8 @@ func (s *server) packWAL(ctx context.Context) error {
 func (s *server) neededWAL(control control) (paths []string, err error) {
 	entries, err := os.ReadDir(s.path(walDir))
 	needsOlder := len(s.slots()) > 0 || len(s.unarchived()) > 0
-	// After a promotion, the previous timeline also has a segment with the checkpoint's number.
+	// Compare segments without their timeline. After a promotion, the previous timeline also has a segment with the
+	// checkpoint's number.
 	number := func(segment string) string { return segment[min(8, len(segment)):] }
 	later := 0
 	for _, entry := range entries {

@@ -213,7 +213,8 @@ func (d *Driver) Check(ctx context.Context, p driver.Partition) (uint64, error) 
 	if err != nil {
 		return 0, err
 	}
-	// The checkers reject the torn tail of a crash, which the server accepts. If it does not, the move is rolled back.
+	// Skip Redis's checkers if the source is down. They reject the torn tail of a crash, which the server accepts. If
+	// the server rejects the files too, the move is rolled back.
 	if s.memory.sourceDown.Swap(false) {
 		return 0, s.checkPorts()
 	}

@@ -300,7 +300,9 @@ func (s *server) stopPaused(ctx context.Context) error {
 			"\"kill -KILL %d\" skips this and leaves an outdated old copy): %w", s.process.PID, err)
 	}
 	if s.Tally = s.takeTally(ctx); s.Tally != nil {
-		_ = s.save() // for an agent that crashes after the kill; killPaused saves again and reports a failure
+		// Save the tally before the kill, in case the agent crashes just after it. The error can be ignored, because
+		// killPaused saves again and reports a failure.
+		_ = s.save()
 	}
 	return s.killPaused(ctx)
 }

@@ -39,7 +39,8 @@ func AllocationOf(f Descriptor, info Info) Allocation {
 	if err != nil && info.Allocated == info.Size {
 		return ""
 	}
-	if err != nil { // this way misses the ranges that were never written
+	// Without a list of extents, derive the ranges from the holes. This misses reserved ranges that were never written.
+	if err != nil {
 		ranges = nil
 		var at int64
 		for from, to := range Holes(f, info.Size, minRange) {

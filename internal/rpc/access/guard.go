@@ -140,7 +140,8 @@ func (c *Caller) may(to route) bool {
 		// Agents relay an operator's FillTopic to the owners.
 		return role >= cluster.RoleOperator || to.name == "FillTopic" && c.isNode()
 	case planev1.Access_ACCESS_NODE:
-		// A node that was forgotten while its host was down must still learn that its services were replaced.
+		// GetKnownOwners is open to any host's certificate, because a node that was forgotten while its host was down
+		// must still learn that its services were replaced.
 		open := slices.Contains(membershipCalls, to.name) || to.name == "GetKnownOwners"
 		return hasHosts(c.cert) && open || c.isNode()
 	case planev1.Access_ACCESS_PRODUCE:

@@ -121,7 +121,8 @@ const maxDeclared = 8 << 20
 func (r *chargedReader) Read(p []byte) (int, error) {
 	if r.declared > 0 {
 		if refusal := r.account.Charge(r.declared); refusal != nil {
-			// A client that sends its whole body before it reads would see a broken pipe instead of the refusal.
+			// Drain the body before refusing. Otherwise a client that sends its whole body before it reads would see a
+			// broken pipe instead of the refusal.
 			_, _ = io.CopyN(io.Discard, r.ReadCloser, int64(r.declared))
 			r.declared = 0
 			return 0, wire.ErrorToConnect(refusal)

@@ -34,7 +34,7 @@ func Socket(conn net.Conn, report func(error)) net.Conn {
 }
 
 func (s *socket) Read(p []byte) (int, error) {
-	// The headers are those of the data, and that of the last frame.
+	// Leave space in p for the header of each data frame, and for that of the frame that ends the stream.
 	size := len(p) - (len(p)/maxPayload+2)*headerSize
 	switch {
 	case s.ended:

@@ -135,7 +135,8 @@ func userName() string {
 
 // limit returns ctx bounded by --timeout. Commands that wait are unbounded unless it was given.
 func (a *app) limit(ctx context.Context, waits bool) (context.Context, context.CancelFunc) {
-	_ = a.openTunnel(ctx) // the first call reports a failure
+	// The error can be ignored: if the tunnel does not open, the command's first call fails with the cause.
+	_ = a.openTunnel(ctx)
 	if waits && !a.timeoutSet {
 		return context.WithCancel(ctx)
 	}

@@ -41,7 +41,8 @@ func preview[Q, R any](
 	res, err := callWithin(ctx, a, min(a.timeout, warningTimeout), method, req)
 	if a.timeout <= warningTimeout && (errors.As(err, new(*client.UnreachableError)) ||
 		cluster.ReasonOf(err) == cluster.ReasonNoLeader) {
-		return nil, err // the real request would take as long again to fail
+		// Fail now, because the real request would wait for a second --timeout and then fail in the same way.
+		return nil, err
 	}
 	return res, nil
 }

@@ -49,7 +49,8 @@ func (a *app) explainRestore(file string, c restoredController) error {
 
 // nextSteps fits the commands to what the directory and the backup reveal: systemd, TLS and other controllers.
 func (c restoredController) nextSteps(b fsm.BackupContents) (steps []string) {
-	dir, _ := filepath.Abs(c.dir) // without it, the command for a shell applies
+	// The error can be ignored: dir is then empty, which selects the command for a shell instead of systemd.
+	dir, _ := filepath.Abs(c.dir)
 	packaged := dir == packagedControllerDir
 	start := cmdline.Controller.With("--name", c.name, "--data-dir", c.dir, "--listen", c.advertise)
 	if c.backend == config.BackendEtcd {

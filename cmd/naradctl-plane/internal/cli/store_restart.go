@@ -58,7 +58,8 @@ func (a *app) restart(ctx context.Context, topic string, index uint32) error {
 	req := &planev1.RestartPartitionRequest{Topic: topic, Index: index}
 	deadline := time.Now().Add(timeout)
 	m, err := callWithin(ctx, a, timeout, clients.RestartPartition, req)
-	if err != nil && time.Until(deadline) < timeout/10 { // a server's copy of the deadline may expire first
+	// Any error close to the deadline counts as a timeout, because the server's copy of the deadline may expire first.
+	if err != nil && time.Until(deadline) < timeout/10 {
 		return withCode(codeTimeout, fmt.Errorf("stopped waiting after %s; %s may still be restarting (see: %s): %w",
 			timeout, name, cmdline.Status, err))
 	}

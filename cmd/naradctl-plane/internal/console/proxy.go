@@ -41,7 +41,8 @@ func reads(c *client.Client) []connect.Method {
 		forward(planev1connect.AccessServiceListAccessProcedure,
 			func(ctx context.Context, req *planev1.ListAccessRequest) (*planev1.ListAccessResponse, error) {
 				list, err := c.Access().ListAccess(ctx, req)
-				return &planev1.ListAccessResponse{CallerRole: list.GetCallerRole()}, err // the page needs no grants
+				// Pass on only the caller's role. The page does not use the list of grants.
+				return &planev1.ListAccessResponse{CallerRole: list.GetCallerRole()}, err
 			}),
 		forward(nodev1connect.GroupServiceListGroupsProcedure,
 			func(ctx context.Context, req *nodev1.ListGroupsRequest) (*nodev1.ListGroupsResponse, error) {

@@ -23,7 +23,7 @@ func topicNames(router *dataplane.Router) errtext.Names {
 	}
 }
 
-// tidiedError has another text than the error that it wraps.
+// tidiedError wraps an error, and replaces its text with the result of errtext.Tidy.
 type tidiedError struct {
 	text  string
 	cause error

@@ -115,7 +115,8 @@ func (x *restore) collect(ctx context.Context, h *host) error {
 			return err
 		}
 		found = append(found, live)
-		// A file that is days old is of a restore that the operator has finished in another way.
+		// Ignore a file that is over a day old. It is left from a restore that the operator has finished in another
+		// way, which this run must not resume.
 		script := sh("[ ! -f %s ] || find %[1]s -mtime -1 -exec cat {} +", startedFile)
 		if started, err = h.run(ctx, contactTimeout, script, nil); err != nil {
 			return err
@@ -216,7 +217,7 @@ func (x *restore) checkUnlisted(ctx context.Context, chosen *source) error {
 		}
 	}
 	for _, m := range controllers {
-		// A name proves nothing, because an SSH alias may now lead to another machine.
+		// Match by address instead of by name, because an SSH alias may now lead to another machine.
 		listed := func(h *host) bool { return h.Daemons[plan.Controller].Config.Advertise == m.Address }
 		if slices.ContainsFunc(x.hosts, listed) {
 			continue
@@ -411,7 +412,8 @@ func (x *restore) conclude(ctx context.Context, chosen *source, p plan.Restore) 
 		if err != nil {
 			return err
 		}
-		// Agents that are down must not make a direct route look blocked.
+		// Leave out the agents that are down. connectContext would fail to reach them, and switch a direct context to
+		// ssh.
 		c.Members[plan.Agent] = slices.DeleteFunc(c.Members[plan.Agent], func(m plan.Member) bool {
 			return m.Down && len(x.local.saved.SSH) == 0
 		})

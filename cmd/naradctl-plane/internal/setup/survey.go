@@ -40,11 +40,12 @@ type host struct {
 // survey gathers the facts about a host, except its Trust and Routes.
 func (h *host) survey(ctx context.Context, timeout time.Duration) error {
 	files := plan.ManagedFiles()
-	recipes, _ := packaged.ReadDir("recipes") // readInput has read it
+	// The errors can be ignored: the files are embedded, and readInput has already read them.
+	recipes, _ := packaged.ReadDir("recipes")
 	for _, recipe := range recipes {
 		files = append(files, plan.RecipesDir+recipe.Name())
 	}
-	pages, _ := readFiles(docs.Pages, ".") // likewise
+	pages, _ := readFiles(docs.Pages, ".")
 	for name := range pages {
 		files = append(files, plan.ManualDir+name)
 	}

@@ -48,7 +48,8 @@ func (in *Input) inNetwork(h *Host, candidates []string) ([]string, error) {
 	candidates = slices.DeleteFunc(candidates, func(name string) bool {
 		return slices.ContainsFunc(in.Hosts, func(from *Host) bool {
 			ip := from.ipOf(name)
-			return !in.Network.Contains(ip) && !(from == h && ip.IsLoopback()) // obstacle judges loopback
+			// A host may resolve its own name to loopback. obstacle decides whether such a name can be used.
+			return !in.Network.Contains(ip) && !(from == h && ip.IsLoopback())
 		})
 	})
 	switch address := in.configuredAddress(h); {

@@ -214,7 +214,9 @@ func (r *restorer) planControllerFile(h *target) error {
 		version = r.binaryFor(h.Host).Version
 	}
 	line := "join: " + yamlList(others)
-	if first && (len(others) == 0 || Older(version, "0.6.0")) { // older versions would join even after a restore
+	// The first controller lists itself as its only peer if there is no other to join. So does one before 0.6, which
+	// would try to join even though it has a restored state.
+	if first && (len(others) == 0 || Older(version, "0.6.0")) {
 		line = "peers: " + yamlList([]string{h.Name(Controller) + "=" + r.out.Addresses[0]})
 	}
 	file := Content{Path: Controller.ConfigFile(), Text: r.configText(h, Controller, "name", line)}
@@ -245,7 +247,8 @@ func (r *restorer) start() {
 	}
 	for _, h := range r.targets {
 		state, member := h.Daemons[Agent], hasMember(r.Backup.Nodes, h.Name(Agent))
-		if !r.keepsAgent(h.Host) || !member && !state.Running { // that one may have been decommissioned
+		// A stopped agent that the backup does not list may have been decommissioned, so it is not started.
+		if !r.keepsAgent(h.Host) || !member && !state.Running {
 			continue
 		}
 		if !member {
