@@ -293,7 +293,18 @@ func TestReadmeFirstRun(t *testing.T) {
 	}
 	// The stages that a poll sees, and the moves, depend on timing.
 	passing := regexp.MustCompile(`^\d{4}-\S+Z  (node-3: |orders/)|^\d+ of \d+ retained moves`)
-	play(t, "../../README.md", player{command: s.run, passing: passing})
+	play(t, "../../README.md", player{
+		command: s.run, passing: passing,
+		event: func(text string) error {
+			if text != "ten seconds later" {
+				return errors.New("unknown event")
+			}
+			return harness.Poll(ctx, "the rebalance", func() error {
+				out, _ := s.run("naradctl-plane cluster moves --history")
+				return harness.Check(strings.Contains(out, "rebalance: "), "%s", out)
+			})
+		},
+	})
 }
 
 // shell is a single bash process, so that the working directory and background jobs persist between commands.
@@ -308,8 +319,8 @@ type shell struct {
 func newShell(ctx context.Context, t *testing.T) *shell {
 	t.Helper()
 	dir, ports := t.TempDir(), []string{}
-	for _, documented := range []string{"127.0.0.1:7400", "127.0.0.1:7501", "127.0.0.1:7502", "127.0.0.1:7503"} {
-		ports = append(ports, documented, harness.FreeAddress())
+	for _, documented := range []string{"7400", "7501", "7502", "7503", "7504"} {
+		ports = append(ports, "127.0.0.1:"+documented, harness.FreeAddress())
 	}
 	if err := os.Symlink(binaries.release, filepath.Join(dir, "naradctl-plane")); err != nil {
 		t.Fatal(err)

@@ -68,7 +68,7 @@ exits 3 "has no address in 10.9.0.0/24" naradctl-plane setup db-1 db-2 --network
 
 say "the README's story"
 started=$SECONDS
-story README 1
+story README 3
 took=$((SECONDS - started))
 grep -q 'network: 10.0.0.0/24' /tmp/story
 grep -q 'goes through ssh' /tmp/story
