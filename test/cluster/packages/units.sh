@@ -100,7 +100,7 @@ ssh node-2 systemctl restart naradctl-plane-agent
 for t in shop cache; do eventually status_says "${unit[$t]} was stopped on its host" && refuses $t node-2; done
 naradctl-plane store restart shop
 serves shop node-2
-naradctl-plane cluster maintenance start node-2 --force >/dev/null
+naradctl-plane cluster maintenance start node-2 >/dev/null
 eventually status_says "redis-server.service is stopped during the maintenance"
 naradctl-plane cluster maintenance stop node-2 >/dev/null
 both_serve node-2
