@@ -7,7 +7,7 @@ say() { echo "--- $*"; }
 trap 'echo "verdict: FAIL in line $LINENO"; for h in node-1 node-2; do ssh $h journalctl -n 40 -u "narad\*"; done' ERR
 trap 'for h in node-2 node-3; do ssh "$h" systemctl poweroff || true; done >/dev/null 2>&1' EXIT
 block() { # block PAGE HEADING: the shell commands below a heading
-  awk -v heading="## $2" '/^## / {on = $0 == heading} /^```/ {code = on && $0 == "```sh"; next} code' "/$1.md" | grep ''
+  awk -v heading="$2" 'sub(/^##+ /, "") {on = $0 == heading} /^```/ {code = on && $0 == "```sh"; next} code' "/$1.md" | grep ''
 }
 guide() { # guide PAGE: its console commands, except the release. units.sh covers --keep-unit
   sed -n '/store release/d; s/ --keep-unit//; s/^\$ //p' "/$1.md" | sed '/store adopt/a sleep 3' | timeout 300 bash -ev
