@@ -16,8 +16,7 @@ say "node-3 runs the controller, and both databases sync every write"
 install_databases node-1
 ssh node-1 'redis-cli config set appendonly yes appendfsync always; redis-cli config rewrite' >/dev/null
 ssh node-2 systemctl enable -q --now postgresql redis-server
-naradctl-plane setup node-3 >/dev/null
-naradctl-plane setup node-1 node-2 --stores postgresql,redis --controllers node-3 >/dev/null
+naradctl-plane setup node-1 node-2 node-3 --stores postgresql,redis --controllers node-3 >/dev/null
 for t in shop cache; do
   prints "runs in ${unit[$t]}" naradctl-plane store adopt $t --store "${store[$t]}" --node node-1 --keep-unit
   naradctl-plane cluster move start $t/0 --to node-2 --dry-run >/tmp/output 2>&1 || follow
