@@ -19,6 +19,7 @@ func TestDecommissionWaitsUntilTheNodeIsGone(t *testing.T) {
 	unopened := member("node-1", true, 0)
 	unopened.Unopened = 1
 	a.script(
+		members(member("node-1", false, 2), member("node-2", false, 1)), // the check for kept addresses
 		members(member("node-1", true, 2), member("node-2", false, 1)),
 		members(unopened, member("node-2", false, 3)),
 		members(member("node-2", false, 3)),

@@ -49,4 +49,5 @@ members:
     version: ""
     evacuation: EVACUATION_STATE_UNSPECIFIED
     away: 0
+    keptAddresses: []
 total: 0
