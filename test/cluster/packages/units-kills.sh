@@ -6,8 +6,8 @@
 phases=${PHASES:-"move.converged move.frozen move.installed move.flipped move.opened"}
 
 faults() { # faults HOST METHOD [BODY]
-  local tls=/etc/naradctl-plane/tls
-  ssh "$1" "curl -fsS --cacert $tls/ca.crt --cert $tls/host.crt --key $tls/host.key -X $2 -d '${3:-}' https://$1:7500/debug/faults"
+  local tls=~/.config/naradctl-plane/clusters/default
+  curl -fsS --cacert $tls/ca.crt --cert $tls/admin@setup.crt --key $tls/admin@setup.key -X "$2" -d "${3:-}" "https://$1:7500/debug/faults"
 }
 reached() { faults "$1" GET | grep -qF "\"$2\""; }
 settled() { naradctl-plane cluster moves | grep -q "no moves in flight"; }
