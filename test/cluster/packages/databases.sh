@@ -50,7 +50,7 @@ runuser -u postgres -- psql -c "alter role postgres password 'secret'; create ta
 redis-cli set greeting hello
 
 say "PostgreSQL moves"
-for h in node-1 node-2; do block postgresql "Prepare the hosts by hand" | ssh "$h" bash -e; done
+for h in node-1 node-2; do block installing "Add a database store" | ssh "$h" bash -e; done
 eventually has_stores postgresql
 before=$(main_pid postgresql@15-main)
 follow naradctl-plane store adopt shop --store postgresql --node node-1
@@ -77,8 +77,8 @@ guide postgresql
 say "Redis moves"
 for h in node-1 node-2; do
   ssh "$h" "echo secret >/etc/naradctl-plane/redis.password"
-  block redis "Prepare the hosts by hand" |
-    sed 's|redis=redis|&?password_file=/etc/naradctl-plane/redis.password|' | ssh "$h" bash -e
+  block installing "Add a database store" |
+    sed 's|postgresql=postgresql|redis=redis?password_file=/etc/naradctl-plane/redis.password|' | ssh "$h" bash -e
 done
 eventually has_stores redis
 has_stores postgresql
