@@ -211,9 +211,7 @@ func (d *Driver) execute(
 		if ctx.Err() != nil {
 			return nil, nil, ctx.Err()
 		}
-		// The name of an unset variable may be a part of a password.
-		text := strings.ReplaceAll(unsetWarning.ReplaceAllString(stderr.String(), "\x00"), "\x00\n", "")
-		return nil, nil, fmt.Errorf("%w: %s", err, cluster.Excerpt(lastLines(text, 3)))
+		return nil, nil, fmt.Errorf("%w: %s", err, cluster.Excerpt(lastLines(withoutValues(stderr.String()), 3)))
 	}
 	return stdout.Bytes(), unsetVariables(stderr.String()), nil
 }

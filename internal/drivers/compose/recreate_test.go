@@ -118,6 +118,20 @@ WARN[0000] The "ter2" variable is not set. Defaulting to a blank string.`)
 	}
 }
 
+func TestErrorsOfComposeShowNoValue(t *testing.T) {
+	for _, test := range []struct{ stderr, want string }{
+		{`failed to read .env: line 3: unterminated quoted value "hunter2`, ".env: line 3: unterminated"},
+		{`failed to read .env: line 2: unexpected character "+" in variable name "hunter2+="`, "line 2: unexpected"},
+		{`failed to read db.env: Invalid template: "hunter2${x"`, "db.env: Invalid template"},
+		{"invalid interpolation format for services.a.user.\nYou may need to escape any $.\nhunter2${x", "a.user"},
+		{"The \"hunter2\" variable is not set.\nrequired variable A is missing a value", "variable A is missing"},
+	} {
+		if got := withoutValues(test.stderr); strings.Contains(got, "hunter2") || !strings.Contains(got, test.want) {
+			t.Errorf("got %q, want %q and no password", got, test.want)
+		}
+	}
+}
+
 func TestOnlyUncomparedSettingsMakeAnUnsetVariableMatter(t *testing.T) {
 	for text, matters := range map[string]bool{
 		"services: {a: {environment: {A: 'x%s'}}}":                         false,

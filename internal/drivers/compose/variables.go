@@ -29,6 +29,17 @@ func unsetVariables(stderr string) (names []string) {
 	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
+// quotingError matches those errors of Compose that continue with the malformed line or value.
+var quotingError = regexp.MustCompile(`(?is)(unterminated quoted value|unexpected character|invalid template|` +
+	`invalid interpolation format(?: for [^\s:]+)?).*`)
+
+// withoutValues removes from Compose's standard error what may be a password. That includes the name of an unset
+// variable, because Compose takes the rest of a value after "$" for one.
+func withoutValues(stderr string) string {
+	text := strings.ReplaceAll(unsetWarning.ReplaceAllString(stderr, "\x00"), "\x00\n", "")
+	return quotingError.ReplaceAllString(text, `$1 ("docker compose config" shows the text)`)
+}
+
 // trialValue stands in for an unset variable. A number is valid in most settings.
 const trialValue = "4099"
 
