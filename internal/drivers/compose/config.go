@@ -66,8 +66,9 @@ type service struct {
 }
 
 type serviceNetwork struct {
-	IPv4 string `json:"ipv4_address"`
-	IPv6 string `json:"ipv6_address"`
+	IPv4    string `json:"ipv4_address"`
+	IPv6    string `json:"ipv6_address"`
+	Aliases []string
 }
 
 type fileUse struct{ Source, Target string }

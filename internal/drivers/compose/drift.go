@@ -129,20 +129,31 @@ func (s *survey) unexplainedMount(c container, declared service) string {
 	return ""
 }
 
-// differentNetwork describes a network that only the container or only its service has.
+// differentNetwork describes how a container's networks differ from its service's, or returns "". Podman reports only
+// their names reliably.
 func (s *survey) differentNetwork(c container, declared service) string {
-	if declared.NetworkMode != "" {
-		return ""
-	}
 	attached := maps.Clone(c.NetworkSettings.Networks)
+	switch mode := declared.NetworkMode; {
+	case mode == "":
+	case s.podman, mode == "default", strings.Contains(mode, ":"): // the engine reports these under other names
+		return ""
+	case mode != c.HostConfig.NetworkMode:
+		return "has another network mode than " + mode
+	default:
+		delete(attached, mode)
+	}
 	for _, key := range slices.Sorted(maps.Keys(declared.Networks)) {
-		name, want := s.config.Networks[key].Name, declared.Networks[key].IPv4
+		name, want := s.config.Networks[key].Name, declared.Networks[key]
 		got, ok := attached[name]
 		switch delete(attached, name); {
 		case !ok:
 			return "is not in the network " + name
-		case !s.podman && want != got.IPAMConfig.IPv4Address:
+		case s.podman:
+		case want.IPv4 != got.IPAMConfig.IPv4Address,
+			parseAddress(want.IPv6) != parseAddress(got.IPAMConfig.IPv6Address):
 			return "has another address in the network " + name
+		case slices.ContainsFunc(want.Aliases, func(a string) bool { return !slices.Contains(got.Aliases, a) }):
+			return "has other aliases in the network " + name
 		}
 	}
 	if names := slices.Sorted(maps.Keys(attached)); len(names) > 0 {

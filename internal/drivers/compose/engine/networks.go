@@ -32,6 +32,8 @@ type Endpoint struct {
 	// IPAMConfig has the addresses that were requested for it. Podman does not report them.
 	IPAMConfig                   struct{ IPv4Address, IPv6Address string }
 	IPAddress, GlobalIPv6Address string
+	// Aliases include those that Compose and the engine add. Only an inspection reports them.
+	Aliases []string
 }
 
 // Network describes the network with a name.
