@@ -296,3 +296,15 @@ func TestExternalVolumeIsConvertedOnlyIfNamed(t *testing.T) {
 		t.Error("an unknown volume is accepted")
 	}
 }
+
+func TestConversionCanBeRepeatedAfterItsLinesWereAdded(t *testing.T) {
+	c := configOf(t, "", "{services: {a: {image: i}}}")
+	c.dir = t.TempDir()
+	must.OK(t, os.Mkdir(c.dir+"/volumes", 0o700))
+	must.OK(t, os.Symlink("/var/lib/docker/volumes/shared/_data", c.dir+"/volumes/key"))
+	for name, known := range map[string]bool{"shared": true, "key": true, "misspelled": false} {
+		if _, err := c.owning([]string{name}); (err == nil) != known {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -42,7 +43,7 @@ func (c *config) owning(external []string) (*config, error) {
 	for _, name := range external {
 		key := cmp.Or(c.volumeKey(name), name)
 		r, declared := c.Volumes[key]
-		if !declared && !isGenerated(findOverride(absolute(c.dir, c.in.WorkDir))) { // else it may be converted already
+		if !declared && !mayBeReplaced(absolute(c.dir, c.in.WorkDir), name) {
 			return nil, refuse("no service of the project uses a volume named %s", name)
 		}
 		if r.External = false; declared {
@@ -50,6 +51,17 @@ func (c *config) owning(external []string) (*config, error) {
 		}
 	}
 	return &own, nil
+}
+
+// mayBeReplaced reports whether a bind mount may have taken a volume's place in the files: one that a conversion has
+// generated, or one that it has asked the user to add.
+func mayBeReplaced(workDir, volume string) bool {
+	for base, target := range linkedVolumes(workDir) {
+		if base == volume || filepath.Base(filepath.Dir(target)) == volume {
+			return true
+		}
+	}
+	return isGenerated(findOverride(workDir))
 }
 
 // firstUse is the mount from which an engine would fill a new volume. It is zero if none would.
