@@ -3,6 +3,7 @@ package compose
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -282,4 +283,50 @@ func mismatch(want network, existing engine.Network, used bool) string {
 		return "has other settings than the project's"
 	}
 	return ""
+}
+
+// claimSubnets creates the missing networks that declare a subnet. Compose creates all networks in no particular order,
+// so the engine could give such a subnet to another one. A failure is left to the start, which reports it.
+func (d *Driver) claimSubnets(ctx context.Context, c *config, services []string) {
+	keys := slices.DeleteFunc(c.contestedNetworks(services), func(key string) bool {
+		_, err := d.engine.Network(ctx, c.Networks[key].Name)
+		return err == nil
+	})
+	program, err := d.findProgram(ctx)
+	if len(keys) == 0 || err != nil {
+		return
+	}
+	// Only Compose knows the labels by which it recognizes a network. It creates one only for a service, which needs no
+	// container. The project's .env is left out, because it could have the real services removed as orphans.
+	const name = "naradctl-plane-networks"
+	var tree struct{ Networks map[string]json.RawMessage }
+	_ = json.Unmarshal(c.text, &tree) // parseConfig has accepted it
+	maps.DeleteFunc(tree.Networks, func(key string, _ json.RawMessage) bool { return !slices.Contains(keys, key) })
+	text, _ := json.Marshal(map[string]any{ // it was decoded from JSON
+		"services": map[string]any{name: map[string]any{"image": c.image(services[0]), "networks": keys}},
+		"networks": tree.Networks,
+	})
+	_, _, _ = d.execute(ctx, source{dir: "/"}, text, slices.Concat(program, []string{
+		"--project-name", c.Name, "--env-file", "/dev/null", "--file", "-", "up", "--no-start", "--scale", name + "=0",
+	}, upOptions))
+}
+
+// contestedNetworks returns the keys of the services' own networks that declare a subnet, if another one does not.
+func (c *config) contestedNetworks(services []string) (keys []string) {
+	var automatic bool
+	for _, name := range services {
+		for key := range c.Services[name].Networks {
+			switch declared := c.Networks[key]; {
+			case declared.External:
+			case len(declared.IPAM.Config) == 0:
+				automatic = true
+			default:
+				keys = append(keys, key)
+			}
+		}
+	}
+	if !automatic {
+		return nil
+	}
+	return slices.Compact(slices.Sorted(slices.Values(keys)))
 }

@@ -308,3 +308,14 @@ func TestConversionCanBeRepeatedAfterItsLinesWereAdded(t *testing.T) {
 		}
 	}
 }
+
+func TestDeclaredSubnetsAreClaimedBeforeTheEngineChoosesOne(t *testing.T) {
+	c := configOf(t, "", `{services: {a: {networks: {fixed: null, outer: null}}, b: {networks: {fixed: null, any: null}}},
+  networks: {fixed: {ipam: {config: [{subnet: 172.18.0.0/24}]}}, any: {}, outer: {external: true}}}`)
+	if got := c.contestedNetworks([]string{"a", "b"}); !slices.Equal(got, []string{"fixed"}) {
+		t.Errorf("with an automatic subnet: %q", got)
+	}
+	if got := c.contestedNetworks([]string{"a"}); got != nil {
+		t.Errorf("without one: %q", got)
+	}
+}

@@ -93,6 +93,7 @@ func (d *Driver) start(ctx context.Context, p *project) error {
 			return err
 		}
 	}
+	d.claimSubnets(ctx, c, names)
 	options := slices.Clone(upOptions)
 	for _, name := range names {
 		if n := recorded[name].Replicas; n > 1 {
