@@ -188,6 +188,24 @@ func Offer(effect string, commands ...Command) (text string) {
 	return text
 }
 
+// Join combines messages into one. Any of them may end with the lines of Offer. Those come last, so that no other text
+// becomes a part of a command.
+func Join(messages ...string) string {
+	var prose []string
+	var offers string
+	for _, text := range messages {
+		if at := offerLine.FindStringIndex(text); at != nil {
+			text, offers = strings.TrimSuffix(text[:at[0]], ":"), offers+text[at[0]:]
+		}
+		if text != "" {
+			prose = append(prose, text)
+		}
+	}
+	return strings.Join(prose, "; ") + offers
+}
+
+var offerLine = regexp.MustCompile(`\n  (run|effect): `)
+
 // Describe returns the description of a command's effect. That of a command which loses data is never empty.
 func Describe(effect string, c Command) string {
 	if effect == "" && c.LosesData() {

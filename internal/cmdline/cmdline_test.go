@@ -68,3 +68,11 @@ func FuzzArgumentsSurviveBothShells(f *testing.F) {
 		}
 	})
 }
+
+func TestJoinAppendsNothingToACommand(t *testing.T) {
+	safe, risky := Offer("", New("true")), Offer("replaces a file", New("cp", "a", "b"))
+	got := Join(Join("a differs:"+risky, "b is missing", "c has changed:"+safe), "", "the move remains")
+	if want := "a differs; b is missing; c has changed; the move remains" + risky + safe; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

@@ -299,7 +299,7 @@ const shownBlockers = 10
 // joinCapped joins up to shownBlockers items and counts the rest.
 func joinCapped(list []string) string {
 	if n := len(list) - shownBlockers; n > 0 {
-		return strings.Join(list[:shownBlockers], "; ") + fmt.Sprintf("; and %d more (-o json has all)", n)
+		return cmdline.Join(cmdline.Join(list[:shownBlockers]...), fmt.Sprintf("and %d more (-o json has all)", n))
 	}
-	return strings.Join(list, "; ")
+	return cmdline.Join(list...)
 }

@@ -215,7 +215,8 @@ func (w *moveWaiter) running(ctx context.Context, m *planev1.Move) (done bool, e
 			w.progress.step(0, stage{text: "waiting for the destination to check the blocker again"})
 			return false, nil
 		}
-		cause := fmt.Errorf("%s: %s%s; %s", w.name, p.GetLastError(), w.outlook(ctx, m), w.continues())
+		outlook := strings.TrimPrefix(w.outlook(ctx, m), "; ")
+		cause := fmt.Errorf("%s: %s", w.name, cmdline.Join(p.GetLastError(), outlook, w.continues()))
 		return true, &exitError{code: codeRefused, word: "blocked", err: cause}
 	}
 	var fallback, failure string
