@@ -55,8 +55,13 @@ func (s *Store) InspectUnit(ctx context.Context, topic, dir string) (string, err
 		return "", cluster.Invalid("keep_unit", "applies only to the built-in PostgreSQL and Redis drivers")
 	}
 	unit, err := units.FindUnit(ctx, driver.Partition{Name: cluster.FormatPartition(topic, 0), Directory: dir})
-	if err == nil && !cluster.IsUnitName(unit) {
+	switch {
+	case err != nil:
+	case !cluster.IsUnitName(unit):
 		err = fmt.Errorf("the name %q is not supported", unit)
+	case !slices.Contains(units.InstalledUnits(), cluster.UnitFile(unit)):
+		// The name of a stopped server's unit comes from a file that its user can write.
+		err = fmt.Errorf("no package of this database has installed %s here", unit)
 	}
 	if err != nil {
 		return "", blocked("the server cannot keep its unit: %s; with --keep-path instead, the agent runs it",
@@ -169,11 +174,20 @@ func (s *Store) tendUnit(sl *slot) {
 	if r == nil || !open || !r.resumable() || s.life.Err() != nil || s.opts.keptUnit(r.Adopted) == "" {
 		return
 	}
+	if sl.isClosing() { // the copy counts as open until a failed close has been repeated
+		return
+	}
 	err := errors.Join(s.openGate(sl), s.withUnit(r.Adopted, contract.Units.SettleUnit))
 	if sl.view.ended && s.opts.Maintenance() {
 		sl.service.keptDown = true
 	}
 	s.noteUnitError(sl, err)
+}
+
+func (sl *slot) isClosing() bool {
+	sl.view.Lock()
+	defer sl.view.Unlock()
+	return !sl.view.closing.since.IsZero()
 }
 
 // noteUnitError logs each new failure to maintain a unit. The agent can still start the unit, and a freeze fails unless
