@@ -122,6 +122,10 @@ func (h Host) StartKeptUnit(ctx context.Context, g Program, s Server) (server Pr
 	if err := h.installGate(ctx, s.Dir, unit); err != nil {
 		return server, err
 	}
+	// Once its failure is cleared, a unit that does not get as far as its gate would count as stopped on purpose.
+	if err := h.gate(unit).Owe(); err != nil {
+		return server, err
+	}
 	if err := readyToStart(ctx, unit); err != nil {
 		return server, err
 	}

@@ -1,9 +1,9 @@
 package dbhost
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -41,15 +41,26 @@ func (h Host) loadArrival(dir string) (a arrival, found bool, err error) {
 	return a, true, json.Unmarshal([]byte(text), &a)
 }
 
+func (h Host) saveArrival(dir string, a arrival) error {
+	text, err := json.Marshal(a)
+	if err != nil {
+		return err
+	}
+	return h.SetNote(dir, replacedNote, string(text))
+}
+
 // ConfigInstalled reports whether this host's configuration files are those of the copy in dir.
 func (h Host) ConfigInstalled(dir string) bool { return h.Note(dir, installedNote) != "" }
+
+// HasConfig is ConfigInstalled, unless the main file has been deleted since, as by pg_dropcluster or a purge.
+func (h Host) HasConfig(dir, mainFile string) bool { return h.ConfigInstalled(dir) && Exists(mainFile) }
 
 // savedDir holds the files that arrivals have replaced.
 func (h Host) savedDir() string { return filepath.Join(h.StateDir, "replaced") }
 
 // CheckConfig returns what keeps InstallConfig from working, and otherwise a note on the files that it would replace.
 func (h Host) CheckConfig(a Account, u *Unit) (notes []string, err error) {
-	if err := errors.Join(u.validate(a), h.CheckGateInstallable()); err != nil {
+	if err := cmp.Or(u.validate(a), h.CheckGateInstallable()); err != nil {
 		return nil, err
 	}
 	changes, err := a.configChanges(u)
@@ -62,7 +73,7 @@ func (h Host) CheckConfig(a Account, u *Unit) (notes []string, err error) {
 		if !Exists(parent) && ConfigRoot(parent) != "" {
 			continue // that directory is among the changes
 		}
-		if err := checkWritable(a, parent); err != nil {
+		if err := h.checkWritable(a, parent); err != nil {
 			return nil, err
 		}
 		if f := changes[path]; !f.missing() && !f.Mode.IsDir() {
@@ -102,11 +113,7 @@ func (h Host) InstallConfig(dir string, a Account, u *Unit) error {
 		wanted[path] = u.Files[path]
 	}
 	arrived.User, arrived.Enabled = a.Name, u.Enabled
-	text, err := json.Marshal(arrived)
-	if err != nil {
-		return err
-	}
-	if err := h.SetNote(dir, replacedNote, string(text)); err != nil {
+	if err := h.saveArrival(dir, arrived); err != nil {
 		return err
 	}
 	if err := a.writeEntries(wanted); err != nil {
@@ -155,6 +162,10 @@ func (h Host) SettleUnit(ctx context.Context, dir string) error {
 		return h.SetNote(dir, installedNote, "yes") // the server was adopted with these files
 	}
 	if err := h.saveReplaced(arrived.Before); err != nil {
+		return err
+	}
+	clear(arrived.Before) // or each retry of the next step would save them again
+	if err := h.saveArrival(dir, arrived); err != nil {
 		return err
 	}
 	if err := setEnabled(ctx, unit, arrived.Enabled); err != nil {

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 
 	"golang.org/x/sync/errgroup"
 
@@ -170,6 +171,10 @@ func (a Account) readEntry(path string) (f File, err error) {
 		f.Data = []byte(target)
 	case 0:
 		f.Data, err = a.ReadFile(path)
+		// PostgreSQL accepts a key that a group can read only if root owns it, and the account will own the copy.
+		if info.Sys().(*syscall.Stat_t).Uid == 0 && bytes.Contains(f.Data, []byte("PRIVATE KEY-----")) {
+			f.Mode &= 0o700
+		}
 	default:
 		f = File{}
 	}
@@ -262,12 +267,17 @@ func prepareEntry(path string, f File) error {
 }
 
 // RewriteConfig durably replaces the content of an existing configuration file, unless it already has that content.
+// A symbolic link stays one.
 func (a Account) RewriteConfig(path string, text []byte) error {
 	return a.Do(func() error {
-		f, err := a.readEntry(path)
+		target, err := filepath.EvalSymlinks(path)
+		if err != nil {
+			return err
+		}
+		f, err := a.readEntry(target)
 		if err != nil || bytes.Equal(f.Data, text) {
 			return err
 		}
-		return atomicfile.Replace(path, text, f.Mode.Perm())
+		return atomicfile.Replace(target, text, f.Mode.Perm())
 	})
 }

@@ -1,6 +1,7 @@
 package dbhost
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/internal/gate"
 	"github.com/naradctl/naradctl-plane/internal/host/atomicfile"
@@ -43,15 +45,20 @@ func (h Host) CheckGateInstallable() error {
 	if !h.Systemd {
 		return errors.New("keeping a unit needs an agent that runs as root on a systemd host")
 	}
-	return checkWritable(Self(), hostcmd.UnitDir)
+	return h.checkWritable(Self(), hostcmd.UnitDir)
 }
 
 // checkWritable returns an error unless the account can write to a directory from within the agent's sandbox.
-func checkWritable(a Account, dir string) error {
+func (h Host) checkWritable(a Account, dir string) error {
 	err := a.access(dir, unix.W_OK)
 	if errors.Is(err, unix.EROFS) {
-		return fmt.Errorf("the agent may not write to %s: run \"naradctl-plane setup\" for this host again, or add "+
-			"ReadWritePaths=%[1]s to the agent's unit and restart it", dir)
+		// The sandbox also excludes a directory that a package has created since the agent started.
+		root := cmp.Or(ConfigRoot(filepath.Join(dir, "file")), dir)
+		if steps := hostcmd.AllowPath(root); len(steps) > 0 {
+			return fmt.Errorf("%s on %s:%s", steps[0].Reason, h.Address,
+				cmdline.Offer(steps[0].Effect, steps[0].Command.On(h.Address)))
+		}
+		return fmt.Errorf("the agent cannot write to %s: %w", dir, err)
 	}
 	if err != nil {
 		return fmt.Errorf("user %s must be able to write to %s, as the package sets it up: %w", a.Name, dir, err)

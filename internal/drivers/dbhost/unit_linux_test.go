@@ -1,12 +1,15 @@
 package dbhost
 
 import (
+	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"reflect"
 	"strings"
 	"testing"
+
+	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
 // configHost returns a host whose only configuration root is a new directory of an unprivileged account. Its tests
@@ -71,6 +74,9 @@ func TestInstalledConfigurationIsExactAndCanBeUndone(t *testing.T) {
 			if owner, err := Owner(root + "/17/main/hba.conf"); err != nil || owner.uid != a.uid {
 				t.Errorf("the file belongs to %s: %v", owner.Name, err)
 			}
+			if !h.HasConfig("/data", root+"/17/main/main.conf") || h.HasConfig("/data", root+"/deleted.conf") {
+				t.Error("the configuration must count as present while its main file exists")
+			}
 			for range 2 {
 				succeeds(t, h.RestoreConfig(t.Context(), "/data"))
 				expect(root+"/*", under(before))
@@ -79,6 +85,22 @@ func TestInstalledConfigurationIsExactAndCanBeUndone(t *testing.T) {
 				t.Error("the configuration still counts as installed")
 			}
 		})
+	}
+}
+
+func TestReplacedFilesAreSavedOnce(t *testing.T) {
+	h, a, root := configHost(t)
+	t.Setenv("PATH", "") // enabling the unit fails
+	main := root + "/main.conf"
+	succeeds(t, a.writeEntries(map[string]File{main: {0o644, []byte("own")}}))
+	succeeds(t, h.InstallConfig("/data", a,
+		&Unit{Name: "db.service", Patterns: []string{main}, Files: map[string]File{main: {0o644, []byte("moved")}}}))
+	for _, want := range []int{1, 0} {
+		err := h.SettleUnit(t.Context(), "/data")
+		if saved, _ := filepath.Glob(h.savedDir() + "/*" + main); err == nil || len(saved) != want {
+			t.Errorf("saved %v: %v", saved, err)
+		}
+		succeeds(t, os.RemoveAll(h.savedDir()))
 	}
 }
 
@@ -113,6 +135,34 @@ func TestConfigurationThatCannotMove(t *testing.T) {
 	}
 	if got := a.RecordUnit("db.service", "", []string{root + "/*"}, nil).Problem; !strings.Contains(got, "1 MiB") {
 		t.Errorf("the problem is %q", got)
+	}
+}
+
+func TestAKeyOfRootArrivesPrivate(t *testing.T) {
+	_, a, root := configHost(t)
+	for name, text := range map[string]string{"server.key": "-----BEGIN PRIVATE KEY-----", "hba.conf": "rules"} {
+		path := filepath.Join(root, name)
+		succeeds(t, errors.Join(os.WriteFile(path, []byte(text), 0), os.Chmod(path, 0o640)))
+		need.Available(t, "root", os.Chown(path, 0, a.gid))
+	}
+	u := a.RecordUnit("db.service", "", []string{root + "/*"}, nil)
+	if key, rules := u.Files[root+"/server.key"].Mode, u.Files[root+"/hba.conf"].Mode; key != 0o600 || rules != 0o640 {
+		t.Errorf("the modes are %s and %s", key, rules)
+	}
+	if changes, err := a.configChanges(u); err != nil || len(changes) > 0 {
+		t.Errorf("a host with the same files would lose %v: %v", changes, err)
+	}
+}
+
+func TestRewriteKeepsALinkAndTheModeOfItsTarget(t *testing.T) {
+	_, a, root := configHost(t)
+	want := map[string]File{
+		root + "/main.conf": {fs.ModeSymlink | 0o777, []byte("site.conf")}, root + "/site.conf": {0o640, []byte("old")},
+	}
+	succeeds(t, errors.Join(a.writeEntries(want), a.RewriteConfig(root+"/main.conf", []byte("new"))))
+	want[root+"/site.conf"] = File{0o640, []byte("new")}
+	if got, err := a.readConfig([]string{root + "/*"}); err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("got %v, %v", got, err)
 	}
 }
 

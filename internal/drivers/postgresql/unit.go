@@ -202,7 +202,8 @@ func (s *server) startInUnit(ctx context.Context) (err error) {
 	if err := s.prepareFiles(ctx); err != nil {
 		return err
 	}
-	if s.Unit != nil && (s.Phase != serving || !s.atHome() || !s.host.ConfigInstalled(s.partition.Directory)) {
+	configured := s.atHome() && s.host.HasConfig(s.partition.Directory, s.Settings["config_file"])
+	if s.Unit != nil && (s.Phase != serving || !configured) {
 		if s.Phase == serving {
 			err = s.applyEdits()
 		}
