@@ -13,8 +13,8 @@ import (
 // It is repeated at each probe, because systemd removes the file whenever the cluster's unit stops or fails to start.
 // The file stays when the server stops: the tools ignore a PID without a process.
 func (s *server) publishPID(clusters []debianCluster) {
-	if s.Unit != nil {
-		return // the server writes the file itself
+	if s.Unit != nil && s.process.InUnit(s.Unit.Name) {
+		return // its own file remains, unlike that of a server which pg_ctlcluster has started without systemd
 	}
 	pid := fmt.Sprintln(s.process.PID)
 	for _, c := range clusters {
