@@ -90,6 +90,9 @@ type state struct {
 	TempDump bool `json:"temp_dump,omitempty"`
 	// Unit is set if the server runs in its package's unit on every host.
 	Unit *dbhost.Unit `json:"unit,omitempty"`
+	// Agreed holds the latest value of each of fileSelectors that both the server and its unit's configuration had. If
+	// the two differ now, it shows which one has changed.
+	Agreed settings `json:"agreed,omitempty"`
 
 	// fenced is the path of the files while the agent has moved them away from Dir.
 	fenced string

@@ -389,6 +389,9 @@ func (s *server) rehearse(ctx context.Context, from spec) (differences []string,
 		values := trial.effective()
 		if s.Settings.number("tls-port") != 0 {
 			values["tls-replication"] = "yes" // loads the certificates without opening a port
+			if values["tls-ca-cert-file"]+values["tls-ca-cert-dir"] == "" {
+				values["tls-ca-cert-file"] = values["tls-cert-file"] // only the trial needs a CA
+			}
 		}
 		return trial.state, values, err
 	}

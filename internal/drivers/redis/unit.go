@@ -117,7 +117,9 @@ func (s *server) readUnit(name string) *dbhost.Unit {
 		return nil
 	}
 	text, _ := s.account.ReadFile(s.configPath) // RecordUnit reports a missing file
-	found := s.scanConfig(text)
+	own, _ := splitBlock(text)
+	found := s.scanConfig(own)
+	s.noteAgreement(found.values)
 	patterns := slices.DeleteFunc(slices.Concat([]string{s.configPath}, found.patterns, []string{s.path("aclfile")}),
 		func(path string) bool { return dbhost.ConfigRoot(path) == "" })
 	unit := s.account.RecordUnit(name, "", patterns, append([]string{s.configPath}, found.files...))
@@ -169,12 +171,13 @@ func (s *server) guardConfig() error {
 	if err != nil {
 		return nil // the unit would not start either, and a move reports that
 	}
-	own, old := splitBlock(text)
-	block := s.guard(s.scanConfig(own).values)
-	if slices.Equal(block, old) {
+	own, _ := splitBlock(text)
+	// This also moves the block behind any lines that were appended, which would override it.
+	guarded := withBlock(own, s.guard(s.scanConfig(own).values))
+	if slices.Equal(guarded, text) {
 		return nil
 	}
-	return s.account.RewriteConfig(s.unitConfig(), withBlock(own, block))
+	return s.account.RewriteConfig(s.unitConfig(), guarded)
 }
 
 // startBlock returns the directives with which a copy starts on its new host: the source's running values, which its
@@ -199,7 +202,7 @@ func (s *server) startBlock() ([]byte, error) {
 // startInUnit starts a stopped server in its unit, and connects to it. The first start of a copy installs its recorded
 // configuration.
 func (s *server) startInUnit(ctx context.Context) (err error) {
-	s.arrived = s.Unit != nil && (s.isStandby() || !s.atHome() || !s.host.ConfigInstalled(s.partition.Directory))
+	s.arrived = s.Unit != nil && (s.isStandby() || !s.atHome() || !s.host.HasConfig(s.Dir, s.unitConfig()))
 	switch {
 	case s.arrived:
 		err = s.prepareArrival(ctx)
@@ -254,6 +257,10 @@ func (s *server) checkUnit(ctx context.Context, from spec) (notes []string, prob
 	}
 	notes, err := s.host.CheckConfig(s.account, s.Unit)
 	problems = []error{s.host.CompareDefinition(ctx, s.Unit.Name, from.Definition), s.checkNoOtherData(), err}
+	if s.Dir == "/var/lib/redis" && strings.HasPrefix(s.Unit.Name, "redis-server") {
+		notes = append(notes, "on the old host, the fence at "+s.Dir+" will make upgrades of the package redis-tools "+
+			"fail: see docs/redis.md#upgrade-redis")
+	}
 	if log := s.Settings["logfile"]; filepath.IsAbs(log) && !strings.HasPrefix(log, s.Dir+"/") &&
 		!s.account.CanWrite(filepath.Dir(log)) {
 		problems = append(problems, fmt.Errorf("user %s cannot write the logfile %s: create its directory on this host",

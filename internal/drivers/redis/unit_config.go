@@ -45,15 +45,31 @@ func withBlock(own, block []byte) []byte {
 var fileSelectors = settings{"appendonly": "no", "dbfilename": "dump.rdb", "appendfilename": "appendonly.aof",
 	"appenddirname": "appendonlydir"}
 
-// guard returns the directives without which a configuration with the given values would load outdated files. An
-// operator's "appendonly yes" that awaits a restart is left alone.
-func (s *state) guard(configured settings) (block []byte) {
+// selected completes the values of a configuration, in the form in which CONFIG GET shows fileSelectors.
+func selected(configured settings) settings {
 	configured = fileSelectors.with(configured)
 	configured["appendonly"] = strings.ToLower(configured["appendonly"])
+	return configured
+}
+
+// noteAgreement updates Agreed from the operator's configuration.
+func (s *state) noteAgreement(configured settings) {
+	configured, s.Agreed = selected(configured), s.Agreed.with(nil)
+	for name := range fileSelectors {
+		if s.Settings[name] == configured[name] && s.Undo[name] == "" {
+			s.Agreed[name] = configured[name]
+		}
+	}
+}
+
+// guard returns the directives without which a configuration with the given values would load outdated files. An
+// operator's edit that awaits a restart is left alone, because the operator may rename or restore files to match it.
+func (s *state) guard(configured settings) (block []byte) {
+	configured = selected(configured)
 	for _, name := range slices.Sorted(maps.Keys(fileSelectors)) {
 		value := s.Settings[name]
-		awaited := name == "appendonly" && value == "no" && s.Undo[name] == ""
-		if value != "" && value != configured[name] && !awaited {
+		edited := s.Undo[name] == "" && (value == s.Agreed[name] || name == "appendonly" && value == "no")
+		if value != "" && value != configured[name] && !edited {
 			block = append(block, directive(name, value)+"\n"...)
 		}
 	}
