@@ -390,7 +390,9 @@ func (s *server) rehearse(ctx context.Context, from spec) (differences []string,
 		if s.Settings.number("tls-port") != 0 {
 			values["tls-replication"] = "yes" // loads the certificates without opening a port
 			if values["tls-ca-cert-file"]+values["tls-ca-cert-dir"] == "" {
-				values["tls-ca-cert-file"] = values["tls-cert-file"] // only the trial needs a CA
+				// That setting needs a CA, which the real server does not.
+				values["tls-ca-cert-file"] = values["tls-cert-file"]
+				delete(trial.Settings, "tls-ca-cert-file")
 			}
 		}
 		return trial.state, values, err
