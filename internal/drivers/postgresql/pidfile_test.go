@@ -25,7 +25,7 @@ func TestOnlyTheDirectorysClusterGetsThePID(t *testing.T) {
 		if got := string(must.Get(os.ReadFile(root + "/main.pid"))); got != fmt.Sprintln(s.process.PID) {
 			t.Errorf("the file of process %d holds %q", s.process.PID, got)
 		}
-		s.Unit = &dbhost.Unit{Name: "postgresql@17-main.service"} // the next process runs outside the unit that it keeps
+		s.Unit = &dbhost.Unit{Name: "postgresql@17-main.service"} // the next process runs outside it
 	}
 	if mode := must.Get(os.Stat(root + "/main.pid")).Mode(); mode != 0o644 || dbhost.Exists(root+"/other.pid") {
 		t.Errorf("the file has mode %s, or another cluster has one too", mode)
