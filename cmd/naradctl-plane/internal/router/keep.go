@@ -71,13 +71,14 @@ func (k *keeper) follow(ctx context.Context, s *service, following bool, watchEr
 	now := time.Now()
 	switch {
 	case s == nil || s.assignment.GetUnconfirmed():
-		if s = nil; k.backends != nil && k.Hosted(ctx) {
-			k.backends = nil
-		}
+		s = nil
 	case s.owner.Node == k.Node || s.assignment.GetTarget() == k.Node:
 		k.backends = nil // the service needs its addresses here, as in a rollback
 	case s.route.Port != 0 && s.route.Node != k.Node:
 		k.backends = k.backendsOf(s)
+	}
+	if (s == nil || watchErr != nil) && k.backends != nil && k.Hosted(ctx) {
+		k.backends = nil // the routes are missing or outdated
 	}
 	var bindErr error
 	if k.backends == nil {

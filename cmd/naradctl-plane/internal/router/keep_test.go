@@ -2,6 +2,7 @@ package router
 
 import (
 	"context"
+	"errors"
 	"io"
 	"net"
 	"os"
@@ -26,6 +27,7 @@ func TestAddressesAreKeptOnlyWhileAnotherHostServes(t *testing.T) {
 		return newKeeper(keep, newForwarder(l, time.Minute, io.Discard))
 	}
 	k, s := restart(), &service{}
+	var watchErr error
 	defer func() { k.close() }()
 	assign := func(owner, target string) {
 		s.place(placement{Route{Node: owner}, &planev1.Assignment{Owner: owner, Target: target}}, time.Now())
@@ -45,6 +47,9 @@ func TestAddressesAreKeptOnlyWhileAnotherHostServes(t *testing.T) {
 		{"served by c", func() { serve("c") }, "c:5432"},
 		{"this node is the target", func() { assign("c", "a") }, ""},
 		{"canceled", func() { assign("c", "") }, "c:5432"},
+		{"the watch was refused", func() { watchErr = errors.New("revoked") }, "c:5432"},
+		{"the service has returned meanwhile", func() { hosted = true }, ""},
+		{"and has left again", func() { hosted, watchErr = false, nil }, "c:5432"},
 		{"restored from an old backup", func() {
 			s.place(placement{Route{Node: "a"}, &planev1.Assignment{Unconfirmed: true}}, time.Now())
 		}, "c:5432"},
@@ -53,7 +58,9 @@ func TestAddressesAreKeptOnlyWhileAnotherHostServes(t *testing.T) {
 		{"rebooted again", func() { k, hosted = restart(), false }, ""},
 	} {
 		step.do()
-		must.OK(t, k.follow(t.Context(), s, s != nil, nil))
+		if err := k.follow(t.Context(), s, s != nil, watchErr); !errors.Is(err, watchErr) {
+			t.Fatalf("%s: %v", step.name, err)
+		}
 		status := kept.List(dir, "a")
 		if len(status) != 1 || strings.Join(status[0].Backends, "") != step.want || (k.proxy != nil) != (step.want != "") {
 			t.Errorf("%s: listening is %t with %+v, want %q", step.name, k.proxy != nil, status, step.want)
