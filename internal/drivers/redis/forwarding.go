@@ -21,7 +21,7 @@ func (d *Driver) ForwardingObstacles(ctx context.Context, p driver.Partition, _ 
 		return nil, err
 	}
 	return []string{"make it ask for a password: give the store a password_file on each host, and set that password " +
-		"with CONFIG SET requirepass"}, nil
+		"with CONFIG SET requirepass, and in its configuration file so that it outlasts a restart"}, nil
 }
 
 // admitsAnybody reports whether a line of ACL LIST lets new connections in without a login.
