@@ -4,7 +4,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/listen"
 	"github.com/naradctl/naradctl-plane/planner"
@@ -81,13 +80,13 @@ func (f forwarders) extendDisks(nodes []planner.Node) []planner.Node {
 }
 
 // explain adds the forwarders to the reasons of blocked partitions. The planner takes them for nodes without the store.
-func (f forwarders) explain(w snapshot.State, blocked []planner.Blocked) []planner.Blocked {
+func (f forwarders) explain(topics map[cluster.TopicID]cluster.Topic, blocked []planner.Blocked) []planner.Blocked {
 	if len(f) == 0 {
 		return blocked
 	}
 	blocked = slices.Clone(blocked) // the planner may keep it
 	for i, b := range blocked {
-		topic := w.Topics[b.Partition.Topic].Name
+		topic := topics[b.Partition.Topic].Name
 		if b.Cause != planner.CauseNoReceivers && b.Cause != planner.CauseCannotReturn {
 			continue
 		}

@@ -46,7 +46,9 @@ func TestNoMoveTargetsAHostThatForwardsTheOldAddress(t *testing.T) {
 		}
 		l.pass(time.Minute)
 		l.wantMoves(0, "while both other nodes forward")
-		explains := func(blocker string) bool { return strings.Contains(blocker, advice) }
+		explains := func(blocker string) bool {
+			return strings.Contains(blocker, advice) && !strings.Contains(blocker, "--remove with the store")
+		}
 		if blockers := l.blockers("a"); !slices.ContainsFunc(blockers, explains) {
 			t.Errorf("the drain is blocked by %q", blockers)
 		}

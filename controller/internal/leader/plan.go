@@ -31,7 +31,7 @@ func (c *Controller) plan(ctx context.Context, w snapshot.State, now time.Time) 
 	p := c.planning.board.planner.Plan(limitsFor(w, unavailable, now))
 	// Partitions that are unconfirmed after a restore have no owner in the view. The status reports them separately.
 	p.Blocked = slices.DeleteFunc(p.Blocked, func(b planner.Blocked) bool { return b.Owner == "" })
-	p.Blocked = c.planning.board.forwarders.explain(w, p.Blocked)
+	p.Blocked = c.planning.board.forwarders.explain(c.planning.board.topics, p.Blocked)
 	c.plans.setResult(snapshot.Plan{Result: p, Unavailable: unavailable})
 	moves := p.Moves[:min(len(p.Moves), c.plans.freeSlots())]
 	if len(moves) == 0 || c.checkDiskSpace() != nil {

@@ -103,7 +103,7 @@ func coolUntil(a cluster.Assignment, cooldown time.Duration) time.Time {
 func (pl *planning) simulate(w snapshot.State, what planner.WhatIf) (planner.Foresight, error) {
 	now := pl.now()
 	f, err := planner.Foresee(pl.view(w, now, false), pl.limits(w, now), what)
-	f.Blocked = pl.forwardersOf(w.Nodes).explain(w, f.Blocked)
+	f.Blocked = pl.forwardersOf(w.Nodes).explain(w.Topics, f.Blocked)
 	return f, err
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/reporttext"
+	"github.com/naradctl/naradctl-plane/planner"
 )
 
 // MaxNamed bounds how many partitions a list names individually.
@@ -110,7 +111,8 @@ func remedyNote(command cmdline.Command) string {
 
 func unplacedText(c *snapshot.Cluster, b drain.Blocker) string {
 	text := b.Unplaced.Reason
-	if store := c.Topics[b.Partition.Topic].Store; store != "" && b.Reason == drain.NoReceivers {
+	// A longer reason already explains why the nodes with the store cannot receive the partition.
+	if store := c.Topics[b.Partition.Topic].Store; store != "" && text == planner.BlockedNoReceivers {
 		text += fmt.Sprintf(" with the store %s: add it to agent.stores on a destination node", store)
 	}
 	return text
