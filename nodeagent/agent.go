@@ -292,7 +292,7 @@ func (a *Agent) buildTransfer() (err error) {
 		Disks:        arrivalDisks{a},
 		Holder:       a.holds,
 		Topic:        a.topic,
-		LogTransport: func(address string) connect.Transport { return a.sources.At(address) },
+		LogTransport: a.MoveTransport,
 	}))
 	if err != nil {
 		return fmt.Errorf("load the move journal: %w", err)
@@ -300,6 +300,9 @@ func (a *Agent) buildTransfer() (err error) {
 	a.orders.mover = a.mover
 	return nil
 }
+
+// MoveTransport returns the connections to the source of a log's move.
+func (a *Agent) MoveTransport(address string) connect.Transport { return a.sources.At(address) }
 
 // clusterID returns the ID of the data directory's cluster, or "" if it cannot be read.
 func (a *Agent) clusterID() cluster.ClusterID {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"connectrpc.com/connect/v2"
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/types/known/durationpb"
 
@@ -240,7 +241,11 @@ func (s *Service) fetchHandover(
 	}
 	ctx, cancel := context.WithTimeout(ctx, HandoverTimeout)
 	defer cancel()
-	return s.peers.at(address).handover.HandOverConsumers(ctx, req)
+	client := s.peers.at(address).handover
+	if s.deps.MoveTransport != nil {
+		client = nodev1connect.NewHandoverServiceClient(connect.NewClient(s.deps.MoveTransport(address)))
+	}
+	return client.HandOverConsumers(ctx, req)
 }
 
 // adopt continues from the source's state, and returns the groups that have acknowledgements to commit. It does no I/O,

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"connectrpc.com/connect/v2"
 	"github.com/google/go-cmp/cmp"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -234,6 +235,27 @@ func TestMoveWithoutHandoverRedelivers(t *testing.T) {
 			m.delivers("g", 2)
 		})
 	}
+}
+
+func TestHandoverUsesTheConnectionsOfTheMove(t *testing.T) {
+	m, _ := frozenOrders(t)
+	var calls []string
+	m.to.svc.deps.MoveTransport = func(address string) connect.Transport {
+		return transportFunc(func(spec connect.Spec) { calls = append(calls, address+spec.Procedure) })
+	}
+	_, _ = m.to.svc.fetchHandover(t.Context(), cluster.NodeID(m.from.id), &nodev1.HandOverConsumersRequest{})
+	want := m.from.server.Listener.Addr().String() + "/naradnode.v1.HandoverService/HandOverConsumers"
+	if diff := cmp.Diff([]string{want}, calls); diff != "" {
+		t.Errorf("the calls differ (-want +got)\n%s", diff)
+	}
+}
+
+// transportFunc observes calls, and fails them.
+type transportFunc func(connect.Spec)
+
+func (f transportFunc) NewClientStream(_ context.Context, spec connect.Spec) (connect.ClientStream, error) {
+	f(spec)
+	return nil, errors.New("not connected")
 }
 
 func TestStateOfAMovedLogIsFreed(t *testing.T) {

@@ -61,6 +61,9 @@ type Deps struct {
 	KeptCopy func(cluster.PartitionID) (cluster.NodeID, store.FetchRecords)
 	// MoveCopy is like KeptCopy, for the copy that a running move has staged on its destination. It may be nil.
 	MoveCopy func(cluster.PartitionID) (cluster.NodeID, store.FetchRecords)
+	// MoveTransport returns the connections that moves use to reach a source. A hand-over reuses them, because a new
+	// connection costs up to three more round trips. May be nil.
+	MoveTransport func(address string) connect.Transport
 	// FetchHandover replaces the call to a move's source in a simulation. It must give up after HandoverTimeout, and
 	// return no response with an error. May be nil.
 	FetchHandover func(

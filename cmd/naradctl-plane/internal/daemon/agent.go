@@ -147,6 +147,7 @@ func (n *agentNode) openPlane(c config.Agent) error {
 		Repaired:       n.agent.Repaired,
 		KeptCopy:       n.agent.KeptCopy,
 		MoveCopy:       n.agent.MoveCopy,
+		MoveTransport:  n.agent.MoveTransport,
 		Router:         n.router,
 		Self:           cluster.NodeID(c.NodeID),
 		LeaseTTL:       n.agent.LeaseTTL,
