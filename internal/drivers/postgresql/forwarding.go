@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -58,14 +59,24 @@ func (d *Driver) ForwardingObstacles(ctx context.Context, p driver.Partition, ad
 	if obstacles := ruleObstacles(rules); obstacles != nil {
 		return obstacles, nil
 	}
+	host, _, _ := net.SplitHostPort(address)
+	if resolvesToLoopback(ctx, host) {
+		return []string{fmt.Sprintf("give %s its network address in /etc/hosts or in agent.advertise, because a "+
+			"connection over loopback does not show whether pg_hba.conf admits this host", host)}, nil
+	}
 	for _, r := range rules[:min(len(rules), maxPasswordProbes)] {
 		if asked, err := asksForPassword(ctx, address, r.startup()); asked || err != nil {
 			return nil, err
 		}
 	}
-	host, _, _ := net.SplitHostPort(address)
 	return []string{fmt.Sprintf("make pg_hba.conf ask %s for a password: give all remote rules one address range "+
 		"that includes it, with the method scram-sha-256, and reload", host)}, nil
+}
+
+// resolvesToLoopback detects Debian's entry for a host's own name, 127.0.1.1. A probe would then match a loopback rule.
+func resolvesToLoopback(ctx context.Context, host string) bool {
+	ips, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", host) // the probe reports a name that does not resolve
+	return slices.ContainsFunc(ips, netip.Addr.IsLoopback)
 }
 
 // ruleObstacles lists the rules that would admit or refuse other clients than before, once all come from one address.

@@ -25,3 +25,11 @@ func TestRulesThatDependOnTheClientsAddressAreObstacles(t *testing.T) {
 		}
 	}
 }
+
+func TestPasswordIsNotProbedOverLoopback(t *testing.T) {
+	for host, want := range map[string]bool{"localhost": true, "127.0.1.1": true, "10.0.0.1": false} {
+		if got := resolvesToLoopback(t.Context(), host); got != want {
+			t.Errorf("%s: got %t", host, got)
+		}
+	}
+}
