@@ -19,8 +19,8 @@ func (r *run) warnKeptAddresses(ctx context.Context) error {
 		}
 		for unit := range strings.FieldsSeq(units) {
 			fmt.Fprintf(r.Out, "warning: %s keeps a service's old addresses with %s, which cannot start again after "+
-				"the removal: first point its clients at the service, and remove it with %s\n", h.SSH, unit,
-				cmdline.Routes.With("TOPIC", "--keep-address", "--remove"))
+				"the removal: point its clients at the service, and then run there: %s\n", h.SSH, unit,
+				cmdline.New("systemctl", "disable", "--now", unit).Under("sudo"))
 		}
 	}
 	return nil
