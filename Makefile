@@ -110,6 +110,7 @@ reboot-test: ## evacuate and reboot the host of a PostgreSQL in systemd containe
 keep-address-test: build ## move services behind the proxy and their old address, in systemd containers (needs root); MOVES=20 measures more
 	@$(NEED) systemd-nspawn ip ssh-keygen
 	@STORY=keep-databases test/cluster/packages/run.sh $(BIN)/naradctl-plane
+	@STORY=keep-units test/cluster/packages/run.sh $(BIN)/naradctl-plane
 	@STORY=keep-compose test/cluster/packages/run.sh $(BIN)/naradctl-plane
 
 .PHONY: jump-test

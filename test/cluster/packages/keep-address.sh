@@ -1,6 +1,7 @@
 #!/bin/bash
 # Moves services under clients whose configuration never changes: one uses "routes --listen" on the workstation, and
 # one the address that db-1 keeps. The services are PostgreSQL and Redis, or a Compose project if the hosts have Docker.
+# With STORY=keep-units, the databases keep their packages' units. TOPICS=shop leaves Redis out.
 # /moves holds the number of moves of each. The last line is the verdict.
 hosts="db-1 db-2 node-3"
 . /hosts-lib.sh
@@ -8,6 +9,8 @@ export PGPASSWORD=secret PGUSER=postgres PGCONNECT_TIMEOUT=60 REDISCLI_AUTH=secr
 # Debian's /usr/bin/psql is a slow wrapper.
 PATH=$(echo /usr/lib/postgresql/*/bin):$PATH
 moves=$(cat /moves)
+keep_unit=
+[ "$STORY" != keep-units ] || keep_unit=--keep-unit
 keep() { ssh db-1 naradctl-plane routes "$topic" --keep-address "$@"; }
 move() { naradctl-plane cluster move start "$topic/0" --to "$@"; }
 put() {
@@ -38,7 +41,9 @@ gap() { awk -v since="$1" 'NR > 1 && $2 > since && $2 - last > gap { gap = $2 - 
 
 prepare_databases() {
   for h in $hosts; do ssh "$h" 'install -m 600 /dev/stdin /etc/redis.password' <<<secret; done
-  for h in db-2 node-3; do ssh "$h" 'systemctl disable -q --now redis-server; pg_dropcluster --stop $(pg_lsclusters -h | cut -d " " -f 1) main'; done
+  if [ -z "$keep_unit" ]; then
+    for h in db-2 node-3; do ssh "$h" 'systemctl disable -q --now redis-server; pg_dropcluster --stop $(pg_lsclusters -h | cut -d " " -f 1) main'; done
+  fi
   ssh db-1 'set -e; cd /
     pg_conftool set listen_addresses "*"
     printf "host all all 10.0.0.9/32 scram-sha-256\nhost all all 10.0.0.7/32 trust\n" | tee -a /etc/postgresql/*/main/pg_hba.conf >/dev/null
@@ -54,12 +59,12 @@ admit_shop() {
   grep -q 'could no longer tell' /tmp/output
   prints "because trust depends on the client's address" move db-2 --dry-run
   edit_rules '/10.0.0.7/d'
-  exits 3 "make pg_hba.conf ask 10.0.0.11 for a password" keep
+  exits 3 "make pg_hba.conf ask db-1 for a password" keep
   edit_rules 's,10.0.0.9/32,10.0.0.0/24,'
 }
 admit_cache() {
   exits 3 "make it ask for a password" keep
-  ssh db-1 redis-cli config set requirepass secret
+  ssh db-1 'redis-cli config set requirepass secret && echo requirepass secret >>/etc/redis/redis.conf'
 }
 prepare_compose() {
   for h in $hosts; do ssh "$h" systemctl enable --quiet --now docker; done
@@ -93,6 +98,12 @@ story() { # story TOPIC PORT ADOPTION…
   say "$topic is adopted, and db-1 keeps its addresses once it is safe"
   enter "naradctl-plane store adopt $topic --node db-1 ${*:3}"
   follow
+  if [ -n "$keep_unit" ]; then # the packages' own servers are in the way
+    for i in db-2 node-3; do
+      move $i --dry-run >/tmp/output 2>&1 || follow
+      eventually move $i --dry-run
+    done
+  fi
   exits 5 "keeps no address" keep --status
   exits 5 "is not on this host" ssh db-2 naradctl-plane routes "$topic" --keep-address
   prints "--keep-address" move db-2 --dry-run
@@ -145,8 +156,8 @@ if ssh db-1 command -v docker >/dev/null; then
   curl -fsS db-1:8081 >/dev/null
 else
   prepare_databases
-  story cache 6379 --store redis --dir /var/lib/redis
-  story shop 5432 --store postgresql
+  [ "$TOPICS" = shop ] || story cache 6379 --store redis --dir /var/lib/redis $keep_unit
+  story shop 5432 --store postgresql $keep_unit
 fi
 
 say "the address survives a reboot without the controllers"

@@ -3,8 +3,8 @@
 # and three-hosts.sh on node-1 of three. FROM=released starts those three on the latest release.
 #
 # STORY=NAME runs NAME.sh instead: databases on node-1, and the others on a workstation. STORY=hosts runs readme.sh and
-# docker.sh concurrently. STORY=keep-databases and keep-compose run keep-address.sh with MOVES moves. These and the
-# stories of units take the binary in place of the package.
+# docker.sh concurrently. STORY=keep-databases, keep-units and keep-compose run keep-address.sh with MOVES moves. These
+# and the stories of units take the binary in place of the package.
 #
 # Needs root, mmdebstrap, systemd-nspawn, ip and ssh-keygen.
 set -euo pipefail
@@ -18,6 +18,7 @@ case ${STORY:-} in
 services | compose) image=debian12-podman engine=yes ;;
 units | units-kills) image=debian13-databases limit=7200 ;;
 hosts) image=debian13-docker engine=yes limit=1200 ;;
+keep-databases | keep-units) image=debian13-databases ;;
 keep-compose) image=debian13-docker engine=yes ;;
 *) image=debian12-databases ;;
 esac
@@ -128,7 +129,7 @@ After=network-online.target dbus.service ssh.service
 Type=oneshot
 User=root
 WorkingDirectory=/srv
-Environment="PHASES=${PHASES:-}" "TOPICS=${TOPICS:-}"
+Environment="STORY=${STORY:-}" "PHASES=${PHASES:-}" "TOPICS=${TOPICS:-}"
 ExecStart=/bin/sh -c '/story.sh >/story.log 2>&1; systemctl poweroff'
 UNIT
     ln -sf /etc/systemd/system/story.service "$root/etc/systemd/system/multi-user.target.wants/"
