@@ -2,7 +2,6 @@ package listen
 
 import (
 	"cmp"
-	"net"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -49,7 +48,10 @@ func OwnAddress(host string, listeners []netip.AddrPort) (address string) {
 	for _, a := range listeners {
 		switch ip := a.Addr(); {
 		case ip.IsUnspecified() || ip.String() == host:
-			return net.JoinHostPort(host, strconv.Itoa(int(a.Port())))
+			if strings.Contains(host, ":") {
+				host = "[" + host + "]"
+			}
+			return host + ":" + strconv.Itoa(int(a.Port()))
 		case !ip.IsLoopback():
 			address = cmp.Or(address, a.String())
 		}

@@ -22,7 +22,8 @@ func (s *Store) PlanForwarding(
 		err = errors.New("it is frozen for a move")
 	}
 	if err != nil {
-		return nil, nil, cluster.Errorf(cluster.ReasonBlocked, "the service's addresses are unknown: %s", validText(err))
+		return nil, nil, cluster.Errorf(cluster.ReasonBlocked, "the service's addresses are unknown: %s",
+			validText(err))
 	}
 	sl := s.slot(p)
 	r, _ := sl.active()

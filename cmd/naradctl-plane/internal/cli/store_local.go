@@ -85,8 +85,8 @@ func callLocal[Q, R any](
 
 // callSocket is callLocal for any service on that socket.
 func callSocket[C, Q, R any](
-	ctx context.Context, l *localAgent, newClient func(*connect.Client) C, method func(C, context.Context, Q) (R, error),
-	req Q,
+	ctx context.Context, l *localAgent, newClient func(*connect.Client) C,
+	method func(C, context.Context, Q) (R, error), req Q,
 ) (R, error) {
 	dir := cmp.Or(l.dataDir, os.Getenv("NARADPLANE_AGENT_DATA_DIR"), packagedAgentDir)
 	transport := &http.Transport{

@@ -62,7 +62,8 @@ func TestAddressesAreKeptOnlyWhileAnotherHostServes(t *testing.T) {
 			t.Fatalf("%s: %v", step.name, err)
 		}
 		status := kept.List(dir, "a")
-		if len(status) != 1 || strings.Join(status[0].Backends, "") != step.want || (k.proxy != nil) != (step.want != "") {
+		if len(status) != 1 || strings.Join(status[0].Backends, "") != step.want ||
+			(k.proxy != nil) != (step.want != "") {
 			t.Errorf("%s: listening is %t with %+v, want %q", step.name, k.proxy != nil, status, step.want)
 		}
 	}
