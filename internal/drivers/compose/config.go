@@ -186,7 +186,7 @@ func (d *Driver) findProgram(ctx context.Context) ([]string, error) {
 		}
 	}
 	if _, err := os.Lstat(snapDocker); err == nil {
-		return nil, errors.Join(errors.New("Docker is installed as a snap, whose programs cannot run in the agent's "+
+		return nil, errors.Join(errors.New("this Docker is a snap, whose programs cannot run in the agent's "+
 			"sandbox: install Docker and Compose from the packages of Docker or of the distribution"), ctx.Err())
 	}
 	return nil, errors.Join(errors.New(`neither "docker compose" nor "docker-compose" is Compose 2 or later: `+
