@@ -39,6 +39,8 @@ var redisConfigurations = map[string][]string{
 	"unix socket":      {"unixsocket redis.sock", "unixsocketperm 770", "timeout 300", "include {etc}/extra.conf"},
 	"tls": {"tls-port " + tlsPort, "tls-cert-file {etc}/server.pem", "tls-key-file {etc}/server.pem",
 		"tls-ca-cert-file {etc}/server.pem", "tls-auth-clients no", "tls-replication yes"},
+	"tls without a CA": {"tls-port " + tlsPort, "tls-cert-file {etc}/server.pem", "tls-key-file {etc}/server.pem",
+		"tls-auth-clients no"},
 	"prepared for replicas": {`masterauth "up stream"`, "masteruser replicator", "replica-announce-ip 192.0.2.7",
 		"repl-diskless-sync no", "repl-backlog-size 4mb", "client-output-buffer-limit replica 1gb 512mb 120",
 		"replica-read-only no", "repl-diskless-load swapdb"},
