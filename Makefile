@@ -422,6 +422,11 @@ bench-quick: bench-build ## measure the headline rows in about 13 minutes
 bench-file-moves: bench-build ## measure file moves of a busy service over delayed links; needs root
 	@$(BIN)/bench -release $(BIN)/naradctl-plane -only held,scattered,idle-files,expected,medium-files $(BENCH)
 
+.PHONY: bench-units
+bench-units: build ## measure the downtime of databases that keep their units, in systemd containers (needs root)
+	@$(NEED) mmdebstrap systemd-nspawn ip ssh-keygen
+	@STORY=units-downtime test/cluster/packages/run.sh $(BIN)/naradctl-plane
+
 .PHONY: bench-json
 bench-json: bench-build ## the same with JSON output
 	@$(BIN)/bench -json -release $(BIN)/naradctl-plane $(BENCH)

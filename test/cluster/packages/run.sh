@@ -16,7 +16,7 @@ engine=
 case ${STORY:-} in
 "") image=debian12 ;;
 services | compose) image=debian12-podman engine=yes ;;
-units | units-kills) image=debian13-databases limit=7200 ;;
+units*) image=debian13-databases limit=7200 ;;
 hosts) image=debian13-docker engine=yes limit=1200 ;;
 keep-databases | keep-units) image=debian13-databases ;;
 keep-compose) image=debian13-docker engine=yes ;;
@@ -223,7 +223,7 @@ setup-jump)
   host jump "10.0.0.8 192.168.7.8"
   host workstation 192.168.7.9 "$STORY.sh"
   ;;
-units | units-kills)
+units*)
   stories=workstation
   for i in 1 2 3; do host node-$i 10.0.0.$i; done
   host workstation 10.0.0.9 "$STORY.sh"
