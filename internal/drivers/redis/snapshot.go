@@ -30,9 +30,15 @@ const (
 	partialDump = "temp-naradctl-plane.rdb"
 )
 
+// datasetBytes returns the memory that the data occupies. Redis subtracts an estimate of its overhead from its total,
+// and that difference wraps around on a nearly empty server.
+func datasetBytes(info settings) uint64 {
+	return min(info.number("used_memory_dataset"), info.number("used_memory"))
+}
+
 // snapshotBytes estimates the size of a snapshot. Data often compresses well, so a recent one is the better guide.
 func (s *server) snapshotBytes(info settings) uint64 {
-	estimate := info.number("used_memory_dataset")
+	estimate := datasetBytes(info)
 	if dump, err := os.Stat(s.dump()); err == nil && info.number("rdb_changes_since_last_save") < keysOf(info)/10 {
 		return min(estimate, uint64(dump.Size())*5/4)
 	}
