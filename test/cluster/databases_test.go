@@ -170,6 +170,25 @@ func TestBuiltinInstancesShareAHost(t *testing.T) {
 	e.must(after.QueryRow(e.ctx, "table jobs").Scan(new(int)))
 }
 
+// guideWithoutUnits writes a database's guide as it applies without --keep-unit, and returns its path. That flag needs
+// hosts with systemd and separate file systems, which `make hosts-test` and `make units-test` have.
+func guideWithoutUnits(e *env, kind, store, topic, dir string) string {
+	text, err := os.ReadFile("../../docs/" + kind + ".md")
+	e.must(err)
+	moved := "/var/lib/naradctl-plane-stores/" + store + "/active/12-0/data"
+	guide := strings.NewReplacer(
+		dir+" --keep-unit", dir,
+		"note: the data keeps its path, "+dir, fmt.Sprintf("note: the path changes from %s to %s, which breaks "+
+			"backups and archiving that are configured with the old one (to keep it: naradctl-plane topic update %s "+
+			"--dir %[1]s)", dir, moved, topic),
+		"is released: "+dir, "is released: "+moved,
+	).Replace(string(text))
+	guide = regexp.MustCompile(`(?m)^(it runs|note: it will run) in \S+\.service.*\n`).ReplaceAllString(guide, "")
+	path := filepath.Join(e.TempDir(), kind+".md")
+	e.must(os.WriteFile(path, []byte(guide), 0o600))
+	return path
+}
+
 // playGuide runs the commands of a database's guide. Loopback addresses stand for the two hosts.
 func playGuide(t *testing.T, kind, store, topic, documentedDir, fill string) {
 	e, a, b := databases(t, kind, store)
@@ -196,7 +215,7 @@ func playGuide(t *testing.T, kind, store, topic, documentedDir, fill string) {
 	if out, code := run(fill); code != 0 {
 		t.Fatal(out)
 	}
-	play(t, "../../docs/"+kind+".md", player{
+	play(t, guideWithoutUnits(e, kind, store, topic, documentedDir), player{
 		command: run,
 		event:   func(text string) error { return fmt.Errorf("unknown event %q", text) },
 	})
