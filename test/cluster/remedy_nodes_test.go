@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -47,8 +48,25 @@ func TestRemediesForAMisconfiguredNode(t *testing.T) {
 	e.create("orders", 1)
 	rollBack := e.backUp(agent)
 	rollBack()
-	e.problem("node_rolled_back", "restart the agent to clear this notice").run().resolved()
+	// The agent records at its next check that it has renumbered the log. An earlier restart repeats the notice.
+	e.problem("node_rolled_back", "its 1 partition; reattach the newer disk if it exists, or restart the agent to "+
+		"clear this notice").afterHeartbeats(agent.Name, 2).run().resolved()
 	e.awaitOK()
+}
+
+// afterHeartbeats waits until the leader has received n more heartbeats of a node.
+func (p *problem) afterHeartbeats(node string, n int) *problem {
+	p.e.Helper()
+	var last time.Duration
+	p.e.until("further heartbeats of "+node, func() error {
+		age := p.e.members()[node].GetHeartbeatAge().AsDuration()
+		if age < last {
+			n--
+		}
+		last = age
+		return harness.Check(n == 0, "%d are missing", n)
+	})
+	return p
 }
 
 // breakFile replaces a file with a symlink to itself, so that opening it fails even for root.
