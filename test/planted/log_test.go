@@ -165,9 +165,7 @@ func (s *logScenario) checkArrived() error {
 	if err := s.checkRecords(); err != nil {
 		return err
 	}
-	must(s.T, s.to.Kill())
-	must(s.T, s.cluster.StartAgain(s.ctx, s.to))
-	s.until("the log is open again", func() error { _, err := s.peek(s.to, 0); return err })
+	s.restartOwner()
 	if err := s.checkRecords(); err != nil {
 		return fmt.Errorf("after a restart, %w", err)
 	}
@@ -177,6 +175,13 @@ func (s *logScenario) checkArrived() error {
 		}
 	}
 	return nil
+}
+
+// restartOwner kills the new owner and starts it again. That also ends the reservations that the source handed over.
+func (s *logScenario) restartOwner() {
+	must(s.T, s.to.Kill())
+	must(s.T, s.cluster.StartAgain(s.ctx, s.to))
+	s.until("the log is open again", func() error { _, err := s.peek(s.to, 0); return err })
 }
 
 func (r record) String() string {

@@ -9,6 +9,7 @@ import (
 // checkRestored implements restorer. A remedy appends records at new offsets, and delivery is at least once, so a log
 // is whole if it has each record somewhere, and each group still gets every record that it has not acknowledged.
 func (s *logScenario) checkRestored() error {
+	s.restartOwner()
 	stored := map[string]bool{}
 	for from := uint64(0); ; {
 		page, err := s.peek(s.to, from)
