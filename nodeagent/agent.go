@@ -18,6 +18,7 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/lineage"
@@ -119,6 +120,8 @@ type Agent struct {
 	access       accessList
 	topics       topicRecords
 	serviceExits atomic.Uint64
+	// These are the pauses of checkPartitions and recheckOwners, which the end of a drain cuts short.
+	checkPause, recheckPause backoff.Sleeper
 
 	// persisting orders the writes of topics and of the lineage, and guards lineageUnsaved. It is taken before mu.
 	persisting     sync.Mutex
@@ -157,6 +160,7 @@ type Agent struct {
 		// reclaimAfter is the last applied value of that setting.
 		reclaimAfter time.Duration
 		cacheDirty   bool
+		drained      bool // the result of drainedLocked after the last event of the watch
 		// self is this node's latest record. It is kept after the node's removal, because the watch may report the
 		// removal before a heartbeat is refused.
 		self cluster.Node

@@ -42,6 +42,7 @@ func (a *Agent) applyNode(reset bool, rev cluster.Revision, changes []cluster.Ch
 	news := a.moves().News(a.mu.view, reset, changes, a.cfg.NodeID, a.db.StoreID())
 	controllers := a.mu.view.ControllerAddresses()
 	a.configurePacingLocked()
+	a.observeDrainLocked()
 	a.mu.Unlock()
 
 	a.controllerMembers.Store(&controllers)

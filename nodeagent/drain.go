@@ -7,7 +7,6 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"go.uber.org/zap"
 
-	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
@@ -46,6 +45,28 @@ func (a *Agent) lastSeenDrainedLocked() bool {
 	return true
 }
 
+// observeDrainLocked starts the last steps of a drain as soon as the last partition has left. Each wakes the next:
+// recheckOwners asks the owners, checkPartitions records the drain, and a heartbeat reports it.
+func (a *Agent) observeDrainLocked() {
+	drained := a.drainedLocked()
+	if drained && !a.mu.drained {
+		a.recheckPause.Wake()
+		a.checkPause.Wake()
+	}
+	a.mu.drained = drained
+}
+
+// ownersAsked reports whether a drain needs no further confirmation of the new owners.
+func (a *Agent) ownersAsked() bool { return a.evacuating() || a.reclaimer.MayLeave() }
+
+// checkInterval returns the pause of checkPartitions. It is short while the last produce requests delay a drain.
+func (a *Agent) checkInterval() time.Duration {
+	if since, due := a.refusing.due(); due && time.Since(since) < ingressGrace && a.lastSeenDrained() {
+		return a.cfg.HeartbeatInterval / 10
+	}
+	return a.cfg.HeartbeatInterval
+}
+
 // ingressClosed reports whether the node may be removed or stopped once its queue is empty, and for which drain.
 func (a *Agent) ingressClosed() (closed bool, drain cluster.Revision) {
 	refused := a.AcceptsProduce() != nil
@@ -59,12 +80,16 @@ func (a *Agent) ingressClosed() (closed bool, drain cluster.Revision) {
 func (a *Agent) recheckOwners(ctx context.Context) {
 	for {
 		began, leaving, pause := time.Now(), a.leaving(), a.cfg.HeartbeatInterval
+		asked := a.reclaimer.MayLeave()
 		a.reclaimer.Recheck(ctx, leaving)
-		if leaving && !a.reclaimer.MayLeave() {
+		switch {
+		case leaving && !a.reclaimer.MayLeave():
 			pause /= 10 // the drain waits for this
+		case leaving && !asked:
+			a.checkPause.Wake()
 		}
 		// The pause grows with the number of copies, but an owner that hangs must not lengthen it indefinitely.
-		if !backoff.Sleep(ctx, max(pause, min(time.Since(began), 10*time.Second))) {
+		if !a.recheckPause.Sleep(ctx, max(pause, min(time.Since(began), 10*time.Second))) {
 			return
 		}
 	}
@@ -72,9 +97,11 @@ func (a *Agent) recheckOwners(ctx context.Context) {
 
 // recordDrain fsyncs the drained view and the empty ingress queue. This must precede the node's removal: a removed
 // node loses access to the controllers, so after a crash only its own disk can tell it that it has left.
-func (a *Agent) recordDrain() {
-	since, due := a.refusing.due(time.Now())
-	if !due {
+//
+// measured is when the latest measurement began. One from before the refusal may lack the last moves' old copies.
+func (a *Agent) recordDrain(measured time.Time) {
+	since, due := a.refusing.due()
+	if !due || measured.Before(since) {
 		return
 	}
 	a.mu.Lock()
@@ -84,7 +111,7 @@ func (a *Agent) recordDrain() {
 	}
 	cached := newCachedView(a.mu.view, a.cfg.NodeID)
 	a.mu.Unlock()
-	if a.queued() > 0 {
+	if a.accepting(since) || a.queued() > 0 { // in this order, because a request queues its records before it ends
 		return
 	}
 	if err := a.db.saveCachedView(cached, pebble.Sync); err != nil {
@@ -92,6 +119,14 @@ func (a *Agent) recordDrain() {
 		return
 	}
 	a.refusing.markRecorded(since)
+}
+
+// accepting reports whether a request that was admitted before a refusal may still queue records.
+func (a *Agent) accepting(refusedSince time.Time) bool {
+	if ingress := a.planeAbilities.Ingress; ingress != nil {
+		return ingress.Accepting()
+	}
+	return time.Since(refusedSince) < ingressGrace
 }
 
 // queued returns the number of records in the ingress queue.

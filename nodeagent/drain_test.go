@@ -2,6 +2,7 @@ package nodeagent
 
 import (
 	"errors"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/extension"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
@@ -48,4 +50,38 @@ func TestEndOfADrainSurvivesAPowerCut(t *testing.T) {
 	if !restarted.lastSeenDrained() {
 		t.Errorf("after the power cut: %+v owns %v", restarted.mu.self, restarted.ownedSet())
 	}
+}
+
+// slowIngress has an empty queue, and a produce request that lasts until done is set.
+type slowIngress struct {
+	extension.Ingress
+	done atomic.Bool
+}
+
+func (s *slowIngress) Accepting() bool { return !s.done.Load() }
+
+// A node that left on an empty queue would take the records of that request with it.
+func TestAdmittedRequestKeepsTheIngressOpen(t *testing.T) {
+	a, ln, err := newAgent(t, agentOptions{id: "n1", dir: t.TempDir(), controllers: []string{"127.0.0.1:1"}})
+	must.OK(t, err)
+	defer ln.Close()
+	defer a.Close()
+	defer a.source.Close()
+	ingress := &slowIngress{}
+	a.planeAbilities.Ingress = ingress
+	a.mu.self, a.mu.synced = cluster.Node{ID: "n1", Draining: true}, true
+	a.mu.view.Nodes["n1"] = a.mu.self
+	refused := time.Now().Add(-2 * ingressGrace)
+	a.refusing.observe(true, 0, refused)
+	check := func(what string, measured time.Time, want bool) {
+		t.Helper()
+		a.recordDrain(measured)
+		if closed, _ := a.ingressClosed(); closed != want {
+			t.Fatalf("%s: closed is %t", what, closed)
+		}
+	}
+	check("during the request", time.Now(), false)
+	ingress.done.Store(true)
+	check("with a measurement from before the refusal", refused.Add(-time.Second), false)
+	check("after the request", time.Now(), true)
 }

@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	// ingressGrace is how long produce must have been refused before the ingress queue counts as closed.
+	// ingressGrace is how long an admitted request is assumed to take, if the data plane does not count its requests.
 	ingressGrace = time.Second
 	// drainRecordTimeout bounds the wait for recordDrain, so that a node with a broken disk can be decommissioned.
 	drainRecordTimeout = 30 * time.Second
@@ -36,11 +36,11 @@ func (r *produceRefusal) observe(refused bool, drain cluster.Revision, now time.
 	return refused && (r.recorded || now.Sub(r.since) >= drainRecordTimeout)
 }
 
-// due returns when the refusal began, and whether it should be made durable now.
-func (r *produceRefusal) due(now time.Time) (since time.Time, due bool) {
+// due returns when the refusal began, and whether it has yet to be made durable.
+func (r *produceRefusal) due() (since time.Time, due bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.since, !r.recorded && !r.since.IsZero() && now.Sub(r.since) >= ingressGrace
+	return r.since, !r.recorded && !r.since.IsZero()
 }
 
 // markRecorded notes that the refusal that began at since is durable. A later refusal is not.

@@ -100,6 +100,8 @@ type session struct {
 	// now is the lease's clock.
 	now   func() time.Time
 	clock clockCheck
+	// pause is the time between two heartbeats.
+	pause backoff.Sleeper
 	// enroll registers an incarnation. send sends a heartbeat without retrying.
 	enroll func(context.Context, cluster.Incarnation) (registration, error)
 	send   func(context.Context, time.Duration, *planev1.HeartbeatRequest) (*planev1.HeartbeatResponse, error)
@@ -419,7 +421,7 @@ func (s *session) beat(ctx context.Context) error {
 			}
 		default:
 			b.Reset()
-			if !backoff.Sleep(ctx, max(0, s.cfg.HeartbeatInterval-s.now().Sub(sent))) {
+			if !s.pause.Sleep(ctx, max(0, s.cfg.HeartbeatInterval-s.now().Sub(sent))) {
 				return ctx.Err()
 			}
 		}

@@ -13,7 +13,6 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/buildinfo"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/health"
@@ -24,6 +23,9 @@ import (
 
 func (a *Agent) report(all bool) *planev1.HeartbeatRequest {
 	req := &planev1.HeartbeatRequest{SeenRevision: uint64(a.seenRevision())}
+	// Read these first, so that the copies, the queue depth and the audits in the report are no older than they are.
+	closed, drain := a.ingressClosed()
+	closed = closed && a.ownersAsked()
 	a.reporter.fill(req, all)
 	req.SetBack, req.Level = a.rollback.report(), cluster.AgentLevel
 	req.Generation, req.Rebooted = a.generation.synced.Load(), a.reboot.report()
@@ -55,10 +57,6 @@ func (a *Agent) report(all bool) *planev1.HeartbeatRequest {
 	if a.plane.Following != nil {
 		req.Following = a.plane.Following()
 	}
-	// Read the refusal before the queue depth. It counts only after a grace period, by which time any request admitted
-	// just before it is in the queue.
-	closed, drain := a.ingressClosed()
-	closed = closed && (a.evacuating() || a.reclaimer.MayLeave()) // before the audits, which show an owner's refusal
 	if a.plane.Ingress != nil {
 		n, b := a.plane.Ingress.Depth()
 		req.IngressRecords, req.IngressBytes = n, uint64(b)
@@ -86,8 +84,12 @@ func (a *Agent) checkPartitions(ctx context.Context) {
 		a.reporter.health.NoteRestart(time.Now())
 	}
 	var saved time.Time
+	finished := false // whether the previous check found a drain finished
 	for {
+		asked := a.ownersAsked() // before the measurement, which then includes the results of all audits
 		a.reporter.health.Run("the check of its partitions", health.Unreported, func() (health.Cause, error) {
+			a.ingressClosed() // notes the start of a refusal
+			began := time.Now()
 			m, err := a.measure()
 			if err == nil {
 				a.advanceGeneration(m)
@@ -99,13 +101,18 @@ func (a *Agent) checkPartitions(ctx context.Context) {
 				a.saveCache()
 				saved = time.Now()
 			}
-			a.recordDrain()
+			a.recordDrain(began)
 			a.recordOfflineStart()
 			a.recordBoot()
 			a.rollback.finish()
 			return health.Unreported, err
 		})
-		if !backoff.Sleep(ctx, a.cfg.HeartbeatInterval) {
+		closed, _ := a.ingressClosed()
+		if asked && closed && !finished {
+			a.session.pause.Wake()
+		}
+		finished = asked && closed
+		if !a.checkPause.Sleep(ctx, a.checkInterval()) {
 			return
 		}
 	}

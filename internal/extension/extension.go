@@ -124,6 +124,9 @@ type RoomMeter interface {
 type Ingress interface {
 	// CheckAdmission returns why producers are currently refused, or a nil error.
 	CheckAdmission() (health.Cause, error)
+	// Accepting reports whether a produce request is in progress that may have been admitted. Once the agent refuses
+	// producers and Accepting has returned false, no client adds to the queue.
+	Accepting() bool
 	// Undelivered calls each for every queue whose partition did not accept the last append.
 	Undelivered(each func(p cluster.PartitionID, records uint64, bytes cluster.Bytes))
 	// QueuedTopics returns the topics that have queued records.

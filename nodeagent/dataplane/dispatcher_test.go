@@ -357,3 +357,21 @@ func TestRefusedKeysDontOvertake(t *testing.T) {
 	wantReason(t, <-refused, cluster.ReasonBlocked, "another agent")
 	n.holds(p, "first")
 }
+
+// A drain relies on Accepting from the moment of a request's admission.
+func TestAcceptingCoversTheAdmission(t *testing.T) {
+	n, _ := oneNode(t)
+	for _, refusal := range []error{nil, cluster.Errorf(cluster.ReasonBlocked, "produce to another agent")} {
+		during := false
+		n.accept = func() error {
+			during = n.svc.Accepting()
+			return refusal
+		}
+		_, err := n.svc.Data().Produce(t.Context(), &nodev1.ProduceRequest{
+			Topic: "orders", Records: []*nodev1.ProduceRecord{{Value: []byte("x")}},
+		})
+		if after := n.svc.Accepting(); !errors.Is(err, refusal) || !during || after {
+			t.Errorf("refusal %v: accepting is %t during the request and %t after it: %v", refusal, during, after, err)
+		}
+	}
+}

@@ -28,12 +28,16 @@ func (h dataHandler) Produce(ctx context.Context, req *nodev1.ProduceRequest) (*
 	if err := h.s.deps.Allow(ctx, true, req.GetTopic()); err != nil {
 		return nil, err
 	}
+	// Count the request before its admission, so that Accepting cannot miss it.
+	h.s.accepting.Add(1)
 	if err := h.s.deps.AcceptsProduce(); err != nil {
+		h.s.accepting.Add(-1)
 		if h.served && cluster.ReasonOf(err) == cluster.ReasonBlocked {
 			h.s.waitForQueuedKeys(ctx, req)
 		}
 		return nil, err
 	}
+	defer h.s.accepting.Add(-1)
 	queued, err := h.s.produce(ctx, req)
 	if err != nil {
 		return nil, err
@@ -44,6 +48,9 @@ func (h dataHandler) Produce(ctx context.Context, req *nodev1.ProduceRequest) (*
 	}
 	return res, nil
 }
+
+// Accepting reports whether a client's produce request is in progress that may still add to the queue.
+func (s *Service) Accepting() bool { return s.accepting.Load() > 0 }
 
 // produce accepts records and reports whether any of them were queued.
 func (s *Service) produce(ctx context.Context, req *nodev1.ProduceRequest) (queued bool, err error) {

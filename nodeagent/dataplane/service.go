@@ -96,6 +96,8 @@ type Service struct {
 		stopping bool
 	}
 	requests sync.WaitGroup
+	// accepting counts the produce requests in progress that have not been refused.
+	accepting atomic.Int64
 	// life ends when the service stops.
 	life context.Context
 	end  context.CancelFunc
