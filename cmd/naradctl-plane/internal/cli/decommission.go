@@ -240,7 +240,7 @@ func (d *decommission) retained(ctx context.Context) (lines string, err error) {
 func (d *decommission) waitGone(ctx context.Context, names string) error {
 	started, shown, but := time.Now(), newProgress(d.stderr), ""
 	defer shown.end()
-	return d.await(ctx, func(ctx context.Context) (bool, error) {
+	return d.awaitFrom(ctx, pollInterval/5, func(ctx context.Context) (bool, error) {
 		m, err := d.members(ctx)
 		if err != nil {
 			if ctx.Err() == nil && transient(err) {

@@ -38,16 +38,24 @@ const pollInterval = 500 * time.Millisecond
 func (a *app) await(
 	ctx context.Context, ask func(context.Context) (done bool, err error), late func(context.Context) error,
 ) error {
+	return a.awaitFrom(ctx, pollInterval, ask, late)
+}
+
+// awaitFrom is await with a shorter first interval, which grows to pollInterval as a twentieth of the time waited.
+func (a *app) awaitFrom(
+	ctx context.Context, first time.Duration,
+	ask func(context.Context) (done bool, err error), late func(context.Context) error,
+) error {
 	ctx, stop := a.watching(ctx, true)
 	defer stop()
-	for {
+	for began := time.Now(); ; {
 		done, err := ask(ctx)
 		switch {
 		case done:
 			return err
 		case ctx.Err() == nil && err != nil && !transient(err):
 			return err
-		case !backoff.Sleep(ctx, pollInterval):
+		case !backoff.Sleep(ctx, min(max(first, time.Since(began)/20), pollInterval)):
 			return late(ctx)
 		}
 	}
