@@ -509,7 +509,7 @@ func (r *reconciler) reclaim(ctx context.Context, k taskKey, m transfer.Marker) 
 		res.err = fmt.Errorf("reclaim after move %d: %w", k.move, err)
 	}
 	if !done && err == nil {
-		res.retryAfter = max(after, 10*time.Millisecond)
+		res.retryAfter = max(after, time.Millisecond)
 	}
 	return res
 }

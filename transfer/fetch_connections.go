@@ -97,17 +97,7 @@ func (r *run) openConnections(ctx context.Context) {
 func (r *run) openMeanwhile(ctx context.Context) (wait func(cancel bool)) {
 	st := r.abilities().OldCopies // the attempt reports an error
 	tree := r.movesService() && (st == nil || !st.MovesWarm())
-	done := newInbox(r.m.cfg.Runtime)
-	stop := r.m.cfg.Runtime.Go(ctx, func(ctx context.Context) {
-		r.openFor(ctx, tree)
-		done.post(true)
-	})
-	return func(cancel bool) {
-		if cancel {
-			stop()
-		}
-		done.next(context.WithoutCancel(ctx), r.m.cfg.Runtime, never)
-	}
+	return meanwhile(ctx, r.m.cfg.Runtime, func(ctx context.Context) { r.openFor(ctx, tree) })
 }
 
 func (r *run) openFor(ctx context.Context, tree bool) {

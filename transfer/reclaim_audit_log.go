@@ -36,17 +36,19 @@ func (r *Reclaimer) compareLog(
 	if m.FrozenHWM == 0 {
 		return result, nil // the log was never written
 	}
-	segments, err := st.LogAuditor.DigestCopy(ctx, m.Partition, m.Identity, m.AuditAt, m.FrozenHWM)
-	if err != nil {
-		return cluster.Audit{}, err
-	}
-	found, err := r.askOwner(ctx, *m, *v.Owner, segments)
+	segments, err := r.digestStep(ctx, st.LogAuditor, *m)
 	if err != nil {
 		return cluster.Audit{}, err
 	}
 	step := cluster.OffsetRange{From: m.AuditAt, To: m.FrozenHWM}
 	if len(segments) > 0 {
 		step.To = segments[len(segments)-1].Records.To
+	}
+	wait := r.digestAhead(ctx, st.LogAuditor, *m, step.To)
+	found, err := r.askOwner(ctx, *m, *v.Owner, segments)
+	wait(err != nil)
+	if err != nil {
+		return cluster.Audit{}, err
 	}
 	if own := st.SourceAuditor; own != nil && len(found.Mismatches) == 0 {
 		found.Mismatches, err = r.checkExpired(ctx, own, *m, step, found.LogStart)

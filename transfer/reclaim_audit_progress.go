@@ -53,6 +53,8 @@ type auditProgress struct {
 	failure      string
 	// readDeadline is set while a directory is being read, which shows no progress until it ends.
 	readDeadline time.Duration
+	// ahead is the next step of a log's audit, if it has been digested.
+	ahead *digestedStep
 	// result is set from the end of the comparison until the marker has it.
 	result *cluster.Audit
 	// doubt is why the owner has not confirmed its copy since doubtSince.

@@ -81,6 +81,21 @@ func sleep(ctx context.Context, r Runtime, d time.Duration) error {
 	return ctx.Err()
 }
 
+// meanwhile runs fn concurrently. The caller must call wait, which can cancel fn and returns once it has ended.
+func meanwhile(ctx context.Context, r Runtime, fn func(context.Context)) (wait func(cancel bool)) {
+	done := newInbox(r)
+	stop := r.Go(ctx, func(ctx context.Context) {
+		fn(ctx)
+		done.post(true)
+	})
+	return func(cancel bool) {
+		if cancel {
+			stop()
+		}
+		done.next(context.WithoutCancel(ctx), r, never)
+	}
+}
+
 // inbox is a FIFO queue of events for the goroutine that owns a move. It is unbounded, because events come only from
 // assignment changes and from a peer's calls in flight.
 type inbox struct {

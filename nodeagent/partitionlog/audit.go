@@ -133,7 +133,7 @@ func (a *audit) serves(ctx context.Context, l *Log, want store.SegmentDigest) (b
 	if l.evict(g); sealed {
 		defer l.evict(g) // consumers mostly read the end of the log
 	}
-	digest, newest, err := l.digestRecords(ctx, want.Records)
+	digest, newest, err := l.digestRecords(ctx, g, want.Records)
 	if suggestsDamage(err) || cluster.ReasonOf(err) == cluster.ReasonCorrupt {
 		return false, nil
 	}
@@ -149,10 +149,16 @@ func (a *audit) serves(ctx context.Context, l *Log, want store.SegmentDigest) (b
 }
 
 // digestRecords returns the XXH3-64 of the frames of the records that Read returns, and the newest time among them.
-func (l *Log) digestRecords(ctx context.Context, records cluster.OffsetRange) (digest uint64, newest int64, _ error) {
+// g is the segment that holds them.
+func (l *Log) digestRecords(
+	ctx context.Context, g *segment, records cluster.OffsetRange,
+) (digest uint64, newest int64, _ error) {
+	ahead := l.readAhead(g)
+	defer ahead.close()
 	var hash xxh3.Hasher
 	var frames []byte
 	for from := records.From; from < records.To; {
+		ahead.advance(len(frames))
 		page, err := l.Read(from, int(min(records.To-from, auditPage/FrameOverhead)), auditPage)
 		if err != nil || len(page) == 0 {
 			return 0, 0, err
