@@ -62,7 +62,7 @@ func (l *Log) resumeFill() {
 	f, restored, ok := l.Filling()
 	l.queue.Lock()
 	defer l.queue.Unlock()
-	l.queue.filling = ok && restored < uint64(f.Until-f.From)
+	l.setFillingLocked(ok && restored < uint64(f.Until-f.From))
 }
 
 // BeginFill durably records a fill, and refuses ordinary appends until the fill is complete. It changes nothing while
@@ -73,7 +73,7 @@ func (l *Log) BeginFill(ctx context.Context, f Fill) error {
 		l.queue.Unlock()
 		return err
 	}
-	l.queue.filling = true
+	l.setFillingLocked(true)
 	reqs := l.queue.drainLocked()
 	l.queue.Unlock()
 	finish(reqs, 0, l.fillingError())

@@ -8,6 +8,9 @@ import (
 
 // FillingTopics returns the topics that have an open log with an incomplete Fill.
 func (s *Store) FillingTopics() (topics []cluster.TopicID) {
+	if !s.everFilling.Load() {
+		return nil
+	}
 	for _, sl := range s.allSlots() {
 		if l := sl.open(); l != nil && l.isFilling() && !slices.Contains(topics, l.p.Topic) {
 			topics = append(topics, l.p.Topic)
@@ -20,4 +23,12 @@ func (l *Log) isFilling() bool {
 	l.queue.Lock()
 	defer l.queue.Unlock()
 	return l.queue.filling
+}
+
+// setFillingLocked requires l.queue's lock.
+func (l *Log) setFillingLocked(filling bool) {
+	l.queue.filling = filling
+	if filling {
+		l.store.everFilling.Store(true)
+	}
 }

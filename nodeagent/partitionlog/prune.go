@@ -47,6 +47,7 @@ func (s *Store) pruneSlot(sl *slot) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.mu.slots, sl.p)
+	s.mu.sorted = nil
 	sl.pruned = true
 	return true
 }

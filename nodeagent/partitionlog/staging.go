@@ -136,7 +136,10 @@ func (st *staging) measure(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	synced := st.s.syncedSizes(st.dir)
+	var synced map[cluster.Offset]int64
+	if slices.Contains(names, stateName) {
+		synced = st.s.syncedSizes(st.dir)
+	}
 	var total int64
 	for _, n := range names {
 		path := st.s.fs.PathJoin(st.dir, n)

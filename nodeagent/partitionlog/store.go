@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"sync"
@@ -83,10 +82,14 @@ const (
 type Store struct {
 	opts Options
 	fs   vfs.FS
+	// everFilling saves FillingTopics its scan, which every change of the routes would otherwise cause.
+	everFilling atomic.Bool
 
 	mu struct {
 		sync.Mutex
 		slots map[cluster.PartitionID]*slot
+		// sorted caches the result of allSlots. It is nil after slots has changed.
+		sorted []*slot
 		// durable holds the directories whose entries in their parents are known to be synced.
 		durable map[string]bool
 		closed  bool
@@ -249,51 +252,6 @@ func (s *Store) Shutdown() error {
 		g.Go(func() error { return s.Close(sl.p) })
 	}
 	return g.Wait()
-}
-
-// slot returns p's slot, creating it if necessary.
-func (s *Store) slot(p cluster.PartitionID) *slot {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	sl := s.mu.slots[p]
-	if sl == nil {
-		sl = &slot{p: p}
-		sl.view.staged = map[cluster.MoveID]*copyMeta{}
-		sl.view.quarantined = map[store.Identity]*copyMeta{}
-		sl.view.staging = map[cluster.MoveID]bool{}
-		s.mu.slots[p] = sl
-	}
-	return sl
-}
-
-// locked returns p's slot with its structure locked.
-func (s *Store) locked(p cluster.PartitionID) *slot {
-	for {
-		sl := s.slot(p)
-		if sl.structure.Lock(); !sl.pruned {
-			return sl
-		}
-		sl.structure.Unlock()
-	}
-}
-
-// known returns p's slot, or nil. Use it for client requests, which may name any partition and must not allocate slots.
-func (s *Store) known(p cluster.PartitionID) *slot {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.mu.slots[p]
-}
-
-func (s *Store) allSlots() []*slot {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return slices.SortedFunc(maps.Values(s.mu.slots), func(a, b *slot) int { return a.p.Compare(b.p) })
-}
-
-func (sl *slot) open() *Log {
-	sl.view.Lock()
-	defer sl.view.Unlock()
-	return sl.view.log
 }
 
 // Log returns the open log, else NOT_OWNER.
