@@ -18,6 +18,7 @@ var framedProcedures = []string{
 	planev1connect.NodeServiceCompleteMoveProcedure,
 	planev1connect.NodeServiceReportOpenedProcedure,
 	planev1connect.NodeServiceReportReclaimedProcedure,
+	planev1connect.MoveAuditServiceReportAuditProcedure,
 }
 
 // admitFrame authorizes a call that arrives in a frame. Frames cannot be forwarded, so a follower sends the caller to
