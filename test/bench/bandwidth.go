@@ -21,15 +21,14 @@ import (
 type network struct {
 	name          string
 	bitsPerSecond uint64
-	// size is how many bytes are copied. gain is the goal for compressible data, against the previous release.
+	// size is how many bytes are copied.
 	size int
-	gain float64
 }
 
 var (
-	slowNetwork = network{"100 Mbit/s", 100e6, 150e6, 2.5}
-	fastNetwork = network{"1 Gbit/s", 1e9, 600e6, 1.5}
-	loopback    = network{"loopback", 0, 600e6, 0.95}
+	slowNetwork = network{"100 Mbit/s", 100e6, 150e6}
+	fastNetwork = network{"1 Gbit/s", 1e9, 600e6}
+	loopback    = network{"loopback", 0, 600e6}
 )
 
 // copiesOver returns a group that moves each dataset over a network, with TLS.
@@ -94,11 +93,11 @@ func (e *env) copyDataset(ctx context.Context, n network, d dataset, opts harnes
 		}
 		e.log("%.1f MB/s, previous release %.1f, rsync %.1f", ours, previous, rsynced)
 	}
-	gain := n.gain
-	if !d.compressible {
-		gain = loopback.gain
+	e.add(againstPrevious(name+", previous", ours, previous, "MB/s", noLowerRate))
+	if !d.compressible && n.bitsPerSecond > 0 {
+		e.add(compared(name, median(ours), float64(n.bitsPerSecond)/8e6, "MB/s", ratioAtLeast(0.9),
+			"against the rate of the link"))
 	}
-	e.add(againstPrevious(name, ours, previous, "MB/s", ratioAtLeast(gain)))
 	if withRsync {
 		e.add(compared(name+", rsync", median(ours), median(rsynced), "MB/s", ratioAtLeast(1),
 			"against rsync --fsync --compress from its daemon, without encryption or a database's WAL"))

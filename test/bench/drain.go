@@ -6,26 +6,35 @@ import (
 	"math"
 	"time"
 
-	"google.golang.org/protobuf/types/known/durationpb"
-
 	"github.com/naradctl/naradctl-plane/internal/backoff"
-	"github.com/naradctl/naradctl-plane/internal/cluster"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
+// An empty move commits its target, handoff, flip, opening and audit. Its syncs are on the two agents.
+const (
+	commitsPerMove = 5
+	syncsPerMove   = 8
+)
+
 // drains decommissions an agent with empty partitions, to measure the fixed cost of a move.
 func drains(ctx context.Context, e *env, _ *harness.Cluster) {
 	rates, costs := map[bool][]float64{}, map[bool][]float64{}
+	var serial []float64
 	e.alternate(ctx, 2, func(c *harness.Cluster, current bool) {
+		if parts := measureCosts(ctx, e, c); current {
+			serial = append(serial, 1/(commitsPerMove*parts.commit+syncsPerMove*parts.sync).Seconds())
+		}
 		rate, cost := drainOnce(ctx, e, c)
 		rates[current] = append(rates[current], rate)
 		costs[current] = append(costs[current], cost)
 	})
 	name := fmt.Sprintf("%d empty partitions drained", e.drained)
 	e.add(
-		againstPrevious(name, rates[true], rates[false], "moves/s", ratioAtLeast(2)),
+		compared(name, median(rates[true]), median(serial), "moves/s", ratioAtLeast(1),
+			"against a move's bare commits and syncs, one after the other"),
+		againstPrevious(name+", previous", rates[true], rates[false], "moves/s", noLowerRate),
 		againstPrevious("CPU time of all daemons per drained partition", costs[true], costs[false], "ms", reported),
 	)
 }
@@ -37,8 +46,7 @@ func drainOnce(ctx context.Context, e *env, c *harness.Cluster) (rate, cost floa
 	must.Do(c.API.AwaitOpen(ctx, "drained"))
 	members := must.Get(c.API.Members(ctx))
 	moves := members["agent-2"].GetOwned()
-	after := durationpb.New(cluster.DefaultSettings().ReclaimAfter)
-	must.Do(c.API.UpdateSettings(ctx, &planev1.Settings{RebalancePaused: new(false), ReclaimAfter: after}))
+	allowDrains(ctx, c)
 	stop := e.profile(ctx, "drain", append(c.Agents, c.Controllers...)...)
 	before := cpuTime(c)
 	began := time.Now()

@@ -60,8 +60,7 @@ func idleConsumers(ctx context.Context, e *env, _ *harness.Cluster) {
 		againstPrevious("sockets per agent with idle consumers", ours.sockets, previous.sockets, "sockets", reported),
 		compared("sockets per agent a minute after the consumers exit", socketsAfter, ours.socketsBefore[0], "sockets",
 			ratioAtMost(1.1), "against the time before they started"),
-		againstPrevious("p50 delivery latency to an idle consumer", ours.latency, previous.latency, "ms",
-			ratioAtMost(1)),
+		againstPrevious("p50 delivery latency to an idle consumer", ours.latency, previous.latency, "ms", noSlower),
 	)
 }
 

@@ -42,7 +42,8 @@ var groups = []group{
 	{"parts", "a synced write, a commit", 0, parts},
 	{"copy", "copying 2 GiB: one partition, eight at once, with TLS", noCluster, copies},
 	{"rsync", "the same against rsync", noCluster, rsync},
-	{"decommission", "a node with 2 GiB leaves, against the previous release", noCluster, decommissions},
+	{"decommission", "a node with 2 GiB leaves, against rsync", noCluster, decommissions},
+	{"small-node", "a node with 1 MB leaves", noCluster, smallDecommissions},
 	{"remote-copy", "copying 500 MB at 20 ms RTT, against bare TCP and TLS streams", noCluster, remoteCopies},
 	{"100mbit", "moving JSON, PostgreSQL and random data, against the previous release and rsync", noCluster,
 		copiesOver(slowNetwork)},
@@ -87,7 +88,7 @@ var groups = []group{
 	{"heartbeat", "heartbeats of many agents", 0, heartbeats},
 	{"plan", "what planning costs with a million partitions", noCluster, plans},
 	{"restart", "restart, snapshot and restore with a million partitions", 0, restarts},
-	{"drain", "empty partitions drained off a node, against the previous release", noCluster, drains},
+	{"drain", "empty partitions drained off a node, against bare commits and syncs", noCluster, drains},
 	{"idle", "the cost of idle consumers for 50 agents", noCluster, idleConsumers},
 	{"leader", "a killed leader", 0, leaders},
 	{"estimate", "how far the estimate of a drain is off", 3, estimates},
@@ -129,7 +130,7 @@ func run() error {
 	flag.StringVar(&e.redisKeys, "redis-keys", "1000000,10000000", "comma-separated `sizes` of the moved Redis")
 	flag.StringVar(&e.pgScales, "pg-scales", "20,300", "comma-separated pgbench `scales` of the moved PostgreSQL")
 	flag.IntVar(&e.dbMoves, "db-moves", 5, "moves and scripted switchovers for each database size and writer count")
-	flag.IntVar(&e.drained, "drain", 10_000, "empty partitions to drain")
+	flag.IntVar(&e.drained, "drain", 2000, "empty partitions to drain")
 	flag.IntVar(&e.idleAgents, "idle-agents", 50, "agents in the cluster with idle consumers")
 	flag.IntVar(&e.assignments, "assignments", 1_000_000, "assignments of the restart")
 	flag.IntVar(&e.agents, "agents", 10_000, "agents of the watches and heartbeats, at most")

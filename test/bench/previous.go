@@ -10,8 +10,11 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
-// noSlower is the goal of freezes and decommissions against the previous release.
-var noSlower = ratioAtMost(1.2)
+// A comparison with the previous release only guards against a regression. These are its goals for times and for rates.
+var (
+	noSlower    = ratioAtMost(1.2)
+	noLowerRate = ratioAtLeast(0.85)
+)
 
 // previousBinary returns the absolute path of the previous release's binary, and whether it exists.
 func (e *env) previousBinary() (string, bool) {

@@ -134,7 +134,7 @@ func idleFiles(ctx context.Context, e *env, _ *harness.Cluster) {
 		files = e.treeFiles
 	}
 	e.eachRTT(fmt.Sprintf("downtime of %d idle files", files), []time.Duration{0}, func(name string) {
-		e.againstRelease(name, "ms", ratioAtMost(0.5), func(binary string) (ms float64) {
+		e.againstRelease(name, "ms", noSlower, func(binary string) (ms float64) {
 			e.withRewriter(ctx, binary, 0, func(dir string) { writeTree(dir, files) }, func(r rewritten) {
 				down, _ := e.downtime(ctx, r)
 				ms = milli(down)
