@@ -12,6 +12,7 @@ import (
 	"connectrpc.com/connect/v2/connecthttp"
 
 	"github.com/naradctl/naradctl-plane/internal/rpc/frames"
+	"github.com/naradctl/naradctl-plane/internal/rpc/peercache"
 	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
 )
 
@@ -23,17 +24,11 @@ type peers struct {
 	// slots is the limit of concurrent appends per peer.
 	slots int
 
-	mu struct {
-		sync.Mutex
-		byAddress map[string]*peer
-	}
+	cache peercache.Cache[*peer]
 }
 
 // maxPeerMessage limits a peer's response. The largest is ConsumeOwned's: MaxConsumeBytes plus one record.
 const maxPeerMessage = 8 << 20
-
-// maxPeers limits the cached clients. At the limit, all idle ones are evicted.
-const maxPeers = 4096
 
 // peer is the client of one agent. The local agent's handlers are called directly. A remote peer has a circuit breaker,
 // which opens when a call gets no response and then allows one probe at a time.
@@ -71,9 +66,9 @@ const (
 )
 
 func newPeers(deps Deps, slots int) *peers {
-	p := &peers{deps: deps, slots: slots}
-	p.mu.byAddress = map[string]*peer{}
-	return p
+	ps := &peers{deps: deps, slots: slots}
+	ps.cache.Busy = func(p *peer) bool { return len(p.slots) > 0 } // a replacement would have free slots
+	return ps
 }
 
 // to returns the peer for a route's owner.
@@ -84,19 +79,9 @@ func (ps *peers) to(r Route) *peer {
 	return ps.at(r.Address)
 }
 
-func (ps *peers) at(address string) *peer {
-	ps.mu.Lock()
-	defer ps.mu.Unlock()
-	if p, ok := ps.mu.byAddress[address]; ok {
-		return p
-	}
-	if len(ps.mu.byAddress) >= maxPeers {
-		for a, p := range ps.mu.byAddress {
-			if len(p.slots) == 0 {
-				delete(ps.mu.byAddress, a)
-			}
-		}
-	}
+func (ps *peers) at(address string) *peer { return ps.cache.Get(address, ps.newPeer) }
+
+func (ps *peers) newPeer(address string) *peer {
 	url := ps.deps.Scheme + "://" + address
 	dial := func(by connecthttp.HTTPClient) connect.Transport {
 		// Compression is off: between agents, CPU is scarcer than bandwidth.
@@ -107,12 +92,10 @@ func (ps *peers) at(address string) *peer {
 		HTTP: ps.deps.HTTPClient, URL: url, MaxBytes: maxPeerMessage, Next: dial(ps.deps.HTTPClient),
 	})
 	patient := connect.NewClient(dial(ps.deps.WaitingClient))
-	p := &peer{address: address, client: nodev1connect.NewOwnerServiceClient(often),
+	return &peer{address: address, client: nodev1connect.NewOwnerServiceClient(often),
 		groups: nodev1connect.NewGroupServiceClient(often), handover: nodev1connect.NewHandoverServiceClient(often),
 		longPoll: nodev1connect.NewOwnerServiceClient(patient), follow: nodev1connect.NewFollowServiceClient(patient),
 		logs: nodev1connect.NewLogServiceClient(patient), slots: make(chan struct{}, ps.slots)}
-	ps.mu.byAddress[address] = p
-	return p
 }
 
 // blockedUntil returns when the circuit breaker allows the next call, or zero if it does now.
@@ -264,13 +247,11 @@ const (
 func (s *Service) LostPeers() []LostPeer { return s.peers.lost(time.Now()) }
 
 func (ps *peers) lost(now time.Time) []LostPeer {
-	ps.mu.Lock()
-	defer ps.mu.Unlock()
 	var out []LostPeer
-	for address, p := range ps.mu.byAddress {
+	for _, p := range ps.cache.Values() {
 		p.mu.Lock()
 		if p.mu.failures > 0 && now.Sub(p.mu.since) >= lostAfter && now.Sub(p.mu.last) < forgetAfter {
-			out = append(out, LostPeer{address, p.mu.problem})
+			out = append(out, LostPeer{p.address, p.mu.problem})
 		}
 		p.mu.Unlock()
 	}

@@ -41,6 +41,7 @@ var allowed = map[string][]string{
 	"internal/rpc/frames":      {"internal/rpc/budget", "internal/rpc/wire"},
 	"internal/rpc/dial":        {},
 	"internal/backoff":         {},
+	"internal/rpc/peercache":   {},
 	"internal/host/datadir":    {},
 	"internal/host/hostclock":  {},
 	"internal/host/resync":     {},
@@ -106,7 +107,7 @@ var allowed = map[string][]string{
 		"internal/host/hostcmd", planev1,
 		"internal/health", "internal/rpc/wire", "internal/cluster",
 		"transfer/store", nodev1, nodeRPC},
-	"nodeagent/dataplane": {"internal/extension",
+	"nodeagent/dataplane": {"internal/extension", "internal/rpc/peercache",
 		"internal/health", "internal/cluster", "internal/rpc/budget", "internal/rpc/dial", "internal/faults",
 		"internal/rpc/frames", "internal/host/hostclock", "nodeagent/partitionlog", "transfer/store", nodev1, nodeRPC},
 	"nodeagent": {"internal/gate", "internal/host/kept",
@@ -152,7 +153,7 @@ var allowed = map[string][]string{
 		"consensus", "planner", storagev1, planev1, planeRPC},
 
 	// Clients depend only on the API.
-	"internal/rpc/failover": {"internal/backoff", "internal/rpc/frames", planev1},
+	"internal/rpc/failover": {"internal/rpc/peercache", "internal/backoff", "internal/rpc/frames", planev1},
 	// What other programs import.
 	"client": {"internal/backoff", "internal/rpc/dial", "internal/rpc/failover", planev1, planeRPC, nodev1, nodeRPC},
 
@@ -160,7 +161,7 @@ var allowed = map[string][]string{
 	"driver":                   {"internal/rpc/relay", storev1, storeRPC},
 	"internal/rpc/relay":       {},
 	"internal/rpc/checksum":    {"internal/rpc/relay"},
-	"internal/rpc/compression": {"internal/rpc/relay"},
+	"internal/rpc/compression": {"internal/rpc/peercache", "internal/rpc/relay"},
 	"driver/drivertest":        {"driver", "internal/host/openfiles"},
 	"internal/host/openfiles":  {"internal/host/fstree", "internal/host/mounts", "internal/listen"},
 	"internal/drivers/execdriver": {"internal/drivers/contract", "internal/host/hostcmd", "internal/listen",

@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"sync"
 	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/rpc/peercache"
 )
 
 const (
@@ -19,10 +21,9 @@ const (
 )
 
 type transport struct {
-	next http.RoundTripper
-	name string
-	// peers maps a host and port to its *peer.
-	peers sync.Map
+	next  http.RoundTripper
+	name  string
+	peers peercache.Cache[*peer]
 }
 
 // Transport returns a transport that offers compression on the requests of next, and decompresses their responses.
@@ -32,12 +33,10 @@ func Transport(next http.RoundTripper) http.RoundTripper {
 }
 
 func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
-	entry, ok := t.peers.Load(req.URL.Host)
-	if !ok {
-		reports := url.URL{Scheme: req.URL.Scheme, Host: req.URL.Host, Path: reportPath}
-		entry, _ = t.peers.LoadOrStore(req.URL.Host, &peer{transport: t, reportURL: reports.String()})
-	}
-	p := entry.(*peer)
+	p := t.peers.Get(req.URL.Host, func(host string) *peer {
+		reports := url.URL{Scheme: req.URL.Scheme, Host: host, Path: reportPath}
+		return &peer{transport: t, reportURL: reports.String()}
+	})
 	if offer, ok := p.offer(); ok {
 		req = req.Clone(req.Context())
 		req.Header.Set(headerName, offer)

@@ -3,12 +3,12 @@ package failover
 import (
 	"context"
 	"net/http"
-	"sync"
 	"time"
 
 	"connectrpc.com/connect/v2/connecthttp"
 
 	"github.com/naradctl/naradctl-plane/internal/rpc/frames"
+	"github.com/naradctl/naradctl-plane/internal/rpc/peercache"
 )
 
 // Conns caches one transport per address, all with the same configuration. Safe for concurrent use.
@@ -20,16 +20,13 @@ type Conns struct {
 	// Frames is the maximum size of a response over the frames protocol. Zero disables that protocol.
 	Frames int
 
-	mu sync.Mutex
-	to map[string]*frames.Transport
+	to peercache.Cache[*frames.Transport]
 }
 
 // NewConns returns a Conns that uses the given HTTP transport. The transport should give each call its own connection,
 // so that a stuck call blocks no other.
 func NewConns(by http.RoundTripper, tls bool, options ...connecthttp.Option) *Conns {
-	c := &Conns{
-		http: &http.Client{Transport: by}, scheme: "http://", options: options, to: map[string]*frames.Transport{},
-	}
+	c := &Conns{http: &http.Client{Transport: by}, scheme: "http://", options: options}
 	if tls {
 		c.scheme = "https://"
 	}
@@ -37,18 +34,13 @@ func NewConns(by http.RoundTripper, tls bool, options ...connecthttp.Option) *Co
 }
 
 // At returns the transport for an address. It does not dial.
-func (c *Conns) At(address string) *frames.Transport {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	t := c.to[address]
-	if t == nil {
-		url := c.scheme + address
-		t = &frames.Transport{
-			HTTP: c.http, URL: url, MaxBytes: c.Frames, Next: connecthttp.NewTransport(c.http, url, c.options...),
-		}
-		c.to[address] = t
+func (c *Conns) At(address string) *frames.Transport { return c.to.Get(address, c.newTransport) }
+
+func (c *Conns) newTransport(address string) *frames.Transport {
+	url := c.scheme + address
+	return &frames.Transport{
+		HTTP: c.http, URL: url, MaxBytes: c.Frames, Next: connecthttp.NewTransport(c.http, url, c.options...),
 	}
-	return t
 }
 
 // Hangs reports whether an address leaves a health check unanswered for timeout. Any response counts as an answer.
@@ -71,9 +63,7 @@ func (c *Conns) Hangs(ctx context.Context, address string, timeout time.Duration
 // error.
 func (c *Conns) CloseIdle() {
 	c.http.CloseIdleConnections()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, t := range c.to {
+	for _, t := range c.to.Values() {
 		t.CloseIdle()
 	}
 }
