@@ -62,10 +62,15 @@ func (m Moves) News(
 	if reset {
 		set := v.Settings
 		first, then = append(first, cluster.Change{Settings: &set}), m.Absent(v)
+		for _, node := range m.Mover.ObservedNodes() {
+			if _, listed := v.Nodes[node]; !listed {
+				first = append(first, cluster.Change{NodeRemoved: node})
+			}
+		}
 	}
 	for _, c := range changes {
 		switch {
-		case c.Settings != nil, c.Node != nil:
+		case c.Settings != nil, c.Node != nil, c.NodeRemoved != "":
 			first = append(first, c)
 		// Skip unconfirmed assignments: their owner and move come from a backup.
 		case c.AssignmentRemoved != nil, c.Assignment != nil && !foreign && !c.Assignment.Unconfirmed:
@@ -103,6 +108,8 @@ func (m Moves) Tell(news []cluster.Change) {
 			m.Mover.SetSettings(*c.Settings)
 		case c.Node != nil:
 			m.Mover.ObserveNode(*c.Node)
+		case c.NodeRemoved != "":
+			m.Mover.ObserveNodeRemoved(c.NodeRemoved)
 		case c.Assignment != nil:
 			m.Mover.Observe(*c.Assignment)
 			m.Source.Observe(*c.Assignment)

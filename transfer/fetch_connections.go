@@ -62,6 +62,14 @@ func (o *openPools) taken(address string) {
 	maps.DeleteFunc(o.openedAt, func(p pool, _ time.Duration) bool { return p.address == address })
 }
 
+// forget drops the records of a source that has left the cluster.
+func (o *openPools) forget(address string) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	maps.DeleteFunc(o.openedAt, func(p pool, _ time.Duration) bool { return p.address == address })
+	delete(o.roundTrip, address)
+}
+
 // roundTrip returns the round-trip time to the source, or zero if it is unknown.
 func (r *run) roundTrip() time.Duration {
 	address, _ := r.sourceAddress()
