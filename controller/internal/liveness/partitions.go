@@ -44,6 +44,9 @@ func (t *Tracker) pruneWatermarks(r fsm.Reader, id cluster.NodeID) {
 		a, ok := r.Assignment(p)
 		return !ok || a.Owner != id || a.OwnerEpoch != w.ownerEpoch
 	})
+	if len(t.watermarks[id]) == 0 {
+		delete(t.watermarks, id)
+	}
 }
 
 // Watermarks returns the high watermarks that a node reported for partitions that it has owned ever since.

@@ -6,7 +6,6 @@
 package liveness
 
 import (
-	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -137,11 +136,12 @@ func (t *Tracker) Registered(n cluster.Node, now time.Time) {
 	}
 }
 
-// Remove drops the session of a node that has left the cluster.
+// Remove drops the session and the watermarks of a node that has left the cluster.
 func (t *Tracker) Remove(id cluster.NodeID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.sessions, id)
+	delete(t.watermarks, id)
 }
 
 // Sync updates the sessions from node records and drops those of removed nodes.
@@ -156,10 +156,12 @@ func (t *Tracker) Sync(nodes []cluster.Node, now time.Time) {
 	}
 	// nodes may predate a registration, so only the current state proves that a node is gone.
 	t.machine.Read(func(r fsm.Reader) {
-		maps.DeleteFunc(t.sessions, func(id cluster.NodeID, _ *session) bool {
-			_, known := r.Node(id)
-			return !known
-		})
+		for id := range t.sessions {
+			if _, known := r.Node(id); !known {
+				delete(t.sessions, id)
+				delete(t.watermarks, id)
+			}
+		}
 	})
 }
 
