@@ -360,6 +360,12 @@ chaos-upgrade: build-faults ## the same with mixed versions; RELEASE=commit sele
 	@$(GO) build -o $(BIN)/chaos ./test/cluster/chaos
 	@$(BIN)/chaos -d $(D) -seed $(SEED) -binary $(BIN)/naradctl-plane-faults -released $(BIN)/released-faults $(CHAOS)
 
+.PHONY: soak
+soak: D = 30m
+soak: build ## let hosts join and leave under traffic for D=30m, and fail if the daemons keep growing
+	@$(GO) build -o $(BIN)/soak ./test/soak
+	@$(BIN)/soak -d $(D) -binary $(BIN)/naradctl-plane $(SOAK)
+
 T ?= 60s
 .PHONY: fuzz
 fuzz: ## run each fuzz target for T=60s; FUZZ=pattern selects targets

@@ -1,0 +1,93 @@
+package main
+
+import (
+	"errors"
+	"strings"
+	"testing"
+)
+
+const hosts = minSamples * hostsPerSample
+
+// samplesOf returns constant samples, to which extra is added for one resource.
+func samplesOf(role, resource int, extra func(host int64) int64) []sample {
+	samples := make([]sample, minSamples)
+	for i := range samples {
+		samples[i] = tolerance
+		samples[i][role][resource] += extra(int64(i * hostsPerSample))
+	}
+	return samples
+}
+
+func TestJudgeTellsGrowthFromNoise(t *testing.T) {
+	for role := range roles {
+		for resource := range resources {
+			limit, name := tolerance[role][resource], roleNames[role]+"' "+resourceNames[resource]
+			for _, tc := range []struct {
+				shape string
+				extra func(host int64) int64
+				want  error
+			}{
+				{"flat", func(int64) int64 { return 0 }, nil},
+				{"sawtooth", func(i int64) int64 { return i % 15 * limit }, nil},
+				{"final peak", func(i int64) int64 { return i / (hosts - 6) * 10 * limit }, nil},
+				{"shrinking", func(i int64) int64 { return (hosts - i) * limit }, nil},
+				{"leak", func(i int64) int64 { return i * limit / 20 }, errGrowth},
+				{"late leak", func(i int64) int64 { return max(0, i-hosts/2) * limit / 5 }, errGrowth},
+				{"leak under a sawtooth", func(i int64) int64 { return i%15*limit + i*limit/20 }, errGrowth},
+				{"unmeasured", func(int64) int64 { return -limit }, errInconclusive},
+			} {
+				_, err := judge(fullHistory, samplesOf(role, resource, tc.extra))
+				if !errors.Is(err, tc.want) || err != nil && !strings.Contains(err.Error(), name) {
+					t.Errorf("%s, %s: got %v, want %v", name, tc.shape, err, tc.want)
+				}
+			}
+		}
+	}
+}
+
+func TestShortestRunFindsOneLeakPerHost(t *testing.T) {
+	for role := range roles {
+		for _, resource := range []int{goroutines, descriptors, files} {
+			_, err := judge(fullHistory, samplesOf(role, resource, func(host int64) int64 { return host }))
+			if !errors.Is(err, errGrowth) {
+				t.Errorf("%s' %s: got %v", roleNames[role], resourceNames[resource], err)
+			}
+		}
+	}
+}
+
+func TestJudgeFailsWithoutEvidence(t *testing.T) {
+	flat, full := samplesOf(agents, files, func(int64) int64 { return 0 }), fullHistory
+	for _, tc := range []struct {
+		history history
+		samples []sample
+	}{
+		{history{full.revisions - 1, full.moves, full.events}, flat},
+		{history{full.revisions, full.moves - 1, full.events}, flat},
+		{history{full.revisions, full.moves, full.events - 1}, flat},
+		{full, flat[1:]},
+		{full, nil},
+	} {
+		if _, err := judge(tc.history, tc.samples); !errors.Is(err, errInconclusive) {
+			t.Errorf("%d samples with %s: got %v", len(tc.samples), tc.history, err)
+		}
+	}
+}
+
+func TestLiveHeapExcludesMemtables(t *testing.T) {
+	const profile = `heap profile: 2: 700 [3: 1300] @ heap/1048576
+1: 600 [2: 1200] @ 0x1
+#	0x1	github.com/cockroachdb/pebble/v2.(*DB).newMemTable+0x1	db.go:1
+
+1: 100 [1: 100] @ 0x2
+#	0x2	main.other+0x1	main.go:1
+
+# HeapAlloc = 1000
+`
+	if got, err := liveHeap(profile); got != 400 || err != nil {
+		t.Errorf("got %d, %v, want 400", got, err)
+	}
+	if _, err := liveHeap("not found"); err == nil {
+		t.Error("a response without a total was accepted")
+	}
+}
