@@ -47,8 +47,13 @@ func (d *Driver) listNetworks(ctx context.Context, s *survey) error {
 			addresses[key] = slices.DeleteFunc(append(addresses[key], use.IPv4, use.IPv6), isEmpty)
 		}
 	}
-	for _, key := range slices.Sorted(maps.Keys(addresses)) {
-		declared := s.config.Networks[key]
+	resources := map[string]resource{}
+	for key := range addresses {
+		resources[key] = s.config.Networks[key]
+	}
+	s.config.addModeNetworks(resources, s.services)
+	for _, key := range slices.Sorted(maps.Keys(resources)) {
+		declared := resources[key]
 		actual, err := d.engine.Network(ctx, declared.Name)
 		if err != nil && !errors.Is(err, engine.ErrNotFound) {
 			return fmt.Errorf("inspect network %s: %w", declared.Name, err)
@@ -67,6 +72,23 @@ func (d *Driver) listNetworks(ctx context.Context, s *survey) error {
 		s.noteSharing(n.Name, actual.Labels[labelProject], users)
 	}
 	return nil
+}
+
+// builtinModes are the values of network_mode for which Docker or Podman needs no network to be created. So is any
+// value with a colon, such as "service:db".
+var builtinModes = []string{"", "bridge", "default", "host", "none", "pasta", "podman", "private", "slirp4netns"}
+
+// addModeNetworks adds the networks that services name only in network_mode. Compose does not create those, so they
+// count as external.
+func (c *config) addModeNetworks(networks map[string]resource, services []string) {
+	for _, name := range services {
+		mode := c.Services[name].NetworkMode
+		known := slices.ContainsFunc(slices.Collect(maps.Values(networks)),
+			func(r resource) bool { return r.Name == mode })
+		if !known && !slices.Contains(builtinModes, mode) && !strings.Contains(mode, ":") {
+			networks["mode:"+mode] = resource{Name: mode, External: true} // a declared key has no colon
+		}
+	}
 }
 
 func isEmpty(text string) bool { return text == "" }

@@ -319,3 +319,15 @@ func TestDeclaredSubnetsAreClaimedBeforeTheEngineChoosesOne(t *testing.T) {
 		t.Errorf("without one: %q", got)
 	}
 }
+
+func TestNetworkModeThatNamesANetworkNeedsIt(t *testing.T) {
+	for mode, needed := range map[string]bool{
+		"lan": true, "p_default": false, "": false, "host": false, "bridge": false, "service:b": false,
+	} {
+		networks := map[string]resource{"default": {Name: "p_default"}}
+		configOf(t, "", "services: {a: {network_mode: '"+mode+"'}}").addModeNetworks(networks, []string{"a"})
+		if networks["mode:"+mode].External != needed {
+			t.Errorf("%q: got %v", mode, networks)
+		}
+	}
+}
