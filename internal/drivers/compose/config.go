@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/drivers/compose/engine"
 	"github.com/naradctl/naradctl-plane/internal/host/subprocess"
 )
 
@@ -130,6 +131,11 @@ func parseConfig(text []byte) (*config, error) {
 	// The output is a Compose file itself, so dollar signs are doubled.
 	if err := json.Unmarshal(bytes.ReplaceAll(text, []byte("$$"), []byte("$")), &c); err != nil {
 		return nil, fmt.Errorf("read the output of compose config: %w", err)
+	}
+	for _, s := range c.Services {
+		for i, p := range s.Ports {
+			s.Ports[i].Protocol = engine.Protocol(p.Protocol)
+		}
 	}
 	return &c, nil
 }

@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -297,7 +298,8 @@ func nameVolumes(p *project, c *config, existing []string) (volumes map[string]s
 				key = anonymousName(one.service(), m.Destination)
 			}
 			source := filepath.Join(choose(m.Name, key), own.Volume.Subpath)
-			if err := add(bind{one.service(), source, m.Destination, !m.RW}); err != nil {
+			target := cmp.Or(own.Target, m.Destination) // Compose merges mounts by the exact text of their targets
+			if err := add(bind{one.service(), source, target, !m.RW}); err != nil {
 				return nil, nil, err
 			}
 		}

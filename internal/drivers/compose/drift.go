@@ -98,7 +98,7 @@ func (s *survey) difference(c container, declared service) string {
 
 func missingMount(c container, declared service) string {
 	for _, want := range declared.Volumes {
-		mounted := slices.ContainsFunc(c.Mounts, func(m engine.Mount) bool { return m.Destination == want.Target })
+		mounted := slices.ContainsFunc(c.Mounts, want.sameTarget)
 		if (want.Type == "bind" || want.Type == "volume") && !mounted && !isSystemPath(want.Target) {
 			return "lacks the mount at " + want.Target
 		}

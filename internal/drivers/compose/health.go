@@ -205,7 +205,7 @@ func (p *project) checkHealth(c *config, now time.Time) error {
 // misplacedMount describes a mount of a container that is not the bind mount that its service declares, or returns "".
 func misplacedMount(c container, s service) string {
 	for _, want := range s.Volumes {
-		i := slices.IndexFunc(c.Mounts, func(m engine.Mount) bool { return m.Destination == want.Target })
+		i := slices.IndexFunc(c.Mounts, want.sameTarget)
 		if want.Type == "bind" && i >= 0 && resolve(c.Mounts[i].Source) != resolve(want.Source) {
 			return fmt.Sprintf("has %s at %s, but the project's files say %s",
 				cmp.Or(c.Mounts[i].Name, c.Mounts[i].Source), want.Target, want.Source)

@@ -136,6 +136,12 @@ func (r resource) unconvertible() string {
 	return ""
 }
 
+// sameTarget reports whether a container's mount is at the declared path. Compose 2.26 keeps a trailing slash, which
+// the engine drops.
+func (m serviceMount) sameTarget(actual engine.Mount) bool {
+	return filepath.Clean(m.Target) == filepath.Clean(actual.Destination)
+}
+
 // covers reports whether the service mounts something at a path.
 func (s service) covers(target string) bool {
 	return s.mountAt(target).Type != "" || slices.ContainsFunc(s.Tmpfs, func(entry string) bool {

@@ -51,6 +51,12 @@ func TestWhateverTheEngineReportsMustBeExplained(t *testing.T) {
 			"HostConfig: {PortBindings: {80/tcp: [{HostIp: 127.0.0.1, HostPort: '81'}]}}",
 			"ports: [{target: 80, published: '81', protocol: tcp}]", "another port than 81",
 		},
+		{"HostConfig: {PortBindings: {80/: [{HostPort: '81'}]}}", "ports: [{target: 80, published: '81'}]", ""},
+		{"HostConfig: {PortBindings: {80/tcp: [{HostPort: '81'}]}}", "ports: [{target: 80, published: '81'}]", ""},
+		{
+			"Mounts: [{Type: bind, Source: /a, Destination: /v, RW: true}]",
+			"volumes: [{type: bind, source: /a, target: /v/}]", "",
+		},
 		{inNet, "networks: {n: null}", ""},
 		{inNet, "", "is in the network net"},
 		{inNet, "networks: {n: {ipv4_address: 10.1.0.2}}", "another address"},
@@ -329,5 +335,14 @@ func TestNetworkModeThatNamesANetworkNeedsIt(t *testing.T) {
 		if networks["mode:"+mode].External != needed {
 			t.Errorf("%q: got %v", mode, networks)
 		}
+	}
+}
+
+func TestOverrideSpellsATargetAsTheFilesDo(t *testing.T) {
+	p := emptyProject(t, runningContainer("a", volumeAt("p_v", "/v")))
+	c := configOf(t, p.dir, `{volumes: {v: {name: p_v}},
+  services: {a: {volumes: [{type: volume, source: v, target: /v/}]}}}`)
+	if _, binds, err := nameVolumes(p, c, nil); err != nil || len(binds) != 1 || binds[0].target != "/v/" {
+		t.Errorf("got %v, %v", binds, err)
 	}
 }

@@ -2,8 +2,10 @@ package engine
 
 import (
 	"archive/tar"
+	"cmp"
 	"context"
 	"encoding/binary"
+	"encoding/json"
 	"errors"
 	"io"
 	"net/http"
@@ -63,6 +65,28 @@ type Port struct {
 	Type string
 }
 
+// Protocol returns the canonical name of a port's protocol. Compose 2.26 leaves out the default in its long syntax,
+// and Docker reports the protocol as it was given.
+func Protocol(name string) string { return cmp.Or(strings.ToLower(name), "tcp") }
+
+// PortBindings is keyed by the port inside the container and its canonical protocol, such as "80/tcp".
+type PortBindings map[string][]Binding
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (p *PortBindings) UnmarshalJSON(text []byte) error {
+	var reported map[string][]Binding
+	if err := json.Unmarshal(text, &reported); err != nil {
+		return err
+	}
+	*p = PortBindings{}
+	for key, bindings := range reported {
+		port, protocol, _ := strings.Cut(key, "/")
+		key = port + "/" + Protocol(protocol)
+		(*p)[key] = append((*p)[key], bindings...)
+	}
+	return nil
+}
+
 // Container is the result of an inspection.
 type Container struct {
 	// Image is the ID of its image.
@@ -73,8 +97,7 @@ type Container struct {
 	HostConfig   struct {
 		NetworkMode   string
 		RestartPolicy struct{ Name string }
-		// PortBindings is keyed by the port inside the container, such as "80/tcp".
-		PortBindings map[string][]Binding
+		PortBindings  PortBindings
 		// NanoCpus is the limit on CPUs, in billionths.
 		NanoCpus int64
 	}
