@@ -94,6 +94,12 @@ compose-test: ## follow the guide for Compose with six applications in systemd c
 	@test -x $(COMPOSE_PREFIX)/bin/docker-compose || micromamba create -q -y -p $(COMPOSE_PREFIX) -c conda-forge docker-compose
 	@STORY=compose COMPOSE=$(COMPOSE_PREFIX)/bin/docker-compose $(MAKE) --no-print-directory packages-test
 
+.PHONY: compose-docker compose-docker-containerd
+compose-docker: ## compose-test on Docker with overlay2
+	@ENGINE=docker $(MAKE) --no-print-directory compose-test
+compose-docker-containerd: ## compose-test on Docker with the containerd image store
+	@ENGINE=docker-containerd $(MAKE) --no-print-directory compose-test
+
 .PHONY: setup-test
 setup-test: ## test setup over SSH in systemd containers (needs root)
 	@for story in setup-databases setup-cluster; do STORY=$$story $(MAKE) --no-print-directory packages-test || exit; done

@@ -11,6 +11,7 @@ suites=(
   databases-current monitoring-test
   packages-test setup-test jump-test restore-test reboot-test keep-address-test
   databases-systemd units-test units-kills newer-os-test services-test compose-test
+  compose-docker compose-docker-containerd
 )
 [ $# -eq 0 ] || suites=("$@")
 

@@ -1,11 +1,12 @@
 # Sourced by compose.sh. It builds stand-ins for the images of six popular applications, and has their Compose files.
 REGISTRY=10.0.0.9:5000
+POSTGRES=$(echo /usr/lib/postgresql/*)
 
 build_images() {
-  local programs="/usr/lib/postgresql/15/bin/postgres /usr/lib/postgresql/15/bin/initdb /usr/lib/postgresql/15/bin/psql
-    /usr/lib/postgresql/15/bin/pg_isready /usr/sbin/mariadbd /usr/bin/mariadb /usr/bin/mariadb-admin /usr/bin/redis-server
-    /usr/bin/redis-cli /usr/bin/python3.11 /usr/bin/dash /usr/bin/sleep /usr/bin/ln /usr/bin/cp /usr/bin/chown /usr/bin/mkdir
-    /usr/bin/setpriv /usr/bin/env $(ls /usr/lib/python3.11/lib-dynload/_sqlite3*)"
+  local programs="$POSTGRES/bin/postgres $POSTGRES/bin/initdb $POSTGRES/bin/psql
+    $POSTGRES/bin/pg_isready /usr/sbin/mariadbd /usr/bin/mariadb /usr/bin/mariadb-admin /usr/bin/redis-server
+    /usr/bin/redis-cli /usr/bin/python3 /usr/bin/dash /usr/bin/sleep /usr/bin/ln /usr/bin/cp /usr/bin/chown /usr/bin/mkdir
+    /usr/bin/setpriv /usr/bin/env $(ls /usr/lib/python3.*/lib-dynload/_sqlite3*)"
   mkdir -p /tmp/image/{etc,bin,tmp,data,html,var/run/mysqld}
   chmod 1777 /tmp/image/tmp /tmp/image/var/run/mysqld
   printf '%s\n' root:x:0:0::/:/bin/sh app:x:1500:1500::/data:/bin/sh >/tmp/image/etc/passwd
@@ -13,8 +14,8 @@ build_images() {
   ln -sf /usr/bin/dash /tmp/image/bin/sh
   cp /services_app.py /compose_app.py /tmp/image/
   # shellcheck disable=SC2046,SC2086
-  cp -rL --parents $programs $(ldd $programs | grep -o '/lib[^ ]*' | grep -v : | sort -u) /usr/share/zoneinfo/UTC \
-    /usr/lib/postgresql/15/lib/{plpgsql,dict_snowball}.so /usr/share/postgresql/15 /usr/lib/python3.11 /tmp/image/ 2>/dev/null || true
+  cp -rL --parents $programs $(ldd $programs | grep -oE '(/usr)?/lib[^ ]*' | grep -v : | sort -u) /usr/share/zoneinfo/UTC \
+    $POSTGRES/lib/{plpgsql,dict_snowball}.so /usr/share/postgresql /usr/lib/python3.* /tmp/image/ 2>/dev/null || true
   mariadb-install-db --no-defaults --datadir=/tmp/image/empty-mariadb --innodb-log-file-size=8M --user=root >/dev/null
   # As in the official images, a database's entrypoint prepares its directory as root, and then changes its user.
   install -m 755 /dev/stdin /tmp/image/bin/database <<'SH'
@@ -27,23 +28,24 @@ mariadb)
   exec $as /usr/sbin/mariadbd --no-defaults --datadir=/data --socket=/var/run/mysqld/mysqld.sock --skip-grant-tables \
     --skip-name-resolve --innodb-log-file-size=8M --innodb-buffer-pool-size=32M ;;
 postgres)
-  [ -e /data/base ] || { chown 1500:1500 /data; $as /usr/lib/postgresql/15/bin/initdb -N -U postgres -A trust /data
+  [ -e /data/base ] || { chown 1500:1500 /data; $as /usr/lib/postgresql/*/bin/initdb -N -U postgres -A trust /data
     echo 'host all all all trust' >>/data/pg_hba.conf; }
-  exec $as /usr/lib/postgresql/15/bin/postgres -D /data -k /tmp -h '*' -c shared_buffers=16MB ;;
+  exec $as /usr/lib/postgresql/*/bin/postgres -D /data -k /tmp -h '*' -c shared_buffers=16MB ;;
 redis) chown 1500:1500 /data; exec $as redis-server --dir /data --protected-mode no $2 $3 ;;
 esac
 SH
   tar -C /tmp/image -cf /tmp/image.tar .
-  podman import -q /tmp/image.tar $REGISTRY/app:1
-  podman import -q --change 'VOLUME /data' /tmp/image.tar $REGISTRY/database:1
-  for image in app database; do podman push -q --compression-format gzip --digestfile /tmp/$image.digest $REGISTRY/$image:1; done
+  $cli import /tmp/image.tar $REGISTRY/app:1
+  $cli import --change 'VOLUME /data' /tmp/image.tar $REGISTRY/database:1
+  for image in app database; do $cli push -q $REGISTRY/$image:1; done
+  cp /tmp/registry/docker/registry/v2/repositories/database/_manifests/tags/1/current/link /tmp/database.digest
 }
 
 compose_file() { # compose_file PROJECT
-  local app="image: $REGISTRY/app:1" database="image: $REGISTRY/database:1" serve="command: python3.11 /compose_app.py"
-  local psql="/usr/lib/postgresql/15/bin/psql -h db -U postgres -qAtc" mariadb="mariadb -h db shop -BNe"
+  local app="image: $REGISTRY/app:1" database="image: $REGISTRY/database:1" serve="command: python3 /compose_app.py"
+  local psql="$POSTGRES/bin/psql -h db -U postgres -qAtc" mariadb="mariadb --skip-ssl -h db shop -BNe"
   local postgres="$database, command: database postgres, stop_signal: SIGINT"
-  local pg_check="healthcheck: {test: /usr/lib/postgresql/15/bin/pg_isready -h 127.0.0.1, interval: 5s, start_period: 1m}"
+  local pg_check="healthcheck: {test: $POSTGRES/bin/pg_isready -h 127.0.0.1, interval: 5s, start_period: 1m}"
   local mariadb_check="healthcheck: {test: mariadb-admin -h 127.0.0.1 ping, interval: 5s, start_period: 1m}"
   local wait="depends_on: {db: {condition: service_healthy}}"
   case $1 in
@@ -60,7 +62,7 @@ services:
     volumes: ["html:/html"]
     depends_on: {db: {condition: service_healthy}, redis: {condition: service_started}}
   cron: {$app, command: sleep infinity, restart: always, volumes: ["html:/html"], depends_on: [db, redis]}
-  web: {$app, command: python3.11 -m http.server -d /html 80, stop_signal: SIGINT, restart: always, ports: ["8091:80"],
+  web: {$app, command: python3 -m http.server -d /html 80, stop_signal: SIGINT, restart: always, ports: ["8091:80"],
     volumes: ["html:/html:ro"], depends_on: [app]}
 volumes: {db: {}, html: {}}
 YAML
@@ -78,7 +80,7 @@ services:
     networks: [default, proxy]
     depends_on: {migrate: {condition: service_completed_successfully}, cache: {condition: service_started, required: false}}
   cache: {image: localhost/missing, profiles: [cache]}
-  sidecar: {$app, entrypoint: [python3.11, -m, http.server], command: ["81"], user: "1500", labels: {a: b}, stop_signal: SIGINT,
+  sidecar: {$app, entrypoint: [python3, -m, http.server], command: ["81"], user: "1500", labels: {a: b}, stop_signal: SIGINT,
     network_mode: "service:app"}
 networks: {proxy: {external: true}}
 YAML
@@ -117,17 +119,17 @@ services:
     environment: {DIRS: /data /media /export /consume, SQL: "$psql", REDIS: redis-cli -e -h redis}
     volumes: ["data:/data", "media:/media", "./export:/export", "./consume:/consume"]
     depends_on: [db, redis]
-    healthcheck: {test: [CMD, python3.11, -c, "__import__('socket').create_connection(('127.0.0.1',80))"], interval: 30s}
+    healthcheck: {test: [CMD, python3, -c, "__import__('socket').create_connection(('127.0.0.1',80))"], interval: 30s}
 volumes: {db: {}, redis: {}, data: {}, media: {}}
 YAML
   vault) cat <<YAML ;;
 services:
   vault:
     $app
-    command: [sh, -c, "[ ! -e /host/broken ] || . /host/broken; exec python3.11 /services_app.py /data/vault.db 80"]
+    command: [sh, -c, "[ ! -e /host/broken ] || . /host/broken; exec python3 /services_app.py /data/vault.db 80"]
     ports: ["8086:80"]
     volumes: ["./data:/data", "/etc/vault:/host:ro"]
-    healthcheck: {test: [CMD, python3.11, -c, "__import__('socket').create_connection(('127.0.0.1',80))"], interval: 60s}
+    healthcheck: {test: [CMD, python3, -c, "__import__('socket').create_connection(('127.0.0.1',80))"], interval: 60s}
 YAML
   esac
 }

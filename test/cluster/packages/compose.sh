@@ -1,7 +1,12 @@
 #!/bin/bash
 # Follows docs/compose.md on two hosts, with stand-ins for six applications. This workstation is their client, and keeps a
 # ledger of the writes that they have acknowledged. Its last line is the verdict.
+# ENGINE is podman, docker or docker-containerd. PHASES selects parts; faults and downtime need cloud.
 hosts="db-1 db-2"
+case $ENGINE in
+podman) cli=podman volumes=/var/lib/containers/storage/volumes ;;
+*) cli=docker volumes=/var/lib/docker/volumes ;;
+esac
 . /setup-lib.sh
 . /compose-projects.sh
 trap 'echo "verdict: FAIL in line $LINENO: $BASH_COMMAND"; naradctl-plane cluster status; naradctl-plane cluster moves -o wide' ERR
@@ -29,7 +34,7 @@ has_all() { list "$1" "$2" | sort >/tmp/stored && [ -z "$(cut -d ' ' -f 1 "/tmp/
 only_on() { # only_on PROJECT HOST: that host has every order, and the other has none of the project's containers
   local other=db-$((3 - ${2#db-}))
   eventually has_all "$1" "$2"
-  [ -z "$(ssh $other podman ps -aq --filter "label=com.docker.compose.project.working_dir=/srv/$1")" ]
+  [ -z "$(ssh $other $cli ps -aq --filter "label=com.docker.compose.project.working_dir=/srv/$1")" ]
 }
 writing() { # writing PROJECT COMMAND…: runs it under writes, and sets $gap to the longest time between two of them
   local first writer
@@ -52,10 +57,8 @@ reboot_host() {
   eventually ssh -o ConnectTimeout=1 "$1" test ! -e /run/before-reboot
 }
 
-prepare() {
-  say "each host gets an engine and Compose, and the workstation a registry"
-  for h in $hosts localhost; do
-    ssh $h 'cat >/etc/systemd/system/cgroups.service; systemctl enable -q --now cgroups' <<'UNIT'
+start_podman() {
+  ssh "$1" 'cat >/etc/systemd/system/cgroups.service; systemctl enable -q --now cgroups' <<'UNIT'
 [Unit]
 Description=Let runc use the version 1 controllers, which systemd-nspawn mounts read-only
 Before=naradctl-plane-agent.service podman-restart.service
@@ -65,17 +68,30 @@ ExecStart=/bin/sh -c 'findmnt -nt cgroup -o TARGET | xargs -rn 1 mount -o remoun
 [Install]
 WantedBy=multi-user.target
 UNIT
-    ssh $h bash -e <<SH
-mkdir -p /etc/containers/registries.conf.d /etc/vault
+  ssh "$1" bash -e <<SH
+mkdir -p /etc/containers/registries.conf.d
 printf '[containers]\ndefault_ulimits = ["nofile=1024:1024", "nproc=1024:1024"]\nkeyring = false\n' >/etc/containers/containers.conf
 printf '[engine]\nruntime = "runc"\ncgroup_manager = "cgroupfs"\n' >>/etc/containers/containers.conf
 printf '[[registry]]\nlocation = "$REGISTRY"\ninsecure = true\n' >/etc/containers/registries.conf.d/story.conf
-echo UTC >/etc/timezone
-systemctl mask -q --now postgresql@15-main redis-server docker-registry
 systemctl enable -q --now podman.socket podman-restart
 echo 'L /run/docker.sock - - - - podman/podman.sock' >/etc/tmpfiles.d/docker.conf
 systemd-tmpfiles --create docker.conf
 SH
+}
+start_docker() {
+  local containerd=false driver=overlay2
+  [ "$ENGINE" = docker ] || containerd=true driver=overlayfs
+  ssh "$1" 'mkdir -p /etc/docker; cat >/etc/docker/daemon.json; systemctl enable -q --now docker' <<JSON
+{"insecure-registries": ["$REGISTRY"], "features": {"containerd-snapshotter": $containerd}}
+JSON
+  prints $driver ssh "$1" "docker info --format 'Docker {{.ServerVersion}} with {{.Driver}}'"
+}
+prepare() {
+  say "each host gets an engine and Compose, and the workstation a registry"
+  for h in $hosts localhost; do
+    ssh $h "mkdir /etc/vault; echo UTC >/etc/timezone
+      systemctl mask -q --now postgresql@${POSTGRES##*/}-main redis-server docker-registry"
+    "start_$cli" $h
   done
   printf 'version: 0.1\nstorage: {filesystem: {rootdirectory: /tmp/registry}}\nhttp: {addr: ":5000"}\n' >/tmp/registry.yaml
   systemd-run -q --unit registry docker-registry serve /tmp/registry.yaml
@@ -93,10 +109,10 @@ cloud() {
   cp /tmp/adopted /tmp/output
   writing cloud follow
   [ "$(ssh db-1 stat -c %u /srv/cloud/volumes/db)" = 1500 ]
-  ! ssh db-1 podman run --rm -v cloud_html:/html $REGISTRY/app:1 sleep 0 || false
-  ssh db-1 podman run -d --name uploader -v /srv/cloud/volumes/html:/html $REGISTRY/app:1 sleep infinity
+  ! ssh db-1 $cli run --rm -v cloud_html:/html $REGISTRY/app:1 sleep 0 || false
+  ssh db-1 $cli run -d --name uploader -v /srv/cloud/volumes/html:/html $REGISTRY/app:1 sleep infinity
   blocked cloud "container uploader is not part of the project"
-  ssh db-1 podman rm -ft 0 uploader
+  ssh db-1 "$cli kill uploader; $cli rm -f uploader"
   guide cloud dry-run
   follow
   grep -q "outside their mounts is lost" /tmp/output
@@ -104,13 +120,20 @@ cloud() {
   grep -q "had to kill service cron$" /tmp/output
   only_on cloud db-2
   prints "from the image" curl -fs db-2:8091/index.html
+  writing cloud move cloud db-1
+  only_on cloud db-1
 }
 
-restart_engine() { ssh "$1" 'systemctl stop podman.service; podman kill -a; systemctl restart podman-restart' >/dev/null 2>&1 || true; }
+restart_engine() {
+  case $cli in
+  podman) ssh "$1" 'systemctl stop podman.service; podman kill -a; systemctl restart podman-restart' ;;
+  docker) ssh "$1" systemctl restart docker ;;
+  esac >/dev/null 2>&1 || true
+}
 kill_agent() { ssh "$1" systemctl kill --kill-whom main --signal KILL naradctl-plane-agent; }
 copying() { true; }
 stopping() { until ! list cloud "$from" >/dev/null; do sleep 0.1; done; }
-starting() { until [ -n "$(ssh "$to" podman ps -q --filter name=cloud)" ]; do sleep 0.1; done; }
+starting() { until [ -n "$(ssh "$to" $cli ps -q --filter name=cloud)" ]; do sleep 0.1; done; }
 strike() { # strike PHASE FAULT HOST
   naradctl-plane cluster move start cloud/0 --to "$to" >/dev/null 2>&1
   "$1"
@@ -125,7 +148,7 @@ strike() { # strike PHASE FAULT HOST
   done
 }
 faults() {
-  local fault from=db-2 to=db-1
+  local fault from=db-1 to=db-2
   for fault in {copying,stopping}\ {restart_engine,reboot_host}\ from {stopping,starting}\ {restart_engine,reboot_host}\ to \
     "stopping kill_agent from" "starting kill_agent to" "copying kill_agent to"; do
     say "a move to $to: $fault"
@@ -135,6 +158,7 @@ faults() {
     healthy
     read -r from to <<<"$to $from"
   done
+  move cloud db-1
 }
 
 down_and_up() { in_project db-1 cloud 'docker compose down -t 10; docker compose up -d' >/dev/null 2>&1; }
@@ -154,7 +178,7 @@ downtime() {
   ssh db-2 rm -r /srv/by-hand
   healthy
   writing cloud move cloud db-2
-  moved=$gap
+  figures="; at 2 GB the move took ${gap}s of downtime, down and up ${restarted}s, and rsync ${manual}s"
   only_on cloud db-2
   in_project db-2 cloud 'rm -r volumes/html/files'
   move cloud db-1
@@ -163,8 +187,8 @@ downtime() {
 
 git() {
   say "bind mounts, host files, a one-shot service, an external network, and an image that only the source has"
-  ssh db-1 'podman network create proxy; mkdir -p /tmp/git; cd /tmp/git; echo 1 >version
-    printf "FROM '$REGISTRY'/app:1\nCOPY version /\n" >Containerfile; podman build -q -t localhost/git:1 .'
+  ssh db-1 "$cli network create proxy; mkdir -p /tmp/git; cd /tmp/git; echo 1 >version
+    printf 'FROM $REGISTRY/app:1\nCOPY version /\n' >Dockerfile; $cli build -q -t localhost/git:1 ."
   create git
   up git
   guide git adopt
@@ -184,7 +208,7 @@ photos() {
   say "paths from .env, fixed names, an image pinned by its digest, and a library on another disk"
   create photos
   in_project db-1 photos "printf '%s\n' UPLOAD_LOCATION=/mnt/library DB_LOCATION=./postgres DIRS=/upload \
-    'SQL=/usr/lib/postgresql/15/bin/psql -h db -U postgres -qAtc' >.env"
+    'SQL=$POSTGRES/bin/psql -h db -U postgres -qAtc' >.env"
   up photos
   in_project db-1 photos 'docker compose run --rm backup'
   guide photos adopt
@@ -200,12 +224,12 @@ photos() {
 
 blog() {
   say "a link to an absolute path, volumes on another file system, an interrupted conversion, and the way back"
-  ssh db-1 'mount --bind /var/lib/containers/storage/volumes{,}'
+  ssh db-1 mount --bind $volumes $volumes
   create blog
-  ssh db-1 'mkdir /srv/elsewhere; podman volume create -o type=none -o o=bind -o device=/srv/elsewhere blog_html'
+  ssh db-1 "mkdir /srv/elsewhere; $cli volume create -o type=none -o o=bind -o device=/srv/elsewhere blog_html"
   in_project db-1 blog 'docker compose up -d 2>&1 | tail -n 1'
   exits 3 "has a driver or options" ssh db-1 naradctl-plane store convert /srv/blog
-  in_project db-1 blog 'docker compose down -t 10 2>&1 | tail -n 1; podman volume rm blog_html'
+  in_project db-1 blog "docker compose down -t 10 2>&1 | tail -n 1; $cli volume rm blog_html"
   up blog
   guide blog adopt
   ssh db-1 'naradctl-plane store convert /srv/blog >/tmp/convert.log & until grep -q copying /tmp/convert.log; do sleep 0.01; done; kill -9 $!'
@@ -216,7 +240,7 @@ blog() {
   [ "$(ssh db-1 readlink /srv/blog/volumes/db/mysql.sock)" = /var/run/mysqld/mysqld.sock ]
   naradctl-plane store release blog
   sed -n '/^docker compose down/,/^```/{/```/d; /cloud_db/{p; s/db/html/g}; p}' /compose.md | sed s/cloud/blog/ | ssh db-1 'cd /srv/blog; bash -ev' 2>&1 | grep -v '^ '
-  in_project db-1 blog 'chown --reference=volumes/db /var/lib/containers/storage/volumes/blog_db/_data; rm -r volumes'
+  in_project db-1 blog "chown --reference=volumes/db $volumes/blog_db/_data; rm -r volumes"
   eventually has_all blog db-1
   in_project db-1 blog 'docker compose down -t 1 2>&1 | tail -n 1'
 }
@@ -247,7 +271,7 @@ vault() {
   exits 1 "was returned to db-1" move vault db-2
   grep -q "exited with code 7.*no licence" /tmp/output
   only_on vault db-1
-  ssh db-2 "echo 'python3.11 -c \"import sqlite3; db = sqlite3.connect(\\\"/data/vault.db\\\"); db.execute(\\\"insert into orders values (1)\\\"); db.commit(); db.close()\"; exit 8' >/etc/vault/broken"
+  ssh db-2 "echo 'python3 -c \"import sqlite3; db = sqlite3.connect(\\\"/data/vault.db\\\"); db.execute(\\\"insert into orders values (1)\\\"); db.commit(); db.close()\"; exit 8' >/etc/vault/broken"
   exits 1 "to move its current files back" move vault db-2
   echo "1 $EPOCHREALTIME" >>/tmp/vault.ledger
   bash -c "$(grep -o 'naradctl-plane cluster move start [^)]*' /tmp/output)"
@@ -256,18 +280,18 @@ vault() {
   naradctl-plane cluster move cancel vault/0
   eventually prints "did not come from this one" naradctl-plane cluster status -o wide
   bash -c "$(grep 'did not come from' /tmp/output | grep -o 'naradctl-plane cluster partition discard [^"]*') --yes"
-  tar -C /tmp/image --exclude empty-mariadb -c . | podman import -q - $REGISTRY/app:1
-  podman push -q $REGISTRY/app:1
+  tar -C /tmp/image --exclude empty-mariadb -c . | $cli import - $REGISTRY/app:1
+  $cli push -q $REGISTRY/app:1
   in_project db-1 vault 'docker compose pull -q'
   blocked vault "runs another image"
   up vault
-  ssh db-1 podman kill vault-vault-1
+  ssh db-1 $cli kill vault-vault-1
   eventually has_all vault db-1
   writing vault move vault db-2
   only_on vault db-2
-  ssh db-2 podman exec vault-vault-1 sh -c "'[ ! -e /empty-mariadb ]'"
+  ssh db-2 $cli exec vault-vault-1 sh -c "'[ ! -e /empty-mariadb ]'"
   healthy
 }
 
-for part in prepare cloud faults downtime git photos blog papers vault; do $part; done
-echo "verdict: PASS $(cat /tmp/*.ledger | wc -l) writes kept; at 2 GB the move took ${moved}s of downtime, down and up ${restarted}s, and rsync ${manual}s"
+for part in prepare ${PHASES:-cloud faults downtime git photos blog papers vault}; do $part; done
+echo "verdict: PASS $(cat /tmp/*.ledger | wc -l) writes kept on $ENGINE${figures:-}"

@@ -13,6 +13,7 @@ debian12-podman) suite=bookworm packages=$base,$databases,$engines,mariadb-serve
 debian13) suite=trixie packages=$base,locales,sudo ;;
 debian13-databases) suite=trixie packages=$base,sudo,postgresql,redis-server ;;
 debian13-docker) suite=trixie packages=$base,sudo,postgresql,docker.io,docker-cli,docker-compose,python3 ;;
+debian13-compose) suite=trixie packages=$base,$databases,docker.io,docker-cli,docker-compose,docker-registry,mariadb-server,rsync,python3 ;;
 *) echo "unknown image: $1" >&2 && exit 2 ;;
 esac
 [ "$(id -u)" = 0 ] || { echo "the tests in systemd containers need root" >&2 && exit 1; }

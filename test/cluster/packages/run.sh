@@ -15,7 +15,14 @@ limit=3600 # seconds for which a host may run
 engine=
 case ${STORY:-} in
 "") image=debian12 ;;
-services | compose) image=debian12-podman engine=yes ;;
+services) image=debian12-podman engine=yes ;;
+compose)
+  case ${ENGINE:=podman} in
+  podman) image=debian12-podman engine=yes ;;
+  docker | docker-containerd) image=debian13-compose engine=yes ;;
+  *) echo "ENGINE must be podman, docker or docker-containerd" >&2 && exit 2 ;;
+  esac
+  ;;
 units*) image=debian13-databases limit=7200 ;;
 hosts) image=debian13-docker engine=yes limit=1200 ;;
 keep-databases | keep-units) image=debian13-databases ;;
@@ -129,7 +136,7 @@ After=network-online.target dbus.service ssh.service
 Type=oneshot
 User=root
 WorkingDirectory=/srv
-Environment="STORY=${STORY:-}" "PHASES=${PHASES:-}" "TOPICS=${TOPICS:-}"
+Environment="STORY=${STORY:-}" "PHASES=${PHASES:-}" "TOPICS=${TOPICS:-}" "ENGINE=${ENGINE:-}"
 ExecStart=/bin/sh -c '/story.sh >/story.log 2>&1; systemctl poweroff'
 UNIT
     ln -sf /etc/systemd/system/story.service "$root/etc/systemd/system/multi-user.target.wants/"
