@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -21,6 +22,8 @@ import (
 const (
 	// unusedFor is how long a connection is kept without a call. It is shorter than what servers allow.
 	unusedFor = time.Minute
+	// reapInterval is how long an idle connection may stay open after the server has closed it.
+	reapInterval = 5 * time.Second
 	// httpFor is how long an address that refused the upgrade is called over HTTP.
 	httpFor = time.Minute
 )
@@ -163,24 +166,28 @@ func (t *Transport) give(c *conn) {
 	defer t.mu.Unlock()
 	t.mu.idle = append(t.mu.idle, c)
 	if t.mu.reaper == nil {
-		t.mu.reaper = time.AfterFunc(unusedFor, t.closeUnused)
+		t.mu.reaper = time.AfterFunc(reapInterval, t.closeUnused)
 	}
 }
 
-// closeUnused closes the connections that have been idle for unusedFor, and schedules itself for the next one.
+// closeUnused closes the idle connections that are older than unusedFor or that the server has closed. It reschedules
+// itself while any remain.
 func (t *Transport) closeUnused() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for len(t.mu.idle) > 0 {
-		oldest := t.mu.idle[0]
-		if left := unusedFor - time.Since(oldest.used); left > 0 {
-			t.mu.reaper.Reset(left)
-			return
+	t.mu.idle = slices.DeleteFunc(t.mu.idle, func(c *conn) bool {
+		// The last call's deadline would fail the check.
+		if time.Since(c.used) < unusedFor && c.socket.SetDeadline(time.Time{}) == nil && silent(c.socket) {
+			return false
 		}
-		_ = oldest.Close() // no call is using it
-		t.mu.idle = t.mu.idle[1:]
+		_ = c.Close() // no call is using it
+		return true
+	})
+	if len(t.mu.idle) == 0 {
+		t.mu.idle, t.mu.reaper = nil, nil
+		return
 	}
-	t.mu.idle, t.mu.reaper = nil, nil
+	t.mu.reaper.Reset(min(reapInterval, unusedFor-time.Since(t.mu.idle[0].used)))
 }
 
 // CloseIdle closes the connections that are not in use.
