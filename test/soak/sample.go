@@ -61,7 +61,7 @@ func pprof(ctx context.Context, p *harness.Process, path string) []byte {
 }
 
 // liveHeap returns the allocated bytes in a heap profile, except for Pebble's memtables. Those double up to a fixed
-// size, in steps that would hide a leak. They are so large that the profile samples each one.
+// size, in steps that would hide a leak. The profile is sampled, and may miss those of up to about 2 MiB.
 func liveHeap(profile string) (int64, error) {
 	total, err := numberAfter(profile, "# HeapAlloc =")
 	if err != nil {

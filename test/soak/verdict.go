@@ -64,14 +64,15 @@ func (s sample) String() string {
 }
 
 // tolerance is the rise that does not count as growth. The controllers' covers cycles that can outlast a run: the Raft
-// log is compacted every 10,000 entries, its files have 16 MiB, and Pebble compacts after several flushes.
+// log is compacted every 10,000 entries, its files have 16 MiB, and Pebble compacts after several flushes. The agents'
+// heap varies with pooled buffers, compressors that start late, and the memtables that liveHeap misses.
 var tolerance = sample{
 	controllers: {
-		heapKiB: 12 << 10, anonymousKiB: 192 << 10, goroutines: 20, descriptors: 20,
+		heapKiB: 20 << 10, anonymousKiB: 192 << 10, goroutines: 20, descriptors: 20,
 		diskKiB: 128 << 10, stateKiB: 80 << 10, files: 25,
 	},
 	agents: {
-		heapKiB: 1 << 10, anonymousKiB: 48 << 10, goroutines: 20, descriptors: 20,
+		heapKiB: 6 << 10, anonymousKiB: 48 << 10, goroutines: 20, descriptors: 20,
 		diskKiB: 64 << 10, stateKiB: 1 << 10, files: 25,
 	},
 }
