@@ -90,6 +90,7 @@ var groups = []group{
 	{"restart", "restart, snapshot and restore with a million partitions", 0, restarts},
 	{"drain", "empty partitions drained off a node, against bare commits and syncs", noCluster, drains},
 	{"idle", "the cost of idle consumers for 50 agents", noCluster, idleConsumers},
+	{"footprint", "memory, CPU and disk writes of idle daemons, with 10 and 10,000 partitions", noCluster, footprints},
 	{"leader", "a killed leader", 0, leaders},
 	{"estimate", "how far the estimate of a drain is off", 3, estimates},
 }
