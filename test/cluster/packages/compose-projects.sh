@@ -80,7 +80,7 @@ services:
     networks: [default, proxy]
     depends_on: {migrate: {condition: service_completed_successfully}, cache: {condition: service_started, required: false}}
   cache: {image: localhost/missing, profiles: [cache]}
-  sidecar: {$app, entrypoint: [python3, -m, http.server], command: ["81"], user: "1500", labels: {a: b}, stop_signal: SIGINT,
+  sidecar: {$app, entrypoint: [python3, -m, http.server], command: ["8000"], user: "1500", labels: {a: b}, stop_signal: SIGINT,
     network_mode: "service:app"}
 networks: {proxy: {external: true}}
 YAML
