@@ -13,8 +13,6 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"google.golang.org/protobuf/types/known/durationpb"
-
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/faults"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -247,7 +245,7 @@ const single = 4
 // background load.
 func (d *services) compare(ctx context.Context) {
 	// Keep the planner from moving them back.
-	must.Do(d.cluster.API.UpdateSettings(ctx, &planev1.Settings{RebalanceDelay: durationpb.New(time.Hour)}))
+	must.Do(d.cluster.API.UpdateSettings(ctx, &planev1.Settings{RebalancePaused: new(true)}))
 	for _, k := range d.kinds {
 		for i := range single {
 			d.alone[k.name] = append(d.alone[k.name], d.moveAlone(ctx, k, uint32(i)))
