@@ -7,24 +7,24 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/backoff"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
-// An empty move commits its target, handoff, flip, opening and audit. Its syncs are on the two agents.
-const (
-	commitsPerMove = 5
-	syncsPerMove   = 8
-)
+// drainLimit returns the moves per second of a node whose moves only wait for their four commits and four syncs.
+func drainLimit(parts costs) float64 {
+	return float64(cluster.DefaultSettings().MaxMovesPerNode) / (4 * (parts.commit + parts.sync)).Seconds()
+}
 
 // drains decommissions an agent with empty partitions, to measure the fixed cost of a move.
 func drains(ctx context.Context, e *env, _ *harness.Cluster) {
 	rates, costs := map[bool][]float64{}, map[bool][]float64{}
-	var serial []float64
+	var limits []float64
 	e.alternate(ctx, 2, func(c *harness.Cluster, current bool) {
 		if parts := measureCosts(ctx, e, c); current {
-			serial = append(serial, 1/(commitsPerMove*parts.commit+syncsPerMove*parts.sync).Seconds())
+			limits = append(limits, drainLimit(parts))
 		}
 		rate, cost := drainOnce(ctx, e, c)
 		rates[current] = append(rates[current], rate)
@@ -32,8 +32,8 @@ func drains(ctx context.Context, e *env, _ *harness.Cluster) {
 	})
 	name := fmt.Sprintf("%d empty partitions drained", e.drained)
 	e.add(
-		compared(name, median(rates[true]), median(serial), "moves/s", ratioAtLeast(1),
-			"against a move's bare commits and syncs, one after the other"),
+		compared(name, median(rates[true]), median(limits), "moves/s", ratioAtLeast(0.9),
+			"against the bare commits and syncs of max_moves_per_node moves at a time"),
 		againstPrevious(name+", previous", rates[true], rates[false], "moves/s", noLowerRate),
 		againstPrevious("CPU time of all daemons per drained partition", costs[true], costs[false], "ms", reported),
 	)
