@@ -42,10 +42,12 @@ type cursor struct {
 	Acked  cluster.OffsetRanges `json:"acked,omitempty"`
 }
 
+// cursorsOf returns the positions that a log with this state serves. None lies below its start, although a note that
+// was added to a closed copy, as by a forced promotion, is stored with offset zero.
 func cursorsOf(st *state) map[string]cursor {
 	out := make(map[string]cursor, len(st.Groups))
 	for _, g := range st.Groups {
-		out[g.Group] = cursor{Offset: g.Offset}
+		out[g.Group] = cursor{Offset: max(g.Offset, st.LogStart)}
 	}
 	for _, g := range st.Progress {
 		out[g.Group] = cursor{out[g.Group].Offset, g.Acked}

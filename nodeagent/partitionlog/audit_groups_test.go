@@ -62,3 +62,15 @@ func TestGroupsDoNotAgeInAMove(t *testing.T) {
 		}
 	}
 }
+
+// A promoted log whose first records have expired may move again before its state file is rewritten.
+func TestNoteOfAPromotionArrivesAtTheLogStart(t *testing.T) {
+	note := divergence{history: 69, at: 107}
+	source := cursorsOf(&state{LogStart: 40, Groups: addDivergence(nil, note)})
+	for offset, want := range map[cluster.Offset]int{40: 0, 41: 1} {
+		found, _ := compareGroups(source, source, map[string]cursor{note.String(): {Offset: offset}})
+		if len(found) != want {
+			t.Errorf("arrived at %d: found %v", offset, found)
+		}
+	}
+}
