@@ -262,8 +262,9 @@ func TestAdoptedRedisMoves(t *testing.T) {
 		return harness.Check(code == 0 && regexp.MustCompile(`redis-main/0 .* ~[1-9]\S*s `).MatchString(out),
 			"exit code %d: %s", code, out)
 	})
+	e.says("the drain of agent-1 continues", "cluster", "decommission", "agent-1", "--wait", "--timeout", "1s")
 	e.must(harness.DisarmFaults(e.ctx, e.cluster.Process("agent-2")))
-	e.does("cluster", "decommission", "agent-1", "--wait", "--timeout", "2m")
+	e.until("agent-1 has left", func() error { return harness.Check(e.members()["agent-1"] == nil, "it is a member") })
 	e.moved("redis-main", 0, "agent-2")
 	load.more()
 	// The old copy may have been deleted already.

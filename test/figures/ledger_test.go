@@ -165,6 +165,9 @@ func (l *ledger) truth() (truth, error) {
 	t := truth{l.script, map[string]logCopy{}, map[string]move{}, map[string]daemon{}}
 	staged := map[string]logCopy{}
 	for _, agent := range l.cluster.Agents {
+		if agent.Name == l.left {
+			continue // a node leaves once its old copies are audited, and may not have deleted them
+		}
 		owned, err := l.copies(agent, "partitions")
 		arriving, failed := l.copies(agent, "staging")
 		if err = errors.Join(err, failed); err != nil {
