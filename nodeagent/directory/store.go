@@ -156,7 +156,9 @@ func Open(opts Options) (*Store, error) {
 	}
 	if !opts.Unwatched {
 		// The first heartbeat must list the store. If the driver does not answer, watch asks again.
-		_, _ = s.supervisor.describe(s.life)
+		if d, err := s.supervisor.describe(s.life); err == nil {
+			s.supervisor.noteAnswer(d) // otherwise a restart before the first Look would go unnoticed
+		}
 		s.root.keepReserve()
 		s.done.Go(s.watch)
 	}
