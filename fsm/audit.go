@@ -24,7 +24,7 @@ func (st *state) reportAudit(c *storagev1.ReportAudit) Result {
 		if e.record.Audit != result {
 			st.ended[i].record.Audit = result
 			st.set(keyEnded(e.revision, p), marshal(endedRecord(st.ended[i].record)))
-			st.forceRevision()
+			st.forceSilentRevision()
 			if st.level >= 5 && result.State == cluster.AuditFailed {
 				st.event(cluster.EventAuditFailed, st.partitionName(p), result.Detail,
 					fmt.Sprintf("%s keeps its copy from move %d to %s", e.record.Source, move, e.record.Destination),

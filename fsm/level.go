@@ -113,6 +113,15 @@ func (st *state) forceRevision() {
 	st.change(cluster.Change{Settings: &s})
 }
 
+// forceSilentRevision is forceRevision for a command that concerns no agent. From level 7 its revision has no changes,
+// because a change of settings wakes every agent, and each then asks the leader for the access list.
+func (st *state) forceSilentRevision() {
+	if st.level < 7 {
+		st.forceRevision()
+	}
+	st.unwatched = true
+}
+
 func (st *state) noteEvent(c *storagev1.NoteEvent) Result {
 	st.event(cluster.EventKind(c.GetKind()), c.GetSubject(), c.GetReason(), c.GetResult(),
 		cluster.Names[cluster.NodeID](c.GetNodes())...)

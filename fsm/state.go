@@ -77,6 +77,8 @@ type state struct {
 	next          cluster.Revision
 	changes       []cluster.Change
 	pendingEvents []cluster.Event
+	// unwatched means that the command gets a revision even without changes.
+	unwatched bool
 }
 
 type endedMove struct {
@@ -107,12 +109,12 @@ func (st *state) begin(cmd *storagev1.Command) {
 	st.now = fromNanos(cmd.GetNowUnixNano())
 	st.actor = actor(cmd.GetActor())
 	st.next = st.revision + 1
-	st.changes, st.pendingEvents = nil, nil
+	st.changes, st.pendingEvents, st.unwatched = nil, nil, false
 }
 
 // end finishes a command. If it changed anything, end writes its revision, request id, events and history.
 func (st *state) end(cmd *storagev1.Command, r Result) Result {
-	if len(st.changes) == 0 {
+	if len(st.changes) == 0 && !st.unwatched {
 		r.Revision = st.revision
 		return r
 	}
