@@ -252,7 +252,7 @@ func (s *HandoffService) mayBeDamaged(p cluster.PartitionID, owner *planev1.Node
 	return session.Damaged(p) || unknown && owner.GetStatus() == planev1.NodeStatus_NODE_STATUS_ALIVE
 }
 
-// batchReport holds the report of an opened log until the refill window ends, so that many reports share a commit.
+// batchReport holds a report about a moved log until the refill window ends, so that many reports share a commit.
 // The log is already being served. Other stores are not held, because their proxies may wait for the report.
 func (s *HandoffService) batchReport(ctx context.Context, id cluster.TopicID) {
 	end := s.refillEnd.Load()

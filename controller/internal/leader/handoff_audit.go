@@ -35,6 +35,7 @@ func (s *HandoffService) ReportAudit(
 			return &planev1.ReportAuditResponse{}, err
 		}
 	}
+	s.batchReport(ctx, cluster.TopicID(req.GetTopicId()))
 	_, err = s.commit(ctx, "", &storagev1.ReportAudit{
 		Partition: ref, MoveId: req.GetMoveId(), NodeId: req.GetNodeId(),
 		State: uint32(result.State), Detail: result.Detail,
