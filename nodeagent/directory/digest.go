@@ -48,7 +48,13 @@ type knownFile struct {
 type unreadFile struct {
 	*node
 	old *knownFile
+	// ahead is a later small file that is prefetched when this one is read, or empty.
+	ahead fstree.Name
 }
+
+// prefetchDistance is how many files ahead of the reader small ones are requested from the disk. The kernel reads ahead
+// only within a file, so each uncached one would otherwise cost a wait of its own.
+const prefetchDistance = 512
 
 // read computes the digests of the files concurrently.
 func (l *listing) read(files []unreadFile) error {
@@ -65,7 +71,15 @@ func (l *listing) read(files []unreadFile) error {
 			return err
 		}
 	}
+	for i := prefetchDistance; i < len(files); i++ {
+		if files[i].stamp.size <= smallFile {
+			files[i-prefetchDistance].ahead = files[i].Path
+		}
+	}
 	return fstree.Each(files, func(f unreadFile) error {
+		if f.ahead != "" {
+			dir.Prefetch(string(f.ahead), smallFile)
+		}
 		k, err := l.digest(dir, string(f.Path), *f.old, syncedAt)
 		if err != nil {
 			return l.unlessVanished(err)

@@ -104,7 +104,7 @@ func (l *listing) scan(previous []*node) error {
 		if e.HasContent() && sameContent {
 			n.name, n.identity, n.knownFile = old.name, old.identity, old.knownFile
 		} else if e.HasContent() {
-			unread = append(unread, unreadFile{n, &old.knownFile})
+			unread = append(unread, unreadFile{node: n, old: &old.knownFile})
 		}
 		return nil
 	})
