@@ -228,7 +228,7 @@ func (f *stagedFile) prove(ctx context.Context, want store.File) (read int64, er
 
 // proveSmall reads back a file that has only one digest.
 func (f *stagedFile) proveSmall() error {
-	file, _, err := f.dir.OpenRegular(f.path)
+	file, info, err := f.dir.OpenRegular(f.path)
 	if err != nil {
 		return err
 	}
@@ -241,6 +241,9 @@ func (f *stagedFile) proveSmall() error {
 		return f.readsBackDifferently(0)
 	}
 	f.proven[0] = true
+	if f.allocation == nil && info.Allocated == f.size {
+		f.allocation = &ordinaryAllocation // saves staging.allocate a lookup and an lstat
+	}
 	return nil
 }
 
