@@ -111,12 +111,13 @@ func (t *Tree) open(path string) (fd int, err error) {
 // not changed since the earlier reading costs one lstat. A changed one keeps its old Blocks, but is not Digested.
 func (t *Tree) List(ctx context.Context, skip func(path string) bool, earlier []Entry) ([]Entry, error) {
 	began := time.Now()
-	entries, err := t.appendNames(append(make([]Entry, 0, len(earlier)+1), Entry{Path: "."}), ".", skip, earlier)
+	paths, err := t.appendPaths(append(make([]string, 0, len(earlier)+1), "."), ".", skip, earlier)
 	if err != nil {
 		return nil, err
 	}
-	before := make([]*Entry, len(entries))
+	entries, before := make([]Entry, len(paths)), make([]*Entry, len(paths))
 	for i := range entries {
+		entries[i].Path = paths[i]
 		for len(earlier) > 0 && order(earlier[0].Path, entries[i].Path) < 0 {
 			earlier = earlier[1:]
 		}
@@ -153,17 +154,17 @@ func order(a, b string) int {
 	return strings.Compare(key(a), key(b))
 }
 
-func (t *Tree) appendNames(entries []Entry, dir string, skip func(string) bool, earlier []Entry) ([]Entry, error) {
+func (t *Tree) appendPaths(paths []string, dir string, skip func(string) bool, earlier []Entry) ([]string, error) {
 	children, err := t.children(dir, earlier)
 	for _, c := range children {
 		if err != nil || skip(c.path) {
 			continue
 		}
-		if entries = append(entries, Entry{Path: c.path}); c.isDir {
-			entries, err = t.appendNames(entries, c.path, skip, earlier)
+		if paths = append(paths, c.path); c.isDir {
+			paths, err = t.appendPaths(paths, c.path, skip, earlier)
 		}
 	}
-	return entries, err
+	return paths, err
 }
 
 type child struct {
