@@ -141,7 +141,7 @@ func (e *env) moveTree(ctx context.Context, binary, tree string, s *treeSamples)
 	defer serveRsync(ctx, c.Dir, daemon.Listen, tree)()
 	copied = must.Get(os.MkdirTemp(e.dir, "tree-"))
 	pull := "rsync -a rsync://" + daemon.Advertise + `/from/ "$0"`
-	timeScript(ctx, `sync -f "$0"`, tree)
+	cacheTree(ctx, tree)
 	s.rsync = append(s.rsync, timeScript(ctx, pull+` && sync -f "$0"`, copied))
 	s.noopRsync = append(s.noopRsync, timeScript(ctx, pull, copied))
 
@@ -149,6 +149,7 @@ func (e *env) moveTree(ctx context.Context, binary, tree string, s *treeSamples)
 	dryRun := &planev1.PlanMovesRequest{Topic: "tree", To: "agent-2"}
 	plan := must.Get(c.ClientsOf(must.Get(leaderAddress(ctx, c))).PlanMoves(ctx, dryRun))
 	s.estimate = append(s.estimate, milli(plan.GetRequested().GetForecast().GetPause().AsDuration()))
+	cacheTree(ctx, tree)
 	elapsed, record := e.timeMove(ctx, c, "tree", "agent-2")
 	s.move = append(s.move, milli(elapsed))
 	s.freeze = append(s.freeze, milli(record.GetStats().GetFreeze().AsDuration()))
@@ -158,6 +159,11 @@ func (e *env) moveTree(ctx context.Context, binary, tree string, s *treeSamples)
 	e.log("move %.0f ms, rsync %.0f; freeze %.0f, no-op rsync %.0f; source %.0f MiB, destination %.0f MiB",
 		s.move, s.rsync, s.freeze, s.noopRsync, source/(1<<20), destination/(1<<20))
 	return copied
+}
+
+// cacheTree syncs and reads a tree. Otherwise only one side of a comparison might find it in the page cache.
+func cacheTree(ctx context.Context, tree string) {
+	timeScript(ctx, `sync -f "$0" && find "$0/" -type f -print0 | xargs -0 -P 8 cat >/dev/null`, tree)
 }
 
 func writeTree(root string, files int) {
