@@ -24,7 +24,7 @@ func (a *app) dryRunMove(ctx context.Context, p *planev1.Partition, to string, d
 		Topic: p.GetTopic(), Index: p.GetIndex(), To: to, Directory: dir,
 	})
 	if err != nil {
-		return err
+		return a.explainActiveMove(ctx, err, p, to)
 	}
 	move := res.GetRequested()
 	if move == nil {
@@ -44,6 +44,29 @@ func (a *app) dryRunMove(ctx context.Context, p *planev1.Partition, to string, d
 		return &exitError{code: codeRefused, word: "blocked", err: cause}
 	}
 	return cmp.Or(err, preflightTimeout(move))
+}
+
+// explainActiveMove adds advice to the refusal of a dry run if the same move is already active and blocked. Only a dry
+// run prints the commands that prepare the destination, so the operator has no other way to see them again.
+func (a *app) explainActiveMove(ctx context.Context, refusal error, p *planev1.Partition, to string) error {
+	if cluster.ReasonOf(refusal) != cluster.ReasonInvalid {
+		return refusal
+	}
+	list, err := a.moves(ctx, false, 0)
+	if err != nil {
+		return refusal
+	}
+	name := partitionName(p)
+	for _, m := range list.GetMoves() {
+		same := partitionName(m.GetAssignment().GetPartition()) == name && m.GetAssignment().GetTarget() == to
+		// Cancelling a move that has copied data would discard that work.
+		unstarted := m.GetProgress().GetDoneBytes() == 0
+		if same && unstarted && m.GetProgress().GetPhase() == planev1.MovePhase_MOVE_PHASE_BLOCKED {
+			return fmt.Errorf("%w\nthat move is blocked; to check it with a dry run, first cancel it: %s",
+				refusal, cmdline.MoveCancel.With(name))
+		}
+	}
+	return refusal
 }
 
 // preflightTimeout returns an error if the checks of any move timed out: such a dry run proves nothing.

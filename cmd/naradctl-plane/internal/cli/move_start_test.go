@@ -1,8 +1,10 @@
 package cli
 
 import (
+	"strings"
 	"testing"
 
+	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/reporttext"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -38,6 +40,30 @@ func TestMoveWaitJoinsAnActiveMove(t *testing.T) {
 			if _, ok := req.(*planev1.StartMoveRequest); ok {
 				t.Error("a second move was requested")
 			}
+		}
+	}
+}
+
+func TestDryRunOfABlockedMoveSuggestsCancelling(t *testing.T) {
+	const blocked = planev1.MovePhase_MOVE_PHASE_BLOCKED
+	for _, tc := range []struct {
+		target   string
+		progress *planev1.MoveProgress
+		want     bool
+	}{
+		{"b", &planev1.MoveProgress{Phase: blocked}, true},
+		{"b", &planev1.MoveProgress{Phase: blocked, DoneBytes: 1}, false},
+		{"b", nil, false},
+		{"c", &planev1.MoveProgress{Phase: blocked}, false},
+	} {
+		server := serveAnswers(t)
+		server.notFound = cluster.Invalid("target", "b is already the target")
+		move := &planev1.Assignment{Partition: &planev1.Partition{Topic: "db"}, Target: tc.target}
+		server.script(&planev1.ListMovesResponse{Moves: []*planev1.Move{{Assignment: move, Progress: tc.progress}}})
+		got := typed(t, "cluster move start db/0 --to b --dry-run --addr "+server.address)
+		got.is(t, codeUsage, "already the target")
+		if strings.Contains(got.stderr, "cluster move cancel db/0") != tc.want {
+			t.Errorf("target %s, progress %v: got %q, want advice: %t", tc.target, tc.progress, got.stderr, tc.want)
 		}
 	}
 }
