@@ -14,8 +14,8 @@ import (
 const keepNotePrefix = "to keep its present addresses working after the move, "
 
 // KeepCosts is what clients and operators give up when a host keeps an address.
-const KeepCosts = "the service then sees that host's address instead of its clients', there is one more hop, and " +
-	"it ends with that host"
+const KeepCosts = "the service sees the old host's address instead of its clients', each request takes one more " +
+	"hop, and the old host must stay up"
 
 // Forwardable returns the addresses that a service's host can forward once it has left: all those with a port that
 // other hosts can reach. An empty host stands for the wildcards of both IP versions, because a socket on [::] usually

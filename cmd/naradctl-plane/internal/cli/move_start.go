@@ -314,8 +314,8 @@ func (w *moveWaiter) ended(
 			fmt.Fprintf(out, "%s is served by %s\n", w.name, record.GetDestination())
 			printService(out, service)
 			if n := record.GetStats().GetAttempts(); n > 1 {
-				fmt.Fprintf(out, "note: the downtime is that of the last of %d attempts, and earlier ones may have "+
-					"added to it\n", n)
+				fmt.Fprintf(out, "note: the downtime is that of the last of %d attempts; an earlier one added to it "+
+					"only if it reached the freeze\n", n)
 			}
 		}
 		// Scripts read the result from the last line.

@@ -178,7 +178,7 @@ func (k keptAddress) install(cmd *cobra.Command, args []string) error {
 	if err := k.start(ctx, text); err != nil {
 		return errors.Join(err, k.uninstall(context.WithoutCancel(ctx)))
 	}
-	fmt.Fprintf(k.stderr, "note: when this host forwards, %s\n", listen.KeepCosts)
+	fmt.Fprintf(k.stderr, "note: once this host forwards, %s\n", listen.KeepCosts)
 	fmt.Fprintf(k.stderr, "note: the new host's firewall must admit this host. Unix sockets are not forwarded\n")
 	return k.show()
 }
