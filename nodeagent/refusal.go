@@ -5,14 +5,11 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/extension"
 )
 
-const (
-	// ingressGrace is how long an admitted request is assumed to take, if the data plane does not count its requests.
-	ingressGrace = time.Second
-	// drainRecordTimeout bounds the wait for recordDrain, so that a node with a broken disk can be decommissioned.
-	drainRecordTimeout = 30 * time.Second
-)
+// ingressGrace is how long an admitted request is assumed to take, if the data plane does not count its requests.
+const ingressGrace = time.Second
 
 // produceRefusal tracks for how long a drained node has refused produce requests, and whether that is durable. It does
 // no I/O and reads no clock. The zero value accepts requests, and it is safe for concurrent use.
@@ -33,7 +30,7 @@ func (r *produceRefusal) observe(refused bool, drain cluster.Revision, now time.
 	case r.since.IsZero() || r.drain != drain:
 		r.since, r.drain, r.recorded = now, drain, false
 	}
-	return refused && (r.recorded || now.Sub(r.since) >= drainRecordTimeout)
+	return refused && (r.recorded || now.Sub(r.since) >= extension.DrainTimeout)
 }
 
 // due returns when the refusal began, and whether it has yet to be made durable.

@@ -120,6 +120,10 @@ type RoomMeter interface {
 	RoomAt(dir string) (cluster.Bytes, error)
 }
 
+// DrainTimeout is how long a drained node waits for its admitted produce requests, and for the durable record of their
+// end. It is limited so that a node with a broken disk can be decommissioned.
+const DrainTimeout = 30 * time.Second
+
 // Ingress extends nodeagent.Ingress.
 type Ingress interface {
 	// CheckAdmission returns why producers are currently refused, or a nil error.

@@ -8,10 +8,12 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/rpc/frames"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/test/rig/eventually"
@@ -372,6 +374,41 @@ func TestAcceptingCoversTheAdmission(t *testing.T) {
 		})
 		if after := n.svc.Accepting(); !errors.Is(err, refusal) || !during || after {
 			t.Errorf("refusal %v: accepting is %t during the request and %t after it: %v", refusal, during, after, err)
+		}
+	}
+}
+
+func TestRequestThatOutlastsADrainIsNotAcknowledged(t *testing.T) {
+	drained := cluster.Errorf(cluster.ReasonBlocked, "produce to another agent")
+	for _, tc := range []struct {
+		stall         time.Duration
+		refusal, want error
+	}{
+		{0, drained, nil},
+		{extension.DrainTimeout, nil, nil},
+		{extension.DrainTimeout, drained, context.DeadlineExceeded},
+	} {
+		n, _ := oneNode(t)
+		var admitted atomic.Bool
+		n.shutDown()
+		n.now = func() time.Time {
+			if admitted.Load() {
+				return time.Now().Add(tc.stall)
+			}
+			return time.Now()
+		}
+		n.accept = func() error {
+			if admitted.Swap(true) {
+				return tc.refusal
+			}
+			return nil
+		}
+		n.start()
+		_, err := n.svc.Data().Produce(t.Context(), &nodev1.ProduceRequest{
+			Topic: "orders", Queue: true, Records: []*nodev1.ProduceRecord{{Value: []byte("x")}},
+		})
+		if !errors.Is(err, tc.want) {
+			t.Errorf("stalled for %s with refusal %v: got %v, want %v", tc.stall, tc.refusal, err, tc.want)
 		}
 	}
 }

@@ -52,6 +52,7 @@ type testNode struct {
 	server *httptest.Server
 	client nodev1connect.DataServiceClient
 	accept func() error
+	now    func() time.Time
 	free   cluster.Bytes
 	// refusal, if set, fails every append to this node's logs.
 	refusal atomic.Pointer[error]
@@ -139,6 +140,7 @@ func (n *testNode) start() {
 			}
 			return nil
 		},
+		Now:           n.now,
 		DiskFree:      func() (cluster.Bytes, error) { return n.free, nil },
 		HTTPClient:    &http.Client{Transport: dial.HTTP1(nil, time.Second, n.c.cfg.AppendsPerOwner)},
 		WaitingClient: &http.Client{Transport: dial.HTTP2(nil, time.Second)}, Scheme: "http", Store: n.store})

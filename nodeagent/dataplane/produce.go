@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/faults"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/transfer/store"
@@ -28,6 +29,7 @@ func (h dataHandler) Produce(ctx context.Context, req *nodev1.ProduceRequest) (*
 	if err := h.s.deps.Allow(ctx, true, req.GetTopic()); err != nil {
 		return nil, err
 	}
+	began := h.s.deps.Now()
 	// Count the request before its admission, so that Accepting cannot miss it.
 	h.s.accepting.Add(1)
 	if err := h.s.deps.AcceptsProduce(); err != nil {
@@ -41,6 +43,10 @@ func (h dataHandler) Produce(ctx context.Context, req *nodev1.ProduceRequest) (*
 	queued, err := h.s.produce(ctx, req)
 	if err != nil {
 		return nil, err
+	}
+	// A drain has stopped waiting for a request this slow, so the node may leave without delivering its queue.
+	if queued && h.s.deps.Now().Sub(began) >= extension.DrainTimeout && h.s.deps.AcceptsProduce() != nil {
+		return nil, fmt.Errorf("the node was drained during the request: %w", context.DeadlineExceeded)
 	}
 	res := &nodev1.ProduceResponse{Accepted: uint32(len(req.GetRecords()))}
 	if queued {
