@@ -264,7 +264,9 @@ func TestAdoptedRedisMoves(t *testing.T) {
 	})
 	e.says("the drain of agent-1 continues", "cluster", "decommission", "agent-1", "--wait", "--timeout", "1s")
 	e.must(harness.DisarmFaults(e.ctx, e.cluster.Process("agent-2")))
-	e.until("agent-1 has left", func() error { return harness.Check(e.members()["agent-1"] == nil, "it is a member") })
+	for range 2 { // at least the second command finds the node gone
+		e.does("cluster", "decommission", "agent-1", "--wait", "--timeout", "2m")
+	}
 	e.moved("redis-main", 0, "agent-2")
 	load.more()
 	// The old copy may have been deleted already.

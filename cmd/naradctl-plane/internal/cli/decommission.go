@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
@@ -30,7 +31,7 @@ partition moves from one draining node to another.
   --dry-run   show the moves and any blockers (exit code 3): "refused" if the drain would not
               start, "blocked" if it would start and then wait
   --wait      return once the nodes are removed and their data can be deleted. Ctrl-C stops
-              waiting; the drain continues.`
+              waiting; the drain continues. It also succeeds for a node that left in the last minute.`
 
 type decommission struct {
 	*app
@@ -168,6 +169,44 @@ func drainTotals(m *planev1.DecommissionResponse) string {
 }
 
 func (d *decommission) run(ctx context.Context, in io.Reader) error {
+	err := d.start(ctx, in)
+	if d.wait && cluster.ReasonOf(err) == cluster.ReasonNotFound && d.alreadyLeaving(ctx) {
+		return d.waitGone(ctx, strings.Join(d.ids, ", "))
+	}
+	return err
+}
+
+// recentRemoval is how long --wait still accepts a node that has left. A small node may be gone before a script that
+// has started its drain can wait for it.
+const recentRemoval = time.Minute
+
+// alreadyLeaving reports whether each node is being decommissioned, or has just left after its drain.
+func (d *decommission) alreadyLeaving(ctx context.Context) bool {
+	list, err := d.members(ctx)
+	if err != nil {
+		return false
+	}
+	nodes := map[string]*planev1.Node{}
+	for _, m := range list.GetMembers() {
+		nodes[m.GetNode().GetNodeId()] = m.GetNode()
+	}
+	return !slices.ContainsFunc(d.ids, func(id string) bool {
+		if n, member := nodes[id]; member {
+			return !n.GetDraining() || n.GetEvacuating()
+		}
+		return !d.justRemoved(ctx, id)
+	})
+}
+
+func (d *decommission) justRemoved(ctx context.Context, id string) bool {
+	since := timestamppb.New(time.Now().Add(-recentRemoval))
+	m, err := call(ctx, d.app, clients.ListEvents, &planev1.ListEventsRequest{Node: id, Since: since})
+	return err == nil && slices.ContainsFunc(m.GetEvents(), func(e *planev1.Event) bool {
+		return e.GetKind() == planev1.EventKind_EVENT_KIND_NODE_REMOVED
+	})
+}
+
+func (d *decommission) start(ctx context.Context, in io.Reader) error {
 	names := strings.Join(d.ids, ", ")
 	if !d.yes && interactive(in, d.stderr) {
 		m, err := d.ask(ctx, true)
