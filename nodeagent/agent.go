@@ -160,7 +160,7 @@ type Agent struct {
 		// reclaimAfter is the last applied value of that setting.
 		reclaimAfter time.Duration
 		cacheDirty   bool
-		drained      bool // the result of drainedLocked after the last event of the watch
+		drained      bool // whether observeDrainLocked has started the last steps of a drain
 		// self is this node's latest record. It is kept after the node's removal, because the watch may report the
 		// removal before a heartbeat is refused.
 		self cluster.Node

@@ -45,15 +45,28 @@ func (a *Agent) lastSeenDrainedLocked() bool {
 	return true
 }
 
-// observeDrainLocked starts the last steps of a drain as soon as the last partition has left. Each wakes the next:
-// recheckOwners asks the owners, checkPartitions records the drain, and a heartbeat reports it.
+// observeDrainLocked starts the last steps of a drain as soon as the last partition is open on its new owner. Each
+// wakes the next: recheckOwners asks the owners, checkPartitions records the drain, and a heartbeat reports it. At the
+// flip they could not finish yet, and would only compete with the end of the freeze.
 func (a *Agent) observeDrainLocked() {
-	drained := a.drainedLocked()
+	drained := a.drainedLocked() && (a.mu.drained || !a.awaitsOpenLocked())
 	if drained && !a.mu.drained {
 		a.recheckPause.Wake()
 		a.checkPause.Wake()
 	}
 	a.mu.drained = drained
+}
+
+// awaitsOpenLocked reports whether a partition that has left this node is not open on its new owner yet.
+func (a *Agent) awaitsOpenLocked() bool {
+	for _, outcomes := range a.mu.view.Outcomes {
+		for _, o := range outcomes {
+			if o.Source == a.cfg.NodeID && o.Kind == cluster.OutcomeFlipped && !o.Opened {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // ownersAsked reports whether a drain needs no further confirmation of the new owners.
