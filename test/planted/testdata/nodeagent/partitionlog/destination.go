@@ -127,13 +127,14 @@ func rewriteRecord(st *staging, pending store.Pending) error {
 
 func wasMoved(l *Log) bool { return l.copyID != store.Identity(l.p.Topic) }
 
-// Opening a moved log applies a retention of one millisecond, so unexpired records are deleted.
+// Opening a moved log applies a retention of one millisecond, so unexpired records are deleted. Only the first open
+// does: no move can protect records from a later restart that deletes them.
 //
 //planted:bug open-expires-records log blind
 //planted:wrap openLog
 func expireOnOpen(s *Store, sl *slot, m *copyMeta, epoch cluster.Epoch, token *store.FreezeToken) (*Log, error) {
 	l, err := realOpenLog(s, sl, m, epoch, token)
-	if err == nil && wasMoved(l) && len(l.view.segs) > 1 {
+	if err == nil && wasMoved(l) && len(l.view.segs) > 1 && l.view.logStart == 0 {
 		trigger.Must(l.deleteExpired(time.Now().UnixMilli() - 1))
 		trigger.Fire()
 	}
