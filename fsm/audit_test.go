@@ -27,17 +27,18 @@ func TestOnlyTheSourceRecordsAnAudit(t *testing.T) {
 	}
 }
 
-func TestAuditWakesNoAgentFromLevel7(t *testing.T) {
-	for level, want := range map[uint32]int{6: 1, 7: 0} {
-		s, flip := flippedDatabase(t)
-		s.takes(&storagev1.RaiseLevel{Level: level})
-		before := Get(s.m, Reader.Revision)
-		s.takes(&storagev1.ReportAudit{
-			Partition: flip.GetPartition(), MoveId: flip.GetMoveId(), NodeId: "a", State: uint32(cluster.AuditPassed),
-		})
-		stored, err := readHistory(s.m.mu.db.DB, before+1, Get(s.m, Reader.Revision))
-		if err != nil || len(stored) != 1 || len(stored[0].Changes) != want {
-			t.Errorf("level %d: want one revision with %d changes, got %+v: %v", level, want, stored, err)
-		}
+func TestAuditWakesNoAgent(t *testing.T) {
+	s, flip := flippedDatabase(t)
+	s.takes(&storagev1.RaiseLevel{Level: 4})
+	before := Get(s.m, Reader.Revision)
+	s.takes(&storagev1.ReportAudit{
+		Partition: flip.GetPartition(), MoveId: flip.GetMoveId(), NodeId: "a", State: uint32(cluster.AuditPassed),
+	})
+	if watched, err := s.m.Changes(before, 10); err != nil || len(watched) != 1 || len(watched[0].Changes) != 0 {
+		t.Errorf("want one revision without changes, got %+v: %v", watched, err)
+	}
+	stored, err := readHistory(s.m.mu.db.DB, before+1, before+1)
+	if err != nil || len(stored) != 1 || len(stored[0].Changes) != 1 {
+		t.Errorf("want the settings in the stored revision, got %+v: %v", stored, err)
 	}
 }

@@ -113,12 +113,11 @@ func (st *state) forceRevision() {
 	st.change(cluster.Change{Settings: &s})
 }
 
-// forceSilentRevision is forceRevision for a command that concerns no agent. From level 7 its revision has no changes,
-// because a change of settings wakes every agent, and each then asks the leader for the access list.
+// forceSilentRevision is forceRevision for a command that concerns no agent. Watches that are up to date do not get the
+// settings, which would make every agent ask the leader for the access list. The stored history has them, because it
+// must be identical on replicas of all releases.
 func (st *state) forceSilentRevision() {
-	if st.level < 7 {
-		st.forceRevision()
-	}
+	st.forceRevision()
 	st.unwatched = true
 }
 
