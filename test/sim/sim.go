@@ -280,6 +280,11 @@ func (w *World) unsettled() string {
 			if cluster.Revision(m.MoveID) <= w.truth.left[n.id] || w.keptForOperator(m) || outlived {
 				continue
 			}
+			// A delayed request can evacuate a node after the operator's last end of its maintenance. The node must
+			// then keep its copies; see checkNotAwaited.
+			if w.truth.view.Nodes[n.id].Evacuating && w.truth.view.Assignments[m.Partition].Home == n.id {
+				continue
+			}
 			if !w.lost(w.truth.owner(m.Partition)) && !w.lost(m.Destination) {
 				return fmt.Sprintf("%s: %s keeps its copy after move %d", m.Partition, n.id, m.MoveID)
 			}
