@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"reflect"
 	"testing"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -27,18 +28,24 @@ func TestOnlyTheSourceRecordsAnAudit(t *testing.T) {
 	}
 }
 
-func TestAuditWakesNoAgent(t *testing.T) {
-	s, flip := flippedDatabase(t)
-	s.takes(&storagev1.RaiseLevel{Level: 4})
-	before := Get(s.m, Reader.Revision)
-	s.takes(&storagev1.ReportAudit{
-		Partition: flip.GetPartition(), MoveId: flip.GetMoveId(), NodeId: "a", State: uint32(cluster.AuditPassed),
-	})
-	if watched, err := s.m.Changes(before, 10); err != nil || len(watched) != 1 || len(watched[0].Changes) != 0 {
-		t.Errorf("want one revision without changes, got %+v: %v", watched, err)
-	}
-	stored, err := readHistory(s.m.mu.db.DB, before+1, before+1)
-	if err != nil || len(stored) != 1 || len(stored[0].Changes) != 1 {
-		t.Errorf("want the settings in the stored revision, got %+v: %v", stored, err)
+func TestAuditRevisionIsTheSameInMemoryAndOnDisk(t *testing.T) {
+	for level := Level(4); level <= NewestLevel; level++ {
+		s, flip := flippedDatabase(t)
+		s.takes(&storagev1.RaiseLevel{Level: uint32(level)})
+		before := Get(s.m, Reader.Revision)
+		s.takes(&storagev1.ReportAudit{
+			Partition: flip.GetPartition(), MoveId: flip.GetMoveId(), NodeId: "a", State: uint32(cluster.AuditPassed),
+		})
+		watched, err := s.m.Changes(before, 10)
+		if err != nil || len(watched) != 1 {
+			t.Fatalf("level %d: want one revision, got %+v: %v", level, watched, err)
+		}
+		if wakes := len(watched[0].Changes) > 0; wakes != (level < 8) {
+			t.Errorf("level %d: the revision wakes the agents: %t", level, wakes)
+		}
+		stored, err := readHistory(s.m.mu.db.DB, before+1, before+1)
+		if err != nil || !reflect.DeepEqual(stored, watched) {
+			t.Errorf("level %d: the disk has %+v, and the memory %+v: %v", level, stored, watched, err)
+		}
 	}
 }

@@ -113,11 +113,13 @@ func (st *state) forceRevision() {
 	st.change(cluster.Change{Settings: &s})
 }
 
-// forceSilentRevision is forceRevision for a command that concerns no agent. Watches that are up to date do not get the
-// settings, which would make every agent ask the leader for the access list. The stored history has them, because it
-// must be identical on replicas of all releases.
+// forceSilentRevision is forceRevision for a command that concerns no agent. From level 8 its revision has no changes,
+// because a change of settings makes every agent ask the leader for the access list. Below that level the revision
+// must have the settings, as it does on the replicas of older releases.
 func (st *state) forceSilentRevision() {
-	st.forceRevision()
+	if st.level < 8 {
+		st.forceRevision()
+	}
 	st.unwatched = true
 }
 

@@ -77,7 +77,7 @@ type state struct {
 	next          cluster.Revision
 	changes       []cluster.Change
 	pendingEvents []cluster.Event
-	// unwatched means that the command's changes are stored, but left out of recent.
+	// unwatched means that the command gets a revision even without changes.
 	unwatched bool
 }
 
@@ -114,7 +114,7 @@ func (st *state) begin(cmd *storagev1.Command) {
 
 // end finishes a command. If it changed anything, end writes its revision, request id, events and history.
 func (st *state) end(cmd *storagev1.Command, r Result) Result {
-	if len(st.changes) == 0 {
+	if len(st.changes) == 0 && !st.unwatched {
 		r.Revision = st.revision
 		return r
 	}
@@ -160,9 +160,6 @@ func (st *state) duplicateResult(id string) (Result, bool) {
 
 func (st *state) writeHistory(rc cluster.RevisionChanges) {
 	st.set(key64(prefixHistory, uint64(rc.Revision)), marshal(revisionRecord(rc)))
-	if st.unwatched {
-		rc.Changes = nil
-	}
 	if uint64(rc.Revision) > st.limit {
 		st.delete(key64(prefixHistory, uint64(rc.Revision)-st.limit))
 	}
