@@ -378,6 +378,32 @@ func TestAcceptingCoversTheAdmission(t *testing.T) {
 	}
 }
 
+// A drain ends when the service is not accepting and its queue is empty. An admitted request must prevent that until
+// its records are in the queue, even if later requests are refused meanwhile.
+func TestDrainWaitsForAdmittedRequests(t *testing.T) {
+	n, p := oneNode(t)
+	n.c.ok(n.store.Freeze(t.Context(), p, store.FreezeToken{MoveID: 1, Handoff: 1})) // the record stays queued
+	req := &nodev1.ProduceRequest{Topic: "orders", Records: []*nodev1.ProduceRecord{{Value: []byte("x")}}}
+	drained := cluster.Errorf(cluster.ReasonBlocked, "produce to another agent")
+	waits := false
+	// BeforeWrite is the last dependency that a request calls before its records count in the queue's depth.
+	n.svc.deps.BeforeWrite = func(cluster.TopicID) error {
+		n.accept = func() error { return drained }
+		_, err := n.svc.Data().Produce(t.Context(), req)
+		wantReason(t, err, cluster.ReasonBlocked, "another agent")
+		waits = n.svc.Accepting()
+		return nil
+	}
+	_, err := n.svc.Data().Produce(t.Context(), req)
+	n.c.ok(err)
+	if !waits {
+		t.Error("a drain could have ended between the admission of a request and its acknowledgement")
+	}
+	if records, _ := n.svc.Depth(); records != 1 || n.svc.Accepting() {
+		t.Errorf("after the request, %d records are queued and accepting is %t", records, n.svc.Accepting())
+	}
+}
+
 func TestRequestThatOutlastsADrainIsNotAcknowledged(t *testing.T) {
 	drained := cluster.Errorf(cluster.ReasonBlocked, "produce to another agent")
 	for _, tc := range []struct {
