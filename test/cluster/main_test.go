@@ -9,6 +9,7 @@ package cluster_test
 
 import (
 	"context"
+	"errors"
 	"os"
 	"slices"
 	"testing"
@@ -170,7 +171,7 @@ func (e *env) fillWith(topic string, bytes int, random bool) {
 func (e *env) verdict() {
 	e.Helper()
 	e.load.StopProducers()
-	drained := e.load.Drain(e.ctx)
+	drained := errors.Join(e.load.Drain(e.ctx), e.load.FindLost(e.ctx, e.cluster.API))
 	e.finish()
 	e.load.WaitConsumers()
 	t := e.ledger.Tally()

@@ -145,6 +145,9 @@ func (d *demo) perform(ctx context.Context, timeout time.Duration, stages []stag
 		limit, cancel := context.WithTimeout(ctx, timeout)
 		err := must.Catch(func() { s.do(limit) })
 		cancel()
+		if err != nil && errors.Is(limit.Err(), context.DeadlineExceeded) {
+			err = fmt.Errorf("timed out after %s: %w", timeout, err)
+		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", s.name, err)
 		}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -9,11 +10,25 @@ import (
 	"testing"
 
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
 var verdictLine = regexp.MustCompile(`(?m)^verdict: (PASS|FAIL) acknowledged=(\d+) delivered=(\d+) lost=(\d+) duplicates=\d+ moves=\d+ ` +
 	`freeze_p50_ms=[\d.]+ freeze_p99_ms=[\d.]+ produce_p99_ms=[\d.]+ produce_max_ms=[\d.]+ consume_gap_max_ms=[\d.]+\n\z`)
+
+func TestTimeoutIsNotALoss(t *testing.T) {
+	d := &records{ledger: harness.NewLedger()}
+	d.ledger.Acknowledged(d.ledger.Open(topicOrders), 0, 3, 0)
+	err := d.perform(t.Context(), 0, []stage{{"load", func(ctx context.Context) { must.Do(ctx.Err()) }}})
+	if err == nil || !strings.Contains(err.Error(), "load: timed out") {
+		t.Errorf("the stage ended with %v, want a timeout", err)
+	}
+	results := d.judge(t.Context())
+	if !strings.Contains(results, "acknowledged=3 delivered=0 lost=0") || len(d.failures) != 1 {
+		t.Errorf("%s with the failures %q, want one failure and no loss", results, d.failures)
+	}
+}
 
 // TestVerdict checks that the demo passes normally, and fails if a record is dropped or a kill is skipped. The exit
 // code must agree, and the directory must be removed. The cases run in turn, because each loads the machine fully.
@@ -36,7 +51,7 @@ func TestVerdict(t *testing.T) {
 		sabotage, want, says string
 	}{
 		{"", "PASS", ""},
-		{sabotageDropRecord, "FAIL", "failed: 1 acknowledged records were not delivered: returns: "},
+		{sabotageDropRecord, "FAIL", "failed: 1 acknowledged records are lost: returns: "},
 		{sabotageSkipKill, "FAIL", "failed: the kill of agent-2 did not hit handoff.frozen"},
 	} {
 		t.Run("sabotage="+c.sabotage, func(t *testing.T) {

@@ -91,7 +91,7 @@ func (d *records) play(ctx context.Context) (string, error) {
 	})
 	if d.load != nil {
 		if err == nil {
-			err = d.produceEnough(ctx)
+			err = d.perform(ctx, time.Minute, []stage{{"produce the remaining records", d.produceEnough}})
 		}
 		d.load.StopProducers()
 		if err == nil {
@@ -99,6 +99,10 @@ func (d *records) play(ctx context.Context) (string, error) {
 		}
 		stopConsumers()
 		d.load.WaitConsumers()
+		if n := d.ledger.Outstanding(); n > 0 {
+			d.sayf("%d records were not delivered; read the topics to see whether they are lost", n)
+			err = errors.Join(err, d.load.FindLost(ctx, d.cluster.API))
+		}
 	}
 	figures := d.judge(ctx)
 	stopWatch()
@@ -197,13 +201,11 @@ func (d *records) decommission(ctx context.Context) {
 }
 
 // produceEnough waits until enough records were acknowledged for a pass.
-func (d *records) produceEnough(ctx context.Context) error {
-	limit, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
-	return harness.Poll(limit, "enough records are acknowledged", func() error {
+func (d *records) produceEnough(ctx context.Context) {
+	must.Do(harness.Poll(ctx, "enough records are acknowledged", func() error {
 		n := d.ledger.Tally().Acknowledged
 		return harness.Check(n >= d.minRecords+d.minRecords/20, "%d are", n)
-	})
+	}))
 }
 
 // settle stops the load and waits until everything acknowledged was delivered.
@@ -217,11 +219,8 @@ func (d *records) settle(ctx, consumeCtx context.Context) {
 		return
 	}
 	t, err := d.load.AuditCopy(limit, topicOrders, topicCopy)
-	d.sayf("  %s has %d of %d records", topicCopy, t.Delivered, t.Acknowledged)
-	if err != nil {
-		must.Do(fmt.Errorf("%s lacks records that were acknowledged in %s: %s",
-			topicCopy, topicOrders, strings.Join(t.FirstLost, ", ")))
-	}
+	d.sayf("  %s has delivered %d of %d records", topicCopy, t.Delivered, t.Acknowledged)
+	must.Do(err)
 }
 
 // judge prints the moves, records any failures, and returns the results for the verdict line.

@@ -223,7 +223,7 @@ func (u *upgrade) underLoad(ctx context.Context) error {
 	stop()
 	u.load.WaitConsumers()
 	u.owners.Wait()
-	return err
+	return errors.Join(err, u.load.FindLost(ctx, u.cluster.API))
 }
 
 // upgradeEverything replaces all daemons and finishes the upgrade. The CLI may be upgraded before or after the daemons,

@@ -134,7 +134,7 @@ func (s *soak) checkLedger(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	s.load.StopProducers()
-	err := s.load.Drain(ctx)
+	err := errors.Join(s.load.Drain(ctx), s.load.FindLost(ctx, s.API))
 	tally := s.load.Ledger.Tally()
 	s.log("%d records acknowledged, %d lost, %d redelivered", tally.Acknowledged, tally.Lost, tally.Duplicates)
 	for _, fault := range slices.Concat(tally.Faults(), tally.Refused()) {

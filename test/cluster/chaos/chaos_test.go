@@ -112,7 +112,7 @@ func quietRun() *run {
 	return r
 }
 
-// TestVerdictFails checks that a run fails with a lost record, an unknown record, or no records at all.
+// TestVerdictFails checks that a run fails with an undelivered record, an unknown record, or no records at all.
 func TestVerdictFails(t *testing.T) {
 	r := quietRun()
 	if r.judge().Pass() {
@@ -122,8 +122,8 @@ func TestVerdictFails(t *testing.T) {
 	r.ledger.Acknowledged(id, 0, 2, time.Millisecond)
 	r.ledger.Delivered(harness.Value(make([]byte, 12), id, 0))
 	v := r.judge()
-	if v.Pass() || !strings.Contains(v.String(), "chaos: FAIL") || !strings.Contains(v.String(), "lost=1") {
-		t.Errorf("a lost record: %s", v)
+	if v.Pass() || !strings.Contains(v.String(), "chaos: FAIL") || !strings.Contains(v.String(), "lost=0 unread=1") {
+		t.Errorf("an undelivered record: %s", v)
 	}
 	r.ledger.Delivered(harness.Value(make([]byte, 12), id, 1))
 	if v := r.judge(); !v.Pass() || !strings.Contains(v.String(), "chaos: PASS") ||
@@ -149,8 +149,8 @@ func TestRollbackExcusesOnlyItsOwnRecords(t *testing.T) {
 	newer := content{records: map[record]bool{of(1, 0): true, of(1, 1): true, of(2, 2): true}}
 	r.excuseMissing(older, newer)
 	r.ledger.Delivered(harness.Value(make([]byte, headSize), id, 0))
-	if v := r.judge(); v.Pass() || v.Tally.Lost != 1 || v.Tally.Taken != 1 || r.ledger.Outstanding() != 1 {
-		t.Errorf("%s, %d outstanding: want one taken and one lost", v, r.ledger.Outstanding())
+	if v := r.judge(); v.Pass() || v.Tally.Unread != 1 || v.Tally.Taken != 1 || r.ledger.Outstanding() != 1 {
+		t.Errorf("%s, %d outstanding: want one taken and one unread", v, r.ledger.Outstanding())
 	}
 	r.ledger.Delivered(harness.Value(make([]byte, headSize), id, 2))
 	if v := r.judge(); !v.Pass() || r.ledger.Outstanding() != 0 {

@@ -272,8 +272,8 @@ func (v *Verdict) String() string {
 		}
 	}
 	t := v.Tally
-	return fmt.Sprintf("chaos: %s seed=%d faults=%d (%s) acknowledged=%d delivered=%d lost=%d taken=%d duplicates=%d "+
-		"refused=%d %s violations=%d",
-		word, v.Seed, total, strings.Join(each, " "), t.Acknowledged, t.Delivered, t.Lost, t.Taken, t.Duplicates,
-		len(t.ProduceFailed), v.Status, len(v.Violations))
+	return fmt.Sprintf("chaos: %s seed=%d faults=%d (%s) acknowledged=%d delivered=%d lost=%d unread=%d taken=%d "+
+		"duplicates=%d refused=%d %s violations=%d",
+		word, v.Seed, total, strings.Join(each, " "), t.Acknowledged, t.Delivered, t.Lost, t.Unread, t.Taken,
+		t.Duplicates, len(t.ProduceFailed), v.Status, len(v.Violations))
 }

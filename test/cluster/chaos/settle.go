@@ -67,13 +67,16 @@ func (r *run) settle(ctx context.Context, stopProber func()) {
 	r.load.StopProducers()
 	r.poll(ctx, "acknowledged records are delivered", r.load.Drain)
 	r.poll(ctx, "ingress queues are empty", r.cluster.API.QueuesEmpty)
+	if err := r.load.FindLost(ctx, r.cluster.API); err != nil && ctx.Err() == nil {
+		r.violate("%v", err)
+	}
 	if r.Released == "" && ctx.Err() == nil {
 		limit, cancel := context.WithTimeout(ctx, settleTimeout)
 		t, err := r.load.AuditCopy(limit, "orders", copyOfOrders)
 		cancel()
 		if r.sayf("the copy has %d of %d records, %d of them twice",
 			t.Delivered, t.Acknowledged, t.Duplicates); err != nil {
-			r.violate("topic %s lacks %d records of orders: %s", copyOfOrders, t.Lost, strings.Join(t.FirstLost, ", "))
+			r.violate("%v", err)
 		}
 	}
 	r.poll(ctx, "nodes and partitions are at rest", r.atRest)

@@ -22,8 +22,13 @@ type Ledger struct {
 		failed    []string
 		topics    map[string]*flow
 		unknown   int
+		// absent holds the records that a complete reading of their topic lacked.
+		absent map[recordID]bool
 	}
 }
+
+// recordID identifies a record by its producer and its sequence number.
+type recordID struct{ producer, seq int }
 
 // account is one producer's records, by number.
 type account struct {
@@ -49,6 +54,7 @@ type flow struct {
 func NewLedger() *Ledger {
 	l := &Ledger{}
 	l.mu.topics = map[string]*flow{}
+	l.mu.absent = map[recordID]bool{}
 	return l
 }
 
@@ -195,6 +201,40 @@ func (l *Ledger) Outstanding() int {
 	return n
 }
 
+// outstandingTopics returns the topics that have acknowledged and undelivered records.
+func (l *Ledger) outstandingTopics() (topics []string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for topic, f := range l.mu.topics {
+		if f.outstanding > 0 {
+			topics = append(topics, topic)
+		}
+	}
+	return topics
+}
+
+// undelivered lists the records that Outstanding counts.
+func (l *Ledger) undelivered() (records []recordID) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for producer, a := range l.mu.producers {
+		for seq := range a.acked {
+			if a.missing(uint64(seq)) {
+				records = append(records, recordID{producer, seq})
+			}
+		}
+	}
+	return records
+}
+
+func (l *Ledger) markAbsent(records []recordID) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, id := range records {
+		l.mu.absent[id] = true
+	}
+}
+
 // of returns a new ledger with a topic's acknowledged and unexcused records, all undelivered.
 func (l *Ledger) of(topic string) *Ledger {
 	l.mu.Lock()
@@ -222,12 +262,20 @@ func (l *Load) AuditCopy(ctx context.Context, topic, follower string) (Tally, er
 	err := audit.Drain(ctx)
 	stop()
 	audit.WaitConsumers()
-	return audit.Ledger.Tally(), err
+	t := audit.Ledger.Tally()
+	if err != nil {
+		err = fmt.Errorf("read the records of %s from %s: %w: %s",
+			topic, follower, err, strings.Join(t.FirstUnread, ", "))
+	}
+	return t, err
 }
 
 // Tally is the ledger's sum.
 type Tally struct {
-	Acknowledged, Delivered, Lost, Duplicates int
+	Acknowledged, Delivered, Duplicates int
+	// Lost counts the undelivered records that a complete reading of their topic lacked; see Load.FindLost. Unread
+	// counts the other undelivered records, which consumers have skipped or had no time to read.
+	Lost, Unread int
 	// Taken counts undelivered records that TakenAway excused.
 	Taken int
 	// Unknown are deliveries of records that nobody produced.
@@ -236,8 +284,8 @@ type Tally struct {
 	ProduceP99    time.Duration
 	ProduceMax    time.Duration
 	ConsumeGapMax time.Duration
-	// FirstLost names some lost records.
-	FirstLost []string
+	// FirstLost and FirstUnread name some of the lost and the unread records.
+	FirstLost, FirstUnread []string
 }
 
 // Faults returns the violations that no injected fault can excuse.
@@ -246,8 +294,11 @@ func (t Tally) Faults() (out []string) {
 		out = append(out, "nothing was acknowledged: this has shown nothing")
 	}
 	if t.Lost > 0 {
-		out = append(out, fmt.Sprintf("%d acknowledged records were not delivered: %s",
-			t.Lost, strings.Join(t.FirstLost, ", ")))
+		out = append(out, fmt.Sprintf("%d acknowledged records are lost: %s", t.Lost, strings.Join(t.FirstLost, ", ")))
+	}
+	if t.Unread > 0 {
+		out = append(out, fmt.Sprintf("consumers had not read %d acknowledged records when the run ended: %s",
+			t.Unread, strings.Join(t.FirstUnread, ", ")))
 	}
 	if t.Unknown > 0 {
 		out = append(out, fmt.Sprintf("%d records were delivered that nobody produced", t.Unknown))
@@ -289,9 +340,13 @@ func (l *Ledger) Tally() Tally {
 				t.Taken++
 				continue
 			}
-			t.Lost++
-			if len(t.FirstLost) < 10 {
-				t.FirstLost = append(t.FirstLost, fmt.Sprintf("%s: producer %d record %d", a.topic, id, seq))
+			count, first := &t.Unread, &t.FirstUnread
+			if l.mu.absent[recordID{id, seq}] {
+				count, first = &t.Lost, &t.FirstLost
+			}
+			*count++
+			if len(*first) < 10 {
+				*first = append(*first, fmt.Sprintf("%s: producer %d record %d", a.topic, id, seq))
 			}
 		}
 	}

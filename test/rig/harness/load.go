@@ -3,6 +3,7 @@ package harness
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -191,10 +192,14 @@ func (l *Load) StopProducers() {
 
 // Drain waits until every acknowledged record was delivered, or ctx ends.
 func (l *Load) Drain(ctx context.Context) error {
-	return Poll(ctx, "every acknowledged record is delivered", func() error {
+	err := Poll(ctx, "every acknowledged record is delivered", func() error {
 		n := l.Ledger.Outstanding()
 		return Check(n == 0, "%d are not", n)
 	})
+	if errors.Is(err, context.DeadlineExceeded) {
+		return fmt.Errorf("timed out waiting until %w", err)
+	}
+	return err
 }
 
 // WaitConsumers waits until consumers have ended, after their ctx has.
