@@ -335,6 +335,12 @@ host-faults: build build-faults ## strike each role of a move with each ordinary
 	$(FULL_SUITE) $(TEST_BINARIES) \
 	$(GO) test -vet=off -count=1 -timeout 60m -parallel $(PARALLEL) -run TestHostFaults ./test/cluster -all-host-faults
 
+.PHONY: decommissions
+decommissions: N = 200
+decommissions: build build-faults ## decommission N=200 nodes during rebalances, and wipe each immediately [SEED=n]
+	@$(FULL_SUITE) $(TEST_BINARIES) GOGC=400 $(GO) test -vet=off -count=1 -timeout 24h -parallel 2 -v \
+	  -run TestDecommissionAndWipe ./test/cluster -decommissions $(N) -decommission-seed $(SEED)
+
 # A release never changes, so it is built once.
 $(BIN)/releases/%:
 	RELEASE=$* test/released/build.sh $@

@@ -23,8 +23,13 @@ type Owners struct {
 		owners     map[ownership]string
 		violations []string
 		flips      int
+		// removed holds the removals that each controller has reported, and returned the nodes that appeared again.
+		removed  map[removal]bool
+		returned map[string]bool
 	}
 }
+
+type removal struct{ controller, node string }
 
 type ownership struct {
 	topic uint64
@@ -36,6 +41,7 @@ type ownership struct {
 func (d *Dialer) WatchOwners(ctx context.Context, addresses []string) *Owners {
 	o := &Owners{dialer: d}
 	o.mu.owners = map[ownership]string{}
+	o.mu.removed, o.mu.returned = map[removal]bool{}, map[string]bool{}
 	for _, a := range addresses {
 		stream := o.watches.Stream(a)
 		o.wg.Go(func() {
@@ -86,6 +92,12 @@ func (o *Owners) note(address string, changes []*planev1.Change) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, c := range changes {
+		if node := c.GetNodeRemoved(); node != "" {
+			o.mu.removed[removal{address, node}] = true
+		}
+		if node := c.GetNode().GetNodeId(); o.mu.removed[removal{address, node}] {
+			o.mu.returned[node] = true
+		}
 		a := c.GetAssignment()
 		if a == nil {
 			continue
@@ -120,6 +132,13 @@ func (o *Owners) Violations() []string {
 		out = append(out, v.String())
 	}
 	return out
+}
+
+// Returned reports whether a node has been a member after its removal, however briefly.
+func (o *Owners) Returned(node string) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.mu.returned[node]
 }
 
 // Wait waits for the watchers' end, after their ctx has ended.
