@@ -24,6 +24,8 @@ type chunk struct {
 	size uint64
 	// appended is set if the owner acknowledged a direct append, so the chunk need not be queued.
 	appended bool
+	// overdue is set if the chunk is queued although its direct append may still be acknowledged.
+	overdue *overdueAppend
 }
 
 // keyed reports whether any record has a key.

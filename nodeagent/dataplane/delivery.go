@@ -77,7 +77,17 @@ func (v *Delivery) Next() Step {
 				v.d.setStuck(v.p, false)
 				return Step{Kind: StepIdle}
 			}
-			v.batch = batch
+			v.batch = cutAtOverdue(batch)
+		}
+		switch v.batch[0].overdue.outcome() {
+		case appendPending:
+			v.d.setStuck(v.p, true)
+			v.d.s.in.shedWhenTight(v.p)
+			return Step{Kind: StepPause, Until: now.Add(overduePoll)}
+		case appendAcknowledged:
+			v.d.s.Stats.Delivered.Add(amountOf(v.batch...).records)
+			v.done()
+			continue
 		}
 		s := v.d.situationOf(v.p, v.a)
 		s.keyed = slices.ContainsFunc(v.batch, (*chunk).keyed)

@@ -16,7 +16,7 @@ const directTimeout = time.Second
 // directAppender appends records at their owners without going through the ingress queue. It batches per owner and
 // upholds the agent's part of the key order rule; see the package documentation for both.
 //
-// Records that are not acknowledged in time are queued, so they may be stored twice but are never lost.
+// Records that are not acknowledged in time are queued. See overdueAppend for how that avoids duplicates.
 type directAppender struct {
 	d       *dispatcher
 	wg      sync.WaitGroup

@@ -41,6 +41,10 @@ func (liveAppends) Wait(_ context.Context, done <-chan struct{}) { <-done }
 
 // send ignores the caller's context, because the request also carries the records of other callers.
 func (r liveAppends) send(_ context.Context, steps []Step) ([]error, time.Time) {
+	if steps[0].Route.Owner != r.a.d.s.deps.Self {
+		return r.a.sendRemote(steps)
+	}
+	// A local append always has a known outcome: the deadline ends it only before it has written anything.
 	return r.a.d.send(r.a.sharedDeadline(time.Now()), directTimeout, closed, steps...)
 }
 

@@ -11,6 +11,9 @@
 //   - Ingress queue (ingress.go, dispatcher.go): if the owner is frozen, unreachable or slow, the agent stores the
 //     record in its own database and delivers it later. A produce therefore never fails because of a move.
 //
+// A direct append to a slow owner continues after its records were queued, and they are sent again only if it fails
+// (overdue.go).
+//
 // A queued record is removed only after an owner acknowledged it, or after its topic was deleted (I2). An
 // acknowledgement that takes longer than lease_ttl counts as unknown, and the record is sent again (I10). Queued
 // records without a key are rerouted to another partition after reroute_after. Backoff and memory are per partition,

@@ -37,6 +37,8 @@ type ingress struct {
 		total    amount
 		inMemory uint64
 		broken   error
+		// overdue keeps chunk.overdue by sequence number, for chunks that are read back from disk.
+		overdue map[uint64]*overdueAppend
 		// refusingSince is when the current run of refusals began, and refusedBytes the size of the last one.
 		refusingSince time.Time
 		refusedBytes  uint64
@@ -85,6 +87,7 @@ func openIngress(db *pebble.DB, prefix []byte, cfg Config) (*ingress, error) {
 	in := &ingress{db: db, prefix: append([]byte(nil), prefix...), maxBytes: uint64(cfg.IngressMaxBytes),
 		memory: uint64(cfg.DispatchMemory)}
 	in.mu.queues = map[cluster.PartitionID]*queue{}
+	in.mu.overdue = map[uint64]*overdueAppend{}
 	in.mu.next = 1
 	if err := in.recover(); err != nil {
 		return nil, fmt.Errorf("recover the ingress queue: %w", err)
@@ -190,6 +193,9 @@ func (in *ingress) accept(chunks []*chunk) error {
 	for _, c := range chunks {
 		c.seq = in.mu.next
 		in.mu.next++
+		if c.overdue != nil {
+			in.mu.overdue[c.seq] = c.overdue
+		}
 	}
 	in.mu.inFlight = append(in.mu.inFlight, a)
 	in.mu.Unlock()

@@ -147,13 +147,24 @@ func (p *peer) call(ctx context.Context, timeout time.Duration, fn func(context.
 	case ctx.Err() != nil:
 		// The caller cancelled, which is not the peer's failure.
 	default:
-		if p.mu.last, p.mu.problem = time.Now(), err; p.mu.failures == 0 {
-			p.mu.since = p.mu.last
-		}
-		p.mu.failures++
-		p.mu.retryAt = time.Now().Add(min(minPeerBackoff<<min(p.mu.failures-1, 6), maxPeerBackoff))
+		p.tripLocked(err)
 	}
 	return err
+}
+
+// trip opens the circuit breaker because a call got no response.
+func (p *peer) trip(err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.tripLocked(err)
+}
+
+func (p *peer) tripLocked(err error) {
+	if p.mu.last, p.mu.problem = time.Now(), err; p.mu.failures == 0 {
+		p.mu.since = p.mu.last
+	}
+	p.mu.failures++
+	p.mu.retryAt = time.Now().Add(min(minPeerBackoff<<min(p.mu.failures-1, 6), maxPeerBackoff))
 }
 
 // request performs a unary RPC through call.

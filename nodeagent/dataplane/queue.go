@@ -44,6 +44,9 @@ func (in *ingress) take(p cluster.PartitionID, maxBytes uint64) ([]*chunk, error
 // loaded caches chunks that were read from disk. If end is set, the read covered everything counted in before, and any
 // discrepancy is removed from the totals.
 func (in *ingress) loaded(q *queue, before amount, chunks []*chunk, end bool) {
+	for _, c := range chunks {
+		c.overdue = in.mu.overdue[c.seq]
+	}
 	got := amountOf(chunks...)
 	if end {
 		q.disk.sub(before)
@@ -109,6 +112,9 @@ func (in *ingress) done(p cluster.PartitionID, chunks []*chunk) error {
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
+	for _, c := range chunks {
+		delete(in.mu.overdue, c.seq)
+	}
 	q := in.queue(p)
 	gone := amountOf(chunks...)
 	in.mu.total.sub(gone)
