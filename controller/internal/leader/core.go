@@ -42,6 +42,10 @@ type core struct {
 	// rollback is set, and never cleared, once a node proves that the replicated state is outdated.
 	rollback atomic.Pointer[rollbackEvidence]
 
+	// levelInitialized is set once a round has given a new cluster its initial feature level. The state shows that too,
+	// unless a controller supports only the first level.
+	levelInitialized atomic.Bool
+
 	wakeup     chan struct{} // holds one pending request for a round
 	dialWakeup chan struct{} // holds one pending request to run the dialer
 	// backupWakeup holds one pending request to check whether backups are due.

@@ -58,11 +58,49 @@ func (c *core) controllerVersions(ctx context.Context) (out []*planev1.Controlle
 	return out
 }
 
+// commonLevel returns the highest level that all controllers support, or zero if one has not answered.
+func commonLevel(versions []*planev1.ControllerVersion) fsm.Level {
+	common := fsm.NewestLevel
+	for _, p := range versions {
+		common = min(common, fsm.Level(p.GetLevel()))
+	}
+	return common
+}
+
+// newClusterRequest is the request ID that marks a cluster as created by this version. The mark cannot be a new field,
+// because a controller that has not answered yet may be of any release. Like every request ID, it expires eventually.
+var newClusterRequest = fmt.Sprintf("new-cluster/level-%d", fsm.NewestLevel)
+
+// markNewCluster marks an empty state as new before next changes it, by recording this controller under
+// newClusterRequest. Once nodes have registered, a later leader could not otherwise tell it from an upgraded cluster.
+func (c *core) markNewCluster(ctx context.Context, next *storagev1.Command) error {
+	if c.levelInitialized.Load() || c.revision() > 0 ||
+		next.GetRaiseLevel() != nil || next.GetRequestId() == newClusterRequest {
+		return nil
+	}
+	st := c.backend.Status()
+	self, ok := memberByID(st, st.Self)
+	if !ok {
+		return unavailable(cluster.CauseLeaderChanged, "controller %s is not the leader", c.cfg.Name)
+	}
+	ctx = WithActor(ctx, cluster.Actor{Kind: cluster.ActorLeader, Name: string(c.cfg.Name)})
+	_, err := c.putRecord(ctx, recordOf(self), newClusterRequest)
+	return err
+}
+
+// awaitsInitialLevel reports whether this version created the cluster, and has not yet heard from all its controllers.
+func (c *core) awaitsInitialLevel() bool {
+	return !c.levelInitialized.Load() && fsm.Get(c.machine, func(r fsm.Reader) bool {
+		return r.Level() == fsm.FirstLevel && r.Applied(newClusterRequest)
+	})
+}
+
 // raiseLevel raises the feature level if every controller supports it. Otherwise it returns ReasonBlocked and names
-// those that do not.
+// those that do not. The first raise of a new cluster goes to the highest level that all controllers support.
 func (c *core) raiseLevel(ctx context.Context, to fsm.Level) error {
 	var names, behind []string
-	for _, p := range c.controllerVersions(ctx) {
+	versions := c.controllerVersions(ctx)
+	for _, p := range versions {
 		names = append(names, p.GetName())
 		switch {
 		case p.GetError() != "":
@@ -76,6 +114,9 @@ func (c *core) raiseLevel(ctx context.Context, to fsm.Level) error {
 	if len(behind) > 0 {
 		return cluster.Errorf(cluster.ReasonBlocked, "not all controllers support this yet: %s",
 			strings.Join(behind, "; ")).By(behind...)
+	}
+	if c.awaitsInitialLevel() {
+		to = max(to, commonLevel(versions))
 	}
 	r, err := c.Propose(ctx, fsm.Command(&storagev1.RaiseLevel{Level: uint32(to), Controllers: names}))
 	switch {

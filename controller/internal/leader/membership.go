@@ -82,10 +82,10 @@ func recordByID(cs []cluster.Controller, id consensus.ID) (cluster.Controller, b
 	return find(cs, func(c cluster.Controller) bool { return c.RaftID == cluster.RaftID(id) })
 }
 
-func (s *MembershipService) putRecord(
+func (c *core) putRecord(
 	ctx context.Context, rec cluster.Controller, requestID string,
 ) (fsm.Result, error) {
-	return s.commit(ctx, requestID, &storagev1.PutController{
+	return c.commit(ctx, requestID, &storagev1.PutController{
 		Name: string(rec.Name), RaftId: uint64(rec.RaftID), Address: rec.Address, StoreId: string(rec.StoreID),
 		Learner: rec.Learner,
 	})

@@ -27,6 +27,9 @@ func unavailable(cause cluster.Cause, format string, args ...any) *cluster.Error
 //
 // If cmd needs a higher feature level, Propose raises the level first, and fails unless all controllers support it.
 func (c *core) Propose(ctx context.Context, cmd *storagev1.Command) (fsm.Result, error) {
+	if err := c.markNewCluster(ctx, cmd); err != nil {
+		return fsm.Result{}, err
+	}
 	if need := fsm.LevelOf(cmd); need > c.Level() && cmd.GetRaiseLevel() == nil {
 		if err := c.raiseLevel(ctx, need); err != nil {
 			return fsm.Result{}, err

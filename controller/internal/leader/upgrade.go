@@ -44,23 +44,26 @@ func (s *UpgradeService) FinishUpgrade(
 	return &planev1.FinishUpgradeResponse{Level: uint32(s.Level())}, nil
 }
 
-// initFeatureLevel raises the level of a cluster that has no nodes yet, and so no data that a downgrade would need.
+// initFeatureLevel raises the level of a cluster that has no upgrade to roll back: one that this version created, or
+// one without nodes, which has no data that a downgrade would need.
 func (s *UpgradeService) initFeatureLevel(ctx context.Context, w snapshot.State) error {
+	isNew := len(w.Nodes) == 0 || s.awaitsInitialLevel()
 	away := func(m consensus.MemberStatus) bool { return !m.Active && m.ID != s.backend.Status().Self }
-	if len(w.Nodes) > 0 || s.Level() >= fsm.NewestLevel || slices.ContainsFunc(s.backend.Status().Members, away) {
+	if !isNew || s.Level() >= fsm.NewestLevel || slices.ContainsFunc(s.backend.Status().Members, away) {
 		return nil
 	}
 	// With older controllers in the cluster, settle for the highest level that all of them support.
-	common := fsm.NewestLevel
-	for _, p := range s.controllerVersions(ctx) {
-		common = min(common, fsm.Level(p.GetLevel()))
+	common := commonLevel(s.controllerVersions(ctx))
+	if common == 0 {
+		return nil // a controller is unreachable; the next round retries
 	}
-	if common <= s.Level() {
-		return nil
+	if common > s.Level() {
+		if err := s.raiseLevel(ctx, common); cluster.ReasonOf(err) == cluster.ReasonBlocked {
+			return nil // a controller has just become unreachable, or was added
+		} else if err != nil {
+			return err
+		}
 	}
-	err := s.raiseLevel(ctx, common)
-	if cluster.ReasonOf(err) == cluster.ReasonBlocked {
-		return nil // a controller has become unreachable; the next round retries
-	}
-	return err
+	s.levelInitialized.Store(true)
+	return nil
 }

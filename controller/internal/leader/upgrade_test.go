@@ -14,6 +14,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+	"github.com/naradctl/naradctl-plane/test/rig/memgroup"
 )
 
 // While one controller is older and another is unreachable, new commands are refused with their names. Other commands
@@ -106,5 +107,86 @@ func TestLevelTwoWorksWithOlderControllers(t *testing.T) {
 				t.Errorf("finish: %v, level %d", err, c.Level())
 			}
 		})
+	}
+}
+
+// latePeer is ctl-3, which supports the stored level, and does not answer while that is zero.
+type latePeer struct{ atomic.Uint32 }
+
+func (p *latePeer) configure(c *Config) {
+	c.Ask = func(_ context.Context, address string) (*planev1.GetControllerStateResponse, error) {
+		level := uint32(fsm.NewestLevel)
+		if strings.HasSuffix(address, "7103") {
+			level = p.Load()
+		}
+		if level == 0 {
+			return nil, errors.New("connection refused")
+		}
+		return &planev1.GetControllerStateResponse{Level: level}, nil
+	}
+}
+
+// wantLevel checks the feature level after the next round.
+func (l *lab) wantLevel(want fsm.Level) {
+	l.t.Helper()
+	l.pass(l.leader().cfg.SlowTick)
+	if got := l.leader().Level(); got != want {
+		l.t.Errorf("level %d, want %d", got, want)
+	}
+}
+
+// A node registers while a controller of a new cluster is late. The cluster still gets the highest level that all
+// controllers support. If the late one is older, replacing it is an upgrade, which only the operator finishes.
+func TestNewClusterWithALateController(t *testing.T) {
+	for _, supported := range []fsm.Level{fsm.FirstLevel, fsm.NewestLevel - 1, fsm.NewestLevel} {
+		for _, leader := range []int{1, 2} {
+			var late latePeer
+			inLabWith(t, 3, late.configure, func(l *lab) {
+				l.join("a")
+				l.g.Lead(leader)
+				l.wantLevel(fsm.FirstLevel)
+				late.Store(uint32(supported))
+				l.wantLevel(supported)
+				late.Store(uint32(fsm.NewestLevel))
+				l.wantLevel(supported)
+			})
+		}
+	}
+}
+
+// A command that needs a low level arrives between the late controller's start and the next round.
+func TestFirstUseDoesNotLimitANewCluster(t *testing.T) {
+	var late latePeer
+	inLabWith(t, 3, late.configure, func(l *lab) {
+		l.join("a")
+		l.wantLevel(fsm.FirstLevel)
+		late.Store(uint32(fsm.NewestLevel))
+		l.g.OK(l.leader().commit(l.ctx, "", &storagev1.NoteEvent{Kind: 1, Subject: "x"}))
+		l.wantLevel(fsm.NewestLevel)
+	})
+}
+
+// A node registers before the leader's first round, and the leader restarts. The level is raised only if this version
+// created the cluster.
+func TestLevelAfterARestart(t *testing.T) {
+	for upgraded, want := range map[bool]fsm.Level{false: fsm.NewestLevel, true: fsm.FirstLevel} {
+		g := memgroup.New(t, 3, nil, fsm.Options{})
+		g.Lead(1)
+		start := func() *Controller { return New(DefaultConfig(), g.Member(1), g.Member(1).Machine, nil) }
+		register := fsm.Command(&storagev1.RegisterNode{NodeId: "a", StoreId: "s", Incarnation: 1, Address: "a:7500"})
+		if upgraded {
+			entry, err := fsm.Encode(register)
+			must(t, err)
+			_, _, err = g.Member(1).Propose(t.Context(), entry)
+			must(t, err)
+		}
+		g.OK(start().commit(t.Context(), "", register.GetRegisterNode()))
+		c := start()
+		for range 2 {
+			g.OK(c.Round(t.Context()))
+		}
+		if c.Level() != want {
+			t.Errorf("upgraded %t: level %d, want %d", upgraded, c.Level(), want)
+		}
 	}
 }
