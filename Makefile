@@ -245,6 +245,7 @@ HEAD      = $(shell git rev-parse --short=7 HEAD)
 .PHONY: breaking
 breaking: ## check the Go and protobuf APIs against every release
 	for surface in $(SURFACES); do $(BUF) breaking --against $$surface/proto.binpb || exit; done
+	@$(GO) test -C internal/tools -vet=off ./goapi
 	@$(GO) run -C internal/tools ./goapi -dir $(CURDIR) $(SURFACES)
 	@for ref in refs/remotes/origin/main refs/heads/main; do \
 	  git rev-parse -q --verify "$$ref^{commit}" >/dev/null 2>&1 || continue; \

@@ -3,8 +3,9 @@
 //	goapi -dir MODULE SURFACE...   compare the module with each recorded surface
 //	goapi -dir MODULE -w SURFACE   record the module's surface
 //
-// It covers every package that another module can import, except those under test/. A surface is a directory with the
-// release's export data and, optionally, a list of accepted incompatibilities.
+// It covers every package that another module can import, except those under test/, and the internal types that these
+// packages expose through aliases, fields and signatures. A surface is a directory with the release's export data and,
+// optionally, a list of accepted incompatibilities.
 package main
 
 import (
@@ -37,13 +38,13 @@ func main() {
 	dir := flag.String("dir", ".", "the module's directory")
 	write := flag.Bool("w", false, "record the surface instead of comparing with it")
 	flag.Parse()
-	if err := run(*dir, *write, flag.Args()); err != nil {
+	if err := run(os.Stdout, *dir, *write, flag.Args()); err != nil {
 		fmt.Fprintln(os.Stderr, "goapi:", err)
 		os.Exit(1)
 	}
 }
 
-func run(dir string, write bool, surfaces []string) error {
+func run(out io.Writer, dir string, write bool, surfaces []string) error {
 	if len(surfaces) == 0 {
 		return errors.New("usage: goapi [-dir MODULE] [-w] SURFACE")
 	}
@@ -54,31 +55,45 @@ func run(dir string, write bool, surfaces []string) error {
 	if write {
 		return save(filepath.Join(surfaces[0], exportFile), present)
 	}
+	var failures []error
 	for _, surface := range surfaces {
-		err = errors.Join(err, compare(surface, module, present))
+		released, err := read(filepath.Join(surface, exportFile))
+		if err != nil {
+			return err
+		}
+		failures = append(failures, compare(out, surface, module, released, present))
 	}
-	return err
+	return errors.Join(failures...)
 }
 
 // compare prints every incompatible change that the surface does not list as an exception.
-func compare(surface, module string, present []*types.Package) error {
-	released, err := read(filepath.Join(surface, exportFile))
-	if err != nil {
-		return err
-	}
-	text, err := os.ReadFile(filepath.Join(surface, exceptionsFile))
+func compare(out io.Writer, surface, module string, released, present []*types.Package) error {
+	exceptions, err := readList(filepath.Join(surface, exceptionsFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	exceptions := strings.Split(string(text), "\n")
-	broken := 0
+	presentTypes := reachable(module, present...)
+	var changes []string
 	for _, p := range released {
-		for _, message := range incompatible(p, present) {
-			line := strings.ReplaceAll(p.Path()+": "+message, module+"/", "")
-			if !slices.Contains(exceptions, line) {
-				fmt.Println(line)
-				broken++
+		i := slices.IndexFunc(present, func(q *types.Package) bool { return q.Path() == p.Path() })
+		if i < 0 {
+			changes = append(changes, p.Path()+": the package is gone")
+			continue
+		}
+		changes = append(changes, incompatible(p, present[i])...)
+		for name, old := range reachable(module, p) {
+			// If the type is no longer reachable, the declaration that led to it has changed, and is reported.
+			if now := presentTypes[name]; now != nil && !importable(module, old.Pkg().Path()) {
+				changes = append(changes, incompatibleType(old, now)...)
 			}
+		}
+	}
+	slices.Sort(changes)
+	broken := 0
+	for _, change := range slices.Compact(changes) {
+		if line := strings.ReplaceAll(change, module+"/", ""); !slices.Contains(exceptions, line) {
+			fmt.Fprintln(out, line)
+			broken++
 		}
 	}
 	if broken > 0 {
@@ -88,21 +103,34 @@ func compare(surface, module string, present []*types.Package) error {
 	return nil
 }
 
-// incompatible lists the changes that break importers of a released package.
-func incompatible(released *types.Package, present []*types.Package) []string {
-	for _, p := range present {
-		if p.Path() != released.Path() {
-			continue
+// incompatible lists the changes that break importers of a released package. It compares the types of other packages
+// only by name.
+func incompatible(released, present *types.Package) (out []string) {
+	for _, c := range apidiff.Changes(released, present).Changes {
+		if !c.Compatible {
+			out = append(out, released.Path()+": "+c.Message)
 		}
-		var out []string
-		for _, c := range apidiff.Changes(released, p).Changes {
-			if !c.Compatible {
-				out = append(out, c.Message)
-			}
-		}
-		return out
 	}
-	return []string{"the package is gone"}
+	return out
+}
+
+// incompatibleType lists the changes that break users of one type. The rest of the type's package may change freely.
+func incompatibleType(released, present *types.TypeName) []string {
+	// apidiff compares whole packages, and recognizes their types by the package's address. So the released package is
+	// reduced in place to a variable of the type. A variable also leads apidiff to a type that is not exported.
+	old, now := released.Pkg(), present.Pkg()
+	*old = *types.NewPackage(old.Path(), old.Name())
+	name := "Value of " + released.Name()
+	old.Scope().Insert(types.NewVar(token.NoPos, old, name, released.Type()))
+	now.Scope().Insert(types.NewVar(token.NoPos, now, name, present.Type()))
+	return incompatible(old, now)
+}
+
+// readList returns the lines of a file, without empty lines and comments.
+func readList(file string) ([]string, error) {
+	text, err := os.ReadFile(file)
+	ignored := func(line string) bool { return line == "" || line[0] == '#' }
+	return slices.DeleteFunc(strings.Split(string(text), "\n"), ignored), err
 }
 
 // load returns the module's path and the types of its importable packages.
@@ -117,9 +145,7 @@ func load(dir string) (module string, out []*types.Package, err error) {
 			return "", nil, fmt.Errorf("load %s: %v", p.ID, p.Errors)
 		}
 		module = p.Module.Path
-		elements := strings.Split(strings.TrimPrefix(p.PkgPath, module+"/"), "/")
-		private := slices.Contains(elements, "internal") || slices.Contains(elements, "node_modules")
-		if p.Name != "main" && elements[0] != "test" && !private {
+		if p.Name != "main" && importable(module, p.PkgPath) {
 			paths = append(paths, p.PkgPath)
 		}
 	}
