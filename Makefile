@@ -246,7 +246,7 @@ HEAD      = $(shell git rev-parse --short=7 HEAD)
 breaking: ## check the Go and protobuf APIs against every release
 	for surface in $(SURFACES); do $(BUF) breaking --against $$surface/proto.binpb || exit; done
 	@$(GO) test -C internal/tools -vet=off ./goapi
-	@$(GO) run -C internal/tools ./goapi -dir $(CURDIR) $(SURFACES)
+	@$(GO) run -C internal/tools ./goapi -dir $(CURDIR) -additions $(RELEASED)/go.additions.txt $(SURFACES)
 	@for ref in refs/remotes/origin/main refs/heads/main; do \
 	  git rev-parse -q --verify "$$ref^{commit}" >/dev/null 2>&1 || continue; \
 	  base=$$(git merge-base HEAD $$ref 2>/dev/null) || base=$$(git rev-parse $$ref); \

@@ -6,6 +6,8 @@
 // It covers every package that another module can import, except those under test/, and the internal types that these
 // packages expose through aliases, fields and signatures. A surface is a directory with the release's export data and,
 // optionally, a list of accepted incompatibilities.
+//
+// With -additions FILE, it also fails on an exported name that is neither in a surface nor in that file.
 package main
 
 import (
@@ -18,6 +20,7 @@ import (
 	"go/types"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -34,34 +37,46 @@ const (
 	exceptionsFile = "go.exceptions.txt"
 )
 
+type options struct {
+	dir, additions string
+	write          bool
+}
+
 func main() {
-	dir := flag.String("dir", ".", "the module's directory")
-	write := flag.Bool("w", false, "record the surface instead of comparing with it")
+	var o options
+	flag.StringVar(&o.dir, "dir", ".", "the module's directory")
+	flag.StringVar(&o.additions, "additions", "", "the file that must list every exported name that no surface has")
+	flag.BoolVar(&o.write, "w", false, "record the surface instead of comparing with it")
 	flag.Parse()
-	if err := run(os.Stdout, *dir, *write, flag.Args()); err != nil {
+	if err := run(os.Stdout, o, flag.Args()); err != nil {
 		fmt.Fprintln(os.Stderr, "goapi:", err)
 		os.Exit(1)
 	}
 }
 
-func run(out io.Writer, dir string, write bool, surfaces []string) error {
+func run(out io.Writer, o options, surfaces []string) error {
 	if len(surfaces) == 0 {
-		return errors.New("usage: goapi [-dir MODULE] [-w] SURFACE")
+		return errors.New("usage: goapi [-dir MODULE] [-additions FILE] [-w] SURFACE")
 	}
-	module, present, err := load(dir)
+	module, present, err := load(o.dir)
 	if err != nil {
 		return err
 	}
-	if write {
+	if o.write {
 		return save(filepath.Join(surfaces[0], exportFile), present)
 	}
 	var failures []error
+	releasedNames := map[string]bool{}
 	for _, surface := range surfaces {
 		released, err := read(filepath.Join(surface, exportFile))
 		if err != nil {
 			return err
 		}
+		maps.Copy(releasedNames, names(module, released))
 		failures = append(failures, compare(out, surface, module, released, present))
+	}
+	if o.additions != "" {
+		failures = append(failures, checkAdditions(out, o.additions, releasedNames, names(module, present)))
 	}
 	return errors.Join(failures...)
 }

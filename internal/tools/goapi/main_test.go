@@ -59,7 +59,7 @@ func edited(t *testing.T, from, to string) string {
 func release(t *testing.T) string {
 	t.Helper()
 	surface := t.TempDir()
-	if err := run(t.Output(), edited(t, "", ""), true, []string{surface}); err != nil {
+	if err := run(t.Output(), options{dir: edited(t, "", ""), write: true}, []string{surface}); err != nil {
 		t.Fatal(err)
 	}
 	return surface
@@ -83,7 +83,7 @@ func TestExposedInternalTypes(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var out strings.Builder
-			err := run(&out, edited(t, c.from, c.to), false, []string{surface})
+			err := run(&out, options{dir: edited(t, c.from, c.to)}, []string{surface})
 			if got := strings.TrimSpace(out.String()); got != c.want || (err != nil) != (c.want != "") {
 				t.Errorf("got %q and error %v, want %q", got, err, c.want)
 			}
@@ -94,7 +94,7 @@ func TestExposedInternalTypes(t *testing.T) {
 func TestExceptionIsAccepted(t *testing.T) {
 	surface := release(t)
 	writeFile(t, filepath.Join(surface, exceptionsFile), "# Shipped.\ninternal/inner: Config.Lease: removed\n")
-	if err := run(t.Output(), edited(t, "Lease", "Renamed"), false, []string{surface}); err != nil {
+	if err := run(t.Output(), options{dir: edited(t, "Lease", "Renamed")}, []string{surface}); err != nil {
 		t.Error(err)
 	}
 }
