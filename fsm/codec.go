@@ -88,7 +88,7 @@ func nodeRecord(n cluster.Node) *storagev1.NodeRecord {
 		Unclaimed: n.Unclaimed, Maintenance: n.Maintenance, MaintenanceReason: n.MaintenanceReason,
 		DeadHwmsUnknown: n.DeadHWMsUnknown,
 		Labels:          string(n.Labels), AgentLabels: string(n.AgentLabels), DrainOverridesPins: n.DrainOverridesPins,
-		Evacuating: n.Evacuating, EvacuationForced: n.EvacuationForced,
+		Evacuating: n.Evacuating, EvacuationForced: n.EvacuationForced, Rejoined: n.Rejoined,
 	}
 	r.Stores = StoreRecords(n.Stores)
 	for _, h := range n.DeadHWMs {
@@ -110,7 +110,7 @@ func node(r *storagev1.NodeRecord) cluster.Node {
 		Unclaimed: r.GetUnclaimed(), Maintenance: r.GetMaintenance(), MaintenanceReason: r.GetMaintenanceReason(),
 		DeadHWMsUnknown: r.GetDeadHwmsUnknown(), DrainOverridesPins: r.GetDrainOverridesPins(),
 		Labels: cluster.Labels(r.GetLabels()), AgentLabels: cluster.Labels(r.GetAgentLabels()),
-		Evacuating: r.GetEvacuating(), EvacuationForced: r.GetEvacuationForced(),
+		Evacuating: r.GetEvacuating(), EvacuationForced: r.GetEvacuationForced(), Rejoined: r.GetRejoined(),
 	}
 	n.DeadHWMs = offsets(r.GetDeadHwms())
 	n.Stores = stores(r.GetStores())

@@ -29,6 +29,8 @@ const (
 	prefixRemoved    = 'r' // store id of a removed node → its last incarnation
 	prefixGeneration = 'g' // node id → the generation of its data directory
 	prefixTombstone  = 'd' // revision of a topic's removal → TombstoneRecord
+	prefixLastMove   = 'u' // id of a leaving node → the revision at which its moves last changed
+	prefixRetired    = 'z' // store id of a decommissioned node → the revision of its removal
 )
 
 var (

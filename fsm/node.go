@@ -56,6 +56,7 @@ func (st *state) registerNode(c *storagev1.RegisterNode) Result {
 	if !known {
 		// After a restore, an unknown node may have joined after the backup and hold copies.
 		n.JoinedAt, n.Unclaimed = st.now, st.restored.Base != 0
+		st.drainIfRetired(&n)
 	}
 	if !known || old.Status == cluster.NodeDead {
 		n.AliveSince = st.now
@@ -78,6 +79,9 @@ func (st *state) emitRegistration(n, old cluster.Node, known bool) {
 		kind = cluster.EventNodeReturned
 	}
 	st.event(kind, string(n.ID), "", fmt.Sprintf("at %s, incarnation %d", n.Address, n.Incarnation), n.ID)
+	if !known && n.Rejoined {
+		st.event(cluster.EventDrainBegun, string(n.ID), n.DrainReason, "it receives no partitions", n.ID)
+	}
 }
 
 // checkStore refuses a wiped, foreign or copied data directory.
@@ -183,7 +187,7 @@ func (st *state) setDraining(c *storagev1.SetDraining) Result {
 		switch {
 		case !c.GetDraining():
 			st.cancelDrainMoves(n)
-			kind, n.DrainReason, n.DrainRevision = cluster.EventDrainCancelled, "", 0
+			kind, n.DrainReason, n.DrainRevision, n.Rejoined = cluster.EventDrainCancelled, "", 0, false
 		case !n.Draining:
 			n.DrainReason, n.DrainRevision = c.GetReason(), st.next
 		}
@@ -235,76 +239,6 @@ func (st *state) checkReceivers(drain map[cluster.NodeID]bool) *cluster.Error {
 	return cluster.Blocked("no receivers",
 		"no receivers: of %d nodes none would be alive and not draining (%d dead); add a node first, "+
 			"or cancel another drain", len(st.nodes), dead)
-}
-
-// removeNode removes a drained node. It checks the conditions that are visible in the replicated state. The controller
-// also checks the node's own report, such as its ingress queue and quarantined copies.
-func (st *state) removeNode(c *storagev1.RemoveNode) Result {
-	id := cluster.NodeID(c.GetNodeId())
-	n, ok := st.nodes[id]
-	if !ok {
-		return Result{}
-	}
-	if n.Incarnation != cluster.Incarnation(c.GetIncarnation()) {
-		return refused(cluster.Errorf(cluster.ReasonStaleIncarnation,
-			"node %s has incarnation %d, not %d", id, n.Incarnation, c.GetIncarnation()))
-	}
-	if n.Evacuating {
-		return refused(inMaintenance(n)) // a delayed removal from a decommission that was cancelled since
-	}
-	if blockers := st.removalBlockers(n); len(blockers) > 0 {
-		err := cluster.Errorf(cluster.ReasonBlocked, "node %s can't be removed: %s", id, blockers[0].Text)
-		for _, b := range blockers {
-			err.Blockers = append(err.Blockers, b.Text)
-		}
-		return refused(err)
-	}
-	for _, o := range st.outcomesIn(st.outcomesBy[id]) {
-		st.dropOutcome(o)
-	}
-	st.dropNode(id)
-	left := "nothing is left on it"
-	if dirs := c.GetRetainedCopies(); len(dirs) > 0 {
-		left = cluster.RetainedCopiesPrefix + strings.Join(dirs, ", ")
-	}
-	st.event(cluster.EventNodeRemoved, string(id), n.DrainReason, left, id)
-	return Result{}
-}
-
-// removalBlockers returns the reasons why a node cannot be removed. It runs after every change during a drain, so it
-// uses the index of blocking outcomes instead of scanning all of the node's outcomes.
-func (st *state) removalBlockers(n cluster.Node) []cluster.Blocker {
-	var blockers []cluster.Blocker
-	add := func(reason string, p *cluster.PartitionID, count int, format string, args ...any) {
-		blockers = append(blockers, cluster.Blocker{
-			Reason: reason, Partition: p, Count: count, Text: fmt.Sprintf(format, args...),
-		})
-	}
-	if !n.Draining {
-		add("not_draining", nil, 1, "it is not draining")
-	}
-	if k := st.owned[n.ID]; k > 0 {
-		add("owned", nil, k, "it owns %s", partitions(k))
-	}
-	// A node that owns nothing may still be a target.
-	if k := st.inbound[n.ID]; k > 0 {
-		add("inbound", nil, k, "it is the target of %s", english.Plural(k, "move", ""))
-	}
-	for _, o := range st.outcomesIn(st.blockingOutcomes[n.ID]) {
-		if name := st.partitionName(o.Partition); o.Kind == cluster.OutcomeForced && st.replaceable(o.Partition.Topic) {
-			add("not_salvaged", &o.Partition, 1, "its old copy of %s is kept until %q deletes it", name,
-				cmdline.PartitionDiscard.With(name, "--from", n.ID))
-			continue
-		}
-		if o.Kind == cluster.OutcomeForced {
-			add("not_salvaged", &o.Partition, 1, "its copy of %s is not salvaged", st.partitionName(o.Partition))
-			continue
-		}
-		// Until the new owner has opened the partition, this node's copy may be the only good one.
-		add("unopened", &o.Partition, 1, "its copy of %s is not opened by %s",
-			st.partitionName(o.Partition), o.Destination)
-	}
-	return blockers
 }
 
 func (st *state) partitionName(p cluster.PartitionID) string {

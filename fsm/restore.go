@@ -101,8 +101,11 @@ func rebaseState(db *pebble.DB, limit uint64, h BackupHeader, b Rebirth) (cluste
 	}
 	batch := db.NewBatch()
 	defer func() { _ = batch.Close() }()
-	// Drop what belonged to the lost cluster's members, watchers and requests.
-	for _, prefix := range []byte{prefixLocal, prefixController, prefixHistory, prefixRequest, prefixClaim} {
+	// Drop what belonged to the lost cluster's members, watchers and requests. Drop the retired data directories too,
+	// because an operator may have taken one back into service after the backup.
+	for _, prefix := range []byte{
+		prefixLocal, prefixController, prefixHistory, prefixRequest, prefixClaim, prefixRetired,
+	} {
 		if err := batch.DeleteRange([]byte{prefix}, []byte{prefix + 1}, nil); err != nil {
 			return restored, err
 		}

@@ -44,6 +44,10 @@ type state struct {
 	nextRaftID  uint64
 	// removed holds the last incarnation of every data directory whose node was removed and has not rejoined.
 	removed map[cluster.StoreID]cluster.Incarnation
+	// retired marks those of the removed directories that were decommissioned, rather than forgotten.
+	retired map[cluster.StoreID]bool
+	// lastMoves holds the revisions of noteMoves.
+	lastMoves map[cluster.NodeID]cluster.Revision
 	// generations holds the latest recorded generation of each node's data directory.
 	generations map[cluster.NodeID]uint64
 	// restored is zero unless the state was restored from a backup.
@@ -101,6 +105,7 @@ func newState(limit uint64) *state {
 		granted: map[cluster.PartitionID]struct{}{}, requests: map[string]*storagev1.ResultRecord{},
 		claims:  map[cluster.PartitionID]map[claimKey]*storagev1.ClaimRecord{},
 		removed: map[cluster.StoreID]cluster.Incarnation{}, generations: map[cluster.NodeID]uint64{},
+		retired: map[cluster.StoreID]bool{}, lastMoves: map[cluster.NodeID]cluster.Revision{},
 	}
 }
 
@@ -122,6 +127,7 @@ func (st *state) end(cmd *storagev1.Command, r Result) Result {
 	r.Revision, r.Changed = st.revision, true
 	st.set(keyRevision, value64(uint64(st.revision)))
 	st.recordRequest(cmd.GetRequestId(), r)
+	st.noteMoves()
 	st.writeEvents()
 	st.writeHistory(cluster.RevisionChanges{Revision: st.revision, Changes: st.changes})
 	st.changes = nil
@@ -241,6 +247,7 @@ func (st *state) dropNode(id cluster.NodeID) {
 	st.removed[n.StoreID] = n.Incarnation
 	st.set(keyString(prefixRemoved, string(n.StoreID)), value64(uint64(n.Incarnation)))
 	st.dropGeneration(id)
+	st.dropLastMove(id)
 	st.uncacheNode(id)
 	st.delete(keyString(prefixNode, string(id)))
 	st.change(cluster.Change{NodeRemoved: id})
@@ -481,6 +488,13 @@ func (st *state) loadKey(key, value []byte) error {
 			return fmt.Errorf("is damaged")
 		}
 		st.removed[cluster.StoreID(key[1:])] = cluster.Incarnation(decode64(value))
+	case prefixRetired:
+		st.retired[cluster.StoreID(key[1:])] = true
+	case prefixLastMove:
+		if len(value) != 8 {
+			return fmt.Errorf("is damaged")
+		}
+		st.lastMoves[cluster.NodeID(key[1:])] = cluster.Revision(decode64(value))
 	case prefixGeneration:
 		if len(value) != 8 {
 			return fmt.Errorf("is damaged")

@@ -76,6 +76,22 @@ type Node struct {
 	Evacuating bool
 	// EvacuationForced means that an operator accepts the loss of the quorum while the node's host is down.
 	EvacuationForced bool
+	// Rejoined means that the node is draining because its data directory has registered again after its decommission.
+	Rejoined bool
+}
+
+// Statement is a node's statement that the cluster needs nothing on it. The zero value is no statement.
+type Statement struct {
+	// Drain is the Node.DrainRevision of the decommission that the statement is for.
+	Drain Revision
+	// Seen is the revision that the node had seen before it examined its disk.
+	Seen Revision
+}
+
+// Holds reports whether the statement is still true of n, whose moves last changed at the revision lastMove. A node
+// accepts records again when its drain is cancelled, and any later move may have left a copy on it.
+func (s Statement) Holds(n Node, lastMove Revision) bool {
+	return n.Decommissioning() && s.Drain == n.DrainRevision && s.Seen >= max(lastMove, s.Drain)
 }
 
 // Decommissioning reports whether the node is removed once it is drained.

@@ -3394,7 +3394,7 @@ components:
                     description: |-
                         The reason, which is also the label of naradplane_drain_blocked: owner_dead, no_receivers, no_space, paused,
                          move_blocked, move_retrying, owned, inbound, unopened, not_salvaged, node_dead, not_reported, ingress,
-                         accepts_records, quarantine, voter_guard or other.
+                         accepts_records, quarantine, owner_unconfirmed, no_statement, disk_failing, voter_guard or other.
                 text:
                     type: string
                 act:
@@ -4911,6 +4911,9 @@ components:
                 evacuationForced:
                     type: boolean
                     description: An operator has accepted that the controllers lose their quorum while this node's host is down.
+                rejoined:
+                    type: boolean
+                    description: The node is draining because its data directory has registered again after its decommission.
             description: Node is the replicated record of a data node.
         naradplane.v1.NodeForesight:
             type: object

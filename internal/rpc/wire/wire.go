@@ -107,7 +107,7 @@ func NodeToProto(n cluster.Node) *planev1.Node {
 		Unclaimed:      n.Unclaimed, Maintenance: n.Maintenance, MaintenanceReason: n.MaintenanceReason,
 		DeadHwmsUnknown: n.DeadHWMsUnknown, Stores: StoresToProto(n.Stores),
 		Labels: n.Labels.Map(), AgentLabels: n.AgentLabels.Map(), DrainOverridesPins: n.DrainOverridesPins,
-		Evacuating: n.Evacuating, EvacuationForced: n.EvacuationForced,
+		Evacuating: n.Evacuating, EvacuationForced: n.EvacuationForced, Rejoined: n.Rejoined,
 	}
 }
 
@@ -158,7 +158,7 @@ func NodeFromProto(n *planev1.Node) cluster.Node {
 		DeadHWMsUnknown: n.GetDeadHwmsUnknown(), Stores: StoresFromProto(n.GetStores()),
 		Labels: cluster.LabelsOf(n.GetLabels()), AgentLabels: cluster.LabelsOf(n.GetAgentLabels()),
 		DrainOverridesPins: n.GetDrainOverridesPins(),
-		Evacuating:         n.GetEvacuating(), EvacuationForced: n.GetEvacuationForced(),
+		Evacuating:         n.GetEvacuating(), EvacuationForced: n.GetEvacuationForced(), Rejoined: n.GetRejoined(),
 	}
 }
 

@@ -894,6 +894,8 @@ type HeartbeatRequest struct {
 	Rebooted *bool `protobuf:"varint,212,opt,name=rebooted,proto3,oneof" json:"rebooted,omitempty"`
 	// Up to 100 services whose addresses the host keeps.
 	KeptAddresses []*KeptAddress `protobuf:"bytes,240,rep,name=kept_addresses,json=keptAddresses,proto3" json:"kept_addresses,omitempty"`
+	// Whether the node may be removed. Absent from older agents, and empty until a decommission has drained the node.
+	Departure     *DepartureReport `protobuf:"bytes,250,opt,name=departure,proto3" json:"departure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1264,6 +1266,159 @@ func (x *HeartbeatRequest) GetKeptAddresses() []*KeptAddress {
 	return nil
 }
 
+func (x *HeartbeatRequest) GetDeparture() *DepartureReport {
+	if x != nil {
+		return x.Departure
+	}
+	return nil
+}
+
+// DepartureReport is a drained node's verdict on its own disk.
+type DepartureReport struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The drain that the verdict is for.
+	DrainRevision uint64 `protobuf:"varint,1,opt,name=drain_revision,json=drainRevision,proto3" json:"drain_revision,omitempty"`
+	// The revision that the node had seen before it examined its disk.
+	SeenRevision uint64 `protobuf:"varint,2,opt,name=seen_revision,json=seenRevision,proto3" json:"seen_revision,omitempty"`
+	// The node states that the cluster needs nothing on it. It takes no new data unless the drain is cancelled.
+	NothingNeeded bool `protobuf:"varint,3,opt,name=nothing_needed,json=nothingNeeded,proto3" json:"nothing_needed,omitempty"`
+	// Otherwise, up to 10 things that the cluster needs. Copies that their owners have failed to confirm come first.
+	Needs         []*DepartureNeed `protobuf:"bytes,4,rep,name=needs,proto3" json:"needs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DepartureReport) Reset() {
+	*x = DepartureReport{}
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DepartureReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DepartureReport) ProtoMessage() {}
+
+func (x *DepartureReport) ProtoReflect() protoreflect.Message {
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DepartureReport.ProtoReflect.Descriptor instead.
+func (*DepartureReport) Descriptor() ([]byte, []int) {
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *DepartureReport) GetDrainRevision() uint64 {
+	if x != nil {
+		return x.DrainRevision
+	}
+	return 0
+}
+
+func (x *DepartureReport) GetSeenRevision() uint64 {
+	if x != nil {
+		return x.SeenRevision
+	}
+	return 0
+}
+
+func (x *DepartureReport) GetNothingNeeded() bool {
+	if x != nil {
+		return x.NothingNeeded
+	}
+	return false
+}
+
+func (x *DepartureReport) GetNeeds() []*DepartureNeed {
+	if x != nil {
+		return x.Needs
+	}
+	return nil
+}
+
+// DepartureNeed is something that keeps a drained node in the cluster.
+type DepartureNeed struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A stable name: partitions, requests, queue, audit, confirmation, staged_copy or copy.
+	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	// Set for a copy.
+	Partition *Partition `protobuf:"bytes,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	// Why the partition's owner did not confirm its own copy when it was last asked.
+	Doubt string `protobuf:"bytes,3,opt,name=doubt,proto3" json:"doubt,omitempty"`
+	// The doubt is the owner's answer, rather than the lack of one.
+	Refused       bool `protobuf:"varint,4,opt,name=refused,proto3" json:"refused,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DepartureNeed) Reset() {
+	*x = DepartureNeed{}
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DepartureNeed) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DepartureNeed) ProtoMessage() {}
+
+func (x *DepartureNeed) ProtoReflect() protoreflect.Message {
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DepartureNeed.ProtoReflect.Descriptor instead.
+func (*DepartureNeed) Descriptor() ([]byte, []int) {
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *DepartureNeed) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *DepartureNeed) GetPartition() *Partition {
+	if x != nil {
+		return x.Partition
+	}
+	return nil
+}
+
+func (x *DepartureNeed) GetDoubt() string {
+	if x != nil {
+		return x.Doubt
+	}
+	return ""
+}
+
+func (x *DepartureNeed) GetRefused() bool {
+	if x != nil {
+		return x.Refused
+	}
+	return false
+}
+
 // CopyReport summarizes the copies that a node holds and does not serve.
 type CopyReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1279,7 +1434,7 @@ type CopyReport struct {
 
 func (x *CopyReport) Reset() {
 	*x = CopyReport{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[9]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1291,7 +1446,7 @@ func (x *CopyReport) String() string {
 func (*CopyReport) ProtoMessage() {}
 
 func (x *CopyReport) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[9]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1304,7 +1459,7 @@ func (x *CopyReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyReport.ProtoReflect.Descriptor instead.
 func (*CopyReport) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{9}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CopyReport) GetCounts() map[string]uint32 {
@@ -1340,7 +1495,7 @@ type QueuedRecords struct {
 
 func (x *QueuedRecords) Reset() {
 	*x = QueuedRecords{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[10]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1352,7 +1507,7 @@ func (x *QueuedRecords) String() string {
 func (*QueuedRecords) ProtoMessage() {}
 
 func (x *QueuedRecords) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[10]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1365,7 +1520,7 @@ func (x *QueuedRecords) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueuedRecords.ProtoReflect.Descriptor instead.
 func (*QueuedRecords) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{10}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *QueuedRecords) GetPartition() *Partition {
@@ -1405,7 +1560,7 @@ type CopyDeletion struct {
 
 func (x *CopyDeletion) Reset() {
 	*x = CopyDeletion{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[11]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1417,7 +1572,7 @@ func (x *CopyDeletion) String() string {
 func (*CopyDeletion) ProtoMessage() {}
 
 func (x *CopyDeletion) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[11]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1430,7 +1585,7 @@ func (x *CopyDeletion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyDeletion.ProtoReflect.Descriptor instead.
 func (*CopyDeletion) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{11}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *CopyDeletion) GetPartition() *Partition {
@@ -1482,7 +1637,7 @@ type AuditReport struct {
 
 func (x *AuditReport) Reset() {
 	*x = AuditReport{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[12]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1494,7 +1649,7 @@ func (x *AuditReport) String() string {
 func (*AuditReport) ProtoMessage() {}
 
 func (x *AuditReport) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[12]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1507,7 +1662,7 @@ func (x *AuditReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditReport.ProtoReflect.Descriptor instead.
 func (*AuditReport) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{12}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *AuditReport) GetRunning() uint32 {
@@ -1549,7 +1704,7 @@ type AuditProblem struct {
 
 func (x *AuditProblem) Reset() {
 	*x = AuditProblem{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[13]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1561,7 +1716,7 @@ func (x *AuditProblem) String() string {
 func (*AuditProblem) ProtoMessage() {}
 
 func (x *AuditProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[13]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1574,7 +1729,7 @@ func (x *AuditProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditProblem.ProtoReflect.Descriptor instead.
 func (*AuditProblem) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{13}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *AuditProblem) GetPartition() *Partition {
@@ -1631,7 +1786,7 @@ type OrphanedData struct {
 
 func (x *OrphanedData) Reset() {
 	*x = OrphanedData{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[14]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1643,7 +1798,7 @@ func (x *OrphanedData) String() string {
 func (*OrphanedData) ProtoMessage() {}
 
 func (x *OrphanedData) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[14]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1656,7 +1811,7 @@ func (x *OrphanedData) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrphanedData.ProtoReflect.Descriptor instead.
 func (*OrphanedData) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{14}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *OrphanedData) GetCopy() *SetAsideCopy {
@@ -1692,7 +1847,7 @@ type HealthReport struct {
 
 func (x *HealthReport) Reset() {
 	*x = HealthReport{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[15]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1704,7 +1859,7 @@ func (x *HealthReport) String() string {
 func (*HealthReport) ProtoMessage() {}
 
 func (x *HealthReport) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[15]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1717,7 +1872,7 @@ func (x *HealthReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthReport.ProtoReflect.Descriptor instead.
 func (*HealthReport) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{15}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *HealthReport) GetChecked() uint32 {
@@ -1776,7 +1931,7 @@ type HealthProblem struct {
 
 func (x *HealthProblem) Reset() {
 	*x = HealthProblem{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[16]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1788,7 +1943,7 @@ func (x *HealthProblem) String() string {
 func (*HealthProblem) ProtoMessage() {}
 
 func (x *HealthProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[16]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1801,7 +1956,7 @@ func (x *HealthProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthProblem.ProtoReflect.Descriptor instead.
 func (*HealthProblem) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{16}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *HealthProblem) GetPartition() *Partition {
@@ -1864,7 +2019,7 @@ type FollowReport struct {
 
 func (x *FollowReport) Reset() {
 	*x = FollowReport{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[17]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1876,7 +2031,7 @@ func (x *FollowReport) String() string {
 func (*FollowReport) ProtoMessage() {}
 
 func (x *FollowReport) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[17]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1889,7 +2044,7 @@ func (x *FollowReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowReport.ProtoReflect.Descriptor instead.
 func (*FollowReport) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{17}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *FollowReport) GetTopicId() uint64 {
@@ -1952,7 +2107,7 @@ type LostPeer struct {
 
 func (x *LostPeer) Reset() {
 	*x = LostPeer{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[18]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1964,7 +2119,7 @@ func (x *LostPeer) String() string {
 func (*LostPeer) ProtoMessage() {}
 
 func (x *LostPeer) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[18]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1977,7 +2132,7 @@ func (x *LostPeer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostPeer.ProtoReflect.Descriptor instead.
 func (*LostPeer) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{18}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *LostPeer) GetAddress() string {
@@ -2005,7 +2160,7 @@ type PartitionProblem struct {
 
 func (x *PartitionProblem) Reset() {
 	*x = PartitionProblem{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[19]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2017,7 +2172,7 @@ func (x *PartitionProblem) String() string {
 func (*PartitionProblem) ProtoMessage() {}
 
 func (x *PartitionProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[19]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2030,7 +2185,7 @@ func (x *PartitionProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionProblem.ProtoReflect.Descriptor instead.
 func (*PartitionProblem) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{19}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *PartitionProblem) GetPartition() *Partition {
@@ -2074,7 +2229,7 @@ type HeartbeatResponse struct {
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[20]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2086,7 +2241,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[20]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2099,7 +2254,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{20}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *HeartbeatResponse) GetLeaseTtl() *durationpb.Duration {
@@ -2191,7 +2346,7 @@ type MoveOrder struct {
 
 func (x *MoveOrder) Reset() {
 	*x = MoveOrder{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[21]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2203,7 +2358,7 @@ func (x *MoveOrder) String() string {
 func (*MoveOrder) ProtoMessage() {}
 
 func (x *MoveOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[21]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2216,7 +2371,7 @@ func (x *MoveOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveOrder.ProtoReflect.Descriptor instead.
 func (*MoveOrder) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{21}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *MoveOrder) GetPartition() *Partition {
@@ -2273,7 +2428,7 @@ type WatchNodeRequest struct {
 
 func (x *WatchNodeRequest) Reset() {
 	*x = WatchNodeRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[22]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2285,7 +2440,7 @@ func (x *WatchNodeRequest) String() string {
 func (*WatchNodeRequest) ProtoMessage() {}
 
 func (x *WatchNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[22]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2298,7 +2453,7 @@ func (x *WatchNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchNodeRequest.ProtoReflect.Descriptor instead.
 func (*WatchNodeRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{22}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *WatchNodeRequest) GetNodeId() string {
@@ -2334,7 +2489,7 @@ type WatchNodeResponse struct {
 
 func (x *WatchNodeResponse) Reset() {
 	*x = WatchNodeResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[23]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2346,7 +2501,7 @@ func (x *WatchNodeResponse) String() string {
 func (*WatchNodeResponse) ProtoMessage() {}
 
 func (x *WatchNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[23]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2359,7 +2514,7 @@ func (x *WatchNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchNodeResponse.ProtoReflect.Descriptor instead.
 func (*WatchNodeResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{23}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *WatchNodeResponse) GetRevision() uint64 {
@@ -2441,7 +2596,7 @@ type WatchRoutesRequest struct {
 
 func (x *WatchRoutesRequest) Reset() {
 	*x = WatchRoutesRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[24]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2453,7 +2608,7 @@ func (x *WatchRoutesRequest) String() string {
 func (*WatchRoutesRequest) ProtoMessage() {}
 
 func (x *WatchRoutesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[24]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2466,7 +2621,7 @@ func (x *WatchRoutesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRoutesRequest.ProtoReflect.Descriptor instead.
 func (*WatchRoutesRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{24}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *WatchRoutesRequest) GetAfterRevision() uint64 {
@@ -2502,7 +2657,7 @@ type WatchRoutesResponse struct {
 
 func (x *WatchRoutesResponse) Reset() {
 	*x = WatchRoutesResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[25]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2514,7 +2669,7 @@ func (x *WatchRoutesResponse) String() string {
 func (*WatchRoutesResponse) ProtoMessage() {}
 
 func (x *WatchRoutesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[25]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2527,7 +2682,7 @@ func (x *WatchRoutesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRoutesResponse.ProtoReflect.Descriptor instead.
 func (*WatchRoutesResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{25}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *WatchRoutesResponse) GetRevision() uint64 {
@@ -2608,7 +2763,7 @@ type Snapshot struct {
 
 func (x *Snapshot) Reset() {
 	*x = Snapshot{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[26]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2620,7 +2775,7 @@ func (x *Snapshot) String() string {
 func (*Snapshot) ProtoMessage() {}
 
 func (x *Snapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[26]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2633,7 +2788,7 @@ func (x *Snapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Snapshot.ProtoReflect.Descriptor instead.
 func (*Snapshot) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{26}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Snapshot) GetFirst() bool {
@@ -2667,7 +2822,7 @@ type Delta struct {
 
 func (x *Delta) Reset() {
 	*x = Delta{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[27]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2679,7 +2834,7 @@ func (x *Delta) String() string {
 func (*Delta) ProtoMessage() {}
 
 func (x *Delta) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[27]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2692,7 +2847,7 @@ func (x *Delta) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delta.ProtoReflect.Descriptor instead.
 func (*Delta) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{27}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Delta) GetChanges() []*Change {
@@ -2711,7 +2866,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[28]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2723,7 +2878,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[28]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2736,7 +2891,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{28}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{30}
 }
 
 // GetAssignmentRequest names a partition and, optionally, a move of it.
@@ -2752,7 +2907,7 @@ type GetAssignmentRequest struct {
 
 func (x *GetAssignmentRequest) Reset() {
 	*x = GetAssignmentRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[29]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2764,7 +2919,7 @@ func (x *GetAssignmentRequest) String() string {
 func (*GetAssignmentRequest) ProtoMessage() {}
 
 func (x *GetAssignmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[29]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2777,7 +2932,7 @@ func (x *GetAssignmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAssignmentRequest.ProtoReflect.Descriptor instead.
 func (*GetAssignmentRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{29}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *GetAssignmentRequest) GetTopicId() uint64 {
@@ -2831,7 +2986,7 @@ type GetAssignmentResponse struct {
 
 func (x *GetAssignmentResponse) Reset() {
 	*x = GetAssignmentResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[30]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2843,7 +2998,7 @@ func (x *GetAssignmentResponse) String() string {
 func (*GetAssignmentResponse) ProtoMessage() {}
 
 func (x *GetAssignmentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[30]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2856,7 +3011,7 @@ func (x *GetAssignmentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAssignmentResponse.ProtoReflect.Descriptor instead.
 func (*GetAssignmentResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{30}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *GetAssignmentResponse) GetRevision() uint64 {
@@ -2952,7 +3107,7 @@ type TopicAbsence struct {
 
 func (x *TopicAbsence) Reset() {
 	*x = TopicAbsence{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[31]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2964,7 +3119,7 @@ func (x *TopicAbsence) String() string {
 func (*TopicAbsence) ProtoMessage() {}
 
 func (x *TopicAbsence) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[31]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2977,7 +3132,7 @@ func (x *TopicAbsence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicAbsence.ProtoReflect.Descriptor instead.
 func (*TopicAbsence) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{31}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *TopicAbsence) GetFate() TopicFate {
@@ -3033,7 +3188,7 @@ type GrantHandoffRequest struct {
 
 func (x *GrantHandoffRequest) Reset() {
 	*x = GrantHandoffRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[32]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3045,7 +3200,7 @@ func (x *GrantHandoffRequest) String() string {
 func (*GrantHandoffRequest) ProtoMessage() {}
 
 func (x *GrantHandoffRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[32]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3058,7 +3213,7 @@ func (x *GrantHandoffRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantHandoffRequest.ProtoReflect.Descriptor instead.
 func (*GrantHandoffRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{32}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *GrantHandoffRequest) GetTopicId() uint64 {
@@ -3122,7 +3277,7 @@ type GrantHandoffResponse struct {
 
 func (x *GrantHandoffResponse) Reset() {
 	*x = GrantHandoffResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[33]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3134,7 +3289,7 @@ func (x *GrantHandoffResponse) String() string {
 func (*GrantHandoffResponse) ProtoMessage() {}
 
 func (x *GrantHandoffResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[33]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3147,7 +3302,7 @@ func (x *GrantHandoffResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantHandoffResponse.ProtoReflect.Descriptor instead.
 func (*GrantHandoffResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{33}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *GrantHandoffResponse) GetRevision() uint64 {
@@ -3188,7 +3343,7 @@ type RevokeHandoffRequest struct {
 
 func (x *RevokeHandoffRequest) Reset() {
 	*x = RevokeHandoffRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[34]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3200,7 +3355,7 @@ func (x *RevokeHandoffRequest) String() string {
 func (*RevokeHandoffRequest) ProtoMessage() {}
 
 func (x *RevokeHandoffRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[34]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3213,7 +3368,7 @@ func (x *RevokeHandoffRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeHandoffRequest.ProtoReflect.Descriptor instead.
 func (*RevokeHandoffRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{34}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *RevokeHandoffRequest) GetTopicId() uint64 {
@@ -3279,7 +3434,7 @@ type OpenFailure struct {
 
 func (x *OpenFailure) Reset() {
 	*x = OpenFailure{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[35]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3291,7 +3446,7 @@ func (x *OpenFailure) String() string {
 func (*OpenFailure) ProtoMessage() {}
 
 func (x *OpenFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[35]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3304,7 +3459,7 @@ func (x *OpenFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenFailure.ProtoReflect.Descriptor instead.
 func (*OpenFailure) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{35}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *OpenFailure) GetNodeId() string {
@@ -3365,7 +3520,7 @@ type RevokeHandoffResponse struct {
 
 func (x *RevokeHandoffResponse) Reset() {
 	*x = RevokeHandoffResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[36]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3377,7 +3532,7 @@ func (x *RevokeHandoffResponse) String() string {
 func (*RevokeHandoffResponse) ProtoMessage() {}
 
 func (x *RevokeHandoffResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[36]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3390,7 +3545,7 @@ func (x *RevokeHandoffResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeHandoffResponse.ProtoReflect.Descriptor instead.
 func (*RevokeHandoffResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{36}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *RevokeHandoffResponse) GetRevision() uint64 {
@@ -3436,7 +3591,7 @@ type CompleteMoveRequest struct {
 
 func (x *CompleteMoveRequest) Reset() {
 	*x = CompleteMoveRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[37]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3448,7 +3603,7 @@ func (x *CompleteMoveRequest) String() string {
 func (*CompleteMoveRequest) ProtoMessage() {}
 
 func (x *CompleteMoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[37]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3461,7 +3616,7 @@ func (x *CompleteMoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteMoveRequest.ProtoReflect.Descriptor instead.
 func (*CompleteMoveRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{37}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *CompleteMoveRequest) GetTopicId() uint64 {
@@ -3510,7 +3665,7 @@ type CompleteMoveResponse struct {
 
 func (x *CompleteMoveResponse) Reset() {
 	*x = CompleteMoveResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[38]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3522,7 +3677,7 @@ func (x *CompleteMoveResponse) String() string {
 func (*CompleteMoveResponse) ProtoMessage() {}
 
 func (x *CompleteMoveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[38]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3535,7 +3690,7 @@ func (x *CompleteMoveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteMoveResponse.ProtoReflect.Descriptor instead.
 func (*CompleteMoveResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{38}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *CompleteMoveResponse) GetRevision() uint64 {
@@ -3572,7 +3727,7 @@ type ForceCompleteMoveRequest struct {
 
 func (x *ForceCompleteMoveRequest) Reset() {
 	*x = ForceCompleteMoveRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[39]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3584,7 +3739,7 @@ func (x *ForceCompleteMoveRequest) String() string {
 func (*ForceCompleteMoveRequest) ProtoMessage() {}
 
 func (x *ForceCompleteMoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[39]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3597,7 +3752,7 @@ func (x *ForceCompleteMoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceCompleteMoveRequest.ProtoReflect.Descriptor instead.
 func (*ForceCompleteMoveRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{39}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ForceCompleteMoveRequest) GetTopicId() uint64 {
@@ -3660,7 +3815,7 @@ type ForceCompleteMoveResponse struct {
 
 func (x *ForceCompleteMoveResponse) Reset() {
 	*x = ForceCompleteMoveResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[40]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3672,7 +3827,7 @@ func (x *ForceCompleteMoveResponse) String() string {
 func (*ForceCompleteMoveResponse) ProtoMessage() {}
 
 func (x *ForceCompleteMoveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[40]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3685,7 +3840,7 @@ func (x *ForceCompleteMoveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceCompleteMoveResponse.ProtoReflect.Descriptor instead.
 func (*ForceCompleteMoveResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{40}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ForceCompleteMoveResponse) GetRevision() uint64 {
@@ -3720,7 +3875,7 @@ type ReportOpenedRequest struct {
 
 func (x *ReportOpenedRequest) Reset() {
 	*x = ReportOpenedRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[41]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3732,7 +3887,7 @@ func (x *ReportOpenedRequest) String() string {
 func (*ReportOpenedRequest) ProtoMessage() {}
 
 func (x *ReportOpenedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[41]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3745,7 +3900,7 @@ func (x *ReportOpenedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportOpenedRequest.ProtoReflect.Descriptor instead.
 func (*ReportOpenedRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{41}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ReportOpenedRequest) GetTopicId() uint64 {
@@ -3800,7 +3955,7 @@ type ReportOpenedResponse struct {
 
 func (x *ReportOpenedResponse) Reset() {
 	*x = ReportOpenedResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[42]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3812,7 +3967,7 @@ func (x *ReportOpenedResponse) String() string {
 func (*ReportOpenedResponse) ProtoMessage() {}
 
 func (x *ReportOpenedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[42]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3825,7 +3980,7 @@ func (x *ReportOpenedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportOpenedResponse.ProtoReflect.Descriptor instead.
 func (*ReportOpenedResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{42}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ReportOpenedResponse) GetRevision() uint64 {
@@ -3848,7 +4003,7 @@ type ReportReclaimedRequest struct {
 
 func (x *ReportReclaimedRequest) Reset() {
 	*x = ReportReclaimedRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[43]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3860,7 +4015,7 @@ func (x *ReportReclaimedRequest) String() string {
 func (*ReportReclaimedRequest) ProtoMessage() {}
 
 func (x *ReportReclaimedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[43]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3873,7 +4028,7 @@ func (x *ReportReclaimedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportReclaimedRequest.ProtoReflect.Descriptor instead.
 func (*ReportReclaimedRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{43}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ReportReclaimedRequest) GetTopicId() uint64 {
@@ -3914,7 +4069,7 @@ type ReportReclaimedResponse struct {
 
 func (x *ReportReclaimedResponse) Reset() {
 	*x = ReportReclaimedResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[44]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3926,7 +4081,7 @@ func (x *ReportReclaimedResponse) String() string {
 func (*ReportReclaimedResponse) ProtoMessage() {}
 
 func (x *ReportReclaimedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[44]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3939,7 +4094,7 @@ func (x *ReportReclaimedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportReclaimedResponse.ProtoReflect.Descriptor instead.
 func (*ReportReclaimedResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{44}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ReportReclaimedResponse) GetRevision() uint64 {
@@ -4014,7 +4169,7 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"partitions\x18\x01 \x01(\rR\n" +
 	"partitions\x12\x18\n" +
 	"\arecords\x18\x02 \x01(\x04R\arecords\x128\n" +
-	"\amissing\x18\x03 \x03(\v2\x1e.naradplane.v1.PartitionOffsetR\amissing\"\x83\x12\n" +
+	"\amissing\x18\x03 \x03(\v2\x1e.naradplane.v1.PartitionOffsetR\amissing\"\xc2\x12\n" +
 	"\x10HeartbeatRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x121\n" +
@@ -4070,12 +4225,23 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"\aversion\x18\xd2\x01 \x01(\tR\aversion\x12,\n" +
 	"\x11stray_controllers\x18\xd3\x01 \x03(\tR\x10strayControllers\x12 \n" +
 	"\brebooted\x18\xd4\x01 \x01(\bH\x01R\brebooted\x88\x01\x01\x12B\n" +
-	"\x0ekept_addresses\x18\xf0\x01 \x03(\v2\x1a.naradplane.v1.KeptAddressR\rkeptAddresses\x1a9\n" +
+	"\x0ekept_addresses\x18\xf0\x01 \x03(\v2\x1a.naradplane.v1.KeptAddressR\rkeptAddresses\x12=\n" +
+	"\tdeparture\x18\xfa\x01 \x01(\v2\x1e.naradplane.v1.DepartureReportR\tdeparture\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x0f\n" +
 	"\r_copied_bytesB\v\n" +
-	"\t_rebooted\"\x82\x02\n" +
+	"\t_rebooted\"\xb8\x01\n" +
+	"\x0fDepartureReport\x12%\n" +
+	"\x0edrain_revision\x18\x01 \x01(\x04R\rdrainRevision\x12#\n" +
+	"\rseen_revision\x18\x02 \x01(\x04R\fseenRevision\x12%\n" +
+	"\x0enothing_needed\x18\x03 \x01(\bR\rnothingNeeded\x122\n" +
+	"\x05needs\x18\x04 \x03(\v2\x1c.naradplane.v1.DepartureNeedR\x05needs\"\x8b\x01\n" +
+	"\rDepartureNeed\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x126\n" +
+	"\tpartition\x18\x02 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x14\n" +
+	"\x05doubt\x18\x03 \x01(\tR\x05doubt\x12\x18\n" +
+	"\arefused\x18\x04 \x01(\bR\arefused\"\x82\x02\n" +
 	"\n" +
 	"CopyReport\x12=\n" +
 	"\x06counts\x18\x01 \x03(\v2%.naradplane.v1.CopyReport.CountsEntryR\x06counts\x121\n" +
@@ -4324,7 +4490,7 @@ func file_naradplane_v1_node_service_proto_rawDescGZIP() []byte {
 }
 
 var file_naradplane_v1_node_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_naradplane_v1_node_service_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
+var file_naradplane_v1_node_service_proto_msgTypes = make([]protoimpl.MessageInfo, 50)
 var file_naradplane_v1_node_service_proto_goTypes = []any{
 	(MoveState)(0),                    // 0: naradplane.v1.MoveState
 	(TopicFate)(0),                    // 1: naradplane.v1.TopicFate
@@ -4337,162 +4503,167 @@ var file_naradplane_v1_node_service_proto_goTypes = []any{
 	(*PartitionSize)(nil),             // 8: naradplane.v1.PartitionSize
 	(*SetBack)(nil),                   // 9: naradplane.v1.SetBack
 	(*HeartbeatRequest)(nil),          // 10: naradplane.v1.HeartbeatRequest
-	(*CopyReport)(nil),                // 11: naradplane.v1.CopyReport
-	(*QueuedRecords)(nil),             // 12: naradplane.v1.QueuedRecords
-	(*CopyDeletion)(nil),              // 13: naradplane.v1.CopyDeletion
-	(*AuditReport)(nil),               // 14: naradplane.v1.AuditReport
-	(*AuditProblem)(nil),              // 15: naradplane.v1.AuditProblem
-	(*OrphanedData)(nil),              // 16: naradplane.v1.OrphanedData
-	(*HealthReport)(nil),              // 17: naradplane.v1.HealthReport
-	(*HealthProblem)(nil),             // 18: naradplane.v1.HealthProblem
-	(*FollowReport)(nil),              // 19: naradplane.v1.FollowReport
-	(*LostPeer)(nil),                  // 20: naradplane.v1.LostPeer
-	(*PartitionProblem)(nil),          // 21: naradplane.v1.PartitionProblem
-	(*HeartbeatResponse)(nil),         // 22: naradplane.v1.HeartbeatResponse
-	(*MoveOrder)(nil),                 // 23: naradplane.v1.MoveOrder
-	(*WatchNodeRequest)(nil),          // 24: naradplane.v1.WatchNodeRequest
-	(*WatchNodeResponse)(nil),         // 25: naradplane.v1.WatchNodeResponse
-	(*WatchRoutesRequest)(nil),        // 26: naradplane.v1.WatchRoutesRequest
-	(*WatchRoutesResponse)(nil),       // 27: naradplane.v1.WatchRoutesResponse
-	(*Snapshot)(nil),                  // 28: naradplane.v1.Snapshot
-	(*Delta)(nil),                     // 29: naradplane.v1.Delta
-	(*Progress)(nil),                  // 30: naradplane.v1.Progress
-	(*GetAssignmentRequest)(nil),      // 31: naradplane.v1.GetAssignmentRequest
-	(*GetAssignmentResponse)(nil),     // 32: naradplane.v1.GetAssignmentResponse
-	(*TopicAbsence)(nil),              // 33: naradplane.v1.TopicAbsence
-	(*GrantHandoffRequest)(nil),       // 34: naradplane.v1.GrantHandoffRequest
-	(*GrantHandoffResponse)(nil),      // 35: naradplane.v1.GrantHandoffResponse
-	(*RevokeHandoffRequest)(nil),      // 36: naradplane.v1.RevokeHandoffRequest
-	(*OpenFailure)(nil),               // 37: naradplane.v1.OpenFailure
-	(*RevokeHandoffResponse)(nil),     // 38: naradplane.v1.RevokeHandoffResponse
-	(*CompleteMoveRequest)(nil),       // 39: naradplane.v1.CompleteMoveRequest
-	(*CompleteMoveResponse)(nil),      // 40: naradplane.v1.CompleteMoveResponse
-	(*ForceCompleteMoveRequest)(nil),  // 41: naradplane.v1.ForceCompleteMoveRequest
-	(*ForceCompleteMoveResponse)(nil), // 42: naradplane.v1.ForceCompleteMoveResponse
-	(*ReportOpenedRequest)(nil),       // 43: naradplane.v1.ReportOpenedRequest
-	(*ReportOpenedResponse)(nil),      // 44: naradplane.v1.ReportOpenedResponse
-	(*ReportReclaimedRequest)(nil),    // 45: naradplane.v1.ReportReclaimedRequest
-	(*ReportReclaimedResponse)(nil),   // 46: naradplane.v1.ReportReclaimedResponse
-	nil,                               // 47: naradplane.v1.HeartbeatRequest.LabelsEntry
-	nil,                               // 48: naradplane.v1.CopyReport.CountsEntry
-	nil,                               // 49: naradplane.v1.HealthReport.UnhealthyEntry
-	(*Node)(nil),                      // 50: naradplane.v1.Node
-	(*PartitionOffset)(nil),           // 51: naradplane.v1.PartitionOffset
-	(*Partition)(nil),                 // 52: naradplane.v1.Partition
-	(*Topic)(nil),                     // 53: naradplane.v1.Topic
-	(*MoveProgress)(nil),              // 54: naradplane.v1.MoveProgress
-	(*NodeStore)(nil),                 // 55: naradplane.v1.NodeStore
-	(*Disk)(nil),                      // 56: naradplane.v1.Disk
-	(*SetAsideCopy)(nil),              // 57: naradplane.v1.SetAsideCopy
-	(*durationpb.Duration)(nil),       // 58: google.protobuf.Duration
-	(*KeptAddress)(nil),               // 59: naradplane.v1.KeptAddress
-	(*timestamppb.Timestamp)(nil),     // 60: google.protobuf.Timestamp
-	(*Change)(nil),                    // 61: naradplane.v1.Change
-	(*Assignment)(nil),                // 62: naradplane.v1.Assignment
-	(*Outcome)(nil),                   // 63: naradplane.v1.Outcome
-	(*HomePath)(nil),                  // 64: naradplane.v1.HomePath
-	(*MoveStats)(nil),                 // 65: naradplane.v1.MoveStats
+	(*DepartureReport)(nil),           // 11: naradplane.v1.DepartureReport
+	(*DepartureNeed)(nil),             // 12: naradplane.v1.DepartureNeed
+	(*CopyReport)(nil),                // 13: naradplane.v1.CopyReport
+	(*QueuedRecords)(nil),             // 14: naradplane.v1.QueuedRecords
+	(*CopyDeletion)(nil),              // 15: naradplane.v1.CopyDeletion
+	(*AuditReport)(nil),               // 16: naradplane.v1.AuditReport
+	(*AuditProblem)(nil),              // 17: naradplane.v1.AuditProblem
+	(*OrphanedData)(nil),              // 18: naradplane.v1.OrphanedData
+	(*HealthReport)(nil),              // 19: naradplane.v1.HealthReport
+	(*HealthProblem)(nil),             // 20: naradplane.v1.HealthProblem
+	(*FollowReport)(nil),              // 21: naradplane.v1.FollowReport
+	(*LostPeer)(nil),                  // 22: naradplane.v1.LostPeer
+	(*PartitionProblem)(nil),          // 23: naradplane.v1.PartitionProblem
+	(*HeartbeatResponse)(nil),         // 24: naradplane.v1.HeartbeatResponse
+	(*MoveOrder)(nil),                 // 25: naradplane.v1.MoveOrder
+	(*WatchNodeRequest)(nil),          // 26: naradplane.v1.WatchNodeRequest
+	(*WatchNodeResponse)(nil),         // 27: naradplane.v1.WatchNodeResponse
+	(*WatchRoutesRequest)(nil),        // 28: naradplane.v1.WatchRoutesRequest
+	(*WatchRoutesResponse)(nil),       // 29: naradplane.v1.WatchRoutesResponse
+	(*Snapshot)(nil),                  // 30: naradplane.v1.Snapshot
+	(*Delta)(nil),                     // 31: naradplane.v1.Delta
+	(*Progress)(nil),                  // 32: naradplane.v1.Progress
+	(*GetAssignmentRequest)(nil),      // 33: naradplane.v1.GetAssignmentRequest
+	(*GetAssignmentResponse)(nil),     // 34: naradplane.v1.GetAssignmentResponse
+	(*TopicAbsence)(nil),              // 35: naradplane.v1.TopicAbsence
+	(*GrantHandoffRequest)(nil),       // 36: naradplane.v1.GrantHandoffRequest
+	(*GrantHandoffResponse)(nil),      // 37: naradplane.v1.GrantHandoffResponse
+	(*RevokeHandoffRequest)(nil),      // 38: naradplane.v1.RevokeHandoffRequest
+	(*OpenFailure)(nil),               // 39: naradplane.v1.OpenFailure
+	(*RevokeHandoffResponse)(nil),     // 40: naradplane.v1.RevokeHandoffResponse
+	(*CompleteMoveRequest)(nil),       // 41: naradplane.v1.CompleteMoveRequest
+	(*CompleteMoveResponse)(nil),      // 42: naradplane.v1.CompleteMoveResponse
+	(*ForceCompleteMoveRequest)(nil),  // 43: naradplane.v1.ForceCompleteMoveRequest
+	(*ForceCompleteMoveResponse)(nil), // 44: naradplane.v1.ForceCompleteMoveResponse
+	(*ReportOpenedRequest)(nil),       // 45: naradplane.v1.ReportOpenedRequest
+	(*ReportOpenedResponse)(nil),      // 46: naradplane.v1.ReportOpenedResponse
+	(*ReportReclaimedRequest)(nil),    // 47: naradplane.v1.ReportReclaimedRequest
+	(*ReportReclaimedResponse)(nil),   // 48: naradplane.v1.ReportReclaimedResponse
+	nil,                               // 49: naradplane.v1.HeartbeatRequest.LabelsEntry
+	nil,                               // 50: naradplane.v1.CopyReport.CountsEntry
+	nil,                               // 51: naradplane.v1.HealthReport.UnhealthyEntry
+	(*Node)(nil),                      // 52: naradplane.v1.Node
+	(*PartitionOffset)(nil),           // 53: naradplane.v1.PartitionOffset
+	(*Partition)(nil),                 // 54: naradplane.v1.Partition
+	(*Topic)(nil),                     // 55: naradplane.v1.Topic
+	(*MoveProgress)(nil),              // 56: naradplane.v1.MoveProgress
+	(*NodeStore)(nil),                 // 57: naradplane.v1.NodeStore
+	(*Disk)(nil),                      // 58: naradplane.v1.Disk
+	(*SetAsideCopy)(nil),              // 59: naradplane.v1.SetAsideCopy
+	(*durationpb.Duration)(nil),       // 60: google.protobuf.Duration
+	(*KeptAddress)(nil),               // 61: naradplane.v1.KeptAddress
+	(*timestamppb.Timestamp)(nil),     // 62: google.protobuf.Timestamp
+	(*Change)(nil),                    // 63: naradplane.v1.Change
+	(*Assignment)(nil),                // 64: naradplane.v1.Assignment
+	(*Outcome)(nil),                   // 65: naradplane.v1.Outcome
+	(*HomePath)(nil),                  // 66: naradplane.v1.HomePath
+	(*MoveStats)(nil),                 // 67: naradplane.v1.MoveStats
 }
 var file_naradplane_v1_node_service_proto_depIdxs = []int32{
-	50, // 0: naradplane.v1.RegisterNodeResponse.node:type_name -> naradplane.v1.Node
-	51, // 1: naradplane.v1.RegisterNodeResponse.known_hwms:type_name -> naradplane.v1.PartitionOffset
-	52, // 2: naradplane.v1.CopyClaim.partition:type_name -> naradplane.v1.Partition
+	52, // 0: naradplane.v1.RegisterNodeResponse.node:type_name -> naradplane.v1.Node
+	53, // 1: naradplane.v1.RegisterNodeResponse.known_hwms:type_name -> naradplane.v1.PartitionOffset
+	54, // 2: naradplane.v1.CopyClaim.partition:type_name -> naradplane.v1.Partition
 	5,  // 3: naradplane.v1.CopyClaim.markers:type_name -> naradplane.v1.OutboundMove
 	4,  // 4: naradplane.v1.ClaimPartitionsRequest.claims:type_name -> naradplane.v1.CopyClaim
-	53, // 5: naradplane.v1.ClaimPartitionsRequest.topics:type_name -> naradplane.v1.Topic
-	53, // 6: naradplane.v1.ClaimPartitionsRequest.retentions:type_name -> naradplane.v1.Topic
-	52, // 7: naradplane.v1.PartitionSize.partition:type_name -> naradplane.v1.Partition
-	51, // 8: naradplane.v1.SetBack.missing:type_name -> naradplane.v1.PartitionOffset
-	54, // 9: naradplane.v1.HeartbeatRequest.moves:type_name -> naradplane.v1.MoveProgress
-	51, // 10: naradplane.v1.HeartbeatRequest.outbound_hwms:type_name -> naradplane.v1.PartitionOffset
+	55, // 5: naradplane.v1.ClaimPartitionsRequest.topics:type_name -> naradplane.v1.Topic
+	55, // 6: naradplane.v1.ClaimPartitionsRequest.retentions:type_name -> naradplane.v1.Topic
+	54, // 7: naradplane.v1.PartitionSize.partition:type_name -> naradplane.v1.Partition
+	53, // 8: naradplane.v1.SetBack.missing:type_name -> naradplane.v1.PartitionOffset
+	56, // 9: naradplane.v1.HeartbeatRequest.moves:type_name -> naradplane.v1.MoveProgress
+	53, // 10: naradplane.v1.HeartbeatRequest.outbound_hwms:type_name -> naradplane.v1.PartitionOffset
 	8,  // 11: naradplane.v1.HeartbeatRequest.sizes:type_name -> naradplane.v1.PartitionSize
-	21, // 12: naradplane.v1.HeartbeatRequest.unserved:type_name -> naradplane.v1.PartitionProblem
-	20, // 13: naradplane.v1.HeartbeatRequest.lost_peers:type_name -> naradplane.v1.LostPeer
+	23, // 12: naradplane.v1.HeartbeatRequest.unserved:type_name -> naradplane.v1.PartitionProblem
+	22, // 13: naradplane.v1.HeartbeatRequest.lost_peers:type_name -> naradplane.v1.LostPeer
 	9,  // 14: naradplane.v1.HeartbeatRequest.set_back:type_name -> naradplane.v1.SetBack
-	52, // 15: naradplane.v1.HeartbeatRequest.opening:type_name -> naradplane.v1.Partition
-	55, // 16: naradplane.v1.HeartbeatRequest.stores:type_name -> naradplane.v1.NodeStore
-	47, // 17: naradplane.v1.HeartbeatRequest.labels:type_name -> naradplane.v1.HeartbeatRequest.LabelsEntry
-	19, // 18: naradplane.v1.HeartbeatRequest.following:type_name -> naradplane.v1.FollowReport
-	17, // 19: naradplane.v1.HeartbeatRequest.health:type_name -> naradplane.v1.HealthReport
-	16, // 20: naradplane.v1.HeartbeatRequest.orphans:type_name -> naradplane.v1.OrphanedData
-	14, // 21: naradplane.v1.HeartbeatRequest.audits:type_name -> naradplane.v1.AuditReport
-	13, // 22: naradplane.v1.HeartbeatRequest.deletions:type_name -> naradplane.v1.CopyDeletion
-	56, // 23: naradplane.v1.HeartbeatRequest.disks:type_name -> naradplane.v1.Disk
-	12, // 24: naradplane.v1.HeartbeatRequest.undelivered:type_name -> naradplane.v1.QueuedRecords
-	57, // 25: naradplane.v1.HeartbeatRequest.rescued_copies:type_name -> naradplane.v1.SetAsideCopy
-	58, // 26: naradplane.v1.HeartbeatRequest.clock_skew:type_name -> google.protobuf.Duration
-	11, // 27: naradplane.v1.HeartbeatRequest.copies:type_name -> naradplane.v1.CopyReport
-	59, // 28: naradplane.v1.HeartbeatRequest.kept_addresses:type_name -> naradplane.v1.KeptAddress
-	48, // 29: naradplane.v1.CopyReport.counts:type_name -> naradplane.v1.CopyReport.CountsEntry
-	57, // 30: naradplane.v1.CopyReport.named:type_name -> naradplane.v1.SetAsideCopy
-	18, // 31: naradplane.v1.CopyReport.failed_deletions:type_name -> naradplane.v1.HealthProblem
-	52, // 32: naradplane.v1.QueuedRecords.partition:type_name -> naradplane.v1.Partition
-	52, // 33: naradplane.v1.CopyDeletion.partition:type_name -> naradplane.v1.Partition
-	15, // 34: naradplane.v1.AuditReport.problems:type_name -> naradplane.v1.AuditProblem
-	52, // 35: naradplane.v1.AuditProblem.partition:type_name -> naradplane.v1.Partition
-	57, // 36: naradplane.v1.OrphanedData.copy:type_name -> naradplane.v1.SetAsideCopy
-	18, // 37: naradplane.v1.HealthReport.problems:type_name -> naradplane.v1.HealthProblem
-	49, // 38: naradplane.v1.HealthReport.unhealthy:type_name -> naradplane.v1.HealthReport.UnhealthyEntry
-	18, // 39: naradplane.v1.HealthReport.warnings:type_name -> naradplane.v1.HealthProblem
-	52, // 40: naradplane.v1.HealthProblem.partition:type_name -> naradplane.v1.Partition
-	58, // 41: naradplane.v1.HealthProblem.duration:type_name -> google.protobuf.Duration
-	52, // 42: naradplane.v1.PartitionProblem.partition:type_name -> naradplane.v1.Partition
-	58, // 43: naradplane.v1.HeartbeatResponse.lease_ttl:type_name -> google.protobuf.Duration
-	23, // 44: naradplane.v1.HeartbeatResponse.orders:type_name -> naradplane.v1.MoveOrder
-	60, // 45: naradplane.v1.HeartbeatResponse.time:type_name -> google.protobuf.Timestamp
-	52, // 46: naradplane.v1.MoveOrder.partition:type_name -> naradplane.v1.Partition
-	28, // 47: naradplane.v1.WatchNodeResponse.snapshot:type_name -> naradplane.v1.Snapshot
-	29, // 48: naradplane.v1.WatchNodeResponse.delta:type_name -> naradplane.v1.Delta
-	30, // 49: naradplane.v1.WatchNodeResponse.progress:type_name -> naradplane.v1.Progress
-	28, // 50: naradplane.v1.WatchRoutesResponse.snapshot:type_name -> naradplane.v1.Snapshot
-	29, // 51: naradplane.v1.WatchRoutesResponse.delta:type_name -> naradplane.v1.Delta
-	30, // 52: naradplane.v1.WatchRoutesResponse.progress:type_name -> naradplane.v1.Progress
-	61, // 53: naradplane.v1.Snapshot.changes:type_name -> naradplane.v1.Change
-	61, // 54: naradplane.v1.Delta.changes:type_name -> naradplane.v1.Change
-	62, // 55: naradplane.v1.GetAssignmentResponse.assignment:type_name -> naradplane.v1.Assignment
-	0,  // 56: naradplane.v1.GetAssignmentResponse.move_state:type_name -> naradplane.v1.MoveState
-	63, // 57: naradplane.v1.GetAssignmentResponse.outcome:type_name -> naradplane.v1.Outcome
-	50, // 58: naradplane.v1.GetAssignmentResponse.owner:type_name -> naradplane.v1.Node
-	33, // 59: naradplane.v1.GetAssignmentResponse.absence:type_name -> naradplane.v1.TopicAbsence
-	1,  // 60: naradplane.v1.TopicAbsence.fate:type_name -> naradplane.v1.TopicFate
-	60, // 61: naradplane.v1.TopicAbsence.created_at:type_name -> google.protobuf.Timestamp
-	64, // 62: naradplane.v1.GrantHandoffRequest.home_path:type_name -> naradplane.v1.HomePath
-	37, // 63: naradplane.v1.RevokeHandoffRequest.open_failure:type_name -> naradplane.v1.OpenFailure
-	65, // 64: naradplane.v1.OpenFailure.stats:type_name -> naradplane.v1.MoveStats
-	63, // 65: naradplane.v1.RevokeHandoffResponse.outcome:type_name -> naradplane.v1.Outcome
-	62, // 66: naradplane.v1.RevokeHandoffResponse.assignment:type_name -> naradplane.v1.Assignment
-	63, // 67: naradplane.v1.CompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
-	63, // 68: naradplane.v1.ForceCompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
-	65, // 69: naradplane.v1.ReportOpenedRequest.stats:type_name -> naradplane.v1.MoveStats
-	2,  // 70: naradplane.v1.NodeService.RegisterNode:input_type -> naradplane.v1.RegisterNodeRequest
-	10, // 71: naradplane.v1.NodeService.Heartbeat:input_type -> naradplane.v1.HeartbeatRequest
-	6,  // 72: naradplane.v1.NodeService.ClaimPartitions:input_type -> naradplane.v1.ClaimPartitionsRequest
-	24, // 73: naradplane.v1.NodeService.WatchNode:input_type -> naradplane.v1.WatchNodeRequest
-	26, // 74: naradplane.v1.NodeService.WatchRoutes:input_type -> naradplane.v1.WatchRoutesRequest
-	31, // 75: naradplane.v1.NodeService.GetAssignment:input_type -> naradplane.v1.GetAssignmentRequest
-	34, // 76: naradplane.v1.NodeService.GrantHandoff:input_type -> naradplane.v1.GrantHandoffRequest
-	36, // 77: naradplane.v1.NodeService.RevokeHandoff:input_type -> naradplane.v1.RevokeHandoffRequest
-	39, // 78: naradplane.v1.NodeService.CompleteMove:input_type -> naradplane.v1.CompleteMoveRequest
-	41, // 79: naradplane.v1.NodeService.ForceCompleteMove:input_type -> naradplane.v1.ForceCompleteMoveRequest
-	43, // 80: naradplane.v1.NodeService.ReportOpened:input_type -> naradplane.v1.ReportOpenedRequest
-	45, // 81: naradplane.v1.NodeService.ReportReclaimed:input_type -> naradplane.v1.ReportReclaimedRequest
-	3,  // 82: naradplane.v1.NodeService.RegisterNode:output_type -> naradplane.v1.RegisterNodeResponse
-	22, // 83: naradplane.v1.NodeService.Heartbeat:output_type -> naradplane.v1.HeartbeatResponse
-	7,  // 84: naradplane.v1.NodeService.ClaimPartitions:output_type -> naradplane.v1.ClaimPartitionsResponse
-	25, // 85: naradplane.v1.NodeService.WatchNode:output_type -> naradplane.v1.WatchNodeResponse
-	27, // 86: naradplane.v1.NodeService.WatchRoutes:output_type -> naradplane.v1.WatchRoutesResponse
-	32, // 87: naradplane.v1.NodeService.GetAssignment:output_type -> naradplane.v1.GetAssignmentResponse
-	35, // 88: naradplane.v1.NodeService.GrantHandoff:output_type -> naradplane.v1.GrantHandoffResponse
-	38, // 89: naradplane.v1.NodeService.RevokeHandoff:output_type -> naradplane.v1.RevokeHandoffResponse
-	40, // 90: naradplane.v1.NodeService.CompleteMove:output_type -> naradplane.v1.CompleteMoveResponse
-	42, // 91: naradplane.v1.NodeService.ForceCompleteMove:output_type -> naradplane.v1.ForceCompleteMoveResponse
-	44, // 92: naradplane.v1.NodeService.ReportOpened:output_type -> naradplane.v1.ReportOpenedResponse
-	46, // 93: naradplane.v1.NodeService.ReportReclaimed:output_type -> naradplane.v1.ReportReclaimedResponse
-	82, // [82:94] is the sub-list for method output_type
-	70, // [70:82] is the sub-list for method input_type
-	70, // [70:70] is the sub-list for extension type_name
-	70, // [70:70] is the sub-list for extension extendee
-	0,  // [0:70] is the sub-list for field type_name
+	54, // 15: naradplane.v1.HeartbeatRequest.opening:type_name -> naradplane.v1.Partition
+	57, // 16: naradplane.v1.HeartbeatRequest.stores:type_name -> naradplane.v1.NodeStore
+	49, // 17: naradplane.v1.HeartbeatRequest.labels:type_name -> naradplane.v1.HeartbeatRequest.LabelsEntry
+	21, // 18: naradplane.v1.HeartbeatRequest.following:type_name -> naradplane.v1.FollowReport
+	19, // 19: naradplane.v1.HeartbeatRequest.health:type_name -> naradplane.v1.HealthReport
+	18, // 20: naradplane.v1.HeartbeatRequest.orphans:type_name -> naradplane.v1.OrphanedData
+	16, // 21: naradplane.v1.HeartbeatRequest.audits:type_name -> naradplane.v1.AuditReport
+	15, // 22: naradplane.v1.HeartbeatRequest.deletions:type_name -> naradplane.v1.CopyDeletion
+	58, // 23: naradplane.v1.HeartbeatRequest.disks:type_name -> naradplane.v1.Disk
+	14, // 24: naradplane.v1.HeartbeatRequest.undelivered:type_name -> naradplane.v1.QueuedRecords
+	59, // 25: naradplane.v1.HeartbeatRequest.rescued_copies:type_name -> naradplane.v1.SetAsideCopy
+	60, // 26: naradplane.v1.HeartbeatRequest.clock_skew:type_name -> google.protobuf.Duration
+	13, // 27: naradplane.v1.HeartbeatRequest.copies:type_name -> naradplane.v1.CopyReport
+	61, // 28: naradplane.v1.HeartbeatRequest.kept_addresses:type_name -> naradplane.v1.KeptAddress
+	11, // 29: naradplane.v1.HeartbeatRequest.departure:type_name -> naradplane.v1.DepartureReport
+	12, // 30: naradplane.v1.DepartureReport.needs:type_name -> naradplane.v1.DepartureNeed
+	54, // 31: naradplane.v1.DepartureNeed.partition:type_name -> naradplane.v1.Partition
+	50, // 32: naradplane.v1.CopyReport.counts:type_name -> naradplane.v1.CopyReport.CountsEntry
+	59, // 33: naradplane.v1.CopyReport.named:type_name -> naradplane.v1.SetAsideCopy
+	20, // 34: naradplane.v1.CopyReport.failed_deletions:type_name -> naradplane.v1.HealthProblem
+	54, // 35: naradplane.v1.QueuedRecords.partition:type_name -> naradplane.v1.Partition
+	54, // 36: naradplane.v1.CopyDeletion.partition:type_name -> naradplane.v1.Partition
+	17, // 37: naradplane.v1.AuditReport.problems:type_name -> naradplane.v1.AuditProblem
+	54, // 38: naradplane.v1.AuditProblem.partition:type_name -> naradplane.v1.Partition
+	59, // 39: naradplane.v1.OrphanedData.copy:type_name -> naradplane.v1.SetAsideCopy
+	20, // 40: naradplane.v1.HealthReport.problems:type_name -> naradplane.v1.HealthProblem
+	51, // 41: naradplane.v1.HealthReport.unhealthy:type_name -> naradplane.v1.HealthReport.UnhealthyEntry
+	20, // 42: naradplane.v1.HealthReport.warnings:type_name -> naradplane.v1.HealthProblem
+	54, // 43: naradplane.v1.HealthProblem.partition:type_name -> naradplane.v1.Partition
+	60, // 44: naradplane.v1.HealthProblem.duration:type_name -> google.protobuf.Duration
+	54, // 45: naradplane.v1.PartitionProblem.partition:type_name -> naradplane.v1.Partition
+	60, // 46: naradplane.v1.HeartbeatResponse.lease_ttl:type_name -> google.protobuf.Duration
+	25, // 47: naradplane.v1.HeartbeatResponse.orders:type_name -> naradplane.v1.MoveOrder
+	62, // 48: naradplane.v1.HeartbeatResponse.time:type_name -> google.protobuf.Timestamp
+	54, // 49: naradplane.v1.MoveOrder.partition:type_name -> naradplane.v1.Partition
+	30, // 50: naradplane.v1.WatchNodeResponse.snapshot:type_name -> naradplane.v1.Snapshot
+	31, // 51: naradplane.v1.WatchNodeResponse.delta:type_name -> naradplane.v1.Delta
+	32, // 52: naradplane.v1.WatchNodeResponse.progress:type_name -> naradplane.v1.Progress
+	30, // 53: naradplane.v1.WatchRoutesResponse.snapshot:type_name -> naradplane.v1.Snapshot
+	31, // 54: naradplane.v1.WatchRoutesResponse.delta:type_name -> naradplane.v1.Delta
+	32, // 55: naradplane.v1.WatchRoutesResponse.progress:type_name -> naradplane.v1.Progress
+	63, // 56: naradplane.v1.Snapshot.changes:type_name -> naradplane.v1.Change
+	63, // 57: naradplane.v1.Delta.changes:type_name -> naradplane.v1.Change
+	64, // 58: naradplane.v1.GetAssignmentResponse.assignment:type_name -> naradplane.v1.Assignment
+	0,  // 59: naradplane.v1.GetAssignmentResponse.move_state:type_name -> naradplane.v1.MoveState
+	65, // 60: naradplane.v1.GetAssignmentResponse.outcome:type_name -> naradplane.v1.Outcome
+	52, // 61: naradplane.v1.GetAssignmentResponse.owner:type_name -> naradplane.v1.Node
+	35, // 62: naradplane.v1.GetAssignmentResponse.absence:type_name -> naradplane.v1.TopicAbsence
+	1,  // 63: naradplane.v1.TopicAbsence.fate:type_name -> naradplane.v1.TopicFate
+	62, // 64: naradplane.v1.TopicAbsence.created_at:type_name -> google.protobuf.Timestamp
+	66, // 65: naradplane.v1.GrantHandoffRequest.home_path:type_name -> naradplane.v1.HomePath
+	39, // 66: naradplane.v1.RevokeHandoffRequest.open_failure:type_name -> naradplane.v1.OpenFailure
+	67, // 67: naradplane.v1.OpenFailure.stats:type_name -> naradplane.v1.MoveStats
+	65, // 68: naradplane.v1.RevokeHandoffResponse.outcome:type_name -> naradplane.v1.Outcome
+	64, // 69: naradplane.v1.RevokeHandoffResponse.assignment:type_name -> naradplane.v1.Assignment
+	65, // 70: naradplane.v1.CompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
+	65, // 71: naradplane.v1.ForceCompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
+	67, // 72: naradplane.v1.ReportOpenedRequest.stats:type_name -> naradplane.v1.MoveStats
+	2,  // 73: naradplane.v1.NodeService.RegisterNode:input_type -> naradplane.v1.RegisterNodeRequest
+	10, // 74: naradplane.v1.NodeService.Heartbeat:input_type -> naradplane.v1.HeartbeatRequest
+	6,  // 75: naradplane.v1.NodeService.ClaimPartitions:input_type -> naradplane.v1.ClaimPartitionsRequest
+	26, // 76: naradplane.v1.NodeService.WatchNode:input_type -> naradplane.v1.WatchNodeRequest
+	28, // 77: naradplane.v1.NodeService.WatchRoutes:input_type -> naradplane.v1.WatchRoutesRequest
+	33, // 78: naradplane.v1.NodeService.GetAssignment:input_type -> naradplane.v1.GetAssignmentRequest
+	36, // 79: naradplane.v1.NodeService.GrantHandoff:input_type -> naradplane.v1.GrantHandoffRequest
+	38, // 80: naradplane.v1.NodeService.RevokeHandoff:input_type -> naradplane.v1.RevokeHandoffRequest
+	41, // 81: naradplane.v1.NodeService.CompleteMove:input_type -> naradplane.v1.CompleteMoveRequest
+	43, // 82: naradplane.v1.NodeService.ForceCompleteMove:input_type -> naradplane.v1.ForceCompleteMoveRequest
+	45, // 83: naradplane.v1.NodeService.ReportOpened:input_type -> naradplane.v1.ReportOpenedRequest
+	47, // 84: naradplane.v1.NodeService.ReportReclaimed:input_type -> naradplane.v1.ReportReclaimedRequest
+	3,  // 85: naradplane.v1.NodeService.RegisterNode:output_type -> naradplane.v1.RegisterNodeResponse
+	24, // 86: naradplane.v1.NodeService.Heartbeat:output_type -> naradplane.v1.HeartbeatResponse
+	7,  // 87: naradplane.v1.NodeService.ClaimPartitions:output_type -> naradplane.v1.ClaimPartitionsResponse
+	27, // 88: naradplane.v1.NodeService.WatchNode:output_type -> naradplane.v1.WatchNodeResponse
+	29, // 89: naradplane.v1.NodeService.WatchRoutes:output_type -> naradplane.v1.WatchRoutesResponse
+	34, // 90: naradplane.v1.NodeService.GetAssignment:output_type -> naradplane.v1.GetAssignmentResponse
+	37, // 91: naradplane.v1.NodeService.GrantHandoff:output_type -> naradplane.v1.GrantHandoffResponse
+	40, // 92: naradplane.v1.NodeService.RevokeHandoff:output_type -> naradplane.v1.RevokeHandoffResponse
+	42, // 93: naradplane.v1.NodeService.CompleteMove:output_type -> naradplane.v1.CompleteMoveResponse
+	44, // 94: naradplane.v1.NodeService.ForceCompleteMove:output_type -> naradplane.v1.ForceCompleteMoveResponse
+	46, // 95: naradplane.v1.NodeService.ReportOpened:output_type -> naradplane.v1.ReportOpenedResponse
+	48, // 96: naradplane.v1.NodeService.ReportReclaimed:output_type -> naradplane.v1.ReportReclaimedResponse
+	85, // [85:97] is the sub-list for method output_type
+	73, // [73:85] is the sub-list for method input_type
+	73, // [73:73] is the sub-list for extension type_name
+	73, // [73:73] is the sub-list for extension extendee
+	0,  // [0:73] is the sub-list for field type_name
 }
 
 func init() { file_naradplane_v1_node_service_proto_init() }
@@ -4503,12 +4674,12 @@ func file_naradplane_v1_node_service_proto_init() {
 	file_naradplane_v1_needs_proto_init()
 	file_naradplane_v1_types_proto_init()
 	file_naradplane_v1_node_service_proto_msgTypes[8].OneofWrappers = []any{}
-	file_naradplane_v1_node_service_proto_msgTypes[23].OneofWrappers = []any{
+	file_naradplane_v1_node_service_proto_msgTypes[25].OneofWrappers = []any{
 		(*WatchNodeResponse_Snapshot)(nil),
 		(*WatchNodeResponse_Delta)(nil),
 		(*WatchNodeResponse_Progress)(nil),
 	}
-	file_naradplane_v1_node_service_proto_msgTypes[25].OneofWrappers = []any{
+	file_naradplane_v1_node_service_proto_msgTypes[27].OneofWrappers = []any{
 		(*WatchRoutesResponse_Snapshot)(nil),
 		(*WatchRoutesResponse_Delta)(nil),
 		(*WatchRoutesResponse_Progress)(nil),
@@ -4519,7 +4690,7 @@ func file_naradplane_v1_node_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_naradplane_v1_node_service_proto_rawDesc), len(file_naradplane_v1_node_service_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   48,
+			NumMessages:   50,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

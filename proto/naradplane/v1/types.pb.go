@@ -885,8 +885,10 @@ type Node struct {
 	Evacuating bool `protobuf:"varint,28,opt,name=evacuating,proto3" json:"evacuating,omitempty"`
 	// An operator has accepted that the controllers lose their quorum while this node's host is down.
 	EvacuationForced bool `protobuf:"varint,29,opt,name=evacuation_forced,json=evacuationForced,proto3" json:"evacuation_forced,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The node is draining because its data directory has registered again after its decommission.
+	Rejoined      bool `protobuf:"varint,30,opt,name=rejoined,proto3" json:"rejoined,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Node) Reset() {
@@ -1097,6 +1099,13 @@ func (x *Node) GetEvacuating() bool {
 func (x *Node) GetEvacuationForced() bool {
 	if x != nil {
 		return x.EvacuationForced
+	}
+	return false
+}
+
+func (x *Node) GetRejoined() bool {
+	if x != nil {
+		return x.Rejoined
 	}
 	return false
 }
@@ -3711,7 +3720,7 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\arescued\x18\f \x01(\bR\arescued\x12\x16\n" +
 	"\x06active\x18\r \x01(\bR\x06active\x12%\n" +
 	"\x0etopic_released\x18\x0e \x01(\bR\rtopicReleased\x12)\n" +
-	"\x10nothing_restored\x18\x0f \x01(\bR\x0fnothingRestored\"\xa9\t\n" +
+	"\x10nothing_restored\x18\x0f \x01(\bR\x0fnothingRestored\"\xc5\t\n" +
 	"\x04Node\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\tR\astoreId\x12 \n" +
@@ -3742,7 +3751,8 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\n" +
 	"evacuating\x18\x1c \x01(\bR\n" +
 	"evacuating\x12+\n" +
-	"\x11evacuation_forced\x18\x1d \x01(\bR\x10evacuationForced\x1a9\n" +
+	"\x11evacuation_forced\x18\x1d \x01(\bR\x10evacuationForced\x12\x1a\n" +
+	"\brejoined\x18\x1e \x01(\bR\brejoined\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a>\n" +

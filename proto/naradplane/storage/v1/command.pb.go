@@ -1332,8 +1332,12 @@ type RemoveNode struct {
 	Incarnation uint64 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// The directories of old copies of adopted data that remain on the node's host.
 	RetainedCopies []string `protobuf:"bytes,3,rep,name=retained_copies,json=retainedCopies,proto3" json:"retained_copies,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The node's statement that the cluster needs nothing on it: the drain that it is for, and the revision that the
+	// node had seen. Both are zero below level 8, where only the leader checks the statement.
+	DrainRevision uint64 `protobuf:"varint,4,opt,name=drain_revision,json=drainRevision,proto3" json:"drain_revision,omitempty"`
+	SeenRevision  uint64 `protobuf:"varint,5,opt,name=seen_revision,json=seenRevision,proto3" json:"seen_revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RemoveNode) Reset() {
@@ -1385,6 +1389,20 @@ func (x *RemoveNode) GetRetainedCopies() []string {
 		return x.RetainedCopies
 	}
 	return nil
+}
+
+func (x *RemoveNode) GetDrainRevision() uint64 {
+	if x != nil {
+		return x.DrainRevision
+	}
+	return 0
+}
+
+func (x *RemoveNode) GetSeenRevision() uint64 {
+	if x != nil {
+		return x.SeenRevision
+	}
+	return 0
 }
 
 // CreateTopic creates a topic whose name is free.
@@ -3808,12 +3826,14 @@ const file_naradplane_storage_v1_command_proto_rawDesc = "" +
 	"\bnode_ids\x18\x01 \x03(\tR\anodeIds\x12\x1a\n" +
 	"\bdraining\x18\x02 \x01(\bR\bdraining\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12)\n" +
-	"\roverride_pins\x18\x04 \x01(\bB\x04\x80\xb5\x18\x03R\foverridePins\"v\n" +
+	"\roverride_pins\x18\x04 \x01(\bB\x04\x80\xb5\x18\x03R\foverridePins\"\xce\x01\n" +
 	"\n" +
 	"RemoveNode\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12-\n" +
-	"\x0fretained_copies\x18\x03 \x03(\tB\x04\x80\xb5\x18\x04R\x0eretainedCopies\"\xaf\x03\n" +
+	"\x0fretained_copies\x18\x03 \x03(\tB\x04\x80\xb5\x18\x04R\x0eretainedCopies\x12+\n" +
+	"\x0edrain_revision\x18\x04 \x01(\x04B\x04\x80\xb5\x18\bR\rdrainRevision\x12)\n" +
+	"\rseen_revision\x18\x05 \x01(\x04B\x04\x80\xb5\x18\bR\fseenRevision\"\xaf\x03\n" +
 	"\vCreateTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06parent\x18\x02 \x01(\tR\x06parent\x12'\n" +

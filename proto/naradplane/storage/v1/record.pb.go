@@ -58,8 +58,10 @@ type NodeRecord struct {
 	DrainOverridesPins bool   `protobuf:"varint,24,opt,name=drain_overrides_pins,json=drainOverridesPins,proto3" json:"drain_overrides_pins,omitempty"`
 	Evacuating         bool   `protobuf:"varint,25,opt,name=evacuating,proto3" json:"evacuating,omitempty"`
 	EvacuationForced   bool   `protobuf:"varint,26,opt,name=evacuation_forced,json=evacuationForced,proto3" json:"evacuation_forced,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// The current drain began because the data directory registered again after its decommission.
+	Rejoined      bool `protobuf:"varint,27,opt,name=rejoined,proto3" json:"rejoined,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeRecord) Reset() {
@@ -270,6 +272,13 @@ func (x *NodeRecord) GetEvacuating() bool {
 func (x *NodeRecord) GetEvacuationForced() bool {
 	if x != nil {
 		return x.EvacuationForced
+	}
+	return false
+}
+
+func (x *NodeRecord) GetRejoined() bool {
+	if x != nil {
+		return x.Rejoined
 	}
 	return false
 }
@@ -3033,7 +3042,7 @@ var File_naradplane_storage_v1_record_proto protoreflect.FileDescriptor
 
 const file_naradplane_storage_v1_record_proto_rawDesc = "" +
 	"\n" +
-	"\"naradplane/storage/v1/record.proto\x12\x15naradplane.storage.v1\x1a!naradplane/storage/v1/level.proto\"\xbe\a\n" +
+	"\"naradplane/storage/v1/record.proto\x12\x15naradplane.storage.v1\x1a!naradplane/storage/v1/level.proto\"\xe0\a\n" +
 	"\n" +
 	"NodeRecord\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x19\n" +
@@ -3065,7 +3074,8 @@ const file_naradplane_storage_v1_record_proto_rawDesc = "" +
 	"\n" +
 	"evacuating\x18\x19 \x01(\bB\x04\x80\xb5\x18\x05R\n" +
 	"evacuating\x121\n" +
-	"\x11evacuation_forced\x18\x1a \x01(\bB\x04\x80\xb5\x18\x05R\x10evacuationForced\"\x9f\x01\n" +
+	"\x11evacuation_forced\x18\x1a \x01(\bB\x04\x80\xb5\x18\x05R\x10evacuationForced\x12 \n" +
+	"\brejoined\x18\x1b \x01(\bB\x04\x80\xb5\x18\bR\brejoined\"\x9f\x01\n" +
 	"\x0fNodeStoreRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04fits\x18\x02 \x01(\tR\x04fits\x12%\n" +
