@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,7 +17,6 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/lineage"
@@ -115,13 +113,11 @@ type Agent struct {
 	rollback     rollbackRecovery
 	offlineStart offlineStart
 	reboot       rebootWatch
-	refusing     produceRefusal
+	departure    departure
 	orders       orderRelay
 	access       accessList
 	topics       topicRecords
 	serviceExits atomic.Uint64
-	// These are the pauses of checkPartitions and recheckOwners, which the end of a drain cuts short.
-	checkPause, recheckPause backoff.Sleeper
 
 	// persisting orders the writes of topics and of the lineage, and guards lineageUnsaved. It is taken before mu.
 	persisting     sync.Mutex
@@ -160,7 +156,6 @@ type Agent struct {
 		// reclaimAfter is the last applied value of that setting.
 		reclaimAfter time.Duration
 		cacheDirty   bool
-		drained      bool // whether observeDrainLocked has started the last steps of a drain
 		// self is this node's latest record. It is kept after the node's removal, because the watch may report the
 		// removal before a heartbeat is refused.
 		self cluster.Node
@@ -227,7 +222,7 @@ func (a *Agent) build() error {
 		homePath: a.homePath,
 	}
 	a.session = newSession(a.cfg, a.db, a.control, sessionHooks{
-		report: a.report, seen: a.seenRevision, accepted: a.reporter.accepted, superseded: a.fence,
+		report: a.report, seen: a.seenRevision, accepted: a.reportAccepted, superseded: a.fence,
 		registered: a.registered, unknown: a.unknownNode, suspect: a.suspect, claim: a.claim, orders: a.orders.relay,
 		recordedIncarnation: a.recordedIncarnation, checkRollback: a.rollback.check, access: a.access.observeVersion,
 		join: func(r registration) error { return errors.Join(a.joinCluster(r), a.checkGeneration(r.generation)) },
@@ -249,6 +244,9 @@ func (a *Agent) build() error {
 		return err
 	}
 	if err := a.reboot.load(a.db); err != nil {
+		return err
+	}
+	if err := a.loadStatement(); err != nil {
 		return err
 	}
 	a.store.RecordDeletionsWith(a.deletions)
@@ -516,19 +514,6 @@ func (a *Agent) fence(ctx context.Context) error {
 }
 
 func (a *Agent) moves() Moves { return Moves{a.source, a.mover} }
-
-// empty reports whether the disk holds nothing that is needed: no queued records, no copy that blocks a drain, and none
-// whose move may not have delivered all of it. The node's removal drops the outcomes of its moves, so a marker's audit
-// stands for them. A stalled audit does not count, because the leader lets the node go.
-func (a *Agent) empty() bool {
-	stored, err := a.store.Copies()
-	return err == nil && a.queued() == 0 && !slices.ContainsFunc(stored, func(c store.Copy) bool {
-		f := a.judge(c)
-		open := f.Departure.Audit.Value.State.Open()
-		delivered := f.Departure.Move.Value != 0 && !open && c.Place == store.Active
-		return (open || f.BlocksDrain && !delivered) && !a.auditStalled(c)
-	})
-}
 
 // maxControllers limits the number of addresses that ControllersAt accepts.
 const maxControllers = 100

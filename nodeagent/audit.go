@@ -60,28 +60,14 @@ func AuditReport(audits []transfer.OpenAudit) *planev1.AuditReport {
 // reportAudits adds the open audits to a heartbeat. It reads the markers now, so that a drain cannot overlook a recent
 // flip.
 func (a *Agent) reportAudits(req *planev1.HeartbeatRequest) {
-	audits := a.reclaimer.OpenAudits()
-	req.Audits = AuditReport(audits)
+	req.Audits = AuditReport(a.reclaimer.OpenAudits())
 	for _, problem := range req.Audits.Problems {
 		p := wire.PartitionFromProto(problem.GetPartition())
 		problem.Directory = a.reporter.retainedDirectory(p, store.Identity(problem.GetIdentity()))
 	}
-	var unaudited []string
-	for _, audit := range audits {
-		if m := audit.Marker; audit.Stalled != "" {
-			if dir := a.reporter.retainedDirectory(m.Partition, m.Identity); dir != "" {
-				unaudited = append(unaudited, dir+cluster.UnauditedCopySuffix)
-			}
-		}
-	}
-	retained := slices.DeleteFunc(slices.Concat(unaudited, req.RetainedCopies), func(dir string) bool {
-		return slices.Contains(unaudited, dir+cluster.UnauditedCopySuffix)
-	})
-	req.RetainedCopies = retained[:min(len(retained), copiesPerHeartbeat)]
 }
 
-// auditStalled reports whether the audit of a copy's latest outbound move has stalled. A drain leaves such a copy on
-// the host.
+// auditStalled reports whether the audit of a copy's latest outbound move has stalled.
 func (a *Agent) auditStalled(c store.Copy) bool {
 	if !a.source.HasMarker(c.Partition) {
 		return false

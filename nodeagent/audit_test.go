@@ -10,7 +10,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer"
 )
 
-// Running and failed audits hold a drain. Stalled ones must not, and must not crowd out failures.
+// Running audits delay an evacuation. Stalled ones must not, and must not crowd out failures.
 func TestAuditReportCountsNoStalledAudits(t *testing.T) {
 	pending := transfer.Marker{Audit: cluster.AuditPending}
 	audits := append(slices.Repeat([]transfer.OpenAudit{{Marker: pending, Stalled: "the owner is dead"}}, 20),

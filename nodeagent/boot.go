@@ -39,6 +39,7 @@ func (a *Agent) loadCache() error {
 	if a.cfg.FollowControllers {
 		a.client.Learn(a.mu.view.ControllerAddresses())
 	}
+	a.observeDrainLocked()
 	a.mu.Unlock()
 	return nil
 }

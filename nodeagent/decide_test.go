@@ -25,8 +25,8 @@ func theirs(epoch cluster.Epoch) *cluster.Assignment {
 	return &cluster.Assignment{Partition: pid(7, 0), Owner: "other", Epoch: epoch, OwnerEpoch: epoch, Opened: true}
 }
 
-// leaving is mine with an outbound move that started at a later epoch.
-func leaving(owner, epoch cluster.Epoch) *cluster.Assignment {
+// movingAway is mine with an outbound move that started at a later epoch.
+func movingAway(owner, epoch cluster.Epoch) *cluster.Assignment {
 	a := mine(owner, true)
 	a.Epoch, a.Target, a.MoveID = epoch, "other", 9
 	return a
@@ -74,16 +74,16 @@ func TestDecide(t *testing.T) {
 		{"served already", Situation{Assignment: mine(3, true), Copies: copies(activeCopy(7, true)), OpenEpoch: 3}, "",
 			false},
 		{"a target was set, receipts stay good", Situation{
-			Assignment: leaving(3, 4), Copies: copies(activeCopy(7, true)), OpenEpoch: 3,
+			Assignment: movingAway(3, 4), Copies: copies(activeCopy(7, true)), OpenEpoch: 3,
 		}, "", false},
-		{"restart with a target set", Situation{Assignment: leaving(3, 4), Copies: copies(activeCopy(7, false))},
+		{"restart with a target set", Situation{Assignment: movingAway(3, 4), Copies: copies(activeCopy(7, false))},
 			"open epoch=3", false},
 		{"lost and won again", Situation{Assignment: mine(4, true), Copies: copies(activeCopy(7, true)), OpenEpoch: 3},
 			"open epoch=4", false},
 		{"its service has exited", Situation{Assignment: mine(3, true), Copies: copies(endedCopy(7)), OpenEpoch: 3},
 			"reopen epoch=3", false},
 		{"its service has exited while it is copied away", Situation{
-			Assignment: leaving(3, 4), Marked: ids(7), Copies: copies(endedCopy(7)), OpenEpoch: 3,
+			Assignment: movingAway(3, 4), Marked: ids(7), Copies: copies(endedCopy(7)), OpenEpoch: 3,
 		}, "reopen epoch=3", false},
 		{"another node's, whose service has exited here", Situation{
 			Assignment: theirs(5), Copies: copies(endedCopy(7)), OpenEpoch: 4,
@@ -102,7 +102,7 @@ func TestDecide(t *testing.T) {
 			Assignment: mine(4, false), Marked: ids(7), MovedAway: ids(7), Copies: copies(activeCopy(7, false)),
 		}, "open epoch=4", false},
 		{"I7 a marked, open copy is the source's", Situation{
-			Assignment: leaving(3, 4), Marked: ids(7), Copies: copies(activeCopy(7, true)), OpenEpoch: 2,
+			Assignment: movingAway(3, 4), Marked: ids(7), Copies: copies(activeCopy(7, true)), OpenEpoch: 2,
 		}, "", false},
 		{"a marked copy, opened and not reported", Situation{
 			Assignment: mine(4, false), Marked: ids(7), Copies: copies(activeCopy(7, true)),

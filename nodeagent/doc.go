@@ -19,6 +19,8 @@
 //   - I9: a linearizable read precedes every quarantine or deletion. A missing copy is never replaced by an empty
 //     one.
 //   - I10: a lease starts when its heartbeat was sent, is measured by hostclock, and ends with the incarnation.
+//   - I11: a drained node states that the cluster needs nothing on it only by the rule of package leaving. The
+//     departure type tracks the stages that lead there.
 //
 // # Failures
 //

@@ -2,136 +2,201 @@ package nodeagent
 
 import (
 	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
-	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/leaving"
+	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// leaving reports whether this node is being decommissioned and owns nothing.
-func (a *Agent) leaving() bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.drainedLocked() && !a.mu.self.Evacuating
-}
+// This file takes the steps of the departure type: it reads the view and the disk, and asks the owners.
 
-// evacuating reports whether this node's drain, if it has one, is part of a maintenance.
-func (a *Agent) evacuating() bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.mu.self.Evacuating
-}
+const (
+	// ingressGrace is how long an admitted request is assumed to take, if the data plane does not count its requests.
+	ingressGrace = time.Second
+	// maxReportedNeeds is the limit of DepartureReport.needs.
+	maxReportedNeeds = 10
+	// statementKey holds the statement on which the leader may have removed the node.
+	statementKey = metaPrefix + "statement"
+)
 
-func (a *Agent) drainedLocked() bool { return a.mu.synced && a.lastSeenDrainedLocked() }
+// observeDrainLocked passes the view to the departure. After a restart that is the cached view.
+func (a *Agent) observeDrainLocked() { a.departure.observe(a.drainViewLocked(), time.Now()) }
 
-// lastSeenDrained reports whether this node is draining and owns nothing. It also trusts the cached view.
-func (a *Agent) lastSeenDrained() bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.lastSeenDrainedLocked()
-}
-
-func (a *Agent) lastSeenDrainedLocked() bool {
-	if !a.mu.self.Draining {
-		return false
+func (a *Agent) drainViewLocked() drainView {
+	self := a.mu.self
+	if !self.Draining {
+		return drainView{}
 	}
+	_, listed := a.mu.view.Nodes[self.ID]
+	v := drainView{drained: true, drain: self.DrainRevision, evacuating: self.Evacuating, member: listed && a.mu.synced}
 	for _, as := range a.mu.view.Assignments {
-		if as.Owner == a.cfg.NodeID {
-			return false
+		if as.Owner == self.ID {
+			return drainView{}
 		}
+		v.targeted = v.targeted || as.Target == self.ID
 	}
-	return true
-}
-
-// observeDrainLocked starts the last steps of a drain as soon as the last partition is open on its new owner. Each
-// wakes the next: recheckOwners asks the owners, checkPartitions records the drain, and a heartbeat reports it. At the
-// flip they could not finish yet, and would only compete with the end of the freeze.
-func (a *Agent) observeDrainLocked() {
-	drained := a.drainedLocked() && (a.mu.drained || !a.awaitsOpenLocked())
-	if drained && !a.mu.drained {
-		a.recheckPause.Wake()
-		a.checkPause.Wake()
-	}
-	a.mu.drained = drained
-}
-
-// awaitsOpenLocked reports whether a partition that has left this node is not open on its new owner yet.
-func (a *Agent) awaitsOpenLocked() bool {
 	for _, outcomes := range a.mu.view.Outcomes {
 		for _, o := range outcomes {
-			if o.Source == a.cfg.NodeID && o.Kind == cluster.OutcomeFlipped && !o.Opened {
-				return true
-			}
+			v.awaitsOpen = v.awaitsOpen || o.Source == self.ID && o.Kind == cluster.OutcomeFlipped && !o.Opened
 		}
 	}
-	return false
+	return v
 }
 
-// ownersAsked reports whether a drain needs no further confirmation of the new owners.
-func (a *Agent) ownersAsked() bool { return a.evacuating() || a.reclaimer.MayLeave() }
-
-// checkInterval returns the pause of checkPartitions. It is short while the last produce requests delay a drain.
+// checkInterval returns the pause of checkPartitions. It is short just after the node is drained, when the drain
+// usually waits only for the last produce requests or for the deletion of a staged copy.
 func (a *Agent) checkInterval() time.Duration {
-	if since, due := a.refusing.due(); due && time.Since(since) < ingressGrace && a.lastSeenDrained() {
+	s := a.departure.current()
+	stage := s.stage(time.Now())
+	if (stage == stageRefusing || stage == stageAskingOwners) && time.Since(s.since) < ingressGrace {
 		return a.cfg.HeartbeatInterval / 10
 	}
 	return a.cfg.HeartbeatInterval
 }
 
-// ingressClosed reports whether the node may be removed or stopped once its queue is empty, and for which drain.
-func (a *Agent) ingressClosed() (closed bool, drain cluster.Revision) {
-	refused := a.AcceptsProduce() != nil
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	drain = a.mu.self.DrainRevision
-	return a.refusing.observe(refused, drain, time.Now()), drain
-}
-
 // recheckOwners has the owners confirm their copies while this node is about to leave, until ctx ends.
 func (a *Agent) recheckOwners(ctx context.Context) {
 	for {
-		began, leaving, pause := time.Now(), a.leaving(), a.cfg.HeartbeatInterval
+		began, from, pause := time.Now(), a.departure.current(), a.cfg.HeartbeatInterval
+		asking := from.leaving() && from.member
+		a.reclaimer.Recheck(ctx, asking)
 		asked := a.reclaimer.MayLeave()
-		a.reclaimer.Recheck(ctx, leaving)
+		a.departure.advance(from, func(s *departureState) { s.ownersAsked = asked })
 		switch {
-		case leaving && !a.reclaimer.MayLeave():
+		case asking && !asked:
 			pause /= 10 // the drain waits for this
-		case leaving && !asked:
-			a.checkPause.Wake()
+		case asked && !from.ownersAsked:
+			a.departure.checkPause.Wake()
 		}
 		// The pause grows with the number of copies, but an owner that hangs must not lengthen it indefinitely.
-		if !a.recheckPause.Sleep(ctx, max(pause, min(time.Since(began), 10*time.Second))) {
+		if !a.departure.recheckPause.Sleep(ctx, max(pause, min(time.Since(began), 10*time.Second))) {
 			return
 		}
 	}
 }
 
-// recordDrain fsyncs the drained view and the empty ingress queue. This must precede the node's removal: a removed
-// node loses access to the controllers, so after a crash only its own disk can tell it that it has left.
-//
-// measured is when the latest measurement began. One from before the refusal may lack the last moves' old copies.
-func (a *Agent) recordDrain(measured time.Time) {
-	since, due := a.refusing.due()
-	if !due || measured.Before(since) {
-		return
+// checkDeparture takes the steps that need the disk. from is the state before the measurement began, so that the
+// measurement includes the copies of the last moves and the owners' answers.
+func (a *Agent) checkDeparture(from departureState, seen cluster.Revision, stored []store.Copy) error {
+	if !from.member {
+		return a.storeStatement(a.departure.outstanding())
 	}
+	inv, next := a.inventory(from, stored), from
+	if !from.recorded && !inv.Accepting && inv.Queued == 0 {
+		if err := a.recordDrain(from); err != nil {
+			return fmt.Errorf("record the end of the drain: %w", err)
+		}
+		next.recorded = true
+	}
+	if from.leaving() {
+		next.verdict = departureReport(from.drain, seen, leaving.Needs(inv))
+	}
+	// The statement must be durable before it is sent. A removed node loses access to the controllers, so after a crash
+	// only its own disk can tell it that it has left.
+	statement := a.departure.outstanding()
+	if next.verdict.GetNothingNeeded() {
+		statement = cluster.Statement{Drain: from.drain, Seen: seen}
+	}
+	if err := a.storeStatement(statement); err != nil {
+		return err
+	}
+	a.departure.advance(from, func(s *departureState) { s.recorded, s.verdict = next.recorded, next.verdict })
+	if now := time.Now(); next.stage(now) == stageClosed && from.stage(now) != stageClosed {
+		a.session.pause.Wake()
+	}
+	return nil
+}
+
+// inventory gathers the input of leaving.Needs. Records pass from a salvaged copy or a request into the queue, so the
+// queue is read last.
+func (a *Agent) inventory(s departureState, stored []store.Copy) leaving.Inventory {
+	inv := leaving.Inventory{Assigned: !s.drained || s.targeted, OwnersAsked: s.ownersAsked}
+	if !s.evacuating {
+		for _, c := range stored {
+			inv.Copies = append(inv.Copies, leaving.Copy(a.judge(c)))
+		}
+	}
+	// Once the admitted requests have ended, any request in progress is one that is being refused.
+	inv.Accepting = s.member && !s.recorded && a.accepting(s.since)
+	inv.Queued = a.queued()
+	return inv
+}
+
+// departureReport converts the result of leaving.Needs for a heartbeat.
+func departureReport(drain, seen cluster.Revision, needs []leaving.Need) *planev1.DepartureReport {
+	var doubted, others []*planev1.DepartureNeed
+	for _, need := range needs {
+		out := &planev1.DepartureNeed{Kind: string(need.Kind)}
+		if c := need.Copy; c != nil {
+			out.Partition = wire.PartitionToProto(c.Copy.Partition)
+			out.Doubt, out.Refused = c.Departure.Doubt, c.Departure.Refused.Value
+		}
+		if out.Doubt != "" {
+			doubted = append(doubted, out)
+		} else {
+			others = append(others, out)
+		}
+	}
+	return &planev1.DepartureReport{
+		DrainRevision: uint64(drain), SeenRevision: uint64(seen), NothingNeeded: len(needs) == 0,
+		Needs: slices.Concat(doubted, others)[:min(len(needs), maxReportedNeeds)],
+	}
+}
+
+// recordDrain fsyncs the drained view and the empty ingress queue, so that the node refuses records after a crash too.
+func (a *Agent) recordDrain(from departureState) error {
+	a.caching.Lock()
+	defer a.caching.Unlock()
 	a.mu.Lock()
-	if _, member := a.mu.view.Nodes[a.cfg.NodeID]; !member || !a.drainedLocked() {
-		a.mu.Unlock()
-		return
-	}
-	cached := newCachedView(a.mu.view, a.cfg.NodeID)
+	cached, changed := newCachedView(a.mu.view, a.cfg.NodeID), a.departure.current().version != from.version
 	a.mu.Unlock()
-	if a.accepting(since) || a.queued() > 0 { // in this order, because a request queues its records before it ends
-		return
+	if changed {
+		return nil // the departure drops this step's result
 	}
-	if err := a.db.saveCachedView(cached, pebble.Sync); err != nil {
-		a.log.Warn("cannot record the end of the drain", zap.Error(err))
-		return
+	return a.db.saveCachedView(cached, pebble.Sync)
+}
+
+// storeStatement durably replaces the stored statement. s may be zero.
+func (a *Agent) storeStatement(s cluster.Statement) error {
+	if s == a.departure.stored {
+		return nil
 	}
-	a.refusing.markRecorded(since)
+	value, err := json.Marshal(s)
+	if err == nil {
+		err = a.db.put(statementKey, value)
+	}
+	if err == nil {
+		a.departure.stored = s
+	}
+	return err
+}
+
+// loadStatement loads the statement that an earlier process may have sent.
+func (a *Agent) loadStatement() error {
+	value, err := a.db.get(statementKey)
+	if err == nil && value != nil {
+		err = json.Unmarshal(value, &a.departure.stored)
+	}
+	if err != nil {
+		return fmt.Errorf("load the statement of the last drain: %w", err)
+	}
+	a.departure.sent = a.departure.stored
+	return nil
+}
+
+// decommissioned reports whether this node may stop permanently, given that the cluster does not know it.
+func (a *Agent) decommissioned() bool {
+	s := a.departure.current()
+	stored, err := a.store.Copies()
+	return err == nil && s.leaving() && leaving.Finished(a.inventory(s, stored), a.departure.outstanding())
 }
 
 // accepting reports whether a request that was admitted before a refusal may still queue records.

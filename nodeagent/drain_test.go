@@ -6,12 +6,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/extension"
+	"github.com/naradctl/naradctl-plane/internal/leaving"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
@@ -23,13 +25,13 @@ func TestEndOfADrainSurvivesAPowerCut(t *testing.T) {
 	a := startAgent(t, agentOptions{id: "n1", dir: t.TempDir(), controllers: []string{c.address}, fs: disk})
 	a.append(t, pid(c.createTopic(t, "orders", 1).ID, 0), "1")
 	c.agent(t, "n2")
-	// The old copy delays the node's removal, so the power failure happens before the agent learns of it.
+	// The old copy stays, so only the stored statement can show that it is not needed.
 	c.set(t, &planev1.Settings{RebalancePaused: proto.Bool(false), ReclaimAfter: durationpb.New(time.Hour)})
 	_, err := c.Nodes.Decommission(t.Context(), &planev1.DecommissionRequest{Id: "n1"})
 	must.OK(t, err)
 	eventually(t, "n1 asks to be removed", func() error {
-		if closed, _ := a.ingressClosed(); !closed {
-			return errors.New("its ingress is open")
+		if a.departure.outstanding() == (cluster.Statement{}) {
+			return errors.New("it has sent no statement")
 		}
 		return nil
 	})
@@ -37,6 +39,10 @@ func TestEndOfADrainSurvivesAPowerCut(t *testing.T) {
 
 	a.stop()
 
+	// The agent may have learned of its removal before the power failure.
+	db, err := OpenDB(DBOptions{Dir: a.options.dir, NodeID: "n1", FS: crashed})
+	must.OK(t, err)
+	must.OK(t, errors.Join(db.pebble.Delete([]byte(removedKey), pebble.Sync), db.Close()))
 	a.options.fs = crashed
 	restarted, ln, err := newAgent(t, a.options)
 	must.OK(t, err)
@@ -47,7 +53,7 @@ func TestEndOfADrainSurvivesAPowerCut(t *testing.T) {
 	if err := restarted.AcceptsProduce(); cluster.ReasonOf(err) != cluster.ReasonBlocked {
 		t.Errorf("produce after the power cut: %v", err)
 	}
-	if !restarted.lastSeenDrained() {
+	if !restarted.decommissioned() {
 		t.Errorf("after the power cut: %+v owns %v", restarted.mu.self, restarted.ownedSet())
 	}
 }
@@ -71,17 +77,61 @@ func TestAdmittedRequestKeepsTheIngressOpen(t *testing.T) {
 	a.planeAbilities.Ingress = ingress
 	a.mu.self, a.mu.synced = cluster.Node{ID: "n1", Draining: true}, true
 	a.mu.view.Nodes["n1"] = a.mu.self
-	refused := time.Now().Add(-2 * ingressGrace)
-	a.refusing.observe(true, 0, refused)
-	check := func(what string, measured time.Time, want bool) {
+	before := a.departure.current()
+	a.observeDrainLocked()
+	check := func(what string, from departureState, want stage) {
 		t.Helper()
-		a.recordDrain(measured)
-		if closed, _ := a.ingressClosed(); closed != want {
-			t.Fatalf("%s: closed is %t", what, closed)
+		must.OK(t, a.checkDeparture(from, 1, nil))
+		if got := a.departure.current().stage(time.Now().Add(time.Hour)); got != want {
+			t.Fatalf("%s: the stage is %d, want %d", what, got, want)
 		}
 	}
-	check("during the request", time.Now(), false)
+	check("during the request", a.departure.current(), stageRefusing)
 	ingress.done.Store(true)
-	check("with a measurement from before the refusal", refused.Add(-time.Second), false)
-	check("after the request", time.Now(), true)
+	check("with a measurement from before the refusal", before, stageRefusing)
+	check("after the request", a.departure.current(), stageClosed)
+}
+
+// empty reports whether the agent would stop permanently, had it been removed on a statement at its current revision.
+func (a *Agent) empty() bool {
+	stored, err := a.store.Copies()
+	inv := a.inventory(departureState{drainView: drainView{drained: true}}, stored)
+	return err == nil && leaving.Finished(inv, cluster.Statement{Seen: a.seenRevision()})
+}
+
+func TestI11OnlyAnEvacuationTimesOut(t *testing.T) {
+	for evacuating, want := range map[bool]stage{false: stageRefusing, true: stageClosed} {
+		var d departure
+		d.observe(drainView{drained: true, evacuating: evacuating}, time.Now())
+		if got := d.current().stage(time.Now().Add(extension.DrainTimeout)); got != want {
+			t.Errorf("evacuating %t: the stage is %d, want %d", evacuating, got, want)
+		}
+	}
+}
+
+func TestStatementStandsUntilTheLeaderAcceptsItsWithdrawal(t *testing.T) {
+	var d departure
+	heartbeat := func() *planev1.HeartbeatRequest {
+		req := &planev1.HeartbeatRequest{}
+		d.fill(req, time.Now())
+		return req
+	}
+	state := func(s *departureState) { s.recorded, s.verdict = true, departureReport(3, 9, nil) }
+	view := drainView{drained: true, drain: 3, member: true}
+	d.observe(view, time.Now())
+	outdated := d.current()
+	d.advance(outdated, state)
+	if req := heartbeat(); !req.GetIngressClosed() || !req.GetDeparture().GetNothingNeeded() {
+		t.Fatalf("no statement: %v", req)
+	}
+	view.targeted = true
+	d.observe(view, time.Now())
+	d.advance(outdated, state)
+	withdrawal := heartbeat()
+	if withdrawal.GetIngressClosed() || withdrawal.GetDeparture().GetNothingNeeded() || d.outstanding().Seen != 9 {
+		t.Fatalf("after a new move: %v, with %+v outstanding", withdrawal, d.outstanding())
+	}
+	if d.accepted(withdrawal); d.outstanding() != (cluster.Statement{}) {
+		t.Errorf("%+v is outstanding", d.outstanding())
+	}
 }

@@ -118,10 +118,10 @@ func (h *holds) Hold(c store.Copy) (left time.Duration, evicted string) {
 // settled reports whether a copy waits only for its hold to end. A drain leaves it, and an operator may discard it.
 func (h *holds) settled(c store.Copy) bool { return c.AdoptedAs != "" && h.find(c).Settled }
 
-// directories returns where the copies are that a drain leaves, except for those that are reported as unaudited.
+// directories returns where the copies are that a drain leaves.
 func (h *holds) directories(copies []store.Copy) (dirs []string) {
 	for _, c := range copies {
-		if c.AdoptedAs != "" && h.find(c).Identity != 0 && !h.a.auditStalled(c) || h.a.isReleased(c) {
+		if c.AdoptedAs != "" && h.find(c).Identity != 0 || h.a.isReleased(c) {
 			dirs = append(dirs, strings.ToValidUTF8(h.a.store.Where(c), "?"))
 		}
 	}

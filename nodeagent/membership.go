@@ -90,7 +90,7 @@ func (a *Agent) canDeliver() error {
 
 // removedWhileDown reports whether the node is refused because its decommission completed before this start.
 func (a *Agent) removedWhileDown() bool {
-	return a.unadmitted.Load() && a.lastSeenDrained() && !a.evacuating() && a.empty()
+	return a.unadmitted.Load() && a.decommissioned()
 }
 
 // ControllerMembers returns the controllers' addresses from the replicated state. Unlike Controllers, it excludes

@@ -21,7 +21,7 @@ func TestDecideWithoutControllers(t *testing.T) {
 		},
 		"not serving": {func(*store.Copy) {}, nil, ""},
 		"moving": {
-			served, func(s *Situation) { s.Assignment, s.Marked = leaving(3, 4), ids(7) }, "resume epoch=3",
+			served, func(s *Situation) { s.Assignment, s.Marked = movingAway(3, 4), ids(7) }, "resume epoch=3",
 		},
 		"not asked":   {served, func(s *Situation) { s.Offline = false }, ""},
 		"unconfirmed": {served, func(s *Situation) { s.Assignment.Unconfirmed = true }, ""},

@@ -53,7 +53,7 @@ func (w *rebootWatch) report() *bool {
 func (a *Agent) inService() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.mu.snapshotApplied && (!a.mu.self.Maintenance || a.mu.self.Evacuating && !a.drainedLocked())
+	return a.mu.snapshotApplied && (!a.mu.self.Maintenance || a.mu.self.Evacuating && !a.departure.current().drained)
 }
 
 // recordBoot stores the current boot if the node is in service, or has no earlier one.

@@ -58,7 +58,7 @@ func (a *Agent) recordedIncarnation(ctx context.Context) (cluster.Incarnation, e
 	a.mu.Lock()
 	self, ok := a.mu.view.Nodes[a.cfg.NodeID]
 	a.mu.Unlock()
-	if !ok && a.leaving() {
+	if !ok && a.departure.current().leaving() {
 		return 0, a.unknownNode() // the node was removed, but crashed before recording that
 	}
 	if !ok || self.StoreID != a.db.StoreID() {
@@ -82,10 +82,10 @@ func (a *Agent) registered() {
 	a.registeredOnce.Do(func() { close(a.registeredFirst) })
 }
 
-// unknownNode handles the cluster not knowing this node. A drained, empty node was decommissioned and stops
-// permanently. Any other node still has data, for example after the controllers were restored, and registers again.
+// unknownNode handles the cluster not knowing this node. A decommissioned node stops permanently. Any other node may
+// have data that is needed, for example because it was forgotten or the controllers were restored, and registers again.
 func (a *Agent) unknownNode() error {
-	if !a.leaving() || !a.empty() {
+	if !a.decommissioned() {
 		a.log.Warn("the cluster does not know this node, registering again")
 		return nil
 	}

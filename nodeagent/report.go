@@ -10,6 +10,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
 // measurement is a snapshot of the disk's state. It is collected separately from heartbeats, so a slow disk never
@@ -28,6 +29,7 @@ type measurement struct {
 	faults      []health.Problem   // detected by the stores
 	down        []health.Problem   // owned and not served
 	audited     map[copyKey]string // directories of the copies with open audits
+	unserved    []store.Copy       // all copies except the active ones of owned partitions
 	copies      *planev1.CopyReport
 	kept        []*planev1.KeptAddress
 }

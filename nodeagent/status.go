@@ -23,9 +23,8 @@ import (
 
 func (a *Agent) report(all bool) *planev1.HeartbeatRequest {
 	req := &planev1.HeartbeatRequest{SeenRevision: uint64(a.seenRevision())}
-	// Read these first, so that the copies, the queue depth and the audits in the report are no older than they are.
-	closed, drain := a.ingressClosed()
-	closed = closed && a.ownersAsked()
+	// The departure comes first, so that the leader's second opinion rests on figures that are no older than it.
+	a.departure.fill(req, time.Now())
 	a.reporter.fill(req, all)
 	req.SetBack, req.Level = a.rollback.report(), cluster.AgentLevel
 	req.Generation, req.Rebooted = a.generation.synced.Load(), a.reboot.report()
@@ -64,9 +63,15 @@ func (a *Agent) report(all bool) *planev1.HeartbeatRequest {
 	req.Undelivered = a.undelivered()
 	a.reportAudits(req)
 	a.completeProblems(req)
-	// A leader of an older release ignores audits, and would remove a node that then refuses to leave.
-	req.IngressClosed, req.ClosedDrainRevision = closed && req.Audits.GetRunning() == 0, uint64(drain)
+	// A leader of an older release ignores audits.
+	req.IngressClosed = req.IngressClosed && req.Audits.GetRunning() == 0
 	return req
+}
+
+// reportAccepted is called when the leader has accepted a report.
+func (a *Agent) reportAccepted(req *planev1.HeartbeatRequest) {
+	a.reporter.accepted(req)
+	a.departure.accepted(req)
 }
 
 // housekeep checks the partitions and saves the cached view. It runs apart from the heartbeats, which must continue
@@ -84,35 +89,27 @@ func (a *Agent) checkPartitions(ctx context.Context) {
 		a.reporter.health.NoteRestart(time.Now())
 	}
 	var saved time.Time
-	finished := false // whether the previous check found a drain finished
 	for {
-		asked := a.ownersAsked() // before the measurement, which then includes the results of all audits
 		a.reporter.health.Run("the check of its partitions", health.Unreported, func() (health.Cause, error) {
-			a.ingressClosed() // notes the start of a refusal
-			began := time.Now()
+			departure := a.departure.current()
 			m, err := a.measure()
 			if err == nil {
 				a.advanceGeneration(m)
 				m.kept = a.keptAddresses()
 				a.reporter.set(m)
 				a.checkRetention(m)
+				err = a.checkDeparture(departure, m.revision, m.unserved)
 			}
 			if time.Since(saved) >= min(time.Duration(m.owned)*cacheDelayPerPartition, maxCacheDelay) {
 				a.saveCache()
 				saved = time.Now()
 			}
-			a.recordDrain(began)
 			a.recordOfflineStart()
 			a.recordBoot()
 			a.rollback.finish()
 			return health.Unreported, err
 		})
-		closed, _ := a.ingressClosed()
-		if asked && closed && !finished {
-			a.session.pause.Wake()
-		}
-		finished = asked && closed
-		if !a.checkPause.Sleep(ctx, a.checkInterval()) {
+		if !a.departure.checkPause.Sleep(ctx, a.checkInterval()) {
 			return
 		}
 	}
@@ -141,10 +138,9 @@ func (a *Agent) measure() (measurement, error) {
 	m.faults = a.partitionFaults(owned)
 	m.audited = a.auditedDirectories(copies)
 	m.down = a.partitionsDown(owned, copies)
-	var unserved []store.Copy
 	for _, c := range copies {
 		if c.Place != store.Active || !owned[c.Partition] {
-			unserved = append(unserved, c)
+			m.unserved = append(m.unserved, c)
 			continue
 		}
 		m.sizes[c.Partition] = extent{c.Bytes, c.HWM}
@@ -154,7 +150,7 @@ func (a *Agent) measure() (measurement, error) {
 			}
 		}
 	}
-	m.copies, m.quarantined = a.reportCopies(a.census(unserved))
+	m.copies, m.quarantined = a.reportCopies(a.census(m.unserved))
 	return m, nil
 }
 
@@ -204,16 +200,17 @@ func (a *Agent) ownedSet() map[cluster.PartitionID]bool {
 
 // AcceptsProduce returns nil if the node accepts produce requests. A draining node that owns nothing returns a
 // ReasonBlocked error that lists other agents. After a restart the cached view decides: the leader may remove the node
-// on its last report of an empty queue, and a removed node cannot deliver records.
+// on its last statement, and a removed node cannot deliver records.
 func (a *Agent) AcceptsProduce() error {
 	if err := a.canDeliver(); err != nil {
 		return err
 	}
-	if !a.lastSeenDrained() {
+	departure := a.departure.current()
+	if !departure.drained {
 		return nil
 	}
 	others, state := a.otherAgents(3), "is being decommissioned"
-	if a.evacuating() {
+	if departure.evacuating {
 		state = "is evacuated"
 	}
 	err := cluster.Errorf(cluster.ReasonBlocked, "node %s %s and owns nothing any more: produce to another agent: %s",

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/leaving"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/store"
@@ -26,7 +27,10 @@ func TestI9StrayCopyIsReportedAndKeepsItsNode(t *testing.T) {
 		}
 		return nil
 	})
-	if other.empty() {
+	stored, err := other.store.Copies()
+	must.OK(t, err)
+	drained := departureState{drainView: drainView{drained: true}, ownersAsked: true}
+	if len(leaving.Needs(other.inventory(drained, stored))) == 0 {
 		t.Error("n2 may leave the cluster with the copy")
 	}
 }

@@ -9,7 +9,8 @@ import (
 )
 
 const (
-	// auditPatience is how long an audit may fail before it counts as stalled, and no longer delays a drain.
+	// auditPatience is how long an audit may fail before it counts as stalled. Status then warns, and an evacuation
+	// stops waiting for it.
 	auditPatience = time.Minute
 	// largeTreeTime is added to the time for reading a directory, whose size does not show how many files it has.
 	largeTreeTime = 30 * time.Minute
@@ -62,6 +63,8 @@ type auditProgress struct {
 	doubtSince time.Duration
 	// refused means that the owner has answered.
 	refused bool
+	// confirmed means that the node is leaving, and that the owner confirmed its copy to the latest Recheck.
+	confirmed bool
 	// repeat is set until the audit starts again because the owner lacks records. repeatedFor describes those. If that
 	// audit passes without a repair, the copy does not have them either.
 	repeat      bool

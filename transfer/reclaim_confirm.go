@@ -219,11 +219,16 @@ func (r *Reclaimer) Recheck(ctx context.Context, leaving bool) {
 	for _, m := range r.source.Ended() {
 		progress := r.audits.get(m)
 		doubted := progress.doubt != ""
-		if doubted && !leaving && unreachable[progress.owner] != nil && r.Polls(m) {
-			continue // its polls would notice another owner
+		answered, confirmed := true, false
+		switch {
+		case doubted && !leaving && unreachable[progress.owner] != nil && r.Polls(m):
+			// Its polls would notice another owner.
+		case doubted || !m.Audit.Open() && (leaving || r.ownerRestarted(m)):
+			answered, confirmed = r.recheck(ctx, m, doubted, unreachable)
 		}
-		if doubted || !m.Audit.Open() && (leaving || r.ownerRestarted(m)) {
-			complete = r.recheck(ctx, m, doubted, unreachable) && complete
+		complete = complete && answered
+		if confirmed = confirmed && leaving; confirmed != progress.confirmed {
+			r.audits.update(m, func(p *auditProgress) { p.confirmed = confirmed })
 		}
 	}
 	r.mayLeave.Store(complete)
@@ -244,30 +249,33 @@ func (r *Reclaimer) ownerRestarted(m Marker) bool {
 	return (last.id == "" || last.id == v.Owner.ID && last.incarnation < v.Owner.Incarnation) && r.holdsLog(m)
 }
 
-// MayLeave reports whether the last Recheck has asked the owners of all copies.
+// MayLeave reports whether the last Recheck has asked the owners of all copies. Departure has their answers.
 func (r *Reclaimer) MayLeave() bool { return r.mayLeave.Load() }
 
-// recheck handles one marker, and reports whether it has an answer. It calls an unreachable owner only once.
-func (r *Reclaimer) recheck(ctx context.Context, m Marker, doubted bool, unreachable map[cluster.NodeID]error) bool {
+// recheck handles one marker. It reports whether it has a result, and whether that is the owner's confirmation. It
+// calls an unreachable owner only once.
+func (r *Reclaimer) recheck(
+	ctx context.Context, m Marker, doubted bool, unreachable map[cluster.NodeID]error,
+) (answered, confirmed bool) {
 	c, ok, err := r.copyOf(m)
 	if err != nil || !ok {
-		return err == nil
+		return err == nil, false
 	}
 	v, err := r.readMove(ctx, m.Partition, m.MoveID) // the watch does not show later owners
 	if err != nil {
-		return false
+		return false, false
 	}
 	switch {
 	case v.Owner == nil || !doubted && (v.Outcome == nil || v.Outcome.Kind != cluster.OutcomeFlipped):
 		r.audits.answered(m, 0, nil) // other rules decide about the copy
-		return true
+		return true, false
 	case unreachable[v.Owner.ID] != nil:
 		r.audits.answered(m, r.Runtime.Now(), unreachable[v.Owner.ID])
-		return true
+		return true, false
 	}
 	found, err := r.checkOwner(ctx, m, c, v)
 	if errors.Is(err, ErrOwnerUnreachable) {
 		unreachable[v.Owner.ID] = err
 	}
-	return !found.Unfinished
+	return !found.Unfinished, !found.Unfinished && err == nil
 }

@@ -211,13 +211,19 @@ func TestI9DrainWaitsForTheOwnersConfirmation(t *testing.T) {
 		if open := r.OpenAudits(); len(open) != 1 || strings.Contains(open[0].Stalled, "owner b") != stalled {
 			t.Fatalf("after %s without the owner: %+v", clock.by, open)
 		}
+		if r.Departure(c.a.source.Ended()[0], nil).Confirmed {
+			t.Fatalf("confirmed after %s without the owner", clock.by)
+		}
 		clock.by += time.Minute
 	}
 	c.b.start()
 	eventually.Holds(t, "confirmed", func() bool {
 		r.Recheck(t.Context(), true)
-		return r.MayLeave() && len(r.OpenAudits()) == 0
+		return r.MayLeave() && len(r.OpenAudits()) == 0 && r.Departure(c.a.source.Ended()[0], nil).Confirmed
 	})
+	if r.Recheck(t.Context(), false); r.Departure(c.a.source.Ended()[0], nil).Confirmed {
+		t.Error("the confirmation has outlasted its drain")
+	}
 }
 
 // Salvage has skipped the records that the promoted copy had. It produces them once that copy has lost some.

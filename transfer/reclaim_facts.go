@@ -162,6 +162,7 @@ func (r *Reclaimer) Departure(m Marker, outcome *cluster.Outcome) copies.Departu
 	progress := r.audits.get(m)
 	d.Doubt, d.Stalled, d.Refused = r.Doubt(m), copies.Known(r.StalledAudit(m)), copies.Known(progress.refused)
 	d.Returning = copies.Known(progress.returning)
+	d.Confirmed = progress.confirmed && progress.doubt == "" && !progress.repeat
 	return d
 }
 

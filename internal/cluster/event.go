@@ -125,9 +125,6 @@ var eventNames = [...]string{
 // RetainedCopiesPrefix starts the result of an EventNodeRemoved that lists directories.
 const RetainedCopiesPrefix = "old copies remain in "
 
-// UnauditedCopySuffix follows the directory of a retained copy whose audit has stalled.
-const UnauditedCopySuffix = " (not audited)"
-
 // EventKinds returns every kind, in order.
 func EventKinds() []EventKind {
 	out := make([]EventKind, 0, len(eventNames)-1)

@@ -97,6 +97,8 @@ type Departure struct {
 	Stalled Fact[string]
 	// Refused means that Doubt is the owner's answer, rather than the lack of one.
 	Refused Fact[bool]
+	// Confirmed means that the node is leaving, and that the current owner confirmed its copy when it was last asked.
+	Confirmed bool
 	// Salvaged means that the records which the owner lacked were appended to the topic, except for those that Damage
 	// describes. Restored means that there were any.
 	Salvaged, Restored Fact[bool]

@@ -289,17 +289,16 @@ func refusal(f Facts, v Verdict) string {
 	return ""
 }
 
-// blocksDrain returns Verdict.BlocksDrain. A copy that has just moved is not counted until it is quarantined, because
-// the controllers wait for its outcome.
+// blocksDrain returns Verdict.BlocksDrain.
 func blocksDrain(f Facts, v Verdict) bool {
-	d := f.Departure
-	switch {
+	switch flipped := f.Departure.ended(cluster.OutcomeFlipped); {
 	case f.Queue(): // the drain waits for its records
 		return false
 	case v.Kind == Abandoned:
-		return f.Arrival.Content.Value != Nothing
-	case d.Stalled.Value != "" && d.ended(cluster.OutcomeFlipped) && v.Kind != AuditFailed,
-		d.Held.Value, v.Kind == Released:
+		return f.Arrival.mayBeLast()
+	case flipped && (v.Kind == Superseded || v.Kind == Diverged && f.Topic == Exists):
+		return false // the drain waits for its audit and for the owner's confirmation instead
+	case v.Kind == Released:
 		return false // it stays on the host
 	case f.Copy.Place == store.Quarantined:
 		return true

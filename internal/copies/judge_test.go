@@ -152,7 +152,8 @@ func TestDecisionTable(t *testing.T) {
 	const path = "testdata/decisions.md"
 	yes := map[bool]string{true: "yes"}
 	table := "Unless a row says otherwise, the copy is quarantined and a healthy node serves the partition.\n\n" +
-		"| copy | kind | step | kept for an operator | may be discarded | blocks a drain |\n|---|---|---|---|---|---|\n"
+		"| copy | kind | step | kept for an operator | may be discarded | must be gone for a drain |\n" +
+		"|---|---|---|---|---|---|\n"
 	for line := range strings.SplitSeq(cases, "\n") {
 		situation, variations, _ := strings.Cut(line, ": ")
 		for _, variation := range append([]string{""}, strings.Split(variations, "; ")...) {

@@ -10,7 +10,8 @@ type Verdict struct {
 	Kept bool
 	// Refusal is why an operator may not discard the copy now. If it is empty, only the owner's confirmation is needed.
 	Refusal string
-	// BlocksDrain means that the copy keeps its node from leaving the cluster.
+	// BlocksDrain means that the copy must be gone before its node can leave the cluster. Package leaving has the
+	// whole rule.
 	BlocksDrain bool
 	// Incomplete means that a fact was not gathered, which is a bug in the caller.
 	Incomplete bool

@@ -120,8 +120,8 @@ type RoomMeter interface {
 	RoomAt(dir string) (cluster.Bytes, error)
 }
 
-// DrainTimeout is how long a drained node waits for its admitted produce requests, and for the durable record of their
-// end. It is limited so that a node with a broken disk can be decommissioned.
+// DrainTimeout is how long an evacuated node waits for its admitted produce requests, and for the durable record of
+// their end. It is limited so that a host with a hung disk can be rebooted. A decommission has no such limit.
 const DrainTimeout = 30 * time.Second
 
 // Ingress extends nodeagent.Ingress.

@@ -26,6 +26,8 @@ const (
 	NodeDead Cause = "node_dead"
 	// Auditing blocks the removal of a drained node until its moves have been audited.
 	Auditing Cause = "auditing"
+	// OwnerUnconfirmed blocks the removal of a drained node whose copy of a partition may be the last one.
+	OwnerUnconfirmed Cause = "owner_unconfirmed"
 )
 
 // PreflightTimedOut ends the note of a move whose preflight checks did not finish in time.

@@ -98,10 +98,10 @@ func TestNoUnfinishedWork(t *testing.T) {
 	}
 }
 
-// TestEveryInvariantHasATest: a test function is named after each of I1 to I10.
+// TestEveryInvariantHasATest: a test function is named after each of I1 to I11.
 func TestEveryInvariantHasATest(t *testing.T) {
 	tested := map[string]bool{}
-	pattern := regexp.MustCompile(`I(10|[1-9])(?:[^0-9]|$)`)
+	pattern := regexp.MustCompile(`I(1[01]|[1-9])(?:[^0-9]|$)`)
 	for _, f := range loadFiles(t) {
 		if !f.test() {
 			continue
@@ -116,7 +116,7 @@ func TestEveryInvariantHasATest(t *testing.T) {
 			}
 		}
 	}
-	for i := 1; i <= 10; i++ {
+	for i := 1; i <= 11; i++ {
 		if name := fmt.Sprintf("I%d", i); !tested[name] {
 			t.Errorf("no test is named after invariant %s", name)
 		}

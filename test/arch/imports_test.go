@@ -56,6 +56,7 @@ var allowed = map[string][]string{
 	"planner":          {"internal/cluster"},
 	"internal/listen":  {},
 	"internal/copies":  {"internal/cluster", "transfer/store"},
+	"internal/leaving": {"internal/cluster", "internal/copies"},
 	"transfer/move":    {"internal/cluster"},
 	"transfer/handoff": {"internal/cluster"},
 
@@ -114,7 +115,7 @@ var allowed = map[string][]string{
 		"internal/extension", "internal/errtext",
 		"internal/rpc/compression",
 		"internal/lineage", "internal/host/diskspace", "internal/rpc/access", "internal/health",
-		"nodeagent/stores", "internal/pacing", "internal/copies", "internal/buildinfo",
+		"nodeagent/stores", "internal/pacing", "internal/copies", "internal/leaving", "internal/buildinfo",
 		"internal/backoff", "internal/cluster", "internal/host/datadir", "internal/rpc/dial", "internal/rpc/failover",
 		"internal/faults", "internal/host/hostclock", "internal/rpc/wire", "internal/telemetry/tracing", "transfer",
 		"transfer/store", "transfer/move", "transfer/handoff", planev1, planeRPC, nodev1, nodeRPC},
@@ -123,15 +124,16 @@ var allowed = map[string][]string{
 	"controller/internal/liveness": {"internal/cluster", "internal/health", "internal/rpc/wire", "fsm",
 		storagev1, planev1},
 	"controller/internal/snapshot": {"internal/cluster", "controller/internal/liveness", "internal/rpc/wire",
-		"consensus", "fsm", "planner", planev1},
+		"internal/copies", "consensus", "fsm", "planner", planev1},
 	"controller/internal/backupplan": {"internal/cluster"},
 	"internal/reporttext":            {"internal/cluster", planev1},
 
 	"controller/internal/drain": {"internal/cluster", "controller/internal/snapshot", "consensus", "planner",
+		"controller/internal/liveness", "internal/copies", "internal/health", "internal/rpc/wire", planev1,
 		"internal/reporttext"},
 	"controller/internal/report": {"internal/cluster", "controller/internal/drain", "controller/internal/liveness",
 		"controller/internal/snapshot", "internal/health", "internal/rpc/wire", "consensus", "planner", planev1,
-		"internal/copies", "controller/internal/backupplan", "internal/reporttext"},
+		"internal/copies", "controller/internal/backupplan", "internal/reporttext", "internal/leaving"},
 
 	// Controllers.
 	"controller": {"consensus", "fsm", "internal/cluster", "controller/internal/leader", "controller/internal/api",

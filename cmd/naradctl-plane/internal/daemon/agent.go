@@ -311,11 +311,6 @@ func Agent(ctx context.Context, d *Env, c config.Config) error {
 		if dirs := n.agent.HeldCopies(); len(dirs) > 0 {
 			but += "; " + cluster.RetainedCopiesPrefix + strings.Join(dirs, ", ")
 		}
-		if dirs := n.agent.UnauditedCopies(); len(dirs) > 0 {
-			d.announce("agent %s was decommissioned before its audits ended: keep %s until you have checked the "+
-				"new owners' data%s", c.Agent.NodeID, strings.Join(dirs, ", "), but)
-			return nil
-		}
 		d.announce("agent %s was decommissioned: it holds nothing that is needed; "+
 			"the data directory %s may be deleted%s", c.Agent.NodeID, c.Agent.DataDir, but)
 		return nil

@@ -1,0 +1,112 @@
+// Package leaving holds the one rule by which a node states that the cluster needs nothing on it. Everything on the
+// node is needed unless a fact shows otherwise, and the passing of time is no such fact.
+//
+// The package gathers no facts and sends no statement: the departure type of package nodeagent does.
+package leaving
+
+import (
+	"slices"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/copies"
+)
+
+// Inventory is what a node has found on itself since it began to refuse records.
+type Inventory struct {
+	// Assigned means that the node is the owner or the target of a partition.
+	Assigned bool
+	// Accepting means that a produce request from before the refusal may still add to the queue.
+	Accepting bool
+	// Queued counts the records in the ingress queue.
+	Queued uint64
+	// Copies holds every copy on the node's disks, including staged ones.
+	Copies []Copy
+	// OwnersAsked means that the confirmations in Copies were obtained during the current drain.
+	OwnersAsked bool
+}
+
+// Copy is a copy with its verdict.
+type Copy struct {
+	copies.Facts
+	copies.Verdict
+}
+
+// Kind classifies a Need. Its values appear in heartbeats, so they never change.
+type Kind string
+
+// The values of Kind.
+const (
+	Partitions Kind = "partitions"
+	Requests   Kind = "requests"
+	Queue      Kind = "queue"
+	// Audit is an old copy whose move's audit is pending or has failed.
+	Audit Kind = "audit"
+	// Confirmation is an old copy whose partition's current owner has not confirmed its own copy.
+	Confirmation Kind = "confirmation"
+	// StagedCopy is what an ended move had copied to the node. It is deleted once the owner confirms the original.
+	StagedCopy Kind = "staged_copy"
+	// OtherCopy is any other copy that has yet to be salvaged, deleted or discarded.
+	OtherCopy Kind = "copy"
+)
+
+// Need is something that keeps a node in the cluster. Copy is nil unless it is a copy.
+type Need struct {
+	Kind Kind
+	Copy *Copy
+}
+
+// Needs returns what the cluster still needs on a node.
+//
+// Invariant I11: a node is removed, and its disk may be wiped, only after this function has returned nothing.
+func Needs(inv Inventory) (needs []Need) {
+	if inv.Assigned {
+		needs = append(needs, Need{Kind: Partitions})
+	}
+	if inv.Accepting {
+		needs = append(needs, Need{Kind: Requests})
+	}
+	if inv.Queued > 0 {
+		needs = append(needs, Need{Kind: Queue})
+	}
+	for i := range inv.Copies {
+		if kind := needOf(inv.Copies[i], inv.OwnersAsked); kind != "" {
+			needs = append(needs, Need{Kind: kind, Copy: &inv.Copies[i]})
+		}
+	}
+	return needs
+}
+
+// needOf returns why the cluster needs a copy, or "" if it does not.
+func needOf(c Copy, ownersAsked bool) Kind {
+	d := c.Departure
+	switch o := d.Outcome.Value; {
+	case c.Kind == copies.Released, c.Kind == copies.Abandoned && !c.BlocksDrain:
+		return ""
+	case c.Kind == copies.Abandoned:
+		return StagedCopy
+	case o == nil || o.Kind != cluster.OutcomeFlipped:
+		return OtherCopy
+	case d.Audit.Value.State.Open():
+		return Audit
+	case !o.Opened || !ownersAsked || !d.Confirmed:
+		return Confirmation
+	case c.Kind != copies.Superseded:
+		return OtherCopy
+	}
+	return ""
+}
+
+// Finished reports whether a drained node that the cluster no longer knows may stop permanently. sent is the statement
+// on which the leader may have removed the node, or zero.
+//
+// A removal drops the outcomes of the node's moves, so that Needs can no longer explain the old copies. The statement
+// still covers every copy that existed when it was made: a copy's identity is the revision that created it.
+func Finished(inv Inventory, sent cluster.Statement) bool {
+	return !slices.ContainsFunc(Needs(inv), func(n Need) bool {
+		if n.Copy == nil {
+			return true
+		}
+		covered := sent.Seen != 0 && cluster.Revision(n.Copy.Copy.Identity) <= sent.Seen
+		return !covered || n.Copy.Departure.Audit.Value.State.Open()
+	})
+}
