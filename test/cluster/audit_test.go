@@ -145,37 +145,6 @@ func TestDrainWaitsForTheAudit(t *testing.T) {
 	e.auditIs(move, planev1.AuditState_AUDIT_STATE_PASSED)
 }
 
-// The audit stalls after a minute. The node must then leave permanently, and name the copy that may be needed.
-func TestDrainLeavesTheCopyOfAStalledAudit(t *testing.T) {
-	t.Parallel()
-	e := startWithRecords(t, 2)
-	e.pause()
-	from, to := e.way("orders", 0)
-	source := e.cluster.Process(from)
-	failure := harness.Arm{Point: faults.AuditStarting, Action: "error", Times: 1 << 20}
-	e.must(harness.ArmFault(e.ctx, source, failure))
-	move := e.begin("orders", 0, to)
-	e.moved("orders", 0, to)
-	e.does("cluster", "rebalance", "resume")
-
-	dir := source.Partition(e.assignment("orders", 0).GetPartition().GetTopicId(), 0)
-	out := e.does("cluster", "decommission", from, "--yes", "--wait")
-	if !strings.Contains(out, dir+" (not audited)") {
-		t.Errorf("the output does not name %s: %s", dir, out)
-	}
-	e.until(from+" has exited", func() error {
-		if e.members()[from] != nil {
-			t.Fatal("it has registered again")
-		}
-		return harness.Check(!source.Running(), "it is running")
-	})
-	if log := source.LogTail(4096); !strings.Contains(log, "keep "+dir) {
-		t.Errorf("the agent's last message does not name %s: %s", dir, log)
-	}
-	e.must2(os.Stat(dir))
-	e.auditIs(move, planev1.AuditState_AUDIT_STATE_NOT_AUDITED)
-}
-
 // An operator gives up a damaged record before the audit has run, while the source, which still has it, is down.
 func TestRemedyForAFailedAuditOfALog(t *testing.T) {
 	t.Parallel()
@@ -200,6 +169,8 @@ func TestRemedyForAFailedAuditOfALog(t *testing.T) {
 type idleService struct {
 	storesDir string
 	stop      func()
+	// broken is a path. The service does not start while a file exists there.
+	broken string
 }
 
 // idleService adds an agent with such a store.
@@ -210,11 +181,13 @@ func (e *env) idleService(agent string) idleService {
 	stop := fmt.Sprintf("if test -e %[1]s; then kill $(cat %[1]s); rm %[1]s; fi", pid)
 	commands := fmt.Sprintf(`version: echo 1
 create: echo original > "{directory}"/table
-start: cd "{directory}"; if ! test -e %[1]s; then sleep 600 3>>table >/dev/null 2>&1 & echo $! > %[1]s; fi
+start: test ! -e %[1]s.broken || exit 1; cd "{directory}";
+  if ! test -e %[1]s; then sleep 600 3>>table >/dev/null 2>&1 & echo $! > %[1]s; fi
 stop: %[2]s
 `, pid, stop)
 	e.must(os.WriteFile(driver, []byte(commands), 0o600))
 	s := idleService{storesDir: e.TempDir(), stop: func() { e.must(exec.Command("sh", "-c", stop).Run()) }}
+	s.broken = pid + ".broken"
 	e.Cleanup(func() {
 		e.cluster.KillAll() // an agent would start the service again
 		s.stop()

@@ -6,8 +6,10 @@ package drain
 import (
 	"slices"
 
+	"github.com/naradctl/naradctl-plane/controller/internal/liveness"
 	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/copies"
 	"github.com/naradctl/naradctl-plane/internal/reporttext"
 	"github.com/naradctl/naradctl-plane/planner"
 )
@@ -27,6 +29,8 @@ const (
 	NodeDead       = Reason(reporttext.NodeDead)
 	Auditing       = Reason(reporttext.Auditing)
 
+	OwnerUnconfirmed = Reason(reporttext.OwnerUnconfirmed)
+
 	Paused         Reason = "paused"
 	MoveBlocked    Reason = "move_blocked"
 	MoveRetrying   Reason = "move_retrying"
@@ -41,6 +45,8 @@ const (
 	Maintenance    Reason = "maintenance"
 	Quorum         Reason = "quorum"
 	Leader         Reason = "leader"
+	NoStatement    Reason = "no_statement"
+	DiskFailing    Reason = "disk_failing"
 )
 
 // notSalvaged is the state machine's reason for an old copy that may hold the only instance of some data.
@@ -50,7 +56,8 @@ const notSalvaged Reason = "not_salvaged"
 var Reasons = []Reason{
 	OwnerDead, NoReceivers, NoSpace, Paused, MoveBlocked, MoveRetrying, NodeDead, NotReported, Ingress, AcceptsRecords,
 	Quarantine, VoterGuard, Maintenance, NoEligibleNode, Pinned, BalanceOff, Auditing, AuditFailed, Cutover,
-	CannotReturn, Quorum, Leader, MoveStalled, "other", "owned", "inbound", notSalvaged, "unopened",
+	CannotReturn, Quorum, Leader, MoveStalled, OwnerUnconfirmed, NoStatement, DiskFailing,
+	"other", "owned", "inbound", notSalvaged, "unopened",
 }
 
 // Blocker is one condition that keeps a node from leaving or a partition from moving.
@@ -66,6 +73,8 @@ type Blocker struct {
 	// Move is set if that partition is moving, and Unplaced if the planner cannot place it.
 	Move     *cluster.Assignment
 	Unplaced *planner.Blocked
+	// Doubt is set for OwnerUnconfirmed.
+	Doubt *Doubt
 	// Refusal is the message of the state machine or the voter guard.
 	Refusal string
 }
@@ -95,8 +104,12 @@ func Blockers(c *snapshot.Cluster, n cluster.Node) []Blocker {
 	if n.Evacuating {
 		return append(slices.DeleteFunc(out, concernsOldCopies), controllerBlockers(c, n)...)
 	}
-	if len(out) > 0 {
+	if out = append(out, departureBlockers(c, n)...); len(out) > 0 {
 		return out
+	}
+	// Invariant I11: the checks above are only a second opinion on the node's own statement.
+	if !c.Live.Sessions[n.ID].Statement().Holds(n, holding.LastMove) {
+		return []Blocker{{Reason: NoStatement, Node: n.ID, Count: 1}}
 	}
 	lasting := WithoutStopping(c.Consensus, c.Nodes)
 	if err := CheckVoters(lasting, colocatedVoters(c, n), c.Settings.MinVoters, false); err != nil {
@@ -120,7 +133,7 @@ func localDataBlockers(c *snapshot.Cluster, n cluster.Node) (out []Blocker) {
 	}
 	if queued := s.Report.GetIngressRecords(); queued > 0 {
 		out = append(out, Blocker{Reason: Ingress, Node: n.ID, Count: int(queued)})
-	} else if !s.IngressClosed(n) && c.Holdings[n.ID].Owned == 0 && s.Report.GetAudits().GetRunning() == 0 {
+	} else if mayAcceptRecords(s, n) && c.Holdings[n.ID].Owned == 0 && s.Report.GetAudits().GetRunning() == 0 {
 		// An empty queue only stays empty once the node refuses records.
 		out = append(out, Blocker{Reason: AcceptsRecords, Node: n.ID, Count: 1})
 	}
@@ -128,11 +141,26 @@ func localDataBlockers(c *snapshot.Cluster, n cluster.Node) (out []Blocker) {
 	if audits := s.Report.GetAudits().GetRunning(); audits > 0 && c.Holdings[n.ID].Owned == 0 {
 		out = append(out, Blocker{Reason: Auditing, Node: n.ID, Count: int(audits)})
 	}
-	if audits := s.Report.GetAudits().GetFailed(); audits > 0 {
+	return append(out, copyBlockers(c, n)...)
+}
+
+// mayAcceptRecords reports whether a node has yet to report that it refuses records. A node that has a verdict on its
+// disk refuses them.
+func mayAcceptRecords(s liveness.Session, n cluster.Node) bool {
+	return !s.IngressClosed(n) && cluster.Revision(s.Report.GetDeparture().GetDrainRevision()) != n.DrainRevision
+}
+
+// copyBlockers returns the copies that must be gone from a node before it can leave.
+func copyBlockers(c *snapshot.Cluster, n cluster.Node) (out []Blocker) {
+	report := c.Live.Sessions[n.ID].Report
+	if audits := report.GetAudits().GetFailed(); audits > 0 {
 		out = append(out, Blocker{Reason: AuditFailed, Node: n.ID, Count: int(audits), NeedsOperator: true})
 	}
-	if copies := s.Report.GetQuarantined(); copies > 0 {
-		out = append(out, Blocker{Reason: Quarantine, Node: n.ID, Count: int(copies)})
+	if count := report.GetQuarantined(); count > 0 {
+		undecided := slices.ContainsFunc(copies.Kinds, func(k copies.Kind) bool {
+			return k.NeedsAttention() && k != copies.AuditFailed && report.GetCopies().GetCounts()[string(k)] > 0
+		})
+		out = append(out, Blocker{Reason: Quarantine, Node: n.ID, Count: int(count), NeedsOperator: undecided})
 	}
 	return out
 }

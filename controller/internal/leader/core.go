@@ -155,7 +155,7 @@ func (c *core) confirmedPartition(
 
 // snapshot combines a copy of the replicated state with the leader's in-memory state.
 func (c *core) snapshot(state snapshot.State) *snapshot.Cluster {
-	return &snapshot.Cluster{
+	snap := &snapshot.Cluster{
 		State:     state,
 		Self:      c.cfg.Name,
 		Consensus: c.backend.Status(),
@@ -163,6 +163,13 @@ func (c *core) snapshot(state snapshot.State) *snapshot.Cluster {
 		Plan:      c.plans.result(),
 		Window:    windowAt(state.Settings, c.now()),
 	}
+	for _, n := range state.Nodes {
+		// A node that still owns partitions is skipped, because each of its many flips would repeat the lookup.
+		if n.Decommissioning() && state.Holdings[n.ID].Owned == 0 {
+			c.machine.Read(func(r fsm.Reader) { snap.LookUpOldCopies(r, n.ID) })
+		}
+	}
+	return snap
 }
 
 // ConsensusCause returns the cause to report while no leader can be confirmed.

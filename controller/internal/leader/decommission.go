@@ -8,6 +8,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/controller/internal/drain"
+	"github.com/naradctl/naradctl-plane/controller/internal/liveness"
 	"github.com/naradctl/naradctl-plane/controller/internal/report"
 	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
 	"github.com/naradctl/naradctl-plane/fsm"
@@ -49,6 +50,9 @@ func (s *NodeService) decommission(
 		return nil, err
 	}
 	snap := s.snapshot(w)
+	for _, id := range ids {
+		s.machine.Read(func(r fsm.Reader) { snap.LookUpOldCopies(r, id) })
+	}
 	res := report.SimulatedDrain(snap, plan, ids)
 	refusals := fsm.Get(s.machine, func(r fsm.Reader) []*cluster.Error { return r.DrainRefusals(ids) })
 	if err := drain.CheckStart(snap, ids); err != nil {
@@ -138,8 +142,13 @@ func (c *Controller) removeDrainedNode(ctx context.Context, w snapshot.State, n 
 			return err
 		}
 	}
-	// The state machine repeats the checks that depend on replicated state.
-	r, err := c.Propose(ctx, c.removeNodeCommand(n))
+	// The removals of the controller and of other nodes have taken time, so decide again on the latest reports.
+	snap := c.snapshot(c.readSummary())
+	n, member := snap.Node(n.ID)
+	if !member || !drain.MayLeave(snap, n) {
+		return nil
+	}
+	r, err := c.Propose(ctx, c.removeNodeCommand(n, snap.Live.Sessions[n.ID]))
 	if err != nil {
 		return err
 	}
@@ -153,15 +162,21 @@ func (c *Controller) removeDrainedNode(ctx context.Context, w snapshot.State, n 
 	return nil
 }
 
-// removeNodeCommand names the old copies that the node leaves behind, if all controllers can record them.
-func (c *Controller) removeNodeCommand(n cluster.Node) *storagev1.Command {
+// The feature levels from which a removal names the copies that the node leaves behind, and carries its statement.
+const (
+	retainedCopiesLevel = 4
+	statementLevel      = 8
+)
+
+func (c *Controller) removeNodeCommand(n cluster.Node, session liveness.Session) *storagev1.Command {
 	remove := &storagev1.RemoveNode{NodeId: string(n.ID), Incarnation: uint64(n.Incarnation)}
-	dirs := c.live.Session(n.ID).Report.GetRetainedCopies()
-	for _, dir := range dirs[:min(len(dirs), maxReportedCopies)] {
-		remove.RetainedCopies = append(remove.RetainedCopies, clipReported(dir))
+	if dirs := session.Report.GetRetainedCopies(); c.Level() >= retainedCopiesLevel {
+		for _, dir := range dirs[:min(len(dirs), maxReportedCopies)] {
+			remove.RetainedCopies = append(remove.RetainedCopies, clipReported(dir))
+		}
 	}
-	if c.Level() < fsm.LevelOf(fsm.Command(remove)) {
-		remove.RetainedCopies = nil
+	if stated := session.Statement(); c.Level() >= statementLevel {
+		remove.DrainRevision, remove.SeenRevision = uint64(stated.Drain), uint64(stated.Seen)
 	}
 	return fsm.Command(remove)
 }

@@ -34,11 +34,10 @@ func (s *AgentService) Heartbeat(
 	}
 	var n cluster.Node
 	var ok bool
-	var revision cluster.Revision
 	beat := liveness.Heartbeat{Request: req, Arrived: arrived, Owned: map[cluster.PartitionID]cluster.Epoch{}}
 	s.machine.Read(func(r fsm.Reader) {
 		n, ok = r.Node(id)
-		beat.Node, revision = n, r.Revision()
+		beat.Node, beat.Revision = n, r.Revision()
 		beat.OwnedCount = r.Owned(id)
 		beat.HighDiskPercent = r.Settings().HighDiskPercent
 		for _, z := range req.GetSizes() {
@@ -82,7 +81,7 @@ func (s *AgentService) Heartbeat(
 		Unreachable:     report.DialFailure(s.cfg.Name, n, renewal.Contact),
 		AccessVersion:   uint64(s.accessList().Version),
 		ResendDeletions: !s.recordDeletions(ctx, req),
-		Revision:        uint64(revision),
+		Revision:        uint64(beat.Revision),
 		FeatureLevel:    uint32(s.Level()),
 		Time:            timestamppb.New(s.now()),
 	}, nil

@@ -16,6 +16,8 @@ type Heartbeat struct {
 	Request *planev1.HeartbeatRequest
 	Arrived time.Time
 	Node    cluster.Node
+	// Revision is that of the state.
+	Revision cluster.Revision
 	// Owned has the owner epoch of each partition in Request.Sizes that the node owns.
 	Owned map[cluster.PartitionID]cluster.Epoch
 	// OwnedCount is the number of all partitions that the node owns.
@@ -61,6 +63,7 @@ func (t *Tracker) Renew(h Heartbeat, now time.Time) (Renewal, error) {
 	s.trackCoverage(h)
 	t.copied.observe(s.Report, h.Request, s.reportedAt, now)
 	s.record(h.Request, now)
+	s.previousRevision, s.revision = s.revision, h.Revision
 	s.trackHeadway(t.sizes, now)
 	t.markMovesChanged(s)
 	return Renewal{
@@ -75,6 +78,7 @@ func (t *Tracker) Renew(h Heartbeat, now time.Time) (Renewal, error) {
 
 func drainProgressed(n cluster.Node, before, after Session) bool {
 	return n.Draining && (before.IngressClosed(n) != after.IngressClosed(n) ||
+		n.Decommissioning() && after.Statement().Drain != 0 || // another node may have stopped blocking the removal
 		before.Report.GetIngressRecords() != after.Report.GetIngressRecords() ||
 		before.Report.GetAudits().GetRunning() != after.Report.GetAudits().GetRunning() ||
 		before.Report.GetAudits().GetFailed() != after.Report.GetAudits().GetFailed() ||

@@ -1,6 +1,7 @@
 package liveness
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"time"
@@ -40,6 +41,9 @@ type Session struct {
 	RateAt time.Time
 
 	joinedAt time.Time // when the node joined or recovered under this leader; zero if it was alive before
+	// revision is the leader's revision when Report arrived, and previousRevision when the report before it did.
+	revision, previousRevision cluster.Revision
+
 	moves    []cluster.MoveProgress
 	progress map[cluster.MoveID]progressLog
 	headway  map[cluster.MoveID]headway
@@ -72,6 +76,25 @@ func (s Session) Reported() bool { return s.Report != nil }
 // cancelled drain does not count, because the node may have accepted records since.
 func (s Session) IngressClosed(n cluster.Node) bool {
 	return s.Report.GetIngressClosed() && cluster.Revision(s.Report.GetClosedDrainRevision()) == n.DrainRevision
+}
+
+// Statement returns the node's statement that the cluster needs nothing on it, or zero.
+//
+// An older agent makes no statement. Its closed ingress counts as one, as of the revision at which it measured its
+// disk. The oldest agents do not report that revision, so the arrival of their previous report stands in for it.
+func (s Session) Statement() cluster.Statement {
+	switch d := s.Report.GetDeparture(); {
+	case d.GetNothingNeeded():
+		return cluster.Statement{
+			Drain: cluster.Revision(d.GetDrainRevision()), Seen: cluster.Revision(d.GetSeenRevision()),
+		}
+	case d == nil && s.Report.GetIngressClosed():
+		return cluster.Statement{
+			Drain: cluster.Revision(s.Report.GetClosedDrainRevision()),
+			Seen:  cmp.Or(cluster.Revision(s.Report.GetDisksRevision()), s.previousRevision),
+		}
+	}
+	return cluster.Statement{}
 }
 
 // SettledAt returns when a node that joined or recovered may receive moves. Each flap doubles the delay.

@@ -85,6 +85,12 @@ func blockerCause(c *snapshot.Cluster, b drain.Blocker) string {
 		return "ingress queue holds " + english.Plural(b.Count, "record", "")
 	case drain.AcceptsRecords:
 		return fmt.Sprintf("node %s still accepts records", b.Node)
+	case drain.OwnerUnconfirmed:
+		return unconfirmedText(c, b)
+	case drain.NoStatement:
+		return noStatementText(c, b.Node)
+	case drain.DiskFailing:
+		return diskFailingText(c, b.Node)
 	case drain.Auditing:
 		return english.Plural(b.Count, "move is", "moves are") + " being audited"
 	case drain.AuditFailed:
@@ -94,8 +100,8 @@ func blockerCause(c *snapshot.Cluster, b drain.Blocker) string {
 			return text
 		}
 		return fmt.Sprintf(
-			"quarantine holds %s: moved copies are deleted after reclaim_after, force-promoted ones once salvaged, "+
-				"others must be adopted or discarded (see: %s)", english.Plural(b.Count, "copy", "copies"),
+			"quarantine holds %s: salvaged copies and those of deleted topics are deleted after reclaim_after, "+
+				"and others must be adopted or discarded (see: %s)", english.Plural(b.Count, "copy", "copies"),
 			cmdline.PartitionCopies.With("--from", b.Node))
 	}
 	return string(b.Reason)

@@ -57,8 +57,11 @@ func SimulatedDrain(c *snapshot.Cluster, f planner.Foresight, ids []cluster.Node
 	}
 	blockers := drain.Unplaced(f.Blocked)
 	for _, id := range ids {
-		if n, ok := c.Node(id); ok && n.Status == cluster.NodeDead {
+		n, _ := c.Node(id)
+		if n.Status == cluster.NodeDead {
 			blockers = append(blockers, drain.Blocker{Reason: drain.NodeDead, Node: id, NeedsOperator: true})
+		} else if _, leaves := c.OldCopyOwners[id]; leaves { // an evacuated node keeps its old copies
+			blockers = append(blockers, drain.LastingBlockers(c, n)...)
 		}
 	}
 	for _, b := range drain.StuckMoves(c) {

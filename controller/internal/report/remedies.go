@@ -42,6 +42,8 @@ func blockerRemedy(c *snapshot.Cluster, b drain.Blocker) cmdline.Command {
 		return auditRemedy(c, b.Node)
 	case drain.NodeDead:
 		return restartAgent(node)
+	case drain.OwnerUnconfirmed:
+		return unconfirmedRemedy(c, b)
 	case drain.MoveBlocked, drain.MoveRetrying:
 		return moveRemedy(c, *b.Move)
 	case drain.MoveStalled:

@@ -90,6 +90,10 @@ var manual = map[Cause]struct {
 	causeBalancingSuspended:     {pageDeadHost, routine},
 	causeWindowInvalid:          {"docs/placement.md#rebalance-window", routine},
 
+	Cause(drain.OwnerUnconfirmed): {pageStuckDrain + "#an-owner-cannot-confirm-its-copy", toData},
+	Cause(drain.DiskFailing):      {pageStuckDrain + "#the-disk-of-a-leaving-node-hangs", routine},
+	causeRejoined:                 {pageStuckDrain + "#a-decommissioned-node-is-back", toData},
+
 	causeNoAgents:             {"docs/runbooks/agent-problems.md#an-agent-does-not-start", routine},
 	causeDiskHigh:             {pageFullDisk, toChanges},
 	causeClockSkew:            {pageNodesAndData, routine},

@@ -70,6 +70,7 @@ func (s status) checkDrains() {
 		if s.checkEvacuation(n); !n.Decommissioning() {
 			continue
 		}
+		s.checkRejoined(n)
 		draining := s.progress("node %s is draining", n.ID)
 		if text := awaitedOwner(s.Cluster, n.ID); text != "" {
 			draining.Text += ": " + text
@@ -85,10 +86,10 @@ func (s status) checkDrains() {
 	}
 }
 
-// stalling keeps the blockers that need an operator, except for cutovers, which checkCutovers lists.
+// stalling keeps the blockers that need an operator, except for those that checkCutovers and checkCopies list.
 func stalling(blockers []drain.Blocker) []drain.Blocker {
 	return slices.DeleteFunc(blockers, func(b drain.Blocker) bool {
-		return !b.NeedsOperator || b.Reason == drain.Cutover
+		return !b.NeedsOperator || b.Reason == drain.Cutover || b.Reason == drain.Quarantine
 	})
 }
 
@@ -143,6 +144,11 @@ func (s status) addBlockers(node cluster.NodeID, goal string, blockers []drain.B
 		}
 		if node != "" {
 			b.also = fmt.Sprintf("node %s can't %s until that is fixed", node, goal)
+		}
+		if d := line.blocker.Doubt; d != nil {
+			// The drain has choices that the owner's outage does not name, so it leads a group of its own.
+			b.resembles = when(awaitsOwner.of(string(node) + " " + string(d.Owner.ID)))
+			b.also = fmt.Sprintf("node %s also waits for %s", node, s.Name(*line.blocker.Partition))
 		}
 		if n, _ := s.Node(node); n.Evacuating && manual[Cause(f.GetCause())].page == pageStuckDrain {
 			b.runbook = pageEvacuation

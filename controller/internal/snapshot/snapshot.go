@@ -10,6 +10,7 @@ import (
 	"github.com/naradctl/naradctl-plane/controller/internal/liveness"
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/copies"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	"github.com/naradctl/naradctl-plane/planner"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -27,6 +28,33 @@ type Cluster struct {
 	Live      liveness.Snapshot
 	Plan      Plan
 	Window    Window
+	// OldCopyOwners holds the results of LookUpOldCopies, by the node that has the copies.
+	OldCopyOwners map[cluster.NodeID]map[cluster.PartitionID]cluster.NodeID
+}
+
+// LookUpOldCopies finds the current owner of each partition of which a node has an old or a staged copy.
+func (c *Cluster) LookUpOldCopies(r fsm.Reader, id cluster.NodeID) {
+	partitions := slices.Collect(r.MovedFrom(id))
+	for _, k := range c.Live.Sessions[id].Report.GetCopies().GetNamed() {
+		if copies.Kind(k.GetKind()) == copies.Abandoned && k.GetBytes() > 0 {
+			partitions = append(partitions, wire.PartitionFromProto(k.GetPartition()))
+		}
+	}
+	for _, need := range c.Live.Sessions[id].Report.GetDeparture().GetNeeds() {
+		if need.GetPartition() != nil {
+			partitions = append(partitions, wire.PartitionFromProto(need.GetPartition()))
+		}
+	}
+	owners := map[cluster.PartitionID]cluster.NodeID{}
+	for _, p := range partitions {
+		if a, ok := r.Assignment(p); ok && a.Owner != id {
+			owners[p] = a.Owner
+		}
+	}
+	if c.OldCopyOwners == nil {
+		c.OldCopyOwners = map[cluster.NodeID]map[cluster.PartitionID]cluster.NodeID{}
+	}
+	c.OldCopyOwners[id] = owners
 }
 
 // Plan is the result of the last planning round.
@@ -68,6 +96,8 @@ type Holding struct {
 	Replaced []cluster.Assignment
 	// RemovalBlockers lists why the state machine would refuse to remove the node. It is set for draining nodes.
 	RemovalBlockers []cluster.Blocker
+	// LastMove is the revision that the statement of a draining node must cover.
+	LastMove cluster.Revision
 }
 
 // Summary copies the state without assignments.
@@ -102,7 +132,7 @@ func Summary(r fsm.Reader) State {
 			h.Replaced = r.ReplacedCopies(n.ID)
 		}
 		if n.Draining {
-			h.RemovalBlockers = r.RemovalBlockers(n.ID)
+			h.RemovalBlockers, h.LastMove = r.RemovalBlockers(n.ID), r.LastMove(n.ID)
 		}
 		s.Holdings[n.ID] = h
 	}

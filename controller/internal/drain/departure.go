@@ -1,0 +1,77 @@
+package drain
+
+import (
+	"slices"
+
+	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/health"
+	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+// Doubt says why a partition's owner cannot confirm its copy, so that a leaving node's copy may be the last one.
+type Doubt struct {
+	Owner cluster.Node
+	// Down means that the owner is dead or silent. Faulty means that it is up, but does not serve an intact copy.
+	Down, Faulty bool
+	// Detail is the leaving node's latest error, if it has reported one.
+	Detail string
+	// Stalled is set once that node's audit or confirmation has failed for a minute.
+	Stalled *planev1.AuditProblem
+}
+
+// LastingBlockers returns what would keep a node in the cluster after its partitions have moved, for a dry run.
+func LastingBlockers(c *snapshot.Cluster, n cluster.Node) []Blocker {
+	return slices.DeleteFunc(append(departureBlockers(c, n), copyBlockers(c, n)...), func(b Blocker) bool {
+		return !b.NeedsOperator && (b.Doubt == nil || !b.Doubt.Down)
+	})
+}
+
+// departureBlockers returns why a node cannot state that the cluster needs nothing on it. None of them times out.
+func departureBlockers(c *snapshot.Cluster, n cluster.Node) (out []Blocker) {
+	if n.Status == cluster.NodeDead {
+		return nil // its report is outdated, and its death is a blocker of its own
+	}
+	report := c.Live.Sessions[n.ID].Report
+	for p, owner := range c.OldCopyOwners[n.ID] {
+		if d := doubtAbout(c, report, p, owner); d.Down || d.Faulty || d.Detail != "" {
+			// An owner is briefly silent when it restarts, and briefly refuses when it moves the partition on.
+			lasting := d.Owner.Status == cluster.NodeDead || c.Live.Sessions[owner].Damaged(p) || d.Stalled != nil
+			out = append(out, Blocker{
+				Reason: OwnerUnconfirmed, Count: 1, NeedsOperator: lasting, Node: n.ID,
+				Partition: new(p), Doubt: new(d),
+			})
+		}
+	}
+	slices.SortFunc(out, func(a, b Blocker) int { return a.Partition.Compare(*b.Partition) })
+	if DiskFault(c, n.ID) != nil && c.Holdings[n.ID].Owned == 0 && !report.GetDeparture().GetNothingNeeded() {
+		out = append(out, Blocker{Reason: DiskFailing, Node: n.ID, Count: 1, NeedsOperator: true})
+	}
+	return out
+}
+
+// doubtAbout combines the leader's view of an owner with the report of the leaving node.
+func doubtAbout(
+	c *snapshot.Cluster, report *planev1.HeartbeatRequest, p cluster.PartitionID, owner cluster.NodeID,
+) Doubt {
+	d := Doubt{Down: isDown(c, owner), Faulty: c.Live.Sessions[owner].Damaged(p)}
+	d.Owner, _ = c.Node(owner)
+	for _, problem := range report.GetAudits().GetProblems() {
+		if !problem.GetFailed() && wire.PartitionFromProto(problem.GetPartition()) == p {
+			d.Detail, d.Stalled = problem.GetDetail(), problem
+		}
+	}
+	for _, need := range report.GetDeparture().GetNeeds() {
+		if need.GetDoubt() != "" && wire.PartitionFromProto(need.GetPartition()) == p {
+			d.Detail, d.Faulty = need.GetDoubt(), d.Faulty || need.GetRefused()
+		}
+	}
+	d.Faulty = d.Faulty && !d.Down
+	return d
+}
+
+// DiskFault returns the problem that keeps a node from examining its disk, or nil.
+func DiskFault(c *snapshot.Cluster, id cluster.NodeID) *planev1.HealthProblem {
+	return c.Live.Sessions[id].Problem(health.DiskStalled, health.DiskError, health.Unreported)
+}

@@ -1,0 +1,194 @@
+package cluster_test
+
+import (
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"syscall"
+	"testing"
+
+	"github.com/naradctl/naradctl-plane/internal/faults"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+	"github.com/naradctl/naradctl-plane/test/rig/harness"
+	"github.com/naradctl/naradctl-plane/test/rig/mounts"
+)
+
+// leavesPermanently waits until a node has been removed, and its agent has exited.
+func (e *env) leavesPermanently(node string) {
+	e.Helper()
+	e.exitsWith(e.cluster.Process(node), "was decommissioned: it holds nothing that is needed")
+	e.must(harness.Check(e.members()[node] == nil, "%s is a member", node))
+}
+
+// choice returns the arguments of the quoted command in a finding that begins with some words.
+func (p *problem) choice(words string) []string {
+	p.e.Helper()
+	p.ran = true
+	return p.e.advice(regexp.MustCompile(`"naradctl-plane ` + words + `[^"]*"`).FindString(p.GetText()))
+}
+
+// blockedEverywhere decommissions a node, and checks that the dry run, --wait, status and REST show a blocker.
+func (e *env) blockedEverywhere(node, text string) {
+	e.Helper()
+	e.says(text, "cluster", "decommission", node, "--dry-run")
+	e.wants(3, "cannot finish", "cluster", "decommission", node, "--dry-run")
+	e.does("cluster", "decommission", node, "--yes")
+	e.says(text, "cluster", "status")
+	e.says(text, "cluster", "decommission", node, "--yes", "--wait", "--timeout", "2s")
+	url := "http://" + e.leader().Address + "/v1/cluster/members/" + node + "/decommission"
+	_, body, err := rest(e.ctx, http.MethodGet, url, nil)
+	e.must(err)
+	e.mentions(body, "DECOMMISSION_STATE_BLOCKED", text)
+}
+
+// movedAndAudited moves a topic's first partition, and leaves the old copy on its source.
+func (e *env) movedAndAudited(topic string) (from, to string) {
+	e.Helper()
+	e.pause()
+	e.does("cluster", "settings", "set", "reclaim_after=1h")
+	from, to = e.way(topic, 0)
+	e.auditIs(e.begin(topic, 0, to), planev1.AuditState_AUDIT_STATE_PASSED)
+	return from, to
+}
+
+func TestI11DrainWaitsForADeadOwner(t *testing.T) {
+	t.Parallel()
+	for _, choice := range []string{"bring it back", "forget it"} {
+		t.Run(choice, func(t *testing.T) {
+			t.Parallel()
+			e := startWithRecords(t, 3)
+			from, to := e.movedAndAudited("orders")
+			e.must(e.cluster.Process(to).Kill())
+			e.blockedEverywhere(from, "owner "+to+" is dead")
+			blocked := e.problem("owner_unconfirmed", "bring "+to+" back")
+			if choice == "bring it back" {
+				blocked.run()
+			} else {
+				forget := blocked.choice("cluster members forget")
+				e.wants(3, "--accept-loss", forget...)
+				e.does(append(forget, "--accept-loss")...)
+				e.does("cluster", "settings", "set", "reclaim_after=1s")
+			}
+			blocked.resolved()
+			e.leavesPermanently(from)
+			e.servesAll(300)
+		})
+	}
+}
+
+func TestI11DestinationKeepsTheCopyOfACrashedSource(t *testing.T) {
+	t.Parallel()
+	e := startWithRecords(t, 3)
+	source, to := e.stagedOrders()
+	e.must(source.Kill())
+	e.does("cluster", "decommission", to, "--yes")
+	e.does("cluster", "move", "cancel", "orders/0")
+	e.blockedEverywhere(to, "owner "+source.Name+" is dead")
+	e.problem("owner_unconfirmed", "the copy on "+to).run().resolved()
+	e.leavesPermanently(to)
+	e.servesAll(300)
+}
+
+func TestDrainWaitsForAServiceThatIsDown(t *testing.T) {
+	t.Parallel()
+	for _, choice := range []string{"repair it", "move it"} {
+		t.Run(choice, func(t *testing.T) {
+			t.Parallel()
+			e := start(t, 1, 0, patient...)
+			services := map[string]idleService{}
+			for _, node := range []string{"agent-1", "agent-2", "agent-3"} {
+				services[node] = e.idleService(node)
+			}
+			e.does("topic", "create", "files", "--partitions", "1", "--store", "files")
+			e.confirmed("files")
+			from, to := e.movedAndAudited("files")
+			e.must(os.WriteFile(services[to].broken, nil, 0o600))
+			services[to].stop()
+			e.blockedEverywhere(from, "repair the service on "+to)
+			blocked := e.problem("owner_unconfirmed", "or move it")
+			if choice == "repair it" {
+				e.must(os.Remove(services[to].broken))
+			} else {
+				e.does(blocked.choice("cluster move start")...)
+			}
+			blocked.resolved()
+			e.leavesPermanently(from)
+		})
+	}
+}
+
+// The audit stalls after a minute. Only its success, or an operator, may then end the drain.
+func TestI11DrainWaitsForAStalledAudit(t *testing.T) {
+	t.Parallel()
+	e := startWithRecords(t, 3)
+	e.pause()
+	// Two nodes fail their audits, so that one minute covers both choices.
+	first, second := e.way("orders", 0)
+	third := e.another(first, second)
+	for _, way := range [][2]string{{first, second}, {second, third}} {
+		failure := harness.Arm{Point: faults.AuditStarting, Action: "error", Times: 1 << 20}
+		e.must(harness.ArmFault(e.ctx, e.cluster.Process(way[0]), failure))
+		e.move("orders", 0, way[1])
+	}
+	e.does("cluster", "decommission", first, second, "--yes")
+
+	blocked := e.problem("owner_unconfirmed", "the copy on "+second+" may be the last one")
+	e.finding("the copy on " + first + " may be the last one")
+	e.release(first)
+	e.does(append(blocked.choice("cluster partition discard"), "--yes")...)
+	blocked.resolved()
+	e.leavesPermanently(second)
+	e.leavesPermanently(first)
+	e.servesAll(300)
+}
+
+func TestDrainWaitsForAHungDisk(t *testing.T) {
+	t.Parallel()
+	for _, choice := range []string{"repair it", "forget it"} {
+		t.Run(choice, func(t *testing.T) {
+			t.Parallel()
+			disk, dir := mounts.NewFaulty(t)
+			e := startOn(t, dir)
+			e.must2(e.cluster.AddAgent(e.ctx, "agent-2"))
+			disk.Hang(true)
+			defer disk.Hang(false)
+			e.blockedEverywhere("agent-1", "cannot check that its disk")
+			blocked := e.problem("disk_failing", "stop the agent")
+			if choice == "repair it" {
+				disk.Hang(false)
+				blocked.resolved()
+				e.leavesPermanently("agent-1")
+				return
+			}
+			e.must(e.cluster.Process("agent-1").Signal(syscall.SIGKILL)) // it cannot end while the disk hangs
+			e.nodeIs("agent-1", planev1.NodeStatus_NODE_STATUS_DEAD)
+			e.does(append(blocked.choice("cluster members forget"), "--accept-loss")...)
+			blocked.resolved()
+		})
+	}
+}
+
+// The image of the disk dates from before the drain, so the agent knows nothing of it.
+func TestI11DecommissionedDirectoryReceivesNothing(t *testing.T) {
+	t.Parallel()
+	e := startWithRecords(t, 2)
+	from, _ := e.movedAndAudited("orders")
+	agent, dir, image := e.cluster.Process(from), filepath.Join(e.cluster.Dir, from), t.TempDir()
+	e.must(agent.Kill())
+	e.must(os.CopyFS(image, os.DirFS(dir)))
+	e.starts(agent)
+	e.wants(0, "you can now delete its data", "cluster", "decommission", from, "--yes", "--wait")
+	e.leavesPermanently(from)
+	e.must(os.RemoveAll(dir))
+	e.must(os.CopyFS(dir, os.DirFS(image)))
+	e.must(agent.Start())
+
+	rejoined := e.problem("rejoined", "do not delete its data").run()
+	e.wants(3, "draining", "cluster", "move", "start", "orders/0", "--to", from)
+	e.does("cluster", "settings", "set", "reclaim_after=1s")
+	e.problem("diverged", "node "+from+" keeps an old copy").run().resolved()
+	rejoined.resolved()
+	e.leavesPermanently(from)
+	e.servesAll(300)
+}
