@@ -21,9 +21,10 @@ import (
 
 const decommissionLong = `Drain nodes and remove them from the cluster.
 
-A draining node keeps serving its partitions and receives no new ones. It is removed once its partitions
-are open on their new owners and its ingress queue is empty. A controller on the same host (agent.voter)
-is removed too, after transferring leadership, and only if min_voters remain.
+A draining node keeps serving its partitions and receives no new ones. It is removed once it has delivered
+its queued records, and the new owners have confirmed their copies. While an owner is dead or cannot serve
+its copy, the drain waits and names your choices. A controller on the same host (agent.voter) is removed
+too, after transferring leadership, and only if min_voters remain.
 
 A drain survives restarts; only --cancel ends it. Nodes named together are planned together, so no
 partition moves from one draining node to another.
@@ -249,36 +250,53 @@ func (d *decommission) start(ctx context.Context, in io.Reader) error {
 	})
 }
 
-// retained returns one line for each removed node that has left old copies on its host. It fails if a node is gone
-// because it was forgotten, since that node's disk may hold the only copy of some data.
-func (d *decommission) retained(ctx context.Context) (lines string, err error) {
+// retained returns one line for each removed node that has left old copies on its host. drains has the revision at
+// which each node's drain began, if that is known. answered is false if the audit log could not be read.
+func (d *decommission) retained(
+	ctx context.Context, drains map[string]uint64,
+) (lines string, answered bool, err error) {
 	for _, id := range d.ids {
 		m, err := call(ctx, d.app, clients.ListEvents, &planev1.ListEventsRequest{Node: id})
 		if err != nil {
-			lines += fmt.Sprintf("%s may have left old copies; see: %s\n", id, cmdline.Events.With("--node", id))
+			return "", false, err
 		}
-		for _, e := range slices.Backward(m.GetEvents()) {
-			if e.GetKind() == planev1.EventKind_EVENT_KIND_NODE_FORGOTTEN {
-				return "", fmt.Errorf("%s was forgotten before its drain had finished: keep its disk, which may hold "+
-					"the only copy of some data", id)
-			}
-			if e.GetKind() != planev1.EventKind_EVENT_KIND_NODE_REMOVED {
-				continue
-			}
-			if strings.HasPrefix(e.GetResult(), cluster.RetainedCopiesPrefix) {
-				lines += fmt.Sprintf("%s: %s; delete them once you have checked the new owners' data\n",
-					id, e.GetResult())
-			}
-			break
+		removal, err := removalOf(id, drains[id], m.GetEvents())
+		if err != nil {
+			return "", true, err
+		}
+		if strings.HasPrefix(removal.GetResult(), cluster.RetainedCopiesPrefix) {
+			lines += fmt.Sprintf("%s: %s; delete them once you have checked the new owners' data\n",
+				id, removal.GetResult())
 		}
 	}
-	return lines, nil
+	return lines, true, nil
+}
+
+// removalOf returns the event that has completed a node's drain. Absence from the member list is not enough: the node
+// may have been forgotten, or the controllers restored from a backup that lacks it.
+func removalOf(id string, drain uint64, events []*planev1.Event) (*planev1.Event, error) {
+	const keep = "keep its disk, which may hold the only copy of some data"
+	for _, e := range slices.Backward(events) {
+		if e.GetRevision() < drain {
+			break
+		}
+		switch e.GetKind() {
+		case planev1.EventKind_EVENT_KIND_NODE_FORGOTTEN:
+			return nil, fmt.Errorf("%s was forgotten before its drain had finished: %s", id, keep)
+		case planev1.EventKind_EVENT_KIND_NODE_JOINED:
+			return nil, fmt.Errorf("%s has joined the cluster again: %s", id, keep)
+		case planev1.EventKind_EVENT_KIND_NODE_REMOVED:
+			return e, nil
+		}
+	}
+	return nil, fmt.Errorf("%s is not a member, but the audit log has no record of its removal: %s", id, keep)
 }
 
 // waitGone waits until all of the nodes have left the cluster.
 func (d *decommission) waitGone(ctx context.Context, names string) error {
 	started, shown, but := time.Now(), newProgress(d.stderr), ""
 	defer shown.end()
+	drains := map[string]uint64{}
 	return d.awaitFrom(ctx, pollInterval/5, func(ctx context.Context) (bool, error) {
 		m, err := d.members(ctx)
 		if err != nil {
@@ -296,6 +314,7 @@ func (d *decommission) waitGone(ctx context.Context, names string) error {
 				return true, withCode(codeError,
 					fmt.Errorf("%s is not draining any more: the decommission was cancelled", id))
 			}
+			drains[e.GetNode().GetNodeId()] = e.GetNode().GetDrainRevision()
 			if left = append(left, e); len(e.GetNode().GetStores()) > 0 {
 				but = ", except the directories of released services, which the agent's log names"
 			}
@@ -304,11 +323,11 @@ func (d *decommission) waitGone(ctx context.Context, names string) error {
 			showDrain(shown, left)
 			return false, nil
 		}
-		shown.end()
-		retained, err := d.retained(ctx)
+		retained, answered, err := d.retained(ctx, drains)
 		if err != nil {
-			return true, err
+			return answered, err
 		}
+		shown.end()
 		unreached := unreachedClause(d.warnUnreached(ctx, ""))
 		return true, d.print(m, func(w io.Writer) {
 			result := "%s has left the cluster after %s%s; you can now delete its data%s\n%s"

@@ -64,6 +64,8 @@ func drainStage(m *planev1.Member) stage {
 	switch {
 	case m.GetInbound() > 0:
 		return stage{text: "waiting for the moves to it to end"}
+	case waitsFor[reporttext.OwnerUnconfirmed]:
+		return stage{text: "waiting for the new owners to confirm their copies"}
 	case m.GetUnopened() > 0:
 		return stage{text: "waiting for the new owners to serve its partitions"}
 	case waitsFor["not_salvaged"]:
