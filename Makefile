@@ -166,7 +166,7 @@ etcd: ## build bin/etcd for tests and benchmarks
 	@cd test/bench/rivals && $(GO) build -o $(CURDIR)/$(BIN)/etcd go.etcd.io/etcd/server/v3
 
 # Packages without goroutines or I/O, which the race detector would only slow down.
-PURE := ./planner/... ./transfer/move/... ./transfer/handoff/... ./internal/cluster/... ./internal/copies/... ./internal/health/... ./internal/delta/...
+PURE := ./planner/... ./transfer/move/... ./transfer/handoff/... ./internal/cluster/... ./internal/copies/... ./internal/leaving/... ./internal/health/... ./internal/delta/...
 # Real-process tests use these binaries instead of linking their own.
 TEST_BINARIES := CLUSTER_TEST_RELEASE=$(CURDIR)/$(BIN)/naradctl-plane CLUSTER_TEST_FAULTS=$(CURDIR)/$(BIN)/naradctl-plane-faults
 # Runs the slow tests too, and turns a missing program from a skip into a failure. See test/rig/need.
@@ -275,6 +275,11 @@ unit-build:
 .PHONY: sim-short
 sim-short:
 	$(GO) test -count=1 ./test/sim/...
+
+# `make test` runs the first 40 seeds. A fault that shows in one seed of 20 often needs more.
+.PHONY: sim-more
+sim-more: ## simulate 100 seeds beyond those of `make test`
+	@$(MAKE) --no-print-directory sim FROM=1001 N=100 SIM=-sim.once
 
 N ?= 100
 FROM ?= 1

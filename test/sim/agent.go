@@ -33,6 +33,8 @@ type agentHost struct {
 	agent nodeagent.Scheduled
 	// pinned keeps random crashes and restarts away from the host.
 	pinned bool
+	// decommissioned is set from the node's removal until its disk is wiped.
+	decommissioned bool
 	// beats counts the heartbeats of this process that the leader has accepted.
 	beats int
 	// fullUntil is until when the disk is above high_disk_percent.
@@ -57,7 +59,7 @@ func (f gaugedFS) GetDiskUsage(string) (vfs.DiskUsage, error) {
 
 // start starts the agent's process on the host's disks.
 func (h *agentHost) start() {
-	if h.up() || h.lost {
+	if h.up() || h.lost || h.decommissioned {
 		return
 	}
 	w := h.w
@@ -66,7 +68,7 @@ func (h *agentHost) start() {
 	life := h.life
 	err := h.assemble()
 	if err == nil {
-		err = h.agent.Start(context.Background(), func(err error) { w.violated("I7", "%s exits: %v", h.id, err) })
+		err = h.agent.Start(context.Background(), h.exited)
 	}
 	if err != nil {
 		w.violated("I2", "%s does not start: %v", h.id, err)
@@ -82,6 +84,13 @@ func (h *agentHost) start() {
 	})
 	h.plane.DriveDirect(directRuntime{h.node, life})
 	h.plane.Drive(func(p cluster.PartitionID) { life.spawn(func(q *proc) { h.deliver(q, p) }) })
+}
+
+// exited is called when the agent ends by itself, which only a decommissioned one may.
+func (h *agentHost) exited(err error) {
+	if !h.decommissioned || !errors.Is(err, nodeagent.ErrRemoved) {
+		h.w.violated("I7", "%s exits: %v", h.id, err)
+	}
 }
 
 func (h *agentHost) assemble() (err error) {
@@ -173,6 +182,7 @@ func (h *agentHost) stop(powerCut bool) {
 	}
 	h.w.log("%s stops, power cut %t", h.id, powerCut)
 	h.life.end()
+	h.stoppedAt = h.w.now
 	mem, dbmem := h.mem.Restart(), h.dbmem
 	if powerCut {
 		mem, dbmem = h.mem.PowerCut(h.w.powerCut), h.dbmem.PowerCut(nil)

@@ -51,8 +51,8 @@
 //   - Two hosts never serve one directory, and its new owner has every acknowledged key. A service that exits while
 //     its partition is frozen is not restarted. Every seventh seed from 42 aims crashes at freezes (directories.go).
 //   - A leader renews no lease of an incarnation whose death it has proposed (verdicts.go).
-//   - Acknowledgements, thaws, rollbacks, confirmations and deletions are checked as they happen. A node that leaves
-//     has an empty queue.
+//   - Acknowledgements, thaws, rollbacks, confirmations and deletions are checked as they happen.
+//   - A node's disks are wiped at the moment of its removal, and the cluster must need nothing on them (removal.go).
 //   - Watches are ordered, unique, atomic, reliable, resumable and bookmarkable, and operations on assignments are
 //     linearizable (test/rig/history).
 //   - After the faults stop, the cluster converges within a bound: every partition is served, no moves or copies of
@@ -70,7 +70,8 @@
 // nodeagent.Agent (agent.go) in a synctest bubble, so that time.Now is virtual too. Disks are rolled back, lost or
 // filled, nodes are forgotten, backups restored, services replaced and copies discarded. An operator then follows the
 // cluster status (advice.go). Every acknowledged record must be served, or the status is not OK and its commands
-// recover the record; served.go states the limits. Old copies of adopted data must outlast their hold.
+// recover the record; served.go states the limits. Old copies of adopted data must outlast their hold. The last
+// incident decommissions a node at an awkward moment (incidents_removals.go).
 //
 // The patches in planted/ show that these checks can fail. Each adds a known bug, which some seed must catch (make
 // planted).

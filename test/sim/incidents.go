@@ -36,12 +36,15 @@ type incidents struct {
 	// serial numbers the records, and the directories that the operator creates.
 	serial  int
 	covered map[string]int
+	// draining marks the nodes that are being decommissioned.
+	draining map[cluster.NodeID]bool
 	accounts
 }
 
 // runIncidents runs the scenario in a new world, inside a synctest bubble.
 func (w *World) runIncidents() {
 	in := &incidents{w: w, services: w.rng.IntN(2) == 0, covered: map[string]int{}, accounts: newAccounts()}
+	in.draining = map[cluster.NodeID]bool{}
 	w.began, w.incidents, w.faultsOver = time.Now(), in, true
 	w.restores = &restores{w: w, bases: []cluster.Revision{0}, survival: newSurvival()}
 	if err := w.restores.startController(1, nil); err != nil {
@@ -90,7 +93,7 @@ func (in *incidents) operate(p *proc) {
 		kinds = []func(*proc){in.fillDiskDuringHold, in.loseSource, in.loseOwner,
 			in.runWithoutController, in.rebootReplacedOwner, in.rebootFrozenSource}
 	}
-	for range 2 {
+	for _, kinds := range [][]func(*proc){kinds, kinds, in.decommissions()} {
 		if err := in.setPaused(p, true); err != nil {
 			w.violated("I1", "pause: %v", err)
 		}

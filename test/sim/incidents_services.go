@@ -14,8 +14,8 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// moveService moves the service to another host. It reports whether the service runs there.
-func (in *incidents) moveService(p *proc, to *agentHost) bool {
+// moveFirst moves the first partition to another host, and reports whether it is served there.
+func (in *incidents) moveFirst(p *proc, to *agentHost) bool {
 	return in.startMove(p, 0, to, planev1.Cutover_CUTOVER_AUTO) == nil && waitFor(p, 30*time.Second, func() bool {
 		a := in.assignments()[0]
 		return a.Owner == to.id && a.Opened
@@ -25,7 +25,7 @@ func (in *incidents) moveService(p *proc, to *agentHost) bool {
 // fillDiskDuringHold moves adopted data, and fills the source's disk for a while.
 func (in *incidents) fillDiskDuringHold(p *proc) {
 	w, source := in.w, in.anyOwner()
-	if !in.moveService(p, in.other(source)) {
+	if !in.moveFirst(p, in.other(source)) {
 		return
 	}
 	p.sleep(w.between(time.Second, 4*time.Second))
@@ -58,7 +58,7 @@ func (in *incidents) loseSource(p *proc) {
 // loseOwner loses the service's host, often while the previous owner holds its old copy.
 func (in *incidents) loseOwner(p *proc) {
 	w := in.w
-	if w.rng.IntN(3) > 0 && !in.moveService(p, in.other(in.anyOwner())) {
+	if w.rng.IntN(3) > 0 && !in.moveFirst(p, in.other(in.anyOwner())) {
 		return
 	}
 	p.sleep(w.between(0, 5*time.Second))
@@ -93,7 +93,7 @@ func (in *incidents) replaceOwner(p *proc, owner *agentHost) {
 	}
 	in.cover("replace")
 	p.sleep(w.between(time.Second, 4*time.Second))
-	if next := in.other(to); next.up() && w.rng.IntN(3) > 0 && in.moveService(p, next) {
+	if next := in.other(to); next.up() && w.rng.IntN(3) > 0 && in.moveFirst(p, next) {
 		in.cover("move after a replacement")
 	}
 	in.mayDiscard(p)

@@ -3,7 +3,6 @@ package sim
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -305,21 +304,4 @@ func (b *ledger) describe(id string) string {
 		}
 	}
 	return s
-}
-
-// checkLeft checks that a decommissioned node's disks can be wiped: its queue is empty and it has nothing to salvage.
-func (w *World) checkLeft(n *node) {
-	copies, _ := n.store.Copies() // the heartbeats check this error
-	for _, c := range copies {
-		w.checkStillOnDisk(n, c)
-	}
-	if records, _ := n.plane.Depth(); records > 0 {
-		w.violated("I2", "%s has left with %d records in its queue", n.id, records)
-	}
-	for _, id := range slices.Sorted(maps.Keys(w.ledger.owed)) {
-		if w.ledger.owed[id] == n.id && !w.ledger.deleted[w.ledger.topic[id]] {
-			w.violated("I2", "%s has left; %s was for it to salvage", n.id, id)
-			return
-		}
-	}
 }

@@ -65,6 +65,10 @@ type node struct {
 	// refusedSince is when the node began refusing produce requests; zero while it accepts them.
 	refusedSince time.Duration
 	refusedBy    cluster.Revision
+	// ownersAskedIn is the drain during which the last round of confirmations ran.
+	ownersAskedIn cluster.Revision
+	// stoppedAt is when the agent's process last ended, and drainBegan when the node's latest drain began.
+	stoppedAt, drainBegan time.Duration
 
 	evidence evidence
 
@@ -188,7 +192,7 @@ func (n *node) shut() {
 	for _, st := range n.staged {
 		_ = st.Close() // usually already closed
 	}
-	n.staged = nil
+	n.staged, n.stoppedAt = nil, n.w.now
 	if err := errors.Join(n.all.Shutdown(), n.db.Close()); err != nil {
 		n.w.violated("I2", "%s: close: %v", n.id, err)
 	}
@@ -246,19 +250,6 @@ func (n *node) die() {
 	n.lost, n.registered = true, false
 }
 
-// leave stops a decommissioned node. It later rejoins as a new node with empty disks.
-func (n *node) leave() {
-	n.w.log("%s has left", n.id)
-	n.w.checkLeft(n)
-	n.life.end()
-	n.shut()
-	n.registered = false
-	n.mem, n.dbmem, n.misplaced = emptyDisk(), emptyDisk(), nil
-	n.evidence = evidence{}
-	n.emptyFiles()
-	n.w.after(n.w.between(time.Second, 5*time.Second), n.boot)
-}
-
 // session registers the node and renews its lease.
 func (n *node) session(p *proc) {
 	for n.w.restores != nil && !n.synced { // the agent applies a snapshot before it registers
@@ -281,9 +272,7 @@ func (n *node) session(p *proc) {
 			n.registered = true
 			n.moves.Source.Registered()
 			n.resumeMoves(p)
-			if n.beat(p) {
-				return
-			}
+			n.beat(p)
 		case cluster.ReasonOf(err) == cluster.ReasonStaleIncarnation:
 		default:
 			p.sleep(p.w.between(100*time.Millisecond, 600*time.Millisecond))
@@ -300,8 +289,8 @@ func (n *node) session(p *proc) {
 	}
 }
 
-// beat sends heartbeats until the session is superseded or the node is removed.
-func (n *node) beat(p *proc) (removed bool) {
+// beat sends heartbeats until the session is superseded.
+func (n *node) beat(p *proc) {
 	inc := n.inc
 	for {
 		sent := n.clk.now()
@@ -312,13 +301,9 @@ func (n *node) beat(p *proc) (removed bool) {
 		_, err := ask(p, n, func(p *proc, c *controller) (*planev1.HeartbeatResponse, error) {
 			return c.heartbeat(p, rep)
 		})
-		switch reason := cluster.ReasonOf(err); {
-		case reason == cluster.ReasonNotFound && n.drained():
-			p.w.after(0, n.leave)
-			return true
-		case reason == cluster.ReasonStaleIncarnation || reason == cluster.ReasonNotFound:
+		if r := cluster.ReasonOf(err); r == cluster.ReasonStaleIncarnation || r == cluster.ReasonNotFound {
 			n.w.log("%s is told: %v", n.id, err)
-			return false
+			return
 		}
 		if err == nil {
 			// Invariant I10: the lease counts from when the request was sent.
@@ -331,9 +316,9 @@ func (n *node) beat(p *proc) (removed bool) {
 	}
 }
 
-// drained reports whether the node is being decommissioned and owns nothing, or has already been removed.
+// drained reports whether the node is being decommissioned and owns nothing.
 func (n *node) drained() bool {
-	return n.synced && n.lastSeenDrained() && !n.view.Nodes[n.id].Evacuating || n.sawRemoval()
+	return n.synced && n.lastSeenDrained() && !n.view.Nodes[n.id].Evacuating
 }
 
 // lastSeenDrained also trusts the cached view.
@@ -341,14 +326,8 @@ func (n *node) lastSeenDrained() bool {
 	return n.view.Nodes[n.id].Draining && len(n.view.Owned(n.id)) == 0
 }
 
-// sawRemoval reports whether the watch showed the node's removal before a heartbeat was refused.
-func (n *node) sawRemoval() bool {
-	_, member := n.view.Nodes[n.id]
-	return n.synced && !member && n.refusedSince != 0
-}
-
 func (n *node) acceptsProduce() error {
-	if !n.lastSeenDrained() && !n.sawRemoval() {
+	if !n.lastSeenDrained() {
 		return nil
 	}
 	return cluster.Errorf(cluster.ReasonBlocked, "%s is being decommissioned", n.id)
@@ -368,8 +347,10 @@ func (n *node) report() *planev1.HeartbeatRequest {
 	case n.refusedSince == 0 || n.refusedBy != n.view.Nodes[n.id].DrainRevision:
 		n.refusedSince, n.refusedBy = n.clk.now(), n.view.Nodes[n.id].DrainRevision
 	default:
-		r.IngressClosed = n.clk.now()-n.refusedSince >= ingressGrace &&
-			(n.view.Nodes[n.id].Evacuating || n.reclaimer.MayLeave())
+		r.IngressClosed = n.clk.now()-n.refusedSince >= ingressGrace
+	}
+	if r.Departure = n.departureReport(!r.IngressClosed); n.drained() {
+		r.IngressClosed = r.Departure.GetNothingNeeded()
 	}
 	r.ClosedDrainRevision = uint64(n.view.Nodes[n.id].DrainRevision)
 	records, size := n.plane.Depth()

@@ -124,6 +124,8 @@ func (n *node) holds(m transfer.Marker) bool {
 func (n *node) recheckOwners(p *proc) {
 	for {
 		p.sleep(heartbeatEvery)
+		drain := n.view.Nodes[n.id].DrainRevision
 		n.reclaimer.Recheck(p.ctx(), n.drained())
+		n.ownersAskedIn = drain
 	}
 }

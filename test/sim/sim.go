@@ -270,14 +270,12 @@ func (w *World) unsettled() string {
 			}
 		}
 		for _, m := range n.moves.Source.Ended() {
-			// Two kinds of copy may legitimately remain. If the promoted owner is lost, the old copy stays until that
-			// node is forgotten. And a removed node that restarts before learning of its removal rejoins with its old
-			// disk; it keeps and reports the copies whose moves the controllers have forgotten. Directories have two
-			// more cases.
+			// A copy may legitimately remain. If the promoted owner is lost, the old copy stays until that node is
+			// forgotten. Directories have two more cases.
 			outlived := slices.ContainsFunc(n.moves.Source.MarkersOf(m.Partition), func(o transfer.Marker) bool {
 				return o.Identity == m.Identity && w.outlivedExtension(o)
 			})
-			if cluster.Revision(m.MoveID) <= w.truth.left[n.id] || w.keptForOperator(m) || outlived {
+			if w.keptForOperator(m) || outlived {
 				continue
 			}
 			// A delayed request can evacuate a node after the operator's last end of its maintenance. The node must

@@ -60,7 +60,8 @@ func simulate(t *testing.T, seed uint64) (res Result) {
 func missingIncidents(covered map[string]int) []string {
 	required := []string{
 		"disk rollback", "replace", "discard", "hold expired", "advised partition adopt",
-		"served without the controller",
+		"served without the controller", "removal", "drain of a destination", "drain with a dead owner",
+		"drain with a leaving owner", "drain of a new node",
 	}
 	return slices.DeleteFunc(required, func(what string) bool { return covered[what] > 0 })
 }
@@ -188,7 +189,7 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 const defaultSeeds = 40
 
 // maxDefaultSeeds bounds the default run when it adds seeds.
-const maxDefaultSeeds = 120
+const maxDefaultSeeds = 200
 
 // replayEvery selects the seeds, after the first defaultSeeds, that run twice to check determinism.
 const replayEvery = 23

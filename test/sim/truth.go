@@ -50,6 +50,9 @@ func newTruth(w *World) *truth {
 func (t *truth) owner(p cluster.PartitionID) cluster.NodeID { return t.view.Assignments[p].Owner }
 
 func (t *truth) observe(c *controller) {
+	if t.w.incidents != nil {
+		t.w.incidents.observeRemovals()
+	}
 	if t.w.restores != nil {
 		return
 	}
@@ -195,6 +198,9 @@ func (t *truth) node(n cluster.Node) {
 	if known && n.Draining != old.Draining && n.Incarnation != old.Incarnation {
 		t.w.violated("C36", "the registration of %s as %d sets draining to %t", n.ID, n.Incarnation, n.Draining)
 	}
+	if n.DrainRevision != old.DrainRevision {
+		t.w.node(n.ID).drainBegan = t.w.now
+	}
 	if n.Status == cluster.NodeDead && old.Status != cluster.NodeDead {
 		t.deadSince[n.ID] = t.w.now
 		t.w.log("%s incarnation %d is declared dead", n.ID, n.Incarnation)
@@ -209,6 +215,9 @@ func (t *truth) removed(id cluster.NodeID) {
 		if a := t.view.Assignments[p]; a.Owner == id || a.Target == id {
 			t.w.violated("C32", "%s is removed as owner %q or target %q of %s", id, a.Owner, a.Target, p)
 		}
+	}
+	if n := t.w.node(id); !n.lost { // only a lost node is forgotten
+		t.w.after(0, n.leave)
 	}
 }
 
