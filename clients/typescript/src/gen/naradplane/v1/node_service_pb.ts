@@ -15,7 +15,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file naradplane/v1/node_service.proto.
  */
 export const file_naradplane_v1_node_service: GenFile = /*@__PURE__*/
-  fileDesc("CiBuYXJhZHBsYW5lL3YxL25vZGVfc2VydmljZS5wcm90bxINbmFyYWRwbGFuZS52MSKGAgoTUmVnaXN0ZXJOb2RlUmVxdWVzdBIPCgdub2RlX2lkGAEgASgJEhAKCHN0b3JlX2lkGAIgASgJEhMKC2luY2FybmF0aW9uGAMgASgEEg8KB2FkZHJlc3MYBCABKAkSDAoEem9uZRgFIAEoCRINCgV2b3RlchgGIAEoCRISCgpyZXF1ZXN0X2lkGAcgASgJEhcKD2NhcGFjaXR5X3dlaWdodBgIIAEoDRISCgpjbHVzdGVyX2lkGAkgASgJEhUKDXNlZW5fcmV2aXNpb24YCiABKAQSGQoRb3JpZ2luX2NsdXN0ZXJfaWQYCyABKAkSFgoOcHJpb3JfcmV2aXNpb24YDCABKAQivQEKFFJlZ2lzdGVyTm9kZVJlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEEhIKCmNsdXN0ZXJfaWQYAiABKAkSIQoEbm9kZRgDIAEoCzITLm5hcmFkcGxhbmUudjEuTm9kZRIUCgxwcmVkZWNlc3NvcnMYBCADKAkSMgoKa25vd25faHdtcxgFIAMoCzIeLm5hcmFkcGxhbmUudjEuUGFydGl0aW9uT2Zmc2V0EhIKCmdlbmVyYXRpb24YBiABKAQixQEKCUNvcHlDbGFpbRIrCglwYXJ0aXRpb24YASABKAsyGC5uYXJhZHBsYW5lLnYxLlBhcnRpdGlvbhIQCghpZGVudGl0eRgCIAEoBBIOCgZhY3RpdmUYAyABKAgSDgoGZm9yY2VkGAQgASgIEiwKB21hcmtlcnMYBSADKAsyGy5uYXJhZHBsYW5lLnYxLk91dGJvdW5kTW92ZRIUCgxvcGVuZWRfZXBvY2gYBiABKAQSFQoNdG9waWNfcmVtb3ZlZBgHIAEoCCJECgxPdXRib3VuZE1vdmUSDwoHbW92ZV9pZBgBIAEoBBITCgtkZXN0aW5hdGlvbhgCIAEoCRIOCgZzZXJ2ZWQYAyABKAgi3gEKFkNsYWltUGFydGl0aW9uc1JlcXVlc3QSDwoHbm9kZV9pZBgBIAEoCRITCgtpbmNhcm5hdGlvbhgCIAEoBBIoCgZjbGFpbXMYAyADKAsyGC5uYXJhZHBsYW5lLnYxLkNvcHlDbGFpbRIkCgZ0b3BpY3MYBCADKAsyFC5uYXJhZHBsYW5lLnYxLlRvcGljEgwKBGxhc3QYBSABKAgSKAoKcmV0ZW50aW9ucxgGIAMoCzIULm5hcmFkcGxhbmUudjEuVG9waWMSFgoOc2Vlbl9yZXZpc2lvbnMYByADKAQiKwoXQ2xhaW1QYXJ0aXRpb25zUmVzcG9uc2USEAoIcmV2aXNpb24YASABKAQiWAoNUGFydGl0aW9uU2l6ZRIrCglwYXJ0aXRpb24YASABKAsyGC5uYXJhZHBsYW5lLnYxLlBhcnRpdGlvbhINCgVieXRlcxgCIAEoBBILCgNod20YAyABKAQiXwoHU2V0QmFjaxISCgpwYXJ0aXRpb25zGAEgASgNEg8KB3JlY29yZHMYAiABKAQSLwoHbWlzc2luZxgDIAMoCzIeLm5hcmFkcGxhbmUudjEuUGFydGl0aW9uT2Zmc2V0IqQNChBIZWFydGJlYXRSZXF1ZXN0Eg8KB25vZGVfaWQYASABKAkSEwoLaW5jYXJuYXRpb24YAiABKAQSKgoFbW92ZXMYAyADKAsyGy5uYXJhZHBsYW5lLnYxLk1vdmVQcm9ncmVzcxI1Cg1vdXRib3VuZF9od21zGAQgAygLMh4ubmFyYWRwbGFuZS52MS5QYXJ0aXRpb25PZmZzZXQSFwoPaW5ncmVzc19yZWNvcmRzGAUgASgEEhUKDWluZ3Jlc3NfYnl0ZXMYBiABKAQSGAoQZGlza190b3RhbF9ieXRlcxgHIAEoBBIXCg9kaXNrX2ZyZWVfYnl0ZXMYCCABKAQSEwoLcXVhcmFudGluZWQYCSABKA0SKwoFc2l6ZXMYCiADKAsyHC5uYXJhZHBsYW5lLnYxLlBhcnRpdGlvblNpemUSFgoOc2l6ZXNfY29tcGxldGUYCyABKAgSDwoHYWRkcmVzcxgMIAEoCRIWCg5pbmdyZXNzX2Nsb3NlZBgNIAEoCBIdChVjbG9zZWRfZHJhaW5fcmV2aXNpb24YDiABKAQSMQoIdW5zZXJ2ZWQYDyADKAsyHy5uYXJhZHBsYW5lLnYxLlBhcnRpdGlvblByb2JsZW0SFgoOdW5zZXJ2ZWRfY291bnQYECABKA0SKwoKbG9zdF9wZWVycxgRIAMoCzIXLm5hcmFkcGxhbmUudjEuTG9zdFBlZXISKAoIc2V0X2JhY2sYEiABKAsyFi5uYXJhZHBsYW5lLnYxLlNldEJhY2sSFQoNb3BlbmluZ19jb3VudBgTIAEoDRIpCgdvcGVuaW5nGBQgASgLMhgubmFyYWRwbGFuZS52MS5QYXJ0aXRpb24SKAoGc3RvcmVzGBUgAygLMhgubmFyYWRwbGFuZS52MS5Ob2RlU3RvcmUSOwoGbGFiZWxzGCggAygLMisubmFyYWRwbGFuZS52MS5IZWFydGJlYXRSZXF1ZXN0LkxhYmVsc0VudHJ5Eg0KBWxldmVsGBYgASgNEi4KCWZvbGxvd2luZxgXIAMoCzIbLm5hcmFkcGxhbmUudjEuRm9sbG93UmVwb3J0EhUKDXNlZW5fcmV2aXNpb24YGCABKAQSKwoGaGVhbHRoGBkgASgLMhsubmFyYWRwbGFuZS52MS5IZWFsdGhSZXBvcnQSEgoKY2x1c3Rlcl9pZBgyIAEoCRIsCgdvcnBoYW5zGDMgAygLMhsubmFyYWRwbGFuZS52MS5PcnBoYW5lZERhdGESFAoMb3JwaGFuX2NvdW50GDQgASgNEh4KFnVuY29uZmlybWVkX3JldGVudGlvbnMYNSABKA0SKgoGYXVkaXRzGDwgASgLMhoubmFyYWRwbGFuZS52MS5BdWRpdFJlcG9ydBIuCglkZWxldGlvbnMYUCADKAsyGy5uYXJhZHBsYW5lLnYxLkNvcHlEZWxldGlvbhIXCg9yZXRhaW5lZF9jb3BpZXMYUSADKAkSHgoWZGlza19yZWNsYWltYWJsZV9ieXRlcxhSIAEoBBIYChBmYWlsZWRfZGVsZXRpb25zGFMgAygJEiIKBWRpc2tzGG4gAygLMhMubmFyYWRwbGFuZS52MS5EaXNrEhYKDmRpc2tzX3JldmlzaW9uGG8gASgEEjEKC3VuZGVsaXZlcmVkGHAgAygLMhwubmFyYWRwbGFuZS52MS5RdWV1ZWRSZWNvcmRzEhkKDGNvcGllZF9ieXRlcxh4IAEoBEgAiAEBEjQKDnJlc2N1ZWRfY29waWVzGKABIAMoCzIbLm5hcmFkcGxhbmUudjEuU2V0QXNpZGVDb3B5EhQKC3BhY2VkX21vdmVzGKoBIAMoBBITCgpnZW5lcmF0aW9uGOYBIAEoBBIuCgpjbG9ja19za2V3GOcBIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIqCgZjb3BpZXMYyAEgASgLMhkubmFyYWRwbGFuZS52MS5Db3B5UmVwb3J0EhAKB3ZlcnNpb24Y0gEgASgJEhoKEXN0cmF5X2NvbnRyb2xsZXJzGNMBIAMoCRIWCghyZWJvb3RlZBjUASABKAhIAYgBARIzCg5rZXB0X2FkZHJlc3NlcxjwASADKAsyGi5uYXJhZHBsYW5lLnYxLktlcHRBZGRyZXNzGi0KC0xhYmVsc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFCDwoNX2NvcGllZF9ieXRlc0ILCglfcmVib290ZWQi1gEKCkNvcHlSZXBvcnQSNQoGY291bnRzGAEgAygLMiUubmFyYWRwbGFuZS52MS5Db3B5UmVwb3J0LkNvdW50c0VudHJ5EioKBW5hbWVkGAIgAygLMhsubmFyYWRwbGFuZS52MS5TZXRBc2lkZUNvcHkSNgoQZmFpbGVkX2RlbGV0aW9ucxgDIAMoCzIcLm5hcmFkcGxhbmUudjEuSGVhbHRoUHJvYmxlbRotCgtDb3VudHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKA06AjgBIlwKDVF1ZXVlZFJlY29yZHMSKwoJcGFydGl0aW9uGAEgASgLMhgubmFyYWRwbGFuZS52MS5QYXJ0aXRpb24SDwoHcmVjb3JkcxgCIAEoBBINCgVieXRlcxgDIAEoBCKBAQoMQ29weURlbGV0aW9uEisKCXBhcnRpdGlvbhgBIAEoCzIYLm5hcmFkcGxhbmUudjEuUGFydGl0aW9uEhAKCGlkZW50aXR5GAIgASgEEg0KBWJ5dGVzGAMgASgEEhEKCWRpcmVjdG9yeRgEIAEoCRIQCghldmlkZW5jZRgFIAEoCSJdCgtBdWRpdFJlcG9ydBIPCgdydW5uaW5nGAEgASgNEg4KBmZhaWxlZBgCIAEoDRItCghwcm9ibGVtcxgDIAMoCzIbLm5hcmFkcGxhbmUudjEuQXVkaXRQcm9ibGVtIpUBCgxBdWRpdFByb2JsZW0SKwoJcGFydGl0aW9uGAEgASgLMhgubmFyYWRwbGFuZS52MS5QYXJ0aXRpb24SEwoLZGVzdGluYXRpb24YAiABKAkSDgoGZmFpbGVkGAMgASgIEg4KBmRldGFpbBgEIAEoCRIQCghpZGVudGl0eRgFIAEoBBIRCglkaXJlY3RvcnkYBiABKAkiSwoMT3JwaGFuZWREYXRhEikKBGNvcHkYASABKAsyGy5uYXJhZHBsYW5lLnYxLlNldEFzaWRlQ29weRIQCghyZWxlYXNlZBgCIAEoCCKCAgoMSGVhbHRoUmVwb3J0Eg8KB2NoZWNrZWQYASABKA0SLgoIcHJvYmxlbXMYAiADKAsyHC5uYXJhZHBsYW5lLnYxLkhlYWx0aFByb2JsZW0SPQoJdW5oZWFsdGh5GAMgAygLMioubmFyYWRwbGFuZS52MS5IZWFsdGhSZXBvcnQuVW5oZWFsdGh5RW50cnkSLgoId2FybmluZ3MYBCADKAsyHC5uYXJhZHBsYW5lLnYxLkhlYWx0aFByb2JsZW0SEAoIc2V0dGxpbmcYBSABKAgaMAoOVW5oZWFsdGh5RW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgNOgI4ASKxAQoNSGVhbHRoUHJvYmxlbRIrCglwYXJ0aXRpb24YASABKAsyGC5uYXJhZHBsYW5lLnYxLlBhcnRpdGlvbhINCgVjYXVzZRgCIAEoCRIOCgZkZXRhaWwYAyABKAkSKwoIZHVyYXRpb24YBCABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SDgoGcmVtZWR5GBQgASgJEhcKD3JlbWVkeV9hcmd1bWVudBgVIAEoCSKFAQoMRm9sbG93UmVwb3J0EhAKCHRvcGljX2lkGAEgASgEEhIKCnBhcnRpdGlvbnMYAiABKA0SDgoGYmVoaW5kGAMgASgEEg4KBm1pc3NlZBgEIAEoBBIPCgdzdGFsbGVkGAUgASgNEg8KB3Byb2JsZW0YBiABKAkSDQoFYWhlYWQYByABKAQiKQoITG9zdFBlZXISDwoHYWRkcmVzcxgBIAEoCRIMCgR0ZXh0GAIgASgJIk0KEFBhcnRpdGlvblByb2JsZW0SKwoJcGFydGl0aW9uGAEgASgLMhgubmFyYWRwbGFuZS52MS5QYXJ0aXRpb24SDAoEdGV4dBgCIAEoCSKsAgoRSGVhcnRiZWF0UmVzcG9uc2USLAoJbGVhc2VfdHRsGAEgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEg4KBmxlYWRlchgCIAEoCRISCgp3YW50X3NpemVzGAMgASgIEigKBm9yZGVycxgEIAMoCzIYLm5hcmFkcGxhbmUudjEuTW92ZU9yZGVyEhMKC3VucmVhY2hhYmxlGAUgASgJEhYKDmFjY2Vzc192ZXJzaW9uGAYgASgEEhgKEHJlc2VuZF9kZWxldGlvbnMYUCABKAgSEQoIcmV2aXNpb24Y5gEgASgEEikKBHRpbWUY5wEgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIWCg1mZWF0dXJlX2xldmVsGPABIAEoDSKOAQoJTW92ZU9yZGVyEisKCXBhcnRpdGlvbhgBIAEoCzIYLm5hcmFkcGxhbmUudjEuUGFydGl0aW9uEg8KB21vdmVfaWQYAiABKAQSDwoHcHJvbW90ZRgDIAEoCBITCgthY2NlcHRfbG9zcxgEIAEoCBIKCgJpZBgeIAEoBBIRCglpbnRlcnJ1cHQYHyABKAgiOwoQV2F0Y2hOb2RlUmVxdWVzdBIPCgdub2RlX2lkGAEgASgJEhYKDmFmdGVyX3JldmlzaW9uGAIgASgEIq8BChFXYXRjaE5vZGVSZXNwb25zZRIQCghyZXZpc2lvbhgBIAEoBBIrCghzbmFwc2hvdBgCIAEoCzIXLm5hcmFkcGxhbmUudjEuU25hcHNob3RIABIlCgVkZWx0YRgDIAEoCzIULm5hcmFkcGxhbmUudjEuRGVsdGFIABIrCghwcm9ncmVzcxgEIAEoCzIXLm5hcmFkcGxhbmUudjEuUHJvZ3Jlc3NIAEIHCgVldmVudCI8ChJXYXRjaFJvdXRlc1JlcXVlc3QSFgoOYWZ0ZXJfcmV2aXNpb24YASABKAQSDgoGdG9waWNzGAIgAygJIrEBChNXYXRjaFJvdXRlc1Jlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEEisKCHNuYXBzaG90GAIgASgLMhcubmFyYWRwbGFuZS52MS5TbmFwc2hvdEgAEiUKBWRlbHRhGAMgASgLMhQubmFyYWRwbGFuZS52MS5EZWx0YUgAEisKCHByb2dyZXNzGAQgASgLMhcubmFyYWRwbGFuZS52MS5Qcm9ncmVzc0gAQgcKBWV2ZW50Ik8KCFNuYXBzaG90Eg0KBWZpcnN0GAEgASgIEgwKBGxhc3QYAiABKAgSJgoHY2hhbmdlcxgDIAMoCzIVLm5hcmFkcGxhbmUudjEuQ2hhbmdlIi8KBURlbHRhEiYKB2NoYW5nZXMYASADKAsyFS5uYXJhZHBsYW5lLnYxLkNoYW5nZSIKCghQcm9ncmVzcyJIChRHZXRBc3NpZ25tZW50UmVxdWVzdBIQCgh0b3BpY19pZBgBIAEoBBINCgVpbmRleBgCIAEoDRIPCgdtb3ZlX2lkGAMgASgEIvECChVHZXRBc3NpZ25tZW50UmVzcG9uc2USEAoIcmV2aXNpb24YASABKAQSLQoKYXNzaWdubWVudBgCIAEoCzIZLm5hcmFkcGxhbmUudjEuQXNzaWdubWVudBIsCgptb3ZlX3N0YXRlGAMgASgOMhgubmFyYWRwbGFuZS52MS5Nb3ZlU3RhdGUSJwoHb3V0Y29tZRgEIAEoCzIWLm5hcmFkcGxhbmUudjEuT3V0Y29tZRIiCgVvd25lchgFIAEoCzITLm5hcmFkcGxhbmUudjEuTm9kZRIVCg11bmtub3duX3RvcGljGAYgASgIEhIKCnJldmVydGlibGUYHiABKAgSFQoNb3duZXJfZGFtYWdlZBgfIAEoCBISCgpjbHVzdGVyX2lkGDIgASgJEiwKB2Fic2VuY2UYMyABKAsyGy5uYXJhZHBsYW5lLnYxLlRvcGljQWJzZW5jZRIYChByZXR1cm5fdW5hdWRpdGVkGEYgASgIIp0BCgxUb3BpY0Fic2VuY2USJgoEZmF0ZRgBIAEoDjIYLm5hcmFkcGxhbmUudjEuVG9waWNGYXRlEgwKBG5hbWUYAiABKAkSLgoKY3JlYXRlZF9hdBgDIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASEAoIcmV2aXNpb24YBCABKAQSFQoNaGlzdG9yeV9zaW5jZRgFIAEoBCKtAQoTR3JhbnRIYW5kb2ZmUmVxdWVzdBIQCgh0b3BpY19pZBgBIAEoBBINCgVpbmRleBgCIAEoDRIPCgdtb3ZlX2lkGAMgASgEEg8KB25vZGVfaWQYBCABKAkSEwoLaW5jYXJuYXRpb24YBSABKAQSEgoKbm9uY2VfaGFzaBgGIAEoDBIqCglob21lX3BhdGgYByABKAsyFy5uYXJhZHBsYW5lLnYxLkhvbWVQYXRoIkgKFEdyYW50SGFuZG9mZlJlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEEg8KB2hhbmRvZmYYAiABKA0SDQoFZXBvY2gYAyABKAQimwEKFFJldm9rZUhhbmRvZmZSZXF1ZXN0EhAKCHRvcGljX2lkGAEgASgEEg0KBWluZGV4GAIgASgNEg8KB21vdmVfaWQYAyABKAQSDwoHaGFuZG9mZhgEIAEoDRIOCgZyZWFzb24YBSABKAkSMAoMb3Blbl9mYWlsdXJlGB4gASgLMhoubmFyYWRwbGFuZS52MS5PcGVuRmFpbHVyZSKYAQoLT3BlbkZhaWx1cmUSDwoHbm9kZV9pZBgBIAEoCRIUCgxleHBlY3RfZXBvY2gYAiABKAQSEQoJdW5jaGFuZ2VkGAMgASgIEhAKCGNvbXBsZXRlGAQgASgIEigKBXN0YXRzGIIBIAEoCzIYLm5hcmFkcGxhbmUudjEuTW92ZVN0YXRzEhMKC3VudHJ1bmNhdGVkGAUgASgIIpIBChVSZXZva2VIYW5kb2ZmUmVzcG9uc2USEAoIcmV2aXNpb24YASABKAQSDwoHcmV2b2tlZBgCIAEoCBInCgdvdXRjb21lGAMgASgLMhYubmFyYWRwbGFuZS52MS5PdXRjb21lEi0KCmFzc2lnbm1lbnQYBCABKAsyGS5uYXJhZHBsYW5lLnYxLkFzc2lnbm1lbnQiZwoTQ29tcGxldGVNb3ZlUmVxdWVzdBIQCgh0b3BpY19pZBgBIAEoBBINCgVpbmRleBgCIAEoDRIPCgdtb3ZlX2lkGAMgASgEEg8KB2hhbmRvZmYYBCABKA0SDQoFbm9uY2UYBSABKAwiUQoUQ29tcGxldGVNb3ZlUmVzcG9uc2USEAoIcmV2aXNpb24YASABKAQSJwoHb3V0Y29tZRgCIAEoCzIWLm5hcmFkcGxhbmUudjEuT3V0Y29tZSKjAQoYRm9yY2VDb21wbGV0ZU1vdmVSZXF1ZXN0EhAKCHRvcGljX2lkGAEgASgEEg0KBWluZGV4GAIgASgNEg8KB21vdmVfaWQYAyABKAQSGgoSc291cmNlX2luY2FybmF0aW9uGAQgASgEEhIKCnN0YWdlZF9sZW8YBSABKAQSEAoIcmVhZF9od20YBiABKAQSEwoLYWNjZXB0X2xvc3MYByABKAgiVgoZRm9yY2VDb21wbGV0ZU1vdmVSZXNwb25zZRIQCghyZXZpc2lvbhgBIAEoBBInCgdvdXRjb21lGAIgASgLMhYubmFyYWRwbGFuZS52MS5PdXRjb21lIpABChNSZXBvcnRPcGVuZWRSZXF1ZXN0EhAKCHRvcGljX2lkGAEgASgEEg0KBWluZGV4GAIgASgNEg8KB25vZGVfaWQYAyABKAkSDQoFZXBvY2gYBCABKAQSDwoHbW92ZV9pZBgFIAEoBBInCgVzdGF0cxgGIAEoCzIYLm5hcmFkcGxhbmUudjEuTW92ZVN0YXRzIigKFFJlcG9ydE9wZW5lZFJlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEIlsKFlJlcG9ydFJlY2xhaW1lZFJlcXVlc3QSEAoIdG9waWNfaWQYASABKAQSDQoFaW5kZXgYAiABKA0SDwoHbW92ZV9pZBgDIAEoBBIPCgdub2RlX2lkGAQgASgJIisKF1JlcG9ydFJlY2xhaW1lZFJlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEKm8KCU1vdmVTdGF0ZRIaChZNT1ZFX1NUQVRFX1VOU1BFQ0lGSUVEEAASFgoSTU9WRV9TVEFURV9DVVJSRU5UEAESFAoQTU9WRV9TVEFURV9FTkRFRBACEhgKFE1PVkVfU1RBVEVfRk9SR09UVEVOEAMqeQoJVG9waWNGYXRlEhoKFlRPUElDX0ZBVEVfVU5TUEVDSUZJRUQQABIWChJUT1BJQ19GQVRFX0RFTEVURUQQARIXChNUT1BJQ19GQVRFX1JFTEVBU0VEEAISHwobVE9QSUNfRkFURV9QUkVTVU1FRF9ERUxFVEVEEAMyxwkKC05vZGVTZXJ2aWNlEmEKDFJlZ2lzdGVyTm9kZRIiLm5hcmFkcGxhbmUudjEuUmVnaXN0ZXJOb2RlUmVxdWVzdBojLm5hcmFkcGxhbmUudjEuUmVnaXN0ZXJOb2RlUmVzcG9uc2UiCIK1GAQIARAEElgKCUhlYXJ0YmVhdBIfLm5hcmFkcGxhbmUudjEuSGVhcnRiZWF0UmVxdWVzdBogLm5hcmFkcGxhbmUudjEuSGVhcnRiZWF0UmVzcG9uc2UiCIK1GAQIARAEEmoKD0NsYWltUGFydGl0aW9ucxIlLm5hcmFkcGxhbmUudjEuQ2xhaW1QYXJ0aXRpb25zUmVxdWVzdBomLm5hcmFkcGxhbmUudjEuQ2xhaW1QYXJ0aXRpb25zUmVzcG9uc2UiCIK1GAQIARAEEloKCVdhdGNoTm9kZRIfLm5hcmFkcGxhbmUudjEuV2F0Y2hOb2RlUmVxdWVzdBogLm5hcmFkcGxhbmUudjEuV2F0Y2hOb2RlUmVzcG9uc2UiCIK1GAQIABAEMAESYAoLV2F0Y2hSb3V0ZXMSIS5uYXJhZHBsYW5lLnYxLldhdGNoUm91dGVzUmVxdWVzdBoiLm5hcmFkcGxhbmUudjEuV2F0Y2hSb3V0ZXNSZXNwb25zZSIIgrUYBAgAEAEwARJkCg1HZXRBc3NpZ25tZW50EiMubmFyYWRwbGFuZS52MS5HZXRBc3NpZ25tZW50UmVxdWVzdBokLm5hcmFkcGxhbmUudjEuR2V0QXNzaWdubWVudFJlc3BvbnNlIgiCtRgECAAQARJhCgxHcmFudEhhbmRvZmYSIi5uYXJhZHBsYW5lLnYxLkdyYW50SGFuZG9mZlJlcXVlc3QaIy5uYXJhZHBsYW5lLnYxLkdyYW50SGFuZG9mZlJlc3BvbnNlIgiCtRgECAEQBBJkCg1SZXZva2VIYW5kb2ZmEiMubmFyYWRwbGFuZS52MS5SZXZva2VIYW5kb2ZmUmVxdWVzdBokLm5hcmFkcGxhbmUudjEuUmV2b2tlSGFuZG9mZlJlc3BvbnNlIgiCtRgECAEQBBJhCgxDb21wbGV0ZU1vdmUSIi5uYXJhZHBsYW5lLnYxLkNvbXBsZXRlTW92ZVJlcXVlc3QaIy5uYXJhZHBsYW5lLnYxLkNvbXBsZXRlTW92ZVJlc3BvbnNlIgiCtRgECAEQBBJwChFGb3JjZUNvbXBsZXRlTW92ZRInLm5hcmFkcGxhbmUudjEuRm9yY2VDb21wbGV0ZU1vdmVSZXF1ZXN0GigubmFyYWRwbGFuZS52MS5Gb3JjZUNvbXBsZXRlTW92ZVJlc3BvbnNlIgiCtRgECAEQBBJhCgxSZXBvcnRPcGVuZWQSIi5uYXJhZHBsYW5lLnYxLlJlcG9ydE9wZW5lZFJlcXVlc3QaIy5uYXJhZHBsYW5lLnYxLlJlcG9ydE9wZW5lZFJlc3BvbnNlIgiCtRgECAEQBBJqCg9SZXBvcnRSZWNsYWltZWQSJS5uYXJhZHBsYW5lLnYxLlJlcG9ydFJlY2xhaW1lZFJlcXVlc3QaJi5uYXJhZHBsYW5lLnYxLlJlcG9ydFJlY2xhaW1lZFJlc3BvbnNlIgiCtRgECAEQBEJAWj5naXRodWIuY29tL25hcmFkY3RsL25hcmFkY3RsLXBsYW5lL3Byb3RvL25hcmFkcGxhbmUvdjE7cGxhbmV2MWIGcHJvdG8z", [file_google_protobuf_duration, file_google_protobuf_timestamp, file_naradplane_v1_needs, file_naradplane_v1_types]);
+  fileDesc("CiBuYXJhZHBsYW5lL3YxL25vZGVfc2VydmljZS5wcm90bxINbmFyYWRwbGFuZS52MSKGAgoTUmVnaXN0ZXJOb2RlUmVxdWVzdBIPCgdub2RlX2lkGAEgASgJEhAKCHN0b3JlX2lkGAIgASgJEhMKC2luY2FybmF0aW9uGAMgASgEEg8KB2FkZHJlc3MYBCABKAkSDAoEem9uZRgFIAEoCRINCgV2b3RlchgGIAEoCRISCgpyZXF1ZXN0X2lkGAcgASgJEhcKD2NhcGFjaXR5X3dlaWdodBgIIAEoDRISCgpjbHVzdGVyX2lkGAkgASgJEhUKDXNlZW5fcmV2aXNpb24YCiABKAQSGQoRb3JpZ2luX2NsdXN0ZXJfaWQYCyABKAkSFgoOcHJpb3JfcmV2aXNpb24YDCABKAQivQEKFFJlZ2lzdGVyTm9kZVJlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEEhIKCmNsdXN0ZXJfaWQYAiABKAkSIQoEbm9kZRgDIAEoCzITLm5hcmFkcGxhbmUudjEuTm9kZRIUCgxwcmVkZWNlc3NvcnMYBCADKAkSMgoKa25vd25faHdtcxgFIAMoCzIeLm5hcmFkcGxhbmUudjEuUGFydGl0aW9uT2Zmc2V0EhIKCmdlbmVyYXRpb24YBiABKAQixQEKCUNvcHlDbGFpbRIrCglwYXJ0aXRpb24YASABKAsyGC5uYXJhZHBsYW5lLnYxLlBhcnRpdGlvbhIQCghpZGVudGl0eRgCIAEoBBIOCgZhY3RpdmUYAyABKAgSDgoGZm9yY2VkGAQgASgIEiwKB21hcmtlcnMYBSADKAsyGy5uYXJhZHBsYW5lLnYxLk91dGJvdW5kTW92ZRIUCgxvcGVuZWRfZXBvY2gYBiABKAQSFQoNdG9waWNfcmVtb3ZlZBgHIAEoCCJECgxPdXRib3VuZE1vdmUSDwoHbW92ZV9pZBgBIAEoBBITCgtkZXN0aW5hdGlvbhgCIAEoCRIOCgZzZXJ2ZWQYAyABKAgi3gEKFkNsYWltUGFydGl0aW9uc1JlcXVlc3QSDwoHbm9kZV9pZBgBIAEoCRITCgtpbmNhcm5hdGlvbhgCIAEoBBIoCgZjbGFpbXMYAyADKAsyGC5uYXJhZHBsYW5lLnYxLkNvcHlDbGFpbRIkCgZ0b3BpY3MYBCADKAsyFC5uYXJhZHBsYW5lLnYxLlRvcGljEgwKBGxhc3QYBSABKAgSKAoKcmV0ZW50aW9ucxgGIAMoCzIULm5hcmFkcGxhbmUudjEuVG9waWMSFgoOc2Vlbl9yZXZpc2lvbnMYByADKAQiKwoXQ2xhaW1QYXJ0aXRpb25zUmVzcG9uc2USEAoIcmV2aXNpb24YASABKAQiWAoNUGFydGl0aW9uU2l6ZRIrCglwYXJ0aXRpb24YASABKAsyGC5uYXJhZHBsYW5lLnYxLlBhcnRpdGlvbhINCgVieXRlcxgCIAEoBBILCgNod20YAyABKAQiXwoHU2V0QmFjaxISCgpwYXJ0aXRpb25zGAEgASgNEg8KB3JlY29yZHMYAiABKAQSLwoHbWlzc2luZxgDIAMoCzIeLm5hcmFkcGxhbmUudjEuUGFydGl0aW9uT2Zmc2V0ItgNChBIZWFydGJlYXRSZXF1ZXN0Eg8KB25vZGVfaWQYASABKAkSEwoLaW5jYXJuYXRpb24YAiABKAQSKgoFbW92ZXMYAyADKAsyGy5uYXJhZHBsYW5lLnYxLk1vdmVQcm9ncmVzcxI1Cg1vdXRib3VuZF9od21zGAQgAygLMh4ubmFyYWRwbGFuZS52MS5QYXJ0aXRpb25PZmZzZXQSFwoPaW5ncmVzc19yZWNvcmRzGAUgASgEEhUKDWluZ3Jlc3NfYnl0ZXMYBiABKAQSGAoQZGlza190b3RhbF9ieXRlcxgHIAEoBBIXCg9kaXNrX2ZyZWVfYnl0ZXMYCCABKAQSEwoLcXVhcmFudGluZWQYCSABKA0SKwoFc2l6ZXMYCiADKAsyHC5uYXJhZHBsYW5lLnYxLlBhcnRpdGlvblNpemUSFgoOc2l6ZXNfY29tcGxldGUYCyABKAgSDwoHYWRkcmVzcxgMIAEoCRIWCg5pbmdyZXNzX2Nsb3NlZBgNIAEoCBIdChVjbG9zZWRfZHJhaW5fcmV2aXNpb24YDiABKAQSMQoIdW5zZXJ2ZWQYDyADKAsyHy5uYXJhZHBsYW5lLnYxLlBhcnRpdGlvblByb2JsZW0SFgoOdW5zZXJ2ZWRfY291bnQYECABKA0SKwoKbG9zdF9wZWVycxgRIAMoCzIXLm5hcmFkcGxhbmUudjEuTG9zdFBlZXISKAoIc2V0X2JhY2sYEiABKAsyFi5uYXJhZHBsYW5lLnYxLlNldEJhY2sSFQoNb3BlbmluZ19jb3VudBgTIAEoDRIpCgdvcGVuaW5nGBQgASgLMhgubmFyYWRwbGFuZS52MS5QYXJ0aXRpb24SKAoGc3RvcmVzGBUgAygLMhgubmFyYWRwbGFuZS52MS5Ob2RlU3RvcmUSOwoGbGFiZWxzGCggAygLMisubmFyYWRwbGFuZS52MS5IZWFydGJlYXRSZXF1ZXN0LkxhYmVsc0VudHJ5Eg0KBWxldmVsGBYgASgNEi4KCWZvbGxvd2luZxgXIAMoCzIbLm5hcmFkcGxhbmUudjEuRm9sbG93UmVwb3J0EhUKDXNlZW5fcmV2aXNpb24YGCABKAQSKwoGaGVhbHRoGBkgASgLMhsubmFyYWRwbGFuZS52MS5IZWFsdGhSZXBvcnQSEgoKY2x1c3Rlcl9pZBgyIAEoCRIsCgdvcnBoYW5zGDMgAygLMhsubmFyYWRwbGFuZS52MS5PcnBoYW5lZERhdGESFAoMb3JwaGFuX2NvdW50GDQgASgNEh4KFnVuY29uZmlybWVkX3JldGVudGlvbnMYNSABKA0SKgoGYXVkaXRzGDwgASgLMhoubmFyYWRwbGFuZS52MS5BdWRpdFJlcG9ydBIuCglkZWxldGlvbnMYUCADKAsyGy5uYXJhZHBsYW5lLnYxLkNvcHlEZWxldGlvbhIXCg9yZXRhaW5lZF9jb3BpZXMYUSADKAkSHgoWZGlza19yZWNsYWltYWJsZV9ieXRlcxhSIAEoBBIYChBmYWlsZWRfZGVsZXRpb25zGFMgAygJEiIKBWRpc2tzGG4gAygLMhMubmFyYWRwbGFuZS52MS5EaXNrEhYKDmRpc2tzX3JldmlzaW9uGG8gASgEEjEKC3VuZGVsaXZlcmVkGHAgAygLMhwubmFyYWRwbGFuZS52MS5RdWV1ZWRSZWNvcmRzEhkKDGNvcGllZF9ieXRlcxh4IAEoBEgAiAEBEjQKDnJlc2N1ZWRfY29waWVzGKABIAMoCzIbLm5hcmFkcGxhbmUudjEuU2V0QXNpZGVDb3B5EhQKC3BhY2VkX21vdmVzGKoBIAMoBBITCgpnZW5lcmF0aW9uGOYBIAEoBBIuCgpjbG9ja19za2V3GOcBIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIqCgZjb3BpZXMYyAEgASgLMhkubmFyYWRwbGFuZS52MS5Db3B5UmVwb3J0EhAKB3ZlcnNpb24Y0gEgASgJEhoKEXN0cmF5X2NvbnRyb2xsZXJzGNMBIAMoCRIWCghyZWJvb3RlZBjUASABKAhIAYgBARIzCg5rZXB0X2FkZHJlc3NlcxjwASADKAsyGi5uYXJhZHBsYW5lLnYxLktlcHRBZGRyZXNzEjIKCWRlcGFydHVyZRj6ASABKAsyHi5uYXJhZHBsYW5lLnYxLkRlcGFydHVyZVJlcG9ydBotCgtMYWJlbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBQg8KDV9jb3BpZWRfYnl0ZXNCCwoJX3JlYm9vdGVkIoUBCg9EZXBhcnR1cmVSZXBvcnQSFgoOZHJhaW5fcmV2aXNpb24YASABKAQSFQoNc2Vlbl9yZXZpc2lvbhgCIAEoBBIWCg5ub3RoaW5nX25lZWRlZBgDIAEoCBIrCgVuZWVkcxgEIAMoCzIcLm5hcmFkcGxhbmUudjEuRGVwYXJ0dXJlTmVlZCJqCg1EZXBhcnR1cmVOZWVkEgwKBGtpbmQYASABKAkSKwoJcGFydGl0aW9uGAIgASgLMhgubmFyYWRwbGFuZS52MS5QYXJ0aXRpb24SDQoFZG91YnQYAyABKAkSDwoHcmVmdXNlZBgEIAEoCCLWAQoKQ29weVJlcG9ydBI1CgZjb3VudHMYASADKAsyJS5uYXJhZHBsYW5lLnYxLkNvcHlSZXBvcnQuQ291bnRzRW50cnkSKgoFbmFtZWQYAiADKAsyGy5uYXJhZHBsYW5lLnYxLlNldEFzaWRlQ29weRI2ChBmYWlsZWRfZGVsZXRpb25zGAMgAygLMhwubmFyYWRwbGFuZS52MS5IZWFsdGhQcm9ibGVtGi0KC0NvdW50c0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoDToCOAEiXAoNUXVldWVkUmVjb3JkcxIrCglwYXJ0aXRpb24YASABKAsyGC5uYXJhZHBsYW5lLnYxLlBhcnRpdGlvbhIPCgdyZWNvcmRzGAIgASgEEg0KBWJ5dGVzGAMgASgEIoEBCgxDb3B5RGVsZXRpb24SKwoJcGFydGl0aW9uGAEgASgLMhgubmFyYWRwbGFuZS52MS5QYXJ0aXRpb24SEAoIaWRlbnRpdHkYAiABKAQSDQoFYnl0ZXMYAyABKAQSEQoJZGlyZWN0b3J5GAQgASgJEhAKCGV2aWRlbmNlGAUgASgJIl0KC0F1ZGl0UmVwb3J0Eg8KB3J1bm5pbmcYASABKA0SDgoGZmFpbGVkGAIgASgNEi0KCHByb2JsZW1zGAMgAygLMhsubmFyYWRwbGFuZS52MS5BdWRpdFByb2JsZW0ilQEKDEF1ZGl0UHJvYmxlbRIrCglwYXJ0aXRpb24YASABKAsyGC5uYXJhZHBsYW5lLnYxLlBhcnRpdGlvbhITCgtkZXN0aW5hdGlvbhgCIAEoCRIOCgZmYWlsZWQYAyABKAgSDgoGZGV0YWlsGAQgASgJEhAKCGlkZW50aXR5GAUgASgEEhEKCWRpcmVjdG9yeRgGIAEoCSJLCgxPcnBoYW5lZERhdGESKQoEY29weRgBIAEoCzIbLm5hcmFkcGxhbmUudjEuU2V0QXNpZGVDb3B5EhAKCHJlbGVhc2VkGAIgASgIIoICCgxIZWFsdGhSZXBvcnQSDwoHY2hlY2tlZBgBIAEoDRIuCghwcm9ibGVtcxgCIAMoCzIcLm5hcmFkcGxhbmUudjEuSGVhbHRoUHJvYmxlbRI9Cgl1bmhlYWx0aHkYAyADKAsyKi5uYXJhZHBsYW5lLnYxLkhlYWx0aFJlcG9ydC5VbmhlYWx0aHlFbnRyeRIuCgh3YXJuaW5ncxgEIAMoCzIcLm5hcmFkcGxhbmUudjEuSGVhbHRoUHJvYmxlbRIQCghzZXR0bGluZxgFIAEoCBowCg5VbmhlYWx0aHlFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKA06AjgBIrEBCg1IZWFsdGhQcm9ibGVtEisKCXBhcnRpdGlvbhgBIAEoCzIYLm5hcmFkcGxhbmUudjEuUGFydGl0aW9uEg0KBWNhdXNlGAIgASgJEg4KBmRldGFpbBgDIAEoCRIrCghkdXJhdGlvbhgEIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIOCgZyZW1lZHkYFCABKAkSFwoPcmVtZWR5X2FyZ3VtZW50GBUgASgJIoUBCgxGb2xsb3dSZXBvcnQSEAoIdG9waWNfaWQYASABKAQSEgoKcGFydGl0aW9ucxgCIAEoDRIOCgZiZWhpbmQYAyABKAQSDgoGbWlzc2VkGAQgASgEEg8KB3N0YWxsZWQYBSABKA0SDwoHcHJvYmxlbRgGIAEoCRINCgVhaGVhZBgHIAEoBCIpCghMb3N0UGVlchIPCgdhZGRyZXNzGAEgASgJEgwKBHRleHQYAiABKAkiTQoQUGFydGl0aW9uUHJvYmxlbRIrCglwYXJ0aXRpb24YASABKAsyGC5uYXJhZHBsYW5lLnYxLlBhcnRpdGlvbhIMCgR0ZXh0GAIgASgJIqwCChFIZWFydGJlYXRSZXNwb25zZRIsCglsZWFzZV90dGwYASABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SDgoGbGVhZGVyGAIgASgJEhIKCndhbnRfc2l6ZXMYAyABKAgSKAoGb3JkZXJzGAQgAygLMhgubmFyYWRwbGFuZS52MS5Nb3ZlT3JkZXISEwoLdW5yZWFjaGFibGUYBSABKAkSFgoOYWNjZXNzX3ZlcnNpb24YBiABKAQSGAoQcmVzZW5kX2RlbGV0aW9ucxhQIAEoCBIRCghyZXZpc2lvbhjmASABKAQSKQoEdGltZRjnASABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhYKDWZlYXR1cmVfbGV2ZWwY8AEgASgNIo4BCglNb3ZlT3JkZXISKwoJcGFydGl0aW9uGAEgASgLMhgubmFyYWRwbGFuZS52MS5QYXJ0aXRpb24SDwoHbW92ZV9pZBgCIAEoBBIPCgdwcm9tb3RlGAMgASgIEhMKC2FjY2VwdF9sb3NzGAQgASgIEgoKAmlkGB4gASgEEhEKCWludGVycnVwdBgfIAEoCCI7ChBXYXRjaE5vZGVSZXF1ZXN0Eg8KB25vZGVfaWQYASABKAkSFgoOYWZ0ZXJfcmV2aXNpb24YAiABKAQirwEKEVdhdGNoTm9kZVJlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEEisKCHNuYXBzaG90GAIgASgLMhcubmFyYWRwbGFuZS52MS5TbmFwc2hvdEgAEiUKBWRlbHRhGAMgASgLMhQubmFyYWRwbGFuZS52MS5EZWx0YUgAEisKCHByb2dyZXNzGAQgASgLMhcubmFyYWRwbGFuZS52MS5Qcm9ncmVzc0gAQgcKBWV2ZW50IjwKEldhdGNoUm91dGVzUmVxdWVzdBIWCg5hZnRlcl9yZXZpc2lvbhgBIAEoBBIOCgZ0b3BpY3MYAiADKAkisQEKE1dhdGNoUm91dGVzUmVzcG9uc2USEAoIcmV2aXNpb24YASABKAQSKwoIc25hcHNob3QYAiABKAsyFy5uYXJhZHBsYW5lLnYxLlNuYXBzaG90SAASJQoFZGVsdGEYAyABKAsyFC5uYXJhZHBsYW5lLnYxLkRlbHRhSAASKwoIcHJvZ3Jlc3MYBCABKAsyFy5uYXJhZHBsYW5lLnYxLlByb2dyZXNzSABCBwoFZXZlbnQiTwoIU25hcHNob3QSDQoFZmlyc3QYASABKAgSDAoEbGFzdBgCIAEoCBImCgdjaGFuZ2VzGAMgAygLMhUubmFyYWRwbGFuZS52MS5DaGFuZ2UiLwoFRGVsdGESJgoHY2hhbmdlcxgBIAMoCzIVLm5hcmFkcGxhbmUudjEuQ2hhbmdlIgoKCFByb2dyZXNzIkgKFEdldEFzc2lnbm1lbnRSZXF1ZXN0EhAKCHRvcGljX2lkGAEgASgEEg0KBWluZGV4GAIgASgNEg8KB21vdmVfaWQYAyABKAQi8QIKFUdldEFzc2lnbm1lbnRSZXNwb25zZRIQCghyZXZpc2lvbhgBIAEoBBItCgphc3NpZ25tZW50GAIgASgLMhkubmFyYWRwbGFuZS52MS5Bc3NpZ25tZW50EiwKCm1vdmVfc3RhdGUYAyABKA4yGC5uYXJhZHBsYW5lLnYxLk1vdmVTdGF0ZRInCgdvdXRjb21lGAQgASgLMhYubmFyYWRwbGFuZS52MS5PdXRjb21lEiIKBW93bmVyGAUgASgLMhMubmFyYWRwbGFuZS52MS5Ob2RlEhUKDXVua25vd25fdG9waWMYBiABKAgSEgoKcmV2ZXJ0aWJsZRgeIAEoCBIVCg1vd25lcl9kYW1hZ2VkGB8gASgIEhIKCmNsdXN0ZXJfaWQYMiABKAkSLAoHYWJzZW5jZRgzIAEoCzIbLm5hcmFkcGxhbmUudjEuVG9waWNBYnNlbmNlEhgKEHJldHVybl91bmF1ZGl0ZWQYRiABKAginQEKDFRvcGljQWJzZW5jZRImCgRmYXRlGAEgASgOMhgubmFyYWRwbGFuZS52MS5Ub3BpY0ZhdGUSDAoEbmFtZRgCIAEoCRIuCgpjcmVhdGVkX2F0GAMgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIQCghyZXZpc2lvbhgEIAEoBBIVCg1oaXN0b3J5X3NpbmNlGAUgASgEIq0BChNHcmFudEhhbmRvZmZSZXF1ZXN0EhAKCHRvcGljX2lkGAEgASgEEg0KBWluZGV4GAIgASgNEg8KB21vdmVfaWQYAyABKAQSDwoHbm9kZV9pZBgEIAEoCRITCgtpbmNhcm5hdGlvbhgFIAEoBBISCgpub25jZV9oYXNoGAYgASgMEioKCWhvbWVfcGF0aBgHIAEoCzIXLm5hcmFkcGxhbmUudjEuSG9tZVBhdGgiSAoUR3JhbnRIYW5kb2ZmUmVzcG9uc2USEAoIcmV2aXNpb24YASABKAQSDwoHaGFuZG9mZhgCIAEoDRINCgVlcG9jaBgDIAEoBCKbAQoUUmV2b2tlSGFuZG9mZlJlcXVlc3QSEAoIdG9waWNfaWQYASABKAQSDQoFaW5kZXgYAiABKA0SDwoHbW92ZV9pZBgDIAEoBBIPCgdoYW5kb2ZmGAQgASgNEg4KBnJlYXNvbhgFIAEoCRIwCgxvcGVuX2ZhaWx1cmUYHiABKAsyGi5uYXJhZHBsYW5lLnYxLk9wZW5GYWlsdXJlIpgBCgtPcGVuRmFpbHVyZRIPCgdub2RlX2lkGAEgASgJEhQKDGV4cGVjdF9lcG9jaBgCIAEoBBIRCgl1bmNoYW5nZWQYAyABKAgSEAoIY29tcGxldGUYBCABKAgSKAoFc3RhdHMYggEgASgLMhgubmFyYWRwbGFuZS52MS5Nb3ZlU3RhdHMSEwoLdW50cnVuY2F0ZWQYBSABKAgikgEKFVJldm9rZUhhbmRvZmZSZXNwb25zZRIQCghyZXZpc2lvbhgBIAEoBBIPCgdyZXZva2VkGAIgASgIEicKB291dGNvbWUYAyABKAsyFi5uYXJhZHBsYW5lLnYxLk91dGNvbWUSLQoKYXNzaWdubWVudBgEIAEoCzIZLm5hcmFkcGxhbmUudjEuQXNzaWdubWVudCJnChNDb21wbGV0ZU1vdmVSZXF1ZXN0EhAKCHRvcGljX2lkGAEgASgEEg0KBWluZGV4GAIgASgNEg8KB21vdmVfaWQYAyABKAQSDwoHaGFuZG9mZhgEIAEoDRINCgVub25jZRgFIAEoDCJRChRDb21wbGV0ZU1vdmVSZXNwb25zZRIQCghyZXZpc2lvbhgBIAEoBBInCgdvdXRjb21lGAIgASgLMhYubmFyYWRwbGFuZS52MS5PdXRjb21lIqMBChhGb3JjZUNvbXBsZXRlTW92ZVJlcXVlc3QSEAoIdG9waWNfaWQYASABKAQSDQoFaW5kZXgYAiABKA0SDwoHbW92ZV9pZBgDIAEoBBIaChJzb3VyY2VfaW5jYXJuYXRpb24YBCABKAQSEgoKc3RhZ2VkX2xlbxgFIAEoBBIQCghyZWFkX2h3bRgGIAEoBBITCgthY2NlcHRfbG9zcxgHIAEoCCJWChlGb3JjZUNvbXBsZXRlTW92ZVJlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEEicKB291dGNvbWUYAiABKAsyFi5uYXJhZHBsYW5lLnYxLk91dGNvbWUikAEKE1JlcG9ydE9wZW5lZFJlcXVlc3QSEAoIdG9waWNfaWQYASABKAQSDQoFaW5kZXgYAiABKA0SDwoHbm9kZV9pZBgDIAEoCRINCgVlcG9jaBgEIAEoBBIPCgdtb3ZlX2lkGAUgASgEEicKBXN0YXRzGAYgASgLMhgubmFyYWRwbGFuZS52MS5Nb3ZlU3RhdHMiKAoUUmVwb3J0T3BlbmVkUmVzcG9uc2USEAoIcmV2aXNpb24YASABKAQiWwoWUmVwb3J0UmVjbGFpbWVkUmVxdWVzdBIQCgh0b3BpY19pZBgBIAEoBBINCgVpbmRleBgCIAEoDRIPCgdtb3ZlX2lkGAMgASgEEg8KB25vZGVfaWQYBCABKAkiKwoXUmVwb3J0UmVjbGFpbWVkUmVzcG9uc2USEAoIcmV2aXNpb24YASABKAQqbwoJTW92ZVN0YXRlEhoKFk1PVkVfU1RBVEVfVU5TUEVDSUZJRUQQABIWChJNT1ZFX1NUQVRFX0NVUlJFTlQQARIUChBNT1ZFX1NUQVRFX0VOREVEEAISGAoUTU9WRV9TVEFURV9GT1JHT1RURU4QAyp5CglUb3BpY0ZhdGUSGgoWVE9QSUNfRkFURV9VTlNQRUNJRklFRBAAEhYKElRPUElDX0ZBVEVfREVMRVRFRBABEhcKE1RPUElDX0ZBVEVfUkVMRUFTRUQQAhIfChtUT1BJQ19GQVRFX1BSRVNVTUVEX0RFTEVURUQQAzLHCQoLTm9kZVNlcnZpY2USYQoMUmVnaXN0ZXJOb2RlEiIubmFyYWRwbGFuZS52MS5SZWdpc3Rlck5vZGVSZXF1ZXN0GiMubmFyYWRwbGFuZS52MS5SZWdpc3Rlck5vZGVSZXNwb25zZSIIgrUYBAgBEAQSWAoJSGVhcnRiZWF0Eh8ubmFyYWRwbGFuZS52MS5IZWFydGJlYXRSZXF1ZXN0GiAubmFyYWRwbGFuZS52MS5IZWFydGJlYXRSZXNwb25zZSIIgrUYBAgBEAQSagoPQ2xhaW1QYXJ0aXRpb25zEiUubmFyYWRwbGFuZS52MS5DbGFpbVBhcnRpdGlvbnNSZXF1ZXN0GiYubmFyYWRwbGFuZS52MS5DbGFpbVBhcnRpdGlvbnNSZXNwb25zZSIIgrUYBAgBEAQSWgoJV2F0Y2hOb2RlEh8ubmFyYWRwbGFuZS52MS5XYXRjaE5vZGVSZXF1ZXN0GiAubmFyYWRwbGFuZS52MS5XYXRjaE5vZGVSZXNwb25zZSIIgrUYBAgAEAQwARJgCgtXYXRjaFJvdXRlcxIhLm5hcmFkcGxhbmUudjEuV2F0Y2hSb3V0ZXNSZXF1ZXN0GiIubmFyYWRwbGFuZS52MS5XYXRjaFJvdXRlc1Jlc3BvbnNlIgiCtRgECAAQATABEmQKDUdldEFzc2lnbm1lbnQSIy5uYXJhZHBsYW5lLnYxLkdldEFzc2lnbm1lbnRSZXF1ZXN0GiQubmFyYWRwbGFuZS52MS5HZXRBc3NpZ25tZW50UmVzcG9uc2UiCIK1GAQIABABEmEKDEdyYW50SGFuZG9mZhIiLm5hcmFkcGxhbmUudjEuR3JhbnRIYW5kb2ZmUmVxdWVzdBojLm5hcmFkcGxhbmUudjEuR3JhbnRIYW5kb2ZmUmVzcG9uc2UiCIK1GAQIARAEEmQKDVJldm9rZUhhbmRvZmYSIy5uYXJhZHBsYW5lLnYxLlJldm9rZUhhbmRvZmZSZXF1ZXN0GiQubmFyYWRwbGFuZS52MS5SZXZva2VIYW5kb2ZmUmVzcG9uc2UiCIK1GAQIARAEEmEKDENvbXBsZXRlTW92ZRIiLm5hcmFkcGxhbmUudjEuQ29tcGxldGVNb3ZlUmVxdWVzdBojLm5hcmFkcGxhbmUudjEuQ29tcGxldGVNb3ZlUmVzcG9uc2UiCIK1GAQIARAEEnAKEUZvcmNlQ29tcGxldGVNb3ZlEicubmFyYWRwbGFuZS52MS5Gb3JjZUNvbXBsZXRlTW92ZVJlcXVlc3QaKC5uYXJhZHBsYW5lLnYxLkZvcmNlQ29tcGxldGVNb3ZlUmVzcG9uc2UiCIK1GAQIARAEEmEKDFJlcG9ydE9wZW5lZBIiLm5hcmFkcGxhbmUudjEuUmVwb3J0T3BlbmVkUmVxdWVzdBojLm5hcmFkcGxhbmUudjEuUmVwb3J0T3BlbmVkUmVzcG9uc2UiCIK1GAQIARAEEmoKD1JlcG9ydFJlY2xhaW1lZBIlLm5hcmFkcGxhbmUudjEuUmVwb3J0UmVjbGFpbWVkUmVxdWVzdBomLm5hcmFkcGxhbmUudjEuUmVwb3J0UmVjbGFpbWVkUmVzcG9uc2UiCIK1GAQIARAEQkBaPmdpdGh1Yi5jb20vbmFyYWRjdGwvbmFyYWRjdGwtcGxhbmUvcHJvdG8vbmFyYWRwbGFuZS92MTtwbGFuZXYxYgZwcm90bzM", [file_google_protobuf_duration, file_google_protobuf_timestamp, file_naradplane_v1_needs, file_naradplane_v1_types]);
 
 /**
  * RegisterNodeRequest begins a node session.
@@ -725,6 +725,13 @@ export type HeartbeatRequest = Message<"naradplane.v1.HeartbeatRequest"> & {
    * @generated from field: repeated naradplane.v1.KeptAddress kept_addresses = 240;
    */
   keptAddresses: KeptAddress[];
+
+  /**
+   * Whether the node may be removed. Absent from older agents, and empty until a decommission has drained the node.
+   *
+   * @generated from field: naradplane.v1.DepartureReport departure = 250;
+   */
+  departure?: DepartureReport | undefined;
 };
 
 /**
@@ -733,6 +740,90 @@ export type HeartbeatRequest = Message<"naradplane.v1.HeartbeatRequest"> & {
  */
 export const HeartbeatRequestSchema: GenMessage<HeartbeatRequest> = /*@__PURE__*/
   messageDesc(file_naradplane_v1_node_service, 8);
+
+/**
+ * DepartureReport is a drained node's verdict on its own disk.
+ *
+ * @generated from message naradplane.v1.DepartureReport
+ */
+export type DepartureReport = Message<"naradplane.v1.DepartureReport"> & {
+  /**
+   * The drain that the verdict is for.
+   *
+   * @generated from field: uint64 drain_revision = 1;
+   */
+  drainRevision: bigint;
+
+  /**
+   * The revision that the node had seen before it examined its disk.
+   *
+   * @generated from field: uint64 seen_revision = 2;
+   */
+  seenRevision: bigint;
+
+  /**
+   * The node states that the cluster needs nothing on it. It takes no new data unless the drain is cancelled.
+   *
+   * @generated from field: bool nothing_needed = 3;
+   */
+  nothingNeeded: boolean;
+
+  /**
+   * Otherwise, up to 10 things that the cluster needs. Copies that their owners have failed to confirm come first.
+   *
+   * @generated from field: repeated naradplane.v1.DepartureNeed needs = 4;
+   */
+  needs: DepartureNeed[];
+};
+
+/**
+ * Describes the message naradplane.v1.DepartureReport.
+ * Use `create(DepartureReportSchema)` to create a new message.
+ */
+export const DepartureReportSchema: GenMessage<DepartureReport> = /*@__PURE__*/
+  messageDesc(file_naradplane_v1_node_service, 9);
+
+/**
+ * DepartureNeed is something that keeps a drained node in the cluster.
+ *
+ * @generated from message naradplane.v1.DepartureNeed
+ */
+export type DepartureNeed = Message<"naradplane.v1.DepartureNeed"> & {
+  /**
+   * A stable name: partitions, requests, queue, audit, confirmation, staged_copy or copy.
+   *
+   * @generated from field: string kind = 1;
+   */
+  kind: string;
+
+  /**
+   * Set for a copy.
+   *
+   * @generated from field: naradplane.v1.Partition partition = 2;
+   */
+  partition?: Partition | undefined;
+
+  /**
+   * Why the partition's owner did not confirm its own copy when it was last asked.
+   *
+   * @generated from field: string doubt = 3;
+   */
+  doubt: string;
+
+  /**
+   * The doubt is the owner's answer, rather than the lack of one.
+   *
+   * @generated from field: bool refused = 4;
+   */
+  refused: boolean;
+};
+
+/**
+ * Describes the message naradplane.v1.DepartureNeed.
+ * Use `create(DepartureNeedSchema)` to create a new message.
+ */
+export const DepartureNeedSchema: GenMessage<DepartureNeed> = /*@__PURE__*/
+  messageDesc(file_naradplane_v1_node_service, 10);
 
 /**
  * CopyReport summarizes the copies that a node holds and does not serve.
@@ -767,7 +858,7 @@ export type CopyReport = Message<"naradplane.v1.CopyReport"> & {
  * Use `create(CopyReportSchema)` to create a new message.
  */
 export const CopyReportSchema: GenMessage<CopyReport> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 9);
+  messageDesc(file_naradplane_v1_node_service, 11);
 
 /**
  * QueuedRecords counts the records for one partition in a node's ingress queue.
@@ -796,7 +887,7 @@ export type QueuedRecords = Message<"naradplane.v1.QueuedRecords"> & {
  * Use `create(QueuedRecordsSchema)` to create a new message.
  */
 export const QueuedRecordsSchema: GenMessage<QueuedRecords> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 10);
+  messageDesc(file_naradplane_v1_node_service, 12);
 
 /**
  * CopyDeletion describes a copy that an agent has deleted.
@@ -839,7 +930,7 @@ export type CopyDeletion = Message<"naradplane.v1.CopyDeletion"> & {
  * Use `create(CopyDeletionSchema)` to create a new message.
  */
 export const CopyDeletionSchema: GenMessage<CopyDeletion> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 11);
+  messageDesc(file_naradplane_v1_node_service, 13);
 
 /**
  * AuditReport describes the audits that have not passed.
@@ -872,7 +963,7 @@ export type AuditReport = Message<"naradplane.v1.AuditReport"> & {
  * Use `create(AuditReportSchema)` to create a new message.
  */
 export const AuditReportSchema: GenMessage<AuditReport> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 12);
+  messageDesc(file_naradplane_v1_node_service, 14);
 
 /**
  * AuditProblem is an audit that has failed or stalled.
@@ -922,7 +1013,7 @@ export type AuditProblem = Message<"naradplane.v1.AuditProblem"> & {
  * Use `create(AuditProblemSchema)` to create a new message.
  */
 export const AuditProblemSchema: GenMessage<AuditProblem> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 13);
+  messageDesc(file_naradplane_v1_node_service, 15);
 
 /**
  * OrphanedData is a copy or a queue of a topic that does not exist and has no record of a deletion.
@@ -948,7 +1039,7 @@ export type OrphanedData = Message<"naradplane.v1.OrphanedData"> & {
  * Use `create(OrphanedDataSchema)` to create a new message.
  */
 export const OrphanedDataSchema: GenMessage<OrphanedData> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 14);
+  messageDesc(file_naradplane_v1_node_service, 16);
 
 /**
  * HealthReport is the result of an agent's checks of its disks and of the partitions that it owns.
@@ -997,7 +1088,7 @@ export type HealthReport = Message<"naradplane.v1.HealthReport"> & {
  * Use `create(HealthReportSchema)` to create a new message.
  */
 export const HealthReportSchema: GenMessage<HealthReport> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 15);
+  messageDesc(file_naradplane_v1_node_service, 17);
 
 /**
  * HealthProblem is one reason why a node or a partition cannot be fully served.
@@ -1053,7 +1144,7 @@ export type HealthProblem = Message<"naradplane.v1.HealthProblem"> & {
  * Use `create(HealthProblemSchema)` to create a new message.
  */
 export const HealthProblemSchema: GenMessage<HealthProblem> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 16);
+  messageDesc(file_naradplane_v1_node_service, 18);
 
 /**
  * FollowReport sums up the partitions of a following topic that a node owns.
@@ -1106,7 +1197,7 @@ export type FollowReport = Message<"naradplane.v1.FollowReport"> & {
  * Use `create(FollowReportSchema)` to create a new message.
  */
 export const FollowReportSchema: GenMessage<FollowReport> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 17);
+  messageDesc(file_naradplane_v1_node_service, 19);
 
 /**
  * LostPeer is an agent that the reporting agent cannot reach.
@@ -1130,7 +1221,7 @@ export type LostPeer = Message<"naradplane.v1.LostPeer"> & {
  * Use `create(LostPeerSchema)` to create a new message.
  */
 export const LostPeerSchema: GenMessage<LostPeer> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 18);
+  messageDesc(file_naradplane_v1_node_service, 20);
 
 /**
  * PartitionProblem is what keeps a node from serving a partition.
@@ -1154,7 +1245,7 @@ export type PartitionProblem = Message<"naradplane.v1.PartitionProblem"> & {
  * Use `create(PartitionProblemSchema)` to create a new message.
  */
 export const PartitionProblemSchema: GenMessage<PartitionProblem> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 19);
+  messageDesc(file_naradplane_v1_node_service, 21);
 
 /**
  * HeartbeatResponse grants a lease, measured from when the request was sent.
@@ -1234,7 +1325,7 @@ export type HeartbeatResponse = Message<"naradplane.v1.HeartbeatResponse"> & {
  * Use `create(HeartbeatResponseSchema)` to create a new message.
  */
 export const HeartbeatResponseSchema: GenMessage<HeartbeatResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 20);
+  messageDesc(file_naradplane_v1_node_service, 22);
 
 /**
  * MoveOrder is an operator's instruction to the destination of a move.
@@ -1286,7 +1377,7 @@ export type MoveOrder = Message<"naradplane.v1.MoveOrder"> & {
  * Use `create(MoveOrderSchema)` to create a new message.
  */
 export const MoveOrderSchema: GenMessage<MoveOrder> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 21);
+  messageDesc(file_naradplane_v1_node_service, 23);
 
 /**
  * WatchNodeRequest opens a stream.
@@ -1312,7 +1403,7 @@ export type WatchNodeRequest = Message<"naradplane.v1.WatchNodeRequest"> & {
  * Use `create(WatchNodeRequestSchema)` to create a new message.
  */
 export const WatchNodeRequestSchema: GenMessage<WatchNodeRequest> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 22);
+  messageDesc(file_naradplane_v1_node_service, 24);
 
 /**
  * WatchNodeResponse is one event.
@@ -1364,7 +1455,7 @@ export type WatchNodeResponse = Message<"naradplane.v1.WatchNodeResponse"> & {
  * Use `create(WatchNodeResponseSchema)` to create a new message.
  */
 export const WatchNodeResponseSchema: GenMessage<WatchNodeResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 23);
+  messageDesc(file_naradplane_v1_node_service, 25);
 
 /**
  * WatchRoutesRequest opens a stream.
@@ -1392,7 +1483,7 @@ export type WatchRoutesRequest = Message<"naradplane.v1.WatchRoutesRequest"> & {
  * Use `create(WatchRoutesRequestSchema)` to create a new message.
  */
 export const WatchRoutesRequestSchema: GenMessage<WatchRoutesRequest> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 24);
+  messageDesc(file_naradplane_v1_node_service, 26);
 
 /**
  * WatchRoutesResponse is one event.
@@ -1444,7 +1535,7 @@ export type WatchRoutesResponse = Message<"naradplane.v1.WatchRoutesResponse"> &
  * Use `create(WatchRoutesResponseSchema)` to create a new message.
  */
 export const WatchRoutesResponseSchema: GenMessage<WatchRoutesResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 25);
+  messageDesc(file_naradplane_v1_node_service, 27);
 
 /**
  * Snapshot is a part of the state at one revision. The first part replaces what the watcher has.
@@ -1473,7 +1564,7 @@ export type Snapshot = Message<"naradplane.v1.Snapshot"> & {
  * Use `create(SnapshotSchema)` to create a new message.
  */
 export const SnapshotSchema: GenMessage<Snapshot> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 26);
+  messageDesc(file_naradplane_v1_node_service, 28);
 
 /**
  * Delta is all changes of one revision.
@@ -1492,7 +1583,7 @@ export type Delta = Message<"naradplane.v1.Delta"> & {
  * Use `create(DeltaSchema)` to create a new message.
  */
 export const DeltaSchema: GenMessage<Delta> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 27);
+  messageDesc(file_naradplane_v1_node_service, 29);
 
 /**
  * Progress advances the stream's revision without changes.
@@ -1507,7 +1598,7 @@ export type Progress = Message<"naradplane.v1.Progress"> & {
  * Use `create(ProgressSchema)` to create a new message.
  */
 export const ProgressSchema: GenMessage<Progress> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 28);
+  messageDesc(file_naradplane_v1_node_service, 30);
 
 /**
  * GetAssignmentRequest names a partition and, optionally, a move of it.
@@ -1538,7 +1629,7 @@ export type GetAssignmentRequest = Message<"naradplane.v1.GetAssignmentRequest">
  * Use `create(GetAssignmentRequestSchema)` to create a new message.
  */
 export const GetAssignmentRequestSchema: GenMessage<GetAssignmentRequest> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 29);
+  messageDesc(file_naradplane_v1_node_service, 31);
 
 /**
  * GetAssignmentResponse is linearizable.
@@ -1626,7 +1717,7 @@ export type GetAssignmentResponse = Message<"naradplane.v1.GetAssignmentResponse
  * Use `create(GetAssignmentResponseSchema)` to create a new message.
  */
 export const GetAssignmentResponseSchema: GenMessage<GetAssignmentResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 30);
+  messageDesc(file_naradplane_v1_node_service, 32);
 
 /**
  * TopicAbsence is what the controllers know about a topic that does not exist.
@@ -1669,7 +1760,7 @@ export type TopicAbsence = Message<"naradplane.v1.TopicAbsence"> & {
  * Use `create(TopicAbsenceSchema)` to create a new message.
  */
 export const TopicAbsenceSchema: GenMessage<TopicAbsence> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 31);
+  messageDesc(file_naradplane_v1_node_service, 33);
 
 /**
  * GrantHandoffRequest comes from the source.
@@ -1722,7 +1813,7 @@ export type GrantHandoffRequest = Message<"naradplane.v1.GrantHandoffRequest"> &
  * Use `create(GrantHandoffRequestSchema)` to create a new message.
  */
 export const GrantHandoffRequestSchema: GenMessage<GrantHandoffRequest> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 32);
+  messageDesc(file_naradplane_v1_node_service, 34);
 
 /**
  * GrantHandoffResponse answers GrantHandoff.
@@ -1751,7 +1842,7 @@ export type GrantHandoffResponse = Message<"naradplane.v1.GrantHandoffResponse">
  * Use `create(GrantHandoffResponseSchema)` to create a new message.
  */
 export const GrantHandoffResponseSchema: GenMessage<GrantHandoffResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 33);
+  messageDesc(file_naradplane_v1_node_service, 35);
 
 /**
  * RevokeHandoffRequest comes from the source or the destination.
@@ -1799,7 +1890,7 @@ export type RevokeHandoffRequest = Message<"naradplane.v1.RevokeHandoffRequest">
  * Use `create(RevokeHandoffRequestSchema)` to create a new message.
  */
 export const RevokeHandoffRequestSchema: GenMessage<RevokeHandoffRequest> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 34);
+  messageDesc(file_naradplane_v1_node_service, 36);
 
 /**
  * A destination's report that it could not start the service, and has stopped and fenced its copy.
@@ -1855,7 +1946,7 @@ export type OpenFailure = Message<"naradplane.v1.OpenFailure"> & {
  * Use `create(OpenFailureSchema)` to create a new message.
  */
 export const OpenFailureSchema: GenMessage<OpenFailure> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 35);
+  messageDesc(file_naradplane_v1_node_service, 37);
 
 /**
  * RevokeHandoffResponse is definitive: unless the handoff has already flipped, it never will.
@@ -1895,7 +1986,7 @@ export type RevokeHandoffResponse = Message<"naradplane.v1.RevokeHandoffResponse
  * Use `create(RevokeHandoffResponseSchema)` to create a new message.
  */
 export const RevokeHandoffResponseSchema: GenMessage<RevokeHandoffResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 36);
+  messageDesc(file_naradplane_v1_node_service, 38);
 
 /**
  * CompleteMoveRequest comes from the destination.
@@ -1936,7 +2027,7 @@ export type CompleteMoveRequest = Message<"naradplane.v1.CompleteMoveRequest"> &
  * Use `create(CompleteMoveRequestSchema)` to create a new message.
  */
 export const CompleteMoveRequestSchema: GenMessage<CompleteMoveRequest> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 37);
+  messageDesc(file_naradplane_v1_node_service, 39);
 
 /**
  * CompleteMoveResponse answers CompleteMove.
@@ -1960,7 +2051,7 @@ export type CompleteMoveResponse = Message<"naradplane.v1.CompleteMoveResponse">
  * Use `create(CompleteMoveResponseSchema)` to create a new message.
  */
 export const CompleteMoveResponseSchema: GenMessage<CompleteMoveResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 38);
+  messageDesc(file_naradplane_v1_node_service, 40);
 
 /**
  * ForceCompleteMoveRequest comes from the destination of a move whose source is dead.
@@ -2017,7 +2108,7 @@ export type ForceCompleteMoveRequest = Message<"naradplane.v1.ForceCompleteMoveR
  * Use `create(ForceCompleteMoveRequestSchema)` to create a new message.
  */
 export const ForceCompleteMoveRequestSchema: GenMessage<ForceCompleteMoveRequest> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 39);
+  messageDesc(file_naradplane_v1_node_service, 41);
 
 /**
  * ForceCompleteMoveResponse answers ForceCompleteMove.
@@ -2041,7 +2132,7 @@ export type ForceCompleteMoveResponse = Message<"naradplane.v1.ForceCompleteMove
  * Use `create(ForceCompleteMoveResponseSchema)` to create a new message.
  */
 export const ForceCompleteMoveResponseSchema: GenMessage<ForceCompleteMoveResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 40);
+  messageDesc(file_naradplane_v1_node_service, 42);
 
 /**
  * ReportOpenedRequest comes from the owner.
@@ -2091,7 +2182,7 @@ export type ReportOpenedRequest = Message<"naradplane.v1.ReportOpenedRequest"> &
  * Use `create(ReportOpenedRequestSchema)` to create a new message.
  */
 export const ReportOpenedRequestSchema: GenMessage<ReportOpenedRequest> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 41);
+  messageDesc(file_naradplane_v1_node_service, 43);
 
 /**
  * ReportOpenedResponse answers ReportOpened.
@@ -2110,7 +2201,7 @@ export type ReportOpenedResponse = Message<"naradplane.v1.ReportOpenedResponse">
  * Use `create(ReportOpenedResponseSchema)` to create a new message.
  */
 export const ReportOpenedResponseSchema: GenMessage<ReportOpenedResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 42);
+  messageDesc(file_naradplane_v1_node_service, 44);
 
 /**
  * ReportReclaimedRequest comes from the source.
@@ -2144,7 +2235,7 @@ export type ReportReclaimedRequest = Message<"naradplane.v1.ReportReclaimedReque
  * Use `create(ReportReclaimedRequestSchema)` to create a new message.
  */
 export const ReportReclaimedRequestSchema: GenMessage<ReportReclaimedRequest> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 43);
+  messageDesc(file_naradplane_v1_node_service, 45);
 
 /**
  * ReportReclaimedResponse answers ReportReclaimed.
@@ -2163,7 +2254,7 @@ export type ReportReclaimedResponse = Message<"naradplane.v1.ReportReclaimedResp
  * Use `create(ReportReclaimedResponseSchema)` to create a new message.
  */
 export const ReportReclaimedResponseSchema: GenMessage<ReportReclaimedResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_node_service, 44);
+  messageDesc(file_naradplane_v1_node_service, 46);
 
 /**
  * MoveState is the state of one move, from a linearizable read.
