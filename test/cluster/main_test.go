@@ -91,11 +91,13 @@ func startWith(t *testing.T, controllers, agents int, change func(*harness.Optio
 	})
 	e.must(c.Start(ctx))
 	e.must(c.AddAgents(ctx, agents))
-	e.must(c.API.UpdateSettings(ctx, &planev1.Settings{
+	// The settings need a feature level, which the leader refuses until the last controller has started.
+	set := &planev1.Settings{
 		RebalanceDelay: durationpb.New(100 * time.Millisecond), ReclaimAfter: durationpb.New(200 * time.Millisecond),
 		HandoffTtl: durationpb.New(2 * time.Second), ForcePromoteAfter: durationpb.New(time.Second),
 		ReclaimAdoptedAfter: durationpb.New(0),
-	}))
+	}
+	e.until("the settings are applied", func() error { return c.API.UpdateSettings(ctx, set) })
 	e.owners = e.cluster.WatchOwners(e.clients, c.ControllerAddresses())
 	e.load = e.cluster.NewLoad(e.ledger, c.AgentAddresses())
 	t.Cleanup(func() { e.finish(); e.load.WaitConsumers(); e.owners.Wait() })
