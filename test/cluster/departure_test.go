@@ -79,15 +79,27 @@ func TestI11DrainWaitsForADeadOwner(t *testing.T) {
 
 func TestI11DestinationKeepsTheCopyOfACrashedSource(t *testing.T) {
 	t.Parallel()
-	e := startWithRecords(t, 3)
-	source, to := e.stagedOrders()
-	e.must(source.Kill())
-	e.does("cluster", "decommission", to, "--yes")
-	e.does("cluster", "move", "cancel", "orders/0")
-	e.blockedEverywhere(to, "owner "+source.Name+" is dead")
-	e.problem("owner_unconfirmed", "the copy on "+to).run().resolved()
-	e.leavesPermanently(to)
-	e.servesAll(300)
+	for _, choice := range []string{"bring it back", "forget it"} {
+		t.Run(choice, func(t *testing.T) {
+			t.Parallel()
+			e := startWithRecords(t, 3)
+			e.does("cluster", "settings", "set", "force_promote_after=1h")
+			source, to := e.stagedOrders()
+			e.must(source.Kill())
+			e.blockedEverywhere(to, "owner "+source.Name+" is dead")
+			blocked := e.problem("owner_unconfirmed", "the copy on "+to)
+			e.does(blocked.choice("cluster move cancel")...)
+			if choice == "bring it back" {
+				blocked.run()
+			} else {
+				e.does(append(blocked.choice("cluster members forget"), "--accept-loss")...)
+				e.problem("diverged", "node "+to+" keeps an old copy").run().resolved()
+			}
+			blocked.resolved()
+			e.leavesPermanently(to)
+			e.servesAll(300)
+		})
+	}
 }
 
 func TestDrainWaitsForAServiceThatIsDown(t *testing.T) {

@@ -1,7 +1,9 @@
 package drain
 
 import (
+	"maps"
 	"slices"
+	"time"
 
 	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -34,17 +36,26 @@ func departureBlockers(c *snapshot.Cluster, n cluster.Node) (out []Blocker) {
 		return nil // its report is outdated, and its death is a blocker of its own
 	}
 	report := c.Live.Sessions[n.ID].Report
-	for p, owner := range c.OldCopyOwners[n.ID] {
-		if d := doubtAbout(c, report, p, owner); d.Down || d.Faulty || d.Detail != "" {
-			// An owner is briefly silent when it restarts, and briefly refuses when it moves the partition on.
-			lasting := d.Owner.Status == cluster.NodeDead || c.Live.Sessions[owner].Damaged(p) || d.Stalled != nil
-			out = append(out, Blocker{
-				Reason: OwnerUnconfirmed, Count: 1, NeedsOperator: lasting, Node: n.ID,
-				Partition: new(p), Doubt: new(d),
-			})
+	owners := c.OldCopyOwners[n.ID]
+	down := map[cluster.NodeID]int{} // the index in out of the one blocker for all partitions of an owner that is down
+	for _, p := range slices.SortedFunc(maps.Keys(owners), cluster.PartitionID.Compare) {
+		if i, listed := down[owners[p]]; listed {
+			out[i].Count++
+			continue
 		}
+		d := doubtAbout(c, report, p, owners[p])
+		if !d.Down && !d.Faulty && d.Detail == "" {
+			continue
+		}
+		if d.Down {
+			down[owners[p]] = len(out)
+		}
+		// An owner is briefly silent when it restarts, and briefly refuses when it moves the partition on.
+		lasting := d.Owner.Status == cluster.NodeDead || c.Live.Sessions[owners[p]].Damaged(p) || d.Stalled != nil
+		out = append(out, Blocker{
+			Reason: OwnerUnconfirmed, Count: 1, NeedsOperator: lasting, Node: n.ID, Partition: new(p), Doubt: new(d),
+		})
 	}
-	slices.SortFunc(out, func(a, b Blocker) int { return a.Partition.Compare(*b.Partition) })
 	if DiskFault(c, n.ID) != nil && c.Holdings[n.ID].Owned == 0 && !report.GetDeparture().GetNothingNeeded() {
 		out = append(out, Blocker{Reason: DiskFailing, Node: n.ID, Count: 1, NeedsOperator: true})
 	}
@@ -66,6 +77,9 @@ func doubtAbout(
 		if need.GetDoubt() != "" && wire.PartitionFromProto(need.GetPartition()) == p {
 			d.Detail, d.Faulty = need.GetDoubt(), d.Faulty || need.GetRefused()
 		}
+	}
+	if c.Live.Now.Sub(d.Owner.AliveSince) < time.Minute {
+		d.Stalled = nil // the owner's outage explains the stall, which is about to end
 	}
 	d.Faulty = d.Faulty && !d.Down
 	return d

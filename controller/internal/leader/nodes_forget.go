@@ -114,6 +114,9 @@ func lossSentences(lost []*planev1.LostPartition) (out []string) {
 		case l.GetStore() != "":
 			text += ", unless you restore a backup first: " + report.ReplaceCommand(name).String()
 		}
+		if from := l.GetSalvagedFrom(); len(from) > 0 {
+			text += "; its records from before its move are salvaged from " + strings.Join(from, ", ")
+		}
 		if kept := l.GetKeptOn(); len(kept) > 0 {
 			text += "; another copy may be kept on " + strings.Join(kept, ", ")
 		}

@@ -57,6 +57,9 @@ func blockerLines(c *snapshot.Cluster, blockers []drain.Blocker) []blockerLine {
 // blockerText describes a blocker, with its remedy if it needs an operator.
 func blockerText(c *snapshot.Cluster, b drain.Blocker) string {
 	text := blockerCause(c, b)
+	if b.Doubt != nil && b.Doubt.Down {
+		return text // it ends with a choice that the command would contradict
+	}
 	if remedy := blockerRemedy(c, b); b.NeedsOperator && !strings.Contains(text, remedy.String()) {
 		text += remedyNote(remedy)
 	}

@@ -56,7 +56,6 @@ const (
 	auditFailed                    // the node keeps a copy after a failed audit
 	awaitingClaims                 // partitions are unconfirmed after a restore
 	movesBlocked                   // the node's drain is blocked; without a name, other moves are
-	awaitsOwner                    // the first node cannot leave until the second one confirms its copies
 	sameError                      // a node reports one error for several partitions
 	sameCommand                    // the finding has this next command
 )

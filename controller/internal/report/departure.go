@@ -16,10 +16,14 @@ import (
 func unconfirmedText(c *snapshot.Cluster, b drain.Blocker) string {
 	d, name := b.Doubt, c.Name(*b.Partition)
 	text := fmt.Sprintf("partition %s: the copy on %s may be the last one, because ", name, b.Node)
+	if b.Count > 1 {
+		text = fmt.Sprintf("partition %s and %d more: the copies on %s may be the last ones, because ",
+			name, b.Count-1, b.Node)
+	}
 	switch {
 	case d.Owner.Status == cluster.NodeDead:
-		return text + fmt.Sprintf("owner %s is dead; bring %[1]s back or, if its disk is lost, forget it with %q",
-			d.Owner.ID, cmdline.MembersForget.With(d.Owner.ID))
+		return text + fmt.Sprintf("owner %s is dead; bring %[1]s back or, if its disk is lost, %sforget it with %q",
+			d.Owner.ID, beforeForgetting(c, b), cmdline.MembersForget.With(d.Owner.ID))
 	case d.Down:
 		return text + fmt.Sprintf("owner %s sends no heartbeats; bring %[1]s back", d.Owner.ID)
 	case d.Faulty:
@@ -30,6 +34,21 @@ func unconfirmedText(c *snapshot.Cluster, b drain.Blocker) string {
 			"data on %[1]s and give the old copy up with %[3]q", d.Owner.ID, d.Detail, discard)
 	}
 	return text + d.Detail
+}
+
+// beforeForgetting names the steps without which "members forget" would be refused for a dead owner.
+func beforeForgetting(c *snapshot.Cluster, b drain.Blocker) (steps string) {
+	receives := func(n cluster.Node) bool {
+		_, hasStore := n.Keeps(c.Topics[b.Partition.Topic].Store)
+		return hasStore && n.ID != b.Node && n.Status == cluster.NodeAlive && !n.Draining
+	}
+	if !slices.ContainsFunc(c.Nodes, receives) {
+		steps += "add a node for its partitions, then "
+	}
+	if a, _ := c.Assignment(*b.Partition); a.Moving() {
+		steps += fmt.Sprintf("end the move with %q, which keeps its copy, then ", cancelCommand(c.Name(a.Partition)))
+	}
+	return steps
 }
 
 func faultyOwnerText(c *snapshot.Cluster, b drain.Blocker) string {

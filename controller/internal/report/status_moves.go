@@ -77,7 +77,7 @@ func (s status) checkDrains() {
 		} else if s.Holdings[n.ID].Owned == 0 && s.Live.Sessions[n.ID].Report.GetQuarantined() > 0 {
 			// The leader cannot tell whether these copies are deleted automatically or need an operator, so suggest the
 			// command that asks the node.
-			draining.Text += " and waits for its quarantined copies to be deleted"
+			draining.Text += " and waits for its quarantined copies to be recovered or deleted"
 			s.suggest(draining, copiesCommand(n.ID))
 		} else {
 			s.explain(draining, brief{follows: when(movesBlocked.on(n.ID)), covered: true})
@@ -145,11 +145,6 @@ func (s status) addBlockers(node cluster.NodeID, goal string, blockers []drain.B
 		if node != "" {
 			b.also = fmt.Sprintf("node %s can't %s until that is fixed", node, goal)
 		}
-		if d := line.blocker.Doubt; d != nil {
-			// The drain has choices that the owner's outage does not name, so it leads a group of its own.
-			b.resembles = when(awaitsOwner.of(string(node) + " " + string(d.Owner.ID)))
-			b.also = fmt.Sprintf("node %s also waits for %s", node, s.Name(*line.blocker.Partition))
-		}
 		if n, _ := s.Node(node); n.Evacuating && manual[Cause(f.GetCause())].page == pageStuckDrain {
 			b.runbook = pageEvacuation
 		}
@@ -159,7 +154,7 @@ func (s status) addBlockers(node cluster.NodeID, goal string, blockers []drain.B
 
 // blockerBrief links a blocker to the outages that would explain it, and to the findings with the same remedy.
 func (s status) blockerBrief(blocker drain.Blocker, f *planev1.StatusFinding) (b brief) {
-	if next := f.GetNextCommand(); next != "" {
+	if next := f.GetNextCommand(); next != "" && blocker.Doubt == nil { // the choices of a Doubt need their own lines
 		b.resembles = when(sameCommand.of(next))
 	}
 	if blocker.Partition != nil {

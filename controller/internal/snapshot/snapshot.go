@@ -35,6 +35,13 @@ type Cluster struct {
 // LookUpOldCopies finds the current owner of each partition of which a node has an old or a staged copy.
 func (c *Cluster) LookUpOldCopies(r fsm.Reader, id cluster.NodeID) {
 	partitions := slices.Collect(r.MovedFrom(id))
+	for _, m := range c.Live.Sessions[id].Report.GetMoves() {
+		if p := wire.MoveProgressFromProto(m); p.Done > 0 || p.Passes > 0 {
+			if a, _ := r.Assignment(p.Partition); a.Target == id {
+				partitions = append(partitions, p.Partition)
+			}
+		}
+	}
 	for _, k := range c.Live.Sessions[id].Report.GetCopies().GetNamed() {
 		if copies.Kind(k.GetKind()) == copies.Abandoned && k.GetBytes() > 0 {
 			partitions = append(partitions, wire.PartitionFromProto(k.GetPartition()))

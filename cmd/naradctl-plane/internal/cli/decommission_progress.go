@@ -78,7 +78,7 @@ func drainStage(m *planev1.Member) stage {
 		return stage{text: "its agent is down, so its queued records are unknown"}
 	case m.GetQuarantined() > 0 && !m.GetNode().GetEvacuating():
 		list := "see: " + cmdline.PartitionCopies.With("--from", m.GetNode().GetNodeId()).String()
-		return stage{"waiting for its old copies to be deleted", list}
+		return stage{"waiting for its old copies to be recovered or deleted", list}
 	}
 	return stage{text: "all partitions have moved; waiting for its agent to finish"}
 }
