@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
 	"slices"
@@ -52,12 +53,20 @@ func (st *state) removeNode(c *storagev1.RemoveNode) Result {
 	}
 	st.dropNode(id)
 	st.retire(n.StoreID)
-	left := "nothing is left on it"
-	if dirs := c.GetRetainedCopies(); len(dirs) > 0 {
-		left = cluster.RetainedCopiesPrefix + strings.Join(dirs, ", ")
-	}
-	st.event(cluster.EventNodeRemoved, string(id), n.DrainReason, left, id)
+	st.event(cluster.EventNodeRemoved, string(id), n.DrainReason, leftBehind(c), id)
 	return Result{}
+}
+
+// leftBehind describes the directories that stay on a removed node's host.
+func leftBehind(c *storagev1.RemoveNode) string {
+	var lists []string
+	if dirs := c.GetReleasedDirectories(); len(dirs) > 0 {
+		lists = append(lists, cluster.ReleasedServicesPrefix+strings.Join(dirs, ", "))
+	}
+	if dirs := c.GetRetainedCopies(); len(dirs) > 0 {
+		lists = append(lists, cluster.RetainedCopiesPrefix+strings.Join(dirs, ", "))
+	}
+	return cmp.Or(strings.Join(lists, "; "), "nothing is left on it")
 }
 
 // removalBlockers returns the reasons why a node cannot be removed. It runs after every change during a drain, so it

@@ -104,6 +104,10 @@ func (a *Agent) checkDeparture(from departureState, seen cluster.Revision, store
 	statement := a.departure.outstanding()
 	if next.verdict.GetNothingNeeded() {
 		statement = cluster.Statement{Drain: from.drain, Seen: seen}
+		released := a.store.Released()
+		for _, dir := range released[:min(len(released), copiesPerHeartbeat)] {
+			next.verdict.ReleasedDirectories = append(next.verdict.ReleasedDirectories, oneLine(dir))
+		}
 	}
 	if err := a.storeStatement(statement); err != nil {
 		return err

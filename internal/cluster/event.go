@@ -122,8 +122,12 @@ var eventNames = [...]string{
 	"copy_deleted", "cutover_requested", "audit_failed",
 }
 
-// RetainedCopiesPrefix starts the result of an EventNodeRemoved that lists directories.
-const RetainedCopiesPrefix = "old copies remain in "
+// These start the lists of directories in the result of an EventNodeRemoved. The released services come first, because
+// an older CLI advises deleting every directory of a result that starts with RetainedCopiesPrefix.
+const (
+	ReleasedServicesPrefix = "keep the files of released services in "
+	RetainedCopiesPrefix   = "old copies remain in "
+)
 
 // EventKinds returns every kind, in order.
 func EventKinds() []EventKind {

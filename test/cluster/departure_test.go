@@ -204,3 +204,17 @@ func TestI11DecommissionedDirectoryReceivesNothing(t *testing.T) {
 	e.leavesPermanently(from)
 	e.servesAll(300)
 }
+
+// The service keeps running in the node's own directory, and the node may be gone before anything waits for it.
+func TestDecommissionNamesTheFilesOfAReleasedService(t *testing.T) {
+	t.Parallel()
+	e := start(t, 1, 1, patient...)
+	service := e.idleService("agent-2")
+	e.does("topic", "create", "files", "--partitions", "1", "--store", "files")
+	e.confirmed("files")
+	e.does("store", "release", "files")
+	e.does("cluster", "decommission", "agent-2", "--yes")
+	e.leavesPermanently("agent-2")
+	e.mentions(e.does("cluster", "decommission", "agent-2", "--yes", "--wait"),
+		"except the directories of released services", "keep the files of released services in "+service.storesDir)
+}

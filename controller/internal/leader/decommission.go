@@ -170,13 +170,20 @@ const (
 
 func (c *Controller) removeNodeCommand(n cluster.Node, session liveness.Session) *storagev1.Command {
 	remove := &storagev1.RemoveNode{NodeId: string(n.ID), Incarnation: uint64(n.Incarnation)}
-	if dirs := session.Report.GetRetainedCopies(); c.Level() >= retainedCopiesLevel {
-		for _, dir := range dirs[:min(len(dirs), maxReportedCopies)] {
-			remove.RetainedCopies = append(remove.RetainedCopies, clipReported(dir))
-		}
+	if c.Level() >= retainedCopiesLevel {
+		remove.RetainedCopies = clipDirectories(session.Report.GetRetainedCopies())
 	}
 	if stated := session.Statement(); c.Level() >= statementLevel {
 		remove.DrainRevision, remove.SeenRevision = uint64(stated.Drain), uint64(stated.Seen)
+		remove.ReleasedDirectories = clipDirectories(session.Report.GetDeparture().GetReleasedDirectories())
 	}
 	return fsm.Command(remove)
+}
+
+// clipDirectories bounds a list from a heartbeat before it enters the log.
+func clipDirectories(dirs []string) (out []string) {
+	for _, dir := range dirs[:min(len(dirs), maxReportedCopies)] {
+		out = append(out, clipReported(dir))
+	}
+	return out
 }

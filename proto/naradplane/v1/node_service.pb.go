@@ -1283,9 +1283,11 @@ type DepartureReport struct {
 	// The node states that the cluster needs nothing on it. It takes no new data unless the drain is cancelled.
 	NothingNeeded bool `protobuf:"varint,3,opt,name=nothing_needed,json=nothingNeeded,proto3" json:"nothing_needed,omitempty"`
 	// Otherwise, up to 10 things that the cluster needs. Copies that their owners have failed to confirm come first.
-	Needs         []*DepartureNeed `protobuf:"bytes,4,rep,name=needs,proto3" json:"needs,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Needs []*DepartureNeed `protobuf:"bytes,4,rep,name=needs,proto3" json:"needs,omitempty"`
+	// With nothing_needed, up to 100 directories in the node's stores that hold the files of released services.
+	ReleasedDirectories []string `protobuf:"bytes,5,rep,name=released_directories,json=releasedDirectories,proto3" json:"released_directories,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *DepartureReport) Reset() {
@@ -1342,6 +1344,13 @@ func (x *DepartureReport) GetNothingNeeded() bool {
 func (x *DepartureReport) GetNeeds() []*DepartureNeed {
 	if x != nil {
 		return x.Needs
+	}
+	return nil
+}
+
+func (x *DepartureReport) GetReleasedDirectories() []string {
+	if x != nil {
+		return x.ReleasedDirectories
 	}
 	return nil
 }
@@ -4231,12 +4240,13 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x0f\n" +
 	"\r_copied_bytesB\v\n" +
-	"\t_rebooted\"\xb8\x01\n" +
+	"\t_rebooted\"\xeb\x01\n" +
 	"\x0fDepartureReport\x12%\n" +
 	"\x0edrain_revision\x18\x01 \x01(\x04R\rdrainRevision\x12#\n" +
 	"\rseen_revision\x18\x02 \x01(\x04R\fseenRevision\x12%\n" +
 	"\x0enothing_needed\x18\x03 \x01(\bR\rnothingNeeded\x122\n" +
-	"\x05needs\x18\x04 \x03(\v2\x1c.naradplane.v1.DepartureNeedR\x05needs\"\x8b\x01\n" +
+	"\x05needs\x18\x04 \x03(\v2\x1c.naradplane.v1.DepartureNeedR\x05needs\x121\n" +
+	"\x14released_directories\x18\x05 \x03(\tR\x13releasedDirectories\"\x8b\x01\n" +
 	"\rDepartureNeed\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x126\n" +
 	"\tpartition\x18\x02 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x14\n" +

@@ -40,10 +40,12 @@ type decommission struct {
 	cancel, wait, dryRun, yes bool
 	reason                    string
 	overridePins              bool
+	// seen has the latest record of each node that --wait has found among the members.
+	seen map[string]*planev1.Node
 }
 
 func (a *app) decommissionCommand() *cobra.Command {
-	d := &decommission{app: a}
+	d := &decommission{app: a, seen: map[string]*planev1.Node{}}
 	cmd := &cobra.Command{
 		Use: "decommission ID…", SuggestFor: []string{"drain", "remove"},
 		Short: "Drain nodes and remove them",
@@ -233,6 +235,9 @@ func (d *decommission) start(ctx context.Context, in io.Reader) error {
 			d.warnKeptAddresses(ctx)
 		}
 	}
+	if d.wait {
+		_, _ = d.observeMembers(ctx) // a small node may be gone before the first poll
+	}
 	m, err := d.ask(ctx, false)
 	if err != nil {
 		return err
@@ -250,23 +255,43 @@ func (d *decommission) start(ctx context.Context, in io.Reader) error {
 	})
 }
 
-// retained returns one line for each removed node that has left old copies on its host. drains has the revision at
-// which each node's drain began, if that is known. answered is false if the audit log could not be read.
-func (d *decommission) retained(
-	ctx context.Context, drains map[string]uint64,
-) (lines string, answered bool, err error) {
+// observeMembers lists the members, and updates seen.
+func (d *decommission) observeMembers(ctx context.Context) (*planev1.ListMembersResponse, error) {
+	list, err := d.members(ctx)
+	for _, m := range list.GetMembers() {
+		d.seen[m.GetNode().GetNodeId()] = m.GetNode()
+	}
+	return list, err
+}
+
+// releasedClause limits the advice to delete data, unless the nodes are known to have held only logs. The removal's
+// event is not enough, because older daemons do not record released services.
+func (d *decommission) releasedClause() string {
+	for _, id := range d.ids {
+		if n := d.seen[id]; n == nil || len(n.GetStores()) > 0 {
+			return ", except the directories of released services, which the agent's log names"
+		}
+	}
+	return ""
+}
+
+// retained returns one line for each removed node that has left files on its host. answered is false if the audit log
+// could not be read.
+func (d *decommission) retained(ctx context.Context) (lines string, answered bool, err error) {
 	for _, id := range d.ids {
 		m, err := call(ctx, d.app, clients.ListEvents, &planev1.ListEventsRequest{Node: id})
 		if err != nil {
 			return "", false, err
 		}
-		removal, err := removalOf(id, drains[id], m.GetEvents())
+		removal, err := removalOf(id, d.seen[id].GetDrainRevision(), m.GetEvents())
 		if err != nil {
 			return "", true, err
 		}
-		if strings.HasPrefix(removal.GetResult(), cluster.RetainedCopiesPrefix) {
-			lines += fmt.Sprintf("%s: %s; delete them once you have checked the new owners' data\n",
-				id, removal.GetResult())
+		switch left := removal.GetResult(); {
+		case strings.HasPrefix(left, cluster.ReleasedServicesPrefix):
+			lines += fmt.Sprintf("%s: %s\n", id, left)
+		case strings.HasPrefix(left, cluster.RetainedCopiesPrefix):
+			lines += fmt.Sprintf("%s: %s; delete them once you have checked the new owners' data\n", id, left)
 		}
 	}
 	return lines, true, nil
@@ -294,11 +319,10 @@ func removalOf(id string, drain uint64, events []*planev1.Event) (*planev1.Event
 
 // waitGone waits until all of the nodes have left the cluster.
 func (d *decommission) waitGone(ctx context.Context, names string) error {
-	started, shown, but := time.Now(), newProgress(d.stderr), ""
+	started, shown := time.Now(), newProgress(d.stderr)
 	defer shown.end()
-	drains := map[string]uint64{}
 	return d.awaitFrom(ctx, pollInterval/5, func(ctx context.Context) (bool, error) {
-		m, err := d.members(ctx)
+		m, err := d.observeMembers(ctx)
 		if err != nil {
 			if ctx.Err() == nil && transient(err) {
 				shown.waiting(err)
@@ -314,21 +338,18 @@ func (d *decommission) waitGone(ctx context.Context, names string) error {
 				return true, withCode(codeError,
 					fmt.Errorf("%s is not draining any more: the decommission was cancelled", id))
 			}
-			drains[e.GetNode().GetNodeId()] = e.GetNode().GetDrainRevision()
-			if left = append(left, e); len(e.GetNode().GetStores()) > 0 {
-				but = ", except the directories of released services, which the agent's log names"
-			}
+			left = append(left, e)
 		}
 		if len(left) > 0 {
 			showDrain(shown, left)
 			return false, nil
 		}
-		retained, answered, err := d.retained(ctx, drains)
+		retained, answered, err := d.retained(ctx)
 		if err != nil {
 			return answered, err
 		}
 		shown.end()
-		unreached := unreachedClause(d.warnUnreached(ctx, ""))
+		unreached, but := unreachedClause(d.warnUnreached(ctx, "")), d.releasedClause()
 		return true, d.print(m, func(w io.Writer) {
 			result := "%s has left the cluster after %s%s; you can now delete its data%s\n%s"
 			if len(d.ids) > 1 {
