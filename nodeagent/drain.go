@@ -66,7 +66,7 @@ func (a *Agent) checkInterval() time.Duration {
 func (a *Agent) recheckOwners(ctx context.Context) {
 	for {
 		began, from, pause := time.Now(), a.departure.current(), a.cfg.HeartbeatInterval
-		asking := from.leaving() && from.member
+		asking := from.leaving() && from.member && !from.awaitsOpen
 		a.reclaimer.Recheck(ctx, asking)
 		asked := a.reclaimer.MayLeave()
 		a.departure.advance(from, func(s *departureState) { s.ownersAsked = asked })

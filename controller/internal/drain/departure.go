@@ -51,7 +51,7 @@ func departureBlockers(c *snapshot.Cluster, n cluster.Node) (out []Blocker) {
 			down[owners[p]] = len(out)
 		}
 		// An owner is briefly silent when it restarts, and briefly refuses when it moves the partition on.
-		lasting := d.Owner.Status == cluster.NodeDead || c.Live.Sessions[owners[p]].Damaged(p) || d.Stalled != nil
+		lasting := d.Owner.Status == cluster.NodeDead || reportsFault(c, owners[p], p) || d.Stalled != nil
 		out = append(out, Blocker{
 			Reason: OwnerUnconfirmed, Count: 1, NeedsOperator: lasting, Node: n.ID, Partition: new(p), Doubt: new(d),
 		})
@@ -66,7 +66,7 @@ func departureBlockers(c *snapshot.Cluster, n cluster.Node) (out []Blocker) {
 func doubtAbout(
 	c *snapshot.Cluster, report *planev1.HeartbeatRequest, p cluster.PartitionID, owner cluster.NodeID,
 ) Doubt {
-	d := Doubt{Down: isDown(c, owner), Faulty: c.Live.Sessions[owner].Damaged(p)}
+	d := Doubt{Down: isDown(c, owner), Faulty: reportsFault(c, owner, p)}
 	d.Owner, _ = c.Node(owner)
 	for _, problem := range report.GetAudits().GetProblems() {
 		if !problem.GetFailed() && wire.PartitionFromProto(problem.GetPartition()) == p {
@@ -83,6 +83,16 @@ func doubtAbout(
 	}
 	d.Faulty = d.Faulty && !d.Down
 	return d
+}
+
+// reportsFault reports whether an owner says that it cannot serve a partition. A service that is still starting is no
+// fault: a slow start is an ordinary part of a drain, and needs no operator.
+func reportsFault(c *snapshot.Cluster, owner cluster.NodeID, p cluster.PartitionID) bool {
+	starting := func(problem *planev1.HealthProblem) bool {
+		return problem.GetCause() == string(health.Opening) && wire.PartitionFromProto(problem.GetPartition()) == p
+	}
+	session := c.Live.Sessions[owner]
+	return session.Damaged(p) && !slices.ContainsFunc(session.Report.GetHealth().GetProblems(), starting)
 }
 
 // DiskFault returns the problem that keeps a node from examining its disk, or nil.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/health"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -64,5 +65,28 @@ func TestOlderAgentLeavesOnlyOnANewReportAndWithLiveOwners(t *testing.T) {
 		l.pass(time.Minute)
 		l.agent("a", func(a *agent) { a.report.Audits = nil })
 		staysFor(t, l, "a", "owner b is dead")
+	})
+}
+
+// Scripts stop polling a drain that is blocked, so a slow start must not look like one.
+func TestOnlyAnOwnersFaultNeedsAnOperator(t *testing.T) {
+	inLab(t, 1, func(l *lab) {
+		l.drainedSource()
+		for cause, want := range map[health.Cause]planev1.DecommissionState{
+			health.Opening:    planev1.DecommissionState_DECOMMISSION_STATE_DRAINING,
+			health.OpenFailed: planev1.DecommissionState_DECOMMISSION_STATE_BLOCKED,
+		} {
+			report := &planev1.HealthReport{Checked: 2}
+			for _, a := range l.state().Assignments {
+				report.Problems = append(report.Problems,
+					&planev1.HealthProblem{Partition: l.state().Partition(a.Partition), Cause: string(cause)})
+			}
+			l.agent("b", func(a *agent) { a.report.Health = report })
+			l.pass(3 * time.Second)
+			res, err := l.leader().Nodes.GetDecommission(l.ctx, &planev1.GetDecommissionRequest{Id: "a"})
+			if res.GetState() != want {
+				t.Errorf("%s: the state is %s: %v", cause, res.GetState(), err)
+			}
+		}
 	})
 }
