@@ -6,6 +6,10 @@
 // them, so a point that is removed from the code fails that test.
 package faults
 
+// EnvPatient names the environment variable that makes Timeout return at least a minute. A test sets it if a loaded
+// machine must not cut short a step that the product may skip.
+const EnvPatient = "FAULTS_PATIENT"
+
 // Event identifies the fault point that was reached, and the partition and move concerned.
 type Event struct {
 	Point   string `json:"point"`

@@ -16,5 +16,8 @@ func Hit(Event) error { return nil }
 // Now is time.Now in this binary.
 func Now() time.Time { return time.Now() }
 
+// Timeout returns d in this binary.
+func Timeout(d time.Duration) time.Duration { return d }
+
 // Handler is nil in this binary.
 func Handler() http.Handler { return nil }

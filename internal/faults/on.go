@@ -134,6 +134,14 @@ func Now() time.Time {
 	return time.Now().Add(time.Duration(wallStepSeconds()) * time.Second)
 }
 
+// Timeout returns d, unless a test has extended it with EnvPatient.
+func Timeout(d time.Duration) time.Duration {
+	if os.Getenv(EnvPatient) != "" {
+		return max(d, time.Minute)
+	}
+	return d
+}
+
 // Handler serves /debug/faults. GET lists the hits by point, POST arms one fault, and DELETE disarms all faults and
 // releases blocked calls. PUT offsets the wall clock with {"wall_step_seconds": N}.
 func Handler() http.Handler {

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/faults"
 	"github.com/naradctl/naradctl-plane/nodeagent/partitionlog"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
@@ -102,7 +103,7 @@ func (op *ownedPartitions) closedLocked(p cluster.PartitionID) {
 	if o.closedAt.IsZero() {
 		o.closedAt = op.now()
 	}
-	if o.frozen() == nil || op.now().Sub(o.closedAt) >= handoverRetention {
+	if o.frozen() == nil || op.now().Sub(o.closedAt) >= faults.Timeout(handoverRetention) {
 		delete(op.mu.parts, p)
 	}
 }
@@ -239,7 +240,7 @@ func (s *Service) fetchHandover(
 	if !ok {
 		return nil, cluster.NotFound("the address of node %s is not known", source)
 	}
-	ctx, cancel := context.WithTimeout(ctx, HandoverTimeout)
+	ctx, cancel := context.WithTimeout(ctx, faults.Timeout(HandoverTimeout))
 	defer cancel()
 	client := s.peers.at(address).handover
 	if s.deps.MoveTransport != nil {

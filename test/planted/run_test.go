@@ -13,6 +13,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/naradctl/naradctl-plane/internal/faults"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/test/planted/trigger"
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
@@ -148,7 +149,9 @@ func start(t *testing.T, binary string, bug Bug) (*run, scenario) {
 	addAgent := func(name string) *harness.Process {
 		p, err := c.PrepareAgent(name, s.agentArgs(name)...)
 		must(t, err)
-		p.Env = []string{trigger.BugVariable + "=" + bug.Name, trigger.FiredVariable + "=" + r.fired}
+		p.Env = []string{
+			trigger.BugVariable + "=" + bug.Name, trigger.FiredVariable + "=" + r.fired, faults.EnvPatient + "=1",
+		}
 		must(t, c.StartAgain(ctx, p))
 		return p
 	}
