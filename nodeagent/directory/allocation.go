@@ -84,7 +84,8 @@ func (st *staging) allocateFile(f *stagedFile, want fstree.Allocation) (changed 
 		if err != nil {
 			return err
 		}
-		ranges = fstree.Without(ranges, fstree.AllocationOf(file, info).Ranges(f.size))
+		// Invariant I5: the file's contents are already verified, and are not read again, so only holes are touched.
+		ranges = fstree.Unallocated(file, f.size, ranges)
 		for i := 0; i < len(ranges) && err == nil; i++ {
 			err = destroy.Allocate(file, ranges[i].From, ranges[i].To)
 		}

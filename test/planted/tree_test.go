@@ -31,7 +31,8 @@ type treeScenario struct {
 	owner int
 	// busy makes the service change files when it starts on the destination.
 	busy bool
-	// large makes the table larger than what the destination reads again in full during the freeze.
+	// large makes the table larger than what the destination reads again in full during the freeze. It adds
+	// another such file, which the service extends with zeros when it stops.
 	large  bool
 	filled time.Time
 }
@@ -47,6 +48,7 @@ echo last entry >> db/journal
 echo new > db/checkpoint
 rm db/lock
 chmod 400 db/settings
+if test -e db/wal; then head -c 2097152 /dev/zero >> db/wal; touch -t 202102030405 db/wal; fi
 touch -t 202102030405 db db/table db/status db/journal db/checkpoint`
 
 // startupScript makes the first writes of a busy service.
@@ -121,6 +123,9 @@ func (s *treeScenario) populate(root string) {
 		"db/control": "running\n", "db/helper": "setuid\n",
 	} {
 		must(s.T, os.WriteFile(at(path), []byte(text), 0o600))
+	}
+	if s.large {
+		must(s.T, os.WriteFile(at("db/wal"), table[:17<<20], 0o600))
 	}
 	sparse, err := os.OpenFile(at("db/sparse"), os.O_WRONLY, 0)
 	must(s.T, err)

@@ -76,13 +76,36 @@ func (a Allocation) Ranges(size int64) (ranges []Range) {
 	return ranges
 }
 
-// Without returns the ranges that lie within none of others. Both lists are in ascending order.
-func Without(ranges, others []Range) (rest []Range) {
+// Unallocated returns the parts of the ranges, which are in ascending order, that are holes of an open file or lie
+// beyond its size. They contain no data. AllocationOf cannot show that, because it omits ranges.
+func Unallocated(f Descriptor, size int64, ranges []Range) []Range {
+	if extents, err := allocatedRanges(f); err == nil {
+		return without(ranges, extents)
+	}
+	var data []Range
+	var at int64
+	for from, to := range Holes(f, size, 1) {
+		data, at = append(data, Range{at, from}), to
+	}
+	return without(ranges, append(data, Range{at, size}))
+}
+
+// without returns the parts of the ranges that overlap none of others. Both lists are in ascending order.
+func without(ranges, others []Range) (rest []Range) {
 	for _, r := range ranges {
-		for len(others) > 0 && others[0].To < r.To {
+		for len(others) > 0 && others[0].To <= r.From {
 			others = others[1:]
 		}
-		if len(others) == 0 || others[0].From > r.From {
+		for _, other := range others {
+			if other.From >= r.To {
+				break
+			}
+			if r.From < other.From {
+				rest = append(rest, Range{r.From, other.From})
+			}
+			r.From = other.To
+		}
+		if r.From < r.To {
 			rest = append(rest, r)
 		}
 	}
