@@ -3,6 +3,7 @@ package dataplane
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -81,7 +82,9 @@ func (h handoverHandler) HandOverConsumers(
 		return &nodev1.HandOverConsumersResponse{}, nil
 	}
 	o.handedOver.Store(&token)
-	return &nodev1.HandOverConsumersResponse{Groups: o.snapshot()}, nil
+	resp := o.evidence()
+	resp.Groups = o.snapshot()
+	return resp, nil
 }
 
 // latest returns the state of a partition's open log, or of its last log if that is still retained, or nil.
@@ -199,19 +202,36 @@ func (s *Service) TakeOver(
 	req := &nodev1.HandOverConsumersRequest{
 		TopicId: uint64(p.Topic), Index: p.Index, MoveId: uint64(token.MoveID), Handoff: uint32(token.Handoff),
 	}
+	opened := o.storedPositions()
 	s.direct.runtime.Go(func(ctx context.Context) {
 		resp, err := s.deps.FetchHandover(ctx, source, req)
 		if err != nil {
 			s.log.Info("the source did not hand over its consumers; some records may be delivered again",
 				zap.String("partition", s.router.nameOf(p)), zap.String("source", string(source)), zap.Error(err))
 		}
-		adopted := o.adopt(resp.GetGroups(), s.cfg)
+		var adopted []*group
+		apply := func() { adopted = o.adopt(resp.GetGroups(), s.cfg) }
+		err = o.applyChecked(opened, o.sourcePositions(resp, token), apply)
 		close(a.done)
-		for _, g := range adopted {
-			_ = g.commit(o.log) // the group's next acknowledgement tries again, and reports the error
+		if err == nil {
+			err = o.commitAdopted(adopted)
+		}
+		if err != nil {
+			s.log.Error("a wrong hand-over of consumers was dropped; some records may be delivered again",
+				zap.String("partition", s.router.nameOf(p)), zap.String("source", string(source)), zap.Error(err))
 		}
 	})
 	return nil
+}
+
+// commitAdopted stores the acknowledgements that were handed over. It returns only the errors of their check.
+func (o *owned) commitAdopted(adopted []*group) error {
+	var errs []error
+	for _, g := range adopted {
+		_ = g.commit(o.log) // the group's next acknowledgement tries again, and reports the error
+		errs = append(errs, o.checkCommitted(g))
+	}
+	return errors.Join(errs...)
 }
 
 // openExpecting opens a log whose state waits for a from the first request on. The state is nil if the log is not open.
@@ -250,10 +270,8 @@ func (s *Service) fetchHandover(
 }
 
 // adopt continues from the source's state, and returns the groups that have acknowledgements to commit. It does no I/O,
-// except to create a group that first consumed during the freeze.
+// except to create a group that first consumed during the freeze. The caller holds o.mu.
 func (o *owned) adopt(groups []*nodev1.GroupHandover, cfg Config) (adopted []*group) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
 	for _, h := range groups {
 		if _, inUse := o.mu.groups[h.GetGroup()]; inUse || slices.Contains(o.mu.superseded, h.GetGroup()) {
 			continue

@@ -1,8 +1,12 @@
 package sim
 
 import (
+	"bytes"
 	"context"
 	"time"
+
+	"go.uber.org/zap"
+	"go.uber.org/zap/zapcore"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/nodeagent/dataplane"
@@ -35,6 +39,23 @@ func (n *node) fetchHandover(
 		n.w.handedOver += len(g.GetReservations())
 	}
 	return resp, nil
+}
+
+// handoverLogger reports a hand-over that fails the new owner's check. That loses no record, but shows a bug in the
+// hand-over or in the check.
+func (n *node) handoverLogger() *zap.Logger {
+	enc := zapcore.NewConsoleEncoder(zapcore.EncoderConfig{MessageKey: "message", SkipLineEnding: true})
+	return zap.New(zapcore.NewCore(enc, zapcore.AddSync(handoverErrors{n}), zap.ErrorLevel))
+}
+
+type handoverErrors struct{ n *node }
+
+// Write implements io.Writer.
+func (h handoverErrors) Write(b []byte) (int, error) {
+	if bytes.HasPrefix(b, []byte("a wrong hand-over")) {
+		h.n.w.violated("I4", "%s: %s", h.n.id, b)
+	}
+	return len(b), nil
 }
 
 // holdThroughMove makes a consumer of a moving partition keep its records until the move has ended, for a while. Chance

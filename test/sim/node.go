@@ -182,7 +182,7 @@ func (n *node) open() (err error) {
 	n.plane, err = dataplane.New(cfg, dataplane.Deps{
 		DB: n.db.Pebble(), Prefix: []byte(nodeagent.IngressPrefix), Logs: simLogs{n}.Log, Router: n.router, Self: n.id,
 		LeaseTTL: func() time.Duration { return leaseTTL }, AcceptsProduce: n.acceptsProduce, Now: n.now,
-		FetchHandover: n.fetchHandover,
+		FetchHandover: n.fetchHandover, Logger: n.handoverLogger(),
 	})
 	return err
 }

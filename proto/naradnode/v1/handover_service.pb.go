@@ -96,7 +96,12 @@ func (x *HandOverConsumersRequest) GetHandoff() uint32 {
 type HandOverConsumersResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// At most 100000 groups, ranges and reservations in total. Those that are left out cause redeliveries.
-	Groups        []*GroupHandover `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
+	Groups []*GroupHandover `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
+	// A separate reading of each group's committed and acked, with the same limit. The new owner drops a hand-over that
+	// would skip any other record.
+	Acknowledged []*GroupHandover `protobuf:"bytes,2,rep,name=acknowledged,proto3" json:"acknowledged,omitempty"`
+	// The partition and the freeze of that reading. Both fields are unset before 0.8.
+	Freeze        *HandOverConsumersRequest `protobuf:"bytes,3,opt,name=freeze,proto3" json:"freeze,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -134,6 +139,20 @@ func (*HandOverConsumersResponse) Descriptor() ([]byte, []int) {
 func (x *HandOverConsumersResponse) GetGroups() []*GroupHandover {
 	if x != nil {
 		return x.Groups
+	}
+	return nil
+}
+
+func (x *HandOverConsumersResponse) GetAcknowledged() []*GroupHandover {
+	if x != nil {
+		return x.Acknowledged
+	}
+	return nil
+}
+
+func (x *HandOverConsumersResponse) GetFreeze() *HandOverConsumersRequest {
+	if x != nil {
+		return x.Freeze
 	}
 	return nil
 }
@@ -351,9 +370,11 @@ const file_naradnode_v1_handover_service_proto_rawDesc = "" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x17\n" +
 	"\amove_id\x18\x03 \x01(\x04R\x06moveId\x12\x18\n" +
-	"\ahandoff\x18\x04 \x01(\rR\ahandoff\"P\n" +
+	"\ahandoff\x18\x04 \x01(\rR\ahandoff\"\xd1\x01\n" +
 	"\x19HandOverConsumersResponse\x123\n" +
-	"\x06groups\x18\x01 \x03(\v2\x1b.naradnode.v1.GroupHandoverR\x06groups\"\xd3\x01\n" +
+	"\x06groups\x18\x01 \x03(\v2\x1b.naradnode.v1.GroupHandoverR\x06groups\x12?\n" +
+	"\facknowledged\x18\x02 \x03(\v2\x1b.naradnode.v1.GroupHandoverR\facknowledged\x12>\n" +
+	"\x06freeze\x18\x03 \x01(\v2&.naradnode.v1.HandOverConsumersRequestR\x06freeze\"\xd3\x01\n" +
 	"\rGroupHandover\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1c\n" +
 	"\tcommitted\x18\x02 \x01(\x04R\tcommitted\x12.\n" +
@@ -398,16 +419,18 @@ var file_naradnode_v1_handover_service_proto_goTypes = []any{
 }
 var file_naradnode_v1_handover_service_proto_depIdxs = []int32{
 	2, // 0: naradnode.v1.HandOverConsumersResponse.groups:type_name -> naradnode.v1.GroupHandover
-	3, // 1: naradnode.v1.GroupHandover.acked:type_name -> naradnode.v1.AckedRange
-	4, // 2: naradnode.v1.GroupHandover.reservations:type_name -> naradnode.v1.Reservation
-	5, // 3: naradnode.v1.Reservation.remaining:type_name -> google.protobuf.Duration
-	0, // 4: naradnode.v1.HandoverService.HandOverConsumers:input_type -> naradnode.v1.HandOverConsumersRequest
-	1, // 5: naradnode.v1.HandoverService.HandOverConsumers:output_type -> naradnode.v1.HandOverConsumersResponse
-	5, // [5:6] is the sub-list for method output_type
-	4, // [4:5] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	2, // 1: naradnode.v1.HandOverConsumersResponse.acknowledged:type_name -> naradnode.v1.GroupHandover
+	0, // 2: naradnode.v1.HandOverConsumersResponse.freeze:type_name -> naradnode.v1.HandOverConsumersRequest
+	3, // 3: naradnode.v1.GroupHandover.acked:type_name -> naradnode.v1.AckedRange
+	4, // 4: naradnode.v1.GroupHandover.reservations:type_name -> naradnode.v1.Reservation
+	5, // 5: naradnode.v1.Reservation.remaining:type_name -> google.protobuf.Duration
+	0, // 6: naradnode.v1.HandoverService.HandOverConsumers:input_type -> naradnode.v1.HandOverConsumersRequest
+	1, // 7: naradnode.v1.HandoverService.HandOverConsumers:output_type -> naradnode.v1.HandOverConsumersResponse
+	7, // [7:8] is the sub-list for method output_type
+	6, // [6:7] is the sub-list for method input_type
+	6, // [6:6] is the sub-list for extension type_name
+	6, // [6:6] is the sub-list for extension extendee
+	0, // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_naradnode_v1_handover_service_proto_init() }
