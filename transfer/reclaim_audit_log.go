@@ -17,7 +17,8 @@ import (
 const retentionLag = 3 * time.Second
 
 // compareLog has the current owner compare the next segments. That need not be the move's destination: later moves
-// carry the same records. The range comes from the source's files, never from a manifest or from the owner.
+// carry the same records. The audit ends at the high watermark of the freeze or of the source's files, whichever is
+// higher, so that one wrong reading cannot shorten it.
 func (r *Reclaimer) compareLog(
 	ctx context.Context, st *extension.Abilities, m *Marker, v MoveView,
 ) (cluster.Audit, error) {
@@ -29,7 +30,7 @@ func (r *Reclaimer) compareLog(
 		if err != nil {
 			return cluster.Audit{}, err
 		}
-		m.FrozenHWM, m.KnowsHWM = hwm, true
+		m.FrozenHWM, m.KnowsHWM = max(m.FrozenHWM, hwm), true
 		r.source.remember(*m)
 	}
 	result := cluster.Audit{State: cluster.AuditPassed, Detail: m.AuditDetail}
@@ -41,8 +42,8 @@ func (r *Reclaimer) compareLog(
 		return cluster.Audit{}, err
 	}
 	step := cluster.OffsetRange{From: m.AuditAt, To: m.FrozenHWM}
-	if len(segments) > 0 {
-		step.To = segments[len(segments)-1].Records.To
+	if n := len(segments); n > 0 && segments[n-1].Records.To > step.From {
+		step.To = min(step.To, segments[n-1].Records.To)
 	}
 	wait := r.digestAhead(ctx, st.LogAuditor, *m, step.To)
 	found, err := r.askOwner(ctx, *m, *v.Owner, segments)
@@ -55,6 +56,9 @@ func (r *Reclaimer) compareLog(
 		if err == nil && len(found.Mismatches) == 0 && step.From == 0 {
 			found.Mismatches, err = r.checkGroups(ctx, own, *m, *v.Owner, found.Opened)
 		}
+	}
+	if err == nil && len(found.Mismatches) == 0 {
+		found.Mismatches, err = r.checkCovered(ctx, st, *m, uncovered(step, segments, found))
 	}
 	if err != nil || len(found.Mismatches) > 0 {
 		return verdict(found.Mismatches), err

@@ -56,6 +56,9 @@ func (a auditService) AuditLog(ctx context.Context, req *nodev1.AuditLogRequest)
 		a.s.cfg.logOf(p, move).Warn("damage repaired from the source's copy", zap.Strings("files", found.Repaired))
 	}
 	res := &nodev1.AuditLogResponse{Repaired: found.Repaired, LogStart: uint64(found.LogStart), Opened: found.Opened}
+	for _, r := range found.Covered {
+		res.Covered = append(res.Covered, rangeToProto(r))
+	}
 	for _, m := range found.Mismatches {
 		res.Mismatches = append(res.Mismatches, &nodev1.AuditMismatch{File: m.File, Detail: m.Detail})
 	}
@@ -201,6 +204,9 @@ func segmentToProto(s store.SegmentDigest) *nodev1.SegmentDigest {
 func logAuditFromProto(res *nodev1.AuditLogResponse) store.LogAudit {
 	out := store.LogAudit{
 		Repaired: res.GetRepaired(), LogStart: cluster.Offset(res.GetLogStart()), Opened: res.GetOpened(),
+	}
+	for _, r := range res.GetCovered() {
+		out.Covered = append(out.Covered, rangeFromProto(r))
 	}
 	for _, m := range res.GetMismatches() {
 		out.Mismatches = append(out.Mismatches, store.Mismatch{File: m.GetFile(), Detail: m.GetDetail()})

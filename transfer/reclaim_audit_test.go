@@ -195,15 +195,18 @@ func TestI9AuditMismatchKeepsTheCopy(t *testing.T) {
 
 func TestAuditPassesDespiteDamageOnTheSource(t *testing.T) {
 	for name, do := range segmentDamage {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			c := newAuditCase(t)
-			c.flip()
-			damageSegment(c.a, "store/partitions", 1, do)
-			c.resume()
-			c.ends(cluster.AuditPassed, "")
-			exactly(t, c.b, c.id, c.want)
-		})
+		for _, index := range []int{0, 1, 3} {
+			t.Run(path.Join(name, itoa(uint64(index))), func(t *testing.T) {
+				t.Parallel()
+				c := newAuditCase(t)
+				c.flip()
+				damageSegment(c.a, "store/partitions", index, do)
+				c.resume()
+				c.ends(cluster.AuditPassed, "")
+				c.reclaimed()
+				exactly(t, c.b, c.id, c.want)
+			})
+		}
 	}
 }
 

@@ -42,8 +42,8 @@ type Marker struct {
 	Retention time.Duration `json:"retention,omitempty"`
 	// AuditAt is the offset at which the audit of a log resumes.
 	AuditAt cluster.Offset `json:"audit_at,omitempty"`
-	// FrozenHWM is the copy's high watermark, if KnowsHWM is set. It comes from the final manifest, until the audit
-	// reads it from the copy's files. A restart before the audit loses it.
+	// FrozenHWM is the copy's high watermark, if KnowsHWM is set. It comes from the final manifest, and the audit
+	// raises it if the copy's files end later. A restart before the audit loses it.
 	FrozenHWM cluster.Offset `json:"frozen_hwm,omitempty"`
 	KnowsHWM  bool           `json:"knows_hwm,omitempty"`
 

@@ -38,6 +38,7 @@ func (s *Store) AuditSegments(
 		return store.LogAudit{}, err
 	}
 	a.result.LogStart = l.LogStart() // read last, so that it covers every record that was skipped
+	a.result.Covered = append([]cluster.OffsetRange{{To: a.result.LogStart}}, a.compared...)
 	a.result.Opened, err = s.slot(p).witness.opened.Load().encodeFor(move)
 	return a.result, err
 }
@@ -70,6 +71,8 @@ type audit struct {
 	result store.LogAudit
 	// saved is the log's state file, or nil.
 	saved *state
+	// compared holds the records that were found equal. The source checks that it has no others.
+	compared []cluster.OffsetRange
 }
 
 func (a *audit) segment(ctx context.Context, want store.SegmentDigest) error {
@@ -101,6 +104,14 @@ func (a *audit) segment(ctx context.Context, want store.SegmentDigest) error {
 func (a *audit) mismatch(segment cluster.OffsetRange, format string, args ...any) {
 	found := store.Mismatch{File: segmentName(segment.From), Detail: fmt.Sprintf(format, args...)}
 	a.result.Mismatches = append(a.result.Mismatches, found)
+}
+
+func (a *audit) noteCompared(records cluster.OffsetRange) {
+	if n := len(a.compared); n > 0 && a.compared[n-1].To == records.From {
+		a.compared[n-1].To = records.To
+		return
+	}
+	a.compared = append(a.compared, records)
 }
 
 // holding returns the segments that should contain any of the records.
@@ -141,6 +152,7 @@ func (a *audit) serves(ctx context.Context, l *Log, want store.SegmentDigest) (b
 		return false, err
 	}
 	l.markVerified(g, stamp)
+	a.noteCompared(want.Records)
 	if listed := a.listedTime(l, g); listed < newest {
 		a.mismatch(want.Records, "the owner would expire it early: it lists the time %d for records of %d",
 			listed, newest)
@@ -253,6 +265,7 @@ func (a *audit) compareRecords(ctx context.Context, l *Log, records cluster.Offs
 				a.mismatch(records, "the owner has a different record %d", want.Offset)
 				return nil
 			}
+			a.noteCompared(cluster.OffsetRange{From: want.Offset, To: want.Offset + 1})
 		}
 	}
 	return nil

@@ -40,6 +40,24 @@ type closedCopy struct {
 	segments []extent
 }
 
+// checkComplete fails if the listing lacks a segment that the state file names and that exists. Its records would
+// otherwise count as lost, and be exempt from the audit.
+func (c closedCopy) checkComplete(fs vfs.FS, st *state) error {
+	listed := make(map[cluster.Offset]bool, len(c.segments))
+	for _, x := range c.segments {
+		listed[x.base] = true
+	}
+	for _, g := range st.Segments {
+		if listed[g.Base] {
+			continue
+		}
+		if _, err := fs.Stat(fs.PathJoin(c.dir, segmentName(g.Base))); err == nil {
+			return cluster.Errorf(cluster.ReasonBug, "the listing of the copy lacks segment %s", segmentName(g.Base))
+		}
+	}
+	return nil
+}
+
 func (s *Store) closedCopyDir(p cluster.PartitionID, id store.Identity) (string, error) {
 	sl := s.slot(p)
 	sl.view.Lock()

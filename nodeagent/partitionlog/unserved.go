@@ -28,6 +28,9 @@ func (s *Store) ScanCopy(
 	return s.withClosedCopy(p, id, func(c closedCopy) error {
 		if st, err := readState(s.fs, c.dir); err == nil {
 			records.From = max(records.From, st.LogStart)
+			if err := c.checkComplete(s.fs, st); err != nil {
+				return err
+			}
 		}
 		for _, x := range c.segments {
 			if x.end <= records.From || x.base >= records.To {

@@ -28,6 +28,9 @@ type LogAudit struct {
 	LogStart cluster.Offset
 	// Opened is opaque input for SourceAuditor.AuditOpened. It may be empty.
 	Opened []byte
+	// Covered is the range below LogStart, followed by the records that were compared, in ascending order. If a store
+	// leaves it empty, all records of the segments count as compared.
+	Covered []cluster.OffsetRange
 }
 
 // LogAuditor is an optional interface of a PartitionStore whose records never change. Any later owner can therefore be

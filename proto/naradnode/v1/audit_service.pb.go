@@ -157,7 +157,9 @@ type AuditLogResponse struct {
 	LogStart uint64 `protobuf:"varint,3,opt,name=log_start,json=logStart,proto3" json:"log_start,omitempty"`
 	// Opaque data for the source's store: what the move's destination served when it first opened the log. Empty if the
 	// owner does not know that.
-	Opened        []byte `protobuf:"bytes,4,opt,name=opened,proto3" json:"opened,omitempty"`
+	Opened []byte `protobuf:"bytes,4,opt,name=opened,proto3" json:"opened,omitempty"`
+	// The range below log_start, followed by the records that the owner has compared, in ascending order. Empty before 0.8.
+	Covered       []*OffsetRange `protobuf:"bytes,5,rep,name=covered,proto3" json:"covered,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -216,6 +218,13 @@ func (x *AuditLogResponse) GetLogStart() uint64 {
 func (x *AuditLogResponse) GetOpened() []byte {
 	if x != nil {
 		return x.Opened
+	}
+	return nil
+}
+
+func (x *AuditLogResponse) GetCovered() []*OffsetRange {
+	if x != nil {
+		return x.Covered
 	}
 	return nil
 }
@@ -924,14 +933,15 @@ const file_naradnode_v1_audit_service_proto_rawDesc = "" +
 	"\x0fAuditLogRequest\x12)\n" +
 	"\x04move\x18\x01 \x01(\v2\x15.naradnode.v1.MoveRefR\x04move\x12%\n" +
 	"\x0esource_address\x18\x02 \x01(\tR\rsourceAddress\x127\n" +
-	"\bsegments\x18\x03 \x03(\v2\x1b.naradnode.v1.SegmentDigestR\bsegments\"\xa0\x01\n" +
+	"\bsegments\x18\x03 \x03(\v2\x1b.naradnode.v1.SegmentDigestR\bsegments\"\xd5\x01\n" +
 	"\x10AuditLogResponse\x12\x1a\n" +
 	"\brepaired\x18\x01 \x03(\tR\brepaired\x12;\n" +
 	"\n" +
 	"mismatches\x18\x02 \x03(\v2\x1b.naradnode.v1.AuditMismatchR\n" +
 	"mismatches\x12\x1b\n" +
 	"\tlog_start\x18\x03 \x01(\x04R\blogStart\x12\x16\n" +
-	"\x06opened\x18\x04 \x01(\fR\x06opened\";\n" +
+	"\x06opened\x18\x04 \x01(\fR\x06opened\x123\n" +
+	"\acovered\x18\x05 \x03(\v2\x19.naradnode.v1.OffsetRangeR\acovered\";\n" +
 	"\rAuditMismatch\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\tR\x04file\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\"w\n" +
@@ -1022,29 +1032,30 @@ var file_naradnode_v1_audit_service_proto_depIdxs = []int32{
 	16, // 1: naradnode.v1.AuditLogRequest.move:type_name -> naradnode.v1.MoveRef
 	0,  // 2: naradnode.v1.AuditLogRequest.segments:type_name -> naradnode.v1.SegmentDigest
 	3,  // 3: naradnode.v1.AuditLogResponse.mismatches:type_name -> naradnode.v1.AuditMismatch
-	16, // 4: naradnode.v1.ReadSourceCopyRequest.move:type_name -> naradnode.v1.MoveRef
-	15, // 5: naradnode.v1.ReadSourceCopyRequest.records:type_name -> naradnode.v1.OffsetRange
-	6,  // 6: naradnode.v1.ReadSourceCopyResponse.records:type_name -> naradnode.v1.SourceRecord
-	16, // 7: naradnode.v1.GetArrivalRequest.move:type_name -> naradnode.v1.MoveRef
-	15, // 8: naradnode.v1.ConfirmCopyResponse.missing:type_name -> naradnode.v1.OffsetRange
-	16, // 9: naradnode.v1.GetFreezeResultRequest.move:type_name -> naradnode.v1.MoveRef
-	1,  // 10: naradnode.v1.AuditService.AuditLog:input_type -> naradnode.v1.AuditLogRequest
-	4,  // 11: naradnode.v1.AuditService.ReadSourceCopy:input_type -> naradnode.v1.ReadSourceCopyRequest
-	7,  // 12: naradnode.v1.AuditService.GetArrival:input_type -> naradnode.v1.GetArrivalRequest
-	13, // 13: naradnode.v1.AuditService.GetFreezeResult:input_type -> naradnode.v1.GetFreezeResultRequest
-	9,  // 14: naradnode.v1.AuditService.ConfirmCopy:input_type -> naradnode.v1.ConfirmCopyRequest
-	11, // 15: naradnode.v1.AuditService.MatchRecords:input_type -> naradnode.v1.MatchRecordsRequest
-	2,  // 16: naradnode.v1.AuditService.AuditLog:output_type -> naradnode.v1.AuditLogResponse
-	5,  // 17: naradnode.v1.AuditService.ReadSourceCopy:output_type -> naradnode.v1.ReadSourceCopyResponse
-	8,  // 18: naradnode.v1.AuditService.GetArrival:output_type -> naradnode.v1.GetArrivalResponse
-	14, // 19: naradnode.v1.AuditService.GetFreezeResult:output_type -> naradnode.v1.GetFreezeResultResponse
-	10, // 20: naradnode.v1.AuditService.ConfirmCopy:output_type -> naradnode.v1.ConfirmCopyResponse
-	12, // 21: naradnode.v1.AuditService.MatchRecords:output_type -> naradnode.v1.MatchRecordsResponse
-	16, // [16:22] is the sub-list for method output_type
-	10, // [10:16] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	15, // 4: naradnode.v1.AuditLogResponse.covered:type_name -> naradnode.v1.OffsetRange
+	16, // 5: naradnode.v1.ReadSourceCopyRequest.move:type_name -> naradnode.v1.MoveRef
+	15, // 6: naradnode.v1.ReadSourceCopyRequest.records:type_name -> naradnode.v1.OffsetRange
+	6,  // 7: naradnode.v1.ReadSourceCopyResponse.records:type_name -> naradnode.v1.SourceRecord
+	16, // 8: naradnode.v1.GetArrivalRequest.move:type_name -> naradnode.v1.MoveRef
+	15, // 9: naradnode.v1.ConfirmCopyResponse.missing:type_name -> naradnode.v1.OffsetRange
+	16, // 10: naradnode.v1.GetFreezeResultRequest.move:type_name -> naradnode.v1.MoveRef
+	1,  // 11: naradnode.v1.AuditService.AuditLog:input_type -> naradnode.v1.AuditLogRequest
+	4,  // 12: naradnode.v1.AuditService.ReadSourceCopy:input_type -> naradnode.v1.ReadSourceCopyRequest
+	7,  // 13: naradnode.v1.AuditService.GetArrival:input_type -> naradnode.v1.GetArrivalRequest
+	13, // 14: naradnode.v1.AuditService.GetFreezeResult:input_type -> naradnode.v1.GetFreezeResultRequest
+	9,  // 15: naradnode.v1.AuditService.ConfirmCopy:input_type -> naradnode.v1.ConfirmCopyRequest
+	11, // 16: naradnode.v1.AuditService.MatchRecords:input_type -> naradnode.v1.MatchRecordsRequest
+	2,  // 17: naradnode.v1.AuditService.AuditLog:output_type -> naradnode.v1.AuditLogResponse
+	5,  // 18: naradnode.v1.AuditService.ReadSourceCopy:output_type -> naradnode.v1.ReadSourceCopyResponse
+	8,  // 19: naradnode.v1.AuditService.GetArrival:output_type -> naradnode.v1.GetArrivalResponse
+	14, // 20: naradnode.v1.AuditService.GetFreezeResult:output_type -> naradnode.v1.GetFreezeResultResponse
+	10, // 21: naradnode.v1.AuditService.ConfirmCopy:output_type -> naradnode.v1.ConfirmCopyResponse
+	12, // 22: naradnode.v1.AuditService.MatchRecords:output_type -> naradnode.v1.MatchRecordsResponse
+	17, // [17:23] is the sub-list for method output_type
+	11, // [11:17] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_naradnode_v1_audit_service_proto_init() }
