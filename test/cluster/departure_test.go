@@ -65,9 +65,7 @@ func TestI11DrainWaitsForADeadOwner(t *testing.T) {
 			if choice == "bring it back" {
 				blocked.run()
 			} else {
-				forget := blocked.choice("cluster members forget")
-				e.wants(3, "--accept-loss", forget...)
-				e.does(append(forget, "--accept-loss")...)
+				e.does(blocked.choice("cluster members forget")...)
 				e.does("cluster", "settings", "set", "reclaim_after=1s")
 			}
 			blocked.resolved()
@@ -92,7 +90,7 @@ func TestI11DestinationKeepsTheCopyOfACrashedSource(t *testing.T) {
 			if choice == "bring it back" {
 				blocked.run()
 			} else {
-				e.does(append(blocked.choice("cluster members forget"), "--accept-loss")...)
+				e.does(blocked.choice("cluster members forget")...)
 				e.problem("diverged", "node "+to+" keeps an old copy").run().resolved()
 			}
 			blocked.resolved()
@@ -175,7 +173,7 @@ func TestDrainWaitsForAHungDisk(t *testing.T) {
 			}
 			e.must(e.cluster.Process("agent-1").Signal(syscall.SIGKILL)) // it cannot end while the disk hangs
 			e.nodeIs("agent-1", planev1.NodeStatus_NODE_STATUS_DEAD)
-			e.does(append(blocked.choice("cluster members forget"), "--accept-loss")...)
+			e.does(blocked.choice("cluster members forget")...)
 			blocked.resolved()
 		})
 	}

@@ -23,7 +23,7 @@ func unconfirmedText(c *snapshot.Cluster, b drain.Blocker) string {
 	switch {
 	case d.Owner.Status == cluster.NodeDead:
 		return text + fmt.Sprintf("owner %s is dead; bring %[1]s back or, if its disk is lost, %sforget it with %q",
-			d.Owner.ID, beforeForgetting(c, b), cmdline.MembersForget.With(d.Owner.ID))
+			d.Owner.ID, beforeForgetting(c, b), cmdline.MembersForget.With(d.Owner.ID).AcceptingLoss())
 	case d.Down:
 		return text + fmt.Sprintf("owner %s sends no heartbeats; bring %[1]s back", d.Owner.ID)
 	case d.Faulty:
@@ -81,7 +81,7 @@ func unconfirmedRemedy(c *snapshot.Cluster, b drain.Blocker) cmdline.Command {
 func diskFailingText(c *snapshot.Cluster, id cluster.NodeID) string {
 	return fmt.Sprintf("node %s cannot check that its disk holds nothing that is needed (%s); repair the disk, or "+
 		"stop the agent, wait until the node is dead, and forget it with %q",
-		id, drain.DiskFault(c, id).GetDetail(), cmdline.MembersForget.With(id))
+		id, drain.DiskFault(c, id).GetDetail(), cmdline.MembersForget.With(id).AcceptingLoss())
 }
 
 // noStatementText says what a node's statement waits for, when the leader sees no other blocker.
