@@ -20,10 +20,12 @@ func TestDecommissionWaitsUntilTheNodeIsGone(t *testing.T) {
 	unopened.Unopened = 1
 	a.script(
 		members(member("node-1", false, 2), member("node-2", false, 1)), // the check for kept addresses
+		members(member("node-1", false, 2), member("node-2", false, 1)), // the check for services
 		members(member("node-1", true, 2), member("node-2", false, 1)),
 		members(unopened, member("node-2", false, 3)),
 		members(member("node-2", false, 3)),
 	)
+	a.script(&planev1.ListEventsResponse{Events: []*planev1.Event{{Kind: planev1.EventKind_EVENT_KIND_NODE_REMOVED}}})
 	got := run(t, "", "cluster", "decommission", "node-1", "--wait", "--addr", a.address)
 	if got.code != codeDone || len(a.said["naradplane.v1.ListMembersResponse"]) != 1 {
 		t.Errorf("it did not wait for the node to be gone: got %s", got)

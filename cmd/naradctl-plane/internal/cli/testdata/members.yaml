@@ -27,6 +27,7 @@ members:
       drainOverridesPins: false
       evacuating: false
       evacuationForced: false
+      rejoined: false
     owned: 3
     inbound: 0
     outbound: 0
