@@ -74,6 +74,9 @@ func (w *witness) noteFrozen(l *Log, token store.FreezeToken) {
 		return
 	}
 	w.frozen.Store(nil)
+	if l.saveFailed.Load() {
+		return // the file is no bound: the log may serve a reset or a deletion that a full disk kept out of the file
+	}
 	if st, err := readState(l.store.fs, l.dir); err == nil {
 		w.frozen.Store(&reading{
 			token: token, uptime: l.store.opts.Uptime(), HWM: l.HWM(), Groups: cursorsOf(st), Idle: idleTimes(l),

@@ -32,6 +32,8 @@ type Log struct {
 	// failing means that an I/O error is reported for the log.
 	failing   atomic.Bool
 	monitored monitorState
+	// saveFailed means that the last write of the state file failed. A freeze reads it without waiting for the saver.
+	saveFailed atomic.Bool
 }
 
 // logView is the in-memory state of a log that readers see and that the state file stores.
@@ -253,7 +255,9 @@ func (l *Log) save(seq uint64) error {
 		write = l.saver.file.replace
 	}
 	l.view.RUnlock()
-	if err := write(st); err != nil {
+	err := write(st)
+	l.saveFailed.Store(err != nil)
+	if err != nil {
 		return err
 	}
 	l.saver.seq, l.saver.floor = now, floorOf(st)
