@@ -100,7 +100,7 @@ func (a *Agent) checkDeparture(from departureState, seen cluster.Revision, store
 		next.verdict = departureReport(from.drain, seen, leaving.Needs(inv))
 	}
 	// The statement must be durable before it is sent. A removed node loses access to the controllers, so after a crash
-	// only its own disk can tell it that it has left.
+	// the stored statement is the only evidence of the removal.
 	statement := a.departure.outstanding()
 	if next.verdict.GetNothingNeeded() {
 		statement = cluster.Statement{Drain: from.drain, Seen: seen}

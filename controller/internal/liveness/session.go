@@ -80,8 +80,8 @@ func (s Session) IngressClosed(n cluster.Node) bool {
 
 // Statement returns the node's statement that the cluster needs nothing on it, or zero.
 //
-// An older agent makes no statement. Its closed ingress counts as one, as of the revision at which it measured its
-// disk. The oldest agents do not report that revision, so the arrival of their previous report stands in for it.
+// An older agent makes no statement. A closed ingress then counts as the statement, as of the revision of the agent's
+// disk measurement. The oldest agents omit that revision, so the leader uses the revision of the previous heartbeat.
 func (s Session) Statement() cluster.Statement {
 	switch d := s.Report.GetDeparture(); {
 	case d.GetNothingNeeded():
