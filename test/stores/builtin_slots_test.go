@@ -10,11 +10,14 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
+	"github.com/google/go-cmp/cmp"
 	"github.com/jackc/pgx/v5"
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
+	pgdriver "github.com/naradctl/naradctl-plane/internal/drivers/postgresql"
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
 	"github.com/naradctl/naradctl-plane/test/rig/mounts"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
@@ -117,11 +120,18 @@ func (s *side) hasSlot(name string) bool {
 	return dbhost.Exists(s.path("pg_replslot/" + name + "/state"))
 }
 
+func (s *side) limitFinalAdvance(limit time.Duration) {
+	s.driver.(*pgdriver.Driver).FinalAdvanceTime = limit
+}
+
 func TestBuiltinPostgreSQLCarriesSlots(t *testing.T) {
 	archive := ShortDir(t)
 	must.OK(t, os.Chmod(archive, 0o777))
 	a, b := startPublisher(t, "max_replication_slots = 20", "max_prepared_transactions = 2", "autovacuum = off",
 		"archive_mode = on", fmt.Sprintf("archive_command = 'test ! -f %s/%%f && cp %%p %[1]s/%%f'", archive))
+	// The copies reach exactly the source's positions only if their last advance finishes, however busy the machine is.
+	a.limitFinalAdvance(time.Minute)
+	b.limitFinalAdvance(time.Minute)
 	a.sql(createLogical("lost"), "select pg_create_physical_replication_slot('lost_physical', true)",
 		"alter system set max_slot_wal_keep_size = '1MB'", "select pg_reload_conf()")
 	a.until("the slots are invalid", func() error {
@@ -167,7 +177,7 @@ func TestBuiltinPostgreSQLCarriesSlots(t *testing.T) {
 	want := a.slotReport()
 	contains(t, want, "overlaps during", "overlaps last_moment", "lost_physical f")
 	b.takeOver(a)
-	equal(t, "slots after the move", b.slotReport(), want)
+	equal(t, "difference of the slots after the move (-want +got)", cmp.Diff(want, b.slotReport()), "")
 	equal(t, "temporary slots", b.sql("select count(*) from pg_replication_slots where temporary"), "0")
 	b.awaitSQL("select current_setting('wal_keep_size') = '0'")
 
@@ -181,7 +191,7 @@ func TestBuiltinPostgreSQLCarriesSlots(t *testing.T) {
 	contains(t, want, "COMMIT PREPARED 'order'")
 	a.takeOver(b)
 	equal(t, "server", a.server(), standby)
-	equal(t, "slots after the move back", a.slotReport(), want)
+	equal(t, "difference of the slots after the move back (-want +got)", cmp.Diff(want, a.slotReport()), "")
 	equal(t, "the older history file", dbhost.Exists(a.path("pg_wal/00000002.history")), true)
 
 	// The WAL that was copied for the slots is not archived a second time.
@@ -189,6 +199,21 @@ func TestBuiltinPostgreSQLCarriesSlots(t *testing.T) {
 	a.writeSegments(1)
 	a.awaitSQL("select not exists(select from pg_ls_archive_statusdir() where name like '%.ready')")
 	equal(t, "failures of the archiver", a.sql("select failed_count from pg_stat_archiver"), "0")
+}
+
+func TestBuiltinPostgreSQLSlotsLoseNothingIfTheLastAdvanceTimesOut(t *testing.T) {
+	a, b := startPublisher(t, "autovacuum = off")
+	b.limitFinalAdvance(0)
+	a.sql(createLogical("cdc"), "select pg_create_physical_replication_slot('backup', true)")
+	b.follow(a)
+	a.sql("insert into orders (note) values ('consumed')", consume("cdc"))
+	position := a.sql("select end_lsn from pg_replication_slot_advance('backup', pg_current_wal_flush_lsn())")
+	a.sql("insert into orders (note) values ('unconsumed')")
+	want := a.slotReport()
+	b.takeOver(a)
+	contains(t, b.slotReport(), want[strings.Index(want, "BEGIN"):])
+	equal(t, "the physical slot retains its WAL", b.sql("select wal_status = 'reserved' and restart_lsn <= '"+position+
+		"' from pg_replication_slots where slot_name = 'backup'"), "t")
 }
 
 // Decoding one slot saves snapshots that a later one can use. So there are no others, and the later one is read first.

@@ -30,6 +30,11 @@ var Program = dbhost.Program{Names: []string{"postgres", "postmaster"}, WorkerTi
 
 // Driver manages the PostgreSQL servers of one store on one node.
 type Driver struct {
+	// FinalAdvanceTime bounds the last advance of a standby's copies of replication slots, for which clients wait.
+	// After a long transaction the advance may have to read any amount of WAL. A copy that misses the limit stays
+	// behind if its consumer can continue from there, and is otherwise replaced by restarting the standby.
+	FinalAdvanceTime time.Duration
+
 	// allowsEmpty is nil unless SetUnloggedRule was called.
 	allowsEmpty func(topic string) bool
 
@@ -132,7 +137,9 @@ func (t *task) stop() {
 }
 
 // New returns the driver for a host.
-func New(host dbhost.Host) *Driver { return &Driver{host: host} }
+func New(host dbhost.Host) *Driver {
+	return &Driver{host: host, FinalAdvanceTime: 500 * time.Millisecond}
+}
 
 func (d *Driver) lock(p driver.Partition) *instance {
 	m := d.instances.Get(p.Directory)

@@ -50,6 +50,8 @@ type server struct {
 	children []dbhost.Process
 	// emptiesUnlogged means that the topic lets unlogged relations arrive empty.
 	emptiesUnlogged bool
+	// finalAdvanceTime is Driver.FinalAdvanceTime.
+	finalAdvanceTime time.Duration
 	// crossing is set by inherit.
 	crossing crossing
 }
@@ -63,6 +65,7 @@ type route struct {
 func (d *Driver) newServer(p driver.Partition) *server {
 	return &server{
 		host: d.host, partition: p, memory: d.instances.Get(p.Directory), emptiesUnlogged: d.emptiesUnlogged(p),
+		finalAdvanceTime: d.FinalAdvanceTime,
 	}
 }
 

@@ -8,7 +8,6 @@ import (
 	"path"
 	"slices"
 	"syscall"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -17,9 +16,6 @@ import (
 )
 
 const (
-	// finalAdvanceTime bounds the last advance of the copies. After a long transaction it may have to read any amount
-	// of WAL, and restarting the standby is then faster.
-	finalAdvanceTime = 500 * time.Millisecond
 	// maxAdvances is how many copies are advanced at a time. Superusers have three reserved connections.
 	maxAdvances = 2
 	// keepAllWAL is a value of wal_keep_size, in the form in which the server shows it.
@@ -81,7 +77,7 @@ func differingSlots(copies map[string]slotCopy, originals map[string]slot) (name
 
 // finishCopies drops and advances copies as far as time permits. The caller checks the result, so errors are ignored.
 func (s *server) finishCopies(ctx context.Context, copies map[string]slotCopy, originals map[string]slot) {
-	limited, cancel := context.WithTimeout(ctx, finalAdvanceTime)
+	limited, cancel := context.WithTimeout(ctx, s.finalAdvanceTime)
 	defer cancel()
 	var advances errgroup.Group
 	advances.SetLimit(maxAdvances)

@@ -25,8 +25,8 @@ import (
 //     reproduce, such as a new slot, restarts the standby (slotfollow.go).
 //   - The proof compares the copies with the files of the stopped source (slotproof.go).
 //
-// Only saved positions are used. A consumer therefore sees the duplicates that a restart of the source would cause.
-// This file is the source's side.
+// Only saved positions are used. A consumer therefore sees the duplicates that a restart of the source would cause,
+// and more if the last advance runs out of time. This file is the source's side.
 
 const (
 	// slotSettleTime lets consumers confirm a checkpoint, and the destination follow them.
