@@ -58,9 +58,10 @@ type service struct {
 	// Devices are strings in older versions of Compose, and objects in newer ones.
 	Devices           []any
 	Secrets, Configs  []fileUse
-	PreStop           []any    `json:"pre_stop"`
-	VolumesFrom       []string `json:"volumes_from"`
-	UseAPISocket      bool     `json:"use_api_socket"`
+	PreStart          []struct{ Image string } `json:"pre_start"`
+	PreStop           []any                    `json:"pre_stop"`
+	VolumesFrom       []string                 `json:"volumes_from"`
+	UseAPISocket      bool                     `json:"use_api_socket"`
 	Models            any
 	Runtime, Pid, Ipc string
 	Logging           struct{ Driver string }
@@ -146,6 +147,31 @@ func (c *config) image(name string) string {
 		return ref
 	}
 	return c.Name + "-" + name
+}
+
+// neededImages returns the references of all images that a start of a service needs: its own, those of its pre_start
+// hooks, and those that it mounts.
+func (c *config) neededImages(name string) []string {
+	refs := []string{c.image(name)}
+	for _, hook := range c.Services[name].PreStart {
+		refs = append(refs, cmp.Or(hook.Image, c.image(name)))
+	}
+	for _, m := range c.Services[name].Volumes {
+		if m.Type == "image" {
+			refs = append(refs, m.Source)
+		}
+	}
+	return refs
+}
+
+// builds reports whether the project builds an image itself.
+func (c *config) builds(ref string) bool {
+	for name, s := range c.Services {
+		if s.Build != nil && c.image(name) == ref {
+			return true
+		}
+	}
+	return false
 }
 
 // selection returns the sorted names of the services to start, with their dependencies. Without any record, it selects

@@ -122,7 +122,8 @@ func (s *survey) unexplainedMount(c container, declared service) string {
 			return fmt.Sprintf("has %s at %s, but the project's files say %s", m.Source, m.Destination, source)
 		case m.Type == "volume" && own.Type == "volume" && name != "" && name != m.Name:
 			return fmt.Sprintf("has %s at %s, but the project's files say %s", m.Name, m.Destination, name)
-		case m.Type == own.Type && m.Type != "tmpfs" && m.RW == own.ReadOnly:
+		case m.Type != "bind" && m.Type != "volume": // a mounted image, for example, is always read-only
+		case m.Type == own.Type && m.RW == own.ReadOnly:
 			return "has another access mode at " + m.Destination
 		}
 	}
@@ -176,9 +177,29 @@ func variablesOf(entries []string) map[string]string {
 	return variables
 }
 
-// unexplainedVariables returns the sorted names of the variables that a new container would not have as this one does.
+// isProxyVariable reports whether Compose sets a variable from "proxies" in the Docker client's configuration. It sets
+// each in upper and in lower case, unless the service declares it.
+func (s service) isProxyVariable(name string) bool {
+	_, listed := s.Environment[name]
+	names := []string{"ALL_PROXY", "FTP_PROXY", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY"}
+	return !listed && slices.Contains(names, strings.ToUpper(name))
+}
+
+// proxyVariables returns the differing variables that come from the Docker client's configuration. Creating the
+// container again would not remove them.
+func (s *survey) proxyVariables(c container, declared service) []string {
+	isOther := func(name string) bool { return !declared.isProxyVariable(name) }
+	return slices.DeleteFunc(s.differingVariables(c, declared), isOther)
+}
+
+// unexplainedVariables returns the differing variables that come from a shell, or from older versions of the files.
+func (s *survey) unexplainedVariables(c container, declared service) []string {
+	return slices.DeleteFunc(s.differingVariables(c, declared), declared.isProxyVariable)
+}
+
+// differingVariables returns the sorted names of the variables that a new container would not have as this one does.
 // Older versions of Compose do not even list a variable that is passed on from the shell.
-func (s *survey) unexplainedVariables(c container, declared service) (names []string) {
+func (s *survey) differingVariables(c container, declared service) (names []string) {
 	got, ofImage := variablesOf(c.Config.Env), variablesOf(s.images[s.config.image(c.service())].Config.Env)
 	for key, want := range declared.Environment {
 		if value, set := got[key]; want != nil && (!set || value != *want) {

@@ -51,20 +51,21 @@ func (i identity) matches(want identity) bool {
 	return slices.Equal(i.Layers, want.Layers) && (i.ID == want.ID || want.Config == "" || i.Config == want.Config)
 }
 
-// checkImages lists the images of the services to start.
+// checkImages lists the images that the services need for a start.
 func (s *survey) checkImages() {
 	for _, name := range s.services {
-		ref := s.config.image(name)
-		found, exists := s.images[ref]
-		switch {
-		case !exists:
-			s.block("the image %s of service %s is missing: pull or build it", ref, name)
-		case !slices.ContainsFunc(s.spec.Images, func(i image) bool { return i.Ref == ref }):
-			need := image{Ref: ref, identity: identify(found)}
-			if s.config.Services[name].Build == nil {
-				need.Pinned = pin(ref, found.RepoDigests)
+		for _, ref := range s.config.neededImages(name) {
+			found, exists := s.images[ref]
+			switch {
+			case !exists:
+				s.block("the image %s of service %s is missing: pull or build it", ref, name)
+			case !slices.ContainsFunc(s.spec.Images, func(i image) bool { return i.Ref == ref }):
+				need := image{Ref: ref, identity: identify(found)}
+				if !s.config.builds(ref) {
+					need.Pinned = pin(ref, found.RepoDigests)
+				}
+				s.spec.Images = append(s.spec.Images, need)
 			}
-			s.spec.Images = append(s.spec.Images, need)
 		}
 	}
 }

@@ -117,7 +117,7 @@ func (d *Driver) OfferDown(ctx context.Context, p driver.Partition) (driver.Offe
 func (d *Driver) inspectImages(ctx context.Context, s *survey) (map[string]engine.Image, error) {
 	var refs []string
 	for _, name := range s.services {
-		refs = append(refs, s.config.image(name))
+		refs = append(refs, s.config.neededImages(name)...)
 	}
 	for _, c := range s.containers {
 		refs = append(refs, c.Image)
@@ -155,6 +155,11 @@ func (s *survey) checkContainers() {
 				`"docker compose up -d --remove-orphans"`, c.service())
 		case difference != "":
 			s.block("service %s %s: %s", c.service(), difference, applyAdvice(c.service()))
+		}
+		if names := s.proxyVariables(c, declared); exists && c.State.Running && len(names) > 0 {
+			s.block(`service %s has %s from "proxies" in its user's .docker/config.json, which is not part of the `+
+				`project: declare each of these variables under the service's "environment", with its present value`,
+				c.service(), strings.Join(names, ", "))
 		}
 	}
 }

@@ -57,6 +57,7 @@ func TestWhateverTheEngineReportsMustBeExplained(t *testing.T) {
 			"Mounts: [{Type: bind, Source: /a, Destination: /v, RW: true}]",
 			"volumes: [{type: bind, source: /a, target: /v/}]", "",
 		},
+		{"Mounts: [{Type: image, Name: i, Destination: /v}]", "volumes: [{type: image, source: i, target: /v}]", ""},
 		{inNet, "networks: {n: null}", ""},
 		{inNet, "", "is in the network net"},
 		{inNet, "networks: {n: {ipv4_address: 10.1.0.2}}", "another address"},
@@ -88,6 +89,42 @@ func TestWhateverTheEngineReportsMustBeExplained(t *testing.T) {
 		got := s.difference(c, s.config.Services["a"])
 		if !strings.Contains(got, test.want) || test.want == "" && got != "" || strings.Contains(got, "hunter2") {
 			t.Errorf("%s with %s: got %q, want %q", test.reported, test.declared, got, test.want)
+		}
+	}
+}
+
+func TestImagesOfHooksAndMountsAreNeededToo(t *testing.T) {
+	s := &survey{services: []string{"a"}, images: map[string]engine.Image{"own": {}, "hook": {}, "mounted": {}}}
+	s.config = configOf(t, "", `services: {a: {image: own, pre_start: [{image: hook}, {command: [x]}, {image: pruned}],
+  volumes: [{type: image, source: mounted, target: /v}]}}`)
+	s.checkImages()
+	var refs []string
+	for _, needed := range s.spec.Images {
+		refs = append(refs, needed.Ref)
+	}
+	if !slices.Equal(refs, []string{"own", "hook", "mounted"}) {
+		t.Errorf("the destination needs %q", refs)
+	}
+	if len(s.plan.Blockers) != 1 || !strings.Contains(s.plan.Blockers[0], "image pruned of service a is missing") {
+		t.Errorf("blockers: %q", s.plan.Blockers)
+	}
+}
+
+func TestProxiesOfTheDockerClientBlockUntilTheyAreDeclared(t *testing.T) {
+	for declared, want := range map[string]string{
+		"":                                       `has HTTP_PROXY, http_proxy from "proxies"`,
+		"HTTP_PROXY: hunter2":                    `has http_proxy from "proxies"`,
+		"HTTP_PROXY: hunter2, http_proxy: other": "another value of http_proxy",
+		"HTTP_PROXY: hunter2, http_proxy: hunter2": "",
+	} {
+		c := runningContainer("a")
+		c.Config.Env = []string{"HTTP_PROXY=hunter2", "http_proxy=hunter2"}
+		s := &survey{project: emptyProject(t, c)}
+		s.config = configOf(t, "", "services: {a: {environment: {"+declared+"}}}")
+		s.checkContainers()
+		got := strings.Join(s.plan.Blockers, "")
+		if !strings.Contains(got, want) || want == "" && got != "" || strings.Contains(got, "hunter2") {
+			t.Errorf("with {%s}: got %q, want %q", declared, got, want)
 		}
 	}
 }
