@@ -11,6 +11,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/internal/host/diskspace"
 	"github.com/naradctl/naradctl-plane/internal/host/fstree"
+	"github.com/naradctl/naradctl-plane/internal/host/mounts"
 )
 
 // The copy writes no zeros, so the space that a service has reserved, such as a journal or ballast, is allocated
@@ -74,18 +75,23 @@ func (st *staging) allocateFile(f *stagedFile, want fstree.Allocation) (changed 
 	for _, r := range ranges {
 		missing += r.To - r.From
 	}
-	// A failed fallocate keeps what it got, which would fill the disk for the other services.
-	if space, err := diskspace.Measure(st.data()); err == nil && missing > int64(space.Free) {
-		return false, fmt.Errorf("reserve another %s for %q, as on the source: %w",
-			humanize.IBytes(uint64(missing)), f.path, syscall.ENOSPC)
-	}
 	err = st.change(f, func() error {
 		file, err := f.dir.OpenFile(f.path, os.O_RDWR)
 		if err != nil {
 			return err
 		}
+		// After one fallocate, Btrfs never compresses the file again.
+		if mounts.BtrfsCompresses(file) {
+			return file.Close()
+		}
+		// A failed fallocate keeps what it got, which would fill the disk for the other services.
+		if space, err := diskspace.Measure(st.data()); err == nil && missing > int64(space.Free) {
+			return errors.Join(fmt.Errorf("reserve another %s for %q, as on the source: %w",
+				humanize.IBytes(uint64(missing)), f.path, syscall.ENOSPC), file.Close())
+		}
 		// Invariant I5: the file's contents are already verified, and are not read again, so only holes are touched.
 		ranges = fstree.Unallocated(file, f.size, ranges)
+		changed = len(ranges) > 0
 		for i := 0; i < len(ranges) && err == nil; i++ {
 			err = destroy.Allocate(file, ranges[i].From, ranges[i].To)
 		}
@@ -94,5 +100,5 @@ func (st *staging) allocateFile(f *stagedFile, want fstree.Allocation) (changed 
 		}
 		return errors.Join(err, file.Close())
 	})
-	return len(ranges) > 0, err
+	return changed, err
 }

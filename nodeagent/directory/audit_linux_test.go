@@ -31,9 +31,11 @@ func overwrite(path string, at int) string {
 	return fmt.Sprintf("printf '!' | dd of=%s bs=1 seek=%d conv=notrunc", path, at)
 }
 
-func newFileMove(t *testing.T) *fileMove {
-	m := &fileMove{t: t, dst: open(t, t.TempDir(), patterned{newNotes()})}
-	m.src, m.dir = servedIn(t, t.TempDir())
+func newFileMove(t *testing.T) *fileMove { return newFileMoveBetween(t, t.TempDir(), t.TempDir()) }
+
+func newFileMoveBetween(t *testing.T, source, destination string) *fileMove {
+	m := &fileMove{t: t, dst: open(t, destination, patterned{newNotes()})}
+	m.src, m.dir = servedIn(t, source)
 	shell(t, m.dir, `yes | head -c 3000000 >large; echo small >small; : >empty; ln small twin; ln -s small link
 		truncate -s 5M sparse; echo end >>sparse; echo x >a.tmp; echo x >gone`)
 	m.stage()

@@ -3,6 +3,7 @@ package fstree
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 )
@@ -36,6 +37,9 @@ func AllocationOf(f Descriptor, info Info) Allocation {
 		return ""
 	}
 	ranges, err := allocatedRanges(f)
+	if tailIsSpeculative(f) {
+		ranges = without(ranges, []Range{{info.Size, math.MaxInt64}})
+	}
 	if err != nil && info.Allocated == info.Size {
 		return ""
 	}

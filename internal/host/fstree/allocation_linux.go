@@ -43,3 +43,22 @@ func allocatedRanges(f Descriptor) (ranges []Range, _ error) {
 		}
 	}
 }
+
+// fsxattr is struct fsxattr of linux/fs.h.
+type fsxattr struct {
+	flags uint32
+	_     [6]uint32
+}
+
+// tailIsSpeculative reports whether any space beyond the end of a file is the file system's own temporary reserve. XFS
+// sets such space aside behind a growing file, and frees it later unless a program has called fallocate on the file.
+func tailIsSpeculative(f Descriptor) bool {
+	const ioctlGetAttributes, preallocated = 0x801C581F, 0x2 // FS_IOC_FSGETXATTR, FS_XFLAG_PREALLOC
+	var fs unix.Statfs_t
+	if unix.Fstatfs(int(f.Fd()), &fs) != nil || fs.Type != unix.XFS_SUPER_MAGIC {
+		return false
+	}
+	var attributes fsxattr
+	_, _, errno := unix.Syscall(unix.SYS_IOCTL, f.Fd(), ioctlGetAttributes, uintptr(unsafe.Pointer(&attributes)))
+	return errno == 0 && attributes.flags&preallocated == 0
+}
