@@ -1286,8 +1286,10 @@ type DepartureReport struct {
 	Needs []*DepartureNeed `protobuf:"bytes,4,rep,name=needs,proto3" json:"needs,omitempty"`
 	// With nothing_needed, up to 100 directories in the node's stores that hold the files of released services.
 	ReleasedDirectories []string `protobuf:"bytes,5,rep,name=released_directories,json=releasedDirectories,proto3" json:"released_directories,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// With nothing_needed, up to 100 directories with files that no move has copied.
+	ForeignDirectories []string `protobuf:"bytes,6,rep,name=foreign_directories,json=foreignDirectories,proto3" json:"foreign_directories,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *DepartureReport) Reset() {
@@ -1351,6 +1353,13 @@ func (x *DepartureReport) GetNeeds() []*DepartureNeed {
 func (x *DepartureReport) GetReleasedDirectories() []string {
 	if x != nil {
 		return x.ReleasedDirectories
+	}
+	return nil
+}
+
+func (x *DepartureReport) GetForeignDirectories() []string {
+	if x != nil {
+		return x.ForeignDirectories
 	}
 	return nil
 }
@@ -1437,8 +1446,10 @@ type CopyReport struct {
 	Named []*SetAsideCopy `protobuf:"bytes,2,rep,name=named,proto3" json:"named,omitempty"`
 	// Up to 10 deletions that have been failing for ten seconds. It supersedes HeartbeatRequest.failed_deletions.
 	FailedDeletions []*HealthProblem `protobuf:"bytes,3,rep,name=failed_deletions,json=failedDeletions,proto3" json:"failed_deletions,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Up to 100 directories with the files of deleted copies that no move has copied.
+	ForeignDirectories []string `protobuf:"bytes,4,rep,name=foreign_directories,json=foreignDirectories,proto3" json:"foreign_directories,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *CopyReport) Reset() {
@@ -1488,6 +1499,13 @@ func (x *CopyReport) GetNamed() []*SetAsideCopy {
 func (x *CopyReport) GetFailedDeletions() []*HealthProblem {
 	if x != nil {
 		return x.FailedDeletions
+	}
+	return nil
+}
+
+func (x *CopyReport) GetForeignDirectories() []string {
+	if x != nil {
+		return x.ForeignDirectories
 	}
 	return nil
 }
@@ -4240,23 +4258,25 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x0f\n" +
 	"\r_copied_bytesB\v\n" +
-	"\t_rebooted\"\xeb\x01\n" +
+	"\t_rebooted\"\x9c\x02\n" +
 	"\x0fDepartureReport\x12%\n" +
 	"\x0edrain_revision\x18\x01 \x01(\x04R\rdrainRevision\x12#\n" +
 	"\rseen_revision\x18\x02 \x01(\x04R\fseenRevision\x12%\n" +
 	"\x0enothing_needed\x18\x03 \x01(\bR\rnothingNeeded\x122\n" +
 	"\x05needs\x18\x04 \x03(\v2\x1c.naradplane.v1.DepartureNeedR\x05needs\x121\n" +
-	"\x14released_directories\x18\x05 \x03(\tR\x13releasedDirectories\"\x8b\x01\n" +
+	"\x14released_directories\x18\x05 \x03(\tR\x13releasedDirectories\x12/\n" +
+	"\x13foreign_directories\x18\x06 \x03(\tR\x12foreignDirectories\"\x8b\x01\n" +
 	"\rDepartureNeed\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x126\n" +
 	"\tpartition\x18\x02 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x14\n" +
 	"\x05doubt\x18\x03 \x01(\tR\x05doubt\x12\x18\n" +
-	"\arefused\x18\x04 \x01(\bR\arefused\"\x82\x02\n" +
+	"\arefused\x18\x04 \x01(\bR\arefused\"\xb3\x02\n" +
 	"\n" +
 	"CopyReport\x12=\n" +
 	"\x06counts\x18\x01 \x03(\v2%.naradplane.v1.CopyReport.CountsEntryR\x06counts\x121\n" +
 	"\x05named\x18\x02 \x03(\v2\x1b.naradplane.v1.SetAsideCopyR\x05named\x12G\n" +
-	"\x10failed_deletions\x18\x03 \x03(\v2\x1c.naradplane.v1.HealthProblemR\x0ffailedDeletions\x1a9\n" +
+	"\x10failed_deletions\x18\x03 \x03(\v2\x1c.naradplane.v1.HealthProblemR\x0ffailedDeletions\x12/\n" +
+	"\x13foreign_directories\x18\x04 \x03(\tR\x12foreignDirectories\x1a9\n" +
 	"\vCountsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"w\n" +

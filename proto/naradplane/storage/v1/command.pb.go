@@ -1338,8 +1338,10 @@ type RemoveNode struct {
 	SeenRevision  uint64 `protobuf:"varint,5,opt,name=seen_revision,json=seenRevision,proto3" json:"seen_revision,omitempty"`
 	// The directories in the node's stores that hold the files of released services.
 	ReleasedDirectories []string `protobuf:"bytes,6,rep,name=released_directories,json=releasedDirectories,proto3" json:"released_directories,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// The directories on the node's host with files that no move has copied.
+	ForeignDirectories []string `protobuf:"bytes,7,rep,name=foreign_directories,json=foreignDirectories,proto3" json:"foreign_directories,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *RemoveNode) Reset() {
@@ -1410,6 +1412,13 @@ func (x *RemoveNode) GetSeenRevision() uint64 {
 func (x *RemoveNode) GetReleasedDirectories() []string {
 	if x != nil {
 		return x.ReleasedDirectories
+	}
+	return nil
+}
+
+func (x *RemoveNode) GetForeignDirectories() []string {
+	if x != nil {
+		return x.ForeignDirectories
 	}
 	return nil
 }
@@ -3835,7 +3844,7 @@ const file_naradplane_storage_v1_command_proto_rawDesc = "" +
 	"\bnode_ids\x18\x01 \x03(\tR\anodeIds\x12\x1a\n" +
 	"\bdraining\x18\x02 \x01(\bR\bdraining\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12)\n" +
-	"\roverride_pins\x18\x04 \x01(\bB\x04\x80\xb5\x18\x03R\foverridePins\"\x87\x02\n" +
+	"\roverride_pins\x18\x04 \x01(\bB\x04\x80\xb5\x18\x03R\foverridePins\"\xbe\x02\n" +
 	"\n" +
 	"RemoveNode\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
@@ -3843,7 +3852,8 @@ const file_naradplane_storage_v1_command_proto_rawDesc = "" +
 	"\x0fretained_copies\x18\x03 \x03(\tB\x04\x80\xb5\x18\x04R\x0eretainedCopies\x12+\n" +
 	"\x0edrain_revision\x18\x04 \x01(\x04B\x04\x80\xb5\x18\bR\rdrainRevision\x12)\n" +
 	"\rseen_revision\x18\x05 \x01(\x04B\x04\x80\xb5\x18\bR\fseenRevision\x127\n" +
-	"\x14released_directories\x18\x06 \x03(\tB\x04\x80\xb5\x18\bR\x13releasedDirectories\"\xaf\x03\n" +
+	"\x14released_directories\x18\x06 \x03(\tB\x04\x80\xb5\x18\bR\x13releasedDirectories\x125\n" +
+	"\x13foreign_directories\x18\a \x03(\tB\x04\x80\xb5\x18\bR\x12foreignDirectories\"\xaf\x03\n" +
 	"\vCreateTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06parent\x18\x02 \x01(\tR\x06parent\x12'\n" +
