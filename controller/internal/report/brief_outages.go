@@ -2,7 +2,9 @@ package report
 
 import (
 	"fmt"
+	"net"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/consensus"
@@ -66,7 +68,37 @@ func (s status) downBrief(n cluster.Node) brief {
 	if s.Holdings[n.ID].Owned == 0 {
 		b.details = []string{"it owns nothing" + keptCopies(s.Cluster, n)}
 	}
+	if kept := keptAddresses(s.Cluster, n); kept != "" {
+		b.details = append([]string{kept}, b.details...)
+	}
 	return b
+}
+
+// keptAddresses describes the old addresses that a dead or silent node forwarded at its last heartbeat, or returns "".
+func keptAddresses(c *snapshot.Cluster, n cluster.Node) string {
+	var named []string
+	host, _ := splitAddress(n.Address)
+	for _, k := range c.Live.Sessions[n.ID].Report.GetKeptAddresses() {
+		if !k.GetForwarding() && c.Holdings[n.ID].Owned > 0 { // otherwise the service has left since that heartbeat
+			continue
+		}
+		addresses := slices.Clone(k.GetAddresses())
+		for i, address := range addresses {
+			if port, wildcard := strings.CutPrefix(address, ":"); wildcard {
+				addresses[i] = net.JoinHostPort(host, port)
+			}
+		}
+		name := cluster.FormatPartition(k.GetPartition().GetTopic(), k.GetPartition().GetIndex())
+		named = append(named, name+" at "+strings.Join(addresses, ", "))
+	}
+	if len(named) == 0 {
+		return ""
+	}
+	if more := len(named) - MaxNamed; more > 0 {
+		named = append(named[:MaxNamed], fmt.Sprint(more, " more"))
+	}
+	return "while its host is down, so are the clients of the old addresses that it forwards: " +
+		strings.Join(named, " and ")
 }
 
 // absence returns a suffix such as " for 2m", or "" if it is unknown how long a node has been down.

@@ -101,3 +101,15 @@ func TestDeadNodeThatOwnsNothingMayKeepTheOnlyCopy(t *testing.T) {
 		}
 	}
 }
+
+func TestDeadForwarderNamesItsAddresses(t *testing.T) {
+	n := cluster.Node{ID: "a", Address: "a:7500", Status: cluster.NodeDead}
+	last := &planev1.HeartbeatRequest{KeptAddresses: []*planev1.KeptAddress{
+		{Partition: &planev1.Partition{Topic: "cache"}, Addresses: []string{":6379"}, Forwarding: true},
+	}}
+	c := &snapshot.Cluster{}
+	c.Live.Sessions = map[cluster.NodeID]liveness.Session{n.ID: {Report: last}}
+	if text := keptAddresses(c, n); !strings.Contains(text, "cache/0 at a:6379") {
+		t.Errorf("got %q", text)
+	}
+}

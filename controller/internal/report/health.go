@@ -319,6 +319,11 @@ func (s status) addOutages(n cluster.Node) {
 			o.text += fmt.Sprintf("; before any replacement, consider the copy that an unfinished move has left on %s",
 				spare.Holder)
 		}
+		if o.cause == health.OwnerDead || o.cause == health.OwnerSilent {
+			if kept := keptAddresses(s.Cluster, n); kept != "" {
+				o.text += "; " + kept
+			}
+		}
 		f := s.add(degraded, Cause(o.cause), o.next, "%s%s", o.text, s.oldCopyAdvice(o))
 		f.Node = string(n.ID)
 		f.Partition = o.partition
