@@ -111,8 +111,8 @@ func (c *core) checkNotForwarder(topic string, a cluster.Assignment, to cluster.
 		listen.ForwarderAdvice(string(to), cluster.FormatPartition(topic, a.Partition.Index)))
 }
 
-// dropKeepNotes removes the suggestion to keep addresses from the moves of an evacuation. The host is about to stop,
-// and the proxy would block the return.
+// dropKeepNotes removes the suggestion to keep addresses from the moves of a drain. The host is about to stop or to
+// leave, and the proxy would block the return from an evacuation.
 func dropKeepNotes(moves ...*planev1.PlannedMove) {
 	for _, m := range moves {
 		if f := m.GetForecast(); f != nil {

@@ -64,7 +64,7 @@ func (pf *preflight) forecastMovesTo(
 		if topic.Store != "" && m.GetTo() != "" {
 			group.Go(func() error {
 				m.Forecast = pf.forecast(ctx, m, topic)
-				if from, _ := pf.node(cluster.NodeID(m.GetFrom())); from.Evacuating {
+				if from, _ := pf.node(cluster.NodeID(m.GetFrom())); from.Draining {
 					dropKeepNotes(m)
 				}
 				return nil
