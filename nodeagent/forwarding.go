@@ -15,8 +15,11 @@ const keptPerHeartbeat = 100
 func (s localService) PlanForwarding(
 	ctx context.Context, req *nodev1.PlanForwardingRequest,
 ) (*nodev1.PlanForwardingResponse, error) {
-	addresses, obstacles, err := s.a.store.PlanForwarding(ctx, wire.PartitionFromProto(req.GetPartition()))
-	return &nodev1.PlanForwardingResponse{Addresses: addresses, Obstacles: obstacles}, err
+	f, err := s.a.store.PlanForwarding(ctx, wire.PartitionFromProto(req.GetPartition()))
+	return &nodev1.PlanForwardingResponse{
+		Addresses: f.Addresses, Obstacles: f.Obstacles, Omitted: f.Omitted, Published: f.Published,
+		Allow: f.Allow.List(), RulesFile: f.File, RulesProblem: f.Problem,
+	}, err
 }
 
 // keptAddresses reports the proxies that keep addresses on this host.

@@ -15,6 +15,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
+	"github.com/naradctl/naradctl-plane/internal/listen"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -79,7 +80,7 @@ type DirectoryStore interface {
 	CountClients(p cluster.PartitionID) (local, remote int, err error)
 	// PlanForwarding returns the addresses that the host would forward after a partition's service has left, and what
 	// must change first.
-	PlanForwarding(ctx context.Context, p cluster.PartitionID) (addresses, obstacles []string, err error)
+	PlanForwarding(ctx context.Context, p cluster.PartitionID) (listen.Forwarding, error)
 	// LocalServices describes the store's services whose current files are on this host, without waiting for them.
 	LocalServices() []LocalService
 	// CheckSourceHost returns what the host needs before the service in dir moves away, and that service's TCP ports.

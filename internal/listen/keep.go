@@ -15,11 +15,31 @@ const keepNotePrefix = "to keep its present addresses working after the move, "
 
 // KeepCosts is what clients and operators give up when a host keeps an address.
 const KeepCosts = "the service sees the old host's address instead of its clients', each request takes one more " +
-	"hop, and the old host must stay up"
+	"hop, the old host must stay up, and clients of the old address are refused for the whole of a move back"
+
+// Access is what a service's own access rules mean for a proxy that hides the addresses of its clients.
+type Access struct {
+	// Obstacles are what must change before clients may be forwarded, each as an imperative.
+	Obstacles []string
+	// File holds the rules by address, if the service has any.
+	File string
+	// Allow is whom the rules admit. If it is empty, Problem says why the operator must name the networks.
+	Allow   Networks
+	Problem string
+}
+
+// Forwarding describes what a service's host would forward after a move.
+type Forwarding struct {
+	Access
+	// Addresses are the result of Forwardable, and Omitted is the result of Omitted.
+	Addresses, Omitted []string
+	// Published means that a container engine publishes the ports.
+	Published bool
+}
 
 // Forwardable returns the addresses that a service's host can forward once it has left: all those with a port that
 // other hosts can reach. An empty host stands for the wildcards of both IP versions, because a socket on [::] usually
-// accepts IPv4 too.
+// accepts IPv4 too. It does not if the service has bound particular IPv4 addresses on the same port.
 func Forwardable(listeners []netip.AddrPort) (addresses []string) {
 	listeners = slices.Compact(slices.SortedFunc(slices.Values(listeners), func(a, b netip.AddrPort) int {
 		return cmp.Or(cmp.Compare(a.Port(), b.Port()), a.Compare(b))
@@ -31,16 +51,51 @@ func Forwardable(listeners []netip.AddrPort) (addresses []string) {
 			})
 		}
 		has := func(ip netip.Addr) bool { return onPort(func(b netip.Addr) bool { return b == ip }) }
+		bothVersions := has(netip.IPv6Unspecified()) && (has(netip.IPv4Unspecified()) || !onPort(netip.Addr.Is4))
 		switch ip := a.Addr(); {
 		case !onPort(func(b netip.Addr) bool { return !b.IsLoopback() }):
-		case ip == netip.IPv6Unspecified():
+		case bothVersions && ip == netip.IPv6Unspecified():
 			addresses = append(addresses, ":"+strconv.Itoa(int(a.Port())))
-		case has(netip.IPv6Unspecified()), ip.Is4() && !ip.IsUnspecified() && has(netip.IPv4Unspecified()):
+		case bothVersions, !ip.IsUnspecified() && has(wildcardOf(ip)):
 		default:
 			addresses = append(addresses, a.String())
 		}
 	}
 	return addresses
+}
+
+func wildcardOf(ip netip.Addr) netip.Addr {
+	if ip.Is4() {
+		return netip.IPv4Unspecified()
+	}
+	return netip.IPv6Unspecified()
+}
+
+// keeps reports whether a proxy on the kept addresses receives the connections to address.
+func keeps(kept []string, address string) bool {
+	a, err := netip.ParseAddrPort(address)
+	return slices.Contains(kept, address) || err == nil && (slices.Contains(kept, ":"+strconv.Itoa(int(a.Port()))) ||
+		slices.Contains(kept, netip.AddrPortFrom(wildcardOf(a.Addr()), a.Port()).String()))
+}
+
+// Omitted names the addresses of a service that its host cannot forward.
+func Omitted(tcp, udp []netip.AddrPort) (omitted []string) {
+	forwardable := Forwardable(tcp)
+	for _, a := range tcp {
+		if !keeps(forwardable, a.String()) {
+			omitted = append(omitted, a.String())
+		}
+	}
+	for _, a := range udp {
+		omitted = append(omitted, "UDP port "+strconv.Itoa(int(a.Port())))
+	}
+	slices.Sort(omitted)
+	return slices.Compact(omitted)
+}
+
+// OmittedNote explains the result of Omitted.
+func OmittedNote(omitted []string) string {
+	return "only TCP ports that other hosts can reach are forwarded; not kept: " + capped(omitted)
 }
 
 // OwnAddress returns where a service's own host, which advertises host, reaches it without loopback, or "".
@@ -61,20 +116,45 @@ func OwnAddress(host string, listeners []netip.AddrPort) (address string) {
 
 // KeepNote suggests that a service's host keep its addresses, after removing the obstacles. It is a note and never a
 // step, because scripts run those.
-func KeepNote(partition string, obstacles []string) string {
-	note := keepNotePrefix
-	if len(obstacles) > 0 {
-		note += "first " + strings.Join(obstacles, ", and ") + "; then "
+func (f Forwarding) KeepNote(partition string) string {
+	note, command, costs := keepNotePrefix, KeepCommand(partition), KeepCosts
+	if len(f.Obstacles) > 0 {
+		note += "first " + strings.Join(f.Obstacles, ", and ") + "; then "
 	}
-	return note + "run on its present host: " + KeepCommand(partition).String() + " (" + KeepCosts + ")"
+	if f.Problem != "" {
+		command = KeepCommand(partition, "--allow", "NETWORK")
+	}
+	if len(f.Omitted) > 0 {
+		costs += "; " + OmittedNote(f.Omitted)
+	}
+	return note + "run on its present host: " + command.String() + " (" + costs + ")"
 }
 
 // IsKeepNote reports whether a note is from KeepNote.
 func IsKeepNote(note string) bool { return strings.HasPrefix(note, keepNotePrefix) }
 
-// KeptNote replaces KeepNote once the addresses are kept.
-func KeptNote(addresses []string) string {
-	return "its present host will forward " + capped(addresses) + " to the new one"
+// KeptNotes replace KeepNote once a proxy is installed. They compare its addresses and the networks that it admits
+// with the service as it is now.
+func (f Forwarding) KeptNotes(partition string, kept []string, admitted Networks) []string {
+	note := "its present host will forward " + capped(kept) + " to the new one"
+	if len(f.Obstacles) > 0 {
+		note = WarningPrefix + note + ", so first " + strings.Join(f.Obstacles, ", and ")
+	}
+	notes := []string{note, "that proxy admits " + admitted.Clients() + "; a move back needs its removal, so its " +
+		"clients are refused for the whole of that move"}
+	if len(f.Allow) > 0 && !f.Allow.Covers(admitted) {
+		notes = append(notes, WarningPrefix+"that proxy admits clients that "+f.File+" refuses: unless that is "+
+			"intended, run on its host: "+KeepCommand(partition, "--allow", strings.Join(f.Allow.List(), ",")).String())
+	}
+	added := slices.DeleteFunc(slices.Clone(f.Addresses), func(a string) bool { return keeps(kept, a) })
+	if len(added) > 0 {
+		notes = append(notes, WarningPrefix+"addresses that were added after that proxy's installation are not kept ("+
+			capped(added)+"): to keep them, run on its host: "+KeepCommand(partition).String())
+	}
+	if len(f.Omitted) > 0 {
+		notes = append(notes, WarningPrefix+OmittedNote(f.Omitted))
+	}
+	return notes
 }
 
 // KeepCommand returns "routes --keep-address" for a partition.
@@ -84,6 +164,7 @@ func KeepCommand(partition string, flags ...any) cmdline.Command {
 
 // ForwarderAdvice explains why a partition cannot move to a node that forwards its old addresses.
 func ForwarderAdvice(node, partition string) string {
-	return node + " forwards the old addresses of " + partition + ": to move it there, first run on that host: " +
-		KeepCommand(partition, "--remove").String()
+	return node + " forwards the old addresses of " + partition + ", and a move there needs the proxy's removal, " +
+		"so their clients are refused for the whole move, including the copy: to accept that, first run on that " +
+		"host: " + KeepCommand(partition, "--remove").String()
 }

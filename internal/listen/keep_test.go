@@ -11,6 +11,7 @@ func TestForwardableAddresses(t *testing.T) {
 		{"127.0.0.1:5432 10.0.0.2:5432 [::1]:5432", "10.0.0.2:5432 127.0.0.1:5432 [::1]:5432", "10.0.0.2:5432"},
 		{"0.0.0.0:80 [::]:80 [::]:443 127.0.0.1:9000", ":80 :443", "10.0.0.2:80"},
 		{"0.0.0.0:80 0.0.0.0:80 127.0.0.1:80 [::1]:80", "0.0.0.0:80 [::1]:80", "10.0.0.2:80"},
+		{"10.0.0.2:80 [::]:80 [::1]:80", "10.0.0.2:80 [::]:80", "10.0.0.2:80"},
 		{"192.168.0.2:6379", "192.168.0.2:6379", "192.168.0.2:6379"},
 		{"127.0.0.1:6379 [::1]:6379", "", ""},
 	} {
@@ -26,11 +27,32 @@ func TestForwardableAddresses(t *testing.T) {
 }
 
 func TestKeptAddressesCoverLocalTCPClients(t *testing.T) {
-	s := Service{Partition: "db/0", Host: "10.0.0.2", Mapped: true, Kept: true}
+	s := Service{Partition: "db/0", Host: "10.0.0.2", Mapped: true, Kept: []string{"0.0.0.0:5432"}}
 	s.TCP = []netip.AddrPort{netip.MustParseAddrPort("0.0.0.0:5432")}
-	s.Local = map[string]int{"127.0.0.1": 2, "/run/db.sock": 1}
+	s.Local = map[string]int{"127.0.0.1:5432": 2, "/run/db.sock": 1}
 	notes := strings.Join(s.Notes(), "\n")
 	if !strings.Contains(notes, "connected to /run/db.sock (1), which they lose") {
 		t.Errorf("got %s", notes)
+	}
+}
+
+func TestNotesNameWhatIsNotKept(t *testing.T) {
+	at := netip.MustParseAddrPort
+	tcp := []netip.AddrPort{at("0.0.0.0:80"), at("0.0.0.0:443"), at("127.0.0.1:9000")}
+	f := Forwarding{Addresses: Forwardable(tcp), Omitted: Omitted(tcp, []netip.AddrPort{at("[::]:53")})}
+	f.File, f.Allow = "pg_hba.conf", Networks{netip.MustParsePrefix("10.0.0.0/24")}
+	const omitted = "not kept: 127.0.0.1:9000, UDP port 53"
+	if note := f.KeepNote("db/0"); !strings.Contains(note, omitted) {
+		t.Errorf("before the installation: %s", note)
+	}
+	notes := strings.Join(f.KeptNotes("db/0", []string{":80"}, Admitted(nil)), "\n")
+	for _, want := range []string{omitted, "not kept (0.0.0.0:443)", "--allow 10.0.0.0/24"} {
+		if !strings.Contains(notes, want) {
+			t.Errorf("%q is missing from %s", want, notes)
+		}
+	}
+	f.Omitted = nil
+	if notes := strings.Join(f.KeptNotes("db/0", f.Addresses, f.Allow), "\n"); strings.Contains(notes, WarningPrefix) {
+		t.Errorf("with a complete proxy: %s", notes)
 	}
 }

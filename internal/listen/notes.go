@@ -36,8 +36,8 @@ type Service struct {
 	Mapped bool
 	// Advice says how to make it accept other hosts. It may be empty.
 	Advice string
-	// Kept means that its host will forward its TCP addresses.
-	Kept bool
+	// Kept lists the TCP addresses that its host will forward.
+	Kept []string
 }
 
 // Notes tells an operator what a move means for the service's clients.
@@ -48,7 +48,7 @@ func (s Service) Notes() (notes []string) {
 	}
 	ports := s.openPorts()
 	lost := maps.Clone(s.Local)
-	maps.DeleteFunc(lost, func(to string, _ int) bool { return s.Kept && parse([]string{to}) != nil })
+	maps.DeleteFunc(lost, func(to string, _ int) bool { return keeps(s.Kept, to) })
 	if len(lost) > 0 {
 		notes = append(notes, fmt.Sprintf("%sclients on its own host are connected to %s, which they lose with the "+
 			"move: point them at the new host, run them there, or give them a local proxy (see docs/routing.md)",

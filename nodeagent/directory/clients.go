@@ -46,7 +46,7 @@ func (s *Store) clientNotes(p cluster.PartitionID, name string) []string {
 	traits := s.opts.hooks().Traits()
 	notes := listen.Service{
 		Sockets: sockets, Partition: name, Host: s.opts.Host, Mapped: traits.MapsAddresses, Advice: traits.ListenAdvice,
-		Kept: keptAddresses(p, name) != nil,
+		Kept: keptStatus(p, name).Addresses,
 	}.Notes()
 	for i, note := range notes {
 		// A note may contain the path of a socket, which need not be valid UTF-8.

@@ -14,40 +14,45 @@ import (
 )
 
 // PlanForwarding implements extension.DirectoryStore.
-func (s *Store) PlanForwarding(
-	ctx context.Context, p cluster.PartitionID,
-) (addresses, obstacles []string, err error) {
-	listeners, frozen, err := s.Listeners(p)
+func (s *Store) PlanForwarding(ctx context.Context, p cluster.PartitionID) (f listen.Forwarding, _ error) {
+	_, frozen, err := s.Listeners(p)
 	if frozen {
 		err = errors.New("it is frozen for a move")
 	}
 	if err != nil {
-		return nil, nil, cluster.Errorf(cluster.ReasonBlocked, "the service's addresses are unknown: %s",
+		return f, cluster.Errorf(cluster.ReasonBlocked, "the service's addresses are unknown: %s",
 			validText(err))
 	}
 	sl := s.slot(p)
 	r, _ := sl.active()
 	if r == nil {
-		return nil, nil, notOpen(p)
+		return f, notOpen(p)
 	}
-	if addresses = listen.Forwardable(listeners); len(addresses) == 0 {
-		return nil, []string{fmt.Sprintf("let other hosts reach it: %s, and restart it (%s)",
+	found, err := s.opts.findListeners(sl.files(*r).data) // the cache may lack a port that was just added
+	if err != nil {
+		return f, fmt.Errorf("find the addresses of %s: %s", r.Name, validText(err))
+	}
+	f.Addresses, f.Omitted = listen.Forwardable(found.addresses), listen.Omitted(found.addresses, found.udp)
+	f.Allow, f.Published = listen.All(), s.opts.locates()
+	if len(f.Addresses) == 0 {
+		f.Obstacles = []string{fmt.Sprintf("let other hosts reach it: %s, and restart it (%s)",
 			cmp.Or(s.opts.hooks().Traits().ListenAdvice, "make it listen on an address of its host"),
-			cmdline.StoreRestart.With(r.Name))}, nil
+			cmdline.StoreRestart.With(r.Name))}
+		return f, nil
 	}
-	if check := s.opts.extras().ForwardingObstacles; check != nil {
-		if obstacles, err = check(ctx, sl.partition(*r), listen.OwnAddress(s.opts.Host, listeners)); err != nil {
-			return nil, nil, fmt.Errorf("check the access rules of %s: %s", r.Name, validText(err))
+	if check := s.opts.extras().ForwardingAccess; check != nil {
+		if f.Access, err = check(ctx, sl.partition(*r), listen.OwnAddress(s.opts.Host, found.addresses)); err != nil {
+			return f, fmt.Errorf("check the access rules of %s: %s", r.Name, validText(err))
 		}
 	}
-	return addresses, obstacles, nil
+	return f, nil
 }
 
-// keptAddresses returns the addresses of a partition that this host keeps, if any.
-func keptAddresses(p cluster.PartitionID, name string) []string {
+// keptStatus returns the status of the proxy that keeps a partition's addresses on this host, if there is one.
+func keptStatus(p cluster.PartitionID, name string) kept.Status {
 	topic, _, _ := strings.Cut(name, "/")
 	status, _ := kept.Read(kept.RunDir, topic, p.Index) // without a status, none are kept
-	return status.Addresses
+	return status
 }
 
 // forwardingNotes tells the operator whether a service's addresses can outlast its move. Nodes that advertise loopback
@@ -56,15 +61,12 @@ func (s *Store) forwardingNotes(ctx context.Context, p cluster.PartitionID, name
 	if s.opts.Host == "" || listen.IsLoopback(s.opts.Host) {
 		return nil
 	}
-	addresses, obstacles, err := s.PlanForwarding(ctx, p)
-	switch already := keptAddresses(p, name); {
-	case already != nil && len(obstacles) > 0:
-		return []string{listen.WarningPrefix + listen.KeptNote(already) + ", so first " +
-			strings.Join(obstacles, ", and ")}
-	case already != nil:
-		return []string{listen.KeptNote(already)}
-	case err != nil || len(addresses) == 0: // the other notes and checks explain that
+	f, err := s.PlanForwarding(ctx, p)
+	switch proxy := keptStatus(p, name); {
+	case proxy.Addresses != nil:
+		return f.KeptNotes(name, proxy.Addresses, listen.Admitted(proxy.Allow))
+	case err != nil || len(f.Addresses) == 0: // the other notes and checks explain that
 		return nil
 	}
-	return []string{listen.KeepNote(name, obstacles)}
+	return []string{f.KeepNote(name)}
 }

@@ -18,6 +18,7 @@ const listenersTTL = 10 * time.Second
 type listeners struct {
 	process   openfiles.Process
 	addresses []netip.AddrPort
+	udp       []netip.AddrPort
 	found     time.Time
 }
 
@@ -26,7 +27,8 @@ type listeners struct {
 func (s *Store) Listeners(p cluster.PartitionID) (addresses []netip.AddrPort, frozen bool, err error) {
 	sl := s.slots.find(p)
 	if !s.opts.Starts {
-		return nil, false, errors.New("its driver is external, so its port is unknown: use .Host in the template")
+		return nil, false, errors.New("its driver is external, so its port is unknown: name the port, as in " +
+			"--listen ADDRESS=PORT, or use .Host in the template")
 	}
 	if sl == nil {
 		return nil, false, errNotServed
@@ -59,7 +61,7 @@ func (o *Options) findListeners(dir string) (*listeners, error) {
 		if err != nil || len(running.Processes) == 0 {
 			return nil, errors.Join(errNotServed, err)
 		}
-		return &listeners{running.Processes[0], running.Listeners, time.Now()}, nil
+		return &listeners{running.Processes[0], running.Listeners, running.UDP, time.Now()}, nil
 	}
 	servers, err := openfiles.Servers(dir)
 	if err == nil && len(servers) == 0 && o.hooks().Traits().RunsCommands {
@@ -74,5 +76,5 @@ func (o *Options) findListeners(dir string) (*listeners, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list the ports of %s: %w", server, err)
 	}
-	return &listeners{server, addresses, time.Now()}, nil
+	return &listeners{server, addresses, server.UDPListeners(), time.Now()}, nil
 }

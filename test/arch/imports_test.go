@@ -84,7 +84,8 @@ var allowed = map[string][]string{
 	// Moving and storing.
 	"transfer/store":           {"internal/cluster"},
 	"transfer/store/storetest": {"internal/cluster", "transfer/store", "internal/extension"},
-	"internal/extension": {"internal/cluster", "internal/destroy", "internal/health", "internal/host/hostcmd",
+	"internal/extension": {"internal/listen",
+		"internal/cluster", "internal/destroy", "internal/health", "internal/host/hostcmd",
 		"transfer/store"},
 	"transfer": {"internal/extension",
 		"internal/delta", "internal/rpc/relay", "internal/rpc/compression", "internal/health",
@@ -104,7 +105,8 @@ var allowed = map[string][]string{
 		"internal/host/treeaudit", "internal/host/hostcmd", "internal/errtext", "internal/host/diskspace",
 		"internal/health", "driver", "internal/host/datadir", "internal/pacing",
 		"internal/backoff", "internal/cluster", "internal/host/openfiles", "transfer/store"},
-	"nodeagent/stores": {"internal/extension",
+	"nodeagent/stores": {"internal/listen",
+		"internal/extension",
 		"internal/host/hostcmd", planev1,
 		"internal/health", "internal/rpc/wire", "internal/cluster",
 		"transfer/store", nodev1, nodeRPC},
@@ -177,7 +179,8 @@ var allowed = map[string][]string{
 		"internal/listen"},
 	"internal/drivers/compose/engine": {},
 
-	"internal/drivers/contract": {"driver", "internal/cluster", "internal/host/hostcmd", "internal/host/openfiles",
+	"internal/drivers/contract": {"internal/listen",
+		"driver", "internal/cluster", "internal/host/hostcmd", "internal/host/openfiles",
 		"internal/gate"},
 	// Like treeaudit, it must not share the code that it checks.
 	"internal/drivers/dbaudit": {"driver", "internal/drivers/contract"},
@@ -235,9 +238,10 @@ var allowed = map[string][]string{
 	program + "cli":      {"*"},
 	program + "daemon":   {"*"},
 
-	program + "router": {"internal/host/textfile", "internal/host/atomicfile", "client", "internal/cluster",
+	program + "router": {"internal/listen",
+		"internal/host/textfile", "internal/host/atomicfile", "client", "internal/cluster",
 		program + "router/forward", "internal/host/kept", planev1, nodev1},
-	program + "router/forward":   {"internal/host/kept"},
+	program + "router/forward":   {"internal/host/kept", "internal/host/interfaces", "internal/listen"},
 	program + "router/endpoints": {"internal/cluster", "transfer/store", nodev1},
 
 	"internal/buildinfo": {},

@@ -235,24 +235,33 @@ func (d *Driver) Locate(dir string) (out contract.Running, _ error) {
 	out.Name = "the Compose project " + p.Project
 	// A port on loopback serves a proxy on the same host, whose short connections would never show that it is reached.
 	out.Listeners = slices.DeleteFunc(p.listeners(), func(a netip.AddrPort) bool { return a.Addr().IsLoopback() })
+	out.UDP = p.addresses("udp", openfiles.Process.UDPListeners)
 	return out, nil
 }
 
 // listeners returns the TCP addresses of the project on the host's network.
-func (p *project) listeners() (addresses []netip.AddrPort) {
+func (p *project) listeners() []netip.AddrPort {
+	return p.addresses("tcp", func(process openfiles.Process) []netip.AddrPort {
+		found, _ := process.TCPListeners() // it may have exited
+		return found
+	})
+}
+
+// addresses returns the published ports of a protocol, and those that processes on the host's network have bound.
+func (p *project) addresses(protocol string, bound func(openfiles.Process) []netip.AddrPort) []netip.AddrPort {
+	var addresses []netip.AddrPort
 	for _, c := range p.containers {
 		if !c.runs() {
 			continue
 		}
 		for _, port := range c.summary.Ports {
-			if port.PublicPort != 0 && port.Type == "tcp" {
+			if port.PublicPort != 0 && port.Type == protocol {
 				addresses = append(addresses, netip.AddrPortFrom(parseAddress(port.IP), port.PublicPort))
 			}
 		}
 		if c.HostConfig.NetworkMode == "host" {
 			for _, process := range openfiles.Find(c.State.Pid).Companions() {
-				found, _ := process.TCPListeners() // it may have exited
-				addresses = append(addresses, found...)
+				addresses = append(addresses, bound(process)...)
 			}
 		}
 	}

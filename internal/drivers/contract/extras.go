@@ -9,6 +9,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
+	"github.com/naradctl/naradctl-plane/internal/listen"
 )
 
 // Extras are the hooks that few drivers have. A driver sets its own, and the agent skips those that are nil. Hooks
@@ -24,11 +25,11 @@ type Extras struct {
 	// Refusal returns why the server in dir, which answers the driver, has refused new clients or their writes at the
 	// recent probes. It does no I/O.
 	Refusal func(dir string) error
-	// ForwardingObstacles returns what must change before this host may forward the server's clients to another, each
-	// as an imperative. address is where this host reaches the server without loopback. It changes nothing, and may run
-	// concurrently with any other call.
-	ForwardingObstacles func(ctx context.Context, p driver.Partition, address string) ([]string, error)
-	Units               Units
+	// ForwardingAccess returns whether this host may forward the server's clients to another, and which of them.
+	// address is where this host reaches the server without loopback. It changes nothing, and may run concurrently
+	// with any other call.
+	ForwardingAccess func(ctx context.Context, p driver.Partition, address string) (listen.Access, error)
+	Units            Units
 
 	// PostgreSQL:
 
@@ -86,6 +87,8 @@ type Running struct {
 	Processes []openfiles.Process
 	// Listeners are the TCP addresses at which other hosts reach it.
 	Listeners []netip.AddrPort
+	// UDP are its UDP addresses on the host's network.
+	UDP []netip.AddrPort
 	// Incomplete means that only a part of the service has returned after an outage. Start starts the rest.
 	Incomplete bool
 	// LeftAloneUntil is when the agent may start a service that its user seems to have taken down.

@@ -15,6 +15,7 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/listen"
 )
 
 const (
@@ -30,35 +31,43 @@ type remoteRule struct {
 	Address, Method string
 	// Database and User are the first of their lists.
 	Database, User string
+	// Grant is the whole rule except for its address and method.
+	Grant string
 }
 
-// remoteRulesQuery treats the networks that hold all addresses as "all", and leaves out loopback.
+// remoteRulesQuery leaves out loopback.
 const remoteRulesQuery = `
 	with rules as (select *, case when netmask is not null then address::inet end as ip from pg_hba_file_rules
 		where type <> 'local' and address is distinct from 'localhost')
-	select line_number,
-		case when netmask in ('0.0.0.0', '::') then 'all' else concat_ws('/', address, netmask) end,
-		auth_method, database[1], user_name[1]
+	select line_number, concat_ws('/', address, netmask), auth_method, database[1], user_name[1],
+		row(type, database, user_name, options)::text
 	from rules
 	where ip is null or not (ip <<= '127.0.0.0/8' and netmask like '255.%' or ip = '::1' and netmask like 'ffff:%')
 	order by line_number`
 
-// ForwardingObstacles implements contract.Extras. Forwarded clients all come from this host's address, so the rules
-// must not tell clients apart by theirs. Whether they admit this host is left to the server.
-func (d *Driver) ForwardingObstacles(ctx context.Context, p driver.Partition, address string) ([]string, error) {
+// ForwardingAccess implements contract.Extras. Forwarded clients all come from this host's address, so the rules
+// must treat all addresses that they name alike, and the proxy must refuse the others.
+func (d *Driver) ForwardingAccess(ctx context.Context, p driver.Partition, address string) (listen.Access, error) {
 	s, err := d.connect(ctx, p)
 	if err != nil {
-		return nil, err
+		return listen.Access{}, err
 	}
 	defer s.disconnect()
 	rows, _ := s.conn.Query(ctx, remoteRulesQuery) // CollectRows returns the error
 	rules, err := pgx.CollectRows(rows, pgx.RowToStructByPos[remoteRule])
 	if err != nil {
-		return nil, err
+		return listen.Access{}, err
 	}
-	if obstacles := ruleObstacles(rules); obstacles != nil {
-		return obstacles, nil
+	access := listen.Access{File: "pg_hba.conf", Obstacles: ruleObstacles(rules)}
+	if access.Obstacles == nil {
+		access.Allow, access.Problem = admittedNetworks(rules)
+		access.Obstacles, err = passwordObstacles(ctx, rules, address)
 	}
+	return access, err
+}
+
+// passwordObstacles asks the server whether the rules admit this host, and only with a password.
+func passwordObstacles(ctx context.Context, rules []remoteRule, address string) ([]string, error) {
 	host, _, _ := net.SplitHostPort(address)
 	if resolvesToLoopback(ctx, host) {
 		return []string{fmt.Sprintf("give %s its network address in /etc/hosts or in agent.advertise, because a "+
@@ -69,8 +78,8 @@ func (d *Driver) ForwardingObstacles(ctx context.Context, p driver.Partition, ad
 			return nil, err
 		}
 	}
-	return []string{fmt.Sprintf("make pg_hba.conf ask %s for a password: give all remote rules one address range "+
-		"that includes it, with the method scram-sha-256, and reload", host)}, nil
+	return []string{fmt.Sprintf("make pg_hba.conf ask %s for a password: repeat the remote rules for its address, "+
+		"with the method scram-sha-256, and reload", host)}, nil
 }
 
 // resolvesToLoopback detects Debian's entry for a host's own name, 127.0.1.1. A probe would then match a loopback rule.
@@ -91,15 +100,60 @@ func ruleObstacles(rules []remoteRule) (obstacles []string) {
 			obstacles = append(obstacles, fmt.Sprintf("replace samehost in line %d of pg_hba.conf, because it will "+
 				"mean the new host", r.Line))
 		}
+		if n := r.networks(); n != nil && n[0].Bits() == 0 {
+			r.Address = "all" // if the IP versions have different rules, --allow can choose one
+		}
 		if !slices.Contains(addresses, r.Address) {
 			addresses = append(addresses, r.Address)
 		}
 	}
-	if len(addresses) > 1 {
-		obstacles = append(obstacles, fmt.Sprintf("give all remote rules of pg_hba.conf one address range that "+
-			"includes this host, because it could no longer tell %s apart", some(addresses)))
+	if _, problem := admittedNetworks(rules); len(addresses) > 1 && problem != "" {
+		obstacles = append(obstacles, fmt.Sprintf("give this host and every network in pg_hba.conf the same rules, "+
+			"without host names, because it could no longer tell %s apart", some(addresses)))
 	}
 	return obstacles
+}
+
+// networks returns the addresses that the rule matches, or nil if they are not a fixed set of networks.
+func (r remoteRule) networks() listen.Networks {
+	if r.Address == "all" {
+		return listen.All()
+	}
+	address, netmask, _ := strings.Cut(r.Address, "/")
+	mask, _ := netip.ParseAddr(netmask) // a missing mask has no size, like one with gaps
+	ones, size := net.IPMask(mask.AsSlice()).Size()
+	n, err := listen.ParseNetworks([]string{fmt.Sprintf("%s/%d", address, ones)})
+	if size == 0 || err != nil {
+		return nil
+	}
+	return n
+}
+
+// admittedNetworks returns the networks that the rules name, or why a proxy cannot admit those by default. A forwarded
+// client gets the rules of the proxy's address, so every network must have the same ones.
+func admittedNetworks(rules []remoteRule) (named listen.Networks, problem string) {
+	grants := map[netip.Prefix][]string{}
+	for _, r := range rules {
+		networks := r.networks()
+		if networks == nil {
+			return nil, fmt.Sprintf("line %d of pg_hba.conf names %s, which is not a fixed network", r.Line, r.Address)
+		}
+		for _, network := range networks {
+			if grants[network] == nil {
+				named = append(named, network)
+			}
+			if grant := r.Method + " " + r.Grant; !slices.Contains(grants[network], grant) {
+				grants[network] = append(grants[network], grant)
+			}
+		}
+	}
+	for _, network := range named {
+		if !slices.Equal(grants[network], grants[named[0]]) {
+			return nil, fmt.Sprintf("pg_hba.conf has different rules for %s and %s, and all forwarded clients get "+
+				"those for this host", named[0], network)
+		}
+	}
+	return named, ""
 }
 
 // startup returns the parameters of a connection that the rule is meant for. The keywords all and sameuser also match

@@ -33,3 +33,36 @@ func TestPasswordIsNotProbedOverLoopback(t *testing.T) {
 		}
 	}
 }
+
+func TestProxyAdmitsTheNetworksOfTheRules(t *testing.T) {
+	// Each rule is an address and a database.
+	for rules, want := range map[string]string{
+		"10.0.0.7/255.255.255.0=a":                    "10.0.0.0/24",
+		"0.0.0.0/0.0.0.0=a":                           "0.0.0.0/0",
+		"0.0.0.0/0.0.0.0=a ::/::=a":                   "all",
+		"all=a all=b":                                 "all",
+		"10.0.0.0/255.0.0.0=a fd00::/ffff::=a":        "10.0.0.0/8 fd00::/16",
+		"10.0.0.0/255.0.0.0=a 11.0.0.0/255.0.0.0=b":   "obstacle",
+		"10.0.0.0/255.0.0.0=a 10.1.0.0/255.255.0.0=b": "obstacle",
+		"all=a 0.0.0.0/0.0.0.0=b":                     "--allow",
+		"samenet=a":                                   "--allow",
+		"app.corp=a":                                  "--allow",
+		"10.0.0.0/255.0.255.0=a":                      "--allow",
+	} {
+		var parsed []remoteRule
+		for rule := range strings.FieldsSeq(rules) {
+			address, grant, _ := strings.Cut(rule, "=")
+			parsed = append(parsed, remoteRule{Address: address, Method: "md5", Grant: grant})
+		}
+		networks, problem := admittedNetworks(parsed)
+		got := strings.Join(networks.List(), " ")
+		if ruleObstacles(parsed) != nil {
+			got += "obstacle"
+		} else if problem != "" {
+			got += "--allow"
+		}
+		if got != want {
+			t.Errorf("%s: got %q, want %q", rules, got, want)
+		}
+	}
+}

@@ -26,7 +26,7 @@ func (d *Driver) Extras() contract.Extras {
 		FileAudit: &contract.FileAudit{Report: d.report, Compare: dbaudit.Redis},
 		Units:     units{d.host, d}, Pauses: d, Refusal: d.refusal,
 		LacksData: d.LacksData, RestoreWarnings: d.RestoreWarnings, Settle: d.Settle,
-		ForwardingObstacles: d.ForwardingObstacles,
+		ForwardingAccess: d.ForwardingAccess,
 	}
 }
 

@@ -39,9 +39,13 @@ type Status struct {
 	// Addresses are the kept ones. Backends says where each leads, and is empty until the service has left the host.
 	Addresses []string `json:"addresses"`
 	Backends  []string `json:"backends"`
+	// Allow lists the networks that the proxy admits besides its own host. If it is empty, all clients are admitted.
+	Allow []string `json:"allow,omitempty"`
+	// Refused lists the clients that were not admitted.
+	Refused []Client `json:"refused,omitempty"`
 	// Following means that the proxy has received the routes since it started.
 	Following bool `json:"following"`
-	// Problem says why it cannot listen, or cannot follow the service.
+	// Problem says why it cannot listen, follow the service or serve its clients. Each line is one problem.
 	Problem string `json:"problem,omitempty"`
 	// Clients lists those that have connected since Since.
 	Since   time.Time `json:"since"`

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strconv"
 
 	"github.com/prometheus/procfs"
 )
@@ -33,6 +34,24 @@ func (p Process) TCPListeners() ([]netip.AddrPort, error) {
 		}
 	}
 	return out, err
+}
+
+// UDPListeners returns the addresses in this network namespace on which the process receives datagrams from any peer.
+// It returns none if the process has exited.
+func (p Process) UDPListeners() (addresses []netip.AddrPort) {
+	proc, err := procfs.NewDefaultFS()
+	if err != nil {
+		return nil
+	}
+	own, _ := socketsOf(strconv.Itoa(p.PID))
+	v4, _ := proc.NetUDP()
+	v6, _ := proc.NetUDP6() // IPv6 may be disabled
+	for _, socket := range append(v4, v6...) {
+		if _, ok := own[socket.Inode]; ok && socket.RemPort == 0 {
+			addresses = append(addresses, addrPort(socket.LocalAddr, socket.LocalPort))
+		}
+	}
+	return addresses
 }
 
 // NetworkPorts returns the TCP ports on which any process listens in this process's network namespace.

@@ -17,3 +17,6 @@ func (Process) Sockets() (listen.Sockets, error) { return listen.Sockets{}, erro
 
 // NetworkPorts finds none on this platform.
 func (Process) NetworkPorts() []uint16 { return nil }
+
+// UDPListeners finds none outside Linux.
+func (Process) UDPListeners() []netip.AddrPort { return nil }

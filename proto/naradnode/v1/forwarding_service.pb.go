@@ -73,7 +73,18 @@ type PlanForwardingResponse struct {
 	// HOST:PORT. An empty host stands for all addresses.
 	Addresses []string `protobuf:"bytes,1,rep,name=addresses,proto3" json:"addresses,omitempty"`
 	// What must change before they can be forwarded. Empty if nothing must.
-	Obstacles     []string `protobuf:"bytes,2,rep,name=obstacles,proto3" json:"obstacles,omitempty"`
+	Obstacles []string `protobuf:"bytes,2,rep,name=obstacles,proto3" json:"obstacles,omitempty"`
+	// The networks that the service's own rules admit, or "all". Empty if the operator must name them, and from agents
+	// before 0.8.
+	Allow []string `protobuf:"bytes,3,rep,name=allow,proto3" json:"allow,omitempty"`
+	// The file that holds those rules. Empty if the service has none.
+	RulesFile string `protobuf:"bytes,4,opt,name=rules_file,json=rulesFile,proto3" json:"rules_file,omitempty"`
+	// Why the rules yield no networks.
+	RulesProblem string `protobuf:"bytes,5,opt,name=rules_problem,json=rulesProblem,proto3" json:"rules_problem,omitempty"`
+	// A container engine publishes the ports, so the engine's firewall rules may limit the clients.
+	Published bool `protobuf:"varint,6,opt,name=published,proto3" json:"published,omitempty"`
+	// The service's addresses that cannot be forwarded, such as UDP ports.
+	Omitted       []string `protobuf:"bytes,7,rep,name=omitted,proto3" json:"omitted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -122,16 +133,57 @@ func (x *PlanForwardingResponse) GetObstacles() []string {
 	return nil
 }
 
+func (x *PlanForwardingResponse) GetAllow() []string {
+	if x != nil {
+		return x.Allow
+	}
+	return nil
+}
+
+func (x *PlanForwardingResponse) GetRulesFile() string {
+	if x != nil {
+		return x.RulesFile
+	}
+	return ""
+}
+
+func (x *PlanForwardingResponse) GetRulesProblem() string {
+	if x != nil {
+		return x.RulesProblem
+	}
+	return ""
+}
+
+func (x *PlanForwardingResponse) GetPublished() bool {
+	if x != nil {
+		return x.Published
+	}
+	return false
+}
+
+func (x *PlanForwardingResponse) GetOmitted() []string {
+	if x != nil {
+		return x.Omitted
+	}
+	return nil
+}
+
 var File_naradnode_v1_forwarding_service_proto protoreflect.FileDescriptor
 
 const file_naradnode_v1_forwarding_service_proto_rawDesc = "" +
 	"\n" +
 	"%naradnode/v1/forwarding_service.proto\x12\fnaradnode.v1\x1a\x19naradplane/v1/needs.proto\x1a\x19naradplane/v1/types.proto\"O\n" +
 	"\x15PlanForwardingRequest\x126\n" +
-	"\tpartition\x18\x01 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\"T\n" +
+	"\tpartition\x18\x01 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\"\xe6\x01\n" +
 	"\x16PlanForwardingResponse\x12\x1c\n" +
 	"\taddresses\x18\x01 \x03(\tR\taddresses\x12\x1c\n" +
-	"\tobstacles\x18\x02 \x03(\tR\tobstacles2x\n" +
+	"\tobstacles\x18\x02 \x03(\tR\tobstacles\x12\x14\n" +
+	"\x05allow\x18\x03 \x03(\tR\x05allow\x12\x1d\n" +
+	"\n" +
+	"rules_file\x18\x04 \x01(\tR\trulesFile\x12#\n" +
+	"\rrules_problem\x18\x05 \x01(\tR\frulesProblem\x12\x1c\n" +
+	"\tpublished\x18\x06 \x01(\bR\tpublished\x12\x18\n" +
+	"\aomitted\x18\a \x03(\tR\aomitted2x\n" +
 	"\x11ForwardingService\x12c\n" +
 	"\x0ePlanForwarding\x12#.naradnode.v1.PlanForwardingRequest\x1a$.naradnode.v1.PlanForwardingResponse\"\x06\x82\xb5\x18\x02\x10\x03B>Z<github.com/naradctl/naradctl-plane/proto/naradnode/v1;nodev1b\x06proto3"
 
