@@ -8,8 +8,10 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
+	"github.com/naradctl/naradctl-plane/client"
 	"github.com/naradctl/naradctl-plane/cmd/naradctl-plane/internal/router/forward"
 	"github.com/naradctl/naradctl-plane/internal/host/kept"
 	"github.com/naradctl/naradctl-plane/internal/host/textfile"
@@ -22,6 +24,8 @@ const (
 	publishInterval = time.Second
 	// routesPatience is how long it waits for the routes at startup, before it uses its saved backends.
 	routesPatience = 2 * time.Second
+	// controllerProbeInterval is how often it tests that a controller answers, and how long it waits for that.
+	controllerProbeInterval = 10 * time.Second
 )
 
 // Keep makes the built-in proxy keep the addresses that a service has on the proxy's own host.
@@ -42,12 +46,14 @@ type keeper struct {
 	saved       []string
 	status      kept.Status
 	publishedAt time.Time
+	// cutOff means that no controller has answered the latest probe.
+	cutOff atomic.Bool
 }
 
 func newKeeper(k Keep, f *forwarder) *keeper {
-	f.clients = &forward.Clients{}
+	f.clients, f.refused = &forward.Clients{}, &forward.Clients{}
 	out := &keeper{Keep: k, forwarder: f}
-	out.status = kept.Status{Node: k.Node, Topic: k.Topic, Index: f.Index, Since: time.Now()}
+	out.status = kept.Status{Node: k.Node, Topic: k.Topic, Index: f.Index, Allow: f.Allow.List(), Since: time.Now()}
 	for _, l := range f.Listeners {
 		out.status.Addresses = append(out.status.Addresses, l.Address)
 	}
@@ -90,7 +96,35 @@ func (k *keeper) follow(ctx context.Context, s *service, following bool, watchEr
 		k.route(s, now)
 	}
 	problem := cmp.Or(bindErr, watchErr)
-	return errors.Join(problem, k.save(), k.publish(following, problem, now))
+	return errors.Join(problem, k.save(), k.publish(following, errors.Join(problem, k.impairments(s, now)), now))
+}
+
+// impairments returns the problems that only the status reports, because the keeper has nothing to retry.
+func (k *keeper) impairments(s *service, now time.Time) (err error) {
+	if k.cutOff.Load() {
+		err = errors.New("the proxy reaches no controller, so it would not follow a move")
+	}
+	if k.proxy == nil {
+		return err
+	}
+	if s != nil && s.problem != "" && !s.downWithin(k.wait, now) {
+		err = errors.Join(err, fmt.Errorf("the owner %s does not confirm that it serves: %s", s.owner.Node, s.problem))
+	}
+	return errors.Join(k.proxy.Problem(), err)
+}
+
+// probeControllers maintains cutOff until ctx ends. The router's own watch cannot tell, because it reconnects silently.
+// The probe is a watch too, so it needs no further permission.
+func (k *keeper) probeControllers(ctx context.Context, c *client.Client) {
+	for ctx.Err() == nil {
+		round, cancel := context.WithTimeout(ctx, controllerProbeInterval)
+		for _, err := range c.WatchRoutes(round, client.WatchOptions{Topics: []string{k.Topic}}) {
+			k.cutOff.Store(err != nil && round.Err() != nil) // a refusal ends the router's watch too
+			break
+		}
+		<-round.Done()
+		cancel()
+	}
 }
 
 func (k *keeper) save() error {
@@ -114,7 +148,7 @@ func (k *keeper) publish(following bool, problem error, now time.Time) error {
 		s.Following == k.status.Following {
 		return nil
 	}
-	s.Clients = k.clients.List()
+	s.Clients, s.Refused = k.clients.List(), k.refused.List()
 	k.status, k.publishedAt = s, now
 	if err := s.Publish(k.RunDir); err != nil {
 		return fmt.Errorf("publish the status: %w", err)

@@ -1,6 +1,7 @@
 package router
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"net"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/cmd/naradctl-plane/internal/router/forward"
+	"github.com/naradctl/naradctl-plane/internal/listen"
 )
 
 // DefaultMaxConnections is the default limit of the built-in proxy's connections.
@@ -73,8 +75,26 @@ type Listen struct {
 	Index          uint32
 	Listeners      []Listener
 	MaxConnections int
+	// Allow is as in forward.Limits.
+	Allow listen.Networks
 	// Keep may be nil.
 	Keep *Keep
+}
+
+// explicitPort returns a service port that the operator has named, or zero. A kept address has none, because its
+// service always reports an endpoint. l may be nil.
+func (l *Listen) explicitPort() (port int) {
+	if l != nil && l.Keep == nil {
+		for _, listener := range l.Listeners {
+			port = cmp.Or(port, listener.To)
+		}
+	}
+	return port
+}
+
+// needsEndpoint reports whether a listener depends on the ports that the owner reports.
+func (l *Listen) needsEndpoint() bool {
+	return slices.ContainsFunc(l.Listeners, func(listener Listener) bool { return listener.To == 0 })
 }
 
 // forwarder runs the built-in proxy for a Router.
@@ -84,8 +104,8 @@ type forwarder struct {
 	log   io.Writer
 	proxy *forward.Proxy
 	// backends holds the last known backend of each listener.
-	backends []string
-	clients  *forward.Clients
+	backends         []string
+	clients, refused *forward.Clients
 }
 
 func newForwarder(l Listen, wait time.Duration, log io.Writer) *forwarder {
@@ -107,7 +127,9 @@ func (f *forwarder) open() (err error) {
 	for _, l := range f.Listeners {
 		addresses = append(addresses, l.Address)
 	}
-	limits := forward.Limits{Connections: f.MaxConnections, Wait: f.wait, Clients: f.clients}
+	limits := forward.Limits{
+		Connections: f.MaxConnections, Wait: f.wait, Clients: f.clients, Allow: f.Allow, Refused: f.refused,
+	}
 	f.proxy, err = forward.Listen(addresses, limits, func(format string, args ...any) { logf(f.log, format, args...) })
 	return err
 }
@@ -138,9 +160,13 @@ func (f *forwarder) follow(s *service, now time.Time) {
 	f.route(s, now)
 }
 
-func (f *forwarder) backendsOf(s *service) (backends []string) {
+// backendsOf returns the backend of each listener, which is empty if its port is unknown.
+func (f *forwarder) backendsOf(s *service) []string {
+	backends := make([]string, len(f.Listeners))
 	for i := range f.Listeners {
-		backends = append(backends, f.Listeners[i].backend(s.route, strings.Fields(s.addresses)))
+		if l := &f.Listeners[i]; l.To != 0 || s.assumedPort == 0 {
+			backends[i] = l.backend(s.route, strings.Fields(s.addresses))
+		}
 	}
 	return backends
 }
@@ -161,7 +187,9 @@ func (f *forwarder) notes(s *service) (notes []string) {
 		return []string{"the partition no longer exists, so new connections fail"}
 	}
 	for i, backend := range f.backends {
-		notes = append(notes, fmt.Sprintf("forwarding %s to %s", f.Listeners[i].Address, backend))
+		if backend != "" {
+			notes = append(notes, fmt.Sprintf("forwarding %s to %s", f.Listeners[i].Address, backend))
+		}
 	}
 	return notes
 }

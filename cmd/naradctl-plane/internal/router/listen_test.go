@@ -1,10 +1,16 @@
 package router
 
 import (
+	"io"
 	"net"
 	"strings"
 	"testing"
+	"time"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
@@ -39,4 +45,34 @@ func FuzzParseListener(f *testing.F) {
 			t.Errorf("%q was parsed as %+v", text, l)
 		}
 	})
+}
+
+func TestExplicitPortNeedsNoEndpoint(t *testing.T) {
+	l := Listen{Listeners: []Listener{{Port: 1}, {Port: 2, To: 8080}}}
+	f, s := newForwarder(l, time.Minute, io.Discard), &service{assumedPort: l.explicitPort()}
+	now := time.Now()
+	unknown, moved := &nodev1.ServiceEndpoint{Problem: "its driver is external"}, timestamppb.New(now)
+	for i, step := range []struct {
+		assignment *planev1.Assignment
+		endpoint   *nodev1.ServiceEndpoint
+		want       string
+	}{
+		{&planev1.Assignment{Owner: "a", Opened: true}, unknown, ",a:8080"},
+		{&planev1.Assignment{Owner: "a", Opened: true, Granted: true, MoveId: 1}, unknown, "held"},
+		{&planev1.Assignment{Owner: "b", MovedAt: moved}, unknown, "held"},
+		{&planev1.Assignment{Owner: "b", MovedAt: moved, Opened: true}, unknown, ",b:8080"},
+		{&planev1.Assignment{Owner: "b", Opened: true}, &nodev1.ServiceEndpoint{Host: "x", Port: 80}, "x:80,x:8080"},
+		{&planev1.Assignment{Owner: "b", Opened: true}, unknown, "x:80,x:8080"},
+	} {
+		owner := step.assignment.GetOwner()
+		s.place(placement{Route{Node: owner, Host: owner}, step.assignment}, now)
+		s.observe(step.endpoint, now)
+		got := strings.Join(f.backendsOf(s), ",")
+		if s.downWithin(time.Minute, now) {
+			got = "held"
+		}
+		if got != step.want {
+			t.Errorf("step %d: got %q, want %q", i, got, step.want)
+		}
+	}
 }

@@ -1,6 +1,7 @@
 package router
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,7 +10,10 @@ import (
 	"connectrpc.com/connect/v2"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/naradctl/naradctl-plane/client"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
 const pollTimeout = 5 * time.Second
@@ -48,7 +52,7 @@ func (r *Router) startPolls(ctx context.Context) time.Duration {
 		}
 		r.polls[address] = p
 		r.calls.Go(func() {
-			p.endpoints = r.ask(ctx, address, req)
+			p.endpoints = ask(ctx, r.Client, address, req)
 			select {
 			case r.answers <- p:
 			case <-ctx.Done():
@@ -59,10 +63,12 @@ func (r *Router) startPolls(ctx context.Context) time.Duration {
 }
 
 // ask reports a failed call as a problem of each partition.
-func (r *Router) ask(ctx context.Context, address string, req *nodev1.PollEndpointsRequest) []*nodev1.ServiceEndpoint {
+func ask(
+	ctx context.Context, c *client.Client, address string, req *nodev1.PollEndpointsRequest,
+) []*nodev1.ServiceEndpoint {
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
-	res, err := r.Client.Router(address).PollEndpoints(ctx, req)
+	res, err := c.Router(address).PollEndpoints(ctx, req)
 	switch {
 	case err == nil && len(res.GetEndpoints()) == len(req.GetPartitions()):
 		return res.GetEndpoints()
@@ -88,4 +94,26 @@ func (p *poll) apply(now time.Time) (changed bool) {
 		}
 	}
 	return changed
+}
+
+// ServedAddresses returns a HOST:PORT for each port on which a partition's owner serves other hosts now.
+func ServedAddresses(ctx context.Context, c *client.Client, p *planev1.Partition) ([]string, error) {
+	table := NewTable()
+	for e, err := range c.WatchRoutes(ctx, client.WatchOptions{Topics: []string{p.GetTopic()}}) {
+		if err != nil {
+			return nil, err
+		}
+		table.Apply(e)
+		break
+	}
+	placed, ok := table.placements()[cluster.PartitionID{Topic: cluster.TopicID(p.GetTopicId()), Index: p.GetIndex()}]
+	if !ok {
+		return nil, errors.New("it has no owner")
+	}
+	routed := []*nodev1.RoutedPartition{{TopicId: p.GetTopicId(), Index: p.GetIndex()}}
+	e := ask(ctx, c, placed.owner.Address, &nodev1.PollEndpointsRequest{Partitions: routed})[0]
+	if len(e.GetAddresses()) == 0 {
+		return nil, errors.New(cmp.Or(e.GetProblem(), "its owner's agent is too old to report them: upgrade it"))
+	}
+	return e.GetAddresses(), nil
 }

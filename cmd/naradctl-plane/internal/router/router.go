@@ -55,6 +55,9 @@ type Options struct {
 	Watchdog []string
 }
 
+// ErrLimits reports that the built-in proxy could serve no connection.
+var ErrLimits = errors.New("--hold-timeout and --max-connections must be positive")
+
 // Validate checks that the options can be combined.
 func (o Options) Validate() error {
 	for topic := range o.File.ListenPorts {
@@ -67,7 +70,7 @@ func (o Options) Validate() error {
 		return errors.New("--listen is a proxy of its own: use it without --template, --listen-port, --pgbouncer " +
 			"and --haproxy")
 	case o.Listen != nil && (o.HoldTimeout <= 0 || o.Listen.MaxConnections <= 0):
-		return errors.New("--hold-timeout and --max-connections must be positive")
+		return ErrLimits
 	case o.Proxy == nil:
 	case !o.Follow || o.File.Path == "":
 		return errors.New("--pgbouncer and --haproxy need --follow, --template and --write")
@@ -163,6 +166,7 @@ func (r *Router) loop(ctx context.Context) error {
 	var stopped <-chan struct{} // otherwise the watch reports the end of ctx
 	if r.keeper != nil {
 		tick, stopped = time.After(routesPatience), ctx.Done()
+		r.calls.Go(func() { r.keeper.probeControllers(ctx, r.Client) })
 	}
 	for {
 		select {
@@ -223,7 +227,7 @@ func (r *Router) place() {
 	for id, p := range r.table.placements() {
 		s := before[id]
 		if s == nil {
-			s = &service{}
+			s = &service{assumedPort: r.Listen.explicitPort()}
 			if saved := r.state.Routes[id.String()]; saved.Topic == p.owner.Topic {
 				s.route = saved.Route
 				if saved.Down {
@@ -414,6 +418,8 @@ func (r *Router) report(err error) {
 			note = "holding clients for a move"
 		case holds && !s.downSince.IsZero():
 			note = "not served within --hold-timeout; releasing clients: " + cmp.Or(s.problem, "the move has stalled")
+		case s.assumedPort != 0 && !r.Listen.needsEndpoint():
+			continue
 		case s.problem != "":
 			note = fmt.Sprintf("no endpoint on %s: %s", s.owner.Node, s.problem)
 		case s.route.Port == 0:

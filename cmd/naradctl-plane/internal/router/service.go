@@ -14,6 +14,9 @@ type service struct {
 	route Route
 	// addresses holds the HOST:PORT of all its ports there, separated by spaces so that a service stays comparable.
 	addresses string
+	// assumedPort, unless it is zero, stands in for the endpoint's port until an owner reports one. The agent never
+	// does for an external driver, or for a service in another network namespace.
+	assumedPort int
 	// downSince is when a move began to interrupt the service. It is zero while the service is up.
 	downSince time.Time
 	// answered reports that the owner was polled for the current assignment, and problem why that gave no endpoint.
@@ -46,6 +49,11 @@ func (s *service) place(p placement, now time.Time) {
 // observe applies the owner's answer. Without an endpoint the route is kept, because services outlive their agents.
 func (s *service) observe(e *nodev1.ServiceEndpoint, now time.Time) {
 	s.answered, s.problem = true, e.GetProblem()
+	if e.GetPort() != 0 {
+		s.assumedPort = 0
+	} else if a := s.assignment; s.assumedPort != 0 && !e.GetFrozen() && (a.GetOpened() || a.GetMovedAt() == nil) {
+		e = &nodev1.ServiceEndpoint{Host: s.owner.Host, Port: uint32(s.assumedPort)}
+	}
 	switch {
 	case e.GetFrozen() && s.downSince.IsZero():
 		s.downSince = now

@@ -13,8 +13,11 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/listen"
 )
 
 const (
@@ -38,6 +41,10 @@ type Limits struct {
 	Wait time.Duration
 	// Clients, if set, counts the connections that are within the limit.
 	Clients *Clients
+	// Allow, unless it is empty, lists the networks that are admitted besides the proxy's own host. Other connections
+	// are reset before they take a slot, and counted in Refused if that is set.
+	Allow   listen.Networks
+	Refused *Clients
 }
 
 // Proxy forwards the connections of its listeners, each to its own backend. It is safe for concurrent use.
@@ -50,12 +57,17 @@ type Proxy struct {
 	life      context.Context
 	end       context.CancelFunc
 	running   sync.WaitGroup
+	own       ownAddresses
 
 	mu     sync.Mutex
 	route  *route
 	warned map[string]time.Time
 	// connected holds the forwarded connections, by client.
 	connected map[*net.TCPConn]*link
+	// fullAt is when a connection was last reset at the limit.
+	fullAt time.Time
+	// failed holds the latest attempt to connect to each backend, if that has failed.
+	failed map[string]failure
 }
 
 // route is an immutable set of backends, by listener. Its context ends when it is replaced.
@@ -71,13 +83,15 @@ type link struct {
 	listener int
 	backend  string
 	retired  bool
+	// suspect means that a peer seemed dead at the latest check.
+	suspect atomic.Bool
 }
 
 // Listen binds all addresses or none. Connections wait until Route is called. The caller must call Close.
 func Listen(addresses []string, limits Limits, logf func(format string, args ...any)) (*Proxy, error) {
 	p := &Proxy{
 		limits: limits, logf: logf, slots: make(chan struct{}, limits.Connections), linger: lingerTime,
-		warned: map[string]time.Time{}, connected: map[*net.TCPConn]*link{},
+		warned: map[string]time.Time{}, connected: map[*net.TCPConn]*link{}, failed: map[string]failure{},
 	}
 	p.life, p.end = context.WithCancel(context.Background())
 	p.route = p.newRoute(nil)
@@ -92,6 +106,7 @@ func Listen(addresses []string, limits Limits, logf func(format string, args ...
 	for i := range p.listeners {
 		p.running.Go(func() { p.accept(i) })
 	}
+	p.running.Go(p.watchPeers)
 	return p, nil
 }
 
@@ -115,7 +130,8 @@ func (p *Proxy) Addresses() (addresses []netip.AddrPort) {
 }
 
 func addrPort(a net.Addr) netip.AddrPort {
-	ap := a.(*net.TCPAddr).AddrPort()
+	tcp, _ := a.(*net.TCPAddr) // a missing address yields the zero value
+	ap := tcp.AddrPort()
 	return netip.AddrPortFrom(ap.Addr().Unmap(), ap.Port())
 }
 
@@ -135,7 +151,7 @@ func (p *Proxy) newRoute(backends []string) *route {
 }
 
 // Route sets the HOST:PORT of each listener's backend. Nil makes new connections wait, and leaves established ones
-// alone. Those that lead to any other backend end within lingerTime.
+// alone. Those that lead to any other backend end within lingerTime. A listener whose backend is empty waits too.
 func (p *Proxy) Route(backends []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -145,6 +161,7 @@ func (p *Proxy) Route(backends []string) {
 	replaced := p.route
 	p.route = p.newRoute(backends)
 	replaced.cancel()
+	clear(p.failed)
 	for client, l := range p.connected {
 		p.retireLocked(client, l)
 	}
@@ -189,6 +206,12 @@ func (p *Proxy) accept(listener int) {
 			pause(p.life)
 			continue
 		}
+		if from := addrPort(client.RemoteAddr()).Addr(); !p.admits(from, addrPort(client.LocalAddr()).Addr()) {
+			p.warn("refusing %s, which is in no network of --allow", from)
+			p.limits.Refused.connected(from)()
+			reset(client)
+			continue
+		}
 		select {
 		case p.slots <- struct{}{}:
 			p.running.Go(func() {
@@ -196,6 +219,7 @@ func (p *Proxy) accept(listener int) {
 				p.serve(client, listener)
 			})
 		default:
+			p.noteFull()
 			p.warn("refusing connections at the limit of %d: raise --max-connections", p.limits.Connections)
 			reset(client)
 		}
@@ -227,6 +251,8 @@ func (p *Proxy) serve(client *net.TCPConn, listener int) {
 		reset(client)
 		return
 	}
+	probePeer(client)
+	probePeer(l.server)
 	p.mu.Lock()
 	p.connected[client] = l
 	p.retireLocked(client, l)
@@ -253,12 +279,13 @@ func (p *Proxy) connect(listener int) (*link, error) {
 	for p.life.Err() == nil && time.Now().Before(end) {
 		r := p.current()
 		ctx, cancel := context.WithDeadline(r.ctx, end)
-		if r.backends == nil {
+		if r.backends == nil || r.backends[listener] == "" {
 			<-ctx.Done()
 			cancel()
 			continue
 		}
 		server, err := p.dial(ctx, r.backends[listener])
+		p.noteDial(r, r.backends[listener], err)
 		if err == nil {
 			cancel()
 			return &link{server: server, listener: listener, backend: r.backends[listener]}, nil

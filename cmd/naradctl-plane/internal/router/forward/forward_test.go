@@ -250,3 +250,77 @@ func TestClientsAreCountedAndBounded(t *testing.T) {
 		t.Errorf("%d clients, beginning with %+v", len(list), list[:2])
 	}
 }
+
+func TestOnlyAllowedAndOwnClientsAreAdmitted(t *testing.T) {
+	limits := roomy
+	limits.Allow = []netip.Prefix{netip.MustParsePrefix("198.51.100.0/24")}
+	p := start(t, limits)
+	p.own.list, p.own.readAt = []netip.Prefix{netip.MustParsePrefix("203.0.113.1/24")}, time.Now().Add(time.Hour)
+	for from, want := range map[string]bool{
+		"198.51.100.9": true, "127.0.0.2": true, "::1": true, "192.0.2.1": true, "203.0.113.1": true,
+		"192.0.2.2": false, "203.0.113.2": false, "2001:db8::1": false,
+	} {
+		if got := p.admits(netip.MustParseAddr(from), netip.MustParseAddr("192.0.2.1")); got != want {
+			t.Errorf("%s: got %t", from, got)
+		}
+	}
+}
+
+func TestDeadPeerIsToldFromOneThatDoesNotRead(t *testing.T) {
+	const long = 2 * deadAfter
+	for name, c := range map[string]struct {
+		peerState
+		want bool
+	}{
+		"idle and dead":              {peerState{silence: long, probes: 5, windowOpen: true}, true},
+		"dead with data in flight":   {peerState{silence: long, unacknowledged: true, windowOpen: true}, true},
+		"dead behind a full window":  {peerState{silence: long, probes: 3}, true},
+		"briefly unreachable":        {peerState{silence: deadAfter / 2, probes: 2, unacknowledged: true}, false},
+		"between rare window probes": {peerState{silence: long}, false},
+		"one of those probes lost":   {peerState{silence: long, probes: 1}, false},
+		"has shrunk its window":      {peerState{silence: long, sinceSent: long, unacknowledged: true}, false},
+	} {
+		if got := c.dead(); got != c.want {
+			t.Errorf("%s: dead is %t", name, got)
+		}
+	}
+}
+
+func TestDeadPeerOnEitherSideEndsTheConnection(t *testing.T) {
+	for _, clientDies := range []bool{true, false} {
+		p := start(t, roomy)
+		p.Route([]string{named(t, 'a')})
+		conn := p.client(0)
+		wantName(t, conn, 'a')
+		p.checkPeers(peerStateOf)
+		p.checkPeers(peerStateOf)
+		wantName(t, conn, 'a')
+		eventually.Holds(t, "the connection ends", func() bool {
+			p.checkPeers(func(side *net.TCPConn) peerState {
+				if (side.LocalAddr().String() == p.address(0)) == clientDies {
+					return peerState{silence: deadAfter, probes: 2}
+				}
+				return peerState{}
+			})
+			return len(p.slots) == 0
+		})
+		if _, err := io.ReadAll(conn); !errors.Is(err, syscall.ECONNRESET) {
+			t.Errorf("got %v, want a reset", err)
+		}
+	}
+}
+
+func TestFullProxyAndUnreachableBackendAreProblems(t *testing.T) {
+	p := start(t, Limits{Connections: 1, Wait: time.Minute})
+	p.Route([]string{p.address(0)})
+	conn := p.client(0)
+	eventually.Holds(t, "both problems", func() bool {
+		text := fmt.Sprint(p.Problem())
+		return strings.Contains(text, "is full") && strings.Contains(text, "cannot reach "+p.address(0))
+	})
+	p.Route([]string{named(t, 'a')})
+	wantName(t, conn, 'a')
+	must.OK(t, conn.Close())
+	p.awaitConnections(0)
+	must.OK(t, p.Problem())
+}

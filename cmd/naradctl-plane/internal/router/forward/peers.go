@@ -1,0 +1,76 @@
+package forward
+
+import (
+	"maps"
+	"net"
+	"time"
+)
+
+// The proxy acknowledges what a client sends, so the client's own TCP timeouts cannot detect a dead server, and the
+// reverse. Keepalives cover only idle connections, and TCP_USER_TIMEOUT would also end the connection of a live peer
+// that does not read. The proxy therefore asks the kernel whether each peer still acknowledges anything.
+const (
+	// probeInterval is the longest time for which the kernel sends nothing that a peer must acknowledge.
+	probeInterval = 10 * time.Second
+	// deadAfter is how long a peer may leave that unanswered.
+	deadAfter         = 35 * time.Second
+	peerCheckInterval = 5 * time.Second
+	// keepaliveCount makes the kernel give up after 55 s. That is later than watchPeers, which ends both sides even
+	// if no goroutine is reading from the dead one.
+	keepaliveCount = 9
+)
+
+// probePeer makes the kernel contact a connection's peer regularly.
+func probePeer(conn *net.TCPConn) {
+	_ = conn.SetKeepAliveConfig(net.KeepAliveConfig{ // this fails only on a closed connection
+		Enable: true, Idle: probeInterval, Interval: peerCheckInterval, Count: keepaliveCount,
+	})
+	limitBackoff(conn)
+}
+
+// peerState is what the kernel knows about a connection's peer.
+type peerState struct {
+	// silence is the time since the peer's last segment, and sinceSent the time since data was last sent to it.
+	silence, sinceSent time.Duration
+	// probes counts the unanswered keepalives and window probes.
+	probes                     int
+	unacknowledged, windowOpen bool
+}
+
+// dead reports whether the peer has long owed an answer. Silence alone proves nothing: while the window is closed, an
+// older kernel probes or retransmits only every two minutes.
+func (s peerState) dead() bool {
+	return s.silence >= deadAfter && (s.probes >= 2 || s.unacknowledged && (s.windowOpen || s.sinceSent < s.silence))
+}
+
+func (p *Proxy) watchPeers() {
+	for {
+		select {
+		case <-p.life.Done():
+			return
+		case <-time.After(peerCheckInterval):
+			p.checkPeers(peerStateOf)
+		}
+	}
+}
+
+// checkPeers resets the connections with a peer that seems dead for the second time in a row. At the first check, its
+// answer may have been in flight.
+func (p *Proxy) checkPeers(stateOf func(*net.TCPConn) peerState) {
+	p.mu.Lock()
+	connected := maps.Clone(p.connected)
+	p.mu.Unlock()
+	for client, l := range connected {
+		var dead net.Addr
+		for _, conn := range []*net.TCPConn{client, l.server} {
+			if stateOf(conn).dead() {
+				dead = conn.RemoteAddr()
+			}
+		}
+		if again := l.suspect.Swap(dead != nil); again && dead != nil {
+			p.warn("closing a connection, because %s has not answered for %s", dead, deadAfter)
+			reset(client)
+			reset(l.server)
+		}
+	}
+}
