@@ -60,11 +60,16 @@ admit_shop() {
   prints "because trust depends on the client's address" move db-2 --dry-run
   edit_rules '/10.0.0.7/d'
   exits 3 "make pg_hba.conf ask db-1 for a password" keep
-  edit_rules 's,10.0.0.9/32,10.0.0.0/24,'
+  edit_rules 's,10.0.0.9/32,samenet,'
+  exits 3 "needs --allow" keep
+  edit_rules '/^host/s,samenet,10.0.0.0/24,'
+  prints "later edits of pg_hba.conf are not followed" keep
 }
 admit_cache() {
   exits 3 "make it ask for a password" keep
   ssh db-1 'redis-cli config set requirepass secret && echo requirepass secret >>/etc/redis/redis.conf'
+  exits 2 "is not a network" keep --allow 10.0.0/24
+  keep --allow 10.0.0.0/24
 }
 prepare_compose() {
   for h in $hosts; do ssh "$h" systemctl enable --quiet --now docker; done
@@ -81,7 +86,7 @@ services:
     image: wiki:1
     command: /usr/bin/python3 /compose_app.py
     restart: always
-    ports: ["8080:80", "8081:81", "127.0.0.1:8082:82"]
+    ports: ["8080:80", "8081:81", "127.0.0.1:8082:82", "8083:83/udp"]
     environment: {DIRS: /files, PORTS: 80 81 82}
     volumes: ["./files:/files"]
 YAML
@@ -90,7 +95,19 @@ SH
   for h in db-2 node-3; do ssh db-1 docker save wiki:1 | ssh "$h" docker load; done
   enter "naradctl-plane setup $hosts --stores compose"
 }
-admit_wiki() { prints ":8080, :8081 will be forwarded" keep; }
+admit_wiki() {
+  prints ":8080, :8081 will be forwarded" keep
+  grep -q 'admits all clients' /tmp/output
+  prints "not kept: UDP port 8083" move db-2 --dry-run
+  ssh db-1 iptables -I DOCKER-USER -s 192.168.7.0/24 -j REJECT
+  exits 3 "needs --allow" keep
+  keep --allow 10.0.0.0/24
+}
+# The workstation is an outsider when it connects to db-1's address in a second network.
+outside=192.168.7.11
+ip address add 192.168.7.9/24 dev host0
+eventually ssh db-1 ip address replace $outside/24 dev host0
+refuses_outsider() { ! put $outside "$1" 3000001 && eventually prints "not admitted: 192.168.7.9" keep --status; }
 
 story() { # story TOPIC PORT ADOPTION…
   topic=$1
@@ -111,8 +128,11 @@ story() { # story TOPIC PORT ADOPTION…
   naradctl-plane cluster maintenance start db-1 --evacuate --dry-run >/tmp/output 2>&1 || true
   grep "^$topic/0 " /tmp/output
   if grep -e --keep-address /tmp/output; then false; fi
+  naradctl-plane cluster decommission db-1 --dry-run >/tmp/output 2>&1 || true
+  if grep -e "$topic/0 --keep-address" /tmp/output; then false; fi
   "admit_$topic"
   prints "will be forwarded once another host serves" keep
+  grep -q "admits clients from 10.0.0.0/24 and" /tmp/output
   prints "its present host will forward" move db-2 --dry-run
 
   say "$topic moves $moves times"
@@ -148,6 +168,20 @@ story() { # story TOPIC PORT ADOPTION…
   naradctl-plane cluster decommission db-1 --dry-run >/tmp/output 2>&1 || true
   grep "^warning: db-1 keeps .* for $topic/0" /tmp/output
   port=$2
+
+  say "db-1 admits only the allowed networks, and the command can change them after the move"
+  [ "$topic" = cache ] || refuses_outsider "$port" # Redis has not bound that address
+  prints "admits clients from 192.168.7.0/24 and" keep --allow 192.168.7.0/24
+  if put db-1 "$port" 3000003; then false; fi
+  keep --remove
+  exits 5 "--allow NETWORK" keep
+  prints "admits all clients" keep --allow all --hold-timeout 40s
+  put $outside "$port" 3000005
+  keep --allow 10.0.0.0/24
+  keep --max-connections 100
+  prints "--hold-timeout=40s --max-connections=100" ssh db-1 systemctl cat "naradctl-plane-keep-$topic-0"
+  refuses_outsider "$port"
+  put db-1 "$port" 3000007
 }
 
 if ssh db-1 command -v docker >/dev/null; then
@@ -182,4 +216,6 @@ move db-2 --wait
 eventually put db-1 "$port" 2000001
 prints "warning: db-1 keeps" naradctl-plane store release "$topic"
 put db-1 "$port" 2000003
+prints "is forwarded to" keep --max-connections 100
+put db-1 "$port" 2000005
 echo "verdict: PASS in ${SECONDS}s"

@@ -26,6 +26,11 @@ ADDRESS=PORT chooses the port.
 --keep-address, run with sudo on a service's host before a move, installs that proxy there as a
 systemd unit. Once another host serves, it takes the service's present TCP addresses, so clients
 need no change. The service then sees the old host's address, and cannot move back to it.
+Running the command again applies the given flags, and keeps the others.
+
+--allow names the networks that the proxy admits besides its own host. For --keep-address, the
+default is what pg_hba.conf names for PostgreSQL, and otherwise all. It is required after the move,
+for host names in pg_hba.conf, and for a Compose project if DOCKER-USER has firewall rules.
 
 --template renders the routes with a Go template (https://pkg.go.dev/text/template).
 Each element of .Partitions has these fields:
@@ -61,6 +66,7 @@ func (a *app) routesCommand() *cobra.Command {
 		Example: `  naradctl-plane routes tenants
   naradctl-plane routes shop --listen 127.0.0.1:5432
   sudo naradctl-plane routes shop --keep-address
+  sudo naradctl-plane routes wiki --keep-address --allow 10.0.0.0/24
   naradctl-plane routes --follow -o json
   naradctl-plane routes tenants --follow --template tenants.tmpl --write /etc/nginx/tenants.conf --run 'nginx -s reload'
   naradctl-plane routes shop --follow --template pgbouncer.tmpl --write routes.ini --pgbouncer 'port=6432 user=pgbouncer'
@@ -76,6 +82,10 @@ func (a *app) routesCommand() *cobra.Command {
 			if err := keep.check(cmd); err != nil {
 				return withCode(codeUsage, err)
 			}
+			if keep.install && (o.HoldTimeout <= 0 || listen.MaxConnections <= 0) {
+				return withCode(codeUsage, router.ErrLimits)
+			}
+			listen.Allow = keep.allow
 			if keep.install || keep.node != "" {
 				k, err := a.keptAddressOf(topics)
 				if err != nil {

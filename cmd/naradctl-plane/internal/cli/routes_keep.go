@@ -19,47 +19,14 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/naradctl/naradctl-plane/cmd/naradctl-plane/internal/router"
-	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/host/atomicfile"
 	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
 	"github.com/naradctl/naradctl-plane/internal/host/kept"
 	"github.com/naradctl/naradctl-plane/internal/listen"
-	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
-	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
-
-// keeperStartWait is how long a new unit may take to receive the routes.
-const keeperStartWait = 30 * time.Second
-
-// keeperUnit is the proxy's unit. It runs as root only to read the host's credentials and to bind low ports.
-const keeperUnit = `# Written by "naradctl-plane routes --keep-address", whose --remove deletes it.
-[Unit]
-Description=naradctl-plane proxy for the old addresses of %[1]s
-After=network.target naradctl-plane-agent.service
-ConditionFileIsExecutable=%[2]s
-StartLimitIntervalSec=0
-
-[Service]
-ExecStart=%[3]s
-%[4]sRestart=always
-RestartSec=1s
-User=root
-RuntimeDirectory=%[5]s
-RuntimeDirectoryPreserve=restart
-StateDirectory=%[5]s
-CapabilityBoundingSet=CAP_NET_BIND_SERVICE CAP_DAC_OVERRIDE
-NoNewPrivileges=yes
-ProtectSystem=strict
-ProtectHome=read-only
-PrivateDevices=yes
-RestrictAddressFamilies=AF_INET AF_INET6 AF_UNIX
-
-[Install]
-WantedBy=multi-user.target
-`
 
 // keptAddress is one partition's proxy on this host.
 type keptAddress struct {
@@ -73,6 +40,9 @@ type keepFlags struct {
 	install, status, remove bool
 	// node is set only in the unit's command line.
 	node string
+	// check parses networks into allow.
+	networks []string
+	allow    listen.Networks
 }
 
 func (f *keepFlags) register(cmd *cobra.Command) {
@@ -81,11 +51,13 @@ func (f *keepFlags) register(cmd *cobra.Command) {
 		"install a proxy on this host that keeps the service's present addresses working after it has moved")
 	flags.BoolVar(&f.status, "status", false, "with --keep-address: show the proxy, and which clients still use it")
 	flags.BoolVar(&f.remove, "remove", false, "with --keep-address: remove the proxy, which ends its connections")
+	flags.StringSliceVar(&f.networks, "allow", nil,
+		"with --keep-address or --listen: admit only this host and `NETWORK` (10.0.0.0/24, or all); repeatable")
 	flags.StringVar(&f.node, "kept-by", "", "listen only while the service is on another node than this one")
 	flags.Lookup("kept-by").Hidden = true
 }
 
-func (f *keepFlags) check(cmd *cobra.Command) error {
+func (f *keepFlags) check(cmd *cobra.Command) (err error) {
 	if (f.status || f.remove) && !f.install || f.status && f.remove {
 		return errors.New("--status and --remove need --keep-address, and exclude each other")
 	}
@@ -93,6 +65,15 @@ func (f *keepFlags) check(cmd *cobra.Command) error {
 		if f.install && cmd.Flags().Changed(other) {
 			return fmt.Errorf("--keep-address cannot be combined with --%s", other)
 		}
+	}
+	switch f.allow, err = listen.ParseNetworks(f.networks); {
+	case !cmd.Flags().Changed("allow"):
+	case err != nil:
+		return fmt.Errorf("--allow: %w", err)
+	case len(f.allow) == 0: // an unset shell variable must not admit everybody
+		return errors.New(`--allow is empty: give a network, or "all"`)
+	case f.status || f.remove || !f.install && !cmd.Flags().Changed("listen"):
+		return errors.New("--allow needs --listen, or --keep-address without --status and --remove")
 	}
 	return nil
 }
@@ -130,7 +111,7 @@ func (k keptAddress) run(cmd *cobra.Command, f keepFlags, args []string) error {
 	case f.remove:
 		return k.remove(cmd.Context())
 	}
-	return k.install(cmd, args)
+	return k.install(cmd, f.allow, args)
 }
 
 // options returns what the unit's process needs.
@@ -143,109 +124,6 @@ func (k keptAddress) options(node string) *router.Keep {
 			_, err := (&localAgent{app: k.app}).find(ctx, k.partition())
 			return err == nil
 		},
-	}
-}
-
-func (k keptAddress) install(cmd *cobra.Command, args []string) error {
-	ctx, agent := cmd.Context(), &localAgent{app: k.app}
-	p, err := k.routedService(ctx, args) // this also tests the connection that the unit will use
-	if err != nil {
-		return err
-	}
-	local, err := agent.find(ctx, k.partition())
-	switch elsewhere := cluster.ReasonOf(err) == cluster.ReasonNotFound; {
-	case elsewhere && k.installed():
-		return k.show()
-	case elsewhere:
-		return cluster.NotFound("%s is not on this host: run the command on its owner's host, before it moves; see: %s",
-			k.partition(), cmdline.Routes.With(k.topic))
-	case err != nil:
-		return err
-	}
-	plan, err := callSocket(ctx, agent, nodev1connect.NewForwardingServiceClient,
-		nodev1connect.ForwardingServiceClient.PlanForwarding, &nodev1.PlanForwardingRequest{Partition: p})
-	if err != nil {
-		return err
-	}
-	if len(plan.GetObstacles()) > 0 {
-		return cluster.Errorf(cluster.ReasonBlocked, "the addresses of %s cannot be kept yet: first %s",
-			k.partition(), strings.Join(plan.GetObstacles(), ", and "))
-	}
-	text, err := k.unitText(cmd, local.GetService().GetNodeId(), plan.GetAddresses())
-	if err != nil {
-		return err
-	}
-	if err := k.start(ctx, text); err != nil {
-		return errors.Join(err, k.uninstall(context.WithoutCancel(ctx)))
-	}
-	fmt.Fprintf(k.stderr, "note: once this host forwards, %s\n", listen.KeepCosts)
-	fmt.Fprintf(k.stderr, "note: the new host's firewall must admit this host. Unix sockets are not forwarded\n")
-	return k.show()
-}
-
-// unitText returns a unit that reaches the cluster as this command does.
-func (k keptAddress) unitText(cmd *cobra.Command, node string, addresses []string) (string, error) {
-	self, err := os.Executable()
-	if err != nil {
-		return "", err
-	}
-	args := []string{self, "routes", "--kept-by", node}
-	for _, address := range addresses {
-		args = append(args, "--listen", address+"="+address[strings.LastIndexByte(address, ':')+1:])
-	}
-	for _, name := range slices.Concat(connectionFlags, []string{"hold-timeout", "max-connections"}) {
-		value := os.Getenv(variableOf(name))
-		if flag := cmd.Flags().Lookup(name); flag != nil && flag.Changed {
-			value = flag.Value.String()
-		} else if flag == nil || value == "" {
-			continue
-		}
-		if name == "addr" {
-			value = strings.Join(k.addrs, ",")
-		} else if isFile := strings.HasPrefix(name, "tls-") || name == "token-file"; isFile && value != "" {
-			if value, err = filepath.Abs(value); err != nil {
-				return "", err
-			}
-		}
-		args = append(args, "--"+name+"="+value)
-	}
-	args = append(args, "--", k.partition())
-	for i, arg := range args {
-		args[i] = hostcmd.UnitWord(strings.ReplaceAll(arg, "$", "$$"))
-	}
-	environment := ""
-	for _, name := range []string{"NARADPLANE_AGENT_DATA_DIR", "XDG_CONFIG_HOME"} {
-		if value := os.Getenv(name); value != "" {
-			environment += "Environment=" + hostcmd.UnitWord(name+"="+value) + "\n"
-		}
-	}
-	return fmt.Sprintf(keeperUnit, k.partition(), strings.ReplaceAll(self, "%", "%%"), strings.Join(args, " "),
-		environment, kept.Name(k.topic, k.index)), nil
-}
-
-// start installs the unit, and waits until its process follows the routes.
-func (k keptAddress) start(ctx context.Context, unit string) error {
-	if err := atomicfile.Replace(k.unitPath(), []byte(unit), 0o644); err != nil {
-		return err
-	}
-	began := time.Now()
-	for _, verb := range []string{"enable", "restart"} { // enable also reloads the units
-		if err := systemctl(ctx, verb, k.unit()); err != nil {
-			return err
-		}
-	}
-	if err := atomicfile.SyncDir(filepath.Join(hostcmd.UnitDir, "multi-user.target.wants")); err != nil {
-		return err
-	}
-	for {
-		s, err := kept.Read(kept.RunDir, k.topic, k.index)
-		if err == nil && s.Following && s.Since.After(began) {
-			return nil
-		}
-		if time.Since(began) > keeperStartWait || !backoff.Sleep(ctx, 50*time.Millisecond) {
-			return fmt.Errorf("the proxy did not receive the routes, and is not installed; see: %s",
-				cmdline.New("journalctl", "-u", k.unit()))
-		}
 	}
 }
 
@@ -275,13 +153,18 @@ func (k keptAddress) remove(ctx context.Context) error {
 	if err := k.uninstall(ctx); err != nil {
 		return err
 	}
+	k.warnDisconnected(s)
+	fmt.Fprintf(k.stdout, "this host no longer keeps the addresses of %s\n", k.partition())
+	return nil
+}
+
+// warnDisconnected names the clients that a proxy had when it was stopped.
+func (k keptAddress) warnDisconnected(s kept.Status) {
 	for _, c := range s.Clients {
 		if c.Open > 0 {
 			fmt.Fprintf(k.stderr, "warning: %s has lost %s\n", c.Address, plural(c.Open, "connection"))
 		}
 	}
-	fmt.Fprintf(k.stdout, "this host no longer keeps the addresses of %s\n", k.partition())
-	return nil
 }
 
 func (k keptAddress) show() error {
@@ -301,6 +184,9 @@ func (k keptAddress) show() error {
 	return k.print(m, func(w io.Writer) { printKept(w, s) })
 }
 
+// maxRefusedShown keeps port scanners from filling the status.
+const maxRefusedShown = 10
+
 func printKept(w io.Writer, s kept.Status) {
 	name := cluster.FormatPartition(s.Topic, s.Index)
 	if len(s.Backends) == 0 {
@@ -309,8 +195,9 @@ func printKept(w io.Writer, s kept.Status) {
 	for i, backend := range s.Backends {
 		fmt.Fprintf(w, "%s is forwarded to %s\n", s.Addresses[i], backend)
 	}
-	if s.Problem != "" {
-		fmt.Fprintln(w, "problem: "+s.Problem)
+	fmt.Fprintf(w, "the proxy admits %s\n", listen.Admitted(s.Allow).Clients())
+	for problem := range strings.Lines(s.Problem) {
+		fmt.Fprintf(w, "problem: %s at %s: %s\n", name, strings.Join(s.Addresses, ", "), strings.TrimSpace(problem))
 	}
 	if len(s.Clients) > 0 {
 		row(w, "CLIENT", "OPEN", "CONNECTIONS", "LAST")
@@ -319,6 +206,10 @@ func printKept(w io.Writer, s kept.Status) {
 	}
 	for _, c := range s.Clients {
 		row(w, c.Address, c.Open, c.Total, c.Last.UTC().Format(time.RFC3339))
+	}
+	slices.SortFunc(s.Refused, func(a, b kept.Client) int { return b.Last.Compare(a.Last) })
+	for _, c := range s.Refused[:min(len(s.Refused), maxRefusedShown)] {
+		fmt.Fprintf(w, "not admitted: %s, last at %s\n", c.Address, c.Last.UTC().Format(time.RFC3339))
 	}
 	fmt.Fprintf(w, "to see its clients: %s\nto remove it: %s\n", listen.KeepCommand(name, "--status"),
 		listen.KeepCommand(name, "--remove"))
