@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"go.uber.org/zap"
@@ -201,7 +202,7 @@ func (r *run) rehearseCutover(ctx context.Context, st move.State) error {
 
 func (r *run) admit(plan movePlan) error {
 	if blockers, remedy := r.m.blockers(r.p, plan.Plan); len(blockers) > 0 && !plan.stopped {
-		return health.WithRemedy(fmt.Errorf("%w: %s", errPreflight, cmdline.Join(blockers...)), remedy)
+		return health.WithRemedy(fmt.Errorf("%w: %s", errPreflight, strings.Join(blockers, "; ")), remedy)
 	}
 	return nil
 }

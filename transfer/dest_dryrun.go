@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -8,9 +9,12 @@ import (
 	"connectrpc.com/connect/v2"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/errtext"
 	"github.com/naradctl/naradctl-plane/internal/health"
+	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -30,6 +34,7 @@ func (s dryRunService) CheckSource(
 	if err != nil {
 		return nil, err
 	}
+	ctx, offers := errtext.WithOffers(ctx)
 	var offer *store.Offer
 	if st.Down != nil && req.GetByOperator() && st.Down.IsDown(p) {
 		offer, err = st.Down.ForecastDown(ctx, p)
@@ -37,6 +42,9 @@ func (s dryRunService) CheckSource(
 		offer, err = st.Replicating.Offer(ctx, p, 0)
 	}
 	res := &nodev1.CheckSourceResponse{Offer: offerToProto(offer)}
+	if offer != nil {
+		res.Offer.Plan.Steps = s.steps(offers)
+	}
 	if st.Located != nil {
 		res.Directory = st.Located.Where(store.Copy{Partition: p, Place: store.Active})
 	}
@@ -55,6 +63,7 @@ func (s dryRunService) CheckDestination(
 		return &nodev1.CheckDestinationResponse{}, st.Placing.CheckDirectory(p, req.GetDirectory())
 	}
 	offer := offerFromProto(req.GetOffer())
+	ctx, offers := errtext.WithOffers(ctx)
 	plan, where, err := preflightAt(ctx, st, p, offer, req.GetDirectory())
 	if health.RemedyOf(err).Action == cluster.CancelMove { // the standby of a running move is beyond repair
 		plan, err = store.Plan{Warm: true, Blockers: []string{err.Error()}}, nil
@@ -72,8 +81,17 @@ func (s dryRunService) CheckDestination(
 			"only what has changed since", s.m.cfg.ID))
 	}
 	forecast := planToProto(plan)
-	forecast.DestinationDirectory = where
+	forecast.DestinationDirectory, forecast.Steps = where, s.steps(offers)
 	return &nodev1.CheckDestinationResponse{Forecast: forecast}, nil
+}
+
+// steps returns the commands that this node's checks have offered. Each command already names its hosts.
+func (s dryRunService) steps(offers *errtext.Offers) []*planev1.HostStep {
+	steps := wire.LinesToProto(offers.Lines())
+	for _, step := range steps {
+		step.NodeId, step.Reason = string(s.m.cfg.ID), cmp.Or(step.GetReason(), "then")
+	}
+	return steps
 }
 
 // hasOldCopy reports whether a move to this node would find a copy to reuse. The active copy that an earlier move has

@@ -18,6 +18,8 @@ const (
 	FreeSpace Action = "free_space"
 	// RaiseMaxPause allows a longer downtime. The argument is a sufficient max_pause, such as "3s".
 	RaiseMaxPause Action = "raise_max_pause"
+	// PrepareHosts removes what the move's checks have found. A dry run prints the commands for that.
+	PrepareHosts Action = "prepare_hosts"
 )
 
 // WithRemedy sets the action of Remedy and returns e.

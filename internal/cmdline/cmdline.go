@@ -2,7 +2,7 @@
 // for a POSIX shell, and never runs them.
 //
 // Operators paste these commands without reading them. Every argument is therefore quoted, and no command contains a
-// secret.
+// secret. For the same reason, a command is offered only as a value in a Message, and is never recognized in text.
 package cmdline
 
 import (
@@ -124,12 +124,26 @@ var (
 // IsPlain reports whether a word needs no quotes.
 func IsPlain(word string) bool { return plainWord.MatchString(word) }
 
-// Quote makes text one word, with quotes only if it needs them.
+// Quote makes text one word, with quotes only if it needs them. The word is printable and on one line.
 func Quote(text string) string {
 	if IsPlain(text) {
 		return text
 	}
-	return AlwaysQuote(text)
+	if OneLine(text) == text {
+		return AlwaysQuote(text)
+	}
+	// dash lacks $'...', so printf produces the text. A command substitution drops trailing newlines, which therefore
+	// come from the third character of the shell's default IFS.
+	body := strings.TrimRight(text, "\n")
+	var format strings.Builder
+	for i, b := range []byte(body) {
+		if b < ' ' || b > '~' || strings.IndexByte(`'"\%!`, b) >= 0 || i == 0 && b == '-' {
+			fmt.Fprintf(&format, `\%03o`, b)
+		} else {
+			format.WriteByte(b)
+		}
+	}
+	return `"$(printf '` + format.String() + `')` + strings.Repeat("${IFS#??}", len(text)-len(body)) + `"`
 }
 
 // AlwaysQuote makes text one word in single quotes.
@@ -144,15 +158,15 @@ func (c Command) line() string {
 	return strings.TrimPrefix(line, " ")
 }
 
-// String renders the command.
+// String renders the command on one line.
 func (c Command) String() string {
 	line := c.line()
 	switch {
 	case c.host == "", plainLine.MatchString(line):
-	case strings.Contains(line, "'") && !expandsInQuotes.MatchString(line):
+	case strings.Contains(line, "'") && !expandsInQuotes.MatchString(line) && OneLine(line) == line:
 		line = `"` + line + `"`
 	default:
-		line = AlwaysQuote(line)
+		line = Quote(line)
 	}
 	if c.host != "" {
 		line = "ssh " + Quote(c.host) + " " + line
@@ -160,7 +174,7 @@ func (c Command) String() string {
 	if c.comment != "" {
 		line += "  # " + c.comment
 	}
-	return line
+	return OneLine(line)
 }
 
 // Format implements fmt.Formatter. %q only surrounds the command with quotation marks, because Go's escapes would
@@ -172,39 +186,6 @@ func (c Command) Format(f fmt.State, verb rune) {
 		fmt.Fprint(f, c.String())
 	}
 }
-
-// Offer returns the lines that offer commands to an operator, each preceded by a newline.
-//
-// Without an effect they are "run:" lines, which operators and scripts run unread. A command that moves or deletes
-// data, or interrupts a service, must state that as its effect, and is then a "choice:" line.
-func Offer(effect string, commands ...Command) (text string) {
-	prefix := "\n  run: "
-	if effect = Describe(effect, All(commands...)); effect != "" {
-		text, prefix = "\n  effect: "+effect, "\n  choice: "
-	}
-	for _, c := range commands {
-		text += prefix + c.String()
-	}
-	return text
-}
-
-// Join combines messages into one. Any of them may end with the lines of Offer. Those come last, so that no other text
-// becomes a part of a command.
-func Join(messages ...string) string {
-	var prose []string
-	var offers string
-	for _, text := range messages {
-		if at := offerLine.FindStringIndex(text); at != nil {
-			text, offers = strings.TrimSuffix(text[:at[0]], ":"), offers+text[at[0]:]
-		}
-		if text != "" {
-			prose = append(prose, text)
-		}
-	}
-	return strings.Join(prose, "; ") + offers
-}
-
-var offerLine = regexp.MustCompile(`\n  (run|effect): `)
 
 // Describe returns the description of a command's effect. That of a command which loses data is never empty.
 func Describe(effect string, c Command) string {

@@ -35,12 +35,13 @@ func TestALossIsNeverOfferedAsSafe(t *testing.T) {
 		TopicDelete.With("orders"), MembersForget.With("a").AcceptingLoss(), ShortenRetention("orders"),
 		All(Status, PartitionDiscard.With("orders/0")).On("db-1"),
 	} {
-		if offer := Offer("", Status, c); !c.LosesData() || strings.Contains(offer, "run: ") {
+		if offer := Offer("", Status, c).String(); !c.LosesData() || strings.Contains(offer, "run: ") {
 			t.Errorf("%s is offered as%s", c, offer)
 		}
 	}
 	// A name is not a flag, whatever it contains.
-	if c := MoveRetry.With("naradctl-plane topic delete --accept-loss"); Offer("", c) != "\n  run: "+c.String() {
+	c := MoveRetry.With("naradctl-plane topic delete --accept-loss")
+	if Offer("", c).String() != "\n  run: "+c.String() {
 		t.Errorf("%s is offered as%s", c, Offer("", c))
 	}
 }
@@ -54,6 +55,7 @@ func FuzzArgumentsSurviveBothShells(f *testing.F) {
 	}
 	for _, seed := range []string{
 		"", "a b", `it's "my" $HOME; data`, `a\nb`, "a\nb'", "`id`", "[::1]:7400", "~", `\\n'`,
+		"a\n  run: b", "-\x1b[2J%s\\\"!$x)", "\xff\u202e1", "a\n\n", "\n",
 	} {
 		f.Add(seed)
 	}
@@ -67,12 +69,4 @@ func FuzzArgumentsSurviveBothShells(f *testing.F) {
 			}
 		}
 	})
-}
-
-func TestJoinAppendsNothingToACommand(t *testing.T) {
-	safe, risky := Offer("", New("true")), Offer("replaces a file", New("cp", "a", "b"))
-	got := Join(Join("a differs:"+risky, "b is missing", "c has changed:"+safe), "", "the move remains")
-	if want := "a differs; b is missing; c has changed; the move remains" + risky + safe; got != want {
-		t.Errorf("got %q, want %q", got, want)
-	}
 }

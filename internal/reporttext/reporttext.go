@@ -54,13 +54,13 @@ func CutoverCommand(partition string) cmdline.Command {
 	return cmdline.MoveCutover.With(partition)
 }
 
-// StepText returns a step's node and reason, and its command on a line of its own.
-func StepText(s *planev1.HostStep) string {
-	text := s.GetNodeId() + ": " + s.GetReason()
+// StepText returns a step's node and reason, and offers its command.
+func StepText(s *planev1.HostStep) cmdline.Message {
+	var offer cmdline.Message
 	if s.GetCommand() != "" {
-		text += cmdline.Offer(s.GetEffect(), cmdline.Script(s.GetCommand()))
+		offer = cmdline.Offer(s.GetEffect(), cmdline.Script(s.GetCommand()))
 	}
-	return text
+	return cmdline.Sprintf("%s: %s%s", s.GetNodeId(), s.GetReason(), offer)
 }
 
 // plainName matches the common names that "tls issue" accepts.

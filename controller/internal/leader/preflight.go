@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"connectrpc.com/connect/v2"
@@ -120,11 +121,13 @@ func (pf *preflight) forecast(ctx context.Context, m *planev1.PlannedMove, t clu
 	if err != nil {
 		f := failedForecast(m.GetTo(), err)
 		f.Notes = source.GetOffer().GetPlan().GetNotes() // the source's warnings still apply
+		f.Steps = source.GetOffer().GetPlan().GetSteps()
 		return f
 	}
 	f := cmp.Or(destination.GetForecast(), &planev1.MoveForecast{})
 	f.SourceDirectory = source.GetDirectory()
-	f.Steps = pf.hostSteps(ctx, t, index, f.GetSourceDirectory(), from, to)
+	f.Steps = slices.Concat(pf.hostSteps(ctx, t, index, f.GetSourceDirectory(), from, to),
+		source.GetOffer().GetPlan().GetSteps(), f.GetSteps())
 	if t.Adopted.Path != "" && f.GetDestinationDirectory() != "" {
 		f.Notes = append(f.Notes, pathNote(t, f.GetSourceDirectory(), f.GetDestinationDirectory()))
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/naradctl/naradctl-plane/controller/internal/report"
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/reporttext"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
@@ -164,13 +165,8 @@ func onlyDestination(nodes []cluster.Node, n cluster.Node, t cluster.Topic) (onl
 
 // withSteps adds the commands of steps to a refusal.
 func withSteps(err error, steps []*planev1.HostStep) error {
-	e := cluster.AsError(err)
-	if e == nil || len(steps) == 0 {
-		return err
-	}
-	extended := *e
 	for _, s := range steps {
-		extended.Message += "\n" + reporttext.StepText(s)
+		err = cmdline.Errorf("%w\n%s", err, reporttext.StepText(s))
 	}
-	return &extended
+	return err
 }

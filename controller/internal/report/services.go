@@ -2,8 +2,6 @@ package report
 
 import (
 	"cmp"
-	"fmt"
-	"strings"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
@@ -29,11 +27,11 @@ func OnlyServer(n cluster.Node, store string, servers []*planev1.Service) (strin
 	case 1:
 		return servers[0].GetDirectory(), nil
 	}
-	var list strings.Builder
+	var err error = cluster.Invalid("directory", "%s runs %d servers of the store %s; choose one:",
+		n.ID, len(servers), store)
 	for _, s := range servers {
-		fmt.Fprintf(&list, "\n  --dir %s  # %s", cmdline.Quote(s.GetDirectory()),
+		err = cmdline.Errorf("%w\n  --dir %s  # %s", err, cmdline.Quote(s.GetDirectory()),
 			cmp.Or(n.ServiceAddress(s.GetListeners()), "no TCP port"))
 	}
-	return "", cluster.Invalid("directory", "%s runs %d servers of the store %s; choose one:%s",
-		n.ID, len(servers), store, list.String())
+	return "", err
 }

@@ -59,7 +59,7 @@ func (d *Driver) Convert(ctx context.Context, dir string, external []string, dry
 		}
 	}
 	if p.Conversion == nil {
-		fmt.Fprintf(out, "the project %s has no volume to convert\n", p.Project)
+		cmdline.Fprintf(out, "the project %s has no volume to convert\n", p.Project)
 		return nil
 	}
 	if p.describeConversion(out); dryRun {
@@ -83,17 +83,18 @@ func (d *Driver) Convert(ctx context.Context, dir string, external []string, dry
 
 func (p *project) describeConversion(out io.Writer) {
 	for _, name := range slices.Sorted(maps.Keys(p.Conversion.Volumes)) {
-		fmt.Fprintf(out, "volume %.24s becomes %s\n", name, p.volumePath(name))
+		cmdline.Fprintf(out, "volume %.24s becomes %s\n", name, p.volumePath(name))
 	}
 	if p.Conversion.Override != "" {
-		fmt.Fprintf(out, "the bind mounts go into %s\n", absolute(p.dir, p.Conversion.Override))
+		cmdline.Fprintf(out, "the bind mounts go into %s\n", absolute(p.dir, p.Conversion.Override))
 	}
 	fmt.Fprintln(out, "note: the old volumes will hold only a notice, so point their backups at these directories")
 	for _, c := range p.containers {
 		if slices.ContainsFunc(c.Mounts, func(m engine.Mount) bool {
 			return m.Type == "bind" && inside(filepath.Join(p.workDir(), volumesDir), resolve(m.Source))
 		}) {
-			fmt.Fprintf(out, "warning: container %s mounts the project's directory, so it will see all volumes in it\n",
+			cmdline.Fprintf(out,
+				"warning: container %s mounts the project's directory, so it will see all volumes in it\n",
 				c.summary.Name())
 		}
 	}
@@ -223,8 +224,9 @@ func (d *Driver) askForBinds(
 	if dryRun {
 		next = "but only after running this command without --dry-run"
 	}
-	return refuse("Compose would not read a generated override file for this project. Add these lines to %s, "+
-		"in place of any mount with the same target, %s:\n\n%s", files[len(files)-1], next, strings.TrimSpace(text))
+	refusal := refuse("Compose would not read a generated override file for this project. Add these lines to %s, "+
+		"in place of any mount with the same target, %s:", files[len(files)-1], next)
+	return cmdline.Errorf("%w\n\n%s", refusal, cmdline.Join(strings.Split(strings.TrimSpace(text), "\n"), "\n"))
 }
 
 func (d *Driver) linkVolumes(ctx context.Context, parent string, volumes map[string]string) error {

@@ -13,6 +13,7 @@ import (
 	"slices"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/internal/host/atomicfile"
 	"github.com/naradctl/naradctl-plane/internal/host/fstree"
@@ -120,7 +121,7 @@ func (d *Driver) prepareRelocations(ctx context.Context, p *project, all []reloc
 	}
 	for _, r := range all {
 		if r.copies {
-			fmt.Fprintf(out, "copying %s from another file system\n", r.to)
+			cmdline.Fprintf(out, "copying %s from another file system\n", r.to)
 			if err := r.copy(ctx); err != nil {
 				return err
 			}

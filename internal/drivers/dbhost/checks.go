@@ -1,6 +1,7 @@
 package dbhost
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -14,14 +15,19 @@ import (
 	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
+	"github.com/naradctl/naradctl-plane/internal/errtext"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
 
-// Messages returns the text of each error that is not nil.
-func Messages(errs ...error) []string {
+// Messages returns the text of each error that is not nil. The commands that the errors offer reach a dry run through
+// ctx: see errtext.Report.
+func Messages(ctx context.Context, errs ...error) []string {
 	var out []string
 	for _, err := range errs {
-		if err != nil {
+		if cmdline.HasMessage(err) {
+			out = append(out, errtext.Report(ctx, cmdline.Sprintf("%v", err)))
+		} else if err != nil {
 			out = append(out, err.Error())
 		}
 	}

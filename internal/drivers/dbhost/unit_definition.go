@@ -53,7 +53,7 @@ func (h Host) readDefinition(ctx context.Context, unit string) (*Definition, err
 		return nil, fmt.Errorf("%s is %s on %s: see %s", unit, state["LoadState"], h.Address,
 			cmdline.New("systemctl", "status", unit).On(h.Address))
 	case state["NeedDaemonReload"] == "yes":
-		return nil, fmt.Errorf("the files of %s have changed on %s since systemd read them:%s", unit, h.Address,
+		return nil, cmdline.Errorf("the files of %s have changed on %s since systemd read them:%s", unit, h.Address,
 			cmdline.Offer("", hostcmd.Root("systemctl", "daemon-reload").On(h.Address)))
 	}
 	d := &Definition{Host: h.Address, Parts: map[string]Part{}}
@@ -129,8 +129,8 @@ func (d *Definition) differenceFrom(unit string, source *Definition) error {
 		return nil
 	}
 	commands = append(commands, hostcmd.Root("systemctl", "daemon-reload").On(d.Host))
-	return fmt.Errorf("%s is defined differently on %s than on %s, by %s; systemd runs these files as root, so the "+
-		"agent does not copy them:%s", unit, d.Host, source.Host, strings.Join(paths, ", "),
+	return cmdline.Errorf("%s is defined differently on %s than on %s, by %s; systemd runs these files as root, so "+
+		"the agent does not copy them:%s", unit, d.Host, source.Host, strings.Join(paths, ", "),
 		cmdline.Offer("gives the new host the source's files, and keeps its own under other names",
 			cmdline.All(commands...)))
 }

@@ -138,7 +138,8 @@ func (d *Driver) Compare(ctx context.Context, p driver.Partition, offer driver.O
 		return nil, err
 	}
 	_, unitProblems := current.checkUnit(ctx, source)
-	if problems := dbhost.Messages(append(current.checkNeeds(ctx, source), unitProblems...)...); len(problems) > 0 {
+	if problems := dbhost.Messages(ctx, append(current.checkNeeds(ctx, source),
+		unitProblems...)...); len(problems) > 0 {
 		return contract.Fixable(problems...), ctx.Err()
 	}
 	defer s.disconnect()
@@ -168,7 +169,7 @@ func (d *Driver) Compare(ctx context.Context, p driver.Partition, offer driver.O
 		return nil, err
 	}
 	if s.Timelines, err = s.fetchTimelines(ctx, uint32(timeline)); err != nil {
-		return contract.Fixable(dbhost.Messages(err)...), ctx.Err()
+		return contract.Fixable(dbhost.Messages(ctx, err)...), ctx.Err()
 	}
 	return nil, s.save()
 }

@@ -21,13 +21,13 @@ func (d *Driver) OfferDown(ctx context.Context, p driver.Partition) (offer drive
 		offer.Blockers = []string{dbhost.NeverRecorded}
 		return offer, nil
 	case s.Phase != serving || dbhost.Exists(s.path(standbySignal)):
-		offer.Blockers = dbhost.Messages(errStandby)
+		offer.Blockers = dbhost.Messages(ctx, errStandby)
 	case dbhost.Exists(s.path(recoverySignal)):
 		offer.Blockers = []string{"the server is recovering a backup: let it finish on this host"}
 	}
 	offer.Blockers = append(offer.Blockers, s.configBlockers()...)
 	offer.Blockers = append(offer.Blockers, s.externalTablespaces()...)
-	offer.Blockers = append(offer.Blockers, dbhost.Messages(s.checkWALFiles(ctx))...)
+	offer.Blockers = append(offer.Blockers, dbhost.Messages(ctx, s.checkWALFiles(ctx))...)
 	offer.Notes = []string{"the server is down, so its extensions and the locales of its databases cannot be " +
 		"checked: install the same packages on the new host"}
 	if config := s.Settings["config_file"]; !s.moves(config) {

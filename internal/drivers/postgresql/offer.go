@@ -203,7 +203,7 @@ func (s *server) blockers(ctx context.Context) ([]string, error) {
 		union all select format('line %s of pg_hba.conf is invalid, so the server could not start again: '
 			'see the view pg_hba_file_rules', line_number)
 		from pg_hba_file_rules where error is not null and type is null`, errStandby.Error())
-	out = append(out, dbhost.Messages(s.process.CheckSupervisor(), s.findPrograms(ctx), s.checkSpace())...)
+	out = append(out, dbhost.Messages(ctx, s.process.CheckSupervisor(), s.findPrograms(ctx), s.checkSpace())...)
 	return append(out, s.configBlockers()...), err
 }
 

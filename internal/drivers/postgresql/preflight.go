@@ -23,7 +23,7 @@ func (d *Driver) Preflight(ctx context.Context, p driver.Partition, offer driver
 		err = s.inherit(ctx, source)
 	}
 	if err != nil {
-		return driver.Plan{Warm: true, Blockers: dbhost.Messages(err)}, ctx.Err()
+		return driver.Plan{Warm: true, Blockers: dbhost.Messages(ctx, err)}, ctx.Err()
 	}
 	unbindable := s.checkAddresses(ctx, source.State)
 	problems := slices.Concat([]error{
@@ -36,7 +36,7 @@ func (d *Driver) Preflight(ctx context.Context, p driver.Partition, offer driver
 	if problems = append(problems, unitProblems...); s.Unit != nil {
 		problems = append(problems, dbhost.CheckUnitIdle(ctx, s.Unit.Name))
 	}
-	plan := driver.Plan{Warm: true, Blockers: dbhost.Messages(problems...)}
+	plan := driver.Plan{Warm: true, Blockers: dbhost.Messages(ctx, problems...)}
 	if unbindable == nil {
 		plan.Notes = []string{listen.NewAddressesNote(splitList(s.Settings["listen_addresses"]), s.number("port"))}
 	}

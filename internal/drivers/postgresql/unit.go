@@ -243,7 +243,7 @@ func (s *server) offerUnit(ctx context.Context, out *spec) (blockers []string) {
 	out.Protection = dbhost.Protection{} // it loses none
 	var err error
 	out.Definition, err = s.host.OfferUnit(ctx, s.Unit)
-	return dbhost.Messages(err)
+	return dbhost.Messages(ctx, err)
 }
 
 // checkUnit returns what keeps this host from running the source's server in its unit, and notes for a dry run.

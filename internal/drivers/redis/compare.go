@@ -194,7 +194,7 @@ func (d *Driver) Compare(ctx context.Context, p driver.Partition, offer driver.O
 		}
 	}
 	_, unitProblems := s.checkUnit(ctx, source)
-	fixable := contract.Fixable(dbhost.Messages(append(unitProblems, s.checkACLFile(source))...)...)
+	fixable := contract.Fixable(dbhost.Messages(ctx, append(unitProblems, s.checkACLFile(source))...)...)
 	return append(fixable, contract.Permanent(firstDifferences(out)...)...), nil
 }
 

@@ -185,7 +185,7 @@ func (d *Driver) Offer(ctx context.Context, p driver.Partition) (offer driver.Of
 			needed = append([]string{"save"}, needed...)
 		}
 	}
-	offer.Blockers = dbhost.Messages(s.checkStandalone(info, clients), s.process.CheckSupervisor(),
+	offer.Blockers = dbhost.Messages(ctx, s.checkStandalone(info, clients), s.process.CheckSupervisor(),
 		s.checkSnapshotSpace(info), s.client.require(ctx, needed...))
 	s.protection = s.service().ProtectionOf(ctx, s.process)
 	offer.Blockers = append(offer.Blockers, s.offerUnit(ctx)...)
@@ -203,7 +203,7 @@ func (d *Driver) OfferDown(ctx context.Context, p driver.Partition) (offer drive
 		offer.Blockers = []string{dbhost.NeverRecorded}
 		return offer, nil
 	case s.isStandby() || s.ReplicaOf != "":
-		offer.Blockers = dbhost.Messages(errReplica)
+		offer.Blockers = dbhost.Messages(ctx, errReplica)
 	}
 	offer.Notes = []string{"the server is down, so it arrives with the data that it had saved"}
 	offer.Blockers = append(offer.Blockers, s.offerUnit(ctx)...)
@@ -317,7 +317,7 @@ func (d *Driver) Preflight(ctx context.Context, p driver.Partition, offer driver
 		s.account, err = dbhost.Lookup(from.User)
 	}
 	if err != nil {
-		plan.Blockers = dbhost.Messages(err)
+		plan.Blockers = dbhost.Messages(ctx, err)
 		return plan, nil
 	}
 	if skew := time.Since(from.Clock).Abs(); skew > maxClockSkew {
@@ -333,19 +333,19 @@ func (d *Driver) Preflight(ctx context.Context, p driver.Partition, offer driver
 	}
 	plan.Notes = slices.Concat(plan.Notes, from.HostFiles.Compare(s.account),
 		s.host.ProtectionNotes(s.service(), from.Protection), dbhost.SELinuxNotes(p.Directory))
-	plan.Blockers = dbhost.Messages(err, s.account.CheckReach(p.Directory), unbindable,
+	plan.Blockers = dbhost.Messages(ctx, err, s.account.CheckReach(p.Directory), unbindable,
 		s.checkSocket(ctx, from), dbhost.CheckMemory(from.Memory))
 	unitNotes, unitProblems := s.checkUnit(ctx, from)
 	if s.Unit != nil {
 		unitProblems = append(unitProblems, dbhost.CheckUnitIdle(ctx, s.Unit.Name))
 	}
 	plan.Notes = append(plan.Notes, unitNotes...)
-	plan.Blockers = append(plan.Blockers, dbhost.Messages(unitProblems...)...)
+	plan.Blockers = append(plan.Blockers, dbhost.Messages(ctx, unitProblems...)...)
 	var differences []string
 	if err = s.checkACLFile(from); err == nil {
 		differences, err = s.rehearse(ctx, from)
 	}
-	plan.Blockers = slices.Concat(plan.Blockers, dbhost.Messages(err), firstDifferences(differences))
+	plan.Blockers = slices.Concat(plan.Blockers, dbhost.Messages(ctx, err), firstDifferences(differences))
 	return plan, ctx.Err()
 }
 

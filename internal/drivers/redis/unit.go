@@ -245,9 +245,9 @@ func (s *server) offerUnit(ctx context.Context) (blockers []string) {
 	s.protection = dbhost.Protection{} // it loses none
 	var err error
 	if s.definition, err = s.host.OfferUnit(ctx, s.Unit); s.replayLosesWrites() {
-		return dbhost.Messages(err, errReplayHazard)
+		return dbhost.Messages(ctx, err, errReplayHazard)
 	}
-	return dbhost.Messages(err)
+	return dbhost.Messages(ctx, err)
 }
 
 // checkUnit returns what keeps this host from running the source's server in its unit, and notes for a dry run.

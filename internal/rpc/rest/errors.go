@@ -43,7 +43,10 @@ func statusOf(err error) *spb.Status {
 	if errors.As(err, &ce) {
 		st.Message = ce.Message()
 		for _, d := range ce.Details() {
-			st.Details = append(st.Details, connectproto.ErrorDetailToAny(d))
+			// Steps only repeat the message, and the OpenAPI document promises a single detail.
+			if detail := connectproto.ErrorDetailToAny(d); !detail.MessageIs(&planev1.HostStep{}) {
+				st.Details = append(st.Details, detail)
+			}
 		}
 	}
 	return st

@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -9,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -58,7 +60,7 @@ func ErrorToConnect(err error) error {
 		if _, wrapped := err.(*connect.Error); wrapped {
 			return domain(e, e.Message) // Connect labels every refusal of a codec as an invalid argument
 		}
-		return domain(e, err.Error())
+		return withLines(domain(e, err.Error()), err)
 	}
 	if ce, ok := errors.AsType[*connect.Error](err); ok && !ce.IsRemote() {
 		return ce
@@ -70,7 +72,21 @@ func ErrorToConnect(err error) error {
 		return connect.NewError(connect.CodeDeadlineExceeded,
 			"timed out: the outcome of the request is unknown").WithCause(err)
 	}
-	return domain(cluster.Errorf(cluster.ReasonBug, "%v", err), err.Error()).WithCause(err)
+	return withLines(domain(cluster.Errorf(cluster.ReasonBug, "%v", err), err.Error()), err).WithCause(err)
+}
+
+// withLines adds the lines and commands of err's cmdline.Message to ce, as further details. A client cannot take them
+// from the text, where a file name could imitate them. Older clients ignore these details, and print the text.
+func withLines(ce *connect.Error, err error) *connect.Error {
+	if !cmdline.HasMessage(err) || len(err.Error()) > maxMessage {
+		return ce
+	}
+	for _, step := range LinesToProto(cmdline.Sprintf("%v", err).Lines()) {
+		if detail, err := connectproto.NewErrorDetail(step); err == nil { // a message is valid UTF-8
+			ce = ce.WithDetail(detail)
+		}
+	}
+	return ce
 }
 
 // Errors is an interceptor that applies ErrorToConnect to handlers' errors.
@@ -134,21 +150,30 @@ func ErrorFromConnect(err error) error {
 	if !ok {
 		return err
 	}
+	var refusal *cluster.Error
+	var lines []*planev1.HostStep
 	for _, detail := range ce.Details() {
 		m, uerr := connectproto.UnmarshalErrorDetail(detail)
 		if uerr != nil {
 			continue
 		}
-		d, ok := m.(*planev1.ErrorDetail)
-		if !ok {
-			continue
-		}
-		// Ignore a reason that this version does not know, so that the outcome stays unknown.
-		if r := cluster.Reason(d.GetReason()); r == known(r) && planev1.ErrorReason(r) == d.GetReason() {
-			return errorFromProto(r, ce.Message(), d)
+		switch d := m.(type) {
+		case *planev1.HostStep:
+			lines = append(lines, d)
+		case *planev1.ErrorDetail:
+			// Ignore a reason that this version does not know, so that the outcome stays unknown.
+			if r := cluster.Reason(d.GetReason()); r == known(r) && planev1.ErrorReason(r) == d.GetReason() {
+				refusal = cmp.Or(refusal, errorFromProto(r, ce.Message(), d))
+			}
 		}
 	}
-	return err
+	switch {
+	case refusal == nil:
+		return err
+	case lines != nil:
+		return messageFromProto(lines).Wrap(refusal)
+	}
+	return refusal
 }
 
 func errorFromProto(r cluster.Reason, message string, d *planev1.ErrorDetail) *cluster.Error {

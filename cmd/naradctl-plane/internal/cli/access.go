@@ -60,7 +60,7 @@ func (a *app) accessListCommand() *cobra.Command {
 					}
 					a.warnOfAccess(m.GetWarnings())
 					if !m.GetEnforced() {
-						fmt.Fprintln(w, "not enforced: every certificate from the cluster's CA has full access")
+						cmdline.Fprintln(w, "not enforced: every certificate from the cluster's CA has full access")
 					}
 				})
 		},
@@ -109,13 +109,13 @@ unexpired token of NAME stays valid, and keeps its expiry unless you pass --unti
 			return show(cmd.Context(), a, clients.GrantAccess,
 				&planev1.GrantAccessRequest{Grant: g}, func(w io.Writer, m *planev1.GrantAccessResponse) {
 					if m.GetNotice() != "" {
-						fmt.Fprintf(a.stderr, "%s: %s\n", args[0], m.GetNotice())
+						cmdline.Fprintf(a.stderr, "%s: %s\n", args[0], m.GetNotice())
 					}
 					if token {
-						fmt.Fprintln(w, m.GetToken())
+						cmdline.Fprintln(w, m.GetToken())
 						return
 					}
-					fmt.Fprintf(w, "%s: granted\n", args[0])
+					cmdline.Fprintf(w, "%s: granted\n", args[0])
 				})
 		},
 	}
@@ -130,7 +130,7 @@ unexpired token of NAME stays valid, and keeps its expiry unless you pass --unti
 
 func (a *app) warnOfAccess(warnings []string) {
 	for _, warning := range warnings {
-		fmt.Fprintln(a.stderr, "warning:", warning)
+		cmdline.Fprintln(a.stderr, "warning:", warning)
 	}
 }
 
@@ -162,7 +162,7 @@ joined stays a member after the admission expires.`,
 			}
 			err = show(cmd.Context(), a, clients.GrantAccess, &planev1.GrantAccessRequest{Grant: g},
 				func(w io.Writer, _ *planev1.GrantAccessResponse) {
-					fmt.Fprintf(w, "%s may join from %s until %s\n", args[0], host, timestamp(g.GetExpiresAt()))
+					cmdline.Fprintf(w, "%s may join from %s until %s\n", args[0], host, timestamp(g.GetExpiresAt()))
 				})
 			if e := cluster.AsError(err); e != nil && e.Field == "role" { // an older leader ignores the host
 				return withCode(codeRefused,
@@ -204,7 +204,7 @@ func (a *app) accessRevokeCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return show(cmd.Context(), a, clients.RevokeAccess,
 				&planev1.RevokeAccessRequest{Name: args[0]}, func(w io.Writer, _ *planev1.RevokeAccessResponse) {
-					fmt.Fprintf(w, "%s: revoked\n", args[0])
+					cmdline.Fprintf(w, "%s: revoked\n", args[0])
 				})
 		},
 	}
@@ -225,7 +225,7 @@ depend on one. "off" gives every certificate and token full access again.`,
 			return withBlockers(show(cmd.Context(), a, clients.EnforceAccess,
 				req, func(w io.Writer, m *planev1.EnforceAccessResponse) {
 					a.warnOfAccess(m.GetWarnings())
-					fmt.Fprintf(w, "grants are enforced: %s\n", args[0])
+					cmdline.Fprintf(w, "grants are enforced: %s\n", args[0])
 				}))
 		},
 	}

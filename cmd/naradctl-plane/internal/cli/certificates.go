@@ -87,7 +87,7 @@ func (a *app) explainUserCertificate(name string, c *contexts.Context) {
 	if len(c.SSH) > 0 {
 		save = append(save, "--ssh", "USER@HOST")
 	}
-	fmt.Fprintf(a.stderr, "Grant a role: %s\nHand over both files and %s. The user connects with: %s\n",
+	cmdline.Fprintf(a.stderr, "Grant a role: %s\nHand over both files and %s. The user connects with: %s\n",
 		cmdline.AccessGrant.With(name, "--role", "viewer", "--context", a.context), c.CA,
 		cmdline.ContextSave.With(a.context, "--use").WithAll(save))
 }
@@ -95,9 +95,9 @@ func (a *app) explainUserCertificate(name string, c *contexts.Context) {
 func (f *certificateFlags) validity() time.Duration { return time.Duration(f.days) * 24 * time.Hour }
 
 func (a *app) printPair(kind string, p *pki.Pair) {
-	fmt.Fprintf(a.stdout, "%s certificate: %s (valid until %s)\n",
+	cmdline.Fprintf(a.stdout, "%s certificate: %s (valid until %s)\n",
 		kind, p.CertFile, p.Cert.NotAfter.Format(time.DateOnly))
-	fmt.Fprintf(a.stdout, "%s key: %s\n", kind, p.KeyFile)
+	cmdline.Fprintf(a.stdout, "%s key: %s\n", kind, p.KeyFile)
 }
 
 func (a *app) tlsInitCommand() *cobra.Command {
@@ -123,7 +123,7 @@ ca.key: anyone who has it can get full access to the cluster.
 				return err
 			}
 			a.printPair("CA", ca)
-			fmt.Fprintln(a.stdout, "Keep the key private, and do not copy it to the cluster's hosts.")
+			cmdline.Fprintln(a.stdout, "Keep the key private, and do not copy it to the cluster's hosts.")
 			return nil
 		},
 	}
@@ -138,8 +138,8 @@ func (a *app) renewCA(flags certificateFlags) error {
 		return err
 	}
 	a.printPair("CA", ca)
-	fmt.Fprintln(a.stdout, "Copy the certificate to every host and client, and restart the daemons one at a time.")
-	fmt.Fprintln(a.stdout, "Renew the certificates that ended with the old CA: "+
+	cmdline.Fprintln(a.stdout, "Copy the certificate to every host and client, and restart the daemons one at a time.")
+	cmdline.Fprintln(a.stdout, "Renew the certificates that ended with the old CA: "+
 		cmdline.TLSIssue.With("NAME", "--renew").String())
 	return nil
 }
@@ -155,11 +155,11 @@ func (a *app) warnOfExpiry(from, until time.Time) {
 		if e.Issuer.Intermediate {
 			remedy = "have its issuer renew it"
 		}
-		fmt.Fprintf(a.stderr, "warning: on this client, %s %s: %s\n",
+		cmdline.Fprintf(a.stderr, "warning: on this client, %s %s: %s\n",
 			e.Issuer, reporttext.ExpiryText(e.Issuer.Expires, now), remedy)
 	}
 	if certificate && within(e.Certificate) {
-		fmt.Fprintf(a.stderr, "warning: your certificate %s %s: renew it (%s)\n",
+		cmdline.Fprintf(a.stderr, "warning: your certificate %s %s: renew it (%s)\n",
 			a.tls.Cert, reporttext.ExpiryText(e.Certificate, now), reporttext.RenewCommand(e.Name))
 	}
 }
@@ -210,7 +210,7 @@ that they advertise. Without --host, it is for a user or a program, and grants r
 				a.explainUserCertificate(args[0], saved)
 			}
 			if p.Cert.NotAfter.Before(wanted) {
-				fmt.Fprintln(a.stderr, "warning: the certificate ends early, when the CA does. To extend the CA: "+
+				cmdline.Fprintln(a.stderr, "warning: the certificate ends early, when the CA does. To extend the CA: "+
 					cmdline.TLSInit.With("--renew").String())
 			}
 			return nil

@@ -87,7 +87,8 @@ func (a *app) dropStrays() error {
 	}
 	for _, address := range a.addrs {
 		if !slices.Contains(kept, address) {
-			fmt.Fprintf(a.stderr, "warning: skipping the controller at %s, which belongs to another cluster\n", address)
+			cmdline.Fprintf(a.stderr, "warning: skipping the controller at %s, which belongs to another cluster\n",
+				address)
 		}
 	}
 	a.addrs = kept

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -84,13 +85,13 @@ For monitoring scripts, --check exits with code 3 if the cluster is DEGRADED or 
 }
 
 func statusTable(w io.Writer, m *planev1.GetClusterStatusResponse, wide bool) {
-	fmt.Fprintln(w, strings.ToUpper(enumWord(m.GetVerdict(), "CLUSTER_VERDICT_")))
+	cmdline.Fprintln(w, strings.ToUpper(enumWord(m.GetVerdict(), "CLUSTER_VERDICT_")))
 	if wide || len(m.GetGroups()) == 0 { // older controllers send no groups
 		findings(w, m.GetFindings())
 	} else {
 		statusGroups(w, m.GetGroups())
 	}
-	fmt.Fprintln(w)
+	cmdline.Fprintln(w)
 	row(w, "cluster", m.GetClusterId())
 	row(w, "controllers", fmt.Sprintf("%s, %s, leader %s, term %d", plural(int(m.GetVoters()), "voter"),
 		plural(int(m.GetLearners()), "learner"), cmp.Or(m.GetLeader(), "none"), m.GetTerm()))
@@ -113,25 +114,25 @@ func statusTable(w io.Writer, m *planev1.GetClusterStatusResponse, wide bool) {
 	row(w, "data", data)
 	row(w, "revision", m.GetRevision())
 	if leaderless {
-		fmt.Fprintln(w, "without a leader, these figures are the last that this controller knows")
+		cmdline.Fprintln(w, "without a leader, these figures are the last that this controller knows")
 	}
 }
 
 // statusGroups prints one entry for each cause. A command is on a line of its own, ready to paste.
 func statusGroups(w io.Writer, groups []*planev1.StatusGroup) {
 	for _, g := range groups {
-		fmt.Fprintln(w, "  "+cluster.OneLine(g.GetSummary()))
+		cmdline.Fprintln(w, "  "+g.GetSummary())
 		for _, line := range g.GetAlso() {
-			fmt.Fprintln(w, "    also: "+cluster.OneLine(line))
+			cmdline.Fprintln(w, "    also: "+line)
 		}
-		switch step, command := cluster.OneLine(g.GetNextStep()), cluster.OneLine(g.GetNextCommand()); {
+		switch step, command := g.GetNextStep(), g.GetNextCommand(); {
 		case step != "" && command != "":
-			fmt.Fprintf(w, "    next: %s:\n          %s\n", step, command)
+			cmdline.Fprintf(w, "    next: %s:\n          %s\n", step, command)
 		case step != "" || command != "":
-			fmt.Fprintln(w, "    next: "+step+command)
+			cmdline.Fprintln(w, "    next: "+step+command)
 		}
 		if g.GetRunbook() != "" {
-			fmt.Fprintln(w, "    help: "+cluster.OneLine(g.GetRunbook()))
+			cmdline.Fprintln(w, "    help: "+g.GetRunbook())
 		}
 	}
 }
@@ -139,10 +140,10 @@ func statusGroups(w io.Writer, groups []*planev1.StatusGroup) {
 // findings prints the findings. Consecutive ones with the same remedy share one line with the next command.
 func findings(w io.Writer, list []*planev1.StatusFinding) {
 	for i, f := range list {
-		fmt.Fprintln(w, "  "+cluster.OneLine(f.GetText()))
+		cmdline.Fprintln(w, "  "+f.GetText())
 		next := f.GetNextCommand()
 		if next != "" && (i+1 == len(list) || list[i+1].GetNextCommand() != next) {
-			fmt.Fprintln(w, "    next: "+cluster.OneLine(next))
+			cmdline.Fprintln(w, "    next: "+next)
 		}
 	}
 }

@@ -2,13 +2,13 @@ package cli
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 
 	"github.com/spf13/cobra"
 
 	"github.com/naradctl/naradctl-plane/cmd/naradctl-plane/internal/daemon"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/config"
 )
 
@@ -43,7 +43,7 @@ func checkConfig(section string, c config.Config) []error {
 func (a *app) withoutUnreadableFiles(errs []error) (joined error) {
 	for _, err := range errs {
 		if errors.Is(err, fs.ErrPermission) {
-			fmt.Fprintf(a.stderr, "note: not checked, so repeat this as the daemon's user: %v\n", err)
+			cmdline.Fprintf(a.stderr, "note: not checked, so repeat this as the daemon's user: %v\n", err)
 		} else {
 			joined = errors.Join(joined, err)
 		}
@@ -91,7 +91,7 @@ validate the result as a start would, including the certificates and recipes tha
 func (a *app) showConfig(cmd *cobra.Command, file string, effective bool, check func(config.Config) error) error {
 	c := config.DefaultConfig()
 	if !effective && (file != "" || check != nil && cmd.LocalNonPersistentFlags().NFlag() > 0) {
-		fmt.Fprintln(a.stderr, "note: these are the defaults; add --effective to apply the file and the flags")
+		cmdline.Fprintln(a.stderr, "note: these are the defaults; add --effective to apply the file and the flags")
 	}
 	if effective {
 		var err error
@@ -99,7 +99,7 @@ func (a *app) showConfig(cmd *cobra.Command, file string, effective bool, check 
 			return err
 		}
 		for _, n := range a.notices {
-			fmt.Fprintln(a.stderr, "note: "+n)
+			cmdline.Fprintln(a.stderr, "note: "+n)
 		}
 		if check != nil {
 			if err := check(c); err != nil {

@@ -7,6 +7,8 @@ import (
 	"io"
 	"os"
 	"strings"
+
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
 // maxAnswerBytes bounds the answer to a question.
@@ -28,7 +30,7 @@ func interactive(in io.Reader, out io.Writer) bool {
 
 // confirm prompts the user, and fails unless the answer is yes.
 func confirm(in io.Reader, out io.Writer, question string) error {
-	fmt.Fprint(out, question, " [y/N] ")
+	cmdline.Fprintf(out, "%s [y/N] ", question)
 	line, err := bufio.NewReader(io.LimitReader(in, maxAnswerBytes)).ReadString('\n')
 	if err != nil && !errors.Is(err, io.EOF) {
 		return fmt.Errorf("read the answer: %w", err)

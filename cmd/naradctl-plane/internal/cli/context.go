@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/config"
 	"github.com/naradctl/naradctl-plane/internal/contexts"
 )
@@ -52,7 +53,7 @@ Without any of these, root on one of the cluster's hosts uses that host's certif
 			if err := s.Delete(args[0]); err != nil {
 				return err
 			}
-			fmt.Fprintf(a.stdout, "deleted context %s\n", args[0])
+			cmdline.Fprintf(a.stdout, "deleted context %s\n", args[0])
 			return nil
 		}),
 	})
@@ -108,7 +109,7 @@ and a route to the daemons. TLS still runs from this machine to each daemon. --s
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(a.stdout, "saved context %s in %s\n", args[0], file)
+		cmdline.Fprintf(a.stdout, "saved context %s in %s\n", args[0], file)
 		if use {
 			return a.useContext(s, args[0])
 		}
@@ -147,10 +148,10 @@ func (a *app) useContext(s contexts.Store, name string) error {
 	if err := s.Use(name); err != nil {
 		return err
 	}
-	fmt.Fprintf(a.stdout, "default context: %s\n", name)
+	cmdline.Fprintf(a.stdout, "default context: %s\n", name)
 	for _, flag := range []string{"context", "addr", "tls-ca", "tls-cert", "tls-key", "token-file"} {
 		if os.Getenv(variableOf(flag)) != "" {
-			fmt.Fprintf(a.stderr, "warning: %s is set and takes precedence\n", variableOf(flag))
+			cmdline.Fprintf(a.stderr, "warning: %s is set and takes precedence\n", variableOf(flag))
 		}
 	}
 	return nil
@@ -266,7 +267,7 @@ func (a *app) loadConnection(cmd *cobra.Command) error {
 		return cmd.Flags().Changed(flag) || os.Getenv(variableOf(flag)) != ""
 	}))
 	if cmd.Flags().Changed("context") && !cmd.Flags().Changed("addr") && os.Getenv(variableOf("addr")) != "" {
-		fmt.Fprintf(a.stderr, "warning: %s overrides the addresses of context %s\n", variableOf("addr"), a.context)
+		cmdline.Fprintf(a.stderr, "warning: %s overrides the addresses of context %s\n", variableOf("addr"), a.context)
 	}
 	if err := a.dialCredentials(); err != nil {
 		return fmt.Errorf("%w (using context %s)", err, a.context)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -50,7 +51,8 @@ func controllersTable(w io.Writer, m *planev1.ListControllersResponse) {
 	}
 	// Controllers of version 0.1 count unreachable voters as active.
 	spare := max(0, min(int(m.GetFailureTolerance()), active-(voters/2+1)))
-	fmt.Fprintf(w, "term %d; %d of %s active, %d more may fail\n", m.GetTerm(), active, plural(voters, "voter"), spare)
+	cmdline.Fprintf(w, "term %d; %d of %s active, %d more may fail\n", m.GetTerm(), active, plural(voters, "voter"),
+		spare)
 }
 
 func (a *app) addControllerCommand() *cobra.Command {
@@ -71,7 +73,7 @@ voter once it has caught up.`,
 			req := &planev1.AddControllerRequest{Name: args[0], Address: address, StoreId: store}
 			return show(cmd.Context(), a, clients.AddController,
 				req, func(w io.Writer, m *planev1.AddControllerResponse) {
-					fmt.Fprintf(w,
+					cmdline.Fprintf(w,
 						"%s is admitted as a learner (raft id %d); start it with --join; "+
 							"it votes when it has caught up\n", args[0], m.GetController().GetRaftId())
 				})
@@ -94,9 +96,9 @@ then the command is refused and reports the lag in entries.`,
 			return show(cmd.Context(), a, clients.PromoteController,
 				req, func(w io.Writer, m *planev1.PromoteControllerResponse) {
 					if m.GetAlready() {
-						fmt.Fprintf(w, "%s is already a voter\n", args[0])
+						cmdline.Fprintf(w, "%s is already a voter\n", args[0])
 					} else {
-						fmt.Fprintf(w, "%s is a voter\n", args[0])
+						cmdline.Fprintf(w, "%s is a voter\n", args[0])
 					}
 				})
 		},
@@ -115,7 +117,7 @@ remain. A leader transfers leadership first. The process exits, and its data dir
 			req := &planev1.RemoveControllerRequest{Name: args[0], Force: force}
 			return show(cmd.Context(), a, clients.RemoveController,
 				req, func(w io.Writer, _ *planev1.RemoveControllerResponse) {
-					fmt.Fprintf(w, "controller %s was removed\n", args[0])
+					cmdline.Fprintf(w, "controller %s was removed\n", args[0])
 				})
 		},
 	}
@@ -134,7 +136,7 @@ func (a *app) transferCommand() *cobra.Command {
 			}
 			return show(cmd.Context(), a, clients.TransferLeadership,
 				req, func(w io.Writer, m *planev1.TransferLeadershipResponse) {
-					fmt.Fprintf(w, "%s is the leader\n", m.GetLeader())
+					cmdline.Fprintf(w, "%s is the leader\n", m.GetLeader())
 				})
 		},
 	}

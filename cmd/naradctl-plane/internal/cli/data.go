@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 )
 
@@ -107,7 +108,7 @@ func (c *consume) run(ctx context.Context) error {
 			if last == nil && err != nil {
 				return err
 			}
-			fmt.Fprintln(c.stderr, "stopped by --timeout; more records may remain")
+			cmdline.Fprintln(c.stderr, "stopped by --timeout; more records may remain")
 			return c.incomplete(last)
 		case ctx.Err() != nil:
 			return nil
@@ -190,7 +191,7 @@ func (c *consume) keepWaiting(m *nodev1.ConsumeResponse) bool {
 func (c *consume) incomplete(m *nodev1.ConsumeResponse) error {
 	c.reportRanges(m.GetDamaged(), "damaged")
 	if n := c.reservedElsewhere(m); n > 0 {
-		fmt.Fprintf(c.stderr,
+		cmdline.Fprintf(c.stderr,
 			"%s not printed: reserved by another consumer of the group or by an interrupted request, "+
 				"until acknowledged or the visibility timeout ends\n", plural(n, "record"))
 	}
@@ -214,7 +215,7 @@ func (c *consume) warn(m *nodev1.ConsumeResponse) {
 		c.waitingSince = time.Time{}
 	}
 	if text != "" && text != c.warning {
-		fmt.Fprintf(c.stderr, "some partitions are unavailable: %s\n", text)
+		cmdline.Fprintf(c.stderr, "some partitions are unavailable: %s\n", text)
 	}
 	if text != "" || len(m.GetRecords()) == 0 { // a response with records may not cover every owner
 		c.warning = text
@@ -280,7 +281,7 @@ func (c *consume) confirm(ctx context.Context, m *nodev1.ConsumeResponse) error 
 		refused[e.GetReason()+": "+e.GetMessage()]++
 	}
 	for _, why := range slices.Sorted(maps.Keys(refused)) {
-		fmt.Fprintf(c.stderr, "%s not acknowledged, and may be delivered again: %s\n",
+		cmdline.Fprintf(c.stderr, "%s not acknowledged, and may be delivered again: %s\n",
 			plural(refused[why], "record"), why)
 	}
 	return nil

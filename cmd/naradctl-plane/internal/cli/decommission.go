@@ -104,7 +104,7 @@ func (d *decommission) runCancel(ctx context.Context) error {
 			return err
 		}
 		if err := d.print(m, func(w io.Writer) {
-			fmt.Fprintf(w, "%s is not draining any more; the planner will use it again\n", id)
+			cmdline.Fprintf(w, "%s is not draining any more; the planner will use it again\n", id)
 		}); err != nil {
 			return err
 		}
@@ -120,7 +120,7 @@ func (d *decommission) runDry(ctx context.Context) error {
 	if err := d.print(m, func(w io.Writer) { dryRunTable(w, m) }); err != nil {
 		return err
 	}
-	fmt.Fprint(d.stderr, d.controllerNotes(ctx))
+	cmdline.Fprintf(d.stderr, "%s", d.controllerNotes(ctx))
 	d.warnKeptAddresses(ctx)
 	return dryRunError(m, strings.Join(d.ids, ", "), "decommissioned")
 }
@@ -147,21 +147,21 @@ func dryRunTable(w io.Writer, m *planev1.DecommissionResponse) {
 	}
 	blockedTable(w, m.GetBlocked())
 	if len(m.GetNodes()) > 0 {
-		fmt.Fprintln(w)
+		cmdline.Fprintln(w)
 		nodesTable(w, m.GetNodes())
 		if len(m.GetMoves()) > 0 || len(m.GetBlocked()) == 0 {
-			fmt.Fprintf(w, "\n%s\n", estimateLine(m.GetEstimate()))
+			cmdline.Fprintf(w, "\n%s\n", estimateLine(m.GetEstimate()))
 		}
 	}
 	for _, b := range m.GetBlockers() {
-		fmt.Fprintln(w, "blocked: "+b)
+		cmdline.Fprintln(w, "blocked: "+b)
 	}
-	fmt.Fprintf(w, "dry run: %s; nothing was changed\n", drainTotals(m))
+	cmdline.Fprintf(w, "dry run: %s; nothing was changed\n", drainTotals(m))
 }
 
 func printBlockers(w io.Writer, m *planev1.DecommissionResponse) {
 	for _, b := range m.GetBlockers() {
-		fmt.Fprintf(w, "  blocked for now: %s\n", b)
+		cmdline.Fprintf(w, "  blocked for now: %s\n", b)
 	}
 }
 
@@ -242,16 +242,16 @@ func (d *decommission) start(ctx context.Context, in io.Reader) error {
 	if err != nil {
 		return err
 	}
-	defer fmt.Fprint(d.stderr, d.controllerNotes(ctx)) // looked up now, while the nodes are members
+	defer cmdline.Fprintf(d.stderr, "%s", d.controllerNotes(ctx)) // looked up now, while the nodes are members
 	if d.wait {
 		// Progress goes to stderr, so that stdout has only the final result.
-		fmt.Fprintf(d.stderr, "draining %s; Ctrl-C stops waiting, not the drain\n", names)
+		cmdline.Fprintf(d.stderr, "draining %s; Ctrl-C stops waiting, not the drain\n", names)
 		return d.waitGone(ctx, names)
 	}
 	return d.print(m, func(w io.Writer) {
-		fmt.Fprintf(w, "draining %s: %s\n", names, drainTotals(m))
+		cmdline.Fprintf(w, "draining %s: %s\n", names, drainTotals(m))
 		printBlockers(w, m)
-		fmt.Fprintln(w, "follow it: "+cmdline.Members.String())
+		cmdline.Fprintln(w, "follow it: "+cmdline.Members.String())
 	})
 }
 
@@ -277,21 +277,22 @@ func (d *decommission) releasedClause() string {
 
 // retained returns one line for each removed node that has left files on its host. answered is false if the audit log
 // could not be read.
-func (d *decommission) retained(ctx context.Context) (lines string, answered bool, err error) {
+func (d *decommission) retained(ctx context.Context) (lines cmdline.Message, answered bool, err error) {
 	for _, id := range d.ids {
 		m, err := call(ctx, d.app, clients.ListEvents, &planev1.ListEventsRequest{Node: id})
 		if err != nil {
-			return "", false, err
+			return lines, false, err
 		}
 		removal, err := removalOf(id, d.seen[id].GetDrainRevision(), m.GetEvents())
 		if err != nil {
-			return "", true, err
+			return lines, true, err
 		}
 		switch left := removal.GetResult(); {
 		case strings.HasPrefix(left, cluster.ReleasedServicesPrefix):
-			lines += fmt.Sprintf("%s: %s\n", id, left)
+			lines = cmdline.Sprintf("%s%s: %s\n", lines, id, left)
 		case strings.HasPrefix(left, cluster.RetainedCopiesPrefix):
-			lines += fmt.Sprintf("%s: %s; delete them once you have checked the new owners' data\n", id, left)
+			lines = cmdline.Sprintf("%s%s: %s; delete them once you have checked the new owners' data\n", lines, id,
+				left)
 		}
 	}
 	return lines, true, nil
@@ -351,11 +352,12 @@ func (d *decommission) waitGone(ctx context.Context, names string) error {
 		shown.end()
 		unreached, but := unreachedClause(d.warnUnreached(ctx, "")), d.releasedClause()
 		return true, d.print(m, func(w io.Writer) {
-			result := "%s has left the cluster after %s%s; you can now delete its data%s\n%s"
+			has, its := "has", "its"
 			if len(d.ids) > 1 {
-				result = "%s have left the cluster after %s%s; you can now delete their data%s\n%s"
+				has, its = "have", "their"
 			}
-			fmt.Fprintf(w, result, names, time.Since(started).Round(100*time.Millisecond), unreached, but, retained)
+			cmdline.Fprintf(w, "%s %s left the cluster after %s%s; you can now delete %s data%s\n%s", names, has,
+				time.Since(started).Round(100*time.Millisecond), unreached, its, but, retained)
 		})
 	}, func(ctx context.Context) error {
 		return withCode(codeTimeout,
@@ -378,7 +380,7 @@ const shownBlockers = 10
 // joinCapped joins up to shownBlockers items and counts the rest.
 func joinCapped(list []string) string {
 	if n := len(list) - shownBlockers; n > 0 {
-		return cmdline.Join(cmdline.Join(list[:shownBlockers]...), fmt.Sprintf("and %d more (-o json has all)", n))
+		return fmt.Sprintf("%s; and %d more (-o json has all)", strings.Join(list[:shownBlockers], "; "), n)
 	}
-	return cmdline.Join(list...)
+	return strings.Join(list, "; ")
 }

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
@@ -12,22 +11,23 @@ import (
 
 // controllerNotes returns remainingControllers for the nodes of the decommission. The notes are advice, so a failed
 // lookup omits them.
-func (d *decommission) controllerNotes(ctx context.Context) string {
+func (d *decommission) controllerNotes(ctx context.Context) cmdline.Message {
 	controllers, err := call(ctx, d.app, clients.ListControllers, &planev1.ListControllersRequest{})
 	if err != nil || len(controllers.GetControllers()) == 0 {
-		return ""
+		return cmdline.Message{}
 	}
 	nodes, err := d.members(ctx)
 	if err != nil {
-		return ""
+		return cmdline.Message{}
 	}
 	return remainingControllers(d.ids, nodes.GetMembers(), controllers.GetControllers())
 }
 
 // remainingControllers returns a line for each controller that shares a name or a host with one of the nodes, but
 // stays in the cluster because agent.voter does not link the two.
-func remainingControllers(ids []string, nodes []*planev1.Member, controllers []*planev1.ControllerState) string {
-	lines := ""
+func remainingControllers(
+	ids []string, nodes []*planev1.Member, controllers []*planev1.ControllerState,
+) (lines cmdline.Message) {
 	for _, id := range ids {
 		n := &planev1.Node{NodeId: id} // an empty node may have left already
 		for _, m := range nodes {
@@ -39,9 +39,9 @@ func remainingControllers(ids []string, nodes []*planev1.Member, controllers []*
 			c := s.GetController()
 			colocated := wire.NodeFromProto(n).Hosts(cluster.ControllerName(c.GetName()), c.GetAddress())
 			if colocated && c.GetName() != n.GetVoter() {
-				lines += fmt.Sprintf("note: the controller %s (%s) stays in the cluster, because agent.voter of %s "+
-					"does not name it. If you shut down its host, first take it out of the quorum: %s\n", c.GetName(),
-					c.GetAddress(), n.GetNodeId(), cmdline.ControllersRemove.With(c.GetName()))
+				lines = cmdline.Sprintf("%snote: the controller %s (%s) stays in the cluster, because agent.voter of "+
+					"%s does not name it. If you shut down its host, first take it out of the quorum: %s\n", lines,
+					c.GetName(), c.GetAddress(), n.GetNodeId(), cmdline.ControllersRemove.With(c.GetName()))
 			}
 		}
 	}

@@ -26,7 +26,7 @@ func TestRemainingControllers(t *testing.T) {
 	} {
 		nodes := []*planev1.Member{{Node: &planev1.Node{NodeId: c.id, Address: c.address, Voter: c.voter}}}
 		id := strings.Replace(c.id, "c", "a", 1) // a is decommissioned, and only c remains
-		got := remainingControllers([]string{id}, nodes, controllers)
+		got := remainingControllers([]string{id}, nodes, controllers).String()
 		if (got != "") != c.named || c.named && !strings.HasSuffix(got, "controllers remove a\n") {
 			t.Errorf("%s: got %q", name, got)
 		}

@@ -27,7 +27,7 @@ func (a *app) cancelDrain(ctx context.Context, id string, cancel func() error) e
 	}
 	list, err := a.moves(ctx, true, watchedHistory)
 	if err != nil {
-		fmt.Fprintf(a.stderr, "warning: cannot tell which moves were cancelled (see: %s): %v\n",
+		cmdline.Fprintf(a.stderr, "warning: cannot tell which moves were cancelled (see: %s): %v\n",
 			cmdline.Moves.With("--history"), err)
 		return nil
 	}
@@ -90,10 +90,10 @@ func (d *runningDrain) report(w io.Writer, after *planev1.ListMovesResponse) {
 	}
 	for _, lines := range [][]string{cancelled, late, continuing} {
 		for _, line := range lines[:min(len(lines), shownBlockers)] {
-			fmt.Fprintln(w, line)
+			cmdline.Fprintln(w, line)
 		}
 		if more := len(lines) - shownBlockers; more > 0 {
-			fmt.Fprintf(w, "  and %d more (see: %s)\n", more, cmdline.Moves.With("--history"))
+			cmdline.Fprintf(w, "  and %d more (see: %s)\n", more, cmdline.Moves.With("--history"))
 		}
 	}
 }

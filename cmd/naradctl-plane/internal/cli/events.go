@@ -14,6 +14,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/config"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -95,10 +96,10 @@ func (e *events) table(w io.Writer, m *planev1.ListEventsResponse) {
 		row(w, e.cells(v)...)
 	}
 	if e.node != "" && len(m.GetEvents()) == 0 {
-		fmt.Fprintf(w, "no events for node %s\n", e.node)
+		cmdline.Fprintf(w, "no events for node %s\n", e.node)
 	}
 	if n := m.GetNewestId(); n > 0 {
-		fmt.Fprintf(w, "%d of %d retained events (limit %d)\n",
+		cmdline.Fprintf(w, "%d of %d retained events (limit %d)\n",
 			len(m.GetEvents()), cmp.Or(uint64(m.GetRetained()), n-m.GetOldestId()+1), m.GetKeptLimit())
 	}
 }
@@ -135,7 +136,8 @@ func (e *events) runFollow(ctx context.Context, req *planev1.ListEventsRequest) 
 			return gone.err
 		case cluster.ReasonOf(err) == cluster.ReasonRevisionCompacted:
 			// The history was compacted faster than this command could read it.
-			fmt.Fprintf(e.stderr, "events after %d have been discarded; continuing with the oldest retained event\n",
+			cmdline.Fprintf(e.stderr,
+				"events after %d have been discarded; continuing with the oldest retained event\n",
 				after)
 			after = 0
 			continue
@@ -199,7 +201,7 @@ func (e *events) show(v *planev1.Event) error {
 		if i > 0 {
 			b.WriteString("  ")
 		}
-		b.WriteString(orDash(cluster.OneLine(fmt.Sprint(c))))
+		b.WriteString(orDash(cmdline.OneLine(fmt.Sprint(c))))
 	}
 	_, err := fmt.Fprintln(e.stdout, b.String())
 	return err

@@ -33,7 +33,7 @@ func (a *app) gateCommand() *cobra.Command {
 				advice = fmt.Sprintf("see %q; to use the unit for other data, remove %s and reload systemd",
 					cmdline.Status, filepath.Join(hostcmd.UnitDir, g.Unit()+".d", gate.DropIn))
 			}
-			return withCode(codeRefused, fmt.Errorf("%s is not started, because %w\n%s", g.Unit(), err, advice))
+			return withCode(codeRefused, cmdline.Errorf("%s is not started, because %w\n%s", g.Unit(), err, advice))
 		},
 	}
 }

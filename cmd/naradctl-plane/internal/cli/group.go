@@ -15,6 +15,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/cmd/naradctl-plane/internal/console"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 )
 
@@ -36,10 +37,10 @@ func groupTable(w io.Writer, m *nodev1.ListGroupsResponse) {
 // reportUncounted explains what the lag includes and what it omits.
 func (a *app) reportUncounted(m *nodev1.ListGroupsResponse) {
 	if n := m.GetQueued(); n > 0 && len(m.GetGroups()) > 0 {
-		fmt.Fprintf(a.stderr, "the lag includes %s in ingress queues\n", plural(int(n), "record"))
+		cmdline.Fprintf(a.stderr, "the lag includes %s in ingress queues\n", plural(int(n), "record"))
 	}
 	if len(m.GetUnavailable()) > 0 {
-		fmt.Fprintf(a.stderr, "the list is incomplete: %s\n", joinCapped(m.GetUnavailable()))
+		cmdline.Fprintf(a.stderr, "the list is incomplete: %s\n", joinCapped(m.GetUnavailable()))
 	}
 }
 
@@ -58,7 +59,7 @@ func (a *app) reportBlocking(topic string, groups []*nodev1.ConsumerGroup) {
 			if b.GetStalled() {
 				text += "; no new records are delivered until some are acknowledged"
 			}
-			fmt.Fprintln(a.stderr, text)
+			cmdline.Fprintln(a.stderr, text)
 		}
 	}
 }
@@ -115,7 +116,7 @@ at the oldest record of each partition. Use --dry-run to see how long it has bee
 					group, plural(int(m.GetPartitions()), "partition"), strings.Join(m.GetUnavailable(), "; "))
 			}
 			return a.print(m, func(w io.Writer) {
-				fmt.Fprintf(w, "deleted %s on %s\n", group, plural(int(m.GetPartitions()), "partition"))
+				cmdline.Fprintf(w, "deleted %s on %s\n", group, plural(int(m.GetPartitions()), "partition"))
 			})
 		},
 	}
@@ -257,10 +258,11 @@ func (a *app) resetGroup(ctx context.Context, req *nodev1.ResetGroupRequest) err
 		is, can = "would be", "could"
 	}
 	if created > 0 && created == set {
-		fmt.Fprintf(a.stderr, "%s %s a new group: it does not exist on the selected partitions\n", req.GetGroup(), is)
+		cmdline.Fprintf(a.stderr, "%s %s a new group: it does not exist on the selected partitions\n", req.GetGroup(),
+			is)
 	}
 	if handedOut > 0 {
-		fmt.Fprintf(a.stderr, "consumers hold %s that they %s no longer acknowledge\n",
+		cmdline.Fprintf(a.stderr, "consumers hold %s that they %s no longer acknowledge\n",
 			plural(int(handedOut), "record"), can)
 	}
 	if left > 0 {

@@ -1,13 +1,13 @@
 package cli
 
 import (
-	"fmt"
 	"os"
 	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/naradctl/naradctl-plane/cmd/naradctl-plane/internal/setup/plan"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/config"
 	"github.com/naradctl/naradctl-plane/internal/contexts"
 )
@@ -47,7 +47,7 @@ func (a *app) hostConnection(controllerFile, agentFile string) (c contexts.Conte
 		}
 		daemon, err := config.Load(config.Sources{File: file})
 		if err != nil {
-			fmt.Fprintf(a.stderr, "warning: cannot take the cluster's address from %s: %v\n", file, err)
+			cmdline.Fprintf(a.stderr, "warning: cannot take the cluster's address from %s: %v\n", file, err)
 		}
 		if err != nil || !daemon.TLS.Enabled() {
 			continue

@@ -65,7 +65,7 @@ func (m *maintenance) startCommand() *cobra.Command {
 			req := &planev1.SetMaintenanceRequest{Id: m.id, Maintenance: true, Reason: m.reason}
 			return show(cmd.Context(), m.app, clients.SetMaintenance, req,
 				func(w io.Writer, _ *planev1.SetMaintenanceResponse) {
-					fmt.Fprintf(w, "%s is in maintenance; end it: %s\n", m.id, m.stopLine())
+					cmdline.Fprintf(w, "%s is in maintenance; end it: %s\n", m.id, m.stopLine())
 				})
 		},
 	}
@@ -123,7 +123,7 @@ func (m *maintenance) runEvacuation(ctx context.Context) error {
 		return err
 	}
 	if res.GetWarning() != "" {
-		fmt.Fprintln(m.stderr, "warning: "+res.GetWarning())
+		cmdline.Fprintln(m.stderr, "warning: "+res.GetWarning())
 	}
 	switch drain := res.GetDrain(); {
 	case m.dryRun:
@@ -132,13 +132,13 @@ func (m *maintenance) runEvacuation(ctx context.Context) error {
 		}
 		return dryRunError(drain, m.id, "evacuated")
 	case m.wait:
-		fmt.Fprintf(m.stderr, "evacuating %s; Ctrl-C stops waiting, not the evacuation\n", m.id)
+		cmdline.Fprintf(m.stderr, "evacuating %s; Ctrl-C stops waiting, not the evacuation\n", m.id)
 		return m.awaitSafeToStop(ctx)
 	}
 	return m.print(res, func(w io.Writer) {
-		fmt.Fprintf(w, "evacuating %s: %s\n", m.id, drainTotals(res.GetDrain()))
+		cmdline.Fprintf(w, "evacuating %s: %s\n", m.id, drainTotals(res.GetDrain()))
 		printBlockers(w, res.GetDrain())
-		fmt.Fprintf(w, "do not stop its host yet; wait: %s\n",
+		cmdline.Fprintf(w, "do not stop its host yet; wait: %s\n",
 			cmdline.MaintenanceStart.With(m.id, "--evacuate", "--wait"))
 	})
 }
@@ -160,7 +160,7 @@ func (m *maintenance) awaitSafeToStop(ctx context.Context) error {
 	}
 	but := unreachedClause(m.warnUnreached(ctx, ""))
 	return m.print(member, func(w io.Writer) {
-		fmt.Fprintf(w, "%s is safe to stop after %s%s; to bring back its %s afterwards: %s --wait\n", m.id,
+		cmdline.Fprintf(w, "%s is safe to stop after %s%s; to bring back its %s afterwards: %s --wait\n", m.id,
 			time.Since(started).Round(100*time.Millisecond), but, plural(int(member.GetAway()), "partition"),
 			m.stopLine())
 	})
@@ -218,11 +218,12 @@ func (m *maintenance) runStop(ctx context.Context) error {
 	} else if away := int(member.GetAway()); away > 0 {
 		result = fmt.Sprintf("; %s will return; wait: %s", plural(away, "partition"), m.stopLine().With("--wait"))
 	} else if !m.noReturn && m.mayBeForgotten(ctx) {
-		fmt.Fprintf(m.stderr, "warning: nothing returns to %s: the controllers were restored from a backup in which "+
-			"it was not in maintenance; move a partition back with: %s\n", m.id,
+		cmdline.Fprintf(m.stderr,
+			"warning: nothing returns to %s: the controllers were restored from a backup in which "+
+				"it was not in maintenance; move a partition back with: %s\n", m.id,
 			cmdline.MoveStart.With("TOPIC/INDEX", "--to", m.id))
 	}
-	return m.print(res, func(w io.Writer) { fmt.Fprintf(w, "%s is not in maintenance any more%s\n", m.id, result) })
+	return m.print(res, func(w io.Writer) { cmdline.Fprintf(w, "%s is not in maintenance any more%s\n", m.id, result) })
 }
 
 // mayBeForgotten reports whether the controllers were restored recently, and no maintenance of the node has ended

@@ -96,10 +96,10 @@ func (a *app) membersTable(w io.Writer, m *planev1.ListMembersResponse, all bool
 		}
 		printOtherDisks(w, e)
 		if n := e.GetNode(); n.GetMaintenance() {
-			fmt.Fprintf(w, "%s is in maintenance%s\n", n.GetNodeId(), because(n.GetMaintenanceReason()))
+			cmdline.Fprintf(w, "%s is in maintenance%s\n", n.GetNodeId(), because(n.GetMaintenanceReason()))
 		}
 		if n := e.GetNode(); n.GetUnclaimed() {
-			fmt.Fprintf(w, "%s has not reported its copies since the restore\n", n.GetNodeId())
+			cmdline.Fprintf(w, "%s has not reported its copies since the restore\n", n.GetNodeId())
 		}
 		id := e.GetNode().GetNodeId()
 		blockers := e.GetBlockers()
@@ -114,19 +114,19 @@ func (a *app) membersTable(w io.Writer, m *planev1.ListMembersResponse, all bool
 		case planev1.EvacuationState_EVACUATION_STATE_DRAINING:
 			state = "is not safe to stop yet"
 		case planev1.EvacuationState_EVACUATION_STATE_SAFE_TO_STOP:
-			fmt.Fprintf(w, "%s is safe to stop; %s will return\n", id, away)
+			cmdline.Fprintf(w, "%s is safe to stop; %s will return\n", id, away)
 		case planev1.EvacuationState_EVACUATION_STATE_RETURNING:
 			state = "waits for"
-			fmt.Fprintf(w, "%s is taking back %s\n", id, away)
+			cmdline.Fprintf(w, "%s is taking back %s\n", id, away)
 		}
 		for _, b := range blockers {
-			fmt.Fprintf(w, "%s %s: %s\n", id, state, b)
+			cmdline.Fprintf(w, "%s %s: %s\n", id, state, b)
 		}
 		if d := e.GetDrain(); d.GetRemainingBytes() > 0 || d.GetMovesInFlight()+d.GetMovesWaiting() > 0 {
-			fmt.Fprintf(w, "%s is draining: %s\n", id, estimateLine(d))
+			cmdline.Fprintf(w, "%s is draining: %s\n", id, estimateLine(d))
 		}
 		if n := len(e.GetDrainBlockers()); n > len(e.GetBlockers()) && !all {
-			fmt.Fprintf(w, "all blockers of %s: %s\n", id, cmdline.Members.With(id))
+			cmdline.Fprintf(w, "all blockers of %s: %s\n", id, cmdline.Members.With(id))
 		}
 	}
 }
@@ -149,7 +149,7 @@ func diskFree(free, total uint64) string {
 func printOtherDisks(w io.Writer, m *planev1.Member) {
 	for k, d := range m.GetDisks() {
 		if k > 0 && d.GetTotalBytes() > 0 {
-			fmt.Fprintf(w, "%s also has data on %s, with %s\n", m.GetNode().GetNodeId(), d.GetPath(),
+			cmdline.Fprintf(w, "%s also has data on %s, with %s\n", m.GetNode().GetNodeId(), d.GetPath(),
 				lastReported(diskFree(d.GetFreeBytes(), d.GetTotalBytes())+" free", isStale(m)))
 		}
 	}
@@ -168,7 +168,7 @@ func because(reason string) string {
 	if reason == "" {
 		return ""
 	}
-	return ": " + cluster.OneLine(reason)
+	return ": " + reason
 }
 
 func (a *app) forgetCommand() *cobra.Command {
@@ -208,11 +208,12 @@ func lostTable(w io.Writer, id string, m *planev1.ForgetMemberResponse, dryRun b
 	}
 	for _, l := range m.GetLost() {
 		if saved := l.GetMoveCopy(); saved != "" && dryRun {
-			fmt.Fprintln(w, saved)
+			cmdline.Fprintln(w, saved)
 		}
 		for _, node := range l.GetKeptOn() {
-			fmt.Fprintf(w, "%s may have another copy of %s, newer than any backup; if so, it is kept, and listed at "+
-				"the latest once %s is forgotten: %s\n", node, partitionName(l.GetPartition()), id,
+			cmdline.Fprintf(w,
+				"%s may have another copy of %s, newer than any backup; if so, it is kept, and listed at "+
+					"the latest once %s is forgotten: %s\n", node, partitionName(l.GetPartition()), id,
 				cmdline.PartitionCopies.With("--from", node))
 		}
 	}
@@ -224,16 +225,16 @@ func lostTable(w io.Writer, id string, m *planev1.ForgetMemberResponse, dryRun b
 				if l.GetMoveCopy() != "" {
 					otherwise = "otherwise, "
 				}
-				fmt.Fprintf(w, "%sif you have a backup of %s, restore it first: %s\n", otherwise, name,
+				cmdline.Fprintf(w, "%sif you have a backup of %s, restore it first: %s\n", otherwise, name,
 					cmdline.StoreReplace.With(name, "--node", "NODE", "--dir", "DIRECTORY"))
 			}
 		}
-		fmt.Fprintf(w, "if its disk is permanently lost: %s\n", cmdline.MembersForget.With(id).AcceptingLoss())
-		fmt.Fprintf(w, "dry run: forgetting %s would lose %s, and any old copies and queued records on its disk; "+
+		cmdline.Fprintf(w, "if its disk is permanently lost: %s\n", cmdline.MembersForget.With(id).AcceptingLoss())
+		cmdline.Fprintf(w, "dry run: forgetting %s would lose %s, and any old copies and queued records on its disk; "+
 			"nothing was changed\n", id, plural(len(m.GetLost()), "partition"))
 		return
 	}
-	fmt.Fprintf(w, "%s is forgotten; %s recreated\n", id, plural(len(m.GetLost()), "partition"))
+	cmdline.Fprintf(w, "%s is forgotten; %s recreated\n", id, plural(len(m.GetLost()), "partition"))
 }
 
 // copiesLines prints the commands that restore lost partitions from their follower topics.
@@ -242,7 +243,7 @@ func copiesLines(w io.Writer, lost []*planev1.LostPartition) {
 	for _, l := range lost {
 		if topic := l.GetPartition().GetTopic(); l.GetCopyIn() != "" && !told[topic] {
 			told[topic] = true
-			fmt.Fprintf(w, "%s has the records of %s, except those that were not replicated yet (at least %d); "+
+			cmdline.Fprintf(w, "%s has the records of %s, except those that were not replicated yet (at least %d); "+
 				"after forgetting the node, restore them: %s\n", l.GetCopyIn(), topic, l.GetCopyBehind(),
 				cmdline.TopicFill.With(topic, "--from", l.GetCopyIn()))
 		}
@@ -255,7 +256,7 @@ func withBlockers(err error) error {
 	if e == nil || len(e.Blockers) == 0 || (len(e.Blockers) == 1 && strings.Contains(e.Message, e.Blockers[0])) {
 		return err
 	}
-	return withCode(exitCode(err), fmt.Errorf("%w\n  %s", err, strings.Join(e.Blockers, "\n  ")))
+	return withCode(exitCode(err), cmdline.Errorf("%w\n  %s", err, cmdline.Join(e.Blockers, "\n  ")))
 }
 
 func memberName(m *planev1.Member) string { return m.GetNode().GetNodeId() }

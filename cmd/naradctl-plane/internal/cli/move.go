@@ -89,7 +89,7 @@ blocker is fixed, it continues and cuts over automatically. To choose the time, 
 				return a.moveAndWait(cmd.Context(), req)
 			}
 			return show(cmd.Context(), a, clients.StartMove, req, func(w io.Writer, m *planev1.StartMoveResponse) {
-				fmt.Fprintf(w, "%s; watch it: %s\n", startedLine(m.GetAssignment()), cmdline.Moves.With("--watch"))
+				cmdline.Fprintf(w, "%s; watch it: %s\n", startedLine(m.GetAssignment()), cmdline.Moves.With("--watch"))
 			})
 		}),
 	}
@@ -128,18 +128,20 @@ start changed the files on the destination, --accept-loss returns to the source'
 			err = a.print(m, func(w io.Writer) {
 				switch o := m.GetOutcome(); {
 				case m.GetReturning():
-					fmt.Fprintf(w, "interrupting the start on %s: %s returns to %s unless the start completes first\n",
+					cmdline.Fprintf(w,
+						"interrupting the start on %s: %s returns to %s unless the start completes first\n",
 						o.GetDestination(), partitionName(p), o.GetSource())
 				case m.GetCancelled() && acceptLoss && o != nil:
-					fmt.Fprintf(w, "cancelled: %s is owned by %s\n", partitionName(p), o.GetSource())
+					cmdline.Fprintf(w, "cancelled: %s is owned by %s\n", partitionName(p), o.GetSource())
 				case m.GetCancelled():
-					fmt.Fprintf(w, "cancelled: %s stays where it is\n", partitionName(p))
+					cmdline.Fprintf(w, "cancelled: %s stays where it is\n", partitionName(p))
 				}
 			})
 			if to := m.GetOutcome().GetDestination(); m.GetCancelled() && to != "" {
 				for _, c := range a.copiesOf(cmd.Context(), to, p) {
 					if c.GetOwnerInDoubt() {
-						fmt.Fprintf(a.stderr, "note: the owner may lack data, so %s keeps its copy in %s (see: %s)\n",
+						cmdline.Fprintf(a.stderr,
+							"note: the owner may lack data, so %s keeps its copy in %s (see: %s)\n",
 							to, c.GetDirectory(), cmdline.Status)
 					}
 				}
@@ -175,14 +177,14 @@ or rolled back because the service did not start on the destination.`,
 			}, func(w io.Writer, m *planev1.RetryMoveResponse) {
 				v := m.GetMove()
 				if v.GetProgress() == nil {
-					fmt.Fprintf(w, "retrying %s; watch it: %s\n", partitionName(p), cmdline.Moves.With("--watch"))
+					cmdline.Fprintf(w, "retrying %s; watch it: %s\n", partitionName(p), cmdline.Moves.With("--watch"))
 					return
 				}
 				was := enumWord(v.GetProgress().GetPhase(), "MOVE_PHASE_")
 				if e := v.GetProgress().GetLastError(); e != "" {
 					was += ": " + e
 				}
-				fmt.Fprintf(w, "%s is retrying the move of %s (it was %s)\n",
+				cmdline.Fprintf(w, "%s is retrying the move of %s (it was %s)\n",
 					v.GetAssignment().GetTarget(), partitionName(p), was)
 			})
 		}),
@@ -299,9 +301,9 @@ func (p *promotion) ended(as *planev1.Assignment, m *planev1.GetAssignmentRespon
 	}
 	return p.print(m, func(w io.Writer) {
 		leo := o.GetPromotedLeo()
-		fmt.Fprintf(w, "%s is promoted: %s owns it, up to offset %d (exclusive)\n", p.name, as.GetTarget(), leo)
+		cmdline.Fprintf(w, "%s is promoted: %s owns it, up to offset %d (exclusive)\n", p.name, as.GetTarget(), leo)
 		// Older controllers send the lower bound only under its earlier name.
-		fmt.Fprintf(w, "lost: %s: all that %s acknowledged from offset %d onward; "+
+		cmdline.Fprintf(w, "lost: %s: all that %s acknowledged from offset %d onward; "+
 			"they are salvaged if its disk returns\n",
 			cluster.PromotionLoss(max(o.GetMissingAtLeast(), o.GetMissingAtMost())), as.GetOwner(), leo)
 	})

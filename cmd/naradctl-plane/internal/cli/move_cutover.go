@@ -78,7 +78,7 @@ with code 3 if the move is blocked.`,
 				return a.waitForMove(cmd.Context(), res.GetMove(), cutoverLine(res))
 			}
 			return a.print(res, func(w io.Writer) {
-				fmt.Fprintf(w, "%s; watch it: %s\n", cutoverLine(res), cmdline.Moves.With("--watch"))
+				cmdline.Fprintf(w, "%s; watch it: %s\n", cutoverLine(res), cmdline.Moves.With("--watch"))
 			})
 		}),
 	}
@@ -119,7 +119,7 @@ func (w *moveWaiter) ready(m *planev1.Move) error {
 		if p.GetFreezeForecast() != nil {
 			detail += ", expected downtime ~" + duration(p.GetFreezeForecast())
 		}
-		fmt.Fprintf(out, "%s is ready on %s (%s); to complete the move: %s --wait\n",
+		cmdline.Fprintf(out, "%s is ready on %s (%s); to complete the move: %s --wait\n",
 			w.name, w.move.GetTarget(), detail, reporttext.CutoverCommand(w.name))
 	})
 }

@@ -37,7 +37,7 @@ func (a *app) dryRunMove(ctx context.Context, p *planev1.Partition, to string, d
 		row(w, append(cells, forecastCells(move.GetForecast())...)...)
 		printNotes(w, "", move.GetForecast())
 		printSteps(w, "before the move: ", move.GetForecast().GetSteps())
-		fmt.Fprintln(w, "dry run: nothing was changed")
+		cmdline.Fprintln(w, "dry run: nothing was changed")
 	})
 	if err == nil && len(blockers) > 0 {
 		cause := fmt.Errorf("%s cannot move to %s: %s", partitionName(p), to, joinCapped(blockers))
@@ -62,7 +62,7 @@ func (a *app) explainActiveMove(ctx context.Context, refusal error, p *planev1.P
 		// Cancelling a move that has copied data would discard that work.
 		unstarted := m.GetProgress().GetDoneBytes() == 0
 		if same && unstarted && m.GetProgress().GetPhase() == planev1.MovePhase_MOVE_PHASE_BLOCKED {
-			return fmt.Errorf("%w\nthat move is blocked; to check it with a dry run, first cancel it: %s",
+			return cmdline.Errorf("%w\nthat move is blocked; to check it with a dry run, first cancel it: %s",
 				refusal, cmdline.MoveCancel.With(name))
 		}
 	}
@@ -84,7 +84,7 @@ func forecastTable(w io.Writer, moves []*planev1.PlannedMove) {
 	if !slices.ContainsFunc(moves, func(m *planev1.PlannedMove) bool { return m.GetForecast() != nil }) {
 		return
 	}
-	fmt.Fprintln(w)
+	cmdline.Fprintln(w)
 	row(w, "DATABASE", "METHOD", "EXPECTED PAUSE", "NOTE")
 	for _, m := range moves {
 		if m.GetForecast() != nil {
@@ -180,7 +180,7 @@ func (a *app) waitForMove(ctx context.Context, res *planev1.Move, intro string) 
 		earlier: res.GetProgress(), recheckBy: time.Now().Add(blockerRecheck),
 	}
 	defer w.progress.end()
-	fmt.Fprintf(a.stderr, "%s; Ctrl-C stops waiting, not the move\n", intro)
+	cmdline.Fprintf(a.stderr, "%s; Ctrl-C stops waiting, not the move\n", intro)
 	return a.await(ctx, w.poll, func(context.Context) error {
 		return withCode(codeTimeout, fmt.Errorf("stopped waiting; %s", w.continues()))
 	})
@@ -238,8 +238,7 @@ func (w *moveWaiter) running(ctx context.Context, m *planev1.Move) (done bool, e
 			w.progress.step(0, stage{text: "waiting for the destination to check the blocker again"})
 			return false, nil
 		}
-		outlook := strings.TrimPrefix(w.outlook(ctx, m), "; ")
-		cause := fmt.Errorf("%s: %s", w.name, cmdline.Join(p.GetLastError(), outlook, w.continues()))
+		cause := fmt.Errorf("%s: %s%s; %s", w.name, p.GetLastError(), w.outlook(ctx, m), w.continues())
 		return true, &exitError{code: codeRefused, word: "blocked", err: cause}
 	}
 	var fallback, failure string
@@ -303,7 +302,7 @@ func (w *moveWaiter) ended(
 	}
 	w.progress.end()
 	if warning := record.GetStats().GetStopWarning(); warning != "" {
-		fmt.Fprintln(w.stderr, "warning: "+warning)
+		cmdline.Fprintln(w.stderr, "warning: "+warning)
 	}
 	service := w.service(ctx, w.move.GetPartition())
 	if service != nil {
@@ -311,15 +310,16 @@ func (w *moveWaiter) ended(
 	}
 	return true, w.print(record, func(out io.Writer) {
 		if service != nil {
-			fmt.Fprintf(out, "%s is served by %s\n", w.name, record.GetDestination())
+			cmdline.Fprintf(out, "%s is served by %s\n", w.name, record.GetDestination())
 			printService(out, service)
 			if n := record.GetStats().GetAttempts(); n > 1 {
-				fmt.Fprintf(out, "note: the downtime is that of the last of %d attempts; an earlier one added to it "+
-					"only if it reached the freeze\n", n)
+				cmdline.Fprintf(out,
+					"note: the downtime is that of the last of %d attempts; an earlier one added to it "+
+						"only if it reached the freeze\n", n)
 			}
 		}
 		// Scripts read the result from the last line.
-		fmt.Fprintf(out, "moved %s from %s to %s%s\n",
+		cmdline.Fprintf(out, "moved %s from %s to %s%s\n",
 			w.name, record.GetSource(), record.GetDestination(), moveSummary(record.GetStats()))
 	})
 }

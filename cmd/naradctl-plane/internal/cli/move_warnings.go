@@ -3,7 +3,6 @@ package cli
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -29,7 +28,7 @@ func printNotes(w io.Writer, subject string, f *planev1.MoveForecast) {
 		if text, ok := strings.CutPrefix(note, listen.WarningPrefix); ok {
 			label, note = listen.WarningPrefix, text
 		}
-		fmt.Fprintln(w, label+subject+note)
+		cmdline.Fprintln(w, label+subject+note)
 	}
 }
 
@@ -54,7 +53,7 @@ func (a *app) printForecasts(moves ...*planev1.PlannedMove) {
 		printNotes(a.stderr, name+": ", f)
 		printSteps(a.stderr, "for the move of "+name+": ", f.GetSteps())
 		if f.GetUnchecked() != "" && len(f.GetBlockers()) == 0 {
-			fmt.Fprintf(a.stderr, "note: %s was not checked: %s\n", name, f.GetUnchecked())
+			cmdline.Fprintf(a.stderr, "note: %s was not checked: %s\n", name, f.GetUnchecked())
 		}
 	}
 }
@@ -63,7 +62,7 @@ func (a *app) printForecasts(moves ...*planev1.PlannedMove) {
 func (a *app) warnBlocked(moves ...*planev1.PlannedMove) {
 	for _, m := range moves {
 		for _, blocker := range m.GetForecast().GetBlockers() {
-			fmt.Fprintf(a.stderr, "warning: %s: %s\n", partitionName(m.GetPartition()), blocker)
+			cmdline.Fprintf(a.stderr, "warning: %s: %s\n", partitionName(m.GetPartition()), blocker)
 		}
 	}
 }
@@ -78,7 +77,7 @@ func (a *app) warnUnreached(ctx context.Context, partition string) (names []stri
 		status, err := call(ctx, a, clients.GetClusterStatus, &planev1.GetClusterStatusRequest{})
 		if err != nil {
 			if findings == nil {
-				fmt.Fprintf(a.stderr, "note: whether clients reach moved services is unknown: %v\n", err)
+				cmdline.Fprintf(a.stderr, "note: whether clients reach moved services is unknown: %v\n", err)
 			}
 			break
 		}
@@ -94,7 +93,7 @@ func (a *app) warnUnreached(ctx context.Context, partition string) (names []stri
 		}
 	}
 	for _, f := range findings {
-		fmt.Fprintln(a.stderr, "warning: "+f.GetText())
+		cmdline.Fprintln(a.stderr, "warning: "+f.GetText())
 		names = append(names, f.GetPartition())
 	}
 	return names

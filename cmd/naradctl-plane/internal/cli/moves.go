@@ -14,6 +14,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -77,7 +78,7 @@ func (a *app) moveHead() []any {
 
 func (a *app) movesTable(w io.Writer, m *planev1.ListMovesResponse, history bool) {
 	if len(m.GetMoves()) == 0 {
-		fmt.Fprintln(w, "no moves in flight")
+		cmdline.Fprintln(w, "no moves in flight")
 	} else {
 		row(w, a.moveHead()...)
 		for _, v := range m.GetMoves() {
@@ -86,12 +87,13 @@ func (a *app) movesTable(w io.Writer, m *planev1.ListMovesResponse, history bool
 	}
 	blockedTable(w, m.GetBlocked())
 	if e := m.GetEstimate(); e.GetMovesInFlight()+e.GetMovesWaiting() > 0 {
-		fmt.Fprintf(w, "\n%d in flight, %d waiting; %s\n", e.GetMovesInFlight(), e.GetMovesWaiting(), estimateLine(e))
+		cmdline.Fprintf(w, "\n%d in flight, %d waiting; %s\n", e.GetMovesInFlight(), e.GetMovesWaiting(),
+			estimateLine(e))
 	}
 	if history {
-		fmt.Fprintln(w)
+		cmdline.Fprintln(w)
 		a.historyTable(w, m.GetHistory())
-		fmt.Fprintf(w, "%d of %d retained moves (limit %d)\n",
+		cmdline.Fprintf(w, "%d of %d retained moves (limit %d)\n",
 			len(m.GetHistory()), m.GetHistoryKept(), m.GetHistoryKeptLimit())
 	}
 }
@@ -247,14 +249,14 @@ func (w *movesWatch) whole(m *planev1.ListMovesResponse) error {
 func watchRow(w io.Writer, cells ...any) {
 	widths := []int{20, 14, 10, 10, 13, 17, 11, 8, 7, 7, 7}
 	for i, c := range cells {
-		text := orDash(cluster.OneLine(fmt.Sprint(c)))
+		text := orDash(cmdline.OneLine(fmt.Sprint(c)))
 		if i < len(widths) && i < len(cells)-1 {
-			fmt.Fprintf(w, "%-*s  ", widths[i], text)
+			cmdline.Fprintf(w, "%-*s  ", widths[i], text)
 		} else {
-			fmt.Fprint(w, text, "  ")
+			cmdline.Fprintf(w, "%s  ", text)
 		}
 	}
-	fmt.Fprintln(w)
+	cmdline.Fprintln(w)
 }
 
 // changed prints the rows that have changed and the moves that have ended since the last poll.

@@ -48,7 +48,7 @@ If the partition's owner is unconfirmed after a controller restore, the node bec
 				return withBlockers(err)
 			}
 			if lacks && !m.GetOwner() {
-				fmt.Fprintf(a.stderr,
+				cmdline.Fprintf(a.stderr,
 					"%s has no quarantined copy of %s, so there may be nothing to salvage (see: %s)\n", from,
 					partitionName(p), cmdline.PartitionCopies)
 			}
@@ -63,18 +63,19 @@ If the partition's owner is unconfirmed after a controller restore, the node bec
 			return a.print(m, func(w io.Writer) {
 				switch {
 				case m.GetOwner():
-					fmt.Fprintf(w, "%s is the owner of %s\n", from, partitionName(p))
+					cmdline.Fprintf(w, "%s is the owner of %s\n", from, partitionName(p))
 				case lacks:
-					fmt.Fprintf(w, "asked %s to salvage any copy of %s (move %d)\n",
+					cmdline.Fprintf(w, "asked %s to salvage any copy of %s (move %d)\n",
 						from, partitionName(p), m.GetMoveId())
 				case kept:
-					fmt.Fprintf(w, "%s lacks none of the records on %s, so that copy is kept with its failed audit "+
-						"(see: %s)\n", partitionName(p), from, cmdline.Status)
+					cmdline.Fprintf(w,
+						"%s lacks none of the records on %s, so that copy is kept with its failed audit "+
+							"(see: %s)\n", partitionName(p), from, cmdline.Status)
 				case wait:
-					fmt.Fprintf(w, "%s salvaged its copy of %s into the topic, and deleted the copy\n",
+					cmdline.Fprintf(w, "%s salvaged its copy of %s into the topic, and deleted the copy\n",
 						from, partitionName(p))
 				default:
-					fmt.Fprintf(w, "%s is salvaging its copy of %s (move %d), and then deletes it\n",
+					cmdline.Fprintf(w, "%s is salvaging its copy of %s (move %d), and then deletes it\n",
 						from, partitionName(p), m.GetMoveId())
 				}
 			})
@@ -111,7 +112,8 @@ func describeCopy(c *planev1.SetAsideCopy) string {
 
 // waitReclaimed waits until a move's source has released its copy.
 func (a *app) waitReclaimed(ctx context.Context, p *planev1.Partition, move uint64) error {
-	fmt.Fprintln(a.stderr, "salvaging; the copy is deleted after reclaim_after; Ctrl-C stops waiting, not the salvage")
+	cmdline.Fprintln(a.stderr,
+		"salvaging; the copy is deleted after reclaim_after; Ctrl-C stops waiting, not the salvage")
 	return a.await(ctx, func(ctx context.Context) (bool, error) {
 		m, err := a.readMove(ctx, p, move)
 		return err == nil && m.GetOutcome() == nil, err
@@ -153,7 +155,7 @@ func printAdvice(w io.Writer, copies []*planev1.SetAsideCopy) {
 	printed := 0
 	for _, c := range copies {
 		if c.GetAdvice() != "" && printed < maxAdvice {
-			fmt.Fprintf(w, "copy %d of %s on %s: %s\n",
+			cmdline.Fprintf(w, "copy %d of %s on %s: %s\n",
 				c.GetIdentity(), partitionName(c.GetPartition()), c.GetNodeId(), c.GetAdvice())
 			printed++
 		}
@@ -173,10 +175,10 @@ func copiesTable(w io.Writer, m *planev1.ListCopiesResponse) {
 			yes(c.GetKept()), c.GetReason(), c.GetDirectory())
 	}
 	if len(m.GetCopies()) == 0 {
-		fmt.Fprintln(w, "no quarantined copies")
+		cmdline.Fprintln(w, "no quarantined copies")
 	}
 	if len(m.GetUnheard()) > 0 {
-		fmt.Fprintf(w, "copies on %s are unknown: no response\n", strings.Join(m.GetUnheard(), ", "))
+		cmdline.Fprintf(w, "copies on %s are unknown: no response\n", strings.Join(m.GetUnheard(), ", "))
 	}
 }
 
@@ -212,7 +214,7 @@ while the owner is not serving the partition, because the copy may be the last u
 			}
 			return withBlockers(show(cmd.Context(), a, clients.RemoveCopy,
 				req, func(w io.Writer, m *planev1.RemoveCopyResponse) {
-					fmt.Fprintf(w, "the copy of %s on %s is removed: %s in %s\n",
+					cmdline.Fprintf(w, "the copy of %s on %s is removed: %s in %s\n",
 						partitionName(p), req.GetNodeId(), size(m.GetCopy().GetBytes()), m.GetCopy().GetDirectory())
 				}))
 		}),

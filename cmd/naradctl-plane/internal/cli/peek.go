@@ -143,7 +143,7 @@ func (p *peek) read(ctx context.Context, index uint32) error {
 		if first {
 			end, p.partitionCount = m.GetEndOffset(), int(m.GetPartitions())
 			if from := uint64(p.offset); p.offset > 0 && (from < m.GetStartOffset() || from >= end) {
-				fmt.Fprintf(p.stderr, "%s has no offset %d: it starts at %d and ends before %d\n",
+				cmdline.Fprintf(p.stderr, "%s has no offset %d: it starts at %d and ends before %d\n",
 					name, from, m.GetStartOffset(), end)
 			}
 		}

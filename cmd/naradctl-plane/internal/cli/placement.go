@@ -2,7 +2,6 @@ package cli
 
 import (
 	"cmp"
-	"fmt"
 	"io"
 	"strings"
 
@@ -54,20 +53,20 @@ shows the result.`,
 }
 
 func printLabels(w io.Writer, n *planev1.Node) {
-	fmt.Fprintf(w, "labels of %s: %s\n", n.GetNodeId(), cmp.Or(wire.NodeFromProto(n).EffectiveLabels(), "none"))
+	cmdline.Fprintf(w, "labels of %s: %s\n", n.GetNodeId(), cmp.Or(wire.NodeFromProto(n).EffectiveLabels(), "none"))
 }
 
 // printPlacementEffect ends the output of a rule change. effect is nil if placement is unaffected.
 func printPlacementEffect(w io.Writer, effect *planev1.PlacementEffect, dryRun bool) {
 	if len(effect.GetMoves()) > 0 {
-		fmt.Fprintln(w)
+		cmdline.Fprintln(w)
 		plannedTable(w, effect.GetMoves(), true)
 	} else if effect != nil {
-		fmt.Fprintln(w, "this change moves no partitions")
+		cmdline.Fprintln(w, "this change moves no partitions")
 	}
 	blockedTable(w, effect.GetBlocked())
 	if dryRun {
-		fmt.Fprintln(w, "dry run: nothing was changed")
+		cmdline.Fprintln(w, "dry run: nothing was changed")
 	}
 }
 
@@ -103,11 +102,11 @@ func (a *app) setPinned(pinned bool) func(*cobra.Command, []string) error {
 		return show(cmd.Context(), a, clients.PinPartition, req, func(w io.Writer, m *planev1.PinPartitionResponse) {
 			switch as, name := m.GetAssignment(), partitionName(p); {
 			case !pinned:
-				fmt.Fprintf(w, "%s is unpinned\n", name)
+				cmdline.Fprintf(w, "%s is unpinned\n", name)
 			case as.GetTarget() == "":
-				fmt.Fprintf(w, "%s is pinned to %s\n", name, as.GetOwner())
+				cmdline.Fprintf(w, "%s is pinned to %s\n", name, as.GetOwner())
 			default:
-				fmt.Fprintf(w, "%s is pinned, but its move to %s continues (to keep it on %s: %s)\n", name,
+				cmdline.Fprintf(w, "%s is pinned, but its move to %s continues (to keep it on %s: %s)\n", name,
 					as.GetTarget(), as.GetOwner(), cmdline.MoveCancel.With(name))
 			}
 		})

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/config"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -61,28 +62,28 @@ func (a *app) planCommand() *cobra.Command {
 
 func (a *app) planTable(w io.Writer, m *planev1.PlanMovesResponse, explain bool) {
 	if len(m.GetMoves()) == 0 {
-		fmt.Fprintln(w, "no moves are planned")
+		cmdline.Fprintln(w, "no moves are planned")
 	} else {
 		plannedTable(w, m.GetMoves(), explain || a.wide())
 	}
 	blockedTable(w, m.GetBlocked())
-	fmt.Fprintln(w)
+	cmdline.Fprintln(w)
 	nodesTable(w, m.GetNodes())
-	fmt.Fprintln(w)
+	cmdline.Fprintln(w)
 	now := 0
 	for _, v := range m.GetMoves() {
 		if v.GetWaits() == "" {
 			now++
 		}
 	}
-	fmt.Fprintf(w, "%s, %s: %d starting now, %d waiting, %d blocked%s\n", plural(len(m.GetMoves()), "move"),
+	cmdline.Fprintf(w, "%s, %s: %d starting now, %d waiting, %d blocked%s\n", plural(len(m.GetMoves()), "move"),
 		plannedSize(m.GetBytes(), m.GetMoves()), now, len(m.GetMoves())-now, len(m.GetBlocked()),
 		inFlightNote(m.GetEstimate()))
 	if e := m.GetEstimate(); e.GetMovesInFlight()+e.GetMovesWaiting() > 0 || len(m.GetBlocked()) == 0 {
-		fmt.Fprintln(w, estimateLine(e))
+		cmdline.Fprintln(w, estimateLine(e))
 	}
 	for _, n := range m.GetNotes() {
-		fmt.Fprintln(w, "note: "+n)
+		cmdline.Fprintln(w, "note: "+n)
 	}
 }
 
@@ -123,7 +124,7 @@ func blockedTable(w io.Writer, blocked []*planev1.BlockedMove) {
 	if len(blocked) == 0 {
 		return
 	}
-	fmt.Fprintln(w)
+	cmdline.Fprintln(w)
 	row(w, "BLOCKED", "OWNER", "BYTES", "REASON")
 	for _, b := range blocked {
 		row(w, partitionName(b.GetPartition()), b.GetOwner(), partitionSize(b.GetBytes(), b.GetHealth()), b.GetReason())
@@ -208,16 +209,16 @@ func (a *app) whyNotCommand() *cobra.Command {
 }
 
 func whyNotTable(w io.Writer, m *planev1.ExplainPartitionResponse) {
-	fmt.Fprintf(w, "%s (%s, on %s) is %s\n", partitionName(m.GetPartition()),
+	cmdline.Fprintf(w, "%s (%s, on %s) is %s\n", partitionName(m.GetPartition()),
 		sizeInText(m.GetBytes(), m.GetSizeUnknown()), m.GetOwner(),
 		strings.ToUpper(enumWord(m.GetState(), "PLACEMENT_STATE_")))
 	for _, r := range m.GetReasons() {
-		fmt.Fprintln(w, "  "+r)
+		cmdline.Fprintln(w, "  "+r)
 	}
 	if p := m.GetPlanned(); p.GetTo() != "" {
-		fmt.Fprintf(w, "  planned destination: %s\n", p.GetTo())
+		cmdline.Fprintf(w, "  planned destination: %s\n", p.GetTo())
 	}
 	if m.GetNextCommand() != "" {
-		fmt.Fprintln(w, "  next: "+m.GetNextCommand())
+		cmdline.Fprintln(w, "  next: "+m.GetNextCommand())
 	}
 }

@@ -23,7 +23,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/reporttext"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -163,9 +163,9 @@ func blockStyle(n *yaml.Node) {
 func row(w io.Writer, cells ...any) {
 	text := make([]string, len(cells))
 	for i, c := range cells {
-		text[i] = orDash(cluster.OneLine(fmt.Sprint(c)))
+		text[i] = orDash(fmt.Sprint(c))
 	}
-	fmt.Fprintln(w, strings.Join(text, "\t"))
+	cmdline.Fprintln(w, cmdline.Join(text, "\t"))
 }
 
 // size formats bytes in binary units.

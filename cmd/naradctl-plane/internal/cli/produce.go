@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/host/textfile"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 )
@@ -128,7 +129,9 @@ func (p *produce) run(ctx context.Context, values []string, in io.Reader) error 
 	case err != nil:
 		return err
 	}
-	return p.print(total, func(w io.Writer) { fmt.Fprintf(w, "accepted %s\n", plural(int(total.Accepted), "record")) })
+	return p.print(total, func(w io.Writer) {
+		cmdline.Fprintf(w, "accepted %s\n", plural(int(total.Accepted), "record"))
+	})
 }
 
 // read calls fn with the record of each line of in.
@@ -136,7 +139,7 @@ func (p *produce) read(in io.Reader, fn func(*nodev1.ProduceRecord) error) error
 	if !p.raw {
 		var mark string
 		if in, mark = textfile.NewReader(in); mark != "" {
-			fmt.Fprintf(p.stderr,
+			cmdline.Fprintf(p.stderr,
 				"standard input begins with a byte-order mark: it is read as %s, "+
 					"and sent as UTF-8 without the mark (--raw sends the bytes as they are)\n", mark)
 		}
@@ -148,13 +151,13 @@ func (p *produce) read(in io.Reader, fn func(*nodev1.ProduceRecord) error) error
 	return eachLine(in, p.longest(), p.raw, func(number int, line []byte) error {
 		if !noted && (!utf8.Valid(line) || bytes.IndexByte(line, 0) >= 0) {
 			noted = true
-			fmt.Fprintf(p.stderr,
+			cmdline.Fprintf(p.stderr,
 				"line %d is not UTF-8 text and is sent unchanged (convert it with iconv, "+
 					"or use --raw to hide this note)\n", number)
 		}
 		if !notedReturn && bytes.IndexByte(line, '\r') >= 0 {
 			notedReturn = true
-			fmt.Fprintf(p.stderr, "line %d contains a carriage return and is sent as one record; %s, "+
+			cmdline.Fprintf(p.stderr, "line %d contains a carriage return and is sent as one record; %s, "+
 				"or use --raw to hide this note\n", number, bareReturnAdvice)
 		}
 		r, err := p.record(line)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -32,13 +33,13 @@ To restrict balancing without stopping drains, set a window or turn balancing of
 						was := m.GetPrevious().GetRebalancePaused()
 						switch {
 						case was == paused && paused:
-							fmt.Fprintln(w, "rebalancing was already paused")
+							cmdline.Fprintln(w, "rebalancing was already paused")
 						case was == paused:
-							fmt.Fprintln(w, "rebalancing was not paused")
+							cmdline.Fprintln(w, "rebalancing was not paused")
 						case paused:
-							fmt.Fprintln(w, "rebalancing is paused; moves in flight continue")
+							cmdline.Fprintln(w, "rebalancing is paused; moves in flight continue")
 						default:
-							fmt.Fprintln(w, "rebalancing resumed")
+							cmdline.Fprintln(w, "rebalancing resumed")
 						}
 					})
 			},

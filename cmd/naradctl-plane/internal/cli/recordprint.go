@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 )
 
@@ -55,6 +56,6 @@ func (p *recordPrinter) reportLost(ranges []*nodev1.RecordRange) {
 func (p *recordPrinter) reportRanges(ranges []*nodev1.RecordRange, what string) {
 	for i, r := range ranges {
 		name := cluster.FormatPartition(p.topic, r.GetPartition())
-		fmt.Fprintf(p.stderr, "%s: %s %s\n", name, describeRanges(ranges[i:i+1]), what)
+		cmdline.Fprintf(p.stderr, "%s: %s %s\n", name, describeRanges(ranges[i:i+1]), what)
 	}
 }

@@ -32,10 +32,10 @@ Agents also do this in the background, at agent.scrub_rate.`,
 				return err
 			}
 			err = a.print(m, func(w io.Writer) {
-				fmt.Fprintf(w, "%s on %s: %s, %s verified\n",
+				cmdline.Fprintf(w, "%s on %s: %s, %s verified\n",
 					partitionName(p), m.GetNode(), plural(int(m.GetRecords()), "intact record"), size(m.GetBytes()))
 				if len(m.GetLost()) > 0 {
-					fmt.Fprintf(w, "lost in earlier repairs: %s\n", describeRanges(m.GetLost()))
+					cmdline.Fprintf(w, "lost in earlier repairs: %s\n", describeRanges(m.GetLost()))
 				}
 				damageTable(w, m.GetDamage())
 			})
@@ -158,11 +158,11 @@ func (r *partitionRepair) run(cmd *cobra.Command, p *planev1.Partition) error {
 		return err
 	}
 	for _, warning := range m.GetWarnings() {
-		fmt.Fprintf(r.stderr, "warning: %s\n", warning)
+		cmdline.Fprintf(r.stderr, "warning: %s\n", warning)
 	}
 	if len(m.GetLost()) > 0 {
 		for _, c := range r.copiesOf(ctx, "", p) {
-			fmt.Fprintf(r.stderr, "note: %s; after the repair, the status prints the command that restores any "+
+			cmdline.Fprintf(r.stderr, "note: %s; after the repair, the status prints the command that restores any "+
 				"records from it\n", describeCopy(c))
 		}
 	}
@@ -211,7 +211,7 @@ func (r *partitionRepair) confirmLoss(in io.Reader, name, loss string) error {
 
 func (r *partitionRepair) report(w io.Writer, name string, m *nodev1.RepairPartitionResponse) {
 	if len(m.GetDamage()) == 0 {
-		fmt.Fprintf(w, "%s is not damaged; nothing to repair\n", name)
+		cmdline.Fprintf(w, "%s is not damaged; nothing to repair\n", name)
 		return
 	}
 	repaired, restored, lost := "repaired", "restored", "lost"
@@ -219,14 +219,15 @@ func (r *partitionRepair) report(w io.Writer, name string, m *nodev1.RepairParti
 		repaired, restored, lost = "would repair", "would restore", "would lose"
 	}
 	damageTable(w, m.GetDamage())
-	fmt.Fprintf(w, "\n%s %s on %s\n", repaired, name, m.GetNode())
+	cmdline.Fprintf(w, "\n%s %s on %s\n", repaired, name, m.GetNode())
 	if len(m.GetRestored()) > 0 {
-		fmt.Fprintf(w, "%s %s from %s\n", restored, describeRanges(m.GetRestored()), strings.Join(m.GetSources(), ", "))
+		cmdline.Fprintf(w, "%s %s from %s\n", restored, describeRanges(m.GetRestored()),
+			strings.Join(m.GetSources(), ", "))
 	}
 	if loss := describeLoss(m); loss != "" {
-		fmt.Fprintf(w, "%s %s\n", lost, loss)
+		cmdline.Fprintf(w, "%s %s\n", lost, loss)
 	}
 	for _, path := range m.GetKeptFiles() {
-		fmt.Fprintf(w, "kept the damaged file as %s\n", path)
+		cmdline.Fprintf(w, "kept the damaged file as %s\n", path)
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/naradctl/naradctl-plane/cmd/naradctl-plane/internal/daemon"
 	"github.com/naradctl/naradctl-plane/internal/buildinfo"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/config"
 	"github.com/naradctl/naradctl-plane/internal/contexts"
 	"github.com/naradctl/naradctl-plane/internal/rpc/mtls"
@@ -52,8 +53,8 @@ func Execute(ctx context.Context, args []string, stdin io.Reader, stdout, stderr
 	root.SetIn(stdin)
 	err := root.ExecuteContext(ctx)
 	if err != nil {
-		text := a.saved.WithLogins(strings.TrimSpace(err.Error()))
-		fmt.Fprintf(stderr, "%s: %s%s\n", errorWord(err), text, a.suggestName(ctx, err))
+		message := cmdline.Sprintf("%s: %v%s", errorWord(err), err, a.suggestName(ctx, err))
+		fmt.Fprintln(stderr, a.saved.WithLogins(message.String()))
 	}
 	return exitCode(err)
 }

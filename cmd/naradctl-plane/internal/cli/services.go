@@ -2,11 +2,11 @@ package cli
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"slices"
 	"strings"
 
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/reporttext"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -14,7 +14,7 @@ import (
 // printSteps prints what the operator must do on hosts. Each command is a line of its own, ready to paste.
 func printSteps(w io.Writer, prefix string, steps []*planev1.HostStep) {
 	for _, s := range steps {
-		fmt.Fprintln(w, prefix+reporttext.StepText(s))
+		cmdline.Fprintf(w, "%s%s\n", prefix, reporttext.StepText(s))
 	}
 }
 
@@ -30,7 +30,7 @@ func printService(w io.Writer, s *planev1.Service) {
 	for _, detail := range [][2]string{{"address", s.GetAddress()}, {"directory", s.GetDirectory()},
 		{"version", s.GetVersion()}, {"log", s.GetLog()}, {"note", s.GetProblem()}} {
 		if detail[1] != "" {
-			fmt.Fprintf(w, "  %-10s %s\n", detail[0]+":", detail[1])
+			cmdline.Fprintf(w, "  %-10s %s\n", detail[0]+":", detail[1])
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/config"
 	"github.com/naradctl/naradctl-plane/internal/settingtext"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -85,11 +86,11 @@ func settingsChanged(w io.Writer, old, s *planev1.Settings) {
 		f := fields.Get(i)
 		if settingtext.Value(before, f) != settingtext.Value(m, f) {
 			changed = true
-			fmt.Fprintln(w, settingtext.Change(before, m, f))
+			cmdline.Fprintln(w, settingtext.Change(before, m, f))
 		}
 	}
 	if !changed {
-		fmt.Fprintln(w, "nothing was changed: the settings already have these values")
+		cmdline.Fprintln(w, "nothing was changed: the settings already have these values")
 	}
 }
 

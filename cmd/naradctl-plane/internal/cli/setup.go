@@ -13,6 +13,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/cmd/naradctl-plane/internal/setup"
 	"github.com/naradctl/naradctl-plane/cmd/naradctl-plane/internal/setup/plan"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/config"
 	"github.com/naradctl/naradctl-plane/internal/drivers"
 )
@@ -163,7 +164,7 @@ func expandStores(list []string) ([]string, error) {
 func runNested(ctx context.Context, args []string) (string, error) {
 	var stdout, stderr strings.Builder
 	if Execute(ctx, args, strings.NewReader(""), &stdout, &stderr) != codeDone {
-		return "", errors.New(strings.TrimSpace(stderr.String()))
+		return "", cmdline.Join(strings.Split(strings.TrimSpace(stderr.String()), "\n"), "\n").Wrap(nil)
 	}
 	return stdout.String(), nil
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/naradctl/naradctl-plane/cmd/naradctl-plane/internal/daemon"
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/config"
 	"github.com/naradctl/naradctl-plane/internal/host/atomicfile"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
@@ -56,7 +57,7 @@ etcd, the last changes before a crash may be missing.`,
 			if err != nil {
 				return err
 			}
-			fmt.Fprintf(a.stdout, "saved %s: %s, revision %d of cluster %s, by %s\n",
+			cmdline.Fprintf(a.stdout, "saved %s: %s, revision %d of cluster %s, by %s\n",
 				args[0], humanize.IBytes(uint64(size)), h.Revision, h.ClusterID, h.Controller)
 			return nil
 		},
@@ -80,7 +81,7 @@ func (a *app) saveSnapshot(ctx context.Context, file, dir string) (h fsm.BackupH
 		}
 	}()
 	if dir != "" {
-		err = daemon.ExportBackup(dir, part, func(err error) { fmt.Fprintln(a.stderr, "warning:", err) })
+		err = daemon.ExportBackup(dir, part, func(err error) { cmdline.Fprintln(a.stderr, "warning:", err) })
 	} else {
 		// After an error, the next controller starts the stream from the beginning.
 		err = a.eachController(ctx, func(ctx context.Context, c planev1connect.ClusterServiceClient) error {
@@ -243,9 +244,9 @@ func (a *app) snapshotRestoreCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			fmt.Fprintf(a.stdout, "restored %s of %s (revision %d of cluster %s) to %s\n",
+			cmdline.Fprintf(a.stdout, "restored %s of %s (revision %d of cluster %s) to %s\n",
 				args[0], h.CreatedAt.Format(time.RFC3339), h.Revision, h.ClusterID, dir)
-			fmt.Fprintf(a.stdout, "the new cluster is %s; its revisions begin at %d\n", id, restored.Base)
+			cmdline.Fprintf(a.stdout, "the new cluster is %s; its revisions begin at %d\n", id, restored.Base)
 			return a.explainRestore(args[0], restoredController{dir, name, advertise, backend})
 		},
 	}

@@ -39,10 +39,10 @@ func (a *app) explainRestore(file string, c restoredController) error {
 		return err
 	}
 	for _, line := range b.Recovery.Resets(b.Access.Enforced) {
-		fmt.Fprintln(a.stdout, "reset:", line)
+		cmdline.Fprintln(a.stdout, "reset:", line)
 	}
 	for _, line := range c.nextSteps(b) {
-		fmt.Fprintln(a.stdout, "next:", line)
+		cmdline.Fprintln(a.stdout, "next:", line)
 	}
 	return nil
 }
@@ -116,7 +116,7 @@ func (a *app) snapshotAcceptCommand() *cobra.Command {
 			}
 			return show(cmd.Context(), a, clients.AcceptRestore, req,
 				func(w io.Writer, _ *planev1.AcceptRestoreResponse) {
-					fmt.Fprintf(w, "the %s are accepted as they are\n", what)
+					cmdline.Fprintf(w, "the %s are accepted as they are\n", what)
 				})
 		},
 	}

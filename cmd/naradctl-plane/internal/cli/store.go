@@ -132,18 +132,18 @@ func (a *app) testStore(ctx context.Context, address string, s storeTest) error 
 		return withCode(codeRefused, fmt.Errorf("%d of %s failed: do not move data with this driver yet",
 			failed, plural(tried, "check")))
 	}
-	fmt.Fprintf(a.stdout, "%s passed\n", plural(tried, "check"))
+	cmdline.Fprintf(a.stdout, "%s passed\n", plural(tried, "check"))
 	return nil
 }
 
 func (a *app) showCheck(r drivertest.Result) {
 	switch {
 	case r.LeftOut:
-		fmt.Fprintf(a.stdout, "not tried  %s: %s\n", r.Check, r.Problem)
+		cmdline.Fprintf(a.stdout, "not tried  %s: %s\n", r.Check, r.Problem)
 	case r.Failed():
-		fmt.Fprintf(a.stdout, "FAILED     %s: %s\n           why it matters: %s\n", r.Check, r.Problem, r.Why)
+		cmdline.Fprintf(a.stdout, "FAILED     %s: %s\n           why it matters: %s\n", r.Check, r.Problem, r.Why)
 	default:
-		fmt.Fprintf(a.stdout, "ok         %s\n", r.Check)
+		cmdline.Fprintf(a.stdout, "ok         %s\n", r.Check)
 	}
 }
 
@@ -286,17 +286,17 @@ func adopted(w io.Writer, req *planev1.AdoptDirectoryRequest, m *planev1.AdoptDi
 	} else if req.GetStart() {
 		use = "the agent starts its service"
 	}
-	fmt.Fprintf(w, "%s on %s %s; %s\n", cmp.Or(m.GetDirectory(), req.GetDirectory()), req.GetNodeId(), state, use)
+	cmdline.Fprintf(w, "%s on %s %s; %s\n", cmp.Or(m.GetDirectory(), req.GetDirectory()), req.GetNodeId(), state, use)
 	printBalancing(w, m.GetTopic())
 	if unit := m.GetTopic().GetUnit(); unit != "" {
-		fmt.Fprintf(w, "it runs in %s on every host\n", unit)
+		cmdline.Fprintf(w, "it runs in %s on every host\n", unit)
 	} else if m.GetUnit() != "" {
-		fmt.Fprintf(w, "note: after a move the agent runs it, instead of %s; to keep that unit, adopt it with "+
+		cmdline.Fprintf(w, "note: after a move the agent runs it, instead of %s; to keep that unit, adopt it with "+
 			"--keep-unit\n", m.GetUnit())
 	}
 	for _, h := range m.GetHindrances() {
 		if !hasStep(m.GetSteps(), h) {
-			fmt.Fprintf(w, "before a move: %s\n", h)
+			cmdline.Fprintf(w, "before a move: %s\n", h)
 		}
 	}
 	printSteps(w, "before a move: ", m.GetSteps())
@@ -325,15 +325,15 @@ To stop the services instead, use "topic delete".`,
 			err := suggestLocal(withBlockers(show(cmd.Context(), a, clients.ReleaseDirectory,
 				req, func(w io.Writer, m *planev1.ReleaseDirectoryResponse) {
 					for i, d := range m.GetDirectories() {
-						fmt.Fprintf(w, "%s is released: %s on %s\n",
+						cmdline.Fprintf(w, "%s is released: %s on %s\n",
 							cluster.FormatPartition(args[0], uint32(i)), d.GetDirectory(), d.GetNodeId())
 						printSteps(w, "", d.GetSteps())
 					}
 					for _, k := range m.GetKeptCopies() {
-						fmt.Fprintf(a.stderr, "warning: %s; it may have data that the released service lacks, so "+
+						cmdline.Fprintf(a.stderr, "warning: %s; it may have data that the released service lacks, so "+
 							"check it before you discard it\n", describeCopy(k))
 					}
-					fmt.Fprintln(a.stderr,
+					cmdline.Fprintln(a.stderr,
 						"note: routers no longer serve this topic; point proxies directly at its services")
 				})))
 			if err == nil {
@@ -464,20 +464,20 @@ func (r *replacement) run(ctx context.Context, in io.Reader) error {
 	return r.print(m, func(w io.Writer) {
 		if m.GetRevision() == 0 {
 			r.printConsequences(w, m)
-			fmt.Fprintln(w, "dry run: nothing was changed")
+			cmdline.Fprintln(w, "dry run: nothing was changed")
 			return
 		}
-		fmt.Fprintf(w, "%s is %s on %s, and is served\n", r.name(), r.what(), r.req.GetNodeId())
+		cmdline.Fprintf(w, "%s is %s on %s, and is served\n", r.name(), r.what(), r.req.GetNodeId())
 		// The agent relocates a copy that was in its own store.
 		if dir := r.service(ctx, m.GetPartition()).GetDirectory(); dir != "" && dir != r.req.GetDirectory() {
-			fmt.Fprintf(w, "its files are now in %s\n", dir)
+			cmdline.Fprintf(w, "its files are now in %s\n", dir)
 		}
 		if m.GetStandbyAge() != nil {
-			fmt.Fprintf(w, "it last followed its source %s ago, and lacks any later writes; make sure that the "+
+			cmdline.Fprintf(w, "it last followed its source %s ago, and lacks any later writes; make sure that the "+
 				"service on %s is not running\n", standbyAge(m), m.GetPreviousOwner())
 		}
 		if m.GetPreviousOwner() != r.req.GetNodeId() {
-			fmt.Fprintf(w, "%s\nwhen %s returns, its copy will be quarantined\n", keepOff(m), m.GetPreviousOwner())
+			cmdline.Fprintf(w, "%s\nwhen %s returns, its copy will be quarantined\n", keepOff(m), m.GetPreviousOwner())
 		}
 		r.printNotes(w, m)
 	})
@@ -501,28 +501,30 @@ func (r *replacement) confirm(ctx context.Context, in io.Reader) error {
 // printConsequences describes what the replacement would do.
 func (r *replacement) printConsequences(w io.Writer, m *planev1.ReplacePartitionResponse) {
 	if saved := m.GetMoveCopy(); saved != "" {
-		fmt.Fprintln(w, saved)
+		cmdline.Fprintln(w, saved)
 	}
 	had := ""
 	if m.GetBytes() > 0 {
 		had = ", " + size(m.GetBytes())
 	}
-	fmt.Fprintf(w, "%s is on %s%s; it would be replaced by %s on %s", r.name(), m.GetPreviousOwner(), had, r.what(),
+	cmdline.Fprintf(w, "%s is on %s%s; it would be replaced by %s on %s", r.name(), m.GetPreviousOwner(), had, r.what(),
 		r.req.GetNodeId())
 	switch {
 	case r.req.GetFresh():
-		fmt.Fprintln(w, "\nall of its data will be lost")
+		cmdline.Fprintf(w, "\nall of its data will be lost\n")
 	case r.req.GetStandby():
-		fmt.Fprintf(w, "\nit last followed its source %s ago; writes that had not reached the standby will be lost\n",
+		cmdline.Fprintf(w,
+			"\nit last followed its source %s ago; writes that had not reached the standby will be lost\n",
 			standbyAge(m))
 	case len(m.GetUsers()) > 0:
-		fmt.Fprintf(w, ", which %s uses\nwrites made after the backup will be lost\n", strings.Join(m.GetUsers(), ", "))
+		cmdline.Fprintf(w, ", which %s uses\nwrites made after the backup will be lost\n",
+			strings.Join(m.GetUsers(), ", "))
 	default:
-		fmt.Fprintln(w, " (not checked yet: the store's check may modify it)\n"+
-			"writes made after the backup will be lost")
+		cmdline.Fprintln(w, " (not checked yet: the store's check may modify it)")
+		cmdline.Fprintln(w, "writes made after the backup will be lost")
 	}
 	if m.GetPreviousOwner() != r.req.GetNodeId() {
-		fmt.Fprintf(w, "two services will accept writes if the host of %s still runs: switch it off first\n%s\n",
+		cmdline.Fprintf(w, "two services will accept writes if the host of %s still runs: switch it off first\n%s\n",
 			m.GetPreviousOwner(), keepOff(m))
 	}
 	r.printNotes(w, m)
@@ -537,10 +539,10 @@ func keepOff(m *planev1.ReplacePartitionResponse) string {
 // printNotes prints what else the operator should know about the replacement.
 func (r *replacement) printNotes(w io.Writer, m *planev1.ReplacePartitionResponse) {
 	for _, n := range m.GetEarlierOwners() {
-		fmt.Fprintf(w, "%s still has a copy from before %s moved off it\n", n, r.name())
+		cmdline.Fprintf(w, "%s still has a copy from before %s moved off it\n", n, r.name())
 	}
 	for _, h := range m.GetHindrances() {
-		fmt.Fprintf(w, "note: %s\n", h)
+		cmdline.Fprintf(w, "note: %s\n", h)
 	}
 }
 
@@ -559,13 +561,14 @@ func (r *replacement) opened(ctx context.Context, p *planev1.Partition) error {
 func printUndoDelete(w io.Writer, m *planev1.DeleteTopicResponse) {
 	t := m.GetTopic()
 	if m.GetRemovedBeforeRestore() && t.GetStore() != "" {
-		fmt.Fprintln(w, "it had already been deleted or released before the restore; a released service keeps running")
+		cmdline.Fprintln(w,
+			"it had already been deleted or released before the restore; a released service keeps running")
 		return
 	}
 	if t.GetAdopted() == nil {
 		return
 	}
-	fmt.Fprintf(w, "its service is being stopped, and the adopted data stays quarantined\n  find it:   %s (skip "+
+	cmdline.Fprintf(w, "its service is being stopped, and the adopted data stays quarantined\n  find it:   %s (skip "+
 		"those marked as outdated)\n  undo:      %s\n  erase it:  %s\n", cmdline.PartitionCopies,
 		cmdline.StoreAdopt.With(t.GetName(), "--store", t.GetStore(), "--node", "NODE",
 			"--dir", "DIRECTORY", "--start"),

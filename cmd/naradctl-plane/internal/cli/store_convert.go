@@ -2,13 +2,13 @@ package cli
 
 import (
 	"errors"
-	"fmt"
 	"os/signal"
 	"path/filepath"
 	"syscall"
 
 	"github.com/spf13/cobra"
 
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/drivers/compose"
 )
 
@@ -45,9 +45,9 @@ read that file, the command prints the lines to add, and exits with 3. Add them,
 			case errors.As(err, new(*compose.Refusal)):
 				return withCode(codeRefused, err)
 			case err == nil && dryRun:
-				fmt.Fprintln(a.stdout, "dry run: nothing was changed")
+				cmdline.Fprintln(a.stdout, "dry run: nothing was changed")
 			case err == nil:
-				fmt.Fprintf(a.stdout, "the project in %s is running\n", dir)
+				cmdline.Fprintf(a.stdout, "the project in %s is running\n", dir)
 			}
 			return err
 		},

@@ -69,7 +69,7 @@ A service that a move has frozen is refused, because another host may have taken
 func suggestLocal(err error) error {
 	nobody, unreachable := errors.AsType[*client.UnreachableError](err)
 	if unreachable && nobody.Party == "controller" || cluster.ReasonOf(err) == cluster.ReasonNoLeader {
-		return fmt.Errorf("%w\nto see a host's services without the controllers, run there: sudo %s", err,
+		return cmdline.Errorf("%w\nto see a host's services without the controllers, run there: sudo %s", err,
 			cmdline.StoreLocalList)
 	}
 	return err
@@ -118,7 +118,7 @@ func (l *localAgent) list(ctx context.Context) error {
 	}
 	return l.print(m, func(w io.Writer) {
 		if len(m.GetServices()) == 0 {
-			fmt.Fprintf(w, "node %s has no services\n", m.GetNodeId())
+			cmdline.Fprintf(w, "node %s has no services\n", m.GetNodeId())
 			return
 		}
 		row(w, append([]any{"PARTITION", "STORE", "STATE", "ADDRESS", "DIRECTORY"}, l.more("VERSION", "LOG")...)...)
@@ -129,15 +129,15 @@ func (l *localAgent) list(ctx context.Context) error {
 		}
 		for _, local := range m.GetServices() {
 			if s := local.GetService(); s.GetProblem() != "" {
-				fmt.Fprintf(w, "%s: %s\n", partitionName(s.GetPartition()), s.GetProblem())
+				cmdline.Fprintf(w, "%s: %s\n", partitionName(s.GetPartition()), s.GetProblem())
 			}
 		}
 		switch {
 		case m.GetControllersProblem() == "":
 		case m.GetOfflineStart():
-			fmt.Fprintln(w, "no controller answers; the agent still starts and restarts its services")
+			cmdline.Fprintln(w, "no controller answers; the agent still starts and restarts its services")
 		default:
-			fmt.Fprintln(w, "no controller answers, and the agent starts no service until one does; to run one "+
+			cmdline.Fprintln(w, "no controller answers, and the agent starts no service until one does; to run one "+
 				"yourself: "+cmdline.StoreLocalRelease.With("TOPIC").String())
 		}
 	})
@@ -178,11 +178,11 @@ func (l *localAgent) release(ctx context.Context, name string) error {
 		return err
 	}
 	return l.print(m, func(w io.Writer) {
-		fmt.Fprintf(w, "%s is released: %s\n", partitionName(p), m.GetDirectory())
+		cmdline.Fprintf(w, "%s is released: %s\n", partitionName(p), m.GetDirectory())
 		printSteps(w, "", m.GetSteps())
 		if local.GetState() == string(extension.ServiceDown) {
-			fmt.Fprintln(w, "it is not running, and the agent no longer starts it: start it yourself")
+			cmdline.Fprintln(w, "it is not running, and the agent no longer starts it: start it yourself")
 		}
-		fmt.Fprintf(w, "once a controller answers, finish with: %s\n", cmdline.StoreRelease.With(p.GetTopic()))
+		cmdline.Fprintf(w, "once a controller answers, finish with: %s\n", cmdline.StoreRelease.With(p.GetTopic()))
 	})
 }

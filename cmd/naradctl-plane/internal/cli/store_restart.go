@@ -54,7 +54,7 @@ func (a *app) restart(ctx context.Context, topic string, index uint32) error {
 	if a.timeoutSet {
 		timeout = a.timeout
 	}
-	fmt.Fprintf(a.stderr, "restarting %s\n", name)
+	cmdline.Fprintf(a.stderr, "restarting %s\n", name)
 	req := &planev1.RestartPartitionRequest{Topic: topic, Index: index}
 	deadline := time.Now().Add(timeout)
 	m, err := callWithin(ctx, a, timeout, clients.RestartPartition, req)
@@ -68,9 +68,10 @@ func (a *app) restart(ctx context.Context, topic string, index uint32) error {
 	}
 	return a.print(m, func(w io.Writer) {
 		if m.GetWasDown() {
-			fmt.Fprintf(w, "started %s on %s, which was down, in %s\n", name, m.GetNodeId(), duration(m.GetDuration()))
+			cmdline.Fprintf(w, "started %s on %s, which was down, in %s\n", name, m.GetNodeId(),
+				duration(m.GetDuration()))
 			return
 		}
-		fmt.Fprintf(w, "restarted %s on %s in %s\n", name, m.GetNodeId(), duration(m.GetDuration()))
+		cmdline.Fprintf(w, "restarted %s on %s in %s\n", name, m.GetNodeId(), duration(m.GetDuration()))
 	})
 }

@@ -76,7 +76,7 @@ index if that takes no extra moves. No records are copied.
 			}
 			return withBlockers(show(cmd.Context(), a, clients.CreateTopic,
 				req, func(w io.Writer, m *planev1.CreateTopicResponse) {
-					fmt.Fprintf(w, "created %s with %s\n",
+					cmdline.Fprintf(w, "created %s with %s\n",
 						m.GetTopic().GetName(), plural(int(m.GetTopic().GetPartitions()), "partition"))
 					if m.GetTopic().GetBalanceOff() {
 						printBalancing(w, m.GetTopic())
@@ -148,18 +148,18 @@ func (a *app) topicDescribeCommand() *cobra.Command {
 			return suggestLocal(show(cmd.Context(), a, clients.DescribeTopic,
 				&planev1.DescribeTopicRequest{Name: args[0]}, func(w io.Writer, m *planev1.DescribeTopicResponse) {
 					t := m.GetTopic()
-					fmt.Fprintf(w, "%s: id %d, %s",
+					cmdline.Fprintf(w, "%s: id %d, %s",
 						t.GetName(), t.GetTopicId(), plural(int(t.GetPartitions()), "partition"))
 					if t.GetStore() != "" {
-						fmt.Fprintf(w, ", store %s", t.GetStore())
+						cmdline.Fprintf(w, ", store %s", t.GetStore())
 					}
 					if t.GetParent() != "" {
-						fmt.Fprintf(w, ", parent %s", t.GetParent())
+						cmdline.Fprintf(w, ", parent %s", t.GetParent())
 					}
 					printTopicRules(w, m)
 					for _, f := range append(m.GetFollowers(), m.GetFollowing()) {
 						if f != nil {
-							fmt.Fprintln(w, followingLine(f))
+							cmdline.Fprintln(w, followingLine(f))
 						}
 					}
 					dead := a.deadNodes(cmd.Context())
@@ -177,7 +177,7 @@ func (a *app) topicDescribeCommand() *cobra.Command {
 							as.GetMoveId(), handoff, yes(as.GetOpened()), as.GetReason())
 					}
 					for _, s := range m.GetServices() {
-						fmt.Fprintf(w, "\n%s on %s\n", partitionName(s.GetPartition()), s.GetNodeId())
+						cmdline.Fprintf(w, "\n%s on %s\n", partitionName(s.GetPartition()), s.GetNodeId())
 						printService(w, s)
 					}
 				}))
@@ -207,7 +207,7 @@ that keep the records they have replicated.`,
 				}
 			}
 			return show(cmd.Context(), a, clients.DeleteTopic, req, func(w io.Writer, m *planev1.DeleteTopicResponse) {
-				fmt.Fprintf(w, "deleted %s\n", args[0])
+				cmdline.Fprintf(w, "deleted %s\n", args[0])
 				printUndoDelete(w, m)
 			})
 		},
@@ -298,22 +298,22 @@ func printFill(w io.Writer, topic, from string, m *nodev1.FillTopicResponse, dry
 	}
 	switch {
 	case m.GetRecords() == 0 && len(m.GetUnavailable()) > 0:
-		fmt.Fprintf(w, "%s has nothing to restore on the available partitions\n", from)
+		cmdline.Fprintf(w, "%s has nothing to restore on the available partitions\n", from)
 	case m.GetRecords() == 0:
-		fmt.Fprintf(w, "%s has nothing that %s has lost to a forced promotion or a replaced disk\n", from, topic)
+		cmdline.Fprintf(w, "%s has nothing that %s has lost to a forced promotion or a replaced disk\n", from, topic)
 	case dryRun && m.GetRestored() == 0:
-		fmt.Fprintf(w, "dry run: %s would be restored from %s; nothing was changed\n", what, from)
+		cmdline.Fprintf(w, "dry run: %s would be restored from %s; nothing was changed\n", what, from)
 	case dryRun && m.GetRestored() < m.GetRecords():
-		fmt.Fprintf(w, "dry run: %d of %s are restored from %s, and the rest would be; nothing was changed\n",
+		cmdline.Fprintf(w, "dry run: %d of %s are restored from %s, and the rest would be; nothing was changed\n",
 			m.GetRestored(), what, from)
 	case m.GetRestored() < m.GetRecords():
-		fmt.Fprintf(w, "%s: restoring %s from %s in the background, %d so far\nto wait for the rest: %s\n", topic,
+		cmdline.Fprintf(w, "%s: restoring %s from %s in the background, %d so far\nto wait for the rest: %s\n", topic,
 			what, from, m.GetRestored(), cmdline.TopicFill.With(topic, "--from", from, "--wait"))
 	default:
-		fmt.Fprintf(w, "%s: %d of %s restored from %s\n", topic, m.GetRestored(), what, from)
+		cmdline.Fprintf(w, "%s: %d of %s restored from %s\n", topic, m.GetRestored(), what, from)
 	}
 	if len(m.GetUnavailable()) > 0 {
-		fmt.Fprintf(w, "some partitions cannot be filled now; retry later: %s\n",
+		cmdline.Fprintf(w, "some partitions cannot be filled now; retry later: %s\n",
 			strings.Join(m.GetUnavailable(), "; "))
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -31,7 +32,8 @@ func printGrowth(w io.Writer, m *planev1.UpdateTopicResponse) {
 		if topic != m.GetTopic().GetName() {
 			topic = "the follower " + topic
 		}
-		fmt.Fprintf(w, "%s %s to %s: %s\n", verb, plural(len(added.GetOwners()), "partition"), topic, joinCapped(nodes))
+		cmdline.Fprintf(w, "%s %s to %s: %s\n", verb, plural(len(added.GetOwners()), "partition"), topic,
+			joinCapped(nodes))
 	}
 }
 
@@ -40,11 +42,11 @@ func printGrowthWarning(w io.Writer, m *planev1.UpdateTopicResponse) {
 	switch {
 	case len(m.GetAdded()) == 0:
 	case m.GetTopic().GetStore() != "":
-		fmt.Fprint(w, `warning: the added services start empty, and no data is redistributed. An application that
+		cmdline.Fprintf(w, `warning: the added services start empty, and no data is redistributed. An application that
 chooses a partition by key must move its own data. Partitions cannot be removed again.
 `)
 	default:
-		fmt.Fprintf(w, `warning: about %d%% of the keys map to another partition afterwards. Stored records stay
+		cmdline.Fprintf(w, `warning: about %d%% of the keys map to another partition afterwards. Stored records stay
 where they are, so a key's new records can be consumed before its older ones. To keep key order, stop
 the producers and let the consumers catch up first. Partitions cannot be removed again.
 `, remappedPercent(m.GetPrevious().GetPartitions(), m.GetTopic().GetPartitions()))

@@ -149,10 +149,10 @@ func (a *app) confirmUpdate(cmd *cobra.Command, req *planev1.UpdateTopicRequest)
 func printTopicUpdate(w io.Writer, m *planev1.UpdateTopicResponse) {
 	changes := cluster.ConfigChanges(wire.TopicFromProto(m.GetPrevious()), wire.TopicFromProto(m.GetTopic()))
 	if len(changes) == 0 {
-		fmt.Fprintf(w, "%s already has this configuration\n", m.GetTopic().GetName())
+		cmdline.Fprintf(w, "%s already has this configuration\n", m.GetTopic().GetName())
 		return
 	}
-	fmt.Fprintln(w, strings.Join(changes, "\n"))
+	cmdline.Fprintln(w, cmdline.Join(changes, "\n"))
 	printGrowth(w, m)
 	if m.GetRetention() != nil {
 		printRetentionEffect(w, m)
@@ -168,12 +168,12 @@ func printRetentionEffect(w io.Writer, m *planev1.UpdateTopicResponse) {
 	if effect.GetUnknownPartitions() > 0 {
 		verb += " at least"
 	}
-	fmt.Fprintf(w, "%s %s (%s)\n", verb, plural(int(effect.GetRecords()), "record"), size(effect.GetBytes()))
+	cmdline.Fprintf(w, "%s %s (%s)\n", verb, plural(int(effect.GetRecords()), "record"), size(effect.GetBytes()))
 	if groups := effect.GetLaggingGroups(); len(groups) > 0 {
-		fmt.Fprintf(w, "warning: these groups have not consumed all of them: %s\n", strings.Join(groups, ", "))
+		cmdline.Fprintf(w, "warning: these groups have not consumed all of them: %s\n", strings.Join(groups, ", "))
 	}
 	if n := effect.GetUnknownPartitions(); n > 0 {
-		fmt.Fprintf(w, "warning: %s could not be counted%s\n",
+		cmdline.Fprintf(w, "warning: %s could not be counted%s\n",
 			plural(int(n), "partition"), because(joinCapped(effect.GetErrors())))
 	}
 }
@@ -183,7 +183,7 @@ func printTopicRules(w io.Writer, m *planev1.DescribeTopicResponse) {
 	defaults := cluster.Topic{}.Config()
 	for i, p := range wire.TopicFromProto(m.GetTopic()).Config() {
 		if p != defaults[i] {
-			fmt.Fprintf(w, ", %s %s", p.Name, p.Value)
+			cmdline.Fprintf(w, ", %s %s", p.Name, p.Value)
 		}
 	}
 	var pinned []string
@@ -193,9 +193,9 @@ func printTopicRules(w io.Writer, m *planev1.DescribeTopicResponse) {
 		}
 	}
 	if len(pinned) > 0 {
-		fmt.Fprintf(w, "\npinned: %s", strings.Join(pinned, ", "))
+		cmdline.Fprintf(w, "\npinned: %s", strings.Join(pinned, ", "))
 	}
-	fmt.Fprintln(w)
+	cmdline.Fprintln(w)
 }
 
 // printBalancing tells the operator whether a topic's services can be moved automatically. t is nil if the controller
@@ -204,12 +204,12 @@ func printBalancing(w io.Writer, t *planev1.Topic) {
 	switch {
 	case t == nil:
 	case t.GetBalanceOff():
-		fmt.Fprintln(w, "balancing is off: only drains and manual moves relocate it")
+		cmdline.Fprintln(w, "balancing is off: only drains and manual moves relocate it")
 	case t.GetTopicId() == 0:
-		fmt.Fprintln(w,
+		cmdline.Fprintln(w,
 			"balancing would be on: it could be moved and restarted automatically (to prevent that: --balance off)")
 	default:
-		fmt.Fprintf(w, "balancing is on: it can be moved and restarted automatically (to prevent that: %s)\n",
+		cmdline.Fprintf(w, "balancing is on: it can be moved and restarted automatically (to prevent that: %s)\n",
 			cmdline.TopicUpdate.With(t.GetName(), "--balance", "off"))
 	}
 }

@@ -1,11 +1,10 @@
 package cli
 
 import (
-	"fmt"
-
 	"github.com/spf13/cobra"
 
 	"github.com/naradctl/naradctl-plane/cmd/naradctl-plane/internal/console"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -28,7 +27,7 @@ Open the printed link to sign in. Each link works once; a new one is then printe
 				return err
 			}
 			o.Client = a.client
-			o.Announce = func(link string) { fmt.Fprintln(a.stdout, "web console (one-time link):", link) }
+			o.Announce = func(link string) { cmdline.Fprintln(a.stdout, "web console (one-time link):", link) }
 			stop, err := console.Start(o)
 			if err != nil {
 				return err

@@ -26,7 +26,7 @@ support it. Its first use, or --finish, ends the upgrade and prevents a downgrad
 			if finish {
 				return show(cmd.Context(), a, clients.FinishUpgrade,
 					&planev1.FinishUpgradeRequest{}, func(w io.Writer, m *planev1.FinishUpgradeResponse) {
-						fmt.Fprintf(w, "the upgrade is finished: the state uses level %d\n", m.GetLevel())
+						cmdline.Fprintf(w, "the upgrade is finished: the state uses level %d\n", m.GetLevel())
 					})
 			}
 			return show(cmd.Context(), a, clients.GetUpgrade, &planev1.GetUpgradeRequest{}, upgradeTable)
@@ -52,12 +52,13 @@ func upgradeTable(w io.Writer, m *planev1.GetUpgradeResponse) {
 	}
 	switch {
 	case m.GetLevel() >= m.GetNewest():
-		fmt.Fprintf(w, "the state uses level %d: every controller needs a version that supports it\n", m.GetLevel())
+		cmdline.Fprintf(w, "the state uses level %d: every controller needs a version that supports it\n", m.GetLevel())
 	case behind > 0:
-		fmt.Fprintf(w, "the state uses level %d of %d: upgrade the other controllers; a downgrade is still possible\n",
+		cmdline.Fprintf(w,
+			"the state uses level %d of %d: upgrade the other controllers; a downgrade is still possible\n",
 			m.GetLevel(), m.GetNewest())
 	default:
-		fmt.Fprintf(w,
+		cmdline.Fprintf(w,
 			"the state uses level %d of %d: a downgrade is still possible; finish with %q\n", m.GetLevel(),
 			m.GetNewest(), cmdline.Upgrade.With("--finish"))
 	}

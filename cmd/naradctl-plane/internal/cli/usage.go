@@ -135,7 +135,7 @@ func warnOfUnknownCommand(help func(*cobra.Command, []string)) func(*cobra.Comma
 	return func(cmd *cobra.Command, args []string) {
 		help(cmd, args)
 		if namesUnknownCommand(cmd) {
-			cmd.PrintErrf("\nwarning: %v\n", unknownCommand(cmd, cmd.Flags().Arg(0)))
+			cmdline.Fprintf(cmd.ErrOrStderr(), "\nwarning: %v\n", unknownCommand(cmd, cmd.Flags().Arg(0)))
 		}
 	}
 }

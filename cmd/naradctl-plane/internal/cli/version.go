@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -11,6 +10,7 @@ import (
 	"github.com/spf13/cobra/doc"
 
 	"github.com/naradctl/naradctl-plane/internal/buildinfo"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
 func (a *app) versionCommand() *cobra.Command {
@@ -21,7 +21,7 @@ func (a *app) versionCommand() *cobra.Command {
 		RunE: func(*cobra.Command, []string) error {
 			commit := strings.Trim(buildinfo.Commit(), " ()")
 			return a.printFields(map[string]any{"version": buildinfo.Version, "commit": commit}, func(w io.Writer) {
-				fmt.Fprintf(w, "naradctl-plane %s (%s)\n", buildinfo.Version, commit)
+				cmdline.Fprintf(w, "naradctl-plane %s (%s)\n", buildinfo.Version, commit)
 			})
 		},
 	}

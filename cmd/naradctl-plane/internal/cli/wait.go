@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"os"
 	"os/signal"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
 // interruptible returns a context that Ctrl-C or SIGTERM ends.
@@ -104,7 +104,7 @@ type statusLog struct {
 func (n *statusLog) say(line string) {
 	if line != n.last {
 		n.last = line
-		fmt.Fprintf(n.w, "%s  %s\n", time.Now().UTC().Format(time.RFC3339), line)
+		cmdline.Fprintf(n.w, "%s  %s\n", time.Now().UTC().Format(time.RFC3339), line)
 	}
 }
 
@@ -138,7 +138,7 @@ func (p *progress) steps(left int64, summary stage, parts []stage) {
 		p.total = left
 		p.bar.ChangeMax64(max(1, left))
 	}
-	p.bar.Describe(summary.String())
+	p.bar.Describe(cmdline.OneLine(summary.String()))
 	_ = p.bar.Set64(p.total - left) // a failed redraw is harmless
 }
 
@@ -166,7 +166,7 @@ func (p *progress) waiting(err error) {
 		p.say(text)
 		return
 	}
-	p.bar.Describe(text)
+	p.bar.Describe(cmdline.OneLine(text))
 }
 
 // end clears the progress bar.

@@ -8,8 +8,10 @@ import (
 	"connectrpc.com/connect/v2"
 	"connectrpc.com/connect/v2/connecthttp"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/naradctl/naradctl-plane/client"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
@@ -106,7 +108,7 @@ func forward[Q any, R proto.Message](procedure string, call func(context.Context
 		defer cancel()
 		res, err := call(ctx, req)
 		if err != nil {
-			return connect.NewError(connect.CodeOf(err), wire.ErrorFromConnect(err).Error())
+			return connect.NewError(connect.CodeOf(err), cmdline.Sprintf("%v", wire.ErrorFromConnect(err)).Inline())
 		}
 		if info, ok := connect.CallInfoForServerContext(ctx); ok {
 			var lists proto.Message = res
@@ -115,11 +117,38 @@ func forward[Q any, R proto.Message](procedure string, call func(context.Context
 			}
 			info.ResponseHeader().Set(totalsHeader, paginate(lists, info.RequestHeader().Get(offsetsHeader)))
 		}
+		escapeText(res.ProtoReflect())
 		return stream.Send(res)
 	}
 	return connect.Method{
 		Spec: connect.Spec{StreamType: connect.StreamTypeUnary, Procedure: procedure}, Handler: handler,
 	}
+}
+
+// escapeText applies cmdline.OneLine to every string value in a response. A browser would hide control characters or
+// obey those that reverse text, and a copy button would carry them to a terminal.
+func escapeText(m protoreflect.Message) {
+	for field, value := range m.Range {
+		m.Set(field, escapeValue(value))
+	}
+}
+
+func escapeValue(value protoreflect.Value) protoreflect.Value {
+	switch v := value.Interface().(type) {
+	case string:
+		return protoreflect.ValueOfString(cmdline.OneLine(v))
+	case protoreflect.Message:
+		escapeText(v)
+	case protoreflect.List:
+		for i := range v.Len() {
+			v.Set(i, escapeValue(v.Get(i)))
+		}
+	case protoreflect.Map:
+		for key, element := range v.Range {
+			v.Set(key, escapeValue(element))
+		}
+	}
+	return value
 }
 
 // permitted rejects the variants of a listed call that could lose data.

@@ -18,8 +18,9 @@ func (r *run) warnKeptAddresses(ctx context.Context) error {
 			return fmt.Errorf("%s: list the kept addresses: %w", h.SSH, err)
 		}
 		for unit := range strings.FieldsSeq(units) {
-			fmt.Fprintf(r.Out, "warning: %s keeps a service's old addresses with %s, which cannot start again after "+
-				"the removal: point its clients at the service, and then run there: %s\n", h.SSH, unit,
+			cmdline.Fprintf(r.Out,
+				"warning: %s keeps a service's old addresses with %s, which cannot start again after "+
+					"the removal: point its clients at the service, and then run there: %s\n", h.SSH, unit,
 				cmdline.New("systemctl", "disable", "--now", unit).Under("sudo"))
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/naradctl/naradctl-plane/cmd/naradctl-plane/internal/setup/plan"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/config"
 	"github.com/naradctl/naradctl-plane/internal/contexts"
 	"github.com/naradctl/naradctl-plane/internal/rpc/mtls"
@@ -40,13 +41,13 @@ func (r *run) connectContext(ctx context.Context, c *plan.Cluster) error {
 			return err
 		}
 		if len(before) == 0 && cause != nil {
-			fmt.Fprintf(r.Out, "this machine %v, so the context goes through ssh to %s\n",
+			cmdline.Fprintf(r.Out, "this machine %v, so the context goes through ssh to %s\n",
 				cause, strings.Join(w.saved.SSH, " or "))
 		}
 	}
 	if _, err := r.Command(ctx, []string{"cluster", "controllers", "list", "--context=" + w.name}); err != nil {
-		return fmt.Errorf("the hosts are set up, but context %s does not work from this machine: %s\nfix the cause "+
-			"and repeat the command", w.name, strings.TrimPrefix(err.Error(), "error: "))
+		return cmdline.Errorf("the hosts are set up, but context %s does not work from this machine: %s\nfix the "+
+			"cause and repeat the command", w.name, strings.TrimPrefix(err.Error(), "error: "))
 	}
 	return nil
 }

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/naradctl/naradctl-plane/cmd/naradctl-plane/internal/setup/plan"
-	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/contexts"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -36,7 +36,7 @@ func Remove(ctx context.Context, o Options, confirm func(question string) error)
 	defer disconnect()
 	extent, err := r.checkRemoval(ctx)
 	if err != nil {
-		return cluster.Errorf(cluster.ReasonBlocked, "%v\nnothing was changed", err)
+		return refusal(cmdline.Errorf("%w\nnothing was changed", err))
 	}
 	if err := r.warnKeptAddresses(ctx); err != nil {
 		return err
@@ -51,15 +51,15 @@ func Remove(ctx context.Context, o Options, confirm func(question string) error)
 		}
 	}
 	for _, step := range r.removalSteps(ctx, extent) {
-		if fmt.Fprintln(r.Out, step.text); o.DryRun {
+		if cmdline.Fprintln(r.Out, step.text); o.DryRun {
 			continue
 		}
 		if err := step.perform(); err != nil {
-			return fmt.Errorf("%s: %w\nsetup stopped here; fix the cause and repeat the command", step.text, err)
+			return cmdline.Errorf("%s: %w\nsetup stopped here; fix the cause and repeat the command", step.text, err)
 		}
 	}
 	if o.DryRun {
-		fmt.Fprintln(r.Out, "dry run: nothing was changed")
+		cmdline.Fprintln(r.Out, "dry run: nothing was changed")
 		return nil
 	}
 	return r.listRemains(ctx, extent)
@@ -98,7 +98,7 @@ func (r *run) awaitLeavingAgents(ctx context.Context) error {
 	}
 	script := sh(`for _ in $(seq %s); do systemctl is-active -q %s || break; sleep 1; done`,
 		strconv.Itoa(exitPatience), plan.Agent.Unit())
-	fmt.Fprintln(r.Out, "wait for the agents that have left the cluster to exit")
+	cmdline.Fprintln(r.Out, "wait for the agents that have left the cluster to exit")
 	err := r.onAll(parallelHosts, func(h *host) (err error) {
 		if r.input.Leaving(h.Host) {
 			_, err = h.run(ctx, contactTimeout, script, nil)
@@ -161,7 +161,7 @@ func stopScript(d plan.Daemon) string {
 }
 
 func (r *run) listRemains(ctx context.Context, extent plan.Removal) error {
-	fmt.Fprintln(r.Out, "naradctl-plane is removed. Services and their data were not touched. What remains:")
+	cmdline.Fprintln(r.Out, "naradctl-plane is removed. Services and their data were not touched. What remains:")
 	var problems error
 	for _, h := range r.hosts {
 		agent := h.Daemons[plan.Agent]
@@ -172,11 +172,11 @@ func (r *run) listRemains(ctx context.Context, extent plan.Removal) error {
 			problems = errors.Join(problems, fmt.Errorf("%s: list what remains: %w", h.SSH, err))
 		}
 		for line := range strings.Lines(text) {
-			fmt.Fprintf(r.Out, "  %s: %s\n", h.SSH, lastLines(line))
+			cmdline.Fprintf(r.Out, "  %s: %s\n", h.SSH, lastLines(line))
 		}
 	}
 	if extent == plan.RemoveCluster && r.local.hasKey() && slices.ContainsFunc(r.hosts, r.local.knows) {
-		fmt.Fprintf(r.Out, "  this machine: %s (the CA and its certificates)\n", r.local.dir)
+		cmdline.Fprintf(r.Out, "  this machine: %s (the CA and its certificates)\n", r.local.dir)
 	}
 	return problems
 }

@@ -13,7 +13,6 @@ import (
 
 	"github.com/naradctl/naradctl-plane/cmd/naradctl-plane/internal/setup/plan"
 	"github.com/naradctl/naradctl-plane/internal/backoff"
-	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
@@ -50,10 +49,10 @@ func Restore(ctx context.Context, o Options, backup string) error {
 	defer disconnect()
 	chosen, p, err := x.check(ctx)
 	if err != nil {
-		return cluster.Errorf(cluster.ReasonBlocked, "%v\nnothing was changed", err)
+		return refusal(cmdline.Errorf("%w\nnothing was changed", err))
 	}
 	if err := x.execute(ctx, chosen, p); err != nil {
-		return fmt.Errorf("%w\nsetup stopped here; fix the cause and repeat the command", err)
+		return cmdline.Errorf("%w\nsetup stopped here; fix the cause and repeat the command", err)
 	}
 	return nil
 }
@@ -78,7 +77,7 @@ func (x *restore) check(ctx context.Context) (chosen *source, p plan.Restore, er
 	if err := x.input.Check(); err != nil {
 		return nil, p, err
 	}
-	fmt.Fprintln(x.Out, "look for a quorum and for backups")
+	cmdline.Fprintln(x.Out, "look for a quorum and for backups")
 	if err := x.onAll(parallelHosts, func(h *host) error { return x.collect(ctx, h) }); err != nil {
 		return nil, p, err
 	}
@@ -134,7 +133,7 @@ func (x *restore) collect(ctx context.Context, h *host) error {
 func (x *restore) printf(format string, args ...any) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	fmt.Fprintf(x.Out, format+"\n", args...)
+	cmdline.Fprintf(x.Out, format+"\n", args...)
 }
 
 func (x *restore) backups() (all []plan.Backup) {

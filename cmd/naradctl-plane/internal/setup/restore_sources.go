@@ -171,5 +171,5 @@ env -i %s cluster snapshot save %[1]s --data-dir %[3]s 2>&1 >/dev/null || true
 	if err == nil && exported {
 		s, err = h.fetchExport(ctx)
 	}
-	return s, lastLines(text), err
+	return s, lastLines(text).Inline(), err
 }

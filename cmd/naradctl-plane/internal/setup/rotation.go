@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/cmd/naradctl-plane/internal/setup/plan"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/host/atomicfile"
 	"github.com/naradctl/naradctl-plane/internal/rpc/pki"
 )
@@ -122,9 +123,9 @@ func (r *run) dropOldCAs() (bool, error) {
 	if r.Rotation != plan.FinishRotation || len(all) < 2 {
 		return false, nil
 	}
-	fmt.Fprintln(r.Out, "drop the old CA from", r.local.path("ca.crt"))
+	cmdline.Fprintln(r.Out, "drop the old CA from", r.local.path("ca.crt"))
 	if r.changed = true; r.DryRun {
-		fmt.Fprintln(r.Out, "copy that file to the hosts, and restart their daemons")
+		cmdline.Fprintln(r.Out, "copy that file to the hosts, and restart their daemons")
 		return false, nil
 	}
 	return true, r.local.writeAuthorities(all[:1])

@@ -179,21 +179,26 @@ func (r *run) onAll(parallel int, f func(*host) error) error {
 	return errors.Join(group.Wait(), errors.Join(problems...))
 }
 
+// refusal gives an error the reason of a failed safety check, and keeps its lines and commands.
+func refusal(err error) error {
+	return cmdline.Sprintf("%v", err).Wrap(cluster.Errorf(cluster.ReasonBlocked, "%v", err))
+}
+
 // round makes a plan and performs it.
 func (r *run) round(ctx context.Context) (plan.Plan, error) {
 	p, err := r.makePlan(ctx)
 	if err != nil {
 		if !r.changed {
-			err = fmt.Errorf("%w\nnothing was changed", err)
+			err = cmdline.Errorf("%w\nnothing was changed", err)
 		}
-		return p, cluster.Errorf(cluster.ReasonBlocked, "%v", err)
+		return p, refusal(err)
 	}
 	if p.Network != "" {
-		fmt.Fprintln(r.Out, "network:", p.Network)
+		cmdline.Fprintln(r.Out, "network:", p.Network)
 	}
 	rotates := r.needsNewCA()
 	if rotates {
-		fmt.Fprintln(r.Out, "create a new CA in", r.local.dir)
+		cmdline.Fprintln(r.Out, "create a new CA in", r.local.dir)
 		if r.changed = true; !r.DryRun {
 			if err := r.local.addCA(r.hosts); err != nil {
 				return p, err
@@ -202,7 +207,7 @@ func (r *run) round(ctx context.Context) (plan.Plan, error) {
 	}
 	if due := r.local.due(); len(due) > 0 || rotates {
 		for _, name := range due {
-			fmt.Fprintf(r.Out, "issue %s\n", r.local.path(name+".crt"))
+			cmdline.Fprintf(r.Out, "issue %s\n", r.local.path(name+".crt"))
 			if r.changed = true; r.DryRun {
 				continue
 			}
@@ -216,12 +221,12 @@ func (r *run) round(ctx context.Context) (plan.Plan, error) {
 		}
 	}
 	for _, step := range p.Steps {
-		fmt.Fprintln(r.Out, step)
+		cmdline.Fprintln(r.Out, step)
 		if r.changed = true; r.DryRun {
 			continue
 		}
 		if err := r.perform(ctx, step); err != nil {
-			return p, fmt.Errorf("%s: %w\nsetup stopped here; fix the cause and repeat the command", step, err)
+			return p, cmdline.Errorf("%s: %w\nsetup stopped here; fix the cause and repeat the command", step, err)
 		}
 	}
 	return p, nil
@@ -233,7 +238,7 @@ func (r *run) gather(ctx context.Context) (err error) {
 	if r.Interactive {
 		parallel, timeout = 1, 3*contactTimeout
 	}
-	fmt.Fprintln(r.Out, "check the hosts")
+	cmdline.Fprintln(r.Out, "check the hosts")
 	if err := r.onAll(parallel, func(h *host) error { return h.survey(ctx, timeout) }); err != nil {
 		return err
 	}
@@ -284,13 +289,13 @@ func (r *run) makePlan(ctx context.Context) (plan.Plan, error) {
 // finish brings the context up to date and reports the result.
 func (r *run) finish(ctx context.Context, p plan.Plan) error {
 	for _, note := range p.Notes {
-		fmt.Fprintln(r.Out, "note:", note)
+		cmdline.Fprintln(r.Out, "note:", note)
 	}
 	if r.DryRun {
 		if p.Partial {
-			fmt.Fprintln(r.Out, "note: further steps depend on the result of these")
+			cmdline.Fprintln(r.Out, "note: further steps depend on the result of these")
 		}
-		fmt.Fprintln(r.Out, "dry run: nothing was changed")
+		cmdline.Fprintln(r.Out, "dry run: nothing was changed")
 		return nil
 	}
 	// A context with other addresses, such as those of a tunnel, is the user's choice.
@@ -320,12 +325,12 @@ func (r *run) finish(ctx context.Context, p plan.Plan) error {
 	if slices.ContainsFunc(p.Steps, func(s plan.Step) bool {
 		return s.Action == plan.Install && s.Host.Daemons[plan.Agent].HasData
 	}) {
-		fmt.Fprintln(r.Out, "note: setup does not finish an upgrade (see: "+cmdline.Upgrade.String()+")")
+		cmdline.Fprintln(r.Out, "note: setup does not finish an upgrade (see: "+cmdline.Upgrade.String()+")")
 	}
 	result := "the cluster is ready"
 	if !r.changed {
 		result = "the cluster is up to date"
 	}
-	fmt.Fprintf(r.Out, "%s: context %s; back up its CA in %s\n", result, r.local.name, r.local.dir)
+	cmdline.Fprintf(r.Out, "%s: context %s; back up its CA in %s\n", result, r.local.name, r.local.dir)
 	return nil
 }

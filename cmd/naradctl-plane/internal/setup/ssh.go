@@ -53,7 +53,7 @@ func newRemote(ctx context.Context, destination, socket string) (*remote, error)
 	cmd := r.command(ctx, "-G", "--", destination)
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	if err := subprocess.Run(cmd); err != nil {
-		return nil, fmt.Errorf("run ssh: %s", cmp.Or(lastLines(stderr.String()), err.Error()))
+		return nil, cmdline.Errorf("run ssh: %s", lastLines(cmp.Or(strings.TrimSpace(stderr.String()), err.Error())))
 	}
 	settings := map[string]string{}
 	for line := range strings.Lines(stdout.String()) {
@@ -123,15 +123,18 @@ func (r *remote) stream(
 	if _, own, ok := strings.Cut(messages, beginMarker); ok {
 		messages = own
 	}
-	cause := cmp.Or(lastLines(messages), fmt.Sprint(cmp.Or(err, errors.New("no output"))))
+	messages = strings.TrimSpace(messages)
+	cause := lastLines(cmp.Or(messages, fmt.Sprint(cmp.Or(err, errors.New("no output")))))
 	if ctx.Err() != nil {
-		cause = strings.TrimSpace(context.Cause(ctx).Error() + "\n    " + lastLines(messages))
+		if cause = cmdline.Sprintf("%v", context.Cause(ctx)); messages != "" {
+			cause = cmdline.Sprintf("%s\n    | %s", cause, lastLines(messages))
+		}
 	}
 	if !began {
-		return "", fmt.Errorf("cannot run commands as root: %s\n    setup needs SSH access as root or with "+
+		return "", cmdline.Errorf("cannot run commands as root: %s\n    setup needs SSH access as root or with "+
 			"passwordless sudo; check the name, and try: ssh %s 'id; sudo -n id'", cause, r.destination)
 	}
-	return "", errors.New(cause)
+	return "", cause.Wrap(nil)
 }
 
 // sh formats a script. Every argument is quoted as one word.
@@ -151,15 +154,10 @@ func words(list ...string) (text string) {
 	return text
 }
 
-// lastLines returns the end of a host's messages, indented and without control characters.
-func lastLines(text string) string {
+// lastLines returns the end of a host's messages. A bar marks each further line as a quotation.
+func lastLines(text string) cmdline.Message {
 	lines := strings.FieldsFunc(text, func(r rune) bool { return r == '\n' || r == '\r' })
-	return strings.Map(func(r rune) rune {
-		if r < ' ' && r != '\n' {
-			return ' '
-		}
-		return r
-	}, strings.Join(lines[max(len(lines)-12, 0):], "\n    "))
+	return cmdline.Join(lines[max(len(lines)-12, 0):], "\n    | ")
 }
 
 // output is a buffer that discards what exceeds maxOutput.

@@ -140,7 +140,7 @@ func (h *host) withLog(ctx context.Context, d plan.Daemon, err error) error {
 	if strings.TrimSpace(text) == "" {
 		return err
 	}
-	return fmt.Errorf("%w; journalctl -u %s ends with:\n    %s", err, d.Unit(), lastLines(text))
+	return cmdline.Errorf("%w; journalctl -u %s ends with:\n    | %s", err, d.Unit(), lastLines(text))
 }
 
 // restart performs Start and Restart.

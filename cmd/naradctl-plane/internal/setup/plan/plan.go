@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
 const (
@@ -91,7 +93,7 @@ func (s Step) String() string {
 // Plan is what a run does, and what it leaves to the operator.
 type Plan struct {
 	Steps []Step
-	Notes []string
+	Notes []cmdline.Message
 	// Partial means that the rest depends on the result of the steps, which restore a leader or spread a new CA.
 	Partial bool
 	// Network describes the hosts' addresses, if the plan has chosen any.
@@ -164,7 +166,7 @@ func (p *planner) forEach(f func(*target) error) (problems error) {
 func (p *planner) add(s Step) { p.Steps = append(p.Steps, s) }
 
 func (p *planner) note(format string, args ...any) {
-	p.Notes = append(p.Notes, fmt.Sprintf(format, args...))
+	p.Notes = append(p.Notes, cmdline.Sprintf(format, args...))
 }
 
 func (p *planner) planHost(h *target) error {
@@ -312,8 +314,8 @@ func (p *planner) restoreLeader() error {
 		}
 	}
 	if len(p.Steps) == 0 {
-		return fmt.Errorf("these hosts belong to a cluster, but its leader does not answer (%s). List the hosts of "+
-			"its controllers too; only if most of them have lost their data:%s", p.NoLeader, p.restoreOffer())
+		return cmdline.Errorf("these hosts belong to a cluster, but its leader does not answer (%s). List the hosts "+
+			"of its controllers too; only if most of them have lost their data:%s", p.NoLeader, p.restoreOffer())
 	}
 	p.add(Step{Action: AwaitLeader})
 	p.Partial = true

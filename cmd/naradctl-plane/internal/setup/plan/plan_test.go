@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
 var now = time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
@@ -279,7 +281,7 @@ func TestRepeatedRuns(t *testing.T) {
 	want := "out of the cluster\n  choice: naradctl-plane setup a --controllers a --context default\n" +
 		"  choice: naradctl-plane cluster settings set min_voters=1 --context default\n" +
 		"  choice: naradctl-plane cluster decommission b --wait --context default"
-	if notes := strings.Join(w.run(whole).Notes, "\n"); !strings.Contains(notes, want) ||
+	if notes := cmdline.Join(w.run(whole).Notes, "\n").String(); !strings.Contains(notes, want) ||
 		strings.Contains(notes, "run:") {
 		t.Errorf("notes:\n%s", notes)
 	}

@@ -49,8 +49,8 @@ func (in *Input) CheckRemoval(topics []Topic) (Removal, error) {
 	case len(in.unlisted()) > 0:
 		for _, h := range members {
 			name := h.Name(Agent)
-			problems = append(problems, fmt.Errorf("%s is in the cluster. To remove the whole cluster, also list %s. "+
-				"To remove only this host, retire it first:%s", h.SSH, strings.Join(in.unlisted(), ", "),
+			problems = append(problems, cmdline.Errorf("%s is in the cluster. To remove the whole cluster, also list "+
+				"%s. To remove only this host, retire it first:%s", h.SSH, strings.Join(in.unlisted(), ", "),
 				cmdline.Offer(retirementEffect(name), in.decommissionCommand(name))))
 		}
 	default:
@@ -99,10 +99,10 @@ func (in *Input) checkRemovable(h *Host) error {
 
 func (in *Input) topicInTheWay(t Topic) error {
 	if t.Store == "" {
-		return fmt.Errorf("the cluster has the topic %s:%s", t.Name,
+		return cmdline.Errorf("the cluster has the topic %s:%s", t.Name,
 			cmdline.Offer("deletes all its records", in.cli(cmdline.TopicDelete.With(t.Name))))
 	}
-	return fmt.Errorf("the cluster still manages %s. Release it, and follow what that prints:%s", t.Name,
+	return cmdline.Errorf("the cluster still manages %s. Release it, and follow what that prints:%s", t.Name,
 		cmdline.Offer("its services keep running, but agents no longer restart them, and routers drop them",
 			in.cli(cmdline.StoreRelease.With(t.Name))))
 }

@@ -1,7 +1,6 @@
 package plan
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -78,7 +77,7 @@ type Restore struct {
 	Addresses []string
 	// Agents are the hosts whose agents are expected to report.
 	Agents []*Host
-	Notes  []string
+	Notes  []cmdline.Message
 }
 
 type restorer struct {
@@ -312,7 +311,7 @@ func (r *restorer) adviseAfterRestore() {
 }
 
 // restoreOffer offers the restore for the listed hosts.
-func (in *Input) restoreOffer() string {
+func (in *Input) restoreOffer() cmdline.Message {
 	return cmdline.Offer("disables the old controllers, and restores the newest state that the listed hosts have; "+
 		"list all hosts that remain", in.cli(in.setupCommand().With("--restore")))
 }
@@ -327,6 +326,6 @@ func (in *Input) CheckLeader(fromSetup bool) error {
 	if !fromSetup && (!hasAgent || len(in.Cluster.Members[Agent]) > 0) {
 		return nil
 	}
-	return errors.New("the controller that answers has no grants, so it has started without its data and founded " +
-		"another cluster. Stop it and mount its disk. If that is lost:" + in.restoreOffer())
+	return cmdline.Errorf("the controller that answers has no grants, so it has started without its data and founded "+
+		"another cluster. Stop it and mount its disk. If that is lost:%s", in.restoreOffer())
 }

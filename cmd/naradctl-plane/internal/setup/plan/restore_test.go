@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
 func TestNewest(t *testing.T) {
@@ -101,7 +102,7 @@ func TestRestorePlans(t *testing.T) {
 		for _, s := range p.Start {
 			steps = append(steps, s.String())
 		}
-		notes := strings.Join(p.Notes, "\n")
+		notes := cmdline.Join(p.Notes, "\n").String()
 		if got := strings.Join(steps, "; "); err != nil || got != c.start || !strings.Contains(notes, c.note) ||
 			strings.Contains(notes, "run:") {
 			t.Errorf("%s: %v\n%s\n%s", name, err, got, notes)
