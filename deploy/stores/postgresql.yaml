@@ -29,7 +29,7 @@ start: |
 stop: |
   timeout 45 runuser -u postgres -- /usr/lib/postgresql/15/bin/psql -Xwq -h /run/postgresql-{topic}-{index} \
     -p "$(sed -n 4p "{directory}/postmaster.pid")" -c CHECKPOINT || true
-  systemctl stop postgresql-{topic}-{index} || [ $? = 5 ]
+  systemctl stop --job-mode=ignore-requirements postgresql-{topic}-{index} || [ $? = 5 ]
 
 # Lines 4 and 5 of postmaster.pid hold the port and the socket directory.
 health: |

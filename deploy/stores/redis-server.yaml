@@ -33,7 +33,7 @@ start: |
   systemctl daemon-reload
   systemctl reset-failed redis-server 2>/dev/null || true
   systemctl start redis-server || {
-    systemctl stop redis-server
+    systemctl stop --job-mode=ignore-requirements redis-server
     journalctl --identifier redis-server --lines 6 --output cat
     tail -n 3 /var/log/redis/redis-server.log
     exit 1
@@ -42,7 +42,7 @@ start: |
 # Stop the unit only if it serves this directory. A Redis with save points writes its dump now.
 stop: |
   pid=$(systemctl show --property MainPID --value redis-server)
-  [ ! "/proc/$pid/cwd" -ef "{directory}" ] || systemctl stop redis-server
+  [ ! "/proc/$pid/cwd" -ef "{directory}" ] || systemctl stop --job-mode=ignore-requirements redis-server
 
 # Runtime settings take precedence over redis.conf if the server answers on loopback. If it requires a password, set
 # REDISCLI_AUTH in the agent's environment.

@@ -15,7 +15,7 @@ start: |
   [ -d "{directory}/mysql" ] || fail "{directory} has no system tables"
   systemctl reset-failed mariadb 2>/dev/null || true
   systemctl start mariadb || {
-    systemctl stop mariadb
+    systemctl stop --job-mode=ignore-requirements mariadb
     journalctl --identifier mariadbd --lines 10 --output cat
     exit 1
   }
@@ -23,7 +23,7 @@ start: |
 # Stop the unit only if it serves this directory.
 stop: |
   pid=$(systemctl show --property MainPID --value mariadb)
-  [ ! "/proc/$pid/cwd" -ef "{directory}" ] || systemctl stop mariadb
+  [ ! "/proc/$pid/cwd" -ef "{directory}" ] || systemctl stop --job-mode=ignore-requirements mariadb
 
 # This also succeeds if the server refuses the login.
 health: mariadb-admin --connect-timeout 4 ping

@@ -19,7 +19,7 @@ start: |
     { journalctl --unit redis-{topic}-{index} --lines 10 --output cat; exit 1; }
 
 # Exit status 5 means that the unit no longer exists.
-stop: systemctl stop redis-{topic}-{index} || [ $? = 5 ]
+stop: systemctl stop --job-mode=ignore-requirements redis-{topic}-{index} || [ $? = 5 ]
 
 health: redis-cli -e -s /run/redis-{topic}-{index}/redis.sock ping
 

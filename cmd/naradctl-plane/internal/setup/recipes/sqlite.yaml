@@ -10,12 +10,12 @@ version: echo 3
 start: |
   systemctl reset-failed {topic}.service 2>/dev/null || true
   systemctl start {topic}.service || {
-    systemctl stop {topic}.service
+    systemctl stop --job-mode=ignore-requirements {topic}.service
     journalctl --unit {topic}.service --lines 10 --output cat
     exit 1
   }
 
-stop: systemctl stop {topic}.service
+stop: systemctl stop --job-mode=ignore-requirements {topic}.service
 
 # Replace this with a request that reads from the database, such as: curl -fsS localhost:8080/health
 health: systemctl is-active {topic}.service
