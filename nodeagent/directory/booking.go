@@ -4,12 +4,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
 	"slices"
 	"sync"
+	"syscall"
 
 	"go.uber.org/zap"
 
@@ -300,6 +302,7 @@ func (c *booking) fence() error {
 }
 
 // makeParents durably creates a directory and its parents, so that any service can traverse them whatever the umask.
+// Each gets the owner of the directory above it, as /var/lib/postgresql/17 does from pg_createcluster.
 func makeParents(dir string) error {
 	if exists(dir) {
 		return nil
@@ -310,7 +313,23 @@ func makeParents(dir string) error {
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return err
 	}
-	return errors.Join(os.Chmod(dir, 0o755), syncDir(dir), syncDir(filepath.Dir(dir)))
+	parent, err := os.Stat(filepath.Dir(dir))
+	if err != nil {
+		return err
+	}
+	// The parent's owner could replace the new directory with a link, or with another user's directory.
+	created, err := os.OpenFile(dir, os.O_RDONLY|syscall.O_DIRECTORY|syscall.O_NOFOLLOW, 0)
+	if err != nil {
+		return err
+	}
+	defer created.Close()
+	if _, err := created.ReadDir(1); !errors.Is(err, io.EOF) {
+		return errors.Join(fmt.Errorf("%s changed while it was created", dir), err)
+	}
+	if owner := parent.Sys().(*syscall.Stat_t); os.Geteuid() == 0 && owner.Uid != 0 {
+		err = created.Chown(int(owner.Uid), int(owner.Gid))
+	}
+	return errors.Join(err, created.Chmod(0o755), syncDir(dir), syncDir(filepath.Dir(dir)))
 }
 
 // emptyDir durably removes the entries of a booking's fenced directory.

@@ -225,3 +225,11 @@ func (h Host) SetNote(dir, name, value string) error {
 	}
 	return Self().WriteFile(h.notePath(dir, name), []byte(value))
 }
+
+// CreateDir durably creates a directory for the account. Only the agent's user may be able to write to its parent.
+func (a Account) CreateDir(dir string, mode fs.FileMode) error {
+	if err := os.Mkdir(dir, mode); err != nil {
+		return err
+	}
+	return errors.Join(os.Chmod(dir, mode), os.Lchown(dir, a.uid, a.gid), Sync(dir), Sync(filepath.Dir(dir)))
+}

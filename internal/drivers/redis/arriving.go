@@ -1,7 +1,10 @@
 package redis
 
 import (
+	"errors"
+	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
@@ -9,7 +12,21 @@ import (
 
 // Arriving tells the driver that a move is about to put a copy at dir. The unit of a server that once ran there would
 // start that copy with the old configuration.
-func (d *Driver) Arriving(dir string) error { return d.host.ForgetUnit(dir) }
+func (d *Driver) Arriving(dir string) error {
+	return errors.Join(d.host.ForgetUnit(dir), restorePackagedDir(dir))
+}
+
+// restorePackagedDir creates a package's data directory as the package does, if it is missing and dir is below it.
+func restorePackagedDir(dir string) error {
+	for _, user := range []string{"redis", "valkey"} {
+		if home := filepath.Join("/var/lib", user); strings.HasPrefix(dir, home+"/") && !dbhost.Exists(home) {
+			if account, err := dbhost.Lookup(user); err == nil { // otherwise the package is not installed
+				return account.CreateDir(home, 0o750)
+			}
+		}
+	}
+	return nil
+}
 
 // RecognizeStandby reports whether a directory holds a move's standby. That is unknown once the standby has exited,
 // because a snapshot may have been copied over its files.
