@@ -46,6 +46,9 @@ func Open(address string, node Node) (Handle, error) {
 	}
 	if compose.Is(address) {
 		d, err := compose.Parse(address, node.Host)
+		if err == nil {
+			d.Dormant = builtin.Dormant
+		}
 		return Handle{Driver: d, StartsService: true, NumericOwners: true, Close: func() {}}, err
 	}
 	if scheme, path, ok := strings.Cut(address, ":"); ok {

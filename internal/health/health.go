@@ -52,6 +52,8 @@ const (
 	IndexSuspect Cause = "index_suspect"
 	// CollationChanged means that this check is running, or has passed and leaves a step to do. It degrades nothing.
 	CollationChanged Cause = "collation_changed"
+	// TimersLeft means that a database has timers that are enabled only on its old host. It degrades nothing.
+	TimersLeft Cause = "timers_left"
 	// Released means that the agent no longer manages a service whose topic still exists.
 	Released Cause = "released"
 )
@@ -59,6 +61,7 @@ const (
 // Warnings lists the causes that leave a partition served.
 var Warnings = []Cause{
 	ArchiveFailing, SubscriptionStopped, ClientsRefused, Released, RestartNeeded, IndexSuspect, CollationChanged,
+	TimersLeft,
 }
 
 // Causes that concern a whole node and make it unready.

@@ -27,6 +27,8 @@ const (
 	FreeInodes Action = "free_inodes"
 	// CopyDisk copies the data off a disk that has become read-only.
 	CopyDisk Action = "copy_disk"
+	// EnableUnits enables and starts systemd units. The argument lists them, separated by spaces.
+	EnableUnits Action = "enable_units"
 	// Place gives a log to another node, because its owner could not create it.
 	Place Action = "place"
 )

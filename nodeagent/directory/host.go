@@ -73,6 +73,7 @@ func (s *Store) DescribeService(p cluster.PartitionID) cluster.Service {
 	case known != nil:
 		out.Listeners, out.Log = listeners, cmp.Or(out.Log, outputOf(known.process))
 	}
+	out.Problem = cmp.Or(out.Problem, s.companionReminder(out.Directory))
 	return out
 }
 

@@ -90,6 +90,9 @@ func (s *Store) completeOffer(
 		processes, _ := openfiles.Processes(r.Adopted)
 		offer.Blockers = append(offer.Blockers, s.unitProblems(ctx, r.Name, r.Adopted, processes)...)
 	}
+	if move == 0 {
+		offer.Notes = append(offer.Notes, s.sourceUnitNotes(ctx, r)...)
+	}
 	files, size, err := s.planFileMove(ctx, sl, r, move == 0)
 	if err != nil {
 		return nil, fmt.Errorf("preflight of %s on the source: %w", r.Name, err)
@@ -261,7 +264,10 @@ func (s *Store) Preflight(ctx context.Context, p cluster.PartitionID, offer stor
 	if err != nil {
 		return store.Plan{}, err
 	}
-	plan, err := s.PreflightAt(ctx, p, offer, dir)
+	plan, err := s.planArrival(ctx, p, offer, dir)
+	if err == nil && len(plan.Blockers) == 0 {
+		err = s.expectCompanions(p, offer.Spec, dir)
+	}
 	if containers := s.opts.extras().Containers; containers != nil && err == nil && len(plan.Blockers) == 0 {
 		plan.Blockers, err = containers.Provision(ctx, offer.Spec)
 	}
@@ -270,6 +276,17 @@ func (s *Store) Preflight(ctx context.Context, p cluster.PartitionID, offer stor
 
 // PreflightAt implements store.Placing.
 func (s *Store) PreflightAt(
+	ctx context.Context, p cluster.PartitionID, offer store.Offer, dir string,
+) (store.Plan, error) {
+	plan, err := s.planArrival(ctx, p, offer, dir)
+	if err == nil {
+		plan.Notes = slices.Concat(plan.Notes, s.destinationUnitNotes(ctx, p, offer.Spec, dir))
+	}
+	return plan, err
+}
+
+// planArrival runs the checks that a dry run and a real move share.
+func (s *Store) planArrival(
 	ctx context.Context, p cluster.PartitionID, offer store.Offer, dir string,
 ) (store.Plan, error) {
 	plan, err := s.selectMethod(ctx, p, offer, dir)

@@ -139,6 +139,9 @@ func (pr *prober) checkWarnings(sl *slot, r record, servers []openfiles.Process)
 	if d.Refusal != nil {
 		pr.problems.Report(sl.p, health.ClientsRefused, d.Refusal(dir))
 	}
+	if d.Units != nil {
+		pr.problems.Report(sl.p, health.TimersLeft, checkCompanions(d.Units, dir))
+	}
 	if d.Libraries != nil {
 		notice, failure := d.Libraries.CollationStatus(dir)
 		pr.problems.Report(sl.p, health.IndexSuspect, failure)

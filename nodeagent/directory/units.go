@@ -124,7 +124,9 @@ func (s *Store) releaseUnit(r record) error {
 	if err := s.withUnit(r.Adopted, contract.Units.SettleUnit); err != nil {
 		return err
 	}
-	return s.withUnit(r.Adopted, contract.Units.RemoveGate)
+	return s.withUnit(r.Adopted, func(units contract.Units, ctx context.Context, dir string) error {
+		return errors.Join(units.RemoveGate(ctx, dir), units.ExpectCompanions(dir, nil))
+	})
 }
 
 // undoArrival restores the host's configuration once a copy that was never served has left dir.

@@ -226,6 +226,8 @@ func TestEveryCauseHasATestedRemedy(t *testing.T) {
 	// These only select the remedy of disk_high.
 	details := []string{"node_exempt", "nothing_to_move"}
 	tested := matchesIn(t, "*_test.go", `\.problem\("(\w+)"`)
+	// These need systemd, so "make hosts-test" follows their remedies.
+	onHosts := matchesIn(t, "packages/crowded.sh", `status reports (\w+) until its command has run`)
 	documented := matchesIn(t, "../../docs/health.md", "`(\\w+)`")
 	for _, pkg := range []string{"internal/health", "controller/internal/report", "controller/internal/drain",
 		"internal/reporttext", "planner"} {
@@ -233,8 +235,10 @@ func TestEveryCauseHasATestedRemedy(t *testing.T) {
 			if slices.Contains(transient, cause) || slices.Contains(details, cause) {
 				continue
 			}
-			needRemedies = append(needRemedies, cause)
-			if !slices.Contains(tested, cause) {
+			if !slices.Contains(onHosts, cause) {
+				needRemedies = append(needRemedies, cause)
+			}
+			if !slices.Contains(tested, cause) && !slices.Contains(onHosts, cause) {
 				t.Errorf("no test follows the remedy for %s: use env.problem", cause)
 			}
 			if !slices.Contains(documented, cause) {

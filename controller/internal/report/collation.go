@@ -16,7 +16,7 @@ const suspectIndexAdvice = "; it has moved to another version of glibc or ICU, s
 
 // isNotice reports whether a warning leaves the verdict and the partition's state as they are.
 func isNotice(p *planev1.HealthProblem) bool {
-	return needsRestart(p) || health.Cause(p.GetCause()) == health.CollationChanged
+	return needsRestart(p) || lacksTimers(p) || health.Cause(p.GetCause()) == health.CollationChanged
 }
 
 // noteCollations shows the checks that follow a move to other collation libraries, unless they have failed.

@@ -347,6 +347,7 @@ func (s status) addWarnings(n cluster.Node) {
 	warnings := s.Live.Sessions[n.ID].Report.GetHealth().GetWarnings()
 	s.noteRestarts(n, warnings)
 	s.noteCollations(n, warnings)
+	s.noteTimers(n, warnings)
 	warnings = slices.DeleteFunc(slices.Clone(warnings), isNotice)
 	for i, p := range warnings[:min(len(warnings), MaxNamed)] {
 		name := s.Name(wire.PartitionFromProto(p.GetPartition()))

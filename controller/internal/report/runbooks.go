@@ -67,6 +67,7 @@ var manual = map[Cause]struct {
 	Cause(health.IndexSuspect):        {pageNewerSystem, toData},
 	Cause(health.CollationChanged):    {pageNewerSystem, routine},
 	Cause(health.Released):            {"docs/stores.md#without-the-controllers", routine},
+	Cause(health.TimersLeft):          {"docs/databases.md#other-units-and-timers", routine},
 	Cause(health.RestartNeeded):       {"docs/stores.md#restart-a-service", routine},
 
 	Cause(drain.MoveBlocked):    {pageStuckMove, routine},

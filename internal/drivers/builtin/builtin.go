@@ -4,6 +4,7 @@ package builtin
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"strings"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
 	"github.com/naradctl/naradctl-plane/internal/drivers/postgresql"
 	"github.com/naradctl/naradctl-plane/internal/drivers/redis"
+	"github.com/naradctl/naradctl-plane/internal/host/systemd"
 )
 
 var constructors = map[string]func(dbhost.Host) contract.Database{
@@ -45,5 +47,14 @@ func build(address, defaultHost, forcedHost, stateDir string) (contract.Database
 		return nil, fmt.Errorf("%s driver: %w", name, err)
 	}
 	host.Address = cmp.Or(forcedHost, host.Address)
+	host.Dormant = Dormant
 	return constructors[strings.ToLower(name)](host), nil
+}
+
+// Dormant lists this host's database servers that are stopped now, but start at boot.
+func Dormant(ctx context.Context) []systemd.Dormant {
+	if !systemd.Available() {
+		return nil
+	}
+	return append(postgresql.Dormant(ctx), redis.Dormant(ctx)...)
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/drivers/compose/engine"
+	"github.com/naradctl/naradctl-plane/internal/host/systemd"
 )
 
 // Name is the driver's address, which options may follow: "compose?socket=/run/podman/podman.sock".
@@ -26,6 +27,9 @@ const Name = "compose"
 
 // Driver implements contract.Driver. It is safe for concurrent use.
 type Driver struct {
+	// Dormant lists the stopped databases whose ports an arriving project must avoid. Set it before the first call.
+	Dormant systemd.DormantServers
+
 	engine *engine.Client
 	// socket is the configured socket, or empty. host is the node's advertised host.
 	socket, host string

@@ -17,6 +17,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/drivers/compose/engine"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
+	"github.com/naradctl/naradctl-plane/internal/host/systemd"
 )
 
 // Preflight implements driver.Preflighter.
@@ -41,11 +42,16 @@ func (d *Driver) Preflight(ctx context.Context, p driver.Partition, offer driver
 				"remove it if it is unused", c.Name(), d.host)
 		}
 	}
+	service := systemd.Service{Dir: p.Directory}
 	for _, want := range from.Ports {
+		if want.Protocol == "tcp" {
+			service.Ports = append(service.Ports, int(want.Address.Port()))
+		}
 		if problem := checkPort(want, all); problem != "" {
 			block("on %s, %s", d.host, problem)
 		}
 	}
+	plan.Notes = d.Dormant.Notes(ctx, service)
 	for _, path := range from.Paths {
 		if _, err := statOnHost(path); err != nil {
 			block("%s lacks %s, which the project mounts: provide it there", d.host, path)

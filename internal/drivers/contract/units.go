@@ -39,4 +39,16 @@ type Units interface {
 	UnitActivity(ctx context.Context, dir string) (busy, held bool, err error)
 	// OweStart keeps the unit from counting as held until it has been started again.
 	OweStart(dir string) error
+
+	// Companions are the units that belong to a server, such as its backup timers. These methods also apply to a server
+	// that does not keep its unit. They start no process, and may run concurrently with any other call.
+
+	// CompareCompanions returns the companions in an offer's spec that this host has not enabled.
+	CompareCompanions(spec []byte) []string
+	// ExpectCompanions durably records the companions that the server in dir lacks.
+	ExpectCompanions(dir string, units []string) error
+	// MissingCompanions returns the expected companions that are still not enabled.
+	MissingCompanions(dir string) []string
+	// CompanionAdvice tells an operator how to replace missing companions. kept means that the server keeps its unit.
+	CompanionAdvice(units []string, kept bool) string
 }

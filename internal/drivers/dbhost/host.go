@@ -23,6 +23,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/backoff"
+	"github.com/naradctl/naradctl-plane/internal/host/systemd"
 	"github.com/naradctl/naradctl-plane/internal/host/textfile"
 )
 
@@ -44,13 +45,15 @@ type Host struct {
 	Login, PasswordFile string
 	// Systemd runs servers as transient units instead of detached processes.
 	Systemd bool
+	// Dormant lists the stopped servers of all built-in drivers.
+	Dormant systemd.DormantServers
 }
 
 var optionName = regexp.MustCompile(`(^|&)[^&=]*`)
 
 // Parse applies options such as "bin=/opt/pg/bin&port=5500" to the defaults for a node.
 func Parse(options, address, stateDir string) (Host, error) {
-	h := Host{Address: address, StateDir: stateDir, Systemd: systemdAvailable()}
+	h := Host{Address: address, StateDir: stateDir, Systemd: systemd.Available()}
 	// A plus sign in a path is not a space.
 	values, err := url.ParseQuery(optionName.ReplaceAllStringFunc(strings.ReplaceAll(options, "+", "%2B"),
 		strings.ToLower))

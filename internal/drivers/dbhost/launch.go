@@ -12,14 +12,14 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/host/systemd"
 )
 
 const (
 	unitPrefix = "naradctl-plane-db-"
 	unitNote   = "unit"
 )
-
-func systemdAvailable() bool { return os.Geteuid() == 0 && Exists("/run/systemd/system") }
 
 func systemctl(ctx context.Context, args ...string) (string, error) {
 	return Self().Run(ctx, "systemctl", args...)
@@ -84,7 +84,7 @@ func (s Server) launchUnit(ctx context.Context) (Process, error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
 	defer cancel()
 	// This waits for the unit of a previous run to be unloaded. Usually there is none.
-	_, _ = systemctl(ctx, "stop", s.unit())
+	_, _ = systemctl(ctx, "stop", systemd.OnlyThisUnit, s.unit())
 	args := []string{"--quiet", "--collect", "--unit", s.unit(), "--description", "naradctl-plane " + s.Partition,
 		"--service-type", "exec", "--uid", s.Account.Name, "--working-directory", s.Dir,
 		"-p", "KillMode=mixed", "-p", fmt.Sprintf("KillSignal=%d", s.StopSignal), "-p", "TimeoutStopSec=1h",
@@ -161,7 +161,7 @@ func (h Host) LogTail(ctx context.Context, s Server, logFile string, lines int) 
 // foreignUnit returns the unit of an adopted server, or "". A unit counts only if the server is its main process: a
 // server that was started by hand may belong to the unit of a login service or of the agent.
 func foreignUnit(ctx context.Context, p Process) (string, error) {
-	if !systemdAvailable() {
+	if !systemd.Available() {
 		return "", nil
 	}
 	groups, _ := os.ReadFile(p.path("cgroup")) // a process that has exited has none
@@ -199,7 +199,7 @@ func (h Host) StopUnit(ctx context.Context, dir string, p Process) error {
 	if unit == "" || !p.InUnit(unit) {
 		return nil
 	}
-	_, err := systemctl(ctx, "stop", "--no-block", unit)
+	_, err := systemctl(ctx, "stop", systemd.OnlyThisUnit, "--no-block", unit)
 	return err
 }
 

@@ -146,5 +146,6 @@ func selinuxNotes(modeFile, dir string) []string {
 	}
 	return []string{fmt.Sprintf("%sthe new host enforces SELinux, with which moves are untested: its policy may "+
 		"confine the server to labeled directories, and the agent labels neither %s nor %s; label them with "+
-		"semanage fcontext, and move a test server first", listen.WarningPrefix, dir, filepath.Dir(RunDir(dir)))}
+		"semanage fcontext followed by restorecon -R, and move a test server first",
+		listen.WarningPrefix, dir, filepath.Dir(RunDir(dir)))}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -11,6 +12,8 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
+	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
+	"github.com/naradctl/naradctl-plane/internal/host/systemd"
 )
 
 // A server that keeps its package's unit is run by systemd, and the agent only moves it. This file starts and observes
@@ -65,15 +68,7 @@ func readUnit(ctx context.Context, unit string, properties ...string) (unitState
 	return parseProperties(text), err
 }
 
-// parseProperties reads the output of "systemctl show". It joins the values of a repeated property with newlines.
-func parseProperties(text string) unitState {
-	state := unitState{}
-	for line := range strings.Lines(text) {
-		name, value, _ := strings.Cut(strings.TrimSuffix(line, "\n"), "=")
-		state[name] = strings.TrimPrefix(state[name]+"\n"+value, "\n")
-	}
-	return state
-}
+func parseProperties(text string) unitState { return unitState(systemd.ParseProperties(text)) }
 
 var activityProperties = []string{"ActiveState", "Job", "Result", "ExecMainCode", "ExecMainStatus"}
 
@@ -179,7 +174,7 @@ func readyToStart(ctx context.Context, unit string) error {
 func (h Host) StopKeptUnit(ctx context.Context, dir string) (err error) {
 	// Before its configuration is installed, the unit may belong to another server.
 	if unit := h.KeptUnit(dir); unit != "" && h.ConfigInstalled(dir) {
-		_, err = systemctl(ctx, "stop", "--no-block", unit)
+		_, err = systemctl(ctx, "stop", systemd.OnlyThisUnit, "--no-block", unit)
 	}
 	return err
 }
@@ -191,4 +186,29 @@ func CheckUnitIdle(ctx context.Context, unit string) error {
 		err = fmt.Errorf("%s runs another server on this host: choose another node, or retire that server", unit)
 	}
 	return err
+}
+
+// IsDormant reports whether the server of an enabled unit is stopped, and could start. A server that has moved away
+// cannot, because its directory is fenced.
+func IsDormant(ctx context.Context, unit, dir string) bool {
+	if info, err := os.Stat(dir); err == nil && !info.IsDir() {
+		return false
+	}
+	state, err := readUnit(ctx, unit, activityProperties...)
+	return err != nil || state.idle()
+}
+
+// StopOnly returns the command that stops a unit, but not the units that require it.
+func StopOnly(unit string) cmdline.Command {
+	return hostcmd.Root("systemctl", "stop", systemd.OnlyThisUnit, unit)
+}
+
+// DormantNotes warns of the stopped servers that would take the directory or a port of an arriving one at boot. kept is
+// the arriving server's unit, or nil.
+func (h Host) DormantNotes(ctx context.Context, kept *Unit, dir string, ports ...int) []string {
+	service := systemd.Service{Dir: dir, Ports: ports}
+	if kept != nil {
+		service.Units = []string{kept.Name}
+	}
+	return h.Dormant.Notes(ctx, service)
 }

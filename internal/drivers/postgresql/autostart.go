@@ -8,6 +8,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
 	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
+	"github.com/naradctl/naradctl-plane/internal/host/systemd"
 )
 
 // Debian's generator makes postgresql.service start each cluster whose start.conf is missing or says "auto". Disabling
@@ -26,6 +27,19 @@ func (c debianCluster) startsAutomatically() bool {
 		words = append(words, strings.Fields(line)...)
 	}
 	return dbhost.Absent(err) || len(words) == 1 && words[0] == "auto"
+}
+
+// Dormant returns Debian's clusters that are stopped now, but start at boot.
+func Dormant(ctx context.Context) (found []systemd.Dormant) {
+	enabled := func(unit string) bool { return len(systemd.Local.Enabled(unit)) > 0 }
+	for _, c := range debianClusters(debianRoot) {
+		atBoot := enabled(c.unit()) || enabled(metaUnit) && c.startsAutomatically()
+		hasData := dbhost.Exists(filepath.Join(c.dataDir, "PG_VERSION"))
+		if atBoot && hasData && dbhost.IsDormant(ctx, c.unit(), c.dataDir) {
+			found = append(found, systemd.Dormant{Unit: c.unit(), Dir: c.dataDir, Ports: []int{c.port}})
+		}
+	}
+	return found
 }
 
 // setStart returns the command that writes a mode to start.conf, and keeps its comments.

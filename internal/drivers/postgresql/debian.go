@@ -89,6 +89,9 @@ func (d *Driver) vacate(
 				"Debian's cluster %s (port %d, %s) is in the way, and may be in use: %v", c, c.port, c.dataDir, err)})
 			continue
 		}
+		if d.host.Systemd { // pg_dropcluster would also stop the units that require the cluster
+			guard = cmdline.All(guard, dbhost.StopOnly(c.unit()))
+		}
 		steps = append(steps, hostcmd.Step{
 			Reason: fmt.Sprintf("Debian's empty cluster %s (port %d, %s) is in the way", c, c.port, c.dataDir),
 			Command: cmdline.All(guard, hostcmd.Root("pg_dropcluster", "--stop", c.version, c.name).

@@ -47,6 +47,7 @@ type spec struct {
 	Slots     *finalSlots `json:"slots,omitempty"`
 	// Definition is that of the unit in State. Only an offer has it.
 	Definition *dbhost.Definition `json:"definition,omitempty"`
+	dbhost.CompanionList
 }
 
 func (s *server) encodeSpec(out spec) (_ []byte, err error) {

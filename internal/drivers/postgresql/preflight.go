@@ -41,7 +41,8 @@ func (d *Driver) Preflight(ctx context.Context, p driver.Partition, offer driver
 		plan.Notes = []string{listen.NewAddressesNote(splitList(s.Settings["listen_addresses"]), s.number("port"))}
 	}
 	plan.Notes = slices.Concat(plan.Notes, source.Needs.Files.Compare(s.account),
-		s.host.ProtectionNotes(s.service(), source.Protection), dbhost.SELinuxNotes(p.Directory), unitNotes)
+		s.host.ProtectionNotes(s.service(), source.Protection), dbhost.SELinuxNotes(p.Directory), unitNotes,
+		s.host.DormantNotes(ctx, s.Unit, p.Directory, s.number("port")))
 	if s.Unit != nil && s.Settings["unix_socket_directories"] == "" {
 		plan.Warm, plan.Reason = false, "a standby in the package's unit needs unix_socket_directories"
 	}

@@ -236,6 +236,7 @@ func (s *server) checkNoOtherCluster() error {
 
 // offerUnit adds the definition of the server's unit to a spec, and returns what would keep it from moving.
 func (s *server) offerUnit(ctx context.Context, out *spec) (blockers []string) {
+	out.CompanionList = s.host.OfferCompanions(s.partition.Directory)
 	if s.Unit == nil {
 		return nil
 	}

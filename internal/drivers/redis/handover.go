@@ -55,7 +55,8 @@ func (d *Driver) Vacate(ctx context.Context, p driver.Partition, ports []int) (s
 		// After a release, the same unit may run the moved server.
 		mainPID := cmdline.New("systemctl", "show", "--value", "--property", "MainPID", unit)
 		commands := []cmdline.Command{
-			hostcmd.Prints(mainPID, fmt.Sprint(servers[dir].PID)), hostcmd.Root("systemctl", "disable", "--now", unit),
+			hostcmd.Prints(mainPID, fmt.Sprint(servers[dir].PID)),
+			hostcmd.Root("systemctl", "disable", unit), dbhost.StopOnly(unit),
 		}
 		effect := "stops that server and keeps it from starting at boot"
 		if dir == p.Directory && holdsOnlySnapshot(dir) {

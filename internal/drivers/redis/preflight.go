@@ -64,6 +64,7 @@ type spec struct {
 	Protection dbhost.Protection `json:"protection,omitzero"`
 	// Definition is that of the unit in State. Only an offer has it.
 	Definition *dbhost.Definition `json:"definition,omitempty"`
+	dbhost.CompanionList
 }
 
 func (s *server) encodeSpec(info settings, commands catalog) ([]byte, error) {
@@ -79,6 +80,7 @@ func (s *server) encodeSpec(info settings, commands catalog) ([]byte, error) {
 	out.Definition = s.definition
 	if out.Down || commands != nil {
 		out.HostFiles, out.Protection = s.hostFiles(), s.protection
+		out.CompanionList = s.host.OfferCompanions(s.partition.Directory)
 	}
 	root, err := fstree.DescribeRoot(s.partition.Directory)
 	if err != nil {
@@ -339,7 +341,8 @@ func (d *Driver) Preflight(ctx context.Context, p driver.Partition, offer driver
 	if s.Unit != nil {
 		unitProblems = append(unitProblems, dbhost.CheckUnitIdle(ctx, s.Unit.Name))
 	}
-	plan.Notes = append(plan.Notes, unitNotes...)
+	ports := []int{int(s.Settings.number("port")), int(s.Settings.number("tls-port"))}
+	plan.Notes = slices.Concat(plan.Notes, unitNotes, s.host.DormantNotes(ctx, s.Unit, p.Directory, ports...))
 	plan.Blockers = append(plan.Blockers, dbhost.Messages(ctx, unitProblems...)...)
 	var differences []string
 	if err = s.checkACLFile(from); err == nil {

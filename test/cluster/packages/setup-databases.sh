@@ -67,7 +67,7 @@ for topic in shop sessions; do
   follow
 done
 say "repeating the commands that removed the empty servers does no harm"
-mapfile -t removals < <(grep -e pg_dropcluster -e 'disable --now' /tmp/followed)
+mapfile -t removals < <(grep -e pg_dropcluster -e 'systemctl stop .*redis-server' /tmp/followed)
 [ ${#removals[@]} -ge 2 ]
 for line in "${removals[@]}"; do bash -c "$line" </dev/null || true; done
 eventually complete

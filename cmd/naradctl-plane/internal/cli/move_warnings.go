@@ -12,6 +12,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
+	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/listen"
 	"github.com/naradctl/naradctl-plane/internal/reporttext"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -68,11 +69,12 @@ func (a *app) warnBlocked(moves ...*planev1.PlannedMove) {
 }
 
 // warnUnreached waits for the checks of moved services, prints on stderr which ones their clients may not reach, and
-// returns their names. A partition that is not empty selects one.
+// returns their names. A partition that is not empty selects one. Otherwise it also prints the timers that moves have
+// left behind, which the result of a single move includes.
 func (a *app) warnUnreached(ctx context.Context, partition string) (names []string) {
 	ctx, cancel := context.WithTimeout(ctx, min(a.timeout, warningTimeout))
 	defer cancel()
-	var findings []*planev1.StatusFinding
+	var findings, timers []*planev1.StatusFinding
 	for {
 		status, err := call(ctx, a, clients.GetClusterStatus, &planev1.GetClusterStatusRequest{})
 		if err != nil {
@@ -81,6 +83,9 @@ func (a *app) warnUnreached(ctx context.Context, partition string) (names []stri
 			}
 			break
 		}
+		timers = slices.DeleteFunc(slices.Clone(status.GetFindings()), func(f *planev1.StatusFinding) bool {
+			return partition != "" || f.GetCause() != string(health.TimersLeft)
+		})
 		findings = slices.DeleteFunc(status.GetFindings(), func(f *planev1.StatusFinding) bool {
 			other := partition != "" && partition != f.GetPartition()
 			return other || f.GetCause() != string(reporttext.ServiceUnreachable)
@@ -91,6 +96,11 @@ func (a *app) warnUnreached(ctx context.Context, partition string) (names []stri
 		if !pending || !backoff.Sleep(ctx, pollInterval) {
 			break
 		}
+	}
+	for _, f := range timers {
+		step := &planev1.HostStep{Reason: f.GetText(), Command: f.GetNextCommand(), Effect: "starts those units there"}
+		step.NodeId = f.GetNode()
+		printSteps(a.stderr, "warning: ", []*planev1.HostStep{step})
 	}
 	for _, f := range findings {
 		cmdline.Fprintln(a.stderr, "warning: "+f.GetText())

@@ -1,0 +1,36 @@
+package report
+
+import (
+	"regexp"
+	"strings"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
+	"github.com/naradctl/naradctl-plane/internal/health"
+	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+var unitNames = regexp.MustCompile(`^(\w[\w.@-]*\.(timer|service)( |$))+$`)
+
+func lacksTimers(p *planev1.HealthProblem) bool {
+	return health.Cause(p.GetCause()) == health.TimersLeft
+}
+
+// noteTimers names the timers that moves to a node have left behind.
+func (s status) noteTimers(n cluster.Node, warnings []*planev1.HealthProblem) {
+	for _, p := range warnings {
+		if !lacksTimers(p) {
+			continue
+		}
+		next := cmdline.None
+		if r := remedyOf(p); r.Action == health.EnableUnits && unitNames.MatchString(r.Argument) {
+			next = onHost(n.Address, cmdline.New("systemctl", "enable", "--now").WithAll(strings.Fields(r.Argument)))
+		}
+		name := s.Name(wire.PartitionFromProto(p.GetPartition()))
+		f := s.add(fine, Cause(health.TimersLeft), next,
+			"partition %s has moved to %s, but %s; to dismiss this notice, mask them on %s",
+			name, n.ID, p.GetDetail(), n.ID)
+		f.Node, f.Partition = string(n.ID), name
+	}
+}

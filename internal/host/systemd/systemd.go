@@ -1,0 +1,87 @@
+// Package systemd finds what else on a host uses a service's unit, instance name, directory or ports, and describes
+// that for the dry run of a move. It changes nothing, and does not read cron jobs.
+package systemd
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"time"
+)
+
+// OnlyThisUnit is the option that keeps "systemctl stop" from also stopping the units that require the named one.
+const OnlyThisUnit = "--job-mode=ignore-requirements"
+
+// queryTimeout bounds a query, so that a dry run still reports its other results if systemd hangs.
+const queryTimeout = 10 * time.Second
+
+// Available reports whether systemd runs this host, and this process may control it.
+func Available() bool {
+	_, err := os.Lstat("/run/systemd/system")
+	return err == nil && os.Geteuid() == 0
+}
+
+// Properties is what systemd reports about one unit.
+type Properties map[string]string
+
+// ParseProperties reads the output of "systemctl show". It joins the values of a repeated property with newlines.
+func ParseProperties(text string) Properties {
+	p := Properties{}
+	for line := range strings.Lines(text) {
+		name, value, _ := strings.Cut(strings.TrimSuffix(line, "\n"), "=")
+		p[name] = strings.TrimPrefix(p[name]+"\n"+value, "\n")
+	}
+	return p
+}
+
+// unquote undoes the shell quoting that systemctl applies to a listed name with a backslash.
+var unquote = strings.NewReplacer(`"`, "", `\\`, `\`)
+
+// list returns the units in the named properties.
+func (p Properties) list(names ...string) (units []string) {
+	for _, name := range names {
+		units = append(units, strings.Fields(unquote.Replace(p[name]))...)
+	}
+	return units
+}
+
+func (p Properties) running() bool {
+	return p["ActiveState"] != "" && p["ActiveState"] != "inactive" && p["ActiveState"] != "failed"
+}
+
+// Units holds the properties of units by name.
+type Units map[string]Properties
+
+const properties = "Id,ActiveState,MainPID,RequiredBy,RequisiteOf,BoundBy,ConsistsOf,PartOf,PropagatesStopTo," +
+	"WantedBy,UpheldBy,TriggeredBy,Before,Conflicts,ConflictedBy,Wants,Requires,StopWhenUnneeded," +
+	"LoadState,ExecStart,Environment,WorkingDirectory,Paths"
+
+// Load returns the named units, and the host's loaded units that could use a service.
+func Load(ctx context.Context, names ...string) (Units, error) {
+	// Without --all, a pattern skips inactive units, such as the service of a timer.
+	args := []string{"--all", "--property", properties, "--", "*.service", "*.timer", "*.socket", "*.path", "*.target"}
+	text, err := show(ctx, append(args, names...)...)
+	return parseUnits(text), err
+}
+
+func parseUnits(text string) Units {
+	units := Units{}
+	for block := range strings.SplitSeq(text, "\n\n") {
+		if p := ParseProperties(block); p["Id"] != "" && p["LoadState"] != "not-found" {
+			units[p["Id"]] = p
+		}
+	}
+	return units
+}
+
+func show(ctx context.Context, args ...string) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	out, err := exec.CommandContext(ctx, "systemctl", append([]string{"show"}, args...)...).Output()
+	if err != nil {
+		return "", fmt.Errorf("systemctl show: %w", err)
+	}
+	return string(out), nil
+}

@@ -1,0 +1,118 @@
+package directory
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/drivers/contract"
+	"github.com/naradctl/naradctl-plane/internal/health"
+	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
+	"github.com/naradctl/naradctl-plane/internal/host/systemd"
+	"github.com/naradctl/naradctl-plane/internal/listen"
+)
+
+// This file names the units and timers that use a service on either host of its move. Only dry runs query systemd.
+
+const cronNote = "cron jobs do not move, and are not checked: look on the old host for any that use the service"
+
+// sourceUnitNotes names what uses the service of an open copy on this host.
+func (s *Store) sourceUnitNotes(ctx context.Context, r record) (notes []string) {
+	switch {
+	case !systemd.Available():
+		return nil
+	case r.Adopted == "": // the agent has chosen the names of its unit and its directory
+		return []string{cronNote}
+	}
+	servers, _ := openfiles.Servers(r.Adopted) // the move's own checks report a failure
+	service := systemd.Service{Dir: r.Adopted, Ports: portsIn(r.Adopted, servers)}
+	if unit := s.opts.keptUnit(r.Adopted); unit != "" {
+		service.Units, service.Gated = []string{unit}, true
+	}
+	units, err := systemd.Load(ctx, service.Units...)
+	if err != nil {
+		return []string{systemd.Unchecked("old", err), cronNote}
+	}
+	if service.Gated {
+		notes = systemd.VersionNotes(ctx, "old")
+	} else {
+		var pids []int
+		for _, p := range servers {
+			pids = append(pids, p.PID)
+		}
+		service.Units = units.RunBy(pids)
+	}
+	notes = append(notes, units.SourceNotes(service)...)
+	for _, unit := range service.Units {
+		// A database driver compares them with the destination's instead.
+		if names := systemd.Local.Companions(unit); len(names) > 0 && s.opts.extras().Units == nil {
+			notes = append(notes, fmt.Sprintf("these units belong to %s, and do not move: %s; after the move, enable "+
+				"them on the new host", unit, strings.Join(names, ", ")))
+		}
+	}
+	return append(notes, cronNote)
+}
+
+// destinationUnitNotes names what this host lacks of an offered database's companions, and what uses its unit here.
+func (s *Store) destinationUnitNotes(
+	ctx context.Context, p cluster.PartitionID, spec []byte, dir string,
+) (notes []string) {
+	hooks := s.opts.extras().Units
+	if hooks == nil {
+		return nil
+	}
+	unit, _ := s.unitOf(p, dir)
+	if missing := hooks.CompareCompanions(spec); len(missing) > 0 {
+		notes = append(notes, fmt.Sprintf("%s%s; after the move, %s", listen.WarningPrefix, leftBehind(missing),
+			hooks.CompanionAdvice(missing, unit != "")))
+	}
+	if unit == "" || !systemd.Available() {
+		return notes
+	}
+	units, err := systemd.Load(ctx, unit)
+	if err != nil {
+		return append(notes, systemd.Unchecked("new", err))
+	}
+	notes = append(notes, units.DestinationNotes(unit)...)
+	return append(notes, systemd.VersionNotes(ctx, "new")...)
+}
+
+func leftBehind(units []string) string {
+	return "these units of the server are enabled only on its old host: " + strings.Join(units, ", ")
+}
+
+// expectCompanions records which companions of an arriving database this host lacks, for checkCompanions.
+func (s *Store) expectCompanions(p cluster.PartitionID, spec []byte, dir string) error {
+	hooks := s.opts.extras().Units
+	if hooks == nil {
+		return nil
+	}
+	return hooks.ExpectCompanions(s.slot(p).files(record{Adopted: dir}).data, hooks.CompareCompanions(spec))
+}
+
+// checkCompanions returns an error that names the companions which the server in dir has lost in a move.
+func checkCompanions(hooks contract.Units, dir string) error {
+	missing := hooks.MissingCompanions(dir)
+	// Forget those that are enabled, so that an operator can disable them later. The next probe retries a failure.
+	_ = hooks.ExpectCompanions(dir, missing)
+	if len(missing) == 0 {
+		return nil
+	}
+	if hooks.KeptUnit(dir) == "" {
+		return fmt.Errorf("%s; %s", leftBehind(missing), hooks.CompanionAdvice(missing, false))
+	}
+	remedy := health.Remedy{Action: health.EnableUnits, Argument: strings.Join(missing, " ")}
+	return health.WithRemedy(errors.New(leftBehind(missing)), remedy)
+}
+
+// companionReminder is checkCompanions for the description of a service, which ends the output of a move.
+func (s *Store) companionReminder(dir string) string {
+	if hooks := s.opts.units(dir); hooks != nil {
+		if missing := hooks.MissingCompanions(dir); len(missing) > 0 {
+			return leftBehind(missing) + "; " + hooks.CompanionAdvice(missing, hooks.KeptUnit(dir) != "")
+		}
+	}
+	return ""
+}
