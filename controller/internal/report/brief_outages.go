@@ -2,7 +2,6 @@ package report
 
 import (
 	"fmt"
-	"net"
 	"slices"
 	"strings"
 	"time"
@@ -76,16 +75,19 @@ func (s status) downBrief(n cluster.Node) brief {
 
 // keptAddresses describes the old addresses that a dead or silent node forwarded at its last heartbeat, or returns "".
 func keptAddresses(c *snapshot.Cluster, n cluster.Node) string {
+	last := c.Live.Sessions[n.ID].Report
+	if last == nil && len(n.Stores) > 0 && c.Holdings[n.ID].Owned == 0 { // heartbeats do not survive an election
+		return "if its host is down and forwards a service's old address, the clients of that address are down too"
+	}
 	var named []string
-	host, _ := splitAddress(n.Address)
-	for _, k := range c.Live.Sessions[n.ID].Report.GetKeptAddresses() {
+	for _, k := range last.GetKeptAddresses() {
 		if !k.GetForwarding() && c.Holdings[n.ID].Owned > 0 { // otherwise the service has left since that heartbeat
 			continue
 		}
 		addresses := slices.Clone(k.GetAddresses())
 		for i, address := range addresses {
-			if port, wildcard := strings.CutPrefix(address, ":"); wildcard {
-				addresses[i] = net.JoinHostPort(host, port)
+			if host, port := splitAddress(address); host == "" {
+				addresses[i] = "*:" + port
 			}
 		}
 		name := cluster.FormatPartition(k.GetPartition().GetTopic(), k.GetPartition().GetIndex())

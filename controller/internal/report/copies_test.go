@@ -109,7 +109,11 @@ func TestDeadForwarderNamesItsAddresses(t *testing.T) {
 	}}
 	c := &snapshot.Cluster{}
 	c.Live.Sessions = map[cluster.NodeID]liveness.Session{n.ID: {Report: last}}
-	if text := keptAddresses(c, n); !strings.Contains(text, "cache/0 at a:6379") {
+	if text := keptAddresses(c, n); !strings.Contains(text, "cache/0 at *:6379") {
 		t.Errorf("got %q", text)
+	}
+	c.Live.Sessions, n.Stores = nil, []cluster.NodeStore{{Name: "redis"}}
+	if text := keptAddresses(c, n); !strings.Contains(text, "old address") {
+		t.Errorf("after an election: %q", text)
 	}
 }
