@@ -160,6 +160,9 @@ func stopScript(d plan.Daemon) string {
 		d.Unit())
 }
 
+// usualDataRoots are searched for fences and released servers that no record names.
+const usualDataRoots = "/var/lib /srv /data /opt /mnt"
+
 func (r *run) listRemains(ctx context.Context, extent plan.Removal) error {
 	cmdline.Fprintln(r.Out, "naradctl-plane is removed. Services and their data were not touched. What remains:")
 	var problems error
@@ -167,7 +170,7 @@ func (r *run) listRemains(ctx context.Context, extent plan.Removal) error {
 		agent := h.Daemons[plan.Agent]
 		text, err := h.run(ctx, contactTimeout, sh("package=%s agent=%s controller=%s stores=%s restore=%s\n",
 			h.Package, agent.DataDir, h.Daemons[plan.Controller].DataDir, agent.Config.StoresDir, restoreDir)+
-			remainsScript, nil)
+			sh("searched=%s\n", usualDataRoots)+remainsScript, nil)
 		if err != nil {
 			problems = errors.Join(problems, fmt.Errorf("%s: list what remains: %w", h.SSH, err))
 		}

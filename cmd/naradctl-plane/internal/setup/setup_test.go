@@ -125,21 +125,28 @@ func TestTheWholeManualIsInstalled(t *testing.T) {
 }
 
 func TestRemainsTellOldCopiesFromLiveData(t *testing.T) {
+	fence := "naradctl-plane adopted the directory that was here." + strings.Repeat(" ", 200)
 	root := t.TempDir()
 	for name, text := range map[string]string{
 		"db/active/1-0/data/file": "", "db/active/2-0/away/file": "", "db/active/2-0/data": "a notice",
 		"db/active/3-0/copy.json": `{"adopted":"` + root + `/main"}`, "main.away/file": "", "main": "a notice",
+		"db/former/1.path": root + "/it's gone", "it's gone": fence, "lib/unrecorded": fence,
+		"db/former/2.path": root + "/reused", "reused": "an operator's file",
+		"db/former/3.path": root + "/released", "released/naradctl-plane.id": "",
+		"db/foreign/1.path": root + "/old.foreign-1", "old.foreign-1/backup.rdb": "", "db/foreign/1-0-1/file": "",
 	} {
 		must.OK(t, os.MkdirAll(filepath.Dir(filepath.Join(root, name)), 0o700))
 		must.OK(t, os.WriteFile(filepath.Join(root, name), []byte(text), 0o600))
 	}
 	h, _ := localHost(t, shellLogin)
-	variables := sh("stores=%s agent=%[1]s/none controller=%[1]s/none restore= package=\n", root)
+	variables := sh("stores=%s agent=%[1]s/none controller=%[1]s/none restore= package= searched=%[1]s/lib\n", root)
 	out, err := h.run(t.Context(), time.Minute, variables+remainsScript, nil)
 	must.OK(t, err)
 	for path, want := range map[string]string{
 		"/db/active/1-0/data": "keep it", "/db/active/2-0/away": "an old copy", "/main.away": "an old copy",
-		"/db/active/2-0/data": "",
+		"/db/active/2-0/data": "", "/reused": "", "/it's gone": "rm '" + root + `/it'\''s gone')`,
+		"/lib/unrecorded": "the fence", "/released/naradctl-plane.id": "to remove: rm ",
+		"/old.foreign-1": "no move has copied", "/db/foreign/1-0-1": "no move has copied",
 	} {
 		_, rest, _ := strings.Cut(out, root+path+" (")
 		if got, _, _ := strings.Cut(rest, "\n"); !strings.Contains(got, want) || (got == "") != (want == "") {
