@@ -16,8 +16,14 @@ import (
 )
 
 var constructors = map[string]func(dbhost.Host) contract.Database{
-	"postgresql": func(host dbhost.Host) contract.Database { return postgresql.New(host) },
-	"redis":      func(host dbhost.Host) contract.Database { return redis.New(host) },
+	"postgresql": func(host dbhost.Host) contract.Database {
+		host.OtherProduct = redis.Installations{}
+		return postgresql.New(host)
+	},
+	"redis": func(host dbhost.Host) contract.Database {
+		host.OtherProduct = postgresql.Installations{}
+		return redis.New(host)
+	},
 }
 
 // Is reports whether an address names a built-in driver.

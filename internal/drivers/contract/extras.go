@@ -22,6 +22,7 @@ type Extras struct {
 	// PostgreSQL and Redis:
 
 	FileAudit *FileAudit
+	Tenancy   Tenancy
 	// Refusal returns why the server in dir, which answers the driver, has refused new clients or their writes at the
 	// recent probes. It does no I/O.
 	Refusal func(dir string) error
@@ -57,6 +58,26 @@ type Extras struct {
 	RestoreWarnings func(p driver.Partition) []string
 	// Settle waits until a service that a move has opened needs nothing more from the driver.
 	Settle func(ctx context.Context, p driver.Partition) error
+}
+
+// Tenancy tells a server from what else is in its directory. Its methods change no file, and may run concurrently with
+// any other call.
+type Tenancy interface {
+	// CheckNeighbors returns a blocker for each other server, running or configured, that has files in or below the
+	// partition's directory.
+	CheckNeighbors(ctx context.Context, p driver.Partition) []error
+	// FileRules describes the copy whose files are at the path files, which may be fenced.
+	FileRules(p driver.Partition, files string) FileRules
+}
+
+// FileRules says which entries of a copy a move leaves behind. Paths are relative to the copy's directory.
+type FileRules struct {
+	// Foreign reports whether an entry is neither the server's own nor copied by a warm move.
+	Foreign func(path string) bool
+	// Omitted reports whether a file move may leave an entry out.
+	Omitted func(path string) bool
+	// Standby means that the copy is a standby that has received no foreign file from its source.
+	Standby bool
 }
 
 // Containers serves a driver whose services are run by a container engine.

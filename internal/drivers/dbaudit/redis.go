@@ -97,7 +97,7 @@ func auditLoad(ctx context.Context, dir string, named redisFiles, report redisRe
 		}
 		snapshot = base
 	}
-	if snapshot != "" && report.Loaded+report.Expired == 0 && hasKeys(filepath.Join(dir, snapshot)) {
+	if snapshot != "" && report.Loaded+report.Expired == 0 && HasKeys(filepath.Join(dir, snapshot)) {
 		found = append(found, driver.Difference{
 			Item: snapshot, Detail: "holds keys on the source, but the destination has loaded none",
 		})

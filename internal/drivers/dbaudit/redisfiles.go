@@ -16,8 +16,8 @@ import (
 
 // This file reads Redis's snapshots and append-only files. It claims nothing about a format that it does not know.
 
-// hasKeys reports whether a snapshot is known to hold keys.
-func hasKeys(path string) bool {
+// HasKeys reports whether a snapshot is known to hold keys.
+func HasKeys(path string) bool {
 	f, _, err := openRegular(path)
 	if err != nil {
 		return false

@@ -47,6 +47,8 @@ type Host struct {
 	Systemd bool
 	// Dormant lists the stopped servers of all built-in drivers.
 	Dormant systemd.DormantServers
+	// OtherProduct finds the servers of the other built-in driver. It may be nil.
+	OtherProduct NeighborFinder
 }
 
 var optionName = regexp.MustCompile(`(^|&)[^&=]*`)

@@ -28,6 +28,16 @@ type Program struct {
 	Names []string
 	// WorkerTitles are the prefixes of the titles that the server's children give themselves.
 	WorkerTitles []string
+	// Selector is nil if the program locks its data directory, so that all of its processes there belong to one server.
+	Selector Selector
+}
+
+// Selector tells the processes of one server from those of other servers with the same working directory.
+type Selector interface {
+	// SelectServers returns the candidates that may be the server.
+	SelectServers(candidates []Process) []Process
+	// OwnsOrphan reports whether a worker whose parent has exited belongs to the server.
+	OwnsOrphan(worker Process) bool
 }
 
 func stat(pid int) (procfs.ProcStat, error) {
@@ -46,8 +56,8 @@ func processOf(pid int) Process {
 	return Process{PID: pid, name: s.Comm, started: s.Starttime}
 }
 
-// Find returns the server whose working directory is dir, and the program's other processes there: workers, orphans
-// and a server that is exiting. A server is never identified by its port, which another one may hold.
+// Find returns the server whose working directory is dir, and its other processes there: workers, orphans and a
+// process that is exiting. A server is never identified by its port alone, which another one may hold.
 func (g Program) Find(dir string) (server Process, others []Process, err error) {
 	want, err := os.Stat(dir)
 	if Absent(err) {
@@ -68,18 +78,31 @@ func (g Program) Find(dir string) (server Process, others []Process, err error) 
 			}
 		}
 	}
+	var servers []Process
 	for _, p := range found {
-		switch {
-		case !g.isServer(p, found):
+		if g.isServer(p, found) {
+			servers = append(servers, p)
+		} else {
 			others = append(others, p)
-		case server.PID != 0:
-			return Process{}, nil, fmt.Errorf("processes %d and %d both serve %s: give each server its own directory",
-				server.PID, p.PID, dir)
-		default:
-			server = p
 		}
 	}
-	return server, others, nil
+	if g.Selector != nil {
+		servers = g.Selector.SelectServers(servers)
+		others = slices.DeleteFunc(others, func(p Process) bool {
+			if parent := p.parent(); slices.Contains(found, parent) && parent.Title() != "" {
+				return !slices.Contains(servers, parent)
+			}
+			return p.Title() != "" && !g.Selector.OwnsOrphan(p)
+		})
+	}
+	switch len(servers) {
+	case 0:
+		return server, others, nil
+	case 1:
+		return servers[0], others, nil
+	}
+	return server, nil, fmt.Errorf("processes %d and %d both serve %s: give each server its own directory "+
+		"(see %s)", servers[0].PID, servers[1].PID, dir, neighborsPage)
 }
 
 func (g Program) isServer(p Process, siblings []Process) bool {
@@ -91,18 +114,23 @@ func (g Program) isServer(p Process, siblings []Process) bool {
 	return !slices.ContainsFunc(g.WorkerTitles, isWorker) && p.Alive()
 }
 
-// Kill ends all of the program's processes in dir and waits until they have exited.
+// Kill ends the processes that Find returns, and waits until they have exited.
 func (g Program) Kill(ctx context.Context, dir string) error {
 	var killed []Process
 	return Poll(ctx, "the processes in "+dir+" to exit", func() (bool, error) {
 		server, others, err := g.Find(dir)
+		unidentified := false
 		for _, p := range append(others, server) {
-			if !slices.Contains(killed, p) {
+			switch {
+			case slices.Contains(killed, p):
+			case g.Selector != nil && p.Title() == "" && p.Alive():
+				unidentified = true // the process is exiting, or is another server that has only just started
+			default:
 				err = errors.Join(err, p.Signal(syscall.SIGKILL))
 				killed = append(killed, p)
 			}
 		}
-		return !slices.ContainsFunc(killed, Process.Alive), err
+		return !unidentified && !slices.ContainsFunc(killed, Process.Alive), err
 	})
 }
 

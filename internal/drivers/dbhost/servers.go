@@ -12,23 +12,32 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
 )
 
-// Running returns the program's servers on this host, by data directory. It leaves out those in containers, whose
-// paths mean something else here.
-func (g Program) Running() (map[string]Process, error) {
+// Servers returns all of the program's servers on this host, without their workers.
+func (g Program) Servers() ([]Process, error) {
 	all, err := procfs.AllProcs()
 	if err != nil {
 		return nil, fmt.Errorf("list processes: %w", err)
 	}
 	var found []Process
 	for _, proc := range all {
-		if p := processOf(proc.PID); slices.Contains(g.Names, p.name) {
-			found = append(found, p)
+		if name, _ := proc.Comm(); slices.Contains(g.Names, name) { // a process that has exited has no name
+			found = append(found, processOf(proc.PID))
 		}
+	}
+	return slices.DeleteFunc(slices.Clone(found), func(p Process) bool { return !g.isServer(p, found) }), nil
+}
+
+// Running returns the program's servers on this host, by data directory. It leaves out those in containers, whose
+// paths mean something else here.
+func (g Program) Running() (map[string]Process, error) {
+	found, err := g.Servers()
+	if err != nil {
+		return nil, err
 	}
 	servers := map[string]Process{}
 	for _, p := range found {
 		dir, err := os.Readlink(p.path("cwd"))
-		if err != nil || !g.isServer(p, found) {
+		if err != nil {
 			continue
 		}
 		cwd, cwdErr := os.Stat(p.path("cwd"))

@@ -22,6 +22,7 @@ func (*Driver) Traits() contract.Traits {
 // Extras implements contract.Hooks.
 func (d *Driver) Extras() contract.Extras {
 	return contract.Extras{
+		Tenancy:   d,
 		FileAudit: &contract.FileAudit{Report: d.report, Compare: dbaudit.PostgreSQL},
 		Units:     units{d.host, d}, Libraries: d, Unlogged: d,
 		ArchiveFailure: d.ArchiveFailure, SubscriptionFailure: d.SubscriptionFailure,

@@ -14,6 +14,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -312,10 +313,13 @@ func (d *Driver) report(p driver.Partition) string {
 	return ""
 }
 
+// alwaysOmitted are the patterns of the files that no file move copies.
+var alwaysOmitted = []string{"postmaster.pid", "postmaster.opts", "pgsql_tmp", "pg_internal.init*", ".s.PGSQL.*",
+	dbhost.TempFiles, dbhost.LogFile}
+
 // Files implements driver.Driver.
 func (d *Driver) Files(_ context.Context, p driver.Partition, _ time.Duration) (driver.Files, error) {
-	omitted := []string{"postmaster.pid", "postmaster.opts", "pgsql_tmp", "pg_internal.init*", ".s.PGSQL.*",
-		dbhost.TempFiles, dbhost.LogFile}
+	omitted := slices.Clone(alwaysOmitted)
 	if d.newServer(p).hasExternalWAL() {
 		omitted = append(omitted, dbhost.AtTop(walDir))
 	}

@@ -60,6 +60,8 @@ type state struct {
 	// Advertised is the dbhost.Host.Advertised of that location.
 	Advertised string `json:"advertised,omitempty"`
 	Bin        string `json:"bin,omitempty"`
+	// Config is the operator's configuration file from which the server was last started at that location.
+	Config string `json:"config,omitempty"`
 	// Version is the product and release series, such as "redis 7.0".
 	Version string `json:"version,omitempty"`
 	// Umask is that of the process, in octal. It decides who can read the files that the server writes.

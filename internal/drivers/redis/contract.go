@@ -23,6 +23,7 @@ func (*Driver) Traits() contract.Traits {
 // Extras implements contract.Hooks.
 func (d *Driver) Extras() contract.Extras {
 	return contract.Extras{
+		Tenancy:   d,
 		FileAudit: &contract.FileAudit{Report: d.report, Compare: dbaudit.Redis},
 		Units:     units{d.host, d}, Pauses: d, Refusal: d.refusal,
 		LacksData: d.LacksData, RestoreWarnings: d.RestoreWarnings, Settle: d.Settle,

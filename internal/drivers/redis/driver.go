@@ -1,8 +1,11 @@
 // Package redis is the built-in driver for standalone Redis and Valkey servers, version 7.0 and later.
 //
-// It finds a server by its working directory and reads its configuration with CONFIG GET and ACL LIST. A warm move
-// runs a replica without a TCP port on the destination. The source is frozen alive (see freeze.go), and its persistence
-// settings are never changed: a move loses no write, and a crash of the source no more than those settings allow.
+// It finds a server by its working directory, which other servers may share (see selector.go), and reads its
+// configuration with CONFIG GET and ACL LIST.
+//
+// A warm move runs a replica without a TCP port on the destination. The source is frozen alive (see freeze.go), and its
+// persistence settings are never changed: a move loses no write, and a crash of the source no more than those settings
+// allow.
 //
 // It does not manage Redis Cluster, Sentinel or the user's own replicas.
 package redis
@@ -49,6 +52,8 @@ type location struct {
 // instance is what the driver remembers about a data directory. No guarantee depends on it surviving a restart.
 type instance struct {
 	known atomic.Pointer[location]
+	// strangers are the servers that have run in the directory at the same time as the partition's own.
+	strangers atomic.Pointer[[]dbhost.Process]
 	// connects counts a standby's connections to its source since it was last seen streaming.
 	connects atomic.Int32
 	buffer   bufferWatch

@@ -226,7 +226,7 @@ func (s *server) endChildren(ctx context.Context) error {
 	if err != nil || idle(before) {
 		return err
 	}
-	_, children, err := Program.Find(workDir(s.process))
+	_, children, err := s.program(sameProcess).Find(workDir(s.process))
 	for _, child := range children {
 		if child != s.process {
 			err = errors.Join(err, child.Signal(syscall.SIGUSR1))

@@ -149,6 +149,7 @@ func (d *Driver) HandOver(ctx context.Context, p driver.Partition) ([]hostcmd.St
 	if err != nil {
 		return nil, err
 	}
+	s.memory.known.Store(nil) // a later adoption may find the server in another unit
 	if s.Unit != nil {
 		s.Unit = nil // the files in /etc are the operator's from now on, and must never be replaced by this record
 		return nil, s.save()

@@ -52,7 +52,7 @@ func (s *server) start(ctx context.Context, fresh bool) (err error) {
 	}
 	// The unit's configuration file lacks runtime changes, which may select the files that hold the latest writes.
 	if s.Phase == serving && s.Undo["appendonly"] == "" {
-		if s.process, err = s.host.StartUnit(ctx, Program, s.Dir); err != nil {
+		if s.process, err = s.host.StartUnit(ctx, s.program(sameData), s.Dir); err != nil {
 			return err
 		}
 		if s.running() {
@@ -60,7 +60,7 @@ func (s *server) start(ctx context.Context, fresh bool) (err error) {
 		}
 	}
 	// An orphaned child could still replace the snapshot.
-	if err := Program.Kill(ctx, s.Dir); err != nil {
+	if err := s.program(sameAddress).Kill(ctx, s.Dir); err != nil {
 		return err
 	}
 	if err := s.yieldPorts(); err != nil {
@@ -215,11 +215,12 @@ func (s *server) kill(ctx context.Context) error {
 	if stop != nil {
 		return stop
 	}
-	if err := errors.Join(s.process.Signal(syscall.SIGKILL), s.process.Wait(ctx), Program.Kill(ctx, dir)); err != nil {
+	own := s.program(sameAddress)
+	if err := errors.Join(s.process.Signal(syscall.SIGKILL), s.process.Wait(ctx), own.Kill(ctx, dir)); err != nil {
 		return err
 	}
 	if s.fenced != "" {
-		if err := Program.Kill(ctx, s.fenced); err != nil {
+		if err := own.Kill(ctx, s.fenced); err != nil {
 			return err
 		}
 	}

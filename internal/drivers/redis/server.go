@@ -57,13 +57,13 @@ func (s *server) loadState() (err error) {
 	return err
 }
 
-// findProcess looks for a server whose working directory is one of dirs.
+// findProcess looks for the partition's server among those whose working directory is one of dirs.
 func (s *server) findProcess(dirs ...string) (err error) {
 	if known := s.memory.known.Load(); known != nil && known.process.Alive() {
 		s.process = known.process
 	}
 	for ; !s.running() && len(dirs) > 0 && err == nil; dirs = dirs[1:] {
-		s.process, _, err = Program.Find(dirs[0])
+		s.process, _, err = s.program(sameData).Find(dirs[0])
 	}
 	if s.running() {
 		s.account, err = s.process.Account()
@@ -190,6 +190,9 @@ func (s *server) discover(ctx context.Context) (settings, error) {
 		live["appendonly"] = "no"
 	}
 	s.Settings, s.Version, s.ReplicaOf, s.configPath = live, versionOf(info), all["replicaof"], info["config_file"]
+	if filepath.Base(s.configPath) != configFile {
+		s.Config = s.configPath
+	}
 	s.Umask, s.Advertised = cmp.Or(s.process.Umask(), s.Umask), s.host.Advertised
 	if !s.atHome() {
 		s.Dir, s.Addresses = s.partition.Directory, s.host.Addresses(ctx)
@@ -239,7 +242,7 @@ func (s *server) relocate(ctx context.Context) {
 		s.relocateInUnit(ctx)
 		return
 	}
-	s.Unit = nil
+	s.Unit, s.Config = nil, ""
 	bind, _ := s.host.Rebind(ctx, strings.Fields(s.Settings["bind"]), s.Addresses, s.Advertised) // see checkAddresses
 	s.Settings, s.Advertised = s.Settings.with(settings{"bind": strings.Join(bind, " ")}), s.host.Advertised
 	s.Settings["aclfile"], s.ReplicaOf = s.path("aclfile"), ""

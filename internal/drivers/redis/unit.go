@@ -212,7 +212,7 @@ func (s *server) startInUnit(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if s.process, err = s.host.StartKeptUnit(ctx, Program, s.service()); err != nil {
+	if s.process, err = s.host.StartKeptUnit(ctx, s.program(sameData), s.service()); err != nil {
 		return err
 	}
 	if err := s.awaitConnection(ctx); err != nil || !s.arrived {

@@ -117,6 +117,8 @@ type configuration struct {
 	values settings
 	// patterns are the arguments of the include directives, and files what they match.
 	patterns, files []string
+	// dirs are the arguments of the dir directives.
+	dirs []string
 }
 
 // scanConfig reads a configuration, and its includes from this host.
@@ -129,6 +131,9 @@ func (s *server) scanConfig(text []byte) configuration {
 			name, args := parseDirective(line)
 			if len(args) == 0 {
 				continue
+			}
+			if name == "dir" {
+				c.dirs = append(c.dirs, filepath.Clean(args[0]))
 			}
 			if c.values[name] = args[0]; name != "include" {
 				continue

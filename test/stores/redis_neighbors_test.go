@@ -1,0 +1,47 @@
+package stores
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+
+	"github.com/naradctl/naradctl-plane/test/rig/must"
+)
+
+func TestBuiltinRedisLeavesOtherServersAlone(t *testing.T) {
+	a := startRedis(t)
+	equal(t, "set", a.redis("set", "key", "ours"), "OK")
+	blockers := func() []error { return a.driver.Extras().Tenancy.CheckNeighbors(a.ctx, a.p) }
+	must.OK(t, errors.Join(blockers()...))
+	must.OK(t, os.Mkdir(a.path("below"), 0o700))
+	var sockets []string
+	for i, dir := range []string{a.p.Directory, a.path("below")} {
+		socket := filepath.Join(a.Dir, fmt.Sprint(i, ".sock"))
+		other := exec.Command("redis-server", "--dir", dir, "--dbfilename", "other.rdb",
+			"--port", "0", "--unixsocket", socket, "--unixsocketperm", "777")
+		must.OK(t, other.Start())
+		t.Cleanup(func() { _, _ = other.Process.Kill(), other.Wait() })
+		sockets = append(sockets, socket)
+	}
+	othersAnswer := func() (err error) {
+		for _, socket := range sockets {
+			err = errors.Join(err, exec.Command("redis-cli", "-e", "-s", socket, "set", "key", "theirs").Run())
+		}
+		return err
+	}
+	a.until("the other servers answer", othersAnswer)
+
+	// The second round finds only the other server in the directory.
+	for range 2 {
+		a.restartDriver()
+		equal(t, "blockers", len(blockers()), 2)
+		must.OK(t, a.driver.Close(a.ctx, a.p))
+		must.OK(t, othersAnswer())
+	}
+	a.open()
+	equal(t, "get", a.redis("get", "key"), "ours")
+	must.OK(t, othersAnswer())
+}
