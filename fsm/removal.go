@@ -63,6 +63,9 @@ func leftBehind(c *storagev1.RemoveNode) string {
 	if dirs := c.GetReleasedDirectories(); len(dirs) > 0 {
 		lists = append(lists, cluster.ReleasedServicesPrefix+strings.Join(dirs, ", "))
 	}
+	if dirs := c.GetForeignDirectories(); len(dirs) > 0 {
+		lists = append(lists, cluster.ForeignFilesPrefix+strings.Join(dirs, ", "))
+	}
 	if dirs := c.GetRetainedCopies(); len(dirs) > 0 {
 		lists = append(lists, cluster.RetainedCopiesPrefix+strings.Join(dirs, ", "))
 	}

@@ -99,6 +99,7 @@ func (a *Agent) listCopies() (out []*planev1.SetAsideCopy, err error) {
 // reportCopies summarizes a census for heartbeats. It also counts the copies that keep this node from leaving.
 func (a *Agent) reportCopies(census []judgedCopy) (report *planev1.CopyReport, blocking int) {
 	report = &planev1.CopyReport{Counts: map[string]uint32{}}
+	report.ForeignDirectories = reportedPaths(a.store.ForeignDirectories(false))
 	for _, c := range census {
 		if c.BlocksDrain {
 			blocking++

@@ -104,10 +104,8 @@ func (a *Agent) checkDeparture(from departureState, seen cluster.Revision, store
 	statement := a.departure.outstanding()
 	if next.verdict.GetNothingNeeded() {
 		statement = cluster.Statement{Drain: from.drain, Seen: seen}
-		released := a.store.Released()
-		for _, dir := range released[:min(len(released), copiesPerHeartbeat)] {
-			next.verdict.ReleasedDirectories = append(next.verdict.ReleasedDirectories, oneLine(dir))
-		}
+		next.verdict.ReleasedDirectories = reportedPaths(a.store.Released())
+		next.verdict.ForeignDirectories = reportedPaths(a.store.ForeignDirectories(true))
 	}
 	if err := a.storeStatement(statement); err != nil {
 		return err
@@ -117,6 +115,14 @@ func (a *Agent) checkDeparture(from departureState, seen cluster.Revision, store
 		a.session.pause.Wake()
 	}
 	return nil
+}
+
+// reportedPaths makes a list of paths fit for a heartbeat.
+func reportedPaths(paths []string) (out []string) {
+	for _, path := range paths[:min(len(paths), copiesPerHeartbeat)] {
+		out = append(out, oneLine(path))
+	}
+	return out
 }
 
 // inventory gathers the input of leaving.Needs. Records pass from a salvaged copy or a request into the queue, so the

@@ -85,7 +85,9 @@ func (r *reporter) fill(req *planev1.HeartbeatRequest, all bool) {
 	req.DiskTotalBytes = uint64(m.diskTotal)
 	req.DiskFreeBytes = uint64(m.diskFree)
 	req.Quarantined, req.KeptAddresses = uint32(m.quarantined), m.kept
-	req.Copies = &planev1.CopyReport{Counts: m.copies.GetCounts(), Named: m.copies.GetNamed()}
+	req.Copies = &planev1.CopyReport{
+		Counts: m.copies.GetCounts(), Named: m.copies.GetNamed(), ForeignDirectories: m.copies.GetForeignDirectories(),
+	}
 	req.RetainedCopies = m.held[:min(len(m.held), copiesPerHeartbeat)]
 	if req.Disks, req.DisksRevision = m.disks, uint64(m.revision); len(m.disks) > 0 {
 		req.DiskReclaimableBytes = m.disks[0].GetReclaimableBytes()

@@ -64,6 +64,12 @@ type DirectoryStore interface {
 	// PreviewRestored is InspectRestored without any step that may modify the files.
 	PreviewRestored(ctx context.Context, partition, dir string) (users, hindrances []string, err error)
 
+	// ForeignDirectories returns the directories that hold the files of old copies that no move has copied.
+	ForeignDirectories() []string
+	// SetAsideForeign moves such files out of the remaining old copies, which an operator deletes after the node has
+	// left. It returns the paths that it has not moved.
+	SetAsideForeign() (remaining []string)
+
 	// HasReadyStandby reports whether the standby of a move has been ready.
 	HasReadyStandby(p cluster.PartitionID, move cluster.MoveID) bool
 	// FindStandby returns where the standby of a partition whose source is lost would be served, its move, and when it

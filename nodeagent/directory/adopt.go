@@ -43,10 +43,7 @@ func (s *Store) removeAdopted(r record) error {
 	if at.inPlace() && !r.Shared {
 		return nil // an operator has restored the files
 	}
-	users, err := openfiles.Processes(at.away)
-	if err == nil && len(users) > 0 {
-		err = cluster.Errorf(cluster.ReasonBlocked, "%s uses %s, so it is not deleted", users[0], at.away)
-	}
+	err := checkNotInUse(at.away)
 	if err != nil {
 		return err
 	}
@@ -60,9 +57,19 @@ func (s *Store) removeAdopted(r record) error {
 		return err
 	}
 	if s.ownsFence(r) {
+		s.noteFormerPath(r)
 		err = at.writeNotice(movedNotice(r.Name))
 	}
 	return errors.Join(err, destroy.RemoveAll(old, deletedCopy))
+}
+
+// checkNotInUse refuses the deletion of an old copy that a process uses.
+func checkNotInUse(dir string) error {
+	users, err := openfiles.Processes(dir)
+	if err == nil && len(users) > 0 {
+		err = cluster.Errorf(cluster.ReasonBlocked, "%s uses %s, so it is not deleted", users[0], dir)
+	}
+	return err
 }
 
 // ownsFence reports whether a closed copy may replace the notice at its path.
@@ -173,6 +180,7 @@ func released(r record) error {
 
 // forget removes the record of a released copy and leaves its files in place.
 func (s *Store) forget(sl *slot, r record) error {
+	s.noteFormerPath(r)
 	dir := sl.activeDir()
 	if err := errors.Join(destroy.Remove(filepath.Join(dir, recordName), ownMetadata), syncDir(dir)); err != nil {
 		return err

@@ -2,6 +2,7 @@ package directory
 
 import (
 	"cmp"
+	"context"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -64,6 +65,15 @@ func (s *Store) checkMovable(sl *slot, r record) error {
 		return released(r)
 	}
 	return cmp.Or(r.checkFenceable(), checkNoMounts(sl.files(r).current()))
+}
+
+// neighborBlockers returns an error for each other server that fencing the active copy would break.
+func (s *Store) neighborBlockers(ctx context.Context, sl *slot, r record) []error {
+	tenancy := s.opts.extras().Tenancy
+	if tenancy == nil || r.Frozen {
+		return nil
+	}
+	return tenancy.CheckNeighbors(ctx, sl.partition(r))
 }
 
 // checkFenceable returns an error if a freeze would stop the service, and then fail to fence or restore its directory.

@@ -270,7 +270,10 @@ func (s *Store) Delete(p cluster.PartitionID, place store.Place, id store.Identi
 			return fmt.Errorf("delete partition %s: %w", p, err)
 		}
 	}
-	var err error
+	err := s.setAside(sl, where, c.record)
+	if err != nil {
+		return fmt.Errorf("delete %s copy of partition %s: %w", place, p, err)
+	}
 	if booking := sl.booking(cluster.MoveID(id)); booking != nil && (place == store.Staged || c.Pending != nil) {
 		if err = s.restorePath(sl, booking); err == nil {
 			err = s.unreserveUnit(sl, booking)

@@ -11,6 +11,8 @@ import (
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
+	"github.com/naradctl/naradctl-plane/internal/errtext"
 	"github.com/naradctl/naradctl-plane/internal/host/fstree"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 	"github.com/naradctl/naradctl-plane/transfer/store"
@@ -72,6 +74,9 @@ func (s *Store) Offer(ctx context.Context, p cluster.PartitionID, move cluster.M
 func (s *Store) completeOffer(
 	ctx context.Context, sl *slot, r record, move cluster.MoveID, offer driver.Offer,
 ) (*store.Offer, error) {
+	for _, err := range s.neighborBlockers(ctx, sl, r) {
+		offer.Blockers = append(offer.Blockers, errtext.Report(ctx, cmdline.Sprintf("%v", err)))
+	}
 	if err := s.checkMovable(sl, r); err != nil {
 		// Return before the walk, which would enter the mount.
 		plan := store.Plan{Warm: offer.Warm, Blockers: append(offer.Blockers, err.Error())}
@@ -111,6 +116,10 @@ func (s *Store) completeOffer(
 		out.Notes = offer.Notes
 		out.Bytes = cmp.Or(cluster.Bytes(offer.Bytes), size)
 		s.protectOlderDestination(out, offer)
+	}
+	if move == 0 {
+		s.noteForeign(sl, r, &out.Plan)
+		s.noteForeign(sl, r, &out.Fallback)
 	}
 	return out, nil
 }

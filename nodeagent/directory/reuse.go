@@ -59,6 +59,9 @@ func (s *Store) Restage(p cluster.PartitionID, from, to cluster.MoveID) error {
 	case booked == nil && path != "", booked != nil && (booked.Path != path || booked.displaced()):
 		return errors.ErrUnsupported
 	}
+	if err := s.setAside(sl, staged(from), old.record); err != nil {
+		return err
+	}
 	dir := s.root.dir(p, staged(from))
 	// A copy that was installed and rolled back has a record. Remove it, because it names the earlier move.
 	if err := errors.Join(destroy.RemoveAll(filepath.Join(dir, recordName), ownMetadata), syncDir(dir)); err != nil {

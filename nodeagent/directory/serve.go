@@ -12,6 +12,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 	"github.com/naradctl/naradctl-plane/internal/host/treeaudit"
 	"github.com/naradctl/naradctl-plane/transfer/store"
@@ -314,6 +315,12 @@ func (s *Store) SetOutbound(p cluster.PartitionID, outbound bool) {
 }
 
 func (s *Store) Freeze(ctx context.Context, p cluster.PartitionID, token store.FreezeToken) error {
+	// This check precedes BeforeFreeze, from which on clients wait.
+	if r, open := s.slot(p).active(); open && !isFenceToken(token) {
+		if blockers := s.neighborBlockers(ctx, s.slot(p), *r); len(blockers) > 0 {
+			return blocked("%s", cmdline.Sprintf("%v", blockers[0]).Inline())
+		}
+	}
 	if sl := s.slot(p); s.opts.BeforeFreeze != nil && !isFenceToken(token) && sl.serving() != nil {
 		sl.freezing.Add(1)
 		defer sl.freezing.Add(-1)

@@ -111,6 +111,21 @@ func (s *Stores) Released() (dirs []string) {
 	return dirs
 }
 
+// ForeignDirectories lists where the stores keep the files of old copies that no move has copied. If the node is
+// leaving, it first sets aside those of the remaining old copies. It is meant for this module's packages.
+func (s *Stores) ForeignDirectories(leaving bool) (dirs []string) {
+	for _, other := range s.others {
+		if st := other.abilities.Directory; st != nil {
+			if leaving {
+				dirs = append(dirs, st.SetAsideForeign()...)
+			}
+			dirs = append(dirs, st.ForeignDirectories()...)
+		}
+	}
+	slices.Sort(dirs)
+	return dirs
+}
+
 // other returns the non-log store with the given name.
 func (s *Stores) other(name string) (otherStore, error) {
 	if o, ok := s.others[name]; ok {

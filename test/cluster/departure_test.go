@@ -214,5 +214,18 @@ func TestDecommissionNamesTheFilesOfAReleasedService(t *testing.T) {
 	e.does("cluster", "decommission", "agent-2", "--yes")
 	e.leavesPermanently("agent-2")
 	e.mentions(e.does("cluster", "decommission", "agent-2", "--yes", "--wait"),
-		"except the directories of released services", "keep the files of released services in "+service.storesDir)
+		"delete its data, except the following", "keep the files of released services in "+service.storesDir)
+}
+
+func TestStatusAndDecommissionNameForeignFiles(t *testing.T) {
+	t.Parallel()
+	m := adoptInMemory(t)
+	m.must(os.WriteFile(m.dir+"/backup.rdb", []byte("precious"), 0o600))
+	m.does("cluster", "settings", "set", "reclaim_after=1s", "reclaim_adopted_after=1s")
+	m.mentions(m.does("cluster", "move", "start", "db/0", "--to", "node-2", "--dry-run"), `deleted: "backup.rdb"`+"\n")
+	m.does("cluster", "move", "start", "db/0", "--to", "node-2", "--wait")
+	m.says(m.dir+".foreign-", "cluster", "status")
+	m.mentions(m.does("cluster", "decommission", "node-1", "--yes", "--wait"),
+		"except the following", "keep the files that no move has copied, in "+m.dir+".foreign-")
+	m.onHost("grep -q precious " + m.dir + ".foreign-*/backup.rdb")
 }

@@ -177,6 +177,7 @@ func (c *Controller) removeNodeCommand(n cluster.Node, session liveness.Session)
 	if stated := session.Statement(); c.Level() >= statementLevel {
 		remove.DrainRevision, remove.SeenRevision = uint64(stated.Drain), uint64(stated.Seen)
 		remove.ReleasedDirectories = clipDirectories(session.Report.GetDeparture().GetReleasedDirectories())
+		remove.ForeignDirectories = clipDirectories(session.Report.GetDeparture().GetForeignDirectories())
 	}
 	return fsm.Command(remove)
 }

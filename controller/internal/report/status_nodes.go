@@ -167,6 +167,7 @@ func (s status) checkLiveNodes() {
 		s.checkDisks(n)
 		s.checkRollback(n, s.Live.Sessions[n.ID].Report)
 		s.checkDeletions(n, s.Live.Sessions[n.ID].Report)
+		s.noteForeignFiles(n, s.Live.Sessions[n.ID].Report)
 		s.checkCopies(n)
 		s.checkSpareCopies(n)
 		s.checkClock(n, s.Live.Sessions[n.ID].Report)

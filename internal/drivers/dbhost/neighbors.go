@@ -40,7 +40,7 @@ func (h Host) NeighborBlockers(ctx context.Context, dir string, found []Neighbor
 		err := fmt.Errorf("another server, %s, uses %s on %s, and a move would take that path away: %s (see %s)",
 			n.Name, n.Path, h.Address, n.Remedy.Reason, neighborsPage)
 		if n.Remedy.Command != cmdline.None {
-			err = fmt.Errorf("%w:%s", err, cmdline.Offer(n.Remedy.Effect, n.Remedy.Command.On(h.Address)))
+			err = cmdline.Errorf("%w:%s", err, cmdline.Offer(n.Remedy.Effect, n.Remedy.Command.On(h.Address)))
 		}
 		blockers = append(blockers, err)
 	}

@@ -41,11 +41,11 @@ type decommission struct {
 	reason                    string
 	overridePins              bool
 	// seen has the latest record of each node that --wait has found among the members.
-	seen map[string]*planev1.Node
+	seen map[string]*planev1.Member
 }
 
 func (a *app) decommissionCommand() *cobra.Command {
-	d := &decommission{app: a, seen: map[string]*planev1.Node{}}
+	d := &decommission{app: a, seen: map[string]*planev1.Member{}}
 	cmd := &cobra.Command{
 		Use: "decommission ID…", SuggestFor: []string{"drain", "remove"},
 		Short: "Drain nodes and remove them",
@@ -259,20 +259,35 @@ func (d *decommission) start(ctx context.Context, in io.Reader) error {
 func (d *decommission) observeMembers(ctx context.Context) (*planev1.ListMembersResponse, error) {
 	list, err := d.members(ctx)
 	for _, m := range list.GetMembers() {
-		d.seen[m.GetNode().GetNodeId()] = m.GetNode()
+		d.seen[m.GetNode().GetNodeId()] = m
 	}
 	return list, err
 }
 
-// releasedClause limits the advice to delete data, unless the nodes are known to have held only logs. The removal's
-// event is not enough, because older daemons do not record released services.
-func (d *decommission) releasedClause() string {
+// exceptions limits the advice to delete data. named means that a removal's event names files on the host. Older
+// daemons do not record released services, so their silence counts only for a node that has held only logs.
+func (d *decommission) exceptions(ctx context.Context, named bool) string {
 	for _, id := range d.ids {
-		if n := d.seen[id]; n == nil || len(n.GetStores()) > 0 {
-			return ", except the directories of released services, which the agent's log names"
+		if m := d.seen[id]; (m == nil || len(m.GetNode().GetStores()) > 0) && !d.recordsReleased(ctx, m) {
+			return ", except the directories of any released services, which the agent's log names"
 		}
 	}
+	if named {
+		return ", except the following"
+	}
 	return ""
+}
+
+// recordsReleased reports whether the removal of a member names its released services. m is nil if it has already left.
+func (d *decommission) recordsReleased(ctx context.Context, m *planev1.Member) bool {
+	const level, minorVersion = 8, 8
+	var major, minor int
+	_, _ = fmt.Sscanf(strings.TrimPrefix(m.GetVersion(), "v"), "%d.%d", &major, &minor) // an unknown version is old
+	if m != nil && major == 0 && minor < minorVersion {
+		return false
+	}
+	upgrade, err := call(ctx, d.app, clients.GetUpgrade, &planev1.GetUpgradeRequest{})
+	return err == nil && upgrade.GetLevel() >= level
 }
 
 // retained returns one line for each removed node that has left files on its host. answered is false if the audit log
@@ -283,12 +298,13 @@ func (d *decommission) retained(ctx context.Context) (lines cmdline.Message, ans
 		if err != nil {
 			return lines, false, err
 		}
-		removal, err := removalOf(id, d.seen[id].GetDrainRevision(), m.GetEvents())
+		removal, err := removalOf(id, d.seen[id].GetNode().GetDrainRevision(), m.GetEvents())
 		if err != nil {
 			return lines, true, err
 		}
 		switch left := removal.GetResult(); {
-		case strings.HasPrefix(left, cluster.ReleasedServicesPrefix):
+		case strings.HasPrefix(left, cluster.ReleasedServicesPrefix),
+			strings.HasPrefix(left, cluster.ForeignFilesPrefix):
 			lines = cmdline.Sprintf("%s%s: %s\n", lines, id, left)
 		case strings.HasPrefix(left, cluster.RetainedCopiesPrefix):
 			lines = cmdline.Sprintf("%s%s: %s; delete them once you have checked the new owners' data\n", lines, id,
@@ -350,7 +366,7 @@ func (d *decommission) waitGone(ctx context.Context, names string) error {
 			return answered, err
 		}
 		shown.end()
-		unreached, but := unreachedClause(d.warnUnreached(ctx, "")), d.releasedClause()
+		unreached, but := unreachedClause(d.warnUnreached(ctx, "")), d.exceptions(ctx, retained.String() != "")
 		return true, d.print(m, func(w io.Writer) {
 			has, its := "has", "its"
 			if len(d.ids) > 1 {

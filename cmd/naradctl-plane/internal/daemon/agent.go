@@ -308,6 +308,9 @@ func Agent(ctx context.Context, d *Env, c config.Config) error {
 		if dirs := n.stores.Released(); len(dirs) > 0 {
 			but = fmt.Sprintf("; keep %s: it contains the files of released services", strings.Join(dirs, ", "))
 		}
+		if dirs := n.stores.ForeignDirectories(true); len(dirs) > 0 {
+			but += "; " + cluster.ForeignFilesPrefix + strings.Join(dirs, ", ")
+		}
 		if dirs := n.agent.HeldCopies(); len(dirs) > 0 {
 			but += "; " + cluster.RetainedCopiesPrefix + strings.Join(dirs, ", ")
 		}
