@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -356,4 +357,22 @@ func TestARestoredCopy(t *testing.T) {
 	has(t, dir+".away/sub/notes", "before")
 	must.OK(t, s.Delete(part, store.Quarantined, topicID))
 	has(t, filepath.Join(backup, "sub", "notes"), "before")
+}
+
+func TestAnEstimateSaysThatItOmitsAnUntimedStart(t *testing.T) {
+	s, _, _ := adopt(t)
+	sl := s.slot(part)
+	active, _ := sl.active()
+	for _, c := range []struct {
+		opening time.Duration
+		arrival arrivalKind
+		noted   bool
+	}{{0, "", true}, {time.Second, "", false}, {0, arrivedRead, false}} {
+		r := *active
+		r.Opening, r.Arrival = c.opening, c.arrival
+		offer, err := s.completeOffer(t.Context(), sl, r, 0, driver.Offer{})
+		if err != nil || slices.Contains(offer.Notes, untimedStartNote) != c.noted {
+			t.Errorf("%+v: got %+v, %v", c, offer, err)
+		}
+	}
 }

@@ -104,6 +104,9 @@ func (s *Store) completeOffer(
 	}
 	files.Blockers = slices.Concat(offer.Blockers, files.Blockers)
 	files.Notes = offer.Notes
+	if driverEstimates := !offer.Warm && offer.Pause > 0; r.startUntimed() && !driverEstimates {
+		files.Notes = append(slices.Clone(files.Notes), untimedStartNote)
+	}
 	out := &store.Offer{Plan: files, Fallback: files, Bytes: size, Spec: offer.Spec, Replaced: r.Replaced}
 	switch {
 	case !offer.Warm:
@@ -123,6 +126,12 @@ func (s *Store) completeOffer(
 	}
 	return out, nil
 }
+
+const untimedStartNote = "the start time of this adopted service is unknown, so the expected downtime omits it, and " +
+	"the move can exceed --max-pause by that time"
+
+// startUntimed reports whether a service has neither moved nor had a start measured since its adoption.
+func (r record) startUntimed() bool { return r.Adopted != "" && r.Arrival == "" && r.Opening == 0 }
 
 // protectOlderDestination swaps the plans of a warm offer if an older destination must copy files. Such a destination
 // reads only the first plan. A current one recognizes the warm fallback, and swaps them back.
