@@ -188,10 +188,11 @@ func estimate(c *snapshot.Cluster, l workload) *planev1.Estimate {
 	var live float64
 	copying := 0
 	for id, x := range c.Live.Sessions {
-		if r := rate(x); r > 0 {
+		// A node keeps its rate for a while after its last move has ended.
+		if r := rate(x); r > 0 && left[id].moves > 0 {
 			live += r
 			copying++
-			if left[id].moves > 0 && l.inFlight > l.stalled.moves+l.ready {
+			if l.inFlight > l.stalled.moves+l.ready {
 				e.BytesPerSecond += uint64(r)
 			}
 		}

@@ -31,6 +31,7 @@ func TestEstimates(t *testing.T) {
 	history := []cluster.MoveRecord{ended("b", 20*mib, -10, -6), ended("b", 20*mib, -10, -6)}
 	copying := map[cluster.NodeID]liveness.Session{
 		"b": {Rate: 30 * mib, RateAt: now}, "c": {Rate: 5 * mib, RateAt: now.Add(-time.Minute)},
+		"finished": {Rate: 90 * mib, RateAt: now},
 	}
 	for name, tc := range map[string]struct {
 		load     workload

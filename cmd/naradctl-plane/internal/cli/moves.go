@@ -87,8 +87,7 @@ func (a *app) movesTable(w io.Writer, m *planev1.ListMovesResponse, history bool
 	}
 	blockedTable(w, m.GetBlocked())
 	if e := m.GetEstimate(); e.GetMovesInFlight()+e.GetMovesWaiting() > 0 {
-		cmdline.Fprintf(w, "\n%d in flight, %d waiting; %s\n", e.GetMovesInFlight(), e.GetMovesWaiting(),
-			estimateLine(e))
+		cmdline.Fprintf(w, "\n%s; %s\n", moveCounts(m), estimateLine(e))
 	}
 	if history {
 		cmdline.Fprintln(w)
@@ -96,6 +95,20 @@ func (a *app) movesTable(w io.Writer, m *planev1.ListMovesResponse, history bool
 		cmdline.Fprintf(w, "%d of %d retained moves (limit %d)\n",
 			len(m.GetHistory()), m.GetHistoryKept(), m.GetHistoryKeptLimit())
 	}
+}
+
+// moveCounts distinguishes the moves in the phase "waiting", which are in flight, from those that wait for a slot.
+func moveCounts(m *planev1.ListMovesResponse) string {
+	inFlight, queued, retrying := m.GetEstimate().GetMovesInFlight(), m.GetEstimate().GetMovesWaiting(), 0
+	for _, v := range m.GetMoves() {
+		if v.GetProgress().GetPhase() == planev1.MovePhase_MOVE_PHASE_WAITING {
+			retrying++
+		}
+	}
+	if retrying > 0 {
+		return fmt.Sprintf("%d in flight (%d waiting to retry), %d not started", inFlight, retrying, queued)
+	}
+	return fmt.Sprintf("%d in flight, %d waiting", inFlight, queued)
 }
 
 func (a *app) moveCells(v *planev1.Move) []any {
