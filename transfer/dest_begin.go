@@ -202,6 +202,7 @@ func (r *run) rehearseCutover(ctx context.Context, st move.State) error {
 
 func (r *run) admit(plan movePlan) error {
 	if blockers, remedy := r.m.blockers(r.p, plan.Plan); len(blockers) > 0 && !plan.stopped {
+		remedy = cmp.Or(remedy, cluster.Remedy{Action: cluster.PrepareHosts})
 		return health.WithRemedy(fmt.Errorf("%w: %s", errPreflight, strings.Join(blockers, "; ")), remedy)
 	}
 	return nil

@@ -337,6 +337,10 @@ func TestAMovesRemedyIsAValue(t *testing.T) {
 			check(cluster.AgentLevel, cluster.AgentLevel, c.text, cluster.Remedy{}, retry)
 			check(5, cluster.AgentLevel, c.text, cluster.Remedy{}, c.want)
 			check(cluster.AgentLevel, 5, c.text, cluster.Remedy{}, c.want)
+			// The suggested dry run must be accepted, although the move is active.
+			check(cluster.AgentLevel, cluster.AgentLevel, "preflight failed: "+c.text,
+				cluster.Remedy{Action: cluster.PrepareHosts}, "cluster move start db/0 --to b --dry-run")
+			l.accepted(l.leader().Moves.PlanMoves(l.ctx, &planev1.PlanMovesRequest{Topic: "db", To: "b"}))
 		})
 	}
 }

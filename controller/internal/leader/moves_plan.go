@@ -1,6 +1,7 @@
 package leader
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/naradctl/naradctl-plane/controller/internal/report"
@@ -87,11 +88,13 @@ func (s *MoveService) planRequestedMove(
 	if err := s.dialer.checkTarget(ctx, to); err != nil {
 		return nil, err
 	}
+	snap := s.snapshot(s.readFull())
 	refusal := func(r fsm.Reader) *cluster.Error { return r.MoveToDirectoryRefusal(a, to, dir) }
-	if err := fsm.Get(s.machine, refusal); err != nil {
+	if a.Target == to && report.BlockedByChecks(snap, a) {
+		dir = cmp.Or(dir, &a.TargetDirectory) // status suggests this dry run of the active move
+	} else if err := fsm.Get(s.machine, refusal); err != nil {
 		return nil, err
 	}
-	snap := s.snapshot(s.readFull())
 	move := &planev1.PlannedMove{
 		Partition: snap.Partition(a.Partition), From: string(a.Owner), To: string(to), OldTarget: string(a.Target),
 		Bytes: uint64(snap.Live.Sizes[a.Partition]), Reason: cluster.OperatorReason,

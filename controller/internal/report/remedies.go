@@ -158,7 +158,23 @@ func moveRemedy(c *snapshot.Cluster, a cluster.Assignment) cmdline.Command {
 	case cluster.FreeSpace:
 		command = destinationSpaceRemedy(c, a)
 	}
-	return cmp.Or(repairRemedy(c, a, owner), command, takeOverRemedy(c, a), retryCommand(name))
+	return cmp.Or(repairRemedy(c, a, owner), command, takeOverRemedy(c, a), dryRunRemedy(c, a), retryCommand(name))
+}
+
+// BlockedByChecks reports whether the preflight checks have blocked a move before it copied anything. A dry run can
+// repeat such a move, because the move occupies nothing on its destination yet.
+func BlockedByChecks(c *snapshot.Cluster, a cluster.Assignment) bool {
+	p, _ := c.Live.Progress(a)
+	return a.Moving() && p.Remedy.Action == cluster.PrepareHosts && p.Done == 0
+}
+
+// dryRunRemedy returns the dry run of a move that its checks block. The dry run prints the commands that prepare the
+// hosts, whereas a retry would only fail the same checks.
+func dryRunRemedy(c *snapshot.Cluster, a cluster.Assignment) cmdline.Command {
+	if !BlockedByChecks(c, a) {
+		return cmdline.None
+	}
+	return cmdline.MoveStart.With(c.Name(a.Partition), "--to", a.Target, "--dry-run")
 }
 
 // destinationSpaceRemedy returns the command for a move that does not fit on its destination.

@@ -59,6 +59,8 @@ var Exceptions = []Exception{
 		"either copy of the service may have writes that the other lacks; the finding has the commands for both"},
 	{"orphaned", "another topic is named", "topic describe",
 		"the other topic must be deleted, and only the operator knows whether its data is needed"},
+	{"move_blocked move_retrying", "preflight failed", "--dry-run",
+		"preparing a host may delete its data, so the dry run prints each command with its effect"},
 	{"move_stalled", "no data has arrived", "", "the fault is in the network or a disk; the finding lists the checks"},
 	{"move_stalled", "the network or the disks limit it", "", "only fewer writes or faster hardware help"},
 	{"move_stranded", "while it moves back", "", "the move back ends it"},

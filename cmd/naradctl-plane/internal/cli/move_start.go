@@ -48,6 +48,7 @@ func (a *app) dryRunMove(ctx context.Context, p *planev1.Partition, to string, d
 
 // explainActiveMove adds advice to the refusal of a dry run if the same move is already active and blocked. Only a dry
 // run prints the commands that prepare the destination, so the operator has no other way to see them again.
+// A current leader refuses only if the destination is older than 0.8, or the blocker is not from a preflight check.
 func (a *app) explainActiveMove(ctx context.Context, refusal error, p *planev1.Partition, to string) error {
 	if cluster.ReasonOf(refusal) != cluster.ReasonInvalid {
 		return refusal
