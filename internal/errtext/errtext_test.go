@@ -1,6 +1,7 @@
 package errtext
 
 import (
+	"context"
 	"errors"
 	"maps"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
 var tidied = map[string]string{
@@ -56,5 +58,19 @@ func TestLoggerNamesPartitions(t *testing.T) {
 	}
 	if all := logs.All(); len(all) != 1 || !maps.Equal(all[0].ContextMap(), want) {
 		t.Errorf("logged %v", all)
+	}
+}
+
+func TestReportCollectsOnlyOfferedCommands(t *testing.T) {
+	ctx, offers := WithOffers(t.Context())
+	m := cmdline.Sprintf("a has changed:%s", cmdline.Offer("", cmdline.New("true")))
+	for _, ctx := range []context.Context{ctx, ctx, t.Context()} {
+		if got := Report(ctx, m); got != "a has changed (to fix that: true)" {
+			t.Errorf("the blocker is %q", got)
+		}
+	}
+	Report(ctx, cmdline.Sprintf("%s", "b\n  run: false"))
+	if lines := offers.Lines(); len(lines) != 1 || lines[0].Text != "a has changed" {
+		t.Errorf("collected %v", lines)
 	}
 }

@@ -46,9 +46,7 @@ func checkOffers(fset *token.FileSet, files []*ast.File) *offerCheck {
 	}
 	for _, file := range files {
 		for _, decl := range file.Decls {
-			if f, ok := decl.(*ast.FuncDecl); !ok || f.Name.Name != "Offer" {
-				ast.Inspect(decl, func(n ast.Node) bool { return c.visit(n, decl) })
-			}
+			ast.Inspect(decl, func(n ast.Node) bool { return c.visit(n, decl) })
 		}
 	}
 	return c

@@ -12,6 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -124,5 +125,20 @@ func TestErrorsDoNotEchoLargeInput(t *testing.T) {
 	e := cluster.AsError(ErrorFromConnect(ErrorToConnect(cluster.NoTopic(strings.Repeat("é", 1<<20)))))
 	if len(e.Message)+len(e.Name) > 3*maxMessage || !strings.HasSuffix(e.Message, "does not exist") {
 		t.Errorf("the error has %d and %d bytes", len(e.Message), len(e.Name))
+	}
+}
+
+func TestOffersCrossTheWireAsValues(t *testing.T) {
+	refusal := cluster.Blocked("", "a\n  run: b")
+	err := cmdline.Errorf("%w:%s\nc", refusal, cmdline.Offer("", cmdline.New("true"), cmdline.New("sync")))
+	for range 2 { // from an agent to the leader, and on to the CLI
+		err = ErrorFromConnect(ErrorToConnect(fmt.Errorf("node: %w", err)))
+	}
+	const want = "node: node: a\\n  run: b:\n  run: true\n  run: sync\nc"
+	if got := cmdline.Sprintf("%v", err).String(); got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	if e := cluster.AsError(err); e.Reason != cluster.ReasonBlocked || e.Message != want {
+		t.Errorf("an older client gets %+v", e)
 	}
 }

@@ -154,7 +154,7 @@ func (k keptAddress) remove(ctx context.Context) error {
 		return err
 	}
 	k.warnDisconnected(s)
-	fmt.Fprintf(k.stdout, "this host no longer keeps the addresses of %s\n", k.partition())
+	cmdline.Fprintf(k.stdout, "this host no longer keeps the addresses of %s\n", k.partition())
 	return nil
 }
 
@@ -162,7 +162,7 @@ func (k keptAddress) remove(ctx context.Context) error {
 func (k keptAddress) warnDisconnected(s kept.Status) {
 	for _, c := range s.Clients {
 		if c.Open > 0 {
-			fmt.Fprintf(k.stderr, "warning: %s has lost %s\n", c.Address, plural(c.Open, "connection"))
+			cmdline.Fprintf(k.stderr, "warning: %s has lost %s\n", c.Address, plural(c.Open, "connection"))
 		}
 	}
 }
@@ -190,28 +190,28 @@ const maxRefusedShown = 10
 func printKept(w io.Writer, s kept.Status) {
 	name := cluster.FormatPartition(s.Topic, s.Index)
 	if len(s.Backends) == 0 {
-		fmt.Fprintf(w, "%s will be forwarded once another host serves %s\n", strings.Join(s.Addresses, ", "), name)
+		cmdline.Fprintf(w, "%s will be forwarded once another host serves %s\n", strings.Join(s.Addresses, ", "), name)
 	}
 	for i, backend := range s.Backends {
-		fmt.Fprintf(w, "%s is forwarded to %s\n", s.Addresses[i], backend)
+		cmdline.Fprintf(w, "%s is forwarded to %s\n", s.Addresses[i], backend)
 	}
-	fmt.Fprintf(w, "the proxy admits %s\n", listen.Admitted(s.Allow).Clients())
+	cmdline.Fprintf(w, "the proxy admits %s\n", listen.Admitted(s.Allow).Clients())
 	for problem := range strings.Lines(s.Problem) {
-		fmt.Fprintf(w, "problem: %s at %s: %s\n", name, strings.Join(s.Addresses, ", "), strings.TrimSpace(problem))
+		cmdline.Fprintf(w, "problem: %s at %s: %s\n", name, strings.Join(s.Addresses, ", "), strings.TrimSpace(problem))
 	}
 	if len(s.Clients) > 0 {
 		row(w, "CLIENT", "OPEN", "CONNECTIONS", "LAST")
 	} else if len(s.Backends) > 0 {
-		fmt.Fprintf(w, "no client has connected since %s\n", s.Since.UTC().Format(time.RFC3339))
+		cmdline.Fprintf(w, "no client has connected since %s\n", s.Since.UTC().Format(time.RFC3339))
 	}
 	for _, c := range s.Clients {
 		row(w, c.Address, c.Open, c.Total, c.Last.UTC().Format(time.RFC3339))
 	}
 	slices.SortFunc(s.Refused, func(a, b kept.Client) int { return b.Last.Compare(a.Last) })
 	for _, c := range s.Refused[:min(len(s.Refused), maxRefusedShown)] {
-		fmt.Fprintf(w, "not admitted: %s, last at %s\n", c.Address, c.Last.UTC().Format(time.RFC3339))
+		cmdline.Fprintf(w, "not admitted: %s, last at %s\n", c.Address, c.Last.UTC().Format(time.RFC3339))
 	}
-	fmt.Fprintf(w, "to see its clients: %s\nto remove it: %s\n", listen.KeepCommand(name, "--status"),
+	cmdline.Fprintf(w, "to see its clients: %s\nto remove it: %s\n", listen.KeepCommand(name, "--status"),
 		listen.KeepCommand(name, "--remove"))
 }
 
@@ -223,7 +223,7 @@ func (a *app) warnKept(ctx context.Context, consequence string, affected func(no
 		for _, k := range member.GetKeptAddresses() {
 			node, name := member.GetNode().GetNodeId(), partitionName(k.GetPartition())
 			if affected(node, k.GetPartition().GetTopic()) {
-				fmt.Fprintf(a.stderr, "warning: %s keeps %s for %s, %s; to see its clients, run there: %s\n", node,
+				cmdline.Fprintf(a.stderr, "warning: %s keeps %s for %s, %s; to see its clients, run there: %s\n", node,
 					strings.Join(k.GetAddresses(), ", "), name, consequence, listen.KeepCommand(name, "--status"))
 			}
 		}

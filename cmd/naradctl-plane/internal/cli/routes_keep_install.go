@@ -71,10 +71,10 @@ func (k keptAddress) install(cmd *cobra.Command, allow listen.Networks, args []s
 	if err := in.apply(ctx, running, ready); err != nil {
 		return err
 	}
-	fmt.Fprintf(k.stderr, "note: once this host forwards, %s\n", listen.KeepCosts)
-	fmt.Fprintf(k.stderr, "note: an application that trusts private addresses, such as a mail relay, will trust "+
+	cmdline.Fprintf(k.stderr, "note: once this host forwards, %s\n", listen.KeepCosts)
+	cmdline.Fprintf(k.stderr, "note: an application that trusts private addresses, such as a mail relay, will trust "+
 		"every forwarded client\n")
-	fmt.Fprintf(k.stderr, "note: the new host's firewall must admit this host. Unix sockets are not forwarded\n")
+	cmdline.Fprintf(k.stderr, "note: the new host's firewall must admit this host. Unix sockets are not forwarded\n")
 	return k.show()
 }
 
@@ -120,7 +120,7 @@ func (in *installation) planBeforeMove(ctx context.Context, s *planev1.Service) 
 	}
 	in.config.node, in.config.addresses = s.GetNodeId(), plan.GetAddresses()
 	if len(plan.GetOmitted()) > 0 {
-		fmt.Fprintf(in.stderr, "warning: %s\n", listen.OmittedNote(plan.GetOmitted()))
+		cmdline.Fprintf(in.stderr, "warning: %s\n", listen.OmittedNote(plan.GetOmitted()))
 	}
 	return in.chooseNetworks(ctx, plan)
 }
@@ -132,7 +132,7 @@ func (in *installation) chooseNetworks(ctx context.Context, plan *nodev1.PlanFor
 		return err
 	case in.config.allowFrom == allowFromFlag:
 		if len(named) > 0 && !named.Covers(in.config.allow) {
-			fmt.Fprintf(in.stderr, "warning: --allow admits clients that %s refuses now: that file names only %s\n",
+			cmdline.Fprintf(in.stderr, "warning: --allow admits clients that %s refuses now: that file names only %s\n",
 				plan.GetRulesFile(), strings.Join(named.List(), ", "))
 		}
 	case len(named) == 0:
@@ -146,8 +146,9 @@ func (in *installation) chooseNetworks(ctx context.Context, plan *nodev1.PlanFor
 		in.config.allow, in.config.allowFrom = named, allowFromService
 	}
 	if file := plan.GetRulesFile(); file != "" {
-		fmt.Fprintf(in.stderr, "note: later edits of %s are not followed: to change whom the proxy admits, run this "+
-			"command again with --allow\n", file)
+		cmdline.Fprintf(in.stderr,
+			"note: later edits of %s are not followed: to change whom the proxy admits, run this "+
+				"command again with --allow\n", file)
 	}
 	return nil
 }
@@ -161,8 +162,9 @@ func (in *installation) checkFirewall(ctx context.Context) error {
 			rule))
 	}
 	if err != nil {
-		fmt.Fprintf(in.stderr, "warning: cannot read the firewall chain DOCKER-USER (%v): forwarded clients bypass "+
-			"any rule that limits published ports, so repeat such limits with --allow\n", err)
+		cmdline.Fprintf(in.stderr,
+			"warning: cannot read the firewall chain DOCKER-USER (%v): forwarded clients bypass "+
+				"any rule that limits published ports, so repeat such limits with --allow\n", err)
 	}
 	return nil
 }
@@ -197,8 +199,10 @@ func (in *installation) planAfterMove(ctx context.Context, p *planev1.Partition)
 		_ = probe.Close()
 		in.config.addresses = append(in.config.addresses, ":"+port)
 	}
-	fmt.Fprintf(in.stderr, "warning: %s is on another host, so the proxy takes its present TCP ports on all addresses "+
-		"of this host, and its access rules are not checked: admitted clients get this host's access\n", in.partition())
+	cmdline.Fprintf(in.stderr,
+		"warning: %s is on another host, so the proxy takes its present TCP ports on all addresses "+
+			"of this host, and its access rules are not checked: admitted clients get this host's access\n",
+		in.partition())
 	return nil
 }
 

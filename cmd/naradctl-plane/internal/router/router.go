@@ -25,6 +25,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/client"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
 const (
@@ -436,5 +437,5 @@ func (r *Router) report(err error) {
 }
 
 func logf(w io.Writer, format string, args ...any) {
-	fmt.Fprintf(w, "%s  %s\n", time.Now().UTC().Format(time.RFC3339), fmt.Sprintf(format, args...))
+	cmdline.Fprintf(w, "%s  %s\n", time.Now().UTC().Format(time.RFC3339), fmt.Sprintf(format, args...))
 }
