@@ -64,8 +64,8 @@ func (s *Store) InspectUnit(ctx context.Context, topic, dir string) (string, err
 		err = fmt.Errorf("no package of this database has installed %s here", unit)
 	}
 	if err != nil {
-		return "", blocked("the server cannot keep its unit: %s; with --keep-path instead, the agent runs it",
-			validText(err))
+		m := cmdline.Sprintf("the server cannot keep its unit: %v; with --keep-path instead, the agent runs it", err)
+		return "", m.Wrap(blocked("%s", m))
 	}
 	return unit, nil
 }

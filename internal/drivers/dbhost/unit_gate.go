@@ -55,7 +55,7 @@ func (h Host) checkWritable(a Account, dir string) error {
 		// The sandbox also excludes a directory that a package has created since the agent started.
 		root := cmp.Or(ConfigRoot(filepath.Join(dir, "file")), dir)
 		if steps := hostcmd.AllowPath(root); len(steps) > 0 {
-			return cmdline.Errorf("%s on %s:%s", steps[0].Reason, h.Address,
+			return cmdline.Errorf("%s on %s%s", steps[0].Reason, h.Address,
 				cmdline.Offer(steps[0].Effect, steps[0].Command.On(h.Address)))
 		}
 		return fmt.Errorf("the agent cannot write to %s: %w", dir, err)
