@@ -1,6 +1,7 @@
 package directory
 
 import (
+	"slices"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -17,7 +18,19 @@ func (o *Options) locates() bool { return o.extras().Containers != nil }
 
 // servers returns the processes that serve dir.
 func (o *Options) servers(dir string) ([]openfiles.Process, error) {
-	return o.findWhole(dir, openfiles.Servers)
+	return o.findWhole(dir, o.hostServers)
+}
+
+// hostServers is openfiles.Servers without the other servers that share dir. Routes must not lead to such a server,
+// and it must not hide the exit of the partition's own.
+func (o *Options) hostServers(dir string) ([]openfiles.Process, error) {
+	found, err := openfiles.Servers(dir)
+	return o.withoutOtherServers(dir, found), err
+}
+
+func (o *Options) withoutOtherServers(dir string, found []openfiles.Process) []openfiles.Process {
+	isOther := o.extras().IsOtherServer
+	return slices.DeleteFunc(found, func(p openfiles.Process) bool { return isOther != nil && isOther(dir, p.PID) })
 }
 
 // findWhole is find, except that a service which has only partly returned after an outage counts as not running.

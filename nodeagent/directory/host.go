@@ -96,7 +96,7 @@ func (s *Store) CheckSourceHost(ctx context.Context, dir string) (steps []hostcm
 	if containers := s.opts.extras().Containers; containers != nil {
 		steps = append(steps, containers.MakeMovable(ctx, dir)...)
 	}
-	servers, _ := openfiles.Servers(dir) // the move's own checks report a failure
+	servers, _ := s.opts.hostServers(dir) // the move's own checks report a failure
 	for _, p := range servers {
 		if disable := hostcmd.DisableUnit(p.Unit); startsAtBoot(ctx, p) && !slices.Contains(steps, disable) {
 			steps = append(steps, disable)
@@ -126,7 +126,7 @@ func (s *Store) CheckUnitHost(
 		steps := s.opts.hooks().Vacate(ctx, driver.Partition{Name: name, Directory: dir}, ports)
 		return append(steps, allowFence(dir)...), nil
 	}
-	servers, _ := openfiles.Servers(dir) // the move's own checks report a failure
+	servers, _ := s.opts.hostServers(dir) // the move's own checks report a failure
 	return allowFence(dir), portsIn(dir, servers)
 }
 
@@ -158,8 +158,8 @@ func startsAtBoot(ctx context.Context, p openfiles.Process) bool {
 }
 
 // enableUnits returns the steps that let the disabled units of the servers in dir start at boot again.
-func enableUnits(ctx context.Context, dir string) (steps []hostcmd.Step) {
-	servers, _ := openfiles.Servers(dir) // the unit of a server that cannot be seen is unknown
+func (s *Store) enableUnits(ctx context.Context, dir string) (steps []hostcmd.Step) {
+	servers, _ := s.opts.hostServers(dir) // the unit of a server that cannot be seen is unknown
 	for _, p := range servers {
 		if hostcmd.IsMainProcess(ctx, p.Unit, p.PID) &&
 			hostcmd.UnitProperty(ctx, p.Unit, "UnitFileState") == "disabled" {
@@ -182,7 +182,7 @@ func (s *Store) HandOver(p cluster.PartitionID) []hostcmd.Step {
 	defer cancel()
 	steps, err := s.opts.hooks().HandOver(ctx, sl.partition(*r))
 	if s.opts.hooks().Traits().RunsCommands {
-		steps = append(steps, enableUnits(ctx, sl.files(*r).data)...)
+		steps = append(steps, s.enableUnits(ctx, sl.files(*r).data)...)
 	}
 	if err != nil {
 		steps = append(steps, hostcmd.Step{

@@ -63,7 +63,7 @@ func (o *Options) findListeners(dir string) (*listeners, error) {
 		}
 		return &listeners{running.Processes[0], running.Listeners, running.UDP, time.Now()}, nil
 	}
-	servers, err := openfiles.Servers(dir)
+	servers, err := o.hostServers(dir)
 	if err == nil && len(servers) == 0 && o.hooks().Traits().RunsCommands {
 		servers = openfiles.Containers(dir) // an idle application may have no file open
 	}

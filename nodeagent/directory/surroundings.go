@@ -9,7 +9,6 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/drivers/contract"
 	"github.com/naradctl/naradctl-plane/internal/health"
-	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 	"github.com/naradctl/naradctl-plane/internal/host/systemd"
 	"github.com/naradctl/naradctl-plane/internal/listen"
 )
@@ -26,7 +25,7 @@ func (s *Store) sourceUnitNotes(ctx context.Context, r record) (notes []string) 
 	case r.Adopted == "": // the agent has chosen the names of its unit and its directory
 		return []string{cronNote}
 	}
-	servers, _ := openfiles.Servers(r.Adopted) // the move's own checks report a failure
+	servers, _ := s.opts.hostServers(r.Adopted) // the move's own checks report a failure
 	service := systemd.Service{Dir: r.Adopted, Ports: portsIn(r.Adopted, servers)}
 	if unit := s.opts.keptUnit(r.Adopted); unit != "" {
 		service.Units, service.Gated = []string{unit}, true

@@ -18,13 +18,14 @@ func TestBuiltinRedisLeavesOtherServersAlone(t *testing.T) {
 	must.OK(t, errors.Join(blockers()...))
 	must.OK(t, os.Mkdir(a.path("below"), 0o700))
 	var sockets []string
+	var pids []int
 	for i, dir := range []string{a.p.Directory, a.path("below")} {
 		socket := filepath.Join(a.Dir, fmt.Sprint(i, ".sock"))
 		other := exec.Command("redis-server", "--dir", dir, "--dbfilename", "other.rdb",
 			"--port", "0", "--unixsocket", socket, "--unixsocketperm", "777")
 		must.OK(t, other.Start())
 		t.Cleanup(func() { _, _ = other.Process.Kill(), other.Wait() })
-		sockets = append(sockets, socket)
+		sockets, pids = append(sockets, socket), append(pids, other.Process.Pid)
 	}
 	othersAnswer := func() (err error) {
 		for _, socket := range sockets {
@@ -37,6 +38,7 @@ func TestBuiltinRedisLeavesOtherServersAlone(t *testing.T) {
 	// The second round finds only the other server in the directory.
 	for range 2 {
 		a.restartDriver()
+		equal(t, "is another server", a.driver.Extras().IsOtherServer(a.p.Directory, pids[0]), true)
 		equal(t, "blockers", len(blockers()), 2)
 		must.OK(t, a.driver.Close(a.ctx, a.p))
 		must.OK(t, othersAnswer())

@@ -51,6 +51,9 @@ type Extras struct {
 	// Redis:
 
 	Pauses Pauses
+	// IsOtherServer reports whether a process is a server that shares dir with the partition's own. It changes nothing,
+	// and may run concurrently with any other call.
+	IsOtherServer func(dir string, pid int) bool
 	// LacksData reports whether the server is configured to persist its data, but has no files that hold it. It changes
 	// nothing, and may run concurrently with any other call.
 	LacksData func(p driver.Partition) bool

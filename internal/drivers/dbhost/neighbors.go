@@ -95,10 +95,11 @@ func (p Process) Describe(ctx context.Context) string {
 // RememberedUnit returns the kept or adopted unit of the server in dir, or "".
 func (h Host) RememberedUnit(dir string) string { return h.Note(dir, unitNote) }
 
-// InUnitOf reports whether a process belongs to the server's remembered unit, or to the one that Launch creates.
-func (h Host) InUnitOf(s Server, p Process) bool {
-	unit := h.RememberedUnit(s.Dir)
-	return unit != "" && p.InUnit(unit) || p.InUnit(s.unit())
+// InUnitOf reports whether a process belongs to the remembered unit of dir, or to the one that Launch creates for it.
+func (h Host) InUnitOf(dir string, p Process) bool {
+	groups, _ := os.ReadFile(p.path("cgroup")) // a process that has exited has none
+	unit := h.RememberedUnit(dir)
+	return unit != "" && p.InUnit(unit) || strings.Contains(string(groups), "-"+key(dir)+".service\n")
 }
 
 var unfinishedWrite = regexp.MustCompile(`(^|/)\.tmp-\d+$`)

@@ -25,7 +25,7 @@ func (d *Driver) Extras() contract.Extras {
 	return contract.Extras{
 		Tenancy:   d,
 		FileAudit: &contract.FileAudit{Report: d.report, Compare: dbaudit.Redis},
-		Units:     units{d.host, d}, Pauses: d, Refusal: d.refusal,
+		Units:     units{d.host, d}, Pauses: d, IsOtherServer: d.isOtherServer, Refusal: d.refusal,
 		LacksData: d.LacksData, RestoreWarnings: d.RestoreWarnings, Settle: d.Settle,
 		ForwardingAccess: d.ForwardingAccess,
 	}

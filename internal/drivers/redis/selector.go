@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
 )
 
@@ -53,7 +54,7 @@ func (s selector) SelectServers(candidates []dbhost.Process) (selected []dbhost.
 		}
 	}
 	if best == sameData {
-		return slices.DeleteFunc(selected, s.isAnotherServer)
+		return slices.DeleteFunc(selected, s.hasOwnUnitOrData)
 	}
 	if s.running() || len(selected) == 1 {
 		rest := slices.DeleteFunc(candidates, func(p dbhost.Process) bool { return slices.Contains(selected, p) })
@@ -62,14 +63,27 @@ func (s selector) SelectServers(candidates []dbhost.Process) (selected []dbhost.
 	return selected
 }
 
-// identify contacts neither the process nor systemd, because clients may be waiting. isAnotherServer checks a result of
-// sameData.
+// isOtherServer implements contract.Extras.IsOtherServer.
+func (d *Driver) isOtherServer(dir string, pid int) bool {
+	if known := d.instances.Get(dir).known.Load(); known != nil && known.process.PID == pid {
+		return false
+	}
+	s, err := d.load(driver.Partition{Directory: dir})
+	if err != nil || s.process.PID == pid {
+		return false
+	}
+	servers, _ := Program.Servers() // the caller has just listed the processes
+	return slices.ContainsFunc(servers, func(p dbhost.Process) bool { return p.PID == pid })
+}
+
+// identify contacts neither the process nor systemd, because clients may be waiting. A result of sameData still needs
+// the check of hasOwnUnitOrData.
 func (s *server) identify(p dbhost.Process) match {
 	strangers := s.memory.strangers.Load()
 	switch {
 	case p == s.process:
 		return sameProcess
-	case s.host.InUnitOf(s.service(), p):
+	case s.host.InUnitOf(s.partition.Directory, p):
 		return sameUnit
 	case strangers != nil && slices.Contains(*strangers, p):
 		return stranger
@@ -97,9 +111,9 @@ func (s *server) hasOwnAddress(p dbhost.Process) bool {
 	return slices.ContainsFunc(listeners, func(e dbhost.Endpoint) bool { return slices.Contains(own, e.Address) })
 }
 
-// isAnotherServer reports whether a process outside the partition's unit has a unit or data files of its own. Otherwise
-// an operator has restarted the partition's server by hand.
-func (s *server) isAnotherServer(p dbhost.Process) bool {
+// hasOwnUnitOrData reports whether a process outside the partition's unit has a unit or data files of its own.
+// Otherwise an operator has restarted the partition's server by hand.
+func (s *server) hasOwnUnitOrData(p dbhost.Process) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), identifyTimeout)
 	defer cancel()
 	managed := s.memory.known.Load() != nil || s.host.RememberedUnit(s.partition.Directory) != "" || s.Phase != serving
@@ -127,7 +141,7 @@ func (s *server) isAnotherServer(p dbhost.Process) bool {
 
 // OwnsOrphan goes by the worker's unit, or else by the address in its title.
 func (s selector) OwnsOrphan(worker dbhost.Process) bool {
-	return s.host.InUnitOf(s.service(), worker) || !s.titleHasOtherAddress(worker)
+	return s.host.InUnitOf(s.partition.Directory, worker) || !s.titleHasOtherAddress(worker)
 }
 
 // titleAddress matches the default proc-title-template, as in "redis-rdb-bgsave 127.0.0.1:6379".
