@@ -42,7 +42,8 @@ func TestConfiguredNeighbors(t *testing.T) {
 		}
 		s := server{state: state{Dir: dir, Settings: settings{"port": "6379"}}}
 		s.partition.Directory = dir
-		found, _ := s.neighbors(t.Context(), readInstallations(etc), "") // only Linux lists processes
+		found, err := s.neighbors(t.Context(), readInstallations(etc), "")
+		must.OK(t, err)
 		if len(found) != min(len(c.want), 1) || c.want != "" && !strings.Contains(found[0].Name, c.want) {
 			t.Errorf("%s: the neighbors are %+v, want %q", name, found, c.want)
 		}
@@ -59,9 +60,6 @@ func FuzzParseUnit(f *testing.F) {
 }
 
 func TestForeignFiles(t *testing.T) {
-	if !dbhost.Exists("/proc/self/fd") {
-		t.Skip("a fenced copy is read through /proc")
-	}
 	for _, appendOnly := range []string{"yes", "no"} {
 		dir := t.TempDir()
 		must.OK(t, dbhost.Self().SaveState(dir, state{Dir: "/data", Config: "/data/redis.conf", Settings: settings{
