@@ -7,8 +7,9 @@ systemctl start --no-block docker
 pg_createcluster 17 reports -- --no-sync >/dev/null
 port=7000
 for name in cache queue sessions; do
+  port=$((port + 1))
   install -d -o redis -g redis -m 750 /var/lib/redis/$name
-  printf '%s\n' "port $((++port))" "dir /var/lib/redis/$name" | install -o redis -g redis -m 640 /dev/stdin /etc/redis/redis-$name.conf
+  printf '%s\n' "port $port" "dir /var/lib/redis/$name" | install -o redis -g redis -m 640 /dev/stdin /etc/redis/redis-$name.conf
 done
 needs="redis-server@cache.service postgresql@17-main.service"
 printf '%s\n' '[Unit]' "Requires=$needs" "After=$needs" '[Service]' 'ExecStart=sleep infinity' >/etc/systemd/system/worker.service
@@ -46,7 +47,7 @@ SH
 }
 neighbors >/tmp/neighbors
 unchanged() { neighbors | diff /tmp/neighbors -; }
-move() { naradctl-plane cluster move start "$1/0" --to "${@:2}"; }
+move() { naradctl-plane cluster move start "$1/0" --timeout 5m --to "${@:2}"; }
 status() { naradctl-plane cluster status -o wide; }
 lacks() { "${@:2}" >/tmp/output && ! grep -F -- "$1" /tmp/output; } # lacks TEXT COMMAND…
 

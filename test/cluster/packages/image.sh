@@ -12,7 +12,7 @@ debian12-databases) suite=bookworm packages=$base,$databases ;;
 debian12-podman) suite=bookworm packages=$base,$databases,$engines,mariadb-server,rsync,python3,sqlite3 ;;
 debian13) suite=trixie packages=$base,locales,sudo ;;
 debian13-databases) suite=trixie packages=$base,sudo,postgresql,redis-server ;;
-debian13-docker) suite=trixie packages=$base,sudo,postgresql,docker.io,docker-cli,docker-compose,python3 ;;
+debian13-docker) suite=trixie packages=$base,sudo,postgresql,redis-server,docker.io,docker-cli,docker-compose,python3 ;;
 debian13-compose) suite=trixie packages=$base,$databases,docker.io,docker-cli,docker-compose,docker-registry,mariadb-server,rsync,python3 ;;
 *) echo "unknown image: $1" >&2 && exit 2 ;;
 esac

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Runs the README's PostgreSQL example verbatim on two bare hosts, under writes. Its last line is the verdict.
+# Runs the README's PostgreSQL example verbatim on two bare hosts, under writes, and then crowded.sh. Its last line is the verdict.
 hosts="node-1 node-2"
 . /hosts-lib.sh
 export PGPASSWORD=secret PGUSER=postgres PGCONNECT_TIMEOUT=30
@@ -44,4 +44,8 @@ say "it runs in Debian's unit, which the old host cannot start"
 ssh node-2 'pg_lsclusters -h' | grep -q ' online '
 eventually ssh node-2 systemctl is-active -q postgresql@17-main
 ssh node-1 'systemctl start postgresql@17-main; [ "$(systemctl is-active postgresql@17-main)" = inactive ]'
+say "the directories that the agent has created are as pg_createcluster creates them"
+[ "$(ssh node-2 stat -c %U:%G:%a /{etc,var/lib}/postgresql/17 | uniq)" = postgres:postgres:755 ]
+
+. /crowded.sh
 echo "verdict: PASS $(wc -l <$ledger) writes kept in ${SECONDS}s"

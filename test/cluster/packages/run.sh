@@ -93,6 +93,7 @@ host() { # host NAME ADDRESSES [STORY]: boots a host and runs the script STORY o
   find "$root/etc" -path '*/main/postgresql.conf' -exec sed -Ei 's/^port = [0-9]+/port = 5432/' {} +
   # The stories start the engine that they need.
   rm -f "$root"/etc/systemd/system/*.wants/{docker,containerd,podman,mariadb}*
+  [ $image != debian13-docker ] || rm -f "$root"/etc/systemd/system/*.wants/redis*
   printf '127.0.0.1 localhost\n10.0.0.1 node-1\n10.0.0.2 node-2\n10.0.0.3 node-3\n' >"$root/etc/hosts"
   case ${STORY:-}:$1 in setup-jump:*) ;; *:db-* | *:workstation | setup-restore:* | keep-*) printf '10.0.0.11 db-1\n10.0.0.12 db-2\n' >>"$root/etc/hosts" ;; esac
   if [ "${STORY:-}" = hosts ]; then
@@ -120,7 +121,7 @@ host() { # host NAME ADDRESSES [STORY]: boots a host and runs the script STORY o
     *) install "$package" "$root/usr/local/bin/naradctl-plane" ;;
     esac
     install -m 755 "$here/$3" "$root/story.sh"
-    cp "$here"/{setup-lib.sh,hosts-lib.sh,units-lib.sh,services_app.py,compose_app.py,compose-projects.sh} "$root/"
+    cp "$here"/{setup-lib.sh,hosts-lib.sh,units-lib.sh,crowded.sh,services_app.py,compose_app.py,compose-projects.sh} "$root/"
     [ ! -e "$work/moves" ] || cp "$work/moves" "$root/"
     [ ! -e "$work/previous" ] || cp "$work/previous" "$root/srv/"
     cp "$here"/../../../docs/{installing,upgrading,operations,postgresql,redis,compose,containers,mariadb,sqlite,stores}.md "$root/"
