@@ -214,11 +214,13 @@ func diskUsage(n cluster.Node, options, path string) cmdline.Command {
 	return onHost(n.Address, cmdline.Script(`du `+options+` "$(stat -c %m `+argument+`)" | sort -h | tail -20`))
 }
 
-// hostRemedy returns the command that ends a hung service or removes a mount, if a problem names one.
+// hostRemedy returns the command that ends a hung service, removes a mount or enables units, if a problem names one.
 func hostRemedy(n cluster.Node, p *planev1.HealthProblem) cmdline.Command {
 	switch r := remedyOf(p); {
 	case r.Action == health.Kill && processIDs.MatchString(r.Argument):
 		return onHost(n.Address, cmdline.New("kill", "-KILL").WithAll(strings.Fields(r.Argument)))
+	case r.Action == health.EnableUnits && unitNames.MatchString(r.Argument):
+		return onHost(n.Address, cmdline.New("systemctl", "enable", "--now").WithAll(strings.Fields(r.Argument)))
 	case r.Action == health.Unmount && plainPath.MatchString(r.Argument):
 		return onHost(n.Address, cmdline.New("umount", r.Argument))
 	}

@@ -2,10 +2,8 @@ package report
 
 import (
 	"regexp"
-	"strings"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -23,12 +21,8 @@ func (s status) noteTimers(n cluster.Node, warnings []*planev1.HealthProblem) {
 		if !lacksTimers(p) {
 			continue
 		}
-		next := cmdline.None
-		if r := remedyOf(p); r.Action == health.EnableUnits && unitNames.MatchString(r.Argument) {
-			next = onHost(n.Address, cmdline.New("systemctl", "enable", "--now").WithAll(strings.Fields(r.Argument)))
-		}
 		name := s.Name(wire.PartitionFromProto(p.GetPartition()))
-		f := s.add(fine, Cause(health.TimersLeft), next,
+		f := s.add(fine, Cause(health.TimersLeft), hostRemedy(n, p),
 			"partition %s has moved to %s, but %s; to dismiss this notice, mask them on %s",
 			name, n.ID, p.GetDetail(), n.ID)
 		f.Node, f.Partition = string(n.ID), name

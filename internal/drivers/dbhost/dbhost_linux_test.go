@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"sync"
@@ -20,7 +21,7 @@ import (
 func TestParse(t *testing.T) {
 	got, err := Parse("bin=/opt/pg+ext/bin&port=5500&host=db1&systemd=false", "node-1", "/state")
 	want := Host{Address: "db1", Advertised: "node-1", StateDir: "/state", Bin: "/opt/pg+ext/bin", Port: 5500}
-	if err != nil || got != want {
+	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, %v", got, err)
 	}
 	for options, want := range map[string]string{
