@@ -27,20 +27,22 @@ func (s *Store) sourceUnitNotes(ctx context.Context, r record) (notes []string) 
 	}
 	servers, _ := s.opts.hostServers(r.Adopted) // the move's own checks report a failure
 	service := systemd.Service{Dir: r.Adopted, Ports: portsIn(r.Adopted, servers)}
+	var pids []int
+	for _, p := range servers {
+		if p.Unit != "" {
+			pids, service.Units = append(pids, p.PID), append(service.Units, p.Unit)
+		}
+	}
 	if unit := s.opts.keptUnit(r.Adopted); unit != "" {
 		service.Units, service.Gated = []string{unit}, true
 	}
-	units, err := systemd.Load(ctx, service.Units...)
+	units, err := systemd.Load(ctx, service.Units, systemd.Local.Configured())
 	if err != nil {
 		return []string{systemd.Unchecked("old", err), cronNote}
 	}
 	if service.Gated {
 		notes = systemd.VersionNotes(ctx, "old")
 	} else {
-		var pids []int
-		for _, p := range servers {
-			pids = append(pids, p.PID)
-		}
 		service.Units = units.RunBy(pids)
 	}
 	notes = append(notes, units.SourceNotes(service)...)
@@ -70,7 +72,7 @@ func (s *Store) destinationUnitNotes(
 	if unit == "" || !systemd.Available() {
 		return notes
 	}
-	units, err := systemd.Load(ctx, unit)
+	units, err := systemd.Load(ctx, []string{unit}, nil)
 	if err != nil {
 		return append(notes, systemd.Unchecked("new", err))
 	}

@@ -75,6 +75,18 @@ func (r Root) Companions(unit string) []string {
 	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
+// Configured returns the services that an operator has written or enabled, or whose timers are enabled.
+func (r Root) Configured() (names []string) {
+	files, _ := filepath.Glob(filepath.Join(string(r), "etc/systemd/system/*.service")) // the pattern is valid
+	for _, path := range append(files, r.Enabled("*")...) {
+		name := strings.TrimSuffix(filepath.Base(path), filepath.Ext(path)) + ".service"
+		if IsPlainName(name) && !strings.HasSuffix(name, "@.service") && !isOurs(name) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
 // NotEnabled returns the units that the host has neither enabled nor masked. It drops names that are not plain.
 func (r Root) NotEnabled(units []string) []string {
 	return slices.DeleteFunc(slices.Clone(units), func(unit string) bool {

@@ -44,30 +44,43 @@ func (u Units) related(names []string, properties ...string) (found []string) {
 	return found
 }
 
-// stoppedWith returns the running units that an ordinary stop of the named units ends, apart from own.
-func (u Units) stoppedWith(names, own []string) []string {
-	reached := map[string]bool{}
+// reachedByStop returns the named units, and those to which an ordinary stop of them spreads, apart from own.
+func (u Units) reachedByStop(names, own []string) (reached []string) {
 	for queue := slices.Clone(names); len(queue) > 0; queue = queue[1:] {
-		if name := queue[0]; !reached[name] && !slices.Contains(own, name) {
-			reached[name] = true
+		if name := queue[0]; !slices.Contains(reached, name) && !slices.Contains(own, name) {
+			reached = append(reached, name)
 			queue = append(queue, u[name].list(stopPropagation...)...)
 		}
 	}
-	return u.matching(func(name string, p Properties) bool { return reached[name] && p.running() })
+	return reached
+}
+
+// stoppedWith returns the running units among those of reachedByStop.
+func (u Units) stoppedWith(names, own []string) []string {
+	reached := u.reachedByStop(names, own)
+	return u.matching(func(name string, p Properties) bool { return slices.Contains(reached, name) && p.running() })
 }
 
 // stoppedRegardless returns the units that systemd stops after own, even with OnlyThisUnit.
 func (u Units) stoppedRegardless(own []string) []string {
-	first := u.related(own, "BoundBy")
-	for _, name := range u.related(own, "Wants", "Requires") {
+	return u.stoppedWith(append(u.related(own, "BoundBy"), u.unneededHelpers(own)...), own)
+}
+
+// unneededHelpers returns the units with StopWhenUnneeded= that only own keeps running.
+func (u Units) unneededHelpers(own []string) []string {
+	return slices.DeleteFunc(u.related(own, "Wants", "Requires"), func(name string) bool {
 		needed := slices.ContainsFunc(u[name].list("WantedBy", "RequiredBy", "BoundBy"), func(user string) bool {
 			return u[user].running() && !slices.Contains(own, user)
 		})
-		if u[name]["StopWhenUnneeded"] == "yes" && !needed {
-			first = append(first, name)
-		}
-	}
-	return u.stoppedWith(first, own)
+		return needed || u[name]["StopWhenUnneeded"] != "yes"
+	})
+}
+
+// conflicting returns the running units that a start of own stops.
+func (u Units) conflicting(own []string) []string {
+	return slices.DeleteFunc(u.related(own, "Conflicts", "ConflictedBy"), func(name string) bool {
+		return !u[name].running()
+	})
 }
 
 // dependents returns the units that depend on own, or on a unit that own is a part of, such as postgresql.service.
@@ -87,7 +100,7 @@ func isOurs(unit string) bool { return strings.HasPrefix(unit, "naradctl-plane")
 // execStatus matches what follows the command in ExecStart. It has process IDs and years, which look like ports.
 var execStatus = regexp.MustCompile(` ; ignore_errors=.*`)
 
-// mentioning returns the units whose command, environment or paths name the service's directory or one of its ports.
+// mentioning returns the units whose command, environment or working directory names the service's directory or port.
 func (u Units) mentioning(s Service) []string {
 	words := []string{regexp.QuoteMeta(strings.ToValidUTF8(s.Dir, "?"))}
 	for _, port := range s.Ports {
@@ -96,7 +109,7 @@ func (u Units) mentioning(s Service) []string {
 	pattern := regexp.MustCompile(`[\s=:"'!](` + strings.Join(words, "|") + `)[\s/:;"']`)
 	return u.matching(func(name string, p Properties) bool {
 		command := execStatus.ReplaceAllString(p["ExecStart"], "")
-		text := fmt.Sprintf(" %s %s %s %s ", command, p["Environment"], p["WorkingDirectory"], p["Paths"])
+		text := fmt.Sprintf(" %s %s %s ", command, p["Environment"], p["WorkingDirectory"])
 		return pattern.MatchString(text) && !isOurs(name)
 	})
 }
@@ -142,10 +155,7 @@ func (u Units) SourceNotes(s Service) (notes []string) {
 // DestinationNotes names the units of this host that use the unit in which an arriving server will run.
 func (u Units) DestinationNotes(unit string) (notes []string) {
 	own := []string{unit}
-	conflicting := slices.DeleteFunc(u.related(own, "Conflicts", "ConflictedBy"), func(name string) bool {
-		return !u[name].running()
-	})
-	if stopped := u.stoppedWith(conflicting, own); len(stopped) > 0 {
+	if stopped := u.stoppedWith(u.conflicting(own), own); len(stopped) > 0 {
 		notes = append(notes, fmt.Sprintf("%ssystemd stops these units of the new host when %s starts, because of "+
 			"Conflicts=: %s", listen.WarningPrefix, unit, u.describe(stopped)))
 	}

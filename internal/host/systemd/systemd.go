@@ -5,8 +5,10 @@ package systemd
 import (
 	"context"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"time"
 )
@@ -56,14 +58,42 @@ type Units map[string]Properties
 
 const properties = "Id,ActiveState,MainPID,RequiredBy,RequisiteOf,BoundBy,ConsistsOf,PartOf,PropagatesStopTo," +
 	"WantedBy,UpheldBy,TriggeredBy,Before,Conflicts,ConflictedBy,Wants,Requires,StopWhenUnneeded," +
-	"LoadState,ExecStart,Environment,WorkingDirectory,Paths"
+	"LoadState,ExecStart,Environment,WorkingDirectory"
 
-// Load returns the named units, and the host's loaded units that could use a service.
-func Load(ctx context.Context, names ...string) (Units, error) {
-	// Without --all, a pattern skips inactive units, such as the service of a timer.
-	args := []string{"--all", "--property", properties, "--", "*.service", "*.timer", "*.socket", "*.path", "*.target"}
-	text, err := show(ctx, append(args, names...)...)
-	return parseUnits(text), err
+// Load returns a service's own units, the units that are related to those, and the named others. It does not ask for
+// all of the host's units, which takes seconds on a busy host.
+func Load(ctx context.Context, own, others []string) (Units, error) {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	return load(own, others, func(names []string) (string, error) {
+		return show(ctx, append([]string{"--property", properties, "--"}, names...)...)
+	})
+}
+
+func load(own, others []string, query func(names []string) (string, error)) (Units, error) {
+	units := Units{}
+	var asked []string
+	for next := slices.Concat(own, others); len(next) > 0; {
+		text, err := query(slices.Compact(slices.Sorted(slices.Values(next))))
+		if err != nil {
+			return nil, err
+		}
+		maps.Copy(units, parseUnits(text))
+		asked = append(asked, next...)
+		next = slices.DeleteFunc(units.neighborhood(own), func(name string) bool {
+			return slices.Contains(asked, name)
+		})
+	}
+	return units, nil
+}
+
+// neighborhood returns the units that the notes about own need, as far as the loaded ones show.
+func (u Units) neighborhood(own []string) []string {
+	group, helpers := slices.Concat(own, u.related(own, "PartOf")), u.unneededHelpers(own)
+	return slices.Concat(group, u.related(group, stopPropagation...),
+		u.related(group, "WantedBy", "UpheldBy", "TriggeredBy", "Before"),
+		u.related(own, "Wants", "Requires", "Conflicts", "ConflictedBy"), u.related(helpers, "WantedBy"),
+		u.reachedByStop(slices.Concat(u.related(own, "BoundBy"), helpers, u.conflicting(own)), own))
 }
 
 func parseUnits(text string) Units {

@@ -38,7 +38,15 @@ func checkNotes(t *testing.T, notes []string, want ...string) {
 }
 
 func TestNotesNameTheUsersOfAService(t *testing.T) {
-	units := parseUnits(crowded)
+	others := []string{"tar.service", "exporter.service", "naradctl-plane-keep.service"}
+	units, err := load([]string{"db.service"}, others, func(names []string) (string, error) {
+		return strings.Join(slices.DeleteFunc(strings.Split(crowded, "\n\n"), func(block string) bool {
+			return !slices.Contains(names, ParseProperties(block)["Id"])
+		}), "\n\n"), nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
 	service := Service{Units: units.RunBy([]int{0, 7}), Dir: "/srv/db", Ports: []int{5432}}
 	const stopped, mention = "again: above.service, bound.service, helper.service;", ": exporter.service, tar.service$"
 	checkNotes(t, units.SourceNotes(service), stopped, `unit: a\x2db.service, worker.service;`,
