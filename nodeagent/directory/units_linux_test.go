@@ -33,6 +33,11 @@ type gated struct {
 
 var _ contract.Units = (*gated)(nil)
 
+func (*gated) CompareCompanions([]byte) []string       { return nil }
+func (*gated) ExpectCompanions(string, []string) error { return nil }
+func (*gated) MissingCompanions(string) []string       { return nil }
+func (*gated) CompanionAdvice([]string, bool) string   { return "" }
+
 func (d *gated) Extras() contract.Extras { return contract.Extras{Units: d} }
 
 func (d *gated) Freeze(ctx context.Context, p driver.Partition) (uint64, error) {
