@@ -204,6 +204,8 @@ eventually put db-1 "$port" 1
 controllers start
 
 say "after its removal, the service can return"
+# Without this wait, a dry run could pass before the new leader has the heartbeat that still names the proxy.
+eventually exits 3 "db-1 forwards the old addresses" move db-1 --dry-run
 eventually prints "no longer keeps" keep --remove
 exits 5 "keeps no address" keep --status
 eventually move db-1 --dry-run
