@@ -367,6 +367,9 @@ func (d *decommission) waitGone(ctx context.Context, names string) error {
 		}
 		shown.end()
 		unreached, but := unreachedClause(d.warnUnreached(ctx, "")), d.exceptions(ctx, retained.String() != "")
+		if (d.output == "json" || d.output == "yaml") && but != "" { // the member list cannot name these files
+			cmdline.Fprintf(d.stderr, "you can now delete the data of %s%s\n%s", names, but, retained)
+		}
 		return true, d.print(m, func(w io.Writer) {
 			has, its := "has", "its"
 			if len(d.ids) > 1 {
