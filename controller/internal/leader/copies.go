@@ -122,7 +122,11 @@ func (s *CopyService) advise(k *planev1.SetAsideCopy) {
 		k.OwnerInDoubt = k.GetOwnerInDoubt() || owner.Node != "" && !owner.Intact
 	}
 	if k.GetKept() {
-		k.Advice, _ = report.Advise(k, owner)
+		holder := fsm.Get(s.machine, func(r fsm.Reader) cluster.Node {
+			n, _ := r.Node(cluster.NodeID(k.GetNodeId()))
+			return n
+		})
+		k.Advice, _ = report.Advise(k, holder, owner)
 	}
 }
 

@@ -54,7 +54,8 @@ func (s status) wayBack(p cluster.PartitionID, source cluster.NodeID, dir string
 	if s.Topics[p.Topic].Store == "" {
 		return ""
 	}
-	return "; " + returnAdvice(s.Name(p), source, "", dir)
+	holder, _ := s.Node(source)
+	return "; " + returnAdvice(s.Name(p), holder, "", dir)
 }
 
 // oldCopyAdvice returns a clause that names the way from a service's outage back to the copy of an earlier owner.
@@ -75,7 +76,7 @@ func auditRemedy(c *snapshot.Cluster, source cluster.NodeID) cmdline.Command {
 	for _, k := range Copies(c.Live.Sessions[source].Report).GetNamed() {
 		if copies.Kind(k.GetKind()) == copies.AuditFailed {
 			topic := c.Topics[cluster.TopicID(k.GetPartition().GetTopicId())]
-			_, next := Advise(k, CopyOwner{Topic: topic, Node: source})
+			_, next := Advise(k, cluster.Node{ID: source}, CopyOwner{Topic: topic, Node: source})
 			return next
 		}
 	}

@@ -27,7 +27,7 @@ type CopyOwner struct {
 
 // Advise explains what an operator can do about a kept copy, and returns the command to run next. Either copy of a
 // service may have writes that the other lacks, so that command then only lists the choices.
-func Advise(k *planev1.SetAsideCopy, owner CopyOwner) (text string, next cmdline.Command) {
+func Advise(k *planev1.SetAsideCopy, holder cluster.Node, owner CopyOwner) (text string, next cmdline.Command) {
 	node, dir := k.GetNodeId(), k.GetDirectory()
 	name := cluster.FormatPartition(cmp.Or(owner.Topic.Name, k.GetPartition().GetTopic()), k.GetPartition().GetIndex())
 	discard := cmdline.PartitionDiscard.With(name, "--from", node, "--copy", k.GetIdentity())
@@ -64,17 +64,26 @@ func Advise(k *planev1.SetAsideCopy, owner CopyOwner) (text string, next cmdline
 		next = cmdline.PartitionAdopt.With(name, "--from", node)
 		return fmt.Sprintf("it may have records that the topic lacks; to append them, run %q; %s", next, deletion), next
 	}
-	return returnAdvice(name, cluster.NodeID(node), owner.Node, dir) + "; " + deletion, list
+	return returnAdvice(name, holder, owner.Node, dir) + "; " + deletion, list
 }
 
 // returnAdvice explains how to serve the copy of a service that holder keeps in dir.
-func returnAdvice(partition string, holder, owner cluster.NodeID, dir string) string {
-	stop := "stop the owner's agent and service, wait until its node is dead, and "
-	if holder == owner {
-		stop = ""
+func returnAdvice(partition string, holder cluster.Node, owner cluster.NodeID, dir string) string {
+	var steps string
+	switch { // a draining node cannot become an owner
+	case holder.Evacuating:
+		steps = fmt.Sprintf("end the maintenance with %q, ", endMaintenanceCommand(holder.ID))
+	case holder.Draining:
+		steps = fmt.Sprintf("cancel the decommission with %q, ", cmdline.Decommission.With(holder.ID, "--cancel"))
 	}
-	return fmt.Sprintf("to return to it and lose the owner's writes since, %srun %q", stop,
-		cmdline.StoreReplace.With(partition, "--node", holder, "--dir", dir))
+	if holder.ID != owner {
+		steps += "stop the owner's agent and service, wait until its node is dead, "
+	}
+	if steps != "" {
+		steps += "and "
+	}
+	return fmt.Sprintf("to return to it and lose the owner's writes since, %srun %q", steps,
+		cmdline.StoreReplace.With(partition, "--node", holder.ID, "--dir", dir))
 }
 
 // checkCopies reports the copies that a node keeps for an operator.
@@ -102,7 +111,7 @@ func (s status) checkCopies(n cluster.Node) {
 func (s status) addCopy(n cluster.Node, k *planev1.SetAsideCopy) *planev1.StatusFinding {
 	p := wire.PartitionFromProto(k.GetPartition())
 	owner, exists := s.CopyOwners[p]
-	advice, next := Advise(k, owner)
+	advice, next := Advise(k, n, owner)
 	name := cluster.FormatPartition(cmp.Or(owner.Topic.Name, k.GetPartition().GetTopic()), p.Index)
 	size, dir := humanize.IBytes(k.GetBytes()), cmp.Or(k.GetDirectory(), "its store")
 	kept := fmt.Sprintf("node %s keeps an old copy of %s: %s; its %s are kept in %s",

@@ -117,3 +117,15 @@ func TestDeadForwarderNamesItsAddresses(t *testing.T) {
 		t.Errorf("after an election: %q", text)
 	}
 }
+
+func TestTheWayBackToACopyBeginsWithEndingItsNodesDrain(t *testing.T) {
+	for first, holder := range map[string]cluster.Node{
+		"stop the owner's agent":  {ID: "a"},
+		"cancel the decommission": {ID: "a", Draining: true},
+		"end the maintenance":     {ID: "a", Draining: true, Evacuating: true},
+	} {
+		if got := returnAdvice("db/0", holder, "b", "/old"); !strings.Contains(got, "since, "+first) {
+			t.Errorf("got %q, want %q as the first step", got, first)
+		}
+	}
+}
