@@ -80,6 +80,9 @@ type Deps struct {
 	// OnOpened, if set, is called with the topic of each open partition: soon after the partition opens or the topic
 	// changes, and periodically. It must not block.
 	OnOpened func(p cluster.PartitionID, topic cluster.Topic)
+	// UnopenedStores, if set, returns the directories of stores that have data on this host but that OpenStore has not
+	// opened. The node does not leave the cluster while there are any.
+	UnopenedStores func() []string
 
 	scheduler *Scheduler // set by NewScheduled
 }

@@ -133,6 +133,9 @@ func (a *Agent) inventory(s departureState, stored []store.Copy) leaving.Invento
 		for _, c := range stored {
 			inv.Copies = append(inv.Copies, leaving.Copy(a.judge(c)))
 		}
+		if s.leaving() && a.deps.UnopenedStores != nil {
+			inv.UnopenedStores = a.deps.UnopenedStores()
+		}
 	}
 	// Once the admitted requests have ended, any request in progress is one that is being refused.
 	inv.Accepting = s.member && !s.recorded && a.accepting(s.since)
@@ -142,22 +145,22 @@ func (a *Agent) inventory(s departureState, stored []store.Copy) leaving.Invento
 
 // departureReport converts the result of leaving.Needs for a heartbeat.
 func departureReport(drain, seen cluster.Revision, needs []leaving.Need) *planev1.DepartureReport {
-	var doubted, others []*planev1.DepartureNeed
+	var lasting, others []*planev1.DepartureNeed
 	for _, need := range needs {
-		out := &planev1.DepartureNeed{Kind: string(need.Kind)}
+		out := &planev1.DepartureNeed{Kind: string(need.Kind), Directory: oneLine(need.Directory)}
 		if c := need.Copy; c != nil {
 			out.Partition = wire.PartitionToProto(c.Copy.Partition)
 			out.Doubt, out.Refused = c.Departure.Doubt, c.Departure.Refused.Value
 		}
-		if out.Doubt != "" {
-			doubted = append(doubted, out)
+		if out.Doubt != "" || out.Directory != "" {
+			lasting = append(lasting, out)
 		} else {
 			others = append(others, out)
 		}
 	}
 	return &planev1.DepartureReport{
 		DrainRevision: uint64(drain), SeenRevision: uint64(seen), NothingNeeded: len(needs) == 0,
-		Needs: slices.Concat(doubted, others)[:min(len(needs), maxReportedNeeds)],
+		Needs: slices.Concat(lasting, others)[:min(len(needs), maxReportedNeeds)],
 	}
 }
 

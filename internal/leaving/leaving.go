@@ -21,6 +21,8 @@ type Inventory struct {
 	Queued uint64
 	// Copies holds every copy on the node's disks, including staged ones.
 	Copies []Copy
+	// UnopenedStores are the directories of stores that have data but are not configured. Copies lacks their copies.
+	UnopenedStores []string
 	// OwnersAsked means that the confirmations in Copies were obtained during the current drain.
 	OwnersAsked bool
 }
@@ -45,6 +47,8 @@ const (
 	Confirmation Kind = "confirmation"
 	// StagedCopy is what an ended move had copied to the node. It is deleted once the owner confirms the original.
 	StagedCopy Kind = "staged_copy"
+	// UnopenedStore is an entry of Inventory.UnopenedStores.
+	UnopenedStore Kind = "unopened_store"
 	// OtherCopy is any other copy that has yet to be salvaged, deleted or discarded.
 	OtherCopy Kind = "copy"
 )
@@ -53,6 +57,8 @@ const (
 type Need struct {
 	Kind Kind
 	Copy *Copy
+	// Directory is set for an UnopenedStore.
+	Directory string
 }
 
 // Needs returns what the cluster still needs on a node.
@@ -67,6 +73,9 @@ func Needs(inv Inventory) (needs []Need) {
 	}
 	if inv.Queued > 0 {
 		needs = append(needs, Need{Kind: Queue})
+	}
+	for _, dir := range inv.UnopenedStores {
+		needs = append(needs, Need{Kind: UnopenedStore, Directory: dir})
 	}
 	for i := range inv.Copies {
 		if kind := needOf(inv.Copies[i], inv.OwnersAsked); kind != "" {

@@ -1,10 +1,15 @@
 package directory
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
 // rootDir is the absolute path of a store's directory. Its methods know the layout, and maintain the store's own files
@@ -25,3 +30,16 @@ func (d rootDir) dir(p cluster.PartitionID, where spot) string {
 }
 
 func (d rootDir) activeDir(p cluster.PartitionID) string { return d.dir(p, activeSpot) }
+
+// HoldsData reports whether dir is the directory of a store that may have copies, released services or files that were
+// set aside. The store need not be open.
+func HoldsData(dir string) bool {
+	if _, err := os.Stat(filepath.Join(dir, "starts")); err != nil {
+		return false
+	}
+	places := []string{store.Active.String(), store.Staged.String(), store.Quarantined.String(), foreignName}
+	return slices.ContainsFunc(places, func(place string) bool {
+		entries, err := os.ReadDir(filepath.Join(dir, place))
+		return len(entries) > 0 || err != nil && !errors.Is(err, fs.ErrNotExist)
+	})
+}

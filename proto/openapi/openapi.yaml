@@ -3394,7 +3394,7 @@ components:
                     description: |-
                         The reason, which is also the label of naradplane_drain_blocked: owner_dead, no_receivers, no_space, paused,
                          move_blocked, move_retrying, owned, inbound, unopened, not_salvaged, node_dead, not_reported, ingress,
-                         accepts_records, quarantine, owner_unconfirmed, no_statement, disk_failing, voter_guard or other.
+                         accepts_records, quarantine, owner_unconfirmed, no_statement, disk_failing, unopened_store, voter_guard or other.
                 text:
                     type: string
                 act:
@@ -3526,7 +3526,7 @@ components:
                     description: 'Between agents, with BLOCKED: as in MoveProgress.'
                 remedyArgument:
                     type: string
-            description: ErrorDetail is the single detail of a refusal. An error without it leaves the outcome of the request unknown.
+            description: ErrorDetail is the first detail of a refusal. An error without it leaves the outcome of the request unknown.
         naradplane.v1.Estimate:
             type: object
             properties:
@@ -4717,8 +4717,8 @@ components:
                 remedy:
                     type: string
                     description: |-
-                        What resolves last_error: "cancel_move", "free_space", or "raise_max_pause" with a duration such as "3s" as its
-                         argument. Empty if a retry does once the cause is fixed, and from agents before 0.6.
+                        What resolves last_error: "cancel_move", "free_space", "prepare_hosts", or "raise_max_pause" with a duration
+                         such as "3s" as its argument. Empty if a retry does once the cause is fixed, and from agents before 0.6.
                 remedyArgument:
                     type: string
             description: MoveProgress is a running move as its destination reports it; soft state of the leader.

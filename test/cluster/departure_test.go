@@ -1,10 +1,12 @@
 package cluster_test
 
 import (
+	"errors"
 	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"syscall"
 	"testing"
 
@@ -96,6 +98,45 @@ func TestI11DestinationKeepsTheCopyOfACrashedSource(t *testing.T) {
 			blocked.resolved()
 			e.leavesPermanently(to)
 			e.servesAll(300)
+		})
+	}
+}
+
+func TestI11DrainWaitsForAStoreThatIsNotConfigured(t *testing.T) {
+	t.Parallel()
+	for _, choice := range []string{"configure it", "remove it"} {
+		t.Run(choice, func(t *testing.T) {
+			t.Parallel()
+			e := start(t, 1, 0, patient...)
+			services := map[string]idleService{"agent-1": e.idleService("agent-1"), "agent-2": e.idleService("agent-2")}
+			e.does("topic", "create", "files", "--partitions", "1", "--store", "files")
+			e.confirmed("files")
+			from, _ := e.movedAndAudited("files")
+			agent, dir := e.cluster.Process(from), filepath.Join(services[from].storesDir, "files")
+			restartWith := func(args []string) {
+				e.must(agent.Kill())
+				agent.Args = args
+				e.must(agent.Start())
+			}
+			configured, first := agent.Args, slices.Index(agent.Args, "--stores")
+			restartWith(slices.Delete(slices.Clone(configured), first, first+4)) // also without --stores-dir
+			e.does("cluster", "decommission", from, "--yes")
+			blocked := e.problem("unopened_store", dir)
+			if blocked.ran = true; choice == "configure it" {
+				restartWith(configured)
+				// Without its store, the agent may have reported the old copy as gone. It then keeps the copy.
+				e.until(from+" leaves", func() error {
+					if e.members()[from] == nil {
+						return nil
+					}
+					e.cli("cluster", "partition", "discard", "files/0", "--from", from, "--yes")
+					return errors.New("it is a member")
+				})
+			} else {
+				e.must(os.RemoveAll(dir))
+			}
+			blocked.resolved()
+			e.leavesPermanently(from)
 		})
 	}
 }

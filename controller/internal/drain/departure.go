@@ -59,7 +59,20 @@ func departureBlockers(c *snapshot.Cluster, n cluster.Node) (out []Blocker) {
 	if DiskFault(c, n.ID) != nil && c.Holdings[n.ID].Owned == 0 && !report.GetDeparture().GetNothingNeeded() {
 		out = append(out, Blocker{Reason: DiskFailing, Node: n.ID, Count: 1, NeedsOperator: true})
 	}
+	if dirs := UnopenedStores(c, n.ID); len(dirs) > 0 {
+		out = append(out, Blocker{Reason: UnopenedStore, Node: n.ID, Count: len(dirs), NeedsOperator: true})
+	}
 	return out
+}
+
+// UnopenedStores returns the directories of the stores that a drained node has data of, but is not configured with.
+func UnopenedStores(c *snapshot.Cluster, id cluster.NodeID) (dirs []string) {
+	for _, need := range c.Live.Sessions[id].Report.GetDeparture().GetNeeds() {
+		if need.GetDirectory() != "" {
+			dirs = append(dirs, need.GetDirectory())
+		}
+	}
+	return dirs
 }
 
 // doubtAbout combines the leader's view of an owner with the report of the leaving node.

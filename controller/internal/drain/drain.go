@@ -47,6 +47,7 @@ const (
 	Leader         Reason = "leader"
 	NoStatement    Reason = "no_statement"
 	DiskFailing    Reason = "disk_failing"
+	UnopenedStore  Reason = "unopened_store"
 )
 
 // notSalvaged is the state machine's reason for an old copy that may hold the only instance of some data.
@@ -56,7 +57,7 @@ const notSalvaged Reason = "not_salvaged"
 var Reasons = []Reason{
 	OwnerDead, NoReceivers, NoSpace, Paused, MoveBlocked, MoveRetrying, NodeDead, NotReported, Ingress, AcceptsRecords,
 	Quarantine, VoterGuard, Maintenance, NoEligibleNode, Pinned, BalanceOff, Auditing, AuditFailed, Cutover,
-	CannotReturn, Quorum, Leader, MoveStalled, OwnerUnconfirmed, NoStatement, DiskFailing,
+	CannotReturn, Quorum, Leader, MoveStalled, OwnerUnconfirmed, NoStatement, DiskFailing, UnopenedStore,
 	"other", "owned", "inbound", notSalvaged, "unopened",
 }
 

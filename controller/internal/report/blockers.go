@@ -92,6 +92,8 @@ func blockerCause(c *snapshot.Cluster, b drain.Blocker) string {
 		return unconfirmedText(c, b)
 	case drain.NoStatement:
 		return noStatementText(c, b.Node)
+	case drain.UnopenedStore:
+		return unopenedStoreText(c, b.Node)
 	case drain.DiskFailing:
 		return diskFailingText(c, b.Node)
 	case drain.Auditing:

@@ -3,6 +3,7 @@ package report
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/naradctl/naradctl-plane/controller/internal/drain"
 	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
@@ -82,6 +83,12 @@ func diskFailingText(c *snapshot.Cluster, id cluster.NodeID) string {
 	return fmt.Sprintf("node %s cannot check that its disk holds nothing that is needed (%s); repair the disk, or "+
 		"stop the agent, wait until the node is dead, and forget it with %q",
 		id, drain.DiskFault(c, id).GetDetail(), cmdline.MembersForget.With(id).AcceptingLoss())
+}
+
+func unopenedStoreText(c *snapshot.Cluster, id cluster.NodeID) string {
+	return fmt.Sprintf("node %s cannot tell whether the data in %s is needed, because its configuration no longer has "+
+		"that store; restore agent.stores and agent.stores_dir and restart the agent, or check the data yourself and "+
+		"remove the directory", id, strings.Join(drain.UnopenedStores(c, id), " and "))
 }
 
 // noStatementText says what a node's statement waits for, when the leader sees no other blocker.

@@ -148,7 +148,7 @@ func (ErrorReason) EnumDescriptor() ([]byte, []int) {
 	return file_naradplane_v1_error_proto_rawDescGZIP(), []int{0}
 }
 
-// ErrorDetail is the single detail of a refusal. An error without it leaves the outcome of the request unknown.
+// ErrorDetail is the first detail of a refusal. An error without it leaves the outcome of the request unknown.
 type ErrorDetail struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Reason ErrorReason            `protobuf:"varint,1,opt,name=reason,proto3,enum=naradplane.v1.ErrorReason" json:"reason,omitempty"`

@@ -1367,14 +1367,16 @@ func (x *DepartureReport) GetForeignDirectories() []string {
 // DepartureNeed is something that keeps a drained node in the cluster.
 type DepartureNeed struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A stable name: partitions, requests, queue, audit, confirmation, staged_copy or copy.
+	// A stable name: partitions, requests, queue, audit, confirmation, staged_copy, unopened_store or copy.
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	// Set for a copy.
 	Partition *Partition `protobuf:"bytes,2,opt,name=partition,proto3" json:"partition,omitempty"`
 	// Why the partition's owner did not confirm its own copy when it was last asked.
 	Doubt string `protobuf:"bytes,3,opt,name=doubt,proto3" json:"doubt,omitempty"`
 	// The doubt is the owner's answer, rather than the lack of one.
-	Refused       bool `protobuf:"varint,4,opt,name=refused,proto3" json:"refused,omitempty"`
+	Refused bool `protobuf:"varint,4,opt,name=refused,proto3" json:"refused,omitempty"`
+	// For unopened_store, the directory of a store that has data but that the agent is not configured with.
+	Directory     string `protobuf:"bytes,5,opt,name=directory,proto3" json:"directory,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1435,6 +1437,13 @@ func (x *DepartureNeed) GetRefused() bool {
 		return x.Refused
 	}
 	return false
+}
+
+func (x *DepartureNeed) GetDirectory() string {
+	if x != nil {
+		return x.Directory
+	}
+	return ""
 }
 
 // CopyReport summarizes the copies that a node holds and does not serve.
@@ -4265,12 +4274,13 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"\x0enothing_needed\x18\x03 \x01(\bR\rnothingNeeded\x122\n" +
 	"\x05needs\x18\x04 \x03(\v2\x1c.naradplane.v1.DepartureNeedR\x05needs\x121\n" +
 	"\x14released_directories\x18\x05 \x03(\tR\x13releasedDirectories\x12/\n" +
-	"\x13foreign_directories\x18\x06 \x03(\tR\x12foreignDirectories\"\x8b\x01\n" +
+	"\x13foreign_directories\x18\x06 \x03(\tR\x12foreignDirectories\"\xa9\x01\n" +
 	"\rDepartureNeed\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x126\n" +
 	"\tpartition\x18\x02 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x14\n" +
 	"\x05doubt\x18\x03 \x01(\tR\x05doubt\x12\x18\n" +
-	"\arefused\x18\x04 \x01(\bR\arefused\"\xb3\x02\n" +
+	"\arefused\x18\x04 \x01(\bR\arefused\x12\x1c\n" +
+	"\tdirectory\x18\x05 \x01(\tR\tdirectory\"\xb3\x02\n" +
 	"\n" +
 	"CopyReport\x12=\n" +
 	"\x06counts\x18\x01 \x03(\v2%.naradplane.v1.CopyReport.CountsEntryR\x06counts\x121\n" +

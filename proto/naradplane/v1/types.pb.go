@@ -2642,8 +2642,8 @@ type MoveProgress struct {
 	Warm bool `protobuf:"varint,20,opt,name=warm,proto3" json:"warm,omitempty"`
 	// Why a store that supports warm moves uses a file copy.
 	FallbackReason string `protobuf:"bytes,21,opt,name=fallback_reason,json=fallbackReason,proto3" json:"fallback_reason,omitempty"`
-	// What resolves last_error: "cancel_move", "free_space", or "raise_max_pause" with a duration such as "3s" as its
-	// argument. Empty if a retry does once the cause is fixed, and from agents before 0.6.
+	// What resolves last_error: "cancel_move", "free_space", "prepare_hosts", or "raise_max_pause" with a duration
+	// such as "3s" as its argument. Empty if a retry does once the cause is fixed, and from agents before 0.6.
 	Remedy         string `protobuf:"bytes,22,opt,name=remedy,proto3" json:"remedy,omitempty"`
 	RemedyArgument string `protobuf:"bytes,23,opt,name=remedy_argument,json=remedyArgument,proto3" json:"remedy_argument,omitempty"`
 	unknownFields  protoimpl.UnknownFields

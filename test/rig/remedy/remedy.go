@@ -66,6 +66,7 @@ var Exceptions = []Exception{
 	{"move_stranded", "while it moves back", "", "the move back ends it"},
 	{"follower_colocated", "", "", "the planner separates them after the moves in flight or the cooldown"},
 	{"owner_unconfirmed", "", "", "the fault is in the service, a disk or the network; the finding has the choices"},
+	{"unopened_store", "", "", "only the operator knows the store's former configuration"},
 	{"disk_failing", "", "", "only the operator knows whether the disk can be repaired; the finding has both choices"},
 	{"rejoined", "", "cluster partition copies", "the node leaves again, and each copy that delays it has a finding"},
 	{"", "more partition", "", "it only counts partitions that have no finding of their own"},

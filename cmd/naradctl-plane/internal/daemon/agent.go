@@ -63,6 +63,9 @@ type agentNode struct {
 
 	directories map[string]*directory.Store // by store name
 	endpoints   *endpoints.Service
+
+	// openStoreDirs are the directories of the configured stores. knownStoreDirs adds those of earlier configurations.
+	openStoreDirs, knownStoreDirs []string
 }
 
 // openAgent assembles an agent. Nothing is served or dialed yet. On success the agent owns ln.
@@ -94,6 +97,8 @@ func openAgent(c config.Agent, ln net.Listener, creds *mtls.Credentials, log *za
 		Pacer:     n.pacer,
 		OpenStore: n.openStores,
 		OnOpened:  n.setRetention,
+
+		UnopenedStores: n.unopenedStores,
 	})
 	if err != nil {
 		abandon()

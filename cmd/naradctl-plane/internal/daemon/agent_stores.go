@@ -57,6 +57,9 @@ func (n *agentNode) openStores(lease store.LeaseCheck) (*stores.Stores, error) {
 			n.stores.DisableBalancing(s.Name)
 		}
 	}
+	if err := n.rememberStores(); err != nil {
+		return nil, errors.Join(err, n.stores.Shutdown())
+	}
 	return n.stores, nil
 }
 
@@ -87,6 +90,7 @@ func (n *agentNode) openDirectoryStore(name, address, host string) (*directory.S
 		return nil, err
 	}
 	dir := filepath.Join(root, name)
+	n.openStoreDirs = append(n.openStoreDirs, dir)
 	start, err := directory.Started(dir)
 	if err != nil {
 		return nil, err
@@ -141,23 +145,28 @@ func (n *agentNode) openDirectoryStore(name, address, host string) (*directory.S
 // storesRoot returns the parent of a store's directory. The default is inside data_dir, which is private. The servers
 // of a built-in driver run as other users, so their default is beside it.
 func (n *agentNode) storesRoot(name, address string) (string, error) {
-	const packaged = "/var/lib/naradctl-plane"
 	dataDir, err := filepath.Abs(n.cfg.DataDir)
 	root := cmp.Or(n.cfg.StoresDir, filepath.Join(dataDir, "stores"))
 	if err != nil || !builtin.Is(address) {
 		return root, err
 	}
 	if _, err := os.Stat(filepath.Join(root, name)); n.cfg.StoresDir == "" && errors.Is(err, os.ErrNotExist) {
-		root = dataDir + "-stores"
-		if dataDir == packaged+"/agent" {
-			root = packaged + "-stores"
-		}
+		root = besideDataDir(dataDir)
 	}
 	if _, err := os.Stat(root); !errors.Is(err, os.ErrNotExist) {
 		return root, err
 	}
 	// The umask must not lock the servers out.
 	return root, errors.Join(os.MkdirAll(root, 0o711), os.Chmod(root, 0o711))
+}
+
+// besideDataDir returns the default parent of a built-in driver's store.
+func besideDataDir(dataDir string) string {
+	const packaged = "/var/lib/naradctl-plane"
+	if dataDir == packaged+"/agent" {
+		return packaged + "-stores"
+	}
+	return dataDir + "-stores"
 }
 
 // storeEvents is how stores call the node agent. The stores are opened while the node agent is being constructed, so

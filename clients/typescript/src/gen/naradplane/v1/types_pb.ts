@@ -1491,8 +1491,8 @@ export type MoveProgress = Message<"naradplane.v1.MoveProgress"> & {
   fallbackReason: string;
 
   /**
-   * What resolves last_error: "cancel_move", "free_space", or "raise_max_pause" with a duration such as "3s" as its
-   * argument. Empty if a retry does once the cause is fixed, and from agents before 0.6.
+   * What resolves last_error: "cancel_move", "free_space", "prepare_hosts", or "raise_max_pause" with a duration
+   * such as "3s" as its argument. Empty if a retry does once the cause is fixed, and from agents before 0.6.
    *
    * @generated from field: string remedy = 22;
    */

@@ -1,0 +1,68 @@
+package daemon
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"go.uber.org/zap"
+
+	"github.com/naradctl/naradctl-plane/internal/host/atomicfile"
+	"github.com/naradctl/naradctl-plane/nodeagent/directory"
+)
+
+// A store's data stays on the disk when an operator removes the store from the configuration, renames it or changes
+// stores_dir. The agent cannot judge the copies of a store that it has not opened, so they keep it from leaving.
+
+// storeListName is the file in data_dir that lists the directory of every store that the agent has ever opened.
+const storeListName = "store-directories.json"
+
+// rememberStores adds the directories of the open stores to the list, and sets knownStoreDirs.
+func (n *agentNode) rememberStores() error {
+	path := filepath.Join(n.cfg.DataDir, storeListName)
+	var listed []string
+	text, err := os.ReadFile(path)
+	if err == nil {
+		err = json.Unmarshal(text, &listed)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("read the list of stores in %s (delete it if it is damaged): %w", path, err)
+	}
+	n.knownStoreDirs = slices.Compact(slices.Sorted(slices.Values(slices.Concat(listed, n.openStoreDirs))))
+	if slices.Equal(listed, n.knownStoreDirs) {
+		return nil
+	}
+	text, _ = json.Marshal(n.knownStoreDirs)                    // strings always encode
+	if err := atomicfile.ReplaceState(path, text); err != nil { // the agent must start on a full disk too
+		n.log.Warn("cannot record the directories of the stores", zap.Error(err))
+	}
+	return nil
+}
+
+// unopenedStores implements nodeagent.Deps.UnopenedStores. It also searches the default locations, because releases
+// before 0.8 kept no list.
+func (n *agentNode) unopenedStores() []string {
+	dirs := slices.Clone(n.knownStoreDirs)
+	dataDir, _ := filepath.Abs(n.cfg.DataDir) // without a working directory, the stores would not have opened
+	for _, root := range []string{filepath.Join(dataDir, "stores"), besideDataDir(dataDir), n.cfg.StoresDir} {
+		entries, _ := os.ReadDir(root) // most of these do not exist
+		for _, e := range entries {
+			dirs = append(dirs, filepath.Join(root, e.Name()))
+		}
+	}
+	slices.Sort(dirs)
+	return slices.DeleteFunc(slices.Compact(dirs), func(dir string) bool {
+		isOpen := slices.ContainsFunc(n.openStoreDirs, func(open string) bool { return sameDirectory(dir, open) })
+		return isOpen || !directory.HoldsData(dir)
+	})
+}
+
+func sameDirectory(a, b string) bool {
+	infoA, errA := os.Stat(a)
+	infoB, errB := os.Stat(b)
+	return errA == nil && errB == nil && os.SameFile(infoA, infoB)
+}
