@@ -259,10 +259,11 @@ func (p *Proxy) serve(client *net.TCPConn, listener int) {
 	p.mu.Unlock()
 
 	stop := context.AfterFunc(p.life, func() { reset(client); reset(l.server) })
-	var upstream sync.WaitGroup
-	upstream.Go(func() { relay(l.server, client) })
-	relay(client, l.server)
-	upstream.Wait()
+	upstream := make(chan bool)
+	go func() { upstream <- relay(l.server, client) }()
+	if downstream := relay(client, l.server); <-upstream && downstream {
+		p.awaitDelivery(client, l)
+	}
 	stop()
 	_, _ = client.Close(), l.server.Close()
 
@@ -332,23 +333,23 @@ func isLocal(ip netip.Addr) bool {
 }
 
 // relay copies one direction, and passes its end on as a half-close or as a reset. It does not use io.Copy, whose
-// splice would hold two more descriptors for each direction.
-func relay(to, from *net.TCPConn) {
+// splice would hold two more descriptors for each direction. It reports whether it has copied everything.
+func relay(to, from *net.TCPConn) (complete bool) {
 	buf := make([]byte, bufferBytes)
 	for {
 		n, err := from.Read(buf)
 		if n > 0 {
 			if _, err := to.Write(buf[:n]); err != nil {
-				return // the opposite direction delivers what that peer has sent, and then ends too
+				return false // the opposite direction delivers what that peer has sent, and then ends too
 			}
 		}
 		switch {
 		case err == io.EOF:
 			_ = to.CloseWrite()
-			return
+			return true
 		case err != nil:
 			reset(to)
-			return
+			return false
 		}
 	}
 }

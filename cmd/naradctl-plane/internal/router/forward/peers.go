@@ -35,6 +35,19 @@ type peerState struct {
 	// probes counts the unanswered keepalives and window probes.
 	probes                     int
 	unacknowledged, windowOpen bool
+	// unsent means that data still waits to be sent to the peer.
+	unsent bool
+}
+
+// awaitDelivery keeps a finished connection open while a peer has no room for the rest of its data. The kernel resets
+// a closed socket once its window probes have reached their longest interval, even if the peer answers them.
+func (p *Proxy) awaitDelivery(client *net.TCPConn, l *link) {
+	for retired := false; !retired && (peerStateOf(client).unsent || peerStateOf(l.server).unsent); {
+		pause(p.life) // Close and checkPeers end the loop by closing both sides
+		p.mu.Lock()
+		retired = l.retired
+		p.mu.Unlock()
+	}
 }
 
 // dead reports whether the peer has long owed an answer. Silence alone proves nothing: while the window is closed, an

@@ -25,6 +25,7 @@ func peerStateOf(conn *net.TCPConn) (s peerState) {
 				silence:   time.Duration(min(info.Last_ack_recv, info.Last_data_recv)) * time.Millisecond,
 				sinceSent: time.Duration(info.Last_data_sent) * time.Millisecond,
 				probes:    int(info.Probes), unacknowledged: info.Unacked > 0, windowOpen: info.Snd_wnd > 0,
+				unsent: info.Notsent_bytes > 0 && info.State != unix.BPF_TCP_CLOSE, // a reset leaves the count
 			}
 		}
 	})
