@@ -1,6 +1,7 @@
 package postgresql
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"fmt"
@@ -27,6 +28,8 @@ const (
 // remoteRule is a rule of pg_hba.conf that can match other hosts.
 type remoteRule struct {
 	Line int
+	// File is empty unless the rule is in an included file.
+	File string
 	// Address is a network, a host name or a keyword.
 	Address, Method string
 	// Database and User are the first of their lists.
@@ -35,15 +38,20 @@ type remoteRule struct {
 	Grant string
 }
 
-// remoteRulesQuery leaves out loopback.
+func (r remoteRule) location() string {
+	return fmt.Sprintf("line %d of %s", r.Line, cmp.Or(r.File, "pg_hba.conf"))
+}
+
+// remoteRulesQuery leaves out loopback. The columns file_name and rule_number came with includes, in PostgreSQL 16.
 const remoteRulesQuery = `
-	with rules as (select *, case when netmask is not null then address::inet end as ip from pg_hba_file_rules
-		where type <> 'local' and address is distinct from 'localhost')
-	select line_number, concat_ws('/', address, netmask), auth_method, database[1], user_name[1],
+	with rules as (select *, case when netmask is not null then address::inet end as ip, to_jsonb(r) as fields
+		from pg_hba_file_rules r where type <> 'local' and address is distinct from 'localhost')
+	select line_number, coalesce(nullif(fields->>'file_name', current_setting('hba_file')), ''),
+		concat_ws('/', address, netmask), auth_method, database[1], user_name[1],
 		row(type, database, user_name, options)::text
 	from rules
 	where ip is null or not (ip <<= '127.0.0.0/8' and netmask like '255.%' or ip = '::1' and netmask like 'ffff:%')
-	order by line_number`
+	order by (fields->>'rule_number')::int, line_number`
 
 // ForwardingAccess implements contract.Extras. Forwarded clients all come from this host's address, so the rules
 // must treat all addresses that they name alike, and the proxy must refuse the others.
@@ -58,12 +66,25 @@ func (d *Driver) ForwardingAccess(ctx context.Context, p driver.Partition, addre
 	if err != nil {
 		return listen.Access{}, err
 	}
+	rules = trimRejects(rules)
 	access := listen.Access{File: "pg_hba.conf", Obstacles: ruleObstacles(rules)}
 	if access.Obstacles == nil {
 		access.Allow, access.Problem = admittedNetworks(rules)
 		access.Obstacles, err = passwordObstacles(ctx, rules, address)
 	}
 	return access, err
+}
+
+// trimRejects removes the reject rules that forwarding does not affect: leading ones for all addresses, and trailing
+// ones, because the server also refuses a client that matches no rule.
+func trimRejects(rules []remoteRule) []remoteRule {
+	for len(rules) > 0 && rules[0].Method == "reject" && rules[0].Address == "all" {
+		rules = rules[1:]
+	}
+	for len(rules) > 0 && rules[len(rules)-1].Method == "reject" {
+		rules = rules[:len(rules)-1]
+	}
+	return rules
 }
 
 // passwordObstacles asks the server whether the rules admit this host, and only with a password.
@@ -91,14 +112,19 @@ func resolvesToLoopback(ctx context.Context, host string) bool {
 // ruleObstacles lists the rules that would admit or refuse other clients than before, once all come from one address.
 func ruleObstacles(rules []remoteRule) (obstacles []string) {
 	var addresses []string
+	grants := map[string][]string{}
 	for _, r := range rules {
 		switch {
-		case r.Method == "trust" || r.Method == "ident" || r.Method == "reject":
-			obstacles = append(obstacles, fmt.Sprintf("remove line %d of pg_hba.conf or give it a password method, "+
-				"because %s depends on the client's address", r.Line, r.Method))
+		case r.Method == "reject":
+			obstacles = append(obstacles, fmt.Sprintf("narrow the rules after %s until they admit nobody whom it "+
+				"rejects, and then remove that line, because reject depends on the client's address", r.location()))
+			continue
+		case r.Method == "trust" || r.Method == "ident":
+			obstacles = append(obstacles, fmt.Sprintf("remove %s or give it a password method, "+
+				"because %s depends on the client's address", r.location(), r.Method))
 		case r.Address == "samehost":
-			obstacles = append(obstacles, fmt.Sprintf("replace samehost in line %d of pg_hba.conf, because it will "+
-				"mean the new host", r.Line))
+			obstacles = append(obstacles, fmt.Sprintf("replace samehost in %s, because it will "+
+				"mean the new host", r.location()))
 		}
 		if n := r.networks(); n != nil && n[0].Bits() == 0 {
 			r.Address = "all" // if the IP versions have different rules, --allow can choose one
@@ -106,10 +132,12 @@ func ruleObstacles(rules []remoteRule) (obstacles []string) {
 		if !slices.Contains(addresses, r.Address) {
 			addresses = append(addresses, r.Address)
 		}
+		grants[r.Address] = append(grants[r.Address], r.Method+" "+r.Grant)
 	}
-	if _, problem := admittedNetworks(rules); len(addresses) > 1 && problem != "" {
+	differs := func(address string) bool { return !slices.Equal(grants[address], grants[addresses[0]]) }
+	if _, problem := admittedNetworks(rules); slices.ContainsFunc(addresses, differs) && problem != "" {
 		obstacles = append(obstacles, fmt.Sprintf("give this host and every network in pg_hba.conf the same rules, "+
-			"without host names, because it could no longer tell %s apart", some(addresses)))
+			"because it could no longer tell %s apart", some(addresses)))
 	}
 	return obstacles
 }
@@ -136,7 +164,7 @@ func admittedNetworks(rules []remoteRule) (named listen.Networks, problem string
 	for _, r := range rules {
 		networks := r.networks()
 		if networks == nil {
-			return nil, fmt.Sprintf("line %d of pg_hba.conf names %s, which is not a fixed network", r.Line, r.Address)
+			return nil, fmt.Sprintf("%s names %s, which is not a fixed network", r.location(), r.Address)
 		}
 		for _, network := range networks {
 			if grants[network] == nil {

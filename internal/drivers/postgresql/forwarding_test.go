@@ -9,10 +9,13 @@ func TestRulesThatDependOnTheClientsAddressAreObstacles(t *testing.T) {
 	for rules, want := range map[string]string{
 		"all:scram-sha-256 all:md5":           "",
 		"10.0.0.0/255.0.0.0:trust":            "line 1 of pg_hba.conf or give it a password method, because trust",
-		"all:md5 all:reject":                  "line 2",
+		"all:md5 all:reject":                  "",
+		"all:reject samenet:md5":              "",
+		"app.corp:reject all:md5":             "narrow the rules after line 1 of pg_hba.conf",
+		"a.corp:md5 all:reject b.corp:md5":    "line 2",
 		"all:ident":                           "because ident",
 		"samehost:md5":                        "replace samehost",
-		"10.0.0.0/255.0.0.0:md5 app.corp:md5": "tell 10.0.0.0/255.0.0.0, app.corp apart",
+		"10.0.0.0/255.0.0.0:md5 app.corp:pam": "tell 10.0.0.0/255.0.0.0, app.corp apart",
 		"app.corp:md5 app.corp:scram-sha-256": "",
 	} {
 		var parsed []remoteRule
@@ -20,9 +23,17 @@ func TestRulesThatDependOnTheClientsAddressAreObstacles(t *testing.T) {
 			address, method, _ := strings.Cut(rule, ":")
 			parsed = append(parsed, remoteRule{Line: i + 1, Address: address, Method: method})
 		}
-		if got := strings.Join(ruleObstacles(parsed), "\n"); !strings.Contains(got, want) || want == "" && got != "" {
+		got := strings.Join(ruleObstacles(trimRejects(parsed)), "\n")
+		if !strings.Contains(got, want) || want == "" && got != "" {
 			t.Errorf("%s: got %q, want %q", rules, got, want)
 		}
+	}
+}
+
+func TestObstacleNamesTheIncludedFile(t *testing.T) {
+	got := ruleObstacles([]remoteRule{{Line: 3, File: "/etc/apps.conf", Address: "all", Method: "trust"}})
+	if len(got) != 1 || !strings.Contains(got[0], "line 3 of /etc/apps.conf") {
+		t.Errorf("got %q", got)
 	}
 }
 
@@ -45,6 +56,9 @@ func TestProxyAdmitsTheNetworksOfTheRules(t *testing.T) {
 		"10.0.0.0/255.0.0.0=a 11.0.0.0/255.0.0.0=b":   "obstacle",
 		"10.0.0.0/255.0.0.0=a 10.1.0.0/255.255.0.0=b": "obstacle",
 		"all=a 0.0.0.0/0.0.0.0=b":                     "--allow",
+		"app.corp=a db.corp=a":                        "--allow",
+		"samenet=a 10.0.0.0/255.0.0.0=a":              "--allow",
+		"app.corp=a db.corp=b":                        "obstacle",
 		"samenet=a":                                   "--allow",
 		"app.corp=a":                                  "--allow",
 		"10.0.0.0/255.0.255.0=a":                      "--allow",
