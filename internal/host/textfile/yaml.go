@@ -53,6 +53,9 @@ func DecodeYAML(path string, into any) error {
 	d := yaml.NewDecoder(bytes.NewReader(text))
 	d.KnownFields(true)
 	if err := d.Decode(into); err != nil {
+		if several, ok := errors.AsType[*yaml.TypeError](err); ok { // its text has line breaks, which would be escaped
+			err = errors.New(strings.Join(several.Errors, "; "))
+		}
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	return nil
