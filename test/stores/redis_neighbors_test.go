@@ -47,3 +47,33 @@ func TestBuiltinRedisLeavesOtherServersAlone(t *testing.T) {
 	equal(t, "get", a.redis("get", "key"), "ours")
 	must.OK(t, othersAnswer())
 }
+
+func TestBuiltinRedisIgnoresServerWithDefaultFileNames(t *testing.T) {
+	a := startRedis(t)
+	equal(t, "set", a.redis("set", "key", "ours"), "OK")
+	a.shutDown()
+	socket := filepath.Join(a.Dir, "other.sock")
+	other := exec.Command("redis-server", "--dir", a.p.Directory, "--save", "",
+		"--port", "0", "--unixsocket", socket, "--unixsocketperm", "777")
+	must.OK(t, other.Start())
+	t.Cleanup(func() { _, _ = other.Process.Kill(), other.Wait() })
+	answers := func() error { return exec.Command("redis-cli", "-e", "-s", socket, "set", "key", "theirs").Run() }
+	a.until("the other server answers", answers)
+
+	for range 2 {
+		must.OK(t, a.driver.Close(a.ctx, a.p))
+		must.OK(t, answers())
+		a.restartDriver()
+	}
+	a.open()
+	equal(t, "get", a.redis("get", "key"), "ours")
+}
+
+func TestBuiltinRedisCannotMoveAfterLeavingItsDirectory(t *testing.T) {
+	a := startRedis(t, "enable-protected-configs yes")
+	for blockers, dir := range []string{a.p.Directory, a.etc("")} {
+		equal(t, "config set", a.redis("config", "set", "dir", dir), "OK")
+		equal(t, "blockers", len(a.driver.Extras().Tenancy.CheckNeighbors(a.ctx, a.p)), blockers)
+	}
+	equal(t, "config set", a.redis("config", "set", "dir", a.p.Directory), "OK")
+}

@@ -34,6 +34,9 @@ func (d *Driver) CheckNeighbors(ctx context.Context, p driver.Partition) []error
 	}
 	var found []dbhost.Neighbor
 	if err == nil {
+		err = s.checkWorkDir()
+	}
+	if err == nil {
 		s.Dir = p.Directory
 		found, err = s.neighbors(ctx, readInstallations("/etc"), d.host.RememberedUnit(p.Directory))
 	}
@@ -41,6 +44,18 @@ func (d *Driver) CheckNeighbors(ctx context.Context, p driver.Partition) []error
 		return []error{err}
 	}
 	return d.host.NeighborBlockers(ctx, p.Directory, found)
+}
+
+// checkWorkDir refuses a server that CONFIG SET dir has sent elsewhere. It would save its last writes there, and a file
+// move would copy the stale files.
+func (s *server) checkWorkDir() error {
+	dir, _ := os.Readlink(workDir(s.process)) // a stopped server has none
+	if !dbhost.SameFile(dir, workDir(s.process)) || dbhost.SameFile(dir, s.partition.Directory) ||
+		dbhost.Exists(filepath.Join(dir, dbhost.StateFile)) { // the directory itself has been renamed
+		return nil
+	}
+	return fmt.Errorf("the server now saves its data in %s instead of %s: restore the directory with CONFIG SET dir, "+
+		"and then run BGSAVE, or BGREWRITEAOF if it has an append-only file", dir, s.partition.Directory)
 }
 
 // installation is a server as its configuration file or its unit describes it.
@@ -229,7 +244,7 @@ func (in installation) relocation(runs bool) hostcmd.Step {
 		hostcmd.Root("install", "-d", "-m", "750", "-o", product, "-g", product, to),
 		hostcmd.Root("mkdir", "-p", dropIns),
 		hostcmd.WriteFile(dropIns+"/data-directory.conf", "[Service]", "ReadWritePaths="+to),
-		hostcmd.Root("systemctl", "daemon-reload"), hostcmd.Root("systemctl", "stop", in.unit),
+		hostcmd.Root("systemctl", "daemon-reload"), dbhost.StopOnly(in.unit),
 	}
 	// A file may not exist until the server has stopped, or not at all.
 	move := func(from, pattern, to string) cmdline.Command {

@@ -83,3 +83,18 @@ func TestForeignFiles(t *testing.T) {
 		}
 	}
 }
+
+func TestRelocationStopsNoOtherUnit(t *testing.T) {
+	in := installation{unit: "redis-server@b.service", instance: "b"}
+	if got := in.relocation(true).Command.String(); !strings.Contains(got, dbhost.StopOnly(in.unit).String()) {
+		t.Errorf("the command also stops dependent units: %s", got)
+	}
+}
+
+func TestStartWithoutFileKeepsRecordedUnit(t *testing.T) {
+	recorded := &dbhost.Unit{Name: packagedUnit, Patterns: []string{packagedConfig}}
+	s := server{state: state{Unit: recorded}, account: dbhost.Self()}
+	if got := s.readUnit(packagedUnit); got != recorded {
+		t.Errorf("the unit is recorded as %+v", got)
+	}
+}

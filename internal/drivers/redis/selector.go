@@ -122,21 +122,45 @@ func (s *server) hasOwnUnitOrData(p dbhost.Process) bool {
 		return false // the server is being adopted
 	case managed && dbhost.OwnUnit(ctx, p) != "":
 		return true
-	case s.hasOwnAddress(p):
-		return false
+	}
+	ownAddress := s.hasOwnAddress(p)
+	if ownAddress && s.Phase != serving {
+		return false // a frozen server does not answer there
 	}
 	listeners, _ := p.Listeners() // a process that has exited has none
 	logins, _ := s.logins()       // the other logins are tried without the password file
 	for _, endpoint := range listeners {
-		if c, err := dial(ctx, s.account, endpoint, logins); err == nil {
-			names, err := c.get(ctx, "*name")
-			c.close()
-			other := state{Dir: s.Dir, fenced: s.fenced, Settings: names}
-			return err != nil || other.dump() != s.dump() || other.manifest() != s.manifest()
+		c, err := dial(ctx, s.account, endpoint, logins)
+		if err != nil {
+			continue
 		}
+		names, err := c.get(ctx, "*name")
+		info, infoErr := c.info(ctx)
+		c.close()
+		if err != nil || infoErr != nil {
+			return !ownAddress
+		}
+		other := state{Dir: s.Dir, fenced: s.fenced, Settings: names}
+		return other.dump() != s.dump() || other.manifest() != s.manifest() ||
+			!ownAddress && !s.hasChangedAddress(info, managed)
 	}
 	// A process without listeners is starting or stopping, and its title shows the configuration or the address.
-	return len(listeners) > 0 || s.titleHasOtherAddress(p)
+	return !ownAddress && (len(listeners) > 0 || s.titleHasOtherAddress(p))
+}
+
+// hasChangedAddress reports whether a server with the given INFO is the partition's own at another address. Equal file
+// names are not enough, because every server has the same defaults, even one that never saves.
+func (s *server) hasChangedAddress(info settings, managed bool) bool {
+	config, generated := info["config_file"], filepath.Join(s.Dir, configFile)
+	switch {
+	case info["aof_enabled"] == "1" && s.Settings["appendonly"] == "yes":
+		return true // starting a second server would corrupt the append-only file
+	case s.host.RememberedUnit(s.partition.Directory) != "":
+		return false
+	case config == "":
+		return s.Config == "" && !dbhost.Exists(s.resolve(configFile))
+	}
+	return config == s.Config || config == generated || !managed // a released server gets a new file
 }
 
 // OwnsOrphan goes by the worker's unit, or else by the address in its title.

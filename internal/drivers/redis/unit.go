@@ -116,6 +116,9 @@ func (s *server) readUnit(name string) *dbhost.Unit {
 	if name == "" {
 		return nil
 	}
+	if s.configPath == "" && s.Unit != nil && s.Unit.Name == name {
+		return s.Unit // the server was started by hand, and the unit could not start from an empty record
+	}
 	text, _ := s.account.ReadFile(s.configPath) // RecordUnit reports a missing file
 	own, _ := splitBlock(text)
 	found := s.scanConfig(own)
