@@ -9,6 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
+
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -210,27 +212,44 @@ func (p *Producer) take() []*Sent {
 func (p *Producer) spread(ctx context.Context, batch []*Sent) {
 	within, cancel := context.WithDeadline(ctx, batch[0].at.Add(p.opts.Patience))
 	defer cancel()
-	byNode := map[string][]*Sent{}
-	for _, s := range batch {
-		node, err := p.c.routes.nodeFor(within, p.topic, s.record)
-		if err != nil && within.Err() != nil {
-			if err = public(err); ctx.Err() != nil {
-				err = ErrClosed
-			}
-			p.settle(batch, err)
-			return
+	byNode, err := groupByNode(batch, func(r *nodev1.ProduceRecord) (string, error) {
+		return p.c.routes.nodeFor(within, p.topic, r)
+	})
+	if err != nil && within.Err() != nil {
+		if err = public(err); ctx.Err() != nil {
+			err = ErrClosed
 		}
-		if err != nil { // without routes, only a single request keeps the order
-			p.deliver(ctx, batch)
-			return
-		}
-		byNode[node] = append(byNode[node], s)
+		p.settle(batch, err)
+		return
+	}
+	if err != nil { // without routes, only a single request keeps the order
+		p.deliver(ctx, batch)
+		return
 	}
 	var wg sync.WaitGroup
 	for _, part := range byNode {
 		wg.Go(func() { p.deliver(ctx, part) })
 	}
 	wg.Wait()
+}
+
+// groupByNode splits a batch into parts that can be sent concurrently. Key order: each key is routed only once, because
+// a flip between two lookups would put the key's records into two parts.
+func groupByNode(batch []*Sent, nodeFor func(*nodev1.ProduceRecord) (string, error)) (map[string][]*Sent, error) {
+	byNode, nodeOfKey := map[string][]*Sent{}, map[uint64]string{}
+	for _, s := range batch {
+		key := xxhash.Sum64(s.record.GetKey()) // routes and pins depend only on this hash
+		node, routed := nodeOfKey[key]
+		if !routed {
+			var err error
+			if node, err = nodeFor(s.record); err != nil {
+				return nil, err
+			}
+			nodeOfKey[key] = node
+		}
+		byNode[node] = append(byNode[node], s)
+	}
+	return byNode, nil
 }
 
 // deliver retries a batch until it succeeds or fails permanently. It bisects an invalid batch, so that only the invalid
