@@ -190,7 +190,14 @@ func TestC07KillAtEveryPoint(t *testing.T) {
 	for name, story := range map[string]func(*env, *planev1.Topic){
 		"the agent dies": func(e *env, topic *planev1.Topic) {
 			for _, point := range slices.Concat(sourcePoints, destinationPoints) {
-				e.moveWithFault(topic, point, "kill", e.diesAt)
+				e.moveWithFault(topic, point, "kill", func(agent, record string) {
+					killed := e.members()[agent].GetNode().GetIncarnation()
+					e.diesAt(agent, record)
+					// A slow start gets the agent declared dead, and the next move to it would be refused.
+					e.until(agent+" registers again", func() error {
+						return harness.Check(e.members()[agent].GetNode().GetIncarnation() > killed, "it has not")
+					})
+				})
 			}
 		},
 		"the leader dies while the agent waits": func(e *env, topic *planev1.Topic) {

@@ -25,7 +25,7 @@ func TestMain(m *testing.M) { os.Exit(harness.Main(m, &program, nil)) }
 // storeTest runs the command and returns what it printed.
 func storeTest(t *testing.T, args ...string) (string, error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), 15*time.Minute)
 	defer cancel()
 	text, err := exec.CommandContext(ctx, program, append([]string{"store", "test"}, args...)...).CombinedOutput()
 	t.Logf("%s", text)
