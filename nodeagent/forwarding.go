@@ -15,7 +15,7 @@ const keptPerHeartbeat = 100
 func (s localService) PlanForwarding(
 	ctx context.Context, req *nodev1.PlanForwardingRequest,
 ) (*nodev1.PlanForwardingResponse, error) {
-	f, err := s.a.store.PlanForwarding(ctx, wire.PartitionFromProto(req.GetPartition()))
+	f, err := s.a.store.DescribeForwarding(ctx, wire.PartitionFromProto(req.GetPartition()))
 	return &nodev1.PlanForwardingResponse{
 		Addresses: f.Addresses, Obstacles: f.Obstacles, Omitted: f.Omitted, Published: f.Published,
 		Allow: f.Allow.List(), RulesFile: f.File, RulesProblem: f.Problem,

@@ -22,9 +22,10 @@ type Abilities struct {
 	Health     health.Reporter
 
 	// Services on the agent's host.
-	Directory DirectoryStore
-	Restoring store.Restoring
-	Offline   OfflineStore
+	Directory  DirectoryStore
+	FormerHost FormerHost
+	Restoring  store.Restoring
+	Offline    OfflineStore
 
 	// File moves.
 	Incremental store.Incremental
@@ -64,6 +65,7 @@ func Resolve(st store.PartitionStore) *Abilities {
 	a.Trash, _ = st.(TrashMeter)
 	a.Health, _ = st.(health.Reporter)
 	a.Directory, _ = st.(DirectoryStore)
+	a.FormerHost, _ = st.(FormerHost)
 	a.Restoring, _ = st.(store.Restoring)
 	a.Offline, _ = st.(OfflineStore)
 	a.Incremental, _ = st.(store.Incremental)

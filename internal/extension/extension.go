@@ -15,7 +15,6 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
-	"github.com/naradctl/naradctl-plane/internal/listen"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -64,12 +63,6 @@ type DirectoryStore interface {
 	// PreviewRestored is InspectRestored without any step that may modify the files.
 	PreviewRestored(ctx context.Context, partition, dir string) (users, hindrances []string, err error)
 
-	// ForeignDirectories returns the directories that hold the files of old copies that no move has copied.
-	ForeignDirectories() []string
-	// SetAsideForeign moves such files out of the remaining old copies, which an operator deletes after the node has
-	// left. It returns the paths that it has not moved.
-	SetAsideForeign() (remaining []string)
-
 	// HasReadyStandby reports whether the standby of a move has been ready.
 	HasReadyStandby(p cluster.PartitionID, move cluster.MoveID) bool
 	// FindStandby returns where the standby of a partition whose source is lost would be served, its move, and when it
@@ -86,7 +79,7 @@ type DirectoryStore interface {
 	CountClients(p cluster.PartitionID) (local, remote int, err error)
 	// PlanForwarding returns the addresses that the host would forward after a partition's service has left, and what
 	// must change first.
-	PlanForwarding(ctx context.Context, p cluster.PartitionID) (listen.Forwarding, error)
+	PlanForwarding(ctx context.Context, p cluster.PartitionID) (addresses, obstacles []string, err error)
 	// LocalServices describes the store's services whose current files are on this host, without waiting for them.
 	LocalServices() []LocalService
 	// CheckSourceHost returns what the host needs before the service in dir moves away, and that service's TCP ports.

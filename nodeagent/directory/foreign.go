@@ -291,7 +291,7 @@ func moveAcross(ctx context.Context, from, to string) error {
 	return destroy.RemoveAll(from, destroy.Redundant(to))
 }
 
-// ForeignDirectories implements extension.DirectoryStore.
+// ForeignDirectories implements extension.FormerHost.
 func (s *Store) ForeignDirectories() (dirs []string) {
 	entries, _ := os.ReadDir(s.root.join(foreignName)) // most stores have none
 	for _, e := range entries {
@@ -308,7 +308,7 @@ func (s *Store) ForeignDirectories() (dirs []string) {
 	return dirs
 }
 
-// SetAsideForeign implements extension.DirectoryStore.
+// SetAsideForeign implements extension.FormerHost.
 func (s *Store) SetAsideForeign() (remaining []string) {
 	if s.opts.extras().Tenancy == nil {
 		return nil

@@ -14,7 +14,13 @@ import (
 )
 
 // PlanForwarding implements extension.DirectoryStore.
-func (s *Store) PlanForwarding(ctx context.Context, p cluster.PartitionID) (f listen.Forwarding, _ error) {
+func (s *Store) PlanForwarding(ctx context.Context, p cluster.PartitionID) (addresses, obstacles []string, err error) {
+	f, err := s.DescribeForwarding(ctx, p)
+	return f.Addresses, f.Obstacles, err
+}
+
+// DescribeForwarding implements extension.FormerHost.
+func (s *Store) DescribeForwarding(ctx context.Context, p cluster.PartitionID) (f listen.Forwarding, _ error) {
 	_, frozen, err := s.Listeners(p)
 	if frozen {
 		err = errors.New("it is frozen for a move")
@@ -61,7 +67,7 @@ func (s *Store) forwardingNotes(ctx context.Context, p cluster.PartitionID, name
 	if s.opts.Host == "" || listen.IsLoopback(s.opts.Host) {
 		return nil
 	}
-	f, err := s.PlanForwarding(ctx, p)
+	f, err := s.DescribeForwarding(ctx, p)
 	switch proxy := keptStatus(p, name); {
 	case proxy.Addresses != nil:
 		return f.KeptNotes(name, proxy.Addresses, listen.Admitted(proxy.Allow))

@@ -112,6 +112,7 @@ var (
 	_ health.Reporter          = (*Store)(nil)
 	_ extension.CopyFinder     = (*Store)(nil)
 	_ extension.Pruner         = (*Store)(nil)
+	_ extension.FormerHost     = (*Store)(nil)
 	_ extension.DirectoryStore = (*Store)(nil)
 	_ store.Opening            = (*staging)(nil)
 )

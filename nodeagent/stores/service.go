@@ -115,7 +115,7 @@ func (s *Stores) Released() (dirs []string) {
 // leaving, it first sets aside those of the remaining old copies. It is meant for this module's packages.
 func (s *Stores) ForeignDirectories(leaving bool) (dirs []string) {
 	for _, other := range s.others {
-		if st := other.abilities.Directory; st != nil {
+		if st := other.abilities.FormerHost; st != nil {
 			if leaving {
 				dirs = append(dirs, st.SetAsideForeign()...)
 			}
