@@ -96,7 +96,7 @@ func (s *Store) expectCompanions(p cluster.PartitionID, spec []byte, dir string)
 // checkCompanions returns an error that names the companions which the server in dir has lost in a move.
 func checkCompanions(hooks contract.Units, dir string) error {
 	missing := hooks.MissingCompanions(dir)
-	// Forget those that are enabled, so that an operator can disable them later. The next probe retries a failure.
+	// Forget the enabled units, so that an operator can disable them later. The next probe retries a failure.
 	_ = hooks.ExpectCompanions(dir, missing)
 	if len(missing) == 0 {
 		return nil

@@ -16,7 +16,7 @@ import (
 )
 
 // A store's data stays on the disk when an operator removes the store from the configuration, renames it or changes
-// stores_dir. The agent cannot judge the copies of a store that it has not opened, so they keep it from leaving.
+// stores_dir. The agent cannot judge the copies of an unopened store, so such copies block a decommission.
 
 // storeListName is the file in data_dir that lists the directory of every store that the agent has ever opened.
 const storeListName = "store-directories.json"
