@@ -315,8 +315,9 @@ func (s *Store) SetOutbound(p cluster.PartitionID, outbound bool) {
 }
 
 func (s *Store) Freeze(ctx context.Context, p cluster.PartitionID, token store.FreezeToken) error {
-	// This check precedes BeforeFreeze, from which on clients wait.
-	if r, open := s.slot(p).active(); open && !isFenceToken(token) {
+	// The destination requests an offer just before the freeze, and every offer checks for neighbors. Only a file move
+	// repeats the check, because it may have waited minutes in PrepareCutover since. Clients are served meanwhile.
+	if r, open := s.slot(p).active(); open && !isFenceToken(token) && r.Replicating != token.MoveID {
 		if blockers := s.neighborBlockers(ctx, s.slot(p), *r); len(blockers) > 0 {
 			return blocked("%s", cmdline.Sprintf("%v", blockers[0]).Inline())
 		}
