@@ -189,9 +189,9 @@ func (s *Store) forget(sl *slot, r record) error {
 		zap.String("directory", sl.files(r).data))
 	s.names.release(r.Name, sl.p)
 	sl.view.Lock()
-	defer sl.view.Unlock()
 	delete(sl.view.copies, activeSpot)
-	sl.view.open, sl.view.ended, sl.view.token = false, false, nil
+	sl.view.Unlock()
+	sl.transition(onClosed, nil)
 	return nil
 }
 

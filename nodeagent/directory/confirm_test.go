@@ -25,7 +25,7 @@ func TestI9ConfirmCopyChecksTheFilesAndTheService(t *testing.T) {
 			return nil
 		},
 		"is stopped": func(_ *scriptedProber, sl *slot, _ string) error {
-			sl.setEnded(true)
+			sl.transition(onExit, nil)
 			return nil
 		},
 	} {
@@ -39,7 +39,7 @@ func TestI9ConfirmCopyChecksTheFilesAndTheService(t *testing.T) {
 			must.OK(t, os.MkdirAll(filepath.Join(data, lostAndFound), 0o700))
 			must.OK(t, os.WriteFile(filepath.Join(data, "table"), []byte("rows"), 0o600))
 			must.OK(t, s.set(sl, record{Identity: 7}))
-			sl.setOpen(true, nil)
+			sl.transition(onOpened, nil)
 			must.OK(t, fail(d, sl, data))
 			_, err = s.ConfirmCopy(t.Context(), part, 7, 0)
 			if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {

@@ -28,22 +28,6 @@ func (s *Store) IsDown(p cluster.PartitionID) bool {
 	return s.opts.Starts && sl != nil && sl.awaitingStart() != nil
 }
 
-// awaitingStart returns the active copy's record if the agent may start its service, which has exited or fails to
-// start. Otherwise it returns nil.
-func (sl *slot) awaitingStart() *record {
-	sl.view.Lock()
-	defer sl.view.Unlock()
-	c, v := sl.view.copies[activeSpot], &sl.view
-	if c == nil || c.Released || c.Pending != nil || c.Stranded != nil || v.token != nil {
-		return nil
-	}
-	if v.ended || v.open && c.Frozen && v.thaw.err != nil || !v.open && v.startFailed {
-		r := c.record
-		return &r
-	}
-	return nil
-}
-
 // stopped is awaitingStart without a service that runs although it cannot be opened, as when it rejects the driver's
 // login. The caller holds sl.structure.
 func (s *Store) stopped(sl *slot) *record {
@@ -54,14 +38,12 @@ func (s *Store) stopped(sl *slot) *record {
 	return r
 }
 
-// noteFailedOpen records that a closed copy could not be served. One that has never been served here is left to the
+// noteFailedOpen records that a closed copy could not be served. A copy that has never been served here is left to the
 // move or the replacement that brought it. The caller holds sl.structure.
-func (sl *slot) noteFailedOpen(r record) { sl.setStartFailed(!sl.view.open && r.Files != nil) }
-
-func (sl *slot) setStartFailed(failed bool) {
-	sl.view.Lock()
-	defer sl.view.Unlock()
-	sl.view.startFailed = failed
+func (sl *slot) noteFailedOpen(r record) {
+	if r.Files != nil {
+		sl.transition(onFailedOpen, nil)
+	}
 }
 
 // checkIntact returns why the files of a service that is down must not move. The caller holds sl.structure.
@@ -123,22 +105,15 @@ func (s *Store) admitDown(sl *slot, move cluster.MoveID) (changed bool, err erro
 		}
 		s.log.Info("moving the files of a service that is down", zap.String("partition", r.Name))
 	}
-	if sl.view.ended {
+	if sl.view.state == stateExited {
 		return false, nil
 	}
 	if err := s.thawStopped(sl, *r); err != nil {
 		return false, err
 	}
 	sl.finish(&sl.view.thaw, nil)
-	sl.setExited()
+	sl.transition(onExit, nil)
 	return true, nil
-}
-
-// setExited makes the copy an open one whose service has exited. The caller holds sl.structure.
-func (sl *slot) setExited() {
-	sl.view.Lock()
-	defer sl.view.Unlock()
-	sl.view.open, sl.view.ended, sl.view.startFailed = true, true, false
 }
 
 // movesWhileDown reports whether a move may copy the files while the service is down.

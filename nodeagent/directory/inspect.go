@@ -85,13 +85,6 @@ func (s *Store) openAs(partition string) (*slot, *record) {
 	return nil, nil
 }
 
-// down reports whether the service of an open copy has exited, or does not start again after a freeze.
-func (sl *slot) down() bool {
-	sl.view.Lock()
-	defer sl.view.Unlock()
-	return sl.view.ended || sl.view.thaw.err != nil
-}
-
 // withoutTakenPorts removes the errors about taken ports from a joined error.
 func withoutTakenPorts(err error) error {
 	joined, ok := err.(interface{ Unwrap() []error })

@@ -53,7 +53,7 @@ func (s *Store) findLostFiles(sl *slot) error {
 	fencedInside := r.Frozen && at.mounted() // the files are then in a subdirectory
 	displaced := empty && (sl.lostFiles != nil || !fencedInside && r.Files != nil && !r.Files.isOf(dir))
 	switch {
-	case displaced && sl.view.ended: // whatever appears in it is an operator's restore
+	case displaced && sl.view.state == stateExited: // whatever appears in it is an operator's restore
 	case displaced, s.usesDeletedData(sl, *r, dir), s.lostData(sl, *r):
 		s.recordEmptied(sl, r)
 	default:

@@ -72,7 +72,7 @@ func (s *Store) manifest(p cluster.PartitionID, known []store.File, incremental 
 	ctx, cancel := s.driverContext()
 	defer cancel()
 	keep := holdTime
-	if r.Frozen || sl.view.ended && r.movesWhileDown(r.LastMove) {
+	if r.Frozen || sl.view.state == stateExited && r.movesWhileDown(r.LastMove) {
 		keep = 0
 	}
 	use, err := s.opts.Driver.Files(ctx, s.forListing(sl, *r), keep)

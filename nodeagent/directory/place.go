@@ -69,8 +69,9 @@ func (st *staging) Install(pending store.Pending) error {
 		}
 		sl.listing = listing{}
 		installed := &copyInfo{next, st.size()}
+		sl.transition(onClosed, nil)
 		sl.view.Lock()
-		sl.view.copies[activeSpot], sl.view.open, sl.view.token = installed, false, nil
+		sl.view.copies[activeSpot] = installed
 		delete(sl.view.copies, staged(st.move))
 		sl.view.Unlock()
 		r = &next

@@ -42,17 +42,6 @@ func (s *Store) Problems() []health.Problem {
 // Root returns the directory that contains this store's directory.
 func (s *Store) Root() string { return filepath.Dir(s.opts.Dir) }
 
-// serving returns the active copy's record if its service should answer now, and nil otherwise.
-func (sl *slot) serving() *record {
-	sl.view.Lock()
-	defer sl.view.Unlock()
-	c := sl.view.copies[activeSpot]
-	if c == nil || !sl.view.open || sl.view.ended || sl.view.token != nil || c.Frozen || c.Released {
-		return nil
-	}
-	return &c.record
-}
-
 // probeState is what the prober remembers about one partition.
 type probeState struct {
 	frozenSince time.Time

@@ -42,7 +42,7 @@ func TestProbeReportsOnlyLastingFailures(t *testing.T) {
 		defer s.Shutdown()
 		sl := s.slot(part)
 		sl.view.copies[activeSpot] = &copyInfo{}
-		sl.setOpen(true, nil)
+		sl.transition(onOpened, nil)
 		s.done.Go(func() { s.prober.run(s.life) })
 		expect := func(result error, after time.Duration, want string) {
 			t.Helper()
@@ -59,9 +59,9 @@ func TestProbeReportsOnlyLastingFailures(t *testing.T) {
 		expect(refused, 9*time.Second, "connection refused")
 		expect(nil, 3*time.Second, "")
 		expect(errHangs, 8*time.Second, "no answer")
-		sl.setOpen(false, nil)
+		sl.transition(onClosed, nil)
 		expect(errHangs, 10*time.Second, "")
-		sl.setOpen(true, nil)
+		sl.transition(onOpened, nil)
 		d.calls.Store(0)
 		expect(errors.ErrUnsupported, 50*time.Second, "")
 		if n := d.calls.Load(); n != 1 {
@@ -89,7 +89,7 @@ func TestStopWithinItsOwnLimitIsNotHung(t *testing.T) {
 			defer s.Shutdown()
 			sl := s.slot(part)
 			sl.view.copies[activeSpot] = &copyInfo{}
-			sl.setOpen(true, nil)
+			sl.transition(onOpened, nil)
 			begin(sl)
 			s.prober.extras.Containers = gracefulStop{deadline: time.Now().Add(time.Minute)}
 			s.done.Go(func() { s.prober.run(s.life) })

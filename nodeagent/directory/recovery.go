@@ -171,7 +171,7 @@ func (c recovery) Strand(epoch cluster.Epoch, cause string) error {
 	if err := s.set(sl, *r); err != nil {
 		return err
 	}
-	sl.setOpen(true, nil)
+	sl.transition(onStranded, nil)
 	s.log.Error("service failed to start after a move and was stopped",
 		zap.String("partition", r.Name), zap.String("cause", cause))
 	return nil
@@ -202,11 +202,11 @@ func (c recovery) Resume() error {
 	case !open || sl.view.token != nil:
 		return cluster.Errorf(cluster.ReasonBlocked, "%s is being moved to another node", r.Name)
 	}
-	sl.setOpen(false, nil)
+	sl.transition(onClosed, nil)
 	r.Stranded, r.Frozen, sl.startError = nil, false, nil
 	err := c.s.set(sl, *r)
 	if err != nil {
-		sl.setOpen(true, nil)
+		sl.transition(onStranded, nil)
 	}
 	return err
 }

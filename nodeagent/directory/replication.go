@@ -134,13 +134,13 @@ func (s *Store) undoReplication(sl *slot) error {
 			return fmt.Errorf("stop replication of %s: %w", r.Name, err)
 		}
 		// A driver also succeeds on a stopped service, and Look may not have noticed the exit yet.
-		if open && !sl.view.ended {
+		if open && sl.view.state != stateExited {
 			if err := s.supervisor.checkStillRuns(ctx, sl, *r); err != nil {
 				return fmt.Errorf("stop replication of %s: %w", r.Name, err)
 			}
 		}
 	}
-	if !open || sl.view.ended {
+	if !open || sl.view.state == stateExited {
 		return nil // repeated if this copy is served again
 	}
 	r.Replicating = 0
@@ -151,7 +151,7 @@ func (s *Store) undoReplication(sl *slot) error {
 // sl.structure.
 func (s *Store) expireReplication(sl *slot) {
 	r, open := sl.active()
-	if r == nil || r.Replicating == 0 || !open || r.Frozen || sl.view.ended {
+	if r == nil || r.Replicating == 0 || !open || r.Frozen || sl.view.state == stateExited {
 		return
 	}
 	rs := &sl.replication

@@ -37,7 +37,7 @@ func (s *Store) Restart(p cluster.PartitionID, request string) (took time.Durati
 		err := s.restart(sl)
 		sl.restarted = restartResult{request, time.Since(begun), wasDown, err}
 	}
-	result, ended := sl.restarted, sl.view.ended
+	result, ended := sl.restarted, sl.view.state == stateExited
 	sl.structure.Unlock()
 	if ended || result.wasDown {
 		s.opts.Ended(p, true) // the agent retries the start, or drops its report of the failed one
@@ -57,8 +57,8 @@ func (s *Store) restart(sl *slot) error {
 		}
 	}
 	var stopErr error
-	if sl.serving() != nil || sl.view.ended && s.stopped(sl) == nil {
-		sl.setEnded(true)
+	if sl.serving() != nil || sl.view.state == stateExited && s.stopped(sl) == nil {
+		sl.transition(onExit, nil)
 		stopErr = s.stopService(sl.partition(r))
 	}
 	// This also ends the pause of a server that has failed to stop.
@@ -69,7 +69,7 @@ func (s *Store) restart(sl *slot) error {
 	}
 	sl.finish(&sl.view.thaw, nil)
 	s.problems.Report(sl.p, health.RestartNeeded, nil)
-	sl.setOpen(true, nil)
+	sl.transition(onOpened, nil)
 	if stopErr != nil {
 		return blocked("the service of %s did not stop cleanly, and still runs or was started again: %s", r.Name,
 			validText(stopErr))

@@ -41,7 +41,7 @@ func (s *Store) openLocked(sl *slot) error {
 	if err == nil && r.Stranded != nil {
 		return cluster.Errorf(cluster.ReasonBlocked, "%s is stopped after a failed start: %s", r.Name, r.Stranded.Cause)
 	}
-	if err != nil || open && !sl.view.ended {
+	if err != nil || open && sl.view.state != stateExited {
 		return err
 	}
 	if err = s.checkUnitWanted(sl, *r); err == nil && open {
@@ -54,7 +54,7 @@ func (s *Store) openLocked(sl *slot) error {
 		sl.noteFailedOpen(*r)
 		return fmt.Errorf("open partition %s: %w", sl.p, err)
 	}
-	sl.setOpen(true, nil)
+	sl.transition(onOpened, nil)
 	return nil
 }
 
@@ -172,7 +172,7 @@ func (s *Store) OpenFrozen(p cluster.PartitionID, _ cluster.Epoch, token store.F
 			sl.noteFailedOpen(*r)
 			return fmt.Errorf("open partition %s: %w", p, err)
 		}
-		sl.setOpen(true, nil)
+		sl.transition(onOpened, nil)
 		return nil
 	}
 	ctx, cancel := s.driverContext()
@@ -203,7 +203,7 @@ func (s *Store) closeLocked(sl *slot) (err error) {
 	if !s.vacated(sl, *r) {
 		err = s.stopPaused(sl, *r)
 	}
-	sl.setStartFailed(false) // from now on, only Open may start the service
+	sl.transition(onCloseBegun, nil) // from now on, only Open may start the service
 	sl.begin(&sl.view.closing)
 	defer func() { sl.finish(&sl.view.closing, err) }()
 	if err != nil {
@@ -219,7 +219,7 @@ func (s *Store) closeLocked(sl *slot) (err error) {
 		return fmt.Errorf("close partition %s: %w", sl.p, gateErr)
 	}
 	s.names.release(r.Name, sl.p)
-	sl.setOpen(false, nil)
+	sl.transition(onClosed, nil)
 	sl.listing = listing{} // free the listing, which grows with the number of files
 	return nil
 }
@@ -366,7 +366,7 @@ func (s *Store) freezeLocked(ctx context.Context, sl *slot, r record, token stor
 		return cluster.Errorf(cluster.ReasonBlocked, "%s cannot move, because a failed start changed its files: %s",
 			r.Name, r.Stranded.Cause)
 	case current != nil, r.Stranded != nil:
-		sl.setOpen(true, &token)
+		sl.transition(onFrozen, &token)
 		return nil
 	}
 	if !isFenceToken(token) {
@@ -397,13 +397,13 @@ func (s *Store) freezeLocked(ctx context.Context, sl *slot, r record, token stor
 		return fmt.Errorf("freeze partition %s: %w", sl.p, err)
 	}
 	// A frozen service must not be restarted, even if it had exited before the freeze.
-	sl.setEnded(false)
+	sl.transition(onFreezeBegun, nil)
 	if err := s.stopWrites(ctx, sl, r, token); err != nil {
 		// The service's state is unknown, so the copy counts as frozen until it is thawed.
 		s.log.Warn("cannot freeze partition", zap.String("partition", r.Name), zap.Error(err))
 		return fmt.Errorf("freeze partition %s: %w", sl.p, err)
 	}
-	sl.setOpen(true, &token)
+	sl.transition(onFrozen, &token)
 	return nil
 }
 
@@ -457,7 +457,7 @@ func (s *Store) Thaw(p cluster.PartitionID, token store.FreezeToken) error {
 		return nil
 	}
 	// Drop the token first. The service may start even if serve fails, so the next freeze must call the driver again.
-	sl.setOpen(true, nil)
+	sl.transition(onThawBegun, nil)
 	sl.begin(&sl.view.thaw)
 	resume := s.serve
 	if sl.service.keptDown && s.opts.Maintenance() {
@@ -471,7 +471,6 @@ func (s *Store) Thaw(p cluster.PartitionID, token store.FreezeToken) error {
 	if err != nil {
 		return errors.Join(fmt.Errorf("thaw partition %s: it stays down until this succeeds", p), err)
 	}
-	sl.setOpen(true, nil)
 	return nil
 }
 

@@ -106,20 +106,17 @@ type slot struct {
 	// standby is nil unless the active directory holds a standby. Writers hold structure.
 	standby atomic.Pointer[standby]
 
-	// view is the state that Copies reports. Writers of open, ended and token hold both structure and this lock, so
-	// either is enough to read them.
+	// view is the state that Copies reports. transition writes state and token under both structure and this lock, so
+	// either lock is enough to read them.
 	view struct {
 		sync.Mutex
 		copies   map[spot]*copyInfo
-		open     bool
-		ended    bool // open and not frozen, but the service has exited
+		state    state
 		token    *store.FreezeToken
 		staging  map[cluster.MoveID]bool // moves that have an open Staging
 		bookings map[cluster.MoveID]*booking
 
 		thaw, closing attempt
-		// startFailed means that the copy is closed only because its service does not start.
-		startFailed bool
 	}
 }
 
@@ -171,7 +168,7 @@ func (sl *slot) active() (*record, bool) {
 		return nil, false
 	}
 	r := c.record
-	return &r, sl.view.open
+	return &r, sl.view.state.isOpen()
 }
 
 // remember replaces the active copy's record in memory.
@@ -185,22 +182,15 @@ func (sl *slot) remember(r record) {
 	sl.view.copies[activeSpot] = &copyInfo{r, bytes}
 }
 
-func (sl *slot) setOpen(open bool, token *store.FreezeToken) {
-	sl.view.Lock()
-	defer sl.view.Unlock()
-	sl.view.open, sl.view.ended, sl.view.token = open, false, token
-	sl.view.startFailed = false
-}
-
 func (sl *slot) copies() []store.Copy {
 	sl.view.Lock()
 	defer sl.view.Unlock()
 	var out []store.Copy
 	for where, c := range sl.view.copies {
-		active := where == activeSpot
+		active, open := where == activeSpot, sl.view.state.isOpen()
 		listed := store.Copy{
-			Partition: sl.p, Place: where.place, Identity: c.Identity, Pending: c.Pending,
-			Open: active && sl.view.open && c.Stranded == nil, Ended: active && sl.view.ended, Bytes: c.bytes,
+			Partition: sl.p, Place: where.place, Identity: c.Identity, Pending: c.Pending, Bytes: c.bytes,
+			Open: active && open && c.Stranded == nil, Ended: active && sl.view.state == stateExited,
 			Stranded: c.Stranded, PathReused: c.Shared && !active,
 			Resumable: active && c.resumable(), Yielded: active && c.YieldedTo != "",
 			Released: active && c.Released,
@@ -211,7 +201,7 @@ func (sl *slot) copies() []store.Copy {
 		if where.place == store.Quarantined {
 			listed.Rescued = c.Rescued
 		}
-		if owner := sl.view.copies[activeSpot]; listed.PathReused && c.Inside && owner != nil && sl.view.open {
+		if owner := sl.view.copies[activeSpot]; listed.PathReused && c.Inside && owner != nil && open {
 			listed.Enclosed = owner.Adopted == c.Adopted
 		}
 		out = append(out, listed)

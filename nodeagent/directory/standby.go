@@ -324,6 +324,6 @@ func (s *Store) InstallStandby(p cluster.PartitionID, pending store.Pending) err
 	sl.view.copies[activeSpot] = &copyInfo{record: r, bytes: sl.view.copies[staged(sb.Move)].bytes}
 	delete(sl.view.copies, staged(sb.Move))
 	sl.view.Unlock()
-	sl.setOpen(false, nil)
+	sl.transition(onClosed, nil)
 	return removeStandbyMarker(s.root.activeDir(p))
 }

@@ -416,7 +416,7 @@ func (s *Store) loadCopy(place store.Place, name string) error {
 	}
 	s.slot(p).view.copies[where] = &copyInfo{r, size}
 	if where == activeSpot && r.Stranded != nil {
-		s.slot(p).view.open = true // readable for a move, but not served
+		s.slot(p).transition(onStranded, nil) // readable for a move, but not served
 	}
 	if where == activeSpot && !r.Unopened {
 		s.names.assign(r.Name, p) // services keep running while the agent is down

@@ -85,7 +85,7 @@ func (v *supervisor) noteAnswer(d driver.Description) (again bool) {
 // caller holds sl.structure.
 func (v *supervisor) hasEnded(sl *slot, until time.Time) bool {
 	r, open := sl.active()
-	if r == nil || !open || r.Frozen || r.Released || sl.view.ended {
+	if r == nil || !open || r.Frozen || r.Released || sl.view.state == stateExited {
 		return false
 	}
 	if v.opts.Starts && !v.serviceExited(sl, *r, until) {
@@ -99,7 +99,7 @@ func (v *supervisor) hasEnded(sl *slot, until time.Time) bool {
 			return false
 		}
 	}
-	sl.setEnded(true)
+	sl.transition(onExit, nil)
 	return true
 }
 
@@ -149,12 +149,6 @@ func (v *supervisor) checkStillRuns(ctx context.Context, sl *slot, r record) err
 		return err
 	}
 	return nil
-}
-
-func (sl *slot) setEnded(ended bool) {
-	sl.view.Lock()
-	defer sl.view.Unlock()
-	sl.view.ended = ended
 }
 
 // serviceExited reports whether all of a partition's processes have exited, and schedules the restart if so. It

@@ -189,7 +189,7 @@ func TestI9UnknownBirthTimesProveNothing(t *testing.T) {
 			})
 		},
 		"the agent was down": func(s spool) {
-			s.slot(part).setOpen(false, nil)
+			s.slot(part).transition(onClosed, nil)
 			must.OK(s.T, s.Open(part, 1))
 		},
 	} {

@@ -180,16 +180,10 @@ func (s *Store) tendUnit(sl *slot) {
 		return
 	}
 	err := errors.Join(s.openGate(sl), s.withUnit(r.Adopted, contract.Units.SettleUnit))
-	if sl.view.ended && s.opts.Maintenance() {
+	if sl.view.state == stateExited && s.opts.Maintenance() {
 		sl.service.keptDown = true
 	}
 	s.noteUnitError(sl, err)
-}
-
-func (sl *slot) isClosing() bool {
-	sl.view.Lock()
-	defer sl.view.Unlock()
-	return !sl.view.closing.since.IsZero()
 }
 
 // noteUnitError logs each new failure to maintain a unit. The agent can still start the unit, and a freeze fails unless

@@ -41,7 +41,7 @@ func (s *Store) Look() {
 		if !sl.structure.TryLock() {
 			continue
 		}
-		known := sl.view.ended
+		known := sl.view.state == stateExited
 		s.checkFiles(sl)
 		ended := s.supervisor.hasEnded(sl, until)
 		back := s.supervisor.noLongerLeftAlone(sl) || back
