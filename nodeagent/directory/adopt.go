@@ -156,7 +156,7 @@ func (s *Store) Release(p cluster.PartitionID) (string, error) {
 			p)
 	case r != nil && r.Released:
 		return sl.files(*r).data, s.releaseUnit(*r)
-	case r == nil || !open && !sl.mayResume(*r):
+	case r == nil || !open && (!r.resumable() || sl.fenced(*r)):
 		return "", notOpen(p)
 	case r.Frozen || r.Pending != nil || sl.view.token != nil:
 		return "", cluster.Errorf(cluster.ReasonBlocked, "%s is being moved: wait for the move or cancel it", r.Name)

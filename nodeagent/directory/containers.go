@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/drivers/contract"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
@@ -61,39 +60,23 @@ func (o *Options) located(dir string) (running contract.Running) {
 	return running
 }
 
-// checkTakenDown returns an error while a partition's containers are left to a user who may be replacing them. The
+// noteTakenDown records and reports whether a partition's containers are left to a user who may be replacing them. The
 // caller holds sl.structure.
-func (v *supervisor) checkTakenDown(sl *slot, r record) error {
+func (v *supervisor) noteTakenDown(sl *slot, r record) bool {
 	running := v.opts.located(sl.files(r).data)
-	wasLeftAlone := sl.service.leftAlone
-	if sl.service.leftAlone = time.Now().Before(running.LeftAloneUntil); sl.service.leftAlone {
-		return blocked("the containers of %s were stopped or taken down, and are started again shortly; to keep them "+
-			"stopped, put their node into maintenance (%s)", r.Name, cmdline.MaintenanceStart.With("THIS-NODE"))
+	takenDown := time.Now().Before(running.LeftAloneUntil)
+	if sl.service.leftAlone && !takenDown && len(running.Processes) > 0 {
+		sl.service.exits = 0 // the user has started the containers again
 	}
-	if wasLeftAlone && len(running.Processes) > 0 {
-		sl.service.exits = 0 // the user has started them again
-	}
-	return nil
+	sl.service.leftAlone = takenDown
+	return takenDown
 }
 
 // noLongerLeftAlone reports once that a postponed restart is due or needless, so that it need not wait for the agent's
 // backoff. The caller holds sl.structure.
 func (v *supervisor) noLongerLeftAlone(sl *slot) bool {
 	r, _ := sl.active()
-	return sl.service.leftAlone && r != nil && v.checkTakenDown(sl, *r) == nil
-}
-
-// checkRecreatable returns an error if a restart would not reproduce the containers that run now.
-func (s *Store) checkRecreatable(sl *slot, r record) error {
-	if !s.opts.locates() {
-		return nil
-	}
-	ctx, cancel := s.driverContext()
-	defer cancel()
-	if err := s.opts.extras().Containers.CheckRestart(ctx, sl.files(r).data); err != nil {
-		return blocked("%s cannot be restarted: %s", r.Name, validText(err))
-	}
-	return nil
+	return sl.service.leftAlone && r != nil && !v.noteTakenDown(sl, *r)
 }
 
 // users returns the processes that may hold data of dir.

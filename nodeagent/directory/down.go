@@ -32,18 +32,10 @@ func (s *Store) IsDown(p cluster.PartitionID) bool {
 // login. The caller holds sl.structure.
 func (s *Store) stopped(sl *slot) *record {
 	r := sl.awaitingStart()
-	if r == nil || s.supervisor.restartedByOperator(sl.files(*r).data) {
+	if r == nil || s.supervisor.serverRuns(sl.files(*r).data) {
 		return nil
 	}
 	return r
-}
-
-// noteFailedOpen records that a closed copy could not be served. A copy that has never been served here is left to the
-// move or the replacement that brought it. The caller holds sl.structure.
-func (sl *slot) noteFailedOpen(r record) {
-	if r.Files != nil {
-		sl.transition(onFailedOpen, nil)
-	}
 }
 
 // checkIntact returns why the files of a service that is down must not move. The caller holds sl.structure.

@@ -145,7 +145,7 @@ func (s *Store) checkFilesRemain(sl *slot, r *record) error {
 	if s.lostData(sl, *r) { // while the agent was down, or since its last check
 		s.recordEmptied(sl, r)
 	}
-	if dir := sl.files(*r).data; emptied(*r, dir) && !s.supervisor.restartedByOperator(dir) {
+	if dir := sl.files(*r).data; emptied(*r, dir) && !s.supervisor.serverRuns(dir) {
 		return blocked("the files in %s were deleted, so the service of %s is not restarted", dir, r.Name)
 	}
 	return nil

@@ -20,21 +20,11 @@ func (r record) resumable() bool {
 		!r.Unopened && !r.Frozen && !r.Released
 }
 
-// fenced reports whether the active copy's files are away from their path.
+// fenced reports whether the active copy's files are away from their path. Only that shows an earlier Close.
 func (sl *slot) fenced(r record) bool { return exists(sl.files(r).away) }
 
-// mayResume adds to resumable that the copy was not closed, which only its fence shows.
-func (sl *slot) mayResume(r record) bool { return r.resumable() && !sl.fenced(r) }
-
 // Resume implements extension.OfflineStore. Like Open, it refuses a copy whose files are lost.
-func (s *Store) Resume(p cluster.PartitionID) error {
-	sl := s.locked(p)
-	defer sl.structure.Unlock()
-	if r, _ := sl.active(); r == nil || !sl.mayResume(*r) {
-		return blocked("the service was not being served here, so only a controller can allow its start")
-	}
-	return s.openLocked(sl)
-}
+func (s *Store) Resume(p cluster.PartitionID) error { return s.open(p, byOffline) }
 
 // Yield implements extension.OfflineStore.
 func (s *Store) Yield(p cluster.PartitionID, owner cluster.NodeID) error {

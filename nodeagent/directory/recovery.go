@@ -130,8 +130,8 @@ func (c recovery) Strand(epoch cluster.Epoch, cause string) error {
 	s, sl := c.s, c.sl
 	sl.structure.Lock()
 	defer sl.structure.Unlock()
-	r, open, err := s.servable(sl)
-	if err != nil || open {
+	r, open := sl.active()
+	if err := checkServable(sl.p, r); err != nil || open {
 		return err // already stranded, or the service did start
 	}
 	// A failed start has an unknown outcome: the service may be running and accepting writes.

@@ -59,11 +59,11 @@ func crashableDriver(t *testing.T) (*Store, *durable, func()) {
 func TestReplicationIsUndoneAfterAnUnnoticedExit(t *testing.T) {
 	const move = 5
 	for service, serve := range map[string]crashable{"process": crashableProcess, "driver": crashableDriver} {
-		for trigger, undo := range map[string]func(*Store){
+		for startTrigger, undo := range map[string]func(*Store){
 			"cancelled": func(s *Store) { _ = s.StopReplication(part, move) }, // the store retries a failure
 			"expired":   (*Store).Look,
 		} {
-			t.Run(service+"/"+trigger, func(t *testing.T) {
+			t.Run(service+"/"+startTrigger, func(t *testing.T) {
 				s, d, crash := serve(t)
 				s.Look()
 				_, err := s.StartReplication(t.Context(), part, move)

@@ -11,7 +11,6 @@ import (
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
@@ -46,7 +45,7 @@ func (s *Store) Restart(p cluster.PartitionID, request string) (took time.Durati
 }
 
 func (s *Store) restart(sl *slot) error {
-	r, err := s.checkRestartable(sl)
+	r, v, err := s.decideStart(sl, byOperator, false)
 	if err != nil {
 		return err
 	}
@@ -59,11 +58,11 @@ func (s *Store) restart(sl *slot) error {
 	var stopErr error
 	if sl.serving() != nil || sl.view.state == stateExited && s.stopped(sl) == nil {
 		sl.transition(onExit, nil)
-		stopErr = s.stopService(sl.partition(r))
+		stopErr = s.stopService(sl.partition(*r))
 	}
 	// This also ends the pause of a server that has failed to stop.
 	sl.service.exits, sl.service.due = 0, time.Time{}
-	if err := s.serve(sl, r); err != nil {
+	if err := s.serve(sl, *r, v); err != nil {
 		return blocked("the service of %s is now down, because it does not start: %s; the agent keeps trying, "+
 			"except during maintenance", r.Name, validText(errors.Join(stopErr, err)))
 	}
@@ -93,32 +92,6 @@ func (s *Store) stopService(p driver.Partition) error {
 		}
 	}
 	return nil
-}
-
-// checkRestartable returns the record of a service that may be restarted now. The caller holds sl.structure.
-func (s *Store) checkRestartable(sl *slot) (record, error) {
-	r, open := sl.active()
-	down := sl.awaitingStart() != nil
-	var why string
-	switch s.checkFiles(sl); {
-	case !s.opts.Starts:
-		return record{}, blocked("the agent does not run this service: restart the store's driver on its host")
-	case r != nil && r.Released:
-		return record{}, released(*r)
-	case r == nil || !open && !down:
-		return record{}, blocked("partition %s is not open here yet: see %s", sl.p, cmdline.Status)
-	case r.Frozen && !down:
-		why = "a move has stopped it: see " + cmdline.Status.String()
-	case sl.lostFiles != nil:
-		why = validText(sl.lostFiles) + ", and a server that still runs may have the only copy of its data: see " +
-			"docs/runbooks/deleted-files.md"
-	case sl.startError == nil && s.supervisor.downForMaintenance(sl, *r): // its files may be half restored
-		why = "it is stopped during the maintenance of its node, and starts when that ends (" +
-			cmdline.MaintenanceStop.With("NODE").String() + ")"
-	default:
-		return *r, s.checkRecreatable(sl, *r)
-	}
-	return record{}, blocked("%s cannot be restarted: %s", r.Name, why)
 }
 
 // replacedProgram returns an error if a process of a service runs a program that an upgrade has since replaced.

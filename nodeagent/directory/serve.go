@@ -29,55 +29,47 @@ const (
 
 func isFenceToken(t store.FreezeToken) bool { return t.Handoff == cluster.FenceHandoff }
 
-func (s *Store) Open(p cluster.PartitionID, _ cluster.Epoch) error {
+// Open implements store.PartitionStore. The agent also calls Open to restart a service that has exited.
+func (s *Store) Open(p cluster.PartitionID, _ cluster.Epoch) error { return s.open(p, byReconcile) }
+
+func (s *Store) open(p cluster.PartitionID, t startTrigger) error {
 	sl := s.locked(p)
 	defer sl.structure.Unlock()
-	return s.openLocked(sl)
+	r, v, err := s.decideStart(sl, t, false)
+	if t == byReconcile || v != verdictRefuse {
+		sl.finish(&sl.view.closing, nil) // opening supersedes a failed close
+	}
+	return s.completeOpen(sl, r, v, err)
 }
 
-func (s *Store) openLocked(sl *slot) error {
-	sl.finish(&sl.view.closing, nil) // opening supersedes a failed close
-	r, open, err := s.servable(sl)
-	if err == nil && r.Stranded != nil {
-		return cluster.Errorf(cluster.ReasonBlocked, "%s is stopped after a failed start: %s", r.Name, r.Stranded.Cause)
-	}
-	if err != nil || open && sl.view.state != stateExited {
+// completeOpen acts on the result of decideStart, and records whether the copy is now open.
+func (s *Store) completeOpen(sl *slot, r *record, v verdict, err error) error {
+	if v == verdictIgnore || v == verdictRefuse {
 		return err
 	}
-	if err = s.checkUnitWanted(sl, *r); err == nil && open {
-		err = s.supervisor.checkRestart(sl, *r)
-	}
 	if err == nil {
-		err = s.serve(sl, *r)
+		err = s.serve(sl, *r, v)
 	}
 	if err != nil {
-		sl.noteFailedOpen(*r)
+		if r.Files != nil { // a copy that was never served here is left to the move or replacement that brought it
+			sl.transition(onFailedOpen, nil)
+		}
 		return fmt.Errorf("open partition %s: %w", sl.p, err)
 	}
 	sl.transition(onOpened, nil)
 	return nil
 }
 
-// servable returns the active copy if it may be served.
-func (s *Store) servable(sl *slot) (*record, bool, error) {
-	r, open := sl.active()
-	switch {
-	case r == nil:
-		return nil, false, cluster.NotFound("partition %s has no active copy here", sl.p)
-	case r.Pending != nil:
-		return nil, false, cluster.Errorf(cluster.ReasonBlocked, "partition %s waits for the flip of move %d",
-			sl.p, r.Pending.MoveID)
+// serve carries out a verdict of mayStart. For verdictStart it lifts the fence, has the driver start the service unless
+// one runs, clears Unopened and Frozen in the record, and opens the gate of a kept unit. It is idempotent.
+func (s *Store) serve(sl *slot, r record, v verdict) (err error) {
+	if v == verdictLeaveStopped {
+		return s.thawStopped(sl, r)
 	}
-	return r, open, nil
-}
-
-// serve has the driver open the copy, then clears Unopened and Frozen in its record. It then opens the gate of a
-// kept unit. It is idempotent.
-func (s *Store) serve(sl *slot, r record) (err error) {
 	if !s.names.acquire(r.Name, sl.p) {
 		return cluster.Errorf(cluster.ReasonBlocked, "%s is still in use by a deleted topic", r.Name)
 	}
-	if r.Released || r.Stranded != nil {
+	if v != verdictStart {
 		return nil
 	}
 	if err := s.clearVacated(sl, r); err != nil {
@@ -157,23 +149,9 @@ func (s *Store) serve(sl *slot, r record) (err error) {
 func (s *Store) OpenFrozen(p cluster.PartitionID, _ cluster.Epoch, token store.FreezeToken) error {
 	sl := s.locked(p)
 	defer sl.structure.Unlock()
-	r, open, err := s.servable(sl)
-	if err != nil {
-		return err
-	}
-	if !open && !r.Frozen && isFenceToken(token) {
-		if r.YieldedTo != "" { // Invariant I1: the caller's view may predate that owner
-			return blocked("%s was stopped because node %s has become its owner", r.Name, r.YieldedTo)
-		}
-		if err = s.checkUnitWanted(sl, *r); err == nil {
-			err = s.serve(sl, *r)
-		}
-		if err != nil {
-			sl.noteFailedOpen(*r)
-			return fmt.Errorf("open partition %s: %w", p, err)
-		}
-		sl.transition(onOpened, nil)
-		return nil
+	r, v, err := s.decideStart(sl, byAgentRestart, !isFenceToken(token))
+	if v != verdictIgnore {
+		return s.completeOpen(sl, r, v, err)
 	}
 	ctx, cancel := s.driverContext()
 	defer cancel()
@@ -387,7 +365,7 @@ func (s *Store) freezeLocked(ctx context.Context, sl *slot, r record, token stor
 	}
 	sl.finish(&sl.view.thaw, nil)
 	if !r.Frozen {
-		sl.service.keptDown = s.supervisor.downForMaintenance(sl, r)
+		sl.service.stoppedInMaintenance = s.supervisor.downForMaintenance(sl, r)
 	}
 	if err := s.closeGate(r); err != nil {
 		return fmt.Errorf("freeze partition %s: %w", sl.p, err)
@@ -446,24 +424,15 @@ func supersedes(current *store.FreezeToken, t store.FreezeToken) bool {
 func (s *Store) Thaw(p cluster.PartitionID, token store.FreezeToken) error {
 	sl := s.locked(p)
 	defer sl.structure.Unlock()
-	r, open := sl.active()
-	// Invariant I1: a delayed thaw may arrive after a later move has taken the partition away. Only Open may start a
-	// closed copy.
-	if !open || !r.Frozen {
-		return nil
-	}
-	// A freeze that failed halfway holds no token, so any thaw ends it.
-	if current := sl.view.token; current != nil && *current != token {
-		return nil
+	// A freeze that failed halfway has no token, so any thaw ends it.
+	r, v, err := s.decideStart(sl, byThaw, sl.view.token != nil && *sl.view.token != token)
+	if err != nil || v == verdictIgnore {
+		return err
 	}
 	// Drop the token first. The service may start even if serve fails, so the next freeze must call the driver again.
 	sl.transition(onThawBegun, nil)
 	sl.begin(&sl.view.thaw)
-	resume := s.serve
-	if sl.service.keptDown && s.opts.Maintenance() {
-		resume = s.thawStopped
-	}
-	err := resume(sl, *r)
+	err = s.serve(sl, *r, v)
 	if sl.finish(&sl.view.thaw, err) {
 		s.log.Error("cannot restart the service after a failed move, retrying",
 			zap.String("partition", r.Name), zap.Error(err))

@@ -11,8 +11,6 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/driver"
-	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
 
@@ -48,10 +46,10 @@ type service struct {
 	search  time.Time
 	// succeeded means that other processes have taken the place of those that were found first.
 	succeeded bool
-	// keptDown means that the service was down for maintenance when it was frozen, or, if it keeps its unit, at any
+	// stoppedInMaintenance means that the service was down for maintenance when it was frozen, or, if it keeps its unit, at any
 	// time since it last ran.
-	keptDown bool
-	// leftAlone means that checkTakenDown has postponed the restart.
+	stoppedInMaintenance bool
+	// leftAlone means that noteTakenDown has postponed the restart.
 	leftAlone bool
 	// exits counts consecutive unexpected exits soon after a start. The service is not restarted before due.
 	exits int
@@ -111,9 +109,9 @@ func (v *supervisor) findServers(dir string) ([]openfiles.Process, error) {
 	return slices.DeleteFunc(found, func(p openfiles.Process) bool { return p.PID != 0 && !d.IsServer(p.Name) }), err
 }
 
-// restartedByOperator reports whether a service runs on dir again. If that is wrong, opening the partition starts one.
+// serverRuns reports whether a service runs on dir again. If that is wrong, opening the partition starts one.
 // In maintenance an operator may be restoring the files, so only a process that listens counts.
-func (v *supervisor) restartedByOperator(dir string) bool {
+func (v *supervisor) serverRuns(dir string) bool {
 	found, err := v.findServers(dir)
 	return err == nil && slices.ContainsFunc(found, func(p openfiles.Process) bool {
 		return !v.opts.Maintenance() || p.Listens()
@@ -223,27 +221,4 @@ func restartDelay(endings int) time.Duration {
 		return 0
 	}
 	return min(pauseMin<<min(endings-2, 10), pauseMax)
-}
-
-// checkRestart returns an error if an exited service must not be restarted yet.
-func (v *supervisor) checkRestart(sl *slot, r record) error {
-	if !v.opts.Starts {
-		return nil
-	}
-	if v.restartedByOperator(sl.files(r).data) {
-		return nil
-	}
-	if v.opts.Maintenance() {
-		return cluster.Errorf(cluster.ReasonBlocked, "the service of %s exited during the maintenance of its node, "+
-			"and restarts when that ends (%s)", r.Name, cmdline.MaintenanceStop.With("THIS-NODE"))
-	}
-	if err := v.checkTakenDown(sl, r); err != nil {
-		return err
-	}
-	if time.Now().Before(sl.service.due) {
-		return cluster.Errorf(cluster.ReasonBlocked, "the service of %s exited %d times in a row and restarts at "+
-			"%s: see its log; to keep it stopped, put its node into maintenance first (%s)", r.Name, sl.service.exits,
-			sl.service.due.Format(time.TimeOnly), cmdline.MaintenanceStart.With("THIS-NODE"))
-	}
-	return nil
 }

@@ -181,7 +181,7 @@ func (s *Store) tendUnit(sl *slot) {
 	}
 	err := errors.Join(s.openGate(sl), s.withUnit(r.Adopted, contract.Units.SettleUnit))
 	if sl.view.state == stateExited && s.opts.Maintenance() {
-		sl.service.keptDown = true
+		sl.service.stoppedInMaintenance = true
 	}
 	s.noteUnitError(sl, err)
 }
@@ -209,27 +209,4 @@ func (o *Options) unitActivity(dir string) (busy, held bool) {
 	defer cancel()
 	busy, held, err := o.extras().Units.UnitActivity(ctx, dir)
 	return busy || err != nil, held
-}
-
-// checkUnitWanted returns an error if the server of a copy is down, and the host rather than the agent is to start it.
-// The caller holds sl.structure.
-func (s *Store) checkUnitWanted(sl *slot, r record) error {
-	unit := s.opts.keptUnit(r.Adopted)
-	if unit == "" || !r.resumable() || s.supervisor.restartedByOperator(r.Adopted) {
-		return nil
-	}
-	busy, held := s.opts.unitActivity(r.Adopted)
-	switch maintenance := s.opts.Maintenance(); {
-	case busy:
-		return blocked("systemd is starting or stopping %s: see %s", unit, cmdline.New("systemctl", "status", unit))
-	case held && maintenance:
-		sl.service.keptDown = true
-		return blocked("%s is stopped during the maintenance of its node, and starts when that ends (%s)", unit,
-			cmdline.MaintenanceStop.With("THIS-NODE"))
-	case held && !sl.service.keptDown:
-		topic, _, _ := strings.Cut(r.Name, "/")
-		return blocked("%s was stopped on its host or is not enabled, so the agent leaves it stopped: start it there, "+
-			"or run %q", unit, cmdline.StoreRestart.With(topic))
-	}
-	return nil
 }
