@@ -107,12 +107,12 @@ func (s *Store) alreadyRunning(ctx context.Context, sl *slot, r record) (bool, e
 	if r.Arrival != "" && r.Files == nil && !s.awaitsBaseline(sl) {
 		return false, nil // what runs is left from a first start that has not succeeded
 	}
-	search := openfiles.Servers
+	q := anyServer
 	if s.awaitsBaseline(sl) {
-		search = openfiles.QuickServers // clients are waiting, and the copy has been fenced since it arrived
+		q = anyServerQuick // clients are waiting, and the copy has been fenced since it arrived
 	}
 	for end := time.Now().Add(s.opts.EndTime); ; {
-		users, err := s.opts.findWhole(r.Adopted, search)
+		users, err := s.finder.find(r.Adopted, q)
 		if err != nil || len(users) == 0 {
 			return false, err
 		}
@@ -136,7 +136,7 @@ func (s *Store) checkStopped(r record) error {
 		return nil
 	}
 	// A quick check is enough here, because fenceAndVerify checks every file afterwards.
-	users, err := s.opts.find(r.files("").current(), openfiles.QuickProcesses)
+	users, err := s.finder.find(r.files("").current(), anyUserQuick)
 	if err == nil && len(users) > 0 {
 		err = cluster.Errorf(cluster.ReasonBlocked, "%s still runs in %s: the store's stop command did not stop it",
 			users[0], r.Adopted)

@@ -36,7 +36,7 @@ func (s *Store) CountClients(p cluster.PartitionID) (local, remote int, err erro
 // clientNotes tells the operator what a move means for the clients of a service. A driver that is external, or locates
 // its service itself, writes its own notes.
 func (s *Store) clientNotes(p cluster.PartitionID, name string) []string {
-	if !s.opts.Starts || s.opts.locates() {
+	if !s.opts.Starts || s.finder.locates() {
 		return nil
 	}
 	sockets, err := s.sockets(p)

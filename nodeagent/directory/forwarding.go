@@ -34,12 +34,12 @@ func (s *Store) DescribeForwarding(ctx context.Context, p cluster.PartitionID) (
 	if r == nil {
 		return f, notOpen(p)
 	}
-	found, err := s.opts.findListeners(sl.files(*r).data) // the cache may lack a port that was just added
+	found, err := s.finder.findListeners(sl.files(*r).data) // the cache may lack a port that was just added
 	if err != nil {
 		return f, fmt.Errorf("find the addresses of %s: %s", r.Name, validText(err))
 	}
 	f.Addresses, f.Omitted = listen.Forwardable(found.addresses), listen.Omitted(found.addresses, found.udp)
-	f.Allow, f.Published = listen.All(), s.opts.locates()
+	f.Allow, f.Published = listen.All(), s.finder.locates()
 	if len(f.Addresses) == 0 {
 		f.Obstacles = []string{fmt.Sprintf("let other hosts reach it: %s, and restart it (%s)",
 			cmp.Or(s.opts.hooks().Traits().ListenAdvice, "make it listen on an address of its host"),

@@ -96,7 +96,7 @@ func (s *Store) CheckSourceHost(ctx context.Context, dir string) (steps []hostcm
 	if containers := s.opts.extras().Containers; containers != nil {
 		steps = append(steps, containers.MakeMovable(ctx, dir)...)
 	}
-	servers, _ := s.opts.hostServers(dir) // the move's own checks report a failure
+	servers, _ := s.finder.hostServers(dir) // the move's own checks report a failure
 	for _, p := range servers {
 		if disable := hostcmd.DisableUnit(p.Unit); startsAtBoot(ctx, p) && !slices.Contains(steps, disable) {
 			steps = append(steps, disable)
@@ -126,7 +126,7 @@ func (s *Store) CheckUnitHost(
 		steps := s.opts.hooks().Vacate(ctx, driver.Partition{Name: name, Directory: dir}, ports)
 		return append(steps, allowFence(dir)...), nil
 	}
-	servers, _ := s.opts.hostServers(dir) // the move's own checks report a failure
+	servers, _ := s.finder.hostServers(dir) // the move's own checks report a failure
 	return allowFence(dir), portsIn(dir, servers)
 }
 
@@ -159,7 +159,7 @@ func startsAtBoot(ctx context.Context, p openfiles.Process) bool {
 
 // enableUnits returns the steps that let the disabled units of the servers in dir start at boot again.
 func (s *Store) enableUnits(ctx context.Context, dir string) (steps []hostcmd.Step) {
-	servers, _ := s.opts.hostServers(dir) // the unit of a server that cannot be seen is unknown
+	servers, _ := s.finder.hostServers(dir) // the unit of a server that cannot be seen is unknown
 	for _, p := range servers {
 		if hostcmd.IsMainProcess(ctx, p.Unit, p.PID) &&
 			hostcmd.UnitProperty(ctx, p.Unit, "UnitFileState") == "disabled" {
@@ -190,4 +190,15 @@ func (s *Store) HandOver(p cluster.PartitionID) []hostcmd.Step {
 		})
 	}
 	return steps
+}
+
+// KeepsPath implements extension.DirectoryStore.
+func (s *Store) KeepsPath() bool { return s.opts.hooks().Traits().KeepsPath }
+
+// StopWarning implements extension.DirectoryStore.
+func (s *Store) StopWarning(p cluster.PartitionID) string {
+	if r, _ := s.slot(p).active(); r != nil {
+		return r.StopWarning
+	}
+	return ""
 }

@@ -34,11 +34,11 @@ func (s *Store) Inspect(ctx context.Context, topic, dir string) (users, hindranc
 	if err != nil {
 		return nil, nil, err
 	}
-	processes, err := s.opts.users(dir)
+	processes, err := s.finder.find(dir, anyUser)
 	if err != nil {
 		return nil, nil, err
 	}
-	if len(processes) == 0 && s.opts.Starts && !s.replicates() && !s.opts.locates() {
+	if len(processes) == 0 && s.opts.Starts && !s.replicates() && !s.finder.locates() {
 		processes = openfiles.Containers(dir) // an idle application may have no file open
 	}
 	return s.inspect(ctx, partition, dir, processes, adopted, "use topic create for a new partition")
@@ -63,7 +63,7 @@ func (s *Store) PreviewRestored(ctx context.Context, partition, dir string) (use
 	if err != nil {
 		return nil, nil, err
 	}
-	processes, err := s.opts.users(dir)
+	processes, err := s.finder.find(dir, anyUser)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -154,7 +154,7 @@ func (s *Store) inspect(
 		offer, err := s.driverOffer(ctx, driver.Partition{Name: partition, Directory: dir})
 		// A built-in driver cannot manage a server that it cannot log in to. For other drivers an error only means
 		// that they cannot tell yet, and every move repeats the check.
-		if s.opts.Starts && s.replicates() || s.opts.locates() {
+		if s.opts.Starts && s.replicates() || s.finder.locates() {
 			var warnings []string
 			if err == nil {
 				warnings, err = s.opts.hooks().CheckAdoption(ctx, driver.Partition{Name: partition, Directory: dir})
@@ -164,7 +164,7 @@ func (s *Store) inspect(
 			}
 			hindrances = append(hindrances, warnings...)
 			// Name the server without its workers.
-			if name := s.opts.nameServer(dir); name != "" {
+			if name := s.finder.nameServer(dir); name != "" {
 				users = []string{name}
 			}
 		}
@@ -335,4 +335,14 @@ func enabledAtBoot(unit string) bool {
 		}
 	}
 	return false
+}
+
+// keepsLinks reports whether dir holds a container's data, whose symbolic links mean nothing on the host and are copied
+// as they are. A service that does not run cannot show that, so its store's numeric owners must suffice.
+func (s *Store) keepsLinks(dir string, runs bool) bool {
+	if numeric := s.opts.hooks().NumericOwners(); !numeric || !runs {
+		return numeric
+	}
+	writers, readers := openfiles.Sharers(dir)
+	return len(writers)+len(readers) > 0
 }

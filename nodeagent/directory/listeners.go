@@ -44,7 +44,7 @@ func (s *Store) Listeners(p cluster.PartitionID) (addresses []netip.AddrPort, fr
 	if known := sl.listeners.Load(); known != nil && time.Since(known.found) < listenersTTL && known.process.Runs() {
 		return known.addresses, false, nil
 	}
-	found, err := s.opts.findListeners(sl.files(*r).data)
+	found, err := s.finder.findListeners(sl.files(*r).data)
 	if err != nil {
 		return nil, false, err
 	}
@@ -55,16 +55,16 @@ func (s *Store) Listeners(p cluster.PartitionID) (addresses []netip.AddrPort, fr
 var errNotServed = errors.New("its service is not running")
 
 // findListeners searches for the server of dir and its addresses.
-func (o *Options) findListeners(dir string) (*listeners, error) {
-	if o.locates() {
-		running, err := o.extras().Containers.Locate(dir)
+func (f finder) findListeners(dir string) (*listeners, error) {
+	if f.locates() {
+		running, err := f.driver.Extras.Containers.Locate(dir)
 		if err != nil || len(running.Processes) == 0 {
 			return nil, errors.Join(errNotServed, err)
 		}
 		return &listeners{running.Processes[0], running.Listeners, running.UDP, time.Now()}, nil
 	}
-	servers, err := o.hostServers(dir)
-	if err == nil && len(servers) == 0 && o.hooks().Traits().RunsCommands {
+	servers, err := f.hostServers(dir)
+	if err == nil && len(servers) == 0 && f.driver.Hooks.Traits().RunsCommands {
 		servers = openfiles.Containers(dir) // an idle application may have no file open
 	}
 	if err != nil || len(servers) == 0 {

@@ -91,7 +91,7 @@ func (s *Store) recordEmptied(sl *slot, r *record) {
 func (s *Store) deletedFiles(sl *slot, dir string) map[string]bool {
 	servers, files := sl.service.servers, map[string]bool{}
 	if len(servers) == 0 && s.opts.Starts { // no Look has found them since the start
-		servers, _ = s.supervisor.findServers(dir)
+		servers, _ = s.finder.find(dir, ownServer)
 	}
 	for _, p := range servers {
 		maps.Copy(files, p.DeletedFiles(dir))

@@ -69,7 +69,7 @@ func (s *Store) describeLocal(sl *slot, r record, problem health.Problem) extens
 	out.Version, out.Log = s.opts.hooks().Details(sl.partition(r))
 	runs := sl.serving() != nil
 	if s.opts.Starts {
-		found, err := s.opts.findListeners(out.Directory)
+		found, err := s.finder.findListeners(out.Directory)
 		if runs = !errors.Is(err, errNotServed); found != nil {
 			out.Listeners = found.addresses
 		}

@@ -93,7 +93,7 @@ func (s *Store) completeOffer(
 	if r.Adopted != "" && move == 0 {
 		// These are inferred from unit names, so dry runs report them but they do not block a real move.
 		processes, _ := openfiles.Processes(r.Adopted)
-		processes = s.opts.withoutOtherServers(r.Adopted, processes)
+		processes = s.finder.withoutOtherServers(r.Adopted, processes)
 		offer.Blockers = append(offer.Blockers, s.unitProblems(ctx, r.Name, r.Adopted, processes)...)
 	}
 	if move == 0 {

@@ -79,7 +79,7 @@ func (s *Store) restart(sl *slot) error {
 // stopService has the driver stop a service, and verifies that one of its processes has exited. Others, such as an
 // exporter that names the directory, may remain.
 func (s *Store) stopService(p driver.Partition) error {
-	servers, _ := s.supervisor.findServers(p.Directory) // if they cannot be seen, the driver is trusted
+	servers, _ := s.finder.find(p.Directory, ownServer) // if they cannot be seen, the driver is trusted
 	ctx, cancel := s.driverContext()
 	defer cancel()
 	if err := s.opts.Driver.Close(ctx, p); err != nil {

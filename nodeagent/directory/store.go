@@ -95,6 +95,7 @@ type Store struct {
 	root       rootDir
 	slots      slotTable
 	names      nameTable
+	finder     finder
 	supervisor supervisor
 	prober     prober
 	problems   health.Set
@@ -144,12 +145,13 @@ func Open(opts Options) (*Store, error) {
 		opts.Maintenance = func() bool { return false }
 	}
 	opts.abilities = contract.Resolve(opts.Driver)
-	if opts.locates() {
-		opts.extras().Containers.SetMaintenance(opts.Maintenance)
+	if containers := opts.extras().Containers; containers != nil {
+		containers.SetMaintenance(opts.Maintenance)
 	}
 	s := &Store{opts: opts, log: opts.Log, root: rootDir(opts.Dir)}
 	s.slots.root = s.root
-	s.supervisor = supervisor{opts: &s.opts, log: s.log}
+	s.finder = finder{&s.opts.abilities}
+	s.supervisor = supervisor{opts: &s.opts, log: s.log, finder: s.finder}
 	s.prober = prober{driver: opts.abilities.Prober, extras: opts.extras(), slots: &s.slots, problems: &s.problems}
 	s.life, s.end = context.WithCancel(context.Background())
 	if err := s.load(); err != nil {

@@ -31,6 +31,7 @@ const (
 type supervisor struct {
 	opts    *Options
 	log     *zap.Logger
+	finder  finder
 	answers driverState
 }
 
@@ -101,18 +102,10 @@ func (v *supervisor) hasEnded(sl *slot, until time.Time) bool {
 	return true
 }
 
-// findServers is Options.servers without the processes that a built-in driver knows not to be its server, such as a
-// tool that restores a backup.
-func (v *supervisor) findServers(dir string) ([]openfiles.Process, error) {
-	found, err := v.opts.servers(dir)
-	d := v.opts.hooks()
-	return slices.DeleteFunc(found, func(p openfiles.Process) bool { return p.PID != 0 && !d.IsServer(p.Name) }), err
-}
-
 // serverRuns reports whether a service runs on dir again. If that is wrong, opening the partition starts one.
 // In maintenance an operator may be restoring the files, so only a process that listens counts.
 func (v *supervisor) serverRuns(dir string) bool {
-	found, err := v.findServers(dir)
+	found, err := v.finder.find(dir, ownServer)
 	return err == nil && slices.ContainsFunc(found, func(p openfiles.Process) bool {
 		return !v.opts.Maintenance() || p.Listens()
 	})
@@ -124,7 +117,7 @@ func (v *supervisor) downForMaintenance(sl *slot, r record) bool {
 	if !v.opts.Starts || !v.opts.Maintenance() || sl.uninterrupted() {
 		return false
 	}
-	found, err := v.findServers(sl.files(r).data)
+	found, err := v.finder.find(sl.files(r).data, ownServer)
 	mayServe := func(p openfiles.Process) bool { return p.PID == 0 || p.Listens() }
 	return err == nil && !slices.ContainsFunc(found, mayServe)
 }
@@ -135,7 +128,7 @@ func (v *supervisor) checkStillRuns(ctx context.Context, sl *slot, r record) err
 	switch {
 	case r.Released || r.Stranded != nil: // the agent does not run these services
 	case v.opts.Starts:
-		if found, err := v.findServers(sl.files(r).data); err == nil && len(found) == 0 &&
+		if found, err := v.finder.find(sl.files(r).data, ownServer); err == nil && len(found) == 0 &&
 			!slices.ContainsFunc(sl.service.servers, openfiles.Process.Runs) {
 			return errors.New("the service has exited")
 		}
@@ -162,7 +155,7 @@ func (v *supervisor) serviceExited(sl *slot, r record, until time.Time) bool {
 		return false
 	}
 	dir := sl.files(r).data
-	found, err := v.findServers(dir)
+	found, err := v.finder.find(dir, ownServer)
 	if _, statErr := os.Stat(dir); errors.Is(statErr, os.ErrNotExist) {
 		err = nil // nothing serves a missing directory, and the failed restart reports it
 	}
@@ -183,11 +176,14 @@ func (v *supervisor) serviceExited(sl *slot, r record, until time.Time) bool {
 		}
 		sl.service.succeeded = sl.service.succeeded || len(sl.service.servers) > 0
 		if sl.service.servers = found; err != nil || found[0].PID == 0 {
-			sl.service.search = now.Add(v.opts.searchPause())
+			sl.service.search = now.Add(searchAgain)
+			if v.finder.locates() {
+				sl.service.search = now.Add(probeTimeout) // an engine that is restarting soon answers again
+			}
 		}
 		return false
 	}
-	if v.opts.located(dir).Converting {
+	if v.finder.located(dir).Converting {
 		return false
 	}
 	l, log := &sl.service, v.log.With(zap.String("partition", r.Name), zap.String("directory", dir))
@@ -221,4 +217,23 @@ func restartDelay(endings int) time.Duration {
 		return 0
 	}
 	return min(pauseMin<<min(endings-2, 10), pauseMax)
+}
+
+// noteTakenDown records and reports whether a partition's containers are left to a user who may be replacing them. The
+// caller holds sl.structure.
+func (v *supervisor) noteTakenDown(sl *slot, r record) bool {
+	running := v.finder.located(sl.files(r).data)
+	takenDown := time.Now().Before(running.LeftAloneUntil)
+	if sl.service.leftAlone && !takenDown && len(running.Processes) > 0 {
+		sl.service.exits = 0 // the user has started the containers again
+	}
+	sl.service.leftAlone = takenDown
+	return takenDown
+}
+
+// noLongerLeftAlone reports once that a postponed restart is due or needless, so that it need not wait for the agent's
+// backoff. The caller holds sl.structure.
+func (v *supervisor) noLongerLeftAlone(sl *slot) bool {
+	r, _ := sl.active()
+	return sl.service.leftAlone && r != nil && !v.noteTakenDown(sl, *r)
 }

@@ -25,7 +25,7 @@ func (s *Store) sourceUnitNotes(ctx context.Context, r record) (notes []string) 
 	case r.Adopted == "": // the agent has chosen the names of its unit and its directory
 		return []string{cronNote}
 	}
-	servers, _ := s.opts.hostServers(r.Adopted) // the move's own checks report a failure
+	servers, _ := s.finder.hostServers(r.Adopted) // the move's own checks report a failure
 	service := systemd.Service{Dir: r.Adopted, Ports: portsIn(r.Adopted, servers)}
 	var pids []int
 	for _, p := range servers {
