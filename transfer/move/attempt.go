@@ -61,15 +61,36 @@ const shortTail = time.Millisecond
 // A pass over rewritten files must remove 1/minGain of the lag for another one to follow.
 const minGain = 5
 
-// measured decides between another pass and the freeze. The freeze must not depend on the partition's size, so the tail
-// must be small and quick to copy, and everything else must be verified. Even a small tail gets another pass as long as
-// each pass halves it, because the long first pass leaves behind everything that was written during it.
+// endsCatchUp decides whether to stop pre-copying, and reports whether the tail is small. s.Missing is the tail before
+// the last pass, and m.Missing the tail after it. afterPaced means that the pass was slowed down, so a poor gain does
+// not count. The freeze must not depend on the partition's size, so a tail is small only if the rest is verified.
+func endsCatchUp(s State, m Measured, set cluster.Settings, afterPaced bool) (stop, small bool) {
+	tailTime, negligible := copyTime(m.Missing, max(s.Bandwidth, 1)), shortTail
+	quick := tailTime <= set.FreezeBudget
+	exhausted := s.Passes-s.PacedPasses >= set.MaxPasses || s.Stalls >= set.StallPasses
+	if m.Rewrites {
+		// Stopping and starting a service takes longer than the budget, so the tail need not fit into the budget.
+		quick, negligible = true, set.FreezeBudget
+		// Each pass reads all rewritten files on both nodes, so the first pass that gains little is also the last.
+		gainedLittle := s.Passes > 0 && !afterPaced && !m.Skipped && m.Missing > s.Missing-s.Missing/minGain
+		exhausted = exhausted || gainedLittle && m.Unconfirmed == 0
+	}
+	small = m.Unconfirmed == 0 && (m.Missing == 0 || m.Missing <= set.LagBytes && s.Bandwidth > 0 && quick)
+	if s.Reaching { // a forced promotion follows, which has no freeze in which to copy a tail
+		return exhausted || m.Missing == 0, small
+	}
+	// Even a small tail gets another pass while passes halve it, because each of them shortens the freeze.
+	shrinking := (s.halvedBy(m) || afterPaced) && tailTime > negligible
+	return exhausted || small && !shrinking, small
+}
+
+// halvedBy reports whether the last pass has halved the tail. The first pass is expected to.
+func (s State) halvedBy(m Measured) bool { return s.Passes == 0 || m.Missing <= s.Missing/2 }
+
+// measured records a measurement, and starts another pass or ends the catch-up.
 func (c *stepper) measured(m Measured, save bool) {
-	s, set := &c.s, c.in.Settings
-	halved := s.Passes == 0 || m.Missing <= s.Missing/2
-	afterPaced := c.pace(m, halved)
-	// A pass over rewritten files reads all of them on both nodes, so the first that gains little is also the last.
-	level := m.Rewrites && s.Passes > 0 && !afterPaced && !m.Skipped && m.Missing > s.Missing-s.Missing/minGain
+	s := &c.s
+	afterPaced := c.pace(m)
 	if s.Passes > 0 && !afterPaced {
 		if m.Missing >= s.Missing {
 			s.Stalls++
@@ -77,6 +98,7 @@ func (c *stepper) measured(m Measured, save bool) {
 			s.Stalls = 0
 		}
 	}
+	stop, small := endsCatchUp(*s, m, c.in.Settings, afterPaced)
 	s.Total, s.Missing = m.Total, m.Missing
 	s.ReadHWM = max(s.ReadHWM, m.HWM)
 	s.noteStaged(m)
@@ -87,20 +109,8 @@ func (c *stepper) measured(m Measured, save bool) {
 	if save {
 		c.emit(Save)
 	}
-	small := m.Missing == 0 || (m.Missing <= set.LagBytes && s.Bandwidth > 0 &&
-		copyTime(m.Missing, s.Bandwidth) <= set.FreezeBudget)
-	small = small && m.Unconfirmed == 0
-	over := s.Passes-s.PacedPasses >= set.MaxPasses || s.Stalls >= set.StallPasses
-	shrinks := small && m.Missing > 0 && (halved || afterPaced) && copyTime(m.Missing, s.Bandwidth) > shortTail
-	if m.Rewrites {
-		// Stopping and starting a service takes longer than the budget, so a small tail need not fit into it.
-		small = m.Unconfirmed == 0 && (m.Missing == 0 || m.Missing <= set.LagBytes && s.Bandwidth > 0)
-		shrinks = small && m.Missing > 0 && (halved || afterPaced) &&
-			copyTime(m.Missing, s.Bandwidth) > set.FreezeBudget
-		over = over || level && m.Unconfirmed == 0
-	}
 	switch {
-	case s.Reaching && (m.Missing == 0 || over):
+	case s.Reaching && stop:
 		c.start()
 	case s.Reaching:
 		c.next(Copying)
@@ -110,7 +120,7 @@ func (c *stepper) measured(m Measured, save bool) {
 		c.next(Measuring)
 	case s.Ready || s.Rehearsing:
 		c.keepUp(m)
-	case over || small && !shrinks:
+	case stop:
 		c.caughtUp(small)
 	default:
 		c.next(Copying)
@@ -124,13 +134,13 @@ func (c *stepper) measured(m Measured, save bool) {
 // pace decides whether the next pass may be paced, and reports whether the previous one was. A slow pass leaves a long
 // tail, so the freeze is decided only by passes at full speed. Pacing is lifted once the tail is small or stops
 // halving. Files that are rewritten change faster than a paced pass copies them, so only their first pass is paced.
-func (c *stepper) pace(m Measured, halved bool) (afterPaced bool) {
+func (c *stepper) pace(m Measured) (afterPaced bool) {
 	s := &c.s
 	if !c.in.Pacing || s.Unpaced {
 		return false
 	}
 	s.PacedPasses, afterPaced = s.Passes, s.Passes > 0
-	converging := halved && m.Missing > c.in.Settings.LagBytes && !m.Rewrites
+	converging := s.halvedBy(m) && m.Missing > c.in.Settings.LagBytes && !m.Rewrites
 	s.Unpaced = afterPaced && !converging || s.Reaching || len(s.StandbyErrors) > 0
 	return afterPaced
 }
