@@ -11,7 +11,7 @@ import (
 )
 
 // copier does the work that depends on the kind of move: logCopier, treeCopier or standby. An attempt selects one when
-// it begins, or when it reopens its staged copy. The methods are listed in the order of the phases that call them.
+// it begins, or when it reopens its staged copy. The work in flight calls the methods, in the order listed here.
 type copier interface {
 	// warm reports whether the store's own replication carries the data.
 	warm() bool
@@ -29,7 +29,7 @@ type copier interface {
 	copyTail(ctx context.Context) (cluster.Bytes, error)
 	// prove returns once the copy is durable and complete (I5), with the number of bytes that it read.
 	prove(ctx context.Context) (cluster.Bytes, error)
-	// install makes the copy active, pending its flip. Success ends the copier.
+	// install makes the copy active, pending its flip. Success ends the copier. A standby also ends on failure.
 	install(pending store.Pending) error
 	// close ends the copier and keeps the data.
 	close() error
@@ -37,11 +37,11 @@ type copier interface {
 
 // useStaging selects the copier for an open staging directory.
 func (r *run) useStaging(s store.Staging) {
-	r.copy.staging, r.copy.abilities = s, extension.ResolveStaging(s)
-	files := logCopier{r: r, opening: r.copy.abilities.Opening}
+	r.files.staging, r.files.optional = s, extension.ResolveStaging(s)
+	files := logCopier{inbound: r.inbound, files: r.files, meter: r.meter, forecast: r.forecast}
 	r.copier = files
-	if tree := r.copy.abilities.Tree; tree != nil {
-		r.copier = treeCopier{files, tree}
+	if tree := r.files.optional.Tree; tree != nil {
+		r.copier = treeCopier{files, r.link, tree}
 	}
 }
 

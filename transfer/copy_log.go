@@ -2,6 +2,7 @@ package transfer
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -9,24 +10,34 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// logCopier copies an ordered list of files into r.copy.staging.
+// logCopier copies an ordered list of files, such as a log's segments.
 type logCopier struct {
-	r *run
-	// opening is set if the installation starts the copy to check it.
-	opening store.Opening
+	*inbound
+	files    *fileCopy
+	meter    *meter
+	forecast *forecast
 }
 
 func (logCopier) warm() bool { return false }
 
 func (c logCopier) measure(ctx context.Context, u update, inc cluster.Incarnation) (move.Measured, error) {
-	out, err := c.r.applyManifest(ctx, u, inc)
+	if u.Replication != nil {
+		return move.Measured{}, fmt.Errorf("source %s is still replicating", c.sourceID)
+	}
+	c.forecast.pause.Store(int64(u.Pause))
+	out, err := c.files.applyManifest(ctx, u, inc)
+	if c.files.optional.Tree != nil {
+		u.Files = nil // only a forced promotion reads the files from the journal, and a tree is never promoted
+	}
 	if err == nil {
 		out.Meta, err = encodeMeta(u.Manifest)
 	}
 	return out, err
 }
 
-func (c logCopier) copyPass(ctx context.Context) (cluster.Bytes, error) { return c.r.pull(ctx, false) }
+func (c logCopier) copyPass(ctx context.Context) (cluster.Bytes, error) {
+	return c.files.pull(ctx, false)
+}
 
 func (logCopier) rehearse(context.Context) error { return nil }
 
@@ -37,30 +48,31 @@ func (c logCopier) applyFinal(ctx context.Context, u update, inc cluster.Incarna
 	return measured.Meta, err
 }
 
-func (c logCopier) copyTail(ctx context.Context) (cluster.Bytes, error) { return c.r.pull(ctx, true) }
+func (c logCopier) copyTail(ctx context.Context) (cluster.Bytes, error) {
+	return c.files.pull(ctx, true)
+}
 
 func (c logCopier) prove(ctx context.Context) (cluster.Bytes, error) {
-	return c.r.copy.staging.Finalize(ctx, c.r.finalManifest())
+	return c.files.staging.Finalize(ctx, c.files.finalManifest())
 }
 
 func (c logCopier) install(pending store.Pending) error {
-	r := c.r
-	if c.opening != nil {
-		r.keepaliveDeadline.Store(int64(r.m.cfg.Runtime.Now() + c.opening.Patience()))
+	if opening := c.files.optional.Opening; opening != nil { // the installation starts the copy to check it
+		c.meter.keepaliveDeadline.Store(int64(c.m.cfg.Runtime.Now() + opening.Patience()))
 		defer func() {
-			deadline := time.Duration(r.keepaliveDeadline.Swap(0)) + r.m.settings().HandoffTTL
-			r.overdue = r.m.cfg.Runtime.Now() > deadline
+			deadline := time.Duration(c.meter.keepaliveDeadline.Swap(0)) + c.m.settings().HandoffTTL
+			c.meter.overdue.Store(c.m.cfg.Runtime.Now() > deadline)
 		}()
 	}
-	if err := r.copy.staging.Install(pending); err != nil {
+	if err := c.files.staging.Install(pending); err != nil {
 		return err
 	}
-	r.copy.staging, r.copier = nil, nil
+	c.files.staging = nil
 	return nil
 }
 
 func (c logCopier) close() error {
-	staging := c.r.copy.staging
-	c.r.copy.staging = nil
+	staging := c.files.staging
+	c.files.staging = nil
 	return staging.Close()
 }

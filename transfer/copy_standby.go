@@ -10,9 +10,6 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/faults"
-	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
-	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
-	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
 	"github.com/naradctl/naradctl-plane/transfer/move"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -36,9 +33,13 @@ var errStandbyNotReady = errors.New("the standby has stopped streaming")
 // lag takes the place of missing bytes, and the driver's proof takes the place of digests. It outlives failed
 // attempts, so that they do not interrupt replication. The work in flight owns it.
 type standby struct {
-	r      *run
-	store  *extension.Abilities
-	tunnel *tunnel
+	*inbound
+	link     *link
+	meter    *meter
+	survivor *survivor
+	files    *fileCopy // stages nothing, but fetches the manifests and records their incarnation
+	store    *extension.Abilities
+	tunnel   *tunnel
 
 	spec []byte
 	size cluster.Bytes
@@ -52,17 +53,6 @@ type standby struct {
 	counted uint64
 	// pause is the expected length of the coming freeze.
 	pause time.Duration
-}
-
-// beginWarm starts an attempt of a warm move.
-func (r *run) beginWarm(
-	ctx context.Context, u update, inc cluster.Incarnation, size cluster.Bytes,
-) (move.Event, error) {
-	if err := r.useStandby(ctx, u.Manifest, size); err != nil {
-		return nil, err
-	}
-	measured, err := r.copier.measure(ctx, u, inc)
-	return move.Begun{Incarnation: inc, Measured: measured, Warm: true}, err
 }
 
 // useStandby selects the standby as the copier, and keeps that of an earlier attempt.
@@ -80,9 +70,10 @@ func (r *run) useStandby(ctx context.Context, m store.Manifest, size cluster.Byt
 			return err
 		}
 		r.forgetStaged()
-		s = &standby{r: r, store: st, tunnel: newTunnel(ctx, r)}
+		s = &standby{inbound: r.inbound, link: r.link, meter: r.meter, survivor: r.survivor, files: r.files, store: st}
+		s.tunnel = newTunnel(ctx, r.link, r.meter)
 		r.copier = s
-		r.interrupted.Store(r.snapshot.Load().Reached) // an earlier standby has lost its streams
+		r.link.interrupted.Store(r.snapshot.Load().Reached) // an earlier standby has lost its streams
 	}
 	s.spec = m.Replication.Spec
 	s.size = size
@@ -116,23 +107,23 @@ func (s *standby) close() error {
 // applyManifest records the source's state from a manifest.
 func (s *standby) applyManifest(m store.Manifest, inc cluster.Incarnation) error {
 	if m.Replication == nil {
-		return fmt.Errorf("source %s has stopped replicating", s.r.sourceID)
+		return fmt.Errorf("source %s has stopped replicating", s.sourceID)
 	}
-	if known := s.r.copy.incarnation; known != 0 && known != inc {
-		s.r.interrupted.Store(true)
+	if known := s.files.incarnation; known != 0 && known != inc {
+		s.link.interrupted.Store(true)
 	}
 	s.source = *m.Replication
-	s.r.copy.incarnation = inc
+	s.files.incarnation = inc
 	return nil
 }
 
 func (s *standby) poll(ctx context.Context) (store.StandbyStatus, error) {
 	status, err := s.tend(ctx)
 	if errors.Is(err, extension.ErrStagedCopyExists) {
-		if err := s.r.settleStaged(ctx, true); err != nil {
+		if err := s.survivor.settleStaged(ctx, true); err != nil {
 			return status, fmt.Errorf("replace the move's copy: %w", err)
 		}
-		if err := s.r.forgetCopied(); err != nil {
+		if err := s.survivor.forgetCopied(); err != nil {
 			return status, err
 		}
 		status, err = s.tend(ctx)
@@ -145,25 +136,25 @@ func (s *standby) poll(ctx context.Context) (store.StandbyStatus, error) {
 	}
 	s.streaming, s.failed = status.Ready, false
 	if status.Ready {
-		return status, s.r.noteCopied()
+		return status, s.survivor.noteCopied()
 	}
 	return status, nil
 }
 
 // tend starts or resumes the standby.
 func (s *standby) tend(ctx context.Context) (store.StandbyStatus, error) {
-	ctx, cancel := s.r.m.cfg.Runtime.Timeout(ctx, s.r.m.longCall())
+	ctx, cancel := s.m.cfg.Runtime.Timeout(ctx, s.m.longCall())
 	defer cancel()
 	from := store.Upstream{Spec: s.spec, Dial: s.tunnel.dial}
 	if st := s.store.StandbyTender; st != nil {
-		return st.TendStandby(ctx, s.r.p, s.r.move, from)
+		return st.TendStandby(ctx, s.p, s.move, from)
 	}
-	return s.store.Replicating.Standby(ctx, s.r.p, s.r.move, from)
+	return s.store.Replicating.Standby(ctx, s.p, s.move, from)
 }
 
 // held reports whether the current catch-up is that of a held move. The source then does not prepare for the freeze,
 // because that may checkpoint the database or disconnect third parties.
-func (s *standby) held() bool { return s.r.snapshot.Load().Held }
+func (s *standby) held() bool { return s.snapshot.Load().Held }
 
 // measure compares the standby with the source's manifest.
 func (s *standby) measure(ctx context.Context, u update, inc cluster.Incarnation) (move.Measured, error) {
@@ -174,14 +165,14 @@ func (s *standby) measure(ctx context.Context, u update, inc cluster.Incarnation
 	if err != nil {
 		return move.Measured{}, err
 	}
-	s.r.passBytes.Store(0)
+	s.meter.passBytes.Store(0)
 	out := move.Measured{Total: s.size, Missing: s.size}
 	if status.Ready {
 		out.Missing = cluster.Bytes(s.source.Position - min(s.source.Position, status.Position))
 		out.Total = max(out.Total, out.Missing)
 	}
 	s.prepared = s.prepared && !s.held()
-	if !status.Ready || !s.prepared && !s.held() || s.r.standbyCheck() != "" {
+	if !status.Ready || !s.prepared && !s.held() || s.standbyCheck() != "" {
 		out.Unconfirmed = 1
 	}
 	return out, nil
@@ -195,37 +186,22 @@ func (s *standby) copyPass(ctx context.Context) (cluster.Bytes, error) {
 	if err := s.await(ctx, s.source.Position); err != nil {
 		return 0, err
 	}
-	if err := s.r.hit(faults.MoveFileStaged, 0); err != nil {
+	if err := s.hit(faults.MoveFileStaged, 0); err != nil {
 		return 0, err
 	}
 	if s.held() {
 		return s.newBytes(), nil
 	}
-	if err := s.r.prepareSource(ctx); err != nil {
+	if err := s.link.prepareSource(ctx); err != nil {
 		return 0, err
 	}
 	s.prepared = true
 	return s.newBytes(), nil
 }
 
-// prepareSource has the source do work that shortens the freeze.
-func (r *run) prepareSource(ctx context.Context) error {
-	address, err := r.sourceAddress()
-	if err != nil {
-		return err
-	}
-	ctx, cancel := r.m.cfg.Runtime.Timeout(ctx, prepareCutoverTimeout)
-	defer cancel()
-	source := nodev1connect.NewReplicationServiceClient(r.m.cfg.connect(address))
-	if _, err := source.PrepareCutover(ctx, &nodev1.PrepareCutoverRequest{Move: moveRef(r.p, r.move)}); err != nil {
-		return fmt.Errorf("prepare the cutover on %s: %w", r.sourceID, wire.ErrorFromConnect(err))
-	}
-	return nil
-}
-
 // await polls until the standby is ready and has reached a position.
 func (s *standby) await(ctx context.Context, position uint64) error {
-	clock := s.r.m.cfg.Runtime
+	clock := s.m.cfg.Runtime
 	progressAt, checkedAt := clock.Now(), clock.Now()
 	var last uint64
 	receivedBefore := s.tunnel.received.Load()
@@ -243,7 +219,7 @@ func (s *standby) await(ctx context.Context, position uint64) error {
 			last, progressAt = progress, clock.Now()
 		}
 		if clock.Now()-progressAt > standbyStall {
-			return fmt.Errorf("the standby has made no progress for %s; see its log on %s", standbyStall, s.r.m.cfg.ID)
+			return fmt.Errorf("the standby has made no progress for %s; see its log on %s", standbyStall, s.m.cfg.ID)
 		}
 		if clock.Now()-checkedAt > sourcePoll {
 			if err := s.checkSource(ctx); err != nil {
@@ -251,8 +227,8 @@ func (s *standby) await(ctx context.Context, position uint64) error {
 			}
 			checkedAt = clock.Now()
 			written := s.source.Position - min(position, s.source.Position)
-			if s.r.pacing.Paced() && move.Outrun(written, s.tunnel.received.Load()-receivedBefore) {
-				s.r.liftPacing()
+			if s.link.pacing.Paced() && move.Outrun(written, s.tunnel.received.Load()-receivedBefore) {
+				s.link.liftPacing()
 				checkedAt -= sourcePoll // the next check tells the source, whose backlog is filling up
 			}
 		}
@@ -265,11 +241,11 @@ func (s *standby) await(ctx context.Context, position uint64) error {
 // checkSource fails if the source has restarted, has stopped replicating or cannot be dialed. It also keeps the
 // source's preparation from expiring.
 func (s *standby) checkSource(ctx context.Context) error {
-	m, err := s.r.fetchManifest(ctx, s.r.copy.incarnation)
+	m, err := s.files.fetchManifest(ctx, s.files.incarnation)
 	if err != nil {
 		return err
 	}
-	return errors.Join(s.applyManifest(m.Manifest, s.r.copy.incarnation), s.tunnel.takeError())
+	return errors.Join(s.applyManifest(m.Manifest, s.files.incarnation), s.tunnel.takeError())
 }
 
 // newBytes returns how many bytes were replicated since the previous call.
@@ -293,7 +269,7 @@ func (s *standby) beforeFreeze(ctx context.Context, pause time.Duration) error {
 	if !status.Ready {
 		return errStandbyNotReady
 	}
-	if err := s.r.guardStandby(); err != nil {
+	if err := s.survivor.guardStandby(); err != nil {
 		return err
 	}
 	s.pause = pause
@@ -310,20 +286,18 @@ func (s *standby) copyTail(context.Context) (cluster.Bytes, error) { return s.ne
 
 // prove returns once the standby durably holds the source's final position. Invariant I5.
 func (s *standby) prove(ctx context.Context) (cluster.Bytes, error) {
-	clock := s.r.m.cfg.Runtime
-	limit := s.r.m.settings().HandoffTTL + 2*s.pause
-	s.r.keepaliveDeadline.Store(int64(clock.Now() + limit))
-	defer s.r.keepaliveDeadline.Store(0)
+	clock := s.m.cfg.Runtime
+	limit := s.m.settings().HandoffTTL + 2*s.pause
+	s.meter.keepaliveDeadline.Store(int64(clock.Now() + limit))
+	defer s.meter.keepaliveDeadline.Store(0)
 	ctx, cancel := clock.Timeout(ctx, limit)
 	defer cancel()
-	err := s.store.Replicating.ProveStandby(ctx, s.r.p, s.r.move, s.source)
+	err := s.store.Replicating.ProveStandby(ctx, s.p, s.move, s.source)
 	return 0, cmp.Or(s.tunnel.takeDamage(), err)
 }
 
 // install makes the proven standby the pending copy. It is not promoted until the flip has committed.
 func (s *standby) install(pending store.Pending) error {
-	if err := s.r.release(); err != nil {
-		return err
-	}
-	return s.store.Replicating.InstallStandby(s.r.p, pending)
+	s.tunnel.close()
+	return s.store.Replicating.InstallStandby(s.p, pending)
 }

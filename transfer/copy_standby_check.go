@@ -9,9 +9,9 @@ import (
 const checkPoll = 500 * time.Millisecond
 
 // standbyCheck describes a check that the comparison before the freeze has left running on the standby, or returns "".
-func (r *run) standbyCheck() string {
-	if st := r.abilities().StandbyChecker; st != nil {
-		return st.StandbyCheck(r.p)
+func (in *inbound) standbyCheck() string {
+	if st := in.abilities().StandbyChecker; st != nil {
+		return st.StandbyCheck(in.p)
 	}
 	return ""
 }
@@ -19,8 +19,8 @@ func (r *run) standbyCheck() string {
 // awaitCheck keeps both sides replicating until that check has ended. It may take hours and hold up replay, so it must
 // neither count as a stall nor follow the source's preparation for the freeze.
 func (s *standby) awaitCheck(ctx context.Context) error {
-	clock := s.r.m.cfg.Runtime
-	for checkedAt := clock.Now(); s.r.standbyCheck() != ""; {
+	clock := s.m.cfg.Runtime
+	for checkedAt := clock.Now(); s.standbyCheck() != ""; {
 		if _, err := s.poll(ctx); err != nil {
 			return err
 		}

@@ -33,7 +33,7 @@ func (s *standby) classify(ctx context.Context, err error) error {
 	case ctx.Err() != nil, refusal, errors.Is(err, syscall.ENOSPC):
 		return err
 	case driverUnreachable, errors.Is(err, context.DeadlineExceeded):
-		s.r.interrupted.Store(true)
+		s.link.interrupted.Store(true)
 		return err
 	case s.streaming && !lost:
 		return err // the next attempt resumes the standby, and copies nothing again
@@ -44,7 +44,7 @@ func (s *standby) classify(ctx context.Context, err error) error {
 	unreachable := s.checkSource(ctx) != nil || s.tunnel.down.Load()
 	// The source also ends a stream when it refuses the standby, so the end alone is no evidence.
 	cut := s.tunnel.ended.Swap(false) && connectionLost.MatchString(err.Error())
-	if s.r.interrupted.Swap(false) || unreachable || cut || repeated {
+	if s.link.interrupted.Swap(false) || unreachable || cut || repeated {
 		return err
 	}
 	return standbyError{err}

@@ -31,7 +31,9 @@ const (
 // tunnel is the destination's end of one move's replication streams. Each stream is an upgraded request to the
 // source agent's listener, so it has the same TLS, access control and rate limit as a file copy.
 type tunnel struct {
-	r *run
+	*inbound
+	link  *link
+	meter *meter
 	// ctx carries the move's trace. Cancelling it closes all streams.
 	ctx   context.Context
 	close context.CancelFunc
@@ -52,8 +54,8 @@ type tunnel struct {
 	damage error
 }
 
-func newTunnel(ctx context.Context, r *run) *tunnel {
-	t := &tunnel{r: r}
+func newTunnel(ctx context.Context, l *link, m *meter) *tunnel {
+	t := &tunnel{inbound: l.inbound, link: l, meter: m}
 	t.ctx, t.close = context.WithCancel(context.WithoutCancel(ctx))
 	t.limited, t.lift = context.WithCancel(t.ctx)
 	return t
@@ -91,19 +93,19 @@ func (t *tunnel) takeDamage() error {
 		return nil
 	}
 	return standbyError{fmt.Errorf("a replication stream from %s to %s was damaged in transit (%w); nothing damaged "+
-		"was applied, but check the memory and the network of both hosts", t.r.sourceID, t.r.m.cfg.ID, err)}
+		"was applied, but check the memory and the network of both hosts", t.sourceID, t.m.cfg.ID, err)}
 }
 
 // dial opens a stream. ctx bounds only the dial.
 func (t *tunnel) dial(ctx context.Context) (net.Conn, error) {
-	call, cancel := context.WithTimeout(t.ctx, t.r.m.cfg.ProgressTimeout)
+	call, cancel := context.WithTimeout(t.ctx, t.m.cfg.ProgressTimeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, cancel)()
 	conn, err := t.upgrade(call)
 	t.down.Store(err != nil)
 	if err != nil {
-		t.r.interrupted.Store(true)
-		err = fmt.Errorf("open a replication stream to %s: %w", t.r.sourceID, err)
+		t.link.interrupted.Store(true)
+		err = fmt.Errorf("open a replication stream to %s: %w", t.sourceID, err)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -112,24 +114,24 @@ func (t *tunnel) dial(ctx context.Context) (net.Conn, error) {
 }
 
 func (t *tunnel) upgrade(ctx context.Context) (net.Conn, error) {
-	address, err := t.r.sourceAddress()
+	address, err := t.link.sourceAddress()
 	if err != nil {
 		return nil, err
 	}
 	// The response body has no deadlines, so the stream also needs the underlying connection.
 	s := &stream{tunnel: t}
 	trace := &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) { s.Conn = info.Conn }}
-	url := fmt.Sprintf("%s%s%d/%d", t.r.m.cfg.BaseURL(address), BulkPath, t.r.p.Topic, t.r.p.Index)
+	url := fmt.Sprintf("%s%s%d/%d", t.m.cfg.BaseURL(address), BulkPath, t.p.Topic, t.p.Index)
 	req, err := http.NewRequestWithContext(httptrace.WithClientTrace(ctx, trace), http.MethodGet, url, nil)
 	if err != nil {
 		return nil, err
 	}
 	req.Header.Set("Connection", "Upgrade")
 	req.Header.Set("Upgrade", tunnelProtocol)
-	req.Header.Set(HeaderMoveID, strconv.FormatUint(uint64(t.r.move), 10))
+	req.Header.Set(HeaderMoveID, strconv.FormatUint(uint64(t.move), 10))
 	req.Header.Set(headerChecksums, checksumFormat)
-	t.r.allowPacing(req)
-	res, err := t.r.m.cfg.HTTP.Do(req)
+	t.link.allowPacing(req)
+	res, err := t.m.cfg.HTTP.Do(req)
 	if err != nil {
 		return nil, err
 	}
@@ -137,11 +139,11 @@ func (t *tunnel) upgrade(ctx context.Context) (net.Conn, error) {
 		text, _ := io.ReadAll(io.LimitReader(res.Body, 1<<10)) // best effort: the status code is enough
 		return nil, errors.Join(&statusError{res.StatusCode, string(bytes.TrimSpace(text))}, res.Body.Close())
 	}
-	t.r.m.pools.taken(address)
+	t.m.pools.taken(address)
 	s.body = res.Body
 	s.unregister = context.AfterFunc(t.ctx, func() { _ = res.Body.Close() })
 	if res.Header.Get(headerChecksums) != checksumFormat {
-		t.unchecked.Do(func() { t.r.log.Warn("the replication streams have no checksums: upgrade the source's agent") })
+		t.unchecked.Do(func() { t.log.Warn("the replication streams have no checksums: upgrade the source's agent") })
 		return s, nil
 	}
 	return checksum.Client(s, s.noteEnd), nil
@@ -158,7 +160,7 @@ type stream struct {
 
 func (s *stream) Read(b []byte) (int, error) {
 	t := s.tunnel
-	n, err := s.body.Read(b[:min(len(b), t.r.m.portion())])
+	n, err := s.body.Read(b[:min(len(b), t.m.portion())])
 	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
 		s.noteEnd(err)
 	}
@@ -166,10 +168,10 @@ func (s *stream) Read(b []byte) (int, error) {
 	limited := t.limited
 	t.mu.Unlock()
 	if limited.Err() == nil {
-		_ = t.r.admitBytes(limited, n) // fails only when the limit is lifted
+		_ = t.link.admitBytes(limited, n) // fails only when the limit is lifted
 	}
 	t.received.Add(uint64(n))
-	t.r.countCopied(uint64(n))
+	t.meter.countCopied(uint64(n))
 	return n, err
 }
 
@@ -178,7 +180,7 @@ func (s *stream) noteEnd(err error) {
 	t := s.tunnel
 	switch {
 	case errors.Is(err, checksum.ErrDamaged):
-		t.r.interrupted.Store(true) // explains the standby's own error, which follows
+		t.link.interrupted.Store(true) // explains the standby's own error, which follows
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		t.damage = cmp.Or(t.damage, err)
@@ -186,7 +188,7 @@ func (s *stream) noteEnd(err error) {
 	case errors.Is(err, io.EOF):
 		t.ended.Store(true)
 	default:
-		t.r.interrupted.Store(true)
+		t.link.interrupted.Store(true)
 	}
 }
 

@@ -308,13 +308,6 @@ func (m *Mover) SetSettings(s cluster.Settings) {
 // in flight or were cancelled.
 func (m *Mover) CopiedBytes() uint64 { return m.copied.Load() }
 
-// countCopied adds bytes to the current pass and to the node's total.
-func (r *run) countCopied(n uint64) {
-	r.passBytes.Add(n)
-	r.received.Add(n)
-	r.m.copied.Add(n)
-}
-
 // running returns the running moves, sorted by partition.
 func (m *Mover) running() []*run {
 	m.mu.Lock()
@@ -367,7 +360,7 @@ func (m *Mover) reservedBytes(except cluster.PartitionID) (n cluster.Bytes) {
 		p := r.progress()
 		copying := p.Phase == cluster.PhaseCatchingUp || p.Phase == cluster.PhaseFrozen
 		if copying && p.Partition != except && (m.cfg.Disks == nil || m.cfg.Disks.Shared(p.Partition, except)) {
-			n += r.growth(p.Lag)
+			n += r.forecast.growth(p.Lag)
 		}
 	}
 	return n
@@ -403,3 +396,11 @@ func (m *Mover) Close() {
 
 // longCall is the timeout of calls for which the source may have to read a whole partition.
 func (m *Mover) longCall() time.Duration { return 6 * m.cfg.ProgressTimeout }
+
+// topicOf returns p's topic, or the zero Topic if that is unknown.
+func (m *Mover) topicOf(p cluster.PartitionID) (_ cluster.Topic, known bool) {
+	if m.cfg.Topic == nil {
+		return cluster.Topic{}, false
+	}
+	return m.cfg.Topic(p.Topic)
+}

@@ -20,30 +20,34 @@ import (
 )
 
 func (r *run) begin(ctx context.Context) (move.Event, error) {
-	plan, err := r.preflight(ctx)
+	plan, err := r.forecast.preflight(ctx)
 	if err == nil {
-		err = r.reviewRefusal()
+		err = r.forecast.reviewRefusal()
 	}
 	if err == nil {
-		err = r.unguardStandby()
+		err = r.survivor.unguardStandby()
 	}
 	if err != nil {
 		return nil, err
 	}
 	req := &nodev1.BeginRequest{Move: moveRef(r.p, r.move), Destination: string(r.m.cfg.ID), Warm: plan.Warm}
 	req.FullMetadata, req.HonorsDirectory = true, true
-	res, err := askSource(ctx, r, r.m.longCall(), peer.Begin, req)
+	res, err := askSource(ctx, r.link, r.m.longCall(), peer.Begin, req)
 	if err != nil {
 		return nil, fmt.Errorf("begin at %s: %w", r.sourceID, err)
 	}
-	r.outageUntil.Store(0) // the move has outlasted any outage
-	m, err := r.copy.receive(res.GetManifest())
+	r.survivor.outageUntil.Store(0) // the move has outlasted any outage
+	m, err := r.files.receive(res.GetManifest())
 	if err != nil {
 		return nil, err
 	}
 	inc := cluster.Incarnation(res.GetIncarnation())
 	if plan.Warm {
-		return r.beginWarm(ctx, m, inc, plan.bytes)
+		if err := r.useStandby(ctx, m.Manifest, plan.bytes); err != nil {
+			return nil, err
+		}
+		e, err := r.copier.measure(ctx, m, inc)
+		return move.Begun{Incarnation: inc, Measured: e, Warm: true}, err
 	}
 	if err := r.stage(ctx); err != nil {
 		return nil, err
@@ -52,7 +56,7 @@ func (r *run) begin(ctx context.Context) (move.Event, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := r.m.makeRoom(ctx, r.p, r.growth(e.Missing)); err != nil {
+	if err := r.m.makeRoom(ctx, r.p, r.forecast.growth(e.Missing)); err != nil {
 		return nil, err
 	}
 	return move.Begun{Incarnation: inc, Measured: e}, nil
@@ -60,7 +64,7 @@ func (r *run) begin(ctx context.Context) (move.Event, error) {
 
 // stage opens the staging directory if necessary, after quarantining any stale active copy.
 func (r *run) stage(ctx context.Context) error {
-	if r.copy.staging != nil {
+	if r.files.staging != nil {
 		return nil
 	}
 	if err := r.release(); err != nil {
@@ -123,65 +127,60 @@ type movePlan struct {
 }
 
 // planMove runs the preflight checks of both nodes and selects the method.
-func (r *run) planMove(ctx context.Context) (movePlan, error) {
-	st, err := r.m.cfg.storeOf(r.p)
+func (f *forecast) planMove(ctx context.Context) (movePlan, error) {
+	st, err := f.m.cfg.storeOf(f.p)
 	if st.Replicating == nil {
 		return movePlan{}, err
 	}
-	req := &nodev1.BeginRequest{Move: moveRef(r.p, r.move), Destination: string(r.m.cfg.ID), OfferOnly: true}
-	res, err := askSource(ctx, r, r.m.longCall(), peer.Begin, req)
+	req := &nodev1.BeginRequest{Move: moveRef(f.p, f.move), Destination: string(f.m.cfg.ID), OfferOnly: true}
+	res, err := askSource(ctx, f.link, f.m.longCall(), peer.Begin, req)
 	switch {
 	case err != nil:
-		return movePlan{}, fmt.Errorf("begin at %s: %w", r.sourceID, err)
+		return movePlan{}, fmt.Errorf("begin at %s: %w", f.sourceID, err)
 	case res.GetManifest() != nil:
-		reason := fmt.Sprintf("%s runs a release without preflight checks and warm moves", r.sourceID)
+		reason := fmt.Sprintf("%s runs a release without preflight checks and warm moves", f.sourceID)
 		return movePlan{Plan: store.Plan{Reason: reason}}, nil
 	case res.GetOffer() == nil:
 		return movePlan{stopped: true}, nil
 	}
 	offer := offerFromProto(res.GetOffer())
-	ctx, cancel := r.m.cfg.Runtime.Timeout(ctx, r.m.longCall())
+	ctx, cancel := f.m.cfg.Runtime.Timeout(ctx, f.m.longCall())
 	defer cancel()
-	plan, err := st.Replicating.Preflight(ctx, r.p, offer)
+	plan, err := st.Replicating.Preflight(ctx, f.p, offer)
 	return movePlan{Plan: plan, bytes: offer.Bytes}, err
 }
 
-func (r *run) currentPlan() movePlan { return *cmp.Or(r.plan.Load(), &movePlan{}) }
+func (f *forecast) currentPlan() movePlan { return *cmp.Or(f.plan.Load(), &movePlan{}) }
 
 // preflight plans an attempt, publishes the plan and returns an error if the move must not proceed.
-func (r *run) preflight(ctx context.Context) (movePlan, error) {
-	plan, err := r.planMove(ctx)
+func (f *forecast) preflight(ctx context.Context) (movePlan, error) {
+	plan, err := f.planMove(ctx)
 	if err == nil {
-		plan, err = r.keepReadyStandby(ctx, plan)
+		plan, err = f.keepReadyStandby(ctx, plan)
 	}
 	if err != nil {
 		return plan, err
 	}
-	if old := r.currentPlan(); old.Warm != plan.Warm || old.Reason != plan.Reason {
-		r.log.Info("move method selected", zap.Bool("warm", plan.Warm), zap.String("fallback_reason", plan.Reason),
+	if old := f.currentPlan(); old.Warm != plan.Warm || old.Reason != plan.Reason {
+		f.log.Info("move method selected", zap.Bool("warm", plan.Warm), zap.String("fallback_reason", plan.Reason),
 			zap.Duration("expected_pause", plan.Pause))
 	}
-	r.plan.Store(&plan)
-	return plan, r.admit(plan)
+	f.plan.Store(&plan)
+	return plan, f.admit(plan)
 }
 
 // keepReadyStandby blocks a move with a manual cutover instead of letting it fall back to files. Its operator has seen
 // a ready standby, and consents to a cutover by that method only.
-func (r *run) keepReadyStandby(ctx context.Context, plan movePlan) (movePlan, error) {
-	st := r.abilities().Directory
-	if plan.Warm || plan.stopped || st == nil || !st.HasReadyStandby(r.p, r.move) {
+func (f *forecast) keepReadyStandby(ctx context.Context, plan movePlan) (movePlan, error) {
+	st := f.abilities().Directory
+	if plan.Warm || plan.stopped || st == nil || !st.HasReadyStandby(f.p, f.move) {
 		return plan, nil
 	}
-	v, err := r.m.cfg.readMove(ctx, r.p, r.move)
+	v, err := f.m.cfg.readMove(ctx, f.p, f.move)
 	if err != nil || v.Assignment == nil {
 		return plan, err
 	}
-	manual := v.Assignment.ManualCutover
-	if r.m.cfg.Topic != nil {
-		topic, _ := r.m.cfg.Topic(r.p.Topic)
-		manual = manual || topic.ManualCutover
-	}
-	if manual {
+	if topic, _ := f.m.topicOf(f.p); v.Assignment.ManualCutover || topic.ManualCutover {
 		plan.Plan = store.Plan{Warm: true, Notes: plan.Notes, Blockers: append(slices.Clone(plan.Blockers),
 			plan.Reason+": change that to use the ready standby, or cancel the move and start it again to copy files")}
 	}
@@ -193,15 +192,15 @@ func (r *run) rehearseCutover(ctx context.Context, st move.State) error {
 	if err := r.copier.rehearse(ctx); err != nil {
 		return err
 	}
-	if _, err := r.recheck(ctx, st); err != nil {
+	if _, err := r.forecast.recheck(ctx, st, r.copier.warm()); err != nil {
 		return err
 	}
 	// The copy grows for as long as it waits.
-	return r.m.makeRoom(ctx, r.p, r.growth(st.Missing))
+	return r.m.makeRoom(ctx, r.p, r.forecast.growth(st.Missing))
 }
 
-func (r *run) admit(plan movePlan) error {
-	if blockers, remedy := r.m.blockers(r.p, plan.Plan); len(blockers) > 0 && !plan.stopped {
+func (f *forecast) admit(plan movePlan) error {
+	if blockers, remedy := f.m.blockers(f.p, plan.Plan); len(blockers) > 0 && !plan.stopped {
 		remedy = cmp.Or(remedy, cluster.Remedy{Action: cluster.PrepareHosts})
 		return health.WithRemedy(fmt.Errorf("%w: %s", errPreflight, strings.Join(blockers, "; ")), remedy)
 	}
@@ -210,10 +209,7 @@ func (r *run) admit(plan movePlan) error {
 
 // blockers returns the plan's blockers. If its pause exceeds the topic's limit, it adds one, with the remedy.
 func (m *Mover) blockers(p cluster.PartitionID, plan store.Plan) ([]string, cluster.Remedy) {
-	if m.cfg.Topic == nil {
-		return plan.Blockers, cluster.Remedy{}
-	}
-	topic, _ := m.cfg.Topic(p.Topic)
+	topic, _ := m.topicOf(p)
 	if topic.MaxPause == 0 || plan.Pause <= topic.MaxPause {
 		return plan.Blockers, cluster.Remedy{}
 	}

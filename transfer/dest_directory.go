@@ -31,11 +31,7 @@ func (m *Mover) forecastSpace(p cluster.PartitionID, size cluster.Bytes, dir, wh
 	if m.Busy(p) {
 		return nil // the running move has already taken some of the space
 	}
-	var topic cluster.Topic
-	if m.cfg.Topic != nil {
-		topic, _ = m.cfg.Topic(p.Topic)
-	}
-	if m.holder.Room == nil || dir == topic.Directory {
+	if topic, _ := m.topicOf(p); m.holder.Room == nil || dir == topic.Directory {
 		return m.checkFreeSpace(p, m.netOfReclaimable(p, size))
 	}
 	// The node expects the partition on another disk.

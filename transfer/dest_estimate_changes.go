@@ -88,16 +88,3 @@ func (c changes) copyTime(n cluster.Bytes) time.Duration {
 	}
 	return time.Duration(float64(c.sampleTime) * float64(n) / float64(c.sampleBytes))
 }
-
-// treeChanges returns what the move has measured of its tree. It is zero for other kinds of moves.
-func (r *run) treeChanges() changes {
-	if c := r.changes.Load(); c != nil {
-		return *c
-	}
-	return changes{}
-}
-
-// growth returns how many of the missing bytes need disk space.
-func (r *run) growth(missing cluster.Bytes) cluster.Bytes {
-	return missing - min(missing, r.treeChanges().inPlace)
-}

@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
+	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/transfer/move"
 )
 
@@ -16,36 +18,64 @@ const (
 	maxRefusalRest = 2 * time.Minute
 )
 
+// forecast selects a move's method, predicts the downtime, and blocks a move that would exceed the topic's limit. Only
+// the work in flight changes it. Any goroutine may read the predictions.
+type forecast struct {
+	*inbound
+	link *link
+	// plan is the result of the latest preflight.
+	plan atomic.Pointer[movePlan]
+	// changes is nil until a tree has been measured.
+	changes atomic.Pointer[changes]
+	// pause is the latest manifest's estimate of how long a freeze would make clients wait, in nanoseconds.
+	pause atomic.Int64
+	// refused is set while the measured changes of a tree exceed the topic's limit.
+	refused atomic.Pointer[refusal]
+}
+
+// treeChanges returns what the move has measured of its tree. It is zero for other kinds of moves.
+func (f *forecast) treeChanges() changes {
+	if c := f.changes.Load(); c != nil {
+		return *c
+	}
+	return changes{}
+}
+
+// growth returns how many of the missing bytes need disk space.
+func (f *forecast) growth(missing cluster.Bytes) cluster.Bytes {
+	return missing - min(missing, f.treeChanges().inPlace)
+}
+
 // expectedPause returns how long clients would wait for the freeze that follows the current catch-up.
-func (r *run) expectedPause(st move.State) time.Duration {
-	c := r.treeChanges()
+func (f *forecast) expectedPause(st move.State) time.Duration {
+	c := f.treeChanges()
 	tail := c.rewritten + c.added
 	if st.Ready {
 		// A ready move has collected these changes over a whole rest. Its cutover copies them in one more pass, so the
 		// freeze gets only what changes during that pass.
 		tail = c.within(c.took + c.copyTime(tail))
 	}
-	return r.pauseWith(c.copyTime(tail))
+	return f.pauseWith(c.copyTime(tail))
 }
 
 // pauseNow returns how long clients would wait if the freeze began now.
-func (r *run) pauseNow(st move.State) time.Duration {
-	switch c := r.changes.Load(); {
+func (f *forecast) pauseNow(st move.State) time.Duration {
+	switch c := f.changes.Load(); {
 	case st.Ready:
-		return r.expectedPause(st)
+		return f.expectedPause(st)
 	case c != nil:
-		return r.pauseWith(c.copyTime(c.lag(r.m.cfg.Runtime.Now())))
+		return f.pauseWith(c.copyTime(c.lag(f.m.cfg.Runtime.Now())))
 	case st.NonConverged && st.Bandwidth > 0:
-		return r.pauseWith(time.Duration(float64(st.Missing) / float64(st.Bandwidth) * float64(time.Second)))
+		return f.pauseWith(time.Duration(float64(st.Missing) / float64(st.Bandwidth) * float64(time.Second)))
 	}
-	return r.pauseWith(0)
+	return f.pauseWith(0)
 }
 
 // pauseWith adds the time on the link to the plan's estimate, or to the manifest's if there is none.
-func (r *run) pauseWith(copying time.Duration) time.Duration {
-	pause := cmp.Or(r.currentPlan().Pause, time.Duration(r.pause.Load())) + copying
-	if r.changes.Load() != nil {
-		pause += freezeRoundTrips * r.roundTrip()
+func (f *forecast) pauseWith(copying time.Duration) time.Duration {
+	pause := cmp.Or(f.currentPlan().Pause, time.Duration(f.pause.Load())) + copying
+	if f.changes.Load() != nil {
+		pause += freezeRoundTrips * f.link.roundTrip()
 	}
 	return pause
 }
@@ -59,20 +89,20 @@ type refusal struct {
 
 // recheck repeats the preflight immediately before the freeze, because the copy may have taken hours. It returns
 // the expected downtime.
-func (r *run) recheck(ctx context.Context, st move.State) (time.Duration, error) {
+func (f *forecast) recheck(ctx context.Context, st move.State, warm bool) (time.Duration, error) {
 	var refused *refusal
-	defer func() { r.refused.Store(refused) }()
-	plan, err := r.preflight(ctx)
+	defer func() { f.refused.Store(refused) }()
+	plan, err := f.preflight(ctx)
 	if err != nil {
 		return 0, err
 	}
-	if plan.Warm != r.copier.warm() {
+	if plan.Warm != warm {
 		return 0, errors.New("the method of the move has changed; starting a new attempt")
 	}
-	plan.Pause = r.pauseNow(st)
-	err = r.admit(plan)
-	if c := r.changes.Load(); c != nil && err != nil {
-		now := r.m.cfg.Runtime.Now()
+	plan.Pause = f.pauseNow(st)
+	err = f.admit(plan)
+	if c := f.changes.Load(); c != nil && err != nil {
+		now := f.m.cfg.Runtime.Now()
 		rest := min(surveyRestFactor*(now-c.surveyedAt), maxRefusalRest)
 		refused = &refusal{err, plan.Pause, max(now+rest, c.nextSurvey())}
 	}
@@ -80,16 +110,16 @@ func (r *run) recheck(ctx context.Context, st move.State) (time.Duration, error)
 }
 
 // reviewRefusal forgets a refusal that no longer applies, and repeats one whose rest has not ended.
-func (r *run) reviewRefusal() error {
-	refused, plan := r.refused.Load(), r.currentPlan()
+func (f *forecast) reviewRefusal() error {
+	refused, plan := f.refused.Load(), f.currentPlan()
 	if refused == nil {
 		return nil
 	}
 	plan.Pause = refused.pause
-	err := r.admit(plan)
+	err := f.admit(plan)
 	if err == nil || plan.Warm {
-		r.refused.Store(nil)
-	} else if r.m.cfg.Runtime.Now() < refused.until {
+		f.refused.Store(nil)
+	} else if f.m.cfg.Runtime.Now() < refused.until {
 		return err
 	}
 	return nil

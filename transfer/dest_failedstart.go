@@ -44,12 +44,10 @@ const (
 
 var errAbandoned = errors.New("this node no longer owns the partition through this move")
 
-func (r *run) recovery() store.Recovery { return r.m.cfg.stores().RecoveryOf(r.p) }
-
 // releaseSource asks the source to reopen after an attempt has failed during the freeze. It reports whether the
 // failure cost downtime and is likely to recur. A lost request is harmless, because the freeze also expires.
-func (r *run) releaseSource(ctx context.Context, st move.State, cause error) (outage bool) {
-	if ctx.Err() != nil || r.recovery() == nil || errors.As(cause, new(beforeFreezeError)) {
+func (l *link) releaseSource(ctx context.Context, st move.State, cause error) (outage bool) {
+	if ctx.Err() != nil || l.recovery() == nil || errors.As(cause, new(beforeFreezeError)) {
 		return false
 	}
 	switch st.Phase {
@@ -58,11 +56,11 @@ func (r *run) releaseSource(ctx context.Context, st move.State, cause error) (ou
 		return errors.As(cause, &refusal) && refusal.Field == freezeField || errors.Is(cause, context.DeadlineExceeded)
 	case move.CopyingTail, move.Verifying, move.Installing:
 		req := &nodev1.KeepFrozenRequest{
-			Move: moveRef(r.p, r.move), Handoff: uint32(st.Handoff), Abort: cluster.Excerpt(cause.Error()),
+			Move: moveRef(l.p, l.move), Handoff: uint32(st.Handoff), Abort: cluster.Excerpt(cause.Error()),
 		}
-		_, err := askSource(ctx, r, defaultCallTimeout, peer.KeepFrozen, req)
+		_, err := askSource(ctx, l, defaultCallTimeout, peer.KeepFrozen, req)
 		if err != nil {
-			r.log.Debug("abort the handoff", zap.Error(err))
+			l.log.Debug("abort the handoff", zap.Error(err))
 		}
 		// A tail that failed because the source went away says nothing about the next attempt.
 		return err == nil || st.Phase != move.CopyingTail
@@ -78,12 +76,12 @@ func (m *Mover) Interrupt(p cluster.PartitionID, id cluster.MoveID) {
 }
 
 // mayOpen returns nil if the service may be started. It reports a stranded copy and applies the controllers' decision.
-func (r *run) mayOpen(ctx context.Context, st move.State, rec store.Recovery) error {
-	c, _, err := r.m.cfg.activeCopy(r.p)
+func (o *opener) mayOpen(ctx context.Context, st move.State, rec store.Recovery) error {
+	c, _, err := o.m.cfg.activeCopy(o.p)
 	if err != nil {
 		return err
 	}
-	v, read, err := r.m.cfg.readEvidence(ctx, r.p, r.move)
+	v, read, err := o.m.cfg.readEvidence(ctx, o.p, o.move)
 	if err != nil {
 		return err
 	}
@@ -91,33 +89,33 @@ func (r *run) mayOpen(ctx context.Context, st move.State, rec store.Recovery) er
 	switch {
 	case a == nil:
 		return errAbandoned
-	case a.Owner != r.m.cfg.ID:
-		return r.abandon(ctx, c, v, read)
+	case a.Owner != o.m.cfg.ID:
+		return o.abandon(ctx, c, v, read)
 	case a.Fresh != 0 || a.OwnerEpoch != st.Epoch && c.Stranded == nil:
 		return errAbandoned // replaced, or confirmed after a restore: the reconciler takes over
 	case c.Stranded == nil:
 		return nil
 	case a.Failure.Stranded:
-		r.strandingRecorded = true
+		o.strandingRecorded = true
 		return errors.New(c.Stranded.Cause)
-	case r.mayResume(v, *c.Stranded):
+	case o.mayResume(v, *c.Stranded):
 		if err := rec.Resume(); err != nil {
 			return err
 		}
-		r.strandingRecorded = false
+		o.strandingRecorded = false
 		return nil
 	}
 	report := *c.Stranded
 	report.Epoch = a.Epoch
-	call, cancel := r.m.cfg.call(ctx)
+	call, cancel := o.m.cfg.call(ctx)
 	defer cancel()
-	switch control := r.m.cfg.Control.(type) {
+	switch control := o.m.cfg.Control.(type) {
 	case MeasuredOpenFailureReporter:
-		err = control.ReportMeasuredOpenFailure(call, r.p, r.move, report, st.Stats)
-		r.strandingRecorded = err == nil
+		err = control.ReportMeasuredOpenFailure(call, o.p, o.move, report, st.Stats)
+		o.strandingRecorded = err == nil
 	case OpenFailureReporter:
-		err = control.ReportOpenFailed(call, r.p, r.move, report)
-		r.strandingRecorded = err == nil
+		err = control.ReportOpenFailed(call, o.p, o.move, report)
+		o.strandingRecorded = err == nil
 	}
 	return errors.Join(errors.New(report.Cause), err)
 }
@@ -125,30 +123,30 @@ func (r *run) mayOpen(ctx context.Context, st move.State, rec store.Recovery) er
 // mayResume reports whether a stranded copy may start again, given that the controllers do not list it as stranded.
 //
 // Invariant I1: it may start only when no report in flight can still be applied.
-func (r *run) mayResume(v MoveView, s store.Stranding) bool {
+func (o *opener) mayResume(v MoveView, s store.Stranding) bool {
 	a := v.Assignment
 	if a.Opened || v.Outcome == nil {
 		return true // the move can no longer be rolled back
 	}
 	// Invariant I2: a damaged copy needs an operator's retry, which clears a recorded failure. The epoch alone does not
 	// show that, because any change of the assignment advances it.
-	return !a.Moving() && a.Epoch > s.Epoch && (s.Complete || r.strandingRecorded)
+	return !a.Moving() && a.Epoch > s.Epoch && (s.Complete || o.strandingRecorded)
 }
 
 // abandon ends a move whose partition belongs to another node again. Invariant I9: the copy is deleted only if it
 // equals the original, and the owner confirms that it serves the original with all its writes.
-func (r *run) abandon(ctx context.Context, c store.Copy, v MoveView, read copies.Reading) error {
-	if c.Identity != store.Identity(r.move) {
+func (o *opener) abandon(ctx context.Context, c store.Copy, v MoveView, read copies.Reading) error {
+	if c.Identity != store.Identity(o.move) {
 		return errAbandoned // the move's copy is gone
 	}
-	verdict, err := r.inquire(ctx, c, v, read, false)
+	verdict, err := o.survivor.inquire(ctx, c, v, read, false)
 	if verdict.Step != copies.Delete {
 		return cmp.Or(err, errAbandoned)
 	}
-	if err := r.m.cfg.confirmOwner(ctx, v.Owner, r.p); err != nil {
+	if err := o.m.cfg.confirmOwner(ctx, v.Owner, o.p); err != nil {
 		return err
 	}
-	if err := destroy.Copy(r.m.cfg.Store, verdict.Deletion()); err != nil {
+	if err := destroy.Copy(o.m.cfg.Store, verdict.Deletion()); err != nil {
 		return err
 	}
 	return errAbandoned

@@ -60,7 +60,7 @@ func TestWhenAStrandedCopyResumes(t *testing.T) {
 		{"an earlier start was reported late", false, nil, reads{{Epoch: 5, Opened: true}}, []string{"resume"}},
 	} {
 		n := &strandedNode{stranding: store.Stranding{Epoch: 5, Complete: c.complete}, reportErr: c.reportErr}
-		r := &run{m: &Mover{}}
+		r := &opener{inbound: &inbound{m: &Mover{}}}
 		r.m.cfg.Node = Node{Store: n, Control: n, Runtime: Goroutines(), CallTimeout: time.Minute}
 		for _, n.assignment = range c.reads {
 			_ = r.mayOpen(t.Context(), move.State{}, n) // it fails unless the copy resumes

@@ -86,7 +86,7 @@ func (r *run) flipResult(ctx context.Context, o cluster.Outcome, err error) (mov
 	case cluster.ReasonMoveMismatch, cluster.ReasonNotFound, cluster.ReasonStaleEpoch:
 		return r.notCurrent(ctx, err.Error())
 	}
-	return move.FlipRefused{Message: err.Error(), Outage: r.overdue}, nil
+	return move.FlipRefused{Message: err.Error(), Outage: r.meter.overdue.Load()}, nil
 }
 
 // revoke revokes the handoff so that it cannot flip, or finds that it has already flipped.

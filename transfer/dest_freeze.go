@@ -19,7 +19,7 @@ func (r *run) prepare(ctx context.Context, st move.State) (move.Event, error) {
 		return nil, err
 	}
 	r.openConnections(ctx)
-	pause, err := r.recheck(ctx, st)
+	pause, err := r.forecast.recheck(ctx, st, r.copier.warm())
 	if err == nil {
 		err = r.copier.beforeFreeze(ctx, pause)
 	}
@@ -31,17 +31,17 @@ func (r *run) prepare(ctx context.Context, st move.State) (move.Event, error) {
 	if err := r.hit(faults.MoveConverged, 0); err != nil {
 		return nil, err
 	}
-	r.freezeRequestedAt.Store(int64(r.m.cfg.Runtime.Now()))
-	call, responseAge := r.timeResponse(ctx)
-	res, err := askSource(call, r, r.m.longCall(), peer.PrepareHandoff, &nodev1.PrepareHandoffRequest{
-		Move: moveRef(r.p, r.move), Ttl: durationpb.New(r.m.settings().HandoffTTL), Known: filesToProto(r.known()),
-		Base: r.copy.checksum,
+	r.meter.freezeRequestedAt.Store(int64(r.m.cfg.Runtime.Now()))
+	call, responseAge := r.link.timeResponse(ctx)
+	res, err := askSource(call, r.link, r.m.longCall(), peer.PrepareHandoff, &nodev1.PrepareHandoffRequest{
+		Move: moveRef(r.p, r.move), Ttl: durationpb.New(r.m.settings().HandoffTTL),
+		Known: filesToProto(r.files.known()), Base: r.files.checksum,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("prepare handoff at %s: %w", r.sourceID, err)
 	}
 	responseAge() // marks the arrival, unless the first byte has
-	m, err := r.copy.receive(res.GetManifest())
+	m, err := r.files.receive(res.GetManifest())
 	if err != nil {
 		return nil, err
 	}
@@ -53,7 +53,7 @@ func (r *run) prepare(ctx context.Context, st move.State) (move.Event, error) {
 		return nil, cluster.Errorf(cluster.ReasonCorrupt, "handoff %d with a nonce of %d bytes",
 			e.Handoff, len(res.GetNonce()))
 	}
-	if e.Incarnation != r.copy.incarnation {
+	if e.Incarnation != r.files.incarnation {
 		// The omitted digests refer to files of the previous incarnation. The next attempt reuses the freeze.
 		return nil, fmt.Errorf("source %s has restarted (incarnation %d)", r.sourceID, e.Incarnation)
 	}
@@ -66,22 +66,22 @@ func (r *run) prepare(ctx context.Context, st move.State) (move.Event, error) {
 // keepFrozen reports progress to the source until stop is called, so that a long tail copy keeps its freeze and a stuck
 // one loses it.
 func (r *run) keepFrozen(ctx context.Context, h cluster.Handoff) (stop func()) {
-	r.steps.Add(1)
+	r.meter.steps.Add(1)
 	r.m.wg.Add(1)
 	return r.m.cfg.Runtime.Go(ctx, func(ctx context.Context) {
 		defer r.m.wg.Done()
 		every := max(r.m.settings().HandoffTTL/5, 10*time.Millisecond)
 		var sent uint64
 		for sleep(ctx, r.m.cfg.Runtime, every) == nil {
-			step := r.steps.Load()
-			if step == sent && r.m.cfg.Runtime.Now() < time.Duration(r.keepaliveDeadline.Load()) {
-				step = r.steps.Add(1)
+			step := r.meter.steps.Load()
+			if step == sent && r.m.cfg.Runtime.Now() < time.Duration(r.meter.keepaliveDeadline.Load()) {
+				step = r.meter.steps.Add(1)
 			}
 			if step == sent {
 				continue
 			}
 			req := &nodev1.KeepFrozenRequest{Move: moveRef(r.p, r.move), Handoff: uint32(h), Step: step}
-			if _, err := askSource(ctx, r, every, peer.KeepFrozen, req); err != nil {
+			if _, err := askSource(ctx, r.link, every, peer.KeepFrozen, req); err != nil {
 				// If this keeps failing, the freeze expires and the flip is refused.
 				r.log.Debug("keep frozen", zap.Error(err))
 				continue
@@ -97,4 +97,11 @@ func (r *run) copyTail(ctx context.Context, h cluster.Handoff) (move.Event, erro
 		err = r.hit(faults.MoveTailStaged, h)
 	}
 	return move.Copied{Bytes: n}, err
+}
+
+// openConnections opens the connections of a freeze, and measures the round-trip time. Errors are left to the requests
+// that need the connections.
+func (r *run) openConnections(ctx context.Context) {
+	_, tree := r.copier.(treeCopier)
+	r.link.openFor(ctx, tree)
 }

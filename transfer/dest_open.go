@@ -16,25 +16,34 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
+// opener starts serving a copy after the flip, and handles a failed start. Only the work in flight may call it.
+type opener struct {
+	*inbound
+	link     *link
+	survivor *survivor
+	// strandingRecorded means that the controllers have applied the latest report of a failed start.
+	strandingRecorded bool
+}
+
 // openOrReturn opens the copy after its flip, and gives the partition back if the service does not start.
-func (r *run) openOrReturn(ctx context.Context, st move.State) (move.Event, error) {
-	rec := r.recovery()
+func (o *opener) openOrReturn(ctx context.Context, st move.State) (move.Event, error) {
+	rec := o.recovery()
 	if rec == nil {
-		return r.open(st)
+		return o.open(st)
 	}
 	// Invariant I1: only the attempt that directly follows the flip may assume that this node is the owner.
 	if !followsFlip(st) {
-		if err := r.mayOpen(ctx, st, rec); err != nil {
+		if err := o.mayOpen(ctx, st, rec); err != nil {
 			return nil, err
 		}
 	}
-	begun := r.m.cfg.Runtime.Now()
-	event, cause := r.open(st)
-	quick := r.m.cfg.Runtime.Now()-begun < quickFailure && !errors.Is(cause, context.Canceled)
+	begun := o.m.cfg.Runtime.Now()
+	event, cause := o.open(st)
+	quick := o.m.cfg.Runtime.Now()-begun < quickFailure && !errors.Is(cause, context.Canceled)
 	if cause == nil || ctx.Err() != nil || !st.Revertible || quick && st.Failures == 0 {
 		return event, cause
 	}
-	v, err := r.m.cfg.readMove(ctx, r.p, r.move)
+	v, err := o.m.cfg.readMove(ctx, o.p, o.move)
 	if err == nil && v.Revertible {
 		// The next attempt finds the copy stranded and reports it.
 		err = rec.Strand(v.Assignment.Epoch, cause.Error())
@@ -46,16 +55,16 @@ func (r *run) openOrReturn(ctx context.Context, st move.State) (move.Event, erro
 func followsFlip(st move.State) bool { return st.FrozenAt > 0 && st.Failures == 0 }
 
 // openCopy opens the copy. A log with records also takes over the source's consumers.
-func (r *run) openCopy(st move.State) error {
-	open := func() error { return r.m.cfg.Open(r.p, st.Epoch) }
-	if r.m.cfg.TakeOver == nil || !followsFlip(st) || st.Forced || st.ReadHWM == 0 || !r.movesLog() {
+func (o *opener) openCopy(st move.State) error {
+	open := func() error { return o.m.cfg.Open(o.p, st.Epoch) }
+	if o.m.cfg.TakeOver == nil || !followsFlip(st) || st.Forced || st.ReadHWM == 0 || !o.movesLog() {
 		return open()
 	}
-	return r.m.cfg.TakeOver(r.p, r.sourceID, store.FreezeToken{MoveID: r.move, Handoff: st.Handoff}, open)
+	return o.m.cfg.TakeOver(o.p, o.sourceID, store.FreezeToken{MoveID: o.move, Handoff: st.Handoff}, open)
 }
 
-func (r *run) open(st move.State) (move.Event, error) {
-	err := r.openCopy(st)
+func (o *opener) open(st move.State) (move.Event, error) {
+	err := o.openCopy(st)
 	if cluster.ReasonOf(err) == cluster.ReasonFrozen {
 		// Invariant I1: a later move has frozen this copy, so it was opened before. This call is a repeat after a
 		// restart or from a lagging watch, and the later move decides whether the copy is served.
@@ -64,10 +73,10 @@ func (r *run) open(st move.State) (move.Event, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open: %w", err)
 	}
-	if r.m.cfg.OnOpened != nil {
-		r.m.cfg.OnOpened(r.p, st.Epoch)
+	if o.m.cfg.OnOpened != nil {
+		o.m.cfg.OnOpened(o.p, st.Epoch)
 	}
-	return move.Succeeded{}, r.hit(faults.MoveOpened, 0)
+	return move.Succeeded{}, o.hit(faults.MoveOpened, 0)
 }
 
 // notifyTimeout is the timeout of NotifyOpened. It is short because the source also learns of the flip from its watch.
@@ -75,38 +84,38 @@ const notifyTimeout = time.Second
 
 // report reports the opened partition to the control plane and then notifies the source. A refusal means that the owner
 // has changed again, so the report is no longer needed.
-func (r *run) report(ctx context.Context, st move.State) (move.Event, error) {
-	call, cancel := r.m.cfg.call(ctx)
+func (o *opener) report(ctx context.Context, st move.State) (move.Event, error) {
+	call, cancel := o.m.cfg.call(ctx)
 	defer cancel()
 	stats := st.Stats
-	if services := r.abilities().Directory; services != nil {
-		stats.StopWarning = services.StopWarning(r.p)
+	if services := o.abilities().Directory; services != nil {
+		stats.StopWarning = services.StopWarning(o.p)
 	}
-	if err := r.m.cfg.Control.ReportOpened(call, r.p, st.Epoch, r.move, &stats); err != nil {
+	if err := o.m.cfg.Control.ReportOpened(call, o.p, st.Epoch, o.move, &stats); err != nil {
 		if !Definite(err) {
 			return nil, fmt.Errorf("report opened: %w", err)
 		}
-		r.log.Info("report of an opened partition refused", zap.Error(err))
+		o.log.Info("report of an opened partition refused", zap.Error(err))
 	}
-	r.log.Info("partition moved here", zap.String("from", string(r.sourceID)),
+	o.log.Info("partition moved here", zap.String("from", string(o.sourceID)),
 		zap.Uint64("bytes", uint64(stats.Bytes)), zap.Duration("took", stats.Duration), zap.Duration("frozen",
 			stats.Freeze),
 		zap.Uint32("passes", stats.Passes), zap.Uint32("attempts", stats.Attempts), zap.Bool("forced", st.Forced),
 		tracing.ID(ctx))
-	if err := r.saveArrival(ctx); err != nil {
+	if err := o.saveArrival(ctx); err != nil {
 		// Not fatal: the store can still describe the arrival for as long as the copy stays on this node.
-		r.log.Warn("cannot journal what arrived for the audit", zap.Error(err))
+		o.log.Warn("cannot journal what arrived for the audit", zap.Error(err))
 	}
-	if err := r.hit(faults.MoveReported, 0); err != nil {
+	if err := o.hit(faults.MoveReported, 0); err != nil {
 		return nil, err
 	}
 	// The source of an empty log has nothing stale to serve, so it can wait for its watch to show the flip.
-	if st.Forced || st.ReadHWM == 0 && r.movesLog() {
+	if st.Forced || st.ReadHWM == 0 && o.movesLog() {
 		return move.Succeeded{}, nil
 	}
-	if _, err := askSource(ctx, r, notifyTimeout, peer.NotifyOpened,
-		&nodev1.NotifyOpenedRequest{Move: moveRef(r.p, r.move)}); err != nil {
-		r.log.Debug("notify the source", zap.Error(err))
+	if _, err := askSource(ctx, o.link, notifyTimeout, peer.NotifyOpened,
+		&nodev1.NotifyOpenedRequest{Move: moveRef(o.p, o.move)}); err != nil {
+		o.log.Debug("notify the source", zap.Error(err))
 	}
 	return move.Succeeded{}, nil
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/faults"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/transfer/move"
@@ -34,36 +35,22 @@ func (r *run) measure(ctx context.Context, st move.State) (move.Event, error) {
 		// Open them before the manifest is fetched. Afterwards, the delay would add to the tail that the freeze copies.
 		r.openConnections(ctx)
 	}
-	m, err := r.fetchManifest(ctx, st.SourceIncarnation)
+	m, err := r.files.fetchManifest(ctx, st.SourceIncarnation)
 	if err != nil {
 		return nil, err
 	}
 	return r.copier.measure(ctx, m, st.SourceIncarnation)
 }
 
-// fetchManifest returns the source's manifest, unless the source has restarted since the given incarnation.
-func (r *run) fetchManifest(ctx context.Context, copied cluster.Incarnation) (update, error) {
-	req := &nodev1.ManifestRequest{Move: moveRef(r.p, r.move), Known: filesToProto(r.known()), Base: r.copy.checksum}
-	req.Paced = r.pacing.Paced()
-	res, err := askSource(ctx, r, r.m.longCall(), peer.Manifest, req)
-	if err != nil {
-		return update{}, fmt.Errorf("manifest of partition %s: %w", r.sourceID, err)
-	}
-	if inc := cluster.Incarnation(res.GetIncarnation()); inc != copied {
-		return update{}, fmt.Errorf("source %s has restarted (incarnation %d)", r.sourceID, inc)
-	}
-	return r.copy.receive(res.GetManifest())
-}
-
 func (r *run) copyPass(ctx context.Context) (move.Event, error) {
 	start := r.m.cfg.Runtime.Now()
-	fetched, err := r.reuseOldCopies(ctx)
+	fetched, err := r.files.reuseOldCopies(ctx)
 	if err != nil {
 		return nil, err
 	}
 	n, err := r.copier.copyPass(ctx)
 	if n += fetched; err == nil {
-		err = r.noteCopied()
+		err = r.survivor.noteCopied()
 	}
 	if err != nil {
 		return nil, err
@@ -75,56 +62,105 @@ func (r *run) copyPass(ctx context.Context) (move.Event, error) {
 	return move.Copied{Bytes: n, Elapsed: elapsed}, nil
 }
 
+// fileCopy brings the staged files up to the source's manifest. It outlives the copier, because a forced promotion
+// reads the last manifest. Only the work in flight may call it.
+type fileCopy struct {
+	*inbound
+	link  *link
+	meter *meter
+	// checkRedundant must return nil before a staged segment is shortened or removed for a manifest (I9).
+	checkRedundant func(ctx context.Context, name string) error
+	stagedCopy
+}
+
+// stagedCopy is an attempt's view of the source's files and of the staged copy.
+type stagedCopy struct {
+	staging store.Staging
+	// optional holds the optional interfaces of the latest staging.
+	optional    extension.StagingAbilities
+	incarnation cluster.Incarnation
+	manifest    store.Manifest
+	// checksum identifies manifest to the source. It is zero if the next manifest must be complete.
+	checksum uint64
+	// pending holds the files of manifest that may need to be fetched or verified.
+	pending []store.File
+	// identities maps each staged file to the identity of the source file that it was copied from. confirmed maps each
+	// file that was synced and verified to its size at that time.
+	identities map[string]string
+	confirmed  map[string]cluster.Bytes
+	// differing holds the ranges of staged files that must be copied again.
+	differing map[string][]span
+	// batches is set if the source implements FileBatchService.
+	batches bool
+	// oldCopiesRead means that reuseOldCopies has finished.
+	oldCopiesRead bool
+	// probed is the source incarnation that was asked for page streams, and streams is the answer. pages is the
+	// staging while page streams are in use, and otherwise nil.
+	streams bool
+	probed  cluster.Incarnation
+	pages   extension.PageStaging
+}
+
+// fetchManifest returns the source's manifest, unless the source has restarted since the given incarnation.
+func (c *fileCopy) fetchManifest(ctx context.Context, copied cluster.Incarnation) (update, error) {
+	req := &nodev1.ManifestRequest{Move: moveRef(c.p, c.move), Known: filesToProto(c.known()), Base: c.checksum}
+	req.Paced = c.link.pacing.Paced()
+	res, err := askSource(ctx, c.link, c.m.longCall(), peer.Manifest, req)
+	if err != nil {
+		return update{}, fmt.Errorf("manifest of partition %s: %w", c.sourceID, err)
+	}
+	if inc := cluster.Incarnation(res.GetIncarnation()); inc != copied {
+		return update{}, fmt.Errorf("source %s has restarted (incarnation %d)", c.sourceID, inc)
+	}
+	return c.receive(res.GetManifest())
+}
+
 // applyManifest makes u the manifest of the next pull. It discards staged bytes that cannot match the listed files, and
 // measures what remains to be copied.
-func (r *run) applyManifest(ctx context.Context, u update, inc cluster.Incarnation) (move.Measured, error) {
+func (c *fileCopy) applyManifest(ctx context.Context, u update, inc cluster.Incarnation) (move.Measured, error) {
 	m := u.Manifest
-	if m.Replication != nil {
-		return move.Measured{}, fmt.Errorf("source %s is still replicating", r.sourceID)
-	}
-	r.pause.Store(int64(m.Pause))
 	pending, removed := m.Files, u.removed
 	if u.incremental {
-		pending = fileOrder.Apply(r.unfinished(), u.changed, u.removed)
+		pending = fileOrder.Apply(c.unfinished(), u.changed, u.removed)
 	} else {
-		removed = r.unlisted(m)
+		removed = c.unlisted(m)
 	}
 	for _, name := range removed { // before anything changes, so that a copy that is kept is whole
-		if err := r.checkRedundant(ctx, name); err != nil {
+		if err := c.checkRedundant(ctx, name); err != nil {
 			return move.Measured{}, err
 		}
 	}
-	clear(r.copy.differing)
+	clear(c.differing)
 	out := move.Measured{Total: m.Bytes(), HWM: m.HWM}
 	for _, f := range pending {
-		have, _ := r.copy.staging.File(f.Name)
-		size, err := r.reuseFile(ctx, f, have, inc)
+		have, _ := c.staging.File(f.Name)
+		size, err := c.reuseFile(ctx, f, have, inc)
 		if err != nil {
 			return out, err
 		}
 		// size counts the staged bytes, less those that are fetched again.
-		again := cluster.Bytes(lengthOf(r.copy.differing[f.Name]))
+		again := cluster.Bytes(lengthOf(c.differing[f.Name]))
 		out.Missing += again + f.DataFrom(size+again)
-		if f.Sealed && (size < f.Size || r.copy.confirmed[f.Name] != f.Size) {
+		if f.Sealed && (size < f.Size || c.confirmed[f.Name] != f.Size) {
 			out.Unconfirmed++
 		}
 	}
 	for _, name := range removed {
 		// Retention removed it at the source, or it was never part of this log.
-		if err := r.copy.staging.Remove(name); err != nil {
+		if err := c.staging.Remove(name); err != nil {
 			return out, fmt.Errorf("remove staged %s: %w", name, err)
 		}
-		delete(r.copy.confirmed, name)
-		delete(r.copy.identities, name)
+		delete(c.confirmed, name)
+		delete(c.identities, name)
 	}
-	r.copy.manifest, r.copy.incarnation = m, inc
-	r.copy.pending, r.copy.checksum, r.copy.batches = pending, u.checksum, u.checksum != 0
+	c.manifest, c.incarnation = m, inc
+	c.pending, c.checksum, c.batches = pending, u.checksum, u.checksum != 0
 	return out, nil
 }
 
 // unlisted returns the names of the staged files that m does not list.
-func (r *run) unlisted(m store.Manifest) []string {
-	staged := r.staged()
+func (c *fileCopy) unlisted(m store.Manifest) []string {
+	staged := c.staged()
 	for _, f := range m.Files {
 		delete(staged, f.Name)
 	}
@@ -132,17 +168,17 @@ func (r *run) unlisted(m store.Manifest) []string {
 }
 
 // unfinished returns the pending files that are incomplete or unverified.
-func (r *run) unfinished() (files []store.File) {
-	for _, j := range r.todo(false) {
+func (c *fileCopy) unfinished() (files []store.File) {
+	for _, j := range c.todo(false) {
 		files = append(files, *j.file)
 	}
 	return files
 }
 
 // staged returns the staged files by name.
-func (r *run) staged() map[string]store.File {
+func (c *fileCopy) staged() map[string]store.File {
 	out := map[string]store.File{}
-	for _, f := range r.copy.staging.Files() {
+	for _, f := range c.staging.Files() {
 		out[f.Name] = f
 	}
 	return out
@@ -153,12 +189,14 @@ func (r *run) staged() map[string]store.File {
 // Bytes copied from the same file identity and source incarnation are a valid prefix, because synced data never
 // changes. Other bytes are kept up to the last whole block whose digest matches, or entirely if the size and all
 // digests match.
-func (r *run) reuseFile(ctx context.Context, want, have store.File, inc cluster.Incarnation) (cluster.Bytes, error) {
-	if r.patches(want) && have.Size > 0 {
-		return r.reuseChanged(want, have)
+func (c *fileCopy) reuseFile(
+	ctx context.Context, want, have store.File, inc cluster.Incarnation,
+) (cluster.Bytes, error) {
+	if c.patches(want) && have.Size > 0 {
+		return c.reuseChanged(want, have)
 	}
 	keep := min(have.Size, want.Size)
-	own := inc == r.copy.incarnation && r.copy.identities[want.Name] == want.Identity
+	own := inc == c.incarnation && c.identities[want.Name] == want.Identity
 	if want.Blocks != nil {
 		keep = min(keep, samePrefix(want, have, own))
 	} else if !own {
@@ -167,16 +205,16 @@ func (r *run) reuseFile(ctx context.Context, want, have store.File, inc cluster.
 		keep = 0
 	}
 	if keep < have.Size {
-		if err := r.checkRedundant(ctx, want.Name); err != nil {
+		if err := c.checkRedundant(ctx, want.Name); err != nil {
 			return 0, err
 		}
-		if err := r.copy.staging.Truncate(want.Name, int64(keep)); err != nil {
+		if err := c.staging.Truncate(want.Name, int64(keep)); err != nil {
 			return 0, fmt.Errorf("truncate staged %s: %w", want.Name, err)
 		}
-		delete(r.copy.confirmed, want.Name)
+		delete(c.confirmed, want.Name)
 	}
-	if !r.patches(want) {
-		r.copy.identities[want.Name] = want.Identity
+	if !c.patches(want) {
+		c.identities[want.Name] = want.Identity
 	}
 	return keep, nil
 }
@@ -201,14 +239,14 @@ func samePrefix(want, have store.File, own bool) cluster.Bytes {
 }
 
 // known lists the files whose digests the source need not send again.
-func (r *run) known() []store.File {
-	if r.copy.batches {
+func (c *fileCopy) known() []store.File {
+	if c.batches {
 		return nil // the source omits unchanged files altogether
 	}
 	var out []store.File
 	budget := maxKnownBytes
-	for _, f := range r.copy.manifest.Files {
-		if size, ok := r.copy.confirmed[f.Name]; ok && size == f.Size && f.Sealed && budget > 0 {
+	for _, f := range c.manifest.Files {
+		if size, ok := c.confirmed[f.Name]; ok && size == f.Size && f.Sealed && budget > 0 {
 			budget -= len(f.Name) + len(f.Identity)
 			out = append(out, store.File{Name: f.Name, Identity: f.Identity, Size: f.Size})
 		}
@@ -218,15 +256,15 @@ func (r *run) known() []store.File {
 
 // finalManifest returns the adopted manifest with the omitted digests filled in. The source omits them for files that
 // have already been verified.
-func (r *run) finalManifest() store.Manifest {
-	m := r.copy.manifest
-	if r.copy.batches {
+func (c *fileCopy) finalManifest() store.Manifest {
+	m := c.manifest
+	if c.batches {
 		return m
 	}
 	m.Files = slices.Clone(m.Files)
-	staged := r.staged()
+	staged := c.staged()
 	for i, f := range m.Files {
-		if f.Blocks == nil && r.copy.confirmed[f.Name] == f.Size {
+		if f.Blocks == nil && c.confirmed[f.Name] == f.Size {
 			m.Files[i].Blocks = staged[f.Name].Blocks
 		}
 	}

@@ -19,8 +19,8 @@ func (r *run) promote(ctx context.Context, meta []byte) (move.Event, error) {
 				"gone, power it off and run %q", r.sourceID,
 			cmdline.StoreReplace.With("TOPIC/INDEX", "--node", "THIS-NODE", "--standby"))
 	}
-	m := r.copy.manifest
-	if r.copy.staging == nil || r.copy.incarnation == 0 {
+	m := r.files.manifest
+	if r.files.staging == nil || r.files.incarnation == 0 {
 		var err error
 		if m, err = decodeMeta(meta); err != nil {
 			return nil, err
@@ -29,11 +29,11 @@ func (r *run) promote(ctx context.Context, meta []byte) (move.Event, error) {
 	if err := r.stage(ctx); err != nil {
 		return nil, err
 	}
-	leo, err := r.copy.staging.FinalizeForced(ctx, m)
+	leo, err := r.files.staging.FinalizeForced(ctx, m)
 	if err != nil {
 		return nil, fmt.Errorf("finalize without the source: %w", err)
 	}
-	staged := r.staged()
+	staged := r.files.staged()
 	made := store.Manifest{LEO: leo, HWM: leo}
 	for _, f := range m.Files {
 		if _, ok := staged[f.Name]; ok {
@@ -42,7 +42,7 @@ func (r *run) promote(ctx context.Context, meta []byte) (move.Event, error) {
 	}
 	b, err := encodeMeta(made)
 	if err == nil {
-		err = r.m.cfg.Journal.Save(journalKey(promotedPrefix, r.p, r.move), b)
+		err = r.m.cfg.Journal.Save(r.key(promotedPrefix), b)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("record the promotion: %w", err)

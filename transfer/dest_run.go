@@ -16,7 +16,6 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/faults"
 	"github.com/naradctl/naradctl-plane/internal/health"
-	"github.com/naradctl/naradctl-plane/internal/pacing"
 	"github.com/naradctl/naradctl-plane/internal/telemetry/tracing"
 	"github.com/naradctl/naradctl-plane/transfer/move"
 	"github.com/naradctl/naradctl-plane/transfer/store"
@@ -28,122 +27,90 @@ const checkpointEvery = 2 * time.Second
 // moveResult wraps the event that results from finished work.
 type moveResult struct{ move.Event }
 
-// run executes the destination's side of one move in one goroutine (loop). loop owns the non-atomic fields unless noted
-// otherwise. The work in flight owns copy and copier.
-type run struct {
+// inbound identifies a move to this node. Every part of a run embeds it, and any goroutine may read it.
+type inbound struct {
 	m        *Mover
 	p        cluster.PartitionID
 	move     cluster.MoveID
 	sourceID cluster.NodeID
 	log      *zap.Logger
-
-	inbox *inbox // receives move.Event and moveResult
-
-	st       move.State
-	wakeAt   time.Duration
-	busy     bool
-	endTask  context.CancelFunc
-	crashed  error
-	injected error
-
-	address atomic.Pointer[string]
-	// passBytes counts the bytes staged by the current pass. steps counts units of progress, which renew the freeze.
-	passBytes atomic.Uint64
-	steps     atomic.Uint64
-	// reusedBytes counts the bytes that the current pass has staged while it read old copies.
-	reusedBytes atomic.Uint64
-	// received counts the bytes staged since the run began, also by passes that failed.
-	received atomic.Uint64
-	// arriving counts the bytes that requests in flight have received but not staged yet.
-	arriving atomic.Int64
-	// changes is nil until a tree has been measured. Only the work in flight writes it.
-	changes atomic.Pointer[changes]
-	// keepaliveDeadline is the time until which the freeze is renewed even without progress.
-	keepaliveDeadline atomic.Int64
-	// freezeRequestedAt is when the latest freeze was requested. Preparing serves clients until then.
-	freezeRequestedAt atomic.Int64
-	// overdue means that the last check of the copy outlasted the freeze. It is owned by the work in flight.
-	overdue bool
-	// strandingRecorded means that the controllers have applied the latest report of a failed start. It is owned by the
-	// work in flight.
-	strandingRecorded bool
-	// copied means that noteCopied has written its journal entry. It is owned by the work in flight.
-	copied bool
-	// whole means that the move's present copy has had all of the source's data.
-	whole atomic.Bool
-	// resumed is what a restarted agent has found staged. It is reported until the source responds.
-	resumed atomic.Pointer[stagedBytes]
-	// interrupted means that the source or the driver has been unreachable, or an agent has restarted, since the
-	// standby last failed.
-	interrupted atomic.Bool
-	// outageUntil is the time until which the move's end is attributed to an outage of this node.
-	outageUntil atomic.Int64
-	// holding means that the move has ended, and that its copy waits for the next one. heldSince is when that began,
-	// and is owned by the work in flight.
-	holding   atomic.Bool
-	heldSince time.Duration
-	// pause is the latest manifest's estimate of how long a freeze would make clients wait, in nanoseconds.
-	pause atomic.Int64
-	// refused is set while the measured changes of a tree exceed the topic's limit.
-	refused atomic.Pointer[refusal]
-	// plan is the result of the latest preflight.
-	plan atomic.Pointer[movePlan]
-	// pacing delays the copy until it is lifted.
-	pacing pacing.Job
-
-	// snapshot publishes a copy of st, which only loop may access, to other goroutines.
+	// snapshot is the latest state that the run's loop has published, or the zero state if the move has no run.
 	snapshot atomic.Pointer[move.State]
-	copy     stagedCopy
-	// copier is nil before an attempt has selected one, and after the installation.
-	copier copier
 }
 
-// stagedCopy is an attempt's view of the source's files and of the staged copy.
-type stagedCopy struct {
-	staging store.Staging
-	// abilities are those of the latest staging.
-	abilities   extension.StagingAbilities
-	incarnation cluster.Incarnation
-	manifest    store.Manifest
-	// checksum identifies manifest to the source. It is zero if the next manifest must be complete.
-	checksum uint64
-	// pending holds the files of manifest that may need to be fetched or verified.
-	pending []store.File
-	// identities maps each staged file to the identity of the source file that it was copied from. confirmed maps each
-	// file that was synced and verified to its size at that time.
-	identities map[string]string
-	confirmed  map[string]cluster.Bytes
-	// differing holds the ranges of staged files that must be copied again.
-	differing map[string][]span
-	// batches is set if the source implements FileBatchService.
-	batches bool
-	// reused means that the old copies have been read.
-	reused bool
-	// streams is set if the source's incarnation probed has page streams. pages is staging if they are used.
-	streams bool
-	probed  cluster.Incarnation
-	pages   extension.PageStaging
+func newInbound(m *Mover, p cluster.PartitionID, id cluster.MoveID, source cluster.NodeID) *inbound {
+	in := &inbound{m: m, p: p, move: id, sourceID: source, log: m.cfg.logOf(p, id)}
+	in.snapshot.Store(new(move.State))
+	return in
+}
+
+func (in *inbound) key(prefix string) string { return journalKey(prefix, in.p, in.move) }
+
+func (in *inbound) hit(point string, h cluster.Handoff) error { return hit(point, in.p, in.move, h) }
+
+// abilities is Node.abilitiesOf for the move's partition.
+func (in *inbound) abilities() *extension.Abilities { return in.m.cfg.abilitiesOf(in.p) }
+
+func (in *inbound) recovery() store.Recovery { return in.m.cfg.stores().RecoveryOf(in.p) }
+
+// movesLog reports whether the partition is known to belong to the built-in log.
+func (in *inbound) movesLog() bool {
+	topic, ok := in.m.topicOf(in.p)
+	return ok && topic.Store == ""
+}
+
+// movesService reports whether the partition is known not to be a log.
+func (in *inbound) movesService() bool {
+	topic, _ := in.m.topicOf(in.p)
+	return topic.Store != ""
+}
+
+// run executes the destination's side of one move. The loop feeds events to move.Step, and runs each phase's I/O in a
+// second goroutine, "the work in flight", one phase at a time. Other goroutines may call send, observe and progress.
+type run struct {
+	*inbound
+	link     *link
+	meter    *meter
+	forecast *forecast
+	survivor *survivor
+	opener   *opener
+	files    *fileCopy
+	// copier is nil before an attempt has selected one, and after the installation. The work in flight owns it.
+	copier copier
+	inbox  *inbox // receives move.Event and moveResult
+
+	// Only the loop uses the remaining fields.
+	st       move.State
+	wakeAt   time.Duration
+	busy     bool               // work is in flight
+	endTask  context.CancelFunc // cancels that work
+	crashed  error              // ends the loop; see perform
+	injected error              // a test's fault, which fails the next work
 }
 
 func newRun(m *Mover, st move.State) *run {
-	r := &run{
-		m: m, p: st.Partition, move: st.MoveID, sourceID: st.Source, st: st,
-		inbox: newInbox(m.cfg.Runtime), wakeAt: never, log: m.cfg.logOf(st.Partition, st.MoveID),
-	}
+	in := newInbound(m, st.Partition, st.MoveID, st.Source)
+	r := &run{inbound: in, st: st, inbox: newInbox(m.cfg.Runtime), wakeAt: never}
+	r.link = &link{inbound: in}
+	r.meter = &meter{nodeTotal: &m.copied}
+	r.forecast = &forecast{inbound: in, link: r.link}
+	r.survivor = &survivor{inbound: in, link: r.link}
+	r.opener = &opener{inbound: in, link: r.link, survivor: r.survivor}
+	r.files = &fileCopy{inbound: in, link: r.link, meter: r.meter, checkRedundant: r.checkRedundant}
 	r.snapshot.Store(&st)
 	// A new run has reached its source only if it was resumed from the journal, so this node has been down.
 	if st.Reached {
-		r.noteOutage()
+		r.survivor.noteOutage()
 	}
-	r.pacing.Set(m.cfg.Pacer, true)
+	r.link.pacing.Set(m.cfg.Pacer, true)
 	r.forgetStaged()
 	return r
 }
 
 // forgetStaged discards all knowledge of the staged copy, so that the next attempt verifies it again.
 func (r *run) forgetStaged() {
-	r.changes.Store(nil)
-	r.copy = stagedCopy{
+	r.forecast.changes.Store(nil)
+	r.files.stagedCopy = stagedCopy{
 		identities: map[string]string{}, confirmed: map[string]cluster.Bytes{}, differing: map[string][]span{},
 	}
 }
@@ -161,7 +128,7 @@ func (r *run) loop(ctx context.Context) {
 		}
 		started, err = r.onDisk()
 	}
-	r.noteResumed()
+	r.survivor.noteResumed(r.st)
 	r.input(ctx, started)
 	for r.st.Phase != move.Done && r.crashed == nil {
 		until := r.wakeAt
@@ -223,7 +190,7 @@ func (r *run) onDisk() (move.Started, error) {
 
 // observe handles the source's node record, when the move starts and whenever the record changes.
 func (r *run) observe(n cluster.Node) {
-	r.address.Store(&n.Address)
+	r.link.address.Store(&n.Address)
 	r.send(move.SourceSeen{
 		Dead: n.Status == cluster.NodeDead, Incarnation: n.Incarnation, HWM: n.DeadHWM(r.p),
 		Unreported: n.DeadHWMsUnknown, Maintenance: n.Maintenance,
@@ -235,12 +202,13 @@ func (r *run) input(ctx context.Context, e move.Event) {
 	var effects []move.Effect
 	r.st, effects = move.Step(r.st, move.Input{
 		Now: r.m.cfg.Runtime.Now(), Jitter: jitter(), Settings: r.m.settings(), Held: r.m.held(r.p, r.move),
-		Pacing: r.m.cfg.Pacer != nil, Service: r.movesService(), Received: cluster.Bytes(r.received.Load()), Event: e,
+		Pacing: r.m.cfg.Pacer != nil, Service: r.movesService(), Received: cluster.Bytes(r.meter.received.Load()),
+		Event: e,
 	})
 	now := r.st
 	r.snapshot.Store(&now)
 	if now.Unpaced || r.m.relieves(r.p, r.move) {
-		r.liftPacing()
+		r.link.liftPacing()
 	}
 	if before.Phase != r.st.Phase || before.LastError != r.st.LastError || before.Ready != r.st.Ready {
 		r.logStep(ctx, before, e)
@@ -306,8 +274,8 @@ func (r *run) perform(ctx context.Context, eff move.Effect, cause move.Event) er
 			r.endTask()
 		}
 	case move.Forget:
-		err := errors.Join(r.m.cfg.Journal.Delete(journalKey(movePrefix, r.p, r.move)), r.unguardStandby(),
-			r.forgetCopied())
+		err := errors.Join(r.m.cfg.Journal.Delete(r.key(movePrefix)), r.survivor.unguardStandby(),
+			r.survivor.forgetCopied())
 		if err != nil {
 			r.log.Warn("remove a finished move from the journal", zap.Error(err))
 		}
@@ -325,7 +293,7 @@ func (r *run) perform(ctx context.Context, eff move.Effect, cause move.Event) er
 			failed := move.Failed{}
 			if err != nil {
 				failed = r.failure(st.Phase, err)
-				failed.Outage = r.releaseSource(ctx, st, err)
+				failed.Outage = r.link.releaseSource(ctx, st, err)
 				failed.Message = strings.ToValidUTF8(failed.Message, "?")
 				result = failed
 			}
@@ -344,7 +312,7 @@ func (r *run) save(ctx context.Context, cause move.Event) error {
 		return err
 	}
 	for wait := move.MinBackoff; ; wait = min(2*wait, move.MaxBackoff) {
-		if err = r.m.cfg.Journal.Save(journalKey(movePrefix, r.p, r.move), b); err == nil {
+		if err = r.m.cfg.Journal.Save(r.key(movePrefix), b); err == nil {
 			break
 		}
 		r.log.Error("journal a move", zap.Error(err))
@@ -360,19 +328,19 @@ func (r *run) save(ctx context.Context, cause move.Event) error {
 
 func (r *run) progress() cluster.MoveProgress {
 	st := *r.snapshot.Load()
-	if found := r.resumed.Load(); found != nil && st.Total == 0 {
+	if found := r.survivor.resumed.Load(); found != nil && st.Total == 0 {
 		st.Total, st.Missing = found.total, found.total-found.done
 	}
 	// Bytes staged by a pass are kept even if it fails. Subtract them until the next measurement includes them.
-	missing := st.Missing - min(st.Missing, cluster.Bytes(r.passBytes.Load())+cluster.Bytes(r.arriving.Load()))
+	missing := st.Missing - min(st.Missing, r.meter.pass()+cluster.Bytes(r.meter.arriving.Load()))
 	if st.Phase == move.Copying {
-		missing -= min(missing, cluster.Bytes(r.reusedBytes.Load()))
+		missing -= min(missing, cluster.Bytes(r.meter.reusedBytes.Load()))
 	}
 	if st.Phase >= move.Installing {
 		missing = 0
 	}
 	text, remedy := st.LastError, st.Remedy
-	if st.Phase == move.Copying && r.passBytes.Load()+r.reusedBytes.Load() > 0 {
+	if st.Phase == move.Copying && r.meter.passBytes.Load()+r.meter.reusedBytes.Load() > 0 {
 		// The error is from an earlier attempt, and the current one is making progress.
 		text, remedy = "", cluster.Remedy{}
 	}
@@ -380,7 +348,7 @@ func (r *run) progress() cluster.MoveProgress {
 		text = cmp.Or(r.standbyCheck(), text)
 	}
 	var frozen time.Duration
-	shown, requestedAt := st.Shown(), time.Duration(r.freezeRequestedAt.Load())
+	shown, requestedAt := st.Shown(), time.Duration(r.meter.freezeRequestedAt.Load())
 	switch {
 	case st.Phase == move.Preparing && requestedAt < st.PreparingAt:
 		shown = cluster.PhaseCatchingUp // the last checks, or the wait for an archiver
@@ -390,25 +358,25 @@ func (r *run) progress() cluster.MoveProgress {
 	case shown == cluster.PhaseFrozen, shown == cluster.PhaseFlipping, st.Phase == move.Opening:
 		frozen = st.FrozenFor + r.m.cfg.Runtime.Now() - st.FrozenAt
 	}
-	if refused := r.refused.Load(); refused != nil && shown == cluster.PhaseCatchingUp {
+	if refused := r.forecast.refused.Load(); refused != nil && shown == cluster.PhaseCatchingUp {
 		shown, text, remedy = cluster.PhaseBlocked, refused.err.Error(), health.RemedyOf(refused.err)
 	}
-	var forecast time.Duration
+	var pause time.Duration
 	if shown == cluster.PhaseCatchingUp || st.Ready {
-		forecast = r.expectedPause(st)
+		pause = r.forecast.expectedPause(st)
 	}
 	lag := missing
 	if st.Ready {
 		st.Bandwidth = 0
 		if !st.InFlight || st.Phase == move.Measuring { // clients have kept writing since the last pass
-			lag = min(max(lag, r.treeChanges().lag(r.m.cfg.Runtime.Now())), st.Total)
+			lag = min(max(lag, r.forecast.treeChanges().lag(r.m.cfg.Runtime.Now())), st.Total)
 		}
 	}
-	plan := r.currentPlan()
-	if r.plan.Load() == nil {
+	plan := r.forecast.currentPlan()
+	if r.forecast.plan.Load() == nil {
 		plan.Warm = st.Stats.Warm // after a restart there is no plan until the source responds, but there is a standby
 	}
-	if plan.Warm && !r.whole.Load() {
+	if plan.Warm && !r.survivor.whole.Load() {
 		// The leader takes a completed pass as proof of a usable standby. Report none, because any earlier passes
 		// belong to a standby that has been replaced.
 		st.Stats.Passes = 0
@@ -418,16 +386,16 @@ func (r *run) progress() cluster.MoveProgress {
 		Partition: r.p, MoveID: r.move, Phase: shown, Done: st.Total - min(missing, st.Total), Total: st.Total,
 		BytesPerSecond: st.Bandwidth, Lag: lag, Passes: st.Stats.Passes, Attempt: st.Stats.Attempts,
 		Converged: st.Stats.Converged, NonConverged: st.NonConverged, LastError: text, Gate: st.Gate(),
-		FrozenFor: frozen, FreezeForecast: forecast, Remedy: remedy,
+		FrozenFor: frozen, FreezeForecast: pause, Remedy: remedy,
 	}
 }
 
-// work performs the I/O of the current phase. An error means that it failed or that its outcome is unknown. It owns
-// r.copy while it runs.
+// work performs the I/O of the current phase. An error means a failure or an unknown outcome. The
+// cases up to Flipping, and from Confirming to Reporting, are the path of a move without failures.
 func (r *run) work(ctx context.Context, st move.State) (move.Event, error) {
 	switch st.Phase {
 	case move.Beginning:
-		wait := r.openMeanwhile(ctx) // the first pass uses the connections too
+		wait := r.link.openMeanwhile(ctx) // the first pass uses the connections too
 		e, err := r.begin(ctx)
 		wait(err != nil)
 		return e, err
@@ -461,9 +429,9 @@ func (r *run) work(ctx context.Context, st move.State) (move.Event, error) {
 	case move.Confirming:
 		return move.Succeeded{}, r.m.cfg.Store.ConfirmFlip(r.p, r.move)
 	case move.Opening:
-		return r.openOrReturn(ctx, st)
+		return r.opener.openOrReturn(ctx, st)
 	case move.Reporting:
-		return r.report(ctx, st)
+		return r.opener.report(ctx, st)
 	case move.Querying:
 		return r.read(ctx)
 	case move.Dropping:
@@ -495,28 +463,4 @@ func (r *run) failure(phase move.Phase, err error) move.Failed {
 		f.Gone = err == nil && found == move.Started{}
 	}
 	return f
-}
-
-func (r *run) hit(point string, h cluster.Handoff) error { return hit(point, r.p, r.move, h) }
-
-// askSource makes one RPC to the move's source.
-func askSource[Q, A any](
-	ctx context.Context, r *run, timeout time.Duration, call func(peer, context.Context, *Q) (*A, error), req *Q,
-) (*A, error) {
-	address, err := r.sourceAddress()
-	if err != nil {
-		return nil, err
-	}
-	answer, err := ask(ctx, &r.m.cfg.Node, r.connect(address), timeout, call, req)
-	if err != nil {
-		r.interrupted.Store(true)
-	}
-	return answer, err
-}
-
-func (r *run) sourceAddress() (string, error) {
-	if a := r.address.Load(); a != nil && *a != "" {
-		return *a, nil
-	}
-	return "", fmt.Errorf("the address of source %s is not known yet", r.sourceID)
 }

@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
+	"time"
 
 	"connectrpc.com/connect/v2"
 	"go.uber.org/zap"
@@ -17,8 +19,24 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// A staged copy is the last one if its source's host or data disk is lost, even if it is never promoted.
-// This file journals when a service's copy is complete, and obtains the answers that copies.Judge needs.
+// survivor decides the fate of a move's staged copy, which is the last copy if the source's host or disk is lost. It
+// journals when a service's copy is complete, and obtains the answers that copies.Judge needs. The work in flight calls
+// it, as do the loop between two pieces of work and Mover.SettleStaged. Any goroutine may use the atomic fields.
+type survivor struct {
+	*inbound
+	link *link
+	// copied means that noteCopied has written its journal entry.
+	copied bool
+	// whole means that the move's present copy has had all of the source's data.
+	whole atomic.Bool
+	// resumed is what a restarted agent has found staged. It is reported until the source responds.
+	resumed atomic.Pointer[stagedBytes]
+	// outageUntil is the time until which the move's end is attributed to an outage of this node.
+	outageUntil atomic.Int64
+	// parked means that the move has ended, and that its copy has been waiting for the next move since parkedAt.
+	parked   atomic.Bool
+	parkedAt time.Duration
+}
 
 // copiedPrefix keys the journal entry of a move that has copied everything once.
 const copiedPrefix = "copied/"
@@ -29,21 +47,19 @@ const (
 	copiedAdopted = "\x02"
 )
 
-func (r *run) copiedKey() string { return journalKey(copiedPrefix, r.p, r.move) }
-
 // noteCopied records that the staged copy is worth keeping.
-func (r *run) noteCopied() error {
-	r.whole.Store(true)
-	st := r.abilities().Volatile
-	if r.copied || st == nil {
+func (s *survivor) noteCopied() error {
+	s.whole.Store(true)
+	st := s.abilities().Volatile
+	if s.copied || st == nil {
 		return nil
 	}
 	origin := copiedCreated
-	if st.MayBeAdopted(r.p) {
+	if st.MayBeAdopted(s.p) {
 		origin = copiedAdopted
 	}
-	err := r.m.cfg.Journal.Save(r.copiedKey(), []byte(origin))
-	r.copied = err == nil
+	err := s.m.cfg.Journal.Save(s.key(copiedPrefix), []byte(origin))
+	s.copied = err == nil
 	return err
 }
 
@@ -51,23 +67,23 @@ func (r *run) noteCopied() error {
 type stagedBytes struct{ done, total cluster.Bytes }
 
 // noteResumed describes the copy of a journaled move, so that advice can name it even if the source is lost.
-func (r *run) noteResumed() {
-	if !r.st.Reached {
+func (s *survivor) noteResumed(st move.State) {
+	if !st.Reached {
 		return
 	}
-	copied, _ := r.m.cfg.journaled(r.copiedKey())
-	r.whole.Store(copied != nil || r.abilities().Volatile == nil)
-	if c, ok, _ := r.findStaged(); ok && !r.st.Stats.Warm {
+	copied, _ := s.m.cfg.journaled(s.key(copiedPrefix))
+	s.whole.Store(copied != nil || s.abilities().Volatile == nil)
+	if c, ok, _ := s.findStaged(); ok && !st.Stats.Warm {
 		// Only a log's metadata lists files. For a directory, the staged size stands in for the source's.
-		listed, _ := decodeMeta(r.st.Meta)
-		r.resumed.Store(&stagedBytes{c.Bytes, max(c.Bytes, listed.Bytes())})
+		listed, _ := decodeMeta(st.Meta)
+		s.resumed.Store(&stagedBytes{c.Bytes, max(c.Bytes, listed.Bytes())})
 	}
 }
 
 // findStaged returns the move's staged copy. If there is none, it returns false and a copy without data.
-func (r *run) findStaged() (store.Copy, bool, error) {
-	none := store.Copy{Partition: r.p, Place: store.Staged, Identity: store.Identity(r.move)}
-	all, err := r.m.cfg.stores().CopiesOf(r.p)
+func (s *survivor) findStaged() (store.Copy, bool, error) {
+	none := store.Copy{Partition: s.p, Place: store.Staged, Identity: store.Identity(s.move)}
+	all, err := s.m.cfg.stores().CopiesOf(s.p)
 	for _, c := range all {
 		if c.Place == none.Place && c.Identity == none.Identity {
 			return c, true, err
@@ -76,13 +92,13 @@ func (r *run) findStaged() (store.Copy, bool, error) {
 	return none, false, err
 }
 
-func (r *run) forgetCopied() error {
-	r.whole.Store(false)
-	if r.abilities().Volatile == nil {
+func (s *survivor) forgetCopied() error {
+	s.whole.Store(false)
+	if s.abilities().Volatile == nil {
 		return nil
 	}
-	r.copied = false
-	return r.m.cfg.Journal.Delete(r.copiedKey())
+	s.copied = false
+	return s.m.cfg.Journal.Delete(s.key(copiedPrefix))
 }
 
 // MayBeLast reports whether a copy is a staged one that is kept until its source is known to have the original.
@@ -99,95 +115,95 @@ func (m *Mover) MayBeLast(c store.Copy) bool {
 const guardPrefix = "guard/"
 
 // volatileStore returns nil unless the partition's source is frozen in memory.
-func (r *run) volatileStore() store.Volatile {
-	if st := r.abilities().Volatile; st != nil && st.FreezesInMemory() {
+func (s *survivor) volatileStore() store.Volatile {
+	if st := s.abilities().Volatile; st != nil && st.FreezesInMemory() {
 		return st
 	}
 	return nil
 }
 
-func (r *run) guardKey() string { return journalKey(guardPrefix, r.p, r.move) }
-
-func (r *run) guardStandby() error {
-	if r.volatileStore() == nil {
+func (s *survivor) guardStandby() error {
+	if s.volatileStore() == nil {
 		return nil
 	}
-	return r.m.cfg.Journal.Save(r.guardKey(), []byte{1})
+	return s.m.cfg.Journal.Save(s.key(guardPrefix), []byte{1})
 }
 
-func (r *run) unguardStandby() error {
-	if r.volatileStore() == nil {
+func (s *survivor) unguardStandby() error {
+	if s.volatileStore() == nil {
 		return nil
 	}
-	return r.m.cfg.Journal.Delete(r.guardKey())
+	return s.m.cfg.Journal.Delete(s.key(guardPrefix))
 }
 
 // SettleStaged deletes the staged copy of an ended move that this Mover does not run, or quarantines it if it may be
 // the last one. It fails while that is undecided.
 func (m *Mover) SettleStaged(ctx context.Context, p cluster.PartitionID, id cluster.MoveID) error {
-	return newRun(m, move.New(p, id, "")).settleStaged(ctx, false)
+	in := newInbound(m, p, id, "") // the source is no longer known
+	s := survivor{inbound: in, link: &link{inbound: in}}
+	return s.settleStaged(ctx, false)
 }
 
 // settleStaged deletes, quarantines or passes on the move's staged copy, if there is one. Unless the move is replacing
 // that copy, it must have ended.
-func (r *run) settleStaged(ctx context.Context, replacing bool) error {
-	c, _, err := r.findStaged()
+func (s *survivor) settleStaged(ctx context.Context, replacing bool) error {
+	c, _, err := s.findStaged()
 	if err != nil {
 		return err
 	}
-	v, read, err := r.m.cfg.readEvidence(ctx, r.p, r.move)
+	v, read, err := s.m.cfg.readEvidence(ctx, s.p, s.move)
 	if err != nil {
 		return err
 	}
-	verdict, err := r.inquire(ctx, c, v, read, replacing)
+	verdict, err := s.inquire(ctx, c, v, read, replacing)
 	if err != nil {
 		return err
 	}
-	if verdict.Step == copies.Delete && (replacing || !r.passOn(ctx, verdict.Deletion())) {
-		if err := destroy.Copy(r.m.cfg.Store, verdict.Deletion()); err != nil {
+	if verdict.Step == copies.Delete && (replacing || !s.passOn(ctx, verdict.Deletion())) {
+		if err := destroy.Copy(s.m.cfg.Store, verdict.Deletion()); err != nil {
 			return fmt.Errorf("drop staging: %w", err)
 		}
 	}
 	if replacing && verdict.Kind != copies.InUse {
-		return cluster.Errorf(cluster.ReasonMoveMismatch, "move %d of partition %s has ended", r.move, r.p)
+		return cluster.Errorf(cluster.ReasonMoveMismatch, "move %d of partition %s has ended", s.move, s.p)
 	}
 	return nil
 }
 
 // inquire asks the nodes that copies.Judge names until it decides about the move's copy, and rescues the copy if
 // necessary. It fails while the verdict is to wait.
-func (r *run) inquire(
+func (s *survivor) inquire(
 	ctx context.Context, c store.Copy, v MoveView, read copies.Reading, replacing bool,
 ) (copies.Verdict, error) {
-	f, err := r.m.cfg.facts(nil, nil, c, viewOf(r.move, v.Outcome, read))
+	f, err := s.m.cfg.facts(nil, nil, c, viewOf(s.move, v.Outcome, read))
 	if err != nil {
 		return copies.Verdict{}, err
 	}
 	f.Arrival.Replacing = replacing
-	req := &nodev1.GetFreezeResultRequest{Move: moveRef(r.p, r.move)}
+	req := &nodev1.GetFreezeResultRequest{Move: moveRef(s.p, s.move)}
 	var askErr error
-	for asked := cmp.Or(r.sourceID, "the owner"); ; {
+	for asked := cmp.Or(s.sourceID, "the owner"); ; {
 		var answer copies.Answer
 		switch verdict := copies.Judge(f); verdict.Step {
 		case copies.AskSource:
-			if err := r.awaitsNodes(); err != nil {
+			if err := s.awaitsNodes(); err != nil {
 				return copies.Verdict{}, err
 			}
 			var res *nodev1.GetFreezeResultResponse
-			res, askErr = askSource(ctx, r, defaultCallTimeout, peer.GetFreezeResult, req)
+			res, askErr = askSource(ctx, s.link, defaultCallTimeout, peer.GetFreezeResult, req)
 			if answer = answerOf(res, askErr); answer == copies.Lost {
 				askErr = errors.New("it may have lost writes")
 			}
 			f.Arrival.FromSource = answer
 		case copies.AskOwner:
 			if asked = v.Owner.ID; f.Arrival.Content.Value == copies.Records {
-				answer, askErr = r.compareConfirmed(ctx, v.Owner, allRecords)
+				answer, askErr = s.compareConfirmed(ctx, v.Owner, allRecords)
 			} else {
-				answer, askErr = r.askOwner(ctx, v.Owner, req)
+				answer, askErr = s.askOwner(ctx, v.Owner, req)
 			}
 			f.Arrival.FromOwner = answer
 		case copies.Rescue:
-			return verdict, r.rescue(ctx, verdict.Reason)
+			return verdict, s.rescue(ctx, verdict.Reason)
 		case copies.Wait:
 			if verdict.Incomplete {
 				return verdict, cluster.Errorf(cluster.ReasonBug, "the copy is kept: %s", verdict.Reason)
@@ -200,7 +216,7 @@ func (r *run) inquire(
 		if answer == copies.Intact {
 			continue
 		}
-		if v, read, err = r.m.cfg.readEvidence(ctx, r.p, r.move); err != nil {
+		if v, read, err = s.m.cfg.readEvidence(ctx, s.p, s.move); err != nil {
 			return copies.Verdict{}, err
 		}
 		f.View = f.With(read)
@@ -209,40 +225,40 @@ func (r *run) inquire(
 
 // awaitsNodes returns an error while a resumed move lacks its source's address because the watch has not delivered the
 // nodes yet. The source would otherwise count as silent without having been asked.
-func (r *run) awaitsNodes() error {
-	r.m.mu.Lock()
-	defer r.m.mu.Unlock()
-	if _, err := r.sourceAddress(); r.sourceID != "" && len(r.m.mu.nodes) == 0 {
+func (s *survivor) awaitsNodes() error {
+	s.m.mu.Lock()
+	defer s.m.mu.Unlock()
+	if _, err := s.link.sourceAddress(); s.sourceID != "" && len(s.m.mu.nodes) == 0 {
 		return err
 	}
 	return nil
 }
 
 // rescue quarantines the copy of an ended move.
-func (r *run) rescue(ctx context.Context, reason string) (err error) {
-	if log := r.abilities().LogKeeper; log != nil {
-		err = log.QuarantineStaged(ctx, r.p, r.move, false)
-	} else if service := r.abilities().Volatile; service != nil {
-		err = service.Rescue(r.p, r.move, reason)
+func (s *survivor) rescue(ctx context.Context, reason string) (err error) {
+	if log := s.abilities().LogKeeper; log != nil {
+		err = log.QuarantineStaged(ctx, s.p, s.move, false)
+	} else if service := s.abilities().Volatile; service != nil {
+		err = service.Rescue(s.p, s.move, reason)
 	} else { // a deleted topic's store is found only through a copy
 		err = errors.New("its store cannot be found")
 	}
 	if err != nil {
 		return fmt.Errorf("keep the copy, because %s: %w", reason, err)
 	}
-	r.log.Error("the move's copy may be the last one, so it is kept", zap.String("reason", reason))
+	s.log.Error("the move's copy may be the last one, so it is kept", zap.String("reason", reason))
 	return nil
 }
 
 // askOwner asks an owner that may have taken the original over in a later move.
-func (r *run) askOwner(
+func (s *survivor) askOwner(
 	ctx context.Context, owner *cluster.Node, req *nodev1.GetFreezeResultRequest,
 ) (copies.Answer, error) {
-	res, err := ask(ctx, &r.m.cfg.Node, r.connect(owner.Address), defaultCallTimeout, peer.GetFreezeResult, req)
+	res, err := ask(ctx, &s.m.cfg.Node, s.link.connect(owner.Address), defaultCallTimeout, peer.GetFreezeResult, req)
 	if answer := answerOf(res, err); answer != copies.NoCopy {
 		return answer, err
 	}
-	switch err := r.m.cfg.confirmOwner(ctx, owner, r.p); {
+	switch err := s.m.cfg.confirmOwner(ctx, owner, s.p); {
 	case err == nil:
 		return copies.Serves, nil
 	case errors.Is(err, ErrOwnerUnreachable):
@@ -273,11 +289,11 @@ func (r *run) dropStaging(ctx context.Context, st move.State) (move.Event, error
 	if err := r.release(); err != nil {
 		return nil, err
 	}
-	if err := r.holdStaged(ctx, st); err != nil {
+	if err := r.survivor.parkStaged(ctx, st); err != nil {
 		return nil, err
 	}
-	if err := r.settleStaged(ctx, false); err != nil {
+	if err := r.survivor.settleStaged(ctx, false); err != nil {
 		return nil, err
 	}
-	return move.Succeeded{}, r.m.cfg.Journal.Delete(journalKey(promotedPrefix, r.p, r.move))
+	return move.Succeeded{}, r.m.cfg.Journal.Delete(r.key(promotedPrefix))
 }

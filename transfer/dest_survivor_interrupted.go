@@ -18,8 +18,8 @@ import (
 // copy waits for a while, and the next move to this node continues with it.
 
 const (
-	// maxStagedHold limits the time for which holdStaged keeps a staged copy, which is as long as its move had run.
-	maxStagedHold = 24 * time.Hour
+	// maxParking limits the time for which parkStaged keeps a staged copy, which is as long as its move had run.
+	maxParking = 24 * time.Hour
 	// outageWindow is how long after an outage the end of a move is attributed to it.
 	outageWindow = time.Minute
 )
@@ -27,11 +27,11 @@ const (
 // NoteOutage tells the running moves that this node has no lease, so that the planner may cancel them.
 func (m *Mover) NoteOutage() {
 	for _, r := range m.running() {
-		r.noteOutage()
+		r.survivor.noteOutage()
 	}
 }
 
-func (r *run) noteOutage() { r.outageUntil.Store(int64(r.m.cfg.Runtime.Now() + outageWindow)) }
+func (s *survivor) noteOutage() { s.outageUntil.Store(int64(s.m.cfg.Runtime.Now() + outageWindow)) }
 
 // noteOwnRecord calls NoteOutage if this node's record shows one. old is the previous record.
 func (m *Mover) noteOwnRecord(old, now cluster.Node) {
@@ -52,51 +52,51 @@ func (m *Mover) HoldsStaged(c store.Copy) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	r := m.mu.runs[c.Partition]
-	return c.Place == store.Staged && r != nil && store.Identity(r.move) == c.Identity && r.holding.Load()
+	return c.Place == store.Staged && r != nil && store.Identity(r.move) == c.Identity && r.survivor.parked.Load()
 }
 
-// holdStaged delays the end of a move that was cancelled during an outage of this node, until the next move can take
+// parkStaged delays the end of a move that was cancelled during an outage of this node, until the next move can take
 // its copy. It waits for as long as the move had run, which estimates the cost of repeating it, and at least for
 // reclaim_after. The copy is judged afterwards.
-func (r *run) holdStaged(ctx context.Context, st move.State) error {
-	now := r.m.cfg.Runtime.Now
-	if r.heldSince == 0 {
-		r.heldSince = now()
+func (s *survivor) parkStaged(ctx context.Context, st move.State) error {
+	now := s.m.cfg.Runtime.Now
+	if s.parkedAt == 0 {
+		s.parkedAt = now()
 	}
-	if r.heldSince >= time.Duration(r.outageUntil.Load()) || st.Stats.Warm {
+	if s.parkedAt >= time.Duration(s.outageUntil.Load()) || st.Stats.Warm {
 		return nil
 	}
-	if c, _, err := r.findStaged(); err != nil || c.Bytes == 0 {
+	if c, _, err := s.findStaged(); err != nil || c.Bytes == 0 {
 		return err
 	}
-	ran, shortages := min(r.heldSince-st.StartedAt, maxStagedHold), r.m.shortages.Load()
-	defer r.holding.Store(false)
-	for r.m.successor(r.p) == 0 && r.m.shortages.Load() == shortages && r.m.canSpareSpace(r.p) {
-		left := r.heldSince + max(ran, r.m.settings().ReclaimAfter) - now()
+	ran, shortages := min(s.parkedAt-st.StartedAt, maxParking), s.m.shortages.Load()
+	defer s.parked.Store(false)
+	for s.m.successor(s.p) == 0 && s.m.shortages.Load() == shortages && s.m.canSpareSpace(s.p) {
+		left := s.parkedAt + max(ran, s.m.settings().ReclaimAfter) - now()
 		if left <= 0 {
 			break
 		}
-		v, err := r.m.cfg.readMove(ctx, r.p, r.move)
+		v, err := s.m.cfg.readMove(ctx, s.p, s.move)
 		if err != nil {
 			return err
 		}
-		if !r.mayBeRepeated(v) {
+		if !s.mayBeRepeated(v) {
 			break
 		}
-		r.holding.Store(true)
-		if err := sleep(ctx, r.m.cfg.Runtime, min(left, pollAfter)); err != nil {
+		s.parked.Store(true)
+		if err := sleep(ctx, s.m.cfg.Runtime, min(left, pollAfter)); err != nil {
 			return err
 		}
 	}
-	r.outageUntil.Store(0)
+	s.outageUntil.Store(0)
 	return nil
 }
 
 // mayBeRepeated reports whether the move's source still serves the partition that it read. Otherwise the copy may be
 // the last one, which must be found out at once.
-func (r *run) mayBeRepeated(v MoveView) bool {
+func (s *survivor) mayBeRepeated(v MoveView) bool {
 	a := v.Assignment
-	return a != nil && a.Owner == r.sourceID && !a.Unconfirmed && !a.BrokeAfter(r.move) && !v.OwnerDamaged &&
+	return a != nil && a.Owner == s.sourceID && !a.Unconfirmed && !a.BrokeAfter(s.move) && !v.OwnerDamaged &&
 		v.Owner != nil && v.Owner.Status == cluster.NodeAlive
 }
 
@@ -111,33 +111,33 @@ func (m *Mover) canSpareSpace(p cluster.PartitionID) bool {
 
 // passOn gives the staged copy of an ended move to the next move, if there is one, and reports whether it has. A copy
 // that is not passed on is deleted, so a failure costs only time.
-func (r *run) passOn(ctx context.Context, permit copies.Permit) bool {
-	next, st := r.m.successor(r.p), r.snapshot.Load()
+func (s *survivor) passOn(ctx context.Context, permit copies.Permit) bool {
+	next, st := s.m.successor(s.p), s.snapshot.Load()
 	if c, _ := permit.Copy(); next == 0 || c.Bytes == 0 || !st.Reached || st.Stats.Warm {
 		return false
 	}
-	err := r.checkAllCompared(ctx, st.ReadHWM)
+	err := s.checkAllCompared(ctx, st.ReadHWM)
 	if err == nil {
-		err = destroy.Consume(r.m.cfg.Store, permit, next)
+		err = destroy.Consume(s.m.cfg.Store, permit, next)
 	}
 	switch {
 	case err == nil:
-		r.log.Info("staged copy passed to the next move", zap.Uint64("next_move_id", uint64(next)))
+		s.log.Info("staged copy passed to the next move", zap.Uint64("next_move_id", uint64(next)))
 	case !errors.Is(err, errors.ErrUnsupported):
-		r.log.Warn("the next move cannot use the staged copy", zap.Error(err))
+		s.log.Warn("the next move cannot use the staged copy", zap.Error(err))
 	}
 	return err == nil
 }
 
 // checkAllCompared refuses a staged log with records that were never acknowledged. The source may have dropped them
 // (I3), and the next move would take that for a loss.
-func (r *run) checkAllCompared(ctx context.Context, hwm cluster.Offset) error {
-	st, err := r.m.cfg.storeOf(r.p)
+func (s *survivor) checkAllCompared(ctx context.Context, hwm cluster.Offset) error {
+	st, err := s.m.cfg.storeOf(s.p)
 	if st.LogKeeper == nil {
 		return err
 	}
 	hidden := cluster.OffsetRange{From: hwm, To: allRecords.To}
-	return st.LogKeeper.ScanCopy(ctx, r.p, store.Identity(r.move), hidden, func(store.Record) error {
+	return st.LogKeeper.ScanCopy(ctx, s.p, store.Identity(s.move), hidden, func(store.Record) error {
 		return errors.ErrUnsupported
 	})
 }

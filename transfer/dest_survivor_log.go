@@ -30,23 +30,23 @@ var (
 )
 
 // compareStaged asks an owner whether it has the staged records in a range that were acknowledged and have not expired.
-func (r *run) compareStaged(
+func (s *survivor) compareStaged(
 	ctx context.Context, owner *cluster.Node, records cluster.OffsetRange,
 ) (copies.Answer, error) {
-	n := &r.m.cfg.Node
-	st, err := n.storeOf(r.p)
+	n := &s.m.cfg.Node
+	st, err := n.storeOf(s.p)
 	if err != nil {
 		return copies.Silent, err
 	}
-	unexpired, err := n.retains(r.m.cfg.Topic, r.p, expiryMargin)
+	unexpired, err := n.retains(s.m.cfg.Topic, s.p, expiryMargin)
 	if err != nil {
 		return copies.Silent, err
 	}
-	if moved := r.snapshot.Load(); moved.Reached {
+	if moved := s.snapshot.Load(); moved.Reached {
 		records.To = min(records.To, moved.ReadHWM) // Invariant I3: the source may drop its hidden tail
 	}
-	match := matcher{n: n, owner: owner, p: r.p, unexpired: unexpired}
-	err = st.LogKeeper.ScanCopy(ctx, r.p, store.Identity(r.move), records, func(rec store.Record) error {
+	match := matcher{n: n, owner: owner, p: s.p, unexpired: unexpired}
+	err = st.LogKeeper.ScanCopy(ctx, s.p, store.Identity(s.move), records, func(rec store.Record) error {
 		if unexpired != nil && !unexpired(rec) {
 			return nil
 		}
@@ -56,7 +56,7 @@ func (r *run) compareStaged(
 		err = match.flush(ctx)
 	}
 	if errors.Is(err, errCannotMatch) {
-		err = n.confirmOwner(ctx, owner, r.p)
+		err = n.confirmOwner(ctx, owner, s.p)
 	}
 	switch {
 	case errors.Is(err, errDiffers):
@@ -77,23 +77,7 @@ func (r *run) checkRedundant(ctx context.Context, name string) error {
 	if st == nil {
 		return nil
 	}
-	f, _ := r.copy.staging.File(name)
-	unexpired, err := r.m.cfg.retains(r.m.cfg.Topic, r.p, expiryMargin)
-	if err != nil || f.Size == 0 || unexpired != nil && !unexpired(store.Record{Time: f.LastRecordTime}) {
-		return err
-	}
-	records := cluster.OffsetRange{From: f.BaseOffset, To: allRecords.To}
-	for _, other := range r.copy.staging.Files() {
-		if other.BaseOffset > f.BaseOffset {
-			records.To = min(records.To, other.BaseOffset)
-		}
-	}
-	address, err := r.sourceAddress()
-	if err != nil {
-		return err
-	}
-	source := &cluster.Node{ID: r.sourceID, Address: address}
-	if answer, err := r.compareConfirmed(ctx, source, records); answer != copies.Lost {
+	if lost, err := r.survivor.sourceHasLost(ctx, r.files.staging, name); !lost {
 		return err
 	}
 	if err := r.release(); err != nil {
@@ -107,17 +91,38 @@ func (r *run) checkRedundant(ctx context.Context, name string) error {
 	return fmt.Errorf("%w, so that copy is kept and the move begins again", errSourceLacksRecords)
 }
 
+// sourceHasLost reports whether the source has lost acknowledged, unexpired records of a staged segment.
+func (s *survivor) sourceHasLost(ctx context.Context, staging store.Staging, name string) (bool, error) {
+	f, _ := staging.File(name)
+	unexpired, err := s.m.cfg.retains(s.m.cfg.Topic, s.p, expiryMargin)
+	if err != nil || f.Size == 0 || unexpired != nil && !unexpired(store.Record{Time: f.LastRecordTime}) {
+		return false, err
+	}
+	records := cluster.OffsetRange{From: f.BaseOffset, To: allRecords.To}
+	for _, other := range staging.Files() {
+		if other.BaseOffset > f.BaseOffset {
+			records.To = min(records.To, other.BaseOffset)
+		}
+	}
+	address, err := s.link.sourceAddress()
+	if err != nil {
+		return false, err
+	}
+	answer, err := s.compareConfirmed(ctx, &cluster.Node{ID: s.sourceID, Address: address}, records)
+	return answer == copies.Lost, err
+}
+
 // compareConfirmed is compareStaged, but repeats a negative result once this node has had time to learn of a shorter
 // retention.
-func (r *run) compareConfirmed(
+func (s *survivor) compareConfirmed(
 	ctx context.Context, owner *cluster.Node, records cluster.OffsetRange,
 ) (copies.Answer, error) {
-	answer, err := r.compareStaged(ctx, owner, records)
+	answer, err := s.compareStaged(ctx, owner, records)
 	if answer != copies.Lost {
 		return answer, err
 	}
-	if err := sleep(ctx, r.m.cfg.Runtime, retentionLag); err != nil {
+	if err := sleep(ctx, s.m.cfg.Runtime, retentionLag); err != nil {
 		return copies.Silent, err
 	}
-	return r.compareStaged(ctx, owner, records)
+	return s.compareStaged(ctx, owner, records)
 }

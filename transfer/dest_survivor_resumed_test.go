@@ -39,7 +39,8 @@ func TestAResumedMoveWaitsUntilItCanAskItsSource(t *testing.T) {
 	m := &Mover{}
 	m.cfg.ID = "b"
 	m.cfg.Journal, m.cfg.resolved = completeCopy{}, &extension.Abilities{Volatile: service{}}
-	r := &run{m: m, p: cluster.PartitionID{Topic: 1}, move: 9, sourceID: "a"}
+	in := &inbound{m: m, p: cluster.PartitionID{Topic: 1}, move: 9, sourceID: "a"}
+	r := &survivor{inbound: in, link: &link{inbound: in}}
 	v, read, err := copies.Read(t.Context(), deletedTopics{}, r.p, r.move)
 	must.OK(t, err)
 	verdict, err := r.inquire(t.Context(), store.Copy{Partition: r.p, Place: store.Staged, Identity: 9}, v, read, false)

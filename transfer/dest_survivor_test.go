@@ -17,7 +17,7 @@ func (withoutTopic) StoreOf(cluster.PartitionID) (store.PartitionStore, error) {
 
 // A crash can leave a move's journal entries without its copy, and the topic can be deleted during the inquiry.
 func TestRescueWithoutAStoreIsRetried(t *testing.T) {
-	r := &run{m: &Mover{}}
+	r := &survivor{inbound: &inbound{m: &Mover{}}}
 	r.m.cfg.Store = withoutTopic{}
 	if err := r.rescue(t.Context(), "the source was lost"); err == nil {
 		t.Error("a copy whose store cannot be found counts as kept")

@@ -22,7 +22,11 @@ func (r *run) verify(ctx context.Context, h cluster.Handoff) (move.Event, error)
 }
 
 func (r *run) install(h cluster.Handoff) (move.Event, error) {
-	if err := r.copier.install(store.Pending{MoveID: r.move, Handoff: h}); err != nil {
+	err := r.copier.install(store.Pending{MoveID: r.move, Handoff: h})
+	if err == nil || r.copier.warm() {
+		r.copier = nil
+	}
+	if err != nil {
 		return nil, fmt.Errorf("install: %w", err)
 	}
 	return move.Succeeded{}, r.hit(faults.MoveInstalled, h)

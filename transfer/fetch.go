@@ -46,33 +46,28 @@ var errGone = errors.New("the file no longer exists on the source")
 //
 // Outside a freeze, the node's copy rate applies and every file is compared once it is staged: a sealed file in full,
 // and the active file up to its listed size.
-func (r *run) pull(ctx context.Context, frozen bool) (cluster.Bytes, error) {
-	return r.pullRounds(ctx, frozen, nil)
-}
-
-// pullRounds is pull for a log or, if tree is set, for a directory tree.
-func (r *run) pullRounds(ctx context.Context, frozen bool, tree store.TreeStaging) (cluster.Bytes, error) {
-	r.passBytes.Store(0)
-	r.copy.staging.Hurry(frozen || r.pacing.Lifted())
+func (c *fileCopy) pull(ctx context.Context, frozen bool) (cluster.Bytes, error) {
+	c.meter.passBytes.Store(0)
+	c.staging.Hurry(frozen || c.link.pacing.Lifted())
 	var damage error
 	for range maxPullRounds {
-		todo := r.todo(frozen)
+		todo := c.todo(frozen)
 		if len(todo) == 0 {
-			return cluster.Bytes(r.passBytes.Load()), nil
+			return c.meter.pass(), nil
 		}
-		rd := round{run: r, frozen: frozen, tree: tree}
+		rd := c.newRound(frozen)
 		err := rd.do(ctx, todo)
 		if errors.Is(err, errGone) {
 			if !frozen {
 				err = nil // retention removed the file at the source; the next manifest omits it
 			}
-			return cluster.Bytes(r.passBytes.Load()), err
+			return c.meter.pass(), err
 		}
 		if err != nil {
 			return 0, err
 		}
 		if damage = rd.damaged; damage == nil {
-			return cluster.Bytes(r.passBytes.Load()), nil
+			return c.meter.pass(), nil
 		}
 	}
 	return 0, fmt.Errorf("repeatedly corrupted in transfer: %w", damage)
@@ -85,14 +80,14 @@ type job struct {
 	differing []span
 }
 
-func (r *run) todo(frozen bool) []job {
+func (c *fileCopy) todo(frozen bool) []job {
 	var out []job
-	for i := range r.copy.pending {
-		f := &r.copy.pending[i]
-		staged, _ := r.copy.staging.File(f.Name)
+	for i := range c.pending {
+		f := &c.pending[i]
+		staged, _ := c.staging.File(f.Name)
 		have := int64(staged.Size)
-		uncompared := !frozen && f.Blocks != nil && r.copy.confirmed[f.Name] != f.Size
-		differing := r.copy.differing[f.Name]
+		uncompared := !frozen && f.Blocks != nil && c.confirmed[f.Name] != f.Size
+		differing := c.differing[f.Name]
 		if have < int64(f.Size) || uncompared || differing != nil {
 			out = append(out, job{f, have, differing})
 		}
@@ -100,20 +95,24 @@ func (r *run) todo(frozen bool) []job {
 	return out
 }
 
-// round runs each job once.
+// round is one sweep over the files. Its requests run concurrently, so its mutex also guards the maps of fileCopy.
 type round struct {
-	*run
+	*fileCopy
 	frozen bool
 	// tree is nil for a log.
 	tree store.TreeStaging
-	// staging staggers the files of a copy that yields to clients; see stagger.
-	staging sync.Mutex
+	// turn staggers the files of a copy that yields to clients; see stagger.
+	turn sync.Mutex
 
 	sync.Mutex
 	// damaged is the latest CORRUPT error of the staged copy. The next round fetches the bad ranges again.
 	damaged error
 	// gone holds files whose pages could not be fetched, because they have changed since the manifest.
 	gone map[*store.File]bool
+}
+
+func (c *fileCopy) newRound(frozen bool) *round {
+	return &round{fileCopy: c, frozen: frozen, tree: c.optional.Tree}
 }
 
 func (r *round) do(ctx context.Context, jobs []job) error {
@@ -134,7 +133,7 @@ func (r *round) pullJob(ctx context.Context, j job) error {
 	}
 	r.Lock()
 	defer r.Unlock()
-	delete(r.copy.confirmed, j.file.Name)
+	delete(r.confirmed, j.file.Name)
 	r.damaged = err
 	return nil
 }
@@ -172,7 +171,7 @@ func (r *round) pullFile(ctx context.Context, j job) error {
 			return err
 		}
 		r.Lock()
-		delete(r.copy.differing, j.file.Name)
+		delete(r.differing, j.file.Name)
 		r.Unlock()
 		if !r.frozen {
 			if err := r.hit(faults.MoveFileStaged, 0); err != nil {
@@ -183,7 +182,7 @@ func (r *round) pullFile(ctx context.Context, j job) error {
 	if j.file.Blocks == nil || (r.frozen && missing < compareFrom) {
 		return nil
 	}
-	if err := r.copy.staging.SyncAndCompare(ctx, *j.file); err != nil {
+	if err := r.staging.SyncAndCompare(ctx, *j.file); err != nil {
 		if cluster.ReasonOf(err) == cluster.ReasonCorrupt {
 			return r.cutDifferent(*j.file, err)
 		}
@@ -191,8 +190,8 @@ func (r *round) pullFile(ctx context.Context, j job) error {
 	}
 	r.Lock()
 	defer r.Unlock()
-	r.copy.confirmed[j.file.Name] = j.file.Size
-	r.steps.Add(1)
+	r.confirmed[j.file.Name] = j.file.Size
+	r.meter.steps.Add(1)
 	return nil
 }
 
@@ -201,7 +200,7 @@ func (r *round) stageFile(ctx context.Context, j job) error {
 	write, done := r.stagger(j)
 	defer done()
 	for _, s := range j.differing { // empty unless the staging supports patching
-		if err := r.stageSpan(ctx, *j.file, s, r.copy.abilities.Patching.Patch); err != nil {
+		if err := r.stageSpan(ctx, *j.file, s, r.optional.Patching.Patch); err != nil {
 			return err
 		}
 	}
@@ -215,12 +214,12 @@ type writeFunc func(name string, off int64, data []byte) error
 // previous file is half staged or done. Streams that start together fill all their buffers in one burst, which delays
 // clients. Strictly sequential ones are limited to one TCP window, and leave the link idle for a round trip per file.
 func (r *round) stagger(j job) (write writeFunc, done func()) {
-	staging := r.copy.staging
+	staging := r.staging
 	if !staging.Yields() {
 		return staging.Write, func() {}
 	}
-	r.staging.Lock()
-	startNext := sync.OnceFunc(r.staging.Unlock)
+	r.turn.Lock()
+	startNext := sync.OnceFunc(r.turn.Unlock)
 	half := (j.have + int64(j.file.Size)) / 2
 	return func(name string, off int64, data []byte) error {
 		if off > half {
@@ -263,8 +262,8 @@ func (r *round) stageSpan(ctx context.Context, f store.File, s span, stage write
 			cancel()
 			return
 		}
-		r.countCopied(uint64(p.n))
-		r.steps.Add(1)
+		r.meter.countCopied(uint64(p.n))
+		r.meter.steps.Add(1)
 	}
 	var fetched error
 	if r.m.cfg.Streams == 1 {
@@ -289,18 +288,18 @@ func (r *round) stageSpan(ctx context.Context, f store.File, s span, stage write
 
 // cutDifferent removes what differs from the source's digests, so that the next round fetches it.
 func (r *round) cutDifferent(want store.File, cause error) error {
-	have, ok := r.copy.staging.File(want.Name)
+	have, ok := r.staging.File(want.Name)
 	if !ok {
 		return cause
 	}
 	if r.patches(want) && have.Size <= want.Size {
 		r.Lock()
 		defer r.Unlock()
-		r.copy.differing[want.Name] = differing(want, have)
+		r.differing[want.Name] = differing(want, have)
 		return cause
 	}
 	if keep := samePrefix(want, have, false); keep < have.Size {
-		if err := r.copy.staging.Truncate(want.Name, int64(keep)); err != nil {
+		if err := r.staging.Truncate(want.Name, int64(keep)); err != nil {
 			return fmt.Errorf("truncate staged %s: %w", want.Name, err)
 		}
 	}
@@ -362,7 +361,7 @@ func queue(ctx context.Context, out chan<- piece, p piece) error {
 // fetchRange reads [*at, end) and advances *at. It fails if no data arrives for ProgressTimeout. Time spent on the disk
 // or the rate limiter does not count.
 func (r *round) fetchRange(ctx context.Context, f store.File, at *int64, end int64, out pieceSink) error {
-	address, err := r.sourceAddress()
+	address, err := r.link.sourceAddress()
 	if err != nil {
 		return err
 	}
@@ -379,9 +378,9 @@ func (r *round) fetchRange(ctx context.Context, f store.File, at *int64, end int
 	}
 	req.Header.Set("Range", fmt.Sprintf("bytes=%d-%d", *at, end-1))
 	req.Header.Set(HeaderMoveID, strconv.FormatUint(uint64(r.move), 10))
-	req.Header.Set(HeaderIncarnation, strconv.FormatUint(uint64(r.copy.incarnation), 10))
+	req.Header.Set(HeaderIncarnation, strconv.FormatUint(uint64(r.incarnation), 10))
 	req.Header.Set(HeaderFileIdentity, f.Identity)
-	r.allowPacing(req)
+	r.link.allowPacing(req)
 	res, err := r.m.cfg.HTTP.Do(req)
 	if err != nil {
 		return orCause(ctx, err)
@@ -399,7 +398,7 @@ func (r *round) fetchRange(ctx context.Context, f store.File, at *int64, end int
 		if !r.frozen {
 			want = min(want, r.m.portion())
 			quiet.Stop()
-			if err := r.admitBytes(ctx, want); err != nil {
+			if err := r.link.admitBytes(ctx, want); err != nil {
 				return orCause(ctx, err)
 			}
 			quiet.Reset(r.m.cfg.ProgressTimeout)

@@ -35,20 +35,20 @@ func (r *round) pullTree(ctx context.Context, jobs []job) error {
 	small := jobs[:0]
 	for _, j := range jobs {
 		whole := j.file.Size <= maxSmallFile || j.have == 0 && j.file.Size <= limit
-		if r.copy.batches && whole {
+		if r.batches && whole {
 			small = append(small, j)
 		} else {
 			large = append(large, j)
 		}
 	}
-	if r.copy.batches && r.copy.pages == nil {
+	if r.batches && r.pages == nil {
 		if err := r.patchPages(ctx, large); err != nil {
 			return err
 		}
 	}
 	err := inParallel(ctx, min(2, r.m.cfg.Streams), []bool{true, false}, func(ctx context.Context, batched bool) error {
 		if batched {
-			return inParallel(ctx, r.requests(), batchesOf(small, limit), r.stageBatch)
+			return inParallel(ctx, r.m.requests(), batchesOf(small, limit), r.stageBatch)
 		}
 		return r.pullLarge(ctx, large)
 	})
@@ -63,7 +63,7 @@ func (r *round) pullTree(ctx context.Context, jobs []job) error {
 
 // pullLarge runs the jobs of the files that are not fetched in batches.
 func (r *round) pullLarge(ctx context.Context, jobs []job) error {
-	if r.copy.pages != nil {
+	if r.pages != nil {
 		if err := r.streamPages(ctx, jobs); err != nil {
 			return err
 		}
@@ -72,7 +72,7 @@ func (r *round) pullLarge(ctx context.Context, jobs []job) error {
 	jobs = slices.DeleteFunc(jobs, func(j job) bool { return r.gone[j.file] })
 	for _, j := range jobs {
 		if j.differing == nil {
-			delete(r.copy.differing, j.file.Name)
+			delete(r.differing, j.file.Name)
 		}
 	}
 	r.Unlock()
@@ -84,7 +84,7 @@ func (r *round) throttled() bool { return r.m.portion() < bufferSize && !r.froze
 
 // requests returns how many batches or page ranges may be in flight. It exceeds the number of streams, because a
 // request leaves the network idle while its data is read from and written to disk.
-func (r *round) requests() int { return 2*r.m.cfg.Streams - 1 }
+func (m *Mover) requests() int { return 2*m.cfg.Streams - 1 }
 
 // batchesOf groups the files that have bytes to fetch.
 func batchesOf(jobs []job, limit cluster.Bytes) (batches [][]job) {
@@ -124,15 +124,15 @@ func (r *round) stageBatch(ctx context.Context, batch []job) error {
 			continue
 		}
 		if j.have > 0 {
-			if err := r.copy.staging.Truncate(j.file.Name, 0); err != nil {
+			if err := r.staging.Truncate(j.file.Name, 0); err != nil {
 				return fmt.Errorf("truncate staged %s: %w", j.file.Name, err)
 			}
 		}
 		r.Lock()
-		delete(r.copy.differing, j.file.Name)
-		delete(r.copy.confirmed, j.file.Name)
+		delete(r.differing, j.file.Name)
+		delete(r.confirmed, j.file.Name)
 		r.Unlock()
-		if err := r.copy.staging.Write(j.file.Name, 0, contents[i]); err != nil {
+		if err := r.staging.Write(j.file.Name, 0, contents[i]); err != nil {
 			return fmt.Errorf("stage %s: %w", j.file.Name, err)
 		}
 		w.staged(int(j.file.Size))
@@ -144,8 +144,8 @@ func (r *round) stageBatch(ctx context.Context, batch []job) error {
 }
 
 func (r *round) fetchBatch(w *watch, batch []job) ([][]byte, error) {
-	req := &nodev1.ReadFilesRequest{Move: moveRef(r.p, r.move), Incarnation: uint64(r.copy.incarnation)}
-	req.Paced = r.pacing.Paced()
+	req := &nodev1.ReadFilesRequest{Move: moveRef(r.p, r.move), Incarnation: uint64(r.incarnation)}
+	req.Paced = r.link.pacing.Paced()
 	for _, j := range batch {
 		f := j.file
 		req.Files = append(req.Files, &nodev1.ManifestFile{Name: f.Name, Identity: f.Identity, Size: uint64(f.Size)})
@@ -160,9 +160,9 @@ func (r *round) fetchBatch(w *watch, batch []job) ([][]byte, error) {
 func (r *round) verifyBatch(ctx context.Context, batch []job) error {
 	for _, j := range batch {
 		r.Lock()
-		outdated := r.copy.differing[j.file.Name] != nil
+		outdated := r.differing[j.file.Name] != nil
 		r.Unlock()
-		if staged, _ := r.copy.staging.File(j.file.Name); outdated || staged.Size != j.file.Size {
+		if staged, _ := r.staging.File(j.file.Name); outdated || staged.Size != j.file.Size {
 			continue // the file was removed at the source
 		}
 		if err := r.pullJob(ctx, job{file: j.file, have: int64(j.file.Size)}); err != nil {

@@ -53,7 +53,7 @@ func (r *round) patchPages(ctx context.Context, jobs []job) error {
 			}
 		}
 	}
-	return inParallel(ctx, r.requests(), ranges, r.patchRange)
+	return inParallel(ctx, r.m.requests(), ranges, r.patchRange)
 }
 
 var pageBuffers = sync.Pool{New: func() any { return new([maxPageRange]byte) }}
@@ -71,7 +71,7 @@ func (r *round) patchRange(ctx context.Context, p pageRange) error {
 	if err != nil {
 		return fmt.Errorf("update %s at %d: %w", p.file.Name, p.from, err)
 	}
-	r.steps.Add(1)
+	r.meter.steps.Add(1)
 	return nil
 }
 
@@ -87,8 +87,8 @@ func (r *round) noteGone(f *store.File) {
 // fetchPages makes data equal to the source's range, and returns the parts that it changed.
 func (r *round) fetchPages(ctx context.Context, p pageRange, data []byte) (changed []store.Extent, err error) {
 	req := &nodev1.ReadChangedPagesRequest{
-		Move: moveRef(r.p, r.move), Incarnation: uint64(r.copy.incarnation), Offset: uint64(p.from),
-		File: &nodev1.ManifestFile{Name: p.file.Name, Identity: p.file.Identity}, Paced: r.pacing.Paced(),
+		Move: moveRef(r.p, r.move), Incarnation: uint64(r.incarnation), Offset: uint64(p.from),
+		File: &nodev1.ManifestFile{Name: p.file.Name, Identity: p.file.Identity}, Paced: r.link.pacing.Paced(),
 		PageDigests: appendPageDigests(nil, data),
 	}
 	w := r.watch(ctx)

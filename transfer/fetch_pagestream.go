@@ -40,17 +40,16 @@ type streamRange struct {
 }
 
 // probePageStreams finds out whether an incarnation of the source supports page streams.
-func (r *run) probePageStreams(ctx context.Context) error {
-	c := &r.copy
-	pages := c.abilities.Pages
+func (c *fileCopy) probePageStreams(ctx context.Context) error {
+	pages := c.optional.Pages
 	if c.probed != c.incarnation && pages != nil && c.batches {
-		w := r.watch(ctx)
+		w := c.watch(ctx)
 		defer w.close()
-		body, err := r.openPageStream(w, nil, false)
+		body, err := c.openPageStream(w, nil, false)
 		if status, ok := errors.AsType[*statusError](err); ok && status.code == http.StatusNotFound {
 			c.streams = false
 		} else if err != nil {
-			return fmt.Errorf("ask %s for its features: %w", r.sourceID, err)
+			return fmt.Errorf("ask %s for its features: %w", c.sourceID, err)
 		} else {
 			_ = body.Close() // it is empty
 			c.streams = true
@@ -116,7 +115,7 @@ func (r *round) streamPages(ctx context.Context, jobs []job) error {
 			jobs[i].have = rest.to
 		}
 	}
-	return inParallel(ctx, r.requests(), splitRanges(ranges, r.requests()),
+	return inParallel(ctx, r.m.requests(), splitRanges(ranges, r.m.requests()),
 		func(ctx context.Context, ranges []streamRange) error {
 			return r.stream(ctx, ranges, true, func(p streamRange, res *nodev1.ReadChangedPagesResponse) error {
 				return r.applyPages(ctx, p, res, locks[p.file])
@@ -139,7 +138,7 @@ func (r *round) stream(ctx context.Context, ranges []streamRange, contents bool,
 		if encoded[i], err = r.encodeRange(ctx, p); err != nil {
 			return fmt.Errorf("read staged %s at %d: %w", p.file.Name, p.from, err)
 		}
-		r.steps.Add(1)
+		r.meter.steps.Add(1)
 	}
 	for tries := 0; ; {
 		done, err := r.streamOnce(ctx, ranges, slices.Concat(encoded...), contents, sink)
@@ -170,7 +169,7 @@ func (r *round) encodeRange(ctx context.Context, p streamRange) ([]byte, error) 
 	var digests []uint64
 	for at := p.from; at < p.to && !p.appended; at += bufferSize {
 		window := buf[:min(bufferSize, p.to-at)]
-		if err := r.copy.pages.ReadStaged(p.file.Name, at, window); err != nil {
+		if err := r.pages.ReadStaged(p.file.Name, at, window); err != nil {
 			return nil, err
 		}
 		digests = appendPageDigests(digests, window)
@@ -183,9 +182,9 @@ func (r *round) encodeRange(ctx context.Context, p streamRange) ([]byte, error) 
 func (r *round) encodeDigests(p pageRange, digests []uint64) ([]byte, error) {
 	var out bytes.Buffer
 	_, err := protodelim.MarshalTo(&out, &nodev1.ReadChangedPagesRequest{
-		Move: moveRef(r.p, r.move), Incarnation: uint64(r.copy.incarnation), Offset: uint64(p.from),
+		Move: moveRef(r.p, r.move), Incarnation: uint64(r.incarnation), Offset: uint64(p.from),
 		File:  &nodev1.ManifestFile{Name: p.file.Name, Identity: p.file.Identity, Size: uint64(p.to)},
-		Paced: r.pacing.Paced(), PageDigests: digests,
+		Paced: r.link.pacing.Paced(), PageDigests: digests,
 	})
 	return out.Bytes(), err
 }
@@ -229,12 +228,12 @@ func (r *round) streamOnce(
 	return len(ranges), nil
 }
 
-func (r *run) openPageStream(w *watch, request []byte, contents bool) (io.ReadCloser, error) {
-	address, err := r.sourceAddress()
+func (c *fileCopy) openPageStream(w *watch, request []byte, contents bool) (io.ReadCloser, error) {
+	address, err := c.link.sourceAddress()
 	if err != nil {
 		return nil, err
 	}
-	url := r.m.cfg.BaseURL(address) + pageStreamPath
+	url := c.m.cfg.BaseURL(address) + pageStreamPath
 	req, err := http.NewRequestWithContext(w.ctx, http.MethodGet, url, bytes.NewReader(request))
 	if err != nil {
 		return nil, err
@@ -295,7 +294,7 @@ func (r *round) applyPages(
 	if p.appended {
 		return r.tree.Write(name, p.from, res.GetContents())
 	}
-	if err := r.copy.pages.ReadStaged(name, p.from, data); err != nil {
+	if err := r.pages.ReadStaged(name, p.from, data); err != nil {
 		return err
 	}
 	overlay(data, res)

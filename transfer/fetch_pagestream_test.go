@@ -76,15 +76,15 @@ func TestBytesOfAnUnfinishedResponseAreProgress(t *testing.T) {
 		<-r.Context().Done()
 	}))
 	defer source.Close()
-	r := &run{m: &Mover{cfg: MoverConfig{ProgressTimeout: time.Minute, Node: Node{HTTP: source.Client()}}}}
+	r := idleRun(&Mover{cfg: MoverConfig{ProgressTimeout: time.Minute, Node: Node{HTTP: source.Client()}}})
 	r.snapshot.Store(&move.State{Phase: move.CopyingTail, Total: 1000, Missing: 1000})
-	w := r.watch(t.Context())
+	w := r.files.watch(t.Context())
 	defer w.close()
 	res := must.Get(w.Do(must.Get(http.NewRequestWithContext(w.ctx, http.MethodGet, source.URL, nil))))
 	defer res.Body.Close()
 	must.Get(io.ReadFull(res.Body, make([]byte, 300)))
-	if p := r.progress(); p.Done != 300 || r.steps.Load() == 0 {
-		t.Errorf("%d bytes are done after %d steps", p.Done, r.steps.Load())
+	if p := r.progress(); p.Done != 300 || r.meter.steps.Load() == 0 {
+		t.Errorf("%d bytes are done after %d steps", p.Done, r.meter.steps.Load())
 	}
 	w.staged(200)
 	w.close()

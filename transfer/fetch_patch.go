@@ -29,28 +29,28 @@ func differing(want, have store.File) []span {
 }
 
 // patches reports whether f can be patched in place, rather than truncated at its first difference.
-func (r *run) patches(f store.File) bool {
-	return r.copy.abilities.Patching != nil && !f.Sealed
+func (c *fileCopy) patches(f store.File) bool {
+	return c.optional.Patching != nil && !f.Sealed
 }
 
 // reuseChanged is reuseFile for a file that may have changed anywhere.
-func (r *run) reuseChanged(want, have store.File) (cluster.Bytes, error) {
+func (c *fileCopy) reuseChanged(want, have store.File) (cluster.Bytes, error) {
 	if have.Size > want.Size {
-		if err := r.copy.staging.Truncate(want.Name, int64(want.Size)); err != nil {
+		if err := c.staging.Truncate(want.Name, int64(want.Size)); err != nil {
 			return 0, fmt.Errorf("truncate staged %s: %w", want.Name, err)
 		}
-		delete(r.copy.confirmed, want.Name)
-		have, _ = r.copy.staging.File(want.Name)
+		delete(c.confirmed, want.Name)
+		have, _ = c.staging.File(want.Name)
 	}
-	delete(r.copy.identities, want.Name) // a patched file is not a prefix of any version of the source's file
+	delete(c.identities, want.Name) // a patched file is not a prefix of any version of the source's file
 	size := have.Size
 	if want.Blocks == nil {
-		delete(r.copy.confirmed, want.Name)
+		delete(c.confirmed, want.Name)
 		return size, nil // clients are writing to the file; it is compared once they stop
 	}
 	if spans := differing(want, have); spans != nil {
-		r.copy.differing[want.Name] = spans
-		delete(r.copy.confirmed, want.Name)
+		c.differing[want.Name] = spans
+		delete(c.confirmed, want.Name)
 		size -= cluster.Bytes(lengthOf(spans))
 	}
 	return size, nil

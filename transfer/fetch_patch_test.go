@@ -88,19 +88,19 @@ func TestOnlyDifferingBlocksAreCopiedAgain(t *testing.T) {
 			}))
 			defer source.Close()
 			p := &page{content: bytes.Clone(old)}
-			r := &run{m: &Mover{limiter: newPace(rate.Inf)}}
+			r := idleRun(&Mover{limiter: newPace(rate.Inf)})
 			r.m.cfg = MoverConfig{Streams: 2, ProgressTimeout: time.Minute, Node: Node{
 				HTTP: http.DefaultClient, BaseURL: func(a string) string { return a },
 			}}
-			r.address.Store(&source.URL)
+			r.link.address.Store(&source.URL)
 			r.forgetStaged()
 			r.useStaging(p)
 			u := update{Manifest: store.Manifest{Files: []store.File{fileOf(now)}}}
-			measured, err := r.applyManifest(t.Context(), u, 1)
+			measured, err := r.files.applyManifest(t.Context(), u, 1)
 			if err != nil || measured.Missing != tc.want {
 				t.Errorf("%d bytes are missing, want %d: %v", measured.Missing, tc.want, err)
 			}
-			if n, err := r.pull(t.Context(), false); err != nil || n != tc.want {
+			if n, err := r.files.pull(t.Context(), false); err != nil || n != tc.want {
 				t.Errorf("%d bytes were copied, want %d: %v", n, tc.want, err)
 			}
 			if !bytes.Equal(p.content, now) {

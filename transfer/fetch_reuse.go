@@ -62,40 +62,39 @@ type reuse struct {
 
 // reuseOldCopies extends the staged files with the data of old copies, once per staged copy. It returns the number of
 // bytes that it has fetched from the source.
-func (r *run) reuseOldCopies(ctx context.Context) (cluster.Bytes, error) {
-	r.reusedBytes.Store(0)
-	reader := r.abilities().OldCopies
-	if reader == nil || r.copier.warm() || r.copy.reused {
+func (c *fileCopy) reuseOldCopies(ctx context.Context) (cluster.Bytes, error) {
+	c.meter.reusedBytes.Store(0)
+	reader := c.abilities().OldCopies
+	if reader == nil || c.staging == nil || c.oldCopiesRead { // a warm move has no staging
 		return 0, nil
 	}
-	all, err := r.m.cfg.stores().CopiesOf(r.p)
+	all, err := c.m.cfg.stores().CopiesOf(c.p)
 	if err != nil {
 		return 0, err
 	}
-	u := reuse{round: &round{run: r}, reader: reader}
-	u.tree = r.copy.abilities.Tree
-	for _, c := range slices.Backward(all) {
-		if c.Place == store.Quarantined {
-			u.old = append(u.old, c.Identity)
+	u := reuse{round: c.newRound(false), reader: reader}
+	for _, old := range slices.Backward(all) {
+		if old.Place == store.Quarantined {
+			u.old = append(u.old, old.Identity)
 		}
 	}
 	if len(u.old) > 0 {
-		r.passBytes.Store(0)
+		c.meter.passBytes.Store(0)
 		if err := u.stageAll(ctx); err != nil {
 			return 0, fmt.Errorf("reuse the old copy: %w", err)
 		}
-		r.reusedBytes.Add(r.passBytes.Swap(0)) // the pull counts from zero
+		c.meter.reusedBytes.Add(c.meter.passBytes.Swap(0)) // the pull counts from zero
 	}
 	if u.reused > 0 {
-		r.log.Info("old copy reused", zap.Uint64("reused", uint64(u.reused)), zap.Uint64("fetched", uint64(u.fetched)))
+		c.log.Info("old copy reused", zap.Uint64("reused", uint64(u.reused)), zap.Uint64("fetched", uint64(u.fetched)))
 	}
-	r.copy.reused = true
+	c.oldCopiesRead = true
 	return u.fetched, nil
 }
 
 func (u *reuse) stageAll(ctx context.Context) error {
 	defer u.closeFiles()
-	u.copy.staging.Hurry(u.pacing.Lifted())
+	u.staging.Hurry(u.link.pacing.Lifted())
 	for _, j := range u.todo(false) {
 		f := u.openOld(j)
 		if f == nil {
@@ -207,7 +206,7 @@ func (u *reuse) verify(ctx context.Context, b *oldBlock) error {
 	}
 	p := pageRange{want, span{b.from, b.from + int64(len(data))}}
 	changed, err := u.fetchPages(ctx, p, data)
-	if errors.Is(err, errGone) && u.copy.pages != nil {
+	if errors.Is(err, errGone) && u.pages != nil {
 		changed, err = u.fetchNewerPages(ctx, p, data)
 	}
 	if errors.Is(err, errGone) || connect.CodeOf(err) == connect.CodeUnimplemented {
@@ -256,10 +255,10 @@ func (u *reuse) stageBlock(ctx context.Context, b *oldBlock) error {
 	}
 	data := b.data[f.staged-b.from:]
 	for part := range slices.Chunk(data, bufferSize) {
-		if err := u.pacing.Wait(ctx, len(part)); err != nil {
+		if err := u.link.pacing.Wait(ctx, len(part)); err != nil {
 			return err
 		}
-		err := u.copy.staging.Write(name, f.staged, part)
+		err := u.staging.Write(name, f.staged, part)
 		if cluster.ReasonOf(err) == cluster.ReasonCorrupt {
 			f.staged = -1 // the source's own bytes are damaged, and the pull reports that
 			return nil
@@ -271,8 +270,8 @@ func (u *reuse) stageBlock(ctx context.Context, b *oldBlock) error {
 	}
 	reused := max(len(data)-b.fetched, 0)
 	u.reused += cluster.Bytes(reused)
-	u.reusedBytes.Add(uint64(reused))
-	u.steps.Add(1)
+	u.meter.reusedBytes.Add(uint64(reused))
+	u.meter.steps.Add(1)
 	if f.staged < int64(f.want.Size) {
 		return nil
 	}

@@ -25,12 +25,12 @@ type surveyed struct {
 
 // unsettled returns the staged ranges of the files that have no digests, without the source's holes.
 func (r *round) unsettled() (ranges []streamRange) {
-	for i := range r.copy.manifest.Files {
-		f := &r.copy.manifest.Files[i]
+	for i := range r.manifest.Files {
+		f := &r.manifest.Files[i]
 		if f.Blocks != nil || f.Sealed {
 			continue
 		}
-		staged, _ := r.copy.staging.File(f.Name)
+		staged, _ := r.staging.File(f.Name)
 		at, end := int64(0), int64(staged.Size)
 		for _, h := range append(slices.Clip(f.Holes), store.Hole{From: end}) {
 			ranges = append(ranges, r.streamRanges(f, span{at, min(h.From, end)})...)
@@ -43,12 +43,12 @@ func (r *round) unsettled() (ranges []streamRange) {
 // survey counts the pages that differ, and schedules their blocks for the next pass.
 func (r *round) survey(ctx context.Context, lanes int) (out surveyed, _ error) {
 	ranges := r.unsettled()
-	if r.copy.pages == nil {
+	if r.pages == nil {
 		return r.refresh(ctx, ranges)
 	}
-	for i := range r.copy.pending {
-		if f := &r.copy.pending[i]; f.Size > maxSmallFile {
-			for _, s := range r.copy.differing[f.Name] {
+	for i := range r.pending {
+		if f := &r.pending[i]; f.Size > maxSmallFile {
+			for _, s := range r.differing[f.Name] {
 				ranges = append(ranges, r.streamRanges(f, s)...)
 				out.listed += cluster.Bytes(s.to - s.from)
 			}
@@ -77,13 +77,13 @@ func (r *round) survey(ctx context.Context, lanes int) (out surveyed, _ error) {
 		if n == 0 || p.file.Blocks != nil {
 			continue
 		}
-		spans := r.copy.differing[p.file.Name]
+		spans := r.differing[p.file.Name]
 		if spans == nil {
 			outdated = append(outdated, *p.file)
 		}
-		r.copy.differing[p.file.Name] = appendBlocks(spans, p.span, found[p])
+		r.differing[p.file.Name] = appendBlocks(spans, p.span, found[p])
 	}
-	r.copy.pending = fileOrder.Apply(r.copy.pending, outdated, nil)
+	r.pending = fileOrder.Apply(r.pending, outdated, nil)
 	return out, nil
 }
 
@@ -106,13 +106,13 @@ func appendBlocks(spans []span, of span, pages []uint32) []span {
 func (r *round) refresh(ctx context.Context, ranges []streamRange) (out surveyed, err error) {
 	var whole []pageRange
 	for _, p := range ranges {
-		if p.to%store.BlockSize == 0 && r.copy.batches {
+		if p.to%store.BlockSize == 0 && r.batches {
 			whole = append(whole, p.pageRange)
 			out.compared += cluster.Bytes(p.to - p.from)
 		}
 	}
-	before := r.passBytes.Load()
-	err = inParallel(ctx, r.requests(), whole, r.patchRange)
-	out.changed, out.patched = cluster.Bytes(r.passBytes.Swap(before)-before), true
+	before := r.meter.passBytes.Load()
+	err = inParallel(ctx, r.m.requests(), whole, r.patchRange)
+	out.changed, out.patched = cluster.Bytes(r.meter.passBytes.Swap(before)-before), true
 	return out, err
 }

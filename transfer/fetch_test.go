@@ -28,10 +28,10 @@ func (h *hurryRecorder) Files() []store.File { return nil }
 // Passes before the freeze yield to clients, and the tail copy during the freeze does not.
 func TestOnlyTheTailHurries(t *testing.T) {
 	h := &hurryRecorder{}
-	r := &run{}
+	r := idleRun(&Mover{})
 	r.useStaging(h)
 	for _, frozen := range []bool{false, true, false} {
-		if _, err := r.pull(t.Context(), frozen); err != nil {
+		if _, err := r.files.pull(t.Context(), frozen); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -90,15 +90,15 @@ func TestYieldingCopyFetchesOneFileAtATime(t *testing.T) {
 			w.WriteHeader(http.StatusPartialContent)
 			_, _ = w.Write([]byte{1})
 		}))
-		r := &run{m: &Mover{limiter: newPace(c.limit)}}
+		r := idleRun(&Mover{limiter: newPace(c.limit)})
 		r.m.cfg = MoverConfig{
 			Streams: files, ProgressTimeout: time.Minute, Node: Node{
 				HTTP: http.DefaultClient, BaseURL: func(a string) string { return a },
 			},
 		}
-		r.address.Store(&source.URL)
-		r.copy = stagedCopy{staging: &served{clients: c.clients}, pending: manifest.Files}
-		n, err := r.pull(t.Context(), false)
+		r.link.address.Store(&source.URL)
+		r.files.stagedCopy = stagedCopy{staging: &served{clients: c.clients}, pending: manifest.Files}
+		n, err := r.files.pull(t.Context(), false)
 		source.Close()
 		if err != nil || n != cluster.Bytes(files) {
 			t.Fatalf("%+v: pulled %d bytes: %v", c, n, err)

@@ -135,29 +135,3 @@ func (n *Node) connectThrough(client connecthttp.HTTPClient, address string) *co
 	return connect.NewClient(connecthttp.NewTransport(client, n.BaseURL(address),
 		connecthttp.WithCompressors(), connecthttp.WithReadMaxBytes(maxMessageBytes)))
 }
-
-// connect returns an RPC client of the move's source.
-func (r *run) connect(address string) *connect.Client {
-	if r.m.cfg.LogTransport != nil && r.movesLog() {
-		return connect.NewClient(r.m.cfg.LogTransport(address))
-	}
-	return r.m.cfg.connect(address)
-}
-
-// movesLog reports whether the partition is known to belong to the built-in log.
-func (r *run) movesLog() bool {
-	if r.m.cfg.Topic == nil {
-		return false
-	}
-	topic, ok := r.m.cfg.Topic(r.p.Topic)
-	return ok && topic.Store == ""
-}
-
-// movesService reports whether the partition is known not to be a log.
-func (r *run) movesService() bool {
-	if r.m.cfg.Topic == nil {
-		return false
-	}
-	topic, _ := r.m.cfg.Topic(r.p.Topic)
-	return topic.Store != ""
-}

@@ -13,7 +13,7 @@ import (
 // every request tells the source whether it may still delay.
 
 // liftPacing lets the rest of the move run at full speed.
-func (r *run) liftPacing() { r.pacing.Set(r.m.cfg.Pacer, false) }
+func (l *link) liftPacing() { l.pacing.Set(l.m.cfg.Pacer, false) }
 
 // relieves reports whether a move frees space on a full disk. It is not paced, because that disk may fill up faster
 // than the minimum rate empties it, and its node would then refuse writes.
@@ -24,17 +24,17 @@ func (m *Mover) relieves(p cluster.PartitionID, id cluster.MoveID) bool {
 }
 
 // admitBytes waits until n bytes may be copied outside a freeze. n must not exceed bufferSize.
-func (r *run) admitBytes(ctx context.Context, n int) error {
-	if err := r.m.limiter.wait(ctx, n); err != nil {
+func (l *link) admitBytes(ctx context.Context, n int) error {
+	if err := l.m.limiter.wait(ctx, n); err != nil {
 		return err
 	}
-	return r.pacing.Wait(ctx, n)
+	return l.pacing.Wait(ctx, n)
 }
 
 // admitAll is admitBytes for any number of bytes. During a freeze it does not wait.
 func (r *round) admitAll(ctx context.Context, n int) error {
 	for ; n > 0 && !r.frozen; n -= bufferSize {
-		if err := r.admitBytes(ctx, min(n, bufferSize)); err != nil {
+		if err := r.link.admitBytes(ctx, min(n, bufferSize)); err != nil {
 			return err
 		}
 	}
@@ -42,8 +42,8 @@ func (r *round) admitAll(ctx context.Context, n int) error {
 }
 
 // allowPacing marks a bulk request that the source may delay.
-func (r *run) allowPacing(req *http.Request) {
-	if r.pacing.Paced() {
+func (l *link) allowPacing(req *http.Request) {
+	if l.pacing.Paced() {
 		req.Header.Set(headerPaced, "1")
 	}
 }
@@ -51,7 +51,7 @@ func (r *run) allowPacing(req *http.Request) {
 // PacedMoves returns the moves to this node that it has recently slowed down.
 func (m *Mover) PacedMoves() (moves []cluster.MoveID) {
 	for _, r := range m.running() {
-		if r.pacing.Slowed() {
+		if r.link.pacing.Slowed() {
 			moves = append(moves, r.move)
 		}
 	}

@@ -167,12 +167,12 @@ func describeArrival(
 }
 
 // saveArrival journals the description of the copy that the move installed, if its store has one.
-func (r *run) saveArrival(ctx context.Context) error {
-	st, err := r.m.cfg.storeOf(r.p)
+func (o *opener) saveArrival(ctx context.Context) error {
+	st, err := o.m.cfg.storeOf(o.p)
 	if st.ArrivalAuditor == nil {
 		return err
 	}
-	res, err := describeArrival(ctx, st.ArrivalAuditor, r.p, r.move)
+	res, err := describeArrival(ctx, st.ArrivalAuditor, o.p, o.move)
 	if err != nil {
 		return err
 	}
@@ -180,7 +180,7 @@ func (r *run) saveArrival(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return r.m.cfg.Journal.Save(journalKey(arrivalPrefix, r.p, r.move), b)
+	return o.m.cfg.Journal.Save(o.key(arrivalPrefix), b)
 }
 
 // notAuditableReason returns the text of an error that wraps store.ErrNotAuditable, without that error's own.

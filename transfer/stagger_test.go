@@ -48,15 +48,15 @@ func TestYieldingCopyRequestsTheNextFileHalfway(t *testing.T) {
 	}))
 	defer source.Close()
 
-	r := &run{m: &Mover{limiter: newPace(rate.Inf)}}
+	r := idleRun(&Mover{limiter: newPace(rate.Inf)})
 	node := Node{HTTP: source.Client(), BaseURL: func(address string) string { return address }}
 	r.m.cfg = MoverConfig{Node: node, Streams: defaultStreams, ProgressTimeout: time.Hour}
-	r.address.Store(&source.URL)
+	r.link.address.Store(&source.URL)
 	files := []store.File{{Name: "a", Size: size}, {Name: "b", Size: size}}
-	r.copy = stagedCopy{staging: staging, pending: files}
+	r.files.stagedCopy = stagedCopy{staging: staging, pending: files}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	if n, err := r.pull(ctx, false); err != nil || n != 2*size {
+	if n, err := r.files.pull(ctx, false); err != nil || n != 2*size {
 		t.Fatalf("pulled %d of %d bytes: %v", n, 2*size, err)
 	}
 }

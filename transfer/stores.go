@@ -25,9 +25,6 @@ func (n *Node) abilitiesOf(p cluster.PartitionID) *extension.Abilities {
 	return st
 }
 
-// abilities is Node.abilitiesOf for the move's partition.
-func (r *run) abilities() *extension.Abilities { return r.m.cfg.abilitiesOf(r.p) }
-
 // requireReplicating is storeOf for requests that are valid only for a store with preflight checks and warm moves.
 func (n *Node) requireReplicating(p cluster.PartitionID) (*extension.Abilities, error) {
 	st, err := n.storeOf(p)

@@ -6,42 +6,73 @@ import (
 	"io"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
+
+// meter counts a move's progress, for the status and for renewing the freeze. Any goroutine may use it.
+type meter struct {
+	// passBytes counts the bytes staged by the current pass, and reusedBytes those staged while reading old copies.
+	passBytes, reusedBytes atomic.Uint64
+	// received counts the bytes staged since the run began, also by passes that failed. nodeTotal sums all moves.
+	received  atomic.Uint64
+	nodeTotal *atomic.Uint64
+	// arriving counts the bytes that requests in flight have received but not staged yet.
+	arriving atomic.Int64
+	// steps counts units of progress, which renew the freeze. Until keepaliveDeadline, no progress is required.
+	steps             atomic.Uint64
+	keepaliveDeadline atomic.Int64
+	// freezeRequestedAt is when the latest freeze was requested. Preparing serves clients until then.
+	freezeRequestedAt atomic.Int64
+	// overdue means that the last check of the copy outlasted the freeze.
+	overdue atomic.Bool
+}
+
+func (m *meter) pass() cluster.Bytes { return cluster.Bytes(m.passBytes.Load()) }
+
+func (m *meter) countCopied(n uint64) {
+	m.passBytes.Add(n)
+	m.received.Add(n)
+	m.nodeTotal.Add(n)
+}
 
 // watch follows one request for data. Every byte that arrives is progress: it renews the freeze, shows in the move's
 // status and restarts the timeout. On a slow link, a whole response can take longer than any of them allows.
 type watch struct {
-	r *run
+	*inbound
+	link  *link
+	meter *meter
 	// ctx ends when no data has arrived for the timeout.
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 	quiet  *time.Timer
 
 	mu sync.Mutex
-	// unstaged is this request's part of run.arriving.
+	// unstaged is this request's part of meter.arriving.
 	unstaged int64
 	closed   bool
 }
 
 // watch starts the timeout of a request. The caller must close the result.
-func (r *run) watch(ctx context.Context) *watch {
-	w := &watch{r: r}
+func (c *fileCopy) watch(ctx context.Context) *watch {
+	w := &watch{inbound: c.inbound, link: c.link, meter: c.meter}
 	w.ctx, w.cancel = context.WithCancelCause(ctx)
-	w.quiet = time.AfterFunc(r.m.longCall(), func() { w.cancel(fmt.Errorf("no data received for %s", r.m.longCall())) })
+	w.quiet = time.AfterFunc(c.m.longCall(), func() { w.cancel(fmt.Errorf("no data received for %s", c.m.longCall())) })
 	return w
 }
 
 // pause stops the timeout until resume, for time spent on the disk or the rate limiter.
 func (w *watch) pause()  { w.quiet.Stop() }
-func (w *watch) resume() { w.quiet.Reset(w.r.m.longCall()) }
+func (w *watch) resume() { w.quiet.Reset(w.m.longCall()) }
 
 func (w *watch) close() {
 	w.pause()
 	w.cancel(nil)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.r.arriving.Add(-w.unstaged)
+	w.meter.arriving.Add(-w.unstaged)
 	w.unstaged, w.closed = 0, true
 }
 
@@ -51,9 +82,9 @@ func (w *watch) staged(n int) {
 	defer w.mu.Unlock()
 	moved := min(int64(n), w.unstaged)
 	w.unstaged -= moved
-	w.r.countCopied(uint64(n))
-	w.r.arriving.Add(-moved)
-	w.r.steps.Add(1)
+	w.meter.countCopied(uint64(n))
+	w.meter.arriving.Add(-moved)
+	w.meter.steps.Add(1)
 }
 
 func (w *watch) received(n int) {
@@ -64,13 +95,13 @@ func (w *watch) received(n int) {
 	}
 	w.resume()
 	w.unstaged += int64(n)
-	w.r.arriving.Add(int64(n))
-	w.r.steps.Add(1)
+	w.meter.arriving.Add(int64(n))
+	w.meter.steps.Add(1)
 }
 
 // Do sends a request to the source. It implements connecthttp.HTTPClient.
 func (w *watch) Do(req *http.Request) (*http.Response, error) {
-	res, err := w.r.m.cfg.HTTP.Do(req)
+	res, err := w.m.cfg.HTTP.Do(req)
 	if err == nil {
 		res.Body = watchedBody{res.Body, w}
 	}
@@ -90,15 +121,15 @@ func (b watchedBody) Read(p []byte) (int, error) {
 
 // askWatched is askSource for an RPC that returns data.
 func askWatched[Q, A any](w *watch, call func(peer, context.Context, *Q) (*A, error), req *Q) (*A, error) {
-	address, err := w.r.sourceAddress()
+	address, err := w.link.sourceAddress()
 	if err != nil {
 		return nil, err
 	}
 	defer w.pause()
-	n := &w.r.m.cfg.Node
+	n := &w.m.cfg.Node
 	answer, err := ask(w.ctx, n, n.connectThrough(w, address), never, call, req)
 	if err != nil {
-		w.r.interrupted.Store(true)
+		w.link.interrupted.Store(true)
 		return nil, orCause(w.ctx, err)
 	}
 	return answer, nil

@@ -2,6 +2,7 @@ package transfer
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"maps"
 	"net/http"
@@ -9,7 +10,70 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"connectrpc.com/connect/v2"
+
+	"github.com/naradctl/naradctl-plane/internal/pacing"
+	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
+	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
+	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
 )
+
+// link is a move's connection to its source. Any goroutine may use it.
+type link struct {
+	*inbound
+	address atomic.Pointer[string]
+	// interrupted means that the source or the driver has been unreachable, or an agent has restarted, since the
+	// standby last failed.
+	interrupted atomic.Bool
+	// pacing slows the copy down to protect this node's clients, until liftPacing.
+	pacing pacing.Job
+}
+
+func (l *link) sourceAddress() (string, error) {
+	if a := l.address.Load(); a != nil && *a != "" {
+		return *a, nil
+	}
+	return "", fmt.Errorf("the address of source %s is not known yet", l.sourceID)
+}
+
+// connect returns an RPC client of the move's source.
+func (l *link) connect(address string) *connect.Client {
+	if l.m.cfg.LogTransport != nil && l.movesLog() {
+		return connect.NewClient(l.m.cfg.LogTransport(address))
+	}
+	return l.m.cfg.connect(address)
+}
+
+// askSource makes one RPC to the move's source.
+func askSource[Q, A any](
+	ctx context.Context, l *link, timeout time.Duration, call func(peer, context.Context, *Q) (*A, error), req *Q,
+) (*A, error) {
+	address, err := l.sourceAddress()
+	if err != nil {
+		return nil, err
+	}
+	answer, err := ask(ctx, &l.m.cfg.Node, l.connect(address), timeout, call, req)
+	if err != nil {
+		l.interrupted.Store(true)
+	}
+	return answer, err
+}
+
+// prepareSource has the source do work that shortens the freeze.
+func (l *link) prepareSource(ctx context.Context) error {
+	address, err := l.sourceAddress()
+	if err != nil {
+		return err
+	}
+	ctx, cancel := l.m.cfg.Runtime.Timeout(ctx, prepareCutoverTimeout)
+	defer cancel()
+	source := nodev1connect.NewReplicationServiceClient(l.m.cfg.connect(address))
+	if _, err := source.PrepareCutover(ctx, &nodev1.PrepareCutoverRequest{Move: moveRef(l.p, l.move)}); err != nil {
+		return fmt.Errorf("prepare the cutover on %s: %w", l.sourceID, wire.ErrorFromConnect(err))
+	}
+	return nil
+}
 
 // A new connection costs up to three round trips, which must not fall into a freeze. So a move opens those that the
 // freeze needs in advance, and leaves them in the pools.
@@ -71,9 +135,9 @@ func (o *openPools) forget(address string) {
 }
 
 // roundTrip returns the round-trip time to the source, or zero if it is unknown.
-func (r *run) roundTrip() time.Duration {
-	address, _ := r.sourceAddress()
-	o := &r.m.pools
+func (l *link) roundTrip() time.Duration {
+	address, _ := l.sourceAddress()
+	o := &l.m.pools
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.roundTrip[address]
@@ -81,48 +145,41 @@ func (r *run) roundTrip() time.Duration {
 
 // timeResponse returns the context for a call to the source, and a function that tells how long ago the source began to
 // send its response. If the transport does not report the first byte, the function's first call stands in for it.
-func (r *run) timeResponse(ctx context.Context) (_ context.Context, age func() time.Duration) {
-	clock := r.m.cfg.Runtime
+func (l *link) timeResponse(ctx context.Context) (_ context.Context, age func() time.Duration) {
+	clock := l.m.cfg.Runtime
 	var arrived atomic.Int64
 	mark := func() { arrived.CompareAndSwap(0, int64(clock.Now())) }
-	if r.m.cfg.LogTransport == nil || !r.movesLog() { // with frames, the first byte would be that of the upgrade
+	if l.m.cfg.LogTransport == nil || !l.movesLog() { // with frames, the first byte would be that of the upgrade
 		ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotFirstResponseByte: mark})
 	}
 	return ctx, func() time.Duration {
 		mark()
-		return clock.Now() - time.Duration(arrived.Load()) + r.roundTrip()/2
+		return clock.Now() - time.Duration(arrived.Load()) + l.roundTrip()/2
 	}
-}
-
-// openConnections opens the connections of a freeze, and measures the round-trip time. Errors are left to the requests
-// that need the connections.
-func (r *run) openConnections(ctx context.Context) {
-	_, tree := r.copier.(treeCopier)
-	r.openFor(ctx, tree)
 }
 
 // openMeanwhile is openConnections in the background, for an attempt that has no copier yet. The caller must call wait.
-func (r *run) openMeanwhile(ctx context.Context) (wait func(cancel bool)) {
-	st := r.abilities().OldCopies // the attempt reports an error
-	tree := r.movesService() && (st == nil || !st.MovesWarm())
-	return meanwhile(ctx, r.m.cfg.Runtime, func(ctx context.Context) { r.openFor(ctx, tree) })
+func (l *link) openMeanwhile(ctx context.Context) (wait func(cancel bool)) {
+	st := l.abilities().OldCopies // the attempt reports an error
+	tree := l.movesService() && (st == nil || !st.MovesWarm())
+	return meanwhile(ctx, l.m.cfg.Runtime, func(ctx context.Context) { l.openFor(ctx, tree) })
 }
 
-func (r *run) openFor(ctx context.Context, tree bool) {
-	clock, o := r.m.cfg.Runtime, &r.m.pools
-	address, err := r.sourceAddress()
-	p := pool{address, min(2, r.m.cfg.Streams)} // the tail and KeepFrozen
+func (l *link) openFor(ctx context.Context, tree bool) {
+	clock, o := l.m.cfg.Runtime, &l.m.pools
+	address, err := l.sourceAddress()
+	p := pool{address, min(2, l.m.cfg.Streams)} // the tail and KeepFrozen
 	if tree {
-		p.size += (&round{run: r}).requests() - 1 + min(1, r.m.cfg.Streams-1) // page streams and a batch
+		p.size += l.m.requests() - 1 + min(1, l.m.cfg.Streams-1) // page streams and a batch
 	}
 	if err == nil && o.due(p, clock.Now()) {
-		roundTrip, err := r.m.open(ctx, p)
+		roundTrip, err := l.m.open(ctx, p)
 		o.opened(p, roundTrip, err)
 	}
 	if o.due(pool{}, clock.Now()) {
 		// The read shares its connection with the flip. A failure is not repeated before it is due again, because
 		// passes must not wait for the controllers.
-		_, _ = r.m.cfg.readMove(ctx, r.p, r.move)
+		_, _ = l.m.cfg.readMove(ctx, l.p, l.move)
 		o.opened(pool{}, 0, ctx.Err())
 	}
 }
