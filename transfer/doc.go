@@ -28,7 +28,7 @@
 // # Files
 //
 // A file's prefix names its actor: dest for the Mover, source for the Source and reclaim for the Reclaimer. A move
-// passes through dest_begin, dest_precopy, dest_freeze, dest_verify, dest_flip and dest_open, in that order. The copy
+// passes through dest_begin, dest_precopy, dest_freeze, dest_flip and dest_open, in that order. The copy
 // files hold the three kinds of copier, and the fetch files the destination's requests for bytes.
 //
 // # Invariants
