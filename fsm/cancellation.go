@@ -22,7 +22,7 @@ func (st *state) cancelDrainMoves(n cluster.Node) {
 		for _, a := range st.assignments[topic] {
 			// The move of a stranded service is not cancelled, because the service is down until that move completes.
 			if a.Owner == n.ID && a.Moving() && cluster.Revision(a.MoveID) > n.DrainRevision &&
-				a.Reason != cluster.OperatorReason && a.Target != a.Home && !a.Failure.Stranded {
+				a.Origin() != cluster.ByOperator && a.Target != a.Home && !a.Failure.Stranded {
 				st.putAssignment(st.withoutMove(a))
 			}
 		}
@@ -40,7 +40,7 @@ func (st *state) checkStillDraining(a cluster.Assignment, reason string) *cluste
 
 // noteDropped records why a's move is cancelled, if an operator started it and did not ask for its cancellation.
 func (st *state) noteDropped(a cluster.Assignment, why string) {
-	if st.level >= cancellationLevel && a.Moving() && a.Reason == cluster.OperatorReason {
+	if st.level >= cancellationLevel && a.Moving() && a.Origin() == cluster.ByOperator {
 		st.event(cluster.EventMoveCancelled, st.partitionName(a.Partition), why,
 			fmt.Sprintf("move %d from %s to %s", a.MoveID, a.Owner, a.Target), a.Owner, a.Target)
 	}

@@ -136,7 +136,7 @@ const (
 // notesRelief reports whether a move with this reason relieves a full disk and gets an event.
 func (st *state) notesRelief(reason string) bool {
 	oldest := len(st.events) - reliefEventBurst
-	return st.level >= reliefEventLevel && strings.HasPrefix(reason, cluster.ReliefPrefix) &&
+	return st.level >= reliefEventLevel && cluster.OriginOf(reason) == cluster.ByRelief &&
 		(oldest < 0 || st.now.Sub(st.events[oldest].At) >= reliefEventWindow)
 }
 

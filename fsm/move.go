@@ -92,7 +92,7 @@ func (st *state) checkTarget(a cluster.Assignment, target cluster.NodeID, reason
 		return st.checkSource(a) // the target takes the partition back even while it is draining
 	}
 	from := a.Owner
-	if reason == cluster.OperatorReason && st.fitsWarm(a, target) {
+	if cluster.OriginOf(reason) == cluster.ByOperator && st.fitsWarm(a, target) {
 		from = ""
 	}
 	if err := cmp.Or(st.checkReceiver(target), st.checkEligible(target, st.topics[a.Partition.Topic], from),

@@ -56,8 +56,8 @@ func (st *state) reportOpenFailed(c *storagev1.ReportOpenFailed, a cluster.Assig
 // movesBack reports whether a request carries a stranded copy back to its source. The failure stays recorded during
 // that move, so that its flip keeps the original (Invariant I2).
 func (st *state) movesBack(a cluster.Assignment, target cluster.NodeID, reason string) bool {
-	return st.level >= 6 && reason == cluster.OperatorReason && a.Failure.Stranded && target == a.Failure.Source &&
-		!a.Unconfirmed && st.nodes[target].Status == cluster.NodeAlive
+	return st.level >= 6 && cluster.OriginOf(reason) == cluster.ByOperator && a.Failure.Stranded &&
+		target == a.Failure.Source && !a.Unconfirmed && st.nodes[target].Status == cluster.NodeAlive
 }
 
 // beginDowntime records the measurements of a move whose start has failed, and when its freeze began.

@@ -114,7 +114,7 @@ func (a Assignment) Moving() bool { return a.Target != "" }
 
 // Prepared reports whether an operator has started the current move and has yet to request its cutover. Such a move
 // outlasts an outage of its destination.
-func (a Assignment) Prepared() bool { return a.CutoverHeld && a.Reason == OperatorReason }
+func (a Assignment) Prepared() bool { return a.CutoverHeld && a.Origin() == ByOperator }
 
 // OutcomeKind is how a move ended.
 type OutcomeKind uint8
@@ -219,6 +219,30 @@ func DrainReason(from NodeID) string { return "drain " + string(from) }
 
 // ReliefPrefix starts the reason of a move that frees space on a full disk.
 const ReliefPrefix = "relief: "
+
+// Origin says who started a move. Only the move's reason is stored, so OperatorReason and ReliefPrefix never change.
+type Origin uint8
+
+// The values of Origin. ByPlanner covers all of the planner's moves except disk relief.
+const (
+	ByPlanner Origin = iota
+	ByOperator
+	ByRelief
+)
+
+// OriginOf decodes the stored reason of a move.
+func OriginOf(reason string) Origin {
+	switch {
+	case reason == OperatorReason:
+		return ByOperator
+	case strings.HasPrefix(reason, ReliefPrefix):
+		return ByRelief
+	}
+	return ByPlanner
+}
+
+// Origin returns who started the current move.
+func (a Assignment) Origin() Origin { return OriginOf(a.Reason) }
 
 // MovePhase is a running move's phase as operators see it. The destination reports it, and it is not replicated.
 type MovePhase string

@@ -112,7 +112,7 @@ func (s *MoveService) takesOver(a cluster.Assignment, to cluster.NodeID) bool {
 		t, _ := r.Topic(a.Partition.Topic)
 		return t.Store != ""
 	})
-	return isService && a.Target == to && a.Reason != cluster.OperatorReason && !a.Failed() &&
+	return isService && a.Target == to && a.Origin() != cluster.ByOperator && !a.Failed() &&
 		s.Level() >= takeOverLevel && report.CanMoveWhileDown(s.live.Session(a.Owner), a.Partition)
 }
 

@@ -104,7 +104,7 @@ func (pf *preflight) forecast(ctx context.Context, m *planev1.PlannedMove, t clu
 		return &planev1.MoveForecast{Unchecked: "upgrade " + m.GetTo(), Blockers: []string{err.Error()}}
 	}
 	source, err := pf.checkSource(ctx, from, &nodev1.CheckSourceRequest{
-		TopicId: topic, Index: index, ByOperator: m.GetReason() == cluster.OperatorReason,
+		TopicId: topic, Index: index, ByOperator: cluster.OriginOf(m.GetReason()) == cluster.ByOperator,
 	})
 	if err != nil {
 		return pf.failedSourceForecast(m, err)

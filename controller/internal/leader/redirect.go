@@ -77,7 +77,7 @@ func (rd *redirector) blockedMoves() (out []cluster.Assignment) {
 	w := rd.readUnsettled()
 	for _, a := range w.Assignments {
 		owner, _ := w.Node(a.Owner)
-		if !owner.Draining || !a.Moving() || a.Reason == cluster.OperatorReason || a.Target == a.Home || a.Failed() ||
+		if !owner.Draining || !a.Moving() || a.Origin() == cluster.ByOperator || a.Target == a.Home || a.Failed() ||
 			w.Topics[a.Partition.Topic].Store == "" {
 			continue
 		}

@@ -69,7 +69,7 @@ func moveCommand(partition string, to cluster.NodeID) cmdline.Command {
 
 // takeOverRemedy returns the command for a planned move that waits for a service that is down, or "".
 func takeOverRemedy(c *snapshot.Cluster, a cluster.Assignment) cmdline.Command {
-	if !a.Moving() || a.Reason == cluster.OperatorReason || c.Topics[a.Partition.Topic].Store == "" ||
+	if !a.Moving() || a.Origin() == cluster.ByOperator || c.Topics[a.Partition.Topic].Store == "" ||
 		!CanMoveWhileDown(c.Live.Sessions[a.Owner], a.Partition) {
 		return cmdline.None
 	}

@@ -63,7 +63,7 @@ func (d *runningDrain) report(w io.Writer, after *planev1.ListMovesResponse) {
 	for _, m := range after.GetMoves() {
 		if as := m.GetAssignment(); as.GetOwner() == id {
 			why := as.GetReason()
-			if why == cluster.OperatorReason {
+			if cluster.OriginOf(why) == cluster.ByOperator {
 				why = "an operator started it"
 			}
 			continuing = append(continuing, fmt.Sprintf(

@@ -155,7 +155,7 @@ func (a *app) startOrJoin(ctx context.Context, req *planev1.StartMoveRequest) (*
 // takeOverOrJoin returns the move to follow. The leader replaces a planned one only if its service is down, and
 // otherwise refuses the request.
 func (a *app) takeOverOrJoin(ctx context.Context, req *planev1.StartMoveRequest, m *planev1.Move) *planev1.Move {
-	if why := m.GetAssignment().GetReason(); why == "" || why == cluster.OperatorReason {
+	if why := m.GetAssignment().GetReason(); why == "" || cluster.OriginOf(why) == cluster.ByOperator {
 		return m
 	}
 	res, err := call(ctx, a, clients.StartMove, req)
