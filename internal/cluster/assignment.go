@@ -281,7 +281,7 @@ type MoveProgress struct {
 	Converged      bool
 	NonConverged   bool
 	LastError      string
-	// Remedy is what resolves LastError, unless that is a retry.
+	// Remedy is what resolves LastError, unless that is an automatic retry.
 	Remedy Remedy
 	// Gate is the unmet condition that prevents a forced promotion while the source is dead, if any.
 	Gate Gate
@@ -293,13 +293,6 @@ type MoveProgress struct {
 	Warm           bool
 	FallbackReason string
 }
-
-// HaltedMarker occurs in the last error of a move that only an operator's retry resumes. Released agents report a halt
-// in no other way, so it never changes.
-const HaltedMarker = "halted to avoid"
-
-// Halted reports whether a blocked move stays so after its cause is fixed.
-func (p MoveProgress) Halted() bool { return strings.Contains(p.LastError, HaltedMarker) }
 
 // SetAside is a retained copy: a copy of a partition that its node does not serve.
 type SetAside struct {

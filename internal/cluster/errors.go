@@ -83,7 +83,7 @@ type Error struct {
 	Blockers     []string
 	Assignment   *Assignment
 	Outcome      *Outcome
-	// Remedy refines ReasonBlocked. Unlike one that health.WithRemedy attaches, it reaches the caller of an RPC.
+	// Remedy may be set for any reason. Unlike one that health.WithRemedy attaches, it reaches the caller of an RPC.
 	Remedy Remedy
 }
 

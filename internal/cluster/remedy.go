@@ -20,7 +20,12 @@ const (
 	RaiseMaxPause Action = "raise_max_pause"
 	// PrepareHosts removes what the move's checks have found. A dry run prints the commands for that.
 	PrepareHosts Action = "prepare_hosts"
+	// RetryMove resumes a move that has halted, after the operator has fixed the cause.
+	RetryMove Action = "retry_move"
 )
+
+// SeeMessage is the remedy of a refusal whose message names the command to run, so that the CLI suggests no other.
+const SeeMessage Action = "see_message"
 
 // WithRemedy sets the action of Remedy and returns e.
 func (e *Error) WithRemedy(action Action) *Error {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"slices"
 	"strings"
 	"testing"
 
@@ -62,7 +63,7 @@ func TestLoggerNamesPartitions(t *testing.T) {
 }
 
 func TestReportCollectsOnlyOfferedCommands(t *testing.T) {
-	ctx, offers := WithOffers(t.Context())
+	ctx, found := WithFindings(t.Context())
 	m := cmdline.Sprintf("a has changed:%s", cmdline.Offer("", cmdline.New("true")))
 	for _, ctx := range []context.Context{ctx, ctx, t.Context()} {
 		if got := Report(ctx, m); got != "a has changed (to fix that: true)" {
@@ -70,7 +71,17 @@ func TestReportCollectsOnlyOfferedCommands(t *testing.T) {
 		}
 	}
 	Report(ctx, cmdline.Sprintf("%s", "b\n  run: false"))
-	if lines := offers.Lines(); len(lines) != 1 || lines[0].Text != "a has changed" {
+	if coded, lines := found.List(); len(coded) > 0 || len(lines) != 1 || lines[0].Text != "a has changed" {
 		t.Errorf("collected %v", lines)
+	}
+}
+
+func TestFindingHasTheReportedText(t *testing.T) {
+	ctx, found := WithFindings(t.Context())
+	m := cmdline.Sprintf("keep %s", "a\nb")
+	ReportAs(ctx, KeepAddress, m)
+	want := Finding{KeepAddress, ReportAs(ctx, KeepAddress, m)}
+	if coded, lines := found.List(); len(lines) > 0 || !slices.Equal(coded, []Finding{want}) {
+		t.Errorf("collected %v and %v, want only %v", coded, lines, want)
 	}
 }

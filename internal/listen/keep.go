@@ -10,9 +10,6 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
-// keepNotePrefix starts the note that suggests "routes --keep-address".
-const keepNotePrefix = "to keep its present addresses working after the move, "
-
 // KeepCosts is what clients and operators give up when a host keeps an address.
 const KeepCosts = "the service sees the old host's address instead of its clients', each request takes one more " +
 	"hop, the old host must stay up, and clients of the old address are refused for the whole of a move back"
@@ -117,7 +114,8 @@ func OwnAddress(host string, listeners []netip.AddrPort) (address string) {
 // KeepNote suggests that a service's host keep its addresses, after removing the obstacles. It is a note and never a
 // step, because scripts run those.
 func (f Forwarding) KeepNote(partition string) string {
-	note, command, costs := keepNotePrefix, KeepCommand(partition), KeepCosts
+	note := "to keep its present addresses working after the move, " // controllers before 0.8 match these words
+	command, costs := KeepCommand(partition), KeepCosts
 	if len(f.Obstacles) > 0 {
 		note += "first " + strings.Join(f.Obstacles, ", and ") + "; then "
 	}
@@ -129,9 +127,6 @@ func (f Forwarding) KeepNote(partition string) string {
 	}
 	return note + "run on its present host: " + command.String() + " (" + costs + ")"
 }
-
-// IsKeepNote reports whether a note is from KeepNote.
-func IsKeepNote(note string) bool { return strings.HasPrefix(note, keepNotePrefix) }
 
 // KeptNotes replace KeepNote once a proxy is installed. They compare its addresses and the networks that it admits
 // with the service as it is now.

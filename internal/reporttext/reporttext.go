@@ -5,6 +5,7 @@ package reporttext
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"time"
 
 	"github.com/dustin/go-humanize"
@@ -30,8 +31,13 @@ const (
 	OwnerUnconfirmed Cause = "owner_unconfirmed"
 )
 
-// PreflightTimedOut ends the note of a move whose preflight checks did not finish in time.
+// PreflightTimedOut ends the note of a move whose preflight checks did not finish in time. CLIs before 0.8 match it.
 const PreflightTimedOut = "did not answer in time; raise --timeout"
+
+// IndexFinding returns the index of the forecast's finding with a code of package errtext, or -1.
+func IndexFinding(f *planev1.MoveForecast, code string) int {
+	return slices.IndexFunc(f.GetFindings(), func(found *planev1.Finding) bool { return found.GetCode() == code })
+}
 
 // BlockedOutlook says what happens once the blocker of a move is fixed, as the end of a sentence. It is empty if the
 // move needs a command even then. Only the cutover of a service interrupts clients, so only that is worth timing.

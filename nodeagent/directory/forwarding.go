@@ -9,6 +9,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
+	"github.com/naradctl/naradctl-plane/internal/errtext"
 	"github.com/naradctl/naradctl-plane/internal/host/kept"
 	"github.com/naradctl/naradctl-plane/internal/listen"
 )
@@ -74,5 +75,5 @@ func (s *Store) forwardingNotes(ctx context.Context, p cluster.PartitionID, name
 	case err != nil || len(f.Addresses) == 0: // the other notes and checks explain that
 		return nil
 	}
-	return []string{f.KeepNote(name)}
+	return []string{errtext.ReportAs(ctx, errtext.KeepAddress, cmdline.Sprintf("%s", f.KeepNote(name)))}
 }

@@ -3523,7 +3523,7 @@ components:
                          Older servers leave it empty, and later versions may add causes.
                 remedy:
                     type: string
-                    description: 'Between agents, with BLOCKED: as in MoveProgress.'
+                    description: 'Between agents, with BLOCKED: as in MoveProgress. To clients: "see_message" if the message names a command.'
                 remedyArgument:
                     type: string
             description: ErrorDetail is the first detail of a refusal. An error without it leaves the outcome of the request unknown.
@@ -3749,6 +3749,18 @@ components:
                     type: boolean
                     description: This leader has no report of the size, or of part of it, and counts zero instead.
             description: ExplainPartitionResponse explains why a partition is or is not moving.
+        naradplane.v1.Finding:
+            type: object
+            properties:
+                code:
+                    type: string
+                    description: |-
+                        "keep_address": a note suggests that the source's host forward the service's addresses. "timed_out": the checks
+                         did not finish before the deadline. Ignore unknown codes.
+                text:
+                    type: string
+                    description: The sentence, exactly as the result has it.
+            description: Finding identifies a sentence of a check's result, whose wording may change between releases.
         naradplane.v1.FinishUpgradeRequest:
             type: object
             properties: {}
@@ -4640,6 +4652,11 @@ components:
                     items:
                         $ref: '#/components/schemas/naradplane.v1.HostStep'
                     description: What the two hosts need, in order.
+                findings:
+                    type: array
+                    items:
+                        $ref: '#/components/schemas/naradplane.v1.Finding'
+                    description: The codes of the sentences above that a program may act on. Empty from daemons before 0.8.
             description: MoveForecast is the result of a move's preflight checks.
         naradplane.v1.MoveProgress:
             type: object
@@ -4717,8 +4734,9 @@ components:
                 remedy:
                     type: string
                     description: |-
-                        What resolves last_error: "cancel_move", "free_space", "prepare_hosts", or "raise_max_pause" with a duration
-                         such as "3s" as its argument. Empty if a retry does once the cause is fixed, and from agents before 0.6.
+                        What resolves last_error: "cancel_move", "free_space", "prepare_hosts", "retry_move" for a move that has halted, or
+                         "raise_max_pause" with a duration such as "3s" as its argument. Empty if the move continues automatically once the
+                         cause is fixed. Agents before 0.6 report no remedy, and agents before 0.8 do not report "retry_move".
                 remedyArgument:
                     type: string
             description: MoveProgress is a running move as its destination reports it; soft state of the leader.

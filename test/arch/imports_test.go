@@ -143,7 +143,7 @@ var allowed = map[string][]string{
 		"controller/internal/liveness"},
 	"internal/rpc/wire": {"internal/cluster", planev1},
 	"controller/internal/leader": {"internal/health", "controller/internal/liveness", "controller/internal/snapshot",
-		"controller/internal/backupplan", "internal/listen", "internal/reporttext",
+		"controller/internal/backupplan", "internal/errtext", "internal/listen", "internal/reporttext",
 		"controller/internal/drain", "controller/internal/report", "internal/copies", "internal/backoff",
 		"internal/rpc/access", "internal/cluster", "internal/faults", "internal/telemetry/tracing", "internal/rpc/wire",
 		"internal/backoff", "planner", "fsm", "consensus", storagev1, planev1, nodev1, nodeRPC},

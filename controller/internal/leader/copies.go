@@ -173,7 +173,7 @@ func (s *CopyService) RemoveCopy(
 			return nil, err
 		}
 		return nil, cluster.NotFound("no such copy of %s is quarantined on node %s (see: %s)", name, id,
-			cmdline.PartitionCopies)
+			cmdline.PartitionCopies).WithRemedy(cluster.SeeMessage)
 	case len(list) > 1:
 		var ids []string
 		for _, k := range list {

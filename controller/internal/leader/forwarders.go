@@ -5,7 +5,9 @@ import (
 	"slices"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/errtext"
 	"github.com/naradctl/naradctl-plane/internal/listen"
+	"github.com/naradctl/naradctl-plane/internal/reporttext"
 	"github.com/naradctl/naradctl-plane/planner"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -115,8 +117,10 @@ func (c *core) checkNotForwarder(topic string, a cluster.Assignment, to cluster.
 // leave, and the proxy would block the return from an evacuation.
 func dropKeepNotes(moves ...*planev1.PlannedMove) {
 	for _, m := range moves {
-		if f := m.GetForecast(); f != nil {
-			f.Notes = slices.DeleteFunc(f.Notes, listen.IsKeepNote)
+		f := m.GetForecast()
+		if i := reporttext.IndexFinding(f, errtext.KeepAddress); i >= 0 {
+			f.Notes = slices.DeleteFunc(f.Notes, func(note string) bool { return note == f.Findings[i].GetText() })
+			f.Findings = slices.Delete(f.Findings, i, i+1)
 		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
+	"github.com/naradctl/naradctl-plane/internal/errtext"
 	"github.com/naradctl/naradctl-plane/internal/reporttext"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
@@ -117,17 +118,18 @@ func (pf *preflight) forecast(ctx context.Context, m *planev1.PlannedMove, t clu
 	req := &nodev1.CheckDestinationRequest{
 		TopicId: topic, Index: index, Offer: source.GetOffer(), Directory: t.Directory,
 	}
+	offered := source.GetOffer().GetPlan()
 	destination, err := pf.cfg.DryRun(to.Address).CheckDestination(ctx, req)
 	if err != nil {
 		f := failedForecast(m.GetTo(), err)
-		f.Notes = source.GetOffer().GetPlan().GetNotes() // the source's warnings still apply
-		f.Steps = source.GetOffer().GetPlan().GetSteps()
+		f.Notes = offered.GetNotes() // the source's warnings still apply
+		f.Steps, f.Findings = offered.GetSteps(), append(f.Findings, findingsOf(offered)...)
 		return f
 	}
 	f := cmp.Or(destination.GetForecast(), &planev1.MoveForecast{})
-	f.SourceDirectory = source.GetDirectory()
+	f.SourceDirectory, f.Findings = source.GetDirectory(), append(f.Findings, findingsOf(offered)...)
 	f.Steps = slices.Concat(pf.hostSteps(ctx, t, index, f.GetSourceDirectory(), from, to),
-		source.GetOffer().GetPlan().GetSteps(), f.GetSteps())
+		offered.GetSteps(), f.GetSteps())
 	if t.Adopted.Path != "" && f.GetDestinationDirectory() != "" {
 		f.Notes = append(f.Notes, pathNote(t, f.GetSourceDirectory(), f.GetDestinationDirectory()))
 	}
@@ -170,7 +172,8 @@ func failedForecast(node string, err error) *planev1.MoveForecast {
 	case connect.CodeUnimplemented:
 		return &planev1.MoveForecast{Unchecked: fmt.Sprintf("upgrade %s for preflight checks and warm moves", node)}
 	case connect.CodeDeadlineExceeded:
-		return &planev1.MoveForecast{Unchecked: node + " " + reporttext.PreflightTimedOut}
+		found := &planev1.Finding{Code: errtext.TimedOut, Text: node + " " + reporttext.PreflightTimedOut}
+		return &planev1.MoveForecast{Unchecked: found.Text, Findings: []*planev1.Finding{found}}
 	}
 	text := fmt.Sprintf("%s: %v", node, wire.ErrorFromConnect(err))
 	return &planev1.MoveForecast{Unchecked: "the checks failed on " + node, Blockers: []string{text}}

@@ -261,15 +261,15 @@ func (s *TopicService) topicExists(existing, wanted cluster.Topic) error {
 			flags = append(flags, "--"+want.Name, want.Value)
 		}
 	}
-	detail := " and the requested configuration"
+	detail, remedy := " and the requested configuration", cluster.Action("")
 	if immutable {
 		detail = ": " + strings.Join(differences, "; ") + " (partitions cannot be removed; store and parent are fixed)"
 	} else if len(flags) > 0 {
-		detail = fmt.Sprintf(": %s (to change it: %s)",
+		remedy, detail = cluster.SeeMessage, fmt.Sprintf(": %s (to change it: %s)",
 			strings.Join(differences, "; "), cmdline.TopicUpdate.With(existing.Name).WithAll(flags))
 	}
 	return cluster.Errorf(cluster.ReasonAlreadyExists, "topic %s exists with %s%s",
-		existing.Name, partitions(int(existing.Partitions)), detail)
+		existing.Name, partitions(int(existing.Partitions)), detail).WithRemedy(remedy)
 }
 
 // fixedProperties lists the properties of a topic that cannot be updated.

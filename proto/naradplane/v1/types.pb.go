@@ -2515,7 +2515,9 @@ type MoveForecast struct {
 	SourceDirectory      string `protobuf:"bytes,70,opt,name=source_directory,json=sourceDirectory,proto3" json:"source_directory,omitempty"`
 	DestinationDirectory string `protobuf:"bytes,71,opt,name=destination_directory,json=destinationDirectory,proto3" json:"destination_directory,omitempty"`
 	// What the two hosts need, in order.
-	Steps         []*HostStep `protobuf:"bytes,200,rep,name=steps,proto3" json:"steps,omitempty"`
+	Steps []*HostStep `protobuf:"bytes,200,rep,name=steps,proto3" json:"steps,omitempty"`
+	// The codes of the sentences above that a program may act on. Empty from daemons before 0.8.
+	Findings      []*Finding `protobuf:"bytes,201,rep,name=findings,proto3" json:"findings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2613,6 +2615,69 @@ func (x *MoveForecast) GetSteps() []*HostStep {
 	return nil
 }
 
+func (x *MoveForecast) GetFindings() []*Finding {
+	if x != nil {
+		return x.Findings
+	}
+	return nil
+}
+
+// Finding identifies a sentence of a check's result, whose wording may change between releases.
+type Finding struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// "keep_address": a note suggests that the source's host forward the service's addresses. "timed_out": the checks
+	// did not finish before the deadline. Ignore unknown codes.
+	Code string `protobuf:"bytes,1,opt,name=code,proto3" json:"code,omitempty"`
+	// The sentence, exactly as the result has it.
+	Text          string `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Finding) Reset() {
+	*x = Finding{}
+	mi := &file_naradplane_v1_types_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Finding) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Finding) ProtoMessage() {}
+
+func (x *Finding) ProtoReflect() protoreflect.Message {
+	mi := &file_naradplane_v1_types_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Finding.ProtoReflect.Descriptor instead.
+func (*Finding) Descriptor() ([]byte, []int) {
+	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *Finding) GetCode() string {
+	if x != nil {
+		return x.Code
+	}
+	return ""
+}
+
+func (x *Finding) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
 // MoveProgress is a running move as its destination reports it; soft state of the leader.
 type MoveProgress struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
@@ -2642,8 +2707,9 @@ type MoveProgress struct {
 	Warm bool `protobuf:"varint,20,opt,name=warm,proto3" json:"warm,omitempty"`
 	// Why a store that supports warm moves uses a file copy.
 	FallbackReason string `protobuf:"bytes,21,opt,name=fallback_reason,json=fallbackReason,proto3" json:"fallback_reason,omitempty"`
-	// What resolves last_error: "cancel_move", "free_space", "prepare_hosts", or "raise_max_pause" with a duration
-	// such as "3s" as its argument. Empty if a retry does once the cause is fixed, and from agents before 0.6.
+	// What resolves last_error: "cancel_move", "free_space", "prepare_hosts", "retry_move" for a move that has halted, or
+	// "raise_max_pause" with a duration such as "3s" as its argument. Empty if the move continues automatically once the
+	// cause is fixed. Agents before 0.6 report no remedy, and agents before 0.8 do not report "retry_move".
 	Remedy         string `protobuf:"bytes,22,opt,name=remedy,proto3" json:"remedy,omitempty"`
 	RemedyArgument string `protobuf:"bytes,23,opt,name=remedy_argument,json=remedyArgument,proto3" json:"remedy_argument,omitempty"`
 	unknownFields  protoimpl.UnknownFields
@@ -2652,7 +2718,7 @@ type MoveProgress struct {
 
 func (x *MoveProgress) Reset() {
 	*x = MoveProgress{}
-	mi := &file_naradplane_v1_types_proto_msgTypes[18]
+	mi := &file_naradplane_v1_types_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2664,7 +2730,7 @@ func (x *MoveProgress) String() string {
 func (*MoveProgress) ProtoMessage() {}
 
 func (x *MoveProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_types_proto_msgTypes[18]
+	mi := &file_naradplane_v1_types_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2677,7 +2743,7 @@ func (x *MoveProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveProgress.ProtoReflect.Descriptor instead.
 func (*MoveProgress) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{18}
+	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *MoveProgress) GetPartition() *Partition {
@@ -2854,7 +2920,7 @@ type Settings struct {
 
 func (x *Settings) Reset() {
 	*x = Settings{}
-	mi := &file_naradplane_v1_types_proto_msgTypes[19]
+	mi := &file_naradplane_v1_types_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2866,7 +2932,7 @@ func (x *Settings) String() string {
 func (*Settings) ProtoMessage() {}
 
 func (x *Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_types_proto_msgTypes[19]
+	mi := &file_naradplane_v1_types_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2879,7 +2945,7 @@ func (x *Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings.ProtoReflect.Descriptor instead.
 func (*Settings) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{19}
+	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Settings) GetMaxInFlightMoves() uint32 {
@@ -3045,7 +3111,7 @@ type Controller struct {
 
 func (x *Controller) Reset() {
 	*x = Controller{}
-	mi := &file_naradplane_v1_types_proto_msgTypes[20]
+	mi := &file_naradplane_v1_types_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3057,7 +3123,7 @@ func (x *Controller) String() string {
 func (*Controller) ProtoMessage() {}
 
 func (x *Controller) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_types_proto_msgTypes[20]
+	mi := &file_naradplane_v1_types_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3070,7 +3136,7 @@ func (x *Controller) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Controller.ProtoReflect.Descriptor instead.
 func (*Controller) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{20}
+	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Controller) GetName() string {
@@ -3135,7 +3201,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_naradplane_v1_types_proto_msgTypes[21]
+	mi := &file_naradplane_v1_types_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3147,7 +3213,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_types_proto_msgTypes[21]
+	mi := &file_naradplane_v1_types_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3160,7 +3226,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{21}
+	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Change) GetChange() isChange_Change {
@@ -3372,7 +3438,7 @@ type Restored struct {
 
 func (x *Restored) Reset() {
 	*x = Restored{}
-	mi := &file_naradplane_v1_types_proto_msgTypes[22]
+	mi := &file_naradplane_v1_types_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3384,7 +3450,7 @@ func (x *Restored) String() string {
 func (*Restored) ProtoMessage() {}
 
 func (x *Restored) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_types_proto_msgTypes[22]
+	mi := &file_naradplane_v1_types_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3397,7 +3463,7 @@ func (x *Restored) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restored.ProtoReflect.Descriptor instead.
 func (*Restored) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{22}
+	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Restored) GetFromRevision() uint64 {
@@ -3453,7 +3519,7 @@ type Service struct {
 
 func (x *Service) Reset() {
 	*x = Service{}
-	mi := &file_naradplane_v1_types_proto_msgTypes[23]
+	mi := &file_naradplane_v1_types_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3465,7 +3531,7 @@ func (x *Service) String() string {
 func (*Service) ProtoMessage() {}
 
 func (x *Service) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_types_proto_msgTypes[23]
+	mi := &file_naradplane_v1_types_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3478,7 +3544,7 @@ func (x *Service) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Service.ProtoReflect.Descriptor instead.
 func (*Service) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{23}
+	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Service) GetPartition() *Partition {
@@ -3559,7 +3625,7 @@ type KeptAddress struct {
 
 func (x *KeptAddress) Reset() {
 	*x = KeptAddress{}
-	mi := &file_naradplane_v1_types_proto_msgTypes[24]
+	mi := &file_naradplane_v1_types_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3571,7 +3637,7 @@ func (x *KeptAddress) String() string {
 func (*KeptAddress) ProtoMessage() {}
 
 func (x *KeptAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_types_proto_msgTypes[24]
+	mi := &file_naradplane_v1_types_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3584,7 +3650,7 @@ func (x *KeptAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptAddress.ProtoReflect.Descriptor instead.
 func (*KeptAddress) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{24}
+	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *KeptAddress) GetPartition() *Partition {
@@ -3625,7 +3691,7 @@ type HostStep struct {
 
 func (x *HostStep) Reset() {
 	*x = HostStep{}
-	mi := &file_naradplane_v1_types_proto_msgTypes[25]
+	mi := &file_naradplane_v1_types_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3637,7 +3703,7 @@ func (x *HostStep) String() string {
 func (*HostStep) ProtoMessage() {}
 
 func (x *HostStep) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_types_proto_msgTypes[25]
+	mi := &file_naradplane_v1_types_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3650,7 +3716,7 @@ func (x *HostStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostStep.ProtoReflect.Descriptor instead.
 func (*HostStep) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{25}
+	return file_naradplane_v1_types_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *HostStep) GetNodeId() string {
@@ -3898,7 +3964,7 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"rolledBack\"T\n" +
 	"\tMoveAudit\x12/\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x19.naradplane.v1.AuditStateR\x05state\x12\x16\n" +
-	"\x06detail\x18\x02 \x01(\tR\x06detail\"\xdc\x02\n" +
+	"\x06detail\x18\x02 \x01(\tR\x06detail\"\x91\x03\n" +
 	"\fMoveForecast\x12\x12\n" +
 	"\x04warm\x18\x01 \x01(\bR\x04warm\x12'\n" +
 	"\x0ffallback_reason\x18\x02 \x01(\tR\x0efallbackReason\x12/\n" +
@@ -3908,7 +3974,11 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\x05notes\x18\x06 \x03(\tR\x05notes\x12)\n" +
 	"\x10source_directory\x18F \x01(\tR\x0fsourceDirectory\x123\n" +
 	"\x15destination_directory\x18G \x01(\tR\x14destinationDirectory\x12.\n" +
-	"\x05steps\x18\xc8\x01 \x03(\v2\x17.naradplane.v1.HostStepR\x05steps\"\xba\x05\n" +
+	"\x05steps\x18\xc8\x01 \x03(\v2\x17.naradplane.v1.HostStepR\x05steps\x123\n" +
+	"\bfindings\x18\xc9\x01 \x03(\v2\x16.naradplane.v1.FindingR\bfindings\"1\n" +
+	"\aFinding\x12\x12\n" +
+	"\x04code\x18\x01 \x01(\tR\x04code\x12\x12\n" +
+	"\x04text\x18\x02 \x01(\tR\x04text\"\xba\x05\n" +
 	"\fMoveProgress\x126\n" +
 	"\tpartition\x18\x01 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x17\n" +
 	"\amove_id\x18\x02 \x01(\x04R\x06moveId\x12.\n" +
@@ -4085,7 +4155,7 @@ func file_naradplane_v1_types_proto_rawDescGZIP() []byte {
 }
 
 var file_naradplane_v1_types_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_naradplane_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_naradplane_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_naradplane_v1_types_proto_goTypes = []any{
 	(NodeStatus)(0),               // 0: naradplane.v1.NodeStatus
 	(OutcomeKind)(0),              // 1: naradplane.v1.OutcomeKind
@@ -4112,88 +4182,90 @@ var file_naradplane_v1_types_proto_goTypes = []any{
 	(*MoveRecord)(nil),            // 22: naradplane.v1.MoveRecord
 	(*MoveAudit)(nil),             // 23: naradplane.v1.MoveAudit
 	(*MoveForecast)(nil),          // 24: naradplane.v1.MoveForecast
-	(*MoveProgress)(nil),          // 25: naradplane.v1.MoveProgress
-	(*Settings)(nil),              // 26: naradplane.v1.Settings
-	(*Controller)(nil),            // 27: naradplane.v1.Controller
-	(*Change)(nil),                // 28: naradplane.v1.Change
-	(*Restored)(nil),              // 29: naradplane.v1.Restored
-	(*Service)(nil),               // 30: naradplane.v1.Service
-	(*KeptAddress)(nil),           // 31: naradplane.v1.KeptAddress
-	(*HostStep)(nil),              // 32: naradplane.v1.HostStep
-	nil,                           // 33: naradplane.v1.Node.LabelsEntry
-	nil,                           // 34: naradplane.v1.Node.AgentLabelsEntry
-	(*timestamppb.Timestamp)(nil), // 35: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 36: google.protobuf.Duration
+	(*Finding)(nil),               // 25: naradplane.v1.Finding
+	(*MoveProgress)(nil),          // 26: naradplane.v1.MoveProgress
+	(*Settings)(nil),              // 27: naradplane.v1.Settings
+	(*Controller)(nil),            // 28: naradplane.v1.Controller
+	(*Change)(nil),                // 29: naradplane.v1.Change
+	(*Restored)(nil),              // 30: naradplane.v1.Restored
+	(*Service)(nil),               // 31: naradplane.v1.Service
+	(*KeptAddress)(nil),           // 32: naradplane.v1.KeptAddress
+	(*HostStep)(nil),              // 33: naradplane.v1.HostStep
+	nil,                           // 34: naradplane.v1.Node.LabelsEntry
+	nil,                           // 35: naradplane.v1.Node.AgentLabelsEntry
+	(*timestamppb.Timestamp)(nil), // 36: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 37: google.protobuf.Duration
 }
 var file_naradplane_v1_types_proto_depIdxs = []int32{
 	4,  // 0: naradplane.v1.PartitionHealth.state:type_name -> naradplane.v1.PartitionState
 	7,  // 1: naradplane.v1.SetAsideCopy.partition:type_name -> naradplane.v1.Partition
-	35, // 2: naradplane.v1.SetAsideCopy.since:type_name -> google.protobuf.Timestamp
+	36, // 2: naradplane.v1.SetAsideCopy.since:type_name -> google.protobuf.Timestamp
 	0,  // 3: naradplane.v1.Node.status:type_name -> naradplane.v1.NodeStatus
-	35, // 4: naradplane.v1.Node.dead_at:type_name -> google.protobuf.Timestamp
-	35, // 5: naradplane.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
+	36, // 4: naradplane.v1.Node.dead_at:type_name -> google.protobuf.Timestamp
+	36, // 5: naradplane.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
 	14, // 6: naradplane.v1.Node.dead_hwms:type_name -> naradplane.v1.PartitionOffset
-	35, // 7: naradplane.v1.Node.alive_since:type_name -> google.protobuf.Timestamp
+	36, // 7: naradplane.v1.Node.alive_since:type_name -> google.protobuf.Timestamp
 	12, // 8: naradplane.v1.Node.stores:type_name -> naradplane.v1.NodeStore
-	33, // 9: naradplane.v1.Node.labels:type_name -> naradplane.v1.Node.LabelsEntry
-	34, // 10: naradplane.v1.Node.agent_labels:type_name -> naradplane.v1.Node.AgentLabelsEntry
+	34, // 9: naradplane.v1.Node.labels:type_name -> naradplane.v1.Node.LabelsEntry
+	35, // 10: naradplane.v1.Node.agent_labels:type_name -> naradplane.v1.Node.AgentLabelsEntry
 	7,  // 11: naradplane.v1.Disk.partitions:type_name -> naradplane.v1.Partition
-	36, // 12: naradplane.v1.Disk.slow_sync:type_name -> google.protobuf.Duration
+	37, // 12: naradplane.v1.Disk.slow_sync:type_name -> google.protobuf.Duration
 	7,  // 13: naradplane.v1.PartitionOffset.partition:type_name -> naradplane.v1.Partition
-	36, // 14: naradplane.v1.Topic.retention:type_name -> google.protobuf.Duration
-	35, // 15: naradplane.v1.Topic.created_at:type_name -> google.protobuf.Timestamp
+	37, // 14: naradplane.v1.Topic.retention:type_name -> google.protobuf.Duration
+	36, // 15: naradplane.v1.Topic.created_at:type_name -> google.protobuf.Timestamp
 	16, // 16: naradplane.v1.Topic.adopted:type_name -> naradplane.v1.AdoptedDirectory
-	36, // 17: naradplane.v1.Topic.max_pause:type_name -> google.protobuf.Duration
+	37, // 17: naradplane.v1.Topic.max_pause:type_name -> google.protobuf.Duration
 	7,  // 18: naradplane.v1.Assignment.partition:type_name -> naradplane.v1.Partition
-	35, // 19: naradplane.v1.Assignment.move_started_at:type_name -> google.protobuf.Timestamp
-	35, // 20: naradplane.v1.Assignment.moved_at:type_name -> google.protobuf.Timestamp
+	36, // 19: naradplane.v1.Assignment.move_started_at:type_name -> google.protobuf.Timestamp
+	36, // 20: naradplane.v1.Assignment.moved_at:type_name -> google.protobuf.Timestamp
 	19, // 21: naradplane.v1.Assignment.failure:type_name -> naradplane.v1.MoveFailure
 	18, // 22: naradplane.v1.Assignment.home_path:type_name -> naradplane.v1.HomePath
 	7,  // 23: naradplane.v1.Outcome.partition:type_name -> naradplane.v1.Partition
 	1,  // 24: naradplane.v1.Outcome.kind:type_name -> naradplane.v1.OutcomeKind
-	36, // 25: naradplane.v1.MoveStats.duration:type_name -> google.protobuf.Duration
-	36, // 26: naradplane.v1.MoveStats.freeze:type_name -> google.protobuf.Duration
-	36, // 27: naradplane.v1.MoveStats.downtime:type_name -> google.protobuf.Duration
+	37, // 25: naradplane.v1.MoveStats.duration:type_name -> google.protobuf.Duration
+	37, // 26: naradplane.v1.MoveStats.freeze:type_name -> google.protobuf.Duration
+	37, // 27: naradplane.v1.MoveStats.downtime:type_name -> google.protobuf.Duration
 	7,  // 28: naradplane.v1.MoveRecord.partition:type_name -> naradplane.v1.Partition
 	1,  // 29: naradplane.v1.MoveRecord.kind:type_name -> naradplane.v1.OutcomeKind
-	35, // 30: naradplane.v1.MoveRecord.started_at:type_name -> google.protobuf.Timestamp
-	35, // 31: naradplane.v1.MoveRecord.ended_at:type_name -> google.protobuf.Timestamp
+	36, // 30: naradplane.v1.MoveRecord.started_at:type_name -> google.protobuf.Timestamp
+	36, // 31: naradplane.v1.MoveRecord.ended_at:type_name -> google.protobuf.Timestamp
 	21, // 32: naradplane.v1.MoveRecord.stats:type_name -> naradplane.v1.MoveStats
 	23, // 33: naradplane.v1.MoveRecord.audit:type_name -> naradplane.v1.MoveAudit
-	35, // 34: naradplane.v1.MoveRecord.down_since:type_name -> google.protobuf.Timestamp
+	36, // 34: naradplane.v1.MoveRecord.down_since:type_name -> google.protobuf.Timestamp
 	5,  // 35: naradplane.v1.MoveAudit.state:type_name -> naradplane.v1.AuditState
-	36, // 36: naradplane.v1.MoveForecast.pause:type_name -> google.protobuf.Duration
-	32, // 37: naradplane.v1.MoveForecast.steps:type_name -> naradplane.v1.HostStep
-	7,  // 38: naradplane.v1.MoveProgress.partition:type_name -> naradplane.v1.Partition
-	2,  // 39: naradplane.v1.MoveProgress.phase:type_name -> naradplane.v1.MovePhase
-	36, // 40: naradplane.v1.MoveProgress.frozen_for:type_name -> google.protobuf.Duration
-	36, // 41: naradplane.v1.MoveProgress.freeze_forecast:type_name -> google.protobuf.Duration
-	36, // 42: naradplane.v1.Settings.freeze_budget:type_name -> google.protobuf.Duration
-	36, // 43: naradplane.v1.Settings.handoff_ttl:type_name -> google.protobuf.Duration
-	36, // 44: naradplane.v1.Settings.reclaim_after:type_name -> google.protobuf.Duration
-	36, // 45: naradplane.v1.Settings.force_promote_after:type_name -> google.protobuf.Duration
-	36, // 46: naradplane.v1.Settings.rebalance_delay:type_name -> google.protobuf.Duration
-	36, // 47: naradplane.v1.Settings.move_cooldown:type_name -> google.protobuf.Duration
-	6,  // 48: naradplane.v1.Settings.balance_by:type_name -> naradplane.v1.BalanceBy
-	36, // 49: naradplane.v1.Settings.reclaim_adopted_after:type_name -> google.protobuf.Duration
-	11, // 50: naradplane.v1.Change.node:type_name -> naradplane.v1.Node
-	15, // 51: naradplane.v1.Change.topic:type_name -> naradplane.v1.Topic
-	17, // 52: naradplane.v1.Change.assignment:type_name -> naradplane.v1.Assignment
-	7,  // 53: naradplane.v1.Change.assignment_removed:type_name -> naradplane.v1.Partition
-	20, // 54: naradplane.v1.Change.outcome:type_name -> naradplane.v1.Outcome
-	20, // 55: naradplane.v1.Change.outcome_removed:type_name -> naradplane.v1.Outcome
-	26, // 56: naradplane.v1.Change.settings:type_name -> naradplane.v1.Settings
-	27, // 57: naradplane.v1.Change.controller:type_name -> naradplane.v1.Controller
-	29, // 58: naradplane.v1.Change.restored:type_name -> naradplane.v1.Restored
-	35, // 59: naradplane.v1.Restored.at:type_name -> google.protobuf.Timestamp
-	7,  // 60: naradplane.v1.Service.partition:type_name -> naradplane.v1.Partition
-	35, // 61: naradplane.v1.Service.last_known_at:type_name -> google.protobuf.Timestamp
-	7,  // 62: naradplane.v1.KeptAddress.partition:type_name -> naradplane.v1.Partition
-	63, // [63:63] is the sub-list for method output_type
-	63, // [63:63] is the sub-list for method input_type
-	63, // [63:63] is the sub-list for extension type_name
-	63, // [63:63] is the sub-list for extension extendee
-	0,  // [0:63] is the sub-list for field type_name
+	37, // 36: naradplane.v1.MoveForecast.pause:type_name -> google.protobuf.Duration
+	33, // 37: naradplane.v1.MoveForecast.steps:type_name -> naradplane.v1.HostStep
+	25, // 38: naradplane.v1.MoveForecast.findings:type_name -> naradplane.v1.Finding
+	7,  // 39: naradplane.v1.MoveProgress.partition:type_name -> naradplane.v1.Partition
+	2,  // 40: naradplane.v1.MoveProgress.phase:type_name -> naradplane.v1.MovePhase
+	37, // 41: naradplane.v1.MoveProgress.frozen_for:type_name -> google.protobuf.Duration
+	37, // 42: naradplane.v1.MoveProgress.freeze_forecast:type_name -> google.protobuf.Duration
+	37, // 43: naradplane.v1.Settings.freeze_budget:type_name -> google.protobuf.Duration
+	37, // 44: naradplane.v1.Settings.handoff_ttl:type_name -> google.protobuf.Duration
+	37, // 45: naradplane.v1.Settings.reclaim_after:type_name -> google.protobuf.Duration
+	37, // 46: naradplane.v1.Settings.force_promote_after:type_name -> google.protobuf.Duration
+	37, // 47: naradplane.v1.Settings.rebalance_delay:type_name -> google.protobuf.Duration
+	37, // 48: naradplane.v1.Settings.move_cooldown:type_name -> google.protobuf.Duration
+	6,  // 49: naradplane.v1.Settings.balance_by:type_name -> naradplane.v1.BalanceBy
+	37, // 50: naradplane.v1.Settings.reclaim_adopted_after:type_name -> google.protobuf.Duration
+	11, // 51: naradplane.v1.Change.node:type_name -> naradplane.v1.Node
+	15, // 52: naradplane.v1.Change.topic:type_name -> naradplane.v1.Topic
+	17, // 53: naradplane.v1.Change.assignment:type_name -> naradplane.v1.Assignment
+	7,  // 54: naradplane.v1.Change.assignment_removed:type_name -> naradplane.v1.Partition
+	20, // 55: naradplane.v1.Change.outcome:type_name -> naradplane.v1.Outcome
+	20, // 56: naradplane.v1.Change.outcome_removed:type_name -> naradplane.v1.Outcome
+	27, // 57: naradplane.v1.Change.settings:type_name -> naradplane.v1.Settings
+	28, // 58: naradplane.v1.Change.controller:type_name -> naradplane.v1.Controller
+	30, // 59: naradplane.v1.Change.restored:type_name -> naradplane.v1.Restored
+	36, // 60: naradplane.v1.Restored.at:type_name -> google.protobuf.Timestamp
+	7,  // 61: naradplane.v1.Service.partition:type_name -> naradplane.v1.Partition
+	36, // 62: naradplane.v1.Service.last_known_at:type_name -> google.protobuf.Timestamp
+	7,  // 63: naradplane.v1.KeptAddress.partition:type_name -> naradplane.v1.Partition
+	64, // [64:64] is the sub-list for method output_type
+	64, // [64:64] is the sub-list for method input_type
+	64, // [64:64] is the sub-list for extension type_name
+	64, // [64:64] is the sub-list for extension extendee
+	0,  // [0:64] is the sub-list for field type_name
 }
 
 func init() { file_naradplane_v1_types_proto_init() }
@@ -4201,8 +4273,8 @@ func file_naradplane_v1_types_proto_init() {
 	if File_naradplane_v1_types_proto != nil {
 		return
 	}
-	file_naradplane_v1_types_proto_msgTypes[19].OneofWrappers = []any{}
-	file_naradplane_v1_types_proto_msgTypes[21].OneofWrappers = []any{
+	file_naradplane_v1_types_proto_msgTypes[20].OneofWrappers = []any{}
+	file_naradplane_v1_types_proto_msgTypes[22].OneofWrappers = []any{
 		(*Change_Node)(nil),
 		(*Change_NodeRemoved)(nil),
 		(*Change_Topic)(nil),
@@ -4222,7 +4294,7 @@ func file_naradplane_v1_types_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_naradplane_v1_types_proto_rawDesc), len(file_naradplane_v1_types_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   28,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

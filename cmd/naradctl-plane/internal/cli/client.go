@@ -215,7 +215,7 @@ func (a *app) explain(err error) error {
 		return fmt.Errorf("this host's certificate does not allow that: use your workstation's context, or sudo on "+
 			"a controller's host (%w)", answer)
 	}
-	if forbidden && a.toAgents && strings.Contains(answer.Error(), "WatchRoutes") {
+	if forbidden && a.toAgents && refusesRoutes(answer) {
 		return fmt.Errorf("%w; with controllers before 0.6, a grant for topics alone works with --agent HOST:PORT",
 			answer)
 	}

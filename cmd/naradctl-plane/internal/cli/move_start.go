@@ -73,7 +73,7 @@ func (a *app) explainActiveMove(ctx context.Context, refusal error, p *planev1.P
 // preflightTimeout returns an error if the checks of any move timed out: such a dry run proves nothing.
 func preflightTimeout(moves ...*planev1.PlannedMove) error {
 	for _, m := range moves {
-		if note := m.GetForecast().GetUnchecked(); strings.HasSuffix(note, reporttext.PreflightTimedOut) {
+		if note := m.GetForecast().GetUnchecked(); checksTimedOut(m.GetForecast()) {
 			return withCode(codeTimeout, fmt.Errorf("%s was not checked: %s", partitionName(m.GetPartition()), note))
 		}
 	}

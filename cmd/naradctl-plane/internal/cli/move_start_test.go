@@ -84,3 +84,10 @@ func TestDryRunFailsIfItsChecksTimeOut(t *testing.T) {
 		}
 	}
 }
+
+func TestTimedOutChecksAreRecognizedByTheirCode(t *testing.T) {
+	f := &planev1.MoveForecast{Unchecked: "slow", Findings: []*planev1.Finding{{Code: "timed_out", Text: "slow"}}}
+	if err := preflightTimeout(&planev1.PlannedMove{Forecast: f}); exitCode(err) != codeTimeout {
+		t.Errorf("got %v, want a timeout", err)
+	}
+}

@@ -158,7 +158,7 @@ func (l *localAgent) find(ctx context.Context, name string) (*nodev1.ManagedServ
 	switch len(found) {
 	case 0:
 		return nil, cluster.NotFound("node %s has no service %q; see: %s", m.GetNodeId(), name,
-			cmdline.StoreLocalList)
+			cmdline.StoreLocalList).WithRemedy(cluster.SeeMessage)
 	case 1:
 		return found[0], nil
 	}

@@ -191,7 +191,7 @@ func (a *app) suggestName(ctx context.Context, err error) string {
 	defer cancel()
 	e := cluster.AsError(err)
 	switch {
-	case e == nil, strings.Contains(e.Message, "naradctl-plane "): // it has a more specific suggestion
+	case e == nil, suggestsCommand(e):
 		return ""
 	case e.Reason == cluster.ReasonAlreadyExists:
 		return " (see: " + cmdline.TopicList.String() + ")"

@@ -127,7 +127,7 @@ export type ErrorDetail = Message<"naradplane.v1.ErrorDetail"> & {
   cause: string;
 
   /**
-   * Between agents, with BLOCKED: as in MoveProgress.
+   * Between agents, with BLOCKED: as in MoveProgress. To clients: "see_message" if the message names a command.
    *
    * @generated from field: string remedy = 16;
    */

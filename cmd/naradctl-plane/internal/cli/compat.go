@@ -1,0 +1,24 @@
+package cli
+
+import (
+	"strings"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/errtext"
+	"github.com/naradctl/naradctl-plane/internal/reporttext"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+// checksTimedOut reports whether the checks of a move timed out. A controller before 0.8 says so only in its text.
+func checksTimedOut(f *planev1.MoveForecast) bool {
+	return reporttext.IndexFinding(f, errtext.TimedOut) >= 0 ||
+		strings.HasSuffix(f.GetUnchecked(), reporttext.PreflightTimedOut)
+}
+
+// suggestsCommand reports whether a refusal names the command to run. A controller before 0.8 sets no remedy for that.
+func suggestsCommand(e *cluster.Error) bool {
+	return e.Remedy.Action == cluster.SeeMessage || strings.Contains(e.Message, "naradctl-plane ")
+}
+
+// refusesRoutes reports whether a controller before 0.6 has refused its routes to a caller with a grant for topics.
+func refusesRoutes(err error) bool { return strings.Contains(err.Error(), "WatchRoutes") }

@@ -1,0 +1,12 @@
+package cluster
+
+import "strings"
+
+// HaltedMarker occurs in the last error of a move that only an operator's retry resumes. Versions before 0.8 report and
+// recognize a halt in no other way, so it never changes.
+const HaltedMarker = "halted to avoid"
+
+// Halted reports whether a blocked move stays so after its cause is fixed.
+func (p MoveProgress) Halted() bool {
+	return p.Remedy.Action == RetryMove || strings.Contains(p.LastError, HaltedMarker)
+}
