@@ -18,8 +18,8 @@ var advisers = []string{
 
 // textReaders lists the functions of the advisers that look into a string, with what that string is.
 var textReaders = map[string]string{
-	"addBlockers":      "the remedy and the outlook that blockerText has appended",
-	"blockerText":      "its own text, to avoid repeating a command",
+	"addBlockers":      "the separator that starts an outlook",
+	"text":             "its own text, to avoid repeating a command",
 	"remedyNote":       "a command of this package",
 	"requiredLabels":   "a topic's constraints",
 	"constraintRemedy": "a topic's constraints",

@@ -24,7 +24,7 @@ const MaxNamed = 10
 func Blockers(c *snapshot.Cluster, blockers []drain.Blocker) []string {
 	var out []string
 	for _, line := range blockerLines(c, blockers) {
-		out = append(out, line.text)
+		out = append(out, line.text(c))
 	}
 	return out
 }
@@ -32,7 +32,8 @@ func Blockers(c *snapshot.Cluster, blockers []drain.Blocker) []string {
 // blockerLine is a formatted blocker. The line that counts the unnamed partitions has a zero blocker.
 type blockerLine struct {
 	blocker drain.Blocker
-	text    string
+	// outlook continues the sentence of cause, and may be empty.
+	cause, outlook string
 }
 
 func blockerLines(c *snapshot.Cluster, blockers []drain.Blocker) []blockerLine {
@@ -46,17 +47,17 @@ func blockerLines(c *snapshot.Cluster, blockers []drain.Blocker) []blockerLine {
 			}
 			end = len(out) + 1
 		}
-		out = append(out, blockerLine{blocker: b, text: blockerText(c, b)})
+		out = append(out, describeBlocker(c, b))
 	}
 	if named > MaxNamed {
-		out = slices.Insert(out, end, blockerLine{text: fmt.Sprintf("and %d more partitions", named-MaxNamed)})
+		out = slices.Insert(out, end, blockerLine{cause: fmt.Sprintf("and %d more partitions", named-MaxNamed)})
 	}
 	return out
 }
 
-// blockerText describes a blocker, with its remedy if it needs an operator.
-func blockerText(c *snapshot.Cluster, b drain.Blocker) string {
-	text := blockerCause(c, b)
+// text returns the whole line, with the blocker's remedy if it needs an operator.
+func (l blockerLine) text(c *snapshot.Cluster) string {
+	b, text := l.blocker, l.cause+l.outlook
 	if b.Doubt != nil && b.Doubt.Down {
 		return text // it ends with a choice that the command would contradict
 	}
@@ -66,15 +67,20 @@ func blockerText(c *snapshot.Cluster, b drain.Blocker) string {
 	return text
 }
 
-func blockerCause(c *snapshot.Cluster, b drain.Blocker) string {
+func describeBlocker(c *snapshot.Cluster, b drain.Blocker) blockerLine {
 	switch {
 	case b.Refusal != "":
-		return b.Refusal
+		return blockerLine{b, b.Refusal, ""}
 	case b.Unplaced != nil:
-		return fmt.Sprintf("partition %s: %s", c.Name(*b.Partition), unplacedText(c, b))
+		return blockerLine{b, fmt.Sprintf("partition %s: %s", c.Name(*b.Partition), unplacedText(c, b)), ""}
 	case b.Move != nil:
-		return fmt.Sprintf("partition %s: %s", c.Name(*b.Partition), moveText(c, b))
+		cause, then := moveText(c, b)
+		return blockerLine{b, fmt.Sprintf("partition %s: %s", c.Name(*b.Partition), cause), then}
 	}
+	return blockerLine{b, nodeBlockerText(c, b), ""}
+}
+
+func nodeBlockerText(c *snapshot.Cluster, b drain.Blocker) string {
 	switch b.Reason {
 	case drain.Maintenance:
 		return fmt.Sprintf("node %s is in maintenance", b.Node)
@@ -136,43 +142,43 @@ func serviceSourceIsDown(c *snapshot.Cluster, a cluster.Assignment) bool {
 	return c.Topics[a.Partition.Topic].Store != "" && isDown(c, owner)
 }
 
-func moveText(c *snapshot.Cluster, b drain.Blocker) string {
+func moveText(c *snapshot.Cluster, b drain.Blocker) (cause, then string) {
 	a := *b.Move
 	if a.Failed() && !a.Moving() {
 		text, _ := FailedMove(c.Name(a.Partition), a)
-		return text
+		return text, ""
 	}
 	if b.Reason == drain.Cutover {
 		return fmt.Sprintf("its move to %s is ready and waits for %q", a.Target,
-			reporttext.CutoverCommand(c.Name(a.Partition)))
+			reporttext.CutoverCommand(c.Name(a.Partition))), ""
 	}
 	if drain.AwaitsDestination(c, a) {
 		return fmt.Sprintf("its move to %s waits for that node, which is down; it catches up when the node is back, "+
-			"and still waits for its cutover", a.Target)
+			"and still waits for its cutover", a.Target), ""
 	}
 	if serviceSourceIsDown(c, a) {
-		return fmt.Sprintf("its move to %s is waiting: %s", a.Target, moveError(c, a))
+		return fmt.Sprintf("its move to %s is waiting: %s", a.Target, moveError(c, a)), ""
 	}
 	if takeOverRemedy(c, a) != cmdline.None && b.Reason == drain.MoveRetrying {
 		return fmt.Sprintf("its move to %s waits for its service, which is down: get that to start, or move its files "+
-			"as they are, and have it recover on %[1]s", a.Target)
+			"as they are, and have it recover on %[1]s", a.Target), ""
 	}
 	p, _ := c.Live.Progress(a)
 	switch b.Reason {
 	case drain.MoveBlocked:
-		return fmt.Sprintf("its move to %s is blocked: %s%s", a.Target, moveError(c, a), outlook(c, a))
+		return fmt.Sprintf("its move to %s is blocked: %s", a.Target, moveError(c, a)), outlook(c, a)
 	case drain.MoveStalled:
-		return fmt.Sprintf("its move to %s makes no progress: %s", a.Target, stallText(c, a))
+		return fmt.Sprintf("its move to %s makes no progress: %s", a.Target, stallText(c, a)), ""
 	case drain.MoveRetrying:
 		return fmt.Sprintf("its move to %s failed %d times and will be retried: %s", a.Target, p.Attempt,
-			moveError(c, a))
+			moveError(c, a)), ""
 	}
 	copied := "an unknown part of it"
 	if p.Total > 0 {
 		copied = humanize.IBytes(uint64(p.Done)) + " of " + humanize.IBytes(uint64(p.Total))
 	}
 	why := cmp.Or(moveError(c, a), fmt.Sprintf("source %s is dead", a.Owner))
-	return fmt.Sprintf("its move to %s, which holds %s, is waiting: %s", a.Target, copied, why)
+	return fmt.Sprintf("its move to %s, which holds %s, is waiting: %s", a.Target, copied, why), ""
 }
 
 // outlook returns the reporttext.BlockedOutlook of a move, unless an outage blocks it.

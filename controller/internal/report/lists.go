@@ -70,7 +70,7 @@ func addDrain(c *snapshot.Cluster, n cluster.Node, m *planev1.Member) {
 	m.Away, m.Blockers = uint32(c.Holdings[n.ID].Away), Blockers(c, blockers)
 	for _, b := range blockers {
 		out := &planev1.DrainBlocker{
-			Reason: string(b.Reason), Text: blockerText(c, b), Act: b.NeedsOperator, Count: uint64(b.Count),
+			Reason: string(b.Reason), Text: describeBlocker(c, b).text(c), Act: b.NeedsOperator, Count: uint64(b.Count),
 		}
 		if b.Partition != nil {
 			out.Partition = c.Partition(*b.Partition)

@@ -21,7 +21,7 @@ func TestADrainNamesTheStagedCopyThatItWaitsFor(t *testing.T) {
 				{Partition: &planev1.Partition{TopicId: 7}, Directory: "/staged", Kept: kept},
 			},
 		}}}
-		got := blockerCause(c, drain.Blocker{Reason: drain.Quarantine, Node: "a", Count: 1})
+		got := nodeBlockerText(c, drain.Blocker{Reason: drain.Quarantine, Node: "a", Count: 1})
 		if !strings.Contains(got, want) {
 			t.Errorf("the blocker is %q, want %q", got, want)
 		}

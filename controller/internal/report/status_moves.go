@@ -129,15 +129,11 @@ func (s status) addBlockers(node cluster.NodeID, goal string, blockers []drain.B
 	}
 	for _, line := range blockerLines(s.Cluster, blockers) {
 		remedy := blockerRemedy(s.Cluster, line.blocker)
-		text := strings.TrimSuffix(line.text, remedyNote(remedy))
-		f := s.add(stalled, Cause(line.blocker.Reason), remedy, "%s%s", prefix, text)
+		f := s.add(stalled, Cause(line.blocker.Reason), remedy, "%s%s%s", prefix, line.cause, line.outlook)
 		b := s.blockerBrief(line.blocker, f)
 		b.explains = when(movesBlocked.on(node))
-		if a := line.blocker.Move; a != nil {
-			then := outlook(s.Cluster, *a)
-			if cause, found := strings.CutSuffix(text, then); found && then != "" {
-				b.cause, b.details = prefix+cause, []string{strings.TrimPrefix(then, "; ")}
-			}
+		if line.outlook != "" {
+			b.cause, b.details = prefix+line.cause, []string{strings.TrimPrefix(line.outlook, "; ")}
 		}
 		if line.blocker.Reason == "" { // it counts the unnamed partitions
 			b.resembles = b.explains

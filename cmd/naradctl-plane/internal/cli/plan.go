@@ -166,7 +166,7 @@ func diskUsed(used, total uint64) string {
 
 // estimateLine formats a time estimate and its basis.
 func estimateLine(e *planev1.Estimate) string {
-	if e.GetMovesInFlight()+e.GetMovesWaiting() == 0 && !strings.HasPrefix(e.GetBasis(), "unknown") {
+	if e.GetMovesInFlight()+e.GetMovesWaiting() == 0 && (e.GetEta() != nil || e.GetBasis() == "") {
 		return "nothing is left to move"
 	}
 	left := "left to copy: " + partialSize(e.GetRemainingBytes(), e.GetSizeUnknown())
