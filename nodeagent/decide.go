@@ -1,6 +1,7 @@
 package nodeagent
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -55,10 +56,17 @@ type Situation struct {
 	// Copies are the partition's directories.
 	Copies []store.Copy
 
+	// topicName is empty unless the Situation comes from a View that has the topic.
+	topicName string
 	// ended lists the moves whose outcome is in the view.
 	ended []cluster.MoveID
 	// forgotten holds those of Marked whose moves are all unknown to the controllers. They too may be salvaged.
 	forgotten []store.Identity
+}
+
+// name returns the partition as operators write it.
+func (s Situation) name() string {
+	return cluster.FormatPartition(cmp.Or(s.topicName, "TOPIC"), s.Partition.Index)
 }
 
 // ActionKind is the type of an Action.
@@ -259,7 +267,7 @@ func decideOwned(s Situation, active *store.Copy) []Action {
 		case s.Service && replacing && s.Restored.Predates(cluster.Revision(a.Fresh)):
 			// Invariant I9: only the backup says that this copy is still to be created. Its directory may since have
 			// been served and released, and taking it over again would let "topic delete" erase it.
-			return []Action{{Kind: ActProblem, Problem: notCreatedFromBackup, lost: true}}
+			return []Action{{Kind: ActProblem, Problem: notCreatedFromBackup(s), lost: true}}
 		case hadCopy && !replacing:
 			// Invariant I9: replacing a lost copy with an empty log would hide the loss.
 			return []Action{{Kind: ActProblem, Problem: missingCopy(s), lost: true}}
@@ -301,18 +309,20 @@ func decideOwned(s Situation, active *store.Copy) []Action {
 	return out
 }
 
-var notCreatedFromBackup = "the restored backup lists the partition as not started yet, and this node has no copy " +
-	"of it: it may have been released since. To leave its files unmanaged, delete the topic. To serve it, run " +
-	fmt.Sprintf("%q with --dir DIRECTORY or --fresh", cmdline.StoreReplace.With("TOPIC/INDEX", "--node", "THIS-NODE"))
+func notCreatedFromBackup(s Situation) string {
+	return fmt.Sprintf("the restored backup lists the partition as not started yet, and this node has no copy of it: "+
+		"it may have been released since. To leave its files unmanaged, delete the topic. To serve it, run %q with "+
+		"--dir DIRECTORY or --fresh", cmdline.StoreReplace.With(s.name(), "--node", s.Self))
+}
 
 // missingCopy describes an owned partition without files, and the remedy.
 func missingCopy(s Situation) string {
 	const problem = "this node owns the partition and has no copy of it: restore the data directory, or "
 	if s.Service {
 		return fmt.Sprintf("%srun %q with a backup or an old copy", problem,
-			cmdline.StoreReplace.With("TOPIC/INDEX", "--node", "THIS-NODE", "--dir", "DIRECTORY"))
+			cmdline.StoreReplace.With(s.name(), "--node", s.Self, "--dir", "DIRECTORY"))
 	}
-	repair := fmt.Sprintf("%srun %q", problem, cmdline.PartitionRepair.With("TOPIC/INDEX"))
+	repair := fmt.Sprintf("%srun %q", problem, cmdline.PartitionRepair.With(s.name()))
 	if s.KeptBy == "" {
 		return repair
 	}
@@ -364,8 +374,8 @@ func decideForeign(s Situation, active *store.Copy) []Action {
 	return []Action{{Kind: ActProblem,
 		Problem: fmt.Sprintf("a copy of a partition that another node owns, with no record of a move; "+
 			"%q salvages its records, and %q deletes them",
-			cmdline.PartitionAdopt.With("TOPIC/INDEX", "--from", "THIS-NODE"),
-			cmdline.PartitionDiscard.With("TOPIC/INDEX", "--from", "THIS-NODE"))}}
+			cmdline.PartitionAdopt.With(s.name(), "--from", s.Self),
+			cmdline.PartitionDiscard.With(s.name(), "--from", s.Self))}}
 }
 
 // MayCreate reports whether an empty copy may be created for the given owner epoch. v must come from a linearizable

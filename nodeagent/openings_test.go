@@ -48,7 +48,7 @@ func TestI9ServiceIsNotCreatedFromABackup(t *testing.T) {
 		Self: "n1", Partition: pid(7, 0), Synced: true, Topic: true, Service: true,
 		Assignment: &cluster.Assignment{Owner: "n1", Fresh: 7}, Restored: cluster.Restored{From: 8, Base: 100},
 	}
-	if got := Decide(s); len(got) != 1 || got[0].Problem != notCreatedFromBackup {
+	if got := Decide(s); len(got) != 1 || got[0].Problem != notCreatedFromBackup(s) {
 		t.Errorf("got %v, want only the problem", got)
 	}
 }

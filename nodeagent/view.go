@@ -207,7 +207,7 @@ func (v *View) Situation(self cluster.NodeID, p cluster.PartitionID) Situation {
 		s.KeptBy = o.Source
 	}
 	topic, ok := v.Topics[p.Topic]
-	s.Topic, s.Service = ok, topic.Store != ""
+	s.Topic, s.Service, s.topicName = ok, topic.Store != "", topic.Name
 	s.Unknown = s.Assignment == nil && v.Unlisted[p.Topic]
 	if s.Unknown {
 		for id, other := range v.Topics {

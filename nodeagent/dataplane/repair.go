@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"go.uber.org/zap"
 
@@ -63,10 +62,10 @@ func (s *Service) explainStoreError(p cluster.PartitionID, err error) error {
 		return cluster.Errorf(cluster.ReasonBlocked,
 			"%s is not open on %s; %q shows the cause", name, s.deps.Self, cmdline.Status)
 	case cluster.ReasonBlocked:
-		// The store does not know the topic's name.
-		named := *cluster.AsError(err)
-		named.Message = strings.ReplaceAll(named.Message, "TOPIC/INDEX", name)
-		return &named
+		if cluster.AsError(err).Remedy.Action == cluster.CancelMove {
+			return cluster.Errorf(cluster.ReasonBlocked, "%v; cancel it with %q and try again; the destination keeps "+
+				"its copy for as long as this node lacks any of its records", err, cmdline.MoveCancel.With(name))
+		}
 	case 0:
 		return cluster.Errorf(cluster.ReasonBlocked, "%s on %s: %v", name, s.deps.Self, err)
 	}

@@ -4,7 +4,6 @@ import (
 	"fmt"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -67,9 +66,8 @@ func (s *Store) Recreate(p cluster.PartitionID, history uint64, o RepairOptions)
 func (sl *slot) replacementIdentity(o RepairOptions) (store.Identity, error) {
 	if sl.outbound.Load() && !o.MovesEnded {
 		// Invariant I7: the move's marker fences the copy by the identity that was lost.
-		return 0, cluster.Errorf(cluster.ReasonBlocked, "the state file cannot be rebuilt during a move; cancel it "+
-			"with %q and try again; the destination keeps its copy for as long as this node lacks any of its records",
-			cmdline.MoveCancel.With("TOPIC/INDEX"))
+		return 0, cluster.Errorf(cluster.ReasonBlocked, "the state file cannot be rebuilt during a move").
+			WithRemedy(cluster.CancelMove)
 	}
 	id := store.Identity(sl.p.Topic)
 	for sl.view.quarantined[id] != nil || sl.view.staged[cluster.MoveID(id)] != nil {
