@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/naradctl/naradctl-plane/internal/host/kept"
+	"github.com/naradctl/naradctl-plane/internal/listen"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -17,8 +18,8 @@ func (s localService) PlanForwarding(
 ) (*nodev1.PlanForwardingResponse, error) {
 	f, err := s.a.store.DescribeForwarding(ctx, wire.PartitionFromProto(req.GetPartition()))
 	return &nodev1.PlanForwardingResponse{
-		Addresses: f.Addresses, Obstacles: f.Obstacles, Omitted: f.Omitted, Published: f.Published,
-		Allow: f.Allow.List(), RulesFile: f.File, RulesProblem: f.Problem,
+		Addresses: f.Addresses, Obstacles: f.Access.Obstacles, Omitted: f.Omitted, Published: f.Published,
+		Allow: listen.Networks(f.Access.Allow).List(), RulesFile: f.Access.File, RulesProblem: f.Access.Problem,
 	}, err
 }
 

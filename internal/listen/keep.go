@@ -21,13 +21,14 @@ type Access struct {
 	// File holds the rules by address, if the service has any.
 	File string
 	// Allow is whom the rules admit. If it is empty, Problem says why the operator must name the networks.
-	Allow   Networks
+	Allow   []netip.Prefix
 	Problem string
 }
 
-// Forwarding describes what a service's host would forward after a move.
+// Forwarding describes what a service's host would forward after a move. Public packages expose this type and Access,
+// so both are plain data.
 type Forwarding struct {
-	Access
+	Access Access
 	// Addresses are the result of Forwardable, and Omitted is the result of Omitted.
 	Addresses, Omitted []string
 	// Published means that a container engine publishes the ports.
@@ -113,13 +114,13 @@ func OwnAddress(host string, listeners []netip.AddrPort) (address string) {
 
 // KeepNote suggests that a service's host keep its addresses, after removing the obstacles. It is a note and never a
 // step, because scripts run those.
-func (f Forwarding) KeepNote(partition string) string {
+func KeepNote(f Forwarding, partition string) string {
 	note := "to keep its present addresses working after the move, " // controllers before 0.8 match these words
 	command, costs := KeepCommand(partition), KeepCosts
-	if len(f.Obstacles) > 0 {
-		note += "first " + strings.Join(f.Obstacles, ", and ") + "; then "
+	if len(f.Access.Obstacles) > 0 {
+		note += "first " + strings.Join(f.Access.Obstacles, ", and ") + "; then "
 	}
-	if f.Problem != "" {
+	if f.Access.Problem != "" {
 		command = KeepCommand(partition, "--allow", "NETWORK")
 	}
 	if len(f.Omitted) > 0 {
@@ -130,16 +131,16 @@ func (f Forwarding) KeepNote(partition string) string {
 
 // KeptNotes replace KeepNote once a proxy is installed. They compare its addresses and the networks that it admits
 // with the service as it is now.
-func (f Forwarding) KeptNotes(partition string, kept []string, admitted Networks) []string {
+func KeptNotes(f Forwarding, partition string, kept []string, admitted Networks) []string {
 	note := "its present host will forward " + capped(kept) + " to the new one"
-	if len(f.Obstacles) > 0 {
-		note = WarningPrefix + note + ", so first " + strings.Join(f.Obstacles, ", and ")
+	if len(f.Access.Obstacles) > 0 {
+		note = WarningPrefix + note + ", so first " + strings.Join(f.Access.Obstacles, ", and ")
 	}
 	notes := []string{note, "that proxy admits " + admitted.Clients() + "; a move back needs its removal, so its " +
 		"clients are refused for the whole of that move"}
-	if len(f.Allow) > 0 && !f.Allow.Covers(admitted) {
-		notes = append(notes, WarningPrefix+"that proxy admits clients that "+f.File+" refuses: unless that is "+
-			"intended, run on its host: "+KeepCommand(partition, "--allow", strings.Join(f.Allow.List(), ",")).String())
+	if allow := Networks(f.Access.Allow); len(allow) > 0 && !allow.Covers(admitted) {
+		notes = append(notes, WarningPrefix+"that proxy admits clients that "+f.Access.File+" refuses: unless that is "+
+			"intended, run on its host: "+KeepCommand(partition, "--allow", strings.Join(allow.List(), ",")).String())
 	}
 	added := slices.DeleteFunc(slices.Clone(f.Addresses), func(a string) bool { return keeps(kept, a) })
 	if len(added) > 0 {

@@ -40,19 +40,20 @@ func TestNotesNameWhatIsNotKept(t *testing.T) {
 	at := netip.MustParseAddrPort
 	tcp := []netip.AddrPort{at("0.0.0.0:80"), at("0.0.0.0:443"), at("127.0.0.1:9000")}
 	f := Forwarding{Addresses: Forwardable(tcp), Omitted: Omitted(tcp, []netip.AddrPort{at("[::]:53")})}
-	f.File, f.Allow = "pg_hba.conf", Networks{netip.MustParsePrefix("10.0.0.0/24")}
+	f.Access.File, f.Access.Allow = "pg_hba.conf", Networks{netip.MustParsePrefix("10.0.0.0/24")}
 	const omitted = "not kept: 127.0.0.1:9000, UDP port 53"
-	if note := f.KeepNote("db/0"); !strings.Contains(note, omitted) {
+	if note := KeepNote(f, "db/0"); !strings.Contains(note, omitted) {
 		t.Errorf("before the installation: %s", note)
 	}
-	notes := strings.Join(f.KeptNotes("db/0", []string{":80"}, Admitted(nil)), "\n")
+	notes := strings.Join(KeptNotes(f, "db/0", []string{":80"}, Admitted(nil)), "\n")
 	for _, want := range []string{omitted, "not kept (0.0.0.0:443)", "--allow 10.0.0.0/24"} {
 		if !strings.Contains(notes, want) {
 			t.Errorf("%q is missing from %s", want, notes)
 		}
 	}
 	f.Omitted = nil
-	if notes := strings.Join(f.KeptNotes("db/0", f.Addresses, f.Allow), "\n"); strings.Contains(notes, WarningPrefix) {
+	notes = strings.Join(KeptNotes(f, "db/0", f.Addresses, f.Access.Allow), "\n")
+	if strings.Contains(notes, WarningPrefix) {
 		t.Errorf("with a complete proxy: %s", notes)
 	}
 }

@@ -17,7 +17,7 @@ import (
 // PlanForwarding implements extension.DirectoryStore.
 func (s *Store) PlanForwarding(ctx context.Context, p cluster.PartitionID) (addresses, obstacles []string, err error) {
 	f, err := s.DescribeForwarding(ctx, p)
-	return f.Addresses, f.Obstacles, err
+	return f.Addresses, f.Access.Obstacles, err
 }
 
 // DescribeForwarding implements extension.FormerHost.
@@ -40,9 +40,9 @@ func (s *Store) DescribeForwarding(ctx context.Context, p cluster.PartitionID) (
 		return f, fmt.Errorf("find the addresses of %s: %s", r.Name, validText(err))
 	}
 	f.Addresses, f.Omitted = listen.Forwardable(found.addresses), listen.Omitted(found.addresses, found.udp)
-	f.Allow, f.Published = listen.All(), s.finder.locates()
+	f.Access.Allow, f.Published = listen.All(), s.finder.locates()
 	if len(f.Addresses) == 0 {
-		f.Obstacles = []string{fmt.Sprintf("let other hosts reach it: %s, and restart it (%s)",
+		f.Access.Obstacles = []string{fmt.Sprintf("let other hosts reach it: %s, and restart it (%s)",
 			cmp.Or(s.opts.hooks().Traits().ListenAdvice, "make it listen on an address of its host"),
 			cmdline.StoreRestart.With(r.Name))}
 		return f, nil
@@ -71,9 +71,9 @@ func (s *Store) forwardingNotes(ctx context.Context, p cluster.PartitionID, name
 	f, err := s.DescribeForwarding(ctx, p)
 	switch proxy := keptStatus(p, name); {
 	case proxy.Addresses != nil:
-		return f.KeptNotes(name, proxy.Addresses, listen.Admitted(proxy.Allow))
+		return listen.KeptNotes(f, name, proxy.Addresses, listen.Admitted(proxy.Allow))
 	case err != nil || len(f.Addresses) == 0: // the other notes and checks explain that
 		return nil
 	}
-	return []string{errtext.ReportAs(ctx, errtext.KeepAddress, cmdline.Sprintf("%s", f.KeepNote(name)))}
+	return []string{errtext.ReportAs(ctx, errtext.KeepAddress, cmdline.Sprintf("%s", listen.KeepNote(f, name)))}
 }

@@ -28,6 +28,6 @@ func (s *Stores) DescribeForwarding(ctx context.Context, p cluster.PartitionID) 
 	if abilities, err := s.AbilitiesOf(p); err == nil && abilities.FormerHost != nil {
 		return abilities.FormerHost.DescribeForwarding(ctx, p)
 	}
-	f.Addresses, f.Obstacles, err = s.PlanForwarding(ctx, p)
+	f.Addresses, f.Access.Obstacles, err = s.PlanForwarding(ctx, p)
 	return f, err
 }

@@ -114,7 +114,7 @@ var allowed = map[string][]string{
 	"nodeagent/dataplane": {"internal/extension", "internal/rpc/peercache",
 		"internal/health", "internal/cluster", "internal/rpc/budget", "internal/rpc/dial", "internal/faults",
 		"internal/rpc/frames", "internal/host/hostclock", "nodeagent/partitionlog", "transfer/store", nodev1, nodeRPC},
-	"nodeagent": {"internal/gate", "internal/host/kept",
+	"nodeagent": {"internal/listen", "internal/gate", "internal/host/kept",
 		"internal/extension", "internal/errtext",
 		"internal/rpc/compression",
 		"internal/lineage", "internal/host/diskspace", "internal/rpc/access", "internal/health",
