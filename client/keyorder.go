@@ -19,7 +19,7 @@ type pin struct {
 	since time.Time
 }
 
-// pinTTL is the minimum time for which an unused pin is kept. It exceeds the 30 s after which an agent reroutes queued
+// pinTTL is the minimum time for which an unused pin lasts. It exceeds the 30 s after which an agent reroutes queued
 // records with a key.
 const pinTTL = time.Minute
 

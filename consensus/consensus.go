@@ -136,7 +136,7 @@ type StateMachine interface {
 	Restore(r io.Reader) error
 }
 
-// Snapshot is a pinned state. It is streamed, never held in memory as a whole.
+// Snapshot is a pinned state. It is streamed, never loaded into memory as a whole.
 type Snapshot interface {
 	Index() uint64
 	Metadata() []byte

@@ -54,7 +54,7 @@ type Driver interface {
 	// Describe identifies the store. It is called every few seconds.
 	Describe(ctx context.Context) (Description, error)
 	// Open lets clients read and write, and resumes writes that waited in a freeze. If fresh is true, an empty
-	// directory is initialized. Otherwise it indicates a lost disk and is an error. Existing data is always kept.
+	// directory is initialized. Otherwise it indicates a lost disk and is an error. Existing data always stays.
 	Open(ctx context.Context, p Partition, fresh bool) error
 	// Freeze stops writes until the next Open, with no timeout. When it returns, every acknowledged write is in the
 	// files, later writes wait or fail, and no process has a file open for writing or mapped. The agent may then move

@@ -288,7 +288,7 @@ func newestMarker(c *storagev1.ClaimRecord) *storagev1.ClaimMarker {
 func (st *state) supersede(c *storagev1.ClaimRecord, a cluster.Assignment, kind cluster.OutcomeKind) {
 	m := newestMarker(c)
 	if m == nil {
-		return // no move explains the copy, so it is kept until an operator adopts it
+		return // no move explains the copy, so it is retained until an operator adopts it
 	}
 	move := cluster.MoveID(m.GetMoveId())
 	if o, ok := st.outcomes[outcomeKey{a.Partition, move}]; ok && o.Kind != cluster.OutcomeCancelled {

@@ -13,7 +13,7 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
-// EventLimit is how many events are kept. All replicas must agree on it.
+// EventLimit is how many events are retained. All replicas must agree on it.
 const EventLimit = 10_000
 
 // From routineLevel, routine events have a limit of their own and do not count toward EventLimit.

@@ -15,8 +15,8 @@ import (
 
 // Limits on retained history. All replicas must agree on them, so changing one is a format change.
 const (
-	// DefaultHistoryLimit is how many revisions are kept for watches to resume from. A watcher that is further behind
-	// starts from a snapshot.
+	// DefaultHistoryLimit is how many revisions are retained for watches to resume from. A watcher that is further
+	// behind starts from a snapshot.
 	DefaultHistoryLimit = 50_000
 	// requestLimit is for how many revisions a request id is deduplicated. A later retry is applied again.
 	requestLimit = 10_000

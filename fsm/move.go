@@ -159,7 +159,7 @@ func (st *state) endMove(a cluster.Assignment, kind cluster.OutcomeKind, o clust
 		o.Directory = a.TargetDirectory
 	}
 	// Both sides treat a forgotten move like a cancelled one: the owner keeps serving and the target drops its copy. So
-	// only a partition's latest cancellation is kept. Otherwise they would accumulate, because a source that never
+	// only a partition's latest cancellation is retained. Otherwise they would accumulate, because a source that never
 	// heard of a move does not report it as reclaimed.
 	for _, old := range st.outcomesOf(a.Partition, func(x cluster.Outcome) bool {
 		return x.Kind == cluster.OutcomeCancelled && !x.Reverted() // the source still needs a reverted one

@@ -179,16 +179,16 @@ func (r Reader) MoveHistory() []cluster.MoveRecord {
 
 // NewestMoves returns the last limit ended moves, oldest first, and how many are retained in total. A zero limit
 // returns all.
-func (r Reader) NewestMoves(limit int) (out []cluster.MoveRecord, kept int) {
-	kept = len(r.st.ended)
+func (r Reader) NewestMoves(limit int) (out []cluster.MoveRecord, total int) {
+	total = len(r.st.ended)
 	from := 0
 	if limit > 0 {
-		from = max(0, kept-limit)
+		from = max(0, total-limit)
 	}
 	for _, e := range r.st.ended[from:] {
 		out = append(out, e.record)
 	}
-	return out, kept
+	return out, total
 }
 
 // MovesEndedAfter yields the retained moves that ended after a revision, newest first.

@@ -159,7 +159,7 @@ type Agent struct {
 		// reclaimAfter is the last applied value of that setting.
 		reclaimAfter time.Duration
 		cacheDirty   bool
-		// self is this node's latest record. It is kept after the node's removal, because the watch may report the
+		// self is this node's latest record. It is retained after the node's removal, because the watch may report the
 		// removal before a heartbeat is refused.
 		self cluster.Node
 	}

@@ -12,9 +12,9 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// WhyAside returns why a copy is retained, or "" if it is not, and whether it is kept until an operator discards it.
+// WhyAside returns why a copy is retained, or "" if it is not, and whether it stays until an operator discards it.
 // move is the outcome of the copy's latest outbound move and m its marker; both may be nil. It is a pure function.
-func WhyAside(s Situation, c store.Copy, m *transfer.Marker, move *cluster.Outcome) (why string, kept bool) {
+func WhyAside(s Situation, c store.Copy, m *transfer.Marker, move *cluster.Outcome) (why string, permanent bool) {
 	s.Synced = true
 	f := s.view().Of(s.Self, c)
 	d := &f.Departure

@@ -364,7 +364,7 @@ func decideForeign(s Situation, active *store.Copy) []Action {
 				active.Pending.MoveID)},
 		}
 	case active.Released:
-		return nil // its service may still run, so it stays listed as a kept copy
+		return nil // its service may still run, so it stays listed as a retained copy
 	case s.Service:
 		// The service may still be running, even if this process did not start it.
 		return []Action{{Kind: ActAside, Identity: active.Identity}}

@@ -25,7 +25,7 @@ import (
 const (
 	// deletionPrefix is the journal's prefix for deletions that the events do not show yet.
 	deletionPrefix = "deletion/"
-	// copiesPerHeartbeat limits the deleted and the held copies in one heartbeat.
+	// copiesPerHeartbeat limits the deleted and the spare copies in one heartbeat.
 	copiesPerHeartbeat = 100
 	// failuresPerHeartbeat is the limit of HeartbeatRequest.failed_deletions.
 	failuresPerHeartbeat = 10

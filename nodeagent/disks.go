@@ -90,7 +90,7 @@ func (a *Agent) measureDisks(copies []store.Copy, owned map[cluster.PartitionID]
 		if !current && a.awaitsDeletion(c) {
 			disk.ReleasingBytes += uint64(c.Bytes)
 		}
-		// A held staged copy counts as free space. Otherwise it could keep the planner from starting the move that
+		// A spare staged copy counts as free space. Otherwise it could keep the planner from starting the move that
 		// would reuse it.
 		if a.mover.HoldsStaged(c) {
 			disk.ReclaimableBytes += uint64(c.Bytes)
@@ -146,7 +146,7 @@ func (a *Agent) topicsOf(roots map[string]string) map[cluster.TopicID]cluster.To
 
 // awaitsDeletion reports whether a copy will be deleted automatically, and does not count as reclaimable yet.
 func (a *Agent) awaitsDeletion(c store.Copy) bool {
-	if held := a.holds.find(c); c.Place == store.Staged || held.frees(held.disk) {
+	if spare := a.holds.find(c); c.Place == store.Staged || spare.frees(spare.disk) {
 		return false
 	}
 	v := a.judge(c)

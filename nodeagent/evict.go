@@ -27,7 +27,7 @@ func diskOf(dir string) diskID {
 
 // evict ends the holds of the oldest audited copies on a disk until excess bytes will be freed, and returns their
 // partitions. It counts copies that are already being deleted. copies is sorted by descending age.
-func evict(copies []heldCopy, disk diskID, excess cluster.Bytes, why string) (evicted []cluster.PartitionID) {
+func evict(copies []spareCopy, disk diskID, excess cluster.Bytes, why string) (evicted []cluster.PartitionID) {
 	for _, c := range copies {
 		if c.evicted != "" && c.frees(disk) {
 			excess -= min(excess, c.bytes)
@@ -43,7 +43,7 @@ func evict(copies []heldCopy, disk diskID, excess cluster.Bytes, why string) (ev
 }
 
 // frees reports whether ending the hold can be expected to free space on a disk.
-func (c heldCopy) frees(disk diskID) bool {
+func (c spareCopy) frees(disk diskID) bool {
 	return disk != 0 && c.disk == disk && c.evictable && !c.stuck
 }
 
@@ -78,7 +78,9 @@ func (h *holds) AboveHighMark(p cluster.PartitionID) bool {
 }
 
 // spaceNeeded reports whether the reason for a copy's eviction holds now.
-func (h *holds) spaceNeeded(c heldCopy) bool { return c.evicted != "" && h.excess(c.dir, c.demand) > 0 }
+func (h *holds) spaceNeeded(c spareCopy) bool {
+	return c.evicted != "" && h.excess(c.dir, c.demand) > 0
+}
 
 // undoEvictions resumes the holds of the copies whose space is no longer needed.
 func (h *holds) undoEvictions() {
@@ -111,7 +113,7 @@ func (h *holds) shed(dir string, d demand, why string) {
 }
 
 // relieveDisks sheds copies from each disk that is above high_disk_percent.
-func (h *holds) relieveDisks(copies []heldCopy) {
+func (h *holds) relieveDisks(copies []spareCopy) {
 	seen := map[diskID]bool{}
 	for _, c := range copies {
 		if !seen[c.disk] {
@@ -155,12 +157,12 @@ const (
 	roomPoll    = 50 * time.Millisecond
 )
 
-// anyEvictable reports whether a held copy can be evicted. After a restart, it waits until that is known.
+// anyEvictable reports whether a spare copy can be evicted. After a restart, it waits until that is known.
 func (h *holds) anyEvictable(ctx context.Context) bool {
 	for {
 		h.mu.Lock()
 		known := h.mu.observed || len(h.mu.copies) == 0
-		found := slices.ContainsFunc(h.mu.copies, func(c heldCopy) bool { return c.evictable })
+		found := slices.ContainsFunc(h.mu.copies, func(c spareCopy) bool { return c.evictable })
 		h.mu.Unlock()
 		if known || !backoff.Sleep(ctx, roomPoll) {
 			return found

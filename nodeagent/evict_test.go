@@ -13,8 +13,8 @@ import (
 
 func TestEvictionTakesTheOldestAuditedCopiesOfOneDisk(t *testing.T) {
 	const disk = 1
-	held := func() []heldCopy {
-		copies := []heldCopy{
+	held := func() []spareCopy {
+		copies := []spareCopy{
 			{disk: disk}, // not audited, or its owner is dead
 			{disk: 2, evictable: true},
 			{disk: disk, evictable: true, stuck: true, evicted: "earlier"},
@@ -63,7 +63,7 @@ func TestI9EvictionLastsOnlyWhileTheSpaceIsNeeded(t *testing.T) {
 		a.mu.view.Settings = cluster.Settings{HighDiskPercent: 90, ReclaimAdoptedAfter: time.Hour}
 		a.mu.view.Assignments[arriving] = cluster.Assignment{Target: "me"}
 		h := &holds{a: a}
-		h.mu.copies = []heldCopy{
+		h.mu.copies = []spareCopy{
 			{Partition: old.Partition, Identity: old.Identity, bytes: 10, dir: dir, disk: diskOf(dir), evictable: true},
 		}
 		h.shed(dir, d, name)

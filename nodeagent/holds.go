@@ -13,11 +13,11 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// holdsKey is the database key of the held copies.
+// holdsKey is the database key of the spare copies.
 const holdsKey = metaPrefix + "holds"
 
-// heldCopy is the old copy of adopted data or of an evacuated partition. The exported fields are stored.
-type heldCopy struct {
+// spareCopy is the old copy of adopted data or of an evacuated partition. The exported fields are stored.
+type spareCopy struct {
 	Partition cluster.PartitionID `json:"partition"`
 	Identity  store.Identity      `json:"identity"`
 	// Age is how long agents have run since the flip. Unlike a timestamp, it cannot jump with the wall clock.
@@ -46,7 +46,7 @@ type holds struct {
 	mu struct {
 		sync.Mutex
 		// copies is sorted by descending age.
-		copies []heldCopy
+		copies []spareCopy
 		// observed is set by the first update. Until then, copies has only the stored fields.
 		observed bool
 	}
@@ -81,38 +81,38 @@ func (a *Agent) seesDead(id cluster.NodeID) bool {
 	return a.mu.view.Nodes[id].Status == cluster.NodeDead
 }
 
-// heldKey identifies a held copy.
-type heldKey struct {
+// spareKey identifies a spare copy.
+type spareKey struct {
 	partition cluster.PartitionID
 	identity  store.Identity
 }
 
-func (c heldCopy) key() heldKey { return heldKey{c.Partition, c.Identity} }
+func (c spareCopy) key() spareKey { return spareKey{c.Partition, c.Identity} }
 
-func (h *holds) find(c store.Copy) heldCopy {
+func (h *holds) find(c store.Copy) spareCopy {
 	if c.AdoptedAs == "" && !h.a.reclaimer.Returning(c) {
-		return heldCopy{}
+		return spareCopy{}
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for i := range h.mu.copies {
-		if held := &h.mu.copies[i]; held.Partition == c.Partition && held.Identity == c.Identity {
-			return *held
+		if spare := &h.mu.copies[i]; spare.Partition == c.Partition && spare.Identity == c.Identity {
+			return *spare
 		}
 	}
-	return heldCopy{}
+	return spareCopy{}
 }
 
 // Hold implements transfer.Holder.
 func (h *holds) Hold(c store.Copy) (left time.Duration, evicted string) {
-	held := h.find(c)
-	if !h.spaceNeeded(held) {
-		held.evicted = ""
+	spare := h.find(c)
+	if !h.spaceNeeded(spare) {
+		spare.evicted = ""
 	}
-	if c.AdoptedAs == "" || held.evicted != "" || c.Enclosed {
-		return 0, held.evicted
+	if c.AdoptedAs == "" || spare.evicted != "" || c.Enclosed {
+		return 0, spare.evicted
 	}
-	return max(0, h.a.settings().ReclaimAdoptedAfter-held.Age), ""
+	return max(0, h.a.settings().ReclaimAdoptedAfter-spare.Age), ""
 }
 
 // settled reports whether a copy waits only for its hold to end. A drain leaves it, and an operator may discard it.
@@ -134,9 +134,9 @@ func (a *Agent) HeldCopies() []string {
 	return a.holds.directories(copies)
 }
 
-// observe returns the copies that are held according to the view. ok is false if the view cannot tell: before the
+// observe returns the copies that are spares according to the view. ok is false if the view cannot tell: before the
 // first watch response, and after the node's removal, which drops the outcomes of its moves.
-func (h *holds) observe(copies []store.Copy) (held []heldCopy, ok bool) {
+func (h *holds) observe(copies []store.Copy) (spare []spareCopy, ok bool) {
 	a := h.a
 	var problems []Problem
 	for _, c := range copies {
@@ -148,14 +148,14 @@ func (h *holds) observe(copies []store.Copy) (held []heldCopy, ok bool) {
 		if o == nil || o.Kind != cluster.OutcomeFlipped {
 			continue
 		}
-		if held == nil {
+		if spare == nil {
 			problems = a.rec.problemList()
 		}
 		// After a restart, the view lacks the partitions that have left this node, so the move's destination stands in
 		// for their owner. A wrong guess deletes nothing, because the Reclaimer asks the owner before a deletion.
 		owner, dir := a.observedMove(c.Partition, d.Move.Value).Owner, a.store.Where(c)
 		ownerDead := owner != nil && owner.Status == cluster.NodeDead || owner == nil && a.seesDead(o.Destination)
-		held = append(held, heldCopy{
+		spare = append(spare, spareCopy{
 			Partition: c.Partition, Identity: c.Identity, Settled: o.Opened && !d.Audit.Value.State.Open(),
 			move: d.Move.Value, bytes: c.Bytes, dir: dir, disk: diskOf(dir),
 			evictable: d.Audit.Value.State.Passed() && o.Opened && !ownerDead,
@@ -167,7 +167,7 @@ func (h *holds) observe(copies []store.Copy) (held []heldCopy, ok bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	_, member := a.mu.view.Nodes[a.cfg.NodeID]
-	return held, member && a.mu.synced
+	return spare, member && a.mu.synced
 }
 
 // update ages the holds, and wakes the Reclaimer for those that have ended. Housekeeping calls it.
@@ -187,7 +187,7 @@ func (h *holds) update(copies []store.Copy, now time.Time) error {
 
 	h.mu.Lock()
 	h.dirty = h.dirty || len(next) != len(h.mu.copies)
-	previous := make(map[heldKey]heldCopy, len(h.mu.copies))
+	previous := make(map[spareKey]spareCopy, len(h.mu.copies))
 	for _, c := range h.mu.copies {
 		previous[c.key()] = c
 	}
@@ -199,7 +199,7 @@ func (h *holds) update(copies []store.Copy, now time.Time) error {
 		}
 		h.dirty = h.dirty || !known || old.Settled != c.Settled
 	}
-	slices.SortFunc(next, func(a, b heldCopy) int {
+	slices.SortFunc(next, func(a, b spareCopy) int {
 		return cmp.Or(cmp.Compare(b.Age, a.Age), cmp.Compare(a.move, b.move))
 	})
 	h.mu.copies, h.mu.observed = slices.Clone(next), true

@@ -14,7 +14,7 @@ import (
 
 // openingPrefix holds an opening for each partition that this node has served. It outlives the copy, so that restored
 // controllers can tell that an older copy elsewhere is outdated. A log's is deleted with the last trace of its topic.
-// A service's is kept, because the service may have been released and still run.
+// A service's is retained, because the service may have been released and still run.
 const openingPrefix = "opened/"
 
 // opening is the last time that this node opened a partition.

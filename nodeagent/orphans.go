@@ -16,7 +16,7 @@ import (
 )
 
 // An orphan is a copy or an ingress queue whose topic does not exist, without evidence that the topic was deleted.
-// It is kept and reported until the topic is recovered or an operator discards it.
+// It is retained and reported until the topic is recovered or an operator discards it.
 
 const (
 	// queueIdentity names a partition's ingress queue in lists of copies. Revision 1 precedes the first topic, and so

@@ -20,7 +20,7 @@ type measurement struct {
 	diskTotal   cluster.Bytes
 	diskFree    cluster.Bytes
 	quarantined int
-	held        []string         // directories
+	spares      []string         // directories
 	disks       []*planev1.Disk  // the data disk first
 	revision    cluster.Revision // of the view before disks were measured
 	sizes       map[cluster.PartitionID]extent
@@ -88,7 +88,7 @@ func (r *reporter) fill(req *planev1.HeartbeatRequest, all bool) {
 	req.Copies = &planev1.CopyReport{
 		Counts: m.copies.GetCounts(), Named: m.copies.GetNamed(), ForeignDirectories: m.copies.GetForeignDirectories(),
 	}
-	req.RetainedCopies = m.held[:min(len(m.held), copiesPerHeartbeat)]
+	req.RetainedCopies = m.spares[:min(len(m.spares), copiesPerHeartbeat)]
 	if req.Disks, req.DisksRevision = m.disks, uint64(m.revision); len(m.disks) > 0 {
 		req.DiskReclaimableBytes = m.disks[0].GetReclaimableBytes()
 	}

@@ -130,7 +130,7 @@ func (a *Agent) measure() (measurement, error) {
 	if err := errors.Join(a.holds.update(copies, m.at), a.deletions.prune()); err != nil {
 		a.log.Warn("cannot record the state of old copies", zap.Error(err))
 	}
-	m.held = a.holds.directories(copies)
+	m.spares = a.holds.directories(copies)
 	owned := a.ownedSet()
 	m.disks = a.measureDisks(copies, owned)
 	m.diskTotal, m.diskFree = cluster.Bytes(m.disks[0].GetTotalBytes()), cluster.Bytes(m.disks[0].GetFreeBytes())

@@ -57,7 +57,7 @@ func saveChanged[K, V comparable](
 		next[k] = v
 	}
 	for k := range saved {
-		if _, kept := next[k]; !kept {
+		if _, remains := next[k]; !remains {
 			err = errors.Join(err, b.Delete(fmt.Append(nil, prefix, k), nil))
 		}
 	}

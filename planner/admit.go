@@ -108,12 +108,12 @@ func (m *cachedPlan) admit(lim Limits) (r Result, ok bool) {
 			}
 			if lim.HoldRebalancing && optional {
 				a.OnHold++
-				a.delay(i, heldOnHold)
+				a.delay(i, waitOnHold)
 				continue
 			}
 			// A compensating move must not overtake the move that it compensates, or the next plan could undo it.
 			if backlog && m.separation.purposes[i] == restoreBalance {
-				a.wait(i, heldCompensation)
+				a.wait(i, waitCompensation)
 				continue
 			}
 			if lim.Paused || !a.takeSlots(i) {
@@ -161,9 +161,9 @@ func (a *admission) postpone(i int32) {
 	}
 	a.Deferred++
 	if a.lim.WindowClosed {
-		a.delay(i, heldWindow)
+		a.delay(i, waitWindow)
 	} else {
-		a.delay(i, heldEvacuation)
+		a.delay(i, waitEvacuation)
 	}
 }
 
@@ -182,14 +182,14 @@ func (a *admission) countInFlight() {
 	for _, r := range a.relief {
 		a.reserve(r.to, a.size(r.partition))
 	}
-	kept := a.moving[:0]
+	remaining := a.moving[:0]
 	for _, i := range a.moving {
 		t := a.target[i]
 		if t == none {
 			a.marks[i] &^= listed
 			continue
 		}
-		kept = append(kept, i)
+		remaining = append(remaining, i)
 		if a.nodes[t].Alive {
 			a.reserve(t, a.remainingBytes(i))
 		}
@@ -197,7 +197,7 @@ func (a *admission) countInFlight() {
 			a.slots.add(a.owner[i], t, 1)
 		}
 	}
-	a.moving = kept
+	a.moving = remaining
 }
 
 // takeSlots reserves slots for the planned move of partition i and reports whether they were free. A retarget reuses
@@ -205,8 +205,8 @@ func (a *admission) countInFlight() {
 func (a *admission) takeSlots(i int32) bool {
 	sl, from, to := &a.slots, a.owner[i], a.dest[i]
 	all, per := a.lim.MaxInFlight, int32(min(a.lim.MaxPerNode, math.MaxInt32))
-	held := a.holdsSlot(i)
-	if !held {
+	hasSlot := a.holdsSlot(i)
+	if !hasSlot {
 		if all > 0 && sl.all >= all || per > 0 && sl.src[from] >= per {
 			return false
 		}
@@ -214,7 +214,7 @@ func (a *admission) takeSlots(i int32) bool {
 	if per > 0 && sl.dst[to] >= per {
 		return false
 	}
-	if held {
+	if hasSlot {
 		sl.add(from, a.target[i], -1)
 	}
 	sl.add(from, to, 1)

@@ -57,7 +57,7 @@ func (b *Board) View() View {
 				Target: b.name(b.target[i]),
 				Epoch:  b.epoch[i], Parent: t.parentID, Store: b.pool.store, Require: b.pool.require, Bytes: b.bytes[i],
 				Stuck: b.marks[i]&stuck != 0, Cooling: b.marks[i]&cooling != 0, Follows: t.follows,
-				Pinned: b.marks[i]&pinned != 0, BalanceOff: b.marks[i]&balanceOff != 0, Held: b.marks[i]&held != 0,
+				Pinned: b.marks[i]&pinned != 0, BalanceOff: b.marks[i]&balanceOff != 0, Held: b.marks[i]&manual != 0,
 			}
 			p.Staged, p.Home, p.AwaitsTarget = b.staged[p.ID], b.homeOf[p.ID], b.marks[i]&awaitsTarget != 0
 			v.Partitions = append(v.Partitions, p)
@@ -138,7 +138,7 @@ func (b *Board) set(p *Partition) {
 	}
 	i := b.locate(p)
 	marks := stuck.when(p.Stuck) | cooling.when(p.Cooling) | awaitsTarget.when(p.AwaitsTarget) |
-		pinned.when(p.Pinned) | balanceOff.when(p.BalanceOff) | held.when(p.Held)
+		pinned.when(p.Pinned) | balanceOff.when(p.BalanceOff) | manual.when(p.Held)
 	if (marks^b.marks[i])&immobile != 0 {
 		b.changed()
 	}

@@ -29,7 +29,7 @@
 //     free space or pins prevent that, the other receivers share the rest. With [Limits.ByBytes], sizes plus 1 MiB per
 //     partition are balanced instead: balancing starts at 10% from a share and stops at 5%. If every weight is 1, those
 //     shares follow the disk sizes. Balancing skips the partitions in [Result.Moved].
-//  6. Follower separation. A follower is kept off its parent's node, and then out of its zone, with extra moves if
+//  6. Follower separation. A follower is placed off its parent's node, and then out of its zone, with extra moves if
 //     necessary. This is a bounded local search.
 //  7. Minimal movement. Apart from rules 3 and 6, balancing by count makes the fewest possible moves.
 //  8. Preferences. Among minimal plans, a greedy choice keeps children off their parent's node, spreads each topic

@@ -26,13 +26,13 @@ const (
 	listed
 	pinned
 	balanceOff
-	held
+	manual // see Partition.Held
 	// arrived partitions are listed in moveMemory.
 	arrived
 	awaitsTarget
 
 	// immobile are the marks that exempt a partition from balancing.
-	immobile = pinned | balanceOff | held
+	immobile = pinned | balanceOff | manual
 )
 
 func (m mark) when(set bool) mark {

@@ -177,7 +177,7 @@ func (s *state) restrict(i int32, k kind, n int32) kind {
 		s.anchors[n]++
 		return anchored
 	case k != leaving:
-	case s.marks[i]&held != 0:
+	case s.marks[i]&manual != 0:
 		return fixed
 	case !node.Draining || s.marks[i]&pinned != 0 && !node.OverridePins:
 		s.stranded = true
@@ -209,7 +209,7 @@ func (s *state) classifyMoving(i int32, k kind) (kind, int32) {
 		if more := s.remainingBytes(i); s.free[target] != unlimited && more > 0 {
 			s.free[target] = saturatingSub(s.free[target], more)
 		}
-		if !s.nodes[target].Draining && !s.nodes[target].Excluded || !ownerAlive || s.marks[i]&held != 0 {
+		if !s.nodes[target].Draining && !s.nodes[target].Excluded || !ownerAlive || s.marks[i]&manual != 0 {
 			// If the owner is dead, keep the move even if the target is draining: the target promotes its copy, and a
 			// later plan moves it off.
 			if s.isReceiver[target] {
@@ -221,11 +221,11 @@ func (s *state) classifyMoving(i int32, k kind) (kind, int32) {
 	if ownerAlive && s.awaitsDeadTarget(i) {
 		return fixed, target
 	}
-	s.unsettled[i] = ownerAlive && s.marks[i]&held == 0
+	s.unsettled[i] = ownerAlive && s.marks[i]&manual == 0
 	return k, o
 }
 
-// awaitsDeadTarget reports whether the move of partition i is kept although its target is dead.
+// awaitsDeadTarget reports whether the move of partition i continues although its target is dead.
 func (f *facts) awaitsDeadTarget(i int32) bool {
 	target := &f.nodes[f.target[i]]
 	return f.marks[i]&awaitsTarget != 0 && int(f.target[i]) < f.members && !target.Alive && !target.Draining &&

@@ -135,22 +135,22 @@ func (s *state) allotNewPartitions(count int, grows bool) {
 		s.shares.low[i], s.shares.mayRoundUp[i], s.shares.limit[i] = none, false, math.MaxInt32
 	}
 	s.totalWeight = 0
-	held := int64(0)
+	placed := int64(0)
 	for _, n := range s.receivers {
 		s.totalWeight += s.weight[n]
-		held += int64(s.count[n])
+		placed += int64(s.count[n])
 		s.shares.low[n] = s.count[n]
 	}
 	have := s.spread.byNode
-	if !grows && s.minWeight != s.maxWeight && s.isBalanced(held) {
+	if !grows && s.minWeight != s.maxWeight && s.isBalanced(placed) {
 		// Weighted shares of the topic and of the pool round differently. Following the pool's adds no move, and
 		// spreads the topic nearly as well.
 		have = s.count
 	}
 	rest, candidates := s.allotWholeQuotas(have, int64(count))
-	held += int64(count + s.leaving) // leaving partitions will arrive too
+	placed += int64(count + s.leaving) // leaving partitions will arrive too
 	surplus := func(n int32) int64 {
-		quota := held * s.weight[n]
+		quota := placed * s.weight[n]
 		return 2*(int64(s.shares.low[n])-quota/s.totalWeight) - min(quota%s.totalWeight, 1)
 	}
 	slices.SortStableFunc(candidates, func(a, b int32) int { return cmp.Compare(surplus(a), surplus(b)) })

@@ -91,7 +91,7 @@ type Partition struct {
 	Cooling bool
 	// Stuck is set if the destination reports the current move as waiting or blocked. A stuck move holds no slot.
 	Stuck bool
-	// Follows marks a copy of the parent's partition with the same index, which is kept on another node and in
+	// Follows marks a copy of the parent's partition with the same index, which is placed on another node and in
 	// another zone even if that takes extra moves. It is equal for all partitions of a topic.
 	Follows bool
 	// Pinned partitions move only off a draining node with OverridePins.

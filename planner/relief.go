@@ -238,14 +238,14 @@ func (p *reliefPool) collect(disks []*fullDisk, byKey map[diskKey]*fullDisk, pau
 		case d == nil || c.size == 0:
 		case b.holdsSlot(i):
 			d.countFreed(c.size)
-		case b.target[i] != none && !b.nodes[b.target[i]].Alive && !b.awaitsDeadTarget(i) && !paused && !c.has(held) &&
-			!node.Excluded:
+		case b.target[i] != none && !b.nodes[b.target[i]].Alive && !b.awaitsDeadTarget(i) && !paused &&
+			!c.has(manual) && !node.Excluded:
 			// This plan cancels or redirects the move, and the next one can choose the partition again. Replacing it
 			// now would move a less suitable partition, or both.
 			d.countFreed(c.size)
 		case b.target[i] != none:
 			d.stuck = append(d.stuck, c.size)
-		case c.has(held) || node.Lacking:
+		case c.has(manual) || node.Lacking:
 		case node.Excluded && !c.has(immobile):
 			d.leaving = append(d.leaving, c)
 		case c.has(immobile) || d.exempt:

@@ -39,7 +39,7 @@ func (s *state) planReturns() (planned []plannedReturn, blocked []Blocked, lacks
 	for _, p := range slices.SortedFunc(maps.Keys(s.homeOf), PartitionID.Compare) {
 		i := s.at(s.findTopic(p.Topic), p.Index)
 		to, known := s.byID[s.homeOf[p]]
-		busy := s.target[i] != none || s.kinds[i] == inFlight || s.marks[i]&held != 0
+		busy := s.target[i] != none || s.kinds[i] == inFlight || s.marks[i]&manual != 0
 		if !known || busy || to == s.owner[i] || !s.takesBack(to) {
 			continue
 		}

@@ -130,11 +130,11 @@ func (s *state) keepCeil(above []int32) {
 	if s.shares.ceilSlots > 0 && s.shares.ceilSlots < may {
 		pairs := s.relatedPairs()
 		needsCeil := func(n int32) int32 { return max(0, s.anchors[n]-s.shares.low[n]) }
-		held := func(n int32) int { return int(min(0, s.homes[n]-(s.count[n]-s.shares.low[n]))) }
+		homeDeficit := func(n int32) int { return int(min(0, s.homes[n]-(s.count[n]-s.shares.low[n]))) }
 		slices.SortFunc(above, func(a, b int32) int {
 			return cmp.Or(
 				cmp.Compare(needsCeil(b), needsCeil(a)),
-				cmp.Compare(held(a), held(b)),
+				cmp.Compare(homeDeficit(a), homeDeficit(b)),
 				cmp.Compare(s.count[b]-s.shares.low[b], s.count[a]-s.shares.low[a]),
 				cmp.Compare(pairs[a], pairs[b]),
 				cmp.Compare(s.load[a]/s.weight[a], s.load[b]/s.weight[b]),

@@ -17,11 +17,11 @@ type Held struct {
 }
 
 const (
-	heldPaused       = "rebalancing is paused"
-	heldOnHold       = "rebalancing is on hold"
-	heldWindow       = "the rebalance window is closed"
-	heldEvacuation   = "a node is evacuated"
-	heldCompensation = "drains and separating moves start first"
+	waitPaused       = "rebalancing is paused"
+	waitOnHold       = "rebalancing is on hold"
+	waitWindow       = "the rebalance window is closed"
+	waitEvacuation   = "a node is evacuated"
+	waitCompensation = "drains and separating moves start first"
 )
 
 // delay records a delayed move if explanations are enabled. An empty why is derived from the limits.
@@ -48,7 +48,7 @@ func (a *admission) whyDelayed(i int32) string {
 	has := a.holdsSlot(i)
 	switch {
 	case a.lim.Paused:
-		return heldPaused
+		return waitPaused
 	case !has && all > 0 && a.slots.all >= all:
 		return fmt.Sprintf("%d moves are in flight (max_in_flight_moves=%d)", a.slots.all, all)
 	case !has && per > 0 && a.slots.src[from] >= per:
@@ -396,7 +396,7 @@ func (s *state) whyStays(i int32) (Placement, string) {
 		return Pinned, "its owner " + owner + " is not a member"
 	case !s.nodes[o].Alive:
 		return Pinned, "its owner " + owner + " is dead, and no other node has its data"
-	case s.marks[i]&held != 0:
+	case s.marks[i]&manual != 0:
 		return Pinned, "it is held in place until an operator retries its move"
 	case s.homeOf[s.id(i)] != "" && s.homeOf[s.id(i)] != s.name(o):
 		return Settled, "it returns to " + string(s.homeOf[s.id(i)]) + " when that node's maintenance ends"

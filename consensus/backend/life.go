@@ -52,7 +52,7 @@ func (l *Life) Run(log *zap.Logger, release func() error, goroutines ...func() e
 	}()
 }
 
-// End begins shutdown with err as the cause. Only the first cause is kept.
+// End begins shutdown with err as the cause. Only the first cause counts.
 func (l *Life) End(err error) { l.end(err) }
 
 // Done implements consensus.Backend.

@@ -82,7 +82,7 @@ type stateRecord struct {
 	Parts int    `json:"parts"`
 	Bytes int64  `json:"bytes"`
 	Hash  uint64 `json:"hash,string"` // XXH3-64 of the stream
-	// Before is the prefix of the previous snapshot, which is kept for controllers that are still reading it.
+	// Before is the prefix of the previous snapshot, which is retained for controllers that are still reading it.
 	Before string `json:"before,omitempty"`
 }
 

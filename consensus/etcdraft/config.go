@@ -49,10 +49,10 @@ type Config struct {
 	ElectionTicks int
 	// HeartbeatTicks is the interval between the leader's heartbeats; default 1.
 	HeartbeatTicks int
-	// SnapshotEntries is how many entries are kept before the log is compacted; default 10,000. More
+	// SnapshotEntries is how many entries are retained before the log is compacted; default 10,000. More
 	// cost memory and start-up time.
 	SnapshotEntries uint64
-	// TrailEntries are kept after a compaction for lagging followers; default half of SnapshotEntries.
+	// TrailEntries are retained after a compaction for lagging followers; default half of SnapshotEntries.
 	TrailEntries uint64
 	// MaxMessageBytes limits the entries in one message; default 1 MiB.
 	MaxMessageBytes uint64

@@ -21,7 +21,7 @@
 //
 // # Failures
 //
-//   - Torn write: the unsynced tail is truncated, and a copy is kept.
+//   - Torn write: the unsynced tail is truncated, and a copy is saved.
 //   - Corruption before the last synced batch, a missing file, or a log shorter than the commit index or the state
 //     machine: startup fails with a DamageError that names the file and offset.
 //   - Crash during snapshot installation: the log records the intent, and the applied index shows whether it finished.

@@ -97,7 +97,7 @@ func (t *transport) openStream(ctx context.Context, m consensus.Member) (*outStr
 	return s, nil
 }
 
-// fail closes the stream. Only the first error is kept.
+// fail closes the stream. Only the first error counts.
 func (s *outStream) fail(err error) {
 	s.mu.Lock()
 	if s.mu.err == nil {

@@ -65,7 +65,7 @@ type Assignment struct {
 // HomePath is where an evacuated service's data was. Its source reports it when it asks for the handoff. It is zero for
 // a log, and if the source or the feature level was too old.
 type HomePath struct {
-	// Directory is empty for the store's own directory. Disk is the mount point of the disk that held the data.
+	// Directory is empty for the store's own directory. Disk is the mount point of the disk that had the data.
 	Directory, Disk string
 }
 
@@ -139,7 +139,7 @@ func (k OutcomeKind) String() string {
 	return "unknown"
 }
 
-// Outcome is the replicated record of an ended move. It is kept until the source has reclaimed or salvaged its copy. A
+// Outcome is the replicated record of an ended move. It stays until the source has reclaimed or salvaged its copy. A
 // move that is not current and has no outcome was either cancelled or already reclaimed.
 type Outcome struct {
 	Partition   PartitionID
@@ -253,7 +253,7 @@ const (
 	PhasePending MovePhase = "pending"
 	// PhaseCatchingUp: bytes are copied while the source accepts writes.
 	PhaseCatchingUp MovePhase = "catching_up"
-	// PhaseReady: the copy is kept up to date, and the freeze waits for an operator.
+	// PhaseReady: the copy stays up to date, and the freeze waits for an operator.
 	PhaseReady MovePhase = "ready"
 	// PhaseFrozen: the source is frozen while the tail is copied and verified.
 	PhaseFrozen MovePhase = "frozen"

@@ -23,7 +23,7 @@ type Topic struct {
 	// Parent is a placement hint: where possible, each partition avoids the node that owns the parent's partition with
 	// the same index. It is zero if there is no parent.
 	Parent TopicID
-	// Retention is how long records are kept, by record time. Zero means forever.
+	// Retention is how long records are retained, by record time. Zero means forever.
 	Retention time.Duration
 	// CreatedAt is the creation time by the proposer's clock.
 	CreatedAt time.Time

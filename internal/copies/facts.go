@@ -182,7 +182,7 @@ func (d Departure) ended(kind cluster.OutcomeKind) bool {
 	return d.Outcome.Value != nil && d.Outcome.Value.Kind == kind
 }
 
-// AwaitsReturn reports whether the copy is kept for the return of an evacuated partition.
+// AwaitsReturn reports whether the copy is retained for the return of an evacuated partition.
 func (d Departure) AwaitsReturn() bool {
 	return d.Returning.Value && d.Audit.Value.State.Passed() && d.Evicted.Value == ""
 }

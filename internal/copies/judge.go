@@ -59,7 +59,7 @@ func classify(f Facts) Verdict {
 		v = auditFailed(d)
 		v.Step = EndSalvage
 	case failed && (d.ended(cluster.OutcomeFlipped) || f.forgotten() && !d.Salvaged.Value):
-		// Invariant I9: the copy is kept, even if the move itself reported success.
+		// Invariant I9: the copy is retained, even if the move itself reported success.
 		v = auditFailed(d)
 	case d.ended(cluster.OutcomeFlipped):
 		v = moved(f)
@@ -180,7 +180,7 @@ func awaitsOwner(f Facts) string {
 
 // moved judges the source's copy after a flip.
 //
-// Invariant I9: it is kept while its audit is pending.
+// Invariant I9: it is retained while its audit is pending.
 func moved(f Facts) Verdict {
 	d := f.Departure
 	v := Verdict{Kind: Superseded, Step: Wait, Reason: "moved to " + string(d.Destination), Kept: d.Stalled.Value != ""}

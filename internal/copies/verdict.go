@@ -71,7 +71,7 @@ const (
 	Keep Step = iota
 	// Wait leaves the copy alone for now, and restarts its grace period.
 	Wait
-	// WaitForReturn is like Wait, but the grace period of a held copy continues: a returning move may need its space.
+	// WaitForReturn is like Wait, but the grace period of a spare copy continues: a returning move may need its space.
 	WaitForReturn
 	Audit
 	Quarantine

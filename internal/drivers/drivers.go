@@ -21,7 +21,7 @@ type Handle struct {
 	StopsUnit func(partition, unit string) bool
 	// File is the path of an exec store's file, and empty for other drivers.
 	File string
-	// NumericOwners means that an audit must find owners' IDs kept, although there is no file that says so.
+	// NumericOwners means that an audit must find owners' IDs preserved, although there is no file that says so.
 	NumericOwners bool
 	// Close releases the connection to the driver. Services keep running.
 	Close func()

@@ -27,7 +27,7 @@ const (
 	OpenFailed Cause = "open_failed"
 	// Opening means that the partition is queued for opening, or that opening it takes long.
 	Opening Cause = "opening"
-	// Frozen means that a move has kept the partition frozen or stopped for too long.
+	// Frozen means that a move has left the partition frozen or stopped for too long.
 	Frozen Cause = "frozen"
 	// CommandHung means that a store command, such as stop or start, has not returned.
 	CommandHung Cause = "command_hung"

@@ -19,7 +19,7 @@ const (
 	Recreate Action = "recreate"
 	// Kill ends a hung service. The argument lists its process IDs, separated by spaces.
 	Kill Action = "kill"
-	// StopUser stops a process or container that was started on a kept copy.
+	// StopUser stops a process or container that was started on a retained copy.
 	StopUser Action = "stop_user"
 	// Unmount removes a mount that stops a deletion. The argument is its path.
 	Unmount Action = "unmount"

@@ -122,7 +122,7 @@ func (m *Memory) Observe(v View, reset bool, changes []cluster.Change) (changed 
 func (m *Memory) beginWaiting(v View, base cluster.Revision) {
 	retentions := map[cluster.TopicID]time.Duration{}
 	for id, t := range v.Topics {
-		// While waiting, a longer retention in the view may be an operator's, so it is kept too.
+		// While waiting, a longer retention in the view may be an operator's, so it is retained too.
 		retentions[id] = m.Remembered(t).Retention
 	}
 	for id, retention := range m.Retentions {

@@ -53,7 +53,7 @@ func (j *Job) Lifted() bool {
 	return j.pacer != nil && j.lifted == nil
 }
 
-// Slowed reports whether the job is paced and has recently been held back by that.
+// Slowed reports whether the job is paced and has recently been delayed by that.
 func (j *Job) Slowed() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()

@@ -319,12 +319,12 @@ func (h followHandler) ReadOn(ctx context.Context, req *nodev1.ReadOnRequest) (*
 // holdLimiter rate-limits Log.Hold, so that a parent log is not written on every follower request.
 type holdLimiter struct {
 	mu   sync.Mutex
-	last map[heldBy]time.Time
+	last map[holdKey]time.Time
 	// swept is when the outdated entries of last were deleted.
 	swept time.Time
 }
 
-type heldBy struct {
+type holdKey struct {
 	log   Log
 	child cluster.TopicID
 }
@@ -335,15 +335,15 @@ func (h *holdLimiter) note(l Log, child cluster.TopicID, from cluster.Offset, no
 	}
 	h.mu.Lock()
 	if h.last == nil {
-		h.last = map[heldBy]time.Time{}
+		h.last = map[holdKey]time.Time{}
 	}
-	due := now.Sub(h.last[heldBy{l, child}]) >= holdEvery
+	due := now.Sub(h.last[holdKey{l, child}]) >= holdEvery
 	if due {
-		h.last[heldBy{l, child}] = now
+		h.last[holdKey{l, child}] = now
 	}
 	if now.Sub(h.swept) >= holdEvery {
 		// These logs were closed, or are no longer followed.
-		maps.DeleteFunc(h.last, func(_ heldBy, at time.Time) bool { return now.Sub(at) > 10*holdEvery })
+		maps.DeleteFunc(h.last, func(_ holdKey, at time.Time) bool { return now.Sub(at) > 10*holdEvery })
 		h.swept = now
 	}
 	h.mu.Unlock()
@@ -357,6 +357,6 @@ func (h *holdLimiter) note(l Log, child cluster.TopicID, from cluster.Offset, no
 	// A frozen log expires nothing, so the follower keeps reading. Its next request sets the hold.
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	delete(h.last, heldBy{l, child})
+	delete(h.last, holdKey{l, child})
 	return nil
 }

@@ -127,7 +127,7 @@ func (op *ownedPartitions) sweep() {
 	op.mu.Unlock()
 	for _, p := range parts {
 		if o, err := op.get(p); err == nil {
-			o.keepHeld()
+			o.touchReserved()
 		}
 	}
 }
@@ -192,8 +192,8 @@ func (o *owned) evictIdleGroups() {
 	}
 }
 
-// keepHeld marks groups with live reservations as used, because a reservation may outlast the group's expiry time.
-func (o *owned) keepHeld() {
+// touchReserved marks groups with live reservations as used, because a reservation may outlast the group's expiry time.
+func (o *owned) touchReserved() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	now := o.now()

@@ -132,9 +132,9 @@ func (h logHandler) RepairPartition(
 		return nil, err
 	}
 	sources := s.repairSources(ctx, p)
-	kept, staged := findCopy("the old copy", s.deps.KeptCopy, p), findCopy("the move's copy", s.deps.MoveCopy, p)
+	old, staged := findCopy("the old copy", s.deps.KeptCopy, p), findCopy("the move's copy", s.deps.MoveCopy, p)
 	opts := partitionlog.RepairOptions{
-		Fetch:           kept.before(staged.before(sources.fetch)),
+		Fetch:           old.before(staged.before(sources.fetch)),
 		AcceptStateLoss: req.GetAcceptStateLoss(), DryRun: req.GetDryRun(),
 		MovesEnded: s.deps.MovesEnded != nil && s.deps.MovesEnded(p),
 	}
@@ -167,10 +167,10 @@ func (h logHandler) RepairPartition(
 			out.Warnings = append(out.Warnings, fmt.Sprintf("topic %s cannot be used: %v", source.name, source.err))
 		}
 	}
-	kept.describe(out)
+	old.describe(out)
 	staged.describe(out)
 	if vanished {
-		kept.describeReturn(out, s.router.nameOf(p))
+		old.describeReturn(out, s.router.nameOf(p))
 	}
 	if !req.GetDryRun() && len(done.Damage) > 0 {
 		s.log.Warn("partition repaired", zap.String("partition", s.router.nameOf(p)),

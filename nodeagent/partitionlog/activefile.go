@@ -8,8 +8,8 @@ type activeFile struct {
 	file vfs.File
 	// isNew means that the file's directory entry is not durable yet.
 	isNew bool
-	// keptOpen means that the log holds a token of descriptors.idle.
-	keptOpen bool
+	// staysOpen means that the log holds a token of descriptors.idle.
+	staysOpen bool
 	// tailLeft means that the file may hold bytes beyond the segment's size.
 	tailLeft bool
 	// cutSeq is the state change that must be durable before those bytes are cut off.
@@ -29,12 +29,12 @@ func (a *activeFile) close() error {
 // release closes the file unless the descriptor budget allows keeping it open. Opening it again costs far less than
 // the sync of an append, so no recency is tracked.
 func (a *activeFile) release(budget descriptors) {
-	if a.file == nil || a.keptOpen {
+	if a.file == nil || a.staysOpen {
 		return
 	}
 	select {
 	case budget.idle <- struct{}{}:
-		a.keptOpen = true
+		a.staysOpen = true
 	default:
 		_ = a.close() // its content is synced, or will be cut
 	}

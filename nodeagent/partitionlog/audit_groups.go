@@ -75,7 +75,7 @@ func (w *witness) noteFrozen(l *Log, token store.FreezeToken) {
 	}
 	w.frozen.Store(nil)
 	if l.saveFailed.Load() {
-		return // the file is no bound: the log may serve a reset or a deletion that a full disk kept out of the file
+		return // the file is no bound: the log may serve a reset or a deletion that a full disk left out of the file
 	}
 	if st, err := readState(l.store.fs, l.dir); err == nil {
 		w.frozen.Store(&reading{

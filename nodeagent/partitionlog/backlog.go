@@ -57,11 +57,11 @@ func countRecords(r cluster.OffsetRange, lost cluster.OffsetRanges) uint64 {
 	return uint64(n)
 }
 
-// A repair of a destroyed end retires more offsets than held records, and its placeholders look like any others. So
+// A repair of a destroyed end retires more offsets than had records, and its placeholders look like any others. So
 // the length of a run of placeholders is only an upper bound, unless a note states that it is exact.
 const (
 	exactPrefix = "/exact/"
-	// maxExact bounds those notes. The newest are kept.
+	// maxExact bounds those notes. The newest are retained.
 	maxExact = 64
 )
 
@@ -86,7 +86,7 @@ func exactLosses(notes []string) (out []cluster.OffsetRange) {
 	return out
 }
 
-// IsExactLoss reports whether each offset of a run of placeholders is known to have held a record, given the log's
+// IsExactLoss reports whether each offset of a run of placeholders is known to have had a record, given the log's
 // Lineage.
 func IsExactLoss(lineage []string, lost cluster.OffsetRange) bool {
 	for _, r := range exactLosses(lineage) {

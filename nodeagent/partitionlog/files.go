@@ -106,7 +106,7 @@ func writeFile(fs vfs.FS, path string, b []byte, sync bool) error {
 }
 
 // removeIncomplete removes what an interrupted Create left in the active place. Segments there came from somewhere
-// else, for example from an operator's restore, and are kept.
+// else, for example from an operator's restore, and are retained.
 func removeIncomplete(fs vfs.FS, dir string) error {
 	segments, _, err := readDir(fs, dir)
 	if err != nil {

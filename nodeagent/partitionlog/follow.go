@@ -31,7 +31,7 @@ const (
 // isNote reports whether a group name is an internal note, not a consumer group.
 func isNote(group string) bool { return strings.HasPrefix(group, "/") }
 
-// maxMarks limits how many earlier marks are kept. They are needed when a promotion truncates the log to before the
+// maxMarks limits how many earlier marks are retained. They are needed when a promotion truncates the log to before the
 // newest mark.
 const maxMarks = 32
 
@@ -216,7 +216,7 @@ func (l *Log) dropObsoleteHolds() {
 	}
 }
 
-// lowestHold returns the lowest offset held for any current follower.
+// lowestHold returns the lowest offset retained for any current follower.
 func (l *Log) lowestHold() (from cluster.Offset, any bool) {
 	l.view.RLock()
 	defer l.view.RUnlock()
@@ -234,9 +234,9 @@ func (l *Log) droppable(segs []*segment, n int) int {
 	if !any {
 		return n
 	}
-	kept := cluster.Bytes(0)
+	retained := cluster.Bytes(0)
 	for i := n - 1; i >= 0 && segs[i+1].base > from; i-- {
-		if kept += cluster.Bytes(segs[i].size); kept > l.store.opts.FollowHold {
+		if retained += cluster.Bytes(segs[i].size); retained > l.store.opts.FollowHold {
 			return i + 1
 		}
 		n = i

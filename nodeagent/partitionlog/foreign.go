@@ -29,14 +29,14 @@ func foreignSurvey(x extent, size int64) *survey {
 // removeStrays moves files that are named like a segment, but after an offset in the middle of another one, to the
 // damaged directory. Taken for a segment, such a file would hide the intact records from that offset on.
 func (l *Log) removeStrays(st *state, files []dirFile) ([]dirFile, error) {
-	var kept []dirFile
+	var remaining []dirFile
 	for _, f := range files {
 		if !l.isStray(st, f) {
-			kept = append(kept, f)
+			remaining = append(remaining, f)
 			continue
 		}
 		fs := l.store.fs
-		to, err := l.store.keptPath(l.p, f.name)
+		to, err := l.store.retainedPath(l.p, f.name)
 		if err == nil {
 			err = fs.Rename(l.path(f.name), to)
 		}
@@ -48,7 +48,7 @@ func (l *Log) removeStrays(st *state, files []dirFile) ([]dirFile, error) {
 		}
 		l.store.opts.Damaged(l.p, fmt.Errorf("%s is not a segment of this partition and was moved to %s", f.name, to))
 	}
-	return kept, nil
+	return remaining, nil
 }
 
 // isStray reports whether f is unlisted, and the synced part of the listed segment before it holds f's first offset.

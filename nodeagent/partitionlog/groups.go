@@ -14,9 +14,9 @@ import (
 const (
 	// MaxGroups limits the consumer groups of one partition. Creating more fails with LIMIT.
 	MaxGroups = 10_000
-	// MaxAckedRanges limits the ranges of out-of-order acknowledgements kept per group, and maxPartitionRanges those
-	// kept per partition, because every commit writes them all. The lowest ranges are kept: the newest gaps are mostly
-	// records that are still being processed.
+	// MaxAckedRanges limits the ranges of out-of-order acknowledgements stored per group, and maxPartitionRanges those
+	// stored per partition, because every commit writes them all. The lowest ranges are stored: the newest gaps are
+	// mostly records that are still being processed.
 	MaxAckedRanges     = 1_000
 	maxPartitionRanges = 10_000
 )

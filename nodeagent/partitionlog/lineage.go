@@ -53,7 +53,7 @@ func SharedRuns(parent, child []string, childTopic cluster.TopicID) []SharedRun 
 	return slices.DeleteFunc(runs, func(r SharedRun) bool { return r.Count == 0 })
 }
 
-// validFor returns how many offsets, starting at from, still hold the records that they held in a history.
+// validFor returns how many offsets, starting at from, still hold the records that they had in a history.
 func validFor(lineage []string, history uint64, from cluster.Offset) cluster.Offset {
 	count := cluster.Offset(renumberStride / 4) // renumbering shifts offsets by more than this
 	for _, note := range lineage {

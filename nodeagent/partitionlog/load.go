@@ -138,7 +138,7 @@ func (s *Store) eachCopy(sl *slot, dir string, fn func(id uint64, m *copyMeta)) 
 }
 
 // removeTwin cleans up after a power failure during a rename, which can leave the same copy both in the active place
-// and at path. The active one is kept: a rename into that place is then complete, and a rename out of it is repeated. A
+// and at path. The active one stays: a rename into that place is then complete, and a rename out of it is repeated. A
 // staging directory that was created for an already installed move also matches, but it is empty, so removing it loses
 // nothing.
 //

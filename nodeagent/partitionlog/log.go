@@ -193,7 +193,7 @@ func (l *Log) close() error {
 	l.write <- struct{}{} // never released, so nothing is written after this
 	close(l.ended)
 	err := l.active.close()
-	if l.active.keptOpen {
+	if l.active.staysOpen {
 		<-l.store.files.idle
 	}
 	l.view.Lock()

@@ -15,7 +15,7 @@ type RetentionPreview struct {
 }
 
 // PreviewRetention reports what EnforceRetention would delete if the retention were keep. It deletes nothing.
-// Expired records that are held for a follower count too: they are deleted as soon as it catches up.
+// Expired records that are retained for a follower count too: they are deleted as soon as it catches up.
 func (l *Log) PreviewRetention(keep time.Duration) (p RetentionPreview) {
 	if keep <= 0 {
 		return p

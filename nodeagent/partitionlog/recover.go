@@ -180,7 +180,7 @@ func (l *Log) recoverActive(st *state, proven map[string]*scanned, reached clust
 		}
 	}
 	if good < s.size {
-		// Scan again, so that the digests cover only the bytes that are kept.
+		// Scan again, so that the digests cover only the bytes that remain.
 		if s, err = scan(context.Background(), l.store.fs, l.path(g.name), g.base, good); err != nil {
 			return err
 		}

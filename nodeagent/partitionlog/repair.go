@@ -204,7 +204,7 @@ func (r *repair) replace(ctx context.Context, w *segmentWriter, d Damage, rest i
 		}
 	}
 	if d.Estimated {
-		// Retire every offset that the bytes still missing could have held.
+		// Retire every offset that the bytes still missing could have contained.
 		end = next + maxRecordsIn(rest-(w.size-start))
 		r.result.Estimated = end > next
 	}
@@ -302,7 +302,7 @@ func (s *Store) keep(p cluster.PartitionID, name string, result *Repaired) error
 	if _, err := s.fs.Stat(from); notExist(err) {
 		return nil
 	}
-	to, err := s.keptPath(p, name)
+	to, err := s.retainedPath(p, name)
 	if err == nil {
 		err = vfs.LinkOrCopy(s.fs, from, to)
 	}
@@ -313,8 +313,8 @@ func (s *Store) keep(p cluster.PartitionID, name string, result *Repaired) error
 	return syncDir(s.fs, s.fs.PathDir(to))
 }
 
-// keptPath returns an unused path for a file in the partition's damaged directory, which it creates.
-func (s *Store) keptPath(p cluster.PartitionID, name string) (string, error) {
+// retainedPath returns an unused path for a file in the partition's damaged directory, which it creates.
+func (s *Store) retainedPath(p cluster.PartitionID, name string) (string, error) {
 	dir := s.placeDir(damagedName, p)
 	if err := s.remakeDir(dir); err != nil {
 		return "", err

@@ -49,7 +49,7 @@ type Options struct {
 	// GroupsExpired is called with the names of expired groups. It may be nil.
 	GroupsExpired func(p cluster.PartitionID, groups []string)
 	// Follows reports whether the topic child follows the topic parent; nil means that no topic does. FollowHold is how
-	// many bytes per partition are kept beyond the retention for followers; zero means 1 GiB.
+	// many bytes per partition are retained beyond the retention for followers; zero means 1 GiB.
 	Follows    func(child, parent cluster.TopicID) bool
 	FollowHold cluster.Bytes
 	// SweepFailed is called when emptying the trash fails; the store retries later. Calls are sequential. It may be
@@ -138,8 +138,8 @@ type slot struct {
 	// pruned means that the slot is no longer in the store. Guarded by structure.
 	pruned bool
 
-	// Writers of view hold both structure and this lock, so either is enough to read it. The exception is held, which
-	// needs this lock.
+	// Writers of view hold both structure and this lock, so either is enough to read it. The exception is staging,
+	// which needs this lock.
 	view struct {
 		sync.Mutex
 		log         *Log // nil unless open

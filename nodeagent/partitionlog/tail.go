@@ -81,7 +81,7 @@ func (l *Log) roll() error {
 // write lock.
 func (l *Log) cutFailedAppend() {
 	if l.active.tailLeft && l.view.leo == l.view.hwm {
-		_ = l.cutTail() // at worst, the audit fails and the copy is kept
+		_ = l.cutTail() // at worst, the audit fails and the copy is retained
 	}
 }
 

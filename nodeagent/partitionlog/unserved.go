@@ -72,11 +72,11 @@ func (s *Store) QuarantineStaged(ctx context.Context, p cluster.PartitionID, mov
 	}
 	moved, err := s.move(dir, s.quarantineDir(p, id))
 	if moved {
-		kept := &copyMeta{identity: id}
-		kept.bytes.Store(m.bytes.Load())
+		retained := &copyMeta{identity: id}
+		retained.bytes.Store(m.bytes.Load())
 		sl.view.Lock()
 		defer sl.view.Unlock()
-		sl.view.quarantined[id] = kept
+		sl.view.quarantined[id] = retained
 		delete(sl.view.staged, move)
 	}
 	if err != nil {

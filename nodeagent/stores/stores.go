@@ -113,14 +113,14 @@ func (s *Stores) Keeps() []cluster.NodeStore {
 	var out []cluster.NodeStore
 	for _, name := range slices.Sorted(maps.Keys(s.others)) {
 		if fits, ok := s.others[name].Fits(); ok {
-			kept := cluster.NodeStore{Name: name, Fits: fits, BalanceOff: slices.Contains(s.balanceOff, name)}
+			offered := cluster.NodeStore{Name: name, Fits: fits, BalanceOff: slices.Contains(s.balanceOff, name)}
 			if checker := s.others[name].abilities.StandbyChecker; checker != nil {
-				kept.WarmFits = checker.WarmFits(fits)
+				offered.WarmFits = checker.WarmFits(fits)
 			}
 			if services := s.others[name].abilities.Directory; services != nil {
-				kept.Units = strings.Join(services.InstalledUnits(), " ")
+				offered.Units = strings.Join(services.InstalledUnits(), " ")
 			}
-			out = append(out, kept)
+			out = append(out, offered)
 		}
 	}
 	return out

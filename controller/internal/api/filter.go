@@ -51,8 +51,8 @@ func (f nodeFilter) snapshot(r fsm.Reader) []cluster.Change {
 	}
 	for a := range r.Assignments() {
 		if f.concerns(&a) {
-			kept := a // copy here, so that skipped assignments are not allocated
-			out = append(out, cluster.Change{Assignment: &kept})
+			selected := a // copy here, so that skipped assignments are not allocated
+			out = append(out, cluster.Change{Assignment: &selected})
 		}
 	}
 	for _, o := range r.Outcomes() {

@@ -48,28 +48,28 @@ func restrict(m *planev1.WatchRoutesResponse) *planev1.WatchRoutesResponse {
 
 func restrictChanges(changes []*planev1.Change) (out []*planev1.Change) {
 	for _, c := range changes {
-		kept := &planev1.Change{Change: c.GetChange()}
+		permitted := &planev1.Change{Change: c.GetChange()}
 		switch c.GetChange().(type) {
 		case *planev1.Change_Node:
 			n := c.GetNode()
-			kept.Change = &planev1.Change_Node{Node: &planev1.Node{
+			permitted.Change = &planev1.Change_Node{Node: &planev1.Node{
 				NodeId: n.GetNodeId(), Address: n.GetAddress(), Status: n.GetStatus(), Draining: n.GetDraining(),
 			}}
 		case *planev1.Change_Topic:
 			t := c.GetTopic()
-			kept.Change = &planev1.Change_Topic{Topic: &planev1.Topic{
+			permitted.Change = &planev1.Change_Topic{Topic: &planev1.Topic{
 				TopicId: t.GetTopicId(), Name: t.GetName(), Partitions: t.GetPartitions(), Store: t.GetStore(),
 			}}
 		case *planev1.Change_Assignment:
 			a := c.GetAssignment()
-			kept.Change = &planev1.Change_Assignment{Assignment: &planev1.Assignment{
+			permitted.Change = &planev1.Change_Assignment{Assignment: &planev1.Assignment{
 				Partition: a.GetPartition(), Owner: a.GetOwner(), Target: a.GetTarget(), Epoch: a.GetEpoch(),
 			}}
 		case *planev1.Change_NodeRemoved, *planev1.Change_TopicRemoved, *planev1.Change_AssignmentRemoved:
 		default:
 			continue
 		}
-		out = append(out, kept)
+		out = append(out, permitted)
 	}
 	return out
 }

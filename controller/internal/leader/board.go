@@ -12,8 +12,8 @@ import (
 	"github.com/naradctl/naradctl-plane/planner"
 )
 
-// board is the planner's view, kept between rounds. It is updated from the state's revisions and the nodes' reports, so
-// that the cost of a round is proportional to what changed.
+// board is the planner's view, reused across rounds. It is updated from the state's revisions and the nodes' reports,
+// so that the cost of a round is proportional to what changed.
 type board struct {
 	planner  *planner.Stores // nil until the first rebuild
 	term     uint64

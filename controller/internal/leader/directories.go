@@ -250,12 +250,12 @@ func (s *DirectoryService) ReleaseDirectory(
 		}
 	}
 	s.awaitAudits(ctx, t.ID)
-	kept, err := s.keptCopies(ctx, t.ID)
+	retained, err := s.retainedCopies(ctx, t.ID)
 	if err != nil {
 		return nil, err
 	}
 	// Release on the owners first. They then refuse to freeze, so no partition can change its owner.
-	res := &planev1.ReleaseDirectoryResponse{KeptCopies: kept}
+	res := &planev1.ReleaseDirectoryResponse{KeptCopies: retained}
 	var text []string
 	for _, a := range as {
 		left, err := s.cfg.Agent(nodes[a.Owner].Address).ReleasePartition(ctx, &nodev1.ReleasePartitionRequest{

@@ -35,8 +35,8 @@ func (s *DirectoryService) awaitAudits(ctx context.Context, t cluster.TopicID) {
 func (s *DirectoryService) auditRuns(t cluster.TopicID) bool {
 	pending := fsm.Get(s.machine, func(r fsm.Reader) []cluster.MoveRecord {
 		return slices.DeleteFunc(slices.Clone(r.MoveHistory()), func(m cluster.MoveRecord) bool {
-			o, kept := r.Outcome(m.Partition, m.MoveID)
-			return m.Partition.Topic != t || m.Audit.State != cluster.AuditPending || !kept ||
+			o, recorded := r.Outcome(m.Partition, m.MoveID)
+			return m.Partition.Topic != t || m.Audit.State != cluster.AuditPending || !recorded ||
 				o.Kind != cluster.OutcomeFlipped
 		})
 	})
@@ -63,8 +63,8 @@ func (c *core) checkNotTakenBack(topic string, assignments ...cluster.Assignment
 	return nil
 }
 
-// keptCopies lists the copies of a topic that need attention, on the nodes that answer.
-func (s *DirectoryService) keptCopies(ctx context.Context, t cluster.TopicID) ([]*planev1.SetAsideCopy, error) {
+// retainedCopies lists the copies of a topic that need attention, on the nodes that answer.
+func (s *DirectoryService) retainedCopies(ctx context.Context, t cluster.TopicID) ([]*planev1.SetAsideCopy, error) {
 	listed, err := (&CopyService{s.core}).ListCopies(ctx, &planev1.ListCopiesRequest{})
 	return slices.DeleteFunc(listed.GetCopies(), func(k *planev1.SetAsideCopy) bool {
 		// Drop the advice, because its commands need the topic, which is being released.

@@ -239,7 +239,7 @@ func (s *HandoffService) GetAssignment(
 	return res, nil
 }
 
-// mayBeDamaged reports whether the owner's copy is in doubt, so that older copies must be kept.
+// mayBeDamaged reports whether the owner's copy is in doubt, so that older copies must be retained.
 //
 // Invariant I9: a follower and a new leader have no health report, which is no evidence of an intact copy. Nor is the
 // last report of a silent node, which may have lost its disk and not be declared dead yet, or the first reports of a
@@ -253,7 +253,7 @@ func (s *HandoffService) mayBeDamaged(p cluster.PartitionID, owner *planev1.Node
 }
 
 // batchReport holds a report about a moved log until the refill window ends, so that many reports share a commit.
-// The log is already being served. Other stores are not held, because their proxies may wait for the report.
+// The log is already being served. Other stores are not delayed, because their proxies may wait for the report.
 func (s *HandoffService) batchReport(ctx context.Context, id cluster.TopicID) {
 	end := s.refillEnd.Load()
 	if end == nil {

@@ -46,8 +46,8 @@ func (s *HandoffService) ReportAudit(
 // markPendingAudits marks the moves whose sources still have their copies and have reported no result.
 func markPendingAudits(r fsm.Reader, history []cluster.MoveRecord) {
 	for i, m := range history {
-		outcome, kept := r.Outcome(m.Partition, m.MoveID)
-		if kept && outcome.Kind == cluster.OutcomeFlipped && m.Audit == (cluster.Audit{}) && r.Level() >= auditLevel {
+		outcome, exists := r.Outcome(m.Partition, m.MoveID)
+		if exists && outcome.Kind == cluster.OutcomeFlipped && m.Audit == (cluster.Audit{}) && r.Level() >= auditLevel {
 			history[i].Audit.State = cluster.AuditPending
 		}
 	}

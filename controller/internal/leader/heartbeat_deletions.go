@@ -66,7 +66,7 @@ func clipReported(text string) string {
 	return strings.ToValidUTF8(text[:min(len(text), maxReportedText)], "")
 }
 
-// topicName also finds a deleted topic, for as long as the event of its creation is kept. Then it returns the ID.
+// topicName also finds a deleted topic, for as long as the event of its creation exists. Then it returns the ID.
 func topicName(r fsm.Reader, id cluster.TopicID) string {
 	if t, ok := r.Topic(id); ok {
 		return t.Name

@@ -31,13 +31,13 @@ func (s *MoveService) ListMoves(
 		return nil, err
 	}
 	w := s.readUnsettled()
-	history, kept := []cluster.MoveRecord(nil), 0
+	history, recorded := []cluster.MoveRecord(nil), 0
 	s.machine.Read(func(r fsm.Reader) {
 		if req.GetHistory() {
-			history, kept = r.NewestMoves(int(req.GetHistoryLimit()))
+			history, recorded = r.NewestMoves(int(req.GetHistoryLimit()))
 			markPendingAudits(r, history)
 		} else {
-			_, kept = r.NewestMoves(1)
+			_, recorded = r.NewestMoves(1)
 		}
 	})
 	now := s.snapshot(w)
@@ -45,7 +45,7 @@ func (s *MoveService) ListMoves(
 	if req.GetThroughput() {
 		res.Throughput = report.Throughput(s.live.Throughput(s.now()))
 	}
-	res.HistoryKept = uint32(kept)
+	res.HistoryKept = uint32(recorded)
 	res.HistoryKeptLimit = fsm.EndedLimit
 	for _, m := range history {
 		out := wire.MoveRecordToProto(m)

@@ -117,8 +117,8 @@ func lossSentences(lost []*planev1.LostPartition) (out []string) {
 		if from := l.GetSalvagedFrom(); len(from) > 0 {
 			text += "; its records from before its move are salvaged from " + strings.Join(from, ", ")
 		}
-		if kept := l.GetKeptOn(); len(kept) > 0 {
-			text += "; another copy may be kept on " + strings.Join(kept, ", ")
+		if holders := l.GetKeptOn(); len(holders) > 0 {
+			text += "; another copy may be kept on " + strings.Join(holders, ", ")
 		}
 		out = append(out, text)
 	}
@@ -228,10 +228,10 @@ func (s *NodeService) ownedPartitions(
 	earlier := fsm.Get(s.machine, earlierOwners)
 	snap := s.snapshot(w)
 	following := report.Followers(snap)
-	keptOn := map[cluster.PartitionID][]string{}
+	retainedOn := map[cluster.PartitionID][]string{}
 	for _, c := range fsm.Get(s.machine, func(r fsm.Reader) []report.SpareCopy { return spareCopies(r, snap) }) {
-		if !slices.Contains(keptOn[c.Partition], string(c.Holder)) {
-			keptOn[c.Partition] = append(keptOn[c.Partition], string(c.Holder))
+		if !slices.Contains(retainedOn[c.Partition], string(c.Holder)) {
+			retainedOn[c.Partition] = append(retainedOn[c.Partition], string(c.Holder))
 		}
 	}
 	for _, holder := range snap.Nodes {
@@ -239,7 +239,7 @@ func (s *NodeService) ownedPartitions(
 			p := wire.PartitionFromProto(k.GetPartition())
 			if copies.Kind(k.GetKind()) == copies.Abandoned && holder.Status == cluster.NodeAlive &&
 				snap.Topics[p.Topic].Store == "" {
-				keptOn[p] = append(keptOn[p], string(holder.ID))
+				retainedOn[p] = append(retainedOn[p], string(holder.ID))
 			}
 		}
 	}
@@ -252,7 +252,7 @@ func (s *NodeService) ownedPartitions(
 		if l.Store == "" { // only log copies can be salvaged as records
 			l.SalvagedFrom = earlier[a.Partition]
 		}
-		l.KeptOn = keptOn[a.Partition]
+		l.KeptOn = retainedOn[a.Partition]
 		var command cmdline.Command
 		if a.Moving() || len(l.KeptOn) > 0 {
 			l.MoveCopy, command = report.MoveCopy(snap, a)

@@ -67,7 +67,7 @@ func (c *Controller) proposeMove(ctx context.Context, m *planner.Move) {
 	default:
 		c.log.Warn("cannot set the target; will replan", zap.Error(err))
 	}
-	// A refill window ends with a round, which is soon enough unless maxProposals held moves back.
+	// A refill window ends with a round, which is soon enough unless maxProposals deferred moves.
 	if err != nil || c.refillEnd.Load() == nil || len(c.plans.result().Moves) >= maxProposals {
 		c.wake()
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 // trace records a span for the whole move when its destination opens the partition or it is cancelled. A second span,
-// recorded at the reclaim, shows how long the source kept its copy.
+// recorded at the reclaim, shows how long the source retained its copy.
 func (i *instruments) trace(cmd *storagev1.Command) {
 	if !tracing.On() {
 		return

@@ -36,12 +36,12 @@ func (s status) checkAudits() {
 			p, dir := wire.PartitionFromProto(problem.GetPartition()), problem.GetDirectory()
 			cause := fmt.Sprintf("warning: the audit of the move of %s from %s to %s has stalled and is being "+
 				"retried: %s", s.Name(p), n.ID, problem.GetDestination(), problem.GetDetail())
-			kept := fmt.Sprintf("the source's copy is kept in %s until the audit passes, and may be the only intact "+
+			where := fmt.Sprintf("the source's copy is kept in %s until the audit passes, and may be the only intact "+
 				"one", cmp.Or(dir, "its store"))
-			f := s.note("%s; %s%s", cause, kept, s.wayBack(p, n.ID, cmp.Or(dir, "DIRECTORY")))
+			f := s.note("%s; %s%s", cause, where, s.wayBack(p, n.ID, cmp.Or(dir, "DIRECTORY")))
 			s.explain(f, brief{
 				follows: when(nodeDown.of(problem.GetDestination()), nodeDown.on(n.ID), partitionDown.at(p)),
-				cause:   cause, details: []string{kept},
+				cause:   cause, details: []string{where},
 				also: fmt.Sprintf("node %s keeps its copy of %s until the audit of its move passes", n.ID, s.Name(p)),
 			})
 		}
@@ -64,11 +64,11 @@ func (s status) oldCopyAdvice(o outage) string {
 	if source == "" {
 		return ""
 	}
-	kept := fmt.Sprintf("; node %s keeps the copy from before a move (see %q)", source, copiesCommand(source))
+	where := fmt.Sprintf("; node %s keeps the copy from before a move (see %q)", source, copiesCommand(source))
 	if o.replaces {
-		return kept + "; to return to it and lose all writes since that move, copy it to DIRECTORY on the owner's host"
+		return where + "; to return to it and lose all writes since that move, copy it to DIRECTORY on the owner's host"
 	}
-	return kept + s.wayBack(o.service, source, "DIRECTORY")
+	return where + s.wayBack(o.service, source, "DIRECTORY")
 }
 
 // auditRemedy returns the command for the first failed audit of a node's moves.

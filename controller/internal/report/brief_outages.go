@@ -65,7 +65,7 @@ func (s status) downBrief(n cluster.Node) brief {
 		b.follows = when(awaitingClaims.of(""))
 	}
 	if s.Holdings[n.ID].Owned == 0 {
-		b.details = []string{"it owns nothing" + keptCopies(s.Cluster, n)}
+		b.details = []string{"it owns nothing" + retainedCopies(s.Cluster, n)}
 	}
 	if kept := keptAddresses(s.Cluster, n); kept != "" {
 		b.details = append([]string{kept}, b.details...)

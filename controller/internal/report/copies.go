@@ -16,7 +16,7 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// CopyOwner describes the partition that a kept copy belongs to. It is zero if the partition does not exist.
+// CopyOwner describes the partition that a retained copy belongs to. It is zero if the partition does not exist.
 type CopyOwner struct {
 	Topic       cluster.Topic
 	Node        cluster.NodeID
@@ -25,7 +25,7 @@ type CopyOwner struct {
 	Intact bool
 }
 
-// Advise explains what an operator can do about a kept copy, and returns the command to run next. Either copy of a
+// Advise explains what an operator can do about a retained copy, and returns the command to run next. Either copy of a
 // service may have writes that the other lacks, so that command then only lists the choices.
 func Advise(k *planev1.SetAsideCopy, holder cluster.Node, owner CopyOwner) (text string, next cmdline.Command) {
 	node, dir := k.GetNodeId(), k.GetDirectory()
@@ -114,31 +114,31 @@ func (s status) addCopy(n cluster.Node, k *planev1.SetAsideCopy) *planev1.Status
 	advice, next := Advise(k, n, owner)
 	name := cluster.FormatPartition(cmp.Or(owner.Topic.Name, k.GetPartition().GetTopic()), p.Index)
 	size, dir := humanize.IBytes(k.GetBytes()), cmp.Or(k.GetDirectory(), "its store")
-	kept := fmt.Sprintf("node %s keeps an old copy of %s: %s; its %s are kept in %s",
+	retained := fmt.Sprintf("node %s keeps an old copy of %s: %s; its %s are kept in %s",
 		n.ID, name, k.GetReason(), size, dir)
 	switch kind := copies.Kind(k.GetKind()); {
 	case kind == copies.Orphaned && k.GetActive() && s.nameIsTaken(k):
 		topic := k.GetPartition().GetTopic()
 		return s.add(degraded, causeOrphaned, cmdline.TopicDescribe.With(topic), "%s; its service may be "+
 			"running, but another topic is named %s: delete or release that topic, save a snapshot, and restore it",
-			kept, topic)
+			retained, topic)
 	case kind == copies.Orphaned:
-		return s.add(degraded, causeOrphaned, next, "%s; %s", kept, advice)
+		return s.add(degraded, causeOrphaned, next, "%s; %s", retained, advice)
 	case kind == copies.Abandoned && exists && !owner.Intact && owner.Topic.Store == "":
 		return s.note("node %s keeps what a move had copied of %s (%s in %s); once the partition is served again, the "+
 			"status prints the command that restores any records that it lacks", n.ID, name, size, dir)
 	case kind == copies.Released, kind == copies.Obsolete && k.GetRescued():
-		return s.note("%s; %s", kept, advice)
+		return s.note("%s; %s", retained, advice)
 	case !exists && !k.GetTopicReleased(), !kind.NeedsAttention(): // the node has yet to see its topic's removal
 		return nil
 	default:
-		f := s.add(degraded, copyCause(kind), next, "%s; %s", kept, advice)
+		f := s.add(degraded, copyCause(kind), next, "%s; %s", retained, advice)
 		f.Partition = name
 		return f
 	}
 }
 
-// copyBrief describes the finding about a kept copy. The command that lists the copies also prints the choices.
+// copyBrief describes the finding about a retained copy. The command that lists the copies also prints the choices.
 func (s status) copyBrief(n cluster.Node, k *planev1.SetAsideCopy, f *planev1.StatusFinding) brief {
 	p := wire.PartitionFromProto(k.GetPartition())
 	owner, kind := s.CopyOwners[p], copies.Kind(k.GetKind())
@@ -189,8 +189,8 @@ func (s status) nameIsTaken(k *planev1.SetAsideCopy) bool {
 	return false
 }
 
-// keptCopies says what a dead node's disk may hold apart from its partitions.
-func keptCopies(c *snapshot.Cluster, n cluster.Node) string {
+// retainedCopies says what a dead node's disk may hold apart from its partitions.
+func retainedCopies(c *snapshot.Cluster, n cluster.Node) string {
 	report := c.Live.Sessions[n.ID].Report
 	if report == nil {
 		return ", but its disk may have old copies and queued records"

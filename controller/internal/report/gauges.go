@@ -116,8 +116,8 @@ func Measure(in StatusInput) Gauges {
 	drains := currentWorkload(c, func(id cluster.NodeID) bool { return draining[id] })
 	g.Drains = workOf(estimate(c, drains), drainStalled)
 	paused := c.Settings.RebalancePaused && g.MovesWaiting > 0
-	held := status.GetMovesBlocked()+status.GetMovesDeferred() > 0
-	g.Moves = workOf(status.GetEstimate(), drainStalled || paused || held)
+	waiting := status.GetMovesBlocked()+status.GetMovesDeferred() > 0
+	g.Moves = workOf(status.GetEstimate(), drainStalled || paused || waiting)
 	return g
 }
 

@@ -107,13 +107,13 @@ func deadOutage(c *snapshot.Cluster, n cluster.Node) outage {
 	}
 	if o.affected == 0 && n.Evacuating {
 		o.text = fmt.Sprintf("node %s is down for maintenance and owns nothing%s: start its agent, and then run %q",
-			n.ID, keptCopies(c, n), endMaintenanceCommand(n.ID))
+			n.ID, retainedCopies(c, n), endMaintenanceCommand(n.ID))
 		o.next = restartAgent(n)
 		return o
 	}
 	if o.affected == 0 {
 		o.text = fmt.Sprintf("node %s is dead and owns nothing%s: restart its agent; if its host is permanently gone, "+
-			"run %q", n.ID, keptCopies(c, n), reviewLossCommand(n.ID))
+			"run %q", n.ID, retainedCopies(c, n), reviewLossCommand(n.ID))
 		o.next = restartAgent(n)
 		return o
 	}

@@ -40,14 +40,14 @@ func MoveCopy(c *snapshot.Cluster, a cluster.Assignment) (text string, command c
 			a.Target, name, progress.LastError, a.Owner), cmdline.None
 	}
 	command = cmdline.MoveForcePromote.With(name)
-	held, first := "a copy", ""
+	extent, first := "a copy", ""
 	if mayLackRecords(owner, progress) {
-		held, command = "part", command.AcceptingLoss()
+		extent, command = "part", command.AcceptingLoss()
 	}
 	if owner.Maintenance {
 		first = fmt.Sprintf("%q and ", endMaintenanceCommand(owner.ID))
 	}
-	return fmt.Sprintf("%s holds %s of %s: to serve it, run %s%q", a.Target, held, name, first, command), command
+	return fmt.Sprintf("%s holds %s of %s: to serve it, run %s%q", a.Target, extent, name, first, command), command
 }
 
 // CopiedNothing reports whether the destination of a move has reported that it has not begun to copy.

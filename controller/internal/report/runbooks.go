@@ -25,7 +25,7 @@ const (
 	pageUnconfirmed    = "docs/runbooks/unconfirmed.md"
 	pageRivalCopies    = pageUnconfirmed + "#there-are-two-copies-to-choose-from"
 	pageRemovedTopic   = pageUnconfirmed + "#the-topic-was-deleted-or-released-after-the-backup"
-	pageKeptCopy       = "docs/runbooks/kept-copy.md"
+	pageRetainedCopy   = "docs/runbooks/kept-copy.md"
 	pageLostController = "docs/runbooks/lost-controller.md"
 	pageNodeUnhealthy  = "docs/runbooks/agent-problems.md#a-node-is-unhealthy"
 	pageNotServed      = "docs/runbooks/agent-problems.md#a-partition-is-not-served"
@@ -102,9 +102,9 @@ var manual = map[Cause]struct {
 	causeNodeRolledBack:       {pageRolledBack, toData},
 	causeServiceLost:          {"docs/runbooks/lost-database.md", toClients},
 	causeServiceUnreachable:   {"docs/stores.md#what-clients-will-see", toClients},
-	causeWritesLost:           {pageKeptCopy, toData},
-	causeDiverged:             {pageKeptCopy, toData},
-	causeOrphaned:             {pageKeptCopy, toData},
+	causeWritesLost:           {pageRetainedCopy, toData},
+	causeDiverged:             {pageRetainedCopy, toData},
+	causeOrphaned:             {pageRetainedCopy, toData},
 	causeNotSalvaged:          {pageDeadHost, toData},
 	causeUnconfirmed:          {pageUnconfirmed, toClients},
 	causeDeletionFailed:       {"docs/internals/deletion.md#what-deletion-leaves-alone", routine},

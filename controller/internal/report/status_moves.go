@@ -13,7 +13,7 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// checkPlan reports moves that are blocked, queued or held back.
+// checkPlan reports moves that are blocked, queued or deferred.
 func (s status) checkPlan() {
 	blocked := append(drain.Unplaced(s.Plan.Blocked), drain.StuckMoves(s.Cluster)...)
 	s.out.MovesBlocked += uint32(len(blocked))

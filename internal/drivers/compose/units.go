@@ -80,7 +80,7 @@ func (*Driver) DisableAutostart(ctx context.Context, dir string) []hostcmd.Step 
 	return unitSteps(ctx, dir, "enabled", hostcmd.DisableUnit)
 }
 
-// HandOver implements contract.Hooks. The containers have kept their restart policies.
+// HandOver implements contract.Hooks. The containers still have their restart policies.
 func (*Driver) HandOver(ctx context.Context, p driver.Partition) ([]hostcmd.Step, error) {
 	return unitSteps(ctx, p.Directory, "disabled", hostcmd.EnableUnit), nil
 }

@@ -34,10 +34,10 @@ type Units interface {
 	// RemoveGate leaves the unit to the host.
 	RemoveGate(ctx context.Context, dir string) error
 
-	// UnitActivity describes a unit without a server. busy means that systemd is starting or stopping it, and held that
-	// the host's administrator wants it stopped.
-	UnitActivity(ctx context.Context, dir string) (busy, held bool, err error)
-	// OweStart keeps the unit from counting as held until it has been started again.
+	// UnitActivity describes a unit without a server. busy means that systemd is starting or stopping it, and stopped
+	// that the host's administrator wants it stopped.
+	UnitActivity(ctx context.Context, dir string) (busy, stopped bool, err error)
+	// OweStart keeps the unit from counting as stopped until it has been started again.
 	OweStart(dir string) error
 
 	// Companions are the units that belong to a server, such as its backup timers. These methods also apply to a server

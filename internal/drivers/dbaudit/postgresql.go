@@ -64,7 +64,7 @@ func PostgreSQL(ctx context.Context, files contract.FrozenFiles) ([]driver.Diffe
 	return append(found, missing...), err
 }
 
-// walDirectory returns where the server kept its WAL, and whether pg_wal is a symbolic link.
+// walDirectory returns where the server stored its WAL, and whether pg_wal is a symbolic link.
 func walDirectory(files contract.FrozenFiles) (dir string, linked bool) {
 	dir = filepath.Join(files.Dir, walName)
 	target, err := os.Readlink(dir)

@@ -48,12 +48,12 @@ func (s Server) ProtectionOf(ctx context.Context, p Process) Protection {
 
 // missingDirectives returns the names of the directives that have an effect, and that a transient unit lacks.
 func (s Server) missingDirectives(directives map[string]string) (names []string) {
-	kept := append([]string{"LimitNOFILE=65535", "OOMPolicy=continue"}, s.Directives...)
+	applied := append([]string{"LimitNOFILE=65535", "OOMPolicy=continue"}, s.Directives...)
 	for _, name := range slices.Sorted(maps.Keys(directives)) {
 		value := directives[name]
 		// An empty value resets a directive, except that it empties the set of capabilities.
 		off := slices.Contains([]string{"no", "false", "off"}, value) || value == "" && name != "CapabilityBoundingSet"
-		if !off && !lifecycleDirective.MatchString(name) && !slices.Contains(kept, name+"="+value) {
+		if !off && !lifecycleDirective.MatchString(name) && !slices.Contains(applied, name+"="+value) {
 			names = append(names, name)
 		}
 	}

@@ -86,8 +86,8 @@ func (u unitState) stoppedOnPurpose() bool {
 }
 
 // UnitActivity describes the kept unit of a directory in which no server runs. busy means that systemd is starting or
-// stopping it. held means that it must stay stopped, because neither the agent, the gate nor a crash has stopped it.
-func (h Host) UnitActivity(ctx context.Context, dir string) (busy, held bool, err error) {
+// stopping it. stopped means that it must stay stopped, because neither the agent, the gate nor a crash has stopped it.
+func (h Host) UnitActivity(ctx context.Context, dir string) (busy, stopped bool, err error) {
 	unit := h.KeptUnit(dir)
 	g := h.gate(unit)
 	if unit == "" || !g.IsOpen() {

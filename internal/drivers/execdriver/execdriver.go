@@ -66,8 +66,8 @@ type Driver struct {
 	described driver.Description
 	until     time.Time // when described expires
 
-	holds sync.Mutex
-	held  map[string]*holdState // by partition
+	holds  sync.Mutex
+	pauses map[string]*holdState // by partition
 
 	servers      sync.Map // []openfiles.Process by driver.Partition; see NoteServers
 	stopWarnings sync.Map // string by driver.Partition
@@ -108,7 +108,7 @@ func New(c Commands) (*Driver, error) {
 	if (c.Hold == "") != (c.Release == "") {
 		return nil, errors.New("hold and release must be set together")
 	}
-	d := &Driver{commands: c, stopGrace: defaultStopGrace, held: map[string]*holdState{}}
+	d := &Driver{commands: c, stopGrace: defaultStopGrace, pauses: map[string]*holdState{}}
 	return d, d.files().Validate()
 }
 

@@ -34,7 +34,7 @@ func (d *Driver) hold(ctx context.Context, p driver.Partition, length time.Durat
 	}
 	h.command.Lock()
 	defer h.command.Unlock()
-	if d.heldRecently(h, length/2) {
+	if d.pausedRecently(h, length/2) {
 		return nil
 	}
 	d.setHold(h, nil)
@@ -60,13 +60,13 @@ func (d *Driver) release(p driver.Partition, h *holdState) {
 func (d *Driver) holdOf(p driver.Partition) *holdState {
 	d.holds.Lock()
 	defer d.holds.Unlock()
-	if d.held[p.Name] == nil {
-		d.held[p.Name] = new(holdState)
+	if d.pauses[p.Name] == nil {
+		d.pauses[p.Name] = new(holdState)
 	}
-	return d.held[p.Name]
+	return d.pauses[p.Name]
 }
 
-func (d *Driver) heldRecently(h *holdState, within time.Duration) bool {
+func (d *Driver) pausedRecently(h *holdState, within time.Duration) bool {
 	d.holds.Lock()
 	defer d.holds.Unlock()
 	return h.end != nil && time.Since(h.since) < within

@@ -26,19 +26,19 @@ import (
 // starts a new one. If the agent dies during a hold, the archiver exits by itself within two minutes.
 
 const (
-	// holdTime is how long the archiver stays held for a freeze that does not come.
+	// holdTime is how long the archiver stays suspended for a freeze that does not come.
 	holdTime = 15 * time.Second
 	// holdWait is how long a freeze waits for a running archive command before it fails, with the server untouched.
 	holdWait = 400 * time.Millisecond
 	// backlogWait bounds one PrepareCutover's wait for the archiver. It is below the agent's timeout for that call.
 	backlogWait = 4 * time.Minute
 
-	// A standby keeps its last keptSegments, so that it can archive them after its promotion. The other limits on
+	// A standby keeps its last retainedSegments, so that it can archive them after its promotion. The other limits on
 	// the source's backlog leave a margin for what is written until then.
-	keptSegments    = 32
-	finalBacklog    = 24
-	cutoverBacklog  = 12
-	preparedBacklog = 4
+	retainedSegments = 32
+	finalBacklog     = 24
+	cutoverBacklog   = 12
+	preparedBacklog  = 4
 
 	// checkInterval is how often a probe looks at the archiver and the subscriptions.
 	checkInterval = 3 * time.Second
@@ -175,7 +175,7 @@ func (s *server) holdArchiver(ctx context.Context, limit time.Duration) error {
 	if s.Settings["archive_mode"] == "off" {
 		return nil
 	}
-	var held dbhost.Process
+	var suspended dbhost.Process
 	var firstSignal time.Time // the limit counts from then, because finding the process is slow on a busy host
 	return dbhost.Poll(ctx, "the archiver to finish its current file", func() (bool, error) {
 		var pid int
@@ -189,20 +189,20 @@ func (s *server) holdArchiver(ctx context.Context, limit time.Duration) error {
 			return false, err
 		}
 		// Only an archiver that is idle after the signal is certain to start nothing.
-		if pid != held.PID {
+		if pid != suspended.PID {
 			if _, s.children, err = Program.Find(s.partition.Directory); err != nil {
 				return false, err
 			}
-			held, idle = s.child(pid), false
-			if err := held.Signal(syscall.SIGTERM); err != nil {
+			suspended, idle = s.child(pid), false
+			if err := suspended.Signal(syscall.SIGTERM); err != nil {
 				return false, err
 			}
 			if firstSignal.IsZero() {
 				firstSignal = time.Now()
 			}
 		}
-		s.memory.archive.hold.Store(&archiverHold{held, time.Now().Add(holdTime)})
-		if !idle && held.PID == pid && time.Since(firstSignal) > limit {
+		s.memory.archive.hold.Store(&archiverHold{suspended, time.Now().Add(holdTime)})
+		if !idle && suspended.PID == pid && time.Since(firstSignal) > limit {
 			return false, errors.New("an archive command is still running, and the server is not stopped until it " +
 				"has finished")
 		}

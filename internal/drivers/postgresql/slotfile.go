@@ -162,7 +162,7 @@ func (c slotCopy) canFollow(original slot) bool {
 }
 
 // equivalent reports whether a consumer can continue from the copy without a gap, also after a crash. A logical copy
-// that is behind repeats changes. That needs catalog rows, and the source has kept only those from its own horizon.
+// that is behind repeats changes. That needs catalog rows, and the source has retained only those from its own horizon.
 func (c slotCopy) equivalent(original slot) bool {
 	if !c.canFollow(original) {
 		return false

@@ -56,7 +56,7 @@ func (s *server) standbySettings() settings {
 		values["max_standby_streaming_delay"] = "-1" // replay would cancel every long check of an index
 	}
 	if s.Settings["archive_mode"] != "off" {
-		megabytes := max(s.number("wal_keep_size"), keptSegments*s.number("wal_segment_size")>>20)
+		megabytes := max(s.number("wal_keep_size"), retainedSegments*s.number("wal_segment_size")>>20)
 		values["wal_keep_size"] = fmt.Sprint(megabytes)
 	}
 	return values

@@ -42,12 +42,12 @@ func (d *Driver) KeepStandby(p driver.Partition, files string) error {
 		err = account.SaveState(files, s)
 	}
 	if !standby {
-		return nil // the directory of an unfinished file move may belong to the agent, and is kept as it is
+		return nil // the directory of an unfinished file move may belong to the agent, and stays as it is
 	}
 	return err
 }
 
-// yieldPort gives a kept copy another port if it starts as another partition and its own is taken, as by the
+// yieldPort gives a retained copy another port if it starts as another partition and its own is taken, as by the
 // replacement of its source. The two must run side by side to be merged.
 func (s *server) yieldPort(ctx context.Context) error {
 	if s.KeptAs == "" || s.KeptAs == s.partition.Name || !errors.Is(s.checkPorts(), syscall.EADDRINUSE) {

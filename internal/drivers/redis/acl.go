@@ -210,9 +210,9 @@ func (s *server) aofHasTransactions() (found bool, err error) {
 func containsMulti(r io.Reader) (bool, error) {
 	const upper, lower = "\r\nMULTI\r\n", "\r\nmulti\r\n"
 	buf := make([]byte, 256<<10)
-	for held := 0; ; {
-		n, err := r.Read(buf[held:])
-		data := buf[:held+n]
+	for buffered := 0; ; {
+		n, err := r.Read(buf[buffered:])
+		data := buf[:buffered+n]
 		if bytes.Contains(data, []byte(upper)) || bytes.Contains(data, []byte(lower)) {
 			return true, nil
 		}
@@ -222,7 +222,7 @@ func containsMulti(r io.Reader) (bool, error) {
 		if err != nil {
 			return false, err
 		}
-		held = copy(buf, data[max(0, len(data)-len(upper)):])
+		buffered = copy(buf, data[max(0, len(data)-len(upper)):])
 	}
 }
 

@@ -24,7 +24,7 @@ var (
 // FileRules implements contract.Tenancy.
 func (d *Driver) FileRules(p driver.Partition, files string) contract.FileRules {
 	recorded := state{}
-	// Without a readable state only Redis's default names count as the server's, so that more files are kept.
+	// Without a readable state only Redis's default names count as the server's, so that more files are retained.
 	_ = d.withFenced(p, files, func(s *server) error {
 		recorded = s.state
 		return nil

@@ -109,7 +109,7 @@ func (s *server) serve(ctx context.Context) error {
 		return s.explain(ctx, err)
 	}
 	s.memory.noteLoaded(info)
-	// A restart takes the users from an aclfile. If a move caused it, the changes that were not saved there are kept.
+	// A restart takes the users from an aclfile. If a move caused it, the changes that were not saved there survive.
 	if s.Phase != serving && s.Settings["aclfile"] != "" || s.arrived {
 		if err := s.applyUsers(ctx); err != nil {
 			return err

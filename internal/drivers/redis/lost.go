@@ -53,7 +53,7 @@ func (d *Driver) KeepStandby(p driver.Partition, files string) error {
 	return err
 }
 
-// yieldPorts gives a kept copy other ports if it starts as another partition and its own are taken, as by the
+// yieldPorts gives a retained copy other ports if it starts as another partition and its own are taken, as by the
 // replacement of its source. The two must run side by side to be merged.
 func (s *server) yieldPorts() error {
 	if s.KeptAs == "" || s.KeptAs == s.partition.Name || !errors.Is(s.checkPorts(), syscall.EADDRINUSE) {

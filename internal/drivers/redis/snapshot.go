@@ -127,14 +127,14 @@ func copySnapshot(w io.Writer, reply io.Reader) error {
 		}
 	}
 	buf := make([]byte, 256<<10)
-	for held := 0; ; {
-		n, err := r.Read(buf[held:])
-		if held += n; held >= markBytes {
-			data, tail := buf[:held-markBytes], buf[held-markBytes:held]
+	for buffered := 0; ; {
+		n, err := r.Read(buf[buffered:])
+		if buffered += n; buffered >= markBytes {
+			data, tail := buf[:buffered-markBytes], buf[buffered-markBytes:buffered]
 			if _, err := w.Write(data); err != nil || bytes.Equal(tail, mark) {
 				return err
 			}
-			held = copy(buf, tail)
+			buffered = copy(buf, tail)
 		}
 		if err != nil {
 			return fmt.Errorf("the snapshot is incomplete (see Redis's log): %w", err)

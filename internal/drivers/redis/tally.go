@@ -48,8 +48,8 @@ func (s *server) takeTally(ctx context.Context) *tally {
 	}
 	t := &tally{Census: censusOf(info), History: info["master_replid"]}
 	end, _ := strconv.ParseUint(info["master_repl_offset"], 10, 64) // the server prints plain numbers
-	kept, _ := strconv.ParseUint(info["repl_backlog_histlen"], 10, 64)
-	if tail, err := s.readBacklog(ctx, t.History, end, min(kept, end, tailBytes)); err == nil {
+	backlog, _ := strconv.ParseUint(info["repl_backlog_histlen"], 10, 64)
+	if tail, err := s.readBacklog(ctx, t.History, end, min(backlog, end, tailBytes)); err == nil {
 		t.Offset = lastWrite(tail, end)
 	}
 	return t

@@ -17,7 +17,7 @@ import (
 
 const bufferLimits = "client-output-buffer-limit"
 
-// original returns the settings without the changes made for a move. A value that the operator has set since is kept.
+// original returns the settings without the changes made for a move. A value that the operator has set since stays.
 func (s *state) original() settings {
 	out := s.Settings.with(nil)
 	for name, before := range s.Undo {

@@ -23,7 +23,7 @@ type Allocation string
 // Range is a part of a file. To is exclusive.
 type Range struct{ From, To int64 }
 
-// Reserved returns Excess if it is large enough to be kept.
+// Reserved returns Excess if it is large enough to be preserved.
 func (i Info) Reserved() int64 {
 	if i.Excess < minRange {
 		return 0

@@ -44,7 +44,7 @@ type Caller struct {
 	list       cluster.Access
 	grant      cluster.Grant
 	controller bool
-	// topic is the access that the handler asked for, kept so that it can be checked again.
+	// topic is the access that the handler asked for, saved so that it can be checked again.
 	topic atomic.Pointer[topicAccess]
 	// watch is the same for a watch of routes, and purpose the call that the client has opened it for, if known.
 	watch   atomic.Pointer[watchAccess]

@@ -121,11 +121,11 @@ func (c *Conns) WithoutStrays(ctx context.Context, addresses []string) ([]string
 		return nil, fmt.Errorf("the controllers at %s and %s belong to different clusters",
 			groups[0][0].address, groups[1][0].address)
 	}
-	kept := slices.Clone(addresses)
+	remaining := slices.Clone(addresses)
 	for _, stray := range slices.Concat(groups[min(1, len(groups)):]...) {
-		kept = slices.DeleteFunc(kept, func(address string) bool { return address == stray.address })
+		remaining = slices.DeleteFunc(remaining, func(address string) bool { return address == stray.address })
 	}
-	return kept, nil
+	return remaining, nil
 }
 
 // clusterAt returns the ClusterHeader of the controller at an address, or "" if there is none.

@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	// unusedFor is how long a connection is kept without a call. It is shorter than what servers allow.
+	// unusedFor is how long a connection stays open without a call. It is shorter than what servers allow.
 	unusedFor = time.Minute
 	// reapInterval is how long an idle connection may stay open after the server has closed it.
 	reapInterval = 5 * time.Second

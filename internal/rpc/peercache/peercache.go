@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// SweepInterval is the minimum time for which an unused value is kept. It matches the idle timeout of connections.
+// SweepInterval is the minimum time for which an unused value is cached. It matches the idle timeout of connections.
 const SweepInterval = time.Minute
 
 // Cache maps addresses to values. It evicts only when it grows, so it needs no goroutine and a hit reads no clock. The

@@ -21,8 +21,8 @@ const (
 	// MaxBytes bounds one backup, and maxTotalBytes all of them.
 	MaxBytes      = 512 << 20
 	maxTotalBytes = 2 * MaxBytes
-	// Beyond the newest backups, the last one of some earlier days and of some earlier clusters is kept.
-	keptNewest, keptDays, keptClusters = 3, 4, 2
+	// Beyond the newest backups, the last one of some earlier days and of some earlier clusters is retained.
+	retainedNewest, retainedDays, retainedClusters = 3, 4, 2
 )
 
 const timeLayout = "20060102T150405Z"
@@ -75,10 +75,10 @@ func obsolete(files []File) (out []File) {
 			keep = false
 		case i > 0 && f.Revision == files[i-1].Revision && f.Cluster == files[i-1].Cluster:
 			keep = false // repeated backups of an idle cluster must not displace its earlier states
-		case newest < keptNewest:
+		case newest < retainedNewest:
 			newest++
-		case !clusters[f.Cluster] && len(clusters) <= keptClusters:
-		case !days[day] && ofDays < keptDays:
+		case !clusters[f.Cluster] && len(clusters) <= retainedClusters:
+		case !days[day] && ofDays < retainedDays:
 			ofDays++
 		default:
 			keep = false

@@ -81,17 +81,17 @@ func (a *app) dropStrays() error {
 	transport := dial.Through(dial.HTTP1(a.creds.Client(), time.Second, 1), a.dialer())
 	conns := failover.NewConns(transport, a.creds.Client() != nil)
 	defer conns.CloseIdle()
-	kept, err := conns.WithoutStrays(context.Background(), a.addrs)
+	members, err := conns.WithoutStrays(context.Background(), a.addrs)
 	if err != nil {
 		return withCode(codeRefused, fmt.Errorf("%w: check that their disks are mounted, and choose with --addr", err))
 	}
 	for _, address := range a.addrs {
-		if !slices.Contains(kept, address) {
+		if !slices.Contains(members, address) {
 			cmdline.Fprintf(a.stderr, "warning: skipping the controller at %s, which belongs to another cluster\n",
 				address)
 		}
 	}
-	a.addrs = kept
+	a.addrs = members
 	return nil
 }
 

@@ -265,7 +265,7 @@ func (d *decommission) observeMembers(ctx context.Context) (*planev1.ListMembers
 }
 
 // exceptions limits the advice to delete data. named means that a removal's event names files on the host. Older
-// daemons do not record released services, so their silence counts only for a node that has held only logs.
+// daemons do not record released services, so their silence counts only for a node that has owned only logs.
 func (d *decommission) exceptions(ctx context.Context, named bool) string {
 	for _, id := range d.ids {
 		if m := d.seen[id]; (m == nil || len(m.GetNode().GetStores()) > 0) && !d.recordsReleased(ctx, m) {

@@ -52,13 +52,13 @@ If the partition's owner is unconfirmed after a controller restore, the node bec
 					"%s has no quarantined copy of %s, so there may be nothing to salvage (see: %s)\n", from,
 					partitionName(p), cmdline.PartitionCopies)
 			}
-			kept := false
+			retained := false
 			if wait && !m.GetOwner() {
 				if err := a.waitReclaimed(cmd.Context(), m.GetPartition(), m.GetMoveId()); err != nil {
 					return err
 				}
 				left := a.copiesOf(cmd.Context(), from, p)
-				kept = slices.ContainsFunc(left, (*planev1.SetAsideCopy).GetNothingRestored)
+				retained = slices.ContainsFunc(left, (*planev1.SetAsideCopy).GetNothingRestored)
 			}
 			return a.print(m, func(w io.Writer) {
 				switch {
@@ -67,7 +67,7 @@ If the partition's owner is unconfirmed after a controller restore, the node bec
 				case lacks:
 					cmdline.Fprintf(w, "asked %s to salvage any copy of %s (move %d)\n",
 						from, partitionName(p), m.GetMoveId())
-				case kept:
+				case retained:
 					cmdline.Fprintf(w,
 						"%s lacks none of the records on %s, so that copy is kept with its failed audit "+
 							"(see: %s)\n", partitionName(p), from, cmdline.Status)
@@ -147,10 +147,10 @@ data that exists nowhere else, and stays until you delete it with "cluster parti
 	return cmd
 }
 
-// maxAdvice bounds the kept copies for which "partition copies" prints advice.
+// maxAdvice bounds the retained copies for which "partition copies" prints advice.
 const maxAdvice = 10
 
-// printAdvice prints what can be done about the first kept copies.
+// printAdvice prints what can be done about the first retained copies.
 func printAdvice(w io.Writer, copies []*planev1.SetAsideCopy) {
 	printed := 0
 	for _, c := range copies {

@@ -44,7 +44,7 @@ func (n *agentNode) rememberStores() error {
 }
 
 // unopenedStores implements nodeagent.Deps.UnopenedStores. It also searches the default locations, because releases
-// before 0.8 kept no list.
+// before 0.8 wrote no list.
 func (n *agentNode) unopenedStores() []string {
 	dirs := slices.Clone(n.knownStoreDirs)
 	dataDir, _ := filepath.Abs(n.cfg.DataDir) // without a working directory, the stores would not have opened

@@ -12,7 +12,8 @@ import (
 // The limits of each class of calls in progress.
 const (
 	// messageMemory bounds the requests, and separately the responses. A message takes several times its size: it is
-	// held encoded and decoded, and the garbage collector lets the heap double. See the limits in docs/clients.md.
+	// in memory both encoded and decoded, and the garbage collector lets the heap double. See the limits in
+	// docs/clients.md.
 	messageMemory   = 64 << 20
 	maxCallsInTotal = 50_000
 	// clientWait and daemonWait bound the wait for a response's memory. Each is below its callers' attempt timeout.

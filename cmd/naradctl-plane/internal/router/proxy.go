@@ -36,10 +36,10 @@ type backend struct {
 	busy      bool // transactions are still in progress
 }
 
-// setHolds pauses the backends of held partitions, and resumes those that were paused for others. A pause is
+// setHolds pauses the backends of the partitions that are down, and resumes those of the others. A pause is
 // journaled first, so a crash cannot lose it and an operator's own pause is never lifted. It returns the partitions
 // that have backends, and whether each is drained.
-func setHolds(ctx context.Context, p pauser, st *state, routes []Route, held map[string]bool) (map[string]bool, error) {
+func setHolds(ctx context.Context, p pauser, st *state, routes []Route, down map[string]bool) (map[string]bool, error) {
 	backends, err := p.backends(ctx, routes)
 	if err != nil {
 		return nil, err
@@ -52,12 +52,12 @@ func setHolds(ctx context.Context, p pauser, st *state, routes []Route, held map
 	for _, b := range backends {
 		var err error
 		switch {
-		case held[b.partition] && !b.paused:
+		case down[b.partition] && !b.paused:
 			st.Paused[b.name] = true
 			if err = st.save(); err == nil {
 				err = p.pause(ctx, b.name)
 			}
-		case !held[b.partition] && st.Paused[b.name]:
+		case !down[b.partition] && st.Paused[b.name]:
 			if err = p.resume(ctx, b.name); err == nil {
 				delete(st.Paused, b.name)
 			}
@@ -66,7 +66,7 @@ func setHolds(ctx context.Context, p pauser, st *state, routes []Route, held map
 			errs = append(errs, fmt.Errorf("%s: %w", b.name, err))
 		}
 		others, seen := drained[b.partition]
-		drained[b.partition] = (others || !seen) && held[b.partition] && b.paused && !b.busy
+		drained[b.partition] = (others || !seen) && down[b.partition] && b.paused && !b.busy
 	}
 	return drained, errors.Join(errs...)
 }

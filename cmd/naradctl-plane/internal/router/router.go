@@ -2,7 +2,7 @@
 // PgBouncer, HAProxy or its own proxy (package forward) so that clients wait during a move instead of failing.
 //
 // The controllers' watch names each partition's owner and announces a freeze. The owner's agent reports the endpoint,
-// and learns when clients are held (package endpoints). Each step compares the proxy with the desired state, so either
+// and learns when clients must wait (package endpoints). Each step compares the proxy with the desired state, so either
 // side can restart at any time.
 //
 // A router fences nothing: a stale one causes errors, never a second writer.
@@ -50,7 +50,7 @@ type Options struct {
 	Listen *Listen
 	// Proxy may be nil. The remaining fields apply only to PgBouncer, except that Listen uses HoldTimeout too.
 	Proxy Proxy
-	// DrainTimeout is how long a freeze waits for this router. HoldTimeout is how long clients are held.
+	// DrainTimeout is how long a freeze waits for this router. HoldTimeout is how long clients wait.
 	DrainTimeout, HoldTimeout time.Duration
 	// Watchdog is a command line that calls Watchdog for the same proxy and file.
 	Watchdog []string
@@ -381,11 +381,11 @@ func (r *Router) drive(ctx context.Context, routes []Route, rewritten bool) erro
 		return repointErr
 	}
 	watchdogErr := r.watchdog.beat()
-	held := map[string]bool{}
+	down := map[string]bool{}
 	for _, s := range r.services {
-		held[s.route.partition()] = s.downWithin(r.HoldTimeout, time.Now())
+		down[s.route.partition()] = s.downWithin(r.HoldTimeout, time.Now())
 	}
-	drained, err := setHolds(ctx, r.pauser, r.state, routes, held)
+	drained, err := setHolds(ctx, r.pauser, r.state, routes, down)
 	errs := []error{repointErr, watchdogErr, err}
 	for _, s := range r.services {
 		done, proxied := drained[s.route.partition()]

@@ -7,7 +7,7 @@ import (
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 )
 
-// service decides where the clients of one partition go, and whether they are held. It performs no I/O.
+// service decides where the clients of one partition go, and whether they must wait. It performs no I/O.
 type service struct {
 	placement
 	// route is where the partition was last served.
@@ -46,7 +46,7 @@ func (s *service) place(p placement, now time.Time) {
 	}
 }
 
-// observe applies the owner's answer. Without an endpoint the route is kept, because services outlive their agents.
+// observe applies the owner's answer. Without an endpoint the route stays, because services outlive their agents.
 func (s *service) observe(e *nodev1.ServiceEndpoint, now time.Time) {
 	s.answered, s.problem = true, e.GetProblem()
 	if e.GetPort() != 0 {

@@ -15,7 +15,7 @@ import (
 // PgBouncer never ends a pause on its own. A watchdog process therefore outlives the router, and resumes the proxy if
 // the router's heartbeats stop.
 const (
-	// restartGrace lets a restarted router take over the held clients.
+	// restartGrace lets a restarted router take over the waiting clients.
 	restartGrace = 5 * time.Second
 	// hungAfter exceeds the longest step of a working router.
 	hungAfter = 30 * time.Second

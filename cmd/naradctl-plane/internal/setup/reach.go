@@ -115,6 +115,6 @@ func withHosts(saved contexts.Context, listed []*plan.Host, c *plan.Cluster, nee
 }
 
 func addressHost(address string) string {
-	host, _, _ := net.SplitHostPort(address) // a malformed address is kept
+	host, _, _ := net.SplitHostPort(address) // a malformed address stays as it is
 	return cmp.Or(host, address)
 }

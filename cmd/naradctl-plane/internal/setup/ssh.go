@@ -28,7 +28,7 @@ const (
 	endMarker   = "\n--naradctl-plane end--\n"
 )
 
-// maxOutput bounds what is kept of a script's output.
+// maxOutput bounds what is captured of a script's output.
 const maxOutput = 64 << 20
 
 // remote runs scripts on one host with the system's ssh.

@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// maxOutput limits what is kept of a log, a command's output or an error.
+// maxOutput limits what is captured of a log, a command's output or an error.
 const maxOutput = 64 << 10
 
 // Summary is a container as a listing shows it.

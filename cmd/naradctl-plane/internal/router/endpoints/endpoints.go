@@ -47,7 +47,7 @@ type Service struct {
 type registration struct {
 	at      time.Time
 	timeout time.Duration
-	held    map[cluster.PartitionID]store.FreezeToken
+	paused  map[cluster.PartitionID]store.FreezeToken
 }
 
 func (r registration) expired() bool { return time.Since(r.at) > registrationTTL }
@@ -68,7 +68,7 @@ func (s *Service) PollEndpoints(
 		return nil, cluster.Invalid("partitions", "must not exceed %d entries", cluster.MaxPartitions)
 	}
 	res := &nodev1.PollEndpointsResponse{}
-	held := map[cluster.PartitionID]store.FreezeToken{}
+	paused := map[cluster.PartitionID]store.FreezeToken{}
 	for _, routed := range req.GetPartitions() {
 		if err := ctx.Err(); err != nil {
 			return nil, err
@@ -77,13 +77,13 @@ func (s *Service) PollEndpoints(
 		endpoint := s.endpoint(p)
 		res.Endpoints = append(res.Endpoints, endpoint)
 		if endpoint.GetFrozen() || endpoint.GetPort() != 0 {
-			held[p] = store.FreezeToken{
+			paused[p] = store.FreezeToken{
 				MoveID: cluster.MoveID(routed.GetHeldMoveId()), Handoff: cluster.Handoff(routed.GetHeldHandoff()),
 			}
 		}
 	}
 	if id := req.GetRouterId(); id != "" {
-		s.register(id, registration{time.Now(), min(req.GetDrainTimeout().AsDuration(), MaxDrainTimeout), held})
+		s.register(id, registration{time.Now(), min(req.GetDrainTimeout().AsDuration(), MaxDrainTimeout), paused})
 	}
 	return res, nil
 }
@@ -172,7 +172,7 @@ func (s *Service) pending(
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for id, r := range s.routers {
-		if held, routes := r.held[p]; routes && held != token && !r.expired() {
+		if paused, routes := r.paused[p]; routes && paused != token && !r.expired() {
 			ids = append(ids, id)
 			timeout = max(timeout, r.timeout)
 		}

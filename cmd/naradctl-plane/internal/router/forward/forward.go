@@ -272,11 +272,11 @@ func (p *Proxy) serve(client *net.TCPConn, listener int) {
 	p.mu.Unlock()
 }
 
-var errHeld = errors.New("the service is not available")
+var errUnavailable = errors.New("the service is not available")
 
 // connect dials a listener's backend until that succeeds or the wait is over. A new route restarts it immediately.
 func (p *Proxy) connect(listener int) (*link, error) {
-	end, problem := time.Now().Add(p.limits.Wait), errHeld
+	end, problem := time.Now().Add(p.limits.Wait), errUnavailable
 	for p.life.Err() == nil && time.Now().Before(end) {
 		r := p.current()
 		ctx, cancel := context.WithDeadline(r.ctx, end)
@@ -291,7 +291,7 @@ func (p *Proxy) connect(listener int) (*link, error) {
 			cancel()
 			return &link{server: server, listener: listener, backend: r.backends[listener]}, nil
 		}
-		if problem == errHeld || ctx.Err() == nil && time.Now().Before(end) {
+		if problem == errUnavailable || ctx.Err() == nil && time.Now().Before(end) {
 			problem = err
 		}
 		pause(ctx)

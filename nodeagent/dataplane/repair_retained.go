@@ -12,9 +12,9 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// keptCopy is a copy on another node that has the owner's offsets: the one that the source of the partition's last move
-// still keeps, or the one that a running move has staged.
-type keptCopy struct {
+// retainedCopy is a copy on another node that has the owner's offsets: the one that the source of the partition's last
+// move still keeps, or the one that a running move has staged.
+type retainedCopy struct {
 	name string
 	node cluster.NodeID
 	read store.FetchRecords // nil if there is no such copy
@@ -24,8 +24,8 @@ type keptCopy struct {
 
 func findCopy(
 	name string, find func(cluster.PartitionID) (cluster.NodeID, store.FetchRecords), p cluster.PartitionID,
-) *keptCopy {
-	k := &keptCopy{name: name}
+) *retainedCopy {
+	k := &retainedCopy{name: name}
 	if find != nil {
 		k.node, k.read = find(p)
 	}
@@ -33,7 +33,7 @@ func findCopy(
 }
 
 // before returns a partitionlog.RepairOptions.Fetch that asks others only for records that precede the copy's.
-func (k *keptCopy) before(others store.FetchRecords) store.FetchRecords {
+func (k *retainedCopy) before(others store.FetchRecords) store.FetchRecords {
 	return func(ctx context.Context, from, to cluster.Offset) ([]store.Record, error) {
 		own := k.fetch(ctx, from, to)
 		if len(own) > 0 {
@@ -48,7 +48,7 @@ func (k *keptCopy) before(others store.FetchRecords) store.FetchRecords {
 }
 
 // fetch returns the copy's first consecutive records in [from, to). After a failure the copy is not asked again.
-func (k *keptCopy) fetch(ctx context.Context, from, to cluster.Offset) []store.Record {
+func (k *retainedCopy) fetch(ctx context.Context, from, to cluster.Offset) []store.Record {
 	for k.read != nil && k.err == nil && from < to {
 		var page []store.Record
 		if page, k.err = k.read(ctx, from, to); len(page) == 0 {
@@ -69,7 +69,7 @@ func (k *keptCopy) fetch(ctx context.Context, from, to cluster.Offset) []store.R
 }
 
 // describe adds the copy to the result of a repair.
-func (k *keptCopy) describe(out *nodev1.RepairPartitionResponse) {
+func (k *retainedCopy) describe(out *nodev1.RepairPartitionResponse) {
 	if k.used {
 		out.Sources = append(out.Sources, fmt.Sprintf("%s on %s", k.name, k.node))
 	}
@@ -80,7 +80,7 @@ func (k *keptCopy) describe(out *nodev1.RepairPartitionResponse) {
 
 // describeReturn explains how an old copy's records return to a log that is recreated. That log has new offsets, so
 // they can only be appended to it afterwards.
-func (k *keptCopy) describeReturn(out *nodev1.RepairPartitionResponse, partition string) {
+func (k *retainedCopy) describeReturn(out *nodev1.RepairPartitionResponse, partition string) {
 	if k.read != nil {
 		out.Warnings = append(out.Warnings, fmt.Sprintf("%s keeps the records from before the last move; shortly "+
 			"after the repair the status reports a failed audit, and then %q restores them", k.node,
