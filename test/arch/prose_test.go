@@ -20,7 +20,6 @@ var advisers = []string{
 var textReaders = map[string]string{
 	"addBlockers":      "the separator that starts an outlook",
 	"text":             "its own text, to avoid repeating a command",
-	"remedyNote":       "a command of this package",
 	"requiredLabels":   "a topic's constraints",
 	"constraintRemedy": "a topic's constraints",
 	"splitAddress":     "a node's address",

@@ -62,7 +62,11 @@ func (l blockerLine) text(c *snapshot.Cluster) string {
 		return text // it ends with a choice that the command would contradict
 	}
 	if remedy := blockerRemedy(c, b); b.NeedsOperator && !strings.Contains(text, remedy.String()) {
-		text += remedyNote(remedy)
+		// A shell comment would swallow the rest of the line, but a new controller needs the settings that it names.
+		if b.Reason != drain.VoterGuard {
+			remedy = remedy.Noting("")
+		}
+		text += fmt.Sprintf(" (to resolve: %s)", remedy)
 	}
 	return text
 }
@@ -116,14 +120,6 @@ func nodeBlockerText(c *snapshot.Cluster, b drain.Blocker) string {
 			cmdline.PartitionCopies.With("--from", b.Node))
 	}
 	return string(b.Reason)
-}
-
-// remedyNote formats a command for the middle of a line, where a shell comment would swallow what follows.
-func remedyNote(command cmdline.Command) string {
-	if strings.HasPrefix(command.Comment(), localHint) {
-		command = command.Noting("")
-	}
-	return fmt.Sprintf(" (to resolve: %s)", command)
 }
 
 func unplacedText(c *snapshot.Cluster, b drain.Blocker) string {

@@ -52,9 +52,6 @@ func onHost(address string, command cmdline.Command) cmdline.Command {
 	return command.On(host)
 }
 
-// localHint begins the comment that follows a command for daemons on loopback.
-const localHint = "without systemd, "
-
 // daemonHost is a daemon that a command concerns.
 type daemonHost struct{ name, address string }
 
@@ -74,7 +71,7 @@ func systemctl(verb, units string, daemons []daemonHost) cmdline.Command {
 	}
 	line := cmdline.Each(commands...)
 	if len(local) > 0 {
-		line = line.Noting(fmt.Sprintf("%s%s %s as before", localHint, verb, strings.Join(local, ", ")))
+		line = line.Noting(fmt.Sprintf("without systemd, %s %s as before", verb, strings.Join(local, ", ")))
 	}
 	return line
 }
