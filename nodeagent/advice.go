@@ -19,7 +19,7 @@ func (a *Agent) completeAdvice(p cluster.PartitionID, message string) string {
 	a.mu.Lock()
 	topic, known := a.mu.view.Topics[p.Topic]
 	a.mu.Unlock()
-	message = errtext.Tidy(message, errtext.Only(p.Topic, topic.Name))
+	message = errtext.Only(p.Topic, topic.Name).ReplaceIDs(message)
 	if !suggests {
 		return message
 	}

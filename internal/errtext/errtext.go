@@ -1,7 +1,8 @@
-// Package errtext prepares the text of a wrapped error for operators. Stores know a partition only by its topic's ID,
-// and each layer names it again, so an agent passes such text through Tidy wherever it leaves the process.
+// Package errtext completes what the released interfaces of stores cannot express in a message. A store knows a
+// partition only by its topic's ID, so the agent replaces that ID with the name wherever an error leaves the process.
+// A check returns only strings, so its codes and commands travel beside them as Findings.
 //
-// The package changes only the wording. No caller may branch on the result.
+// The package never rewords a message.
 package errtext
 
 import (
@@ -33,52 +34,20 @@ func (n Names) Partition(p cluster.PartitionID) string {
 	return p.String()
 }
 
-var (
-	// numbered requires the word "partition", because paths and WAL positions look like IDs too.
-	numbered = regexp.MustCompile(`\bpartition (\d+)/(\d+)\b`)
-	// wrapper matches a layer that names only an operation and its partition, such as "open partition app/0".
-	wrapper = regexp.MustCompile(`^([a-z]+(?: back)?) partition ([\w.-]+/\d+)$`)
-	verb    = regexp.MustCompile(`^[a-z]+(?: back)?$`)
-)
+// numbered requires the word "partition", because paths and WAL positions look like IDs too.
+var numbered = regexp.MustCompile(`\bpartition (\d+)/(\d+)\b`)
 
-// Tidy replaces the IDs of partitions with their names, and removes what the layers of an error repeat.
-func Tidy(text string, names Names) string {
+// ReplaceIDs replaces the IDs of partitions with their names.
+func (n Names) ReplaceIDs(text string) string {
 	if !strings.Contains(text, "partition ") {
 		return text
 	}
-	text = numbered.ReplaceAllStringFunc(text, func(match string) string {
+	return numbered.ReplaceAllStringFunc(text, func(match string) string {
 		m := numbered.FindStringSubmatch(match)
 		id, err := strconv.ParseUint(m[1], 10, 64)
-		if name := names(cluster.TopicID(id)); err == nil && name != "" {
+		if name := n(cluster.TopicID(id)); err == nil && name != "" {
 			return "partition " + name + "/" + m[2]
 		}
 		return match
 	})
-	layers := strings.Split(text, ": ")
-	var kept []string
-	for i, layer := range layers {
-		operation := layer
-		if m := wrapper.FindStringSubmatch(layer); m != nil {
-			if operation = m[1]; mentions(layers[i+1:], m[2]) {
-				layer = operation
-			}
-		}
-		if last := len(kept) - 1; last >= 0 && verb.MatchString(kept[last]) &&
-			(kept[last] == operation || kept[last] == "re"+operation) {
-			kept[last] += strings.TrimPrefix(layer, operation)
-		} else {
-			kept = append(kept, layer)
-		}
-	}
-	return strings.Join(kept, ": ")
-}
-
-// mentions reports whether one of the layers has a partition's name as a word.
-func mentions(layers []string, partition string) bool {
-	for _, layer := range layers {
-		if strings.Contains(" "+layer+" ", " "+partition+" ") {
-			return true
-		}
-	}
-	return false
 }

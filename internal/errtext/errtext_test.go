@@ -15,34 +15,34 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
-var tidied = map[string]string{
-	"reopen: open partition 9/0: the server of db/0 exited: FATAL": "reopen: the server of db/0 exited: FATAL",
-	"open: open partition 9/0: start: exit status 1":               "open partition db/0: start: exit status 1",
-	"reopen: open partition 9/3: no space":                         "reopen partition db/3: no space",
-	"roll back: roll back partition 9/0: no space":                 "roll back partition db/0: no space",
-	"open: open partition 9/0: partition 9/0: file a, byte 2: bad": "open: partition db/0: file a, byte 2: bad",
-	"open partition 9/1: db/10 has the port":                       "open partition db/1: db/10 has the port",
-	"open partition 9/0: /data/9/0: no WAL 9/0":                    "open partition db/0: /data/9/0: no WAL 9/0",
-	"partition 19/0 has no active copy here":                       "partition 19/0 has no active copy here",
-	"open: open /data: no such file":                               "open: open /data: no such file",
+var named = map[string]string{
+	"reopen: the server of db/0 exited: FATAL":  "reopen: the server of db/0 exited: FATAL",
+	"open partition 9/0: start: exit status 1":  "open partition db/0: start: exit status 1",
+	"roll back partition 9/3: no space":         "roll back partition db/3: no space",
+	"open: partition 9/0: file a, byte 2: bad":  "open: partition db/0: file a, byte 2: bad",
+	"open: open partition 9/0: partition 9/0":   "open: open partition db/0: partition db/0",
+	"open partition 9/1: db/10 has the port":    "open partition db/1: db/10 has the port",
+	"open partition 9/0: /data/9/0: no WAL 9/0": "open partition db/0: /data/9/0: no WAL 9/0",
+	"partition 19/0 has no active copy here":    "partition 19/0 has no active copy here",
+	"open: open /data: no such file":            "open: open /data: no such file",
 }
 
-func TestTidy(t *testing.T) {
-	for text, want := range tidied {
-		if got := Tidy(text, Only(9, "db")); got != want {
+func TestReplaceIDs(t *testing.T) {
+	for text, want := range named {
+		if got := Only(9, "db").ReplaceIDs(text); got != want {
 			t.Errorf("%q became %q, want %q", text, got, want)
 		}
 	}
 }
 
 // The last layer is the cause. Only the names of partitions may change in it.
-func FuzzTidy(f *testing.F) {
-	for text := range tidied {
+func FuzzReplaceIDs(f *testing.F) {
+	for text := range named {
 		f.Add(text, "no space left")
 	}
 	f.Fuzz(func(t *testing.T, wrappers, cause string) {
-		got := Tidy(wrappers+": error "+cause, Only(9, "db"))
-		if !strings.Contains(cause, "partition") && !strings.Contains(cause, ":") && !strings.HasSuffix(got, cause) {
+		got := Only(9, "db").ReplaceIDs(wrappers + ": error " + cause)
+		if !strings.Contains(cause, "partition") && !strings.HasSuffix(got, cause) {
 			t.Errorf("%q lacks the cause %q", got, cause)
 		}
 	})
@@ -53,7 +53,7 @@ func TestLoggerNamesPartitions(t *testing.T) {
 	log := Logger(zap.New(core), Only(9, "db")).With(zap.Stringer("partition", cluster.PartitionID{Topic: 9}))
 	log.Debug("disabled")
 	log.Warn("failed", zap.Stringer("other", cluster.PartitionID{Topic: 8, Index: 1}),
-		zap.Error(errors.New("open: open partition 9/0: full")), zap.String("problem", "partition 9/0 is busy"))
+		zap.Error(errors.New("open partition 9/0: full")), zap.String("problem", "partition 9/0 is busy"))
 	want := map[string]any{
 		"partition": "db/0", "other": "8/1", "error": "open partition db/0: full", "problem": "partition db/0 is busy",
 	}

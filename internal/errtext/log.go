@@ -10,8 +10,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// Logger returns a logger that names the partitions in its fields, and tidies their errors. names must not log, or take
-// a lock that is held while logging.
+// Logger returns a logger that names the partitions in its fields and errors. names must not log, or take a lock that
+// is held while logging.
 func Logger(log *zap.Logger, names Names) *zap.Logger {
 	return log.WithOptions(zap.WrapCore(func(c zapcore.Core) zapcore.Core { return namingCore{c, names} }))
 }
@@ -45,12 +45,12 @@ func (c namingCore) rewrite(fields []zapcore.Field) []zapcore.Field {
 		case cluster.PartitionID:
 			fields[i] = zap.String(f.Key, c.names.Partition(value))
 		case error:
-			if text := fmt.Sprint(value); f.Type == zapcore.ErrorType && Tidy(text, c.names) != text {
-				fields[i] = zap.String(f.Key, Tidy(text, c.names))
+			if text := fmt.Sprint(value); f.Type == zapcore.ErrorType && c.names.ReplaceIDs(text) != text {
+				fields[i] = zap.String(f.Key, c.names.ReplaceIDs(text))
 			}
 		case nil:
 			if f.Type == zapcore.StringType {
-				fields[i].String = Tidy(f.String, c.names)
+				fields[i].String = c.names.ReplaceIDs(f.String)
 			}
 		}
 	}

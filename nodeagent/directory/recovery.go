@@ -162,7 +162,7 @@ func (c recovery) Strand(epoch cluster.Epoch, cause string) error {
 		cause += "; " + detail
 	}
 	topic, _, _ := strings.Cut(r.Name, "/")
-	cause = errtext.Tidy(cause, errtext.Only(sl.p.Topic, topic))
+	cause = errtext.Only(sl.p.Topic, topic).ReplaceIDs(cause)
 	r.Frozen = true
 	r.Stranded = &store.Stranding{
 		Epoch: epoch, Cause: cluster.Excerpt(cause), Unchanged: d == driftNone, Complete: d <= driftExtended,

@@ -298,13 +298,12 @@ func (s *Store) create(p cluster.PartitionID, id store.Identity, in func() (stri
 	}
 	name, ok := s.opts.Name(p)
 	if !ok {
-		return cluster.Unavailable(cluster.CauseMetadataPending,
-			"create partition %s: the name of its topic is not known yet", p)
+		return cluster.Unavailable(cluster.CauseMetadataPending, "the topic of partition %s is not known yet", p)
 	}
 	directory, err := in()
 	if move, path := s.latestStandby(sl); path != "" && path == directory {
 		if err := s.promoteStandby(sl, move, id); err != nil {
-			return fmt.Errorf("create partition %s from its standby: %w", p, err)
+			return fmt.Errorf("promote the standby: %w", err)
 		}
 		return nil
 	}
@@ -316,17 +315,17 @@ func (s *Store) create(p cluster.PartitionID, id store.Identity, in func() (stri
 		return err
 	}
 	if err := s.retireStandby(sl); err != nil {
-		return fmt.Errorf("create partition %s: %w", p, err)
+		return err
 	}
 	next := record{Identity: id, Name: name, Unopened: directory == "", Adopted: directory}
 	if directory != "" {
 		if err := s.adoptPath(&next); err != nil {
-			return fmt.Errorf("create partition %s: %w", p, err)
+			return err
 		}
 	}
 	dir := s.root.activeDir(p)
 	if err := makeDir(dir); err != nil {
-		return fmt.Errorf("create partition %s: %w", p, err)
+		return err
 	}
 	// Writing the record creates the copy. The driver initializes its files on the first open.
 	err = s.set(sl, next)
@@ -338,10 +337,7 @@ func (s *Store) create(p cluster.PartitionID, id store.Identity, in func() (stri
 			err = errors.Join(err, other.disownReadopted())
 		}
 	}
-	if err != nil {
-		return fmt.Errorf("create partition %s: %w", p, err)
-	}
-	return nil
+	return err
 }
 
 func occupied(p cluster.PartitionID, r record) error {

@@ -337,13 +337,13 @@ func (s *Store) Create(p cluster.PartitionID, id store.Identity) error {
 	}
 	dir := s.activeDir(p)
 	if err := removeIncomplete(s.fs, dir); err != nil {
-		return fmt.Errorf("create partition %s: %w", p, err)
+		return err
 	}
 	if err := s.makeDir(s.fs.PathDir(dir)); err != nil {
-		return fmt.Errorf("create partition %s: %w", p, err)
+		return err
 	}
 	if err := s.fs.MkdirAll(dir, dirMode); err != nil {
-		return fmt.Errorf("create partition %s: %w", p, err)
+		return err
 	}
 	// The state file needs no temporary name: load ignores a directory that has neither a valid state file nor
 	// segments.
@@ -359,7 +359,7 @@ func (s *Store) Create(p cluster.PartitionID, id store.Identity) error {
 		err = syncDir(s.fs, s.fs.PathDir(dir))
 	}
 	if err != nil {
-		return fmt.Errorf("create partition %s: %w", p, err)
+		return err
 	}
 	repeatState(s.fs, dir, st)
 	sl.view.Lock()
@@ -415,7 +415,7 @@ func (s *Store) openCopy(p cluster.PartitionID, epoch cluster.Epoch, token *stor
 	}
 	l, err := s.openChecked(sl, epoch, token)
 	if err != nil {
-		return fmt.Errorf("open partition %s: %w", p, err)
+		return err
 	}
 	sl.witness.noteOpened(l)
 	sl.view.Lock()

@@ -206,7 +206,7 @@ func (n *agentNode) handler(metrics http.Handler) (http.Handler, error) {
 		return nil, err
 	}
 	server := connect.NewServer(measured, budget.Interceptor, access.Interceptor, wire.Errors,
-		tidyErrors(topicNames(n.router)))
+		nameErrors(topicNames(n.router)))
 	n.plane.Register(server)
 	n.stores.Register(server)
 	nodev1connect.RegisterRouterServiceHandler(server, n.endpoints)

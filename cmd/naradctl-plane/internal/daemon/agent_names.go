@@ -23,25 +23,25 @@ func topicNames(router *dataplane.Router) errtext.Names {
 	}
 }
 
-// tidiedError wraps an error, and replaces its text with the result of errtext.Tidy.
-type tidiedError struct {
+// namedError wraps an error, and has the names of partitions where that error has their IDs.
+type namedError struct {
 	text  string
 	cause error
 }
 
-func (e tidiedError) Error() string { return e.text }
+func (e namedError) Error() string { return e.text }
 
-func (e tidiedError) Unwrap() error { return e.cause }
+func (e namedError) Unwrap() error { return e.cause }
 
-// tidyErrors is an interceptor that applies errtext.Tidy to handlers' errors.
-func tidyErrors(names errtext.Names) connect.ServerInterceptor {
+// nameErrors is an interceptor that names the partitions in handlers' errors.
+func nameErrors(names errtext.Names) connect.ServerInterceptor {
 	return func(next connect.ServerFunc) connect.ServerFunc {
 		return func(ctx context.Context, spec connect.Spec, stream connect.ServerStream) error {
 			err := next(ctx, spec, stream)
 			if _, encoded := err.(*connect.Error); err == nil || encoded {
 				return err
 			}
-			return tidiedError{errtext.Tidy(err.Error(), names), err}
+			return namedError{names.ReplaceIDs(err.Error()), err}
 		}
 	}
 }
