@@ -123,7 +123,7 @@ func TestC06SourceDiesAroundTheFreeze(t *testing.T) {
 }
 
 // I8: the flip's request or response is lost several times. The destination retries with the same token, and both
-// copies are kept until it has an answer.
+// copies are retained until it has an answer.
 func TestC01AmbiguousFlip(t *testing.T) {
 	for _, after := range []bool{false, true} {
 		p, a, b, id := pair(t)

@@ -29,9 +29,9 @@ const (
 
 var errStandbyNotReady = errors.New("the standby has stopped streaming")
 
-// standby is the copier of a warm move. The phases are those of a file move: replication
-// lag takes the place of missing bytes, and the driver's proof takes the place of digests. It outlives failed
-// attempts, so that they do not interrupt replication. The work in flight owns it.
+// standby is the copier of a warm move. The phases are those of a file move: replication lag takes the place of missing
+// bytes, and the driver's proof takes the place of digests. The standby outlives a failed attempt, so that replication
+// continues. Only the work in flight may call it.
 type standby struct {
 	*inbound
 	link     *link

@@ -12,8 +12,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// This file tells the failures of a standby itself, which halt a move if they recur, from those that an unreachable
-// peer causes, which are always retried. Drivers report both as plain errors, so the agent's own observations decide.
+// A standby's own failures halt the move if they recur, whereas failures caused by an unreachable peer are always
+// retried. Drivers report both as plain errors, so the agent's own observations decide.
 
 // standbyError marks a failure of the initial copy or of the standby's start.
 type standbyError struct{ error }

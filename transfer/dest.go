@@ -40,7 +40,7 @@ type Mover struct {
 		// runs holds the one running move of each partition. next holds the move that starts when that one ends.
 		runs map[cluster.PartitionID]*run
 		next map[cluster.PartitionID]cluster.Assignment
-		// held holds the moves to this node that wait for an operator's cutover.
+		// held lists the moves to this node that wait for an operator's cutover.
 		held map[cluster.PartitionID]cluster.MoveID
 		// relieving holds the moves to this node that free space on a full disk.
 		relieving map[cluster.PartitionID]cluster.MoveID
@@ -57,7 +57,7 @@ type MoverConfig struct {
 	Node
 	// Settings are the initial settings. See SetSettings.
 	Settings cluster.Settings
-	// Open starts serving a copy that has arrived. The default is Store.Open. A node that is also a source sets it to
+	// Open starts serving a copy that has arrived. The default is Store.Open. A node that is also a source sets Open to
 	// Source.Owned, so that an earlier move cannot reopen a copy that a later move has frozen.
 	Open func(p cluster.PartitionID, epoch cluster.Epoch) error
 	// TakeOver, when set, wraps the first Open of a log that has records, directly after the flip of token. It is not
@@ -412,8 +412,8 @@ func (m *Mover) ObservedNodes() []cluster.NodeID {
 	return slices.Sorted(maps.Keys(m.mu.nodes))
 }
 
-// ObserveNodeRemoved drops the record of a node that has left the cluster. It keeps this node's own record, and one
-// that a queued move needs for its start. Running moves have their own copy.
+// ObserveNodeRemoved drops the record of a node that has left the cluster. This node's own record stays, as does the
+// record of a queued move's source. Running moves have their own copy.
 func (m *Mover) ObserveNodeRemoved(id cluster.NodeID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -19,6 +19,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
+// begin starts an attempt: the source records the move and sends a first manifest, and this node selects the copier.
 func (r *run) begin(ctx context.Context) (move.Event, error) {
 	plan, err := r.forecast.preflight(ctx)
 	if err == nil {
@@ -126,7 +127,7 @@ type movePlan struct {
 	stopped bool
 }
 
-// planMove runs the preflight checks of both nodes and selects the method.
+// planMove runs the preflight checks of both nodes and selects the method. A log has no such checks.
 func (f *forecast) planMove(ctx context.Context) (movePlan, error) {
 	st, err := f.m.cfg.storeOf(f.p)
 	if st.Replicating == nil {

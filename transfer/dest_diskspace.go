@@ -13,14 +13,14 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// Holder keeps some old copies beyond the grace period, and gives them up when their disk space is needed. It is safe
+// Holder retains some old copies beyond the grace period, and gives them up when their disk space is needed. It is safe
 // for concurrent use.
 type Holder interface {
-	// Hold returns how much longer a source's copy is kept. If the hold was cut short, evicted says why.
+	// Hold returns how much longer a source's copy is retained. If that time was cut short, evicted says why.
 	Hold(c store.Copy) (left time.Duration, evicted string)
 	// Reclaimable returns how much space MakeRoom can free for a move of p to this node.
 	Reclaimable(p cluster.PartitionID) cluster.Bytes
-	// MakeRoom ends as many holds as a move of p needs to add bytes. It waits briefly if they do not fit yet.
+	// MakeRoom evicts old copies until a move of p can add bytes. It waits briefly if the bytes do not fit yet.
 	MakeRoom(ctx context.Context, p cluster.PartitionID, bytes cluster.Bytes)
 }
 
@@ -46,14 +46,14 @@ func (m *Mover) disks() Disks {
 	return m.cfg.Disks
 }
 
-// makeRoom is checkFreeSpace for a move that is about to copy: it first gives up held copies.
+// makeRoom is checkFreeSpace for a move that is about to copy: it first evicts retained copies.
 func (m *Mover) makeRoom(ctx context.Context, p cluster.PartitionID, missing cluster.Bytes) error {
 	if m.cfg.Holder != nil && missing > 0 {
 		m.cfg.Holder.MakeRoom(ctx, p, missing+m.reservedBytes(p))
 	}
 	err := m.checkFreeSpace(p, missing)
 	if errors.Is(err, errNoSpace) {
-		m.shortages.Add(1) // ends the holds of staged copies
+		m.shortages.Add(1) // makes parked copies give up their space
 	}
 	if errors.Is(err, errNoSpace) && m.checkFreeSpace(p, m.netOfReclaimable(p, missing)) == nil {
 		return errAwaitsSpace
@@ -64,7 +64,7 @@ func (m *Mover) makeRoom(ctx context.Context, p cluster.PartitionID, missing clu
 // errAwaitsSpace does not block a move, because it needs no operator.
 var errAwaitsSpace = errors.New("waiting for the deletion of old copies, which takes at least reclaim_after")
 
-// netOfReclaimable returns the free space that a move of p needs, less the space that evicting held copies can free.
+// netOfReclaimable returns the free space that a move of p needs, less the space that evicting old copies can free.
 func (m *Mover) netOfReclaimable(p cluster.PartitionID, bytes cluster.Bytes) cluster.Bytes {
 	if m.cfg.Holder == nil {
 		return bytes

@@ -44,8 +44,8 @@ func AwaitsFlip(j Journal, c store.Copy) (bool, error) {
 	return !st.Flipped(), nil
 }
 
-// complete requests the flip of an installed copy.
-func (r *run) complete(ctx context.Context, st move.State) (move.Event, error) {
+// flip requests the flip of an installed copy.
+func (r *run) flip(ctx context.Context, st move.State) (move.Event, error) {
 	call, cancel := r.m.cfg.call(ctx)
 	defer cancel()
 	o, err := r.m.cfg.Control.CompleteMove(call, r.p, r.move, st.Handoff, st.Nonce)
@@ -55,8 +55,8 @@ func (r *run) complete(ctx context.Context, st move.State) (move.Event, error) {
 	return r.flipResult(ctx, o, err)
 }
 
-// force requests the forced promotion of an installed copy.
-func (r *run) force(ctx context.Context, st move.State) (move.Event, error) {
+// forceFlip requests the forced promotion of an installed copy.
+func (r *run) forceFlip(ctx context.Context, st move.State) (move.Event, error) {
 	call, cancel := r.m.cfg.call(ctx)
 	defer cancel()
 	o, err := r.m.cfg.Control.ForceCompleteMove(call, ForceRequest{
@@ -89,7 +89,7 @@ func (r *run) flipResult(ctx context.Context, o cluster.Outcome, err error) (mov
 	return move.FlipRefused{Message: err.Error(), Outage: r.meter.overdue.Load()}, nil
 }
 
-// revoke revokes the handoff so that it cannot flip, or finds that it has already flipped.
+// revoke forbids the handoff to flip, or finds that the flip has already happened.
 func (r *run) revoke(ctx context.Context, h cluster.Handoff) (move.Event, error) {
 	const revoked = "the handoff was revoked"
 	call, cancel := r.m.cfg.call(ctx)
@@ -107,7 +107,7 @@ func (r *run) revoke(ctx context.Context, h cluster.Handoff) (move.Event, error)
 }
 
 // notCurrent handles a request that was refused because the move is not current. It reads whether the move flipped,
-// which decides whether the copy is kept.
+// which decides whether the copy is opened or rolled back.
 func (r *run) notCurrent(ctx context.Context, message string) (move.Event, error) {
 	v, err := r.read(ctx)
 	switch {

@@ -52,7 +52,7 @@ func (f *forecast) expectedPause(st move.State) time.Duration {
 	c := f.treeChanges()
 	tail := c.rewritten + c.added
 	if st.Ready {
-		// A ready move has collected these changes over a whole rest. Its cutover copies them in one more pass, so the
+		// A ready move has collected these changes over a whole rest. The cutover begins with one more pass, so the
 		// freeze gets only what changes during that pass.
 		tail = c.within(c.took + c.copyTime(tail))
 	}
@@ -82,7 +82,7 @@ func (f *forecast) pauseWith(copying time.Duration) time.Duration {
 }
 
 // refusal is a freeze that the topic's limit has prevented because of a tree's measured changes. Only further passes
-// can tell whether they have slowed down. The move shows as blocked during those passes, and rests between them.
+// can tell whether the writes have slowed down. The move shows as blocked during those passes, and rests between them.
 type refusal struct {
 	err          error
 	pause, until time.Duration
@@ -141,7 +141,7 @@ type changes struct {
 	surveyedAt, took time.Duration
 	// syncedAt is the start of the latest survey whose findings have been copied, or zero.
 	syncedAt time.Duration
-	// Within window, clients rewrote that many of the compared bytes, and added others.
+	// During window, clients changed rewritten out of compared bytes, and wrote added new bytes.
 	window                     time.Duration
 	rewritten, compared, added cluster.Bytes
 	// The next pass should copy due bytes, of which inPlace need no disk space. skipped means that the last pass copied
@@ -153,7 +153,7 @@ type changes struct {
 	sampleTime  time.Duration
 }
 
-// measured records a survey, and the bytes that the manifest lists apart from those that it compared.
+// measured records a survey. added counts the missing bytes outside the ranges that the survey compared.
 func (c changes) measured(began, ended time.Duration, s surveyed, added cluster.Bytes) changes {
 	c.surveyedAt, c.took = began, ended-began
 	c.due, c.inPlace = added+s.changed, s.changed
@@ -182,8 +182,8 @@ func (c changes) copied(n cluster.Bytes, elapsed time.Duration) changes {
 // nextSurvey returns when a move that only waits may survey again.
 func (c changes) nextSurvey() time.Duration { return c.surveyedAt + (1+surveyRestFactor)*c.took }
 
-// within predicts how many bytes differ after a time. Rewrites are assumed to be random, so that they increasingly hit
-// pages that have already changed.
+// within predicts how many bytes differ after a time. Rewrites are assumed to be random, and so increasingly hit pages
+// that have already changed.
 func (c changes) within(d time.Duration) cluster.Bytes {
 	if c.window == 0 || d <= 0 {
 		return 0

@@ -16,7 +16,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-func (r *run) prepare(ctx context.Context, st move.State) (move.Event, error) {
+// requestFreeze runs the last checks, has the source freeze, and adopts the final manifest.
+func (r *run) requestFreeze(ctx context.Context, st move.State) (move.Event, error) {
 	if err := r.copier.rehearse(ctx); err != nil {
 		return nil, err
 	}
@@ -65,8 +66,8 @@ func (r *run) prepare(ctx context.Context, st move.State) (move.Event, error) {
 	return e, err
 }
 
-// keepFrozen reports progress to the source until stop is called, so that a long tail copy keeps its freeze and a stuck
-// one loses it.
+// keepFrozen reports progress to the source until stop is called. The source renews the freeze only on progress, so a
+// long tail copy can finish, while a stuck copy does not block clients.
 func (r *run) keepFrozen(ctx context.Context, h cluster.Handoff) (stop func()) {
 	r.meter.steps.Add(1)
 	r.m.wg.Add(1)
@@ -108,7 +109,7 @@ func (r *run) openConnections(ctx context.Context) {
 	r.link.openFor(ctx, tree)
 }
 
-// verify proves the staged copy. Invariant I5.
+// verify proves that the staged copy is durable and equals the final manifest. Invariant I5.
 func (r *run) verify(ctx context.Context, h cluster.Handoff) (move.Event, error) {
 	n, err := r.copier.prove(ctx)
 	if err != nil {

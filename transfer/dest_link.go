@@ -75,8 +75,8 @@ func (l *link) prepareSource(ctx context.Context) error {
 	return nil
 }
 
-// A new connection costs up to three round trips, which must not fall into a freeze. So a move opens those that the
-// freeze needs in advance, and leaves them in the pools.
+// A new connection costs up to three round trips, which must not fall into a freeze. A move therefore opens the
+// freeze's connections in advance, and leaves them idle in the HTTP client's pools.
 
 // reopenAfter is how long connections count as open. The pools keep an idle one for a minute.
 const reopenAfter = 20 * time.Second
@@ -206,7 +206,7 @@ func (m *Mover) ping(ctx context.Context, p pool) error {
 	for i := range slots {
 		slots[i] = i
 	}
-	// A response holds its connection until its body is read, which forces the others to use their own.
+	// An unread response occupies its connection, which forces each other request onto another connection.
 	err := inParallel(ctx, p.size, slots, func(_ context.Context, i int) error {
 		req, err := http.NewRequestWithContext(ctx, http.MethodGet, m.cfg.BaseURL(p.address)+"/healthz", nil)
 		if err == nil {

@@ -15,7 +15,8 @@ import (
 )
 
 // measure fetches a new manifest from the same source incarnation and measures what is left to copy. After a restart or
-// a failed verification it reopens the staging directory, and keeps the staged data whose digests match.
+// a failed verification it reopens the staging directory, and keeps the staged data whose digests match. From the
+// result, endsCatchUp in package move decides between another pass and the freeze.
 func (r *run) measure(ctx context.Context, st move.State) (move.Event, error) {
 	if st.Reaching && len(st.Meta) == 0 {
 		// A standby is never promoted without its source, so catching up with a dead one gains nothing.
@@ -32,7 +33,7 @@ func (r *run) measure(ctx context.Context, st move.State) (move.Event, error) {
 		}
 	}
 	if !st.Ready && !st.Reaching {
-		// Open them before the manifest is fetched. Afterwards, the delay would add to the tail that the freeze copies.
+		// Connect before fetching the manifest. Afterwards, the delay would add to the tail that the freeze copies.
 		r.openConnections(ctx)
 	}
 	m, err := r.files.fetchManifest(ctx, st.SourceIncarnation)
@@ -125,7 +126,7 @@ func (c *fileCopy) applyManifest(ctx context.Context, u update, inc cluster.Inca
 	} else {
 		removed = c.unlisted(m)
 	}
-	for _, name := range removed { // before anything changes, so that a copy that is kept is whole
+	for _, name := range removed { // before anything changes, so that a quarantined copy is whole
 		if err := c.checkRedundant(ctx, name); err != nil {
 			return move.Measured{}, err
 		}
@@ -184,11 +185,11 @@ func (c *fileCopy) staged() map[string]store.File {
 	return out
 }
 
-// reuseFile discards the staged bytes of a file that may differ from the source's, and returns how many are kept.
+// reuseFile discards the staged bytes of a file that may differ from the source's, and returns how many remain.
 //
 // Bytes copied from the same file identity and source incarnation are a valid prefix, because synced data never
-// changes. Other bytes are kept up to the last whole block whose digest matches, or entirely if the size and all
-// digests match.
+// changes. Other bytes remain up to the last whole block whose digest matches, or entirely if the size and all digests
+// match.
 func (c *fileCopy) reuseFile(
 	ctx context.Context, want, have store.File, inc cluster.Incarnation,
 ) (cluster.Bytes, error) {

@@ -21,7 +21,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// checkpointEvery is how often a pass journals its byte count, so that a restart loses little of it.
+// checkpointEvery is how often a pass journals its byte count, so that a restart barely affects the statistics.
 const checkpointEvery = 2 * time.Second
 
 // moveResult wraps the event that results from finished work.
@@ -331,7 +331,7 @@ func (r *run) progress() cluster.MoveProgress {
 	if found := r.survivor.resumed.Load(); found != nil && st.Total == 0 {
 		st.Total, st.Missing = found.total, found.total-found.done
 	}
-	// Bytes staged by a pass are kept even if it fails. Subtract them until the next measurement includes them.
+	// Even a failed pass leaves its bytes staged. Subtract them until the next measurement includes them.
 	missing := st.Missing - min(st.Missing, r.meter.pass()+cluster.Bytes(r.meter.arriving.Load()))
 	if st.Phase == move.Copying {
 		missing -= min(missing, cluster.Bytes(r.meter.reusedBytes.Load()))
@@ -368,7 +368,7 @@ func (r *run) progress() cluster.MoveProgress {
 	lag := missing
 	if st.Ready {
 		st.Bandwidth = 0
-		if !st.InFlight || st.Phase == move.Measuring { // clients have kept writing since the last pass
+		if !st.InFlight || st.Phase == move.Measuring { // clients have written since the last pass
 			lag = min(max(lag, r.forecast.treeChanges().lag(r.m.cfg.Runtime.Now())), st.Total)
 		}
 	}
@@ -404,7 +404,7 @@ func (r *run) work(ctx context.Context, st move.State) (move.Event, error) {
 	case move.Copying:
 		return r.copyPass(ctx)
 	case move.Preparing:
-		return r.prepare(ctx, st)
+		return r.requestFreeze(ctx, st)
 	case move.CopyingTail:
 		defer r.keepFrozen(ctx, st.Handoff)()
 		return r.copyTail(ctx, st.Handoff)
@@ -415,7 +415,7 @@ func (r *run) work(ctx context.Context, st move.State) (move.Event, error) {
 		defer r.keepFrozen(ctx, st.Handoff)()
 		return r.install(st.Handoff)
 	case move.Flipping:
-		return r.complete(ctx, st)
+		return r.flip(ctx, st)
 	case move.Revoking:
 		return r.revoke(ctx, st.Handoff)
 	case move.RollingBack:
@@ -425,7 +425,7 @@ func (r *run) work(ctx context.Context, st move.State) (move.Event, error) {
 	case move.PromoteInstalling:
 		return r.install(0)
 	case move.ForceFlipping:
-		return r.force(ctx, st)
+		return r.forceFlip(ctx, st)
 	case move.Confirming:
 		return move.Succeeded{}, r.m.cfg.Store.ConfirmFlip(r.p, r.move)
 	case move.Opening:

@@ -101,7 +101,7 @@ func (s *survivor) forgetCopied() error {
 	return s.m.cfg.Journal.Delete(s.key(copiedPrefix))
 }
 
-// MayBeLast reports whether a copy is a staged one that is kept until its source is known to have the original.
+// MayBeLast reports whether c is a staged copy that must be retained until its source is known to have the original.
 func (m *Mover) MayBeLast(c store.Copy) bool {
 	if c.Place != store.Staged {
 		return false
@@ -136,8 +136,8 @@ func (s *survivor) unguardStandby() error {
 	return s.m.cfg.Journal.Delete(s.key(guardPrefix))
 }
 
-// SettleStaged deletes the staged copy of an ended move that this Mover does not run, or quarantines it if it may be
-// the last one. It fails while that is undecided.
+// SettleStaged deletes the staged copy of an ended move that this Mover does not run. A copy that may be the last one
+// is quarantined instead. SettleStaged fails while that question is open.
 func (m *Mover) SettleStaged(ctx context.Context, p cluster.PartitionID, id cluster.MoveID) error {
 	in := newInbound(m, p, id, "") // the source is no longer known
 	s := survivor{inbound: in, link: &link{inbound: in}}

@@ -14,17 +14,17 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// The planner cancels a move whose destination is down or cut off. Such a move is likely to be repeated, so its staged
-// copy waits for a while, and the next move to this node continues with it.
+// The planner cancels a move whose destination is down or cut off. Such a move is likely to be repeated, so the staged
+// copy is parked for a while, and the next move to this node continues from that copy.
 
 const (
-	// maxParking limits the time for which parkStaged keeps a staged copy, which is as long as its move had run.
+	// maxParking caps the move's running time, which parkStaged uses as the time to wait.
 	maxParking = 24 * time.Hour
 	// outageWindow is how long after an outage the end of a move is attributed to it.
 	outageWindow = time.Minute
 )
 
-// NoteOutage tells the running moves that this node has no lease, so that the planner may cancel them.
+// NoteOutage tells the running moves that this node has no lease, in which case the planner may cancel them.
 func (m *Mover) NoteOutage() {
 	for _, r := range m.running() {
 		r.survivor.noteOutage()
@@ -33,7 +33,7 @@ func (m *Mover) NoteOutage() {
 
 func (s *survivor) noteOutage() { s.outageUntil.Store(int64(s.m.cfg.Runtime.Now() + outageWindow)) }
 
-// noteOwnRecord calls NoteOutage if this node's record shows one. old is the previous record.
+// noteOwnRecord calls NoteOutage if this node's record shows an outage. old is the previous record.
 func (m *Mover) noteOwnRecord(old, now cluster.Node) {
 	if now.Status == cluster.NodeDead || old.ID != "" && old.Incarnation != now.Incarnation {
 		m.NoteOutage()
@@ -109,8 +109,8 @@ func (m *Mover) canSpareSpace(p cluster.PartitionID) bool {
 	return !leaving && (disks == nil || !disks.AboveHighMark(p))
 }
 
-// passOn gives the staged copy of an ended move to the next move, if there is one, and reports whether it has. A copy
-// that is not passed on is deleted, so a failure costs only time.
+// passOn gives the staged copy of an ended move to the next move, if there is one, and reports success. A copy that is
+// not passed on is deleted, so a failure costs only time.
 func (s *survivor) passOn(ctx context.Context, permit copies.Permit) bool {
 	next, st := s.m.successor(s.p), s.snapshot.Load()
 	if c, _ := permit.Copy(); next == 0 || c.Bytes == 0 || !st.Reached || st.Stats.Warm {

@@ -14,9 +14,9 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// A log's staged records are the last ones if the source loses its own. They are compared with the owner's before any
-// of them is deleted: all of them when the move has ended, and those of a segment that the source no longer lists as it
-// was copied.
+// If the source loses records, the staged log may be their last copy. Staged records are therefore compared with the
+// owner's before a deletion. The whole log is compared when the move has ended, and a single segment when the source's
+// manifest no longer matches that segment.
 
 // expiryMargin is how far the owner's clock may be ahead without a clock_skew problem. Staged records that expire
 // within it are not missed.

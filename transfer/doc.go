@@ -28,8 +28,9 @@
 // # Files
 //
 // A file's prefix names its actor: dest for the Mover, source for the Source and reclaim for the Reclaimer. A move
-// passes through dest_begin, dest_precopy, dest_freeze, dest_flip and dest_open, in that order. The copy
-// files hold the three kinds of copier, and the fetch files the destination's requests for bytes.
+// passes through dest_begin, dest_precopy, dest_freeze, dest_flip and dest_open, in that order. Start at run.work in
+// dest_run, which maps phases to functions. The copy files hold the copiers, and the fetch files the requests for
+// bytes.
 //
 // # Invariants
 //

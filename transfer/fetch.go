@@ -80,6 +80,7 @@ type job struct {
 	differing []span
 }
 
+// todo returns a job for each file that lacks bytes or, outside a freeze, has not been compared yet.
 func (c *fileCopy) todo(frozen bool) []job {
 	var out []job
 	for i := range c.pending {
@@ -95,7 +96,8 @@ func (c *fileCopy) todo(frozen bool) []job {
 	return out
 }
 
-// round is one sweep over the files. Its requests run concurrently, so its mutex also guards the maps of fileCopy.
+// round is one sweep over the files; a pass takes several only after corruption. Requests run concurrently, so the
+// mutex also guards the maps of fileCopy.
 type round struct {
 	*fileCopy
 	frozen bool

@@ -35,7 +35,7 @@ const (
 // streamRange is one range of a page stream.
 type streamRange struct {
 	pageRange
-	// appended means that the range follows the staged bytes, so that it has no digests.
+	// appended means that the range follows the staged bytes, and therefore has no digests.
 	appended bool
 }
 

@@ -9,9 +9,9 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// A manifest does not show how far a copy lags behind files that are rewritten in place: those that clients are
-// writing to have no digests, and one changed page makes a whole block differ. So each measurement of a tree ends with
-// a survey, which compares these files page by page. Only the freeze's manifest proves them equal.
+// A manifest does not show how far a copy lags behind files that are rewritten in place: files that clients are writing
+// to have no digests, and one changed page makes a whole block differ. So each measurement of a tree ends with a
+// survey, which compares these files page by page. Only the freeze's manifest proves them equal.
 
 // surveyed is the result of a survey.
 type surveyed struct {

@@ -19,8 +19,8 @@ import (
 // liftPacing lets the rest of the move run at full speed.
 func (l *link) liftPacing() { l.pacing.Set(l.m.cfg.Pacer, false) }
 
-// relieves reports whether a move frees space on a full disk. It is not paced, because that disk may fill up faster
-// than the minimum rate empties it, and its node would then refuse writes.
+// relieves reports whether a move frees space on a full disk. Such a move is not paced: clients may fill the disk
+// faster than a paced move frees space, and the source would then refuse writes.
 func (m *Mover) relieves(p cluster.PartitionID, id cluster.MoveID) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -26,7 +26,7 @@ type Reclaimer struct {
 	Node
 	source   *Source
 	producer Producer
-	// After returns the grace period: how long a copy is kept once all other conditions for deleting it hold.
+	// After returns the grace period: how long a copy is retained once all other conditions for deletion are met.
 	After func() time.Duration
 	// Busy, if set, reports whether a move to this node is working on the partition.
 	Busy func(cluster.PartitionID) bool
@@ -39,7 +39,7 @@ type Reclaimer struct {
 	Topic func(cluster.TopicID) (cluster.Topic, bool)
 	// Holder, if set, keeps copies for longer than After.
 	Holder Holder
-	// Settled, if set, reports whether a copy waits only for its hold to end.
+	// Settled, if set, reports whether a copy waits only for the Holder to release it.
 	Settled func(store.Copy) bool
 	address func(cluster.NodeID) (string, bool)
 	audits  auditTable
@@ -49,7 +49,7 @@ type Reclaimer struct {
 
 	mu struct {
 		sync.Mutex
-		// confirmed holds, by marker key, the time since which the conditions for deletion have held.
+		// confirmed holds, by marker key, the time since which the conditions for deletion have been met.
 		confirmed map[string]time.Duration
 	}
 }
@@ -89,7 +89,7 @@ func (r *Reclaimer) Step(ctx context.Context, m Marker) (done bool, retryAfter t
 	return wait == 0, wait, nil
 }
 
-// forget drops what is held in memory for a marker that is gone.
+// forget drops the in-memory state of a marker that is gone.
 func (r *Reclaimer) forget(m Marker) {
 	r.audits.forget(m)
 	r.polls.remove(m)
@@ -205,10 +205,10 @@ func (r *Reclaimer) take(
 			return nextConfirmStep, false, nil
 		}
 	}
-	held, evicted := r.hold(c)
+	extra, evicted := r.extraTime(c)
 	returning := r.audits.get(*m).returning
-	isHeld := held > 0 || evicted != "" || returning
-	if verdict.Step != copies.Delete && (verdict.Step != copies.WaitForReturn || !isHeld) {
+	retained := extra > 0 || evicted != "" || returning
+	if verdict.Step != copies.Delete && (verdict.Step != copies.WaitForReturn || !retained) {
 		r.unconfirm(*m)
 	}
 	switch verdict.Step {
@@ -246,11 +246,11 @@ func (r *Reclaimer) take(
 	}
 	switch {
 	case verdict.Incomplete:
-		return 0, false, keptError(cluster.ReasonBug, verdict, v)
+		return 0, false, retainedError(cluster.ReasonBug, verdict, v)
 	case verdict.Kind == copies.Unreadable:
-		return 0, false, keptError(cluster.ReasonCorrupt, verdict, v)
+		return 0, false, retainedError(cluster.ReasonCorrupt, verdict, v)
 	case verdict.Kind == copies.Diverged && v.Forgotten() && !r.superseded(*m):
-		return 0, false, keptError(cluster.ReasonBlocked, verdict, v)
+		return 0, false, retainedError(cluster.ReasonBlocked, verdict, v)
 	case verdict.Kind.NeedsAttention():
 		return failedAuditPoll, false, nil
 	case v.Assignment.Owner != r.ID && v.Assignment.Target != r.ID:
@@ -261,8 +261,8 @@ func (r *Reclaimer) take(
 	return pollAfter, false, nil
 }
 
-// keptError reports a copy that waits for an operator.
-func keptError(reason cluster.Reason, verdict copies.Verdict, v MoveView) error {
+// retainedError reports a copy that waits for an operator.
+func retainedError(reason cluster.Reason, verdict copies.Verdict, v MoveView) error {
 	return cluster.Errorf(reason, "owner %s has another copy, and this one is kept: %s (see: %s)", v.Assignment.Owner,
 		verdict.Reason, cmdline.Status)
 }
@@ -291,15 +291,15 @@ func (r *Reclaimer) hasCopy(m Marker) bool {
 	return ok || err != nil
 }
 
-// remaining returns how much longer a copy is kept: the rest of the grace period (see confirm) or
-// of its hold, whichever is longer.
+// remaining returns how much longer a copy is retained: the rest of the grace period (see confirm) or of the Holder's
+// extension, whichever is longer.
 func (r *Reclaimer) remaining(m Marker) time.Duration {
 	c, _, err := r.copyOf(m)
 	if err != nil {
 		return pollAfter
 	}
-	held, _ := r.hold(c)
-	return max(r.confirm(m), held)
+	extra, _ := r.extraTime(c)
+	return max(r.confirm(m), extra)
 }
 
 // confirm records that the conditions for deletion hold, and returns the rest of the grace period.
@@ -341,9 +341,9 @@ func (r *Reclaimer) finish(ctx context.Context, m Marker, v MoveView, permit cop
 		if wait, err := r.awaitOwner(ctx, m, c, v); wait > 0 || err != nil {
 			return wait, err
 		}
-		// The owner's answer can take minutes, and the disk space that ended a hold may be needed no longer.
-		if held, _ := r.hold(c); held > 0 {
-			return held, nil
+		// The owner's answer can take minutes, and the disk space that caused an eviction may no longer be needed.
+		if extra, _ := r.extraTime(c); extra > 0 {
+			return extra, nil
 		}
 		if changed, err := r.revokeAudit(ctx, m); changed || err != nil {
 			return failedAuditPoll, err

@@ -17,8 +17,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// The source of a move drives its audit, because the source is the node that deletes. The result is kept in its marker,
-// so audits do not depend on the controllers' version.
+// The source of a move drives its audit, because the source is the node that deletes. The result is stored in the
+// marker, so audits do not depend on the controllers' version.
 
 // AuditReporter is an optional interface of a ControlPlane.
 type AuditReporter interface {
@@ -29,7 +29,7 @@ type AuditReporter interface {
 const (
 	// nextAuditStep lets other cleanups run between the steps of a log's audit.
 	nextAuditStep = time.Millisecond
-	// failedAuditPoll is how often a kept copy is checked for an operator's decision.
+	// failedAuditPoll is how often a retained copy is checked for an operator's decision.
 	failedAuditPoll = 5 * time.Second
 	// slowestAuditRate is the speed in bytes per second below which a comparison counts as hung.
 	slowestAuditRate = 1 << 20

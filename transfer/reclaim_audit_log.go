@@ -97,8 +97,8 @@ func (r *Reclaimer) askOwner(
 	return logAuditFromProto(res), nil
 }
 
-// checkExpired requires that the records which the owner skipped, because its log starts after them, have expired by
-// this node's own reading. It returns an error while a lagging view or clock may explain the difference.
+// checkExpired verifies with this node's own clock that the records below the start of the owner's log have expired. It
+// returns an error while a lagging view or clock may explain the difference.
 func (r *Reclaimer) checkExpired(
 	ctx context.Context, st store.SourceAuditor, m Marker, skipped cluster.OffsetRange, start cluster.Offset,
 ) ([]store.Mismatch, error) {
@@ -121,7 +121,7 @@ func (r *Reclaimer) checkExpired(
 	return []store.Mismatch{{Detail: lacks}}, nil
 }
 
-// checkGroups compares the consumer groups that the destination first served with the source's. A kept copy does not
+// checkGroups compares the consumer groups that the destination first served with the source's. An old copy does not
 // help a group that skips records, so such a group is also moved back.
 func (r *Reclaimer) checkGroups(
 	ctx context.Context, st store.SourceAuditor, m Marker, owner cluster.Node, opened []byte,
@@ -162,4 +162,38 @@ func (r *Reclaimer) rewind(ctx context.Context, p cluster.PartitionID, owner clu
 		}
 	}
 	return nil
+}
+
+// The source digests the segments of an audit's next step while the owner compares those of the current one, so that
+// both disks work at the same time.
+
+// digestedStep holds the source's digests for the step that starts at from.
+type digestedStep struct {
+	from     cluster.Offset
+	segments []store.SegmentDigest
+}
+
+// digestStep returns the digests of a marker's current step. A step that is repeated reads its files again.
+func (r *Reclaimer) digestStep(ctx context.Context, st store.LogAuditor, m Marker) ([]store.SegmentDigest, error) {
+	var ahead *digestedStep
+	r.audits.update(m, func(p *auditProgress) { ahead, p.ahead = p.ahead, nil })
+	if ahead != nil && ahead.from == m.AuditAt {
+		return ahead.segments, nil
+	}
+	return st.DigestCopy(ctx, m.Partition, m.Identity, m.AuditAt, m.FrozenHWM)
+}
+
+// digestAhead digests the step that starts at from in the background, if there is one. The caller must call wait.
+func (r *Reclaimer) digestAhead(
+	ctx context.Context, st store.LogAuditor, m Marker, from cluster.Offset,
+) (wait func(cancel bool)) {
+	if from >= m.FrozenHWM {
+		return func(bool) {}
+	}
+	return meanwhile(ctx, r.Runtime, func(ctx context.Context) {
+		// After an error, digestStep tries again and reports it.
+		if segments, err := st.DigestCopy(ctx, m.Partition, m.Identity, from, m.FrozenHWM); err == nil {
+			r.audits.update(m, func(p *auditProgress) { p.ahead = &digestedStep{from, segments} })
+		}
+	})
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// arrivalPrefix keys a destination's GetArrivalResponse. It is kept until the move's outcome is gone, because the copy
-// that it describes may have moved on by the time the source asks.
+// arrivalPrefix keys a destination's GetArrivalResponse. The entry remains until the move's outcome is gone, because
+// the copy that it describes may have moved on by the time the source asks.
 const arrivalPrefix = "arrival/"
 
 // auditService implements the AuditService.

@@ -84,8 +84,8 @@ func (c *auditCase) reclaimed() {
 	eventually.Holds(c.T, "a has deleted its copy", c.a.empty)
 }
 
-// kept checks that a further step of the reclaim deletes nothing.
-func (c *auditCase) kept() {
+// retained checks that a further step of the reclaim deletes nothing.
+func (c *auditCase) retained() {
 	c.Helper()
 	done, _, _ := c.a.reclaimer(c.a.store).Step(c.Context(), c.a.source.Ended()[0])
 	if done || len(c.a.copies()) != 1 {
@@ -145,7 +145,7 @@ func TestI9AuditRepairsWhatArrivedDamaged(t *testing.T) {
 					c := newAuditCase(t)
 					c.flip()
 					file := damageSegment(c.b, "store/partitions", index, do)
-					c.kept()
+					c.retained()
 					if restart {
 						must.OK(t, c.b.store.Close(c.id)) // the watch opens it again
 						c.a.restart()
@@ -190,7 +190,7 @@ func TestI9AuditMismatchKeepsTheCopy(t *testing.T) {
 	})
 	c.a.restart()
 	eventually.Holds(t, "a has resolved its marker", func() bool { return len(c.a.source.Ended()) == 1 })
-	c.kept()
+	c.retained()
 }
 
 func TestAuditPassesDespiteDamageOnTheSource(t *testing.T) {
@@ -287,5 +287,5 @@ func TestI9AuditDoesNotTakeTheOwnersWordForExpiry(t *testing.T) {
 	c.expire() // the topic has no retention
 	c.resume()
 	c.ends(cluster.AuditFailed, "the owner lacks record 0, which has not expired")
-	c.kept()
+	c.retained()
 }

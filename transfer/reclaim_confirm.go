@@ -15,7 +15,7 @@ import (
 )
 
 // The controllers learn of an owner's failure from its heartbeats, several seconds late. A node therefore asks the
-// owner itself before it gives up an older copy, which may be the last one by then.
+// owner directly before deleting an older copy, which may be the last one by then.
 
 const (
 	// confirmTimeout bounds one call, in which the owner of a log reads about 64 MiB at most.
@@ -203,9 +203,9 @@ func (r *Reclaimer) resalvage(m Marker, missing []cluster.OffsetRange) (bool, er
 	return true, r.source.Update(m)
 }
 
-// Recheck asks the owners that have restarted or have failed to confirm a copy. A node that is about to leave the
-// cluster gives up its copies as a deletion does, so with leaving it asks about all of them, and MayLeave reports when
-// it has. A refusal appears in OpenAudits. Call Recheck periodically, from one goroutine.
+// Recheck asks the owners that have restarted or have failed to confirm a copy. Leaving the cluster amounts to deleting
+// every copy, so with leaving set, Recheck asks about all copies, and MayLeave reports when that is done. A refusal
+// appears in OpenAudits. Call Recheck periodically, from one goroutine.
 func (r *Reclaimer) Recheck(ctx context.Context, leaving bool) {
 	// Owners are asked after the last audit, so that their answers are recent when the node leaves.
 	leaving = leaving && !slices.ContainsFunc(r.OpenAudits(), func(a OpenAudit) bool {

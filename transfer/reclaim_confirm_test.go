@@ -87,7 +87,7 @@ func TestOldCopyRepairsAnOwnerThatWasAlreadyInDoubt(t *testing.T) {
 		})
 		exactly(t, c.b, c.id, c.want)
 	}
-	c.kept()
+	c.retained()
 	c.p.doubtsOwners.Store(false)
 	c.reclaimed()
 }
@@ -131,7 +131,7 @@ func TestI9CopyOutlivesARepairThatLostRecords(t *testing.T) {
 				}
 				return ended[0].Audit == cluster.AuditFailed && strings.Contains(ended[0].AuditDetail, name)
 			})
-			c.kept()
+			c.retained()
 		})
 	}
 }

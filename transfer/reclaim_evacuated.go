@@ -8,7 +8,7 @@ import (
 )
 
 // An evacuated node keeps its audited old copies, so that the returning moves send only what has changed. The watch
-// omits the partitions that have left the node, so the Reclaimer learns of their home from its reads.
+// omits the partitions that have left the node, so the Reclaimer reads their home from the controllers.
 
 // returnPoll is the shortest interval at which a copy that waits for its partition's return is judged again. The return
 // and an eviction do not wait for it.

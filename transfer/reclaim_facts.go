@@ -126,7 +126,7 @@ func (s *Source) departure(r *Reclaimer, c store.Copy, v copies.View) (copies.De
 		d = m.departureAtRest(outcome)
 	} else {
 		d = r.Departure(m, outcome)
-		_, evicted := r.hold(c)
+		_, evicted := r.extraTime(c)
 		d.Held, d.Evicted = copies.Known(r.Settled != nil && r.Settled(c)), copies.Known(evicted)
 	}
 	// Invariant I9: a later move or salvage of the same copy does not hide a failed audit.
@@ -186,7 +186,8 @@ func (m Marker) departureAtRest(outcome *cluster.Outcome) copies.Departure {
 
 func (m Marker) auditFailed() bool { return m.Audit == cluster.AuditFailed }
 
-func (r *Reclaimer) hold(c store.Copy) (left time.Duration, evicted string) {
+// extraTime returns how much longer the Holder retains a copy, or why the Holder has evicted the copy.
+func (r *Reclaimer) extraTime(c store.Copy) (left time.Duration, evicted string) {
 	if r.Holder == nil {
 		return 0, ""
 	}

@@ -17,8 +17,8 @@ import (
 )
 
 // After a restore, the controllers often cannot tell whether the owner's log descends from an old copy, and request a
-// salvage. The old copy's node then compares the records themselves, so that it does not duplicate those that the owner
-// has. The claims cannot prove as much: a forced promotion or an earlier restore may lie between the two copies. The
+// salvage. The old copy's node then compares the records themselves, to avoid duplicating records that the owner has.
+// The claims cannot prove as much: a forced promotion or an earlier restore may lie between the two copies. The
 // destination of a move compares staged records in the same way before it gives them up.
 
 const (
@@ -35,8 +35,8 @@ var (
 
 // matcher compares the records of a copy, in the order of their offsets, with those of the owner.
 //
-// Invariant I9: the owner skips the records below the start of its log. They count as expired only by this node's own
-// reading of their times, so the first record that has not expired must be found on the owner.
+// Invariant I9: the owner skips the records below the start of its log. Only this node's own clock may show that a
+// skipped record has expired, so the first record that has not expired must be found on the owner.
 type matcher struct {
 	n     *Node
 	owner *cluster.Node

@@ -105,7 +105,7 @@ func TestI9ConfirmationDoesNotTakeTheOwnersWordForExpiry(t *testing.T) {
 	c.expire() // the topic has no retention
 	release()
 	eventually.Holds(t, "the audit fails", func() bool { return c.a.source.Ended()[0].Audit == cluster.AuditFailed })
-	c.kept()
+	c.retained()
 }
 
 func TestExtendingTheRetentionAfterTheAuditKeepsNoCopy(t *testing.T) {
@@ -138,7 +138,7 @@ func TestI9SalvageThatRestoresNothingLeavesTheFailedAudit(t *testing.T) {
 	if left := c.a.source.Ended(); len(left) != 1 || !left[0].NothingRestored || len(c.a.salvagedValues()) > 0 {
 		t.Fatalf("the markers are %+v, and %d records were salvaged", left, len(c.a.salvagedValues()))
 	}
-	c.kept()
+	c.retained()
 }
 
 // A restore has lost the record of a forced promotion, after which the owner reused the offsets of the late records.

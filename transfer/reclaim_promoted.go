@@ -14,7 +14,7 @@ import (
 
 // promotedPrefix is the journal prefix of forced promotions. Each record is a manifest of the source's files that the
 // promoted copy contains. A file identity never refers to different bytes, so the source can use the record to find the
-// first offset at which its own copy may differ. The record is kept until the source has salvaged its copy.
+// first offset at which its own copy may differ. The record remains until the source has salvaged its copy.
 const promotedPrefix = "promoted/"
 
 // Promoted reports whether this node's copy of p comes from a forced promotion whose source has not salvaged yet.

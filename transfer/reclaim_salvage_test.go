@@ -53,7 +53,7 @@ func TestC80SalvagedCopyStaysUntilTheOwnerOpened(t *testing.T) {
 	eventually.Holds(t, "salvaged", func() bool { return slices.Equal(a.salvagedValues(), late) })
 	notReclaimed(t, a, "b has not opened")
 	inQuarantine(t, a)
-	// The promotion record is kept while the source may still ask for it.
+	// The promotion record is retained while the source may still ask for it.
 	prune(t, b, 1)
 	b.beforeEach(func(string) error { return nil })
 	b.restart()
@@ -88,7 +88,7 @@ func prune(t *testing.T, n *node, want int) {
 }
 
 // I2, I9: the copy of a source that returns after a promotion is corrupt. Salvage skips only the corrupt part, and the
-// copy is kept, even across restarts.
+// copy is retained, even across restarts.
 func TestI9DamagedCopyIsSalvagedAroundTheDamageAndKept(t *testing.T) {
 	for name, failAfter := range map[string]int{"in one go": 0, "cut off behind the damage": 501} {
 		t.Run(name, func(t *testing.T) { damagedCopyIsKept(t, failAfter) })
@@ -188,7 +188,7 @@ func TestStaleJournalEntryReleasesThePartition(t *testing.T) {
 	_ = b
 }
 
-// A copy whose move the controllers have forgotten needs an operator. It is kept, and the Reclaimer reports it.
+// A copy whose move the controllers have forgotten needs an operator. It is retained, and the Reclaimer reports it.
 func TestI9CopyOfAForgottenMoveIsKeptAndReported(t *testing.T) {
 	p, a, _, id := pair(t)
 	fill(t, a, id, "r", 5, 100)

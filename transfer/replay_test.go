@@ -19,7 +19,7 @@ func TestI1ReplayedMoveDoesNotReopenHandedOffCopy(t *testing.T) {
 	moved(t, p, id, "b")
 	eventually.Holds(t, "the first move is done", func() bool { return len(b.mover.Progress()) == 0 })
 
-	// Drop the new owner's report, so that the stale copy is kept.
+	// Drop the new owner's report, so that the stale copy is retained.
 	p.cut(func(node cluster.NodeID, method string, _ bool) bool { return node == "a" && method == "ReportOpened" })
 	p.setTarget(id, "a")
 	eventually.Holds(t, "a serves again", func() bool { return a.append(id, "later") == nil })

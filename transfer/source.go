@@ -368,8 +368,8 @@ func (s *Source) watchShowsOwned(id cluster.PartitionID) bool {
 	return p.mu.assignment != nil && p.mu.assignment.Owner == s.cfg.ID
 }
 
-// Observed returns the partitions whose assignment the Source remembers. Begin trusts that assignment, so each of them
-// needs an ObserveRemoved when its topic is deleted, even if it has no marker yet.
+// Observed returns the partitions whose assignment the Source remembers. Begin trusts that assignment, so the caller
+// must call ObserveRemoved for each partition of a deleted topic, even for one without a marker.
 func (s *Source) Observed() []cluster.PartitionID {
 	var out []cluster.PartitionID
 	for _, p := range s.allParts() {

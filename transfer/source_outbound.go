@@ -294,8 +294,8 @@ func (o *outbound) nameOf(e handoff.Effect) string {
 	return handoff.EffectName(e)
 }
 
-// work performs the I/O of the current phase. An error means that it failed or that its outcome is unknown. Of loop's
-// fields it writes only manifest, which loop reads only after receiving the result.
+// work performs the I/O of the current phase. An error means a failure or an unknown outcome. Of loop's fields, work
+// writes only manifest, which loop reads only after receiving the result.
 func (o *outbound) work(ctx context.Context, st handoff.State) (handoff.Event, error) {
 	switch st.Phase {
 	case handoff.Granting:

@@ -61,7 +61,7 @@ type MoveView struct {
 	Outcome *cluster.Outcome
 	// Revertible means that the move can be rolled back if the destination fails to start the service.
 	Revertible bool
-	// OwnerDamaged means that the owner cannot serve its copy, that its disk is failing, or that its health is unknown.
+	// OwnerDamaged means that the owner cannot serve its copy, has a failing disk, or is of unknown health.
 	OwnerDamaged bool
 	// ReturnUnaudited means that adopted data has since moved back to the move's source, and that the audit of that
 	// later move has not passed yet.

@@ -96,7 +96,7 @@ func (c *stepper) prepared(e Prepared) {
 			return
 		}
 		if s.Nonce == (cluster.Nonce{}) || s.Incarnation != e.Incarnation {
-			// An earlier nonce is kept while the outcome of its grant is unknown, so that the retry is idempotent.
+			// An earlier nonce is reused while the outcome of its grant is unknown, so that the retry is idempotent.
 			s.Nonce, s.Incarnation = e.Nonce, e.Incarnation
 		}
 		c.idle()
@@ -348,8 +348,8 @@ func (c *stepper) failed(message string) {
 	s.RetryAt = c.in.Now + c.backoff()
 	switch s.Phase {
 	case Granting:
-		// The grant may still commit, but it cannot flip, because only this node knows the nonce. The nonce is kept for
-		// the retry.
+		// The grant may still commit, but it cannot flip, because only this node knows the nonce. The nonce is reused
+		// for the retry.
 		s.Phase = Marked
 		c.refuse(message)
 		s.RetryAt = 0

@@ -175,7 +175,7 @@ func (c *stepper) copied(e Copied) {
 		return
 	}
 	if s.Ready {
-		c.keptUp(e)
+		c.copiedWhileReady(e)
 		return
 	}
 	s.Passes++

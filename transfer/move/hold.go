@@ -66,8 +66,8 @@ func (c *stepper) keepUp(m Measured) {
 	c.rest()
 }
 
-// keptUp handles the end of a ready move's pass. Such passes are too short to measure the bandwidth.
-func (c *stepper) keptUp(e Copied) {
+// copiedWhileReady handles the end of a ready move's pass. Such passes are too short to measure the bandwidth.
+func (c *stepper) copiedWhileReady(e Copied) {
 	s := &c.s
 	if s.Rewrites {
 		s.Overhead += e.Elapsed // appended bytes must be copied anyway, but these may change again

@@ -151,7 +151,7 @@ func (c *stepper) ticked() {
 		c.endRest()
 	case c.s.Phase == Waiting:
 		// The watch never reports a move that ended while this node was down, and neither does a dead source. So a move
-		// that is held at a gate or halted is read again after each wait.
+		// that is halted, or whose promotion is blocked, is read again after each wait.
 		c.s.Hinted = c.s.Hinted || c.s.SourceDead && c.s.Blocked || c.s.halted()
 		c.start()
 	default:

@@ -63,8 +63,8 @@ type SourceAuditor interface {
 	Unexpired(
 		ctx context.Context, p cluster.PartitionID, id Identity, records cluster.OffsetRange, retention time.Duration,
 	) (first cluster.Offset, left time.Duration, err error)
-	// AuditOpened compares the consumer groups and the end of a source's copy with LogAudit.Opened. It also returns
-	// the groups that would skip records, each with the first offset that it would skip.
+	// AuditOpened compares the consumer groups and the end of a source's copy with LogAudit.Opened. skipping lists the
+	// groups that would skip records, each with the first skipped offset.
 	AuditOpened(
 		p cluster.PartitionID, id Identity, move cluster.MoveID, opened []byte,
 	) (found []Mismatch, skipping []GroupOffset, err error)

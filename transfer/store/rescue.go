@@ -11,10 +11,10 @@ type Volatile interface {
 	// MayBeAdopted reports whether the partition holds adopted data, or its topic is no longer known.
 	MayBeAdopted(p cluster.PartitionID) bool
 	// LostWrites reports whether the source's service exited while the move had frozen it, or its files were replaced
-	// since the move began. It fails until that freeze has ended, and with NOT_FOUND if the copy that the move read is
-	// no longer the active one. It returns false only while that copy is served. Otherwise it fails with CORRUPT if the
-	// copy is missing or has failed to start, and with BLOCKED if that is not known yet. A later owner reports true if
-	// its copy descends from such a replacement, and fails with NOT_FOUND otherwise.
+	// since the move began. The call fails until that freeze has ended, and with NOT_FOUND if the copy that the move
+	// read is no longer the active one. It returns false only while that copy is served. Otherwise the call fails with
+	// CORRUPT if the copy is missing or has failed to start, and with BLOCKED if that is not known yet. A later owner
+	// reports true if its copy descends from such a replacement, and fails with NOT_FOUND otherwise.
 	LostWrites(p cluster.PartitionID, move cluster.MoveID) (bool, error)
 	// Rescue quarantines the staged or stranded copy of an ended move, in a state that an operator can adopt. It is
 	// idempotent. It does nothing if the copy is gone or its directory is no longer the move's.

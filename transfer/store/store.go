@@ -5,7 +5,7 @@
 //
 //   - active: served when open, or pending its flip;
 //   - staged: the data of a running or ended move;
-//   - quarantined: never served, and kept until it is salvaged or deleted.
+//   - quarantined: never served, and retained until it is salvaged or deleted.
 //
 // A partition that was never written may have no files, and moves like any other.
 //
@@ -154,7 +154,7 @@ type Copy struct {
 	// AdoptedAs is the partition's name if its data was adopted. Deleting the topic only quarantines such a copy.
 	AdoptedAs string
 	// PathReused means that a later copy was put at the path of this old one. Enclosed means that the old copy is
-	// inside the directory in which the later one is served, so it should not be kept longer than necessary.
+	// inside the directory in which the later one is served, and should be deleted as early as possible.
 	PathReused, Enclosed bool
 	// Bytes is the total size of the copy's files.
 	Bytes cluster.Bytes

@@ -67,8 +67,8 @@ type StandbyStatus struct {
 
 // Replicating is an optional interface of a PartitionStore that has preflight checks and warm moves.
 //
-// A standby is the staged copy of its move: Copies lists it, DropStaging removes it, and Stage stops it and reuses its
-// files. Once installed it is a pending copy like any other, and Open promotes it.
+// A standby is the staged copy of a move, so Copies and DropStaging apply to it. Stage stops the standby and reuses the
+// files. An installed standby is a pending copy like any other, which Open promotes.
 type Replicating interface {
 	PartitionStore
 

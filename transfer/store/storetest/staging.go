@@ -86,14 +86,14 @@ func testStagingWrites(t *testing.T, f Factory) {
 	equal(t, "digests after a bad write", have.Blocks, digests(b[:have.Size]))
 	must(t, st.Write(file.Name, int64(have.Size), b[have.Size:]))
 	must(t, st.SyncAndCompare(context.Background(), file))
-	// Good frames before a bad one are kept.
+	// Good frames before a bad one stay staged.
 	must(t, st.Truncate(file.Name, 0))
 	bad = bytes.Clone(b)
 	bad[len(bad)-1] ^= 1
 	wantReason(t, st.Write(file.Name, 0, bad), cluster.ReasonCorrupt)
-	kept := st.Files()[0].Size
-	if kept == 0 || kept >= file.Size {
-		t.Fatalf("%d of %d bytes were kept, want all good frames", kept, file.Size)
+	staged := st.Files()[0].Size
+	if staged == 0 || staged >= file.Size {
+		t.Fatalf("%d of %d bytes were kept, want all good frames", staged, file.Size)
 	}
 	must(t, st.Truncate(file.Name, 777))
 	equal(t, "digests after truncation", st.Files()[0].Blocks, digests(b[:777]))
@@ -158,7 +158,7 @@ func testDamage(t *testing.T, f Factory) {
 	finalize(t, st, m)
 	must(t, st.Close())
 
-	// Corruption in the active copy: the error names the file, and the copy is kept but not served.
+	// Corruption in the active copy: the error names the file, and the copy remains but is not served.
 	must(t, src.Store.Close(part))
 	src.Damage(t, part, store.Active, topicID, m.Files[1].Name, 900)
 	src = src.Restart(t)

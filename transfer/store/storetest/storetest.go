@@ -203,7 +203,7 @@ func content(t *testing.T, in *Instance, p cluster.PartitionID, f store.File) []
 	return b
 }
 
-// pull stages the missing bytes of m's files. It writes pieces of an odd length, so that frames straddle them.
+// pull stages the missing bytes of m's files. Each write has an odd length, so that frames straddle writes.
 func pull(t *testing.T, src *Instance, st store.Staging, m store.Manifest) {
 	t.Helper()
 	have := map[string]int64{}
