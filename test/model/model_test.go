@@ -66,7 +66,7 @@ func TestJudge(t *testing.T) {
 		"broken": {out: "pan:1: assertion violated ((owner==n)||(0==1)) (at depth 38)\n" +
 			"depth reached 38, errors: 1\n 58447 states, stored\n", invariant: "I1"},
 		"case": {out: "pan:1: assertion violated (((forced||x)||(0==21)) (at depth 38)\n" +
-			"depth reached 38, errors: 1\n", invariant: "C21"},
+			"depth reached 38, errors: 1\n", invariant: "retention"},
 		"liveness":   {out: "pan:1: acceptance cycle (at depth 99)\nerrors: 1\n", invariant: "liveness"},
 		"nameless":   {out: "pan:1: assertion violated (x) (at depth 38)\nerrors: 1\n", failed: true},
 		"incomplete": {out: "Warning: Search not completed\nerrors: 0\n", failed: true},

@@ -194,7 +194,7 @@ short original;                     /* A's copy, quarantined by a move back */
 #define WRITABLE(n) (bel[n] && fz[n]==0 && pfm[n]==0 && !STOPPED(n))
 #endif
 
-/* ---- invariants. "0==rule" is always false; it makes a failed assertion name its rule: I1 to I10, or C21 ---- */
+/* ---- invariants. "0==rule" is always false; it makes a failed assertion name its rule: I1 to I10, or 21 for retention ---- */
 #define MUST(rule,e) assert((e)||0==rule)
 #define ASIDE(i,m) (endk[m]==2 && ex[msrc[m]] && HAS(lg[msrc[m]],i))
 #ifdef VOLATILE

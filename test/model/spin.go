@@ -104,7 +104,7 @@ func judge(out string, err error) result {
 	found := errorsSum.FindStringSubmatch(out)
 	switch m := broken.FindStringSubmatch(out); {
 	case m != nil && m[1] == "21":
-		r.Invariant = "C21"
+		r.Invariant = "retention"
 	case m != nil:
 		r.Invariant = "I" + m[1]
 	case strings.Contains(out, "acceptance cycle"):
