@@ -108,7 +108,7 @@ func (c *fileCopy) fetchManifest(ctx context.Context, copied cluster.Incarnation
 	req.Paced = c.link.pacing.Paced()
 	res, err := askSource(ctx, c.link, c.m.longCall(), peer.Manifest, req)
 	if err != nil {
-		return update{}, fmt.Errorf("manifest of partition %s: %w", c.sourceID, err)
+		return update{}, fmt.Errorf("fetch the manifest from node %s: %w", c.sourceID, err)
 	}
 	if inc := cluster.Incarnation(res.GetIncarnation()); inc != copied {
 		return update{}, fmt.Errorf("source %s has restarted (incarnation %d)", c.sourceID, inc)

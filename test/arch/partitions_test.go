@@ -16,7 +16,7 @@ var (
 )
 
 // TestMoveErrorsNameTheirPartitions checks that the word "partition" precedes an ID in an error. Package errtext
-// replaces only those IDs with the topic's name.
+// replaces only those IDs with the topic's name. The word must precede nothing else, such as the name of a node.
 func TestMoveErrorsNameTheirPartitions(t *testing.T) {
 	for _, f := range loadFiles(t) {
 		if f.test() || !strings.HasPrefix(f.path, "transfer/") || strings.HasPrefix(f.path, "transfer/store/") {
@@ -37,8 +37,11 @@ func TestMoveErrorsNameTheirPartitions(t *testing.T) {
 			format, args := call.Args[at].(*ast.BasicLit).Value, call.Args[at+1:]
 			for i, verb := range printVerb.FindAllStringIndex(format, len(args)) {
 				isID := partitionID.MatchString(types.ExprString(args[i]))
-				if isID && !strings.HasSuffix(format[:verb[0]], "partition ") {
+				switch labeled := strings.HasSuffix(format[:verb[0]], "partition "); {
+				case isID && !labeled:
 					t.Errorf(`%s: write "partition %%s", or operators see a number`, f.position(args[i]))
+				case labeled && !isID && types.ExprString(args[i]) != "id":
+					t.Errorf("%s: the message calls %s a partition", f.position(args[i]), types.ExprString(args[i]))
 				}
 			}
 			return true
