@@ -7,7 +7,6 @@ import (
 	"maps"
 	"net/http"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -216,7 +215,7 @@ func (m *Mover) Observe(a cluster.Assignment) {
 		m.mu.held[a.Partition] = a.MoveID
 	}
 	delete(m.mu.relieving, a.Partition)
-	if mine && strings.HasPrefix(a.Reason, cluster.ReliefPrefix) {
+	if mine && a.Origin() == cluster.ByRelief {
 		m.mu.relieving[a.Partition] = a.MoveID
 	}
 	switch {

@@ -40,7 +40,7 @@ func (s dryRunService) CheckSource(
 	if err != nil {
 		return nil, err
 	}
-	ctx, offers := errtext.WithOffers(ctx)
+	ctx, found := errtext.WithFindings(ctx)
 	var offer *store.Offer
 	if st.Down != nil && req.GetByOperator() && st.Down.IsDown(p) {
 		offer, err = st.Down.ForecastDown(ctx, p)
@@ -49,7 +49,7 @@ func (s dryRunService) CheckSource(
 	}
 	res := &nodev1.CheckSourceResponse{Offer: offerToProto(offer)}
 	if offer != nil {
-		res.Offer.Plan.Steps = s.steps(offers)
+		s.addFindings(res.Offer.Plan, found)
 	}
 	if st.Located != nil {
 		res.Directory = st.Located.Where(store.Copy{Partition: p, Place: store.Active})
@@ -69,7 +69,7 @@ func (s dryRunService) CheckDestination(
 		return &nodev1.CheckDestinationResponse{}, st.Placing.CheckDirectory(p, req.GetDirectory())
 	}
 	offer := offerFromProto(req.GetOffer())
-	ctx, offers := errtext.WithOffers(ctx)
+	ctx, found := errtext.WithFindings(ctx)
 	plan, where, err := preflightAt(ctx, st, p, offer, req.GetDirectory())
 	if health.RemedyOf(err).Action == cluster.CancelMove { // the standby of a running move is beyond repair
 		plan, err = store.Plan{Warm: true, Blockers: []string{err.Error()}}, nil
@@ -87,17 +87,21 @@ func (s dryRunService) CheckDestination(
 			"only what has changed since", s.m.cfg.ID))
 	}
 	forecast := planToProto(plan)
-	forecast.DestinationDirectory, forecast.Steps = where, s.steps(offers)
+	forecast.DestinationDirectory = where
+	s.addFindings(forecast, found)
 	return &nodev1.CheckDestinationResponse{Forecast: forecast}, nil
 }
 
-// steps returns the commands that this node's checks have offered. Each command already names its hosts.
-func (s dryRunService) steps(offers *errtext.Offers) []*planev1.HostStep {
-	steps := wire.LinesToProto(offers.Lines())
-	for _, step := range steps {
+// addFindings adds the codes and the commands of this node's checks. Each command already names its hosts.
+func (s dryRunService) addFindings(forecast *planev1.MoveForecast, found *errtext.Findings) {
+	coded, offers := found.List()
+	for _, f := range coded {
+		forecast.Findings = append(forecast.Findings, &planev1.Finding{Code: f.Code, Text: f.Text})
+	}
+	forecast.Steps = wire.LinesToProto(offers)
+	for _, step := range forecast.Steps {
 		step.NodeId, step.Reason = string(s.m.cfg.ID), cmp.Or(step.GetReason(), "then")
 	}
-	return steps
 }
 
 // hasOldCopy reports whether a move to this node would find a copy to reuse. The active copy that an earlier move has

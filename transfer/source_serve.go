@@ -70,7 +70,7 @@ func (s *Source) admitDown(ctx context.Context, id cluster.PartitionID, move clu
 	}
 	v, err := s.cfg.readMove(ctx, id, move)
 	if a := v.Assignment; err != nil || a == nil || !v.Current || a.Owner != s.cfg.ID || a.Unconfirmed ||
-		a.Reason != cluster.OperatorReason || stranded && !a.Failure.Stranded {
+		a.Origin() != cluster.ByOperator || stranded && !a.Failure.Stranded {
 		return err
 	}
 	p := s.part(id)

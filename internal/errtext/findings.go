@@ -65,12 +65,3 @@ func ReportAs(ctx context.Context, code string, m cmdline.Message) string {
 	}
 	return found.Text
 }
-
-// Offers is the former name of Findings.
-type Offers = Findings
-
-// WithOffers is the former name of WithFindings.
-var WithOffers = WithFindings
-
-// Lines returns the lines of List.
-func (f *Findings) Lines() []cmdline.Line { _, lines := f.List(); return lines }
