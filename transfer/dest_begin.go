@@ -76,7 +76,7 @@ func (r *run) stage(ctx context.Context) error {
 	}
 	s, err := r.m.cfg.Store.Stage(ctx, r.p, r.move)
 	if err != nil {
-		return fmt.Errorf("stage: %w", err)
+		return err
 	}
 	r.forgetStaged()
 	r.useStaging(s)

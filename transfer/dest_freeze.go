@@ -125,7 +125,7 @@ func (r *run) install(h cluster.Handoff) (move.Event, error) {
 		r.copier = nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("install: %w", err)
+		return nil, err
 	}
 	return move.Succeeded{}, r.hit(faults.MoveInstalled, h)
 }
@@ -135,7 +135,7 @@ func (r *run) rollback() (move.Event, error) {
 		return nil, err
 	}
 	if err := r.m.cfg.Store.Rollback(r.p, r.move); err != nil {
-		return nil, fmt.Errorf("roll back: %w", err)
+		return nil, err
 	}
 	r.forgetStaged()
 	return move.Succeeded{}, nil

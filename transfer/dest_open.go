@@ -71,7 +71,7 @@ func (o *opener) open(st move.State) (move.Event, error) {
 		return move.Succeeded{}, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("open: %w", err)
+		return nil, fmt.Errorf("open partition %s: %w", o.p, err)
 	}
 	if o.m.cfg.OnOpened != nil {
 		o.m.cfg.OnOpened(o.p, st.Epoch)

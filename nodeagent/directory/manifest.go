@@ -3,7 +3,6 @@ package directory
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"net/url"
 	"path/filepath"
 	"slices"
@@ -77,7 +76,7 @@ func (s *Store) manifest(p cluster.PartitionID, known []store.File, incremental 
 	}
 	use, err := s.opts.Driver.Files(ctx, s.forListing(sl, *r), keep)
 	if err != nil {
-		return store.Manifest{}, fmt.Errorf("manifest of partition %s: %w", p, err)
+		return store.Manifest{}, err
 	}
 	sl.heldFiles.Store(&heldFiles{use, time.Now().Add(keep)})
 	have := map[string]store.File{}
@@ -96,7 +95,7 @@ func (s *Store) manifest(p cluster.PartitionID, known []store.File, incremental 
 		m, err = l.manifest(*r, have, incremental)
 	}
 	if err != nil {
-		return store.Manifest{}, fmt.Errorf("manifest of partition %s: %w", p, blockIfPermanent(err))
+		return store.Manifest{}, blockIfPermanent(err)
 	}
 	sl.listing = l
 	sl.footprint.Store(new(l.footprint))

@@ -54,7 +54,7 @@ func (s *Store) completeOpen(sl *slot, r *record, v verdict, err error) error {
 		if r.Files != nil { // a copy that was never served here is left to the move or replacement that brought it
 			sl.transition(onFailedOpen, nil)
 		}
-		return fmt.Errorf("open partition %s: %w", sl.p, err)
+		return err
 	}
 	sl.transition(onOpened, nil)
 	return nil
