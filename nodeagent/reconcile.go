@@ -438,7 +438,7 @@ func (r *reconciler) settle(k taskKey, t *task) {
 }
 
 func (r *reconciler) setProblem(k taskKey, text string, remedy health.Action) {
-	text = r.a.completeAdvice(k.p, text)
+	text = r.a.namePartitions(k.p, text)
 	r.mu.Lock()
 	now, there := r.mu.problems[k]
 	if !there {

@@ -39,7 +39,7 @@ func (a *Agent) report(all bool) *planev1.HeartbeatRequest {
 	req.CopiedBytes = &copied
 	for _, m := range a.mover.Progress() {
 		m.LastError = strings.ToValidUTF8(m.LastError, "?") // it may quote a command's output
-		m.LastError = a.completeAdvice(m.Partition, m.LastError)
+		m.LastError = a.namePartitions(m.Partition, m.LastError)
 		req.Moves = append(req.Moves, wire.MoveProgressToProto(m))
 	}
 	req.PacedMoves = a.pacedMoves()
@@ -62,7 +62,7 @@ func (a *Agent) report(all bool) *planev1.HeartbeatRequest {
 	}
 	req.Undelivered = a.undelivered()
 	a.reportAudits(req)
-	a.completeProblems(req)
+	a.nameProblems(req)
 	// A leader of an older release ignores audits.
 	req.IngressClosed = req.IngressClosed && req.Audits.GetRunning() == 0
 	return req

@@ -17,7 +17,7 @@ func (r *run) promote(ctx context.Context, meta []byte) (move.Event, error) {
 		return nil, cluster.Errorf(cluster.ReasonGate,
 			"a standby is never promoted without its source: restart the agent of %s; if its host is permanently "+
 				"gone, power it off and run %q", r.sourceID,
-			cmdline.StoreReplace.With("TOPIC/INDEX", "--node", "THIS-NODE", "--standby"))
+			cmdline.StoreReplace.With(r.name(), "--node", r.m.cfg.ID, "--standby"))
 	}
 	m := r.files.manifest
 	if r.files.staging == nil || r.files.incarnation == 0 {

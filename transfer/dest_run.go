@@ -13,6 +13,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/faults"
 	"github.com/naradctl/naradctl-plane/internal/health"
@@ -63,6 +64,12 @@ func (in *inbound) movesLog() bool {
 func (in *inbound) movesService() bool {
 	topic, _ := in.m.topicOf(in.p)
 	return topic.Store != ""
+}
+
+// name returns the partition as operators write it in a command.
+func (in *inbound) name() string {
+	topic, _ := in.m.topicOf(in.p)
+	return cluster.FormatPartition(cmp.Or(topic.Name, "TOPIC"), in.p.Index)
 }
 
 // run executes the destination's side of one move. The loop feeds events to move.Step, and runs each phase's I/O in a
@@ -340,6 +347,9 @@ func (r *run) progress() cluster.MoveProgress {
 		missing = 0
 	}
 	text, remedy := st.LastError, st.Remedy
+	if remedy.Action == cluster.RetryMove {
+		text += fmt.Sprintf(": fix the cause and run %q", cmdline.MoveRetry.With(r.name()))
+	}
 	if st.Phase == move.Copying && r.meter.passBytes.Load()+r.meter.reusedBytes.Load() > 0 {
 		// The error is from an earlier attempt, and the current one is making progress.
 		text, remedy = "", cluster.Remedy{}

@@ -15,7 +15,6 @@ import (
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/host/fstree"
 	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
 	"github.com/naradctl/naradctl-plane/internal/host/mounts"
@@ -184,8 +183,7 @@ func (s *Store) unitProblems(
 	seen := map[string]bool{"": true}
 	for _, p := range processes {
 		if p.Unit != s.opts.keptUnit(dir) && startsAtBoot(ctx, p) {
-			problems = append(problems, fmt.Sprintf("%s: %s",
-				hostcmd.DisableUnit(p.Unit).Reason, cmdline.New("systemctl", "disable", p.Unit)))
+			problems = append(problems, autostartProblem(p.Unit))
 		}
 		if seen[p.Unit] {
 			continue

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
+	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -14,7 +15,7 @@ func (c listedCopy) discardAdvice() string {
 	if c.where.place != store.Quarantined {
 		return ""
 	}
-	node, effect := cmp.Or(string(c.owner.opts.Node), "NODE"), "deletes it"
+	node, effect := c.owner.opts.nodeName(), "deletes it"
 	if at := c.files(""); at.inPlace() && !c.Shared { // see removeAdopted
 		effect = "gives it up, after which you can rename or delete its directory"
 	}
@@ -35,3 +36,6 @@ func (s *Store) explainKeptCopy(path, fallback string) string {
 	}
 	return fallback
 }
+
+// nodeName returns the node's ID for a suggested command. Without one, the operator fills it in.
+func (o *Options) nodeName() cluster.NodeID { return cmp.Or(o.Node, "NODE") }

@@ -34,6 +34,7 @@ const (
 
 // startFacts is the input of mayStart.
 type startFacts struct {
+	node        cluster.NodeID
 	partition   cluster.PartitionID
 	record      *record // nil without an active copy
 	state       state
@@ -127,7 +128,7 @@ func (f startFacts) checkUnitWanted() error {
 		return blocked("systemd is starting or stopping %s: see %s", f.unit, cmdline.New("systemctl", "status", f.unit))
 	case f.unitStopped && f.maintenance:
 		return blocked("%s is stopped during the maintenance of its node, and starts when that ends (%s)", f.unit,
-			cmdline.MaintenanceStop.With("THIS-NODE"))
+			cmdline.MaintenanceStop.With(f.node))
 	case f.unitStopped && !f.service.stoppedInMaintenance:
 		topic, _, _ := strings.Cut(f.record.Name, "/")
 		return blocked("%s was stopped on its host or is not enabled, so the agent leaves it stopped: start it there, "+
@@ -142,14 +143,14 @@ func (f startFacts) checkRestartDue() error {
 	case !f.noServer:
 	case f.maintenance:
 		return cluster.Errorf(cluster.ReasonBlocked, "the service of %s exited during the maintenance of its node, "+
-			"and restarts when that ends (%s)", r.Name, cmdline.MaintenanceStop.With("THIS-NODE"))
+			"and restarts when that ends (%s)", r.Name, cmdline.MaintenanceStop.With(f.node))
 	case f.takenDown:
 		return blocked("the containers of %s were stopped or taken down, and are started again shortly; to keep them "+
-			"stopped, put their node into maintenance (%s)", r.Name, cmdline.MaintenanceStart.With("THIS-NODE"))
+			"stopped, put their node into maintenance (%s)", r.Name, cmdline.MaintenanceStart.With(f.node))
 	case f.now.Before(f.service.due):
 		return cluster.Errorf(cluster.ReasonBlocked, "the service of %s exited %d times in a row and restarts at "+
 			"%s: see its log; to keep it stopped, put its node into maintenance first (%s)", r.Name, f.service.exits,
-			f.service.due.Format(time.TimeOnly), cmdline.MaintenanceStart.With("THIS-NODE"))
+			f.service.due.Format(time.TimeOnly), cmdline.MaintenanceStart.With(f.node))
 	}
 	return nil
 }
@@ -190,7 +191,7 @@ func (s *Store) decideStart(sl *slot, t startTrigger, otherToken bool) (*record,
 	f := startFacts{
 		partition: sl.p, record: r, state: sl.view.state, service: sl.service, lostFiles: sl.lostFiles,
 		maintenance: s.opts.Maintenance(), external: !s.opts.Starts, down: sl.awaitingStart() != nil,
-		fenced: t == byOffline && r != nil && sl.fenced(*r), otherToken: otherToken,
+		fenced: t == byOffline && r != nil && sl.fenced(*r), otherToken: otherToken, node: s.opts.nodeName(),
 	}
 	v, err := mayStart(t, f)
 	if t != byThaw && (v == verdictStart || v == verdictMarkOpen) { // clients are waiting for a thaw

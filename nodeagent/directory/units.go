@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"go.uber.org/zap"
 
@@ -72,9 +71,12 @@ func (s *Store) InspectUnit(ctx context.Context, topic, dir string) (string, err
 
 // WithoutAutostart implements extension.UnitKeeper.
 func (*Store) WithoutAutostart(hindrances []string, unit string) []string {
-	return slices.DeleteFunc(hindrances, func(text string) bool {
-		return strings.HasPrefix(text, hostcmd.DisableUnit(unit).Reason)
-	})
+	return slices.DeleteFunc(hindrances, func(text string) bool { return text == autostartProblem(unit) })
+}
+
+// autostartProblem starts with the reason of the step that resolves it, so that the CLI prints only the step.
+func autostartProblem(unit string) string {
+	return fmt.Sprintf("%s: %s", hostcmd.DisableUnit(unit).Reason, cmdline.New("systemctl", "disable", unit))
 }
 
 // unitOf returns the unit that a partition's topic keeps for a copy at dir, or "". known is false without the topic.

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
 // A move halts when another attempt would probably repeat an expensive failure. Only an operator's retry resumes it.
@@ -24,14 +23,13 @@ const (
 
 func (s State) halted() bool { return s.Outages >= MaxOutages || s.StandbyCause != "" }
 
-// haltMessage returns the cause and the remedy of a halted move.
+// haltMessage returns the cause of a halted move. Its remedy is cluster.RetryMove.
 func (s State) haltMessage() string {
 	cause, avoids := s.OutageCause, "more downtime"
 	if s.StandbyCause != "" {
 		cause, avoids = s.StandbyCause, "repeating the initial copy"
 	}
-	return fmt.Sprintf("%s; %s %s: fix the cause and run %q", cause, cluster.HaltedMarker, avoids,
-		cmdline.MoveRetry.With("TOPIC/INDEX"))
+	return fmt.Sprintf("%s; %s %s", cause, cluster.HaltedMarker, avoids)
 }
 
 // resume lets a halted move continue until it fails in the same way again.

@@ -98,7 +98,7 @@ func TestOnlyAnOperatorResumesAHaltedStandby(t *testing.T) {
 	wantHalted := func(when string) {
 		t.Helper()
 		if m.Shown() != cluster.PhaseBlocked || !strings.Contains(m.LastError, "found no locale") ||
-			!strings.Contains(m.LastError, "cluster move retry") {
+			!strings.Contains(m.LastError, "halted to avoid") || m.Remedy.Action != cluster.RetryMove {
 			t.Fatalf("%s the move is %s: %s", when, m.Shown(), m.LastError)
 		}
 	}

@@ -23,6 +23,8 @@ type stepper struct {
 	s   State
 	in  Input
 	out []Effect
+	// remedy belongs to the error that this step has set, unless that error came with a Failed event.
+	remedy cluster.Remedy
 }
 
 // Step applies an input to a state, and returns the new state and the effects to perform. It ignores results that do
@@ -67,7 +69,7 @@ func Step(s State, in Input) (State, []Effect) {
 	if f, failed := in.Event.(Failed); failed && f.Message == c.s.LastError {
 		c.s.Remedy = f.Remedy
 	} else if c.s.LastError != s.LastError {
-		c.s.Remedy = cluster.Remedy{}
+		c.s.Remedy = c.remedy
 	}
 	return c.s, c.out
 }
@@ -239,7 +241,7 @@ func (c *stepper) start() {
 	case s.SourceDead:
 		c.sourceIsDead()
 	case s.halted():
-		s.Blocked, s.LastError = true, s.haltMessage()
+		s.Blocked, s.LastError, c.remedy.Action = true, s.haltMessage(), cluster.RetryMove
 		c.waitUntil(c.in.Now + MaxBackoff)
 	default:
 		c.resetCatchUp()
