@@ -5,6 +5,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/transfer/move"
 )
 
@@ -24,5 +25,18 @@ func TestProgressClearsOldError(t *testing.T) {
 	r.meter.passBytes.Store(1)
 	if p := r.progress(); p.LastError != "" {
 		t.Errorf("a running copy still reports %q", p.LastError)
+	}
+}
+
+func TestHaltedMoveNamesItsRetry(t *testing.T) {
+	m := &Mover{}
+	m.cfg.Topic = func(cluster.TopicID) (cluster.Topic, bool) { return cluster.Topic{Name: "db"}, true }
+	r := idleRun(m)
+	r.snapshot.Store(&move.State{
+		Phase: move.Waiting, LastError: "stopped", Remedy: cluster.Remedy{Action: cluster.RetryMove},
+	})
+	const want = `stopped: fix the cause and run "naradctl-plane cluster move retry db/0"`
+	if p := r.progress(); p.LastError != want || !p.Halted() {
+		t.Errorf("got %q and halted %t, want %q", p.LastError, p.Halted(), want)
 	}
 }
