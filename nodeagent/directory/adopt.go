@@ -188,9 +188,7 @@ func (s *Store) forget(sl *slot, r record) error {
 	s.log.Info("released partition is no longer managed; its files remain", zap.String("partition", r.Name),
 		zap.String("directory", sl.files(r).data))
 	s.names.release(r.Name, sl.p)
-	sl.view.Lock()
-	delete(sl.view.copies, activeSpot)
-	sl.view.Unlock()
+	sl.drop(activeSpot)
 	sl.transition(onClosed, nil)
 	return nil
 }

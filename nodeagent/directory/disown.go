@@ -17,9 +17,7 @@ func (s *Store) disownReadopted() error {
 					return err
 				}
 			}
-			sl.view.Lock()
-			delete(sl.view.copies, where)
-			sl.view.Unlock()
+			sl.drop(where)
 		}
 	}
 	return nil

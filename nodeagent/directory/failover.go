@@ -133,10 +133,7 @@ func (s *Store) promoteStandby(sl *slot, move cluster.MoveID, id store.Identity)
 	if err := rename(s.root.dir(sl.p, kept), dir); err != nil {
 		return err
 	}
-	sl.view.Lock()
-	sl.view.copies[activeSpot] = c
-	delete(sl.view.copies, kept)
-	sl.view.Unlock()
+	sl.relocate(kept, activeSpot, c)
 	next := record{
 		Identity: id, Name: c.Name, Adopted: c.Adopted, AwaySuffix: c.AwaySuffix, TopicAdopted: c.TopicAdopted,
 	}

@@ -99,9 +99,7 @@ func (s *Store) manifest(p cluster.PartitionID, known []store.File, incremental 
 	}
 	sl.listing = l
 	sl.footprint.Store(new(l.footprint))
-	sl.view.Lock()
-	sl.view.copies[activeSpot] = &copyInfo{*r, m.Bytes()}
-	sl.view.Unlock()
+	sl.put(activeSpot, &copyInfo{*r, m.Bytes()})
 	return m, nil
 }
 

@@ -70,10 +70,7 @@ func (st *staging) Install(pending store.Pending) error {
 		sl.listing = listing{}
 		installed := &copyInfo{next, st.size()}
 		sl.transition(onClosed, nil)
-		sl.view.Lock()
-		sl.view.copies[activeSpot] = installed
-		delete(sl.view.copies, staged(st.move))
-		sl.view.Unlock()
+		sl.relocate(staged(st.move), activeSpot, installed)
 		r = &next
 	}
 	at := sl.files(*r)
@@ -161,10 +158,7 @@ func (s *Store) vacate(sl *slot, to spot, r record) error {
 	if err := rename(sl.activeDir(), s.root.dir(sl.p, to)); err != nil {
 		return err
 	}
-	sl.view.Lock()
-	defer sl.view.Unlock()
-	sl.view.copies[to] = &copyInfo{r, sl.view.copies[activeSpot].bytes}
-	delete(sl.view.copies, activeSpot)
+	sl.relocate(activeSpot, to, &copyInfo{r, sl.at(activeSpot).bytes})
 	return nil
 }
 
@@ -294,8 +288,6 @@ func (s *Store) Delete(p cluster.PartitionID, place store.Place, id store.Identi
 	if err != nil {
 		return fmt.Errorf("delete %s copy of partition %s: %w", place, p, err)
 	}
-	sl.view.Lock()
-	defer sl.view.Unlock()
-	delete(sl.view.copies, where)
+	sl.drop(where)
 	return nil
 }

@@ -233,9 +233,6 @@ func (c recovery) Reinstate(id store.Identity) error {
 		return err
 	}
 	sl.listing = listing{}
-	sl.view.Lock()
-	defer sl.view.Unlock()
-	sl.view.copies[activeSpot] = original
-	delete(sl.view.copies, from)
+	sl.relocate(from, activeSpot, original)
 	return nil
 }

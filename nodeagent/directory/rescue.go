@@ -204,9 +204,6 @@ func (s *Store) quarantineStandby(sl *slot, move cluster.MoveID, lastName, reaso
 	if err := rename(dir, s.root.dir(sl.p, kept)); err != nil {
 		return err
 	}
-	sl.view.Lock()
-	defer sl.view.Unlock()
-	sl.view.copies[kept] = &copyInfo{r, size}
-	delete(sl.view.copies, staged(move))
+	sl.relocate(staged(move), kept, &copyInfo{r, size})
 	return nil
 }

@@ -75,17 +75,13 @@ func (s *Store) Restage(p cluster.PartitionID, from, to cluster.MoveID) error {
 	err = rename(dir, s.root.dir(p, staged(to)))
 	if exists(s.root.dir(p, staged(to))) {
 		next := &copyInfo{sl.stagedRecord(to), old.bytes}
-		sl.view.Lock()
-		sl.view.copies[staged(to)] = next
-		sl.view.Unlock()
+		sl.put(staged(to), next)
 	}
 	if err == nil {
 		err = s.root.removeBooking(sl, from)
 	}
 	if err == nil {
-		sl.view.Lock()
-		delete(sl.view.copies, staged(from))
-		sl.view.Unlock()
+		sl.drop(staged(from))
 	}
 	return err
 }

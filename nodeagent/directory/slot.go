@@ -153,6 +153,30 @@ func (sl *slot) at(where spot) *copyInfo {
 	return sl.view.copies[where]
 }
 
+// relocate lists c in place of the copy at from. Readers see either the old spot or the new one, never both.
+func (sl *slot) relocate(from, to spot, c *copyInfo) {
+	sl.view.Lock()
+	defer sl.view.Unlock()
+	delete(sl.view.copies, from)
+	sl.view.copies[to] = c
+}
+
+func (sl *slot) put(where spot, c *copyInfo) { sl.relocate(where, where, c) }
+
+func (sl *slot) drop(where spot) {
+	sl.view.Lock()
+	defer sl.view.Unlock()
+	delete(sl.view.copies, where)
+}
+
+func (sl *slot) resize(where spot, size cluster.Bytes) {
+	sl.view.Lock()
+	defer sl.view.Unlock()
+	if c := sl.view.copies[where]; c != nil {
+		sl.view.copies[where] = &copyInfo{c.record, size}
+	}
+}
+
 // copyInfo is a copy's record and size. It is immutable: updates replace it.
 type copyInfo struct {
 	record

@@ -396,12 +396,7 @@ func (st *staging) Close() (err error) {
 
 // publishSize updates the size that Copies lists.
 func (st *staging) publishSize() {
-	bytes := st.size()
-	st.sl.view.Lock()
-	defer st.sl.view.Unlock()
-	if c := st.sl.view.copies[staged(st.move)]; c != nil {
-		st.sl.view.copies[staged(st.move)] = &copyInfo{c.record, bytes}
-	}
+	st.sl.resize(staged(st.move), st.size())
 }
 
 func (st *staging) closeDirs() {

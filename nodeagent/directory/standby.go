@@ -200,9 +200,7 @@ func (s *Store) createStandby(sl *slot, move cluster.MoveID) (*standby, error) {
 func (s *Store) addStandby(sl *slot, sb *standby, size cluster.Bytes) {
 	s.names.assign(sb.Name, sl.p)
 	sl.standby.Store(sb)
-	sl.view.Lock()
-	defer sl.view.Unlock()
-	sl.view.copies[staged(sb.Move)] = &copyInfo{record: sb.record(), bytes: size}
+	sl.put(staged(sb.Move), &copyInfo{record: sb.record(), bytes: size})
 }
 
 // loadStandby registers the standby in an active directory that has no record, if there is one.
@@ -320,10 +318,7 @@ func (s *Store) InstallStandby(p cluster.PartitionID, pending store.Pending) err
 	}
 	sl.listing = listing{}
 	sl.standby.Store(nil)
-	sl.view.Lock()
-	sl.view.copies[activeSpot] = &copyInfo{record: r, bytes: sl.view.copies[staged(sb.Move)].bytes}
-	delete(sl.view.copies, staged(sb.Move))
-	sl.view.Unlock()
+	sl.relocate(staged(sb.Move), activeSpot, &copyInfo{record: r, bytes: sl.at(staged(sb.Move)).bytes})
 	sl.transition(onClosed, nil)
 	return removeStandbyMarker(s.root.activeDir(p))
 }

@@ -198,11 +198,7 @@ func (s *Store) measure(all bool) {
 			s.log.Warn("cannot measure partition size", zap.Stringer("partition", sl.p), zap.Error(err))
 			continue
 		}
-		sl.view.Lock()
-		if c := sl.view.copies[activeSpot]; c != nil {
-			sl.view.copies[activeSpot] = &copyInfo{c.record, size}
-		}
-		sl.view.Unlock()
+		sl.resize(activeSpot, size)
 	}
 }
 
