@@ -291,7 +291,11 @@ sim: ## simulate: SEED=n replays one run, N=1000 [FROM=n] runs many
 		-sim.commit=$$(git rev-parse --short HEAD) $(SIM)
 
 .PHONY: planted
-planted: planted-copies planted-sim ## check that each known bug is caught
+planted: planted-starts planted-copies planted-sim ## check that each known bug is caught
+
+.PHONY: planted-starts
+planted-starts: ## the bugs in the rule that starts a service
+	@$(FULL_SUITE) $(GO) test -vet=off -count=1 -v -run TestStarts ./test/planted
 
 .PHONY: planted-sim
 planted-sim: ## the bugs of the simulation; PLANTED="-only NAME" selects some

@@ -16,6 +16,9 @@
 // belongs to the preceding bug. A bug calls trigger.Fire when it changes something.
 //
 // Blind bugs were written without reading the audits, and aimed ones after reading them.
+//
+// A bug of the scenario "start" disables a guard of the rule that starts a service. A test of nodeagent/directory must
+// catch that bug; see TestStarts.
 package planted
 
 import (
@@ -26,6 +29,7 @@ import (
 	"go/parser"
 	"go/token"
 	"io/fs"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -153,20 +157,30 @@ func (s *Set) wrapPackage(dir string, wrappers map[string][]wrapper) error {
 
 // Build builds the binary with all bugs and the fault points in dir, and returns its path.
 func (s *Set) Build(dir string) (string, error) {
+	return s.build(dir, "cmd/naradctl-plane", s.overlay, "build", "-tags", "faults")
+}
+
+// BuildTests builds the test binary of one package with that package's bugs in dir, and returns its path.
+func (s *Set) BuildTests(dir, pkg string) (string, error) {
+	files := maps.Clone(s.overlay)
+	maps.DeleteFunc(files, func(path, _ string) bool { return filepath.Dir(path) != filepath.Join(s.root, pkg) })
+	return s.build(dir, pkg, files, "test", "-c", "-vet=off")
+}
+
+func (s *Set) build(dir, pkg string, files map[string]string, args ...string) (string, error) {
 	replace := map[string]string{}
-	for path, text := range s.overlay {
+	for path, text := range files {
 		replace[path] = filepath.Join(dir, fmt.Sprintf("%d-%s", len(replace), filepath.Base(path)))
 		if err := os.WriteFile(replace[path], []byte(text), 0o600); err != nil {
 			return "", err
 		}
 	}
-	overlay, binary := filepath.Join(dir, "overlay.json"), filepath.Join(dir, "naradctl-plane")
+	overlay, binary := filepath.Join(dir, "overlay.json"), filepath.Join(dir, filepath.Base(pkg))
 	text, err := json.Marshal(map[string]any{"Replace": replace})
 	if err = errors.Join(err, os.WriteFile(overlay, text, 0o600)); err != nil {
 		return "", err
 	}
-	cmd := exec.Command("go", "build", "-tags", "faults", "-overlay", overlay, "-ldflags=-w", "-o", binary,
-		"./cmd/naradctl-plane")
+	cmd := exec.Command("go", append(args, "-overlay", overlay, "-ldflags=-w", "-o", binary, "./"+pkg)...)
 	cmd.Dir, cmd.Env = s.root, append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("build with the bugs in %s: %w\n%s", bugsDir, err, out)

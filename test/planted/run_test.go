@@ -105,6 +105,9 @@ func TestCopies(t *testing.T) {
 		})
 	}
 	for _, bug := range set.Bugs {
+		if bug.Scenario == startScenario {
+			continue
+		}
 		t.Run(bug.Name, func(t *testing.T) {
 			t.Parallel()
 			r, s := start(t, binary, bug)

@@ -1,0 +1,47 @@
+package planted
+
+import (
+	"bytes"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+
+	"github.com/naradctl/naradctl-plane/test/planted/trigger"
+	"github.com/naradctl/naradctl-plane/test/rig/need"
+)
+
+// startScenario marks the bugs in the rule that starts a service. They need no cluster.
+const startScenario = "start"
+
+// TestStarts checks that each bug in the rule that starts a service fails the case of TestI1StartGuards with its name.
+func TestStarts(t *testing.T) {
+	need.Slow(t)
+	set, err := Load("../..")
+	must(t, err)
+	binary, err := set.BuildTests(t.TempDir(), "nodeagent/directory")
+	must(t, err)
+	if out, err := exec.Command(binary, "-test.run=^TestI1StartGuards$").CombinedOutput(); err != nil {
+		t.Fatalf("without a bug: %v\n%s", err, out)
+	}
+	for _, bug := range set.Bugs {
+		if bug.Scenario != startScenario {
+			continue
+		}
+		t.Run(bug.Name, func(t *testing.T) {
+			fired := filepath.Join(t.TempDir(), "fired")
+			cmd := exec.Command(binary, "-test.run=^TestI1StartGuards$/^"+bug.Name+"$")
+			cmd.Env = append(os.Environ(), trigger.BugVariable+"="+bug.Name, trigger.FiredVariable+"="+fired)
+			out, err := cmd.CombinedOutput()
+			if _, notFired := os.Stat(fired); notFired != nil {
+				t.Fatalf("the bug did not fire:\n%s", out)
+			}
+			_, finding, caught := bytes.Cut(out, []byte("guard broken: "))
+			if err == nil || !caught {
+				t.Fatalf("the bug was not caught: %v\n%s", err, out)
+			}
+			finding, _, _ = bytes.Cut(finding, []byte("\n"))
+			t.Logf("%s", finding)
+		})
+	}
+}
