@@ -92,7 +92,7 @@ func mayStart(t startTrigger, f startFacts) (verdict, error) {
 		// Invariant I1: a delayed thaw may arrive after a later move has frozen the copy again, or has closed it.
 		case r == nil || !f.state.isOpen() || !r.Frozen || f.otherToken:
 			return verdictIgnore, nil
-		case f.service.stoppedInMaintenance && f.maintenance:
+		case f.service.stoppedInMaintenance && f.maintenance && r.Stranded == nil: // a stranded copy stays fenced
 			return verdictLeaveStopped, nil
 		}
 	case byOperator:

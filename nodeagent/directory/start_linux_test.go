@@ -224,3 +224,13 @@ func TestTheEndOfMaintenanceStartsAStoppedUnit(t *testing.T) {
 		t.Errorf("started is %t, and the error is %v", started, err)
 	}
 }
+
+// The slot remembers a stop during maintenance until a start succeeds, even if the partition leaves and returns.
+func TestI1AThawInMaintenanceLeavesAStrandedCopyFenced(t *testing.T) {
+	g := newStartRig(t)
+	g.run("maintenance, crash, freeze, close, strand, freeze, thaw")
+	sl := g.s.slot(part)
+	if r, _ := sl.active(); !r.Frozen || !sl.fenced(*r) {
+		t.Errorf("frozen is %t, and fenced is %t", r.Frozen, sl.fenced(*r))
+	}
+}
