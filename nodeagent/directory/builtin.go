@@ -22,7 +22,7 @@ func (s *Store) paused(ctx context.Context, sl *slot, r record) (bool, error) {
 }
 
 // confirmPause runs after the fence. Invariant I1: a server that crashed before it may have been restarted unfrozen.
-// The standby outlasts that failure; see checkWritesKept.
+// The standby outlasts that failure; see checkNoLostWrites.
 func (s *Store) confirmPause(ctx context.Context, sl *slot, r record) error {
 	if !s.FreezesInMemory() {
 		return nil

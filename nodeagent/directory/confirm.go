@@ -57,7 +57,7 @@ func (s *Store) ConfirmCopy(
 	return store.Confirmation{}, s.checkSupersedes(sl, move)
 }
 
-// checkSupersedes returns the evidence or the suspicion for which the old copy of a move is kept.
+// checkSupersedes returns the evidence or the suspicion for which the old copy of a move is retained.
 func (s *Store) checkSupersedes(sl *slot, move cluster.MoveID) error {
 	sl.structure.Lock()
 	defer sl.structure.Unlock()

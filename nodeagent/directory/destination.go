@@ -31,7 +31,7 @@ func (s *Store) ManagedDirectory(p cluster.PartitionID) string {
 
 // ChosenDirectory implements extension.DirectoryStore.
 func (s *Store) ChosenDirectory(p cluster.PartitionID) string {
-	// A kept copy may have been adopted among the agent's own files, where no move can put it back.
+	// A retained copy may have been adopted among the agent's own files, where no move can put it back.
 	if r, _ := s.slot(p).active(); r != nil && r.Adopted != "" && !s.overlapsAgent(r.Adopted) {
 		return r.Adopted
 	}

@@ -121,8 +121,8 @@ func (s *Store) promoteStandby(sl *slot, move cluster.MoveID, id store.Identity)
 	if err := s.rescueStaged(sl, move, "its source was lost"); err != nil {
 		return err
 	}
-	kept := spot{store.Quarantined, store.Identity(move)}
-	c := sl.at(kept)
+	retained := spot{store.Quarantined, store.Identity(move)}
+	c := sl.at(retained)
 	if c == nil {
 		return fmt.Errorf("the standby of move %d is gone", move)
 	}
@@ -130,10 +130,10 @@ func (s *Store) promoteStandby(sl *slot, move cluster.MoveID, id store.Identity)
 	if err := s.root.discardIncomplete(dir); err != nil {
 		return err
 	}
-	if err := rename(s.root.dir(sl.p, kept), dir); err != nil {
+	if err := rename(s.root.dir(sl.p, retained), dir); err != nil {
 		return err
 	}
-	sl.relocate(kept, activeSpot, c)
+	sl.relocate(retained, activeSpot, c)
 	next := record{
 		Identity: id, Name: c.Name, Adopted: c.Adopted, AwaySuffix: c.AwaySuffix, TopicAdopted: c.TopicAdopted,
 	}

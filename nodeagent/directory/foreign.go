@@ -315,10 +315,10 @@ func (s *Store) SetAsideForeign() (remaining []string) {
 	}
 	for _, sl := range s.allSlots() {
 		sl.structure.Lock()
-		kept := sl.keptDirs()
+		retained := sl.retainedDirs()
 		for where, c := range sl.snapshot() {
 			dir := c.files(s.root.dir(sl.p, where)).away
-			if !slices.Contains(kept, dir) {
+			if !slices.Contains(retained, dir) {
 				continue
 			}
 			// A drain must not wait for a copy to another disk, so the files of a mount point are named where they are.

@@ -9,8 +9,8 @@ import (
 // An operator may replace a partition with one of its old copies, by the directory that is listed for it. The new copy
 // adopts those files, and disownReadopted forgets the old one.
 
-// keptAt returns the copy of a partition whose fenced files are at dir, or nil.
-func (s *Store) keptAt(partition, dir string) *listedCopy {
+// retainedAt returns the copy of a partition whose fenced files are at dir, or nil.
+func (s *Store) retainedAt(partition, dir string) *listedCopy {
 	for _, sl := range s.allSlots() {
 		for where, c := range sl.snapshot() {
 			old := where.place == store.Quarantined || where == activeSpot && c.Pending == nil
@@ -22,9 +22,9 @@ func (s *Store) keptAt(partition, dir string) *listedCopy {
 	return nil
 }
 
-// chooseKept prepares the old copy at dir, if there is one, for the driver's check and for followChosen.
-func (s *Store) chooseKept(partition, dir string) error {
-	c := s.keptAt(partition, dir)
+// chooseRetained prepares the old copy at dir, if there is one, for the driver's check and for followChosen.
+func (s *Store) chooseRetained(partition, dir string) error {
+	c := s.retainedAt(partition, dir)
 	if c == nil {
 		return nil
 	}

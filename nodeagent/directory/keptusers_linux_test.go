@@ -29,9 +29,9 @@ func TestLastingWriterOfAKeptCopyIsReported(t *testing.T) {
 		must.OK(t, cmd.Start())
 		return func() { _, _ = cmd.Process.Kill(), cmd.Wait() }
 	}
-	used := s.prober.checkKept(nil)
+	used := s.prober.checkRetained(nil)
 	search := func() []health.Problem {
-		used = s.prober.checkKept(used)
+		used = s.prober.checkRetained(used)
 		s.prober.checkClose(sl)
 		return s.Problems()
 	}

@@ -25,8 +25,8 @@ type listing struct {
 	numeric bool
 	// anyLink means that symbolic links are listed wherever they lead.
 	anyLink bool
-	// heldData means that the directory was not empty.
-	heldData bool
+	// hadData means that the directory was not empty.
+	hadData bool
 	// untimed means that a file may change while its times do not.
 	untimed bool
 	taken   time.Time

@@ -161,16 +161,16 @@ func (s *Store) openDriver(ctx context.Context, sl *slot, r record) error {
 	return s.opts.Driver.Open(ctx, p, r.Unopened)
 }
 
-// checkReplaceable returns nil if dir may replace an open copy: its service is down, dir is a kept copy, or the files
+// checkReplaceable returns nil if dir may replace an open copy: its service is down, dir is a retained copy, or the files
 // are lost and no service has their data in memory.
 func (s *Store) checkReplaceable(sl *slot, r record, dir string) error {
 	lost := slices.ContainsFunc(s.problems.Problems(), func(p health.Problem) bool {
 		return p.Partition == sl.p && p.Cause == health.Damaged
 	})
 	switch {
-	// A kept copy often shows only after an empty directory or an older backup has become the partition. An external
+	// A retained copy often shows only after an empty directory or an older backup has become the partition. An external
 	// driver could not check it meanwhile, because it knows a partition only by its name.
-	case !lost && (sl.down() || s.opts.Starts && s.keptAt(r.Name, dir) != nil && dir != sl.files(r).away):
+	case !lost && (sl.down() || s.opts.Starts && s.retainedAt(r.Name, dir) != nil && dir != sl.files(r).away):
 	case !lost:
 		return cluster.Errorf(cluster.ReasonBlocked, "%s is served here from %s and needs no replacement",
 			r.Name, sl.files(r).current())

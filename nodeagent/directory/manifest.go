@@ -78,7 +78,7 @@ func (s *Store) manifest(p cluster.PartitionID, known []store.File, incremental 
 	if err != nil {
 		return store.Manifest{}, err
 	}
-	sl.heldFiles.Store(&heldFiles{use, time.Now().Add(keep)})
+	sl.cachedPatterns.Store(&cachedPatterns{use, time.Now().Add(keep)})
 	have := map[string]store.File{}
 	for _, f := range known {
 		have[f.Name] = f
@@ -88,7 +88,7 @@ func (s *Store) manifest(p cluster.PartitionID, known []store.File, incremental 
 		numeric: s.opts.hooks().NumericOwners(), anyLink: s.keepsLinks(sl.files(*r).data, sl.serving() != nil),
 	}
 	empty, err := holdsNoData(l.dir)
-	l.heldData = err == nil && !empty
+	l.hadData = err == nil && !empty
 	// The files are checked after the scan, so that a deletion cannot complete between the two.
 	err = l.scan(sl.listing.nodes)
 	if err = cmp.Or(s.checkFilesMovable(sl), err); err == nil {

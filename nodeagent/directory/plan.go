@@ -52,7 +52,7 @@ func (s *Store) Offer(ctx context.Context, p cluster.PartitionID, move cluster.M
 	case r.Frozen:
 		return nil, nil
 	}
-	if err := cmp.Or(r.checkWritesKept(move), s.checkNotReplaced(sl, *r, move)); err != nil {
+	if err := cmp.Or(r.checkNoLostWrites(move), s.checkNotReplaced(sl, *r, move)); err != nil {
 		return nil, err
 	}
 	if r.movesWhileDown(move) && s.IsDown(p) {
@@ -261,16 +261,16 @@ func measureFootprint(ctx context.Context, dir string, use driver.Files) (footpr
 	return f, err
 }
 
-// heldFiles caches the result of the Driver.Files call that last started or ended a hold (see holdTime).
-type heldFiles struct {
+// cachedPatterns caches the result of the Driver.Files call that last started or ended a hold (see holdTime).
+type cachedPatterns struct {
 	patterns driver.Files
 	until    time.Time
 }
 
 // filePatterns returns the driver's patterns without starting a hold or ending one that a move relies on.
 func (s *Store) filePatterns(ctx context.Context, sl *slot, r record) (driver.Files, error) {
-	if held := sl.heldFiles.Load(); held != nil && time.Now().Before(held.until) {
-		return held.patterns, nil
+	if cached := sl.cachedPatterns.Load(); cached != nil && time.Now().Before(cached.until) {
+		return cached.patterns, nil
 	}
 	sl.structure.Lock()
 	defer sl.structure.Unlock()

@@ -204,7 +204,7 @@ func (pr *prober) checkClose(sl *slot) {
 			err = errors.New("the stop has not completed")
 		}
 	}
-	if user := sl.keptUser.Load(); err == nil && user != nil {
+	if user := sl.retainedUser.Load(); err == nil && user != nil {
 		err = *user
 	}
 	pr.problems.Report(sl.p, health.StopFailed, err)

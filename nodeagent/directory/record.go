@@ -47,7 +47,7 @@ type record struct {
 	Inside bool `json:"inside,omitempty"`
 	// TopicAdopted marks a copy that descends from an adopted directory. Deleting the topic does not delete it.
 	TopicAdopted bool `json:"topic_adopted,omitempty"`
-	// Stranded is set while the service is kept stopped after a failed start. Such a copy is also Frozen.
+	// Stranded is set while the service stays stopped after a failed start. Such a copy is also Frozen.
 	Stranded *store.Stranding `json:"stranded,omitempty"`
 	// Released is set once the store no longer manages the copy. The record is removed when the topic is deleted.
 	Released bool `json:"released,omitempty"`
@@ -58,7 +58,7 @@ type record struct {
 	Opening time.Duration `json:"opening,omitempty"`
 	// Replicating is the warm move for which the driver may have changed the source. It is zero once that is undone.
 	Replicating cluster.MoveID `json:"replicating,omitempty"`
-	// LostWrites is the latest move during whose freeze the service exited with writes that only its memory held.
+	// LostWrites is the latest move during whose freeze the service exited with writes that were only in its memory.
 	LostWrites cluster.MoveID `json:"lost_writes,omitempty"`
 	// Emptied is the inode of the copy's directory if its files were deleted under the service. See emptied.
 	Emptied uint64 `json:"emptied,omitempty"`
@@ -77,7 +77,7 @@ type record struct {
 	// Replaced is the latest move that read or delivered the partition's files before others took their place, here or
 	// on an earlier owner. The copies of that move and of earlier ones may hold data that this copy lacks.
 	Replaced cluster.MoveID `json:"replaced,omitempty"`
-	// Rescued says why the copy of an ended move is kept. See Store.Rescue.
+	// Rescued says why the copy of an ended move is retained. See Store.Rescue.
 	Rescued string `json:"rescued,omitempty"`
 	// Fallback names a move that has to copy files although the driver offers replication.
 	Fallback *fallback `json:"fallback,omitempty"`

@@ -32,12 +32,12 @@ func (s *Store) provesFiles(sl *slot, r record) bool {
 // matters if a move has copied files or the service uses deleted ones. A service that does it again is taken to work
 // off a queue, which could otherwise never move. The caller holds sl.structure.
 func (s *Store) suspectEmptied(sl *slot, r *record, dir string) {
-	if !s.opts.Starts || r.RunsEmpty || !sl.listing.heldData && !r.Files.lostAnchors(dir) {
+	if !s.opts.Starts || r.RunsEmpty || !sl.listing.hadData && !r.Files.lostAnchors(dir) {
 		return
 	}
 	r.RunsEmpty, sl.unsaved = true, true
 	sl.remember(*r)
-	if sl.listing.heldData || len(s.deletedFiles(sl, dir)) > 0 {
+	if sl.listing.hadData || len(s.deletedFiles(sl, dir)) > 0 {
 		sl.noteReplaced(r, s.log)
 	}
 }

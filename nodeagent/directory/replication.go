@@ -81,7 +81,7 @@ func (s *Store) StartReplication(ctx context.Context, p cluster.PartitionID, mov
 	case r.Replicating > move:
 		return nil, cluster.Errorf(cluster.ReasonMoveMismatch, "move %d of %s was superseded", move, r.Name)
 	}
-	if err := cmp.Or(r.checkWritesKept(move), s.checkNotReplaced(sl, *r, move)); err != nil {
+	if err := cmp.Or(r.checkNoLostWrites(move), s.checkNotReplaced(sl, *r, move)); err != nil {
 		return nil, err
 	}
 	if r.Replicating != move {

@@ -42,9 +42,9 @@ func (s *Store) noteLostWrites(sl *slot, r *record) error {
 	return err
 }
 
-// checkWritesKept blocks a move in whose freeze the source has lost writes. Invariant I9: the next attempt would
+// checkNoLostWrites blocks a move in whose freeze the source has lost writes. Invariant I9: the next attempt would
 // overwrite the standby.
-func (r record) checkWritesKept(move cluster.MoveID) error {
+func (r record) checkNoLostWrites(move cluster.MoveID) error {
 	if move == 0 || r.LostWrites != move {
 		return nil
 	}
@@ -133,8 +133,8 @@ func unusable(cause error) error {
 func (s *Store) Rescue(p cluster.PartitionID, move cluster.MoveID, reason string) error {
 	sl := s.locked(p)
 	defer sl.structure.Unlock()
-	kept := spot{store.Quarantined, store.Identity(move)}
-	if r, _ := sl.active(); r != nil && r.Identity == kept.id {
+	retained := spot{store.Quarantined, store.Identity(move)}
+	if r, _ := sl.active(); r != nil && r.Identity == retained.id {
 		r.Rescued = reason
 		if err := s.set(sl, *r); err != nil {
 			return err
@@ -145,7 +145,7 @@ func (s *Store) Rescue(p cluster.PartitionID, move cluster.MoveID, reason string
 		if err := s.opts.hooks().KeepStandby(sl.partition(*r), sl.files(*r).away); err != nil {
 			return err
 		}
-		return s.vacate(sl, kept, *r)
+		return s.vacate(sl, retained, *r)
 	}
 	return s.rescueStaged(sl, move, reason)
 }
@@ -184,10 +184,10 @@ func (s *Store) quarantineStandby(sl *slot, move cluster.MoveID, lastName, reaso
 		name = cmp.Or(r.Name, lastName)
 	}
 	r.Name, r.Rescued, r.TopicAdopted = name, reason, s.MayBeAdopted(sl.p)
-	kept := spot{store.Quarantined, r.Identity}
+	retained := spot{store.Quarantined, r.Identity}
 	// A backup may have been restored at the chosen path.
 	if c == nil || !c.displaced() && !c.holdsData() {
-		if err := at.fence(fmt.Sprintf(whyRescued, r.files(s.root.dir(sl.p, kept)).away)); err != nil {
+		if err := at.fence(fmt.Sprintf(whyRescued, r.files(s.root.dir(sl.p, retained)).away)); err != nil {
 			return err
 		}
 	}
@@ -201,9 +201,9 @@ func (s *Store) quarantineStandby(sl *slot, move cluster.MoveID, lastName, reaso
 	if err := r.write(dir); err != nil {
 		return err
 	}
-	if err := rename(dir, s.root.dir(sl.p, kept)); err != nil {
+	if err := rename(dir, s.root.dir(sl.p, retained)); err != nil {
 		return err
 	}
-	sl.relocate(staged(move), kept, &copyInfo{r, size})
+	sl.relocate(staged(move), retained, &copyInfo{r, size})
 	return nil
 }

@@ -415,7 +415,7 @@ func (s *Store) stopWrites(ctx context.Context, sl *slot, r record, token store.
 	return err
 }
 
-// supersedes reports whether held belongs to a later move or handoff than t.
+// supersedes reports whether current belongs to a later move or handoff than t.
 func supersedes(current *store.FreezeToken, t store.FreezeToken) bool {
 	return current != nil && (current.MoveID > t.MoveID || current.MoveID == t.MoveID && current.Handoff > t.Handoff)
 }

@@ -94,12 +94,12 @@ type slot struct {
 	// restarted is the result of the latest Restart. Guarded by structure.
 	restarted restartResult
 
-	freezing  atomic.Int32  // calls of Freeze in progress
-	replaced  atomic.Uint64 // from the latest offer, which precedes every attempt of a warm move
-	listeners atomic.Pointer[listeners]
-	keptUser  atomic.Pointer[error] // see checkKept
-	heldFiles atomic.Pointer[heldFiles]
-	footprint atomic.Pointer[footprint] // of the latest manifest
+	freezing       atomic.Int32  // calls of Freeze in progress
+	replaced       atomic.Uint64 // from the latest offer, which precedes every attempt of a warm move
+	listeners      atomic.Pointer[listeners]
+	retainedUser   atomic.Pointer[error] // see checkRetained
+	cachedPatterns atomic.Pointer[cachedPatterns]
+	footprint      atomic.Pointer[footprint] // of the latest manifest
 	// hot holds the files that the latest estimate sampled.
 	hot         atomic.Pointer[hotFiles]
 	replication replicationState

@@ -187,11 +187,11 @@ func (v *supervisor) serviceExited(sl *slot, r record, until time.Time) bool {
 		return false
 	}
 	l, log := &sl.service, v.log.With(zap.String("partition", r.Name), zap.String("directory", dir))
-	busy, held := v.opts.unitActivity(r.Adopted)
+	busy, stopped := v.opts.unitActivity(r.Adopted)
 	if busy {
 		return false
 	}
-	if held {
+	if stopped {
 		l.exits = 0
 		log.Warn("the service's unit was stopped on this host")
 		return true

@@ -203,12 +203,12 @@ func (s *Store) noteUnitError(sl *slot, err error) {
 }
 
 // unitActivity is contract.Units.UnitActivity. If systemd does not answer, the unit counts as busy.
-func (o *Options) unitActivity(dir string) (busy, held bool) {
+func (o *Options) unitActivity(dir string) (busy, stopped bool) {
 	if o.keptUnit(dir) == "" {
 		return false, false
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), probeTimeout)
 	defer cancel()
-	busy, held, err := o.extras().Units.UnitActivity(ctx, dir)
-	return busy || err != nil, held
+	busy, stopped, err := o.extras().Units.UnitActivity(ctx, dir)
+	return busy || err != nil, stopped
 }

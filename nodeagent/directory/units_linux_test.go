@@ -101,7 +101,7 @@ func (*gated) SettleUnit(context.Context, string) error          { return nil }
 func (*gated) RestoreConfig(context.Context, string) error       { return nil }
 func (*gated) OweStart(string) error                             { return nil }
 
-func (*gated) UnitActivity(context.Context, string) (busy, held bool, err error) {
+func (*gated) UnitActivity(context.Context, string) (busy, stopped bool, err error) {
 	return false, false, nil
 }
 

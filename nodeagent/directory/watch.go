@@ -17,7 +17,7 @@ const (
 // watch does the store's periodic work until it shuts down.
 func (s *Store) watch() {
 	s.done.Go(func() { s.prober.run(s.life) })
-	s.done.Go(func() { s.prober.watchKept(s.life) })
+	s.done.Go(func() { s.prober.watchRetained(s.life) })
 	for n := 1; ; n++ {
 		if n%measureEvery == 0 {
 			s.root.keepReserve()
