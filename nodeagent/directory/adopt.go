@@ -1,18 +1,15 @@
 package directory
 
 import (
-	"context"
 	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
 	"go.uber.org/zap"
 
-	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/destroy"
@@ -93,40 +90,6 @@ func (s *Store) adoptedAgain(r record, own files) bool {
 		at := c.files("")
 		return overlap(at.data, own.away) || overlap(at.away, own.away)
 	})
-}
-
-const endPoll = 100 * time.Millisecond
-
-// alreadyRunning reports whether a service is running on an adopted directory. The driver may know the service under a
-// different name, and would then start a second instance on the same files.
-func (s *Store) alreadyRunning(ctx context.Context, sl *slot, r record) (bool, error) {
-	// A replicating driver finds the running server itself, and may have to lift the pause of a failed cutover.
-	if r.Adopted == "" || !s.opts.Starts || s.replicates() {
-		return false, nil
-	}
-	if r.Arrival != "" && r.Files == nil && !s.awaitsBaseline(sl) {
-		return false, nil // what runs is left from a first start that has not succeeded
-	}
-	q := anyServer
-	if s.awaitsBaseline(sl) {
-		q = anyServerQuick // clients are waiting, and the copy has been fenced since it arrived
-	}
-	for end := time.Now().Add(s.opts.EndTime); ; {
-		users, err := s.finder.find(r.Adopted, q)
-		if err != nil || len(users) == 0 {
-			return false, err
-		}
-		if r.Frozen && users[0].InContainer() {
-			return false, nil // the freeze may have stopped other containers, and an engine starts none twice
-		}
-		if !r.Frozen || time.Now().After(end) {
-			return true, nil
-		}
-		// The failed freeze may have signalled the service, so wait for it to exit.
-		if !backoff.Sleep(ctx, endPoll) {
-			return false, ctx.Err()
-		}
-	}
 }
 
 // checkStopped returns an error while a service is running on an adopted directory. Checking for open files is not

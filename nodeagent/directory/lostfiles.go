@@ -2,7 +2,6 @@ package directory
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -149,16 +148,6 @@ func (s *Store) checkFilesRemain(sl *slot, r *record) error {
 		return blocked("the files in %s were deleted, so the service of %s is not restarted", dir, r.Name)
 	}
 	return nil
-}
-
-// openDriver has the driver open a copy. A driver takes an empty directory for an unmounted disk, so the store
-// overrules it for the directory that the service last ran on, and for a copy that arrived empty.
-func (s *Store) openDriver(ctx context.Context, sl *slot, r record) error {
-	p := sl.partition(r)
-	if !r.Unopened && sl.lostFiles == nil && (r.Files.isOf(p.Directory) || r.Files == nil && r.RunsEmpty) {
-		return s.opts.hooks().Start(ctx, p)
-	}
-	return s.opts.Driver.Open(ctx, p, r.Unopened)
 }
 
 // checkReplaceable returns nil if dir may replace an open copy: its service is down, dir is a retained copy, or the files

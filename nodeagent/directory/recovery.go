@@ -2,16 +2,12 @@ package directory
 
 import (
 	"context"
-	"fmt"
-	"path/filepath"
 	"strings"
 	"sync"
-	"time"
 
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/internal/errtext"
 	"github.com/naradctl/naradctl-plane/internal/host/fstree"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
@@ -80,33 +76,6 @@ func (s *Store) recordBaseline(sl *slot, r record, see func(string, fstree.Info)
 	if err != nil {
 		s.log.Warn("cannot record the state of an arriving copy", zap.String("partition", r.Name), zap.Error(err))
 	}
-}
-
-// start has the driver open a copy. Until the first success, it refuses one that an earlier attempt has truncated.
-func (s *Store) start(sl *slot, r record) error {
-	if err := s.beforeFirstStart(sl, r, false); err != nil {
-		return err
-	}
-	if sl.startError != nil {
-		if b, err := readBaseline(sl.activeDir()); err == nil {
-			if d, _ := b.compare(sl.files(r).current()); d == driftTruncated {
-				return fmt.Errorf("%w (not retried, because data files were damaged)", sl.startError)
-			}
-		}
-	}
-	loading := time.Duration(sl.at(activeSpot).bytes/readRate) * time.Second
-	ctx, cancel := context.WithTimeout(s.life, s.opts.DriverTimeout+loading)
-	defer cancel()
-	ctx, done := sl.calls.during(ctx, cluster.MoveID(r.Identity))
-	defer done()
-	if sl.startError = s.openDriver(ctx, sl, r); sl.startError != nil {
-		return sl.startError
-	}
-	s.saveReport(sl, r)
-	if err := destroy.RemoveAll(filepath.Join(sl.activeDir(), baselineName), ownMetadata); err != nil {
-		s.log.Warn("cannot remove the baseline of a copy", zap.String("partition", r.Name), zap.Error(err))
-	}
-	return nil
 }
 
 // exposeIfServed removes the fence if a service started just before it was set. A driver stops only a service that runs

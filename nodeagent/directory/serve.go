@@ -5,14 +5,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"time"
 
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
+	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 	"github.com/naradctl/naradctl-plane/internal/host/treeaudit"
 	"github.com/naradctl/naradctl-plane/transfer/store"
@@ -142,6 +145,77 @@ func (s *Store) serve(sl *slot, r record, v verdict) (err error) {
 	r.Untried = false
 	r.Shared, r.Inside = false, false // a reinstated copy has its path back
 	return s.set(sl, r)
+}
+
+const endPoll = 100 * time.Millisecond
+
+// alreadyRunning reports whether a service is running on an adopted directory. The driver may know the service under a
+// different name, and would then start a second instance on the same files.
+func (s *Store) alreadyRunning(ctx context.Context, sl *slot, r record) (bool, error) {
+	// A replicating driver finds the running server itself, and may have to lift the pause of a failed cutover.
+	if r.Adopted == "" || !s.opts.Starts || s.replicates() {
+		return false, nil
+	}
+	if r.Arrival != "" && r.Files == nil && !s.awaitsBaseline(sl) {
+		return false, nil // what runs is left from a first start that has not succeeded
+	}
+	q := anyServer
+	if s.awaitsBaseline(sl) {
+		q = anyServerQuick // clients are waiting, and the copy has been fenced since it arrived
+	}
+	for end := time.Now().Add(s.opts.EndTime); ; {
+		users, err := s.finder.find(r.Adopted, q)
+		if err != nil || len(users) == 0 {
+			return false, err
+		}
+		if r.Frozen && users[0].InContainer() {
+			return false, nil // the freeze may have stopped other containers, and an engine starts none twice
+		}
+		if !r.Frozen || time.Now().After(end) {
+			return true, nil
+		}
+		// The failed freeze may have signalled the service, so wait for it to exit.
+		if !backoff.Sleep(ctx, endPoll) {
+			return false, ctx.Err()
+		}
+	}
+}
+
+// start has the driver open a copy. Until the first success, it refuses one that an earlier attempt has truncated.
+func (s *Store) start(sl *slot, r record) error {
+	if err := s.beforeFirstStart(sl, r, false); err != nil {
+		return err
+	}
+	if sl.startError != nil {
+		if b, err := readBaseline(sl.activeDir()); err == nil {
+			if d, _ := b.compare(sl.files(r).current()); d == driftTruncated {
+				return fmt.Errorf("%w (not retried, because data files were damaged)", sl.startError)
+			}
+		}
+	}
+	loading := time.Duration(sl.at(activeSpot).bytes/readRate) * time.Second
+	ctx, cancel := context.WithTimeout(s.life, s.opts.DriverTimeout+loading)
+	defer cancel()
+	ctx, done := sl.calls.during(ctx, cluster.MoveID(r.Identity))
+	defer done()
+	if sl.startError = s.openDriver(ctx, sl, r); sl.startError != nil {
+		return sl.startError
+	}
+	s.saveReport(sl, r)
+	if err := destroy.RemoveAll(filepath.Join(sl.activeDir(), baselineName), ownMetadata); err != nil {
+		s.log.Warn("cannot remove the baseline of a copy", zap.String("partition", r.Name), zap.Error(err))
+	}
+	return nil
+}
+
+// openDriver has the driver open a copy. A driver takes an empty directory for an unmounted disk, so the store
+// overrules it for the directory that the service last ran on, and for a copy that arrived empty.
+func (s *Store) openDriver(ctx context.Context, sl *slot, r record) error {
+	p := sl.partition(r)
+	if !r.Unopened && sl.lostFiles == nil && (r.Files.isOf(p.Directory) || r.Files == nil && r.RunsEmpty) {
+		return s.opts.hooks().Start(ctx, p)
+	}
+	return s.opts.Driver.Open(ctx, p, r.Unopened)
 }
 
 // OpenFrozen implements store.PartitionStore. Invariant I7: a frozen copy stays frozen. A service that was not frozen

@@ -116,7 +116,7 @@ func (g *startRig) step(name string) (err error) {
 		return s.set(s.slot(part), *r)
 	case "crash":
 		err = g.host.Close(ctx, driver.Partition{Directory: g.dir})
-		s.supervisor.hasEnded(s.slot(part), time.Now().Add(time.Hour)) // Look would limit the time for the search
+		s.supervisor.noteExit(s.slot(part), time.Now().Add(time.Hour)) // Look would limit the time for the search
 	case "reboot":
 		must.OK(g.t, errors.Join(s.Shutdown(), g.host.Close(ctx, driver.Partition{Directory: g.dir})))
 		g.s, err = Open(s.opts)

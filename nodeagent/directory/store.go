@@ -83,6 +83,9 @@ type Options struct {
 	abilities contract.Abilities
 }
 
+// nodeName returns the node's ID for a suggested command. Without one, the operator fills it in.
+func (o *Options) nodeName() cluster.NodeID { return cmp.Or(o.Node, "NODE") }
+
 // holdTime is how long the driver is asked not to rewrite large files. Each manifest renews the hold.
 const holdTime = 10 * time.Minute
 

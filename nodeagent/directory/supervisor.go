@@ -6,13 +6,67 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
+
+const (
+	watchInterval = 2 * time.Second
+	// measureEvery is the number of watch intervals between measurements of the copies' sizes.
+	measureEvery = 15
+	// searchTime bounds the time that one Look spends searching for processes. Checking known processes is cheap.
+	searchTime = 200 * time.Millisecond
+)
+
+// watch does the store's periodic work until it shuts down.
+func (s *Store) watch() {
+	s.done.Go(func() { s.prober.run(s.life) })
+	s.done.Go(func() { s.prober.watchRetained(s.life) })
+	for n := 1; ; n++ {
+		if n%measureEvery == 0 {
+			s.root.keepReserve()
+		}
+		s.measure(n%measureEvery == 0)
+		s.Look()
+		if !backoff.Sleep(s.life, watchInterval) {
+			return
+		}
+	}
+}
+
+// Look checks once that the driver answers and that every open partition is being served. It must not be called
+// concurrently.
+func (s *Store) Look() {
+	d, err := s.supervisor.describe(s.life)
+	driverRestarted := err == nil && s.supervisor.noteAnswer(d)
+	until := time.Now().Add(searchTime)
+	for _, sl := range s.allSlots() {
+		// Skip a partition that is being opened, frozen or closed. The next call checks it.
+		if !sl.structure.TryLock() {
+			continue
+		}
+		known := sl.view.state == stateExited
+		s.checkFiles(sl)
+		exited := s.supervisor.noteExit(sl, until)
+		retryNow := s.supervisor.noLongerLeftAlone(sl) || driverRestarted
+		s.trackFiles(sl)
+		s.tendUnit(sl)
+		s.expireReplication(sl)
+		if !sl.replication.outbound.Load() && time.Since(sl.listing.taken) > holdTime {
+			sl.listing = listing{} // its move was cancelled
+		}
+		sl.structure.Unlock()
+		if exited || known && retryNow {
+			s.opts.Ended(sl.p, known) // the agent confirms that this node is still the owner, and calls Open
+		}
+	}
+}
 
 const (
 	// driverSilenceLimit is how long a driver may fail to answer before its partitions count as not served.
@@ -80,9 +134,9 @@ func (v *supervisor) noteAnswer(d driver.Description) (again bool) {
 	return again
 }
 
-// hasEnded reports whether the service of an open partition has exited since the last check, and marks it if so. The
+// noteExit reports whether the service of an open partition has exited since the last check, and marks it if so. The
 // caller holds sl.structure.
-func (v *supervisor) hasEnded(sl *slot, until time.Time) bool {
+func (v *supervisor) noteExit(sl *slot, until time.Time) bool {
 	r, open := sl.active()
 	if r == nil || !open || r.Frozen || r.Released || sl.view.state == stateExited {
 		return false
@@ -123,7 +177,7 @@ func (v *supervisor) downForMaintenance(sl *slot, r record) bool {
 }
 
 // checkStillRuns returns an error if the service of an open partition has exited, or its driver does not answer. Unlike
-// hasEnded, it checks now and changes nothing. The caller holds sl.structure.
+// noteExit, it checks now and changes nothing. The caller holds sl.structure.
 func (v *supervisor) checkStillRuns(ctx context.Context, sl *slot, r record) error {
 	switch {
 	case r.Released || r.Stranded != nil: // the agent does not run these services
@@ -212,11 +266,11 @@ func (v *supervisor) serviceExited(sl *slot, r record, until time.Time) bool {
 }
 
 // restartDelay returns the backoff after the given number of consecutive exits.
-func restartDelay(endings int) time.Duration {
-	if endings < 2 {
+func restartDelay(exits int) time.Duration {
+	if exits < 2 {
 		return 0
 	}
-	return min(pauseMin<<min(endings-2, 10), pauseMax)
+	return min(pauseMin<<min(exits-2, 10), pauseMax)
 }
 
 // noteTakenDown records and reports whether a partition's containers are left to a user who may be replacing them. The
@@ -236,4 +290,48 @@ func (v *supervisor) noteTakenDown(sl *slot, r record) bool {
 func (v *supervisor) noLongerLeftAlone(sl *slot) bool {
 	r, _ := sl.active()
 	return sl.service.leftAlone && r != nil && !v.noteTakenDown(sl, *r)
+}
+
+// driverState is what the driver's latest answers have shown. It is safe for concurrent use.
+type driverState struct {
+	mu      sync.Mutex
+	fits    string // see Store.Fits; empty while the driver does not answer
+	started string // identifies the driver's latest start
+	heard   time.Time
+}
+
+func (d *driverState) currentFits() string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.fits
+}
+
+func (d *driverState) swapFits(fits string) (previous string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	previous, d.fits = d.fits, fits
+	return previous
+}
+
+// noteStart records an answer to Describe, and reports whether the driver has restarted since the previous one.
+func (d *driverState) noteStart(started string) (restarted bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	restarted = d.started != "" && d.started != started
+	d.started, d.heard = started, time.Now()
+	return restarted
+}
+
+// noteAlive records any other answer.
+func (d *driverState) noteAlive() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.heard = time.Now()
+}
+
+// status returns the identifier of the driver's latest start, and the time since it last answered.
+func (d *driverState) status() (started string, silent time.Duration) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.started, time.Since(d.heard)
 }

@@ -1,0 +1,184 @@
+package directory
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/backoff"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
+	"github.com/naradctl/naradctl-plane/internal/health"
+	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
+	"github.com/naradctl/naradctl-plane/transfer/store"
+)
+
+// An operator may replace a partition with one of its old copies, by the directory that is listed for it. The new copy
+// adopts those files, and disownReadopted forgets the old one.
+
+// retainedAt returns the copy of a partition whose fenced files are at dir, or nil.
+func (s *Store) retainedAt(partition, dir string) *listedCopy {
+	for _, sl := range s.allSlots() {
+		for where, c := range sl.snapshot() {
+			old := where.place == store.Quarantined || where == activeSpot && c.Pending == nil
+			if old && c.Name == partition && c.files(s.root.dir(sl.p, where)).away == dir && exists(dir) {
+				return &listedCopy{c.record, s, sl, where}
+			}
+		}
+	}
+	return nil
+}
+
+// chooseRetained prepares the old copy at dir, if there is one, for the driver's check and for followChosen.
+func (s *Store) chooseRetained(partition, dir string) error {
+	c := s.retainedAt(partition, dir)
+	if c == nil {
+		return nil
+	}
+	if c.Adopted != "" {
+		if c.files("").inPlace() { // the mount point's mode is another service's
+			return nil
+		}
+		return allowTraversal(dir)
+	}
+	sl := s.locked(c.slot.p)
+	defer sl.structure.Unlock()
+	r, _ := sl.active()
+	if r == nil || r.Identity != c.Identity {
+		return nil
+	}
+	r.Chosen = true
+	return s.set(sl, *r)
+}
+
+// followChosen returns where the files are that an operator has named as dir. A replacement first quarantines the
+// active copy, which renames its directory unless it is adopted.
+func (s *Store) followChosen(sl *slot, dir string) string {
+	if dir != filesIn(sl.activeDir()).away {
+		return dir
+	}
+	var latest store.Identity
+	for where, c := range sl.snapshot() {
+		if where.place == store.Quarantined && c.Chosen && where.id > latest {
+			latest, dir = where.id, filesIn(s.root.dir(sl.p, where)).away
+		}
+	}
+	return dir
+}
+
+// disownReadopted forgets the quarantined copies whose files have since been adopted by a newer copy. Otherwise a live
+// directory would be listed as a leftover, and could be discarded.
+func (s *Store) disownReadopted() error {
+	for _, sl := range s.allSlots() {
+		for where, c := range sl.snapshot() {
+			dir, r := s.root.dir(sl.p, where), c.record
+			if where.place != store.Quarantined || !r.Released && !s.adoptedAgain(r, r.files(dir)) {
+				continue
+			}
+			if !r.Released {
+				r.Released = true
+				if err := r.write(dir); err != nil {
+					return err
+				}
+			}
+			sl.drop(where)
+		}
+	}
+	return nil
+}
+
+// adoptedAs returns the partition's name if its data existed before the cluster did, and "" otherwise.
+func (r record) adoptedAs() string {
+	if r.Pending == nil && (r.Adopted != "" || r.TopicAdopted) {
+		return r.Name
+	}
+	return ""
+}
+
+// discardAdvice returns a suffix for the refusal of a path that a quarantined copy occupies, such as an old copy of a
+// released topic. Only an operator can end such a copy. It returns "" for any other copy.
+func (c listedCopy) discardAdvice() string {
+	if c.where.place != store.Quarantined {
+		return ""
+	}
+	node, effect := c.owner.opts.nodeName(), "deletes it"
+	if at := c.files(""); at.inPlace() && !c.Shared { // see removeAdopted
+		effect = "gives it up, after which you can rename or delete its directory"
+	}
+	return fmt.Sprintf("; %q says why that old copy is kept, and if you do not need it, %q %s",
+		cmdline.PartitionCopies.With("--from", node),
+		cmdline.PartitionDiscard.With(c.Name, "--from", node, "--copy", c.Identity), effect)
+}
+
+// explainRetainedCopy returns a suffix for the refusal of a path, if it is the fence or the fenced directory of a
+// quarantined copy. Otherwise it returns fallback.
+func (s *Store) explainRetainedCopy(path, fallback string) string {
+	for _, c := range s.adoptedCopies() {
+		at := c.files("")
+		occupies := at.away == path || at.data == path && !c.Shared
+		if advice := c.discardAdvice(); occupies && advice != "" && exists(at.away) {
+			return fmt.Sprintf(": the agent keeps a copy of %s in %s%s", c.Name, at.away, advice)
+		}
+	}
+	return fallback
+}
+
+const (
+	// userSearchInterval separates the searches for users of retained copies. A user is reported once two in a row have found
+	// one, so that an audit's tools and an operator's short commands are not.
+	userSearchInterval = 15 * time.Second
+	// userSearchIdleFactor is how much longer than a search the pause after it lasts at least, on a host with many copies.
+	userSearchIdleFactor = 20
+)
+
+// watchRetained reports the processes that use retained copies, until ctx ends. The fence keeps a service from starting at its
+// usual path, but not from being started on the renamed directory.
+func (pr *prober) watchRetained(ctx context.Context) {
+	var used map[string]openfiles.Process
+	for pause := userSearchInterval; backoff.Sleep(ctx, pause); {
+		begun := time.Now()
+		used = pr.checkRetained(used)
+		pause = max(userSearchInterval, userSearchIdleFactor*time.Since(begun))
+	}
+}
+
+// checkRetained searches once. It takes the result of the previous search, and returns that of this one.
+func (pr *prober) checkRetained(before map[string]openfiles.Process) (used map[string]openfiles.Process) {
+	slots, retained := pr.slots.all(), map[string]*slot{}
+	for _, sl := range slots {
+		for _, dir := range sl.retainedDirs() {
+			retained[dir] = sl
+		}
+	}
+	if len(retained) > 0 {
+		used = openfiles.Users(slices.Collect(maps.Keys(retained)))
+	}
+	problems := map[*slot]*error{}
+	for _, dir := range slices.Sorted(maps.Keys(used)) {
+		if _, lasts := before[dir]; lasts {
+			user := used[dir].String()
+			if id := used[dir].ContainerID(); id != "" {
+				user = "container " + id + " with " + user
+			}
+			err := fmt.Errorf("%s uses the kept copy in %s", user, dir)
+			problems[retained[dir]] = new(health.WithRemedy(err, health.Remedy{Action: health.StopUser}))
+		}
+	}
+	for _, sl := range slots {
+		sl.retainedUser.Store(problems[sl])
+	}
+	return used
+}
+
+// retainedDirs returns the fenced directories of the partition's copies that are neither served nor part of a move.
+func (sl *slot) retainedDirs() (dirs []string) {
+	_, open := sl.active()
+	for where, c := range sl.snapshot() {
+		old := where.place == store.Quarantined || where == activeSpot && !open && c.Pending == nil
+		if away := c.files(sl.root.dir(sl.p, where)).away; old && !c.Released && exists(away) {
+			dirs = append(dirs, away)
+		}
+	}
+	return dirs
+}
