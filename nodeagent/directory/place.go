@@ -68,9 +68,8 @@ func (st *staging) Install(pending store.Pending) error {
 			return fmt.Errorf("install partition %s: %w", p, err)
 		}
 		sl.listing = listing{}
-		installed := &copyInfo{next, st.size()}
 		sl.transition(onClosed, nil)
-		sl.relocate(staged(st.move), activeSpot, installed)
+		sl.relocate(staged(st.move), activeSpot, &copyInfo{next, st.size()})
 		r = &next
 	}
 	at := sl.files(*r)

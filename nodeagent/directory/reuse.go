@@ -74,8 +74,7 @@ func (s *Store) Restage(p cluster.PartitionID, from, to cluster.MoveID) error {
 	}
 	err = rename(dir, s.root.dir(p, staged(to)))
 	if exists(s.root.dir(p, staged(to))) {
-		next := &copyInfo{sl.stagedRecord(to), old.bytes}
-		sl.put(staged(to), next)
+		sl.put(staged(to), &copyInfo{sl.stagedRecord(to), old.bytes})
 	}
 	if err == nil {
 		err = s.root.removeBooking(sl, from)

@@ -537,6 +537,5 @@ func (s *Store) Frozen(p cluster.PartitionID) *store.FreezeToken {
 	if sl.view.token == nil {
 		return nil
 	}
-	current := *sl.view.token
-	return &current
+	return new(*sl.view.token)
 }

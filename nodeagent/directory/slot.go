@@ -191,8 +191,7 @@ func (sl *slot) active() (*record, bool) {
 	if c == nil {
 		return nil, false
 	}
-	r := c.record
-	return &r, sl.view.state.isOpen()
+	return new(c.record), sl.view.state.isOpen()
 }
 
 // remember replaces the active copy's record in memory.

@@ -395,9 +395,7 @@ func (st *staging) Close() (err error) {
 }
 
 // publishSize updates the size that Copies lists.
-func (st *staging) publishSize() {
-	st.sl.resize(staged(st.move), st.size())
-}
+func (st *staging) publishSize() { st.sl.resize(staged(st.move), st.size()) }
 
 func (st *staging) closeDirs() {
 	for _, d := range []*fstree.Dir{st.top, st.root} {

@@ -63,7 +63,8 @@ func mayStart(t startTrigger, f startFacts) (verdict, error) {
 	case byReconcile, byOffline:
 		switch err := checkServable(f.partition, r); {
 		case t == byOffline && (r == nil || !r.resumable() || f.fenced):
-			return refuse("the service was not being served here, so only a controller can allow its start")
+			return verdictRefuse, blocked("the service was not being served here, so only a controller " +
+				"can allow its start")
 		case err != nil:
 			return verdictRefuse, err
 		case r.Stranded != nil:
@@ -82,7 +83,7 @@ func mayStart(t startTrigger, f startFacts) (verdict, error) {
 		case f.state.isOpen() || r.Frozen || f.otherToken: // Invariant I7: a frozen copy stays frozen
 			return verdictIgnore, nil
 		case r.YieldedTo != "": // Invariant I1: the caller's view may predate that owner
-			return refuse("%s was stopped because node %s has become its owner", r.Name, r.YieldedTo)
+			return verdictRefuse, blocked("%s was stopped because node %s has become its owner", r.Name, r.YieldedTo)
 		}
 		if err := f.checkUnitWanted(); err != nil {
 			return verdictPostpone, err
@@ -104,10 +105,6 @@ func mayStart(t startTrigger, f startFacts) (verdict, error) {
 		return verdictMarkOpen, nil
 	}
 	return verdictStart, nil
-}
-
-func refuse(format string, args ...any) (verdict, error) {
-	return verdictRefuse, blocked(format, args...)
 }
 
 // checkServable returns an error unless there is an active copy whose flip, if it had one, is confirmed.

@@ -75,8 +75,7 @@ func (sl *slot) awaitingStart() *record {
 		return nil
 	}
 	if v.state == stateExited || v.state == stateStartFailed || v.state == stateOpen && c.Frozen && v.thaw.err != nil {
-		r := c.record
-		return &r
+		return new(c.record)
 	}
 	return nil
 }

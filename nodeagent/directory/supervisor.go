@@ -199,10 +199,8 @@ func (v *supervisor) checkStillRuns(ctx context.Context, sl *slot, r record) err
 // serviceExited reports whether all of a partition's processes have exited, and schedules the restart if so. It
 // searches for new processes only before the deadline until.
 func (v *supervisor) serviceExited(sl *slot, r record, until time.Time) bool {
-	for _, p := range sl.service.servers {
-		if p.Runs() {
-			return false
-		}
+	if slices.ContainsFunc(sl.service.servers, openfiles.Process.Runs) {
+		return false
 	}
 	now := time.Now()
 	if now.Before(sl.service.search) || now.After(until) {
@@ -240,28 +238,25 @@ func (v *supervisor) serviceExited(sl *slot, r record, until time.Time) bool {
 	if v.finder.located(dir).Converting {
 		return false
 	}
-	l, log := &sl.service, v.log.With(zap.String("partition", r.Name), zap.String("directory", dir))
-	busy, stopped := v.opts.unitActivity(r.Adopted)
-	if busy {
+	svc, log := &sl.service, v.log.With(zap.String("partition", r.Name), zap.String("directory", dir))
+	switch busy, stopped := v.opts.unitActivity(r.Adopted); {
+	case busy:
 		return false
-	}
-	if stopped {
-		l.exits = 0
+	case stopped:
+		svc.exits = 0
 		log.Warn("the service's unit was stopped on this host")
 		return true
-	}
-	if v.opts.Maintenance() {
-		l.exits = 0
+	case v.opts.Maintenance():
+		svc.exits = 0
 		log.Warn("service exited and will be restarted when maintenance ends")
 		return true
+	case now.Sub(svc.opened) > stableUptime:
+		svc.exits = 0
 	}
-	if now.Sub(l.opened) > stableUptime {
-		l.exits = 0
-	}
-	l.exits++
-	l.due = now.Add(restartDelay(l.exits))
+	svc.exits++
+	svc.due = now.Add(restartDelay(svc.exits))
 	log.Warn("service exited and will be restarted; to keep it stopped, put the node into maintenance first",
-		zap.Int("times", l.exits), zap.Time("at", l.due))
+		zap.Int("times", svc.exits), zap.Time("at", svc.due))
 	return true
 }
 
