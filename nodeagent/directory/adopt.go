@@ -25,8 +25,8 @@ const whyMoved = "naradctl-plane adopted the directory that was here. It is on a
 	"see `naradctl-plane topic list` and `cluster events`. This file prevents the service from starting empty. " +
 	"Remove it once nothing starts the service on this host."
 
-// deletingSuffix marks fenced files whose deletion has begun. Whatever has that name is erased, so it must not be one
-// that an operator would give to a copy, such as ".old".
+// deletingSuffix marks fenced files whose deletion has begun. Anything with this suffix is erased, so the suffix must
+// differ from those that operators use, such as ".old".
 const deletingSuffix = ".being-deleted-by-naradctl-plane"
 
 // removeAdopted atomically removes the fenced files of an adopted copy and leaves a notice at the original path. The

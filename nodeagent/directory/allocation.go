@@ -38,8 +38,8 @@ func (st *staging) allocate(t tree) (unsynced []string, _ error) {
 	return unsynced, nil
 }
 
-// unallocated returns the files that are not known to have their entry's allocation. A freeze calls it, so it looks up
-// no ordinary file that has not changed.
+// unallocated returns the files that are not known to have their entry's allocation. Clients are waiting during the
+// freeze, so unchanged ordinary files are not looked up.
 func (st *staging) unallocated(t tree) map[*stagedFile]fstree.Allocation {
 	found := map[*stagedFile]fstree.Allocation{}
 	check := func(f *stagedFile, e *fstree.Entry) {

@@ -25,9 +25,10 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// This file is the destination's side of an audit. An arrival describes a copy as a move installed it. It is its kind,
-// a newline, and a gzip stream of the kind's files, each preceded by its length as a big-endian uint64. Those files
-// or the reading that they are made from stay next to the copy's record for as long as the copy exists.
+// This file is the destination's side of an audit. An arrival describes a copy as a move installed it. The format is
+// the arrival's kind, a newline, and a gzip stream of the kind's files, each preceded by its length as a big-endian
+// uint64. The kind's files, or the reading that yields them, stay next to the copy's record for as long as the copy
+// exists.
 
 // arrivalKind names the format of an arrival. A new format needs a new kind.
 type arrivalKind string

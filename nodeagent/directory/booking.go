@@ -25,8 +25,8 @@ import (
 
 // A move can put its copy at a path that the operator has chosen. The copy is then an adopted directory from the start:
 //
-//   - While it is staged, it is fenced. Its files are on the path's file system, so installing it is a rename.
-//   - Its fenced name ends with its identity. An old copy that is fenced at the same path therefore stays where it is.
+//   - The staged copy is fenced. The files are on the path's file system, so the installation is a rename.
+//   - The fenced name ends with the copy's identity, so an old copy that is fenced at the same path can stay.
 //   - A booking records what was at the path. It is durable before the path changes, and is removed when the flip is
 //     confirmed, or after the path has been restored.
 

@@ -63,8 +63,8 @@ func checkNoMounts(dir string) error {
 		" is a mount point: only the partition's own file system is moved; unmount it")))
 }
 
-// discardIncomplete removes an active directory without a record, which an interrupted Create leaves. It refuses one
-// that holds files: they belong to a released service, or to a copy whose record is lost.
+// discardIncomplete removes an active directory without a record, which an interrupted Create leaves. A directory with
+// files is refused, because the files belong to a released service, or to a copy whose record is lost.
 func (d rootDir) discardIncomplete(dir string) error {
 	at := filesIn(dir)
 	for _, path := range []string{at.data, at.away} {

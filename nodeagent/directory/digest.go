@@ -101,8 +101,8 @@ func (k *knownFile) outdatedBy(f *fstree.File, info fstree.Info) bool {
 	return k.stamp.inode != int64(info.Inode) || !k.born.IsZero() && k.born != fstree.BirthTime(f)
 }
 
-// identity returns the file's store.File.Identity. Destinations keep what they have of a sealed file for as long as its
-// identity stays the same, so that of a sealed file covers its contents.
+// identity returns the file's store.File.Identity. A destination reuses the bytes of a sealed file while the identity
+// is unchanged, so a sealed file's identity must depend on the contents.
 func (k knownFile) identity(sealed bool) string {
 	id := strconv.FormatInt(k.stamp.inode, 10)
 	if !sealed {

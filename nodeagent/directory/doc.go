@@ -2,7 +2,8 @@
 // implements store.PartitionStore, so these partitions move by the same protocol as the built-in log.
 //
 // The package copies, verifies, quarantines and deletes files. It does not interpret their contents, and leaves
-// starting and stopping services to the driver.
+// starting and stopping services to the driver. Look detects that a service has exited, mayStart decides every start,
+// and serve performs the start. A service's states and transitions are in state.go.
 //
 // # Rules
 //

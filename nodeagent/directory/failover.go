@@ -18,8 +18,8 @@ import (
 // An operator may replace a partition whose source is lost with the standby of its move. The assignment then names the
 // path that the move would have served, and the standby becomes the partition's copy at that path.
 
-// readyName marks a standby that has had all of its source's data. It stays with the copy when that is set aside, until
-// a file move reuses it. Its modification time is when the standby was last seen following its source. It holds any
+// readyName marks a standby that has had all of its source's data. The marker stays until a file move reuses the copy.
+// The marker's modification time is when the standby was last seen following the source, and its contents are any
 // permanent differences that a comparison with the source has found.
 const readyName = "standby-ready"
 
@@ -96,8 +96,9 @@ func (s *Store) latestStandby(sl *slot) (move cluster.MoveID, path string) {
 	return move, path
 }
 
-// FindStandby returns the path at which CreateAt would serve the partition's standby, its move, and when it last
-// followed its source. It modifies nothing. A quarantined standby is not found: its partition has been replaced since.
+// FindStandby returns the path at which CreateAt would serve the partition's standby, the standby's move, and when the
+// standby last followed the source. It modifies nothing. A quarantined standby is not found: its partition has been
+// replaced since.
 func (s *Store) FindStandby(partition string) (path string, move cluster.MoveID, followed time.Time, err error) {
 	for _, sl := range s.allSlots() {
 		if name, _ := s.opts.Name(sl.p); name != partition {

@@ -110,7 +110,7 @@ func (f *fingerprint) matches(d driver.Driver, p driver.Partition) bool {
 		return false
 	}
 	if f.Sampled != 0 {
-		// A service may replace all of its files, but those that it writes are not older than their inodes.
+		// A service may replace all of its files, but only a restored file is older than its inode.
 		restored := func(name string) bool { return copiedSince(filepath.Join(dir, name), f.Sampled) }
 		return f.timed() && !f.lostAnchors(dir) || !slices.ContainsFunc(sampleEntries(dir), restored)
 	}

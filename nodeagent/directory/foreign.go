@@ -27,7 +27,7 @@ import (
 )
 
 // A foreign file lies in a database's directory, but is not the server's, and no move has copied it. Invariant I9: the
-// new owner's copy is no evidence for deleting such a file, so it is moved out of a copy before that is deleted.
+// new owner's copy is no evidence for deleting such a file, so the file is moved out before the old copy is deleted.
 //
 // The files are found from the copy alone, so this also covers the old copies of earlier releases. Each file is renamed
 // atomically, and a deletion that a crash has interrupted starts with the remaining ones.
@@ -155,7 +155,7 @@ func (s *Store) setAside(sl *slot, where spot, r record) error {
 
 // makeForeignDir returns the directory for a copy's foreign files, which ForeignDirectories lists from then on. It is
 // next to an adopted directory, so that a rename is enough. A mount point must become empty for a move back, so its
-// files go to the store's directory, as do those of a disk that is too full for a new directory.
+// foreign files go to the store's directory. The same applies if the disk is too full for a new directory.
 func (s *Store) makeForeignDir(p cluster.PartitionID, r record) (string, error) {
 	create := func(dir string) error {
 		if err := os.MkdirAll(dir, 0o700); err != nil {

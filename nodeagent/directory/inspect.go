@@ -336,7 +336,7 @@ func enabledAtBoot(unit string) bool {
 }
 
 // keepsLinks reports whether dir holds a container's data, whose symbolic links mean nothing on the host and are copied
-// as they are. A service that does not run cannot show that, so its store's numeric owners must suffice.
+// as they are. A stopped service has no container to find, so a store with numeric owners is assumed to use one.
 func (s *Store) keepsLinks(dir string, runs bool) bool {
 	if numeric := s.opts.hooks().NumericOwners(); !numeric || !runs {
 		return numeric

@@ -19,8 +19,8 @@ import (
 
 // The agent cannot know who changed a service's files, so it separates evidence from suspicion. This file has the
 // evidence of a loss: the directory is missing, an empty one has taken its place, the service uses deleted data files,
-// or its driver knows that the data is gone. Only that is reported as damage and keeps a service down. Neither a
-// running process nor a probe disproves it, because a service keeps answering from memory. For suspicion, see
+// or its driver knows that the data is gone. Only evidence is reported as damage and keeps a service down. Neither a
+// running process nor a probe disproves a loss, because a service keeps answering from memory. For suspicion, see
 // replaced.go.
 
 // checkFiles reports an active copy whose files are gone, or clears that report. The caller holds sl.structure.
@@ -150,15 +150,15 @@ func (s *Store) checkFilesRemain(sl *slot, r *record) error {
 	return nil
 }
 
-// checkReplaceable returns nil if dir may replace an open copy: its service is down, dir is a retained copy, or the files
-// are lost and no service has their data in memory.
+// checkReplaceable returns nil if dir may replace an open copy: its service is down, dir is a retained copy, or the
+// files are lost and no service has their data in memory.
 func (s *Store) checkReplaceable(sl *slot, r record, dir string) error {
 	lost := slices.ContainsFunc(s.problems.Problems(), func(p health.Problem) bool {
 		return p.Partition == sl.p && p.Cause == health.Damaged
 	})
 	switch {
-	// A retained copy often shows only after an empty directory or an older backup has become the partition. An external
-	// driver could not check it meanwhile, because it knows a partition only by its name.
+	// A retained copy often shows only after an empty directory or an older backup has become the partition. An
+	// external driver could not check it meanwhile, because it knows a partition only by its name.
 	case !lost && (sl.down() || s.opts.Starts && s.retainedAt(r.Name, dir) != nil && dir != sl.files(r).away):
 	case !lost:
 		return cluster.Errorf(cluster.ReasonBlocked, "%s is served here from %s and needs no replacement",

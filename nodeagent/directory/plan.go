@@ -91,7 +91,7 @@ func (s *Store) completeOffer(
 		}
 	}
 	if r.Adopted != "" && move == 0 {
-		// These are inferred from unit names, so dry runs report them but they do not block a real move.
+		// Unit problems are only inferred from unit names, so they appear in dry runs but do not block a real move.
 		processes, _ := openfiles.Processes(r.Adopted)
 		processes = s.finder.withoutOtherServers(r.Adopted, processes)
 		offer.Blockers = append(offer.Blockers, s.unitProblems(ctx, r.Name, r.Adopted, processes)...)

@@ -74,7 +74,7 @@ func (st *staging) readFiles(ctx context.Context, dir string) error {
 
 // readInstalled reads the exposed copy, and starts to store the reading. The caller must wait for that.
 //
-// Invariant I5: contents that differ from the verified ones fail the attempt, and the next one repairs them.
+// Invariant I5: a file that has changed since its verification fails the attempt. The next attempt repairs the file.
 func (st *staging) readInstalled(ctx context.Context, at files) (wait func() error, _ error) {
 	if st.recorded {
 		return func() error { return nil }, nil // the check may have changed the files since

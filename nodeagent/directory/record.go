@@ -41,8 +41,8 @@ type record struct {
 	Adopted string `json:"adopted,omitempty"`
 	// AwaySuffix ends the fenced name of an adopted directory. See awaySuffix.
 	AwaySuffix string `json:"away_suffix,omitempty"`
-	// Shared marks a quarantined copy whose path a later copy has taken. Inside means that its files are inside that
-	// path, which is a mount point.
+	// Shared marks a quarantined copy whose path a later copy has taken. Inside means that the path is a mount point,
+	// which still contains the quarantined files.
 	Shared bool `json:"shared,omitempty"`
 	Inside bool `json:"inside,omitempty"`
 	// TopicAdopted marks a copy that descends from an adopted directory. Deleting the topic does not delete it.

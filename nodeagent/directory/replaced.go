@@ -12,9 +12,9 @@ import (
 )
 
 // An operator may restore a backup at a copy's path, or delete its files. The service may then run normally, but a
-// move's copy or an old copy on another node may be newer. The signs of that are only a suspicion. Invariant I9: it
-// keeps those copies, and blocks a move that would overwrite one. It never keeps the service down, and it does not
-// affect a later move.
+// move's copy or an old copy on another node may be newer. The agent can only suspect a restore. Invariant I9: a
+// suspicion retains the other copies, and blocks a move that would overwrite them. A suspicion never prevents a start
+// or affects a later move.
 
 // sameFiles reports whether the active copy's files match their fingerprint. Fenced files are not compared, because
 // their path is not the operator's to use. It needs no lock.
@@ -28,9 +28,9 @@ func (s *Store) provesFiles(sl *slot, r record) bool {
 	return r.Files.timed() && !(s.opts.Starts && r.Files.lostAnchors(sl.files(r).data))
 }
 
-// suspectEmptied handles an empty directory without evidence of a loss. The first time, it may be a deletion, which
-// matters if a move has copied files or the service uses deleted ones. A service that does it again is taken to work
-// off a queue, which could otherwise never move. The caller holds sl.structure.
+// suspectEmptied handles an empty directory without evidence of a loss. The first occurrence may be a deletion, which
+// matters if a move has copied files or the service uses deleted files. A service that empties its directory again is
+// assumed to work off a queue, which could otherwise never move. The caller holds sl.structure.
 func (s *Store) suspectEmptied(sl *slot, r *record, dir string) {
 	if !s.opts.Starts || r.RunsEmpty || !sl.listing.hadData && !r.Files.lostAnchors(dir) {
 		return
@@ -128,7 +128,7 @@ func (sl *slot) setFingerprint(r *record, f *fingerprint) {
 }
 
 // renewFingerprint takes a new fingerprint, after recording a replacement unless the files matched the old one. The
-// caller compares them before it opens the service, because the driver may change them while it starts.
+// caller must compare the files before the service starts, because a start may change them.
 func (s *Store) renewFingerprint(sl *slot, r *record, matched bool) {
 	if !matched {
 		sl.noteReplaced(r, s.log)
@@ -142,9 +142,9 @@ func (s *Store) renewFingerprint(sl *slot, r *record, matched bool) {
 }
 
 // checkNotRestoring returns an error while a restore may be in progress, which the fingerprint shows only late: a tool
-// reaches an anchor after other files, and sets a file's time last. That is so while a built-in driver's server is
-// down, unless an operator moves it in that state. Another service may always be moved while it is down, so there it
-// takes a sample without survivors. The caller holds sl.structure.
+// reaches an anchor after other files, and sets a file's time last. A built-in driver's server is suspect whenever it
+// is down, unless an operator moves it in that state. Other services may move while down, so they are suspect only if
+// all sampled entries are gone. The caller holds sl.structure.
 func (s *Store) checkNotRestoring(sl *slot, r record) error {
 	dir := sl.files(r).data
 	if r.Frozen || r.Released || r.Files == nil || !s.opts.Starts || sl.uninterrupted() {

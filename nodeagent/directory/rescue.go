@@ -14,7 +14,8 @@ import (
 )
 
 // A server that exits while it is frozen in memory restarts from its files, as after any crash. Its standby then has
-// writes that the source lacks. The source records that and refuses to continue, and the destination keeps its copy.
+// writes that the source lacks. The source records the loss and refuses to continue, and the destination keeps its
+// copy.
 
 const whyRescued = "This partition is not served here. naradctl-plane keeps this copy of a move, which may hold " +
 	"writes that its source has lost; see `naradctl-plane cluster status`. Its files are in %s."

@@ -14,8 +14,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// An operator may replace a partition with one of its old copies, by the directory that is listed for it. The new copy
-// adopts those files, and disownReadopted forgets the old one.
+// An operator may replace a partition with a retained copy (an old, fenced copy) by naming that copy's directory. The
+// new copy adopts the files, and disownReadopted forgets the retained copy.
 
 // retainedAt returns the copy of a partition whose fenced files are at dir, or nil.
 func (s *Store) retainedAt(partition, dir string) *listedCopy {
@@ -125,15 +125,15 @@ func (s *Store) explainRetainedCopy(path, fallback string) string {
 }
 
 const (
-	// userSearchInterval separates the searches for users of retained copies. A user is reported once two in a row have found
-	// one, so that an audit's tools and an operator's short commands are not.
+	// userSearchInterval separates the searches for users of retained copies. Only a copy that is in use in two
+	// consecutive searches is reported, which excludes an audit's tools and an operator's short commands.
 	userSearchInterval = 15 * time.Second
-	// userSearchIdleFactor is how much longer than a search the pause after it lasts at least, on a host with many copies.
+	// userSearchIdleFactor is the minimum ratio of pause to search time, which bounds the CPU cost of many copies.
 	userSearchIdleFactor = 20
 )
 
-// watchRetained reports the processes that use retained copies, until ctx ends. The fence keeps a service from starting at its
-// usual path, but not from being started on the renamed directory.
+// watchRetained reports the processes that use retained copies, until ctx ends. The fence keeps a service from starting
+// at its usual path, but not from being started on the renamed directory.
 func (pr *prober) watchRetained(ctx context.Context) {
 	var used map[string]openfiles.Process
 	for pause := userSearchInterval; backoff.Sleep(ctx, pause); {

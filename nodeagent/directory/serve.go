@@ -126,8 +126,8 @@ func (s *Store) serve(sl *slot, r record, v verdict) (err error) {
 	if recovered {
 		r.Emptied = 0 // the inode may be reused
 	}
-	// Invariant I9: the service runs again, so its move loses the right to copy it while it is down. Its files could
-	// later be restored from a backup that is older than the destination's copy.
+	// Invariant I9: the service runs again, so the move must wait if the service exits once more. By then, an operator
+	// could have restored a backup that is older than the destination's copy.
 	if r.DownMove != 0 {
 		r.DownMove, sl.unsaved = 0, true
 		sl.remember(r)
@@ -208,8 +208,8 @@ func (s *Store) start(sl *slot, r record) error {
 	return nil
 }
 
-// openDriver has the driver open a copy. A driver takes an empty directory for an unmounted disk, so the store
-// overrules it for the directory that the service last ran on, and for a copy that arrived empty.
+// openDriver has the driver open a copy. A driver takes an empty directory for an unmounted disk, so the store skips
+// that check for the directory that the service last ran on, and for a copy that arrived empty.
 func (s *Store) openDriver(ctx context.Context, sl *slot, r record) error {
 	p := sl.partition(r)
 	if !r.Unopened && sl.lostFiles == nil && (r.Files.isOf(p.Directory) || r.Files == nil && r.RunsEmpty) {
@@ -517,7 +517,7 @@ func (s *Store) Thaw(p cluster.PartitionID, token store.FreezeToken) error {
 	return nil
 }
 
-// thawStopped ends a freeze without starting the service. Look then reports its exit again.
+// thawStopped ends a freeze without starting the service. Look then reports the exit again.
 func (s *Store) thawStopped(sl *slot, r record) error {
 	if err := s.unfence(sl, r); err != nil {
 		return err

@@ -7,8 +7,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// Several copies can have the same path: an old one that is fenced, and a later one that a move or a restore has put
-// there. Only the latest may change the path or its fence. Each has its own fenced name.
+// Several copies can have the same path: an old, fenced copy, and a later copy from a move or a restore. Only the
+// latest copy may change the path or its fence. Each copy has its own fenced name.
 
 // awaySuffix distinguishes the fenced name of a copy from those of earlier copies with the same path.
 func awaySuffix(id store.Identity) string { return fmt.Sprintf("-%d", id) }

@@ -130,8 +130,8 @@ func (sl *slot) partition(r record) driver.Partition {
 	return driver.Partition{Name: r.Name, Directory: sl.files(r).data}
 }
 
-// spot is the location of one of a partition's copies. There is at most one active copy, so its spot has no id; its
-// identity is in its record.
+// spot is the location of one of a partition's copies. The active spot needs no id, because a partition has at most one
+// active copy.
 type spot struct {
 	place store.Place
 	id    store.Identity

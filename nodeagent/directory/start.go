@@ -13,7 +13,7 @@ import (
 type startTrigger int
 
 const (
-	byReconcile    startTrigger = iota // Open: the controllers have confirmed this node as the owner
+	byReconcile    startTrigger = iota // Open: the controllers name this node as the owner
 	byOffline                          // Resume: no controller answers, and no peer knows a newer owner
 	byAgentRestart                     // OpenFrozen: the agent has restarted during a move whose outcome is unknown
 	byThaw                             // Thaw: the handoff was revoked, or the move was cancelled

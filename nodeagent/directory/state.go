@@ -93,7 +93,7 @@ func (sl *slot) isClosing() bool {
 	return !sl.view.closing.since.IsZero()
 }
 
-// attempt is a start or stop of a service that has not succeeded yet. The zero value means that there is none.
+// attempt is a thaw or a close that has not succeeded yet. The zero value means that there is none.
 type attempt struct {
 	since time.Time // when the first try began
 	err   error     // the result of the latest finished try

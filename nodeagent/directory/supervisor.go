@@ -101,8 +101,9 @@ type service struct {
 	search  time.Time
 	// succeeded means that other processes have taken the place of those that were found first.
 	succeeded bool
-	// stoppedInMaintenance means that the service was down for maintenance when it was frozen, or, if it keeps its unit, at any
-	// time since it last ran.
+	// stoppedInMaintenance means that the service was down during maintenance, at the latest freeze or, for a kept
+	// unit, at any time since the latest start. The end of maintenance then starts the service, and not a thaw before
+	// that.
 	stoppedInMaintenance bool
 	// leftAlone means that noteTakenDown has postponed the restart.
 	leftAlone bool
@@ -156,8 +157,8 @@ func (v *supervisor) noteExit(sl *slot, until time.Time) bool {
 	return true
 }
 
-// serverRuns reports whether a service runs on dir again. If that is wrong, opening the partition starts one.
-// In maintenance an operator may be restoring the files, so only a process that listens counts.
+// serverRuns reports whether a service runs on dir again. A false positive lets Open start the service. During
+// maintenance the process may be a tool that restores the files, so only a process that listens counts.
 func (v *supervisor) serverRuns(dir string) bool {
 	found, err := v.finder.find(dir, ownServer)
 	return err == nil && slices.ContainsFunc(found, func(p openfiles.Process) bool {
@@ -280,8 +281,8 @@ func (v *supervisor) noteTakenDown(sl *slot, r record) bool {
 	return takenDown
 }
 
-// noLongerLeftAlone reports once that a postponed restart is due or needless, so that it need not wait for the agent's
-// backoff. The caller holds sl.structure.
+// noLongerLeftAlone reports once that a postponed restart is due or needless, so that the agent retries Open without
+// waiting for its backoff. The caller holds sl.structure.
 func (v *supervisor) noLongerLeftAlone(sl *slot) bool {
 	r, _ := sl.active()
 	return sl.service.leftAlone && r != nil && !v.noteTakenDown(sl, *r)

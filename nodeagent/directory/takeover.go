@@ -16,8 +16,8 @@ import (
 )
 
 // A standby at a chosen path runs unfenced in an operator's directory. The operator may restore a backup into it, or
-// promote it by hand, above all when the source has died. Invariant I9: its files are fenced and deleted only on
-// evidence that they are still the standby's. Otherwise they stay where they are, and can replace a lost partition.
+// promote it by hand, above all when the source has died. Invariant I9: the directory is fenced and deleted only on
+// evidence that it still holds the standby. Otherwise the files stay in place, and can replace a lost partition.
 
 // tendedFor is how long a poll accounts for the changes in a standby's directory. Polls are about a second apart.
 const tendedFor = 5 * time.Second
@@ -37,7 +37,7 @@ func (s *Store) takenOver(sl *slot, c *booking) bool {
 	case r == nil || r.Identity != store.Identity(c.Move):
 		return true // the move's copy is fenced, or was left to the operator earlier
 	case r.Arrival == arrivedRead || r.Arrival == arrivedFiles:
-		// Install exposes the copy for its check. If its files are fenced instead, these are others.
+		// Install exposes the copy for its check. If the copy is fenced instead, the path holds someone else's files.
 		fenced, _ := os.ReadDir(c.files().away)
 		return len(fenced) > 0
 	default:
@@ -76,7 +76,7 @@ func (s *Store) unchangedSince(p driver.Partition, t time.Time) bool {
 }
 
 // noteTended records a poll of a standby that began at the given time. After a gap, during which anything may have been
-// put in the directory, it takes a standby that follows its source to account for the files again.
+// put in the directory, a poll counts only if the standby is following its source.
 func (s *Store) noteTended(sl *slot, began time.Time, ready bool) {
 	marker := filepath.Join(sl.activeDir(), standbyName)
 	info, err := os.Stat(marker)

@@ -103,8 +103,8 @@ func (st *staging) newMirror() *fstree.Mirror {
 	return mirror
 }
 
-// changedFromOutside returns the files that must be verified again. It leaves the tree's files of one block to
-// readInstalled, which reads a changed one in full, so that the freeze needs only one lstat for each.
+// changedFromOutside returns the files that must be verified again. Single-block files are left to readInstalled, which
+// rereads any that have changed. The freeze thus needs only one lstat per file.
 func (st *staging) changedFromOutside(ctx context.Context, files []store.File) ([]store.File, error) {
 	const filesPerTask = 256
 	var mu sync.Mutex

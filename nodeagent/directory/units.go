@@ -18,8 +18,8 @@ import (
 
 // A topic may keep its server's systemd unit. systemd then starts the server, and the store decides when it may.
 //
-// Invariant I1: the unit's gate opens only while the copy is open and resumable. It closes durably before the copy is
-// frozen or closed, and before a move brings one.
+// Invariant I1: the unit's gate opens only while the copy is open and resumable. The gate closes durably before the
+// copy is frozen or closed, and before a move brings a new copy.
 
 var _ extension.UnitKeeper = (*Store)(nil)
 
@@ -134,8 +134,8 @@ func (s *Store) releaseUnit(r record) error {
 // undoArrival restores the host's configuration once a copy that was never served has left dir.
 func (s *Store) undoArrival(dir string) error { return s.withUnit(dir, contract.Units.RestoreConfig) }
 
-// unreserveUnit removes the gate that a move has added, once its path is as it was. A fence there keeps its gate, so
-// that the unit does not fail at boot.
+// unreserveUnit removes the gate that a move has added, once the booked path is restored. If the path is still fenced,
+// the gate stays, because the unit would otherwise fail at boot.
 func (s *Store) unreserveUnit(sl *slot, c *booking) error {
 	if r, _ := sl.active(); r != nil && r.Pending == nil || c.holdsData() {
 		return nil // another copy uses the unit, or an operator's files may

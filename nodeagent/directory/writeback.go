@@ -9,8 +9,8 @@ import (
 // writebackFiles is the number of new small files after which their writeback is started.
 const writebackFiles = 1024
 
-// writeback syncs a staged copy's small files while later ones arrive, so that Flush has little left to wait for. Its
-// success proves nothing, because Flush syncs them again.
+// writeback syncs a staged copy's small files while later ones arrive, so that Flush has little left to wait for. Only
+// Flush proves durability, so Flush syncs the files again.
 type writeback struct {
 	pending atomic.Int64
 	// running is held during a sync, and guards err.
