@@ -215,7 +215,7 @@ func (s *Store) checkAdoptable(name, dir string) (adopted bool, err error) {
 	}
 	if !info.IsDir() {
 		return false, cluster.Invalid("directory", "%s is a file, not a directory%s", dir,
-			s.explainRetainedCopy(dir, quoteNotice(dir)))
+			s.explainOldCopy(dir, quoteNotice(dir)))
 	}
 	if isTopLevel(dir) && !isServiceVolume(dir) {
 		return false, cluster.Invalid("directory", "%s is a system directory, not the data directory of a service", dir)
@@ -242,13 +242,13 @@ func (s *Store) checkAdoptable(name, dir string) (adopted bool, err error) {
 	}
 	at := record{Adopted: dir}.files("")
 	if _, fenced := readNotice(at); fenced {
-		return false, cluster.Invalid("directory", "%s is fenced%s", dir, s.explainRetainedCopy(dir, ": see "+at.notice()))
+		return false, cluster.Invalid("directory", "%s is fenced%s", dir, s.explainOldCopy(dir, ": see "+at.notice()))
 	}
 	// A backup may be restored at the path that an old copy of its partition has left.
 	isOld := func(c listedCopy) bool { return c.Name == name && c.files("") == at }
 	if exists(at.away) && !slices.ContainsFunc(s.adoptedCopies(), isOld) {
 		return false, cluster.Invalid("directory", "%s already exists%s", at.away,
-			s.explainRetainedCopy(at.away, ": rename or remove it"))
+			s.explainOldCopy(at.away, ": rename or remove it"))
 	}
 	return false, s.checkUnused(name, dir)
 }

@@ -111,9 +111,9 @@ func (c listedCopy) discardAdvice() string {
 		cmdline.PartitionDiscard.With(c.Name, "--from", node, "--copy", c.Identity), effect)
 }
 
-// explainRetainedCopy returns a suffix for the refusal of a path, if it is the fence or the fenced directory of a
+// explainOldCopy returns a suffix for the refusal of a path, if it is the fence or the fenced directory of a
 // quarantined copy. Otherwise it returns fallback.
-func (s *Store) explainRetainedCopy(path, fallback string) string {
+func (s *Store) explainOldCopy(path, fallback string) string {
 	for _, c := range s.adoptedCopies() {
 		at := c.files("")
 		occupies := at.away == path || at.data == path && !c.Shared
