@@ -2,7 +2,7 @@
 // nodes. It never copies partition data, and it does not choose a consensus backend or open a listener.
 //
 // To run one, start a [consensus.Backend] with a [StateMachine], pass both to [New], call the controller's Run method,
-// and serve the handler that [NewServer] returns.
+// and serve the handler that [NewServer] returns. The example shows these steps.
 //
 // This package only forwards the names that such a program needs. The code is in the packages below internal:
 //
@@ -33,6 +33,10 @@ type (
 	Controller = leader.Controller
 	// Config configures a Controller. Start from DefaultConfig.
 	Config = leader.Config
+	// Name is the type of Config.Name. A controller has the same name as its member of the consensus backend.
+	Name = cluster.ControllerName
+	// ClusterID is the type of Config.ClusterID. All controllers of a cluster have the same ID, which never changes.
+	ClusterID = cluster.ClusterID
 	// StateMachine lets a consensus backend apply its log to an fsm.Machine.
 	StateMachine = leader.StateMachine
 
