@@ -98,7 +98,9 @@ func (s *Store) CheckSourceHost(ctx context.Context, dir string) (steps []hostcm
 	}
 	servers, _ := s.finder.hostServers(dir) // the move's own checks report a failure
 	for _, p := range servers {
-		if disable := hostcmd.DisableUnit(p.Unit); startsAtBoot(ctx, p) && !slices.Contains(steps, disable) {
+		// The agent never starts an external driver, so that driver's unit must stay enabled.
+		disable := hostcmd.DisableUnit(p.Unit)
+		if s.opts.Starts && startsAtBoot(ctx, p) && !slices.Contains(steps, disable) {
 			steps = append(steps, disable)
 		}
 	}

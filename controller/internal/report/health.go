@@ -272,7 +272,8 @@ func partitionOutage(c *snapshot.Cluster, n cluster.Node, p *planev1.HealthProbl
 	case exhaustedDisk(c, n, p) != nil:
 		remedy, o.next = noSpaceToStart(c, n, p)
 	case o.cause == health.ServiceDown:
-		remedy = "check the service's log; the agent restarts a service that has exited, but never kills a hung one"
+		remedy = "check the service's log; the agent restarts a service that has exited, but never kills a hung " +
+			"one, and never starts an external driver"
 		o.next = hostRemedy(n, p)
 	case isLog:
 		remedy = "fix the cause and restart the agent"
