@@ -66,7 +66,7 @@ type Telemetry struct {
 	Log *zap.Logger
 	// Metrics serves /metrics.
 	Metrics http.Handler
-	// Meters is the meter provider, also set as the global one.
+	// Meters is the meter provider. New also sets it as the global one.
 	Meters *sdkmetric.MeterProvider
 
 	traces *sdktrace.TracerProvider
@@ -107,27 +107,10 @@ func New(ctx context.Context, c Config) (*Telemetry, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Attributes from the environment come last, so they take precedence.
-	res, err := resource.New(ctx, resource.WithAttributes(
-		attribute.String("service.name", "naradplane-"+c.Service),
-		attribute.String("service.instance.id", c.instanceID()),
-		attribute.String("service.version", c.Version),
-	), resource.WithFromEnv())
-	if err != nil {
-		log.Warn("ignoring invalid entries of OTEL_RESOURCE_ATTRIBUTES", zap.Error(err))
-	}
-	read, page, err := newPage(c.Histograms)
+	res := c.resource(ctx, log)
+	t, err := c.metrics(ctx, res, log)
 	if err != nil {
 		return nil, err
-	}
-	t := &Telemetry{Log: log, Metrics: page}
-	options := []sdkmetric.Option{sdkmetric.WithResource(res), sdkmetric.WithReader(read)}
-	readers, err := c.pushMetrics(ctx, log)
-	if err != nil {
-		return nil, err
-	}
-	for _, reader := range readers {
-		options = append(options, sdkmetric.WithReader(reader))
 	}
 	exporters, err := c.pushTraces(ctx, log)
 	if err != nil {
@@ -143,10 +126,46 @@ func New(ctx context.Context, c Config) (*Telemetry, error) {
 		otel.SetTextMapPropagator(propagation.TraceContext{})
 		tracing.Begin()
 	}
-	t.Meters = sdkmetric.NewMeterProvider(options...)
 	otel.SetMeterProvider(t.Meters)
 	otel.SetErrorHandler(newErrorLog(log))
 	return t, nil
+}
+
+// NewMetrics returns the telemetry of one of several daemons in a process. Each daemon serves and pushes its own
+// metrics, so that the daemons can use the same metric names. Traces go through the provider that New has installed.
+func NewMetrics(ctx context.Context, c Config, log *zap.Logger) (*Telemetry, error) {
+	return c.metrics(ctx, c.resource(ctx, log), log)
+}
+
+// resource identifies the daemon in pushed telemetry.
+func (c Config) resource(ctx context.Context, log *zap.Logger) *resource.Resource {
+	// Attributes from the environment come last, so they take precedence.
+	res, err := resource.New(ctx, resource.WithAttributes(
+		attribute.String("service.name", "naradplane-"+c.Service),
+		attribute.String("service.instance.id", c.instanceID()),
+		attribute.String("service.version", c.Version),
+	), resource.WithFromEnv())
+	if err != nil {
+		log.Warn("ignoring invalid entries of OTEL_RESOURCE_ATTRIBUTES", zap.Error(err))
+	}
+	return res
+}
+
+// metrics returns a Telemetry without traces.
+func (c Config) metrics(ctx context.Context, res *resource.Resource, log *zap.Logger) (*Telemetry, error) {
+	read, page, err := newPage(c.Histograms)
+	if err != nil {
+		return nil, err
+	}
+	readers, err := c.pushMetrics(ctx, log)
+	if err != nil {
+		return nil, err
+	}
+	options := []sdkmetric.Option{sdkmetric.WithResource(res), sdkmetric.WithReader(read)}
+	for _, reader := range readers {
+		options = append(options, sdkmetric.WithReader(reader))
+	}
+	return &Telemetry{Log: log, Metrics: page, Meters: sdkmetric.NewMeterProvider(options...)}, nil
 }
 
 // newPage returns a metrics reader and the handler that serves its metrics. The handler also serves the process-wide
@@ -163,13 +182,6 @@ func newPage(histograms []Histogram) (sdkmetric.Reader, http.Handler, error) {
 	}
 	return read, promhttp.HandlerFor(prometheus.Gatherers{page, prometheus.DefaultGatherer},
 		promhttp.HandlerOpts{}), nil
-}
-
-// NewPage returns a separate meter provider and its /metrics handler, so that daemons in one process can use the same
-// metric names. It pushes nothing, so it needs no shutdown.
-func NewPage(histograms ...Histogram) (*sdkmetric.MeterProvider, http.Handler, error) {
-	read, page, err := newPage(histograms)
-	return sdkmetric.NewMeterProvider(sdkmetric.WithReader(read)), page, err
 }
 
 // Shutdown flushes and stops the exporters. It returns early if ctx ends.

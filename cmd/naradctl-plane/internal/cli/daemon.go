@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/naradctl/naradctl-plane/cmd/naradctl-plane/internal/daemon"
 	"github.com/naradctl/naradctl-plane/internal/config"
@@ -61,14 +62,20 @@ func (a *app) daemonCommand(cmd *cobra.Command, name func(config.Config) string,
 
 func (a *app) devCommand() *cobra.Command {
 	var d daemon.DevOptions
-	base := config.DefaultConfig()
+	log := config.DefaultConfig().Log
 	cmd := &cobra.Command{
 		Use: "dev", SuggestFor: []string{"start", "run", "serve", "server"},
 		Short: "Run a local cluster and its web console in one process",
 		Long: `Run controllers, agents and the web console in one process on loopback, with the daemons' defaults.
 Data in --data-dir persists between runs. Controller ports start at 7400 and agent ports at 7500; free
-ports are used if those are taken. Each daemon serves its own /healthz, /readyz and /metrics.`,
-		Example: "  naradctl-plane dev\n  naradctl-plane dev --controllers 3 --agents 5 --data-dir /tmp/narad",
+ports are used if those are taken. Each daemon serves its own /healthz, /readyz and /metrics, and
+pushes its own metrics to --telemetry-otlp-endpoint.
+
+--stores gives every agent a store in addition to the log. Each agent needs a driver of its own, so
+{node} in the driver's address is replaced with the agent's name: node-1, node-2 and so on.
+See docs/own-store.md.`,
+		Example: "  naradctl-plane dev\n  naradctl-plane dev --controllers 3 --agents 5 --data-dir /tmp/narad\n" +
+			`  naradctl-plane dev --stores "kv=unix:$PWD/{node}.sock"`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if d.Controllers < 1 || d.Controllers > 7 || d.Agents < 1 || d.Agents > 50 {
 				return withCode(codeUsage, errors.New("--controllers must be 1 to 7, --agents 1 to 50"))
@@ -76,6 +83,15 @@ ports are used if those are taken. Each daemon serves its own /healthz, /readyz 
 			if err := config.CheckPath(d.DataDir); err != nil {
 				return withCode(codeUsage, fmt.Errorf("--data-dir: %w", err))
 			}
+			// The environment is not read, because its variables describe a single daemon.
+			base, err := config.Load(config.Sources{Flags: cmd.Flags()})
+			if err == nil {
+				err = d.Check(base)
+			}
+			if err != nil {
+				return withCode(codeUsage, err)
+			}
+			base.Log = log
 			return a.runDaemon(cmd.Context(), "dev", "dev", base, daemon.Dev(d))
 		},
 	}
@@ -83,8 +99,15 @@ ports are used if those are taken. Each daemon serves its own /healthz, /readyz 
 	f.IntVar(&d.Controllers, "controllers", 1, "number of controllers")
 	f.IntVar(&d.Agents, "agents", 3, "number of agents")
 	f.StringVar(&d.DataDir, "data-dir", "naradplane-data/dev", "directory of all data")
-	f.StringVar(&base.Log.Level, "log-level", "warn", "debug, info, warn or error")
-	f.StringVar(&base.Log.Format, "log-format", "console", "json or console")
+	f.StringVar(&log.Level, "log-level", "warn", "debug, info, warn or error")
+	f.StringVar(&log.Format, "log-format", "console", "json or console")
+	agentFlags := pflag.NewFlagSet("agent", pflag.ContinueOnError)
+	config.AddFlags(agentFlags, "agent")
+	for _, name := range []string{
+		"stores", "telemetry-otlp-endpoint", "telemetry-otlp-protocol", "telemetry-interval", "telemetry-traces",
+	} {
+		f.AddFlag(agentFlags.Lookup(name))
+	}
 	return cmd
 }
 

@@ -118,11 +118,16 @@ func Run(ctx context.Context, o Options, main Main) error {
 	if errors.Is(err, context.Canceled) && ctx.Err() != nil {
 		err = nil // asked to stop while starting
 	}
+	flushTelemetry(ctx, tel)
+	return err
+}
+
+// flushTelemetry pushes the last metrics and traces, even if ctx has ended, and stops the exporters.
+func flushTelemetry(ctx context.Context, tel *telemetry.Telemetry) {
 	flush, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Second)
 	defer cancel()
 	// An unreachable collector must not turn a clean shutdown into a failure.
 	_ = tel.Shutdown(flush)
-	return err
 }
 
 // exitIfStopHangs terminates the process if shutdown exceeds stopTimeout. This is as safe as a crash.

@@ -5,23 +5,20 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/client"
 	"github.com/naradctl/naradctl-plane/cmd/naradctl-plane/internal/console"
-	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/config"
+	"github.com/naradctl/naradctl-plane/internal/drivers"
 	"github.com/naradctl/naradctl-plane/internal/telemetry"
 	"github.com/naradctl/naradctl-plane/nodeagent"
-	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
 // DevOptions describes a development cluster.
@@ -29,6 +26,50 @@ type DevOptions struct {
 	DataDir     string
 	Controllers int
 	Agents      int
+}
+
+// nodePlaceholder stands for each agent's name in the address of a store's driver.
+const nodePlaceholder = "{node}"
+
+// agentConfig returns the configuration of the agent with index i, except for the addresses of the daemons.
+func (o DevOptions) agentConfig(base config.Agent, i int) config.Agent {
+	c := base
+	c.NodeID = fmt.Sprintf("node-%d", i+1)
+	c.DataDir = filepath.Join(o.DataDir, c.NodeID)
+	c.Stores = slices.Clone(base.Stores)
+	for j, entry := range c.Stores {
+		c.Stores[j] = strings.ReplaceAll(entry, nodePlaceholder, c.NodeID)
+	}
+	return c
+}
+
+// Check validates the configuration that the agents share, and the stores of each agent. It modifies nothing.
+func (o DevOptions) Check(base config.Config) error {
+	base.Agent.NodeID = "node" // the default is the host's name, which need not be a valid ID
+	if err := base.ValidateAgent(); err != nil {
+		return err
+	}
+	// An external driver knows a partition only by name. If two agents shared the driver, the source of a move would
+	// close the partition that the destination has opened.
+	taken := map[config.Store]bool{}
+	for i := range o.Agents {
+		for _, s := range o.agentConfig(base.Agent, i).ParseStores() {
+			if err := checkStore(s.Address); err != nil {
+				return fmt.Errorf("--stores: store %s: %w", s.Name, err)
+			}
+			if taken[s] && isExternal(s) {
+				return fmt.Errorf("--stores: each agent needs a driver of its own: put %s in the address, "+
+					"as in %s=unix:/tmp/%[1]s.sock", nodePlaceholder, s.Name)
+			}
+			taken[s] = true
+		}
+	}
+	return nil
+}
+
+// isExternal reports whether a store's driver runs in another process.
+func isExternal(s config.Store) bool {
+	return !drivers.IsBuiltIn(s.Address) && !strings.HasPrefix(strings.ToLower(s.Address), "exec:")
 }
 
 // Dev returns a daemon that runs controllers and agents in one process on loopback.
@@ -59,8 +100,9 @@ type devAgent struct {
 
 // devPart is one controller or agent of a development cluster.
 type devPart struct {
-	name string
-	run  func(ctx context.Context, started func()) error
+	name      string
+	telemetry *telemetry.Telemetry
+	run       func(ctx context.Context, started func()) error
 }
 
 // run starts all controllers and agents, and waits until ctx ends or one of them fails.
@@ -74,7 +116,7 @@ func (d *dev) run(ctx context.Context) error {
 	failed := make(chan error, d.Controllers+d.Agents)
 	d.start(ctx, end, &wg, failed)
 	// Start the agents after the controllers, which saves them a retry backoff.
-	err := d.addAgents()
+	err := d.addAgents(ctx)
 	if err != nil {
 		end()
 	} else {
@@ -99,6 +141,7 @@ func (d *dev) start(ctx context.Context, end context.CancelFunc, wg *sync.WaitGr
 		serving.Add(1)
 		once := sync.OnceFunc(serving.Done)
 		wg.Go(func() {
+			defer flushTelemetry(ctx, p.telemetry)
 			defer once()
 			err := p.run(ctx, once)
 			switch {
@@ -114,39 +157,6 @@ func (d *dev) start(ctx context.Context, end context.CancelFunc, wg *sync.WaitGr
 	d.parts = nil
 }
 
-// agentsReady bounds the wait for readiness.
-const agentsReady = 10 * time.Second
-
-// awaitAgents waits until the agents accept records, so that the commands in the greeting work immediately. It returns
-// the nodes whose drain continues from an earlier run: they may never become ready.
-func (d *dev) awaitAgents(ctx context.Context, c *client.Client) (draining []string) {
-	ctx, cancel := context.WithTimeout(ctx, agentsReady)
-	defer cancel()
-	list, err := c.Cluster().ListMembers(ctx, &planev1.ListMembersRequest{})
-	for err != nil && backoff.Sleep(ctx, 20*time.Millisecond) {
-		list, err = c.Cluster().ListMembers(ctx, &planev1.ListMembersRequest{})
-	}
-	for _, m := range list.GetMembers() {
-		if m.GetNode().GetDraining() {
-			draining = append(draining, m.GetNode().GetNodeId())
-		}
-	}
-	for _, a := range d.agents {
-		for !slices.Contains(draining, a.name) && !a.stopped.Load() && len(a.agent.Ready()) > 0 &&
-			backoff.Sleep(ctx, 20*time.Millisecond) {
-		}
-	}
-	return draining
-}
-
-// hasTopic reports whether a topic is known to exist.
-func hasTopic(ctx context.Context, c *client.Client, name string) bool {
-	ctx, cancel := context.WithTimeout(ctx, agentsReady)
-	defer cancel()
-	_, err := c.Topics().DescribeTopic(ctx, &planev1.DescribeTopicRequest{Name: name})
-	return err == nil
-}
-
 // listenNear binds a port. If it is taken and fixed is false, it binds a free one.
 func listenNear(port int, fixed bool) (net.Listener, error) {
 	ln, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
@@ -154,6 +164,11 @@ func listenNear(port int, fixed bool) (net.Listener, error) {
 		return ln, err
 	}
 	return net.Listen("tcp", "127.0.0.1:0")
+}
+
+// telemetryOf returns the telemetry of one daemon, which reports under the same name as in a process of its own.
+func (d *dev) telemetryOf(ctx context.Context, service, name string) (*telemetry.Telemetry, error) {
+	return telemetry.NewMetrics(ctx, telemetryConfig(service, name, d.base), d.Log.With(zap.String(service, name)))
 }
 
 func (d *dev) addControllers(ctx context.Context) error {
@@ -177,33 +192,31 @@ func (d *dev) addControllers(ctx context.Context) error {
 		if d.Controllers > 1 {
 			c.Peers = peers
 		}
-		meters, page, err := telemetry.NewPage(initialHistograms("controller")...)
+		tel, err := d.telemetryOf(ctx, "controller", c.Name)
 		if err != nil {
 			return err
 		}
-		n, err := openController(ctx, c, ln, nil, d.join, d.Log.With(zap.String("controller", c.Name)),
-			meters.Meter("naradplane"))
+		n, err := openController(ctx, c, ln, nil, d.join, tel.Log, tel.Meters.Meter("naradplane"))
 		if err != nil {
+			flushTelemetry(ctx, tel)
 			return startError("controller", c.DataDir, err)
 		}
 		n.browsers = browserGuard(d.base)
-		d.parts = append(d.parts, devPart{c.Name, func(ctx context.Context, started func()) error {
-			return n.run(ctx, page, started)
+		d.parts = append(d.parts, devPart{c.Name, tel, func(ctx context.Context, started func()) error {
+			return n.run(ctx, tel.Metrics, started)
 		}})
 	}
 	return nil
 }
 
-func (d *dev) addAgents() error {
+func (d *dev) addAgents(ctx context.Context) error {
 	for i := range d.Agents {
 		ln, err := listenNear(7500+i, false)
 		if err != nil {
 			return err
 		}
-		c := d.base.Agent
-		c.NodeID = fmt.Sprintf("node-%d", i+1)
+		c := d.agentConfig(d.base.Agent, i)
 		c.Listen, c.Advertise = ln.Addr().String(), ""
-		c.DataDir = filepath.Join(d.DataDir, c.NodeID)
 		c.Controllers = d.addresses
 		n, err := openAgent(c, ln, nil, d.Log.With(zap.String("agent", c.NodeID)))
 		if errors.Is(err, nodeagent.ErrRemoved) {
@@ -216,9 +229,9 @@ func (d *dev) addAgents() error {
 		if err != nil {
 			return errors.Join(startError("agent", c.DataDir, err), ln.Close())
 		}
-		meters, page, err := telemetry.NewPage(initialHistograms("agent")...)
+		tel, err := d.telemetryOf(ctx, "agent", c.NodeID)
 		if err == nil {
-			err = n.observe(meters.Meter("naradnode"))
+			err = n.observe(tel.Meters.Meter("naradnode"))
 		}
 		if err != nil {
 			return errors.Join(err, n.agent.Close(), ln.Close())
@@ -226,20 +239,12 @@ func (d *dev) addAgents() error {
 		n.browsers = browserGuard(d.base)
 		agent := &devAgent{agentNode: n, name: c.NodeID, address: ln.Addr().String()}
 		d.agents = append(d.agents, agent)
-		d.parts = append(d.parts, devPart{c.NodeID, func(ctx context.Context, started func()) error {
+		d.parts = append(d.parts, devPart{c.NodeID, tel, func(ctx context.Context, started func()) error {
 			defer agent.stopped.Store(true)
-			return n.run(ctx, page, started)
+			return n.run(ctx, tel.Metrics, started)
 		}})
 	}
 	return nil
-}
-
-// program returns the name that the binary was invoked with, so that printed commands can be pasted.
-func program() string {
-	if name := os.Args[0]; strings.HasSuffix(name, "naradctl-plane") && !strings.ContainsAny(name, " \t'\"") {
-		return name
-	}
-	return "naradctl-plane"
 }
 
 // serveConsole prints the greeting and serves the web console until ctx is canceled.
@@ -249,7 +254,7 @@ func (d *dev) serveConsole(ctx context.Context) error {
 		return err
 	}
 	defer c.Close()
-	draining := d.awaitAgents(ctx, c)
+	members := d.awaitAgents(ctx, c)
 	if ctx.Err() != nil {
 		return nil
 	}
@@ -259,47 +264,7 @@ func (d *dev) serveConsole(ctx context.Context) error {
 		return err
 	}
 	defer stop()
-	d.greet(draining, hasTopic(ctx, c, "orders"))
+	d.greet(ctx, c, members)
 	<-ctx.Done()
 	return nil
-}
-
-// greet prints the daemons, and commands that work in the cluster's current state.
-func (d *dev) greet(draining []string, hasOrders bool) {
-	addr := ""
-	if d.addresses[0] != "127.0.0.1:7400" {
-		addr = " --addr " + strings.Join(d.addresses, ",")
-	}
-	for i, a := range d.addresses {
-		d.announce("controller ctl-%d listening on %s", i+1, a)
-	}
-	var staying []string
-	for _, a := range d.agents {
-		switch {
-		case a.stopped.Load():
-		case slices.Contains(draining, a.name):
-			d.announce("agent %s listening on %s; its decommission continues", a.name, a.address)
-		default:
-			d.announce("agent %s listening on %s", a.name, a.address)
-			staying = append(staying, a.name)
-		}
-	}
-	var commands, hint string
-	suggest := func(before, command, after string) {
-		commands += "  " + before + program() + " " + command + addr + after + "\n"
-	}
-	if !hasOrders {
-		suggest("", "topic create orders --partitions 6", "")
-	}
-	suggest("seq 100000 | ", "produce orders", "")
-	if len(staying) > 1 {
-		// The last node leaves, so that port 7500 keeps serving.
-		suggest("", "cluster decommission "+staying[len(staying)-1]+" --wait --yes", "")
-	} else {
-		hint = fmt.Sprintf("A decommission needs another node: restart with --agents %d.\n", d.Agents+1)
-	}
-	suggest("", "cluster moves --history", "")
-	suggest("", "consume orders --group me --ack", " | wc -l")
-	d.announce("\nReady. In another terminal:\n\n%s\n%sPress Ctrl-C to stop. The data is kept in %s.",
-		commands, hint, d.DataDir)
 }
