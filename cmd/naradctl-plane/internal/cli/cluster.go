@@ -19,7 +19,7 @@ import (
 func (a *app) clusterCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cluster",
-		Short: "Inspect and manage the cluster",
+		Short: "Show members, moves and status, decommission nodes, and manage the cluster",
 		Long: `Inspect and manage the cluster. Any controller accepts requests and forwards them to the leader.
 
 Start with the status, which names each problem and the command to run next:
@@ -27,10 +27,12 @@ Start with the status, which names each problem and the command to run next:
   naradctl-plane cluster status`,
 	}
 	a.clientFlags(cmd)
-	cmd.AddCommand(a.statusCommand(), a.membersCommand(), a.movesCommand(), a.planCommand(), a.eventsCommand(),
-		a.decommissionCommand(),
-		a.moveCommand(), a.controllersCommand(), a.settingsCommand(), a.rebalanceCommand(), a.maintenanceCommand(),
-		a.partitionCommand(), a.snapshotCommand(), a.upgradeCommand(), a.accessCommand())
+	addGroup(cmd, "Everyday commands",
+		a.statusCommand(), a.membersCommand(), a.movesCommand(), a.decommissionCommand())
+	addGroup(cmd, "Control placement",
+		a.planCommand(), a.moveCommand(), a.rebalanceCommand(), a.maintenanceCommand(), a.partitionCommand())
+	addGroup(cmd, "Administer the control plane", a.controllersCommand(), a.settingsCommand(), a.eventsCommand(),
+		a.snapshotCommand(), a.upgradeCommand(), a.accessCommand())
 	return cmd
 }
 

@@ -70,23 +70,24 @@ func errorWord(err error) string {
 	return "error"
 }
 
-const rootLong = `naradctl-plane moves live databases, other services and the partitions of its built-in log
-between hosts, without losing an acknowledged write.
+const rootLong = `naradctl-plane is a control plane for data that lives on one host's disk: the partitions of your own
+store or of a built-in log, databases and other services. It rebalances the data when a host joins,
+and drains a host that you decommission, without losing an acknowledged write.
 
-Move a running PostgreSQL, with SSH access to both hosts:
+Try a rebalance and a decommission on this host. Start a cluster of three nodes:
 
-  naradctl-plane setup node-1 node-2 --stores postgresql
-  naradctl-plane store adopt shop --store postgresql --node node-1 --keep-unit  # follow what it prints
-  naradctl-plane cluster move start shop/0 --to node-2 --wait
+  naradctl-plane dev
 
-Try the log on this host, without configuration:
+Then, in another terminal:
 
-  naradctl-plane dev                                # a local cluster and its web console
   naradctl-plane topic create orders --partitions 6
   seq 100000 | naradctl-plane produce orders
+  naradctl-plane agent --node-id node-4 --listen 127.0.0.1:7504 >node-4.log 2>&1 &
+  naradctl-plane cluster moves --history   # shows the rebalance after about ten seconds
   naradctl-plane cluster decommission node-3 --wait --yes
-  naradctl-plane consume orders --group me --ack | wc -l
-  naradctl-plane cluster status
+
+To move your own store, see docs/own-store.md. To move a running database, see docs/postgresql.md
+or docs/redis.md.
 
 Exit codes: 0 success, 1 error, 2 usage, 3 refused by a safety check, 4 timeout,
 5 not found, 6 no leader or temporarily unavailable.`
@@ -105,7 +106,7 @@ func (a *app) close() {
 func (a *app) root() *cobra.Command {
 	root := &cobra.Command{
 		Use:           "naradctl-plane",
-		Short:         "Move live databases and log partitions between hosts without losing a write",
+		Short:         "Rebalance partitions and decommission hosts without losing a write",
 		Long:          rootLong,
 		SilenceUsage:  true,
 		SilenceErrors: true,
@@ -120,16 +121,25 @@ func (a *app) root() *cobra.Command {
 	root.SetHelpCommand(helpCommand())
 	root.SetHelpFunc(warnOfUnknownCommand(root.HelpFunc()))
 	root.CompletionOptions.HiddenDefaultCmd = true
-	root.AddCommand(
-		a.setupCommand(), a.controllerCommand(), a.agentCommand(), a.devCommand(), a.uiCommand(),
-		a.clusterCommand(), a.topicCommand(), a.produceCommand(), a.consumeCommand(), a.groupCommand(),
-		a.routesCommand(), a.storeCommand(), a.tlsCommand(), a.contextCommand(),
-		a.configCommand(), a.versionCommand(), a.manCommand(), a.relayCommand(), a.gateCommand(),
-	)
+	addGroup(root, "Manage nodes and partitions",
+		a.clusterCommand(), a.topicCommand(), a.storeCommand(), a.routesCommand(), a.uiCommand())
+	addGroup(root, "Run a cluster", a.devCommand(), a.setupCommand(), a.controllerCommand(), a.agentCommand())
+	addGroup(root, "Use the built-in log", a.produceCommand(), a.consumeCommand(), a.groupCommand())
+	addGroup(root, "Configure", a.configCommand(), a.contextCommand(), a.tlsCommand())
+	root.AddCommand(a.versionCommand(), a.manCommand(), a.relayCommand(), a.gateCommand())
 	normalizeFlags(root)
 	usageErrors(root)
 	a.complete(root)
 	return root
+}
+
+// addGroup adds commands that the help lists under a title. Groups appear in the order in which they are added.
+func addGroup(parent *cobra.Command, title string, commands ...*cobra.Command) {
+	parent.AddGroup(&cobra.Group{ID: title, Title: title + ":"})
+	for _, c := range commands {
+		c.GroupID = title
+	}
+	parent.AddCommand(commands...)
 }
 
 // clientFlags adds the flags of commands that call the daemons.
