@@ -9,7 +9,7 @@ while IFS=: read -r file line; do
   grep -qE "$pattern" <<<"$target" || continue
   package=./$(dirname "$file") log=$(mktemp) began=$SECONDS
   # Limit minimization, which would otherwise take most of the time.
-  nice -n 19 "$go" test -run='^$' -fuzz="^$target\$" -fuzztime="$time" -fuzzminimizetime=50x -parallel="${PARALLEL:-2}" "$package" >"$log" 2>&1
+  nice -n 19 "$go" test -C "$package" -run='^$' -fuzz="^$target\$" -fuzztime="$time" -fuzzminimizetime=50x -parallel="${PARALLEL:-2}" >"$log" 2>&1
   status=$?
   # The fuzzer can report its own deadline as a failure. A real failure leaves an input or a stack trace.
   if [ $status -ne 0 ] && grep -q '^ *context deadline exceeded$' "$log" && ! grep -qE 'Failing input|panic|goroutine ' "$log"; then
@@ -26,6 +26,6 @@ while IFS=: read -r file line; do
     sed 's/^/      /' "$log"
   fi
   rm -f "$log"
-done < <(grep -rHoE --include='*_test.go' '^func Fuzz[A-Za-z0-9]+\(f \*testing\.F\)' cmd consensus controller fsm internal nodeagent planner test/bench transfer | sort)
+done < <(grep -rHoE --include='*_test.go' '^func Fuzz[A-Za-z0-9]+\(f \*testing\.F\)' cmd consensus controller examples fsm internal nodeagent planner test/bench transfer | sort)
 printf 'fuzz: %s, %d min %d s, %d failed\n' "$([ $failed -eq 0 ] && echo PASS || echo FAIL)" $((total / 60)) $((total % 60)) "$failed"
 [ "$failed" -eq 0 ]

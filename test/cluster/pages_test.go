@@ -318,19 +318,28 @@ type shell struct {
 // newShell starts a shell with the binary on its PATH. Its daemons use free ports and shorter failure detection.
 func newShell(ctx context.Context, t *testing.T) *shell {
 	t.Helper()
-	dir, ports := t.TempDir(), []string{}
+	var ports []string
 	for _, documented := range []string{"7400", "7501", "7502", "7503", "7504"} {
 		ports = append(ports, "127.0.0.1:"+documented, harness.FreeAddress())
 	}
-	if err := os.Symlink(binaries.release, filepath.Join(dir, "naradctl-plane")); err != nil {
-		t.Fatal(err)
-	}
 	cmd := exec.CommandContext(ctx, "bash")
-	cmd.Dir = dir
-	cmd.Env = append(os.Environ(), "PATH="+dir+":"+os.Getenv("PATH"),
+	cmd.Env = append(os.Environ(),
 		"NARADPLANE_ADDR="+ports[1], "NARADPLANE_CONTROLLER_LISTEN="+ports[1], "NARADPLANE_AGENT_CONTROLLERS="+ports[1],
 		"NARADPLANE_CONTROLLER_LEASE_TTL=3s", "NARADPLANE_CONTROLLER_DEAD_AFTER=8s",
 		"NARADPLANE_AGENT_HEARTBEAT_INTERVAL=500ms")
+	return startShell(t, cmd, ports...)
+}
+
+// startShell starts cmd, which runs bash, in a new directory and with the binary on its PATH. ports lists pairs of a
+// documented address and the address that replaces it.
+func startShell(t *testing.T, cmd *exec.Cmd, ports ...string) *shell {
+	t.Helper()
+	dir := t.TempDir()
+	if err := os.Symlink(binaries.release, filepath.Join(dir, "naradctl-plane")); err != nil {
+		t.Fatal(err)
+	}
+	cmd.Dir = dir
+	cmd.Env = append(cmd.Environ(), "PATH="+dir+":"+os.Getenv("PATH"))
 	in, err := cmd.StdinPipe()
 	if err != nil {
 		t.Fatal(err)

@@ -1,0 +1,71 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"time"
+)
+
+const (
+	requestTimeout = 30 * time.Second // includes the retries, so it must exceed the downtime of a move
+	attemptTimeout = 5 * time.Second
+)
+
+// Client sends each request to the owner of the key's partition. It is safe for concurrent use.
+type Client struct{ Routes *Routes }
+
+// Put returns once the value is durable. After an error, the value may or may not have been stored.
+func (c Client) Put(ctx context.Context, key string, value []byte) error {
+	_, err := c.do(ctx, http.MethodPut, key, value)
+	return err
+}
+
+// Get returns the value of a key.
+func (c Client) Get(ctx context.Context, key string) ([]byte, error) {
+	return c.do(ctx, http.MethodGet, key, nil)
+}
+
+// do retries a request until the owner answers. Each attempt looks the owner up again, because it may have changed.
+func (c Client) do(ctx context.Context, method, key string, body []byte) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	for pause := 5 * time.Millisecond; ; pause = min(2*pause, 250*time.Millisecond) {
+		value, retry, err := c.attempt(ctx, method, key, body)
+		if !retry {
+			return value, err
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return nil, fmt.Errorf("%w; last attempt: %w", context.Cause(ctx), err)
+		}
+	}
+}
+
+func (c Client) attempt(ctx context.Context, method, key string, body []byte) (value []byte, retry bool, err error) {
+	url, err := c.Routes.URL(key)
+	if err != nil {
+		return nil, true, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, method, url, bytes.NewReader(body))
+	if err != nil {
+		return nil, false, err
+	}
+	res, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return nil, true, err // the outcome is unknown, so only an idempotent request may be repeated
+	}
+	defer res.Body.Close()
+	if value, err = io.ReadAll(res.Body); err != nil {
+		return nil, true, err
+	}
+	if res.StatusCode != http.StatusOK {
+		return nil, res.StatusCode == http.StatusServiceUnavailable, fmt.Errorf("%s: %s", url, bytes.TrimSpace(value))
+	}
+	return value, false, nil
+}
