@@ -11,6 +11,7 @@ import (
 	"connectrpc.com/connect/v2"
 	"connectrpc.com/connect/v2/connecthttp"
 
+	"github.com/naradctl/naradctl-plane/internal/rpc/spelling"
 	storev1 "github.com/naradctl/naradctl-plane/proto/naradstore/v1"
 	"github.com/naradctl/naradctl-plane/proto/naradstore/v1/storev1connect"
 )
@@ -24,7 +25,8 @@ func Handler(d Driver) http.Handler {
 	storev1connect.RegisterOptionalServiceHandler(server, s)
 	storev1connect.RegisterAuditServiceHandler(server, s)
 	mux := http.NewServeMux()
-	connecthttp.Mount(mux, server, connecthttp.WithReadMaxBytes(maxMessageBytes))
+	connecthttp.Mount(mux, server, connecthttp.WithReadMaxBytes(maxMessageBytes),
+		connecthttp.WithCodecs(spelling.Codecs()...))
 	return mux
 }
 

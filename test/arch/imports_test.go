@@ -150,7 +150,8 @@ var allowed = map[string][]string{
 	"internal/settingtext": {"internal/config", planev1},
 	"internal/rpc/openapi": {planev1},
 	"internal/rpc/rest": {"internal/cluster", "internal/rpc/frames", "internal/rpc/wire", planev1, nodev1,
-		"internal/rpc/budget", "proto/openapi"},
+		"internal/rpc/budget", "internal/rpc/spelling", "proto/openapi"},
+	"internal/rpc/spelling": {},
 	"controller/internal/api": {"internal/settingtext",
 		"controller/internal/report", "internal/rpc/access", "internal/cluster",
 		"internal/rpc/dial", "internal/faults", "internal/rpc/wire", "internal/rpc/rest", "controller/internal/leader",
@@ -163,7 +164,7 @@ var allowed = map[string][]string{
 	"client": {"internal/backoff", "internal/rpc/dial", "internal/rpc/failover", planev1, planeRPC, nodev1, nodeRPC},
 
 	// Stores in other processes. Other programs import driver and its suite.
-	"driver":                   {"internal/rpc/relay", storev1, storeRPC},
+	"driver":                   {"internal/rpc/relay", "internal/rpc/spelling", storev1, storeRPC},
 	"internal/rpc/relay":       {},
 	"internal/rpc/checksum":    {"internal/rpc/relay"},
 	"internal/rpc/compression": {"internal/rpc/peercache", "internal/rpc/relay"},
@@ -252,7 +253,7 @@ var allowed = map[string][]string{
 
 	"internal/buildinfo": {},
 	program + "console": {"client", "internal/cluster", "internal/rpc/wire", planev1, planeRPC,
-		nodev1, nodeRPC},
+		nodev1, nodeRPC, "internal/rpc/spelling"},
 	"internal/rpc/mtls": {"internal/cluster", "internal/host/textfile", "internal/config", "internal/rpc/dial"},
 	"internal/drivers": {"driver", "internal/drivers/builtin", "internal/drivers/compose",
 		"internal/drivers/execdriver"},

@@ -3,6 +3,7 @@ package rest
 import (
 	"bytes"
 	"context"
+	"errors"
 	"io"
 
 	"connectrpc.com/connect/v2"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/rpc/budget"
+	"github.com/naradctl/naradctl-plane/internal/rpc/spelling"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -50,7 +52,7 @@ func countFields(b []byte) (n int) {
 // codecs returns the standard codecs with these bounds applied. limit bounds a message after decompression.
 func codecs(limit int64) []connect.Codec {
 	return []connect.Codec{
-		inflating{binary{connectproto.NewBinaryCodec()}, limit}, inflating{text{connectproto.NewJSONCodec()}, limit},
+		inflating{binary{connectproto.NewBinaryCodec()}, limit}, inflating{text{spelling.NewCodec()}, limit},
 	}
 }
 
@@ -104,7 +106,7 @@ func prefix(b []byte, n int) int {
 	return at
 }
 
-type text struct{ *connectproto.JSONCodec }
+type text struct{ spelling.Codec }
 
 // UnmarshalRead implements connect.Codec.
 func (c text) UnmarshalRead(ctx context.Context, src io.Reader, msg any) error {
@@ -116,5 +118,9 @@ func (c text) UnmarshalRead(ctx context.Context, src io.Reader, msg any) error {
 			return err
 		}
 	}
-	return c.JSONCodec.UnmarshalRead(ctx, src, msg)
+	err := c.Codec.UnmarshalRead(ctx, src, msg)
+	if _, misspelled := errors.AsType[*spelling.Error](err); misspelled {
+		return invalidBody(err)
+	}
+	return err
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/client"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
+	"github.com/naradctl/naradctl-plane/internal/rpc/spelling"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
@@ -91,7 +92,8 @@ func newProxy(c *client.Client, readOnly bool) http.Handler {
 		server.Register(action)
 	}
 	mux := http.NewServeMux()
-	connecthttp.Mount(mux, server, connecthttp.WithReadMaxBytes(maxRequestBytes), connecthttp.WithCompressors())
+	connecthttp.Mount(mux, server, connecthttp.WithReadMaxBytes(maxRequestBytes), connecthttp.WithCompressors(),
+		connecthttp.WithCodecs(spelling.Codecs()...))
 	return mux
 }
 
