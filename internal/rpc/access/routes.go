@@ -24,6 +24,7 @@ const (
 // paths are the endpoints other than our RPCs. An endpoint that is listed nowhere requires the admin role, and
 // does not exist for other callers.
 var paths = map[string]planev1.Access{
+	"GET /{$}":                anyCaller,
 	"GET /healthz":            anyCaller,
 	"GET /readyz":             anyCaller,
 	"GET /openapi.yaml":       anyCaller,

@@ -2,8 +2,8 @@ description: |-
   The REST API of naradctl-plane. Each operation is tagged with its service and with the daemon that serves it,
   `controller` or `agent`. Each daemon serves its own part of this document at `/openapi.yaml`.
 
-  JSON fields are in lowerCamelCase, 64-bit integers are strings, and zero or empty fields are omitted. Streams, and
-  the other calls without a route, are available over gRPC and Connect on the same port.
+  JSON fields are in lowerCamelCase, 64-bit integers are strings, and zero or empty fields are omitted. A watch
+  streams one JSON object per line. Calls without a route are available over gRPC and Connect on the same port.
 
   Every error is a `google.rpc.Status`. Branch on `details[0].reason`, never on the message.
 controller:
@@ -57,6 +57,11 @@ responses:
               reason: ERROR_REASON_NOT_FOUND
               kind: topic
               name: orders
+stream: |-
+  An endless stream with one JSON object per line. The schema describes one line. An idle stream sends a keep-alive
+  every 2 seconds. When the controller ends the stream, the last line has only the field `error`.
+streamError:
+  $ref: '#/components/schemas/google.rpc.Status'
 status:
   type: object
   required: [code, message]

@@ -96,7 +96,11 @@ func complete(generated string, c contract) (string, error) {
 
 	for _, path := range values(paths) {
 		for _, operation := range values(path) {
-			completeOperation(operation, c.methods[get(operation, "operationId").Value], get(add, "agent"))
+			m := c.methods[get(operation, "operationId").Value]
+			completeOperation(operation, m, get(add, "agent"))
+			if m.IsStreamingServer() {
+				describeStream(operation, get(schemas, string(m.Output().FullName())), add)
+			}
 		}
 	}
 	describeEnums(doc, c.meanings)
@@ -120,6 +124,17 @@ func completeOperation(operation *yaml.Node, m protoreflect.MethodDescriptor, ag
 	insertBefore(operation, "responses", "security",
 		parse(fmt.Sprintf("- certificate: [%[1]s]\n- token: [%[1]s]", role)))
 	set(get(operation, "responses"), "default", parse("$ref: '#/components/responses/Error'"))
+}
+
+// describeStream corrects the response of a streaming operation, which the generator describes as a single object. line
+// is the schema of the operation's response message.
+func describeStream(operation, line, add *yaml.Node) {
+	response := get(get(operation, "responses"), "200")
+	set(response, "description", get(add, "stream"))
+	content := get(response, "content")
+	set(content, "application/x-ndjson", get(content, "application/json"))
+	remove(content, "application/json")
+	set(get(line, "properties"), "error", get(add, "streamError"))
 }
 
 // describeEnums adds the meanings of its values to the description of every enum schema below n.

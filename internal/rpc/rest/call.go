@@ -42,6 +42,8 @@ type call struct {
 	received  bool
 	oversized bool
 	response  []byte
+	// streaming is set once the first line of a stream has been written.
+	streaming bool
 }
 
 func (c *call) serve() {
@@ -65,6 +67,8 @@ func (c *call) serve() {
 		info.RequestHeader().SetValues(name, values)
 	}
 	switch err := c.server.Call(ctx, c.procedure, info, c); {
+	case c.streaming:
+		c.endStream(err)
 	case c.oversized:
 		writeRefusal(c.w, http.StatusRequestEntityTooLarge, tooLarge(c.maxBytes))
 	case err != nil:
@@ -185,11 +189,14 @@ func (c *call) readBody() ([]byte, error) {
 // SendHeaders implements connect.ServerStream.
 func (*call) SendHeaders() error { return nil }
 
-// Send implements connect.ServerStream. It holds the response back, because an interceptor may still fail the call.
+// Send implements connect.ServerStream. It holds a unary response back, because an interceptor may still fail the call.
 func (c *call) Send(msg any) (err error) {
 	res, ok := msg.(proto.Message)
 	if !ok {
 		return fmt.Errorf("%T is not a protobuf message", msg)
+	}
+	if c.isStream {
+		return c.sendLine(res)
 	}
 	c.response, err = protojson.Marshal(res)
 	return err

@@ -10,6 +10,8 @@
 //     unreadable query, and a field that the body, path and query set to different values.
 //   - An oversized body is refused as LIMIT with status 413, before it is read if its length is known.
 //   - An error with a retry delay also sets the Retry-After header.
+//   - A streaming RPC answers with one JSON object per line. An error after the first line becomes a last line of the
+//     form {"error": Status}.
 //
 // Everything in the package is safe for concurrent use.
 package rest

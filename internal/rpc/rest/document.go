@@ -13,6 +13,23 @@ import (
 	"github.com/naradctl/naradctl-plane/proto/openapi"
 )
 
+// index is the page at the root. Every caller may read the page, so it reveals nothing about the cluster.
+const index = `This is the API of a naradctl-plane daemon. It serves REST under /v1/, Connect, and gRPC with reflection.
+
+  /openapi.yaml  this daemon's REST routes and errors
+  /healthz       liveness
+  /readyz        readiness
+
+Examples:    https://github.com/naradctl/naradctl-plane/blob/main/docs/clients.md
+All calls:   https://github.com/naradctl/naradctl-plane/blob/main/docs/reference.md#calls
+Web console: https://github.com/naradctl/naradctl-plane/blob/main/docs/console.md
+`
+
+func serveIndex(w http.ResponseWriter, _ *http.Request) {
+	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	_, _ = w.Write([]byte(index)) // the client has gone when this fails
+}
+
 // serveDocument serves the OpenAPI document of methods. It builds it on first use, to keep startup fast.
 func serveDocument(methods []protoreflect.MethodDescriptor) http.HandlerFunc {
 	build := sync.OnceValues(func() ([]byte, error) { return documentOf(methods) })

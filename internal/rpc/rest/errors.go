@@ -1,11 +1,9 @@
 package rest
 
 import (
-	"bufio"
 	"bytes"
 	"encoding/json"
 	"errors"
-	"io"
 	"math"
 	"net/http"
 	"strconv"
@@ -16,6 +14,7 @@ import (
 	"connectrpc.com/connect/v2/connectproto"
 	spb "google.golang.org/genproto/googleapis/rpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
@@ -49,7 +48,19 @@ func statusOf(err error) *spb.Status {
 			}
 		}
 	}
+	st.Message = strings.ToValidUTF8(st.GetMessage(), "\uFFFD") // it may quote the request
 	return st
+}
+
+// compactJSON encodes msg on one line, without the random whitespace that protojson inserts.
+func compactJSON(msg proto.Message) ([]byte, error) {
+	raw, err := protojson.Marshal(msg)
+	if err != nil {
+		return nil, err
+	}
+	var b bytes.Buffer
+	err = json.Compact(&b, raw)
+	return b.Bytes(), err
 }
 
 // writeStatus writes st, without the fields that are not set.
@@ -63,13 +74,7 @@ func writeStatus(w http.ResponseWriter, code int, st *spb.Status) {
 			w.Header().Set("Retry-After", strconv.Itoa(int(math.Ceil(wait.Seconds()))))
 		}
 	}
-	st.Message = strings.ToValidUTF8(st.GetMessage(), "\uFFFD") // it may quote the request
-	raw, err := protojson.Marshal(st)
-	var b bytes.Buffer
-	// protojson inserts random whitespace. Remove it for stable output.
-	if err == nil {
-		err = json.Compact(&b, raw)
-	}
+	body, err := compactJSON(st)
 	if err != nil {
 		http.Error(w, st.GetMessage(), code)
 		return
@@ -80,7 +85,7 @@ func writeStatus(w http.ResponseWriter, code int, st *spb.Status) {
 	h.Del("Content-Encoding")
 	h.Del("Content-Length")
 	w.WriteHeader(code)
-	_, _ = w.Write(append(b.Bytes(), '\n')) // the client has gone when this fails
+	_, _ = w.Write(append(body, '\n')) // the client has gone when this fails
 }
 
 // httpStatus is the HTTP status of a code, as google.rpc.Code maps them.
@@ -155,12 +160,8 @@ func UnknownRoute(res *http.Response) bool {
 	case res.StatusCode != http.StatusNotFound:
 		return res.StatusCode == http.StatusMethodNotAllowed
 	}
-	body := bufio.NewReader(res.Body)
-	res.Body = struct {
-		io.Reader
-		io.Closer
-	}{body, res.Body}
 	const begins = `{"code":5,"message":"` + notServedText
-	start, _ := body.Peek(len(begins)) // a shorter body does not match
+	start, body, _ := peek(res.Body, len(begins)) // a shorter body does not match
+	res.Body = body
 	return string(start) == begins
 }

@@ -63,7 +63,13 @@ func NewHandler(o Options) (http.Handler, error) {
 		return nil, err
 	}
 	mux := http.NewServeMux()
-	mux.Handle("/", boundRPC(rpc, int64(o.MaxBytes)))
+	bounded := boundRPC(rpc, int64(o.MaxBytes))
+	mux.Handle("/", bounded)
+	for spec := range o.Server.Specs() {
+		if spec.StreamType == connect.StreamTypeServer {
+			mux.Handle(spec.Procedure, requireFraming(spec, bounded))
+		}
+	}
 	mux.Handle("/v1/", routes)
 	if o.Admit != nil {
 		mux.Handle("GET "+frames.Path, &frames.Handler{
@@ -72,6 +78,7 @@ func NewHandler(o Options) (http.Handler, error) {
 		})
 	}
 	mux.Handle("GET /openapi.yaml", serveDocument(routed))
+	mux.HandleFunc("GET /{$}", serveIndex)
 	return mux, nil
 }
 

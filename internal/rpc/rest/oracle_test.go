@@ -68,7 +68,7 @@ func newOracle(t testing.TB) *oracle {
 func (o *oracle) register(server *connect.Server, s protoreflect.ServiceDescriptor) (routed bool) {
 	for i := range s.Methods().Len() {
 		m := s.Methods().Get(i)
-		if len(Patterns(m)) == 0 {
+		if len(Patterns(m)) == 0 || m.IsStreamingServer() { // Vanguard cannot stream JSON
 			continue
 		}
 		routed, o.methods = true, append(o.methods, m)

@@ -89,6 +89,8 @@ type resource struct {
 // route binds an HTTP method and a path template to an RPC.
 type route struct {
 	procedure string
+	// isStream is set if the RPC streams its responses.
+	isStream bool
 	// variables has the request field that each path segment sets, or nil for a literal.
 	variables []protoreflect.FieldDescriptor
 	hasBody   bool
@@ -126,14 +128,14 @@ func newRouter(
 // newRoute returns a rule's route, and its template with anySegment for each variable. It refuses the parts of
 // google.api.HttpRule that are not implemented.
 func newRoute(m protoreflect.MethodDescriptor, rule *annotations.HttpRule, template string) (*route, string, error) {
-	if m.IsStreamingClient() || m.IsStreamingServer() || rule.GetResponseBody() != "" || template == "" ||
-		strings.ContainsAny(template, ":*") {
-		return nil, "", errors.New("streams, response_body, custom methods, verbs and wildcards are not supported")
+	if m.IsStreamingClient() || rule.GetResponseBody() != "" || template == "" || strings.ContainsAny(template, ":*") {
+		return nil, "", errors.New("client streams, response_body, custom methods, verbs and wildcards are unsupported")
 	}
 	fields, segments := m.Input().Fields(), strings.Split(template, "/")
 	to := &route{
 		procedure: "/" + string(m.Parent().FullName()) + "/" + string(m.Name()),
 		variables: make([]protoreflect.FieldDescriptor, len(segments)),
+		isStream:  m.IsStreamingServer(),
 		hasBody:   rule.GetBody() != "",
 	}
 	if to.hasBody && rule.GetBody() != "*" {
