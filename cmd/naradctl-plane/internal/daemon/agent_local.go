@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/internal/host/datadir"
+	"github.com/naradctl/naradctl-plane/internal/rpc/spelling"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 )
 
@@ -25,7 +26,7 @@ func (n *agentNode) serveLocal() (stop func()) {
 	}
 	server, mux := connect.NewServer(wire.Errors), http.NewServeMux()
 	n.agent.LocalHandlers(server)
-	connecthttp.Mount(mux, server)
+	connecthttp.Mount(mux, server, connecthttp.WithCodecs(spelling.Codecs()...))
 	web := serveHTTP(ln, mux, nil, n.log)
 	return func() { web.stop(context.Background()) }
 }
