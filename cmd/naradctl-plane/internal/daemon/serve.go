@@ -17,6 +17,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/faults"
+	"github.com/naradctl/naradctl-plane/internal/rpc/budget"
 	"github.com/naradctl/naradctl-plane/internal/rpc/mtls"
 	"github.com/naradctl/naradctl-plane/internal/rpc/rest"
 )
@@ -61,10 +62,13 @@ func newHTTPServer(handler http.Handler, creds *mtls.Credentials, log *zap.Logge
 	p.SetHTTP1(true)
 	p.SetHTTP2(creds != nil)
 	p.SetUnencryptedHTTP2(creds == nil || creds.Files().Optional)
+	// An HTTP/2 stream's write deadline works by sending a reset, which is impossible once the client has stopped
+	// reading its socket. WriteByteTimeout closes such a connection, and so releases the blocked handlers.
+	h2 := &http.HTTP2Config{MaxConcurrentStreams: maxStreams, WriteByteTimeout: budget.Timeout}
 	s := &http.Server{
 		Handler:           withIssuer(creds, jsonByDefault(rest.NormalizePaths(handler))),
 		Protocols:         p,
-		HTTP2:             &http.HTTP2Config{MaxConcurrentStreams: maxStreams},
+		HTTP2:             h2,
 		ConnContext:       countCalls,
 		ReadHeaderTimeout: 10 * time.Second,
 		IdleTimeout:       2 * time.Minute,
