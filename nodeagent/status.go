@@ -215,7 +215,7 @@ func (a *Agent) AcceptsProduce() error {
 	}
 	err := cluster.Errorf(cluster.ReasonBlocked, "node %s %s and owns nothing any more: produce to another agent: %s",
 		a.cfg.NodeID, state, strings.Join(others, ", "))
-	err.Blockers = others
+	err.Blockers, err.Cause = others, cluster.CauseDrained
 	return err
 }
 

@@ -23,6 +23,9 @@ const (
 	CauseMoveEnding        Cause = "move_ending"        // the move is being completed or cancelled
 )
 
+// CauseDrained is the only cause of a ReasonBlocked error. A drained agent refuses records that other agents accept.
+const CauseDrained Cause = "drained"
+
 // Unavailable returns a ReasonNoLeader error: the condition is temporary and the request may be retried.
 func Unavailable(cause Cause, format string, args ...any) *Error {
 	e := Errorf(ReasonNoLeader, format, args...)

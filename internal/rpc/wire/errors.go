@@ -100,7 +100,12 @@ func Errors(next connect.ServerFunc) connect.ServerFunc {
 const maxMessage = 8 << 10
 
 func domain(e *cluster.Error, message string) *connect.Error {
-	ce := connect.NewError(CodeOf(e.Reason), cluster.Shorten(message, maxMessage))
+	code := CodeOf(e.Reason)
+	if e.Cause == cluster.CauseDrained {
+		// Load balancers retry Unavailable (HTTP 503) on another agent. Our clients fail over by the reason.
+		code = connect.CodeUnavailable
+	}
+	ce := connect.NewError(code, cluster.Shorten(message, maxMessage))
 	detail, err := connectproto.NewErrorDetail(ErrorToProto(e))
 	if err != nil {
 		// Only invalid UTF-8 in a field can do this. Without its detail the answer would read as

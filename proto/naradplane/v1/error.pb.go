@@ -22,8 +22,8 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// ErrorReason classifies a refusal. Clients branch on it, never on text. Each reason has one google.rpc.Code, and may
-// set the listed fields of ErrorDetail. Later versions may add reasons.
+// ErrorReason classifies a refusal. Clients branch on it, never on text. Each reason lists its google.rpc.Code, and
+// may set the listed fields of ErrorDetail. Later versions may add reasons.
 type ErrorReason int32
 
 const (
@@ -52,7 +52,8 @@ const (
 	ErrorReason_ERROR_REASON_FROZEN ErrorReason = 9
 	// Code 11, HTTP 400. The revision is no longer kept: restart the watch from a snapshot. Fields: oldest_revision.
 	ErrorReason_ERROR_REASON_REVISION_COMPACTED ErrorReason = 10
-	// Code 9, HTTP 400. A safety check refused the request: resolve the blockers. Fields: blockers.
+	// Code 9, HTTP 400. A safety check refused the request: resolve the blockers. Code 14 and HTTP 503 with the cause
+	// "drained": produce to another agent. Fields: blockers, cause.
 	ErrorReason_ERROR_REASON_BLOCKED ErrorReason = 11
 	// Code 8, HTTP 429. A limit was reached: wait, or ask for less. HTTP 413 for an oversized body. Fields: field,
 	// retry_after.
@@ -179,7 +180,7 @@ type ErrorDetail struct {
 	// The name of that object.
 	Name string `protobuf:"bytes,14,opt,name=name,proto3" json:"name,omitempty"`
 	// With NO_LEADER, what is temporarily unavailable, such as "no_quorum", "owner_unavailable" or "stopping".
-	// Older servers leave it empty, and later versions may add causes.
+	// With BLOCKED, "drained" or empty. Older servers leave it empty, and later versions may add causes.
 	Cause string `protobuf:"bytes,15,opt,name=cause,proto3" json:"cause,omitempty"`
 	// Between agents, with BLOCKED: as in MoveProgress. To clients: "see_message" if the message names a command.
 	Remedy         string `protobuf:"bytes,16,opt,name=remedy,proto3" json:"remedy,omitempty"`

@@ -120,7 +120,7 @@ export type ErrorDetail = Message<"naradplane.v1.ErrorDetail"> & {
 
   /**
    * With NO_LEADER, what is temporarily unavailable, such as "no_quorum", "owner_unavailable" or "stopping".
-   * Older servers leave it empty, and later versions may add causes.
+   * With BLOCKED, "drained" or empty. Older servers leave it empty, and later versions may add causes.
    *
    * @generated from field: string cause = 15;
    */
@@ -147,8 +147,8 @@ export const ErrorDetailSchema: GenMessage<ErrorDetail> = /*@__PURE__*/
   messageDesc(file_naradplane_v1_error, 0);
 
 /**
- * ErrorReason classifies a refusal. Clients branch on it, never on text. Each reason has one google.rpc.Code, and may
- * set the listed fields of ErrorDetail. Later versions may add reasons.
+ * ErrorReason classifies a refusal. Clients branch on it, never on text. Each reason lists its google.rpc.Code, and
+ * may set the listed fields of ErrorDetail. Later versions may add reasons.
  *
  * @generated from enum naradplane.v1.ErrorReason
  */
@@ -234,7 +234,8 @@ export enum ErrorReason {
   REVISION_COMPACTED = 10,
 
   /**
-   * Code 9, HTTP 400. A safety check refused the request: resolve the blockers. Fields: blockers.
+   * Code 9, HTTP 400. A safety check refused the request: resolve the blockers. Code 14 and HTTP 503 with the cause
+   * "drained": produce to another agent. Fields: blockers, cause.
    *
    * @generated from enum value: ERROR_REASON_BLOCKED = 11;
    */
