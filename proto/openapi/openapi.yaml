@@ -9,8 +9,8 @@ info:
         The REST API of naradctl-plane. Each operation is tagged with its service and with the daemon that serves it,
         `controller` or `agent`. Each daemon serves its own part of this document at `/openapi.yaml`.
 
-        JSON fields are in lowerCamelCase, 64-bit integers are strings, and zero or empty fields are omitted. Streams, and
-        the other calls without a route, are available over gRPC and Connect on the same port.
+        JSON fields are in lowerCamelCase, 64-bit integers are strings, and zero or empty fields are omitted. A watch
+        streams one JSON object per line. Calls without a route are available over gRPC and Connect on the same port.
 
         Every error is a `google.rpc.Status`. Branch on `details[0].reason`, never on the message.
 servers:
@@ -274,6 +274,41 @@ paths:
                         application/json:
                             schema:
                                 $ref: '#/components/schemas/naradplane.v1.ListEventsResponse'
+                default:
+                    $ref: '#/components/responses/Error'
+    /v1/cluster/events/watch:
+        get:
+            tags:
+                - ClusterService
+                - controller
+            description: |-
+                WatchEvents streams the audit log. It fails with ERROR_REASON_REVISION_COMPACTED if the next event has been
+                 discarded.
+            summary: Watch events
+            operationId: ClusterService_WatchEvents
+            parameters:
+                - name: afterId
+                  in: query
+                  description: Resume after this ID; zero starts at the oldest retained event.
+                  schema:
+                    type: string
+                - name: node
+                  in: query
+                  description: Only those that concern this node; empty for all.
+                  schema:
+                    type: string
+            security:
+                - certificate: [viewer]
+                - token: [viewer]
+            responses:
+                "200":
+                    description: |-
+                        An endless stream with one JSON object per line. The schema describes one line. An idle stream sends a keep-alive
+                        every 2 seconds. When the controller ends the stream, the last line has only the field `error`.
+                    content:
+                        application/x-ndjson:
+                            schema:
+                                $ref: '#/components/schemas/naradplane.v1.WatchEventsResponse'
                 default:
                     $ref: '#/components/responses/Error'
     /v1/cluster/leader:
@@ -1115,6 +1150,41 @@ paths:
                         application/json:
                             schema:
                                 $ref: '#/components/schemas/naradplane.v1.AcceptRestoreResponse'
+                default:
+                    $ref: '#/components/responses/Error'
+    /v1/cluster/routes/watch:
+        get:
+            tags:
+                - NodeService
+                - controller
+            description: 'WatchRoutes streams nodes, topics and all assignments: a snapshot, then whole revisions and progress messages.'
+            summary: Watch routes
+            operationId: NodeService_WatchRoutes
+            parameters:
+                - name: afterRevision
+                  in: query
+                  description: Zero requests a snapshot; otherwise the stream resumes after this revision.
+                  schema:
+                    type: string
+                - name: topics
+                  in: query
+                  description: Topic names; empty for all topics.
+                  schema:
+                    type: array
+                    items:
+                        type: string
+            security:
+                - certificate: [viewer]
+                - token: [viewer]
+            responses:
+                "200":
+                    description: |-
+                        An endless stream with one JSON object per line. The schema describes one line. An idle stream sends a keep-alive
+                        every 2 seconds. When the controller ends the stream, the last line has only the field `error`.
+                    content:
+                        application/x-ndjson:
+                            schema:
+                                $ref: '#/components/schemas/naradplane.v1.WatchRoutesResponse'
                 default:
                     $ref: '#/components/responses/Error'
     /v1/cluster/settings:
@@ -3115,6 +3185,38 @@ components:
                     type: boolean
                     description: The move had flipped but the service is not up yet. The destination was told to stop it and return the partition.
             description: CancelMoveResponse answers CancelMove.
+        naradplane.v1.Change:
+            type: object
+            properties:
+                node:
+                    $ref: '#/components/schemas/naradplane.v1.Node'
+                nodeRemoved:
+                    type: string
+                topic:
+                    $ref: '#/components/schemas/naradplane.v1.Topic'
+                topicRemoved:
+                    type: string
+                assignment:
+                    $ref: '#/components/schemas/naradplane.v1.Assignment'
+                assignmentRemoved:
+                    $ref: '#/components/schemas/naradplane.v1.Partition'
+                outcome:
+                    $ref: '#/components/schemas/naradplane.v1.Outcome'
+                outcomeRemoved:
+                    allOf:
+                        - $ref: '#/components/schemas/naradplane.v1.Outcome'
+                    description: Only partition and move_id are set.
+                settings:
+                    $ref: '#/components/schemas/naradplane.v1.Settings'
+                controller:
+                    $ref: '#/components/schemas/naradplane.v1.Controller'
+                controllerRemoved:
+                    type: string
+                restored:
+                    $ref: '#/components/schemas/naradplane.v1.Restored'
+            description: |-
+                Change is one effect of a revision on one record. A record replaces the one with its key; a removal
+                 deletes it.
         naradplane.v1.Controller:
             type: object
             properties:
@@ -3307,6 +3409,14 @@ components:
                         The topic had already been deleted or released, and a restored backup had brought back only its record. A released
                          service keeps running.
             description: DeleteTopicResponse answers DeleteTopic.
+        naradplane.v1.Delta:
+            type: object
+            properties:
+                changes:
+                    type: array
+                    items:
+                        $ref: '#/components/schemas/naradplane.v1.Change'
+            description: Delta is all changes of one revision.
         naradplane.v1.DescribeTopicResponse:
             type: object
             properties:
@@ -3462,7 +3572,7 @@ components:
                         - `ERROR_REASON_NOT_OWNER`: Code 9, HTTP 400. Another daemon serves the partition: send the request there. Fields: owner, owner_address, epoch.
                         - `ERROR_REASON_FROZEN`: Code 14, HTTP 503. The partition is frozen for a move: retry, or use another partition. Fields: move_id, handoff.
                         - `ERROR_REASON_REVISION_COMPACTED`: Code 11, HTTP 400. The revision is no longer kept: restart the watch from a snapshot. Fields: oldest_revision.
-                        - `ERROR_REASON_BLOCKED`: Code 9, HTTP 400. A safety check refused the request: resolve the blockers. Fields: blockers.
+                        - `ERROR_REASON_BLOCKED`: Code 9, HTTP 400. A safety check refused the request: resolve the blockers. Code 14 and HTTP 503 with the cause "drained": produce to another agent. Fields: blockers, cause.
                         - `ERROR_REASON_LIMIT`: Code 8, HTTP 429. A limit was reached: wait, or ask for less. HTTP 413 for an oversized body. Fields: field, retry_after.
                         - `ERROR_REASON_CORRUPT`: Code 15, HTTP 500. A checksum differs: keep the data, and look at the file that the message names.
                         - `ERROR_REASON_STALE_RECEIPT`: Code 10, HTTP 409. The receipt belongs to an earlier epoch: the record may be delivered again.
@@ -3520,7 +3630,7 @@ components:
                     type: string
                     description: |-
                         With NO_LEADER, what is temporarily unavailable, such as "no_quorum", "owner_unavailable" or "stopping".
-                         Older servers leave it empty, and later versions may add causes.
+                         With BLOCKED, "drained" or empty. Older servers leave it empty, and later versions may add causes.
                 remedy:
                     type: string
                     description: 'Between agents, with BLOCKED: as in MoveProgress. To clients: "see_message" if the message names a command.'
@@ -5222,6 +5332,10 @@ components:
                         - $ref: '#/components/schemas/naradplane.v1.PartitionHealth'
                     description: Absent if the partition is available and its size is current.
             description: PlannedMove is one move of a plan.
+        naradplane.v1.Progress:
+            type: object
+            properties: {}
+            description: Progress advances the stream's revision without changes.
         naradplane.v1.PromoteControllerRequest:
             type: object
             properties:
@@ -5402,6 +5516,26 @@ components:
                     type: boolean
                     description: The service was down, so it was only started.
             description: RestartPartitionResponse answers RestartPartition.
+        naradplane.v1.Restored:
+            type: object
+            properties:
+                fromRevision:
+                    type: string
+                    description: The backup's revision.
+                baseRevision:
+                    type: string
+                    description: The revision that this cluster began with.
+                predecessors:
+                    type: array
+                    items:
+                        type: string
+                    description: IDs of the clusters that this one was restored from, oldest first.
+                at:
+                    type: string
+                    format: date-time
+            description: |-
+                Restored records that the cluster's state was restored from a backup. Topics and moves with IDs strictly between the
+                 two revisions are unknown to the cluster, not deleted.
         naradplane.v1.RetentionEffect:
             type: object
             properties:
@@ -5625,6 +5759,18 @@ components:
             description: |-
                 Settings are the limits that operators change while the cluster runs. In an update an absent field
                  keeps its value.
+        naradplane.v1.Snapshot:
+            type: object
+            properties:
+                first:
+                    type: boolean
+                last:
+                    type: boolean
+                changes:
+                    type: array
+                    items:
+                        $ref: '#/components/schemas/naradplane.v1.Change'
+            description: Snapshot is a part of the state at one revision. The first part replaces what the watcher has.
         naradplane.v1.StartMoveRequest:
             type: object
             properties:
@@ -5961,6 +6107,40 @@ components:
                         $ref: '#/components/schemas/naradplane.v1.AddedPartitions'
                     description: 'Present when partitions are added: the topic''s first, then those of its followers.'
             description: UpdateTopicResponse reports the change and its effects.
+        naradplane.v1.WatchEventsResponse:
+            type: object
+            properties:
+                id:
+                    type: string
+                    description: Everything up to this id was sent or does not match.
+                event:
+                    allOf:
+                        - $ref: '#/components/schemas/naradplane.v1.Event'
+                    description: Absent in keep-alives.
+                error:
+                    $ref: '#/components/schemas/google.rpc.Status'
+            description: WatchEventsResponse is one event, or the keep-alive.
+        naradplane.v1.WatchRoutesResponse:
+            type: object
+            properties:
+                revision:
+                    type: string
+                    description: Strictly increasing, except between the parts of one snapshot and in progress messages.
+                snapshot:
+                    allOf:
+                        - $ref: '#/components/schemas/naradplane.v1.Snapshot'
+                    description: Part of the state at revision.
+                delta:
+                    allOf:
+                        - $ref: '#/components/schemas/naradplane.v1.Delta'
+                    description: All changes of one revision that are visible to the watcher.
+                progress:
+                    allOf:
+                        - $ref: '#/components/schemas/naradplane.v1.Progress'
+                    description: Nothing up to revision concerns the watcher; also the keep-alive.
+                error:
+                    $ref: '#/components/schemas/google.rpc.Status'
+            description: WatchRoutesResponse is one event.
 tags:
     - name: controller
       description: Served by every controller, by default on port 7400. A follower forwards to the leader as needed.
@@ -5993,6 +6173,10 @@ tags:
       description: LogService reads, verifies and repairs the log of one partition.
     - name: MemberService
       description: MemberService reports on one node. Every controller serves it.
+    - name: NodeService
+      description: |-
+        NodeService is called by agents. Every controller serves it, and forwards mutations and heartbeats to the
+         leader.
     - name: PlacementService
       description: PlacementService changes topic configuration, node labels and pins. Every controller serves it.
     - name: RestartService

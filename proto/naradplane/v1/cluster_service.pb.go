@@ -5390,7 +5390,7 @@ const file_naradplane_v1_cluster_service_proto_rawDesc = "" +
 	"\x17PLACEMENT_STATE_PLANNED\x10\x03\x12\x1d\n" +
 	"\x19PLACEMENT_STATE_HELD_BACK\x10\x04\x12\x19\n" +
 	"\x15PLACEMENT_STATE_STUCK\x10\x05\x12\x1a\n" +
-	"\x16PLACEMENT_STATE_PINNED\x10\x062\x8e\x1b\n" +
+	"\x16PLACEMENT_STATE_PINNED\x10\x062\xaf\x1b\n" +
 	"\x0eClusterService\x12\x87\x01\n" +
 	"\x10GetClusterStatus\x12&.naradplane.v1.GetClusterStatusRequest\x1a'.naradplane.v1.GetClusterStatusResponse\"\"\x82\xb5\x18\x04\b\x01\x10\x01\x82\xd3\xe4\x93\x02\x14\x12\x12/v1/cluster/status\x12y\n" +
 	"\vListMembers\x12!.naradplane.v1.ListMembersRequest\x1a\".naradplane.v1.ListMembersResponse\"#\x82\xb5\x18\x04\b\x01\x10\x01\x82\xd3\xe4\x93\x02\x15\x12\x13/v1/cluster/members\x12q\n" +
@@ -5398,8 +5398,8 @@ const file_naradplane_v1_cluster_service_proto_rawDesc = "" +
 	"\tPlanMoves\x12\x1f.naradplane.v1.PlanMovesRequest\x1a .naradplane.v1.PlanMovesResponse\" \x82\xb5\x18\x04\b\x01\x10\x01\x82\xd3\xe4\x93\x02\x12\x12\x10/v1/cluster/plan\x12\x95\x01\n" +
 	"\x10ExplainPartition\x12&.naradplane.v1.ExplainPartitionRequest\x1a'.naradplane.v1.ExplainPartitionResponse\"0\x82\xb5\x18\x04\b\x01\x10\x01\x82\xd3\xe4\x93\x02\"\x12 /v1/cluster/plan/{topic}/{index}\x12u\n" +
 	"\n" +
-	"ListEvents\x12 .naradplane.v1.ListEventsRequest\x1a!.naradplane.v1.ListEventsResponse\"\"\x82\xb5\x18\x04\b\x00\x10\x01\x82\xd3\xe4\x93\x02\x14\x12\x12/v1/cluster/events\x12`\n" +
-	"\vWatchEvents\x12!.naradplane.v1.WatchEventsRequest\x1a\".naradplane.v1.WatchEventsResponse\"\b\x82\xb5\x18\x04\b\x00\x10\x010\x01\x12\x91\x01\n" +
+	"ListEvents\x12 .naradplane.v1.ListEventsRequest\x1a!.naradplane.v1.ListEventsResponse\"\"\x82\xb5\x18\x04\b\x00\x10\x01\x82\xd3\xe4\x93\x02\x14\x12\x12/v1/cluster/events\x12\x80\x01\n" +
+	"\vWatchEvents\x12!.naradplane.v1.WatchEventsRequest\x1a\".naradplane.v1.WatchEventsResponse\"(\x82\xb5\x18\x04\b\x00\x10\x01\x82\xd3\xe4\x93\x02\x1a\x12\x18/v1/cluster/events/watch0\x01\x12\x91\x01\n" +
 	"\fDecommission\x12\".naradplane.v1.DecommissionRequest\x1a#.naradplane.v1.DecommissionResponse\"8\x82\xb5\x18\x04\b\x01\x10\x02\x82\xd3\xe4\x93\x02*:\x01*\"%/v1/cluster/members/{id}/decommission\x12\xa0\x01\n" +
 	"\x12CancelDecommission\x12(.naradplane.v1.CancelDecommissionRequest\x1a).naradplane.v1.CancelDecommissionResponse\"5\x82\xb5\x18\x04\b\x01\x10\x02\x82\xd3\xe4\x93\x02'*%/v1/cluster/members/{id}/decommission\x12\x84\x01\n" +
 	"\tStartMove\x12\x1f.naradplane.v1.StartMoveRequest\x1a .naradplane.v1.StartMoveResponse\"4\x82\xb5\x18\x04\b\x01\x10\x02\x82\xd3\xe4\x93\x02&:\x01*\"!/v1/cluster/moves/{topic}/{index}\x12\x84\x01\n" +

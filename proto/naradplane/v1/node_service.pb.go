@@ -7,6 +7,7 @@
 package planev1
 
 import (
+	_ "google.golang.org/genproto/googleapis/api/annotations"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	durationpb "google.golang.org/protobuf/types/known/durationpb"
@@ -4144,7 +4145,7 @@ var File_naradplane_v1_node_service_proto protoreflect.FileDescriptor
 
 const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"\n" +
-	" naradplane/v1/node_service.proto\x12\rnaradplane.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19naradplane/v1/needs.proto\x1a\x19naradplane/v1/types.proto\"\x8e\x03\n" +
+	" naradplane/v1/node_service.proto\x12\rnaradplane.v1\x1a\x1cgoogle/api/annotations.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19naradplane/v1/needs.proto\x1a\x19naradplane/v1/types.proto\"\x8e\x03\n" +
 	"\x13RegisterNodeRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\tR\astoreId\x12 \n" +
@@ -4502,13 +4503,13 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"\x16TOPIC_FATE_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12TOPIC_FATE_DELETED\x10\x01\x12\x17\n" +
 	"\x13TOPIC_FATE_RELEASED\x10\x02\x12\x1f\n" +
-	"\x1bTOPIC_FATE_PRESUMED_DELETED\x10\x032\xc7\t\n" +
+	"\x1bTOPIC_FATE_PRESUMED_DELETED\x10\x032\xe8\t\n" +
 	"\vNodeService\x12a\n" +
 	"\fRegisterNode\x12\".naradplane.v1.RegisterNodeRequest\x1a#.naradplane.v1.RegisterNodeResponse\"\b\x82\xb5\x18\x04\b\x01\x10\x04\x12X\n" +
 	"\tHeartbeat\x12\x1f.naradplane.v1.HeartbeatRequest\x1a .naradplane.v1.HeartbeatResponse\"\b\x82\xb5\x18\x04\b\x01\x10\x04\x12j\n" +
 	"\x0fClaimPartitions\x12%.naradplane.v1.ClaimPartitionsRequest\x1a&.naradplane.v1.ClaimPartitionsResponse\"\b\x82\xb5\x18\x04\b\x01\x10\x04\x12Z\n" +
-	"\tWatchNode\x12\x1f.naradplane.v1.WatchNodeRequest\x1a .naradplane.v1.WatchNodeResponse\"\b\x82\xb5\x18\x04\b\x00\x10\x040\x01\x12`\n" +
-	"\vWatchRoutes\x12!.naradplane.v1.WatchRoutesRequest\x1a\".naradplane.v1.WatchRoutesResponse\"\b\x82\xb5\x18\x04\b\x00\x10\x010\x01\x12d\n" +
+	"\tWatchNode\x12\x1f.naradplane.v1.WatchNodeRequest\x1a .naradplane.v1.WatchNodeResponse\"\b\x82\xb5\x18\x04\b\x00\x10\x040\x01\x12\x80\x01\n" +
+	"\vWatchRoutes\x12!.naradplane.v1.WatchRoutesRequest\x1a\".naradplane.v1.WatchRoutesResponse\"(\x82\xb5\x18\x04\b\x00\x10\x01\x82\xd3\xe4\x93\x02\x1a\x12\x18/v1/cluster/routes/watch0\x01\x12d\n" +
 	"\rGetAssignment\x12#.naradplane.v1.GetAssignmentRequest\x1a$.naradplane.v1.GetAssignmentResponse\"\b\x82\xb5\x18\x04\b\x00\x10\x01\x12a\n" +
 	"\fGrantHandoff\x12\".naradplane.v1.GrantHandoffRequest\x1a#.naradplane.v1.GrantHandoffResponse\"\b\x82\xb5\x18\x04\b\x01\x10\x04\x12d\n" +
 	"\rRevokeHandoff\x12#.naradplane.v1.RevokeHandoffRequest\x1a$.naradplane.v1.RevokeHandoffResponse\"\b\x82\xb5\x18\x04\b\x01\x10\x04\x12a\n" +

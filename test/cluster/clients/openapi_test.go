@@ -1,6 +1,7 @@
 package clients_test
 
 import (
+	"bufio"
 	"bytes"
 	"encoding/json"
 	"fmt"
@@ -21,6 +22,10 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
+
+const jsonLines = "application/x-ndjson"
+
+func init() { openapi3filter.RegisterBodyDecoder(jsonLines, openapi3filter.JSONBodyDecoder) }
 
 // described is a live daemon with the OpenAPI document that it serves.
 type described struct {
@@ -73,7 +78,12 @@ func (d *described) send(method, path, body string) (*http.Response, []byte) {
 func (d *described) do(req *http.Request) (*http.Response, []byte) {
 	res, err := http.DefaultClient.Do(req)
 	must.OK(d, err)
-	text, err := io.ReadAll(res.Body)
+	var text []byte
+	if res.Header.Get("Content-Type") == jsonLines {
+		text, err = bufio.NewReader(res.Body).ReadBytes('\n') // a watch never ends, and its schema describes one line
+	} else {
+		text, err = io.ReadAll(res.Body)
+	}
 	must.OK(d, err)
 	must.OK(d, res.Body.Close())
 	return res, text
