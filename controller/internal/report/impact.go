@@ -109,40 +109,44 @@ func (m impact) text(topics map[cluster.TopicID]cluster.Topic) string {
 func clause(
 	topics map[cluster.TopicID]cluster.Topic, indexes map[cluster.TopicID][]uint32, e effect,
 ) (text string, hasService bool) {
-	var services, logs []string
-	var otherTopics, otherPartitions int
+	// Counts come after all plain names, because "2 of 10 partitions of orders and payments" reads as two partitions.
+	var services, logs, counts []string
+	var logsNamed, otherTopics, otherPartitions int
 	plural := len(indexes) > 1
 	byName := func(a, b cluster.TopicID) int {
 		return cmp.Or(reporttext.CompareNames(topics[a].Name, topics[b].Name), cmp.Compare(a, b))
 	}
 	for _, id := range slices.SortedFunc(maps.Keys(indexes), byName) {
 		t, count := topics[id], len(indexes[id])
-		name := t.Name
-		switch {
-		case count >= int(t.Partitions):
-		case count == 1:
-			name = cluster.FormatPartition(t.Name, indexes[id][0])
-		default:
-			name, plural = fmt.Sprintf("%d of %d partitions of %s", count, t.Partitions, t.Name), true
-		}
+		list := &logs
 		switch {
 		case t.Store != "":
-			services = append(services, name)
-		case len(logs) < maxLogsNamed:
-			logs = append(logs, name)
+			list, hasService = &services, true
+		case logsNamed < maxLogsNamed:
+			logsNamed++
 		default:
 			otherTopics, otherPartitions = otherTopics+1, otherPartitions+count
+			continue
+		}
+		switch {
+		case count >= int(t.Partitions):
+			*list = append(*list, t.Name)
+		case count == 1:
+			*list = append(*list, cluster.FormatPartition(t.Name, indexes[id][0]))
+		default:
+			counts = append(counts, fmt.Sprintf("%d of %d partitions of %s", count, t.Partitions, t.Name))
+			plural = true
 		}
 	}
 	if otherTopics > 0 {
-		logs = append(logs, partitions(otherPartitions)+" of "+english.Plural(otherTopics, "other topic", ""))
+		counts = append(counts, partitions(otherPartitions)+" of "+english.Plural(otherTopics, "other topic", ""))
 	}
-	names, predicate := slices.Concat(services, logs), predicates[e][0]
+	names, predicate := slices.Concat(services, logs, counts), predicates[e][0]
 	if len(names) == 0 {
 		return "", false
 	}
 	if plural {
 		predicate = predicates[e][1]
 	}
-	return english.WordSeries(names, "and") + " " + predicate, len(services) > 0
+	return english.WordSeries(names, "and") + " " + predicate, hasService
 }
