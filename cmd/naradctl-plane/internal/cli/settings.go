@@ -144,8 +144,24 @@ func settingOf(fields protoreflect.FieldDescriptors, name string) (protoreflect.
 		}
 		names = append(names, string(f.Name()))
 	}
+	if keys := configKeysNamed(name); len(keys) > 0 {
+		return nil, fmt.Errorf("%s is a configuration key, not a runtime setting: "+
+			"set %s in each daemon's configuration file, and restart the daemon", name, strings.Join(keys, " or "))
+	}
 	return nil, fmt.Errorf("there is no setting %q%s (the settings are %s)",
 		name, config.DidYouMean(name, names), strings.Join(names, ", "))
+}
+
+// configKeysNamed returns the configuration keys that name may mean. The section is optional, and name may be spelled
+// like a flag or a JSON field.
+func configKeysNamed(name string) (found []string) {
+	plain := strings.NewReplacer("_", "", "-", "", ".", "").Replace
+	for _, key := range config.Keys() {
+		if config.IsKeyword(plain(name), plain(key), plain(key[strings.IndexByte(key, '.')+1:])) {
+			found = append(found, key)
+		}
+	}
+	return found
 }
 
 // assignment suggests KEY=VALUE for a key without "=", using the next argument as the value if there is one.

@@ -90,6 +90,8 @@ func TestPrintedSettingsCanBeSet(t *testing.T) {
 func TestSettingsSayWhatToWrite(t *testing.T) {
 	for args, want := range map[string]string{
 		"max_in_flight=4":           `there is no setting "max_in_flight"; did you mean max_in_flight_moves? (the settings are max_in_flight_moves, `,
+		"dead_after=1m":             "is a configuration key, not a runtime setting: set controller.dead_after in",
+		"controller.lease-ttl=5s":   "set controller.lease_ttl in",
 		"lag_byte=4":                "did you mean lag_bytes?",
 		"speed=1":                   `there is no setting "speed" (the settings are`,
 		"lag_bytes=1,5MiB":          `lag_bytes: "1,5MiB" is not a size: the comma may separate thousands or decimals; write 1.5MiB or 15MiB`,

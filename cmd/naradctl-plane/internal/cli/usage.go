@@ -76,11 +76,15 @@ func isVariadic(words []string) bool {
 	return len(words) > 0 && strings.ContainsAny(words[len(words)-1], "….")
 }
 
-// unknownCommand suggests a similar subcommand of cmd, or else a command of that name in another group.
-func unknownCommand(cmd *cobra.Command, name string) error {
+// unknownCommand suggests a similar subcommand of cmd, or else a command of that name in another group, or else the
+// subcommands that would take name as an argument, together with flags.
+func unknownCommand(cmd *cobra.Command, name string, flags ...string) error {
 	meant := cmd.SuggestionsFor(name)
 	if len(meant) == 0 {
 		meant = commandsNamed(cmd.Root(), name)
+	}
+	if len(meant) == 0 && cmd.HasParent() && cmd.Flags().NArg() == 1 {
+		meant = commandsTaking(cmd, name, flags...)
 	}
 	hint := ""
 	if len(meant) > 0 {
@@ -88,6 +92,23 @@ func unknownCommand(cmd *cobra.Command, name string) error {
 	}
 	return withCode(codeUsage, fmt.Errorf("unknown command %q for %s%s (see: %s --help)",
 		name, cmd.CommandPath(), hint, cmd.CommandPath()))
+}
+
+// commandsTaking helps a user who has left out the subcommand, as in "cluster move orders/0". It returns the group's
+// subcommands that have all the given flags. Without flags, arg must look like a partition, and the subcommands must
+// take one. Any other word is more likely a wrong command than an argument.
+func commandsTaking(group *cobra.Command, arg string, flags ...string) (found []string) {
+	for _, c := range group.Commands() {
+		words := arguments(c)
+		lacks := func(flag string) bool { return c.Flag(flag) == nil }
+		if !c.IsAvailableCommand() || len(words) == 0 || slices.ContainsFunc(flags, lacks) {
+			continue
+		}
+		if len(flags) > 0 || strings.Contains(arg, "/") && strings.Contains(words[0], "/INDEX") {
+			found = append(found, c.Name()+" "+arg)
+		}
+	}
+	return found
 }
 
 // commandsNamed returns the full paths of the shallowest commands below cmd that are called name.
@@ -148,8 +169,12 @@ func namesUnknownCommand(cmd *cobra.Command) bool {
 // flagError explains an invalid flag and suggests a flag or value.
 func flagError(cmd *cobra.Command, err error) error {
 	if namesUnknownCommand(cmd) {
-		// The flag belongs to a subcommand that does not exist.
-		return unknownCommand(cmd, cmd.Flags().Arg(0))
+		// The flag belongs to a subcommand that does not exist, or that was left out.
+		var flags []string
+		if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok && unknown.GetSpecifiedShortnames() == "" {
+			flags = append(flags, unknown.GetSpecifiedName())
+		}
+		return unknownCommand(cmd, cmd.Flags().Arg(0), flags...)
 	}
 	var value *pflag.InvalidValueError
 	var unknown *pflag.NotExistError
