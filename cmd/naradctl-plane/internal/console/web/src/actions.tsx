@@ -3,7 +3,7 @@ import { cluster, cutovers, evacuations, paged, placement, upgrade } from "./api
 import { Facts } from "./components";
 import type { Action } from "./dialog";
 import { Figure, exact, leftToCopy, timeLeft } from "./figures";
-import { bytes, duration } from "./format";
+import { bytes, duration, prose } from "./format";
 import type { DecommissionResponse } from "./gen/naradplane/v1/cluster_service_pb";
 import { Cutover } from "./gen/naradplane/v1/types_pb";
 import { PlannedMoves } from "./views/plan";
@@ -21,7 +21,7 @@ function Obstacles({ refused, reasons }: { refused?: boolean; reasons: string[] 
       </strong>
       <ul>
         {reasons.map((text, i) => (
-          <li key={i}>{text}</li>
+          <li key={i}>{prose(text)}</li>
         ))}
       </ul>
     </div>

@@ -1,7 +1,7 @@
 // Presentational building blocks shared by all views.
 import { Code } from "@connectrpc/connect";
 import type { ComponentChildren } from "preact";
-import { none, partitionName } from "./format";
+import { none, partitionName, prose } from "./format";
 import type { Partition } from "./gen/naradplane/v1/types_pb";
 import type { Poll } from "./poll";
 
@@ -83,7 +83,7 @@ export function Notices({ texts, tone = "warn" }: { texts: (string | undefined)[
     <>
       {texts.filter(Boolean).map((text, i) => (
         <p key={i} class={`notice ${tone}`}>
-          {text}
+          {prose(text)}
         </p>
       ))}
     </>

@@ -4,7 +4,7 @@ import { type ComponentChildren, createContext, render } from "preact";
 import { useContext, useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { session } from "./api";
 import { Command } from "./components";
-import { commandLine } from "./format";
+import { commandLine, prose } from "./format";
 
 export interface Input {
   value: string;
@@ -63,7 +63,7 @@ function Dialog({ action, onClose }: { action: Action; onClose: () => void }) {
   const [error, setError] = useState("");
   const [running, setRunning] = useState(false);
   const close = () => dialog.current?.close();
-  const fail = (cause: unknown) => setError(ConnectError.from(cause).rawMessage);
+  const fail = (cause: unknown) => setError(prose(ConnectError.from(cause).rawMessage));
   const setValue = (e: { currentTarget: { value: string } }) => setInput({ ...input, value: e.currentTarget.value });
 
   useLayoutEffect(() => {

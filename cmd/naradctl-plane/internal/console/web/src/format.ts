@@ -24,6 +24,9 @@ export const compareNames = new Intl.Collator("en", { numeric: true }).compare;
 /** Turns an enum name such as CATCHING_UP into "Catching up". */
 export const words = (name = "UNKNOWN") => name.charAt(0) + name.slice(1).toLowerCase().replaceAll("_", " ");
 
+/** Shortens "node node-3" to "node-3" in a sentence from the cluster. The flag in "--node node-3" stays. */
+export const prose = (text = "") => text.replace(/(?<=^|[\s(])node (?=node[-_.\d])/gi, "");
+
 const rounded = (n: number, round = Math.round) => (n < 10 ? round(n * 10) / 10 : round(n));
 
 export const bytes: Format = (size, round) => {

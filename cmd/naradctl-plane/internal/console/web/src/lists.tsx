@@ -7,7 +7,8 @@ import { numberParam, param, setParams } from "./route";
 /** Maps the names of the sortable columns to the API's sort keys. The first is the default. */
 export type Orders<O> = Record<string, O>;
 
-const slug = (name: string) => name.toLowerCase().replaceAll(" ", "-");
+/** Returns a name as the URL has it. Nodes and partitions share "disk-use", which bookmarks rely on. */
+const slug = (name: string) => name.replace("Owner's ", "").toLowerCase().replaceAll(" ", "-");
 
 /** Returns the order in the URL parameter sort: a column, with a leading minus sign if it is descending. */
 export function sorting<O>(orders: Orders<O>) {
@@ -153,7 +154,7 @@ export function Filters({ list, prefix, states }: { list: List; prefix?: boolean
             <input type="number" min={0} step="any" {...bind("size")} />
           </label>
           <label class="field">
-            Min. disk use (%)
+            Min. disk use {"Owner" in list.orders && "of owner "}(%)
             <input type="number" min={0} max={100} {...bind("disk")} />
           </label>
         </>

@@ -67,6 +67,10 @@ test("a drain runs from click to completion, throttled", async ({ page, cluster 
   await expect(card(page, "Drain")).toContainText("Catching up");
   await open(page, "");
   await expect(page.locator(".flows path")).toHaveCount(1);
+  await expect(card(page, "Moves in flight")).toContainText("throttled to 64 KiB/s");
+  await expect(card(page, "Status").getByText("node-3 is draining", { exact: true })).toBeVisible();
+  await open(page, "partitions?sort=-disk-use");
+  await expect(page.locator("th[aria-sort=descending]")).toContainText("Owner's disk use");
 
   // The plan has nothing to add, and has to explain why node-3 ends up empty.
   await open(page, "plan");
@@ -185,7 +189,7 @@ test("figures are true with a dead node, a new leader and no leader", async ({ p
   await expect(figure(row(page, "node-10"), "state")).toHaveText("Dead");
   await expectFigure(tile(page, "unavailable"), 4);
   await expectFigure(tile(page, "data"), onLiveNodes + onDeadNode, "stale");
-  await expect(card(page, "Status")).toContainText("4 of 12 partitions of orders are down: node node-10 has sent no");
+  await expect(card(page, "Status")).toContainText("4 of 12 partitions of orders are down: node-10 has sent no");
   await expect(card(page, "Status").getByRole("link")).toHaveAttribute("href", /docs\/runbooks\/dead-host\.md$/);
   await expectAccessible(page);
   await tile(page, "unavailable").click();

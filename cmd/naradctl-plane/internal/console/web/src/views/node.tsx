@@ -3,7 +3,7 @@ import { cluster, directories, pageSize, paged } from "../api";
 import { Badge, Card, Facts, Live, Notices, PartitionLink, Title } from "../components";
 import { ActionButton } from "../dialog";
 import { Figure, copyRate, exact, leftToCopy, size, timeLeft, unknown } from "../figures";
-import { ago, bytes, none, time } from "../format";
+import { ago, bytes, none, prose, time } from "../format";
 import { EvacuationState, type GetClusterStatusResponse, type Member } from "../gen/naradplane/v1/cluster_service_pb";
 import { EventKind } from "../gen/naradplane/v1/event_pb";
 import { NodeBadges, reportedBy } from "../health";
@@ -131,7 +131,7 @@ function Drain({ member: m }: { member: Member }) {
               <Badge tone={b.act ? "bad" : "busy"}>{b.act ? "Needs action" : "In progress"}</Badge>
             ),
           Partition: (b) => (b.partition ? <PartitionLink of={b.partition} /> : none),
-          "Cannot leave because": (b) => b.text,
+          "Cannot leave because": (b) => prose(b.text),
         }}
       />
       {m.drainBlockers.length >= pageSize && <p class="muted">Only the first {pageSize} blockers are listed.</p>}

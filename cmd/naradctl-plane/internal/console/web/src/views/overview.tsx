@@ -1,7 +1,7 @@
 import { cluster, paged } from "../api";
 import { Badge, Card, Facts, Live, Title } from "../components";
 import { Figure, type Reading, copyRate, exact, size, staleIf, timeLeft, unavailable, unknown } from "../figures";
-import { count, plural } from "../format";
+import { count, perSecond, plural } from "../format";
 import { ClusterVerdict, type GetClusterStatusResponse } from "../gen/naradplane/v1/cluster_service_pb";
 import { Table } from "../lists";
 import { type Poll, usePoll } from "../poll";
@@ -68,12 +68,24 @@ function Tiles({ of: s }: { of: GetClusterStatusResponse }) {
   );
 }
 
+/** Names the rate limit, if one is set, because a forgotten limit looks like a slow drain. */
+function Throttled({ to: limit }: { to?: bigint }) {
+  if (!limit) return null;
+  return (
+    <p class="notice warn">
+      Drains and other moves are throttled to {perSecond(limit)} per receiving node by the setting{" "}
+      <code>copy_rate_per_node</code>.
+    </p>
+  );
+}
+
 export function Overview({ status }: { status: Poll<GetClusterStatusResponse> }) {
   const layout = usePoll(() =>
     Promise.all([
       cluster.listMembers({}),
       paged({ moves: 0, blocked: 0 }, (o) => cluster.listMoves({}, o)),
       cluster.listControllers({}),
+      cluster.getSettings({}),
     ]),
   );
   return (
@@ -89,10 +101,11 @@ export function Overview({ status }: { status: Poll<GetClusterStatusResponse> })
         )}
       </Live>
       <Live poll={layout}>
-        {([{ members }, moves, { controllers, failureTolerance }]) => (
+        {([{ members }, moves, { controllers, failureTolerance }, { settings }]) => (
           <>
             {moves.moves.length > 0 && (
               <Card title="Moves in flight" note={<a href="#/moves">{plural(moves.total("moves"), "move")}</a>}>
+                <Throttled to={settings?.copyRatePerNode} />
                 <InFlight moves={moves.moves.slice(0, movesShown)} />
                 {moves.total("moves") > movesShown && <p class="muted">The first {movesShown} are listed.</p>}
               </Card>

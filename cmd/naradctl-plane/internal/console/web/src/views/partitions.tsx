@@ -3,7 +3,7 @@ import { cluster, inventory, pageSize } from "../api";
 import { Badge, Card, Command, Facts, Live, NodeLink, Notices, PartitionLink, Title } from "../components";
 import { ActionButton } from "../dialog";
 import { Figure, exact, size, staleIf } from "../figures";
-import { compareNames, count, none, partitionName, plural, time } from "../format";
+import { compareNames, count, none, partitionName, plural, prose, time } from "../format";
 import {
   type GetClusterStatusResponse,
   type Member,
@@ -27,7 +27,7 @@ const list = {
     State: PartitionOrder.STATE,
     Owner: PartitionOrder.OWNER,
     Size: PartitionOrder.SIZE,
-    "Disk use": PartitionOrder.DISK_USE,
+    "Owner's disk use": PartitionOrder.DISK_USE,
   },
 };
 
@@ -110,7 +110,7 @@ export function Partitions({ topic, nodeId }: { topic?: string; nodeId?: string 
                 State: (p) => <PartitionStatus of={p.health} />,
                 Owner: (p) => <NodeLink id={p.assignment?.owner} />,
                 Size: (p) => <Figure name="size" of={size(p.bytes, p.health)} />,
-                "Disk use": ownersDisk,
+                "Owner's disk use": ownersDisk,
                 Placement: (p) => placement(p.assignment),
                 "Last moved": (p) => time(p.assignment?.movedAt),
               }}
@@ -182,7 +182,7 @@ export function PartitionDetail({
                   Topic: <a href={`#/topics/${topic}`}>{topic}</a>,
                   Owner: <NodeLink id={a.owner} />,
                   Size: <Figure name="size" of={size(partition.bytes, partition.health)} />,
-                  "Disk use": ownersDisk(partition),
+                  "Owner's disk use": ownersDisk(partition),
                   Placement: placement(a),
                   "Last moved": time(a.movedAt),
                 }}
@@ -199,7 +199,7 @@ export function PartitionDetail({
           {({ reasons, nextCommand }) => (
             <>
               {reasons.map((text) => (
-                <p key={text}>{text}</p>
+                <p key={text}>{prose(text)}</p>
               ))}
               <Command text={nextCommand} />
             </>

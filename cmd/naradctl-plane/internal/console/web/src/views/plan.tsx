@@ -1,7 +1,7 @@
 import { type Paged, cluster, paged } from "../api";
 import { Badge, Bar, Card, Command, Facts, Live, NodeLink, Notices, Title } from "../components";
 import { Figure, atLeastIf, exact, leftToCopy, size, timeLeft, unknown } from "../figures";
-import { bytes, commandLine, compareNames, count, duration, partitionName, percent, plural } from "../format";
+import { bytes, commandLine, compareNames, count, duration, partitionName, percent, plural, prose } from "../format";
 import type { BlockedMove, NodeForesight, PlannedMove } from "../gen/naradplane/v1/cluster_service_pb";
 import { MovingPartition } from "../health";
 import { Pager, Table } from "../lists";
@@ -51,7 +51,7 @@ export function Blocked({ list }: { list: Paged<{ blocked: BlockedMove[] }> }) {
           Partition: (b) => <MovingPartition of={b.partition} health={b.health} />,
           Owner: (b) => <NodeLink id={b.owner} />,
           Size: (b) => <Figure name="size" of={size(b.bytes, b.health)} />,
-          Reason: (b) => b.reason,
+          Reason: (b) => prose(b.reason),
         }}
       />
       <Pager name="blocked" total={list.total("blocked")} />

@@ -2,7 +2,7 @@
 import { create } from "@bufbuild/protobuf";
 import { pageSize } from "../api";
 import { Badge, Card, Command, type Tone } from "../components";
-import { words } from "../format";
+import { prose, words } from "../format";
 import {
   ClusterVerdict,
   type GetClusterStatusResponse,
@@ -48,13 +48,13 @@ function Entry({ of: g }: { of: StatusGroup }) {
     <div class="finding">
       <Severity of={g} />
       <div class="entry">
-        <p>{g.summary}</p>
+        <p>{prose(g.summary)}</p>
         {g.also.map((line) => (
           <p class="muted" key={line}>
-            Also: {line}
+            Also: {prose(line)}
           </p>
         ))}
-        {g.nextStep && <p>Next: {g.nextStep}</p>}
+        {g.nextStep && <p>Next: {prose(g.nextStep)}</p>}
         <Command text={g.nextCommand} />
         {g.runbook && (
           <a href={manual + g.runbook} target="_blank" rel="noreferrer">
