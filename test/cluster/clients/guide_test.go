@@ -28,7 +28,7 @@ func guide(t *testing.T) (plain, secured string) {
 // TestGuide runs the snippets of docs/clients.md in order, except those that TestSecuredCluster runs.
 func TestGuide(t *testing.T) {
 	need.Slow(t)
-	need.Programs(t, "bash", "curl", "node", "npm", "grpc_python_plugin")
+	need.Programs(t, "bash", "curl", "jq", "node", "npm", "grpc_python_plugin")
 	ctx := within(t, 5*time.Minute)
 	text, _ := guide(t)
 	blocks := snippets.FindAllStringSubmatch(text, -1)
@@ -36,6 +36,11 @@ func TestGuide(t *testing.T) {
 	must.OK(t, os.Symlink(live.binary, filepath.Join(bin, "naradctl-plane")))
 	for i, b := range blocks {
 		kind := b[1]
+		if strings.Contains(b[2], "/decommission") {
+			t.Run("decommission", func(t *testing.T) { decommissionWithCurl(t, b[2]) })
+			ran["decommission"]++
+			continue
+		}
 		code := strings.NewReplacer("localhost:7400", live.cluster.Controllers[0].Address, "localhost:7500",
 			live.cluster.Agents[0].Address).Replace(b[2])
 		dir, want := t.TempDir(), ""
@@ -46,6 +51,14 @@ func TestGuide(t *testing.T) {
 			cmd.Dir = "../../.."
 			cmd.Env = append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"),
 				"NARADPLANE_ADDR="+live.cluster.Controllers[0].Address)
+			if strings.Contains(code, "npm install") {
+				cmd.Dir = projectNextToClone(t)
+				cmd.Args[len(cmd.Args)-1] += `node -e 'import("@naradctl/client")'`
+			}
+			if strings.Contains(code, "/watch") {
+				startWatch(t, cmd).until(`"event":|"snapshot":`)
+				continue
+			}
 		case "python":
 			// The system's Python has Debian's packages.
 			cmd, want = exec.CommandContext(ctx, "/usr/bin/python3", "-c", code), "hello"
@@ -76,7 +89,17 @@ func TestGuide(t *testing.T) {
 		}
 		ran[kind]++
 	}
-	if ran["sh"] < 3 || ran["go"] < 1 || ran["ts"] < 1 || ran["python"] < 1 {
+	if ran["sh"] < 3 || ran["go"] < 1 || ran["ts"] < 1 || ran["python"] < 1 || ran["decommission"] < 2 {
 		t.Errorf("ran %v", ran)
 	}
+}
+
+// projectNextToClone returns an empty npm project next to a copy of the TypeScript client's sources.
+func projectNextToClone(t *testing.T) string {
+	dir := t.TempDir()
+	cmd := exec.CommandContext(t.Context(), "bash", "-ec", `to=$0/naradctl-plane/clients/typescript
+		mkdir -p "$to" "$0/app"; cp -r *.json src test "$to"; echo {} >"$0/app/package.json"`, dir)
+	cmd.Dir = typescript
+	must.OK(t, cmd.Run())
+	return filepath.Join(dir, "app")
 }
