@@ -1,7 +1,7 @@
 import { type Page, expect } from "@playwright/test";
 import { phone, shortLease, test } from "./cluster";
 
-const desktop = { width: 1360, height: 1030 };
+const desktop = { width: 1360, height: 1084 };
 
 /** Saves the page in both themes, and whole as a phone shows it. */
 async function capture(page: Page, name: string) {
