@@ -13,7 +13,7 @@ import (
 const (
 	// messageMemory bounds the requests, and separately the responses. A message takes several times its size: it is
 	// in memory both encoded and decoded, and the garbage collector lets the heap double. See the limits in
-	// docs/clients.md.
+	// docs/reference.md.
 	messageMemory   = 64 << 20
 	maxCallsInTotal = 50_000
 	// clientWait and daemonWait bound the wait for a response's memory. Each is below its callers' attempt timeout.
