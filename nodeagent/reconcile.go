@@ -503,6 +503,9 @@ func (r *reconciler) finish(res taskResult) {
 
 // reclaim runs one step of reclaiming the copy that an outbound move left behind.
 func (r *reconciler) reclaim(ctx context.Context, k taskKey, m transfer.Marker) taskResult {
+	if r.a.mayBeInUnopenedStore(m) {
+		return taskResult{key: k, retryAfter: time.Second}
+	}
 	done, after, err := r.a.reclaimer.Step(ctx, m)
 	res := taskResult{key: k, err: err}
 	if err != nil {

@@ -1,7 +1,6 @@
 package cluster_test
 
 import (
-	"errors"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -124,14 +123,8 @@ func TestI11DrainWaitsForAStoreThatIsNotConfigured(t *testing.T) {
 			blocked := e.problem("unopened_store", dir)
 			if blocked.ran = true; choice == "configure it" {
 				restartWith(configured)
-				// Without its store, the agent may have reported the old copy as gone. It then keeps the copy.
-				e.until(from+" leaves", func() error {
-					if e.members()[from] == nil {
-						return nil
-					}
-					e.cli("cluster", "partition", "discard", "files/0", "--from", from, "--yes")
-					return errors.New("it is a member")
-				})
+				// The marker has outlasted the missing store, so the old copy is reclaimed without an operator.
+				e.does("cluster", "settings", "set", "reclaim_after=1s")
 			} else {
 				e.must(os.RemoveAll(dir))
 			}
