@@ -138,8 +138,7 @@ func (s *Stores) of(p cluster.PartitionID) (*extension.Abilities, error) {
 		case ok:
 			return other.abilities, nil
 		}
-		return nil, cluster.Errorf(cluster.ReasonBlocked,
-			"partition %s is kept by the store %s, which this agent's configuration does not have", p, t.Store)
+		return nil, missingStore(p, t)
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.others)) {
 		if copies, err := s.others[name].abilities.CopiesOf(p); err != nil || len(copies) > 0 {
@@ -150,6 +149,11 @@ func (s *Stores) of(p cluster.PartitionID) (*extension.Abilities, error) {
 		return s.log.abilities, err
 	}
 	return s.nothing, nil
+}
+
+func missingStore(p cluster.PartitionID, t cluster.Topic) error {
+	return cluster.Errorf(cluster.ReasonBlocked,
+		"partition %s is kept by the store %s, which this agent's configuration does not have", p, t.Store)
 }
 
 // nothing is the placeholder store for a partition that has no local copy and whose topic is not known yet.
@@ -249,6 +253,10 @@ func (s *Stores) do(p cluster.PartitionID, fn func(store.PartitionStore) error) 
 }
 
 func (s *Stores) Create(p cluster.PartitionID, id store.Identity) error {
+	// Without other stores, every partition is dispatched to the log. An empty log must not stand in for a service.
+	if t, _ := s.Topic(p.Topic); t.Store != "" && len(s.others) == 0 {
+		return missingStore(p, t)
+	}
 	return s.do(p, func(st store.PartitionStore) error { return st.Create(p, id) })
 }
 

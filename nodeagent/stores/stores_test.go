@@ -66,7 +66,10 @@ func TestPartitionsGoToTheirTopicsStore(t *testing.T) {
 	if diff := cmp.Diff([]cluster.NodeStore{{Name: "redis", Fits: "7"}}, s.Keeps()); diff != "" {
 		t.Errorf("stores (-want +got):\n%s", diff)
 	}
-	// With only the log store, topics are not looked up.
+	if err := New(log, nil, s.Topic).Create(part(2), 9); cluster.ReasonOf(err) != cluster.ReasonBlocked {
+		t.Errorf("an agent with only the log created a service's partition: %v", err)
+	}
+	// With only the log store, the topic need not be known.
 	if err := New(log, nil, nil).Create(part(5), 9); err != nil {
 		t.Error(err)
 	}
