@@ -52,6 +52,7 @@ func (s *Store) completeOpen(sl *slot, r *record, v verdict, err error) error {
 	}
 	if err == nil {
 		err = s.serve(sl, *r, v)
+		sl.service.openErr = err
 	}
 	if err != nil {
 		if r.Files != nil { // a copy that was never served here is left to the move or replacement that brought it

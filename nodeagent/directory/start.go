@@ -2,6 +2,7 @@ package directory
 
 import (
 	"cmp"
+	"fmt"
 	"strings"
 	"time"
 
@@ -34,25 +35,26 @@ const (
 
 // startFacts is the input of mayStart.
 type startFacts struct {
-	node        cluster.NodeID
-	partition   cluster.PartitionID
-	record      *record // nil without an active copy
-	state       state
-	service     service
-	now         time.Time
-	maintenance bool
-	external    bool // the driver runs the service itself; see Options.Starts
-	down        bool // see awaitingStart
-	fenced      bool
-	otherToken  bool // Thaw names another freeze than the current one, or OpenFrozen asks for a new freeze
-	lostFiles   error
+	node         cluster.NodeID
+	partition    cluster.PartitionID
+	record       *record // nil without an active copy
+	state        state
+	service      service
+	now          time.Time
+	maintenance  bool
+	external     bool // the driver runs the service itself; see Options.Starts
+	down         bool // see awaitingStart
+	fenced       bool
+	otherToken   bool // Thaw names another freeze than the current one, or OpenFrozen asks for a new freeze
+	driverFailed bool // the driver has failed the latest start
+	lostFiles    error
 
 	// The remaining facts are slow to obtain; see observeHost. They can prevent a start, but never allow one.
 	unit                  string
 	unitBusy, unitStopped bool
 	noServer              bool // the service has exited, and nobody has started it again
 	takenDown             bool // see noteTakenDown
-	mayBeRestoring        bool // see downForMaintenance
+	mayBeRestoring        bool // the service is down during maintenance
 	notRecreatable        error
 }
 
@@ -73,7 +75,7 @@ func mayStart(t startTrigger, f startFacts) (verdict, error) {
 		case f.state == stateOpen || f.state == stateFrozen:
 			return verdictIgnore, nil
 		}
-		if err := cmp.Or(f.checkUnitWanted(), f.checkRestartDue()); err != nil {
+		if err := cmp.Or(f.checkUnitWanted(), f.checkRetryWanted(), f.checkRestartDue()); err != nil {
 			return verdictPostpone, err
 		}
 	case byAgentRestart:
@@ -85,7 +87,7 @@ func mayStart(t startTrigger, f startFacts) (verdict, error) {
 		case r.YieldedTo != "": // Invariant I1: the caller's view may predate that owner
 			return verdictRefuse, blocked("%s was stopped because node %s has become its owner", r.Name, r.YieldedTo)
 		}
-		if err := f.checkUnitWanted(); err != nil {
+		if err := cmp.Or(f.checkUnitWanted(), f.checkRetryWanted()); err != nil {
 			return verdictPostpone, err
 		}
 	case byThaw:
@@ -134,6 +136,15 @@ func (f startFacts) checkUnitWanted() error {
 	return nil
 }
 
+// checkRetryWanted postpones the retry of a failed start during maintenance, when the files may be half restored.
+func (f startFacts) checkRetryWanted() error {
+	if f.state != stateStartFailed || f.service.openErr == nil || !f.mayBeRestoring {
+		return nil
+	}
+	return fmt.Errorf("the start is retried when the maintenance of its node ends (%s): %w",
+		cmdline.MaintenanceStop.With(f.node), f.service.openErr)
+}
+
 // checkRestartDue returns an error if an exited service must not be restarted yet.
 func (f startFacts) checkRestartDue() error {
 	switch r := f.record; {
@@ -167,7 +178,7 @@ func (f startFacts) checkRestartable() error {
 	case f.lostFiles != nil:
 		why = validText(f.lostFiles) + ", and a server that still runs may have the only copy of its data: see " +
 			"docs/runbooks/deleted-files.md"
-	case f.mayBeRestoring:
+	case f.mayBeRestoring && !f.driverFailed:
 		why = "it is stopped during the maintenance of its node, and starts when that ends (" +
 			cmdline.MaintenanceStop.With("NODE").String() + ")"
 	case f.notRecreatable != nil:
@@ -189,6 +200,7 @@ func (s *Store) decideStart(sl *slot, t startTrigger, otherToken bool) (*record,
 		partition: sl.p, record: r, state: sl.view.state, service: sl.service, lostFiles: sl.lostFiles,
 		maintenance: s.opts.Maintenance(), external: !s.opts.Starts, down: sl.awaitingStart() != nil,
 		fenced: t == byOffline && r != nil && sl.fenced(*r), otherToken: otherToken, node: s.opts.nodeName(),
+		driverFailed: sl.startError != nil,
 	}
 	v, err := mayStart(t, f)
 	if t != byThaw && (v == verdictStart || v == verdictMarkOpen) { // clients are waiting for a thaw
@@ -201,7 +213,7 @@ func (s *Store) decideStart(sl *slot, t startTrigger, otherToken bool) (*record,
 func (s *Store) observeHost(sl *slot, t startTrigger, f startFacts) startFacts {
 	r, dir := *f.record, sl.files(*f.record).data
 	if t == byOperator {
-		f.mayBeRestoring = sl.startError == nil && s.supervisor.downForMaintenance(sl, r)
+		f.mayBeRestoring = !f.driverFailed && s.supervisor.downForMaintenance(sl, r)
 		if containers := s.opts.extras().Containers; containers != nil && !f.mayBeRestoring {
 			ctx, cancel := s.driverContext()
 			defer cancel()
@@ -213,6 +225,8 @@ func (s *Store) observeHost(sl *slot, t startTrigger, f startFacts) startFacts {
 		f.unitBusy, f.unitStopped = s.opts.unitActivity(r.Adopted)
 	}
 	f.noServer = f.state == stateExited && !f.external && !s.supervisor.serverRuns(dir)
+	f.mayBeRestoring = f.state == stateStartFailed && !f.external && s.opts.Maintenance() &&
+		!s.supervisor.serverRuns(dir)
 	f.maintenance = s.opts.Maintenance() // maintenance may have begun during the slow calls
 	if f.maintenance && f.unitStopped && !f.unitBusy {
 		sl.service.stoppedInMaintenance = true

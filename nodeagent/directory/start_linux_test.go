@@ -25,6 +25,14 @@ type scriptedHost struct {
 	busy, stopped bool
 	running       contract.Running
 	restartErr    error
+	startErr      error
+}
+
+func (h *scriptedHost) Start(ctx context.Context, p driver.Partition) error {
+	if h.startErr != nil {
+		return h.startErr
+	}
+	return h.gated.Start(ctx, p)
 }
 
 func (h *scriptedHost) Extras() contract.Extras                    { return contract.Extras{Units: h, Containers: h} }
@@ -120,6 +128,12 @@ func (g *startRig) step(name string) (err error) {
 	case "reboot":
 		must.OK(g.t, errors.Join(s.Shutdown(), g.host.Close(ctx, driver.Partition{Directory: g.dir})))
 		g.s, err = Open(s.opts)
+	case "fail":
+		g.host.startErr = errors.New("bad page")
+		if err := s.Open(part, 1); !errors.Is(err, g.host.startErr) {
+			g.t.Fatalf("the start returned %v", err)
+		}
+		g.host.startErr = nil
 	case "delete files":
 		return os.RemoveAll(g.dir)
 	case "backoff":
@@ -162,6 +176,7 @@ func TestI1StartGuards(t *testing.T) {
 		"open-stopped-unit":        {"unit stopped, crash", "open", "stopped on its host"},
 		"open-unit-in-maintenance": {"maintenance, unit stopped, reboot", "open", "stopped during the maintenance"},
 		"open-in-maintenance":      {"maintenance, crash", "open", "exited during the maintenance"},
+		"open-retry":               {"reboot, fail, maintenance", "open", "maintenance stop NODE): bad page"},
 		"open-taken-down":          {"take down, crash", "open", "taken down"},
 		"open-in-backoff":          {"crash, backoff", "open", "in a row"},
 		"resume-closed":            {"close, reboot", "resume", "only a controller"},
@@ -172,6 +187,7 @@ func TestI1StartGuards(t *testing.T) {
 		"fence-with-handoff":       {"reboot", "open frozen", ""},
 		"fence-yielded":            {"yield, reboot", "fence", "has become its owner"},
 		"fence-stopped-unit":       {"unit stopped, reboot", "fence", "stopped on its host"},
+		"fence-retry":              {"maintenance, reboot, fail", "fence", "retried when the maintenance"},
 		"thaw-closed":              {"freeze, close", "thaw", ""},
 		"thaw-unfrozen":            {"crash", "thaw", ""},
 		"thaw-later-freeze":        {"freeze, freeze again", "thaw", ""},
@@ -201,6 +217,9 @@ func TestStartsThatTheGuardsAllow(t *testing.T) {
 		{"crash", "open"},
 		{"reboot", "resume"},
 		{"reboot", "fence"},
+		{"maintenance, reboot", "open"},
+		{"maintenance, reboot, fail", "restart"},
+		{"maintenance, reboot, fail, end maintenance", "open"},
 		{"freeze", "thaw"},
 		{"maintenance, crash, freeze, end maintenance", "thaw"},
 		{"unit stopped, take down, crash, backoff", "restart"},

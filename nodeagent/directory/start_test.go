@@ -28,7 +28,8 @@ const startRows = `closed: no copy; never served; freeze recorded; released; oth
 closed, fenced: awaiting its flip; yielded; stranded
 closed, maintenance: unit stopped
 closed, kept unit: unit busy; unit stopped
-start failed: maintenance; unit stopped; files lost
+start failed: unit stopped; files lost
+start failed, maintenance: started by hand; only postponed; latest start failed
 open: maintenance; released; external driver; files lost; containers not reproducible; stranded
 open, freeze recorded: thaw failed
 exited: external driver; files lost; released; containers taken down; backoff; backoff, started by hand
@@ -39,7 +40,7 @@ frozen, stranded: stopped in maintenance, maintenance`
 
 var startConditions = map[string]func(*startFacts){
 	"closed":       func(f *startFacts) { f.state = stateClosed },
-	"start failed": func(f *startFacts) { f.state, f.down = stateStartFailed, true },
+	"start failed": func(f *startFacts) { f.state, f.down, f.service.openErr = stateStartFailed, true, os.ErrClosed },
 	"open":         func(f *startFacts) { f.state = stateOpen },
 	"exited":       func(f *startFacts) { f.state, f.down, f.noServer = stateExited, true, true },
 	"frozen":       func(f *startFacts) { f.state, f.record.Frozen, f.fenced = stateFrozen, true, true },
@@ -57,9 +58,10 @@ var startConditions = map[string]func(*startFacts){
 	"thaw failed":                 func(f *startFacts) { f.down = true },
 	"files lost":                  func(f *startFacts) { f.lostFiles = errors.New("deleted") },
 	"external driver":             func(f *startFacts) { f.external, f.noServer = true, false },
-	"maintenance":                 func(f *startFacts) { f.maintenance, f.mayBeRestoring = true, f.noServer },
+	"maintenance":                 func(f *startFacts) { f.maintenance, f.mayBeRestoring = true, f.down },
 	"stopped in maintenance":      func(f *startFacts) { f.service.stoppedInMaintenance = true },
-	"latest start failed":         func(f *startFacts) { f.mayBeRestoring = false },
+	"latest start failed":         func(f *startFacts) { f.driverFailed = true },
+	"only postponed":              func(f *startFacts) { f.service.openErr = nil },
 	"started by hand":             func(f *startFacts) { f.noServer, f.mayBeRestoring = false, false },
 	"backoff":                     func(f *startFacts) { f.service.due = f.now.Add(time.Second) },
 	"kept unit":                   func(f *startFacts) { f.unit = "db.service" },

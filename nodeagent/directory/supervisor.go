@@ -105,6 +105,8 @@ type service struct {
 	// unit, at any time since the latest start. The end of maintenance then starts the service, and not a thaw before
 	// that.
 	stoppedInMaintenance bool
+	// openErr is why the latest attempt to open the copy has failed. A postponed start is not an attempt.
+	openErr error
 	// leftAlone means that noteTakenDown has postponed the restart.
 	leftAlone bool
 	// exits counts consecutive unexpected exits soon after a start. The service is not restarted before due.

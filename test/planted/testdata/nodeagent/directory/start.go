@@ -276,3 +276,19 @@ func bugRestartInMaintenance(t startTrigger, f startFacts) (verdict, error) {
 func bugRestartEdited(t startTrigger, f startFacts) (verdict, error) {
 	return misjudge(byOperator, t, f, func(f *startFacts) { f.notRecreatable = nil })
 }
+
+// Open retries a failed start during maintenance.
+//
+//planted:bug open-retry start aimed
+//planted:wrap mayStart
+func bugOpenRetry(t startTrigger, f startFacts) (verdict, error) {
+	return misjudge(byReconcile, t, f, func(f *startFacts) { f.mayBeRestoring = false })
+}
+
+// A restarted agent retries a failed start during maintenance.
+//
+//planted:bug fence-retry start aimed
+//planted:wrap mayStart
+func bugFenceRetry(t startTrigger, f startFacts) (verdict, error) {
+	return misjudge(byAgentRestart, t, f, func(f *startFacts) { f.mayBeRestoring = false })
+}
