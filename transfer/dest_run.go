@@ -227,10 +227,18 @@ func (r *run) input(ctx context.Context, e move.Event) {
 	}
 }
 
+// lastError returns a state's error, with the command that resumes a halted move.
+func (in *inbound) lastError(st move.State) string {
+	if st.Remedy.Action != cluster.RetryMove {
+		return st.LastError
+	}
+	return fmt.Sprintf("%s: fix the cause and run %q", st.LastError, cmdline.MoveRetry.With(in.name()))
+}
+
 func (r *run) logStep(ctx context.Context, before move.State, e move.Event) {
 	fields := []zap.Field{zap.Stringer("from", before.Phase), zap.Stringer("to", r.st.Phase),
 		zap.String("event", move.Name(e)), zap.Uint32("handoff", uint32(r.st.Handoff)),
-		zap.Uint64("missing", uint64(r.st.Missing)), zap.String("error", r.st.LastError), tracing.ID(ctx)}
+		zap.Uint64("missing", uint64(r.st.Missing)), zap.String("error", r.lastError(r.st)), tracing.ID(ctx)}
 	switch {
 	case r.st.Ready && !before.Ready:
 		r.log.Info("move is ready and waits for its cutover", fields...)
@@ -346,10 +354,7 @@ func (r *run) progress() cluster.MoveProgress {
 	if st.Phase >= move.Installing {
 		missing = 0
 	}
-	text, remedy := st.LastError, st.Remedy
-	if remedy.Action == cluster.RetryMove {
-		text += fmt.Sprintf(": fix the cause and run %q", cmdline.MoveRetry.With(r.name()))
-	}
+	text, remedy := r.lastError(st), st.Remedy
 	if st.Phase == move.Copying && r.meter.passBytes.Load()+r.meter.reusedBytes.Load() > 0 {
 		// The error is from an earlier attempt, and the current one is making progress.
 		text, remedy = "", cluster.Remedy{}

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/transfer/move"
@@ -38,5 +39,10 @@ func TestHaltedMoveNamesItsRetry(t *testing.T) {
 	const want = `stopped: fix the cause and run "naradctl-plane cluster move retry db/0"`
 	if p := r.progress(); p.LastError != want || !p.Halted() {
 		t.Errorf("got %q and halted %t, want %q", p.LastError, p.Halted(), want)
+	}
+	core, logged := observer.New(zap.WarnLevel)
+	r.log, r.st = zap.New(core), *r.snapshot.Load()
+	if r.logStep(t.Context(), move.State{}, move.Ticked{}); logged.FilterField(zap.String("error", want)).Len() != 1 {
+		t.Errorf("the log has %v, want %q", logged.All(), want)
 	}
 }

@@ -176,7 +176,7 @@ func (s *DirectoryService) keptUnit(
 	case existing.ID != 0 && existing.Unit == "":
 		return "", cluster.Errorf(cluster.ReasonAlreadyExists, "topic %s was adopted without its unit: run %q, "+
 			"follow what it prints, and adopt the server again", existing.Name,
-			cmdline.StoreRelease.With(existing.Name))
+			cmdline.StoreRelease.With(existing.Name)).WithRemedy(cluster.SeeMessage)
 	}
 	return found.GetUnit(), nil
 }
