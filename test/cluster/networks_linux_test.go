@@ -216,7 +216,12 @@ func TestMovesTellWhatClientsWillSee(t *testing.T) {
 		"shop/0: it will listen on localhost:5432, 10.71.0.1:5432, 10.72.0.1:5432",
 		"sessions/0: it listens on 10.71.0.2:6379", "sessions/0: it will listen on 10.71.0.1:6379",
 	}
-	shows(e.does("cluster", "decommission", "db-2", "--dry-run", "--timeout", "3m"), notes...)
+	// A host that is leaving cannot keep an address. The leader drops that note by the code that the agent reports.
+	shows(e.does(append(move("shop/0", "db-1", "--dry-run"), "-o", "json")...), `"keep_address"`, "--keep-address")
+	drain := e.does("cluster", "decommission", "db-2", "--dry-run", "--timeout", "3m")
+	if shows(drain, notes...); strings.Contains(drain, "shop/0 --keep-address") {
+		t.Errorf("a decommission suggests keeping an address:\n%s", drain)
+	}
 	shows(e.does(append(evacuate, "--wait")...), append(notes,
 		"warning: partition shop/0 has moved to db-1, but does not accept connections at 10.71.0.1:5432 from db-2",
 		", but clients may not reach shop/0 (")...)
