@@ -35,12 +35,7 @@ type forecast struct {
 }
 
 // treeChanges returns what the move has measured of its tree. It is zero for other kinds of moves.
-func (f *forecast) treeChanges() changes {
-	if c := f.changes.Load(); c != nil {
-		return *c
-	}
-	return changes{}
-}
+func (f *forecast) treeChanges() changes { return *cmp.Or(f.changes.Load(), &changes{}) }
 
 // growth returns how many of the missing bytes need disk space.
 func (f *forecast) growth(missing cluster.Bytes) cluster.Bytes {

@@ -213,15 +213,9 @@ func (pr *prober) checkClose(sl *slot) {
 // withinGrace reports whether a stop is within the service's own time limit. probeTimeout covers the kill that may
 // follow that limit.
 func (pr *prober) withinGrace(sl *slot) bool {
-	sl.view.Lock()
-	c := sl.view.copies[activeSpot]
-	var r record
-	if c != nil {
-		r = c.record
-	}
-	sl.view.Unlock()
-	if c == nil || pr.extras.Containers == nil {
+	r, _ := sl.active()
+	if r == nil || pr.extras.Containers == nil {
 		return false
 	}
-	return time.Now().Before(pr.extras.Containers.StopDeadline(sl.partition(r)).Add(probeTimeout))
+	return time.Now().Before(pr.extras.Containers.StopDeadline(sl.partition(*r)).Add(probeTimeout))
 }
