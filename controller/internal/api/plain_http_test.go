@@ -119,6 +119,9 @@ func TestMistakesOverPlainHTTP(t *testing.T) {
 		{"POST" + clusterRPC + "WatchEvents", framed, "\x00\x00\x00\x00\x0d" + `{"afterid":1}`, 200, "afterId"},
 		{"POST" + clusterRPC + "Decommission", unary, `{"id":"a","dryrun":true}`, 400, "dryRun"},
 		{"POST" + clusterRPC + "Decommission", unary, `{"id":"a","dry_run":true,"later":1}`, 200, "dryRun"},
+		{"POST" + clusterRPC + "Decommission?dryRun=true", unary, `{"id":"a"}`, 400, "in the request body"},
+		{"POST" + clusterRPC + "Decommission?trace=1&dry-run", unary, `{"id":"a"}`, 400, "dryRun"},
+		{"POST" + clusterRPC + "Decommission?trace=id", unary, `{"id":"a","dryRun":true}`, 200, "dryRun"},
 	} {
 		text, err := io.ReadAll(l.plain(2, c.request, c.contentType, c.body, c.status))
 		if err != nil || !strings.Contains(string(text), c.want) {

@@ -14,7 +14,9 @@ import (
 	"connectrpc.com/grpcreflect/v2"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/rpc/frames"
+	"github.com/naradctl/naradctl-plane/internal/rpc/spelling"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 )
 
@@ -66,9 +68,11 @@ func NewHandler(o Options) (http.Handler, error) {
 	bounded := boundRPC(rpc, int64(o.MaxBytes))
 	mux.Handle("/", bounded)
 	for spec := range o.Server.Specs() {
+		handler := refuseQueryFields(spec, bounded)
 		if spec.StreamType == connect.StreamTypeServer {
-			mux.Handle(spec.Procedure, requireFraming(spec, bounded))
+			handler = requireFraming(spec, handler)
 		}
+		mux.Handle(spec.Procedure, handler)
 	}
 	mux.Handle("/v1/", routes)
 	if o.Admit != nil {
@@ -80,6 +84,22 @@ func NewHandler(o Options) (http.Handler, error) {
 	mux.Handle("GET /openapi.yaml", serveDocument(routed))
 	mux.HandleFunc("GET /{$}", serveIndex)
 	return mux, nil
+}
+
+// refuseQueryFields refuses a POST whose query names a field of the request. Connect ignores that query, so
+// "?dryRun=true" would start a real run. Other parameters are still ignored, because a proxy may have added them.
+func refuseQueryFields(spec connect.Spec, next http.Handler) http.Handler {
+	method, hasSchema := spec.Schema.(protoreflect.MethodDescriptor)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if hasSchema && r.Method == http.MethodPost && r.URL.RawQuery != "" {
+			if field := spelling.FieldInQuery(method.Input(), r.URL.RawQuery); field != "" {
+				WriteError(w, r, cluster.Errorf(cluster.ReasonInvalid,
+					"put %q in the request body: only the routes under /v1/ take fields from the query", field))
+				return
+			}
+		}
+		next.ServeHTTP(w, r)
+	})
 }
 
 // envelope bounds a protocol's framing overhead per message.

@@ -145,6 +145,20 @@ func (c checker) unknown(parent protoreflect.Descriptor, name string) error {
 	return nil
 }
 
+// FieldInQuery returns the JSON name of the first field of message that a URL's raw query names, ignoring case and
+// punctuation. It returns "" if the query names no field.
+func FieldInQuery(message protoreflect.MessageDescriptor, query string) string {
+	fields := foldedNames(message)
+	// url.ParseQuery would drop a parameter with a malformed value, although its name shows the caller's intent.
+	for parameter := range strings.SplitSeq(query, "&") {
+		name, _, _ := strings.Cut(parameter, "=")
+		if field := fields[fold(name)]; field != "" {
+			return field
+		}
+	}
+	return ""
+}
+
 func foldedNames(parent protoreflect.Descriptor) map[string]string {
 	names := map[string]string{}
 	switch parent := parent.(type) {

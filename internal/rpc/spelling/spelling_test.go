@@ -61,3 +61,14 @@ func FuzzCodec(f *testing.F) {
 		}
 	})
 }
+
+// FuzzFieldInQuery checks that no other parameter can hide a field.
+func FuzzFieldInQuery(f *testing.F) {
+	f.Add("a=%zz;b&&=")
+	request := new(planev1.DecommissionRequest).ProtoReflect().Descriptor()
+	f.Fuzz(func(t *testing.T, noise string) {
+		if query := noise + "&dry_run=" + noise; FieldInQuery(request, query) == "" {
+			t.Fatalf("%q names no field", query)
+		}
+	})
+}
