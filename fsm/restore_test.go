@@ -127,6 +127,8 @@ func TestImport(t *testing.T) {
 	})
 	if _, err := s.m.Changes(8, 10); cluster.ReasonOf(err) != cluster.ReasonRevisionCompacted {
 		t.Errorf("a watcher of the old cluster got %v, want REVISION_COMPACTED", err)
+	} else if want := fmt.Sprintf("only after %d to %[1]d:", rebaseStep); !strings.Contains(err.Error(), want) {
+		t.Errorf("got %q, want the range %q", err, want)
 	}
 	if r := s.run("target p=t/1 to=b"); !strings.Contains(r, "BLOCKED") {
 		t.Errorf("a move of an unconfirmed partition: %s", r)

@@ -34,8 +34,10 @@ func (m *Machine) Changes(after cluster.Revision, limit int) ([]cluster.Revision
 		return nil, nil
 	}
 	if oldest := st.oldest(); after > st.revision || after+1 < oldest {
-		err := cluster.Errorf(cluster.ReasonRevisionCompacted, "revision %d is not available (available: %d to %d)",
-			after+1, oldest, st.revision)
+		// Unlike the range of retained revisions, this range is not empty after a restore.
+		err := cluster.Errorf(cluster.ReasonRevisionCompacted,
+			"cannot resume after revision %d, only after %d to %d: start again from a snapshot",
+			after, oldest-1, st.revision)
 		err.Oldest = oldest
 		return nil, err
 	}
