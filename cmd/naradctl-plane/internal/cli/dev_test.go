@@ -60,6 +60,21 @@ func TestDevNamesMissingNodes(t *testing.T) {
 	}
 }
 
+// The guides start the next node by hand, so a larger --agents would give two agents the same name.
+func TestDevCountsANodeInAnotherProcess(t *testing.T) {
+	dir := t.TempDir()
+	d := startDev(t, dir, "--agents", "1")
+	controller := d.address(t, "ctl-1")
+	outside := start(t, "agent", "--node-id", "node-2", "--listen", unusedAddress(t), "--data-dir", t.TempDir(),
+		"--controllers", controller)
+	eventually(t, "the second node", func() bool {
+		return strings.Contains(ok(t, "", "cluster", "members", "--addr", controller), "node-2")
+	})
+	d.end(t).is(t, codeDone, "restart with --agents 2")
+	startDev(t, dir, "--agents", "1").end(t).is(t, codeDone, "cluster decommission node-1")
+	outside.end(t).is(t, codeDone)
+}
+
 func TestDevStores(t *testing.T) {
 	dir, sockets := t.TempDir(), t.TempDir()
 	driver := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

@@ -136,7 +136,7 @@ func (d *dev) greet(ctx context.Context, c *client.Client, members devMembers) {
 			staying = append(staying, a.name)
 		}
 	}
-	text := "Ready. In another terminal:\n\n" + d.suggestions(staying, topics)
+	text := "Ready. In another terminal:\n\n" + d.suggestions(staying, d.hasOutsideReceiver(members), topics)
 	if missing := d.missingParts(members, topics); len(missing) > 0 {
 		text = "Ready, but the cluster is incomplete:\n\n  " + strings.Join(missing, "\n  ") +
 			"\n\nTo start afresh instead, run dev in an empty directory or with another --data-dir.\n"
@@ -144,9 +144,19 @@ func (d *dev) greet(ctx context.Context, c *client.Client, members devMembers) {
 	d.announce("\n%sPress Ctrl-C to stop. The data is kept in %s.", text, d.DataDir)
 }
 
+// hasOutsideReceiver reports whether a node that runs in another process can take the partitions of a leaving agent.
+func (d *dev) hasOutsideReceiver(members devMembers) bool {
+	for name, node := range members {
+		if !node.GetDraining() && !slices.ContainsFunc(d.agents, func(a *devAgent) bool { return a.name == name }) {
+			return true
+		}
+	}
+	return false
+}
+
 // suggestions returns a tour of the first store in --stores, or else of the log. staying lists the agents that are not
 // draining.
-func (d *dev) suggestions(staying []string, topics []*planev1.Topic) string {
+func (d *dev) suggestions(staying []string, outsideReceiver bool, topics []*planev1.Topic) string {
 	var addr, commands, hint string
 	if d.addresses[0] != "127.0.0.1:7400" {
 		addr = " --addr " + strings.Join(d.addresses, ",")
@@ -167,10 +177,11 @@ func (d *dev) suggestions(staying []string, topics []*planev1.Topic) string {
 		create("orders", "")
 		suggest("seq 100000 | ", "produce orders", "")
 	}
-	if len(staying) > 1 {
-		// The last node leaves, so that port 7500 keeps serving.
+	switch {
+	case len(staying) > 1, len(staying) == 1 && outsideReceiver:
+		// The last node leaves, so that port 7500 serves for as long as possible.
 		suggest("", "cluster decommission "+staying[len(staying)-1]+" --wait --yes", "")
-	} else {
+	case !outsideReceiver: // otherwise the next agent's name may be taken
 		hint = fmt.Sprintf("A decommission needs another node: restart with --agents %d.\n", d.Agents+1)
 	}
 	suggest("", "cluster moves --history", "")
