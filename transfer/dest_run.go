@@ -370,6 +370,7 @@ func (r *run) progress() cluster.MoveProgress {
 	case st.Phase == move.Preparing:
 		frozen = r.m.cfg.Runtime.Now() - requestedAt // stopping the service is downtime too
 	case st.FrozenAt == 0 || st.Handoff == 0:
+	case st.Phase == move.RollingBack: // the source thaws without waiting for the rollback
 	case shown == cluster.PhaseFrozen, shown == cluster.PhaseFlipping, st.Phase == move.Opening:
 		frozen = st.FrozenFor + r.m.cfg.Runtime.Now() - st.FrozenAt
 	}

@@ -2,6 +2,7 @@ package transfer
 
 import (
 	"testing"
+	"time"
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
@@ -26,6 +27,17 @@ func TestProgressClearsOldError(t *testing.T) {
 	r.meter.passBytes.Store(1)
 	if p := r.progress(); p.LastError != "" {
 		t.Errorf("a running copy still reports %q", p.LastError)
+	}
+}
+
+// A rollback lasts while the destination's driver is down, but the source serves again meanwhile.
+func TestRollbackIsNotReportedAsAFreeze(t *testing.T) {
+	r := idleRun(&Mover{})
+	for phase, frozen := range map[move.Phase]bool{move.Flipping: true, move.RollingBack: false} {
+		r.snapshot.Store(&move.State{Phase: phase, Handoff: 1, FrozenAt: 1, FrozenFor: time.Second})
+		if got := r.progress().FrozenFor; (got > 0) != frozen {
+			t.Errorf("%v: frozen for %v", phase, got)
+		}
 	}
 }
 
