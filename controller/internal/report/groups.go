@@ -72,7 +72,7 @@ func groupFindings(
 				adviser = f
 			}
 		}
-		entry.Also = abridge(lines)
+		entry.Also = abridge(lines, briefs[root].cause)
 		advise(entry, adviser, next[adviser], briefs[adviser])
 		out = append(out, entry)
 	}
@@ -129,9 +129,9 @@ func memberLine(f *planev1.StatusFinding, b brief, consequent bool) string {
 	return cmp.Or(b.cause, f.GetText())
 }
 
-// abridge removes empty and repeated lines, and counts those beyond maxAlso.
-func abridge(lines []string) (out []string) {
-	seen := map[string]bool{"": true}
+// abridge removes lines that are empty or repeat another line or the group's cause, and counts those beyond maxAlso.
+func abridge(lines []string, cause string) (out []string) {
+	seen := map[string]bool{"": true, cause: true}
 	for _, line := range lines {
 		if !seen[line] {
 			seen[line], out = true, append(out, line)

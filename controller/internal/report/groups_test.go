@@ -280,6 +280,17 @@ func TestFindingsThatFollowEachOtherFormOneGroup(t *testing.T) {
 	}
 }
 
+// All partitions of a driver that has exited report the same cause.
+func TestAGroupDoesNotRepeatItsCause(t *testing.T) {
+	first, second := &planev1.StatusFinding{}, &planev1.StatusFinding{}
+	same := brief{cause: "connection refused", resembles: when(sameError.of("refused"))}
+	briefs := map[*planev1.StatusFinding]brief{first: same, second: same}
+	groups := groupFindings([]*planev1.StatusFinding{first, second}, briefs, nil, nil)
+	if len(groups) != 1 || len(groups[0].GetAlso()) > 0 {
+		t.Errorf("got %v", groups)
+	}
+}
+
 func TestEveryDocumentedCauseHasAPageThatExists(t *testing.T) {
 	const root = "../../../"
 	table, err := os.ReadFile(root + "docs/health.md")

@@ -293,7 +293,7 @@ func stopOutage(c *snapshot.Cluster, n cluster.Node, id cluster.PartitionID, p *
 	if _, exists := c.Topics[id.Topic]; exists {
 		o.partition, name = c.Name(id), c.Name(id)
 	}
-	remedy := "fix the store's stop command, or stop the service on that host; the agent retries"
+	remedy := "fix the store's stop command or external driver, or stop the service on that host; the agent retries"
 	if remedyOf(p).Action == health.StopUser {
 		remedy = "stop it on that host, and remove what starts it; anything that it has written is only in that copy"
 	}
