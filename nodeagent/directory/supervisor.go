@@ -123,7 +123,7 @@ func (v *supervisor) describe(life context.Context) (driver.Description, error) 
 	if err != nil {
 		fits = ""
 	}
-	if previous := v.answers.swapFits(fits); err != nil && previous != "" && life.Err() == nil {
+	if v.answers.noteDescribe(fits, err) && life.Err() == nil {
 		v.log.Warn("store driver does not answer", zap.String("dir", v.opts.Dir), zap.Error(err))
 	}
 	return d, err
@@ -294,6 +294,7 @@ func (v *supervisor) noLongerLeftAlone(sl *slot) bool {
 type driverState struct {
 	mu      sync.Mutex
 	fits    string // see Store.Fits; empty while the driver does not answer
+	failing bool   // the latest Describe has failed
 	started string // identifies the driver's latest start
 	heard   time.Time
 }
@@ -304,11 +305,14 @@ func (d *driverState) currentFits() string {
 	return d.fits
 }
 
-func (d *driverState) swapFits(fits string) (previous string) {
+// noteDescribe records the result of Describe, and reports whether err begins a series of failures. A failure of the
+// very first call counts, because only that error reveals a wrong address.
+func (d *driverState) noteDescribe(fits string, err error) (firstFailure bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	previous, d.fits = d.fits, fits
-	return previous
+	firstFailure = err != nil && !d.failing
+	d.fits, d.failing = fits, err != nil
+	return firstFailure
 }
 
 // noteStart records an answer to Describe, and reports whether the driver has restarted since the previous one.
