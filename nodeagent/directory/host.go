@@ -97,6 +97,14 @@ func (s *Store) CheckSourceHost(ctx context.Context, dir string) (steps []hostcm
 		steps = append(steps, containers.MakeMovable(ctx, dir)...)
 	}
 	servers, _ := s.finder.hostServers(dir) // the move's own checks report a failure
+	steps = s.appendDisableUnits(ctx, steps, servers)
+	return append(steps, allowFence(dir)...), portsIn(dir, servers)
+}
+
+// appendDisableUnits adds the missing steps that keep the servers' units from starting at boot.
+func (s *Store) appendDisableUnits(
+	ctx context.Context, steps []hostcmd.Step, servers []openfiles.Process,
+) []hostcmd.Step {
 	for _, p := range servers {
 		// The agent never starts an external driver, so that driver's unit must stay enabled.
 		disable := hostcmd.DisableUnit(p.Unit)
@@ -104,7 +112,7 @@ func (s *Store) CheckSourceHost(ctx context.Context, dir string) (steps []hostcm
 			steps = append(steps, disable)
 		}
 	}
-	return append(steps, allowFence(dir)...), portsIn(dir, servers)
+	return steps
 }
 
 // portsIn returns the TCP ports of the servers that work in dir.

@@ -180,9 +180,12 @@ func (s *Store) inspect(
 func (s *Store) unitProblems(
 	ctx context.Context, partition, dir string, processes []openfiles.Process,
 ) (problems []string) {
+	// An external driver that reports its starts begins with every partition closed, so its unit may start at boot.
+	started, _ := s.supervisor.answers.status()
+	startsClosed := !s.opts.Starts && started != ""
 	seen := map[string]bool{"": true}
 	for _, p := range processes {
-		if p.Unit != s.opts.keptUnit(dir) && startsAtBoot(ctx, p) {
+		if !startsClosed && p.Unit != s.opts.keptUnit(dir) && startsAtBoot(ctx, p) {
 			problems = append(problems, autostartProblem(p.Unit))
 		}
 		if seen[p.Unit] {
@@ -325,10 +328,13 @@ func unmovableEntries(dir string, use driver.Files, anyLink bool) ([]string, err
 	return out, err
 }
 
+// unitConfigDir holds the links of enabled units. Tests replace the path.
+var unitConfigDir = "/etc/systemd/system"
+
 // enabledAtBoot reports whether systemd starts the unit at boot.
 func enabledAtBoot(unit string) bool {
 	for _, kind := range []string{"wants", "requires"} {
-		if found, err := filepath.Glob("/etc/systemd/system/*." + kind + "/" + unit); err == nil && len(found) > 0 {
+		if found, err := filepath.Glob(unitConfigDir + "/*." + kind + "/" + unit); err == nil && len(found) > 0 {
 			return true
 		}
 	}

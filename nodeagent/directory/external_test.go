@@ -1,0 +1,74 @@
+package directory
+
+import (
+	"context"
+	"errors"
+	"os"
+	"testing"
+
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
+
+	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
+	"github.com/naradctl/naradctl-plane/test/rig/must"
+)
+
+// describer is a driver that answers only Describe.
+type describer struct {
+	driver.Driver
+	started string
+	err     error
+}
+
+func (d *describer) Describe(context.Context) (driver.Description, error) {
+	return driver.Description{Version: "1", Started: d.started}, d.err
+}
+
+func TestEachOutageOfADriverIsLoggedOnce(t *testing.T) {
+	core, logs := observer.New(zap.WarnLevel)
+	d := &describer{}
+	s := must.Get(Open(Options{Dir: t.TempDir(), Driver: d, Unwatched: true, Log: zap.New(core)}))
+	defer s.Shutdown()
+	refused := errors.New("connection refused")
+	for i, step := range []struct {
+		err      error
+		warnings int
+	}{{refused, 1}, {refused, 1}, {nil, 1}, {refused, 2}} {
+		d.err = step.err
+		s.Look()
+		if logs.Len() != step.warnings {
+			t.Fatalf("call %d: got %v, want %d warnings", i, logs.All(), step.warnings)
+		}
+	}
+}
+
+func TestTheUnitOfAnExternalDriverStaysEnabled(t *testing.T) {
+	host := t.TempDir()
+	must.OK(t, os.MkdirAll(host+"/multi-user.target.wants/kv.service", 0o700))
+	must.OK(t, os.WriteFile(host+"/systemctl", []byte("#!/bin/sh\necho 42\n"), 0o700))
+	t.Setenv("PATH", host)
+	defer func(dir string) { unitConfigDir = dir }(unitConfigDir)
+	unitConfigDir = host
+	servers := []openfiles.Process{{PID: 42, Unit: "kv.service"}}
+
+	for name, c := range map[string]struct {
+		agentStarts     bool
+		started         string
+		steps, blockers int
+	}{
+		"a service that the agent starts":      {agentStarts: true, started: "1", steps: 1, blockers: 1},
+		"an external driver":                   {started: "1"},
+		"a store that runs without its driver": {blockers: 1},
+	} {
+		d := &describer{started: c.started}
+		s := must.Get(Open(Options{Dir: t.TempDir(), Driver: d, Unwatched: true, Starts: c.agentStarts}))
+		s.Look()
+		steps := s.appendDisableUnits(t.Context(), nil, servers)
+		blockers := s.unitProblems(t.Context(), "kv/0", host, servers)
+		if len(steps) != c.steps || len(blockers) != c.blockers {
+			t.Errorf("%s: got the steps %v and the blockers %q", name, steps, blockers)
+		}
+		must.OK(t, s.Shutdown())
+	}
+}
