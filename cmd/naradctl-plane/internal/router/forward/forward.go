@@ -336,10 +336,11 @@ func isLocal(ip netip.Addr) bool {
 // splice would hold two more descriptors for each direction. It reports whether it has copied everything.
 func relay(to, from *net.TCPConn) (complete bool) {
 	buf := make([]byte, bufferBytes)
+	reader, writer := socketOf(from), socketOf(to)
 	for {
-		n, err := from.Read(buf)
+		n, err := reader.Read(buf)
 		if n > 0 {
-			if _, err := to.Write(buf[:n]); err != nil {
+			if _, err := writer.Write(buf[:n]); err != nil {
 				return false // the opposite direction delivers what that peer has sent, and then ends too
 			}
 		}
