@@ -8,7 +8,6 @@ import (
 	"maps"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"connectrpc.com/connect/v2"
@@ -32,7 +31,10 @@ type Source struct {
 
 	mu struct {
 		sync.Mutex
-		parts  map[cluster.PartitionID]*part
+		parts map[cluster.PartitionID]*part
+		// marked holds the parts that have a marker, so that periodic checks need not visit the other parts. Writers
+		// also hold the part's mu.
+		marked map[cluster.PartitionID]*part
 		closed bool
 	}
 }
@@ -62,8 +64,6 @@ type SourceConfig struct {
 // part is the source's state for one partition.
 type part struct {
 	id cluster.PartitionID
-	// marked mirrors len(mu.moves), so that a scan of all partitions need not lock each one.
-	marked atomic.Int32
 	// gate serializes marking, opening, closing, fencing and thawing. It is acquired before mu. Starting a service can
 	// take minutes, and holding mu for that long would stall the node's watch and health report.
 	gate sync.Mutex
@@ -88,6 +88,7 @@ func NewSource(cfg SourceConfig) (*Source, error) {
 	s := &Source{cfg: cfg}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.mu.parts = map[cluster.PartitionID]*part{}
+	s.mu.marked = map[cluster.PartitionID]*part{}
 	records, err := cfg.Journal.Load(outboundPrefix)
 	if err != nil {
 		s.cancel()
@@ -151,6 +152,13 @@ func (s *Source) known(id cluster.PartitionID) *part {
 	return s.mu.parts[id]
 }
 
+// marked returns the state of a partition, or nil if the partition has no marker.
+func (s *Source) marked(id cluster.PartitionID) *part {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.marked[id]
+}
+
 func (s *Source) allParts() []*part {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -160,12 +168,7 @@ func (s *Source) allParts() []*part {
 // movingParts returns the partitions that have a marker. The result may be slightly stale.
 func (s *Source) movingParts() []*part {
 	s.mu.Lock()
-	var out []*part
-	for _, p := range s.mu.parts {
-		if p.marked.Load() > 0 {
-			out = append(out, p)
-		}
-	}
+	out := slices.Collect(maps.Values(s.mu.marked))
 	s.mu.Unlock()
 	slices.SortFunc(out, func(a, b *part) int { return a.id.Compare(b.id) })
 	return out
@@ -200,9 +203,9 @@ func (s *Source) outbound(p cluster.PartitionID, move cluster.MoveID) *outbound 
 func (s *Source) run(p *part, m Marker, st handoff.State, epoch cluster.Epoch) *outbound {
 	o := newOutbound(s, p, m, st, epoch)
 	p.mu.moves[m.MoveID] = o
-	p.marked.Store(int32(len(p.mu.moves)))
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.mu.marked[p.id] = p
 	if s.mu.closed {
 		o.stop = func() {}
 		o.inbox.close()
@@ -234,7 +237,7 @@ func markers(ended bool, parts ...*part) []Marker {
 func (s *Source) Marked() []Marker { return markers(false, s.movingParts()...) }
 
 // MarkersOf returns the markers of one partition, the oldest move first.
-func (s *Source) MarkersOf(id cluster.PartitionID) []Marker { return markers(false, s.known(id)) }
+func (s *Source) MarkersOf(id cluster.PartitionID) []Marker { return markers(false, s.marked(id)) }
 
 // Began reports whether a move of p has a marker here.
 func (s *Source) Began(p cluster.PartitionID, move cluster.MoveID) bool {
@@ -243,7 +246,7 @@ func (s *Source) Began(p cluster.PartitionID, move cluster.MoveID) bool {
 
 // HasMarker reports whether a partition has an outbound marker. If so, only the Source may open or close it.
 func (s *Source) HasMarker(id cluster.PartitionID) bool {
-	return len(s.known(id).outbounds()) > 0
+	return s.marked(id) != nil
 }
 
 // Latest returns the current version of a marker, or m itself if the move is unknown.
@@ -258,7 +261,7 @@ func (s *Source) Latest(m Marker) Marker {
 func (s *Source) Ended() []Marker { return markers(true, s.movingParts()...) }
 
 // EndedOf is like Ended, for one partition.
-func (s *Source) EndedOf(id cluster.PartitionID) []Marker { return markers(true, s.known(id)) }
+func (s *Source) EndedOf(id cluster.PartitionID) []Marker { return markers(true, s.marked(id)) }
 
 // Fence freezes every marked copy (I7). Call it at startup, and before taking a new incarnation after the node was
 // declared dead. epoch returns the epoch at which a closed partition may be opened read-only, or false if it must stay
@@ -403,8 +406,8 @@ func (s *Source) ObserveRemoved(id cluster.PartitionID) {
 func (s *Source) Prune(deleted func(cluster.TopicID) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	maps.DeleteFunc(s.mu.parts, func(id cluster.PartitionID, p *part) bool {
-		return deleted(id.Topic) && p.marked.Load() == 0
+	maps.DeleteFunc(s.mu.parts, func(id cluster.PartitionID, _ *part) bool {
+		return deleted(id.Topic) && s.mu.marked[id] == nil
 	})
 }
 
@@ -483,8 +486,10 @@ func (s *Source) removeMarker(m Marker) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	delete(p.mu.moves, m.MoveID)
-	p.marked.Store(int32(len(p.mu.moves)))
 	if len(p.mu.moves) == 0 {
+		s.mu.Lock()
+		delete(s.mu.marked, p.id)
+		s.mu.Unlock()
 		s.cfg.Store.SetOutbound(m.Partition, false)
 	}
 	return nil
