@@ -290,6 +290,21 @@ func TestScrubFindsDamageAtItsRate(t *testing.T) {
 	})
 }
 
+func TestScrubChargesEverySmallLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const logs = 10 * scrubBatch
+		c := newScrubber(&Store{opts: Options{ScrubRate: scrubFileCost}}) // one log per second of the virtual clock
+		must.OK(t, c.limiter.WaitN(bg, c.limiter.Burst()))
+		began := time.Now()
+		for range logs {
+			must.OK(t, c.chargeLog(bg))
+		}
+		if took := time.Since(began).Round(time.Second); took != logs*time.Second {
+			t.Errorf("%d logs took %s", logs, took)
+		}
+	})
+}
+
 func TestVerifyAcceptsARestoredFile(t *testing.T) {
 	fs := vfs.NewMem()
 	s, l := filledLog(t, fs)

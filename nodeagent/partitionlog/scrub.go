@@ -23,6 +23,8 @@ const (
 	maxScrubRest    = 24 * time.Hour
 	// scrubFileCost is charged against the rate for each log, so that many small logs are paced too.
 	scrubFileCost = 64 << 10
+	// scrubBatch is how many logs are charged together, because a sleep costs more CPU than the scrub of a small log.
+	scrubBatch = 16
 	// coldAfter is the age after which a scrubbed segment is dropped from the page cache.
 	coldAfter = time.Hour
 
@@ -43,6 +45,8 @@ type scrubber struct {
 	limiter *rate.Limiter
 	// urgent holds logs that the scrub verifies before it continues its pass.
 	urgent chan *Log
+	// uncharged counts the logs of the current batch. Only the scrub's goroutine accesses it.
+	uncharged int
 }
 
 func newScrubber(s *Store) *scrubber {
@@ -82,7 +86,7 @@ func (c *scrubber) rest(ctx context.Context, d time.Duration) bool {
 }
 
 func (c *scrubber) scrubLog(ctx context.Context, l *Log) {
-	if c.limiter.WaitN(ctx, scrubFileCost) != nil {
+	if c.chargeLog(ctx) != nil {
 		return
 	}
 	cold := c.store.opts.Clock().Add(-coldAfter).UnixMilli()
@@ -103,6 +107,15 @@ func (c *scrubber) scrubLog(ctx context.Context, l *Log) {
 			l.evict(g)
 		}
 	}
+}
+
+// chargeLog counts one log against the scrub's limit, and waits if the log completes a batch.
+func (c *scrubber) chargeLog(ctx context.Context) error {
+	if c.uncharged++; c.uncharged < scrubBatch {
+		return ctx.Err()
+	}
+	c.uncharged = 0
+	return c.limiter.WaitN(ctx, scrubBatch*scrubFileCost)
 }
 
 // pace waits for the scrub's own limit, and then for the node's.

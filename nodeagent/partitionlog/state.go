@@ -79,7 +79,12 @@ func (s *state) encode() []byte {
 
 // encodeSlot encodes s as state number n, padded to the next multiple of slotUnit.
 func (s *state) encodeSlot(n uint64) []byte {
-	b := make([]byte, slotHeader, slotUnit)
+	b := s.encodeUnpadded(n)
+	return append(b, make([]byte, -len(b)&(slotUnit-1))...)
+}
+
+func (s *state) encodeUnpadded(n uint64) []byte {
+	b := make([]byte, slotHeader, 128)
 	copy(b, stateMagic)
 	b[len(stateMagic)] = stateVersion
 	b = binary.AppendUvarint(b, n)
@@ -111,8 +116,7 @@ func (s *state) encodeSlot(n uint64) []byte {
 	}
 	binary.LittleEndian.PutUint32(b[stateHeader:], uint32(len(b)-slotHeader))
 	binary.LittleEndian.PutUint32(b[stateHeader-4:], crc32.Checksum(b[stateHeader:], castagnoli))
-	b = s.appendProgress(b)
-	return append(b, make([]byte, -len(b)&(slotUnit-1))...)
+	return s.appendProgress(b)
 }
 
 // stateReader decodes varints, and sets bad if the input is truncated or invalid.
@@ -191,7 +195,7 @@ func decodeSlots(b []byte) (*state, slots, error) {
 		newer, n, err, older, m, err2 = older, m, err2, newer, n, err
 	}
 	found := slots{slotSize: len(b) / 2, number: n}
-	if err2 == nil && n == m+1 && bytes.Equal(newer.encodeSlot(0), older.encodeSlot(0)) {
+	if err2 == nil && n == m+1 && bytes.Equal(newer.encodeUnpadded(0), older.encodeUnpadded(0)) {
 		found.number, found.repeated = m, true
 	}
 	if err2 == nil {

@@ -1,9 +1,11 @@
 package partitionlog
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
+	"sync"
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -23,17 +25,23 @@ type stateFile struct {
 	repeated bool
 }
 
+// stateBuffers saves allocations and system calls for the monitor, which keeps reading state files.
+var stateBuffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
+
 // openStateFile reads a copy's state file. Call settle before relying on the state being durable.
 func openStateFile(fs vfs.FS, dir string) (stateFile, *state, error) {
 	in, err := fs.Open(fs.PathJoin(dir, stateName))
 	if err != nil {
 		return stateFile{}, nil, fmt.Errorf("read state: %w", err)
 	}
-	b, err := io.ReadAll(io.LimitReader(in, maxStateSize))
+	b := stateBuffers.Get().(*bytes.Buffer)
+	defer stateBuffers.Put(b) // a decoded state does not refer to the buffer
+	b.Reset()
+	_, err = b.ReadFrom(io.LimitReader(in, maxStateSize))
 	if err = errors.Join(err, in.Close()); err != nil {
 		return stateFile{}, nil, fmt.Errorf("read state: %w", err)
 	}
-	s, found, err := decodeSlots(b)
+	s, found, err := decodeSlots(b.Bytes())
 	return stateFile{fs: fs, dir: dir, slotSize: found.slotSize, number: found.number, repeated: found.repeated}, s, err
 }
 

@@ -270,8 +270,9 @@ func notOwner(p cluster.PartitionID) error {
 
 // Copies implements store.PartitionStore. It answers from memory.
 func (s *Store) Copies() ([]store.Copy, error) {
-	var out []store.Copy
-	for _, sl := range s.allSlots() {
+	slots := s.allSlots()
+	out := slices.Grow([]store.Copy(nil), len(slots))
+	for _, sl := range slots {
 		out = sl.appendCopies(out)
 	}
 	return out, nil
