@@ -18,7 +18,7 @@ func (a *Agent) applyNode(reset bool, rev cluster.Revision, changes []cluster.Ch
 	defer a.settleRestore()
 	a.persistTopics(reset, rev, changes)
 	a.mu.Lock()
-	if !a.mu.view.Fold(reset, rev, changes) {
+	if !a.foldLocked(reset, rev, changes) {
 		if a.mu.synced {
 			a.mu.Unlock()
 			return
@@ -66,6 +66,14 @@ func (a *Agent) applyNode(reset bool, rev cluster.Revision, changes []cluster.Ch
 	if moved && a.cfg.FollowControllers {
 		a.client.Learn(controllers)
 	}
+}
+
+// foldLocked is View.Fold for the agent's view.
+func (a *Agent) foldLocked(reset bool, rev cluster.Revision, changes []cluster.Change) bool {
+	if reset || len(changes) > 0 {
+		a.mu.owned = nil
+	}
+	return a.mu.view.Fold(reset, rev, changes)
 }
 
 // opened is called by the mover once it has opened a moved partition.

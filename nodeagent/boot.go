@@ -29,7 +29,7 @@ func (a *Agent) loadCache() error {
 	a.topics, a.cachedRoutes = records, cached
 	a.mu.Lock()
 	a.mu.formerTopics, a.mu.seenBefore = former, seenBefore
-	a.mu.view.Fold(true, 0, cached)
+	a.foldLocked(true, 0, cached)
 	for _, t := range topics { // topic records are at least as recent as the cache
 		a.mu.view.Remember(t)
 	}

@@ -92,7 +92,7 @@ func (a *Agent) measureDisks(copies []store.Copy, owned map[cluster.PartitionID]
 		}
 		// A spare staged copy counts as free space. Otherwise it could keep the planner from starting the move that
 		// would reuse it.
-		if a.mover.HoldsStaged(c) {
+		if !current && a.mover.HoldsStaged(c) {
 			disk.ReclaimableBytes += uint64(c.Bytes)
 		}
 	}
@@ -123,9 +123,7 @@ func (a *Agent) measureDisks(copies []store.Copy, owned map[cluster.PartitionID]
 // Disks returns the latest measurement of the disks that hold the node's data, that of the data directory first.
 // Callers must not modify them.
 func (a *Agent) Disks() []*planev1.Disk {
-	a.reporter.mu.Lock()
-	defer a.reporter.mu.Unlock()
-	return slices.DeleteFunc(slices.Clone(a.reporter.mu.now.disks), (*planev1.Disk).GetUnused)
+	return slices.DeleteFunc(slices.Clone(a.reporter.latest().disks), (*planev1.Disk).GetUnused)
 }
 
 // topicsOf returns the topics of the stores that have a root.

@@ -114,19 +114,26 @@ func (a *Agent) partitionsDown(owned map[cluster.PartitionID]bool, copies []stor
 			Partition: p, Cause: cause, Detail: cmp.Or(lastError[p], detail), Remedy: remedy[p],
 		})
 	}
-	closed := maps.Clone(owned)
+	open := make([]cluster.PartitionID, 0, len(owned))
 	for _, c := range copies {
 		p := c.Partition
 		if c.Place != store.Active || !c.Open || !owned[p] {
 			continue
 		}
-		delete(closed, p)
+		open = append(open, p)
 		switch {
 		case c.Ended:
 			add(p, health.ServiceDown, "the service has exited")
 		case a.source.HasMarker(p) && a.store.Frozen(p) != nil:
 			add(p, health.Frozen, "writes are stopped for a move")
 		}
+	}
+	if open = slices.Compact(open); len(open) == len(owned) {
+		return down
+	}
+	closed := maps.Clone(owned)
+	for _, p := range open {
+		delete(closed, p)
 	}
 	a.mu.Lock()
 	// After a restore the agent opens nothing that awaits confirmation, and the controllers report that.

@@ -99,10 +99,15 @@ func (a *Agent) watchOrphans(ctx context.Context) {
 
 // checkOrphans asks the controllers about each missing topic, acts on evidence, and publishes the orphans.
 func (a *Agent) checkOrphans(ctx context.Context, lookups map[cluster.TopicID]lookup) error {
-	stored, queues, err := a.dataOfMissingTopics()
-	if err != nil {
-		return err
+	var stored []store.Copy
+	if a.mayHaveOrphans() {
+		var err error
+		if stored, err = a.copiesOfMissingTopics(); err != nil {
+			return err
+		}
 	}
+	a.store.Prune()
+	queues := a.queuesOfMissingTopics()
 	missing := map[cluster.TopicID]bool{}
 	for _, c := range slices.Concat(stored, queues) {
 		missing[c.Partition.Topic] = true
@@ -155,29 +160,47 @@ func (a *Agent) applyEvidence(id cluster.TopicID, found lookup) {
 	a.forgetUnlisted(id)
 }
 
-// dataOfMissingTopics lists the copies with data of topics that the view lacks, and their queues in order.
+// mayHaveOrphans returns false if the view lists every topic that a recent measurement found, and no former topic is on
+// record. The periodic check then need not list all copies again. A newer copy appears in the next measurement.
+func (a *Agent) mayHaveOrphans() bool {
+	m := a.reporter.latest()
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for id := range m.topics {
+		if !a.mu.view.Lists(id) {
+			return true
+		}
+	}
+	return len(a.mu.formerTopics) > 0 || time.Since(m.at) > 2*a.cfg.HeartbeatInterval
+}
+
+// copiesOfMissingTopics lists the copies with data of topics that the view lacks.
 // It also drops the records of former topics of which nothing is left.
-func (a *Agent) dataOfMissingTopics() (stored, queues []store.Copy, err error) {
-	if stored, err = a.store.Copies(); err != nil {
-		return nil, nil, err
+func (a *Agent) copiesOfMissingTopics() ([]store.Copy, error) {
+	stored, err := a.store.Copies()
+	if err != nil {
+		return nil, err
 	}
 	a.pruneFormerTopics(stored)
-	a.store.Prune()
 	a.mu.Lock()
 	stored = slices.DeleteFunc(slices.Clone(stored), func(c store.Copy) bool {
 		return a.mu.view.Lists(c.Partition.Topic) || c.Pending != nil
 	})
 	a.mu.Unlock()
-	stored = slices.DeleteFunc(stored, func(c store.Copy) bool {
+	return slices.DeleteFunc(stored, func(c store.Copy) bool {
 		return c.Place == store.Staged && !a.mover.MayBeLast(c)
-	})
+	}), nil
+}
+
+// queuesOfMissingTopics lists the ingress queues of topics that have no routes, in partition order.
+func (a *Agent) queuesOfMissingTopics() (queues []store.Copy) {
 	if ingress := a.planeAbilities.Ingress; ingress != nil {
 		for p, size := range ingress.UnroutedQueues() {
 			queues = append(queues, store.Copy{Partition: p, Identity: queueIdentity, Bytes: size})
 		}
 	}
 	slices.SortFunc(queues, func(a, b store.Copy) int { return a.Partition.Compare(b.Partition) })
-	return stored, queues, nil
+	return queues
 }
 
 // orphanCheck is the result of checkOrphans. It is never modified.
@@ -200,7 +223,8 @@ func (a *Agent) orphanDiscarded(gone store.Copy) {
 	check := a.orphans()
 	check.queues = slices.DeleteFunc(slices.Clone(check.queues), func(c store.Copy) bool { return c == gone })
 	a.lastOrphanCheck.Store(&check)
-	stored, queues, err := a.dataOfMissingTopics()
+	stored, err := a.copiesOfMissingTopics()
+	queues := a.queuesOfMissingTopics()
 	sameTopic := func(c store.Copy) bool { return c.Partition.Topic == gone.Partition.Topic }
 	if err == nil && !slices.ContainsFunc(slices.Concat(stored, queues), sameTopic) {
 		a.forgetUnlisted(gone.Partition.Topic)

@@ -250,18 +250,29 @@ func (r *reconciler) pass(now time.Time) {
 	r.passReclaims(all, allChanged, look, due, now)
 	if all {
 		for p, copies := range copies {
-			look[p] = true
-			if slices.ContainsFunc(copies, func(c store.Copy) bool { return c.Open }) {
+			open := slices.ContainsFunc(copies, func(c store.Copy) bool { return c.Open })
+			if open {
 				r.a.configure(p)
+			}
+			if !open || r.needsTask(p, copies) {
+				look[p] = true
 			}
 		}
 		for p := range r.a.ownedSet() {
-			look[p] = true
+			if copies[p] == nil {
+				look[p] = true
+			}
 		}
 	}
 	for p, changed := range look {
 		r.enqueue(taskKey{p: p}, copies[p], all || changed, now)
 	}
+}
+
+// needsTask reports whether a partition has a task or anything to do. Most open partitions have neither, and a scan
+// saves the cost of queueing them.
+func (r *reconciler) needsTask(p cluster.PartitionID, copies []store.Copy) bool {
+	return r.tasks[taskKey{p: p}] != nil || len(Decide(r.situation(p, copies))) > 0
 }
 
 // passReclaims queues the reclaims of finished moves, and drops the tasks whose marker was deleted.
@@ -295,14 +306,15 @@ func (r *reconciler) passReclaims(
 
 // copies lists the copies of all partitions, or only of those in look.
 func (r *reconciler) copies(all bool, look map[cluster.PartitionID]bool) (map[cluster.PartitionID][]store.Copy, error) {
-	out := map[cluster.PartitionID][]store.Copy{}
 	if all {
 		copies, err := r.a.store.Copies()
+		out := make(map[cluster.PartitionID][]store.Copy, len(copies))
 		for _, c := range copies {
 			out[c.Partition] = append(out[c.Partition], c)
 		}
 		return out, err
 	}
+	out := map[cluster.PartitionID][]store.Copy{}
 	for p := range look {
 		copies, err := r.a.store.CopiesOf(p)
 		if err != nil {

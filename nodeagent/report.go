@@ -25,6 +25,7 @@ type measurement struct {
 	revision    cluster.Revision // of the view before disks were measured
 	sizes       map[cluster.PartitionID]extent
 	outbound    []cluster.PartitionOffset // high watermarks, by partition
+	topics      map[cluster.TopicID]bool  // of all copies
 	owned       int
 	faults      []health.Problem   // detected by the stores
 	down        []health.Problem   // owned and not served
@@ -77,6 +78,13 @@ func (r *reporter) set(m measurement) {
 	r.mu.now = m
 }
 
+// latest returns the latest measurement, which the caller must not modify.
+func (r *reporter) latest() measurement {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.mu.now
+}
+
 // fill adds the latest measurement to a request. Sizes are never marked complete before the first measurement.
 func (r *reporter) fill(req *planev1.HeartbeatRequest, all bool) {
 	r.mu.Lock()
@@ -126,14 +134,21 @@ func (r *reporter) accepted(req *planev1.HeartbeatRequest) {
 // is nil, it returns all sizes.
 func sizeChanges(sent, now map[cluster.PartitionID]extent) (out []*planev1.PartitionSize) {
 	changed := map[cluster.PartitionID]extent{}
+	removed := len(sent)
 	for p, n := range now {
-		if sent == nil || sent[p] != n {
+		old, ok := sent[p]
+		if ok {
+			removed--
+		}
+		if sent == nil || old != n {
 			changed[p] = n
 		}
 	}
-	for p, old := range sent {
-		if _, ok := now[p]; !ok && old.bytes != 0 {
-			changed[p] = extent{}
+	if removed > 0 {
+		for p, old := range sent {
+			if _, ok := now[p]; !ok && old.bytes != 0 {
+				changed[p] = extent{}
+			}
 		}
 	}
 	for _, p := range slices.SortedFunc(maps.Keys(changed), cluster.PartitionID.Compare) {

@@ -105,7 +105,7 @@ func (a Scheduled) Apply(reset bool, rev cluster.Revision, node, routes []cluste
 // reconcile replaces the reconciler's run loop for serving: it examines all partitions, one at a time and in order.
 func (a Scheduled) reconcile(ctx context.Context) {
 	for backoff.Sleep(ctx, schedulerPoll) {
-		todo := a.ownedSet()
+		todo := maps.Clone(a.ownedSet())
 		copies, _ := a.store.Copies() // the stores list them from memory
 		for _, c := range copies {
 			todo[c.Partition] = true

@@ -121,7 +121,7 @@ const ProblemAfter = 10 * time.Second
 // measure collects disk usage, partition sizes and health. The high watermark of a marked partition comes from its
 // manifest, which covers only synced data.
 func (a *Agent) measure() (measurement, error) {
-	m := measurement{at: time.Now(), sizes: map[cluster.PartitionID]extent{}}
+	m := measurement{at: time.Now(), topics: map[cluster.TopicID]bool{}}
 	m.revision = a.seenRevision()
 	copies, err := a.store.Copies()
 	if err != nil {
@@ -138,7 +138,9 @@ func (a *Agent) measure() (measurement, error) {
 	m.faults = a.partitionFaults(owned)
 	m.audited = a.auditedDirectories(copies)
 	m.down = a.partitionsDown(owned, copies)
+	m.sizes = make(map[cluster.PartitionID]extent, len(owned))
 	for _, c := range copies {
+		m.topics[c.Partition.Topic] = true
 		if c.Place != store.Active || !owned[c.Partition] {
 			m.unserved = append(m.unserved, c)
 			continue
@@ -186,16 +188,20 @@ func (a *Agent) saveCache() {
 	}
 }
 
+// ownedSet returns the partitions that the view assigns to this node. The caller must not modify the result.
 func (a *Agent) ownedSet() map[cluster.PartitionID]bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	out := map[cluster.PartitionID]bool{}
+	if a.mu.owned != nil {
+		return a.mu.owned
+	}
+	a.mu.owned = map[cluster.PartitionID]bool{}
 	for p, as := range a.mu.view.Assignments {
 		if as.Owner == a.cfg.NodeID {
-			out[p] = true
+			a.mu.owned[p] = true
 		}
 	}
-	return out
+	return a.mu.owned
 }
 
 // AcceptsProduce returns nil if the node accepts produce requests. A draining node that owns nothing returns a

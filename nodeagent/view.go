@@ -198,7 +198,10 @@ func (v *View) Cancelled(p cluster.PartitionID, node cluster.NodeID) []cluster.M
 func (v *View) Situation(self cluster.NodeID, p cluster.PartitionID) Situation {
 	s := Situation{
 		Self: self, Partition: p, Adopted: v.Adopted(p, self), Arrived: v.Arrived(p, self),
-		Cancelled: v.Cancelled(p, self), Restored: v.Restored, ended: slices.Sorted(maps.Keys(v.Outcomes[p])),
+		Cancelled: v.Cancelled(p, self), Restored: v.Restored,
+	}
+	if outcomes := v.Outcomes[p]; len(outcomes) > 0 { // the iterator allocates, also for an empty map
+		s.ended = slices.Sorted(maps.Keys(outcomes))
 	}
 	if a, ok := v.Assignments[p]; ok {
 		s.Assignment = &a

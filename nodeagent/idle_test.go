@@ -1,0 +1,55 @@
+package nodeagent
+
+import (
+	"testing"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+)
+
+func TestCachedOwnedSetFollowsTheView(t *testing.T) {
+	a, p := &Agent{cfg: Config{NodeID: "n1"}}, pid(1, 0)
+	a.mu.view = NewView()
+	assign := func(owner cluster.NodeID) []cluster.Change {
+		return []cluster.Change{{Assignment: &cluster.Assignment{Partition: p, Owner: owner}}}
+	}
+	for i, step := range []struct {
+		reset   bool
+		changes []cluster.Change
+		want    bool
+	}{
+		{changes: assign("n1"), want: true},
+		{want: true},
+		{changes: assign("n2")},
+		{changes: assign("n1"), want: true},
+		{reset: true},
+	} {
+		a.foldLocked(step.reset, cluster.Revision(i+1), step.changes)
+		if got := a.ownedSet()[p]; got != step.want {
+			t.Errorf("after step %d, owned is %t", i, got)
+		}
+	}
+}
+
+func TestOnlyARecentMeasurementRulesOutOrphans(t *testing.T) {
+	const listed, missing = 1, 2
+	for name, c := range map[string]struct {
+		stored cluster.TopicID
+		age    time.Duration
+		former map[cluster.TopicID]cluster.Topic
+		want   bool
+	}{
+		"all topics are listed":       {stored: listed},
+		"a topic is missing":          {stored: missing, want: true},
+		"the measurement hangs":       {stored: listed, age: time.Hour, want: true},
+		"a former topic is on record": {stored: listed, former: map[cluster.TopicID]cluster.Topic{3: {}}, want: true},
+	} {
+		a := &Agent{cfg: Config{HeartbeatInterval: time.Minute}}
+		a.mu.view, a.mu.formerTopics = NewView(), c.former
+		a.mu.view.Remember(cluster.Topic{ID: listed})
+		a.reporter.set(measurement{at: time.Now().Add(-c.age), topics: map[cluster.TopicID]bool{c.stored: true}})
+		if got := a.mayHaveOrphans(); got != c.want {
+			t.Errorf("%s: got %t", name, got)
+		}
+	}
+}
