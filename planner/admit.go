@@ -81,6 +81,7 @@ func (m *cachedPlan) admit(lim Limits) (r Result, ok bool) {
 	}
 	a := admission{Result: r, cachedPlan: m, lim: lim, reasons: make([]string, len(m.nodes))}
 	a.countInFlight()
+	a.queues = zeroed(a.queues, len(m.nodes))
 	if lim.MaxInFlight == 0 && !lim.Paused {
 		a.Moves = make([]Move, 0, m.planned)
 	}
@@ -96,6 +97,7 @@ func (m *cachedPlan) admit(lim Limits) (r Result, ok bool) {
 	}
 	for c := shedding; c < classes; c++ {
 		backlog := a.Waiting > 0 && !lim.Paused
+		winners := a.takeSlotsByRank(c, !backlog)
 		for _, i := range m.todo[c] {
 			// Skip moves that have started since the plan was made.
 			if m.classOf(i) != c {
@@ -116,7 +118,9 @@ func (m *cachedPlan) admit(lim Limits) (r Result, ok bool) {
 				a.wait(i, waitCompensation)
 				continue
 			}
-			if lim.Paused || !a.takeSlots(i) {
+			if len(winners) > 0 && winners[0] == i {
+				winners = winners[1:]
+			} else if lim.Paused || !a.takeSlots(i) {
 				a.wait(i, "")
 				continue
 			}
@@ -126,7 +130,22 @@ func (m *cachedPlan) admit(lim Limits) (r Result, ok bool) {
 			a.Moves = append(a.Moves, a.move(i))
 		}
 	}
+	a.listQueues()
 	return a.Result, true
+}
+
+// listQueues fills in Result.Queues.
+func (a *admission) listQueues() {
+	if a.Waiting == 0 {
+		return
+	}
+	a.Queues = make([]Queue, 0, min(len(a.queues), a.Waiting+1))
+	for n := range a.queues {
+		if q := &a.queues[n]; q.In+q.Out > 0 {
+			q.Node = a.nodes[n].ID
+			a.Queues = append(a.Queues, *q)
+		}
+	}
 }
 
 // takeSpace reserves disk space for the planned move of partition i and reports whether it was free.
@@ -150,6 +169,9 @@ func (a *admission) reserve(n int32, bytes int64) {
 func (a *admission) wait(i int32, why string) {
 	a.Waiting++
 	a.WaitingBytes += a.bytes[i]
+	from, to := &a.queues[a.owner[i]], &a.queues[a.dest[i]]
+	from.Out, from.BytesOut = from.Out+1, from.BytesOut+a.bytes[i]
+	to.In, to.BytesIn = to.In+1, to.BytesIn+a.bytes[i]
 	a.delay(i, why)
 }
 

@@ -28,6 +28,9 @@ type cachedPlan struct {
 	progressed bool
 	// explain makes admission fill in Result.Held.
 	explain bool
+	// These are scratch arrays of admission, indexed by node. They are kept to avoid allocations.
+	toSend, toReceive []int64
+	queues            []Queue
 }
 
 // mayImprove reports whether a replan could even out more bytes, or separate more followers from their parents. It

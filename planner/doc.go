@@ -35,8 +35,9 @@
 //  8. Preferences. Among minimal plans, a greedy choice keeps children off their parent's node, spreads each topic
 //     across nodes and then zones, and evens out bytes. Preferences never add a move.
 //
-// The planner first computes the complete desired placement and then admits moves in order as far as the limits
-// allow. The remainder is counted in the [Result]; partitions that cannot be placed are in [Result.Blocked].
+// The planner first computes the complete desired placement and then admits moves by urgency as far as the limits
+// allow. Within drains and within balancing by count, a free slot goes to a move between idle nodes, busiest node
+// first. The remainder is counted in the [Result]; partitions that cannot be placed are in [Result.Blocked].
 // Replanning while moves run converges without oscillation.
 //
 // # Failures

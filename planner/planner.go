@@ -161,7 +161,7 @@ type Result struct {
 	OnHold int
 	// Cooling counts the partitions that would move for balance if they were not in their cooldown.
 	Cooling int
-	// Held lists what is waiting or on hold, in the order in which it will be admitted. Only [Foresee] fills it.
+	// Held lists what is waiting or on hold, ordered like Moves. Only [Foresee] fills it.
 	Held []Held
 	// Deferred counts the moves that WindowClosed or Evacuation postpones. They are not in Waiting.
 	Deferred int
@@ -173,6 +173,16 @@ type Result struct {
 	// Moved lists the partitions that balancing leaves in place until nodes, topics or sizes change, because they have
 	// already moved. It is empty while balancing by count has enough space. The caller must not modify it.
 	Moved []PartitionID
+	// Queues divides the waiting moves, except cancellations, by node. A node has an entry for each pool in which it is
+	// the source or the destination of a waiting move.
+	Queues []Queue
+}
+
+// Queue counts the waiting moves to and from a node, and their sizes.
+type Queue struct {
+	Node              cluster.NodeID
+	In, Out           int
+	BytesIn, BytesOut cluster.Bytes
 }
 
 // Move is one change of a target.

@@ -277,6 +277,7 @@ func (r *Result) addBacklog(other Result) {
 	r.Blocked = append(r.Blocked, other.Blocked...)
 	r.Held = append(r.Held, other.Held...)
 	r.Separable = append(r.Separable, other.Separable...)
+	r.Queues = append(r.Queues, other.Queues...)
 	r.Waiting += other.Waiting
 	r.WaitingBytes += other.WaitingBytes
 	r.OnHold += other.OnHold
