@@ -3666,6 +3666,9 @@ components:
                 etaAtLeast:
                     type: boolean
                     description: eta omits something of unknown duration, such as a blocked move or a manual cutover. basis names it.
+                hint:
+                    type: string
+                    description: A sentence that names a setting which would shorten the moves, its value and the expected gain. Usually empty.
             description: Estimate is the expected duration of moves, and its basis.
         naradplane.v1.EvacuateRequest:
             type: object

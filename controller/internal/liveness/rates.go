@@ -107,3 +107,21 @@ func (s Session) RateOf(a cluster.Assignment, limit cluster.Bytes) cluster.Bytes
 	}
 	return max(1, cluster.Bytes(float64(m.BytesPerSecond)/float64(sum)*float64(limit)))
 }
+
+// MeanRateOf returns a move's bytes per second from its start to its last progress, or zero if that is unknown. A copy
+// advances in steps, so RateOf can be far higher until it has seen several of them.
+func (s Session) MeanRateOf(a cluster.Assignment) float64 {
+	points := s.progress[a.MoveID].points
+	if n := len(points); n > 0 && points[n-1].at.After(a.MoveStartedAt) {
+		return float64(points[n-1].done) / points[n-1].at.Sub(a.MoveStartedAt).Seconds()
+	}
+	return 0
+}
+
+// SinceProgress returns how long ago a move last reported more copied bytes, or zero if the move is not copying.
+func (s Session) SinceProgress(a cluster.Assignment, now time.Time) time.Duration {
+	if points := s.progress[a.MoveID].points; len(points) > 0 {
+		return max(0, now.Sub(points[len(points)-1].at))
+	}
+	return 0
+}

@@ -93,3 +93,13 @@ func TestMeasuringRatesChangesNoEarlierReport(t *testing.T) {
 		t.Errorf("the report now has the rate %d", got)
 	}
 }
+
+func TestMeanRateCountsFromTheStartOfTheMove(t *testing.T) {
+	c := newCopying()
+	a := cluster.Assignment{MoveID: 7, MoveStartedAt: c.now}
+	c.beat(2*time.Second, 0)
+	c.beat(2*time.Second, 400)
+	if rate := c.beat(2*time.Second, 400); rate != 200 || c.MeanRateOf(a) != 100 {
+		t.Errorf("the rate is %d and the mean %g, want 200 and 100", rate, c.MeanRateOf(a))
+	}
+}

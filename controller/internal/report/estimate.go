@@ -22,6 +22,9 @@ import (
 const (
 	// smallMove is the size below which a move's time counts as overhead. Larger moves yield a rate.
 	smallMove = 1 << 20
+	// On a slow link, a smaller move yields a rate too: one that has at least tinyMove bytes and lasts slowMove.
+	tinyMove = 128 << 10
+	slowMove = time.Second
 	// assumedOverhead is the per-move overhead until one has been measured.
 	assumedOverhead = 100 * time.Millisecond
 )
@@ -46,6 +49,8 @@ type workload struct {
 	sizeUnknown bool
 	spread      work
 	receivers   []cluster.NodeID
+	// rivals is the size of the waiting moves of other drains.
+	rivals cluster.Bytes
 }
 
 func newWorkload() workload {
@@ -53,12 +58,13 @@ func newWorkload() workload {
 }
 
 func (l *workload) add(from, to cluster.NodeID, bytes cluster.Bytes) {
-	for _, side := range []struct {
-		m  map[cluster.NodeID]work
-		id cluster.NodeID
-	}{{l.out, from}, {l.in, to}} {
-		w := side.m[side.id]
-		side.m[side.id] = work{w.bytes + bytes, w.moves + 1}
+	addWork(l.out, from, work{bytes, 1})
+	addWork(l.in, to, work{bytes, 1})
+}
+
+func addWork(nodes map[cluster.NodeID]work, id cluster.NodeID, more work) {
+	if w := nodes[id]; more.moves > 0 {
+		nodes[id] = work{w.bytes + more.bytes, w.moves + more.moves}
 	}
 }
 
@@ -115,6 +121,11 @@ type history struct {
 	overhead time.Duration
 }
 
+// yieldsRate reports whether a move spent its time on copying rather than on overhead.
+func yieldsRate(s cluster.MoveStats) bool {
+	return s.Bytes >= smallMove || s.Bytes >= tinyMove && s.Duration >= slowMove
+}
+
 // measureHistory derives a copy rate and a per-move overhead from finished moves.
 func measureHistory(ended []cluster.MoveRecord) history {
 	p := history{overhead: assumedOverhead}
@@ -125,7 +136,7 @@ func measureHistory(ended []cluster.MoveRecord) history {
 	for _, m := range ended {
 		switch {
 		case m.Stats.Duration <= 0:
-		case m.Stats.Bytes < smallMove:
+		case !yieldsRate(m.Stats):
 			small = append(small, m.Stats.Duration)
 		default:
 			bytes += m.Stats.Bytes
@@ -208,6 +219,18 @@ func estimate(c *snapshot.Cluster, l workload) *planev1.Estimate {
 	case omitted != "":
 		defer func() { e.Basis, e.EtaAtLeast = e.Basis+"; in addition, "+omitted, e.Eta != nil }()
 	}
+	d, slots := demand{in: left, out: l.out, rivals: l.rivals}, max(1, int(set.MaxInFlightMoves))
+	defer func() { e.Hint = d.slotHint(e, slots) }()
+	overheads := p.overhead.Seconds() * d.overheads(set)
+	// copy_rate_per_node limits only destinations, so the moves of a throttled source do not slow each other down.
+	if limit == 0 && slices.ContainsFunc(c.Assignments, cluster.Assignment.Moving) {
+		spans := copySpans(c)
+		if measured := measureLinks(spans, c.Live.Now); measured.rate > 0 {
+			e.Eta = seconds(max(d.extrapolated(spans).secondsOn(measured, slots), overheads))
+			e.Basis = fmt.Sprintf("the current rate of %s per node", perSecond(measured.rate))
+			return e
+		}
+	}
 	var basis []string
 	switch {
 	case copying > 0:
@@ -243,11 +266,7 @@ func estimate(c *snapshot.Cluster, l workload) *planev1.Estimate {
 		longest, sum = max(longest, t), sum+t
 	}
 	// At most max_in_flight_moves destinations copy concurrently.
-	longest = max(longest, sum/float64(min(len(left), max(1, int(set.MaxInFlightMoves)))))
-	for _, w := range l.out {
-		longest = max(longest, p.overhead.Seconds()*float64(w.moves)/per)
-	}
-	e.Eta = seconds(longest)
+	e.Eta = seconds(max(longest, sum/float64(min(len(left), slots)), overheads))
 	return e
 }
 
@@ -292,17 +311,40 @@ func currentWorkload(c *snapshot.Cluster, from func(cluster.NodeID) bool) worklo
 				l.addStalled(c.Live.Sizes[a.Partition])
 			} else {
 				l.spread = work{l.spread.bytes + c.Live.Sizes[a.Partition], l.spread.moves + 1}
+				addWork(l.out, a.Owner, work{c.Live.Sizes[a.Partition], 1})
 			}
 		}
 	}
 	if all {
-		l.spread = work{c.Plan.WaitingBytes, c.Plan.Waiting}
-		l.waiting = c.Plan.Waiting
+		l.addWaiting(c.Plan.Result)
+	} else if l.spread.moves > 0 {
+		l.rivals = otherDrains(c, from)
 	}
 	if l.spread.moves > 0 {
 		l.receivers = receivers(c)
 	}
 	return l
+}
+
+// addWaiting counts the waiting moves of a plan, at their nodes as far as the plan names them.
+func (l *workload) addWaiting(plan planner.Result) {
+	l.waiting, l.spread = plan.Waiting, work{plan.WaitingBytes, plan.Waiting}
+	for _, q := range plan.Queues {
+		addWork(l.in, q.Node, work{q.BytesIn, q.In})
+		addWork(l.out, q.Node, work{q.BytesOut, q.Out})
+		l.spread = work{l.spread.bytes - q.BytesIn, l.spread.moves - q.In}
+	}
+}
+
+// otherDrains returns the bytes that wait to leave the draining nodes which from does not select. The planner serves
+// the busiest node first, so concurrent drains end at about the same time.
+func otherDrains(c *snapshot.Cluster, from func(cluster.NodeID) bool) (bytes cluster.Bytes) {
+	for _, q := range c.Plan.Queues {
+		if n, _ := c.Node(q.Node); n.Draining && !from(q.Node) {
+			bytes += q.BytesOut
+		}
+	}
+	return bytes
 }
 
 // progressIsStale reports whether a move's destination has fallen silent since its last report.

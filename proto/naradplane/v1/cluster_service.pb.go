@@ -4454,7 +4454,9 @@ type Estimate struct {
 	// remaining_bytes omits partitions whose size is unknown.
 	SizeUnknown bool `protobuf:"varint,130,opt,name=size_unknown,json=sizeUnknown,proto3" json:"size_unknown,omitempty"`
 	// eta omits something of unknown duration, such as a blocked move or a manual cutover. basis names it.
-	EtaAtLeast    bool `protobuf:"varint,131,opt,name=eta_at_least,json=etaAtLeast,proto3" json:"eta_at_least,omitempty"`
+	EtaAtLeast bool `protobuf:"varint,131,opt,name=eta_at_least,json=etaAtLeast,proto3" json:"eta_at_least,omitempty"`
+	// A sentence that names a setting which would shorten the moves, its value and the expected gain. Usually empty.
+	Hint          string `protobuf:"bytes,180,opt,name=hint,proto3" json:"hint,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4543,6 +4545,13 @@ func (x *Estimate) GetEtaAtLeast() bool {
 		return x.EtaAtLeast
 	}
 	return false
+}
+
+func (x *Estimate) GetHint() string {
+	if x != nil {
+		return x.Hint
+	}
+	return ""
 }
 
 // PlanMovesRequest optionally describes changes to simulate.
@@ -5305,7 +5314,7 @@ const file_naradplane_v1_cluster_service_proto_rawDesc = "" +
 	"\x10disk_total_bytes\x18\r \x01(\x04R\x0ediskTotalBytes\x123\n" +
 	"\x16disk_used_before_bytes\x18\x0e \x01(\x04R\x13diskUsedBeforeBytes\x121\n" +
 	"\x15disk_used_after_bytes\x18\x0f \x01(\x04R\x12diskUsedAfterBytes\x12\"\n" +
-	"\fsize_unknown\x18\x82\x01 \x01(\bR\vsizeUnknown\"\xb4\x02\n" +
+	"\fsize_unknown\x18\x82\x01 \x01(\bR\vsizeUnknown\"\xc9\x02\n" +
 	"\bEstimate\x12+\n" +
 	"\x03eta\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x03eta\x12\x14\n" +
 	"\x05basis\x18\x02 \x01(\tR\x05basis\x12'\n" +
@@ -5315,7 +5324,8 @@ const file_naradplane_v1_cluster_service_proto_rawDesc = "" +
 	"\rmoves_waiting\x18\x06 \x01(\rR\fmovesWaiting\x12\"\n" +
 	"\fsize_unknown\x18\x82\x01 \x01(\bR\vsizeUnknown\x12!\n" +
 	"\feta_at_least\x18\x83\x01 \x01(\bR\n" +
-	"etaAtLeast\"\xe4\x02\n" +
+	"etaAtLeast\x12\x13\n" +
+	"\x04hint\x18\xb4\x01 \x01(\tR\x04hint\"\xe4\x02\n" +
 	"\x10PlanMovesRequest\x12\x14\n" +
 	"\x05drain\x18\x01 \x03(\tR\x05drain\x12\x1b\n" +
 	"\tadd_nodes\x18\x02 \x01(\rR\baddNodes\x12\x0e\n" +

@@ -267,7 +267,7 @@ func TestStatusSaysWhyAndWhatNext(t *testing.T) {
 		},
 		Estimate: &planev1.Estimate{
 			Eta: durationpb.New(90e9), Basis: "the past", RemainingBytes: 9 << 20, BytesPerSecond: 1 << 20,
-			MovesInFlight: 2,
+			MovesInFlight: 2, Hint: "max_in_flight_moves=2 leaves nodes idle",
 		},
 		ClusterId: "c1", Leader: "ctl-1", Term: 3, Voters: 3, NodesAlive: 2, NodesDead: 1, Topics: 1, Partitions: 6,
 		Bytes: 3 << 20, Revision: 40,
@@ -313,7 +313,7 @@ func TestDiagnosticCommandsInAllFormats(t *testing.T) {
 	p := func(i uint32) *planev1.Partition { return &planev1.Partition{TopicId: 7, Topic: "orders", Index: i} }
 	estimate := &planev1.Estimate{
 		Eta: durationpb.New(90e9), Basis: "copy_rate_per_node=1.0 MiB", RemainingBytes: 9 << 20, MovesInFlight: 1,
-		MovesWaiting: 2,
+		MovesWaiting: 2, Hint: "max_in_flight_moves=1 leaves nodes idle",
 	}
 	nodes := []*planev1.NodeForesight{
 		{NodeId: "node-1", Alive: true, Draining: true, OwnedBefore: 2, BytesBefore: 9 << 20, MovesOut: 2,

@@ -107,6 +107,9 @@ func statusTable(w io.Writer, m *planev1.GetClusterStatusResponse, wide bool) {
 	}
 	if e := m.GetEstimate(); e != nil {
 		row(w, "estimate", estimateLine(e))
+		if e.GetHint() != "" {
+			row(w, "hint", e.GetHint())
+		}
 	}
 	data := fmt.Sprintf("%s, %s", plural(int(m.GetTopics()), "topic"), plural(int(m.GetPartitions()), "partition"))
 	sizes := m.GetPartitionHealth()

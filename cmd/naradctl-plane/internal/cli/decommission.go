@@ -151,6 +151,7 @@ func dryRunTable(w io.Writer, m *planev1.DecommissionResponse) {
 		nodesTable(w, m.GetNodes())
 		if len(m.GetMoves()) > 0 || len(m.GetBlocked()) == 0 {
 			cmdline.Fprintf(w, "\n%s\n", estimateLine(m.GetEstimate()))
+			printEstimateHint(w, m.GetEstimate())
 		}
 	}
 	for _, b := range m.GetBlockers() {

@@ -39,7 +39,7 @@ In the history, AUDIT is the result of comparing what arrived with the source's 
 while the audit is pending or has failed.
 
 RATE is the mean of the last ten seconds. ETA is the estimated time until the copy has caught up.
-The total time is estimated from the remaining bytes and the destinations' copy rates. The last line
+The total time is estimated from the remaining bytes and the nodes' copy rates. The last line
 shows the basis of the estimate. "paced" means that a node is slowing the copy down to protect its
 clients' latency. "cluster settings set pacing_disabled=true" turns that off.
 
@@ -88,6 +88,7 @@ func (a *app) movesTable(w io.Writer, m *planev1.ListMovesResponse, history bool
 	blockedTable(w, m.GetBlocked())
 	if e := m.GetEstimate(); e.GetMovesInFlight()+e.GetMovesWaiting() > 0 {
 		cmdline.Fprintf(w, "\n%s; %s\n", moveCounts(m), estimateLine(e))
+		printEstimateHint(w, e)
 	}
 	if history {
 		cmdline.Fprintln(w)

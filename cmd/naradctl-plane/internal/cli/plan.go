@@ -81,6 +81,7 @@ func (a *app) planTable(w io.Writer, m *planev1.PlanMovesResponse, explain bool)
 		inFlightNote(m.GetEstimate()))
 	if e := m.GetEstimate(); e.GetMovesInFlight()+e.GetMovesWaiting() > 0 || len(m.GetBlocked()) == 0 {
 		cmdline.Fprintln(w, estimateLine(e))
+		printEstimateHint(w, e)
 	}
 	for _, n := range m.GetNotes() {
 		cmdline.Fprintln(w, "note: "+n)
@@ -184,6 +185,13 @@ func estimateLine(e *planev1.Estimate) string {
 		about = "about " + duration(e.GetEta())
 	}
 	return fmt.Sprintf("%s; %s, based on %s", left, about, e.GetBasis())
+}
+
+// printEstimateHint prints which setting would shorten the moves, if the controller names one.
+func printEstimateHint(w io.Writer, e *planev1.Estimate) {
+	if e.GetHint() != "" {
+		cmdline.Fprintln(w, "hint: "+e.GetHint())
+	}
 }
 
 const whyNotLong = `Explain why a partition does or does not move, and which placement rules apply to it.

@@ -69,5 +69,6 @@ estimate:
   movesWaiting: 2
   sizeUnknown: false
   etaAtLeast: false
+  hint: max_in_flight_moves=1 leaves nodes idle
 blocked: []
 accepted: false

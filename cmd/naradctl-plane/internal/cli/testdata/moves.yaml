@@ -99,4 +99,5 @@ estimate:
   movesWaiting: 2
   sizeUnknown: false
   etaAtLeast: false
+  hint: max_in_flight_moves=1 leaves nodes idle
 throughput: null

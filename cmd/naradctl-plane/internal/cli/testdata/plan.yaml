@@ -89,6 +89,7 @@ estimate:
   movesWaiting: 2
   sizeUnknown: false
   etaAtLeast: false
+  hint: max_in_flight_moves=1 leaves nodes idle
 notes:
   - rebalancing is paused
 requested: null

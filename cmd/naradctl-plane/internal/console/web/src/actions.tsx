@@ -1,6 +1,6 @@
 // The actions that the console offers. None of them can lose data.
 import { cluster, cutovers, evacuations, paged, placement, upgrade } from "./api";
-import { Facts } from "./components";
+import { Facts, Notices } from "./components";
 import type { Action } from "./dialog";
 import { Figure, exact, leftToCopy, timeLeft } from "./figures";
 import { bytes, duration, prose } from "./format";
@@ -53,6 +53,7 @@ function drainPreview(plan: DecommissionResponse, total: (list: DrainList) => nu
           "Time needed": <Figure name="time-left" of={timeLeft(plan.estimate, blocked)} />,
         }}
       />
+      <Notices texts={[plan.estimate?.hint]} />
       {blocked && <Obstacles reasons={blockers} />}
       <PlannedMoves moves={plan.moves} />
       {total("moves") > plan.moves.length && <p class="muted">The first {plan.moves.length} are listed.</p>}

@@ -189,6 +189,7 @@ export function Moves() {
                 "Limit per node": limit ? perSecond(limit) : "Unlimited",
               }}
             />
+            <Notices texts={[list.estimate?.hint]} />
             <Card
               title="In flight"
               note={list.moves.length > 0 && list.estimate?.basis && `Estimate: ${list.estimate.basis}`}

@@ -1,5 +1,5 @@
 import { cluster, paged } from "../api";
-import { Badge, Card, Facts, Live, Title } from "../components";
+import { Badge, Card, Facts, Live, Notices, Title } from "../components";
 import { Figure, type Reading, copyRate, exact, size, staleIf, timeLeft, unavailable, unknown } from "../figures";
 import { count, perSecond, plural } from "../format";
 import { ClusterVerdict, type GetClusterStatusResponse } from "../gen/naradplane/v1/cluster_service_pb";
@@ -96,6 +96,7 @@ export function Overview({ status }: { status: Poll<GetClusterStatusResponse> })
           <>
             <Identity of={s} />
             <Tiles of={s} />
+            <Notices texts={[s.estimate?.hint]} />
             <Status of={s} />
           </>
         )}

@@ -157,7 +157,7 @@ export function Plan() {
                 "Time needed": <Figure name="time-left" of={timeLeft(plan.estimate, plan.total("blocked"))} />,
               }}
             />
-            <Notices texts={plan.notes} />
+            <Notices texts={[...plan.notes, plan.estimate?.hint]} />
             <Card
               title="Before and after"
               note={`After ${plural(plan.total("moves"), "new move")} and ${count(plan.estimate?.movesInFlight ?? 0)} in flight`}

@@ -1,0 +1,193 @@
+package report
+
+import (
+	"fmt"
+	"maps"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+)
+
+const (
+	// linkWindow is the time over which the rate of the links is averaged.
+	linkWindow = 10 * time.Second
+
+	// A hint needs a speedup of hintGain, and work that lasts hintTime or, without a rate, has hintBytes.
+	hintGain  = 1.25
+	hintTime  = 30 * time.Second
+	hintBytes = 64 << 20
+	// maxSlots is the largest valid max_in_flight_moves.
+	maxSlots = 10000
+)
+
+// copySpan is a period in which a move copied at a mean rate, in bytes per second. The rate is zero if it is unknown.
+type copySpan struct {
+	source, destination cluster.NodeID
+	from, to            time.Time
+	rate                float64
+	// steady marks a move in flight that has run for a whole linkWindow.
+	steady bool
+	// unreported is what a move in flight has presumably copied since its last reported progress.
+	unreported cluster.Bytes
+}
+
+// overlap returns the seconds that two spans have in common.
+func (s copySpan) overlap(other copySpan) float64 {
+	return max(0, min(s.to.Sub(s.from), s.to.Sub(other.from), other.to.Sub(s.from), other.to.Sub(other.from))).Seconds()
+}
+
+// sharers returns the mean number of moves on a link during s.
+func (s copySpan) sharers(link []copySpan) (mean float64) {
+	for _, other := range link {
+		mean += s.overlap(other)
+	}
+	return mean / s.to.Sub(s.from).Seconds()
+}
+
+// copySpans lists the recent moves and the moves that are copying. The rate of the latter covers only the last
+// linkWindow, so their earlier time is a separate span.
+func copySpans(c *snapshot.Cluster) (spans []copySpan) {
+	for _, m := range c.RecentMoves {
+		if took := m.Stats.Duration; took > 0 && yieldsRate(m.Stats) {
+			spans = append(spans, copySpan{
+				source: m.Source, destination: m.Destination, from: m.EndedAt.Add(-took), to: m.EndedAt,
+				rate: float64(m.Stats.Bytes) / took.Seconds(),
+			})
+		}
+	}
+	windowStart := c.Live.Now.Add(-linkWindow)
+	for _, a := range c.Assignments {
+		if !a.Moving() || unpredictable(c, a) || c.Live.Sessions[a.Target].Ready(a) {
+			continue
+		}
+		s := copySpan{source: a.Owner, destination: a.Target, from: a.MoveStartedAt, to: windowStart}
+		if s.from.Before(windowStart) {
+			spans = append(spans, s)
+			s.from, s.steady = windowStart, true
+		}
+		s.to, s.rate = c.Live.Now, float64(c.Live.Sessions[a.Target].RateOf(a, 0))
+		if c.Live.Now.Sub(a.MoveStartedAt) < 2*linkWindow {
+			s.rate = min(s.rate, c.Live.Sessions[a.Target].MeanRateOf(a))
+		}
+		since := c.Live.Sessions[a.Target].SinceProgress(a, c.Live.Now)
+		s.unreported = min(remaining(c, a), cluster.Bytes(s.rate*since.Seconds()))
+		spans = append(spans, s)
+	}
+	return spans
+}
+
+// links describes how fast nodes send and receive, in bytes per second.
+type links struct {
+	// rate is what a move achieves when it shares neither of its nodes. It is zero unless several moves were measured.
+	rate float64
+	// slow has the rates of the destinations whose moves stay far below their share of rate.
+	slow map[cluster.NodeID]float64
+}
+
+// measureLinks derives the rate of a link from the last linkWindow. A move's own rate predicts little, because it
+// changes whenever another move of the same node starts or ends. Each move is therefore charged only its share of the
+// time of its busier link.
+func measureLinks(spans []copySpan, now time.Time) links {
+	out, in := map[cluster.NodeID][]copySpan{}, map[cluster.NodeID][]copySpan{}
+	for _, s := range spans {
+		out[s.source], in[s.destination] = append(out[s.source], s), append(in[s.destination], s)
+	}
+	window := copySpan{from: now.Add(-linkWindow), to: now}
+	rates, shares := map[cluster.NodeID]float64{}, map[cluster.NodeID]float64{}
+	var bytes, linkSeconds float64
+	measured := 0
+	for _, s := range spans {
+		recent := s.overlap(window)
+		if recent == 0 || s.rate == 0 {
+			continue
+		}
+		share := 1 / max(s.sharers(out[s.source]), s.sharers(in[s.destination]))
+		bytes += recent * s.rate
+		linkSeconds += recent * share
+		measured++
+		if s.steady {
+			rates[s.destination] += s.rate
+			shares[s.destination] += share
+		}
+	}
+	if measured < 2 {
+		return links{}
+	}
+	l := links{rate: bytes / linkSeconds, slow: map[cluster.NodeID]float64{}}
+	for id, rate := range rates {
+		if rate < shares[id]*l.rate/3 {
+			l.slow[id] = rate
+		}
+	}
+	return l
+}
+
+// demand is the work that is left, by destination and by source.
+type demand struct {
+	in, out map[cluster.NodeID]work
+	// rivals is the size of other moves that take turns with this work for the slots.
+	rivals cluster.Bytes
+}
+
+// extrapolated returns d without the unreported progress of its moves, which amounts to seconds on a slow link.
+func (d demand) extrapolated(spans []copySpan) demand {
+	d.in, d.out = maps.Clone(d.in), maps.Clone(d.out)
+	for _, s := range spans {
+		out, in := d.out[s.source], d.in[s.destination]
+		if done := min(s.unreported, out.bytes, in.bytes); done > 0 {
+			d.out[s.source], d.in[s.destination] = work{out.bytes - done, out.moves}, work{in.bytes - done, in.moves}
+		}
+	}
+	return d
+}
+
+// criticalBytes returns the bytes that must be copied one after another: those of the busiest node, or of one slot.
+func (d demand) criticalBytes(slots int) float64 {
+	busiest, total := cluster.Bytes(0), d.rivals
+	for _, w := range d.in {
+		busiest, total = max(busiest, w.bytes), total+w.bytes
+	}
+	for _, w := range d.out {
+		busiest = max(busiest, w.bytes)
+	}
+	return max(float64(busiest), float64(total)/float64(slots))
+}
+
+// secondsOn returns how long the copies take on the given links.
+func (d demand) secondsOn(l links, slots int) float64 {
+	longest := d.criticalBytes(slots) / l.rate
+	for id, rate := range l.slow {
+		longest = max(longest, float64(d.in[id].bytes)/rate)
+	}
+	return longest
+}
+
+// overheads returns how many per-move overheads the busiest node incurs one after another.
+func (d demand) overheads(set cluster.Settings) float64 {
+	most := 0
+	for _, side := range []map[cluster.NodeID]work{d.in, d.out} {
+		for _, w := range side {
+			most = max(most, w.moves)
+		}
+	}
+	return float64(most) / max(1, float64(set.MaxMovesPerNode))
+}
+
+// slotHint returns a sentence if max_in_flight_moves makes long work much longer, and otherwise "". The gain depends
+// only on sizes, so a dry run can report it before any rate has been measured.
+func (d demand) slotHint(e *planev1.Estimate, slots int) string {
+	long := e.GetEta().AsDuration() >= hintTime || e.GetEta() == nil && e.GetRemainingBytes() >= hintBytes
+	// Each move needs a source and a destination, so further moves would share a link.
+	useful := min(len(d.in), len(d.out), maxSlots)
+	if !long || e.GetMovesWaiting() == 0 || useful <= slots {
+		return ""
+	}
+	gain := d.criticalBytes(slots) / max(1, d.criticalBytes(useful))
+	if gain < hintGain {
+		return ""
+	}
+	return fmt.Sprintf("max_in_flight_moves=%d leaves nodes idle; with max_in_flight_moves=%d, these moves would be "+
+		"up to %.1f times as fast, but take more bandwidth from clients", slots, useful, gain)
+}
