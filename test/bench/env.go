@@ -30,6 +30,7 @@ type env struct {
 	dbMoves                 int
 	round                   time.Duration
 	sink                    sink
+	fleet                   fleetOptions
 	transferOptions
 
 	// The running group.

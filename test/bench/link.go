@@ -24,10 +24,10 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
-// linkGroups are the groups that need the delayed link.
+// linkGroups are the groups that need the delayed link, or its private network namespace.
 var linkGroups = []string{
 	"remote-copy", "tree", "large-tree", "100mbit", "1gbit", "held", "scattered", "idle-files", "expected",
-	"medium-files", "move-back", "cut",
+	"medium-files", "move-back", "cut", "fleet",
 }
 
 // transferOptions configure the groups that measure copies and file moves.

@@ -93,6 +93,7 @@ var groups = []group{
 	{"footprint", "memory, CPU and disk writes of idle daemons, with 10 and 10,000 partitions", noCluster, footprints},
 	{"leader", "a killed leader", 0, leaders},
 	{"estimate", "how far the estimate of a drain is off", 3, estimates},
+	{"fleet", "drains and rebalances of many hosts, against the rate of their links", noCluster, fleets},
 }
 
 func main() {
@@ -137,6 +138,7 @@ func run() error {
 	flag.IntVar(&e.agents, "agents", 10_000, "agents of the watches and heartbeats, at most")
 	flag.DurationVar(&e.round, "round", 3*time.Second, "how long each round of proposals or heartbeats takes")
 	e.registerFlags()
+	e.fleet.registerFlags()
 	flag.Parse()
 	if e.runs < 1 {
 		return errors.New("-runs must be at least 1")

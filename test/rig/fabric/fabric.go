@@ -6,7 +6,8 @@
 // and connections pass through a TCP proxy that identifies the dialing host by its socket. A proxy cannot lose or
 // reorder data, so it models a lost packet as a retransmission delay.
 //
-// Link is a separate fast path with only a delay, for benchmarks. The package does not depend on the product.
+// Link is a separate fast path with only a delay, for benchmarks, and LAN one with a rate for each host. The
+// package does not depend on the product.
 package fabric
 
 import (
