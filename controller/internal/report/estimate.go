@@ -226,7 +226,7 @@ func estimate(c *snapshot.Cluster, l workload) *planev1.Estimate {
 	if limit == 0 && slices.ContainsFunc(c.Assignments, cluster.Assignment.Moving) {
 		spans := copySpans(c)
 		if measured := measureLinks(spans, c.Live.Now); measured.rate > 0 {
-			e.Eta = seconds(max(d.extrapolated(spans).secondsOn(measured, slots), overheads))
+			e.Eta = seconds(max(d.extrapolated(spans, measured.rate).secondsOn(measured, slots), overheads))
 			e.Basis = fmt.Sprintf("the current rate of %s per node", perSecond(measured.rate))
 			return e
 		}

@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"time"
@@ -27,10 +28,11 @@ type copySpan struct {
 	source, destination cluster.NodeID
 	from, to            time.Time
 	rate                float64
-	// steady marks a move in flight that has run for a whole linkWindow.
+	// steady marks a move in flight that has run for so long that a low rate is not just a slow start.
 	steady bool
-	// unreported is what a move in flight has presumably copied since its last reported progress.
-	unreported cluster.Bytes
+	// left is what a move in flight had left to copy at its last progress, and quiet is the time since then.
+	left  cluster.Bytes
+	quiet time.Duration
 }
 
 // overlap returns the seconds that two spans have in common.
@@ -65,14 +67,16 @@ func copySpans(c *snapshot.Cluster) (spans []copySpan) {
 		s := copySpan{source: a.Owner, destination: a.Target, from: a.MoveStartedAt, to: windowStart}
 		if s.from.Before(windowStart) {
 			spans = append(spans, s)
-			s.from, s.steady = windowStart, true
+			s.from, s.steady = windowStart, c.Live.Now.Sub(a.MoveStartedAt) >= 3*linkWindow
 		}
 		s.to, s.rate = c.Live.Now, float64(c.Live.Sessions[a.Target].RateOf(a, 0))
 		if c.Live.Now.Sub(a.MoveStartedAt) < 2*linkWindow {
 			s.rate = min(s.rate, c.Live.Sessions[a.Target].MeanRateOf(a))
 		}
-		since := c.Live.Sessions[a.Target].SinceProgress(a, c.Live.Now)
-		s.unreported = min(remaining(c, a), cluster.Bytes(s.rate*since.Seconds()))
+		s.left, s.quiet = remaining(c, a), c.Live.Sessions[a.Target].SinceProgress(a, c.Live.Now)
+		if p, _ := c.Live.Progress(a); p.Done == 0 {
+			s.quiet = max(0, s.to.Sub(s.from))
+		}
 		spans = append(spans, s)
 	}
 	return spans
@@ -86,7 +90,7 @@ type links struct {
 	slow map[cluster.NodeID]float64
 }
 
-// measureLinks derives the rate of a link from the last linkWindow. A move's own rate predicts little, because it
+// measureLinks derives the rate of a link from the recent spans. A move's own rate predicts little, because it
 // changes whenever another move of the same node starts or ends. Each move is therefore charged only its share of the
 // time of its busier link.
 func measureLinks(spans []copySpan, now time.Time) links {
@@ -94,7 +98,8 @@ func measureLinks(spans []copySpan, now time.Time) links {
 	for _, s := range spans {
 		out[s.source], in[s.destination] = append(out[s.source], s), append(in[s.destination], s)
 	}
-	window := copySpan{from: now.Add(-linkWindow), to: now}
+	// Finished moves count for twice as long, because their successors may not have a rate yet.
+	window := copySpan{from: now.Add(-2 * linkWindow), to: now}
 	rates, shares := map[cluster.NodeID]float64{}, map[cluster.NodeID]float64{}
 	var bytes, linkSeconds float64
 	measured := 0
@@ -132,11 +137,20 @@ type demand struct {
 }
 
 // extrapolated returns d without the unreported progress of its moves, which amounts to seconds on a slow link.
-func (d demand) extrapolated(spans []copySpan) demand {
+// A move without a rate of its own is assumed to get its share of linkRate.
+func (d demand) extrapolated(spans []copySpan, linkRate float64) demand {
+	leaving, arriving := map[cluster.NodeID]float64{}, map[cluster.NodeID]float64{}
+	for _, s := range spans {
+		if s.left > 0 {
+			leaving[s.source]++
+			arriving[s.destination]++
+		}
+	}
 	d.in, d.out = maps.Clone(d.in), maps.Clone(d.out)
 	for _, s := range spans {
 		out, in := d.out[s.source], d.in[s.destination]
-		if done := min(s.unreported, out.bytes, in.bytes); done > 0 {
+		rate := cmp.Or(s.rate, linkRate/max(1, leaving[s.source], arriving[s.destination]))
+		if done := min(cluster.Bytes(rate*s.quiet.Seconds()), s.left, out.bytes, in.bytes); done > 0 {
 			d.out[s.source], d.in[s.destination] = work{out.bytes - done, out.moves}, work{in.bytes - done, in.moves}
 		}
 	}

@@ -96,8 +96,9 @@ func TestSlowDestinationKeepsItsOwnRate(t *testing.T) {
 func TestUnreportedProgressShortensOnlyItsOwnWork(t *testing.T) {
 	d := demand{in: map[cluster.NodeID]work{"b": {1000, 1}}, out: map[cluster.NodeID]work{"a": {1000, 1}}}
 	now := d.extrapolated([]copySpan{
-		{source: "a", destination: "b", unreported: 300}, {source: "other", destination: "b", unreported: 200},
-	})
+		{source: "a", destination: "b", left: 1000, quiet: 3 * time.Second},
+		{source: "other", destination: "b", left: 1000, quiet: time.Second, rate: 50},
+	}, 200)
 	if now.in["b"].bytes != 700 || now.out["a"].bytes != 700 || d.criticalBytes(8) != 1000 {
 		t.Errorf("got %+v from %+v", now, d)
 	}
