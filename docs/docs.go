@@ -1,4 +1,5 @@
-// Package docs holds the manual's pages, so that setup can install the ones that status names. It does not render them.
+// Package docs embeds the manual, from which setup installs the pages that the cluster status refers to. The package
+// does not render pages.
 package docs
 
 import "embed"

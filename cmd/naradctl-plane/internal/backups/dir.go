@@ -26,8 +26,8 @@ type Dir struct {
 // In returns the directory within an agent's data directory. The first backup creates it.
 func In(dataDir string) *Dir { return &Dir{path: filepath.Join(dataDir, Folder)} }
 
-// Receive writes one part of a backup of the cluster id. With the last part, it verifies the backup, makes it durable,
-// and only then deletes obsolete ones. The parts of two senders fail that verification if they interleave.
+// Receive writes one part of a backup of the cluster id. After the last part, Receive verifies and syncs the new backup
+// before deleting obsolete backups. If two senders interleave their parts, the verification fails.
 func (d *Dir) Receive(id cluster.ClusterID, offset uint64, data []byte, last bool) (err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -1,5 +1,5 @@
-// Package backups keeps the backups of the controllers that an agent receives, in a directory that only its user can
-// read. It does not decide who may send them, and never serves them: a restore reads the files as root.
+// Package backups stores the controller backups that an agent receives, in a directory that only the agent's user can
+// read. The package does not authorize senders, and never serves a backup: a restore reads the files as root.
 package backups
 
 import (

@@ -8,7 +8,8 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// A figure that is incomplete or stale says so, and one that is unknown is never printed as zero.
+// The helpers in this file mark incomplete and stale values in the output. An unknown value is never printed as zero,
+// because zero would look like a measurement.
 
 // atLeast formats a count, which is a lower bound if partial is set.
 func atLeast(n uint64, partial bool) string {
@@ -37,7 +38,7 @@ func sizeInText(n uint64, partial bool) string {
 	return partialSize(n, partial)
 }
 
-// lastReported marks a figure, if there is one, as that of a node which no longer reports.
+// lastReported appends "(stale)" to a value from a node that has stopped reporting. An empty value stays empty.
 func lastReported(text string, stale bool) string {
 	if stale && text != "" {
 		return text + " (stale)"

@@ -20,8 +20,8 @@ const (
 
 // joinCluster implements daemon.JoinFunc with the retries and error advice of any other command.
 //
-// Each controller checks access against its own state, so one that lags may not know of a recent admission. A denial
-// is therefore final only when all controllers have denied the request, or at the timeout.
+// Each controller checks access against its local state, and a lagging controller may not know of a recent admission. A
+// denial is therefore final only when all controllers have denied the request, or at the timeout.
 func joinCluster(ctx context.Context, addresses []string, creds *mtls.Credentials,
 	req *planev1.AddControllerRequest) (*planev1.AddControllerResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)

@@ -17,8 +17,8 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// dryRunMove prints the result of a move's preflight checks. It uses a read-only call, so that an older controller,
-// which ignores the new fields, cannot start the move.
+// dryRunMove prints the result of a move's preflight checks. The call is the read-only PlanMoves, because an older
+// controller ignores unknown fields, and would start the move despite a dry-run field.
 func (a *app) dryRunMove(ctx context.Context, p *planev1.Partition, to string, dir *string) error {
 	res, err := call(ctx, a, clients.PlanMoves, &planev1.PlanMovesRequest{
 		Topic: p.GetTopic(), Index: p.GetIndex(), To: to, Directory: dir,

@@ -68,9 +68,10 @@ func (a *app) warnBlocked(moves ...*planev1.PlannedMove) {
 	}
 }
 
-// warnUnreached waits for the checks of moved services, prints on stderr which ones their clients may not reach, and
-// returns their names. A partition that is not empty selects one. Otherwise it also prints the timers that moves have
-// left behind, which the result of a single move includes.
+// warnUnreached waits for the reachability checks of moved services, warns on stderr about each service that clients
+// may not reach, and returns the names of those services. A non-empty partition limits the warnings to that partition.
+// Without a partition, warnUnreached also lists the timers that moves have left behind; the result of a single move
+// already includes the timers.
 func (a *app) warnUnreached(ctx context.Context, partition string) (names []string) {
 	ctx, cancel := context.WithTimeout(ctx, min(a.timeout, warningTimeout))
 	defer cancel()

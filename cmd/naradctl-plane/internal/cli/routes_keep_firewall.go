@@ -16,8 +16,9 @@ import (
 // firewallTimeout bounds one listing of the firewall, which may wait for a lock.
 const firewallTimeout = 10 * time.Second
 
-// firewallPrograms returns the programs that list this host's rules. Docker may use the legacy tables although they
-// are not the default. They are listed only if they exist, because listing them would create them.
+// firewallPrograms returns the programs that list this host's firewall rules. Docker may use the legacy tables even
+// where nftables is the default. A legacy program is included only if its filter table exists, because listing the
+// rules would create the table.
 func firewallPrograms() []string {
 	programs := []string{"iptables"}
 	if _, err := os.Stat("/proc/net/if_inet6"); err == nil {
@@ -45,8 +46,8 @@ func listFirewall(ctx context.Context, program string) (string, error) {
 	return string(out), err
 }
 
-// dockerUserRule returns a rule of the chain DOCKER-USER other than Docker's own, without evaluating it. If it finds
-// none, an error means that it may have missed one.
+// dockerUserRule returns the first custom rule in the chain DOCKER-USER, without evaluating the rule. An error means
+// that no rule was found, but the search may have been incomplete.
 func dockerUserRule(
 	ctx context.Context, programs []string, list func(context.Context, string) (string, error),
 ) (rule string, unread error) {

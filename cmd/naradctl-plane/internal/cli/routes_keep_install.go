@@ -47,7 +47,8 @@ func (k keptAddress) install(cmd *cobra.Command, allow listen.Networks, args []s
 	if err != nil {
 		return err
 	}
-	// A proxy outlives its topic and its host's membership, so a change of its other flags needs no controller.
+	// A proxy keeps running after the topic is gone or the host has left the cluster. Only a first installation or a
+	// change of the connection flags therefore needs a controller.
 	connects := in.previous == "" || hasConnectionFlags(cmd)
 	var p *planev1.Partition
 	if connects {

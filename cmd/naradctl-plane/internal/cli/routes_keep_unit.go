@@ -51,7 +51,8 @@ const (
 	allowFromService = "service"
 )
 
-// keeperConfig is what a proxy's unit records. The unit is its only copy, so one rename replaces all of it.
+// keeperConfig is the configuration of a proxy. The proxy's systemd unit holds the only copy, so a single rename
+// updates the configuration atomically.
 type keeperConfig struct {
 	node      string
 	addresses []string

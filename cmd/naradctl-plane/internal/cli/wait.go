@@ -80,7 +80,8 @@ type progress struct {
 	notices map[string]bool         // the current ones, without their digits
 }
 
-// stage is what an operation is doing. Its figures, such as the bytes copied, change continuously.
+// stage describes the current step of an operation. figures holds the values that change continuously, such as the
+// bytes copied.
 type stage struct{ text, figures string }
 
 func (s stage) String() string {
@@ -142,8 +143,8 @@ func (p *progress) steps(left int64, summary stage, parts []stage) {
 	_ = p.bar.Set64(p.total - left) // a failed redraw is harmless
 }
 
-// notify takes all current notices, such as errors and blockers, and prints the new ones on lines of their own. One
-// that differs from a previous one only in its numbers is not new.
+// notify takes all current notices, such as errors and blockers, and prints each new notice on a separate line. A
+// notice in which only numbers have changed is not printed again.
 func (p *progress) notify(notices ...string) {
 	current := map[string]bool{}
 	for _, text := range notices {

@@ -17,8 +17,8 @@ type backupService struct {
 	checkSpace func() error
 }
 
-// StoreBackup accepts only the agent's own cluster, so that neither a reinstalled controller nor one that a restore has
-// superseded can displace its backups.
+// StoreBackup accepts only backups of the agent's own cluster. Otherwise a reinstalled controller, or a controller from
+// before a restore, could displace the valid backups.
 func (s backupService) StoreBackup(
 	ctx context.Context, req *nodev1.StoreBackupRequest,
 ) (*nodev1.StoreBackupResponse, error) {

@@ -11,8 +11,8 @@ import (
 	"github.com/naradctl/naradctl-plane/nodeagent/dataplane"
 )
 
-// topicNames looks up names for an agent's log and errors. It leaves an ID alone that is also the name of a topic,
-// because text that has it may mean either.
+// topicNames resolves topic IDs to names for an agent's log and errors. An ID stays unresolved if a topic has that
+// number as its name, because the number in a message would be ambiguous.
 func topicNames(router *dataplane.Router) errtext.Names {
 	return func(id cluster.TopicID) string {
 		if _, ambiguous := router.Topic(strconv.FormatUint(uint64(id), 10)); ambiguous {

@@ -40,7 +40,7 @@ type openedBackend struct {
 	awaits string
 }
 
-// backendKind is what the program needs to know about a consensus backend.
+// backendKind describes how to recognize, open and restore one kind of consensus backend.
 type backendKind struct {
 	// identity is the first file that the backend writes to a data directory. marker is the entry that commits the
 	// directory to this backend.

@@ -233,7 +233,7 @@ func (n *controllerNode) run(ctx context.Context, metrics http.Handler, started 
 		failure = backend.Err()
 	case failure = <-web.failed:
 	}
-	// Close watches first so that agents fail over, then requests, then their dependencies.
+	// Close the watches first, so that agents fail over. Requests end next, because they depend on the backend.
 	server.Close()
 	web.stop(context.WithoutCancel(ctx))
 	end()

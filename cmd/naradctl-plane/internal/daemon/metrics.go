@@ -17,8 +17,8 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// observe registers an agent's metrics. Only those of consumer groups have labels, so that their number does not grow
-// with partitions.
+// observe registers an agent's metrics. Only the metrics of consumer groups have labels, so the number of series does
+// not grow with the number of partitions.
 func (n *agentNode) observe(m metric.Meter) error {
 	n.meter = m
 	b := instruments{meter: m}

@@ -38,9 +38,9 @@ func (n *controllerNode) trustedControllers() []string {
 	return addresses
 }
 
-// discoverLeader asks the known controllers who leads whenever this one has no leader, until ctx ends. A leader that
-// joined while this controller was down is missing from the local replica, so access control would otherwise refuse the
-// log entries that introduce it.
+// discoverLeader asks the known controllers for the leader whenever this controller has no leader, until ctx ends. A
+// leader that joined while this controller was down is missing from the local replica, so access control would
+// otherwise refuse the log entries that add the leader.
 func (n *controllerNode) discoverLeader(ctx context.Context, backend consensus.Backend) {
 	client := &http.Client{Transport: dial.HTTP1(n.creds.Client(), discoveryTimeout, 1), Timeout: discoveryTimeout}
 	defer client.CloseIdleConnections()

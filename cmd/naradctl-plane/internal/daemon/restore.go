@@ -25,8 +25,8 @@ import (
 // restoringDir holds the state during a restore. A controller refuses to start while it exists.
 const restoringDir = "state.restoring"
 
-// restoredMark is a file in a restored state's directory. That controller is its cluster's first, even if it is still
-// configured to join the lost ones.
+// restoredMark names the file that marks a state directory as restored. A controller with this file starts as the first
+// member of the new cluster, even if the configuration still says to join the lost controllers.
 const restoredMark = "RESTORED"
 
 func isRestored(dir string) bool {

@@ -179,8 +179,8 @@ func jsonByDefault(next http.Handler) http.Handler {
 // maxCalls bounds the calls in progress on one HTTP/2 connection, watches and waiting consumers included.
 const maxCalls = 20_000
 
-// maxStreams is the advertised HTTP/2 stream limit. Clients queue calls silently at that limit, so it must
-// exceed maxCalls, which returns an error.
+// maxStreams is the advertised HTTP/2 stream limit. Clients queue calls silently at the stream limit, whereas exceeding
+// maxCalls returns an error. maxStreams is the higher of the two, so that overload is visible.
 const maxStreams = 2 * maxCalls
 
 type callsKey struct{}

@@ -1,5 +1,6 @@
-// Package gatekeeper asks the cluster whether this host may start a database. It runs in the ExecCondition of the
-// database's unit, where no agent may be running. It changes nothing, and internal/gate decides when it is asked.
+// Package gatekeeper asks the cluster whether this host may start a database. The query runs in the ExecCondition of
+// the database's unit, where no agent may be running. The package changes nothing, and internal/gate decides when a
+// query is needed.
 package gatekeeper
 
 import (

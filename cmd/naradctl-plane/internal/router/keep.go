@@ -20,11 +20,11 @@ import (
 const (
 	// bindInterval is how often a keeper tries to take addresses that the old server still holds.
 	bindInterval = 20 * time.Millisecond
-	// publishInterval is how often it publishes the counts of its clients.
+	// publishInterval is how often the proxy publishes the client counts.
 	publishInterval = time.Second
-	// routesPatience is how long it waits for the routes at startup, before it uses its saved backends.
+	// routesPatience is how long a starting proxy waits for the routes before using the saved backends.
 	routesPatience = 2 * time.Second
-	// controllerProbeInterval is how often it tests that a controller answers, and how long it waits for that.
+	// controllerProbeInterval is both the interval and the timeout of the proxy's check that a controller answers.
 	controllerProbeInterval = 10 * time.Second
 )
 

@@ -18,7 +18,7 @@ import (
 // DefaultMaxConnections is the default limit of the built-in proxy's connections.
 const DefaultMaxConnections = 4096
 
-// spareDescriptors is what the process needs besides the two descriptors of each connection.
+// spareDescriptors is the number of file descriptors that the process needs in addition to two per connection.
 const spareDescriptors = 64
 
 // Listener is one address of the built-in proxy.
@@ -52,8 +52,8 @@ func parsePort(text string) int {
 
 // backend returns where the listener's connections go, given the service's endpoint and all its addresses.
 //
-// Without an explicit port, it takes the service's port of the same number, or else the endpoint. A match is permanent,
-// so that the clients of a port that closes are not sent to a different one.
+// Without an explicit target port, the listener forwards to the service's port with the listener's own number, or else
+// to the endpoint. A match is permanent: if the service closes the port, clients must not reach a different port.
 func (l *Listener) backend(endpoint Route, addresses []string) string {
 	find := func(port int) int {
 		return slices.IndexFunc(addresses, func(a string) bool { return strings.HasSuffix(a, ":"+strconv.Itoa(port)) })

@@ -5,7 +5,7 @@
 // and learns when clients must wait (package endpoints). Each step compares the proxy with the desired state, so either
 // side can restart at any time.
 //
-// A router fences nothing: a stale one causes errors, never a second writer.
+// A router fences nothing: a stale router causes errors, never a second writer.
 package router
 
 import (

@@ -12,7 +12,8 @@ type service struct {
 	placement
 	// route is where the partition was last served.
 	route Route
-	// addresses holds the HOST:PORT of all its ports there, separated by spaces so that a service stays comparable.
+	// addresses lists each HOST:PORT of the service at route. The list is a space-separated string, because a slice
+	// would make the struct incomparable.
 	addresses string
 	// assumedPort, unless it is zero, stands in for the endpoint's port until an owner reports one. The agent never
 	// does for an external driver, or for a service in another network namespace.

@@ -168,8 +168,9 @@ func (x *restore) survivors() []*host {
 	})
 }
 
-// checkQuorum refuses while the cluster has a leader, unless an interrupted restore started it: then it returns that
-// leader's state instead of chosen.
+// checkQuorum refuses a restore while the cluster has a leader, and otherwise returns chosen. A leader that an
+// interrupted restore started is the exception: checkQuorum returns that leader's state, from which the restore
+// resumes.
 func (x *restore) checkQuorum(ctx context.Context, chosen *source) (*source, error) {
 	for _, s := range x.sources {
 		switch {

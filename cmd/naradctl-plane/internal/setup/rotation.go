@@ -99,7 +99,8 @@ func (w *workstation) addCA(hosts []*host) error {
 	return atomicfile.Create(w.path("ca.key"), key, 0o600)
 }
 
-// setKeyAside renames ca.key, if it exists. It is retained in case it has signed a certificate that is in use.
+// setKeyAside renames an existing ca.key. The old key is retained, because certificates signed by the key may still be
+// in use.
 func (w *workstation) setKeyAside() error {
 	err := os.Rename(w.path("ca.key"), w.path(fmt.Sprintf("ca.key.%d", time.Now().UnixNano())))
 	if errors.Is(err, fs.ErrNotExist) {

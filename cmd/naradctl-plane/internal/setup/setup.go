@@ -57,7 +57,8 @@ type Options struct {
 	DryRun  bool
 	// Wait bounds the wait for a daemon to become healthy.
 	Wait time.Duration
-	// Interactive means that ssh may prompt, so that hosts must first be contacted one at a time.
+	// Interactive means that ssh may prompt the user. The first contact with each host is then sequential, to keep the
+	// prompts apart.
 	Interactive bool
 	Out         io.Writer
 	// Command runs this program with arguments, and returns its output.

@@ -34,10 +34,10 @@ const maxOutput = 64 << 20
 // remote runs scripts on one host with the system's ssh.
 type remote struct {
 	destination string
-	// hostname is what ssh connects to, after applying the user's configuration.
+	// hostname is the host that destination resolves to in the user's ssh configuration.
 	hostname string
 	options  []string
-	// shared means that this run owns a connection which all scripts use, so that the user authenticates once.
+	// shared means that all scripts use a single connection owned by this run. The user then authenticates only once.
 	shared bool
 }
 

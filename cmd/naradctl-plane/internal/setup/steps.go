@@ -70,8 +70,8 @@ func (r *run) perform(ctx context.Context, s plan.Step) (err error) {
 	return err
 }
 
-// write records each file's checksum and the restarts that it needs before it replaces the file, so that the next run
-// knows both after an interruption.
+// write installs files on the host. Each file's checksum and required restarts are recorded before the file is
+// replaced, because the next run needs both after an interruption.
 func (h *host) write(ctx context.Context, files []plan.Content) error {
 	script := prelude
 	for _, f := range files {

@@ -33,7 +33,8 @@ var surveyScript string
 type host struct {
 	*plan.Host
 	*remote
-	// authorities holds the certificates in its CA file, and chain those in its own.
+	// authorities holds the certificates in the host's CA file. chain holds the contents of the host's certificate
+	// file.
 	authorities, chain []*x509.Certificate
 }
 

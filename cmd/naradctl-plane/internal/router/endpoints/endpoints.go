@@ -1,7 +1,7 @@
 // Package endpoints is the agent's side of routing. It tells routers where partitions are served, and lets a freeze
-// wait briefly until they hold their clients.
+// wait briefly until the routers have paused their clients.
 //
-// It keeps no durable state and cannot prevent a freeze: no safety property depends on a router.
+// The package keeps no durable state and cannot prevent a freeze: no safety property depends on a router.
 package endpoints
 
 import (

@@ -9,8 +9,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// Candidates returns the names and IP addresses that a host could advertise, best first. A host that is configured,
-// or that another one lists as an initial controller, has only that address.
+// Candidates returns the names and IP addresses that a host could advertise, best first. An address that is already
+// configured, on the host or in another host's list of initial controllers, is the only candidate.
 func (in *Input) Candidates(h *Host) []string {
 	if address := in.configuredAddress(h); address != "" {
 		return []string{address}

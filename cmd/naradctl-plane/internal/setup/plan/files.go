@@ -11,7 +11,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
-// Paths on a host. They are those of the packages, so that a package can take over later.
+// Paths on a host. The .deb and .rpm packages use the same paths, and can therefore take over an installation later.
 const (
 	BinaryFile      = "/usr/bin/naradctl-plane"
 	CAFile          = "/etc/naradctl-plane/tls/ca.crt"
@@ -150,8 +150,8 @@ func yamlList(items []string) string {
 	return "[" + strings.Join(quoted, ", ") + "]"
 }
 
-// mergeStores adds stores, and replaces those of the same name. It never removes one, since it may hold data. A
-// request without options keeps those that the store has for the same driver.
+// mergeStores adds the requested stores to have, replacing stores of the same name. No store is removed, because a
+// store may hold data. A request for the same driver without options preserves the existing options.
 func mergeStores(have, requested []string) []string {
 	out := slices.Clone(have)
 	for _, store := range requested {

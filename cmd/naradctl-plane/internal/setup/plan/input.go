@@ -1,7 +1,8 @@
 // Package plan decides how to bring hosts from their observed state to a running cluster. It is pure: package setup
 // gathers the facts and performs the steps.
 //
-// No progress is recorded. Steps are ordered so that the facts after any prefix of a plan yield the rest of it.
+// No progress is recorded. Instead, the steps are ordered so that planning again after an interruption yields the
+// remaining steps.
 package plan
 
 import (
@@ -64,7 +65,8 @@ type Host struct {
 	Files     map[string]File
 	// Trust tells whose CA the host has.
 	Trust Trust
-	// LacksIssuer means that it has only an earlier CA of the workstation, and not the one that issues certificates.
+	// LacksIssuer means that the host trusts an earlier CA of the workstation, but not the CA that now issues
+	// certificates.
 	LacksIssuer bool
 	// Removal is set if a removal was interrupted.
 	Removal     Removal
@@ -112,7 +114,8 @@ type State struct {
 	DataDir string
 	HasData bool
 	Running bool
-	// Stale means that the process predates its binary or configuration, or that its last start was not verified.
+	// Stale means that the binary or the configuration has changed since the daemon started, or that setup has not
+	// verified the last start.
 	Stale bool
 	// PredatesCA means that the CA file has changed since the process read it.
 	PredatesCA bool

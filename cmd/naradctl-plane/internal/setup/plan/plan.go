@@ -90,7 +90,7 @@ func (s Step) String() string {
 	return s.Host.SSH + ": " + text
 }
 
-// Plan is what a run does, and what it leaves to the operator.
+// Plan lists the steps of one run of setup, and the notes for the operator.
 type Plan struct {
 	Steps []Step
 	Notes []cmdline.Message
@@ -250,8 +250,8 @@ func (p *planner) peers() (peers []string) {
 	return peers
 }
 
-// prepare adds the steps that put a host's binary and files in place. They come just before the first daemon needs
-// them, so that a failed upgrade leaves the later hosts untouched.
+// prepare adds the steps that install a host's binary and files. Each host is prepared just before its first daemon
+// needs the files, so a failed upgrade leaves the later hosts untouched.
 func (p *planner) prepare(h *target) {
 	if h.install {
 		p.add(Step{Action: Install, Host: h.Host, Binary: p.binaryFor(h.Host)})
@@ -302,8 +302,8 @@ func (p *planner) found() {
 	p.bringUp(Agent)
 }
 
-// restoreLeader handles a cluster that exists but does not answer. It starts only controllers that have their data: an
-// empty one could found a second cluster.
+// restoreLeader plans the recovery of a cluster that exists but does not answer. Only controllers with data are
+// started, because an empty controller could bootstrap a second cluster.
 func (p *planner) restoreLeader() error {
 	p.targets = slices.DeleteFunc(p.targets, func(h *target) bool { return !h.Daemons[Controller].HasData })
 	p.certify(false)
@@ -344,8 +344,9 @@ func (p *planner) converge() {
 	}
 }
 
-// bringUp adds the steps for one kind of daemon. Members that are down come first, then those whose last restart
-// failed or is due, so that a repeated run stops at the same daemon. New ones join when all others are current.
+// bringUp adds the steps that start or restart one kind of daemon. Members that are down come first, followed by
+// members with a failed or pending restart. A repeated run therefore stops at the same broken daemon. New members join
+// last, when all others are up to date.
 func (p *planner) bringUp(d Daemon) {
 	var down, stale, running, joining []*target
 	for _, h := range p.targets {

@@ -9,8 +9,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
-// Removal is the extent of a removal. A host records it before its agent stops, so that an interrupted removal can
-// finish without a leader.
+// Removal is the extent of a removal. The value is recorded on the host before the agent stops, so an interrupted
+// removal can finish without a leader.
 type Removal string
 
 // The values of Removal, besides the empty one.
@@ -68,8 +68,8 @@ func (in *Input) isMember(h *Host) bool {
 	})
 }
 
-// Leaving reports whether a host's agent still runs although the cluster no longer has it. After a decommission, it
-// exits once it has checked its disk.
+// Leaving reports whether a host's agent is still running although the node is no longer a member. A decommissioned
+// agent checks the local disk before exiting.
 func (in *Input) Leaving(h *Host) bool {
 	return in.Cluster != nil && h.Trust == OwnCA && h.Daemons[Agent].Running && !in.isMember(h)
 }

@@ -35,9 +35,9 @@ func (b Backup) newerThan(other Backup) bool {
 	return b.Revision > other.Revision || b.Revision == other.Revision && b.CreatedAt.After(other.CreatedAt)
 }
 
-// Newest returns the index of the backup to restore, or -1 if there is none. It ignores the cluster that a controller
-// founds when it starts without its data: unlike a cluster from setup, that one has no grants. fromSetup tells that the
-// wanted cluster is known to have some.
+// Newest returns the index of the backup to restore, or -1 if no backup qualifies. A controller that starts without
+// data bootstraps an empty cluster, whose backups must be ignored. Newest recognizes such a cluster by the lack of
+// grants, which every cluster from setup has. fromSetup means that the wanted cluster is known to have grants.
 func Newest(backups []Backup, fromSetup bool) (int, error) {
 	granted := map[string]bool{}
 	for _, b := range backups {
@@ -58,7 +58,7 @@ func Newest(backups []Backup, fromSetup bool) (int, error) {
 	return best, nil
 }
 
-// RestoreInput is what a restore depends on, beyond Input.
+// RestoreInput holds the additional inputs for planning a restore. Input describes the hosts.
 type RestoreInput struct {
 	Backup Backup
 	// Others holds all backups that were found, including those of other clusters.
@@ -86,7 +86,7 @@ type restorer struct {
 	out Restore
 }
 
-// MakeRestore plans a restore. It installs a binary only where there is none, so that a recovery is never an upgrade.
+// MakeRestore plans a restore. Installed binaries are never replaced, because a recovery must not also be an upgrade.
 func MakeRestore(in *Input, ri RestoreInput) (Restore, error) {
 	restored := *in
 	restored.Cluster = &Cluster{} // no controller founds a cluster, and none is a member yet
@@ -162,8 +162,8 @@ func (r *restorer) controllerRank(h *Host) int {
 	return 3
 }
 
-// keepsAgent reports whether a host's agent still has its data. One that lost it may have joined the cluster that an
-// empty controller founded.
+// keepsAgent reports whether a host's agent still has data of the cluster being restored. A data directory alone is no
+// proof: a wiped agent may have joined a new cluster that an empty controller bootstrapped.
 func (r *restorer) keepsAgent(h *Host) bool {
 	own := func(b Backup) bool { return b.Host == h && b.Origin == r.Backup.Origin }
 	joined := func(b Backup) bool { return b.Origin != r.Backup.Origin && hasMember(b.Nodes, h.Name(Agent)) }
@@ -205,7 +205,8 @@ func (r *restorer) planRestoredHost(h *target) error {
 	return r.planControllerFile(h)
 }
 
-// planControllerFile makes every controller join the others, so that none founds a cluster if it loses its data again.
+// planControllerFile configures a controller to join the other controllers. With that configuration, another loss of
+// data cannot make the controller bootstrap a new cluster.
 func (r *restorer) planControllerFile(h *target) error {
 	first, others := h.Host == r.out.Hosts[0], r.controllerAddresses(h)
 	version := h.Installed.Version
@@ -213,8 +214,8 @@ func (r *restorer) planControllerFile(h *target) error {
 		version = r.binaryFor(h.Host).Version
 	}
 	line := "join: " + yamlList(others)
-	// The first controller lists itself as its only peer if there is no other to join. So does one before 0.6, which
-	// would try to join even though it has a restored state.
+	// The first controller lists itself as the only peer in two cases: no other controller exists, or the version is
+	// older than 0.6 and would try to join despite the restored state.
 	if first && (len(others) == 0 || Older(version, "0.6.0")) {
 		line = "peers: " + yamlList([]string{h.Name(Controller) + "=" + r.out.Addresses[0]})
 	}
