@@ -1,5 +1,5 @@
 // Package consensus defines the ordered, durable command log that controllers share: proposals, read barriers,
-// leadership and membership. Commands and results are opaque to it.
+// leadership and membership. Commands and results are opaque to this package.
 //
 // consensus/etcdraft (the default) replicates the log with Raft, and consensus/etcd stores it in an existing etcd
 // cluster. Both pass the suite in consensus/consensustest.
@@ -73,8 +73,8 @@ type Status struct {
 	AppliedIndex uint64
 	// Members are ordered by ID.
 	Members []MemberStatus
-	// Keeper names the external system that stores the log, such as "etcd". That system provides the quorum, so members
-	// do not vote and any one of them suffices. It is empty if the members replicate the log themselves.
+	// Keeper names the external system that stores the log, such as "etcd". The keeper provides the quorum, so members
+	// do not vote and a single member suffices. Keeper is empty if the members replicate the log themselves.
 	Keeper string
 	// Trouble describes the keeper's current problems, one sentence each.
 	Trouble []string
@@ -109,13 +109,13 @@ var (
 type Entry struct {
 	Index   uint64
 	Command []byte
-	// Metadata replaces the backend's own record. The state machine stores it, includes it in snapshots, and returns it
-	// from its Metadata method.
+	// Metadata replaces the backend's own record. The state machine must store the record, also in snapshots, for
+	// StateMachine.Metadata to return.
 	Metadata []byte
 }
 
-// StateMachine is what a backend drives. The backend calls Apply and Restore from one goroutine;
-// the other methods may be called concurrently with them.
+// StateMachine applies the entries that a backend has committed. The backend calls Apply and Restore from one
+// goroutine; the other methods may be called concurrently with Apply and Restore.
 type StateMachine interface {
 	// Apply applies entries in order. Effects, metadata and the applied index are one atomic write.
 	// results has one element per entry; those without a command are nil. An error stops the backend.
@@ -161,8 +161,8 @@ func AllowsTerm(ctx context.Context, term uint64) bool {
 
 // Backend orders commands. All methods are safe for concurrent use.
 type Backend interface {
-	// Propose appends command to the log and waits until this member has applied it. It returns what
-	// StateMachine.Apply returned for it, and its index. See also InTerm.
+	// Propose appends command to the log, waits until this member has applied the entry, and returns the result of
+	// StateMachine.Apply and the entry's index. See also InTerm.
 	Propose(ctx context.Context, command []byte) (result any, index uint64, err error)
 	// Barrier waits until the local state machine has applied everything committed before the call. It works on every
 	// member, and concurrent calls share work.

@@ -64,7 +64,7 @@ func (st *state) setAccess(c *storagev1.SetAccess) Result {
 	return Result{}
 }
 
-// dropAdmission deletes the admission of a daemon, if there is one, so that it cannot be used again.
+// dropAdmission deletes a daemon's admission, if any, to prevent reuse.
 func (st *state) dropAdmission(name string) {
 	if g, _ := st.access.Grant(name); g.Host == "" {
 		return

@@ -180,8 +180,8 @@ func (st *state) putClaim(r *storagev1.ClaimRecord) {
 	st.set(keyClaim(claimedPartition(r), k.node, k.identity), marshal(r))
 }
 
-// settleAll tries to confirm all unconfirmed partitions once every node has sent its claims. Until then it handles only
-// those of settleReplaceable.
+// settleAll tries to confirm all unconfirmed partitions once every node has sent its claims. Until then only
+// settleReplaceable runs.
 func (st *state) settleAll() {
 	for _, n := range st.nodes {
 		if n.Unclaimed {
@@ -261,7 +261,7 @@ func (st *state) confirm(a cluster.Assignment, owner cluster.NodeID, top *storag
 			kind := cluster.OutcomeForced
 			if m := newestMarker(c); m != nil && top != nil && !top.GetForced() &&
 				m.GetMoveId() == top.GetIdentity() && m.GetDestination() == top.GetNodeId() {
-				// The owner's copy came from this one by a regular flip, so it has all of its records.
+				// The owner's copy came from c by a regular flip, and therefore contains all records of c.
 				kind = cluster.OutcomeFlipped
 			}
 			st.supersede(c, after, kind)
@@ -283,8 +283,9 @@ func newestMarker(c *storagev1.ClaimRecord) *storagev1.ClaimMarker {
 	return newest
 }
 
-// supersede records an outcome for a copy that the owner's copy has replaced, so that its node reclaims it. Unless the
-// owner's copy is known to contain all of its records, kind is OutcomeForced, and the node salvages it first.
+// supersede records a move outcome for c, a copy that the owner's copy has replaced. The outcome makes the node that
+// holds c reclaim the copy. If c may have records that the owner lacks, kind is OutcomeForced, and the node salvages
+// the records first.
 func (st *state) supersede(c *storagev1.ClaimRecord, a cluster.Assignment, kind cluster.OutcomeKind) {
 	m := newestMarker(c)
 	if m == nil {

@@ -10,8 +10,9 @@ import (
 // A backup holds the outcomes of the moves whose old copies still existed, for a day in the case of adopted data. Each
 // flipped outcome states that the owner's copy descends from the old one. A restore can make that false.
 
-// salvageUnrelatedCopies turns the backup's flips into forced promotions, unless the confirmed copy top descends from
-// them. Their sources then salvage their copies, or keep them if they belong to a service. top may be nil.
+// salvageUnrelatedCopies turns each flip in the backup into a forced promotion, unless the confirmed copy top descends
+// from that flip. The flip's source then salvages the old copy of a log, or retains the old copy of a service. top may
+// be nil.
 //
 // Invariant I9: otherwise those copies would be reclaimed, although they may have data that the owner lacks.
 func (st *state) salvageUnrelatedCopies(a cluster.Assignment, top *storagev1.ClaimRecord) {

@@ -42,8 +42,9 @@ func (st *state) laterWriter(a cluster.Assignment, top *storagev1.ClaimRecord) (
 // openedLater reports whether c is known to have been opened after other, which may be nil.
 func openedLater(c, other *storagev1.ClaimRecord) bool {
 	if other.GetOpenedEpoch() == 0 {
-		// It was never opened, or its agent is older. An epoch never exceeds the revision at which it began, so one
-		// above other's identity began after other was created. That is the case after an earlier restore.
+		// other was never opened, or comes from an agent too old to report the epoch. An epoch never exceeds the
+		// revision at its start, so an epoch above other's identity began after other was created. Such epochs occur
+		// after an earlier restore.
 		return c.GetOpenedEpoch() != 0 && max(c.GetIdentity(), c.GetOpenedEpoch()) > other.GetIdentity()
 	}
 	return c.GetOpenedEpoch() > other.GetOpenedEpoch()

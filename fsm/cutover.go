@@ -9,8 +9,9 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
-// A held move is granted no handoff, so no agent of any version can freeze it. A move is held from its start if its
-// topic or its partition has ManualCutover. Releasing it affects only that move: its replacement is held again.
+// A held move is granted no handoff, so no agent of any version can freeze the partition. A move starts out held if the
+// topic or the partition has ManualCutover. A cutover request releases only the current move: a replacement move is
+// held again.
 
 // withHold decides whether the move that c starts is held.
 func (st *state) withHold(a cluster.Assignment, c *storagev1.SetTarget) cluster.Assignment {

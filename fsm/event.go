@@ -35,8 +35,8 @@ func routine(e cluster.Event) bool {
 
 // event records an event for the current command. It is written only if the command changes the state.
 //
-// A command without an actor records no event. It was proposed by a release without events, and replaying it must
-// produce the same state as it did then.
+// A command without an actor comes from a release without events, and records no event. Replaying the command must
+// produce the same state as under that release.
 func (st *state) event(kind cluster.EventKind, subject, reason, result string, nodes ...cluster.NodeID) {
 	if st.actor.Kind == 0 {
 		return

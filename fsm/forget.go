@@ -11,10 +11,10 @@ import (
 )
 
 // forgetNode removes a dead node whose disk is lost, and recreates its partitions empty on the nodes that the command
-// names. The whole command is refused if it omits one of those partitions, or if one has changed since it was proposed.
+// names. The whole command is refused if any of the node's partitions is omitted, or has changed since the proposal.
 //
-// Each recreated partition gets a new epoch and copy identity, so that the old disk cannot serve it if it does come
-// back. Copies that earlier owners still hold are salvaged into the new partition.
+// Each recreated partition gets a new epoch and copy identity, so a returning disk cannot serve the old copy. Copies
+// that earlier owners still hold are salvaged into the new partition.
 func (st *state) forgetNode(c *storagev1.ForgetNode) Result {
 	id := cluster.NodeID(c.GetNodeId())
 	n, ok := st.nodes[id]
@@ -141,7 +141,7 @@ func (st *state) placeAtTarget(c *storagev1.PlaceAtTarget, a cluster.Assignment)
 // unconfirmed, or it is also the new owner and quarantines its old copy first.
 //
 // Invariant I1: the controllers cannot know whether a dead owner's service is still running. The operator has confirmed
-// that it is not, and that node's agent quarantines the copy before it serves anything again.
+// that the service has stopped. If the dead owner returns, the agent quarantines the copy before serving anything.
 func (st *state) replacePartition(c *storagev1.ReplacePartition, a cluster.Assignment) Result {
 	p, to := a.Partition, cluster.NodeID(c.GetOwner())
 	name, store, owner := st.partitionName(p), st.topics[p.Topic].Store, st.nodes[a.Owner]

@@ -17,8 +17,8 @@ import (
 // growthLevel is the feature level from which topics can gain partitions.
 const growthLevel Level = 4
 
-// Growth returns the topics that gain partitions if t is to have count of them: t and its followers, each parent before
-// its followers. It returns none if t has that count already.
+// Growth returns the topics that must grow for t to have count partitions: t and its followers, with parents first. The
+// result is empty if t already has count partitions.
 func (r Reader) Growth(t cluster.Topic, count uint32) ([]cluster.Topic, *cluster.Error) {
 	return r.st.growth(t, count)
 }
@@ -150,8 +150,9 @@ func (st *state) extend(add addition, reason string, nodes ...cluster.NodeID) {
 		nodes...)
 }
 
-// lostAssignments returns assignments for the partitions [first, count) that a restore lost. from is only their nominal
-// owner. They count as opened, so that none is recreated empty while its node is down.
+// lostAssignments returns assignments for the partitions [first, count) that a restore lost. from is only the nominal
+// owner. The assignments are marked as opened, because an unopened partition could be recreated empty while the node
+// with the data is down.
 func (st *state) lostAssignments(id cluster.TopicID, first, count uint32, from cluster.NodeID) []cluster.Assignment {
 	as := make([]cluster.Assignment, count-first)
 	for k := range as {

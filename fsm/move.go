@@ -323,8 +323,8 @@ func (st *state) flip(a cluster.Assignment) cluster.Assignment {
 	return after
 }
 
-// forceCompleteMove flips away from a dead source. Its conditions are checked when the entry is applied, because they
-// may have changed since it was proposed.
+// forceCompleteMove flips away from a dead source. The preconditions are checked when the entry is applied, because the
+// state may have changed since the proposal.
 func (st *state) forceCompleteMove(c *storagev1.ForceCompleteMove, a cluster.Assignment) Result {
 	p, move := a.Partition, cluster.MoveID(c.GetMoveId())
 	if !a.Moving() || a.MoveID != move {
@@ -358,7 +358,8 @@ func (st *state) forceCompleteMove(c *storagev1.ForceCompleteMove, a cluster.Ass
 }
 
 // salvageEarlierCopies makes earlier owners salvage their copies before deleting them, because the current owner may
-// lack some of their records. It skips the move but. From level 4, the higher epoch also restarts an earlier salvage.
+// lack some of the records. The parameter but names a move to skip. From level 4, the higher epoch also restarts an
+// earlier salvage.
 //
 // Invariant I9: otherwise those copies would be reclaimed as if the current copy descended from them.
 func (st *state) salvageEarlierCopies(a cluster.Assignment, but cluster.MoveID) {

@@ -126,7 +126,7 @@ func (st *state) markDead(c *storagev1.MarkDead) Result {
 	if !ok {
 		return refused(cluster.NoNode(cluster.NodeID(c.GetNodeId())))
 	}
-	// Invariant I10: the declaration applies to one incarnation, so it cannot hit a node that has restarted since.
+	// Invariant I10: the command names an incarnation, and therefore cannot declare a restarted node dead.
 	if n.Status != cluster.NodeAlive || n.Incarnation != cluster.Incarnation(c.GetIncarnation()) {
 		return refused(cluster.Errorf(cluster.ReasonStaleIncarnation,
 			"node %s is %s with incarnation %d; the missed heartbeats were those of incarnation %d",

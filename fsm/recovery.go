@@ -89,7 +89,7 @@ type BackupContents struct {
 	Recovery cluster.Recovery
 }
 
-// InspectBackup reads a whole backup file, verifies it and describes it. It does not hold the partitions in memory.
+// InspectBackup verifies a whole backup file and summarizes the contents, without loading the partitions into memory.
 func InspectBackup(r io.Reader) (BackupContents, error) {
 	st := newState(0)
 	h, err := readBackup(r, func(key, value []byte) error {

@@ -109,7 +109,7 @@ func (st *state) removalBlockers(n cluster.Node) []cluster.Blocker {
 }
 
 // noteMoves records the current revision for each leaving node whose partitions or old copies the command has changed.
-// The node's watch delivers all of those changes, so the node can always make a statement that covers them.
+// The node's watch delivers every such change, so the node's statement can always catch up with the recorded revision.
 func (st *state) noteMoves() {
 	if st.level < removalLevel {
 		return

@@ -53,8 +53,8 @@ func (st *state) reportOpenFailed(c *storagev1.ReportOpenFailed, a cluster.Assig
 	return Result{Assignment: &a}
 }
 
-// movesBack reports whether a request carries a stranded copy back to its source. The failure stays recorded during
-// that move, so that its flip keeps the original (Invariant I2).
+// movesBack reports whether a request moves a stranded copy back to the source of the failed move. The failure stays
+// recorded during the move back, because the flip must preserve the source's original copy (Invariant I2).
 func (st *state) movesBack(a cluster.Assignment, target cluster.NodeID, reason string) bool {
 	return st.level >= 6 && cluster.OriginOf(reason) == cluster.ByOperator && a.Failure.Stranded &&
 		target == a.Failure.Source && !a.Unconfirmed && st.nodes[target].Status == cluster.NodeAlive

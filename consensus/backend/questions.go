@@ -7,8 +7,8 @@ import (
 )
 
 // Questions batches the commit index queries of read barriers. One query is in flight at a time. Callers that arrive
-// meanwhile share the next one, because an answer is linearizable only for callers that arrived before it was
-// requested.
+// meanwhile share the next query, because an answer is linearizable only if the query was sent after the caller
+// arrived.
 type Questions[A any] struct {
 	// offered carries the reply channels of callers waiting for the next query.
 	offered chan chan<- A

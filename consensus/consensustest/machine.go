@@ -31,7 +31,7 @@ func (s state) copy() state {
 	return s
 }
 
-// Disk is what survives the crash of a Machine. The zero value is an empty one. Safe for concurrent use.
+// Disk holds the state that survives the crash of a Machine. The zero value is an empty disk. Safe for concurrent use.
 type Disk struct {
 	path string // set by OpenDisk
 	mu   struct {
@@ -60,8 +60,8 @@ func (d *Disk) set(s state) error {
 	return s.writeFile(d.path)
 }
 
-// Machine is a state machine over a Disk. It makes itself durable every FlushEvery entries, so that after a
-// crash it usually lags behind what it had applied.
+// Machine is a state machine over a Disk. The state is flushed every FlushEvery entries, so a crash usually loses some
+// applied entries, which the backend must replay.
 type Machine struct {
 	// FlushEvery is at least 1; set before use.
 	FlushEvery uint64

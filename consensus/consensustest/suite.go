@@ -107,7 +107,8 @@ func Context(t testing.TB) context.Context {
 	return ctx
 }
 
-// Leader waits until the members in among (all if empty) agree that one of them leads, and returns its index.
+// Leader waits until the members in among agree on a leader from that set, and returns the leader's index. An empty
+// among means all members.
 func Leader(t testing.TB, c Cluster, among ...int) int {
 	t.Helper()
 	if len(among) == 0 {

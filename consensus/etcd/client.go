@@ -13,8 +13,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 )
 
-// client is an etcd client that logs in over a second connection, which carries no token. clientv3 attaches its
-// expired token to the Authenticate call, which etcd 3.4 rejects, so it could never obtain a new one.
+// client is an etcd client that logs in over a second connection without a token. On a single connection, an expired
+// token could never be renewed: clientv3 attaches the token to the Authenticate call, and etcd 3.4 rejects the call.
 type client struct {
 	*clientv3.Client
 	login *clientv3.Client // nil without a user

@@ -86,8 +86,8 @@ type stateRecord struct {
 	Before string `json:"before,omitempty"`
 }
 
-// record is what one transaction appends to the log: either a batch of commands, which takes one index each, or the
-// empty record that starts a term, which takes one index.
+// record is the unit that a transaction appends to the log. A batch of commands takes one index per command. The empty
+// record at the start of a term takes one index.
 type record struct {
 	// term is the fencing token: the creation revision of the leader's election key.
 	term  uint64

@@ -124,7 +124,7 @@ func (t *term) begin(ctx context.Context) error {
 	}
 }
 
-// write appends proposals to the log. They get their results when they are applied.
+// write appends proposals to the log. Each proposal gets a result later, when the entry is applied.
 func (t *term) write(ctx context.Context, ps []*proposal) error {
 	r := record{term: t.number, first: t.head + 1}
 	for i, p := range ps {

@@ -21,8 +21,8 @@ import (
 // checkpointFile holds a recent checkpoint, so that a rollback is also detected across a restart.
 const checkpointFile = "etcd-checkpoint"
 
-// checkpoint identifies a log record that this controller has applied. Records are immutable, so a log that ends
-// before it or has different content at its index was rolled back.
+// checkpoint identifies a log record that this controller has applied. Records are immutable, so a missing or different
+// record at Index proves a rollback of the log.
 type checkpoint struct {
 	Index uint64 `json:"index"`
 	Hash  uint64 `json:"hash,string"`

@@ -65,8 +65,8 @@ func (t *term) snapshot(ctx context.Context, last stateRecord) error {
 	return t.truncate(ctx, s.Index)
 }
 
-// truncate deletes the log up to index upTo. It keeps up to SnapshotEntries of those entries if a live controller still
-// needs them.
+// truncate deletes the log up to index upTo. Up to SnapshotEntries entries are spared for live controllers that lag
+// behind.
 func (t *term) truncate(ctx context.Context, upTo uint64) error {
 	b := t.b
 	b.mu.Lock()

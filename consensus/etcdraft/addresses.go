@@ -8,9 +8,9 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus"
 )
 
-// The configuration records the address at which a member was admitted, but the member may later restart at another. It
-// announces its address on every stream that it opens, and opens streams to all peers when it hears nothing. The peers
-// therefore find it without a configuration change.
+// The Raft configuration records the address at which a member was admitted, but the member may later restart at
+// another address. A member therefore announces the current address on every outgoing stream, and dials all peers when
+// no messages arrive. The peers learn the new address without a configuration change.
 
 // address returns a member's latest known address. Callers hold t.mu.
 func (t *transport) address(m consensus.Member) string {
@@ -40,9 +40,9 @@ func (t *transport) foundAt(id consensus.ID, address string) {
 	t.mu.moved[id] = address
 }
 
-// candidateAddresses returns the addresses to try for a member, most likely first: the last one that worked, the one it
-// announced, the one it joined with, hints from other members, the recorded one, and the one in InitialMembers. The
-// receiver's store ID is always verified.
+// candidateAddresses returns the addresses to try for a member, most likely first: the last working address, the
+// announced address, the address at admission, hints from other members, the result of Config.Locate, and the entry in
+// InitialMembers. A wrong address is harmless, because the receiver's store ID is always verified.
 func (t *transport) candidateAddresses(id consensus.ID) []string {
 	t.mu.Lock()
 	m, _ := t.lookup(id)

@@ -39,7 +39,7 @@ type Config struct {
 	// Join is set instead of InitialMembers for a process that joins an existing cluster. Ignored when
 	// the directory is not fresh.
 	Join *JoinInfo
-	// Seeds are addresses of members. While this member cannot reach another, it asks them where that one is.
+	// Seeds are addresses of members. This member asks the seeds for the current address of any unreachable peer.
 	Seeds []string
 
 	// TickInterval is raft's unit of time; default 100 ms. A shorter tick detects a dead leader sooner, but causes more

@@ -1,7 +1,7 @@
 // Package etcdraft is the default consensus.Backend: etcd's raft.RawNode with a write-ahead log and an HTTP transport.
 //
-// It does not interpret commands or store snapshots. The state machine is durable on its own, and snapshots are
-// streamed from it on demand.
+// The package does not interpret commands or store snapshots. The state machine is durable on its own, and snapshots
+// are streamed from the state machine on demand.
 //
 // # Design
 //
@@ -27,11 +27,11 @@
 //   - Crash during snapshot installation: the log records the intent, and the applied index shows whether it finished.
 //   - Wiped or foreign disk: the store ids differ, and startup fails with ErrForeignStore.
 //   - Two processes in one directory: ErrInUse.
-//   - Changed address: the member announces it on the streams that it opens.
+//   - Changed address: the member announces the new address on every outgoing stream.
 //   - Packet loss: if a peer acknowledges nothing within an election timeout, the connection and its queue are dropped
 //     and Raft retransmits.
 //   - Removal: a removed member keeps voting until a quorum of the others confirms the removal, then stops with
-//     consensus.ErrRemoved. One that missed its removal learns of it from the first peer that it reaches.
+//     consensus.ErrRemoved. A member that missed the removal is told by the first reachable peer.
 //
 // # Concurrency
 //

@@ -82,7 +82,7 @@ type Driver struct {
 	// termApplied is the term of the last applied entry that this process saw.
 	termApplied uint64
 	lastIndex   uint64
-	// raftApplied is what raft knows to be applied; the log must not be compacted beyond it.
+	// raftApplied is the applied index as known to raft. The log must not be compacted beyond this index.
 	raftApplied atomic.Uint64
 	// quiet counts the ticks since the last message from a peer. election is the election timeout in ticks.
 	quiet, election int

@@ -83,9 +83,9 @@ func (t *transport) check(env *raftv1.Envelope, address string) (*Backend, *refu
 	}
 	known, ok := t.lookup(from)
 	if !ok {
-		// The entry that adds the sender may not have arrived yet, and may come from the sender itself. Accept it
-		// because it knows this store's ID, which only members learn, and pin the first store ID seen for its member
-		// ID.
+		// The entry that adds the sender may not have arrived yet, and may come from the sender itself. Accept a sender
+		// that knows this store's ID, because only members learn the ID. Pin the first store ID seen for the sender's
+		// member ID.
 		if env.GetToStoreId() == "" || env.GetFromStoreId() == "" || address == "" || from == 0 {
 			return nil, refuse(http.StatusForbidden, "member %d is unknown to controller %s", from, t.cfg.Name)
 		}

@@ -12,8 +12,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/host/atomicfile"
 )
 
-// ErrOlderCopy means that the data directory was rolled back. The member must not run: it could vote twice, and it
-// lacks entries that it has acknowledged.
+// ErrOlderCopy means that the data directory was rolled back. A rolled-back member must not run, because it could vote
+// twice and has lost acknowledged entries.
 var ErrOlderCopy = errors.New("the data directory is an older copy of itself")
 
 // rollbackFile marks a directory in which a rollback was detected. The mark is needed because a later leader could not
@@ -65,7 +65,8 @@ func (n *Node) checkRollbackMark() error {
 	return fmt.Errorf("%w, as detected by a leader; %s", ErrOlderCopy, n.rejoin())
 }
 
-// endInbound closes the inbound streams and refuses new ones, so that peers learn of the rollback when they reconnect.
+// endInbound closes the inbound streams and refuses further streams. The refusal tells reconnecting peers about the
+// rollback.
 func (t *transport) endInbound() {
 	t.mu.Lock()
 	defer t.mu.Unlock()

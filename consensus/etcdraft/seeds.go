@@ -13,9 +13,9 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 )
 
-// If all members change their addresses together, none can tell the others. A member that cannot reach one asks
-// Config.Seeds, and the members that it has found, where the rest are. The answers are only hints: a stream is accepted
-// only by the right store.
+// If all members change addresses at the same time, no member knows where to announce the change. A member therefore
+// asks Config.Seeds, and the peers found so far, for the addresses of unreachable peers. The answers are only hints,
+// because only the right store accepts a stream.
 
 // headerMembers accompanies an identity. It holds the members' latest known addresses as a URL query, by member ID,
 // and the sender's seeds: a follower dials only its leader, so the leader must search on its behalf.

@@ -222,8 +222,8 @@ func copyChunks(w io.Writer, r io.Reader) error {
 
 var errSpoolBusy = errors.New("another snapshot is being received")
 
-// spool buffers one incoming snapshot on disk until it is restored or discarded, so that an interrupted transfer never
-// touches the state machine.
+// spool buffers an incoming snapshot on disk until the snapshot is restored or discarded. An interrupted transfer
+// therefore never touches the state machine.
 type spool struct {
 	path string
 	mu   struct {

@@ -300,7 +300,8 @@ func (in *inbound) report(every time.Duration, done <-chan struct{}) {
 	}
 }
 
-// readFrames reads at least one frame, and those that have arrived with it. n counts the empty ones, too.
+// readFrames waits for a frame, and also reads a batch of frames that are already buffered. n includes empty frames,
+// which carry no message.
 func readFrames(r *bufio.Reader) (ms []*raftpb.Message, n int, err error) {
 	for size := 0; n == 0 || (r.Buffered() > 0 && size < peerBatchBytes); n++ {
 		var head [4]byte

@@ -43,8 +43,8 @@ type transport struct {
 		rolledBack bool // this member's data directory was rolled back
 		backend    *Backend
 		members    *membership
-		// book holds peers that may not be in members yet: those in the bootstrap record and those that have contacted
-		// this member.
+		// book holds peers that may not be in members yet. Entries come from the bootstrap record and from inbound
+		// connections.
 		book map[consensus.ID]consensus.Member
 		// moved holds the last working address of members that have changed address. announced holds the addresses that
 		// members report for themselves.
@@ -136,8 +136,8 @@ func (t *transport) lookup(id consensus.ID) (consensus.Member, bool) {
 	return m, ok
 }
 
-// send queues messages without blocking. It drops a message whose queue is full and reports that directly to raft, so
-// only the loop may call it.
+// send queues messages without blocking. If a peer's queue is full, send drops the message and reports the peer as
+// unreachable. The report calls raft directly, so only the raft loop may call send.
 func (t *transport) send(ms []*raftpb.Message) {
 	for _, m := range ms {
 		id := consensus.ID(m.GetTo())

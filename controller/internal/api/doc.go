@@ -1,8 +1,8 @@
 // Package api is a controller's HTTP server: Connect, gRPC, gRPC-Web, JSON and REST on one port, along with watches,
 // gRPC health and reflection, /healthz and /readyz.
 //
-// It routes requests to package controller on the leader, and itself serves only streams, events and this process's
-// health. Requests for records are refused with the agents' addresses.
+// The server routes requests to the services of package leader on the leading controller, and directly serves only
+// streams, events and this process's health. Requests for records are refused with the agents' addresses.
 //
 // # Rules
 //

@@ -34,14 +34,15 @@ const hopHeader = access.ForwardedHeader
 // leaderHeader carries the leader's address in a forwarded response, so that frequent callers can connect directly.
 const leaderHeader = "Naradplane-Leader"
 
-// maxHops bounds the forwards of one request, so that two controllers that each consider the other the leader return
-// NO_LEADER instead of looping.
+// maxHops bounds how often a request is forwarded. If two controllers each take the other for the leader, the request
+// fails with NO_LEADER instead of looping.
 const maxHops = 2
 
 // forwardDialTimeout bounds the connection to the leader.
 const forwardDialTimeout = 2 * time.Second
 
-// leaderRoute names the procedure behind a route. It is a Handler only so that a ServeMux can match it.
+// leaderRoute names the procedure behind a route. The embedded Handler serves only to register the route in a ServeMux
+// for matching.
 type leaderRoute struct {
 	http.Handler
 	procedure string

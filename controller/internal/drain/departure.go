@@ -12,7 +12,8 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// Doubt says why a partition's owner cannot confirm its copy, so that a leaving node's copy may be the last one.
+// Doubt explains why a partition's owner cannot confirm having the data. In that case, the old copy on a leaving node
+// may be the last copy.
 type Doubt struct {
 	Owner cluster.Node
 	// Down means that the owner is dead or silent. Faulty means that it is up, but does not serve an intact copy.

@@ -1,4 +1,4 @@
-// Package drain decides whether a draining node may leave the cluster or, if it is evacuated, may be stopped. Its
+// Package drain decides whether a draining node may leave the cluster and whether an evacuated node may be stopped. All
 // functions are pure. The leader's loop, the status, the member list and the metrics all use Blockers, so they cannot
 // disagree. Package report formats the result.
 package drain
@@ -145,8 +145,8 @@ func localDataBlockers(c *snapshot.Cluster, n cluster.Node) (out []Blocker) {
 	return append(out, copyBlockers(c, n)...)
 }
 
-// mayAcceptRecords reports whether a node has yet to report that it refuses records. A node that has a verdict on its
-// disk refuses them.
+// mayAcceptRecords reports whether a draining node may still be accepting records. A departure report for the current
+// drain rules that out, because a node refuses records before examining the disk.
 func mayAcceptRecords(s liveness.Session, n cluster.Node) bool {
 	return !s.IngressClosed(n) && cluster.Revision(s.Report.GetDeparture().GetDrainRevision()) != n.DrainRevision
 }

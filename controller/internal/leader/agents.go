@@ -176,8 +176,8 @@ func (s *AgentService) checkDuplicateAgent(req *planev1.RegisterNodeRequest) err
 	return err
 }
 
-// Watermarks returns the high watermarks that a node reported for partitions that it has owned ever since. A node that
-// restarts with less on its disk learns from them that the disk was rolled back.
+// Watermarks returns the high watermarks that a node has reported for partitions whose owner has not changed since. A
+// restarted node compares the watermarks with the local logs to detect a rolled-back disk.
 func (s *AgentService) Watermarks(id cluster.NodeID) []cluster.PartitionOffset {
 	return s.live.Watermarks(id)
 }

@@ -38,8 +38,8 @@ func (s *AgentService) checkSuccession(req *planev1.RegisterNodeRequest, from cl
 	return w.refusal()
 }
 
-// addClaimedTopics puts a node's topics into its claim, after raising the feature level if an old backup's level
-// would lose one of them, its added partitions or its retention.
+// addClaimedTopics adds the topics in req to the claim cmd. The feature level is raised first if the level of an old
+// backup cannot represent a claimed topic, added partitions or a retention.
 func (s *AgentService) addClaimedTopics(
 	ctx context.Context, cmd *storagev1.ClaimPartitions, req *planev1.ClaimPartitionsRequest,
 ) error {

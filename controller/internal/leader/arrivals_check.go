@@ -38,7 +38,8 @@ func (ar *arrivals) check(ctx context.Context, a arrival, previous arrivalResult
 		return arrivalResult{portless: true}
 	}
 	problem := &report.UnreachedService{Partition: a.name(), Node: owner.ID, Address: service.GetAddress()}
-	// On the host where a service was adopted, its local clients can still reach it, so loopback is enough there.
+	// A loopback address suffices on the host where the service was adopted, because the local clients still run on
+	// that host.
 	home := owner.ID == a.topic.Adopted.Node
 	localOnly := onLoopback(service.GetAddress()) && !onLoopback(owner.Address)
 	if localOnly && home {
@@ -69,8 +70,9 @@ func onLoopback(address string) bool {
 	return listen.IsLoopback(host)
 }
 
-// dialFromElsewhere has other nodes connect to a service, because a firewall does not filter its own host. It returns
-// one that has connected, or else one that has failed, with the reason. from is empty if no daemon tried.
+// dialFromElsewhere asks other nodes to connect to a service, because a connection from the service's own host would
+// bypass the firewall. from is a node that connected, or else a node that failed for the reason in failure. from is
+// empty if no daemon tried.
 func (ar *arrivals) dialFromElsewhere(ctx context.Context, a arrival, address string) (from, failure string) {
 	nodes := ar.dialers(a)
 	results := make([]*nodev1.DialServiceResponse, len(nodes))

@@ -23,8 +23,8 @@ type Config struct {
 	// marker. A shorter lease allows dead sources to be detected sooner, but with less than a few heartbeat intervals a
 	// single lost packet stops writes.
 	LeaseTTL time.Duration
-	// DeadAfter is how long a node may miss heartbeats before it is declared dead. It must exceed twice LeaseTTL, so
-	// that the node stops acknowledging writes well before its partitions are reassigned.
+	// DeadAfter is how long a node may miss heartbeats before being declared dead. DeadAfter must exceed twice
+	// LeaseTTL, because the node must stop acknowledging writes well before any partition is reassigned.
 	DeadAfter time.Duration
 	// SlowTick is the longest interval between rounds, a safety net for missed events.
 	SlowTick time.Duration

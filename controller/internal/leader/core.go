@@ -20,8 +20,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/health"
 )
 
-// core is what the leader loop and the services share: reading the state, proposing commands, confirming leadership,
-// and the leader's lock and in-memory state. It knows no service and implements no RPC.
+// core is the shared base of the leader loop and the services: reading the state, proposing commands, confirming
+// leadership, and the leader's lock and in-memory state. core depends on no service and implements no RPC.
 type core struct {
 	stateReader
 	cfg     Config
@@ -29,8 +29,8 @@ type core struct {
 	log     *zap.Logger
 	metrics *instruments
 
-	// leaderLock serializes rounds, placements, drains, settings and membership changes, so that each decides on a
-	// state that the others do not change. It is a one-slot channel, so that waiting for it can be cancelled.
+	// leaderLock serializes rounds, placements, drains, settings and membership changes, because each could invalidate
+	// the state on which another decides. A one-slot channel, unlike a mutex, lets a caller cancel the wait.
 	leaderLock chan struct{}
 
 	// The leader's in-memory state, which Confirm resets in each term.

@@ -12,9 +12,9 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// A host that forwards a service's old addresses gives them up as soon as it is the service's target, which cuts off
-// their clients for the whole copy. The leader therefore sets no such target. It knows of these hosts only from
-// heartbeats: if it misses one, the move still succeeds.
+// A host that forwards a service's old addresses stops forwarding on becoming the service's target. Clients of the old
+// addresses would be cut off for the whole copy, so the leader avoids such targets. Only heartbeats report the
+// forwarding hosts. If the leader misses a report, the move still succeeds.
 
 // forwarder is a node that forwards the old addresses of a partition.
 type forwarder struct {

@@ -42,7 +42,7 @@ func (s *NodeService) GetDecommission(
 	id := cluster.NodeID(req.GetId())
 	var state snapshot.State
 	var events []cluster.Event
-	// One read, so that a node that has left is always seen together with the event of its removal.
+	// Use a single read: a removed node must always be seen together with the removal event.
 	s.machine.Read(func(r fsm.Reader) {
 		state = ofMember(r, id)
 		events, _, _ = r.Events(0, 0, func(e cluster.Event) bool { return report.ConcernsDecommission(e, id) })

@@ -136,8 +136,8 @@ func (pf *preflight) forecast(ctx context.Context, m *planev1.PlannedMove, t clu
 	return f
 }
 
-// checkSource asks a source for its offer. It waits briefly for one that is still opening the partition, as it is right
-// after an adoption.
+// checkSource requests a source's offer. If the source is still opening the partition, for example right after an
+// adoption, checkSource retries for up to openingWait.
 func (pf *preflight) checkSource(
 	ctx context.Context, from cluster.Node, req *nodev1.CheckSourceRequest,
 ) (*nodev1.CheckSourceResponse, error) {
@@ -166,7 +166,8 @@ func (pf *preflight) failedSourceForecast(m *planev1.PlannedMove, err error) *pl
 	return failedForecast(m.GetFrom(), err)
 }
 
-// failedForecast distinguishes a check that failed, which would also stop the move, from one that did not run.
+// failedForecast converts the error of a preflight check to a forecast. A failed check is a blocker, because the move
+// would fail too. An unsupported or timed-out check only leaves the move unchecked.
 func failedForecast(node string, err error) *planev1.MoveForecast {
 	switch connect.CodeOf(err) {
 	case connect.CodeUnimplemented:

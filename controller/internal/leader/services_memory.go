@@ -36,7 +36,8 @@ type knownService struct {
 	at      time.Time
 }
 
-// remember records an owner's answer. A service that is down has no listeners, so it keeps the earlier ones.
+// remember records an owner's description of a service. A stopped service reports no listeners, so the last known
+// listeners are preserved.
 func (m *serviceMemory) remember(s *planev1.Service, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -47,7 +47,7 @@ func inDirectory(kind, dir string) string {
 	return kind + "\x00" + dir
 }
 
-// inUnit returns the pool of those topics in another pool that keep a unit from the given file, which may be empty.
+// inUnit narrows a pool to the topics whose systemd unit comes from file. An empty file leaves the pool unchanged.
 func inUnit(pool, file string) string {
 	if file == "" {
 		return pool

@@ -111,8 +111,8 @@ func (pl *planning) placeAdded(
 		return nil, err
 	}
 	if len(topics) > 1 {
-		// A follower avoids its parent's added partitions, so they are put on the board before they exist. The board
-		// cannot drop single partitions.
+		// Placing a follower must avoid the parent's new partitions, which therefore go on the board before being
+		// created. Rebuild the board afterwards, because the board cannot drop single partitions.
 		defer pl.rebuild(w, pl.board.term, now)
 	}
 	owners := make([][]cluster.NodeID, len(topics))

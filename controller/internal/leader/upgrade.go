@@ -44,8 +44,8 @@ func (s *UpgradeService) FinishUpgrade(
 	return &planev1.FinishUpgradeResponse{Level: uint32(s.Level())}, nil
 }
 
-// initFeatureLevel raises the level of a cluster that has no upgrade to roll back: one that this version created, or
-// one without nodes, which has no data that a downgrade would need.
+// initFeatureLevel raises the feature level automatically if no downgrade needs the old level: either this version
+// created the cluster, or the cluster has no nodes and therefore no data.
 func (s *UpgradeService) initFeatureLevel(ctx context.Context, w snapshot.State) error {
 	isNew := len(w.Nodes) == 0 || s.awaitsInitialLevel()
 	away := func(m consensus.MemberStatus) bool { return !m.Active && m.ID != s.backend.Status().Self }

@@ -135,8 +135,8 @@ type Dial struct {
 	silent       bool
 }
 
-// StartDials returns the dials that are due. Inactive controllers are dialled often, so that status can tell a stopped
-// one from one that runs but does not replicate.
+// StartDials returns the dials that are due. Inactive controllers are dialled often, because status must distinguish a
+// stopped controller from a running controller that does not replicate.
 func (t *Tracker) StartDials(inactive map[cluster.ControllerName]bool, now time.Time) []Dial {
 	var daemons []Daemon
 	dead := map[cluster.NodeID]bool{}

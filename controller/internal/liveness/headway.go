@@ -21,7 +21,8 @@ type Stall struct {
 	WriteRate, CopyRate cluster.Bytes
 }
 
-// headway follows one move. Unlike a progressLog it spans attempts, because each of them may hang until it times out.
+// headway tracks whether a move is making progress. Unlike a progressLog, a headway spans attempts, because every
+// attempt may hang until a timeout.
 type headway struct {
 	// arrivedAt is when data last arrived, or none was missing.
 	arrivedAt time.Time

@@ -62,7 +62,7 @@ func (t *Tracker) Watermarks(id cluster.NodeID) []cluster.PartitionOffset {
 	return out
 }
 
-// Load is what a partition's owner and destination have reported about it.
+// Load holds a partition's size and move progress, as reported by the owner and the destination.
 type Load struct {
 	// Bytes is the owner's size.
 	Bytes cluster.Bytes

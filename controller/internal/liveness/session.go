@@ -22,8 +22,8 @@ const (
 	rateAge = 30 * time.Second
 )
 
-// Session is what the leader knows about one incarnation of a node. The Tracker replaces its reference fields and
-// never modifies what they point to, so a copy can be read without a lock.
+// Session is the leader's in-memory record of one incarnation of a node. The Tracker never modifies the data behind the
+// reference fields, and only replaces the fields. A copy of a Session can therefore be read without a lock.
 type Session struct {
 	Incarnation cluster.Incarnation
 	// LastSeen is the time of the last heartbeat, the registration or the election, whichever is latest.
@@ -49,8 +49,8 @@ type Session struct {
 	headway  map[cluster.MoveID]headway
 	stuck    map[cluster.PartitionID]cluster.MoveID
 	ready    map[cluster.PartitionID]cluster.MoveID
-	// landed lists the flipped moves that the reported free space may not reflect yet: those since the last
-	// report, and those in the interval before it.
+	// landed lists the flipped moves that the reported free space may not reflect yet: the flips since the last report,
+	// and the flips between the last two reports.
 	landed [2][]landing
 }
 

@@ -25,8 +25,8 @@ type Config struct {
 	DialBack bool
 }
 
-// Tracker holds the leader's view of all nodes. It is safe for concurrent use. It reads the state machine while
-// holding its lock, so its methods must not be called from within Machine.Read.
+// Tracker holds the leader's view of all nodes, and is safe for concurrent use. The Tracker's lock is taken before the
+// state machine's lock, so no method may be called from within Machine.Read.
 type Tracker struct {
 	cfg     Config
 	machine *fsm.Machine

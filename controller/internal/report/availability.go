@@ -48,14 +48,15 @@ func (c condition) addTo(counts *planev1.HealthCounts, n int) {
 	}
 }
 
-// ownerHealth is what the leader knows about the partitions of one node.
+// ownerHealth holds the conditions of the partitions that one node owns.
 type ownerHealth struct {
 	// named has the partitions that the node's report names, and others applies to the rest.
 	named  map[cluster.PartitionID]condition
 	others condition
-	// unnamed counts the partitions that are known to be unavailable, although it is not known which they are.
+	// unnamed counts unavailable partitions whose IDs the leader does not know.
 	unnamed int
-	// sized means that the node has reported all sizes to this leader, and measuring that it still updates them.
+	// sized is set once the node has reported all sizes to this leader. measuring is set while the node keeps the sizes
+	// up to date.
 	sized, measuring bool
 }
 

@@ -20,7 +20,8 @@ import (
 const (
 	// healthRemedyLevel is the first cluster.AgentLevel that reports the remedies of health problems as values.
 	healthRemedyLevel = 5
-	// moveRemedyLevel is the first that does so for moves, and that announces a promotion only if it will happen.
+	// moveRemedyLevel is the first cluster.AgentLevel that reports the remedies of moves as values. From this level on,
+	// an agent announces only promotions that will happen.
 	moveRemedyLevel = 6
 )
 

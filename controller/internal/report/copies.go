@@ -25,8 +25,8 @@ type CopyOwner struct {
 	Intact bool
 }
 
-// Advise explains what an operator can do about a retained copy, and returns the command to run next. Either copy of a
-// service may have writes that the other lacks, so that command then only lists the choices.
+// Advise explains what an operator can do about a retained copy, and returns the command to run next. Where the
+// retained copy and the owner's copy of a service may both have unique writes, the command only lists the choices.
 func Advise(k *planev1.SetAsideCopy, holder cluster.Node, owner CopyOwner) (text string, next cmdline.Command) {
 	node, dir := k.GetNodeId(), k.GetDirectory()
 	name := cluster.FormatPartition(cmp.Or(owner.Topic.Name, k.GetPartition().GetTopic()), k.GetPartition().GetIndex())

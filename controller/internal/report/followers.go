@@ -54,7 +54,7 @@ func Followers(c *snapshot.Cluster) []Follower {
 	return out
 }
 
-// checkFollowers reports followers that are stalled, or that hold records which their parent has lost.
+// checkFollowers reports stalled followers, and followers with records that the parent topic has lost.
 func (s status) checkFollowers() {
 	for _, f := range Followers(s.Cluster) {
 		if f.Stalled > 0 && f.reported == f.Record.Partitions {

@@ -41,9 +41,9 @@ type outage struct {
 	others []cluster.PartitionID
 }
 
-// outages returns what is wrong with a node, most fundamental first. It is empty only while the node holds a lease, is
-// reachable, and reports that it serves every partition that it owns. After an election or a registration, the node has
-// one lease to send its first report.
+// outages returns a node's problems, most fundamental first. The result is empty only while the node holds a lease, is
+// reachable, and reports every owned partition as served. After an election or a registration, the node has one lease
+// period to send a first report.
 func outages(c *snapshot.Cluster, n cluster.Node) []outage {
 	if n.Status == cluster.NodeDead {
 		o := deadOutage(c, n)
@@ -90,7 +90,8 @@ func outages(c *snapshot.Cluster, n cluster.Node) []outage {
 	return out
 }
 
-// knownCause says why a node sends no heartbeats, if its host has told the leader. Its data is then not lost with it.
+// knownCause returns the reason for a node's missing heartbeats, if the host has told the leader. A host that answers
+// has not been lost, and neither has the data.
 func knownCause(c *snapshot.Cluster, n cluster.Node) string {
 	contact := c.Live.Contacts[liveness.Agent(n)]
 	return cmp.Or(string(contact.Obstacle), contact.Refusal)

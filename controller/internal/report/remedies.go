@@ -67,7 +67,8 @@ func evacuateCommand(node cluster.NodeID, flag string) cmdline.Command {
 	return cmdline.MaintenanceStart.With(node, "--evacuate", flag)
 }
 
-// returnRemedy returns the command that lets a partition return to its home, or else leaves it where it is.
+// returnRemedy returns the command that unblocks a partition's return to its home node. If no obstacle is known, the
+// command cancels the return.
 func returnRemedy(c *snapshot.Cluster, p cluster.PartitionID) cmdline.Command {
 	a, _ := c.Assignment(p)
 	owner, _ := c.Node(a.Owner)

@@ -35,7 +35,7 @@ var (
 	nextSave   = cmdline.SnapshotSave.With("plane.snap")
 )
 
-// StatusInput is what the cluster status is derived from.
+// StatusInput holds the inputs from which the cluster status is derived.
 type StatusInput struct {
 	// Cluster must include the assignments of snapshot.Unsettled, and those of the nodes that are ShortOfSpace.
 	*snapshot.Cluster

@@ -18,7 +18,7 @@ type UnreachedService struct {
 }
 
 func (s status) checkArrivals() {
-	// Count the pending checks separately, so that they cannot push failed ones out of the list.
+	// Count pending checks separately, to keep them from displacing failed checks in the capped list.
 	var failed []UnreachedService
 	pending := 0
 	for _, u := range s.Unreached {

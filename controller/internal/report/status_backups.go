@@ -51,8 +51,8 @@ func (s status) checkRestoredVoters() {
 	}
 }
 
-// checkForeignCaller reports a controller that has probably started without its disk: its cluster is unused, and the
-// daemon of another one calls it.
+// checkForeignCaller reports a controller that has probably started without its disk. The evidence is an unused cluster
+// receiving calls from a daemon of another cluster.
 func (s status) checkForeignCaller() {
 	if s.ForeignCaller != "" && len(s.Topics) == 0 && !s.Enforced {
 		b := brief{

@@ -96,8 +96,8 @@ func (s status) addInactiveVoter(m consensus.MemberStatus) *planev1.StatusFindin
 		m.Name, m.Address, english.Plural(int(m.Lag), "entry", "entries"))
 }
 
-// checkStrays reports the controllers of other clusters that agents are configured with, unless they are at the address
-// of a member, which has a finding of its own.
+// checkStrays reports the controllers of other clusters that appear in an agent's configuration. The address of an
+// inactive member is skipped, because the member already has a finding.
 func (s status) checkStrays() {
 	reported := map[string]bool{}
 	for _, m := range s.Consensus.Members {

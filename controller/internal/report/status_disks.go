@@ -198,7 +198,7 @@ func smallestCapacity(c *snapshot.Cluster) cluster.Bytes {
 	return cluster.Bytes(smallest)
 }
 
-// reliefText describes the relief of a disk, and returns the command that advances it, if it needs one.
+// reliefText describes the progress of freeing a disk. next is set if an operator's command would help.
 func reliefText(c *snapshot.Cluster, r planner.Relief) (text string, next cmdline.Command) {
 	var parts []string
 	add := func(format string, args ...any) { parts = append(parts, fmt.Sprintf(format, args...)) }

@@ -83,7 +83,7 @@ type State struct {
 	Controllers []cluster.Controller
 	Holdings    map[cluster.NodeID]Holding
 	RecentMoves []cluster.MoveRecord // oldest first
-	// FromSetup means that "setup" manages the cluster's hosts, so that remedies can use it.
+	// FromSetup means that "setup" manages the cluster's hosts. Remedies may then suggest running setup.
 	FromSetup bool
 	// Enforced means that access control is on.
 	Enforced bool
