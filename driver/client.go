@@ -127,8 +127,8 @@ func (c *Client) open(ctx context.Context, p Partition, fresh bool, sequence uin
 	return callError("open", err)
 }
 
-// OpenLate sends an Open with a sequence number below those of all other calls, as if a slow connection had delayed it.
-// The driver must refuse it. It is intended for tests.
+// OpenLate simulates an Open that a slow connection has delayed, by sending the lowest sequence number. The driver must
+// refuse the call. OpenLate is intended for tests.
 func (c *Client) OpenLate(ctx context.Context, p Partition) error { return c.open(ctx, p, false, 1) }
 
 // Freeze implements Driver.

@@ -56,10 +56,10 @@ type Driver interface {
 	// Open lets clients read and write, and resumes writes that waited in a freeze. If fresh is true, an empty
 	// directory is initialized. Otherwise it indicates a lost disk and is an error. Existing data always stays.
 	Open(ctx context.Context, p Partition, fresh bool) error
-	// Freeze stops writes until the next Open, with no timeout. When it returns, every acknowledged write is in the
+	// Freeze stops writes until the next Open, with no timeout. When Freeze returns, every acknowledged write is in the
 	// files, later writes wait or fail, and no process has a file open for writing or mapped. The agent may then move
-	// the directory, so that nothing can start on it. The position grows with each write, and Check must find the
-	// same one in a copy. It is zero if the store has no position or the partition was closed.
+	// the directory to prevent any process from starting there. The position grows with each write, and Check must find
+	// the same position in a copy. The position is zero if the store has no position or the partition was closed.
 	Freeze(ctx context.Context, p Partition) (position uint64, err error)
 	// Close stops reads and writes and closes all files. Waiting writes are not executed: they fail with an error that
 	// makes the client retry elsewhere.

@@ -88,7 +88,8 @@ func (s *service) inOrder(r orderedRequest, fn func(Partition) error) error {
 	return toConnectError(fn(p))
 }
 
-// toConnectError wraps a driver's error so that the caller receives its message, which Connect hides by default.
+// toConnectError wraps a driver's error in a Connect error, because Connect hides the messages of other errors from the
+// caller.
 func toConnectError(err error) error {
 	var already *connect.Error
 	if err == nil || errors.As(err, &already) {

@@ -25,8 +25,8 @@ type Subject struct {
 	Dir string
 	// Topic is the topic name of the test partitions. Empty means "store-test".
 	Topic string
-	// Write writes a key as a client would, and returns nil once the store has acknowledged it. It must return when its
-	// context ends. Without it the suite cannot detect lost writes.
+	// Write writes a key as a client would, and returns nil once the store has acknowledged the write. Write must
+	// return when ctx ends. If Write is nil, the suite cannot detect lost writes.
 	Write func(ctx context.Context, p driver.Partition, key string) error
 	// Read returns nil if a client finds what Write wrote under a key.
 	Read func(ctx context.Context, p driver.Partition, key string) error

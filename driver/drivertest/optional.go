@@ -70,7 +70,8 @@ func (t *trial) offer(ctx context.Context) (offer driver.Offer, err error) {
 	return offer, errors.Join(openErr, err)
 }
 
-// destination returns a partition in a new directory. It has its own name, because it may share the source's driver.
+// destination returns a partition in a new directory. The name differs from the source's, because one driver may serve
+// both partitions.
 func (t *trial) destination() driver.Partition {
 	return driver.Partition{Name: t.Topic + "/2", Directory: filepath.Join(t.Dir, "standby-"+t.newKey())}
 }

@@ -21,13 +21,13 @@ type Handle struct {
 	StopsUnit func(partition, unit string) bool
 	// File is the path of an exec store's file, and empty for other drivers.
 	File string
-	// NumericOwners means that an audit must find owners' IDs preserved, although there is no file that says so.
+	// NumericOwners tells the audit that the IDs of file owners must be preserved, for a store without a File.
 	NumericOwners bool
 	// Close releases the connection to the driver. Services keep running.
 	Close func()
 }
 
-// Node is what a driver needs to know about its caller.
+// Node holds the parameters that a driver takes from the calling agent.
 type Node struct {
 	// After is less than the sequence number of every call to an external driver.
 	After uint64

@@ -149,8 +149,8 @@ func (c *config) image(name string) string {
 	return c.Name + "-" + name
 }
 
-// neededImages returns the references of all images that a start of a service needs: its own, those of its pre_start
-// hooks, and those that it mounts.
+// neededImages returns the references of all images required to start a service: the service's image, the images of
+// pre_start hooks, and mounted images.
 func (c *config) neededImages(name string) []string {
 	refs := []string{c.image(name)}
 	for _, hook := range c.Services[name].PreStart {

@@ -23,8 +23,8 @@ import (
 // volumesDir receives the data of converted volumes. It is in the project's working directory.
 const volumesDir = "volumes"
 
-// conversion is the plan for a project's volumes. It is recorded before the project stops, and each of its steps can be
-// repeated, so the next Convert or Start finishes an interrupted one.
+// conversion is the plan for a project's volumes. The plan is recorded before the project stops, and every step is
+// idempotent, so the next Convert or Start finishes an interrupted conversion.
 type conversion struct {
 	// Volumes maps the engine's name of each volume to the name of its directory in volumesDir.
 	Volumes map[string]string `json:"volumes"`
@@ -40,9 +40,9 @@ func (r *Refusal) Error() string { return r.Text }
 
 func refuse(format string, args ...any) error { return &Refusal{fmt.Sprintf(format, args...)} }
 
-// Convert turns the volumes of the project in dir into bind mounts inside it, and restarts the project. It describes
-// its steps to out. With dryRun it only describes them. external names the external volumes to include. Once the
-// project stops, ctx no longer interrupts it.
+// Convert turns the volumes of the project in dir into bind mounts below dir, and restarts the project. The steps are
+// described on out, and with dryRun are not performed. external names the external volumes to include. Cancelling ctx
+// has no effect once Convert begins to stop the project.
 func (d *Driver) Convert(ctx context.Context, dir string, external []string, dryRun bool, out io.Writer) error {
 	unlock, err := lock(ctx, dir)
 	if err != nil {
@@ -207,8 +207,8 @@ func (d *Driver) checkConvertible(ctx context.Context, p *project, c *config, vo
 	return nil
 }
 
-// askForBinds returns the refusal that tells the user which lines to add. It first links each future directory to its
-// volume, so that a "compose up" with those lines still finds the data.
+// askForBinds returns a refusal that tells the user which bind mounts to add. Each future directory is first linked to
+// the matching volume, because a "compose up" with the added mounts must still find the data.
 func (d *Driver) askForBinds(
 	ctx context.Context, p *project, volumes map[string]string, binds []bind, dryRun bool,
 ) error {

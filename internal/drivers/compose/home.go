@@ -40,8 +40,8 @@ func (d *Driver) readAsUser(ctx context.Context, p *project) (*config, error) {
 	return c, err
 }
 
-// otherHomes returns, for each path or variable of a container that differs from its service only in the home
-// directory, the one that the container has. The result is sorted.
+// otherHomes returns the sorted home directories with which the containers appear to have been created. Each comes from
+// a container's mount or variable that differs from the declared value only in the home directory.
 func (p *project) otherHomes(c *config) (homes []string) {
 	compare := func(want, got string) {
 		before, after, found := strings.Cut(want, c.in.home())

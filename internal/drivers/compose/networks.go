@@ -215,8 +215,9 @@ func (d *Driver) tryNetwork(ctx context.Context, n engine.Network) error {
 	return d.engine.CreateNetwork(ctx, n)
 }
 
-// createCommand returns the command that creates an external network as the source has it. Its labels let the project
-// that declares it follow. Without Compose's hash, that project accepts it whichever version of Compose reads it.
+// createCommand returns the command that recreates an external network of the source. The project and network labels
+// are preserved, so the project that declares the network can move here later. The hash label is omitted, which makes
+// every version of Compose accept the network.
 func (d *Driver) createCommand(n engine.Network) cmdline.Command {
 	args := []string{d.engine.Program(), "network", "create"}
 	option := func(flag, value string) {

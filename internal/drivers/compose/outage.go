@@ -17,13 +17,15 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
 )
 
-// The engine runs a project, and its user may take it down and up at any time. The driver only remembers which services
-// ran, so that the agent can start those that a reboot or a restart of the engine has left behind.
+// The container engine runs a project, and the user may stop and start the project at any time. The driver only
+// remembers which services were running. The agent uses that record to start the services that stay down after a reboot
+// or a restart of the engine.
 
 const (
 	// downTime is how long a project that someone has taken down is left alone.
 	downTime = 30 * time.Second
-	// outliveTime is how long other containers must outlive one that has exited, to show that no outage has ended it.
+	// outliveTime is how long other containers must keep running after a container exits, to rule out an outage as the
+	// cause of the exit.
 	outliveTime = 30 * time.Second
 	// recoveryTime is how long after its start an engine may record the exits of the containers that a crash has left.
 	recoveryTime = time.Minute
@@ -48,8 +50,8 @@ func (p *project) interrupted(c container) bool {
 	})
 }
 
-// engineStart returns when the engine was last started. Its socket is created at boot, and Docker writes its process ID
-// beside it at each start.
+// engineStart returns when the engine was last started. The engine's socket is created at boot, and Docker writes
+// docker.pid in the same directory at each start.
 func (d *Driver) engineStart() (latest time.Time) {
 	socket := d.engine.Socket()
 	for _, path := range []string{socket, filepath.Join(filepath.Dir(socket), "docker.pid")} {

@@ -38,8 +38,8 @@ func isGenerated(path string) bool {
 	return err == nil && bytes.HasPrefix(text, []byte(overrideHeader))
 }
 
-// overridePath returns the override file that plain Compose commands would read in the project's directory. It returns
-// "" if they would skip it, or if it is the user's own.
+// overridePath returns the override file that plain Compose commands would read in the project's directory. The result
+// is "" if Compose would skip the override file, or if the user wrote the file.
 func (p *project) overridePath() string {
 	dir := p.workDir()
 	main, override := findComposeFile(dir), findOverride(dir)

@@ -84,7 +84,7 @@ func (d *Driver) Preflight(ctx context.Context, p driver.Partition, offer driver
 	return plan, nil
 }
 
-// engineNeeds is what the project's containers need from an engine.
+// engineNeeds lists the features that the project's containers require of a container engine.
 type engineNeeds struct {
 	// Remapping is that of the source's engine. It determines the owners of the project's files.
 	Remapping  string   `json:"remapping,omitempty"`

@@ -9,8 +9,9 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// sources returns the existing files that define the project: its Compose files, and those that they refer to.
-// Compose's output does not name them all. A path with a variable is left to Check on the destination.
+// sources returns the existing files that define the project: the Compose files and every file referenced from there.
+// The references are followed here, because Compose's output omits some files. A path with a variable is left to Check
+// on the destination.
 func (p *project) sources() (found []string) {
 	var visit func(path, base string, isCompose bool)
 	visit = func(path, base string, isCompose bool) {

@@ -166,8 +166,8 @@ type startup struct {
 // errDependency marks a service that was not started because of another one, whose error explains the failure.
 var errDependency = errors.New("a dependency has failed")
 
-// startServices starts each service as soon as its dependencies allow. A failure stops only the services that need the
-// failed one, so that as much as possible of a project runs.
+// startServices starts each service as soon as its dependencies allow. A failed service blocks only its dependents, and
+// the rest of the project still starts.
 func (d *Driver) startServices(ctx context.Context, p *project, c *config, goals map[string]goal) error {
 	startups := map[string]*startup{}
 	for name := range goals {

@@ -68,8 +68,7 @@ func (d *Driver) isTmpfs(ctx context.Context, name string) bool {
 	return err == nil && v.Options["type"] == "tmpfs"
 }
 
-// stop records the project's state and stops its containers, each after those that depend on it. The caller holds the
-// directory's lock.
+// stop records the project's state and stops the containers, dependents first. The caller holds the directory's lock.
 func (d *Driver) stop(ctx context.Context, p *project) error {
 	c, _ := d.recentConfig(ctx, p) // without it, only hooks are skipped
 	// After an interrupted stop or a failed start, the earlier record still says what must run.
@@ -110,8 +109,8 @@ func (d *Driver) stop(ctx context.Context, p *project) error {
 	return errors.Join(errs...)
 }
 
-// stopOrder returns for each container the indexes of those that must stop before it. Containers that were created
-// from different versions of the files can depend on each other, so it drops an edge that would close a cycle.
+// stopOrder returns the indexes of each container's dependents, which must stop first. Containers that were created
+// from different versions of the files can depend on each other, so an edge that would close a cycle is dropped.
 func stopOrder(all []container) [][]int {
 	before := make([][]int, len(all))
 	var waitsFor func(i, j int, seen []bool) bool
@@ -168,8 +167,8 @@ func (d *Driver) stopContainer(ctx context.Context, cfg *config, c container) (k
 	return after.State.ExitCode == exitKilled, nil
 }
 
-// remove removes stopped containers. Podman refuses one while another shares its namespaces, so it repeats the failed
-// removals for as long as any succeeds.
+// remove removes stopped containers. Podman refuses to remove a container whose namespaces another container shares, so
+// failed removals are retried as long as each round makes progress.
 func (d *Driver) remove(ctx context.Context, containers []container) error {
 	errs := make([]error, len(containers))
 	var group sync.WaitGroup

@@ -17,7 +17,7 @@ type unit struct {
 	name string
 	// state is "enabled", "disabled" or another value of UnitFileState.
 	state string
-	// selectsFiles means that it names its Compose files, so that it skips a generated override.
+	// selectsFiles means that the unit names the Compose files explicitly. Compose then ignores a generated override.
 	selectsFiles bool
 }
 

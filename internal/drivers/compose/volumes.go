@@ -53,8 +53,8 @@ func (c *config) owning(external []string) (*config, error) {
 	return &own, nil
 }
 
-// mayBeReplaced reports whether a bind mount may have taken a volume's place in the files: one that a conversion has
-// generated, or one that it has asked the user to add.
+// mayBeReplaced reports whether a bind mount may have replaced a volume in the Compose files. A conversion either
+// generates such a mount, or asks the user to add the mount.
 func mayBeReplaced(workDir, volume string) bool {
 	for base, target := range linkedVolumes(workDir) {
 		if base == volume || filepath.Base(filepath.Dir(target)) == volume {

@@ -1,10 +1,10 @@
-// Package contract declares everything that the agent asks of the drivers compiled into it: exec, Compose, PostgreSQL
-// and Redis. It extends the public driver package, which cannot gain methods.
+// Package contract declares the interfaces between the agent and the built-in drivers: exec, Compose, PostgreSQL and
+// Redis. The interfaces extend the public driver package, where a new method would break other programs' drivers.
 //
-// Every method is required, and each driver checks at compile time that it has them all, so a renamed method breaks the
-// build. A driver with nothing to do in a hook says so in a method of its own. There is no base type to embed, because
-// its no-op would silently replace a renamed method. A hook that only one driver has is in [Extras] instead, and needs
-// no no-op.
+// Every method is required, and each driver asserts the interface at compile time, so a renamed method breaks the
+// build. A driver with nothing to do in a hook declares an explicit no-op. There is no base type to embed, because an
+// inherited no-op would silently replace a renamed method. A hook that only one driver has is in [Extras] instead, and
+// needs no no-op.
 //
 // The package calls no hook; nodeagent/directory does.
 package contract
@@ -17,7 +17,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
 
-// Driver is what every built-in driver implements.
+// Driver is the interface that every built-in driver must implement.
 type Driver interface {
 	driver.Driver
 	driver.Prober
@@ -72,8 +72,8 @@ type Identity interface {
 	Generation(p driver.Partition) uint64
 	// IsServer reports whether a process with this name may belong to a server. No-op: true.
 	IsServer(name string) bool
-	// OwnsFile reports whether an entry of a data directory is one that the driver writes again if it is deleted, and
-	// so holds none of the server's data. No-op: false.
+	// OwnsFile reports whether an entry of a data directory belongs to the driver. Such a file holds none of the
+	// server's data, and the driver recreates the file after a deletion. No-op: false.
 	OwnsFile(name string) bool
 }
 
@@ -81,8 +81,8 @@ type Identity interface {
 type Host interface {
 	// Servers returns the process IDs of the host's servers, by data directory. No-op: errors.ErrUnsupported.
 	Servers() (map[string]int, error)
-	// Details returns a server's version, and its log if that is not its output. It does not contact the server.
-	// No-op: empty strings.
+	// Details returns a server's version and log path, without contacting the server. log is empty if the server logs
+	// to its own output. No-op: empty strings.
 	Details(p driver.Partition) (version, log string)
 	// Vacate returns the steps that free p.Directory, which may be empty, and ports from unused servers. No-op: nil.
 	Vacate(ctx context.Context, p driver.Partition, ports []int) []hostcmd.Step
@@ -99,8 +99,8 @@ type Service interface {
 	// CheckAdoption returns an error for a running service that the agent must not manage, and otherwise any warnings.
 	// No-op: nil.
 	CheckAdoption(ctx context.Context, p driver.Partition) (warnings []string, err error)
-	// Start is Open for a directory that the agent knows to be the partition's, so it may accept an empty one.
-	// No-op: call Open without fresh.
+	// Start is like Open, but may accept an empty directory, because the agent knows that the directory belongs to the
+	// partition. No-op: call Open without fresh.
 	Start(ctx context.Context, p driver.Partition) error
 	// NoteServers tells the driver which processes serve the partition. No-op: ignore them.
 	NoteServers(p driver.Partition, servers []openfiles.Process)
@@ -108,8 +108,8 @@ type Service interface {
 
 // Moves takes part in both file moves and warm moves.
 type Moves interface {
-	// NumericOwners reports whether a file move keeps the IDs of owners instead of their names. It is the operator's
-	// choice. An audit does not use it, so that a mistake in it cannot excuse itself. No-op: false.
+	// NumericOwners reports whether the operator wants a file move to preserve the IDs of file owners instead of the
+	// names. The audit does not call this hook, because a wrong answer would then go undetected. No-op: false.
 	NumericOwners() bool
 	// OfferDown is Offer for a service that is down, and whose files an operator moves. It reads only those, and writes
 	// nothing, because the disk may be full. The move is never warm. No-op: errors.ErrUnsupported.
@@ -117,7 +117,7 @@ type Moves interface {
 	// OlderDestination explains what a destination of an earlier release would lose in the offered warm move. Such a
 	// destination copies files instead. No-op: "".
 	OlderDestination(offer driver.Offer) string
-	// Arriving is called before a move puts a copy at dir, so that the driver forgets what it knew about that path.
+	// Arriving is called before a move puts a copy at dir. The driver must discard any earlier state for the path.
 	// No-op: nil.
 	Arriving(dir string) error
 	// StopWarning says what the latest Freeze may have lost, because it had to kill a process. No-op: "".
@@ -155,7 +155,8 @@ type Standbys interface {
 	// RecognizeStandby reports whether the partition's directory holds a standby that the driver made, or a part of its
 	// initial copy. It changes nothing. If known is false, the directory and its processes do not tell. No-op: false.
 	RecognizeStandby(p driver.Partition) (ours, known bool)
-	// KeepStandby makes a closed standby durable, and lets Open promote it even if it was never proven. Opened under
-	// another name, it or a file move's copy may take another port. files is where the fence has put them. No-op: nil.
+	// KeepStandby makes a closed standby durable, and allows Open to promote the standby without a proof. A standby or
+	// a file move's copy that is opened under another name may take another port. files is the fenced location of the
+	// data. No-op: nil.
 	KeepStandby(p driver.Partition, files string) error
 }

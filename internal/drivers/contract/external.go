@@ -9,7 +9,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
 
-// external has the no-op of every hook. It is unexported so that no driver can embed it.
+// external implements every hook as a no-op, for drivers in other processes. The type is unexported to keep built-in
+// drivers from inheriting no-ops by embedding.
 type external struct{ driver.Driver }
 
 var _ Hooks = external{}

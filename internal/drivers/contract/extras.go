@@ -169,8 +169,8 @@ type Unlogged interface {
 type Pauses interface {
 	// Paused reports whether the process that Cutover froze still runs, and is still frozen.
 	Paused(ctx context.Context, p driver.Partition, files string) (bool, error)
-	// StopPaused writes that process's data to the files and ends it. It does nothing if there is no such process. It
-	// has no deadline, because it takes as long as a snapshot, and must fail when it stops making progress.
+	// StopPaused writes the frozen process's data to the files and ends the process, if one exists. The call takes as
+	// long as a snapshot and has no deadline, so the driver must return an error when progress stops.
 	StopPaused(ctx context.Context, p driver.Partition, files string) error
 	// LostWrites reports whether the open server may lack writes, because the frozen process had exited. The answer
 	// holds until the next StartReplication, and DialSource fails meanwhile.

@@ -27,15 +27,16 @@ type Units interface {
 	// RestoreConfig puts back the files that a copy has replaced, once it has left dir without having been served.
 	RestoreConfig(ctx context.Context, dir string) error
 
-	// OpenGate lets the unit start without the agent, after asking the question.
+	// OpenGate lets systemd start the unit without the agent. Each start first asks the cluster, with q, whether this
+	// node is still the owner.
 	OpenGate(ctx context.Context, dir string, q gate.Question) error
 	// CloseGate durably lets only the driver start the unit.
 	CloseGate(ctx context.Context, dir string) error
 	// RemoveGate leaves the unit to the host.
 	RemoveGate(ctx context.Context, dir string) error
 
-	// UnitActivity describes a unit without a server. busy means that systemd is starting or stopping it, and stopped
-	// that the host's administrator wants it stopped.
+	// UnitActivity describes a unit with no running server. busy means that systemd is starting or stopping the unit.
+	// stopped means that the host's administrator wants the unit to stay down.
 	UnitActivity(ctx context.Context, dir string) (busy, stopped bool, err error)
 	// OweStart keeps the unit from counting as stopped until it has been started again.
 	OweStart(dir string) error

@@ -1,8 +1,9 @@
-// Package dbaudit is what the audit of a file move knows about PostgreSQL and Redis: which files a server can do
-// without, and how much data its files hold.
+// Package dbaudit interprets the files of PostgreSQL and Redis for the audit of a file move: which files a server does
+// not need, and how much data the files hold.
 //
-// That knowledge comes from the servers' documentation and file formats. The package deliberately shares no code with
-// the drivers, which decide what a move omits and packs. It changes no file, and asks no server.
+// The rules come from the servers' documentation and file formats. The package shares no code with the drivers, which
+// decide what a move omits and packs, because the audit could not detect a shared bug. The package changes no file and
+// queries no server.
 package dbaudit
 
 import (

@@ -11,8 +11,9 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/host/systemd"
 )
 
-// A server's companions are its backup timers and similar units; see systemd.Root.Companions. They may run as root, and
-// need storage that the new host may lack, so the agent names them and an operator enables them.
+// A server's companions are its backup timers and similar units; see systemd.Root.Companions. Companions may run as
+// root, and may need storage that the new host lacks. The agent therefore only lists the companions, for an operator to
+// enable.
 
 // companionsNote lists the companions that a server had on an earlier host, and that this host has not enabled yet.
 const companionsNote = "missing-companions"

@@ -36,7 +36,8 @@ func OwnUnit(ctx context.Context, p Process) string {
 	return unit
 }
 
-// ReturnToUnit returns the steps for a released server that has a unit of its own, and whether it has one.
+// ReturnToUnit returns the steps that hand a released server back to its own systemd unit. hasUnit is false if the
+// server has no persistent unit.
 func (h Host) ReturnToUnit(ctx context.Context, dir string, p Process) (steps []hostcmd.Step, hasUnit bool) {
 	unit := OwnUnit(ctx, p)
 	if p.PID == 0 {

@@ -2,8 +2,8 @@
 // servers with or without systemd, acting as a server's user, checking resources, and relaying replication streams.
 // It knows no database protocol.
 //
-// A data directory is writable by the database's user, so nothing read from it is trusted with the agent's
-// privileges. Its files are accessed, and the programs they name are run, as that user.
+// A data directory is writable by the database's user, so the contents are never trusted with the agent's privileges.
+// The package acts as the database's user when accessing the files, and when running a program that a file names.
 package dbhost
 
 import (
@@ -141,8 +141,8 @@ const (
 	portsPerBlock    = 100
 )
 
-// PortFor returns the port of a new instance. An instance keeps its port when it moves, so that a client with a stale
-// route never reaches another database.
+// PortFor returns the port of a new instance. A move never changes the port, because a client with a stale route must
+// not reach another database.
 func (h Host) PortFor(partition string) (int, error) {
 	topic, number, _ := strings.Cut(partition, "/")
 	index, err := strconv.Atoi(number)

@@ -13,7 +13,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/listen"
 )
 
-// FileRole is what a file in a server's configuration means to its clients.
+// FileRole classifies a file in a server's configuration by the file's effect on clients.
 type FileRole string
 
 // The roles that a comparison treats specially. Any other file has none.
@@ -32,7 +32,8 @@ type HostFile struct {
 	Subject string `json:"subject,omitempty"`
 }
 
-// HostFiles is what a source tells its destination about such files.
+// HostFiles lists the files that a server uses outside the data directory. The source sends the list to the destination
+// for comparison.
 type HostFiles []HostFile
 
 // Add records the file that a setting names, unless it moves with the data directory dir or the account cannot read it.
@@ -44,8 +45,8 @@ func (files *HostFiles) Add(a Account, dir, setting, path string, role FileRole)
 		path = filepath.Join(dir, path)
 	}
 	if strings.HasPrefix(path, dir+"/") {
-		// A file in the data directory moves with it. If it is a link to a file outside, that target stays behind, so
-		// it is recorded instead.
+		// A file in the data directory moves with the data, and needs no record. The target of a link out of the
+		// directory stays behind, so record the target.
 		if path, _ = os.Readlink(path); !filepath.IsAbs(path) || strings.HasPrefix(path, dir+"/") {
 			return
 		}

@@ -34,7 +34,8 @@ type Server struct {
 	StopSignal syscall.Signal
 	// Umask is in octal. Empty leaves the default.
 	Umask string
-	// Before is a unit that dependent services are ordered after, so that they stop before the server does.
+	// Before names a unit that dependent services are ordered after. Ordering the server before this unit makes systemd
+	// stop the dependent services first.
 	Before string
 	// Directives are further assignments for the [Service] section of its unit.
 	Directives []string

@@ -28,7 +28,7 @@ type Program struct {
 	Names []string
 	// WorkerTitles are the prefixes of the titles that the server's children give themselves.
 	WorkerTitles []string
-	// Selector is nil if the program locks its data directory, so that all of its processes there belong to one server.
+	// Selector is nil for a program that locks the data directory, because two such servers cannot share a directory.
 	Selector Selector
 }
 

@@ -15,7 +15,7 @@ import (
 func (h Host) Addresses(ctx context.Context) []string { return resolve(ctx, h.Address) }
 
 func resolve(ctx context.Context, host string) []string {
-	// If the name does not resolve, bindings to its addresses stay as they are and CheckPort reports them.
+	// If the name does not resolve, bindings to the host's addresses stay unchanged, for CheckPort to report.
 	resolved, _ := net.DefaultResolver.LookupHost(ctx, host)
 	slices.Sort(resolved)
 	return slices.Compact(append([]string{host}, resolved...))

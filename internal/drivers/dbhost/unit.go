@@ -57,7 +57,7 @@ func (h Host) KeepUnit(dir, unit string) error {
 	return errors.Join(h.SetNote(dir, unitNote, unit), h.SetNote(dir, keptNote, unit))
 }
 
-// unitState is what systemd reports about a unit.
+// unitState maps the names of a systemd unit's properties to their values.
 type unitState map[string]string
 
 func readUnit(ctx context.Context, unit string, properties ...string) (unitState, error) {

@@ -147,8 +147,9 @@ func (h Host) RestoreConfig(ctx context.Context, dir string) error {
 	return h.SetNote(dir, replacedNote, "")
 }
 
-// SettleUnit completes the arrival of a copy that is served: its unit is enabled as it was, and the files that it has
-// replaced are left to the operator. It takes a reload of systemd, so clients must not be waiting for it.
+// SettleUnit completes the arrival of a served copy. The unit is enabled as on the source, and the replaced
+// configuration files are saved for the operator. SettleUnit reloads systemd, which is too slow to run while clients
+// are waiting.
 func (h Host) SettleUnit(ctx context.Context, dir string) error {
 	unit := h.KeptUnit(dir)
 	if unit == "" {
@@ -197,8 +198,8 @@ func isEnabled(unit string) bool {
 	return len(links) > 0
 }
 
-// setEnabled enables or disables a unit, and enables the one that it is a part of if that is listed too. It enables no
-// other, because the list comes from a file that the server's user can write.
+// setEnabled enables unit if listed in enabled, and disables unit otherwise. Listed units from the PartOf property are
+// enabled too. All other names are ignored, because the list comes from a file that the server's user can write.
 func setEnabled(ctx context.Context, unit string, enabled []string) error {
 	state, err := readUnit(ctx, unit, "PartOf")
 	if err != nil {

@@ -122,8 +122,8 @@ func (u *Unit) validate(a Account) error {
 	return nil
 }
 
-// readConfig returns the entries that the patterns match, and those below them. It leaves out what the account cannot
-// read, because its server cannot use that either.
+// readConfig recursively reads the files and directories that match the patterns. Entries that the account cannot read
+// are skipped, because the server runs as the account and cannot use such entries either.
 func (a Account) readConfig(patterns []string) (map[string]File, error) {
 	files, size := map[string]File{}, 0
 	visit := func(path string, entry fs.DirEntry, err error) error {
@@ -181,8 +181,8 @@ func (a Account) readEntry(path string) (f File, err error) {
 	return f, err
 }
 
-// configChanges returns the entries of this host that differ from the record, each as it is now. That includes those
-// which the record's patterns match and its files lack, and missing parent directories.
+// configChanges returns the current state of each configuration entry on this host that differs from u. The result
+// includes entries that match u.Patterns but are absent from u.Files, and missing parent directories.
 func (a Account) configChanges(u *Unit) (map[string]File, error) {
 	current, err := a.readConfig(u.Patterns)
 	if err != nil {

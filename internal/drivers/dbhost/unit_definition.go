@@ -17,8 +17,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
 )
 
-// Definition identifies the files that define a unit on one host: its unit file, its drop-ins and its environment
-// files. systemd runs them as root, so the agent only compares them, and an operator copies them.
+// Definition identifies the files that define a unit on one host: the unit file, drop-ins and environment files. The
+// files control what systemd runs as root, so the agent only compares the files and leaves the copying to an operator.
 type Definition struct {
 	// Host is the address of that host.
 	Host string `json:"host"`
@@ -26,7 +26,7 @@ type Definition struct {
 	Parts map[string]Part `json:"parts"`
 }
 
-// Part is one file of a Definition. Its content stays on its host, because it may be secret.
+// Part is one file of a Definition. Only a digest leaves the host, because the content may be secret.
 type Part struct {
 	Path   string `json:"path"`
 	Digest string `json:"digest"`

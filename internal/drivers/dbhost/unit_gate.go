@@ -128,7 +128,8 @@ func (h Host) ReserveUnit(ctx context.Context, dir, unit string) error {
 	return errors.Join(h.gate(unit).Close(), h.installGate(ctx, dir, unit))
 }
 
-// OpenGate lets the kept unit of a directory start without the agent, if it has one.
+// OpenGate lets systemd start the kept unit of dir without the agent. Each start first asks the cluster, with q,
+// whether this node is still the owner. Without a kept unit, OpenGate does nothing.
 func (h Host) OpenGate(ctx context.Context, dir string, q gate.Question) error {
 	unit := h.KeptUnit(dir)
 	if unit == "" {

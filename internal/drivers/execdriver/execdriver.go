@@ -1,5 +1,6 @@
 // Package execdriver drives a service through shell commands from a YAML file. Open starts the service and verifies
-// that a process serves its directory. Freeze stops it and verifies that no process can still modify its files.
+// that a process serves the directory. Freeze stops the service and verifies that no process can still modify the
+// files.
 //
 // The driver keeps no durable state, so the agent can restart at any time while the service runs.
 package execdriver

@@ -42,8 +42,8 @@ func run(ctx context.Context, name, script string, p driver.Partition) (string, 
 	return text, nil
 }
 
-// Run runs a shell script and returns its output. Processes that it starts may outlive it. The key replaces {key},
-// which store tests use.
+// Run runs a shell script and returns its output. Child processes may outlive the script. The key replaces {key}, which
+// store tests use.
 func Run(ctx context.Context, script string, p driver.Partition, key string) (string, error) {
 	text, err := shell(ctx, script, p, map[string]string{"key": key}, maxOutput)
 	return strings.TrimSpace(text), err

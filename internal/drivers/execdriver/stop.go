@@ -42,8 +42,8 @@ func (d *Driver) Freeze(ctx context.Context, p driver.Partition) (uint64, error)
 	}
 }
 
-// NoteServers records the processes that serve a partition. They use its directory for as long as they run, even if
-// they close all of its files.
+// NoteServers records the processes that serve a partition. A recorded process counts as using the directory until the
+// process exits, even with no file open.
 func (d *Driver) NoteServers(p driver.Partition, servers []openfiles.Process) {
 	d.servers.Store(p, servers)
 }

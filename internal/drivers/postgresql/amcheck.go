@@ -35,8 +35,8 @@ const (
 
 var errDuplicates = errors.New("its table has keys that are now equal")
 
-// indexChecks is the progress of a standby's checks, or of those after its promotion. The task owns results and
-// outcome while it runs.
+// indexChecks is the progress of the index checks on a standby, or on the promoted server. A running task owns results
+// and outcome.
 type indexChecks struct {
 	task    *task
 	results map[indexID]indexResult

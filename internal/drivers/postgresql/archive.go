@@ -33,8 +33,8 @@ const (
 	// backlogWait bounds one PrepareCutover's wait for the archiver. It is below the agent's timeout for that call.
 	backlogWait = 4 * time.Minute
 
-	// A standby keeps its last retainedSegments, so that it can archive them after its promotion. The other limits on
-	// the source's backlog leave a margin for what is written until then.
+	// A standby retains the last retainedSegments WAL segments, to be archived after the promotion. The other constants
+	// limit the source's archive backlog, and leave a margin for the WAL written before the promotion.
 	retainedSegments = 32
 	finalBacklog     = 24
 	cutoverBacklog   = 12

@@ -240,8 +240,8 @@ const pageHeaderSize = 24
 // pageHeader is PostgreSQL's PageHeaderData, in the host's byte order.
 type pageHeader [pageHeaderSize]byte
 
-// hasData is false for the pages that never reach a standby by design: those that a relation was extended by in
-// advance, and those of an index build that was interrupted before it had logged them.
+// hasData is false for two kinds of pages that PostgreSQL never sends to a standby: pages preallocated when a relation
+// was extended, and pages of an index build that was interrupted before writing WAL.
 func (h pageHeader) hasData(blockSize int64) bool {
 	const gistBuildLSN = 1
 	order := binary.NativeEndian

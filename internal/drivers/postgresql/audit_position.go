@@ -12,8 +12,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
 )
 
-// This file reads both positions of an audit. It uses neither the result of Cutover nor the code of Cutover and Prove,
-// so it also sees the writes that those have missed.
+// This file reads the source's and the destination's positions for an audit. The code is independent of Cutover and
+// Prove, so the audit can detect writes that both have missed.
 
 // askStandby fills in what only the running standby knows. It borrows the connection that Prove keeps for Open.
 func (d *Driver) askStandby(ctx context.Context, p driver.Partition, inv *inventory) error {

@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// This file decides which libraries an object depends on. It is pure. Whatever it does not know depends on all of them.
+// The pure functions in this file decide which libraries a database object depends on. To be safe, an unknown construct
+// counts as depending on every library.
 
 const (
 	jsonbType    = 3802
@@ -243,7 +244,7 @@ func (c *catalog) unprovable(o *object) (libraries, remedy) {
 	case o.kind != btreeIndex:
 		return all, recreate
 	}
-	// amcheck finds the rows that an index lacks, but not those that no longer satisfy its predicate.
+	// amcheck finds rows missing from an index, but not indexed rows that no longer satisfy the predicate.
 	out := c.expression(o.predicate)
 	if o.unique && (runsUserCode(o.expressions) || runsUserCode(o.predicate)) {
 		out |= c.keys(o, false) // the search for duplicates would run that code as a superuser

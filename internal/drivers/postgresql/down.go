@@ -52,7 +52,8 @@ func (s *server) externalTablespaces() (blockers []string) {
 	return blockers
 }
 
-// checkWALFiles verifies that the WAL exists from where recovery begins to its end, and that a file move can carry it.
+// checkWALFiles verifies that no WAL segment is missing from the start of recovery onward. If the WAL is outside the
+// data directory, a file move also needs free space to carry the segments.
 func (s *server) checkWALFiles(ctx context.Context) error {
 	if err := s.findPrograms(ctx); err != nil {
 		return err

@@ -1,11 +1,13 @@
 // Package postgresql is the built-in driver for PostgreSQL 14 and later.
 //
-// It finds a server by its data directory and logs in as the server's operating system user. A warm move runs a
+// The driver finds a server by its data directory and logs in as the server's operating system user. A warm move runs a
 // physical standby on the destination, whose pg_hba.conf admits only the driver. The cutover is a fast shutdown of the
 // source, and the proof is that the standby has replayed the shutdown checkpoint. The source's only changes are
-// temporary replication slots, which PostgreSQL drops with the driver's sessions. The user's slots are carried.
+// temporary replication slots, which PostgreSQL drops with the driver's sessions. The user's replication slots move
+// with the server.
 //
-// It does not manage the user's own standbys, tablespaces outside the data directory, or servers under an HA manager.
+// The driver does not manage the user's own standbys, tablespaces outside the data directory, or servers under an HA
+// manager.
 package postgresql
 
 import (
@@ -44,7 +46,8 @@ type Driver struct {
 	instances   dbhost.Table[instance]
 }
 
-// instance is what the driver remembers about a data directory. No guarantee depends on it surviving a restart.
+// instance is the driver's in-memory state for a data directory. No guarantee depends on this state surviving a
+// restart.
 type instance struct {
 	route   atomic.Pointer[route] // the last login that worked
 	archive archiveMemory

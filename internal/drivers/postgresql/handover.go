@@ -121,8 +121,8 @@ func (s *server) successor(ctx context.Context, service dbhost.Server) (dbhost.S
 // refersToFiles matches an include directive or an @file, whose path may be relative to the configuration file.
 var refersToFiles = regexp.MustCompile(`(?im)^\s*include|^\s*(local|host)[^#\n]*[\s,]@`)
 
-// debianSuccessor registers the directory as a Debian cluster. It avoids pg_createcluster, which deletes the data
-// directory if it fails halfway, and overwrites settings such as log_line_prefix.
+// debianSuccessor registers the directory as a Debian cluster. pg_createcluster is unsuitable, because that tool
+// deletes the data directory after a partial failure, and overwrites settings such as log_line_prefix.
 func (s *server) debianSuccessor(ctx context.Context, root, version string) dbhost.Successor {
 	c := debianCluster{version: version, dataDir: s.partition.Directory, owner: s.account}
 	name := s.partition.Name
@@ -132,7 +132,7 @@ func (s *server) debianSuccessor(ctx context.Context, root, version string) dbho
 	c.name = dbhost.FreeName(name, func(name string) bool {
 		return dbhost.Exists(filepath.Join(root, version, name, mainFile))
 	})
-	// A server that has returned to its first host replaces its outdated configuration there.
+	// If the server ran on this host before, reuse the old cluster's name to replace the outdated configuration.
 	for _, old := range debianClusters(root) {
 		if old.version == version && old.dataDir == c.dataDir && !strings.Contains(old.name, "-") {
 			c.name = old.name
@@ -147,7 +147,7 @@ func (s *server) debianSuccessor(ctx context.Context, root, version string) dbho
 	}
 	c.confDir = conf
 	// pg_upgradecluster copies only these three files, and Debian's psql needs a world-readable postgresql.conf. The
-	// server reads its files through links until it restarts, so that no outdated copy exists at any time.
+	// originals become links, which the server follows until the next restart. No outdated copy remains.
 	next := c.successor(ctx,
 		hostcmd.Root("install", "-d", "-o", user, filepath.Dir(conf), conf),
 		install("640", s.path(hbaFile), s.path(identFile), conf),

@@ -145,8 +145,8 @@ func (s *server) configuredValue(ctx context.Context, name string, args []string
 	return s.run(ctx, "postgres", append([]string{"-C", name}, args...)...)
 }
 
-// findConfig locates the configuration of a server that the driver has never seen running: in its data directory, or
-// where its last command line named it, as Debian's does.
+// findConfig locates the configuration of a server that the driver has never seen running: in the data directory, or
+// else at the config_file of the last command line, as on Debian.
 func (s *server) findConfig() string {
 	last, _ := s.account.ReadFile(s.path("postmaster.opts")) // without it, the default applies
 	_, rest, found := strings.Cut(string(last), `"config_file=`)
@@ -223,7 +223,7 @@ func (s *server) launch(ctx context.Context, args []string) error {
 	return s.awaitSockets(ctx)
 }
 
-// awaitSockets waits until the postmaster has bound its sockets, which it does before it reports a status.
+// awaitSockets waits until the postmaster is listening. The postmaster reports a status only after binding the sockets.
 func (s *server) awaitSockets(ctx context.Context) error {
 	return dbhost.Poll(ctx, "PostgreSQL to bind its sockets", func() (bool, error) {
 		if !s.process.Alive() {

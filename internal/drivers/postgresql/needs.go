@@ -19,8 +19,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
 )
 
-// needs lists a server's host dependencies other than libraries and locales. It omits those that the source lacks, so
-// something that is already broken there does not block a move.
+// needs lists a server's host dependencies other than libraries and locales. Dependencies missing on the source are
+// omitted, because an existing defect should not block a move.
 type needs struct {
 	// Extensions are the installed ones, each as "NAME--VERSION".
 	Extensions []string `json:"extensions,omitempty"`
@@ -106,7 +106,8 @@ func (s *server) addConfiguredNeeds(out *spec, assignments []string) {
 	}
 }
 
-// localArchive returns the directory to which the server archives, if that is evident, and the setting that names it.
+// localArchive returns the server's archive directory, and the setting that names the directory. Both results are empty
+// if the configuration does not reveal a directory.
 func localArchive(config settings) (setting, dir string) {
 	if config["archive_library"] == "basic_archive" {
 		return archiveDirSetting, config[archiveDirSetting]
@@ -174,8 +175,8 @@ func (s *server) addSharedFiles(ctx context.Context, out *needs, extensions, dic
 	return nil
 }
 
-// hasExtension reports whether an installation knows "NAME--VERSION": it can install that version, or update to it or
-// from it.
+// hasExtension reports whether an installation has an install or update script that names the extension's version.
+// extension has the form "NAME--VERSION".
 func hasExtension(share, extension string) bool {
 	name, version, _ := strings.Cut(extension, "--")
 	entries, _ := os.ReadDir(filepath.Join(share, "extension")) // without the directory it has none

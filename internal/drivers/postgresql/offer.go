@@ -24,7 +24,7 @@ const warmPause = 300 * time.Millisecond
 
 var errStandby = errors.New("the server is a standby: adopt its primary instead, or run pg_ctl promote")
 
-// spec is what the source's driver tells the destination's.
+// spec describes the source's server to the destination's driver.
 type spec struct {
 	State state  `json:"state"`
 	User  string `json:"user"`

@@ -10,8 +10,8 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// The standby's check has not seen the rows that were written after it, so the promoted server repeats it in the
-// background. The probes drive that, and the state file makes it survive restarts and further moves.
+// The index check on the standby misses rows written later, so the promoted server repeats the check in the background.
+// Probes drive the second check, which is recorded in the state file to survive restarts and further moves.
 
 const (
 	// The pause between two rounds is a tenth of the time since the first, within these limits.

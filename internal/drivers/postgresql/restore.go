@@ -12,8 +12,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
 )
 
-// A backup of a managed server contains its state file. By the time that it is restored, the operator or the backup
-// tool has usually edited the configuration files, so those take precedence over their recorded copies.
+// A backup of a managed server contains the driver's state file. During a restore, the operator or the backup tool
+// usually edits the configuration files. The files on disk therefore take precedence over the copies in the state file.
 
 const recoverySignal = "recovery.signal"
 

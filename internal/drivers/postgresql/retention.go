@@ -29,8 +29,9 @@ func (s *server) retainWAL(ctx context.Context) (*task, error) {
 	return startTask(s.holdSlot), nil
 }
 
-// createSlot opens a session with a temporary slot. The slot begins at the last checkpoint. If that is too old for
-// max_slot_wal_keep_size, the base backup's own checkpoint would invalidate it, so it is advanced.
+// createSlot opens a session with a temporary slot. The slot begins at the last checkpoint. If that checkpoint is too
+// old for max_slot_wal_keep_size, the base backup's own checkpoint would invalidate the slot, so createSlot advances
+// the slot.
 func (s *server) createSlot(ctx context.Context) error {
 	if err := s.connect(ctx); err != nil {
 		return err

@@ -24,11 +24,12 @@ const (
 	terminateInterval = 20 * time.Millisecond
 )
 
-// shutdown is a fast shutdown in progress. It ends the processes that delay it with SIGTERM only. The checkpointer
-// ignores that signal and the archiver first finishes its file, so it never harms the data or the archive.
+// shutdown is a fast shutdown in progress. Processes that delay the shutdown get SIGTERM, and never a stronger signal.
+// SIGTERM cannot harm the data or the archive: the checkpointer ignores the signal, and the archiver first finishes the
+// current file.
 type shutdown struct {
 	*server
-	// subscribers are logical WAL senders. They are ended immediately, because their slots keep their positions.
+	// subscribers are logical WAL senders, which are ended immediately: the slots preserve the subscribers' positions.
 	subscribers []dbhost.Process
 	// spared are the archiver and the sender of the move's standby.
 	spared []dbhost.Process
@@ -38,8 +39,8 @@ type shutdown struct {
 	polled            time.Time
 }
 
-// shutDown performs a fast shutdown. It returns when the postmaster has removed its lock file, which it does after
-// all of its children have exited and before its shared memory is freed.
+// shutDown performs a fast shutdown, and returns when postmaster.pid is gone. At that point all child processes have
+// exited, but the postmaster may not have freed the shared memory yet.
 func (s *server) shutDown(ctx context.Context) error {
 	down := &shutdown{server: s}
 	if s.conn != nil {
@@ -140,7 +141,7 @@ func (s *server) clusterState() uint32 {
 	return binary.NativeEndian.Uint32(header[offset:])
 }
 
-// thirdParties describes the connections that can delay a shutdown, and returns the time that they may add to it.
+// thirdParties describes the connections that can delay a shutdown, and returns the maximum delay.
 func (s *server) thirdParties(ctx context.Context) (notes []string, delay time.Duration, err error) {
 	const maxNotes = 10
 	rows, _ := s.conn.Query(ctx, `

@@ -269,8 +269,8 @@ func (s *server) replaceAllSlots(slots map[string]slot) error {
 	return s.replaceSlots(slices.AppendSeq(names, maps.Keys(slots)), slots)
 }
 
-// replaceSlots gives the named slots of the stopped standby the state of their originals, or removes them if they have
-// none.
+// replaceSlots overwrites the named slots of the stopped standby with the source's originals. A slot without an
+// original is removed.
 func (s *server) replaceSlots(names []string, originals map[string]slot) error {
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
 		dir := path.Join(slotDir, name)

@@ -180,7 +180,8 @@ func holdsBack(horizon, wanted uint32) bool {
 func xidPrecedes(a, b uint32) bool { return int32(a-b) < 0 }
 
 // snapshots selects, from the names in snapshotDir, the paths that decoding needs to resume at the slot's restart
-// position. Without them it would silently skip the transactions that overlap the ones running at that position.
+// position. Without the snapshots, decoding would silently skip every transaction that overlaps a transaction running
+// at the restart position.
 func (s slot) snapshots(names []string) (paths []string) {
 	if !s.logical() || !s.retainsWAL() {
 		return nil

@@ -87,8 +87,8 @@ func (s *server) forTask() *server {
 	return &clone
 }
 
-// followSlots advances the standby's copies until they must be replaced. Failures only delay it: the proof does not
-// rely on its work.
+// followSlots advances the standby's slots until a slot must be replaced. A failure only causes a delay, because the
+// proof does not rely on followSlots.
 func (s *server) followSlots(ctx context.Context) error {
 	var source upstream
 	disconnect := func() {
@@ -194,8 +194,8 @@ func (s *server) dropSlot(ctx context.Context, name string) error {
 	return err
 }
 
-// advanceSlot moves a copy forward. One pass moves the restart position of a logical slot by only one step, so a second
-// one follows if it is still before wantRestart.
+// advanceSlot advances the copy of a replication slot to target. PostgreSQL moves a logical slot's restart position by
+// only one step per call, so a second call follows if the position is still before wantRestart.
 func (s *server) advanceSlot(ctx context.Context, c slotCopy, target, wantRestart uint64) error {
 	// Before version 17, a logical slot can be advanced only from its own database. A session of its own also keeps the
 	// server's connection usable if ctx ends.

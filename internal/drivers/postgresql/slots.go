@@ -18,7 +18,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
 )
 
-// Replication does not carry slots, and a server reads their files only when it starts. So a warm move copies them:
+// Replication does not carry slots, and a server reads slot files only at startup. A warm move therefore copies the
+// slots:
 //
 //   - Before each start of the standby, the destination fetches the slots' files and what they retain (slotfetch.go).
 //   - While it runs, each copy is advanced to the position that the source has saved. A change that advancing cannot
@@ -163,8 +164,8 @@ func (s *server) settleSlots(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// cutoverSlots returns the slots of the stopped source, or nil if it has none. If they cannot be carried, it sets the
-// fallback.
+// cutoverSlots returns the slots of the stopped source, if any. If the slots cannot be moved, cutoverSlots sets
+// final.Fallback and returns nil.
 func (s *server) cutoverSlots(final *driver.Final) *finalSlots {
 	slots, err := s.readFinalSlots()
 	if err != nil {

@@ -10,8 +10,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/host/diskspace"
 )
 
-// checkSpace returns an error unless the disk has room for a checkpoint, which may begin a WAL segment. A server that
-// cannot write one panics, so the driver neither requests a checkpoint nor shuts a server down without that room.
+// checkSpace returns an error unless the disk has free space for a checkpoint, which may begin a WAL segment.
+// PostgreSQL panics if a segment cannot be written, so the driver checks before requesting a checkpoint or a shutdown.
 func (s *server) checkSpace() error {
 	need := 2 * uint64(s.number("wal_segment_size"))
 	space, err := diskspace.Measure(s.path(walDir))

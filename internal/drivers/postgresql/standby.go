@@ -199,9 +199,9 @@ func (s *server) standbyStatus(ctx context.Context) (status driver.StandbyStatus
 	return status, nil
 }
 
-// stalled records a standby's progress, and reports whether it has neither streamed nor replayed for stallTime. A WAL
-// receiver calls itself streaming before the source has accepted its position. If that WAL is gone, it exits and is
-// started again, so only a receiver that has lasted counts.
+// stalled records a standby's progress, and reports whether the standby has neither streamed nor replayed for
+// stallTime. A WAL receiver reports "streaming" before the source has accepted the requested position, and is restarted
+// if that WAL is gone. Streaming therefore counts as progress only after receiverProbation.
 func (m *instance) stalled(p progress, now time.Time) bool {
 	if p.receiver != m.receiver {
 		m.receiver, m.receiverSince = p.receiver, now

@@ -118,7 +118,8 @@ func (s *server) discover(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("read the server's settings: %w", err)
 	}
-	// The session does not show custom options, nor those that it, its role or its database overrides.
+	// The session hides custom options, and options overridden for the session, the role or the database. Take such
+	// options from the command line.
 	for name, value := range commandLineOptions(processStrings(s.process, "cmdline")[1:]) {
 		if _, shown := observed[name]; !shown || options[name] == "" && !slices.Contains(locationSettings, name) {
 			options[name] = value
@@ -184,7 +185,7 @@ func (s *server) readConfig() error {
 	return nil
 }
 
-// record saves the state that discover finds, so that the server can be restarted here or from a copy of its files.
+// record discovers and saves the server's state, which is needed to restart the server here or from a copy.
 func (s *server) record(ctx context.Context) error {
 	if err := s.discover(ctx); err != nil {
 		return err

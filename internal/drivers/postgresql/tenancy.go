@@ -64,7 +64,7 @@ func neighbors(ctx context.Context, clusters []debianCluster, dir, own string) (
 	return found, err
 }
 
-// storagePaths returns a data directory, and the entries in it that may be links to its WAL and its tablespaces.
+// storagePaths returns dataDir, the WAL directory and the tablespace entries. The last two may be links out of dataDir.
 func storagePaths(dataDir string) []string {
 	paths := []string{dataDir, filepath.Join(dataDir, walDir)}
 	links, _ := os.ReadDir(filepath.Join(dataDir, "pg_tblspc")) // the cluster may have been deleted

@@ -16,9 +16,10 @@ import (
 )
 
 // A promotion takes the first timeline that has no history file. If a restore has already archived that timeline, the
-// archive rejects the new one's files, or they overwrite the restore's. PostgreSQL avoids that with restore_command,
-// but would run it while clients wait. So the driver fetches the history files before the freeze, and puts them into
-// pg_wal for the promotion. They stay there, because the user's standbys ask for every one of them.
+// archive rejects the promoted server's files, or the restore's files are overwritten. PostgreSQL avoids the conflict
+// with restore_command, but would run the command while clients wait. The driver therefore fetches the history files
+// before the freeze, and puts them into pg_wal for the promotion. The files stay in pg_wal, because the user's standbys
+// request every history file.
 
 const (
 	fetchTimeout = 10 * time.Second

@@ -11,7 +11,8 @@ import (
 )
 
 // A source whose fork is killed closes the standby's connection. To the standby this looks like a network failure, and
-// INFO does not show it. Only the source's driver sees who closed first, so it counts such aborts in its spec.
+// INFO does not show the cause. Only the source's driver sees which side closed first, and therefore counts the aborts
+// in spec.Aborts.
 
 var errSnapshotAborted = errors.New("the source has aborted the snapshot for the standby: see Redis's log there, and " +
 	"check that its fork is not killed for lack of memory")

@@ -78,8 +78,7 @@ type state struct {
 	Freeze *freeze `json:"freeze,omitempty"`
 	// LostWrites is set if the frozen process exited before its files were complete. It lasts until the next move.
 	LostWrites bool `json:"lost_writes,omitempty"`
-	// Tally is what the frozen process contained just before it was ended, for the audit. It lasts until the next
-	// freeze.
+	// Tally summarizes the final contents of the frozen process, for the audit. The value lasts until the next freeze.
 	Tally *tally `json:"tally,omitempty"`
 	// KeptAs is the partition of a copy that has outlived its move. It lasts until the copy is served.
 	KeptAs string `json:"kept_as,omitempty"`

@@ -1,13 +1,13 @@
 // Package redis is the built-in driver for standalone Redis and Valkey servers, version 7.0 and later.
 //
-// It finds a server by its working directory, which other servers may share (see selector.go), and reads its
+// The driver finds a server by its working directory, which other servers may share (see selector.go), and reads the
 // configuration with CONFIG GET and ACL LIST.
 //
-// A warm move runs a replica without a TCP port on the destination. The source is frozen alive (see freeze.go), and its
-// persistence settings are never changed: a move loses no write, and a crash of the source no more than those settings
-// allow.
+// A warm move runs a replica without a TCP port on the destination. The source keeps running while frozen (see
+// freeze.go), with unchanged persistence settings. A move loses no write. A crash of the source loses no more than the
+// persistence settings allow.
 //
-// It does not manage Redis Cluster, Sentinel or the user's own replicas.
+// The driver does not manage Redis Cluster, Sentinel or the user's own replicas.
 package redis
 
 import (
@@ -49,7 +49,8 @@ type location struct {
 	login    credentials
 }
 
-// instance is what the driver remembers about a data directory. No guarantee depends on it surviving a restart.
+// instance is the driver's in-memory state for a data directory. No guarantee depends on this state surviving a
+// restart.
 type instance struct {
 	known atomic.Pointer[location]
 	// strangers are the servers that have run in the directory at the same time as the partition's own.
@@ -60,8 +61,9 @@ type instance struct {
 	aborts   abortCount // of a source
 	// sourceDown means that the latest preflight of a move to the directory was for a server that is down.
 	sourceDown atomic.Bool
-	// report is what the server had loaded at the latest Open. compacted means that the driver has rewritten the
-	// append-only file since the latest Check, so that it cannot be compared with the source's.
+	// report describes the data that the server loaded at the latest Open. compacted means that the driver has
+	// rewritten the append-only file since the latest Check. A rewritten file cannot be compared with the source's
+	// file.
 	report    atomic.Pointer[string]
 	compacted atomic.Bool
 	refusal   dbhost.Refusal

@@ -107,7 +107,7 @@ func (s *server) freeze(ctx context.Context, before settings) (settings, error) 
 	if err := s.save(); err != nil {
 		return nil, err
 	}
-	// This has its own round trip, in which the server sends the replies to the writes that it has executed.
+	// Pause in a separate round trip, during which the server flushes the replies to writes already executed.
 	if err := s.client.pipeline(ctx, pauseWrites); err != nil {
 		return nil, err
 	}

@@ -74,8 +74,8 @@ func snapshotTime(header []byte) uint64 {
 	return uint64(binary.LittleEndian.Uint32(value))
 }
 
-// LacksData reports whether a server is configured to persist its keys, but has no file that holds them. That is normal
-// before its first snapshot.
+// LacksData reports whether a server has persistence enabled, but no data file. That is normal before the first
+// snapshot.
 func (d *Driver) LacksData(p driver.Partition) bool {
 	s := d.recorded(p)
 	return s != nil && s.Phase == serving && (s.Settings["appendonly"] == "yes" || s.Settings["save"] != "") &&

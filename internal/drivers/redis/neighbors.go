@@ -58,7 +58,7 @@ func (s *server) checkWorkDir() error {
 		"and then run BGSAVE, or BGREWRITEAOF if it has an append-only file", dir, s.partition.Directory)
 }
 
-// installation is a server as its configuration file or its unit describes it.
+// installation describes a server according to a configuration file or a unit.
 type installation struct {
 	// state has the configured Dir and Settings, and the file as Config.
 	state

@@ -31,7 +31,7 @@ const (
 	maxClockSkew = 10 * time.Second
 )
 
-// spec is what the source's driver tells the destination's.
+// spec describes the source's server to the destination's driver.
 type spec struct {
 	State  state       `json:"state"`
 	User   string      `json:"user"`
@@ -54,7 +54,7 @@ type spec struct {
 	Offset  uint64 `json:"offset,omitempty"`
 	// Aborts is how many snapshots for a standby the process has aborted.
 	Aborts uint64 `json:"aborts,omitempty"`
-	// Down means that the server is not running, so that the spec has only its recorded state.
+	// Down means that the server is not running. The spec then contains only the recorded state.
 	Down bool `json:"down,omitempty"`
 	// Catalog is set only in an offer.
 	Catalog catalog `json:"catalog,omitempty"`

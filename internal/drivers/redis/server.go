@@ -213,7 +213,7 @@ func (s *server) discover(ctx context.Context) (settings, error) {
 	return info, err
 }
 
-// record saves the state that discover finds, so that the server can be restarted with its current configuration.
+// record discovers and saves the server's state, which is needed for a restart with the current configuration.
 func (s *server) record(ctx context.Context) (settings, error) {
 	info, err := s.discover(ctx)
 	if err != nil {
@@ -331,7 +331,7 @@ func (s *server) service(command ...string) dbhost.Server {
 		Command: command, StopSignal: syscall.SIGTERM, Umask: s.Umask, Log: s.path("logfile")}
 }
 
-// launch starts the server and connects to it. It may still be loading its data.
+// launch starts the server and connects. The server may still be loading data when launch returns.
 func (s *server) launch(ctx context.Context, binary string) (err error) {
 	if _, err := s.account.MakeRunDir(s.Dir); err != nil {
 		return err

@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// This file reads the source's side of an audit from the frozen server, after the flip. It uses neither the result nor
-// the code of Cutover, so it also sees the writes that Cutover has missed, or has failed to stop.
+// This file reads the source's side of an audit from the frozen server, after the flip. The code is independent of
+// Cutover, so the audit also sees the writes that Cutover has missed, or has failed to stop.
 
 const (
 	tallyTimeout = 10 * time.Second
@@ -21,7 +21,7 @@ const (
 	tailBytes = 64 << 10
 )
 
-// tally is what a server holds once it takes no more writes.
+// tally summarizes a server's data and replication position after the last write.
 type tally struct {
 	Census census `json:"census"`
 	// History is the replication ID.
@@ -80,8 +80,8 @@ func (s *server) readBacklog(ctx context.Context, history string, end, n uint64)
 	return tail, err
 }
 
-// keepalives are the commands in a replication stream that change nothing. A frozen server still pings its replicas,
-// so its offset passes that of a detached standby.
+// keepalives are the commands in a replication stream that change nothing. A frozen server still pings its replicas, so
+// the server's offset grows beyond the offset of a detached standby.
 var keepalives = []string{"*1\r\n$4\r\nping\r\n", "*3\r\n$8\r\nreplconf\r\n$6\r\ngetack\r\n$1\r\n*\r\n"}
 
 // lastWrite returns the offset at which the last write ends, given the stream's tail up to the offset end. It returns

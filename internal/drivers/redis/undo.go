@@ -61,8 +61,8 @@ func (s *state) journal(changes settings) {
 	}
 }
 
-// change applies temporary settings, after durably recording how to undo them. None of them may endanger data, because
-// the operator's CONFIG REWRITE would persist it.
+// change applies temporary settings, after durably recording how to undo them. No temporary setting may endanger data,
+// because the operator's CONFIG REWRITE would make the setting permanent.
 func (s *server) change(ctx context.Context, changes settings) error {
 	s.journal(changes)
 	if len(s.Applied) == 0 {
@@ -207,8 +207,8 @@ func (s *server) dropAOF(ctx context.Context, info settings) (done bool, err err
 	})
 }
 
-// Settle returns once the server has the operator's settings and its configuration file is current. The agent calls it
-// before it stops managing the server.
+// Settle returns once the server has the operator's settings and its configuration file is current. The agent calls
+// Settle before releasing the server.
 func (d *Driver) Settle(ctx context.Context, p driver.Partition) error {
 	m := d.lock(p)
 	defer m.mu.Unlock()

@@ -183,8 +183,9 @@ func (s *server) guardConfig() error {
 	return s.account.RewriteConfig(s.unitConfig(), guarded)
 }
 
-// startBlock returns the directives with which a copy starts on its new host: the source's running values, which its
-// file may lack. A standby is a replica from its first moment, of a port on which nothing can listen.
+// startBlock returns the directives for the first start of a copy on the new host. The directives carry the source's
+// running values, which the configuration file may lack. A standby must never be a primary, and so starts as a replica
+// of port 0, where nothing can listen.
 func (s *server) startBlock() ([]byte, error) {
 	values, process := s.effective(), state{Dir: s.Dir}
 	if s.isStandby() {
@@ -224,8 +225,8 @@ func (s *server) startInUnit(ctx context.Context) (err error) {
 	return errors.Join(s.guardConfig(), s.save())
 }
 
-// prepareArrival writes the configuration for the first start of a copy. The state is saved only after that start, so
-// that a failed one is prepared in the same way again.
+// prepareArrival writes the configuration for the first start of a copy. The state is saved only after a successful
+// start, so a retry repeats the same preparation.
 func (s *server) prepareArrival(ctx context.Context) error {
 	if err := s.configure(ctx, s.Phase == syncing); err != nil {
 		return err

@@ -111,7 +111,7 @@ func rebindConfig(text []byte, rebind func([]string) []string) (out []byte) {
 	return out
 }
 
-// configuration is what a file and its includes contain.
+// configuration holds the parsed directives of a configuration file and all included files.
 type configuration struct {
 	// values holds the first argument of the last directive of each name.
 	values settings

@@ -156,7 +156,8 @@ func (c *Client) Inspect(ctx context.Context, id string) (Container, error) {
 	return get[Container](ctx, c, "/containers/"+id+"/json")
 }
 
-// Stop sends a container its stop signal, kills it after the grace period, and returns once it has exited.
+// Stop sends the container's stop signal, and waits for the exit. The engine kills the container after the grace
+// period.
 func (c *Client) Stop(ctx context.Context, id string, grace time.Duration) error {
 	return c.do(ctx, http.MethodPost, "/containers/"+id+"/stop", url.Values{"t": {strconv.Itoa(int(grace.Seconds()))}})
 }
@@ -231,7 +232,7 @@ func (c *Client) Exec(ctx context.Context, id string, command []string) (exitCod
 	}
 }
 
-// readOutput reads a stream to its end, closes it, and returns its beginning as text.
+// readOutput drains and closes a stream, and returns the text in the first maxOutput bytes.
 func readOutput(stream io.ReadCloser) (string, error) {
 	defer stream.Close()
 	head, err := io.ReadAll(io.LimitReader(stream, maxOutput))
