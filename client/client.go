@@ -40,8 +40,9 @@ type Options struct {
 	Patience time.Duration
 	// Interceptors wrap every call once, whatever its number of attempts. The first is outermost.
 	Interceptors []connect.ClientInterceptor
-	// DialContext opens the TCP connections, for example through a tunnel. Nil dials directly. It must bound its own
-	// duration, and fail with a *net.OpError whose Op is "dial", so that calls are retried at the next address.
+	// DialContext opens the TCP connections, for example through a tunnel. Nil dials directly. The function must
+	// enforce a timeout, and fail with a *net.OpError whose Op is "dial". That error makes the client retry the call at
+	// the next address.
 	DialContext func(ctx context.Context, network, address string) (net.Conn, error)
 }
 

@@ -123,8 +123,8 @@ func (k *Consumer) handOut(receipt string) bool {
 	return reserved
 }
 
-// dropStale drops the prefetched records whose reservations have ended. Those that Next has returned stay, so that
-// Flush reports their refused acknowledgements.
+// dropStale drops the prefetched records whose reservations have ended. A record that Next has already returned is not
+// dropped, because Flush must report the refused acknowledgement.
 func (k *Consumer) dropStale(refusals []*nodev1.ReceiptError) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -40,8 +40,8 @@ type ProducerOptions struct {
 	Patience time.Duration
 }
 
-// Producer sends records to one topic asynchronously, batching those that are waiting. Records with the same key
-// keep their order. Create it with Client.Producer, and Close it after use.
+// Producer sends records to one topic asynchronously, in batches. Records with the same key stay in order. Create a
+// Producer with Client.Producer, and call Close after use.
 type Producer struct {
 	c     *Client
 	topic string

@@ -1,4 +1,4 @@
-// Package backoff waits between attempts. It bounds the waiting, not the number of attempts.
+// Package backoff implements the delays between retries. The caller must limit the number of attempts.
 package backoff
 
 import (

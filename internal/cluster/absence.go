@@ -20,7 +20,7 @@ const (
 	FatePresumedDeleted
 )
 
-// Absence is what the controllers know about a topic that does not exist. The zero value allows no deletion.
+// Absence describes the fate of a topic that does not exist. The zero value allows no deletion.
 type Absence struct {
 	Fate TopicFate
 	// Name, CreatedAt and Revision come from the tombstone, if there is one. Revision removed the topic.

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Assignment is the replicated record of one partition: its owner, its target and the state of its move.
+// Assignment is the replicated record of a partition's owner, target and current move.
 type Assignment struct {
 	Partition PartitionID
 	Owner     NodeID
@@ -62,8 +62,8 @@ type Assignment struct {
 	Failure MoveFailure
 }
 
-// HomePath is where an evacuated service's data was. Its source reports it when it asks for the handoff. It is zero for
-// a log, and if the source or the feature level was too old.
+// HomePath is the original location of an evacuated service's data, which the source reports in the handoff request.
+// The value is zero for a log, and if the source or the feature level was too old.
 type HomePath struct {
 	// Directory is empty for the store's own directory. Disk is the mount point of the disk that had the data.
 	Directory, Disk string
@@ -244,7 +244,8 @@ func OriginOf(reason string) Origin {
 // Origin returns who started the current move.
 func (a Assignment) Origin() Origin { return OriginOf(a.Reason) }
 
-// MovePhase is a running move's phase as operators see it. The destination reports it, and it is not replicated.
+// MovePhase is the phase of a running move, as shown to operators. The phase comes from the destination's reports, and
+// is not replicated.
 type MovePhase string
 
 // The phases of a move, in their usual order.
@@ -281,7 +282,7 @@ type MoveProgress struct {
 	Converged      bool
 	NonConverged   bool
 	LastError      string
-	// Remedy is what resolves LastError, unless that is an automatic retry.
+	// Remedy is the action that resolves LastError. Errors that an automatic retry resolves have no remedy.
 	Remedy Remedy
 	// Gate is the unmet condition that prevents a forced promotion while the source is dead, if any.
 	Gate Gate

@@ -24,8 +24,8 @@ type Issuer struct {
 	Intermediate bool      `json:"intermediate,omitempty"`
 }
 
-// Due reports which of the two expire within their notice. The certificate is not due while it lasts as long as
-// its issuer, because renewing it would change nothing.
+// Due reports whether the certificate and the issuer each expire within their notice period. A certificate that lasts
+// as long as the issuer is not due, because a renewal could not extend the validity.
 func (e Expiry) Due(now time.Time) (certificate, issuer bool) {
 	due := func(t time.Time, notice time.Duration) bool { return !t.IsZero() && t.Sub(now) <= notice }
 	issuer = due(e.Issuer.Expires, IssuerNotice)

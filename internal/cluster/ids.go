@@ -17,14 +17,14 @@ type ControllerName string
 // RaftID is a consensus member's number. It is assigned once and never reused.
 type RaftID uint64
 
-// StoreID is the UUID that a daemon gives its data directory when it first uses it.
+// StoreID is the UUID of a data directory, assigned by the daemon on first use.
 type StoreID string
 
 // ClusterID permanently identifies a cluster. The bootstrap record sets it.
 type ClusterID string
 
-// TopicID is the revision that created a topic. It is never reused, so a topic that is created
-// again under an old name shares nothing with the old one. Zero means "no topic".
+// TopicID is the revision that created a topic. IDs are never reused, so a topic recreated under an old name shares
+// nothing with the deleted topic. Zero means "no topic".
 type TopicID uint64
 
 // Revision is a position in the state machine's history. It grows by one with every command that

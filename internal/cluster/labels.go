@@ -30,8 +30,8 @@ func checkLabel(key, value string) error {
 	return nil
 }
 
-// Labels is a set of node labels in canonical form: comma-separated KEY=VALUE pairs sorted by key. It is a string so
-// that records holding it stay immutable and comparable.
+// Labels is a set of node labels in canonical form: comma-separated KEY=VALUE pairs sorted by key. A string, unlike a
+// map, keeps the enclosing records immutable and comparable.
 type Labels string
 
 // NewLabels validates m and returns its canonical form. The error has ReasonInvalid.

@@ -47,13 +47,13 @@ type Node struct {
 	// DeadHWMs are the last high watermarks that the node reported before it was declared dead, for partitions with an
 	// outbound marker. It is empty while the node is alive.
 	DeadHWMs []PartitionOffset
-	// DeadHWMsUnknown means that the leader that declared the node dead had no report from it, so DeadHWMs is
+	// DeadHWMsUnknown means that the leader declared the node dead without having received a report. DeadHWMs is then
 	// meaningless.
 	DeadHWMsUnknown bool
 	// Unclaimed means that the node has not reported its copies since the controllers were restored from a backup.
 	Unclaimed bool
-	// Maintenance prevents new moves to the node, forced promotions away from it, and moves off it unless it is
-	// Evacuating. Only an operator sets and clears it.
+	// Maintenance prevents new moves to the node and forced promotions of the node's partitions. Moves off the node are
+	// prevented too, unless Evacuating is set. Only an operator changes this flag.
 	Maintenance       bool
 	MaintenanceReason string
 	// JoinedAt is when the node first registered.

@@ -10,7 +10,7 @@ import (
 // SetupAdmin is the user to whom "setup" grants the admin role. No node can have this name.
 const SetupAdmin = "admin@setup"
 
-// Recovery is what remains to be done after a restore. The zero value means nothing.
+// Recovery lists the tasks that remain after a restore. The zero value means that no task remains.
 type Recovery struct {
 	// Voters is the number of voting controllers before the restore, until it is reached again or given up.
 	Voters uint32

@@ -1,7 +1,7 @@
 package cluster
 
-// Remedy is what an operator can do about a problem. The controllers turn it into a command. The zero value means that
-// the cause alone decides.
+// Remedy is an action with which an operator can resolve a problem. The controllers turn the remedy into a command.
+// With the zero value, the problem's cause alone determines the command.
 type Remedy struct {
 	Action   Action
 	Argument string

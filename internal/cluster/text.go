@@ -2,7 +2,8 @@ package cluster
 
 import "strings"
 
-// Shorten replaces the middle of a text longer than limit bytes, so that both its subject and its remedy remain.
+// Shorten replaces the middle of a text longer than limit bytes with an ellipsis. Both ends are preserved, because a
+// message starts with the subject and ends with the remedy.
 func Shorten(text string, limit int) string {
 	if len(text) <= limit {
 		return text

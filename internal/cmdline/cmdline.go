@@ -17,7 +17,7 @@ type Effect uint8
 // The values of Effect.
 const (
 	KeepsData Effect = iota
-	// LosesData means that the command deletes data or gives it up, so an operator must choose it.
+	// LosesData marks a command that deletes or abandons data, and therefore needs an operator's decision.
 	LosesData
 )
 

@@ -44,11 +44,11 @@ type Offered struct {
 	Commands []Command
 }
 
-// Offer returns the message that offers commands to an operator. Pass it to this package's Sprintf, Errorf or Fprintf,
-// which print the commands below the line that contains it. Package fmt would turn it into mere text.
+// Offer returns a message that offers commands to an operator. Pass the message to this package's Sprintf, Errorf or
+// Fprintf, which print the commands below the current line. Package fmt would flatten the offer to plain text.
 //
-// Without an effect they are "run:" lines, which operators and scripts run unread. A command that moves or deletes
-// data, or interrupts a service, must state that as its effect, and is then a "choice:" line.
+// Commands without an effect are printed as "run:" lines, which operators and scripts run unread. A command that moves
+// or deletes data, or interrupts a service, must state that as its effect, and is then a "choice:" line.
 func Offer(effect string, commands ...Command) Message {
 	return Message{offerMark, []Offered{{OneLine(Describe(effect, All(commands...))), commands}}}
 }

@@ -73,7 +73,7 @@ func validPort(s string) bool {
 	return err == nil
 }
 
-// validHost rejects hosts that can never resolve, such as 10.0.0.300, so that they are not retried forever.
+// validHost rejects hosts that can never resolve, such as 10.0.0.300. A daemon would otherwise retry forever.
 func validHost(host string) bool {
 	if strings.ContainsAny(host, " \t/@,;=") {
 		return false

@@ -60,8 +60,8 @@ func (c Config) ValidateController() error {
 	return errors.Join(f...)
 }
 
-// peers validates the lists of other controllers. A controller must appear in peers under its name, and its address
-// must not appear anywhere else, so that it never dials itself.
+// peers validates the lists of other controllers. controller.peers must list this controller by name. No other entry
+// may have this controller's address, or the controller would dial itself.
 func (cc Controller) peers(f *faults) {
 	if len(cc.Peers) > 0 && len(cc.Join) > 0 {
 		f.add("controller.join",

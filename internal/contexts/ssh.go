@@ -66,7 +66,8 @@ func (s Store) Gateways(name string, c Context) []string {
 	return slices.Concat(c.SSH[i:], c.SSH[:i])
 }
 
-// PreferGateway records the destination that answered, so that a host which is down delays only one command.
+// PreferGateway records the gateway that answered, for later commands to try first. A failed host then delays only a
+// single command.
 func (s Store) PreferGateway(name, gateway string) {
 	if path, err := s.path(name); err == nil {
 		_ = s.write(gatewayFile(path), []byte(gateway)) // it only saves time

@@ -9,9 +9,9 @@ import (
 
 // abandoned judges the copy of a move that has not made this node the owner.
 //
-// Invariant I9: the copy is the last one if its source is lost. Once it holds data, it is deleted only on a node's
-// statement that it has that data. The controllers' view is no evidence: they declare a host dead late, and show a
-// replacement as a healthy owner.
+// Invariant I9: if the source is lost, the abandoned copy is the last copy. A copy with data is therefore deleted only
+// after a node confirms having the data. The controllers' view is no evidence, because the controllers declare a host
+// dead late, and show a replacement as a healthy owner.
 func abandoned(f Facts) Verdict {
 	m, a := f.Arrival, f.Assignment
 	v := Verdict{Kind: Abandoned, Step: Wait, Reason: fmt.Sprintf(

@@ -5,7 +5,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// Fact is a separately gathered fact. Its zero value means that it was not gathered, which keeps the copy.
+// Fact is a value that must be gathered explicitly. The zero Fact means "not gathered", and never allows a deletion.
 type Fact[T any] struct {
 	Value    T
 	gathered bool

@@ -1,10 +1,11 @@
-// Package copies decides what becomes of each copy of a partition that its node does not serve. Deletions, drains,
-// "cluster partition discard", listings, status and metrics all use the verdict of Judge. Its default is to keep.
+// Package copies decides the fate of each partition copy that a node stores but does not serve. Deletions, drains,
+// "cluster partition discard", listings, status and metrics all use the verdict of Judge, and therefore agree. By
+// default, a copy is retained.
 //
 // A whole copy is deleted only with a Permit, which only a verdict can issue.
 //
-// Except for Read, the package gathers no facts and takes no steps. One function in transfer gathers them, and transfer
-// and nodeagent take the steps. testdata/decisions.md lists the verdicts.
+// Except for Read, the package gathers no facts and takes no steps. One function in transfer gathers the facts, and
+// transfer and nodeagent take the steps. testdata/decisions.md lists the verdicts.
 package copies
 
 import (
@@ -12,8 +13,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// Facts is what a node knows about one of its copies. A zero value is never evidence: a field whose zero is a possible
-// finding, such as "not audited" or "no content", is a Fact.
+// Facts holds the evidence on which a node judges a local copy. A zero value is never evidence: a field whose zero is a
+// possible finding, such as "not audited" or "no content", is a Fact.
 type Facts struct {
 	View
 	Self cluster.NodeID
@@ -23,8 +24,8 @@ type Facts struct {
 	Arrival   Arrival
 }
 
-// View is what the controllers say about a copy's partition. Kind and Reason may come from the node's cached view.
-// Step, Refusal and a Permit need a Reading.
+// View holds the controllers' state of a copy's partition. Kind and Reason may come from the node's cached view. Step,
+// Refusal and a Permit need a Reading.
 type View struct {
 	Topic TopicState
 	// Service means that the data has no records that could be salvaged.
@@ -97,10 +98,10 @@ type Departure struct {
 	Stalled Fact[string]
 	// Refused means that Doubt is the owner's answer, rather than the lack of one.
 	Refused Fact[bool]
-	// Confirmed means that the node is leaving, and that the current owner confirmed its copy when it was last asked.
+	// Confirmed is set on a leaving node if the current owner confirmed having the data in the latest query.
 	Confirmed bool
-	// Salvaged means that the records which the owner lacked were appended to the topic, except for those that Damage
-	// describes. Restored means that there were any.
+	// Salvaged means that the records missing on the owner have been appended to the topic, except as described in
+	// Damage. Restored means that the salvage appended at least one record.
 	Salvaged, Restored Fact[bool]
 	Damage             Fact[string]
 	// NothingRestored means that an earlier salvage has left the failed audit standing.

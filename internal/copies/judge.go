@@ -248,8 +248,8 @@ func passedOver(f Facts, diverged Verdict) Verdict {
 
 // salvaged judges a copy whose records were appended to the topic.
 //
-// Invariant I9: salvage covers only the records that the owner's copy lacks. The others would exist only in that copy,
-// so it must be open and intact when this one is deleted.
+// Invariant I9: salvage appends only the records that the owner lacks. After the deletion, all other records exist only
+// in the owner's copy, which must therefore be open and intact.
 func salvaged(reason string, ownerIntact bool) Verdict {
 	v := Verdict{Kind: Superseded, Step: Wait,
 		Reason: reason + ", and is deleted once the owner has been healthy for reclaim_after"}

@@ -62,7 +62,7 @@ func (k Kind) NeedsAttention() bool {
 	return k == Orphaned || k == Diverged || k == Rescued || k == AuditFailed || k == Unreadable
 }
 
-// Step is what the agent does next with a copy. After a step that changes a fact, it asks for a new verdict.
+// Step is the agent's next action on a copy. After a step that changes a fact, the agent asks for a new verdict.
 type Step uint8
 
 // The values of Step.
@@ -87,8 +87,8 @@ const (
 	AskOwner
 	// Rescue quarantines the copy with Verdict.Reason. A service's copy is then Rescued, and a log Diverged.
 	Rescue
-	// Delete deletes the copy. One that was ever served first needs its grace period and, unless its topic was deleted,
-	// the owner's confirmation.
+	// Delete deletes the copy. If the copy was ever served, the grace period must pass first, and the owner must
+	// confirm having the data. A deleted topic needs no confirmation.
 	Delete
 )
 

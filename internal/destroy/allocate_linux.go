@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Allocate reserves disk space for a range of a file, and changes neither its contents nor its length. It is in this
-// package because other modes of fallocate delete data. Its error may be errors.ErrUnsupported.
+// Allocate reserves disk space for a range of a file, without changing the contents or the length. The function belongs
+// here because other modes of fallocate delete data. The error may be errors.ErrUnsupported.
 func Allocate(f *os.File, from, to int64) error {
 	err := error(unix.EINTR)
 	for err == unix.EINTR {

@@ -1,9 +1,9 @@
 // Package destroy is the only code in the agent and the drivers that deletes or truncates files; test/arch enforces
-// that. Every call states its [Evidence], and is refused without it.
+// this rule. Every call must pass the [Evidence] that justifies the deletion.
 //
 // [Copy] deletes a whole copy of a partition through its store, and takes the permit of a verdict instead. The other
-// functions act on files. They never enter a mount, follow a symbolic link at or below the path that they are given, or
-// shorten a file that has another name.
+// functions act on files. To protect unrelated data, no function enters a mount, follows a symbolic link at or below
+// the given path, or shortens a file that has another name.
 //
 // The package does not gather evidence: the caller decides, and names the fact that it relies on.
 package destroy

@@ -32,8 +32,8 @@ func Remove(path string, why Evidence) error {
 	return os.Remove(path)
 }
 
-// RemoveAll removes a tree, and succeeds if it does not exist. It removes as much as it can, and returns a *MountError
-// if it had to leave a mount.
+// RemoveAll removes as much of a tree as possible. A missing path is not an error. A mount is left in place, and
+// reported as a *MountError.
 func RemoveAll(path string, why Evidence) error {
 	if err := why.Check(path); err != nil {
 		return err
@@ -46,8 +46,9 @@ func RemoveAll(path string, why Evidence) error {
 	return remover{ctx: context.Background()}.remove(unix.AT_FDCWD, clean, clean)
 }
 
-// Trash renames a file or directory to a path that is removed afterwards, so that a crash leaves it whole or gone. It
-// does not sync. It returns a *MountError for a directory that contains a mount, which the rename would take along.
+// Trash renames a file or directory to the path trash, for later removal. The rename is atomic, so a crash leaves path
+// either complete or absent. Trash does not sync. A directory that contains a mount is refused with a *MountError,
+// because the rename would move the mount too.
 func Trash(path, trash string, why Evidence) error {
 	if err := why.Check(path); err != nil {
 		return err

@@ -36,8 +36,8 @@ func Create(path string, perm fs.FileMode, why Evidence) (*os.File, error) {
 	return os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, perm)
 }
 
-// Truncate sets the length of a file that was opened with O_NOFOLLOW. Unless that extends the file, it returns
-// ErrShared for one that is hard-linked or bind-mounted.
+// Truncate sets the length of f, which must have been opened with O_NOFOLLOW. A hard-linked or bind-mounted file can
+// only be extended; otherwise Truncate returns ErrShared.
 func Truncate(f *os.File, size int64, why Evidence) error {
 	if err := why.Check(f.Name()); err != nil {
 		return err

@@ -1,6 +1,6 @@
-// Package errtext completes what the released interfaces of stores cannot express in a message. A store knows a
-// partition only by its topic's ID, so the agent replaces that ID with the name wherever an error leaves the process.
-// A check returns only strings, so its codes and commands travel beside them as Findings.
+// Package errtext adds information to a store's messages that the released store interfaces cannot carry. A store knows
+// a partition only by its topic's ID, so the agent replaces that ID with the name wherever an error leaves the process.
+// A check returns only strings, so codes and suggested commands are passed separately as Findings.
 //
 // The package never rewords a message.
 package errtext

@@ -91,8 +91,8 @@ func Resolve(st store.PartitionStore) *Abilities {
 	return a
 }
 
-// For returns the abilities of the store that keeps p, which is this one unless it consists of several. With an error
-// it returns a value without any ability, so a caller may test a field first.
+// For returns the abilities of the store that holds p: a member of a composite store, or else the receiver. On error,
+// member is empty rather than nil, so a caller may test a field before checking err.
 func (a *Abilities) For(p cluster.PartitionID) (member *Abilities, err error) {
 	switch {
 	case a.composite != nil:

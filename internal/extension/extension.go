@@ -1,8 +1,8 @@
-// Package extension declares the methods that the agent's own components have beyond their released interfaces, which
-// cannot gain methods. Another program may supply components without them, so they are found by type assertion.
+// Package extension declares optional methods of the agent's components. Adding the methods to the released interfaces
+// would break other programs that supply components, so the methods are found by type assertion.
 //
-// Those assertions are all in this package. [Resolve] gathers a store's optional interfaces, released or not, into
-// [Abilities], and callers test its fields. Staging directories, holders and data planes have such a value too.
+// All such assertions are in this package. [Resolve] gathers a store's optional interfaces, released or not, into
+// [Abilities], and callers test the fields. Staging directories, holders and data planes have similar types.
 //
 // Each of the agent's components checks at compile time that it implements its interfaces here, so a renamed method
 // breaks the build instead of disabling a feature. The hooks of drivers are in internal/drivers/contract.
@@ -34,13 +34,14 @@ type Pruner interface {
 type Composite interface {
 	// AbilitiesOf returns the abilities of the store that keeps p.
 	AbilitiesOf(p cluster.PartitionID) (*Abilities, error)
-	// Unwrapped returns the receiver, which tells it from another program's type that embeds it.
+	// Unwrapped returns the receiver. Comparing the result with the store reveals whether another program has embedded
+	// the Composite in a wrapper.
 	Unwrapped() store.PartitionStore
 }
 
 // Dispatcher is the form of Composite that another program can implement.
 type Dispatcher interface {
-	// StoreOf returns the store that keeps p, so that callers can use its optional interfaces.
+	// StoreOf returns the store that holds p. Callers check the result for optional interfaces.
 	StoreOf(p cluster.PartitionID) (store.PartitionStore, error)
 }
 
@@ -65,8 +66,8 @@ type DirectoryStore interface {
 
 	// HasReadyStandby reports whether the standby of a move has been ready.
 	HasReadyStandby(p cluster.PartitionID, move cluster.MoveID) bool
-	// FindStandby returns where the standby of a partition whose source is lost would be served, its move, and when it
-	// last followed its source.
+	// FindStandby looks up the standby of a partition whose source is lost. The results are the directory in which the
+	// standby would be served, the move, and the last time that the standby followed the source.
 	FindStandby(partition string) (dir string, move cluster.MoveID, followed time.Time, err error)
 	// StandbyDefects returns the permanent differences from its source that were found in a move's standby, or "".
 	StandbyDefects(partition string, move cluster.MoveID) (string, error)

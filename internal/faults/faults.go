@@ -2,8 +2,8 @@
 // error. They exist only in binaries built with the tag "faults"; otherwise Hit is an empty function and
 // Handler is nil.
 //
-// A point is named component.step, such as "handoff.granted". Names are the constants below; a test lists
-// them, so a point that is removed from the code fails that test.
+// A point is named component.step, such as "handoff.granted". Names are the constants below; a test lists every name,
+// so a point that is removed from the code fails that test.
 package faults
 
 // EnvPatient names the environment variable that makes Timeout return at least a minute. A test sets it if a loaded

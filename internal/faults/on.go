@@ -65,7 +65,7 @@ func add(a Arm) error {
 	return nil
 }
 
-// ErrInjected is what an "error" fault returns.
+// ErrInjected is returned by a fault point that is set to "error".
 var ErrInjected = errors.New("injected fault")
 
 // Hit triggers the fault that is armed for e, if any.

@@ -1,9 +1,9 @@
 // Package gate keeps the files that decide whether systemd may start the unit of a managed database. The agent writes
-// them, and the unit's ExecCondition reads them, so a start needs no running agent. The package does not talk to
+// the files for the unit's ExecCondition to read, so a start needs no running agent. The package does not talk to
 // systemd or to the cluster.
 //
-// Invariant I1: a gate is open only while its copy is resumable, and closes durably before a freeze. It is open if its
-// file exists, so that closing needs no free space and a lost file starts nothing.
+// Invariant I1: a gate is open only while its copy is resumable, and closes durably before a freeze. An open gate is
+// represented by an existing file. Closing therefore needs no free space, and a lost file cannot start a database.
 package gate
 
 import (

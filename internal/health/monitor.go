@@ -26,7 +26,7 @@ type Report struct {
 	Node, Partitions []Problem
 	// Warnings are problems of partitions that do not keep them from being served.
 	Warnings []Problem
-	// Settling means that the agent has just restarted, so Partitions may omit some that it cannot open.
+	// Settling means that the agent has just restarted. Partitions may not yet list every partition that fails to open.
 	Settling bool
 }
 
@@ -85,7 +85,8 @@ func (m *Monitor) Run(name string, ifStalled Cause, fn func() (Cause, error)) {
 	}
 }
 
-// NoteRestart records that an earlier process's observations were lost, so that outages may be older than they seem.
+// NoteRestart records a restart of the agent. Earlier observations are lost, so an outage may have begun before the
+// reported time.
 func (m *Monitor) NoteRestart(now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

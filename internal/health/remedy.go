@@ -7,7 +7,7 @@ import (
 )
 
 type (
-	// Remedy is what an operator can do about a problem.
+	// Remedy is an action with which an operator can resolve a problem.
 	Remedy = cluster.Remedy
 	// Action is the type of a Remedy.
 	Action = cluster.Action

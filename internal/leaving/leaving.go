@@ -1,5 +1,5 @@
-// Package leaving holds the one rule by which a node states that the cluster needs nothing on it. Everything on the
-// node is needed unless a fact shows otherwise, and the passing of time is no such fact.
+// Package leaving decides whether a draining node still holds anything that the cluster needs. Everything on the node
+// counts as needed unless evidence shows otherwise. A timeout is never evidence.
 //
 // The package gathers no facts and sends no statement: the departure type of package nodeagent does.
 package leaving
@@ -11,7 +11,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/copies"
 )
 
-// Inventory is what a node has found on itself since it began to refuse records.
+// Inventory lists the data and duties that remain on a leaving node. The node takes the inventory after starting to
+// refuse records.
 type Inventory struct {
 	// Assigned means that the node is the owner or the target of a partition.
 	Assigned bool
@@ -45,7 +46,7 @@ const (
 	Audit Kind = "audit"
 	// Confirmation is an old copy whose partition's current owner has not confirmed its own copy.
 	Confirmation Kind = "confirmation"
-	// StagedCopy is what an ended move had copied to the node. It is deleted once the owner confirms the original.
+	// StagedCopy is data that an ended move left on the node. The data is deleted once the owner confirms the original.
 	StagedCopy Kind = "staged_copy"
 	// UnopenedStore is an entry of Inventory.UnopenedStores.
 	UnopenedStore Kind = "unopened_store"
@@ -108,8 +109,9 @@ func needOf(c Copy, ownersAsked bool) Kind {
 // Finished reports whether a drained node that the cluster no longer knows may stop permanently. sent is the statement
 // on which the leader may have removed the node, or zero.
 //
-// A removal drops the outcomes of the node's moves, so that Needs can no longer explain the old copies. The statement
-// still covers every copy that existed when it was made: a copy's identity is the revision that created it.
+// A removal drops the outcomes of the node's moves, after which Needs cannot explain the old copies. The sent statement
+// still covers every copy created up to sent.Seen. A copy's identity is the revision of creation, so a comparison
+// identifies the covered copies.
 func Finished(inv Inventory, sent cluster.Statement) bool {
 	return !slices.ContainsFunc(Needs(inv), func(n Need) bool {
 		if n.Copy == nil {

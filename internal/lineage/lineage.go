@@ -1,8 +1,9 @@
-// Package lineage decides how an agent follows its controllers through restores: which cluster's state it may apply,
-// which retention it may enforce, and which partition counts it reports.
+// Package lineage decides how an agent follows its controllers through restores: which cluster's state to apply, which
+// retention to enforce, and which partition counts to report.
 //
-// Every restore creates a cluster whose revisions begin above those of all earlier ones. An agent only moves forward in
-// that order, among the clusters that share its origin. The package is pure: the agent stores the [Memory].
+// Every restore creates a cluster whose revisions begin above the revisions of all earlier clusters. An agent only
+// moves forward in that order, among the clusters that share its origin. The package is pure: the agent stores the
+// [Memory].
 package lineage
 
 import (
@@ -13,14 +14,14 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// Memory is what an agent knows about restores. It must be durable before the agent acts on the input that changed it.
-// The zero value belongs to a new data directory.
+// Memory is an agent's record of controller restores. Each change must be durable before the agent acts on the input
+// that caused the change. The zero value belongs to a new data directory.
 type Memory struct {
 	// Origin is the cluster that all restores descend from. The agent joined Cluster at revision Joined.
 	Origin, Cluster cluster.ClusterID
 	Joined          cluster.Revision
-	// Base is the first revision of the latest restore that the agent has seen, and Before the last revision that it
-	// had seen until then.
+	// Base is the first revision of the latest restore that the agent has seen. Before is the last revision seen before
+	// that restore.
 	Base, Before cluster.Revision
 	// Waiting is set from that restore until all nodes have reported. Until then a topic's retention may be the
 	// backup's, and any node may know a longer one.
@@ -192,8 +193,8 @@ type Conditions struct {
 	NearlyFull bool
 }
 
-// Retention returns the retention to enforce for a topic of v; zero keeps all records. unconfirmed means that it is
-// only the last confirmed one, which applies because the disk is nearly full.
+// Retention returns the retention to enforce for a topic of v; zero keeps all records. unconfirmed means that the
+// current retention is not confirmed, and the last confirmed retention applies because the disk is nearly full.
 //
 // Invariant I9: records expire only by a retention that was confirmed since the agent started and since the last
 // restore. The exception never uses a retention that only a backup states.

@@ -10,13 +10,13 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
-// KeepCosts is what clients and operators give up when a host keeps an address.
+// KeepCosts describes the drawbacks of keeping a service's address on the old host.
 const KeepCosts = "the service sees the old host's address instead of its clients', each request takes one more " +
 	"hop, the old host must stay up, and clients of the old address are refused for the whole of a move back"
 
-// Access is what a service's own access rules mean for a proxy that hides the addresses of its clients.
+// Access describes how a service's access rules constrain a proxy, which hides the clients' addresses from the service.
 type Access struct {
-	// Obstacles are what must change before clients may be forwarded, each as an imperative.
+	// Obstacles lists the changes required before clients may be forwarded, each as an imperative.
 	Obstacles []string
 	// File holds the rules by address, if the service has any.
 	File string
@@ -35,9 +35,9 @@ type Forwarding struct {
 	Published bool
 }
 
-// Forwardable returns the addresses that a service's host can forward once it has left: all those with a port that
-// other hosts can reach. An empty host stands for the wildcards of both IP versions, because a socket on [::] usually
-// accepts IPv4 too. It does not if the service has bound particular IPv4 addresses on the same port.
+// Forwardable returns the addresses that a service's host can forward after the service has left: all addresses with a
+// port that other hosts can reach. An empty host stands for the wildcards of both IP versions, because a socket on [::]
+// usually accepts IPv4 too. The exception is a port on which the service has also bound particular IPv4 addresses.
 func Forwardable(listeners []netip.AddrPort) (addresses []string) {
 	listeners = slices.Compact(slices.SortedFunc(slices.Values(listeners), func(a, b netip.AddrPort) int {
 		return cmp.Or(cmp.Compare(a.Port(), b.Port()), a.Compare(b))
@@ -112,8 +112,8 @@ func OwnAddress(host string, listeners []netip.AddrPort) (address string) {
 	return address
 }
 
-// KeepNote suggests that a service's host keep its addresses, after removing the obstacles. It is a note and never a
-// step, because scripts run those.
+// KeepNote suggests that a service's host keep its addresses, after removing the obstacles. The suggestion is a note
+// and never a step, because scripts run steps without review.
 func KeepNote(f Forwarding, partition string) string {
 	note := "to keep its present addresses working after the move, " // controllers before 0.8 match these words
 	command, costs := KeepCommand(partition), KeepCosts
@@ -129,8 +129,8 @@ func KeepNote(f Forwarding, partition string) string {
 	return note + "run on its present host: " + command.String() + " (" + costs + ")"
 }
 
-// KeptNotes replace KeepNote once a proxy is installed. They compare its addresses and the networks that it admits
-// with the service as it is now.
+// KeptNotes returns the notes that replace KeepNote once a proxy is installed. The notes compare the proxy's addresses
+// and admitted networks with the service's current configuration.
 func KeptNotes(f Forwarding, partition string, kept []string, admitted Networks) []string {
 	note := "its present host will forward " + capped(kept) + " to the new one"
 	if len(f.Access.Obstacles) > 0 {

@@ -28,7 +28,7 @@ const (
 	// negligibleRate is the throughput up to which latencies count as undisturbed. It is above the default scrub rate.
 	negligibleRate = 20 << 20
 	// The baseline needs minBaseline latencies and keeps the latest maxBaseline, in groups of baselineGroup. One window
-	// adds at most baselinePerWindow, so that it covers more than an instant of a busy node.
+	// adds at most baselinePerWindow, because the baseline must cover more than an instant of a busy node.
 	minBaseline       = 16
 	maxBaseline       = 512
 	baselineGroup     = 64

@@ -1,9 +1,9 @@
-// Package pacing limits a node's background work, such as copies, audits and deletion, to the rate at which its
-// clients' latency stays close to what it is without that work.
+// Package pacing limits the rate of a node's background work, such as copies, audits and deletion. The goal is to keep
+// client latency close to the latency without background work.
 //
-// law.go is the control law, a pure function. A Pacer feeds it with the latencies of its Signals and delays the callers
-// of Wait. A Job is work for which the delay can be lifted. The package does not decide when to lift it, and does not
-// enforce copy_rate_per_node.
+// law.go is the control law, a pure function. A Pacer feeds the latencies from Signals into the law, and delays the
+// callers of Wait. A Job is work for which the delay can be lifted. The package does not decide when to lift a delay,
+// and does not enforce copy_rate_per_node.
 package pacing
 
 import (

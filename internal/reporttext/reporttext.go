@@ -1,5 +1,5 @@
-// Package reporttext holds what the controller's reports and the command line must say in the same way: causes,
-// phrases, suggested commands and the order of names. It does not decide what to report.
+// Package reporttext holds the wording shared by the controller's reports and the command line: causes, phrases,
+// suggested commands and the order of names. The package does not decide what to report.
 package reporttext
 
 import (

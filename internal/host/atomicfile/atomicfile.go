@@ -1,5 +1,5 @@
-// Package atomicfile writes small files so that a reader, or a crash, sees either all of the content or none of it.
-// Every write is durable on return. The package does not create directories.
+// Package atomicfile writes small files atomically: a reader never sees partial content, even after a crash. Every
+// write is durable on return. The package does not create directories.
 package atomicfile
 
 import (

@@ -1,5 +1,5 @@
-// Package datadir locks a daemon's data directory to one process, and binds it permanently to one kind of daemon.
-// It also replaces files atomically. It does not interpret their contents.
+// Package datadir locks a daemon's data directory to one process, and binds the directory permanently to one kind of
+// daemon. The package also replaces files atomically, without interpreting the contents.
 package datadir
 
 import (

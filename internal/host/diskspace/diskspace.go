@@ -2,7 +2,7 @@
 // log. Other writes check a Guard first. If another process fills the disk, database writes block until space is
 // freed, because a failed write would terminate the daemon.
 //
-// It does not delete or preallocate anything.
+// The package does not delete or preallocate anything.
 package diskspace
 
 import (

@@ -128,9 +128,9 @@ func (w writer) try(e Entry) (err error) {
 	return errors.Join(w.setMetadata(e), destroy.Remove(path, rehearsal))
 }
 
-// Strip reduces a tree to writable directories and regular files with one name each, so that writing to a path
-// changes only that path. It calls keep for each remaining file. Of several hard links it keeps the first in lexical
-// walk order, which is the one that a Reader treats as having the content.
+// Strip reduces a tree to writable directories and regular files with one name each, so that writing to a path changes
+// only that path. Strip calls keep for each remaining file. Of several hard links, the first in lexical walk order
+// remains, because a Reader treats that link as having the content.
 func Strip(root string, keep func(path string, info fs.FileInfo) error) error {
 	seen := map[inode]bool{}
 	return filepath.WalkDir(root, func(full string, d fs.DirEntry, err error) error {

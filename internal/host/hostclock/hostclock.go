@@ -1,11 +1,11 @@
 // Package hostclock is the clock of a lease holder. Go's monotonic clock stops during suspend, so an expired lease
 // would look valid after resume.
 //
-// It uses CLOCK_BOOTTIME on Linux. That clock also misses the pause of a virtual machine, so forward jumps of the
-// wall clock count as elapsed time too; on other systems only those do. Setting the clock forward can therefore
-// expire a lease until the next heartbeat, but setting it back never extends one.
+// The package uses CLOCK_BOOTTIME on Linux. That clock also misses the pause of a virtual machine, so forward jumps of
+// the wall clock count as elapsed time too. On other systems, only the wall clock reveals a suspend. Setting the clock
+// forward can therefore expire a lease until the next heartbeat, but setting it back never extends a lease.
 //
-// The leader waits for expiry on the monotonic clock. That can only make it wait longer, which is safe.
+// The leader waits for expiry on the monotonic clock. A suspend can only make the leader wait longer, which is safe.
 package hostclock
 
 import (

@@ -1,7 +1,8 @@
 // Package kept describes the proxies that keep the addresses of services on their former host: their names, and the
 // status that each publishes for the agent and the CLI.
 //
-// It neither installs nor runs them. A status exists only while its unit runs, because systemd removes the directory.
+// The package neither installs nor runs a proxy. A status exists only while the proxy's unit runs, because systemd
+// removes the status directory when the unit stops.
 package kept
 
 import (
@@ -28,10 +29,10 @@ const (
 	maxStatusBytes = 1 << 20
 )
 
-// Name returns the name of a partition's proxy, which is also that of its unit and its directories.
+// Name returns the name shared by a partition's proxy, the proxy's unit and the proxy's directories.
 func Name(topic string, index uint32) string { return fmt.Sprintf("%s%s-%d", prefix, topic, index) }
 
-// Status is what a running proxy publishes.
+// Status is the published state of a running proxy.
 type Status struct {
 	Node  string `json:"node"`
 	Topic string `json:"topic"`

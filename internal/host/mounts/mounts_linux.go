@@ -2,8 +2,8 @@ package mounts
 
 import "golang.org/x/sys/unix"
 
-// mountRoot asks the kernel whether path, or fd itself if path is empty, is the root of a mount. It uses cached
-// attributes, so that an unreachable NFS server does not block it.
+// mountRoot asks the kernel whether path, or fd itself if path is empty, is the root of a mount. The call uses cached
+// attributes, to avoid blocking on an unreachable NFS server.
 func mountRoot(fd int, path string) (root, known bool) {
 	const flags = unix.AT_SYMLINK_NOFOLLOW | unix.AT_NO_AUTOMOUNT | unix.AT_EMPTY_PATH | unix.AT_STATX_DONT_SYNC
 	var st unix.Statx_t

@@ -33,7 +33,7 @@ func Containers(dir string) []Process {
 	return writers
 }
 
-// Sharers returns one process of each container that mounts dir or a part of it, whether or not it uses any file.
+// Sharers returns one process of each container that mounts dir or a path below dir, even with no file open.
 func Sharers(dir string) (writers, readers []Process) {
 	binds, _ := mounts.Binds(dir) // dir may be missing or fenced
 	first, writes := map[uint64]int{}, map[uint64]bool{}

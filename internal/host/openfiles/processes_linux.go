@@ -103,7 +103,7 @@ func worksIn(process string, dir os.FileInfo) bool {
 }
 
 // unit returns a process's systemd service, from a cgroup line such as "0::/system.slice/redis-server.service". A
-// process that was started manually belongs to its login session, or to the service that runs that session.
+// manually started process belongs to a login session, or to the service that runs the session.
 func unit(process string) string {
 	text, err := os.ReadFile(filepath.Join(process, "cgroup"))
 	if err != nil {

@@ -13,8 +13,7 @@ import (
 
 // A lease costs three system calls per file, and clients wait for several such checks during a move. In a large tree,
 // the quick checks therefore visit only the entries whose name is part of a path that some process has open or mapped.
-// They miss a writer that /proc shows under another name, as through a hard link, so they never prove that a copy is
-// frozen.
+// A quick check misses a writer that uses another name, such as a hard link, and therefore never proves a copy frozen.
 
 const (
 	// quickFrom is the number of entries beyond which reading /proc is cheaper than their leases.

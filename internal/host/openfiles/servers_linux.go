@@ -12,9 +12,9 @@ import (
 	"syscall"
 )
 
-// Servers returns the processes that serve dir: those that listen on a socket, and either have dir as their working
-// directory or name it on their command line. An idle shell in dir therefore does not count. If there are none, it
-// returns the processes that can modify dir's files. An error means that the answer is unknown.
+// Servers returns the processes that serve dir. A server listens on a socket, and has dir as the working directory or
+// on the command line. An idle shell in dir therefore does not count. If no process qualifies, Servers returns the
+// processes that can modify files in dir. An error means that the answer is unknown.
 func Servers(dir string) ([]Process, error) { return servers(dir, someWriters) }
 
 func servers(dir string, writers writersFunc) ([]Process, error) {

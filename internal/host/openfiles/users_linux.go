@@ -7,9 +7,10 @@ import (
 	"strconv"
 )
 
-// Users returns, by directory, one process that writes to a file in it, listens while it works in it, or is a container
-// that mounts a part of it. An idle shell, a reader and the caller do not count. It reads only /proc, so its cost is
-// independent of the number of files, and it misses a process that the caller may not inspect.
+// Users returns one process for each directory in use. A process uses a directory by writing to a file there, by
+// listening on a socket with the working directory there, or by running in a container that mounts part of the
+// directory. An idle shell, a reader and the caller do not count. Users reads only /proc: the cost is independent of
+// the number of files, but processes hidden from the caller are missed.
 func Users(dirs []string) map[string]Process {
 	users, byRealPath := map[string]Process{}, map[string]string{}
 	for _, dir := range dirs {

@@ -1,8 +1,8 @@
 // Package resync makes existing file contents durable before a process builds on them.
 //
-// Linux reports a writeback error once and then marks the page clean, so later fsyncs succeed without writing it. A
-// process cannot know whether an earlier one received that error. It therefore rewrites and syncs everything after
-// the last fsync that is known to have succeeded.
+// Linux reports a writeback error once and then marks the page clean, so later fsyncs succeed without writing the page.
+// A process cannot know whether an earlier process received the error, and therefore rewrites and syncs everything
+// after the last fsync that is known to have succeeded.
 //
 // Directories need only an ordinary sync, because a journal error makes the file system read-only. Pebble needs
 // nothing: it flushes its replayed WAL to new tables when it opens, and exits if a sync fails.

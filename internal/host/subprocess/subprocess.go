@@ -7,8 +7,8 @@ import (
 	"syscall"
 )
 
-// Run runs a command and waits for it. On Linux the command is killed if this process dies, so that it cannot race
-// with the same command of a restarted daemon. Its children, such as a service that it started, keep running.
+// Run runs a command to completion. On Linux the command is killed if this process dies, because a restarted daemon
+// could otherwise run the same command concurrently. The command's children, such as a started service, keep running.
 func Run(cmd *exec.Cmd) error {
 	// The parent death signal is tied to the thread that starts the command.
 	runtime.LockOSThread()

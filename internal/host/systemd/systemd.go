@@ -1,5 +1,5 @@
-// Package systemd finds what else on a host uses a service's unit, instance name, directory or ports, and describes
-// that for the dry run of a move. It changes nothing, and does not read cron jobs.
+// Package systemd finds the other units on a host that use a service's unit, instance name, directory or ports, and
+// describes the findings for the dry run of a move. The package changes nothing, and does not read cron jobs.
 package systemd
 
 import (
@@ -25,7 +25,7 @@ func Available() bool {
 	return err == nil && os.Geteuid() == 0
 }
 
-// Properties is what systemd reports about one unit.
+// Properties maps the names of a systemd unit's properties to their values.
 type Properties map[string]string
 
 // ParseProperties reads the output of "systemctl show". It joins the values of a repeated property with newlines.

@@ -1,6 +1,6 @@
 // Package textfile reads the small files that people write: configurations, secrets, certificates and templates. Each
-// function consumes the whole file or returns an error that names it. All accept byte-order marks, UTF-16, UTF-32 and
-// CRLF, and work on pipes.
+// function consumes the whole file or returns an error that names the file. All functions accept byte-order marks,
+// UTF-16, UTF-32 and CRLF, and work on pipes.
 //
 // It does not interpret values, and does not guess an encoding that has no byte-order mark.
 package textfile

@@ -98,8 +98,8 @@ func field[T any](found *T, err error, get func() string) (string, error) {
 	return get(), nil
 }
 
-// name returns a name that stands for the ID on this host. An ID can have several, including its number, so the first
-// of the preferred ones that does is chosen.
+// name returns a name for a user or group ID on this host. An ID can have several names, including the decimal number.
+// The first preferred name that resolves to the ID wins.
 func (n *Namer) name(group bool, id uint32, preferred ...string) string {
 	decimal := strconv.FormatUint(uint64(id), 10)
 	if n.Numeric {

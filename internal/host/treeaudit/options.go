@@ -2,8 +2,8 @@ package treeaudit
 
 import "github.com/naradctl/naradctl-plane/internal/host/textfile"
 
-// Options are the keys of an exec store's file that decide what a move must preserve. The audit reads them itself,
-// because a driver that misread one would otherwise excuse its own mistake.
+// Options are the keys of an exec store's file that decide what a move must preserve. The audit parses the keys
+// independently, because a parsing mistake shared with the driver would go undetected.
 type Options struct {
 	// NumericOwners means that owners keep their IDs instead of their names.
 	NumericOwners bool

@@ -1,7 +1,8 @@
 // Package treeaudit reads a directory tree for an audit, and compares two such readings.
 //
-// It deliberately shares no code with fstree, which lists and reproduces trees for a move: a bug there must not appear
-// on both sides of the comparison. It changes no file, and does not decide what a difference leads to.
+// The package deliberately shares no code with fstree, which lists and reproduces trees for a move: a bug there must
+// not appear on both sides of the comparison. The package changes no file, and the caller decides how to handle a
+// difference.
 package treeaudit
 
 import (
@@ -292,8 +293,8 @@ var (
 )
 
 // Digest reads the files among the entries that are not Digested. If expect is set and returns digests for a file,
-// only its last block, those that were expected to change and their successors are read again: a write that is too long
-// damages the successor. Either way, every digest comes from the file.
+// Digest rereads only the last block, each block that was expected to change, and the block after each change, which an
+// overlong write would damage. Either way, every digest comes from the file.
 func (t *Tree) Digest(ctx context.Context, entries []Entry, expect func(*Entry) []uint64) error {
 	var files []*Entry
 	var expected [][]uint64

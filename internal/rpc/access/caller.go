@@ -26,7 +26,7 @@ const (
 
 var errNotForwarder = forbidden("only controllers may forward requests")
 
-// credentials are what a request proved about its sender. They do not change during a call.
+// credentials hold the proof of identity that came with a request, and do not change during a call.
 type credentials struct {
 	cert      *x509.Certificate // the original client's certificate, even if forwarded; nil with a token
 	tokenHash string
@@ -44,7 +44,7 @@ type Caller struct {
 	list       cluster.Access
 	grant      cluster.Grant
 	controller bool
-	// topic is the access that the handler asked for, saved so that it can be checked again.
+	// topic is the topic access that the handler requested, saved for rechecks while the call is open.
 	topic atomic.Pointer[topicAccess]
 	// watch is the same for a watch of routes, and purpose the call that the client has opened it for, if known.
 	watch   atomic.Pointer[watchAccess]

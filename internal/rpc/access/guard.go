@@ -21,8 +21,8 @@ import (
 type Guard struct {
 	// Access returns the current access list.
 	Access func() cluster.Access
-	// Controllers and Nodes return the addresses of the members, and Node that of one. They decide who is a daemon,
-	// so they must not depend on anything that a caller supplied.
+	// Controllers and Nodes return the addresses of all members, and Node returns the address of a single node. The
+	// addresses determine which callers are daemons, and must therefore never come from a request.
 	Controllers, Nodes func() []string
 	Node               func(cluster.NodeID) (address string, ok bool)
 	// Available, if set, returns an error while the daemon may serve only probes and metrics.

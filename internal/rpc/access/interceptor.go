@@ -22,8 +22,8 @@ const recheckInterval = 500 * time.Millisecond
 // owner, and its response carries no records.
 const idleRecheckInterval = 10 * time.Second
 
-// Interceptor restricts agents to their own node, and ends a call whose caller loses access while it is open. Every
-// server behind a Guard needs it. It applies to all transports.
+// Interceptor restricts each agent to acting for its own node, and ends an open call when the caller loses access.
+// Every server behind a Guard needs this interceptor, which works on all transports.
 func Interceptor(next connect.ServerFunc) connect.ServerFunc {
 	return func(ctx context.Context, spec connect.Spec, stream connect.ServerStream) error {
 		c := CallerOf(ctx)

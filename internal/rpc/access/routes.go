@@ -39,7 +39,8 @@ var paths = map[string]planev1.Access{
 	"/raft/v1/":         controllersOnly,
 }
 
-// route is an endpoint and the permission that it requires. It is a Handler only so that a ServeMux can match it.
+// route is an endpoint with the required permission. The embedded Handler serves only to register the route in a
+// ServeMux for matching.
 type route struct {
 	http.Handler
 	name string

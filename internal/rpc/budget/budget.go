@@ -1,8 +1,8 @@
-// Package budget bounds the memory and time that a daemon's calls in progress take together. A request is charged for
-// its declared length, and as further bytes arrive, inflate and decode. It is refused as soon as it does not fit, and
-// never waits, because a stream that is not read stalls the other streams of its HTTP/2 connection. A unary response
-// is charged until it is written, to a separate limit, so that slow readers cannot starve writers. The package does not
-// bound streamed responses.
+// Package budget bounds the total memory of a daemon's calls in progress, and the time for transferring each message. A
+// request is charged for its declared length, and as further bytes arrive, inflate and decode. A request over the
+// budget is refused rather than delayed, because a stream that is not read stalls the other streams of its HTTP/2
+// connection. A unary response is charged to a separate limit until written, so that slow readers cannot starve
+// writers. The package does not bound streamed responses.
 package budget
 
 import (
@@ -20,7 +20,8 @@ import (
 )
 
 const (
-	// Free is the size up to which a request or response is not charged, so that large ones cannot starve small ones.
+	// Free is the size up to which a request or response is not charged. Large messages therefore cannot starve small
+	// messages.
 	Free = 16 << 10
 	// Timeout is the default time for receiving a request, and for sending a unary response.
 	Timeout = time.Minute
@@ -55,8 +56,8 @@ func Of(ctx context.Context) *Account {
 	return a
 }
 
-// Charge adds n bytes. If they do not fit, it releases the earlier charges, so that competing requests can finish, and
-// fails until Reset.
+// Charge adds n bytes to the account. If the budget is exceeded, Charge releases the account's earlier charges to let
+// competing requests finish, and keeps failing until Reset.
 func (a *Account) Charge(n int) error {
 	if a == nil {
 		return nil

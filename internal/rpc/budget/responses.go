@@ -86,9 +86,9 @@ func (r *Responses) refusal() error {
 		"the responses that clients have yet to receive fill this daemon's limit of %d MiB: retry", r.limit>>20)
 }
 
-// ReserveResponse charges a response before it is built, in place of any earlier reservation. It returns how many of
-// the wanted bytes the response may have. least is the size that it may reach regardless, such as that of one record.
-// Both must be positive.
+// ReserveResponse reserves memory for a response that is about to be built, replacing any earlier reservation. allowed
+// is how many of the wanted bytes the response may use. least is the size that the response may reach regardless, such
+// as the size of one record. want and least must be positive.
 func (a *Account) ReserveResponse(ctx context.Context, want, least int64) (allowed int64, err error) {
 	if a == nil || a.budget.Responses == nil {
 		return want, nil

@@ -1,6 +1,6 @@
-// Package checksum protects a byte stream between two sockets, in both directions. The sender takes a checksum of what
-// it has read from its socket, and the receiver writes only verified bytes to its own. Whatever lies between them, such
-// as a relay, compression or the network, carries frames:
+// Package checksum protects a byte stream between two sockets, in both directions. The sender checksums the bytes read
+// from one socket, and the receiver writes only verified bytes to the other socket. Every layer in between, such as a
+// relay, compression or the network, carries frames:
 //
 //	kind (1 byte) | payload size (2) | stream checksum (4) | header checksum (4) | payload
 //

@@ -1,11 +1,11 @@
-// Package compression compresses the data of moves while the network is their bottleneck. [Transport] and [Handler]
-// are its two ends, and the code between them sees only the original bytes.
+// Package compression compresses the data of moves while the network is the bottleneck. [Transport] and [Handler] are
+// the client and server ends, and the calling code sees only the original bytes.
 //
 // Only the receiver can tell a slow network from its own slow disk, and only the sender knows what compression costs.
-// So the receiver measures the rate at which the network delivers (meter) and reports it, and the sender compresses as
-// hard as it can without leaving the network idle (governor). Without a report it does not compress.
+// The receiver therefore measures and reports the network's delivery rate (meter), and the sender compresses as hard as
+// possible without leaving the network idle (governor). Without a report the sender does not compress.
 //
-// A request offers compression with a header. An older sender ignores it. A newer one repeats the header in its
+// A request offers compression with a header, which an older sender ignores. A newer sender repeats the header in its
 // response, and sends the body as frames that are compressed independently:
 //
 //	codec (1 byte) | original size (4) | payload size (4) | idle microseconds (4) | payload

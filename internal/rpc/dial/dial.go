@@ -41,8 +41,8 @@ func TCP(timeout time.Duration) func(context.Context, string, string) (net.Conn,
 	}
 }
 
-// HTTP1 returns a transport that gives each call in flight its own connection, so that a stuck call blocks no other.
-// timeout applies separately to dialling and to the TLS handshake. t is nil without TLS.
+// HTTP1 returns a transport with a separate connection for each call in flight, where a stuck call cannot block other
+// calls. timeout applies separately to dialling and to the TLS handshake. t is nil without TLS.
 func HTTP1(t *tls.Config, timeout time.Duration, idlePerHost int) *http.Transport {
 	return orPlain(&http.Transport{
 		DialContext:         TCP(timeout),

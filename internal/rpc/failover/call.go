@@ -38,7 +38,7 @@ type Party struct {
 	Pick func(ctx context.Context, req proto.Message) ([]string, error)
 	// Pool, if set, is told the result of each attempt. It is used only for controllers.
 	Pool *Pool
-	// Timeout bounds one attempt at one address, so that a silent host does not use up a call's time.
+	// Timeout bounds each attempt, to keep an unresponsive host from using up the whole call's time.
 	Timeout func(req proto.Message) time.Duration
 	// Attempt, if set, performs each attempt instead of Conns. last marks the final address of a round.
 	Attempt func(ctx context.Context, address string, last bool, spec connect.Spec, req, res proto.Message) error

@@ -6,5 +6,5 @@
 //     (invariant I8).
 //   - Watch resumes streams across controllers, and delivers every revision exactly once and in order.
 //
-// It does not interpret requests, and never branches on the text of an error.
+// The package does not interpret requests, and never branches on the text of an error.
 package failover

@@ -34,8 +34,8 @@ func NewPool(addresses []string) *Pool {
 	return p
 }
 
-// Learn replaces the addresses that were learned from the cluster. The pool uses them in addition to the configured
-// ones, so that it keeps working after all controllers have been replaced.
+// Learn replaces the addresses learned from the cluster. The configured addresses stay in the pool, but would not
+// suffice once all controllers have been replaced.
 func (p *Pool) Learn(addresses []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -12,8 +12,9 @@ import (
 	"time"
 )
 
-// ClusterHeader lists cluster IDs, separated by commas: the sender's own, and then those that it was restored from. A
-// controller answers a request of an unrelated cluster with status 421, and sends its own list in every health check.
+// ClusterHeader lists cluster IDs, separated by commas: the sender's cluster, followed by the predecessors from before
+// each restore. A controller answers a request of an unrelated cluster with status 421, and sends its own list in every
+// health check.
 const ClusterHeader = "Naradplane-Cluster"
 
 // Related reports whether two values of ClusterHeader have an ID in common.
@@ -90,8 +91,8 @@ const (
 	surveyGrace   = 200 * time.Millisecond
 )
 
-// WithoutStrays is for callers that do not know their cluster. It asks the addresses which cluster they belong to, and
-// removes those that most others contradict. It returns an error if the clusters are tied.
+// WithoutStrays asks each address for its cluster ID, and drops the addresses that disagree with the largest group. A
+// tie is an error. WithoutStrays is for callers that do not know which cluster to expect.
 func (c *Conns) WithoutStrays(ctx context.Context, addresses []string) ([]string, error) {
 	type answer struct{ address, cluster string }
 	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)

@@ -24,7 +24,7 @@ import (
 
 const (
 	// idleFor bounds the wait for a complete request, like the HTTP server's idle timeout. The deadline is only
-	// extended after half of it has passed, so a connection gets between one half and all of it.
+	// extended after idleFor/2, so the effective timeout is between idleFor/2 and idleFor.
 	idleFor = 4 * time.Minute
 	// defaultWriteTimeout bounds writing one response.
 	defaultWriteTimeout = 30 * time.Second

@@ -24,7 +24,7 @@ var additions string
 // daemons names the daemon that serves each protobuf package.
 var daemons = map[protoreflect.FullName]string{"naradplane.v1": "controller", "naradnode.v1": "agent"}
 
-// contract is what the document needs from the protobuf files.
+// contract holds the parts of the protobuf files that complete the OpenAPI document.
 type contract struct {
 	// methods has the methods with a REST route, by operation ID.
 	methods map[string]protoreflect.MethodDescriptor

@@ -2,7 +2,8 @@
 // generator cannot derive: the servers, the error model, the meaning of enum values, and each operation's summary,
 // daemon and role. `make generate` runs it.
 //
-// It imports no handwritten package, so that it also runs while those wait for generated code.
+// The command imports no handwritten package of the product, because such packages may not compile until the code has
+// been generated.
 package main
 
 import (

@@ -1,5 +1,5 @@
-// Package peercache keeps one value per peer address, and evicts those of peers that are no longer called. It does not
-// close evicted values, and callers may continue to use them.
+// Package peercache stores a value per peer address, and evicts the value once the peer is no longer called. Evicted
+// values are not closed, and remain usable.
 package peercache
 
 import (
@@ -11,8 +11,8 @@ import (
 // SweepInterval is the minimum time for which an unused value is cached. It matches the idle timeout of connections.
 const SweepInterval = time.Minute
 
-// Cache maps addresses to values. It evicts only when it grows, so it needs no goroutine and a hit reads no clock. The
-// zero value is empty. It is safe for concurrent use.
+// Cache maps addresses to values. Eviction runs only on insertion, so no goroutine is needed and a hit reads no clock.
+// The zero value is an empty cache. A Cache is safe for concurrent use.
 type Cache[V any] struct {
 	// Busy, if set, protects a value from eviction. It is called with the cache locked.
 	Busy func(V) bool

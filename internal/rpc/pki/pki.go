@@ -67,7 +67,7 @@ func Init(dir string, validFor time.Duration) (*Pair, error) {
 }
 
 // RenewCA replaces ca.crt with a certificate for the same key and subject. Certificates that the CA has issued stay
-// valid, and hosts that still have the old ca.crt accept new ones until it expires.
+// valid, and hosts that still have the old ca.crt accept new certificates until the old ca.crt expires.
 func RenewCA(dir string, validFor time.Duration) (*Pair, error) {
 	ca := pairAt(dir, caName)
 	if err := ca.load(); err != nil {

@@ -25,9 +25,9 @@ const (
 
 // Join copies in both directions until both have ended or ctx is done, and closes the connections.
 //
-// Everything that one side sent before closing reaches the other, even if that one is still writing. A database sends
-// its last changes and exits while the standby's acknowledgements are in flight, and closing a socket with unread
-// input would reset the connection and discard those changes.
+// All data sent before a close is delivered, even if the receiver is still writing. A database sends its last changes
+// and exits while the standby's acknowledgements are in flight, and closing a socket with unread input would reset the
+// connection and discard those changes.
 func Join(ctx context.Context, a, b net.Conn) {
 	closeBoth := func() {
 		_ = a.Close() // the peers see the end of the stream either way

@@ -95,7 +95,8 @@ func timeoutOf(h http.Header) (timeout time.Duration, given bool, _ error) {
 	return time.Duration(min(n, math.MaxInt32) * float64(unit)), true, nil
 }
 
-// headerValue returns a header that takes one value. It joins values that differ, so that parsing them fails.
+// headerValue returns the value of a single-valued header. Conflicting values are joined, to make the caller's parsing
+// fail.
 func headerValue(h http.Header, name string) string {
 	return strings.Join(slices.Compact(slices.Clone(h.Values(name))), ", ")
 }

@@ -2,9 +2,9 @@
 // for annotated methods, reflection, gRPC health checks and an OpenAPI document of those routes. BrowserGuard protects
 // it from cross-site requests.
 //
-// It implements no API methods: a REST request's body, path and query are decoded into the RPC's request message, in
-// that order, and the RPC is called in-process. Every REST error is a google.rpc.Status in JSON, whether it comes from
-// the service, decoding or routing. A refusal has one naradplane.v1.ErrorDetail.
+// The package implements no API methods: a REST request's body, path and query are decoded into the RPC's request
+// message, in that order, and the RPC is called in-process. Every REST error is a google.rpc.Status in JSON, whether it
+// comes from the service, decoding or routing. A refusal has one naradplane.v1.ErrorDetail.
 //
 //   - Malformed JSON and unknown fields are refused as INVALID, so a misspelled option is never ignored. So are an
 //     unreadable query, and a field that the body, path and query set to different values.

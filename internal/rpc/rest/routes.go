@@ -54,8 +54,8 @@ func pattern(r *annotations.HttpRule) string {
 // escapedPartition matches a path whose {topic}/{index} is written as one segment, such as orders%2F3.
 var escapedPartition = regexp.MustCompile(`^(/v1/cluster/(?:moves|partitions|plan)/[\w.-]+)%2[Ff](\d+(?:/.*)?)$`)
 
-// NormalizePaths lets a client escape a partition's name as a whole. No other escaped slash separates segments. It
-// must run before access control and forwarding, so that they match the same route as the router.
+// NormalizePaths lets a client escape a partition's name as a whole. No other escaped slash separates segments.
+// NormalizePaths must run before access control and forwarding, because both must match the same route as the router.
 func NormalizePaths(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if parts := escapedPartition.FindStringSubmatch(r.URL.RawPath); parts != nil {
@@ -76,8 +76,8 @@ type router struct {
 	resources    []resource
 }
 
-// anySegment stands for a variable in a resource's segments. It sorts after all literals, so that a literal takes
-// precedence as it does in http.ServeMux, on which access control and forwarding rely.
+// anySegment stands for a variable in a resource's segments, and sorts after all literals. A literal therefore takes
+// precedence, as in the http.ServeMux that access control and forwarding use.
 const anySegment = "{}"
 
 // resource is a path template with its routes by HTTP method.

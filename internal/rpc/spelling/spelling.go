@@ -70,8 +70,8 @@ func readAll(src io.Reader) ([]byte, error) {
 	return io.ReadAll(src)
 }
 
-// checker walks a JSON text along its message's descriptor. The text must have been decoded successfully, which
-// guarantees that its shape matches the descriptor and that its depth is bounded.
+// checker walks a JSON text along the message's descriptor. The text must already have been decoded successfully,
+// because the checker assumes a matching shape and a bounded depth.
 type checker struct {
 	in *json.Decoder
 	// names maps the folded names of a message or an enum to their spellings. The cache keeps a request with many

@@ -1,8 +1,8 @@
 // Package tunnel carries TCP connections through the system's ssh, for a client that cannot reach the daemons.
 //
 // One ssh process runs Relay on a gateway, which is any host that reaches the daemons. All connections are HTTP/2
-// streams on its standard input and output. The user therefore authenticates once, and sshd needs to allow neither
-// forwarding nor many sessions. The package does not handle TLS: that runs end to end, within the connections.
+// streams on the process's standard input and output. The user therefore authenticates once, and sshd need not allow
+// port forwarding or multiple sessions. The package does not handle TLS, which runs end to end, within the connections.
 package tunnel
 
 import (
@@ -19,7 +19,7 @@ import (
 // retryAfter is how long dials fail without a new attempt, after no gateway has answered.
 const retryAfter = 2 * time.Second
 
-// Tunnel dials through one of several gateways, and changes to another when it loses that one. It is safe for
+// Tunnel dials through an SSH gateway, and fails over to another gateway when the session is lost. A Tunnel is safe for
 // concurrent use.
 type Tunnel struct {
 	life    context.Context
@@ -114,7 +114,8 @@ func (a *attempt) expired() bool {
 	return a.session.client.Err() != nil
 }
 
-// search completes an attempt, and then owns its session. It tries one gateway at a time, so that prompts do not mix.
+// search connects to the first working gateway, publishes the result in a, and waits for the session to end. Gateways
+// are tried sequentially, to keep the prompts of ssh apart.
 func (t *Tunnel) search(a *attempt, gateways []string) {
 	var causes []string
 	for _, gateway := range gateways {

@@ -148,8 +148,8 @@ func ErrorToProto(e *cluster.Error) *planev1.ErrorDetail {
 	return d
 }
 
-// ErrorFromConnect returns the *cluster.Error that err carries, or err itself when it carries none, which
-// for a mutation means that its outcome is unknown.
+// ErrorFromConnect returns the *cluster.Error that err carries, or else err unchanged. In the second case, the outcome
+// of a mutation is unknown.
 func ErrorFromConnect(err error) error {
 	ce, ok := errors.AsType[*connect.Error](err)
 	if !ok {

@@ -1,6 +1,6 @@
 // Package wire converts between the domain types of internal/cluster and the API messages of naradplane.v1.
 //
-// It does not validate: a client's message is checked where it is used. Fields that are hidden from clients (a
+// The package does not validate: a client's message is checked where it is used. Fields that are hidden from clients (a
 // handoff's nonce hash and incarnation) are not part of the messages and convert back as zero.
 //
 // A domain error travels as a Connect code and one ErrorDetail; clients branch on the detail's reason, never on text.
