@@ -20,8 +20,8 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// accessList is the agent's copy of the grants. It is stored, so that it also applies after a start without
-// controllers.
+// accessList is the agent's copy of the grants. The copy is persisted, because the grants must also apply after a start
+// without controllers.
 type accessList struct {
 	current atomic.Pointer[cluster.Access]
 	wake    chan struct{}

@@ -12,8 +12,9 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// WhyAside returns why a copy is retained, or "" if it is not, and whether it stays until an operator discards it.
-// move is the outcome of the copy's latest outbound move and m its marker; both may be nil. It is a pure function.
+// WhyAside returns the reason for retaining a copy, or "" if the copy is not retained. permanent means that only an
+// operator can discard the copy. move and m are the outcome and the marker of the copy's latest outbound move; both may
+// be nil. WhyAside is a pure function.
 func WhyAside(s Situation, c store.Copy, m *transfer.Marker, move *cluster.Outcome) (why string, permanent bool) {
 	s.Synced = true
 	f := s.view().Of(s.Self, c)
@@ -54,7 +55,7 @@ func MayDropStaging(v transfer.MoveView) (ok bool, why string) {
 	return mayDelete(f)
 }
 
-// presumedDeleted is what the released API assumes about a topic that does not exist.
+// presumedDeleted is the Absence that the released API assumes for every missing topic.
 var presumedDeleted = cluster.Absence{Fate: cluster.FatePresumedDeleted}
 
 // viewForAnswers converts a view that its caller vouches for. A verdict on it carries no permit.

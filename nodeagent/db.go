@@ -117,7 +117,7 @@ func lockDir(o DBOptions) (io.Closer, error) {
 	return lock, nil
 }
 
-// mkdirSynced creates a directory and syncs each parent that gained an entry, so that it survives a crash.
+// mkdirSynced creates a directory durably, by syncing each parent that gained an entry.
 func mkdirSynced(fs vfs.FS, dir string) error {
 	var parents []string
 	for d := dir; ; {
@@ -284,7 +284,7 @@ func (db *DB) SetClusterID(id cluster.ClusterID) error {
 	return nil
 }
 
-// SetRemoved records that the cluster removed this node, so that a restart does not join it again.
+// SetRemoved records this node's removal from the cluster, to keep a restarted agent from rejoining.
 func (db *DB) SetRemoved() error { return db.put(removedKey, []byte{1}) }
 
 // SetOlder sets or clears the mark of a rolled-back data directory. The mark stays until all its partitions have been
@@ -379,8 +379,8 @@ type pebbleLog struct{ log *zap.SugaredLogger }
 func (l pebbleLog) Infof(format string, args ...any)  { l.log.Debugf(format, args...) }
 func (l pebbleLog) Errorf(format string, args ...any) { l.log.Errorf(format, args...) }
 
-// Fatalf is called on errors that Pebble cannot recover from. The process must exit, so that it never acknowledges data
-// that is not durable.
+// Fatalf is called on errors that Pebble cannot recover from. The process must exit, or the agent could acknowledge
+// data that is not durable.
 func (l pebbleLog) Fatalf(format string, args ...any) { l.log.Fatalf(format, args...) }
 
 // Journal is the part of the database that holds the records of moves, markers and salvage.

@@ -122,7 +122,7 @@ type Action struct {
 	Owner cluster.NodeID
 	// lost means that Problem is about files that only an operator can recreate.
 	lost bool
-	// copy is what ActRemove judges.
+	// copy is the candidate for removal in an ActRemove.
 	copy store.Copy
 }
 

@@ -27,7 +27,8 @@ const (
 	stageClosed
 )
 
-// drainView is what the node's view shows about its drain. It is zero unless the node is draining and owns nothing.
+// drainView is the state of this node's drain, taken from the node's view. The value is zero unless the node is
+// draining and owns nothing.
 type drainView struct {
 	drained bool
 	// drain is the revision at which the drain began.
@@ -76,8 +77,8 @@ func (s departureState) stage(now time.Time) stage {
 	return stageClosed
 }
 
-// departure is the agent's half of the end of a drain. It does no I/O and reads no clock; drain.go does both for it. It
-// is safe for concurrent use, and its zero value is in stageServing.
+// departure is the agent's half of the end of a drain. All I/O and clock reads are in drain.go. A departure is safe for
+// concurrent use, and the zero value is in stageServing.
 //
 // The watch calls observe. Three other goroutines take the steps, because a heartbeat must wait for neither a peer nor
 // the disk, and each wakes the next: recheckOwners asks the owners, checkPartitions examines the disk, and the session

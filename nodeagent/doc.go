@@ -12,15 +12,14 @@
 //
 // # Invariants
 //
-//   - I7: until the current incarnation is registered, the node refuses Begin and PrepareHandoff. A partition with
-//     an outbound marker accepts no writes before a linearizable read. Other partitions are served from the cached
-//     view, even without controllers. A service starts without them only as offlinestart.go describes.
+//   - I7: until the current incarnation is registered, the node refuses Begin and PrepareHandoff. A partition with an
+//     outbound marker accepts no writes before a linearizable read. Other partitions are served from the cached view,
+//     even without controllers. A service starts without controllers only as offlinestart.go describes.
 //   - I8: a mutation with an unknown outcome is never reported as refused.
-//   - I9: a linearizable read precedes every quarantine or deletion. A missing copy is never replaced by an empty
-//     one.
+//   - I9: a linearizable read precedes every quarantine or deletion. A missing copy is never replaced by an empty one.
 //   - I10: a lease starts when its heartbeat was sent, is measured by hostclock, and ends with the incarnation.
-//   - I11: a drained node states that the cluster needs nothing on it only by the rule of package leaving. The
-//     departure type tracks the stages that lead there.
+//   - I11: a drained node declares itself removable only by the rule of package leaving. The departure type tracks the
+//     stages before that statement.
 //
 // # Failures
 //

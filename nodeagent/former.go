@@ -14,8 +14,9 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// formerPrefix holds the last records of topics that have left the view, for as long as copies of them remain. They
-// name those copies, and show whether a tombstone concerns the same topic. Unlike topic records, they are not claimed.
+// formerPrefix holds the last records of topics that have left the view, for as long as local copies remain. The
+// records provide names for the copies, and show whether a tombstone concerns the same topic. Unlike topic records,
+// former records are not claimed after a restore.
 const formerPrefix = "former/"
 
 func formerKey(id cluster.TopicID) []byte {

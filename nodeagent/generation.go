@@ -12,8 +12,9 @@ import (
 
 const generationKey = metaPrefix + "generation"
 
-// generation is a counter on the agent's disk that rises when its logs have grown. The controllers replicate it, so
-// that they detect a rolled-back disk without replicating each high watermark. It is safe for concurrent use.
+// generation is a counter on the agent's disk that rises when the node's logs have grown. By replicating the counter,
+// the controllers can detect a rolled-back disk without replicating each high watermark. A generation is safe for
+// concurrent use.
 type generation struct {
 	db *DB
 	// synced is the value on disk. Heartbeats read it without waiting for I/O.

@@ -14,8 +14,9 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
-// errDiverged means that the controllers were rolled back and then reused the id of a topic that this node knows.
-// Following them would serve one topic's records under another's name, and delete the topics that they have forgotten.
+// errDiverged means that the controllers were rolled back and then reused the id of a topic that this node knows. An
+// agent that followed the controllers would serve one topic's records under another's name, and delete the topics lost
+// in the rollback.
 var errDiverged = cluster.Errorf(cluster.ReasonForeignStore, "the controllers' history has diverged from this node's")
 
 // divergedKey stores the topic whose id was reused. Without this record, deleting the new topic with that id would hide

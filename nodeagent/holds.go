@@ -38,9 +38,9 @@ type spareCopy struct {
 	demand  demand
 }
 
-// holds keeps the old copies of adopted data for reclaim_adopted_after. It also tracks those that wait for the return
-// of an evacuated partition, and evicts both kinds when their space is needed. It implements transfer.Holder, and
-// deletes nothing itself: the Reclaimer does, under all its other conditions.
+// holds retains the old copies of adopted data for reclaim_adopted_after, and tracks the copies that wait for an
+// evacuated partition to return. Both kinds are evicted when disk space is needed. holds implements transfer.Holder and
+// deletes nothing: the Reclaimer deletes an evicted copy once all other conditions are met.
 type holds struct {
 	a  *Agent
 	mu struct {
@@ -115,7 +115,8 @@ func (h *holds) Hold(c store.Copy) (left time.Duration, evicted string) {
 	return max(0, h.a.settings().ReclaimAdoptedAfter-spare.Age), ""
 }
 
-// settled reports whether a copy waits only for its hold to end. A drain leaves it, and an operator may discard it.
+// settled reports whether a copy waits only for its hold to end. Such a copy does not block a drain, and may be
+// discarded by an operator.
 func (h *holds) settled(c store.Copy) bool { return c.AdoptedAs != "" && h.find(c).Settled }
 
 // directories returns where the copies are that a drain leaves.

@@ -16,8 +16,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// LocalHandlers registers the services for the host's administrator. It checks no credentials, so the caller must serve
-// them only on a socket that other users cannot open, and must convert their errors with wire.Errors.
+// LocalHandlers registers the services for the host's administrator. The services check no credentials, and must be
+// served only on a socket that other users cannot open. The caller must also convert errors with wire.Errors.
 func (a *Agent) LocalHandlers(server *connect.Server) {
 	nodev1connect.RegisterLocalServiceHandler(server, localService{a})
 	nodev1connect.RegisterForwardingServiceHandler(server, localService{a})

@@ -93,8 +93,9 @@ func (a *Agent) removedWhileDown() bool {
 	return a.unadmitted.Load() && a.decommissioned()
 }
 
-// ControllerMembers returns the controllers' addresses from the replicated state. Unlike Controllers, it excludes
-// configured and hinted addresses, so it is safe to base authorization on it.
+// ControllerMembers returns the controllers' addresses from the replicated state. Unlike Controllers, the result never
+// includes hinted addresses, and is therefore safe for authorization. The configured addresses are returned only until
+// a state has arrived.
 func (a *Agent) ControllerMembers() []string {
 	if members := a.controllerMembers.Load(); members != nil && len(*members) > 0 {
 		return *members

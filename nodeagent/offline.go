@@ -15,9 +15,9 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// An agent without contact to the controllers accepts records on its last routes. If their topic was deleted and its
-// name reused meanwhile, they are stored under the deleted topic's ID, although the operator never meant to delete
-// them.
+// An agent without contact to the controllers accepts records according to the last known routes. Meanwhile, the topic
+// may have been deleted and recreated under the same name. The records are then stored under the deleted topic's ID,
+// although the operator never meant to delete these records.
 //
 // Invariant I9: such a topic is marked on disk before the first of those records is acknowledged. The mark ends once
 // the topic is known to have existed after contact was regained. A tombstone does not cover a marked topic's data.

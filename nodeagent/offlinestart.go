@@ -14,10 +14,10 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// A service must not be less available under the agent than under systemd, so the agent starts it even if no leader
-// confirms the owner. Two things stand in for that confirmation: the copy's durable record, which excludes a move, and
-// the answers of all reachable controllers and agents, which reveal a replacement if any of them knows of it. The agent
-// keeps asking until a leader answers, and stops a service that turns out to have a newer owner.
+// A service must not be less available under the agent than under systemd, so the agent starts the service even if no
+// leader confirms the owner. Two things stand in for that confirmation: the copy's durable record, which excludes a
+// move, and the answers of all reachable controllers and agents, which reveal any known replacement. The agent keeps
+// asking until a leader answers, and stops a service that turns out to have a newer owner.
 
 const (
 	// offlineStartLevel is the feature level from which "store replace" warns of these starts.
@@ -87,8 +87,8 @@ func (o *offlineStart) end() bool {
 	return asked
 }
 
-// storeOwnership stores what a start without controllers needs, before a service is reported as open. The periodic
-// writes would leave it down after a reboot that closely follows its move or its adoption.
+// storeOwnership persists the state needed for a start without controllers, before a service is reported as open. With
+// only the periodic writes, a reboot right after a move or an adoption would leave the service down.
 func (a *Agent) storeOwnership(p cluster.PartitionID, epoch cluster.Epoch) {
 	if t, _ := a.topic(p.Topic); t.Store != "" && a.db.cachedEpoch(p) < epoch {
 		a.saveCache()

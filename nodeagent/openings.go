@@ -12,9 +12,10 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// openingPrefix holds an opening for each partition that this node has served. It outlives the copy, so that restored
-// controllers can tell that an older copy elsewhere is outdated. A log's is deleted with the last trace of its topic.
-// A service's is retained, because the service may have been released and still run.
+// openingPrefix is the key prefix of the openings, one for each partition that this node has served. An opening
+// outlives the copy, because restored controllers need the opening to recognize an outdated copy elsewhere. A log's
+// opening is deleted with the last trace of the topic. A service's opening is retained, because the service may have
+// been released and still be running.
 const openingPrefix = "opened/"
 
 // opening is the last time that this node opened a partition.

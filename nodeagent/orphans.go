@@ -217,8 +217,8 @@ func (a *Agent) orphans() orphanCheck {
 	return orphanCheck{}
 }
 
-// orphanDiscarded gives up a topic once an operator has discarded the last of its data. That ends its moves, and
-// removes its markers and staging.
+// orphanDiscarded forgets a missing topic once an operator has discarded the topic's last data. Forgetting the topic
+// ends the moves, and removes the markers and staged copies.
 func (a *Agent) orphanDiscarded(gone store.Copy) {
 	check := a.orphans()
 	check.queues = slices.DeleteFunc(slices.Clone(check.queues), func(c store.Copy) bool { return c == gone })

@@ -275,8 +275,8 @@ func (f *Performer) dropStaging(
 	return 0, "", nil
 }
 
-// reportCancelled reports a move as reclaimed if it was cancelled before it reached its source, this node. Without a
-// marker nothing else would report it, and its outcome would never be deleted.
+// reportCancelled reports a move as reclaimed if the move was cancelled before reaching this node, the source. Such a
+// move has no marker to trigger the usual report, and the controllers would keep the outcome forever.
 func (f *Performer) reportCancelled(
 	ctx context.Context, p cluster.PartitionID, move cluster.MoveID, v transfer.MoveView,
 ) error {

@@ -17,8 +17,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// rollbackRecovery renumbers the logs of a data directory that was rolled back to an older state, and keeps the mark
-// that says so until it is done. It is safe for concurrent use.
+// rollbackRecovery renumbers the logs of a data directory that was rolled back to an older state. The directory stays
+// marked as rolled back until the renumbering is done. The type is safe for concurrent use.
 type rollbackRecovery struct {
 	db    *DB
 	store *stores.Stores

@@ -26,7 +26,8 @@ type seenMark struct {
 	written uint64
 }
 
-// noteRevision records a revision before the agent acts on it. It does no I/O. Only one goroutine may call it.
+// noteRevision records a revision in memory, before the agent acts on the revision. Only one goroutine may call
+// noteRevision.
 func (db *DB) noteRevision(rev cluster.Revision) {
 	db.seen.latest.Store(max(db.seen.latest.Load(), uint64(rev)))
 }

@@ -13,8 +13,9 @@ import (
 // far longer than a heartbeat may take.
 const maxSkew = time.Minute
 
-// clockCheck compares the wall clock with the leader's. It extrapolates the leader's time on the monotonic clock, so it
-// notices a step at once, also without contact. Its zero value is ready to use, and it is safe for concurrent use.
+// clockCheck compares the local wall clock with the leader's. The leader's time is extrapolated on the monotonic clock,
+// which reveals a local clock step immediately, even without contact. The zero value is ready, and safe for concurrent
+// use.
 type clockCheck struct{ last atomic.Pointer[leaderTime] }
 
 // leaderTime is the time in a heartbeat's response, and when that response arrived.

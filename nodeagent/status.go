@@ -23,7 +23,7 @@ import (
 
 func (a *Agent) report(all bool) *planev1.HeartbeatRequest {
 	req := &planev1.HeartbeatRequest{SeenRevision: uint64(a.seenRevision())}
-	// The departure comes first, so that the leader's second opinion rests on figures that are no older than it.
+	// Fill in the departure first. The leader checks the departure against the other fields, which must not be older.
 	a.departure.fill(req, time.Now())
 	a.reporter.fill(req, all)
 	req.SetBack, req.Level = a.rollback.report(), cluster.AgentLevel

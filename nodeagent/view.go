@@ -7,8 +7,9 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// View is one node's copy of the cluster state, built from its watch. It may lag the replicated state, so it never
-// justifies deleting data (I9). The zero value is an empty view at revision zero. It is not safe for concurrent use.
+// View is one node's copy of the cluster state, built from its watch. A view may lag the replicated state, and
+// therefore never justifies deleting data (I9). The zero value is an empty view at revision zero. A View is not safe
+// for concurrent use.
 type View struct {
 	// Revision is the last applied revision. At startup it comes from the cached view.
 	Revision    cluster.Revision
@@ -81,7 +82,8 @@ func (v *View) Lists(id cluster.TopicID) bool {
 	return ok && !v.Unlisted[id]
 }
 
-// Forget removes a topic that only this node remembers, once it is known to be removed. It reports whether it did.
+// Forget removes an unlisted topic from the view, and returns false for any other topic. Call Forget only once the
+// topic is known to have been removed from the cluster.
 func (v *View) Forget(id cluster.TopicID) bool {
 	if !v.Unlisted[id] {
 		return false

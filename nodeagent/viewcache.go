@@ -17,8 +17,8 @@ import (
 type cachedView struct {
 	Revision cluster.Revision
 	Nodes    []cluster.Node
-	// Topics and Assignments are stored only by older releases. Otherwise each has a key of its own, so that a change
-	// of the view does not rewrite them all.
+	// Only older releases store Topics and Assignments here. This release uses one key per topic and per assignment, to
+	// avoid rewriting every entry when the view changes.
 	Topics      []cluster.Topic
 	Assignments []cluster.Assignment
 	Controllers []cluster.Controller
@@ -39,8 +39,8 @@ type viewCache struct {
 	owned  map[cluster.PartitionID]cluster.Assignment
 }
 
-// saveChanged makes the keys under a prefix hold values, by writing those that differ from saved. It returns the new
-// mirror of these keys.
+// saveChanged stores values under a key prefix. saved mirrors the stored keys, and only the differences are written.
+// next is the mirror for the following call.
 func saveChanged[K, V comparable](
 	b *pebble.Batch, prefix string, saved map[K]V, values []V, keyOf func(V) K,
 ) (next map[K]V, err error) {

@@ -237,8 +237,8 @@ func (c *consumer) noteWithheld(resp *nodev1.ConsumeOwnedResponse) {
 	c.resp.Reserved += resp.GetReserved()
 }
 
-// take adds an owner's records to the response. It adds none and returns false if they exceed the remaining bytes,
-// which can happen because an owner always returns its first record.
+// take adds an owner's records to the response. If the records do not fit in a non-empty response, take adds nothing
+// and returns false. An owner can exceed the limit, because the first record is always returned.
 func (c *consumer) take(records []*nodev1.ConsumedRecord) bool {
 	var size cluster.Bytes
 	for _, r := range records {

@@ -6,7 +6,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// action is what a partition's worker does next with its batch.
+// action is the next step of a partition's worker for the current batch.
 type action uint8
 
 const (

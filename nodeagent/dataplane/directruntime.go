@@ -9,7 +9,7 @@ import (
 )
 
 // DirectRuntime replaces the goroutines and connections of direct appends in a simulation, and the goroutines of
-// hand-overs. Each ctx identifies the caller: it is that of the request, or the one that Go passed on.
+// hand-overs. Each ctx identifies the caller: ctx is either the request's context or the context that Go passed to fn.
 type DirectRuntime interface {
 	// Go runs fn concurrently.
 	Go(fn func(context.Context))

@@ -11,8 +11,8 @@
 //   - Ingress queue (ingress.go, dispatcher.go): if the owner is frozen, unreachable or slow, the agent stores the
 //     record in its own database and delivers it later. A produce therefore never fails because of a move.
 //
-// A direct append to a slow owner continues after its records were queued, and they are sent again only if it fails
-// (overdue.go).
+// A direct append to a slow owner continues after the records have been queued. The queue resends the records only if
+// the append fails (overdue.go).
 //
 // A queued record is removed only after an owner acknowledged it, or after its topic was deleted (I2). An
 // acknowledgement that takes longer than lease_ttl counts as unknown, and the record is sent again (I10). Queued
@@ -49,9 +49,9 @@
 // the end of the contiguous acknowledged prefix (I4). Later acknowledgements are stored with it as ranges. A receipt
 // names the epoch at which its log was opened, and is refused with STALE_RECEIPT in any other.
 //
-// A move is the exception (handover.go). Its source serves consumers through the freeze. After the flip, the new owner
+// A move is the exception (handover.go). The source serves consumers through the freeze. After the flip, the new owner
 // fetches the reservations and the acknowledgements that the final manifest lacks, and accepts their receipts. This is
-// best effort: without a timely answer it starts from the manifest, and records are delivered again.
+// best effort: without a timely answer the new owner starts from the manifest, and records are delivered again.
 //
 // Damaged records stay unacknowledged and are reported in every response, while the records around them are
 // delivered. Placeholders of lost records are reported once and acknowledged automatically.

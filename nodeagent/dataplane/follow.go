@@ -67,8 +67,8 @@ func (s *Service) Take(ctx context.Context, child, parent cluster.PartitionID, a
 type Following struct {
 	Topic      cluster.TopicID
 	Partitions int
-	// Behind counts the records not copied yet, Missed those that retention removed before they were copied, and Ahead
-	// those that the follower has and the parent has lost.
+	// Behind counts the records not copied yet. Missed counts the records that expired before being copied. Ahead
+	// counts the follower's records that the parent has lost.
 	Behind, Missed, Ahead uint64
 	// Stalled counts the partitions that are failing to copy. Problem is the error of one of them.
 	Stalled int

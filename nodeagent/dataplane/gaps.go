@@ -7,8 +7,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// gapTracker is an optional interface of a Log. Without it, a group misses the loss of records whose placeholders
-// expire before it reads them.
+// gapTracker is an optional interface of a Log. Without this interface, a group never learns of lost records whose
+// placeholders expire unread.
 type gapTracker interface {
 	NoteGaps(records []store.Record) error
 	TakeExpiredGaps(group string) cluster.OffsetRanges

@@ -184,8 +184,8 @@ func (o *owned) supersedeLocked(name string) {
 }
 
 // TakeOver calls open, which opens a log that has just flipped to this node, and then fetches the state of its
-// consumers from the source in the background. They wait for that for at most HandoverTimeout. token is the freeze
-// that flipped. The caller guarantees that this node has not served the copy before.
+// consumers from the source in the background. Consumers wait at most HandoverTimeout for the state. token is the
+// freeze that flipped. The caller guarantees that this node has not served the copy before.
 func (s *Service) TakeOver(
 	p cluster.PartitionID, source cluster.NodeID, token store.FreezeToken, open func() error,
 ) error {

@@ -72,7 +72,7 @@ type acceptance struct {
 	done   bool
 }
 
-// queue holds one partition's pending chunks: first those cached in memory, then those only on disk.
+// queue holds a partition's pending chunks. The chunks cached in memory precede the chunks that are only on disk.
 type queue struct {
 	mem  []*chunk
 	disk amount
@@ -226,8 +226,8 @@ func (in *ingress) commit(chunks []*chunk, size uint64) error {
 	return nil
 }
 
-// publish makes an acceptance visible once all earlier ones are, along with any that waited for it. A failed commit
-// may still have stored its chunks, so they are delivered too, but the queue then refuses new ones.
+// publish marks a as done, and queues the chunks of finished acceptances in their original order. The chunks of a
+// failed commit may be on disk, and are therefore delivered too. After such a failure, the queue refuses new chunks.
 func (in *ingress) publish(a *acceptance, err error) {
 	in.mu.Lock()
 	defer in.mu.Unlock()

@@ -108,7 +108,7 @@ func (in *ingress) recordsByTopic() map[cluster.TopicID]uint64 {
 	return out
 }
 
-// No node serves a partition between its flip and its opening, so a listing that misses one is repeated.
+// No node serves a partition between the flip and the opening, so an incomplete listing is retried.
 const (
 	listAttempts   = 5
 	listRetryAfter = 100 * time.Millisecond
@@ -139,8 +139,8 @@ type groupReport struct {
 	err    error
 }
 
-// askForGroups asks each owner for the partitions that the routes assign to it, so that a moving partition is counted
-// once. It also asks the other nodes, because any of them may have queued records.
+// askForGroups collects a topic's consumer groups. Each owner is asked only about the partitions routed to that owner,
+// to avoid counting a moving partition twice. The other nodes are asked too, because any node may have queued records.
 func (s *Service) askForGroups(ctx context.Context, topic cluster.Topic) []groupReport {
 	owned := map[cluster.NodeID][]uint32{}
 	for _, r := range s.router.Routes(topic.ID) {

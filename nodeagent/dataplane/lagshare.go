@@ -12,10 +12,10 @@ import (
 )
 
 const (
-	// maxAsked bounds the peers that one LagShares asks for group names, so that its cost does not grow with the
-	// cluster.
+	// maxAsked bounds the peers that a call of LagShares asks for group names, to keep the cost independent of the
+	// cluster's size.
 	maxAsked = 32
-	// minInTurn of them are chosen in turn, which bounds the calls that it takes to ask every peer.
+	// At least minInTurn peers are chosen round-robin, so every peer is asked within a bounded number of calls.
 	minInTurn = maxAsked / 2
 	// namesTimeout is how long an unresponsive peer delays LagShares.
 	namesTimeout = 2 * time.Second
@@ -36,7 +36,7 @@ type LagShare struct {
 	Partial bool
 }
 
-// lagMemory is what LagShares remembers between calls.
+// lagMemory holds the state of LagShares between calls.
 type lagMemory struct {
 	sync.Mutex
 	// witnesses are peers that named a group which this node does not know. They are asked first, and the others in

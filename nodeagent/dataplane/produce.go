@@ -30,7 +30,7 @@ func (h dataHandler) Produce(ctx context.Context, req *nodev1.ProduceRequest) (*
 		return nil, err
 	}
 	began := h.s.deps.Now()
-	// Count the request before its admission, so that Accepting cannot miss it.
+	// Count the request before the admission check. Otherwise Accepting could miss an admitted request.
 	h.s.accepting.Add(1)
 	if err := h.s.deps.AcceptsProduce(); err != nil {
 		h.s.accepting.Add(-1)

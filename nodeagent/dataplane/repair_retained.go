@@ -12,8 +12,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// retainedCopy is a copy on another node that has the owner's offsets: the one that the source of the partition's last
-// move still keeps, or the one that a running move has staged.
+// retainedCopy is a copy on another node with the same offsets as the owner's log: either the old copy on the source of
+// the last move, or the staged copy of a running move.
 type retainedCopy struct {
 	name string
 	node cluster.NodeID
@@ -78,8 +78,8 @@ func (k *retainedCopy) describe(out *nodev1.RepairPartitionResponse) {
 	}
 }
 
-// describeReturn explains how an old copy's records return to a log that is recreated. That log has new offsets, so
-// they can only be appended to it afterwards.
+// describeReturn adds a warning on how to restore an old copy's records to a recreated log. The recreated log has new
+// offsets, so the records can only be appended after the repair.
 func (k *retainedCopy) describeReturn(out *nodev1.RepairPartitionResponse, partition string) {
 	if k.read != nil {
 		out.Warnings = append(out.Warnings, fmt.Sprintf("%s keeps the records from before the last move; shortly "+

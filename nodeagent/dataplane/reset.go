@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// groupTimeout is how long a call about groups waits for a peer, and a change for a handoff to finish. It is
-	// shorter than a client's timeout for one attempt, so that the client learns which peer hangs.
+	// groupTimeout bounds both a group call's wait for a peer and a group change's wait for a handoff. The value is
+	// below a client's timeout per attempt, so the client receives the error that names the unresponsive peer.
 	groupTimeout = 3 * time.Second
 	resetRetry   = 50 * time.Millisecond
 )

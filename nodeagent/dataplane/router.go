@@ -199,8 +199,8 @@ func (r *Router) Changed() <-chan struct{} {
 	return r.mu.changed
 }
 
-// TopicChanged is like Changed, but only for changes to one topic or to any node. Consumers use it so that other topics
-// do not wake them.
+// TopicChanged is like Changed, but only for changes to one topic or to any node. Waiting consumers are therefore not
+// woken by other topics.
 func (r *Router) TopicChanged(id cluster.TopicID) <-chan struct{} {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -344,8 +344,9 @@ func unknownTopic(rev cluster.Revision, name string) error {
 	return cluster.NoTopic(name)
 }
 
-// Gone reports whether a topic no longer exists. Topic IDs are creation revisions, so that holds for a topic that is
-// absent at or after that revision, unless a restore may have lost it. Gone does not justify dropping queued records.
+// Gone reports whether a topic no longer exists. A topic's ID is the revision of creation, so a topic absent from
+// routes of that or a later revision is gone, unless a restore may have lost the topic. Gone does not justify dropping
+// queued records.
 func (r *Router) Gone(id cluster.TopicID) bool {
 	r.mu.RLock()
 	defer r.mu.RUnlock()

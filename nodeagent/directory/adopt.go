@@ -18,7 +18,7 @@ import (
 
 // whyMoved is the notice left in place of an adopted directory once its files are deleted.
 //
-// An adopted directory keeps its path, so that the service keeps running with its existing settings. The partition's
+// Adoption leaves a directory in place, because the service must keep running with unchanged settings. The partition's
 // record refers to that path. When the partition is frozen or moves away, the directory is fenced like any other copy.
 
 const whyMoved = "naradctl-plane adopted the directory that was here. It is on another host by now, or was deleted; " +
@@ -26,7 +26,7 @@ const whyMoved = "naradctl-plane adopted the directory that was here. It is on a
 	"Remove it once nothing starts the service on this host."
 
 // deletingSuffix marks fenced files whose deletion has begun. Anything with this suffix is erased, so the suffix must
-// differ from those that operators use, such as ".old".
+// differ from any suffix that operators use, such as ".old".
 const deletingSuffix = ".being-deleted-by-naradctl-plane"
 
 // removeAdopted atomically removes the fenced files of an adopted copy and leaves a notice at the original path. The

@@ -263,8 +263,8 @@ func checkNewBooking(sl *slot, c *booking) error {
 	return nil
 }
 
-// prepare creates the fenced directory of the copy, for the agent alone. The path must be vacant; see survey. An empty
-// directory there is reused, so that its quota, subvolume or inode flags apply to the data.
+// prepare creates the copy's fenced directory, accessible only to the agent. The path must be vacant; see survey. An
+// existing empty directory is reused, because a quota, a subvolume or inode flags may have been set up for the data.
 func (c *booking) prepare() (fstree.ID, error) {
 	at := c.files()
 	if err := makeParents(filepath.Dir(c.Path)); err != nil {
@@ -301,8 +301,9 @@ func (c *booking) fence() error {
 	return at.fence(fmt.Sprintf(whyArriving, at.away))
 }
 
-// makeParents durably creates a directory and its parents, so that any service can traverse them whatever the umask.
-// Each gets the owner of the directory above it, as /var/lib/postgresql/17 does from pg_createcluster.
+// makeParents durably creates dir and any missing parents. The mode is 0755 regardless of the umask, because every
+// service must be able to traverse the path. Each new directory gets the parent's owner, as /var/lib/postgresql/17 does
+// from pg_createcluster.
 func makeParents(dir string) error {
 	if exists(dir) {
 		return nil

@@ -14,7 +14,7 @@ import (
 const maxBaseName = 190
 
 // checkDataPath returns a BLOCKED error if a service's data may not be at dir, whatever dir holds. Adoptions and moves
-// share this check, so that a service can return to the path at which it was adopted.
+// share this check, because a path accepted for adoption must also be accepted for a move back.
 func (s *Store) checkDataPath(dir string) error {
 	if len(filepath.Base(dir)) > maxBaseName {
 		return blocked("the last element of %s is longer than %d bytes", dir, maxBaseName)

@@ -185,8 +185,8 @@ func checkEmpty(c booking, own []record) (placeholders []fstree.Name, err error)
 	return placeholders, nil
 }
 
-// foreignData returns the BLOCKED error for a directory whose data is not the partition's. It never advises removing
-// that data, which may belong to a service that is merely stopped.
+// foreignData returns the BLOCKED error for a directory whose data is not the partition's. The message never advises a
+// removal, because the data may belong to a stopped service.
 func foreignData(dir, how string) error {
 	if servers, _ := openfiles.Servers(dir); len(servers) > 0 {
 		// The first process is usually the parent of the others.

@@ -17,7 +17,8 @@ import (
 // syncFSFrom is the number of files at which one sync of the whole file system replaces an fsync per file.
 const syncFSFrom = 256
 
-// settled is how old a file's last change must be when it is synced, so that its times reveal any later change.
+// settled is the minimum age of a file's last change at the time of a sync. After a more recent change, a further write
+// could leave the file's timestamps unchanged.
 const settled = time.Second
 
 // stamp is the metadata that changes whenever a settled file changes. Its times are in Unix nanoseconds.

@@ -7,14 +7,14 @@
 //
 // # Rules
 //
-//   - I6, I7: a freeze is recorded durably before the driver is called, survives restarts, and ends only with Thaw.
-//     An agent restart does not disturb a service that was not frozen, because no flip is possible without a freeze.
+//   - I6, I7: a freeze is recorded durably before the driver is called, survives restarts, and ends only with Thaw. An
+//     agent restart does not disturb a service that was not frozen, because no flip is possible without a freeze.
 //   - A copy that is frozen, closed or awaiting its flip is fenced, so that neither a reboot nor an operator can start
 //     the service on it.
 //   - A freeze is complete when no process has a file open or mapped for writing. This is checked again after fencing.
-//   - A mutable file counts as unchanged only if its timestamps are, and it was hashed after an fsync at least one
-//     second after its last change. Timestamps are coarse, and lag for mapped files. All others are re-read, as is
-//     every file on a file system that does not maintain them.
+//   - A mutable file counts as unchanged only if the timestamps are unchanged, and the file was hashed after an fsync
+//     at least one second after the last change. The margin is needed because timestamps are coarse, and lag for mapped
+//     files. All other files are re-read, as is every file on a file system without reliable timestamps.
 //   - I1: a copy that failed to start after its flip is stranded. It stays stopped until the controllers decide.
 //   - I9: an empty directory is initialized once, after Create. Every deletion names the copy's identity and begins
 //     with a rename.
@@ -30,7 +30,7 @@
 //	<dir>/trash/
 //
 // Each copy holds "copy.json" (see record) and the driver's directory, named "data", or "away" while it is fenced.
-// Between its flip and its first successful start it also holds "baseline". A copy that a move brought keeps the
+// Between the flip and the first successful start, a copy also holds "baseline". A copy that a move brought keeps the
 // files of its audit (see reading). The files of an adopted directory, and of a move to a chosen path (see booking),
 // are at that path instead.
 package directory

@@ -78,8 +78,8 @@ func (st *staging) prepare(ctx context.Context, m store.Manifest) error {
 	if err := st.flushFor(m); err != nil {
 		return err
 	}
-	// Files that clients are writing to have no digests yet. Read them back now, so that the freeze has to read only
-	// the blocks that change later.
+	// Files that clients are writing have no digests yet. Reading the files back now shortens the freeze, which has to
+	// read only the blocks changed later.
 	var unproven []store.File
 	for _, want := range m.Files {
 		isTree := want.Name == treeName || want.Name == changesName

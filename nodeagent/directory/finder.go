@@ -68,7 +68,7 @@ func (f finder) located(dir string) (running contract.Running) {
 	return running
 }
 
-// nameServer describes the service in dir without its workers. It returns "" if it finds none.
+// nameServer describes the service in dir, without worker processes. The result is "" if no service is found.
 func (f finder) nameServer(dir string) string {
 	if f.locates() {
 		if running, err := f.driver.Extras.Containers.Locate(dir); err == nil {

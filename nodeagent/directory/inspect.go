@@ -130,7 +130,7 @@ func (s *Store) inspect(
 	if err != nil {
 		return nil, nil, err
 	}
-	// An empty directory is acceptable if a service uses it: the service may write its data only when it exits.
+	// Accept an empty directory that is in use, because the service may write data only on exit.
 	entries, err := os.ReadDir(dir)
 	if err == nil && len(entries)+len(processes) == 0 {
 		err = cluster.Invalid("directory", "%s is empty: %s", dir, ifEmpty)

@@ -16,7 +16,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// listing is the state of a partition's directory at its latest manifest. It is immutable once it is complete.
+// listing is the state of a partition's directory at the latest manifest. A complete listing is immutable.
 type listing struct {
 	dir    string
 	use    driver.Files
@@ -40,7 +40,7 @@ type listing struct {
 // node is one entry of a listing.
 type node struct {
 	fstree.Entry
-	// quiet means that the entry had settled when it was read, so it is valid for as long as the stamp is unchanged.
+	// quiet means that the entry had settled before being read, and therefore stays valid while the stamp is unchanged.
 	quiet bool
 	// The remaining fields are set only for files with content.
 	name, identity string

@@ -34,8 +34,8 @@ func (st *staging) ReadStaged(name string, off int64, data []byte) error {
 		err = errors.Join(err, file.Close())
 	}
 	if err != nil {
-		// The file may have been removed or shortened from outside. guarded detects such a change even with nothing to
-		// do, and empties the file so that the move fetches it again.
+		// Another process may have removed or shortened the file. guarded detects the change even with a no-op, and
+		// empties the file to make the move fetch the data again.
 		return cmp.Or(f.guarded(func() error { return nil }), err)
 	}
 	return nil

@@ -193,7 +193,7 @@ func checkSpec(spec []byte) error {
 }
 
 // planFileMove estimates a file move from metadata and a sample. Only a dry run looks for entries that cannot be
-// copied: a real move finds them when it builds its first manifest.
+// copied, because a real move finds such entries while building the first manifest.
 func (s *Store) planFileMove(ctx context.Context, sl *slot, r record, dryRun bool) (store.Plan, cluster.Bytes, error) {
 	use, err := s.filePatterns(ctx, sl, r)
 	if err != nil {

@@ -136,8 +136,8 @@ func filesIn(dir string) files {
 	return files{filepath.Join(dir, dataName), filepath.Join(dir, awayName)}
 }
 
-// files returns the paths for the copy whose record is in dir. An adopted directory is fenced at its own location, so
-// that the rename stays within its file system.
+// files returns the paths for the copy whose record is in dir. An adopted directory is fenced at the adopted location,
+// because a rename cannot cross file systems.
 func (r record) files(dir string) files {
 	if r.Adopted != "" {
 		return adoptedFiles(r.Adopted, r.AwaySuffix)

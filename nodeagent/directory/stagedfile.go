@@ -32,7 +32,7 @@ type stagedFile struct {
 	// proven marks the blocks that were read back after a sync and not written since.
 	proven []bool
 	guard  stampGuard
-	// allocation is what the file was last given. It is nil once its length has changed.
+	// allocation is the disk allocation last applied to the file, or nil if the length has changed since.
 	allocation *fstree.Allocation
 }
 

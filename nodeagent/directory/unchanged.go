@@ -26,8 +26,8 @@ type stampGuard struct {
 	changing int
 }
 
-// revalidate discards the file's proof if it was changed from outside, and reports whether it was. A file that is
-// missing or has another length is emptied, so that it is fetched again. No change may be in progress.
+// revalidate reports whether another process has changed the file, and in that case discards the file's proof. A
+// missing or resized file is emptied, to be fetched again. The move must not be changing the file concurrently.
 func (f *stagedFile) revalidate() (changed bool, err error) {
 	info, err := f.dir.Lstat(f.path)
 	if fstree.Vanished(err) || err == nil && (!info.Mode.IsRegular() || info.Size != f.size) {

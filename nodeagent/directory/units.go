@@ -74,7 +74,8 @@ func (*Store) WithoutAutostart(hindrances []string, unit string) []string {
 	return slices.DeleteFunc(hindrances, func(text string) bool { return text == autostartProblem(unit) })
 }
 
-// autostartProblem starts with the reason of the step that resolves it, so that the CLI prints only the step.
+// autostartProblem describes a unit that must be disabled. The text starts with the reason of the DisableUnit step,
+// which lets the CLI recognize the duplicate and print only the step.
 func autostartProblem(unit string) string {
 	return fmt.Sprintf("%s: %s", hostcmd.DisableUnit(unit).Reason, cmdline.New("systemctl", "disable", unit))
 }

@@ -12,9 +12,9 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// This file audits consumer groups. They change on both nodes: the source accepts commits until it closes its copy, and
-// the destination from the moment it opens it. What the destination first served must therefore lie between the
-// source's state file at the freeze and its last one.
+// This file audits consumer groups, whose positions change on both nodes. The source accepts commits until the old copy
+// closes, and the destination as soon as the new copy opens. The destination's first positions must therefore lie
+// between the source's positions at the freeze and the source's final positions.
 
 // witness holds a partition's readings for the audits of its latest moves. It is not stored: a crash can lose a commit
 // that the manifest had, so the state file is no upper bound after a restart.
@@ -84,7 +84,7 @@ func (w *witness) noteFrozen(l *Log, token store.FreezeToken) {
 	}
 }
 
-// noteOpened asks a log that clients cannot reach yet for the positions that it will give them.
+// noteOpened records the group positions of a newly opened log, before any client can change a position.
 func (w *witness) noteOpened(l *Log) {
 	if w.confirmed == 0 || store.Identity(w.confirmed) != l.copyID {
 		return
@@ -190,8 +190,8 @@ func compareGroups(frozen, closed, arrived map[string]cursor) (found []store.Mis
 	return found, skipping
 }
 
-// firstBeyond returns the first record that c has acknowledged and other has not. Unless other is complete, it may have
-// dropped its highest ranges (see MaxAckedRanges), so c's ranges above them do not count.
+// firstBeyond returns the first record that c has acknowledged and other has not. Unless complete is set, other may
+// have lost its highest ranges (see MaxAckedRanges), so offsets beyond the last range of other do not count.
 func (c cursor) firstBeyond(other cursor, complete bool) (cluster.Offset, bool) {
 	if c.Offset > other.Offset {
 		return other.Offset, true

@@ -16,7 +16,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// This file is the source's side of an audit. It reads a closed copy without locks, so that it delays no later move.
+// This file is the source's side of an audit. The closed copy is read without locks, to avoid delaying a later move.
 
 const (
 	// auditStep is the number of bytes after which DigestCopy starts no further segment.
@@ -145,7 +145,7 @@ func (s *Store) DigestCopy(
 				continue
 			}
 			digest, err := s.digestFile(ctx, x.path, x.size)
-			// A segment that the source cannot read has no matching digest, so it is compared by its records.
+			// A damaged segment gets no matching digest, which makes the audit compare the individual records.
 			if err != nil && !suggestsDamage(err) {
 				return err
 			}

@@ -10,7 +10,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// Backlog is what a log's consumer groups have yet to acknowledge, at one moment. Lost offsets are not counted.
+// Backlog is a snapshot of the records that a log's consumer groups have not acknowledged. Lost offsets are not
+// counted.
 type Backlog struct {
 	Groups []Group
 	// Records is the number of retained records, all of which a new group would receive.

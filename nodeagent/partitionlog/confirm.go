@@ -10,8 +10,8 @@ import (
 
 var _ store.Confirmer = (*Store)(nil)
 
-// ConfirmCopy implements store.Confirmer. It checks the state file and the size of every segment. It also reads the
-// segments below end, except those that have not changed since an audit or an earlier call read them.
+// ConfirmCopy implements store.Confirmer by checking the state file and the size of every segment. Segments below end
+// are also read, unless unchanged since an audit or an earlier call.
 func (s *Store) ConfirmCopy(
 	ctx context.Context, p cluster.PartitionID, move cluster.MoveID, end cluster.Offset,
 ) (store.Confirmation, error) {

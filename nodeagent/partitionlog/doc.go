@@ -1,21 +1,22 @@
 // Package partitionlog is the built-in store: one segmented, movable log per partition. Store implements
 // store.PartitionStore, and Log serves produce and consume.
 //
-// It does not decide who owns a partition and uses no network. Except for expired segments, it deletes only what it
-// is told to.
+// The package does not decide who owns a partition, and uses no network. Except for expired segments, data is deleted
+// only at the caller's request.
 //
 // # Invariants
 //
 //   - I2, I3: an append is acknowledged after its fsync. Recovery sets the high watermark (HWM) to the end of the last
 //     complete frame. Records that were written but must stay invisible, after a failed sync or an expired lease, form
-//     the hidden tail. The state file keeps the HWM below it, across restarts and moves, until the next append cuts it.
+//     the hidden tail. The state file keeps the HWM below the hidden tail, across restarts and moves, until the next
+//     append truncates the tail.
 //   - Manifests and reads for copying expose only synced bytes. Exposed bytes never change under the same file
 //     identity: cutting or repairing a segment changes its identity.
-//   - Freezing takes the write lock. An append in progress is in the manifest; queued ones fail with FROZEN.
-//     So do all other changes (change.go), except those to a consumer's progress.
+//   - Freezing takes the write lock. An append in progress is in the manifest; queued ones fail with FROZEN. So do all
+//     other changes (change.go), except those to a consumer's progress.
 //   - I5: Finalize verifies names, sizes, digests and the coverage of [log start, log end), and syncs everything.
-//   - I9: a removal names the copy's identity and starts with a rename, so it is atomic. An audit compares the
-//     log with a move's source copy before that is removed, and repairs damage from it.
+//   - I9: a removal names the copy's identity and starts with a rename, so it is atomic. An audit compares the log with
+//     a move's source copy before the removal, and repairs damage from the source copy.
 //   - I10: during a move, an append is acknowledged only if the lease is still valid after the fsync.
 //
 // # Failures

@@ -19,8 +19,8 @@ import (
 // promotion, or the identity of the copy that replaced a lost one; the first history is zero. A divergence records the
 // first reused offset.
 //
-// Marks, divergences, holds and fills are called notes. They are stored as consumer groups with names that clients
-// cannot use, so the state files and manifests of every release carry them, and they move with the partition.
+// Marks, divergences, holds and fills are called notes. A note is stored as a consumer group with a name that clients
+// cannot use. The state files and manifests of every release carry groups, so notes always move with the partition.
 const (
 	markPrefix       = "/mark/"
 	divergencePrefix = "/parted/"

@@ -78,8 +78,8 @@ func (l *Log) freeze(ctx context.Context, token store.FreezeToken) error {
 	l.queue.Unlock()
 	finish(reqs, 0, frozenError(l.p, token))
 
-	// The queue is now empty and stays empty. Wait for the append in progress, if any: it was accepted before the
-	// freeze, and syncs before it releases the write lock, so the final manifest includes it.
+	// The queue is now empty and stays empty. Wait for the append in progress, if any. That append was accepted before
+	// the freeze and syncs under the write lock, so the final manifest includes the records.
 	select {
 	case l.write <- struct{}{}:
 		if token.Handoff != cluster.FenceHandoff {

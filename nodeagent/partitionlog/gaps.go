@@ -17,7 +17,8 @@ import (
 // notes keep retention from hiding the loss:
 //
 //   - A gap keeps its placeholders for as long as the lost records would have stayed.
-//   - When they expire, each group that has not passed them gets a notice, which stays until the group consumes again.
+//   - When the placeholders expire, each group that has not passed the gap gets a notice, which stays until the group
+//     consumes again.
 const (
 	gapPrefix    = "/gap/"
 	noticePrefix = "/lost/"
@@ -70,7 +71,7 @@ func (l *Log) gapsLocked() (gaps []gap) {
 	return gaps
 }
 
-// addGapLocked notes a gap, and merges it with those that it touches.
+// addGapLocked records a gap, merged with any overlapping or adjacent gaps.
 func (l *Log) addGapLocked(g gap) {
 	gaps := l.gapsLocked()
 	count := len(gaps)

@@ -138,9 +138,9 @@ func (s *Store) eachCopy(sl *slot, dir string, fn func(id uint64, m *copyMeta)) 
 }
 
 // removeTwin cleans up after a power failure during a rename, which can leave the same copy both in the active place
-// and at path. The active one stays: a rename into that place is then complete, and a rename out of it is repeated. A
-// staging directory that was created for an already installed move also matches, but it is empty, so removing it loses
-// nothing.
+// and at path. The active copy stays: a rename into the active place is then complete, and a rename in the other
+// direction is repeated. A staging directory that was created for an already installed move also matches, but is empty
+// and safe to remove.
 //
 // Invariant I9: an equal identity alone proves no twin. An operator may have restored an older backup of the same copy.
 func (s *Store) removeTwin(sl *slot, path string, id store.Identity) (bool, error) {

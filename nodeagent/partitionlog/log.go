@@ -9,8 +9,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// Log is an open partition. It is safe for concurrent use. Store.Close closes it, as does any operation that moves or
-// deletes the copy; its methods then fail with NOT_OWNER. Reopening the copy creates a new Log.
+// Log is an open partition, and is safe for concurrent use. A Log is closed by Store.Close, and by any operation that
+// moves or deletes the copy. The methods of a closed Log fail with NOT_OWNER. Reopening the copy creates a new Log.
 type Log struct {
 	store    *Store
 	p        cluster.PartitionID

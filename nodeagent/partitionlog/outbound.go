@@ -45,8 +45,8 @@ func (s *Store) OpenFile(p cluster.PartitionID, name string) (store.ReadFile, er
 
 // outboundFile is a segment that is open for a move.
 //
-// A move sends bytes unverified. A destination that rejects them does not say so, but requests them again. The segment
-// is therefore verified whenever a request starts within the bytes that were already sent.
+// A move sends bytes unverified. A destination reports no error for damaged bytes, and only repeats the request. The
+// segment is therefore verified whenever a request starts within the bytes that were already sent.
 //
 // Invariant I9: earlier owners keep their copies only if the damage is reported.
 type outboundFile struct {
@@ -93,8 +93,8 @@ func (f *outboundFile) ReadAt(b []byte, off int64) (int, error) {
 	return n, err
 }
 
-// verify inspects the segment and returns its first damage. It is best effort: the log may be closed, and its open
-// files remain readable.
+// verify returns the first damage in the segment. The check is best effort, because a move can still read open files
+// after the log has closed.
 func (f *outboundFile) verify() error {
 	if found, err := f.log.inspect(context.Background(), f.segment, nil); err == nil && len(found.damage) > 0 {
 		return found.damage[0]

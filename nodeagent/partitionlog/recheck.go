@@ -16,8 +16,8 @@ func (s *Store) stampOf(path string) (fileStamp, error) {
 	return fileStamp{info.Size(), info.ModTime()}, nil
 }
 
-// recheck marks a staged file as unverified if its size or modification time has changed since it was compared, so that
-// it is read again. This costs one stat. Damage that changes neither is left for the audit to find.
+// recheck marks a staged file for another verification if the size or the modification time has changed since the
+// comparison. The check costs one stat. Damage that changes neither is left for the audit to find.
 func (st *staging) recheck(f *stagedFile) error {
 	if f.stamp == (fileStamp{}) {
 		return nil

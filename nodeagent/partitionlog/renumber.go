@@ -30,7 +30,7 @@ func renumberBase(end cluster.Offset) cluster.Offset {
 	return (end + renumberStride + renumberStride/2) / renumberStride * renumberStride
 }
 
-// reached is what the controllers know about a log's past, used to detect a rollback.
+// reached holds the controllers' record of how far a log once extended, used to detect a rollback.
 type reached struct {
 	hwm cluster.Offset
 	// rolledBack means that the log is known to have been rolled back, regardless of its length.
@@ -53,8 +53,9 @@ func (sl *slot) needsRenumbering(l *Log) bool {
 }
 
 // Reached tells the store a high watermark that the partition's active copy is known to have had on this node. A log
-// that ends below it was rolled back, and is renumbered before any further append: now if it is open, or else when it
-// is opened. If anew is set, the log is renumbered regardless of its length. Renumbering calls Options.Renumbered.
+// that ends below hwm was rolled back, and is renumbered before any further append: immediately if the log is open, and
+// otherwise on the next open. If anew is set, the log is renumbered regardless of its length. Renumbering calls
+// Options.Renumbered.
 func (s *Store) Reached(p cluster.PartitionID, hwm cluster.Offset, anew bool) error {
 	sl := s.locked(p)
 	defer sl.structure.Unlock()

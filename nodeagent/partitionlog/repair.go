@@ -296,7 +296,7 @@ func (r *repair) swap() error {
 	return writeState(fs, l.dir, st.encode())
 }
 
-// keep preserves a damaged file of the active copy outside its directory, so that it survives a move.
+// keep links or copies a damaged file out of the active copy's directory, which a later move would delete.
 func (s *Store) keep(p cluster.PartitionID, name string, result *Repaired) error {
 	from := s.fs.PathJoin(s.activeDir(p), name)
 	if _, err := s.fs.Stat(from); notExist(err) {

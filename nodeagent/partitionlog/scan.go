@@ -59,8 +59,8 @@ type checker struct {
 	last int64          // newest record time
 	idx  index
 
-	// These fields describe the partial frame after good: the number of bytes seen, its header, its total length (zero
-	// until known) and its running checksum. Its key and value are not buffered.
+	// These fields describe the partial frame after good: the number of bytes seen, the header, the total length (zero
+	// until known) and the running checksum. The frame's key and value are not buffered.
 	begun int
 	head  [FrameOverhead]byte
 	want  int

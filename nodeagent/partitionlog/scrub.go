@@ -33,8 +33,8 @@ const (
 	monitorFiles    = 200
 	// checkpointAfter is how long the state file may lag behind the end of the log before the monitor updates it.
 	checkpointAfter = 10 * time.Second
-	// slowMove is how long a log may be moving before the monitor verifies it, so that damage is found
-	// before a throttled copy reaches it.
+	// slowMove is the duration of a move after which the monitor verifies the log, to find damage sooner than a
+	// throttled copy would.
 	slowMove = 10 * time.Second
 )
 
@@ -145,7 +145,7 @@ func (c *scrubber) monitor(ctx context.Context) {
 	}
 }
 
-// monitorState is what the monitor remembers about a log. Only the monitor's goroutine accesses it.
+// monitorState holds the monitor's state for one log, and belongs to the monitor's goroutine.
 type monitorState struct {
 	movingSince time.Time
 	verified    bool

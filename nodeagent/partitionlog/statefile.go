@@ -21,7 +21,7 @@ type stateFile struct {
 	// replace the file.
 	slotSize int
 	number   uint64 // of the newest state
-	// repeated means that both slots hold the newest state, which tells the next open that it is durable.
+	// repeated means that both slots hold the newest state. The next open takes the repetition as proof of durability.
 	repeated bool
 }
 

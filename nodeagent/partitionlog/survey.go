@@ -45,7 +45,7 @@ type survey struct {
 	next cluster.Offset
 	// newest is the time of the newest intact record.
 	newest int64
-	// foreign means that the file belongs to another log, so that none of its records count.
+	// foreign means that the file belongs to another log. All records in a foreign file are ignored.
 	foreign bool
 }
 

@@ -19,7 +19,7 @@ func (s *Stores) AbilitiesOf(p cluster.PartitionID) (*extension.Abilities, error
 // Unwrapped returns s. Like AbilitiesOf, it is meant for this module's packages.
 func (s *Stores) Unwrapped() store.PartitionStore { return s }
 
-// StoreOf returns the store that keeps p, so that callers can use its optional interfaces.
+// StoreOf returns the store that holds p. Callers check the result for optional interfaces.
 func (s *Stores) StoreOf(p cluster.PartitionID) (store.PartitionStore, error) {
 	st, err := s.AbilitiesOf(p)
 	if st == nil {
