@@ -20,8 +20,8 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// Mover runs the destination's side of every move to this node. The controller limits their number. Create it with
-// NewMover and stop it with Close. It is safe for concurrent use.
+// Mover runs the destination's side of every move to this node. The controller limits the number of moves. Create a
+// Mover with NewMover, and call Close after use. A Mover is safe for concurrent use.
 type Mover struct {
 	cfg     MoverConfig
 	holder  extension.HolderAbilities
@@ -189,7 +189,7 @@ func (m *Mover) startNext(p cluster.PartitionID) {
 
 func (m *Mover) finished(r *run) {
 	m.mu.Lock()
-	// A run that stopped early stays registered until the next restart, so that nothing else touches its copies.
+	// A run that stopped early stays registered until the next restart, to keep other code away from the run's copies.
 	if r.st.Phase == move.Done && r.crashed == nil {
 		delete(m.mu.runs, r.p)
 		m.startNext(r.p)

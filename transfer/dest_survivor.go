@@ -29,7 +29,7 @@ type survivor struct {
 	copied bool
 	// whole means that the move's present copy has had all of the source's data.
 	whole atomic.Bool
-	// resumed is what a restarted agent has found staged. It is reported until the source responds.
+	// resumed holds the staged bytes found after a restart, which are reported until the source responds.
 	resumed atomic.Pointer[stagedBytes]
 	// outageUntil is the time until which the move's end is attributed to an outage of this node.
 	outageUntil atomic.Int64

@@ -19,8 +19,9 @@
 //	flipping                             (decided by the controllers)
 //	confirming, opening, reporting       NotifyOpened, or the watch     redirecting, flipped
 //
-// A warm move has the same phases. Its manifest is a replication position, a tunnel replaces the bulk reads, and a
-// standby replaces the staging directory. See store.Replicating. A copier holds what differs by the kind of move.
+// A warm move has the same phases. The manifest is a replication position, a tunnel replaces the bulk reads, and a
+// standby replaces the staging directory. See store.Replicating. A copier implements the steps that differ between
+// kinds of move.
 //
 // Once the destination has opened the partition, the Reclaimer audits the move: it compares the source's copy with
 // what arrived, through the AuditService.

@@ -212,9 +212,10 @@ func (r *round) stageFile(ctx context.Context, j job) error {
 // writeFunc writes to a staged file.
 type writeFunc func(name string, off int64, data []byte) error
 
-// stagger returns the function that appends to a job's file. If the copy yields to clients, it first waits until the
-// previous file is half staged or done. Streams that start together fill all their buffers in one burst, which delays
-// clients. Strictly sequential ones are limited to one TCP window, and leave the link idle for a round trip per file.
+// stagger returns the function that appends to a job's file. If the copy yields to clients, stagger first waits until
+// the previous file is half staged or done. Streams that start together fill all their buffers in one burst, which
+// delays clients. Strictly sequential streams are limited to one TCP window, and leave the link idle for a round trip
+// per file.
 func (r *round) stagger(j job) (write writeFunc, done func()) {
 	staging := r.staging
 	if !staging.Yields() {

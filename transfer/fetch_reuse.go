@@ -185,7 +185,8 @@ func (u *reuse) stageWindow(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// verify reads a block, and keeps it if it has the manifest's digest. Otherwise it fetches the pages that differ.
+// verify reads a block of the old copy, and reuses the block if the digest matches the manifest. Otherwise verify
+// fetches the pages that differ.
 func (u *reuse) verify(ctx context.Context, b *oldBlock) error {
 	want, data := b.file.want, b.data
 	if b.data = nil; b.hole {

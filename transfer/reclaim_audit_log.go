@@ -16,9 +16,9 @@ import (
 // retentionLag is how long the source waits to learn of a shorter retention that the owner may have applied.
 const retentionLag = 3 * time.Second
 
-// compareLog has the current owner compare the next segments. That need not be the move's destination: later moves
+// compareLog has the current owner compare the next segments. The owner need not be the move's destination: later moves
 // carry the same records. The audit ends at the high watermark of the freeze or of the source's files, whichever is
-// higher, so that one wrong reading cannot shorten it.
+// higher, so a single wrong reading cannot shorten the audit.
 func (r *Reclaimer) compareLog(
 	ctx context.Context, st *extension.Abilities, m *Marker, v MoveView,
 ) (cluster.Audit, error) {
@@ -164,8 +164,8 @@ func (r *Reclaimer) rewind(ctx context.Context, p cluster.PartitionID, owner clu
 	return nil
 }
 
-// The source digests the segments of an audit's next step while the owner compares those of the current one, so that
-// both disks work at the same time.
+// To keep both disks busy, the source digests the segments of an audit's next step while the owner compares the current
+// step.
 
 // digestedStep holds the source's digests for the step that starts at from.
 type digestedStep struct {

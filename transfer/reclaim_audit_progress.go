@@ -45,7 +45,7 @@ func (r *Reclaimer) StalledAudit(m Marker) string {
 // Doubt returns why the owner did not confirm its copy when it was last asked, or "".
 func (r *Reclaimer) Doubt(m Marker) string { return auditDetail(r.audits.get(m).doubt) }
 
-// auditProgress is what is known about an audit in addition to its marker. A restart resets it.
+// auditProgress is the in-memory state of an audit. The durable state is in the move's marker.
 type auditProgress struct {
 	// inapplicable means that the move is not recorded as flipped, so that other rules decide about the copy.
 	inapplicable bool

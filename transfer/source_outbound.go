@@ -379,7 +379,7 @@ func (o *outbound) revoke(ctx context.Context, h cluster.Handoff) (handoff.Event
 }
 
 // thaw accepts appends again. Invariant I7: all fences of a move have the same token, so a thaw that was decided before
-// a later fence would lift that one too. Such a thaw is skipped, and the state machine discards its result.
+// a later fence would lift the later fence too. Such a thaw is skipped, and the state machine discards its result.
 func (o *outbound) thaw(h cluster.Handoff) (err error) {
 	o.part.gate.Lock()
 	if !o.overtaken.Load() {

@@ -131,9 +131,10 @@ func (c *stepper) measured(m Measured, save bool) {
 	}
 }
 
-// pace decides whether the next pass may be paced, and reports whether the previous one was. A slow pass leaves a long
-// tail, so the freeze is decided only by passes at full speed. Pacing is lifted once the tail is small or stops
-// halving. Files that are rewritten change faster than a paced pass copies them, so only their first pass is paced.
+// pace decides whether the next pass may be paced, and reports whether the previous pass was paced. A slow pass leaves
+// a long tail, so the freeze is decided only by passes at full speed. Pacing is lifted once the tail is small or stops
+// halving. If files are rewritten, only the first pass is paced, because the files change faster than a paced pass can
+// copy.
 func (c *stepper) pace(m Measured) (afterPaced bool) {
 	s := &c.s
 	if !c.in.Pacing || s.Unpaced {

@@ -144,7 +144,7 @@ type Succeeded struct{}
 // Failed reports that the phase's work failed, or that its outcome is unknown. The work may be partly done.
 type Failed struct {
 	Message string
-	// Remedy is what an operator can do about it, unless that is a retry.
+	// Remedy is the operator's action that resolves the failure. A failure that only needs a retry has no remedy.
 	Remedy cluster.Remedy
 	// Blocked means that retrying is useless until something else changes, such as the free disk space.
 	Blocked bool

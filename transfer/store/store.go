@@ -9,8 +9,8 @@
 //
 // A partition that was never written may have no files, and moves like any other.
 //
-// A copy's identity is the move that brought it, or the topic's ID after the initial placement. Deletions and renames
-// name the identity, so that they cannot affect a later copy in the same place.
+// A copy's identity is the move that created the copy, or the topic's ID after the initial placement. Deletions and
+// renames name the identity, and therefore cannot affect a later copy in the same place.
 //
 // Unless documented otherwise, changes are fsynced when a method returns nil, and methods are safe for concurrent use.
 package store
@@ -70,8 +70,8 @@ type Manifest struct {
 	LogStart cluster.Offset
 	// Groups may also hold the store's internal entries. Their names start with "/", which clients cannot use.
 	Groups []GroupOffset
-	// Progress is optional for each group, and a store need not keep it. A group without it resumes at its committed
-	// offset.
+	// Progress is optional for each group, and a store may drop the field. A group without progress resumes at the
+	// committed offset.
 	Progress []GroupProgress
 	// Pause estimates how long clients would wait if the partition were frozen now, including the time to re-read its
 	// files and open it on another node. Zero means a few milliseconds, or unknown.
@@ -158,8 +158,8 @@ type Copy struct {
 	PathReused, Enclosed bool
 	// Bytes is the total size of the copy's files.
 	Bytes cluster.Bytes
-	// HWM is an open copy's high watermark. A store may leave it zero, but the agent then cannot detect that its disk
-	// was rolled back.
+	// HWM is an open copy's high watermark. A store may report zero, at the cost of the agent not detecting a
+	// rolled-back disk.
 	HWM cluster.Offset
 }
 
@@ -218,8 +218,8 @@ type PartitionStore interface {
 	// Stage opens or creates a move's staging directory and recovers its contents from disk: it truncates bytes after
 	// the last complete frame and recomputes the digests.
 	Stage(ctx context.Context, p cluster.PartitionID, move cluster.MoveID) (Staging, error)
-	// Rollback moves an installed, pending copy back to its staging directory, so that its data can be reused. It
-	// succeeds if the copy is already staged. It refuses a copy that belongs to another move or is not pending.
+	// Rollback moves an installed, pending copy back to the staging directory, where the data can be reused. An already
+	// staged copy is not an error. Rollback refuses a copy that belongs to another move or is not pending.
 	Rollback(p cluster.PartitionID, move cluster.MoveID) error
 	// ConfirmFlip removes the pending marker of the move's copy. It succeeds if the marker is already gone.
 	ConfirmFlip(p cluster.PartitionID, move cluster.MoveID) error
@@ -259,7 +259,7 @@ type Staging interface {
 	Truncate(name string, size int64) error
 	// Remove removes a file that the source no longer lists.
 	Remove(name string) error
-	// SyncAndCompare syncs a file, re-reads it and compares its digests with want's. It returns CORRUPT if they differ.
+	// SyncAndCompare syncs and rereads a file, and returns CORRUPT if the digests differ from want.
 	SyncAndCompare(ctx context.Context, want File) error
 	// Finalize writes m's HWM, log start and committed offsets, and syncs all files and directories. It then verifies
 	// that the copy has exactly m's files and digests, and a log that covers [LogStart, LEO) and ends at LEO. Data that

@@ -6,7 +6,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// Tree is what a source needs to decide whether an older agent would copy a directory faithfully. It is not sent.
+// Tree holds the facts from which a source decides whether an older agent would copy a directory faithfully. A Tree is
+// never sent to the destination.
 type Tree struct {
 	// Extended describes an entry that has more than contents, an owner and permission bits, or is empty.
 	Extended string

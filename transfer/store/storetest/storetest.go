@@ -220,7 +220,7 @@ func pull(t *testing.T, src *Instance, st store.Staging, m store.Manifest) {
 	}
 }
 
-// move freezes the partition at src, copies it to dst and installs it there, pending its flip.
+// move freezes the partition at src, and installs a copy at dst. The copy stays pending, as before a flip.
 func move(t *testing.T, src, dst *Instance, id cluster.MoveID) store.Manifest {
 	t.Helper()
 	ctx := context.Background()
