@@ -32,7 +32,7 @@ func owned(index uint32, owner string) *planev1.Change {
 }
 
 // Data calls try owners first, draining nodes last and dead nodes never. The order follows moves, drains and removals.
-func TestC33DataAsksLivingNodes(t *testing.T) {
+func TestDataAsksLivingNodes(t *testing.T) {
 	tab := newTable()
 	want := func(addresses ...string) {
 		t.Helper()

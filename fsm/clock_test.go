@@ -10,7 +10,7 @@ import (
 
 // A death counts as a flap if it comes soon after the node's return. The first death does not count, and a long stable
 // period resets the count.
-func TestC30FlapsAreCounted(t *testing.T) {
+func TestFlapsAreCounted(t *testing.T) {
 	s := scripted(t, "register id=a store=A inc=1 at=100")
 	at, window := 200, int(cluster.FlapWindow/time.Second)
 	for inc, tc := range []struct {
@@ -38,7 +38,7 @@ func TestC30FlapsAreCounted(t *testing.T) {
 }
 
 // MovedAt is the proposer's time of the flip. Later targets and cancellations do not change it.
-func TestC30MovedAtSurvivesLaterMoves(t *testing.T) {
+func TestMovedAtSurvivesLaterMoves(t *testing.T) {
 	s := scripted(t)
 	moved := func() int64 {
 		var a cluster.Assignment

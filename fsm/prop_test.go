@@ -267,7 +267,7 @@ func hashRapid(t *rapid.T, m *Machine) string {
 }
 
 // A watcher that is too far behind or ahead gets REVISION_COMPACTED. Any other gets all revisions.
-func TestC55CompactedHistory(t *testing.T) {
+func TestCompactedHistory(t *testing.T) {
 	m, err := Open("db", Options{FS: vfs.NewMem(), HistoryLimit: 5})
 	must.OK(t, err)
 	defer func() { must.OK(t, m.Close()) }()

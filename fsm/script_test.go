@@ -301,7 +301,7 @@ func (s *script) show() string {
 }
 
 // An entry that this release cannot decode is an error, and is never skipped.
-func TestC56UnknownCommandStops(t *testing.T) {
+func TestUnknownCommandStops(t *testing.T) {
 	for name, entry := range map[string][]byte{
 		"no command":        {},
 		"unknown command":   {0xfa, 0x3f, 0x00},

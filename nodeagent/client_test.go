@@ -115,7 +115,7 @@ func TestI8RefusalIsPassedOn(t *testing.T) {
 	}
 }
 
-func TestC15AnotherControllerAnswers(t *testing.T) {
+func TestAnotherControllerAnswers(t *testing.T) {
 	for _, bad := range []error{noLeader(), errBreak} {
 		for range 4 { // the first address is chosen at random
 			o, err := flip(t,

@@ -22,7 +22,7 @@ func stepped(t *testing.T, at time.Time, by time.Duration) time.Time {
 }
 
 // A lease depends only on the monotonic clock.
-func TestC54LeaseIgnoresTheWallClock(t *testing.T) {
+func TestLeaseIgnoresTheWallClock(t *testing.T) {
 	const ttl = 10 * time.Second
 	for _, sentStep := range []time.Duration{-time.Hour, 0, time.Hour} {
 		for _, step := range []time.Duration{-time.Hour, 0, time.Hour} {

@@ -65,7 +65,7 @@ func TestStoreIDIsMadeOnce(t *testing.T) {
 }
 
 // A data directory belongs to one process.
-func TestC37SecondProcessOnOneDirectoryIsRefused(t *testing.T) {
+func TestSecondProcessOnOneDirectoryIsRefused(t *testing.T) {
 	if dir := os.Getenv("NARAD_LOCK_DIR"); dir != "" {
 		_, err := OpenDB(DBOptions{Dir: dir, NodeID: "n1"})
 		if err == nil {
@@ -79,7 +79,7 @@ func TestC37SecondProcessOnOneDirectoryIsRefused(t *testing.T) {
 	_, err := OpenDB(DBOptions{Dir: dir, NodeID: "n1"})
 	wantRefusal(t, err, cluster.ReasonBlocked, "another process")
 
-	cmd := exec.Command(os.Args[0], "-test.run=^TestC37SecondProcessOnOneDirectoryIsRefused$")
+	cmd := exec.Command(os.Args[0], "-test.run=^TestSecondProcessOnOneDirectoryIsRefused$")
 	cmd.Env = append(os.Environ(), "NARAD_LOCK_DIR="+dir)
 	out, err := cmd.CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "in use by another process") ||

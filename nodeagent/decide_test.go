@@ -276,7 +276,7 @@ func TestI9StagingIsKeptWhileItMayBeTheLastCopy(t *testing.T) {
 	}
 }
 
-func TestC38QuarantinedCopyIsDeletedOnlyWithItsTopic(t *testing.T) {
+func TestQuarantinedCopyIsDeletedOnlyWithItsTopic(t *testing.T) {
 	if ok, _ := MayRemove(transfer.MoveView{}); !ok {
 		t.Error("the copy of a deleted topic is kept for ever")
 	}

@@ -17,7 +17,7 @@ import (
 )
 
 // Deleting a topic during a move removes the source's marker and copy, although no freeze or flip ever happens.
-func TestC38MarkerIsDeletedWithItsTopic(t *testing.T) {
+func TestMarkerIsDeletedWithItsTopic(t *testing.T) {
 	c := startController(t)
 	a := c.agent(t, "n1")
 	topic := c.createTopic(t, "orders", 1)
@@ -46,7 +46,7 @@ func TestC38MarkerIsDeletedWithItsTopic(t *testing.T) {
 
 // A snapshot omits a deleted topic without reporting its deletion. The source must drop the assignment that it
 // remembers, or a delayed Begin would create a marker that nothing ends.
-func TestC38SnapshotReportsADeletionBeforeTheMoveBegins(t *testing.T) {
+func TestSnapshotReportsADeletionBeforeTheMoveBegins(t *testing.T) {
 	c := startController(t)
 	a := c.agent(t, "n1")
 	gone := cluster.PartitionID{Topic: 99}
@@ -64,7 +64,7 @@ func TestC38SnapshotReportsADeletionBeforeTheMoveBegins(t *testing.T) {
 // A journaled move must end if its topic was deleted and its source removed while the agent was down. The watch reports
 // no deletion, because its snapshot arrives before the move is resumed. The mover must reread the move on resuming and
 // after repeated failures, or it would retry forever.
-func TestC38JournaledMoveOfADeletedTopicEnds(t *testing.T) {
+func TestJournaledMoveOfADeletedTopicEnds(t *testing.T) {
 	c := startController(t)
 	a := c.agent(t, "n1")
 	topic := c.createTopic(t, "orders", 1)

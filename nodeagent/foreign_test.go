@@ -8,7 +8,7 @@ import (
 
 // An agent whose node ID is registered to another data directory must start no moves, even before it is refused. The
 // copy would land on a host that may not serve it.
-func TestC37ForeignHostTakesNoMove(t *testing.T) {
+func TestForeignHostTakesNoMove(t *testing.T) {
 	c := startController(t)
 	a := c.agent(t, "n1")
 	p := cluster.PartitionID{Topic: 1 << 40}

@@ -249,7 +249,7 @@ func waitMarker(t *testing.T, a *testAgent, p cluster.PartitionID) {
 
 // A topic is deleted and recreated while its owner is down. On its return, the new data is intact and the old copy is
 // quarantined and then deleted.
-func TestC38TopicRecreatedWhileItsOwnerWasDown(t *testing.T) {
+func TestTopicRecreatedWhileItsOwnerWasDown(t *testing.T) {
 	c := startController(t)
 	a := c.agent(t, "n1")
 	old := pid(c.createTopic(t, "orders", 1).ID, 0)
@@ -270,7 +270,7 @@ func TestC38TopicRecreatedWhileItsOwnerWasDown(t *testing.T) {
 
 // When packets are silently dropped, the agent fails over to another controller. It regains its lease and its watch
 // within about half of dead_after.
-func TestC60DroppedPacketsLeadToAnotherController(t *testing.T) {
+func TestDroppedPacketsLeadToAnotherController(t *testing.T) {
 	c := startController(t)
 	one, two := startNetsplit(t, c.address), startNetsplit(t, c.address)
 	a := startAgent(t, agentOptions{
@@ -302,7 +302,7 @@ func TestC60DroppedPacketsLeadToAnotherController(t *testing.T) {
 }
 
 // After a long network partition, a node is declared dead and returns with a new incarnation and all its data.
-func TestC60LongOutageEndsInANewIncarnation(t *testing.T) {
+func TestLongOutageEndsInANewIncarnation(t *testing.T) {
 	c := startController(t)
 	split := startNetsplit(t, c.address)
 	a := startAgent(t, agentOptions{id: "n1", dir: t.TempDir(), controllers: []string{split.address}, pinned: true})
@@ -337,7 +337,7 @@ func TestC60LongOutageEndsInANewIncarnation(t *testing.T) {
 }
 
 // Agents with a wiped or cloned directory are refused, and the original agent keeps its session.
-func TestC37WipedAndClonedDirectories(t *testing.T) {
+func TestWipedAndClonedDirectories(t *testing.T) {
 	c := startController(t)
 	dir := t.TempDir()
 	a := startAgent(t, agentOptions{id: "n1", dir: dir, controllers: []string{c.address}})
@@ -363,7 +363,7 @@ func TestC37WipedAndClonedDirectories(t *testing.T) {
 }
 
 // A decommissioned agent stops permanently, and does not rejoin after a restart.
-func TestC40DecommissionedAgentStops(t *testing.T) {
+func TestDecommissionedAgentStops(t *testing.T) {
 	c := startController(t)
 	a := c.agent(t, "n1")
 	p := pid(c.createTopic(t, "orders", 1).ID, 0)
@@ -430,7 +430,7 @@ var _ transfer.Producer = (*recorder)(nil)
 
 // The source is partitioned and declared dead, and the destination is force-promoted. When the source reconnects
 // without a restart, it salvages the records that only it has.
-func TestC74C76CutOffSourceIsSalvaged(t *testing.T) {
+func TestCutOffSourceIsSalvaged(t *testing.T) {
 	c := startController(t)
 	split := startNetsplit(t, c.address)
 	salvage := &recorder{}

@@ -34,7 +34,7 @@ func (s stuckStore) Create(p cluster.PartitionID, id store.Identity) error {
 }
 
 // A partition whose creation fails or hangs blocks no other. It is reported, and is served once the fault ends.
-func TestC41StuckPartitionBlocksNoOther(t *testing.T) {
+func TestStuckPartitionBlocksNoOther(t *testing.T) {
 	healed := make(chan struct{})
 	for name, stuck := range map[string]func() error{
 		"failing": func() error {
@@ -105,7 +105,7 @@ func setRate(t *testing.T, c *testController, rate cluster.Bytes) {
 }
 
 // Both agents restart in the middle of a move, one after the other; it completes, and nothing is lost.
-func TestC06I7BothSidesRestartDuringAMove(t *testing.T) {
+func TestI7BothSidesRestartDuringAMove(t *testing.T) {
 	c := startController(t)
 	a := c.agent(t, "n1")
 	p := pid(c.createTopic(t, "orders", 1).ID, 0)

@@ -189,7 +189,7 @@ func TestI10LeaseIsNeverShortened(t *testing.T) {
 
 // A running node that is declared dead drops its lease, fences its marked partitions and increments its incarnation
 // before it registers again.
-func TestC74SupersededSessionFencesBeforeItRegisters(t *testing.T) {
+func TestSupersededSessionFencesBeforeItRegisters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newSessionRig(t)
 		dead := true
@@ -231,7 +231,7 @@ func TestC74SupersededSessionFencesBeforeItRegisters(t *testing.T) {
 }
 
 // A node refuses handoffs until it is registered.
-func TestC73NotRegisteredUntilTheLeaderAccepts(t *testing.T) {
+func TestNotRegisteredUntilTheLeaderAccepts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newSessionRig(t)
 		var up atomic.Bool
@@ -254,7 +254,7 @@ func TestC73NotRegisteredUntilTheLeaderAccepts(t *testing.T) {
 	})
 }
 
-func TestC37ForeignStoreStopsTheAgent(t *testing.T) {
+func TestForeignStoreStopsTheAgent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newSessionRig(t)
 		r.enroll = func(context.Context, cluster.Incarnation) (registration, error) {
@@ -267,7 +267,7 @@ func TestC37ForeignStoreStopsTheAgent(t *testing.T) {
 }
 
 // An agent whose registrations are repeatedly refused as stale stops.
-func TestC79OlderIncarnationStopsTheAgent(t *testing.T) {
+func TestOlderIncarnationStopsTheAgent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newSessionRig(t)
 		r.enroll = func(context.Context, cluster.Incarnation) (registration, error) {
@@ -287,7 +287,7 @@ func TestAnotherClusterIsRefused(t *testing.T) {
 }
 
 // A decommissioned node does not rejoin automatically.
-func TestC40RemovedNodeStops(t *testing.T) {
+func TestRemovedNodeStops(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newSessionRig(t)
 		r.send = func(context.Context, time.Duration, *planev1.HeartbeatRequest) (*planev1.HeartbeatResponse, error) {
@@ -300,7 +300,7 @@ func TestC40RemovedNodeStops(t *testing.T) {
 }
 
 // If heartbeats get no response, another controller is tried within half a lease.
-func TestC60AnotherControllerWithinHalfALease(t *testing.T) {
+func TestAnotherControllerWithinHalfALease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newSessionRig(t)
 		var silent atomic.Bool

@@ -60,7 +60,7 @@ func asSnapshot(v *View) []cluster.Change {
 }
 
 // A view that starts from a snapshot at any revision equals one that saw every revision, even with duplicates.
-func TestC55FoldedViewEqualsASnapshot(t *testing.T) {
+func TestFoldedViewEqualsASnapshot(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.IntRange(1, 30).Draw(t, "revisions")
 		join := rapid.IntRange(1, n).Draw(t, "join")
@@ -96,7 +96,7 @@ func TestViewNeverGoesBack(t *testing.T) {
 	}
 }
 
-func TestC66UnspecifiedAdvertiseAddressIsRefused(t *testing.T) {
+func TestUnspecifiedAdvertiseAddressIsRefused(t *testing.T) {
 	for address, ok := range map[string]bool{
 		"0.0.0.0:7500": false, "[::]:7500": false, ":7500": false, "host": false, "host:0": false, "host:x": false,
 		"10.0.0.1:7500": true, "node-1.example:7500": true, "[fe80::1]:7500": true,

@@ -44,7 +44,7 @@ func moved(t *testing.T, p *plane, id cluster.PartitionID, to cluster.NodeID) {
 
 // I5, I7, I8: the destination crashes before each effect of a move in turn, and loses its unsynced data. Afterwards
 // exactly one owner serves, no acknowledged record is lost, and the source releases its copy.
-func TestC07DestinationDiesBeforeEveryEffect(t *testing.T) {
+func TestDestinationDiesBeforeEveryEffect(t *testing.T) {
 	for k := 0; ; k++ {
 		var at atomic.Int64
 		var where atomic.Value
@@ -96,7 +96,7 @@ func TestC07DestinationDiesBeforeEveryEffect(t *testing.T) {
 
 // I7: the source crashes just before or just after its grant commits. It stays frozen until it has registered and read
 // the move, and then the move completes.
-func TestC06SourceDiesAroundTheFreeze(t *testing.T) {
+func TestSourceDiesAroundTheFreeze(t *testing.T) {
 	for _, after := range []bool{false, true} {
 		p, a, b, id := pair(t)
 		want := fill(t, a, id, "r", 50, 1000)
@@ -124,7 +124,7 @@ func TestC06SourceDiesAroundTheFreeze(t *testing.T) {
 
 // I8: the flip's request or response is lost several times. The destination retries with the same token, and both
 // copies are retained until it has an answer.
-func TestC01AmbiguousFlip(t *testing.T) {
+func TestAmbiguousFlip(t *testing.T) {
 	for _, after := range []bool{false, true} {
 		p, a, b, id := pair(t)
 		want := fill(t, a, id, "r", 50, 100)
@@ -143,7 +143,7 @@ func TestC01AmbiguousFlip(t *testing.T) {
 
 // I8: the flip times out while a read still shows the move as current. The destination must not roll back, because the
 // request may be applied later. Here that happens while the destination is down.
-func TestC70DelayedFlipIsApplied(t *testing.T) {
+func TestDelayedFlipIsApplied(t *testing.T) {
 	p, a, b, id := pair(t)
 	want := fill(t, a, id, "r", 50, 100)
 	var hold atomic.Bool
@@ -185,7 +185,7 @@ func TestC70DelayedFlipIsApplied(t *testing.T) {
 
 // I6: the destination goes silent after the install, so the handoff is revoked and the source accepts writes again. The
 // late flip is refused and rolled back, and the next attempt measures the staged copy from disk.
-func TestC05LateFlipIsRefused(t *testing.T) {
+func TestLateFlipIsRefused(t *testing.T) {
 	p, a, b, id := pair(t)
 	want := fill(t, a, id, "r", 100, 1000)
 	var hold atomic.Bool
@@ -240,7 +240,7 @@ func TestI6NoThawWithoutControlPlane(t *testing.T) {
 }
 
 // A manual flip is refused without a grant, and with a guessed nonce.
-func TestC08FlipByHand(t *testing.T) {
+func TestFlipByHand(t *testing.T) {
 	p, a, _, id := pair(t)
 	p.cut(func(_ cluster.NodeID, method string, _ bool) bool {
 		return method == "CompleteMove" || method == "RevokeHandoff"
@@ -265,7 +265,7 @@ func TestC08FlipByHand(t *testing.T) {
 }
 
 // A move to the same target is started and cancelled repeatedly, at different points of the copy.
-func TestC12SameTargetAgain(t *testing.T) {
+func TestSameTargetAgain(t *testing.T) {
 	p, a, b, id := pair(t)
 	want := fill(t, a, id, "r", 100, 1000)
 	for i := range 6 {
@@ -297,7 +297,7 @@ func TestC12SameTargetAgain(t *testing.T) {
 
 // A tail that takes longer than the TTL keeps its freeze as long as the destination makes progress. An overloaded test
 // machine can stall for longer than the TTL, so the test retries with longer ones.
-func TestC14LongTailKeepsTheFreeze(t *testing.T) {
+func TestLongTailKeepsTheFreeze(t *testing.T) {
 	ttl := 500 * time.Millisecond
 	for ; ttl < 10*time.Second; ttl *= 3 {
 		freeze, attempts := longTail(t, ttl)

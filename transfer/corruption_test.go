@@ -18,7 +18,7 @@ import (
 )
 
 // Bits flip on the wire. The corruption is detected, the range is fetched again, and the copy is intact.
-func TestC28BitFlipOnTheWire(t *testing.T) {
+func TestBitFlipOnTheWire(t *testing.T) {
 	p, a, b := hosts(t)
 	var flips atomic.Int64
 	a.wrap = func(h http.Handler) http.Handler {
@@ -55,7 +55,7 @@ func (w *flippingWriter) Write(b []byte) (int, error) {
 
 // Previously staged bytes that have the right length but different content are detected by their digests and fetched
 // again.
-func TestC72StagedBytesOfAnotherContent(t *testing.T) {
+func TestStagedBytesOfAnotherContent(t *testing.T) {
 	p, a, b, id := pair(t)
 	want := fill(t, a, id, "r", 60, 1000)
 	// Fill the coming move's staging directory with valid frames of other records.
@@ -87,7 +87,7 @@ func TestC72StagedBytesOfAnotherContent(t *testing.T) {
 
 // The install fails on a disk error at the destination. The source remains the owner and accepts writes, the move
 // reports the cause, and it completes once the disk recovers.
-func TestC13InstallFails(t *testing.T) {
+func TestInstallFails(t *testing.T) {
 	p, a, b := hosts(t)
 	var broken atomic.Bool
 	b.onDisk(func(op errorfs.Op) error {

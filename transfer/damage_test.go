@@ -118,7 +118,7 @@ func records(name string, n int) []store.Record {
 
 // A bit flips on the destination's disk, in each staged file in turn, sealed or active. The corruption is detected
 // before the ownership flips, and the range is fetched again.
-func TestC28BitFlipOnDisk(t *testing.T) {
+func TestBitFlipOnDisk(t *testing.T) {
 	for k := 0; ; k++ {
 		p, a, b, id, want, release := copiedUntilFreeze(t, nil, nil)
 		b.kill()
@@ -168,7 +168,7 @@ func (f *lyingFile) WriteAt(b []byte, off int64) (int, error) {
 
 // I5: the destination's disk silently corrupts one write. The test tries every write of the copy, including those of
 // the tail during the freeze.
-func TestC28SilentWriteCorruption(t *testing.T) {
+func TestSilentWriteCorruption(t *testing.T) {
 	for k := int64(1); ; k++ {
 		lying := &lyingFS{}
 		lying.left.Store(k)
@@ -232,7 +232,7 @@ func TestUnverifiedCopyOfASourceThatIsOnlyCutOff(t *testing.T) {
 // The source's disk loses a tail that was already staged. On restart the source truncates the torn frame and writes
 // different records: fewer, as many or more bytes than before. The destination detects that its staged tail differs and
 // fetches it again.
-func TestC29SourceRewroteItsTail(t *testing.T) {
+func TestSourceRewroteItsTail(t *testing.T) {
 	for _, other := range []int{1, 10, 30} {
 		p, a, b, id, want, release := copiedUntilFreeze(t, nil, nil)
 		a.kill()
@@ -252,7 +252,7 @@ func TestC29SourceRewroteItsTail(t *testing.T) {
 
 // The source has written bytes without syncing them, and the destination must not copy those. The source then crashes,
 // loses them, and acknowledges different records at the same offsets.
-func TestC71UnsyncedBytesAreNotCopied(t *testing.T) {
+func TestUnsyncedBytesAreNotCopied(t *testing.T) {
 	var armed, once atomic.Bool
 	stalled, syncs := make(chan struct{}), make(chan struct{})
 	stall := func(op errorfs.Op) error {

@@ -27,7 +27,7 @@ func opened(t *testing.T, a, b *node, n int) (ids []cluster.PartitionID, want []
 
 // The destination's disk fills up during a copy. The move is blocked and reports the required and available space, also
 // on later attempts. Other moves continue, and it completes automatically once there is free space.
-func TestC25DiskFullInTheMiddle(t *testing.T) {
+func TestDiskFullInTheMiddle(t *testing.T) {
 	p, a, b := hosts(t)
 	a.segment = 8 << 10
 	var full, begun atomic.Bool
@@ -75,7 +75,7 @@ func TestC25DiskFullInTheMiddle(t *testing.T) {
 }
 
 // Two copies fit individually but not together. The second waits until the first is done.
-func TestC25RunningCopiesReserveSpace(t *testing.T) {
+func TestRunningCopiesReserveSpace(t *testing.T) {
 	p, a, b := hosts(t)
 	var free atomic.Int64
 	free.Store(120 << 10)
@@ -106,7 +106,7 @@ func TestC25RunningCopiesReserveSpace(t *testing.T) {
 
 // One partition's segment is unreadable at the source. Its move backs off and reports the error without staging more
 // data, while the other moves complete. It completes too once the disk recovers.
-func TestC26FailingReadsAtTheSource(t *testing.T) {
+func TestFailingReadsAtTheSource(t *testing.T) {
 	p, a, b := hosts(t)
 	a.segment = 8 << 10
 	var broken atomic.Bool

@@ -20,7 +20,7 @@ import (
 
 // A flip that fails temporarily is retried and the move completes, whatever the error, and even if the errors outlast
 // the freeze.
-func TestC03FlipIsRetriedAfterErrors(t *testing.T) {
+func TestFlipIsRetriedAfterErrors(t *testing.T) {
 	for name, fail := range map[string]error{
 		"unreachable": errUnreachable,
 		"no leader":   cluster.Errorf(cluster.ReasonNoLeader, "an election"),
@@ -55,7 +55,7 @@ func TestC03FlipIsRetriedAfterErrors(t *testing.T) {
 
 // I2: appends that are larger than a segment and slow to sync continue across freezes and the flip. The new owner has
 // all of an acknowledged append and none of a refused one.
-func TestC10LargeSlowAppendAcrossAFreeze(t *testing.T) {
+func TestLargeSlowAppendAcrossAFreeze(t *testing.T) {
 	p, a, b := hosts(t)
 	a.onDisk(func(op errorfs.Op) error {
 		if op.Kind == errorfs.OpFileSyncData {
@@ -136,7 +136,7 @@ func TestC10LargeSlowAppendAcrossAFreeze(t *testing.T) {
 
 // The destination's disk fills up while the controllers are unreachable. The source remains the owner, the move is
 // reported as blocked, and it completes automatically once there is free space.
-func TestC13FullDestinationAndNoLeader(t *testing.T) {
+func TestFullDestinationAndNoLeader(t *testing.T) {
 	p, a, b := hosts(t)
 	var full, leaderless atomic.Bool
 	b.onDisk(func(op errorfs.Op) error {
@@ -168,7 +168,7 @@ func TestC13FullDestinationAndNoLeader(t *testing.T) {
 
 // The install fails on a read-only disk while the controllers are unreachable. The freeze lasts until they are back,
 // and then ends without a flip.
-func TestC13InstallFailsWithoutALeader(t *testing.T) {
+func TestInstallFailsWithoutALeader(t *testing.T) {
 	p, a, b := hosts(t)
 	var broken, leaderless atomic.Bool
 	b.onDisk(func(op errorfs.Op) error {
@@ -195,7 +195,7 @@ func TestC13InstallFailsWithoutALeader(t *testing.T) {
 
 // I6: the destination's disk hangs during the freeze. Without progress the freeze expires, so the source accepts writes
 // again after the TTL and the revocation. The move completes once the disk recovers.
-func TestC14StuckTailLosesTheFreeze(t *testing.T) {
+func TestStuckTailLosesTheFreeze(t *testing.T) {
 	p, a, b := hosts(t)
 	var armed atomic.Bool
 	hangs, release := make(chan struct{}), make(chan struct{})
@@ -229,7 +229,7 @@ func TestC14StuckTailLosesTheFreeze(t *testing.T) {
 
 // Retention removes segments and the log rolls during the copy. The copy completes without gaps, and no removed record
 // reappears.
-func TestC21RetentionDuringTheCopy(t *testing.T) {
+func TestRetentionDuringTheCopy(t *testing.T) {
 	p, a, b := hosts(t)
 	a.segment = 8 << 10
 	id := partition(a, b)
@@ -289,7 +289,7 @@ func (s *lateDelete) Delete(p cluster.PartitionID, place store.Place, id store.I
 
 // I9: the source reads that it may delete its copy, but the partition moves back before the deletion runs. The delayed
 // deletion must not hit the new copy, and the old copy must still be reclaimed.
-func TestC77DelayedDeletion(t *testing.T) {
+func TestDelayedDeletion(t *testing.T) {
 	for _, arrived := range []bool{false, true} {
 		p, a, b, id := pair(t)
 		want := fill(t, a, id, "r", 30, 100)

@@ -16,7 +16,7 @@ import (
 // The source dies during the move, with records that the destination lacks. Once it is declared dead, the destination
 // promotes its copy. The returning source serves nothing: it quarantines its copy, salvages the missing records
 // including the hidden tail, and only then deletes the copy.
-func TestC76ForcedPromotionAndSalvage(t *testing.T) {
+func TestForcedPromotionAndSalvage(t *testing.T) {
 	p, a, b, id := pair(t)
 	want := fill(t, a, id, "kept", 30, 100)
 	move, late := promoteAway(t, p, a, b, id, 2, 100)
@@ -40,7 +40,7 @@ func TestC76ForcedPromotionAndSalvage(t *testing.T) {
 
 // The partition moves back before its stale copy was reclaimed. That copy is quarantined, is neither served nor reused,
 // and is reclaimed by its identity while the new one serves.
-func TestC44MoveBackBeforeReclaim(t *testing.T) {
+func TestMoveBackBeforeReclaim(t *testing.T) {
 	p, a, b, id := pair(t)
 	want := fill(t, a, id, "r", 30, 100)
 	release := a.keepCopies()
@@ -72,7 +72,7 @@ func notReclaimed(t *testing.T, n *node, why string) {
 }
 
 // The new owner dies after the flip but before it opens the partition. The source keeps its copy.
-func TestC80NoReclaimBeforeTheOwnerOpened(t *testing.T) {
+func TestNoReclaimBeforeTheOwnerOpened(t *testing.T) {
 	p, a, b, id := pair(t)
 	fill(t, a, id, "r", 30, 100)
 	died := make(chan struct{})

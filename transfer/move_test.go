@@ -115,7 +115,7 @@ func TestMoveUnderLoad(t *testing.T) {
 }
 
 // Empty partitions move like any other, and quickly.
-func TestC23EmptyPartitions(t *testing.T) {
+func TestEmptyPartitions(t *testing.T) {
 	const n = 100
 	p, a, b := hosts(t)
 	ids := partitions(a, b, n)

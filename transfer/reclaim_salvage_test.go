@@ -43,7 +43,7 @@ func (n *node) salvagedValues() (out []string) {
 
 // I9: the records that salvage skips would exist only in the promoted copy, so the old copy stays until that one has
 // been opened.
-func TestC80SalvagedCopyStaysUntilTheOwnerOpened(t *testing.T) {
+func TestSalvagedCopyStaysUntilTheOwnerOpened(t *testing.T) {
 	p, a, b, id := pair(t)
 	fill(t, a, id, "kept", 30, 100)
 	b.before("opening", func() error { return errCrash })

@@ -42,7 +42,7 @@ func TestI1ReplayedMoveDoesNotReopenHandedOffCopy(t *testing.T) {
 
 // The topic is deleted between the source's read of a move and the creation of its marker. Such a marker would never
 // learn of the deletion, so it must not be created.
-func TestC38NoMarkerOfADeletedTopic(t *testing.T) {
+func TestNoMarkerOfADeletedTopic(t *testing.T) {
 	p, a, b, id := pair(t)
 	fill(t, a, id, "r", 5, 100)
 	a.blind.Store(true) // forces a linearizable read

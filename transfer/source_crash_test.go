@@ -75,7 +75,7 @@ func firstFlipLost(p *plane, id cluster.PartitionID) {
 // are three scenarios: a direct flip, a revoked first freeze, and a move that is cancelled while frozen and then
 // restarted. The source accepts no writes to a marked partition until it has registered. Then the move ends, the owner
 // has every acknowledged record, and the source deletes its copy.
-func TestC07SourceDiesAroundEveryEffect(t *testing.T) {
+func TestSourceDiesAroundEveryEffect(t *testing.T) {
 	var mu sync.Mutex
 	hit := map[string]bool{}
 	// Which effects occur depends on timing, so repeat until every one has been hit.

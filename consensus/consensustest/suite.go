@@ -79,8 +79,8 @@ func RunVoters(t *testing.T, f Factory) {
 		{"LaggingLearnerIsNotPromoted", testNotReady},
 		{"RemovedIDNeverReturns", testRemovedID},
 		{"RemoveLeader", testRemoveLeader},
-		{"C43_RemovedWhileCutOffLearnsIt", testRemovedWhileCutOff},
-		{"C53_SnapshotWhileMembersChange", testSnapshotMembers},
+		{"RemovedWhileCutOffLearnsIt", testRemovedWhileCutOff},
+		{"SnapshotWhileMembersChange", testSnapshotMembers},
 	})
 }
 

@@ -237,9 +237,9 @@ func (s *sim) settled() bool {
 	return a > 1
 }
 
-// TestC50CrashAnywhere crashes members between any two steps of the driver: when the faults end, all members
+// TestCrashAnywhere crashes members between any two steps of the driver: when the faults end, all members
 // agree, and every acknowledged command is there exactly once.
-func TestC50CrashAnywhere(t *testing.T) {
+func TestCrashAnywhere(t *testing.T) {
 	acked, restores := 0, 0
 	for seed := range uint64(40) {
 		s := newSim(t, seed)

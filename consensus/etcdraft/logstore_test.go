@@ -108,7 +108,7 @@ func write(t *testing.T, path string, raw []byte) {
 }
 
 // Whatever part of the last, never acknowledged batch is missing, the log opens with all batches before it.
-func TestC51TornTailStarts(t *testing.T) {
+func TestTornTailStarts(t *testing.T) {
 	const batches = 5
 	master := filledWAL(t, batches)
 	name, raw := lastFile(t, master)
@@ -154,7 +154,7 @@ func TestC51TornTailStarts(t *testing.T) {
 
 // Each record before the last batch is damaged in turn, in several ways: the log never opens, and the error
 // names file and offset.
-func TestC51DamageInTheMiddleRefused(t *testing.T) {
+func TestDamageInTheMiddleRefused(t *testing.T) {
 	master := filledWAL(t, 6)
 	name, raw := lastFile(t, master)
 	at := frames(raw)
@@ -190,7 +190,7 @@ func TestC51DamageInTheMiddleRefused(t *testing.T) {
 	}
 }
 
-func TestC51MissingFileRefused(t *testing.T) {
+func TestMissingFileRefused(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "wal")
 	s := newWAL(t, dir)
 	for i := range uint64(40) {
@@ -210,7 +210,7 @@ func TestC51MissingFileRefused(t *testing.T) {
 }
 
 // A log whose synced tail was zeroed is refused, because the state machine's applied index reveals the loss.
-func TestC51LostEndRefused(t *testing.T) {
+func TestLostEndRefused(t *testing.T) {
 	dir := filledWAL(t, 6)
 	name, raw := lastFile(t, dir)
 	at := frames(raw)

@@ -14,7 +14,7 @@ import (
 )
 
 // A removed member that is restarted fails immediately, with an error that gives the remedy.
-func TestC43RemovedMemberSaysWhyAndStops(t *testing.T) {
+func TestRemovedMemberSaysWhyAndStops(t *testing.T) {
 	c := running(t, 3)
 	consensustest.Propose(t, c, "x")
 	gone := 0
@@ -31,12 +31,12 @@ func TestC43RemovedMemberSaysWhyAndStops(t *testing.T) {
 	consensustest.Alike(t, c, rest...)
 }
 
-// removals is how often TestC43RemoveLeaderUnderLoad removes the leader.
+// removals is how often TestRemoveLeaderUnderLoad removes the leader.
 var removals = flag.Int("removals", 8, "how many leaders are removed")
 
 // The leader is replaced repeatedly while a client writes. Writes never pause for more than a few elections, and each
 // removed leader stops with ErrRemoved.
-func TestC43RemoveLeaderUnderLoad(t *testing.T) {
+func TestRemoveLeaderUnderLoad(t *testing.T) {
 	const bound = 5 * time.Second
 	c := newRawCluster(t, 3, 200)
 	c.startAll()

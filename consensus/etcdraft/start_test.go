@@ -68,7 +68,7 @@ func TestRestartDoesNotWaitForQuorum(t *testing.T) {
 	consensustest.Alike(t, c)
 }
 
-func TestC52WipedMemberIsRefused(t *testing.T) {
+func TestWipedMemberIsRefused(t *testing.T) {
 	c := running(t, 3)
 	consensustest.Propose(t, c, "x")
 	h := c.hosts[1]
@@ -91,7 +91,7 @@ func TestC52WipedMemberIsRefused(t *testing.T) {
 }
 
 // A directory that has lost its log, state or store ID is refused. Treating it as a first start would forget votes.
-func TestC52LostLogIsRefused(t *testing.T) {
+func TestLostLogIsRefused(t *testing.T) {
 	for _, lost := range []string{"wal", "store-id", "state", "wal and state"} {
 		t.Run(lost, func(t *testing.T) {
 			c := running(t, 3)

@@ -14,7 +14,7 @@ import (
 
 // After a failed sync, the next process may still read the batch from the page cache. It treats what it reads as
 // durable, so the batch must survive a power cut. The disk and page cache are real.
-func TestC51ReadAfterAFailedSync(t *testing.T) {
+func TestReadAfterAFailedSync(t *testing.T) {
 	thin := mounts.NewThin(t)
 	dir := filepath.Join(thin.Dir, "wal")
 	open := func() etcdraft.LogStore {

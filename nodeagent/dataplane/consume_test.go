@@ -147,7 +147,7 @@ func TestI4RedeliveryAndOutOfOrderAcks(t *testing.T) {
 
 // Reservations do not move with a partition. The new owner delivers from the committed offset, and rejects receipts
 // from the earlier epoch.
-func TestC24NewOwnerStartsAtTheCommittedOffset(t *testing.T) {
+func TestNewOwnerStartsAtTheCommittedOffset(t *testing.T) {
 	n, p := oneNode(t)
 	n.fill(1, 10)
 	old := n.consume(&nodev1.ConsumeRequest{Topic: "orders"}).GetRecords()
@@ -211,7 +211,7 @@ func TestConsumeContinuesDuringAFreeze(t *testing.T) {
 }
 
 // Dead and unresponsive owners neither fail a consume nor delay it for long.
-func TestC41ConsumeNamesWhatIsUnavailable(t *testing.T) {
+func TestConsumeNamesWhatIsUnavailable(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.RequestTimeout = 500 * time.Millisecond
 	c := newCluster(t, cfg, "a", "b")

@@ -126,7 +126,7 @@ func silentPeer(t *testing.T) string {
 
 // An unresponsive owner has more partitions than append slots. Other owners still receive their records, and the stuck
 // records are delivered once their partitions have a new owner.
-func TestC41SilentOwnerDelaysNobodyElse(t *testing.T) {
+func TestSilentOwnerDelaysNobodyElse(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.AppendsPerOwner = 2
 	cfg.DispatchMemory = 1 << 20
@@ -174,7 +174,7 @@ func TestC41SilentOwnerDelaysNobodyElse(t *testing.T) {
 }
 
 // Records for a dead owner are rerouted after reroute_after, even if they have keys.
-func TestC41DeadOwnerIsReroutedAround(t *testing.T) {
+func TestDeadOwnerIsReroutedAround(t *testing.T) {
 	c := newCluster(t, DefaultConfig(), "a", "b")
 	id := c.topic("orders", "b", "a")
 	c.node("b", cluster.NodeDead)

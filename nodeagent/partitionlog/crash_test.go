@@ -124,9 +124,9 @@ func values(t *testing.T, l *Log) []string {
 	}
 }
 
-// TestC83I2I3AckedRecordsSurviveEveryCrash cuts the power at random moments during appends, offset commits and
+// TestI2I3AckedRecordsSurviveEveryCrash cuts the power at random moments during appends, offset commits and
 // retention. A random part of the unsynced writes survives each cut.
-func TestC83I2I3AckedRecordsSurviveEveryCrash(t *testing.T) {
+func TestI2I3AckedRecordsSurviveEveryCrash(t *testing.T) {
 	for seed := range uint64(60) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 1))
@@ -205,9 +205,9 @@ func TestC83I2I3AckedRecordsSurviveEveryCrash(t *testing.T) {
 	}
 }
 
-// TestC20PowerCutAtEveryWrite cuts the power before each write on a move's destination. Once it is finalized, the copy
+// TestPowerCutAtEveryWrite cuts the power before each write on a move's destination. Once it is finalized, the copy
 // must always be complete, and be either staged, installed with a marker, or confirmed.
-func TestC20PowerCutAtEveryWrite(t *testing.T) {
+func TestPowerCutAtEveryWrite(t *testing.T) {
 	src := openStore(t, vfs.NewMem(), 2<<10)
 	l := openPart(t, src)
 	var want []string
@@ -371,7 +371,7 @@ func TestI3FailedSyncStaysHidden(t *testing.T) {
 }
 
 // Cutting a torn tail during recovery changes the file's identity.
-func TestC29TornTailChangesIdentity(t *testing.T) {
+func TestTornTailChangesIdentity(t *testing.T) {
 	fs := vfs.NewMem()
 	s := openStore(t, fs, 0)
 	l := openPart(t, s)
@@ -403,7 +403,7 @@ func TestC29TornTailChangesIdentity(t *testing.T) {
 
 // Recovery syncs the records that it finds only in the page cache before exposing them, so that a power failure cannot
 // remove records that were already read or copied.
-func TestC71RecoveredBytesAreSynced(t *testing.T) {
+func TestRecoveredBytesAreSynced(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	s := openStore(t, fs, 0)
 	l := openPart(t, s)

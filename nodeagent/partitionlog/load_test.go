@@ -11,7 +11,7 @@ import (
 
 // Open removes the duplicate that a power failure during a rename leaves behind, and still finds the other copies in
 // the same directory.
-func TestC20TwinDoesNotHideOtherCopies(t *testing.T) {
+func TestTwinDoesNotHideOtherCopies(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	s := openStore(t, fs, 1<<20)
 	create := func(id store.Identity) {

@@ -33,7 +33,7 @@ func stallingLog(t *testing.T) (s *Store, l *Log, arm func(), stalled, release c
 
 // An append passes the freeze check and then stalls in its sync. The freeze waits for it and the manifest includes it,
 // while later appends are refused.
-func TestC04LateWriter(t *testing.T) {
+func TestLateWriter(t *testing.T) {
 	s, l, arm, stalled, release := stallingLog(t)
 	token := store.FreezeToken{MoveID: 1, Handoff: 1}
 	arm()

@@ -71,9 +71,9 @@ var wallUses = map[string][]string{
 	"transfer/store/storetest/storetest.go": {"UnixMilli"},
 }
 
-// TestC54NoDecisionByTheWallClock checks that leases, freezes, death verdicts and retries use monotonic time, so that a
+// TestNoDecisionByTheWallClock checks that leases, freezes, death verdicts and retries use monotonic time, so that a
 // clock step neither thaws a partition early nor declares a node dead.
-func TestC54NoDecisionByTheWallClock(t *testing.T) {
+func TestNoDecisionByTheWallClock(t *testing.T) {
 	used := map[string]bool{}
 	for _, f := range loadFiles(t) {
 		if f.test() || f.generated() || !timed(f.path) {

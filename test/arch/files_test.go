@@ -225,26 +225,24 @@ func TestDocumentedTestsExist(t *testing.T) {
 	}
 }
 
-// TestCasesHaveTheirTests: test/cases.md has a row for each number that a test is named after, and a test for each
-// row.
+// TestCasesHaveTheirTests checks that each failure case in test/cases.md names a test or links to a script, and that
+// the named subtests exist. TestDocumentedTestsExist checks the functions, and TestDocumentLinksResolve the scripts.
 func TestCasesHaveTheirTests(t *testing.T) {
-	table := read(t, "test/cases.md")
-	// Matches test functions (TestC05SilentDestination) and subtests of suites ("C21_retention").
-	named := regexp.MustCompile(`func TestC[0-9]{2}\w*|"C[0-9]{2}_\w*`)
-	number := regexp.MustCompile(`C[0-9]{2}`)
-	tested := map[string]bool{}
-	for _, f := range loadFiles(t) {
-		for _, name := range named.FindAll(f.text, -1) {
-			for _, c := range number.FindAllString(string(name), -1) {
-				if tested[c] = true; !strings.Contains(table, "| "+c+" |") {
-					t.Errorf("%s: %s, but test/cases.md has no row %s", f.path, name, c)
-				}
-			}
+	page := read(t, "test/cases.md")
+	rows := regexp.MustCompile(`(?m)^\| (.*)\|(.*)\|$`).FindAllStringSubmatch(page, -1)
+	if len(rows) == 0 {
+		t.Fatal("test/cases.md lists no cases")
+	}
+	namesTest := regexp.MustCompile("`Test\\w+[`/]|\\]\\([^)]*/testdata/")
+	for _, row := range rows {
+		if isHeader := row[2] == " Tests "; !isHeader && !namesTest.MatchString(row[2]) {
+			t.Errorf("test/cases.md: no test for %q", row[1])
 		}
 	}
-	for _, row := range regexp.MustCompile(`(?m)^\| (C[0-9]{2}) \| .* \| *(.*)\|$`).FindAllStringSubmatch(table, -1) {
-		if !tested[row[1]] && row[2] == "" {
-			t.Errorf("test/cases.md: no test for %s", row[1])
+	suites := read(t, "consensus/consensustest/suite.go") + read(t, "transfer/store/storetest/storetest.go")
+	for _, m := range regexp.MustCompile("`Test\\w+/(\\w+)`").FindAllStringSubmatch(page, -1) {
+		if !strings.Contains(suites, `{"`+m[1]+`",`) {
+			t.Errorf("test/cases.md names %s, which is in no conformance suite", m[0])
 		}
 	}
 }

@@ -6,9 +6,9 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/faults"
 )
 
-// TestC01LostFlipReply: the flip commits but its reply is lost. The destination must keep its copy and learn from a
+// TestLostFlipReply: the flip commits but its reply is lost. The destination must keep its copy and learn from a
 // linearizable read that it is the owner.
-func TestC01LostFlipReply(t *testing.T) {
+func TestLostFlipReply(t *testing.T) {
 	t.Parallel()
 	e := start(t, 3, 2, patient...)
 	topic := e.orders(1, 1<<20)

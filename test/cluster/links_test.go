@@ -91,11 +91,11 @@ func (s *split) salvaged() {
 	})
 }
 
-// TestC76KillsAroundAPromotion cuts the source off from the controllers, but not from clients. It stops acknowledging
+// TestKillsAroundAPromotion cuts the source off from the controllers, but not from clients. It stops acknowledging
 // when its lease expires and is declared dead. The destination promotes its copy, and loses the reply or is killed on
 // receiving it. When the link heals, the source salvages the records that the destination lacks, and is killed at each
 // step: after quarantining, after reproducing the records, before deleting and before reporting.
-func TestC76KillsAroundAPromotion(t *testing.T) {
+func TestKillsAroundAPromotion(t *testing.T) {
 	for _, action := range []string{"error", "kill"} {
 		t.Run("the reply: "+action, func(t *testing.T) {
 			s := startSplit(t)
@@ -164,10 +164,10 @@ func TestI10SuspendedSourceAppendsNothing(t *testing.T) {
 	s.verdict()
 }
 
-// TestC65CopiesSaturateTheLink saturates the links of three hosts, each with a controller and an agent, with bulk
+// TestCopiesSaturateTheLink saturates the links of three hosts, each with a controller and an agent, with bulk
 // copies. Raft messages and heartbeats must get through: the leader, on the source's host, stays, and no node is
 // declared dead. It runs alone, because a starved CPU could cause an election too.
-func TestC65CopiesSaturateTheLink(t *testing.T) {
+func TestCopiesSaturateTheLink(t *testing.T) {
 	const link = 2 << 20 // bytes per second
 	var net *fabric.Proxies
 	e := startWith(t, 3, 3, func(o *harness.Options) {

@@ -24,7 +24,7 @@ import (
 )
 
 // basicTests are a move, a drain and kills during a move. `make test` runs only these, so they must need only Go.
-var basicTests = []string{"TestC10SlowBodyAcrossAMove", "TestC43DecommissionTheLeadersHost", "TestC05SilentDestination"}
+var basicTests = []string{"TestSlowBodyAcrossAMove", "TestDecommissionTheLeadersHost", "TestSilentDestination"}
 
 var binaries struct{ release, faults string }
 

@@ -20,10 +20,10 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
 )
 
-// TestC05SilentDestination blocks the destination between install and flip. The source must resume writes
+// TestSilentDestination blocks the destination between install and flip. The source must resume writes
 // automatically, even if it is killed after the TTL expires, after the revocation, or after the thaw. The late flip is
 // refused, and a later attempt completes.
-func TestC05SilentDestination(t *testing.T) {
+func TestSilentDestination(t *testing.T) {
 	t.Parallel()
 	e := start(t, 3, 2)
 	topic := e.orders(1, 1<<20)
@@ -54,9 +54,9 @@ func TestC05SilentDestination(t *testing.T) {
 	e.verdict()
 }
 
-// TestC11SourceStopsAtTheManifest pauses the frozen source before it sends the final manifest, for less and for more
+// TestSourceStopsAtTheManifest pauses the frozen source before it sends the final manifest, for less and for more
 // than dead_after. The destination must wait or give up, and never complete the handoff without that manifest.
-func TestC11SourceStopsAtTheManifest(t *testing.T) {
+func TestSourceStopsAtTheManifest(t *testing.T) {
 	t.Parallel()
 	for _, long := range []bool{false, true} {
 		t.Run(fmt.Sprintf("until it is declared dead: %t", long), func(t *testing.T) {
@@ -115,9 +115,9 @@ func TestI2KillInsideAnAppend(t *testing.T) {
 	e.verdict()
 }
 
-// TestC50KillControllers kills the controllers during moves under load, first one at a time and then all together.
+// TestKillControllers kills the controllers during moves under load, first one at a time and then all together.
 // Their states must be equal at the end.
-func TestC50KillControllers(t *testing.T) {
+func TestKillControllers(t *testing.T) {
 	t.Parallel()
 	e := start(t, 3, 2)
 	e.orders(6, 0)
@@ -138,9 +138,9 @@ func TestC50KillControllers(t *testing.T) {
 	e.verdict()
 }
 
-// TestC10SlowBodyAcrossAMove moves a partition while two clients are sending request bodies. One completes its request,
+// TestSlowBodyAcrossAMove moves a partition while two clients are sending request bodies. One completes its request,
 // and all its records must arrive. The other disconnects, and none of its records may.
-func TestC10SlowBodyAcrossAMove(t *testing.T) {
+func TestSlowBodyAcrossAMove(t *testing.T) {
 	t.Parallel()
 	e := start(t, 1, 2)
 	e.topic("slow", 1)
@@ -183,9 +183,9 @@ func TestC10SlowBodyAcrossAMove(t *testing.T) {
 	}
 }
 
-// TestC07KillAtEveryPoint kills the source, the destination or the leader after each effect of a move, and kills the
+// TestKillAtEveryPoint kills the source, the destination or the leader after each effect of a move, and kills the
 // leader while an agent is blocked at such a point. After each restart the move must finish without loss.
-func TestC07KillAtEveryPoint(t *testing.T) {
+func TestKillAtEveryPoint(t *testing.T) {
 	t.Parallel()
 	for name, story := range map[string]func(*env, *planev1.Topic){
 		"the agent dies": func(e *env, topic *planev1.Topic) {
@@ -273,9 +273,9 @@ func (e *env) leaderDiesPlanning(point string) {
 	})
 }
 
-// TestC43DecommissionTheLeadersHost runs a controller and an agent on each of four hosts, and decommissions the
+// TestDecommissionTheLeadersHost runs a controller and an agent on each of four hosts, and decommissions the
 // leader's host. Leadership moves and its voter is removed. min_voters then refuses the next decommission.
-func TestC43DecommissionTheLeadersHost(t *testing.T) {
+func TestDecommissionTheLeadersHost(t *testing.T) {
 	t.Parallel()
 	e := start(t, 3, 0)
 	_, err := e.cluster.AddController("ctl-4")
@@ -303,9 +303,9 @@ func TestC43DecommissionTheLeadersHost(t *testing.T) {
 	e.verdict()
 }
 
-// TestC23ThousandEmptyPartitions drains a thousand never-written partitions, with traffic on other partitions.
+// TestThousandEmptyPartitions drains a thousand never-written partitions, with traffic on other partitions.
 // It runs alone, because it saturates the CPU and the disk.
-func TestC23ThousandEmptyPartitions(t *testing.T) {
+func TestThousandEmptyPartitions(t *testing.T) {
 	e := start(t, 3, 2, "--lease-ttl", "3s", "--dead-after", "8s")
 	e.create("empty", 2000)
 	e.create("orders", 2)
@@ -343,9 +343,9 @@ func (e *env) stagedBytes(node string) (n int64) {
 	return n
 }
 
-// TestC27ThrottledCopyResumes kills the destination, the source and the leader in turn during a copy at 1 MB/s. The
+// TestThrottledCopyResumes kills the destination, the source and the leader in turn during a copy at 1 MB/s. The
 // copy must resume: staged data and reported progress may shrink only by unsynced data and the block being written.
-func TestC27ThrottledCopyResumes(t *testing.T) {
+func TestThrottledCopyResumes(t *testing.T) {
 	t.Parallel()
 	e := start(t, 3, 2)
 	// Disable forced promotion, which other tests cover.

@@ -115,8 +115,8 @@ func (e *env) series(p *harness.Process) (n int) {
 	return n
 }
 
-// TestC64SeriesDoNotGrowWithPartitions checks that 500 more partitions add no per-partition metric series.
-func TestC64SeriesDoNotGrowWithPartitions(t *testing.T) {
+// TestSeriesDoNotGrowWithPartitions checks that 500 more partitions add no per-partition metric series.
+func TestSeriesDoNotGrowWithPartitions(t *testing.T) {
 	t.Parallel()
 	e := start(t, 1, 2)
 	e.topic("first", 2)

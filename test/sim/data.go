@@ -214,7 +214,7 @@ func (w *World) settle(p *proc, from host, to *node, topic cluster.Topic, got ha
 	for _, r := range got.records {
 		id := w.lineage.name(topic.ID, string(r.GetKey()))
 		if w.ledger.topic[id] != topic.ID {
-			w.violated("C38", "%s hands out %s of topic %d as of %d", to.id, id, w.ledger.topic[id], topic.ID)
+			w.violated("deletion", "%s hands out %s of topic %d as of %d", to.id, id, w.ledger.topic[id], topic.ID)
 		}
 		w.ledger.delivered[id]++
 	}

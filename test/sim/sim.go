@@ -265,7 +265,7 @@ func (w *World) unsettled() string {
 		}
 		for _, m := range n.moves.Source.Marked() {
 			if _, exists := w.truth.view.Assignments[m.Partition]; !exists {
-				return fmt.Sprintf("C38: %s has a marker of move %d of %s, whose topic is deleted",
+				return fmt.Sprintf("%s has a marker of move %d of %s, whose topic is deleted",
 					n.id, m.MoveID, m.Partition)
 			}
 		}
@@ -324,7 +324,7 @@ func (w *World) leftovers() string {
 		copies, _ := n.all.Copies()
 		for _, c := range copies {
 			if _, ok := w.truth.view.Topics[c.Partition.Topic]; !ok && !w.mayBeLast(c) {
-				return fmt.Sprintf("C38: %s keeps its %s copy %d of %s, whose topic is deleted",
+				return fmt.Sprintf("%s keeps its %s copy %d of %s, whose topic is deleted",
 					n.id, c.Place, c.Identity, c.Partition)
 			}
 		}
@@ -379,10 +379,10 @@ func (w *World) checkEqualStates() {
 		}
 		h, rev, err := c.machine.StateHash()
 		if err != nil {
-			w.violated("C50", "%s: %v", c.host, err)
+			w.violated("replicas", "%s: %v", c.host, err)
 		}
 		if old, ok := hashes[rev]; ok && old != h {
-			w.violated("C50", "%s differs from another member at revision %d", c.host, rev)
+			w.violated("replicas", "%s differs from another member at revision %d", c.host, rev)
 		}
 		hashes[rev] = h
 	}

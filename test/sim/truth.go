@@ -121,7 +121,7 @@ func (t *truth) revision(rc cluster.RevisionChanges) {
 			t.w.directories[c.Topic.ID] = c.Topic.Store != ""
 			for _, other := range t.view.Topics {
 				if other.Name == c.Topic.Name && other.ID != c.Topic.ID {
-					t.w.violated("C34", "revision %d makes topic %s again, which is topic %d",
+					t.w.violated("creation", "revision %d makes topic %s again, which is topic %d",
 						rc.Revision, other.Name, other.ID)
 				}
 			}
@@ -166,13 +166,13 @@ func (t *truth) revision(rc cluster.RevisionChanges) {
 func (t *truth) placed(rc cluster.RevisionChanges, a cluster.Assignment) {
 	rev := rc.Revision
 	if n := t.view.Nodes[a.Owner]; n.Status != cluster.NodeAlive || n.Draining {
-		t.w.violated("C33", "revision %d places %s on %s, which is %s, draining %t",
+		t.w.violated("placement", "revision %d places %s on %s, which is %s, draining %t",
 			rev, a.Partition, a.Owner, n.Status, n.Draining)
 	}
 	if t.adds(rc, a.Partition) {
 		t.w.growth.added++
 	} else if cluster.Revision(a.Partition.Topic) != rev {
-		t.w.violated("C34", "revision %d makes %s of topic %d", rev, a.Partition, a.Partition.Topic)
+		t.w.violated("creation", "revision %d makes %s of topic %d", rev, a.Partition, a.Partition.Topic)
 	}
 }
 
@@ -196,7 +196,7 @@ func (t *truth) node(n cluster.Node) {
 		t.w.violated("I7", "incarnation of %s goes from %d to %d", n.ID, old.Incarnation, n.Incarnation)
 	}
 	if known && n.Draining != old.Draining && n.Incarnation != old.Incarnation {
-		t.w.violated("C36", "the registration of %s as %d sets draining to %t", n.ID, n.Incarnation, n.Draining)
+		t.w.violated("draining", "the registration of %s as %d sets draining to %t", n.ID, n.Incarnation, n.Draining)
 	}
 	if n.DrainRevision != old.DrainRevision {
 		t.w.node(n.ID).drainBegan = t.w.now
@@ -213,7 +213,7 @@ func (t *truth) removed(id cluster.NodeID) {
 	t.w.log("%s is removed", id)
 	for _, p := range sortedKeys(t.view.Assignments, cluster.PartitionID.Compare) {
 		if a := t.view.Assignments[p]; a.Owner == id || a.Target == id {
-			t.w.violated("C32", "%s is removed as owner %q or target %q of %s", id, a.Owner, a.Target, p)
+			t.w.violated("removal", "%s is removed as owner %q or target %q of %s", id, a.Owner, a.Target, p)
 		}
 	}
 	if n := t.w.node(id); !n.lost { // only a lost node is forgotten

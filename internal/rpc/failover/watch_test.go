@@ -119,7 +119,7 @@ func refusal(t *testing.T, r planev1.ErrorReason) error {
 
 type messages = []*planev1.WatchRoutesResponse
 
-func TestC55WatchResumesByRevision(t *testing.T) {
+func TestWatchResumesByRevision(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := start(t,
 			script{messages{part(5, true, false), part(5, false, true), delta(6), {Revision: 9}}, io.EOF},
@@ -128,7 +128,7 @@ func TestC55WatchResumesByRevision(t *testing.T) {
 	})
 }
 
-func TestC55WatchThatFellBehindStartsFromASnapshot(t *testing.T) {
+func TestWatchThatFellBehindStartsFromASnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := start(t,
 			script{messages{part(5, true, true)}, refusal(t, planev1.ErrorReason_ERROR_REASON_REVISION_COMPACTED)},
@@ -138,7 +138,7 @@ func TestC55WatchThatFellBehindStartsFromASnapshot(t *testing.T) {
 }
 
 // An incomplete snapshot is never delivered, because the missing records would look deleted.
-func TestC55HalfASnapshotIsDropped(t *testing.T) {
+func TestHalfASnapshotIsDropped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := start(t,
 			script{messages{part(5, true, false)}, io.ErrUnexpectedEOF},
@@ -150,7 +150,7 @@ func TestC55HalfASnapshotIsDropped(t *testing.T) {
 }
 
 // A silent stream is reopened after the idle time, or sooner if the caller suspects it.
-func TestC60SilentWatchIsLeft(t *testing.T) {
+func TestSilentWatchIsLeft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := start(t, script{messages{part(5, true, true)}, nil})
 		f.after(t, 9*time.Second, "0", "true@5:1")

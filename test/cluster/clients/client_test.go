@@ -61,8 +61,8 @@ func TestUnreachableCluster(t *testing.T) {
 	}
 }
 
-// TestC61WatchThroughAProxy checks that a watch misses no event when a proxy keeps closing its connections.
-func TestC61WatchThroughAProxy(t *testing.T) {
+// TestWatchThroughAProxy checks that a watch misses no event when a proxy keeps closing its connections.
+func TestWatchThroughAProxy(t *testing.T) {
 	need.Slow(t)
 	ctx := within(t, 3*time.Minute)
 	c := dial(t, client.Options{})
@@ -83,7 +83,7 @@ func TestC61WatchThroughAProxy(t *testing.T) {
 			for _, c := range e.Changes {
 				delete(topics, c.GetTopicRemoved())
 				if topic := c.GetTopic(); topic != nil {
-					if topics[topic.GetTopicId()] = topic.GetName(); topic.GetName() == "c61-end" {
+					if topics[topic.GetTopicId()] = topic.GetName(); topic.GetName() == "proxied-end" {
 						return nil
 					}
 				}
@@ -93,7 +93,7 @@ func TestC61WatchThroughAProxy(t *testing.T) {
 	}
 	go func() { ended <- watch() }()
 	for i := range 12 {
-		name := fmt.Sprintf("c61-%d", i)
+		name := fmt.Sprintf("proxied-%d", i)
 		create(t, c, name, 1)
 		if i%3 == 0 {
 			_, err := c.Topics().DeleteTopic(ctx, &planev1.DeleteTopicRequest{Name: name})
@@ -101,7 +101,7 @@ func TestC61WatchThroughAProxy(t *testing.T) {
 		}
 		quiet(ctx, 150*time.Millisecond)
 	}
-	create(t, c, "c61-end", 1)
+	create(t, c, "proxied-end", 1)
 	must.OK(t, <-ended)
 	list, err := c.Topics().ListTopics(ctx, &planev1.ListTopicsRequest{})
 	must.OK(t, err)
@@ -124,8 +124,8 @@ func quiet(ctx context.Context, d time.Duration) {
 	<-ctx.Done()
 }
 
-// TestC55WatchFromUnknownRevision checks that a watch from an unknown revision starts with a snapshot.
-func TestC55WatchFromUnknownRevision(t *testing.T) {
+// TestWatchFromUnknownRevision checks that a watch from an unknown revision starts with a snapshot.
+func TestWatchFromUnknownRevision(t *testing.T) {
 	c := dial(t, client.Options{})
 	for e, err := range c.WatchRoutes(within(t, 20*time.Second), client.WatchOptions{After: 1 << 60}) {
 		must.OK(t, err)

@@ -56,9 +56,9 @@ func startNginx(t *testing.T, target string) string {
 	return address
 }
 
-// TestC61WatchThroughNginx checks that an HTTP/1.1 watch through nginx delivers changes without buffering, and that an
+// TestWatchThroughNginx checks that an HTTP/1.1 watch through nginx delivers changes without buffering, and that an
 // idle stream outlives the idle timeout.
-func TestC61WatchThroughNginx(t *testing.T) {
+func TestWatchThroughNginx(t *testing.T) {
 	t.Parallel()
 	need.Slow(t)
 	need.Programs(t, "nginx")
