@@ -10,7 +10,7 @@ import (
 )
 
 // In a balanced cluster, a node that repeatedly dies and returns never causes a move.
-func TestC30FlapsMoveNothing(t *testing.T) {
+func TestFlapsMoveNothing(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := drawWorld(t, options{})
 		w.settle(t, Limits{}, nil)
@@ -31,7 +31,7 @@ func TestC30FlapsMoveNothing(t *testing.T) {
 }
 
 // If a new node flaps while moves to it are in flight, no partition returns to a node that it has left.
-func TestC30FlapsWithMovesInFlight(t *testing.T) {
+func TestFlapsWithMovesInFlight(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := drawWorld(t, options{})
 		left := make(map[cluster.PartitionID]map[cluster.NodeID]bool)
@@ -67,7 +67,7 @@ func TestC30FlapsWithMovesInFlight(t *testing.T) {
 }
 
 // A move whose target dies or drains is retargeted or cancelled, unless its owner is dead.
-func TestC31TargetsGone(t *testing.T) {
+func TestTargetsGone(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := drawWorld(t, options{inFlight: true})
 		n := &w.Nodes[rapid.IntRange(0, len(w.Nodes)-1).Draw(t, "node")]
@@ -89,7 +89,7 @@ func TestC31TargetsGone(t *testing.T) {
 }
 
 // If every node is draining or dead, Plan reports blocked partitions and Place fails.
-func TestC39NoReceivers(t *testing.T) {
+func TestNoReceivers(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := drawWorld(t, options{})
 		for i := range w.Nodes {
@@ -117,7 +117,7 @@ func TestC39NoReceivers(t *testing.T) {
 }
 
 // Stuck moves do not block other moves, even with a limit of one move at a time.
-func TestC41StuckMovesBlockNoOthers(t *testing.T) {
+func TestStuckMovesBlockNoOthers(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := drawWorld(t, options{inFlight: true, draining: true})
 		for i := range w.Partitions {
@@ -131,7 +131,7 @@ func TestC41StuckMovesBlockNoOthers(t *testing.T) {
 }
 
 // No destination exceeds the disk high watermark at any step of a plan.
-func TestC42NeverAboveTheHighMark(t *testing.T) {
+func TestNeverAboveTheHighMark(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := drawWorld(t, options{disks: true, draining: true})
 		lim := drawLimits(t)
