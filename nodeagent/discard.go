@@ -61,7 +61,11 @@ func (a *Agent) discard(ctx context.Context, p cluster.PartitionID, id store.Ide
 	return nil
 }
 
-const topicRecovered = "its topic has been recovered"
+// Refusals of a discard that the node's cached view would have allowed.
+const (
+	topicRecovered = "its topic has been recovered"
+	ownerReplaced  = "the owner's data has just been replaced, and may lack this copy's writes; list the copies again"
+)
 
 // judgeDiscard asks the controllers and the owner about a copy. It returns a permit, or why there is none.
 func (a *Agent) judgeDiscard(ctx context.Context, c store.Copy) (_ copies.Permit, refusal string, err error) {
@@ -81,6 +85,11 @@ func (a *Agent) judgeDiscard(ctx context.Context, c store.Copy) (_ copies.Permit
 		}
 		if read, reading, err = copies.Read(ctx, a.control, c.Partition, flip); err != nil {
 			return copies.Permit{}, "", err
+		}
+		// Invariant I9: a replacement or a forced promotion rewrites the outcomes of earlier flips. Until this node's
+		// view has that change, the node calls a copy redundant that may be the last one.
+		if flip != 0 && read.Outcome != nil && read.Outcome.Kind != cluster.OutcomeFlipped {
+			return copies.Permit{}, ownerReplaced, nil
 		}
 		view = view.With(reading)
 	}

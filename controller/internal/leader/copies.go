@@ -53,10 +53,16 @@ func (s *CopyService) ListCopies(
 	var nodes []cluster.Node
 	topics := map[uint64]string{}
 	moves := map[cluster.PartitionID][]cluster.MoveRecord{}
+	serviceOutcomes := map[cluster.PartitionID][]cluster.Outcome{}
 	s.machine.Read(func(r fsm.Reader) {
 		nodes = r.Nodes()
 		for _, m := range r.MoveHistory() {
 			moves[m.Partition] = append(moves[m.Partition], m)
+		}
+		for _, o := range r.Outcomes() {
+			if t, _ := r.Topic(o.Partition.Topic); t.Store != "" {
+				serviceOutcomes[o.Partition] = append(serviceOutcomes[o.Partition], o)
+			}
 		}
 		for _, t := range r.Topics() {
 			topics[uint64(t.ID)] = t.Name
@@ -89,7 +95,9 @@ func (s *CopyService) ListCopies(
 			}
 			for _, k := range found.GetCopies() {
 				k.Partition.Topic = cmp.Or(topics[k.GetPartition().GetTopicId()], k.GetPartition().GetTopic())
-				if at := supersededAt(k, moves[wire.PartitionFromProto(k.GetPartition())]); !at.IsZero() {
+				p := wire.PartitionFromProto(k.GetPartition())
+				correctSuperseded(k, serviceOutcomes[p])
+				if at := supersededAt(k, moves[p]); !at.IsZero() {
 					k.Since = timestamppb.New(at)
 					if _, exists := topics[k.GetPartition().GetTopicId()]; !exists && !needsAttention(k) {
 						k.Reason += "; outdated: the partition had moved away from it"
@@ -111,6 +119,22 @@ func (s *CopyService) ListCopies(
 			strings.Compare(a.GetNodeId(), b.GetNodeId()), cmp.Compare(a.GetIdentity(), b.GetIdentity()))
 	})
 	return res, nil
+}
+
+// correctSuperseded lists a service's copy as diverged if the partition was replaced or promoted after the copy's move.
+// The copy's node may not have seen that change yet, and an operator would take the last copy for a redundant one.
+// outcomes are those of the partition, oldest first.
+func correctSuperseded(k *planev1.SetAsideCopy, outcomes []cluster.Outcome) {
+	var latest cluster.Outcome
+	for _, o := range outcomes {
+		fromCopy := string(o.Source) == k.GetNodeId() && uint64(o.MoveID) > k.GetIdentity()
+		if fromCopy && o.Kind != cluster.OutcomeCancelled {
+			latest = o
+		}
+	}
+	if copies.Kind(k.GetKind()) == copies.Superseded && latest.Kind == cluster.OutcomeForced {
+		k.Kind, k.Kept, k.Reason = string(copies.Diverged), true, "the owner's copy did not come from this one"
+	}
 }
 
 // advise completes a listed copy with what the leader knows about its owner.
