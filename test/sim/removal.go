@@ -8,6 +8,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/copies"
 	"github.com/naradctl/naradctl-plane/internal/leaving"
+	"github.com/naradctl/naradctl-plane/nodeagent"
+	"github.com/naradctl/naradctl-plane/nodeagent/dataplane"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -44,11 +46,12 @@ func (n *node) departureReport(accepting bool) *planev1.DepartureReport {
 
 // leave wipes a node's disks at the moment of its removal. The host later joins as a new node.
 func (n *node) leave() {
+	crashed := !n.up()
 	if n.boot(); !n.up() { // the checks read the disks through the stores
 		return
 	}
 	n.w.log("%s has left", n.id)
-	n.w.checkLeft(n)
+	n.w.checkLeft(n, crashed)
 	n.life.end()
 	n.fs.full = false
 	n.shut()
@@ -63,7 +66,7 @@ func (n *node) leave() {
 func (n *node) downSince(t time.Duration) bool { return !n.up() && n.stoppedAt < t }
 
 // checkLeft checks that the cluster needs nothing on a node that has just been removed (I11).
-func (w *World) checkLeft(n *node) {
+func (w *World) checkLeft(n *node, crashed bool) {
 	stored, _ := n.all.Copies() // the heartbeats check this error
 	for _, c := range stored {
 		w.checkStillOnDisk(n, c)
@@ -72,7 +75,8 @@ func (w *World) checkLeft(n *node) {
 			w.checkOwnerIsNew(n, c.Partition, owner)
 		}
 	}
-	if records, _ := n.plane.Depth(); records > 0 {
+	// The queue does not sync its deletions, so a power cut after the node's statement can restore delivered records.
+	if records, _ := n.plane.Depth(); records > 0 && !(crashed && w.queueIsDelivered(n)) {
 		w.violated("I11", "%s has left with %d records in its queue", n.id, records)
 	}
 	for _, id := range slices.Sorted(maps.Keys(w.ledger.owed)) {
@@ -81,6 +85,14 @@ func (w *World) checkLeft(n *node) {
 			return
 		}
 	}
+}
+
+// queueIsDelivered reports whether an owner has acknowledged every record in a node's queue.
+func (w *World) queueIsDelivered(n *node) bool {
+	delivered := true
+	err := dataplane.Queued(n.db.Pebble(), []byte(nodeagent.IngressPrefix),
+		func(_ cluster.PartitionID, r store.Record) { delivered = delivered && w.ledger.inLog[string(r.Key)] })
+	return err == nil && delivered
 }
 
 // checkOwnerIsNew is called if a partition's owner cannot have confirmed its copy to a node that has left. That is
