@@ -30,7 +30,7 @@ type copySpan struct {
 	rate                float64
 	// steady marks a move in flight that has run for so long that a low rate is not just a slow start.
 	steady bool
-	// left is what a move in flight had left to copy at its last progress, and quiet is the time since then.
+	// left counts the bytes that a move in flight had yet to copy at its last progress. quiet is the time since then.
 	left  cluster.Bytes
 	quiet time.Duration
 }
@@ -48,8 +48,9 @@ func (s copySpan) sharers(link []copySpan) (mean float64) {
 	return mean / s.to.Sub(s.from).Seconds()
 }
 
-// copySpans lists the recent moves and the moves that are copying. The rate of the latter covers only the last
-// linkWindow, so their earlier time is a separate span.
+// copySpans lists the recent moves and the moves that are copying. Each span covers the period over which its rate was
+// measured: the whole time of a young move, and the last linkWindow of an older one, whose earlier time is a separate
+// span without a rate.
 func copySpans(c *snapshot.Cluster) (spans []copySpan) {
 	for _, m := range c.RecentMoves {
 		if took := m.Stats.Duration; took > 0 && yieldsRate(m.Stats) {
@@ -65,14 +66,14 @@ func copySpans(c *snapshot.Cluster) (spans []copySpan) {
 			continue
 		}
 		s := copySpan{source: a.Owner, destination: a.Target, from: a.MoveStartedAt, to: windowStart}
-		if s.from.Before(windowStart) {
+		rate := float64(c.Live.Sessions[a.Target].RateOf(a, 0))
+		if age := c.Live.Now.Sub(a.MoveStartedAt); age < 2*linkWindow {
+			rate = min(rate, c.Live.Sessions[a.Target].MeanRateOf(a))
+		} else {
 			spans = append(spans, s)
-			s.from, s.steady = windowStart, c.Live.Now.Sub(a.MoveStartedAt) >= 3*linkWindow
+			s.from, s.steady = windowStart, age >= 3*linkWindow
 		}
-		s.to, s.rate = c.Live.Now, float64(c.Live.Sessions[a.Target].RateOf(a, 0))
-		if c.Live.Now.Sub(a.MoveStartedAt) < 2*linkWindow {
-			s.rate = min(s.rate, c.Live.Sessions[a.Target].MeanRateOf(a))
-		}
+		s.to, s.rate = c.Live.Now, rate
 		s.left, s.quiet = remaining(c, a), c.Live.Sessions[a.Target].SinceProgress(a, c.Live.Now)
 		if p, _ := c.Live.Progress(a); p.Done == 0 {
 			s.quiet = max(0, s.to.Sub(s.from))
@@ -84,7 +85,7 @@ func copySpans(c *snapshot.Cluster) (spans []copySpan) {
 
 // links describes how fast nodes send and receive, in bytes per second.
 type links struct {
-	// rate is what a move achieves when it shares neither of its nodes. It is zero unless several moves were measured.
+	// rate is the rate of a move that shares neither of its nodes. It is zero unless several moves were measured.
 	rate float64
 	// slow has the rates of the destinations whose moves stay far below their share of rate.
 	slow map[cluster.NodeID]float64

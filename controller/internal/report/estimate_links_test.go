@@ -103,3 +103,17 @@ func TestUnreportedProgressShortensOnlyItsOwnWork(t *testing.T) {
 		t.Errorf("got %+v from %+v", now, d)
 	}
 }
+
+// The rate of a young move is its mean since the start, so it must be weighed against every move that has shared the
+// link since then.
+func TestSpanCoversThePeriodOfItsRate(t *testing.T) {
+	const young = 15 * time.Second
+	for age, want := range map[time.Duration]time.Duration{young: young, time.Minute: linkWindow} {
+		c := queuedFleet(1, 1)
+		c.Assignments[64].MoveID, c.Assignments[64].MoveStartedAt = 1, c.Live.Now.Add(-age)
+		spans := copySpans(c)
+		if last := spans[len(spans)-1]; last.to.Sub(last.from) != want {
+			t.Errorf("a move of age %s has the span %+v, want one of %s", age, last, want)
+		}
+	}
+}

@@ -16,8 +16,12 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// recentMoves is how many finished moves a State holds.
-const recentMoves = 100
+// A State holds one finished move for each of max_in_flight_moves, within these bounds. An estimate needs all the moves
+// that have recently shared a link, or it takes the link for slower than it is.
+const (
+	minRecentMoves = 100
+	maxRecentMoves = 500
+)
 
 // Cluster is everything that the leader knows at one moment.
 type Cluster struct {
@@ -115,7 +119,7 @@ func Summary(r fsm.Reader) State {
 	}
 	s.Enforced = r.Access().Enforced
 	_, s.FromSetup = r.Access().Grant(cluster.SetupAdmin)
-	s.RecentMoves, _ = r.NewestMoves(recentMoves)
+	s.RecentMoves, _ = r.NewestMoves(min(max(minRecentMoves, int(s.Settings.MaxInFlightMoves)), maxRecentMoves))
 	for _, t := range r.Topics() {
 		s.Topics[t.ID] = t
 		s.Partitions += int(t.Partitions)
