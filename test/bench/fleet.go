@@ -132,7 +132,7 @@ func (e *env) runFleet(ctx context.Context, job fleetJob) {
 		backoff.Sleep(ctx, idleTraffic)
 	}
 
-	idle, began := f.load.Ledger.Measure(), time.Now()
+	idle, earlierFailures, began := f.load.Ledger.Measure(), f.load.Failures(), time.Now()
 	heard := f.run(ctx, began)
 	busy := f.load.Ledger.Measure()
 	f.load.StopProducers()
@@ -152,6 +152,9 @@ func (e *env) runFleet(ctx context.Context, job fleetJob) {
 		must.Do(f.load.Drain(ctx))
 	}
 	faults := f.faults(ctx)
+	if n := f.load.Failures() - earlierFailures; n > 0 {
+		faults = append(faults, fmt.Sprintf("%d requests of producers and consumers failed", n))
+	}
 	e.add(row(job.String()+": faults", float64(len(faults)), "", valueAtMost(0), strings.Join(faults, "; ")))
 }
 

@@ -25,7 +25,11 @@ type Load struct {
 	consumers sync.WaitGroup
 	stopOnce  sync.Once
 	stopping  chan struct{}
+	failures  atomic.Int64
 }
+
+// Failures returns the number of requests that have failed, including those that then succeeded on another agent.
+func (l *Load) Failures() int64 { return l.failures.Load() }
 
 // NewLoad returns a load over agents.
 func (d *Dialer) NewLoad(l *Ledger, agents []string) *Load {
@@ -135,6 +139,7 @@ func (l *Load) send(ctx context.Context, agent int, req *nodev1.ProduceRequest) 
 		if err == nil {
 			return agent, nil
 		}
+		l.failures.Add(1)
 		last = fmt.Errorf("%s: %w", l.agent(agent), err)
 		agent++
 		if ctx.Err() != nil {
@@ -150,6 +155,7 @@ func (l *Load) Consume(ctx context.Context, topic, group string, start int) {
 		agent := start
 		for ctx.Err() == nil {
 			if err := l.consumeOnce(ctx, l.agent(agent), topic, group); err != nil {
+				l.failures.Add(1)
 				agent++
 				backoff.Sleep(ctx, 20*time.Millisecond)
 			}
