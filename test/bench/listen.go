@@ -72,7 +72,7 @@ func listenerThroughput(ctx context.Context, e *env, _ *harness.Cluster) {
 				}
 			}
 			e.log("%.0f, HAProxy %.0f", ours, theirs)
-			e.add(against(fmt.Sprintf("proxy, pgbench -S -c %d", clients), ours, theirs, "tx/s", ratioAtLeast(0.9),
+			e.add(against(fmt.Sprintf("proxy, pgbench -S -c %d", clients), ours, theirs, "tx/s", ratioAtLeast(0.95),
 				"HAProxy, which is not installed", "against HAProxy"))
 		}
 	})

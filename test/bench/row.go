@@ -71,7 +71,19 @@ func against(name string, ours, theirs []float64, unit string, g goal, why, note
 	if len(theirs) == 0 {
 		return row(name, median(ours), unit, reported, "not compared with "+why)
 	}
-	return compared(name, median(ours), median(theirs), unit, g, note)
+	return compared(name, median(ours), median(theirs), unit, g, note+ratiosByRun(ours, theirs))
+}
+
+// ratiosByRun lists the ratio of each of several alternating runs, because a median hides how much the runs differ.
+func ratiosByRun(ours, theirs []float64) string {
+	if len(ours) < 2 || len(ours) != len(theirs) {
+		return ""
+	}
+	text := "; by run:"
+	for i := range ours {
+		text += fmt.Sprintf(" %.2f", ours[i]/theirs[i])
+	}
+	return text
 }
 
 // skipped makes a row that was not measured.
