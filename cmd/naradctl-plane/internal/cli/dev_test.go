@@ -21,6 +21,18 @@ func startDev(t *testing.T, dir string, args ...string) *process {
 	return d
 }
 
+// joinDev starts an agent outside dev, and waits until its node is a member of dev's cluster.
+func joinDev(t *testing.T, dev *process, node string) *process {
+	t.Helper()
+	controller := dev.address(t, "ctl-1")
+	agent := start(t, "agent", "--node-id", node, "--listen", unusedAddress(t), "--data-dir", t.TempDir(),
+		"--controllers", controller)
+	eventually(t, "the node "+node, func() bool {
+		return strings.Contains(ok(t, "", "cluster", "members", "--addr", controller), node)
+	})
+	return agent
+}
+
 func TestDevRefusesBadFlagsBeforeItWrites(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	for flag, want := range map[string]string{
@@ -43,12 +55,7 @@ func TestDevRefusesBadFlagsBeforeItWrites(t *testing.T) {
 func TestDevNamesMissingNodes(t *testing.T) {
 	dir := t.TempDir()
 	d := startDev(t, dir, "--agents", "2")
-	controller := d.address(t, "ctl-1")
-	extra := start(t, "agent", "--node-id", "extra", "--listen", unusedAddress(t), "--data-dir", t.TempDir(),
-		"--controllers", controller)
-	eventually(t, "the third node", func() bool {
-		return strings.Contains(ok(t, "", "cluster", "members", "--addr", controller), "extra")
-	})
+	extra := joinDev(t, d, "extra")
 	d.end(t).is(t, codeDone)
 	startDev(t, dir, "--agents", "2").end(t).is(t, codeDone, "Ready.")
 
@@ -64,12 +71,7 @@ func TestDevNamesMissingNodes(t *testing.T) {
 func TestDevCountsANodeInAnotherProcess(t *testing.T) {
 	dir := t.TempDir()
 	d := startDev(t, dir, "--agents", "1")
-	controller := d.address(t, "ctl-1")
-	outside := start(t, "agent", "--node-id", "node-2", "--listen", unusedAddress(t), "--data-dir", t.TempDir(),
-		"--controllers", controller)
-	eventually(t, "the second node", func() bool {
-		return strings.Contains(ok(t, "", "cluster", "members", "--addr", controller), "node-2")
-	})
+	outside := joinDev(t, d, "node-2")
 	d.end(t).is(t, codeDone, "restart with --agents 2")
 	startDev(t, dir, "--agents", "1").end(t).is(t, codeDone, "cluster decommission node-1")
 	outside.end(t).is(t, codeDone)
