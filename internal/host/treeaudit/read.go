@@ -64,9 +64,6 @@ func (e *Entry) HasContent() bool { return e.Mode&unix.S_IFMT == unix.S_IFREG &&
 // IsDir reports whether the entry is a directory.
 func (e *Entry) IsDir() bool { return e.Mode&unix.S_IFMT == unix.S_IFDIR }
 
-// Digested reports whether Blocks describes the file as it was listed.
-func (e *Entry) Digested() bool { return e.digested }
-
 // Tree is an open directory tree.
 type Tree struct {
 	root string
@@ -109,7 +106,7 @@ func (t *Tree) open(path string) (fd int, err error) {
 }
 
 // List returns the entries that skip does not exclude: the root first, then depth first and by name. An entry that has
-// not changed since the earlier reading costs one lstat. A changed one keeps its old Blocks, but is not Digested.
+// not changed since the earlier reading costs one lstat. A changed one keeps its old Blocks, but is not digested.
 func (t *Tree) List(ctx context.Context, skip func(path string) bool, earlier []Entry) ([]Entry, error) {
 	began := time.Now()
 	paths, err := t.appendPaths(append(make([]string, 0, len(earlier)+1), "."), ".", skip, earlier)
@@ -292,7 +289,7 @@ var (
 	zeroDigest = sync.OnceValue(func() uint64 { return xxh3.Hash(make([]byte, BlockSize)) })
 )
 
-// Digest reads the files among the entries that are not Digested. If expect is set and returns digests for a file,
+// Digest reads the files among the entries that are not digested. If expect is set and returns digests for a file,
 // Digest rereads only the last block, each block that was expected to change, and the block after each change, which an
 // overlong write would damage. Either way, every digest comes from the file.
 func (t *Tree) Digest(ctx context.Context, entries []Entry, expect func(*Entry) []uint64) error {
