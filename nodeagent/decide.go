@@ -157,7 +157,8 @@ func Decide(s Situation) []Action {
 			return []Action{{Kind: ActProblem,
 				Problem: fmt.Sprintf(
 					"a copy of a topic %s that is newer than the backup from which the controllers were restored, "+
-						"and its name has been reused: it is kept unchanged and belongs to no topic", s.Nameless)}}
+						"and its name has been reused: the copy is kept unchanged and belongs to no topic",
+					s.Nameless)}}
 		}
 		return nil
 	}

@@ -69,7 +69,7 @@ func (a *Agent) awaitedStart(p cluster.PartitionID) string {
 	case a.LeaseValid() || s.Offline && resumable:
 		return "the agent is starting it"
 	case a.offlineStart.isAllowed() && resumable:
-		return "the agent first asks the other hosts whether it has a newer owner"
+		return "the agent first asks the other hosts whether the service has a newer owner"
 	}
 	return "it starts once a controller answers"
 }

@@ -183,7 +183,8 @@ func (f *forecast) keepReadyStandby(ctx context.Context, plan movePlan) (movePla
 	}
 	if topic, _ := f.m.topicOf(f.p); v.Assignment.ManualCutover || topic.ManualCutover {
 		plan.Plan = store.Plan{Warm: true, Notes: plan.Notes, Blockers: append(slices.Clone(plan.Blockers),
-			plan.Reason+": change that to use the ready standby, or cancel the move and start it again to copy files")}
+			plan.Reason+": remove that obstacle to use the ready standby, or cancel the move and start it "+
+				"again to copy files")}
 	}
 	return plan, nil
 }

@@ -134,7 +134,8 @@ func (r *Reclaimer) checkGroups(
 	for _, g := range skipping {
 		detail := fmt.Sprintf("was reset to the source's offset %d", g.Offset)
 		if err := r.rewind(ctx, m.Partition, owner, g); err != nil {
-			detail = fmt.Sprintf("reset it to the source's offset %d, which the audit could not: %v", g.Offset, err)
+			detail = fmt.Sprintf("reset it to the source's offset %d, because the audit failed to reset it: %v",
+				g.Offset, err)
 		}
 		resets = append(resets, store.Mismatch{File: "group " + g.Group, Detail: detail})
 	}

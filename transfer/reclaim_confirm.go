@@ -59,7 +59,7 @@ func (n *Node) checkOwnCopy(ctx context.Context, req *nodev1.ConfirmCopyRequest)
 // checkServes returns an error unless this node is owner, and serves a partition.
 func (n *Node) checkServes(owner cluster.NodeID, p cluster.PartitionID) error {
 	if owner != n.ID {
-		return fmt.Errorf("node %s answers at its address", n.ID)
+		return fmt.Errorf("node %s answers at the owner's address", n.ID)
 	}
 	switch c, ok, err := n.activeCopy(p); {
 	case err != nil:

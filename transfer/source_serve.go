@@ -125,8 +125,8 @@ func (s *Source) mark(ctx context.Context, p *part, move cluster.MoveID, dest cl
 	case !ok || c.Pending != nil || !c.Open && c.Stranded == nil:
 		return nil, cluster.Errorf(cluster.ReasonNotOwner, "partition %s is not open here yet", p.id)
 	case cluster.MoveID(c.Identity) >= move:
-		return nil, cluster.Errorf(cluster.ReasonMoveMismatch, "move %d of partition %s is older than its copy",
-			move, p.id)
+		return nil, cluster.Errorf(cluster.ReasonMoveMismatch, "move %d is obsolete: a later move has brought "+
+			"partition %s here", move, p.id)
 	}
 	m := Marker{Partition: p.id, MoveID: move, Destination: dest, Identity: c.Identity, Audit: cluster.AuditPending}
 	// Enable the lease check first: as soon as the marker may be durable, every acknowledgement requires a lease.

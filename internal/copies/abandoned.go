@@ -53,7 +53,8 @@ func abandoned(f Facts) Verdict {
 func arriving(m Arrival) Verdict {
 	v := Verdict{Kind: InUse, Step: Wait}
 	if m.mayBeLast() {
-		v.Reason = fmt.Sprintf("move %d has copied it from %s, and has not completed", m.Move.Value, m.Source.Value)
+		v.Reason = fmt.Sprintf("move %d has made this copy from %s, and has not completed",
+			m.Move.Value, m.Source.Value)
 	}
 	switch {
 	case !m.Replacing:

@@ -73,7 +73,7 @@ func classify(f Facts) Verdict {
 	}
 	if c.Released && v.Kind == Diverged {
 		v.Step, v.Reason = Keep, "it was taken back from the agent before its replacement, so its service may still "+
-			"accept writes: stop it on that host; a discard leaves its files"
+			"accept writes: stop the service on that host; discarding the copy leaves its files in place"
 	}
 	if v.Step == Delete && c.Place == store.Active && f.owned() {
 		v.Step = Wait // Invariant I9: whatever its marker says, this is the partition's data
@@ -223,7 +223,7 @@ func returned(f Facts) bool {
 // is salvaged. A service's copy stays diverged.
 func passedOver(f Facts, diverged Verdict) Verdict {
 	d := f.Departure
-	without := fmt.Sprintf("%s was promoted without it; ", d.Outcome.Value.Destination)
+	without := fmt.Sprintf("%s was promoted without this copy; ", d.Outcome.Value.Destination)
 	var v Verdict
 	switch {
 	case f.Service.Value:
@@ -274,7 +274,7 @@ func refusal(f Facts, v Verdict) string {
 	case a.Unconfirmed:
 		return "the controllers were restored from a backup, and the partition's owner is not confirmed yet"
 	case v.Kind == InUse && f.owned():
-		return "it is the owner's"
+		return "it is the owner's current copy"
 	case v.Kind == InUse || f.targeted():
 		return "the partition is moving to this node"
 	case !f.OwnerAlive: // Invariant I9

@@ -136,8 +136,8 @@ func KeptNotes(f Forwarding, partition string, kept []string, admitted Networks)
 	if len(f.Access.Obstacles) > 0 {
 		note = WarningPrefix + note + ", so first " + strings.Join(f.Access.Obstacles, ", and ")
 	}
-	notes := []string{note, "that proxy admits " + admitted.Clients() + "; a move back needs its removal, so its " +
-		"clients are refused for the whole of that move"}
+	notes := []string{note, "that proxy admits " + admitted.Clients() + "; a move back requires removing the proxy " +
+		"first, so its clients are refused for the whole of that move"}
 	if allow := Networks(f.Access.Allow); len(allow) > 0 && !allow.Covers(admitted) {
 		notes = append(notes, WarningPrefix+"that proxy admits clients that "+f.Access.File+" refuses: unless that is "+
 			"intended, run on its host: "+KeepCommand(partition, "--allow", strings.Join(allow.List(), ",")).String())

@@ -86,7 +86,8 @@ func TestNotes(t *testing.T) {
 		},
 		"a recipe on one address": {
 			Service{Host: "db-1", Sockets: Sockets{TCP: on("10.0.0.1:3306")}},
-			[]string{"no client", "the new host's firewall", "it listens on", "warning: it will listen where"},
+			[]string{"no client", "the new host's firewall", "it listens on",
+				"warning: it will listen on the addresses in"},
 		},
 		"a Unix socket": {
 			Service{Host: "db-1", Sockets: Sockets{Unix: []string{"/run/s"}}},

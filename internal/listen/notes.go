@@ -43,8 +43,8 @@ type Service struct {
 // Notes tells an operator what a move means for the service's clients.
 func (s Service) Notes() (notes []string) {
 	if len(s.TCP)+len(s.Unix) == 0 {
-		return []string{"it has no port on the host's own network, so its clients are unknown: if it has any, as " +
-			"through a container's published ports, the new host's firewall must admit them"}
+		return []string{"it has no port on the host's own network, so its clients are unknown: if clients connect, " +
+			"for example through a container's published ports, the new host's firewall must admit them"}
 	}
 	ports := s.openPorts()
 	lost := maps.Clone(s.Local)
@@ -115,8 +115,8 @@ func (s Service) unmappedNote() string {
 		return "it will listen on the same addresses, unless its configuration on the new host differs"
 	}
 	slices.Sort(bound)
-	return fmt.Sprintf("%sit will listen where its configuration on the new host says, which the move does not "+
-		"change: replace %s there with an address of that host, or it cannot start", WarningPrefix,
+	return fmt.Sprintf("%sit will listen on the addresses in its configuration on the new host, which the move does "+
+		"not change: replace %s there with an address of that host, or the service cannot start", WarningPrefix,
 		capped(slices.Compact(bound)))
 }
 

@@ -64,7 +64,8 @@ func (s *Service) explainStoreError(p cluster.PartitionID, err error) error {
 	case cluster.ReasonBlocked:
 		if cluster.AsError(err).Remedy.Action == cluster.CancelMove {
 			return cluster.Errorf(cluster.ReasonBlocked, "%v; cancel it with %q and try again; the destination keeps "+
-				"its copy for as long as this node lacks any of its records", err, cmdline.MoveCancel.With(name))
+				"its copy for as long as this node lacks any of that copy's records",
+				err, cmdline.MoveCancel.With(name))
 		}
 	case 0:
 		return cluster.Errorf(cluster.ReasonBlocked, "%s on %s: %v", name, s.deps.Self, err)

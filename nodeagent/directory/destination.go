@@ -66,8 +66,8 @@ func (s *Store) survey(sl *slot, dir string) (booking, error) {
 	at := c.files()
 	text, fenced := readNotice(at)
 	if fenced && len(own) == 0 && text != whyMoved && text != movedNotice(name) {
-		return c, blocked("%s is the fence of other data: choose another directory, or read it to learn whether "+
-			"it may be removed", at.notice())
+		return c, blocked("%s is the fence of other data: choose another directory, or read that file to learn "+
+			"whether it may be removed", at.notice())
 	}
 	if isTopLevel(dir) && !isServiceVolume(dir) && !(c.Mount && (fenced || len(own) > 0)) {
 		return c, blocked("%s is a system directory: choose a subdirectory, or a volume that the service's user owns",
@@ -134,7 +134,7 @@ func (s *Store) checkDestinationPath(dir string) (missing string, err error) {
 		return "", blocked("%s is a file, not a directory: choose another directory", existing)
 	}
 	if err := unix.Access(existing, unix.W_OK|unix.X_OK); err != nil {
-		return "", blocked("the agent cannot create %s, since it may not write to %s (%v): run it as root, "+
+		return "", blocked("the agent cannot create %s, since it may not write to %s (%v): run the agent as root, "+
 			"and with ReadWritePaths=%[2]s if systemd runs it", dir, existing, err)
 	}
 	return missing, nil

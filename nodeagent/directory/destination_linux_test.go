@@ -364,7 +364,7 @@ func TestAnOccupiedPathIsRefused(t *testing.T) {
 		"main is a file":   func(h *pathHost) { write(h.path, "an operator's note") },
 		"parent is a file": func(h *pathHost) { write(h.top+"/parent", "x"); h.path = h.top + "/parent/a/b" },
 		"fence of other":   func(h *pathHost) { write(h.path, movedNotice("other/0")+"\n") },
-		"read it":          func(h *pathHost) { write(h.path, fmt.Sprintf(whyClosed, h.path+".away")+"\n") },
+		"read that file":   func(h *pathHost) { write(h.path, fmt.Sprintf(whyClosed, h.path+".away")+"\n") },
 		"already exists":   func(h *pathHost) { write(h.path+".away-9/file", "data") },
 		"agent's own":      func(h *pathHost) { h.path = filepath.Join(h.opts.Dir, "active", "x") },
 		"clean, absolute":  func(h *pathHost) { h.path += "/../main" },

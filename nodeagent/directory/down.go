@@ -54,8 +54,8 @@ func (s *Store) checkIntact(sl *slot, r record) error {
 	default:
 		return nil
 	}
-	return needsCancel("%s cannot move while its service is down: %s; get it to start on this host first, or "+
-		"restore a backup (see docs/runbooks/lost-database.md)", r.Name, why)
+	return needsCancel("%s cannot move while its service is down: %s; get the service to start on this host first, "+
+		"or restore a backup (see docs/runbooks/lost-database.md)", r.Name, why)
 }
 
 // AdmitDown implements extension.DownSource.

@@ -194,7 +194,7 @@ func (s *Store) unitProblems(
 		seen[p.Unit] = true
 		if s.opts.Stops != nil && !s.opts.Stops(partition, p.Unit) {
 			problems = append(problems, fmt.Sprintf(
-				"the store's stop command does not name %s, which runs %s: it would keep running", p.Unit, p))
+				"the store's stop command does not name %s, which runs %s: the service would keep running", p.Unit, p))
 		}
 	}
 	return problems
@@ -282,9 +282,8 @@ func checkRenamable(dir string) error {
 		return checkMountFence(dir)
 	}
 	if err := unix.Access(filepath.Dir(dir), unix.W_OK|unix.X_OK); err != nil {
-		return blocked("the agent can't rename %s, since it may not write to %s (%v): run it as root, "+
-			"and with ReadWritePaths=%s if systemd runs it",
-			dir, filepath.Dir(dir), err, filepath.Dir(dir))
+		return blocked("the agent can't rename %s, since it may not write to %s (%v): run the agent as root, and "+
+			"with ReadWritePaths=%s if systemd runs it", dir, filepath.Dir(dir), err, filepath.Dir(dir))
 	}
 	return nil
 }

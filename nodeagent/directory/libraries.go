@@ -55,7 +55,7 @@ func (s *Store) forbidFallback(
 	if why == "" {
 		return plan, nil
 	}
-	blocker := fmt.Sprintf("%s, but %s: change that, or choose a host with the source's versions", why,
+	blocker := fmt.Sprintf("%s, but %s: remove that obstacle, or choose a host with the source's versions", why,
 		cmp.Or(plan.Reason, "the source offers none"))
 	return store.Plan{Warm: true, Blockers: []string{blocker}}, nil
 }

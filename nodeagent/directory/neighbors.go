@@ -82,7 +82,8 @@ func (r record) checkFenceable() error {
 		return nil
 	}
 	if at := r.files(""); at.awayTaken() {
-		return blocked("%s exists, but a move renames %s to that: rename or remove it", at.away, at.data)
+		return blocked("%s exists, but a move renames %s to that path: rename or remove what is there",
+			at.away, at.data)
 	}
 	if isSymlink(r.Adopted) {
 		return blocked("%s has become a symbolic link: move or mount the directory at that path", r.Adopted)

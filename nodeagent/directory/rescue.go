@@ -50,7 +50,8 @@ func (r record) checkNoLostWrites(move cluster.MoveID) error {
 		return nil
 	}
 	return needsCancel("the server exited during the freeze and restarted from its files, so the destination's copy "+
-		"may have writes that it lacks (to end the move and keep that copy: %s)", cmdline.MoveCancel.With(r.Name))
+		"may have writes that the server lacks (to end the move and keep that copy: %s)",
+		cmdline.MoveCancel.With(r.Name))
 }
 
 // answerPatience is how long LostWrites waits for the thaw or the cleanup that follows the end of a move. The

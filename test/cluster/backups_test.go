@@ -54,7 +54,7 @@ func TestRestoreFromAnAgentsBackup(t *testing.T) {
 	e.must(os.Rename(dir, dir+".moved"))
 	e.must(os.WriteFile(dir, nil, 0o600))
 	e.access("grant", "leaver", "--role", "admin", "--token")
-	failing := e.problem("backup_failing", "agent-1 cannot store it")
+	failing := e.problem("backup_failing", "agent-1 cannot store the backup")
 	e.must(os.Remove(dir))
 	failing.resolved()
 	file := filepath.Join(t.TempDir(), "plane.snap")

@@ -214,7 +214,7 @@ func TestAllControllersRolledBack(t *testing.T) {
 	// One agent detects the rollback while running, and the other at startup.
 	e.restart(e.cluster.Process(to))
 	e.must(ctl.Start())
-	rolledBack := e.problem("state_rolled_back", "save a snapshot, stop the controllers, and restore it")
+	rolledBack := e.problem("state_rolled_back", "save a snapshot, stop the controllers, and restore the snapshot")
 	e.wants(3, "restore", "topic", "create", "now", "--partitions", "1")
 
 	rolledBack.run()

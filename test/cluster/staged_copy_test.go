@@ -44,7 +44,7 @@ func TestI9CancelKeepsTheOnlyCopyOfALog(t *testing.T) {
 	e.must(os.RemoveAll(filepath.Dir(files[0])))
 	e.starts(source)
 
-	e.says("has copied it from "+source.Name, "cluster", "partition", "copies")
+	e.says("has made this copy from "+source.Name, "cluster", "partition", "copies")
 	refusal := e.says("move cancel orders/0", "cluster", "partition", "repair", "orders/0")
 	e.wants(0, to+" keeps its copy", e.advice(refusal)...)
 	e.restartAgent(to)

@@ -52,7 +52,7 @@ func TestBuiltinPostgreSQLServesTheStandbyOfALostSourceAtItsPath(t *testing.T) {
 				e.restart(e.cluster.Process("node-2"))
 				e.statusDetails("next: naradctl-plane " + strings.Join(promote, " "))
 			}
-			e.says("had not reached the standby", append(promote, "--dry-run")...)
+			e.says("writes that had not reached it", append(promote, "--dry-run")...)
 			e.wants(3, "power it off first", promote...)
 			e.mentions(e.does(append(promote, "--yes")...), "is the standby in "+chosen+" on node-2, and is served")
 			e.wants(3, "already owns db/0", append(promote, "--yes")...)

@@ -86,10 +86,9 @@ func QuorumLoss(c *snapshot.Cluster, n cluster.Node) string {
 	if hosted == "" || left >= needed {
 		return ""
 	}
-	return fmt.Sprintf("without controller %s on the host of %s there is no quorum "+
-		"(%d of %d voters remain, %d needed): while it is down, moves, topic changes and cluster commands stop, and "+
-		"new clients find no routes; services, and logs that are not moving, keep serving",
-		hosted, n.ID, left, voters, needed)
+	return fmt.Sprintf("without controller %s on the host of %s there is no quorum (%d of %d voters remain, %d "+
+		"needed): while that host is down, moves, topic changes and cluster commands stop, and new clients find no "+
+		"routes; services, and logs that are not moving, keep serving", hosted, n.ID, left, voters, needed)
 }
 
 // controllerBlockers returns why the controllers still need the host of an evacuated node.

@@ -175,7 +175,7 @@ func (s *DirectoryService) keptUnit(
 		return "", cluster.Blocked("", "upgrade node %s first: its version cannot keep a unit", n.ID)
 	case existing.ID != 0 && existing.Unit == "":
 		return "", cluster.Errorf(cluster.ReasonAlreadyExists, "topic %s was adopted without its unit: run %q, "+
-			"follow what it prints, and adopt the server again", existing.Name,
+			"follow the steps that it prints, and adopt the server again", existing.Name,
 			cmdline.StoreRelease.With(existing.Name)).WithRemedy(cluster.SeeMessage)
 	}
 	return found.GetUnit(), nil

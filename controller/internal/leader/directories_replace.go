@@ -70,7 +70,7 @@ func (s *DirectoryService) ReplacePartition(
 	case !known:
 		return nil, cluster.NoNode(by)
 	case by != a.Owner && owner.Status != cluster.NodeDead && !a.Unconfirmed:
-		remedy := otherwise + "move it, or restore the backup on that node"
+		remedy := otherwise + "move the partition, or restore the backup on that node"
 		if req.GetStandby() {
 			remedy = "complete the move; if that node has lost the data, stop its agent and its service first"
 		}

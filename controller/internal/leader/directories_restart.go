@@ -40,7 +40,7 @@ func (s *DirectoryService) RestartPartition(
 	})
 	if connect.CodeOf(err) == connect.CodeUnimplemented {
 		return nil, cluster.Blocked("node "+string(a.Owner), "node %s runs an older version, which cannot restart a "+
-			"service: upgrade it, or stop the service on that host, and its agent starts it again", a.Owner)
+			"service: upgrade it, or stop the service on that host so that the agent starts it again", a.Owner)
 	}
 	if err != nil {
 		return nil, agentError(ctx, owner, err)

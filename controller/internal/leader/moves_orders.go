@@ -84,8 +84,8 @@ func (s *MoveService) orderMove(
 			"the destination of %s, node %s, is unavailable: start it, or cancel the move", name, a.Target)
 	case promote && owner.Status != cluster.NodeDead:
 		err = gate("source_dead",
-			"its owner %s is alive (last heartbeat %.1fs ago): it would keep acknowledging writes; "+
-				"it is declared dead after %s of silence",
+			"its owner %s is alive (last heartbeat %.1fs ago) and would keep acknowledging writes; a node is "+
+				"declared dead after %s of silence",
 			owner.ID, time.Since(s.live.Session(owner.ID).LastSeen).Seconds(), s.cfg.DeadAfter)
 	case promote && owner.Maintenance:
 		err = gate("maintenance", "its owner %s is in maintenance (override: cluster maintenance stop %s)",

@@ -60,8 +60,8 @@ func (s *NodeService) ForgetMember(
 		return nil, cluster.Errorf(cluster.ReasonBlocked, "%s", blockers[0]).By(blockers...)
 	case !req.GetAcceptLoss():
 		return nil, cluster.Errorf(cluster.ReasonBlocked,
-			"forgetting %s loses %s (%s), and any old copies and queued records on its disk; "+
-				"if its disk still exists, restart it instead (override: --accept-loss)",
+			"forgetting %s loses %s (%s), and any old copies and queued records on its disk; if its disk still "+
+				"exists, restart the node instead (override: --accept-loss)",
 			n.ID, partitions(len(lost)), reportedSize(bytes, unknown)).By(lossSentences(lost)...)
 	}
 	cmd := &storagev1.ForgetNode{NodeId: string(n.ID), Incarnation: uint64(n.Incarnation)}
@@ -274,8 +274,8 @@ func (s *NodeService) ownedPartitions(
 				blockers = append(blockers, l.MoveCopy+" first, or cancel the move")
 			case l.Store != "":
 				blockers = append(blockers, fmt.Sprintf("%s holds a copy of %s, which may be newer than any backup: "+
-					"%s; unless its first pass is incomplete, the copy is kept, and listed once the node is forgotten",
-					a.Target, w.Name(a.Partition), cancel))
+					"%s; if the move has completed its first pass, the copy is kept, and is listed once the "+
+					"node is forgotten", a.Target, w.Name(a.Partition), cancel))
 			default:
 				blockers = append(blockers, l.MoveCopy+"; if that disk is gone, "+cancel)
 			}

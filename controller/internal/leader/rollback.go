@@ -70,14 +70,13 @@ func (w *rollbackEvidence) String() string {
 	if w.other != "" {
 		return fmt.Sprintf("node %s has joined cluster %s, another restore of this one, and has seen revision %d; "+
 			"these controllers began at %d. They refuse all changes, and agents keep serving. If that cluster is in "+
-			"use, stop these controllers. Otherwise save a snapshot, stop them, and restore it with "+
-			"--after-revision %d", w.node, w.other, w.seen, w.have, w.seen)
+			"use, stop these controllers. Otherwise save a snapshot, stop these controllers, and restore the "+
+			"snapshot with --after-revision %d", w.node, w.other, w.seen, w.have, w.seen)
 	}
 	return fmt.Sprintf("the controllers run on older copies of their data directories: node %s has seen revision %d, "+
-		"and theirs is %d. They refuse all changes, "+
-		"and agents keep serving. Restore the newer directories; if they are lost, save a snapshot, "+
-		"stop the controllers, and restore it "+
-		"into an empty directory: the agents then report their partitions", w.node, w.seen, w.have)
+		"and theirs is %d. They refuse all changes, and agents keep serving. Restore the newer directories; if the "+
+		"directories are lost, save a snapshot, stop the controllers, and restore the snapshot into an empty "+
+		"directory: the agents then report their partitions", w.node, w.seen, w.have)
 }
 
 func (w *rollbackEvidence) refusal() error {

@@ -66,7 +66,8 @@ func (s status) oldCopyAdvice(o outage) string {
 	}
 	where := fmt.Sprintf("; node %s keeps the copy from before a move (see %q)", source, copiesCommand(source))
 	if o.replaces {
-		return where + "; to return to it and lose all writes since that move, copy it to DIRECTORY on the owner's host"
+		return where + "; to return to it and lose all writes since that move, copy its files to DIRECTORY " +
+			"on the owner's host"
 	}
 	return where + s.wayBack(o.service, source, "DIRECTORY")
 }

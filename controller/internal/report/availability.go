@@ -123,7 +123,7 @@ func assessOwner(c *snapshot.Cluster, n cluster.Node) *ownerHealth {
 		o.others = condition{state: stateUnknown, detail: "its owner has not reported to this leader yet"}
 	case o.unnamed > 0:
 		o.others = condition{state: stateUnknown, detail: fmt.Sprintf(
-			"its owner does not serve %s that its report does not name", partitions(o.unnamed))}
+			"its owner reports %s as not served, without saying which", partitions(o.unnamed))}
 	case reported.GetSettling():
 		o.others = condition{state: stateUnknown, detail: "its owner has just restarted"}
 	}

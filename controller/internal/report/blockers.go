@@ -149,15 +149,15 @@ func moveText(c *snapshot.Cluster, b drain.Blocker) (cause, then string) {
 			reporttext.CutoverCommand(c.Name(a.Partition))), ""
 	}
 	if drain.AwaitsDestination(c, a) {
-		return fmt.Sprintf("its move to %s waits for that node, which is down; it catches up when the node is back, "+
-			"and still waits for its cutover", a.Target), ""
+		return fmt.Sprintf("its move to %s waits for that node, which is down; the move catches up when the node is "+
+			"back, and still waits for its cutover", a.Target), ""
 	}
 	if serviceSourceIsDown(c, a) {
 		return fmt.Sprintf("its move to %s is waiting: %s", a.Target, moveError(c, a)), ""
 	}
 	if takeOverRemedy(c, a) != cmdline.None && b.Reason == drain.MoveRetrying {
-		return fmt.Sprintf("its move to %s waits for its service, which is down: get that to start, or move its files "+
-			"as they are, and have it recover on %[1]s", a.Target), ""
+		return fmt.Sprintf("its move to %s waits for its service, which is down: get the service to start, or move "+
+			"its files as they are and let the service recover on %[1]s", a.Target), ""
 	}
 	p, _ := c.Live.Progress(a)
 	switch b.Reason {

@@ -50,7 +50,7 @@ func (s status) downBrief(n cluster.Node) brief {
 	b := brief{
 		explains: when(nodeDown.on(n.ID), nodeDown.of("")),
 		cause:    fmt.Sprintf("node %s has sent no heartbeat%s", n.ID, s.absence(n)),
-		step:     "start its host, or if that is up, restart its agent",
+		step:     "start its host, or if the host is up, restart its agent",
 	}
 	suffered := effects{logs: down, services: mayBeDown}
 	if why := knownCause(s.Cluster, n); why != "" {
@@ -99,7 +99,7 @@ func keptAddresses(c *snapshot.Cluster, n cluster.Node) string {
 	if more := len(named) - MaxNamed; more > 0 {
 		named = append(named[:MaxNamed], fmt.Sprint(more, " more"))
 	}
-	return "while its host is down, so are the clients of the old addresses that it forwards: " +
+	return "while its host is down, clients cannot use the old addresses that it forwards: " +
 		strings.Join(named, " and ")
 }
 
@@ -279,20 +279,20 @@ func (s status) partitionBrief(n cluster.Node, o outage) brief {
 	case a.Failure.Stranded, a.Unconfirmed && o.cause == health.Frozen:
 		b.covered = true
 	case !isLog && lost:
-		b.step = "mount its disk if that is missing; otherwise export its data now, if the service still runs"
+		b.step = "mount its disk if the disk is missing; otherwise export its data now, if the service still runs"
 		b.runbook = pageDeletedFiles
 	case isLog && remedyOf(o.problem).Action == health.Recreate:
 		b.runbook = manual[Cause(health.Damaged)].page
 	case disk != nil && listsFiles(o.next):
 		k := s.Live.Sessions[n.ID].DiskOf(id, s.Topics[id.Topic].Store)
 		b.follows, b.covered, b.urgent = when(diskHigh.of(diskKey(n, k))), true, true
-		b.step = fmt.Sprintf("free up %s outside its data directory, and the agent restarts it; to find large files",
-			size(startSpace))
+		b.step = fmt.Sprintf("free up %s outside its data directory, and the agent restarts the service; "+
+			"to find large files", size(startSpace))
 		b.runbook = pageDatabaseDown
 	case isLog && o.cause == health.IOError:
 		b.follows = append(b.follows, nodeFull.on(n.ID))
 	case o.next == cancelCommand(o.partition):
-		b.step = "wait for its move, or cancel that"
+		b.step = "wait for its move, or cancel the move"
 	case o.next != cmdline.None && o.next == hostRemedy(n, o.problem):
 		b.step = "check the service's log, and end the service if it hangs"
 	}

@@ -50,19 +50,22 @@ func Advise(k *planev1.SetAsideCopy, holder cluster.Node, owner CopyOwner) (text
 	case kind == copies.Released:
 		return "this copy is outdated; " + deletion, discard
 	case k.GetTopicReleased():
-		return "it may have data that the released service lacks, so take what you need from it; " + deletion, list
+		return "this copy may have data that the released service lacks, so take what you " +
+			"need from it; " + deletion, list
 	case kind == copies.Rescued:
-		return fmt.Sprintf(`start it as another topic with %q and take what is missing, or serve it with `+
+		return fmt.Sprintf(`start this copy as another topic with %q and take what is missing, or serve it with `+
 			`"store replace" once %s is the owner; %s`, inspect, node, deletion), inspect
 	case owner.Node == "", kind == copies.Unreadable:
 		return deletion, discard
 	case k.GetNothingRestored():
-		return "a salvage has found no record that the topic lacks, so check what the audit names; " + deletion, list
+		return "a salvage has found no record that the topic lacks, so check the differences that " +
+			"the audit reports; " + deletion, list
 	case owner.Topic.Follows:
-		return "wait until the topic that it follows is complete; " + deletion, discard
+		return "wait until the followed topic is complete; " + deletion, discard
 	case owner.Topic.Store == "":
 		next = cmdline.PartitionAdopt.With(name, "--from", node)
-		return fmt.Sprintf("it may have records that the topic lacks; to append them, run %q; %s", next, deletion), next
+		return fmt.Sprintf("this copy may have records that the topic lacks; to append them, run %q; %s",
+			next, deletion), next
 	}
 	return returnAdvice(name, holder, owner.Node, dir) + "; " + deletion, list
 }
@@ -82,7 +85,7 @@ func returnAdvice(partition string, holder cluster.Node, owner cluster.NodeID, d
 	if steps != "" {
 		steps += "and "
 	}
-	return fmt.Sprintf("to return to it and lose the owner's writes since, %srun %q", steps,
+	return fmt.Sprintf("to return to that copy and lose the owner's later writes, %srun %q", steps,
 		cmdline.StoreReplace.With(partition, "--node", holder.ID, "--dir", dir))
 }
 
@@ -119,14 +122,14 @@ func (s status) addCopy(n cluster.Node, k *planev1.SetAsideCopy) *planev1.Status
 	switch kind := copies.Kind(k.GetKind()); {
 	case kind == copies.Orphaned && k.GetActive() && s.nameIsTaken(k):
 		topic := k.GetPartition().GetTopic()
-		return s.add(degraded, causeOrphaned, cmdline.TopicDescribe.With(topic), "%s; its service may be "+
-			"running, but another topic is named %s: delete or release that topic, save a snapshot, and restore it",
+		return s.add(degraded, causeOrphaned, cmdline.TopicDescribe.With(topic), "%s; its service may be running, "+
+			"but another topic is named %s: delete or release that topic, save a snapshot, and restore that snapshot",
 			retained, topic)
 	case kind == copies.Orphaned:
 		return s.add(degraded, causeOrphaned, next, "%s; %s", retained, advice)
 	case kind == copies.Abandoned && exists && !owner.Intact && owner.Topic.Store == "":
-		return s.note("node %s keeps what a move had copied of %s (%s in %s); once the partition is served again, the "+
-			"status prints the command that restores any records that it lacks", n.ID, name, size, dir)
+		return s.note("node %s keeps what a move had copied of %s (%s in %s); once the partition is served again, "+
+			"the status prints the command that restores any records that the partition lacks", n.ID, name, size, dir)
 	case kind == copies.Released, kind == copies.Obsolete && k.GetRescued():
 		return s.note("%s; %s", retained, advice)
 	case !exists && !k.GetTopicReleased(), !kind.NeedsAttention(): // the node has yet to see its topic's removal

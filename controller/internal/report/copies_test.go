@@ -124,7 +124,7 @@ func TestTheWayBackToACopyBeginsWithEndingItsNodesDrain(t *testing.T) {
 		"cancel the decommission": {ID: "a", Draining: true},
 		"end the maintenance":     {ID: "a", Draining: true, Evacuating: true},
 	} {
-		if got := returnAdvice("db/0", holder, "b", "/old"); !strings.Contains(got, "since, "+first) {
+		if got := returnAdvice("db/0", holder, "b", "/old"); !strings.Contains(got, "later writes, "+first) {
 			t.Errorf("got %q, want %q as the first step", got, first)
 		}
 	}

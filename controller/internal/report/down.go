@@ -53,7 +53,7 @@ func noSpaceToStart(
 ) (remedy string, next cmdline.Command) {
 	id, d := wire.PartitionFromProto(p.GetPartition()), exhaustedDisk(c, n, p)
 	remedy = fmt.Sprintf("its disk has %s free: free up at least %s outside its data directory, or enlarge the disk, "+
-		"and the agent restarts it", size(cluster.Bytes(d.GetFreeBytes())), size(startSpace))
+		"and the agent restarts the service", size(cluster.Bytes(d.GetFreeBytes())), size(startSpace))
 	a, _ := c.Assignment(id)
 	to := eligibleNode(c, c.Topics[id.Topic], n)
 	if to != "" && !a.Moving() && !n.KeepsPartitions() && CanMoveWhileDown(c.Live.Sessions[n.ID], id) {

@@ -58,7 +58,7 @@ func failedMoveBrief(name string, a cluster.Assignment) brief {
 	if !f.Stranded {
 		b.cause = fmt.Sprintf("%s failed to start on %s and was returned to %s: %s",
 			name, f.Destination, f.Source, f.Cause)
-		b.step = fmt.Sprintf("fix that on %s, and retry the move", f.Destination)
+		b.step = fmt.Sprintf("fix the cause on %s, and retry the move", f.Destination)
 		return b
 	}
 	b.explains, b.harms = append(b.explains, partitionDown.at(a.Partition)), []harm{{a.Partition, down}}
@@ -83,7 +83,7 @@ func (s status) checkUnconfirmedServices() {
 			if s.NewestCopies[a.Partition] == "" {
 				f := s.add(degraded, causeUnconfirmed, cmp.Or(startUnclaimedAgents(s.Cluster), ReplaceCommand(name)),
 					"no node has reported a usable copy of %s: start the missing agents; if its topic was deleted or "+
-						"released after the backup, delete it again", name)
+						"released after the backup, delete the topic again", name)
 				b.covered, b.also = false, "no node has reported a usable copy of "+name
 				s.explain(f, b)
 				return
@@ -91,8 +91,8 @@ func (s status) checkUnconfirmedServices() {
 			// The service may still run on a node that has not reported, and adopt would start a second one.
 			f := s.add(degraded, causeUnconfirmed, cmp.Or(startUnclaimedAgents(s.Cluster), s.adoptCommand(a.Partition)),
 				"a node other than %s may have a newer copy of %s; no service is started or stopped until that is "+
-					"resolved: start the missing agents; if their hosts are permanently gone, %q chooses a copy; "+
-					"if its topic was deleted or released after the backup, delete it again",
+					"resolved: start the missing agents; if their hosts are permanently gone, %q chooses a copy; if "+
+					"the partition's topic was deleted or released after the backup, delete the topic again",
 				a.Owner, name, s.adoptCommand(a.Partition))
 			s.explain(f, b)
 			return

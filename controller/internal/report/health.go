@@ -166,8 +166,8 @@ func nodeOutage(c *snapshot.Cluster, n cluster.Node, owned int, p *planev1.Healt
 		remedy = "find the clients that hold its connections, or raise LimitNOFILE in its unit; a restart closes them"
 	case action == health.CopyDisk:
 		what = "cannot write to its disk"
-		remedy = "its data is still readable: stop its agent, copy its directories to a healthy disk, and start it " +
-			"there; see docs/runbooks/read-only-disk.md"
+		remedy = "its data is still readable: stop its agent, copy its directories to a healthy disk, and start the " +
+			"agent there; see docs/runbooks/read-only-disk.md"
 		o.next = systemctl("stop", "naradctl-plane-agent", []daemonHost{{string(n.ID), n.Address}})
 	case action == health.FreeInodes:
 		what, remedy = "refuses producers", freeInodesRemedy
@@ -256,14 +256,14 @@ func partitionOutage(c *snapshot.Cluster, n cluster.Node, p *planev1.HealthProbl
 		_, o.next = FailedMove(o.partition, a)
 	case o.cause == health.Opening && c.Starting(a):
 		state = "is not served yet"
-		remedy = "wait for its start and release commands, or cancel the move to return it to its source"
+		remedy = "wait for its start and release commands, or cancel the move to return the partition to its source"
 		o.next = cmdline.MoveCancel.With(o.partition)
 	case o.cause == health.Opening && !isLog:
 		state, remedy = "is not served yet", "if that lasts, check the service's log"
 	case o.cause == health.Opening:
 		state, remedy = "is not served yet", "partitions that clients request are opened first"
 	case a.Unconfirmed && o.cause == health.Frozen:
-		remedy = "that lasts until its owner is confirmed after the restore"
+		remedy = "the freeze lasts until its owner is confirmed after the restore"
 	case stoppedByMove:
 		remedy = fmt.Sprintf("wait for the move to %s, or cancel it to resume service on %s", a.Target, n.ID)
 		o.next = cmdline.MoveCancel.With(o.partition)
@@ -296,7 +296,8 @@ func stopOutage(c *snapshot.Cluster, n cluster.Node, id cluster.PartitionID, p *
 	}
 	remedy := "fix the store's stop command or external driver, or stop the service on that host; the agent retries"
 	if remedyOf(p).Action == health.StopUser {
-		remedy = "stop it on that host, and remove what starts it; anything that it has written is only in that copy"
+		remedy = "stop the service on that host, and disable whatever starts it; anything that the service has " +
+			"written is only in that copy"
 	}
 	o.text = fmt.Sprintf("node %s may still accept writes to an obsolete copy of %s: it reports %s; %s",
 		n.ID, name, describe(p), remedy)
@@ -361,8 +362,9 @@ func (s status) addWarnings(n cluster.Node) {
 				"moves it: release its topic; to have it managed again, adopt it afterwards", name, n.ID)
 			next = cmdline.StoreRelease.With(s.Topics[cluster.TopicID(p.GetPartition().GetTopicId())].Name)
 		case health.SubscriptionStopped:
-			text += "; its tables fall behind, and the publisher keeps WAL for it: find the error in the server's " +
-				"log on that host, and fix the connection or disable the subscription; the server retries"
+			text += "; its tables fall behind, and the publisher keeps WAL for the subscription: find the error in " +
+				"the server's log on that host, and fix the connection or disable the subscription; " +
+				"the server retries"
 		case health.ClientsRefused:
 			text = fmt.Sprintf("partition %s refuses some clients: its owner %s reports %s", name, n.ID, describe(p))
 		case health.IndexSuspect:

@@ -209,7 +209,7 @@ func explainMore(
 		case owner.Status == cluster.NodeDead:
 			add("the move is waiting: %s", moveError(c, a))
 		case p.LastError != "":
-			add("attempt %d of it failed and will be retried: %s", p.Attempt, p.LastError)
+			add("attempt %d of the move failed and will be retried: %s", p.Attempt, p.LastError)
 		case p.Total == 0:
 			add("phase %s", p.Phase)
 		default:

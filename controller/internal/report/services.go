@@ -23,7 +23,7 @@ func OnlyServer(n cluster.Node, store string, servers []*planev1.Service) (strin
 	switch len(servers) {
 	case 0:
 		return "", cluster.Invalid("directory", "%s runs no server of the store %s that is not adopted yet, or its "+
-			"agent may not see it: start the server, or pass --dir", n.ID, store)
+			"agent is not permitted to see the server: start the server, or pass --dir", n.ID, store)
 	case 1:
 		return servers[0].GetDirectory(), nil
 	}

@@ -18,12 +18,12 @@ const trickle = 16 << 10
 func stallText(c *snapshot.Cluster, a cluster.Assignment) string {
 	stall, _ := c.Live.Sessions[a.Target].Stall(a)
 	if !stall.Idle {
-		limit := "the network or the disks limit it: reduce the writes"
+		limit := "the network or the disks limit the copy: reduce the writes"
 		switch {
 		case isPaced(c, a):
-			limit = "it is paced: reduce the writes, or disable pacing"
+			limit = "the copy is paced: reduce the writes, or disable pacing"
 		case isThrottled(c, a):
-			limit = fmt.Sprintf("copy_rate_per_node limits it to %s/s: reduce the writes, or raise that",
+			limit = fmt.Sprintf("copy_rate_per_node limits the copy to %s/s: reduce the writes, or raise that setting",
 				size(c.Settings.CopyRatePerNode))
 		case stall.CopyRate < trickle:
 			return fmt.Sprintf("almost no data has arrived from %s for over %s: check the network, and the logs on %s",

@@ -22,21 +22,21 @@ func (s status) checkBackups() {
 	if !b.Last.IsZero() {
 		text += " (the last is " + s.Live.Now.Sub(b.Last).Round(time.Second).String() + " old)"
 	}
-	meanwhile := fmt.Sprintf("until then, copy the file of %q to another host", nextSave)
+	meanwhile := fmt.Sprintf("until then, run %q and copy the file to another host", nextSave)
 	remote := func(n cluster.Node) bool { return !isLocal(n.Address) }
 	switch {
 	case b.Problem != "" && !b.Unsupported:
-		f := s.add(degraded, causeBackupFailing, cmdline.None, "%s: node %s cannot store it: %s; fix that, and %s",
-			text, b.Node, b.Problem, meanwhile)
+		f := s.add(degraded, causeBackupFailing, cmdline.None, "%s: node %s cannot store the backup: %s; "+
+			"fix that, and %s", text, b.Node, b.Problem, meanwhile)
 		s.explain(f, brief{
 			follows: when(nodeDown.on(b.Node), nodeFull.on(b.Node), nodeFaulty.on(b.Node)), also: text,
-			cause: fmt.Sprintf("%s: node %s cannot store it: %s", text, b.Node, b.Problem),
+			cause: fmt.Sprintf("%s: node %s cannot store the backup: %s", text, b.Node, b.Problem),
 			step:  "fix that, and " + meanwhile,
 		}).Node = string(b.Node)
 	case b.Problem != "":
-		s.note("warning: %s: node %s cannot store it: %s; %s", text, b.Node, b.Problem, meanwhile)
+		s.note("warning: %s: node %s cannot store the backup: %s; %s", text, b.Node, b.Problem, meanwhile)
 	case b.Alone && slices.ContainsFunc(s.Nodes, remote):
-		s.note("warning: %s: it needs a running agent on another host; %s", text, meanwhile)
+		s.note("warning: %s: a backup needs a running agent on another host; %s", text, meanwhile)
 	}
 }
 
@@ -56,10 +56,11 @@ func (s status) checkRestoredVoters() {
 func (s status) checkForeignCaller() {
 	if s.ForeignCaller != "" && len(s.Topics) == 0 && !s.Enforced {
 		b := brief{
-			cause: fmt.Sprintf("this cluster is empty, and a daemon at %s expects another one here", s.ForeignCaller),
-			step:  "if the controller has started without its disk, stop it and mount that",
+			cause: fmt.Sprintf("this cluster is empty, and a daemon at %s expects another cluster here",
+				s.ForeignCaller),
+			step: "if the controller has started without its disk, stop it and mount the disk",
 		}
-		s.explain(s.add(degraded, causeControllerEmpty, cmdline.None, "%s: %s; if it is lost, %s",
+		s.explain(s.add(degraded, causeControllerEmpty, cmdline.None, "%s: %s; if the disk is lost, %s",
 			b.cause, b.step, cluster.RestoreAdvice), b)
 	}
 }

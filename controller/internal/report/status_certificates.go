@@ -56,8 +56,8 @@ func (s status) checkCertificates() {
 				cost = "connections to it fail; "
 			}
 			s.add(degraded, causeCertificateExpiry, reporttext.RenewCommand(e.Name),
-				"the certificate of %s %s: %srun setup again, or on a host that was installed by hand, replace it; "+
-					"the files are reloaded without a restart",
+				"the certificate of %s %s: %srun setup again, or on a host that was installed by hand, replace the "+
+					"certificate; the files are reloaded without a restart",
 				d, reporttext.ExpiryText(e.Certificate, now), cost)
 		}
 	}

@@ -88,8 +88,8 @@ func (s status) addInactiveVoter(m consensus.MemberStatus) *planev1.StatusFindin
 	}
 	if !contact.Responding(s.Live.Now) {
 		return s.add(degraded, causeControllerUnreachable, controlControllers("restart", m),
-			"controller %s is unreachable: restart it with its data directory; if that is lost, a restart fails, so "+
-				"remove the controller and add it again", m.Name)
+			"controller %s is unreachable: restart it with its data directory; if the directory is lost, a restart "+
+				"fails, so remove the controller and add it again", m.Name)
 	}
 	return s.add(degraded, causeControllerUnhealthy, controlControllers("restart", m),
 		"controller %s responds at %s but is not replicating (%s behind): check its log and its disk",

@@ -246,8 +246,8 @@ func whyNotRelieved(c *snapshot.Cluster, r planner.Relief, low int) (why string,
 			freeSpaceRemedy, spaceCommand(c, n, d, cluster.Topic{})
 	case planner.CauseNothingToMove:
 		if !olderAgent {
-			return "no other partition on it can move; delete other files from it, and add disks or nodes for " +
-				"new partitions", largestFiles(n, d)
+			return "no other partition on that disk can move; delete other files from the disk, and add disks or " +
+				"nodes for new partitions", largestFiles(n, d)
 		}
 	}
 	return "no other node can take its partitions; " + freeSpaceRemedy, spaceCommand(c, n, d, cluster.Topic{})

@@ -69,8 +69,8 @@ func (s status) addLostServices(n cluster.Node) {
 	others := holding.Services - standbys
 	if firstHasOne {
 		if others > 0 {
-			f := s.note("dead node %s also owns %s without a standby, which the status names after that replacement",
-				n.ID, english.Plural(others, "service", ""))
+			f := s.note("dead node %s also owns %s without a standby; the status gives the details after "+
+				"the first replacement", n.ID, english.Plural(others, "service", ""))
 			s.explain(f, consequence)
 		}
 		return
@@ -128,7 +128,7 @@ func (s status) checkRestore() {
 			`(access control refuses it until you run "` + cmdline.AccessAdmit.With("NODE", "--host", "HOST").String() +
 			`")`
 		if s.NewestCopies[first] == "" {
-			unheard += "; no node has reported a copy of it, so if its topic was deleted, delete it again"
+			unheard += "; no node has reported a copy of it, so if its topic was deleted, delete the topic again"
 		}
 	}
 	f := s.add(degraded, causeUnconfirmed, next,
@@ -195,7 +195,8 @@ func (s status) checkRollback(n cluster.Node, r *planev1.HeartbeatRequest) {
 	f := s.add(degraded, causeNodeRolledBack, restartAgent(n),
 		"%s; reattach the newer disk if it exists, or restart the agent to clear this notice", cause)
 	// The entry suggests no command, because the restart in the finding would accept the loss.
-	s.explain(f, brief{cause: cause, step: "if the newer disk exists, stop the agent and reattach it", manual: true})
+	s.explain(f, brief{cause: cause, step: "if the newer disk exists, stop the agent and reattach that disk",
+		manual: true})
 }
 
 // RollbackLoss describes the records that are missing from a rolled-back disk.

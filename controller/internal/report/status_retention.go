@@ -41,7 +41,7 @@ func (s status) checkRetention(n cluster.Node, r *planev1.HeartbeatRequest) {
 		next, remedy = synchronizeClock(n), "correct its clock"
 	} else if id := s.firstUnclaimed(); id != "" {
 		next = startUnclaimedAgents(s.Cluster)
-		remedy = fmt.Sprintf("start node %s, which may know a longer one; if its host is gone, run %q",
+		remedy = fmt.Sprintf("start node %s, which may know a longer retention; if its host is gone, run %q",
 			id, reviewLossCommand(id))
 	}
 	cause := fmt.Sprintf("node %s's disk is nearly full, so it expires records of %s by the last retention that it "+

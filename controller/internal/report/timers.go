@@ -23,7 +23,7 @@ func (s status) noteTimers(n cluster.Node, warnings []*planev1.HealthProblem) {
 		}
 		name := s.Name(wire.PartitionFromProto(p.GetPartition()))
 		f := s.add(fine, Cause(health.TimersLeft), hostRemedy(n, p),
-			"partition %s has moved to %s, but %s; to dismiss this notice, mask them on %s",
+			"partition %s has moved to %s, but %s; to dismiss this notice, mask these units on %s",
 			name, n.ID, p.GetDetail(), n.ID)
 		f.Node, f.Partition = string(n.ID), name
 	}

@@ -192,8 +192,8 @@ func (d *Driver) checkConvertible(ctx context.Context, p *project, c *config, vo
 	for _, other := range p.foreign {
 		for _, m := range other.Mounts {
 			if volumes[m.Name] != "" {
-				return refuse("container %s is not part of the project, but uses its volume %s: remove it, or "+
-					"add it to the project", other.Name(), m.Name)
+				return refuse("container %s is not part of the project, but uses its volume %s: remove the "+
+					"container, or add it to the project", other.Name(), m.Name)
 			}
 		}
 	}
@@ -281,8 +281,8 @@ func nameVolumes(p *project, c *config, existing []string) (volumes map[string]s
 		if i < 0 {
 			binds = append(binds, b)
 		} else if binds[i].source != b.source {
-			return refuse("each replica of service %s has a volume of its own at %s: scale it to one, or mount a "+
-				"tmpfs there", b.service, b.target)
+			return refuse("each replica of service %s has a volume of its own at %s: scale the service to one "+
+				"replica, or mount a tmpfs there", b.service, b.target)
 		}
 		return nil
 	}

@@ -70,8 +70,8 @@ func (d *Driver) CheckRestart(ctx context.Context, dir string) error {
 // applyAdvice ends the blocker for a container that differs from the project's files. A plain "up" ignores some
 // differences, such as the content of a secret.
 func applyAdvice(service string) string {
-	return fmt.Sprintf("the agent starts what the files say, so declare it there, put any variables of your shell "+
-		"into .env, and apply the files with %q",
+	return fmt.Sprintf("the agent starts the project from its files, so declare the difference there, put any "+
+		"variables of your shell into .env, and apply the files with %q",
 		cmdline.New("docker", "compose", "up", "-d", "--force-recreate", service))
 }
 

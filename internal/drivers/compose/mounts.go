@@ -182,8 +182,8 @@ func (s *survey) checkBind(service, source string, writable bool) {
 		}
 	case slices.Contains(slices.Collect(maps.Values(linkedVolumes(s.workDir()))), real): // see Convert
 	case writable && holdsData && !isSystemPath(real):
-		s.block("service %s can write to %s, which is outside the project and would not move: move it into %s, or "+
-			"mount it read-only if the new host has its own", service, real, s.dir)
+		s.block("service %s can write to %s, which is outside the project and would not move: move that data into "+
+			"%s, or mount it read-only if the new host has its own copy", service, real, s.dir)
 	case inside(source, s.dir): // through a link, which moves
 		s.spec.Paths = append(s.spec.Paths, real)
 	default:
@@ -207,7 +207,8 @@ func outermostLink(path string) string {
 func (s *survey) checkFiles() {
 	for _, path := range s.sources() {
 		if real := resolve(path); !inside(real, s.dir) {
-			s.block("%s defines the project, but is outside it and would not move: move it into %s", real, s.dir)
+			s.block("%s defines the project, but is outside its directory and would not move: move the file into %s",
+				real, s.dir)
 		}
 	}
 	for _, name := range s.services {

@@ -133,8 +133,8 @@ func (s *survey) noteSharing(network, owner string, users []engine.Summary) {
 	} else if slices.Contains(names, "project "+owner) {
 		order = "move " + owner + " first, which creates the network, and " + s.config.Name + " right after it"
 	}
-	s.note("%sit shares the network %s with %s, so whatever they serve through each other is down until all have "+
-		"moved: %s", listen.WarningPrefix, network, strings.Join(names, ", "), order)
+	s.note("%sit shares the network %s with %s, so they cannot reach each other over that network until "+
+		"all have moved: %s", listen.WarningPrefix, network, strings.Join(names, ", "), order)
 }
 
 // checkNetworks returns why this host's engine would refuse the project's networks. Only the engine knows its drivers,
@@ -188,7 +188,7 @@ func (d *Driver) checkMissing(ctx context.Context, want network) string {
 	}
 	switch {
 	case refusal != nil:
-		return fmt.Sprintf("%s cannot create the network %s (%v): remove what is in its way there, change the "+
+		return fmt.Sprintf("%s cannot create the network %s (%v): remove the conflict on that host, change the "+
 			"network, or choose another node", d.host, want.Name, refusal)
 	case want.Key == "":
 		return fmt.Sprintf("%s lacks the external network %s: create it there with %q", d.host, want.Name,
@@ -256,8 +256,8 @@ func (d *Driver) checkExisting(want network, existing engine.Network, users []en
 		e := c.NetworkSettings.Networks[want.Name]
 		for _, address := range want.Addresses {
 			if c.Active() && (address == e.IPAddress || address == e.GlobalIPv6Address) {
-				return fmt.Sprintf("on %s, container %s has the address %s in the network %s: give one of them another",
-					d.host, c.Name(), address, want.Name)
+				return fmt.Sprintf("on %s, container %s has the address %s in the network %s: change the address of "+
+					"that container or of the project's service", d.host, c.Name(), address, want.Name)
 			}
 		}
 	}

@@ -182,8 +182,8 @@ func (s *survey) checkWriters() error {
 	for _, other := range s.foreign {
 		for _, m := range other.Mounts {
 			if other.Active() && m.Source != "" && inside(resolve(m.Source), s.dir) {
-				s.block("container %s is not part of the project, but uses %s: stop it, or add it to the project",
-					other.Name(), m.Source)
+				s.block("container %s is not part of the project, but uses %s: stop the container, or add it "+
+					"to the project", other.Name(), m.Source)
 			}
 		}
 	}
@@ -212,8 +212,8 @@ func (s *survey) listNeeds() {
 		}
 		for _, use := range append([]string{declared.Pid, declared.Ipc}, declared.VolumesFrom...) {
 			if other, ok := strings.CutPrefix(use, "container:"); ok {
-				s.block("service %s depends on container %s, which would not move: make that a service of the project",
-					name, other)
+				s.block("service %s depends on container %s, which would not move: make that container a "+
+					"service of the project", name, other)
 			}
 		}
 		if declared.ContainerName != "" {

@@ -38,8 +38,8 @@ func (d *Driver) Preflight(ctx context.Context, p driver.Partition, offer driver
 	}
 	for _, c := range all {
 		if c.Labels[labelProject] == from.Project || slices.Contains(from.Names, c.Name()) {
-			block("container %s on %s has the name or the project of one that would move: choose another node, or "+
-				"remove it if it is unused", c.Name(), d.host)
+			block("container %s on %s has the same name or project as a container that would move: choose another "+
+				"node, or remove the existing container if it is unused", c.Name(), d.host)
 		}
 	}
 	service := systemd.Service{Dir: p.Directory}
@@ -72,8 +72,8 @@ func (d *Driver) Preflight(ctx context.Context, p driver.Partition, offer driver
 			return plan, err
 		case present:
 		case user >= 0 && want.Pinned != "" && !isPinned(want.Ref):
-			block("on %s, container %s uses another version of the image %s: upgrade the older of the two, or pin the "+
-				"project's to %s", d.host, all[user].Name(), want.Ref, want.Pinned)
+			block("on %s, container %s uses another version of the image %s: upgrade the older of the two, or pin "+
+				"the project's image to %s", d.host, all[user].Name(), want.Ref, want.Pinned)
 		case want.Pinned == "":
 			block("only the source has this version of the image %s: transfer it with %q", want.Ref,
 				d.transferCommand(from, want))
@@ -155,7 +155,7 @@ func (n engineNeeds) unmet(info engine.Info) (problems []string) {
 		}
 	}
 	if n.CPUs > float64(info.NCPU) {
-		add("the engine refuses a limit of %g CPUs, because the host has %d: lower it, or choose another node",
+		add("the engine refuses a limit of %g CPUs, because the host has %d: lower the limit, or choose another node",
 			n.CPUs, info.NCPU)
 	}
 	return problems
@@ -171,8 +171,8 @@ func isPinned(ref string) bool {
 func checkPort(want port, containers []engine.Summary) string {
 	address, number := want.Address.Addr(), want.Address.Port()
 	if errors.Is(tryBindUDP(netip.AddrPortFrom(address, 0)), unix.EADDRNOTAVAIL) {
-		return fmt.Sprintf("port %d cannot be published on %s, which is another host's address: publish it on all "+
-			"addresses, and restrict it with a firewall", number, address)
+		return fmt.Sprintf("port %d cannot be published on %s, which is another host's address: publish the port on "+
+			"all addresses, and restrict access with a firewall", number, address)
 	}
 	inUse := func(by string) string {
 		return fmt.Sprintf("port %d/%s is in use by %s: choose another node or port", number, want.Protocol, by)

@@ -88,8 +88,8 @@ func CheckMemory(needed uint64) error {
 func (a Account) CheckReach(dir string) error {
 	return a.Do(func() error {
 		if _, err := os.Lstat(dir); errors.Is(err, fs.ErrPermission) {
-			return fmt.Errorf("user %s cannot reach %s: let it traverse the parents, or choose another --dir or "+
-				"agent.stores_dir, such as /var/lib/naradctl-plane-stores", a.Name, dir)
+			return fmt.Errorf("user %s cannot reach %s: let that user traverse the parent directories, or choose "+
+				"another --dir or agent.stores_dir, such as /var/lib/naradctl-plane-stores", a.Name, dir)
 		}
 		return nil
 	})

@@ -132,7 +132,7 @@ func (files HostFiles) Compare(a Account) (notes []string) {
 				which = fmt.Sprintf(" (%s instead of %s)", local.Subject, source.Subject)
 			}
 			notes = append(notes, fmt.Sprintf("%sclients will get another certificate%s, because %s (%s) differs on "+
-				"the new host: copy it and its key there, or check that the clients accept the new one",
+				"the new host: copy the certificate and its key there, or check that the clients accept the new one",
 				listen.WarningPrefix, which, source.Path, source.Setting))
 		case source.Role == PrivateKey && newCertificate: // the certificate's warning covers it
 		default:

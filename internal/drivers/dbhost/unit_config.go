@@ -139,7 +139,7 @@ func (a Account) readConfig(patterns []string) (map[string]File, error) {
 		}
 		files[path] = f
 		if size += len(f.Data); size > maxConfigBytes || len(files) > maxConfigFiles {
-			return fmt.Errorf("with %s it exceeds %d files or %d MiB: keep other files elsewhere", path,
+			return fmt.Errorf("with %s the configuration exceeds %d files or %d MiB: keep other files elsewhere", path,
 				maxConfigFiles, maxConfigBytes>>20)
 		}
 		return nil
@@ -195,7 +195,8 @@ func (a Account) configChanges(u *Unit) (map[string]File, error) {
 			continue
 		}
 		if current[path].missing() && Exists(path) {
-			return nil, fmt.Errorf("user %s cannot read %s, so it cannot be saved: move it away", a.Name, path)
+			return nil, fmt.Errorf("user %s cannot read %s, so the file cannot be backed up: move it away",
+				a.Name, path)
 		}
 		changes[path] = current[path]
 		for dir := filepath.Dir(path); ConfigRoot(dir) != "" && !Exists(dir); dir = filepath.Dir(dir) {

@@ -131,7 +131,7 @@ func (d *Definition) differenceFrom(unit string, source *Definition) error {
 	commands = append(commands, hostcmd.Root("systemctl", "daemon-reload").On(d.Host))
 	return cmdline.Errorf("%s is defined differently on %s than on %s, by %s; systemd runs these files as root, so "+
 		"the agent does not copy them:%s", unit, d.Host, source.Host, strings.Join(paths, ", "),
-		cmdline.Offer("gives the new host the source's files, and keeps its own under other names",
+		cmdline.Offer("gives the new host the source's files, and renames the new host's own files",
 			cmdline.All(commands...)))
 }
 

@@ -116,8 +116,9 @@ func ruleObstacles(rules []remoteRule) (obstacles []string) {
 	for _, r := range rules {
 		switch {
 		case r.Method == "reject":
-			obstacles = append(obstacles, fmt.Sprintf("narrow the rules after %s until they admit nobody whom it "+
-				"rejects, and then remove that line, because reject depends on the client's address", r.location()))
+			obstacles = append(obstacles, fmt.Sprintf("narrow the rules after %s until they admit no client that "+
+				"this line rejects, and then remove that line, because reject depends on the client's address",
+				r.location()))
 			continue
 		case r.Method == "trust" || r.Method == "ident":
 			obstacles = append(obstacles, fmt.Sprintf("remove %s or give it a password method, "+
@@ -137,7 +138,7 @@ func ruleObstacles(rules []remoteRule) (obstacles []string) {
 	differs := func(address string) bool { return !slices.Equal(grants[address], grants[addresses[0]]) }
 	if _, problem := admittedNetworks(rules); slices.ContainsFunc(addresses, differs) && problem != "" {
 		obstacles = append(obstacles, fmt.Sprintf("give this host and every network in pg_hba.conf the same rules, "+
-			"because it could no longer tell %s apart", some(addresses)))
+			"because behind the proxy the server could no longer tell %s apart", some(addresses)))
 	}
 	return obstacles
 }

@@ -131,12 +131,13 @@ func (s *server) planCrossing(plan *driver.Plan, source spec) {
 	note := fmt.Sprintf("the move goes %s: ", c)
 	switch {
 	case found == nil:
-		note += "the standby will find what depends on that, and check it before the freeze"
+		note += "the standby will find the objects that depend on the changed libraries, and check them " +
+			"before the freeze"
 	case found.count(c.changed) > 0:
 		note += fmt.Sprintf("the standby checks %s with amcheck before the freeze, which reads their tables",
 			countIndexes(found.count(c.changed)))
 	default:
-		note += "no B-tree index depends on that"
+		note += "no B-tree index depends on the changed libraries"
 	}
 	plan.Notes = append(plan.Notes, note+"; the check is repeated after the flip, and cluster status shows the result",
 		"a physical standby of this server must be rebuilt on the new operating system: with the old "+

@@ -157,8 +157,8 @@ func (s *server) archiveNotes(archive archiveStatus, warm bool) []string {
 	notes := []string{fmt.Sprintf("the archiver (WAL files waiting: %d) catches up before the freeze, and continues "+
 		"on the new host", archive.waiting)}
 	if fetchCommands(s.configured()) == nil {
-		notes = append(notes, "without restore_command the move cannot see the archive's timelines: set it if a "+
-			"restored copy has ever archived there")
+		notes = append(notes, "without restore_command the move cannot see the archive's timelines: set "+
+			"restore_command if a restored copy has ever archived there")
 	}
 	return notes
 }

@@ -140,7 +140,8 @@ func (s *server) fetchSlots(ctx context.Context, source upstream) (map[string]sl
 		}
 	}
 	if err == nil {
-		err = errors.New("they change faster than they can be copied: pause their consumers, or raise the copy rate")
+		err = errors.New("the slots change faster than they can be copied: pause their consumers, or raise " +
+			"the copy rate")
 	}
 	return nil, err
 }

@@ -19,7 +19,7 @@ func (s *server) checkSpace() error {
 		return nil // a failed measurement is no reason to keep data on its disk
 	}
 	// The advice leaves room for the WAL that the move itself causes, which would otherwise block it again.
-	return fmt.Errorf("the source's disk has %s free, and a checkpoint without room for its WAL would crash the "+
+	return fmt.Errorf("the source's disk has %s free, and a checkpoint without space for its WAL would crash the "+
 		"server: free up space there until it has %s", humanize.IBytes(uint64(space.Free)), humanize.IBytes(2*need))
 }
 

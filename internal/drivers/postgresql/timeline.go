@@ -106,7 +106,7 @@ func (s *server) findHistory(ctx context.Context, commands []string, name string
 		return nil, false, nil
 	}
 	return nil, false, fmt.Errorf("this host cannot read the WAL archive, so the next free timeline is unknown: give "+
-		"it the source's access to the archive, or set a restore_command that works here (%w)", failure)
+		"this host the source's access to the archive, or set a restore_command that works here (%w)", failure)
 }
 
 // fetchHistory runs a restore_command.

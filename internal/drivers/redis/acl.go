@@ -139,7 +139,8 @@ func (s *server) checkACLFile(from spec) error {
 // scripts, they silently skip each command that this user may not run.
 
 const replayWarning = "Redis replays its append-only file as the default user, so a restart that the agent does not " +
-	"perform loses the transactions and scripts that this user may not run: give it all permissions and no login, " +
+	"perform loses the transactions and scripts that this user may not run: give the default user all permissions " +
+	"and no login, " +
 	`as in "user default off ~* &* +@all"`
 
 // restrictsDefault reports whether ACL lines deny the default user any command or key.

@@ -20,9 +20,9 @@ func (d *Driver) ForwardingAccess(ctx context.Context, p driver.Partition, _ str
 	users, err := s.client.users(ctx)
 	access := listen.Access{Allow: listen.All()}
 	if slices.ContainsFunc(users, admitsAnybody) {
-		access.Obstacles = []string{"make it ask for a password: give the store a password_file on each host, and " +
-			"set that password with CONFIG SET requirepass, and in its configuration file so that it outlasts a " +
-			"restart"}
+		access.Obstacles = []string{"make the server ask for a password: give the store a password_file on each " +
+			"host, and set that password with CONFIG SET requirepass, and in its configuration file so that it " +
+			"outlasts a restart"}
 	}
 	return access, err
 }

@@ -245,7 +245,7 @@ func (s *server) backlogNote(info settings) []string {
 		return nil
 	}
 	return []string{fmt.Sprintf("replication needs up to %s more than the server uses now, which exceeds maxmemory: "+
-		"it evicts keys or refuses writes, unless you raise maxmemory or lower repl-backlog-size",
+		"the server evicts keys or refuses writes, unless you raise maxmemory or lower repl-backlog-size",
 		humanize.IBytes(backlog))}
 }
 

@@ -25,12 +25,12 @@ func (s *server) watchRefusals(ctx context.Context) {
 		err = fmt.Errorf("a write waits for over %s: end any pause with CLIENT UNPAUSE, or see SLOWLOG GET",
 			writeTimeout)
 	case refused(err, "OOM"):
-		err = errors.New("writes fail because it has reached maxmemory: raise that, delete keys, or change " +
-			"maxmemory-policy")
+		err = errors.New("writes fail because the server has reached maxmemory: raise that limit, delete " +
+			"keys, or change maxmemory-policy")
 	case refused(err, "NOREPLICAS"):
 		err = errors.New("writes fail because too few replicas follow it: repair them, or lower min-replicas-to-write")
 	case refused(err, "READONLY"):
-		err = errors.New("writes fail because it is a replica: run REPLICAOF NO ONE, unless that is intended")
+		err = errors.New("writes fail because the server is a replica: run REPLICAOF NO ONE, unless that is intended")
 	default:
 		err = nil // other errors concern the driver's user or the command's name, or fail the probe's PING too
 	}

@@ -221,7 +221,8 @@ func (d *Driver) Settle(ctx context.Context, p driver.Partition) error {
 		if len(s.Undo) == 0 {
 			return nil
 		}
-		return fmt.Errorf("the server still has the settings of a move, and must run to drop them: %w", err)
+		return fmt.Errorf("the server still has the temporary settings of a move, and must be running for the agent "+
+			"to undo them: %w", err)
 	}
 	m.replicating, m.holdUntil = false, time.Time{}
 	for {

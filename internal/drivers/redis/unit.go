@@ -32,7 +32,8 @@ var defaultConfigs = map[string]string{
 }
 
 var errReplayHazard = errors.New("a start by systemd would replay the append-only file of a move as the default " +
-	"user, and lose the transactions and scripts that this user may not run: give it all permissions and no login, " +
+	"user, and lose the transactions and scripts that this user may not run: give the default user all permissions " +
+	"and no login, " +
 	`as in "user default off ~* &* +@all"`)
 
 // units implements contract.Units.

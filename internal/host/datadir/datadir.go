@@ -55,7 +55,7 @@ func Acquire(dir string, kind Kind, name string) (*Lock, error) {
 	}
 	if err := lock(file); err != nil {
 		if errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.EACCES) {
-			err = fmt.Errorf("%s %w, %s: stop that one, or give this %s another data_dir",
+			err = fmt.Errorf("%s %w, %s: stop that process, or give this %s another data_dir",
 				dir, ErrInUse, holder(dir), kind)
 		} else {
 			err = fmt.Errorf("lock data directory %s: %w", dir, err)

@@ -73,7 +73,8 @@ func Warnings(list cluster.Access, addresses []string) []string {
 			hosts += fmt.Sprintf(" and %d more", more)
 		}
 		return []string{"any wildcard certificate that covers " + hosts + " has the access of the daemons there, " +
-			"because they used one or were unreachable; give each host its own certificate, then run: " +
+			"because those daemons used a wildcard certificate or were unreachable; give each host its own " +
+			"certificate, then run: " +
 			enforce.String()}
 	}
 	return nil

@@ -66,7 +66,7 @@ admit_shop() {
   prints "later edits of pg_hba.conf are not followed" keep
 }
 admit_cache() {
-  exits 3 "make it ask for a password" keep
+  exits 3 "make the server ask for a password" keep
   ssh db-1 'redis-cli config set requirepass secret && echo requirepass secret >>/etc/redis/redis.conf'
   exits 2 "is not a network" keep --allow 10.0.0/24
   keep --allow 10.0.0.0/24

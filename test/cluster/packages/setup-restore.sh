@@ -65,7 +65,7 @@ ssh db-2 'units="naradctl-plane-controller naradctl-plane-agent"
   systemctl stop $units && rm -r /var/lib/naradctl-plane/* && systemctl start $units'
 eventually prints "setup --restore" naradctl-plane cluster status -o wide
 naradctl-plane cluster status
-exits 3 "founded another cluster" naradctl-plane setup db-1 db-2
+exits 3 "created another cluster" naradctl-plane setup db-1 db-2
 restore=$(offered)
 prints "nothing was changed" $restore --dry-run
 recover() {
@@ -101,7 +101,7 @@ ssh db-2 rm -r /var/lib/naradctl-plane/controller
 ssh node-3 'systemctl disable -q --now naradctl-plane-agent naradctl-plane-controller
   rm -r /var/lib/naradctl-plane /etc/naradctl-plane /usr/bin/naradctl-plane /usr/lib/systemd/system/naradctl-plane-*'
 killed_after "stop and disable" naradctl-plane setup $hosts --restore
-killed_after "keeps it in" naradctl-plane setup $hosts --restore
+killed_after "keeps the old controller's data in" naradctl-plane setup $hosts --restore
 killed_after "wait for a leader" naradctl-plane setup $hosts --restore
 eventually prints "had 3 voting controllers" naradctl-plane cluster status
 naradctl-plane cluster status

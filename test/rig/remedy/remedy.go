@@ -62,7 +62,7 @@ var Exceptions = []Exception{
 	{"move_blocked move_retrying", "preflight failed", "--dry-run",
 		"preparing a host may delete its data, so the dry run prints each command with its effect"},
 	{"move_stalled", "no data has arrived", "", "the fault is in the network or a disk; the finding lists the checks"},
-	{"move_stalled", "the network or the disks limit it", "", "only fewer writes or faster hardware help"},
+	{"move_stalled", "the network or the disks limit the copy", "", "only fewer writes or faster hardware help"},
 	{"move_stranded", "while it moves back", "", "the move back ends it"},
 	{"follower_colocated", "", "", "the planner separates them after the moves in flight or the cooldown"},
 	{"owner_unconfirmed", "", "", "the fault is in the service, a disk or the network; the finding has the choices"},

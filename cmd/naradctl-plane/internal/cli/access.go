@@ -84,8 +84,8 @@ func (a *app) accessGrantCommand() *cobra.Command {
 		Long: `Set the permissions of NAME, replacing its previous role and topics. NAME is the common name of a
 client certificate.
 
-With --token, a token is created instead and printed once; it replaces any previous token. Use it
-with --token-file or as "Authorization: Bearer", over TLS or on loopback. Without --token, an
+With --token, a token is created instead and printed once, and replaces any previous token. Use the
+token with --token-file or as "Authorization: Bearer", over TLS or on loopback. Without --token, an
 unexpired token of NAME stays valid, and keeps its expiry unless you pass --until.`,
 		Example: `  naradctl-plane cluster access grant alice --role operator
   naradctl-plane cluster access grant shop --produce orders --produce 'returns-*'
@@ -140,7 +140,7 @@ func (a *app) accessAdmitCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "admit NAME --host HOST", SuggestFor: []string{"join", "approve"},
 		Short: "Allow a node or a controller to join from a new host",
-		Long: `Allow the node NAME to join, or to move to another host, while access control is enforced. Its
+		Long: `Allow the node NAME to join, or to move to another host, while access control is enforced. The daemon's
 certificate must name HOST, without a wildcard. An agent that is already waiting joins within seconds.
 
 The host gets an agent's access immediately, or full access with --controller. A daemon that has
@@ -214,7 +214,7 @@ func (a *app) accessEnforceCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "enforce on|off", Short: "Enable or disable access control",
 		Long: `Enable or disable access control. "on" requires TLS and the admin role; first check in "access list"
-that every program has a grant. It also stops accepting wildcard certificates for hosts that do not
+that every program has a grant. "on" also stops accepting wildcard certificates for hosts that do not
 depend on one. "off" gives every certificate and token full access again.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			args[0] = strings.ToLower(args[0])

@@ -27,8 +27,8 @@ func (a *app) tlsCommand() *cobra.Command {
 		Long: `Create a CA and certificates for mutual TLS. These commands only write local files, and never
 overwrite a key.
 
-Without --dir, they use the current directory. If that has no CA, "tls issue" and --renew use the CA of the
-context, such as the one that "setup" created.`,
+Without --dir, they use the current directory. If that directory has no CA, "tls issue" and --renew use
+the CA of the context, such as the one that "setup" created.`,
 		// --context only locates the CA, so its credentials are not loaded.
 		PersistentPreRunE: func(*cobra.Command, []string) error { return nil },
 		Example: `  naradctl-plane tls init
@@ -73,9 +73,9 @@ func (a *app) findCA(cmd *cobra.Command, f *certificateFlags) (*contexts.Context
 	}
 	f.dir = filepath.Dir(saved.CA)
 	if _, err := os.Stat(filepath.Join(f.dir, "ca.key")); err != nil {
-		return nil, fmt.Errorf("the key of the CA of context %s is not on this machine (%w): set --dir to its "+
-			"directory, or ask its holder for the certificate; if it is lost, see docs/runbooks/lost-ca-key.md",
-			a.context, err)
+		return nil, fmt.Errorf("the key of the CA of context %s is not on this machine (%w): set --dir to the CA's "+
+			"directory, or ask the key's holder to issue the certificate; if the key is "+
+			"lost, see docs/runbooks/lost-ca-key.md", a.context, err)
 	}
 	return &saved, nil
 }

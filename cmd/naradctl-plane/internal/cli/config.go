@@ -56,9 +56,9 @@ func (a *app) configCommand() *cobra.Command {
 	show := &cobra.Command{
 		Use:   "show",
 		Short: "Print the default or the effective configuration",
-		Long: `Print every key with its default and description. With --effective, print the values that a daemon
-would use, given the file and the environment. The subcommands also accept the daemon's flags and
-validate the result as a start would, including the certificates and recipes that it names.`,
+		Long: `Print every key with its default and description. With --effective, print the values that a daemon would
+use, given the file and the environment. The subcommands also accept the daemon's flags and validate the
+result as a start would, including the certificates and recipes that the configuration names.`,
 		Example: `  naradctl-plane config show > naradctl-plane.yaml
   naradctl-plane config show --effective --config /etc/naradctl-plane.yaml
   naradctl-plane config show agent --effective --listen 10.0.0.7:7500 --insecure`,

@@ -89,7 +89,7 @@ func (a *app) contextSaveCommand() *cobra.Command {
 		Long: `Create a context, or update the given values of an existing one. An empty value clears a path.
 The files are checked and their absolute paths are saved. The cluster is not contacted.
 
-With --ssh, connections go through the first of those hosts that answers, which needs naradctl-plane
+With --ssh, connections go through the first of those hosts that answers. That host needs naradctl-plane
 and a route to the daemons. TLS still runs from this machine to each daemon. --ssh "" connects directly.`,
 		Example: `  naradctl-plane context save prod --use --addr node-1:7400,node-2:7400,node-3:7400 \
       --tls-ca ca.crt --tls-cert alice.crt --tls-key alice.key

@@ -60,9 +60,9 @@ func (a *app) addControllerCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "add NAME --address HOST:PORT --store-id UUID",
 		Short: "Admit a controller as a learner before it is started",
-		Long: `Admit a controller as a learner. Use this when it cannot admit itself with --join, for example because
-access control is enabled. The store ID is in the file store-id in its data directory. It becomes a
-voter once it has caught up.`,
+		Long: `Admit a controller as a learner. Use this when the controller cannot admit itself with --join, for
+example because access control is enabled. The store ID is in the file store-id in the controller's data
+directory. The learner becomes a voter once it has caught up.`,
 		Example: "  naradctl-plane cluster controllers add ctl-4 --address 10.0.0.4:7400 --store-id 4f0c…",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if address == "" || store == "" {
@@ -110,8 +110,9 @@ func (a *app) removeControllerCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "remove NAME",
 		Short: "Permanently remove a controller",
-		Long: `Permanently remove a controller. Without --force, this is refused if fewer than min_voters would
-remain. A leader transfers leadership first. The process exits, and its data directory cannot be reused.`,
+		Long: `Permanently remove a controller. Without --force, this is refused if fewer than min_voters would remain.
+If the controller is the leader, it transfers leadership first. The removed controller exits, and its
+data directory cannot be reused.`,
 		Example: "  naradctl-plane cluster controllers remove ctl-4",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req := &planev1.RemoveControllerRequest{Name: args[0], Force: force}

@@ -21,10 +21,10 @@ import (
 
 const decommissionLong = `Drain nodes and remove them from the cluster.
 
-A draining node keeps serving its partitions and receives no new ones. It is removed once it has delivered
-its queued records, and the new owners have confirmed their copies. While an owner is dead or cannot serve
-its copy, the drain waits and names your choices. A controller on the same host (agent.voter) is removed
-too, after transferring leadership, and only if min_voters remain.
+A draining node keeps serving its partitions and receives no new ones. The node is removed once it has
+delivered its queued records, and the new owners have confirmed their copies. While a new owner is dead
+or cannot serve its copy, the drain waits and names your choices. A controller on the same host
+(agent.voter) is removed too, after transferring leadership, and only if min_voters remain.
 
 A drain survives restarts; only --cancel ends it. Nodes named together are planned together, so no
 partition moves from one draining node to another.
@@ -32,7 +32,7 @@ partition moves from one draining node to another.
   --dry-run   show the moves and any blockers (exit code 3): "refused" if the drain would not
               start, "blocked" if it would start and then wait
   --wait      return once the nodes are removed and their data can be deleted. Ctrl-C stops
-              waiting; the drain continues. It also succeeds for a node that left in the last minute.`
+              waiting; the drain continues. A node that left in the last minute counts as removed.`
 
 type decommission struct {
 	*app

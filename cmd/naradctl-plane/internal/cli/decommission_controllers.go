@@ -40,8 +40,8 @@ func remainingControllers(
 			colocated := wire.NodeFromProto(n).Hosts(cluster.ControllerName(c.GetName()), c.GetAddress())
 			if colocated && c.GetName() != n.GetVoter() {
 				lines = cmdline.Sprintf("%snote: the controller %s (%s) stays in the cluster, because agent.voter of "+
-					"%s does not name it. If you shut down its host, first take it out of the quorum: %s\n", lines,
-					c.GetName(), c.GetAddress(), n.GetNodeId(), cmdline.ControllersRemove.With(c.GetName()))
+					"%s does not name it. Before you shut down that host, take the controller out of the quorum: %s\n",
+					lines, c.GetName(), c.GetAddress(), n.GetNodeId(), cmdline.ControllersRemove.With(c.GetName()))
 			}
 		}
 	}

@@ -63,7 +63,7 @@ func drainStage(m *planev1.Member) stage {
 	}
 	switch {
 	case m.GetInbound() > 0:
-		return stage{text: "waiting for the moves to it to end"}
+		return stage{text: "waiting for its incoming moves to end"}
 	case waitsFor[reporttext.OwnerUnconfirmed]:
 		return stage{text: "waiting for the new owners to confirm their copies"}
 	case m.GetUnopened() > 0:

@@ -20,13 +20,13 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-const eventsLong = `Show the audit log. Each event is replicated atomically with its effect and is immutable. The newest
-10000 are kept, and in addition the newest 5000 routine ones: deleted copies, disk relief, and nodes that
-restart, die or return.
+const eventsLong = `Show the audit log. Each event is replicated atomically with its effect and is immutable. The log
+keeps the newest 10000 events, and in addition the newest 5000 routine events: deleted copies, disk
+relief, and nodes that restart, die or return.
 
-It covers node lifecycle, drains, settings (with old and new values), topics, placement rules,
+The log covers node lifecycle, drains, settings (with old and new values), topics, placement rules,
 controllers, manual moves, disk relief and forced promotions. For the planner's other moves see
-cluster moves --history. Refused commands are not recorded.
+"cluster moves --history". Refused commands are not recorded.
 
 WHO is the leader, an agent or an operator. An operator is identified by the client certificate or,
 without one, by the address and the client's unverified user name.`

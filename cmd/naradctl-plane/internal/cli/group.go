@@ -69,8 +69,8 @@ func (a *app) groupListCommand() *cobra.Command {
 		Use:   "list TOPIC",
 		Short: "List a topic's consumer groups",
 		Long: `List a topic's consumer groups, with the number of partitions that they have read, their unacknowledged
-records (lag) and their idle time in whole minutes. The lag covers all partitions and ingress queues. It is
-shown as "at least" while a node cannot be counted.
+records (lag) and their idle time in whole minutes. The lag covers all partitions and ingress queues.
+While a node's records cannot be counted, the lag is shown as "at least".
 
 Records that hold a group back are named on standard error; read them with "topic peek".`,
 		Example: "  naradctl-plane group list orders",

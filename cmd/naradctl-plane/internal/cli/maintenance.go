@@ -17,17 +17,19 @@ import (
 
 const maintenanceLong = `Prepare a node for work on its host.
 
-During maintenance the node gets no new partitions, its own are not force-promoted while it is down, and
-its agent does not restart services that you stop. It cannot be decommissioned.
+During maintenance the node gets no new partitions, and cannot be decommissioned. Its agent does not
+restart services that you stop. If the node goes down, no copy of its partitions is force-promoted.
 
-With --evacuate its partitions first move to other nodes, so that stopping the host interrupts nothing.
-They return when the maintenance ends. Without it they stay, and are unavailable while the host is down.`
+With --evacuate, the node's partitions first move to other nodes, so that stopping the host interrupts
+nothing. They return when the maintenance ends. Without --evacuate, the partitions stay, and are
+unavailable while the host is down.`
 
 const evacuateLong = `Put a node into maintenance.
 
---evacuate drains the node as a decommission does, but it stays a member and keeps its old copies. Its
-host is safe to stop once it serves nothing, its queued records are delivered, and the controllers do not
-need it. An evacuation survives restarts; "cluster maintenance stop" ends or cancels it.`
+--evacuate drains the node as a decommission does, but the node stays a member and keeps its old copies.
+The host is safe to stop once the node serves nothing and has delivered its queued records, and the
+controllers can work without that host. An evacuation survives restarts; "cluster maintenance stop" ends
+or cancels it.`
 
 // maintenance holds the arguments of both maintenance commands.
 type maintenance struct {
@@ -70,7 +72,7 @@ func (m *maintenance) startCommand() *cobra.Command {
 		},
 	}
 	f := cmd.Flags()
-	f.BoolVar(&m.evacuate, "evacuate", false, "move its partitions to other nodes until the maintenance ends")
+	f.BoolVar(&m.evacuate, "evacuate", false, "move the node's partitions to other nodes until the maintenance ends")
 	f.BoolVar(&m.wait, "wait", false, "return when the host is safe to stop")
 	f.BoolVar(&m.dryRun, "dry-run", false, "show the moves and any blockers (exit code 3) without starting")
 	f.BoolVar(&m.overridePins, "override-pins", false, "also move pinned partitions; they stay pinned, and return")
@@ -176,8 +178,8 @@ func (m *maintenance) awaitReboot(ctx context.Context) error {
 		case e.GetHeartbeatAge() == nil || e.GetNode().GetStatus() == planev1.NodeStatus_NODE_STATUS_DEAD:
 			waiting.text = m.id + ": waiting for its agent to come back"
 		case e.Rebooted == nil:
-			return true, cluster.Blocked("", "%s cannot report reboots, which needs Linux, and version 0.6 on it and "+
-				"on the controllers: wait for its host yourself, and then run: %s", m.id, m.stopLine())
+			return true, cluster.Blocked("", "%s cannot report reboots, which needs Linux, and version 0.6 on the "+
+				"node and on the controllers: wait for the reboot yourself, and then run: %s", m.id, m.stopLine())
 		}
 		shown.step(0, waiting)
 		return false, nil
@@ -219,8 +221,8 @@ func (m *maintenance) runStop(ctx context.Context) error {
 		result = fmt.Sprintf("; %s will return; wait: %s", plural(away, "partition"), m.stopLine().With("--wait"))
 	} else if !m.noReturn && m.mayBeForgotten(ctx) {
 		cmdline.Fprintf(m.stderr,
-			"warning: nothing returns to %s: the controllers were restored from a backup in which "+
-				"it was not in maintenance; move a partition back with: %s\n", m.id,
+			"warning: nothing returns to %s: the controllers were restored from a backup in which the node was not "+
+				"in maintenance; move a partition back with: %s\n", m.id,
 			cmdline.MoveStart.With("TOPIC/INDEX", "--to", m.id))
 	}
 	return m.print(res, func(w io.Writer) { cmdline.Fprintf(w, "%s is not in maintenance any more%s\n", m.id, result) })

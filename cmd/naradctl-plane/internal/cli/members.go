@@ -179,10 +179,10 @@ func (a *app) forgetCommand() *cobra.Command {
 		Long: `Remove a dead node whose disk is lost. Its partitions are recreated, empty, on other nodes. Data that
 existed only on that disk is lost, including its ingress queue. Older copies on other nodes are salvaged.
 
-This requires --accept-loss. It is refused for a live node, and while an in-flight move has a copy that
-could be promoted instead. If the disk is recovered later, start its agent and salvage its records with
-"cluster partition adopt". A database cannot be salvaged: first serve its standby or a backup with
-"store replace".`,
+The command requires --accept-loss. It is refused for a live node, and while an in-flight move has a
+copy that could be promoted instead. If the disk is recovered later, start the node's agent and salvage
+the records with "cluster partition adopt". A database cannot be salvaged: before you forget the node,
+serve the database's standby or a backup with "store replace".`,
 		Example: "  naradctl-plane cluster members forget node-3 --dry-run\n" +
 			"  naradctl-plane cluster members forget node-3 --accept-loss",
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -212,8 +212,8 @@ func lostTable(w io.Writer, id string, m *planev1.ForgetMemberResponse, dryRun b
 		}
 		for _, node := range l.GetKeptOn() {
 			cmdline.Fprintf(w,
-				"%s may have another copy of %s, newer than any backup; if so, it is kept, and listed at "+
-					"the latest once %s is forgotten: %s\n", node, partitionName(l.GetPartition()), id,
+				"%s may have another copy of %s, newer than any backup; such a copy is kept, and once %s is "+
+					"forgotten, this command lists it: %s\n", node, partitionName(l.GetPartition()), id,
 				cmdline.PartitionCopies.With("--from", node))
 		}
 	}

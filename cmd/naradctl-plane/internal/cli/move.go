@@ -34,23 +34,26 @@ func (a *app) moveStartCommand() *cobra.Command {
 		Long: `Move one partition to a node. The node must satisfy the topic's constraints. Balancing can move the
 partition again after move_cooldown; use --pin to prevent that.
 
-A database moves warm, through its own replication, if its driver supports that. Otherwise its files are copied.
---dry-run runs the checks on both nodes and shows the method, the expected downtime and any blockers.
-For a service it also shows where it listens, where it will listen, and who is connected. A real move prints
-the same notes and warnings before it starts.
---wait shows progress until the destination serves the partition, and then the measured downtime. It warns
-if other hosts cannot connect to the moved service.
-If the partition is already moving to that node, --wait follows that move.
+A database moves warm, through its own replication, if its driver supports that.
+Otherwise its files are copied.
 
---dir puts adopted data at a path of your choice, such as the one that it has now, and later moves keep
-that path. It must be missing or empty on the new host, and it requires the admin role.
+--dry-run runs the checks on both nodes and shows the method, the expected downtime and any blockers.
+For a service, the dry run also shows the current and future listen addresses, and the connected
+clients. A real move prints the same notes and warnings before it starts.
+
+--wait shows progress until the destination serves the partition, and then the measured downtime. It
+warns if other hosts cannot connect to the moved service. If the partition is already moving to that
+node, --wait follows that move.
+
+--dir puts adopted data at a path of your choice, such as its current path, and later moves keep that
+path. The directory must be missing or empty on the new host. --dir requires the admin role.
 
 With --cutover manual the move copies and stays caught up, but does not freeze the partition before
 "cluster move cutover". --wait then returns once the move is ready.
 
 --dry-run and --wait exit with code 3 if the move is blocked. A blocked move stays active: once the
-blocker is fixed, it continues and cuts over automatically. To choose the time, run
-"topic update TOPIC --cutover manual" before you fix it.`,
+blocker is fixed, the move continues and cuts over automatically. To choose the time of the cutover, run
+"topic update TOPIC --cutover manual" before you fix the blocker.`,
 		Example: `  naradctl-plane cluster move start orders/3 --to node-2
   naradctl-plane cluster move start db/0 --to node-2 --dry-run
   naradctl-plane cluster move start db/0 --to node-2 --dir /var/lib/postgresql/15/main
@@ -109,10 +112,10 @@ func (a *app) moveCancelCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cancel TOPIC/INDEX",
 		Short: "Cancel a move that has not completed",
-		Long: `Cancel a move. Either the move is cancelled and the owner is unchanged, or it has already ended and
-the command reports its outcome (exit code 3). The planner may start the move again; pause rebalancing
-to prevent that. The destination deletes its copy once the owner has confirmed that it has the same
-data, and otherwise keeps it.
+		Long: `Cancel a move. Either the move is cancelled and the owner is unchanged, or it has already ended and the
+command reports its outcome (exit code 3). The planner may start the move again; pause rebalancing to
+prevent that. The destination deletes its copy only after the owner has confirmed that it has the same
+data.
 
 For a store's partition, cancelling also interrupts a hung stop, check or start command. If a failed
 start changed the files on the destination, --accept-loss returns to the source's original copy.`,
@@ -230,8 +233,8 @@ func (a *app) forcePromoteCommand() *cobra.Command {
 be dead, and must have responded at least once during this move.
 
 A copy that is known to be incomplete requires --accept-loss. The reported loss is a lower bound: the
-source may have acknowledged more after its last report. If its disk returns, the missing records are
-appended to the topic.
+source may have acknowledged more after its last report. If the source's disk returns, the missing
+records are appended to the topic.
 
 A service's copy is never promoted this way. "store replace --standby" serves the standby of a warm move.`,
 		Example: "  naradctl-plane cluster move force-promote orders/3\n" +

@@ -58,11 +58,11 @@ func (a *app) moveCutoverCommand() *cobra.Command {
 		SuggestFor: []string{"complete", "finish", "switchover"},
 		Short:      "Complete a move that waits for its cutover",
 		Long: `Complete a move with a manual cutover. The destination catches up once more, and the partition is frozen
-and flipped. Wait until "cluster moves" shows the move as ready: one that is not cuts over as soon as it
-has caught up, however long that takes.
+and flipped. Wait until "cluster moves" shows the move as ready. Otherwise the move cuts over as soon as
+it has caught up, however long that takes.
 
-The request is replicated, and holds until this move ends. If the move is replaced by one to another
-node, that move waits for a cutover again.
+The request is replicated, and stays in effect until this move ends. If the move is replaced by one to
+another node, that move waits for a cutover again.
 
 --wait shows progress until the destination serves the partition, and then the measured downtime. It exits
 with code 3 if the move is blocked.`,

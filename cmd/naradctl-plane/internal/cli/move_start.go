@@ -315,8 +315,8 @@ func (w *moveWaiter) ended(
 			printService(out, service)
 			if n := record.GetStats().GetAttempts(); n > 1 {
 				cmdline.Fprintf(out,
-					"note: the downtime is that of the last of %d attempts; an earlier one added to it "+
-						"only if it reached the freeze\n", n)
+					"note: the downtime covers the last of %d attempts; an earlier attempt caused more downtime only "+
+						"if it reached the freeze\n", n)
 			}
 		}
 		// Scripts read the result from the last line.

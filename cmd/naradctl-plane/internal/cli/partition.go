@@ -30,10 +30,10 @@ func (a *app) adoptCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "adopt TOPIC/INDEX --from NODE",
 		Short: "Salvage the records of a quarantined copy",
-		Long: `Salvage a node's quarantined copy of a partition. The node appends its records to the topic, from the
-first one that the partition lacks, and then deletes the copy. No record is lost; later ones that the
-partition already has are delivered twice. A copy whose audit has failed is kept if the partition lacks
-none of its records.
+		Long: `Salvage a node's quarantined copy of a partition. The node appends the copy's records to the topic, from
+the first one that the partition lacks, and then deletes the copy. No record is lost, but any later
+records that the partition already has are delivered twice. A copy whose audit has failed is not deleted
+if the partition already has all of its records.
 
 If the partition's owner is unconfirmed after a controller restore, the node becomes its owner instead.`,
 		Example: "  naradctl-plane cluster partition adopt orders/3 --from node-3 --wait",
@@ -130,8 +130,8 @@ func (a *app) copiesCommand() *cobra.Command {
 		Long: `List the copies that moves, promotions and host failures have left on nodes that do not serve them.
 The copy of a running move is listed while its owner is dead or damaged.
 
-Most are deleted automatically once the new owner serves the partition. A copy marked KEPT may hold
-data that exists nowhere else, and stays until you delete it with "cluster partition discard".`,
+Most copies are deleted automatically once the new owner serves the partition. A copy marked KEPT may
+hold data that exists nowhere else, and stays until you delete it with "cluster partition discard".`,
 		Example: "  naradctl-plane cluster partition copies --from node-3",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var listed []*planev1.SetAsideCopy
@@ -188,8 +188,8 @@ func (a *app) discardCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "discard TOPIC/INDEX --from NODE",
 		Short: "Permanently delete a quarantined copy",
-		Long: `Permanently delete a copy that "cluster partition copies" marks as kept. Data that exists only in it
-is lost.
+		Long: `Permanently delete a copy that "cluster partition copies" marks as kept. Data that exists only in that
+copy is lost.
 
 This is refused for the owner's copy, for a copy that is in use or about to be deleted automatically, and
 while the owner is not serving the partition, because the copy may be the last usable one.`,

@@ -127,10 +127,10 @@ func (a *app) repairCommand() *cobra.Command {
 		Short: "Repair a damaged partition",
 		Long: `Verify a partition and rewrite its damaged files, so that it accepts records and can be moved again.
 
-Unreadable records are restored at their offsets from the copy that the last move's source still keeps, from the
-copy of a running move, from a topic that follows this one, or from the topic that this one follows. If some
-cannot be restored, the command lists their offsets and changes nothing unless --accept-loss is given. Lost
-offsets are not reused, and the damaged files are kept on the owner.`,
+Unreadable records are restored at their offsets from the copy that the last move's source still keeps,
+from the copy of a running move, from a topic that follows this one, or from the topic that this one
+follows. If some records cannot be restored, the command lists their offsets and changes nothing unless
+--accept-loss is given. Lost offsets are not reused, and the damaged files are kept on the owner.`,
 		Example: `  naradctl-plane cluster partition repair orders/3 --dry-run
   naradctl-plane cluster partition repair orders/3
   naradctl-plane cluster partition repair orders/3 --accept-loss`,
@@ -162,8 +162,8 @@ func (r *partitionRepair) run(cmd *cobra.Command, p *planev1.Partition) error {
 	}
 	if len(m.GetLost()) > 0 {
 		for _, c := range r.copiesOf(ctx, "", p) {
-			cmdline.Fprintf(r.stderr, "note: %s; after the repair, the status prints the command that restores any "+
-				"records from it\n", describeCopy(c))
+			cmdline.Fprintf(r.stderr, "note: %s; after the repair, the status prints the command that restores "+
+				"records from that copy\n", describeCopy(c))
 		}
 	}
 	if !r.dryRun && len(m.GetDamage()) > 0 {

@@ -18,19 +18,21 @@ import (
 
 const routesLong = `Show which node serves each partition, or keep a proxy pointed at those nodes.
 
---listen runs a TCP proxy for one service, named as TOPIC or TOPIC/INDEX, until it is interrupted.
-It follows moves, during which new connections wait for up to --hold-timeout. Each address leads
-to the service's port of the same number if it has one, and otherwise to its lowest port.
-ADDRESS=PORT chooses the port.
+--listen runs a TCP proxy for one service, named as TOPIC or TOPIC/INDEX, until it is interrupted. The
+proxy follows the service when it moves. During a move, new connections wait for up to --hold-timeout.
+Each listen address forwards to the same port of the service or, if the service has no such port, to its
+lowest port. ADDRESS=PORT chooses the port.
 
---keep-address, run with sudo on a service's host before a move, installs that proxy there as a
-systemd unit. Once another host serves, it takes the service's present TCP addresses, so clients
-need no change. The service then sees the old host's address, and cannot move back to it.
-Running the command again applies the given flags, and keeps the others.
+--keep-address, run with sudo on a service's host before a move, installs that proxy there as a systemd
+unit. Once the service has moved, the proxy takes over the service's old TCP addresses, so clients need
+no change. The service then sees forwarded clients as coming from the old host, and cannot move back
+there until you remove the proxy. Running the command again applies the given flags, and keeps the
+others.
 
---allow names the networks that the proxy admits besides its own host. For --keep-address, the
-default is what pg_hba.conf names for PostgreSQL, and otherwise all. It is required after the move,
-for host names in pg_hba.conf, and for a Compose project if DOCKER-USER has firewall rules.
+--allow names the networks that the proxy admits besides its own host. For --keep-address, the default
+is the networks in pg_hba.conf for PostgreSQL, and all networks for other services. --allow is required
+when the default cannot be determined: after the move, if pg_hba.conf has host names, or if a Compose
+project's host has firewall rules in DOCKER-USER.
 
 --template renders the routes with a Go template (https://pkg.go.dev/text/template).
 Each element of .Partitions has these fields:

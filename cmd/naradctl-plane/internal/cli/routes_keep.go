@@ -48,12 +48,12 @@ type keepFlags struct {
 func (f *keepFlags) register(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.BoolVar(&f.install, "keep-address", false,
-		"install a proxy on this host that keeps the service's present addresses working after it has moved")
+		"install a proxy on this host that keeps the service's current addresses working after a move")
 	flags.BoolVar(&f.status, "status", false, "with --keep-address: show the proxy, and which clients still use it")
 	flags.BoolVar(&f.remove, "remove", false, "with --keep-address: remove the proxy, which ends its connections")
 	flags.StringSliceVar(&f.networks, "allow", nil,
 		"with --keep-address or --listen: admit only this host and `NETWORK` (10.0.0.0/24, or all); repeatable")
-	flags.StringVar(&f.node, "kept-by", "", "listen only while the service is on another node than this one")
+	flags.StringVar(&f.node, "kept-by", "", "listen only while the service is on a node other than this one")
 	flags.Lookup("kept-by").Hidden = true
 }
 

@@ -20,25 +20,28 @@ import (
 
 const setupLong = `Set up a cluster with TLS and access control on Linux hosts with systemd, and save a context for it.
 
-HOST is an SSH destination, such as node-1 or admin@10.0.0.1, with access as root or through passwordless
-sudo. Without the user, it is also the node's name. Every host is checked before any is changed.
+HOST is an SSH destination, such as node-1 or admin@10.0.0.1, with access as root or through
+passwordless sudo. The host part also becomes the node's name. Every host is checked before any is
+changed.
 
-Each host runs an agent. The first three also run a controller; of fewer hosts, only the last one does.
+Each host runs an agent. The first three also run a controller. With fewer than three hosts, only the
+last one runs a controller.
 
 Repeat the command to finish an interrupted run, add hosts or stores, renew certificates that expire
-within 30 days, or upgrade to this binary one daemon at a time. It never removes a host or a store,
-overwrites an edited file, or finishes an upgrade.
+within 30 days, or upgrade to this binary one daemon at a time. A repeated run never removes a host or a
+store, overwrites an edited file, or finishes an upgrade.
 
 If this machine cannot connect to the daemons, the saved context goes through ssh.
 
---restore replaces controllers that have lost their quorum. List all hosts that remain. It disables the
-old controllers, and restores the newest of their states and of the backups that the agents keep.
+--restore replaces controllers that have lost their quorum. List all hosts that remain. Setup disables
+the old controllers, and restores the newest state that it finds in their data directories or in the
+agents' backups.
 
---remove uninstalls: from all hosts once their services are released, or from hosts that have left the
-cluster. It deletes no service's data, and lists what remains.
+--remove uninstalls naradctl-plane, either from all hosts once their services are released, or from
+hosts that have left the cluster. It deletes no service's data, and lists what remains.
 
---rotate-ca replaces a CA whose key is lost or has leaked: "start" adds a new one, and "finish" drops
-the old one. Give users new certificates in between.`
+--rotate-ca replaces a CA whose key is lost or has leaked: "start" adds a new CA, and "finish" drops the
+old one. Give users new certificates in between.`
 
 func (a *app) setupCommand() *cobra.Command {
 	var o setup.Options

@@ -205,8 +205,9 @@ empty data directories and no --join.
 
 The result is a new cluster with its own ID, and agents that have joined it reject the old controllers.
 Changes made after the backup are lost, so a token that was revoked later is valid again. No partition
-data is deleted because of that, and newer topics are recovered from the agents. A restore can be repeated
-with any backup of the cluster: agents join the one that was restored last, by this host's clock.`
+data is deleted because of that, and newer topics are recovered from the agents. A restore can be
+repeated with any backup of the cluster: agents join the cluster that was restored last, by this host's
+clock.`
 
 // maxAfterRevision leaves room for later revisions in a signed 64-bit integer.
 const maxAfterRevision uint64 = 1 << 62

@@ -102,11 +102,11 @@ func (a *app) snapshotAcceptCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "accept grants|controllers",
 		Short: "Accept what a restore has changed",
-		Long: `End a finding that "cluster status" reports after a restore. Nothing else changes.
+		Long: `Dismiss a finding that "cluster status" reports after a restore. Nothing else changes.
 
-  grants        You have reviewed "cluster access list": whatever was revoked after the backup is revoked
-                again, and newer grants and tokens are recreated.
-  controllers   The cluster is to keep fewer controllers than it had before.`,
+  grants        You have reviewed "cluster access list", repeated every revocation made after the
+                backup, and recreated newer grants and tokens.
+  controllers   You want to run fewer controllers than before the restore.`,
 		Example: "  naradctl-plane cluster snapshot accept grants",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			what := strings.ToLower(args[0])

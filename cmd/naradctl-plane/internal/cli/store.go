@@ -181,25 +181,25 @@ func (a *app) storeAdoptCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "adopt TOPIC --store STORE --node NODE [--dir DIRECTORY]",
 		Short: "Manage an existing service as a partition",
-		Long: `Make the data directory of a running service the only partition of a new topic. Nothing is copied
-or renamed, and the service keeps running. From then on it moves when its node is drained, with
+		Long: `Make the data directory of a running service the only partition of a new topic. Nothing is copied or
+renamed, and the service keeps running. From then on the service moves when its node is drained, with
 "cluster move start", or for balance unless --balance is off.
 
 A built-in driver finds the directory if the node runs exactly one server that is not adopted yet.
-Otherwise it lists the servers, and --dir selects one.
+Otherwise the command lists the servers, and --dir selects one.
 
-Output lines that start with "before a move" would block a move, but not the adoption. The command that fixes
-one follows: after "run:" if it is always safe, or after "choice:" and its effect. --dry-run only prints them.
-The command is idempotent, and its default --timeout is 5m.
+Output lines that start with "before a move" would block a move, but not the adoption. A fix that is
+always safe follows as "run:". Any other fix follows as "choice:", with its effect. --dry-run prints
+these lines without adopting. Adoption is idempotent, and the default --timeout is 5m.
 
 A directory that no process uses is refused, because it may be a stale copy. If the service is
 stopped, --start has the agent start it.
 
-Use --keep-unit for a PostgreSQL, Redis or Valkey that runs in its package's systemd unit. It then
-runs in that unit on every host, with the same paths for its data, configuration and logs.
+Use --keep-unit for a PostgreSQL, Redis or Valkey that runs in its package's systemd unit. The server
+then runs in that unit on every host, with the same paths for its data, configuration and logs.
 
-Otherwise the agent runs the service after a move, and the data goes to the new node's stores_dir.
-With --keep-path it has the same path on every host, which backup and archiving tools usually depend
+Otherwise the agent runs the service after a move, and the data goes to the new node's stores_dir. With
+--keep-path the data has the same path on every host, which backup and archiving tools usually depend
 on. A Compose project always keeps its path.
 
 "store release" undoes the adoption.`,
@@ -244,9 +244,11 @@ on. A Compose project always keeps its path.
 	}
 	a.clientFlags(cmd)
 	f := cmd.Flags()
-	f.StringVar(&req.Store, "store", "", "store whose driver serves it (see: naradctl-plane cluster members -o wide)")
+	f.StringVar(&req.Store, "store", "",
+		"store whose driver manages the service (see: naradctl-plane cluster members -o wide)")
 	f.StringVar(&req.NodeId, "node", "", "node that has the directory")
-	f.StringVar(&req.Directory, "dir", "", "absolute path of the data directory (default: that of the only server)")
+	f.StringVar(&req.Directory, "dir", "", "absolute path of the data directory (default: the directory of the "+
+		"node's only unadopted server)")
 	f.BoolVar(&req.DryRun, "dry-run", false, "only list what would block a move")
 	rules.register(cmd)
 	f.BoolVar(&req.KeepUnit, "keep-unit", false,
@@ -306,10 +308,10 @@ func (a *app) storeReleaseCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "release TOPIC",
 		Short: "Stop managing a topic and leave its services running",
-		Long: `Stop managing a store's topic. Its services keep running on their current nodes, and the command
-prints their directories. Keep those when you remove the agent. For PostgreSQL and Redis, it also
-prints the commands that make each server start at boot, and for other services those that enable
-their units again.
+		Long: `Stop managing a store's topic. Its services keep running on their current nodes, and the command prints
+their directories. Keep these directories when you remove the agent. For PostgreSQL and Redis, the output
+includes the commands that make each server start at boot. For other services, it includes the commands
+that enable their units again.
 Routers drop the topic, so first point your proxy or clients at the services.
 
 The command first waits up to a minute for the audit of a recent move. It names each old copy that may
@@ -337,7 +339,7 @@ To stop the services instead, use "topic delete".`,
 						"note: routers no longer serve this topic; point proxies directly at its services")
 				})))
 			if err == nil {
-				a.warnKept(cmd.Context(), "and goes on forwarding to its last host until it is removed",
+				a.warnKept(cmd.Context(), "and keeps forwarding to the service's last host until you remove the proxy",
 					func(_, topic string) bool { return topic == args[0] })
 			}
 			return err
@@ -365,15 +367,16 @@ func (a *app) storeReplaceCommand() *cobra.Command {
 place, and that node's agent starts the service on them. --fresh starts empty instead.
 
 If the host was lost during a warm move, --standby promotes that move's standby, at the path that the
-move would have served. It has the writes that had reached it.
+move would have served. The standby has only the writes that were replicated before the loss.
 
-Writes made after the backup are lost. The owner must be dead and its host powered off, or two
-services could accept writes. Keep that host off, or its agent disabled, until it can reach the
-cluster: an isolated agent starts its services. Once it hears of the replacement, it stops
-the service and quarantines the copy until you discard it.
+Writes made after the backup are lost. The owner must be dead and its host powered off, or two services
+could accept writes. Keep that host off, or its agent disabled, until it can reach the cluster: an
+isolated agent starts its services. Once that agent learns of the replacement, it stops the service and
+quarantines the copy until you discard it.
 
-A live owner whose copy is lost or cannot be opened can be given a backup in the same way. A copy
-that "cluster partition copies" lists on the owner can replace even a served one, which is then kept.`,
+The command also restores a backup on a live owner whose copy is lost or cannot be opened. A copy that
+is still being served can be replaced only by one that "cluster partition copies" lists on the owner.
+The replaced copy is kept.`,
 		Example: `  naradctl-plane store replace redis-main/0 --node node-2 --dir /var/lib/redis-restored --dry-run
   naradctl-plane store replace redis-main/0 --node node-2 --dir /var/lib/redis-restored
   naradctl-plane store replace redis-main/0 --node node-2 --standby`,
@@ -473,8 +476,8 @@ func (r *replacement) run(ctx context.Context, in io.Reader) error {
 			cmdline.Fprintf(w, "its files are now in %s\n", dir)
 		}
 		if m.GetStandbyAge() != nil {
-			cmdline.Fprintf(w, "it last followed its source %s ago, and lacks any later writes; make sure that the "+
-				"service on %s is not running\n", standbyAge(m), m.GetPreviousOwner())
+			cmdline.Fprintf(w, "the standby last followed its source %s ago, and lacks any later writes; make sure "+
+				"that the service on %s is not running\n", standbyAge(m), m.GetPreviousOwner())
 		}
 		if m.GetPreviousOwner() != r.req.GetNodeId() {
 			cmdline.Fprintf(w, "%s\nwhen %s returns, its copy will be quarantined\n", keepOff(m), m.GetPreviousOwner())
@@ -514,7 +517,7 @@ func (r *replacement) printConsequences(w io.Writer, m *planev1.ReplacePartition
 		cmdline.Fprintf(w, "\nall of its data will be lost\n")
 	case r.req.GetStandby():
 		cmdline.Fprintf(w,
-			"\nit last followed its source %s ago; writes that had not reached the standby will be lost\n",
+			"\nthe standby last followed its source %s ago; writes that had not reached it will be lost\n",
 			standbyAge(m))
 	case len(m.GetUsers()) > 0:
 		cmdline.Fprintf(w, ", which %s uses\nwrites made after the backup will be lost\n",
@@ -562,7 +565,7 @@ func printUndoDelete(w io.Writer, m *planev1.DeleteTopicResponse) {
 	t := m.GetTopic()
 	if m.GetRemovedBeforeRestore() && t.GetStore() != "" {
 		cmdline.Fprintln(w,
-			"it had already been deleted or released before the restore; a released service keeps running")
+			"the topic had already been deleted or released before the restore; a released service keeps running")
 		return
 	}
 	if t.GetAdopted() == nil {

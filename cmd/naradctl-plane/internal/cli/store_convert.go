@@ -20,14 +20,16 @@ func (a *app) storeConvertCommand() *cobra.Command {
 		Use:   "convert DIRECTORY",
 		Short: "Move a Compose project's volumes into its directory",
 		Long: `Turn the named and anonymous volumes of a running Compose project into bind mounts below
-DIRECTORY/volumes, so that they move with it. Run it as root on the project's host. It needs no cluster.
+DIRECTORY/volumes, so that they move with the project. Run the command as root on the project's host. It
+needs no cluster.
 
 The project is restarted once. A volume on another file system is copied while the project is stopped.
 The old volumes are fenced, so that no container starts on them. If the command is interrupted,
 nothing is lost: repeat it.
 
 The bind mounts go into a new override file, and your own files are not changed. If Compose would not
-read that file, the command prints the lines to add, and exits with 3. Add them, and repeat it.`,
+read that file, the command prints the lines to add, and exits with 3. Add the lines, and repeat the
+command.`,
 		Example: `  sudo naradctl-plane store convert /srv/cloud --dry-run
   sudo naradctl-plane store convert /srv/cloud`,
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -44,16 +44,17 @@ func (a *app) storeLocalCommand() *cobra.Command {
 	cmd.AddCommand(&cobra.Command{
 		Use:   "list",
 		Short: "List this host's services",
-		Long: `List the services that the agent on this host manages, with their states, addresses and directories.
-It needs root and a running agent, but no controller and no certificate.`,
+		Long: `List the services that the agent on this host manages, with their states, addresses and directories. The
+command needs root and a running agent, but no controller and no certificate.`,
 		Example: "  sudo naradctl-plane store local list",
 		RunE:    func(cmd *cobra.Command, _ []string) error { return l.list(cmd.Context()) },
 	}, &cobra.Command{
 		Use:   "release TOPIC[/INDEX]",
 		Short: "Take a service on this host back from its agent",
-		Long: `Take a service back from the agent on this host. It needs root and a running agent, but no controller.
-A running service keeps running. From then on the agent neither starts nor stops it, and refuses to
-move or delete it, also after a reboot. The command prints how to make the server start at boot.
+		Long: `Take a service back from the agent on this host. The command needs root and a running agent, but no
+controller. A running service keeps running. From then on the agent neither starts nor stops the
+service, and refuses to move or delete it, also after a reboot. The command prints how to make the
+server start at boot.
 
 When the controllers are back, status asks you to finish with "store release". To have the service
 managed again, adopt it after that.

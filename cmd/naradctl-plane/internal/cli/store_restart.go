@@ -21,9 +21,10 @@ func (a *app) storeRestartCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restart TOPIC[/INDEX]",
 		Short: "Restart a service, for example after an upgrade",
-		Long: `Stop a service cleanly, start it again, and wait until it serves. Its clients are disconnected. Use
-this after a package upgrade, or for a setting that needs a restart: systemctl does not control a
-service that has moved. A service that is down is started without waiting for the agent's next try.
+		Long: `Stop a service cleanly, start it again, and wait until it serves. Its clients are disconnected. Use this
+after a package upgrade, or for a setting that needs a restart: after a move, systemctl controls a
+service only if it was adopted with --keep-unit. A service that is down is started without waiting for
+the agent's next try.
 
 The partitions of a topic are restarted one at a time, and the first failure ends the command. A
 partition that is moving is refused. So is a service that is stopped during maintenance.

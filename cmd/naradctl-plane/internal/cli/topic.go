@@ -41,8 +41,9 @@ func (a *app) topicCreateCommand() *cobra.Command {
 satisfy --require. If the topic already exists, the error lists what differs; see "topic update".
 
 --follow creates a read-only second copy of another topic. Each partition replicates the parent's
-partition with the same index, in order. It is kept on another node and in another zone whenever
-balance allows, and has its own consumer groups and retention. "topic describe" shows its lag.
+partition with the same index, in order. The two partitions are placed on different nodes and in
+different zones whenever balance allows. The follower has its own consumer groups and retention.
+"topic describe" shows its lag.
 
 --parent only affects placement: partitions avoid the node of the parent's partition with the same
 index if that takes no extra moves. No records are copied.
@@ -191,7 +192,7 @@ func (a *app) topicDeleteCommand() *cobra.Command {
 		Use: "delete NAME", SuggestFor: []string{"remove", "rm", "drop"},
 		Short: "Delete a topic",
 		Long: `Delete a topic and end its moves. Its data is quarantined on its nodes and deleted after reclaim_after,
-one minute by default. A new topic with the same name shares nothing with it.
+one minute by default. A new topic with the same name shares nothing with the deleted one.
 
 A store's services are stopped and their files deleted in the same way, except that adopted data stays
 quarantined until "cluster partition discard". "store release" leaves services and files untouched.
@@ -212,7 +213,7 @@ that keep the records they have replicated.`,
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&detach, "detach", false, "turn its followers into independent topics")
+	cmd.Flags().BoolVar(&detach, "detach", false, "turn the topic's followers into independent topics")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
 	return cmd
 }

@@ -26,14 +26,15 @@ func (a *app) topicUpdateCommand() *cobra.Command {
 		Long: `Add partitions, or change a topic's retention and placement rules. Properties without a flag stay
 unchanged.
 
---partitions raises the partition count of the topic and of its followers. It cannot be lowered again.
-Running clients pick up the added partitions, and existing groups read them from the start. No data is
-redistributed: half or more of the keys map to another partition afterwards, so a key's new records can
-be consumed before its older ones. The command asks for confirmation; scripts must pass --yes.
+--partitions raises the partition count of the topic and of its followers. The count cannot be lowered
+again. Running clients pick up the added partitions, and existing groups read them from the start. No
+data is redistributed: half or more of the keys map to another partition afterwards, so a key's new
+records can be consumed before its older ones. The command asks for confirmation; scripts must pass
+--yes.
 
 A shorter --retention permanently deletes older records within seconds, whether or not they have been
-consumed. It requires the admin role, and asks for confirmation on a terminal. Records are deleted in
-whole segments, so some can outlive the retention.
+consumed. Shortening requires the admin role, and asks for confirmation on a terminal. Records are
+deleted in whole segments, so some can outlive the retention.
 
 --require replaces all constraints. Partitions move off nodes that do not satisfy them, even outside
 the rebalance window, unless they are pinned or balancing is off.
@@ -42,11 +43,11 @@ With --cutover manual, every move of the topic copies and stays caught up, but d
 partition before "cluster move cutover". That includes drains, balancing and the moves in flight.
 --cutover auto releases the waiting moves, except those that were started with --cutover manual.
 
---dir sets the path at which all later moves put adopted data, so that backup tools still find it. It
-moves nothing, and requires the admin role.
+--dir sets the path at which all later moves put adopted data, so that backup tools still find the data.
+The flag starts no move, and requires the admin role.
 
---unlogged empty lets a PostgreSQL server with unlogged tables move warm. They then arrive empty, and
-unlogged sequences start over, as after a crash. It requires the admin role.`,
+--unlogged empty lets a PostgreSQL server with unlogged tables move warm. Those tables then arrive
+empty, and unlogged sequences start over, as after a crash. The flag requires the admin role.`,
 		Example: `  naradctl-plane topic update orders --retention 7d --dry-run
   naradctl-plane topic update orders --partitions 12
   naradctl-plane topic update orders --require disk=nvme

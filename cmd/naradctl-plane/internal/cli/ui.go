@@ -13,7 +13,7 @@ func (a *app) uiCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "ui", SuggestFor: []string{"console", "web", "dashboard"},
 		Short: "Serve the web console on loopback",
-		Long: `Serve the web console on loopback until interrupted. It calls the cluster with this command's
+		Long: `Serve the web console on loopback until interrupted. The console calls the cluster with this command's
 credentials, so the browser needs no certificate and gets the same permissions as the CLI.
 
 Open the printed link to sign in. Each link works once; a new one is then printed for another browser.`,

@@ -20,7 +20,7 @@ func (a *app) upgradeCommand() *cobra.Command {
 
 Upgrade the daemons one at a time. Until the upgrade is finished, controllers store only what the
 previous version can read, so each can be downgraded. A new feature is refused until all controllers
-support it. Its first use, or --finish, ends the upgrade and prevents a downgrade.`,
+support it. Using a new feature, or passing --finish, ends the upgrade and prevents a downgrade.`,
 		Example: "  naradctl-plane cluster upgrade\n  naradctl-plane cluster upgrade --finish",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if finish {

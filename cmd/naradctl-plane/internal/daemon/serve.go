@@ -34,7 +34,7 @@ func listen(key, address string) (net.Listener, error) {
 	ln, err := net.Listen("tcp", address)
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
-		return nil, fmt.Errorf("%s: %s is in use: is another one running? choose another port with --listen",
+		return nil, fmt.Errorf("%s: %s is in use: is another daemon running? choose another port with --listen",
 			key, address)
 	case err != nil:
 		return nil, fmt.Errorf("%s: listen on %s: %w", key, address, err)

@@ -113,7 +113,7 @@ func ServedAddresses(ctx context.Context, c *client.Client, p *planev1.Partition
 	routed := []*nodev1.RoutedPartition{{TopicId: p.GetTopicId(), Index: p.GetIndex()}}
 	e := ask(ctx, c, placed.owner.Address, &nodev1.PollEndpointsRequest{Partitions: routed})[0]
 	if len(e.GetAddresses()) == 0 {
-		return nil, errors.New(cmp.Or(e.GetProblem(), "its owner's agent is too old to report them: upgrade it"))
+		return nil, errors.New(cmp.Or(e.GetProblem(), "its owner's agent is too old to report endpoints: upgrade it"))
 	}
 	return e.GetAddresses(), nil
 }

@@ -150,7 +150,7 @@ func (x *restore) choose() (*source, error) {
 		own := func(s source) bool { return s.Origin == x.file.Origin }
 		if i := slices.IndexFunc(x.sources, func(s source) bool { return s.Granted }); i >= 0 &&
 			!slices.ContainsFunc(x.sources, own) {
-			return nil, fmt.Errorf("%s is of another cluster than %s", x.path, x.sources[i].Source)
+			return nil, fmt.Errorf("%s belongs to a different cluster than %s", x.path, x.sources[i].Source)
 		}
 		return x.file, nil
 	}
@@ -189,7 +189,7 @@ func (x *restore) checkQuorum(ctx context.Context, chosen *source) (*source, err
 }
 
 var errQuorum = errors.New("the controllers have a quorum, so there is nothing to restore: run setup without " +
-	"--restore. If status reports state_rolled_back, stop them first")
+	"--restore. If status reports state_rolled_back, stop the controllers first")
 
 // checkSameFile refuses to continue an interrupted restore if the operator now asks for another backup.
 func (x *restore) checkSameFile() error {
@@ -374,7 +374,7 @@ sync "$file.new"; mv -f "$file.new" "$file"; sync -f "$file"`,
 			old, err := h.run(ctx, stepTimeout, lock+sh("dir=%s\n", strings.TrimSuffix(state.DataDir, "/"))+
 				setAsideScript, nil)
 			if old = strings.TrimSpace(old); old != "" {
-				x.printf("note: %s keeps it in %s", h.SSH, old)
+				x.printf("note: %s keeps the old controller's data in %s", h.SSH, old)
 			}
 			return err
 		}); err != nil {

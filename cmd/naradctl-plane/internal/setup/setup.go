@@ -294,7 +294,7 @@ func (r *run) finish(ctx context.Context, p plan.Plan) error {
 	}
 	if r.DryRun {
 		if p.Partial {
-			cmdline.Fprintln(r.Out, "note: further steps depend on the result of these")
+			cmdline.Fprintln(r.Out, "note: further steps depend on the result of the steps above")
 		}
 		cmdline.Fprintln(r.Out, "dry run: nothing was changed")
 		return nil

@@ -207,7 +207,7 @@ func (p *Proxy) accept(listener int) {
 			continue
 		}
 		if from := addrPort(client.RemoteAddr()).Addr(); !p.admits(from, addrPort(client.LocalAddr()).Addr()) {
-			p.warn("refusing %s, which is in no network of --allow", from)
+			p.warn("refusing %s, which is outside the networks of --allow", from)
 			p.limits.Refused.connected(from)()
 			reset(client)
 			continue

@@ -35,7 +35,7 @@ func (p *planner) advise() {
 		if !slices.ContainsFunc(p.Hosts, func(h *Host) bool { return h.Name(Agent) == m.Name }) {
 			how, effect := "Only if you want to retire it", retirementEffect(m.Name)
 			if m.Down {
-				how = "Its agent is down: list it to restart that. Only if the host is permanently gone"
+				how = "Its agent is down: list the host to restart the agent. Only if the host is permanently gone"
 				effect = "gives up " + m.Name + "; the last command lists the data that is lost with it, and prints " +
 					"the command that accepts the loss"
 			}

@@ -128,8 +128,8 @@ func (in *Input) checkDaemons(h *Host) (problems []error) {
 		wanted := d == Agent || slices.Contains(in.controllerHosts(), h)
 		switch {
 		case state.HasData && (h.Trust == NoCA || state.Config.Advertise == ""):
-			add("has %s data in %s, but not the configuration and certificates of this cluster. Restore them, or "+
-				"to start empty: %s", d, state.DataDir, h.resetCommand(d))
+			add("has %s data in %s, but not the configuration and certificates of this cluster. Restore those files, "+
+				"or to start empty: %s", d, state.DataDir, h.resetCommand(d))
 		case member && !state.HasData:
 			add("the cluster has the %s %s, but this host does not have its data. Check the host's name, and "+
 				"restore %s. If the data is lost: %s", d, name, state.DataDir, in.forgetCommand(d, name))
@@ -144,9 +144,9 @@ func (in *Input) checkDaemons(h *Host) (problems []error) {
 }
 
 func (in *Input) foreignCA() error {
-	return fmt.Errorf("belongs to a cluster whose CA and key context %s does not have. Use that cluster's --context, "+
-		"or copy its directory in naradctl-plane/clusters from the workstation that set it up. If the key is lost, "+
-		"see docs/runbooks/lost-ca-key.md", in.Context)
+	return fmt.Errorf("belongs to a cluster whose CA and key are not in context %s. Use that cluster's --context, or "+
+		"copy its directory in naradctl-plane/clusters from the workstation that set up the cluster. If the key is "+
+		"lost, see docs/runbooks/lost-ca-key.md", in.Context)
 }
 
 // hasLeft reports whether a daemon was removed from the cluster. One that has yet to join still has its admission.

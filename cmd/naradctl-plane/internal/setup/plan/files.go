@@ -89,7 +89,7 @@ func (p *planner) configFiles(h *target) (files []Content, err error) {
 		if p.founding() {
 			key, list = "peers", p.peers()
 		} else if h.Files[Controller.ConfigFile()].Edited && len(have.Config.Join) == 0 {
-			return nil, fmt.Errorf("%s was edited and would found another cluster: replace its peers with join: %s",
+			return nil, fmt.Errorf("%s was edited and would create another cluster: replace its peers with join: %s",
 				Controller.ConfigFile(), yamlList(list))
 		}
 		text := p.configText(h, Controller, "name", key+": "+yamlList(list))

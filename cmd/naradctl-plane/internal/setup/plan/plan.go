@@ -315,7 +315,7 @@ func (p *planner) restoreLeader() error {
 	}
 	if len(p.Steps) == 0 {
 		return cmdline.Errorf("these hosts belong to a cluster, but its leader does not answer (%s). List the hosts "+
-			"of its controllers too; only if most of them have lost their data:%s", p.NoLeader, p.restoreOffer())
+			"of its controllers too; only if most controllers have lost their data:%s", p.NoLeader, p.restoreOffer())
 	}
 	p.add(Step{Action: AwaitLeader})
 	p.Partial = true

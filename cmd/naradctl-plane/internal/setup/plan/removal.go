@@ -102,7 +102,7 @@ func (in *Input) topicInTheWay(t Topic) error {
 		return cmdline.Errorf("the cluster has the topic %s:%s", t.Name,
 			cmdline.Offer("deletes all its records", in.cli(cmdline.TopicDelete.With(t.Name))))
 	}
-	return cmdline.Errorf("the cluster still manages %s. Release it, and follow what that prints:%s", t.Name,
-		cmdline.Offer("its services keep running, but agents no longer restart them, and routers drop them",
+	return cmdline.Errorf("the cluster still manages %s. Release it, and follow the steps that the release prints:%s",
+		t.Name, cmdline.Offer("its services keep running, but agents no longer restart them, and routers drop them",
 			in.cli(cmdline.StoreRelease.With(t.Name))))
 }

@@ -49,7 +49,7 @@ func Newest(backups []Backup, fromSetup bool) (int, error) {
 		switch {
 		case fromSetup && !granted[b.Origin]:
 		case best >= 0 && b.Origin != backups[best].Origin:
-			return -1, fmt.Errorf("%s and %s are of different clusters: list the hosts of only one, or choose a "+
+			return -1, fmt.Errorf("%s and %s belong to different clusters: list the hosts of only one, or choose a "+
 				"file with --backup", backups[best].Source, b.Source)
 		case best < 0 || b.newerThan(backups[best]):
 			best = i
@@ -222,7 +222,7 @@ func (r *restorer) planControllerFile(h *target) error {
 	file := Content{Path: Controller.ConfigFile(), Text: r.configText(h, Controller, "name", line)}
 	switch have := h.Files[file.Path]; {
 	case have.Edited && !first && len(h.Daemons[Controller].Config.Join) == 0:
-		return fmt.Errorf("%s was edited and would found another cluster: replace its peers with %s", file.Path, line)
+		return fmt.Errorf("%s was edited and would create another cluster: replace its peers with %s", file.Path, line)
 	case !have.Edited && have.Sum != Sum(file.Text):
 		h.files = append(h.files, file)
 	}
@@ -275,14 +275,14 @@ func (r *restorer) setupAgain() cmdline.Command {
 func (r *restorer) adviseAfterRestore() {
 	for _, m := range r.Backup.Controllers {
 		if r.host(m.Name) == nil {
-			r.note("the old controller %s was not listed. If its host returns, the agents reject it; list the host "+
-				"in setup, which prints how to reset it", m.Name)
+			r.note("the old controller %s was not listed. If its host returns, the agents reject that controller; "+
+				"list the host in setup, which prints how to reset it", m.Name)
 		}
 	}
 	incomplete := false
 	for _, m := range r.Backup.Nodes {
 		forget := r.cli(cmdline.MembersForget.With(m.Name).AcceptingLoss())
-		effect := fmt.Sprintf("gives up the data that only %s had, which this lists: %s", m.Name,
+		effect := fmt.Sprintf("gives up the data that only %s had, which this command lists: %s", m.Name,
 			r.forgetCommand(Agent, m.Name))
 		switch h := r.host(m.Name); {
 		case h == nil && r.relocated():
@@ -296,8 +296,8 @@ func (r *restorer) adviseAfterRestore() {
 				commands = append(commands, h.resetCommand(Agent))
 				effect += "; and sets aside what its agent has stored since the loss"
 			}
-			r.note("%s has lost its agent's data too. Services stay unconfirmed, and are not restarted, until it "+
-				"reports or is forgotten. Mount that disk if you can. Otherwise:%s", h.SSH,
+			r.note("%s has lost its agent's data too. Services stay unconfirmed, and are not restarted, until that "+
+				"node reports or is forgotten. Mount that disk if you can. Otherwise:%s", h.SSH,
 				cmdline.Offer(effect, commands...))
 		}
 	}
@@ -327,6 +327,6 @@ func (in *Input) CheckLeader(fromSetup bool) error {
 	if !fromSetup && (!hasAgent || len(in.Cluster.Members[Agent]) > 0) {
 		return nil
 	}
-	return cmdline.Errorf("the controller that answers has no grants, so it has started without its data and founded "+
-		"another cluster. Stop it and mount its disk. If that is lost:%s", in.restoreOffer())
+	return cmdline.Errorf("the controller that answers has no grants, so it has started without its data and created "+
+		"another cluster. Stop it and mount its disk. If the disk is lost:%s", in.restoreOffer())
 }
