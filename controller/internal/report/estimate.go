@@ -2,6 +2,7 @@ package report
 
 import (
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -49,8 +50,8 @@ type workload struct {
 	sizeUnknown bool
 	spread      work
 	receivers   []cluster.NodeID
-	// rivals is the size of the waiting moves of other drains.
-	rivals cluster.Bytes
+	// rivals is the result of otherDrains.
+	rivals []cluster.Bytes
 }
 
 func newWorkload() workload {
@@ -336,15 +337,16 @@ func (l *workload) addWaiting(plan planner.Result) {
 	}
 }
 
-// otherDrains returns the bytes that wait to leave the draining nodes which from does not select. The planner serves
-// the busiest node first, so concurrent drains end at about the same time.
-func otherDrains(c *snapshot.Cluster, from func(cluster.NodeID) bool) (bytes cluster.Bytes) {
+// otherDrains returns the bytes that wait to leave each draining node which from does not select, in ascending order.
+// The planner serves the busiest node first, so drains that compete for slots end at about the same time.
+func otherDrains(c *snapshot.Cluster, from func(cluster.NodeID) bool) []cluster.Bytes {
+	bytes := map[cluster.NodeID]cluster.Bytes{}
 	for _, q := range c.Plan.Queues {
 		if n, _ := c.Node(q.Node); n.Draining && !from(q.Node) {
-			bytes += q.BytesOut
+			bytes[q.Node] += q.BytesOut
 		}
 	}
-	return bytes
+	return slices.Sorted(maps.Values(bytes))
 }
 
 // progressIsStale reports whether a move's destination has fallen silent since its last report.

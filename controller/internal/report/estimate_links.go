@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
@@ -133,8 +134,8 @@ func measureLinks(spans []copySpan, now time.Time) links {
 // demand is the work that is left, by destination and by source.
 type demand struct {
 	in, out map[cluster.NodeID]work
-	// rivals is the size of other moves that take turns with this work for the slots.
-	rivals cluster.Bytes
+	// rivals has the sizes of the other drains that take turns with this work for the slots, in ascending order.
+	rivals []cluster.Bytes
 }
 
 // extrapolated returns d without the unreported progress of its moves, which amounts to seconds on a slow link.
@@ -160,12 +161,21 @@ func (d demand) extrapolated(spans []copySpan, linkRate float64) demand {
 
 // criticalBytes returns the bytes that must be copied one after another: those of the busiest node, or of one slot.
 func (d demand) criticalBytes(slots int) float64 {
-	busiest, total := cluster.Bytes(0), d.rivals
+	var busiest, total cluster.Bytes
 	for _, w := range d.in {
 		busiest, total = max(busiest, w.bytes), total+w.bytes
 	}
 	for _, w := range d.out {
 		busiest = max(busiest, w.bytes)
+	}
+	for _, rival := range d.rivals {
+		total += rival
+	}
+	// Idle links get slots first, so a drain that outlasts this work withholds only one slot, whatever its size.
+	for _, rival := range slices.Backward(d.rivals) {
+		if rival > total/cluster.Bytes(slots) {
+			total, slots = total-rival, slots-1
+		}
 	}
 	return max(float64(busiest), float64(total)/float64(slots))
 }

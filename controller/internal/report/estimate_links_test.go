@@ -81,6 +81,18 @@ func TestDrainEstimateIncludesOtherDrains(t *testing.T) {
 	}
 }
 
+func TestSmallDrainDoesNotWaitForALargeOne(t *testing.T) {
+	for slots, want := range map[uint32]time.Duration{1: 100_640, 2: 600, 6: 120, 16: 40} {
+		c := queuedFleet(16, 32)
+		c.Settings.MaxInFlightMoves = slots
+		c.Plan.Queues = append(c.Plan.Queues, planner.Queue{Node: "n01", Out: 100, BytesOut: 100_000 * mib})
+		e := estimate(c, currentWorkload(c, func(id cluster.NodeID) bool { return id == "n00" }))
+		if got := e.Eta.AsDuration().Round(time.Second); got != want*time.Second {
+			t.Errorf("%d slots: got %s, want %s", slots, got, want*time.Second)
+		}
+	}
+}
+
 func TestSlowDestinationKeepsItsOwnRate(t *testing.T) {
 	now := time.Unix(1000, 0)
 	measured := measureLinks([]copySpan{
