@@ -251,7 +251,11 @@ func estimate(c *snapshot.Cluster, l workload) *planev1.Estimate {
 	basis = append(basis, fmt.Sprintf("%s overhead per move", p.overhead.Round(time.Millisecond)))
 	e.Basis = strings.Join(basis, ", and ")
 	per := max(1, float64(set.MaxMovesPerNode))
-	var longest, sum float64
+	// A rate far below the limit means that the links are the bottleneck after all.
+	if limit > 0 && common >= limit/2 {
+		d.fanOut = int(set.MaxMovesPerNode)
+	}
+	var longest, sum, fastest float64
 	for id, w := range left {
 		own := common
 		if limit > 0 {
@@ -264,7 +268,13 @@ func estimate(c *snapshot.Cluster, l workload) *planev1.Estimate {
 		if w.bytes > 0 {
 			t += float64(w.bytes) / own
 		}
-		longest, sum = max(longest, t), sum+t
+		longest, sum, fastest = max(longest, t), sum+t, max(fastest, own)
+	}
+	// A source feeds at most max_moves_per_node destinations concurrently.
+	for _, w := range l.out {
+		if fastest > 0 {
+			longest = max(longest, float64(w.bytes)/per/fastest)
+		}
 	}
 	// At most max_in_flight_moves destinations copy concurrently.
 	e.Eta = seconds(max(longest, sum/float64(min(len(left), slots)), overheads))

@@ -136,7 +136,12 @@ type demand struct {
 	in, out map[cluster.NodeID]work
 	// rivals has the sizes of the other drains that take turns with this work for the slots, in ascending order.
 	rivals []cluster.Bytes
+	// fanOut is how many throttled destinations a source can feed. It is zero if one move fills the source's link.
+	fanOut int
 }
+
+// streams returns how many of a source's moves can run without slowing each other down.
+func (d demand) streams(source work) int { return max(1, min(d.fanOut, source.moves)) }
 
 // extrapolated returns d without the unreported progress of its moves, which amounts to seconds on a slow link.
 // A move without a rate of its own is assumed to get its share of linkRate.
@@ -166,7 +171,7 @@ func (d demand) criticalBytes(slots int) float64 {
 		busiest, total = max(busiest, w.bytes), total+w.bytes
 	}
 	for _, w := range d.out {
-		busiest = max(busiest, w.bytes)
+		busiest = max(busiest, w.bytes/cluster.Bytes(d.streams(w)))
 	}
 	for _, rival := range d.rivals {
 		total += rival
@@ -204,8 +209,12 @@ func (d demand) overheads(set cluster.Settings) float64 {
 // only on sizes, so a dry run can report it before any rate has been measured.
 func (d demand) slotHint(e *planev1.Estimate, slots int) string {
 	long := e.GetEta().AsDuration() >= hintTime || e.GetEta() == nil && e.GetRemainingBytes() >= hintBytes
-	// Each move needs a source and a destination, so further moves would share a link.
-	useful := min(len(d.in), len(d.out), maxSlots)
+	streams := 0
+	for _, w := range d.out {
+		streams += d.streams(w)
+	}
+	// Further moves would share the bandwidth of a source or of a destination.
+	useful := min(len(d.in), streams, maxSlots)
 	if !long || e.GetMovesWaiting() == 0 || useful <= slots {
 		return ""
 	}

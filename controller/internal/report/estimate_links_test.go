@@ -93,6 +93,31 @@ func TestSmallDrainDoesNotWaitForALargeOne(t *testing.T) {
 	}
 }
 
+// copy_rate_per_node limits each destination, so a source is as fast as max_moves_per_node of them.
+func TestThrottledSourceFeedsSeveralDestinations(t *testing.T) {
+	for name, tc := range map[string]struct {
+		sources int
+		slots   uint32
+		limit   cluster.Bytes
+		seconds float64
+		hint    string
+	}{
+		"one source":               {1, 8, mib / 2, 320, ""},
+		"one source and one slot":  {1, 1, mib / 2, 1280, "=4, these moves would be up to 4.0 times"},
+		"fewer sources than slots": {4, 8, mib / 2, 160, "=16, these moves would be up to 2.0 times"},
+		"the suggested slots":      {4, 16, mib / 2, 80, ""},
+		"a limit above the links":  {4, 8, 100 * mib, 160, ""},
+	} {
+		c := queuedFleet(tc.sources, 32)
+		c.Settings.MaxInFlightMoves, c.Settings.CopyRatePerNode = tc.slots, tc.limit
+		e := estimate(c, currentWorkload(c, nil))
+		if math.Abs(e.Eta.AsDuration().Seconds()/tc.seconds-1) > 0.01 ||
+			!strings.Contains(e.Hint, tc.hint) || (e.Hint == "") != (tc.hint == "") {
+			t.Errorf("%s: got %v, want %g s and the hint %q", name, e, tc.seconds, tc.hint)
+		}
+	}
+}
+
 func TestSlowDestinationKeepsItsOwnRate(t *testing.T) {
 	now := time.Unix(1000, 0)
 	measured := measureLinks([]copySpan{
