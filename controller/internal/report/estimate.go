@@ -52,10 +52,14 @@ type workload struct {
 	receivers   []cluster.NodeID
 	// rivals is the result of otherDrains.
 	rivals []cluster.Bytes
+	// receiving has the destinations of the moves that are copying.
+	receiving map[cluster.NodeID]bool
 }
 
 func newWorkload() workload {
-	return workload{in: map[cluster.NodeID]work{}, out: map[cluster.NodeID]work{}}
+	return workload{
+		in: map[cluster.NodeID]work{}, out: map[cluster.NodeID]work{}, receiving: map[cluster.NodeID]bool{},
+	}
 }
 
 func (l *workload) add(from, to cluster.NodeID, bytes cluster.Bytes) {
@@ -204,7 +208,7 @@ func estimate(c *snapshot.Cluster, l workload) *planev1.Estimate {
 		if r := rate(x); r > 0 && left[id].moves > 0 {
 			live += r
 			copying++
-			if l.inFlight > l.stalled.moves+l.ready {
+			if l.receiving[id] {
 				e.BytesPerSecond += uint64(r)
 			}
 		}
@@ -408,6 +412,7 @@ func (l *workload) addMove(c *snapshot.Cluster, a cluster.Assignment) {
 	if a.CutoverHeld {
 		l.manual++
 	}
+	l.receiving[a.Target] = true
 	l.add(a.Owner, a.Target, remaining(c, a))
 }
 

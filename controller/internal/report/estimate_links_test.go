@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/naradctl/naradctl-plane/controller/internal/liveness"
 	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/planner"
@@ -115,6 +116,16 @@ func TestThrottledSourceFeedsSeveralDestinations(t *testing.T) {
 			!strings.Contains(e.Hint, tc.hint) || (e.Hint == "") != (tc.hint == "") {
 			t.Errorf("%s: got %v, want %g s and the hint %q", name, e, tc.seconds, tc.hint)
 		}
+	}
+}
+
+func TestTotalRateOmitsDestinationsThatWaitForASlot(t *testing.T) {
+	c := queuedFleet(2, 2)
+	c.Assignments[64].MoveID = 1
+	recent := liveness.Session{Rate: mib, RateAt: c.Live.Now}
+	c.Live.Sessions = map[cluster.NodeID]liveness.Session{"n62": recent, "n63": recent}
+	if e := estimate(c, currentWorkload(c, nil)); e.BytesPerSecond != mib {
+		t.Errorf("got %v, want the rate of the one move in flight", e)
 	}
 }
 
