@@ -65,7 +65,7 @@ func (d *dispatcher) setStuck(p cluster.PartitionID, stuck bool) {
 func (d *dispatcher) work(ctx context.Context, p cluster.PartitionID) {
 	v := &Delivery{d: d, p: p}
 	for ctx.Err() == nil {
-		changed := d.s.router.Changed()
+		changed := d.s.router.routesChanged()
 		switch s := v.Next(); s.Kind {
 		case StepIdle:
 			return

@@ -34,9 +34,11 @@ type Router struct {
 		sync.RWMutex
 		revision cluster.Revision
 		changed  chan struct{}
-		nodes    map[cluster.NodeID]cluster.Node
-		topics   map[cluster.TopicID]*topicRoutes
-		names    map[string]*topicRoutes
+		// routesChanged is like changed, but ignores updates of assignments that leave their routes as they are.
+		routesChanged chan struct{}
+		nodes         map[cluster.NodeID]cluster.Node
+		topics        map[cluster.TopicID]*topicRoutes
+		names         map[string]*topicRoutes
 		// restored describes the backup that the controllers were restored from, if any.
 		restored cluster.Restored
 		removals removals
@@ -80,10 +82,15 @@ type assigned struct {
 	unconfirmed bool
 }
 
+func assignedOf(a *cluster.Assignment) assigned {
+	return assigned{a.Owner, a.Epoch, a.Granted, a.Unconfirmed}
+}
+
 // NewRouter returns an empty router.
 func NewRouter() *Router {
 	r := &Router{}
 	r.mu.changed = make(chan struct{})
+	r.mu.routesChanged = make(chan struct{})
 	r.mu.removals = newRemovals()
 	r.clear()
 	return r
@@ -109,7 +116,9 @@ func (r *Router) Apply(reset bool, rev cluster.Revision, changes []cluster.Chang
 		before = r.mu.topics
 		r.clear()
 	}
+	affected := reset
 	for i := range changes {
+		affected = affected || !r.repeatsRoute(changes[i].Assignment)
 		r.fold(&changes[i])
 	}
 	for id, t := range before {
@@ -122,6 +131,19 @@ func (r *Router) Apply(reset bool, rev cluster.Revision, changes []cluster.Chang
 		close(r.mu.changed)
 		r.mu.changed = make(chan struct{})
 	}
+	if affected {
+		close(r.mu.routesChanged)
+		r.mu.routesChanged = make(chan struct{})
+	}
+}
+
+// repeatsRoute reports whether the router already has the route of a, which may be nil. The caller holds the lock.
+func (r *Router) repeatsRoute(a *cluster.Assignment) bool {
+	if a == nil {
+		return false
+	}
+	t, ok := r.mu.topics[a.Partition.Topic]
+	return ok && int(a.Partition.Index) < len(t.parts) && t.parts[a.Partition.Index] == assignedOf(a)
 }
 
 // wakeAll wakes the waiters of all topics. The caller holds the lock, so they see the complete revision.
@@ -166,7 +188,7 @@ func (r *Router) fold(c *cluster.Change) {
 			t.parts = slices.Grow(t.parts, n-len(t.parts))[:n]
 		}
 		t.wake()
-		t.parts[a.Partition.Index] = assigned{a.Owner, a.Epoch, a.Granted, a.Unconfirmed}
+		t.parts[a.Partition.Index] = assignedOf(a)
 	case c.AssignmentRemoved != nil:
 		p := *c.AssignmentRemoved
 		if t, ok := r.mu.topics[p.Topic]; ok && int(p.Index) < len(t.parts) {
@@ -197,6 +219,14 @@ func (r *Router) Changed() <-chan struct{} {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	return r.mu.changed
+}
+
+// routesChanged is like Changed, but ignores updates of assignments that affect no route. Otherwise each report of an
+// opened partition would wake the deliveries of all other partitions, at a cost that is quadratic in a topic's size.
+func (r *Router) routesChanged() <-chan struct{} {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	return r.mu.routesChanged
 }
 
 // TopicChanged is like Changed, but only for changes to one topic or to any node. Waiting consumers are therefore not

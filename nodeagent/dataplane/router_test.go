@@ -157,3 +157,32 @@ func TestNearPartitionsTakeTurns(t *testing.T) {
 		t.Errorf("without those of b the partitions got %v", n)
 	}
 }
+
+func TestOnlyChangedRoutesWakeDeliveries(t *testing.T) {
+	opened, granted := assign(3, 0, "a", 1), assign(3, 0, "a", 1)
+	opened.Assignment.Opened, granted.Assignment.Granted = true, true
+	for name, c := range map[string]struct {
+		change cluster.Change
+		want   bool
+	}{
+		"opened":        {opened, false},
+		"granted":       {granted, true},
+		"flipped":       {assign(3, 0, "b", 2), true},
+		"new partition": {assign(3, 1, "a", 1), true},
+		"dead owner":    {nodeChange("a", "a:1", cluster.NodeDead), true},
+		"deleted topic": {cluster.Change{TopicRemoved: 3}, true},
+	} {
+		r := NewRouter()
+		r.Apply(true, 10, []cluster.Change{topicChange(3, "orders", 1), assign(3, 0, "a", 1)})
+		changed, woken := r.routesChanged(), false
+		r.Apply(false, 11, []cluster.Change{c.change})
+		select {
+		case <-changed:
+			woken = true
+		default:
+		}
+		if woken != c.want {
+			t.Errorf("%s: woken is %t", name, woken)
+		}
+	}
+}
