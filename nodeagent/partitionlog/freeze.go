@@ -164,13 +164,17 @@ func (s *Store) Manifest(p cluster.PartitionID, known []store.File) (store.Manif
 // SetRetention sets the maximum age of records; zero keeps them forever. A sealed segment is deleted once its newest
 // record is older than d.
 func (l *Log) SetRetention(d time.Duration) {
+	l.view.RLock()
+	same := d == l.view.retention
+	l.view.RUnlock()
+	if same {
+		return // each resync repeats the call, and the write lock would invalidate the cached size
+	}
 	l.view.Lock()
 	defer l.view.Unlock()
-	if d != l.view.retention {
-		l.view.retention = d
-		select {
-		case l.store.retentionChanged <- struct{}{}:
-		default:
-		}
+	l.view.retention = d
+	select {
+	case l.store.retentionChanged <- struct{}{}:
+	default:
 	}
 }

@@ -218,6 +218,12 @@ func (l *Log) expireGroups(after time.Duration) error {
 }
 
 func (l *Log) deleteIdleGroups(after time.Duration) error {
+	l.view.RLock()
+	none := len(l.view.groups) == 0
+	l.view.RUnlock()
+	if none {
+		return nil
+	}
 	now := l.store.opts.Uptime()
 	var expired []string
 	l.view.Lock()
@@ -227,7 +233,7 @@ func (l *Log) deleteIdleGroups(after time.Duration) error {
 			l.view.deleteGroup(name)
 		}
 	}
-	if len(expired) == 0 && (len(l.view.groups) == 0 || now-l.view.written < max(after/100, time.Minute)) {
+	if len(expired) == 0 && now-l.view.written < max(after/100, time.Minute) {
 		l.view.Unlock()
 		return nil
 	}

@@ -55,6 +55,16 @@ type logView struct {
 	// structuralSeq is the latest change that recovery depends on. That is every change except those to group
 	// positions and to the active segment's size.
 	structuralSeq uint64
+	// modified points to the slot's logModified. It may be nil.
+	modified *atomic.Bool
+}
+
+// Unlock releases the write lock and invalidates the slot's cached size, so that no writer can forget to.
+func (v *logView) Unlock() {
+	if v.modified != nil {
+		v.modified.Store(true)
+	}
+	v.RWMutex.Unlock()
 }
 
 // stateSaver serializes the writes of a log's state file, and tracks what is durable.

@@ -21,7 +21,7 @@ func openLog(s *Store, sl *slot, m *copyMeta, epoch cluster.Epoch, token *store.
 	dir := s.activeDir(sl.p)
 	l := &Log{store: s, p: sl.p, dir: dir, copyID: m.identity, outbound: &sl.outbound, write: make(chan struct{},
 		1), ended: make(chan struct{})}
-	l.view.epoch = epoch
+	l.view.epoch, l.view.modified = epoch, &sl.logModified
 	l.view.groups, l.view.written = map[string]position{}, s.opts.Uptime()
 	if token != nil {
 		t := *token

@@ -79,9 +79,7 @@ func (s *Store) Reached(p cluster.PartitionID, hwm cluster.Offset, anew bool) er
 	if err != nil {
 		return err
 	}
-	sl.view.Lock()
-	sl.view.log = l
-	sl.view.Unlock()
+	sl.setLog(l)
 	return nil
 }
 

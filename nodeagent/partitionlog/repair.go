@@ -265,9 +265,7 @@ func (r *repair) install(sl *slot) error {
 		l.SetRetention(old.view.retention)
 		old.view.RUnlock()
 	}
-	sl.view.Lock()
-	sl.view.log = l
-	sl.view.Unlock()
+	sl.setLog(l)
 	return errors.Join(swapErr, err)
 }
 

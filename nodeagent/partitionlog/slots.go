@@ -56,3 +56,11 @@ func (sl *slot) open() *Log {
 	defer sl.view.Unlock()
 	return sl.view.log
 }
+
+// setLog publishes the slot's open log. The structure lock is held.
+func (sl *slot) setLog(l *Log) {
+	sl.view.Lock()
+	defer sl.view.Unlock()
+	sl.view.log = l
+	sl.logModified.Store(true)
+}

@@ -138,11 +138,18 @@ type slot struct {
 	// pruned means that the slot is no longer in the store. Guarded by structure.
 	pruned bool
 
+	// logModified means that view.size and view.hwm may be outdated.
+	logModified atomic.Bool
+
 	// Writers of view hold both structure and this lock, so either is enough to read it. The exception is staging,
 	// which needs this lock.
 	view struct {
 		sync.Mutex
-		log         *Log // nil unless open
+		log *Log // nil unless open
+		// size and hwm cache the values of log, and need this lock. Reading them from thousands of idle logs for each
+		// heartbeat would cost several CPU cache misses per log.
+		size        cluster.Bytes
+		hwm         cluster.Offset
 		active      *copyMeta
 		staged      map[cluster.MoveID]*copyMeta
 		quarantined map[store.Identity]*copyMeta
@@ -310,7 +317,10 @@ func (sl *slot) appendCopies(out []store.Copy) []store.Copy {
 	if m := sl.view.active; m != nil {
 		add(store.Active, m)
 		if l := sl.view.log; l != nil {
-			out[at].Open, out[at].Bytes, out[at].HWM = true, l.Size(), l.HWM()
+			if sl.logModified.Swap(false) {
+				sl.view.size, sl.view.hwm = l.Size(), l.HWM()
+			}
+			out[at].Open, out[at].Bytes, out[at].HWM = true, sl.view.size, sl.view.hwm
 		}
 	}
 	for _, m := range sl.view.staged {
@@ -419,9 +429,7 @@ func (s *Store) openCopy(p cluster.PartitionID, epoch cluster.Epoch, token *stor
 		return err
 	}
 	sl.witness.noteOpened(l)
-	sl.view.Lock()
-	sl.view.log = l
-	sl.view.Unlock()
+	sl.setLog(l)
 	return nil
 }
 
