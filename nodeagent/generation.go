@@ -33,7 +33,7 @@ func loadGeneration(db *DB) (*generation, error) {
 }
 
 // advance increments the generation if the logs have changed since the last increment.
-func (g *generation) advance(sizes map[cluster.PartitionID]extent) error {
+func (g *generation) advance(sizes []partitionSize) error {
 	var records cluster.Offset
 	for _, e := range sizes {
 		records += e.hwm

@@ -142,7 +142,8 @@ func (a *Agent) checkRetention(m measurement) {
 	a.mu.nearlyFull, a.mu.skewed = full, skewed
 	a.configurePacingLocked()
 	if full {
-		for p := range m.sizes {
+		for _, size := range m.sizes {
+			p := size.partition
 			if _, unconfirmed, _ := a.enforcedTopicLocked(p.Topic); unconfirmed {
 				topics[p.Topic] = true
 			}

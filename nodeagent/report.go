@@ -1,7 +1,6 @@
 package nodeagent
 
 import (
-	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -20,10 +19,10 @@ type measurement struct {
 	diskTotal   cluster.Bytes
 	diskFree    cluster.Bytes
 	quarantined int
-	spares      []string         // directories
-	disks       []*planev1.Disk  // the data disk first
-	revision    cluster.Revision // of the view before disks were measured
-	sizes       map[cluster.PartitionID]extent
+	spares      []string                  // directories
+	disks       []*planev1.Disk           // the data disk first
+	revision    cluster.Revision          // of the view before disks were measured
+	sizes       []partitionSize           // in partition order
 	outbound    []cluster.PartitionOffset // high watermarks, by partition
 	topics      map[cluster.TopicID]bool  // of all copies
 	owned       int
@@ -41,6 +40,11 @@ type extent struct {
 	hwm   cluster.Offset
 }
 
+type partitionSize struct {
+	partition cluster.PartitionID
+	extent
+}
+
 // reporter builds the soft state that heartbeats carry. It is safe for concurrent use.
 type reporter struct {
 	health health.Monitor
@@ -48,10 +52,9 @@ type reporter struct {
 	mu struct {
 		sync.Mutex
 		now measurement
-		// sent holds the sizes that the leader has accepted.
-		sent map[cluster.PartitionID]extent
 		// sending is the check in the latest heartbeat, and delivered the latest one that the leader accepted.
 		sending, delivered partitionCheck
+		everDelivered      bool
 	}
 }
 
@@ -59,6 +62,7 @@ type reporter struct {
 type partitionCheck struct {
 	began    time.Time
 	problems []health.Problem
+	sizes    []partitionSize
 }
 
 // reportedHealthy reports whether the leader has accepted a check that began after since and found no problem with p.
@@ -103,57 +107,51 @@ func (r *reporter) fill(req *planev1.HeartbeatRequest, all bool) {
 	req.OutboundHwms = wire.PartitionOffsetsToProto(m.outbound)
 	report := r.health.Report()
 	fillHealth(req, report)
-	r.mu.sending = partitionCheck{m.at, report.Partitions}
-	sent := r.mu.sent
-	if all {
-		sent = nil
+	r.mu.sending = partitionCheck{m.at, report.Partitions, m.sizes}
+	if all || !r.mu.everDelivered {
+		req.Sizes = sizesToProto(m.sizes)
+	} else {
+		req.Sizes = sizesToProto(sizeChanges(r.mu.delivered.sizes, m.sizes))
 	}
-	req.Sizes = sizeChanges(sent, m.sizes)
 	req.SizesComplete = all && !m.at.IsZero()
 }
 
-// accepted records that the leader has accepted req.
-func (r *reporter) accepted(req *planev1.HeartbeatRequest) {
+// accepted records that the leader has accepted the request that was filled last.
+func (r *reporter) accepted() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.mu.delivered = r.mu.sending
-	if r.mu.sent == nil || req.GetSizesComplete() {
-		r.mu.sent = map[cluster.PartitionID]extent{}
-	}
-	for _, s := range req.GetSizes() {
-		p := wire.PartitionFromProto(s.GetPartition())
-		if s.GetBytes() == 0 {
-			delete(r.mu.sent, p)
-			continue
-		}
-		r.mu.sent[p] = extent{cluster.Bytes(s.GetBytes()), cluster.Offset(s.GetHwm())}
-	}
+	r.mu.delivered, r.mu.everDelivered = r.mu.sending, true
 }
 
-// sizeChanges returns the sizes that differ from sent, in partition order. A removed partition has size zero. If sent
-// is nil, it returns all sizes.
-func sizeChanges(sent, now map[cluster.PartitionID]extent) (out []*planev1.PartitionSize) {
-	changed := map[cluster.PartitionID]extent{}
-	removed := len(sent)
-	for p, n := range now {
-		old, ok := sent[p]
-		if ok {
-			removed--
+// sizeChanges returns the sizes that differ from sent. A removed partition has size zero, and an empty partition counts
+// as not sent. All three lists are in partition order.
+func sizeChanges(sent, now []partitionSize) (changed []partitionSize) {
+	for len(sent) > 0 || len(now) > 0 {
+		var old, current partitionSize
+		switch {
+		case len(sent) > 0 && len(now) > 0 && sent[0].partition == now[0].partition:
+			old, sent = sent[0], sent[1:]
+			current, now = now[0], now[1:]
+		case len(now) == 0 || len(sent) > 0 && sent[0].partition.Compare(now[0].partition) < 0:
+			old, sent = sent[0], sent[1:]
+			current.partition = old.partition
+		default:
+			current, now = now[0], now[1:]
 		}
-		if sent == nil || old != n {
-			changed[p] = n
+		if old.bytes == 0 {
+			old.hwm = 0
+		}
+		if old.extent != current.extent {
+			changed = append(changed, current)
 		}
 	}
-	if removed > 0 {
-		for p, old := range sent {
-			if _, ok := now[p]; !ok && old.bytes != 0 {
-				changed[p] = extent{}
-			}
-		}
-	}
-	for _, p := range slices.SortedFunc(maps.Keys(changed), cluster.PartitionID.Compare) {
+	return changed
+}
+
+func sizesToProto(sizes []partitionSize) (out []*planev1.PartitionSize) {
+	for _, s := range sizes {
 		out = append(out, &planev1.PartitionSize{
-			Partition: wire.PartitionToProto(p), Bytes: uint64(changed[p].bytes), Hwm: uint64(changed[p].hwm),
+			Partition: wire.PartitionToProto(s.partition), Bytes: uint64(s.bytes), Hwm: uint64(s.hwm),
 		})
 	}
 	return out

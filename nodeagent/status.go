@@ -70,7 +70,7 @@ func (a *Agent) report(all bool) *planev1.HeartbeatRequest {
 
 // reportAccepted is called when the leader has accepted a report.
 func (a *Agent) reportAccepted(req *planev1.HeartbeatRequest) {
-	a.reporter.accepted(req)
+	a.reporter.accepted()
 	a.departure.accepted(req)
 }
 
@@ -138,14 +138,14 @@ func (a *Agent) measure() (measurement, error) {
 	m.faults = a.partitionFaults(owned)
 	m.audited = a.auditedDirectories(copies)
 	m.down = a.partitionsDown(owned, copies)
-	m.sizes = make(map[cluster.PartitionID]extent, len(owned))
+	m.sizes = make([]partitionSize, 0, len(owned))
 	for _, c := range copies {
 		m.topics[c.Partition.Topic] = true
 		if c.Place != store.Active || !owned[c.Partition] {
 			m.unserved = append(m.unserved, c)
 			continue
 		}
-		m.sizes[c.Partition] = extent{c.Bytes, c.HWM}
+		m.sizes = append(m.sizes, partitionSize{c.Partition, extent{c.Bytes, c.HWM}})
 		if a.source.HasMarker(c.Partition) && a.store.HasOffsets(c.Partition) {
 			if mf, err := a.store.Manifest(c.Partition, nil); err == nil {
 				m.outbound = append(m.outbound, cluster.PartitionOffset{Partition: c.Partition, Offset: mf.HWM})

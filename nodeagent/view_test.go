@@ -3,6 +3,7 @@ package nodeagent
 import (
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -140,7 +141,11 @@ func TestReportedSizesConverge(t *testing.T) {
 					cluster.Offset(rapid.Uint64Range(0, 2).Draw(t, "hwm")),
 				}
 			}
-			r.set(measurement{at: time.Unix(1, 0), sizes: now})
+			m := measurement{at: time.Unix(1, 0)}
+			for _, p := range slices.SortedFunc(maps.Keys(now), cluster.PartitionID.Compare) {
+				m.sizes = append(m.sizes, partitionSize{p, now[p]})
+			}
+			r.set(m)
 			req := &planev1.HeartbeatRequest{}
 			all := rapid.Bool().Draw(t, "all")
 			r.fill(req, all)
@@ -154,7 +159,7 @@ func TestReportedSizesConverge(t *testing.T) {
 				leader[pid(1, s.GetPartition().GetIndex())] = extent{cluster.Bytes(s.GetBytes()),
 					cluster.Offset(s.GetHwm())}
 			}
-			r.accepted(req)
+			r.accepted()
 			maps.DeleteFunc(leader, func(_ cluster.PartitionID, e extent) bool { return e.bytes == 0 })
 			maps.DeleteFunc(now, func(_ cluster.PartitionID, e extent) bool { return e.bytes == 0 })
 			if diff := cmp.Diff(now, leader, cmp.AllowUnexported(extent{})); diff != "" {
