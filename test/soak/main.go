@@ -44,7 +44,7 @@ func run(binary string, duration time.Duration, keep bool) error {
 	c, err := harness.New(harness.Options{
 		Dir: dir, Release: binary, Debug: true,
 		// Retention deletes whole segments, which light traffic must be able to fill.
-		Env: []string{"NARADPLANE_AGENT_SEGMENT_BYTES=16KiB"},
+		Env: []string{"NARADPLANE_AGENT_SEGMENT_BYTES=16KiB", "GODEBUG=memprofilerate=" + profileRate},
 	})
 	if err != nil {
 		return errors.Join(err, os.RemoveAll(dir))

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"bytes"
+	"compress/gzip"
 	"context"
 	"errors"
 	"fmt"
@@ -37,19 +39,23 @@ func measure(ctx context.Context, p *harness.Process, profiles string) (u usage)
 	must.Do(harness.Check(p.Running(), "%s has exited: %v", p.Name, p.Err()))
 	proc := fmt.Sprintf("/proc/%d/", p.PID())
 	pprof(ctx, p, "heap?gc=1") // a sync.Pool keeps its buffers through one garbage collection
-	u[heapKiB] = must.Get(liveHeap(profile(ctx, p, "heap", profiles))) >> 10
+	compressed := bytes.NewReader(profile(ctx, p, "heap", "gc=1", profiles))
+	heap := must.Get(io.ReadAll(must.Get(gzip.NewReader(compressed))))
+	u[heapKiB] = must.Get(liveHeap(heap, memtable)) >> 10
+	u[steadyKiB] = must.Get(liveHeap(heap, bounded)) >> 10
 	u[anonymousKiB] = must.Get(numberAfter(string(must.Get(os.ReadFile(proc+"status"))), "RssAnon:"))
-	u[goroutines] = must.Get(numberAfter(profile(ctx, p, "goroutine", profiles), "goroutine profile: total"))
+	stacks := profile(ctx, p, "goroutine", "debug=1", profiles)
+	u[goroutines] = must.Get(numberAfter(string(stacks), "goroutine profile: total"))
 	u[descriptors] = int64(len(must.Get(os.ReadDir(proc + "fd"))))
 	must.Do(measureDisk(p.DataDir, &u))
 	return u
 }
 
-// profile returns a profile as text, and saves it in dir. A heap profile is taken after a garbage collection.
-func profile(ctx context.Context, p *harness.Process, kind, dir string) string {
-	text := pprof(ctx, p, kind+"?debug=1&gc=1")
-	must.Do(os.WriteFile(filepath.Join(dir, p.Name+"."+kind), text, 0o600))
-	return string(text)
+// profile returns a profile, and saves it in dir.
+func profile(ctx context.Context, p *harness.Process, kind, query, dir string) []byte {
+	data := pprof(ctx, p, kind+"?"+query)
+	must.Do(os.WriteFile(filepath.Join(dir, p.Name+"."+kind), data, 0o600))
+	return data
 }
 
 func pprof(ctx context.Context, p *harness.Process, path string) []byte {
@@ -58,26 +64,6 @@ func pprof(ctx context.Context, p *harness.Process, path string) []byte {
 	defer res.Body.Close()
 	must.Do(harness.Check(res.StatusCode == http.StatusOK, "%s answers %s", url, res.Status))
 	return must.Get(io.ReadAll(res.Body))
-}
-
-// liveHeap returns the allocated bytes in a heap profile, except for Pebble's memtables. Those double up to a fixed
-// size, in steps that would hide a leak. The profile is sampled, and may miss those of up to about 2 MiB.
-func liveHeap(profile string) (int64, error) {
-	total, err := numberAfter(profile, "# HeapAlloc =")
-	if err != nil {
-		return 0, err
-	}
-	_, records, _ := strings.Cut(profile, "\n")
-	for record := range strings.SplitSeq(records, "\n\n") {
-		if strings.Contains(record, ".newMemTable+") {
-			bytes, err := numberAfter(record, ":")
-			if err != nil {
-				return 0, err
-			}
-			total -= bytes
-		}
-	}
-	return total, nil
 }
 
 func numberAfter(text, label string) (int64, error) {

@@ -96,11 +96,7 @@ func (s *soak) churn(ctx context.Context) (samples []sample) {
 		if host%hostsPerSample != 0 {
 			continue
 		}
-		profiles := "last"
-		if len(samples) == 0 {
-			profiles = "first"
-		}
-		current := s.sample(ctx, profiles)
+		current := s.sample(ctx, fmt.Sprintf("profiles/%04d", host))
 		s.log("host %d left: %s", host, current)
 		if time.Now().After(warm) {
 			samples = append(samples, current)

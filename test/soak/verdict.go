@@ -33,7 +33,8 @@ const (
 )
 
 const (
-	heapKiB = iota
+	heapKiB   = iota
+	steadyKiB // heapKiB without the bounded structures that fill or cycle slowly
 	anonymousKiB
 	goroutines
 	descriptors
@@ -46,7 +47,7 @@ const (
 var (
 	roleNames     = [roles]string{"controllers", "agents"}
 	resourceNames = [resources]string{
-		"heap KiB", "anonymous KiB", "goroutines", "descriptors", "disk KiB", "state KiB", "files",
+		"heap KiB", "steady heap KiB", "anonymous KiB", "goroutines", "descriptors", "disk KiB", "state KiB", "files",
 	}
 )
 
@@ -65,21 +66,23 @@ func (s sample) String() string {
 
 // tolerance is the rise that does not count as growth. The controllers' covers cycles that can outlast a run: the Raft
 // log is compacted every 10,000 entries, its files have 16 MiB, and Pebble compacts after several flushes. The agents'
-// heap varies with pooled buffers, compressors that start late, and the memtables that liveHeap misses.
+// heap varies with pooled buffers and compressors that start late. The steady heap excludes all of these, so its
+// tolerance covers little more than the error of sampling.
 var tolerance = sample{
 	controllers: {
-		heapKiB: 20 << 10, anonymousKiB: 192 << 10, goroutines: 20, descriptors: 20,
+		heapKiB: 20 << 10, steadyKiB: 400, anonymousKiB: 192 << 10, goroutines: 20, descriptors: 20,
 		diskKiB: 128 << 10, stateKiB: 80 << 10, files: 25,
 	},
 	agents: {
-		heapKiB: 6 << 10, anonymousKiB: 48 << 10, goroutines: 20, descriptors: 20,
+		heapKiB: 6 << 10, steadyKiB: 400, anonymousKiB: 48 << 10, goroutines: 20, descriptors: 20,
 		diskKiB: 64 << 10, stateKiB: 1 << 10, files: 25,
 	},
 }
 
 const (
-	hostsPerSample = 3
-	// minSamples is enough for a leak of one goroutine, descriptor or file per host to exceed the tolerance.
+	hostsPerSample = 12
+	// minSamples is enough for a leak of one goroutine, descriptor or file per host, or of 1 kB per move, to exceed the
+	// tolerance.
 	minSamples = 15
 )
 
@@ -95,7 +98,7 @@ type trend struct {
 }
 
 func (t trend) String() string {
-	return fmt.Sprintf("%-26s %8d -> %8d  %+7d, tolerance %d", t.name, t.first, t.last, t.last-t.first, t.tolerance)
+	return fmt.Sprintf("%-28s %8d -> %8d  %+7d, tolerance %d", t.name, t.first, t.last, t.last-t.first, t.tolerance)
 }
 
 // judge returns an error unless the samples show that nothing grows. h is the history before the first.

@@ -29,7 +29,7 @@ func TestJudgeTellsGrowthFromNoise(t *testing.T) {
 			}{
 				{"flat", func(int64) int64 { return 0 }, nil},
 				{"sawtooth", func(i int64) int64 { return i % 15 * limit }, nil},
-				{"final peak", func(i int64) int64 { return i / (hosts - 6) * 10 * limit }, nil},
+				{"final peak", func(i int64) int64 { return i / (hosts - 2*hostsPerSample) * 10 * limit }, nil},
 				{"shrinking", func(i int64) int64 { return (hosts - i) * limit }, nil},
 				{"leak", func(i int64) int64 { return i * limit / 20 }, errGrowth},
 				{"late leak", func(i int64) int64 { return max(0, i-hosts/2) * limit / 5 }, errGrowth},
@@ -74,20 +74,14 @@ func TestJudgeFailsWithoutEvidence(t *testing.T) {
 	}
 }
 
-func TestLiveHeapExcludesMemtables(t *testing.T) {
-	const profile = `heap profile: 2: 700 [3: 1300] @ heap/1048576
-1: 600 [2: 1200] @ 0x1
-#	0x1	github.com/cockroachdb/pebble/v2.(*DB).newMemTable+0x1	db.go:1
-
-1: 100 [1: 100] @ 0x2
-#	0x2	main.other+0x1	main.go:1
-
-# HeapAlloc = 1000
-`
-	if got, err := liveHeap(profile); got != 400 || err != nil {
-		t.Errorf("got %d, %v, want 400", got, err)
-	}
-	if _, err := liveHeap("not found"); err == nil {
-		t.Error("a response without a total was accepted")
+// Each visitor receives its share of the partitions and returns it. A leak on one side of a move therefore reaches the
+// permanent agents in only half of the moves.
+func TestShortestRunFindsOneKilobytePerMove(t *testing.T) {
+	const share = partitions / (permanentAgents + 1)
+	for role := range roles {
+		samples := samplesOf(role, steadyKiB, func(host int64) int64 { return host * share * 1000 >> 10 })
+		if _, err := judge(fullHistory, samples); !errors.Is(err, errGrowth) {
+			t.Errorf("%s: got %v", roleNames[role], err)
+		}
 	}
 }
