@@ -204,11 +204,7 @@ func (l *Log) checkSegment(ctx context.Context, g *segment) error {
 	size, sealed := g.size, g.sealed
 	l.view.RUnlock()
 	now := fileStamp{size: -1}
-	if f, err := l.store.fs.Open(l.path(g.name)); err == nil {
-		info, err := f.Stat()
-		if err = errors.Join(err, f.Close()); err != nil {
-			return err
-		}
+	if info, err := statReadable(l.store.fs, l.path(g.name)); err == nil {
 		now = fileStamp{info.Size(), info.ModTime()}
 	} else if !notExist(err) {
 		return err

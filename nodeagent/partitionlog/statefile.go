@@ -30,7 +30,7 @@ var stateBuffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
 
 // openStateFile reads a copy's state file. Call settle before relying on the state being durable.
 func openStateFile(fs vfs.FS, dir string) (stateFile, *state, error) {
-	in, err := fs.Open(fs.PathJoin(dir, stateName))
+	in, err := openReader(fs, fs.PathJoin(dir, stateName))
 	if err != nil {
 		return stateFile{}, nil, fmt.Errorf("read state: %w", err)
 	}
