@@ -145,7 +145,8 @@ type Agent struct {
 		sync.Mutex
 		view *View
 		// owned caches the result of ownedSet. It is nil after the view has changed.
-		owned map[cluster.PartitionID]bool
+		owned       map[cluster.PartitionID]bool
+		ownedSorted []cluster.PartitionID // the keys of owned
 		// seenBefore is the latest revision that an earlier process acted on. The cached view may be older.
 		seenBefore cluster.Revision
 		// synced is set once this process has received a view from the controllers. resumed is set once journaled moves

@@ -61,7 +61,7 @@ func mountPoint(dir string) string {
 // measureDisks measures the disks of the data directory, of the stores, of every copy and of the topics' directories.
 // It reads the usage last, so that a copy deleted meanwhile counts as freed twice. Missing it instead would make the
 // node shed more partitions.
-func (a *Agent) measureDisks(copies []store.Copy, owned map[cluster.PartitionID]bool) []*planev1.Disk {
+func (a *Agent) measureDisks(copies []store.Copy, served []bool) []*planev1.Disk {
 	data := &planev1.Disk{Path: a.cfg.DataDir, ReleasingBytes: uint64(a.store.TrashBytes())}
 	s := diskSurvey{disks: []*planev1.Disk{data}, ids: []diskID{diskOf(a.cfg.DataDir)}}
 	probed := func(disk *planev1.Disk, dir string) {
@@ -77,8 +77,8 @@ func (a *Agent) measureDisks(copies []store.Copy, owned map[cluster.PartitionID]
 		probed(disk, roots[name])
 	}
 	topics := a.topicsOf(roots)
-	for _, c := range copies {
-		disk, current := data, c.Place == store.Active && owned[c.Partition]
+	for i, c := range copies {
+		disk, current := data, served[i]
 		if len(roots) > 0 && !a.store.HasOffsets(c.Partition) {
 			disk = s.holding(cmp.Or(a.store.Where(c), a.cfg.DataDir))
 			inUse := c.Place == store.Staged || c.Place == store.Active && (current || c.Pending != nil)

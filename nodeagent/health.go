@@ -97,7 +97,9 @@ func (a *Agent) partitionFaults(owned map[cluster.PartitionID]bool) []health.Pro
 }
 
 // partitionsDown returns every owned partition that has no open, running and writable copy. It does no I/O.
-func (a *Agent) partitionsDown(owned map[cluster.PartitionID]bool, copies []store.Copy) []health.Problem {
+func (a *Agent) partitionsDown(
+	owned map[cluster.PartitionID]bool, copies []store.Copy, served []bool,
+) []health.Problem {
 	lastError := map[cluster.PartitionID]string{}
 	remedy := map[cluster.PartitionID]health.Remedy{}
 	for _, p := range a.rec.problemList() {
@@ -115,9 +117,9 @@ func (a *Agent) partitionsDown(owned map[cluster.PartitionID]bool, copies []stor
 		})
 	}
 	open := make([]cluster.PartitionID, 0, len(owned))
-	for _, c := range copies {
+	for i, c := range copies {
 		p := c.Partition
-		if c.Place != store.Active || !c.Open || !owned[p] {
+		if !served[i] || !c.Open {
 			continue
 		}
 		open = append(open, p)

@@ -11,7 +11,7 @@ func TestUnconfirmedPartitionIsNotReportedAsOpening(t *testing.T) {
 	a := &Agent{rec: &reconciler{}}
 	a.mu.view = NewView()
 	a.mu.view.Assignments[waiting] = cluster.Assignment{Partition: waiting, Unconfirmed: true}
-	down := a.partitionsDown(map[cluster.PartitionID]bool{waiting: true, opening: true}, nil)
+	down := a.partitionsDown(map[cluster.PartitionID]bool{waiting: true, opening: true}, nil, nil)
 	if len(down) != 1 || down[0].Partition != opening {
 		t.Errorf("got %+v, want only %s", down, opening)
 	}

@@ -1,10 +1,12 @@
 package nodeagent
 
 import (
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
 func TestCachedOwnedSetFollowsTheView(t *testing.T) {
@@ -51,5 +53,18 @@ func TestOnlyARecentMeasurementRulesOutOrphans(t *testing.T) {
 		if got := a.mayHaveOrphans(); got != c.want {
 			t.Errorf("%s: got %t", name, got)
 		}
+	}
+}
+
+func TestOnlyActiveCopiesOfOwnedPartitionsAreServed(t *testing.T) {
+	got := markServed([]store.Copy{
+		{Partition: pid(1, 0), Place: store.Active},
+		{Partition: pid(1, 1), Place: store.Active},
+		{Partition: pid(1, 1), Place: store.Quarantined},
+		{Partition: pid(2, 0), Place: store.Active},
+		{Partition: pid(3, 0), Place: store.Active},
+	}, []cluster.PartitionID{pid(1, 1), pid(1, 2), pid(2, 0)})
+	if want := []bool{false, true, false, true, false}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }

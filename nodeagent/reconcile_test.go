@@ -153,7 +153,7 @@ func TestWaitingForMetadataIsNotAFailedOpen(t *testing.T) {
 		k := taskKey{p: p}
 		a.rec.task(k)
 		a.rec.finish(taskResult{key: k, err: err})
-		down := a.partitionsDown(map[cluster.PartitionID]bool{p: true}, nil)
+		down := a.partitionsDown(map[cluster.PartitionID]bool{p: true}, nil, nil)
 		if len(down) != 1 || down[0].Cause != want {
 			t.Errorf("after %q the agent reports %+v, want %s", err, down, want)
 		}

@@ -131,17 +131,20 @@ func (a *Agent) measure() (measurement, error) {
 		a.log.Warn("cannot record the state of old copies", zap.Error(err))
 	}
 	m.spares = a.holds.directories(copies)
-	owned := a.ownedSet()
-	m.disks = a.measureDisks(copies, owned)
+	owned, sorted := a.ownedPartitions()
+	served := markServed(copies, sorted)
+	m.disks = a.measureDisks(copies, served)
 	m.diskTotal, m.diskFree = cluster.Bytes(m.disks[0].GetTotalBytes()), cluster.Bytes(m.disks[0].GetFreeBytes())
 	m.owned = len(owned)
 	m.faults = a.partitionFaults(owned)
 	m.audited = a.auditedDirectories(copies)
-	m.down = a.partitionsDown(owned, copies)
+	m.down = a.partitionsDown(owned, copies, served)
 	m.sizes = make([]partitionSize, 0, len(owned))
-	for _, c := range copies {
-		m.topics[c.Partition.Topic] = true
-		if c.Place != store.Active || !owned[c.Partition] {
+	for i, c := range copies {
+		if i == 0 || c.Partition.Topic != copies[i-1].Partition.Topic {
+			m.topics[c.Partition.Topic] = true
+		}
+		if !served[i] {
 			m.unserved = append(m.unserved, c)
 			continue
 		}
@@ -190,10 +193,16 @@ func (a *Agent) saveCache() {
 
 // ownedSet returns the partitions that the view assigns to this node. The caller must not modify the result.
 func (a *Agent) ownedSet() map[cluster.PartitionID]bool {
+	owned, _ := a.ownedPartitions()
+	return owned
+}
+
+// ownedPartitions is like ownedSet, and also returns the partitions in order.
+func (a *Agent) ownedPartitions() (map[cluster.PartitionID]bool, []cluster.PartitionID) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.mu.owned != nil {
-		return a.mu.owned
+		return a.mu.owned, a.mu.ownedSorted
 	}
 	a.mu.owned = map[cluster.PartitionID]bool{}
 	for p, as := range a.mu.view.Assignments {
@@ -201,7 +210,25 @@ func (a *Agent) ownedSet() map[cluster.PartitionID]bool {
 			a.mu.owned[p] = true
 		}
 	}
-	return a.mu.owned
+	a.mu.ownedSorted = slices.SortedFunc(maps.Keys(a.mu.owned), cluster.PartitionID.Compare)
+	return a.mu.owned, a.mu.ownedSorted
+}
+
+// markServed reports for each copy whether it is the active copy of an owned partition. Both lists are in
+// partition order, so the next owned partition is tried before a search.
+func markServed(copies []store.Copy, owned []cluster.PartitionID) []bool {
+	served, next := make([]bool, len(copies)), 0
+	for i, c := range copies {
+		found := next < len(owned) && owned[next] == c.Partition
+		if !found {
+			next, found = slices.BinarySearchFunc(owned, c.Partition, cluster.PartitionID.Compare)
+		}
+		if found {
+			served[i] = c.Place == store.Active
+			next++
+		}
+	}
+	return served
 }
 
 // AcceptsProduce returns nil if the node accepts produce requests. A draining node that owns nothing returns a
