@@ -85,24 +85,25 @@ func (e *env) carriedBy(fn func()) float64 {
 	return float64(e.link.Carried()-before) / 1e6
 }
 
-// moveAndAudit moves the partition, and waits for the audit so that its traffic belongs to this move.
-func (e *env) moveAndAudit(ctx context.Context, r reusable, to string) {
-	_, moved := e.timeMove(ctx, r.Cluster, "copied", to)
+// moveAndAudit moves a topic's first partition, and waits for the audit so that its cost belongs to this move.
+func (e *env) moveAndAudit(ctx context.Context, c *harness.Cluster, topic, to string) *planev1.MoveRecord {
+	_, moved := e.timeMove(ctx, c, topic, to)
 	must.Do(harness.Poll(ctx, "the audit has passed", func() error {
-		for _, m := range must.Get(r.API.Moves(ctx, true)).GetHistory() {
+		for _, m := range must.Get(c.API.Moves(ctx, true)).GetHistory() {
 			if m.GetMoveId() == moved.GetMoveId() && m.GetAudit().GetState() == planev1.AuditState_AUDIT_STATE_PASSED {
 				return nil
 			}
 		}
 		return errors.New("it has not")
 	}))
+	return moved
 }
 
 // movesBack compares the bytes of a move back with those of rsync onto the same old data.
 func movesBack(ctx context.Context, e *env, _ *harness.Cluster) {
 	e.eachReusable(ctx, "bytes of a move back with 1 % changed", func(name string, r reusable) {
 		must.Do(r.API.UpdateSettings(ctx, &planev1.Settings{ReclaimAfter: durationpb.New(time.Hour)}))
-		e.moveAndAudit(ctx, r, "agent-2")
+		e.moveAndAudit(ctx, r.Cluster, "copied", "agent-2")
 		mirror := must.Get(os.MkdirTemp(e.dir, "mirror-"))
 		defer os.RemoveAll(mirror)
 		must.Do(exec.CommandContext(ctx, "cp", "-a", r.dir()+"/.", mirror).Run())
@@ -115,7 +116,7 @@ func movesBack(ctx context.Context, e *env, _ *harness.Cluster) {
 			pull := func() { timeScript(ctx, "rsync -a rsync://"+daemon.Advertise+`/from/ "$0"`, mirror) }
 			rsynced = append(rsynced, e.carriedBy(pull))
 		}
-		sent := e.carriedBy(func() { e.moveAndAudit(ctx, r, "agent-1") })
+		sent := e.carriedBy(func() { e.moveAndAudit(ctx, r.Cluster, "copied", "agent-1") })
 		e.add(compared(name, sent, float64(e.remoteMB), "MB", ratioAtMost(0.05), "against the partition's size"),
 			against(name+", rsync", []float64{sent}, rsynced, "MB", ratioAtMost(1.5), "rsync is not installed",
 				"against rsync -a from its daemon, without encryption"))

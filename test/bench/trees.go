@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -23,12 +24,21 @@ import (
 )
 
 // plainFiles is a driver without a service, so that a move costs only the copy.
-type plainFiles struct{}
+type plainFiles struct {
+	// opened, if set, is called whenever the agent starts the service.
+	opened func()
+}
+
+func (d plainFiles) Open(context.Context, driver.Partition, bool) error {
+	if d.opened != nil {
+		d.opened()
+	}
+	return nil
+}
 
 func (plainFiles) Describe(context.Context) (driver.Description, error) {
 	return driver.Description{Version: "1"}, nil
 }
-func (plainFiles) Open(context.Context, driver.Partition, bool) error       { return nil }
 func (plainFiles) Close(context.Context, driver.Partition) error            { return nil }
 func (plainFiles) Freeze(context.Context, driver.Partition) (uint64, error) { return 0, nil }
 func (plainFiles) Check(context.Context, driver.Partition) (uint64, error)  { return 0, nil }
@@ -39,11 +49,17 @@ func (plainFiles) Files(context.Context, driver.Partition, time.Duration) (drive
 // fileCluster starts a cluster whose two agents have the store "files". Old copies are kept, so that deleting them
 // does not disturb the next measurement.
 func (e *env) fileCluster(ctx context.Context, opts harness.Options) *harness.Cluster {
+	return e.fileClusterWith(ctx, opts, plainFiles{})
+}
+
+// fileClusterWith is fileCluster with a given driver for the second agent.
+func (e *env) fileClusterWith(ctx context.Context, opts harness.Options, second plainFiles) *harness.Cluster {
 	opts.Dir = must.Get(os.MkdirTemp(e.dir, "cluster-"))
 	c := e.cluster(ctx, opts, 0)
 	must.Do(c.API.UpdateSettings(ctx, &planev1.Settings{ReclaimAfter: durationpb.New(time.Hour)}))
-	for _, name := range []string{"agent-1", "agent-2"} {
-		server := httptest.NewServer(driver.Handler(plainFiles{}))
+	for i, d := range []plainFiles{{}, second} {
+		name := fmt.Sprintf("agent-%d", i+1)
+		server := httptest.NewServer(driver.Handler(d))
 		e.atEnd = append(e.atEnd, server.Close)
 		must.Get(c.AddAgent(ctx, name, "--stores", "files="+server.Listener.Addr().String()))
 		must.Do(harness.Poll(ctx, "the agent has its store", func() error {
@@ -121,10 +137,12 @@ func (e *env) trees(ctx context.Context, files int, estimateGoal goal, rtts ...t
 		}
 		e.add(compared("move of "+name, median(s.move), median(s.rsync), "ms", ratioAtMost(1),
 			"against rsync -a and sync"),
+			againstPrevious("move of "+name+", previous", s.move, previous.move, "ms", noSlower),
 			compared("freeze of "+name, freeze, median(s.noopRsync), "ms", ratioAtMost(1), "against a no-op rsync"),
 			againstPrevious("freeze of "+name+", previous", s.freeze, previous.freeze, "ms", noSlower),
 			estimate,
-			row("agent memory, "+name, slices.Max(s.memory), "MiB", valueAtMost(300), "peak RSS of either agent"))
+			row("agent memory, "+name, slices.Max(s.memory), "MiB", valueAtMost(300),
+				"peak RSS of either agent, including the audit"))
 	})
 }
 
@@ -133,7 +151,10 @@ func (e *env) trees(ctx context.Context, files int, estimateGoal goal, rtts ...t
 func (e *env) moveTree(ctx context.Context, binary, tree string, s *treeSamples) (copied string) {
 	opts := e.acrossLink("--insecure")
 	opts.Release = binary
-	c := e.fileCluster(ctx, opts)
+	// The driver sees the end of the move. A move's own statistics cannot compare releases, because their duration ends
+	// at the flip in release 0.6, and at the start of the service since.
+	var opened atomic.Pointer[time.Time]
+	c := e.fileClusterWith(ctx, opts, plainFiles{opened: func() { opened.CompareAndSwap(nil, new(time.Now())) }})
 	defer c.KillAll()
 
 	// rsync runs before the adoption, so that it does not compete with an agent's scan of the tree.
@@ -150,8 +171,9 @@ func (e *env) moveTree(ctx context.Context, binary, tree string, s *treeSamples)
 	plan := must.Get(c.ClientsOf(must.Get(leaderAddress(ctx, c))).PlanMoves(ctx, dryRun))
 	s.estimate = append(s.estimate, milli(plan.GetRequested().GetForecast().GetPause().AsDuration()))
 	cacheTree(ctx, tree)
-	elapsed, record := e.timeMove(ctx, c, "tree", "agent-2")
-	s.move = append(s.move, milli(elapsed))
+	requested := time.Now()
+	record := e.moveAndAudit(ctx, c, "tree", "agent-2") // the audit counts toward the peak memory
+	s.move = append(s.move, milli(opened.Load().Sub(requested)))
 	s.freeze = append(s.freeze, milli(record.GetStats().GetFreeze().AsDuration()))
 	_, source := memory(c.Agents[0].PID())
 	_, destination := memory(c.Agents[1].PID())
