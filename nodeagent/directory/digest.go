@@ -49,13 +49,17 @@ type knownFile struct {
 type unreadFile struct {
 	*node
 	old *knownFile
-	// ahead is a later small file that is prefetched when this one is read, or empty.
-	ahead fstree.Name
+	// ahead holds later small files that are prefetched when this file is read.
+	ahead []fstree.Name
 }
 
 // prefetchDistance is how many files ahead of the reader small ones are requested from the disk. The kernel reads ahead
 // only within a file, so each uncached one would otherwise cost a wait of its own.
 const prefetchDistance = 512
+
+// prefetchGroup is how many consecutive files are assumed to be cached if the first one is. Prefetching a cached file
+// costs almost as much as reading the file.
+const prefetchGroup = 16
 
 // read computes the digests of the files concurrently.
 func (l *listing) read(files []unreadFile) error {
@@ -73,13 +77,16 @@ func (l *listing) read(files []unreadFile) error {
 		}
 	}
 	for i := prefetchDistance; i < len(files); i++ {
-		if files[i].stamp.size <= smallFile {
-			files[i-prefetchDistance].ahead = files[i].Path
+		if size := files[i].stamp.size; size > 0 && size <= smallFile {
+			trigger := &files[(i-prefetchDistance)/prefetchGroup*prefetchGroup]
+			trigger.ahead = append(trigger.ahead, files[i].Path)
 		}
 	}
 	return fstree.Each(files, func(f unreadFile) error {
-		if f.ahead != "" {
-			dir.Prefetch(string(f.ahead), smallFile)
+		if len(f.ahead) > 0 && !dir.Cached(string(f.ahead[0])) {
+			for _, path := range f.ahead {
+				dir.Prefetch(string(path), smallFile)
+			}
 		}
 		k, err := l.digest(dir, string(f.Path), *f.old, syncedAt)
 		if err != nil {
