@@ -149,7 +149,7 @@ func describeReading(dir string) (map[string][]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	arrived := tree{Scope: listing.Scope}
+	arrived := tree{Scope: listing.Scope, Entries: make([]fstree.Entry, 0, len(read.Entries))}
 	if arrived.Scope != nil {
 		arrived.Scope.Report = string(parts[reportName])
 	}
@@ -161,7 +161,7 @@ func describeReading(dir string) (map[string][]byte, error) {
 		if j, ok := fstree.Order.Find(listing.Entries, fstree.Name(read.Entries[i].Path)); ok {
 			like = namedOf(listing.Entries[j])
 		}
-		e := namer.Name(&read.Entries[i], like, tick)
+		e := namer.Name(read.Entries[i], like, tick)
 		if read.Mounted {
 			e = withoutMountPoint(e, like)
 		}

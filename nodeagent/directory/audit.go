@@ -154,7 +154,7 @@ func (s *Store) auditFiles(
 		mayOmit = treeaudit.Matching(file.Omitted)
 	}
 	var leftOut []string
-	ours, err := s.readFrozen(ctx, dir, func(path string) bool {
+	frozen, err := s.readFrozen(ctx, dir, func(path string) bool {
 		if isOtherCopy(path) {
 			return true
 		}
@@ -167,12 +167,19 @@ func (s *Store) auditFiles(
 	if err != nil {
 		return err
 	}
-	theirs := make([]treeaudit.Named, len(arrived.Entries))
-	for i, e := range arrived.Entries {
-		theirs[i] = namedOf(e)
-		theirs[i].Size, theirs[i].Blocks = digests[theirs[i].Path].size, digests[theirs[i].Path].blocks
-	}
+	namer := treeaudit.Namer{Numeric: s.opts.StoreFile != nil && s.opts.StoreFile.NumericOwners}
+	ours := treeaudit.Listing{Len: len(frozen), At: func(i int) treeaudit.Named {
+		return namer.Name(frozen[i], treeaudit.Named{}, 0)
+	}}
+	theirs := treeaudit.Listing{Len: len(arrived.Entries), At: func(i int) treeaudit.Named {
+		e := namedOf(arrived.Entries[i])
+		e.Size, e.Blocks = digests[e.Path].size, digests[e.Path].blocks
+		return e
+	}}
 	treeaudit.Compare(ours, theirs, found.add)
+	if namer.Err != nil {
+		return namer.Err
+	}
 	for _, path := range arrived.Scope.Changed {
 		found.add(string(path), "was changed on the destination before the service started")
 	}
@@ -200,7 +207,7 @@ func (s *Store) auditDatabase(
 	return err
 }
 
-func (s *Store) readFrozen(ctx context.Context, dir string, skip func(string) bool) ([]treeaudit.Named, error) {
+func (s *Store) readFrozen(ctx context.Context, dir string, skip func(string) bool) ([]*treeaudit.Entry, error) {
 	t, err := treeaudit.Open(dir)
 	if err != nil {
 		return nil, err
@@ -214,12 +221,7 @@ func (s *Store) readFrozen(ctx context.Context, dir string, skip func(string) bo
 	if err != nil {
 		return nil, err
 	}
-	namer := treeaudit.Namer{Numeric: s.opts.StoreFile != nil && s.opts.StoreFile.NumericOwners}
-	named := make([]treeaudit.Named, len(entries))
-	for i := range entries {
-		named[i] = namer.Name(&entries[i], treeaudit.Named{}, 0)
-	}
-	return named, namer.Err
+	return entries, nil
 }
 
 func decodeArrivedTree(whole, changes []byte) (tree, error) {

@@ -1,10 +1,13 @@
 package directory
 
 import (
+	"bytes"
+	"encoding/gob"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -13,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/host/treeaudit"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/test/rig/need"
 	"github.com/naradctl/naradctl-plane/transfer/store"
@@ -244,6 +248,22 @@ func TestTheFreezeReadsAgainOnlyWhatWasTouched(t *testing.T) {
 	}
 	if info, err := os.Stat(filepath.Join(m.st.data(), "large")); err != nil || info.Mode() == 0o606 {
 		t.Errorf("the mode was not restored: %v", err)
+	}
+}
+
+// Releases up to 0.7 hold the entries of a reading by value.
+func TestAReadingKeepsItsStoredFormat(t *testing.T) {
+	type released struct{ Entries []treeaudit.Entry }
+	want := released{[]treeaudit.Entry{{Path: "."}, {Path: "a", Size: 1, Blocks: []uint64{7}}}}
+	var stored bytes.Buffer
+	var current reading
+	var got released
+	must.OK(t, gob.NewEncoder(&stored).Encode(want))
+	must.OK(t, gob.NewDecoder(&stored).Decode(&current))
+	must.OK(t, gob.NewEncoder(&stored).Encode(current))
+	must.OK(t, gob.NewDecoder(&stored).Decode(&got))
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }
 

@@ -39,7 +39,7 @@ const (
 
 // reading is the installed tree.
 type reading struct {
-	Entries []treeaudit.Entry
+	Entries []*treeaudit.Entry
 	// Mounted means that the root is a mount point, which the move did not create.
 	Mounted bool
 }
@@ -82,8 +82,8 @@ func (st *staging) readInstalled(ctx context.Context, at files) (wait func() err
 	if err := st.readFiles(ctx, at.data); err != nil {
 		return nil, fmt.Errorf("read the installed files: %w", err)
 	}
-	for i := range st.read {
-		if e := &st.read[i]; e.HasContent() {
+	for _, e := range st.read {
+		if e.HasContent() {
 			if f := st.file(encodeName(e.Path)); f != nil && (f.size != e.Size || !f.hasDigests(e.Blocks)) {
 				return nil, corrupt(f.name, "it has changed since it was verified")
 			}

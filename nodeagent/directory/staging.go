@@ -37,7 +37,7 @@ type staging struct {
 	baseDigests []uint64
 	writeback   writeback
 	// read is the audit's latest reading of the files. recorded means that Install has stored it.
-	read     []treeaudit.Entry
+	read     []*treeaudit.Entry
 	recorded bool
 
 	mu struct {

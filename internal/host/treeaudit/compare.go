@@ -183,7 +183,7 @@ func sameGrants(a, b []Grant) bool {
 }
 
 // Tick returns the resolution of a file system's times. It is taken from the change times, which no process can set.
-func Tick(entries []Entry) time.Duration {
+func Tick(entries []*Entry) time.Duration {
 	tick := time.Second
 	for i := range entries {
 		for entries[i].Changed.Nsec%int64(tick) != 0 {
@@ -207,21 +207,35 @@ func Matching(patterns []string) func(string) bool {
 	}
 }
 
-// Compare reports each path at which the destination differs from the source. Both are in the order of List.
-func Compare(source, destination []Named, report func(path, difference string)) {
-	for len(source) > 0 || len(destination) > 0 {
+// Listing is a tree's entries in the order of List. At converts one entry at a time, because a slice of Named would
+// double the memory of a large tree.
+type Listing struct {
+	Len int
+	At  func(i int) Named
+}
+
+// Compare reports each path at which the destination differs from the source.
+func Compare(source, destination Listing, report func(path, difference string)) {
+	for i, j := 0, 0; i < source.Len || j < destination.Len; {
+		var ours, theirs Named
+		if i < source.Len {
+			ours = source.At(i)
+		}
+		if j < destination.Len {
+			theirs = destination.At(j)
+		}
 		switch {
-		case len(destination) == 0 || len(source) > 0 && order(source[0].Path, destination[0].Path) < 0:
-			report(source[0].Path, "missing on the destination")
-			source = source[1:]
-		case len(source) == 0 || source[0].Path != destination[0].Path:
-			report(destination[0].Path, "exists only on the destination")
-			destination = destination[1:]
+		case j == destination.Len || i < source.Len && order(ours.Path, theirs.Path) < 0:
+			report(ours.Path, "missing on the destination")
+			i++
+		case i == source.Len || ours.Path != theirs.Path:
+			report(theirs.Path, "exists only on the destination")
+			j++
 		default:
-			if d := difference(&source[0], &destination[0]); d != "" {
-				report(source[0].Path, d)
+			if d := difference(&ours, &theirs); d != "" {
+				report(ours.Path, d)
 			}
-			source, destination = source[1:], destination[1:]
+			i, j = i+1, j+1
 		}
 	}
 }

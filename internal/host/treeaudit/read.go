@@ -106,36 +106,44 @@ func (t *Tree) open(path string) (fd int, err error) {
 }
 
 // List returns the entries that skip does not exclude: the root first, then depth first and by name. An entry that has
-// not changed since the earlier reading costs one lstat. A changed one keeps its old Blocks, but is not digested.
-func (t *Tree) List(ctx context.Context, skip func(path string) bool, earlier []Entry) ([]Entry, error) {
+// not changed since the earlier reading costs one lstat, and both readings may share that entry to save memory. A
+// changed entry keeps its old Blocks, but is not Digested.
+func (t *Tree) List(ctx context.Context, skip func(path string) bool, earlier []*Entry) ([]*Entry, error) {
 	began := time.Now()
 	paths, err := t.appendPaths(append(make([]string, 0, len(earlier)+1), "."), ".", skip, earlier)
 	if err != nil {
 		return nil, err
 	}
-	entries, before := make([]Entry, len(paths)), make([]*Entry, len(paths))
-	for i := range entries {
-		entries[i].Path = paths[i]
-		for len(earlier) > 0 && order(earlier[0].Path, entries[i].Path) < 0 {
+	entries := make([]*Entry, len(paths))
+	for i, path := range paths {
+		for len(earlier) > 0 && order(earlier[0].Path, path) < 0 {
 			earlier = earlier[1:]
 		}
-		if len(earlier) > 0 && earlier[0].Path == entries[i].Path {
-			before[i], earlier = &earlier[0], earlier[1:]
+		if len(earlier) > 0 && earlier[0].Path == path {
+			entries[i], earlier = earlier[0], earlier[1:]
 		}
 	}
 	const entryCost = 1 << 10
 	err = t.each(ctx, len(entries), 256, func(i int) error {
-		return cmp.Or(t.describe(&entries[i], before[i], began), t.pace(ctx, entryCost))
+		now, before := Entry{Path: paths[i]}, entries[i]
+		err := t.describe(&now, before, began)
+		if before == nil || !now.canShare(before) {
+			entries[i] = new(now)
+		}
+		return cmp.Or(err, t.pace(ctx, entryCost))
 	})
+	if err != nil {
+		return nil, err
+	}
 	first := map[[2]uint64]string{}
-	for i := range entries {
-		if e := &entries[i]; e.linked {
+	for _, e := range entries {
+		if e.linked {
 			if e.HardLink = first[e.inode]; e.HardLink == "" {
 				first[e.inode] = e.Path
 			}
 		}
 	}
-	return entries, err
+	return entries, nil
 }
 
 // order compares paths as List sorts them.
@@ -152,7 +160,7 @@ func order(a, b string) int {
 	return strings.Compare(key(a), key(b))
 }
 
-func (t *Tree) appendPaths(paths []string, dir string, skip func(string) bool, earlier []Entry) ([]string, error) {
+func (t *Tree) appendPaths(paths []string, dir string, skip func(string) bool, earlier []*Entry) ([]string, error) {
 	children, err := t.children(dir, earlier)
 	for _, c := range children {
 		if err != nil || skip(c.path) {
@@ -171,12 +179,12 @@ type child struct {
 }
 
 // children lists a directory by name. If it has not changed, the earlier reading has the names.
-func (t *Tree) children(dir string, earlier []Entry) (out []child, _ error) {
+func (t *Tree) children(dir string, earlier []*Entry) (out []child, _ error) {
 	prefix := strings.TrimPrefix(dir+"/", "./")
-	if i, ok := slices.BinarySearchFunc(earlier, dir, func(e Entry, p string) int { return order(e.Path, p) }); ok {
-		if now := (Entry{Path: dir}); t.stat(&now) == nil && now.unchangedSince(&earlier[i]) {
+	if i, ok := slices.BinarySearchFunc(earlier, dir, func(e *Entry, p string) int { return order(e.Path, p) }); ok {
+		if now := (Entry{Path: dir}); t.stat(&now) == nil && now.unchangedSince(earlier[i]) {
 			for i++; i < len(earlier) && strings.HasPrefix(earlier[i].Path, prefix); i++ {
-				if e := &earlier[i]; !strings.Contains(e.Path[len(prefix):], "/") {
+				if e := earlier[i]; !strings.Contains(e.Path[len(prefix):], "/") {
 					out = append(out, child{e.Path, e.IsDir()})
 				}
 			}
@@ -210,6 +218,13 @@ func (t *Tree) stat(e *Entry) error {
 func (e *Entry) unchangedSince(before *Entry) bool {
 	return before.settled && before.inode == e.inode && before.Changed == e.Changed &&
 		before.Modified == e.Modified && before.Size == e.Size
+}
+
+// canShare reports whether the earlier entry equals the newly described one. A hard link is never shared, because its
+// HardLink depends on the other entries of the reading.
+func (e *Entry) canShare(before *Entry) bool {
+	return e.unchangedSince(before) && e.settled && !e.linked && !before.linked &&
+		e.Mode == before.Mode && e.UID == before.UID && e.GID == before.GID
 }
 
 func (t *Tree) describe(e, before *Entry, began time.Time) (err error) {
@@ -292,11 +307,11 @@ var (
 // Digest reads the files among the entries that are not digested. If expect is set and returns digests for a file,
 // Digest rereads only the last block, each block that was expected to change, and the block after each change, which an
 // overlong write would damage. Either way, every digest comes from the file.
-func (t *Tree) Digest(ctx context.Context, entries []Entry, expect func(*Entry) []uint64) error {
+func (t *Tree) Digest(ctx context.Context, entries []*Entry, expect func(*Entry) []uint64) error {
 	var files []*Entry
 	var expected [][]uint64
-	for i := range entries {
-		if e := &entries[i]; e.HasContent() && !e.digested {
+	for _, e := range entries {
+		if e.HasContent() && !e.digested {
 			if files, expected = append(files, e), append(expected, nil); expect != nil {
 				expected[len(files)-1] = expect(e)
 			}

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"testing"
 	"time"
@@ -16,7 +17,7 @@ import (
 
 func TestAnExpectedDigestNeverReplacesAReading(t *testing.T) {
 	dir := t.TempDir()
-	read := func(content []byte, earlier []Entry, expected []uint64) []Entry {
+	read := func(content []byte, earlier []*Entry, expected []uint64) []*Entry {
 		must.OK(t, os.WriteFile(filepath.Join(dir, "f"), content, 0o600))
 		tree, err := Open(dir)
 		must.OK(t, err)
@@ -45,22 +46,70 @@ func TestALaterListingEqualsAFreshOne(t *testing.T) {
 	tree, err := Open(dir)
 	must.OK(t, err)
 	defer tree.Close()
-	var earlier []Entry
+	var earlier []*Entry
 	for _, script := range []string{
 		"true", "touch a/b/new", "rm a/b/c/3", "mv a/b z/b", "rm a/1; mkdir a/1; touch a/1/6", "rm -r z; touch z",
-		"touch -r a ref; touch a/hidden; touch -r ref a",
+		"touch -r a ref; touch a/hidden; touch -r ref a", "chmod 600 ref", "echo x >ref", "ln a-b/4 y", "mv a-b zz",
+		"rm y",
 	} {
 		eventually.Holds(t, "the entries have settled", func() bool {
 			earlier, err = tree.List(t.Context(), Matching(nil), earlier)
 			must.OK(t, err)
-			return !slices.ContainsFunc(earlier, func(e Entry) bool { return !e.settled })
+			return !slices.ContainsFunc(earlier, func(e *Entry) bool { return !e.settled })
 		})
 		run(script)
 		later, laterErr := tree.List(t.Context(), Matching(nil), earlier)
 		fresh, freshErr := tree.List(t.Context(), Matching(nil), nil)
 		must.OK(t, errors.Join(laterErr, freshErr))
-		if !slices.EqualFunc(later, fresh, func(a, b Entry) bool { return a.Path == b.Path && a.Mode == b.Mode }) {
+		if !slices.EqualFunc(later, fresh, sameEntry) {
 			t.Errorf("after %q: got %v, want %v", script, later, fresh)
+		}
+	}
+}
+
+// sameEntry ignores settled, which depends on the time of the listing.
+func sameEntry(a, b *Entry) bool {
+	other := *b
+	other.settled = a.settled
+	return reflect.DeepEqual(*a, other)
+}
+
+func TestListingsShareOnlyUnchangedEntries(t *testing.T) {
+	dir := t.TempDir()
+	must.OK(t, os.WriteFile(filepath.Join(dir, "changed"), nil, 0o600))
+	must.OK(t, os.WriteFile(filepath.Join(dir, "unchanged"), nil, 0o600))
+	tree, err := Open(dir)
+	must.OK(t, err)
+	defer tree.Close()
+	var earlier []*Entry
+	eventually.Holds(t, "the files have settled", func() bool {
+		earlier, err = tree.List(t.Context(), Matching(nil), nil)
+		must.OK(t, err)
+		return earlier[1].settled && earlier[2].settled
+	})
+	must.OK(t, os.WriteFile(filepath.Join(dir, "changed"), []byte("x"), 0o600))
+	later, err := tree.List(t.Context(), Matching(nil), earlier)
+	must.OK(t, err)
+	if earlier[1].Size != 0 || later[1].Size != 1 {
+		t.Errorf("the changed file had %d bytes and has %d, want 0 and 1", earlier[1].Size, later[1].Size)
+	}
+	if later[2] != earlier[2] {
+		t.Error("the unchanged file has a second entry")
+	}
+}
+
+func TestCompareNamesThePathsOfEitherSide(t *testing.T) {
+	listing := func(letters string) Listing {
+		return Listing{Len: len(letters), At: func(i int) Named { return Named{Path: letters[i : i+1]} }}
+	}
+	for _, c := range []struct{ source, destination, missing, extra string }{
+		{"ab", "ab", "", ""}, {"ab", "", "ab", ""}, {"", "ab", "", "ab"},
+		{"acd", "bce", "ad", "be"}, {"bce", "acd", "be", "ad"},
+	} {
+		got := map[string]string{}
+		Compare(listing(c.source), listing(c.destination), func(path, difference string) { got[difference] += path })
+		if got["missing on the destination"] != c.missing || got["exists only on the destination"] != c.extra {
+			t.Errorf("%+v: got %v", c, got)
 		}
 	}
 }
