@@ -94,3 +94,13 @@ func (c treeCopier) prove(ctx context.Context) (cluster.Bytes, error) {
 	defer c.meter.keepaliveDeadline.Store(0)
 	return c.logCopier.prove(ctx)
 }
+
+// install also frees the manifest and the staging's state, because the start and the audit build their own lists of all
+// files. Any further attempt opens the staging again.
+func (c treeCopier) install(pending store.Pending) error {
+	if err := c.logCopier.install(pending); err != nil {
+		return err
+	}
+	c.files.stagedCopy = newStagedCopy()
+	return nil
+}

@@ -102,6 +102,12 @@ type stagedCopy struct {
 	pages   extension.PageStaging
 }
 
+func newStagedCopy() stagedCopy {
+	return stagedCopy{
+		identities: map[string]string{}, confirmed: map[string]cluster.Bytes{}, differing: map[string][]span{},
+	}
+}
+
 // fetchManifest returns the source's manifest, unless the source has restarted since the given incarnation.
 func (c *fileCopy) fetchManifest(ctx context.Context, copied cluster.Incarnation) (update, error) {
 	req := &nodev1.ManifestRequest{Move: moveRef(c.p, c.move), Known: filesToProto(c.known()), Base: c.checksum}

@@ -117,9 +117,7 @@ func newRun(m *Mover, st move.State) *run {
 // forgetStaged discards all knowledge of the staged copy, so that the next attempt verifies it again.
 func (r *run) forgetStaged() {
 	r.forecast.changes.Store(nil)
-	r.files.stagedCopy = stagedCopy{
-		identities: map[string]string{}, confirmed: map[string]cluster.Bytes{}, differing: map[string][]span{},
-	}
+	r.files.stagedCopy = newStagedCopy()
 }
 
 func (r *run) send(e any) { r.inbox.post(e) }
