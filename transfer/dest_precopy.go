@@ -9,6 +9,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/faults"
+	"github.com/naradctl/naradctl-plane/internal/heapgoal"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/transfer/move"
 	"github.com/naradctl/naradctl-plane/transfer/store"
@@ -71,6 +72,7 @@ type fileCopy struct {
 	meter *meter
 	// checkRedundant must return nil before a staged segment is shortened or removed for a manifest (I9).
 	checkRedundant func(ctx context.Context, name string) error
+	heap           heapgoal.Claim
 	stagedCopy
 }
 
@@ -126,6 +128,7 @@ func (c *fileCopy) fetchManifest(ctx context.Context, copied cluster.Incarnation
 // measures what remains to be copied.
 func (c *fileCopy) applyManifest(ctx context.Context, u update, inc cluster.Incarnation) (move.Measured, error) {
 	m := u.Manifest
+	c.heap.Set(len(m.Files))
 	pending, removed := m.Files, u.removed
 	if u.incremental {
 		pending = fileOrder.Apply(c.unfinished(), u.changed, u.removed)

@@ -176,6 +176,7 @@ func (r *run) close(ctx context.Context) {
 		r.busy = !ended
 	}
 	r.inbox.close()
+	r.files.heap.Release()
 	if err := r.release(); err != nil {
 		r.log.Warn("close staging", zap.Error(err))
 	}

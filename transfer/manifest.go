@@ -60,6 +60,7 @@ type fileList struct {
 // publish makes m the manifest that reads are checked against, and encodes it. If base is the checksum of the
 // previously published manifest, only the difference is encoded.
 func (o *outbound) publish(m store.Manifest, base uint64) *nodev1.PartitionManifest {
+	o.heap.Set(len(m.Files))
 	next := &fileList{files: m.Files}
 	if !slices.IsSortedFunc(m.Files, compareNames) {
 		next.files = slices.SortedFunc(slices.Values(m.Files), compareNames)

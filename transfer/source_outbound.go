@@ -13,6 +13,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/faults"
+	"github.com/naradctl/naradctl-plane/internal/heapgoal"
 	"github.com/naradctl/naradctl-plane/internal/pacing"
 	"github.com/naradctl/naradctl-plane/internal/telemetry/tracing"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
@@ -64,6 +65,7 @@ type outbound struct {
 
 	// published holds the files of the latest manifest that was sent.
 	published atomic.Pointer[fileList]
+	heap      heapgoal.Claim
 
 	// snapshot publishes a copy of step, which only loop may access, to other goroutines.
 	snapshot atomic.Pointer[handoff.State]
@@ -130,6 +132,7 @@ func (o *outbound) send(e handoff.Event) bool { return o.inbox.post(message{even
 
 func (o *outbound) loop(ctx context.Context) {
 	ctx = o.src.cfg.traced(ctx, o.move)
+	defer o.heap.Release()
 	defer o.closeStreams()
 	defer o.end(ctx)
 	o.input(ctx, handoff.Ticked{})
@@ -228,6 +231,9 @@ func (o *outbound) apply(ctx context.Context, in handoff.Input) {
 		log("outbound move", zap.Stringer("from", before.Phase), zap.Stringer("to", o.step.Phase),
 			zap.Uint32("handoff", uint32(o.step.Handoff)), zap.String("event", handoff.Name(in.Event)),
 			zap.String("error", o.step.LastError), tracing.ID(ctx))
+	}
+	if o.step.Phase == handoff.Flipped {
+		o.heap.Release() // the loop continues until the old copy is deleted
 	}
 	if before.Phase != handoff.Flipped && o.step.Phase == handoff.Flipped && o.src.cfg.OnEnded != nil {
 		o.src.cfg.OnEnded(o.p)

@@ -10,6 +10,7 @@ import (
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/drivers/contract"
+	"github.com/naradctl/naradctl-plane/internal/heapgoal"
 	"github.com/naradctl/naradctl-plane/internal/host/fstree"
 	"github.com/naradctl/naradctl-plane/internal/host/treeaudit"
 	"github.com/naradctl/naradctl-plane/transfer/store"
@@ -136,6 +137,9 @@ func (s *Store) auditFiles(
 	if arrived.Scope == nil {
 		return notAuditable("an older release made the copy")
 	}
+	var heap heapgoal.Claim
+	heap.Set(len(arrived.Entries))
+	defer heap.Release()
 	digests, err := decodeDigestLog(parts[digestLogName])
 	if err != nil {
 		return err
