@@ -100,26 +100,45 @@ func (s *Store) Arrival(ctx context.Context, p cluster.PartitionID, move cluster
 	case r.Arrival != arrivedRead && arrivalFiles[r.Arrival] == nil:
 		return nil, notAuditable("another release installed the copy")
 	}
-	var parts map[string][]byte
+	var parts map[string]arrivalPart
 	kind := r.Arrival
 	if kind == arrivedRead {
 		kind = arrivedFiles
 		parts, err = describeReading(path)
 	} else {
-		parts, err = readParts(path, arrivalFiles[kind]...)
+		parts, err = storedParts(path, kind)
 	}
 	if err = cmp.Or(err, ctx.Err()); err != nil {
 		return nil, fmt.Errorf("read what arrived of %s: %w", r.Name, err)
 	}
 	out := bytes.NewBufferString(string(kind) + "\n")
 	w, _ := gzip.NewWriterLevel(out, gzip.BestSpeed) // the level is valid
+	buf := make([]byte, 1<<20)                       // a treeFile encodes a chunk twice if a read ends inside the chunk
 	for _, name := range arrivalFiles[kind] {
-		// Close returns any error.
-		_, _ = w.Write(binary.BigEndian.AppendUint64(nil, uint64(len(parts[name]))))
-		_, _ = w.Write(parts[name])
+		size := parts[name].Size()
+		_, _ = w.Write(binary.BigEndian.AppendUint64(nil, uint64(size))) // Close returns any error
+		if _, err := io.CopyBuffer(w, io.NewSectionReader(parts[name], 0, size), buf); err != nil {
+			return nil, fmt.Errorf("encode what arrived of %s: %w", r.Name, err)
+		}
 	}
 	err = w.Close()
 	return out.Bytes(), err
+}
+
+// arrivalPart is one file of an arrival. It is a reader, so that a large tree is encoded in chunks.
+type arrivalPart interface {
+	io.ReaderAt
+	Size() int64
+}
+
+// storedParts returns the parts of an arrival whose files are in dir.
+func storedParts(dir string, kind arrivalKind) (map[string]arrivalPart, error) {
+	contents, err := readParts(dir, arrivalFiles[kind]...)
+	parts := map[string]arrivalPart{}
+	for name, content := range contents {
+		parts[name] = bytes.NewReader(content)
+	}
+	return parts, err
 }
 
 func readParts(dir string, names ...string) (_ map[string][]byte, err error) {
@@ -136,16 +155,20 @@ func readParts(dir string, names ...string) (_ map[string][]byte, err error) {
 
 // describeReading returns the parts of an arrival for the reading in dir. The source's listing contributes only what
 // this host cannot show: see treeaudit.Namer.Name and withoutMountPoint.
-func describeReading(dir string) (map[string][]byte, error) {
-	read, readErr := loadReading(dir)
+func describeReading(dir string) (map[string]arrivalPart, error) {
 	parts, err := readParts(dir, treeName, changesName, changedName, reportName)
-	if err = cmp.Or(readErr, err); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	listing, err := decodeArrivedTree(parts[treeName], parts[changesName])
+	delete(parts, treeName) // frees the text before the reading is loaded
 	if err == nil && listing.Scope != nil && parts[changedName] != nil {
 		err = json.Unmarshal(parts[changedName], &listing.Scope.Changed)
 	}
+	if err != nil {
+		return nil, err
+	}
+	read, err := loadReading(dir)
 	if err != nil {
 		return nil, err
 	}
@@ -176,9 +199,9 @@ func describeReading(dir string) (map[string][]byte, error) {
 	if err = cmp.Or(namer.Err, err); err != nil {
 		return nil, err
 	}
-	text := make([]byte, f.Size())
-	_, err = f.ReadAt(text, 0)
-	return map[string][]byte{treeName: text, digestLogName: digests}, err
+	return map[string]arrivalPart{
+		treeName: f, changesName: bytes.NewReader(nil), digestLogName: bytes.NewReader(digests),
+	}, nil
 }
 
 // withoutMountPoint removes from an entry what belongs to the mount point instead of the move: the root's time and
