@@ -113,7 +113,8 @@ func (s *Store) Arrival(ctx context.Context, p cluster.PartitionID, move cluster
 	}
 	out := bytes.NewBufferString(string(kind) + "\n")
 	w, _ := gzip.NewWriterLevel(out, gzip.BestSpeed) // the level is valid
-	buf := make([]byte, 1<<20)                       // a treeFile encodes a chunk twice if a read ends inside the chunk
+	// The buffer is large, because a treeFile encodes a chunk twice if a read ends inside the chunk.
+	buf := make([]byte, 1<<20)
 	for _, name := range arrivalFiles[kind] {
 		size := parts[name].Size()
 		_, _ = w.Write(binary.BigEndian.AppendUint64(nil, uint64(size))) // Close returns any error

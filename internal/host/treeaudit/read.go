@@ -107,7 +107,7 @@ func (t *Tree) open(path string) (fd int, err error) {
 
 // List returns the entries that skip does not exclude: the root first, then depth first and by name. An entry that has
 // not changed since the earlier reading costs one lstat, and both readings may share that entry to save memory. A
-// changed entry keeps its old Blocks, but is not Digested.
+// changed entry keeps its old Blocks, but is not digested.
 func (t *Tree) List(ctx context.Context, skip func(path string) bool, earlier []*Entry) ([]*Entry, error) {
 	began := time.Now()
 	paths, err := t.appendPaths(append(make([]string, 0, len(earlier)+1), "."), ".", skip, earlier)
