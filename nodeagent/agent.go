@@ -56,7 +56,8 @@ type Plane struct {
 	LostPeers func() map[string]string
 	// Following summarizes, by topic, the local partitions that replicate another topic.
 	Following func() []*planev1.FollowReport
-	// TakeOver is transfer.MoverConfig.TakeOver.
+	// TakeOver calls open for a log that has just flipped to this node, and fetches the state of the log's consumers
+	// from source. See transfer.MoverConfig.TakeOver.
 	TakeOver func(p cluster.PartitionID, source cluster.NodeID, token store.FreezeToken, open func() error) error
 }
 
@@ -69,7 +70,7 @@ type Deps struct {
 	FS vfs.FS
 	// Room returns an error if the disk is too full for new data. May be nil.
 	Room func() error
-	// Pacer limits background work, and should be that of the stores. Nil gives the agent its own.
+	// Pacer limits background work, and should be shared with the stores. If it is nil, the agent creates one.
 	Pacer *pacing.Pacer
 	// TLS secures calls to controllers and peers; nil is plain HTTP.
 	TLS *tls.Config
@@ -159,7 +160,7 @@ type Agent struct {
 		lineage         lineage.Memory
 		// formerTopics holds the last records of topics that have left the view, while copies of them remain.
 		formerTopics map[cluster.TopicID]cluster.Topic
-		// reclaimAfter is the last applied value of that setting.
+		// reclaimAfter is the last applied value of the cluster setting ReclaimAfter.
 		reclaimAfter time.Duration
 		cacheDirty   bool
 		// self is this node's latest record. It is retained after the node's removal, because the watch may report the
@@ -508,7 +509,7 @@ func (a *Agent) newWatcher(name string, open openFunc, apply applyFunc) *watcher
 	return w
 }
 
-// fence freezes every marked partition.
+// fence freezes every partition with an outbound marker, because its move may have flipped to another owner (I7).
 func (a *Agent) fence(ctx context.Context) error {
 	return a.moves().Fence(ctx, a.cfg.NodeID, func(p cluster.PartitionID) (cluster.Assignment, bool) {
 		a.mu.Lock()

@@ -11,7 +11,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// maxAuditProblems bounds the list in a heartbeat.
+// maxAuditProblems bounds the audit problems listed in a heartbeat.
 const maxAuditProblems = 10
 
 var _ transfer.AuditReporter = control{}

@@ -18,7 +18,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// namedPerKind is the limit of CopyReport.named.
+// namedPerKind limits how many copies of each kind a heartbeat lists in CopyReport.named.
 const namedPerKind = 10
 
 // judgedCopy is a copy or an ingress queue with its verdict.
@@ -27,7 +27,7 @@ type judgedCopy struct {
 	copies.Verdict
 }
 
-// census judges copies, and the queues of missing topics, by the cached view. It omits what is in use.
+// census judges copies, and the queues of missing topics, by the cached view. It omits the copies in use.
 func (a *Agent) census(stored []store.Copy) []judgedCopy {
 	return slices.DeleteFunc(a.judgeAll(stored), func(c judgedCopy) bool { return c.Kind == copies.InUse })
 }
@@ -71,7 +71,7 @@ func (a *Agent) isReleased(c store.Copy) bool {
 	return c.Place == store.Quarantined && a.judge(c).Kind == copies.Released
 }
 
-// view returns what a situation shows about its partition.
+// view converts the situation to the input from which package copies judges the partition's copies.
 func (s Situation) view() copies.View {
 	stale := s.Assignment != nil && s.Assignment.Epoch < s.OpenEpoch
 	v := copies.View{Service: copies.Known(s.Service), Busy: copies.Known(s.Busy || stale), Assignment: s.Assignment}

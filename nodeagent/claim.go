@@ -45,8 +45,8 @@ func (a *Agent) claim(ctx context.Context, inc cluster.Incarnation) error {
 	return nil
 }
 
-// claimedTopics returns the topics with data here and all others, each with its last confirmed retention and
-// partition count, and the revisions at which the node knew them.
+// claimedTopics splits the view's topics into the ones in present, which have data here, and all others. Each has its
+// last confirmed retention and partition count. seen holds the revisions at which the node knew the topics.
 func (a *Agent) claimedTopics(present map[cluster.TopicID]bool) (topics, others []*planev1.Topic, seen []uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -140,7 +140,7 @@ func call[Q, A any](
 	return res, wrapCallError(what, err)
 }
 
-// step is call for the procedures that the leader also serves over frames.
+// step is like call, but sends a step of a move, and prefers the framed connections to HTTP.
 func step[Q, A any](
 	ctx context.Context, c *Client, what string, fn func(nodeClient, context.Context, Q) (A, error), req Q,
 ) (A, error) {

@@ -58,7 +58,8 @@ func MayDropStaging(v transfer.MoveView) (ok bool, why string) {
 // presumedDeleted is the Absence that the released API assumes for every missing topic.
 var presumedDeleted = cluster.Absence{Fate: cluster.FatePresumedDeleted}
 
-// viewForAnswers converts a view that its caller vouches for. A verdict on it carries no permit.
+// viewForAnswers converts a MoveView that a caller of the released API has supplied. The agent did not read that view
+// itself, so a verdict on the result carries no permit to delete a copy.
 func viewForAnswers(read transfer.MoveView) copies.View {
 	if read.Assignment == nil {
 		return copies.View{}.WithAbsence(presumedDeleted, false)
@@ -69,7 +70,8 @@ func viewForAnswers(read transfer.MoveView) copies.View {
 	}
 }
 
-// absence calls f.Absence. Only a Performer of another program lacks it.
+// absence returns what became of a missing topic. If f.Absence is nil, as it can be in another program's Performer, the
+// topic is presumed deleted.
 func (f *Performer) absence(ctx context.Context, id cluster.TopicID) (cluster.Absence, error) {
 	if f.Absence == nil {
 		return presumedDeleted, nil
@@ -87,7 +89,7 @@ func mayDelete(f copies.Facts) (ok bool, why string) {
 // maxLegacyOrphans is the limit of HeartbeatRequest.orphans.
 const maxLegacyOrphans = 5
 
-// fillLegacyCopies repeats a heartbeat's copies in the fields that controllers before 0.5 read. Those of released
+// fillLegacyCopies repeats a heartbeat's copies in the fields that controllers before 0.5 read. Copies of released
 // topics come last, because they need no attention.
 func fillLegacyCopies(req *planev1.HeartbeatRequest) {
 	var orphans, released []*planev1.OrphanedData

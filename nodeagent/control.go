@@ -23,7 +23,8 @@ type control struct {
 	client *Client
 	node   cluster.NodeID
 	seen   func() cluster.Revision // returns the latest revision that this node has seen
-	// cluster returns the data directory's cluster, and origin what lets it join another restore of that cluster.
+	// cluster returns the data directory's cluster. origin is Agent.origin, which lets the node join a restored
+	// cluster.
 	cluster func() cluster.ClusterID
 	origin  func() (cluster.ClusterID, cluster.Revision)
 	// remembers reports whether the view has a topic, which means that the node has not seen its removal.

@@ -40,9 +40,9 @@ type Situation struct {
 	Cancelled []cluster.MoveID
 	// Marked lists the copies with an outbound marker. The source side manages those.
 	Marked []store.Identity
-	// FailedAudit holds those of Marked whose audit failed. An operator may have them salvaged.
+	// FailedAudit holds the copies in Marked whose audit failed. An operator may have them salvaged.
 	FailedAudit []store.Identity
-	// MovedAway holds those of Marked whose move has flipped, unless Assignment still shows that move.
+	// MovedAway holds the copies in Marked whose move has flipped, unless Assignment still shows that move.
 	MovedAway []store.Identity
 	// Busy is true while an inbound move controls the active copy.
 	Busy bool
@@ -60,7 +60,7 @@ type Situation struct {
 	topicName string
 	// ended lists the moves whose outcome is in the view.
 	ended []cluster.MoveID
-	// forgotten holds those of Marked whose moves are all unknown to the controllers. They too may be salvaged.
+	// forgotten holds the copies in Marked whose moves are all unknown to the controllers. They too may be salvaged.
 	forgotten []store.Identity
 }
 

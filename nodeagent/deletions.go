@@ -23,9 +23,9 @@ import (
 )
 
 const (
-	// deletionPrefix is the journal's prefix for deletions that the events do not show yet.
+	// deletionPrefix is the journal's prefix for deletions that the leader has not recorded as events yet.
 	deletionPrefix = "deletion/"
-	// copiesPerHeartbeat limits the deleted and the spare copies in one heartbeat.
+	// copiesPerHeartbeat limits each list of deleted copies, spare copies or leftover directories in one heartbeat.
 	copiesPerHeartbeat = 100
 	// failuresPerHeartbeat is the limit of HeartbeatRequest.failed_deletions.
 	failuresPerHeartbeat = 10
@@ -150,7 +150,7 @@ func (l *deletionLog) next() (out []*planev1.CopyDeletion) {
 	return out
 }
 
-// failures returns the lasting errors for a heartbeat.
+// failures returns, for a heartbeat, the errors of the deletions that have been failing for at least ProblemAfter.
 func (l *deletionLog) failures() (out []*planev1.HealthProblem) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

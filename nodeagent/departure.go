@@ -124,8 +124,8 @@ func (d *departure) advance(from departureState, record func(*departureState)) {
 	}
 }
 
-// fill adds the departure to a heartbeat. A leader of an older release reads only IngressClosed, which therefore waits
-// for the statement too.
+// fill adds the drain's progress to a heartbeat. An older leader reads only IngressClosed, so a leaving node sets that
+// field only together with its statement that the cluster needs nothing on the node.
 func (d *departure) fill(req *planev1.HeartbeatRequest, now time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -138,7 +138,8 @@ func (d *departure) fill(req *planev1.HeartbeatRequest, now time.Time) {
 	}
 }
 
-// accepted notes that the leader has accepted a heartbeat. One without a statement withdraws the earlier statement.
+// accepted notes that the leader has accepted a heartbeat. Unless the heartbeat states that the cluster needs nothing
+// on this node, it withdraws any earlier such statement.
 func (d *departure) accepted(req *planev1.HeartbeatRequest) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -147,7 +148,8 @@ func (d *departure) accepted(req *planev1.HeartbeatRequest) {
 	}
 }
 
-// outstanding returns the statement on which the leader may end the current drain, or zero.
+// outstanding returns the node's statement that the cluster needs nothing on it, if the leader may still end the
+// current drain on that statement. Otherwise it returns zero.
 func (d *departure) outstanding() cluster.Statement {
 	d.mu.Lock()
 	defer d.mu.Unlock()

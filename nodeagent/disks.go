@@ -17,13 +17,14 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// diskSurvey collects the disks that hold the node's data. The first is that of the data directory.
+// diskSurvey collects the disks that hold the node's data. The data directory's disk comes first.
 type diskSurvey struct {
 	disks []*planev1.Disk
 	ids   []diskID
 }
 
-// holding returns the disk of dir, and adds it if it is new. A directory whose disk is unknown counts as on the first.
+// holding returns the disk of dir, and adds it if it is new. A directory whose disk is unknown is attributed to the
+// data directory's disk.
 func (s *diskSurvey) holding(dir string) *planev1.Disk {
 	dir = existingAncestor(dir)
 	id := diskOf(dir)
@@ -126,7 +127,7 @@ func (a *Agent) Disks() []*planev1.Disk {
 	return slices.DeleteFunc(slices.Clone(a.reporter.latest().disks), (*planev1.Disk).GetUnused)
 }
 
-// topicsOf returns the topics of the stores that have a root.
+// topicsOf returns the view's topics whose store is in roots, which maps store names to directories.
 func (a *Agent) topicsOf(roots map[string]string) map[cluster.TopicID]cluster.Topic {
 	if len(roots) == 0 {
 		return nil
@@ -142,7 +143,8 @@ func (a *Agent) topicsOf(roots map[string]string) map[cluster.TopicID]cluster.To
 	return topics
 }
 
-// awaitsDeletion reports whether a copy will be deleted automatically, and does not count as reclaimable yet.
+// awaitsDeletion reports whether a copy will be deleted automatically. Staged copies are excluded, and so are evictable
+// copies, whose space is already reported as reclaimable.
 func (a *Agent) awaitsDeletion(c store.Copy) bool {
 	if spare := a.holds.find(c); c.Place == store.Staged || spare.frees(spare.disk) {
 		return false

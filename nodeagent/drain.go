@@ -83,8 +83,9 @@ func (a *Agent) recheckOwners(ctx context.Context) {
 	}
 }
 
-// checkDeparture takes the steps that need the disk. from is the state before the measurement began, so that the
-// measurement includes the copies of the last moves and the owners' answers.
+// checkDeparture durably records the end of a drain, and decides whether the cluster still needs data on this node.
+// from is the state before the measurement began, so that the measurement includes the copies of the last moves and the
+// owners' answers.
 func (a *Agent) checkDeparture(from departureState, seen cluster.Revision, stored []store.Copy) error {
 	if !from.member {
 		return a.storeStatement(a.departure.outstanding())
@@ -117,7 +118,7 @@ func (a *Agent) checkDeparture(from departureState, seen cluster.Revision, store
 	return nil
 }
 
-// reportedPaths makes a list of paths fit for a heartbeat.
+// reportedPaths returns at most copiesPerHeartbeat of the paths, each sanitized by oneLine for a heartbeat.
 func reportedPaths(paths []string) (out []string) {
 	for _, path := range paths[:min(len(paths), copiesPerHeartbeat)] {
 		out = append(out, oneLine(path))
@@ -177,7 +178,7 @@ func (a *Agent) recordDrain(from departureState) error {
 	return a.db.saveCachedView(cached, pebble.Sync)
 }
 
-// storeStatement durably replaces the stored statement. s may be zero.
+// storeStatement durably replaces the node's statement that the cluster needs nothing on it. A zero s clears it.
 func (a *Agent) storeStatement(s cluster.Statement) error {
 	if s == a.departure.stored {
 		return nil
@@ -192,7 +193,8 @@ func (a *Agent) storeStatement(s cluster.Statement) error {
 	return err
 }
 
-// loadStatement loads the statement that an earlier process may have sent.
+// loadStatement loads the statement that the cluster needs nothing on this node, which an earlier process may have
+// sent.
 func (a *Agent) loadStatement() error {
 	value, err := a.db.get(statementKey)
 	if err == nil && value != nil {

@@ -42,7 +42,7 @@ func evict(copies []spareCopy, disk diskID, excess cluster.Bytes, why string) (e
 	return evicted
 }
 
-// frees reports whether ending the hold can be expected to free space on a disk.
+// frees reports whether evicting the copy can be expected to free space on a disk.
 func (c spareCopy) frees(disk diskID) bool {
 	return disk != 0 && c.disk == disk && c.evictable && !c.stuck
 }

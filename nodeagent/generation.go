@@ -58,7 +58,8 @@ func (g *generation) storeLocked(value uint64) error {
 	return nil
 }
 
-// advanceGeneration needs a lease: a rolled-back disk must not catch up before its registration has compared it.
+// advanceGeneration increments the data directory's generation if the logs have changed, unless the disk is full. It
+// requires a lease, or a rolled-back counter could catch up before the registration detects the rollback.
 func (a *Agent) advanceGeneration(m measurement) {
 	if !a.LeaseValid() || a.deps.Room() != nil {
 		return

@@ -89,7 +89,8 @@ func (a *Agent) logHealth(before map[health.Cause]bool) map[health.Cause]bool {
 	return causes
 }
 
-// partitionFaults returns the problems that the stores have detected in owned partitions, and failed stops in any.
+// partitionFaults returns the problems that the stores have detected in owned partitions. A service that fails to stop
+// is included even if this node no longer owns its partition.
 func (a *Agent) partitionFaults(owned map[cluster.PartitionID]bool) []health.Problem {
 	return slices.DeleteFunc(a.store.Problems(), func(p health.Problem) bool {
 		return !owned[p.Partition] && p.Cause != health.StopFailed

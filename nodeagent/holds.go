@@ -119,7 +119,7 @@ func (h *holds) Hold(c store.Copy) (left time.Duration, evicted string) {
 // discarded by an operator.
 func (h *holds) settled(c store.Copy) bool { return c.AdoptedAs != "" && h.find(c).Settled }
 
-// directories returns where the copies are that a drain leaves.
+// directories returns the paths of the old copies of adopted or released data, which stay on the host after a drain.
 func (h *holds) directories(copies []store.Copy) (dirs []string) {
 	for _, c := range copies {
 		if c.AdoptedAs != "" && h.find(c).Identity != 0 || h.a.isReleased(c) {

@@ -8,8 +8,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
-// homePath returns where the data of a service is that is being evacuated from this node. It is zero for any other
-// partition.
+// homePath returns the directory and the disk of a service that is being evacuated from this node, so that the service
+// can return there. It is zero for any other partition.
 func (a *Agent) homePath(p cluster.PartitionID) cluster.HomePath {
 	a.mu.Lock()
 	home := a.mu.view.Assignments[p].Home
@@ -26,8 +26,8 @@ func (a *Agent) homePath(p cluster.PartitionID) cluster.HomePath {
 	return cluster.HomePath{Directory: dir, Disk: strings.ToValidUTF8(disk, "?")}
 }
 
-// checkHomeDisk returns a BLOCKED error if a returning service would land on the file system below its disk's mount
-// point.
+// checkHomeDisk returns a BLOCKED error if the disk that an evacuated service returns to is not mounted. The data would
+// otherwise land on the parent file system.
 func checkHomeDisk(as cluster.Assignment, topic string) error {
 	path := as.HomePath
 	if !as.Returns(as.Target, as.TargetDirectory) || path.Directory == "" {

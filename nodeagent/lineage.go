@@ -20,8 +20,8 @@ func (v *View) Lineage() lineage.View {
 	}
 }
 
-// loadLineage reads the memory of restores, after the cached view. A directory of an older release has none, so it is
-// derived from that view.
+// loadLineage reads the agent's record of controller restores. The cached view must be loaded first, because a data
+// directory of an older release lacks the record, which is then derived from that view.
 func (a *Agent) loadLineage() error {
 	raw, err := a.db.get(lineageKey)
 	if err != nil {
@@ -72,7 +72,8 @@ func (a *Agent) joinCluster(r registration) error {
 	return err
 }
 
-// origin returns the cluster that all restores descend from, and the revision above which another cluster must begin.
+// origin returns the cluster that all restores descend from, and the revision above which another cluster must begin
+// for the agent to join that cluster.
 func (a *Agent) origin() (cluster.ClusterID, cluster.Revision) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -118,7 +119,9 @@ func (a *Agent) settleRestore() {
 	}
 }
 
-// enforcedTopicLocked returns a topic with the retention that its logs may enforce. See lineage.Memory.Retention.
+// enforcedTopicLocked returns a topic with the retention that its logs may enforce. unconfirmed means that the last
+// confirmed retention applies instead of the current one, because the disk is nearly full; see
+// lineage.Memory.Retention. ok is false if the view lacks the topic.
 func (a *Agent) enforcedTopicLocked(id cluster.TopicID) (t cluster.Topic, unconfirmed, ok bool) {
 	t, ok = a.mu.view.Topics[id]
 	conditions := lineage.Conditions{

@@ -58,7 +58,7 @@ func (s localService) ListLocalServices(
 	return res, nil
 }
 
-// awaitedStart says what the start of a stopped service waits for, if no attempt has failed.
+// awaitedStart describes what the start of a stopped service waits for, if no attempt has failed.
 func (a *Agent) awaitedStart(p cluster.PartitionID) string {
 	s := a.situation(p)
 	copies, _ := a.store.CopiesOf(p) // a directory store answers from memory

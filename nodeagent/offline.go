@@ -23,7 +23,7 @@ import (
 // the topic is known to have existed after contact was regained. A tombstone does not cover a marked topic's data.
 
 const (
-	// offlinePrefix holds an empty value for each marked topic.
+	// offlinePrefix holds an empty value for each topic that is marked as written without contact to the controllers.
 	offlinePrefix = "offline/"
 	// writeLifetime is far longer than a request needs from BeforeWrite until its records are on disk.
 	writeLifetime = time.Minute
@@ -31,7 +31,8 @@ const (
 
 func offlineKey(id cluster.TopicID) string { return fmt.Sprint(offlinePrefix, uint64(id)) }
 
-// offlineWrites holds the marks. It is safe for concurrent use.
+// offlineWrites marks the topics that accepted records while the agent had no contact with the controllers. It is safe
+// for concurrent use.
 type offlineWrites struct {
 	db      *DB
 	contact func() (since cluster.Revision, ok bool)
@@ -58,13 +59,14 @@ func loadOfflineWrites(db *DB, contact func() (cluster.Revision, bool), room fun
 	})
 }
 
-// current reports whether the agent has contact, and a revision is not older than that contact.
+// current reports whether the agent has contact with the controllers, and rev is at least the revision at which that
+// contact began.
 func (o *offlineWrites) current(rev cluster.Revision) bool {
 	since, ok := o.contact()
 	return ok && rev >= since
 }
 
-// note durably marks a topic, unless the routes are current.
+// note durably marks a topic as written offline, unless the agent has contact and up-to-date routes.
 func (o *offlineWrites) note(id cluster.TopicID, now time.Time) error {
 	if o.current(cluster.Revision(o.routesAt.Load())) {
 		return nil
@@ -116,7 +118,8 @@ func (o *offlineWrites) clearIf(id cluster.TopicID, condition func(lastWrite tim
 	}
 }
 
-// existedAt removes a topic's mark if the topic has outlasted the time without contact.
+// existedAt takes a revision at which a topic existed, and removes the topic's mark if the agent had regained contact
+// with the controllers by that revision.
 func (o *offlineWrites) existedAt(id cluster.TopicID, rev cluster.Revision) {
 	o.clearIf(id, func(time.Time) bool { return o.current(rev) })
 }

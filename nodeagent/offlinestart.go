@@ -20,9 +20,9 @@ import (
 // asking until a leader answers, and stops a service that turns out to have a newer owner.
 
 const (
-	// offlineStartLevel is the feature level from which "store replace" warns of these starts.
+	// offlineStartLevel is the feature level from which "store replace" warns of starts without controllers.
 	offlineStartLevel = 6
-	// offlineStartKey holds 1 if the cluster allowed these starts when the agent last heard from it.
+	// offlineStartKey holds 1 if the cluster allowed starts without controllers when the agent last heard from it.
 	offlineStartKey = metaPrefix + "offline-start"
 	// offlineAfter is how long a heartbeat must be overdue. It outlasts an election, and lets other hosts boot.
 	offlineAfter = 10 * time.Second
@@ -39,7 +39,7 @@ type offlineStart struct {
 	stored  bool
 
 	mu sync.Mutex
-	// allowed follows the cluster's level and settings.
+	// allowed means that the cluster's feature level and settings permit starting services without controllers.
 	allowed bool
 	// newerOwners is nil until the peers have been asked, and again once a leader answers.
 	newerOwners map[cluster.PartitionID]cluster.NodeID
@@ -58,15 +58,16 @@ func (o *offlineStart) isAllowed() bool {
 	return o.allowed
 }
 
-// verdict returns Situation.Offline and Situation.NewerOwner.
+// verdict reports whether services may start without the controllers now, and any newer owner of p that a peer has
+// named.
 func (o *offlineStart) verdict(p cluster.PartitionID) (offline bool, newerOwner cluster.NodeID) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.allowed && o.newerOwners != nil, o.newerOwners[p]
 }
 
-// learn adds the result of a round, and reports whether it is the first or has any news. A newer owner stays known when
-// its witness becomes unreachable.
+// learn adds the newer owners that one round of asking the peers has found. changed is set for the first round, and
+// when a partition is added. A newer owner stays known when the peer that named it becomes unreachable.
 func (o *offlineStart) learn(found map[cluster.PartitionID]cluster.NodeID) (first, changed bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -78,7 +79,7 @@ func (o *offlineStart) learn(found map[cluster.PartitionID]cluster.NodeID) (firs
 	return first, first || len(o.newerOwners) > before
 }
 
-// end forgets all rounds, and reports whether there were any.
+// end forgets the peers' answers, and reports whether the peers had been asked.
 func (o *offlineStart) end() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -96,7 +97,8 @@ func (a *Agent) storeOwnership(p cluster.PartitionID, epoch cluster.Epoch) {
 	}
 }
 
-// recordOfflineStart follows the cluster's level and setting, and stores the result for the next start.
+// recordOfflineStart stores, for the agent's next start, whether the cluster's feature level and settings allow
+// starting services without controllers.
 func (a *Agent) recordOfflineStart() {
 	o := &a.offlineStart
 	o.storing.Lock()

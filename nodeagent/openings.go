@@ -75,7 +75,7 @@ func (db *DB) loadOpenings(prefix string) (out []opening, err error) {
 	return out, err
 }
 
-// markTopicRemoved adds to b that a topic's openings precede its removal.
+// markTopicRemoved adds writes to b that set TopicRemoved in each of a topic's openings.
 func (db *DB) markTopicRemoved(b *pebble.Batch, id cluster.TopicID) error {
 	openings, err := db.loadOpenings(openingsOf(id))
 	for _, o := range openings {

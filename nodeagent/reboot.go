@@ -56,7 +56,7 @@ func (a *Agent) inService() bool {
 	return a.mu.snapshotApplied && (!a.mu.self.Maintenance || a.mu.self.Evacuating && !a.departure.current().drained)
 }
 
-// recordBoot stores the current boot if the node is in service, or has no earlier one.
+// recordBoot stores the host's boot ID if the node is in service, or if no earlier boot ID is stored.
 func (a *Agent) recordBoot() {
 	w := &a.reboot
 	if w.stored || w.rebooted.Load() && !a.inService() {

@@ -399,7 +399,7 @@ func (r *reconciler) next(lane int) (taskKey, *task) {
 	return taskKey{}, nil
 }
 
-// begin starts a task's goroutine, unless there is nothing to do.
+// begin starts a task's goroutine. It returns false, and starts nothing, if the task has nothing to do.
 func (r *reconciler) begin(ctx context.Context, k taskKey, t *task) bool {
 	if k.move != 0 {
 		marker := t.marker
@@ -424,8 +424,8 @@ func (r *reconciler) begin(ctx context.Context, k taskKey, t *task) bool {
 	return true
 }
 
-// reportBeforeOpening reorders the actions for a log that the controllers were told they may give to another node.
-// Invariant I1: it must take no records until they have recorded that it stays.
+// reportBeforeOpening puts ActReport before ActOpen, for a log whose creation has failed before. The controllers may
+// reassign such a log, so it must accept no records until they have recorded it as open here (I1).
 func reportBeforeOpening(actions []Action) {
 	open := slices.IndexFunc(actions, func(a Action) bool { return a.Kind == ActOpen })
 	report := slices.IndexFunc(actions, func(a Action) bool { return a.Kind == ActReport })

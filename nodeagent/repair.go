@@ -55,8 +55,8 @@ func (a *Agent) MoveCopy(p cluster.PartitionID) (cluster.NodeID, store.FetchReco
 	return as.Target, a.source.KeptCopy(target.Address, p, as.MoveID)
 }
 
-// MovesEnded reports whether every outbound move of p has ended and left a quarantined copy, so that none concerns the
-// active one.
+// MovesEnded reports whether every outbound move of p has ended and left a quarantined copy, so that no move concerns
+// the active copy.
 func (a *Agent) MovesEnded(p cluster.PartitionID) bool {
 	all, err := a.store.CopiesOf(p)
 	return err == nil && !slices.ContainsFunc(a.source.MarkersOf(p), func(m transfer.Marker) bool {

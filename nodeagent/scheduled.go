@@ -52,7 +52,7 @@ func NewScheduled(cfg Config, deps Deps, s Scheduler) (Scheduled, error) {
 	return Scheduled{a}, err
 }
 
-// schedulerPoll is the interval at which a task checks for what a goroutine would be woken for.
+// schedulerPoll is the interval at which a simulated task polls for the events that would wake a real goroutine.
 const schedulerPoll = 200 * time.Millisecond
 
 // Start starts the loops of Run. exited receives the error with which the agent would exit.
@@ -123,7 +123,7 @@ func (a Scheduled) reconcile(ctx context.Context) {
 	}
 }
 
-// reclaim does the same for the markers of ended moves.
+// reclaim replaces the reconciler's run loop for cleanup: it reclaims the copies that ended moves have left behind.
 func (a Scheduled) reclaim(ctx context.Context) {
 	for backoff.Sleep(ctx, 2*schedulerPoll) {
 		for _, m := range a.source.Ended() {

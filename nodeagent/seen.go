@@ -15,7 +15,7 @@ import (
 // the disk. Rolled-back controllers would pass for current if they were compared with it. Each synced write therefore
 // also stores the latest revision that the agent has received, which costs no additional fsync.
 
-// seenKey holds that revision.
+// seenKey holds the latest revision that the agent has received.
 const seenKey = metaPrefix + "seen"
 
 // seenMark is the revision to store under seenKey.

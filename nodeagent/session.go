@@ -55,7 +55,7 @@ type registration struct {
 	claim bool
 	// knownHWMs holds the high watermarks that this node reported earlier.
 	knownHWMs []cluster.PartitionOffset
-	// generation is the latest that the controllers have recorded for the data directory.
+	// generation is the latest generation that the controllers have recorded for the data directory.
 	generation uint64
 }
 

@@ -21,7 +21,7 @@ type clockCheck struct{ last atomic.Pointer[leaderTime] }
 // leaderTime is the time in a heartbeat's response, and when that response arrived.
 type leaderTime struct{ reported, received time.Time }
 
-// observe records the leader's time. A leader of an older release reports none, and this node's clock then counts.
+// observe records the leader's time. An older leader reports no time, and this node's clock is then assumed correct.
 func (c *clockCheck) observe(reported *timestamppb.Timestamp) {
 	t := leaderTime{faults.Now().Round(0), time.Now()}
 	if reported != nil {

@@ -80,7 +80,8 @@ const (
 	maxFlipBackoff = 50 * time.Millisecond
 )
 
-// settleAtOwners is settleOnce that follows partitions through a flip.
+// settleAtOwners sends receipts to their owners. It resends the receipts that are refused with NOT_OWNER for up to
+// flipPatience, because their partition may be changing owners.
 func (s *Service) settleAtOwners(ctx context.Context, topic cluster.Topic, texts []string, call settleCall) *outcome {
 	out := s.settleOnce(ctx, topic, texts, call)
 	notOwner := func(e *nodev1.ReceiptError) bool { return e.GetReason() == cluster.ReasonNotOwner.String() }

@@ -20,7 +20,7 @@ type chunk struct {
 	partition cluster.PartitionID
 	seq       uint64
 	records   []store.Record
-	// size is the value's length plus chunkOverhead. It is what counts against limits.
+	// size is the value's length plus chunkOverhead. The queue's byte limits count this size.
 	size uint64
 	// appended is set if the owner acknowledged a direct append, so the chunk need not be queued.
 	appended bool

@@ -53,7 +53,7 @@ type ownersRound[A ownerAnswer] struct {
 	missed []Route
 }
 
-// selection returns a filter for the partitions with some indexes. No indexes select all.
+// selection returns a filter that accepts the partitions with the given indexes, or all partitions if indexes is empty.
 func selection(indexes []uint32) func(cluster.PartitionID) bool {
 	set := make(map[uint32]bool, len(indexes))
 	for _, i := range indexes {

@@ -16,7 +16,7 @@ type gapTracker interface {
 
 var _ gapTracker = (*partitionlog.Log)(nil)
 
-// noteGaps must precede an append of records that were copied from another log.
+// noteGaps records the placeholders of lost records in a batch copied from another log. Call it before the append.
 func noteGaps(l Log, records []store.Record) error {
 	if tracker, ok := l.(gapTracker); ok {
 		return tracker.NoteGaps(records)

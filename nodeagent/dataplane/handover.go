@@ -224,7 +224,8 @@ func (s *Service) TakeOver(
 	return nil
 }
 
-// commitAdopted stores the acknowledgements that were handed over. It returns only the errors of their check.
+// commitAdopted stores the acknowledgements that were handed over. It returns only the errors of checkCommitted,
+// because a group's next acknowledgement retries a failed commit.
 func (o *owned) commitAdopted(adopted []*group) error {
 	var errs []error
 	for _, g := range adopted {
@@ -234,7 +235,8 @@ func (o *owned) commitAdopted(adopted []*group) error {
 	return errors.Join(errs...)
 }
 
-// openExpecting opens a log whose state waits for a from the first request on. The state is nil if the log is not open.
+// openExpecting calls open, and makes the log's consumers wait for the hand-over a from the first request on. It
+// returns the log's consumer state, or nil if the log has already been closed again.
 func (op *ownedPartitions) openExpecting(p cluster.PartitionID, a *arrival, open func() error) (*owned, error) {
 	op.mu.Lock()
 	op.mu.arriving[p] = a

@@ -164,7 +164,7 @@ func (g *group) firstSkipped(now time.Time, acknowledged ...offsetSet) (cluster.
 	return offsetSet{below: res.next}.firstOutside(expiring, offsetSet{res.committed, res.acked})
 }
 
-// longestReservation is MaxVisibility with a margin for a clock that has been set back.
+// longestReservation is MaxVisibility with a margin for a clock that has stepped backwards.
 const longestReservation = 2 * MaxVisibility
 
 // checkCommitted moves an adopted group back if the log has stored more than the group has acknowledged.

@@ -44,7 +44,7 @@ type tally struct {
 // add counts a part's records. Call know for each group that the part knows.
 func (t *tally) add(records uint64) { t.records += records }
 
-// know notes that a group has left records to acknowledge of a part's total.
+// know records that a group has not yet acknowledged left of the total records in one part of the topic.
 func (t *tally) know(group string, left, total uint64) {
 	if t.acked == nil {
 		t.acked = map[string]uint64{}
@@ -54,7 +54,8 @@ func (t *tally) know(group string, left, total uint64) {
 
 func (t *tally) lag(group string) uint64 { return t.records - t.acked[group] }
 
-// groupsHere counts a topic's queue and the selected partitions on this node. Older agents select none and get all.
+// groupsHere reports the lag of a topic's groups in the selected local partitions, and the topic's queued records. A
+// nil selection, which older agents send, means all local partitions.
 func (s *Service) groupsHere(id cluster.TopicID, selected *nodev1.PartitionIndexes) *nodev1.ListGroupsResponse {
 	indexes := selected.GetIndexes()
 	if selected == nil {

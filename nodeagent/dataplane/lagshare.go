@@ -19,7 +19,7 @@ const (
 	minInTurn = maxAsked / 2
 	// namesTimeout is how long an unresponsive peer delays LagShares.
 	namesTimeout = 2 * time.Second
-	// maxGroupNames bounds an answer.
+	// maxGroupNames bounds the group names in one response to a peer.
 	maxGroupNames = 5000
 	// zeroFor is how long a share is reported as zero after the topic's records have left this node. A receiver of
 	// pushed metrics would otherwise keep the last value for minutes, and add it to that of the new owner.
@@ -53,7 +53,7 @@ type knownGroups struct {
 	names []string
 	// asks is set if the share has records, so that this node asks for the other owners' groups.
 	asks bool
-	// calls counts the calls since either changed.
+	// calls counts the calls since names or asks changed.
 	calls int
 }
 

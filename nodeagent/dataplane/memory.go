@@ -39,8 +39,8 @@ func (h servedOwner) ConsumeOwned(
 // detachBelow is the size of a log's smallest read buffer.
 const detachBelow = 64 << 10
 
-// detach copies one partition's records if they are few. They alias the log's read buffer, so a small response from
-// many partitions would otherwise hold a buffer for each.
+// detach clones one partition's keys and values if they total less than detachBelow bytes. The records alias the log's
+// read buffer, so a small response from many partitions would otherwise hold a buffer for each.
 func detach(records []*nodev1.ConsumedRecord) {
 	size := 0
 	for _, r := range records {

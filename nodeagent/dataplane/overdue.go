@@ -38,7 +38,7 @@ func (o *overdueAppend) outcome() appendOutcome {
 	return appendOutcome(o.state.Load())
 }
 
-// cutAtOverdue returns the leading chunks that belong to the same overdueAppend, or to none.
+// cutAtOverdue returns the longest prefix of batch whose chunks have the same overdueAppend, which may be nil.
 func cutAtOverdue(batch []*chunk) []*chunk {
 	if i := slices.IndexFunc(batch, func(c *chunk) bool { return c.overdue != batch[0].overdue }); i >= 0 {
 		return batch[:i]

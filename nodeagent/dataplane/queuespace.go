@@ -15,7 +15,7 @@ import (
 // smallQueueBytes is a queue size that needs neither a check of the disk nor a compaction.
 const smallQueueBytes = 1 << 20
 
-// checkQueueSpace refuses records while the disk has no room to rewrite the queue.
+// checkQueueSpace refuses records while the disk lacks the free space to rewrite the queue.
 func (s *Service) checkQueueSpace() error {
 	_, queued := s.in.depth()
 	if queued < smallQueueBytes || s.deps.DiskFree == nil {
@@ -59,7 +59,7 @@ func (s *Service) Undelivered(each func(p cluster.PartitionID, records uint64, b
 	})
 }
 
-// queued returns what waits for one partition.
+// queued returns the size of one partition's queue, in memory and on disk.
 func (in *ingress) queued(p cluster.PartitionID) (total amount) {
 	in.mu.Lock()
 	defer in.mu.Unlock()

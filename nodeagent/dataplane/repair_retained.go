@@ -32,7 +32,8 @@ func findCopy(
 	return k
 }
 
-// before returns a partitionlog.RepairOptions.Fetch that asks others only for records that precede the copy's.
+// before returns a partitionlog.RepairOptions.Fetch that prefers the retained copy. It asks others only for the
+// requested offsets before the first record that the copy can supply.
 func (k *retainedCopy) before(others store.FetchRecords) store.FetchRecords {
 	return func(ctx context.Context, from, to cluster.Offset) ([]store.Record, error) {
 		own := k.fetch(ctx, from, to)

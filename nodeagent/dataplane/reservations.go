@@ -70,7 +70,8 @@ func (r *reservations) skipDamaged(from, to cluster.Offset, now time.Time) {
 	}
 }
 
-// skipLost acknowledges the next fresh offset without delivering it. It returns false for any other offset.
+// skipLost acknowledges a lost record's offset without delivering it. It returns false unless o is the next unread
+// offset.
 func (r *reservations) skipLost(o cluster.Offset) bool {
 	if next, _ := r.unread(); o != next {
 		return false
@@ -113,7 +114,7 @@ func (r *reservations) expired(now time.Time, n int) []cluster.Offset {
 	return out
 }
 
-// reserve reserves an offset returned by expired or fresh. For any other offset it returns false.
+// reserve reserves an offset returned by expired or unread. For any other offset it returns false.
 func (r *reservations) reserve(o cluster.Offset, nonce uint64, now, deadline time.Time) bool {
 	switch h, ok := r.reserved[o]; {
 	case ok && h.deadline.After(now):

@@ -70,7 +70,8 @@ func (r *Router) missesFollower(id cluster.TopicID) {
 	}
 }
 
-// ifMissing calls fn under the lock and wakes the deliveries, unless the topic has routes.
+// ifMissing calls fn under the lock and wakes the deliveries, unless the topic has routes. It reports whether fn was
+// called.
 func (r *Router) ifMissing(id cluster.TopicID, fn func(removals)) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

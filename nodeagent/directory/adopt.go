@@ -16,11 +16,10 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
 
-// whyMoved is the notice left in place of an adopted directory once its files are deleted.
-//
 // Adoption leaves a directory in place, because the service must keep running with unchanged settings. The partition's
 // record refers to that path. When the partition is frozen or moves away, the directory is fenced like any other copy.
 
+// whyMoved is the notice left in place of an adopted directory once its files are deleted.
 const whyMoved = "naradctl-plane adopted the directory that was here. It is on another host by now, or was deleted; " +
 	"see `naradctl-plane topic list` and `cluster events`. This file prevents the service from starting empty. " +
 	"Remove it once nothing starts the service on this host."

@@ -17,7 +17,7 @@ import (
 // The copy writes no zeros, so the space that a service has reserved, such as a journal or ballast, is allocated
 // separately. Otherwise a write into it could fail on a full disk.
 
-// ordinaryAllocation is that of a file which occupies space for its whole length.
+// ordinaryAllocation describes a file that occupies space for its whole length.
 var ordinaryAllocation fstree.Allocation
 
 // allocate gives the staged files the space that they occupy on the source, and returns the paths that the caller must

@@ -120,7 +120,7 @@ func (s *Store) auditStandby(
 // atFreeze describes a copy just before its freeze fenced it.
 type atFreeze struct {
 	identity store.Identity
-	// omitted is the driver's answer. A later one may differ.
+	// omitted holds the patterns that the driver excluded from the copy at the freeze. A later call may return others.
 	omitted []string
 	// access is the treeaudit.Access of the root. The listing and the audit both read it only after the fence.
 	access string

@@ -45,7 +45,8 @@ func (s *Store) markAudit(p cluster.PartitionID, id store.Identity, move cluster
 	return nil
 }
 
-// ChangedSinceAudit implements extension.DirectoryStore. A new owner, mode or empty directory adds no data.
+// ChangedSinceAudit implements extension.DirectoryStore. It returns a file of an old copy that was written after the
+// audit began, or "". Changes of ownership or mode and new empty directories add no data, and are ignored.
 func (s *Store) ChangedSinceAudit(
 	p cluster.PartitionID, id store.Identity, move cluster.MoveID,
 ) (changed string, _ error) {

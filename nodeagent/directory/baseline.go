@@ -70,7 +70,7 @@ func statFiles(dir string, patterns driver.Files, see func(string, fstree.Info))
 	return files, err
 }
 
-// tailSum returns the checksum of the bytes just before the offset end.
+// tailSum returns the checksum of the bytes just before the offset end. ok is false if they cannot be read.
 func tailSum(path string, end int64) (sum uint32, ok bool) {
 	f, err := os.Open(path)
 	if err != nil {

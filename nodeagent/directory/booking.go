@@ -113,7 +113,7 @@ func (sl *slot) stagedRecord(move cluster.MoveID) record {
 	return record{Identity: store.Identity(move)}
 }
 
-// bookingsDir has a name that released versions have stored.
+// bookingsDir returns the directory of the bookings. It is named "claims" because earlier releases use that name.
 func (d rootDir) bookingsDir() string { return d.join("claims") }
 
 func (d rootDir) bookingFile(c *booking) string {
@@ -250,7 +250,7 @@ func (s *Store) bookPath(sl *slot, move cluster.MoveID) (*booking, error) {
 	return &next, s.root.saveBooking(sl, &next)
 }
 
-// checkNewBooking returns an error unless a new booking's names are free.
+// checkNewBooking returns an error if another move of the partition has booked c's path, or c's fenced path exists.
 func checkNewBooking(sl *slot, c *booking) error {
 	for _, other := range sl.bookings() {
 		if other.Path == c.Path {

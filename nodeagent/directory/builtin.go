@@ -7,10 +7,10 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/drivers/contract"
 )
 
-// hooks returns what the driver does beyond the public contract.
+// hooks returns the driver's internal calls, which the public driver interface lacks.
 func (o *Options) hooks() contract.Hooks { return o.abilities.Hooks }
 
-// extras returns the hooks that only this driver has.
+// extras returns the driver's optional hooks. A hook that the driver lacks is nil.
 func (o *Options) extras() contract.Extras { return o.abilities.Extras }
 
 // paused reports whether the copy's server is alive in the freeze of a warm move.
@@ -21,8 +21,9 @@ func (s *Store) paused(ctx context.Context, sl *slot, r record) (bool, error) {
 	return s.opts.extras().Pauses.Paused(ctx, sl.partition(r), sl.files(r).current())
 }
 
-// confirmPause runs after the fence. Invariant I1: a server that crashed before it may have been restarted unfrozen.
-// The standby outlasts that failure; see checkNoLostWrites.
+// confirmPause returns an error if a server that freezes in memory is no longer paused. It runs after the fence,
+// because a server that crashed earlier may have been restarted unfrozen (I1). The standby survives that failure; see
+// checkNoLostWrites.
 func (s *Store) confirmPause(ctx context.Context, sl *slot, r record) error {
 	if !s.FreezesInMemory() {
 		return nil
@@ -42,7 +43,8 @@ func (s *Store) stopPaused(sl *slot, r record) error {
 	return s.opts.extras().Pauses.StopPaused(s.life, sl.partition(r), sl.files(r).current())
 }
 
-// settle removes what moves have left on a served partition. The caller holds sl.structure.
+// settle undoes a served partition's preparation for a warm move, and waits until the service needs nothing more from
+// the driver. The caller holds sl.structure.
 func (s *Store) settle(sl *slot, r record) error {
 	settle := s.opts.extras().Settle
 	if err := s.undoReplication(sl); err != nil || settle == nil {

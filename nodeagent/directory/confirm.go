@@ -57,7 +57,8 @@ func (s *Store) ConfirmCopy(
 	return store.Confirmation{}, s.checkSupersedes(sl, move)
 }
 
-// checkSupersedes returns the evidence or the suspicion for which the old copy of a move is retained.
+// checkSupersedes returns an error if the active copy's files are lost, or may have been replaced since a move. That
+// move's old copy must then be retained.
 func (s *Store) checkSupersedes(sl *slot, move cluster.MoveID) error {
 	sl.structure.Lock()
 	defer sl.structure.Unlock()

@@ -10,7 +10,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/host/datadir"
 )
 
-// maxBaseName leaves room for the longest suffixes of a fenced directory within NAME_MAX.
+// maxBaseName limits a data directory's name, so that the name with its longest fence suffixes fits in NAME_MAX.
 const maxBaseName = 190
 
 // checkDataPath returns a BLOCKED error if a service's data may not be at dir, whatever dir holds. Adoptions and moves

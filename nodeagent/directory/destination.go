@@ -106,7 +106,8 @@ func (s *Store) survey(sl *slot, dir string) (booking, error) {
 	return c, blockIfPermanent(err)
 }
 
-// checkDestinationPath checks what does not depend on the contents of dir. It returns the topmost missing parent.
+// checkDestinationPath checks that dir is an allowed path without symbolic links, which the agent can create or rename.
+// It ignores the contents of dir, and returns the topmost missing parent, if any.
 func (s *Store) checkDestinationPath(dir string) (missing string, err error) {
 	if err := cluster.ValidateDirectory(dir); err != nil {
 		return "", blocked("%v", err)

@@ -28,8 +28,8 @@ func (s *Store) IsDown(p cluster.PartitionID) bool {
 	return s.opts.Starts && sl != nil && sl.awaitingStart() != nil
 }
 
-// stopped is awaitingStart without a service that runs although it cannot be opened, as when it rejects the driver's
-// login. The caller holds sl.structure.
+// stopped is like awaitingStart, but returns nil if the service runs although the copy cannot be opened, as when the
+// service rejects the driver's login. The caller holds sl.structure.
 func (s *Store) stopped(sl *slot) *record {
 	r := sl.awaitingStart()
 	if r == nil || s.supervisor.serverRuns(sl.files(*r).data) {
@@ -81,7 +81,8 @@ func (s *Store) AdmitStranded(p cluster.PartitionID, move cluster.MoveID) error 
 	return s.set(sl, *r)
 }
 
-// admitDown reports whether it has turned a failed open or thaw into an exit, which the agent must hear of.
+// admitDown lets a move copy the files of a stopped service, unless the move began while the service ran. changed means
+// that a failed open or thaw now counts as an exit, which the caller must report to the agent.
 func (s *Store) admitDown(sl *slot, move cluster.MoveID) (changed bool, err error) {
 	r := s.stopped(sl)
 	if r == nil || move <= r.LastMove && !r.movesWhileDown(move) {
@@ -152,7 +153,7 @@ func (s *Store) offerDown(ctx context.Context, sl *slot, r record, move cluster.
 	return out, err
 }
 
-// explainDown adds the way out to the error of a move that waits for its service to start.
+// explainDown extends the error of a move that waits for its service to start, with how to move the files instead.
 func (s *Store) explainDown(sl *slot, r record, err error) error {
 	if !s.IsDown(sl.p) || errors.Is(err, context.Canceled) {
 		return err

@@ -24,11 +24,12 @@ const (
 	timeSlack = time.Second
 )
 
-// fingerprint tells the files of a copy from others that have taken their place. It is immutable.
+// fingerprint tells the files of a copy from others that have taken their place. It records the file IDs of the
+// directory and of some entries, called anchors, which the driver names or which are sampled. It is immutable.
 type fingerprint struct {
 	Directory fstree.ID `json:"directory"`
 	Anchors   []anchor  `json:"anchors,omitempty"`
-	// Generation is the highest that was seen. See identifier.
+	// Generation is the highest checkpoint or snapshot number seen. See contract.Identity.
 	Generation uint64 `json:"generation,omitempty"`
 	// Sampled is the Unix time in nanoseconds at which arbitrary entries were chosen as anchors. It is zero if the
 	// driver named them.
@@ -45,7 +46,7 @@ func (a anchor) remainsIn(dir string) bool {
 	return err == nil && id == a.ID
 }
 
-// directoryID follows a symbolic link.
+// directoryID returns the file ID of dir, or of its target if dir is a symbolic link.
 func directoryID(dir string) (fstree.ID, error) { return fstree.IDOf(dir + "/.") }
 
 // isOf reports whether dir is the directory that f describes. f may be nil.
@@ -58,14 +59,16 @@ func (f *fingerprint) isOf(dir string) bool {
 // are reused. It is true for nil, which identifies no files.
 func (f *fingerprint) timed() bool { return f == nil || f.Directory.Born != 0 }
 
-// mayHaveIncluded reports false for a relative path that a complete sample did not include. f may be nil.
+// mayHaveIncluded reports whether a relative path may have existed when f was taken. It is false only if f sampled
+// every top-level entry, and the path's first element was not among them. f may be nil.
 func (f *fingerprint) mayHaveIncluded(path string) bool {
 	top, _, _ := strings.Cut(path, "/")
 	return f == nil || f.Sampled == 0 || len(f.Anchors) == maxSampled ||
 		slices.ContainsFunc(f.Anchors, func(a anchor) bool { return string(a.Path) == top })
 }
 
-// takeFingerprint returns nil if the directory or one of the driver's anchors is missing.
+// takeFingerprint identifies a partition's current files. It returns nil if the directory or one of the driver's
+// anchors is missing.
 func takeFingerprint(d driver.Driver, p driver.Partition) *fingerprint {
 	id, err := directoryID(p.Directory)
 	if err != nil {
@@ -100,7 +103,8 @@ func sampleEntries(dir string) []string {
 	return slices.DeleteFunc(names, func(name string) bool { return isFenceEntry(dir, name) })
 }
 
-// matches reports whether the partition's directory still has the files. A nil fingerprint matches anything.
+// matches reports whether the partition's directory still has the files that f identifies. A nil fingerprint matches
+// anything.
 func (f *fingerprint) matches(d driver.Driver, p driver.Partition) bool {
 	if f == nil {
 		return true
@@ -121,7 +125,7 @@ func (f *fingerprint) matches(d driver.Driver, p driver.Partition) bool {
 	return generation == 0 || generation >= f.Generation
 }
 
-// lostAnchors reports whether there were anchors, and none remains. f may be nil.
+// lostAnchors reports whether f has anchor entries, and all of them were deleted from dir or replaced. f may be nil.
 func (f *fingerprint) lostAnchors(dir string) bool {
 	return f != nil && len(f.Anchors) > 0 &&
 		!slices.ContainsFunc(f.Anchors, func(a anchor) bool { return a.remainsIn(dir) })
@@ -146,7 +150,7 @@ func (f *fingerprint) follow(d driver.Driver, p driver.Partition, uninterrupted 
 	return next
 }
 
-// outdated reports whether a sample has lost all of its entries, or is old.
+// outdated reports whether a sample has lost all of its entries, or is older than resampleAfter.
 func (f *fingerprint) outdated(dir string) bool {
 	return f.lostAnchors(dir) || time.Now().UnixNano()-f.Sampled > int64(resampleAfter)
 }

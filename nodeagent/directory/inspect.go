@@ -118,8 +118,8 @@ func (s *Store) InspectRestored(ctx context.Context, partition, dir string) (use
 	return nil, hindrances, err
 }
 
-// inspect examines a directory that a partition may adopt, or has adopted, and the processes that use it. ifEmpty is
-// the advice for an empty one.
+// inspect examines a directory that a partition may adopt, or has adopted, and the processes that use it. The results
+// are the same as Inspect's. ifEmpty is the advice in the error for an empty, unused directory.
 func (s *Store) inspect(
 	ctx context.Context, partition, dir string, processes []openfiles.Process, adopted bool, ifEmpty string,
 ) (users, hindrances []string, err error) {

@@ -98,8 +98,8 @@ func (s *Store) deletedFiles(sl *slot, dir string) map[string]bool {
 	return files
 }
 
-// usesDeletedData reports whether the service writes to deleted data files, and its directory has no others or was
-// already lost. A scratch file that was unlinked when it was created is not data.
+// usesDeletedData reports whether the service writes to deleted data files, and its directory has no other data files
+// or was already lost. A scratch file that was unlinked when it was created is not data.
 func (s *Store) usesDeletedData(sl *slot, r record, dir string) bool {
 	own := s.opts.hooks().OwnsFile
 	if bare, _ := holdsOnly(dir, own); !bare && sl.lostFiles == nil {

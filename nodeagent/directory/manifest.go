@@ -136,14 +136,14 @@ func walk(dir string, use driver.Files, fn func(path string, info fstree.Info) e
 	return fstree.Walk(dir, omitted(use), fn)
 }
 
-// omitted also skips the other copies that are fenced inside a mount point.
+// omitted returns a filter that skips the paths that the driver omits, and other copies fenced inside a mount point.
 func omitted(use driver.Files) fstree.Omit {
 	return func(path string, isDir bool) bool {
 		return isDir && strings.HasPrefix(path, mountAwayName) || len(use.Omitted) > 0 && use.IsOmitted(path)
 	}
 }
 
-// permanentErrors are those of a path that a retry does not fix.
+// permanentErrors are the file system errors that a retry does not fix.
 var permanentErrors = []syscall.Errno{
 	syscall.EACCES, syscall.EPERM, syscall.ENAMETOOLONG, syscall.EOVERFLOW, syscall.EIO, syscall.EBADMSG,
 }
@@ -165,7 +165,7 @@ func blockIfPermanent(err error) error {
 // validText returns the message of an error that may name any path as UTF-8, which protobuf requires.
 func validText(err error) string { return strings.ToValidUTF8(err.Error(), "?") }
 
-// needsCancel is blocked for a move that no retry can complete.
+// needsCancel returns a BLOCKED error whose remedy is to cancel the move, because no retry can complete it.
 func needsCancel(format string, args ...any) error {
 	return cluster.Blocked("", format, args...).WithRemedy(cluster.CancelMove)
 }

@@ -154,7 +154,8 @@ func removePlaceholders(dir string) error {
 	return err
 }
 
-// mountAwayExists never follows a symlink, because the service's account can create one in its own directory.
+// mountAwayExists reports whether a mount point has the subdirectory for its fenced files. It never follows a symlink,
+// because the service's account can create one in its own directory.
 func (f files) mountAwayExists() (bool, error) {
 	info, err := os.Lstat(f.away)
 	switch {
@@ -199,7 +200,8 @@ func (f files) unfenceMount() error {
 	return errors.Join(destroy.Remove(f.away, fenceFile), syncDir(f.data))
 }
 
-// mergeLostAndFound handles the lost+found of a copy that has arrived from another file system.
+// mergeLostAndFound moves an arrived copy's lost+found to the mount point. If the mount point has its own, the copy's
+// lost+found is removed if it is empty, and blocks the move otherwise.
 func (f files) mergeLostAndFound() error {
 	arrived, own := filepath.Join(f.away, lostAndFound), filepath.Join(f.data, lostAndFound)
 	switch {

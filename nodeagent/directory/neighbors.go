@@ -13,7 +13,7 @@ import (
 )
 
 // The paths of an adopted directory lie among an operator's files, and within reach of the node's other stores. A name
-// alone therefore does not prove that what has it belongs to a copy.
+// alone therefore does not prove that the file with that name belongs to a copy.
 
 // nodeStores returns all directory stores of the node, including s.
 func (s *Store) nodeStores() []*Store {
@@ -91,7 +91,8 @@ func (r record) checkFenceable() error {
 	return nil
 }
 
-// awayTaken reports whether something has the fenced name although a directory is in place.
+// awayTaken reports whether the fenced path is occupied although the data directory is at its unfenced path. It is
+// false for a mount point.
 func (f files) awayTaken() bool {
 	if info, err := os.Lstat(f.data); f.mounted() || err != nil || !info.IsDir() {
 		return false

@@ -95,7 +95,7 @@ func (s *Store) describeLocal(sl *slot, r record, problem health.Problem) extens
 	return out
 }
 
-// checkReleased reports a released copy until the release of its topic removes the record.
+// checkReleased reports a health problem for a released copy, until the release of its topic removes the record.
 func (pr *prober) checkReleased(sl *slot) {
 	var err error
 	if r, _ := sl.active(); r != nil && r.Released {

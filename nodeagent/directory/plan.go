@@ -23,10 +23,10 @@ const (
 	defaultWarmPause = time.Second
 	// hotFileAge is how recently a file must have changed for the estimate to assume that a freeze re-reads it.
 	hotFileAge = time.Minute
-	// hotSmallFileAge is the same for small files. Most are written once, and copied before the freeze.
+	// hotSmallFileAge is hotFileAge for small files. Most are written once, and copied before the freeze.
 	hotSmallFileAge = 2 * settled
-	// footprintLife is how long a manifest's walk also serves for estimates. The one before a freeze usually follows a
-	// manifest immediately.
+	// footprintLife is how long a manifest's walk also serves for estimates. The estimate before a freeze usually
+	// follows a manifest immediately.
 	footprintLife = time.Second
 )
 
@@ -135,7 +135,7 @@ const untimedStartNote = "the start time of this adopted service is unknown, so 
 func (r record) startUntimed() bool { return r.Adopted != "" && r.Arrival == "" && r.Opening == 0 }
 
 // protectOlderDestination swaps the plans of a warm offer if an older destination must copy files. Such a destination
-// reads only the first plan. A current one recognizes the warm fallback, and swaps them back.
+// reads only the first plan. A current destination recognizes the warm fallback, and swaps them back.
 func (s *Store) protectOlderDestination(out *store.Offer, offer driver.Offer) {
 	if reason := s.opts.hooks().OlderDestination(offer); reason != "" {
 		out.Plan, out.Fallback = out.Fallback, out.Plan
@@ -169,7 +169,8 @@ func (s *Store) driverOffer(ctx context.Context, p driver.Partition) (driver.Off
 	return s.checkedOffer(d.Offer(ctx, p))
 }
 
-// checkedOffer makes a driver's offer fit to send.
+// checkedOffer validates a driver's offer, makes its texts valid UTF-8, and clears Warm unless the driver can
+// replicate. ErrUnsupported yields an empty offer.
 func (s *Store) checkedOffer(offer driver.Offer, err error) (driver.Offer, error) {
 	if errors.Is(err, errors.ErrUnsupported) {
 		return driver.Offer{}, nil
@@ -315,7 +316,8 @@ func (s *Store) planArrival(
 	return s.forbidFallback(ctx, p, offer.Spec, dir, plan)
 }
 
-// selectMethod runs the destination's checks, or compares its standby if it has one.
+// selectMethod chooses between a warm move and a file move by running the destination's checks. If a standby already
+// exists, the standby is compared with its source instead.
 func (s *Store) selectMethod(
 	ctx context.Context, p cluster.PartitionID, offer store.Offer, dir string,
 ) (store.Plan, error) {

@@ -30,14 +30,14 @@ const (
 	readingName = "reading"
 	// checkedName holds a checkedMark, in JSON, from the check until the baseline is taken.
 	checkedName = "checked"
-	// changedName holds the paths that changed in that time, in JSON. It normally does not exist.
+	// changedName holds the paths that changed between the check and the baseline, in JSON. It normally does not exist.
 	changedName = "changed"
 	// rereadBudget is how many bytes of changed files are read again in full. For further files, see
 	// treeaudit.Tree.Digest.
 	rereadBudget = 16 << 20
 )
 
-// reading is the installed tree.
+// reading is the destination's listing of an installed copy's entries and digests, which the audit compares.
 type reading struct {
 	Entries []*treeaudit.Entry
 	// Mounted means that the root is a mount point, which the move did not create.
@@ -72,7 +72,7 @@ func (st *staging) readFiles(ctx context.Context, dir string) error {
 	})
 }
 
-// readInstalled reads the exposed copy, and starts to store the reading. The caller must wait for that.
+// readInstalled reads the exposed copy, and starts to store the reading. wait blocks until it is stored.
 //
 // Invariant I5: a file that has changed since its verification fails the attempt. The next attempt repairs the file.
 func (st *staging) readInstalled(ctx context.Context, at files) (wait func() error, _ error) {
@@ -131,7 +131,8 @@ type checkedMark struct {
 	Access string
 }
 
-// fenceChecked fences a copy after its check, and records its mark. That is not fsynced, as the baseline is not.
+// fenceChecked fences a copy after the driver's check, and writes a checkedMark to dir, from which later changes are
+// detected. Like the baseline, the mark is not fsynced.
 func fenceChecked(dir string, at files, position uint64) error {
 	mark := checkedMark{treeaudit.Now(filepath.Dir(at.away)), position, treeaudit.Access(at.data)}
 	if err := at.fence(fmt.Sprintf(whyPending, at.away)); err != nil {
@@ -160,7 +161,7 @@ func fenceChecked(dir string, at files, position uint64) error {
 func accessChanged(dir, before string) bool { return before != "" && treeaudit.Access(dir) != before }
 
 // predates reports whether an entry has changed since the mark. Fencing renames the root, or the entries of a mount
-// point.
+// point, which alters their change times, so their modification times are compared instead.
 func (m checkedMark) predates(at files, path string, info fstree.Info) bool {
 	s, mounted := stampOf(info), at.mounted()
 	switch {

@@ -78,8 +78,8 @@ func (s *Store) recordBaseline(sl *slot, r record, see func(string, fstree.Info)
 	}
 }
 
-// exposeIfServed removes the fence if a service started just before it was set. A driver stops only a service that runs
-// on the unfenced path. proven is as for fenceAndVerify.
+// exposeIfServed removes the fence if a service started just before the copy was fenced. A driver stops only a service
+// that runs on the unfenced path. proven is as for fenceAndVerify.
 func (s *Store) exposeIfServed(at files, proven bool) error {
 	if !s.opts.Starts {
 		return nil

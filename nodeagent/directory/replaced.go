@@ -56,7 +56,8 @@ func (s *Store) checkNotReplaced(sl *slot, r record, move cluster.MoveID) error 
 		"newer (to end the move and keep that copy: %s)", sl.files(r).data, cmdline.MoveCancel.With(r.Name))
 }
 
-// markReplaced disowns the copies of all moves so far, and reports whether that changed the record.
+// markReplaced notes that the copy's files were replaced, so the copies of all moves so far may hold data that this
+// copy lacks. It reports whether the record changed.
 func (r *record) markReplaced() bool {
 	before := r.Replaced
 	r.Replaced = max(before, r.LastMove, cluster.MoveID(r.Identity))
@@ -107,8 +108,8 @@ func (s *Store) holdsFiles(sl *slot, r record) bool {
 	return err == nil && !empty && sl.lostFiles == nil
 }
 
-// noteReplaced updates r and the active copy's record in memory. Clients may be waiting, so writing it is left to
-// trackFiles.
+// noteReplaced marks the files as replaced, in r and in the active copy's in-memory record. Clients may be waiting, so
+// writing the record is left to trackFiles.
 func (sl *slot) noteReplaced(r *record, log *zap.Logger) {
 	if r.markReplaced() {
 		log.Warn("the service's files may have been replaced, so earlier copies on other nodes are kept",
@@ -118,7 +119,7 @@ func (sl *slot) noteReplaced(r *record, log *zap.Logger) {
 	}
 }
 
-// setFingerprint updates the record as noteReplaced does, unless f is nil.
+// setFingerprint stores f, unless it is nil, in r and in the active copy's in-memory record. trackFiles saves it later.
 func (sl *slot) setFingerprint(r *record, f *fingerprint) {
 	if f != nil && f != r.Files {
 		r.Files = f

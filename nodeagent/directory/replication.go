@@ -174,7 +174,7 @@ func (s *Store) source(p cluster.PartitionID, move cluster.MoveID) (driver.Repli
 	if r == nil || !open || r.Replicating != move {
 		return nil, driver.Partition{}, fmt.Errorf("partition %s is not replicating for move %d", p, move)
 	}
-	// A standby reconnects by itself, and would take over whatever the server has now.
+	// A standby reconnects automatically, and would take over whatever the server has now.
 	if err := s.checkNotReplaced(sl, *r, move); err != nil {
 		return nil, driver.Partition{}, err
 	}

@@ -52,8 +52,8 @@ func (s *Store) chooseRetained(partition, dir string) error {
 	return s.set(sl, *r)
 }
 
-// followChosen returns where the files are that an operator has named as dir. A replacement first quarantines the
-// active copy, which renames its directory unless it is adopted.
+// followChosen returns the current path of the old copy that an operator has named, as dir, to replace a partition. A
+// replacement first quarantines the active copy, which renames its directory unless it is adopted.
 func (s *Store) followChosen(sl *slot, dir string) string {
 	if dir != filesIn(sl.activeDir()).away {
 		return dir
@@ -143,7 +143,8 @@ func (pr *prober) watchRetained(ctx context.Context) {
 	}
 }
 
-// checkRetained searches once. It takes the result of the previous search, and returns that of this one.
+// checkRetained returns the processes that use retained copies, by directory. It records a problem for each directory
+// that is also in before, the result of the previous search.
 func (pr *prober) checkRetained(before map[string]openfiles.Process) (used map[string]openfiles.Process) {
 	slots, retained := pr.slots.all(), map[string]*slot{}
 	for _, sl := range slots {

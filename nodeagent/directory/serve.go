@@ -182,7 +182,7 @@ func (s *Store) alreadyRunning(ctx context.Context, sl *slot, r record) (bool, e
 	}
 }
 
-// start has the driver open a copy. Until the first success, it refuses one that an earlier attempt has truncated.
+// start has the driver open a copy. Until the first success, it refuses a copy that an earlier attempt has truncated.
 func (s *Store) start(sl *slot, r record) error {
 	if err := s.beforeFirstStart(sl, r, false); err != nil {
 		return err
@@ -332,8 +332,9 @@ func unused(dir string, files driver.Files) error {
 	return blockIfUsed(openfiles.Writers(dir, omitted(files)))
 }
 
-// probablyUnused avoids renaming a directory under a running service. In a large tree it checks only the most recently
-// changed files, because clients are waiting and the check after the rename is the proof.
+// probablyUnused returns an error if a process can write to a file in dir, to avoid renaming a directory under a
+// running service. In a large tree it checks only the most recently changed files, because clients are waiting and the
+// check after the rename is the proof.
 func (l *listing) probablyUnused(dir string, files driver.Files) error {
 	const sample = 256
 	if len(l.nodes) <= 4*sample {

@@ -42,7 +42,7 @@ func (s *Store) othersAt(r record) []listedCopy {
 	})
 }
 
-// markShared durably tells the quarantined copies at the path of a new copy that it is no longer theirs.
+// markShared durably sets Shared on the quarantined copies whose path the new copy next takes over.
 func (s *Store) markShared(next record) error {
 	for _, c := range s.othersAt(next) {
 		at := c.files("")

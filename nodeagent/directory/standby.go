@@ -117,7 +117,8 @@ func (s *Store) TendStandby(
 }
 
 // compareStandby adds the standby's differences to the offer's blockers. A freeze follows only a ready standby and a
-// preflight, so it is never skipped. After an error the next attempt resumes the standby before it compares again.
+// preflight, so no freeze skips the comparison. After an error the next attempt resumes the standby before it compares
+// again.
 func (s *Store) compareStandby(ctx context.Context, sl *slot, offer store.Offer) (store.Plan, error) {
 	if !offer.Warm {
 		return offer.Plan, nil

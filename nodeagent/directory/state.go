@@ -119,7 +119,7 @@ func (sl *slot) finish(a *attempt, err error) (changed bool) {
 	return changed
 }
 
-// freezeProblem explains why a partition is neither served nor completely frozen. The error is nil if it is either.
+// freezeProblem explains why a partition is neither served nor completely frozen. The error is nil in all other states.
 func (sl *slot) freezeProblem() (health.Cause, error) {
 	sl.view.Lock()
 	defer sl.view.Unlock()

@@ -216,7 +216,8 @@ func (s *Store) locked(p cluster.PartitionID) *slot {
 
 func (s *Store) allSlots() []*slot { return s.slots.all() }
 
-// Prune forgets the partitions of deleted topics that have no copy here. None can be created without its topic's name.
+// Prune forgets the partitions of deleted topics that have no copy here. That is safe, because creating a copy requires
+// its topic's name.
 func (s *Store) Prune() {
 	s.slots.prune(func(p cluster.PartitionID) bool {
 		_, exists := s.opts.Name(p)

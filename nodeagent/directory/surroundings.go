@@ -17,7 +17,7 @@ import (
 
 const cronNote = "cron jobs do not move, and are not checked: look on the old host for any that use the service"
 
-// sourceUnitNotes names what uses the service of an open copy on this host.
+// sourceUnitNotes returns a dry run's notes on this host's systemd units and timers that use an open copy's service.
 func (s *Store) sourceUnitNotes(ctx context.Context, r record) (notes []string) {
 	switch {
 	case !systemd.Available():
@@ -56,7 +56,8 @@ func (s *Store) sourceUnitNotes(ctx context.Context, r record) (notes []string) 
 	return append(notes, cronNote)
 }
 
-// destinationUnitNotes names what this host lacks of an offered database's companions, and what uses its unit here.
+// destinationUnitNotes returns a dry run's notes on a database's companion units, such as backup timers, that this host
+// has not enabled, and on the local units that use the database's unit.
 func (s *Store) destinationUnitNotes(
 	ctx context.Context, p cluster.PartitionID, spec []byte, dir string,
 ) (notes []string) {
@@ -84,7 +85,8 @@ func leftBehind(units []string) string {
 	return "these units of the server are enabled only on its old host: " + strings.Join(units, ", ")
 }
 
-// expectCompanions records which companions of an arriving database this host lacks, for checkCompanions.
+// expectCompanions records which companion units of an arriving database, such as backup timers, this host lacks, for
+// checkCompanions.
 func (s *Store) expectCompanions(p cluster.PartitionID, spec []byte, dir string) error {
 	hooks := s.opts.extras().Units
 	if hooks == nil {
@@ -93,7 +95,8 @@ func (s *Store) expectCompanions(p cluster.PartitionID, spec []byte, dir string)
 	return hooks.ExpectCompanions(s.slot(p).files(record{Adopted: dir}).data, hooks.CompareCompanions(spec))
 }
 
-// checkCompanions returns an error that names the companions which the server in dir has lost in a move.
+// checkCompanions returns an error that names the companion units, such as backup timers, that the server in dir had
+// before a move and that this host has not enabled.
 func checkCompanions(hooks contract.Units, dir string) error {
 	missing := hooks.MissingCompanions(dir)
 	// Forget the enabled units, so that an operator can disable them later. The next probe retries a failure.

@@ -23,7 +23,8 @@ import (
 
 var _ extension.UnitKeeper = (*Store)(nil)
 
-// units returns nil unless the driver can keep a unit for a copy at dir.
+// units returns the driver's hooks for systemd units. It returns nil if the driver has no such hooks, or if dir, the
+// copy's adopted path, is empty.
 func (o *Options) units(dir string) contract.Units {
 	if dir == "" {
 		return nil
@@ -89,7 +90,7 @@ func (s *Store) unitOf(p cluster.PartitionID, dir string) (unit string, known bo
 	return t.Unit, known
 }
 
-// keepUnit tells the driver who runs the server of a copy that is about to be served.
+// keepUnit tells the driver which systemd unit, if any, runs the server of a copy that is about to be served.
 func (s *Store) keepUnit(sl *slot, r record) error {
 	units := s.opts.units(r.Adopted)
 	if unit, known := s.unitOf(sl.p, r.Adopted); units != nil && known {
@@ -147,8 +148,8 @@ func (s *Store) unreserveUnit(sl *slot, c *booking) error {
 	return s.withUnit(c.Path, contract.Units.RemoveGate)
 }
 
-// openGate opens the gate of a resumable copy, or updates its question. The caller holds sl.structure, and knows that
-// the copy is not closed.
+// openGate lets systemd start the unit of a resumable copy, or updates the ownership query that precedes each start.
+// The caller holds sl.structure, and knows that the copy is not closed.
 func (s *Store) openGate(sl *slot) error {
 	r, _ := sl.active()
 	if r == nil || !r.resumable() || s.opts.Question == nil || s.opts.keptUnit(r.Adopted) == "" {
@@ -159,8 +160,8 @@ func (s *Store) openGate(sl *slot) error {
 	})
 }
 
-// servedInUnit follows a successful serve. The rest of the work on the unit is left to the background, because clients
-// may be waiting. The caller holds sl.structure.
+// servedInUnit opens the gate of a copy's systemd unit after a successful serve. The rest of the work on the unit is
+// left to the background, because clients may be waiting. The caller holds sl.structure.
 func (s *Store) servedInUnit(sl *slot, r record) {
 	if s.opts.keptUnit(r.Adopted) == "" {
 		return
@@ -203,7 +204,8 @@ func (s *Store) noteUnitError(sl *slot, err error) {
 	sl.unitError = text
 }
 
-// unitActivity is contract.Units.UnitActivity. If systemd does not answer, the unit counts as busy.
+// unitActivity reports whether systemd is starting or stopping the unit for dir (busy), and whether the host's
+// administrator wants the unit to stay down (stopped). If systemd does not answer, the unit counts as busy.
 func (o *Options) unitActivity(dir string) (busy, stopped bool) {
 	if o.keptUnit(dir) == "" {
 		return false, false

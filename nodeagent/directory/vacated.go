@@ -30,7 +30,8 @@ func (s *Store) vacated(sl *slot, r record) bool {
 	return err == nil
 }
 
-// markVacated only logs a failure, because a full disk must not prevent the deletion of the copy.
+// markVacated durably records that a closed copy has returned its adopted path to the operator. It only logs a failure,
+// because a full disk must not prevent the deletion of the copy.
 func (s *Store) markVacated(sl *slot, r record) {
 	if !r.vacatesPath() {
 		return
@@ -44,7 +45,8 @@ func (s *Store) markVacated(sl *slot, r record) {
 	}
 }
 
-// clearVacated durably removes the marker. Invariant I1: it must be gone before the service starts again.
+// clearVacated durably removes the marker that markVacated wrote. Invariant I1: the marker must be gone before the
+// service starts again.
 func (s *Store) clearVacated(sl *slot, r record) error {
 	if r.Adopted == "" {
 		return nil

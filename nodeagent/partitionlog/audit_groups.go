@@ -42,8 +42,8 @@ type cursor struct {
 	Acked  cluster.OffsetRanges `json:"acked,omitempty"`
 }
 
-// cursorsOf returns the positions that a log with this state serves. None lies below its start, although a note that
-// was added to a closed copy, as by a forced promotion, is stored with offset zero.
+// cursorsOf returns the positions that a log with this state serves. Each is raised to the log start, because a note
+// that was added to a closed copy, as by a forced promotion, is stored with offset zero.
 func cursorsOf(st *state) map[string]cursor {
 	out := make(map[string]cursor, len(st.Groups))
 	for _, g := range st.Groups {
@@ -102,7 +102,7 @@ func (w *witness) noteOpened(l *Log) {
 	w.opened.Store(r)
 }
 
-// encodeFor returns nil unless the reading belongs to the move.
+// encodeFor returns the reading as JSON, or nil if r is nil or belongs to another move.
 func (r *reading) encodeFor(move cluster.MoveID) ([]byte, error) {
 	if r == nil || r.token.MoveID != move {
 		return nil, nil
@@ -153,7 +153,8 @@ func compareIdle(frozen, arrived *reading, elapsed time.Duration) (found []store
 	return found
 }
 
-// compareGroups checks the groups that arrived against the source's at its freeze and at its close.
+// compareGroups checks the groups that arrived against the source's at its freeze and at its close. skipping lists the
+// groups that arrived past an unacknowledged record, each with its final offset on the source.
 func compareGroups(frozen, closed, arrived map[string]cursor) (found []store.Mismatch, skipping []store.GroupOffset) {
 	for _, name := range slices.Sorted(maps.Keys(closed)) {
 		last := closed[name]

@@ -62,7 +62,7 @@ func countRecords(r cluster.OffsetRange, lost cluster.OffsetRanges) uint64 {
 // the length of a run of placeholders is only an upper bound, unless a note states that it is exact.
 const (
 	exactPrefix = "/exact/"
-	// maxExact bounds those notes. The newest are retained.
+	// maxExact bounds a log's notes of exact losses. The newest are retained.
 	maxExact = 64
 )
 
@@ -119,7 +119,7 @@ func (l *Log) noteExact(r Repaired) {
 	})
 }
 
-// pruneExactLocked drops the notes of ranges below start that no group has yet to be told of.
+// pruneExactLocked drops the exact-loss notes of ranges below start, unless a group still has a notice of that loss.
 func (l *Log) pruneExactLocked(start cluster.Offset) {
 	names := slices.Collect(maps.Keys(l.view.groups))
 	for _, r := range exactLosses(names) {

@@ -19,8 +19,9 @@ import (
 // promotion, or the identity of the copy that replaced a lost one; the first history is zero. A divergence records the
 // first reused offset.
 //
-// Marks, divergences, holds and fills are called notes. A note is stored as a consumer group with a name that clients
-// cannot use. The state files and manifests of every release carry groups, so notes always move with the partition.
+// Marks and divergences are notes, as are holds (Log.Hold), fills (Fill), gaps and notices (gaps.go), and exact losses
+// (backlog.go). A note is stored as a consumer group with a name that clients cannot use. The state files and manifests
+// of every release carry groups, so notes always move with the partition.
 const (
 	markPrefix       = "/mark/"
 	divergencePrefix = "/parted/"
@@ -216,7 +217,7 @@ func (l *Log) dropObsoleteHolds() {
 	}
 }
 
-// lowestHold returns the lowest offset retained for any current follower.
+// lowestHold returns the lowest offset retained for any current follower, or false if no follower has a hold.
 func (l *Log) lowestHold() (from cluster.Offset, any bool) {
 	l.view.RLock()
 	defer l.view.RUnlock()
@@ -244,8 +245,8 @@ func (l *Log) droppable(segs []*segment, n int) int {
 	return n
 }
 
-// shiftNote returns a group's name after renumbering. The names of marks and fills contain offsets, which must shift
-// too.
+// shiftNote returns a group's name after renumbering. The offsets in the names of marks, fills and gaps are shifted;
+// all other names are unchanged.
 func shiftNote(group string, by cluster.Offset) string {
 	if f, ok := parseFill(group); ok {
 		f.At += by

@@ -173,7 +173,7 @@ func (l *Log) expireGapsLocked(start cluster.Offset) {
 		}
 		for _, name := range groups {
 			at, to := l.clampLocked(l.view.groups[name]), min(g.To, start)
-			// Notes count as groups, so notices must leave room for new groups.
+			// Notes count as groups, so notices must leave capacity for new groups.
 			if from, _ := at.acked.Next(max(g.From, at.offset), to); from < to && len(l.view.groups) < MaxGroups/2 {
 				n := notice{cluster.OffsetRange{From: from, To: to}, name}
 				l.view.setGroup(n.String(), position{used: l.view.written})

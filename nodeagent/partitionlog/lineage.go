@@ -8,7 +8,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// Lineage returns the log's notes on the origin of its records, for SharedRuns.
+// Lineage returns the sorted names of all the log's notes except holds. SharedRuns and IsExactLoss interpret them.
 func (l *Log) Lineage() []string {
 	l.view.RLock()
 	defer l.view.RUnlock()

@@ -66,7 +66,7 @@ func (s *Store) walk(place string, fn func(sl *slot, dir string) error) error {
 	return nil
 }
 
-// meta describes the copy in dir. It sets damaged if the state file is unreadable.
+// meta describes the copy in dir, and lists its segments. It sets damaged if the state file is unreadable.
 func (s *Store) meta(dir string) (*copyMeta, []dirFile, error) {
 	segs, pending, err := readDir(s.fs, dir)
 	if err != nil {

@@ -59,7 +59,8 @@ func (sl *slot) empty() bool {
 	return v.active == nil && len(v.staged)+len(v.quarantined)+len(v.staging) == 0 && !sl.outbound.Load()
 }
 
-// removeIfEmpty needs no sync: a directory that reappears after a crash is removed again.
+// removeIfEmpty removes dir if it is empty. It needs no sync: a directory that reappears after a crash is removed
+// again.
 func (s *Store) removeIfEmpty(dir string) {
 	if names, err := s.fs.List(dir); err != nil || len(names) > 0 || s.gate().Remove(dir, emptyDirectory) != nil {
 		return

@@ -25,7 +25,7 @@ func (l *Log) readAhead(g *segment) *readAhead {
 	return r
 }
 
-// advance notes that n more bytes were read. It requests nothing while clients would wait behind the requests.
+// advance notes that n more bytes were read, and prefetches the next window, unless the pacer is yielding to clients.
 func (r *readAhead) advance(n int) {
 	r.read += int64(n)
 	if r.file == nil || r.store.opts.Pacer.Yields() {

@@ -82,7 +82,8 @@ const (
 type Store struct {
 	opts Options
 	fs   vfs.FS
-	// everFilling saves FillingTopics its scan, which every change of the routes would otherwise cause.
+	// everFilling is set once any log has been filling. Until then FillingTopics, which runs on every change of the
+	// routes, skips its scan.
 	everFilling atomic.Bool
 
 	mu struct {

@@ -82,7 +82,7 @@ func convert[To, From int | uint32](numbers []From) (out []To) {
 	return out
 }
 
-// valid makes text from the host fit a protobuf string.
+// valid replaces invalid UTF-8 in text from the host, because a protobuf string must be valid UTF-8.
 func valid(text string) string { return strings.ToValidUTF8(text, "?") }
 
 func serviceToProto(s cluster.Service) *planev1.Service {

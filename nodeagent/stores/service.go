@@ -112,7 +112,7 @@ func (s *Stores) Released() (dirs []string) {
 }
 
 // ForeignDirectories lists where the stores keep the files of old copies that no move has copied. If the node is
-// leaving, it first sets aside those of the remaining old copies. It is meant for this module's packages.
+// leaving, it first sets aside such files from the remaining old copies. It is meant for this module's packages.
 func (s *Stores) ForeignDirectories(leaving bool) (dirs []string) {
 	for _, other := range s.others {
 		if st := other.abilities.FormerHost; st != nil {
