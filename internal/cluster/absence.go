@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// TopicFate says what became of a topic that does not exist. Its values are those of the API.
+// TopicFate records why a topic does not exist. Its values are those of the API.
 type TopicFate uint8
 
 // The values of TopicFate.

@@ -69,7 +69,8 @@ type HomePath struct {
 	Directory, Disk string
 }
 
-// DirectoryOn returns the directory of a move to target that requests none. t is the partition's topic.
+// DirectoryOn returns the default directory of a move to target: the original path if an evacuated service is
+// returning, and otherwise the directory of the partition's topic t.
 func (a Assignment) DirectoryOn(target NodeID, t Topic) string {
 	if a.Returns(target, a.HomePath.Directory) {
 		return a.HomePath.Directory
@@ -185,7 +186,7 @@ type MoveStats struct {
 	Downtime time.Duration
 	// Warm means that the partition moved by replication instead of a file copy.
 	Warm bool
-	// StopWarning says what went wrong when the source stopped the service. It is normally empty.
+	// StopWarning describes what went wrong when the source stopped the service. It is normally empty.
 	StopWarning string `json:",omitempty"`
 }
 
@@ -220,7 +221,8 @@ func DrainReason(from NodeID) string { return "drain " + string(from) }
 // ReliefPrefix starts the reason of a move that frees space on a full disk.
 const ReliefPrefix = "relief: "
 
-// Origin says who started a move. Only the move's reason is stored, so OperatorReason and ReliefPrefix never change.
+// Origin identifies the initiator of a move. Only the move's reason is stored, so OperatorReason and ReliefPrefix never
+// change.
 type Origin uint8
 
 // The values of Origin. ByPlanner covers all of the planner's moves except disk relief.
@@ -241,7 +243,7 @@ func OriginOf(reason string) Origin {
 	return ByPlanner
 }
 
-// Origin returns who started the current move.
+// Origin returns the initiator of the current move.
 func (a Assignment) Origin() Origin { return OriginOf(a.Reason) }
 
 // MovePhase is the phase of a running move, as shown to operators. The phase comes from the destination's reports, and

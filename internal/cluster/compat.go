@@ -6,7 +6,7 @@ import "strings"
 // recognize a halt in no other way, so it never changes.
 const HaltedMarker = "halted to avoid"
 
-// Halted reports whether a blocked move stays so after its cause is fixed.
+// Halted reports whether a blocked move needs an operator's retry, even after the cause is fixed.
 func (p MoveProgress) Halted() bool {
 	return p.Remedy.Action == RetryMove || strings.Contains(p.LastError, HaltedMarker)
 }

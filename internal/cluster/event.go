@@ -122,8 +122,8 @@ var eventNames = [...]string{
 	"copy_deleted", "cutover_requested", "audit_failed",
 }
 
-// These start the lists of directories in the result of an EventNodeRemoved. The old copies come last, because an older
-// CLI advises deleting every directory of a result that starts with RetainedCopiesPrefix.
+// These prefixes start the lists of directories in the result of an EventNodeRemoved. The old copies come last, because
+// an older CLI advises deleting every directory of a result that starts with RetainedCopiesPrefix.
 const (
 	ForeignFilesPrefix     = "keep the files that no move has copied, in "
 	ReleasedServicesPrefix = "keep the files of released services in "

@@ -8,7 +8,7 @@ const (
 	IssuerNotice      = 30 * 24 * time.Hour
 )
 
-// Expiry says when a certificate and its issuers expire. The zero value means unknown.
+// Expiry holds the expiry times of a certificate and its issuers. The zero value means unknown.
 type Expiry struct {
 	// Name is the certificate's common name.
 	Name        string

@@ -19,8 +19,8 @@ const (
 	GateMaintenance       Gate = "maintenance"        // the source is not in maintenance
 )
 
-// Promotion holds the facts that decide whether a log's copy may be promoted without its source. The controllers
-// decide by it, and whatever announces a promotion asks it first.
+// Promotion holds the facts that decide whether a log's copy may be promoted without its source. The controllers'
+// decision and every announcement of a promotion use these facts, and therefore agree.
 type Promotion struct {
 	Source Node
 	// DeadHWM is the partition's high watermark in the source's last report.

@@ -14,7 +14,7 @@ type Action string
 const (
 	// CancelMove ends a move that no retry can complete.
 	CancelMove Action = "cancel_move"
-	// FreeSpace makes room on the move's destination.
+	// FreeSpace frees disk space on the move's destination.
 	FreeSpace Action = "free_space"
 	// RaiseMaxPause allows a longer downtime. The argument is a sufficient max_pause, such as "3s".
 	RaiseMaxPause Action = "raise_max_pause"

@@ -17,13 +17,13 @@ func IsUnitName(name string) bool { return unitPattern.MatchString(name) }
 // UnitFile returns the name of the file that defines a systemd service. For an instance, that is its template.
 func UnitFile(unit string) string { return unitInstance.ReplaceAllString(unit, "@.service") }
 
-// HasUnitOf reports whether the node can run a topic's server in the unit that the topic keeps, if it keeps one.
+// HasUnitOf reports whether the node has the file of the systemd unit t.Unit, or the topic needs no unit.
 func (n Node) HasUnitOf(t Topic) bool {
 	store, _ := n.Keeps(t.Store)
 	return t.Unit == "" || slices.Contains(strings.Fields(store.Units), UnitFile(t.Unit))
 }
 
-// CheckUnit returns a ReasonBlocked error unless n has the unit that the topic keeps.
+// CheckUnit returns a ReasonBlocked error unless n has the topic's systemd unit, or the topic needs no unit.
 func (t Topic) CheckUnit(n Node) *Error {
 	if n.HasUnitOf(t) {
 		return nil
@@ -33,7 +33,8 @@ func (t Topic) CheckUnit(n Node) *Error {
 		t.Name, t.Unit, n.ID)
 }
 
-// LosesUnit reports whether a replacement in dir on n ends the topic's use of its unit.
+// LosesUnit reports whether replacing the topic's lost data with the files in dir on n takes the server out of its
+// systemd unit. That happens if dir is not the topic's directory, or n lacks the unit.
 func (t Topic) LosesUnit(n Node, dir string) bool {
 	return t.Unit != "" && (dir != t.Directory || !n.HasUnitOf(t))
 }

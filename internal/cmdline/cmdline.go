@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// Effect says what a command does to data.
+// Effect classifies a command's effect on data.
 type Effect uint8
 
 // The values of Effect.
@@ -57,7 +57,7 @@ func (c Command) WithAll(args []string) Command {
 	return c
 }
 
-// Under returns a command of one program as the argument of another, such as sudo.
+// Under returns c prefixed with a wrapper program, such as sudo. c must be a single command, not a script.
 func (c Command) Under(program string) Command {
 	c.args = New(program).args + c.args
 	return c
@@ -102,7 +102,7 @@ func Each(commands ...Command) Command { return combine("; ", commands) }
 // Pipe returns a line that passes the output of each command to the next.
 func Pipe(commands ...Command) Command { return combine(" | ", commands) }
 
-// combine keeps the worst effect, and the last comment.
+// combine joins commands with a shell operator. The result has the most destructive effect, and the last comment.
 func combine(operator string, commands []Command) (out Command) {
 	var lines []string
 	for _, c := range commands {
@@ -187,7 +187,7 @@ func (c Command) Format(f fmt.State, verb rune) {
 	}
 }
 
-// Describe returns the description of a command's effect. That of a command which loses data is never empty.
+// Describe returns effect, the description of c's effect, or "deletes data" if effect is empty and c loses data.
 func Describe(effect string, c Command) string {
 	if effect == "" && c.LosesData() {
 		return "deletes data"

@@ -20,7 +20,8 @@ func CheckController(text string) error { return checkAddress(text, controllerPo
 // CheckAgent validates an agent's address. The error suggests a correction.
 func CheckAgent(text string) error { return checkAddress(text, agentPort) }
 
-// checkAddress validates an address to dial. It accepts 0.0.0.0, which reaches a daemon on the same host.
+// checkAddress validates an address to dial. It accepts 0.0.0.0, which reaches a daemon on the same host. usual is the
+// port that an error suggests.
 func checkAddress(text, usual string) error {
 	host, port, err := splitAddress(text, usual)
 	switch {
@@ -44,7 +45,8 @@ func checkPeerAddress(text string) error {
 	return nil
 }
 
-// splitAddress splits host:port. For malformed input, the error suggests the likely intent.
+// splitAddress splits host:port. For malformed input, the error suggests the likely intent. usual is the port to
+// suggest if text has no port.
 func splitAddress(text, usual string) (host, port string, err error) {
 	host, port, err = net.SplitHostPort(text)
 	if err == nil && validPort(port) && validHost(host) {

@@ -67,7 +67,8 @@ var (
 // joinLines turns a list with one element per line into a comma-separated one.
 func joinLines(text string) (string, error) { return lineBreaks.ReplaceAllString(trim(text), ","), nil }
 
-// uniqueKeys returns joinLines for KEY=VALUE lists. The function refuses a key that it has seen with another value.
+// uniqueKeys returns a function like joinLines for KEY=VALUE lists. The function refuses a key that is given two
+// different values, even in separate calls.
 func uniqueKeys() func(string) (string, error) {
 	seen := map[string]string{}
 	return func(text string) (string, error) {

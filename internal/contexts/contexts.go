@@ -190,7 +190,8 @@ func (s Store) Delete(name string) error {
 	return s.Use(None)
 }
 
-// Resolve returns None for that keyword in any case, unless a context has this exact name. It keeps any other name.
+// Resolve normalizes a context's name. Any capitalization of "none" becomes None, unless a context has that exact name.
+// Other names are returned unchanged.
 func (s Store) Resolve(name string) string {
 	if !strings.EqualFold(name, None) {
 		return name

@@ -66,7 +66,8 @@ func arriving(m Arrival) Verdict {
 	return v
 }
 
-// records returns the step for a staged log. Records never change, so any owner can answer for the source.
+// records returns the next step for the staged log of an abandoned move. Records never change, so any owner can answer
+// for the source.
 func records(f Facts) Step {
 	switch answer := f.Arrival.FromOwner; {
 	case answer == Intact:
@@ -86,7 +87,8 @@ func equalsOriginal(f Facts) bool {
 	return s != nil && s.Unchanged && a != nil && a.Owner == m.Source.Value && !a.BrokeAfter(m.Move.Value)
 }
 
-// original returns the step that follows from the answers about the data that a move read.
+// original returns the next step for an abandoned copy that may be the last copy. The step depends on whether the
+// source, or a later owner, confirms still having the original data.
 func original(f Facts) Step {
 	m, a := f.Arrival, f.Assignment
 	switch m.FromSource {

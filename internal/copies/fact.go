@@ -31,7 +31,7 @@ func NoDeparture() Departure {
 	}
 }
 
-// requirement names a fact for an operator, and says whether it was gathered.
+// requirement names a fact for an operator, and records whether it was gathered.
 type requirement struct {
 	name     string
 	gathered bool

@@ -50,7 +50,8 @@ type View struct {
 	linearizable bool
 }
 
-// WithAbsence returns v with the controllers' answer about a topic that does not exist.
+// WithAbsence returns v with the controllers' answer about a topic that does not exist. uncovered means that the copy
+// may have data from after the topic's deletion.
 func (v View) WithAbsence(absence cluster.Absence, uncovered bool) View {
 	v.Topic, v.Assignment, v.Absence, v.Uncovered = Missing, nil, Known(absence), Known(uncovered)
 	return v
@@ -67,7 +68,7 @@ func (v View) Of(self cluster.NodeID, c store.Copy) Facts { return Facts{View: v
 // Queue reports whether the copy is the partition's ingress queue, which has an identity but no place.
 func (f Facts) Queue() bool { return f.Copy.Place == 0 && f.Copy.Identity != 0 }
 
-// TopicState says whether a copy's topic exists.
+// TopicState records whether a copy's topic exists.
 type TopicState uint8
 
 // The values of TopicState.
@@ -107,7 +108,7 @@ type Departure struct {
 	// NothingRestored means that an earlier salvage has left the failed audit standing.
 	NothingRestored bool
 	// Held means that the copy is adopted data that needs no further audit, and waits for reclaim_adopted_after.
-	// Evicted says why its disk space is needed sooner.
+	// Evicted explains why the copy's disk space is needed sooner.
 	Held    Fact[bool]
 	Evicted Fact[string]
 	// Returning means that the partition was evacuated from this node, and that its move back could reuse the copy.
@@ -119,14 +120,14 @@ type Arrival struct {
 	// Move is known to be zero if there is no such move.
 	Move   Fact[cluster.MoveID]
 	Source Fact[cluster.NodeID]
-	// Content says what the copy would save if its source were lost.
+	// Content classifies the data that the copy would save if its source were lost.
 	Content Fact[Content]
 	// Guarded means that the source was frozen with its latest writes only in memory. Adopted means that deleting the
 	// topic keeps its data.
 	Guarded, Adopted Fact[bool]
 	// Replacing means that the move is in progress, and has to begin its copy again.
 	Replacing bool
-	// FromSource and FromOwner say whether those nodes still have the data that the move read.
+	// FromSource and FromOwner are the source's and the owner's answers about the data that the move read.
 	FromSource, FromOwner Answer
 }
 

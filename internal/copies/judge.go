@@ -19,8 +19,8 @@ func Judge(f Facts) Verdict {
 	return withPermits(f, v)
 }
 
-// Report is Judge for the facts that a node has gathered with its cached view. A copy that Judge would keep for lack of
-// a fact needs attention.
+// Report is like Judge, for listings made from a node's cached view. If a fact from the node's own records is missing,
+// a copy that is not in use is reported as needing attention.
 func Report(f Facts) Verdict {
 	v := Judge(f)
 	if name := f.lacksInRecords(); name != "" && v.Kind != InUse && !v.Kind.NeedsAttention() {
@@ -212,15 +212,15 @@ func moved(f Facts) Verdict {
 	return v
 }
 
-// returned reports whether a move back to this node has come far enough. The old copy must be quarantined, so that its
-// deletion cannot hit the newer copy, and the newer copy must be open. If the move needs the old copy's space, the
-// current owner's open copy is enough.
+// returned reports whether a move back to this node has come far enough to allow deleting the node's old copy. The old
+// copy must be quarantined, so that its deletion cannot hit the newer copy, and the newer copy must be open. If the
+// move needs the old copy's space, the current owner's open copy is enough.
 func returned(f Facts) bool {
 	return f.Copy.Place == store.Quarantined && f.Assignment.Opened && (f.owned() || f.Departure.Evicted.Value != "")
 }
 
-// passedOver judges a copy after a forced promotion, or after an operator or a restore has chosen another one. A log
-// is salvaged. A service's copy stays diverged.
+// passedOver judges a copy after a forced promotion, or after an operator or a restore has chosen another copy. A log
+// is salvaged. A service's copy gets the verdict diverged.
 func passedOver(f Facts, diverged Verdict) Verdict {
 	d := f.Departure
 	without := fmt.Sprintf("%s was promoted without this copy; ", d.Outcome.Value.Destination)
@@ -259,7 +259,7 @@ func salvaged(reason string, ownerIntact bool) Verdict {
 	return v
 }
 
-// refusal returns Verdict.Refusal.
+// refusal returns the reason why an operator may not discard the copy now, or "".
 func refusal(f Facts, v Verdict) string {
 	c, a := f.Copy, f.Assignment
 	switch {
@@ -289,7 +289,7 @@ func refusal(f Facts, v Verdict) string {
 	return ""
 }
 
-// blocksDrain returns Verdict.BlocksDrain.
+// blocksDrain reports whether the copy must be gone before its node can leave the cluster.
 func blocksDrain(f Facts, v Verdict) bool {
 	switch flipped := f.Departure.ended(cluster.OutcomeFlipped); {
 	case f.Queue(): // the drain waits for its records

@@ -68,7 +68,7 @@ func (o Order[T, K]) Apply(before, changed []T, removed []K) []T {
 	return after
 }
 
-// Find returns the index of the element with the key.
+// Find returns the index of the element with the key, and whether that element exists.
 func (o Order[T, K]) Find(list []T, key K) (int, bool) {
 	return sort.Find(len(list), func(i int) int { return o.Compare(key, o.Key(&list[i])) })
 }

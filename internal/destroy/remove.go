@@ -65,7 +65,7 @@ func Trash(path, trash string, why Evidence) error {
 	return os.Rename(path, trash)
 }
 
-// Freeing a large file at once delays every fsync on the file system: by 12 ms for 64 MiB if it discards blocks.
+// Freeing a large file in one step delays every fsync on the file system: by 12 ms for 64 MiB if it discards blocks.
 // Sweep therefore frees files from the end, at up to 800 MB/s, as RocksDB's SstFileManager does.
 const (
 	sweepStep  = 4 << 20

@@ -10,10 +10,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// FS is the gate for a Pebble file system, which is either the real one or a simulated one without mounts and links.
+// FS applies this package's evidence checks to a Pebble file system, which is either real, or simulated without mounts
+// and links.
 type FS struct{ fs vfs.FS }
 
-// On returns the gate for fs.
+// On wraps fs in an FS.
 func On(fs vfs.FS) FS { return FS{fs} }
 
 // Remove removes a file or an empty directory.

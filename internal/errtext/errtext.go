@@ -34,7 +34,8 @@ func (n Names) Partition(p cluster.PartitionID) string {
 	return p.String()
 }
 
-// numbered requires the word "partition", because paths and WAL positions look like IDs too.
+// numbered matches a partition's numeric ID. The pattern requires the word "partition", because paths and WAL positions
+// look like IDs too.
 var numbered = regexp.MustCompile(`\bpartition (\d+)/(\d+)\b`)
 
 // ReplaceIDs replaces the IDs of partitions with their names.

@@ -10,7 +10,7 @@ import (
 // Abilities is everything that a store can do. Each field after Store is the same store as an optional interface, or
 // nil if it lacks that interface. The value is shared, so callers must not change it.
 //
-// destroy.Recorder is not listed: only the gate for deletions may use it.
+// destroy.Recorder is not listed: only package destroy may use it.
 type Abilities struct {
 	Store store.PartitionStore
 

@@ -104,14 +104,14 @@ type DirectoryStore interface {
 type DownSource interface {
 	// IsDown reports whether a partition's service has exited or fails to start. It does no I/O.
 	IsDown(p cluster.PartitionID) bool
-	// AdmitDown lets a move copy the files of such a service, and opens the copy for it. The caller has confirmed that
-	// an operator started the move, and that this node is the owner. It refuses a copy that is damaged or suspected. It
-	// does nothing if the service runs, or did when the move began.
+	// AdmitDown lets a move copy the files of a service that is down, and opens the copy for the move. The caller has
+	// confirmed that an operator started the move, and that this node is the owner. It refuses a copy that is damaged
+	// or suspected. It does nothing if the service runs, or did when the move began.
 	AdmitDown(p cluster.PartitionID, move cluster.MoveID) error
 	// AdmitStranded lets a move freeze a copy whose files a failed start has changed. The caller has confirmed that an
 	// operator started the move, and that the controllers list the partition as stranded on this node.
 	AdmitStranded(p cluster.PartitionID, move cluster.MoveID) error
-	// ForecastDown is the Offer of a dry run for such a move. It changes nothing.
+	// ForecastDown is the Offer of a dry run for the move of a service that is down. It changes nothing.
 	ForecastDown(ctx context.Context, p cluster.PartitionID) (*store.Offer, error)
 }
 

@@ -11,9 +11,9 @@ import (
 type FormerHost interface {
 	// ForeignDirectories returns the directories that hold the files of old copies that no move has copied.
 	ForeignDirectories() []string
-	// SetAsideForeign moves such files out of the remaining old copies, which an operator deletes after the node has
-	// left. It returns the paths that it has not moved.
+	// SetAsideForeign moves the files that no move has copied out of the remaining old copies, which an operator
+	// deletes after the node has left. It returns the paths that it has not moved.
 	SetAsideForeign() (remaining []string)
-	// DescribeForwarding is like DirectoryStore.PlanForwarding, but also reports whom the service admits.
+	// DescribeForwarding is like DirectoryStore.PlanForwarding, but also reports which clients the service admits.
 	DescribeForwarding(ctx context.Context, p cluster.PartitionID) (listen.Forwarding, error)
 }

@@ -22,7 +22,7 @@ type PageSource interface {
 	SampleChanges(ctx context.Context, p cluster.PartitionID) ChangeSample
 }
 
-// ChangeSample says that clients rewrote Changed of Compared bytes within Window.
+// ChangeSample records that clients rewrote Changed of Compared bytes within Window.
 type ChangeSample struct {
 	Compared, Changed cluster.Bytes
 	Window            time.Duration

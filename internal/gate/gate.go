@@ -32,7 +32,7 @@ const (
 	suffix = ".gate"
 )
 
-// RunDir holds the facts that a reboot ends.
+// RunDir holds the gates' marker files, which must not survive a reboot.
 const RunDir = "/run/naradctl-plane-gates"
 
 // ErrClosed is the refusal of a closed gate.
@@ -40,7 +40,7 @@ var ErrClosed = errors.New("this host does not serve its data: it has moved, is 
 
 var ownFile = destroy.Scratch("a file of a unit's gate")
 
-// Question is the content of an open gate: what to ask the cluster before a start, and whom.
+// Question is the content of an open gate: the ownership to confirm before a start, and the daemons to ask.
 type Question struct {
 	Node      cluster.NodeID      `json:"node"`
 	Partition cluster.PartitionID `json:"partition"`
@@ -65,7 +65,7 @@ type Question struct {
 type Gate struct {
 	// Path is the file that exists while the gate is open.
 	Path string
-	// Run is the directory of the permit and of the debt.
+	// Run is the directory of the marker files that Permit and Owe write.
 	Run string
 }
 
@@ -113,7 +113,8 @@ func (g Gate) Permit() error { return g.mark(g.permit(), strconv.Itoa(os.Getpid(
 // Revoke ends an unused permit.
 func (g Gate) Revoke() error { return destroy.RemoveAll(g.permit(), ownFile) }
 
-// Owe records that the agent is to start the unit, although it has not crashed. The next start that passes ends that.
+// Owe records that the agent must start the unit, although the unit has not crashed. The next successful Pass clears
+// the record.
 func (g Gate) Owe() error { return g.mark(g.debt(), "") }
 
 // Owed reports whether a start was refused or Owe was called, and no start has passed since.

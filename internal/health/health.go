@@ -50,7 +50,8 @@ const (
 	RestartNeeded Cause = "restart_needed"
 	// IndexSuspect means that a database has moved to another collation library, and has since failed its check.
 	IndexSuspect Cause = "index_suspect"
-	// CollationChanged means that this check is running, or has passed and leaves a step to do. It degrades nothing.
+	// CollationChanged means that the index check after a move to another collation library is running, or has passed
+	// and leaves a step to do. It degrades nothing.
 	CollationChanged Cause = "collation_changed"
 	// TimersLeft means that a database has timers that are enabled only on its old host. It degrades nothing.
 	TimersLeft Cause = "timers_left"

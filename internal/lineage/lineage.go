@@ -67,8 +67,8 @@ func (m *Memory) Prior(v View) cluster.Revision {
 	return max(m.Joined, v.Revision)
 }
 
-// Seen returns revisions at which the agent knew the topics of its view. A restored cluster uses the highest that
-// precedes it.
+// Seen returns revisions at which the agent knew the topics of its view. A restored cluster uses the highest of these
+// revisions that precedes its own first revision.
 func (m *Memory) Seen(v View) []uint64 {
 	return []uint64{uint64(m.Before), uint64(m.Base), uint64(v.Revision)}
 }

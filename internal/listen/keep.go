@@ -20,7 +20,8 @@ type Access struct {
 	Obstacles []string
 	// File holds the rules by address, if the service has any.
 	File string
-	// Allow is whom the rules admit. If it is empty, Problem says why the operator must name the networks.
+	// Allow lists the networks that the rules admit. If it is empty, Problem explains why the operator must name the
+	// networks.
 	Allow   []netip.Prefix
 	Problem string
 }

@@ -84,7 +84,8 @@ func (d Destination) has(ip netip.Addr) bool {
 }
 
 // inSubnetOf returns the destination's address in the subnet of one of ips. Of overlapping subnets the narrowest
-// counts, as in routing. In it, the advertised address is preferred, and then the same one.
+// counts, as in routing. Within that subnet, the advertised address is preferred, and then an address in ips. The
+// boolean is false if no subnet matches.
 func (d Destination) inSubnetOf(ips []netip.Addr) (netip.Addr, bool) {
 	var found []netip.Prefix
 	for _, p := range d.Interfaces {

@@ -72,7 +72,7 @@ func Admitted(published []string) Networks {
 	return All()
 }
 
-// Clients describes whom a proxy with these networks admits.
+// Clients describes the clients that a proxy with these networks admits.
 func (n Networks) Clients() string {
 	if n.Covers(All()) {
 		return "all clients"

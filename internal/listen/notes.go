@@ -18,7 +18,7 @@ const WarningPrefix = "warning: "
 // maxNamed bounds the addresses in one note.
 const maxNamed = 8
 
-// Sockets describes where a service listens, and who is connected to it.
+// Sockets describes where a service listens, and the connected clients.
 type Sockets struct {
 	TCP  []netip.AddrPort
 	Unix []string
@@ -34,7 +34,7 @@ type Service struct {
 	Partition, Host string
 	// Mapped means that its driver adapts the listening addresses to the new host, and reports the result.
 	Mapped bool
-	// Advice says how to make it accept other hosts. It may be empty.
+	// Advice explains how to make the service accept other hosts. It may be empty.
 	Advice string
 	// Kept lists the TCP addresses that its host will forward.
 	Kept []string
@@ -103,7 +103,7 @@ func (s Service) addresses() string {
 	return capped(slices.Compact(list))
 }
 
-// unmappedNote says where a service will listen whose configuration the product does not know.
+// unmappedNote describes where a service will listen whose configuration the product does not know.
 func (s Service) unmappedNote() string {
 	var bound []string
 	for _, a := range s.TCP {
@@ -120,7 +120,7 @@ func (s Service) unmappedNote() string {
 		capped(slices.Compact(bound)))
 }
 
-// NewAddressesNote says where a service will listen. hosts are the results of Map.
+// NewAddressesNote describes where a service will listen. hosts are the results of Map.
 func NewAddressesNote(hosts []string, ports ...int) string {
 	var list []string
 	for _, port := range ports {

@@ -9,7 +9,7 @@ import (
 const (
 	// A Job counts as slowed once it has waited for notableDelay within a second. Shorter waits only smooth its bursts.
 	notableDelay = 200 * time.Millisecond
-	// slowedFor is how long that lasts. It spans several heartbeats, so that a report is steady.
+	// slowedFor is how long a Job then counts as slowed. It spans several heartbeats, so that a report is steady.
 	slowedFor = 3 * time.Second
 )
 

@@ -46,7 +46,7 @@ const (
 type Law struct {
 	// Initial is the rate at which work begins, in bytes per second. It may be infinite.
 	Initial float64
-	// Harmless is the latency up to which none is slow, whatever the baseline.
+	// Harmless is the threshold up to which a latency never counts as slow, whatever the baseline.
 	Harmless time.Duration
 	// Horizon is how long clients count as present after the latest latency.
 	Horizon time.Duration
@@ -155,7 +155,7 @@ func (l Law) adjust(rate, throughput, slow float64) float64 {
 	return max(min(rate, ceiling)*factor, MinRate)
 }
 
-// remember returns the undisturbed latencies with an even selection of a window's added.
+// remember appends an evenly spaced sample of latencies to undisturbed, and returns the latest maxBaseline values.
 func remember(undisturbed, latencies []time.Duration) []time.Duration {
 	out := slices.Clip(undisturbed)
 	n := min(len(latencies), baselinePerWindow)

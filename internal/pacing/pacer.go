@@ -51,7 +51,7 @@ func (p *Pacer) SetDisabled(disabled bool) {
 	p.disabled = disabled
 }
 
-// Yields reports whether background work has to consider clients.
+// Yields reports whether background work is currently rate-limited in favor of active clients.
 func (p *Pacer) Yields() bool {
 	if p == nil {
 		return false

@@ -39,8 +39,8 @@ func IndexFinding(f *planev1.MoveForecast, code string) int {
 	return slices.IndexFunc(f.GetFindings(), func(found *planev1.Finding) bool { return found.GetCode() == code })
 }
 
-// BlockedOutlook says what happens once the blocker of a move is fixed, as the end of a sentence. It is empty if the
-// move needs a command even then. Only the cutover of a service interrupts clients, so only that is worth timing.
+// BlockedOutlook describes what happens once the blocker of a move is fixed, as the end of a sentence. It is empty if
+// the move needs a command even then. Only the cutover of a service interrupts clients, so only that is worth timing.
 func BlockedOutlook(p cluster.MoveProgress, topic string, held, isService bool) string {
 	const continues = "; once that is fixed, the move continues automatically"
 	switch {

@@ -24,7 +24,7 @@ type Calls struct {
 	Without []string
 }
 
-// measured takes the name of a service or of one of its methods.
+// measured reports whether calls are measured for name, which is "service" or "service/method".
 func (c Calls) measured(name string) bool {
 	service, _, _ := strings.Cut(name, "/")
 	return !slices.Contains(c.Without, service)

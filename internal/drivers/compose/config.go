@@ -174,8 +174,8 @@ func (c *config) builds(ref string) bool {
 	return false
 }
 
-// selection returns the sorted names of the services to start, with their dependencies. Without any record, it selects
-// what "compose up" would.
+// selection returns the sorted names of the services to start, with their dependencies. If recorded is empty, the
+// result is the services that "compose up" would start.
 func (c *config) selection(recorded map[string]serviceState) []string {
 	selected := map[string]bool{}
 	var add func(name string)
@@ -267,7 +267,7 @@ func (d *Driver) compose(ctx context.Context, c *config, args ...string) ([]byte
 	return out, nil
 }
 
-// render has Compose resolve files. input is the one that is named "-".
+// render runs "compose config" and parses the result. input is the content of the Compose file named "-", if any.
 func (d *Driver) render(ctx context.Context, from source, input []byte) (*config, error) {
 	program, err := d.findProgram(ctx)
 	if err != nil {
@@ -362,7 +362,8 @@ type cachedConfig struct {
 	read       time.Time
 }
 
-// cacheKey changes with the options and with the files that they name.
+// cacheKey identifies the inputs of a cached configuration: the Compose options, and the sizes and modification times
+// of the Compose and environment files.
 func (p *project) cacheKey() string {
 	key := fmt.Sprint(p.options(p.dir))
 	for _, path := range slices.Concat(p.files(p.dir), p.EnvFiles, []string{filepath.Join(p.WorkDir, ".env")}) {
@@ -373,7 +374,8 @@ func (p *project) cacheKey() string {
 	return key
 }
 
-// recentConfig is currentConfig for probes, and for steps that clients wait for.
+// recentConfig is like currentConfig, but reuses a result for up to configLife. Running Compose is too slow for probes,
+// and for steps that clients wait for.
 func (d *Driver) recentConfig(ctx context.Context, p *project) (*config, error) {
 	stored, _ := d.configs.Load(p.dir)
 	c, ok := stored.(cachedConfig)

@@ -43,10 +43,10 @@ func (*Driver) OwnsFile(name string) bool { return name == stateName }
 
 // The remaining methods are the hooks in which this driver has nothing to do.
 
-// Anchors has none, so the agent samples the directory.
+// Anchors returns nil, so the agent identifies the directory by a sample of its files.
 func (*Driver) Anchors(driver.Partition) []string { return nil }
 
-// Generation is unknown.
+// Generation returns zero: the driver cannot tell how recent a project's data is.
 func (*Driver) Generation(driver.Partition) uint64 { return 0 }
 
 // IsServer is true: Locate returns only the project's processes.
@@ -55,10 +55,10 @@ func (*Driver) IsServer(string) bool { return true }
 // Servers is unsupported: a project is adopted by its directory.
 func (*Driver) Servers() (map[string]int, error) { return nil, errors.ErrUnsupported }
 
-// Vacate has no steps: Preflight names what is in the way.
+// Vacate returns no steps: Preflight reports the conflicts on a destination.
 func (*Driver) Vacate(context.Context, driver.Partition, []int) []hostcmd.Step { return nil }
 
-// Arriving has nothing to forget.
+// Arriving does nothing: the driver has no state to discard before a copy arrives.
 func (*Driver) Arriving(string) error { return nil }
 
 // OlderDestination is empty: there are no warm moves.
@@ -69,7 +69,7 @@ func (*Driver) Compare(context.Context, driver.Partition, driver.Offer) ([]contr
 	return nil, nil
 }
 
-// RecognizeStandby knows no standby.
+// RecognizeStandby reports "unknown": this driver creates no standbys.
 func (*Driver) RecognizeStandby(driver.Partition) (ours, known bool) { return false, false }
 
 // KeepStandby has nothing to do: a file move's copy starts as it is.

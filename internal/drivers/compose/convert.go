@@ -105,7 +105,8 @@ func (p *project) volumePath(volume string) string {
 	return filepath.Join(p.workDir(), volumesDir, filepath.Base(p.Conversion.Volumes[volume]))
 }
 
-// planConversion returns nil if the project has no volumes.
+// planConversion plans and checks the conversion of a running project's volumes to bind mounts. The plan is nil if
+// there is no volume to convert. Unless dryRun is set, volumes that no container has used yet are created.
 func (d *Driver) planConversion(ctx context.Context, p *project, external []string, dryRun bool) (*conversion, error) {
 	if !p.runs() {
 		return nil, refuse("no Compose project runs in %s: start it first, because only its containers show all of "+
@@ -156,7 +157,8 @@ func (d *Driver) planConversion(ctx context.Context, p *project, external []stri
 	return plan, err
 }
 
-// checkOverride refuses an override that Compose would reject once it is too late to go back.
+// checkOverride has Compose validate text, the future override file at path. A later rejection would come when the
+// conversion can no longer be undone.
 func (d *Driver) checkOverride(ctx context.Context, p *project, path, text string) error {
 	candidate, err := os.CreateTemp("", "naradctl-plane-override-*.yaml")
 	if err != nil {

@@ -30,7 +30,7 @@ func (d *Driver) newSurvey(ctx context.Context, p *project, c *config) (s *surve
 	return s, d.readInjected(ctx, s)
 }
 
-// checkReproducible returns a survey whose blockers say why a start would not reproduce what runs now.
+// checkReproducible returns a survey whose blockers explain why a start would not reproduce what runs now.
 func (d *Driver) checkReproducible(ctx context.Context, p *project, c *config) (*survey, error) {
 	s, err := d.newSurvey(ctx, p, c)
 	if err != nil {
@@ -197,8 +197,8 @@ func (s *survey) unexplainedVariables(c container, declared service) []string {
 	return slices.DeleteFunc(s.differingVariables(c, declared), declared.isProxyVariable)
 }
 
-// differingVariables returns the sorted names of the variables that a new container would not have as this one does.
-// Older versions of Compose do not even list a variable that is passed on from the shell.
+// differingVariables returns the sorted names of the variables that would differ if container c were recreated. Older
+// versions of Compose do not even list a variable that is passed on from the shell.
 func (s *survey) differingVariables(c container, declared service) (names []string) {
 	got, ofImage := variablesOf(c.Config.Env), variablesOf(s.images[s.config.image(c.service())].Config.Env)
 	for key, want := range declared.Environment {

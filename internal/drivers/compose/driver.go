@@ -100,7 +100,7 @@ func (*Driver) Files(context.Context, driver.Partition, time.Duration) (driver.F
 	return driver.Files{}, nil
 }
 
-// lock takes the lock of a project's directory. A directory that does not exist needs none.
+// lock takes the lock of a project's directory. A directory that does not exist needs no lock.
 func lock(ctx context.Context, dir string) (unlock func(), err error) {
 	f, err := os.Open(dir)
 	if errors.Is(err, fs.ErrNotExist) {

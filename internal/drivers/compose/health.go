@@ -21,8 +21,8 @@ const (
 	// minUptime is how long a container without a health check must run to count as started. One that has already
 	// crashed needs three times as long.
 	minUptime = time.Second
-	// listenPatience is how long such a container may take to listen on its ports again. It then counts as started, and
-	// the leader's check reports the port.
+	// listenPatience is how long a container without a health check may take to listen on its ports again. It then
+	// counts as started, and the leader's check reports the port.
 	listenPatience = 2 * time.Minute
 	// restartPatience is how long a container may keep crashing once its dependencies are up.
 	restartPatience = 30 * time.Second
@@ -48,7 +48,8 @@ func checkBudget(h engine.Healthcheck) time.Duration {
 	return h.StartPeriod + retries*cmp.Or(h.Interval, defaultCheckInterval) + cmp.Or(h.Timeout, defaultCheckTimeout)
 }
 
-// await waits until a container that has just been started reaches a goal. ports are those that it served before.
+// await waits until a newly started container reaches the goal g. ports are the ports that the service listened on
+// before the stop. Restarts are tolerated until restartPatience after dependenciesSettled becomes true.
 func (d *Driver) await(
 	ctx context.Context, c container, g goal, ports []uint16, dependenciesSettled func() bool,
 ) (err error) {

@@ -12,7 +12,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/host/users"
 )
 
-// Compose replaces "~" and $HOME with the home directory of whoever runs it, and no label records that user. The
+// Compose replaces "~" and $HOME with the home directory of the invoking user, and no label records that user. The
 // containers show the result, so the driver uses the home directory with which the files explain them best.
 
 // home returns the value of HOME for Compose.

@@ -143,8 +143,9 @@ func (d *Driver) Provision(ctx context.Context, text []byte) (blockers []string,
 	return blockers, nil
 }
 
-// pullNote announces a pull. With Docker's containerd store, an image that was built locally has a digest too, so only
-// the registry can tell. Podman has no call for asking it.
+// pullNote returns a dry run's note that an image will be pulled, or a warning if no registry offers the image. With
+// Docker's containerd store, an image that was built locally has a digest too, so only the registry can tell. Podman
+// has no call for querying a registry.
 func (d *Driver) pullNote(ctx context.Context, from spec, want image) string {
 	ctx, cancel := context.WithTimeout(ctx, locateTime)
 	defer cancel()
@@ -189,7 +190,8 @@ type pulls struct {
 	active map[string]chan error
 }
 
-// await starts a pull unless one with the same key has a result pending, and waits for that result until ctx ends.
+// await starts pull in the background, unless a pull with the same key is running or has an unread result, and waits
+// for the result. finished is false if ctx ends first; the pull then continues.
 func (p *pulls) await(ctx context.Context, key string, pull func(context.Context) error) (finished bool, err error) {
 	p.mu.Lock()
 	result := p.active[key]

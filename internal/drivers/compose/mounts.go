@@ -101,7 +101,7 @@ func (d *Driver) declaredVolumes(ctx context.Context, c *config) (names []string
 
 func (p *project) workDir() string { return absolute(p.dir, p.WorkDir) }
 
-// volumeNamed returns the declaration of the engine's volume with a name. An anonymous volume has an empty one.
+// volumeNamed returns the Compose declaration of the named engine volume, or the zero value for an anonymous volume.
 func (c *config) volumeNamed(name string) resource {
 	return c.Volumes[c.volumeKey(name)]
 }
@@ -225,7 +225,8 @@ func (s *survey) checkFiles() {
 	}
 }
 
-// statOnHost is os.Stat without the agent's sandbox, which hides devices and home directories. Process 1 has none.
+// statOnHost is like os.Lstat, but also finds the devices and home directories that the agent's sandbox hides. Such
+// paths are resolved through the root of process 1, which has no sandbox.
 func statOnHost(path string) (fs.FileInfo, error) {
 	info, err := os.Lstat(path)
 	if errors.Is(err, fs.ErrNotExist) && (inside(path, "/dev") || hostcmd.InHome(path)) {

@@ -34,12 +34,14 @@ type network struct {
 	engine.Network
 	// Key is the name under which the project declares its own network. It is empty for an external one.
 	Key string `json:"key,omitempty"`
-	// Addresses are the project's fixed ones. Fixed means that any container on the source has one.
+	// Addresses are the project's static IP addresses. Fixed means that some container on the source has a static
+	// address in this network.
 	Addresses []string `json:"addresses,omitempty"`
 	Fixed     bool     `json:"fixed,omitempty"`
 }
 
-// listNetworks fills in the networks that the destination must have or accept, and names those who share them.
+// listNetworks fills in the networks that the destination must have or accept, and warns of networks shared with
+// containers outside the project.
 func (d *Driver) listNetworks(ctx context.Context, s *survey) error {
 	addresses := map[string][]string{}
 	for _, name := range s.services {
@@ -334,7 +336,8 @@ func (d *Driver) claimSubnets(ctx context.Context, c *config, services []string)
 	}, upOptions))
 }
 
-// contestedNetworks returns the keys of the services' own networks that declare a subnet, if another one does not.
+// contestedNetworks returns the keys of the services' non-external networks that declare a subnet. The result is nil
+// unless another network lets the engine choose a subnet, because only that choice can cause a conflict.
 func (c *config) contestedNetworks(services []string) (keys []string) {
 	var automatic bool
 	for _, name := range services {

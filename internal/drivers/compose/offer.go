@@ -31,7 +31,7 @@ type spec struct {
 	NoSudo bool `json:"no_sudo,omitempty"`
 
 	Images []image `json:"images,omitempty"`
-	// Networks are external, and Paths are outside the directory.
+	// Networks lists the project's external networks, and Paths the host paths used outside the directory.
 	Networks []string `json:"networks,omitempty"`
 	Paths    []string `json:"paths,omitempty"`
 	// Names are the containers' fixed names.
@@ -164,7 +164,8 @@ func (s *survey) checkContainers() {
 	}
 }
 
-// checkDependencies blocks a move or a conversion whose start would wait in vain. A restart may be the remedy.
+// checkDependencies blocks a move or a conversion if a service requires a healthy dependency that is now unhealthy or
+// restarting. The next start would wait for that dependency in vain.
 func (s *survey) checkDependencies(now time.Time) {
 	observed := s.observed(now)
 	for _, name := range s.services {

@@ -69,7 +69,8 @@ func (p *project) awaited(name string) bool {
 	})
 }
 
-// remembered returns the recorded services of a running project, updated with what has lastingly changed. c may be nil.
+// remembered returns the recorded service states of a running project, updated with lasting changes: services that have
+// started, recovered, been scaled or ended. Removed services of a profile are dropped. c may be nil.
 func (p *project) remembered(c *config, now time.Time) map[string]serviceState {
 	services := p.known(now)
 	observed := p.observed(now)
@@ -149,14 +150,15 @@ func (d *Driver) outdated(p *project, c *config, now time.Time) bool {
 		}))
 }
 
-// absences has, by directory, when a project that had containers was first seen without any. That time is zero while
-// it has some. The zero value is ready for use.
+// absences records, by directory, when a project was first seen to have lost all containers. The time is zero while the
+// project has containers. The zero value is ready for use.
 type absences struct {
 	mu    sync.Mutex
 	since map[string]time.Time
 }
 
-// note records whether a project has containers now, and returns since when it has had none, if that is known.
+// note records whether a project has containers now, and returns when the containers were first found missing. The
+// result is zero if containers are present, or were never seen.
 func (a *absences) note(dir string, present bool, now time.Time) time.Time {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -210,8 +212,9 @@ var errEngineStopped = errors.New("the container engine is stopped, and is left 
 // SetMaintenance implements contract.Containers.
 func (d *Driver) SetMaintenance(active func() bool) { d.maintenance = active }
 
-// listContainers begins every use of the engine. In maintenance it does not connect to a stopped Docker, which its
-// socket unit would start. Podman's service runs only on demand, and starts no container.
+// listContainers lists all containers, and is the first call in every use of the engine. In maintenance the call fails
+// if Docker is stopped, because connecting would start Docker through its socket unit. Podman needs no such check: its
+// service runs only on demand, and starts no container.
 func (d *Driver) listContainers(ctx context.Context) ([]engine.Summary, error) {
 	if d.maintenance != nil && d.maintenance() && resolve(d.engine.Socket()) == "/run/docker.sock" {
 		switch hostcmd.UnitProperty(ctx, "docker.service", "ActiveState") {

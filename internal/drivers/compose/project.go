@@ -35,7 +35,7 @@ type project struct {
 	containers, oneOffs []container
 	// foreign are the host's other containers.
 	foreign []engine.Summary
-	// absent is when the driver first missed the containers that it had seen, if it has.
+	// absent is when the driver first found the project's containers gone, or zero.
 	absent      time.Time
 	engineStart time.Time
 }
@@ -144,7 +144,8 @@ func workDirOf(s engine.Summary) string {
 }
 
 // newestIn returns the container whose labels describe the project in dir, or nil. "compose -f sub/compose.yaml" makes
-// a subdirectory the working directory. If known is set, a project in any other subdirectory is another one.
+// a subdirectory the working directory. known is the recorded working directory; if known is set, containers with
+// another working directory are ignored.
 func newestIn(dir, known string, all []engine.Summary) *engine.Summary {
 	candidates := slices.DeleteFunc(slices.Clone(all), func(s engine.Summary) bool {
 		at := workDirOf(s)
@@ -195,7 +196,7 @@ func (p *project) observed(now time.Time) map[string]serviceState {
 	return services
 }
 
-// known adds the services that have a container but no record to the recorded ones.
+// known returns the recorded state of each service, or the observed state for a service without a record.
 func (p *project) known(now time.Time) map[string]serviceState {
 	services := p.observed(now)
 	maps.Copy(services, p.Services)

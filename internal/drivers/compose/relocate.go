@@ -20,11 +20,11 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/host/subprocess"
 )
 
-// A volume's data is in a directory of the engine. It is exchanged atomically with a notice, which no container can
-// use as a directory. A container that mounts the volume therefore has the only current data, or none.
+// A volume's data is in a directory of the engine. It is exchanged atomically with a notice, a plain text file, which
+// no container can use as a directory. A container that mounts the volume therefore has the only current data, or none.
 //
 // On one file system, the exchange itself puts the data into the project. Otherwise the data is copied first, and the
-// exchange leaves the original beside the notice.
+// exchange leaves the original next to the notice.
 
 const (
 	partialSuffix = ".partial"
@@ -130,7 +130,8 @@ func (d *Driver) prepareRelocations(ctx context.Context, p *project, all []reloc
 	return nil
 }
 
-// needsCopy finds out whether the paths can be exchanged, by trying it with two notices.
+// needsCopy reports whether the volume must be copied, because r.from and r.to cannot be exchanged atomically. The test
+// exchanges temporary files. The error is set if the volume's file system supports no exchange at all.
 func (r relocation) needsCopy() (bool, error) {
 	if info, err := os.Lstat(r.from); err != nil || !info.IsDir() {
 		return false, errors.Join(fmt.Errorf("%s is not a directory of this host", r.from), err)
@@ -146,12 +147,12 @@ func (r relocation) needsCopy() (bool, error) {
 	return apart != nil, unsupported
 }
 
-// writeNotice puts a notice at a path that is free, or has a link or an earlier notice.
+// writeNotice writes a text file that names the data's new location. A link or an earlier notice at path is replaced.
 func (r relocation) writeNotice(path string) error {
 	return atomicfile.Replace(path, fmt.Appendf(nil, fenceNotice, r.to), 0o644)
 }
 
-// copy makes a durable copy of the stopped volume beside its future path. An earlier one is not trusted, because the
+// copy makes a durable copy of the stopped volume next to its future path. An earlier copy is not trusted, because the
 // project may have run since.
 func (r relocation) copy(ctx context.Context) error {
 	partial := r.to + partialSuffix

@@ -26,9 +26,9 @@ type state struct {
 	Stopping bool `json:"stopping,omitempty"`
 	// Killed has the services that the latest stop had to kill.
 	Killed []string `json:"killed,omitempty"`
-	// Variables has the names of those that the containers seem to have had from a shell.
+	// Variables names the variables that the containers seem to have had from a shell.
 	Variables []string `json:"variables,omitempty"`
-	// Conversion is set while one is unfinished.
+	// Conversion is set while a conversion of volumes is unfinished.
 	Conversion *conversion `json:"conversion,omitempty"`
 }
 
@@ -92,7 +92,7 @@ func (s state) write(dir string) error {
 	return atomicfile.Replace(path, text, 0o644)
 }
 
-// absolute returns the full path of one in an invocation.
+// absolute resolves a path from an invocation against the partition's directory dir.
 func absolute(dir, path string) string {
 	if filepath.IsAbs(path) {
 		return path

@@ -65,7 +65,7 @@ func parseUnits(text, dir string) (units []unit) {
 	return units
 }
 
-// unitSteps returns a step for each of the project's units that is in a state.
+// unitSteps returns a step for each of the project's systemd units with the given UnitFileState.
 func unitSteps(ctx context.Context, dir, state string, step func(unit string) hostcmd.Step) (steps []hostcmd.Step) {
 	for _, u := range findUnits(ctx, dir) {
 		if u.state == state {

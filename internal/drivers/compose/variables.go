@@ -48,7 +48,8 @@ var comparedKeys = []string{
 	"image", "environment", "labels", "command", "entrypoint", "user", "ports", "volumes", "build", "develop",
 }
 
-// uncompared returns the settings of the services and of their resources that no container is compared with.
+// uncompared returns the settings of the services, and of their networks and volumes, that the drift check does not
+// verify against a container. compared reports whether that check covers a service at all.
 func (c *config) uncompared(services []string, compared func(service string) bool) map[string]any {
 	var tree struct{ Services, Networks, Volumes map[string]map[string]any }
 	_ = json.Unmarshal(c.text, &tree) // parseConfig has accepted it
@@ -104,7 +105,8 @@ func (d *Driver) changedSetting(ctx context.Context, s *survey, variables []stri
 	return "", nil
 }
 
-// checkUnset blocks if a variable that Compose reports as unset could have changed what runs, unnoticed.
+// checkUnset adds a blocker if an unset variable affects a setting that the drift check cannot verify. The user's shell
+// may have set the variable, so a restart could silently change that setting.
 func (d *Driver) checkUnset(ctx context.Context, s *survey) error {
 	names := s.config.unset
 	if len(names) == 0 {

@@ -64,11 +64,11 @@ func mayBeReplaced(workDir, volume string) bool {
 	return isGenerated(findOverride(workDir))
 }
 
-// firstUse is the mount from which an engine would fill a new volume. It is zero if none would.
+// firstUse is the mount from which an engine would fill a new volume. The zero value leaves the volume empty.
 type firstUse struct{ image, target string }
 
 // unusedVolumes returns the volumes that only services without a container use. Such a volume may be missing or still
-// unfilled, and would otherwise need another conversion. It declares the anonymous ones in c under names.
+// unfilled, and would otherwise need another conversion. Anonymous volumes are given names, and added to c.
 func (d *Driver) unusedVolumes(ctx context.Context, p *project, c *config) (map[string]firstUse, error) {
 	unused := map[string]firstUse{}
 	for _, name := range slices.Sorted(maps.Keys(c.Services)) {

@@ -120,7 +120,7 @@ type Moves interface {
 	// Arriving is called before a move puts a copy at dir. The driver must discard any earlier state for the path.
 	// No-op: nil.
 	Arriving(dir string) error
-	// StopWarning says what the latest Freeze may have lost, because it had to kill a process. No-op: "".
+	// StopWarning describes what the latest Freeze may have lost, because it had to kill a process. No-op: "".
 	StopWarning(p driver.Partition) string
 }
 

@@ -63,8 +63,8 @@ type Extras struct {
 	Settle func(ctx context.Context, p driver.Partition) error
 }
 
-// Tenancy tells a server from what else is in its directory. Its methods change no file, and may run concurrently with
-// any other call.
+// Tenancy distinguishes a server's own files from other files and servers in the same directory. Its methods change no
+// file, and may run concurrently with any other call.
 type Tenancy interface {
 	// CheckNeighbors returns a blocker for each other server, running or configured, that has files in or below the
 	// partition's directory.
@@ -73,7 +73,7 @@ type Tenancy interface {
 	FileRules(p driver.Partition, files string) FileRules
 }
 
-// FileRules says which entries of a copy a move leaves behind. Paths are relative to the copy's directory.
+// FileRules determines which entries of a copy a move leaves behind. Paths are relative to the copy's directory.
 type FileRules struct {
 	// Foreign reports whether an entry is neither the server's own nor copied by a warm move.
 	Foreign func(path string) bool
@@ -140,17 +140,19 @@ type FrozenFiles struct {
 	Report string
 }
 
-// Libraries lets an operator's warm move cross versions of the libraries that the order of a service's data depends on.
+// Libraries lets an operator's warm move go between hosts with different versions of the collation libraries, such as
+// glibc and ICU. The order of a database's indexes depends on these libraries.
 type Libraries interface {
-	// WarmFits returns a store's compatibility string without what Compare checks the data against.
+	// WarmFits returns a store's compatibility string without the library versions, whose effect Compare checks
+	// instead.
 	WarmFits(fits string) string
 	// RequiresWarm explains why this host must not receive the offered service as files, or returns "".
 	RequiresWarm(ctx context.Context, p driver.Partition, offer driver.Offer) (string, error)
 	// Checking describes a check that Compare has left running on the standby in dir, and that may delay its replay.
 	// It does no I/O.
 	Checking(dir string) string
-	// CollationStatus returns the state of that check's repetition on the promoted server: a notice while it runs or
-	// leaves a step to the operator, or a failure. It does no I/O.
+	// CollationStatus returns the state of the index check that is repeated on the promoted server: a notice while it
+	// runs or leaves a step to the operator, or a failure. It does no I/O.
 	CollationStatus(dir string) (notice, failure error)
 }
 

@@ -7,9 +7,9 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/gate"
 )
 
-// Units serves a driver whose servers can stay in their packages' systemd units. The agent decides when a unit's gate
-// is open, and the driver starts and stops the unit. Methods that take a directory do nothing unless it has such a
-// unit, and are idempotent.
+// Units serves a driver whose servers can stay in their packages' systemd units. A gate is the check that lets systemd
+// start a unit; see package gate. The agent decides when a unit's gate is open, and the driver starts and stops the
+// unit. Methods that take a directory do nothing unless it has such a unit, and are idempotent.
 type Units interface {
 	// InstalledUnits returns the sorted names of the packages' unit files on this host.
 	InstalledUnits() []string
@@ -24,7 +24,8 @@ type Units interface {
 	ReserveUnit(ctx context.Context, dir, unit string) error
 	// SettleUnit completes an adoption or arrival once the server is served. It may take a second.
 	SettleUnit(ctx context.Context, dir string) error
-	// RestoreConfig puts back the files that a copy has replaced, once it has left dir without having been served.
+	// RestoreConfig restores the host's configuration files that an arriving copy replaced. The agent calls it after
+	// the copy has left dir without having been served.
 	RestoreConfig(ctx context.Context, dir string) error
 
 	// OpenGate lets systemd start the unit without the agent. Each start first asks the cluster, with q, whether this
@@ -32,13 +33,13 @@ type Units interface {
 	OpenGate(ctx context.Context, dir string, q gate.Question) error
 	// CloseGate durably lets only the driver start the unit.
 	CloseGate(ctx context.Context, dir string) error
-	// RemoveGate leaves the unit to the host.
+	// RemoveGate uninstalls the gate, so that the unit starts without any check of ownership.
 	RemoveGate(ctx context.Context, dir string) error
 
 	// UnitActivity describes a unit with no running server. busy means that systemd is starting or stopping the unit.
 	// stopped means that the host's administrator wants the unit to stay down.
 	UnitActivity(ctx context.Context, dir string) (busy, stopped bool, err error)
-	// OweStart keeps the unit from counting as stopped until it has been started again.
+	// OweStart records that the agent must start the unit. Until that start, UnitActivity does not report stopped.
 	OweStart(dir string) error
 
 	// Companions are the units that belong to a server, such as its backup timers. These methods also apply to a server

@@ -113,9 +113,9 @@ func oldestNeeded(dir string, redo position) position {
 	return redo
 }
 
-// auditPacked compares the files of an external WAL directory that are still needed with those in packedWAL, which the
-// audit of the tree compares with the destination's. They are the segments from one position to another, timeline
-// histories, and what has not been archived.
+// auditPacked compares the needed files of an external WAL directory with their copies in packedWAL. The tree audit
+// then compares packedWAL with the destination. The needed files are the segments in [from, end), timeline histories,
+// and unarchived files with their status files.
 func auditPacked(ctx context.Context, dir string, log *wal, from, end position) (found []driver.Difference, _ error) {
 	for _, name := range log.names {
 		status := filepath.Join("archive_status", name+".ready")

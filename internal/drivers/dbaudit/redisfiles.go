@@ -26,7 +26,8 @@ func HasKeys(path string) bool {
 	return selectsDatabase(bufio.NewReader(f))
 }
 
-// selectsDatabase reads a snapshot up to its first database. A server writes none that is empty.
+// selectsDatabase reports whether a snapshot contains a database. Redis omits empty databases, so such a snapshot has
+// keys.
 func selectsDatabase(r *bufio.Reader) bool {
 	const magicAndVersion, function, auxiliary, selectDatabase = 9, 0xF5, 0xFA, 0xFE
 	head, _ := r.Peek(magicAndVersion)
@@ -63,7 +64,7 @@ func skipString(r *bufio.Reader) error {
 	return err
 }
 
-// readLength reads a length, or the number of a special encoding.
+// readLength reads an RDB length field. If special is set, n identifies a string encoding instead of a length.
 func readLength(r *bufio.Reader) (n uint64, special bool, _ error) {
 	first, err := r.ReadByte()
 	var rest [8]byte

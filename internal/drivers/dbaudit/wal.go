@@ -107,7 +107,7 @@ func (w *wal) segmentOf(p position) string {
 	return fmt.Sprintf("%08X%08X", uint64(p)>>32, uint64(uint32(p))/uint64(w.segmentSize))
 }
 
-// overlaps reports whether a file is a segment of any timeline with positions from one up to, but excluding, another.
+// overlaps reports whether a file is a segment of any timeline with positions in [from, end).
 func (w *wal) overlaps(name string, from, end position) bool {
 	if !segmentName.MatchString(name) {
 		return false

@@ -57,8 +57,8 @@ func (h Host) ReturnToUnit(ctx context.Context, dir string, p Process) (steps []
 
 var notInName = regexp.MustCompile(`\W`)
 
-// FreeName derives a name from a partition's for which taken returns false. It has no dash, because Debian's units
-// turn that into a slash.
+// FreeName derives a name from the partition's name, adding a number until taken returns false. The name has no dash,
+// because Debian's units turn a dash into a slash.
 func FreeName(partition string, taken func(string) bool) string {
 	base := notInName.ReplaceAllString(fmt.Sprintf("%.100s", strings.TrimSuffix(partition, "/0")), "_")
 	name := base

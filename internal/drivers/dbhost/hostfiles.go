@@ -56,7 +56,7 @@ func (files *HostFiles) Add(a Account, dir, setting, path string, role FileRole)
 	}
 }
 
-// read returns f with the content that it has on this host.
+// read returns f with the digest and subject of this host's file at f.Path. ok is false if the file is unreadable.
 func (f HostFile) read(a Account) (_ HostFile, ok bool) {
 	content, ok := a.readTree(f.Path)
 	f.Subject = ""
@@ -67,7 +67,8 @@ func (f HostFile) read(a Account) (_ HostFile, ok bool) {
 	return f, ok
 }
 
-// readTree returns a regular file's content, or the names and digests of the regular files in a directory.
+// readTree returns a regular file's content, or the names and digests of the regular files in a directory. ok is false
+// if path is unreadable, or is of another type.
 func (a Account) readTree(path string) (content []byte, ok bool) {
 	readRegular := func(path string) ([]byte, bool) {
 		if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {

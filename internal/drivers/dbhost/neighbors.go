@@ -16,7 +16,7 @@ const neighborsPage = "docs/databases.md#other-servers-in-the-directory"
 
 // Neighbor is another server that has files in or below a data directory. The fence of a move would break it.
 type Neighbor struct {
-	// Name identifies the server for an operator, and Path is what it uses.
+	// Name identifies the server for an operator, and Path is the path that the server uses.
 	Name, Path string
 	// Remedy has the instruction as its Reason. It has a command only for the layouts of packages.
 	Remedy hostcmd.Step

@@ -64,8 +64,8 @@ func lacksAddress(ctx context.Context, address string) bool {
 	return errors.Is(err, syscall.EADDRNOTAVAIL) || errors.As(err, new(*net.DNSError))
 }
 
-// networkPending reports whether systemd is still waiting for the network. It requests the target, which is reached
-// only if something wants it.
+// networkPending reports whether systemd is still waiting for the network. It also starts network-online.target,
+// because systemd activates that target only on demand.
 func networkPending(ctx context.Context) bool {
 	state, err := systemctl(ctx, "show", "--value", "--property", "ActiveState", onlineTarget)
 	if err != nil || state == "active" {

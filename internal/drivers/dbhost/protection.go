@@ -14,14 +14,15 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/listen"
 )
 
-// Protection lists what a server's unit sets, and a new transient unit does not. It holds no values, which may be
-// secret.
+// Protection lists the settings of a server's systemd unit, such as sandboxing, that a new transient unit would lack.
+// It holds no values, which may be secret.
 type Protection struct {
 	Unit       string   `json:"unit"`
 	Directives []string `json:"directives"`
 }
 
-// lifecycleDirective matches the directives that say how to start and stop a server. The drivers have their own way.
+// lifecycleDirective matches the directives that control how a server starts and stops. The drivers replace these
+// directives, so their loss needs no warning.
 var lifecycleDirective = regexp.MustCompile(`^(Type|NotifyAccess|PIDFile|User|Group|UMask|WorkingDirectory|` +
 	`Exec(Start|Stop|Reload|Condition)|Timeout\w*|Kill\w+|Syslog\w+|Standard\w+|RuntimeDirectory\w*|Restart\w+)$`)
 
@@ -108,7 +109,8 @@ func parseDirectives(text string, directives map[string]string) {
 	}
 }
 
-// ProtectionNotes warns of what the server loses when this host starts it outside its package's unit.
+// ProtectionNotes warns of the systemd settings that the server loses when started on this host outside its package's
+// unit.
 func (h Host) ProtectionNotes(s Server, source Protection) []string {
 	var dropIns []string
 	if h.Systemd {

@@ -23,7 +23,7 @@ func resolve(ctx context.Context, host string) []string {
 
 // Rebind adapts a list of listening addresses to this node, by listen.Map. previous and advertised are the Addresses
 // and the Advertised of the node for which the list was meant. An address that must not be mapped stays in the list,
-// and the error says why.
+// and the error gives the reason.
 func (h Host) Rebind(ctx context.Context, list, previous []string, advertised string) (out []string, err error) {
 	from := listen.Source{Service: previous}
 	if advertised != "" {

@@ -46,7 +46,7 @@ func NewRelay(listener net.Listener, dial func(context.Context) (net.Conn, error
 	return r
 }
 
-// Update sets the dial function for new connections. It returns the error of the latest dial, once.
+// Update sets the dial function for new connections. It returns and clears the error of the latest dial.
 func (r *Relay) Update(dial func(context.Context) (net.Conn, error)) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()

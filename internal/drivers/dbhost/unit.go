@@ -24,7 +24,7 @@ import (
 const (
 	// keptNote names the unit while the directory's topic keeps it.
 	keptNote = "kept-unit"
-	// gateNote names the unit while that has a gate, which may be longer.
+	// gateNote names the unit while the unit has a gate. The gate may outlast keptNote.
 	gateNote = "gated-unit"
 )
 
@@ -46,7 +46,7 @@ func (h Host) PackagedUnits(files ...string) (found []string) {
 // KeptUnit returns the unit that runs the server in dir, or "" if the agent does.
 func (h Host) KeptUnit(dir string) string { return h.Note(dir, keptNote) }
 
-// KeepUnit records the result of KeptUnit.
+// KeepUnit records the systemd unit that runs the server in dir, for KeptUnit to return.
 func (h Host) KeepUnit(dir, unit string) error {
 	switch {
 	case unit == "" && h.KeptUnit(dir) == "":

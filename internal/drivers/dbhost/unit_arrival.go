@@ -29,7 +29,7 @@ type arrival struct {
 	User string `json:"user"`
 	// Before holds each changed entry as it was.
 	Before map[string]File `json:"before"`
-	// Enabled is that of the copy's Unit.
+	// Enabled is the arriving copy's Unit.Enabled.
 	Enabled []string `json:"enabled,omitempty"`
 }
 
@@ -58,7 +58,8 @@ func (h Host) HasConfig(dir, mainFile string) bool { return h.ConfigInstalled(di
 // savedDir holds the files that arrivals have replaced.
 func (h Host) savedDir() string { return filepath.Join(h.StateDir, "replaced") }
 
-// CheckConfig returns what keeps InstallConfig from working, and otherwise a note on the files that it would replace.
+// CheckConfig returns an error if InstallConfig would fail. Otherwise the notes name the unit, and the configuration
+// files that would be replaced.
 func (h Host) CheckConfig(a Account, u *Unit) (notes []string, err error) {
 	if err := cmp.Or(u.validate(a), h.CheckGateInstallable()); err != nil {
 		return nil, err

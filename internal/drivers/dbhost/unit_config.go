@@ -42,12 +42,12 @@ func ConfigRoot(path string) string {
 // takes /etc with it.
 type Unit struct {
 	Name string `json:"name"`
-	// Enabled lists the enabled ones of the unit and the unit that it is a part of.
+	// Enabled lists which of two units start at boot: this unit, and its parent, such as postgresql.service.
 	Enabled []string `json:"enabled,omitempty"`
 	// Patterns match the configuration's files and trees. Files holds what they match, by path.
 	Patterns []string        `json:"patterns"`
 	Files    map[string]File `json:"files"`
-	// Problem says why the configuration cannot move, if it cannot.
+	// Problem explains why the configuration cannot move, if it cannot.
 	Problem string `json:"problem,omitempty"`
 }
 

@@ -32,7 +32,7 @@ type Part struct {
 	Digest string `json:"digest"`
 }
 
-// OfferUnit returns the definition of a source's unit, or what keeps its server from moving.
+// OfferUnit returns the definition of a source's unit, or an error if the server's configuration cannot move.
 func (h Host) OfferUnit(ctx context.Context, u *Unit) (*Definition, error) {
 	if u.Problem != "" {
 		return nil, errors.New(u.Problem)
@@ -89,7 +89,7 @@ func (u unitState) definingFiles() map[string]string {
 	return files
 }
 
-// digestSettings ignores comments and empty lines.
+// digestSettings returns the SHA-256 of a unit or environment file, ignoring comments and empty lines.
 func digestSettings(text string) string {
 	hash := sha256.New()
 	for line := range strings.Lines(text) {
@@ -135,7 +135,8 @@ func (d *Definition) differenceFrom(unit string, source *Definition) error {
 			cmdline.All(commands...)))
 }
 
-// placeOf returns where a part from another host takes effect on this one. It never is a file of a package.
+// placeOf returns where to install, on this host, the Part that another host has at path. A unit file or drop-in from a
+// package is placed below /etc, so that no package's file is overwritten.
 func (d *Definition) placeOf(key, path, unit string) string {
 	packaged := func(path string) bool { return strings.HasPrefix(path, "/usr/") || strings.HasPrefix(path, "/lib/") }
 	switch own := d.Parts[key].Path; {
@@ -151,7 +152,8 @@ func (d *Definition) placeOf(key, path, unit string) string {
 	return filepath.Join(hostcmd.UnitDir, unit+".d", key)
 }
 
-// copyCommand copies a file through the operator's workstation. An environment file may be secret.
+// copyCommand returns the command that copies a file from the host source to d.Host, through the operator's
+// workstation. An environment file may hold secrets, and so gets mode 600.
 func (d *Definition) copyCommand(source, from, to string) cmdline.Command {
 	mode := "600"
 	if strings.Contains(to, "/systemd/") {

@@ -154,7 +154,7 @@ func (h Host) CloseGate(ctx context.Context, dir string) error {
 	return h.installGate(ctx, dir, unit) // an operator may have removed it
 }
 
-// RemoveGate leaves the unit of a directory to the host, if it has a gate.
+// RemoveGate uninstalls the gate of dir's unit, if any, so that the unit starts without any check of ownership.
 func (h Host) RemoveGate(ctx context.Context, dir string) error {
 	unit := h.Note(dir, gateNote)
 	if unit == "" {

@@ -14,15 +14,15 @@ var _ contract.Driver = (*Driver)(nil)
 // Traits implements contract.Hooks.
 func (*Driver) Traits() contract.Traits { return contract.Traits{RunsCommands: true} }
 
-// Extras has none: the driver knows its service only by commands.
+// Extras returns no optional hooks: the driver knows its service only by commands.
 func (*Driver) Extras() contract.Extras { return contract.Extras{} }
 
 // The remaining methods are the hooks in which this driver has nothing to do.
 
-// Anchors has none, so the agent samples the directory.
+// Anchors returns nil, so the agent identifies the directory by a sample of its files.
 func (*Driver) Anchors(driver.Partition) []string { return nil }
 
-// Generation is unknown.
+// Generation returns zero: the driver cannot tell how recent a service's data is.
 func (*Driver) Generation(driver.Partition) uint64 { return 0 }
 
 // IsServer is true: any process may be the service.
@@ -34,7 +34,7 @@ func (*Driver) OwnsFile(string) bool { return false }
 // Servers is unsupported: the commands cannot list services.
 func (*Driver) Servers() (map[string]int, error) { return nil, errors.ErrUnsupported }
 
-// Details has none: the agent reports the described version and the output of the process.
+// Details returns empty strings: the agent reports the described version and the output of the process.
 func (*Driver) Details(driver.Partition) (version, log string) { return "", "" }
 
 // Vacate has no steps: the driver does not know the service's installation.
@@ -49,7 +49,7 @@ func (*Driver) HandOver(context.Context, driver.Partition) ([]hostcmd.Step, erro
 // CheckAdoption accepts every service.
 func (*Driver) CheckAdoption(context.Context, driver.Partition) ([]string, error) { return nil, nil }
 
-// Arriving has nothing to forget.
+// Arriving does nothing: the driver has no state to discard before a copy arrives.
 func (*Driver) Arriving(string) error { return nil }
 
 // OlderDestination is empty: there are no warm moves.
@@ -60,7 +60,7 @@ func (*Driver) Compare(context.Context, driver.Partition, driver.Offer) ([]contr
 	return nil, nil
 }
 
-// RecognizeStandby knows no standby.
+// RecognizeStandby reports "unknown": this driver creates no standbys.
 func (*Driver) RecognizeStandby(driver.Partition) (ours, known bool) { return false, false }
 
 // KeepStandby has nothing to do: a file move's copy starts as it is.

@@ -22,7 +22,8 @@ func (d *Driver) Files(ctx context.Context, p driver.Partition, hold time.Durati
 	return d.files(), d.hold(ctx, p, hold)
 }
 
-// hold starts or renews a hold. A length of zero forgets it, because a stopped service restarts without one.
+// hold runs the hold command, which stops the service from rewriting large files, and schedules the release after
+// length. A length of zero only cancels that release, because a stopped service restarts without a hold.
 func (d *Driver) hold(ctx context.Context, p driver.Partition, length time.Duration) error {
 	if d.commands.Hold == "" {
 		return nil
@@ -47,7 +48,8 @@ func (d *Driver) hold(ctx context.Context, p driver.Partition, length time.Durat
 	return nil
 }
 
-// release ends a hold that was not renewed. If it fails, the service has exited and restarts without one.
+// release ends a hold that was not renewed. A failure is taken to mean that the service has exited, which also ends the
+// hold.
 func (d *Driver) release(p driver.Partition, h *holdState) {
 	h.command.Lock()
 	defer h.command.Unlock()

@@ -66,7 +66,7 @@ func (r indexResult) message() string {
 	return r.err.Error()
 }
 
-// reset forgets all results, because they hold only for the rows that they have seen.
+// reset stops the running check and discards all results, because a result covers only the rows that were checked.
 func (c *indexChecks) reset() {
 	c.task.stop()
 	c.task, c.results, c.began, c.due = nil, nil, time.Time{}, time.Time{}
@@ -179,8 +179,9 @@ func findDuplicates(ctx context.Context, conn *pgx.Conn, index uint32) error {
 	return errDuplicates
 }
 
-// checkCrossing reads the standby's catalogs as of the offer, and returns what keeps it from serving with this host's
-// libraries. While indexes are being checked it returns an error, and Checking describes the progress.
+// checkCrossing reads the standby's catalogs as of the offer, and returns the blockers that result from this host's
+// different collation libraries. While indexes are being checked it returns an error, and Checking describes the
+// progress.
 func (s *server) checkCrossing(ctx context.Context, cross crossing, position uint64) ([]contract.Difference, error) {
 	if cross.changed == 0 {
 		return nil, nil

@@ -23,7 +23,7 @@ import (
 // still served, and the new owner archives what is left, including the segment that the shutdown completes.
 //
 // The hold is a SIGTERM, after which an archiver starts no further command. SIGUSR2 makes it exit, and the postmaster
-// starts a new one. If the agent dies during a hold, the archiver exits by itself within two minutes.
+// starts a new one. If the agent dies during a hold, the archiver exits automatically within two minutes.
 
 const (
 	// holdTime is how long the archiver stays suspended for a freeze that does not come.
@@ -277,7 +277,8 @@ func (s *server) handOverArchiving(ctx context.Context) error {
 }
 
 // leftToArchive returns the files that the stopped source has not archived, or the reason why the standby cannot take
-// them over. Segments have no content, because replication has carried them.
+// them over. Segments have no content, because replication has carried them. handedOver means that the standby is to
+// take over archiving.
 func (s *server) leftToArchive(handedOver bool) (files map[string][]byte, fallback string) {
 	const gap = "some WAL has not been archived, so the archive would have a gap"
 	waiting := s.unarchived()

@@ -17,8 +17,9 @@ const backupLabel = "standby of a naradctl-plane move"
 // start that copy with the old configuration.
 func (d *Driver) Arriving(dir string) error { return d.host.ForgetUnit(dir) }
 
-// RecognizeStandby reports whether a directory holds a move's standby or its base backup. The files always tell: a
-// restore brings another label or removes the driver's state, and a promotion removes standby.signal.
+// RecognizeStandby reports whether a directory holds a move's standby or its base backup. known is always true, because
+// the files decide: a restore brings another label or removes the driver's state, and a promotion removes
+// standby.signal.
 func (d *Driver) RecognizeStandby(p driver.Partition) (ours, known bool) {
 	m := d.lock(p)
 	defer m.mu.Unlock()

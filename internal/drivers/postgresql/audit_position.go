@@ -15,7 +15,8 @@ import (
 // This file reads the source's and the destination's positions for an audit. The code is independent of Cutover and
 // Prove, so the audit can detect writes that both have missed.
 
-// askStandby fills in what only the running standby knows. It borrows the connection that Prove keeps for Open.
+// askStandby reads the running standby's replay position and block size into inv. It borrows the connection that Prove
+// keeps for Open.
 func (d *Driver) askStandby(ctx context.Context, p driver.Partition, inv *inventory) error {
 	m := d.lock(p)
 	defer m.mu.Unlock()

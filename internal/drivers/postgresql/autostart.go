@@ -51,8 +51,8 @@ func (c debianCluster) setStart(mode string) cmdline.Command {
 	return hostcmd.As(c.owner.Name, "sed", "-Ei", "s/^[[:space:]]*[a-z]+/"+mode+"/", path)
 }
 
-// successor returns the cluster's unit as that of a released server. It is enabled only if postgresql.service is not,
-// because pg_upgradecluster retires a cluster through start.conf alone.
+// successor describes the cluster's unit as the unit that will run a released server. The unit is enabled explicitly
+// only if postgresql.service is not enabled, because pg_upgradecluster retires a cluster through start.conf alone.
 func (c debianCluster) successor(ctx context.Context, setup ...cmdline.Command) dbhost.Successor {
 	return dbhost.Successor{
 		Unit: c.unit(), Setup: append(setup, c.setStart("auto")),
@@ -84,7 +84,7 @@ func disableAutostart(ctx context.Context, clusters []debianCluster, dir string)
 	return steps
 }
 
-// ownCluster returns the Debian cluster whose configuration the server uses.
+// ownCluster returns the Debian cluster whose configuration the server uses, or false if no cluster matches.
 func (s *server) ownCluster(clusters []debianCluster) (debianCluster, bool) {
 	for _, c := range clusters {
 		if c.dataDir == s.partition.Directory && s.Settings["config_file"] == filepath.Join(c.confDir, mainFile) {

@@ -103,7 +103,7 @@ type verification struct {
 	limit time.Duration
 }
 
-// progress is zero for a nil verification.
+// progress returns the seconds that the verification has run, up to its limit, or zero if v is nil.
 func (v *verification) progress() uint64 {
 	if v == nil {
 		return 0

@@ -12,7 +12,7 @@ import (
 // This file reads the objects of a database that may depend on a locale. It locks no user's relation, and runs no
 // user's code. Columns that only some versions have are read through to_jsonb.
 
-// objectKind has the values that objectsQuery returns. Those without a name are treated alike.
+// objectKind is the kind of an object, as objectsQuery returns it. All kinds without a constant are treated alike.
 type objectKind string
 
 const (
@@ -40,8 +40,8 @@ type object struct {
 	expressions, predicate []node
 }
 
-// objectsQuery omits temporary and unlogged relations, because a promotion leaves them empty. It includes the system
-// catalogs' indexes. $1 is collationChange.Since.
+// objectsQuery lists the objects that may depend on a locale. It omits temporary and unlogged relations, because a
+// promotion leaves them empty. It includes the system catalogs' indexes. $1 is collationChange.Since.
 const objectsQuery = `
 with stored as (
 	select oid from pg_class where relkind in ('r', 'm', 'p') and (relpersistence = 'p' or relhassubclass)
@@ -100,7 +100,7 @@ select kind, name, oid, file, $1::text <> '0' and age(defined) between 0 and age
 	opclasses, collations, types, functions, coalesce(tree, ''), coalesce(predicate, '')
 from objects order by name collate "C"`
 
-// extensionOf is the name of the extension that owns the row x of a catalog, or "".
+// extensionOf returns an SQL expression for the name of the extension that owns the row x of a catalog, or "".
 func extensionOf(catalog string) string {
 	return `coalesce((select extname::text from pg_depend join pg_extension e on e.oid = refobjid
 		where classid = '` + catalog + `'::regclass and objid = x.oid and deptype = 'e'), '')`

@@ -54,8 +54,8 @@ func (s *server) takeSnapshot(ctx context.Context) (out *snapshot, err error) {
 	return out, s.conn.QueryRow(ctx, `select pg_current_wal_flush_lsn() - '0/0'`).Scan(&out.Position)
 }
 
-// sessionSettings logs in without the driver's own parameters, which would hide the server's. It sets them afterwards,
-// which leaves reset_val unchanged.
+// sessionSettings returns the settings that a new session gets. The login omits the driver's own parameters, which
+// would hide the server's values. Setting the parameters after the login leaves reset_val unchanged.
 func (s *server) sessionSettings(ctx context.Context) (map[string]setting, error) {
 	config, err := s.connConfig(s.route)
 	if err != nil {
@@ -300,7 +300,7 @@ func (s *server) checkDatabases(ctx context.Context) (blockers []contract.Differ
 	return blockers[:min(len(blockers), maxListed)], err
 }
 
-// confirmed returns the results that a query has twice, which excludes an object that is just being dropped.
+// confirmed runs a query twice and returns the rows in both results. This excludes an object that is being dropped.
 func confirmed(ctx context.Context, conn *pgx.Conn, query string) ([]string, error) {
 	first, err := column(ctx, conn, query)
 	if err != nil || len(first) == 0 {

@@ -45,8 +45,8 @@ type function struct {
 	polymorphic             bool
 }
 
-// localeLibraries returns what a locale depends on. collate and ctype are libc's names, which a database has with any
-// provider, and locale is the provider's own.
+// localeLibraries returns the libraries that a locale depends on. collate and ctype are libc's names, which a database
+// has with any provider, and locale is the provider's own.
 func localeLibraries(provider, collate, ctype, locale string) (out libraries) {
 	isC := func(name string) bool { return name == "C" || name == "POSIX" }
 	if (provider == "c" || collate+ctype != "") && !(isC(collate) && isC(ctype)) {
@@ -67,7 +67,7 @@ var (
 	// Of strings, these extensions use only the bytes or the collation that they are given.
 	neutralExtensions = strings.Fields(`bloom btree_gin btree_gist cube hstore intarray isn pgcrypto postgis seg
 		uuid-ossp vector`)
-	// These also use the database's locale.
+	// localeExtensions also use the database's locale.
 	localeExtensions = strings.Fields(`citext fuzzystrmatch ltree pg_trgm unaccent`)
 
 	// shapeFunctions are the built-in functions that accept any type but read no value, by C name.
@@ -84,7 +84,8 @@ var (
 	// localeFunctions matches the names of the built-in functions that use the database's locale without a collation.
 	localeFunctions = regexp.MustCompile(
 		`^ts_(headline|lexize|match_tt|match_tq|parse|rewrite)|to_ts(vector|query)$|^jsonb_(path_|(cmp|lt|le|gt|ge)$)`)
-	// libcFunctions matches the C names of those that use the lc_* settings, or the C library's mathematics.
+	// libcFunctions matches the C names of the built-in functions that use the lc_* settings, or the C library's
+	// mathematics.
 	libcFunctions = regexp.MustCompile(`to_char$|^numeric_to_number$|^to_(date|timestamp)$|^cash_(words|numeric)$|` +
 		`_cash$|^d(exp|log1|log10|pow|cbrt|a?(sin|cos|tan|cot)[dh]?|atan2d?|erfc?|l?gamma)$`)
 
@@ -94,7 +95,8 @@ var (
 		SUBSCRIPTINGREF NAMEDARG`)
 )
 
-// code returns what the code of a function, a type or an operator class depends on, apart from its arguments.
+// code returns the libraries that the code of a function, a type or an operator class depends on, apart from its
+// arguments.
 func (c *catalog) code(oid uint32, extension string) libraries {
 	switch {
 	case oid < firstUserOID, slices.Contains(neutralExtensions, extension):
@@ -105,7 +107,7 @@ func (c *catalog) code(oid uint32, extension string) libraries {
 	return allLibraries
 }
 
-// collation returns what a collation's order depends on, or only its equality.
+// collation returns the libraries that a collation's order depends on. If ordered is false, only equality counts.
 func (c *catalog) collation(oid uint32, ordered bool) libraries {
 	switch found, known := c.collations[oid]; {
 	case oid == 0, known && found.deterministic && !ordered:
@@ -123,7 +125,7 @@ func (c *catalog) comparison(types ...uint32) (out libraries) {
 	return out
 }
 
-// call returns what a call depends on. types include those of its arguments.
+// call returns the libraries that a call of the function oid depends on. types includes the argument types.
 func (c *catalog) call(oid, collation uint32, types []uint32) libraries {
 	f, known := c.functions[oid]
 	if !known {
@@ -146,7 +148,7 @@ func (c *catalog) call(oid, collation uint32, types []uint32) libraries {
 	return out
 }
 
-// expression returns what the value of an expression depends on.
+// expression returns the libraries that the value of an expression depends on.
 func (c *catalog) expression(nodes []node) (out libraries) {
 	types := typesIn(nodes)
 	for _, n := range nodes {
@@ -187,7 +189,7 @@ func (c *catalog) collationsIn(nodes []node) (out libraries) {
 	return out
 }
 
-// keys returns what the order of an object's keys depends on, or only their equality.
+// keys returns the libraries that the order of an object's keys depends on. If ordered is false, only equality counts.
 func (c *catalog) keys(o *object, ordered bool) (out libraries) {
 	for i, oid := range o.opclasses {
 		class, known := c.opclasses[oid]
@@ -208,7 +210,7 @@ func (c *catalog) keys(o *object, ordered bool) (out libraries) {
 	return out
 }
 
-// dependence returns what an object's validity depends on.
+// dependence returns the libraries that an object's validity depends on.
 func (c *catalog) dependence(o *object) (out libraries) {
 	switch o.kind {
 	case rangeColumn:
@@ -231,7 +233,7 @@ func runsUserCode(nodes []node) bool {
 	})
 }
 
-// unprovable returns the libraries under which amcheck cannot prove an object valid, and the reason.
+// unprovable returns the libraries whose effect on an object amcheck cannot verify, and the operator's remedy.
 func (c *catalog) unprovable(o *object) (libraries, remedy) {
 	all := c.dependence(o)
 	switch {

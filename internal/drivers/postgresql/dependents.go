@@ -14,7 +14,7 @@ import (
 // This file sorts the objects that depend on a library into the B-trees that amcheck can check, and the obstacles.
 
 const (
-	// maxObstacles limits those of an offer for each set of libraries, and those that the blockers name.
+	// maxObstacles limits the obstacles that an offer lists per set of libraries, and the obstacles named in blockers.
 	maxObstacles = 100
 	// offerSurveyTime limits the source's survey, which every warm offer includes.
 	offerSurveyTime = 5 * time.Second
@@ -48,13 +48,14 @@ type index struct {
 	libraries libraries
 	// equality are the libraries that decide whether two keys of a unique index are equal.
 	equality libraries
-	// order are those that sort the keys. It is empty if a search for a key would run a user's code as a superuser.
+	// order holds the libraries that sort the keys. It is empty if a search for a key would run a user's code as a
+	// superuser.
 	order libraries
 	// amcheck is the quoted schema of the extension, or "" if the database lacks it.
 	amcheck string
 }
 
-// indexID changes when an index is rebuilt.
+// indexID identifies one build of an index: the value changes when the index is rebuilt.
 type indexID struct {
 	database  string
 	oid, file uint32
@@ -86,7 +87,8 @@ func (d *dependents) checkable(changed libraries) []index {
 
 func countIndexes(n int) string { return english.Plural(n, "B-tree index", "B-tree indexes") }
 
-// add classifies the objects of a database. A recent object is no obstacle.
+// add sorts a database's objects into checkable indexes and obstacles. amcheck is that extension's schema, or "". An
+// object defined after the promotion is never an obstacle, because it was built with the new libraries.
 func (d *dependents) add(database, amcheck string, objects []*object, c *catalog) {
 	var unchecked libraries
 	for _, o := range objects {
@@ -116,7 +118,8 @@ func (d *dependents) add(database, amcheck string, objects []*object, c *catalog
 	}
 }
 
-// survey reads the catalogs of every database. since is collationChange.Since, or zero before the promotion.
+// survey finds the objects in all databases that depend on a collation library. since is collationChange.Since, or zero
+// before the promotion.
 func (s *server) survey(ctx context.Context, since uint32) (*dependents, error) {
 	var out dependents
 	// A database that refuses logins, as template0 does, has no users' data if all of its files come from initdb.
@@ -165,8 +168,8 @@ func (s *server) eachDatabase(ctx context.Context, visit func(name string, conn 
 	return nil
 }
 
-// offerDependents is the source's survey, for a dry run and an early refusal. The source does not know whether the
-// destination needs it, so a failure only leaves the result to the standby.
+// offerDependents lists the source's objects that depend on a collation library, for a dry run and an early refusal. A
+// failure returns nil: the destination may not need the list, and otherwise surveys the standby.
 func (s *server) offerDependents(ctx context.Context) *dependents {
 	ctx, cancel := context.WithTimeout(ctx, offerSurveyTime)
 	defer cancel()
@@ -209,7 +212,7 @@ func describeObstacles(all []obstacle, changed libraries) (blockers []string) {
 	return blockers
 }
 
-// relevant returns the obstacles under the changed libraries, each with only those.
+// relevant returns the obstacles that depend on a changed library, with Libraries narrowed to the changed libraries.
 func relevant(all []obstacle, changed libraries) (out []obstacle) {
 	for _, o := range all {
 		if o.Libraries &= changed; o.Libraries != 0 {
@@ -219,7 +222,7 @@ func relevant(all []obstacle, changed libraries) (out []obstacle) {
 	return out
 }
 
-// describe names the obstacle and the way out, before the move or after it.
+// describe names the obstacle and its remedy. moved selects the remedy that applies after the move.
 func (o obstacle) describe(moved bool) string {
 	var advice string
 	switch {

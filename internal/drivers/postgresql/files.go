@@ -70,7 +70,8 @@ func (s *server) skippedFiles(ctx context.Context) (reason string, err error) {
 	return strings.ToValidUTF8(reason, "?"), err
 }
 
-// readable is for callers that already act as the server's user. A file that has just been removed counts as readable.
+// readable reports whether the effective user, which must be the server's, can read path. A missing path counts as
+// readable, because the server may just have removed the file.
 func readable(path string, isDir bool) bool {
 	mode := uint32(unix.R_OK)
 	if isDir {

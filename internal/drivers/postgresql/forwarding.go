@@ -42,7 +42,8 @@ func (r remoteRule) location() string {
 	return fmt.Sprintf("line %d of %s", r.Line, cmp.Or(r.File, "pg_hba.conf"))
 }
 
-// remoteRulesQuery leaves out loopback. The columns file_name and rule_number came with includes, in PostgreSQL 16.
+// remoteRulesQuery lists the rules of pg_hba.conf that can match other hosts. The columns file_name and rule_number
+// came with includes, in PostgreSQL 16.
 const remoteRulesQuery = `
 	with rules as (select *, case when netmask is not null then address::inet end as ip, to_jsonb(r) as fields
 		from pg_hba_file_rules r where type <> 'local' and address is distinct from 'localhost')

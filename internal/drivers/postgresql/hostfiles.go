@@ -6,7 +6,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
 )
 
-// hostFiles describes the files in use that each host has its own copy of.
+// hostFiles describes the server's TLS files and Kerberos keytab outside the data directory, which a move leaves
+// behind.
 func (s *server) hostFiles() (files dbhost.HostFiles) {
 	roles := map[string]dbhost.FileRole{"ssl_cert_file": dbhost.Certificate, "ssl_key_file": dbhost.PrivateKey}
 	if s.Settings["ssl"] == "on" {

@@ -14,7 +14,7 @@ import (
 // The order and the case of strings depend on the C library and on ICU, so another version of either can silently
 // invalidate an index. This file detects a move between versions; docs/internals/postgresql.md describes its checks.
 
-// libraries is a set of those two libraries.
+// libraries is a set of collation libraries: the C library and ICU.
 type libraries uint8
 
 const (
@@ -48,7 +48,7 @@ func readVersions(ctx context.Context, bin string) *versions {
 	return &out
 }
 
-// of lists the known versions of some libraries.
+// of returns the version strings of the libraries in l, omitting unknown versions.
 func (v versions) of(l libraries) (out []string) {
 	if l&libc != 0 && v.Libc != "" {
 		out = append(out, v.Libc)
@@ -81,7 +81,8 @@ func (c crossing) String() string {
 		strings.Join(c.to.of(c.changed), " and "))
 }
 
-// collationChange is the durable record of a crossing. It moves with the data until nothing is left to do.
+// collationChange is the durable record of a move to other collation libraries. The record moves with the data until
+// the index checks and the operator's steps are done.
 type collationChange struct {
 	Changed libraries `json:"changed,omitempty"`
 	// Since is the first transaction ID after the promotion. Later objects were built with the new libraries.
@@ -122,7 +123,8 @@ func (d *Driver) RequiresWarm(ctx context.Context, p driver.Partition, offer dri
 	return fmt.Sprintf("only a warm move can go %s, because its standby checks the indexes", s.crossing), nil
 }
 
-// planCrossing adds what the source's catalogs have shown to a plan. Compare reads them again on the standby.
+// planCrossing adds the notes and blockers of a move to other collation libraries, based on the source's catalogs.
+// Compare reads the catalogs again on the standby.
 func (s *server) planCrossing(plan *driver.Plan, source spec) {
 	c, found := s.crossing, source.Dependents
 	if c.changed == 0 || source.Snapshot == nil {

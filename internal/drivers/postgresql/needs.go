@@ -45,7 +45,8 @@ var (
 	gssRule     = regexp.MustCompile(`(?m)^[^#\n]*(\sgss\b|hostgssenc)`)
 )
 
-// inspectSettings adds what the configuration, the roles and the slots use.
+// inspectSettings adds to out the host dependencies of the configuration, of role and database settings, and of
+// replication slots.
 func (s *server) inspectSettings(ctx context.Context, out *spec) error {
 	assignments, err := column(ctx, s.conn, `select distinct unnest(setconfig) from pg_db_role_setting`)
 	if err != nil {
@@ -58,7 +59,8 @@ func (s *server) inspectSettings(ctx context.Context, out *spec) error {
 	return err
 }
 
-// addConfiguredNeeds adds what the configuration uses, and further assignments of the form NAME=VALUE.
+// addConfiguredNeeds adds to out the configuration's host dependencies, such as libraries, locales and programs.
+// assignments holds further settings to examine, as NAME=VALUE.
 func (s *server) addConfiguredNeeds(out *spec, assignments []string) {
 	config := s.configured()
 	for _, name := range preloadSettings {
@@ -203,7 +205,7 @@ func (s *server) digest(path string) (digest string, err error) {
 	return digest, err
 }
 
-// checkNeeds looks for everything that the source uses on its host.
+// checkNeeds returns an error for each of the source's host dependencies that this host does not meet.
 func (s *server) checkNeeds(ctx context.Context, source spec) []error {
 	problems := slices.Concat(s.checkPaths(), s.checkLibraries(ctx, source.Libraries),
 		s.checkSharedFiles(ctx, source.Needs), s.checkConfig(ctx, source.Locales))

@@ -30,7 +30,7 @@ type spec struct {
 	User  string `json:"user"`
 	// Password is the driver's, if it has one.
 	Password string `json:"password,omitempty"`
-	// Locales, Libraries and Needs are what the server uses on its host. Only an offer has them, and a Snapshot.
+	// Locales, Libraries and Needs are the server's host dependencies. Like Snapshot, they are set only in an offer.
 	Locales   []string  `json:"locales,omitempty"`
 	Libraries []string  `json:"libraries,omitempty"`
 	Needs     needs     `json:"needs,omitzero"`
@@ -45,7 +45,7 @@ type spec struct {
 	// SlotNames are the slots that a warm offer includes, and Slots is their state after a cutover.
 	SlotNames []string    `json:"slot_names,omitempty"`
 	Slots     *finalSlots `json:"slots,omitempty"`
-	// Definition is that of the unit in State. Only an offer has it.
+	// Definition identifies the files that define State.Unit. It is set only in an offer.
 	Definition *dbhost.Definition `json:"definition,omitempty"`
 	dbhost.CompanionList
 }
@@ -163,7 +163,8 @@ func (s *server) archiveNotes(archive archiveStatus, warm bool) []string {
 	return notes
 }
 
-// localArchiveNotes warns that a directory on each host would each get a part of the archive.
+// localArchiveNotes warns if the server archives WAL to a directory that does not move. Unless the hosts share that
+// directory, the move splits the archive between them.
 func (s *server) localArchiveNotes(archive archiveStatus) []string {
 	_, dir := localArchive(s.configured())
 	if !archive.enabled || !filepath.IsAbs(dir) || s.moves(dir) {
@@ -236,7 +237,8 @@ const connectableDatabases = `select datname::text from pg_database where datall
 // contents names the objects of all databases that a move affects.
 type contents struct{ unlogged, outgoing []string }
 
-// inspectDatabases adds what the server uses on its host to a spec.
+// inspectDatabases adds the server's host dependencies to out, and returns the unlogged relations and outgoing
+// connections of all databases.
 func (s *server) inspectDatabases(ctx context.Context, out *spec) (found contents, err error) {
 	if out.Locales, err = column(ctx, s.conn,
 		`select datcollate::text from pg_database union select datctype::text from pg_database`); err != nil {

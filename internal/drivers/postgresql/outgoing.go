@@ -16,7 +16,7 @@ const subscriptionGrace = 15 * time.Second
 // subscriptionWatch remembers since when each enabled subscription has received nothing.
 type subscriptionWatch map[string]time.Time
 
-// update takes the subscriptions that are not streaming now, and returns an error if any has lasted for the grace.
+// update records the subscriptions that are idle now, and returns an error if any has been idle for subscriptionGrace.
 func (w *subscriptionWatch) update(now time.Time, idle []string) error {
 	since := subscriptionWatch{}
 	var stopped []string

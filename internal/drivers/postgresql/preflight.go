@@ -71,7 +71,7 @@ func (s *server) inherit(ctx context.Context, source spec) (err error) {
 	return s.noteCrossing(ctx, source)
 }
 
-// checkAddresses verifies that the server may and can listen here on what relocate has made of the source's addresses.
+// checkAddresses verifies that the source's listening addresses may be mapped to this host, and can be bound here.
 func (s *server) checkAddresses(ctx context.Context, source state) error {
 	_, err := s.host.Rebind(ctx, splitList(source.Settings["listen_addresses"]), source.Addresses, source.Advertised)
 	return cmp.Or(err, s.checkPorts())

@@ -21,7 +21,7 @@ const (
 	maxReportBytes = 700
 )
 
-// collationReport has at most one error.
+// collationReport is the result of CollationStatus. At most one field is set.
 type collationReport struct{ notice, failure error }
 
 // CollationStatus implements contract.Libraries.
@@ -41,8 +41,8 @@ func (s *server) notePromotion(ctx context.Context) error {
 		Scan(&s.Collation.Since)
 }
 
-// watchCollation saves the outcome of a finished round, and starts the next when it is due. The caller holds the
-// instance's lock.
+// watchCollation saves the outcome of a finished recheck, and starts the next recheck when it is due. The caller holds
+// the instance's lock.
 func (s *server) watchCollation() error {
 	c := &s.memory.checks
 	if c.task.running() {
@@ -72,7 +72,8 @@ func (s *server) watchCollation() error {
 	return nil
 }
 
-// recheck runs one round. It only reads the catalogs, unless an index is new, rebuilt or due again.
+// recheck checks a promoted server's indexes against the new collation libraries, and publishes the result. Only new or
+// rebuilt indexes, and interrupted checks that are due, cost more than a read of the catalogs.
 func (s *server) recheck(ctx context.Context) (err error) {
 	c := &s.memory.checks
 	defer s.disconnect()
@@ -102,7 +103,8 @@ func (s *server) recheck(ctx context.Context) (err error) {
 	return err
 }
 
-// recheckIndexes reports each failure as soon as it is found.
+// recheckIndexes checks the pending indexes, and publishes each failure immediately. passed means that no failed index
+// and no obstacle remains.
 func (s *server) recheckIndexes(ctx context.Context) (passed bool, err error) {
 	c, changed := &s.memory.checks, s.Collation.Changed
 	found, err := s.survey(ctx, s.Collation.Since)
@@ -136,7 +138,7 @@ func (s *server) recheckIndexes(ctx context.Context) (passed bool, err error) {
 	return passed, nil
 }
 
-// fitting joins as many items as a report has room for. The others appear once those are dealt with.
+// fitting joins items up to about maxReportBytes, and appends the number of omitted items. items must not be empty.
 func fitting(items []string, separator string) string {
 	text := items[0]
 	for i, item := range items[1:] {

@@ -24,7 +24,7 @@ const exhaustedLimits = `
 	from pg_database d where datconnlimit > 0 and (select count(*) from clients where datid = d.oid) >= datconnlimit
 	order by 1 limit 3)`
 
-// refusalWatch belongs to the probes, except for its result.
+// refusalWatch tracks why a server would refuse new clients. Only probes may access the fields other than result.
 type refusalWatch struct {
 	result dbhost.Refusal
 	// unbound are the configured addresses that process could not bind when it started.

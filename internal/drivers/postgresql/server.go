@@ -99,7 +99,7 @@ func (d *Driver) connect(ctx context.Context, p driver.Partition) (*server, erro
 
 func (s *server) running() bool { return s.process.PID != 0 }
 
-// child returns the process with a PID that the server has reported, or no process if it is new.
+// child returns the server's child process with a PID, or the zero Process if the child started after s was loaded.
 func (s *server) child(pid int) dbhost.Process {
 	if i := slices.IndexFunc(s.children, func(p dbhost.Process) bool { return p.PID == pid }); i >= 0 {
 		return s.children[i]

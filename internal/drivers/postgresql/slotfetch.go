@@ -119,8 +119,9 @@ func (s *server) stopStandby(ctx context.Context) error {
 	return Program.Kill(ctx, s.partition.Directory)
 }
 
-// fetchSlots copies what the source's slots retain, and returns the slots. Consumers continue meanwhile, and the source
-// removes what they have passed. So the copy is complete only if no restart position has changed during a round.
+// fetchSlots copies the files that the source's replication slots retain, and returns the slots. Consumers continue
+// meanwhile, and the source removes the files that the consumers have passed. So the copy is complete only if no
+// restart position has changed during a round.
 func (s *server) fetchSlots(ctx context.Context, source upstream) (map[string]slot, error) {
 	const maxRounds = 100
 	slots, _, err := source.slots(ctx)

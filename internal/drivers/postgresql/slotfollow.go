@@ -160,7 +160,7 @@ func (s *server) followOnce(ctx context.Context, originals map[string]slot) (rep
 	return false, err
 }
 
-// slotCopies returns the standby's slots and, if it has any, its position.
+// slotCopies returns the standby's persistent slots and replay position. Without slots, the position is zero.
 func (s *server) slotCopies(ctx context.Context) (copies map[string]slotCopy, replayed uint64, err error) {
 	saved, err := s.savedSlots()
 	if err != nil || len(saved) == 0 {

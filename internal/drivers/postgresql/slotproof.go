@@ -152,7 +152,8 @@ func (s *server) keepWAL(ctx context.Context) error {
 	})
 }
 
-// checkRetainedWAL verifies that the standby has the WAL of each copy, as far as the source had it.
+// checkRetainedWAL verifies that the standby has the WAL from each copied slot's restart position up to end. WAL before
+// oldest, the source's first segment, is not required.
 func (s *server) checkRetainedWAL(ctx context.Context, copies map[string]slotCopy, oldest string, end uint64) error {
 	size, err := segmentSize(ctx, s.conn)
 	if err != nil {

@@ -181,7 +181,8 @@ func (d *Driver) Cutover(ctx context.Context, p driver.Partition) (final driver.
 	return final, err
 }
 
-// unreplicated repeats the checks of Offer on the files, now that nothing can change them.
+// unreplicated returns why the standby would lack data of the stopped source, or "". It repeats Offer's checks for
+// external tablespaces and unlogged relations, now that the files cannot change.
 func (s *server) unreplicated() string {
 	for _, path := range s.glob("pg_tblspc/*") {
 		if target, err := os.Readlink(s.path(path)); err == nil {

@@ -23,7 +23,7 @@ func (s *server) checkSpace() error {
 		"server: free up space there until it has %s", humanize.IBytes(uint64(space.Free)), humanize.IBytes(2*need))
 }
 
-// checkSpaceToCarry returns an error unless the data directory's disk has room for files from an external pg_wal.
+// checkSpaceToCarry returns an error unless the data directory's disk has free space for files from an external pg_wal.
 func (s *server) checkSpaceToCarry(paths []string) error {
 	size := func(paths ...string) (sum uint64) {
 		for _, path := range paths {

@@ -153,8 +153,8 @@ func (s *server) openRelay(from driver.Upstream, source spec) error {
 	return err
 }
 
-// checkOpens explains a standby that streams, and so is consistent, but has refused connections for a long time. The
-// error does not halt the move, because the cause ends by itself.
+// checkOpens returns an error if a standby streams, but has refused connections for stallTime. The error does not halt
+// the move, because the cause is an open transaction on the source, which will end.
 func (m *instance) checkOpens() error {
 	if m.closedSince.IsZero() || !m.relay.Connected() {
 		m.closedSince = time.Now()

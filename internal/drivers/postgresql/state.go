@@ -136,7 +136,8 @@ func (s *server) discover(ctx context.Context) error {
 
 var errOutdatedConfig = errors.New("the server was started with its configuration from before a move")
 
-// checkConfigFile detects a start with outdated files, as by Debian's unit on a host to which the server has returned.
+// checkConfigFile returns errOutdatedConfig if a moved server was started with a postgresql.conf other than the copy in
+// its data directory. Debian's unit does that on a host to which the server has returned.
 func (s *server) checkConfigFile(ctx context.Context) error {
 	if !s.Relocated || s.Phase != serving || s.Settings["config_file"] != s.path(mainFile) {
 		return nil

@@ -132,8 +132,8 @@ func (s *server) fetchHistory(ctx context.Context, command, name string) (text [
 	return text, true, err
 }
 
-// meansAbsent reports whether a restore_command's failure says that the archive lacks the file. For PostgreSQL any
-// does, except a signal and the shell's own errors. pgBackRest has separate codes for its errors.
+// meansAbsent reports whether a restore_command's failure means that the archive lacks the file. PostgreSQL assumes so
+// for every failure except a signal and the shell's own errors. pgBackRest has separate codes for its errors.
 func meansAbsent(command string, exitCode int) bool {
 	if strings.Contains(command, "archive-get") {
 		return exitCode == 1

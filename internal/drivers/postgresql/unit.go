@@ -146,7 +146,8 @@ func reassign(text []byte, setting string, change func(string) string) (out []by
 	return out
 }
 
-// travels reports whether a move puts the file at an absolute path there on the new host, too.
+// travels reports whether a move recreates a file at the same absolute path on the new host. That holds only for a
+// server that keeps its systemd unit.
 func (s *server) travels(path string) bool {
 	return s.Unit != nil && (s.Unit.Carries(path) || strings.HasPrefix(path, s.Dir+"/"))
 }
@@ -161,7 +162,7 @@ func (s *server) portable(ctx context.Context) *server {
 	return &c
 }
 
-// applyConfig gives the server the configuration of a standby, or else its own.
+// applyConfig writes the server's recorded configuration files, or their standby variants if standby is set.
 func (s *server) applyConfig(standby bool) error {
 	files := s.Files
 	if standby {
@@ -186,7 +187,8 @@ func (s *server) applyConfig(standby bool) error {
 	return s.account.WriteFile(s.path(autoFile), files[autoFile])
 }
 
-// leaveUnit prepares a copy of a server that had a unit for being run by the agent.
+// leaveUnit removes the systemd unit from the state if the topic no longer keeps a unit, so that the agent runs the
+// server directly.
 func (s *server) leaveUnit() {
 	dir := s.partition.Directory
 	if s.Unit == nil || s.host.KeptUnit(dir) != "" {
@@ -234,7 +236,7 @@ func (s *server) checkNoOtherCluster() error {
 	return nil
 }
 
-// offerUnit adds the definition of the server's unit to a spec, and returns what would keep it from moving.
+// offerUnit adds the definition of the server's unit to a spec, and returns any blockers that the unit causes.
 func (s *server) offerUnit(ctx context.Context, out *spec) (blockers []string) {
 	out.CompanionList = s.host.OfferCompanions(s.partition.Directory)
 	if s.Unit == nil {

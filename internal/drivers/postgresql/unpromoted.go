@@ -47,8 +47,8 @@ func (d *Driver) KeepStandby(p driver.Partition, files string) error {
 	return err
 }
 
-// yieldPort gives a retained copy another port if it starts as another partition and its own is taken, as by the
-// replacement of its source. The two must run side by side to be merged.
+// yieldPort gives a retained copy another port if it starts as another partition and the recorded port is taken, as by
+// the replacement of its source. Both servers must run at the same time for an operator to merge their data.
 func (s *server) yieldPort(ctx context.Context) error {
 	if s.KeptAs == "" || s.KeptAs == s.partition.Name || !errors.Is(s.checkPorts(), syscall.EADDRINUSE) {
 		return nil

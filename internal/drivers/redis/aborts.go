@@ -17,7 +17,8 @@ import (
 var errSnapshotAborted = errors.New("the source has aborted the snapshot for the standby: see Redis's log there, and " +
 	"check that its fork is not killed for lack of memory")
 
-// abortCount counts the snapshots that a source's process has aborted. Those of a process that exits do not count.
+// abortCount counts the snapshots that a source's process has aborted. A snapshot that ends because the process exits
+// does not count.
 type abortCount struct {
 	mu      sync.Mutex
 	process dbhost.Process

@@ -28,7 +28,7 @@ func restorePackagedDir(dir string) error {
 	return nil
 }
 
-// RecognizeStandby reports whether a directory holds a move's standby. That is unknown once the standby has exited,
+// RecognizeStandby reports whether a directory holds a move's standby. known is false once the standby has exited,
 // because a snapshot may have been copied over its files.
 func (d *Driver) RecognizeStandby(p driver.Partition) (ours, known bool) {
 	defer d.lock(p).mu.Unlock()

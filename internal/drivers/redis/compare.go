@@ -93,8 +93,8 @@ func isSecret(setting string) bool {
 	return strings.Contains(setting, "pass") || strings.Contains(setting, "auth") || strings.Contains(setting, "secret")
 }
 
-// unlike returns the settings, out of the wanted ones, that a running server lacks. These differences are intended:
-// the standbyOverrides, which the promotion reverts, and the driver's private socket.
+// unlike returns the recorded settings that have another value in live. Intended differences are ignored: the
+// standbyOverrides, which the promotion reverts, and the driver's private socket.
 func (s *server) unlike(live settings) settings {
 	out, intended := settings{}, s.standbyOverrides()
 	for name, value := range s.Settings {

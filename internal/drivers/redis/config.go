@@ -72,7 +72,8 @@ type state struct {
 	Undo     settings `json:"undo,omitempty"`
 	// Applied holds the temporary values that the driver set on a running server, to tell them from the operator's.
 	Applied settings `json:"applied,omitempty"`
-	// ConfigTime is when the configuration file had last changed at that point, in Unix nanoseconds.
+	// ConfigTime is the configuration file's modification time when the temporary values were applied, in Unix
+	// nanoseconds.
 	ConfigTime int64 `json:"config_time,omitempty"`
 	// Freeze is set in the phase paused.
 	Freeze *freeze `json:"freeze,omitempty"`

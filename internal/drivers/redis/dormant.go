@@ -30,7 +30,8 @@ func packagedConfigOf(unit string) string {
 	return defaultConfigs[unit]
 }
 
-// readDormant reports false if a unit's configuration is unreadable, in which case its server cannot start.
+// readDormant reads a stopped unit's data directory and ports from its configuration file. The boolean is false if the
+// file is unreadable, in which case the server cannot start.
 func readDormant(unit, config string) (systemd.Dormant, bool) {
 	owner, err := dbhost.Owner(config)
 	if err != nil {

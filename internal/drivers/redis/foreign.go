@@ -60,7 +60,8 @@ func (s *state) owns(relative string) bool {
 		extends(s.path("logfile"), logSuffix)
 }
 
-// isPIDFile goes by the content, because the state does not record the pidfile setting.
+// isPIDFile reports whether path, relative to dir, is a .pid file that holds a process ID. The content decides, because
+// the state does not record the pidfile setting.
 func isPIDFile(dir, path string) bool {
 	if filepath.Ext(path) != ".pid" {
 		return false

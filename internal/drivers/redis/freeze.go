@@ -53,7 +53,8 @@ type freeze struct {
 
 func (f *freeze) login() credentials { return credentials{freezeUser, f.Password} }
 
-// planFreeze keeps the Unix socket as the driver's entrance if there is one, and otherwise a random loopback address.
+// planFreeze chooses the password and the settings that hide a frozen server from clients. The driver keeps access
+// through the renamed Unix socket, or else through a random loopback address. run is the server's run_id.
 func (s *server) planFreeze(ctx context.Context, run string) (*freeze, error) {
 	f := &freeze{Password: rand.Text(), Run: run, Settings: settings{}}
 	if s.client.endpoint.Network == "unix" {
@@ -292,7 +293,8 @@ func (d *Driver) StopPaused(ctx context.Context, p driver.Partition, files strin
 	return d.withPaused(p, files, func(s *server) error { return s.stopPaused(ctx) })
 }
 
-// stopPaused leaves files with every write, because the partition returns to them if the new owner cannot start.
+// stopPaused saves a frozen server's data to disk, and ends the process. The data files must hold every write, because
+// the partition returns to this copy if the new owner cannot start.
 func (s *server) stopPaused(ctx context.Context) error {
 	err := s.savePaused(ctx)
 	if err != nil {

@@ -2,7 +2,8 @@ package redis
 
 import "github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
 
-// hostFiles describes the TLS files in use that each host has its own copy of. checkACLFile compares the aclfile.
+// hostFiles describes the TLS files in use outside the data directory, which a move leaves behind. checkACLFile
+// compares the aclfile.
 func (s *server) hostFiles() (files dbhost.HostFiles) {
 	if s.Settings.number("tls-port") == 0 {
 		return nil

@@ -18,7 +18,8 @@ const (
 	anchorText = "naradctl-plane uses this file to notice that the directory was emptied or restored.\n"
 )
 
-// ensureAnchor ignores a failure, because a move must work on a full disk. The next save tries again.
+// ensureAnchor creates anchorFile in dir if the file is missing. A failure is ignored, because a move must work on a
+// full disk. The next save tries again.
 func (s *server) ensureAnchor(dir string) {
 	if path := filepath.Join(dir, anchorFile); !dbhost.Exists(path) {
 		_ = s.account.WriteFile(path, []byte(anchorText))

@@ -172,8 +172,8 @@ func (s *server) resume(ctx context.Context) error {
 	return s.save()
 }
 
-// abortStop ends a stop that an earlier release began. It lifts the pause if the server still has its ports. Those were
-// closed once the files were complete, and such a server is ended for a restart.
+// abortStop cancels a stop that an earlier release began. A server that still listens is unpaused. Otherwise the server
+// is killed for a restart, which is safe: that release closed the ports only after saving all data.
 func (s *server) abortStop(ctx context.Context) error {
 	intact, err := s.intact(ctx)
 	if err != nil {
@@ -263,8 +263,8 @@ func (s *server) stop(ctx context.Context) error {
 // hasAOF reports whether the server keeps a working append-only file.
 func (s *server) hasAOF(info settings) bool { return s.existingAOF() != "" && aofError(info) == nil }
 
-// enablingAOF reports whether the operator has enabled the append-only file. The state says so only once the file is
-// complete, but a move must carry the setting before that.
+// enablingAOF reports whether the operator has just enabled the append-only file. The state records appendonly only
+// once the file is complete, but a move must carry the setting before that.
 func (s *server) enablingAOF(info settings) bool {
 	return info["aof_enabled"] == "1" && s.Settings["appendonly"] == "no" && s.Undo["appendonly"] == ""
 }

@@ -14,8 +14,8 @@ import (
 
 var errLostWrites = errors.New("the server has restarted since its freeze, and must not overwrite the standby")
 
-// noteFreezeSurvival records whether the frozen process has exited, unless it synced every write anyway. info is that
-// of the server that runs now, or nil. It must precede each end of the phase paused.
+// noteFreezeSurvival sets LostWrites if the frozen process has exited, unless that process synced every write. info is
+// the INFO of the server that runs now, or nil. Call noteFreezeSurvival before leaving the phase paused.
 func (s *server) noteFreezeSurvival(info settings) {
 	survived := info != nil && info["run_id"] == s.Freeze.Run
 	synced := s.existingAOF() != "" && s.syncsEveryWrite()
@@ -53,8 +53,8 @@ func (d *Driver) KeepStandby(p driver.Partition, files string) error {
 	return err
 }
 
-// yieldPorts gives a retained copy other ports if it starts as another partition and its own are taken, as by the
-// replacement of its source. The two must run side by side to be merged.
+// yieldPorts gives a retained copy other ports if it starts as another partition and the recorded ports are taken, as
+// by the replacement of its source. Both servers must run at the same time for an operator to merge their data.
 func (s *server) yieldPorts() error {
 	if s.KeptAs == "" || s.KeptAs == s.partition.Name || !errors.Is(s.checkPorts(), syscall.EADDRINUSE) {
 		return nil

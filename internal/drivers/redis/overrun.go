@@ -27,7 +27,7 @@ type bufferWatch struct {
 
 type dialFunc = func(context.Context) (net.Conn, error)
 
-// wrap returns a dial function that marks the source before it hands over the connection.
+// wrap returns a dial function that also records the source's offset and buffer limit at each new connection.
 func (w *bufferWatch) wrap(dial dialFunc) dialFunc {
 	return func(ctx context.Context) (net.Conn, error) {
 		var mark sourceMark // an unreachable source explains any lag
@@ -60,7 +60,8 @@ func (w *bufferWatch) add(mark sourceMark) {
 	w.previous, w.latest = w.latest, mark
 }
 
-// overrun returns an error, once, if the previous connection has exceeded the limit. applied is the standby's offset.
+// overrun returns an error if the standby's previous connection appears to have overrun the source's output buffer.
+// Each overrun is reported once. applied is the standby's offset.
 func (w *bufferWatch) overrun(applied uint64) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()

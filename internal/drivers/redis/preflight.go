@@ -62,7 +62,7 @@ type spec struct {
 	HostFiles dbhost.HostFiles `json:"host_files,omitempty"`
 	// Protection is set only in the offer of a running server.
 	Protection dbhost.Protection `json:"protection,omitzero"`
-	// Definition is that of the unit in State. Only an offer has it.
+	// Definition identifies the files that define State.Unit. It is set only in an offer.
 	Definition *dbhost.Definition `json:"definition,omitempty"`
 	dbhost.CompanionList
 }
@@ -213,7 +213,8 @@ func (d *Driver) OfferDown(ctx context.Context, p driver.Partition) (offer drive
 	return offer, err
 }
 
-// thirdParties describes who else notices a move. The cutover waits for none of them, so they add nothing to the pause.
+// thirdParties describes the replicas, subscribers and blocked clients that a move disconnects. The cutover does not
+// wait for these connections, so they add nothing to the pause.
 func (s *server) thirdParties(info settings, subscribers int) (notes []string) {
 	const maxReplicas = 10
 	for _, r := range replicasOf(info) {
@@ -352,13 +353,13 @@ func (d *Driver) Preflight(ctx context.Context, p driver.Partition, offer driver
 	return plan, ctx.Err()
 }
 
-// checkAddresses verifies that the server may and can listen here on what relocate has made of the source's addresses.
+// checkAddresses verifies that the source's listening addresses may be mapped to this host, and can be bound here.
 func (s *server) checkAddresses(ctx context.Context, source state) error {
 	_, err := s.host.Rebind(ctx, strings.Fields(source.Settings["bind"]), source.Addresses, source.Advertised)
 	return cmp.Or(err, s.checkPorts())
 }
 
-// addressesNote says where the server will listen. It skips an optional address that this host lacks.
+// addressesNote describes where the server will listen. It skips an optional address that this host lacks.
 func (s *server) addressesNote() string {
 	var hosts []string
 	for _, address := range strings.Fields(s.Settings["bind"]) {

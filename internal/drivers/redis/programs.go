@@ -59,7 +59,8 @@ func (s *server) sameBinary(ctx context.Context) (string, error) {
 	return binary, err
 }
 
-// currentBinary is sameBinary, but accepts a package upgrade that has removed the recorded series.
+// currentBinary is like sameBinary, but falls back to a later release series if a package upgrade has removed the
+// recorded series. upgraded reports that fallback.
 func (s *server) currentBinary(ctx context.Context) (binary string, upgraded bool, err error) {
 	if binary, err = s.sameBinary(ctx); err == nil {
 		return binary, false, nil

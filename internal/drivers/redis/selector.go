@@ -36,7 +36,7 @@ type selector struct {
 	least match
 }
 
-// program finds the partition's own processes. It ignores a server with less evidence than least.
+// program returns a Program that finds only the partition's own processes, ignoring matches weaker than least.
 func (s *server) program(least match) dbhost.Program {
 	own := Program
 	own.Selector = selector{s, least}
@@ -163,7 +163,8 @@ func (s *server) hasChangedAddress(info settings, managed bool) bool {
 	return config == s.Config || config == generated || !managed // a released server gets a new file
 }
 
-// OwnsOrphan goes by the worker's unit, or else by the address in its title.
+// OwnsOrphan reports whether an orphaned worker belongs to the partition's server: the worker runs in the server's
+// unit, or its title shows no other server's address.
 func (s selector) OwnsOrphan(worker dbhost.Process) bool {
 	return s.host.InUnitOf(s.partition.Directory, worker) || !s.titleHasOtherAddress(worker)
 }

@@ -87,7 +87,8 @@ func (d *Driver) Standby(ctx context.Context, p driver.Partition, from driver.Up
 	return status, errors.Join(err, s.syncAOF(), s.checkPorts())
 }
 
-// copyFailure returns an error once for each copy that the standby has given up. Redis only logs that, and retries.
+// copyFailure returns an error once for each full synchronization that the standby has given up. Redis only logs that,
+// and retries.
 func (s *server) copyFailure(ctx context.Context, info settings, aborts uint64) error {
 	if err := s.memory.buffer.overrun(info.number("master_repl_offset")); err != nil {
 		s.memory.connects.Store(1)

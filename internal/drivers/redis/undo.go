@@ -105,7 +105,8 @@ func (s *server) maintain(ctx context.Context) error {
 
 func (s *server) usesGeneratedConfig() bool { return s.configPath == filepath.Join(s.Dir, configFile) }
 
-// refreshConfig updates the generated configuration file if the server was started from it, or else its unit's.
+// refreshConfig updates the configuration file that a restart would read: the file of a kept unit, or the generated
+// file if the server uses that. Any other file is left unchanged.
 func (s *server) refreshConfig() error {
 	if s.Unit != nil {
 		return s.guardConfig()
@@ -167,7 +168,8 @@ func (s *server) unpersist(ctx context.Context, temporary settings) error {
 }
 
 // dropAOF removes a temporary append-only file, once a snapshot taken after the move has replaced it. A promoted
-// standby has one, and so has a source whose move an earlier release began.
+// standby has one, and so has a source whose move an earlier release began. done is false while that snapshot is
+// pending.
 func (s *server) dropAOF(ctx context.Context, info settings) (done bool, err error) {
 	// Without save points, a snapshot that is present would still be loaded by the next start.
 	if m := s.memory; info["aof_enabled"] == "1" && (s.Settings["save"] != "" || dbhost.Exists(s.dump())) {

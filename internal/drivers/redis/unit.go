@@ -146,7 +146,8 @@ func (s *server) relocateInUnit(ctx context.Context) {
 	s.ReplicaOf, s.Advertised, s.Addresses = "", s.host.Advertised, s.host.Addresses(ctx)
 }
 
-// installConfig gives this host the recorded configuration, with a block at the end of the main file.
+// installConfig gives this host the recorded configuration, with block, the driver's overriding directives, at the end
+// of the main file.
 func (s *server) installConfig(block []byte) error {
 	return s.host.InstallConfig(s.partition.Directory, s.account, s.Unit.Edited(func(path string, text []byte) []byte {
 		if path == s.unitConfig() {
@@ -169,7 +170,8 @@ func (s *server) updateConfig() error {
 	return s.refreshConfig()
 }
 
-// guardConfig makes the unit's configuration load the files that the server now writes.
+// guardConfig edits the unit's configuration file to select the snapshot and append-only files that the running server
+// writes. Otherwise a restart would load outdated data.
 func (s *server) guardConfig() error {
 	text, err := s.account.ReadFile(s.unitConfig())
 	if err != nil {
@@ -242,7 +244,7 @@ func (s *server) prepareArrival(ctx context.Context) error {
 	return s.installConfig(block)
 }
 
-// offerUnit returns what would keep a server with a unit from moving.
+// offerUnit reads the definition of the server's kept systemd unit, and returns the blockers of a move in that unit.
 func (s *server) offerUnit(ctx context.Context) (blockers []string) {
 	if s.Unit == nil {
 		return nil

@@ -45,7 +45,7 @@ func withBlock(own, block []byte) []byte {
 var fileSelectors = settings{"appendonly": "no", "dbfilename": "dump.rdb", "appendfilename": "appendonly.aof",
 	"appenddirname": "appendonlydir"}
 
-// selected completes the values of a configuration, in the form in which CONFIG GET shows fileSelectors.
+// selected fills in the defaults of fileSelectors, and converts appendonly to lower case, to match CONFIG GET.
 func selected(configured settings) settings {
 	configured = fileSelectors.with(configured)
 	configured["appendonly"] = strings.ToLower(configured["appendonly"])
@@ -62,8 +62,9 @@ func (s *state) noteAgreement(configured settings) {
 	}
 }
 
-// guard returns the directives without which a configuration with the given values would load outdated files. An
-// operator's edit that awaits a restart is left alone, because the operator may rename or restore files to match it.
+// guard returns the directives without which a configuration with the given values would load an outdated snapshot or
+// append-only file. An operator's edit that awaits a restart is left alone, because the operator may rename or restore
+// files to match it.
 func (s *state) guard(configured settings) (block []byte) {
 	configured = selected(configured)
 	for _, name := range slices.Sorted(maps.Keys(fileSelectors)) {

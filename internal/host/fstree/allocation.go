@@ -16,14 +16,14 @@ const (
 	maxRanges = 10_000
 )
 
-// Allocation says which ranges of a file occupy disk space, whether or not they were written. It is empty if that is
+// Allocation records which ranges of a file occupy disk space, whether or not they were written. It is empty if that is
 // the whole file, "none", or a list such as "0-65536,1048576-2097152". A range may lie beyond the end of the file.
 type Allocation string
 
 // Range is a part of a file. To is exclusive.
 type Range struct{ From, To int64 }
 
-// Reserved returns Excess if it is large enough to be preserved.
+// Reserved returns the disk space allocated beyond the file's size, or zero if that is less than minRange.
 func (i Info) Reserved() int64 {
 	if i.Excess < minRange {
 		return 0

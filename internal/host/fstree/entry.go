@@ -173,7 +173,7 @@ type UnsupportedError struct{ message string }
 
 func (e *UnsupportedError) Error() string { return e.message }
 
-// unsupported keeps the message valid UTF-8, as protobuf requires.
+// unsupported returns an *UnsupportedError whose message is valid UTF-8, as protobuf requires.
 func unsupported(format string, args ...any) error {
 	return &UnsupportedError{strings.ToValidUTF8(fmt.Sprintf(format, args...), "?")}
 }

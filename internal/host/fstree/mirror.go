@@ -29,7 +29,7 @@ type Mirror struct {
 	prepared []Entry
 
 	mu sync.Mutex
-	// stale holds the files of prepared that have lost its metadata.
+	// stale holds the files in prepared whose metadata must be set again.
 	stale map[Name]bool
 }
 

@@ -38,7 +38,7 @@ type ID struct {
 	Born int64 `json:"born,omitempty"`
 }
 
-// IDOf does not follow a symbolic link.
+// IDOf returns the ID of the file at path, without following a symbolic link.
 func IDOf(path string) (ID, error) {
 	info, err := os.Lstat(path)
 	if err != nil {

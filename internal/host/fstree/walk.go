@@ -18,7 +18,7 @@ import (
 // chunkSize is the number of entries that one goroutine probes. A smaller tree is walked without goroutines.
 const chunkSize = 256
 
-// workers leaves most processors of a large host to its services.
+// workers returns the number of goroutines to use. The cap leaves most CPUs of a large host to its services.
 func workers() int { return min(runtime.GOMAXPROCS(0), 8) }
 
 // Omit reports whether a walk skips a path and everything below it. A nil Omit skips nothing.

@@ -48,7 +48,8 @@ func (w writer) create(e Entry) error {
 	return fmt.Errorf("unsupported file type %s", e.Mode.Type())
 }
 
-// setMetadata changes the owner first, because chown clears setuid bits and file capabilities.
+// setMetadata applies an entry's owner, extended attributes, mode and modification time. The owner comes first, because
+// chown clears setuid bits and file capabilities.
 func (w writer) setMetadata(e Entry) error {
 	uid, userErr := w.accounts.id(userAccount, e.User)
 	gid, groupErr := w.accounts.id(groupAccount, e.Group)

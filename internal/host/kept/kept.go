@@ -37,7 +37,8 @@ type Status struct {
 	Node  string `json:"node"`
 	Topic string `json:"topic"`
 	Index uint32 `json:"index"`
-	// Addresses are the kept ones. Backends says where each leads, and is empty until the service has left the host.
+	// Addresses are the addresses that the proxy keeps. Backends holds their targets, and is empty until the service
+	// has left the host.
 	Addresses []string `json:"addresses"`
 	Backends  []string `json:"backends"`
 	// Allow lists the networks that the proxy admits besides its own host. If it is empty, all clients are admitted.
@@ -46,9 +47,9 @@ type Status struct {
 	Refused []Client `json:"refused,omitempty"`
 	// Following means that the proxy has received the routes since it started.
 	Following bool `json:"following"`
-	// Problem says why it cannot listen, follow the service or serve its clients. Each line is one problem.
+	// Problem explains why the proxy cannot listen, follow the service or serve its clients. Each line is one problem.
 	Problem string `json:"problem,omitempty"`
-	// Clients lists those that have connected since Since.
+	// Clients lists the clients that have connected since Since.
 	Since   time.Time `json:"since"`
 	Clients []Client  `json:"clients"`
 }

@@ -71,7 +71,7 @@ func hidden(point string) bool {
 	return errors.Is(err, fs.ErrNotExist)
 }
 
-// mount says that the directory root of a device's file system is mounted at point.
+// mount records that the directory root of a device's file system is mounted at point.
 type mount struct {
 	placement
 	readOnly bool

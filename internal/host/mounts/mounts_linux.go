@@ -3,7 +3,8 @@ package mounts
 import "golang.org/x/sys/unix"
 
 // mountRoot asks the kernel whether path, or fd itself if path is empty, is the root of a mount. The call uses cached
-// attributes, to avoid blocking on an unreachable NFS server.
+// attributes, to avoid blocking on an unreachable NFS server. known is false if the call fails, or the kernel is too
+// old to tell.
 func mountRoot(fd int, path string) (root, known bool) {
 	const flags = unix.AT_SYMLINK_NOFOLLOW | unix.AT_NO_AUTOMOUNT | unix.AT_EMPTY_PATH | unix.AT_STATX_DONT_SYNC
 	var st unix.Statx_t

@@ -23,7 +23,7 @@ const (
 	settleTime = 250 * time.Millisecond
 )
 
-// Sockets returns where the process listens in this network namespace, and who is connected there. It leaves out the
+// Sockets returns where the process listens in this network namespace, and the connected clients. It leaves out the
 // caller's own connections, and short ones from this host.
 func (p Process) Sockets() (listen.Sockets, error) {
 	first, err := p.sampleSockets()

@@ -22,21 +22,21 @@ const (
 	initialPIDNamespace = "pid:[4026531836]"
 )
 
-// QuickWriters is a quick Writers.
+// QuickWriters is like Writers, but faster in a large tree, where it can miss a writer that uses a hard link.
 func QuickWriters(dir string, omit func(path string, isDir bool) bool) ([]Use, error) {
 	return Writers(dir, omitUnused(omit, quickFrom, func() map[string]bool { return hostNamesInUse(dir) }))
 }
 
-// QuickProcesses is a quick Processes.
+// QuickProcesses is like Processes, but uses QuickWriters, and so can miss a writer.
 func QuickProcesses(dir string) ([]Process, error) { return processes(dir, QuickWriters) }
 
-// QuickServers is a quick Servers.
+// QuickServers is like Servers, but uses QuickWriters, and so can miss a writer.
 func QuickServers(dir string) ([]Process, error) { return servers(dir, QuickWriters) }
 
 // writersFunc is Writers or a variant.
 type writersFunc func(dir string, omit func(path string, isDir bool) bool) ([]Use, error)
 
-// someWriters returns the writers that the quick check finds, or all if it has skipped files and found none.
+// someWriters is like QuickWriters, but falls back to Writers if the quick check skips files and finds no writer.
 func someWriters(dir string, omit func(path string, isDir bool) bool) ([]Use, error) {
 	skipped := false
 	uses, err := Writers(dir, omitUnused(omit, quickFrom, func() map[string]bool {
@@ -50,8 +50,8 @@ func someWriters(dir string, omit func(path string, isDir bool) bool) ([]Use, er
 	return uses, err
 }
 
-// omitUnused extends omit for one walk. After the first entries, it also skips those whose name inUse lacks, unless
-// inUse returns nil.
+// omitUnused extends omit for one walk. Once the number of visited entries exceeds first, the walk also skips entries
+// whose base name is not in inUse(). If inUse returns nil, nothing more is skipped.
 func omitUnused(omit fstree.Omit, first int, inUse func() map[string]bool) fstree.Omit {
 	inUse = sync.OnceValue(inUse)
 	return func(path string, isDir bool) bool {

@@ -44,7 +44,8 @@ func (u Units) related(names []string, properties ...string) (found []string) {
 	return found
 }
 
-// reachedByStop returns the named units, and those to which an ordinary stop of them spreads, apart from own.
+// reachedByStop returns the named units, and all units that systemd would stop with them. The service's own units are
+// excluded.
 func (u Units) reachedByStop(names, own []string) (reached []string) {
 	for queue := slices.Clone(names); len(queue) > 0; queue = queue[1:] {
 		if name := queue[0]; !slices.Contains(reached, name) && !slices.Contains(own, name) {
@@ -55,18 +56,18 @@ func (u Units) reachedByStop(names, own []string) (reached []string) {
 	return reached
 }
 
-// stoppedWith returns the running units among those of reachedByStop.
+// stoppedWith is like reachedByStop, but returns only running units.
 func (u Units) stoppedWith(names, own []string) []string {
 	reached := u.reachedByStop(names, own)
 	return u.matching(func(name string, p Properties) bool { return slices.Contains(reached, name) && p.running() })
 }
 
-// stoppedRegardless returns the units that systemd stops after own, even with OnlyThisUnit.
+// stoppedRegardless returns the units that systemd stops together with the service's own units, even with OnlyThisUnit.
 func (u Units) stoppedRegardless(own []string) []string {
 	return u.stoppedWith(append(u.related(own, "BoundBy"), u.unneededHelpers(own)...), own)
 }
 
-// unneededHelpers returns the units with StopWhenUnneeded= that only own keeps running.
+// unneededHelpers returns the units with StopWhenUnneeded= that only the service's own units keep running.
 func (u Units) unneededHelpers(own []string) []string {
 	return slices.DeleteFunc(u.related(own, "Wants", "Requires"), func(name string) bool {
 		needed := slices.ContainsFunc(u[name].list("WantedBy", "RequiredBy", "BoundBy"), func(user string) bool {
@@ -76,7 +77,7 @@ func (u Units) unneededHelpers(own []string) []string {
 	})
 }
 
-// conflicting returns the running units that a start of own stops.
+// conflicting returns the running units that systemd stops when the service's own units start.
 func (u Units) conflicting(own []string) []string {
 	return slices.DeleteFunc(u.related(own, "Conflicts", "ConflictedBy"), func(name string) bool {
 		return !u[name].running()

@@ -87,7 +87,8 @@ func load(own, others []string, query func(names []string) (string, error)) (Uni
 	return units, nil
 }
 
-// neighborhood returns the units that the notes about own need, as far as the loaded ones show.
+// neighborhood returns the units that must be loaded to write the notes about a service's own units. Only the relations
+// of units already in u are followed.
 func (u Units) neighborhood(own []string) []string {
 	group, helpers := slices.Concat(own, u.related(own, "PartOf")), u.unneededHelpers(own)
 	return slices.Concat(group, u.related(group, stopPropagation...),

@@ -21,7 +21,7 @@ type encoding struct {
 	order binary.ByteOrder
 }
 
-// encodings lists a mark before any that is its prefix.
+// encodings lists the supported encodings. If one byte-order mark is a prefix of another, the longer mark comes first.
 var encodings = []encoding{
 	{mark: byteOrderMark, width: 1},
 	{mark: "\xff\xfe\x00\x00", width: 4, order: binary.LittleEndian},

@@ -119,8 +119,9 @@ var modeBits = map[uint32]fs.FileMode{
 	unix.S_ISUID: fs.ModeSetuid, unix.S_ISGID: fs.ModeSetgid, unix.S_ISVTX: fs.ModeSticky,
 }
 
-// Name translates an entry. Where this host cannot tell two values apart, it returns the one that like has: among the
-// names of an account, the orders of an ACL, and the times within one tick of the file system.
+// Name converts e to its host-independent form. like is the other host's entry, whose value is used wherever the two
+// are equivalent: another name of the same account, another order of an ACL, or a time within tick, the file system's
+// resolution.
 func (n *Namer) Name(e *Entry, like Named, tick time.Duration) Named {
 	out := Named{
 		Path: e.Path, Mode: fs.FileMode(e.Mode & 0o777), Modified: e.Modified, Link: e.Link, HardLink: e.HardLink,
@@ -172,7 +173,7 @@ func (n *Namer) grants(acl []byte, like []Grant) (out []Grant) {
 	return out
 }
 
-// sameGrants ignores the order, which follows each host's IDs.
+// sameGrants reports whether two ACLs have the same entries. The order is ignored, because it follows each host's IDs.
 func sameGrants(a, b []Grant) bool {
 	sorted := func(grants []Grant) []Grant {
 		return slices.SortedFunc(slices.Values(grants), func(x, y Grant) int {

@@ -2,7 +2,8 @@ package access
 
 import "context"
 
-// RequireAdmin is for calls that need the admin role only for some arguments. action starts the error message.
+// RequireAdmin returns an error if access control is enforced and the caller is not an admin. Handlers use it when only
+// some arguments need that role. action starts the error message.
 func RequireAdmin(ctx context.Context, action string) error {
 	c := CallerOf(ctx)
 	if c == nil || c.unrestricted() || c.IsAdmin() {

@@ -46,7 +46,8 @@ type Caller struct {
 	controller bool
 	// topic is the topic access that the handler requested, saved for rechecks while the call is open.
 	topic atomic.Pointer[topicAccess]
-	// watch is the same for a watch of routes, and purpose the call that the client has opened it for, if known.
+	// watch is the access that a watch of routes requested, saved for rechecks. purpose is the call that the watch
+	// serves, if known.
 	watch   atomic.Pointer[watchAccess]
 	purpose route
 }

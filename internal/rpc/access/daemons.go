@@ -145,7 +145,8 @@ func (c *Caller) actFor(req nodeRequest) error {
 	return err
 }
 
-// admitCommand is meant to be pasted into a shell, so it only repeats values that are well-formed.
+// admitCommand returns the command that admits a daemon. Operators paste the command into a shell, so a malformed name
+// or host is replaced with a placeholder.
 func admitCommand(name, host string) cmdline.Command {
 	if cluster.ValidateNodeID(cluster.NodeID(name)) != nil {
 		name = "NAME"

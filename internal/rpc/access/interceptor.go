@@ -97,7 +97,8 @@ func (o *openCall) recheck() error {
 	return cmp.Or(now.authorizeTopic(o.caller.topic.Load()), now.authorizeWatch(o.caller.watch.Load()))
 }
 
-// recheckIfChanged is cheap enough to run for each message.
+// recheckIfChanged calls recheck only if the access list has changed or the grant has expired. That is cheap enough for
+// each message.
 func (o *openCall) recheckIfChanged() error {
 	c := o.caller
 	if c.guard.Access().Version == c.list.Version && c.grant.Lives(time.Now()) {

@@ -88,7 +88,7 @@ type Table struct {
 	mux *http.ServeMux
 	// procedures indexes the RPCs of mux by path. Matching a pattern would be a noticeable part of a small call.
 	procedures map[string]route
-	// requests indexes them by the full name of their request message.
+	// requests indexes the same RPCs by the full name of their request message.
 	requests map[string]route
 }
 

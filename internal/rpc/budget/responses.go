@@ -32,7 +32,8 @@ func NewResponses(bytes int64, wait time.Duration) *Responses {
 	return &Responses{limit: bytes, wait: wait, turn: make(chan struct{}, 1), freed: make(chan struct{}, 1)}
 }
 
-// take charges at least least bytes, and returns them with the size that the response should aim for.
+// take reserves memory without waiting. allowed is the size that the response should aim for, at most want. charged is
+// the larger of allowed and least. Both are zero if too little memory is free.
 func (r *Responses) take(want, least int64) (charged, allowed int64) {
 	for {
 		used := r.used.Load()

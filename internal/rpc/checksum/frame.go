@@ -58,7 +58,7 @@ type decoder struct {
 	// err is why the stream has ended: io.EOF, io.ErrUnexpectedEOF or ErrDamaged.
 	err error
 
-	// header holds what has arrived of the current frame's header, and missing is what its payload still lacks.
+	// header holds the received part of the current frame's header. missing counts the payload bytes still to come.
 	header  []byte
 	missing int
 	// data holds the payloads that were not taken yet. Those before verified have passed the check.

@@ -94,7 +94,8 @@ type response struct {
 	frames *writer
 }
 
-// moveLength must precede the sending of the headers.
+// moveLength renames Content-Length to lengthHeader, because framing changes the body's length. Call moveLength before
+// the headers are sent.
 func (r *response) moveLength() {
 	if h := r.Header(); h.Get("Content-Length") != "" {
 		h.Set(lengthHeader, h.Get("Content-Length"))

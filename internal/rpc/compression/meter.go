@@ -5,7 +5,7 @@ import "time"
 const (
 	// sampleTime is how long streams are observed, in total, for each update of the estimate.
 	sampleTime = 30 * time.Millisecond
-	// waitFactor says that the network is the bottleneck if the receiver waits for at least a quarter of the time.
+	// waitFactor means that the network is the bottleneck if the receiver waits for at least a quarter of the time.
 	waitFactor = 4
 	// Receiving proofBytes within proofTime, on all streams together, proves a network of over 2 Gbit/s. It is more
 	// than socket buffers hold.

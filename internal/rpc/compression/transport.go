@@ -110,7 +110,7 @@ type peer struct {
 	reporting bool
 }
 
-// offer returns the header for a request. A fast network gets none, which saves the cost of framing.
+// offer returns the header value that offers compression. ok is false on a fast network, to save the cost of framing.
 func (p *peer) offer() (value string, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

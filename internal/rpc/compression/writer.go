@@ -74,7 +74,8 @@ func (w *writer) send(block []byte) error {
 	return err
 }
 
-// acquireEncoder waits for an encoder, but for at most half of the time that the block would take uncompressed.
+// acquireEncoder takes a slot of encoders, and reports whether it succeeded. The wait is limited to half of the time
+// that sending the block uncompressed would take.
 func acquireEncoder(size int, rate float64) bool {
 	limit := time.NewTimer(time.Duration(float64(size) / rate / 2 * float64(time.Second)))
 	defer limit.Stop()

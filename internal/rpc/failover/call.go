@@ -211,7 +211,7 @@ func (c *call) mutates() bool {
 	return c.spec.IdempotencyLevel == connect.IdempotencyUnknown
 }
 
-// repeatable says whether a call may be repeated after an unknown outcome.
+// repeatable reports whether a call may be repeated after an unknown outcome.
 func (c *call) repeatable() bool { return c.Known || !c.mutates() || requestIDField(c.req) != nil }
 
 // ended returns the error of an abandoned call. passed is the last refusal, or nil if no address responded. Invariant

@@ -37,7 +37,7 @@ type Attempt struct {
 	Err     error
 }
 
-// UnreachableError says that no address answered.
+// UnreachableError means that no address answered.
 type UnreachableError struct {
 	Party    string
 	Attempts []Attempt

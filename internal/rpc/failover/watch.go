@@ -17,7 +17,7 @@ import (
 // Event is one step of a watch.
 type Event[C any] struct {
 	Revision uint64
-	// Reset says that Changes are the whole state at Revision.
+	// Reset means that Changes are the whole state at Revision.
 	Reset   bool
 	Changes []C
 }
@@ -70,7 +70,8 @@ const maxSnapshotChanges = 4_000_000
 // errLeft ends a stream after yield has returned false.
 var errLeft = errors.New("the watcher stopped")
 
-// Run opens one stream after the other until yield returns false (nil), ctx ends, or the request is refused.
+// Run passes events to yield, reconnecting as needed. Run returns nil once yield returns false, and an error if ctx
+// ends, the request is invalid, or EndOnRevocation applies.
 func (w *Watch[C]) Run(ctx context.Context, yield func(Event[C]) bool) error {
 	wait := backoff.New(50*time.Millisecond, 2*time.Second)
 	for {
@@ -129,7 +130,7 @@ func (w *Watch[C]) round(ctx context.Context, yield func(Event[C]) bool) (progre
 	return false, refusal
 }
 
-// stream runs one stream to its end, and says whether anything arrived on it.
+// stream runs one stream to its end, and reports whether anything arrived on it.
 func (w *Watch[C]) stream(ctx context.Context, address string, yield func(Event[C]) bool) (progressed bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

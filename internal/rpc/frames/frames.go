@@ -28,7 +28,7 @@ const (
 )
 
 // A frame consists of a 4-byte length, a 1-byte head length, the head and a message. A request's head is the procedure
-// name. A response's head says whether the message is the result or a google.rpc.Status.
+// name. A response's head indicates whether the message is the result or a google.rpc.Status.
 const (
 	lengthBytes = 4
 	maxHead     = 255

@@ -214,7 +214,7 @@ func (c *call) respond() {
 	_, _ = c.w.Write(body) // the client has gone when this fails
 }
 
-// acceptsGzip ignores an encoding with a weight. Such a client gets a plain response.
+// acceptsGzip reports whether Accept-Encoding lists gzip. An entry with a weight, such as "gzip;q=0.5", does not count.
 func acceptsGzip(h http.Header) bool {
 	for name := range strings.SplitSeq(strings.Join(h.Values("Accept-Encoding"), ","), ",") {
 		if strings.TrimSpace(name) == "gzip" {

@@ -36,7 +36,8 @@ func tooMany() error {
 // elementBytes approximates the memory of a decoded element, which may take only two bytes in a request.
 const elementBytes = 64
 
-// chargeJSON counts a JSON body a second time, because its decoder copies each string before it decodes base64.
+// chargeJSON charges the request's memory budget for decoding a JSON body. The body counts a second time, because the
+// decoder copies each string before decoding base64.
 func chargeJSON(ctx context.Context, b []byte) error {
 	return budget.Of(ctx).Charge(len(b) + elementBytes*min(bytes.Count(b, []byte{','}), maxCommas))
 }
@@ -49,7 +50,8 @@ func countFields(b []byte) (n int) {
 	return n
 }
 
-// codecs returns the standard codecs with these bounds applied. limit bounds a message after decompression.
+// codecs returns the standard codecs with the limits on a request's number of elements. limit bounds a message after
+// decompression.
 func codecs(limit int64) []connect.Codec {
 	return []connect.Codec{
 		inflating{binary{connectproto.NewBinaryCodec()}, limit}, inflating{text{spelling.NewCodec()}, limit},

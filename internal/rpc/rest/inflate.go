@@ -26,7 +26,7 @@ func (deferredGzip) Decompress(src io.Reader) (io.ReadCloser, error) {
 	return io.NopCloser(src), nil
 }
 
-// inflating completes deferredGzip.
+// inflating is a codec that decompresses the messages that deferredGzip has left compressed.
 type inflating struct {
 	connect.Codec
 	limit int64

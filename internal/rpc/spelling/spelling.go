@@ -62,7 +62,7 @@ func (c Codec) UnmarshalRead(ctx context.Context, src io.Reader, msg any) error 
 	return check.value(m.ProtoReflect().Descriptor(), nil)
 }
 
-// readAll avoids a copy if src is already in memory.
+// readAll is like io.ReadAll, but avoids a copy if src is a *bytes.Buffer.
 func readAll(src io.Reader) ([]byte, error) {
 	if buffer, ok := src.(*bytes.Buffer); ok {
 		return buffer.Next(buffer.Len()), nil

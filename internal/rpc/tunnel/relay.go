@@ -111,7 +111,8 @@ func (s *session) dial(ctx context.Context, address string) (net.Conn, error) {
 	return conn, nil
 }
 
-// request returns what the peer at an address sends, and sends it what it reads from conn.
+// request has the relay connect to address. Bytes read from conn go to that peer, and the result yields the peer's
+// bytes.
 func (s *session) request(ctx context.Context, address string, conn *net.UnixConn) (io.ReadCloser, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://relay:80/", requestBody{conn})
 	if err != nil {

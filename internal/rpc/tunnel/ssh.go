@@ -31,7 +31,8 @@ const (
 	maxNoise = 1 << 20
 )
 
-// destination excludes what ssh could take as an option or expand in a ProxyCommand.
+// destination matches a safe [user@]host. The pattern excludes text that ssh could take as an option or expand in a
+// ProxyCommand.
 var destination = regexp.MustCompile(`^(\w[\w.@+-]*@)?[\w:][\w.:-]*$`)
 
 // CheckDestination returns an error unless name is a safe argument for ssh, and needs no quotes in a shell.

@@ -75,8 +75,8 @@ func (c *Client) Program() string {
 	return "docker"
 }
 
-// identify returns the engine's own API version. The fields in use have not changed between versions, and each engine
-// drops old ones at its own pace.
+// identify returns the engine's kind and API version, and caches both. Requests use that version instead of a fixed
+// version, because engines drop old versions, and the fields in use have never changed.
 func (c *Client) identify(ctx context.Context) (*server, error) {
 	if s := c.server.Load(); s != nil {
 		return s, nil
