@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// maxBatchRecords and maxBatchBytes bound a batch. A call of half that size is sent alone.
+	// maxBatchRecords and maxBatchBytes bound a batch. A call that exceeds half of either limit is sent alone.
 	maxBatchRecords = 1000
 	maxBatchBytes   = 256 << 10
 	// maxBatchDelay is how long a pending batch waits for the request in flight, in case its agent hangs.

@@ -238,7 +238,8 @@ func (k *Consumer) fetch(ctx context.Context) {
 	}
 }
 
-// awaitCapacity waits until at least a quarter of Ahead is free, and returns how many records to request.
+// awaitCapacity waits until at least a quarter of Ahead is free, and returns how many records to request. The boolean
+// is false if ctx has ended.
 func (k *Consumer) awaitCapacity(ctx context.Context) (int, bool) {
 	for {
 		k.mu.Lock()

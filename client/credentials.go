@@ -15,8 +15,8 @@ import (
 // userHeader carries Options.User to the controllers.
 const userHeader = "Naradplane-User"
 
-// credentialTransport adds the user name and token to each request, and marks the failures that they or the TLS
-// settings cause.
+// credentialTransport adds the user name and token to each request. It marks failures that the credentials or the TLS
+// settings cause as a failover.RejectedError.
 type credentialTransport struct {
 	user, token string
 	*http.Transport
@@ -62,7 +62,7 @@ func (t credentialTransport) RoundTrip(r *http.Request) (*http.Response, error) 
 	return res, nil
 }
 
-// markHandshakeError returns a rejection if err says that the two sides cannot agree on TLS, and otherwise err.
+// markHandshakeError returns a rejection if err shows that the two sides cannot agree on TLS, and otherwise err.
 func markHandshakeError(err error) error {
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		return rejected("%w", err)
@@ -79,7 +79,8 @@ func markHandshakeError(err error) error {
 	return err
 }
 
-// rejected returns a dial error, so that a mutation is known not to have been applied.
+// rejected formats a failover.RejectedError and wraps it in a dial error, which tells the caller that the request was
+// not applied.
 func rejected(format string, args ...any) error {
 	return &net.OpError{Op: "dial", Net: "tcp", Err: &failover.RejectedError{Err: fmt.Errorf(format, args...)}}
 }

@@ -77,8 +77,9 @@ type retries struct {
 	since  time.Time
 }
 
-// permanent takes the result of each attempt, and returns the error to give up with, or nil. It returns the first
-// denial, because a revoked token is named by the open call, while later connections only fail their handshakes.
+// permanent takes the result of each attempt, and returns the error to give up with, or nil to retry. An invalid
+// request is final immediately, and denials after denialGrace. The first denial is the one returned, because it names a
+// revoked token, while later connections only fail their handshakes.
 func (r *retries) permanent(err error) error {
 	switch {
 	case refused(err):

@@ -111,7 +111,8 @@ func (c *Client) probe(ctx context.Context, address string, req *nodev1.ProduceR
 	}
 }
 
-// queueIfOwnerHung spares the next agent from waiting for the same hung owner.
+// queueIfOwnerHung returns req with Queue set if the records' owner may be a hung agent. The next agent then queues the
+// records instead of waiting for the same owner.
 func (c *Client) queueIfOwnerHung(req *nodev1.ProduceRequest) *nodev1.ProduceRequest {
 	hung := c.hung.list()
 	if len(hung) == 0 {
@@ -123,8 +124,8 @@ func (c *Client) queueIfOwnerHung(req *nodev1.ProduceRequest) *nodev1.ProduceReq
 	return &nodev1.ProduceRequest{Topic: req.GetTopic(), Records: req.GetRecords(), Near: req.GetNear(), Queue: true}
 }
 
-// attemptConsume does not cancel a Consume that times out, because a hung agent may still reserve records for it. It
-// awaits the answer in the background and releases them.
+// attemptConsume sends a Consume to one agent. A call that times out is not cancelled, because a hung agent may still
+// reserve records for it. The late answer is awaited in the background, and its records are released.
 func (c *Client) attemptConsume(
 	ctx context.Context, address string, last bool, spec connect.Spec, req *nodev1.ConsumeRequest, res proto.Message,
 ) error {
@@ -170,7 +171,8 @@ func moveFields(dst, src proto.Message) {
 	}
 }
 
-// release shortens reservations to the minimum. If that fails, they expire as usual.
+// release shortens the records' reservations to one second, so that the group soon receives the records again. If the
+// call fails, the reservations expire as usual.
 func release(ctx context.Context, agent connect.Transport, topic string, records []*nodev1.ConsumedRecord) {
 	req := &nodev1.ExtendRequest{Topic: topic, VisibilityTimeout: durationpb.New(time.Second)}
 	for _, r := range records {

@@ -60,7 +60,8 @@ type Producer struct {
 		closed  bool
 		// retrying is the latest failure of a request that is being retried.
 		retrying error
-		// denial is the latest permanent denial, and deniedAt its time. It also applies to the records sent before.
+		// denial is the latest permanent denial, and deniedAt its time. Records buffered before then get no
+		// denialGrace.
 		denial   error
 		deniedAt time.Time
 	}
@@ -286,9 +287,9 @@ func (p *Producer) deliver(ctx context.Context, batch []*Sent) {
 	}
 }
 
-// noteAttempt records the result of a request, and returns the error to give the batch up with, or nil. A denied batch
-// that was buffered before an earlier denial fails immediately. If each waited for its own denialGrace, a full buffer
-// would take many times that long to fail.
+// noteAttempt records err, the result of a request, and returns the error to give the batch up with, or nil. final is
+// the result of retries.permanent. A denied batch that was buffered before an earlier denial fails immediately: if each
+// batch waited for its own denialGrace, a full buffer would take many times that long to fail.
 func (p *Producer) noteAttempt(batch []*Sent, err, final error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -66,8 +66,8 @@ func (c *Client) WatchRoutes(ctx context.Context, o WatchOptions) iter.Seq2[Even
 // purposeHeader names the request that a watch finds the agents for, so that a refusal can name the missing permission.
 const purposeHeader = "Naradplane-Purpose"
 
-// watchRoutes implements WatchRoutes. It calls failed whenever no controller provides a stream. A watch with a purpose
-// is the client's own, and keeps retrying even after its access is revoked.
+// watchRoutes implements WatchRoutes. It calls failed whenever no controller provides a stream. purpose is set only for
+// the client's internal routing watches (see purposeHeader), which keep retrying even after access is revoked.
 func (c *Client) watchRoutes(
 	ctx context.Context, o WatchOptions, purpose protoreflect.FullName, failed func(error),
 ) iter.Seq2[Event, error] {

@@ -12,7 +12,8 @@ import (
 	storev1 "github.com/naradctl/naradctl-plane/proto/naradstore/v1"
 )
 
-// endpoints passes dial functions to the other process as local listeners, one per partition.
+// endpoints makes dial functions usable across the process boundary between an agent and a driver. Each partition gets
+// a local listener, which forwards its connections to the partition's dial function.
 type endpoints struct {
 	mu        sync.Mutex
 	listeners map[string]*relay.Listener

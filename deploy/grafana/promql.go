@@ -30,7 +30,7 @@ func vanished(gauge string) string {
 	return fmt.Sprintf("timestamp(%s) < on (instance) group_left () (timestamp(%s) - %[2]s / 2)", gauge, interval)
 }
 
-// latest is live for a gauge whose label values come and go.
+// latest is like live, but also drops vanished series. It suits a gauge whose label values come and go.
 func latest(gauge string) string { return fmt.Sprintf("(%s unless %s)", live(gauge), vanished(gauge)) }
 
 // led selects a gauge of the current leader. It is empty while there is none.
@@ -57,7 +57,8 @@ func diskUsed(prefix, selector string) string {
 
 func daysLeft(timestamp string) string { return "(" + timestamp + " - time()) / 86400" }
 
-// orAtLeast returns two queries that split a figure's series: those that complete selects, and the lower bounds.
+// orAtLeast splits the series of the expression all into two queries: the exact values, which the PromQL suffix
+// complete selects, and the rest, whose legend gets "(at least)".
 func orAtLeast(legend, all, complete string) []query {
 	return []query{
 		{legend, all + " " + complete},

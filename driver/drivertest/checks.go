@@ -107,7 +107,7 @@ func freezesWhileFenced(t *trial, ctx context.Context) error {
 	return t.whileFenced(func() error { return inOrder(ctx, t.halt, t.refusesWrites("frozen")) })
 }
 
-// fencedSuffix names the place of a fenced directory's files.
+// fencedSuffix is appended to a directory's name when the suite moves the directory away to fence it.
 const fencedSuffix = ".away"
 
 // whileFenced calls fn while the directory is replaced with a plain file, which is how the agent fences it.

@@ -104,7 +104,7 @@ type warmTrial struct {
 	source, standby     *trial
 	driver, destination driver.Replicator
 	final               driver.Final
-	// inventory is nil if the driver has none.
+	// inventory is the standby's inventory for the audit, or nil if the driver does not support audits.
 	inventory *[]byte
 }
 
@@ -209,7 +209,8 @@ func (w *warmTrial) takeInventory(ctx context.Context) error {
 	})
 }
 
-// audit must run while the source is fenced.
+// audit fails if the driver's Audit finds a difference between the source and the standby's inventory. The source must
+// be fenced. Without an Auditor, audit does nothing.
 func (w *warmTrial) audit(ctx context.Context) error {
 	d, ok := w.driver.(driver.Auditor)
 	if !ok || w.inventory == nil {

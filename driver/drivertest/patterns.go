@@ -56,7 +56,8 @@ func (w *patternWatch) observe(context.Context) error {
 	})
 }
 
-// readState also returns the digest of the part of the file that existed in the old state.
+// readState returns a file's current state. prefix is the digest of as many leading bytes as the file had in old, which
+// shows whether the file was only appended to.
 func readState(path string, old fileState) (now fileState, prefix uint64, err error) {
 	f, err := os.Open(path)
 	if err != nil {

@@ -23,7 +23,7 @@ type Dir struct {
 	mu   sync.Mutex
 }
 
-// In returns the directory within an agent's data directory. The first backup creates it.
+// In returns the backup directory within an agent's data directory. The first backup creates the directory.
 func In(dataDir string) *Dir { return &Dir{path: filepath.Join(dataDir, Folder)} }
 
 // Receive writes one part of a backup of the cluster id. After the last part, Receive verifies and syncs the new backup

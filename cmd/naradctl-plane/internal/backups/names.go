@@ -21,7 +21,7 @@ const (
 	// MaxBytes bounds one backup, and maxTotalBytes all of them.
 	MaxBytes      = 512 << 20
 	maxTotalBytes = 2 * MaxBytes
-	// Beyond the newest backups, the last one of some earlier days and of some earlier clusters is retained.
+	// An agent retains the 3 newest backups, and the last backup of each of 4 earlier days and 2 earlier clusters.
 	retainedNewest, retainedDays, retainedClusters = 3, 4, 2
 )
 

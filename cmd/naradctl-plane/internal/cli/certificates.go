@@ -61,7 +61,8 @@ func (f *certificateFlags) add(cmd *cobra.Command, days int) {
 	}
 }
 
-// findCA sets the directory to that of the context's CA, unless the user means another. It returns that context.
+// findCA sets f.dir to the directory of the selected context's CA, and returns that context. It returns nil if the
+// context has no CA, if --dir was given, or if the working directory has a ca.crt and --context was not given.
 func (a *app) findCA(cmd *cobra.Command, f *certificateFlags) (*contexts.Context, error) {
 	_, err := os.Stat("ca.crt")
 	if cmd.Flags().Changed("dir") || err == nil && !cmd.Flags().Changed("context") {
@@ -144,8 +145,8 @@ func (a *app) renewCA(flags certificateFlags) error {
 	return nil
 }
 
-// warnOfExpiry reports the caller's own certificate and CA if they expire in a period. The controllers cannot see a
-// client's files.
+// warnOfExpiry warns if the caller's own certificate or CA is due for renewal and expires between from and until. The
+// CLI checks this itself, because the controllers cannot see a client's files.
 func (a *app) warnOfExpiry(from, until time.Time) {
 	within := func(t time.Time) bool { return t.After(from) && t.Before(until) }
 	e, now := a.creds.Expiry(), time.Now()

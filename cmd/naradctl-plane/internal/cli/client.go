@@ -134,7 +134,7 @@ func userName() string {
 	return u.Username + "@" + host
 }
 
-// limit returns ctx bounded by --timeout. Commands that wait are unbounded unless it was given.
+// limit returns ctx bounded by --timeout. If waits is set, the bound applies only if --timeout was given explicitly.
 func (a *app) limit(ctx context.Context, waits bool) (context.Context, context.CancelFunc) {
 	// The error can be ignored: if the tunnel does not open, the command's first call fails with the cause.
 	_ = a.openTunnel(ctx)

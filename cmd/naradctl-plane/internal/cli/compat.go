@@ -9,7 +9,8 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// checksTimedOut reports whether the checks of a move timed out. A controller before 0.8 says so only in its text.
+// checksTimedOut reports whether a move's preflight checks timed out. A controller before 0.8 reports that only as
+// text.
 func checksTimedOut(f *planev1.MoveForecast) bool {
 	return reporttext.IndexFinding(f, errtext.TimedOut) >= 0 ||
 		strings.HasSuffix(f.GetUnchecked(), reporttext.PreflightTimedOut)

@@ -27,7 +27,8 @@ func (a *app) loadConfig(cmd *cobra.Command, file string) (config.Config, error)
 	return c, nil
 }
 
-// checkConfig returns what would keep the daemon of a section from starting with c. Some elements may be nil.
+// checkConfig returns the errors that would keep a daemon from starting with c. section is "agent" or "controller".
+// Some elements may be nil.
 func checkConfig(section string, c config.Config) []error {
 	validate, check := c.ValidateAgent, daemon.CheckAgent
 	if section == "controller" {
@@ -39,7 +40,8 @@ func checkConfig(section string, c config.Config) []error {
 	return check(c)
 }
 
-// withoutUnreadableFiles joins errs, but only notes the files that this user may not read: the daemon's user may.
+// withoutUnreadableFiles joins errs, except permission errors. It prints those as notes, because the daemon's user may
+// be able to read files that this user cannot.
 func (a *app) withoutUnreadableFiles(errs []error) (joined error) {
 	for _, err := range errs {
 		if errors.Is(err, fs.ErrPermission) {

@@ -149,8 +149,8 @@ func (c *consume) run(ctx context.Context) error {
 	}
 }
 
-// followWait returns the wait of the poll that follows a response. It is short while there are withheld records to
-// report on.
+// followWait returns how long the next poll of --follow may wait: consumeWait if the last response had records or
+// unavailable partitions, and otherwise idleWait.
 func followWait(m *nodev1.ConsumeResponse) time.Duration {
 	if len(m.GetRecords()) > 0 || len(m.GetUnavailable()) > 0 {
 		return consumeWait
@@ -187,7 +187,8 @@ func (c *consume) keepWaiting(m *nodev1.ConsumeResponse) bool {
 	return c.disrupted && time.Since(c.waitingSince) < c.timeout
 }
 
-// incomplete reports the records that the last response withheld. Those of other consumers are not an error.
+// incomplete prints the damaged and the reserved records that the last response withheld. It returns an error only if a
+// partition was unavailable.
 func (c *consume) incomplete(m *nodev1.ConsumeResponse) error {
 	c.reportRanges(m.GetDamaged(), "damaged")
 	if n := c.reservedElsewhere(m); n > 0 {

@@ -125,7 +125,8 @@ func (d *decommission) runDry(ctx context.Context) error {
 	return dryRunError(m, strings.Join(d.ids, ", "), "decommissioned")
 }
 
-// dryRunError returns an error if the drain of the named nodes would be refused or blocked. goal says what it is for.
+// dryRunError returns an error if the drain of the named nodes would be refused or blocked, or if its checks timed out.
+// goal completes the message "NAMES cannot be ...", as "decommissioned" does.
 func dryRunError(m *planev1.DecommissionResponse, names, goal string) error {
 	blockers := joinCapped(m.GetBlockers())
 	switch {
@@ -265,8 +266,9 @@ func (d *decommission) observeMembers(ctx context.Context) (*planev1.ListMembers
 	return list, err
 }
 
-// exceptions limits the advice to delete data. named means that a removal's event names files on the host. Older
-// daemons do not record released services, so their silence counts only for a node that has owned only logs.
+// exceptions returns an ", except ..." clause for the advice to delete the removed nodes' data, or "". named means that
+// a removal event lists files to keep. Older daemons do not list released services, so for a node that may have had
+// stores, the clause then refers to the agent's log.
 func (d *decommission) exceptions(ctx context.Context, named bool) string {
 	for _, id := range d.ids {
 		if m := d.seen[id]; (m == nil || len(m.GetNode().GetStores()) > 0) && !d.recordsReleased(ctx, m) {
@@ -279,7 +281,8 @@ func (d *decommission) exceptions(ctx context.Context, named bool) string {
 	return ""
 }
 
-// recordsReleased reports whether the removal of a member names its released services. m is nil if it has already left.
+// recordsReleased reports whether the agent and the cluster are new enough to list a member's released services in its
+// removal event. m is nil if the member has already left.
 func (d *decommission) recordsReleased(ctx context.Context, m *planev1.Member) bool {
 	const level, minorVersion = 8, 8
 	var major, minor int
@@ -386,7 +389,7 @@ func (d *decommission) waitGone(ctx context.Context, names string) error {
 	})
 }
 
-// whyStopped says why a wait has ended early.
+// whyStopped returns the reason why a wait has ended early.
 func whyStopped(ctx context.Context) string {
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return "timed out"

@@ -9,8 +9,8 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// controllerNotes returns remainingControllers for the nodes of the decommission. The notes are advice, so a failed
-// lookup omits them.
+// controllerNotes returns a note for each controller that will remain on a decommissioned node's host; see
+// remainingControllers. The notes are advice, so a failed lookup omits them.
 func (d *decommission) controllerNotes(ctx context.Context) cmdline.Message {
 	controllers, err := call(ctx, d.app, clients.ListControllers, &planev1.ListControllersRequest{})
 	if err != nil || len(controllers.GetControllers()) == 0 {

@@ -19,7 +19,7 @@ func atLeast(n uint64, partial bool) string {
 	return fmt.Sprint(n)
 }
 
-// partialSize formats a size that omits something if partial is set.
+// partialSize formats a size. If partial is set, n is a lower bound, and is printed as "at least n" or "unknown".
 func partialSize(n uint64, partial bool) string {
 	switch {
 	case !partial:

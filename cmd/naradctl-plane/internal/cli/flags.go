@@ -7,7 +7,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/config"
 )
 
-// keywordFlags maps flags to their keywords. An empty list means that the flag takes only lower-case words.
+// keywordFlags maps flags to the values that they accept in any letter case. An empty list stands for every value.
 var keywordFlags = map[string][]string{
 	"output": {}, "backend": {}, "store": {}, "log-level": {}, "log-format": {}, "format": {"json", "text"},
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
 )
 
-// gateCommand is the ExecCondition of a kept unit. systemd skips the start, without a failure, if it exits with an
-// error.
+// gateCommand returns the hidden command that asks whether a managed database may start on this host. It runs as the
+// ExecCondition of the database's own unit: after an error, systemd skips the start without failing the unit.
 func (a *app) gateCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: gate.Command + " FILE", Hidden: true,

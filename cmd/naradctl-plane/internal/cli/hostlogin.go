@@ -12,7 +12,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/contexts"
 )
 
-// connectionFlags are the flags that say which cluster to call, or as whom.
+// connectionFlags are the flags that select the cluster to call and the caller's identity.
 var connectionFlags = []string{"context", "addr", "agent", "tls-ca", "tls-cert", "tls-key", "token-file"}
 
 // hasConnectionFlags reports whether any of connectionFlags, or its environment variable, is set.

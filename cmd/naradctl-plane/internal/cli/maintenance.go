@@ -228,8 +228,8 @@ func (m *maintenance) runStop(ctx context.Context) error {
 	return m.print(res, func(w io.Writer) { cmdline.Fprintf(w, "%s is not in maintenance any more%s\n", m.id, result) })
 }
 
-// mayBeForgotten reports whether the controllers were restored recently, and no maintenance of the node has ended
-// since. The result is only a hint, so a failed lookup counts as false.
+// mayBeForgotten reports whether a restore may have erased the node's maintenance: the controllers were restored
+// recently, and no maintenance of the node has ended since. The result is only a hint, so a failed lookup is false.
 func (m *maintenance) mayBeForgotten(ctx context.Context) bool {
 	const recentEvents = 1000
 	list, _ := call(ctx, m.app, clients.ListEvents, &planev1.ListEventsRequest{Limit: recentEvents})
@@ -245,7 +245,8 @@ func (m *maintenance) mayBeForgotten(ctx context.Context) bool {
 	return restored > ended
 }
 
-// showReturn displays the progress of a return, and reports whether it has ended.
+// showReturn displays how many partitions have yet to move back to a node after its maintenance. done means that the
+// wait is over, and err is then set if the partitions will not return.
 func showReturn(shown *progress, e *planev1.Member) (done bool, err error) {
 	id := e.GetNode().GetNodeId()
 	switch {

@@ -131,7 +131,7 @@ func (a *app) membersTable(w io.Writer, m *planev1.ListMembersResponse, all bool
 	}
 }
 
-// isStale reports whether a node's figures are from its last heartbeat before it died or fell silent.
+// isStale reports whether a node's values are from its last heartbeat before it died or fell silent.
 func isStale(m *planev1.Member) bool {
 	return m.GetNode().GetStatus() == planev1.NodeStatus_NODE_STATUS_DEAD ||
 		slices.Contains(m.GetCauses(), string(health.OwnerSilent))

@@ -110,7 +110,7 @@ func startedLine(as *planev1.Assignment) string {
 	return line
 }
 
-// ready ends the wait for a held move.
+// ready prints that a move is waiting for its manual cutover, and the command that completes the move.
 func (w *moveWaiter) ready(m *planev1.Move) error {
 	w.progress.end()
 	return w.print(m, func(out io.Writer) {

@@ -152,8 +152,8 @@ func (a *app) startOrJoin(ctx context.Context, req *planev1.StartMoveRequest) (*
 	return &planev1.Move{Assignment: res.GetAssignment()}, err
 }
 
-// takeOverOrJoin returns the move to follow. The leader replaces a planned one only if its service is down, and
-// otherwise refuses the request.
+// takeOverOrJoin returns the move to follow when m is already active. If the planner started m, it asks the leader to
+// replace m with the operator's move. The leader agrees only if the service is down; otherwise the result is m.
 func (a *app) takeOverOrJoin(ctx context.Context, req *planev1.StartMoveRequest, m *planev1.Move) *planev1.Move {
 	if why := m.GetAssignment().GetReason(); why == "" || cluster.OriginOf(why) == cluster.ByOperator {
 		return m
@@ -220,7 +220,8 @@ func (w *moveWaiter) poll(ctx context.Context) (done bool, err error) {
 	return false, nil
 }
 
-// outlook says what a blocked move does once its blocker is fixed. If the lookup fails, it assumes a service.
+// outlook describes what a blocked move will do once its blocker is fixed. If the topic cannot be looked up, the text
+// assumes a service rather than a log.
 func (w *moveWaiter) outlook(ctx context.Context, m *planev1.Move) string {
 	if m.GetAssignment().GetFailure().GetStranded() {
 		return ""

@@ -110,7 +110,7 @@ func (a *app) warnUnreached(ctx context.Context, partition string) (names []stri
 	return names
 }
 
-// unreachedClause qualifies the result of a drain, after warnUnreached has printed the details.
+// unreachedClause returns the suffix ", but clients may not reach NAMES" for a drain's result, or "" without names.
 func unreachedClause(names []string) string {
 	if len(names) == 0 {
 		return ""

@@ -98,7 +98,8 @@ func (a *app) movesTable(w io.Writer, m *planev1.ListMovesResponse, history bool
 	}
 }
 
-// moveCounts distinguishes the moves in the phase "waiting", which are in flight, from those that wait for a slot.
+// moveCounts formats how many moves are in flight and how many wait for a slot. A move in the phase "waiting" is in
+// flight, so the text calls it "waiting to retry".
 func moveCounts(m *planev1.ListMovesResponse) string {
 	inFlight, queued, retrying := m.GetEstimate().GetMovesInFlight(), m.GetEstimate().GetMovesWaiting(), 0
 	for _, v := range m.GetMoves() {
@@ -154,7 +155,7 @@ func (a *app) moveCells(v *planev1.Move) []any {
 		a.more(as.GetMoveId(), as.GetHandoff(), p.GetPasses(), timestamp(as.GetMoveStartedAt()), p.GetLastError())...)
 }
 
-// outcomeWord says how a move ended.
+// outcomeWord describes how a move ended.
 func outcomeWord(r *planev1.MoveRecord) string {
 	if r.GetRolledBack() {
 		return "rolled back"

@@ -118,7 +118,7 @@ func (p *peek) run(ctx context.Context) error {
 	return nil
 }
 
-// countPartitions asks the controllers, for when the first partition gave no response.
+// countPartitions sets partitionCount from the controllers. It is needed if the first partition gave no response.
 func (p *peek) countPartitions(ctx context.Context) error {
 	m, err := call(ctx, p.app, clients.DescribeTopic, &planev1.DescribeTopicRequest{Name: p.topic})
 	p.partitionCount = int(m.GetTopic().GetPartitions())

@@ -190,8 +190,8 @@ func (a *app) routes(ctx context.Context, o router.Options) (err error) {
 	return a.explain(err)
 }
 
-// resolveRoutes checks that the routed topics exist, because a mistyped name would produce an empty file. A kept
-// address must work without its topic and the controllers.
+// resolveRoutes checks that the routed topics exist, because a mistyped name would produce an empty file. It skips the
+// check for the proxy of --keep-address, which must start even if the topic or the controllers are gone.
 func (a *app) resolveRoutes(ctx context.Context, o *router.Options) error {
 	switch {
 	case o.Listen != nil && o.Listen.Keep != nil:

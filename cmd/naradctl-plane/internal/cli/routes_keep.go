@@ -28,7 +28,8 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// keptAddress is one partition's proxy on this host.
+// keptAddress identifies a proxy of "routes --keep-address". The proxy listens at a service's addresses on this host
+// after the service has moved away, and forwards to the new owner.
 type keptAddress struct {
 	*app
 	topic string
@@ -114,7 +115,7 @@ func (k keptAddress) run(cmd *cobra.Command, f keepFlags, args []string) error {
 	return k.install(cmd, f.allow, args)
 }
 
-// options returns what the unit's process needs.
+// options returns the router options with which the proxy runs. node is this host's node.
 func (k keptAddress) options(node string) *router.Keep {
 	return &router.Keep{
 		Node: node, Topic: k.topic, RunDir: kept.RunDir, StateDir: kept.StateDir,

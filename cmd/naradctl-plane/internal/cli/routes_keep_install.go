@@ -100,14 +100,15 @@ func (k keptAddress) newInstallation(cmd *cobra.Command, allow listen.Networks) 
 	return in, nil
 }
 
-// needsAllow is the refusal to guess whom the proxy may admit.
+// needsAllow returns the error that asks for --allow. why explains why the clients' networks cannot be inferred.
 func (in *installation) needsAllow(why string) error {
 	return cluster.Errorf(cluster.ReasonBlocked, "the proxy of %s needs --allow, because %s: name the networks of "+
 		`its clients, or "all", as in: %s`, in.partition(), why,
 		listen.KeepCommand(in.partition(), "--allow", "NETWORK"))
 }
 
-// planBeforeMove takes the addresses from the running service, and the networks too unless --allow has named them.
+// planBeforeMove configures the proxy of a service that is still on this host. The proxy takes the service's addresses
+// and, unless --allow was given, the client networks that the service admits.
 func (in *installation) planBeforeMove(ctx context.Context, s *planev1.Service) error {
 	req := &nodev1.PlanForwardingRequest{Partition: s.GetPartition()}
 	plan, err := callSocket(ctx, in.agent, nodev1connect.NewForwardingServiceClient,
@@ -154,8 +155,8 @@ func (in *installation) chooseNetworks(ctx context.Context, plan *nodev1.PlanFor
 	return nil
 }
 
-// checkFirewall looks for rules that limit published ports. They match packets that the host routes to containers, and
-// therefore none that the proxy receives.
+// checkFirewall demands --allow if the chain DOCKER-USER has a custom rule. Such rules match only packets that the host
+// routes to containers, so the proxy's clients would bypass them. An unreadable firewall only causes a warning.
 func (in *installation) checkFirewall(ctx context.Context) error {
 	rule, err := dockerUserRule(ctx, firewallPrograms(), listFirewall)
 	if rule != "" {
@@ -170,7 +171,8 @@ func (in *installation) checkFirewall(ctx context.Context) error {
 	return nil
 }
 
-// planAfterMove keeps the addresses of an installed proxy. A new one takes the ports that p has on its owner.
+// planAfterMove configures the proxy of a service that has left this host. An installed proxy keeps its addresses, and
+// a new proxy takes the ports that p has on its owner.
 func (in *installation) planAfterMove(ctx context.Context, p *planev1.Partition) error {
 	switch unknown := in.config.allowFrom == ""; {
 	case unknown && in.previous == "":

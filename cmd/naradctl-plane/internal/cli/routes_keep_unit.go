@@ -67,7 +67,8 @@ func newKeeperConfig() keeperConfig {
 	return keeperConfig{allow: listen.All(), flags: map[string]string{}, environment: map[string]string{}}
 }
 
-// applyFlags overrides the values that the command was given, so that the unit reaches the cluster in the same way.
+// applyFlags copies the command's connection settings and proxy limits, from flags or the environment, into c. The unit
+// then reaches the cluster in the same way as the command.
 func (c *keeperConfig) applyFlags(cmd *cobra.Command, addrs []string) (err error) {
 	for _, name := range slices.Concat(connectionFlags, []string{"hold-timeout", "max-connections"}) {
 		value := os.Getenv(variableOf(name))

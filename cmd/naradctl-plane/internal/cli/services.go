@@ -18,7 +18,7 @@ func printSteps(w io.Writer, prefix string, steps []*planev1.HostStep) {
 	}
 }
 
-// hasStep reports whether one of the steps already covers a hindrance.
+// hasStep reports whether one of the steps addresses a problem, that is, hindrance starts with the step's reason.
 func hasStep(steps []*planev1.HostStep, hindrance string) bool {
 	return slices.ContainsFunc(steps, func(s *planev1.HostStep) bool {
 		return strings.HasPrefix(hindrance, s.GetReason())

@@ -116,7 +116,7 @@ func (a *app) removeProduct(cmd *cobra.Command, o setup.Options, confirmed bool)
 	})
 }
 
-// completeSetup normalizes and validates the lists.
+// completeSetup parses the hosts, --network, --controllers and --stores into o, and validates the options.
 func completeSetup(o *setup.Options, hosts []string, network string) (err error) {
 	if network != "" {
 		if o.Network, err = netip.ParsePrefix(network); err != nil {

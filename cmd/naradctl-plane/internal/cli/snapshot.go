@@ -209,7 +209,7 @@ data is deleted because of that, and newer topics are recovered from the agents.
 repeated with any backup of the cluster: agents join the cluster that was restored last, by this host's
 clock.`
 
-// maxAfterRevision leaves room for later revisions in a signed 64-bit integer.
+// maxAfterRevision bounds the revision that a restore starts after, so that later revisions still fit into an int64.
 const maxAfterRevision uint64 = 1 << 62
 
 func (a *app) snapshotRestoreCommand() *cobra.Command {

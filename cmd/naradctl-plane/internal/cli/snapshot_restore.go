@@ -47,7 +47,8 @@ func (a *app) explainRestore(file string, c restoredController) error {
 	return nil
 }
 
-// nextSteps fits the commands to what the directory and the backup reveal: systemd, TLS and other controllers.
+// nextSteps returns the instructions that start the restored controller and rejoin the other controllers. It infers
+// from the data directory whether systemd is used, and from the backup whether TLS is.
 func (c restoredController) nextSteps(b fsm.BackupContents) (steps []string) {
 	// The error can be ignored: dir is then empty, which selects the command for a shell instead of systemd.
 	dir, _ := filepath.Abs(c.dir)
@@ -89,7 +90,8 @@ func isLoopbackAddress(address string) bool {
 	return host == "localhost" || net.ParseIP(host).IsLoopback()
 }
 
-// restoreHint returns a suffix for the error that no controller answers. A cluster on loopback has no hosts to set up.
+// restoreHint returns advice to restore the controllers, as a suffix for the error that no controller answers. A
+// cluster on loopback gets no such advice, because it has no hosts to set up.
 func (a *app) restoreHint(nobody *client.UnreachableError) string {
 	remote := func(t client.Attempt) bool { return !isLoopbackAddress(t.Address) }
 	if a.joining || nobody.Party != "controller" || !slices.ContainsFunc(nobody.Attempts, remote) {

@@ -77,7 +77,8 @@ func (a *app) clientOptions() (client.Options, error) {
 	return o, err
 }
 
-// withLogins adapts the commands in the controllers' responses, for every output format and for the console.
+// withLogins returns an interceptor that puts the context's ssh logins into the commands that controllers suggest.
+// Rewriting the responses covers every output format and the console.
 func withLogins(c contexts.Context) connect.ClientInterceptor {
 	return func(next connect.ClientFunc) connect.ClientFunc {
 		return func(ctx context.Context, spec connect.Spec) (connect.ClientStream, error) {

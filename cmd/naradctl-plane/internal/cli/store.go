@@ -430,7 +430,8 @@ func standbyAge(m *planev1.ReplacePartitionResponse) time.Duration {
 // standbyLevel is the feature level that introduced the promotion of a standby.
 const standbyLevel = 5
 
-// locateStandby puts the standby's path into the request, which makes it safe to repeat.
+// locateStandby finds the standby's directory with a dry run, and puts it into the request, so that the request is safe
+// to repeat.
 func (r *replacement) locateStandby(ctx context.Context) error {
 	if err := r.checkLevel(ctx, standbyLevel, "--standby"); err != nil {
 		return err
@@ -533,7 +534,7 @@ func (r *replacement) printConsequences(w io.Writer, m *planev1.ReplacePartition
 	r.printNotes(w, m)
 }
 
-// keepOff warns that the replaced service may start again.
+// keepOff returns the advice to keep the previous owner's host off, because its agent could restart the old service.
 func keepOff(m *planev1.ReplacePartitionResponse) string {
 	return fmt.Sprintf("keep the host of %s off, or its agent disabled, until it can reach the cluster: an "+
 		"isolated agent starts the old service", m.GetPreviousOwner())

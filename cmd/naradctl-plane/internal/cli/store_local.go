@@ -66,7 +66,7 @@ A service that a move has frozen is refused, because another host may have taken
 	return cmd
 }
 
-// suggestLocal adds to an error for lack of controllers how to see services without them.
+// suggestLocal adds the advice to run "store local list" if err means that no controller or no leader is available.
 func suggestLocal(err error) error {
 	nobody, unreachable := errors.AsType[*client.UnreachableError](err)
 	if unreachable && nobody.Party == "controller" || cluster.ReasonOf(err) == cluster.ReasonNoLeader {

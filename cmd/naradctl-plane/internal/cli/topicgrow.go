@@ -53,8 +53,8 @@ the producers and let the consumers catch up first. Partitions cannot be removed
 	}
 }
 
-// remappedPercent returns the share of keys whose partition differs between two counts, rounded down. A hash keeps its
-// remainder for the first `from` values of each period, which is the counts' least common multiple.
+// remappedPercent returns the percentage of keys, rounded down, that change partition when a topic grows. Of every
+// lcm(from, to) consecutive hashes, exactly `from` have the same remainder for both partition counts.
 func remappedPercent(from, to uint32) uint32 {
 	gcd := from
 	for rest := to; rest != 0; {

@@ -67,7 +67,7 @@ func transient(err error) bool {
 	return r == 0 || r == cluster.ReasonNoLeader || r == cluster.ReasonLimit
 }
 
-// figuresInterval is how often a stage is printed again with new figures.
+// figuresInterval is how often a stage is printed again with new values, such as the bytes copied.
 const figuresInterval = 10 * time.Second
 
 // progress displays a long operation: as a progress bar on a terminal, and otherwise as one line per change. It is not

@@ -56,7 +56,8 @@ func reads(c *client.Client) []connect.Method {
 	}
 }
 
-// QualifyLag marks a list as incomplete if it comes from an agent before 0.4, which does not say so itself.
+// QualifyLag marks a list of consumer groups as incomplete if it comes from an agent before 0.4. Such an agent silently
+// omits unread partitions and queued records from the lag.
 func QualifyLag(list *nodev1.ListGroupsResponse) {
 	if len(list.GetGroups()) > 0 && list.Unread == nil {
 		list.Unavailable = append(list.Unavailable,

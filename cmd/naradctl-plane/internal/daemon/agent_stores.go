@@ -143,7 +143,7 @@ func (n *agentNode) openDirectoryStore(name, address, host string) (*directory.S
 }
 
 // storesRoot returns the parent of a store's directory. The default is inside data_dir, which is private. The servers
-// of a built-in driver run as other users, so their default is beside it.
+// of a built-in driver run as other users, so their default is a sibling of data_dir.
 func (n *agentNode) storesRoot(name, address string) (string, error) {
 	dataDir, err := filepath.Abs(n.cfg.DataDir)
 	root := cmp.Or(n.cfg.StoresDir, filepath.Join(dataDir, "stores"))
@@ -220,7 +220,8 @@ func (n *agentNode) adopted(p cluster.PartitionID) (string, error) {
 	}
 }
 
-// startQuestion returns what the gate of a partition's unit asks. The gate runs in another working directory.
+// startQuestion returns the query with which a partition's systemd unit asks the cluster whether it may start. The TLS
+// paths are absolute, because the query runs in another working directory.
 func (n *agentNode) startQuestion(p cluster.PartitionID) gate.Question {
 	q := n.agent.StartQuestion(p)
 	if n.creds != nil {

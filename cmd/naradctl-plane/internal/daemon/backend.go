@@ -49,7 +49,7 @@ type backendKind struct {
 	open func(*controllerNode, context.Context) (openedBackend, error)
 	// first prepares an empty data directory for the first member of a restored cluster.
 	first func(dir, clusterID string, self consensus.Member) (firstMember, error)
-	// clusterOf returns the cluster's ID from the state's metadata. It fails for that of another backend.
+	// clusterOf returns the cluster's ID from the state's metadata. It fails if another backend wrote the metadata.
 	clusterOf func(metadata []byte) (string, error)
 	// replay applies a stopped controller's log to its state. It is nil if the log is not on the controller's disk.
 	replay func(dir string, sm consensus.StateMachine) (term uint64, err error)
@@ -153,7 +153,7 @@ func (n *controllerNode) openEtcd(context.Context) (openedBackend, error) {
 	}, nil
 }
 
-// started avoids wrapping a nil pointer in a non-nil interface.
+// started converts a backend's start result to the interface, without wrapping a nil pointer in a non-nil interface.
 func started[B runningBackend](b B, err error) (runningBackend, error) {
 	if err != nil {
 		return nil, err

@@ -68,7 +68,7 @@ func checkStore(address string) error {
 	return err
 }
 
-// checkDirectory accepts a missing directory, which the daemon creates.
+// checkDirectory fails if dir or one of its parents is a file. A missing directory is valid: the daemon creates it.
 func checkDirectory(key, dir string) error {
 	if info, err := os.Stat(dir); err == nil && !info.IsDir() || errors.Is(err, syscall.ENOTDIR) {
 		return fmt.Errorf("%s: %s, or one of its parents, is a file and not a directory", key, dir)

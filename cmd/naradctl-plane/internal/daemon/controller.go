@@ -110,8 +110,8 @@ func (n *controllerNode) addresses() (all []string) {
 	return all
 }
 
-// addressesFor returns the controllers' addresses that a dialled daemon is told. A node that has not reported since a
-// restore is told none: its own cluster may be alive, and an agent that joins a restore never returns.
+// addressesFor returns the controller addresses to send to a dialled daemon. It returns nil for a node that has not
+// reported since a restore: the original cluster may be alive, and an agent cannot return to it after switching.
 func (n *controllerNode) addressesFor(d controller.Daemon) []string {
 	var node cluster.Node
 	n.machine.Read(func(r fsm.Reader) { node, _ = r.Node(d.Node) })

@@ -64,7 +64,7 @@ func dialer(
 	}
 }
 
-// obstacleHeader says, percent-encoded, why a daemon that answers a dial cannot start.
+// obstacleHeader carries the percent-encoded reason why a daemon that answers a dial cannot start.
 const obstacleHeader = "Naradplane-Obstacle"
 
 // obstacleOf returns why the daemon that answered a dial cannot take part in the cluster, or nil.

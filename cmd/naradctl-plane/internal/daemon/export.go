@@ -20,7 +20,7 @@ import (
 )
 
 // ExportBackup writes a backup of a stopped controller's state, including the changes that only its Raft log has. If
-// some may be missing, it calls warn and exports the rest.
+// the log cannot be read, ExportBackup calls warn and exports the state without those changes.
 func ExportBackup(dir string, w io.Writer, warn func(error)) (err error) {
 	state := filepath.Join(dir, "state")
 	if _, err := os.Stat(state); errors.Is(err, fs.ErrNotExist) {
@@ -76,8 +76,8 @@ func ExportBackup(dir string, w io.Writer, warn func(error)) (err error) {
 	})
 }
 
-// replayLog applies the log in dir, if its backend keeps one there. An unreadable log only causes a warning, unless the
-// state was changed in part.
+// replayLog applies the consensus log in dir to machine, if the backend keeps a log there. A failure before the first
+// entry is applied only causes a warning. A later failure is an error, because machine may be partly updated.
 func replayLog(dir string, machine *fsm.Machine, warn func(error)) (term uint64, err error) {
 	replay := backends[cmp.Or(backendAt(dir), config.BackendRaft)].replay
 	if replay == nil {

@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// foreignCallerFor exceeds the interval at which an agent retries a controller of another cluster.
+// foreignCallerFor is how long a refused caller from another cluster is remembered. It exceeds the interval at which
+// such an agent retries.
 const foreignCallerFor = 30 * time.Second
 
 // foreignCallers remembers the last daemon of another cluster that a controller has refused.
@@ -23,7 +24,7 @@ func (f *foreignCallers) note(r *http.Request) {
 	f.last.Store(&foreignCall{host, time.Now()})
 }
 
-// recent returns the caller's IP address, or "".
+// recent returns the IP address of the last refused caller, or "" if there was none within foreignCallerFor.
 func (f *foreignCallers) recent() string {
 	if call := f.last.Load(); call != nil && time.Since(call.at) < foreignCallerFor {
 		return call.host

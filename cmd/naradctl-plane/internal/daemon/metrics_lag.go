@@ -41,8 +41,8 @@ type groupLag struct {
 	records      uint64
 }
 
-// lagSeries selects up to limit groups with the highest lag. It also returns whether the lag is partial, for their
-// topics and for up to limit others where it is.
+// lagSeries selects up to limit consumer groups with the highest lag. The map tells, by topic, whether the exported lag
+// is incomplete. It covers the selected groups' topics, and up to limit other topics with incomplete lag.
 func lagSeries(shares []dataplane.LagShare, limit int) ([]groupLag, map[string]bool) {
 	var groups []groupLag
 	partial := map[string]bool{}

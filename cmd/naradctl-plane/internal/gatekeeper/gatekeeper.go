@@ -38,12 +38,12 @@ const (
 var errNoAnswer = errors.New("no controller confirms that this host owns its data, and the cluster does not allow " +
 	"starts without the controllers")
 
-// Ask returns nil if the node may start its service: a controller confirms the owner by a linearizable read, or none
-// does so before ctx ends and the rule for starts without the controllers allows it.
+// Ask returns nil if the node may start its service: a controller confirms by a linearizable read that the node is the
+// owner, or q.OfflineStart is set and no controller or agent objects before ctx ends.
 func Ask(ctx context.Context, q gate.Question) error {
 	creds, err := mtls.Load(config.TLS{Cert: q.Cert, Key: q.Key, CA: q.CA, Optional: q.TLSOptional})
 	if err != nil {
-		// Like an agent with an expired certificate, this host reaches nobody.
+		// Like an agent with an expired certificate, this host can reach no peer.
 		if q.OfflineStart {
 			return nil
 		}
@@ -103,7 +103,8 @@ func (in inquiry) repeat(ctx context.Context, address string, call func(context.
 	}
 }
 
-// readOwner makes a linearizable read. Restored controllers, and those of another cluster, confirm nothing.
+// readOwner decides the inquiry by a linearizable read of the partition's owner. It returns false, for a retry, if the
+// call fails or the answer is not authoritative, as from another cluster or from restored or rolled-back controllers.
 func (in inquiry) readOwner(ctx context.Context, controller *connect.Client) (answered bool) {
 	res, err := planev1connect.NewNodeServiceClient(controller).GetAssignment(ctx,
 		&planev1.GetAssignmentRequest{TopicId: uint64(in.Partition.Topic), Index: in.Partition.Index})
@@ -125,7 +126,8 @@ func (in inquiry) readOwner(ctx context.Context, controller *connect.Client) (an
 	return true
 }
 
-// askWitness refuses the start if a peer knows a newer owner.
+// askWitness refuses the start if a controller or agent knows a newer owner. It reports whether the peer knew any
+// owner.
 func (in inquiry) askWitness(ctx context.Context, peer *connect.Client) (answered bool) {
 	res, err := planev1connect.NewOwnershipServiceClient(peer).GetKnownOwners(ctx, &planev1.GetKnownOwnersRequest{
 		OriginClusterId: string(in.Origin), Partitions: []*planev1.Partition{wire.PartitionToProto(in.Partition)},

@@ -89,7 +89,7 @@ func (f *File) execute(routes []Route) ([]byte, error) {
 	return b.Bytes(), err
 }
 
-// render refuses a result in which two partitions share a port.
+// render executes the template with the routes. It fails if two partitions would share a port.
 func (f *File) render(routes []Route) ([]byte, error) {
 	if f.usesListenPorts {
 		routes = slices.Clone(routes)

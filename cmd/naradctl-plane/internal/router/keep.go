@@ -28,17 +28,18 @@ const (
 	controllerProbeInterval = 10 * time.Second
 )
 
-// Keep makes the built-in proxy keep the addresses that a service has on the proxy's own host.
+// Keep configures the built-in proxy to take over a service's addresses on this host once the service has moved away.
 type Keep struct {
 	// Node is that host's node, and Topic the service's topic.
 	Node, Topic string
 	// RunDir and StateDir each hold a directory with the proxy's kept.Name.
 	RunDir, StateDir string
-	// Hosted reports whether the local agent has the service. It is asked only while the routes do not tell.
+	// Hosted reports whether the local agent has the service. It is called only if the routes are missing or outdated.
 	Hosted func(context.Context) bool
 }
 
-// keeper opens and closes a forwarder, so that it has the addresses only while the service is on another host.
+// keeper runs the proxy of --keep-address. It binds the service's old addresses only while the service is on another
+// host.
 type keeper struct {
 	Keep
 	*forwarder
@@ -68,11 +69,12 @@ func (k *keeper) savedPath() string {
 	return filepath.Join(k.StateDir, kept.Name(k.Topic, k.Index), "backends")
 }
 
-// unbound reports whether the addresses should be taken, and are not.
+// unbound reports whether the proxy has backends to forward to, but has not bound its addresses yet.
 func (k *keeper) unbound() bool { return k.backends != nil && k.proxy == nil }
 
-// follow applies what is known of the service, which is nil without the routes and after a release. The last backends
-// then stay, because the clients have no other address. watchErr says why the routes are not being followed.
+// follow opens, repoints or closes the proxy to match the location of s, and publishes the status. s is nil without
+// routes and after the service's release. The last backends then stay, because the clients have no other address.
+// following means that the watch has delivered the routes, and watchErr is why the watch has ended.
 func (k *keeper) follow(ctx context.Context, s *service, following bool, watchErr error) error {
 	now := time.Now()
 	switch {
@@ -99,7 +101,8 @@ func (k *keeper) follow(ctx context.Context, s *service, following bool, watchEr
 	return errors.Join(problem, k.save(), k.publish(following, errors.Join(problem, k.impairments(s, now)), now))
 }
 
-// impairments returns the problems that only the status reports, because the keeper has nothing to retry.
+// impairments returns problems outside the keeper, such as unreachable controllers or backends. They appear only in the
+// published status, because the keeper has nothing to retry.
 func (k *keeper) impairments(s *service, now time.Time) (err error) {
 	if k.cutOff.Load() {
 		err = errors.New("the proxy reaches no controller, so it would not follow a move")

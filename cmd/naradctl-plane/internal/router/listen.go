@@ -77,12 +77,12 @@ type Listen struct {
 	MaxConnections int
 	// Allow is as in forward.Limits.
 	Allow listen.Networks
-	// Keep may be nil.
+	// Keep is nil except for the proxy of --keep-address.
 	Keep *Keep
 }
 
-// explicitPort returns a service port that the operator has named, or zero. A kept address has none, because its
-// service always reports an endpoint. l may be nil.
+// explicitPort returns the first service port that the operator has named in --listen, or zero. It returns zero for
+// --keep-address, whose service always reports an endpoint. l may be nil.
 func (l *Listen) explicitPort() (port int) {
 	if l != nil && l.Keep == nil {
 		for _, listener := range l.Listeners {
@@ -171,8 +171,8 @@ func (f *forwarder) backendsOf(s *service) []string {
 	return backends
 }
 
-// route passes the backends to the proxy, unless s is moving. A hold ends after the wait, because the watch may have
-// been cut off during a move that has since been canceled.
+// route passes the backends to the proxy, or makes new connections wait while s is down for a move. That pause lasts at
+// most f.wait, because the watch may have been cut off during a move that has since been canceled.
 func (f *forwarder) route(s *service, now time.Time) {
 	if s != nil && s.downWithin(f.wait, now) {
 		f.proxy.Route(nil)

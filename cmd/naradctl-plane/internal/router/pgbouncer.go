@@ -93,8 +93,8 @@ func (p *pgBouncer) backends(ctx context.Context, routes []Route) ([]backend, er
 	return out, err
 }
 
-// pause does not read the reply, which comes only once all server connections are released: never, in a session pool.
-// The command gets its own connection, and stays in effect when that is closed.
+// pause sends PAUSE, and polls until the database is paused. It does not read the reply, which comes only once all
+// server connections are released: never, in a session pool. PAUSE gets its own connection, and outlasts it.
 func (p *pgBouncer) pause(ctx context.Context, name string) error {
 	conn, err := pgconn.ConnectConfig(ctx, p.config)
 	if err != nil {

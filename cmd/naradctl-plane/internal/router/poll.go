@@ -62,7 +62,8 @@ func (r *Router) startPolls(ctx context.Context) time.Duration {
 	return next
 }
 
-// ask reports a failed call as a problem of each partition.
+// ask polls one agent, and returns an endpoint for each requested partition. If the call fails, each endpoint has the
+// error as its Problem.
 func ask(
 	ctx context.Context, c *client.Client, address string, req *nodev1.PollEndpointsRequest,
 ) []*nodev1.ServiceEndpoint {
@@ -84,7 +85,8 @@ func ask(
 	return out
 }
 
-// apply ignores answers that predate a partition's current assignment. It reports whether anything has changed.
+// apply passes the polled endpoints to their services, and reports whether any service has changed. It ignores answers
+// that predate a partition's current assignment.
 func (p *poll) apply(now time.Time) (changed bool) {
 	p.done = true
 	for i, s := range p.services {

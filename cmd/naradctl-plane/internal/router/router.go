@@ -150,7 +150,8 @@ func Run(ctx context.Context, o Options) (err error) {
 	return r.loop(ctx)
 }
 
-// routerID survives a restart, so that a freeze does not wait for the previous process.
+// routerID derives the router's ID from the host name and the output path. The ID survives a restart, so that a freeze
+// does not wait for the previous process.
 func routerID(output string) string {
 	host, _ := os.Hostname()
 	path, _ := filepath.Abs(output)
@@ -364,8 +365,8 @@ func (r *Router) updateFile(ctx context.Context, routes []Route) error {
 	return r.File.run(ctx, reload)
 }
 
-// repointOldWorker precedes a reload of HAProxy. Waiting connections stay with the old worker, which the runtime API
-// cannot reach afterwards.
+// repointOldWorker sends the new endpoints to HAProxy just before a reload. Waiting connections stay with the old
+// worker process, which the runtime API cannot reach afterwards.
 func (r *Router) repointOldWorker(ctx context.Context, routes []Route) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()

@@ -15,8 +15,8 @@ type service struct {
 	// addresses lists each HOST:PORT of the service at route. The list is a space-separated string, because a slice
 	// would make the struct incomparable.
 	addresses string
-	// assumedPort, unless it is zero, stands in for the endpoint's port until an owner reports one. The agent never
-	// does for an external driver, or for a service in another network namespace.
+	// assumedPort, unless it is zero, stands in for the endpoint's port until an owner reports one. Agents report no
+	// port for an external driver, or for a service in another network namespace.
 	assumedPort int
 	// downSince is when a move began to interrupt the service. It is zero while the service is up.
 	downSince time.Time
@@ -76,7 +76,7 @@ func (s *service) downWithin(limit time.Duration, now time.Time) bool {
 // current reports whether the owner's latest answer has confirmed the route.
 func (s *service) current() bool { return s.answered && s.problem == "" && s.route.Port != 0 }
 
-// pollInterval is short while clients wait.
+// pollInterval returns the time between polls of the service's owner. The interval is short while clients wait.
 func (s *service) pollInterval(now time.Time) time.Duration {
 	switch {
 	case !s.answered || s.downWithin(3*time.Second, now):

@@ -17,7 +17,7 @@ import (
 const (
 	// restartGrace lets a restarted router take over the waiting clients.
 	restartGrace = 5 * time.Second
-	// hungAfter exceeds the longest step of a working router.
+	// hungAfter is how long the watchdog waits for a heartbeat. It exceeds the longest step of a working router.
 	hungAfter = 30 * time.Second
 	// maxResumeAttempts bounds the watchdog's life if the proxy is gone too.
 	maxResumeAttempts = 12

@@ -20,8 +20,8 @@ import (
 // silentAfter is the heartbeat age at which an agent counts as down.
 const silentAfter = 10 * time.Second
 
-// admin runs a "topic" command, or else a subcommand of "cluster". It prefers a controller's host, whose certificate
-// has full access. The saved context covers controllers that are not listed.
+// admin runs a CLI command and returns its output. args is a "topic" command or a subcommand of "cluster". admin
+// prefers a controller's host, whose certificate has full access, and falls back to the workstation's saved context.
 func (r *run) admin(ctx context.Context, args ...string) (text string, err error) {
 	err = errors.New("no listed host runs a controller")
 	for i, h := range r.hosts {
@@ -160,8 +160,8 @@ func healthy(c *plan.Cluster, d plan.Daemon, name string) error {
 	return nil
 }
 
-// othersHealthy returns an error if restarting a daemon would add to an outage: of any controller for a controller,
-// and of a listed agent for an agent.
+// othersHealthy returns an error if a daemon of kind d other than except is unhealthy, because a restart would add to
+// that outage. It checks all controllers, but only the agents on the listed hosts.
 func (r *run) othersHealthy(c *plan.Cluster, d plan.Daemon, except string) (problems error) {
 	for _, m := range c.Members[d] {
 		listed := slices.ContainsFunc(r.hosts, func(h *host) bool { return h.Name(d) == m.Name })

@@ -116,8 +116,8 @@ type removalStep struct {
 	perform func() error
 }
 
-// removalSteps stops all agents before any controller. A later run therefore has either a leader to ask, or a record
-// on every host.
+// removalSteps returns the steps of a removal. All agents stop before any controller, so a run after an interruption
+// finds either a leader to ask, or removalFile on every host.
 func (r *run) removalSteps(ctx context.Context, extent plan.Removal) (steps []removalStep) {
 	add := func(h *host, text, script string) {
 		steps = append(steps, removalStep{h.SSH + ": " + text, func() error {
@@ -160,7 +160,8 @@ func stopScript(d plan.Daemon) string {
 		d.Unit())
 }
 
-// usualDataRoots are searched for fences and released servers that no record names.
+// usualDataRoots are searched after a removal for fenced data directories and released servers that the agent has not
+// recorded.
 const usualDataRoots = "/var/lib /srv /data /opt /mnt"
 
 func (r *run) listRemains(ctx context.Context, extent plan.Removal) error {

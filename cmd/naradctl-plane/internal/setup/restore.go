@@ -19,11 +19,11 @@ import (
 // electionPause outlasts an election, so that a quorum that is between leaders does not count as lost.
 const electionPause = 3 * time.Second
 
-// restore is a run of Restore. Until the first new controller leads, a repeated run starts over,
-// and finds the state that this one chose in chosenFile. Afterwards it continues from startedFile.
+// restore is a run of Restore. If a run is interrupted before the first new controller leads, the next run starts over,
+// and finds the chosen backup in chosenFile. After that point, the next run continues from startedFile.
 type restore struct {
 	*run
-	// file is the operator's choice, read from path, or nil.
+	// file is the backup that the operator has named with path, or nil.
 	path    string
 	file    *source
 	mu      sync.Mutex // guards sources and Out while hosts are asked
@@ -57,7 +57,8 @@ func Restore(ctx context.Context, o Options, backup string) error {
 	return nil
 }
 
-// check gathers the facts, and changes nothing. chosen is nil if only the surviving controllers may have a state.
+// check surveys the hosts, chooses a backup and plans the restore, without changing anything. chosen is nil if no
+// backup was found, but the surviving controllers' data may still provide one.
 func (x *restore) check(ctx context.Context) (chosen *source, p plan.Restore, err error) {
 	if x.path != "" {
 		s, err := readBackup(x.path)
@@ -143,7 +144,7 @@ func (x *restore) backups() (all []plan.Backup) {
 	return all
 }
 
-// choose returns the operator's file or else the newest source. It returns nil if there is neither.
+// choose returns the backup that the operator has named, or else the newest one found, or else nil.
 func (x *restore) choose() (*source, error) {
 	slices.SortStableFunc(x.sources, func(a, b source) int { return strings.Compare(a.Source, b.Source) })
 	if x.file != nil {

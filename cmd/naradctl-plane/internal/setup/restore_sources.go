@@ -33,7 +33,7 @@ const (
 type source struct {
 	plan.Backup
 	data []byte
-	// live means that it is the state of a running quorum.
+	// live means that the backup was just taken from a running quorum.
 	live bool
 }
 
@@ -161,8 +161,8 @@ func (h *host) liveState(ctx context.Context) (source, error) {
 	return s, err
 }
 
-// export returns the state of a stopped controller. problem is what the export complained of; if it failed, the source
-// has no data. err means that the host could not be asked.
+// export returns the state of a stopped controller. problem holds the export's warning or error; after an error, s has
+// no data. err means that the host could not be asked.
 func (h *host) export(ctx context.Context) (s source, problem string, err error) {
 	text, err := h.run(ctx, uploadTimeout, lock+sh(`rm -f %s
 env -i %s cluster snapshot save %[1]s --data-dir %[3]s 2>&1 >/dev/null || true

@@ -20,7 +20,8 @@ import (
 // During a rotation, the workstation's ca.crt holds the new CA, which issues certificates, and then the old ones. The
 // hosts get a copy of that file. See plan.Rotation.
 
-// sameKey compares keys, because a renewed CA has another certificate.
+// sameKey returns a predicate that matches certificates with the public key of a. A renewed CA has a new certificate,
+// but the same key.
 func sameKey(a *x509.Certificate) func(*x509.Certificate) bool {
 	return func(b *x509.Certificate) bool {
 		return bytes.Equal(a.RawSubjectPublicKeyInfo, b.RawSubjectPublicKeyInfo)
@@ -66,8 +67,8 @@ func signedBy(ca *x509.Certificate) func(*x509.Certificate) bool {
 	return func(c *x509.Certificate) bool { return c.CheckSignatureFrom(ca) == nil }
 }
 
-// addCA puts a new CA in front of those that the hosts trust. The key comes last, so that after an interruption there
-// is none, and the next run starts over.
+// addCA creates a new CA, and writes ca.crt with that CA followed by the CAs that the hosts trust. ca.key is written
+// last, so an interrupted run leaves no key, and the next run starts over.
 func (w *workstation) addCA(hosts []*host) error {
 	staging := w.path("new-ca")
 	if err := os.RemoveAll(staging); err != nil {
@@ -117,8 +118,8 @@ func (w *workstation) writeAuthorities(bundle []*x509.Certificate) error {
 	return atomicfile.Replace(w.path("ca.crt"), text, 0o644)
 }
 
-// dropOldCAs ends a rotation on the workstation, once all hosts have certificates of the new CA. It reports whether the
-// hosts now need the shorter file.
+// dropOldCAs removes the old CAs from the workstation's ca.crt at the end of a rotation, once all hosts have
+// certificates of the new CA. It reports whether the file has changed and must be copied to the hosts.
 func (r *run) dropOldCAs() (bool, error) {
 	all := r.local.authorities()
 	if r.Rotation != plan.FinishRotation || len(all) < 2 {
@@ -132,7 +133,7 @@ func (r *run) dropOldCAs() (bool, error) {
 	return true, r.local.writeAuthorities(all[:1])
 }
 
-// reissueAdmin replaces an admin's certificate of an old CA. The daemons must trust the new one.
+// reissueAdmin replaces the admin's certificate if an old CA issued it. The daemons must already trust the new CA.
 func (w *workstation) reissueAdmin() error {
 	_, ca := w.certificate("ca")
 	_, admin := w.certificate(adminName)

@@ -180,7 +180,7 @@ func (r *run) onAll(parallel int, f func(*host) error) error {
 	return errors.Join(group.Wait(), errors.Join(problems...))
 }
 
-// refusal gives an error the reason of a failed safety check, and keeps its lines and commands.
+// refusal marks err with ReasonBlocked, as a failed safety check. The message keeps its line breaks and commands.
 func refusal(err error) error {
 	return cmdline.Sprintf("%v", err).Wrap(cluster.Errorf(cluster.ReasonBlocked, "%v", err))
 }
@@ -267,7 +267,7 @@ func (r *run) gather(ctx context.Context) (err error) {
 	return nil
 }
 
-// makePlan gathers the facts. It changes nothing.
+// makePlan surveys, checks and probes the hosts, and returns the plan. It changes nothing.
 func (r *run) makePlan(ctx context.Context) (plan.Plan, error) {
 	if err := r.gather(ctx); err != nil {
 		return plan.Plan{}, err

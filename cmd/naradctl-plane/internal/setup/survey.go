@@ -60,7 +60,8 @@ func (h *host) survey(ctx context.Context, timeout time.Duration) error {
 	return h.parse(text, before, time.Now())
 }
 
-// parse reads the output of survey.sh, which ran between two times.
+// parse sets the host's facts from the output of survey.sh. before and after are the workstation's times around the
+// script's run, from which parse derives the clock skew.
 func (h *host) parse(text string, before, after time.Time) error {
 	facts := map[string][]string{}
 	for line := range strings.Lines(text) {

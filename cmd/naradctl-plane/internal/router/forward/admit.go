@@ -27,7 +27,8 @@ type ownAddresses struct {
 	readAt time.Time
 }
 
-// contains never matches an address with a zone, because a neighbor on another link may have the same one.
+// contains reports whether ip belongs to this host. An address with an IPv6 zone never matches, because a neighbor on
+// another link may have the same address.
 func (o *ownAddresses) contains(ip netip.Addr) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()

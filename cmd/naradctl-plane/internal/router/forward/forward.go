@@ -150,8 +150,8 @@ func (p *Proxy) newRoute(backends []string) *route {
 	return r
 }
 
-// Route sets the HOST:PORT of each listener's backend. Nil makes new connections wait, and leaves established ones
-// alone. Those that lead to any other backend end within lingerTime. A listener whose backend is empty waits too.
+// Route sets the HOST:PORT of each listener's backend. Connections to a replaced backend end within lingerTime. Nil
+// makes new connections wait, and leaves established ones alone. A listener whose backend is empty waits too.
 func (p *Proxy) Route(backends []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -322,7 +322,7 @@ func (p *Proxy) refuseLoop(_ context.Context, _, address string, _ syscall.RawCo
 	return nil
 }
 
-// isLocal reports whether ip belongs to this host, which is then the source of the route to it.
+// isLocal reports whether ip belongs to this host. To reach its own address, the kernel picks that address as source.
 func isLocal(ip netip.Addr) bool {
 	conn, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(netip.AddrPortFrom(ip, 1))) // sends nothing
 	if err != nil {

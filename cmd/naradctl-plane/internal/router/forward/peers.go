@@ -12,7 +12,7 @@ import (
 const (
 	// probeInterval is the longest time for which the kernel sends nothing that a peer must acknowledge.
 	probeInterval = 10 * time.Second
-	// deadAfter is how long a peer may leave that unanswered.
+	// deadAfter is how long a peer may leave data or probes unacknowledged before it counts as dead.
 	deadAfter         = 35 * time.Second
 	peerCheckInterval = 5 * time.Second
 	// keepaliveCount makes the kernel give up after 55 s. That is later than watchPeers, which ends both sides even
@@ -28,7 +28,7 @@ func probePeer(conn *net.TCPConn) {
 	limitBackoff(conn)
 }
 
-// peerState is what the kernel knows about a connection's peer.
+// peerState holds the kernel's TCP statistics about a connection's peer.
 type peerState struct {
 	// silence is the time since the peer's last segment, and sinceSent the time since data was last sent to it.
 	silence, sinceSent time.Duration
@@ -39,7 +39,7 @@ type peerState struct {
 	unsent bool
 }
 
-// awaitDelivery keeps a finished connection open while a peer has no room for the rest of its data. The kernel resets
+// awaitDelivery keeps a finished connection open while data still waits for a peer's receive window. The kernel resets
 // a closed socket once its window probes have reached their longest interval, even if the peer answers them.
 func (p *Proxy) awaitDelivery(client *net.TCPConn, l *link) {
 	for retired := false; !retired && (peerStateOf(client).unsent || peerStateOf(l.server).unsent); {

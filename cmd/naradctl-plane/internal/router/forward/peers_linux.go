@@ -17,7 +17,7 @@ func limitBackoff(conn *net.TCPConn) {
 	})
 }
 
-// peerStateOf returns the zero value for a closed connection.
+// peerStateOf reads a connection's TCP_INFO. It returns the zero value for a closed connection.
 func peerStateOf(conn *net.TCPConn) (s peerState) {
 	control(conn, func(fd int) {
 		if info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {

@@ -13,7 +13,7 @@ import (
 // still waits in the netpoller, so deadlines and Close work as usual. It is not safe for concurrent use.
 //
 // net.Conn announces each system call to the scheduler, which wakes the runtime's monitor thread and may hand the
-// processor to another thread. With short messages, those context switches are much of the proxy's CPU time.
+// CPU to another thread. With short messages, those context switches are much of the proxy's CPU time.
 //
 // Read waits only after EAGAIN, although TCP_INQ could predict that result. TCP_INQ reports a FIN but not a reset, and
 // the netpoller is edge-triggered, so a reset that arrives together with data would never be noticed.

@@ -149,7 +149,7 @@ func (in *Input) foreignCA() error {
 		"lost, see docs/runbooks/lost-ca-key.md", in.Context)
 }
 
-// hasLeft reports whether a daemon was removed from the cluster. One that has yet to join still has its admission.
+// hasLeft reports whether a daemon was removed from the cluster: it has data, but is neither a member nor admitted.
 func (in *Input) hasLeft(h *Host, d Daemon) bool {
 	_, member := in.Cluster.Member(d, h.Name(d))
 	return in.Cluster != nil && h.Daemons[d].HasData && !member && !slices.Contains(in.Cluster.Admitted[d], h.Name(d))
@@ -180,8 +180,8 @@ func (in *Input) forgetCommand(d Daemon, name string) cmdline.Command {
 	return in.cli(cmdline.MembersForget.With(name, "--dry-run"))
 }
 
-// founding reports that nothing proves that the cluster has ever had a leader. Agents start, and the context is saved,
-// only after it has.
+// founding reports whether setup is still creating the cluster: no leader answers, no context is saved and no agent has
+// data. The context and the agents' data would prove that the cluster once had a leader.
 func (in *Input) founding() bool {
 	return in.Cluster == nil && !in.ContextSaved &&
 		!slices.ContainsFunc(in.Hosts, func(h *Host) bool { return h.Daemons[Agent].HasData })

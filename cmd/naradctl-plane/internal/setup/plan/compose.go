@@ -2,8 +2,8 @@ package plan
 
 import "strings"
 
-// composePaths returns the lines of the agent's drop-in that allow the usual parents of Compose projects, if one of the
-// stores has that driver.
+// composePaths returns the lines of the agent's systemd drop-in that make /srv and /opt writable, where Compose
+// projects usually are. It returns "" unless a store uses the compose driver.
 func composePaths(stores []string) string {
 	for _, store := range stores {
 		_, address, _ := strings.Cut(store, "=")

@@ -41,7 +41,8 @@ type Content struct {
 // Sum returns the checksum that File.Sum is compared with.
 func Sum(text string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(text))) }
 
-// planFiles sets the files to write on a host. It keeps an edited file, and fails if that lacks something required.
+// planFiles sets the files to write on a host. It leaves a file that the operator has edited alone, and fails if such a
+// file lacks a required setting.
 func (p *planner) planFiles(h *target) error {
 	wanted := []Content{{CAFile, p.CA, Daemons}}
 	if h.Package == "" && (p.binaryFor(h.Host).Sum != "" || !h.Daemons[Agent].HasData) {
@@ -75,8 +76,8 @@ func (p *planner) planFiles(h *target) error {
 	return nil
 }
 
-// configFiles returns the daemons' configuration. That of a controller comes first, because it records the choice of
-// the initial controllers.
+// configFiles returns the configuration files of a host's daemons. The controller's file comes first, because it
+// records the choice of the initial controllers.
 func (p *planner) configFiles(h *target) (files []Content, err error) {
 	for _, d := range Daemons {
 		state := h.Daemons[d]
@@ -141,7 +142,8 @@ tls:
 		CertificateFile, KeyFile, CAFile)
 }
 
-// yamlList relies on YAML's double-quoted strings having all the escapes that Go uses for valid UTF-8.
+// yamlList formats items as a YAML list on one line. Go's quoting is safe, because YAML's double-quoted strings have
+// all the escapes that Go uses for valid UTF-8.
 func yamlList(items []string) string {
 	quoted := make([]string, len(items))
 	for i, item := range items {

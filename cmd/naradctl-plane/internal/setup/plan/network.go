@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// ipOf returns the IP address that a host means by a name, or the zero value if that is unknown.
+// ipOf returns the IP address to which h resolves a name, or the zero value if the address is unknown.
 func (h *Host) ipOf(name string) netip.Addr {
 	ip, _ := netip.ParseAddr(cmp.Or(h.Routes[name].IP, name))
 	return ip
@@ -24,8 +24,8 @@ func (h *Host) networkOf(name string) netip.Prefix {
 	return netip.Prefix{}
 }
 
-// rank orders a host's candidates. Those in the network of a configured host come first, so that a later host follows
-// an earlier choice.
+// rank orders the addresses that h could advertise. Addresses in the network of an already configured host come first,
+// so that a host added later uses the same network.
 func (in *Input) rank(h *Host) []string {
 	var first, rest []string
 	for _, name := range in.Candidates(h) {
@@ -40,7 +40,8 @@ func (in *Input) rank(h *Host) []string {
 	return append(first, rest...)
 }
 
-// inNetwork returns the candidates that are in the requested network, if there is one, on every host.
+// inNetwork returns the candidate addresses of h that every host resolves into in.Network, and fails if there are none.
+// Without a requested network, it returns all candidates.
 func (in *Input) inNetwork(h *Host, candidates []string) ([]string, error) {
 	if !in.Network.IsValid() {
 		return candidates, nil

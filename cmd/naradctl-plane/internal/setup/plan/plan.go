@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	// RenewBefore is how long before its expiry a certificate is due.
+	// RenewBefore is how long before its expiry a certificate is due for renewal.
 	RenewBefore = 30 * 24 * time.Hour
-	// defaultControllers applies to a cluster with at least as many hosts.
+	// defaultControllers is the default number of controllers in a cluster with at least that many hosts.
 	defaultControllers = 3
 )
 
@@ -42,7 +42,7 @@ const (
 	Admit
 	// Start starts a daemon that is down or not a member, and waits until it is healthy.
 	Start
-	// Restart does the same for a running member, once the other daemons are healthy.
+	// Restart restarts a running member once the other daemons are healthy, and waits until the member is healthy.
 	Restart
 )
 
@@ -94,7 +94,7 @@ func (s Step) String() string {
 type Plan struct {
 	Steps []Step
 	Notes []cmdline.Message
-	// Partial means that the rest depends on the result of the steps, which restore a leader or spread a new CA.
+	// Partial means that setup must plan again after these steps, which restore a leader or distribute a new CA.
 	Partial bool
 	// Network describes the hosts' addresses, if the plan has chosen any.
 	Network string
@@ -262,8 +262,8 @@ func (p *planner) prepare(h *target) {
 	h.install, h.files = false, nil
 }
 
-// certify adds the steps for missing and due certificates, which daemons load without a restart. Unless all daemons
-// trust the workstation's CA, it keeps a certificate of another CA for as long as that works.
+// certify adds the steps that issue missing and expiring certificates, which daemons load without a restart. trusted
+// means that all daemons trust the workstation's CA. Until then, another CA's certificate stays unless it has expired.
 func (p *planner) certify(trusted bool) {
 	for _, h := range p.targets {
 		have := h.Certificate

@@ -21,7 +21,7 @@ type Backup struct {
 	Term, Revision     uint64
 	CreatedAt          time.Time
 	Controllers, Nodes []Member
-	// Granted means that it has any grant, and Enforced that access control is on.
+	// Granted means that the backup contains an access grant, and Enforced that access control is on.
 	Granted, Enforced bool
 	Recovery          cluster.Recovery
 }
@@ -63,8 +63,8 @@ type RestoreInput struct {
 	Backup Backup
 	// Others holds all backups that were found, including those of other clusters.
 	Others []Backup
-	// Resumed names the controllers that an interrupted run chose, if its first one already leads. Backup is then that
-	// leader's state.
+	// Resumed names the controllers that an interrupted restore chose, if the first of them already leads. Backup is
+	// then that leader's state.
 	Resumed []string
 }
 
@@ -72,7 +72,7 @@ type RestoreInput struct {
 // restored on the first of Hosts.
 type Restore struct {
 	Prepare, Start []Step
-	// Hosts get the controllers, and Addresses are theirs.
+	// Hosts will run the restored controllers, and Addresses holds those controllers' addresses.
 	Hosts     []*Host
 	Addresses []string
 	// Agents are the hosts whose agents are expected to report.
@@ -130,7 +130,8 @@ func hasMember(members []Member, name string) bool {
 	return slices.ContainsFunc(members, func(m Member) bool { return m.Name == name })
 }
 
-// chooseControllers returns the requested hosts, or else as many as had a voter, beginning with the former ones.
+// chooseControllers returns the hosts of the restored controllers: the choice of an interrupted restore, or else of the
+// operator. By default it picks as many hosts as the backup has voters, and prefers former controller hosts.
 func (r *restorer) chooseControllers() (hosts []*Host) {
 	names := r.Resumed
 	if len(names) == 0 {
@@ -149,7 +150,8 @@ func (r *restorer) chooseControllers() (hosts []*Host) {
 	return hosts
 }
 
-// controllerRank is lowest for the hosts that the agents already look for a controller on.
+// controllerRank ranks a host as the site of a restored controller; lower is better. Former controller hosts rank best,
+// because the agents already know their addresses.
 func (r *restorer) controllerRank(h *Host) int {
 	switch {
 	case hasMember(r.Backup.Controllers, h.Name(Controller)):
@@ -170,7 +172,7 @@ func (r *restorer) keepsAgent(h *Host) bool {
 	return h.Daemons[Agent].HasData && (slices.ContainsFunc(r.Others, own) || !slices.ContainsFunc(r.Others, joined))
 }
 
-// relocated reports whether the agents know no address of the first controller.
+// relocated reports whether the first restored controller has a new address, which the agents do not know.
 func (r *restorer) relocated() bool {
 	return !slices.ContainsFunc(r.Backup.Controllers, func(m Member) bool { return m.Address == r.out.Addresses[0] })
 }
@@ -311,7 +313,7 @@ func (r *restorer) adviseAfterRestore() {
 	}
 }
 
-// restoreOffer offers the restore for the listed hosts.
+// restoreOffer returns a message that suggests "setup --restore" for the listed hosts, and states its effect.
 func (in *Input) restoreOffer() cmdline.Message {
 	return cmdline.Offer("disables the old controllers, and restores the newest state that the listed hosts have; "+
 		"list all hosts that remain", in.cli(in.setupCommand().With("--restore")))
