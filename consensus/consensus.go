@@ -23,7 +23,7 @@ import (
 // ID identifies a member. It is never zero and never reused.
 type ID uint64
 
-// Role says whether a member votes.
+// Role specifies whether a member votes.
 type Role uint8
 
 // The values of Role.

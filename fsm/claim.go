@@ -198,9 +198,10 @@ func (st *state) settleAll() {
 	}
 }
 
-// settle confirms a partition's owner if the claims prove it. The owner is the node with the newest active copy. A copy
-// without an outbound marker was never handed off, so it is proof by itself. If it has a marker, another node may hold
-// a newer copy. Then all nodes must have sent their claims (all), including destinations that the backup does not know.
+// settle confirms a partition's owner if the claims prove it. The owner is the node with the newest active
+// copy. A copy without an outbound marker was never handed off, which is sufficient proof. If the copy has
+// a marker, another node may hold a newer copy. Then all nodes must have sent their claims (all), including
+// destinations that the backup does not know.
 func (st *state) settle(a cluster.Assignment, all bool) {
 	top := st.newestActiveClaim(a.Partition)
 	switch {

@@ -28,7 +28,8 @@ func (st *state) knownOutdated(a cluster.Assignment, top *storagev1.ClaimRecord)
 	})
 }
 
-// laterWriter returns the claim that was opened last, or nil if that is top or no claim is known to be later.
+// laterWriter returns the claim of the most recently opened copy, or nil if no copy is known to have been opened after
+// top. top is the newest active claim, and may be nil.
 func (st *state) laterWriter(a cluster.Assignment, top *storagev1.ClaimRecord) (last *storagev1.ClaimRecord) {
 	for _, c := range st.claimsOf(a.Partition) {
 		abandoned := top == nil && c.GetIdentity() < a.Fresh // an operator has accepted the loss of that copy

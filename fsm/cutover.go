@@ -13,7 +13,8 @@ import (
 // topic or the partition has ManualCutover. A cutover request releases only the current move: a replacement move is
 // held again.
 
-// withHold decides whether the move that c starts is held.
+// withHold returns a with CutoverHeld set if the move that c starts must wait for an operator's cutover. An explicit
+// choice in c overrides the settings of the partition and the topic.
 func (st *state) withHold(a cluster.Assignment, c *storagev1.SetTarget) cluster.Assignment {
 	if c.ManualCutover != nil {
 		a.ManualCutover, a.CutoverHeld = c.GetManualCutover(), c.GetManualCutover()

@@ -8,8 +8,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
-// checkMove is checkTarget for a move whose directory may be given. A move to another directory may replace the
-// current one, even on the same node.
+// checkMove returns why a partition cannot move to target, or nil. dir is the optional destination directory. A move to
+// another directory may replace the current move, even with the same target.
 func (st *state) checkMove(a cluster.Assignment, target cluster.NodeID, dir *string, reason string) *cluster.Error {
 	if dir == nil {
 		return st.checkTarget(a, target, reason)
@@ -25,7 +25,8 @@ func (st *state) checkMove(a cluster.Assignment, target cluster.NodeID, dir *str
 	return st.checkTarget(a, target, reason)
 }
 
-// MoveToDirectoryRefusal is MoveRefusal for a request that may name a directory.
+// MoveToDirectoryRefusal returns why an operator's request to move a partition to target would be refused, or nil. dir
+// is the requested directory on target, and may be nil.
 func (r Reader) MoveToDirectoryRefusal(a cluster.Assignment, target cluster.NodeID, dir *string) *cluster.Error {
 	return r.st.checkMove(a, target, dir, cluster.OperatorReason)
 }
@@ -38,7 +39,7 @@ func (st *state) targetDirectory(a cluster.Assignment, requested *string) string
 	return a.DirectoryOn(a.Target, st.topics[a.Partition.Topic])
 }
 
-// keepDirectory makes later moves use the directory of a move whose destination serves.
+// keepDirectory stores a flipped move's destination directory in the topic, so that later moves use the same path.
 func (st *state) keepDirectory(o cluster.Outcome) {
 	old := st.topics[o.Partition.Topic]
 	if o.Kind != cluster.OutcomeFlipped || o.Directory == old.Directory {
@@ -51,7 +52,8 @@ func (st *state) keepDirectory(o cluster.Outcome) {
 		strings.Join(cluster.ConfigChanges(old, t), ", "), o.Destination)
 }
 
-// dropUnit leaves a topic's server to the agent if its replacement cannot run in the package's unit.
+// dropUnit clears a topic's systemd unit if the replacement copy, in dir on owner, cannot run in that unit. The agent
+// then starts the server itself.
 func (st *state) dropUnit(id cluster.TopicID, owner cluster.NodeID, dir string) {
 	t := st.topics[id]
 	if !t.LosesUnit(st.nodes[owner], dir) {
@@ -76,8 +78,8 @@ func (st *state) checkDirectoryChange(old, updated cluster.Topic) *cluster.Error
 	return nil
 }
 
-// ReturnUnaudited reports whether a partition has moved back to the source of o, by a move that still keeps its own
-// source's copy and has not passed its audit.
+// ReturnUnaudited reports whether a later move has brought o's partition back to o's source, and that later move's
+// audit is pending or has failed. A move whose old copy was reclaimed does not count.
 func (r Reader) ReturnUnaudited(o cluster.Outcome) bool {
 	for _, later := range r.st.outcomesOf(o.Partition, func(later cluster.Outcome) bool {
 		return later.MoveID > o.MoveID && later.Kind == cluster.OutcomeFlipped && later.Destination == o.Source

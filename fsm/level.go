@@ -113,9 +113,9 @@ func (st *state) forceRevision() {
 	st.change(cluster.Change{Settings: &s})
 }
 
-// forceSilentRevision is forceRevision for a command that concerns no agent. From level 8 its revision has no changes,
-// because a change of settings makes every agent ask the leader for the access list. Below that level the revision
-// must have the settings, as it does on the replicas of older releases.
+// forceSilentRevision forces a new revision for a command that concerns no agent. From level 8 the revision has no
+// changes, because a change of settings makes every agent ask the leader for the access list. Below that level the
+// revision must have the settings, as it does on the replicas of older releases.
 func (st *state) forceSilentRevision() {
 	if st.level < 8 {
 		st.forceRevision()

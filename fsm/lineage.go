@@ -11,7 +11,8 @@ import (
 // "store replace" supersedes a copy without leaving a marker on it. After a controller restore, an unmarked copy of a
 // store's partition is therefore not proof of ownership: another node may hold a newer one.
 
-// replaceable reports whether these rules apply to a topic.
+// replaceable reports whether a restore must allow for "store replace" having superseded a topic's copies. That is true
+// for every topic except logs, from level 3.
 func (st *state) replaceable(t cluster.TopicID) bool {
 	return st.level >= 3 && st.topics[t].Store != ""
 }
@@ -75,8 +76,8 @@ func (r Reader) RivalCopy(a cluster.Assignment) cluster.NodeID {
 	return cluster.NodeID(rival.GetNodeId())
 }
 
-// reopenConflict makes a partition unconfirmed again if a late claim is newer than the copy that was chosen. Both may
-// have accepted writes by now, so neither service is stopped until an operator picks one.
+// reopenConflict makes a partition unconfirmed again, and returns true, if a late claim is newer than the chosen copy.
+// Both copies may have accepted writes by now, so neither service is stopped until an operator picks one.
 func (st *state) reopenConflict(a cluster.Assignment, late *storagev1.ClaimRecord) bool {
 	chosen := st.chosenClaim(a.Partition)
 	newer := late.GetActive() && late.GetIdentity() > chosen.GetIdentity() || openedLater(late, chosen)

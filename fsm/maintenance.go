@@ -35,7 +35,7 @@ func (st *state) setMaintenance(c *storagev1.SetMaintenance) Result {
 	return Result{}
 }
 
-// evacuate starts an evacuation, or widens the one that is running.
+// evacuate starts a node's evacuation. A running evacuation only gains c's reason, OverridePins and Force.
 func (st *state) evacuate(old cluster.Node, c *storagev1.SetMaintenance) Result {
 	if err := st.checkEvacuation(old); err != nil {
 		return refused(err)
@@ -77,7 +77,8 @@ func (r Reader) EvacuationRefusal(n cluster.Node) *cluster.Error { return r.st.c
 // Away returns the number of partitions that have a node as their home.
 func (r Reader) Away(id cluster.NodeID) int { return r.st.away[id] }
 
-// endMaintenance also applies NoReturn to a node whose maintenance has already ended.
+// endMaintenance ends a node's maintenance and any evacuation. With NoReturn, the evacuated partitions do not move
+// back, even if the maintenance had already ended.
 func (st *state) endMaintenance(n cluster.Node, c *storagev1.SetMaintenance) {
 	if n.Evacuating {
 		st.cancelDepartures(n.ID)
@@ -126,7 +127,7 @@ func (st *state) cancelDepartures(id cluster.NodeID) {
 	}
 }
 
-// abandonReturns makes a node no partition's home. Moves in flight continue.
+// abandonReturns clears the Home of every partition that would return to a node. Moves in flight continue.
 func (st *state) abandonReturns(id cluster.NodeID) {
 	for _, a := range st.awayFrom(id) {
 		a.Home = ""

@@ -133,7 +133,7 @@ func (st *state) unconfirmed(a cluster.Assignment) *cluster.Error {
 		st.partitionName(a.Partition), st.partitionName(a.Partition))
 }
 
-// stable returns a without a move, one epoch later.
+// stable returns a copy of the assignment with its move cleared and its epoch incremented.
 func stable(a cluster.Assignment) cluster.Assignment {
 	return cluster.Assignment{
 		Partition: a.Partition, Owner: a.Owner, OwnerEpoch: a.OwnerEpoch, Opened: a.Opened, Epoch: a.Epoch + 1,

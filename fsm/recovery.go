@@ -26,8 +26,8 @@ func (st *state) voters() (n uint32) {
 	return n
 }
 
-// recoveryAfterRestore returns the Recovery for a restore of this state, which was saved at a time. It includes what an
-// earlier restore has left unfinished.
+// recoveryAfterRestore returns the tasks that remain after this state is restored, including tasks that an earlier
+// restore has left unfinished. saved is the time of the backup.
 func (st *state) recoveryAfterRestore(saved time.Time) cluster.Recovery {
 	r := cluster.Recovery{Voters: max(st.voters(), st.recovery.Voters), GrantsAsOf: saved}
 	if !st.recovery.GrantsAsOf.IsZero() {
@@ -51,7 +51,8 @@ func (st *state) loadRestored(r *storagev1.RestoredRecord) {
 	st.recovery = cluster.Recovery{Voters: r.GetVoters(), GrantsAsOf: fromNanos(r.GetGrantsAsOf())}
 }
 
-// noteVoters ends the wait for the former number of voters, so that a later removal is not blamed on the restore.
+// noteVoters clears Recovery.Voters once the cluster has as many voters as before the restore, so that a later removal
+// is not blamed on the restore.
 func (st *state) noteVoters() {
 	if st.level >= recoveryLevel && st.recovery.Voters > 0 && st.voters() >= st.recovery.Voters {
 		st.recovery.Voters = 0

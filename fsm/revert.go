@@ -73,7 +73,7 @@ func (st *state) beginDowntime(p cluster.PartitionID, move cluster.MoveID, measu
 }
 
 // endDowntime records how long a partition was down, now that it is served again after a failed move. back is the move
-// that carried it back, if any. That move's own freeze was only the end of the downtime, so it gets the same figure.
+// that carried it back, if any. That move's own freeze was only the end of the downtime, so it gets the same duration.
 func (st *state) endDowntime(a cluster.Assignment, back cluster.MoveID) {
 	if st.level < 4 {
 		return

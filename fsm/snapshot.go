@@ -179,7 +179,7 @@ func readStream(r byteReader, pair func(key, value []byte) error) error {
 	return nil
 }
 
-// readPair returns nil at the end of the pairs.
+// readPair reads the next key and value of a snapshot stream. The key is nil after the last pair.
 func readPair(br *hashingReader) (key, value []byte, err error) {
 	kn, err := binary.ReadUvarint(br)
 	if err != nil {

@@ -46,7 +46,7 @@ type state struct {
 	removed map[cluster.StoreID]cluster.Incarnation
 	// retired marks those of the removed directories that were decommissioned, rather than forgotten.
 	retired map[cluster.StoreID]bool
-	// lastMoves holds the revisions of noteMoves.
+	// lastMoves holds, for each leaving node, the last revision that changed its partitions or old copies.
 	lastMoves map[cluster.NodeID]cluster.Revision
 	// generations holds the latest recorded generation of each node's data directory.
 	generations map[cluster.NodeID]uint64

@@ -24,7 +24,7 @@ type Board struct {
 	memory moveMemory
 	// staleNodes tells Stores to recompute which nodes the board needs.
 	staleNodes bool
-	// reliefs is used only if the board is planned on its own. Stores keeps that of all pools.
+	// reliefs is used only if the board is planned on its own. Stores has one relief state for all pools.
 	reliefs reliefState
 }
 

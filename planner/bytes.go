@@ -232,7 +232,8 @@ func (s *state) placeLargestFirst() {
 	}
 }
 
-// transfer is like place for callers that have not entered the partition's topic.
+// transfer plans a move of partition i to node n. Unlike place, it needs no earlier call of enter, and leaves the topic
+// counts in s.spread at zero.
 func (s *state) transfer(i, n int32) {
 	s.place(i, n)
 	s.spread.byNode[n], s.spread.byZone[s.zone[n]] = 0, 0

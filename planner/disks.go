@@ -150,7 +150,7 @@ func (d Disk) spaceBelow(percent int) int64 {
 	return signed(mark - used)
 }
 
-// percentOf divides first, to avoid overflow.
+// percentOf returns the given percentage of b, rounded down. It divides first, to avoid overflow.
 func percentOf(b cluster.Bytes, percent int) cluster.Bytes {
 	p := cluster.Bytes(percent)
 	return b/100*p + b%100*p/100

@@ -17,7 +17,7 @@ type DrainPlan struct {
 	Bytes cluster.Bytes
 }
 
-// Destination is what one node would receive.
+// Destination sums up the moves to one node in a DrainPlan.
 type Destination struct {
 	Node  cluster.NodeID
 	Moves int

@@ -143,7 +143,7 @@ func (f *facts) findTopic(id cluster.TopicID) int32 {
 	return int32(i)
 }
 
-// search returns the position, or insertion point, of t's partition with the given index.
+// search returns the position of t's partition with the given index, or the insertion point and false if t lacks it.
 func (f *facts) search(t *topic, index uint32) (int32, bool) {
 	n := uint32(t.end - t.begin)
 	if index < n {

@@ -25,7 +25,8 @@ func (b *Board) changed() {
 	b.memory = moveMemory{}
 }
 
-// startRecording turns the memory on if the plan that was just computed may be followed by others.
+// startRecording begins to remember moved partitions if balancing may take further plans: when balancing by bytes, when
+// free space limits the plan, or during disk relief.
 func (b *Board) startRecording() {
 	m := &b.cache
 	if b.memory.recording || !m.lim.ByBytes && !m.spaceLimited && len(m.relief) == 0 {
@@ -37,7 +38,8 @@ func (b *Board) startRecording() {
 	}
 }
 
-// record updates the memory before partition i gets a new owner or size.
+// record remembers partition i as moved if its owner is about to change. It forgets all moved partitions once the
+// pool's sizes have drifted too far. Call record before storing the new owner and size.
 func (b *Board) record(i, owner int32, bytes Bytes) {
 	if !b.memory.recording {
 		return
@@ -60,7 +62,7 @@ func (b *Board) remember(i int32) {
 	}
 }
 
-// recall restores the memory from View.Moved. It ignores partitions of other pools.
+// recall marks the partitions of View.Moved as already moved. It ignores partitions of other pools.
 func (b *Board) recall(moved []PartitionID) {
 	for _, p := range moved {
 		if t := b.findTopic(p.Topic); t != none {
@@ -71,7 +73,7 @@ func (b *Board) recall(moved []PartitionID) {
 	}
 }
 
-// movedList returns the memory for a Result or a View.
+// movedList returns the partitions that the board remembers as moved, for Result.Moved or View.Moved.
 func (b *Board) movedList() []PartitionID { return slices.Clip(b.memory.moved) }
 
 // releaseSettled makes settled partitions movable again, and returns a function that undoes it. Follower separation

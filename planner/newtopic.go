@@ -129,7 +129,8 @@ func (s *state) noReceivers() *cluster.Error {
 
 // allotNewPartitions sets the shares for placing count new partitions. It spreads the topic over the receivers by
 // weight, however uneven they are: filling the emptiest first would leave the whole topic on a node that has just
-// joined. The remainder goes to the nodes that are furthest below their share of the pool.
+// joined. The remainder goes to the nodes that are furthest below their share of the pool. grows means that the topic
+// already exists.
 func (s *state) allotNewPartitions(count int, grows bool) {
 	for i := range s.nodes {
 		s.shares.low[i], s.shares.mayRoundUp[i], s.shares.limit[i] = none, false, math.MaxInt32

@@ -239,7 +239,8 @@ func (s *state) isIdle(t *topic, st stage) bool {
 		st.from >= aboveCeil && st.to == belowFloor && int64(t.counted)*s.maxWeight < s.totalWeight
 }
 
-// isAbove reports whether node n holds enough of topic t for the source to select it.
+// isAbove reports whether node n exceeds its quota of topic t, rounded up for aboveCeil and down for aboveFloor. For
+// any other value of from, one partition of t is enough.
 func (s *state) isAbove(n int32, t *topic, from source) bool {
 	has, quota := int64(s.spread.byNode[n]), int64(t.counted)*s.weight[n]
 	switch from {

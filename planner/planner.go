@@ -47,7 +47,7 @@ type Node struct {
 	Weight int
 	// DiskTotal is the size of the data disk. Zero means unknown and disables the free space check.
 	DiskTotal cluster.Bytes
-	// DiskFree is what is left of DiskTotal.
+	// DiskFree is the free space on the data disk.
 	DiskFree cluster.Bytes
 	// Labels are matched against Partition.Require, together with Zone under the key "zone".
 	Labels Labels

@@ -38,7 +38,7 @@ type Relief struct {
 	// Moves and Bytes count the planned moves off the disk, including those that wait.
 	Moves int
 	Bytes cluster.Bytes
-	// Excess counts the bytes left above the low mark, and Cause says why. Cause is empty if Excess is zero, or if
+	// Excess counts the bytes left above the low mark, and Cause is the reason. Cause is empty if Excess is zero, or if
 	// a later plan continues.
 	Excess cluster.Bytes
 	Cause  Cause
@@ -411,7 +411,7 @@ func (r *reliever) open(p *reliefPool) {
 	}
 }
 
-// measure sets largest for moves off node from.
+// measure sets p.largest to the most space available on any destination other than node from.
 func (p *reliefPool) measure(from int32) {
 	p.largest = 0
 	for _, d := range p.destinations {

@@ -33,8 +33,8 @@ func (b *Board) setHome(i int32, p *Partition) {
 // takesBack reports whether the maintenance of node n has ended.
 func (f *facts) takesBack(n int32) bool { return !f.nodes[n].Draining && !f.nodes[n].Maintenance }
 
-// planReturns counts the partitions that can return at their homes, and lists those that cannot. lacksSpace is set if
-// more free space would change the result.
+// planReturns plans the moves of evacuated partitions back to their home nodes, and lists the partitions that cannot
+// return. lacksSpace is set if more free space would change the result.
 func (s *state) planReturns() (planned []plannedReturn, blocked []Blocked, lacksSpace bool) {
 	for _, p := range slices.SortedFunc(maps.Keys(s.homeOf), PartitionID.Compare) {
 		i := s.at(s.findTopic(p.Topic), p.Index)
@@ -63,8 +63,8 @@ func (s *state) planReturns() (planned []plannedReturn, blocked []Blocked, lacks
 	return planned, blocked, lacksSpace
 }
 
-// spaceForReturn returns how many bytes partition i may have to return to node to. The node's old copies count as
-// free, because the move can wait for their deletion.
+// spaceForReturn returns the free space on node to for the return of partition i. The node's old copies count as free,
+// because the move can wait for their deletion.
 func (s *state) spaceForReturn(i, to int32) int64 {
 	if s.pool.store != "" || s.free[to] == unlimited {
 		return unlimited // a service may return to any of the node's disks, so its move checks the space

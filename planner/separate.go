@@ -164,7 +164,7 @@ func newSeparator(s *state) *separator {
 	return x
 }
 
-// fill is the quantity that is balanced.
+// fill returns node n's load: its mass when balancing by bytes, and its partition count otherwise.
 func (x *separator) fill(n int32) int64 {
 	if x.lim.ByBytes {
 		return x.nodeMass(n)

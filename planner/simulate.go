@@ -331,7 +331,7 @@ const (
 	Pinned
 )
 
-// Explanation says why a partition moves, or why not.
+// Explanation describes why a partition moves, or why not.
 type Explanation struct {
 	Placement Placement
 	// Why is a sentence, without the partition's name.
@@ -365,7 +365,8 @@ func Explain(v View, lim Limits, p cluster.PartitionID) (Explanation, bool) {
 	return e, true
 }
 
-// explainPlanned explains a partition that r moves or lists as blocked.
+// explainPlanned explains a partition that r moves, delays or lists as blocked. It returns false for any
+// other partition.
 func explainPlanned(r Result, p cluster.PartitionID) (Explanation, bool) {
 	for k := range r.Moves {
 		if r.Moves[k].Partition == p {

@@ -78,8 +78,8 @@ type layout struct {
 	spaceLimited   bool // free space ruled out some destination, so a change of disk usage invalidates the plan
 }
 
-// shares says how many partitions each node should hold. A share is the node's weighted quota rounded down, plus one if
-// the node gets a ceil slot. computeShares sets it at the start of each round, and place counts it down. openAll and
+// shares records how many partitions each node should hold. A share is the node's weighted quota rounded down, plus one
+// if the node gets a ceil slot. computeShares sets it at the start of each round, and place counts it down. openAll and
 // allotNewPartitions set it when balancing by bytes and when placing a new topic.
 type shares struct {
 	// Indexed by node.

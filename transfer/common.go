@@ -16,8 +16,8 @@ const (
 	HeaderFileIdentity = "Narad-File-Identity"
 )
 
-// headerPaced allows the source to delay a bulk read or a replication stream. Older destinations do not send it, and
-// could not lift it.
+// headerPaced allows the source to delay a bulk read or a replication stream. Older destinations omit the header, and
+// must not be delayed, because they cannot ask the source to stop pacing.
 const headerPaced = "Narad-Paced"
 
 // BulkPath is the prefix of bulk reads; topic id, partition and file name follow.

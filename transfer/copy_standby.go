@@ -55,7 +55,7 @@ type standby struct {
 	pause time.Duration
 }
 
-// useStandby selects the standby as the copier, and keeps that of an earlier attempt.
+// useStandby selects a standby as the move's copier. It reuses the standby of an earlier attempt, if there is one.
 func (r *run) useStandby(ctx context.Context, m store.Manifest, size cluster.Bytes) error {
 	if m.Replication == nil {
 		return fmt.Errorf("source %s did not start replication", r.sourceID)
@@ -281,7 +281,7 @@ func (s *standby) applyFinal(_ context.Context, u update, inc cluster.Incarnatio
 	return nil, s.applyManifest(u.Manifest, inc)
 }
 
-// copyTail only counts, because the proof waits for the tail.
+// copyTail only returns the number of newly replicated bytes. Replication carries the tail, and prove waits for it.
 func (s *standby) copyTail(context.Context) (cluster.Bytes, error) { return s.newBytes(), nil }
 
 // prove returns once the standby durably holds the source's final position. Invariant I5.
@@ -305,7 +305,8 @@ func (s *standby) install(pending store.Pending) error {
 // checkPoll is how often a move asks whether its standby's check has ended.
 const checkPoll = 500 * time.Millisecond
 
-// standbyCheck describes a check that the comparison before the freeze has left running on the standby, or returns "".
+// standbyCheck describes the driver's check that is still running on the standby, or returns "" if no check is running.
+// The comparison before the freeze starts such checks.
 func (in *inbound) standbyCheck() string {
 	if st := in.abilities().StandbyChecker; st != nil {
 		return st.StandbyCheck(in.p)
@@ -313,8 +314,8 @@ func (in *inbound) standbyCheck() string {
 	return ""
 }
 
-// awaitCheck keeps both sides replicating until that check has ended. It may take hours and hold up replay, so it must
-// neither count as a stall nor follow the source's preparation for the freeze.
+// awaitCheck keeps both sides replicating until the check that standbyCheck reports has ended. The check may take hours
+// and delay replay, so it must neither count as a stall nor follow the source's preparation for the freeze.
 func (s *standby) awaitCheck(ctx context.Context) error {
 	clock := s.m.cfg.Runtime
 	for checkedAt := clock.Now(); s.standbyCheck() != ""; {

@@ -24,7 +24,8 @@ func (e standbyError) Unwrap() error { return e.error }
 var connectionLost = regexp.MustCompile(
 	`(?i)\bEOF\b|broken pipe|connection (reset|lost|closed|unexpectedly)|(closed|lost) (the )?connection`)
 
-// classify wraps the error of a poll in standbyError unless something else explains it.
+// classify wraps the error of a poll in standbyError if the standby itself has failed. An error with another cause,
+// such as a full disk or an unreachable source, is returned unchanged.
 func (s *standby) classify(ctx context.Context, err error) error {
 	_, refusal := errors.AsType[*cluster.Error](err)
 	_, driverUnreachable := errors.AsType[*connect.Error](err)

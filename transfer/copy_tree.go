@@ -44,7 +44,8 @@ func (c treeCopier) measure(ctx context.Context, u update, inc cluster.Incarnati
 	return out, nil
 }
 
-// copyPass also does the slow part of rehearse, so that the manifest before the freeze is recent.
+// copyPass copies the manifest's files, and then prepares the staged tree. That preparation is the slow part of
+// rehearse, and doing it here keeps the last manifest before the freeze recent.
 func (c treeCopier) copyPass(ctx context.Context) (cluster.Bytes, error) {
 	copied, err := c.pull(ctx)
 	if err != nil {
@@ -87,7 +88,8 @@ func (c treeCopier) beforeFreeze(ctx context.Context, _ time.Duration) error {
 	return ctx.Err()
 }
 
-// prove keeps the freeze while it applies metadata, which shows no progress.
+// prove finalizes and verifies the staged tree. Applying file metadata reports no progress, so prove has the freeze
+// renewed regardless, for up to metadataTimePerFile per file.
 func (c treeCopier) prove(ctx context.Context) (cluster.Bytes, error) {
 	patience := time.Duration(len(c.files.manifest.Files)) * metadataTimePerFile
 	c.meter.keepaliveDeadline.Store(int64(c.m.cfg.Runtime.Now() + patience))

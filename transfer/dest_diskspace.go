@@ -16,7 +16,7 @@ import (
 // Holder retains some old copies beyond the grace period, and gives them up when their disk space is needed. It is safe
 // for concurrent use.
 type Holder interface {
-	// Hold returns how much longer a source's copy is retained. If that time was cut short, evicted says why.
+	// Hold returns how much longer a source's copy is retained. If that time was cut short, evicted is the reason.
 	Hold(c store.Copy) (left time.Duration, evicted string)
 	// Reclaimable returns how much space MakeRoom can free for a move of p to this node.
 	Reclaimable(p cluster.PartitionID) cluster.Bytes
@@ -46,7 +46,8 @@ func (m *Mover) disks() Disks {
 	return m.cfg.Disks
 }
 
-// makeRoom is checkFreeSpace for a move that is about to copy: it first evicts retained copies.
+// makeRoom evicts retained copies to free space for a move's missing bytes, and fails if the bytes still do not fit.
+// The error is errAwaitsSpace if deleting old copies will free enough.
 func (m *Mover) makeRoom(ctx context.Context, p cluster.PartitionID, missing cluster.Bytes) error {
 	if m.cfg.Holder != nil && missing > 0 {
 		m.cfg.Holder.MakeRoom(ctx, p, missing+m.reservedBytes(p))
@@ -61,7 +62,8 @@ func (m *Mover) makeRoom(ctx context.Context, p cluster.PartitionID, missing clu
 	return err
 }
 
-// errAwaitsSpace does not block a move, because it needs no operator.
+// errAwaitsSpace means that a copy will fit once old copies are deleted. The move does not count as blocked, because no
+// operator has to act.
 var errAwaitsSpace = errors.New("waiting for the deletion of old copies, which takes at least reclaim_after")
 
 // netOfReclaimable returns the free space that a move of p needs, less the space that evicting old copies can free.

@@ -92,7 +92,8 @@ func (s dryRunService) CheckDestination(
 	return &nodev1.CheckDestinationResponse{Forecast: forecast}, nil
 }
 
-// addFindings adds the codes and the commands of this node's checks. Each command already names its hosts.
+// addFindings adds the findings of this node's checks to a forecast, with the commands that resolve them. Each command
+// already names its hosts.
 func (s dryRunService) addFindings(forecast *planev1.MoveForecast, found *errtext.Findings) {
 	coded, offers := found.List()
 	for _, f := range coded {

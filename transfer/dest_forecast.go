@@ -67,7 +67,8 @@ func (f *forecast) pauseNow(st move.State) time.Duration {
 	return f.pauseWith(0)
 }
 
-// pauseWith adds the time on the link to the plan's estimate, or to the manifest's if there is none.
+// pauseWith returns the expected downtime if the final copy takes the time copying. It adds the preflight's estimate,
+// or else the manifest's, and for a tree also the round trips of the freeze.
 func (f *forecast) pauseWith(copying time.Duration) time.Duration {
 	pause := cmp.Or(f.currentPlan().Pause, time.Duration(f.pause.Load())) + copying
 	if f.changes.Load() != nil {
@@ -105,7 +106,8 @@ func (f *forecast) recheck(ctx context.Context, st move.State, warm bool) (time.
 	return plan.Pause, err
 }
 
-// reviewRefusal forgets a refusal that no longer applies, and repeats one whose rest has not ended.
+// reviewRefusal rechecks a freeze that was refused for exceeding the topic's maximum pause. It clears a refusal that no
+// longer applies. Otherwise it returns the refusal as an error until the next pass is due.
 func (f *forecast) reviewRefusal() error {
 	refused, plan := f.refused.Load(), f.currentPlan()
 	if refused == nil {

@@ -158,7 +158,8 @@ func (l *link) timeResponse(ctx context.Context) (_ context.Context, age func() 
 	}
 }
 
-// openMeanwhile is openConnections in the background, for an attempt that has no copier yet. The caller must call wait.
+// openMeanwhile opens the freeze's connections in the background, for an attempt that has no copier yet. The caller
+// must call wait.
 func (l *link) openMeanwhile(ctx context.Context) (wait func(cancel bool)) {
 	st := l.abilities().OldCopies // the attempt reports an error
 	tree := l.movesService() && (st == nil || !st.MovesWarm())

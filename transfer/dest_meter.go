@@ -119,7 +119,8 @@ func (b watchedBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// askWatched is askSource for an RPC that returns data.
+// askWatched makes one RPC that fetches data from the move's source. w counts the arriving bytes as progress, and
+// cancels the call if they stop.
 func askWatched[Q, A any](w *watch, call func(peer, context.Context, *Q) (*A, error), req *Q) (*A, error) {
 	address, err := w.link.sourceAddress()
 	if err != nil {

@@ -49,7 +49,7 @@ func (in *inbound) key(prefix string) string { return journalKey(prefix, in.p, i
 
 func (in *inbound) hit(point string, h cluster.Handoff) error { return hit(point, in.p, in.move, h) }
 
-// abilities is Node.abilitiesOf for the move's partition.
+// abilities returns the optional interfaces of the store that holds the move's partition.
 func (in *inbound) abilities() *extension.Abilities { return in.m.cfg.abilitiesOf(in.p) }
 
 func (in *inbound) recovery() store.Recovery { return in.m.cfg.stores().RecoveryOf(in.p) }

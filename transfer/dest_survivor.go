@@ -41,13 +41,15 @@ type survivor struct {
 // copiedPrefix keys the journal entry of a move that has copied everything once.
 const copiedPrefix = "copied/"
 
-// The values of that entry. It records the data's origin, which the view forgets when the topic is deleted.
+// The values of a copiedPrefix entry. They record whether the data was adopted, because the node's view loses that fact
+// when the topic is deleted.
 const (
 	copiedCreated = "\x01"
 	copiedAdopted = "\x02"
 )
 
-// noteCopied records that the staged copy is worth keeping.
+// noteCopied records that the move has copied all of the source's data once, so the staged copy is worth keeping if the
+// source is lost.
 func (s *survivor) noteCopied() error {
 	s.whole.Store(true)
 	st := s.abilities().Volatile
@@ -114,7 +116,7 @@ func (m *Mover) MayBeLast(c store.Copy) bool {
 // writes only in memory, so the standby is guarded from the request for the freeze until an offer without blockers.
 const guardPrefix = "guard/"
 
-// volatileStore returns nil unless the partition's source is frozen in memory.
+// volatileStore returns the partition's store if its frozen source may hold writes only in memory, and otherwise nil.
 func (s *survivor) volatileStore() store.Volatile {
 	if st := s.abilities().Volatile; st != nil && st.FreezesInMemory() {
 		return st
@@ -144,8 +146,8 @@ func (m *Mover) SettleStaged(ctx context.Context, p cluster.PartitionID, id clus
 	return s.settleStaged(ctx, false)
 }
 
-// settleStaged deletes, quarantines or passes on the move's staged copy, if there is one. Unless the move is replacing
-// that copy, it must have ended.
+// settleStaged deletes the move's staged copy, quarantines it, or passes it to the next move. replacing means that the
+// running move is about to start a new copy. Otherwise the move must have ended.
 func (s *survivor) settleStaged(ctx context.Context, replacing bool) error {
 	c, _, err := s.findStaged()
 	if err != nil {
@@ -250,7 +252,8 @@ func (s *survivor) rescue(ctx context.Context, reason string) (err error) {
 	return nil
 }
 
-// askOwner asks an owner that may have taken the original over in a later move.
+// askOwner asks the current owner whether it has the data that this move was copying. An owner without the source's
+// original copy may have received the data in a later move, and is asked to confirm its own copy instead.
 func (s *survivor) askOwner(
 	ctx context.Context, owner *cluster.Node, req *nodev1.GetFreezeResultRequest,
 ) (copies.Answer, error) {
@@ -268,7 +271,8 @@ func (s *survivor) askOwner(
 	}
 }
 
-// answerOf interprets the result of GetFreezeResult. A release without that call syncs its source before the freeze.
+// answerOf converts the result of GetFreezeResult to a copies.Answer. A source whose release lacks that call counts as
+// intact, because such a release syncs its data before the freeze.
 func answerOf(res *nodev1.GetFreezeResultResponse, err error) copies.Answer {
 	switch reason := cluster.ReasonOf(err); {
 	case res.GetLostWrites():

@@ -92,8 +92,8 @@ func (s *survivor) parkStaged(ctx context.Context, st move.State) error {
 	return nil
 }
 
-// mayBeRepeated reports whether the move's source still serves the partition that it read. Otherwise the copy may be
-// the last one, which must be found out at once.
+// mayBeRepeated reports whether the move's source still serves the partition. Otherwise the staged copy may be the last
+// copy, and must be judged immediately.
 func (s *survivor) mayBeRepeated(v MoveView) bool {
 	a := v.Assignment
 	return a != nil && a.Owner == s.sourceID && !a.Unconfirmed && !a.BrokeAfter(s.move) && !v.OwnerDamaged &&

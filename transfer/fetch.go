@@ -289,7 +289,8 @@ func (r *round) stageSpan(ctx context.Context, f store.File, s span, stage write
 	return fetched
 }
 
-// cutDifferent removes what differs from the source's digests, so that the next round fetches it.
+// cutDifferent makes the next round fetch the parts of a staged file that differ from the source's digests, by marking
+// them for patching or by truncating the file. It returns cause unless the truncation fails.
 func (r *round) cutDifferent(want store.File, cause error) error {
 	have, ok := r.staging.File(want.Name)
 	if !ok {

@@ -40,8 +40,8 @@ func (r *round) pageRanges(f *store.File, s span) (ranges []pageRange) {
 	return ranges
 }
 
-// patchPages is streamPages for an older source. It updates the whole blocks that differ with a request per range, and
-// leaves in each job only a partial last block.
+// patchPages fetches differing pages from an older source without page streams, with one request per range of whole
+// blocks. Afterwards, a job's differing ranges hold at most a partial last block.
 func (r *round) patchPages(ctx context.Context, jobs []job) error {
 	var ranges []pageRange
 	for i, j := range jobs {

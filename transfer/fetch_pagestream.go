@@ -97,8 +97,8 @@ func splitRanges(ranges []streamRange, lanes int) (requests [][]streamRange) {
 	return requests
 }
 
-// streamPages fetches the differing pages of the jobs' files, and what was appended to them unless that is much. It
-// updates the jobs to what remains.
+// streamPages fetches the differing pages of the jobs' files, and appended data of at most maxPageRange per file. It
+// removes the fetched ranges from the jobs.
 func (r *round) streamPages(ctx context.Context, jobs []job) error {
 	var ranges []streamRange
 	locks := map[*store.File]*sync.RWMutex{}
@@ -253,7 +253,7 @@ func (c *fileCopy) openPageStream(w *watch, request []byte, contents bool) (io.R
 	return res.Body, nil
 }
 
-// pageBytes returns the total length of some pages of a range, and whether they are ascending and inside it.
+// pageBytes returns the total length of the given pages of s. ok is false unless the pages are ascending and inside s.
 func pageBytes(s span, pages []uint32) (n int64, ok bool) {
 	for i, page := range pages {
 		left := s.to - s.from - int64(page)*pageSize

@@ -33,7 +33,8 @@ func (c *fileCopy) patches(f store.File) bool {
 	return c.optional.Patching != nil && !f.Sealed
 }
 
-// reuseChanged is reuseFile for a file that may have changed anywhere.
+// reuseChanged compares a staged file with a source file that may have changed anywhere. It records the ranges to fetch
+// again, and returns how many staged bytes can be kept.
 func (c *fileCopy) reuseChanged(want, have store.File) (cluster.Bytes, error) {
 	if have.Size > want.Size {
 		if err := c.staging.Truncate(want.Name, int64(want.Size)); err != nil {

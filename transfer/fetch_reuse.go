@@ -223,8 +223,8 @@ func (u *reuse) verify(ctx context.Context, b *oldBlock) error {
 	return nil
 }
 
-// fetchNewerPages is fetchPages for a file that was written after its manifest, which only a page stream reads. Without
-// it, one write during a long first pass would have the rest of that file sent.
+// fetchNewerPages is like fetchPages, for a file that has changed since the manifest. Only a page stream can read such
+// a file. Without this fallback, one write during a long first pass would force a full copy of the file's remainder.
 func (u *reuse) fetchNewerPages(ctx context.Context, p pageRange, data []byte) (changed []store.Extent, _ error) {
 	request, err := u.encodeDigests(p, appendPageDigests(nil, data))
 	if err != nil {

@@ -101,8 +101,8 @@ func appendBlocks(spans []span, of span, pages []uint32) []span {
 	return spans
 }
 
-// refresh is survey for an older source, which cannot compare pages without sending them. About as many pages as it
-// patches have changed again when it ends.
+// refresh replaces survey for an older source, which cannot compare pages without sending them. It patches the changed
+// pages, and reports their size as the lag, because about as many pages change again in the meantime.
 func (r *round) refresh(ctx context.Context, ranges []streamRange) (out surveyed, err error) {
 	var whole []pageRange
 	for _, p := range ranges {

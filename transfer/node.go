@@ -74,7 +74,8 @@ func (n *Node) readMove(ctx context.Context, p cluster.PartitionID, move cluster
 	return v, err
 }
 
-// readEvidence is readMove for callers that judge a copy.
+// readEvidence is like readMove, but also returns the copies.Reading, which proves that the view is not cached.
+// Decisions to delete or keep a copy need that proof.
 func (n *Node) readEvidence(
 	ctx context.Context, p cluster.PartitionID, move cluster.MoveID,
 ) (MoveView, copies.Reading, error) {
@@ -108,7 +109,7 @@ type peer struct {
 	nodev1connect.GroupServiceClient
 }
 
-// ask makes one RPC to another node. The timeout may be never.
+// ask makes one RPC to another node. Pass the constant never to disable the timeout.
 func ask[Q, A any](
 	ctx context.Context, n *Node, c *connect.Client, timeout time.Duration,
 	call func(peer, context.Context, *Q) (*A, error), req *Q,

@@ -35,7 +35,7 @@ func (l *link) admitBytes(ctx context.Context, n int) error {
 	return l.pacing.Wait(ctx, n)
 }
 
-// admitAll is admitBytes for any number of bytes. During a freeze it does not wait.
+// admitAll waits until n bytes may be copied. Unlike admitBytes, it accepts any n, and does not wait during a freeze.
 func (r *round) admitAll(ctx context.Context, n int) error {
 	for ; n > 0 && !r.frozen; n -= bufferSize {
 		if err := r.link.admitBytes(ctx, min(n, bufferSize)); err != nil {

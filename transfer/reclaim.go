@@ -195,7 +195,8 @@ func (r *Reclaimer) refresh(m *Marker, v MoveView) error {
 	return nil
 }
 
-// take takes the step of a verdict. again means that the facts have changed, and need a new verdict.
+// take performs the step that a verdict prescribes for copy c, such as an audit or a deletion. wait is the delay before
+// the next step. again means that the facts have changed, and need a new verdict.
 func (r *Reclaimer) take(
 	ctx context.Context, verdict copies.Verdict, m *Marker, c store.Copy, v MoveView,
 ) (wait time.Duration, again bool, err error) {

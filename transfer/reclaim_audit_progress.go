@@ -61,12 +61,12 @@ type auditProgress struct {
 	// doubt is why the owner has not confirmed its copy since doubtSince.
 	doubt      string
 	doubtSince time.Duration
-	// refused means that the owner has answered.
+	// refused means that doubt comes from an error other than an unreachable owner, such as the owner's refusal.
 	refused bool
 	// confirmed means that the node is leaving, and that the owner confirmed its copy to the latest Recheck.
 	confirmed bool
-	// repeat is set until the audit starts again because the owner lacks records. repeatedFor describes those. If that
-	// audit passes without a repair, the copy does not have them either.
+	// repeat means that the audit must start again because the owner lacks records, which repeatedFor describes. If the
+	// repeated audit passes without a repair, this node's copy lacks those records too.
 	repeat      bool
 	repeatedFor string
 	// checked is the owner that the last audit or confirmation has dealt with.
@@ -197,7 +197,8 @@ func (t *auditTable) attempted(m Marker, began time.Duration, result cluster.Aud
 	return stalled
 }
 
-// unreported returns the result of a comparison that could not be recorded, or else a pending one.
+// unreported returns an audit's result that has yet to be recorded in the marker, or AuditPending if there
+// is no such result.
 func (t *auditTable) unreported(m Marker) cluster.Audit {
 	if result := t.get(m).result; result != nil {
 		return *result

@@ -65,8 +65,8 @@ func (a auditService) AuditLog(ctx context.Context, req *nodev1.AuditLogRequest)
 	return res, nil
 }
 
-// KeptCopy returns a reader of the log that a move has left on its source, or has staged on its destination. That node
-// is at an address.
+// KeptCopy returns a function that fetches records from a move's copy of a log on the node at address. That copy is
+// either the source's old copy or the destination's staged copy.
 func (s *Source) KeptCopy(address string, p cluster.PartitionID, move cluster.MoveID) store.FetchRecords {
 	return func(ctx context.Context, from, to cluster.Offset) ([]store.Record, error) {
 		node := &s.cfg.Node
@@ -183,7 +183,7 @@ func (o *opener) saveArrival(ctx context.Context) error {
 	return o.m.cfg.Journal.Save(o.key(arrivalPrefix), b)
 }
 
-// notAuditableReason returns the text of an error that wraps store.ErrNotAuditable, without that error's own.
+// notAuditableReason returns the message of an error that wraps store.ErrNotAuditable, without the words "not audited".
 func notAuditableReason(err error) string {
 	own := store.ErrNotAuditable.Error()
 	return strings.TrimSuffix(strings.TrimPrefix(err.Error(), own+": "), ": "+own)

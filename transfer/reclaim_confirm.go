@@ -30,8 +30,8 @@ func (a auditService) ConfirmCopy(
 	return a.s.cfg.confirmCopy(ctx, req), nil
 }
 
-// confirmCopy is the owner's side. Every failure is a problem in the response, so that the caller cannot mistake an
-// error's code for that of an older release.
+// confirmCopy answers a ConfirmCopy request by checking the copy that this node owns. Failures go into the response, so
+// that the caller cannot mistake an error code for an older release's lack of the RPC.
 func (n *Node) confirmCopy(ctx context.Context, req *nodev1.ConfirmCopyRequest) *nodev1.ConfirmCopyResponse {
 	found, err := n.checkOwnCopy(ctx, req)
 	res := &nodev1.ConfirmCopyResponse{Confirmed: err == nil && !found.Unfinished}
@@ -154,7 +154,8 @@ func (r *Reclaimer) checkOwner(ctx context.Context, m Marker, c store.Copy, v Mo
 	return found, err
 }
 
-// reliance returns the arguments of store.Confirmer for a marker's copy.
+// reliance returns the data that the owner must confirm before a marker's copy is deleted: the data that move
+// delivered, and for a log the records below end. move is zero if the deletion relies on no particular data.
 func (r *Reclaimer) reliance(
 	ctx context.Context, m Marker, c store.Copy, o *cluster.Outcome,
 ) (move cluster.MoveID, end cluster.Offset, err error) {
@@ -252,8 +253,9 @@ func (r *Reclaimer) ownerRestarted(m Marker) bool {
 // MayLeave reports whether the last Recheck has asked the owners of all copies. Departure has their answers.
 func (r *Reclaimer) MayLeave() bool { return r.mayLeave.Load() }
 
-// recheck handles one marker. It reports whether it has a result, and whether that is the owner's confirmation. It
-// calls an unreachable owner only once.
+// recheck asks the owner to confirm the data of one marker's copy. answered means that the check has
+// finished, and confirmed that the owner has confirmed. unreachable collects the owners that did not
+// answer, which are not called again.
 func (r *Reclaimer) recheck(
 	ctx context.Context, m Marker, doubted bool, unreachable map[cluster.NodeID]error,
 ) (answered, confirmed bool) {

@@ -17,7 +17,7 @@ import (
 // copy is journaled under departedPrefix, by the copy's identity, for as long as the copy exists.
 const departedPrefix = "departed/"
 
-// departed is the journal entry.
+// departed is the journal entry that preserves a removed marker for as long as the marker's old copy exists.
 type departed struct {
 	Marker Marker `json:"marker"`
 	// Refusal is why the owner had long refused to confirm its copy.

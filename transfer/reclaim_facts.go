@@ -45,7 +45,8 @@ func (n *Node) mayHaveCopies(p cluster.PartitionID) bool {
 	return err != nil || len(all) > 0
 }
 
-// viewOf converts a linearizable read of a move. Busy is false, because it changes no step.
+// viewOf converts a linearizable read of a move to the input of copies.Judge. Busy is always false, because that field
+// does not affect which step Judge chooses.
 func viewOf(id cluster.MoveID, outcome *cluster.Outcome, read copies.Reading) copies.View {
 	v := copies.View{Move: id, Busy: copies.Known(false)}
 	if outcome != nil {
@@ -137,8 +138,9 @@ func (s *Source) departure(r *Reclaimer, c store.Copy, v copies.View) (copies.De
 	return d, nil
 }
 
-// deciding returns the marker of the view's move. Otherwise it returns the latest one whose move ended without being
-// cancelled, or else the latest. The marker is zero if there is none, and the outcome nil if the view has none.
+// deciding selects the marker that determines a copy's fate: the marker of v.Move, if v names a move. Otherwise it
+// prefers the latest marker whose move ended without being cancelled, and then the latest marker. chosen is zero if no
+// marker qualifies, and outcome is nil if v lacks the outcome of the chosen move.
 func deciding(markers []Marker, v copies.View) (chosen Marker, outcome *cluster.Outcome) {
 	for _, m := range slices.Backward(markers) {
 		o, ended := v.Outcomes[m.MoveID]

@@ -41,7 +41,8 @@ type matcher struct {
 	n     *Node
 	owner *cluster.Node
 	p     cluster.PartitionID
-	// unexpired is nil if the start of the owner's log is trusted, or once such a record has been found.
+	// unexpired reports whether retention still covers a record. The field is nil if the start of the owner's log is
+	// trusted, or once an unexpired record has been found.
 	unexpired func(store.Record) bool
 	// end is the offset after the last identical record.
 	end cluster.Offset
@@ -50,7 +51,7 @@ type matcher struct {
 	bytes            int
 }
 
-// add queues a record. It and flush return errDiffers once the owner is known to lack one.
+// add queues a record for comparison. Both add and flush return errDiffers once the owner is known to lack a record.
 func (m *matcher) add(ctx context.Context, rec store.Record) error {
 	m.offsets, m.digests = append(m.offsets, uint64(rec.Offset)), append(m.digests, recordDigest(rec))
 	if m.unexpired != nil && m.unexpired(rec) {
@@ -159,7 +160,8 @@ func (r *Reclaimer) expiredEarly(
 	return missing, err
 }
 
-// askToMatch makes one call.
+// askToMatch sends one MatchRecords request to the owner, which may be this node. It returns errCannotMatch if the
+// owner's release lacks that RPC.
 func (n *Node) askToMatch(
 	ctx context.Context, owner *cluster.Node, req *nodev1.MatchRecordsRequest,
 ) (res *nodev1.MatchRecordsResponse, err error) {
@@ -184,7 +186,8 @@ func (a auditService) MatchRecords(
 	return a.s.cfg.matchRecords(req)
 }
 
-// matchRecords is the owner's side.
+// matchRecords answers a MatchRecords request: it compares the digests with the records of the log that this node owns,
+// up to the first difference.
 func (n *Node) matchRecords(req *nodev1.MatchRecordsRequest) (*nodev1.MatchRecordsResponse, error) {
 	offsets, digests := req.GetOffsets(), req.GetDigests()
 	if len(offsets) != len(digests) || len(offsets) > matchBatch {
@@ -223,7 +226,7 @@ func (n *Node) matchRecords(req *nodev1.MatchRecordsRequest) (*nodev1.MatchRecor
 	return res, nil
 }
 
-// recordDigest is defined by MatchRecordsRequest.
+// recordDigest hashes a record's time, key and value, as MatchRecordsRequest specifies.
 func recordDigest(r store.Record) uint64 {
 	var header [16]byte
 	binary.LittleEndian.PutUint64(header[:], uint64(r.Time))

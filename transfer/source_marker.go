@@ -47,7 +47,7 @@ type Marker struct {
 	FrozenHWM cluster.Offset `json:"frozen_hwm,omitempty"`
 	KnowsHWM  bool           `json:"knows_hwm,omitempty"`
 
-	// refusal is departed.Refusal, for a marker that is being removed.
+	// refusal is why the owner had long refused to confirm its copy. It is set on a marker that is being removed.
 	refusal string
 }
 

@@ -110,8 +110,8 @@ func (o *outbound) state() handoff.State { return *o.snapshot.Load() }
 
 func (o *outbound) phase() handoff.Phase { return o.state().Phase }
 
-// fence fences the copy. The partition's lock must be held, so that the copy cannot be opened before holds reports
-// true.
+// fence fences the copy. The partition's lock must be held, so that the copy cannot be opened before
+// refusesAppends reports true.
 func (o *outbound) fence() {
 	o.fences.Add(1)
 	o.overtaken.Store(true)

@@ -6,7 +6,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// stores returns the abilities of Store itself, which may consist of several stores.
+// stores returns the optional interfaces of n.Store itself, which may consist of several stores.
 func (n *Node) stores() *extension.Abilities {
 	if n.resolved != nil {
 		return n.resolved
@@ -14,18 +14,18 @@ func (n *Node) stores() *extension.Abilities {
 	return extension.Resolve(n.Store)
 }
 
-// storeOf returns the abilities of the store that keeps p. With an error, all of them are nil.
+// storeOf returns the optional interfaces of the store that holds p. After an error, each interface is nil.
 func (n *Node) storeOf(p cluster.PartitionID) (*extension.Abilities, error) {
 	return n.stores().For(p)
 }
 
-// abilitiesOf is storeOf for callers that treat a missing store like one without the ability.
+// abilitiesOf returns the optional interfaces of the store that holds p. If that store is missing, each one is nil.
 func (n *Node) abilitiesOf(p cluster.PartitionID) *extension.Abilities {
 	st, _ := n.storeOf(p)
 	return st
 }
 
-// requireReplicating is storeOf for requests that are valid only for a store with preflight checks and warm moves.
+// requireReplicating is like storeOf, but fails unless p's store supports preflight checks and warm moves.
 func (n *Node) requireReplicating(p cluster.PartitionID) (*extension.Abilities, error) {
 	st, err := n.storeOf(p)
 	if err == nil && st.Replicating == nil {

@@ -71,8 +71,8 @@ type MoveView struct {
 // Forgotten reports whether the move is neither current nor recorded, because it was cancelled or reclaimed long ago.
 func (v MoveView) Forgotten() bool { return !v.Current && v.Outcome == nil }
 
-// Journal is a durable key-value store for small, opaque values. This package uses the prefixes "move/", "outbound/"
-// and "promoted/". It must be safe for concurrent use.
+// Journal is a durable key-value store for small, opaque values. This package uses the prefixes "arrival/", "copied/",
+// "departed/", "guard/", "move/", "outbound/" and "promoted/". A Journal must be safe for concurrent use.
 type Journal interface {
 	// Save sets a value. The value is durable when Save returns nil.
 	Save(key string, value []byte) error

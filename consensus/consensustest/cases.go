@@ -287,7 +287,7 @@ func testStop(t *testing.T, f Factory) {
 	}
 }
 
-// neverApplied says whether an error means that the proposal will never be applied.
+// neverApplied reports whether an error means that the proposal will never be applied.
 func neverApplied(err error) bool {
 	return errors.Is(err, consensus.ErrNotLeader) || errors.Is(err, consensus.ErrBusy) ||
 		errors.Is(err, consensus.ErrRefused)

@@ -246,7 +246,7 @@ func (s *snapshot) Index() uint64    { return s.Applied }
 func (s *snapshot) Metadata() []byte { return s.state.Metadata }
 func (s *snapshot) Close() error     { return nil }
 
-// WriteTo writes what Restore reads.
+// WriteTo encodes the snapshot in the format that Machine.Restore reads.
 func (s *snapshot) WriteTo(w io.Writer) (int64, error) {
 	var b bytes.Buffer
 	if err := gob.NewEncoder(&b).Encode(s.state); err != nil {

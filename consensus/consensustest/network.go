@@ -57,7 +57,7 @@ func (n *Network) Cut(host string, cut bool) {
 	}
 }
 
-// IsCut says whether a host is cut off.
+// IsCut reports whether a host is cut off.
 func (n *Network) IsCut(host string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()

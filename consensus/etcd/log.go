@@ -15,7 +15,7 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus"
 )
 
-// page is how many records are read at once.
+// page is the maximum number of log records that one request reads.
 const page = 64
 
 // errGap means that the next record is missing, normally because the log was truncated.

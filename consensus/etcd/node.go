@@ -23,8 +23,8 @@ type Node struct {
 	now func() time.Time
 }
 
-// New locks and reads the data directory, and creates it when absent. Close releases it, or Backend.Stop once Start has
-// succeeded.
+// New locks and reads the data directory, creating the directory if necessary. Close releases the lock. After a
+// successful Start, Backend.Stop releases the lock instead.
 func New(cfg Config, logger *zap.Logger) (*Node, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("consensus configuration: %w", err)

@@ -30,7 +30,7 @@ type candidate struct {
 	term uint64
 }
 
-// first is the candidate that leads.
+// first returns the leading candidate, which has the lowest term. ok is false if there are no candidates.
 func (v view) first() (first candidate, ok bool) {
 	for _, c := range v.candidates {
 		if !ok || c.term < first.term {

@@ -126,7 +126,7 @@ var (
 	ErrStateMismatch = errors.New("etcdraft: state and log are inconsistent")
 )
 
-// DamageError says where a log is damaged. It is never repaired by cutting off synced entries.
+// DamageError locates the damage in a log. A damaged log is never repaired by truncating synced entries.
 type DamageError struct {
 	File   string
 	Offset int64

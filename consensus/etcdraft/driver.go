@@ -316,8 +316,7 @@ func (d *Driver) install(meta *raftpb.SnapshotMetadata, restore func(*raftpb.Sna
 	return d.log.FinishSnapshot(meta)
 }
 
-// Restore replaces the state machine's state by an incoming snapshot. It belongs to the goroutine that
-// calls Apply.
+// Restore replaces the state machine's state with an incoming snapshot. Call Restore on the same goroutine as Apply.
 func (d *Driver) Restore(meta *raftpb.SnapshotMetadata) (err error) {
 	r, err := d.incoming.Open(meta)
 	if err != nil {

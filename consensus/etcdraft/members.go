@@ -133,7 +133,8 @@ func (b *Backend) TransferLeadership(ctx context.Context, to consensus.ID) error
 	return backend.AwaitSuccessor(ctx, b, 2*b.cfg.electionTimeout())
 }
 
-// transferTarget picks or checks the voter to hand over to.
+// transferTarget returns the voter that should become the leader: to, or the most up-to-date other voter if to is zero.
+// It fails unless that voter is replicating.
 func (b *Backend) transferTarget(to uint64) (uint64, error) {
 	if !b.driver.leads() {
 		return 0, consensus.ErrNotLeader

@@ -58,8 +58,8 @@ func openMemLog(records []logRecord, applied uint64) (*MemLog, error) {
 	return m, nil
 }
 
-// Crash returns the log as a restarted process finds it: everything synced, and keep unsynced records.
-// applied is what the state machine holds durably.
+// Crash returns the log as a restarted process finds it: everything synced, and keep unsynced records. applied is the
+// state machine's durable index.
 func (m *MemLog) Crash(applied uint64, keep int) (*MemLog, error) {
 	m.disk.Lock()
 	defer m.disk.Unlock()

@@ -22,8 +22,8 @@ type Node struct {
 	transport *transport
 }
 
-// New locks and reads the data directory, and creates it when absent. Close releases it, or Backend.Stop once Start has
-// succeeded.
+// New locks and reads the data directory, creating the directory if necessary. Close releases the lock. After a
+// successful Start, Backend.Stop releases the lock instead.
 func New(cfg Config, logger *zap.Logger) (*Node, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("consensus configuration: %w", err)
@@ -50,9 +50,9 @@ func (n *Node) StoreID() string { return n.dir.storeID }
 // must join again.
 func (n *Node) Initialized() bool { return n.dir.hasLog() }
 
-// Start finds or continues the cluster, recovers the log and runs the member. It waits for the other
-// first members when the directory is fresh, until ctx is done; it does not wait for a leader. ctx does not
-// bound the life of the Backend. sm must outlive it.
+// Start bootstraps, joins or resumes the cluster, recovers the log and runs the member. A fresh initial member waits
+// for the other initial members until ctx is done. Start does not wait for a leader. ctx does not bound the lifetime of
+// the Backend, and sm must outlive the Backend.
 func (n *Node) Start(ctx context.Context, sm consensus.StateMachine) (*Backend, error) {
 	if err := errors.Join(n.dir.checkLost(), n.checkRollbackMark()); err != nil {
 		return nil, err

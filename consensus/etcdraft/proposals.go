@@ -39,7 +39,7 @@ func (b *Backend) propose(first *proposal) {
 	}
 }
 
-// expect gives a proposal the id of its entry.
+// expect assigns p the next proposal ID, and registers p to receive the result of the entry with that ID.
 func (b *Backend) expect(p *proposal, nonce uint64) ProposalID {
 	b.loop.seq++
 	id := ProposalID{Nonce: nonce, Seq: b.loop.seq}

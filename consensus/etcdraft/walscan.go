@@ -24,7 +24,7 @@ import (
 type walScan struct {
 	metadata []byte
 	records  []logRecord
-	// torn says that the last file ends in a write that was never completed.
+	// torn means that the last file ends in a write that was never completed.
 	torn bool
 	// tail is the last file, and end where its last record ends.
 	tail string
@@ -219,7 +219,8 @@ func entryIndex(rec *walpb.Record) uint64 {
 	return e.GetIndex()
 }
 
-// frameAt decodes the frame at off: a length with padding in its top byte, then a record.
+// frameAt decodes the frame at off: a length with padding in its top byte, then a record. It returns the record and the
+// offset of the next frame, or false if no valid frame starts at off.
 func frameAt(b []byte, off int) (*walpb.Record, int, bool) {
 	if off+8 > len(b) {
 		return nil, 0, false

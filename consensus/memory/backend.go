@@ -214,8 +214,8 @@ func (b *Backend) Propose(ctx context.Context, command []byte) (any, uint64, err
 // errNoChange ends a commit that has nothing to do.
 var errNoChange = errors.New("no change")
 
-// commit appends what make returns, as the leader, and waits until it is applied here. make runs under the
-// cluster's lock.
+// commit appends the entry that make builds, waits until this leader has applied the entry, and returns the result and
+// the index. make runs under the cluster's lock.
 func (b *Backend) commit(ctx context.Context, make func() (command, metadata []byte, err error)) (any, uint64, error) {
 	if !b.enter() {
 		return nil, 0, consensus.ErrBusy

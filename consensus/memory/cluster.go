@@ -120,7 +120,7 @@ func (c *Cluster) compact() {
 	c.mu.first = keep
 }
 
-// wake tells everyone that something changed. Callers hold the lock.
+// wake wakes all goroutines that wait for a change of the cluster. Callers hold the lock.
 func (c *Cluster) wake() {
 	close(c.mu.changed)
 	c.mu.changed = make(chan struct{})

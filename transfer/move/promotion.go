@@ -6,7 +6,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// promotion returns what the controllers would decide by, given what is known to be staged.
+// promotion returns the inputs from which the controllers would decide a forced promotion of the data staged so far.
 func (s State) promotion() cluster.Promotion {
 	return cluster.Promotion{
 		Source: cluster.Node{
@@ -18,7 +18,7 @@ func (s State) promotion() cluster.Promotion {
 	}
 }
 
-// outlook says what will happen to the copy of a dead source after force_promote_after.
+// outlook describes what will happen to the copy of a dead source after force_promote_after.
 func (c *stepper) outlook() string {
 	dead := fmt.Sprintf("source %s is dead", c.s.Source)
 	switch gate, reason := c.s.promotion().Refusal(); {

@@ -44,7 +44,7 @@ type LogAuditor interface {
 	DigestCopy(
 		ctx context.Context, p cluster.PartitionID, id Identity, from, to cluster.Offset,
 	) ([]SegmentDigest, error)
-	// ReadCopy is FetchRecords for a source's copy.
+	// ReadCopy returns the first readable records in [from, to) of a source's copy. The result may be empty.
 	ReadCopy(ctx context.Context, p cluster.PartitionID, id Identity, from, to cluster.Offset) ([]Record, error)
 	// ReadOwned returns the first records from an offset on of the open log, and the offset at which that log starts.
 	// The records end before any damage, and omit offsets that a repair gave up.
@@ -58,8 +58,8 @@ type LogAuditor interface {
 
 // SourceAuditor is an optional interface of a LogAuditor, with which a source checks what only its own copy can show.
 type SourceAuditor interface {
-	// Unexpired returns the first record in a range of a source's copy that a retention still covers, and for how long
-	// it covers any of them. left is zero if there is none. A retention of zero covers all records forever.
+	// Unexpired returns the first unexpired record in a range of a source's copy, and the time until the whole range
+	// has expired. left is zero if no record is unexpired. With a zero retention, records never expire.
 	Unexpired(
 		ctx context.Context, p cluster.PartitionID, id Identity, records cluster.OffsetRange, retention time.Duration,
 	) (first cluster.Offset, left time.Duration, err error)

@@ -66,7 +66,7 @@ var (
 // ZeroDigest returns the digest of a whole block of zeros.
 func ZeroDigest() uint64 { return zeroDigest() }
 
-// AddZeros is Add of n zero bytes. Whole blocks are not hashed.
+// AddZeros appends n zero bytes. Whole blocks of zeros use a precomputed digest.
 func (d *Digests) AddZeros(n int64) {
 	for n > 0 {
 		step := min(n, BlockSize-d.part)
@@ -89,7 +89,8 @@ func (d *Digests) Zeros() (n int64) {
 	return n
 }
 
-// AddSparse is AddFrom without reading the holes, which must not extend beyond end.
+// AddSparse appends the range [at, end) of r, taking holes as zeros without reading them. No hole may
+// extend beyond end.
 func (d *Digests) AddSparse(r io.ReaderAt, at, end int64, holes []Hole) error {
 	for _, h := range holes {
 		if h.To <= at {

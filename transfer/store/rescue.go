@@ -6,7 +6,7 @@ import "github.com/naradctl/naradctl-plane/internal/cluster"
 // memory. If that source exits, the standby can be the only complete copy, even if its move does not complete. So
 // can any staged copy if the source's host is lost: LostWrites and Rescue apply whatever FreezesInMemory reports.
 type Volatile interface {
-	// FreezesInMemory reports whether this applies to the store's driver.
+	// FreezesInMemory reports whether the driver's frozen source may hold acknowledged writes only in memory.
 	FreezesInMemory() bool
 	// MayBeAdopted reports whether the partition holds adopted data, or its topic is no longer known.
 	MayBeAdopted(p cluster.PartitionID) bool

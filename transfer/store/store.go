@@ -149,7 +149,7 @@ type Copy struct {
 	Released bool
 	// Stranded is set on an active copy that was stopped after a failed start. See Recovery.
 	Stranded *Stranding
-	// Rescued says why a quarantined copy may hold writes that the owner lacks. See Volatile.
+	// Rescued explains why a quarantined copy may hold writes that the owner lacks. See Volatile.
 	Rescued string
 	// AdoptedAs is the partition's name if its data was adopted. Deleting the topic only quarantines such a copy.
 	AdoptedAs string

@@ -9,7 +9,8 @@ import (
 // Tree holds the facts from which a source decides whether an older agent would copy a directory faithfully. A Tree is
 // never sent to the destination.
 type Tree struct {
-	// Extended describes an entry that has more than contents, an owner and permission bits, or is empty.
+	// Extended describes an entry that has more than contents, an owner and permission bits. The string is empty if the
+	// tree has no such entry.
 	Extended string
 	// Directories lists the paths of all directories.
 	Directories []string
@@ -46,7 +47,7 @@ type TreeStaging interface {
 // Extent is a range of a buffer. To is exclusive.
 type Extent struct{ From, To int }
 
-// Incremental is an optional interface of a PartitionStore.
+// Incremental is an optional interface of a PartitionStore whose manifests can be sent as differences.
 type Incremental interface {
 	// IncrementalManifest is Manifest for a destination of version 0.3 or later. Successive manifests of a tree differ
 	// only by what has changed in it, even across a freeze.

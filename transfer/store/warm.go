@@ -98,7 +98,7 @@ type Replicating interface {
 
 // Placing is an optional interface of a Replicating store whose moves can put a copy at a path that an operator chose.
 type Placing interface {
-	// PreflightAt is Preflight for a move to dir, whatever the assignment says. An empty dir lets the store choose.
+	// PreflightAt is Preflight for a move to dir, regardless of the assignment. An empty dir lets the store choose.
 	PreflightAt(ctx context.Context, p cluster.PartitionID, offer Offer, dir string) (Plan, error)
 	// CheckDirectory returns a BLOCKED error if dir cannot receive a copy. It changes nothing.
 	CheckDirectory(p cluster.PartitionID, dir string) error

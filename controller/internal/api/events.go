@@ -132,7 +132,8 @@ func (s *Server) WatchEvents(
 	}
 }
 
-// eventsAfter reads the next events of a watch. It fails if one with an ID above complete has been deleted.
+// eventsAfter returns the next batch of events with IDs above after, and the ID of the newest retained event. It fails
+// if the watch would skip a deleted event whose ID is above complete, or if after is in the future.
 func (s *Server) eventsAfter(after, complete uint64) (list []cluster.Event, newest uint64, err error) {
 	var oldest uint64
 	s.deps.Machine.Read(func(r fsm.Reader) { list, oldest, newest = r.Events(after, watchBatch, nil) })

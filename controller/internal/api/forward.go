@@ -198,8 +198,8 @@ func (s *Server) deposed(ctx context.Context, id consensus.ID) bool {
 	}
 }
 
-// bufferBody reads a request's body, so that it can be resent. An oversized body is left in the request for the handler
-// to refuse.
+// bufferBody reads a request's body, so that the request can be resent. If the body is oversized or unreadable, whole
+// is false, and the body stays in the request for the handler to refuse.
 func bufferBody(r *http.Request) (body []byte, whole bool) {
 	body, err := io.ReadAll(io.LimitReader(r.Body, maxMessageBytes+1))
 	if err == nil && len(body) <= maxMessageBytes {

@@ -10,7 +10,8 @@ import (
 // the removals of other topics.
 type restrictedFilter struct{ *routesFilter }
 
-// resume refuses if a named topic may have been deleted since, because its former ID is no longer known.
+// resume returns false, which forces a snapshot, if a named topic may have been deleted since revision after. The
+// filter could not pass that deletion, because the topic's former ID is no longer known.
 func (f restrictedFilter) resume(r fsm.Reader, after cluster.Revision) bool {
 	for _, name := range f.names {
 		// A topic's ID is the revision that created it.
@@ -31,8 +32,8 @@ func (f restrictedFilter) pass(c cluster.Change) bool {
 	return f.routesFilter.pass(c)
 }
 
-// restrict returns a copy of m with only the fields that a client needs to find agents. The others can name further
-// topics, directories and operators' notes.
+// restrict returns a copy of m with only the fields that a client needs to find agents. The omitted fields could reveal
+// other topics, directories and operators' notes.
 func restrict(m *planev1.WatchRoutesResponse) *planev1.WatchRoutesResponse {
 	out := &planev1.WatchRoutesResponse{Revision: m.GetRevision(), Event: m.GetEvent()}
 	if s := m.GetSnapshot(); s != nil {

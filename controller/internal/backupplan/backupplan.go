@@ -27,7 +27,7 @@ const (
 // Version identifies a state.
 type Version struct {
 	Revision cluster.Revision
-	// Urgent changes with the access list and the members, which a restore cannot recover from the agents.
+	// Urgent changes whenever the access list or the members do. A restore cannot recover either from the agents.
 	Urgent uint64
 }
 
@@ -55,7 +55,7 @@ type Result struct {
 type Status struct {
 	// Exposed is for how long no other host has had a current backup.
 	Exposed time.Duration
-	// Last is when another host last stored one in this term. It may be zero.
+	// Last is when another host last stored a backup in this term, or zero if no other host has.
 	Last time.Time
 	// Node and Problem name a failure on another host, if there is one. Unsupported is as in Result.
 	Node        cluster.NodeID
@@ -135,7 +135,8 @@ func (s *Schedule) forgetRestarted(nodes []cluster.Node) {
 	})
 }
 
-// observe adds a node on another host to the status.
+// observe adds the latest backup attempt on a node outside the leader's host to the status. waits means that the node's
+// next attempt is not due yet.
 func (s *Schedule) observe(id cluster.NodeID, a attempt, waits bool, now time.Time) {
 	s.status.Alone = false
 	switch {

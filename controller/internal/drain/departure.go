@@ -31,7 +31,8 @@ func LastingBlockers(c *snapshot.Cluster, n cluster.Node) []Blocker {
 	})
 }
 
-// departureBlockers returns why a node cannot state that the cluster needs nothing on it. None of them times out.
+// departureBlockers returns why a node cannot state that the cluster needs nothing on it. These blockers
+// never time out.
 func departureBlockers(c *snapshot.Cluster, n cluster.Node) (out []Blocker) {
 	if n.Status == cluster.NodeDead {
 		return nil // its report is outdated, and its death is a blocker of its own
@@ -66,7 +67,8 @@ func departureBlockers(c *snapshot.Cluster, n cluster.Node) (out []Blocker) {
 	return out
 }
 
-// UnopenedStores returns the directories of the stores that a drained node has data of, but is not configured with.
+// UnopenedStores returns the directories in which a drained node has data of stores that its agent's
+// configuration lacks.
 func UnopenedStores(c *snapshot.Cluster, id cluster.NodeID) (dirs []string) {
 	for _, need := range c.Live.Sessions[id].Report.GetDeparture().GetNeeds() {
 		if need.GetDirectory() != "" {
@@ -99,8 +101,8 @@ func doubtAbout(
 	return d
 }
 
-// reportsFault reports whether an owner says that it cannot serve a partition. A service that is still starting is no
-// fault: a slow start is an ordinary part of a drain, and needs no operator.
+// reportsFault reports whether an owner reports that it cannot serve a partition. A service that is still starting is
+// no fault: a slow start is an ordinary part of a drain, and needs no operator.
 func reportsFault(c *snapshot.Cluster, owner cluster.NodeID, p cluster.PartitionID) bool {
 	starting := func(problem *planev1.HealthProblem) bool {
 		return problem.GetCause() == string(health.Opening) && wire.PartitionFromProto(problem.GetPartition()) == p

@@ -9,8 +9,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// concernsOldCopies reports whether a blocker only waits for copies that the node does not serve. They stay on an
-// evacuated host.
+// concernsOldCopies reports whether a blocker only waits for copies that the node does not serve. Such copies may stay
+// on an evacuated host.
 func concernsOldCopies(b Blocker) bool {
 	return b.Reason == Quarantine || b.Reason == AuditFailed || b.Reason == notSalvaged
 }
@@ -44,8 +44,8 @@ func WithoutStopping(st consensus.Status, nodes []cluster.Node) consensus.Status
 	return st
 }
 
-// Successor reports whether the leader runs on the host of an evacuated node, and returns the most up-to-date active
-// voter that does not. That is zero if there is none.
+// Successor sets leaving if this leader runs on the host of an evacuated node. id is then the most up-to-date active
+// voter on a host that is not evacuated, or zero if there is no such voter.
 func Successor(st consensus.Status, nodes []cluster.Node) (id consensus.ID, leaving bool) {
 	var best consensus.MemberStatus
 	for _, m := range st.Members {
@@ -62,8 +62,8 @@ func Successor(st consensus.Status, nodes []cluster.Node) (id consensus.ID, leav
 	return best.ID, true
 }
 
-// QuorumLoss says what stops if the host of n goes down in addition to those of the nodes in maintenance. It is empty
-// if the controllers do not need that host.
+// QuorumLoss returns a warning if the controllers would lose their quorum without n's host and the hosts of the nodes
+// in maintenance. It returns "" if the controllers do not need n's host.
 func QuorumLoss(c *snapshot.Cluster, n cluster.Node) string {
 	voters, left, hosted := 0, 0, ""
 	for _, m := range c.Consensus.Members {

@@ -17,7 +17,8 @@ func CheckVoters(st consensus.Status, remove map[consensus.ID]bool, minVoters ui
 	return checkVoters(st, remove, minVoters, force, "")
 }
 
-// checkVoters is CheckVoters with an alternative to the removal, which the message names before the override.
+// checkVoters implements CheckVoters. alternative is optional advice on avoiding the removal. A refusal gives that
+// advice before explaining how to override the check.
 func checkVoters(
 	st consensus.Status, remove map[consensus.ID]bool, minVoters uint32, force bool, alternative string,
 ) *cluster.Error {
@@ -83,7 +84,8 @@ func CheckStart(c *snapshot.Cluster, ids []cluster.NodeID) *cluster.Error {
 	return checkVoters(c.Consensus, remove, c.Settings.MinVoters, false, evacuationAdvice(c, requested))
 }
 
-// evacuationAdvice names the command that empties the first of nodes that has a voter, and keeps that voter.
+// evacuationAdvice returns a clause that suggests evacuating the first of nodes that has a colocated voter. Unlike a
+// decommission, an evacuation keeps the voter.
 func evacuationAdvice(c *snapshot.Cluster, nodes []cluster.Node) string {
 	n := nodes[slices.IndexFunc(nodes, func(n cluster.Node) bool { return len(colocatedVoters(c, n)) > 0 })]
 	command := cmdline.MaintenanceStart.With(n.ID, "--evacuate")

@@ -121,7 +121,8 @@ func (ar *arrivals) dialers(a arrival) (out []cluster.Node) {
 	return out[:min(len(out), maxDialers)]
 }
 
-// dialFromHere is dialFromElsewhere for a cluster without another node, as after the source's decommission.
+// dialFromHere connects to a service from this controller, for a cluster without another node, as after the source's
+// decommission. The results have the same meaning as those of dialFromElsewhere.
 func (ar *arrivals) dialFromHere(ctx context.Context, address string) (from, failure string) {
 	from = "controller " + string(ar.cfg.Name)
 	dialer := net.Dialer{Timeout: dialTimeout}

@@ -21,7 +21,7 @@ type board struct {
 	cooldown time.Duration    // the setting that the partitions were added with
 	cools    coolingHeap
 	stores   storeTable // the nodes' stores when the partitions were added
-	// forwarders holds the hosts that forwarded old addresses at that time.
+	// forwarders holds the hosts that forwarded old addresses when the partitions were added.
 	forwarders forwarders
 	// topics holds the record with which each topic was added to the planner.
 	topics map[cluster.TopicID]cluster.Topic

@@ -137,7 +137,8 @@ func correctSuperseded(k *planev1.SetAsideCopy, outcomes []cluster.Outcome) {
 	}
 }
 
-// advise completes a listed copy with what the leader knows about its owner.
+// advise sets a listed copy's OwnerInDoubt from the leader's view of the partition's owner. A copy that is kept for an
+// operator also gets its Advice.
 func (s *CopyService) advise(k *planev1.SetAsideCopy) {
 	p := wire.PartitionFromProto(k.GetPartition())
 	owner := fsm.Get(s.machine, func(r fsm.Reader) report.CopyOwner { return copyOwner(r, p) })

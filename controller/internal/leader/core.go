@@ -104,7 +104,7 @@ func (c *core) lead(ctx context.Context, invalid ...error) (done func(), err err
 	return c.unlock, nil
 }
 
-// wake requests a round. It never blocks.
+// wake requests a round of the leader loop. It never blocks.
 func (c *core) wake() {
 	select {
 	case c.wakeup <- struct{}{}:
@@ -143,7 +143,8 @@ func (c *core) Problems() []string {
 	return nil
 }
 
-// confirmedPartition confirms leadership and returns the assignment that req names. For invalid, see lead.
+// confirmedPartition confirms leadership and returns the assignment that req names. invalid holds the results of
+// request validation, and any error among them is returned first.
 func (c *core) confirmedPartition(
 	ctx context.Context, req partitionRequest, invalid ...error,
 ) (cluster.Assignment, error) {
@@ -195,7 +196,8 @@ func (c *core) notConfirmed(ctx context.Context, err error) error {
 }
 
 // Confirm checks that this member leads and that its state is current as of the call, and returns ReasonNoLeader
-// otherwise. In a new term it resets the leader's in-memory state. For invalid, see lead.
+// otherwise. In a new term it resets the leader's in-memory state. invalid holds the results of request validation, and
+// any error among them is returned first.
 func (c *core) Confirm(ctx context.Context, invalid ...error) error {
 	if err := cmp.Or(invalid...); err != nil {
 		return err

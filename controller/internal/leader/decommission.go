@@ -163,7 +163,8 @@ func (c *Controller) removeDrainedNode(ctx context.Context, w snapshot.State, n 
 	return nil
 }
 
-// The feature levels from which a removal names the copies that the node leaves behind, and carries its statement.
+// The feature levels from which a node's removal names the copies left on the node, and carries the node's statement
+// that the cluster needs nothing there.
 const (
 	retainedCopiesLevel = 4
 	statementLevel      = 8

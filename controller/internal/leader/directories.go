@@ -164,7 +164,8 @@ func (s *DirectoryService) AdoptDirectory(
 	return res, err
 }
 
-// keptUnit returns the unit that an adoption keeps. existing has an ID if the request is repeated.
+// keptUnit returns the systemd unit in which an adopted server keeps running, or the reason why the unit cannot be
+// kept. If the adoption is repeated, existing is the topic from the first request.
 func (s *DirectoryService) keptUnit(
 	n cluster.Node, existing cluster.Topic, found *nodev1.InspectDirectoryResponse,
 ) (string, error) {

@@ -53,7 +53,8 @@ func (c *core) takenBack(a cluster.Assignment) bool {
 		})
 }
 
-// checkNotTakenBack refuses a move or a deletion that the owner's agent would not perform.
+// checkNotTakenBack refuses to move or delete a partition that was released on its owner's host, because the owner's
+// agent no longer manages that partition.
 func (c *core) checkNotTakenBack(topic string, assignments ...cluster.Assignment) error {
 	if i := slices.IndexFunc(assignments, c.takenBack); i >= 0 {
 		a := assignments[i]

@@ -22,7 +22,7 @@ type forwarder struct {
 	index uint32
 }
 
-// forwarders lists them by topic name, in the order of the nodes.
+// forwarders maps a topic's name to the nodes that forward the topic's old addresses, in node order.
 type forwarders map[string][]forwarder
 
 func (c *core) forwardersOf(nodes []cluster.Node) (out forwarders) {
@@ -53,7 +53,8 @@ func (f forwarders) pool(base, topic string) string {
 	return base + "\x01" + topic
 }
 
-// extend adds those pools to the keepers.
+// extend returns a copy of keepers with separate pools for each forwarded topic. Such a pool has the nodes of its base
+// pool, except the topic's forwarders.
 func (f forwarders) extend(keepers planner.Keepers) planner.Keepers {
 	out := maps.Clone(keepers)
 	for topic, list := range f {
@@ -66,7 +67,7 @@ func (f forwarders) extend(keepers planner.Keepers) planner.Keepers {
 	return out
 }
 
-// extendDisks puts those pools on the disks of the pools that they come from.
+// extendDisks assigns each pool of a forwarded topic to the same disk as its base pool. It modifies nodes in place.
 func (f forwarders) extendDisks(nodes []planner.Node) []planner.Node {
 	for _, n := range nodes {
 		if n.Disks == nil || len(f) == 0 {
@@ -100,7 +101,7 @@ func (f forwarders) explain(topics map[cluster.TopicID]cluster.Topic, blocked []
 }
 
 // checkNotForwarder refuses an operator's move to a host that forwards the partition's old addresses. Once another
-// owner serves, the proxy does so even if no heartbeat has reported that yet.
+// owner serves, the proxy counts as forwarding even if no heartbeat has reported that yet.
 func (c *core) checkNotForwarder(topic string, a cluster.Assignment, to cluster.NodeID) error {
 	forwards := func(k *planev1.KeptAddress) bool {
 		p := k.GetPartition()

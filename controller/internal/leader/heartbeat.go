@@ -106,7 +106,7 @@ func (s *AgentService) recordAgentLabels(ctx context.Context, req *planev1.Heart
 	s.wake()
 }
 
-// The feature levels of NodeStoreRecord's warm_fits, and of a kept unit.
+// The feature levels from which the state records NodeStoreRecord's warm_fits, and an adopted server's systemd unit.
 const (
 	warmFitsLevel = 6
 	unitLevel     = 7

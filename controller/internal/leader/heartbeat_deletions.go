@@ -20,8 +20,8 @@ const (
 	maxReportedText   = 4096
 )
 
-// recordDeletions writes an event for each copy that a node has deleted, and reports whether the node may forget them.
-// Below level 4 they appear only in the agent's log.
+// recordDeletions writes an event for each copy that a node has deleted, and reports whether the node may stop
+// reporting these deletions. Below level 4, deletions appear only in the agent's log.
 func (s *AgentService) recordDeletions(ctx context.Context, req *planev1.HeartbeatRequest) bool {
 	deletions := req.GetDeletions()
 	if len(deletions) == 0 {
@@ -66,7 +66,8 @@ func clipReported(text string) string {
 	return strings.ToValidUTF8(text[:min(len(text), maxReportedText)], "")
 }
 
-// topicName also finds a deleted topic, for as long as the event of its creation exists. Then it returns the ID.
+// topicName returns a topic's name. A deleted topic's name comes from the event of its creation. If that event is gone
+// too, topicName returns the ID as text.
 func topicName(r fsm.Reader, id cluster.TopicID) string {
 	if t, ok := r.Topic(id); ok {
 		return t.Name

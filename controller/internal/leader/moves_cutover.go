@@ -54,7 +54,7 @@ func (s *MoveService) CutOverMove(
 	return res, nil
 }
 
-// manualCutover converts a request's choice. It returns nil if there is none.
+// manualCutover returns whether a request chooses a manual cutover, or nil if the request leaves the choice open.
 func manualCutover(c planev1.Cutover) (*bool, error) {
 	switch c {
 	case planev1.Cutover_CUTOVER_UNSPECIFIED:

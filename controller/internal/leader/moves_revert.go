@@ -18,7 +18,8 @@ const revertLevel = 3
 // moveBackLevel is the first level at which an operator can move a stranded copy back to its source.
 const moveBackLevel = 6
 
-// interruptStart tells a destination that is still starting the service to give the partition back.
+// interruptStart tells a destination that is still starting the service to give the partition back. It returns false,
+// and sends no order, if the move cannot be rolled back.
 func (s *MoveService) interruptStart(o cluster.Outcome) bool {
 	level := min(s.live.Session(o.Source).Report.GetLevel(), s.live.Session(o.Destination).Report.GetLevel())
 	to, _ := s.node(o.Destination)

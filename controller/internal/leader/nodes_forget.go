@@ -89,7 +89,7 @@ func (s *NodeService) ForgetMember(
 	return &planev1.ForgetMemberResponse{Revision: uint64(r.Revision), Lost: lost}, nil
 }
 
-// reportedSize formats the last reported size of partitions, which omits some if partial is set.
+// reportedSize formats the last reported total size of some partitions. With partial, bytes is only a lower bound.
 func reportedSize(bytes uint64, partial bool) string {
 	switch {
 	case !partial:
@@ -206,8 +206,8 @@ func spareCopies(r fsm.Reader, c *snapshot.Cluster) (out []report.SpareCopy) {
 	return out
 }
 
-// withoutSurvivors returns the partitions that are lost with their owner's disk. The others had moved away before the
-// controllers were restored.
+// withoutSurvivors returns the partitions in owned that are lost with their owner's disk. It omits partitions that had
+// moved to another node after the backup from which the controllers were restored.
 func (s *NodeService) withoutSurvivors(
 	w snapshot.State, owned []*planev1.LostPartition,
 ) (lost []*planev1.LostPartition) {

@@ -104,7 +104,8 @@ func (c *Controller) setTarget(ctx context.Context, m *planner.Move) error {
 }
 
 // moveCommand returns the command for a planned move, conditional on the assignment that the planner saw. a is the
-// current assignment, which supplies the move ID for a cancellation.
+// current assignment, which supplies the move ID for a cancellation. The boolean is false for an obsolete cancellation,
+// whose assignment has changed since the plan.
 func moveCommand(a cluster.Assignment, m *planner.Move) (*storagev1.Command, bool) {
 	ref := partitionRef(m.Partition)
 	if m.Cancel() {

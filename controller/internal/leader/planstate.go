@@ -66,7 +66,8 @@ func (p *planState) beginProposal(m *planner.Move) {
 	p.changed = append(p.changed, m.Partition)
 }
 
-// endProposal makes the next round read the partition from the state, whatever the outcome was (invariant I8).
+// endProposal forgets a finished proposal, so that the next round reads the partition from the state instead of
+// guessing the outcome (invariant I8). An error also schedules a retry.
 func (p *planState) endProposal(m *planner.Move, err error, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

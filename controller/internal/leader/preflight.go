@@ -42,7 +42,8 @@ func (pf *preflight) forecastMoves(ctx context.Context, moves []*planev1.Planned
 	return pf.forecastMovesTo(ctx, moves, nil)
 }
 
-// forecastMovesTo is forecastMoves with a directory that, unless it is nil, replaces those of the topics.
+// forecastMovesTo runs the preflight checks of moves and returns the blockers, like forecastMoves. A non-nil dir
+// overrides the destination directory of every move.
 func (pf *preflight) forecastMovesTo(
 	ctx context.Context, moves []*planev1.PlannedMove, dir *string,
 ) (blockers []string) {

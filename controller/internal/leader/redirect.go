@@ -67,8 +67,9 @@ func (rd *redirector) run(ctx context.Context) {
 	}
 }
 
-// blockedMoves returns the moves of drains that were blocked before they copied anything. A move with a copy stays:
-// the copy may have taken hours, or hold data that its source has lost. So does one that needs an operator's decision.
+// blockedMoves returns the drains' moves that may be redirected: moves of services that were blocked before copying
+// anything. A move with a copy keeps its destination, because the copy may have taken hours or hold data that the
+// source has lost. Returns, and moves that an operator started or must decide about, are omitted too.
 func (rd *redirector) blockedMoves() (out []cluster.Assignment) {
 	drainsServices := func(n cluster.Node) bool { return n.Draining && len(n.Stores) > 0 }
 	if !rd.backend.Status().IsLeader() || !slices.ContainsFunc(fsm.Get(rd.machine, fsm.Reader.Nodes), drainsServices) {

@@ -40,7 +40,8 @@ func (c *Controller) refillWindow(
 	}
 }
 
-// moveSteps advances *seen. It reports whether a move has ended since, and whether only moves have changed the state.
+// moveSteps reads the revisions after *seen, and advances *seen. ended reports whether a move ended in these revisions,
+// and onlySteps whether all their changes were steps of moves.
 func (c *Controller) moveSteps(seen *cluster.Revision) (ended, onlySteps bool) {
 	revisions, err := c.machine.Changes(*seen, followLimit)
 	for _, rc := range revisions {

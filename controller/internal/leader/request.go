@@ -113,7 +113,7 @@ type moveRequest interface {
 	GetMoveId() uint64
 }
 
-// moveOf is refOf for a request that names a move as well.
+// moveOf returns the partition that an agent's request names, and fails if the request lacks a move ID.
 func moveOf(req moveRequest) (*storagev1.PartitionRef, error) {
 	ref, err := refOf(req)
 	if err == nil && req.GetMoveId() == 0 {

@@ -9,7 +9,8 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// AcceptRestore ends the findings about what a restore has changed.
+// AcceptRestore records that an operator accepts the grants or the reduced number of controllers after a restore. The
+// status then stops warning about the accepted part.
 func (s *MembershipService) AcceptRestore(
 	ctx context.Context, req *planev1.AcceptRestoreRequest,
 ) (*planev1.AcceptRestoreResponse, error) {

@@ -27,7 +27,7 @@ const (
 	ownerSilent = "its owner does not answer"
 )
 
-// host returns the client for a node's host, or an error if the node is not worth waiting for.
+// host returns the client for a node's HostService. It fails for a dead or silent node, to spare the caller a timeout.
 func (c *core) host(n cluster.Node) (nodev1connect.HostServiceClient, error) {
 	session := c.live.Session(n.ID)
 	// Only the leader receives heartbeats, so the sessions of a former one are outdated.
@@ -84,7 +84,8 @@ func (c *core) describeServices(ctx context.Context, store string, as []*planev1
 	return services
 }
 
-// findDirectory returns the directory that a request to adopt means if it names none.
+// findDirectory returns the directory to adopt for a request that names no directory: the directory of the node's only
+// server, or the already adopted directory if the request is repeated.
 func (s *DirectoryService) findDirectory(ctx context.Context, req *planev1.AdoptDirectoryRequest) (string, error) {
 	var t cluster.Topic
 	s.machine.Read(func(r fsm.Reader) { t, _ = r.TopicByName(req.GetTopic()) })
@@ -113,8 +114,8 @@ func (s *DirectoryService) findDirectory(ctx context.Context, req *planev1.Adopt
 	return report.OnlyServer(n, req.GetStore(), found.GetServers())
 }
 
-// hostSteps returns what the source of a partition needs before a move, and its destination unless that is zero. The
-// steps are only advice, so a host that does not answer has none; the move's own checks report it.
+// hostSteps returns the steps that prepare the source host, from, and the destination host, to, for a move. to may be
+// zero. The steps are only advice, so a host that does not answer is skipped; the move's own checks report that host.
 func (c *core) hostSteps(
 	ctx context.Context, t cluster.Topic, index uint32, dir string, from, to cluster.Node,
 ) []*planev1.HostStep {
@@ -137,7 +138,8 @@ func (c *core) hostSteps(
 // effectLevel is the first agent level that states the effect of a step.
 const effectLevel = 6
 
-// stepsOn prepares a node's steps for an operator. An older agent's command may delete data, so it becomes a choice.
+// stepsOn prepares a node's steps for an operator. An older agent does not state whether a command deletes data, so its
+// steps get a warning that the effect is unknown.
 func (c *core) stepsOn(n cluster.Node, steps []*planev1.HostStep) []*planev1.HostStep {
 	if c.live.Session(n.ID).Report.GetLevel() < effectLevel {
 		for _, s := range steps {

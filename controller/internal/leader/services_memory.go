@@ -20,7 +20,7 @@ import (
 const (
 	// recallInterval is how soon a controller learns the details of a service that is new or has moved.
 	recallInterval = 15 * time.Second
-	// recallAge is the age at which it asks for them again.
+	// recallAge is the age at which a controller fetches a service's details again.
 	recallAge = 10 * time.Minute
 )
 
@@ -52,7 +52,8 @@ func (m *serviceMemory) remember(s *planev1.Service, now time.Time) {
 	m.known[p] = knownService{s, now}
 }
 
-// recall returns the last known details in place of a service without any, if they are from the same owner.
+// recall returns a service's last known details if its owner did not answer, provided that the details came from the
+// same owner. Otherwise recall returns s.
 func (m *serviceMemory) recall(s *planev1.Service) *planev1.Service {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -88,7 +88,8 @@ func ownedBy(r fsm.Reader, nodes []cluster.NodeID) map[cluster.NodeID][]cluster.
 // droppedMoveNotice is how long the status names a dropped move.
 const droppedMoveNotice = 24 * time.Hour
 
-// droppedMoves returns report.StatusInput.DroppedMoves. It omits a partition that an operator has moved since.
+// droppedMoves returns the events of operators' moves that the planner has recently cancelled, oldest first. It omits a
+// partition that an operator has moved since.
 func droppedMoves(r fsm.Reader, now time.Time) (dropped []cluster.Event) {
 	events, _, _ := r.Events(0, 0, func(e cluster.Event) bool {
 		return now.Sub(e.At) < droppedMoveNotice &&
@@ -119,7 +120,7 @@ func ownersOfUndelivered(r fsm.Reader, c *snapshot.Cluster) map[cluster.Partitio
 	return owners
 }
 
-// copyOwners returns report.StatusInput.CopyOwners.
+// copyOwners describes the current owner of each partition of which a heartbeat names a retained copy.
 func copyOwners(r fsm.Reader, c *snapshot.Cluster) map[cluster.PartitionID]report.CopyOwner {
 	owners := map[cluster.PartitionID]report.CopyOwner{}
 	for _, session := range c.Live.Sessions {
@@ -147,7 +148,8 @@ func copyOwner(r fsm.Reader, p cluster.PartitionID) report.CopyOwner {
 	}
 }
 
-// faultyPartitions returns report.StatusInput.Faulty.
+// faultyPartitions maps each partition whose owner's copy may be lost or corrupt to the live node that has the newest
+// earlier copy, or to "" if there is no such node.
 func faultyPartitions(r fsm.Reader, c *snapshot.Cluster) map[cluster.PartitionID]cluster.NodeID {
 	faulty := map[cluster.PartitionID]cluster.NodeID{}
 	for id, session := range c.Live.Sessions {
@@ -172,7 +174,8 @@ func faultyPartitions(r fsm.Reader, c *snapshot.Cluster) map[cluster.PartitionID
 	return faulty
 }
 
-// claimedCopies returns what the claims say about the unconfirmed partitions.
+// claimedCopies returns two maps about the partitions that are unconfirmed after a restore: the node with the newest
+// reported copy, and the last served copy if no node has reported that copy as usable.
 func claimedCopies(
 	r fsm.Reader, assignments []cluster.Assignment,
 ) (map[cluster.PartitionID]cluster.NodeID, map[cluster.PartitionID]report.MissingCopy) {

@@ -38,8 +38,8 @@ func (t storeTable) kind(store string, owner cluster.NodeID) string {
 
 func kindOf(store, fits string) string { return store + " " + fits }
 
-// inDirectory returns the pool of a kind's topics that have the given directory, which may be empty. They are pools of
-// their own, because on each node the directory can be on another disk than the store.
+// inDirectory narrows the pool kind to the topics whose directory is dir. An empty dir leaves the pool unchanged. Such
+// topics need their own pool, because on each node dir can be on another disk than the store.
 func inDirectory(kind, dir string) string {
 	if dir == "" {
 		return kind
@@ -60,7 +60,8 @@ func poolOf(kind string, t cluster.Topic) string {
 	return inUnit(inDirectory(kind, t.Directory), cluster.UnitFile(t.Unit))
 }
 
-// keepersWith is keepers, extended by the pools of the topics' directories and units.
+// keepersWith returns the nodes that can hold each pool, including the pools of topics with their own
+// directory or systemd unit.
 func (t storeTable) keepersWith(topics map[cluster.TopicID]cluster.Topic) planner.Keepers {
 	kinds := t.keepers()
 	if len(kinds) == 0 {
@@ -82,7 +83,7 @@ func (t storeTable) keepersWith(topics map[cluster.TopicID]cluster.Topic) planne
 	return out
 }
 
-// keepers returns the nodes that can hold each kind.
+// keepers returns the nodes that can hold each kind of partition: a store with one compatibility key.
 func (t storeTable) keepers() planner.Keepers {
 	out := planner.Keepers{}
 	for _, id := range slices.Sorted(maps.Keys(t)) {

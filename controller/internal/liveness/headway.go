@@ -13,7 +13,8 @@ const HeadwayWindow = 30 * time.Second
 // maxTail is the largest lag that a converged move may leave to its freeze. With more, it has fallen behind again.
 const maxTail = 16 << 20
 
-// Stall explains why a move has made no headway for HeadwayWindow. The zero value means that it has.
+// Stall explains why a move has come no closer to completion for HeadwayWindow: no data arrives, or writes keep pace
+// with the copy. The zero value means no stall.
 type Stall struct {
 	// Idle means that no data has arrived.
 	Idle bool
@@ -88,7 +89,7 @@ func (s *session) trackHeadway(sizes map[cluster.PartitionID]cluster.Bytes, now 
 	s.headway = all
 }
 
-// Stall returns why a move to the node makes no headway, and whether that is so.
+// Stall returns why a move to the node comes no closer to completion. The boolean is false if the move is not stalled.
 func (s Session) Stall(a cluster.Assignment) (Stall, bool) {
 	stall := s.headway[a.MoveID].stall
 	return stall, stall != Stall{}

@@ -29,8 +29,8 @@ func (s Session) DiskFailing() bool {
 	return s.Problem(health.DiskStalled, health.DiskError, health.NoDescriptors) != nil
 }
 
-// copyFaults are the causes that a lost or corrupt copy can show as. A missing one fails to open, and a corrupt
-// database may only exit.
+// copyFaults are the health causes that may indicate a lost or corrupt copy. A missing copy fails to open, and a
+// corrupt database may simply exit.
 var copyFaults = []health.Cause{health.Damaged, health.IOError, health.OpenFailed, health.ServiceDown}
 
 // Damaged reports whether the node's copy of a partition may be incomplete, because the node cannot serve it or its

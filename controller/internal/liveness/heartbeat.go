@@ -143,7 +143,7 @@ func (t *Tracker) dropPromotions(source cluster.NodeID) {
 	}
 }
 
-// Rollbacks returns the last reports of the nodes that run on an older disk and have assessed what is missing.
+// Rollbacks returns the last heartbeats of the nodes that run on a rolled-back disk and have assessed what is missing.
 func (t *Tracker) Rollbacks() (out []*planev1.HeartbeatRequest) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

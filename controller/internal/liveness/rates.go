@@ -92,8 +92,9 @@ func (s Session) StalledFor(a cluster.Assignment) time.Duration {
 	return s.progress[a.MoveID].stalledFor
 }
 
-// RateOf returns a move's rate in bytes per second, or zero if it is unknown. The rates of all moves to the node add up
-// to at most limit, unless that is zero: measurements exceed it after a burst, or when it has just been lowered.
+// RateOf returns a move's rate in bytes per second, or zero if the rate is unknown. Unless limit is zero, the rates of
+// the node's moves are scaled down to add up to at most limit. Measured rates can exceed the limit after a burst, or
+// when the limit has just been lowered.
 func (s Session) RateOf(a cluster.Assignment, limit cluster.Bytes) cluster.Bytes {
 	m, _ := s.Progress(a)
 	var sum cluster.Bytes

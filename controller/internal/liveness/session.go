@@ -105,7 +105,7 @@ func (s Session) SettledAt(n cluster.Node, delay time.Duration) time.Time {
 	return s.joinedAt.Add(delay << min(n.Flaps, maxFlaps))
 }
 
-// Progress returns what the node reported about a move to it.
+// Progress returns the node's report about a's move to that node, or false if the node has not reported the move.
 func (s Session) Progress(a cluster.Assignment) (cluster.MoveProgress, bool) {
 	p, ok := findMove(s.moves, a.Partition, a.MoveID)
 	if p.Phase == cluster.PhaseReady && !a.CutoverHeld {

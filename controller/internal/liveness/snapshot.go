@@ -89,7 +89,7 @@ func (s Snapshot) Unreachable(n cluster.Node) bool {
 	return s.DialBack && !s.Contacts[Agent(n)].reachable() || s.Isolated(n)
 }
 
-// Progress returns what a move's destination reported about it.
+// Progress returns the destination's report about a's move, or false if the destination has not reported the move.
 func (s Snapshot) Progress(a cluster.Assignment) (cluster.MoveProgress, bool) {
 	return s.Sessions[a.Target].Progress(a)
 }

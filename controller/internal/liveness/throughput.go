@@ -60,7 +60,8 @@ func (h *copyHistory) observe(before, after *planev1.HeartbeatRequest, from, to 
 	}
 }
 
-// read leaves out the intervals that ended less than one step ago, because not every node has reported them yet.
+// read returns the throughput history. It omits the intervals that ended less than one ThroughputStep ago, because some
+// nodes have yet to report their bytes for that time.
 func (h *copyHistory) read(now time.Time) Throughput {
 	end := h.intervalAt(now) - 1
 	first := max(0, end-throughputSteps)

@@ -58,7 +58,8 @@ func (s status) wayBack(p cluster.PartitionID, source cluster.NodeID, dir string
 	return "; " + returnAdvice(s.Name(p), holder, "", dir)
 }
 
-// oldCopyAdvice returns a clause that names the way from a service's outage back to the copy of an earlier owner.
+// oldCopyAdvice returns a clause on how to recover a failed service from an earlier owner's copy, or "" if no live node
+// has such a copy.
 func (s status) oldCopyAdvice(o outage) string {
 	source := s.Faulty[o.service]
 	if source == "" {

@@ -177,9 +177,9 @@ func (v availability) ifNotable(p cluster.PartitionID, owner cluster.NodeID) *pl
 	return nil
 }
 
-// countByNode adds the health of each node's partitions to the counts that into returns for it. Unlike a sum over
-// conditions, it includes the unavailable partitions that a report does not name, and it needs only the assignments of
-// snapshot.Unsettled.
+// countByNode adds the health of each node's partitions to the counts that into returns for that node. The
+// counts include unavailable partitions that the node's report does not name. Only the assignments of
+// snapshot.Unsettled are needed.
 func (v availability) countByNode(into func(cluster.NodeID) *planev1.HealthCounts) {
 	// withheld counts the partitions that only the replicated state shows to be unavailable.
 	withheld, degraded := map[cluster.NodeID]int{}, map[cluster.NodeID]int{}

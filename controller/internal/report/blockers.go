@@ -177,7 +177,8 @@ func moveText(c *snapshot.Cluster, b drain.Blocker) (cause, then string) {
 	return fmt.Sprintf("its move to %s, which holds %s, is waiting: %s", a.Target, copied, why), ""
 }
 
-// outlook returns the reporttext.BlockedOutlook of a move, unless an outage blocks it.
+// outlook returns the text that tells an operator what happens next to a blocked move. It returns "" if the source is
+// down or the partition is stranded.
 func outlook(c *snapshot.Cluster, a cluster.Assignment) string {
 	owner, _ := c.Node(a.Owner)
 	if isDown(c, owner) || a.Failure.Stranded {

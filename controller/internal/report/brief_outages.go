@@ -142,7 +142,7 @@ func (s status) controllerOn(n cluster.Node) (consensus.MemberStatus, bool) {
 	return consensus.MemberStatus{}, false
 }
 
-// onHostOf returns the links of some kinds to the nodes on a controller's host.
+// onHostOf returns one link of each given kind for every node on controller m's host.
 func (s status) onHostOf(m consensus.MemberStatus, kinds ...linkKind) (out []link) {
 	for _, n := range s.Nodes {
 		if sharesHost(n, m) {
@@ -197,7 +197,8 @@ func (s status) nodeBrief(n cluster.Node, o outage) brief {
 	return b
 }
 
-// diskFullBrief describes a node that refuses producers. The finding about its disk, if there is one, says more.
+// diskFullBrief describes a node that refuses producers because a disk is full. If that disk has a finding of its own,
+// the refusal is grouped under that finding and gets no separate line.
 func (s status) diskFullBrief(n cluster.Node, o outage) brief {
 	session := s.Live.Sessions[n.ID]
 	k := max(0, slices.IndexFunc(session.Disks(), func(d *planev1.Disk) bool { return isHigh(s.Cluster, d) }))
@@ -228,7 +229,7 @@ func (s status) diskBrief(n cluster.Node, k int, cause string, next cmdline.Comm
 
 func diskKey(n cluster.Node, k int) string { return fmt.Sprint(n.ID, " ", k) }
 
-// spaceStep says what the next command for a full disk is for, unless that is evident.
+// spaceStep returns the operator's next step for a full disk in words, or "" if the command next needs no explanation.
 func spaceStep(next cmdline.Command) string {
 	switch {
 	case next == cmdline.None:

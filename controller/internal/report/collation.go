@@ -9,7 +9,8 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// suspectIndexAdvice never mentions the old copy: it lacks the writes since the flip, and the tables are intact.
+// suspectIndexAdvice ends the finding about indexes that a change of collation libraries may have broken. The advice
+// never suggests the old copy, because that copy lacks the writes since the flip, and the owner's tables are intact.
 const suspectIndexAdvice = "; it has moved to another version of glibc or ICU, so queries may miss rows and a unique " +
 	"index may admit duplicates: search those tables for duplicates too (see docs/postgresql.md); the check repeats " +
 	"automatically"

@@ -110,7 +110,7 @@ func (s status) checkCopies(n cluster.Node) {
 	}
 }
 
-// addCopy returns nil for a copy that needs no finding.
+// addCopy adds and returns the finding about a copy that node n retains. It returns nil if the copy needs no finding.
 func (s status) addCopy(n cluster.Node, k *planev1.SetAsideCopy) *planev1.StatusFinding {
 	p := wire.PartitionFromProto(k.GetPartition())
 	owner, exists := s.CopyOwners[p]
@@ -192,7 +192,7 @@ func (s status) nameIsTaken(k *planev1.SetAsideCopy) bool {
 	return false
 }
 
-// retainedCopies says what a dead node's disk may hold apart from its partitions.
+// retainedCopies returns a clause that warns of old copies on a dead node's disk, or "" if no copy needs attention.
 func retainedCopies(c *snapshot.Cluster, n cluster.Node) string {
 	report := c.Live.Sessions[n.ID].Report
 	if report == nil {

@@ -77,7 +77,8 @@ func latestDrain(events []cluster.Event) (started, ended cluster.Event) {
 	return started, ended
 }
 
-// decommissionState returns UNSPECIFIED for a node that is not a member and has no recorded removal.
+// decommissionState derives the state of a decommission from the node's entry m and the event that ended its last
+// drain. m is nil if the node is not a member. Without a recorded removal, such a node's state is UNSPECIFIED.
 func decommissionState(m *planev1.Member, ended cluster.EventKind) planev1.DecommissionState {
 	switch draining := m.GetNode().GetDraining() && !m.GetNode().GetEvacuating(); {
 	case draining && slices.ContainsFunc(m.GetDrainBlockers(), (*planev1.DrainBlocker).GetAct):

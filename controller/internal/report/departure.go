@@ -91,7 +91,8 @@ func unopenedStoreText(c *snapshot.Cluster, id cluster.NodeID) string {
 		"remove the directory", id, strings.Join(drain.UnopenedStores(c, id), " and "))
 }
 
-// noStatementText says what a node's statement waits for, when the leader sees no other blocker.
+// noStatementText explains why a draining node has not yet declared that the cluster needs nothing on its disk. The
+// text is used when the leader sees no other blocker.
 func noStatementText(c *snapshot.Cluster, id cluster.NodeID) string {
 	needs := c.Live.Sessions[id].Report.GetDeparture().GetNeeds()
 	if len(needs) == 0 {

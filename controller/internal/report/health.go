@@ -34,7 +34,7 @@ type outage struct {
 	// service is set if the partition is a service whose files may be lost. replaces means that next replaces them.
 	service  cluster.PartitionID
 	replaces bool
-	// problem is the agent's report, if the outage has one, and remedy is the part of text that says what to do.
+	// problem is the agent's report, if the outage has one, and remedy is the advice within text.
 	problem *planev1.HealthProblem
 	remedy  string
 	// others lists the known partitions of an outage that sums up several.
@@ -97,7 +97,8 @@ func knownCause(c *snapshot.Cluster, n cluster.Node) string {
 	return cmp.Or(string(contact.Obstacle), contact.Refusal)
 }
 
-// deadOutage describes a dead node. One that owns nothing may have left after the backup that was restored.
+// deadOutage describes a dead node and the remedy. After a restore, even a node that owns nothing may hold
+// the newest copies.
 func deadOutage(c *snapshot.Cluster, n cluster.Node) outage {
 	o := outage{cause: health.OwnerDead, wholeNode: true, affected: c.Holdings[n.ID].Owned}
 	if o.affected == 0 && n.Unclaimed && slices.ContainsFunc(c.Assignments, isUnconfirmed) {

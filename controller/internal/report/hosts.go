@@ -92,7 +92,7 @@ func restartHost(n cluster.Node, m consensus.MemberStatus) cmdline.Command {
 		[]daemonHost{{m.Name + " and " + string(n.ID), n.Address}})
 }
 
-// restartAgents is restartAgent for the nodes that satisfy a condition.
+// restartAgents returns the command that restarts the agents of the nodes for which selected returns true.
 func restartAgents(c *snapshot.Cluster, selected func(cluster.Node) bool) cmdline.Command {
 	return restartAgent(slices.DeleteFunc(slices.Clone(c.Nodes), func(n cluster.Node) bool { return !selected(n) })...)
 }

@@ -13,8 +13,8 @@ import (
 // What an unfinished move has copied is usually the newest data that outlasts its source. Any advice to restore a
 // backup, to start empty or to forget the source therefore begins with MoveCopy.
 
-// MoveCopy says what an unfinished move has copied of a partition, and how to save that if the owner's copy is lost.
-// The text includes the command, if there is one. Both are empty if nothing is known to be copied.
+// MoveCopy describes what an unfinished move has copied of a partition, and how to save that data if the owner's copy
+// is lost. The text includes the command, if there is one. Both results are empty if nothing is known to be copied.
 func MoveCopy(c *snapshot.Cluster, a cluster.Assignment) (text string, command cmdline.Command) {
 	name, isLog := c.Name(a.Partition), c.Topics[a.Partition.Topic].Store == ""
 	owner, _ := c.Node(a.Owner)
@@ -101,7 +101,8 @@ func firstMoveCopy(c *snapshot.Cluster, owner cluster.NodeID) string {
 	return ""
 }
 
-// moveError returns what a move waits for. It is the destination's last error, unless the leader knows better.
+// moveError explains what a move waits for: normally the destination's last error. If the source is down, the leader
+// may substitute its own explanation, because the destination's report can be outdated or misleading.
 func moveError(c *snapshot.Cluster, a cluster.Assignment) string {
 	owner, _ := c.Node(a.Owner)
 	p, _ := c.Live.Progress(a)

@@ -46,7 +46,8 @@ func closedWindowText(c *snapshot.Cluster) string {
 		c.Settings.RebalanceWindow, c.Window.NextChange().Format("Mon 2006-01-02 15:04 MST"))
 }
 
-// checkWindow reports deferred balancing. That is what the operator asked for, so it is not a problem.
+// checkWindow reports balancing that waits for the rebalance window. The operator set the window, so the
+// wait is not a problem.
 func (s status) checkWindow() {
 	switch {
 	case s.Window.Err != nil:

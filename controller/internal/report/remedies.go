@@ -231,7 +231,8 @@ func remedyOf(p *planev1.HealthProblem) health.Remedy {
 	return health.Remedy{Action: health.Action(p.GetRemedy()), Argument: p.GetRemedyArgument()}
 }
 
-// removeControllerCommand includes --force if min_voters would refuse the removal. That flag never risks the quorum.
+// removeControllerCommand returns the command that removes controller m, with --force if min_voters would refuse the
+// removal. That flag never risks the quorum.
 func (s status) removeControllerCommand(m consensus.MemberStatus) cmdline.Command {
 	command := cmdline.ControllersRemove.With(m.Name)
 	if s.out.Voters <= s.Settings.MinVoters {
@@ -240,8 +241,8 @@ func (s status) removeControllerCommand(m consensus.MemberStatus) cmdline.Comman
 	return command
 }
 
-// adoptCommand confirms the newest reported copy of an unconfirmed partition. Without one, it gives a log to its
-// last known owner for a repair, and a store's partition has to be replaced.
+// adoptCommand returns the command that confirms the newest reported copy of an unconfirmed partition. If no copy was
+// reported, the command gives a log to its last known owner for a repair, or replaces a store's partition.
 func (s status) adoptCommand(p cluster.PartitionID) cmdline.Command {
 	holder := s.NewestCopies[p]
 	if holder == "" && s.Topics[p.Topic].Store != "" {

@@ -8,7 +8,7 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// HostSteps turns a node's steps into commands that run on any host.
+// HostSteps rewrites the commands of node n's steps so that they act on n's host, wherever the operator runs them.
 func HostSteps(n cluster.Node, steps []*planev1.HostStep) []*planev1.HostStep {
 	for _, s := range steps {
 		if s.NodeId = string(n.ID); s.GetCommand() != "" {

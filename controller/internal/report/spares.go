@@ -17,7 +17,8 @@ import (
 type SpareCopy struct {
 	Partition     cluster.PartitionID
 	Owner, Holder cluster.NodeID
-	// Listed means that the copy is quarantined. That of a move's destination is only after a replacement.
+	// Listed means that the copy is quarantined. A move's destination quarantines its copy only after the partition has
+	// been replaced.
 	Listed bool
 	// Standby means that the copy is the standby of a warm move, which can be served as it is.
 	Standby bool
@@ -26,7 +27,7 @@ type SpareCopy struct {
 // freshHint follows the advice for an unfinished move's copy, unless the owner's files may well be intact.
 const freshHint = " (--fresh needs no backup)"
 
-// advice says what the copy holds, and how to reach it.
+// advice describes what the copy holds, and how an operator can recover that data.
 func (c SpareCopy) advice(partition string) string {
 	if c.Listed {
 		return fmt.Sprintf("%s has an earlier copy of %s, which may be newer than the backup: %q shows its directory",
@@ -87,7 +88,8 @@ func (s status) checkSpareCopies(owner cluster.Node) {
 	}
 }
 
-// awaitedOwner explains a drain that waits only for abandoned copies. It returns "" in any other case.
+// awaitedOwner explains a drain that waits only for the staged copies of ended moves. The node keeps such a copy until
+// the owner confirms the original. The result is "" in any other case.
 func awaitedOwner(c *snapshot.Cluster, node cluster.NodeID) string {
 	r := c.Live.Sessions[node].Report
 	staged := slices.DeleteFunc(slices.Clone(Copies(r).GetNamed()), func(k *planev1.SetAsideCopy) bool {

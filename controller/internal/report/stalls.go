@@ -13,8 +13,8 @@ import (
 // trickle is the rate, in bytes per second, that keepalives and failing reconnections can account for.
 const trickle = 16 << 10
 
-// stallText explains why a move makes no headway. It has no measured figures, because the commands that wait for a move
-// print each new text.
+// stallText explains why a move makes no headway. The text contains no measurements, because the commands that wait for
+// a move print each new text.
 func stallText(c *snapshot.Cluster, a cluster.Assignment) string {
 	stall, _ := c.Live.Sessions[a.Target].Stall(a)
 	if !stall.Idle {

@@ -64,7 +64,7 @@ type StatusInput struct {
 	RivalCopies map[cluster.PartitionID]cluster.NodeID
 	// QueuedFor has the owner of each partition for which a node reports undelivered records.
 	QueuedFor map[cluster.PartitionID]cluster.NodeID
-	// Faulty has the partitions whose owners report a problem that a lost copy can show as. The value is the live node
+	// Faulty has the partitions whose owners report a problem that may indicate a lost copy. The value is the live node
 	// that keeps the newest earlier copy, or empty.
 	Faulty map[cluster.PartitionID]cluster.NodeID
 	// CopyOwners describes the existing partitions of the copies that heartbeats name.

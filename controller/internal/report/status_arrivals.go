@@ -13,7 +13,7 @@ type UnreachedService struct {
 	Node      cluster.NodeID
 	// Address is the one that the product shows for the service. It is empty if no check has had a result yet.
 	Address string
-	// From names a daemon that could not connect, and Failure says why. Both are empty if Address is on loopback.
+	// From names a daemon that could not connect, and Failure is the error. Both are empty if Address is on loopback.
 	From, Failure string
 }
 

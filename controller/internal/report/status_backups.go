@@ -104,7 +104,7 @@ func addControllerBySetup(c *snapshot.Cluster) cmdline.Command {
 	return setupCommand(append(hosts, spare)).With("--controllers", spare.ID)
 }
 
-// rejoinAdvice says how a removed controller with an empty directory joins again.
+// rejoinAdvice explains how a removed controller with an empty directory joins again.
 func (s status) rejoinAdvice() string {
 	if s.FromSetup {
 		return "run setup again"

@@ -114,7 +114,8 @@ func (s status) checkStrays() {
 	}
 }
 
-// addNoLeader suggests a start rather than a restart: the other voters may have a quorum that this one cannot reach.
+// addNoLeader adds the finding that the controllers have no leader. The finding suggests starting the inactive voters
+// rather than restarting them, because they may form a quorum that this controller cannot reach.
 func (s status) addNoLeader() {
 	next := controlControllers("start", inactiveVoters(s.Consensus)...)
 	remedy := "a quorum of controllers must be up and connected"

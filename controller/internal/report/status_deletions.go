@@ -15,7 +15,7 @@ func (s status) checkDeletions(n cluster.Node, r *planev1.HeartbeatRequest) {
 	}
 }
 
-// noteForeignFiles names the directories in which a node has set aside the files of old copies that no move has copied.
+// noteForeignFiles names the directories in which a node has preserved the files of old copies that no move has copied.
 // The cluster does not need these files, so the verdict stays as it is.
 func (s status) noteForeignFiles(n cluster.Node, r *planev1.HeartbeatRequest) {
 	if dirs := Copies(r).GetForeignDirectories(); len(dirs) > 0 {

@@ -56,7 +56,7 @@ func (s status) checkDisks(n cluster.Node) {
 	}
 }
 
-// fullDiskRemedy says what is being done about one of a node's disks, and returns the command to run next.
+// fullDiskRemedy describes how one of a node's full disks can be freed, and returns the command to run next.
 func fullDiskRemedy(
 	c *snapshot.Cluster, n cluster.Node, path string, d *planev1.Disk,
 ) (text string, next cmdline.Command) {
@@ -127,8 +127,8 @@ func reliefDisk(c *snapshot.Cluster, r planner.Relief) (cluster.Node, *planev1.D
 	return n, nil
 }
 
-// refusalRemedy is fullDiskRemedy for a node that reports disk_full. That concerns its first disk above the high mark,
-// or else its data disk.
+// refusalRemedy returns the advice and the next command for a node that reports disk_full. Both concern the node's
+// first disk above the high mark, or else its data disk.
 func refusalRemedy(c *snapshot.Cluster, n cluster.Node) (text string, next cmdline.Command) {
 	disks := c.Live.Sessions[n.ID].Disks()
 	k := slices.IndexFunc(disks, func(d *planev1.Disk) bool { return isHigh(c, d) })
@@ -146,8 +146,8 @@ func isHigh(c *snapshot.Cluster, d *planev1.Disk) bool {
 // lowestAdvisedMark bounds the high_disk_percent that status suggests. A lower one would waste most of every disk.
 const lowestAdvisedMark = 50
 
-// belowMarkRemedy is for a node that lacks space although its disk is below the high mark, because of min_disk_free or
-// a quota. It suggests a lower mark only if all other disks have space below it.
+// belowMarkRemedy returns the advice and the next command for a node that lacks space below the high mark, because of
+// min_disk_free or a quota. The command lowers the mark only if all other nodes' disks have space below the new mark.
 func belowMarkRemedy(c *snapshot.Cluster, n cluster.Node, d *planev1.Disk) (text string, next cmdline.Command) {
 	text = fmt.Sprintf("it receives no partitions, and sheds them only above high_disk_percent=%d; "+
 		"lower that setting or agent.min_disk_free, %s", c.Settings.HighDiskPercent, freeSpaceRemedy)
@@ -162,7 +162,8 @@ func belowMarkRemedy(c *snapshot.Cluster, n cluster.Node, d *planev1.Disk) (text
 	return text, cmdline.SettingsSet.With(fmt.Sprintf("high_disk_percent=%d", lowered.HighDiskPercent))
 }
 
-// noSpaceRemedy is for a full disk whose partitions fit on no other node.
+// noSpaceRemedy returns the explanation and the next command for a full disk whose partitions fit on no other node. low
+// is the low disk mark, in percent.
 func noSpaceRemedy(c *snapshot.Cluster, r planner.Relief, low int) (why string, next cmdline.Command) {
 	topic := c.Topics[r.Smallest.Topic]
 	n, d := reliefDisk(c, r)

@@ -43,7 +43,8 @@ func (s status) checkPlan() {
 	}
 }
 
-// checkCutovers lists the moves that are ready. Waiting is what the operator asked for, so it is not a problem.
+// checkCutovers lists the moves that are ready for a manual cutover. The operator chose to hold them, so the wait is
+// not a problem.
 func (s status) checkCutovers() {
 	ready := drain.ReadyMoves(s.Cluster)
 	for _, b := range ready[:min(len(ready), MaxNamed)] {

@@ -14,7 +14,8 @@ type MissingCopy struct {
 	TopicRemoved bool
 }
 
-// awaitsReports reports whether a partition is unconfirmed for no cause that has a finding of its own.
+// awaitsReports reports whether a partition is unconfirmed after a restore, but not because of a missing or a rival
+// copy. Those two causes have their own findings.
 func (s status) awaitsReports(a cluster.Assignment) bool {
 	return a.Unconfirmed && !s.lacksLastCopy(a.Partition) && s.RivalCopies[a.Partition] == ""
 }
@@ -65,7 +66,8 @@ func (s status) lacksLastCopy(p cluster.PartitionID) bool {
 	return ok && startUnclaimedAgents(s.Cluster) == cmdline.None
 }
 
-// checkMissingCopies reports the first such partition of a removed topic, and the first of another topic.
+// checkMissingCopies reports the partitions that are unconfirmed because their last served copy is missing. It adds at
+// most two findings, for removed topics and for other topics. Each finding names only its first partition.
 func (s status) checkMissingCopies() {
 	byRemoval := map[bool][]cluster.PartitionID{}
 	for _, a := range s.Assignments {
@@ -104,7 +106,7 @@ func (s status) checkMissingCopies() {
 	}
 }
 
-// andOthers counts the partitions after the first.
+// andOthers returns a clause such as ", like 3 more," for the partitions after the first, or "" if there are no more.
 func andOthers(list []cluster.PartitionID) string {
 	if len(list) < 2 {
 		return ""

@@ -15,7 +15,7 @@ func lacksTimers(p *planev1.HealthProblem) bool {
 	return health.Cause(p.GetCause()) == health.TimersLeft
 }
 
-// noteTimers names the timers that moves to a node have left behind.
+// noteTimers adds a notice for each service that has moved to node n without its systemd timers.
 func (s status) noteTimers(n cluster.Node, warnings []*planev1.HealthProblem) {
 	for _, p := range warnings {
 		if !lacksTimers(p) {

@@ -157,11 +157,11 @@ func Full(r fsm.Reader) State {
 	return s
 }
 
-// Unsettled copies the state with the assignments that are moving, on a draining node, away from their home, or
-// unconfirmed after a restore.
+// Unsettled copies the state with the assignments that are moving, starting a service, marked with a failed move, on a
+// draining node, away from their home, or unconfirmed after a restore.
 func Unsettled(r fsm.Reader) State { return UnsettledOrOn(r, nil) }
 
-// UnsettledOrOn is Unsettled with all assignments of some owners as well.
+// UnsettledOrOn is like Unsettled, but also copies all assignments of the given owners.
 func UnsettledOrOn(r fsm.Reader, owners []cluster.NodeID) State {
 	s := Summary(r)
 	selected := map[cluster.NodeID]bool{}
