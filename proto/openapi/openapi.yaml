@@ -2423,7 +2423,7 @@ components:
                     type: integer
                     description: |-
                         How often the group has received this record, starting at 1. It is a lower bound: counting starts again when the
-                         partition moves or its owner restarts. Zero if the owner's version does not count.
+                         owner restarts, or when a move cannot hand the count over. Zero if the owner's version does not count.
                     format: uint32
             description: ConsumedRecord is a reserved record.
         naradnode.v1.ConsumerGroup:

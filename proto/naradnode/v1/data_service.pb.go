@@ -308,7 +308,7 @@ type ConsumedRecord struct {
 	// Opaque; for Ack and Extend.
 	Receipt string `protobuf:"bytes,6,opt,name=receipt,proto3" json:"receipt,omitempty"`
 	// How often the group has received this record, starting at 1. It is a lower bound: counting starts again when the
-	// partition moves or its owner restarts. Zero if the owner's version does not count.
+	// owner restarts, or when a move cannot hand the count over. Zero if the owner's version does not count.
 	DeliveryCount uint32 `protobuf:"varint,7,opt,name=delivery_count,json=deliveryCount,proto3" json:"delivery_count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

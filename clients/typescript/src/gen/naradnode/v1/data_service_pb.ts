@@ -204,7 +204,7 @@ export type ConsumedRecord = Message<"naradnode.v1.ConsumedRecord"> & {
 
   /**
    * How often the group has received this record, starting at 1. It is a lower bound: counting starts again when the
-   * partition moves or its owner restarts. Zero if the owner's version does not count.
+   * owner restarts, or when a move cannot hand the count over. Zero if the owner's version does not count.
    *
    * @generated from field: uint32 delivery_count = 7;
    */
