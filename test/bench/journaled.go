@@ -44,6 +44,8 @@ func onJournaled(fileSystem string) func(context.Context, *env, *harness.Cluster
 		// Lazy, because the group's processes are stopped later. The loop device is released when they have exited.
 		defer func() { must.Do(exec.Command("umount", "--lazy", mount).Run()) }()
 		e.dir = mount
-		e.compareLogs(ctx, e.cluster(ctx, harness.Options{}, 3), keyedRows(e.round, suffix, 1, 16))
+		queued := keyedRows(e.round, suffix+", queued", 1)[0]
+		queued.queueFirst = true
+		e.compareLogs(ctx, e.cluster(ctx, harness.Options{}, 3), append(keyedRows(e.round, suffix, 1, 16), queued))
 	}
 }

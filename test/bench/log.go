@@ -34,6 +34,8 @@ type logRow struct {
 	plain, delay bool
 	// keyed gives each producer its own key.
 	keyed bool
+	// queueFirst sends the first request through the ingress queue, as a freeze would.
+	queueFirst bool
 	// headline rows also form the produce group.
 	headline bool
 }
@@ -109,9 +111,13 @@ func (e *env) logRow(ctx context.Context, c *harness.Cluster, topic string, r lo
 	measure := func(c *harness.Cluster, topic string) float64 {
 		l := openLog(ctx, c, topic, r.plain)
 		defer l.close()
-		l.keyed = r.keyed
+		l.keyed, l.queueFirst = r.keyed, r.queueFirst
 		defer e.profile(ctx, topic, c.Agents...)()
-		return figureOf(must.Get(workload.Run(ctx, r.spec, l)))
+		figure := figureOf(must.Get(workload.Run(ctx, r.spec, l)))
+		if r.keyed {
+			e.log("%s: %.0f%s, with %d of %d requests queued", topic, figure, unit, l.queued.Load(), l.requests.Load())
+		}
+		return figure
 	}
 	var ours, nats, previous []float64
 	for round := range e.runs {
@@ -141,11 +147,13 @@ func (e *env) logRow(ctx context.Context, c *harness.Cluster, topic string, r lo
 // benchLog is a topic as workload.Log.
 type benchLog struct {
 	*client.Client
-	topic string
-	keyed bool
+	topic             string
+	keyed, queueFirst bool
 	// agents receive plain HTTP requests in turn. If it is empty, the Go client is used.
 	agents []string
 	turn   atomic.Uint64
+	// requests counts the Go client's produce requests, and queued those that went through an ingress queue.
+	requests, queued atomic.Uint64
 }
 
 func openLog(ctx context.Context, c *harness.Cluster, topic string, plain bool) *benchLog {
@@ -157,6 +165,8 @@ func openLog(ctx context.Context, c *harness.Cluster, topic string, plain bool) 
 		}
 	}
 	must.Get(k.Topics().CreateTopic(ctx, &planev1.CreateTopicRequest{Name: topic, Partitions: 12}))
+	// A record that precedes the opening of its log is queued, and so are the records that follow without a pause.
+	must.Do(c.API.AwaitOpen(ctx, topic))
 	return l
 }
 
@@ -171,7 +181,8 @@ func (l *benchLog) Produce(ctx context.Context, worker int, records [][]byte) er
 	if len(l.agents) > 0 {
 		return l.post(ctx, records)
 	}
-	req := &nodev1.ProduceRequest{Topic: l.topic}
+	first := l.requests.Add(1) == 1
+	req := &nodev1.ProduceRequest{Topic: l.topic, Queue: first && l.queueFirst}
 	var key []byte
 	if l.keyed {
 		key = fmt.Append(nil, "producer-", worker)
@@ -179,7 +190,10 @@ func (l *benchLog) Produce(ctx context.Context, worker int, records [][]byte) er
 	for _, r := range records {
 		req.Records = append(req.Records, &nodev1.ProduceRecord{Key: key, Value: r})
 	}
-	_, err := l.Data().Produce(ctx, req)
+	res, err := l.Data().Produce(ctx, req)
+	if res.GetWaitingAt() != "" {
+		l.queued.Add(1)
+	}
 	return err
 }
 
