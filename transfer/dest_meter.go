@@ -38,6 +38,24 @@ func (m *meter) countCopied(n uint64) {
 	m.nodeTotal.Add(n)
 }
 
+// arrivingBody adds the bytes of a response to meter.arriving. The caller subtracts them once they are staged or
+// dropped.
+type arrivingBody struct {
+	in    io.Reader
+	meter *meter
+	read  int
+}
+
+// Read starts with small reads, because a chunked HTTP body blocks until it has filled p or ended a chunk. On a slow
+// link, that would hide seconds of progress. The reads grow with the response, so that a fast copy needs few of them.
+func (b *arrivingBody) Read(p []byte) (int, error) {
+	const smallest, growth = 16 << 10, 16
+	n, err := b.in.Read(p[:min(len(p), max(smallest, b.read/growth))])
+	b.read += n
+	b.meter.arriving.Add(int64(n))
+	return n, err
+}
+
 // watch follows one request for data. Every byte that arrives is progress: it renews the freeze, shows in the move's
 // status and restarts the timeout. On a slow link, a whole response can take longer than any of them allows.
 type watch struct {

@@ -256,7 +256,7 @@ func (r *round) stageSpan(ctx context.Context, f store.File, s span, stage write
 	defer cancel()
 	var written error
 	write := func(p piece) {
-		defer buffers.Put(p.buf)
+		defer r.release(p)
 		if written != nil {
 			return
 		}
@@ -276,7 +276,7 @@ func (r *round) stageSpan(ctx context.Context, f store.File, s span, stage write
 		var wg sync.WaitGroup
 		wg.Go(func() {
 			defer close(pieces)
-			fetched = r.fetch(ctx, f, s, func(ctx context.Context, p piece) error { return queue(ctx, pieces, p) })
+			fetched = r.fetch(ctx, f, s, func(ctx context.Context, p piece) error { return r.queue(ctx, pieces, p) })
 		})
 		for p := range pieces {
 			write(p)
@@ -352,14 +352,20 @@ func permanent(err error) bool {
 }
 
 // queue passes a piece to the writing goroutine.
-func queue(ctx context.Context, out chan<- piece, p piece) error {
+func (r *round) queue(ctx context.Context, out chan<- piece, p piece) error {
 	select {
 	case out <- p:
 		return nil
 	case <-ctx.Done():
-		buffers.Put(p.buf)
+		r.release(p)
 		return ctx.Err()
 	}
+}
+
+// release frees a piece that was staged or dropped.
+func (r *round) release(p piece) {
+	r.meter.arriving.Add(-int64(p.n))
+	buffers.Put(p.buf)
 }
 
 // fetchRange reads [*at, end) and advances *at. It fails if no data arrives for ProgressTimeout. Time spent on the disk
@@ -397,6 +403,7 @@ func (r *round) fetchRange(ctx context.Context, f store.File, at *int64, end int
 		}
 		return &statusError{res.StatusCode, string(text)}
 	}
+	body := &arrivingBody{in: res.Body, meter: r.meter}
 	for *at < end {
 		want := int(min(bufferSize, end-*at))
 		if !r.frozen {
@@ -408,7 +415,7 @@ func (r *round) fetchRange(ctx context.Context, f store.File, at *int64, end int
 			quiet.Reset(r.m.cfg.ProgressTimeout)
 		}
 		buf := buffers.Get().(*[bufferSize]byte)
-		n, err := readSome(res.Body, buf[:want], quiet, r.m.cfg.ProgressTimeout)
+		n, err := readSome(body, buf[:want], quiet, r.m.cfg.ProgressTimeout)
 		if n == 0 {
 			buffers.Put(buf)
 			return orCause(ctx, err)

@@ -1,6 +1,9 @@
 package transfer
 
 import (
+	"io"
+	"net/http/httputil"
+	"strings"
 	"testing"
 	"time"
 
@@ -27,6 +30,32 @@ func TestProgressClearsOldError(t *testing.T) {
 	r.meter.passBytes.Store(1)
 	if p := r.progress(); p.LastError != "" {
 		t.Errorf("a running copy still reports %q", p.LastError)
+	}
+}
+
+// stalledLink calls its function when a read would have to wait for more data.
+type stalledLink func()
+
+func (stalled stalledLink) Read([]byte) (int, error) {
+	stalled()
+	return 0, io.ErrUnexpectedEOF
+}
+
+func TestProgressIncludesAnIncompleteChunk(t *testing.T) {
+	const sent = 64 << 10
+	r := idleRun(&Mover{})
+	r.snapshot.Store(&move.State{Phase: move.Copying, Total: bufferSize, Missing: bufferSize})
+	var shown cluster.Bytes
+	chunk := httputil.NewChunkedReader(io.MultiReader(strings.NewReader("40000\r\n"+strings.Repeat("x", sent)),
+		stalledLink(func() { shown = r.progress().Done })))
+	buf := new([bufferSize]byte)
+	n, _ := io.ReadFull(&arrivingBody{in: chunk, meter: r.files.meter}, buf[:])
+	if shown != sent {
+		t.Errorf("status showed %d bytes while the link stalled, want %d", shown, sent)
+	}
+	(&round{fileCopy: r.files}).release(piece{buf: buf, n: n})
+	if done := r.progress().Done; done != 0 {
+		t.Errorf("%d dropped bytes still count as copied", done)
 	}
 }
 
