@@ -54,6 +54,10 @@ func (s copySpan) sharers(link []copySpan) (mean float64) {
 // span without a rate.
 func copySpans(c *snapshot.Cluster) (spans []copySpan) {
 	for _, m := range c.RecentMoves {
+		// A log's statistics arrive just after its flip. Until then, the link would appear to have carried less.
+		if m.Kind == cluster.OutcomeFlipped && m.Stats.Duration == 0 && c.Topics[m.Partition.Topic].Store == "" {
+			m.Stats.Bytes, m.Stats.Duration = c.Live.Sizes[m.Partition], m.EndedAt.Sub(m.StartedAt)
+		}
 		if took := m.Stats.Duration; took > 0 && yieldsRate(m.Stats) {
 			spans = append(spans, copySpan{
 				source: m.Source, destination: m.Destination, from: m.EndedAt.Add(-took), to: m.EndedAt,

@@ -165,3 +165,13 @@ func TestSpanCoversThePeriodOfItsRate(t *testing.T) {
 		}
 	}
 }
+
+func TestFlippedMoveCountsBeforeItsStatisticsArrive(t *testing.T) {
+	c := queuedFleet(1, 1)
+	m := &c.RecentMoves[0]
+	c.Live.Sizes[m.Partition] = m.Stats.Bytes
+	m.Kind, m.StartedAt, m.Stats = cluster.OutcomeFlipped, m.EndedAt.Add(-m.Stats.Duration), cluster.MoveStats{}
+	if got := measureLinks(copySpans(c), c.Live.Now).rate; got != mib {
+		t.Errorf("the link's rate is %g, want 1 MiB/s", got)
+	}
+}
