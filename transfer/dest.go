@@ -359,7 +359,8 @@ func (m *Mover) reservedBytes(except cluster.PartitionID) (n cluster.Bytes) {
 		p := r.progress()
 		copying := p.Phase == cluster.PhaseCatchingUp || p.Phase == cluster.PhaseFrozen
 		if copying && p.Partition != except && (m.cfg.Disks == nil || m.cfg.Disks.Shared(p.Partition, except)) {
-			n += r.forecast.growth(p.Lag)
+			// The lag omits the bytes that have arrived but are not on the disk yet.
+			n += r.forecast.growth(p.Lag + cluster.Bytes(r.meter.arriving.Load()))
 		}
 	}
 	return n
