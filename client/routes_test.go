@@ -24,7 +24,7 @@ func node(id string, alive, draining bool) *planev1.Change {
 	return &planev1.Change{Change: &planev1.Change_Node{Node: n}}
 }
 
-func nobody() string { return "" }
+func noPreference() string { return "" }
 
 func owned(index uint32, owner string) *planev1.Change {
 	return &planev1.Change{Change: &planev1.Change_Assignment{Assignment: &planev1.Assignment{
@@ -36,7 +36,7 @@ func TestDataAsksLivingNodes(t *testing.T) {
 	tab := newTable()
 	want := func(addresses ...string) {
 		t.Helper()
-		got, err := tab.agents(t.Context(), 0, nobody)
+		got, err := tab.agents(t.Context(), 0, noPreference)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -54,7 +54,7 @@ func TestDataAsksLivingNodes(t *testing.T) {
 		{Change: &planev1.Change_NodeRemoved{NodeRemoved: "draining"}}}})
 	want("owner:7500", "good:7500")
 	tab.apply(Event{Revision: 4, Reset: true, Changes: []*planev1.Change{node("dead", false, false)}})
-	if got, err := tab.agents(t.Context(), 0, nobody); err == nil {
+	if got, err := tab.agents(t.Context(), 0, noPreference); err == nil {
 		t.Errorf("a cluster of dead nodes: %v, want an error", got)
 	}
 }
@@ -64,11 +64,11 @@ func TestAgentsAreWaitedFor(t *testing.T) {
 	tab := newTable()
 	done := make(chan []string)
 	go func() {
-		list, _ := tab.agents(t.Context(), time.Minute, nobody)
+		list, _ := tab.agents(t.Context(), time.Minute, noPreference)
 		done <- list
 	}()
 	tab.fail(&UnreachableError{Party: "controller"})
-	if _, err := tab.agents(t.Context(), 0, nobody); err == nil {
+	if _, err := tab.agents(t.Context(), 0, noPreference); err == nil {
 		t.Error("without patience an unreachable cluster is an error at once")
 	}
 	tab.apply(Event{Revision: 1, Reset: true, Changes: []*planev1.Change{node("a", true, false)}})

@@ -425,7 +425,8 @@ func (r *reconciler) begin(ctx context.Context, k taskKey, t *task) bool {
 }
 
 // reportBeforeOpening puts ActReport before ActOpen, for a log whose creation has failed before. The controllers may
-// reassign such a log, so it must accept no records until they have recorded it as open here (I1).
+// assign a log that was never created to another node. So the log must accept no records until the controllers have
+// recorded that the log is open on this node (I1).
 func reportBeforeOpening(actions []Action) {
 	open := slices.IndexFunc(actions, func(a Action) bool { return a.Kind == ActOpen })
 	report := slices.IndexFunc(actions, func(a Action) bool { return a.Kind == ActReport })

@@ -28,7 +28,7 @@ func audited(t *testing.T) (c *auditCase, release func()) {
 	return c, release
 }
 
-// doubted waits until a has asked the owner in vain, and checks that it keeps its copy.
+// doubted waits until the node has failed to get the owner's confirmation, and checks that the old copy is kept.
 func (n *node) doubted(cause string) {
 	n.t.Helper()
 	eventually.Holds(n.t, "the owner is doubted: "+cause, func() bool {

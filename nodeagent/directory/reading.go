@@ -161,7 +161,7 @@ func fenceChecked(dir string, at files, position uint64) error {
 func accessChanged(dir, before string) bool { return before != "" && treeaudit.Access(dir) != before }
 
 // predates reports whether an entry has changed since the mark. Fencing renames the root, or the entries of a mount
-// point, which alters their change times, so their modification times are compared instead.
+// point. A rename updates the change time, so predates compares the modification time of a renamed entry instead.
 func (m checkedMark) predates(at files, path string, info fstree.Info) bool {
 	s, mounted := stampOf(info), at.mounted()
 	switch {

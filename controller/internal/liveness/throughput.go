@@ -60,8 +60,8 @@ func (h *copyHistory) observe(before, after *planev1.HeartbeatRequest, from, to 
 	}
 }
 
-// read returns the throughput history. It omits the intervals that ended less than one ThroughputStep ago, because some
-// nodes have yet to report their bytes for that time.
+// read returns the throughput history. The history stops at least one ThroughputStep before now, because some nodes
+// have yet to report the bytes that were copied since then.
 func (h *copyHistory) read(now time.Time) Throughput {
 	end := h.intervalAt(now) - 1
 	first := max(0, end-throughputSteps)

@@ -94,7 +94,7 @@ func TestSmallDrainDoesNotWaitForALargeOne(t *testing.T) {
 	}
 }
 
-// copy_rate_per_node limits each destination, so a source is as fast as max_moves_per_node of them.
+// copy_rate_per_node limits each destination, so a source is as fast as max_moves_per_node destinations together.
 func TestThrottledSourceFeedsSeveralDestinations(t *testing.T) {
 	for name, tc := range map[string]struct {
 		sources int

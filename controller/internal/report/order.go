@@ -62,8 +62,8 @@ func sortByKey[T any](items []T, name func(T) string, descending bool, key func(
 	return sorted
 }
 
-// sizeKey returns the sort key of a size. A zero that is in doubt may only mean that a report is missing, so its key is
-// NaN, which sorts last.
+// sizeKey returns the sort key of a size. If inDoubt is set, a size of zero may only mean that a node's report is
+// missing. The key of such an unknown size is NaN, which sorts last.
 func sizeKey(bytes uint64, inDoubt bool) float64 {
 	if bytes == 0 && inDoubt {
 		return math.NaN()

@@ -165,7 +165,7 @@ func (s *survey) checkContainers() {
 }
 
 // checkDependencies blocks a move or a conversion if a service requires a healthy dependency that is now unhealthy or
-// restarting. The next start would wait for that dependency in vain.
+// restarting. The next start would wait for the dependency to become healthy, and then fail.
 func (s *survey) checkDependencies(now time.Time) {
 	observed := s.observed(now)
 	for _, name := range s.services {

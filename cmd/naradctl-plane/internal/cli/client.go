@@ -177,22 +177,22 @@ func callWithin[Q, R any](
 
 // explain returns the refusal in err, or adds a remedy if no server was reachable.
 func (a *app) explain(err error) error {
-	var nobody *client.UnreachableError
+	var unreachable *client.UnreachableError
 	switch {
 	case err == nil:
 		return nil
 	case errors.Is(err, client.ErrNoAgent):
 		return fmt.Errorf("%w: start one; %q prints the command", client.ErrNoAgent, cmdline.Status)
-	case errors.As(err, &nobody):
+	case errors.As(err, &unreachable):
 		flag := "--addr"
 		switch {
 		case a.joining:
 			flag = "--join"
-		case nobody.Party == "agent":
+		case unreachable.Party == "agent":
 			flag = "--agent"
 		}
-		said := fmt.Errorf("%w (%s)", err, a.remedy(nobody, flag))
-		if a.toAgents && nobody.Party == "controller" {
+		said := fmt.Errorf("%w (%s)", err, a.remedy(unreachable, flag))
+		if a.toAgents && unreachable.Party == "controller" {
 			said = fmt.Errorf("%w; to reach an agent without the controllers, use --agent HOST:PORT", said)
 		}
 		if errors.Is(err, context.DeadlineExceeded) {
@@ -223,9 +223,9 @@ func (a *app) explain(err error) error {
 }
 
 // remedy returns advice for when no server was reachable. flag is the flag that selects other addresses.
-func (a *app) remedy(nobody *client.UnreachableError, flag string) string {
+func (a *app) remedy(unreachable *client.UnreachableError, flag string) string {
 	said := func(words string) bool {
-		return slices.ContainsFunc(nobody.Attempts, func(t client.Attempt) bool {
+		return slices.ContainsFunc(unreachable.Attempts, func(t client.Attempt) bool {
 			return t.Err != nil && strings.Contains(t.Err.Error(), words)
 		})
 	}
@@ -247,5 +247,5 @@ func (a *app) remedy(nobody *client.UnreachableError, flag string) string {
 	case said("x509: "), said("tls: "):
 		return "the TLS handshake failed: both certificates must be valid and signed by the same CA"
 	}
-	return "is it running? other addresses: " + flag + a.restoreHint(nobody)
+	return "is it running? other addresses: " + flag + a.restoreHint(unreachable)
 }

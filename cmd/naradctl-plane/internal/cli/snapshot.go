@@ -139,7 +139,7 @@ func receiveSnapshot(ctx context.Context, c planev1connect.ClusterServiceClient,
 func (a *app) eachController(
 	ctx context.Context, fn func(context.Context, planev1connect.ClusterServiceClient) error,
 ) error {
-	var nobody client.UnreachableError
+	var unreachable client.UnreachableError
 	for _, address := range a.addrs {
 		c, err := a.connectOne(address)
 		if err != nil {
@@ -153,10 +153,11 @@ func (a *app) eachController(
 		if r := cluster.ReasonOf(wire.ErrorFromConnect(err)); r != 0 && r != cluster.ReasonNoLeader {
 			return a.explain(err)
 		}
-		nobody.Attempts = append(nobody.Attempts, client.Attempt{Address: strings.TrimSpace(address), Err: err})
+		attempt := client.Attempt{Address: strings.TrimSpace(address), Err: err}
+		unreachable.Attempts = append(unreachable.Attempts, attempt)
 	}
-	nobody.Party = "controller"
-	return a.explain(&nobody)
+	unreachable.Party = "controller"
+	return a.explain(&unreachable)
 }
 
 func (a *app) snapshotShowCommand() *cobra.Command {

@@ -92,9 +92,9 @@ func isLoopbackAddress(address string) bool {
 
 // restoreHint returns advice to restore the controllers, as a suffix for the error that no controller answers. A
 // cluster on loopback gets no such advice, because it has no hosts to set up.
-func (a *app) restoreHint(nobody *client.UnreachableError) string {
+func (a *app) restoreHint(unreachable *client.UnreachableError) string {
 	remote := func(t client.Attempt) bool { return !isLoopbackAddress(t.Address) }
-	if a.joining || nobody.Party != "controller" || !slices.ContainsFunc(nobody.Attempts, remote) {
+	if a.joining || unreachable.Party != "controller" || !slices.ContainsFunc(unreachable.Attempts, remote) {
 		return ""
 	}
 	return "; if the controllers' disks are lost, " + cluster.RestoreAdvice

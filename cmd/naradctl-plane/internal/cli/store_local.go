@@ -68,8 +68,8 @@ A service that a move has frozen is refused, because another host may have taken
 
 // suggestLocal adds the advice to run "store local list" if err means that no controller or no leader is available.
 func suggestLocal(err error) error {
-	nobody, unreachable := errors.AsType[*client.UnreachableError](err)
-	if unreachable && nobody.Party == "controller" || cluster.ReasonOf(err) == cluster.ReasonNoLeader {
+	unreachable, ok := errors.AsType[*client.UnreachableError](err)
+	if ok && unreachable.Party == "controller" || cluster.ReasonOf(err) == cluster.ReasonNoLeader {
 		return cmdline.Errorf("%w\nto see a host's services without the controllers, run there: sudo %s", err,
 			cmdline.StoreLocalList)
 	}

@@ -151,7 +151,7 @@ func (n *agentNode) storesRoot(name, address string) (string, error) {
 		return root, err
 	}
 	if _, err := os.Stat(filepath.Join(root, name)); n.cfg.StoresDir == "" && errors.Is(err, os.ErrNotExist) {
-		root = besideDataDir(dataDir)
+		root = defaultStoresParent(dataDir)
 	}
 	if _, err := os.Stat(root); !errors.Is(err, os.ErrNotExist) {
 		return root, err
@@ -160,8 +160,8 @@ func (n *agentNode) storesRoot(name, address string) (string, error) {
 	return root, errors.Join(os.MkdirAll(root, 0o711), os.Chmod(root, 0o711))
 }
 
-// besideDataDir returns the default parent of a built-in driver's store.
-func besideDataDir(dataDir string) string {
+// defaultStoresParent returns the default parent of a built-in driver's store.
+func defaultStoresParent(dataDir string) string {
 	const packaged = "/var/lib/naradctl-plane"
 	if dataDir == packaged+"/agent" {
 		return packaged + "-stores"

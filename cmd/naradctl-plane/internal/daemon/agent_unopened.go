@@ -48,7 +48,7 @@ func (n *agentNode) rememberStores() error {
 func (n *agentNode) unopenedStores() []string {
 	dirs := slices.Clone(n.knownStoreDirs)
 	dataDir, _ := filepath.Abs(n.cfg.DataDir) // without a working directory, the stores would not have opened
-	for _, root := range []string{filepath.Join(dataDir, "stores"), besideDataDir(dataDir), n.cfg.StoresDir} {
+	for _, root := range []string{filepath.Join(dataDir, "stores"), defaultStoresParent(dataDir), n.cfg.StoresDir} {
 		entries, _ := os.ReadDir(root) // most of these do not exist
 		for _, e := range entries {
 			dirs = append(dirs, filepath.Join(root, e.Name()))
