@@ -107,8 +107,8 @@ func (a *app) tlsInitCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "init",
 		Short: "Create a CA for a cluster",
-		Long: `Create a CA as ca.crt and ca.key. Every daemon and client needs ca.crt. Only "tls issue" needs
-ca.key: anyone who has it can get full access to the cluster.
+		Long: `Create a CA as ca.crt and ca.key. Every daemon and client needs ca.crt. Only commands that sign
+certificates need ca.key. Keep the key secret, because its holder can get full access to the cluster.
 
 --renew extends the CA and keeps its key, so existing certificates stay valid until their own expiry.`,
 		Example: "  naradctl-plane tls init --dir pki\n  naradctl-plane tls init --dir pki --renew",

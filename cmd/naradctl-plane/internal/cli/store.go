@@ -53,7 +53,7 @@ ADDRESS is unix:/path, a loopback host:port, exec:FILE, postgresql or redis. The
 commands, in which {partition}, {topic}, {index}, {directory} and {key} are substituted. Data loss
 can only be detected with --write and --read.
 
-The exit code is 0 if all checks pass, and 3 otherwise.`,
+The exit code is 0 if all checks pass, 3 if a check fails, and 1 if the checks cannot run.`,
 		Example: `  naradctl-plane store test unix:/run/tenants.sock \
     --write 'curl -sf -d {key} http://127.0.0.1:8080/{partition}' \
     --read 'curl -sf http://127.0.0.1:8080/{partition} | grep -qw {key}'
