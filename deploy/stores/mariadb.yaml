@@ -51,19 +51,19 @@ offer: |
     given=$(my_print_defaults --mysqld | awk -F= -v OFS== '{ gsub("-", "_", $1); print substr($0, 3) }')
     outside=$(printf '%s\n' "$given" | grep -vF '={directory}/' |
       sed -En 's#^(innodb_(data_home_dir|log_group_home_dir|undo_directory)|aria_log_dir_path|log_bin|relay_log)=(\.\.)?/.*#\1#p')
-    [ -z "$outside" ] || fail $outside "names files outside the data directory, which would not move: put them inside"
+    [ -z "$outside" ] || fail $outside "names files outside the data directory, which would not move: put the files in the data directory"
     ! printf '%s\n' "$given" | grep -Eiqx 'wsrep_on(=(on|1|true))?' || fail "the server is a Galera member: add a member instead"
     mariadbd --version | sed -E 's/.* Ver ([0-9.]+).*/version \1/'
     echo "$options"
     exit
   fi
   refusal=$(sql 'do 0' 2>&1) ||
-    fail "cannot log in as root ($refusal): if it has a password, put a [client] section with it into $login, with mode 600"
+    fail "cannot log in as root ($refusal): if root has a password, put the password in a [client] section of $login, with mode 600"
   outside=$(sql "select lower(variable_name) from information_schema.global_variables
     where variable_name in ('innodb_data_home_dir', 'innodb_log_group_home_dir', 'innodb_undo_directory',
       'aria_log_dir_path', 'log_bin_basename', 'relay_log_basename')
     and (variable_value like '/%' and locate(@@datadir, concat(variable_value, '/')) <> 1 or variable_value like '../%')")
-  [ -z "$outside" ] || fail $outside "names files outside the data directory, which would not move: put them inside"
+  [ -z "$outside" ] || fail $outside "names files outside the data directory, which would not move: put the files in the data directory"
   [ "$(sql 'select @@wsrep_on')" = 0 ] || fail "the server is a Galera member: add a member instead of moving this one"
   sql "select concat('version ', substring_index(@@version, '-', 1))
     union select concat('port ', @@port) from dual where not @@skip_networking

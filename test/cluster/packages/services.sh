@@ -128,7 +128,7 @@ say "dry runs block on what would fail later"
 blocked pg "container pg is missing"
 ssh db-2 'mkdir /tmp/other; tar -C /tmp/other -c . | podman import -q - localhost/app:2'
 create_pg db-2 app:2
-blocked pg "another image"
+blocked pg "a different image"
 create_pg db-2 --restart always app:1
 blocked pg "restart policy always"
 create_pg db-2 app:1

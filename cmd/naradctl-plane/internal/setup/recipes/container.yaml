@@ -73,7 +73,7 @@ offer: |
   hashed() { while IFS= read -r line; do echo "setting $(printf %s "$line" | sha256sum | cut -c 1-16) ${line%%=*}"; done; }
   policy=$(show '{{.HostConfig.RestartPolicy.Name}}')
   case $policy in "" | no) ;; *)
-    fail "restart policy $policy could start the old container after a reboot: change it to no; the agent restarts it"
+    fail "restart policy $policy could start the old container after a reboot: use --restart=no; the agent restarts the container"
   esac
   [ "$(show '{{.HostConfig.AutoRemove}}')" = false ] || fail "a stop would remove container {topic}: create it without --rm"
   target=$(show '{{range .Mounts}}{{if eq .Source "{directory}"}}{{.Destination}}{{end}}{{end}}')
@@ -122,7 +122,7 @@ preflight: |
   [ "$running" = false ] || fail "container {topic} already runs here: choose another node, or stop it if it is unused"
   policy=$(show '{{.HostConfig.RestartPolicy.Name}}')
   case $policy in "" | no) ;; *)
-    fail "restart policy $policy could start container {topic} without the agent: change it to no"
+    fail "restart policy $policy could start container {topic} without the agent: use --restart=no"
   esac
   [ "$(show '{{.HostConfig.AutoRemove}}')" = false ] || fail "a stop would remove container {topic}: create it without --rm"
   target=$(show '{{range .Mounts}}{{if eq .Source "{directory}"}}{{.Destination}}{{end}}{{end}}')
@@ -139,9 +139,9 @@ preflight: |
   printf '%s\n' "$offer" "$published" | while read -r key value; do
     case $key in
     target) [ "$target" = "$value" ] ||
-      fail "container {topic} must mount {directory} at $value: create it so, or move with --dir to the path that it mounts" ;;
+      fail "container {topic} must mount {directory} at $value: create the container with that mount, or move with --dir to the mounted path" ;;
     layers) [ "$layers" = "$value" ] ||
-      fail "container {topic} has another image than on the source: pull that one by its digest, and create the container again" ;;
+      fail "container {topic} has a different image than on the source: pull the source's image by its digest, and create the container again" ;;
     port)
       used=$(ss -Hln "--${value##*/}" "sport = :${value%%/*}")
       [ -z "$used" ] || fail "port ${value%%/*} is in use by another server: choose another node or port" ;;

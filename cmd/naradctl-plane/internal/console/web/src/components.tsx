@@ -33,7 +33,7 @@ export function Title({ text, badge, children }: Children & { text: string; badg
 interface CardProps extends Children {
   title: string;
   note?: ComponentChildren;
-  /** The card is all that its page has, so the page's title is enough. */
+  /** The page has no other card, so the page's title serves as the card's title. */
   untitled?: boolean;
 }
 

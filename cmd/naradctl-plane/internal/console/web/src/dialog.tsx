@@ -30,7 +30,7 @@ export interface Action {
   run: (input: Input, requestId: string) => Promise<unknown>;
 }
 
-/** Why the cluster would refuse every action of this user. It is empty if it would not, or if that is unknown. */
+/** Why the cluster would refuse every action of this user. Empty if the user may act, or if the role is unknown. */
 export const Forbidden = createContext("");
 
 export function ActionButton({ action }: { action: Action }) {

@@ -7,7 +7,7 @@ import { numberParam, param, setParams } from "./route";
 /** Maps the names of the sortable columns to the API's sort keys. The first is the default. */
 export type Orders<O> = Record<string, O>;
 
-/** Returns a name as the URL has it. Nodes and partitions share "disk-use", which bookmarks rely on. */
+/** Returns a column's name in the URL. Nodes and partitions share "disk-use", which bookmarks rely on. */
 const slug = (name: string) => name.replace("Owner's ", "").toLowerCase().replaceAll(" ", "-");
 
 /** Returns the order in the URL parameter sort: a column, with a leading minus sign if it is descending. */

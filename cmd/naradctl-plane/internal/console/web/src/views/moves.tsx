@@ -16,7 +16,7 @@ import { CopyThroughput } from "./throughput";
 
 const historyLimit = 500;
 const MoveLink = ({ id }: { id?: bigint }) => <a href={`#/moves/${id}`}>#{String(id)}</a>;
-/** The destination measures a move only if it completes it. */
+/** Returns a move's statistics, which exist only if the destination completed the move. */
 const statsOf = (m: MoveRecord) => (m.stats?.duration && milliseconds(m.stats.duration) > 0 ? m.stats : undefined);
 
 function Phase({ of: { progress, stalledFor } }: { of: Move }) {

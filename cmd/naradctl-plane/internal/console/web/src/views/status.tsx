@@ -29,7 +29,7 @@ export function Verdict({ of, name }: { of: ClusterVerdict; name?: string }) {
   );
 }
 
-/** An entry that does not change the verdict is still no good news. */
+/** Labels an entry. If its verdict is OK, the label is Warning or Note, because the entry still needs attention. */
 function Severity({ of: g }: { of: StatusGroup }) {
   if (g.verdict !== ClusterVerdict.OK) return <Verdict of={g.verdict} />;
   return g.summary.startsWith("warning:") ? <Badge tone="warn">Warning</Badge> : <Badge tone="note">Note</Badge>;
