@@ -22,8 +22,9 @@ const (
 	// footprintSettle is the time after the last checkpoint. It includes a forced garbage collection, and a pass of the
 	// agent's monitor, whose first read of a changed file writes its access time.
 	footprintSettle = 4 * time.Minute
-	// footprintWindow is one cycle of the scrub of 10,000 small logs, with its rest.
-	footprintWindow = 390 * time.Second
+	// footprintWindow spans whole periods of the recurring work, so that the result does not depend on when the window
+	// starts: two backups of the controllers, and about three cycles of the scrub of 10,000 small logs.
+	footprintWindow = 20 * time.Minute
 )
 
 // footprints measures idle daemons. Each cluster has three controllers, and one agent that owns all partitions. The
