@@ -153,6 +153,10 @@ say "the product is removed once it manages nothing"
 exits 3 "retire it first" naradctl-plane setup db-1 --remove --yes
 exits 3 "still manages shop" naradctl-plane setup db-1 db-2 --remove --yes
 ssh root@client systemctl stop writer
+# The removal would keep the deleted topic's copies. Their retention starts again with each restart of an agent.
+for h in db-1 db-2; do
+  eventually ssh "root@$h" 'test -z "$(find /var/lib/naradctl-plane/agent/store/quarantine -type f)"'
+done
 prints released naradctl-plane store release shop
 follow
 exits 2 "confirm with --yes" naradctl-plane setup db-1 db-2 --remove
@@ -165,7 +169,10 @@ prints "an old copy" naradctl-plane setup db-1 db-2 --remove --yes
 for h in db-1 db-2; do
   ssh "root@$h" 'find /etc /usr /var/lib -xdev -path "*naradctl*" ! -path "/var/lib/naradctl-plane-stores*" ! -path "*.away/*"' | tee -a /tmp/left
 done
-[ ! -s /tmp/left ]
+# Only db-1 keeps its gate, which stops the unit from starting on the old copy.
+gate=/etc/systemd/system/postgresql@15-main.service.d/naradctl-plane-gate.conf
+grep -qF "db-1: $gate (" /tmp/output
+[ "$(cat /tmp/left)" = $gate ]
 [ "$(naradctl-plane context list | wc -l)" = 1 ]
 eventually no_ssh
 
