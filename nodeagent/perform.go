@@ -212,7 +212,8 @@ func (f *Performer) retire(
 	if err := f.Store.Quarantine(p, id); err != nil {
 		return 0, "", err
 	}
-	f.Log.Info("topic deleted, copy quarantined", zap.Stringer("partition", p))
+	f.Log.Info("topic deleted, copy quarantined (the data of a released service stays in place)",
+		zap.Stringer("partition", p))
 	f.Changed(p)
 	return 0, "", nil
 }
