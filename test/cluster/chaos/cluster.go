@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -113,7 +114,9 @@ type run struct {
 	outages    sync.WaitGroup
 	claimed    sync.Map // resources that a long fault is using
 	rolledBack sync.Map // the names of the partitions whose owner's disk was rolled back
-	increments sync.Map // counter values that the service has acknowledged, and where
+	// startBroken is set once a step has made the service's start fail or hang on all hosts.
+	startBroken atomic.Bool
+	increments  sync.Map // counter values that the service has acknowledged, and where
 
 	operators chan func(context.Context)
 	mu        struct {

@@ -34,7 +34,7 @@ type sample struct {
 	lastOK map[string]time.Time // by partition, from the prober
 	// faulty names the daemons and partitions that an injected fault currently affects.
 	faulty []string
-	// awaitingDiscard holds the findings about copies that are rightly kept after an injected rollback.
+	// awaitingDiscard holds the findings about copies that are rightly kept after an injected fault.
 	awaitingDiscard []*planev1.StatusFinding
 }
 
@@ -217,7 +217,7 @@ func (r *run) sample(ctx context.Context) (sample, bool) {
 			s.lastOK = r.prober.results()
 			s.faulty = faulty
 			for _, f := range s.status.GetFindings() {
-				if r.keptAfterRollback(f.GetPartition(), f.GetText()) {
+				if r.keptAfterFault(f.GetPartition(), f.GetText()) {
 					s.awaitingDiscard = append(s.awaitingDiscard, f)
 				}
 			}

@@ -108,6 +108,9 @@ func breakCommand(how string) func(*run, context.Context, Step) error {
 			return errors.New("no destination is running")
 		}
 		command := []string{"start", "stop", "check"}[s.Choice%3]
+		if command == "start" {
+			r.startBroken.Store(true)
+		}
 		trigger := r.servicePath(command + "." + how)
 		if err := os.WriteFile(trigger, nil, 0o600); err != nil {
 			return err

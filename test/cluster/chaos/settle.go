@@ -116,22 +116,25 @@ func (r *run) poll(ctx context.Context, what string, fn func(context.Context) er
 // discardable matches the reasons for which faults make a node keep data until an operator decides.
 var discardable = regexp.MustCompile(`log was rolled back|topic scratch\S* was deleted.*out of contact`)
 
-// keptAfterRollback reports whether a copy of a partition is what a move had staged before its source's disk was rolled
-// back.
-func (r *run) keptAfterRollback(partition, reason string) bool {
+// keptAfterFault reports whether an injected fault explains why a move's copy is kept. Either the service could start
+// on neither node, or the source's disk was rolled back. In both cases the source cannot confirm that it has the data.
+func (r *run) keptAfterFault(partition, reason string) bool {
+	if partition == servicePartition && strings.Contains(reason, "was rolled back, and the service did not start on") {
+		return r.startBroken.Load()
+	}
 	_, rolledBack := r.rolledBack.Load(partition)
 	return rolledBack && strings.Contains(reason, "the owner's copy did not come from this one")
 }
 
-// discardRolledBack deletes the copies that are kept because a step had rolled back their owner's disk, and the
-// offline writes to deleted scratch topics. The ledger still has to find every record that the rollback did not take.
-func (r *run) discardRolledBack(ctx context.Context) {
+// discardKept deletes the copies that are kept because of an injected fault, and the offline writes to deleted
+// scratch topics. The ledger still has to find every record that a rollback did not take.
+func (r *run) discardKept(ctx context.Context) {
 	// Errors are ignored, because atRest calls this function again.
 	list, _ := call(ctx, r, harness.Clients.ListCopies, &planev1.ListCopiesRequest{})
 	for _, c := range list.GetCopies() {
 		p, reason := c.GetPartition(), c.GetReason()
 		name := cluster.FormatPartition(p.GetTopic(), p.GetIndex())
-		if c.GetKept() && (discardable.MatchString(reason) || r.keptAfterRollback(name, reason)) {
+		if c.GetKept() && (discardable.MatchString(reason) || r.keptAfterFault(name, reason)) {
 			_, _ = call(ctx, r, harness.Clients.RemoveCopy, &planev1.RemoveCopyRequest{
 				NodeId: c.GetNodeId(), Topic: p.GetTopic(), Index: p.GetIndex(), Identity: c.GetIdentity(),
 			})
@@ -140,7 +143,7 @@ func (r *run) discardRolledBack(ctx context.Context) {
 }
 
 func (r *run) atRest(ctx context.Context) error {
-	r.discardRolledBack(ctx)
+	r.discardKept(ctx)
 	members, err := r.cluster.API.Members(ctx)
 	if err != nil {
 		return err
