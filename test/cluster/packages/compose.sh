@@ -20,6 +20,9 @@ up() { in_project db-1 "$1" 'docker compose up -d -t 10 --quiet-pull 2>&1 | tail
 move() { naradctl-plane cluster move start "$1/0" --to "$2" --wait --timeout 10m; }
 blocked() { exits 3 "$2" naradctl-plane cluster move start "$1/0" --to db-2 --dry-run; }
 quoted() { grep -o "\"[^\"]*$1[^\"]*\"" /tmp/output | head -n 1 | tr -d '"'; } # the printed command that contains a word
+discard_original() { # runs the command that status has printed for the copy from before a failed start
+  bash -c "$(grep 'did not come from' /tmp/output | grep -o 'naradctl-plane cluster partition discard [^"]*') --yes"
+}
 healthy() { eventually prints OK naradctl-plane cluster status --check; }
 
 put() { # put PROJECT: writes to whichever host accepts it, and notes the acknowledged order and its time in the ledger
@@ -138,14 +141,20 @@ strike() { # strike PHASE FAULT HOST
   naradctl-plane cluster move start cloud/0 --to "$to" >/dev/null 2>&1
   "$1"
   "$2" "${!3}"
-  local end=$((SECONDS + 300))
+  local end=$((SECONDS + 300)) changed=
   until naradctl-plane cluster moves 2>&1 | grep -q "no moves in flight" && has_all cloud "$to" 2>/dev/null; do
     # A start that the fault has ruined may need the operator's decision.
     naradctl-plane cluster status >/tmp/output 2>&1 || true
+    ! grep -q "failed start on $to has changed its files" /tmp/output || changed=yes
     ! grep -E "failed (to )?start" /tmp/output || naradctl-plane cluster move retry cloud/0 || true
     ((SECONDS < end))
     sleep 2
   done
+  # After a retry on changed files, the source keeps the original until the operator has checked the service.
+  [ -n "$changed" ] || return 0
+  eventually prints "may lack data that an old copy on $from has" naradctl-plane cluster status
+  eventually prints "partition discard cloud/0" naradctl-plane cluster status -o wide
+  discard_original
 }
 faults() {
   local fault from=db-1 to=db-2
@@ -279,7 +288,7 @@ vault() {
   ssh db-2 rm /etc/vault/broken
   naradctl-plane cluster move cancel vault/0
   eventually prints "did not come from this one" naradctl-plane cluster status -o wide
-  bash -c "$(grep 'did not come from' /tmp/output | grep -o 'naradctl-plane cluster partition discard [^"]*') --yes"
+  discard_original
   tar -C /tmp/image --exclude empty-mariadb -c . | $cli import - $REGISTRY/app:1
   $cli push -q $REGISTRY/app:1
   in_project db-1 vault 'docker compose pull -q'
