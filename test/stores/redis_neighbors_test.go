@@ -53,7 +53,8 @@ func TestBuiltinRedisIgnoresServerWithDefaultFileNames(t *testing.T) {
 	equal(t, "set", a.redis("set", "key", "ours"), "OK")
 	a.shutDown()
 	socket := filepath.Join(a.Dir, "other.sock")
-	other := exec.Command("redis-server", "--dir", a.p.Directory, "--save", "",
+	// The other server loads the dump, so it must be the same release.
+	other := exec.Command(a.Program("redis-server"), "--dir", a.p.Directory, "--save", "",
 		"--port", "0", "--unixsocket", socket, "--unixsocketperm", "777")
 	must.OK(t, other.Start())
 	t.Cleanup(func() { _, _ = other.Process.Kill(), other.Wait() })
