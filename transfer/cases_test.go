@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -16,6 +17,7 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer"
 	"github.com/naradctl/naradctl-plane/transfer/move"
+	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
 var errCrash = errors.New("crash")
@@ -268,8 +270,10 @@ func TestFlipByHand(t *testing.T) {
 func TestSameTargetAgain(t *testing.T) {
 	p, a, b, id := pair(t)
 	want := fill(t, a, id, "r", 100, 1000)
+	var moves []cluster.MoveID
 	for i := range 6 {
 		move := p.setTarget(id, "b")
+		moves = append(moves, move)
 		var calls atomic.Int64
 		eventually.Holds(t, "some way into the copy", func() bool {
 			return calls.Add(1) > int64(i)
@@ -291,6 +295,15 @@ func TestSameTargetAgain(t *testing.T) {
 	}
 	moved(t, p, id, "b")
 	checkHolds(t, b, id, want)
+	// A cancelled move passes its copy to the next move, which may be cancelled before it runs. An agent's reconciler
+	// settles such a copy, and the test's nodes have no reconciler.
+	for _, c := range b.copies() {
+		if move := cluster.MoveID(c.Identity); c.Place == store.Staged && slices.Contains(moves[1:], move) {
+			eventually.Holds(t, "the inherited copy is settled", func() bool {
+				return !b.mover.Busy(id) && b.mover.SettleStaged(t.Context(), id, move) == nil
+			})
+		}
+	}
 	eventually.Holds(t, "no staging is left", b.onlyServes)
 	eventually.Holds(t, "no marker is left", func() bool { return len(a.source.Marked()) == 0 })
 }
