@@ -13,6 +13,9 @@ const Enabled = false
 // Hit does nothing in this binary.
 func Hit(Event) error { return nil }
 
+// Wall returns the wall clock reading of now.
+func Wall(now time.Time) time.Time { return now.Round(0) }
+
 // Now is time.Now in this binary.
 func Now() time.Time { return time.Now() }
 

@@ -126,13 +126,16 @@ var patchedClock string
 
 func wallStepSeconds() int64 { return wallStep.Load() }
 
-// Now returns the time by which records expire. A test can offset it.
-func Now() time.Time {
+// Wall returns the wall clock reading of now, by which records are stamped and expire. A test can offset it.
+func Wall(now time.Time) time.Time {
 	if patchedClock != "" {
-		return time.Now()
+		return now.Round(0)
 	}
-	return time.Now().Add(time.Duration(wallStepSeconds()) * time.Second)
+	return now.Round(0).Add(time.Duration(wallStepSeconds()) * time.Second)
 }
+
+// Now returns Wall of the current time.
+func Now() time.Time { return Wall(time.Now()) }
 
 // Timeout returns d, unless a test has extended it with EnvPatient.
 func Timeout(d time.Duration) time.Duration {

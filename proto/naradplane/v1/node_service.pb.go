@@ -883,8 +883,11 @@ type HeartbeatRequest struct {
 	PacedMoves []uint64 `protobuf:"varint,170,rep,packed,name=paced_moves,json=pacedMoves,proto3" json:"paced_moves,omitempty"`
 	// A counter on the node's disk that rises when its logs have grown. Zero from older agents.
 	Generation uint64 `protobuf:"varint,230,opt,name=generation,proto3" json:"generation,omitempty"`
-	// How far the node's clock is ahead of the leader's; negative if it is behind. Absent up to one minute.
+	// How far the node's clock is ahead of the time that the leader has reported; negative if it is behind. Absent up to
+	// one minute.
 	ClockSkew *durationpb.Duration `protobuf:"bytes,231,opt,name=clock_skew,json=clockSkew,proto3" json:"clock_skew,omitempty"`
+	// The node's wall clock. It supersedes clock_skew, which older controllers read. Absent from older agents.
+	Time *timestamppb.Timestamp `protobuf:"bytes,232,opt,name=time,proto3" json:"time,omitempty"`
 	// The copies that the node does not serve. It supersedes orphans and rescued_copies, which older controllers read.
 	Copies *CopyReport `protobuf:"bytes,200,opt,name=copies,proto3" json:"copies,omitempty"`
 	// The program's version. Empty from older agents.
@@ -1228,6 +1231,13 @@ func (x *HeartbeatRequest) GetGeneration() uint64 {
 func (x *HeartbeatRequest) GetClockSkew() *durationpb.Duration {
 	if x != nil {
 		return x.ClockSkew
+	}
+	return nil
+}
+
+func (x *HeartbeatRequest) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
 	}
 	return nil
 }
@@ -2258,6 +2268,8 @@ type HeartbeatResponse struct {
 	// The leader's revision and clock when it answered. Absent from older controllers.
 	Revision uint64                 `protobuf:"varint,230,opt,name=revision,proto3" json:"revision,omitempty"`
 	Time     *timestamppb.Timestamp `protobuf:"bytes,231,opt,name=time,proto3" json:"time,omitempty"`
+	// The comparison of the hosts' clocks. Absent from older controllers.
+	ClockVote *ClockVote `protobuf:"bytes,232,opt,name=clock_vote,json=clockVote,proto3" json:"clock_vote,omitempty"`
 	// The cluster's feature level. Absent from controllers before level 6.
 	FeatureLevel  uint32 `protobuf:"varint,240,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2357,11 +2369,81 @@ func (x *HeartbeatResponse) GetTime() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *HeartbeatResponse) GetClockVote() *ClockVote {
+	if x != nil {
+		return x.ClockVote
+	}
+	return nil
+}
+
 func (x *HeartbeatResponse) GetFeatureLevel() uint32 {
 	if x != nil {
 		return x.FeatureLevel
 	}
 	return 0
+}
+
+// ClockVote tells an agent by which time records may expire. It is empty while the leader waits for hosts to report.
+type ClockVote struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The time that most hosts agree with, if there is one.
+	Agreed *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=agreed,proto3" json:"agreed,omitempty"`
+	// Otherwise, the earliest and the latest of the hosts' clocks.
+	Earliest      *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=earliest,proto3" json:"earliest,omitempty"`
+	Latest        *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=latest,proto3" json:"latest,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClockVote) Reset() {
+	*x = ClockVote{}
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClockVote) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClockVote) ProtoMessage() {}
+
+func (x *ClockVote) ProtoReflect() protoreflect.Message {
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClockVote.ProtoReflect.Descriptor instead.
+func (*ClockVote) Descriptor() ([]byte, []int) {
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *ClockVote) GetAgreed() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Agreed
+	}
+	return nil
+}
+
+func (x *ClockVote) GetEarliest() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Earliest
+	}
+	return nil
+}
+
+func (x *ClockVote) GetLatest() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Latest
+	}
+	return nil
 }
 
 // MoveOrder is an operator's instruction to the destination of a move.
@@ -2383,7 +2465,7 @@ type MoveOrder struct {
 
 func (x *MoveOrder) Reset() {
 	*x = MoveOrder{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[23]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2395,7 +2477,7 @@ func (x *MoveOrder) String() string {
 func (*MoveOrder) ProtoMessage() {}
 
 func (x *MoveOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[23]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2408,7 +2490,7 @@ func (x *MoveOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveOrder.ProtoReflect.Descriptor instead.
 func (*MoveOrder) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{23}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *MoveOrder) GetPartition() *Partition {
@@ -2465,7 +2547,7 @@ type WatchNodeRequest struct {
 
 func (x *WatchNodeRequest) Reset() {
 	*x = WatchNodeRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[24]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2477,7 +2559,7 @@ func (x *WatchNodeRequest) String() string {
 func (*WatchNodeRequest) ProtoMessage() {}
 
 func (x *WatchNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[24]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2490,7 +2572,7 @@ func (x *WatchNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchNodeRequest.ProtoReflect.Descriptor instead.
 func (*WatchNodeRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{24}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *WatchNodeRequest) GetNodeId() string {
@@ -2526,7 +2608,7 @@ type WatchNodeResponse struct {
 
 func (x *WatchNodeResponse) Reset() {
 	*x = WatchNodeResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[25]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2538,7 +2620,7 @@ func (x *WatchNodeResponse) String() string {
 func (*WatchNodeResponse) ProtoMessage() {}
 
 func (x *WatchNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[25]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2551,7 +2633,7 @@ func (x *WatchNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchNodeResponse.ProtoReflect.Descriptor instead.
 func (*WatchNodeResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{25}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *WatchNodeResponse) GetRevision() uint64 {
@@ -2633,7 +2715,7 @@ type WatchRoutesRequest struct {
 
 func (x *WatchRoutesRequest) Reset() {
 	*x = WatchRoutesRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[26]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2645,7 +2727,7 @@ func (x *WatchRoutesRequest) String() string {
 func (*WatchRoutesRequest) ProtoMessage() {}
 
 func (x *WatchRoutesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[26]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2658,7 +2740,7 @@ func (x *WatchRoutesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRoutesRequest.ProtoReflect.Descriptor instead.
 func (*WatchRoutesRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{26}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *WatchRoutesRequest) GetAfterRevision() uint64 {
@@ -2694,7 +2776,7 @@ type WatchRoutesResponse struct {
 
 func (x *WatchRoutesResponse) Reset() {
 	*x = WatchRoutesResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[27]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2706,7 +2788,7 @@ func (x *WatchRoutesResponse) String() string {
 func (*WatchRoutesResponse) ProtoMessage() {}
 
 func (x *WatchRoutesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[27]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2719,7 +2801,7 @@ func (x *WatchRoutesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRoutesResponse.ProtoReflect.Descriptor instead.
 func (*WatchRoutesResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{27}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *WatchRoutesResponse) GetRevision() uint64 {
@@ -2800,7 +2882,7 @@ type Snapshot struct {
 
 func (x *Snapshot) Reset() {
 	*x = Snapshot{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[28]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2812,7 +2894,7 @@ func (x *Snapshot) String() string {
 func (*Snapshot) ProtoMessage() {}
 
 func (x *Snapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[28]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2825,7 +2907,7 @@ func (x *Snapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Snapshot.ProtoReflect.Descriptor instead.
 func (*Snapshot) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{28}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Snapshot) GetFirst() bool {
@@ -2859,7 +2941,7 @@ type Delta struct {
 
 func (x *Delta) Reset() {
 	*x = Delta{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[29]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2871,7 +2953,7 @@ func (x *Delta) String() string {
 func (*Delta) ProtoMessage() {}
 
 func (x *Delta) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[29]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2884,7 +2966,7 @@ func (x *Delta) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delta.ProtoReflect.Descriptor instead.
 func (*Delta) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{29}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Delta) GetChanges() []*Change {
@@ -2903,7 +2985,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[30]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2915,7 +2997,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[30]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2928,7 +3010,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{30}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{31}
 }
 
 // GetAssignmentRequest names a partition and, optionally, a move of it.
@@ -2944,7 +3026,7 @@ type GetAssignmentRequest struct {
 
 func (x *GetAssignmentRequest) Reset() {
 	*x = GetAssignmentRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[31]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2956,7 +3038,7 @@ func (x *GetAssignmentRequest) String() string {
 func (*GetAssignmentRequest) ProtoMessage() {}
 
 func (x *GetAssignmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[31]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2969,7 +3051,7 @@ func (x *GetAssignmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAssignmentRequest.ProtoReflect.Descriptor instead.
 func (*GetAssignmentRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{31}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *GetAssignmentRequest) GetTopicId() uint64 {
@@ -3023,7 +3105,7 @@ type GetAssignmentResponse struct {
 
 func (x *GetAssignmentResponse) Reset() {
 	*x = GetAssignmentResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[32]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3035,7 +3117,7 @@ func (x *GetAssignmentResponse) String() string {
 func (*GetAssignmentResponse) ProtoMessage() {}
 
 func (x *GetAssignmentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[32]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3048,7 +3130,7 @@ func (x *GetAssignmentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAssignmentResponse.ProtoReflect.Descriptor instead.
 func (*GetAssignmentResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{32}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *GetAssignmentResponse) GetRevision() uint64 {
@@ -3144,7 +3226,7 @@ type TopicAbsence struct {
 
 func (x *TopicAbsence) Reset() {
 	*x = TopicAbsence{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[33]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3156,7 +3238,7 @@ func (x *TopicAbsence) String() string {
 func (*TopicAbsence) ProtoMessage() {}
 
 func (x *TopicAbsence) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[33]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3169,7 +3251,7 @@ func (x *TopicAbsence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicAbsence.ProtoReflect.Descriptor instead.
 func (*TopicAbsence) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{33}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *TopicAbsence) GetFate() TopicFate {
@@ -3225,7 +3307,7 @@ type GrantHandoffRequest struct {
 
 func (x *GrantHandoffRequest) Reset() {
 	*x = GrantHandoffRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[34]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3237,7 +3319,7 @@ func (x *GrantHandoffRequest) String() string {
 func (*GrantHandoffRequest) ProtoMessage() {}
 
 func (x *GrantHandoffRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[34]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3250,7 +3332,7 @@ func (x *GrantHandoffRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantHandoffRequest.ProtoReflect.Descriptor instead.
 func (*GrantHandoffRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{34}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *GrantHandoffRequest) GetTopicId() uint64 {
@@ -3314,7 +3396,7 @@ type GrantHandoffResponse struct {
 
 func (x *GrantHandoffResponse) Reset() {
 	*x = GrantHandoffResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[35]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3326,7 +3408,7 @@ func (x *GrantHandoffResponse) String() string {
 func (*GrantHandoffResponse) ProtoMessage() {}
 
 func (x *GrantHandoffResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[35]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3339,7 +3421,7 @@ func (x *GrantHandoffResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantHandoffResponse.ProtoReflect.Descriptor instead.
 func (*GrantHandoffResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{35}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *GrantHandoffResponse) GetRevision() uint64 {
@@ -3380,7 +3462,7 @@ type RevokeHandoffRequest struct {
 
 func (x *RevokeHandoffRequest) Reset() {
 	*x = RevokeHandoffRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[36]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3392,7 +3474,7 @@ func (x *RevokeHandoffRequest) String() string {
 func (*RevokeHandoffRequest) ProtoMessage() {}
 
 func (x *RevokeHandoffRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[36]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3405,7 +3487,7 @@ func (x *RevokeHandoffRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeHandoffRequest.ProtoReflect.Descriptor instead.
 func (*RevokeHandoffRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{36}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *RevokeHandoffRequest) GetTopicId() uint64 {
@@ -3471,7 +3553,7 @@ type OpenFailure struct {
 
 func (x *OpenFailure) Reset() {
 	*x = OpenFailure{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[37]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3483,7 +3565,7 @@ func (x *OpenFailure) String() string {
 func (*OpenFailure) ProtoMessage() {}
 
 func (x *OpenFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[37]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3496,7 +3578,7 @@ func (x *OpenFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenFailure.ProtoReflect.Descriptor instead.
 func (*OpenFailure) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{37}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *OpenFailure) GetNodeId() string {
@@ -3557,7 +3639,7 @@ type RevokeHandoffResponse struct {
 
 func (x *RevokeHandoffResponse) Reset() {
 	*x = RevokeHandoffResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[38]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3569,7 +3651,7 @@ func (x *RevokeHandoffResponse) String() string {
 func (*RevokeHandoffResponse) ProtoMessage() {}
 
 func (x *RevokeHandoffResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[38]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3582,7 +3664,7 @@ func (x *RevokeHandoffResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeHandoffResponse.ProtoReflect.Descriptor instead.
 func (*RevokeHandoffResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{38}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *RevokeHandoffResponse) GetRevision() uint64 {
@@ -3628,7 +3710,7 @@ type CompleteMoveRequest struct {
 
 func (x *CompleteMoveRequest) Reset() {
 	*x = CompleteMoveRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[39]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3640,7 +3722,7 @@ func (x *CompleteMoveRequest) String() string {
 func (*CompleteMoveRequest) ProtoMessage() {}
 
 func (x *CompleteMoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[39]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3653,7 +3735,7 @@ func (x *CompleteMoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteMoveRequest.ProtoReflect.Descriptor instead.
 func (*CompleteMoveRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{39}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *CompleteMoveRequest) GetTopicId() uint64 {
@@ -3702,7 +3784,7 @@ type CompleteMoveResponse struct {
 
 func (x *CompleteMoveResponse) Reset() {
 	*x = CompleteMoveResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[40]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3714,7 +3796,7 @@ func (x *CompleteMoveResponse) String() string {
 func (*CompleteMoveResponse) ProtoMessage() {}
 
 func (x *CompleteMoveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[40]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3727,7 +3809,7 @@ func (x *CompleteMoveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteMoveResponse.ProtoReflect.Descriptor instead.
 func (*CompleteMoveResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{40}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *CompleteMoveResponse) GetRevision() uint64 {
@@ -3764,7 +3846,7 @@ type ForceCompleteMoveRequest struct {
 
 func (x *ForceCompleteMoveRequest) Reset() {
 	*x = ForceCompleteMoveRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[41]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3776,7 +3858,7 @@ func (x *ForceCompleteMoveRequest) String() string {
 func (*ForceCompleteMoveRequest) ProtoMessage() {}
 
 func (x *ForceCompleteMoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[41]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3789,7 +3871,7 @@ func (x *ForceCompleteMoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceCompleteMoveRequest.ProtoReflect.Descriptor instead.
 func (*ForceCompleteMoveRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{41}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ForceCompleteMoveRequest) GetTopicId() uint64 {
@@ -3852,7 +3934,7 @@ type ForceCompleteMoveResponse struct {
 
 func (x *ForceCompleteMoveResponse) Reset() {
 	*x = ForceCompleteMoveResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[42]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3864,7 +3946,7 @@ func (x *ForceCompleteMoveResponse) String() string {
 func (*ForceCompleteMoveResponse) ProtoMessage() {}
 
 func (x *ForceCompleteMoveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[42]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3877,7 +3959,7 @@ func (x *ForceCompleteMoveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceCompleteMoveResponse.ProtoReflect.Descriptor instead.
 func (*ForceCompleteMoveResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{42}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ForceCompleteMoveResponse) GetRevision() uint64 {
@@ -3912,7 +3994,7 @@ type ReportOpenedRequest struct {
 
 func (x *ReportOpenedRequest) Reset() {
 	*x = ReportOpenedRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[43]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3924,7 +4006,7 @@ func (x *ReportOpenedRequest) String() string {
 func (*ReportOpenedRequest) ProtoMessage() {}
 
 func (x *ReportOpenedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[43]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3937,7 +4019,7 @@ func (x *ReportOpenedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportOpenedRequest.ProtoReflect.Descriptor instead.
 func (*ReportOpenedRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{43}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ReportOpenedRequest) GetTopicId() uint64 {
@@ -3992,7 +4074,7 @@ type ReportOpenedResponse struct {
 
 func (x *ReportOpenedResponse) Reset() {
 	*x = ReportOpenedResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[44]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4004,7 +4086,7 @@ func (x *ReportOpenedResponse) String() string {
 func (*ReportOpenedResponse) ProtoMessage() {}
 
 func (x *ReportOpenedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[44]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4017,7 +4099,7 @@ func (x *ReportOpenedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportOpenedResponse.ProtoReflect.Descriptor instead.
 func (*ReportOpenedResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{44}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ReportOpenedResponse) GetRevision() uint64 {
@@ -4040,7 +4122,7 @@ type ReportReclaimedRequest struct {
 
 func (x *ReportReclaimedRequest) Reset() {
 	*x = ReportReclaimedRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[45]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4052,7 +4134,7 @@ func (x *ReportReclaimedRequest) String() string {
 func (*ReportReclaimedRequest) ProtoMessage() {}
 
 func (x *ReportReclaimedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[45]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4065,7 +4147,7 @@ func (x *ReportReclaimedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportReclaimedRequest.ProtoReflect.Descriptor instead.
 func (*ReportReclaimedRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{45}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ReportReclaimedRequest) GetTopicId() uint64 {
@@ -4106,7 +4188,7 @@ type ReportReclaimedResponse struct {
 
 func (x *ReportReclaimedResponse) Reset() {
 	*x = ReportReclaimedResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[46]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4118,7 +4200,7 @@ func (x *ReportReclaimedResponse) String() string {
 func (*ReportReclaimedResponse) ProtoMessage() {}
 
 func (x *ReportReclaimedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[46]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4131,7 +4213,7 @@ func (x *ReportReclaimedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportReclaimedResponse.ProtoReflect.Descriptor instead.
 func (*ReportReclaimedResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{46}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ReportReclaimedResponse) GetRevision() uint64 {
@@ -4206,7 +4288,7 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"partitions\x18\x01 \x01(\rR\n" +
 	"partitions\x12\x18\n" +
 	"\arecords\x18\x02 \x01(\x04R\arecords\x128\n" +
-	"\amissing\x18\x03 \x03(\v2\x1e.naradplane.v1.PartitionOffsetR\amissing\"\xc2\x12\n" +
+	"\amissing\x18\x03 \x03(\v2\x1e.naradplane.v1.PartitionOffsetR\amissing\"\xf3\x12\n" +
 	"\x10HeartbeatRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x121\n" +
@@ -4257,7 +4339,8 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"generation\x18\xe6\x01 \x01(\x04R\n" +
 	"generation\x129\n" +
 	"\n" +
-	"clock_skew\x18\xe7\x01 \x01(\v2\x19.google.protobuf.DurationR\tclockSkew\x122\n" +
+	"clock_skew\x18\xe7\x01 \x01(\v2\x19.google.protobuf.DurationR\tclockSkew\x12/\n" +
+	"\x04time\x18\xe8\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x122\n" +
 	"\x06copies\x18\xc8\x01 \x01(\v2\x19.naradplane.v1.CopyReportR\x06copies\x12\x19\n" +
 	"\aversion\x18\xd2\x01 \x01(\tR\aversion\x12,\n" +
 	"\x11stray_controllers\x18\xd3\x01 \x03(\tR\x10strayControllers\x12 \n" +
@@ -4346,7 +4429,7 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"\x04text\x18\x02 \x01(\tR\x04text\"^\n" +
 	"\x10PartitionProblem\x126\n" +
 	"\tpartition\x18\x01 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x12\n" +
-	"\x04text\x18\x02 \x01(\tR\x04text\"\x9c\x03\n" +
+	"\x04text\x18\x02 \x01(\tR\x04text\"\xd6\x03\n" +
 	"\x11HeartbeatResponse\x126\n" +
 	"\tlease_ttl\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\bleaseTtl\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x1d\n" +
@@ -4357,8 +4440,14 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"\x0eaccess_version\x18\x06 \x01(\x04R\raccessVersion\x12)\n" +
 	"\x10resend_deletions\x18P \x01(\bR\x0fresendDeletions\x12\x1b\n" +
 	"\brevision\x18\xe6\x01 \x01(\x04R\brevision\x12/\n" +
-	"\x04time\x18\xe7\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12$\n" +
-	"\rfeature_level\x18\xf0\x01 \x01(\rR\ffeatureLevel\"\xc5\x01\n" +
+	"\x04time\x18\xe7\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x128\n" +
+	"\n" +
+	"clock_vote\x18\xe8\x01 \x01(\v2\x18.naradplane.v1.ClockVoteR\tclockVote\x12$\n" +
+	"\rfeature_level\x18\xf0\x01 \x01(\rR\ffeatureLevel\"\xab\x01\n" +
+	"\tClockVote\x122\n" +
+	"\x06agreed\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x06agreed\x126\n" +
+	"\bearliest\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\bearliest\x122\n" +
+	"\x06latest\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x06latest\"\xc5\x01\n" +
 	"\tMoveOrder\x126\n" +
 	"\tpartition\x18\x01 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x17\n" +
 	"\amove_id\x18\x02 \x01(\x04R\x06moveId\x12\x18\n" +
@@ -4531,7 +4620,7 @@ func file_naradplane_v1_node_service_proto_rawDescGZIP() []byte {
 }
 
 var file_naradplane_v1_node_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_naradplane_v1_node_service_proto_msgTypes = make([]protoimpl.MessageInfo, 50)
+var file_naradplane_v1_node_service_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
 var file_naradplane_v1_node_service_proto_goTypes = []any{
 	(MoveState)(0),                    // 0: naradplane.v1.MoveState
 	(TopicFate)(0),                    // 1: naradplane.v1.TopicFate
@@ -4558,153 +4647,159 @@ var file_naradplane_v1_node_service_proto_goTypes = []any{
 	(*LostPeer)(nil),                  // 22: naradplane.v1.LostPeer
 	(*PartitionProblem)(nil),          // 23: naradplane.v1.PartitionProblem
 	(*HeartbeatResponse)(nil),         // 24: naradplane.v1.HeartbeatResponse
-	(*MoveOrder)(nil),                 // 25: naradplane.v1.MoveOrder
-	(*WatchNodeRequest)(nil),          // 26: naradplane.v1.WatchNodeRequest
-	(*WatchNodeResponse)(nil),         // 27: naradplane.v1.WatchNodeResponse
-	(*WatchRoutesRequest)(nil),        // 28: naradplane.v1.WatchRoutesRequest
-	(*WatchRoutesResponse)(nil),       // 29: naradplane.v1.WatchRoutesResponse
-	(*Snapshot)(nil),                  // 30: naradplane.v1.Snapshot
-	(*Delta)(nil),                     // 31: naradplane.v1.Delta
-	(*Progress)(nil),                  // 32: naradplane.v1.Progress
-	(*GetAssignmentRequest)(nil),      // 33: naradplane.v1.GetAssignmentRequest
-	(*GetAssignmentResponse)(nil),     // 34: naradplane.v1.GetAssignmentResponse
-	(*TopicAbsence)(nil),              // 35: naradplane.v1.TopicAbsence
-	(*GrantHandoffRequest)(nil),       // 36: naradplane.v1.GrantHandoffRequest
-	(*GrantHandoffResponse)(nil),      // 37: naradplane.v1.GrantHandoffResponse
-	(*RevokeHandoffRequest)(nil),      // 38: naradplane.v1.RevokeHandoffRequest
-	(*OpenFailure)(nil),               // 39: naradplane.v1.OpenFailure
-	(*RevokeHandoffResponse)(nil),     // 40: naradplane.v1.RevokeHandoffResponse
-	(*CompleteMoveRequest)(nil),       // 41: naradplane.v1.CompleteMoveRequest
-	(*CompleteMoveResponse)(nil),      // 42: naradplane.v1.CompleteMoveResponse
-	(*ForceCompleteMoveRequest)(nil),  // 43: naradplane.v1.ForceCompleteMoveRequest
-	(*ForceCompleteMoveResponse)(nil), // 44: naradplane.v1.ForceCompleteMoveResponse
-	(*ReportOpenedRequest)(nil),       // 45: naradplane.v1.ReportOpenedRequest
-	(*ReportOpenedResponse)(nil),      // 46: naradplane.v1.ReportOpenedResponse
-	(*ReportReclaimedRequest)(nil),    // 47: naradplane.v1.ReportReclaimedRequest
-	(*ReportReclaimedResponse)(nil),   // 48: naradplane.v1.ReportReclaimedResponse
-	nil,                               // 49: naradplane.v1.HeartbeatRequest.LabelsEntry
-	nil,                               // 50: naradplane.v1.CopyReport.CountsEntry
-	nil,                               // 51: naradplane.v1.HealthReport.UnhealthyEntry
-	(*Node)(nil),                      // 52: naradplane.v1.Node
-	(*PartitionOffset)(nil),           // 53: naradplane.v1.PartitionOffset
-	(*Partition)(nil),                 // 54: naradplane.v1.Partition
-	(*Topic)(nil),                     // 55: naradplane.v1.Topic
-	(*MoveProgress)(nil),              // 56: naradplane.v1.MoveProgress
-	(*NodeStore)(nil),                 // 57: naradplane.v1.NodeStore
-	(*Disk)(nil),                      // 58: naradplane.v1.Disk
-	(*SetAsideCopy)(nil),              // 59: naradplane.v1.SetAsideCopy
-	(*durationpb.Duration)(nil),       // 60: google.protobuf.Duration
-	(*KeptAddress)(nil),               // 61: naradplane.v1.KeptAddress
+	(*ClockVote)(nil),                 // 25: naradplane.v1.ClockVote
+	(*MoveOrder)(nil),                 // 26: naradplane.v1.MoveOrder
+	(*WatchNodeRequest)(nil),          // 27: naradplane.v1.WatchNodeRequest
+	(*WatchNodeResponse)(nil),         // 28: naradplane.v1.WatchNodeResponse
+	(*WatchRoutesRequest)(nil),        // 29: naradplane.v1.WatchRoutesRequest
+	(*WatchRoutesResponse)(nil),       // 30: naradplane.v1.WatchRoutesResponse
+	(*Snapshot)(nil),                  // 31: naradplane.v1.Snapshot
+	(*Delta)(nil),                     // 32: naradplane.v1.Delta
+	(*Progress)(nil),                  // 33: naradplane.v1.Progress
+	(*GetAssignmentRequest)(nil),      // 34: naradplane.v1.GetAssignmentRequest
+	(*GetAssignmentResponse)(nil),     // 35: naradplane.v1.GetAssignmentResponse
+	(*TopicAbsence)(nil),              // 36: naradplane.v1.TopicAbsence
+	(*GrantHandoffRequest)(nil),       // 37: naradplane.v1.GrantHandoffRequest
+	(*GrantHandoffResponse)(nil),      // 38: naradplane.v1.GrantHandoffResponse
+	(*RevokeHandoffRequest)(nil),      // 39: naradplane.v1.RevokeHandoffRequest
+	(*OpenFailure)(nil),               // 40: naradplane.v1.OpenFailure
+	(*RevokeHandoffResponse)(nil),     // 41: naradplane.v1.RevokeHandoffResponse
+	(*CompleteMoveRequest)(nil),       // 42: naradplane.v1.CompleteMoveRequest
+	(*CompleteMoveResponse)(nil),      // 43: naradplane.v1.CompleteMoveResponse
+	(*ForceCompleteMoveRequest)(nil),  // 44: naradplane.v1.ForceCompleteMoveRequest
+	(*ForceCompleteMoveResponse)(nil), // 45: naradplane.v1.ForceCompleteMoveResponse
+	(*ReportOpenedRequest)(nil),       // 46: naradplane.v1.ReportOpenedRequest
+	(*ReportOpenedResponse)(nil),      // 47: naradplane.v1.ReportOpenedResponse
+	(*ReportReclaimedRequest)(nil),    // 48: naradplane.v1.ReportReclaimedRequest
+	(*ReportReclaimedResponse)(nil),   // 49: naradplane.v1.ReportReclaimedResponse
+	nil,                               // 50: naradplane.v1.HeartbeatRequest.LabelsEntry
+	nil,                               // 51: naradplane.v1.CopyReport.CountsEntry
+	nil,                               // 52: naradplane.v1.HealthReport.UnhealthyEntry
+	(*Node)(nil),                      // 53: naradplane.v1.Node
+	(*PartitionOffset)(nil),           // 54: naradplane.v1.PartitionOffset
+	(*Partition)(nil),                 // 55: naradplane.v1.Partition
+	(*Topic)(nil),                     // 56: naradplane.v1.Topic
+	(*MoveProgress)(nil),              // 57: naradplane.v1.MoveProgress
+	(*NodeStore)(nil),                 // 58: naradplane.v1.NodeStore
+	(*Disk)(nil),                      // 59: naradplane.v1.Disk
+	(*SetAsideCopy)(nil),              // 60: naradplane.v1.SetAsideCopy
+	(*durationpb.Duration)(nil),       // 61: google.protobuf.Duration
 	(*timestamppb.Timestamp)(nil),     // 62: google.protobuf.Timestamp
-	(*Change)(nil),                    // 63: naradplane.v1.Change
-	(*Assignment)(nil),                // 64: naradplane.v1.Assignment
-	(*Outcome)(nil),                   // 65: naradplane.v1.Outcome
-	(*HomePath)(nil),                  // 66: naradplane.v1.HomePath
-	(*MoveStats)(nil),                 // 67: naradplane.v1.MoveStats
+	(*KeptAddress)(nil),               // 63: naradplane.v1.KeptAddress
+	(*Change)(nil),                    // 64: naradplane.v1.Change
+	(*Assignment)(nil),                // 65: naradplane.v1.Assignment
+	(*Outcome)(nil),                   // 66: naradplane.v1.Outcome
+	(*HomePath)(nil),                  // 67: naradplane.v1.HomePath
+	(*MoveStats)(nil),                 // 68: naradplane.v1.MoveStats
 }
 var file_naradplane_v1_node_service_proto_depIdxs = []int32{
-	52, // 0: naradplane.v1.RegisterNodeResponse.node:type_name -> naradplane.v1.Node
-	53, // 1: naradplane.v1.RegisterNodeResponse.known_hwms:type_name -> naradplane.v1.PartitionOffset
-	54, // 2: naradplane.v1.CopyClaim.partition:type_name -> naradplane.v1.Partition
+	53, // 0: naradplane.v1.RegisterNodeResponse.node:type_name -> naradplane.v1.Node
+	54, // 1: naradplane.v1.RegisterNodeResponse.known_hwms:type_name -> naradplane.v1.PartitionOffset
+	55, // 2: naradplane.v1.CopyClaim.partition:type_name -> naradplane.v1.Partition
 	5,  // 3: naradplane.v1.CopyClaim.markers:type_name -> naradplane.v1.OutboundMove
 	4,  // 4: naradplane.v1.ClaimPartitionsRequest.claims:type_name -> naradplane.v1.CopyClaim
-	55, // 5: naradplane.v1.ClaimPartitionsRequest.topics:type_name -> naradplane.v1.Topic
-	55, // 6: naradplane.v1.ClaimPartitionsRequest.retentions:type_name -> naradplane.v1.Topic
-	54, // 7: naradplane.v1.PartitionSize.partition:type_name -> naradplane.v1.Partition
-	53, // 8: naradplane.v1.SetBack.missing:type_name -> naradplane.v1.PartitionOffset
-	56, // 9: naradplane.v1.HeartbeatRequest.moves:type_name -> naradplane.v1.MoveProgress
-	53, // 10: naradplane.v1.HeartbeatRequest.outbound_hwms:type_name -> naradplane.v1.PartitionOffset
+	56, // 5: naradplane.v1.ClaimPartitionsRequest.topics:type_name -> naradplane.v1.Topic
+	56, // 6: naradplane.v1.ClaimPartitionsRequest.retentions:type_name -> naradplane.v1.Topic
+	55, // 7: naradplane.v1.PartitionSize.partition:type_name -> naradplane.v1.Partition
+	54, // 8: naradplane.v1.SetBack.missing:type_name -> naradplane.v1.PartitionOffset
+	57, // 9: naradplane.v1.HeartbeatRequest.moves:type_name -> naradplane.v1.MoveProgress
+	54, // 10: naradplane.v1.HeartbeatRequest.outbound_hwms:type_name -> naradplane.v1.PartitionOffset
 	8,  // 11: naradplane.v1.HeartbeatRequest.sizes:type_name -> naradplane.v1.PartitionSize
 	23, // 12: naradplane.v1.HeartbeatRequest.unserved:type_name -> naradplane.v1.PartitionProblem
 	22, // 13: naradplane.v1.HeartbeatRequest.lost_peers:type_name -> naradplane.v1.LostPeer
 	9,  // 14: naradplane.v1.HeartbeatRequest.set_back:type_name -> naradplane.v1.SetBack
-	54, // 15: naradplane.v1.HeartbeatRequest.opening:type_name -> naradplane.v1.Partition
-	57, // 16: naradplane.v1.HeartbeatRequest.stores:type_name -> naradplane.v1.NodeStore
-	49, // 17: naradplane.v1.HeartbeatRequest.labels:type_name -> naradplane.v1.HeartbeatRequest.LabelsEntry
+	55, // 15: naradplane.v1.HeartbeatRequest.opening:type_name -> naradplane.v1.Partition
+	58, // 16: naradplane.v1.HeartbeatRequest.stores:type_name -> naradplane.v1.NodeStore
+	50, // 17: naradplane.v1.HeartbeatRequest.labels:type_name -> naradplane.v1.HeartbeatRequest.LabelsEntry
 	21, // 18: naradplane.v1.HeartbeatRequest.following:type_name -> naradplane.v1.FollowReport
 	19, // 19: naradplane.v1.HeartbeatRequest.health:type_name -> naradplane.v1.HealthReport
 	18, // 20: naradplane.v1.HeartbeatRequest.orphans:type_name -> naradplane.v1.OrphanedData
 	16, // 21: naradplane.v1.HeartbeatRequest.audits:type_name -> naradplane.v1.AuditReport
 	15, // 22: naradplane.v1.HeartbeatRequest.deletions:type_name -> naradplane.v1.CopyDeletion
-	58, // 23: naradplane.v1.HeartbeatRequest.disks:type_name -> naradplane.v1.Disk
+	59, // 23: naradplane.v1.HeartbeatRequest.disks:type_name -> naradplane.v1.Disk
 	14, // 24: naradplane.v1.HeartbeatRequest.undelivered:type_name -> naradplane.v1.QueuedRecords
-	59, // 25: naradplane.v1.HeartbeatRequest.rescued_copies:type_name -> naradplane.v1.SetAsideCopy
-	60, // 26: naradplane.v1.HeartbeatRequest.clock_skew:type_name -> google.protobuf.Duration
-	13, // 27: naradplane.v1.HeartbeatRequest.copies:type_name -> naradplane.v1.CopyReport
-	61, // 28: naradplane.v1.HeartbeatRequest.kept_addresses:type_name -> naradplane.v1.KeptAddress
-	11, // 29: naradplane.v1.HeartbeatRequest.departure:type_name -> naradplane.v1.DepartureReport
-	12, // 30: naradplane.v1.DepartureReport.needs:type_name -> naradplane.v1.DepartureNeed
-	54, // 31: naradplane.v1.DepartureNeed.partition:type_name -> naradplane.v1.Partition
-	50, // 32: naradplane.v1.CopyReport.counts:type_name -> naradplane.v1.CopyReport.CountsEntry
-	59, // 33: naradplane.v1.CopyReport.named:type_name -> naradplane.v1.SetAsideCopy
-	20, // 34: naradplane.v1.CopyReport.failed_deletions:type_name -> naradplane.v1.HealthProblem
-	54, // 35: naradplane.v1.QueuedRecords.partition:type_name -> naradplane.v1.Partition
-	54, // 36: naradplane.v1.CopyDeletion.partition:type_name -> naradplane.v1.Partition
-	17, // 37: naradplane.v1.AuditReport.problems:type_name -> naradplane.v1.AuditProblem
-	54, // 38: naradplane.v1.AuditProblem.partition:type_name -> naradplane.v1.Partition
-	59, // 39: naradplane.v1.OrphanedData.copy:type_name -> naradplane.v1.SetAsideCopy
-	20, // 40: naradplane.v1.HealthReport.problems:type_name -> naradplane.v1.HealthProblem
-	51, // 41: naradplane.v1.HealthReport.unhealthy:type_name -> naradplane.v1.HealthReport.UnhealthyEntry
-	20, // 42: naradplane.v1.HealthReport.warnings:type_name -> naradplane.v1.HealthProblem
-	54, // 43: naradplane.v1.HealthProblem.partition:type_name -> naradplane.v1.Partition
-	60, // 44: naradplane.v1.HealthProblem.duration:type_name -> google.protobuf.Duration
-	54, // 45: naradplane.v1.PartitionProblem.partition:type_name -> naradplane.v1.Partition
-	60, // 46: naradplane.v1.HeartbeatResponse.lease_ttl:type_name -> google.protobuf.Duration
-	25, // 47: naradplane.v1.HeartbeatResponse.orders:type_name -> naradplane.v1.MoveOrder
-	62, // 48: naradplane.v1.HeartbeatResponse.time:type_name -> google.protobuf.Timestamp
-	54, // 49: naradplane.v1.MoveOrder.partition:type_name -> naradplane.v1.Partition
-	30, // 50: naradplane.v1.WatchNodeResponse.snapshot:type_name -> naradplane.v1.Snapshot
-	31, // 51: naradplane.v1.WatchNodeResponse.delta:type_name -> naradplane.v1.Delta
-	32, // 52: naradplane.v1.WatchNodeResponse.progress:type_name -> naradplane.v1.Progress
-	30, // 53: naradplane.v1.WatchRoutesResponse.snapshot:type_name -> naradplane.v1.Snapshot
-	31, // 54: naradplane.v1.WatchRoutesResponse.delta:type_name -> naradplane.v1.Delta
-	32, // 55: naradplane.v1.WatchRoutesResponse.progress:type_name -> naradplane.v1.Progress
-	63, // 56: naradplane.v1.Snapshot.changes:type_name -> naradplane.v1.Change
-	63, // 57: naradplane.v1.Delta.changes:type_name -> naradplane.v1.Change
-	64, // 58: naradplane.v1.GetAssignmentResponse.assignment:type_name -> naradplane.v1.Assignment
-	0,  // 59: naradplane.v1.GetAssignmentResponse.move_state:type_name -> naradplane.v1.MoveState
-	65, // 60: naradplane.v1.GetAssignmentResponse.outcome:type_name -> naradplane.v1.Outcome
-	52, // 61: naradplane.v1.GetAssignmentResponse.owner:type_name -> naradplane.v1.Node
-	35, // 62: naradplane.v1.GetAssignmentResponse.absence:type_name -> naradplane.v1.TopicAbsence
-	1,  // 63: naradplane.v1.TopicAbsence.fate:type_name -> naradplane.v1.TopicFate
-	62, // 64: naradplane.v1.TopicAbsence.created_at:type_name -> google.protobuf.Timestamp
-	66, // 65: naradplane.v1.GrantHandoffRequest.home_path:type_name -> naradplane.v1.HomePath
-	39, // 66: naradplane.v1.RevokeHandoffRequest.open_failure:type_name -> naradplane.v1.OpenFailure
-	67, // 67: naradplane.v1.OpenFailure.stats:type_name -> naradplane.v1.MoveStats
-	65, // 68: naradplane.v1.RevokeHandoffResponse.outcome:type_name -> naradplane.v1.Outcome
-	64, // 69: naradplane.v1.RevokeHandoffResponse.assignment:type_name -> naradplane.v1.Assignment
-	65, // 70: naradplane.v1.CompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
-	65, // 71: naradplane.v1.ForceCompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
-	67, // 72: naradplane.v1.ReportOpenedRequest.stats:type_name -> naradplane.v1.MoveStats
-	2,  // 73: naradplane.v1.NodeService.RegisterNode:input_type -> naradplane.v1.RegisterNodeRequest
-	10, // 74: naradplane.v1.NodeService.Heartbeat:input_type -> naradplane.v1.HeartbeatRequest
-	6,  // 75: naradplane.v1.NodeService.ClaimPartitions:input_type -> naradplane.v1.ClaimPartitionsRequest
-	26, // 76: naradplane.v1.NodeService.WatchNode:input_type -> naradplane.v1.WatchNodeRequest
-	28, // 77: naradplane.v1.NodeService.WatchRoutes:input_type -> naradplane.v1.WatchRoutesRequest
-	33, // 78: naradplane.v1.NodeService.GetAssignment:input_type -> naradplane.v1.GetAssignmentRequest
-	36, // 79: naradplane.v1.NodeService.GrantHandoff:input_type -> naradplane.v1.GrantHandoffRequest
-	38, // 80: naradplane.v1.NodeService.RevokeHandoff:input_type -> naradplane.v1.RevokeHandoffRequest
-	41, // 81: naradplane.v1.NodeService.CompleteMove:input_type -> naradplane.v1.CompleteMoveRequest
-	43, // 82: naradplane.v1.NodeService.ForceCompleteMove:input_type -> naradplane.v1.ForceCompleteMoveRequest
-	45, // 83: naradplane.v1.NodeService.ReportOpened:input_type -> naradplane.v1.ReportOpenedRequest
-	47, // 84: naradplane.v1.NodeService.ReportReclaimed:input_type -> naradplane.v1.ReportReclaimedRequest
-	3,  // 85: naradplane.v1.NodeService.RegisterNode:output_type -> naradplane.v1.RegisterNodeResponse
-	24, // 86: naradplane.v1.NodeService.Heartbeat:output_type -> naradplane.v1.HeartbeatResponse
-	7,  // 87: naradplane.v1.NodeService.ClaimPartitions:output_type -> naradplane.v1.ClaimPartitionsResponse
-	27, // 88: naradplane.v1.NodeService.WatchNode:output_type -> naradplane.v1.WatchNodeResponse
-	29, // 89: naradplane.v1.NodeService.WatchRoutes:output_type -> naradplane.v1.WatchRoutesResponse
-	34, // 90: naradplane.v1.NodeService.GetAssignment:output_type -> naradplane.v1.GetAssignmentResponse
-	37, // 91: naradplane.v1.NodeService.GrantHandoff:output_type -> naradplane.v1.GrantHandoffResponse
-	40, // 92: naradplane.v1.NodeService.RevokeHandoff:output_type -> naradplane.v1.RevokeHandoffResponse
-	42, // 93: naradplane.v1.NodeService.CompleteMove:output_type -> naradplane.v1.CompleteMoveResponse
-	44, // 94: naradplane.v1.NodeService.ForceCompleteMove:output_type -> naradplane.v1.ForceCompleteMoveResponse
-	46, // 95: naradplane.v1.NodeService.ReportOpened:output_type -> naradplane.v1.ReportOpenedResponse
-	48, // 96: naradplane.v1.NodeService.ReportReclaimed:output_type -> naradplane.v1.ReportReclaimedResponse
-	85, // [85:97] is the sub-list for method output_type
-	73, // [73:85] is the sub-list for method input_type
-	73, // [73:73] is the sub-list for extension type_name
-	73, // [73:73] is the sub-list for extension extendee
-	0,  // [0:73] is the sub-list for field type_name
+	60, // 25: naradplane.v1.HeartbeatRequest.rescued_copies:type_name -> naradplane.v1.SetAsideCopy
+	61, // 26: naradplane.v1.HeartbeatRequest.clock_skew:type_name -> google.protobuf.Duration
+	62, // 27: naradplane.v1.HeartbeatRequest.time:type_name -> google.protobuf.Timestamp
+	13, // 28: naradplane.v1.HeartbeatRequest.copies:type_name -> naradplane.v1.CopyReport
+	63, // 29: naradplane.v1.HeartbeatRequest.kept_addresses:type_name -> naradplane.v1.KeptAddress
+	11, // 30: naradplane.v1.HeartbeatRequest.departure:type_name -> naradplane.v1.DepartureReport
+	12, // 31: naradplane.v1.DepartureReport.needs:type_name -> naradplane.v1.DepartureNeed
+	55, // 32: naradplane.v1.DepartureNeed.partition:type_name -> naradplane.v1.Partition
+	51, // 33: naradplane.v1.CopyReport.counts:type_name -> naradplane.v1.CopyReport.CountsEntry
+	60, // 34: naradplane.v1.CopyReport.named:type_name -> naradplane.v1.SetAsideCopy
+	20, // 35: naradplane.v1.CopyReport.failed_deletions:type_name -> naradplane.v1.HealthProblem
+	55, // 36: naradplane.v1.QueuedRecords.partition:type_name -> naradplane.v1.Partition
+	55, // 37: naradplane.v1.CopyDeletion.partition:type_name -> naradplane.v1.Partition
+	17, // 38: naradplane.v1.AuditReport.problems:type_name -> naradplane.v1.AuditProblem
+	55, // 39: naradplane.v1.AuditProblem.partition:type_name -> naradplane.v1.Partition
+	60, // 40: naradplane.v1.OrphanedData.copy:type_name -> naradplane.v1.SetAsideCopy
+	20, // 41: naradplane.v1.HealthReport.problems:type_name -> naradplane.v1.HealthProblem
+	52, // 42: naradplane.v1.HealthReport.unhealthy:type_name -> naradplane.v1.HealthReport.UnhealthyEntry
+	20, // 43: naradplane.v1.HealthReport.warnings:type_name -> naradplane.v1.HealthProblem
+	55, // 44: naradplane.v1.HealthProblem.partition:type_name -> naradplane.v1.Partition
+	61, // 45: naradplane.v1.HealthProblem.duration:type_name -> google.protobuf.Duration
+	55, // 46: naradplane.v1.PartitionProblem.partition:type_name -> naradplane.v1.Partition
+	61, // 47: naradplane.v1.HeartbeatResponse.lease_ttl:type_name -> google.protobuf.Duration
+	26, // 48: naradplane.v1.HeartbeatResponse.orders:type_name -> naradplane.v1.MoveOrder
+	62, // 49: naradplane.v1.HeartbeatResponse.time:type_name -> google.protobuf.Timestamp
+	25, // 50: naradplane.v1.HeartbeatResponse.clock_vote:type_name -> naradplane.v1.ClockVote
+	62, // 51: naradplane.v1.ClockVote.agreed:type_name -> google.protobuf.Timestamp
+	62, // 52: naradplane.v1.ClockVote.earliest:type_name -> google.protobuf.Timestamp
+	62, // 53: naradplane.v1.ClockVote.latest:type_name -> google.protobuf.Timestamp
+	55, // 54: naradplane.v1.MoveOrder.partition:type_name -> naradplane.v1.Partition
+	31, // 55: naradplane.v1.WatchNodeResponse.snapshot:type_name -> naradplane.v1.Snapshot
+	32, // 56: naradplane.v1.WatchNodeResponse.delta:type_name -> naradplane.v1.Delta
+	33, // 57: naradplane.v1.WatchNodeResponse.progress:type_name -> naradplane.v1.Progress
+	31, // 58: naradplane.v1.WatchRoutesResponse.snapshot:type_name -> naradplane.v1.Snapshot
+	32, // 59: naradplane.v1.WatchRoutesResponse.delta:type_name -> naradplane.v1.Delta
+	33, // 60: naradplane.v1.WatchRoutesResponse.progress:type_name -> naradplane.v1.Progress
+	64, // 61: naradplane.v1.Snapshot.changes:type_name -> naradplane.v1.Change
+	64, // 62: naradplane.v1.Delta.changes:type_name -> naradplane.v1.Change
+	65, // 63: naradplane.v1.GetAssignmentResponse.assignment:type_name -> naradplane.v1.Assignment
+	0,  // 64: naradplane.v1.GetAssignmentResponse.move_state:type_name -> naradplane.v1.MoveState
+	66, // 65: naradplane.v1.GetAssignmentResponse.outcome:type_name -> naradplane.v1.Outcome
+	53, // 66: naradplane.v1.GetAssignmentResponse.owner:type_name -> naradplane.v1.Node
+	36, // 67: naradplane.v1.GetAssignmentResponse.absence:type_name -> naradplane.v1.TopicAbsence
+	1,  // 68: naradplane.v1.TopicAbsence.fate:type_name -> naradplane.v1.TopicFate
+	62, // 69: naradplane.v1.TopicAbsence.created_at:type_name -> google.protobuf.Timestamp
+	67, // 70: naradplane.v1.GrantHandoffRequest.home_path:type_name -> naradplane.v1.HomePath
+	40, // 71: naradplane.v1.RevokeHandoffRequest.open_failure:type_name -> naradplane.v1.OpenFailure
+	68, // 72: naradplane.v1.OpenFailure.stats:type_name -> naradplane.v1.MoveStats
+	66, // 73: naradplane.v1.RevokeHandoffResponse.outcome:type_name -> naradplane.v1.Outcome
+	65, // 74: naradplane.v1.RevokeHandoffResponse.assignment:type_name -> naradplane.v1.Assignment
+	66, // 75: naradplane.v1.CompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
+	66, // 76: naradplane.v1.ForceCompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
+	68, // 77: naradplane.v1.ReportOpenedRequest.stats:type_name -> naradplane.v1.MoveStats
+	2,  // 78: naradplane.v1.NodeService.RegisterNode:input_type -> naradplane.v1.RegisterNodeRequest
+	10, // 79: naradplane.v1.NodeService.Heartbeat:input_type -> naradplane.v1.HeartbeatRequest
+	6,  // 80: naradplane.v1.NodeService.ClaimPartitions:input_type -> naradplane.v1.ClaimPartitionsRequest
+	27, // 81: naradplane.v1.NodeService.WatchNode:input_type -> naradplane.v1.WatchNodeRequest
+	29, // 82: naradplane.v1.NodeService.WatchRoutes:input_type -> naradplane.v1.WatchRoutesRequest
+	34, // 83: naradplane.v1.NodeService.GetAssignment:input_type -> naradplane.v1.GetAssignmentRequest
+	37, // 84: naradplane.v1.NodeService.GrantHandoff:input_type -> naradplane.v1.GrantHandoffRequest
+	39, // 85: naradplane.v1.NodeService.RevokeHandoff:input_type -> naradplane.v1.RevokeHandoffRequest
+	42, // 86: naradplane.v1.NodeService.CompleteMove:input_type -> naradplane.v1.CompleteMoveRequest
+	44, // 87: naradplane.v1.NodeService.ForceCompleteMove:input_type -> naradplane.v1.ForceCompleteMoveRequest
+	46, // 88: naradplane.v1.NodeService.ReportOpened:input_type -> naradplane.v1.ReportOpenedRequest
+	48, // 89: naradplane.v1.NodeService.ReportReclaimed:input_type -> naradplane.v1.ReportReclaimedRequest
+	3,  // 90: naradplane.v1.NodeService.RegisterNode:output_type -> naradplane.v1.RegisterNodeResponse
+	24, // 91: naradplane.v1.NodeService.Heartbeat:output_type -> naradplane.v1.HeartbeatResponse
+	7,  // 92: naradplane.v1.NodeService.ClaimPartitions:output_type -> naradplane.v1.ClaimPartitionsResponse
+	28, // 93: naradplane.v1.NodeService.WatchNode:output_type -> naradplane.v1.WatchNodeResponse
+	30, // 94: naradplane.v1.NodeService.WatchRoutes:output_type -> naradplane.v1.WatchRoutesResponse
+	35, // 95: naradplane.v1.NodeService.GetAssignment:output_type -> naradplane.v1.GetAssignmentResponse
+	38, // 96: naradplane.v1.NodeService.GrantHandoff:output_type -> naradplane.v1.GrantHandoffResponse
+	41, // 97: naradplane.v1.NodeService.RevokeHandoff:output_type -> naradplane.v1.RevokeHandoffResponse
+	43, // 98: naradplane.v1.NodeService.CompleteMove:output_type -> naradplane.v1.CompleteMoveResponse
+	45, // 99: naradplane.v1.NodeService.ForceCompleteMove:output_type -> naradplane.v1.ForceCompleteMoveResponse
+	47, // 100: naradplane.v1.NodeService.ReportOpened:output_type -> naradplane.v1.ReportOpenedResponse
+	49, // 101: naradplane.v1.NodeService.ReportReclaimed:output_type -> naradplane.v1.ReportReclaimedResponse
+	90, // [90:102] is the sub-list for method output_type
+	78, // [78:90] is the sub-list for method input_type
+	78, // [78:78] is the sub-list for extension type_name
+	78, // [78:78] is the sub-list for extension extendee
+	0,  // [0:78] is the sub-list for field type_name
 }
 
 func init() { file_naradplane_v1_node_service_proto_init() }
@@ -4715,12 +4810,12 @@ func file_naradplane_v1_node_service_proto_init() {
 	file_naradplane_v1_needs_proto_init()
 	file_naradplane_v1_types_proto_init()
 	file_naradplane_v1_node_service_proto_msgTypes[8].OneofWrappers = []any{}
-	file_naradplane_v1_node_service_proto_msgTypes[25].OneofWrappers = []any{
+	file_naradplane_v1_node_service_proto_msgTypes[26].OneofWrappers = []any{
 		(*WatchNodeResponse_Snapshot)(nil),
 		(*WatchNodeResponse_Delta)(nil),
 		(*WatchNodeResponse_Progress)(nil),
 	}
-	file_naradplane_v1_node_service_proto_msgTypes[27].OneofWrappers = []any{
+	file_naradplane_v1_node_service_proto_msgTypes[28].OneofWrappers = []any{
 		(*WatchRoutesResponse_Snapshot)(nil),
 		(*WatchRoutesResponse_Delta)(nil),
 		(*WatchRoutesResponse_Progress)(nil),
@@ -4731,7 +4826,7 @@ func file_naradplane_v1_node_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_naradplane_v1_node_service_proto_rawDesc), len(file_naradplane_v1_node_service_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   50,
+			NumMessages:   51,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
