@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"slices"
 	"strings"
 	"sync/atomic"
 
@@ -65,8 +66,15 @@ func (m *Machine) activeName() (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("open state: %w", err)
 	}
-	for _, e := range entries {
-		if strings.HasPrefix(e, dbPrefix) && e != name {
+	databases := slices.DeleteFunc(entries, func(e string) bool { return !strings.HasPrefix(e, dbPrefix) })
+	if len(databases) > 0 && !slices.Contains(databases, name) {
+		// Another database is a leftover only beside the current one. Here it may be the only copy of the state.
+		return "", fmt.Errorf("open state: %s is missing or names a missing database, but the directory holds %s: "+
+			"restore what is missing, or write the name of the current database into that file",
+			m.path(activeFile), strings.Join(databases, ", "))
+	}
+	for _, e := range databases {
+		if e != name {
 			if err := m.fs.RemoveAll(m.path(e)); err != nil {
 				return "", fmt.Errorf("open state: remove %s: %w", e, err)
 			}

@@ -178,7 +178,8 @@ func (m *Machine) replace(fill func(db *pebble.DB) error) error {
 		return fail(err)
 	}
 	if err := m.setActive(name); err != nil {
-		return fail(err)
+		// ACTIVE may already name the new database, so keep both. The next start removes the unused one.
+		return fmt.Errorf("restore: %w", errors.Join(err, db.release()))
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
