@@ -21,6 +21,10 @@ const IdentityFile = "etcd-member"
 // FirstIndex is the index that a restored state begins with.
 const FirstIndex = 1
 
+// reloadRemedy is the advice for a directory without a usable identity. It is given before etcd has been read, so the
+// directory may hold the only copy of the state.
+const reloadRemedy = "rename the data directory and restart; delete it only once the state has been reloaded from etcd"
+
 // identity is the content of IdentityFile.
 type identity struct {
 	StoreID string `json:"store_id"`
@@ -90,8 +94,7 @@ func (d *dataDir) load() error {
 		return fmt.Errorf("read the controller identity: %w", err)
 	}
 	if err := json.Unmarshal(raw, &d.identity); err != nil || d.StoreID == "" {
-		return fmt.Errorf("%w: %s is corrupt: empty the directory and restart; the state is reloaded from etcd",
-			ErrForeign, file)
+		return fmt.Errorf("%w: %s is corrupt: %s", ErrForeign, file, reloadRemedy)
 	}
 	return nil
 }

@@ -58,9 +58,8 @@ func (n *Node) Start(ctx context.Context, sm consensus.StateMachine) (*Backend, 
 		return nil, err
 	}
 	if of != "" && of != n.dir.Cluster || of == "" && sm.AppliedIndex() > 0 {
-		return nil, fmt.Errorf("%w: %s belongs to cluster %q but its state to %q: empty the directory and restart; "+
-			"the state is reloaded from etcd",
-			ErrForeign, n.cfg.DataDir, n.dir.Cluster, of)
+		return nil, fmt.Errorf("%w: %s belongs to cluster %q but its state to %q: %s",
+			ErrForeign, n.cfg.DataDir, n.dir.Cluster, of, reloadRemedy)
 	}
 	cli, err := n.dial(ctx)
 	if err != nil {
