@@ -27,7 +27,11 @@ func (t *transport) handler() http.Handler {
 
 // serveIdentity returns this member's identity and, once bootstrapped, its cluster.
 func (t *transport) serveIdentity(w http.ResponseWriter, _ *http.Request) {
-	boot := t.dir.bootstrap()
+	boot, ok := t.reportedBootstrap()
+	if !ok {
+		http.Error(w, fmt.Sprintf("controller %s is still starting", t.cfg.Name), http.StatusServiceUnavailable)
+		return
+	}
 	raw, err := proto.Marshal(&raftv1.Identity{
 		Name: t.cfg.Name, StoreId: t.dir.storeID, Address: t.cfg.AdvertiseAddress,
 		ClusterId: boot.GetClusterId(), Members: boot.GetMembers(),
@@ -39,6 +43,21 @@ func (t *transport) serveIdentity(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", contentType)
 	w.Header().Set(headerMembers, t.knownAddresses())
 	_, _ = w.Write(raw) // the peer retries
+}
+
+// reportedBootstrap returns the bootstrap record for this member's identity, which is nil in a fresh directory. A
+// member that has a log but has lost the record reports only its cluster ID, and ok is false until it has read that ID.
+// If it looked fresh, its wiped peers would found a second cluster.
+func (t *transport) reportedBootstrap() (boot *raftv1.Bootstrap, ok bool) {
+	hasLog := t.dir.hasLog() // checked first, because a starting member saves the record before it creates the log
+	if boot = t.dir.bootstrap(); boot != nil || !hasLog {
+		return boot, true
+	}
+	b := t.backend()
+	if b == nil {
+		return nil, false
+	}
+	return &raftv1.Bootstrap{ClusterId: b.ClusterID()}, true
 }
 
 // refusal is the HTTP error for a rejected envelope.

@@ -90,6 +90,20 @@ func TestWipedMemberIsRefused(t *testing.T) {
 	consensustest.Alike(t, c)
 }
 
+// A member that has lost its bootstrap record must not look fresh, or its wiped peers would found a second cluster.
+func TestLostBootstrapRecordFoundsNoCluster(t *testing.T) {
+	c := running(t, 2)
+	survivor, wiped := c.hosts[0], c.hosts[1]
+	c.stop(survivor)
+	c.stop(wiped)
+	must.OK(t, os.Remove(filepath.Join(survivor.dir, "bootstrap")))
+	must.OK(t, os.RemoveAll(wiped.dir))
+	wiped.disk = &consensustest.Disk{}
+	c.start(survivor)
+	err := c.tryStart(consensustest.Context(t), wiped, c.config(wiped))
+	refused(t, "start on a wiped disk", err, etcdraft.ErrForeignStore, "--join")
+}
+
 // A directory that has lost its log, state or store ID is refused. Treating it as a first start would forget votes.
 func TestLostLogIsRefused(t *testing.T) {
 	for _, lost := range []string{"wal", "store-id", "state", "wal and state"} {
