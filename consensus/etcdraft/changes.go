@@ -74,6 +74,10 @@ func (d *Driver) RemoveChange(id consensus.ID) *raftpb.ConfChange {
 // SnapshotMessage rewrites m, raft's request to send a snapshot, to describe snap, the state that is actually sent.
 // snap is never older than m. Safe for concurrent use.
 func (d *Driver) SnapshotMessage(m *raftpb.Message, snap consensus.Snapshot) (*raftpb.Message, error) {
+	if i := d.snapshotIndex.Load(); !d.installed(i) {
+		// This member was deposed. The state may already be the new leader's, while the log has the old terms.
+		return nil, fmt.Errorf("this member is installing the snapshot at index %d", i)
+	}
 	term, err := d.log.Term(snap.Index())
 	if err != nil {
 		return nil, fmt.Errorf("look up the term of index %d: %w", snap.Index(), err)

@@ -11,9 +11,10 @@
 //
 // # Rules
 //
-//   - No message that depends on a log write is sent before that write is synced.
+//   - No message that depends on a log write is sent before that write is synced. This includes a request for votes.
 //   - The state machine stores the membership atomically with the applied index (Entry.Metadata). The log's copy is
-//     never used.
+//     never used. A change is flushed before Raft uses it, and is not passed to Raft once Raft has accepted a later
+//     snapshot. Raft's configuration therefore never goes back, unless a crash loses an unacknowledged snapshot.
 //   - The log is compacted only up to the state machine's durable index.
 //   - A read barrier is confirmed by a quorum after the call began, under a leader that has applied an entry of its
 //     own term.

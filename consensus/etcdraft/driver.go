@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync/atomic"
 
 	"go.etcd.io/raft/v3"
@@ -67,8 +68,14 @@ type Applied struct {
 	// Index and Term are the last entry's.
 	Index, Term uint64
 	Entries     []AppliedEntry
-	changes     []*raftpb.ConfChange
+	changes     []appliedChange
 	responses   []*raftpb.Message
+}
+
+// appliedChange is a configuration change that the state machine has applied, and its log index.
+type appliedChange struct {
+	index  uint64
+	change *raftpb.ConfChange
 }
 
 // Driver is the step core: raft over a log and a state machine, without goroutine, clock or network.
@@ -84,6 +91,10 @@ type Driver struct {
 	lastIndex   uint64
 	// raftApplied is the applied index as known to raft. The log must not be compacted beyond this index.
 	raftApplied atomic.Uint64
+	// snapshotIndex is the index of the last snapshot that raft has accepted, which may not be installed yet.
+	snapshotIndex atomic.Uint64
+	// taken holds the work that Step has taken from raft, until Ready returns it.
+	taken []Work
 	// quiet counts the ticks since the last message from a peer. election is the election timeout in ticks.
 	quiet, election int
 }
@@ -161,6 +172,10 @@ func (d *Driver) Step(m *raftpb.Message) error {
 	if err := d.rn.Step(m); err != nil && !errors.Is(err, raft.ErrStepPeerNotFound) &&
 		!errors.Is(err, raft.ErrProposalDropped) {
 		return err
+	}
+	if m.GetType() == raftpb.MsgSnap && d.rn.HasReady() {
+		// Only raft's output shows whether the snapshot was accepted, and Applied may be called before the next Ready.
+		d.taken = append(d.taken, d.takeWork())
 	}
 	return nil
 }
@@ -242,27 +257,47 @@ func (d *Driver) OwnTermApplied() bool { return d.termApplied == d.rn.BasicStatu
 
 // Ready returns the next work, or false when there is none.
 func (d *Driver) Ready() (Work, bool) {
+	if len(d.taken) > 0 {
+		w := d.taken[0]
+		d.taken = slices.Delete(d.taken, 0, 1)
+		return w, true
+	}
 	if !d.rn.HasReady() {
 		return Work{}, false
 	}
+	return d.takeWork(), true
+}
+
+// takeWork takes raft's pending output and sorts it by destination.
+func (d *Driver) takeWork() Work {
 	rd := d.rn.Ready()
 	w := Work{Reads: rd.ReadStates, Soft: rd.SoftState}
+	if i := rd.Snapshot.GetMetadata().GetIndex(); i > 0 {
+		d.snapshotIndex.Store(i)
+		d.lastIndex = i
+	}
+	if n := len(rd.Entries); n > 0 {
+		d.lastIndex = rd.Entries[n-1].GetIndex()
+	}
+	var voteRequests []*raftpb.Message
 	for _, m := range rd.Messages {
-		switch m.GetTo() {
-		case raft.LocalAppendThread:
+		switch {
+		case m.GetTo() == raft.LocalAppendThread:
 			w.Append = m
-			if n := len(m.GetEntries()); n > 0 {
-				d.lastIndex = m.GetEntries()[n-1].GetIndex()
-			} else if i := m.GetSnapshot().GetMetadata().GetIndex(); i > 0 {
-				d.lastIndex = i
-			}
-		case raft.LocalApplyThread:
+		case m.GetTo() == raft.LocalApplyThread:
 			w.Apply = m
+		case m.GetType() == raftpb.MsgVote:
+			voteRequests = append(voteRequests, m)
 		default:
 			w.Messages = append(w.Messages, m)
 		}
 	}
-	return w, true
+	if len(voteRequests) > 0 {
+		// Raft delays only a candidate's own vote until the new term is synced, but the other votes can elect it.
+		// After a crash it could then win that term again, and write different entries with the same index and term.
+		w.Append.Responses = append(w.Append.Responses, voteRequests...)
+	}
+	return w
 }
 
 // Persist writes the messages' entries and hard state in order, normally with one sync. restore installs a snapshot on
@@ -280,8 +315,15 @@ func (d *Driver) Persist(ms []*raftpb.Message, restore func(*raftpb.SnapshotMeta
 		}
 		return d.log.Save(hs, entries)
 	}
+	// Backend retries a batch after a full disk. A snapshot can be installed only once, and all before it is written.
+	for i, m := range slices.Backward(ms) {
+		if index := m.GetSnapshot().GetMetadata().GetIndex(); index > 0 && d.installed(index) {
+			ms = ms[i:]
+			break
+		}
+	}
 	for _, m := range ms {
-		if meta := m.GetSnapshot().GetMetadata(); meta.GetIndex() > 0 {
+		if meta := m.GetSnapshot().GetMetadata(); meta.GetIndex() > 0 && !d.installed(meta.GetIndex()) {
 			if err := flush(); err != nil {
 				return err
 			}
@@ -304,6 +346,9 @@ func (d *Driver) Persist(ms []*raftpb.Message, restore func(*raftpb.SnapshotMeta
 	}
 	return flush()
 }
+
+// installed reports whether the accepted snapshot at index has replaced the log.
+func (d *Driver) installed(index uint64) bool { return index <= d.log.SnapshotMeta().GetIndex() }
 
 func (d *Driver) install(meta *raftpb.SnapshotMetadata, restore func(*raftpb.SnapshotMetadata) error) error {
 	// Persist the intent first. After a crash that follows the restore, it explains why the state is ahead of the log.
@@ -378,7 +423,7 @@ func (d *Driver) Apply(ms []*raftpb.Message) (Applied, error) {
 				} else {
 					members = next
 					in.Metadata = next.encode()
-					a.changes = append(a.changes, cc)
+					a.changes = append(a.changes, appliedChange{e.GetIndex(), cc})
 				}
 			case e.GetType() != raftpb.EntryNormal:
 				return a, fmt.Errorf("entry at index %d is of unknown kind %v", e.GetIndex(), e.GetType())
@@ -410,6 +455,13 @@ func (d *Driver) Apply(ms []*raftpb.Message) (Applied, error) {
 	last := a.Entries[len(a.Entries)-1]
 	a.Index, a.Term = last.Index, last.Term
 	d.members.Store(members)
+	if len(a.changes) > 0 {
+		// The commit index is not synced, so a crash could otherwise bring back a configuration whose quorum needs a
+		// removed member.
+		if err := d.sm.Flush(); err != nil {
+			return a, fmt.Errorf("flush the configuration at index %d: %w", a.Index, err)
+		}
+	}
 	return a, nil
 }
 
@@ -418,8 +470,12 @@ func (d *Driver) Applied(a Applied) {
 	if a.Term > d.termApplied {
 		d.termApplied = a.Term
 	}
-	for _, cc := range a.changes {
-		d.rn.ApplyConfChange(cc)
+	for _, c := range a.changes {
+		// Raft adopts a snapshot's configuration as soon as it accepts the snapshot. An older change that was still
+		// queued would demote a voter or bring back a removed member.
+		if c.index > d.snapshotIndex.Load() {
+			d.rn.ApplyConfChange(c.change)
+		}
 	}
 	for _, r := range a.responses {
 		_ = d.rn.Step(r)

@@ -1,9 +1,14 @@
 package etcdraft
 
 import (
+	"bytes"
+	"context"
+	"io"
+
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
+	"github.com/naradctl/naradctl-plane/consensus"
 	raftv1 "github.com/naradctl/naradctl-plane/proto/naradplane/raft/v1"
 )
 
@@ -20,4 +25,30 @@ func OpenWAL(dir string, applied uint64) (LogStore, error) {
 		return nil, err // Not l: a nil *walLog is not a nil LogStore.
 	}
 	return l, nil
+}
+
+// RaftVoters returns the voters by which raft counts, which Members does not show.
+func (d *Driver) RaftVoters() []uint64 { return d.rn.Status().Config.Voters[0].Slice() }
+
+// UseLog directs the driver's writes to a wrapper of its log.
+func (d *Driver) UseLog(log LogStore) { d.log = log }
+
+// Receive delivers a peer's message.
+func (b *Backend) Receive(ctx context.Context, m *raftpb.Message) error {
+	return b.received(ctx, consensus.ID(m.GetFrom()), []*raftpb.Message{m})
+}
+
+// ReceiveSnapshot delivers a peer's snapshot through the spool.
+func (b *Backend) ReceiveSnapshot(ctx context.Context, m *raftpb.Message, state io.WriterTo) error {
+	var stream bytes.Buffer
+	if err := writeSnapshot(&stream, nil, state, func() {}); err != nil {
+		return err
+	}
+	if _, err := readSnapshotHeader(&stream); err != nil {
+		return err
+	}
+	if err := b.transport.spool.receive(m.GetSnapshot().GetMetadata(), &stream); err != nil {
+		return err
+	}
+	return b.transport.stepSnapshot(ctx, b, m)
 }

@@ -192,12 +192,12 @@ func (d *deadlineReader) end() { _ = d.rc.SetReadDeadline(time.Time{}) }
 func (t *transport) stepSnapshot(ctx context.Context, b *Backend, m *raftpb.Message) error {
 	err := b.post(ctx, func() {
 		b.loop.lastHeard[m.GetFrom()] = b.loop.ticks
-		before := b.driver.lastIndex
+		before := b.driver.snapshotIndex.Load()
 		if err := b.driver.Step(m); err != nil {
 			b.log.Warn("snapshot message ignored", zap.Error(err))
 		}
 		b.process()
-		if i := m.GetSnapshot().GetMetadata().GetIndex(); b.driver.lastIndex != i || before == i {
+		if b.driver.snapshotIndex.Load() == before {
 			t.spool.discard()
 		}
 	})

@@ -72,11 +72,19 @@ func replayRecords(records []logRecord, applied uint64) (logView, error) {
 				"(restored from a backup?); %s", ErrStateMismatch, applied, lowest, rejoinRemedy)
 	}
 	base := v.snap.GetIndex()
+	// diverged means that the entry at base is not the snapshot's last entry. dropped means that the snapshot has then
+	// replaced the log, so v.entries belong to the diverged history.
+	var diverged, dropped bool
 	for _, r := range records {
 		switch {
 		case r.state != nil:
 			v.state = r.state
-		case r.entry != nil && r.entry.GetIndex() > base:
+		case r.snap != nil:
+			dropped = dropped || diverged && r.snap.GetIndex() == base
+		case r.entry != nil && r.entry.GetIndex() <= base:
+			v.entries = nil // an entry replaces all later ones, even if it has been compacted since
+			diverged = r.entry.GetIndex() == base && r.entry.GetTerm() != v.snap.GetTerm()
+		case r.entry != nil:
 			at := r.entry.GetIndex() - base - 1
 			if at > uint64(len(v.entries)) {
 				return v, fmt.Errorf(
@@ -84,7 +92,11 @@ func replayRecords(records []logRecord, applied uint64) (logView, error) {
 					ErrStateMismatch, base+1+uint64(len(v.entries)), r.entry.GetIndex()-1, applied, rejoinRemedy)
 			}
 			v.entries = append(v.entries[:at], r.entry)
+			dropped = dropped && at > 0
 		}
+	}
+	if dropped {
+		v.entries = nil
 	}
 	// Entries after a snapshot with a term before the snapshot's were dropped when it was installed.
 	for i, e := range v.entries {
@@ -106,14 +118,27 @@ func replayRecords(records []logRecord, applied uint64) (logView, error) {
 	// Applied entries were committed, even if the commit index was not synced. Likewise adopt the snapshot's term if
 	// the crash came before it was saved; no response can have been sent in that term.
 	st := proto.Clone(v.state).(*raftpb.HardState)
-	if applied > st.GetCommit() {
-		st.Commit = new(applied)
+	if commit := max(applied, lastProvenChange(v.entries)); commit > st.GetCommit() {
+		st.Commit = new(commit)
 	}
 	if t := v.snap.GetTerm(); t > st.GetTerm() {
 		st.Term, st.Vote = new(t), new(uint64(0))
 	}
 	v.state = st
 	return v, nil
+}
+
+// lastProvenChange returns the index of the second to last configuration change, or zero. That change was committed,
+// because a leader proposes a change only after it has applied the previous one. A torn write can keep both entries
+// without the commit index, and a member that campaigns two changes behind can win without a current quorum.
+func lastProvenChange(entries []*raftpb.Entry) uint64 {
+	var proven, last uint64
+	for _, e := range entries {
+		if e.GetType() == raftpb.EntryConfChange {
+			proven, last = last, e.GetIndex()
+		}
+	}
+	return proven
 }
 
 // memTable holds the entries since the last compaction in memory, and serves all reads of the log.

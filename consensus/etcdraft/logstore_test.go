@@ -51,6 +51,32 @@ func TestLogStoreOnDisk(t *testing.T) {
 	})
 }
 
+// A deposed leader's entries can have a higher term than the committed entries that replace them.
+func TestDivergedTailStaysDropped(t *testing.T) {
+	meta := logstoretest.Meta(20, 2)
+	for name, replace := range map[string]func(etcdraft.LogStore) error{
+		"by a snapshot": func(s etcdraft.LogStore) error {
+			return errors.Join(s.BeginSnapshot(meta), s.FinishSnapshot(meta))
+		},
+		"by entries that are then compacted": func(s etcdraft.LogStore) error {
+			return errors.Join(s.Save(nil, logstoretest.Entries(2, 20, 2)), s.Compact(meta))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := filepath.Join(t.TempDir(), "wal")
+			s := newWAL(t, dir)
+			must.OK(t, s.Save(logstoretest.State(4, 0, 1), logstoretest.Entries(2, 22, 3)))
+			must.OK(t, errors.Join(replace(s), s.Close()))
+			s, err := etcdraft.OpenWAL(dir, 20)
+			must.OK(t, err)
+			if got := logstoretest.Dump(t, s); got != "snapshot 2/20 state 4/0/20\n" {
+				t.Errorf("after a restart the log is:\n%s", got)
+			}
+			must.OK(t, s.Close())
+		})
+	}
+}
+
 func newWAL(t *testing.T, dir string) etcdraft.LogStore {
 	t.Helper()
 	must.OK(t, etcdraft.CreateWAL(dir, logstoretest.Conf()))
