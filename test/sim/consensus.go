@@ -49,6 +49,8 @@ type controller struct {
 	runs    uint64
 	seq     uint64
 
+	appends, applies storageQueue
+
 	snapshots map[uint64][]byte
 	waiting   map[etcdraft.ProposalID]func(etcdraft.AppliedEntry)
 	reads     map[string]func(uint64)
@@ -120,6 +122,8 @@ func (c *controller) Open(meta *raftpb.SnapshotMetadata) (io.ReadCloser, error) 
 // start starts the controller's process on its existing log and state machine.
 func (c *controller) start() (err error) {
 	c.runs++
+	c.appends.pending, c.applies.pending = nil, nil
+	c.w.stalls.restarted(c)
 	c.snapshots, c.scheduled, c.lockHolder = map[uint64][]byte{}, false, nil
 	c.waiting, c.reads = map[etcdraft.ProposalID]func(etcdraft.AppliedEntry){}, map[string]func(uint64){}
 	c.heard, c.leaderSince = map[uint64]time.Duration{}, c.w.now
@@ -271,11 +275,8 @@ func (c *controller) schedule() {
 
 // ready processes the driver's pending work, occasionally crashing between two steps.
 func (c *controller) ready() {
-	for {
+	for c.up() && c.w.violation == nil {
 		work, ok := c.driver.Ready()
-		if !ok {
-			return
-		}
 		c.send(work.Messages)
 		if work.Soft != nil && work.Soft.Lead == c.id {
 			c.leaderSince = c.w.now
@@ -286,33 +287,25 @@ func (c *controller) ready() {
 				done(r.Index)
 			}
 		}
-		if work.Append != nil {
-			batch := []*raftpb.Message{work.Append}
-			if err := c.driver.Persist(batch, nil); err != nil {
-				c.w.violated("I1", "%s: persist: %v", c.host, err)
-				return
-			}
-			if c.mayCrash() {
-				return
-			}
-			c.w.truth.observe(c) // a snapshot may have been installed
-			c.send(c.driver.Persisted(batch))
-		}
-		if work.Apply != nil && !c.apply(work.Apply) {
+		c.appends.push(work.Append)
+		c.applies.push(work.Apply)
+		c.w.stalls.checkRaft(c)
+		if worked := c.runWorkers(); !worked && !ok {
 			return
 		}
 	}
 }
 
-func (c *controller) apply(m *raftpb.Message) bool {
-	a, err := c.driver.Apply([]*raftpb.Message{m})
+func (c *controller) apply(batch []*raftpb.Message) {
+	a, err := c.driver.Apply(batch)
 	if err != nil {
 		c.w.violated("I1", "%s: apply: %v", c.host, err)
-		return false
+		return
 	}
 	c.w.truth.observe(c)
+	c.w.stalls.checkEntries(c, a.Entries)
 	if c.mayCrash() {
-		return false
+		return
 	}
 	for _, e := range a.Entries {
 		if done := c.waiting[e.ID]; done != nil {
@@ -330,16 +323,20 @@ func (c *controller) apply(m *raftpb.Message) bool {
 			}
 		})
 	}
-	return true
 }
 
 func (c *controller) mayCrash() bool {
 	if !c.w.ops.faults || c.w.rng.IntN(3000) != 0 || c.w.faultsOver {
 		return false
 	}
+	c.crashBriefly()
+	return true
+}
+
+// crashBriefly kills the process, and restarts it within a few seconds.
+func (c *controller) crashBriefly() {
 	c.crash()
 	c.w.after(c.w.between(0, 5*time.Second), c.restart)
-	return true
 }
 
 func (c *controller) send(ms []*raftpb.Message) {

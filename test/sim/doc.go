@@ -73,6 +73,10 @@
 // recover the record; served.go states the limits. Old copies of adopted data must outlast their hold. The last
 // incident decommissions a node at an awkward moment (incidents_removals.go).
 //
+// Every fourth seed from 2 runs the stall scenario (stalls.go; -sim.stalls runs it alone) on controllers only. One
+// member's apply queue or log queue (queues.go) stalls for up to 30 seconds, while members join, leave and crash.
+// Raft's configuration must never go back, a leader's term must be durable, and all members apply the same entries.
+//
 // The patches in planted/ show that these checks can fail. Each adds a known bug, which some seed must catch (make
 // planted).
 //

@@ -189,7 +189,7 @@ func (o *operator) operate(p *proc) {
 		case k < 96:
 			o.recreate(p)
 		default:
-			o.membership(p)
+			o.membership(p, 3, maxControllers)
 		}
 	}
 }
@@ -223,11 +223,12 @@ func (o *operator) recreate(p *proc) {
 // maxControllers limits the number of controllers created in a run.
 const maxControllers = 6
 
-// membership removes a controller if there are more than three, and otherwise adds one.
-func (o *operator) membership(p *proc) {
+// membership removes a controller if there are more than size. Otherwise it adds one, unless the run has already
+// created limit controllers.
+func (o *operator) membership(p *proc, size, limit int) {
 	w := o.w
 	members := w.members()
-	if len(members) > 3 {
+	if len(members) > size {
 		c := pick(w, members)
 		w.log("operator: remove controller %s", c.host)
 		_ = o.onLeader(p, func(ctx context.Context, l *leading.Controller) error {
@@ -236,7 +237,7 @@ func (o *operator) membership(p *proc) {
 		})
 		return
 	}
-	if len(w.ctls) >= maxControllers {
+	if len(w.ctls) >= limit {
 		return
 	}
 	name := fmt.Sprintf("c%d", len(w.ctls)+1)

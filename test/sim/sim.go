@@ -27,6 +27,8 @@ type Options struct {
 	OnlyRestores bool
 	// OnlyIncidents does the same for the incident scenario.
 	OnlyIncidents bool
+	// OnlyStalls does the same for the stall scenario.
+	OnlyStalls bool
 	// Bubble runs a function in a synctest bubble. The incident scenario is skipped without it.
 	Bubble func(func())
 
@@ -71,6 +73,8 @@ type Result struct {
 	Restores int
 	// Added counts the partitions that topics gained, and Regrown the claims that raised a restored partition count.
 	Added, Regrown int
+	// Overtaken counts the snapshots that a controller accepted while older entries were in its apply queue.
+	Overtaken int
 	// Covered counts what happened in the incident scenario, by name.
 	Covered map[string]int
 
@@ -81,7 +85,7 @@ type Result struct {
 // Run simulates one cluster from a seed. The caller must seed crypto/rand with the same value, because raft uses it for
 // election timeouts.
 func Run(seed uint64, opts Options) (res Result) {
-	all := !opts.OnlyRestores && !opts.OnlyIncidents
+	all := !opts.OnlyRestores && !opts.OnlyIncidents && !opts.OnlyStalls
 	if all && opts.Bubble != nil {
 		// Stores compare file times with time.Now, which must not depend on how busy the host is.
 		res = inBubble(seed, opts, func(w *World) { w.tick = time.Microsecond; w.run() })
@@ -92,6 +96,8 @@ func Run(seed uint64, opts Options) (res Result) {
 	switch {
 	case res.Violation != nil:
 		return res
+	case opts.OnlyStalls || all && seed%stallsEvery == 2:
+		more = runScenario(seed, opts, (*World).runStalls)
 	case opts.OnlyRestores || all && seed%restoresEvery == 1:
 		more = runScenario(seed, opts, (*World).runRestores)
 	case opts.Bubble != nil && (opts.OnlyIncidents || seed%incidentsEvery == 3):
@@ -102,6 +108,7 @@ func Run(seed uint64, opts Options) (res Result) {
 	}
 	res.Seed, res.Hash, res.Events, res.Restores = seed, res.Hash+more.Hash, res.Events+more.Events, more.Restores
 	res.Violation, res.Tail, res.Regrown, res.Covered = more.Violation, more.Tail, more.Regrown, more.Covered
+	res.Overtaken = more.Overtaken
 	return res
 }
 
@@ -165,7 +172,7 @@ func runScenario(seed uint64, opts Options, scenario func(*World)) Result {
 		RuleChanges: w.truth.ruleChanges,
 		Flips:       w.truth.flips, Forced: w.truth.forced, Taken: w.lineage.count, Returned: w.lineage.returned,
 		Resets: w.ledger.positions.count(), Carried: w.directoryFlips,
-		Damages: w.damages, Repairs: w.repairs,
+		Damages: w.damages, Repairs: w.repairs, Overtaken: w.overtaken,
 		Warm: w.warm, Undecided: w.undecided, Violation: w.violation, Tail: w.Tail(),
 		Restores: w.restores.count(), Added: w.growth.added, Regrown: w.growth.recovered,
 		Cutovers: w.cutovers.completed, Reboots: w.reboots, Covered: w.incidents.coverage(),

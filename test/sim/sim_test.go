@@ -22,6 +22,7 @@ var (
 	stop          = flag.Bool("sim.stop", false, "end with the first seed that shows a violation")
 	restoresFlag  = flag.Bool("sim.restores", false, "run only the restore scenario")
 	incidentsFlag = flag.Bool("sim.incidents", false, "run only the incident scenario")
+	stallsFlag    = flag.Bool("sim.stalls", false, "run only the stall scenario")
 	commit        = flag.String("sim.commit", "unknown", "the commit, for failure messages")
 )
 
@@ -46,7 +47,7 @@ func simulate(t *testing.T, seed uint64) (res Result) {
 	t.Helper()
 	t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
 		cryptotest.SetGlobalRandom(t, seed)
-		opts := Options{OnlyRestores: *restoresFlag, OnlyIncidents: *incidentsFlag}
+		opts := Options{OnlyRestores: *restoresFlag, OnlyIncidents: *incidentsFlag, OnlyStalls: *stallsFlag}
 		opts.Bubble = func(run func()) { synctest.Test(t, func(*testing.T) { run() }) }
 		if *traceFlag {
 			opts.Trace = os.Stdout
@@ -79,6 +80,7 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 	start := time.Now()
 	said := start
 	var events uint64
+	overtaken := 0
 	warm, restored, damages, repairs, cutovers := 0, 0, 0, 0, 0
 	reused, passedOn, handedOver, ackedAfterMove := 0, 0, 0, 0
 	added, regrown, reboots, covered := 0, 0, 0, map[string]int{}
@@ -91,6 +93,7 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 		}
 		res := simulate(t, seed)
 		events += res.Events
+		overtaken += res.Overtaken
 		acked, flips, forced = acked+res.Acked, flips+res.Flips, forced+res.Forced
 		warm, cutovers = warm+res.Warm, cutovers+res.Cutovers
 		damages, repairs = damages+res.Damages, repairs+res.Repairs
@@ -105,7 +108,7 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 		}
 		// Any change to the product shifts the traces, so the default run adds seeds until it has had the rare events.
 		if *nFlag == 0 && *seedFlag == 0 && seed == from+uint64(n)-1 && n < maxDefaultSeeds &&
-			(len(missingIncidents(covered)) > 0 || reboots == 0 || ackedAfterMove == 0) {
+			(len(missingIncidents(covered)) > 0 || reboots == 0 || ackedAfterMove == 0 || overtaken == 0) {
 			n++
 		}
 		if res.Undecided > 0 {
@@ -138,6 +141,13 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 	}
 	summary = fmt.Sprintf("sim: seeds=%d violations=%d events=%d events_per_s=%.0f",
 		n, violations, events, float64(events)/time.Since(start).Seconds())
+	t.Logf("%d snapshots overtook a stalled apply queue", overtaken)
+	if overtaken == 0 && n >= defaultSeeds && !*restoresFlag && !*incidentsFlag {
+		t.Error("the simulation did not cover a snapshot that overtakes the apply queue")
+	}
+	if *stallsFlag {
+		return
+	}
 	t.Logf("incidents: %v", covered)
 	if missing := missingIncidents(covered); len(missing) > 0 && from == 1 && n >= defaultSeeds && !*restoresFlag {
 		t.Errorf("the incidents did not cover %q", missing)

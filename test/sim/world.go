@@ -35,6 +35,8 @@ type World struct {
 	truth *truth
 	// restores is set in the restore scenario.
 	restores *restores
+	// stalls is set in the stall scenario.
+	stalls *stalls
 	// incidents is set in the incident scenario, together with restores.
 	incidents *incidents
 	growth    growth
@@ -76,8 +78,8 @@ type World struct {
 	reboots int
 	// reused counts the moves that have taken data from an old copy, and passedOn those that got an ended move's.
 	reused, passedOn int
-	// handedOver and ackedAfterMove are the counts of the same names in Result.
-	handedOver, ackedAfterMove int
+	// handedOver, ackedAfterMove and overtaken are the counts of the same names in Result.
+	handedOver, ackedAfterMove, overtaken int
 }
 
 // Violation is the first failed check of a run.

@@ -2,7 +2,7 @@
 // using go test -overlay, and reports the first seed that catches it.
 //
 // A patch is a one-line description of the bug followed by a unified diff. It is applied to copies of the sources. If
-// the line "Scenario: incidents" precedes the diff, only that scenario runs.
+// the line "Scenario: incidents" or "Scenario: stalls" precedes the diff, only that scenario runs.
 package main
 
 import (
@@ -111,7 +111,8 @@ func plant(root, tmp, patch string, seeds int) (what string, seed int, invariant
 		return what, 0, "", fmt.Errorf("build: %w\n%s", err, out)
 	}
 	test := exec.Command(binary, "-test.run", "HoldInSimulation", "-sim.n", strconv.Itoa(seeds),
-		"-sim.once", "-sim.stop", fmt.Sprint("-sim.incidents=", strings.HasPrefix(diff, "Scenario: incidents\n")))
+		"-sim.once", "-sim.stop", fmt.Sprint("-sim.incidents=", strings.HasPrefix(diff, "Scenario: incidents\n")),
+		fmt.Sprint("-sim.stalls=", strings.HasPrefix(diff, "Scenario: stalls\n")))
 	test.Dir = filepath.Join(root, "test/sim")
 	out, err := test.CombinedOutput()
 	m := verdict.FindSubmatch(out)
