@@ -33,7 +33,7 @@ func (st *state) registerNode(c *storagev1.RegisterNode) Result {
 	}
 	if known && incarnation <= old.Incarnation {
 		if incarnation == old.Incarnation && old.Status == cluster.NodeAlive && old.Address == c.GetAddress() {
-			return Result{}
+			return Result{} // a retry: the leader proposes each incarnation for only one process
 		}
 		// A delayed registration never replaces a newer one.
 		return refused(cluster.Errorf(cluster.ReasonStaleIncarnation,
@@ -99,6 +99,13 @@ func (st *state) checkStore(id cluster.NodeID, store cluster.StoreID, old cluste
 			store, other, other)
 	}
 	return nil
+}
+
+// KnowsStore reports whether a data directory belongs to a current or removed node.
+func (r Reader) KnowsStore(store cluster.StoreID) bool {
+	_, current := r.st.stores[store]
+	_, removed := r.st.removed[store]
+	return current || removed
 }
 
 // revokeGrantsOf revokes the live grants that a node holds as a source.

@@ -74,7 +74,8 @@ type Error struct {
 	Name       string
 	RetryAfter time.Duration
 	Owner      NodeID
-	// OwnerAddress lets the caller redirect its request to Owner. It may be empty.
+	// OwnerAddress lets the caller redirect its request to Owner. It may be empty. With ReasonForbidden, it is the
+	// registered address of the node for which the caller may not act.
 	OwnerAddress string
 	Epoch        Epoch
 	MoveID       MoveID

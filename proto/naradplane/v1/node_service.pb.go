@@ -165,6 +165,8 @@ type RegisterNodeRequest struct {
 	// A node changes clusters only to one whose revisions begin above this one, so it never returns to an earlier
 	// restore and never sees an ID twice.
 	PriorRevision uint64 `protobuf:"varint,12,opt,name=prior_revision,json=priorRevision,proto3" json:"prior_revision,omitempty"`
+	// Absent from older agents.
+	Process       *AgentProcess `protobuf:"bytes,13,opt,name=process,proto3" json:"process,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -283,6 +285,94 @@ func (x *RegisterNodeRequest) GetPriorRevision() uint64 {
 	return 0
 }
 
+func (x *RegisterNodeRequest) GetProcess() *AgentProcess {
+	if x != nil {
+		return x.Process
+	}
+	return nil
+}
+
+// AgentProcess distinguishes agents that run on copies of one data directory.
+type AgentProcess struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Chosen randomly at each start.
+	Nonce string `protobuf:"bytes,1,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	// Equal for the processes of one running host; empty if unknown.
+	Boot string `protobuf:"bytes,2,opt,name=boot,proto3" json:"boot,omitempty"`
+	// The address that the agent listens on, and its data directory. The status shows them in a conflict.
+	Listen  string `protobuf:"bytes,3,opt,name=listen,proto3" json:"listen,omitempty"`
+	DataDir string `protobuf:"bytes,4,opt,name=data_dir,json=dataDir,proto3" json:"data_dir,omitempty"`
+	// This process has held the node before.
+	WasRegistered bool `protobuf:"varint,5,opt,name=was_registered,json=wasRegistered,proto3" json:"was_registered,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AgentProcess) Reset() {
+	*x = AgentProcess{}
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AgentProcess) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AgentProcess) ProtoMessage() {}
+
+func (x *AgentProcess) ProtoReflect() protoreflect.Message {
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AgentProcess.ProtoReflect.Descriptor instead.
+func (*AgentProcess) Descriptor() ([]byte, []int) {
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *AgentProcess) GetNonce() string {
+	if x != nil {
+		return x.Nonce
+	}
+	return ""
+}
+
+func (x *AgentProcess) GetBoot() string {
+	if x != nil {
+		return x.Boot
+	}
+	return ""
+}
+
+func (x *AgentProcess) GetListen() string {
+	if x != nil {
+		return x.Listen
+	}
+	return ""
+}
+
+func (x *AgentProcess) GetDataDir() string {
+	if x != nil {
+		return x.DataDir
+	}
+	return ""
+}
+
+func (x *AgentProcess) GetWasRegistered() bool {
+	if x != nil {
+		return x.WasRegistered
+	}
+	return false
+}
+
 // RegisterNodeResponse answers RegisterNode.
 type RegisterNodeResponse struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -301,7 +391,7 @@ type RegisterNodeResponse struct {
 
 func (x *RegisterNodeResponse) Reset() {
 	*x = RegisterNodeResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[1]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -313,7 +403,7 @@ func (x *RegisterNodeResponse) String() string {
 func (*RegisterNodeResponse) ProtoMessage() {}
 
 func (x *RegisterNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[1]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -326,7 +416,7 @@ func (x *RegisterNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterNodeResponse.ProtoReflect.Descriptor instead.
 func (*RegisterNodeResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{1}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *RegisterNodeResponse) GetRevision() uint64 {
@@ -394,7 +484,7 @@ type CopyClaim struct {
 
 func (x *CopyClaim) Reset() {
 	*x = CopyClaim{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[2]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -406,7 +496,7 @@ func (x *CopyClaim) String() string {
 func (*CopyClaim) ProtoMessage() {}
 
 func (x *CopyClaim) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[2]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -419,7 +509,7 @@ func (x *CopyClaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyClaim.ProtoReflect.Descriptor instead.
 func (*CopyClaim) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{2}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *CopyClaim) GetPartition() *Partition {
@@ -484,7 +574,7 @@ type OutboundMove struct {
 
 func (x *OutboundMove) Reset() {
 	*x = OutboundMove{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[3]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -496,7 +586,7 @@ func (x *OutboundMove) String() string {
 func (*OutboundMove) ProtoMessage() {}
 
 func (x *OutboundMove) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[3]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -509,7 +599,7 @@ func (x *OutboundMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutboundMove.ProtoReflect.Descriptor instead.
 func (*OutboundMove) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{3}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *OutboundMove) GetMoveId() uint64 {
@@ -554,7 +644,7 @@ type ClaimPartitionsRequest struct {
 
 func (x *ClaimPartitionsRequest) Reset() {
 	*x = ClaimPartitionsRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[4]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -566,7 +656,7 @@ func (x *ClaimPartitionsRequest) String() string {
 func (*ClaimPartitionsRequest) ProtoMessage() {}
 
 func (x *ClaimPartitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[4]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -579,7 +669,7 @@ func (x *ClaimPartitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimPartitionsRequest.ProtoReflect.Descriptor instead.
 func (*ClaimPartitionsRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{4}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ClaimPartitionsRequest) GetNodeId() string {
@@ -641,7 +731,7 @@ type ClaimPartitionsResponse struct {
 
 func (x *ClaimPartitionsResponse) Reset() {
 	*x = ClaimPartitionsResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[5]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -653,7 +743,7 @@ func (x *ClaimPartitionsResponse) String() string {
 func (*ClaimPartitionsResponse) ProtoMessage() {}
 
 func (x *ClaimPartitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[5]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -666,7 +756,7 @@ func (x *ClaimPartitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimPartitionsResponse.ProtoReflect.Descriptor instead.
 func (*ClaimPartitionsResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{5}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ClaimPartitionsResponse) GetRevision() uint64 {
@@ -689,7 +779,7 @@ type PartitionSize struct {
 
 func (x *PartitionSize) Reset() {
 	*x = PartitionSize{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[6]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -701,7 +791,7 @@ func (x *PartitionSize) String() string {
 func (*PartitionSize) ProtoMessage() {}
 
 func (x *PartitionSize) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[6]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -714,7 +804,7 @@ func (x *PartitionSize) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionSize.ProtoReflect.Descriptor instead.
 func (*PartitionSize) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{6}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *PartitionSize) GetPartition() *Partition {
@@ -753,7 +843,7 @@ type SetBack struct {
 
 func (x *SetBack) Reset() {
 	*x = SetBack{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[7]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -765,7 +855,7 @@ func (x *SetBack) String() string {
 func (*SetBack) ProtoMessage() {}
 
 func (x *SetBack) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[7]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -778,7 +868,7 @@ func (x *SetBack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetBack.ProtoReflect.Descriptor instead.
 func (*SetBack) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{7}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SetBack) GetPartitions() uint32 {
@@ -824,6 +914,11 @@ type HeartbeatRequest struct {
 	SizesComplete bool `protobuf:"varint,11,opt,name=sizes_complete,json=sizesComplete,proto3" json:"sizes_complete,omitempty"`
 	// The agent's advertised address, which distinguishes two agents with the same ID.
 	Address string `protobuf:"bytes,12,opt,name=address,proto3" json:"address,omitempty"`
+	// The sender. Only its nonce is set, unless it is displaced. Absent from older agents.
+	Process *AgentProcess `protobuf:"bytes,270,opt,name=process,proto3" json:"process,omitempty"`
+	// The store ID of an agent that has lost its node to another process. Such a heartbeat only reports the conflict: it
+	// has no incarnation, and is refused.
+	DisplacedStoreId string `protobuf:"bytes,271,opt,name=displaced_store_id,json=displacedStoreId,proto3" json:"displaced_store_id,omitempty"`
 	// The node is draining, owns nothing and refuses producers, and it counted ingress_records after it began
 	// refusing. An empty queue then stays empty, which is a precondition for removing the node.
 	IngressClosed bool `protobuf:"varint,13,opt,name=ingress_closed,json=ingressClosed,proto3" json:"ingress_closed,omitempty"`
@@ -906,7 +1001,7 @@ type HeartbeatRequest struct {
 
 func (x *HeartbeatRequest) Reset() {
 	*x = HeartbeatRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[8]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -918,7 +1013,7 @@ func (x *HeartbeatRequest) String() string {
 func (*HeartbeatRequest) ProtoMessage() {}
 
 func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[8]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -931,7 +1026,7 @@ func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatRequest.ProtoReflect.Descriptor instead.
 func (*HeartbeatRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{8}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *HeartbeatRequest) GetNodeId() string {
@@ -1014,6 +1109,20 @@ func (x *HeartbeatRequest) GetSizesComplete() bool {
 func (x *HeartbeatRequest) GetAddress() string {
 	if x != nil {
 		return x.Address
+	}
+	return ""
+}
+
+func (x *HeartbeatRequest) GetProcess() *AgentProcess {
+	if x != nil {
+		return x.Process
+	}
+	return nil
+}
+
+func (x *HeartbeatRequest) GetDisplacedStoreId() string {
+	if x != nil {
+		return x.DisplacedStoreId
 	}
 	return ""
 }
@@ -1305,7 +1414,7 @@ type DepartureReport struct {
 
 func (x *DepartureReport) Reset() {
 	*x = DepartureReport{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[9]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1317,7 +1426,7 @@ func (x *DepartureReport) String() string {
 func (*DepartureReport) ProtoMessage() {}
 
 func (x *DepartureReport) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[9]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1330,7 +1439,7 @@ func (x *DepartureReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DepartureReport.ProtoReflect.Descriptor instead.
 func (*DepartureReport) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{9}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *DepartureReport) GetDrainRevision() uint64 {
@@ -1394,7 +1503,7 @@ type DepartureNeed struct {
 
 func (x *DepartureNeed) Reset() {
 	*x = DepartureNeed{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[10]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1406,7 +1515,7 @@ func (x *DepartureNeed) String() string {
 func (*DepartureNeed) ProtoMessage() {}
 
 func (x *DepartureNeed) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[10]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1419,7 +1528,7 @@ func (x *DepartureNeed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DepartureNeed.ProtoReflect.Descriptor instead.
 func (*DepartureNeed) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{10}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *DepartureNeed) GetKind() string {
@@ -1474,7 +1583,7 @@ type CopyReport struct {
 
 func (x *CopyReport) Reset() {
 	*x = CopyReport{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[11]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1486,7 +1595,7 @@ func (x *CopyReport) String() string {
 func (*CopyReport) ProtoMessage() {}
 
 func (x *CopyReport) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[11]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1499,7 +1608,7 @@ func (x *CopyReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyReport.ProtoReflect.Descriptor instead.
 func (*CopyReport) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{11}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *CopyReport) GetCounts() map[string]uint32 {
@@ -1542,7 +1651,7 @@ type QueuedRecords struct {
 
 func (x *QueuedRecords) Reset() {
 	*x = QueuedRecords{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[12]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1554,7 +1663,7 @@ func (x *QueuedRecords) String() string {
 func (*QueuedRecords) ProtoMessage() {}
 
 func (x *QueuedRecords) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[12]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1567,7 +1676,7 @@ func (x *QueuedRecords) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueuedRecords.ProtoReflect.Descriptor instead.
 func (*QueuedRecords) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{12}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *QueuedRecords) GetPartition() *Partition {
@@ -1607,7 +1716,7 @@ type CopyDeletion struct {
 
 func (x *CopyDeletion) Reset() {
 	*x = CopyDeletion{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[13]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1619,7 +1728,7 @@ func (x *CopyDeletion) String() string {
 func (*CopyDeletion) ProtoMessage() {}
 
 func (x *CopyDeletion) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[13]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1632,7 +1741,7 @@ func (x *CopyDeletion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyDeletion.ProtoReflect.Descriptor instead.
 func (*CopyDeletion) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{13}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *CopyDeletion) GetPartition() *Partition {
@@ -1684,7 +1793,7 @@ type AuditReport struct {
 
 func (x *AuditReport) Reset() {
 	*x = AuditReport{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[14]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1696,7 +1805,7 @@ func (x *AuditReport) String() string {
 func (*AuditReport) ProtoMessage() {}
 
 func (x *AuditReport) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[14]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1709,7 +1818,7 @@ func (x *AuditReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditReport.ProtoReflect.Descriptor instead.
 func (*AuditReport) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{14}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *AuditReport) GetRunning() uint32 {
@@ -1751,7 +1860,7 @@ type AuditProblem struct {
 
 func (x *AuditProblem) Reset() {
 	*x = AuditProblem{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[15]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1763,7 +1872,7 @@ func (x *AuditProblem) String() string {
 func (*AuditProblem) ProtoMessage() {}
 
 func (x *AuditProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[15]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1776,7 +1885,7 @@ func (x *AuditProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditProblem.ProtoReflect.Descriptor instead.
 func (*AuditProblem) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{15}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *AuditProblem) GetPartition() *Partition {
@@ -1833,7 +1942,7 @@ type OrphanedData struct {
 
 func (x *OrphanedData) Reset() {
 	*x = OrphanedData{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[16]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1845,7 +1954,7 @@ func (x *OrphanedData) String() string {
 func (*OrphanedData) ProtoMessage() {}
 
 func (x *OrphanedData) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[16]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1858,7 +1967,7 @@ func (x *OrphanedData) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrphanedData.ProtoReflect.Descriptor instead.
 func (*OrphanedData) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{16}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *OrphanedData) GetCopy() *SetAsideCopy {
@@ -1894,7 +2003,7 @@ type HealthReport struct {
 
 func (x *HealthReport) Reset() {
 	*x = HealthReport{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[17]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1906,7 +2015,7 @@ func (x *HealthReport) String() string {
 func (*HealthReport) ProtoMessage() {}
 
 func (x *HealthReport) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[17]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1919,7 +2028,7 @@ func (x *HealthReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthReport.ProtoReflect.Descriptor instead.
 func (*HealthReport) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{17}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *HealthReport) GetChecked() uint32 {
@@ -1978,7 +2087,7 @@ type HealthProblem struct {
 
 func (x *HealthProblem) Reset() {
 	*x = HealthProblem{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[18]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1990,7 +2099,7 @@ func (x *HealthProblem) String() string {
 func (*HealthProblem) ProtoMessage() {}
 
 func (x *HealthProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[18]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2003,7 +2112,7 @@ func (x *HealthProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthProblem.ProtoReflect.Descriptor instead.
 func (*HealthProblem) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{18}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *HealthProblem) GetPartition() *Partition {
@@ -2066,7 +2175,7 @@ type FollowReport struct {
 
 func (x *FollowReport) Reset() {
 	*x = FollowReport{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[19]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2078,7 +2187,7 @@ func (x *FollowReport) String() string {
 func (*FollowReport) ProtoMessage() {}
 
 func (x *FollowReport) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[19]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2091,7 +2200,7 @@ func (x *FollowReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowReport.ProtoReflect.Descriptor instead.
 func (*FollowReport) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{19}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *FollowReport) GetTopicId() uint64 {
@@ -2154,7 +2263,7 @@ type LostPeer struct {
 
 func (x *LostPeer) Reset() {
 	*x = LostPeer{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[20]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2166,7 +2275,7 @@ func (x *LostPeer) String() string {
 func (*LostPeer) ProtoMessage() {}
 
 func (x *LostPeer) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[20]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2179,7 +2288,7 @@ func (x *LostPeer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostPeer.ProtoReflect.Descriptor instead.
 func (*LostPeer) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{20}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *LostPeer) GetAddress() string {
@@ -2207,7 +2316,7 @@ type PartitionProblem struct {
 
 func (x *PartitionProblem) Reset() {
 	*x = PartitionProblem{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[21]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2219,7 +2328,7 @@ func (x *PartitionProblem) String() string {
 func (*PartitionProblem) ProtoMessage() {}
 
 func (x *PartitionProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[21]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2232,7 +2341,7 @@ func (x *PartitionProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionProblem.ProtoReflect.Descriptor instead.
 func (*PartitionProblem) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{21}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *PartitionProblem) GetPartition() *Partition {
@@ -2278,7 +2387,7 @@ type HeartbeatResponse struct {
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[22]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2290,7 +2399,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[22]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2303,7 +2412,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{22}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *HeartbeatResponse) GetLeaseTtl() *durationpb.Duration {
@@ -2397,7 +2506,7 @@ type ClockVote struct {
 
 func (x *ClockVote) Reset() {
 	*x = ClockVote{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[23]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2409,7 +2518,7 @@ func (x *ClockVote) String() string {
 func (*ClockVote) ProtoMessage() {}
 
 func (x *ClockVote) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[23]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2422,7 +2531,7 @@ func (x *ClockVote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClockVote.ProtoReflect.Descriptor instead.
 func (*ClockVote) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{23}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ClockVote) GetAgreed() *timestamppb.Timestamp {
@@ -2465,7 +2574,7 @@ type MoveOrder struct {
 
 func (x *MoveOrder) Reset() {
 	*x = MoveOrder{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[24]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2477,7 +2586,7 @@ func (x *MoveOrder) String() string {
 func (*MoveOrder) ProtoMessage() {}
 
 func (x *MoveOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[24]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2490,7 +2599,7 @@ func (x *MoveOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveOrder.ProtoReflect.Descriptor instead.
 func (*MoveOrder) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{24}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *MoveOrder) GetPartition() *Partition {
@@ -2547,7 +2656,7 @@ type WatchNodeRequest struct {
 
 func (x *WatchNodeRequest) Reset() {
 	*x = WatchNodeRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[25]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2559,7 +2668,7 @@ func (x *WatchNodeRequest) String() string {
 func (*WatchNodeRequest) ProtoMessage() {}
 
 func (x *WatchNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[25]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2572,7 +2681,7 @@ func (x *WatchNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchNodeRequest.ProtoReflect.Descriptor instead.
 func (*WatchNodeRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{25}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *WatchNodeRequest) GetNodeId() string {
@@ -2608,7 +2717,7 @@ type WatchNodeResponse struct {
 
 func (x *WatchNodeResponse) Reset() {
 	*x = WatchNodeResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[26]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2620,7 +2729,7 @@ func (x *WatchNodeResponse) String() string {
 func (*WatchNodeResponse) ProtoMessage() {}
 
 func (x *WatchNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[26]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2633,7 +2742,7 @@ func (x *WatchNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchNodeResponse.ProtoReflect.Descriptor instead.
 func (*WatchNodeResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{26}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *WatchNodeResponse) GetRevision() uint64 {
@@ -2715,7 +2824,7 @@ type WatchRoutesRequest struct {
 
 func (x *WatchRoutesRequest) Reset() {
 	*x = WatchRoutesRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[27]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2727,7 +2836,7 @@ func (x *WatchRoutesRequest) String() string {
 func (*WatchRoutesRequest) ProtoMessage() {}
 
 func (x *WatchRoutesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[27]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2740,7 +2849,7 @@ func (x *WatchRoutesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRoutesRequest.ProtoReflect.Descriptor instead.
 func (*WatchRoutesRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{27}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *WatchRoutesRequest) GetAfterRevision() uint64 {
@@ -2776,7 +2885,7 @@ type WatchRoutesResponse struct {
 
 func (x *WatchRoutesResponse) Reset() {
 	*x = WatchRoutesResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[28]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2788,7 +2897,7 @@ func (x *WatchRoutesResponse) String() string {
 func (*WatchRoutesResponse) ProtoMessage() {}
 
 func (x *WatchRoutesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[28]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2801,7 +2910,7 @@ func (x *WatchRoutesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRoutesResponse.ProtoReflect.Descriptor instead.
 func (*WatchRoutesResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{28}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *WatchRoutesResponse) GetRevision() uint64 {
@@ -2882,7 +2991,7 @@ type Snapshot struct {
 
 func (x *Snapshot) Reset() {
 	*x = Snapshot{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[29]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2894,7 +3003,7 @@ func (x *Snapshot) String() string {
 func (*Snapshot) ProtoMessage() {}
 
 func (x *Snapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[29]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2907,7 +3016,7 @@ func (x *Snapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Snapshot.ProtoReflect.Descriptor instead.
 func (*Snapshot) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{29}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Snapshot) GetFirst() bool {
@@ -2941,7 +3050,7 @@ type Delta struct {
 
 func (x *Delta) Reset() {
 	*x = Delta{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[30]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2953,7 +3062,7 @@ func (x *Delta) String() string {
 func (*Delta) ProtoMessage() {}
 
 func (x *Delta) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[30]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2966,7 +3075,7 @@ func (x *Delta) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delta.ProtoReflect.Descriptor instead.
 func (*Delta) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{30}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Delta) GetChanges() []*Change {
@@ -2985,7 +3094,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[31]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2997,7 +3106,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[31]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3010,7 +3119,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{31}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{32}
 }
 
 // GetAssignmentRequest names a partition and, optionally, a move of it.
@@ -3026,7 +3135,7 @@ type GetAssignmentRequest struct {
 
 func (x *GetAssignmentRequest) Reset() {
 	*x = GetAssignmentRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[32]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3038,7 +3147,7 @@ func (x *GetAssignmentRequest) String() string {
 func (*GetAssignmentRequest) ProtoMessage() {}
 
 func (x *GetAssignmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[32]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3051,7 +3160,7 @@ func (x *GetAssignmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAssignmentRequest.ProtoReflect.Descriptor instead.
 func (*GetAssignmentRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{32}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *GetAssignmentRequest) GetTopicId() uint64 {
@@ -3105,7 +3214,7 @@ type GetAssignmentResponse struct {
 
 func (x *GetAssignmentResponse) Reset() {
 	*x = GetAssignmentResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[33]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3117,7 +3226,7 @@ func (x *GetAssignmentResponse) String() string {
 func (*GetAssignmentResponse) ProtoMessage() {}
 
 func (x *GetAssignmentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[33]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3130,7 +3239,7 @@ func (x *GetAssignmentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAssignmentResponse.ProtoReflect.Descriptor instead.
 func (*GetAssignmentResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{33}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *GetAssignmentResponse) GetRevision() uint64 {
@@ -3226,7 +3335,7 @@ type TopicAbsence struct {
 
 func (x *TopicAbsence) Reset() {
 	*x = TopicAbsence{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[34]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3238,7 +3347,7 @@ func (x *TopicAbsence) String() string {
 func (*TopicAbsence) ProtoMessage() {}
 
 func (x *TopicAbsence) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[34]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3251,7 +3360,7 @@ func (x *TopicAbsence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicAbsence.ProtoReflect.Descriptor instead.
 func (*TopicAbsence) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{34}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *TopicAbsence) GetFate() TopicFate {
@@ -3307,7 +3416,7 @@ type GrantHandoffRequest struct {
 
 func (x *GrantHandoffRequest) Reset() {
 	*x = GrantHandoffRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[35]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3319,7 +3428,7 @@ func (x *GrantHandoffRequest) String() string {
 func (*GrantHandoffRequest) ProtoMessage() {}
 
 func (x *GrantHandoffRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[35]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3332,7 +3441,7 @@ func (x *GrantHandoffRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantHandoffRequest.ProtoReflect.Descriptor instead.
 func (*GrantHandoffRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{35}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *GrantHandoffRequest) GetTopicId() uint64 {
@@ -3396,7 +3505,7 @@ type GrantHandoffResponse struct {
 
 func (x *GrantHandoffResponse) Reset() {
 	*x = GrantHandoffResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[36]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3408,7 +3517,7 @@ func (x *GrantHandoffResponse) String() string {
 func (*GrantHandoffResponse) ProtoMessage() {}
 
 func (x *GrantHandoffResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[36]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3421,7 +3530,7 @@ func (x *GrantHandoffResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantHandoffResponse.ProtoReflect.Descriptor instead.
 func (*GrantHandoffResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{36}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *GrantHandoffResponse) GetRevision() uint64 {
@@ -3462,7 +3571,7 @@ type RevokeHandoffRequest struct {
 
 func (x *RevokeHandoffRequest) Reset() {
 	*x = RevokeHandoffRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[37]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3474,7 +3583,7 @@ func (x *RevokeHandoffRequest) String() string {
 func (*RevokeHandoffRequest) ProtoMessage() {}
 
 func (x *RevokeHandoffRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[37]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3487,7 +3596,7 @@ func (x *RevokeHandoffRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeHandoffRequest.ProtoReflect.Descriptor instead.
 func (*RevokeHandoffRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{37}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *RevokeHandoffRequest) GetTopicId() uint64 {
@@ -3553,7 +3662,7 @@ type OpenFailure struct {
 
 func (x *OpenFailure) Reset() {
 	*x = OpenFailure{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[38]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3565,7 +3674,7 @@ func (x *OpenFailure) String() string {
 func (*OpenFailure) ProtoMessage() {}
 
 func (x *OpenFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[38]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3578,7 +3687,7 @@ func (x *OpenFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenFailure.ProtoReflect.Descriptor instead.
 func (*OpenFailure) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{38}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *OpenFailure) GetNodeId() string {
@@ -3639,7 +3748,7 @@ type RevokeHandoffResponse struct {
 
 func (x *RevokeHandoffResponse) Reset() {
 	*x = RevokeHandoffResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[39]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3651,7 +3760,7 @@ func (x *RevokeHandoffResponse) String() string {
 func (*RevokeHandoffResponse) ProtoMessage() {}
 
 func (x *RevokeHandoffResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[39]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3664,7 +3773,7 @@ func (x *RevokeHandoffResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeHandoffResponse.ProtoReflect.Descriptor instead.
 func (*RevokeHandoffResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{39}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *RevokeHandoffResponse) GetRevision() uint64 {
@@ -3710,7 +3819,7 @@ type CompleteMoveRequest struct {
 
 func (x *CompleteMoveRequest) Reset() {
 	*x = CompleteMoveRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[40]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3722,7 +3831,7 @@ func (x *CompleteMoveRequest) String() string {
 func (*CompleteMoveRequest) ProtoMessage() {}
 
 func (x *CompleteMoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[40]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3735,7 +3844,7 @@ func (x *CompleteMoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteMoveRequest.ProtoReflect.Descriptor instead.
 func (*CompleteMoveRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{40}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *CompleteMoveRequest) GetTopicId() uint64 {
@@ -3784,7 +3893,7 @@ type CompleteMoveResponse struct {
 
 func (x *CompleteMoveResponse) Reset() {
 	*x = CompleteMoveResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[41]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3796,7 +3905,7 @@ func (x *CompleteMoveResponse) String() string {
 func (*CompleteMoveResponse) ProtoMessage() {}
 
 func (x *CompleteMoveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[41]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3809,7 +3918,7 @@ func (x *CompleteMoveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteMoveResponse.ProtoReflect.Descriptor instead.
 func (*CompleteMoveResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{41}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *CompleteMoveResponse) GetRevision() uint64 {
@@ -3846,7 +3955,7 @@ type ForceCompleteMoveRequest struct {
 
 func (x *ForceCompleteMoveRequest) Reset() {
 	*x = ForceCompleteMoveRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[42]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3858,7 +3967,7 @@ func (x *ForceCompleteMoveRequest) String() string {
 func (*ForceCompleteMoveRequest) ProtoMessage() {}
 
 func (x *ForceCompleteMoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[42]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3871,7 +3980,7 @@ func (x *ForceCompleteMoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceCompleteMoveRequest.ProtoReflect.Descriptor instead.
 func (*ForceCompleteMoveRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{42}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ForceCompleteMoveRequest) GetTopicId() uint64 {
@@ -3934,7 +4043,7 @@ type ForceCompleteMoveResponse struct {
 
 func (x *ForceCompleteMoveResponse) Reset() {
 	*x = ForceCompleteMoveResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[43]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3946,7 +4055,7 @@ func (x *ForceCompleteMoveResponse) String() string {
 func (*ForceCompleteMoveResponse) ProtoMessage() {}
 
 func (x *ForceCompleteMoveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[43]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3959,7 +4068,7 @@ func (x *ForceCompleteMoveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceCompleteMoveResponse.ProtoReflect.Descriptor instead.
 func (*ForceCompleteMoveResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{43}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ForceCompleteMoveResponse) GetRevision() uint64 {
@@ -3994,7 +4103,7 @@ type ReportOpenedRequest struct {
 
 func (x *ReportOpenedRequest) Reset() {
 	*x = ReportOpenedRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[44]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4006,7 +4115,7 @@ func (x *ReportOpenedRequest) String() string {
 func (*ReportOpenedRequest) ProtoMessage() {}
 
 func (x *ReportOpenedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[44]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4019,7 +4128,7 @@ func (x *ReportOpenedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportOpenedRequest.ProtoReflect.Descriptor instead.
 func (*ReportOpenedRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{44}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ReportOpenedRequest) GetTopicId() uint64 {
@@ -4074,7 +4183,7 @@ type ReportOpenedResponse struct {
 
 func (x *ReportOpenedResponse) Reset() {
 	*x = ReportOpenedResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[45]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4086,7 +4195,7 @@ func (x *ReportOpenedResponse) String() string {
 func (*ReportOpenedResponse) ProtoMessage() {}
 
 func (x *ReportOpenedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[45]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4099,7 +4208,7 @@ func (x *ReportOpenedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportOpenedResponse.ProtoReflect.Descriptor instead.
 func (*ReportOpenedResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{45}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ReportOpenedResponse) GetRevision() uint64 {
@@ -4122,7 +4231,7 @@ type ReportReclaimedRequest struct {
 
 func (x *ReportReclaimedRequest) Reset() {
 	*x = ReportReclaimedRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[46]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4134,7 +4243,7 @@ func (x *ReportReclaimedRequest) String() string {
 func (*ReportReclaimedRequest) ProtoMessage() {}
 
 func (x *ReportReclaimedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[46]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4147,7 +4256,7 @@ func (x *ReportReclaimedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportReclaimedRequest.ProtoReflect.Descriptor instead.
 func (*ReportReclaimedRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{46}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ReportReclaimedRequest) GetTopicId() uint64 {
@@ -4188,7 +4297,7 @@ type ReportReclaimedResponse struct {
 
 func (x *ReportReclaimedResponse) Reset() {
 	*x = ReportReclaimedResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[47]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4200,7 +4309,7 @@ func (x *ReportReclaimedResponse) String() string {
 func (*ReportReclaimedResponse) ProtoMessage() {}
 
 func (x *ReportReclaimedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[47]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4213,7 +4322,7 @@ func (x *ReportReclaimedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportReclaimedResponse.ProtoReflect.Descriptor instead.
 func (*ReportReclaimedResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{47}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ReportReclaimedResponse) GetRevision() uint64 {
@@ -4227,7 +4336,7 @@ var File_naradplane_v1_node_service_proto protoreflect.FileDescriptor
 
 const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"\n" +
-	" naradplane/v1/node_service.proto\x12\rnaradplane.v1\x1a\x1cgoogle/api/annotations.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19naradplane/v1/needs.proto\x1a\x19naradplane/v1/types.proto\"\x8e\x03\n" +
+	" naradplane/v1/node_service.proto\x12\rnaradplane.v1\x1a\x1cgoogle/api/annotations.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19naradplane/v1/needs.proto\x1a\x19naradplane/v1/types.proto\"\xc5\x03\n" +
 	"\x13RegisterNodeRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\tR\astoreId\x12 \n" +
@@ -4243,7 +4352,14 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"\rseen_revision\x18\n" +
 	" \x01(\x04R\fseenRevision\x12*\n" +
 	"\x11origin_cluster_id\x18\v \x01(\tR\x0foriginClusterId\x12%\n" +
-	"\x0eprior_revision\x18\f \x01(\x04R\rpriorRevision\"\xfd\x01\n" +
+	"\x0eprior_revision\x18\f \x01(\x04R\rpriorRevision\x125\n" +
+	"\aprocess\x18\r \x01(\v2\x1b.naradplane.v1.AgentProcessR\aprocess\"\x92\x01\n" +
+	"\fAgentProcess\x12\x14\n" +
+	"\x05nonce\x18\x01 \x01(\tR\x05nonce\x12\x12\n" +
+	"\x04boot\x18\x02 \x01(\tR\x04boot\x12\x16\n" +
+	"\x06listen\x18\x03 \x01(\tR\x06listen\x12\x19\n" +
+	"\bdata_dir\x18\x04 \x01(\tR\adataDir\x12%\n" +
+	"\x0ewas_registered\x18\x05 \x01(\bR\rwasRegistered\"\xfd\x01\n" +
 	"\x14RegisterNodeResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x1d\n" +
 	"\n" +
@@ -4288,7 +4404,7 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"partitions\x18\x01 \x01(\rR\n" +
 	"partitions\x12\x18\n" +
 	"\arecords\x18\x02 \x01(\x04R\arecords\x128\n" +
-	"\amissing\x18\x03 \x03(\v2\x1e.naradplane.v1.PartitionOffsetR\amissing\"\xf3\x12\n" +
+	"\amissing\x18\x03 \x03(\v2\x1e.naradplane.v1.PartitionOffsetR\amissing\"\xda\x13\n" +
 	"\x10HeartbeatRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x121\n" +
@@ -4302,7 +4418,9 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"\x05sizes\x18\n" +
 	" \x03(\v2\x1c.naradplane.v1.PartitionSizeR\x05sizes\x12%\n" +
 	"\x0esizes_complete\x18\v \x01(\bR\rsizesComplete\x12\x18\n" +
-	"\aaddress\x18\f \x01(\tR\aaddress\x12%\n" +
+	"\aaddress\x18\f \x01(\tR\aaddress\x126\n" +
+	"\aprocess\x18\x8e\x02 \x01(\v2\x1b.naradplane.v1.AgentProcessR\aprocess\x12-\n" +
+	"\x12displaced_store_id\x18\x8f\x02 \x01(\tR\x10displacedStoreId\x12%\n" +
 	"\x0eingress_closed\x18\r \x01(\bR\ringressClosed\x122\n" +
 	"\x15closed_drain_revision\x18\x0e \x01(\x04R\x13closedDrainRevision\x12;\n" +
 	"\bunserved\x18\x0f \x03(\v2\x1f.naradplane.v1.PartitionProblemR\bunserved\x12%\n" +
@@ -4620,186 +4738,189 @@ func file_naradplane_v1_node_service_proto_rawDescGZIP() []byte {
 }
 
 var file_naradplane_v1_node_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_naradplane_v1_node_service_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
+var file_naradplane_v1_node_service_proto_msgTypes = make([]protoimpl.MessageInfo, 52)
 var file_naradplane_v1_node_service_proto_goTypes = []any{
 	(MoveState)(0),                    // 0: naradplane.v1.MoveState
 	(TopicFate)(0),                    // 1: naradplane.v1.TopicFate
 	(*RegisterNodeRequest)(nil),       // 2: naradplane.v1.RegisterNodeRequest
-	(*RegisterNodeResponse)(nil),      // 3: naradplane.v1.RegisterNodeResponse
-	(*CopyClaim)(nil),                 // 4: naradplane.v1.CopyClaim
-	(*OutboundMove)(nil),              // 5: naradplane.v1.OutboundMove
-	(*ClaimPartitionsRequest)(nil),    // 6: naradplane.v1.ClaimPartitionsRequest
-	(*ClaimPartitionsResponse)(nil),   // 7: naradplane.v1.ClaimPartitionsResponse
-	(*PartitionSize)(nil),             // 8: naradplane.v1.PartitionSize
-	(*SetBack)(nil),                   // 9: naradplane.v1.SetBack
-	(*HeartbeatRequest)(nil),          // 10: naradplane.v1.HeartbeatRequest
-	(*DepartureReport)(nil),           // 11: naradplane.v1.DepartureReport
-	(*DepartureNeed)(nil),             // 12: naradplane.v1.DepartureNeed
-	(*CopyReport)(nil),                // 13: naradplane.v1.CopyReport
-	(*QueuedRecords)(nil),             // 14: naradplane.v1.QueuedRecords
-	(*CopyDeletion)(nil),              // 15: naradplane.v1.CopyDeletion
-	(*AuditReport)(nil),               // 16: naradplane.v1.AuditReport
-	(*AuditProblem)(nil),              // 17: naradplane.v1.AuditProblem
-	(*OrphanedData)(nil),              // 18: naradplane.v1.OrphanedData
-	(*HealthReport)(nil),              // 19: naradplane.v1.HealthReport
-	(*HealthProblem)(nil),             // 20: naradplane.v1.HealthProblem
-	(*FollowReport)(nil),              // 21: naradplane.v1.FollowReport
-	(*LostPeer)(nil),                  // 22: naradplane.v1.LostPeer
-	(*PartitionProblem)(nil),          // 23: naradplane.v1.PartitionProblem
-	(*HeartbeatResponse)(nil),         // 24: naradplane.v1.HeartbeatResponse
-	(*ClockVote)(nil),                 // 25: naradplane.v1.ClockVote
-	(*MoveOrder)(nil),                 // 26: naradplane.v1.MoveOrder
-	(*WatchNodeRequest)(nil),          // 27: naradplane.v1.WatchNodeRequest
-	(*WatchNodeResponse)(nil),         // 28: naradplane.v1.WatchNodeResponse
-	(*WatchRoutesRequest)(nil),        // 29: naradplane.v1.WatchRoutesRequest
-	(*WatchRoutesResponse)(nil),       // 30: naradplane.v1.WatchRoutesResponse
-	(*Snapshot)(nil),                  // 31: naradplane.v1.Snapshot
-	(*Delta)(nil),                     // 32: naradplane.v1.Delta
-	(*Progress)(nil),                  // 33: naradplane.v1.Progress
-	(*GetAssignmentRequest)(nil),      // 34: naradplane.v1.GetAssignmentRequest
-	(*GetAssignmentResponse)(nil),     // 35: naradplane.v1.GetAssignmentResponse
-	(*TopicAbsence)(nil),              // 36: naradplane.v1.TopicAbsence
-	(*GrantHandoffRequest)(nil),       // 37: naradplane.v1.GrantHandoffRequest
-	(*GrantHandoffResponse)(nil),      // 38: naradplane.v1.GrantHandoffResponse
-	(*RevokeHandoffRequest)(nil),      // 39: naradplane.v1.RevokeHandoffRequest
-	(*OpenFailure)(nil),               // 40: naradplane.v1.OpenFailure
-	(*RevokeHandoffResponse)(nil),     // 41: naradplane.v1.RevokeHandoffResponse
-	(*CompleteMoveRequest)(nil),       // 42: naradplane.v1.CompleteMoveRequest
-	(*CompleteMoveResponse)(nil),      // 43: naradplane.v1.CompleteMoveResponse
-	(*ForceCompleteMoveRequest)(nil),  // 44: naradplane.v1.ForceCompleteMoveRequest
-	(*ForceCompleteMoveResponse)(nil), // 45: naradplane.v1.ForceCompleteMoveResponse
-	(*ReportOpenedRequest)(nil),       // 46: naradplane.v1.ReportOpenedRequest
-	(*ReportOpenedResponse)(nil),      // 47: naradplane.v1.ReportOpenedResponse
-	(*ReportReclaimedRequest)(nil),    // 48: naradplane.v1.ReportReclaimedRequest
-	(*ReportReclaimedResponse)(nil),   // 49: naradplane.v1.ReportReclaimedResponse
-	nil,                               // 50: naradplane.v1.HeartbeatRequest.LabelsEntry
-	nil,                               // 51: naradplane.v1.CopyReport.CountsEntry
-	nil,                               // 52: naradplane.v1.HealthReport.UnhealthyEntry
-	(*Node)(nil),                      // 53: naradplane.v1.Node
-	(*PartitionOffset)(nil),           // 54: naradplane.v1.PartitionOffset
-	(*Partition)(nil),                 // 55: naradplane.v1.Partition
-	(*Topic)(nil),                     // 56: naradplane.v1.Topic
-	(*MoveProgress)(nil),              // 57: naradplane.v1.MoveProgress
-	(*NodeStore)(nil),                 // 58: naradplane.v1.NodeStore
-	(*Disk)(nil),                      // 59: naradplane.v1.Disk
-	(*SetAsideCopy)(nil),              // 60: naradplane.v1.SetAsideCopy
-	(*durationpb.Duration)(nil),       // 61: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),     // 62: google.protobuf.Timestamp
-	(*KeptAddress)(nil),               // 63: naradplane.v1.KeptAddress
-	(*Change)(nil),                    // 64: naradplane.v1.Change
-	(*Assignment)(nil),                // 65: naradplane.v1.Assignment
-	(*Outcome)(nil),                   // 66: naradplane.v1.Outcome
-	(*HomePath)(nil),                  // 67: naradplane.v1.HomePath
-	(*MoveStats)(nil),                 // 68: naradplane.v1.MoveStats
+	(*AgentProcess)(nil),              // 3: naradplane.v1.AgentProcess
+	(*RegisterNodeResponse)(nil),      // 4: naradplane.v1.RegisterNodeResponse
+	(*CopyClaim)(nil),                 // 5: naradplane.v1.CopyClaim
+	(*OutboundMove)(nil),              // 6: naradplane.v1.OutboundMove
+	(*ClaimPartitionsRequest)(nil),    // 7: naradplane.v1.ClaimPartitionsRequest
+	(*ClaimPartitionsResponse)(nil),   // 8: naradplane.v1.ClaimPartitionsResponse
+	(*PartitionSize)(nil),             // 9: naradplane.v1.PartitionSize
+	(*SetBack)(nil),                   // 10: naradplane.v1.SetBack
+	(*HeartbeatRequest)(nil),          // 11: naradplane.v1.HeartbeatRequest
+	(*DepartureReport)(nil),           // 12: naradplane.v1.DepartureReport
+	(*DepartureNeed)(nil),             // 13: naradplane.v1.DepartureNeed
+	(*CopyReport)(nil),                // 14: naradplane.v1.CopyReport
+	(*QueuedRecords)(nil),             // 15: naradplane.v1.QueuedRecords
+	(*CopyDeletion)(nil),              // 16: naradplane.v1.CopyDeletion
+	(*AuditReport)(nil),               // 17: naradplane.v1.AuditReport
+	(*AuditProblem)(nil),              // 18: naradplane.v1.AuditProblem
+	(*OrphanedData)(nil),              // 19: naradplane.v1.OrphanedData
+	(*HealthReport)(nil),              // 20: naradplane.v1.HealthReport
+	(*HealthProblem)(nil),             // 21: naradplane.v1.HealthProblem
+	(*FollowReport)(nil),              // 22: naradplane.v1.FollowReport
+	(*LostPeer)(nil),                  // 23: naradplane.v1.LostPeer
+	(*PartitionProblem)(nil),          // 24: naradplane.v1.PartitionProblem
+	(*HeartbeatResponse)(nil),         // 25: naradplane.v1.HeartbeatResponse
+	(*ClockVote)(nil),                 // 26: naradplane.v1.ClockVote
+	(*MoveOrder)(nil),                 // 27: naradplane.v1.MoveOrder
+	(*WatchNodeRequest)(nil),          // 28: naradplane.v1.WatchNodeRequest
+	(*WatchNodeResponse)(nil),         // 29: naradplane.v1.WatchNodeResponse
+	(*WatchRoutesRequest)(nil),        // 30: naradplane.v1.WatchRoutesRequest
+	(*WatchRoutesResponse)(nil),       // 31: naradplane.v1.WatchRoutesResponse
+	(*Snapshot)(nil),                  // 32: naradplane.v1.Snapshot
+	(*Delta)(nil),                     // 33: naradplane.v1.Delta
+	(*Progress)(nil),                  // 34: naradplane.v1.Progress
+	(*GetAssignmentRequest)(nil),      // 35: naradplane.v1.GetAssignmentRequest
+	(*GetAssignmentResponse)(nil),     // 36: naradplane.v1.GetAssignmentResponse
+	(*TopicAbsence)(nil),              // 37: naradplane.v1.TopicAbsence
+	(*GrantHandoffRequest)(nil),       // 38: naradplane.v1.GrantHandoffRequest
+	(*GrantHandoffResponse)(nil),      // 39: naradplane.v1.GrantHandoffResponse
+	(*RevokeHandoffRequest)(nil),      // 40: naradplane.v1.RevokeHandoffRequest
+	(*OpenFailure)(nil),               // 41: naradplane.v1.OpenFailure
+	(*RevokeHandoffResponse)(nil),     // 42: naradplane.v1.RevokeHandoffResponse
+	(*CompleteMoveRequest)(nil),       // 43: naradplane.v1.CompleteMoveRequest
+	(*CompleteMoveResponse)(nil),      // 44: naradplane.v1.CompleteMoveResponse
+	(*ForceCompleteMoveRequest)(nil),  // 45: naradplane.v1.ForceCompleteMoveRequest
+	(*ForceCompleteMoveResponse)(nil), // 46: naradplane.v1.ForceCompleteMoveResponse
+	(*ReportOpenedRequest)(nil),       // 47: naradplane.v1.ReportOpenedRequest
+	(*ReportOpenedResponse)(nil),      // 48: naradplane.v1.ReportOpenedResponse
+	(*ReportReclaimedRequest)(nil),    // 49: naradplane.v1.ReportReclaimedRequest
+	(*ReportReclaimedResponse)(nil),   // 50: naradplane.v1.ReportReclaimedResponse
+	nil,                               // 51: naradplane.v1.HeartbeatRequest.LabelsEntry
+	nil,                               // 52: naradplane.v1.CopyReport.CountsEntry
+	nil,                               // 53: naradplane.v1.HealthReport.UnhealthyEntry
+	(*Node)(nil),                      // 54: naradplane.v1.Node
+	(*PartitionOffset)(nil),           // 55: naradplane.v1.PartitionOffset
+	(*Partition)(nil),                 // 56: naradplane.v1.Partition
+	(*Topic)(nil),                     // 57: naradplane.v1.Topic
+	(*MoveProgress)(nil),              // 58: naradplane.v1.MoveProgress
+	(*NodeStore)(nil),                 // 59: naradplane.v1.NodeStore
+	(*Disk)(nil),                      // 60: naradplane.v1.Disk
+	(*SetAsideCopy)(nil),              // 61: naradplane.v1.SetAsideCopy
+	(*durationpb.Duration)(nil),       // 62: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),     // 63: google.protobuf.Timestamp
+	(*KeptAddress)(nil),               // 64: naradplane.v1.KeptAddress
+	(*Change)(nil),                    // 65: naradplane.v1.Change
+	(*Assignment)(nil),                // 66: naradplane.v1.Assignment
+	(*Outcome)(nil),                   // 67: naradplane.v1.Outcome
+	(*HomePath)(nil),                  // 68: naradplane.v1.HomePath
+	(*MoveStats)(nil),                 // 69: naradplane.v1.MoveStats
 }
 var file_naradplane_v1_node_service_proto_depIdxs = []int32{
-	53, // 0: naradplane.v1.RegisterNodeResponse.node:type_name -> naradplane.v1.Node
-	54, // 1: naradplane.v1.RegisterNodeResponse.known_hwms:type_name -> naradplane.v1.PartitionOffset
-	55, // 2: naradplane.v1.CopyClaim.partition:type_name -> naradplane.v1.Partition
-	5,  // 3: naradplane.v1.CopyClaim.markers:type_name -> naradplane.v1.OutboundMove
-	4,  // 4: naradplane.v1.ClaimPartitionsRequest.claims:type_name -> naradplane.v1.CopyClaim
-	56, // 5: naradplane.v1.ClaimPartitionsRequest.topics:type_name -> naradplane.v1.Topic
-	56, // 6: naradplane.v1.ClaimPartitionsRequest.retentions:type_name -> naradplane.v1.Topic
-	55, // 7: naradplane.v1.PartitionSize.partition:type_name -> naradplane.v1.Partition
-	54, // 8: naradplane.v1.SetBack.missing:type_name -> naradplane.v1.PartitionOffset
-	57, // 9: naradplane.v1.HeartbeatRequest.moves:type_name -> naradplane.v1.MoveProgress
-	54, // 10: naradplane.v1.HeartbeatRequest.outbound_hwms:type_name -> naradplane.v1.PartitionOffset
-	8,  // 11: naradplane.v1.HeartbeatRequest.sizes:type_name -> naradplane.v1.PartitionSize
-	23, // 12: naradplane.v1.HeartbeatRequest.unserved:type_name -> naradplane.v1.PartitionProblem
-	22, // 13: naradplane.v1.HeartbeatRequest.lost_peers:type_name -> naradplane.v1.LostPeer
-	9,  // 14: naradplane.v1.HeartbeatRequest.set_back:type_name -> naradplane.v1.SetBack
-	55, // 15: naradplane.v1.HeartbeatRequest.opening:type_name -> naradplane.v1.Partition
-	58, // 16: naradplane.v1.HeartbeatRequest.stores:type_name -> naradplane.v1.NodeStore
-	50, // 17: naradplane.v1.HeartbeatRequest.labels:type_name -> naradplane.v1.HeartbeatRequest.LabelsEntry
-	21, // 18: naradplane.v1.HeartbeatRequest.following:type_name -> naradplane.v1.FollowReport
-	19, // 19: naradplane.v1.HeartbeatRequest.health:type_name -> naradplane.v1.HealthReport
-	18, // 20: naradplane.v1.HeartbeatRequest.orphans:type_name -> naradplane.v1.OrphanedData
-	16, // 21: naradplane.v1.HeartbeatRequest.audits:type_name -> naradplane.v1.AuditReport
-	15, // 22: naradplane.v1.HeartbeatRequest.deletions:type_name -> naradplane.v1.CopyDeletion
-	59, // 23: naradplane.v1.HeartbeatRequest.disks:type_name -> naradplane.v1.Disk
-	14, // 24: naradplane.v1.HeartbeatRequest.undelivered:type_name -> naradplane.v1.QueuedRecords
-	60, // 25: naradplane.v1.HeartbeatRequest.rescued_copies:type_name -> naradplane.v1.SetAsideCopy
-	61, // 26: naradplane.v1.HeartbeatRequest.clock_skew:type_name -> google.protobuf.Duration
-	62, // 27: naradplane.v1.HeartbeatRequest.time:type_name -> google.protobuf.Timestamp
-	13, // 28: naradplane.v1.HeartbeatRequest.copies:type_name -> naradplane.v1.CopyReport
-	63, // 29: naradplane.v1.HeartbeatRequest.kept_addresses:type_name -> naradplane.v1.KeptAddress
-	11, // 30: naradplane.v1.HeartbeatRequest.departure:type_name -> naradplane.v1.DepartureReport
-	12, // 31: naradplane.v1.DepartureReport.needs:type_name -> naradplane.v1.DepartureNeed
-	55, // 32: naradplane.v1.DepartureNeed.partition:type_name -> naradplane.v1.Partition
-	51, // 33: naradplane.v1.CopyReport.counts:type_name -> naradplane.v1.CopyReport.CountsEntry
-	60, // 34: naradplane.v1.CopyReport.named:type_name -> naradplane.v1.SetAsideCopy
-	20, // 35: naradplane.v1.CopyReport.failed_deletions:type_name -> naradplane.v1.HealthProblem
-	55, // 36: naradplane.v1.QueuedRecords.partition:type_name -> naradplane.v1.Partition
-	55, // 37: naradplane.v1.CopyDeletion.partition:type_name -> naradplane.v1.Partition
-	17, // 38: naradplane.v1.AuditReport.problems:type_name -> naradplane.v1.AuditProblem
-	55, // 39: naradplane.v1.AuditProblem.partition:type_name -> naradplane.v1.Partition
-	60, // 40: naradplane.v1.OrphanedData.copy:type_name -> naradplane.v1.SetAsideCopy
-	20, // 41: naradplane.v1.HealthReport.problems:type_name -> naradplane.v1.HealthProblem
-	52, // 42: naradplane.v1.HealthReport.unhealthy:type_name -> naradplane.v1.HealthReport.UnhealthyEntry
-	20, // 43: naradplane.v1.HealthReport.warnings:type_name -> naradplane.v1.HealthProblem
-	55, // 44: naradplane.v1.HealthProblem.partition:type_name -> naradplane.v1.Partition
-	61, // 45: naradplane.v1.HealthProblem.duration:type_name -> google.protobuf.Duration
-	55, // 46: naradplane.v1.PartitionProblem.partition:type_name -> naradplane.v1.Partition
-	61, // 47: naradplane.v1.HeartbeatResponse.lease_ttl:type_name -> google.protobuf.Duration
-	26, // 48: naradplane.v1.HeartbeatResponse.orders:type_name -> naradplane.v1.MoveOrder
-	62, // 49: naradplane.v1.HeartbeatResponse.time:type_name -> google.protobuf.Timestamp
-	25, // 50: naradplane.v1.HeartbeatResponse.clock_vote:type_name -> naradplane.v1.ClockVote
-	62, // 51: naradplane.v1.ClockVote.agreed:type_name -> google.protobuf.Timestamp
-	62, // 52: naradplane.v1.ClockVote.earliest:type_name -> google.protobuf.Timestamp
-	62, // 53: naradplane.v1.ClockVote.latest:type_name -> google.protobuf.Timestamp
-	55, // 54: naradplane.v1.MoveOrder.partition:type_name -> naradplane.v1.Partition
-	31, // 55: naradplane.v1.WatchNodeResponse.snapshot:type_name -> naradplane.v1.Snapshot
-	32, // 56: naradplane.v1.WatchNodeResponse.delta:type_name -> naradplane.v1.Delta
-	33, // 57: naradplane.v1.WatchNodeResponse.progress:type_name -> naradplane.v1.Progress
-	31, // 58: naradplane.v1.WatchRoutesResponse.snapshot:type_name -> naradplane.v1.Snapshot
-	32, // 59: naradplane.v1.WatchRoutesResponse.delta:type_name -> naradplane.v1.Delta
-	33, // 60: naradplane.v1.WatchRoutesResponse.progress:type_name -> naradplane.v1.Progress
-	64, // 61: naradplane.v1.Snapshot.changes:type_name -> naradplane.v1.Change
-	64, // 62: naradplane.v1.Delta.changes:type_name -> naradplane.v1.Change
-	65, // 63: naradplane.v1.GetAssignmentResponse.assignment:type_name -> naradplane.v1.Assignment
-	0,  // 64: naradplane.v1.GetAssignmentResponse.move_state:type_name -> naradplane.v1.MoveState
-	66, // 65: naradplane.v1.GetAssignmentResponse.outcome:type_name -> naradplane.v1.Outcome
-	53, // 66: naradplane.v1.GetAssignmentResponse.owner:type_name -> naradplane.v1.Node
-	36, // 67: naradplane.v1.GetAssignmentResponse.absence:type_name -> naradplane.v1.TopicAbsence
-	1,  // 68: naradplane.v1.TopicAbsence.fate:type_name -> naradplane.v1.TopicFate
-	62, // 69: naradplane.v1.TopicAbsence.created_at:type_name -> google.protobuf.Timestamp
-	67, // 70: naradplane.v1.GrantHandoffRequest.home_path:type_name -> naradplane.v1.HomePath
-	40, // 71: naradplane.v1.RevokeHandoffRequest.open_failure:type_name -> naradplane.v1.OpenFailure
-	68, // 72: naradplane.v1.OpenFailure.stats:type_name -> naradplane.v1.MoveStats
-	66, // 73: naradplane.v1.RevokeHandoffResponse.outcome:type_name -> naradplane.v1.Outcome
-	65, // 74: naradplane.v1.RevokeHandoffResponse.assignment:type_name -> naradplane.v1.Assignment
-	66, // 75: naradplane.v1.CompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
-	66, // 76: naradplane.v1.ForceCompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
-	68, // 77: naradplane.v1.ReportOpenedRequest.stats:type_name -> naradplane.v1.MoveStats
-	2,  // 78: naradplane.v1.NodeService.RegisterNode:input_type -> naradplane.v1.RegisterNodeRequest
-	10, // 79: naradplane.v1.NodeService.Heartbeat:input_type -> naradplane.v1.HeartbeatRequest
-	6,  // 80: naradplane.v1.NodeService.ClaimPartitions:input_type -> naradplane.v1.ClaimPartitionsRequest
-	27, // 81: naradplane.v1.NodeService.WatchNode:input_type -> naradplane.v1.WatchNodeRequest
-	29, // 82: naradplane.v1.NodeService.WatchRoutes:input_type -> naradplane.v1.WatchRoutesRequest
-	34, // 83: naradplane.v1.NodeService.GetAssignment:input_type -> naradplane.v1.GetAssignmentRequest
-	37, // 84: naradplane.v1.NodeService.GrantHandoff:input_type -> naradplane.v1.GrantHandoffRequest
-	39, // 85: naradplane.v1.NodeService.RevokeHandoff:input_type -> naradplane.v1.RevokeHandoffRequest
-	42, // 86: naradplane.v1.NodeService.CompleteMove:input_type -> naradplane.v1.CompleteMoveRequest
-	44, // 87: naradplane.v1.NodeService.ForceCompleteMove:input_type -> naradplane.v1.ForceCompleteMoveRequest
-	46, // 88: naradplane.v1.NodeService.ReportOpened:input_type -> naradplane.v1.ReportOpenedRequest
-	48, // 89: naradplane.v1.NodeService.ReportReclaimed:input_type -> naradplane.v1.ReportReclaimedRequest
-	3,  // 90: naradplane.v1.NodeService.RegisterNode:output_type -> naradplane.v1.RegisterNodeResponse
-	24, // 91: naradplane.v1.NodeService.Heartbeat:output_type -> naradplane.v1.HeartbeatResponse
-	7,  // 92: naradplane.v1.NodeService.ClaimPartitions:output_type -> naradplane.v1.ClaimPartitionsResponse
-	28, // 93: naradplane.v1.NodeService.WatchNode:output_type -> naradplane.v1.WatchNodeResponse
-	30, // 94: naradplane.v1.NodeService.WatchRoutes:output_type -> naradplane.v1.WatchRoutesResponse
-	35, // 95: naradplane.v1.NodeService.GetAssignment:output_type -> naradplane.v1.GetAssignmentResponse
-	38, // 96: naradplane.v1.NodeService.GrantHandoff:output_type -> naradplane.v1.GrantHandoffResponse
-	41, // 97: naradplane.v1.NodeService.RevokeHandoff:output_type -> naradplane.v1.RevokeHandoffResponse
-	43, // 98: naradplane.v1.NodeService.CompleteMove:output_type -> naradplane.v1.CompleteMoveResponse
-	45, // 99: naradplane.v1.NodeService.ForceCompleteMove:output_type -> naradplane.v1.ForceCompleteMoveResponse
-	47, // 100: naradplane.v1.NodeService.ReportOpened:output_type -> naradplane.v1.ReportOpenedResponse
-	49, // 101: naradplane.v1.NodeService.ReportReclaimed:output_type -> naradplane.v1.ReportReclaimedResponse
-	90, // [90:102] is the sub-list for method output_type
-	78, // [78:90] is the sub-list for method input_type
-	78, // [78:78] is the sub-list for extension type_name
-	78, // [78:78] is the sub-list for extension extendee
-	0,  // [0:78] is the sub-list for field type_name
+	3,  // 0: naradplane.v1.RegisterNodeRequest.process:type_name -> naradplane.v1.AgentProcess
+	54, // 1: naradplane.v1.RegisterNodeResponse.node:type_name -> naradplane.v1.Node
+	55, // 2: naradplane.v1.RegisterNodeResponse.known_hwms:type_name -> naradplane.v1.PartitionOffset
+	56, // 3: naradplane.v1.CopyClaim.partition:type_name -> naradplane.v1.Partition
+	6,  // 4: naradplane.v1.CopyClaim.markers:type_name -> naradplane.v1.OutboundMove
+	5,  // 5: naradplane.v1.ClaimPartitionsRequest.claims:type_name -> naradplane.v1.CopyClaim
+	57, // 6: naradplane.v1.ClaimPartitionsRequest.topics:type_name -> naradplane.v1.Topic
+	57, // 7: naradplane.v1.ClaimPartitionsRequest.retentions:type_name -> naradplane.v1.Topic
+	56, // 8: naradplane.v1.PartitionSize.partition:type_name -> naradplane.v1.Partition
+	55, // 9: naradplane.v1.SetBack.missing:type_name -> naradplane.v1.PartitionOffset
+	58, // 10: naradplane.v1.HeartbeatRequest.moves:type_name -> naradplane.v1.MoveProgress
+	55, // 11: naradplane.v1.HeartbeatRequest.outbound_hwms:type_name -> naradplane.v1.PartitionOffset
+	9,  // 12: naradplane.v1.HeartbeatRequest.sizes:type_name -> naradplane.v1.PartitionSize
+	3,  // 13: naradplane.v1.HeartbeatRequest.process:type_name -> naradplane.v1.AgentProcess
+	24, // 14: naradplane.v1.HeartbeatRequest.unserved:type_name -> naradplane.v1.PartitionProblem
+	23, // 15: naradplane.v1.HeartbeatRequest.lost_peers:type_name -> naradplane.v1.LostPeer
+	10, // 16: naradplane.v1.HeartbeatRequest.set_back:type_name -> naradplane.v1.SetBack
+	56, // 17: naradplane.v1.HeartbeatRequest.opening:type_name -> naradplane.v1.Partition
+	59, // 18: naradplane.v1.HeartbeatRequest.stores:type_name -> naradplane.v1.NodeStore
+	51, // 19: naradplane.v1.HeartbeatRequest.labels:type_name -> naradplane.v1.HeartbeatRequest.LabelsEntry
+	22, // 20: naradplane.v1.HeartbeatRequest.following:type_name -> naradplane.v1.FollowReport
+	20, // 21: naradplane.v1.HeartbeatRequest.health:type_name -> naradplane.v1.HealthReport
+	19, // 22: naradplane.v1.HeartbeatRequest.orphans:type_name -> naradplane.v1.OrphanedData
+	17, // 23: naradplane.v1.HeartbeatRequest.audits:type_name -> naradplane.v1.AuditReport
+	16, // 24: naradplane.v1.HeartbeatRequest.deletions:type_name -> naradplane.v1.CopyDeletion
+	60, // 25: naradplane.v1.HeartbeatRequest.disks:type_name -> naradplane.v1.Disk
+	15, // 26: naradplane.v1.HeartbeatRequest.undelivered:type_name -> naradplane.v1.QueuedRecords
+	61, // 27: naradplane.v1.HeartbeatRequest.rescued_copies:type_name -> naradplane.v1.SetAsideCopy
+	62, // 28: naradplane.v1.HeartbeatRequest.clock_skew:type_name -> google.protobuf.Duration
+	63, // 29: naradplane.v1.HeartbeatRequest.time:type_name -> google.protobuf.Timestamp
+	14, // 30: naradplane.v1.HeartbeatRequest.copies:type_name -> naradplane.v1.CopyReport
+	64, // 31: naradplane.v1.HeartbeatRequest.kept_addresses:type_name -> naradplane.v1.KeptAddress
+	12, // 32: naradplane.v1.HeartbeatRequest.departure:type_name -> naradplane.v1.DepartureReport
+	13, // 33: naradplane.v1.DepartureReport.needs:type_name -> naradplane.v1.DepartureNeed
+	56, // 34: naradplane.v1.DepartureNeed.partition:type_name -> naradplane.v1.Partition
+	52, // 35: naradplane.v1.CopyReport.counts:type_name -> naradplane.v1.CopyReport.CountsEntry
+	61, // 36: naradplane.v1.CopyReport.named:type_name -> naradplane.v1.SetAsideCopy
+	21, // 37: naradplane.v1.CopyReport.failed_deletions:type_name -> naradplane.v1.HealthProblem
+	56, // 38: naradplane.v1.QueuedRecords.partition:type_name -> naradplane.v1.Partition
+	56, // 39: naradplane.v1.CopyDeletion.partition:type_name -> naradplane.v1.Partition
+	18, // 40: naradplane.v1.AuditReport.problems:type_name -> naradplane.v1.AuditProblem
+	56, // 41: naradplane.v1.AuditProblem.partition:type_name -> naradplane.v1.Partition
+	61, // 42: naradplane.v1.OrphanedData.copy:type_name -> naradplane.v1.SetAsideCopy
+	21, // 43: naradplane.v1.HealthReport.problems:type_name -> naradplane.v1.HealthProblem
+	53, // 44: naradplane.v1.HealthReport.unhealthy:type_name -> naradplane.v1.HealthReport.UnhealthyEntry
+	21, // 45: naradplane.v1.HealthReport.warnings:type_name -> naradplane.v1.HealthProblem
+	56, // 46: naradplane.v1.HealthProblem.partition:type_name -> naradplane.v1.Partition
+	62, // 47: naradplane.v1.HealthProblem.duration:type_name -> google.protobuf.Duration
+	56, // 48: naradplane.v1.PartitionProblem.partition:type_name -> naradplane.v1.Partition
+	62, // 49: naradplane.v1.HeartbeatResponse.lease_ttl:type_name -> google.protobuf.Duration
+	27, // 50: naradplane.v1.HeartbeatResponse.orders:type_name -> naradplane.v1.MoveOrder
+	63, // 51: naradplane.v1.HeartbeatResponse.time:type_name -> google.protobuf.Timestamp
+	26, // 52: naradplane.v1.HeartbeatResponse.clock_vote:type_name -> naradplane.v1.ClockVote
+	63, // 53: naradplane.v1.ClockVote.agreed:type_name -> google.protobuf.Timestamp
+	63, // 54: naradplane.v1.ClockVote.earliest:type_name -> google.protobuf.Timestamp
+	63, // 55: naradplane.v1.ClockVote.latest:type_name -> google.protobuf.Timestamp
+	56, // 56: naradplane.v1.MoveOrder.partition:type_name -> naradplane.v1.Partition
+	32, // 57: naradplane.v1.WatchNodeResponse.snapshot:type_name -> naradplane.v1.Snapshot
+	33, // 58: naradplane.v1.WatchNodeResponse.delta:type_name -> naradplane.v1.Delta
+	34, // 59: naradplane.v1.WatchNodeResponse.progress:type_name -> naradplane.v1.Progress
+	32, // 60: naradplane.v1.WatchRoutesResponse.snapshot:type_name -> naradplane.v1.Snapshot
+	33, // 61: naradplane.v1.WatchRoutesResponse.delta:type_name -> naradplane.v1.Delta
+	34, // 62: naradplane.v1.WatchRoutesResponse.progress:type_name -> naradplane.v1.Progress
+	65, // 63: naradplane.v1.Snapshot.changes:type_name -> naradplane.v1.Change
+	65, // 64: naradplane.v1.Delta.changes:type_name -> naradplane.v1.Change
+	66, // 65: naradplane.v1.GetAssignmentResponse.assignment:type_name -> naradplane.v1.Assignment
+	0,  // 66: naradplane.v1.GetAssignmentResponse.move_state:type_name -> naradplane.v1.MoveState
+	67, // 67: naradplane.v1.GetAssignmentResponse.outcome:type_name -> naradplane.v1.Outcome
+	54, // 68: naradplane.v1.GetAssignmentResponse.owner:type_name -> naradplane.v1.Node
+	37, // 69: naradplane.v1.GetAssignmentResponse.absence:type_name -> naradplane.v1.TopicAbsence
+	1,  // 70: naradplane.v1.TopicAbsence.fate:type_name -> naradplane.v1.TopicFate
+	63, // 71: naradplane.v1.TopicAbsence.created_at:type_name -> google.protobuf.Timestamp
+	68, // 72: naradplane.v1.GrantHandoffRequest.home_path:type_name -> naradplane.v1.HomePath
+	41, // 73: naradplane.v1.RevokeHandoffRequest.open_failure:type_name -> naradplane.v1.OpenFailure
+	69, // 74: naradplane.v1.OpenFailure.stats:type_name -> naradplane.v1.MoveStats
+	67, // 75: naradplane.v1.RevokeHandoffResponse.outcome:type_name -> naradplane.v1.Outcome
+	66, // 76: naradplane.v1.RevokeHandoffResponse.assignment:type_name -> naradplane.v1.Assignment
+	67, // 77: naradplane.v1.CompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
+	67, // 78: naradplane.v1.ForceCompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
+	69, // 79: naradplane.v1.ReportOpenedRequest.stats:type_name -> naradplane.v1.MoveStats
+	2,  // 80: naradplane.v1.NodeService.RegisterNode:input_type -> naradplane.v1.RegisterNodeRequest
+	11, // 81: naradplane.v1.NodeService.Heartbeat:input_type -> naradplane.v1.HeartbeatRequest
+	7,  // 82: naradplane.v1.NodeService.ClaimPartitions:input_type -> naradplane.v1.ClaimPartitionsRequest
+	28, // 83: naradplane.v1.NodeService.WatchNode:input_type -> naradplane.v1.WatchNodeRequest
+	30, // 84: naradplane.v1.NodeService.WatchRoutes:input_type -> naradplane.v1.WatchRoutesRequest
+	35, // 85: naradplane.v1.NodeService.GetAssignment:input_type -> naradplane.v1.GetAssignmentRequest
+	38, // 86: naradplane.v1.NodeService.GrantHandoff:input_type -> naradplane.v1.GrantHandoffRequest
+	40, // 87: naradplane.v1.NodeService.RevokeHandoff:input_type -> naradplane.v1.RevokeHandoffRequest
+	43, // 88: naradplane.v1.NodeService.CompleteMove:input_type -> naradplane.v1.CompleteMoveRequest
+	45, // 89: naradplane.v1.NodeService.ForceCompleteMove:input_type -> naradplane.v1.ForceCompleteMoveRequest
+	47, // 90: naradplane.v1.NodeService.ReportOpened:input_type -> naradplane.v1.ReportOpenedRequest
+	49, // 91: naradplane.v1.NodeService.ReportReclaimed:input_type -> naradplane.v1.ReportReclaimedRequest
+	4,  // 92: naradplane.v1.NodeService.RegisterNode:output_type -> naradplane.v1.RegisterNodeResponse
+	25, // 93: naradplane.v1.NodeService.Heartbeat:output_type -> naradplane.v1.HeartbeatResponse
+	8,  // 94: naradplane.v1.NodeService.ClaimPartitions:output_type -> naradplane.v1.ClaimPartitionsResponse
+	29, // 95: naradplane.v1.NodeService.WatchNode:output_type -> naradplane.v1.WatchNodeResponse
+	31, // 96: naradplane.v1.NodeService.WatchRoutes:output_type -> naradplane.v1.WatchRoutesResponse
+	36, // 97: naradplane.v1.NodeService.GetAssignment:output_type -> naradplane.v1.GetAssignmentResponse
+	39, // 98: naradplane.v1.NodeService.GrantHandoff:output_type -> naradplane.v1.GrantHandoffResponse
+	42, // 99: naradplane.v1.NodeService.RevokeHandoff:output_type -> naradplane.v1.RevokeHandoffResponse
+	44, // 100: naradplane.v1.NodeService.CompleteMove:output_type -> naradplane.v1.CompleteMoveResponse
+	46, // 101: naradplane.v1.NodeService.ForceCompleteMove:output_type -> naradplane.v1.ForceCompleteMoveResponse
+	48, // 102: naradplane.v1.NodeService.ReportOpened:output_type -> naradplane.v1.ReportOpenedResponse
+	50, // 103: naradplane.v1.NodeService.ReportReclaimed:output_type -> naradplane.v1.ReportReclaimedResponse
+	92, // [92:104] is the sub-list for method output_type
+	80, // [80:92] is the sub-list for method input_type
+	80, // [80:80] is the sub-list for extension type_name
+	80, // [80:80] is the sub-list for extension extendee
+	0,  // [0:80] is the sub-list for field type_name
 }
 
 func init() { file_naradplane_v1_node_service_proto_init() }
@@ -4809,13 +4930,13 @@ func file_naradplane_v1_node_service_proto_init() {
 	}
 	file_naradplane_v1_needs_proto_init()
 	file_naradplane_v1_types_proto_init()
-	file_naradplane_v1_node_service_proto_msgTypes[8].OneofWrappers = []any{}
-	file_naradplane_v1_node_service_proto_msgTypes[26].OneofWrappers = []any{
+	file_naradplane_v1_node_service_proto_msgTypes[9].OneofWrappers = []any{}
+	file_naradplane_v1_node_service_proto_msgTypes[27].OneofWrappers = []any{
 		(*WatchNodeResponse_Snapshot)(nil),
 		(*WatchNodeResponse_Delta)(nil),
 		(*WatchNodeResponse_Progress)(nil),
 	}
-	file_naradplane_v1_node_service_proto_msgTypes[28].OneofWrappers = []any{
+	file_naradplane_v1_node_service_proto_msgTypes[29].OneofWrappers = []any{
 		(*WatchRoutesResponse_Snapshot)(nil),
 		(*WatchRoutesResponse_Delta)(nil),
 		(*WatchRoutesResponse_Progress)(nil),
@@ -4826,7 +4947,7 @@ func file_naradplane_v1_node_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_naradplane_v1_node_service_proto_rawDesc), len(file_naradplane_v1_node_service_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   51,
+			NumMessages:   52,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

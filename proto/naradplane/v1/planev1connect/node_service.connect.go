@@ -143,8 +143,8 @@ var (
 // NodeServiceClient is a client for the naradplane.v1.NodeService service.
 type NodeServiceClient interface {
 	// RegisterNode starts a node session. It requires an incarnation higher than the recorded one, and revokes the node's
-	// live grants in the same entry. While the node is alive, repeating the call with the same incarnation and store
-	// returns the same response.
+	// live grants in the same entry. While the node is alive, the same process gets the same response if it repeats the
+	// call to the same leader. ERROR_REASON_FOREIGN_STORE refuses a process if another one answers at the node's address.
 	RegisterNode(context.Context, *v1.RegisterNodeRequest) (*v1.RegisterNodeResponse, error)
 	// Heartbeat renews the lease and reports soft state. ERROR_REASON_STALE_INCARNATION means that the node was declared
 	// dead or another incarnation has registered: register again with a new incarnation.
@@ -225,8 +225,8 @@ func (s NodeServiceWatchRoutesClientStream) Close() error {
 // NodeServiceHandler is an implementation of the naradplane.v1.NodeService service.
 type NodeServiceHandler interface {
 	// RegisterNode starts a node session. It requires an incarnation higher than the recorded one, and revokes the node's
-	// live grants in the same entry. While the node is alive, repeating the call with the same incarnation and store
-	// returns the same response.
+	// live grants in the same entry. While the node is alive, the same process gets the same response if it repeats the
+	// call to the same leader. ERROR_REASON_FOREIGN_STORE refuses a process if another one answers at the node's address.
 	RegisterNode(context.Context, *v1.RegisterNodeRequest) (*v1.RegisterNodeResponse, error)
 	// Heartbeat renews the lease and reports soft state. ERROR_REASON_STALE_INCARNATION means that the node was declared
 	// dead or another incarnation has registered: register again with a new incarnation.
