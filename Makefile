@@ -308,7 +308,7 @@ planted-copies: ## the bugs in the copy paths, on real processes; BUGS=pattern s
 	@$(FULL_SUITE) $(GO) test -vet=off -count=1 -timeout 30m -parallel $(PARALLEL) -v -run 'TestCopies/$(if $(BUGS),($(BUGS)))' ./test/planted
 
 PLANTED_SHORT = flip-before-sync,hwm-not-recovered,snapshot-without-outcomes,retention-too-early,registration-clears-draining,read-without-barrier,absent-topic-presumed-deleted,direct-failure-acknowledged,removal-after-a-stall
-PLANTED_COPIES_SHORT = control-log|control-tree|source-sends-wrong-value|staging-drops-keys|digests-trust-size|listing-exposes-private-file|control-redis|relay-shares-buffer|redis-position-before-freeze|redis-omits-snapshot
+PLANTED_COPIES_SHORT = control-log|control-tree|source-sends-wrong-value|staging-drops-keys|digests-trust-size|listing-exposes-private-file|control-redis|relay-shares-buffer|redis-position-before-freeze|redis-omits-snapshot|leaving-skips-confirmation|leaving-needs-no-statement
 .PHONY: planted-short
 planted-short: planted-copies-short planted-sim-short ## a sample of both kinds of bugs
 

@@ -9,7 +9,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/copies"
 	"github.com/naradctl/naradctl-plane/internal/leaving"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -132,7 +134,9 @@ func (a *Agent) inventory(s departureState, stored []store.Copy) leaving.Invento
 	inv := leaving.Inventory{Assigned: !s.drained || s.targeted, OwnersAsked: s.ownersAsked}
 	if !s.evacuating {
 		for _, c := range stored {
-			inv.Copies = append(inv.Copies, leaving.Copy(a.judge(c)))
+			// Unlike judge, Report keeps a copy whose records could not be read.
+			facts := a.judge(c).Facts
+			inv.Copies = append(inv.Copies, leaving.Copy{Facts: facts, Verdict: copies.Report(facts)})
 		}
 		if s.leaving() && a.deps.UnopenedStores != nil {
 			inv.UnopenedStores = a.deps.UnopenedStores()
@@ -211,7 +215,36 @@ func (a *Agent) loadStatement() error {
 func (a *Agent) decommissioned() bool {
 	s := a.departure.current()
 	stored, err := a.store.Copies()
-	return err == nil && s.leaving() && leaving.Finished(a.inventory(s, stored), a.departure.outstanding())
+	sent := a.departure.outstanding()
+	// Invariant I11: this repeats a rule of Finished, because older controllers never deny a removal.
+	stated := sent.Seen != 0 || len(stored) == 0
+	return err == nil && s.leaving() && leaving.Finished(a.inventory(s, stored), sent) && stated
+}
+
+// confirmsRemoval reports whether the refusal of a heartbeat allows a drained node to stop permanently. The node's own
+// statement is not enough: the leader may have rejected the statement, and an operator may have forgotten the node.
+func confirmsRemoval(refusal error) bool {
+	e := cluster.AsError(refusal)
+	return e != nil && e.Reason == cluster.ReasonNotFound && len(e.Blockers) == 0
+}
+
+// askAboutRemoval returns the input of confirmsRemoval for a node that has no session. Access control allows a former
+// member to send heartbeats, and the leader refuses every heartbeat without an incarnation.
+func (a *Agent) askAboutRemoval(ctx context.Context) (refusal error) {
+	req := &planev1.HeartbeatRequest{
+		NodeId: string(a.cfg.NodeID), ClosedDrainRevision: uint64(a.departure.current().drain),
+	}
+	for retry := backoff.New(100*time.Millisecond, 3*time.Second); ; {
+		_, err := a.session.send(ctx, a.cfg.CallTimeout, req)
+		switch cluster.ReasonOf(err) {
+		case cluster.ReasonNotFound, cluster.ReasonStaleIncarnation, cluster.ReasonForbidden:
+			return err
+		}
+		a.session.setProblem("ask whether this node was decommissioned: %v", err)
+		if !retry.Wait(ctx) {
+			return ctx.Err()
+		}
+	}
 }
 
 // accepting reports whether a request that was admitted before a refusal may still queue records.

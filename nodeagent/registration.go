@@ -41,7 +41,7 @@ func (a *Agent) recordedIncarnation(ctx context.Context) (cluster.Incarnation, e
 			viewed = true
 		case <-complain.C:
 			err := a.watches[0].failure()
-			if a.removedWhileDown() {
+			if a.removedWhileDown(ctx) {
 				return 0, cmp.Or(a.db.SetRemoved(), ErrRemoved)
 			}
 			a.session.setProblem("no state of the cluster yet: %v", err)
@@ -59,7 +59,7 @@ func (a *Agent) recordedIncarnation(ctx context.Context) (cluster.Incarnation, e
 	self, ok := a.mu.view.Nodes[a.cfg.NodeID]
 	a.mu.Unlock()
 	if !ok && a.departure.current().leaving() {
-		return 0, a.unknownNode() // the node was removed, but crashed before recording that
+		return 0, a.unknownNode(a.askAboutRemoval(ctx)) // it may have crashed before recording its removal
 	}
 	if !ok || self.StoreID != a.db.StoreID() {
 		return 0, nil
@@ -84,8 +84,8 @@ func (a *Agent) registered() {
 
 // unknownNode handles the cluster not knowing this node. A decommissioned node stops permanently. Any other node may
 // have data that is needed, for example because it was forgotten or the controllers were restored, and registers again.
-func (a *Agent) unknownNode() error {
-	if !a.decommissioned() {
+func (a *Agent) unknownNode(refusal error) error {
+	if !a.decommissioned() || !confirmsRemoval(refusal) {
 		a.log.Warn("the cluster does not know this node, registering again")
 		return nil
 	}

@@ -86,7 +86,7 @@ type sessionHooks struct {
 	// registered is called after a registration.
 	registered func()
 	// unknown is called when the cluster does not know this node. Returning an error ends the session permanently.
-	unknown func() error
+	unknown func(refusal error) error
 	// suspect is called when a heartbeat gets no response.
 	suspect func()
 }
@@ -406,7 +406,7 @@ func (s *session) beat(ctx context.Context) error {
 		case cluster.ReasonOf(err) == cluster.ReasonStaleIncarnation:
 			return errSuperseded
 		case cluster.ReasonOf(err) == cluster.ReasonNotFound:
-			if err := s.hooks.unknown(); err != nil {
+			if err := s.hooks.unknown(err); err != nil {
 				return err
 			}
 			return errSuperseded

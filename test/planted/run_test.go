@@ -110,6 +110,10 @@ func TestCopies(t *testing.T) {
 		}
 		t.Run(bug.Name, func(t *testing.T) {
 			t.Parallel()
+			if bug.Scenario == departureScenario {
+				judgeDeparture(t, binary, bug)
+				return
+			}
 			r, s := start(t, binary, bug)
 			r.judge(s)
 		})
@@ -129,11 +133,18 @@ type run struct {
 
 // start starts a cluster, fills the partition and moves it.
 func start(t *testing.T, binary string, bug Bug) (*run, scenario) {
+	r, s := prepare(t, binary, bug, "--lease-ttl", "10s", "--dead-after", "30s")
+	s.move()
+	return r, s
+}
+
+// prepare starts a cluster and fills the partition.
+func prepare(t *testing.T, binary string, bug Bug, controllerArgs ...string) (*run, scenario) {
 	ctx, cancel := context.WithTimeout(context.Background(), runTimeout)
 	t.Cleanup(cancel)
 	c, err := harness.New(harness.Options{
 		Dir: t.TempDir(), Release: binary, Controllers: 1,
-		ControllerArgs: []string{"--lease-ttl", "10s", "--dead-after", "30s", "--tick", "50ms"},
+		ControllerArgs: append(controllerArgs, "--tick", "50ms"),
 		AgentArgs:      []string{"--heartbeat-interval", "200ms"},
 	})
 	must(t, err)
@@ -164,7 +175,6 @@ func start(t *testing.T, binary string, bug Bug) (*run, scenario) {
 	r.topicID = r.assignment().GetPartition().GetTopicId()
 	s.fill()
 	r.to = addAgent(destination)
-	s.move()
 	return r, s
 }
 

@@ -88,6 +88,14 @@ func MayLeave(c *snapshot.Cluster, n cluster.Node) bool {
 
 // Blockers returns everything that keeps a draining node in the cluster, or an evacuated one from being safe to stop.
 func Blockers(c *snapshot.Cluster, n cluster.Node) []Blocker {
+	if out := reportedBlockers(c, n); len(out) > 0 || n.Evacuating {
+		return out
+	}
+	return ownerCheckBlockers(c, n)
+}
+
+// reportedBlockers returns the blockers that follow from the replicated state and the heartbeats.
+func reportedBlockers(c *snapshot.Cluster, n cluster.Node) []Blocker {
 	out := partitionBlockers(c, n)
 	holding := c.Holdings[n.ID]
 	for _, b := range holding.RemovalBlockers {

@@ -59,6 +59,9 @@ type Config struct {
 	DryRun func(address string) nodev1connect.DryRunServiceClient
 	// Reachability returns the client with which an agent checks a moved service. If it is nil, none is checked.
 	Reachability func(address string) nodev1connect.ReachabilityServiceClient
+	// Audits returns the client with which an owner confirms its copy before a drained node is removed. If it is nil,
+	// the removal waits for the owner's next heartbeat instead.
+	Audits func(address string) nodev1connect.AuditServiceClient
 	// Backups returns the client that stores backups on an agent. If it is nil, none are sent.
 	Backups func(address string) nodev1connect.BackupServiceClient
 	// ForeignCaller returns the host of another cluster's daemon that has called recently, or "". It may be nil.

@@ -37,7 +37,8 @@ type core struct {
 	live  *liveness.Tracker
 	plans planState
 
-	services serviceMemory
+	services    serviceMemory
+	ownerChecks ownerChecks
 
 	// rollback is set, and never cleared, once a node proves that the replicated state is outdated.
 	rollback atomic.Pointer[rollbackEvidence]
@@ -164,6 +165,7 @@ func (c *core) snapshot(state snapshot.State) *snapshot.Cluster {
 		Plan:      c.plans.result(),
 		Window:    windowAt(state.Settings, c.now()),
 	}
+	snap.OwnerChecks = c.ownerChecks.all()
 	for _, n := range state.Nodes {
 		// A node that still owns partitions is skipped, because each of its many flips would repeat the lookup.
 		if n.Decommissioning() && state.Holdings[n.ID].Owned == 0 {

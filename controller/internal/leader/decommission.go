@@ -117,13 +117,19 @@ func (s *NodeService) setDraining(ctx context.Context, requestID string, cmd *st
 // removeDrainedNodes removes the draining nodes that have no blockers left.
 func (c *Controller) removeDrainedNodes(ctx context.Context, nodes []cluster.Node) error {
 	if !slices.ContainsFunc(nodes, cluster.Node.Decommissioning) {
+		c.ownerChecks.retain(nil)
 		return nil
 	}
 	w := c.readSummary() // read again: this round may have changed the state
 	snap := c.snapshot(w)
-	leaving := slices.DeleteFunc(slices.Clone(w.Nodes), func(n cluster.Node) bool { return !drain.MayLeave(snap, n) })
-	for _, n := range leaving {
-		if err := c.removeDrainedNode(ctx, w, n); err != nil {
+	ready := slices.DeleteFunc(slices.Clone(w.Nodes), func(n cluster.Node) bool {
+		return !drain.ReadyForOwnerCheck(snap, n)
+	})
+	c.ownerChecks.retain(ready)
+	for _, n := range ready {
+		if !drain.MayLeave(snap, n) {
+			c.checkOwners(ctx, snap, n)
+		} else if err := c.removeDrainedNode(ctx, w, n); err != nil {
 			return err
 		}
 	}

@@ -1,12 +1,17 @@
 package leader
 
 import (
+	"context"
+	"errors"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/health"
+	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
+	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -86,6 +91,105 @@ func TestOnlyAnOwnersFaultNeedsAnOperator(t *testing.T) {
 			res, err := l.leader().Nodes.GetDecommission(l.ctx, &planev1.GetDecommissionRequest{Id: "a"})
 			if res.GetState() != want {
 				t.Errorf("%s: the state is %s: %v", cause, res.GetState(), err)
+			}
+		}
+	})
+}
+
+// scriptedOwner answers the leader's ConfirmCopy calls.
+type scriptedOwner struct {
+	nodev1connect.AuditServiceClient
+	behavior atomic.Value
+}
+
+func (o *scriptedOwner) configure(c *Config) {
+	c.Audits = func(string) nodev1connect.AuditServiceClient { return o }
+}
+
+func (o *scriptedOwner) ConfirmCopy(
+	ctx context.Context, _ *nodev1.ConfirmCopyRequest,
+) (*nodev1.ConfirmCopyResponse, error) {
+	switch o.behavior.Load() {
+	case "confirms":
+		return &nodev1.ConfirmCopyResponse{Confirmed: true}, nil
+	case "refuses":
+		return &nodev1.ConfirmCopyResponse{Problem: "it has no copy"}, nil
+	case "is undecided":
+		return &nodev1.ConfirmCopyResponse{}, nil
+	case "hangs":
+		<-ctx.Done()
+	}
+	return nil, errors.New("no answer")
+}
+
+// statesNothingNeeded makes a drained node ask for its removal.
+func (l *lab) statesNothingNeeded(id cluster.NodeID) {
+	d := &planev1.DepartureReport{
+		DrainRevision: uint64(l.node(id).DrainRevision), SeenRevision: uint64(l.state().Revision), NothingNeeded: true,
+	}
+	l.agent(id, func(a *agent) { a.report.IngressClosed, a.report.Departure = true, d })
+	l.beat()
+}
+
+func TestI11LeaderAsksTheOwnersItself(t *testing.T) {
+	for name, c := range map[string]struct {
+		behavior string
+		silent   bool
+		// The node stays with blocker, or else leaves within a time.
+		blocker string
+		within  time.Duration
+	}{
+		"healthy":             {behavior: "confirms", within: time.Millisecond},
+		"behind a firewall":   {behavior: "hangs", within: confirmTimeout + time.Second},
+		"an old release":      {behavior: "fails", within: 5 * time.Second},
+		"just killed":         {behavior: "fails", silent: true, blocker: "owner b is dead"},
+		"just powered off":    {behavior: "hangs", silent: true, blocker: "owner b is dead"},
+		"an unnoticed loss":   {behavior: "refuses", blocker: "it has no copy"},
+		"an unfinished check": {behavior: "is undecided", blocker: "still checking"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			owner := &scriptedOwner{}
+			owner.behavior.Store(c.behavior)
+			inLabWith(t, 1, owner.configure, func(l *lab) {
+				l.drainedSource()
+				l.pass(time.Second)
+				l.agent("b", func(a *agent) { a.silent = c.silent })
+				l.statesNothingNeeded("a")
+				if c.blocker != "" {
+					if staysFor(l.t, l, "a", c.blocker); c.silent {
+						return
+					}
+					owner.behavior.Store("confirms")
+					l.pass(3 * time.Second)
+				}
+				if l.pass(c.within); !l.gone("a") {
+					l.t.Fatalf("still there: %q", l.blockers("a"))
+				}
+			})
+		})
+	}
+}
+
+func TestI11OnlyARecordedRemovalIsConfirmedToTheAgent(t *testing.T) {
+	inLab(t, 1, func(l *lab) {
+		l.join("a", "b", "c")
+		l.g.OK(l.drain("a"))
+		l.g.OK(l.drain("b"))
+		drain := uint64(l.state().Revision)
+		l.agent("b", func(a *agent) { a.silent = true })
+		l.statesNothingNeeded("a")
+		l.pass(time.Minute)
+		l.g.OK(l.leader().Nodes.ForgetMember(l.ctx, &planev1.ForgetMemberRequest{Id: "b", AcceptLoss: true}))
+		for name, req := range map[string]*planev1.HeartbeatRequest{
+			"removed":       {NodeId: "a", ClosedDrainRevision: drain},
+			"a later drain": {NodeId: "a", ClosedDrainRevision: drain + 100},
+			"no drain":      {NodeId: "a"},
+			"forgotten":     {NodeId: "b", ClosedDrainRevision: drain},
+			"never known":   {NodeId: "d", ClosedDrainRevision: drain},
+		} {
+			err := l.refused(cluster.ReasonNotFound)(l.leader().Agents.Heartbeat(l.ctx, req))
+			if (len(err.Blockers) == 0) != (name == "removed") {
+				t.Errorf("%s: the blockers are %q", name, err.Blockers)
 			}
 		}
 	})

@@ -51,7 +51,7 @@ func (s *AgentService) Heartbeat(
 		return nil, cluster.Errorf(cluster.ReasonStaleIncarnation, "node %s is registered with cluster %s, not %s",
 			id, req.GetClusterId(), s.cfg.ClusterID)
 	case !ok:
-		return nil, cluster.NotFound("node %s is not a member: it never registered, or it was removed", id)
+		return nil, s.notAMember(id, cluster.Revision(req.GetClosedDrainRevision()))
 	case n.Status != cluster.NodeAlive || n.Incarnation != inc:
 		return nil, cluster.Errorf(cluster.ReasonStaleIncarnation,
 			"node %s is %s with incarnation %d; the heartbeat is from %d", id, n.Status, n.Incarnation, inc)
@@ -85,6 +85,27 @@ func (s *AgentService) Heartbeat(
 		FeatureLevel:    uint32(s.Level()),
 		Time:            timestamppb.New(s.now()),
 	}, nil
+}
+
+// notAMember refuses the heartbeat of an unknown node. drain is the revision at which the node's drain began, or zero.
+//
+// Invariant I11: a drained agent takes this refusal for its removal, and allows its disk to be wiped. The refusal has a
+// blocker, which prevents that, unless the audit log shows that the drain has ended with a removal.
+func (s *AgentService) notAMember(id cluster.NodeID, drain cluster.Revision) error {
+	err := cluster.NotFound("node %s is not a member: it never registered, or it was removed", id)
+	var ends []cluster.Event
+	if drain != 0 {
+		s.machine.Read(func(r fsm.Reader) {
+			ends, _, _ = r.Events(0, 0, func(e cluster.Event) bool {
+				left := e.Kind == cluster.EventNodeRemoved || e.Kind == cluster.EventNodeForgotten
+				return left && e.Subject == string(id) && e.Revision > drain
+			})
+		})
+	}
+	if len(ends) == 0 || ends[0].Kind != cluster.EventNodeRemoved {
+		return err.By("no completed decommission is recorded")
+	}
+	return err
 }
 
 // recordAgentLabels replicates the labels in a heartbeat if they have changed. A failure does not fail the heartbeat;

@@ -5,6 +5,7 @@ package snapshot
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/naradctl/naradctl-plane/consensus"
 	"github.com/naradctl/naradctl-plane/controller/internal/liveness"
@@ -34,6 +35,26 @@ type Cluster struct {
 	Window    Window
 	// OldCopyOwners holds the results of LookUpOldCopies, by the node that has the copies.
 	OldCopyOwners map[cluster.NodeID]map[cluster.PartitionID]cluster.NodeID
+	// OwnerChecks has the latest check for each node that is about to be removed.
+	OwnerChecks map[cluster.NodeID]*OwnerCheck
+}
+
+// OwnerCheck is the leader's own check of the owners of a leaving node's old copies. It is never modified.
+type OwnerCheck struct {
+	// Running means that the check has no result yet. Answers are then those of the previous check.
+	Running bool
+	// Drain is the leaving node's DrainRevision.
+	Drain        cluster.Revision
+	Began, Ended time.Time
+	Answers      map[cluster.PartitionID]OwnerAnswer
+}
+
+// OwnerAnswer is an owner's answer about one partition. If the call failed, neither Confirmed nor Refusal is set.
+type OwnerAnswer struct {
+	Owner       cluster.NodeID
+	Incarnation cluster.Incarnation
+	Confirmed   bool
+	Refusal     string
 }
 
 // LookUpOldCopies finds the current owner of each partition of which a node has an old or a staged copy.

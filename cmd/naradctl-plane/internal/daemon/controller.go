@@ -284,6 +284,9 @@ func (n *controllerNode) assemble(backend runningBackend) (*controller.Controlle
 	cfg.Reachability = func(address string) nodev1connect.ReachabilityServiceClient {
 		return nodev1connect.NewReachabilityServiceClient(at(address))
 	}
+	cfg.Audits = func(address string) nodev1connect.AuditServiceClient {
+		return nodev1connect.NewAuditServiceClient(at(address))
+	}
 	cfg.Backups = func(address string) nodev1connect.BackupServiceClient {
 		return nodev1connect.NewBackupServiceClient(at(address))
 	}
