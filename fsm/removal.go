@@ -93,8 +93,8 @@ func (st *state) removalBlockers(n cluster.Node) []cluster.Blocker {
 	}
 	for _, o := range st.outcomesIn(st.blockingOutcomes[n.ID]) {
 		if name := st.partitionName(o.Partition); o.Kind == cluster.OutcomeForced && st.replaceable(o.Partition.Topic) {
-			add("not_salvaged", &o.Partition, 1, "its old copy of %s is kept until %q deletes it", name,
-				cmdline.PartitionDiscard.With(name, "--from", n.ID))
+			add("not_salvaged", &o.Partition, 1, "its old copy of %s may be the last one: %q shows how to recover it",
+				name, cmdline.PartitionCopies.With("--from", n.ID))
 			continue
 		}
 		if o.Kind == cluster.OutcomeForced {

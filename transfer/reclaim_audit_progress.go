@@ -90,6 +90,16 @@ func processOf(owner *cluster.Node) ownerProcess {
 	return ownerProcess{owner.ID, owner.Incarnation}
 }
 
+// observeOwner records the partition's owner, and drops the doubt about a former owner that did not answer. That
+// owner's silence must neither be reported about its successor, nor allow an operator to overrule the successor's. A
+// refusal stays, because it concerns the data, which a move passes on.
+func (p *auditProgress) observeOwner(owner *cluster.Node) {
+	if owner != nil && p.owner != "" && p.owner != owner.ID && p.doubt != "" && !p.refused {
+		p.doubt, p.doubtSince, p.confirmed = "", 0, false
+	}
+	p.owner = processOf(owner).id
+}
+
 func (p auditProgress) stalled(now time.Duration) string {
 	switch {
 	case p.readDeadline > now:
@@ -134,7 +144,7 @@ func (t *auditTable) update(m Marker, change func(*auditProgress)) {
 // observe notes how the marker's move has ended, and who owns its partition.
 func (t *auditTable) observe(m Marker, outcome *cluster.Outcome, owner *cluster.Node) {
 	t.update(m, func(p *auditProgress) {
-		p.owner = processOf(owner).id
+		p.observeOwner(owner)
 		p.inapplicable = outcome == nil || outcome.Kind != cluster.OutcomeFlipped
 		// A stall outlives only the node's removal, which drops the outcome.
 		if p.inapplicable && outcome != nil {

@@ -267,6 +267,7 @@ func (r *Reclaimer) recheck(
 	if err != nil {
 		return false, false
 	}
+	r.audits.update(m, func(p *auditProgress) { p.observeOwner(v.Owner) })
 	switch {
 	case v.Owner == nil || !doubted && (v.Outcome == nil || v.Outcome.Kind != cluster.OutcomeFlipped):
 		r.audits.answered(m, 0, nil) // other rules decide about the copy

@@ -18,8 +18,7 @@ var _ store.Confirmer = (*Store)(nil)
 
 var (
 	errNotServing = errors.New("its service is stopped, or frozen for a move")
-	errReplaced   = errors.New("its files were replaced after the move, so the old copy may be newer, and only " +
-		`"cluster partition discard" deletes it`)
+	errReplaced   = errors.New("its files were replaced after the move, so the old copy may be newer")
 )
 
 // ConfirmCopy implements store.Confirmer. A service changes its files freely, so only their absence or replacement

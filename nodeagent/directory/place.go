@@ -228,13 +228,9 @@ func (s *Store) QuarantinedManifest(p cluster.PartitionID, id store.Identity) (s
 }
 
 func (s *Store) noRecords(p cluster.PartitionID, id store.Identity) error {
-	name, known := s.opts.Name(p)
-	if !known {
-		name = cluster.FormatPartition("TOPIC", p.Index)
-	}
 	return cluster.Errorf(cluster.ReasonBlocked,
-		"the copy of partition %s in %s cannot be read as records: it is kept until %q removes it", p,
-		s.root.dir(p, spot{store.Quarantined, id}), cmdline.PartitionDiscard.With(name, "--from", s.opts.nodeName()))
+		"the copy of partition %s in %s cannot be read as records: it is kept, and %q shows how to recover it", p,
+		s.root.dir(p, spot{store.Quarantined, id}), cmdline.PartitionCopies.With("--from", s.opts.nodeName()))
 }
 
 // Delete implements store.PartitionStore. Invariant I9: the caller has confirmed that the copy with this identity may

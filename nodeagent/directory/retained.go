@@ -102,11 +102,11 @@ func (c listedCopy) discardAdvice() string {
 	if c.where.place != store.Quarantined {
 		return ""
 	}
-	node, effect := c.owner.opts.nodeName(), "deletes it"
+	node, effect := c.owner.opts.nodeName(), "deletes it, with any data that only that copy has"
 	if at := c.files(""); at.inPlace() && !c.Shared { // see removeAdopted
 		effect = "gives it up, after which you can rename or delete its directory"
 	}
-	return fmt.Sprintf("; %q says why that old copy is kept, and if you do not need it, %q %s",
+	return fmt.Sprintf("; %q says why that old copy is kept and how to recover it, and if you do not need it, %q %s",
 		cmdline.PartitionCopies.With("--from", node),
 		cmdline.PartitionDiscard.With(c.Name, "--from", node, "--copy", c.Identity), effect)
 }

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -72,6 +73,75 @@ func TestI11DrainWaitsForADeadOwner(t *testing.T) {
 			blocked.resolved()
 			e.leavesPermanently(from)
 			e.servesAll(300)
+		})
+	}
+}
+
+func TestDrainShowsHowToRecoverTheLastCopyOfAService(t *testing.T) {
+	t.Parallel()
+	for name, forgotten := range map[string]bool{"the owner is dead": false, "the owner is forgotten": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			e := start(t, 1, 0, patient...)
+			services := map[string]idleService{}
+			for _, node := range []string{"agent-1", "agent-2", "agent-3"} {
+				services[node] = e.idleService(node)
+			}
+			table := func(node string) (path string) {
+				e.until(node+" has one table", func() error {
+					found, _ := filepath.Glob(filepath.Join(services[node].storesDir, "files/*/*/*/table"))
+					path = strings.Join(found, " ")
+					return harness.Check(len(found) == 1, "it has %q", found)
+				})
+				return path
+			}
+			powerOff := func(node string) {
+				e.must(e.cluster.Process(node).Kill())
+				services[node].stop()
+				e.nodeIs(node, planev1.NodeStatus_NODE_STATUS_DEAD)
+			}
+			e.does("topic", "create", "files", "--partitions", "1", "--store", "files")
+			e.confirmed("files")
+			from, _ := e.way("files", 0)
+			e.must(os.WriteFile(table(from), []byte("precious"), 0o600))
+			_, to := e.movedAndAudited("files")
+			third := e.another(from, to)
+			powerOff(to)
+
+			wait := []string{"cluster", "decommission", from, "--yes", "--wait", "--timeout", "2s"}
+			advice := e.says("owner "+to+" is dead", wait...)
+			run := func(words string, flags ...string) {
+				command := regexp.MustCompile(`"naradctl-plane ` + words + `[^"]*"`).FindString(advice)
+				e.does(append(e.advice(command, "DIRECTORY", filepath.Dir(table(from))), flags...)...)
+			}
+			beforeLoss, _, _ := strings.Cut(advice, "--accept-loss")
+			e.mentions(beforeLoss, "store replace")
+			if forgotten {
+				run("cluster members forget")
+				e.moved("files", 0, third)
+				advice = e.says("/quarantined/", wait...)
+				if all := advice + e.does("cluster", "members", from); strings.Contains(all, "partition discard") {
+					t.Errorf("the drain offers to discard the last copy: %s", all)
+				}
+				advice = e.says("store replace", wait...) // without the lines from before the quarantine
+				e.wants(3, "store replace", "cluster", "partition", "discard", "files/0", "--from", from)
+			}
+			if run("cluster decommission"); forgotten {
+				powerOff(third)
+			}
+			run("store replace", "--yes")
+			if e.moved("files", 0, from); forgotten {
+				e.starts(e.cluster.Process(third))
+				e.says("is removed", "cluster", "partition", "discard", "files/0", "--from", third, "--yes")
+			} else {
+				run("cluster members forget")
+			}
+
+			e.does("cluster", "move", "start", "files/0", "--to", third, "--wait")
+			e.wants(0, "you can now delete its data", "cluster", "decommission", from, "--yes", "--wait")
+			e.leavesPermanently(from)
+			data, err := os.ReadFile(table(third))
+			e.must(harness.Check(string(data) == "precious", "the table has %q: %v", data, err))
 		})
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/copies"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -43,9 +44,12 @@ func departureBlockers(c *snapshot.Cluster, n cluster.Node) (out []Blocker) {
 	for _, p := range slices.SortedFunc(maps.Keys(owners), cluster.PartitionID.Compare) {
 		if i, listed := down[owners[p]]; listed {
 			out[i].Count++
+			if c.Topics[out[i].Partition.Topic].Store == "" && c.Topics[p.Topic].Store != "" {
+				out[i].Partition = new(p) // name a service, because only logs are recovered automatically
+			}
 			continue
 		}
-		d := doubtAbout(c, report, p, owners[p])
+		d := doubtAbout(c, n.ID, p, owners[p])
 		if !d.Down && !d.Faulty && d.Detail == "" {
 			continue
 		}
@@ -79,9 +83,11 @@ func UnopenedStores(c *snapshot.Cluster, id cluster.NodeID) (dirs []string) {
 }
 
 // doubtAbout combines the leader's view of an owner with the report of the leaving node.
-func doubtAbout(
-	c *snapshot.Cluster, report *planev1.HeartbeatRequest, p cluster.PartitionID, owner cluster.NodeID,
-) Doubt {
+func doubtAbout(c *snapshot.Cluster, node cluster.NodeID, p cluster.PartitionID, owner cluster.NodeID) Doubt {
+	report := c.Live.Sessions[node].Report
+	if ReportsFormerOwner(c, node, p) {
+		report = nil
+	}
 	d := Doubt{Down: isDown(c, owner), Faulty: reportsFault(c, owner, p)}
 	d.Owner, _ = c.Node(owner)
 	for _, problem := range report.GetAudits().GetProblems() {
@@ -99,6 +105,22 @@ func doubtAbout(
 	}
 	d.Faulty = d.Faulty && !d.Down
 	return d
+}
+
+// ReportsFormerOwner reports whether a node's errors about a partition's owner may date from before the partition was
+// recreated, replaced or promoted without the node's copy. The node asks the new owner of a log only after the
+// salvage, and has nothing to compare with the new owner of a service.
+func ReportsFormerOwner(c *snapshot.Cluster, node cluster.NodeID, p cluster.PartitionID) bool {
+	holding, report := c.Holdings[node], c.Live.Sessions[node].Report
+	if slices.ContainsFunc(holding.Replaced, func(a cluster.Assignment) bool { return a.Partition == p }) {
+		return true
+	}
+	mayBeSalvaging := cluster.Revision(report.GetDeparture().GetSeenRevision()) < holding.LastMove ||
+		report.GetCopies().GetCounts()[string(copies.Salvaging)] > 0
+	return mayBeSalvaging && holding.Unsalvaged > 0 &&
+		slices.ContainsFunc(holding.RemovalBlockers, func(b cluster.Blocker) bool {
+			return Reason(b.Reason) == notSalvaged && *b.Partition == p
+		})
 }
 
 // reportsFault reports whether an owner reports that it cannot serve a partition. A service that is still starting is

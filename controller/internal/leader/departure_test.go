@@ -194,3 +194,26 @@ func TestI11OnlyARecordedRemovalIsConfirmedToTheAgent(t *testing.T) {
 		}
 	})
 }
+
+// The leaving node's report is some seconds old, and an older agent keeps the error until it has asked the new owner.
+func TestDrainDoesNotRepeatTheErrorOfAForgottenOwner(t *testing.T) {
+	inLab(t, 1, func(l *lab) {
+		_, seen := l.drainedSource()
+		l.settings(func(s *cluster.Settings) { s.RebalancePaused = true })
+		l.join("c")
+		audits, departure := &planev1.AuditReport{}, &planev1.DepartureReport{SeenRevision: seen}
+		for _, a := range l.state().Assignments {
+			p := l.state().Partition(a.Partition)
+			audits.Problems = append(audits.Problems, &planev1.AuditProblem{Partition: p, Detail: "no route"})
+			departure.Needs = append(departure.Needs, &planev1.DepartureNeed{Partition: p, Doubt: "no route"})
+		}
+		l.agent("a", func(a *agent) { a.report.Audits, a.report.Departure = audits, departure })
+		l.agent("b", func(a *agent) { a.silent = true })
+		staysFor(t, l, "a", "owner b is dead")
+		l.g.OK(l.leader().Nodes.ForgetMember(l.ctx, &planev1.ForgetMemberRequest{Id: "b", AcceptLoss: true}))
+		text := strings.Join(l.blockers("a"), "; ") + l.status().String()
+		if strings.Contains(text, "no route") || strings.Contains(text, "discard") {
+			t.Errorf("after forgetting the owner: %s", text)
+		}
+	})
+}

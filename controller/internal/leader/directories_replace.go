@@ -65,8 +65,9 @@ func (s *DirectoryService) ReplacePartition(
 	silence := time.Since(s.live.Session(a.Owner).LastSeen)
 	switch {
 	case t.Store == "":
-		return nil, cluster.Invalid("topic", "%s is a log partition: %q promotes a copy of it, and %q recreates it "+
-			"empty", name, cmdline.MoveForcePromote.With(name), cmdline.MembersForget.With(a.Owner).AcceptingLoss())
+		return nil, cluster.Invalid("topic", "%s is a log partition: %q promotes a copy of it, and %q shows what "+
+			"is lost without its owner's disk", name, cmdline.MoveForcePromote.With(name),
+			cmdline.MembersForget.With(a.Owner, "--dry-run"))
 	case !known:
 		return nil, cluster.NoNode(by)
 	case by != a.Owner && owner.Status != cluster.NodeDead && !a.Unconfirmed:

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
+	"github.com/naradctl/naradctl-plane/controller/internal/drain"
 	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
@@ -30,10 +31,10 @@ func MoveAudit(c *snapshot.Cluster, m cluster.MoveRecord) *planev1.MoveAudit {
 func (s status) checkAudits() {
 	for _, n := range s.Nodes {
 		for _, problem := range s.Live.Sessions[n.ID].Report.GetAudits().GetProblems() {
-			if problem.GetFailed() {
+			p, dir := wire.PartitionFromProto(problem.GetPartition()), problem.GetDirectory()
+			if problem.GetFailed() || drain.ReportsFormerOwner(s.Cluster, n.ID, p) {
 				continue
 			}
-			p, dir := wire.PartitionFromProto(problem.GetPartition()), problem.GetDirectory()
 			cause := fmt.Sprintf("warning: the audit of the move of %s from %s to %s has stalled and is being "+
 				"retried: %s", s.Name(p), n.ID, problem.GetDestination(), problem.GetDetail())
 			where := fmt.Sprintf("the source's copy is kept in %s until the audit passes, and may be the only intact "+

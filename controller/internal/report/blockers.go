@@ -114,10 +114,7 @@ func nodeBlockerText(c *snapshot.Cluster, b drain.Blocker) string {
 		if text := awaitedOwner(c, b.Node); text != "" {
 			return text
 		}
-		return fmt.Sprintf(
-			"quarantine holds %s: salvaged copies and those of deleted topics are deleted after reclaim_after, "+
-				"and others must be adopted or discarded (see: %s)", english.Plural(b.Count, "copy", "copies"),
-			cmdline.PartitionCopies.With("--from", b.Node))
+		return quarantineText(c, b)
 	}
 	return string(b.Reason)
 }

@@ -28,62 +28,75 @@ type CopyOwner struct {
 // Advise explains what an operator can do about a retained copy, and returns the command to run next. Where the
 // retained copy and the owner's copy of a service may both have unique writes, the command only lists the choices.
 func Advise(k *planev1.SetAsideCopy, holder cluster.Node, owner CopyOwner) (text string, next cmdline.Command) {
-	node, dir := k.GetNodeId(), k.GetDirectory()
-	name := cluster.FormatPartition(cmp.Or(owner.Topic.Name, k.GetPartition().GetTopic()), k.GetPartition().GetIndex())
-	discard := cmdline.PartitionDiscard.With(name, "--from", node, "--copy", k.GetIdentity())
+	if owner.Unconfirmed {
+		list := copiesCommand(cluster.NodeID(k.GetNodeId()))
+		return "it cannot be deleted before the partition's owner is confirmed", list
+	}
+	discard := cmdline.PartitionDiscard.With(copyName(k, owner), "--from", k.GetNodeId(), "--copy", k.GetIdentity())
+	deletion := fmt.Sprintf("to delete it, and permanently lose any data that only this copy has, run %q", discard)
+	if owner.Node != "" && (!owner.Intact || k.GetOwnerInDoubt()) {
+		deletion = fmt.Sprintf("owner %s has not confirmed its data, so this copy may be the best one left", owner.Node)
+		discard = copiesCommand(cluster.NodeID(k.GetNodeId()))
+	}
+	text, next = recoveryAdvice(k, holder, owner)
+	return text + "; " + deletion, cmp.Or(next, discard)
+}
+
+func copyName(k *planev1.SetAsideCopy, owner CopyOwner) string {
+	return cluster.FormatPartition(cmp.Or(owner.Topic.Name, k.GetPartition().GetTopic()), k.GetPartition().GetIndex())
+}
+
+// recoveryAdvice explains how to save the data of a retained copy. next is zero if no command can do that.
+func recoveryAdvice(k *planev1.SetAsideCopy, holder cluster.Node, owner CopyOwner) (text string, next cmdline.Command) {
+	name, node, dir := copyName(k, owner), k.GetNodeId(), k.GetDirectory()
 	inspect := cmdline.StoreAdopt.With(fmt.Sprintf("rescued-%d", k.GetIdentity()),
 		"--store", cmp.Or(owner.Topic.Store, "STORE"), "--node", node, "--dir", dir, "--start")
 	list := copiesCommand(cluster.NodeID(node))
-	deletion := fmt.Sprintf("to delete it, run %q", discard)
-	if owner.Node != "" && (!owner.Intact || k.GetOwnerInDoubt()) {
-		deletion = fmt.Sprintf("owner %s has not confirmed its data, so this copy may be the best one left", owner.Node)
-	}
+	const backUp = "back this copy up if you may need its data"
 	switch kind := copies.Kind(k.GetKind()); {
-	case owner.Unconfirmed:
-		return "it cannot be deleted before the partition's owner is confirmed", list
 	case kind == copies.Orphaned:
-		return "after a restore, first start any node that has not reported; if the data is not needed, " + deletion,
-			discard
+		return "this copy may be the last one: after a restore, first start any node that has not reported; " + backUp,
+			cmdline.None
 	case k.GetRescued() && (kind == copies.Released || kind == copies.Obsolete || k.GetTopicReleased()):
 		return fmt.Sprintf("this copy may have writes that exist nowhere else; to start it as another topic, "+
-			"run %q; %s", inspect, deletion), inspect
+			"%srun %q", endDrainFirst(holder), inspect), inspect
 	case kind == copies.Released:
-		return "this copy is outdated; " + deletion, discard
+		return "this copy is outdated", cmdline.None
 	case k.GetTopicReleased():
-		return "this copy may have data that the released service lacks, so take what you " +
-			"need from it; " + deletion, list
+		return "this copy may have data that the released service lacks, so take what you need from it", list
 	case kind == copies.Rescued:
-		return fmt.Sprintf(`start this copy as another topic with %q and take what is missing, or serve it with `+
-			`"store replace" once %s is the owner; %s`, inspect, node, deletion), inspect
+		return fmt.Sprintf(`%sstart this copy as another topic with %q and take what is missing, or serve it with `+
+			`"store replace" once %s is the owner`, endDrainFirst(holder), inspect, node), inspect
 	case owner.Node == "", kind == copies.Unreadable:
-		return deletion, discard
+		return backUp, cmdline.None
 	case k.GetNothingRestored():
 		return "a salvage has found no record that the topic lacks, so check the differences that " +
-			"the audit reports; " + deletion, list
+			"the audit reports", list
 	case owner.Topic.Follows:
-		return "wait until the followed topic is complete; " + deletion, discard
+		return "wait until the followed topic is complete", cmdline.None
 	case owner.Topic.Store == "":
 		next = cmdline.PartitionAdopt.With(name, "--from", node)
-		return fmt.Sprintf("this copy may have records that the topic lacks; to append them, run %q; %s",
-			next, deletion), next
+		return fmt.Sprintf("this copy may have records that the topic lacks; to append them, run %q", next), next
 	}
-	return returnAdvice(name, holder, owner.Node, dir) + "; " + deletion, list
+	return returnAdvice(name, holder, owner.Node, dir), list
+}
+
+// endDrainFirst returns the step that lets a draining node become an owner, or "" for any other node.
+func endDrainFirst(holder cluster.Node) string {
+	switch {
+	case holder.Evacuating:
+		return fmt.Sprintf("end the maintenance with %q, then ", endMaintenanceCommand(holder.ID))
+	case holder.Draining:
+		return fmt.Sprintf("cancel the decommission with %q, then ", cmdline.Decommission.With(holder.ID, "--cancel"))
+	}
+	return ""
 }
 
 // returnAdvice explains how to serve the copy of a service that holder keeps in dir.
 func returnAdvice(partition string, holder cluster.Node, owner cluster.NodeID, dir string) string {
-	var steps string
-	switch { // a draining node cannot become an owner
-	case holder.Evacuating:
-		steps = fmt.Sprintf("end the maintenance with %q, ", endMaintenanceCommand(holder.ID))
-	case holder.Draining:
-		steps = fmt.Sprintf("cancel the decommission with %q, ", cmdline.Decommission.With(holder.ID, "--cancel"))
-	}
+	steps := endDrainFirst(holder)
 	if holder.ID != owner {
-		steps += "stop the owner's agent and service, wait until its node is dead, "
-	}
-	if steps != "" {
-		steps += "and "
+		steps += "stop the owner's agent and service, wait until its node is dead, and "
 	}
 	return fmt.Sprintf("to return to that copy and lose the owner's later writes, %srun %q", steps,
 		cmdline.StoreReplace.With(partition, "--node", holder.ID, "--dir", dir))
@@ -115,7 +128,7 @@ func (s status) addCopy(n cluster.Node, k *planev1.SetAsideCopy) *planev1.Status
 	p := wire.PartitionFromProto(k.GetPartition())
 	owner, exists := s.CopyOwners[p]
 	advice, next := Advise(k, n, owner)
-	name := cluster.FormatPartition(cmp.Or(owner.Topic.Name, k.GetPartition().GetTopic()), p.Index)
+	name := copyName(k, owner)
 	size, dir := humanize.IBytes(k.GetBytes()), cmp.Or(k.GetDirectory(), "its store")
 	retained := fmt.Sprintf("node %s keeps an old copy of %s: %s; its %s are kept in %s",
 		n.ID, name, k.GetReason(), size, dir)
@@ -145,7 +158,7 @@ func (s status) addCopy(n cluster.Node, k *planev1.SetAsideCopy) *planev1.Status
 func (s status) copyBrief(n cluster.Node, k *planev1.SetAsideCopy, f *planev1.StatusFinding) brief {
 	p := wire.PartitionFromProto(k.GetPartition())
 	owner, kind := s.CopyOwners[p], copies.Kind(k.GetKind())
-	name := cluster.FormatPartition(cmp.Or(owner.Topic.Name, k.GetPartition().GetTopic()), p.Index)
+	name := copyName(k, owner)
 	b := brief{
 		cause: fmt.Sprintf("node %s keeps an old copy of %s: %s", n.ID, name, k.GetReason()),
 		details: []string{fmt.Sprintf("the copy has %s in %s", humanize.IBytes(k.GetBytes()),

@@ -5,12 +5,16 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/dustin/go-humanize/english"
+
 	"github.com/naradctl/naradctl-plane/controller/internal/drain"
 	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
+	"github.com/naradctl/naradctl-plane/internal/copies"
 	"github.com/naradctl/naradctl-plane/internal/leaving"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
 // unconfirmedText describes an owner that cannot confirm its copy, and the operator's choices.
@@ -23,18 +27,69 @@ func unconfirmedText(c *snapshot.Cluster, b drain.Blocker) string {
 	}
 	switch {
 	case d.Owner.Status == cluster.NodeDead:
-		return text + fmt.Sprintf("owner %s is dead; bring %[1]s back or, if its disk is lost, %sforget it with %q",
-			d.Owner.ID, beforeForgetting(c, b), cmdline.MembersForget.With(d.Owner.ID).AcceptingLoss())
+		return text + fmt.Sprintf("owner %s is dead; bring %[1]s back%s; if its disk is lost, %sforget it with %q, "+
+			"which recreates its remaining partitions empty, and loses all data that only %[1]s had", d.Owner.ID,
+			serviceRecovery(c, b), beforeForgetting(c, b), cmdline.MembersForget.With(d.Owner.ID).AcceptingLoss())
 	case d.Down:
 		return text + fmt.Sprintf("owner %s sends no heartbeats; bring %[1]s back", d.Owner.ID)
 	case d.Faulty:
-		return text + faultyOwnerText(c, b)
+		return text + faultyOwnerText(c, b) + serviceRecovery(c, b)
 	case d.Stalled != nil:
 		discard := cmdline.PartitionDiscard.With(name, "--from", b.Node, "--copy", d.Stalled.GetIdentity())
-		return text + fmt.Sprintf("its comparison with owner %s keeps failing (%s); fix that error, or check the "+
-			"data on %[1]s and give the old copy up with %[3]q", d.Owner.ID, d.Detail, discard)
+		return text + fmt.Sprintf("its comparison with owner %s keeps failing (%s); fix that error%s; only if "+
+			"you have checked the data on %[1]s, give the old copy up with %[4]q, which permanently loses any data "+
+			"that %[1]s lacks", d.Owner.ID, d.Detail, serviceRecovery(c, b), discard)
 	}
 	return text + d.Detail
+}
+
+// serviceRecovery returns a clause on how to serve a leaving node's copy in place of the owner's. It is empty for a
+// log, whose records are restored by an audit or a salvage.
+func serviceRecovery(c *snapshot.Cluster, b drain.Blocker) string {
+	p, name, session := *b.Partition, c.Name(*b.Partition), c.Live.Sessions[b.Node]
+	if c.Topics[p.Topic].Store == "" {
+		return ""
+	}
+	a, _ := c.Assignment(p)
+	a.Partition = p // the snapshot may lack a settled assignment
+	abandoned := slices.ContainsFunc(Copies(session.Report).GetNamed(), func(k *planev1.SetAsideCopy) bool {
+		return copies.Kind(k.GetKind()) == copies.Abandoned && wire.PartitionFromProto(k.GetPartition()) == p
+	})
+	holder, _ := c.Node(b.Node)
+	steps := fmt.Sprintf("; if the owner's files are lost, first recover %s from %s, without the later writes: %s%s",
+		name, b.Node, endDrainFirst(holder), fenceOwner(b.Doubt.Owner))
+	switch {
+	case session.HasStandby(a):
+		return fmt.Sprintf("%s run %q", steps, StandbyCommand(name, b.Node))
+	case abandoned || a.Target == b.Node:
+		return "; " + SpareCopy{Holder: b.Node}.advice(name)
+	}
+	return fmt.Sprintf("%s run %q, with the directory that %q shows", steps,
+		cmdline.StoreReplace.With(name, "--node", b.Node, "--dir", "DIRECTORY"), copiesCommand(b.Node))
+}
+
+// lastCopyAdvice returns a clause on how to recover the first copy on a leaving node that needs an operator, or "".
+func lastCopyAdvice(c *snapshot.Cluster, id cluster.NodeID) string {
+	for _, k := range Copies(c.Live.Sessions[id].Report).GetNamed() {
+		p := wire.PartitionFromProto(k.GetPartition())
+		owner := CopyOwner{Topic: c.Topics[p.Topic], Node: c.OldCopyOwners[id][p]}
+		if copies.Kind(k.GetKind()).NeedsAttention() && owner.Node != "" {
+			holder, _ := c.Node(id)
+			advice, _ := recoveryAdvice(k, holder, owner)
+			return fmt.Sprintf("; the copy of %s may be the last one: %s", c.Name(p), advice)
+		}
+	}
+	return ""
+}
+
+func quarantineText(c *snapshot.Cluster, b drain.Blocker) string {
+	text := "quarantine holds " + english.Plural(b.Count, "copy", "copies")
+	if b.NeedsOperator {
+		return fmt.Sprintf("%s, with data that may exist nowhere else%s (all choices: %s)", text,
+			lastCopyAdvice(c, b.Node), copiesCommand(b.Node))
+	}
+	return fmt.Sprintf("%s: salvaged copies and those of deleted topics are deleted after reclaim_after, and others "+
+		"wait for your decision (see: %s)", text, copiesCommand(b.Node))
 }
 
 // beforeForgetting names the steps without which "members forget" would be refused for a dead owner.
@@ -81,7 +136,8 @@ func unconfirmedRemedy(c *snapshot.Cluster, b drain.Blocker) cmdline.Command {
 
 func diskFailingText(c *snapshot.Cluster, id cluster.NodeID) string {
 	return fmt.Sprintf("node %s cannot check that its disk holds nothing that is needed (%s); repair the disk, or "+
-		"stop the agent, wait until the node is dead, and forget it with %q",
+		"stop the agent, wait until the node is dead, and forget it with %q, which gives up its queued records "+
+		"and old copies, so keep the disk",
 		id, drain.DiskFault(c, id).GetDetail(), cmdline.MembersForget.With(id).AcceptingLoss())
 }
 

@@ -42,6 +42,8 @@ type decommission struct {
 	overridePins              bool
 	// seen has the latest record of each node that --wait has found among the members.
 	seen map[string]*planev1.Member
+	// began is the revision at which this command has started the drain, or zero.
+	began uint64
 }
 
 func (a *app) decommissionCommand() *cobra.Command {
@@ -244,6 +246,7 @@ func (d *decommission) start(ctx context.Context, in io.Reader) error {
 	if err != nil {
 		return err
 	}
+	d.began = m.GetRevision()
 	defer cmdline.Fprintf(d.stderr, "%s", d.controllerNotes(ctx)) // looked up now, while the nodes are members
 	if d.wait {
 		// Progress goes to stderr, so that stdout has only the final result.
@@ -302,7 +305,7 @@ func (d *decommission) retained(ctx context.Context) (lines cmdline.Message, ans
 		if err != nil {
 			return lines, false, err
 		}
-		removal, err := removalOf(id, d.seen[id].GetNode().GetDrainRevision(), m.GetEvents())
+		removal, err := removalOf(id, cmp.Or(d.seen[id].GetNode().GetDrainRevision(), d.began), m.GetEvents())
 		if err != nil {
 			return lines, true, err
 		}

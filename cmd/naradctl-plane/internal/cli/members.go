@@ -215,6 +215,11 @@ func lostTable(w io.Writer, id string, m *planev1.ForgetMemberResponse, dryRun b
 				"%s may have another copy of %s, newer than any backup; such a copy is kept, and once %s is "+
 					"forgotten, this command lists it: %s\n", node, partitionName(l.GetPartition()), id,
 				cmdline.PartitionCopies.With("--from", node))
+			if dryRun && l.GetStore() != "" && l.GetMoveCopy() == "" {
+				cmdline.Fprintf(w, "if that copy is listed already, serve it first, after ending any drain of %s: %s\n",
+					node, cmdline.StoreReplace.With(partitionName(l.GetPartition()), "--node", node,
+						"--dir", "DIRECTORY"))
+			}
 		}
 	}
 	defer copiesLines(w, m.GetLost())

@@ -131,7 +131,8 @@ func (a *app) copiesCommand() *cobra.Command {
 The copy of a running move is listed while its owner is dead or damaged.
 
 Most copies are deleted automatically once the new owner serves the partition. A copy marked KEPT may
-hold data that exists nowhere else, and stays until you delete it with "cluster partition discard".`,
+hold data that exists nowhere else, and stays until you recover or discard it. The command prints both
+choices.`,
 		Example: "  naradctl-plane cluster partition copies --from node-3",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var listed []*planev1.SetAsideCopy
@@ -201,12 +202,14 @@ while the owner is not serving the partition, because the copy may be the last u
 					fmt.Errorf("--from must name a node (see: %s)", cmdline.PartitionCopies))
 			}
 			if !yes {
+				printAdvice(a.stderr, slices.DeleteFunc(a.copiesOf(cmd.Context(), req.GetNodeId(), p),
+					func(c *planev1.SetAsideCopy) bool { return req.Identity != 0 && c.GetIdentity() != req.Identity }))
 				question := fmt.Sprintf("Delete the copy of %s on %s? Data that exists only there is lost.",
 					partitionName(p), req.GetNodeId())
 				if !interactive(cmd.InOrStdin(), a.stderr) {
 					return withCode(codeRefused,
-						fmt.Errorf("the copy of %s on %s would be permanently deleted (override: --yes)",
-							partitionName(p), req.GetNodeId()))
+						fmt.Errorf("the copy of %s on %s would be permanently deleted, with any data that exists "+
+							"only there (override: --yes)", partitionName(p), req.GetNodeId()))
 				}
 				if err := confirm(cmd.InOrStdin(), a.stderr, question); err != nil {
 					return err

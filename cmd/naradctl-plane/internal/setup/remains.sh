@@ -19,6 +19,7 @@ file() { show "$1" "$2" "rm $(quote "$1")$3"; }
 live() { [ ! -e "$1" ] || show "$1" "$(timeout 10 du -sxh "$1" | head -n 1 | cut -f 1), $2" "$3"; }
 data() { live "$1" "$2" "rm -r $(quote "$1")"; }
 old_copy="an old copy, which may hold data that the service lacks: check before you delete it"
+last_copy="if its node was forgotten, they may be the last ones, so first recover them as in docs/runbooks/kept-copy.md"
 foreign="files that no move has copied: check before you delete them"
 fence="the fence that keeps a server from starting there, which can also break its package's tools and upgrades"
 notice=FENCED-BY-NARADCTL-PLANE.txt
@@ -73,7 +74,7 @@ stored() {
   if [ -n "$agent_serves" ]; then
     live "$agent" "the agent's directory, which holds a service's data: keep it"
   else
-    data "$agent" "the agent's directory, which may hold old copies"
+    data "$agent" "the agent's directory, which may hold old copies: $last_copy"
   fi
 }
 
