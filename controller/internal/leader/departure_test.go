@@ -96,7 +96,7 @@ func TestOnlyAnOwnersFaultNeedsAnOperator(t *testing.T) {
 	})
 }
 
-// scriptedOwner answers the leader's ConfirmCopy calls.
+// scriptedOwner answers the leader's ConfirmCopy calls. The zero value confirms every copy.
 type scriptedOwner struct {
 	nodev1connect.AuditServiceClient
 	behavior atomic.Value
@@ -110,7 +110,7 @@ func (o *scriptedOwner) ConfirmCopy(
 	ctx context.Context, _ *nodev1.ConfirmCopyRequest,
 ) (*nodev1.ConfirmCopyResponse, error) {
 	switch o.behavior.Load() {
-	case "confirms":
+	case nil, "confirms":
 		return &nodev1.ConfirmCopyResponse{Confirmed: true}, nil
 	case "refuses":
 		return &nodev1.ConfirmCopyResponse{Problem: "it has no copy"}, nil
@@ -201,11 +201,10 @@ func TestDrainDoesNotRepeatTheErrorOfAForgottenOwner(t *testing.T) {
 		_, seen := l.drainedSource()
 		l.settings(func(s *cluster.Settings) { s.RebalancePaused = true })
 		l.join("c")
-		audits, departure := &planev1.AuditReport{}, &planev1.DepartureReport{SeenRevision: seen}
-		for _, a := range l.state().Assignments {
-			p := l.state().Partition(a.Partition)
-			audits.Problems = append(audits.Problems, &planev1.AuditProblem{Partition: p, Detail: "no route"})
-			departure.Needs = append(departure.Needs, &planev1.DepartureNeed{Partition: p, Doubt: "no route"})
+		p := l.state().Partition(l.state().RecentMoves[0].Partition)
+		audits := &planev1.AuditReport{Problems: []*planev1.AuditProblem{{Partition: p, Detail: "no route"}}}
+		departure := &planev1.DepartureReport{
+			SeenRevision: seen, Needs: []*planev1.DepartureNeed{{Partition: p, Doubt: "no route"}},
 		}
 		l.agent("a", func(a *agent) { a.report.Audits, a.report.Departure = audits, departure })
 		l.agent("b", func(a *agent) { a.silent = true })

@@ -68,6 +68,7 @@ func inLabWith(t *testing.T, n int, change func(*Config), fn func(l *lab)) {
 		for i := 1; i <= n; i++ {
 			cfg := DefaultConfig()
 			cfg.Name, cfg.ClusterID = cluster.ControllerName(fmt.Sprintf("ctl-%d", i)), "cluster-1"
+			new(scriptedOwner).configure(&cfg)
 			change(&cfg)
 			c := New(cfg, &barrierCounter{Backend: l.g.Member(i)}, l.g.Member(i).Machine, nil)
 			l.ctls = append(l.ctls, c)
