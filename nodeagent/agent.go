@@ -19,6 +19,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/extension"
+	"github.com/naradctl/naradctl-plane/internal/host/storedirs"
 	"github.com/naradctl/naradctl-plane/internal/lineage"
 	"github.com/naradctl/naradctl-plane/internal/pacing"
 	"github.com/naradctl/naradctl-plane/internal/rpc/access"
@@ -84,6 +85,9 @@ type Deps struct {
 	// UnopenedStores, if set, returns the directories of stores that have data on this host but that OpenStore has not
 	// opened. The node does not leave the cluster while there are any.
 	UnopenedStores func() []string
+	// Directories, if set, finds the stores whose directories are missing. The node does not leave the cluster while
+	// there are any, and does not take their copies for deleted. It is meant for this module's daemon.
+	Directories storedirs.Tracker
 
 	scheduler *Scheduler // set by NewScheduled
 }
@@ -234,10 +238,16 @@ func (a *Agent) build() error {
 		recordedIncarnation: a.recordedIncarnation, checkRollback: a.rollback.check, access: a.access.observeVersion,
 		join: func(r registration) error { return errors.Join(a.joinCluster(r), a.checkGeneration(r.generation)) },
 	}, a.log)
+	if a.deps.Directories != nil {
+		if err := a.deps.Directories.Load(a.db.storeHistory); err != nil {
+			return err
+		}
+	}
 	if a.store, err = a.deps.OpenStore(a.session.LeaseValid); err != nil {
 		return fmt.Errorf("open the partition store: %w", err)
 	}
 	a.rollback = rollbackRecovery{db: a.db, store: a.store, log: a.log, owned: a.ownedSet, handedOff: a.handedOff}
+	a.rollback.unlisted = a.isUnavailable("")
 	if a.holds, err = loadHolds(a); err != nil {
 		return err
 	}
@@ -302,6 +312,7 @@ func (a *Agent) buildTransfer() (err error) {
 		Holder:       a.holds,
 		Topic:        a.topic,
 		LogTransport: a.MoveTransport,
+		CheckListed:  a.checkListed,
 	}))
 	if err != nil {
 		return fmt.Errorf("load the move journal: %w", err)

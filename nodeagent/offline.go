@@ -167,6 +167,9 @@ func (a *Agent) mayStore(id cluster.TopicID) bool {
 	if ingress := a.planeAbilities.Ingress; ingress != nil && ingress.QueuedTopics()[id] {
 		return true
 	}
+	if a.checkListed(cluster.PartitionID{Topic: id}) != nil {
+		return true
+	}
 	copies, err := a.store.Copies()
 	return err != nil || slices.ContainsFunc(copies, func(c store.Copy) bool { return c.Partition.Topic == id })
 }

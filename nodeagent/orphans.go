@@ -181,7 +181,9 @@ func (a *Agent) copiesOfMissingTopics() ([]store.Copy, error) {
 	if err != nil {
 		return nil, err
 	}
-	a.pruneFormerTopics(stored)
+	if len(a.missingStores()) == 0 { // their copies may need the records
+		a.pruneFormerTopics(stored)
+	}
 	a.mu.Lock()
 	stored = slices.DeleteFunc(slices.Clone(stored), func(c store.Copy) bool {
 		return a.mu.view.Lists(c.Partition.Topic) || c.Pending != nil

@@ -24,6 +24,9 @@ func (r *reconciler) perform(ctx context.Context, k taskKey, actions []Action, c
 	res := taskResult{key: k}
 	for _, act := range actions {
 		r.a.log.Debug("reconciling", zap.Stringer("partition", k.p), zap.Stringer("action", act))
+		if res.err = r.a.checkAbsence(k.p, act); res.err != nil {
+			return res
+		}
 		if act.Kind == ActProblem {
 			if res.problem, res.remedy = act.Problem, ""; act.lost {
 				res.remedy = health.Recreate

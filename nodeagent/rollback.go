@@ -26,6 +26,8 @@ type rollbackRecovery struct {
 	// owned and handedOff consult the view.
 	owned     func() map[cluster.PartitionID]bool
 	handedOff func(store.Copy) bool
+	// unlisted is set if the log's directory was missing at the start. Its logs are renumbered after the next one.
+	unlisted bool
 
 	mu    sync.Mutex
 	found bool
@@ -179,7 +181,7 @@ func (r *rollbackRecovery) finish() {
 	r.mu.Lock()
 	pending, finished := maps.Clone(r.pending), r.finished
 	r.mu.Unlock()
-	if pending == nil || finished {
+	if pending == nil || finished || r.unlisted {
 		return
 	}
 	copies, err := r.store.Copies()

@@ -25,6 +25,7 @@ func (a *Agent) report(all bool) *planev1.HeartbeatRequest {
 	req := &planev1.HeartbeatRequest{SeenRevision: uint64(a.seenRevision())}
 	// Fill in the departure first. The leader checks the departure against the other fields, which must not be older.
 	a.departure.fill(req, time.Now())
+	a.reportMissingStores(req)
 	a.reporter.fill(req, all)
 	req.SetBack, req.Level = a.rollback.report(), cluster.AgentLevel
 	req.Generation, req.Rebooted = a.generation.synced.Load(), a.reboot.report()
@@ -52,7 +53,7 @@ func (a *Agent) report(all bool) *planev1.HeartbeatRequest {
 	fillLegacyCopies(req)
 	req.UnconfirmedRetentions = a.unconfirmedRetentions.Load()
 	req.Labels = a.cfg.Labels.Map()
-	req.Stores = wire.StoresToProto(a.store.Keeps())
+	req.Stores = wire.StoresToProto(a.offeredStores())
 	if a.plane.Following != nil {
 		req.Following = a.plane.Following()
 	}
@@ -123,6 +124,9 @@ const ProblemAfter = 10 * time.Second
 func (a *Agent) measure() (measurement, error) {
 	m := measurement{at: time.Now(), topics: map[cluster.TopicID]bool{}}
 	m.revision = a.seenRevision()
+	if a.deps.Directories != nil {
+		a.deps.Directories.Check()
+	}
 	copies, err := a.store.Copies()
 	if err != nil {
 		return m, err

@@ -62,6 +62,9 @@ type MoverConfig struct {
 	// TakeOver, when set, wraps the first Open of a log that has records, directly after the flip of token. It is not
 	// called after a forced promotion, a restart or a failed attempt, so the copy has never been served.
 	TakeOver func(p cluster.PartitionID, source cluster.NodeID, token store.FreezeToken, open func() error) error
+	// CheckListed, when set, returns an error if Store may not list all copies of p, as when a disk is not mounted. A
+	// journaled move that finds no copy then waits.
+	CheckListed func(p cluster.PartitionID) error
 	// OnOpened, when set, is called after a moved partition was opened here. It must not block.
 	OnOpened func(p cluster.PartitionID, epoch cluster.Epoch)
 	// OnClosedStale, when set, is called after a stale copy was quarantined to make way for an arriving one.

@@ -128,6 +128,9 @@ func (r *run) loop(ctx context.Context) {
 	started, err := r.onDisk()
 	for err != nil {
 		r.log.Warn("cannot find the move's copy", zap.Error(err))
+		waiting := r.st
+		waiting.LastError = err.Error()
+		r.snapshot.Store(&waiting)
 		if sleep(ctx, r.m.cfg.Runtime, move.MaxBackoff) != nil {
 			return
 		}
@@ -185,13 +188,28 @@ func (r *run) close(ctx context.Context) {
 // onDisk reports whether this move's copy is installed, and whether its flip has been confirmed.
 func (r *run) onDisk() (move.Started, error) {
 	c, ok, err := r.m.cfg.activeCopy(r.p)
-	if err != nil || !ok || c.Identity != store.Identity(r.move) {
+	if err != nil {
 		return move.Started{}, err
+	}
+	if !ok || c.Identity != store.Identity(r.move) {
+		return move.Started{}, r.checkListed()
 	}
 	if c.Pending != nil {
 		return move.Started{Installed: true, Handoff: c.Pending.Handoff}, nil
 	}
 	return move.Started{Confirmed: true}, nil
+}
+
+// checkListed returns an error if a resumed move may have a copy that the store does not list. Invariant I9: the move
+// would otherwise end, and drop the journal entries that mark its copy as possibly the last one.
+func (r *run) checkListed() error {
+	if !r.st.Reached || r.m.cfg.CheckListed == nil {
+		return nil
+	}
+	if _, staged, err := r.survivor.findStaged(); staged || err != nil {
+		return err
+	}
+	return r.m.cfg.CheckListed(r.p)
 }
 
 // observe handles the source's node record, when the move starts and whenever the record changes.

@@ -50,6 +50,10 @@ const (
 	StagedCopy Kind = "staged_copy"
 	// UnopenedStore is an entry of Inventory.UnopenedStores.
 	UnopenedStore Kind = "unopened_store"
+	// MissingStore is a store's directory that had copies and is missing, and MissingLog is that of the log. An agent
+	// reports both even before a drain.
+	MissingStore Kind = "missing_store"
+	MissingLog   Kind = "missing_log"
 	// OtherCopy is any other copy that has yet to be salvaged, deleted or discarded.
 	OtherCopy Kind = "copy"
 )

@@ -61,6 +61,9 @@ func (s *Store) Stage(ctx context.Context, p cluster.PartitionID, move cluster.M
 	if inUse {
 		return nil, cluster.Errorf(cluster.ReasonBlocked, "partition %s: the staging of move %d is in use", p, move)
 	}
+	if err := s.opts.BeforeCopy(); err != nil {
+		return nil, err
+	}
 	if err := s.retireStandby(sl); err != nil {
 		return nil, fmt.Errorf("stage partition %s: %w", p, err)
 	}

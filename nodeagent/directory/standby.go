@@ -167,6 +167,9 @@ func (s *Store) createStandby(sl *slot, move cluster.MoveID) (*standby, error) {
 	if sl.at(staged(move)) != nil {
 		return nil, extension.ErrStagedCopyExists
 	}
+	if err := s.opts.BeforeCopy(); err != nil {
+		return nil, err
+	}
 	booking, err := s.bookPath(sl, move)
 	if err != nil {
 		return nil, err

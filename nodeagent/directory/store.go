@@ -70,6 +70,8 @@ type Options struct {
 	Maintenance func() bool
 	// BeforeFreeze is called before a move stops a running service. It must return within seconds. May be nil.
 	BeforeFreeze func(context.Context, cluster.PartitionID, store.FreezeToken)
+	// BeforeCopy is called before a copy is created, which an error prevents. May be nil.
+	BeforeCopy func() error
 	// AgentDir is the absolute path of the agent's data directory, in which no move may put a copy. May be empty.
 	AgentDir string
 	// Siblings returns the node's directory stores, which must not use each other's files. May be nil.
@@ -143,6 +145,9 @@ func Open(opts Options) (*Store, error) {
 	}
 	if opts.Ended == nil {
 		opts.Ended = func(cluster.PartitionID, bool) {}
+	}
+	if opts.BeforeCopy == nil {
+		opts.BeforeCopy = func() error { return nil }
 	}
 	if opts.Maintenance == nil {
 		opts.Maintenance = func() bool { return false }
@@ -299,6 +304,9 @@ func (s *Store) create(p cluster.PartitionID, id store.Identity, in func() (stri
 	name, ok := s.opts.Name(p)
 	if !ok {
 		return cluster.Unavailable(cluster.CauseMetadataPending, "the topic of partition %s is not known yet", p)
+	}
+	if err := s.opts.BeforeCopy(); err != nil {
+		return err
 	}
 	directory, err := in()
 	if move, path := s.latestStandby(sl); path != "" && path == directory {

@@ -25,6 +25,9 @@ func (s *Store) Recreate(p cluster.PartitionID, history uint64, o RepairOptions)
 	if !missing {
 		return Repaired{}, notOwner(p)
 	}
+	if err := s.opts.BeforeCopy(); err != nil {
+		return Repaired{}, err
+	}
 	id, err := sl.replacementIdentity(o)
 	if err != nil {
 		return Repaired{}, err

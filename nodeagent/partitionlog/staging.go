@@ -90,6 +90,9 @@ func (s *Store) Stage(ctx context.Context, p cluster.PartitionID, move cluster.M
 		return nil, cluster.Errorf(cluster.ReasonBlocked, "partition %s: the staging of move %d is in use", p, move)
 	}
 	if meta == nil {
+		if err := s.opts.BeforeCopy(); err != nil {
+			return nil, err
+		}
 		// Create the active copy's parent directory now, so that Install need not do it during the freeze.
 		if err := s.makeDir(s.fs.PathDir(s.activeDir(p))); err != nil {
 			return nil, fmt.Errorf("stage partition %s: %w", p, err)

@@ -37,6 +37,8 @@ type Options struct {
 	SegmentBytes cluster.Bytes
 	// Room returns an error if the disk has no space for new records. Nil disables the check.
 	Room func() error
+	// BeforeCopy is called before a copy is created, which an error prevents. May be nil.
+	BeforeCopy func() error
 	// RetentionInterval is how often retention is enforced. Zero means 30 seconds. If it is negative, the caller must
 	// call EnforceRetention.
 	RetentionInterval time.Duration
@@ -195,6 +197,9 @@ func Open(opts Options) (*Store, error) {
 	if opts.SegmentBytes > maxSegmentBytes {
 		return nil, cluster.Invalid("segment_bytes", "%d is more than %d", opts.SegmentBytes, maxSegmentBytes)
 	}
+	if opts.BeforeCopy == nil {
+		opts.BeforeCopy = func() error { return nil }
+	}
 	if opts.Room == nil {
 		opts.Room = func() error { return nil }
 	}
@@ -346,6 +351,9 @@ func (s *Store) Create(p cluster.PartitionID, id store.Identity) error {
 			return nil
 		}
 		return occupied(p, m)
+	}
+	if err := s.opts.BeforeCopy(); err != nil {
+		return err
 	}
 	dir := s.activeDir(p)
 	if err := removeIncomplete(s.fs, dir); err != nil {

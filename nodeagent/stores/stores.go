@@ -153,7 +153,8 @@ func (s *Stores) of(p cluster.PartitionID) (*extension.Abilities, error) {
 
 func missingStore(p cluster.PartitionID, t cluster.Topic) error {
 	return cluster.Errorf(cluster.ReasonBlocked,
-		"partition %s is kept by the store %s, which this agent's configuration does not have", p, t.Store)
+		"partition %s is kept by the store %s, which this agent's configuration does not have, or whose directory "+
+			"is missing", p, t.Store)
 }
 
 // nothing is the placeholder store for a partition that has no local copy and whose topic is not known yet.
@@ -252,10 +253,18 @@ func (s *Stores) do(p cluster.PartitionID, fn func(store.PartitionStore) error) 
 	return fn(st.Store)
 }
 
-func (s *Stores) Create(p cluster.PartitionID, id store.Identity) error {
-	// Without other stores, every partition is dispatched to the log. An empty log must not stand in for a service.
+// checkDispatch keeps a new log from standing in for a service. Without other stores, every partition is dispatched to
+// the log.
+func (s *Stores) checkDispatch(p cluster.PartitionID) error {
 	if t, _ := s.Topic(p.Topic); t.Store != "" && len(s.others) == 0 {
 		return missingStore(p, t)
+	}
+	return nil
+}
+
+func (s *Stores) Create(p cluster.PartitionID, id store.Identity) error {
+	if err := s.checkDispatch(p); err != nil {
+		return err
 	}
 	return s.do(p, func(st store.PartitionStore) error { return st.Create(p, id) })
 }
@@ -364,7 +373,7 @@ func (s *Stores) Frozen(p cluster.PartitionID) *store.FreezeToken {
 
 func (s *Stores) Stage(ctx context.Context, p cluster.PartitionID, move cluster.MoveID) (store.Staging, error) {
 	st, err := s.of(p)
-	if err != nil {
+	if err = cmp.Or(err, s.checkDispatch(p)); err != nil {
 		return nil, err
 	}
 	return st.Store.Stage(ctx, p, move)

@@ -69,6 +69,9 @@ func TestPartitionsGoToTheirTopicsStore(t *testing.T) {
 	if err := New(log, nil, s.Topic).Create(part(2), 9); cluster.ReasonOf(err) != cluster.ReasonBlocked {
 		t.Errorf("an agent with only the log created a service's partition: %v", err)
 	}
+	if _, err := New(log, nil, s.Topic).Stage(t.Context(), part(2), 9); cluster.ReasonOf(err) != cluster.ReasonBlocked {
+		t.Errorf("an agent with only the log staged a service's partition: %v", err)
+	}
 	// With only the log store, the topic need not be known.
 	if err := New(log, nil, nil).Create(part(5), 9); err != nil {
 		t.Error(err)

@@ -43,6 +43,7 @@ var allowed = map[string][]string{
 	"internal/backoff":         {},
 	"internal/rpc/peercache":   {},
 	"internal/host/datadir":    {},
+	"internal/host/storedirs":  {"internal/host/atomicfile", "internal/cluster"},
 	"internal/host/hostclock":  {},
 	"internal/host/resync":     {},
 	"internal/host/textfile":   {},
@@ -115,7 +116,7 @@ var allowed = map[string][]string{
 	"nodeagent/dataplane": {"internal/extension", "internal/rpc/peercache",
 		"internal/health", "internal/cluster", "internal/rpc/budget", "internal/rpc/dial", "internal/faults",
 		"internal/rpc/frames", "internal/host/hostclock", "nodeagent/partitionlog", "transfer/store", nodev1, nodeRPC},
-	"nodeagent": {"internal/listen", "internal/gate", "internal/host/kept",
+	"nodeagent": {"internal/listen", "internal/host/storedirs", "internal/gate", "internal/host/kept",
 		"internal/extension", "internal/errtext",
 		"internal/rpc/compression",
 		"internal/lineage", "internal/host/diskspace", "internal/rpc/access", "internal/health",
@@ -126,7 +127,7 @@ var allowed = map[string][]string{
 
 	// The leader's view, and pure functions over it.
 	"controller/internal/liveness": {"internal/cluster", "internal/health", "internal/rpc/wire", "fsm",
-		storagev1, planev1},
+		"internal/leaving", storagev1, planev1},
 	"controller/internal/snapshot": {"internal/cluster", "controller/internal/liveness", "internal/rpc/wire",
 		"internal/copies", "consensus", "fsm", "planner", planev1},
 	"controller/internal/backupplan": {"internal/cluster"},

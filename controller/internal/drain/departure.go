@@ -65,6 +65,9 @@ func departureBlockers(c *snapshot.Cluster, n cluster.Node) (out []Blocker) {
 	if DiskFault(c, n.ID) != nil && c.Holdings[n.ID].Owned == 0 && !report.GetDeparture().GetNothingNeeded() {
 		out = append(out, Blocker{Reason: DiskFailing, Node: n.ID, Count: 1, NeedsOperator: true})
 	}
+	if missing := c.Live.Sessions[n.ID].MissingStores(); len(missing) > 0 {
+		out = append(out, Blocker{Reason: MissingStore, Node: n.ID, Count: len(missing), NeedsOperator: true})
+	}
 	if dirs := UnopenedStores(c, n.ID); len(dirs) > 0 {
 		out = append(out, Blocker{Reason: UnopenedStore, Node: n.ID, Count: len(dirs), NeedsOperator: true})
 	}
@@ -75,7 +78,7 @@ func departureBlockers(c *snapshot.Cluster, n cluster.Node) (out []Blocker) {
 // configuration lacks.
 func UnopenedStores(c *snapshot.Cluster, id cluster.NodeID) (dirs []string) {
 	for _, need := range c.Live.Sessions[id].Report.GetDeparture().GetNeeds() {
-		if need.GetDirectory() != "" {
+		if need.GetDirectory() != "" && !slices.Contains(c.Live.Sessions[id].MissingStores(), need) {
 			dirs = append(dirs, need.GetDirectory())
 		}
 	}

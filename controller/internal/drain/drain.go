@@ -48,6 +48,7 @@ const (
 	NoStatement    Reason = "no_statement"
 	DiskFailing    Reason = "disk_failing"
 	UnopenedStore  Reason = "unopened_store"
+	MissingStore   Reason = "missing_store"
 )
 
 // notSalvaged is the state machine's reason for an old copy that may hold the only instance of some data.
@@ -58,7 +59,7 @@ var Reasons = []Reason{
 	OwnerDead, NoReceivers, NoSpace, Paused, MoveBlocked, MoveRetrying, NodeDead, NotReported, Ingress, AcceptsRecords,
 	Quarantine, VoterGuard, Maintenance, NoEligibleNode, Pinned, BalanceOff, Auditing, AuditFailed, Cutover,
 	CannotReturn, Quorum, Leader, MoveStalled, OwnerUnconfirmed, NoStatement, DiskFailing, UnopenedStore,
-	"other", "owned", "inbound", notSalvaged, "unopened",
+	MissingStore, "other", "owned", "inbound", notSalvaged, "unopened",
 }
 
 // Blocker is one condition that keeps a node from leaving or a partition from moving.

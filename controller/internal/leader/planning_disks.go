@@ -31,7 +31,8 @@ func (pl *planning) describeDisks(p *planner.Node, n cluster.Node, s liveness.Se
 		if departed != nil {
 			d.Releasing += departed[k]
 		}
-		if s.Problem(health.DiskFull) != nil || liveness.InodePercent(r) >= float64(lim.HighDiskPercent) {
+		full := s.Problem(health.DiskFull) != nil || liveness.InodePercent(r) >= float64(lim.HighDiskPercent)
+		if full || k == 0 && s.MissingLog() != nil {
 			d.Reserved = d.Free
 		}
 		if k == 0 {

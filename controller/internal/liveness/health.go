@@ -6,6 +6,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/health"
+	"github.com/naradctl/naradctl-plane/internal/leaving"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -19,8 +20,31 @@ func (s Session) Problem(causes ...health.Cause) *planev1.HealthProblem {
 	return nil
 }
 
+// MissingStores returns the directories in which the node had copies, and that it no longer finds.
+func (s Session) MissingStores() (out []*planev1.DepartureNeed) {
+	for _, need := range s.Report.GetDeparture().GetNeeds() {
+		if kind := leaving.Kind(need.GetKind()); kind == leaving.MissingStore || kind == leaving.MissingLog {
+			out = append(out, need)
+		}
+	}
+	return out
+}
+
+// MissingLog returns the log's entry of MissingStores, or nil.
+func (s Session) MissingLog() *planev1.DepartureNeed {
+	for _, need := range s.MissingStores() {
+		if leaving.Kind(need.GetKind()) == leaving.MissingLog {
+			return need
+		}
+	}
+	return nil
+}
+
 // DiskProblem returns the problem that makes the node unfit to receive partitions, or nil.
 func (s Session) DiskProblem() *planev1.HealthProblem {
+	if need := s.MissingLog(); need != nil { // the node stops offering any other missing store
+		return &planev1.HealthProblem{Cause: need.GetKind(), Detail: need.GetDoubt()}
+	}
 	return s.Problem(health.DiskStalled, health.DiskError, health.DiskFull, health.NoDescriptors)
 }
 

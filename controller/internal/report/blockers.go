@@ -102,6 +102,8 @@ func nodeBlockerText(c *snapshot.Cluster, b drain.Blocker) string {
 		return unconfirmedText(c, b)
 	case drain.NoStatement:
 		return noStatementText(c, b.Node)
+	case drain.MissingStore:
+		return missingStoreText(c, b.Node)
 	case drain.UnopenedStore:
 		return unopenedStoreText(c, b.Node)
 	case drain.DiskFailing:

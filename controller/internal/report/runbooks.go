@@ -93,6 +93,7 @@ var manual = map[Cause]struct {
 
 	Cause(drain.OwnerUnconfirmed): {pageStuckDrain + "#an-owner-cannot-confirm-its-copy", toData},
 	Cause(drain.UnopenedStore):    {pageStuckDrain + "#a-store-is-missing-from-the-configuration", routine},
+	Cause(drain.MissingStore):     {"docs/runbooks/missing-store.md", toData},
 	Cause(drain.DiskFailing):      {pageStuckDrain + "#the-disk-of-a-leaving-node-hangs", routine},
 	causeRejoined:                 {pageStuckDrain + "#a-decommissioned-node-is-back", toData},
 

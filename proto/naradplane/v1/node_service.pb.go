@@ -993,7 +993,7 @@ type HeartbeatRequest struct {
 	Rebooted *bool `protobuf:"varint,212,opt,name=rebooted,proto3,oneof" json:"rebooted,omitempty"`
 	// Up to 100 services whose addresses the host keeps.
 	KeptAddresses []*KeptAddress `protobuf:"bytes,240,rep,name=kept_addresses,json=keptAddresses,proto3" json:"kept_addresses,omitempty"`
-	// Whether the node may be removed. Absent from older agents, and empty until a decommission has drained the node.
+	// Whether the node may be removed. Absent from older agents. Until the node is drained, it lists only missing stores.
 	Departure     *DepartureReport `protobuf:"bytes,250,opt,name=departure,proto3" json:"departure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1487,15 +1487,15 @@ func (x *DepartureReport) GetForeignDirectories() []string {
 // DepartureNeed is something that keeps a drained node in the cluster.
 type DepartureNeed struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A stable name: partitions, requests, queue, audit, confirmation, staged_copy, unopened_store or copy.
+	// Stable: partitions, requests, queue, audit, confirmation, staged_copy, unopened_store, missing_{store,log} or copy.
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	// Set for a copy.
 	Partition *Partition `protobuf:"bytes,2,opt,name=partition,proto3" json:"partition,omitempty"`
-	// Why the partition's owner did not confirm its own copy when it was last asked.
+	// Why the partition's owner did not confirm its own copy when it was last asked, or what is missing.
 	Doubt string `protobuf:"bytes,3,opt,name=doubt,proto3" json:"doubt,omitempty"`
 	// The doubt is the owner's answer, rather than the lack of one.
 	Refused bool `protobuf:"varint,4,opt,name=refused,proto3" json:"refused,omitempty"`
-	// For unopened_store, the directory of a store that has data but that the agent is not configured with.
+	// The directory of a store that has data but is not configured, or that had copies and is missing.
 	Directory     string `protobuf:"bytes,5,opt,name=directory,proto3" json:"directory,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

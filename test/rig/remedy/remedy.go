@@ -67,6 +67,7 @@ var Exceptions = []Exception{
 	{"follower_colocated", "", "", "the planner separates them after the moves in flight or the cooldown"},
 	{"owner_unconfirmed", "", "", "the fault is in the service, a disk or the network; the finding has the choices"},
 	{"unopened_store", "", "", "only the operator knows the store's former configuration"},
+	{"missing_store", "", "", "only the operator knows whether the disk is lost; the finding has both choices"},
 	{"disk_failing", "", "", "only the operator knows whether the disk can be repaired; the finding has both choices"},
 	{"rejoined", "", "cluster partition copies", "the node leaves again, and each copy that delays it has a finding"},
 	{"", "more partition", "", "it only counts partitions that have no finding of their own"},

@@ -21,6 +21,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/config"
 	"github.com/naradctl/naradctl-plane/internal/errtext"
 	"github.com/naradctl/naradctl-plane/internal/host/diskspace"
+	"github.com/naradctl/naradctl-plane/internal/host/storedirs"
 	"github.com/naradctl/naradctl-plane/internal/pacing"
 	"github.com/naradctl/naradctl-plane/internal/rpc/access"
 	"github.com/naradctl/naradctl-plane/internal/rpc/budget"
@@ -66,6 +67,7 @@ type agentNode struct {
 
 	// openStoreDirs are the directories of the configured stores. knownStoreDirs adds those of earlier configurations.
 	openStoreDirs, knownStoreDirs []string
+	ledger                        *storedirs.Ledger
 }
 
 // openAgent assembles an agent. Nothing is served or dialed yet. On success the agent owns ln.
@@ -89,6 +91,10 @@ func openAgent(c config.Agent, ln net.Listener, creds *mtls.Credentials, log *za
 		pacer:   pacing.New(),
 	}
 	var err error
+	if n.ledger, err = n.newLedger(); err != nil {
+		abandon()
+		return nil, err
+	}
 	n.agent, err = nodeagent.New(n.agentConfig(), nodeagent.Deps{
 		Log:       log,
 		TLS:       creds.Client(),
@@ -99,6 +105,7 @@ func openAgent(c config.Agent, ln net.Listener, creds *mtls.Credentials, log *za
 		OnOpened:  n.setRetention,
 
 		UnopenedStores: n.unopenedStores,
+		Directories:    n.ledger,
 	})
 	if err != nil {
 		abandon()

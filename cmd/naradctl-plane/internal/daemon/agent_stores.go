@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/cmd/naradctl-plane/internal/router/endpoints"
@@ -19,6 +20,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/drivers/contract"
 	"github.com/naradctl/naradctl-plane/internal/faults"
 	"github.com/naradctl/naradctl-plane/internal/gate"
+	"github.com/naradctl/naradctl-plane/internal/host/storedirs"
 	"github.com/naradctl/naradctl-plane/internal/host/treeaudit"
 	"github.com/naradctl/naradctl-plane/nodeagent"
 	"github.com/naradctl/naradctl-plane/nodeagent/directory"
@@ -27,7 +29,7 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// openStores opens the built-in log and every configured directory store.
+// openStores opens the built-in log and every configured directory store whose disk is not missing.
 func (n *agentNode) openStores(lease store.LeaseCheck) (*stores.Stores, error) {
 	host, _, err := net.SplitHostPort(n.address)
 	if err != nil {
@@ -40,7 +42,12 @@ func (n *agentNode) openStores(lease store.LeaseCheck) (*stores.Stores, error) {
 	}
 	others := map[string]stores.Other{}
 	for _, s := range n.cfg.ParseStores() {
-		other, err := n.openDirectoryStore(s.Name, s.Address, host)
+		dir, mayOpen := n.ledger.Dir(s.Name)
+		n.openStoreDirs = append(n.openStoreDirs, dir)
+		if !mayOpen {
+			continue
+		}
+		other, err := n.openDirectoryStore(s.Name, s.Address, dir, host)
 		if err != nil {
 			errs := []error{fmt.Errorf("store %s: %w", s.Name, err)}
 			for _, opened := range others {
@@ -65,7 +72,13 @@ func (n *agentNode) openStores(lease store.LeaseCheck) (*stores.Stores, error) {
 
 func (n *agentNode) openLogStore(lease store.LeaseCheck) (*partitionlog.Store, error) {
 	events := storeEvents{n}
+	fs := vfs.Default
+	if _, mayOpen := n.ledger.Dir(""); !mayOpen {
+		fs = vfs.NewMem() // the data plane needs a store, which BeforeCopy keeps empty
+	}
 	return partitionlog.Open(partitionlog.Options{
+		FS:            fs,
+		BeforeCopy:    func() error { return n.ledger.Use("") },
 		Dir:           nodeagent.PartitionsDir(n.cfg.DataDir),
 		Lease:         lease,
 		SegmentBytes:  cluster.Bytes(n.cfg.SegmentBytes),
@@ -84,14 +97,8 @@ func (n *agentNode) openLogStore(lease store.LeaseCheck) (*partitionlog.Store, e
 }
 
 // openDirectoryStore opens one entry of agent.stores. Its services keep running when the agent exits.
-func (n *agentNode) openDirectoryStore(name, address, host string) (*directory.Store, error) {
-	root, err := n.storesRoot(name, address)
-	if err != nil {
-		return nil, err
-	}
-	dir := filepath.Join(root, name)
-	n.openStoreDirs = append(n.openStoreDirs, dir)
-	start, err := directory.Started(dir)
+func (n *agentNode) openDirectoryStore(name, address, dir, host string) (*directory.Store, error) {
+	start, err := n.startStore(name, address, dir)
 	if err != nil {
 		return nil, err
 	}
@@ -132,6 +139,7 @@ func (n *agentNode) openDirectoryStore(name, address, host string) (*directory.S
 		TopicAdopted: n.topicAdopted,
 		Destination:  events.destination,
 		Ended:        events.serviceExited,
+		BeforeCopy:   func() error { return n.ledger.Use(name) },
 		BeforeFreeze: n.awaitRouters,
 		Maintenance:  events.inMaintenance,
 		Question:     n.startQuestion,
@@ -142,22 +150,37 @@ func (n *agentNode) openDirectoryStore(name, address, host string) (*directory.S
 	})
 }
 
-// storesRoot returns the parent of a store's directory. The default is inside data_dir, which is private. The servers
-// of a built-in driver run as other users, so their default is a sibling of data_dir.
-func (n *agentNode) storesRoot(name, address string) (string, error) {
+// newLedger lists the directories of the configured stores. The default parent is inside data_dir, which is private.
+// The servers of a built-in driver run as other users, so a new store of theirs is in a sibling of data_dir.
+func (n *agentNode) newLedger() (*storedirs.Ledger, error) {
 	dataDir, err := filepath.Abs(n.cfg.DataDir)
-	root := cmp.Or(n.cfg.StoresDir, filepath.Join(dataDir, "stores"))
-	if err != nil || !builtin.Is(address) {
-		return root, err
+	if err != nil {
+		return nil, err
 	}
-	if _, err := os.Stat(filepath.Join(root, name)); n.cfg.StoresDir == "" && errors.Is(err, os.ErrNotExist) {
-		root = defaultStoresParent(dataDir)
+	dirs := map[string][]string{"": {nodeagent.PartitionsDir(dataDir)}}
+	for _, s := range n.cfg.ParseStores() {
+		dirs[s.Name] = []string{filepath.Join(cmp.Or(n.cfg.StoresDir, filepath.Join(dataDir, "stores")), s.Name)}
+		if n.cfg.StoresDir == "" && builtin.Is(s.Address) {
+			dirs[s.Name] = append(dirs[s.Name], filepath.Join(defaultStoresParent(dataDir), s.Name))
+		}
 	}
-	if _, err := os.Stat(root); !errors.Is(err, os.ErrNotExist) {
-		return root, err
+	return &storedirs.Ledger{DataDir: dataDir, Configured: dirs, Former: n.formerStores, Log: n.log}, nil
+}
+
+// startStore creates a store's directory if necessary, and returns its new start counter.
+func (n *agentNode) startStore(name, address, dir string) (uint64, error) {
+	root := filepath.Dir(dir)
+	if _, err := os.Stat(root); builtin.Is(address) && errors.Is(err, os.ErrNotExist) {
+		// The umask must not lock the servers out.
+		if err := errors.Join(os.MkdirAll(root, 0o711), os.Chmod(root, 0o711)); err != nil {
+			return 0, err
+		}
 	}
-	// The umask must not lock the servers out.
-	return root, errors.Join(os.MkdirAll(root, 0o711), os.Chmod(root, 0o711))
+	start, err := directory.Started(dir)
+	if err != nil {
+		return 0, err
+	}
+	return n.ledger.Started(name, start)
 }
 
 // defaultStoresParent returns the default parent of a built-in driver's store.

@@ -6,7 +6,7 @@ etc=/etc/naradctl-plane lib=/var/lib/naradctl-plane dropins=/etc/systemd/system/
 if [ -e "$removal" ]; then
   rm -f $etc/tls/host.key $etc/tls/host.crt $dropins/path-????????.conf
   for name in $controller_files; do rm -rf --one-file-system "$lib/controller/$name"; done
-  rm -rf --one-file-system $lib/agent/controller-backups $lib/agent/store-directories.json
+  rm -rf --one-file-system $lib/agent/controller-backups $lib/agent/store-directories.json $lib/agent/store-ledger.json
   # Old copies of logs are readable only with the agent's database.
   if [ -z "$(find $lib/agent/store -mindepth 2 -type f ! -path "*/store/trash/*" 2>/dev/null | head -n 1)" ]; then
     rm -rf --one-file-system $lib/agent/agentdb $lib/agent/store $lib/agent/LOCK $lib/agent/.health-probe
