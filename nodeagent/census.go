@@ -134,6 +134,9 @@ func (a *Agent) describe(j judgedCopy) *planev1.SetAsideCopy {
 		listed.Reason = fmt.Sprintf("move %d was interrupted, and its copy is kept for a while, so that another move "+
 			"to this node can continue with it", c.Identity)
 	}
+	if j.Kept && c.AdoptedAs != "" && c.Bytes == 0 { // an empty copy would look safe to discard
+		listed.Reason += "; the agent found no files in it, so check that its disk is mounted"
+	}
 	listed.Reason, listed.Directory = oneLine(listed.Reason), strings.ToValidUTF8(listed.Directory, "?")
 	a.mu.Lock()
 	remembered := a.rememberedTopicLocked(c.Partition.Topic)
