@@ -175,6 +175,9 @@ func (c *call) decode(req proto.Message) error {
 			return err
 		}
 	}
+	if c.switchField != nil {
+		return params.requireSwitch(c.switchField, body)
+	}
 	return nil
 }
 

@@ -113,6 +113,10 @@ func (o *oracle) compare(t *testing.T, method, path, query, body string, header 
 		strings.Contains(query, "null") && strings.Contains(text, "is not a valid") {
 		want = http.StatusBadRequest
 	}
+	// Vanguard also reads an absent switch as false. See TestSwitchesAreRequired.
+	if want == http.StatusOK && strings.Contains(ours.Body.String(), "is required: send") {
+		want = http.StatusBadRequest
+	}
 	if want == http.StatusInternalServerError {
 		want = http.StatusBadRequest // Vanguard reports some malformed requests as unknown errors
 	}
@@ -166,7 +170,11 @@ func TestRoutingMatchesVanguard(t *testing.T) {
 	}
 	for _, m := range o.methods {
 		method, path := target(m, "7")
-		if got := o.compare(t, method, path, "", "", nil); got != http.StatusOK {
+		query := ""
+		if field := switchOf(m.Input(), rules(m)[0]); field != nil {
+			query = field.JSONName() + "=false"
+		}
+		if got := o.compare(t, method, path, query, "", nil); got != http.StatusOK {
 			t.Errorf("%s %s: %d", method, path, got)
 		}
 		for _, value := range []string{"7", "", "x", "-1", "4294967296", "enforced", "%FF", "%7B%7D"} {

@@ -96,6 +96,8 @@ type route struct {
 	hasBody   bool
 	// bodyField is the field that the body holds, or nil for the whole request.
 	bodyField protoreflect.FieldDescriptor
+	// switchField is the boolean field that a request must set, or nil. See switchOf.
+	switchField protoreflect.FieldDescriptor
 }
 
 func newRouter(
@@ -137,6 +139,8 @@ func newRoute(m protoreflect.MethodDescriptor, rule *annotations.HttpRule, templ
 		variables: make([]protoreflect.FieldDescriptor, len(segments)),
 		isStream:  m.IsStreamingServer(),
 		hasBody:   rule.GetBody() != "",
+
+		switchField: switchOf(m.Input(), rule),
 	}
 	if to.hasBody && rule.GetBody() != "*" {
 		f := fields.ByName(protoreflect.Name(rule.GetBody()))
