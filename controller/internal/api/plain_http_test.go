@@ -120,6 +120,9 @@ func TestMistakesOverPlainHTTP(t *testing.T) {
 		{"POST" + clusterRPC + "Decommission", unary, `{"id":"a","dryrun":true}`, 400, "dryRun"},
 		{"POST" + clusterRPC + "Decommission", unary, `{"id":"a","dry_run":true,"later":1}`, 200, "dryRun"},
 		{"POST" + clusterRPC + "Decommission?dryRun=true", unary, `{"id":"a"}`, 400, "in the request body"},
+		{"POST" + clusterRPC + "StartMove?dryRun=true", unary, `{"topic":"t"}`, 400, "cannot be honored"},
+		{"POST" + clusterRPC + "StartMove", unary, `{"topic":"t","dryRun":true}`, 400, "cannot be honored"},
+		{"POST" + clusterRPC + "StartMove", unary, `{"topic":"t","cutover":"manual"}`, 400, "CUTOVER_MANUAL"},
 		{"POST" + clusterRPC + "Decommission?trace=1&dry-run", unary, `{"id":"a"}`, 400, "dryRun"},
 		{"POST" + clusterRPC + "Decommission?trace=id", unary, `{"id":"a","dryRun":true}`, 200, "dryRun"},
 	} {

@@ -121,7 +121,7 @@ func (c text) UnmarshalRead(ctx context.Context, src io.Reader, msg any) error {
 		}
 	}
 	err := c.Codec.UnmarshalRead(ctx, src, msg)
-	if _, misspelled := errors.AsType[*spelling.Error](err); misspelled {
+	if _, refused := errors.AsType[*spelling.Error](err); refused {
 		return invalidBody(err)
 	}
 	return err

@@ -6,6 +6,7 @@ import (
 	"math"
 	"net/http"
 	"slices"
+	"strings"
 
 	"connectrpc.com/connect/v2"
 	"connectrpc.com/connect/v2/connectgzip"
@@ -86,8 +87,9 @@ func NewHandler(o Options) (http.Handler, error) {
 	return mux, nil
 }
 
-// refuseQueryFields refuses a POST whose query names a field of the request. Connect ignores that query, so
-// "?dryRun=true" would start a real run. Other parameters are still ignored, because a proxy may have added them.
+// refuseQueryFields refuses a POST whose query names a field of the request, or asks for a dry run. Connect ignores
+// that query, so "?dryRun=true" would start a real run. Other parameters are still ignored, because a proxy may have
+// added them.
 func refuseQueryFields(spec connect.Spec, next http.Handler) http.Handler {
 	method, hasSchema := spec.Schema.(protoreflect.MethodDescriptor)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -95,6 +97,11 @@ func refuseQueryFields(spec connect.Spec, next http.Handler) http.Handler {
 			if field := spelling.FieldInQuery(method.Input(), r.URL.RawQuery); field != "" {
 				WriteError(w, r, cluster.Errorf(cluster.ReasonInvalid,
 					"put %q in the request body: only the routes under /v1/ take fields from the query", field))
+				return
+			}
+			err := spelling.DryRunInQuery(method.Input(), r.URL.RawQuery)
+			if err != nil && strings.Contains(strings.ToLower(r.Header.Get("Content-Type")), "json") {
+				WriteError(w, r, cluster.Errorf(cluster.ReasonInvalid, "query: %v", err))
 				return
 			}
 		}

@@ -2,8 +2,11 @@
 //
 // Connect ignores unknown fields and enum values, so that a newer client can call an older server. That would also turn
 // a request with "dryrun" instead of "dryRun" into a real run. A name that differs from a known name only in case or
-// punctuation cannot come from a newer version, so the codec refuses such a name. The package does not guess at other
-// typing errors: all other unknown names are still ignored.
+// punctuation cannot come from a newer version, so the codec refuses such a name.
+//
+// In a request that changes something, the codec also refuses an unknown enum value, and a dry run that the call does
+// not have. Ignoring either would drop a precaution of the caller. The package does not guess at other typing errors:
+// all other unknown names are still ignored.
 package spelling
 
 import (
@@ -22,12 +25,17 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// Error reports a misspelled field or enum value.
+// Error reports a field or enum value that must not be ignored.
 type Error struct {
 	written, meant string
+	// problem describes a name that is not a misspelling of meant.
+	problem string
 }
 
 func (e *Error) Error() string {
+	if e.problem != "" {
+		return fmt.Sprintf("%.100q %s", e.written, e.problem)
+	}
 	return fmt.Sprintf("%.100q is misspelled: write %q", e.written, e.meant)
 }
 
@@ -40,7 +48,7 @@ func NewCodec() Codec { return Codec{connectproto.NewJSONCodec()} }
 // Codecs returns the codecs for a server: the standard binary codec, and a Codec.
 func Codecs() []connect.Codec { return []connect.Codec{connectproto.NewBinaryCodec(), NewCodec()} }
 
-// UnmarshalRead implements connect.Codec. It returns an *Error for a misspelled name at any depth.
+// UnmarshalRead implements connect.Codec. It returns an *Error for a refused name at any depth.
 func (c Codec) UnmarshalRead(ctx context.Context, src io.Reader, msg any) error {
 	m, ok := msg.(proto.Message)
 	if !ok {
@@ -57,7 +65,10 @@ func (c Codec) UnmarshalRead(ctx context.Context, src io.Reader, msg any) error 
 	if err := c.JSONCodec.UnmarshalRead(ctx, bytes.NewBuffer(text), m); err != nil {
 		return err
 	}
-	check := checker{json.NewDecoder(bytes.NewReader(text)), map[protoreflect.FullName]map[string]string{}}
+	check := checker{
+		in: json.NewDecoder(bytes.NewReader(text)), mutation: mutates(m.ProtoReflect().Descriptor()),
+		names: map[protoreflect.FullName]map[string]string{},
+	}
 	check.in.UseNumber()
 	return check.value(m.ProtoReflect().Descriptor(), nil)
 }
@@ -74,6 +85,8 @@ func readAll(src io.Reader) ([]byte, error) {
 // because the checker assumes a matching shape and a bounded depth.
 type checker struct {
 	in *json.Decoder
+	// mutation is set if the request changes something.
+	mutation bool
 	// names maps the folded names of a message or an enum to their spellings. The cache keeps a request with many
 	// unknown names cheap.
 	names map[protoreflect.FullName]map[string]string
@@ -95,7 +108,10 @@ func (c checker) value(message protoreflect.MessageDescriptor, enum protoreflect
 	case token == json.Delim('{') && message != nil:
 		return c.each(func() error { return c.member(message) })
 	case isString && enum != nil && enum.Values().ByName(protoreflect.Name(name)) == nil:
-		return c.unknown(enum, name)
+		if err := c.unknown(enum, name); err != nil || !c.mutation {
+			return err
+		}
+		return unknownValue(enum, name)
 	}
 	return nil
 }
@@ -131,7 +147,14 @@ func (c checker) member(message protoreflect.MessageDescriptor) error {
 	if err := c.unknown(message, name); err != nil {
 		return err
 	}
-	return c.value(nil, nil)
+	var value json.RawMessage
+	if err := c.in.Decode(&value); err != nil {
+		return err
+	}
+	if c.mutation && asksForDryRun(name, string(value)) {
+		return noDryRun(message, name)
+	}
+	return nil
 }
 
 // unknown returns an *Error if an unknown name is a misspelling of a field or value that parent has.

@@ -56,7 +56,7 @@ func FuzzCodec(f *testing.F) {
 		if err == nil && (standard != nil || !proto.Equal(got, want)) {
 			t.Fatalf("%q: %v, want %v (%v)", text, got, want, standard)
 		}
-		if e, ok := errors.AsType[*Error](err); ok && e.written == e.meant {
+		if e, ok := errors.AsType[*Error](err); ok && e.problem == "" && e.written == e.meant {
 			t.Fatalf("%q: %v", text, err)
 		}
 	})
