@@ -42,3 +42,20 @@ func TestRevokeAcceptsReleasedSpellings(t *testing.T) {
 		}
 	}
 }
+
+// A value that the state cannot represent must not turn into a permanent grant or another role.
+func TestGrantIsNeverWiderThanRequested(t *testing.T) {
+	l := newLab(t, 3, fsm.Options{}, nil)
+	l.join(1, "a")
+	for _, fields := range []string{
+		`"role":"ACCESS_VIEWER","expiresAt":"1970-01-01T00:00:00Z"`,
+		`"role":"ACCESS_VIEWER","expiresAt":"1400-01-01T00:00:00Z"`,
+		`"role":-253`,
+	} {
+		request := `{"grant":{"name":"ci",` + fields + `}}`
+		code, body := l.rest(http.MethodPost, "http://"+l.addr[1]+"/v1/cluster/access", request)
+		if code != http.StatusBadRequest {
+			t.Errorf("%s: %d %s", fields, code, body)
+		}
+	}
+}

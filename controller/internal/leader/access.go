@@ -63,7 +63,7 @@ const tokenPrefix = "npt_"
 func (s *AccessService) GrantAccess(
 	ctx context.Context, req *planev1.GrantAccessRequest,
 ) (*planev1.GrantAccessResponse, error) {
-	if req.GetGrant().GetRole() > planev1.Access_ACCESS_ADMIN {
+	if role := req.GetGrant().GetRole(); role < 0 || role > planev1.Access_ACCESS_ADMIN {
 		return nil, cluster.Invalid("role", "must be viewer, operator or admin")
 	}
 	g, res := wire.GrantFromProto(req.GetGrant()), &planev1.GrantAccessResponse{}
@@ -76,6 +76,10 @@ func (s *AccessService) GrantAccess(
 		g.TokenHash = access.HashToken(res.Token)
 	}
 	return res, s.changeAccess(ctx, func(a cluster.Access) (cluster.Access, error) {
+		// The state stores nanoseconds since 1970, and zero for "never". An early time must not become a lasting grant.
+		if !g.Expires.IsZero() && g.Expires.Unix() <= 0 {
+			return a, cluster.Invalid("expires_at", "must be after 1970-01-01; omit it for a grant that never expires")
+		}
 		now := time.Now()
 		previous, _ := a.Grant(g.Name)
 		g, res.Notice = inheritToken(g, previous, now)
