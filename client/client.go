@@ -56,6 +56,7 @@ const (
 // Client is a client for one cluster. Create it with New.
 type Client struct {
 	opts        Options
+	learner     *failover.Learner
 	conns       *failover.Conns
 	controllers *failover.Party
 	agents      *failover.Party
@@ -101,10 +102,11 @@ func New(o Options) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
+	learner := failover.NewLearner(by, o.TLS != nil, o.Controllers)
 	conns := func() *failover.Conns {
-		return failover.NewConns(by, o.TLS != nil, connecthttp.WithReadMaxBytes(maxMessageBytes))
+		return failover.NewConns(learner, o.TLS != nil, connecthttp.WithReadMaxBytes(maxMessageBytes))
 	}
-	c := &Client{opts: o, conns: conns()}
+	c := &Client{opts: o, learner: learner, conns: conns()}
 	toAgents := conns()
 	toAgents.Frames = maxMessageBytes
 	pool := failover.NewPool(o.Controllers)

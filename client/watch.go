@@ -73,7 +73,7 @@ func (c *Client) watchRoutes(
 ) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
 		w := failover.Watch[*planev1.Change]{
-			Pool: c.controllers.Pool, Conns: c.conns, Revision: o.After, Idle: o.Idle,
+			Pool: c.controllers.Pool, Conns: c.conns, Revision: o.After, Idle: o.Idle, Cluster: c.learner.Cluster,
 			Open: func(ctx context.Context, at *connect.Client, after uint64) (failover.Stream, error) {
 				if purpose != "" {
 					var info *connect.CallInfo

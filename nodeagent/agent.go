@@ -225,7 +225,7 @@ func (a *Agent) build() error {
 	a.mu.view = NewView()
 	a.client = NewClient(ClientOptions{
 		Controllers: a.cfg.Controllers, CallTimeout: a.cfg.CallTimeout, DialTimeout: a.cfg.DialTimeout,
-		TLS: a.deps.TLS, cluster: a.clusterHeader,
+		TLS: a.deps.TLS, cluster: a.ClusterHeader,
 	})
 	a.control = control{
 		client: a.client, node: a.cfg.NodeID, seen: a.seenRevision, origin: a.origin, cluster: a.clusterID,
@@ -273,7 +273,7 @@ func (a *Agent) build() error {
 	// No overall timeout: a copy may run for as long as it makes progress.
 	peers := dial.HTTP1(a.deps.TLS, a.cfg.DialTimeout, 16)
 	peers.ReadBufferSize = 256 << 10
-	a.peers = &http.Client{Transport: tracing.Carry(peers)}
+	a.peers = &http.Client{Transport: tracing.Carry(&failover.Bound{Transport: peers, Cluster: a.ClusterHeader})}
 	a.sources = framedConns(a.peers.Transport, a.deps.TLS != nil)
 	if err := a.buildTransfer(); err != nil {
 		return err

@@ -80,8 +80,9 @@ func (a *Agent) origin() (cluster.ClusterID, cluster.Revision) {
 	return a.mu.lineage.Origin, a.mu.lineage.Prior(a.mu.view.Lineage())
 }
 
-// clusterHeader returns the clusters that this node may follow, as a failover.ClusterHeader.
-func (a *Agent) clusterHeader() string {
+// ClusterHeader returns the value of the HTTP header Naradplane-Cluster: the node's cluster, and the cluster that its
+// restores descend from. It is empty before the first registration.
+func (a *Agent) ClusterHeader() string {
 	id := a.clusterID()
 	if id == "" {
 		return ""

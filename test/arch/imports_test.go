@@ -157,7 +157,7 @@ var allowed = map[string][]string{
 	"controller/internal/api": {"internal/settingtext",
 		"controller/internal/report", "internal/rpc/access", "internal/cluster",
 		"internal/rpc/dial", "internal/faults", "internal/rpc/wire", "internal/rpc/rest", "controller/internal/leader",
-		"fsm",
+		"fsm", "internal/rpc/failover",
 		"consensus", "planner", storagev1, planev1, planeRPC},
 
 	// Clients depend only on the API.

@@ -21,6 +21,7 @@ import { ErrorReason } from "./gen/naradplane/v1/error_pb.js";
 import { NodeService } from "./gen/naradplane/v1/node_service_pb.js";
 import { TopicService } from "./gen/naradplane/v1/topic_service_pb.js";
 import { UpgradeService } from "./gen/naradplane/v1/upgrade_service_pb.js";
+import { Learner, related } from "./learner.js";
 import { Name } from "./names.js";
 import { Producer, type ProducerOptions } from "./producer.js";
 import { Pool, Routes } from "./routes.js";
@@ -70,6 +71,7 @@ export class Naradplane {
   readonly upgrade: Client<typeof UpgradeService>;
 
   private readonly token: string | undefined;
+  private readonly learner: Learner;
   private readonly pool: Pool;
   private readonly routes: Routes;
   private readonly agents: Failover;
@@ -81,6 +83,7 @@ export class Naradplane {
       throw new Error("either controllers or agents must be set, for example to 127.0.0.1:7400");
     }
     this.token = cleanToken(options.token);
+    this.learner = new Learner(options.controllers, options.tls !== undefined, (a) => this.nodeOptions(a));
     this.pool = new Pool(options.controllers);
     this.routes = new Routes((o, failed, purpose) => this.watch(o, failed, purpose));
     const common = {
@@ -147,6 +150,8 @@ export class Naradplane {
   private async *watch(o: WatchOptions, failed: (err: unknown) => void, purpose?: string): AsyncGenerator<WatchEvent, void, undefined> {
     let after = o.after ?? 0n;
     let backoff = 50;
+    let cluster = this.learner.cluster; // the cluster that `after` belongs to, if known
+    const clusterChanged = () => cluster !== "" && !related(cluster, this.learner.cluster);
     while (!o.signal?.aborted) {
       const tried: { address: string; error: unknown }[] = [];
       let last: unknown;
@@ -155,6 +160,10 @@ export class Naradplane {
         let progressed = false;
         try {
           for await (const e of this.stream(address, after, o, purpose)) {
+            if (clusterChanged()) {
+              break;
+            }
+            cluster = this.learner.cluster;
             progressed = true;
             if (e !== undefined) {
               after = e.revision;
@@ -167,6 +176,13 @@ export class Naradplane {
         }
         if (o.signal?.aborted) {
           return;
+        }
+        if (clusterChanged()) {
+          // Revisions of different clusters are unrelated, so start over from a snapshot.
+          cluster = this.learner.cluster;
+          after = 0n;
+          last = undefined;
+          break;
         }
         switch (reasonOf(last)) {
           case ErrorReason.INVALID:
@@ -248,18 +264,30 @@ export class Naradplane {
   private at(address: string): Transport {
     let t = this.transports.get(address);
     if (t === undefined) {
-      const host = address.replace(/^\[|\]?(:\d+)?$/g, "");
-      const name = new Name(host, (this.options.tls as TcpNetConnectOpts | undefined)?.lookup);
-      this.names.set(address, name);
-      const nodeOptions = { ...this.options.tls, lookup: name.lookup } as RequestOptions;
+      const nodeOptions = this.nodeOptions(address);
       t = createConnectTransport({
         baseUrl: `${this.options.tls === undefined ? "http" : "https"}://${address}`,
         httpVersion: "1.1",
-        interceptors: [credentials(host, this.options.tls !== undefined, this.token, nodeOptions)],
+        interceptors: [
+          credentials(hostOf(address), this.options.tls !== undefined, this.token, nodeOptions),
+          this.learner.at(address),
+        ],
         nodeOptions,
       });
       this.transports.set(address, t);
     }
     return t;
   }
+
+  /** nodeOptions returns the options of the connections to one address. */
+  private nodeOptions(address: string): RequestOptions {
+    const name = this.names.get(address) ??
+      new Name(hostOf(address), (this.options.tls as TcpNetConnectOpts | undefined)?.lookup);
+    this.names.set(address, name);
+    return { ...this.options.tls, lookup: name.lookup } as RequestOptions;
+  }
+}
+
+function hostOf(address: string): string {
+  return address.replace(/^\[|\]?(:\d+)?$/g, "");
 }

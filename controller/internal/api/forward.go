@@ -23,6 +23,7 @@ import (
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/rpc/access"
+	"github.com/naradctl/naradctl-plane/internal/rpc/failover"
 	"github.com/naradctl/naradctl-plane/internal/rpc/rest"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/proto/naradplane/v1/planev1connect"
@@ -95,6 +96,7 @@ func (s *Server) forward(next http.Handler) http.Handler {
 			if a := attemptOf(r.Request); a != nil {
 				r.Header.Set(leaderHeader, a.to.Address)
 			}
+			r.Header.Del(failover.ClusterHeader) // this controller has set its own
 			if r.Header.Get(access.ForwarderRefusedHeader) != "" {
 				return errNotMember
 			}

@@ -55,7 +55,11 @@ type Watch[C any] struct {
 	Failed func(error)
 	// EndOnRevocation makes Run return, instead of retrying, when the caller loses access to an open stream.
 	EndOnRevocation bool
+	// Cluster, if set, returns the ClusterHeader that Conns sends. The watch starts over from a snapshot when the
+	// cluster changes, because revisions of different clusters are unrelated.
+	Cluster func() string
 
+	cluster string    // the cluster that Revision belongs to, if known
 	partial *Event[C] // an incomplete snapshot
 	mu      struct {
 		sync.Mutex
@@ -152,6 +156,10 @@ func (w *Watch[C]) stream(ctx context.Context, address string, yield func(Event[
 			return progressed, err
 		}
 		progressed = true
+		if w.clusterChanged() {
+			w.Revision = 0
+			return progressed, errors.New("the controllers now belong to another cluster")
+		}
 		// Time spent in yield does not count as idle.
 		idle.Stop()
 		e, err := w.fold(m)
@@ -168,6 +176,16 @@ func (w *Watch[C]) stream(ctx context.Context, address string, yield func(Event[
 		w.heard(cancel)
 		idle.Reset(w.Idle)
 	}
+}
+
+// clusterChanged reports whether the cluster is unrelated to that of the previous message.
+func (w *Watch[C]) clusterChanged() bool {
+	if w.Cluster == nil {
+		return false
+	}
+	before := w.cluster
+	w.cluster = w.Cluster()
+	return before != "" && before != w.cluster && !Related(before, w.cluster)
 }
 
 func (w *Watch[C]) heard(cancel context.CancelFunc) {

@@ -27,6 +27,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/rpc/budget"
 	"github.com/naradctl/naradctl-plane/internal/rpc/compression"
 	"github.com/naradctl/naradctl-plane/internal/rpc/dial"
+	"github.com/naradctl/naradctl-plane/internal/rpc/failover"
 	"github.com/naradctl/naradctl-plane/internal/rpc/mtls"
 	"github.com/naradctl/naradctl-plane/internal/rpc/rest"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
@@ -170,14 +171,19 @@ func (n *agentNode) openPlane(c config.Agent) error {
 		Room:           n.disk.Check,
 		Logger:         n.log,
 		Scheme:         n.creds.Scheme(),
-		HTTPClient:     &http.Client{Transport: dial.HTTP1(n.creds.Client(), 2*time.Second, cfg.AppendsPerOwner)},
-		WaitingClient:  &http.Client{Transport: n.longPollTransport()},
+		HTTPClient:     n.peerClient(dial.HTTP1(n.creds.Client(), 2*time.Second, cfg.AppendsPerOwner)),
+		WaitingClient:  n.peerClient(n.longPollTransport()),
 	}
 	var err error
 	if n.plane, err = dataplane.New(cfg, deps); err != nil {
 		return fmt.Errorf("open the ingress queue: %w", err)
 	}
 	return nil
+}
+
+// peerClient returns a client to which the agents of other clusters are unreachable.
+func (n *agentNode) peerClient(t *http.Transport) *http.Client {
+	return &http.Client{Transport: &failover.Bound{Transport: t, Cluster: n.agent.ClusterHeader}}
 }
 
 // lostPeers maps the addresses of unreachable agents to the last error.
@@ -238,8 +244,8 @@ func (n *agentNode) handler(metrics http.Handler) (http.Handler, error) {
 	mountCommon(mux, metrics)
 	n.creds.AcceptTokens(guard.Tokens)
 	routes := withControllerHints(n.agent.ControllersAt, compression.Handler(mux))
-	guarded := n.browsers.Wrap(guard.Wrap(known, routes))
-	return boundRequests(known, messageMemory, guarded), nil
+	guarded := failover.OwnClusterOnly(n.agent.ClusterHeader, func(*http.Request) {}, guard.Wrap(known, routes))
+	return boundRequests(known, messageMemory, n.browsers.Wrap(guarded)), nil
 }
 
 // run serves until ctx is canceled or the cluster rejects the node, then closes everything. It calls started

@@ -144,7 +144,14 @@ func (n *controllerNode) handler(metrics http.Handler) http.Handler {
 	guard := n.guard()
 	n.creds.AcceptTokens(guard.Tokens)
 	routes := access.Routes()
-	return boundRequests(routes, messageMemory, n.browsers.Wrap(n.ownClusterOnly(guard.Wrap(routes, mux))))
+	refused := func(r *http.Request) {
+		// Clients do not count, because they follow a cluster that is rebuilt on purpose.
+		if _, daemon, _ := routes.Classify(r); daemon || r.URL.Path == "/healthz" {
+			n.foreign.note(r)
+		}
+	}
+	guarded := failover.OwnClusterOnly(n.clusterHeader, refused, guard.Wrap(routes, mux))
+	return boundRequests(routes, messageMemory, n.browsers.Wrap(guarded))
 }
 
 // clusterHeader returns this controller's failover.ClusterHeader, or "" before it has a cluster.
@@ -155,22 +162,6 @@ func (n *controllerNode) clusterHeader() string {
 	}
 	predecessors := cluster.Names[string](fsm.Get(n.machine, fsm.Reader.Restored).Predecessors)
 	return strings.Join(append([]string{*id}, predecessors...), ",")
-}
-
-// ownClusterOnly refuses the requests of other clusters' daemons, which then try their next controller.
-func (n *controllerNode) ownClusterOnly(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if asked := r.Header.Get(failover.ClusterHeader); asked != "" || r.URL.Path == "/healthz" {
-			own := n.clusterHeader()
-			w.Header().Set(failover.ClusterHeader, own)
-			if asked != "" && own != "" && !failover.Related(asked, own) {
-				n.foreign.note(r)
-				http.Error(w, "this controller belongs to another cluster", http.StatusMisdirectedRequest)
-				return
-			}
-		}
-		next.ServeHTTP(w, r)
-	})
 }
 
 // guard authorizes requests from the local replica, so it works without a leader.
@@ -257,7 +248,7 @@ func (n *controllerNode) close(backend consensus.Backend) error {
 
 // assemble creates the leader loop and the API server in front of it.
 func (n *controllerNode) assemble(backend runningBackend) (*controller.Controller, *controller.Server, error) {
-	peers := dial.HTTP2(n.creds.Client(), 2*time.Second)
+	peers := &failover.Bound{Transport: dial.HTTP2(n.creds.Client(), 2*time.Second), Cluster: n.clusterHeader}
 	at := func(address string) *connect.Client {
 		return connect.NewClient(connecthttp.NewTransport(&http.Client{Transport: peers},
 			n.creds.Scheme()+"://"+address))

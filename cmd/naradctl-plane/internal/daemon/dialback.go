@@ -60,6 +60,9 @@ func dialer(
 		if json.Unmarshal([]byte(resp.Header.Get(issuerHeader)), &issuer) == nil && resp.TLS != nil {
 			expiry.Issuer = issuer
 		}
+		if stray := failover.StrayOf(resp); stray != nil && d.Node != "" {
+			return cluster.Expiry{}, stray // unlike a controller, an agent never founds a cluster: the address is reused
+		}
 		return expiry, cmp.Or(obstacleOf(resp), identify(resp, d))
 	}
 }

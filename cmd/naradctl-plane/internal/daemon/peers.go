@@ -12,6 +12,7 @@ import (
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/rpc/dial"
+	"github.com/naradctl/naradctl-plane/internal/rpc/failover"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/proto/naradplane/v1/planev1connect"
 )
@@ -42,7 +43,8 @@ func (n *controllerNode) trustedControllers() []string {
 // leader that joined while this controller was down is missing from the local replica, so access control would
 // otherwise refuse the log entries that add the leader.
 func (n *controllerNode) discoverLeader(ctx context.Context, backend consensus.Backend) {
-	client := &http.Client{Transport: dial.HTTP1(n.creds.Client(), discoveryTimeout, 1), Timeout: discoveryTimeout}
+	bound := &failover.Bound{Transport: dial.HTTP1(n.creds.Client(), discoveryTimeout, 1), Cluster: n.clusterHeader}
+	client := &http.Client{Transport: bound, Timeout: discoveryTimeout}
 	defer client.CloseIdleConnections()
 	for turn := 0; backoff.Sleep(ctx, discoveryInterval); turn++ {
 		peers := n.addresses()
