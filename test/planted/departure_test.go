@@ -19,7 +19,7 @@ const departureScenario = "departure"
 // judgeDeparture decommissions a node just after its old copy has become the last one, and then forgets that node.
 // Neither the controllers nor the agent may allow a wipe.
 func judgeDeparture(t *testing.T, binary string, bug Bug) {
-	r, s := prepare(t, binary, Bug{Name: bug.Name, Scenario: "log"}, "--lease-ttl", "3s", "--dead-after", "7s")
+	r, s := prepare(t, binary, Bug{Name: bug.Name, Scenario: "log"}, "--lease-ttl", "6s", "--dead-after", "13s")
 	r.cli("cluster", "settings", "set", "reclaim_after=1h")
 	_, err := r.cluster.AddAgent(r.ctx, "spare")
 	must(t, err)
