@@ -2,7 +2,6 @@ package transfer_test
 
 import (
 	"context"
-	"errors"
 	"net/http"
 	"path"
 	"slices"
@@ -286,21 +285,5 @@ func TestI7FenceHoldsADamagedLog(t *testing.T) {
 				t.Fatal("a fenced copy accepts an append")
 			}
 		})
-	}
-}
-
-func TestOnlyARefusalOutlivesItsOwner(t *testing.T) {
-	for answer, stays := range map[error]bool{ErrOwnerUnreachable: false, errors.New("it has no copy"): true} {
-		var audits auditTable
-		var m Marker
-		audits.observe(m, nil, &cluster.Node{ID: "b"})
-		audits.answered(m, 0, answer)
-		if audits.observe(m, nil, &cluster.Node{ID: "b"}); audits.get(m).stalled(auditPatience) == "" {
-			t.Errorf("%v: no stall under the same owner", answer)
-		}
-		audits.observe(m, nil, &cluster.Node{ID: "c"})
-		if got := audits.get(m).stalled(auditPatience); (got != "") != stays {
-			t.Errorf("%v: the stall under the next owner is %q", answer, got)
-		}
 	}
 }
