@@ -77,7 +77,7 @@ func (p Process) Runs() bool {
 }
 
 // startTimeOf returns a process's start time, which distinguishes it from later processes with the same PID. runs is
-// false if the process has exited, including a zombie.
+// false once all of its threads have exited. The state alone does not show that, because it is the main thread's.
 func startTimeOf(process string) (at string, runs bool) {
 	text, err := os.ReadFile(filepath.Join(process, "stat"))
 	if err != nil {
@@ -85,10 +85,14 @@ func startTimeOf(process string) (at string, runs bool) {
 	}
 	// Skip the second field, the command name, which may contain spaces and parentheses.
 	f := strings.Fields(string(text[strings.LastIndexByte(string(text), ')')+1:]))
-	if len(f) < 20 || f[0] == "Z" || f[0] == "X" {
+	const state, threads, startTime = 0, 17, 19
+	if len(f) <= startTime {
 		return "", false
 	}
-	return f[19], true
+	if count, _ := strconv.Atoi(f[threads]); count <= 1 && (f[state] == "Z" || f[state] == "X") {
+		return "", false
+	}
+	return f[startTime], true
 }
 
 // listens reports whether a process has a listening TCP or Unix socket.

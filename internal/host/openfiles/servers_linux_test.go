@@ -4,6 +4,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -78,5 +79,22 @@ func TestServersOfADirectory(t *testing.T) {
 func TestADirectoryThatIsGoneHasNoServers(t *testing.T) {
 	if p, err := Servers(filepath.Join(t.TempDir(), "x")); err == nil {
 		t.Errorf("got %v, want an error", p)
+	}
+}
+
+// The kernel shows a process as a zombie once its main thread has exited, although other threads still use its files.
+func TestProcessRunsUntilItsLastThreadExits(t *testing.T) {
+	need.Programs(t, "python3")
+	const script = `import ctypes, os, signal, threading
+os.symlink("/proc/%d/stat" % os.getpid(), "stat")
+threading.Thread(target=signal.pause).start()
+ctypes.CDLL(None).pthread_exit(None)`
+	dir := t.TempDir()
+	cmd := run(t, dir, func() bool {
+		stat, _ := os.ReadFile(filepath.Join(dir, "stat"))
+		return strings.Contains(string(stat), ") Z ")
+	}, "python3", "-c", script)
+	if !describeProcess(cmd.Process.Pid).Runs() {
+		t.Error("a process with a live thread counts as exited")
 	}
 }
