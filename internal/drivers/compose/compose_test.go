@@ -331,3 +331,12 @@ func TestOverrideIsWrittenOnlyWhereComposeReadsIt(t *testing.T) {
 		}
 	}
 }
+
+func TestProjectThatRunsFromAnotherDirectoryBlocks(t *testing.T) {
+	s := &survey{project: emptyProject(t), config: configOf(t, "", "{name: shop, services: {a: {image: i}}}")}
+	s.foreign = []engine.Summary{{Labels: map[string]string{labelProject: "shop", labelWorkDir: "/larger/shop"}}}
+	s.checkContainers()
+	if !strings.Contains(strings.Join(s.plan.Blockers, "\n"), "/larger/shop") {
+		t.Errorf("blockers: %q", s.plan.Blockers)
+	}
+}

@@ -138,6 +138,10 @@ func (s *survey) checkContainers() {
 	if s.Conversion != nil {
 		s.block("the conversion of its volumes has not finished")
 	}
+	if err := s.checkName(s.config.Name); err != nil && !s.runs() {
+		s.block("%v, so the files in %s may be outdated: release the topic and adopt that directory, or take that "+
+			"project down", err, s.dir)
+	}
 	for _, c := range s.oneOffs {
 		if c.State.Running {
 			s.block(`container %s was started by "compose run": wait for it, or stop it`, c.summary.Name())
