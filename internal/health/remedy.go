@@ -17,6 +17,9 @@ type (
 const (
 	// Recreate repairs a log or replaces a service whose files are missing.
 	Recreate Action = "recreate"
+	// ChooseDirectory decides between a partition's directory and another one, to which its database seems to have
+	// been relocated. The argument is the other directory.
+	ChooseDirectory Action = "choose_directory"
 	// Kill ends a hung service. The argument lists its process IDs, separated by spaces.
 	Kill Action = "kill"
 	// StopUser stops a process or container that was started on a retained copy.

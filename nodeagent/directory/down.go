@@ -52,7 +52,7 @@ func (s *Store) checkIntact(sl *slot, r record) error {
 	case r.Frozen && r.Replicating != 0 && s.FreezesInMemory():
 		why = "it exited during the freeze of a warm move, so its files may lack writes"
 	default:
-		return nil
+		return s.checkNotRelocated(sl, &r)
 	}
 	return needsCancel("%s cannot move while its service is down: %s; get the service to start on this host first, "+
 		"or restore a backup (see docs/runbooks/lost-database.md)", r.Name, why)
@@ -139,6 +139,10 @@ func (s *Store) offerDown(ctx context.Context, sl *slot, r record, move cluster.
 	if s.stopped(sl) == nil {
 		sl.structure.Unlock()
 		return nil, fmt.Errorf("the service of %s has just started again", r.Name)
+	}
+	if err := s.checkNotRelocated(sl, &r); err != nil {
+		sl.structure.Unlock()
+		return nil, err
 	}
 	offer, err := s.checkedOffer(s.opts.hooks().OfferDown(ctx, sl.partition(r)))
 	sl.structure.Unlock()

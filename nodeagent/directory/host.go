@@ -191,6 +191,9 @@ func (s *Store) HandOver(p cluster.PartitionID) []hostcmd.Step {
 	ctx, cancel := s.driverContext()
 	defer cancel()
 	steps, err := s.opts.hooks().HandOver(ctx, sl.partition(*r))
+	if r.RanIn != "" { // the steps would start a server on the abandoned files
+		steps, err = nil, fmt.Errorf("it last ran on %s, so %s may be outdated", r.RanIn, sl.files(*r).data)
+	}
 	if s.opts.hooks().Traits().RunsCommands {
 		steps = append(steps, s.enableUnits(ctx, sl.files(*r).data)...)
 	}

@@ -53,6 +53,9 @@ func (s *Store) PreviewRestored(ctx context.Context, partition, dir string) (use
 	if dir == "" {
 		return nil, nil, nil
 	}
+	if err := s.checkSandbox(partition, dir); err != nil {
+		return nil, nil, err
+	}
 	adopted := s.retainedAt(partition, dir) != nil
 	if adopted {
 		err = s.checkNotBooked(partition, dir)
@@ -100,6 +103,9 @@ func (s *Store) InspectRestored(ctx context.Context, partition, dir string) (use
 	users, hindrances, err = s.PreviewRestored(ctx, partition, dir)
 	if err == nil {
 		err = s.chooseRetained(partition, dir)
+	}
+	if err == nil {
+		err = s.yieldUnit(partition, dir)
 	}
 	if err != nil || len(users) > 0 || dir == "" {
 		return users, hindrances, err

@@ -64,6 +64,9 @@ func (s *Store) checkMovable(sl *slot, r record) error {
 	if r.Released {
 		return released(r)
 	}
+	if dir := sl.files(r).data; isSymlink(dir) && r.Adopted == "" {
+		return becameSymlink(dir)
+	}
 	return cmp.Or(r.checkFenceable(), checkNoMounts(sl.files(r).current()))
 }
 
@@ -86,9 +89,13 @@ func (r record) checkFenceable() error {
 			at.away, at.data)
 	}
 	if isSymlink(r.Adopted) {
-		return blocked("%s has become a symbolic link: move or mount the directory at that path", r.Adopted)
+		return becameSymlink(r.Adopted)
 	}
 	return nil
+}
+
+func becameSymlink(dir string) error {
+	return blocked("%s has become a symbolic link: move or mount the directory at that path", dir)
 }
 
 // awayTaken reports whether the fenced path is occupied although the data directory is at its unfenced path. It is

@@ -35,7 +35,7 @@ var _ store.Replicating = (*Store)(nil)
 // Offer implements store.Replicating.
 func (s *Store) Offer(ctx context.Context, p cluster.PartitionID, move cluster.MoveID) (*store.Offer, error) {
 	sl := s.slot(p)
-	if err := s.noteMove(sl, move); err != nil {
+	if err := cmp.Or(s.noteMove(sl, move), s.reportedRelocation(sl)); err != nil {
 		return nil, err
 	}
 	r, open := sl.active()

@@ -33,10 +33,11 @@ const (
 // Problems returns the partitions whose service fails its health probe, does not stop or does not restart. It
 // implements health.Reporter.
 func (s *Store) Problems() []health.Problem {
-	return slices.DeleteFunc(s.problems.Problems(), func(p health.Problem) bool {
+	problems := slices.DeleteFunc(s.problems.Problems(), func(p health.Problem) bool {
 		probed := p.Cause == health.ServiceDown || slices.Contains(health.Warnings, p.Cause)
 		return probed && p.Cause != health.Released && s.slot(p.Partition).serving() == nil
 	})
+	return append(s.relocations.Problems(), problems...) // the first problem of a partition is the reported one
 }
 
 // Root returns the directory that contains this store's directory.

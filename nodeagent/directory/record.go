@@ -72,6 +72,8 @@ type record struct {
 	LastMove cluster.MoveID `json:"last_move,omitempty"`
 	// DownMove is the move that an operator started while the service was down, until it runs again. See down.go.
 	DownMove cluster.MoveID `json:"down_move,omitempty"`
+	// RanIn is another directory in which the database has run since it last ran on this copy. See relocation.go.
+	RanIn string `json:"ran_in,omitempty"`
 	// Untried means that Files describes a replacement on which the service has not started yet.
 	Untried bool `json:"untried,omitempty"`
 	// Replaced is the latest move that read or delivered the partition's files before others took their place, here or

@@ -435,6 +435,10 @@ func (s *Store) freezeLocked(ctx context.Context, sl *slot, r record, token stor
 		if err := s.checkNotReplaced(sl, r, token.MoveID); err != nil {
 			return err
 		}
+		// The database may have been relocated since the offer, and the freeze would stop its unit.
+		if err := s.checkNotRelocated(sl, &r); err != nil {
+			return err
+		}
 		var done context.CancelFunc
 		ctx, done = sl.calls.during(ctx, token.MoveID)
 		defer done()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
+	"github.com/naradctl/naradctl-plane/internal/drivers/contract"
 )
 
 // startTrigger is the caller that wants a service to run. The callers differ in what they know about the owner.
@@ -56,6 +57,8 @@ type startFacts struct {
 	takenDown             bool // see noteTakenDown
 	mayBeRestoring        bool // the service is down during maintenance
 	notRecreatable        error
+	relocation            contract.Relocation
+	directory             string
 }
 
 // mayStart is the one rule for starting the service of an active copy. It is pure, and testdata/starts.md is its table.
@@ -105,6 +108,12 @@ func mayStart(t startTrigger, f startFacts) (verdict, error) {
 	}
 	if r.Released || r.Stranded != nil {
 		return verdictMarkOpen, nil
+	}
+	switch err := relocationError(f.relocation, r.Name, f.directory); {
+	case err != nil && t != byOperator:
+		return verdictPostpone, err
+	case err != nil && f.relocation.Kind != contract.Unproven:
+		return verdictRefuse, err
 	}
 	return verdictStart, nil
 }
@@ -211,7 +220,9 @@ func (s *Store) decideStart(sl *slot, t startTrigger, otherToken bool) (*record,
 
 // observeHost adds the facts that take a search for processes, or a call to systemd or a container engine.
 func (s *Store) observeHost(sl *slot, t startTrigger, f startFacts) startFacts {
+	f.relocation, _ = s.findRelocation(sl, f.record) // only evidence keeps a service down
 	r, dir := *f.record, sl.files(*f.record).data
+	f.directory = dir
 	if t == byOperator {
 		f.mayBeRestoring = !f.driverFailed && s.supervisor.downForMaintenance(sl, r)
 		if containers := s.opts.extras().Containers; containers != nil && !f.mayBeRestoring {

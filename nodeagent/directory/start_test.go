@@ -9,6 +9,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/naradctl/naradctl-plane/internal/drivers/contract"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -33,6 +34,7 @@ start failed, maintenance: started by hand; only postponed; latest start failed
 open: maintenance; released; external driver; files lost; containers not reproducible; stranded
 open, freeze recorded: thaw failed
 exited: external driver; files lost; released; containers taken down; backoff; backoff, started by hand
+exited, relocated: unproven
 exited, maintenance: started by hand; latest start failed; external driver
 exited, kept unit: unit busy; unit stopped; unit stopped, maintenance; unit stopped, stopped in maintenance
 frozen: other token; maintenance; stopped in maintenance; stopped in maintenance, maintenance
@@ -69,6 +71,9 @@ var startConditions = map[string]func(*startFacts){
 	"unit stopped":                func(f *startFacts) { f.unitStopped = true },
 	"containers taken down":       func(f *startFacts) { f.takenDown = true },
 	"containers not reproducible": func(f *startFacts) { f.notRecreatable = errors.New("edited") },
+
+	"relocated": func(f *startFacts) { f.relocation = contract.Relocation{Dir: "/b", Kind: contract.RunsElsewhere} },
+	"unproven":  func(f *startFacts) { f.relocation.Kind = contract.Unproven },
 }
 
 // TestStartTable checks that testdata/starts.md matches mayStart. With REWRITE=1 it updates the file.

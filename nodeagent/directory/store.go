@@ -104,6 +104,8 @@ type Store struct {
 	supervisor supervisor
 	prober     prober
 	problems   health.Set
+	// relocations is separate from problems, in which the prober owns the same cause.
+	relocations health.Set
 
 	life context.Context
 	end  context.CancelFunc

@@ -55,6 +55,7 @@ func (s *Store) Look() {
 		s.checkFiles(sl)
 		exited := s.supervisor.noteExit(sl, until)
 		retryNow := s.supervisor.noLongerLeftAlone(sl) || driverRestarted
+		retryNow = s.watchRelocation(sl) || retryNow
 		s.trackFiles(sl)
 		s.tendUnit(sl)
 		s.expireReplication(sl)

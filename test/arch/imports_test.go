@@ -197,7 +197,7 @@ var allowed = map[string][]string{
 		"internal/host/textfile", "driver", "internal/backoff", "internal/host/atomicfile", "internal/errtext",
 		"internal/host/fstree", "internal/host/subprocess", "internal/host/users",
 		"internal/host/interfaces", "internal/listen", "internal/cluster", "internal/gate",
-		"internal/host/systemd"},
+		"internal/host/systemd", "internal/drivers/contract"},
 	"internal/drivers/postgresql": {"internal/drivers/contract", "internal/host/openfiles",
 		"internal/host/hostcmd", "internal/listen",
 		"driver", "internal/backoff", "internal/drivers/dbhost", "internal/host/diskspace", "internal/drivers/dbaudit",

@@ -78,3 +78,21 @@ func TestBuiltinRedisCannotMoveAfterLeavingItsDirectory(t *testing.T) {
 	}
 	equal(t, "config set", a.redis("config", "set", "dir", a.p.Directory), "OK")
 }
+
+func TestBuiltinRedisIsFoundInACopyOfItsDirectory(t *testing.T) {
+	a := startRedis(t, "enable-protected-configs yes")
+	a.open()
+	larger := a.etc("larger")
+	must.OK(t, exec.Command("cp", "-a", a.p.Directory, larger).Run())
+	equal(t, "config set", a.redis("config", "set", "dir", larger), "OK")
+	equal(t, "blockers", len(a.driver.Extras().Tenancy.CheckNeighbors(a.ctx, a.p)), 1)
+	find := func(managed bool) string {
+		return must.Get(a.driver.Extras().FindRelocation(a.ctx, a.p, func(string) bool { return managed })).Dir
+	}
+	equal(t, "the directory", find(false), larger)
+	a.restartDriver()
+	equal(t, "the directory after a restart", find(false), larger)
+	equal(t, "the directory of another partition", find(true), "")
+	equal(t, "config set", a.redis("config", "set", "dir", a.p.Directory), "OK")
+	equal(t, "the directory after its return", find(false), "")
+}

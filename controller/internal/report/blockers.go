@@ -154,6 +154,11 @@ func moveText(c *snapshot.Cluster, b drain.Blocker) (cause, then string) {
 	if serviceSourceIsDown(c, a) {
 		return fmt.Sprintf("its move to %s is waiting: %s", a.Target, moveError(c, a)), ""
 	}
+	if p := relocationOf(c, a); p != nil {
+		owner, _ := c.Node(a.Owner)
+		remedy, _ := relocationRemedy(c, owner, p)
+		return fmt.Sprintf("its move to %s is waiting: %s", a.Target, p.GetDetail()), "; " + remedy
+	}
 	if takeOverRemedy(c, a) != cmdline.None && b.Reason == drain.MoveRetrying {
 		return fmt.Sprintf("its move to %s waits for its service, which is down: get the service to start, or move "+
 			"its files as they are and let the service recover on %[1]s", a.Target), ""

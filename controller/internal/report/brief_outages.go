@@ -279,6 +279,8 @@ func (s status) partitionBrief(n cluster.Node, o outage) brief {
 	switch disk := exhaustedDisk(s.Cluster, n, o.problem); {
 	case a.Failure.Stranded, a.Unconfirmed && o.cause == health.Frozen:
 		b.covered = true
+	case isRelocation(o.problem):
+		b.step, b.runbook = o.remedy, pageRelocated
 	case !isLog && lost:
 		b.step = "mount its disk if the disk is missing; otherwise export its data now, if the service still runs"
 		b.runbook = pageDeletedFiles

@@ -236,6 +236,9 @@ func partitionOutage(c *snapshot.Cluster, n cluster.Node, p *planev1.HealthProbl
 	neverCreated := remedyOf(p).Action == health.Place && !a.Moving()
 	stoppedByMove := a.Moving() && (o.cause == health.Frozen || o.cause == health.CommandHung)
 	switch {
+	case isRelocation(p):
+		state = "is not served from its directory"
+		remedy, o.next = relocationRemedy(c, n, p)
 	case !isLog && lost:
 		o.next, o.replaces = replace.With("--dir", "DIRECTORY"), true
 	case !isLog && o.cause == health.Damaged && opened:

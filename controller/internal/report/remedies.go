@@ -149,6 +149,9 @@ func moveRemedy(c *snapshot.Cluster, a cluster.Assignment) cmdline.Command {
 	case drain.AwaitsDestination(c, a):
 		target, _ := c.Node(a.Target)
 		return restartAgent(target)
+	case relocationOf(c, a) != nil:
+		_, next := relocationRemedy(c, owner, relocationOf(c, a))
+		return next
 	case remedy.Action == cluster.CancelMove:
 		return cancelCommand(name)
 	}

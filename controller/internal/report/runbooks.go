@@ -19,6 +19,7 @@ const (
 const (
 	pageDeadHost       = "docs/runbooks/dead-host.md"
 	pageDeletedFiles   = "docs/runbooks/deleted-files.md"
+	pageRelocated      = "docs/runbooks/relocated-database.md"
 	pageFullDisk       = "docs/runbooks/full-disk.md"
 	pageDatabaseDown   = pageFullDisk + "#a-database-is-down"
 	pageReadOnlyDisk   = "docs/runbooks/read-only-disk.md"

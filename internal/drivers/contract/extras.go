@@ -31,6 +31,10 @@ type Extras struct {
 	// with any other call.
 	ForwardingAccess func(ctx context.Context, p driver.Partition, address string) (listen.Access, error)
 	Units            Units
+	// FindRelocation looks for evidence that the server has left the partition's directory. managed reports whether a
+	// directory belongs to a partition. An error means that the server is not known to be stopped, and may accompany
+	// evidence. It changes nothing, and may run concurrently with any other call.
+	FindRelocation func(ctx context.Context, p driver.Partition, managed func(dir string) bool) (Relocation, error)
 
 	// PostgreSQL:
 

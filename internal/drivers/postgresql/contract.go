@@ -27,7 +27,7 @@ func (d *Driver) Extras() contract.Extras {
 		Units:     units{d.host, d}, Libraries: d, Unlogged: d,
 		ArchiveFailure: d.ArchiveFailure, SubscriptionFailure: d.SubscriptionFailure,
 		PrepareFreeze: d.PrepareFreeze, Unpromoted: d.Unpromoted, Refusal: d.refusal,
-		ForwardingAccess: d.ForwardingAccess,
+		ForwardingAccess: d.ForwardingAccess, FindRelocation: d.findRelocation,
 	}
 }
 

@@ -27,7 +27,7 @@ func (d *Driver) Extras() contract.Extras {
 		FileAudit: &contract.FileAudit{Report: d.report, Compare: dbaudit.Redis},
 		Units:     units{d.host, d}, Pauses: d, IsOtherServer: d.isOtherServer, Refusal: d.refusal,
 		LacksData: d.LacksData, RestoreWarnings: d.RestoreWarnings, Settle: d.Settle,
-		ForwardingAccess: d.ForwardingAccess,
+		ForwardingAccess: d.ForwardingAccess, FindRelocation: d.findRelocation,
 	}
 }
 

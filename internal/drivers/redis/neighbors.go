@@ -50,12 +50,12 @@ func (d *Driver) CheckNeighbors(ctx context.Context, p driver.Partition) []error
 // move would copy the stale files.
 func (s *server) checkWorkDir() error {
 	dir, _ := os.Readlink(workDir(s.process)) // a stopped server has none
-	if !dbhost.SameFile(dir, workDir(s.process)) || dbhost.SameFile(dir, s.partition.Directory) ||
-		dbhost.Exists(filepath.Join(dir, dbhost.StateFile)) { // the directory itself has been renamed
+	// A renamed directory has taken the state file along, whereas a copy leaves one behind.
+	renamed := s.Settings == nil && dbhost.Exists(filepath.Join(dir, dbhost.StateFile))
+	if !dbhost.SameFile(dir, workDir(s.process)) || dbhost.SameFile(dir, s.partition.Directory) || renamed {
 		return nil
 	}
-	return fmt.Errorf("the server now saves its data in %s instead of %s: restore the directory with CONFIG SET dir, "+
-		"and then run BGSAVE, or BGREWRITEAOF if it has an append-only file", dir, s.partition.Directory)
+	return savesElsewhere(dir, s.partition.Directory)
 }
 
 // installation describes a server according to a configuration file or a unit.

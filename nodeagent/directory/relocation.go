@@ -1,0 +1,175 @@
+package directory
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
+	"github.com/naradctl/naradctl-plane/internal/drivers/contract"
+	"github.com/naradctl/naradctl-plane/internal/health"
+	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
+)
+
+// An administrator may copy a database to another directory and run it there. No process then uses the partition's
+// directory, but the database is not down, and that directory lacks its latest writes. The store neither starts nor
+// moves such a copy, and leaves the other server alone until an operator chooses a directory.
+
+// findRelocation returns and reports the evidence that the active copy's database has left its directory. An error
+// means that there is no evidence, but that the database is not known to be stopped either. It updates r.RanIn. The
+// caller holds sl.structure.
+func (s *Store) findRelocation(sl *slot, r *record) (found contract.Relocation, err error) {
+	var problem error
+	defer func() { s.relocations.Report(sl.p, health.ServiceDown, problem) }()
+	find := s.opts.extras().FindRelocation
+	if find == nil || r == nil || r.Files == nil || !r.resumable() {
+		return found, nil
+	}
+	p := sl.partition(*r)
+	if slices.ContainsFunc(sl.service.servers, func(server openfiles.Process) bool {
+		return r.RanIn == "" && server.WorksIn(p.Directory) && server.Runs()
+	}) {
+		return contract.Relocation{Kind: contract.InPlace}, nil
+	}
+	if !r.Files.isOf(p.Directory) && slices.ContainsFunc(sl.service.servers, openfiles.Process.Runs) {
+		return found, nil // the directory was taken from a running server; see lostfiles.go and replaced.go
+	}
+	ctx, cancel := context.WithTimeout(s.life, probeTimeout)
+	defer cancel()
+	found, err = find(ctx, p, s.isManaged)
+	if found = s.rememberRelocation(sl, r, found); found.Dir == "" {
+		return found, err
+	}
+	if found.Kind != contract.SavesElsewhere { // that server is still routed and probed
+		problem = health.WithRemedy(errors.New(describeRelocation(found, p.Directory)),
+			health.Remedy{Action: health.ChooseDirectory, Argument: validText(errors.New(found.Dir))})
+	}
+	return found, nil
+}
+
+// rememberRelocation keeps r.RanIn up to date, and returns found or the stronger evidence of that field.
+func (s *Store) rememberRelocation(sl *slot, r *record, found contract.Relocation) contract.Relocation {
+	before, own := r.RanIn, sl.files(*r).data
+	_, statErr := os.Stat(r.RanIn)
+	switch {
+	case found.Kind == contract.InPlace:
+		r.RanIn = ""
+	case !r.Files.isOf(own): // an operator has put another directory at the path, such as the relocated one
+	case found.Kind == contract.RunsElsewhere, found.Kind == contract.SavesElsewhere:
+		r.RanIn = found.Dir
+	case r.RanIn != "" && found.Kind != contract.Reconfigured:
+		// A missing directory is still evidence, because its disk may not be mounted.
+		found = contract.Relocation{Dir: r.RanIn, Evidence: "it last ran on " + r.RanIn, Kind: contract.RunsElsewhere}
+		if errors.Is(statErr, fs.ErrNotExist) {
+			found.Evidence, found.Kind = found.Evidence+", which is missing now", contract.Unproven
+		}
+	}
+	if r.RanIn != before {
+		sl.remember(*r)
+		sl.unsaved = true
+		s.saveFiles(sl, *r)
+	}
+	return found
+}
+
+// isManaged reports whether dir holds the active copy of a partition of this node.
+func (s *Store) isManaged(dir string) bool {
+	info, err := os.Stat(dir)
+	return err == nil && slices.ContainsFunc(s.nodeSlots(), func(sl *slot) bool {
+		r, _ := sl.active()
+		if r == nil || r.Released {
+			return false
+		}
+		own, err := os.Stat(sl.files(*r).current())
+		return err == nil && os.SameFile(info, own)
+	})
+}
+
+func describeRelocation(found contract.Relocation, own string) string {
+	if found.Kind == contract.SavesElsewhere {
+		return validText(errors.New(found.Evidence))
+	}
+	return validText(fmt.Errorf("%s, so the files in %s may be outdated", found.Evidence, own))
+}
+
+// relocationError returns the refusal to start or move the files in own, or nil if found is no evidence.
+func relocationError(found contract.Relocation, name, own string) error {
+	if found.Dir == "" {
+		return nil
+	}
+	return blocked("%s is neither started nor moved: %s (see docs/runbooks/relocated-database.md)", name,
+		describeRelocation(found, own))
+}
+
+// checkNotRelocated returns an error unless the database runs in the copy's directory, or is known to be stopped there.
+// The caller holds sl.structure.
+func (s *Store) checkNotRelocated(sl *slot, r *record) error {
+	found, err := s.findRelocation(sl, r)
+	if err != nil {
+		return fmt.Errorf("the service of %s is not known to be stopped: %w", r.Name, err)
+	}
+	return relocationError(found, r.Name, sl.files(*r).data)
+}
+
+// watchRelocation refreshes the report of a relocation, and reports whether one has just ended. The caller holds
+// sl.structure.
+func (s *Store) watchRelocation(sl *slot) (ended bool) {
+	r, open := sl.active()
+	if !open && sl.awaitingStart() == nil {
+		r = nil
+	}
+	before := s.reportedRelocation(sl)
+	_, _ = s.findRelocation(sl, r) // only a move needs certainty
+	return before != nil && s.reportedRelocation(sl) == nil
+}
+
+// reportedRelocation returns the latest report of a relocation as an error, or nil. It needs no lock.
+func (s *Store) reportedRelocation(sl *slot) error {
+	for _, p := range s.relocations.Problems() {
+		if p.Partition == sl.p {
+			return fmt.Errorf("%s (for the remedy, see %s)", p.Detail, cmdline.Status)
+		}
+	}
+	return nil
+}
+
+// yieldUnit detaches a kept unit from a copy that an operator is replacing with the relocated database in dir. Closing
+// the copy would otherwise stop that database, and leave its unit behind a closed gate. If the replacement is not
+// committed, the next start of the copy restores the gate.
+func (s *Store) yieldUnit(partition, dir string) error {
+	return s.ifRelocatedTo(partition, dir, func(r record) error {
+		return s.withUnit(r.Adopted, contract.Units.RemoveGate)
+	})
+}
+
+// checkSandbox refuses a replacement with the relocated database in dir while the agent could not write there.
+func (s *Store) checkSandbox(partition, dir string) error {
+	return s.ifRelocatedTo(partition, dir, func(record) error {
+		steps := allowFence(dir)
+		if len(steps) == 0 {
+			return nil
+		}
+		return blocked("%s: run the following on its host, and then repeat this command: %s", steps[0].Reason,
+			steps[0].Command)
+	})
+}
+
+// ifRelocatedTo calls do, under the partition's lock, if the partition's database seems to have been relocated to dir.
+func (s *Store) ifRelocatedTo(partition, dir string, do func(record) error) (err error) {
+	for _, sl := range s.allSlots() {
+		if r, _ := sl.active(); r == nil || r.Name != partition || !r.resumable() ||
+			s.opts.extras().FindRelocation == nil {
+			continue
+		}
+		sl.structure.Lock()
+		r, _ := sl.active()
+		if found, _ := s.findRelocation(sl, r); found.Dir != "" && resolved(found.Dir) == dir {
+			err = do(*r)
+		}
+		sl.structure.Unlock()
+	}
+	return err
+}
