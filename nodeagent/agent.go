@@ -75,6 +75,8 @@ type Deps struct {
 	Pacer *pacing.Pacer
 	// TLS secures calls to controllers and peers; nil is plain HTTP.
 	TLS *tls.Config
+	// Identify returns the Process of the agent that answers at an address, or zero. It may be nil.
+	Identify func(ctx context.Context, address string) cluster.Process
 	// Log may be nil.
 	Log *zap.Logger
 	// OnMoveFinished, if set, is called when a move to this node has finished. It must not block.
@@ -119,6 +121,7 @@ type Agent struct {
 	watches        []*watcher
 
 	rollback     rollbackRecovery
+	conflict     conflict
 	offlineStart offlineStart
 	reboot       rebootWatch
 	departure    departure
@@ -130,6 +133,8 @@ type Agent struct {
 	// persisting orders the writes of topics and of the lineage, and guards lineageUnsaved. It is taken before mu.
 	persisting     sync.Mutex
 	lineageUnsaved bool
+	// telling orders the assignments that the mover receives. It is taken before mu.
+	telling sync.Mutex
 	// caching keeps an older cached view from overwriting a newer one. It is taken before mu.
 	caching sync.Mutex
 	// configuring keeps an older retention from overwriting a newer one. It is taken before mu.
@@ -208,8 +213,14 @@ func (a *Agent) build() error {
 	if removed {
 		return fmt.Errorf("data directory %s: %w", a.cfg.DataDir, ErrRemoved)
 	}
-	if _, err := a.db.NextIncarnation(); err != nil {
+	if err := a.loadConflict(); err != nil {
 		return err
+	}
+	// A displaced directory must not catch up with the holder's incarnation, which shows that the directory is older.
+	if !a.conflict.displaced.Load() {
+		if _, err := a.db.NextIncarnation(); err != nil {
+			return err
+		}
 	}
 	if err := a.access.load(a.db); err != nil {
 		return err
@@ -230,13 +241,14 @@ func (a *Agent) build() error {
 	a.control = control{
 		client: a.client, node: a.cfg.NodeID, seen: a.seenRevision, origin: a.origin, cluster: a.clusterID,
 		remembers: a.remembersTopic, unconfirmed: a.seesUnconfirmed, beforeOpened: a.storeOwnership,
-		homePath: a.homePath,
+		homePath: a.homePath, process: a.describeProcess,
 	}
 	a.session = newSession(a.cfg, a.db, a.control, sessionHooks{
 		report: a.report, seen: a.seenRevision, accepted: a.reportAccepted, superseded: a.fence,
 		registered: a.registered, unknown: a.unknownNode, suspect: a.suspect, claim: a.claim, orders: a.orders.relay,
 		recordedIncarnation: a.recordedIncarnation, checkRollback: a.rollback.check, access: a.access.observeVersion,
-		join: func(r registration) error { return errors.Join(a.joinCluster(r), a.checkGeneration(r.generation)) },
+		refused: a.observeRefusal,
+		join:    func(r registration) error { return errors.Join(a.joinCluster(r), a.checkGeneration(r.generation)) },
 	}, a.log)
 	if a.deps.Directories != nil {
 		if err := a.deps.Directories.Load(a.db.storeHistory); err != nil {
@@ -268,6 +280,7 @@ func (a *Agent) build() error {
 	}
 	a.store.RecordDeletionsWith(a.deletions)
 	a.store.BeforeOpen(a.recordOpening)
+	a.session.process = &planev1.AgentProcess{Nonce: a.conflict.nonce}
 	a.session.send = a.deletions.heartbeat
 	a.rec = newReconciler(a)
 	// No overall timeout: a copy may run for as long as it makes progress.
@@ -465,6 +478,17 @@ func (a *Agent) Handlers(mux *http.ServeMux, server *connect.Server) {
 func (a *Agent) Run(ctx context.Context) error {
 	a.reclaimer = a.newReclaimer()
 	a.rec.performer = a.newPerformer()
+	if !a.conflict.displaced.Load() {
+		if err := a.serve(ctx); !errors.Is(err, errDisplaced) {
+			return err
+		}
+	}
+	a.runDisplaced(ctx)
+	return nil
+}
+
+// serve runs the agent's loops until ctx ends or one of them fails.
+func (a *Agent) serve(ctx context.Context) error {
 	if err := a.boot(ctx); err != nil {
 		return err
 	}
@@ -479,7 +503,13 @@ func (a *Agent) Run(ctx context.Context) error {
 	g, gctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return history.run(gctx) })
 	g.Go(func() error { return a.session.run(gctx) })
-	g.Go(func() error { a.awaitRegistration(gctx); a.rec.run(gctx); return nil })
+	g.Go(func() error { return a.watchForHolder(gctx) })
+	g.Go(func() error {
+		if a.awaitRegistration(gctx); gctx.Err() == nil {
+			a.rec.run(gctx)
+		}
+		return nil
+	})
 	g.Go(func() error { a.resume(gctx); return nil })
 	g.Go(func() error { a.housekeep(gctx); return nil })
 	g.Go(func() error { a.watchOrphans(gctx); return nil })

@@ -17,6 +17,8 @@ func (a *Agent) applyNode(reset bool, rev cluster.Revision, changes []cluster.Ch
 	a.observeRestore(reset, rev, changes)
 	defer a.settleRestore()
 	a.persistTopics(reset, rev, changes)
+	a.telling.Lock()
+	defer a.telling.Unlock()
 	a.mu.Lock()
 	if !a.foldLocked(reset, rev, changes) {
 		if a.mu.synced {
@@ -46,7 +48,7 @@ func (a *Agent) applyNode(reset bool, rev cluster.Revision, changes []cluster.Ch
 	a.mu.Unlock()
 
 	a.controllerMembers.Store(&controllers)
-	a.moves().Tell(news)
+	a.moves().Tell(a.withholdMoves(news))
 	// Reconcile every partition if the grace period changed, which reschedules deletions, or if maintenance ended,
 	// which allows exited services to restart.
 	all, moved := reset || grace || worked, reset

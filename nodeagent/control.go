@@ -31,6 +31,8 @@ type control struct {
 	remembers func(cluster.TopicID) bool
 	// unconfirmed reports whether the view has a partition that awaits confirmation after a restore.
 	unconfirmed func() bool
+	// process, if set, describes this process for a registration.
+	process func() *planev1.AgentProcess
 	// beforeOpened, if set, is called before a partition is reported as open.
 	beforeOpened func(cluster.PartitionID, cluster.Epoch)
 	// homePath, if set, returns the path that an evacuated partition returns to.
@@ -59,6 +61,9 @@ func (c control) register(
 		SeenRevision:    uint64(seen),
 		OriginClusterId: string(origin),
 		PriorRevision:   uint64(prior),
+	}
+	if c.process != nil {
+		req.Process = c.process()
 	}
 	res, err := call(ctx, c.client, "register", nodeClient.RegisterNode, req)
 	// Claim again while partitions are unconfirmed: a disk may have been mounted since the last start.

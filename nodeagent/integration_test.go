@@ -354,6 +354,16 @@ func TestWipedAndClonedDirectories(t *testing.T) {
 		}
 		return nil
 	})
+	if twin.AcceptsProduce() == nil || twin.BeforeWrite(1) == nil {
+		t.Error("the twin accepts records")
+	}
+	// Invariant I1: a move that the twin completed would put the partition on a host that may not serve it.
+	twin.applyNode(false, twin.seenRevision()+1, []cluster.Change{{Assignment: &cluster.Assignment{
+		Partition: cluster.PartitionID{Topic: 1 << 40}, Owner: "n2", Target: "n1", MoveID: 7, Epoch: 7, OwnerEpoch: 1,
+	}}})
+	if len(twin.mover.Progress()) > 0 {
+		t.Error("the twin begins a move")
+	}
 	if _, registered := twin.Incarnation(); registered {
 		t.Fatal("the twin is registered")
 	}

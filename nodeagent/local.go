@@ -64,6 +64,8 @@ func (a *Agent) awaitedStart(p cluster.PartitionID) string {
 	copies, _ := a.store.CopiesOf(p) // a directory store answers from memory
 	resumable := slices.ContainsFunc(copies, func(c store.Copy) bool { return c.Resumable })
 	switch {
+	case a.checkConflict() != nil:
+		return errDisplaced.Error()
 	case s.Assignment == nil || s.Assignment.Owner != s.Self || s.Assignment.Unconfirmed:
 		return "this node is not its confirmed owner"
 	case a.LeaseValid() || s.Offline && resumable:

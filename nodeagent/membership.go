@@ -39,8 +39,12 @@ func (db *DB) joined() (bool, error) {
 }
 
 // Joined returns a retryable error until the cluster has accepted the data directory. Until then the agent must serve
-// nothing: the directory may be an empty mount point, and records written to it would never be delivered.
+// nothing: the directory may be an empty mount point, and records written to it would never be delivered. It also
+// fails while another process holds the node.
 func (a *Agent) Joined() error {
+	if err := a.checkConflict(); err != nil {
+		return err
+	}
 	if a.joined.Load() {
 		return nil
 	}
@@ -75,6 +79,7 @@ func (a *Agent) trackAdmission(w *watcher) {
 		if e != nil && e.Reason == cluster.ReasonForbidden && e.Kind == cluster.KindNode {
 			a.unadmitted.Store(true)
 		}
+		_ = a.observeRefusal(err) // only the refusal of a registration displaces the agent
 		failed(err)
 	}
 }

@@ -135,7 +135,12 @@ func (o *offlineWrites) outlive(id cluster.TopicID, deleted cluster.Revision) bo
 
 // BeforeWrite must succeed before the data plane queues or appends records of a topic. It does no I/O while the agent
 // has contact with the controllers.
-func (a *Agent) BeforeWrite(id cluster.TopicID) error { return a.offline.note(id, time.Now()) }
+func (a *Agent) BeforeWrite(id cluster.TopicID) error {
+	if err := a.checkConflict(); err != nil {
+		return err
+	}
+	return a.offline.note(id, time.Now())
+}
 
 // HasOfflineWrites reports whether a topic's deletion may predate records that this node has acknowledged for it.
 func (a *Agent) HasOfflineWrites(id cluster.TopicID) bool { return a.offline.has(id) }

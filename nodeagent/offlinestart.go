@@ -134,7 +134,8 @@ func (a *Agent) askWhileOffline(ctx context.Context) {
 	offline := func() bool {
 		heard, _ := a.session.lastAnswer()
 		heard = slices.MaxFunc([]time.Time{started, heard}, time.Time.Compare)
-		return a.session.now().Sub(heard) >= a.cfg.HeartbeatInterval+offlineAfter && a.offlineStart.isAllowed()
+		return a.session.now().Sub(heard) >= a.cfg.HeartbeatInterval+offlineAfter && a.offlineStart.isAllowed() &&
+			a.checkConflict() == nil
 	}
 	var nextRound time.Time
 	for backoff.Sleep(ctx, offlinePoll) {

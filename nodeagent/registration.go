@@ -3,6 +3,7 @@ package nodeagent
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"go.uber.org/zap"
@@ -19,14 +20,17 @@ const registrationWait = 3 * time.Second
 func (a *Agent) awaitRegistration(ctx context.Context) {
 	t := time.NewTimer(registrationWait)
 	defer t.Stop()
-	if a.Joined() != nil {
-		t.Stop() // nothing in this directory may be served without the controllers
-	}
-	select {
-	case <-a.registeredFirst:
-	case <-t.C:
-		a.log.Warn("no controller has registered this agent yet: serving the logs that it last owned")
-	case <-ctx.Done():
+	for {
+		select {
+		case <-a.registeredFirst:
+		case <-t.C:
+			if a.Joined() != nil {
+				continue // nothing in this directory may be served without the controllers
+			}
+			a.log.Warn("no controller has registered this agent yet: serving the logs that it last owned")
+		case <-ctx.Done():
+		}
+		return
 	}
 }
 
@@ -74,12 +78,44 @@ func (a *Agent) recordedIncarnation(ctx context.Context) (cluster.Incarnation, e
 	return self.Incarnation, nil
 }
 
-// registered lets the source resolve its fenced partitions. The first call also allows journaled moves to resume.
+// registered lets the source resolve its fenced partitions. The first call also allows moves to this node.
 func (a *Agent) registered() {
 	a.joined.Store(true)
 	a.unadmitted.Store(false)
+	a.conflict.leased.Store(nil)
 	a.source.Registered()
-	a.registeredOnce.Do(func() { close(a.registeredFirst) })
+	a.registeredOnce.Do(a.admitMoves)
+}
+
+// withholdMoves removes the moves to this node from news until the first registration. A clone would otherwise complete
+// a move, and hold the partition's only current copy when it is refused. The caller holds telling.
+func (a *Agent) withholdMoves(news []cluster.Change) []cluster.Change {
+	if isClosed(a.registeredFirst) {
+		return news
+	}
+	return slices.DeleteFunc(news, func(c cluster.Change) bool {
+		return c.Assignment != nil && c.Assignment.Target == a.cfg.NodeID
+	})
+}
+
+// admitMoves delivers the moves that withholdMoves has removed, and announces the first registration.
+func (a *Agent) admitMoves() {
+	a.telling.Lock()
+	defer a.telling.Unlock()
+	var inbound []cluster.Change
+	a.mu.Lock()
+	for _, as := range a.mu.view.Assignments {
+		if as.Target == a.cfg.NodeID && a.mu.snapshotApplied {
+			inbound = append(inbound, cluster.Change{Assignment: new(as)})
+		}
+	}
+	news := a.moves().News(a.mu.view, false, inbound, a.cfg.NodeID, a.db.StoreID())
+	a.mu.Unlock()
+	slices.SortFunc(news, func(x, y cluster.Change) int {
+		return x.Assignment.Partition.Compare(y.Assignment.Partition)
+	})
+	a.moves().Tell(news)
+	close(a.registeredFirst)
 }
 
 // unknownNode handles the cluster not knowing this node. A decommissioned node stops permanently. Any other node may

@@ -85,6 +85,8 @@ type sessionHooks struct {
 	checkRollback func([]cluster.PartitionOffset)
 	// registered is called after a registration.
 	registered func()
+	// refused receives the error of a registration or a heartbeat. Returning an error ends the session permanently.
+	refused func(error) error
 	// unknown is called when the cluster does not know this node. Returning an error ends the session permanently.
 	unknown func(refusal error) error
 	// suspect is called when a heartbeat gets no response.
@@ -100,6 +102,8 @@ type session struct {
 	// now is the lease's clock.
 	now   func() time.Time
 	clock clockCheck
+	// process identifies the sender of heartbeats.
+	process *planev1.AgentProcess
 	// pause is the time between two heartbeats.
 	pause backoff.Sleeper
 	// enroll registers an incarnation. send sends a heartbeat without retrying.
@@ -237,7 +241,12 @@ func (s *session) run(ctx context.Context) error {
 		if !errors.Is(err, errSuperseded) {
 			return err
 		}
-		if err := s.reincarnate(ctx); err != nil {
+		err = s.reincarnate(ctx)
+		// A clone may have used many incarnations while this process was paused. Let the watch show the latest one.
+		if err == nil && stale > 1 && backoff.Sleep(ctx, s.cfg.HeartbeatInterval) {
+			err = s.skipRecordedIncarnations(ctx)
+		}
+		if err != nil {
 			if ctx.Err() != nil {
 				return nil
 			}
@@ -275,6 +284,9 @@ func (s *session) register(ctx context.Context) error {
 		e, err := s.enroll(ctx, inc)
 		if err == nil {
 			return s.accept(ctx, e, inc)
+		}
+		if err := s.hooks.refused(err); err != nil {
+			return err
 		}
 		switch cluster.ReasonOf(err) {
 		case cluster.ReasonStaleIncarnation:
@@ -359,14 +371,19 @@ func (s *session) claim(ctx context.Context, inc cluster.Incarnation) error {
 	}
 }
 
-// reincarnate ends the session and increments the incarnation.
-func (s *session) reincarnate(ctx context.Context) error {
+// end gives up the registration and the lease.
+func (s *session) end(why string) {
 	s.mu.Lock()
+	defer s.mu.Unlock()
 	s.mu.registered = false
 	s.mu.lease.end()
-	s.mu.problem = "declared dead or superseded: registering again"
-	old := s.mu.incarnation
-	s.mu.Unlock()
+	s.mu.problem = why
+}
+
+// reincarnate ends the session and increments the incarnation.
+func (s *session) reincarnate(ctx context.Context) error {
+	s.end("declared dead or superseded: registering again")
+	old, _ := s.Incarnation()
 	// Invariant I7: before the new incarnation can get a lease, handoffs are refused (registered is false) and marked
 	// partitions are frozen.
 	b := backoff.New(100*time.Millisecond, 3*time.Second)
@@ -411,6 +428,9 @@ func (s *session) beat(ctx context.Context) error {
 			}
 			return errSuperseded
 		case err != nil:
+			if err := s.hooks.refused(err); err != nil {
+				return err
+			}
 			s.setProblem("heartbeat: %v", err)
 			s.log.Debug("heartbeat not answered", zap.Error(err))
 			if cluster.ReasonOf(err) == 0 {
@@ -445,6 +465,7 @@ func (s *session) heartbeat(ctx context.Context, inc cluster.Incarnation, sent t
 	req := s.hooks.report(all)
 	req.NodeId = string(s.cfg.NodeID)
 	req.Incarnation = uint64(inc)
+	req.Process = s.process
 	req.ClusterId = string(clusterID)
 	req.Address = s.cfg.AdvertiseAddress()
 	res, err := s.send(ctx, s.heartbeatTimeout(), req)

@@ -43,6 +43,7 @@ func newSessionRig(t *testing.T) *sessionRig {
 		superseded: func(context.Context) error { r.events = append(r.events, "fence"); return nil },
 		registered: func() { r.events = append(r.events, "registered") },
 		unknown:    func(error) error { return ErrRemoved },
+		refused:    func(error) error { return nil },
 		suspect:    func() { r.events = append(r.events, "suspect") },
 		claim: func(_ context.Context, inc cluster.Incarnation) error {
 			r.events = append(r.events, "claim "+string('0'+rune(inc)))

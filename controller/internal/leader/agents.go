@@ -19,8 +19,8 @@ type AgentService struct {
 // RegisterNode starts the session of a new incarnation of a node.
 //
 // Errors: ReasonStaleIncarnation if the incarnation is not higher than the recorded one; ReasonForeignStore if the data
-// directory belongs to another cluster, or another data directory has the node ID; ReasonBlocked if an agent with the
-// same data directory holds a lease at another address; ReasonNoLeader.
+// directory belongs to another cluster, another data directory has the node ID, or another process answers at the
+// node's address; ReasonBlocked if another process holds the node's lease; ReasonNoLeader.
 func (s *AgentService) RegisterNode(
 	ctx context.Context, req *planev1.RegisterNodeRequest,
 ) (*planev1.RegisterNodeResponse, error) {
@@ -53,7 +53,7 @@ func (s *AgentService) RegisterNode(
 	if err := s.checkRollback(node, cluster.Revision(req.GetSeenRevision())); err != nil {
 		return nil, err
 	}
-	if err := s.checkDuplicateAgent(req); err != nil {
+	if err := s.checkProcess(ctx, req); err != nil {
 		return nil, err
 	}
 	r, err := s.commit(asAgent(ctx, node), "", &storagev1.RegisterNode{
@@ -69,6 +69,7 @@ func (s *AgentService) RegisterNode(
 		return nil, err
 	}
 	s.live.NoteRefusal(n, "")
+	s.live.DropRival(locate(ctx, node, req.GetProcess()))
 	var generation uint64
 	s.machine.Read(func(r fsm.Reader) { generation = r.Generation(node) })
 	s.live.Registered(n, s.now())
@@ -152,29 +153,6 @@ func (s *AgentService) ClaimPartitions(
 
 // servedLevel is the feature level from which claims state where and when a partition was served.
 const servedLevel = 4
-
-// checkDuplicateAgent refuses an agent that runs on a copy of a live agent's data directory. Its registration would end
-// the live agent's session.
-func (s *AgentService) checkDuplicateAgent(req *planev1.RegisterNodeRequest) error {
-	n, ok := s.node(cluster.NodeID(req.GetNodeId()))
-	if !ok || string(n.StoreID) != req.GetStoreId() || n.Address == req.GetAddress() || n.Status != cluster.NodeAlive {
-		return nil
-	}
-	e := s.live.Session(n.ID)
-	if !e.Reported() || e.Incarnation != n.Incarnation {
-		return nil
-	}
-	left := s.cfg.LeaseTTL - s.now().Sub(e.LastSeen)
-	if left <= 0 {
-		return nil
-	}
-	err := cluster.Blocked("node "+string(n.ID)+" is alive at "+n.Address,
-		"node %s is alive at %s with the same data directory %s; stop that agent, "+
-			"or give the one at %s its own node_id and data directory",
-		n.ID, n.Address, n.StoreID, req.GetAddress())
-	err.RetryAfter = left
-	return err
-}
 
 // Watermarks returns the high watermarks that a node has reported for partitions whose owner has not changed since. A
 // restarted node compares the watermarks with the local logs to detect a rolled-back disk.

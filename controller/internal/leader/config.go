@@ -38,6 +38,8 @@ type Config struct {
 	// daemon answers, or the certificate is rejected. expires is the certificate's expiry, even if it was rejected, and
 	// zero without TLS. If Dial is nil, all daemons count as reachable.
 	Dial func(ctx context.Context, d Daemon) (expires cluster.Expiry, err error)
+	// Identify returns the agent process that answers at an address, or zero. It may be nil.
+	Identify func(ctx context.Context, address string) cluster.Process
 	// Certificate returns the certificate that the daemon at an address serves. It may be nil.
 	Certificate func(ctx context.Context, address string) (*x509.Certificate, error)
 	// CheckDiskSpace returns an error if this controller's disk is too full for new topics and moves.

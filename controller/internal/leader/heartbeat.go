@@ -32,6 +32,9 @@ func (s *AgentService) Heartbeat(
 	if err := s.Confirm(ctx); err != nil {
 		return nil, err
 	}
+	if req.GetDisplacedStoreId() != "" {
+		return nil, s.noteDisplaced(ctx, req)
+	}
 	var n cluster.Node
 	var ok bool
 	beat := liveness.Heartbeat{Request: req, Arrived: arrived, Owned: map[cluster.PartitionID]cluster.Epoch{}}

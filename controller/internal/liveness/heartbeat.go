@@ -49,6 +49,11 @@ func (t *Tracker) Renew(h Heartbeat, now time.Time) (Renewal, error) {
 		return Renewal{}, cluster.Errorf(cluster.ReasonStaleIncarnation,
 			"node %s: incarnation %d was declared dead or superseded", n.ID, n.Incarnation)
 	}
+	// An older leader may have given one incarnation to two processes. The next registration decides between them.
+	if s.Reported() && s.Report.GetProcess().GetNonce() != h.Request.GetProcess().GetNonce() {
+		return Renewal{}, cluster.Errorf(cluster.ReasonStaleIncarnation,
+			"node %s: incarnation %d belongs to another process", n.ID, n.Incarnation)
+	}
 	if s.deathProposed {
 		return Renewal{}, cluster.Errorf(cluster.ReasonStaleIncarnation,
 			"node %s missed its heartbeat deadline: incarnation %d is being declared dead", n.ID, n.Incarnation)

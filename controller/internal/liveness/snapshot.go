@@ -17,6 +17,8 @@ type Snapshot struct {
 	WarmingUp bool
 	Sessions  map[cluster.NodeID]Session
 	Contacts  map[Daemon]Contact
+	// Rivals are the running agents that have lost their nodes to other processes.
+	Rivals []Rival
 	// Sizes covers the partitions that the snapshot was taken for. TotalBytes covers all.
 	Sizes      map[cluster.PartitionID]cluster.Bytes
 	TotalBytes cluster.Bytes
@@ -36,7 +38,7 @@ func (t *Tracker) Snapshot(nodes []cluster.Node, partitions []cluster.Assignment
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	out := Snapshot{
-		Config: t.cfg, Now: now, WarmingUp: t.warmingUp, TotalBytes: t.totalBytes,
+		Config: t.cfg, Now: now, WarmingUp: t.warmingUp, TotalBytes: t.totalBytes, Rivals: t.provenRivals(now),
 		Sessions:     make(map[cluster.NodeID]Session, len(nodes)),
 		Contacts:     make(map[Daemon]Contact, len(t.contacts)),
 		Sizes:        make(map[cluster.PartitionID]cluster.Bytes, min(len(partitions), len(t.sizes))),

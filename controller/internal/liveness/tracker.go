@@ -48,6 +48,8 @@ type termState struct {
 	warmingUp      bool // planning waits for the nodes' first reports
 	sessions       map[cluster.NodeID]*session
 	contacts       map[Daemon]*Contact
+	claims         map[cluster.NodeID]Claim
+	rivals         map[Location]Rival
 	sizes          map[cluster.PartitionID]cluster.Bytes
 	totalBytes     cluster.Bytes
 	changed        map[cluster.PartitionID]struct{} // since the last TakeChanged
@@ -59,6 +61,8 @@ func newTermState(term uint64, now time.Time) termState {
 		term: term, electedAt: now, listeningSince: now, nextRound: now, warmingUp: true,
 		sessions: map[cluster.NodeID]*session{},
 		contacts: map[Daemon]*Contact{},
+		claims:   map[cluster.NodeID]Claim{},
+		rivals:   map[Location]Rival{},
 		sizes:    map[cluster.PartitionID]cluster.Bytes{},
 		changed:  map[cluster.PartitionID]struct{}{},
 		copied:   &copyHistory{origin: now},
@@ -141,6 +145,7 @@ func (t *Tracker) Remove(id cluster.NodeID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.sessions, id)
+	delete(t.claims, id)
 	delete(t.watermarks, id)
 }
 
@@ -159,6 +164,7 @@ func (t *Tracker) Sync(nodes []cluster.Node, now time.Time) {
 		for id := range t.sessions {
 			if _, known := r.Node(id); !known {
 				delete(t.sessions, id)
+				delete(t.claims, id)
 				delete(t.watermarks, id)
 			}
 		}

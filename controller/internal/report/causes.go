@@ -27,6 +27,7 @@ const (
 	causeNoAgents             Cause = "no_agents"
 	causeDiskHigh             Cause = "disk_high"
 	causeNodeRolledBack       Cause = "node_rolled_back"
+	causeNodeConflict         Cause = "node_conflict"
 	causeRejoined             Cause = "rejoined"
 	causeClockSkew            Cause = "clock_skew"
 	causeServiceLost          Cause = "service_lost"

@@ -102,6 +102,7 @@ var manual = map[Cause]struct {
 	causeDiskHigh:             {pageFullDisk, toChanges},
 	causeClockSkew:            {pageNodesAndData, routine},
 	causeNodeRolledBack:       {pageRolledBack, toData},
+	causeNodeConflict:         {"docs/runbooks/cloned-host.md", toData},
 	causeServiceLost:          {"docs/runbooks/lost-database.md", toClients},
 	causeServiceUnreachable:   {"docs/stores.md#what-clients-will-see", toClients},
 	causeWritesLost:           {pageRetainedCopy, toData},

@@ -138,6 +138,7 @@ func Status(in StatusInput) *planev1.GetClusterStatusResponse {
 	s.checkSalvage()
 	s.checkAudits()
 	s.checkColocation()
+	s.checkConflicts()
 	s.checkLiveNodes()
 	s.checkArrivals()
 	s.checkStrays()

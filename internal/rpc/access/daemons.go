@@ -118,23 +118,32 @@ type nodeRequest interface{ GetNodeId() string }
 // actFor returns an error unless the caller may act for the node that a request names.
 func (c *Caller) actFor(req nodeRequest) error {
 	id, host := req.GetNodeId(), suggestedHost(c.cert)
+	// A displaced agent is not at its node's address. Its heartbeat changes nothing, and shows in the status only if it
+	// has a store ID that the cluster knows.
+	if heartbeat, ok := req.(*planev1.HeartbeatRequest); ok && heartbeat.GetDisplacedStoreId() != "" {
+		return nil
+	}
+	address, member := c.guard.Node(cluster.NodeID(id))
 	if register, ok := req.(*planev1.RegisterNodeRequest); ok && register.GetAddress() != "" {
 		host = hostOf(register.GetAddress())
 		if !identifies(c.cert, host, c.list) {
-			return forbidden("the certificate of %s does not name the host of node %s at %s: "+
+			err := forbidden("the certificate of %s does not name the host of node %s at %s: "+
 				"an agent may only act for its own node", c.Name, id, register.GetAddress())
+			err.OwnerAddress = address
+			return err
 		}
 	}
 	if admission, _ := c.list.Grant(cluster.NodeAdmission + id); admits(admission, c.cert) {
 		return nil
 	}
-	address, member := c.guard.Node(cluster.NodeID(id))
 	if member {
 		if identifies(c.cert, hostOf(address), c.list) {
 			return nil
 		}
-		return forbidden("node %s is registered at %s, which the certificate of %s does not name; "+
+		err := forbidden("node %s is registered at %s, which the certificate of %s does not name; "+
 			"if the node has moved, an admin can run: %s", id, address, c.Name, admitCommand(id, host))
+		err.OwnerAddress = address
+		return err
 	}
 	// The heartbeat of a non-member only returns NOT_FOUND, which tells a decommissioned agent to exit.
 	if _, heartbeat := req.(*planev1.HeartbeatRequest); heartbeat || c.onMemberHost() {

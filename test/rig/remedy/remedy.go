@@ -32,6 +32,7 @@ var Exceptions = []Exception{
 	{"backup_failing", "", "", "the fault is in the node's disk or the network; the finding quotes the error"},
 	{"state_rolled_back", "", "cluster snapshot save", "it is the first step of the finding's restore"},
 	{"ca_expiry", "intermediate CA", "", "only its issuer can renew it, with the tools of that PKI"},
+	{"node_conflict", "", "", "only the operator knows which host is the clone, and whether its data is needed"},
 	{"unreachable", "", "", "the fault is in the network, a certificate or a configuration file"},
 	{"disk_stalled disk_error", "", "cluster decommission",
 		"the device needs repair, and a drain cannot run before that; the dry run shows what replacing it takes"},

@@ -102,6 +102,7 @@ func openAgent(c config.Agent, ln net.Listener, creds *mtls.Credentials, log *za
 		FS:        n.disk.FS(life, diskspace.Halting(halted, vfs.Default, c.DataDir)),
 		Room:      n.disk.Check,
 		Pacer:     n.pacer,
+		Identify:  processAt(creds),
 		OpenStore: n.openStores,
 		OnOpened:  n.setRetention,
 
@@ -243,7 +244,7 @@ func (n *agentNode) handler(metrics http.Handler) (http.Handler, error) {
 	mountHealth(mux, n.id, n.agent.Ready)
 	mountCommon(mux, metrics)
 	n.creds.AcceptTokens(guard.Tokens)
-	routes := withControllerHints(n.agent.ControllersAt, compression.Handler(mux))
+	routes := withControllerHints(n.agent.ControllersAt, withProcess(n.agent.Process, compression.Handler(mux)))
 	guarded := failover.OwnClusterOnly(n.agent.ClusterHeader, func(*http.Request) {}, guard.Wrap(known, routes))
 	return boundRequests(known, messageMemory, n.browsers.Wrap(guarded)), nil
 }

@@ -263,6 +263,7 @@ func (n *controllerNode) assemble(backend runningBackend) (*controller.Controlle
 	cfg.Version = buildinfo.Version
 	cfg.Certificate = n.creds.PeerCertificate
 	cfg.Dial = dialer(n.creds, n.clusterHeader, n.addressesFor)
+	cfg.Identify = processAt(n.creds)
 	cfg.CheckDiskSpace = n.disk.Check
 	cfg.DiskHealth = n.health.Report
 	cfg.Ask = func(ctx context.Context, address string) (*planev1.GetControllerStateResponse, error) {
