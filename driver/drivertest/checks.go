@@ -199,6 +199,13 @@ func (t *trial) moveFiles(ctx context.Context, round int) error {
 	}); err != nil {
 		return fmt.Errorf("the copy is refused: %w", err)
 	}
+	if found == 0 && position > 0 {
+		t.warning = fmt.Sprintf("Freeze reported position %d, but Check reports 0, as it would for an empty copy: "+
+			"a move is refused if it omits a file with contents", position)
+		if len(t.files.Omitted) > 0 {
+			t.warning += fmt.Sprintf(", and the driver omits %q", t.files.Omitted)
+		}
+	}
 	if found != position && found > 0 && position > 0 {
 		return fmt.Errorf("the copy ends at position %d, but the freeze reported %d", found, position)
 	}

@@ -48,6 +48,8 @@ type Result struct {
 	Why string
 	// LeftOut reports that the check was skipped.
 	LeftOut bool
+	// Warning describes a weakness that does not fail the check. It is usually empty.
+	Warning string
 }
 
 // Failed reports whether the check ran and failed.
@@ -135,6 +137,7 @@ func Run(ctx context.Context, s Subject, report func(Result)) (failed int, err e
 		if ctx.Err() != nil {
 			return failed, ctx.Err()
 		}
+		r.Warning, t.warning = t.warning, ""
 		var out skipped
 		var stop fatal
 		switch {

@@ -102,6 +102,9 @@ func (n *notes) Freeze(context.Context, driver.Partition) (uint64, error) {
 		n.frozen = time.Now()
 	}
 	n.state = "frozen"
+	if n.flaw == "checks no position" {
+		return uint64(n.writes), nil
+	}
 	return 0, nil
 }
 
@@ -239,8 +242,8 @@ func try(t *testing.T, flaw string) (failed []string) {
 		if r.Failed() {
 			failed = append(failed, r.Check+": "+r.Problem)
 		}
-		if r.LeftOut && flaw == "" {
-			t.Errorf("%s: %s", r.Check, r.Problem)
+		if (r.LeftOut || r.Warning != "") && flaw == "" {
+			t.Errorf("%+v", r)
 		}
 	})
 	if err != nil || count != len(failed) {
@@ -283,5 +286,16 @@ func TestEachFlawIsFound(t *testing.T) {
 				t.Errorf("want %q, failed: %s", want, failed)
 			}
 		})
+	}
+}
+
+func TestACheckWithoutAPositionIsAWarning(t *testing.T) {
+	t.Parallel()
+	n := &notes{flaw: "checks no position"}
+	s := drivertest.Subject{Driver: n, Dir: t.TempDir(), Write: n.write, Read: n.read}
+	var warnings string
+	failed, err := drivertest.Run(t.Context(), s, func(r drivertest.Result) { warnings += r.Warning })
+	if err != nil || failed > 0 || strings.Count(warnings, "Check reports 0") != 1 {
+		t.Errorf("%d checks failed, with the warnings %q: %v", failed, warnings, err)
 	}
 }

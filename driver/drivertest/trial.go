@@ -40,6 +40,8 @@ type trial struct {
 	latency time.Duration
 	// acked are the keys whose writes were acknowledged.
 	acked []string
+	// warning becomes the Result.Warning of the running check.
+	warning string
 }
 
 // inOrder runs the steps until one fails.

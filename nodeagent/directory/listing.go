@@ -33,6 +33,8 @@ type listing struct {
 	// nodes are in walk order. Those that have not changed are shared with the previous listing.
 	nodes []*node
 	tree  treeFiles
+	// skipped holds the topmost paths that the driver omits. It is set only in a freeze.
+	skipped []string
 	// footprint counts the entries that the scan has visited.
 	footprint footprint
 }
@@ -71,7 +73,7 @@ func (l *listing) scan(previous []*node) error {
 	}
 	var unread []unreadFile
 	var parents ancestry
-	err = walk(l.dir, l.use, func(path string, info fstree.Info) error {
+	err = fstree.Walk(l.dir, l.omit(), func(path string, info fstree.Info) error {
 		if !parents.includeParentOf(path) {
 			// The parent was removed or replaced after its entries had been read.
 			return l.unlessVanished(&fs.PathError{Op: "list", Path: path, Err: fs.ErrNotExist})
@@ -151,6 +153,9 @@ func (l *listing) manifest(r record, confirmed map[string]store.File, incrementa
 	t.Scope, t.Replaced = &treeScope{Omitted: l.use.Omitted, Allocations: true}, r.Replaced
 	if l.frozen {
 		t.StopWarning = r.StopWarning
+	}
+	if l.frozen && r.Position > 0 {
+		t.Scope.Unsent = l.unsent()
 	}
 	var reread int64
 	for i, n := range l.nodes {

@@ -91,9 +91,8 @@ func (st *staging) Install(pending store.Pending) error {
 	if err != nil {
 		return fmt.Errorf("the store rejected the copy of partition %s: %w", p, err)
 	}
-	if position != r.Position && position > 0 && r.Position > 0 {
-		return cluster.Errorf(cluster.ReasonCorrupt,
-			"the copy of partition %s ends at position %d, but its source at %d", p, position, r.Position)
+	if err := st.checkPosition(ctx, *r, position); err != nil {
+		return err
 	}
 	s.saveReport(sl, *r)
 	// Fence the copy: the source owns the partition until the flip.

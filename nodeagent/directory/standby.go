@@ -42,6 +42,8 @@ type standby struct {
 	measured bool
 	// comparable means that the standby has been ready since the last comparison that failed.
 	comparable bool
+	// position is the last one that the standby reported while it was ready.
+	position uint64
 }
 
 func (sb *standby) record() record {
@@ -111,6 +113,7 @@ func (s *Store) TendStandby(
 	}
 	sb.comparable = sb.comparable || status.Ready
 	if status.Ready {
+		sb.position = status.Position
 		err = markReady(s.root.activeDir(p))
 	}
 	return store.StandbyStatus{Ready: status.Ready, Position: status.Position}, err
@@ -292,6 +295,10 @@ func (s *Store) ProveStandby(
 	sb := sl.standby.Load()
 	if sb == nil || sb.Move != move || sb.detached {
 		return cluster.NotFound("partition %s has no standby of move %d", p, move)
+	}
+	if final.Position == 0 && sb.position > 0 { // any standby would satisfy a zero position
+		return fmt.Errorf("the driver's Cutover of %s reported no position, but the standby has reached %d",
+			sb.Name, sb.position)
 	}
 	sb.detached = true
 	ctx, done := sl.calls.during(ctx, move)

@@ -46,6 +46,9 @@ type tree struct {
 // treeScope says what a tree leaves out.
 type treeScope struct {
 	Omitted []string `json:"omitted,omitempty"`
+	// Unsent names a few of the omitted files that have contents, and is empty if there are none. It is nil unless a
+	// freeze has reported a position, and from older sources.
+	Unsent []string `json:"unsent,omitzero"`
 	// Allocations means that the entries with a modification time have their Allocation.
 	Allocations bool `json:"allocations,omitempty"`
 	// Changed and Report are set only in an arrival. See changedName and reportName.

@@ -145,6 +145,9 @@ func (a *app) showCheck(r drivertest.Result) {
 	default:
 		cmdline.Fprintf(a.stdout, "ok         %s\n", r.Check)
 	}
+	if r.Warning != "" {
+		cmdline.Fprintf(a.stdout, "           warning: %s\n", r.Warning)
+	}
 }
 
 // directory returns an empty directory for the test, and a function that cleans it up.
