@@ -165,7 +165,7 @@ type Agent struct {
 		// snapshotApplied is like synced, but stays false if the controllers' snapshot was rejected.
 		snapshotApplied bool
 		nearlyFull      bool
-		skewed          bool // the clock differs from the leader's
+		skewed          bool // the clock is outvoted, or the vote is tied
 		lineage         lineage.Memory
 		// formerTopics holds the last records of topics that have left the view, while copies of them remain.
 		formerTopics map[cluster.TopicID]cluster.Topic

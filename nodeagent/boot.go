@@ -41,7 +41,7 @@ func (a *Agent) loadCache() error {
 	}
 	a.observeDrainLocked()
 	a.mu.Unlock()
-	return nil
+	return a.loadAgreedTime()
 }
 
 // boot applies the cached view, so that owned partitions without an outbound marker can be served without controllers.

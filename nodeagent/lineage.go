@@ -141,7 +141,7 @@ func (a *Agent) checkRetention(m measurement) {
 	used := m.diskTotal - min(m.diskFree, m.diskTotal)
 	full = full || m.diskTotal > 0 &&
 		float64(used)/float64(m.diskTotal)*100 >= float64(a.mu.view.Settings.HighDiskPercent)
-	skewed := a.session.clock.skew() != 0
+	skewed := a.session.clock.knowledge().Disputed(ownClock())
 	changed := full != a.mu.nearlyFull || skewed != a.mu.skewed
 	a.mu.nearlyFull, a.mu.skewed = full, skewed
 	a.configurePacingLocked()

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -468,11 +469,12 @@ func (s *session) heartbeat(ctx context.Context, inc cluster.Incarnation, sent t
 	req.Process = s.process
 	req.ClusterId = string(clusterID)
 	req.Address = s.cfg.AdvertiseAddress()
+	req.Time = timestamppb.New(ownClock().Wall)
 	res, err := s.send(ctx, s.heartbeatTimeout(), req)
 	if err != nil {
 		return err
 	}
-	s.clock.observe(res.GetTime())
+	s.clock.observeResponse(res)
 	s.mu.Lock()
 	s.mu.ttl = res.GetLeaseTtl().AsDuration()
 	if !s.mu.lease.valid(s.now()) {

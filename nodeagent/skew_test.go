@@ -29,3 +29,25 @@ func TestI9RecordsExpireOnlyByAConfirmedClock(t *testing.T) {
 		}
 	}
 }
+
+func TestI9TheAgreedTimeSurvivesARestart(t *testing.T) {
+	db := newSessionRig(t).session.db
+	start := func() *Agent {
+		a := &Agent{db: db, session: &session{}}
+		a.mu.view = NewView()
+		if err := a.loadAgreedTime(); err != nil {
+			t.Fatal(err)
+		}
+		return a
+	}
+	for _, ahead := range []time.Duration{time.Hour, -time.Hour} {
+		a := start()
+		a.session.clock.observe(timestamppb.New(time.Now().Add(ahead)))
+		a.saveAgreedTime()
+		a = start()
+		expiry, record := time.Until(a.ExpiryTime()).Round(time.Hour), time.Until(a.RecordTime()).Round(time.Hour)
+		if expiry != min(ahead, 0) || record != max(ahead, 0) || a.MayExpire() {
+			t.Errorf("%s: expires by %s, stamps with %s, may expire: %t", ahead, expiry, record, a.MayExpire())
+		}
+	}
+}

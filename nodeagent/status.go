@@ -107,6 +107,7 @@ func (a *Agent) checkPartitions(ctx context.Context) {
 			}
 			a.recordOfflineStart()
 			a.recordBoot()
+			a.saveAgreedTime()
 			a.rollback.finish()
 			return health.Unreported, err
 		})

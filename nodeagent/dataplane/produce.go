@@ -60,7 +60,7 @@ func (s *Service) Accepting() bool { return s.accepting.Load() > 0 }
 
 // produce accepts records and reports whether any of them were queued.
 func (s *Service) produce(ctx context.Context, req *nodev1.ProduceRequest) (queued bool, err error) {
-	now := s.deps.Now().UnixMilli()
+	now := s.deps.RecordClock().UnixMilli()
 	records := make([]store.Record, len(req.GetRecords()))
 	for i, r := range req.GetRecords() {
 		records[i] = store.Record{Time: now, Key: r.GetKey(), Value: r.GetValue()}

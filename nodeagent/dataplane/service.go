@@ -45,8 +45,10 @@ type Deps struct {
 	// is "http" or "https".
 	HTTPClient, WaitingClient connecthttp.HTTPClient
 	Scheme                    string
-	// Now is the clock of reservations, deliveries and record times; nil is time.Now.
+	// Now is the clock of reservations and deliveries; nil is time.Now.
 	Now func() time.Time
+	// RecordClock provides the times of new records; nil is Now.
+	RecordClock func() time.Time
 	// Store holds the Logs, and is used to verify and repair them. May be nil: both are then refused.
 	Store *partitionlog.Store
 	// ConfirmOpened reports whether the controllers confirm that this node owns a partition and has opened it before.
@@ -129,6 +131,9 @@ func New(cfg Config, deps Deps) (*Service, error) {
 	leaseNow := deps.Now
 	if deps.Now == nil {
 		deps.Now, leaseNow = time.Now, new(hostclock.Clock).Now
+	}
+	if deps.RecordClock == nil {
+		deps.RecordClock = deps.Now
 	}
 	in, err := openIngress(deps.DB, deps.Prefix, cfg)
 	if err != nil {

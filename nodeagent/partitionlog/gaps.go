@@ -92,7 +92,7 @@ func (l *Log) noteLost(lost cluster.OffsetRanges) {
 	if len(lost) == 0 {
 		return
 	}
-	now := l.store.opts.Clock().UnixMilli()
+	now := l.store.opts.RecordClock().UnixMilli()
 	seq := l.changedState(func() {
 		for _, g := range l.view.segs {
 			x, _ := l.extentLocked(g)
@@ -120,7 +120,7 @@ func (l *Log) NoteGaps(records []store.Record) error {
 }
 
 func (l *Log) saveGaps(records []store.Record) error {
-	now := l.store.opts.Clock().UnixMilli()
+	now := l.store.opts.RecordClock().UnixMilli()
 	return l.save(l.changedState(func() {
 		var runs cluster.OffsetRanges
 		for i, r := range records {

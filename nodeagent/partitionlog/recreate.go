@@ -33,7 +33,7 @@ func (s *Store) Recreate(p cluster.PartitionID, history uint64, o RepairOptions)
 		return Repaired{}, err
 	}
 	// The old log's end is unknown. The current time in microseconds is higher, even if the log was recreated before.
-	start := cluster.Offset(s.opts.Clock().UnixMicro())
+	start := cluster.Offset(s.opts.RecordClock().UnixMicro())
 	result := Repaired{Damage: []Damage{d}, Lost: cluster.OffsetRanges{{To: start}}, Estimated: true, StateLost: true}
 	if o.DryRun {
 		return result, nil

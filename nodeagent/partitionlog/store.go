@@ -30,6 +30,9 @@ type Options struct {
 	Lease store.LeaseCheck
 	// Clock provides the time for retention. Nil means time.Now.
 	Clock store.Clock
+	// RecordClock is the clock of new records, which may be later than Clock while the time is in doubt. Nil means
+	// Clock.
+	RecordClock store.Clock
 	// MayExpire is asked before records are deleted by their age, after Clock was read. Nil means always.
 	MayExpire func() bool
 	// SegmentBytes is the size at which a new segment is started. A segment can exceed it by one batch of appends. Zero
@@ -190,6 +193,9 @@ func Open(opts Options) (*Store, error) {
 	}
 	if opts.Clock == nil {
 		opts.Clock = time.Now
+	}
+	if opts.RecordClock == nil {
+		opts.RecordClock = opts.Clock
 	}
 	opts.SegmentBytes = cmp.Or(opts.SegmentBytes, defaultSegmentBytes)
 	opts.RetentionInterval = cmp.Or(opts.RetentionInterval, defaultRetentionInterval)

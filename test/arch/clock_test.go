@@ -46,9 +46,10 @@ var wallUses = map[string][]string{
 	// compared with record times
 	"nodeagent/dataplane/reset.go":   {"AsTime", "UnixMilli"},
 	"nodeagent/directory/arrival.go": {"Unix"}, // a file's time
-	// compares the wall clock with the leader's
-	"nodeagent/skew.go": {"Round", "AsTime"},
-	"controller/internal/report/status_retention.go": {"Round"}, // of a duration
+	// compares the wall clock with those of other hosts
+	"nodeagent/skew.go":                           {"UnixMilli", "AsTime"},
+	"controller/internal/liveness/clocks.go":      {"AsTime"},
+	"controller/internal/report/status_clocks.go": {"Round", "UTC"}, // displayed
 	// compared with record times
 	"nodeagent/partitionlog/audit_source.go": {"UnixMilli"},
 	"nodeagent/directory/baseline.go":        {"Unix"}, // a file's time

@@ -25,6 +25,7 @@ const (
 var allowed = map[string][]string{
 	// Shared types and leaf packages.
 	"internal/cluster":           {},
+	"internal/clocks":            {},
 	"internal/cmdline":           {},
 	"internal/faults":            {},
 	"internal/lineage":           {"internal/cluster"},
@@ -116,7 +117,8 @@ var allowed = map[string][]string{
 	"nodeagent/dataplane": {"internal/extension", "internal/rpc/peercache",
 		"internal/health", "internal/cluster", "internal/rpc/budget", "internal/rpc/dial", "internal/faults",
 		"internal/rpc/frames", "internal/host/hostclock", "nodeagent/partitionlog", "transfer/store", nodev1, nodeRPC},
-	"nodeagent": {"internal/listen", "internal/host/storedirs", "internal/gate", "internal/host/kept",
+	"nodeagent": {"internal/clocks", "internal/listen",
+		"internal/host/storedirs", "internal/gate", "internal/host/kept",
 		"internal/extension", "internal/errtext",
 		"internal/rpc/compression",
 		"internal/lineage", "internal/host/diskspace", "internal/rpc/access", "internal/health",
@@ -127,7 +129,7 @@ var allowed = map[string][]string{
 
 	// The leader's view, and pure functions over it.
 	"controller/internal/liveness": {"internal/cluster", "internal/health", "internal/rpc/wire", "fsm",
-		"internal/leaving", storagev1, planev1},
+		"internal/clocks", "internal/faults", "internal/leaving", storagev1, planev1},
 	"controller/internal/snapshot": {"internal/cluster", "controller/internal/liveness", "internal/rpc/wire",
 		"internal/copies", "consensus", "fsm", "planner", planev1},
 	"controller/internal/backupplan": {"internal/cluster"},
@@ -137,6 +139,7 @@ var allowed = map[string][]string{
 		"controller/internal/liveness", "internal/copies", "internal/health", "internal/rpc/wire", planev1,
 		"internal/reporttext"},
 	"controller/internal/report": {"internal/cluster", "controller/internal/drain", "controller/internal/liveness",
+		"internal/clocks",
 		"controller/internal/snapshot", "internal/health", "internal/rpc/wire", "consensus", "planner", planev1,
 		"internal/copies", "controller/internal/backupplan", "internal/reporttext", "internal/leaving"},
 

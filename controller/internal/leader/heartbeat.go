@@ -12,6 +12,7 @@ import (
 	"github.com/naradctl/naradctl-plane/controller/internal/report"
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/faults"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -86,7 +87,8 @@ func (s *AgentService) Heartbeat(
 		ResendDeletions: !s.recordDeletions(ctx, req),
 		Revision:        uint64(beat.Revision),
 		FeatureLevel:    uint32(s.Level()),
-		Time:            timestamppb.New(s.now()),
+		Time:            timestamppb.New(faults.Wall(s.now())),
+		ClockVote:       s.clockVote(),
 	}, nil
 }
 
@@ -109,6 +111,20 @@ func (s *AgentService) notAMember(id cluster.NodeID, drain cluster.Revision) err
 		return err.By("no completed decommission is recorded")
 	}
 	return err
+}
+
+// clockVote returns the current vote of the hosts' clocks.
+func (s *AgentService) clockVote() *planev1.ClockVote {
+	now := s.now()
+	switch v := s.live.Clocks(s.cfg.Name, now); {
+	case v.Agreed.Known():
+		return &planev1.ClockVote{Agreed: timestamppb.New(v.Agreed.At(now))}
+	case v.Tied():
+		return &planev1.ClockVote{
+			Earliest: timestamppb.New(v.Earliest.At(now)), Latest: timestamppb.New(v.Latest.At(now)),
+		}
+	}
+	return &planev1.ClockVote{}
 }
 
 // recordAgentLabels replicates the labels in a heartbeat if they have changed. A failure does not fail the heartbeat;

@@ -43,6 +43,7 @@ func (s *StatusService) GetClusterStatus(
 // statusInput reads what the status and the leader's gauges are derived from.
 func (s *StatusService) statusInput(problems map[consensus.ID][]string, leading bool) report.StatusInput {
 	in := report.StatusInput{ControllerProblems: problems, Leading: leading}
+	in.Clocks = s.live.Clocks(s.cfg.Name, s.now())
 	in.Unreached = s.arrivals.problems()
 	in.AccessWarnings = s.access.accessWarnings()
 	in.Backups, in.Recovery = s.backups.status(), fsm.Get(s.machine, fsm.Reader.Recovery)

@@ -66,6 +66,7 @@ func (t *Tracker) Renew(h Heartbeat, now time.Time) (Renewal, error) {
 	before := s.Session
 	t.markMovesChanged(s)
 	s.trackCoverage(h)
+	s.trackClock(h)
 	t.copied.observe(s.Report, h.Request, s.reportedAt, now)
 	s.record(h.Request, now)
 	s.previousRevision, s.revision = s.revision, h.Revision

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/naradctl/naradctl-plane/internal/clocks"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -63,6 +64,7 @@ type session struct {
 	deathProposed  bool
 	uncoveredSince time.Time // see trackCoverage
 	orders         []order
+	clock          clocks.Reading
 }
 
 func newSession(n cluster.Node, now time.Time) *session {

@@ -54,6 +54,7 @@ type termState struct {
 	totalBytes     cluster.Bytes
 	changed        map[cluster.PartitionID]struct{} // since the last TakeChanged
 	copied         *copyHistory
+	counted        Clocks
 }
 
 func newTermState(term uint64, now time.Time) termState {
@@ -186,6 +187,8 @@ func (t *Tracker) observe(n cluster.Node, now time.Time) *session {
 		next.joinedAt = s.joinedAt
 		if s.dead {
 			next.joinedAt = now
+		} else {
+			next.clock = s.clock // a restart must not hand the vote to the other hosts
 		}
 		next.orders = s.inheritOrders()
 		t.markMovesChanged(s)

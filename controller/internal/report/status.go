@@ -11,6 +11,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/consensus"
 	"github.com/naradctl/naradctl-plane/controller/internal/backupplan"
+	"github.com/naradctl/naradctl-plane/controller/internal/liveness"
 	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
@@ -45,6 +46,8 @@ type StatusInput struct {
 	ControllerProblems map[consensus.ID][]string
 	// RolledBack explains why the controllers' state is known to be outdated. It is normally empty.
 	RolledBack string
+	// Clocks is the vote of the hosts' clocks.
+	Clocks liveness.Clocks
 	// AccessWarnings describe weaknesses of access control. They do not change the verdict.
 	AccessWarnings []string
 	// Backups tells whether another host has a backup, and Recovery what a restore has left to do.

@@ -171,9 +171,9 @@ func (s status) checkLiveNodes() {
 		s.noteForeignFiles(n, s.Live.Sessions[n.ID].Report)
 		s.checkCopies(n)
 		s.checkSpareCopies(n)
-		s.checkClock(n, s.Live.Sessions[n.ID].Report)
 		s.checkRetention(n, s.Live.Sessions[n.ID].Report)
 	}
+	s.checkClocks()
 	s.checkSuspendedRetention()
 	s.checkUndelivered()
 }

@@ -2,33 +2,12 @@ package report
 
 import (
 	"fmt"
-	"time"
 
 	"github.com/dustin/go-humanize/english"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
-
-// checkClock reports a node whose clock differs from the leader's.
-func (s status) checkClock(n cluster.Node, r *planev1.HeartbeatRequest) {
-	if r.GetClockSkew() == nil {
-		return
-	}
-	skew, direction := r.GetClockSkew().AsDuration(), "ahead of"
-	if skew < 0 {
-		direction = "behind"
-	}
-	f := s.add(degraded, causeClockSkew, synchronizeClock(n), "the clock of node %s is %s %s the leader's, so its "+
-		"retention is suspended: correct the clock of whichever host is wrong",
-		n.ID, skew.Abs().Round(time.Minute), direction)
-	f.Node = string(n.ID)
-}
-
-func synchronizeClock(n cluster.Node) cmdline.Command {
-	return onHost(n.Address, cmdline.New("timedatectl", "set-ntp", "true"))
-}
 
 // checkRetention reports a node that expires records although it cannot confirm their retention.
 func (s status) checkRetention(n cluster.Node, r *planev1.HeartbeatRequest) {
@@ -37,8 +16,8 @@ func (s status) checkRetention(n cluster.Node, r *planev1.HeartbeatRequest) {
 		return
 	}
 	next, remedy := restartAgent(n), "check that its agent reaches the controllers"
-	if r.GetClockSkew() != nil {
-		next, remedy = synchronizeClock(n), "correct its clock"
+	if r.GetClockSkew() != nil || s.Clocks.Tied() {
+		next, remedy = synchronizeClock(n.Address), "correct the wrong clock"
 	} else if id := s.firstUnclaimed(); id != "" {
 		next = startUnclaimedAgents(s.Cluster)
 		remedy = fmt.Sprintf("start node %s, which may know a longer retention; if its host is gone, run %q",

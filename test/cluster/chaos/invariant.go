@@ -135,7 +135,7 @@ func (s sample) recovered(f *planev1.StatusFinding) bool {
 		return false // it lasts until the data is discarded
 	}
 	if f.GetCause() == "clock_skew" && len(s.faulty) > 0 {
-		return false // the wrong clock may be the leader's, which the finding does not name
+		return false // the finding of a tie may not name every host
 	}
 	if slices.ContainsFunc(subjects(f.GetText()), func(name string) bool { return slices.Contains(s.faulty, name) }) {
 		return false

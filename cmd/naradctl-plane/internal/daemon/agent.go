@@ -166,6 +166,7 @@ func (n *agentNode) openPlane(c config.Agent) error {
 		Self:           cluster.NodeID(c.NodeID),
 		LeaseTTL:       n.agent.LeaseTTL,
 		AcceptsProduce: n.agent.AcceptsProduce,
+		RecordClock:    n.agent.RecordTime,
 		BeforeWrite:    n.agent.BeforeWrite,
 		Allow:          access.Topic,
 		DiskFree:       func() (cluster.Bytes, error) { return n.disk.Space().Free, nil },

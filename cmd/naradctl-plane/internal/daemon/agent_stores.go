@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
@@ -18,7 +19,6 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/drivers"
 	"github.com/naradctl/naradctl-plane/internal/drivers/builtin"
 	"github.com/naradctl/naradctl-plane/internal/drivers/contract"
-	"github.com/naradctl/naradctl-plane/internal/faults"
 	"github.com/naradctl/naradctl-plane/internal/gate"
 	"github.com/naradctl/naradctl-plane/internal/host/storedirs"
 	"github.com/naradctl/naradctl-plane/internal/host/treeaudit"
@@ -83,7 +83,8 @@ func (n *agentNode) openLogStore(lease store.LeaseCheck) (*partitionlog.Store, e
 		Lease:         lease,
 		SegmentBytes:  cluster.Bytes(n.cfg.SegmentBytes),
 		Room:          n.disk.Check,
-		Clock:         faults.Now,
+		Clock:         func() time.Time { return n.agent.ExpiryTime() },
+		RecordClock:   func() time.Time { return n.agent.RecordTime() },
 		MayExpire:     func() bool { return n.agent.MayExpire() }, // no log is open before n.agent is set
 		ExpireGroups:  n.cfg.ExpireGroupsAfter,
 		Follows:       n.router.Follows,

@@ -1,0 +1,98 @@
+package liveness
+
+import (
+	"net"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/fsm"
+	"github.com/naradctl/naradctl-plane/internal/clocks"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/faults"
+)
+
+const (
+	// skewLevel is the first cluster.AgentLevel that compares its clock with the leader's.
+	skewLevel = 5
+	// nodesPerMillisecond spaces out the counts of a large cluster, because each count visits all nodes.
+	nodesPerMillisecond = 10
+)
+
+// Clocks is an immutable count of the hosts' clocks.
+type Clocks struct {
+	clocks.Vote
+	At time.Time
+	// Leader is the leader's clock, and Nodes has the clocks of the live nodes that have reported one.
+	Leader DaemonClock
+	Nodes  []DaemonClock
+}
+
+// DaemonClock is a daemon's ballot.
+type DaemonClock struct {
+	clocks.Ballot
+	Name, Address string
+}
+
+// Clocks counts the clocks of the leader and the nodes. Dead nodes abstain. For DeadAfter after the leader has begun to
+// listen, all known nodes are awaited, including dead ones: after a power cut, they may just be slower to boot.
+func (t *Tracker) Clocks(leader cluster.ControllerName, now time.Time) Clocks {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if now.Sub(t.counted.At).Abs() < time.Duration(len(t.sessions)/nodesPerMillisecond)*time.Millisecond {
+		return t.counted
+	}
+	out := Clocks{At: now, Leader: DaemonClock{Name: string(leader)}}
+	for _, c := range fsm.Get(t.machine, fsm.Reader.Controllers) {
+		if c.Name == leader {
+			out.Leader.Address = c.Address
+		}
+	}
+	out.Leader.Host = clockHost(out.Leader.Address)
+	out.Leader.Clock = clocks.Reading{Wall: faults.Wall(now), Taken: now}
+	nodes := fsm.Get(t.machine, fsm.Reader.Nodes)
+	leaderHosts := map[string]bool{} // the leader's host may have several addresses
+	for _, n := range nodes {
+		if n.Hosts(leader, out.Leader.Address) {
+			leaderHosts[clockHost(n.Address)] = true
+		}
+	}
+	ballots := []clocks.Ballot{out.Leader.Ballot}
+	for _, n := range nodes {
+		b := clocks.Ballot{Host: clockHost(n.Address)}
+		if leaderHosts[b.Host] {
+			b.Host = out.Leader.Host
+		}
+		if clock := t.session(n.ID).clock; clock.Known() && n.Status == cluster.NodeAlive {
+			b.Clock = clock
+			out.Nodes = append(out.Nodes, DaemonClock{b, string(n.ID), n.Address})
+		}
+		if b.Clock.Known() || now.Sub(t.listeningSince) < t.cfg.DeadAfter {
+			ballots = append(ballots, b)
+		}
+	}
+	out.Vote = clocks.Count(ballots, now)
+	t.counted = out
+	return out
+}
+
+// clockHost identifies the host of an address. As in cluster.Node.Hosts, each daemon of a local cluster stands for a
+// host of its own.
+func clockHost(address string) string {
+	switch host, _, _ := net.SplitHostPort(address); host {
+	case "", "localhost", "127.0.0.1", "::1":
+		return address
+	default:
+		return host
+	}
+}
+
+// trackClock records the node's clock. It must precede record.
+func (s *session) trackClock(h Heartbeat) {
+	switch req := h.Request; {
+	case req.GetTime() != nil:
+		s.clock = clocks.Reading{Wall: req.GetTime().AsTime(), Taken: h.Arrived}
+	case req.GetLevel() >= skewLevel && s.Reported():
+		// An older agent reports only its difference from the time in the previous response.
+		wall := faults.Wall(s.reportedAt).Add(req.GetClockSkew().AsDuration())
+		s.clock = clocks.Reading{Wall: wall, Taken: s.reportedAt}
+	}
+}
