@@ -34,6 +34,8 @@ var wallUses = map[string][]string{
 	"nodeagent/partitionlog/preview.go":    {"UnixMilli"}, // compared with record times
 	"nodeagent/partitionlog/unserved.go":   {"UnixMilli"}, // the same
 	"internal/rpc/wire/wire.go":            {"AsTime"},    // stored timestamps
+	// validates a grant's expiry date
+	"controller/internal/leader/access.go": {"Unix"},
 	// displayed age of a copy
 	"nodeagent/ctime_linux.go":     {"Unix"},
 	"nodeagent/dataplane/owned.go": {"UnixMilli"},           // a record's time

@@ -61,7 +61,8 @@ func dialer(
 			expiry.Issuer = issuer
 		}
 		if stray := failover.StrayOf(resp); stray != nil && d.Node != "" {
-			return cluster.Expiry{}, stray // unlike a controller, an agent never founds a cluster: the address is reused
+			// Unlike a controller, an agent never founds a cluster, so the address must have been reused.
+			return cluster.Expiry{}, stray
 		}
 		return expiry, cmp.Or(obstacleOf(resp), identify(resp, d))
 	}
