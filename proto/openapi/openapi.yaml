@@ -3503,7 +3503,7 @@ components:
                     type: string
                     description: |-
                         The reason, which is also the label of naradplane_drain_blocked: owner_dead, no_receivers, no_space, paused,
-                         move_blocked, move_retrying, owned, inbound, unopened, not_salvaged, node_dead, not_reported, ingress,
+                         move_blocked, move_retrying, owned, inbound, unopened, not_salvaged, node_dead, not_reported, ingress, missing_store,
                          accepts_records, quarantine, owner_unconfirmed, no_statement, disk_failing, unopened_store, voter_guard or other.
                 text:
                     type: string

@@ -1193,7 +1193,7 @@ type DrainBlocker struct {
 	// Absent when it is not about one partition.
 	Partition *Partition `protobuf:"bytes,1,opt,name=partition,proto3" json:"partition,omitempty"`
 	// The reason, which is also the label of naradplane_drain_blocked: owner_dead, no_receivers, no_space, paused,
-	// move_blocked, move_retrying, owned, inbound, unopened, not_salvaged, node_dead, not_reported, ingress,
+	// move_blocked, move_retrying, owned, inbound, unopened, not_salvaged, node_dead, not_reported, ingress, missing_store,
 	// accepts_records, quarantine, owner_unconfirmed, no_statement, disk_failing, unopened_store, voter_guard or other.
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	Text   string `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`
