@@ -93,8 +93,8 @@ type Driver struct {
 	raftApplied atomic.Uint64
 	// snapshotIndex is the index of the last snapshot that raft has accepted, which may not be installed yet.
 	snapshotIndex atomic.Uint64
-	// taken holds the work that Step has taken from raft, until Ready returns it.
-	taken []Work
+	// taken holds the work that Step has taken from raft, until Ready returns it. The pointer keeps Driver comparable.
+	taken *[]Work
 	// quiet counts the ticks since the last message from a peer. election is the election timeout in ticks.
 	quiet, election int
 }
@@ -102,6 +102,7 @@ type Driver struct {
 // NewDriver returns a Driver that resumes from the given log and state machine.
 func NewDriver(cfg DriverConfig) (*Driver, error) {
 	d := &Driver{id: cfg.ID, log: cfg.Log, sm: cfg.StateMachine, incoming: cfg.Incoming, election: cfg.ElectionTicks}
+	d.taken = new([]Work)
 	members := emptyMembership(cfg.ClusterID)
 	if raw := cfg.StateMachine.Metadata(); raw != nil {
 		var err error
@@ -175,7 +176,7 @@ func (d *Driver) Step(m *raftpb.Message) error {
 	}
 	if m.GetType() == raftpb.MsgSnap && d.rn.HasReady() {
 		// Only raft's output shows whether the snapshot was accepted, and Applied may be called before the next Ready.
-		d.taken = append(d.taken, d.takeWork())
+		*d.taken = append(*d.taken, d.takeWork())
 	}
 	return nil
 }
@@ -257,9 +258,9 @@ func (d *Driver) OwnTermApplied() bool { return d.termApplied == d.rn.BasicStatu
 
 // Ready returns the next work, or false when there is none.
 func (d *Driver) Ready() (Work, bool) {
-	if len(d.taken) > 0 {
-		w := d.taken[0]
-		d.taken = slices.Delete(d.taken, 0, 1)
+	if taken := *d.taken; len(taken) > 0 {
+		w := taken[0]
+		*d.taken = slices.Delete(taken, 0, 1)
 		return w, true
 	}
 	if !d.rn.HasReady() {
