@@ -16,9 +16,6 @@ func Hit(Event) error { return nil }
 // Wall returns the wall clock reading of now.
 func Wall(now time.Time) time.Time { return now.Round(0) }
 
-// Now is time.Now in this binary.
-func Now() time.Time { return time.Now() }
-
 // Timeout returns d in this binary.
 func Timeout(d time.Duration) time.Duration { return d }
 

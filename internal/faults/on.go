@@ -117,7 +117,7 @@ func record(path string, e Event) error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
-// wallStep is the offset of Now, in seconds.
+// wallStep is the offset of Wall, in seconds.
 var wallStep atomic.Int64
 
 // patchedClock is set by test/cluster/chaos/clock.sh, which links a time.Now that adds wallStepSeconds to the wall
@@ -133,9 +133,6 @@ func Wall(now time.Time) time.Time {
 	}
 	return now.Round(0).Add(time.Duration(wallStepSeconds()) * time.Second)
 }
-
-// Now returns Wall of the current time.
-func Now() time.Time { return Wall(time.Now()) }
 
 // Timeout returns d, unless a test has extended it with EnvPatient.
 func Timeout(d time.Duration) time.Duration {
