@@ -195,7 +195,7 @@ func (r *run) onDisk() (move.Started, error) {
 		return move.Started{}, r.checkListed()
 	}
 	if c.Pending != nil {
-		return move.Started{Installed: true, Handoff: c.Pending.Handoff}, nil
+		return move.Started{Installed: true, Handoff: c.Pending.Handoff, Unchecked: c.Unchecked}, nil
 	}
 	return move.Started{Confirmed: true}, nil
 }

@@ -39,7 +39,8 @@ func TestI5AZeroPositionNeedsACompleteCopy(t *testing.T) {
 			must.OK(t, src.Freeze(t.Context(), part, token(1)))
 			m, err := src.IncrementalManifest(part, nil)
 			must.OK(t, err)
-			st, err := open(t, t.TempDir(), positionless{newNotes()}).Stage(t.Context(), part, 9)
+			dir := t.TempDir()
+			st, err := open(t, dir, positionless{newNotes()}).Stage(t.Context(), part, 9)
 			must.OK(t, err)
 			defer st.Close()
 			pull(t, src, st, m)
@@ -51,6 +52,7 @@ func TestI5AZeroPositionNeedsACompleteCopy(t *testing.T) {
 			pending := store.Pending{MoveID: 9, Handoff: 1}
 			if c.refusal == "" {
 				must.OK(t, st.Install(pending))
+				wantUnchecked(t, dir, false)
 				return
 			}
 			for range 2 {
@@ -58,7 +60,17 @@ func TestI5AZeroPositionNeedsACompleteCopy(t *testing.T) {
 					t.Fatalf("got %v, want a refusal with %q", err, c.refusal)
 				}
 			}
+			wantUnchecked(t, dir, true)
 		})
+	}
+}
+
+// wantUnchecked loads the store in dir as after a crash, and checks how it lists its only copy.
+func wantUnchecked(t *testing.T, dir string, want bool) {
+	t.Helper()
+	listed, err := open(t, dir, newNotes()).CopiesOf(part)
+	if err != nil || len(listed) != 1 || listed[0].Unchecked != want {
+		t.Errorf("got %+v, %v, want one copy whose Unchecked is %t", listed, err, want)
 	}
 }
 

@@ -30,6 +30,8 @@ type record struct {
 	Name string `json:"name,omitempty"`
 	// Pending is set while the copy waits for its flip.
 	Pending *store.Pending `json:"pending,omitempty"`
+	// Unchecked means that the copy was loaded as pending, without the mark of a passed check.
+	Unchecked bool `json:"-"`
 	// Unopened is set until the copy is first opened. Only then may its directory be empty.
 	Unopened bool `json:"fresh,omitempty"`
 	// Frozen is set before the driver is asked to freeze, and cleared when the partition is served again.

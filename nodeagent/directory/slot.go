@@ -216,7 +216,7 @@ func (sl *slot) copies() []store.Copy {
 			Open: active && open && c.Stranded == nil, Ended: active && sl.view.state == stateExited,
 			Stranded: c.Stranded, PathReused: c.Shared && !active,
 			Resumable: active && c.resumable(), Yielded: active && c.YieldedTo != "",
-			Released: active && c.Released,
+			Released: active && c.Released, Unchecked: active && c.Pending != nil && c.Unchecked,
 		}
 		if where.place != store.Staged {
 			listed.AdoptedAs = c.adoptedAs()

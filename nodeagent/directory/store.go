@@ -422,6 +422,7 @@ func (s *Store) loadCopy(place store.Place, name string) error {
 	if err != nil {
 		return err
 	}
+	r.Unchecked = r.Pending != nil && r.Arrival == arrivedRead && !exists(filepath.Join(dir, checkedName))
 	s.slot(p).view.copies[where] = &copyInfo{r, size}
 	if where == activeSpot && r.Stranded != nil {
 		s.slot(p).transition(onStranded, nil) // readable for a move, but not served

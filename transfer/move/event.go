@@ -34,6 +34,8 @@ type Started struct {
 	Installed bool
 	Confirmed bool
 	Handoff   cluster.Handoff
+	// Unchecked means that the store may not have accepted the installed copy, so no flip may be requested for it.
+	Unchecked bool
 }
 
 // Ticked reports that time has passed.

@@ -220,3 +220,14 @@ func FuzzDecode(f *testing.F) {
 		Step(s, Input{Settings: cluster.DefaultSettings(), Event: Started{Installed: true, Handoff: 1}})
 	})
 }
+
+func TestI5ARestartDoesNotFlipAnUncheckedCopy(t *testing.T) {
+	for unchecked, want := range map[bool]Phase{false: Flipping, true: Revoking} {
+		s := New(cluster.PartitionID{Topic: 1}, 9, "a")
+		s.Phase, s.Handoff, s.Nonce = Installing, 1, cluster.Nonce{1}
+		e := Started{Installed: true, Handoff: 1, Unchecked: unchecked}
+		if s, _ = Step(s, Input{Settings: cluster.DefaultSettings(), Event: e}); s.Phase != want {
+			t.Errorf("unchecked %t: the phase is %v, want %v", unchecked, s.Phase, want)
+		}
+	}
+}

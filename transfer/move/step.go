@@ -129,7 +129,7 @@ func (c *stepper) started(e Started) {
 	case e.Installed && e.Handoff == 0 && s.Phase == PromoteInstalling:
 		// Invariant I8: the request may have been sent; it is repeated unchanged.
 		c.enter(ForceFlipping)
-	case e.Installed && e.Handoff != 0 && e.Handoff == s.Handoff && s.Nonce != (cluster.Nonce{}):
+	case e.Installed && e.Handoff != 0 && e.Handoff == s.Handoff && s.Nonce != (cluster.Nonce{}) && !e.Unchecked:
 		// Invariant I8: CompleteMove may have been sent; it is repeated unchanged.
 		c.enter(Flipping)
 	case e.Installed && e.Handoff != 0:

@@ -135,6 +135,9 @@ type Copy struct {
 	Identity  Identity
 	// Pending is set while the copy waits for its flip.
 	Pending *Pending
+	// Unchecked means that a pending copy is not known to have passed the checks of Staging.Install, because a restart
+	// may have interrupted them.
+	Unchecked bool
 	// Open means that the copy is being served.
 	Open bool
 	// Ended means that the service of an open copy has exited unexpectedly. PartitionStore.Open restarts it.
