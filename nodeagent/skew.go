@@ -102,7 +102,7 @@ func (a *Agent) saveAgreedTime() {
 	if clocks.Agree(agreed, c.saved) {
 		return
 	}
-	c.saved = agreed // after a failure too, so that a full disk does not flood the log
+	c.saved = agreed // after a failure too, so that it does not flood the log
 	if err := a.db.put(agreedTimeKey, be64(uint64(agreed.UnixMilli()))); err != nil {
 		a.log.Warn("cannot record the cluster's time; will retry", zap.Error(err))
 	}

@@ -107,7 +107,9 @@ func (a *Agent) checkPartitions(ctx context.Context) {
 			}
 			a.recordOfflineStart()
 			a.recordBoot()
-			a.saveAgreedTime()
+			if a.deps.Room() == nil { // a failed write to the database would end the process
+				a.saveAgreedTime()
+			}
 			a.rollback.finish()
 			return health.Unreported, err
 		})
