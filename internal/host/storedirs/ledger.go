@@ -35,9 +35,12 @@ type record struct {
 	Parent uint64 `json:"parent,omitempty"`
 }
 
-// lacks reports whether a directory is not the store that r describes. An empty store with an older counter is what an
-// earlier start has left underneath the mount point.
-func (r record) lacks(s sighting) bool { return s.err != nil || s.starts < r.Starts && !s.holdsData }
+// lacks reports whether a directory is not the store that r describes. A store with an older counter is what an earlier
+// start, or a copy to a larger disk, has left underneath the mount point.
+func (r record) lacks(s sighting) bool {
+	damaged := s.starts == 0 && s.holdsData // the store reports that itself
+	return s.err != nil || s.starts < r.Starts && !damaged
+}
 
 // removed reports whether the directory was deleted or renamed. An unmount would leave the mount point, or change the
 // parent.
@@ -233,6 +236,7 @@ func (e *entry) vanished(s sighting) bool { return e.lacks(s) && (s.err == nil |
 func (l *Ledger) describe(e *entry, s sighting) Missing {
 	return Missing{
 		Store: e.Store, Dir: e.Dir, Configured: e.configured, returned: !e.lacks(s), giveUpFile: l.giveUpFile(e.Store),
+		older: s.err == nil && s.holdsData,
 	}
 }
 

@@ -48,7 +48,9 @@ type Missing struct {
 	Configured bool
 
 	// returned means that the directory is back, but was missing when the stores were opened.
-	returned   bool
+	returned bool
+	// older means that the directory holds an older copy of the store, unless it has returned.
+	older      bool
 	giveUpFile string
 }
 
@@ -56,6 +58,11 @@ type Missing struct {
 func (m Missing) Error() string {
 	if m.returned {
 		return fmt.Sprintf("the directory %s is back, but was missing when the agent started: restart the agent", m.Dir)
+	}
+	if m.older {
+		return fmt.Sprintf("the directory %s is an older copy of the store: mount the newer disk and restart the "+
+			"agent; if that disk is lost, give up its writes with %q on that host, and restart the agent",
+			m.Dir, cmdline.New("touch", m.giveUpFile))
 	}
 	restore := "mount its disk"
 	if !m.Configured {
