@@ -35,6 +35,8 @@ const (
 	remoteHolderKey = metaPrefix + "remote-holder"
 	// closeConcurrency keeps a service that stops slowly from delaying the others.
 	closeConcurrency = 16
+	// refusalGrace is longer than the time between two registrations that a leader answers.
+	refusalGrace = 15 * time.Second
 )
 
 // errDisplaced ends the loops of an agent that has lost its node.
@@ -47,9 +49,30 @@ type conflict struct {
 	// marked is set once displaced and remoteHolder are on disk.
 	displaced, remoteHolder, marked atomic.Bool
 	// leased is the leader's refusal while another process has the node's lease. A registration clears it.
-	leased atomic.Pointer[cluster.Error]
+	leased atomic.Pointer[leaseRefusal]
 	// elsewhere is the node's address according to a refusal by access control, if it is not this agent's address.
 	elsewhere atomic.Pointer[string]
+}
+
+// leaseRefusal is the refusal of a registration because of another process's lease. That process may have been this
+// agent at its former address, so the refusal lapses without the controllers, unless the lease has been renewed.
+type leaseRefusal struct {
+	err *cluster.Error
+	// leaseEnd is the end of the lease according to the first refusal. last is the time of the latest refusal.
+	leaseEnd, last time.Time
+}
+
+// followedBy returns the state after one more refusal. r may be nil.
+func (r *leaseRefusal) followedBy(err *cluster.Error, now time.Time) *leaseRefusal {
+	if r == nil {
+		return &leaseRefusal{err: err, leaseEnd: now.Add(err.RetryAfter), last: now}
+	}
+	return &leaseRefusal{err: err, leaseEnd: r.leaseEnd, last: now}
+}
+
+func (r *leaseRefusal) holds(now time.Time) bool {
+	renewed := r.last.After(r.leaseEnd)
+	return renewed || now.Before(r.leaseEnd.Add(refusalGrace))
 }
 
 func (a *Agent) loadConflict() (err error) {
@@ -97,8 +120,8 @@ func (a *Agent) checkConflict() error {
 	if a.conflict.displaced.Load() {
 		return cluster.Unavailable(cluster.CauseStarting, "%s", a.conflictAdvice())
 	}
-	if refusal := a.conflict.leased.Load(); refusal != nil {
-		return cluster.Unavailable(cluster.CauseStarting, "%v", refusal)
+	if refusal := a.conflict.leased.Load(); refusal != nil && refusal.holds(a.session.now()) {
+		return cluster.Unavailable(cluster.CauseStarting, "%v", refusal.err)
 	}
 	return nil
 }
@@ -118,7 +141,7 @@ func (a *Agent) observeRefusal(err error) error {
 		a.conflict.elsewhere.Store(&e.OwnerAddress)
 	case e.Field != cluster.FieldProcess && e.Field != cluster.FieldLocalProcess:
 	case e.Reason == cluster.ReasonBlocked:
-		a.conflict.leased.Store(e)
+		a.conflict.leased.Store(a.conflict.leased.Load().followedBy(e, a.session.now()))
 	case e.Reason == cluster.ReasonForeignStore:
 		return a.displace(e)
 	}

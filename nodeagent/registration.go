@@ -25,7 +25,9 @@ func (a *Agent) awaitRegistration(ctx context.Context) {
 		case <-a.registeredFirst:
 		case <-t.C:
 			if a.Joined() != nil {
-				continue // nothing in this directory may be served without the controllers
+				// Nothing in this directory may be served now, but a leaseRefusal can lapse.
+				t.Reset(registrationWait)
+				continue
 			}
 			a.log.Warn("no controller has registered this agent yet: serving the logs that it last owned")
 		case <-ctx.Done():
