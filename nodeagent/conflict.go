@@ -140,6 +140,8 @@ func (a *Agent) observeRefusal(err error) error {
 	case e.Reason == cluster.ReasonForbidden && e.OwnerAddress != "" && e.OwnerAddress != a.cfg.AdvertiseAddress():
 		a.conflict.elsewhere.Store(&e.OwnerAddress)
 	case e.Field != cluster.FieldProcess && e.Field != cluster.FieldLocalProcess:
+	case e.Reason == cluster.ReasonStaleIncarnation:
+		a.rollback.noteOtherProcess()
 	case e.Reason == cluster.ReasonBlocked:
 		a.conflict.leased.Store(a.conflict.leased.Load().followedBy(e, a.session.now()))
 	case e.Reason == cluster.ReasonForeignStore:

@@ -107,6 +107,16 @@ func (r *rollbackRecovery) markOlder(counter string, local, known uint64) error 
 	return nil
 }
 
+// noteOtherProcess reports the directory as an older copy, because it lacks whatever a clone has acknowledged while it
+// held the node. That clone may have stopped since, and then reports no conflict.
+func (r *rollbackRecovery) noteOtherProcess() {
+	r.mu.Lock()
+	r.found = true
+	r.mu.Unlock()
+	r.log.Error("another agent has held this node, and may have acknowledged writes that this data directory lacks: " +
+		"see docs/runbooks/cloned-host.md")
+}
+
 // renumberConcurrency overlaps the fsyncs of several logs. The node sends no heartbeat until all are renumbered.
 const renumberConcurrency = 8
 

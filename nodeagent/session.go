@@ -422,6 +422,9 @@ func (s *session) beat(ctx context.Context) error {
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case cluster.ReasonOf(err) == cluster.ReasonStaleIncarnation:
+			if err := s.hooks.refused(err); err != nil {
+				return err
+			}
 			return errSuperseded
 		case cluster.ReasonOf(err) == cluster.ReasonNotFound:
 			if err := s.hooks.unknown(err); err != nil {

@@ -26,6 +26,7 @@ func DirectoryDigest(id ClusterID, store StoreID) string {
 // The values of Error.Field with which a process is refused because another process holds its node.
 const (
 	// FieldProcess is permanent with ReasonForeignStore. With ReasonBlocked, it lasts as long as the holder's lease.
+	// With ReasonStaleIncarnation, it means that another process has registered since the sender of a heartbeat.
 	FieldProcess = "process"
 	// FieldLocalProcess is like FieldProcess, for a holder that may be on the same host.
 	FieldLocalProcess = "local_process"

@@ -179,6 +179,27 @@ func TestOriginalReturnsAfterItsClone(t *testing.T) {
 	}
 }
 
+// A clone that has stopped reports no conflict, and its log is too short for the high watermarks to reveal it.
+func TestOriginalReportsACloneThatHasStopped(t *testing.T) {
+	t.Parallel()
+	e := start(t, 1, 1, patient...)
+	e.create("orders", 1)
+	original := e.cluster.Agents[0]
+	e.numbered("orders", original, 0, 3)
+	twin := e.twinOf(original)
+	before := e.members()[original.Name].GetNode().GetIncarnation()
+	registered := func(after uint64) {
+		e.until("an agent has registered", func() error {
+			return harness.Check(e.members()[original.Name].GetNode().GetIncarnation() > after, "none has")
+		})
+	}
+	e.must(errors.Join(original.Signal(syscall.SIGSTOP), twin.Start()))
+	registered(before)
+	e.must(errors.Join(twin.Kill(), original.Signal(syscall.SIGCONT)))
+	registered(before + 1)
+	e.problem("node_rolled_back", "older copy of its data directory").run().resolved()
+}
+
 // A displaced agent takes the node neither without controllers nor while the holder is down, and a new leader names it.
 func TestDisplacedAgentStaysDisplaced(t *testing.T) {
 	t.Parallel()

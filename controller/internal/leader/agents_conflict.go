@@ -75,6 +75,17 @@ func (s *AgentService) checkHolder(
 	return err
 }
 
+// staleHeartbeat refuses the heartbeat of an ended session. A process sends heartbeats only for its latest incarnation,
+// so a higher one proves that another process has held the node.
+func staleHeartbeat(n cluster.Node, inc cluster.Incarnation) error {
+	err := cluster.Errorf(cluster.ReasonStaleIncarnation,
+		"node %s is %s with incarnation %d; the heartbeat is from %d", n.ID, n.Status, n.Incarnation, inc)
+	if n.Incarnation > inc {
+		err.Field = cluster.FieldProcess
+	}
+	return err
+}
+
 // noteDisplaced records the heartbeat of an agent that has lost its node, and returns the heartbeat's refusal. The node
 // may have been removed since, but the agent's copies still matter.
 func (s *AgentService) noteDisplaced(ctx context.Context, req *planev1.HeartbeatRequest) error {

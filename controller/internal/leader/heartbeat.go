@@ -57,8 +57,7 @@ func (s *AgentService) Heartbeat(
 	case !ok:
 		return nil, s.notAMember(id, cluster.Revision(req.GetClosedDrainRevision()))
 	case n.Status != cluster.NodeAlive || n.Incarnation != inc:
-		return nil, cluster.Errorf(cluster.ReasonStaleIncarnation,
-			"node %s is %s with incarnation %d; the heartbeat is from %d", id, n.Status, n.Incarnation, inc)
+		return nil, staleHeartbeat(n, inc)
 	case address != "" && address != n.Address:
 		return nil, cluster.Errorf(cluster.ReasonStaleIncarnation,
 			"node %s registered at %s; the heartbeat is from %s", id, n.Address, address)
