@@ -283,6 +283,8 @@ func partitionOutage(c *snapshot.Cluster, n cluster.Node, p *planev1.HealthProbl
 	case isLog:
 		remedy = "fix the cause and restart the agent"
 		o.next = restartAgent(n)
+	case isStoreMissing(c, n.ID, c.Topics[id.Topic].Store):
+		remedy = "its store stays closed until the agent restarts"
 	}
 	if o.replaces && n.Maintenance {
 		remedy += fmt.Sprintf("; a replacement needs %q first", endMaintenanceCommand(n.ID))

@@ -2,6 +2,7 @@ package report
 
 import (
 	"fmt"
+	"path"
 	"strings"
 
 	"github.com/naradctl/naradctl-plane/controller/internal/drain"
@@ -25,4 +26,14 @@ func missingStoreText(c *snapshot.Cluster, id cluster.NodeID) string {
 		problems = append(problems, need.GetDoubt())
 	}
 	return fmt.Sprintf("on node %s, %s", id, strings.Join(problems, "; "))
+}
+
+// isStoreMissing reports whether a node lacks the directory of a store, which is named after the store.
+func isStoreMissing(c *snapshot.Cluster, id cluster.NodeID, store string) bool {
+	for _, need := range c.Live.Sessions[id].MissingStores() {
+		if path.Base(need.GetDirectory()) == store {
+			return true
+		}
+	}
+	return false
 }
