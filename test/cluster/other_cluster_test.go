@@ -41,7 +41,7 @@ func TestAgentOfAnotherClusterIsUnreachable(t *testing.T) {
 	e.does(append([]string{"produce", "orders"}, numberedValues(1, 5)...)...)
 	e.numbered("orders", other, 5, 10)
 	test.hasNumbered("orders", 1)
-	e.statusDetails("belongs to another cluster")
+	e.statusDetails(owner.Name) // the stranger does not pass for the stopped node
 
 	e.must(stranger.Kill())
 	e.starts(owner)
