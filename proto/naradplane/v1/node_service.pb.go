@@ -994,7 +994,10 @@ type HeartbeatRequest struct {
 	// Up to 100 services whose addresses the host keeps.
 	KeptAddresses []*KeptAddress `protobuf:"bytes,240,rep,name=kept_addresses,json=keptAddresses,proto3" json:"kept_addresses,omitempty"`
 	// Whether the node may be removed. Absent from older agents. Until the node is drained, it lists only missing stores.
-	Departure     *DepartureReport `protobuf:"bytes,250,opt,name=departure,proto3" json:"departure,omitempty"`
+	Departure *DepartureReport `protobuf:"bytes,250,opt,name=departure,proto3" json:"departure,omitempty"`
+	// How many processes of the agent in a row have crashed soon after their start. A clean stop resets the count, and
+	// so does a process that keeps running. Zero from older agents.
+	RecentCrashes uint32 `protobuf:"varint,285,opt,name=recent_crashes,json=recentCrashes,proto3" json:"recent_crashes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1391,6 +1394,13 @@ func (x *HeartbeatRequest) GetDeparture() *DepartureReport {
 		return x.Departure
 	}
 	return nil
+}
+
+func (x *HeartbeatRequest) GetRecentCrashes() uint32 {
+	if x != nil {
+		return x.RecentCrashes
+	}
+	return 0
 }
 
 // DepartureReport is a drained node's verdict on its own disk.
@@ -4404,7 +4414,7 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"partitions\x18\x01 \x01(\rR\n" +
 	"partitions\x12\x18\n" +
 	"\arecords\x18\x02 \x01(\x04R\arecords\x128\n" +
-	"\amissing\x18\x03 \x03(\v2\x1e.naradplane.v1.PartitionOffsetR\amissing\"\xda\x13\n" +
+	"\amissing\x18\x03 \x03(\v2\x1e.naradplane.v1.PartitionOffsetR\amissing\"\x82\x14\n" +
 	"\x10HeartbeatRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x121\n" +
@@ -4464,7 +4474,8 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"\x11stray_controllers\x18\xd3\x01 \x03(\tR\x10strayControllers\x12 \n" +
 	"\brebooted\x18\xd4\x01 \x01(\bH\x01R\brebooted\x88\x01\x01\x12B\n" +
 	"\x0ekept_addresses\x18\xf0\x01 \x03(\v2\x1a.naradplane.v1.KeptAddressR\rkeptAddresses\x12=\n" +
-	"\tdeparture\x18\xfa\x01 \x01(\v2\x1e.naradplane.v1.DepartureReportR\tdeparture\x1a9\n" +
+	"\tdeparture\x18\xfa\x01 \x01(\v2\x1e.naradplane.v1.DepartureReportR\tdeparture\x12&\n" +
+	"\x0erecent_crashes\x18\x9d\x02 \x01(\rR\rrecentCrashes\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x0f\n" +
