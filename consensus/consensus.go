@@ -61,6 +61,8 @@ type MemberStatus struct {
 	// Outdated means that the member stopped because its data directory was rolled back. It must be removed and join
 	// again.
 	Outdated bool
+	// Stalled means that the member runs, but has stopped writing or applying the log. Only Raft reports it.
+	Stalled bool
 }
 
 // Status is a snapshot of a backend's state.
@@ -78,6 +80,8 @@ type Status struct {
 	Keeper string
 	// Trouble describes the keeper's current problems, one sentence each.
 	Trouble []string
+	// Stalled means that this member has stopped writing or applying the log, so its state may be outdated.
+	Stalled bool
 }
 
 // IsLeader reports whether this member believes that it leads.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/consensus"
 	"github.com/naradctl/naradctl-plane/consensus/backend"
+	"github.com/naradctl/naradctl-plane/consensus/internal/stall"
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/host/hostclock"
 )
@@ -63,6 +64,10 @@ type Backend struct {
 		head, applied, appliedTerm uint64
 		checkpoint                 checkpoint
 		trouble                    []string
+		// committed is the highest index that this controller has written, read or received. storage judges how long
+		// the entries up to that index wait to be applied.
+		committed uint64
+		storage   stall.Detector
 		// published is the state last announced through Changed. changed is closed when it changes; updated is closed
 		// when any field of mu changes.
 		published struct {
@@ -87,6 +92,7 @@ func newBackend(n *Node, cli client, sm consensus.StateMachine) *Backend {
 		b.now = n.now
 	}
 	b.mu.self, b.mu.head, b.mu.applied = n.dir.ID, sm.AppliedIndex(), sm.AppliedIndex()
+	b.mu.storage = stall.NewDetector(electionTicks)
 	b.mu.checkpoint = n.dir.checkpoint
 	b.mu.changed, b.mu.updated = make(chan struct{}), make(chan struct{})
 	return b
@@ -230,6 +236,7 @@ func (b *Backend) Status() consensus.Status {
 	defer b.mu.Unlock()
 	s := consensus.Status{
 		Self: b.mu.self, AppliedIndex: b.mu.applied, CommitIndex: b.mu.head, Keeper: "etcd", Trouble: b.mu.trouble,
+		Stalled: b.mu.storage.Stalled(),
 	}
 	s.Leader, s.Term = b.leaderLocked()
 	s.Members = b.mu.view.list(s.Self, b.mu.head, b.mu.applied)

@@ -26,6 +26,7 @@
 //   - etcd is unreachable or has no quorum: writes and barriers wait, and leadership ends with the lease.
 //   - etcd's history was compacted: the current keys are read again.
 //   - The lease expired or was revoked: the next candidate leads, and this controller rejoins the queue.
+//   - The leader stops applying the log: it transfers leadership to a controller that does apply the log.
 //   - etcd is out of space: appends are refused. Reads and truncation continue.
 //   - The log was truncated past this controller's position: it restores the snapshot.
 //   - Keys were deleted, or etcd was restored from a backup: the backend stops with ErrSetBack.

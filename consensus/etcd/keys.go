@@ -73,6 +73,8 @@ type controllerRecord struct {
 	StoreID string `json:"store_id"`
 	// Applied is the controller's applied index as of its last report.
 	Applied uint64 `json:"applied"`
+	// Slow means that the controller was slow to apply the log shortly before its last report.
+	Slow bool `json:"slow,omitempty"`
 }
 
 // stateRecord describes a snapshot of the state machine, whose data is stored in chunks under Key.

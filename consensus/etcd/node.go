@@ -74,7 +74,8 @@ func (n *Node) Start(ctx context.Context, sm consensus.StateMachine) (*Backend, 
 		b.saveCheckpoint()
 		return errors.Join(cli.Close(), b.dir.lock.Close())
 	}
-	b.Run(b.log, release, b.runSession, b.runView, b.runLog, b.runLead, b.runReads, b.runReports, b.runHealth)
+	b.Run(b.log, release, b.runSession, b.runView, b.runLog, b.runLead, b.runReads, b.runReports, b.runHealth,
+		b.runStalls)
 	return b, nil
 }
 

@@ -33,10 +33,10 @@ func (b *Backend) runReports() error {
 		}
 		b.mu.Lock()
 		c, ok := b.mu.view.controllers[b.cfg.Name]
-		applied := b.mu.applied
+		applied, slow := b.mu.applied, b.mu.storage.Slow()
 		b.mu.Unlock()
-		if ok && applied != told {
-			c.Applied = applied
+		if ok && (applied != told || slow != c.Slow) {
+			c.Applied, c.Slow = applied, slow
 			// A failed write is retried in the next round. A deleted record is recreated by the next session.
 			there := []clientv3.Cmp{clientv3.Compare(clientv3.CreateRevision(key), ">", 0)}
 			if b.commit(b.Stopping, there, clientv3.OpPut(key, marshal(c))) == nil {

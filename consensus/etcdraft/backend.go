@@ -47,6 +47,9 @@ type Backend struct {
 		reading   *reading             // the read in flight, or nil
 		leaderID  uint64
 		removal   *removal
+		// ledAt is the last tick at which this member led. stalled is the last state that was logged.
+		ledAt   uint64
+		stalled bool
 		// rolledBack is set once this member's directory is found to be rolled back. The member stops at tick stopAt,
 		// so that the leader has time to learn why.
 		rolledBack error
@@ -193,6 +196,26 @@ func (b *Backend) tick() {
 	b.tickRemoval()
 	b.loop.due = len(b.loop.appends) > 0
 	b.publish(true)
+	b.tickStalled()
+}
+
+// tickStalled logs stalls, and fails the proposals of a stalled former leader, which cannot learn their outcome. It
+// waits for an election timeout, so that a controller that has forwarded a request repeats it at the new leader first.
+func (b *Backend) tickStalled() {
+	stalled := b.driver.stalled()
+	if b.driver.leads() {
+		b.loop.ledAt = b.loop.ticks
+	} else if stalled && b.loop.ticks-b.loop.ledAt >= uint64(b.cfg.ElectionTicks) {
+		b.proposals.Fail(consensus.ErrOutcomeUnknown, nil)
+	}
+	// If the log file is on the hung disk, these calls block the loop. The heartbeats then stop, and the other members
+	// hold an ordinary election.
+	if stalled && !b.loop.stalled {
+		b.log.Warn("this member has stopped writing or applying the log; it leads only if no other member can")
+	} else if !stalled && b.loop.stalled {
+		b.log.Info("this member writes and applies the log again")
+	}
+	b.loop.stalled = stalled
 }
 
 // process dispatches all of raft's pending work.

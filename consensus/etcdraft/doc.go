@@ -27,6 +27,8 @@
 //     machine: startup fails with a DamageError that names the file and offset.
 //   - Crash during snapshot installation: the log records the intent, and the applied index shows whether it finished.
 //   - Wiped or foreign disk: the store ids differ, and startup fails with ErrForeignStore.
+//   - Hung log or state machine: a leader transfers leadership to a healthy voter, and a follower campaigns only if no
+//     other member is elected.
 //   - Two processes in one directory: ErrInUse.
 //   - Changed address: the member announces the new address on every outgoing stream.
 //   - Packet loss: if a peer acknowledges nothing within an election timeout, the connection and its queue are dropped

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/naradctl/naradctl-plane/consensus"
+	"github.com/naradctl/naradctl-plane/consensus/internal/stall"
 )
 
 // SnapshotSource provides the data that accompanied a snapshot message.
@@ -70,6 +71,8 @@ type Applied struct {
 	Entries     []AppliedEntry
 	changes     []appliedChange
 	responses   []*raftpb.Message
+	// messages is the number of messages that Apply has received.
+	messages int
 }
 
 // appliedChange is a configuration change that the state machine has applied, and its log index.
@@ -97,12 +100,14 @@ type Driver struct {
 	taken *[]Work
 	// quiet counts the ticks since the last message from a peer. election is the election timeout in ticks.
 	quiet, election int
+	stalls          *stalls
 }
 
 // NewDriver returns a Driver that resumes from the given log and state machine.
 func NewDriver(cfg DriverConfig) (*Driver, error) {
 	d := &Driver{id: cfg.ID, log: cfg.Log, sm: cfg.StateMachine, incoming: cfg.Incoming, election: cfg.ElectionTicks}
 	d.taken = new([]Work)
+	d.stalls = &stalls{own: stall.NewDetector(cfg.ElectionTicks), followers: map[uint64]*followerStorage{}}
 	members := emptyMembership(cfg.ClusterID)
 	if raw := cfg.StateMachine.Metadata(); raw != nil {
 		var err error
@@ -154,6 +159,7 @@ const quietElections = 3
 // a removed member and a learner never campaigns.
 func (d *Driver) Tick() (ask bool) {
 	d.rn.Tick()
+	d.tickStalls()
 	if d.quiet++; d.leads() {
 		d.quiet = 0
 	}
@@ -166,6 +172,9 @@ func (d *Driver) Campaign() error { return d.rn.Campaign() }
 // Step takes a message from a peer.
 func (d *Driver) Step(m *raftpb.Message) error {
 	d.quiet = 0
+	if !d.admitInbound(m) {
+		return nil
+	}
 	if m.GetType() == raftpb.MsgReadIndex && d.leads() && !d.OwnTermApplied() {
 		// A sole voter would answer with a commit index that may be stale. Drop the request; the sender retries.
 		return nil
@@ -285,11 +294,13 @@ func (d *Driver) takeWork() Work {
 		switch {
 		case m.GetTo() == raft.LocalAppendThread:
 			w.Append = m
+			d.stalls.appends.Add()
 		case m.GetTo() == raft.LocalApplyThread:
 			w.Apply = m
+			d.stalls.applies.Add()
 		case m.GetType() == raftpb.MsgVote:
 			voteRequests = append(voteRequests, m)
-		default:
+		case d.admitOutbound(m):
 			w.Messages = append(w.Messages, m)
 		}
 	}
@@ -389,6 +400,7 @@ func (d *Driver) Restore(meta *raftpb.SnapshotMetadata) (err error) {
 
 // Persisted tells raft that ms were written, and returns the messages to peers that waited for it.
 func (d *Driver) Persisted(ms []*raftpb.Message) []*raftpb.Message {
+	d.stalls.appends.Done(len(ms))
 	var out []*raftpb.Message
 	for _, m := range ms {
 		for _, r := range m.GetResponses() {
@@ -404,7 +416,7 @@ func (d *Driver) Persisted(ms []*raftpb.Message) []*raftpb.Message {
 
 // Apply hands committed entries to the state machine, as one batch.
 func (d *Driver) Apply(ms []*raftpb.Message) (Applied, error) {
-	var a Applied
+	a := Applied{messages: len(ms)}
 	var batch []consensus.Entry
 	members := d.members.Load()
 	for _, m := range ms {
@@ -468,6 +480,7 @@ func (d *Driver) Apply(ms []*raftpb.Message) (Applied, error) {
 
 // Applied tells raft the outcome of Apply.
 func (d *Driver) Applied(a Applied) {
+	d.stalls.applies.Done(a.messages)
 	if a.Term > d.termApplied {
 		d.termApplied = a.Term
 	}

@@ -134,7 +134,7 @@ func (b *Backend) TransferLeadership(ctx context.Context, to consensus.ID) error
 }
 
 // transferTarget returns the voter that should become the leader: to, or the most up-to-date other voter if to is zero.
-// It fails unless that voter is replicating.
+// It fails unless that voter is replicating and applying.
 func (b *Backend) transferTarget(to uint64) (uint64, error) {
 	if !b.driver.leads() {
 		return 0, consensus.ErrNotLeader
@@ -144,14 +144,14 @@ func (b *Backend) transferTarget(to uint64) (uint64, error) {
 		if !ms.isVoter(consensus.ID(to)) {
 			return 0, fmt.Errorf("member %d is not a voter", to)
 		}
-		if !b.follows(to) {
+		if !b.follows(to) || to != uint64(b.self) && b.driver.memberStalled(to) {
 			return 0, fmt.Errorf("member %d is not replicating: %w", to, consensus.ErrNotReady)
 		}
 		return to, nil
 	}
 	best := uint64(0)
 	for _, id := range ms.conf().GetVoters() {
-		if id == uint64(b.self) || !b.follows(id) {
+		if id == uint64(b.self) || !b.follows(id) || b.driver.memberStalled(id) {
 			continue
 		}
 		if best == 0 || progress[id].Match > progress[best].Match {

@@ -54,12 +54,14 @@ func (b *Backend) snapshotStatus() consensus.Status {
 	st := b.driver.Status()
 	s := consensus.Status{
 		Self: b.self, Leader: consensus.ID(st.Lead), Term: st.GetTerm(), CommitIndex: st.GetCommit(),
+		Stalled: b.driver.stalled(),
 	}
 	progress := b.driver.progress()
 	leads := b.driver.leads()
 	for _, m := range b.driver.members.Load().sorted() {
 		m.Address = b.transport.addressOf(m)
 		ms := consensus.MemberStatus{Member: m, Outdated: b.loop.outdated[uint64(m.ID)]}
+		ms.Stalled = b.driver.memberStalled(uint64(m.ID))
 		if pr, ok := progress[uint64(m.ID)]; ok {
 			ms.Lag, ms.Active = b.driver.lag(pr), b.follows(uint64(m.ID))
 			if m.ID == b.self {

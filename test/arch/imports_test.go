@@ -63,12 +63,13 @@ var allowed = map[string][]string{
 	"transfer/handoff": {"internal/cluster"},
 
 	// State and consensus do not know each other; cmd wires them.
-	"fsm":               {"internal/cluster", "internal/faults", storagev1},
-	"consensus/backend": {"consensus"},
+	"fsm":                      {"internal/cluster", "internal/faults", storagev1},
+	"consensus/backend":        {"consensus"},
+	"consensus/internal/stall": {},
 	"consensus/etcdraft": {"internal/host/atomicfile", "consensus", "consensus/backend", "internal/backoff",
-		"internal/host/datadir", "internal/host/resync", raftv1},
+		"internal/host/datadir", "internal/host/resync", "consensus/internal/stall", raftv1},
 	"consensus/etcd": {"internal/host/atomicfile", "consensus", "consensus/backend", "internal/backoff",
-		"internal/host/datadir", "internal/host/hostclock"},
+		"internal/host/datadir", "internal/host/hostclock", "consensus/internal/stall"},
 	"consensus/consensustest": {"consensus"},
 
 	// Test support for other modules.
