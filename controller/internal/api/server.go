@@ -60,11 +60,12 @@ type Server struct {
 	// leaderRoutes matches the requests that are forwarded to the leader.
 	leaderRoutes *http.ServeMux
 
-	watchers atomic.Int64
-	hub      *hub
-	shared   *messageCache
-	stopping chan struct{}
-	stopOnce sync.Once
+	watchers  atomic.Int64
+	hub       *hub
+	freshness freshness
+	shared    *messageCache
+	stopping  chan struct{}
+	stopOnce  sync.Once
 }
 
 // New returns the handler of one controller. The caller serves it, with HTTP/1 and unencrypted HTTP/2 or

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/naradctl/naradctl-plane/controller/internal/leader"
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/rpc/access"
@@ -99,7 +100,11 @@ func (s *Server) admitWatch() (release func(), err error) {
 		return nil, cluster.Limit("watchers", time.Second,
 			"this controller has reached its limit of %d watches; use another one", s.deps.MaxWatchers)
 	}
-	return func() { s.watchers.Add(-1) }, nil
+	s.freshness.join(s.deps)
+	return func() {
+		s.freshness.leave()
+		s.watchers.Add(-1)
+	}, nil
 }
 
 type watcher struct {
@@ -231,9 +236,13 @@ func (w *watcher) delta(rc cluster.RevisionChanges) *messages {
 	return delta(rc.Revision, seen)
 }
 
-// checkLeader ends the watch if this controller has had no leader for leaderlessLimit.
+// checkLeader ends the watch if this controller has had no leader for leaderlessLimit, or has fallen behind its leader.
 func (w *watcher) checkLeader(now time.Time) error {
-	if w.deps.Backend.Status().Leader != 0 {
+	st := w.deps.Backend.Status()
+	if leader.StalledFollower(st) || w.freshness.outdated.Load() {
+		return leader.Outdated(w.deps.Controller.Config().Name)
+	}
+	if st.Leader != 0 {
 		w.leaderless = time.Time{}
 		return nil
 	}

@@ -95,6 +95,9 @@ func (c *Controller) Run(ctx context.Context) error {
 	if c.cfg.Reachability != nil {
 		c.background.Go(func() { c.arrivals.run(ctx) })
 	}
+	if c.cfg.DiskHealth != nil {
+		c.background.Go(func() { c.Membership.watchDisk(ctx) })
+	}
 	if c.cfg.RememberServices {
 		c.background.Go(func() { c.rememberServices(ctx) })
 	}

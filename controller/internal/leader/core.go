@@ -131,15 +131,27 @@ func (c *core) backUpSoon() {
 
 // Problems returns what is wrong with this controller's disk.
 func (c *core) Problems() []string {
+	if problems := c.probeProblems(); len(problems) > 0 {
+		return problems
+	}
+	if err := c.cfg.CheckDiskSpace(); err != nil {
+		return []string{err.Error()}
+	}
+	if c.backend.Status().Stalled {
+		return []string{fmt.Sprintf("%s: the log is not being written or applied; check the device and the kernel log",
+			health.DiskStalled)}
+	}
+	return nil
+}
+
+// probeProblems returns what the test writes have found wrong with this controller's disk. It does no I/O.
+func (c *core) probeProblems() []string {
 	if c.cfg.DiskHealth != nil {
 		for _, p := range c.cfg.DiskHealth().Node {
 			if p.Cause != health.DiskFull { // CheckDiskSpace gives a better message
 				return []string{fmt.Sprintf("%s: %s; check the device and the kernel log", p.Cause, p.Detail)}
 			}
 		}
-	}
-	if err := c.cfg.CheckDiskSpace(); err != nil {
-		return []string{err.Error()}
 	}
 	return nil
 }
@@ -219,12 +231,24 @@ func (c *core) Confirm(ctx context.Context, invalid ...error) error {
 }
 
 // Barrier waits until this member's state is current as of the call. It also works on followers. It returns
-// ReasonNoLeader if no leader confirms the commit index.
+// ReasonNoLeader if no leader confirms the commit index. A stalled follower refuses immediately, so that the caller
+// fails over without waiting for the timeout.
 func (c *core) Barrier(ctx context.Context) error {
+	if StalledFollower(c.backend.Status()) {
+		return Outdated(c.cfg.Name)
+	}
 	bctx, cancel := context.WithTimeout(ctx, c.cfg.BarrierTimeout)
 	defer cancel()
 	if err := c.backend.Barrier(bctx); err != nil {
 		return c.notConfirmed(ctx, err)
 	}
 	return nil
+}
+
+// StalledFollower reports whether this member has stopped applying the log while another member leads.
+func StalledFollower(st consensus.Status) bool { return st.Stalled && st.Leader != 0 && !st.IsLeader() }
+
+// Outdated returns the error that sends a caller away from a controller whose state has fallen behind.
+func Outdated(name cluster.ControllerName) error {
+	return unavailable(cluster.CauseBusy, "controller %s is not keeping up with the leader; ask another one", name)
 }

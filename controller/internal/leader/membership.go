@@ -334,7 +334,8 @@ var errNoOtherVoter = errors.New("there is no other voter")
 // ErrTransferTimeout means that no voter took over leadership in time. A stalled voter may still do so when it resumes.
 var ErrTransferTimeout = errors.New("leadership was not transferred")
 
-// transfer hands leadership to a voter. With a zero id it tries each other voter, the most up-to-date first.
+// transfer hands leadership to a voter. With a zero id it tries each other voter: healthy voters first, and
+// then the most up-to-date.
 func (s *MembershipService) transfer(ctx context.Context, id consensus.ID) (cluster.ControllerName, error) {
 	st := s.backend.Status()
 	if id == st.Self {
@@ -350,6 +351,13 @@ func (s *MembershipService) transfer(ctx context.Context, id consensus.ID) (clus
 		return "", errNoOtherVoter
 	}
 	slices.SortStableFunc(candidates, func(a, b consensus.MemberStatus) int { return cmp.Compare(a.Lag, b.Lag) })
+	if len(candidates) > 1 {
+		healthy := s.healthySuccessors(ctx)
+		others := slices.DeleteFunc(candidates, func(m consensus.MemberStatus) bool {
+			return slices.ContainsFunc(healthy, func(h consensus.MemberStatus) bool { return h.ID == m.ID })
+		})
+		candidates = append(healthy, others...)
+	}
 	tctx, cancel := context.WithTimeout(ctx, s.cfg.ProposeTimeout)
 	defer cancel()
 	var refusals []string

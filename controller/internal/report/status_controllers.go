@@ -18,10 +18,7 @@ import (
 func (s status) checkControllers() {
 	st := s.Consensus
 	for _, m := range st.Members {
-		for _, problem := range s.ControllerProblems[m.ID] {
-			s.explain(s.add(degraded, causeControllerUnhealthy, cmdline.None, "controller %s: %s", m.Name, problem),
-				brief{follows: s.onHostOf(m, nodeFull, nodeFaulty)})
-		}
+		s.checkControllerDisk(m)
 		if m.Role == consensus.Learner {
 			s.out.Learners++
 		} else {
@@ -43,6 +40,8 @@ func (s status) checkControllers() {
 			s.explain(f, brief{explains: when(voterInactive.of(""))})
 		case m.Active || m.ID == st.Self:
 			active++
+		case m.Stalled: // checkControllerDisk has reported it
+			restoreQuorum = s.removeControllerCommand(m)
 		default:
 			restoreQuorum = s.next[s.explain(s.addInactiveVoter(m), s.inactiveVoterBrief(m))]
 		}
@@ -62,6 +61,22 @@ func (s status) checkControllers() {
 			b.also = fmt.Sprintf("%d of %d controllers remain, so one more failure stops all changes", active, voters)
 		}
 		s.explain(f, b)
+	}
+}
+
+// checkControllerDisk reports the problems of a controller's disk. It suggests no restart, because a process whose disk
+// hangs can neither stop nor start.
+func (s status) checkControllerDisk(m consensus.MemberStatus) {
+	problems, b := s.ControllerProblems[m.ID], brief{follows: s.onHostOf(m, nodeFull, nodeFaulty)}
+	if m.Stalled {
+		if len(problems) == 0 {
+			problems = []string{"its disk is stalled: the log is not being written or applied"}
+		}
+		b.explains = when(voterInactive.of(""))
+		b.step = "repair the disk, and the controller resumes automatically; otherwise replace the controller"
+	}
+	for _, problem := range problems {
+		s.explain(s.add(degraded, causeControllerUnhealthy, cmdline.None, "controller %s: %s", m.Name, problem), b)
 	}
 }
 
@@ -129,6 +144,11 @@ func (s status) addNoLeader() {
 	}
 	if s.Consensus.Keeper != "" {
 		b.step = "check " + s.Consensus.Keeper
+	}
+	if s.Consensus.Stalled && s.Consensus.IsLeader() {
+		b.cause = fmt.Sprintf("nothing can change or move: the disk of the leader, controller %s, is stalled%s",
+			s.Self, detail)
+		b.step = "repair the disk; another controller takes over only if a majority is healthy"
 	}
 	if detail != "" && s.Consensus.Keeper == "" {
 		detail += "; if they run at other addresses, restart each with all current ones in --peers, and without --join"

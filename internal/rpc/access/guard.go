@@ -27,6 +27,9 @@ type Guard struct {
 	Node               func(cluster.NodeID) (address string, ok bool)
 	// Available, if set, returns an error while the daemon may serve only probes and metrics.
 	Available func() error
+	// Outdated, if set, returns an error while the access list may lack recent grants. That error replaces a refusal,
+	// so that the caller asks another daemon.
+	Outdated func() error
 
 	nodes atomic.Pointer[nodeHosts]
 }
@@ -57,6 +60,9 @@ func (g *Guard) Wrap(routes Table, next http.Handler) http.Handler {
 		}
 		if err == errNotForwarder {
 			w.Header().Set(ForwarderRefusedHeader, "1")
+		}
+		if err != nil && g.Outdated != nil {
+			err = cmp.Or(g.Outdated(), err)
 		}
 		if err != nil {
 			rest.WriteError(w, r, wire.ErrorToConnect(err))

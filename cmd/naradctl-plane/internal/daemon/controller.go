@@ -68,7 +68,8 @@ type controllerNode struct {
 	// inner serves everything except Raft and metrics. It is replaced once the backend has started.
 	inner   atomic.Pointer[http.Handler]
 	serving atomic.Bool
-	// clusterID is set once the backend has started.
+	// running and clusterID are set once the backend has started.
+	running   atomic.Pointer[runningBackend]
 	clusterID atomic.Pointer[string]
 }
 
@@ -169,6 +170,7 @@ func (n *controllerNode) guard() *access.Guard {
 	return &access.Guard{
 		Access:      func() cluster.Access { return fsm.Get(n.machine, fsm.Reader.Access) },
 		Controllers: n.trustedControllers,
+		Outdated:    n.checkStalled,
 		Nodes: func() (out []string) {
 			for _, x := range fsm.Get(n.machine, fsm.Reader.Nodes) {
 				out = append(out, x.Address)
@@ -186,6 +188,15 @@ func (n *controllerNode) guard() *access.Guard {
 	}
 }
 
+// checkStalled returns an error that makes the caller fail over if this controller has stopped applying the log.
+func (n *controllerNode) checkStalled() error {
+	if b := n.running.Load(); b == nil || !(*b).Status().Stalled {
+		return nil
+	}
+	return cluster.Unavailable(cluster.CauseBusy,
+		"this controller is stalled, and may not know the caller's grant; ask another one").RetryIn(time.Second)
+}
+
 func (n *controllerNode) answerWith(h http.Handler) { n.inner.Store(&h) }
 
 // run serves, finds the cluster, and leads when elected, until ctx ends or the backend stops. started is
@@ -199,6 +210,7 @@ func (n *controllerNode) run(ctx context.Context, metrics http.Handler, started 
 		web.stop(context.WithoutCancel(ctx))
 		return errors.Join(err, n.backend.close(), n.machine.Close())
 	}
+	n.running.Store(&backend)
 	n.clusterID.Store(new(backend.ClusterID()))
 	lead, server, err := n.assemble(backend)
 	if err != nil {
@@ -219,7 +231,7 @@ func (n *controllerNode) run(ctx context.Context, metrics http.Handler, started 
 	wg.Go(func() { n.disk.Watch(life, func() { lead.Membership.StepDownIfUnhealthy(life) }) })
 	select {
 	case <-ctx.Done():
-		handOver(ctx, backend, n.log)
+		handOver(ctx, lead, backend.Status(), n.log)
 	case <-backend.Done():
 		failure = backend.Err()
 	case failure = <-web.failed:
@@ -264,7 +276,7 @@ func (n *controllerNode) assemble(backend runningBackend) (*controller.Controlle
 	cfg.Certificate = n.creds.PeerCertificate
 	cfg.Dial = dialer(n.creds, n.clusterHeader, n.addressesFor)
 	cfg.Identify = processAt(n.creds)
-	cfg.CheckDiskSpace = n.disk.Check
+	cfg.CheckDiskSpace = diskspace.Bounded(n.disk.Check)
 	cfg.DiskHealth = n.health.Report
 	cfg.Ask = func(ctx context.Context, address string) (*planev1.GetControllerStateResponse, error) {
 		return planev1connect.NewClusterServiceClient(at(address)).GetControllerState(ctx,
@@ -312,15 +324,14 @@ func (n *controllerNode) assemble(backend runningBackend) (*controller.Controlle
 }
 
 // handOver transfers leadership before shutdown, which saves an election timeout.
-func handOver(ctx context.Context, b consensus.Backend, log *zap.Logger) {
-	st := b.Status()
+func handOver(ctx context.Context, lead *controller.Controller, st consensus.Status, log *zap.Logger) {
 	other := func(m consensus.MemberStatus) bool { return m.Role == consensus.Voter && m.ID != st.Self }
 	if !st.IsLeader() || !slices.ContainsFunc(st.Members, other) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), handOverTimeout)
 	defer cancel()
-	if err := b.TransferLeadership(ctx, 0); err != nil {
+	if _, err := lead.Membership.TransferLeadership(ctx, &planev1.TransferLeadershipRequest{}); err != nil {
 		log.Info("leadership transfer failed; the other controllers will hold an election", zap.Error(err))
 	}
 }
