@@ -147,6 +147,8 @@ type Agent struct {
 	cachedRoutes      []cluster.Change // set from loadCache until boot
 	controllerMembers atomic.Pointer[[]string]
 
+	crashes crashCount
+
 	registeredOnce  sync.Once
 	registeredFirst chan struct{}
 	firstView       chan struct{} // closed when the first view arrives from the controllers
@@ -270,6 +272,9 @@ func (a *Agent) build() error {
 		return err
 	}
 	if a.generation, err = loadGeneration(a.db); err != nil {
+		return err
+	}
+	if err := a.crashes.load(a.db); err != nil {
 		return err
 	}
 	if err := a.reboot.load(a.db); err != nil {
@@ -512,6 +517,7 @@ func (a *Agent) serve(ctx context.Context) error {
 	})
 	g.Go(func() error { a.resume(gctx); return nil })
 	g.Go(func() error { a.housekeep(gctx); return nil })
+	g.Go(func() error { a.crashes.run(gctx, a.deps.Room, a.log); return nil })
 	g.Go(func() error { a.watchOrphans(gctx); return nil })
 	g.Go(func() error { a.recheckOwners(gctx); return nil })
 	g.Go(func() error { a.askWhileOffline(gctx); return nil })

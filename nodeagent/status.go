@@ -43,6 +43,7 @@ func (a *Agent) report(all bool) *planev1.HeartbeatRequest {
 		m.LastError = a.namePartitions(m.Partition, m.LastError)
 		req.Moves = append(req.Moves, wire.MoveProgressToProto(m))
 	}
+	req.RecentCrashes = a.crashes.recent.Load()
 	req.PacedMoves = a.pacedMoves()
 	if a.plane.LostPeers != nil {
 		lost := a.plane.LostPeers()
