@@ -188,11 +188,12 @@ func (s *state) space(n int32, mark diskMark) int64 {
 	return s.free[n]
 }
 
-// avoidSlowDisks keeps partitions away from receivers with a slow disk, if another receiver has free space.
+// avoidSlowDisks keeps partitions away from receivers with a slow disk or a crashing agent, if another receiver has
+// free space.
 func (s *state) avoidSlowDisks() {
 	alternative := false
 	for _, n := range s.receivers {
-		s.avoided[n] = s.poolDisk(&s.nodes[n]).Slow
+		s.avoided[n] = s.poolDisk(&s.nodes[n]).Slow || s.nodes[n].Crashing
 		alternative = alternative || !s.avoided[n] && s.free[n] > 0
 	}
 	if !alternative {

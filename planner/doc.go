@@ -45,6 +45,8 @@
 //   - If a target dies, drains or stops satisfying the constraints, the move is retargeted or cancelled. The exceptions
 //     are a dead owner, because the target may then hold the only surviving copy, and [Partition.AwaitsTarget].
 //   - A move that makes no progress releases its slot, so it does not delay others.
+//   - Required moves avoid [Node.FailedTargets] if another receiver has space. Optional moves there are left out.
+//   - A crashing node receives partitions only if no other node is a receiver.
 //   - A flapping node is settling when it returns, and receives nothing until it is stable.
 //   - A destination that fills up gets no further moves.
 //

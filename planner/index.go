@@ -48,7 +48,7 @@ func (s *state) indexNodes() {
 		nd := &s.nodes[i]
 		zones = append(zones, nd.Zone)
 		anySettled = anySettled || nd.Alive && !nd.Draining && !nd.Maintenance && !nd.Unreachable &&
-			!nd.Lacking && !nd.Excluded && !nd.Settling && !nd.Silent
+			!nd.Lacking && !nd.Excluded && !nd.Settling && !nd.Silent && !nd.Crashing
 		total := s.poolDisk(nd).Total
 		s.free[i], s.margin[i] = s.freeSpace(i, high), signed(percentOf(total, high)-percentOf(total, low))
 		s.weight[i] = int64(min(max(nd.Weight, 1), MaxWeight))
@@ -68,7 +68,7 @@ func (s *state) indexNodes() {
 		case nd.Unreachable, nd.Lacking:
 		case nd.Excluded:
 			s.kindAt[i] = leaving
-		case !nd.Settling && !nd.Silent || !anySettled:
+		case !nd.Settling && !nd.Silent && !nd.Crashing || !anySettled:
 			s.kindAt[i], s.isReceiver[i] = home, true
 			s.receivers = append(s.receivers, int32(i))
 			s.multiZone = s.multiZone || s.zone[i] != s.zone[s.receivers[0]]

@@ -116,6 +116,8 @@ func (s *state) noReceivers() *cluster.Error {
 			why = "unreachable, or its disk is failing"
 		case !s.isReceiver[i] && nd.Silent:
 			why = "silent"
+		case !s.isReceiver[i] && nd.Crashing:
+			why = "keeps crashing"
 		case !s.isReceiver[i]:
 			why = "joined too recently"
 		}

@@ -92,6 +92,7 @@ func (s *state) computePlacement() {
 	}
 	s.separate()
 	s.spillToSlowDisks()
+	s.avoidFailedLinks()
 }
 
 // balanceByCount plans from scratch, balancing partition counts. With pack, it first places leaving partitions by size

@@ -67,6 +67,11 @@ type Node struct {
 	NoRelief bool
 	// Disks describes the node's other disks. It is nil if everything is on the data disk.
 	Disks *Disks
+	// Crashing nodes have an agent that keeps crashing. They receive partitions only when silent nodes would.
+	Crashing bool
+	// FailedTargets lists, separated by spaces, the nodes to which moves from this node have recently made no progress.
+	// A partition goes from this node to one of those nodes only if the partition must leave and fits nowhere else.
+	FailedTargets string
 }
 
 // Partition is an assignment as the planner sees it.
@@ -89,7 +94,7 @@ type Partition struct {
 	// Cooling marks a partition that moved recently. It is exempt from balancing, but still leaves a draining node,
 	// and a full disk if other partitions do not suffice.
 	Cooling bool
-	// Stuck is set if the destination reports the current move as waiting or blocked. A stuck move holds no slot.
+	// Stuck is set if the current move is waiting, blocked or makes no progress. A stuck move holds no slot.
 	Stuck bool
 	// Follows marks a copy of the parent's partition with the same index, which is placed on another node and in
 	// another zone even if that takes extra moves. It is equal for all partitions of a topic.

@@ -423,7 +423,7 @@ func (p *reliefPool) measure(from int32) {
 
 // rank orders the destinations of a relief move. Lower is better; fields are in order of importance.
 type rank struct {
-	// unhealthy counts a slow disk and stuck moves to the node.
+	// unhealthy counts a failed link, a slow disk and stuck moves to the node.
 	unhealthy int
 	// sharing and surplus would make follower separation and balancing respond with moves of their own.
 	sharing int
@@ -449,6 +449,9 @@ func (p *reliefPool) bestDestination(c candidate) (best destination) {
 		r := rank{sharing: p.sharingCost(peers, n)}
 		if d.disk.Slow {
 			r.unhealthy += 2
+		}
+		if p.linkFailed(p.owner[c.partition], n) {
+			r.unhealthy += 4
 		}
 		if p.troubled[n] {
 			r.unhealthy++

@@ -92,7 +92,7 @@ func (s *state) whyNotReturn(i, to int32) string {
 		return "that node lacks its store, or has another version of it"
 	case home.Excluded:
 		return "that node does not satisfy " + string(s.pool.require)
-	case home.Unreachable, home.Silent:
+	case home.Unreachable, home.Silent, home.Crashing:
 		return "that node " + whyInactive(*home)
 	}
 	return ""

@@ -435,6 +435,8 @@ func whyInactive(n Node) string {
 		return "no longer reports the partition's store"
 	case n.Silent:
 		return "is silent"
+	case n.Crashing:
+		return "keeps crashing"
 	}
 	return "joined or returned too recently (rebalance_delay)"
 }
