@@ -60,6 +60,9 @@ func (pl *planning) updateBoard(w snapshot.State, now time.Time) error {
 // caller then applies the revisions committed meanwhile.
 func (pl *planning) rebuild(w snapshot.State, term uint64, now time.Time) {
 	b := &pl.board
+	if b.term != term {
+		pl.recallFailedLinks()
+	}
 	*b = board{planner: planner.NewStores(planner.View{Relief: pl.plans.result().Relief}), term: term,
 		cooldown: w.Settings.MoveCooldown, stores: storesOf(w.Nodes), forwarders: pl.forwardersOf(w.Nodes)}
 	b.topics = map[cluster.TopicID]cluster.Topic{}
@@ -74,6 +77,7 @@ func (pl *planning) rebuild(w snapshot.State, term uint64, now time.Time) {
 		var as []cluster.Assignment
 		pl.machine.Read(func(r fsm.Reader) { as = r.TopicAssignments(t.ID) })
 		for _, a := range as {
+			pl.live.FollowMove(a, t.Store, true, now)
 			pl.putPartition(a, t, now)
 		}
 	}
@@ -147,6 +151,7 @@ func (pl *planning) putPartitions(ids []cluster.PartitionID, now time.Time) {
 		}
 	})
 	for i, a := range as {
+		pl.live.FollowMove(a, topics[i].Store, false, now)
 		pl.putPartition(a, topics[i], now)
 	}
 }

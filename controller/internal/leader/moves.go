@@ -157,6 +157,9 @@ func (s *MoveService) CancelMove(
 		e.Message += ", and none is in the history"
 		return nil, e
 	default:
+		if move == a.MoveID {
+			s.live.Abandon(a, s.now()) // before the commit, which makes the planner choose again
+		}
 		r, err = s.commit(ctx, id, &storagev1.CancelMove{
 			Partition: partitionRef(a.Partition), MoveId: uint64(move), Reason: "operator",
 		})

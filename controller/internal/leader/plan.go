@@ -24,6 +24,11 @@ func (c *Controller) plan(ctx context.Context, w snapshot.State, now time.Time) 
 	if err := c.planning.updateBoard(w, now); err != nil {
 		return err
 	}
+	if c.redirectStalled(ctx, w, now) {
+		if err := c.planning.updateBoard(w, now); err != nil {
+			return err
+		}
+	}
 	if c.plans.backoffUntil().After(now) {
 		return nil
 	}
@@ -47,7 +52,7 @@ func (c *Controller) plan(ctx context.Context, w snapshot.State, now time.Time) 
 	return nil
 }
 
-// startProposal runs a proposal concurrently with the rounds.
+// startProposal runs a proposal, or the search for one, concurrently with the rounds.
 func (c *Controller) startProposal(ctx context.Context, propose func(context.Context)) {
 	if c.cfg.Start != nil {
 		c.cfg.Start(propose)

@@ -60,6 +60,12 @@ func (pl *planning) plannerNodes(w snapshot.State, now time.Time) []planner.Node
 			p.Silent = live.Silent(n.ID)
 			p.Settling = now.Before(s.SettledAt(n, w.Settings.RebalanceDelay))
 			p.Unreachable = live.Unreachable(n) || s.DiskFailing()
+			p.Crashing = s.Crashing(w.Settings.RebalanceDelay, now)
+			// Like a node with a slow disk, a node that fails several sources is the last choice for all the others.
+			p.Slow = p.Slow || live.FailsAsTarget(n.ID)
+			for _, target := range live.FailedTargets(n.ID) {
+				p.FailedTargets += string(target) + " "
+			}
 		}
 		out = append(out, p)
 	}

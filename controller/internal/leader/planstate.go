@@ -1,6 +1,8 @@
 package leader
 
 import (
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -50,6 +52,13 @@ func (p *planState) proposal(id cluster.PartitionID) *planner.Move {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.proposed[id]
+}
+
+// proposals returns the unanswered proposals, in no order.
+func (p *planState) proposals() []*planner.Move {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Collect(maps.Values(p.proposed))
 }
 
 // freeSlots returns how many more proposals may start.

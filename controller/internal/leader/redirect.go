@@ -27,13 +27,14 @@ const (
 	maxRedirectWait = 2 * time.Minute
 )
 
-// redirector finds destinations that can take the services of draining nodes.
+// redirector finds other destinations for the blocked services of draining nodes, and for moves without progress.
 type redirector struct {
 	*core
 	planning  *planning
 	preflight *preflight
 	// setTarget proposes a planned move.
 	setTarget func(context.Context, *planner.Move) error
+	detours   detours
 }
 
 // redirectSearch schedules the searches for one blocked move.
@@ -68,8 +69,8 @@ func (rd *redirector) run(ctx context.Context) {
 }
 
 // blockedMoves returns the drains' moves that may be redirected: moves of services that were blocked before copying
-// anything. A move with a copy keeps its destination, because the copy may have taken hours or hold data that the
-// source has lost. Returns, and moves that an operator started or must decide about, are omitted too.
+// anything. A move with a copy is left to redirectStalled, because the copy may have taken hours or hold data that
+// the source has lost. Returns, and moves that an operator started or must decide about, are omitted too.
 func (rd *redirector) blockedMoves() (out []cluster.Assignment) {
 	drainsServices := func(n cluster.Node) bool { return n.Draining && len(n.Stores) > 0 }
 	if !rd.backend.Status().IsLeader() || !slices.ContainsFunc(fsm.Get(rd.machine, fsm.Reader.Nodes), drainsServices) {

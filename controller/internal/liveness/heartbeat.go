@@ -71,6 +71,7 @@ func (t *Tracker) Renew(h Heartbeat, now time.Time) (Renewal, error) {
 	s.record(h.Request, now)
 	s.previousRevision, s.revision = s.revision, h.Revision
 	s.trackHeadway(t.sizes, now)
+	resumed := t.trackAdvances(s, now)
 	t.markMovesChanged(s)
 	return Renewal{
 		WantSizes: !s.SizesComplete,
@@ -78,7 +79,7 @@ func (t *Tracker) Renew(h Heartbeat, now time.Time) (Renewal, error) {
 		Contact:   t.contact(Agent(n)),
 		Replan: !before.Reported() || !maps.Equal(before.stuck, s.stuck) || !maps.Equal(before.ready, s.ready) ||
 			drainProgressed(n, before, s.Session) || before.DiskProblem().GetCause() != s.DiskProblem().GetCause() ||
-			before.DiskAbove(h.HighDiskPercent) != s.DiskAbove(h.HighDiskPercent),
+			before.DiskAbove(h.HighDiskPercent) != s.DiskAbove(h.HighDiskPercent) || resumed,
 	}, nil
 }
 

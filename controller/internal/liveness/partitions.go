@@ -68,7 +68,7 @@ type Load struct {
 	Bytes cluster.Bytes
 	// Staged and Total are the destination's progress.
 	Staged, Total cluster.Bytes
-	// Stuck means that the move holds no slot: it is blocked, keeps failing or waits for its cutover.
+	// Stuck means that the move holds no slot: it is blocked, keeps failing, has stalled or waits for its cutover.
 	Stuck bool
 }
 
@@ -80,7 +80,7 @@ func (t *Tracker) Load(a cluster.Assignment) Load {
 	if s := t.sessions[a.Target]; s != nil {
 		m, _ := s.Progress(a)
 		load.Staged, load.Total = m.Done, m.Total
-		load.Stuck = s.Stuck(a) || s.Ready(a)
+		load.Stuck = t.stuck(a)
 	}
 	return load
 }
@@ -99,12 +99,13 @@ func (t *Tracker) Flipped(move cluster.Assignment, store string) {
 	}
 }
 
-// RemovePartition drops the size of a deleted partition.
+// RemovePartition drops the size and the move of a deleted partition.
 func (t *Tracker) RemovePartition(p cluster.PartitionID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.totalBytes -= t.sizes[p]
 	delete(t.sizes, p)
+	delete(t.advances, p)
 }
 
 // TakeChanged returns the partitions whose Load may have changed since the last call.

@@ -40,8 +40,11 @@ type Session struct {
 	// Rate is the smoothed rate at which the node copies as a destination, in bytes per second, as of RateAt.
 	Rate   float64
 	RateAt time.Time
+	// Crashes is how many times in a row the agent has crashed, according to its last report.
+	Crashes uint32
 
-	joinedAt time.Time // when the node joined or recovered under this leader; zero if it was alive before
+	startedAt time.Time // when this leader first saw the incarnation
+	joinedAt  time.Time // when the node joined or recovered under this leader; zero if it was alive before
 	// revision is the leader's revision when Report arrived, and previousRevision when the report before it did.
 	revision, previousRevision cluster.Revision
 
@@ -68,7 +71,9 @@ type session struct {
 }
 
 func newSession(n cluster.Node, now time.Time) *session {
-	return &session{Session: Session{Incarnation: n.Incarnation, LastSeen: now}, dead: n.Status == cluster.NodeDead}
+	return &session{
+		Session: Session{Incarnation: n.Incarnation, LastSeen: now, startedAt: now}, dead: n.Status == cluster.NodeDead,
+	}
 }
 
 // Reported reports whether this leader has accepted a heartbeat of this incarnation.
@@ -166,6 +171,7 @@ func (s *session) record(req *planev1.HeartbeatRequest, now time.Time) {
 	s.RollbackAssessed = before != nil && after != nil && before.GetPartitions() == after.GetPartitions()
 	s.SizesComplete = s.SizesComplete || req.GetSizesComplete()
 	s.landed = [2][]landing{nil, s.landed[0]}
+	s.Crashes = req.GetRecentCrashes()
 	s.Report = req
 	s.reportedAt = now
 }

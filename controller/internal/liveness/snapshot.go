@@ -25,6 +25,8 @@ type Snapshot struct {
 	// PeerFailures lists, by address, the agents that cannot reach it. Reporting counts the agents with a valid lease.
 	PeerFailures map[string][]PeerFailure
 	Reporting    int
+
+	review review
 }
 
 // PeerFailure is one agent's report that it cannot reach another.
@@ -43,6 +45,7 @@ func (t *Tracker) Snapshot(nodes []cluster.Node, partitions []cluster.Assignment
 		Contacts:     make(map[Daemon]Contact, len(t.contacts)),
 		Sizes:        make(map[cluster.PartitionID]cluster.Bytes, min(len(partitions), len(t.sizes))),
 		PeerFailures: map[string][]PeerFailure{},
+		review:       t.review,
 	}
 	for d, c := range t.contacts {
 		out.Contacts[d] = *c

@@ -55,6 +55,9 @@ type termState struct {
 	changed        map[cluster.PartitionID]struct{} // since the last TakeChanged
 	copied         *copyHistory
 	counted        Clocks
+	advances       map[cluster.PartitionID]*advance
+	links          linkHistory
+	review         review
 }
 
 func newTermState(term uint64, now time.Time) termState {
@@ -67,6 +70,8 @@ func newTermState(term uint64, now time.Time) termState {
 		sizes:    map[cluster.PartitionID]cluster.Bytes{},
 		changed:  map[cluster.PartitionID]struct{}{},
 		copied:   &copyHistory{origin: now},
+		advances: map[cluster.PartitionID]*advance{},
+		links:    newLinkHistory(),
 	}
 }
 
@@ -184,7 +189,7 @@ func (t *Tracker) observe(n cluster.Node, now time.Time) *session {
 		// A stale record changes nothing.
 	case n.Incarnation > s.Incarnation:
 		next := newSession(n, now)
-		next.joinedAt = s.joinedAt
+		next.joinedAt, next.Crashes = s.joinedAt, s.Crashes
 		if s.dead {
 			next.joinedAt = now
 		} else {
@@ -299,7 +304,8 @@ func (t *Tracker) Deadlines(nodes []cluster.Node, rebalanceDelay time.Duration) 
 	}
 	for _, n := range nodes {
 		if s := t.sessions[n.ID]; s != nil && n.Status == cluster.NodeAlive {
-			out = append(out, t.deadline(s), s.LastSeen.Add(t.cfg.LeaseTTL), s.SettledAt(n, rebalanceDelay))
+			out = append(out, t.deadline(s), s.LastSeen.Add(t.cfg.LeaseTTL), s.SettledAt(n, rebalanceDelay),
+				s.startedAt.Add(s.Probation(rebalanceDelay)))
 		}
 	}
 	return out

@@ -165,6 +165,7 @@ func (s status) checkLiveNodes() {
 		}
 		s.addOutages(n)
 		s.checkDisks(n)
+		s.checkCrashes(n)
 		s.checkMissingStores(n)
 		s.checkRollback(n, s.Live.Sessions[n.ID].Report)
 		s.checkDeletions(n, s.Live.Sessions[n.ID].Report)
