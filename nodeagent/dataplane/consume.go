@@ -185,7 +185,7 @@ func (c *consumer) markUnavailable(why string, indexes ...uint32) {
 }
 
 // collect reserves records from one owner at a time until it has enough; asking all in parallel would reserve too many.
-// An unresponsive owner delays it once, by about a second, and is then skipped until it answers a probe.
+// An unresponsive owner delays it once, by about a second, and is then skipped; see peer.callIfHealthy.
 func (c *consumer) collect(ctx context.Context, owners []ownerParts) error {
 	for _, o := range owners {
 		if c.records <= 0 || (c.bytes == 0 && len(c.resp.GetRecords()) > 0) || ctx.Err() != nil {
@@ -349,7 +349,7 @@ func (s *Service) reserveAt(
 		if err := s.enter(); err != nil {
 			return err
 		}
-		answered := make(chan answer)
+		answered, abandoned := make(chan answer), make(chan struct{})
 		go func() {
 			defer s.leave()
 			detached, cancel := context.WithTimeout(s.life, lateAnswerTimeout)
@@ -357,7 +357,8 @@ func (s *Service) reserveAt(
 			resp, err := p.client.ConsumeOwned(detached, req)
 			select {
 			case answered <- answer{resp, err}:
-			case <-ctx.Done():
+			case <-abandoned:
+				p.addUnanswered(-1)
 				if len(resp.GetRecords()) > 0 {
 					_, _, _ = extending(0)(detached, p, receiptsOf(resp.GetRecords())) // otherwise they expire
 				}
@@ -367,6 +368,8 @@ func (s *Service) reserveAt(
 		case got = <-answered:
 			return got.err
 		case <-ctx.Done():
+			p.addUnanswered(1)
+			close(abandoned)
 			return connect.NewError(connect.CodeDeadlineExceeded,
 				"the owner did not answer in time").WithCause(ctx.Err())
 		}
@@ -376,7 +379,7 @@ func (s *Service) reserveAt(
 
 // probe checks an unresponsive owner in the background. Each owner has at most one probe in flight.
 func (s *Service) probe(p *peer) {
-	if !p.blockedUntil(time.Now()).IsZero() || s.enter() != nil {
+	if !p.failing() || !p.blockedUntil(time.Now()).IsZero() || s.enter() != nil {
 		return
 	}
 	go func() {

@@ -31,7 +31,8 @@ type attempt struct {
 	// failures counts consecutive failures on that route, and retryAt is the time of the next try.
 	failures int
 	retryAt  time.Time
-	// overload is set if the last failure was LIMIT. Rerouting would then only spread the overload.
+	// overload is set if the last failure was LIMIT. Rerouting would only spread the overload, so the batch waits
+	// for keyOrderTimeout. An owner that accepts nothing for that long is not merely busy.
 	overload bool
 	// rerouteFailures and rerouteAt are the backoff state for appends to other partitions.
 	rerouteFailures int
@@ -55,6 +56,8 @@ type situation struct {
 	others bool
 	// keyed is set if any record in the batch has a key.
 	keyed bool
+	// outage is the current outage of the route's owner.
+	outage outage
 }
 
 // decision is an action and, for actWait, its deadline.
@@ -69,6 +72,8 @@ const (
 	minBackoff    = 2 * time.Millisecond
 	maxBackoff    = time.Second
 	maxBackoffExp = 9
+	// maxPostponement bounds afterSlowFailure.
+	maxPostponement = 5 * time.Second
 )
 
 func backoff(failures int) time.Duration {
@@ -104,11 +109,11 @@ func decide(a attempt, s situation, rerouteAfter time.Duration) (decision, attem
 		a.since = s.now
 	}
 	until := minTime(retryAt, s.now.Add(maxWait))
-	if s.keyed && s.route.Alive {
+	if (s.keyed || a.overload) && s.route.Alive {
 		rerouteAfter = max(rerouteAfter, keyOrderTimeout)
 	}
-	if s.others && !a.overload {
-		at := a.since.Add(rerouteAfter)
+	if s.others {
+		at := a.stuckSince(s.outage).Add(rerouteAfter)
 		if a.rerouteAt.After(at) {
 			at = a.rerouteAt
 		}
@@ -118,6 +123,14 @@ func decide(a attempt, s situation, rerouteAfter time.Duration) (decision, attem
 		until = minTime(until, at)
 	}
 	return decision{action: actWait, until: until}, a
+}
+
+// stuckSince returns when the partition became stuck, or when a long outage of its owner began if that is earlier.
+func (a attempt) stuckSince(o outage) time.Time {
+	if o.length() >= longOutage {
+		return minTime(a.since, o.since)
+	}
+	return a.since
 }
 
 // decideUnrouted waits for a partition's route. If the topic exists without the partition, a restore has undone its
@@ -168,6 +181,15 @@ func (a attempt) after(err error, route Route, now time.Time) attempt {
 	if e := cluster.AsError(err); e != nil && e.Reason == cluster.ReasonNotOwner && e.Owner != "" &&
 		e.Epoch > route.Epoch {
 		a.hintOwner, a.hintEpoch = e.Owner, e.Epoch
+	}
+	return a
+}
+
+// afterSlowFailure postpones the next try of a partition that has been stuck for keyOrderTimeout by as long as the last
+// try took. A hung owner would otherwise leave little time between its timeouts for rerouting the backlog.
+func (a attempt) afterSlowFailure(took time.Duration, o outage, now time.Time) attempt {
+	if now.Sub(a.stuckSince(o)) >= keyOrderTimeout {
+		a.retryAt = a.retryAt.Add(min(took, maxPostponement))
 	}
 	return a
 }

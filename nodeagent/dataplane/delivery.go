@@ -117,7 +117,7 @@ func (v *Delivery) Next() Step {
 
 // rerouteTarget picks another partition for the batch.
 func (v *Delivery) rerouteTarget() (Route, bool) {
-	route, ok := v.d.s.router.pickOther(v.p.Topic, v.d.rerouteFilter(v.p))
+	route, ok := v.d.pickTarget(v.p)
 	if !ok {
 		return Route{}, false
 	}
@@ -136,10 +136,14 @@ func (v *Delivery) Ended(s Step, err error, sent time.Time) {
 	if err == nil && judged != nil {
 		v.d.s.Stats.Late.Add(1)
 	}
+	v.d.outages.note(s.Route.Owner, judged, now)
 	if s.reroute {
 		v.a = v.a.afterReroute(judged, now)
 	} else {
 		v.a = v.a.after(judged, s.Route, now)
+		if judged != nil {
+			v.a = v.a.afterSlowFailure(v.d.leaseNow().Sub(sent), v.d.outages.of(s.Route.Owner, now), now)
+		}
 		v.d.setStuck(v.p, judged != nil)
 	}
 	if judged != nil {

@@ -92,7 +92,9 @@ func (a *directAppender) route(p cluster.PartitionID) (Route, bool) {
 	d := a.d
 	s := d.situationOf(p, attempt{})
 	next, _ := decide(attempt{}, s, d.s.cfg.RerouteAfter)
-	available := next.action == actSend && !s.route.Granted && !d.isStuck(p)
+	// An owner with a hung disk answers the circuit breaker's probes, but each append would delay its producer.
+	hung := s.outage.reason == 0 && s.outage.length() >= longOutage
+	available := next.action == actSend && !s.route.Granted && !d.isStuck(p) && !hung
 	return s.route, available && d.s.in.idle(p) // key order: never overtake queued records
 }
 
@@ -171,7 +173,9 @@ func (a *directAppender) perform(ctx context.Context, steps []Step) {
 	errs, sent := a.runtime.send(ctx, steps)
 	now, ttl := d.leaseNow(), d.s.deps.LeaseTTL()
 	for i, s := range steps {
-		if err := rejectLateAck(errs[i], sent, now, ttl); err != nil {
+		err := rejectLateAck(errs[i], sent, now, ttl)
+		d.outages.note(s.Route.Owner, err, d.s.deps.Now())
+		if err != nil {
 			d.noteFailure(s.Route, err)
 			continue
 		}

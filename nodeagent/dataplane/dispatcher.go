@@ -21,6 +21,7 @@ type dispatcher struct {
 	// stuck holds the partitions whose last append failed: keyless records and reroutes avoid them.
 	stuck      sync.Map // cluster.PartitionID → struct{}
 	stuckCount atomic.Int64
+	outages    outages
 }
 
 // run dispatches until ctx ends, and waits for its workers.
@@ -103,6 +104,7 @@ func (d *dispatcher) situationOf(p cluster.PartitionID, a attempt) situation {
 			s.route = r
 		}
 	}
+	s.outage = d.outages.of(s.route.Owner, s.now)
 	if s.route.Owner != d.s.deps.Self && s.route.Address != "" {
 		s.peerRetryAt = d.s.peers.at(s.route.Address).blockedUntil(s.now)
 	}
@@ -116,6 +118,22 @@ func (d *dispatcher) situationOf(p cluster.PartitionID, a attempt) situation {
 // rerouteFilter returns a predicate for the partitions that p's records must not be rerouted to.
 func (d *dispatcher) rerouteFilter(p cluster.PartitionID) func(cluster.PartitionID) bool {
 	return func(q cluster.PartitionID) bool { return q == p || d.isStuck(q) }
+}
+
+// maxTargetPicks bounds the partitions that pickTarget considers.
+const maxTargetPicks = 32
+
+// pickTarget picks the partition to which p's records are rerouted. It prefers owners without an outage, because the
+// other partitions of a hung owner would each cost a timeout.
+func (d *dispatcher) pickTarget(p cluster.PartitionID) (route Route, ok bool) {
+	now := d.s.deps.Now()
+	for range maxTargetPicks {
+		route, ok = d.s.router.pickOther(p.Topic, d.rerouteFilter(p))
+		if !ok || d.outages.of(route.Owner, now).since.IsZero() {
+			break
+		}
+	}
+	return route, ok
 }
 
 func (d *dispatcher) noteFailure(route Route, err error) {

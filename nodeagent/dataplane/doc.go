@@ -39,7 +39,8 @@
 //     agent until a response no longer does (client/keyorder.go).
 //  3. A draining agent delays its refusal of keyed records until its queue for their partitions is empty, because
 //     the client will retry elsewhere (waitForQueuedKeys).
-//  4. Queued records with a key are rerouted only after keyOrderTimeout, or when their owner is dead (decide).
+//  4. Queued records with a key are rerouted only after keyOrderTimeout, or when their owner is dead (decide). The
+//     timeout has also passed if all appends to their owner have failed for that long (outages.go).
 //
 // docs/clients.md lists the cases in which order is lost.
 //

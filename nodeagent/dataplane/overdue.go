@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync/atomic"
 	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
 // overdueAppend is a direct append to one partition that got no response within directTimeout. Its records are queued,
@@ -76,19 +78,20 @@ func (a *directAppender) sendRemote(steps []Step) (errs []error, sent time.Time)
 	}
 	a.wg.Go(func() {
 		defer context.AfterFunc(d.s.life, cancel)() // a hung owner must not delay a shutdown
-		d.resolve(overdue, <-response)
+		d.resolve(steps[0].Route.Owner, overdue, <-response)
 	})
 	return answersOf(nil, len(steps), errOverdue), d.leaseNow()
 }
 
 // resolve sets the outcomes of an overdue request.
-func (d *dispatcher) resolve(overdue []overdueAppend, r appendResponse) {
+func (d *dispatcher) resolve(owner cluster.NodeID, overdue []overdueAppend, r appendResponse) {
 	for i, err := range r.errs {
 		outcome := appendNeeded
 		// Invariants I2 and I10: only an acknowledgement within one lease removes records from the queue.
-		if rejectLateAck(err, r.sent, d.leaseNow(), d.s.deps.LeaseTTL()) == nil {
+		if err = rejectLateAck(err, r.sent, d.leaseNow(), d.s.deps.LeaseTTL()); err == nil {
 			outcome = appendAcknowledged
 		}
+		d.outages.note(owner, err, d.s.deps.Now())
 		overdue[i].state.Store(uint32(outcome))
 	}
 }

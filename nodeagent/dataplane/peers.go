@@ -55,6 +55,10 @@ type peer struct {
 		probing     bool
 		// patience is the timeout for a consume; zero means minConsumeTimeout. It doubles after each timeout.
 		patience time.Duration
+		// unanswered counts the consumes that have timed out and are still in flight. Meanwhile, consumers skip the
+		// peer until skipUntil.
+		unanswered int
+		skipUntil  time.Time
 	}
 }
 
@@ -200,24 +204,37 @@ func (p *peer) failing() bool {
 
 // callIfHealthy is call for callers with other peers to try. It never acts as the probe of a failing peer, and its
 // timeout is the peer's patience, up to most.
+//
+// A peer whose disk hangs, or whose large packets are lost, answers probes but no consumes. While a consume remains
+// unanswered, the peer is therefore tried only once per most, and only for minConsumeTimeout.
 func (p *peer) callIfHealthy(ctx context.Context, most time.Duration, fn func(context.Context) error) error {
 	p.mu.Lock()
-	if p.mu.failures > 0 {
+	if p.mu.failures > 0 || p.mu.unanswered > 0 && time.Now().Before(p.mu.skipUntil) {
 		p.mu.Unlock()
 		return errPeerDown
 	}
 	patience := min(max(p.mu.patience, minConsumeTimeout), most)
+	if p.mu.unanswered > 0 && !p.mu.skipUntil.IsZero() {
+		patience, p.mu.skipUntil = min(minConsumeTimeout, most), time.Now().Add(most)
+	}
 	p.mu.Unlock()
 	err := p.call(ctx, patience, fn)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
 	case err == nil:
-		p.mu.patience = 0
+		p.mu.patience, p.mu.skipUntil = 0, time.Time{}
 	case connect.CodeOf(err) == connect.CodeDeadlineExceeded && ctx.Err() == nil:
-		p.mu.patience = min(2*patience, most)
+		p.mu.patience, p.mu.skipUntil = min(2*patience, most), time.Now().Add(most)
 	}
 	return err
+}
+
+// addUnanswered changes the number of consumes that have timed out and are still in flight.
+func (p *peer) addUnanswered(delta int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mu.unanswered += delta
 }
 
 // acquire takes an append slot. It returns false if stop is closed or ctx ends first.
