@@ -110,6 +110,7 @@ type Agent struct {
 	control        control
 	peers          *http.Client
 	sources        *failover.Conns
+	reach          *reachCheck
 	session        *session
 	source         *transfer.Source
 	mover          *transfer.Mover
@@ -306,9 +307,10 @@ func (a *Agent) buildTransfer() (err error) {
 		BaseURL: a.baseURL, Log: a.log, Cluster: a.clusterID, CallTimeout: a.callTimeout(), Pacer: a.deps.Pacer,
 	}
 	a.deps.scheduler.adaptNode(&node)
+	a.reach = a.newReachCheck()
 	a.source, err = transfer.NewSource(transfer.SourceConfig{
 		Node: node, Session: a.session.Incarnation, OnRedirected: a.rec.touch, OnEnded: a.rec.touch,
-		Authorize: access.Node,
+		Authorize: access.Node, Reach: a.reach.check,
 	})
 	if err != nil {
 		return fmt.Errorf("load outbound markers: %w", err)
@@ -331,6 +333,7 @@ func (a *Agent) buildTransfer() (err error) {
 		Topic:        a.topic,
 		LogTransport: a.MoveTransport,
 		CheckListed:  a.checkListed,
+		DiskStalled:  a.diskStalled,
 	}))
 	if err != nil {
 		return fmt.Errorf("load the move journal: %w", err)

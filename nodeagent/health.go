@@ -47,10 +47,35 @@ func (a *Agent) monitorHealth(ctx context.Context) {
 	for _, dir := range a.store.Roots() {
 		loops.Go(func() { a.probeForPacing(ctx, fs, dir) })
 	}
+	loops.Go(func() { diskspace.WatchForHangs(ctx, a.serviceDirectories, monitor) })
 	every(a.cfg.HeartbeatInterval, func() { monitor.Run("the free space check", health.DiskStalled, a.checkAdmission) })
 	every(5*a.cfg.HeartbeatInterval, func() { a.client.recheckStrays(ctx, a.cfg.CallTimeout) })
 	logged := map[health.Cause]bool{}
 	every(a.cfg.HeartbeatInterval, func() { logged = a.logHealth(logged) })
+}
+
+// serviceDirectories returns a directory on each disk that holds or receives a partition outside the agent's own
+// directories, such as an adopted database. It does no I/O.
+func (a *Agent) serviceDirectories() (dirs []string) {
+	for k, disk := range a.reporter.latest().disks {
+		if probed := k == 0 || len(disk.GetStores()) > 0; !probed && len(disk.GetPartitions()) > 0 {
+			dirs = append(dirs, disk.GetPath())
+		}
+	}
+	moves := a.mover.Progress()
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, m := range moves {
+		if as := a.mu.view.Assignments[m.Partition]; as.Target == a.cfg.NodeID && as.TargetDirectory != "" {
+			dirs = append(dirs, as.TargetDirectory)
+		}
+	}
+	return dirs
+}
+
+// diskStalled implements transfer.MoverConfig.DiskStalled.
+func (a *Agent) diskStalled() bool {
+	return slices.ContainsFunc(a.Health().Node, func(p health.Problem) bool { return p.Cause == health.DiskStalled })
 }
 
 func (a *Agent) checkAdmission() (health.Cause, error) {

@@ -195,6 +195,8 @@ type agentOptions struct {
 	wrap func(*partitionlog.Store) *stores.Stores
 	// fs holds the agent's database; nil is the real disk.
 	fs vfs.FS
+	// server, if set, adapts the agent's server before it starts.
+	server func(*http.Server)
 }
 
 func newAgent(t *testing.T, o agentOptions) (*testAgent, net.Listener, error) {
@@ -238,6 +240,9 @@ func startAgent(t *testing.T, o agentOptions) *testAgent {
 	a.Handlers(mux, rpc)
 	connecthttp.Mount(mux, rpc)
 	web := &http.Server{Handler: mux}
+	if o.server != nil {
+		o.server(web)
+	}
 	var wg sync.WaitGroup
 	wg.Go(func() { _ = web.Serve(ln) })
 	ctx, cancel := context.WithCancel(context.Background())

@@ -76,6 +76,9 @@ type MoverConfig struct {
 	FreeDisk func() (cluster.Bytes, error)
 	// Disks, when set, replaces FreeDisk.
 	Disks Disks
+	// DiskStalled, when set, reports whether a disk of this node hangs. A freeze is then renewed only on progress. It
+	// must not block.
+	DiskStalled func() bool
 	// Holder, if set, frees disk space for a copy.
 	Holder Holder
 	// Topic, when set, looks up a topic. A move whose expected pause exceeds the topic's MaxPause is blocked.

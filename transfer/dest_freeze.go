@@ -77,7 +77,7 @@ func (r *run) keepFrozen(ctx context.Context, h cluster.Handoff) (stop func()) {
 		var sent uint64
 		for sleep(ctx, r.m.cfg.Runtime, every) == nil {
 			step := r.meter.steps.Load()
-			if step == sent && r.m.cfg.Runtime.Now() < time.Duration(r.meter.keepaliveDeadline.Load()) {
+			if step == sent && r.presumesProgress() {
 				step = r.meter.steps.Add(1)
 			}
 			if step == sent {
@@ -92,6 +92,15 @@ func (r *run) keepFrozen(ctx context.Context, h cluster.Handoff) (stop func()) {
 			sent = step
 		}
 	})
+}
+
+// presumesProgress reports whether the work in flight renews the freeze although it cannot report progress. Such work
+// may be allowed minutes, for which a hung disk must not keep the source frozen.
+func (r *run) presumesProgress() bool {
+	if stalled := r.m.cfg.DiskStalled; stalled != nil && stalled() {
+		return false
+	}
+	return r.m.cfg.Runtime.Now() < time.Duration(r.meter.keepaliveDeadline.Load())
 }
 
 func (r *run) copyTail(ctx context.Context, h cluster.Handoff) (move.Event, error) {

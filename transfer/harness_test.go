@@ -50,6 +50,9 @@ type node struct {
 	// retention is the retention by which the node audits.
 	retention    atomic.Int64
 	unauthorized atomic.Bool
+	diskStalled  atomic.Bool
+	// reach, if set before start, checks the destinations of the node's moves.
+	reach func(context.Context, cluster.NodeID) error
 	// freeDisk must be set before start. If it is nil, free space is not checked.
 	freeDisk func() (cluster.Bytes, error)
 	// settings, pacer and wrap are set before start.
@@ -194,7 +197,7 @@ func (n *node) boot() {
 		CallTimeout: 2 * time.Second, Pacer: n.pacer,
 	}
 	n.source, err = transfer.NewSource(transfer.SourceConfig{
-		Node: self, Session: n.session,
+		Node: self, Session: n.session, Reach: n.reach,
 		Authorize: func(_ context.Context, want cluster.NodeID) error {
 			if n.unauthorized.Load() {
 				return fmt.Errorf("the caller is not %s", want)
@@ -212,7 +215,7 @@ func (n *node) boot() {
 	n.mover, err = transfer.NewMover(transfer.MoverConfig{
 		Node: self, Settings: n.settings, ProgressTimeout: 2 * time.Second, Open: n.source.Owned,
 		Observe:  func(_ cluster.PartitionID, effect string) error { return (*n.observe.Load())(effect) },
-		FreeDisk: n.freeDisk,
+		FreeDisk: n.freeDisk, DiskStalled: n.diskStalled.Load,
 		Topic: func(cluster.TopicID) (cluster.Topic, bool) {
 			return cluster.Topic{
 				Name: "t", MaxPause: time.Duration(n.maxPause.Load()), Retention: time.Duration(n.retention.Load()),

@@ -65,7 +65,7 @@ func (m *Mover) PacedMoves() (moves []cluster.MoveID) {
 // PacedMoves returns the moves from this node that it has recently slowed down.
 func (s *Source) PacedMoves() (moves []cluster.MoveID) {
 	for _, p := range s.movingParts() {
-		for _, o := range p.outbounds() {
+		for _, o := range p.listedOutbounds() {
 			if o.pacing.Slowed() {
 				moves = append(moves, o.move)
 			}

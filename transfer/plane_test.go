@@ -258,9 +258,14 @@ func (n nodePlane) ReportReclaimed(ctx context.Context, p cluster.PartitionID, m
 type memJournal struct {
 	mu sync.Mutex
 	kv map[string][]byte
+	// beforeSave, if set before the node starts, may delay a write.
+	beforeSave func(key string)
 }
 
 func (j *memJournal) Save(k string, v []byte) error {
+	if j.beforeSave != nil {
+		j.beforeSave(k)
+	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if j.kv == nil {

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"connectrpc.com/connect/v2"
@@ -54,6 +55,9 @@ type SourceConfig struct {
 	// Authorize, when set, returns an error unless the caller of a request is the given node. It restricts offers and
 	// replication to the destination of the move.
 	Authorize func(ctx context.Context, node cluster.NodeID) error
+	// Reach, when set, returns an error if a node accepts no new connections. It is called for a move's destination at
+	// the start of each attempt, and must succeed before the freeze.
+	Reach func(ctx context.Context, node cluster.NodeID) error
 	// FreezeTimeout limits how long a freeze waits for the append in progress. The default is 10 s.
 	FreezeTimeout time.Duration
 	// Observe is a test hook. It is called before and after an effect with the name of the effect or, for work, of the
@@ -67,6 +71,10 @@ type part struct {
 	// gate serializes marking, opening, closing, fencing and thawing. It is acquired before mu. Starting a service can
 	// take minutes, and holding mu for that long would stall the node's watch and health report.
 	gate sync.Mutex
+	// listed mirrors mu.moves, oldest first, and observed whether mu.assignment is set. Heartbeats depend on both, and
+	// must not wait for mu, which is held while a marker is written to a disk that may hang.
+	listed   atomic.Pointer[[]*outbound]
+	observed atomic.Bool
 
 	mu struct {
 		sync.Mutex
@@ -184,6 +192,14 @@ func (p *part) outbounds() []*outbound {
 	return p.outboundsLocked()
 }
 
+// listedOutbounds is like outbounds, but does not wait for a marker that is being written.
+func (p *part) listedOutbounds() []*outbound {
+	if p == nil || p.listed.Load() == nil {
+		return nil
+	}
+	return *p.listed.Load()
+}
+
 func (p *part) outboundsLocked() []*outbound {
 	return slices.SortedFunc(maps.Values(p.mu.moves), func(a, b *outbound) int { return cmp.Compare(a.move, b.move) })
 }
@@ -203,6 +219,7 @@ func (s *Source) outbound(p cluster.PartitionID, move cluster.MoveID) *outbound 
 func (s *Source) run(p *part, m Marker, st handoff.State, epoch cluster.Epoch) *outbound {
 	o := newOutbound(s, p, m, st, epoch)
 	p.mu.moves[m.MoveID] = o
+	p.listed.Store(new(p.outboundsLocked()))
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.marked[p.id] = p
@@ -224,7 +241,7 @@ func (s *Source) run(p *part, m Marker, st handoff.State, epoch cluster.Epoch) *
 func markers(ended bool, parts ...*part) []Marker {
 	var out []Marker
 	for _, p := range parts {
-		for _, o := range p.outbounds() {
+		for _, o := range p.listedOutbounds() {
 			if !ended || o.phase() == handoff.Flipped {
 				out = append(out, o.markerNow())
 			}
@@ -345,6 +362,7 @@ func (s *Source) Observe(a cluster.Assignment) {
 		return
 	}
 	p.mu.assignment = &a
+	p.observed.Store(true)
 	outbounds := p.outboundsLocked()
 	p.mu.Unlock()
 	for _, o := range outbounds {
@@ -376,11 +394,9 @@ func (s *Source) watchShowsOwned(id cluster.PartitionID) bool {
 func (s *Source) Observed() []cluster.PartitionID {
 	var out []cluster.PartitionID
 	for _, p := range s.allParts() {
-		p.mu.Lock()
-		if p.mu.assignment != nil {
+		if p.observed.Load() {
 			out = append(out, p.id)
 		}
-		p.mu.Unlock()
 	}
 	return out
 }
@@ -394,6 +410,7 @@ func (s *Source) ObserveRemoved(id cluster.PartitionID) {
 	}
 	p.mu.Lock()
 	p.mu.assignment = nil
+	p.observed.Store(false)
 	p.mu.removals++
 	outbounds := p.outboundsLocked()
 	p.mu.Unlock()
@@ -486,6 +503,7 @@ func (s *Source) removeMarker(m Marker) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	delete(p.mu.moves, m.MoveID)
+	p.listed.Store(new(p.outboundsLocked()))
 	if len(p.mu.moves) == 0 {
 		s.mu.Lock()
 		delete(s.mu.marked, p.id)

@@ -59,6 +59,8 @@ type outbound struct {
 	streams      context.Context
 	closeStreams context.CancelFunc
 	streamCount  atomic.Int32
+	// reachFailures counts the consecutive failures of reachDestination.
+	reachFailures atomic.Int32
 
 	// pacing delays the destination's reads while it allows that.
 	pacing pacing.Job

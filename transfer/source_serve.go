@@ -37,6 +37,10 @@ func (s *Source) Begin(ctx context.Context, req *nodev1.BeginRequest) (*nodev1.B
 	if err != nil {
 		return nil, err
 	}
+	// One failure may be a lost packet, and copying is harmless. Only the freeze requires a success.
+	if err := o.reachDestination(ctx); err != nil && o.reachFailures.Load() > 1 {
+		return nil, err
+	}
 	if req.GetOfferOnly() {
 		return o.offer(ctx)
 	}
@@ -54,6 +58,20 @@ func (s *Source) Begin(ctx context.Context, req *nodev1.BeginRequest) (*nodev1.B
 			"node %s is registering again", s.cfg.ID))
 	}
 	return &nodev1.BeginResponse{Incarnation: uint64(inc), Manifest: o.publish(m, 0)}, nil
+}
+
+// reachDestination returns an error if the destination accepts no new connections. It checks nothing while the partition
+// is frozen, because the check would prolong the freeze.
+func (o *outbound) reachDestination(ctx context.Context) error {
+	if phase := o.phase(); o.src.cfg.Reach == nil || phase == handoff.Freezing || phase == handoff.Frozen {
+		return nil
+	}
+	if err := o.src.cfg.Reach(ctx, o.markerNow().Destination); err != nil {
+		o.reachFailures.Add(1)
+		return err
+	}
+	o.reachFailures.Store(0)
+	return nil
 }
 
 // admitDown lets an operator's move read the files of a service that is down. Any other move waits for the service.
@@ -207,6 +225,9 @@ func (s *Source) PrepareHandoff(
 		return nil, err
 	}
 	o.setPaced(false)
+	if err := o.reachDestination(ctx); err != nil {
+		return nil, err
+	}
 	ev := handoff.Prepared{Incarnation: inc, TTL: req.GetTtl().AsDuration()}
 	if ev.TTL <= 0 {
 		return nil, cluster.Invalid("ttl", "must be positive")
