@@ -21,9 +21,6 @@ import (
 const (
 	// taskTimeout cancels a stuck task, which is then retried.
 	taskTimeout = time.Minute
-	// maxCleanups limits concurrent reclaims and salvages. They are slow and never urgent, so they run in their own
-	// lane.
-	maxCleanups = 4
 	retryMin    = 200 * time.Millisecond
 	retryMax    = 30 * time.Second
 )
@@ -54,6 +51,7 @@ type reconciler struct {
 	queue    [2][]taskKey // by lane
 	priority []taskKey    // laneServe tasks that clients are waiting for; also in queue
 	running  [2]int
+	cleanups cleanupSlots
 	nextPass time.Time
 	// resyncDue makes the next pass scan all partitions, although nothing is known to have changed.
 	resyncDue bool
@@ -102,10 +100,11 @@ type taskResult struct {
 
 func newReconciler(a *Agent) *reconciler {
 	r := &reconciler{
-		a:     a,
-		wake:  make(chan struct{}, 1),
-		done:  make(chan taskResult),
-		tasks: map[taskKey]*task{},
+		a:        a,
+		wake:     make(chan struct{}, 1),
+		done:     make(chan taskResult),
+		tasks:    map[taskKey]*task{},
+		cleanups: cleanupSlots{},
 	}
 	r.mu.dirty = map[cluster.PartitionID]bool{}
 	r.mu.epochs = map[cluster.PartitionID]cluster.Epoch{}
@@ -362,6 +361,9 @@ func (r *reconciler) start(ctx context.Context) {
 			if t == nil {
 				break
 			}
+			if lane == laneCleanup && !r.cleanups.acquire(t.marker.Destination, k) {
+				continue
+			}
 			t.queued = false
 			if r.begin(ctx, k, t) {
 				t.running = true
@@ -490,6 +492,9 @@ func (r *reconciler) finish(res taskResult) {
 	t := r.tasks[res.key]
 	t.running = false
 	r.running[res.key.lane()]--
+	if res.key.lane() == laneCleanup {
+		r.queue[laneCleanup] = append(r.queue[laneCleanup], r.cleanups.release(t.marker.Destination)...)
+	}
 	switch {
 	case res.err != nil:
 		t.backoff = min(max(2*t.backoff, retryMin), retryMax)
