@@ -92,7 +92,7 @@ func NewClient(o ClientOptions) *Client {
 		}})
 	}
 	c.all = planev1connect.NewNodeServiceClient(party(c.conns, o.Rounds, c.pool.ForCalls))
-	c.one = planev1connect.NewNodeServiceClient(party(c.conns, 1, func() []string { return c.pool.ForCalls()[:1] }))
+	c.one = planev1connect.NewNodeServiceClient(party(c.conns, 1, c.pool.ForOneAttempt))
 	c.access = planev1connect.NewAccessServiceClient(party(c.conns, o.Rounds, c.pool.ForCalls))
 	c.audits = planev1connect.NewMoveAuditServiceClient(party(c.framed, o.Rounds, c.pool.ForCalls))
 	c.steps = planev1connect.NewNodeServiceClient(party(c.framed, o.Rounds, c.pool.ForCalls))

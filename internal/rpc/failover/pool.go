@@ -10,6 +10,9 @@ import (
 // shunFor is how long an unresponsive address is tried last.
 const shunFor = 30 * time.Second
 
+// rotateAfter is how long calls may fail before single attempts go to every address in turn. An election is shorter.
+const rotateAfter = 3 * time.Second
+
 // Pool orders the addresses of a cluster's controllers. Safe for concurrent use.
 type Pool struct {
 	given []string
@@ -19,6 +22,9 @@ type Pool struct {
 		current   string // first choice for watches, and for calls while the leader is unknown
 		leader    string // empty if unknown
 		shunned   map[string]time.Time
+		// failed lists the addresses that have failed since the last answer, the most recent one last.
+		failed       []string
+		failingSince time.Time
 	}
 }
 
@@ -50,6 +56,19 @@ func (p *Pool) Learn(addresses []string) {
 // ForCalls returns all addresses like ForWatches, but with the leader first, to save a forwarding hop.
 func (p *Pool) ForCalls() []string { return p.order(true) }
 
+// ForOneAttempt returns the address for a caller that retries by itself. That is the first of ForCalls, until calls
+// have failed for rotateAfter. A controller that refuses promptly would otherwise hide the healthy controllers that
+// have each timed out once.
+func (p *Pool) ForOneAttempt() []string {
+	out := p.ForCalls()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if failed := p.mu.failed; len(failed) > 0 && time.Since(p.mu.failingSince) >= rotateAfter {
+		slices.SortStableFunc(out, func(a, b string) int { return slices.Index(failed, a) - slices.Index(failed, b) })
+	}
+	return out[:1]
+}
+
 // ForWatches returns all addresses, starting with the current one so that watches stay spread over the controllers.
 // Unresponsive addresses come last.
 func (p *Pool) ForWatches() []string { return p.order(false) }
@@ -77,6 +96,10 @@ func (p *Pool) Answered(address, leader string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	delete(p.mu.shunned, address)
+	if len(p.mu.failed) > 0 && address != p.mu.leader {
+		p.mu.current = address // stay with the address that has ended the failures
+	}
+	p.mu.failed = nil
 	// Ignore a leader that is reachable only through other controllers, or every call would first time out on it.
 	if leader != "" && !time.Now().Before(p.mu.shunned[leader]) {
 		p.mu.leader = leader
@@ -106,6 +129,10 @@ func (p *Pool) shuns(address string) bool {
 }
 
 func (p *Pool) leave(address string) {
+	if len(p.mu.failed) == 0 {
+		p.mu.failingSince = time.Now()
+	}
+	p.mu.failed = append(slices.DeleteFunc(p.mu.failed, func(a string) bool { return a == address }), address)
 	if p.mu.leader == address {
 		p.mu.leader = ""
 	}

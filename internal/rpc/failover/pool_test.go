@@ -3,6 +3,8 @@ package failover
 import (
 	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 // Learned addresses supplement the configured ones until the cluster stops naming them, and do not change the current
@@ -41,4 +43,27 @@ func TestSilentControllersComeLast(t *testing.T) {
 	p.Answered("c:1", "")
 	p.Answered("a:1", "c:1")
 	check("c:1", "a:1", "b:1")
+}
+
+// Two controllers have timed out once, while they forwarded to a faulty leader. That leader then refuses every call.
+func TestRefusingControllerDoesNotHideTheOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := NewPool([]string{"faulty:1"})
+		p.Learn([]string{"b:1", "c:1"})
+		p.Silent("c:1")
+		p.Silent("b:1")
+		began := time.Now()
+		for p.ForOneAttempt()[0] == "faulty:1" {
+			p.Passed("faulty:1")
+			<-time.After(time.Second)
+		}
+		if took := time.Since(began); took != rotateAfter {
+			t.Errorf("another controller was tried after %s", took)
+		}
+		healthy := p.ForOneAttempt()[0]
+		p.Answered(healthy, "")
+		if next := p.ForOneAttempt()[0]; next != healthy {
+			t.Errorf("the next attempt goes to %s, although %s has answered", next, healthy)
+		}
+	})
 }
