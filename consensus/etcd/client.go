@@ -4,6 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
+	"os"
+	"slices"
+	"strings"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -11,6 +15,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/naradctl/naradctl-plane/internal/backoff"
+	"github.com/naradctl/naradctl-plane/internal/rpc/dial"
 )
 
 // client is an etcd client that logs in over a second connection without a token. On a single connection, an expired
@@ -42,6 +47,20 @@ func newClient(cfg clientv3.Config) (client, error) {
 	return client{Client: cli, login: login}, nil
 }
 
+// dialer returns the function that connects to etcd. The default does not wait for a dead nameserver, which would
+// outlast the leader's lease. The result is nil for Unix sockets and proxies, which only gRPC's own dialer supports.
+func (n *Node) dialer() func(context.Context, string) (net.Conn, error) {
+	socket := slices.ContainsFunc(n.cfg.Endpoints, func(e string) bool {
+		return strings.HasPrefix(e, "unix:") || strings.HasPrefix(e, "unixs:")
+	})
+	if n.cfg.Dial != nil || socket || os.Getenv("HTTPS_PROXY") != "" || os.Getenv("https_proxy") != "" {
+		return n.cfg.Dial
+	}
+	return func(ctx context.Context, address string) (net.Conn, error) {
+		return dial.With(ctx, net.Dialer{}, "tcp", address)
+	}
+}
+
 // dial creates a client, which reconnects automatically. With a user, it waits until etcd has checked the password.
 func (n *Node) dial(ctx context.Context) (client, error) {
 	cfg := clientv3.Config{
@@ -53,8 +72,8 @@ func (n *Node) dial(ctx context.Context) (client, error) {
 		// The client warns on every attempt. health.go reports lasting problems.
 		Logger: zap.NewNop(),
 	}
-	if n.cfg.Dial != nil {
-		cfg.DialOptions = []grpc.DialOption{grpc.WithContextDialer(n.cfg.Dial)}
+	if connect := n.dialer(); connect != nil {
+		cfg.DialOptions = []grpc.DialOption{grpc.WithContextDialer(connect)}
 	}
 	for {
 		cli, err := newClient(cfg)

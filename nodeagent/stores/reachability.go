@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/rpc/dial"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 )
 
@@ -17,8 +18,7 @@ func (service) DialService(ctx context.Context, req *nodev1.DialServiceRequest) 
 	if host, _, err := net.SplitHostPort(req.GetAddress()); err != nil || host == "" {
 		return nil, cluster.Invalid("address", "must be HOST:PORT")
 	}
-	dialer := net.Dialer{Timeout: serviceDialTimeout}
-	conn, err := dialer.DialContext(ctx, "tcp", req.GetAddress())
+	conn, err := dial.TCP(serviceDialTimeout)(ctx, "tcp", req.GetAddress())
 	if err == nil {
 		_ = conn.Close() // nothing was sent
 		return &nodev1.DialServiceResponse{}, nil

@@ -12,6 +12,7 @@ import (
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/listen"
+	"github.com/naradctl/naradctl-plane/internal/rpc/dial"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -125,8 +126,7 @@ func (ar *arrivals) dialers(a arrival) (out []cluster.Node) {
 // decommission. The results have the same meaning as those of dialFromElsewhere.
 func (ar *arrivals) dialFromHere(ctx context.Context, address string) (from, failure string) {
 	from = "controller " + string(ar.cfg.Name)
-	dialer := net.Dialer{Timeout: dialTimeout}
-	conn, err := dialer.DialContext(ctx, "tcp", address)
+	conn, err := dial.TCP(dialTimeout)(ctx, "tcp", address)
 	if err != nil {
 		if op, ok := errors.AsType[*net.OpError](err); ok {
 			// Drop the address from the error, because the finding already names it.

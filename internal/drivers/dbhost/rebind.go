@@ -3,12 +3,12 @@ package dbhost
 import (
 	"cmp"
 	"context"
-	"net"
 	"slices"
 	"strings"
 
 	"github.com/naradctl/naradctl-plane/internal/host/interfaces"
 	"github.com/naradctl/naradctl-plane/internal/listen"
+	"github.com/naradctl/naradctl-plane/internal/rpc/dial"
 )
 
 // Addresses returns the node's address, followed by the IP addresses to which it resolves.
@@ -16,7 +16,11 @@ func (h Host) Addresses(ctx context.Context) []string { return resolve(ctx, h.Ad
 
 func resolve(ctx context.Context, host string) []string {
 	// If the name does not resolve, bindings to the host's addresses stay unchanged, for CheckPort to report.
-	resolved, _ := net.DefaultResolver.LookupHost(ctx, host)
+	ips, _ := dial.Lookup(ctx, host)
+	var resolved []string
+	for _, ip := range ips {
+		resolved = append(resolved, ip.String())
+	}
 	slices.Sort(resolved)
 	return slices.Compact(append([]string{host}, resolved...))
 }

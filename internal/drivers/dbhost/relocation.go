@@ -3,7 +3,6 @@ package dbhost
 import (
 	"context"
 	"fmt"
-	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -14,6 +13,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/drivers/contract"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
+	"github.com/naradctl/naradctl-plane/internal/rpc/dial"
 )
 
 // MissingServer describes a server that has no process in its data directory.
@@ -158,7 +158,7 @@ func hostOverlaps(ctx context.Context, host string, ip netip.Addr) bool {
 	if ip.IsUnspecified() || strings.HasSuffix(host, "*") {
 		return true
 	}
-	addresses, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+	addresses, err := dial.Lookup(ctx, host)
 	return err != nil || slices.ContainsFunc(addresses, func(a netip.Addr) bool {
 		return a.Unmap().IsUnspecified() || a.Unmap().WithZone("") == ip
 	})

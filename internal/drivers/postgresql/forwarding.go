@@ -17,6 +17,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/listen"
+	"github.com/naradctl/naradctl-plane/internal/rpc/dial"
 )
 
 const (
@@ -106,7 +107,7 @@ func passwordObstacles(ctx context.Context, rules []remoteRule, address string) 
 
 // resolvesToLoopback detects Debian's entry for a host's own name, 127.0.1.1. A probe would then match a loopback rule.
 func resolvesToLoopback(ctx context.Context, host string) bool {
-	ips, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", host) // the probe reports a name that does not resolve
+	ips, _ := dial.Lookup(ctx, host) // the probe reports a name that does not resolve
 	return slices.ContainsFunc(ips, netip.Addr.IsLoopback)
 }
 
@@ -222,7 +223,7 @@ func firstReply(
 ) (pgproto3.BackendMessage, error) {
 	ctx, cancel := context.WithTimeout(ctx, passwordProbeTimeout)
 	defer cancel()
-	socket, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+	socket, err := dial.With(ctx, net.Dialer{}, "tcp", address)
 	if err != nil {
 		return nil, err
 	}

@@ -1,4 +1,5 @@
-// Package dial builds the HTTP transports of clients and daemons. It does not retry; see package failover.
+// Package dial resolves names, opens connections and builds the HTTP transports of clients and daemons. It does not
+// retry; see package failover.
 package dial
 
 import (
@@ -7,39 +8,9 @@ import (
 	"errors"
 	"net"
 	"net/http"
-	"os"
-	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 )
-
-// keepAlive is the idle time after which TCP probes a connection.
-const keepAlive = 5 * time.Second
-
-// resolveTimeout lets the resolver try three nameservers, for its default of 5 s each.
-const resolveTimeout = 15 * time.Second
-
-// TCP returns a dial function whose timeout starts once the name is resolved. Otherwise a dead first nameserver would
-// fail every connection. A transport keeps a connection that completes after its request has given up.
-func TCP(timeout time.Duration) func(context.Context, string, string) (net.Conn, error) {
-	return func(ctx context.Context, network, address string) (net.Conn, error) {
-		ctx, cancel := context.WithCancelCause(ctx)
-		defer cancel(nil)
-		timer := time.AfterFunc(resolveTimeout, func() { cancel(os.ErrDeadlineExceeded) })
-		defer timer.Stop()
-		var resolved sync.Once
-		d := net.Dialer{KeepAlive: keepAlive, Control: func(string, string, syscall.RawConn) error {
-			resolved.Do(func() { timer.Reset(timeout) })
-			return nil
-		}}
-		conn, err := d.DialContext(ctx, network, address)
-		if op, ok := errors.AsType[*net.OpError](err); ok && errors.Is(context.Cause(ctx), os.ErrDeadlineExceeded) {
-			op.Err = os.ErrDeadlineExceeded // it would read as a cancellation by the caller
-		}
-		return conn, err
-	}
-}
 
 // HTTP1 returns a transport with a separate connection for each call in flight, where a stuck call cannot block other
 // calls. timeout applies separately to dialling and to the TLS handshake. t is nil without TLS.

@@ -306,10 +306,10 @@ func (c *Credentials) PeerCertificate(ctx context.Context, address string) (*x50
 	if c == nil {
 		return nil, errors.New("TLS is not configured")
 	}
-	conn, err := (&tls.Dialer{Config: c.Client()}).DialContext(ctx, "tcp", address)
+	conn, err := dial.TLS(ctx, c.Client(), address)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = conn.Close() }() // only the handshake matters
-	return conn.(*tls.Conn).ConnectionState().PeerCertificates[0], nil
+	return conn.ConnectionState().PeerCertificates[0], nil
 }

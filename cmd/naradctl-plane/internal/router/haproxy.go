@@ -10,6 +10,8 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"github.com/naradctl/naradctl-plane/internal/rpc/dial"
 )
 
 const (
@@ -103,12 +105,9 @@ func (h haProxy) repointServer(ctx context.Context, server map[string]string, r 
 		return nil
 	}
 	// The runtime API accepts only IP addresses.
-	ips, err := net.DefaultResolver.LookupNetIP(ctx, "ip", r.ServiceHost)
+	ips, err := dial.Lookup(ctx, r.ServiceHost)
 	if err != nil {
 		return err
-	}
-	for i := range ips {
-		ips[i] = ips[i].Unmap()
 	}
 	now, _ := netip.ParseAddrPort(server["addr"]) // an unresolved server has none
 	if slices.Contains(ips, now.Addr()) && int(now.Port()) == r.Port {

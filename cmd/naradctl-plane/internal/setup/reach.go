@@ -3,7 +3,6 @@ package setup
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"fmt"
 	"maps"
 	"net"
@@ -17,6 +16,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/config"
 	"github.com/naradctl/naradctl-plane/internal/contexts"
+	"github.com/naradctl/naradctl-plane/internal/rpc/dial"
 	"github.com/naradctl/naradctl-plane/internal/rpc/mtls"
 )
 
@@ -67,7 +67,7 @@ func (r *run) checkDirect(ctx context.Context, c *plan.Cluster) error {
 		for _, d := range plan.Daemons {
 			if m, member := c.Member(d, h.Name(d)); member {
 				group.Go(func() error {
-					conn, err := (&tls.Dialer{Config: creds.Client()}).DialContext(ctx, "tcp", m.Address)
+					conn, err := dial.TLS(ctx, creds.Client(), m.Address)
 					if err != nil {
 						return fmt.Errorf("cannot connect to %s", m.Address)
 					}

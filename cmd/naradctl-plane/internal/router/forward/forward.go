@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/listen"
+	"github.com/naradctl/naradctl-plane/internal/rpc/dial"
 )
 
 const (
@@ -301,7 +302,7 @@ func (p *Proxy) connect(listener int) (*link, error) {
 }
 
 func (p *Proxy) dial(ctx context.Context, backend string) (*net.TCPConn, error) {
-	conn, err := (&net.Dialer{Timeout: dialTimeout, ControlContext: p.refuseLoop}).DialContext(ctx, "tcp", backend)
+	conn, err := dial.With(ctx, net.Dialer{Timeout: dialTimeout, ControlContext: p.refuseLoop}, "tcp", backend)
 	if err != nil {
 		return nil, err
 	}
