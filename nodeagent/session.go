@@ -101,8 +101,9 @@ type session struct {
 	hooks sessionHooks
 	log   *zap.Logger
 	// now is the lease's clock.
-	now   func() time.Time
-	clock clockCheck
+	now    func() time.Time
+	clock  clockCheck
+	outage heartbeatLog
 	// process identifies the sender of heartbeats.
 	process *planev1.AgentProcess
 	// pause is the time between two heartbeats.
@@ -436,7 +437,7 @@ func (s *session) beat(ctx context.Context) error {
 				return err
 			}
 			s.setProblem("heartbeat: %v", err)
-			s.log.Debug("heartbeat not answered", zap.Error(err))
+			s.outage.failed(s.log, sent, s.now(), err)
 			if cluster.ReasonOf(err) == 0 {
 				s.hooks.suspect()
 			}
@@ -444,6 +445,7 @@ func (s *session) beat(ctx context.Context) error {
 				return ctx.Err()
 			}
 		default:
+			s.outage.succeeded(s.log, s.now())
 			b.Reset()
 			if !s.pause.Sleep(ctx, max(0, s.cfg.HeartbeatInterval-s.now().Sub(sent))) {
 				return ctx.Err()
