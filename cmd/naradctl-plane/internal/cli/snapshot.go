@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -109,6 +110,11 @@ func (a *app) saveSnapshot(ctx context.Context, file, dir string) (h fsm.BackupH
 	return h, size, atomicfile.SyncDir(filepath.Dir(file))
 }
 
+// snapshotIdleLimit bounds the wait for one chunk of a backup. A link that drops large packets reports no error.
+const snapshotIdleLimit = 30 * time.Second
+
+var errSnapshotStalled = errors.New("the backup has stalled: check the controller's disk, the network and its MTU")
+
 func receiveSnapshot(ctx context.Context, c planev1connect.ClusterServiceClient, f *os.File) error {
 	if err := f.Truncate(0); err != nil {
 		return err
@@ -116,18 +122,24 @@ func receiveSnapshot(ctx context.Context, c planev1connect.ClusterServiceClient,
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	idle := time.AfterFunc(snapshotIdleLimit, func() { cancel(errSnapshotStalled) })
+	defer idle.Stop()
 	stream, err := c.SaveSnapshot(ctx, &planev1.SaveSnapshotRequest{})
 	if err != nil {
-		return err
+		return cmp.Or(context.Cause(ctx), err)
 	}
 	defer stream.Close() //nolint:errcheck // Everything was read, or an error is returned.
 	for {
+		idle.Reset(snapshotIdleLimit)
 		m, err := stream.Receive()
+		idle.Stop()
 		if errors.Is(err, io.EOF) {
 			return nil
 		}
 		if err != nil {
-			return err
+			return cmp.Or(context.Cause(ctx), err)
 		}
 		if _, err := f.Write(m.GetData()); err != nil {
 			return fmt.Errorf("write the backup: %w", err)
