@@ -13,6 +13,7 @@
 //   - drain decides from a snapshot whether a node may leave.
 //   - report derives status, lists, estimates and gauges from a snapshot.
 //   - backupplan decides which agents get the controllers' backups, and when.
+//   - netcheck decides whether the leader's own network is faulty.
 package controller
 
 import (

@@ -133,6 +133,7 @@ var allowed = map[string][]string{
 		"internal/clocks", "internal/faults", "internal/leaving", storagev1, planev1},
 	"controller/internal/snapshot": {"internal/cluster", "controller/internal/liveness", "internal/rpc/wire",
 		"internal/copies", "consensus", "fsm", "planner", planev1},
+	"controller/internal/netcheck":   {"internal/cluster"},
 	"controller/internal/backupplan": {"internal/cluster"},
 	"internal/reporttext":            {"internal/cluster", planev1},
 
@@ -149,7 +150,7 @@ var allowed = map[string][]string{
 		"controller/internal/liveness"},
 	"internal/rpc/wire": {"internal/cluster", planev1},
 	"controller/internal/leader": {"internal/health", "controller/internal/liveness", "controller/internal/snapshot",
-		"internal/rpc/dial",
+		"internal/rpc/dial", "controller/internal/netcheck",
 		"controller/internal/backupplan", "internal/errtext", "internal/listen", "internal/reporttext",
 		"controller/internal/drain", "controller/internal/report", "internal/copies", "internal/backoff",
 		"internal/rpc/access", "internal/cluster", "internal/faults", "internal/telemetry/tracing", "internal/rpc/wire",

@@ -38,6 +38,10 @@ type Config struct {
 	// daemon answers, or the certificate is rejected. expires is the certificate's expiry, even if it was rejected, and
 	// zero without TLS. If Dial is nil, all daemons count as reachable.
 	Dial func(ctx context.Context, d Daemon) (expires cluster.Expiry, err error)
+	// DialFrom asks the controller at an address to dial daemons, for at most 2 s. reached has an element for each
+	// daemon, or is empty if that controller answers but cannot do so. healthy means that the controller has no
+	// Problems. If DialFrom or Dial is nil, the leader does not check its own network.
+	DialFrom func(ctx context.Context, address string, daemons []Daemon) (reached []bool, healthy bool, err error)
 	// Identify returns the agent process that answers at an address, or zero. It may be nil.
 	Identify func(ctx context.Context, address string) cluster.Process
 	// Certificate returns the certificate that the daemon at an address serves. It may be nil.

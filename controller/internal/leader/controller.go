@@ -86,6 +86,10 @@ func (c *Controller) Run(ctx context.Context) error {
 	if c.cfg.Dial != nil {
 		c.background.Go(func() { c.dialer.run(ctx) })
 	}
+	if c.cfg.Dial != nil && c.cfg.DialFrom != nil {
+		network := &networkCheck{core: c.core, membership: c.Membership}
+		c.background.Go(func() { network.run(ctx) })
+	}
 	if c.cfg.DryRun != nil {
 		c.background.Go(func() { c.redirector.run(ctx) })
 	}

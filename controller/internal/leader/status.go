@@ -31,6 +31,9 @@ func (s *StatusService) GetClusterStatus(
 ) (*planev1.GetClusterStatusResponse, error) {
 	s.arrivals.await(ctx)
 	problems := s.membership.controllerProblems(ctx)
+	if st, fault := s.backend.Status(), s.live.LeaderFault(); fault != "" && st.IsLeader() {
+		problems[st.Self] = append(problems[st.Self], fault)
+	}
 	in := s.statusInput(problems, s.Confirm(ctx) == nil)
 	if impaired := report.Impaired(in.Cluster); len(impaired) > 0 {
 		s.machine.Read(func(r fsm.Reader) { in.Owned = ownedBy(r, impaired) })

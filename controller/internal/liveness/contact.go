@@ -113,7 +113,7 @@ func (c *Contact) record(registration int, expiry cluster.Expiry, err error, now
 
 func (t *Tracker) contact(d Daemon) Contact {
 	if c := t.contacts[d]; c != nil {
-		return *c
+		return t.leaderFault.correct(d, *c)
 	}
 	return Contact{}
 }
@@ -193,7 +193,7 @@ func (t *Tracker) FinishDial(d Dial, expiry cluster.Expiry, err error, now time.
 	before, c := *d.contact, d.contact
 	c.record(d.registration, expiry, err, now, max(dialEvery, time.Duration(len(t.contacts))*dialSpacing))
 	out := DialOutcome{
-		Lost:      c.Lost() && !before.Lost() && !d.silent,
+		Lost:      c.Lost() && !before.Lost() && !d.silent && !t.leaderFault.Outbound,
 		Recovered: before.Lost() && !c.Lost(),
 		Replan:    c.reachable() != before.reachable() || c.pending() != before.pending(),
 		MoreDue:   t.dialsInFlight >= maxDials,

@@ -48,7 +48,7 @@ func (t *Tracker) Snapshot(nodes []cluster.Node, partitions []cluster.Assignment
 		review:       t.review,
 	}
 	for d, c := range t.contacts {
-		out.Contacts[d] = *c
+		out.Contacts[d] = t.leaderFault.correct(d, *c)
 	}
 	for _, a := range partitions {
 		if size := t.sizes[a.Partition]; size > 0 {

@@ -58,6 +58,8 @@ type termState struct {
 	advances       map[cluster.PartitionID]*advance
 	links          linkHistory
 	review         review
+	leaderFault    LeaderFault
+	noDeathsBefore time.Time // see SetLeaderFault
 }
 
 func newTermState(term uint64, now time.Time) termState {
@@ -230,10 +232,9 @@ func (t *Tracker) Reporting(id cluster.NodeID, now time.Time) bool {
 
 // deadline is when a node is declared dead unless it sends a heartbeat.
 func (t *Tracker) deadline(s *session) time.Time {
-	if s.LastSeen.Before(t.listeningSince) {
-		return t.listeningSince.Add(t.cfg.DeadAfter)
-	}
-	return s.LastSeen.Add(t.cfg.DeadAfter)
+	return slices.MaxFunc([]time.Time{
+		s.LastSeen.Add(t.cfg.DeadAfter), t.listeningSince.Add(t.cfg.DeadAfter), t.noDeathsBefore,
+	}, time.Time.Compare)
 }
 
 // Verdict is the decision to declare a node dead.
@@ -290,6 +291,8 @@ func (t *Tracker) WarmingUp(nodes []cluster.Node, now time.Time) bool {
 	waiting := t.anyUndialled(nodes) || slices.ContainsFunc(nodes, func(n cluster.Node) bool {
 		return n.Status == cluster.NodeAlive && !t.session(n.ID).SizesComplete
 	})
+	// The leader may be about to find a fault in its own network. Until then, only its own host looks reachable.
+	waiting = waiting || t.mostDialsFail(nodes)
 	t.warmingUp = waiting && now.Sub(t.electedAt) < t.cfg.LeaseTTL
 	return t.warmingUp
 }

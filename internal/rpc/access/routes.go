@@ -37,6 +37,8 @@ var paths = map[string]planev1.Access{
 
 	"GET /transfer/v1/": planev1.Access_ACCESS_NODE,
 	"/raft/v1/":         controllersOnly,
+
+	"POST /controller/v1/dials": controllersOnly,
 }
 
 // route is an endpoint with the required permission. The embedded Handler serves only to register the route in a

@@ -217,7 +217,7 @@ func (n *controllerNode) run(ctx context.Context, metrics http.Handler, started 
 		web.stop(context.WithoutCancel(ctx))
 		return errors.Join(err, backend.Stop(), n.machine.Close())
 	}
-	n.answerWith(server)
+	n.answerWith(n.withDials(lead, server))
 	n.serving.Store(true)
 
 	life, end := context.WithCancel(context.WithoutCancel(ctx))
@@ -275,6 +275,7 @@ func (n *controllerNode) assemble(backend runningBackend) (*controller.Controlle
 	cfg.Version = buildinfo.Version
 	cfg.Certificate = n.creds.PeerCertificate
 	cfg.Dial = dialer(n.creds, n.clusterHeader, n.addressesFor)
+	cfg.DialFrom = n.dialFrom()
 	cfg.Identify = processAt(n.creds)
 	cfg.CheckDiskSpace = diskspace.Bounded(n.disk.Check)
 	cfg.DiskHealth = n.health.Report

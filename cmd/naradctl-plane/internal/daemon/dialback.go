@@ -10,8 +10,11 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"net/url"
+	"os"
 	"strings"
+	"sync/atomic"
 	"time"
 	"unicode"
 
@@ -26,24 +29,53 @@ import (
 // outdated.
 const controllersHeader = "Naradplane-Controllers"
 
+// dialBackTimeout bounds one dial.
+const dialBackTimeout = 2 * time.Second
+
+// paddingHeader makes a dial and its answer larger than an Ethernet frame, so that a link that drops large packets
+// fails the dial.
+const paddingHeader = "Naradplane-Padding"
+
+var padding = strings.Repeat("x", 1500)
+
+// withPadding pads the answers to padded dials.
+func withPadding(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/healthz" && r.Header.Get(paddingHeader) != "" {
+			w.Header().Set(paddingHeader, padding)
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+var errNoAnswer = errors.New("connected, but no answer: the daemon hangs, or the network drops large packets (MTU)")
+
 // dialer returns a probe that calls a daemon at its advertised address as a peer would: on a new connection,
 // with mutual TLS. own returns the failover.ClusterHeader, and controllers the controller addresses to send.
 func dialer(
 	creds *mtls.Credentials, own func() string, controllers func(controller.Daemon) []string,
 ) func(context.Context, controller.Daemon) (cluster.Expiry, error) {
-	transport := dial.HTTP1(creds.Client(), 2*time.Second, 0)
+	transport := dial.HTTP1(creds.Client(), dialBackTimeout, 0)
 	transport.DisableKeepAlives = true
 	client := &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error {
 		return http.ErrUseLastResponse
 	}}
 	return func(ctx context.Context, d controller.Daemon) (cluster.Expiry, error) {
+		var connected atomic.Bool
+		ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+			ConnectDone: func(_, _ string, err error) { connected.CompareAndSwap(false, err == nil) },
+		})
 		req, err := http.NewRequestWithContext(ctx, http.MethodGet, creds.Scheme()+"://"+d.Address+"/healthz", nil)
 		if err != nil {
 			return cluster.Expiry{}, err
 		}
 		req.Header.Set(controllersHeader, strings.Join(controllers(d), ","))
 		req.Header.Set(failover.ClusterHeader, own())
+		req.Header.Set(paddingHeader, padding)
 		resp, err := client.Do(req)
+		if os.IsTimeout(err) && connected.Load() {
+			return cluster.Expiry{}, errNoAnswer
+		}
 		if err != nil {
 			if bad, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 				return creds.ExpiryOf(bad.UnverifiedCertificates), bad.Err

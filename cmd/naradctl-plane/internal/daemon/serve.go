@@ -66,7 +66,7 @@ func newHTTPServer(handler http.Handler, creds *mtls.Credentials, log *zap.Logge
 	// reading its socket. WriteByteTimeout closes such a connection, and so releases the blocked handlers.
 	h2 := &http.HTTP2Config{MaxConcurrentStreams: maxStreams, WriteByteTimeout: budget.Timeout}
 	s := &http.Server{
-		Handler:           withIssuer(creds, jsonByDefault(rest.NormalizePaths(handler))),
+		Handler:           withPadding(withIssuer(creds, jsonByDefault(rest.NormalizePaths(handler)))),
 		Protocols:         p,
 		HTTP2:             h2,
 		ConnContext:       countCalls,
