@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -168,6 +169,28 @@ func departureReport(drain, seen cluster.Revision, needs []leaving.Need) *planev
 	return &planev1.DepartureReport{
 		DrainRevision: uint64(drain), SeenRevision: uint64(seen), NothingNeeded: len(needs) == 0,
 		Needs: slices.Concat(lasting, others)[:min(len(needs), maxReportedNeeds)],
+	}
+}
+
+// reportDelayedChecks adds to a drained node's heartbeat one delayed audit or confirmation for each destination.
+func (a *Agent) reportDelayedChecks(req *planev1.HeartbeatRequest) {
+	if !a.departure.current().drained || req.GetDeparture().GetNothingNeeded() {
+		return
+	}
+	var delayed []*planev1.DepartureNeed
+	listed := map[cluster.NodeID]bool{}
+	for _, m := range a.source.Marked() {
+		if why := a.reclaimer.Delay(m); why != "" && !listed[m.Destination] && len(delayed) < maxReportedNeeds/2 {
+			listed[m.Destination] = true
+			delayed = append(delayed, &planev1.DepartureNeed{
+				Kind: string(leaving.DelayedCheck), Partition: wire.PartitionToProto(m.Partition), Doubt: why,
+			})
+		}
+	}
+	if len(delayed) > 0 {
+		req.Departure = proto.CloneOf(req.GetDeparture()) // the verdict is shared
+		needs := req.Departure.GetNeeds()
+		req.Departure.Needs = append(needs[:min(len(needs), maxReportedNeeds-len(delayed))], delayed...)
 	}
 }
 

@@ -26,6 +26,7 @@ func (a *Agent) report(all bool) *planev1.HeartbeatRequest {
 	// Fill in the departure first. The leader checks the departure against the other fields, which must not be older.
 	a.departure.fill(req, time.Now())
 	a.reportMissingStores(req)
+	a.reportDelayedChecks(req)
 	a.reporter.fill(req, all)
 	req.SetBack, req.Level = a.rollback.report(), cluster.AgentLevel
 	req.Generation, req.Rebooted = a.generation.synced.Load(), a.reboot.report()

@@ -156,7 +156,9 @@ func (r *Reclaimer) compareArrival(
 		return cluster.Audit{}, fmt.Errorf("%w: %s has left the cluster", errNoArrival, m.Destination)
 	}
 	req := &nodev1.GetArrivalRequest{Move: moveRef(m.Partition, m.MoveID)}
+	done := r.audits.asking(m, m.Destination, r.Runtime.Now())
 	res, err := ask(ctx, &r.Node, r.connect(address), auditPatience, peer.GetArrival, req)
+	done()
 	switch {
 	case cluster.ReasonOf(err) == cluster.ReasonNotFound:
 		return cluster.Audit{}, errNoArrival

@@ -90,7 +90,9 @@ func (r *Reclaimer) askOwner(
 		req.Segments = append(req.Segments, segmentToProto(s))
 		size += s.Size
 	}
+	done := r.audits.asking(m, owner.ID, r.Runtime.Now())
 	res, err := ask(ctx, &r.Node, r.connect(owner.Address), auditTime(size), peer.AuditLog, req)
+	done()
 	if err != nil {
 		return store.LogAudit{}, fmt.Errorf("owner %s: %w", owner.ID, err)
 	}

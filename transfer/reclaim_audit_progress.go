@@ -2,6 +2,7 @@ package transfer
 
 import (
 	"errors"
+	"fmt"
 	"sync"
 	"time"
 
@@ -12,6 +13,8 @@ const (
 	// auditPatience is how long an audit may fail before it counts as stalled. Status then warns, and an evacuation
 	// stops waiting for it.
 	auditPatience = time.Minute
+	// checkPatience is how long an audit or a confirmation may fail or get no answer before a drain reports the delay.
+	checkPatience = 10 * time.Second
 	// largeTreeTime is added to the time for reading a directory, whose size does not show how many files it has.
 	largeTreeTime = 30 * time.Minute
 )
@@ -45,6 +48,12 @@ func (r *Reclaimer) StalledAudit(m Marker) string {
 // Doubt returns why the owner did not confirm its copy when it was last asked, or "".
 func (r *Reclaimer) Doubt(m Marker) string { return auditDetail(r.audits.get(m).doubt) }
 
+// Delay returns why the audit or the confirmation of a marker's copy has made no progress for ten seconds, or "".
+// Unlike a stall, a delay affects no decision.
+func (r *Reclaimer) Delay(m Marker) string {
+	return auditDetail(r.audits.get(m).delay(r.Runtime.Now()))
+}
+
 // auditProgress is the in-memory state of an audit. The durable state is in the move's marker.
 type auditProgress struct {
 	// inapplicable means that the move is not recorded as flipped, so that other rules decide about the copy.
@@ -52,6 +61,9 @@ type auditProgress struct {
 	// failingSince is the start of the first attempt that failed after the last progress, and failure the latest error.
 	failingSince time.Duration
 	failure      string
+	// asked is the node whose answer has been outstanding since askedAt. A call's timeout is a minute or more.
+	asked   cluster.NodeID
+	askedAt time.Duration
 	// readDeadline is set while a directory is being read, which shows no progress until it ends.
 	readDeadline time.Duration
 	// ahead is the next step of a log's audit, if it has been digested.
@@ -114,6 +126,20 @@ func (p auditProgress) stalled(now time.Duration) string {
 	return ""
 }
 
+func (p auditProgress) delay(now time.Duration) string {
+	switch {
+	case p.readDeadline > 0:
+		return p.stalled(now)
+	case p.failingSince > 0 && now-p.failingSince >= checkPatience:
+		return p.failure
+	case p.doubt != "" && now-p.doubtSince >= checkPatience:
+		return p.doubt
+	case p.asked != "" && now-p.askedAt >= checkPatience:
+		return fmt.Sprintf("node %s has not answered for over %s", p.asked, checkPatience)
+	}
+	return ""
+}
+
 // auditTable holds the progress of audits by marker. It is safe for concurrent use, and its zero value is empty.
 type auditTable struct {
 	mu       sync.Mutex
@@ -151,6 +177,16 @@ func (t *auditTable) observe(m Marker, outcome *cluster.Outcome, owner *cluster.
 			p.failingSince, p.failure = 0, ""
 		}
 	})
+}
+
+// asking notes that a call about a marker's copy is in flight, until done is called.
+func (t *auditTable) asking(m Marker, node cluster.NodeID, now time.Duration) (done func()) {
+	t.update(m, func(p *auditProgress) {
+		if p.asked == "" { // a cleanup and Recheck may ask at the same time
+			p.asked, p.askedAt = node, now
+		}
+	})
+	return func() { t.update(m, func(p *auditProgress) { p.asked, p.askedAt = "", 0 }) }
 }
 
 // answered records the result of asking the owner for a confirmation at began.

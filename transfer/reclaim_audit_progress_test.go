@@ -22,3 +22,16 @@ func TestOnlyARefusalOutlivesItsOwner(t *testing.T) {
 		}
 	}
 }
+
+func TestUnansweredCallIsADelayButNoStall(t *testing.T) {
+	var audits auditTable
+	var m Marker
+	done := audits.asking(m, "b", 0)
+	p := audits.get(m)
+	if p.delay(checkPatience-1) != "" || p.delay(checkPatience) == "" || p.stalled(auditPatience) != "" {
+		t.Errorf("during the call: %+v", p)
+	}
+	if done(); len(audits.progress) > 0 {
+		t.Errorf("after the call: %+v", audits.progress)
+	}
+}

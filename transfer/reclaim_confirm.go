@@ -130,7 +130,9 @@ func (r *Reclaimer) checkOwner(ctx context.Context, m Marker, c store.Copy, v Mo
 	move, end, err := r.reliance(ctx, m, c, v.Outcome)
 	var found store.Confirmation
 	if err == nil {
+		done := r.audits.asking(m, processOf(v.Owner).id, r.Runtime.Now())
 		found, err = r.askOwnerToConfirm(ctx, v.Owner, m.Partition, move, end)
+		done()
 	}
 	if found.Unfinished {
 		return found, nil
