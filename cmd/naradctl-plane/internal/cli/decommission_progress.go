@@ -9,7 +9,7 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// showDrain reports the stage of each draining node, and the blockers that need an operator.
+// showDrain reports the stage of each draining node, and what the nodes wait for.
 func showDrain(p *progress, nodes []*planev1.Member) {
 	var stages []stage
 	var left int64
@@ -21,7 +21,9 @@ func showDrain(p *progress, nodes []*planev1.Member) {
 		stages = append(stages, stage{id + ": " + s.text, s.figures})
 		left += int64(max(m.GetDrain().GetRemainingBytes(), m.GetIngressBytes()))
 		owned += int(m.GetOwned())
-		if m.GetDrain().GetEta().AsDuration() > slowest.GetEta().AsDuration() {
+		// One drain without an estimate leaves the whole without one.
+		if eta := m.GetDrain().GetEta(); eta == nil ||
+			slowest.GetEta() != nil && eta.AsDuration() > slowest.GetEta().AsDuration() {
 			slowest = m.GetDrain()
 		}
 	}
@@ -30,15 +32,21 @@ func showDrain(p *progress, nodes []*planev1.Member) {
 		summary = stage{plural(owned, "partition") + " left to move", timeLeft(slowest)}
 	}
 	p.steps(left, summary, stages)
-	p.notify(blockerNotices(nodes)...)
+	p.notify(blockerNotices(p, nodes)...)
 }
 
-// blockerNotices lists what the nodes need an operator for.
-func blockerNotices(nodes []*planev1.Member) (notices []string) {
+// blockerNotices lists what the nodes need an operator for. If a node's partitions have stopped moving, the list also
+// has the blockers that normally clear automatically, because they may wait for a faulty host.
+func blockerNotices(p *progress, nodes []*planev1.Member) (notices []string) {
+	var waits []string
 	for _, m := range nodes {
+		lingers := p.lasts(fmt.Sprint(memberName(m), " owns ", m.GetOwned()))
 		for _, b := range m.GetDrainBlockers() {
 			switch {
 			case !b.GetAct():
+				if lingers && mayHoldUp(m, b) {
+					waits = append(waits, memberName(m)+" is waiting: "+b.GetText())
+				}
 			case b.GetPartition() != nil:
 				notices = append(notices, memberName(m)+" waits for "+b.GetText())
 			default:
@@ -49,7 +57,14 @@ func blockerNotices(nodes []*planev1.Member) (notices []string) {
 	if more := len(notices) - shownBlockers; more > 0 {
 		notices = append(notices[:shownBlockers], fmt.Sprintf("more blockers: %d", more))
 	}
-	return notices
+	return append(notices, waits...)
+}
+
+// mayHoldUp reports whether a blocker can be the reason why a drain does not advance. While partitions are left to
+// move, most blockers come and go.
+func mayHoldUp(m *planev1.Member, b *planev1.DrainBlocker) bool {
+	return m.GetOwned() == 0 || !m.GetNode().GetDraining() ||
+		b.GetReason() == "move_stalled" || b.GetReason() == "not_reported"
 }
 
 // drainStage returns the first thing that a draining node still has to do.
@@ -69,7 +84,7 @@ func drainStage(m *planev1.Member) stage {
 	case m.GetUnopened() > 0:
 		return stage{text: "waiting for the new owners to serve its partitions"}
 	case waitsFor["not_salvaged"]:
-		return stage{text: "waiting for its old copies to be salvaged or discarded"}
+		return stage{text: "waiting for its old copies to be recovered or deleted"}
 	case m.GetIngressRecords() > 0:
 		return stage{"delivering its queued records", fmt.Sprintf("%d left", m.GetIngressRecords())}
 	case waitsFor[reporttext.Auditing]:

@@ -259,7 +259,7 @@ func showReturn(shown *progress, e *planev1.Member) (done bool, err error) {
 	}
 	left := stage{text: id + ": " + plural(int(e.GetAway()), "partition") + " left to return"}
 	shown.steps(int64(e.GetAway()), left, []stage{left})
-	shown.notify(blockerNotices([]*planev1.Member{e})...)
+	shown.notify(blockerNotices(shown, []*planev1.Member{e})...)
 	return false, nil
 }
 

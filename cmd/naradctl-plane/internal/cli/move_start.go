@@ -300,6 +300,7 @@ func (w *moveWaiter) ended(
 		return true, fmt.Errorf("the move was cancelled; %s is on %s", w.name, now.GetOwner())
 	case now.GetOwner() == w.move.GetTarget() && !now.GetOpened():
 		w.progress.step(0, stage{text: "opening"})
+		w.explainDelay(ctx, w.progress, w.name, now.GetOwner())
 		return false, nil
 	}
 	w.progress.end()

@@ -110,6 +110,29 @@ func (a *app) warnUnreached(ctx context.Context, partition string) (names []stri
 	return names
 }
 
+// explainDelay prints the problems of a partition and of the nodes that a command waits for. It reads the cluster
+// status, which is expensive, once per patience.
+func (a *app) explainDelay(ctx context.Context, shown *progress, partition string, nodes ...string) {
+	if !shown.lasts(partition) {
+		return
+	}
+	delete(shown.began, partition)
+	ctx, cancel := context.WithTimeout(ctx, warningTimeout)
+	defer cancel()
+	status, err := call(ctx, a, clients.GetClusterStatus, &planev1.GetClusterStatusRequest{})
+	if err != nil {
+		return // the caller's next poll reports a lasting error
+	}
+	var notices []string
+	for _, f := range status.GetFindings() {
+		concerns := f.GetPartition() == partition || f.GetPartition() == "" && slices.Contains(nodes, f.GetNode())
+		if concerns && slices.Contains(health.Causes, health.Cause(f.GetCause())) {
+			notices = append(notices, "delayed: "+f.GetText())
+		}
+	}
+	shown.notify(notices...)
+}
+
 // unreachedClause returns the suffix ", but clients may not reach NAMES" for a drain's result, or "" without names.
 func unreachedClause(names []string) string {
 	if len(names) == 0 {

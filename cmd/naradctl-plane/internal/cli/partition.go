@@ -114,8 +114,12 @@ func describeCopy(c *planev1.SetAsideCopy) string {
 func (a *app) waitReclaimed(ctx context.Context, p *planev1.Partition, move uint64) error {
 	cmdline.Fprintln(a.stderr,
 		"salvaging; the copy is deleted after reclaim_after; Ctrl-C stops waiting, not the salvage")
+	shown := newProgress(a.stderr)
 	return a.await(ctx, func(ctx context.Context) (bool, error) {
 		m, err := a.readMove(ctx, p, move)
+		if o := m.GetOutcome(); o != nil {
+			a.explainDelay(ctx, shown, partitionName(p), o.GetSource(), m.GetAssignment().GetOwner())
+		}
 		return err == nil && m.GetOutcome() == nil, err
 	}, func(context.Context) error {
 		return withCode(codeTimeout, errors.New("stopped waiting; the salvage continues"))

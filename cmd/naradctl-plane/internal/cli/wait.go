@@ -5,10 +5,10 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"regexp"
 	"strings"
 	"syscall"
 	"time"
-	"unicode"
 
 	"github.com/schollz/progressbar/v3"
 	"golang.org/x/term"
@@ -77,7 +77,8 @@ type progress struct {
 	bar     *progressbar.ProgressBar
 	total   int64
 	printed map[string]printedStage // by the stage's text
-	notices map[string]bool         // the current ones, without their digits
+	notices map[string]bool         // the current ones, without their numbers
+	began   map[string]time.Time    // by the argument of lasts
 }
 
 // stage describes the current step of an operation. figures holds the values that change continuously, such as the
@@ -110,7 +111,7 @@ func (n *statusLog) say(line string) {
 }
 
 func newProgress(w io.Writer) *progress {
-	p := &progress{statusLog: statusLog{w: w}, printed: map[string]printedStage{}}
+	p := &progress{statusLog: statusLog{w: w}, printed: map[string]printedStage{}, began: map[string]time.Time{}}
 	if f, ok := w.(*os.File); ok && term.IsTerminal(int(f.Fd())) && os.Getenv("TERM") != "dumb" {
 		p.bar = progressbar.NewOptions64(1, progressbar.OptionSetWriter(w), progressbar.OptionSetWidth(24),
 			progressbar.OptionSetPredictTime(false), progressbar.OptionSetElapsedTime(false),
@@ -143,13 +144,27 @@ func (p *progress) steps(left int64, summary stage, parts []stage) {
 	_ = p.bar.Set64(p.total - left) // a failed redraw is harmless
 }
 
+// patience is how long an ordinary step may take before a command explains what the step waits for.
+const patience = 10 * time.Second
+
+// lasts reports whether a step was first passed to lasts at least patience ago.
+func (p *progress) lasts(step string) bool {
+	if p.began[step].IsZero() {
+		p.began[step] = time.Now()
+	}
+	return time.Since(p.began[step]) >= patience
+}
+
+// numbers matches counts, durations and ports, but not the digits in a name such as node-2.
+var numbers = regexp.MustCompile(`[^\pL\d_-]\d[\w.]*`)
+
 // notify takes all current notices, such as errors and blockers, and prints each new notice on a separate line. A
 // notice in which only numbers have changed is not printed again.
 func (p *progress) notify(notices ...string) {
 	current := map[string]bool{}
 	for _, text := range notices {
 		subject, rest, _ := strings.Cut(text, ": ")
-		key := subject + strings.Join(strings.FieldsFunc(rest, unicode.IsDigit), "")
+		key := subject + numbers.ReplaceAllString(" "+rest, "")
 		if text != "" && !p.notices[key] && !current[key] {
 			p.end()
 			p.say(text)

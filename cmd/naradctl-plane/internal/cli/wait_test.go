@@ -60,6 +60,20 @@ func TestDrainPrintsOneLinePerChange(t *testing.T) {
 		"a: all partitions have moved; waiting for its agent to finish")
 }
 
+func TestDrainExplainsAStepThatLasts(t *testing.T) {
+	wantProgress(t, func(p *progress, pass func(time.Duration)) {
+		a := member("a", true, 0)
+		for _, text := range []string{"a brief step", "3 wait for node-2", "4 wait for node-2", "4 wait for node-3"} {
+			a.DrainBlockers = []*planev1.DrainBlocker{{Reason: "no_statement", Text: text}}
+			showDrain(p, []*planev1.Member{a})
+			pass(10 * time.Second)
+		}
+	},
+		"a: all partitions have moved; waiting for its agent to finish",
+		"a is waiting: 3 wait for node-2",
+		"a is waiting: 4 wait for node-3")
+}
+
 func TestMovePrintsOneLinePerChange(t *testing.T) {
 	wantProgress(t, func(p *progress, _ func(time.Duration)) {
 		w := &moveWaiter{progress: p}
