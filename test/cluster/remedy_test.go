@@ -222,7 +222,7 @@ func (m withRemedyCheck) Run() (code int) {
 func TestEveryCauseHasATestedRemedy(t *testing.T) {
 	// These drain blockers resolve automatically or wait on purpose, and status does not list them as problems.
 	transient := []string{"not_reported", "ingress", "accepts_records", "quarantine", "auditing", "cutover",
-		"leader", "no_statement"}
+		"leader", "no_statement", "unopened"}
 	// These only select the remedy of disk_high.
 	details := []string{"node_exempt", "nothing_to_move"}
 	tested := matchesIn(t, "*_test.go", `\.problem\("(\w+)"`)

@@ -9,6 +9,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/copies"
 	"github.com/naradctl/naradctl-plane/internal/health"
+	"github.com/naradctl/naradctl-plane/internal/leaving"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -19,6 +20,8 @@ type Doubt struct {
 	Owner cluster.Node
 	// Down means that the owner is dead or silent. Faulty means that it is up, but does not serve an intact copy.
 	Down, Faulty bool
+	// Pending means only that the leader's own check has no answer yet, which is the last step of every drain.
+	Pending bool
 	// Detail is the leaving node's latest error, if it has reported one.
 	Detail string
 	// Stalled is set once that node's audit or confirmation has failed for a minute.
@@ -99,6 +102,9 @@ func doubtAbout(c *snapshot.Cluster, node cluster.NodeID, p cluster.PartitionID,
 		}
 	}
 	for _, need := range report.GetDeparture().GetNeeds() {
+		if leaving.Kind(need.GetKind()) == leaving.DelayedCheck && d.Detail != "" {
+			continue
+		}
 		if need.GetDoubt() != "" && wire.PartitionFromProto(need.GetPartition()) == p {
 			d.Detail, d.Faulty = need.GetDoubt(), d.Faulty || need.GetRefused()
 		}
@@ -122,7 +128,7 @@ func ReportsFormerOwner(c *snapshot.Cluster, node cluster.NodeID, p cluster.Part
 		report.GetCopies().GetCounts()[string(copies.Salvaging)] > 0
 	return mayBeSalvaging && holding.Unsalvaged > 0 &&
 		slices.ContainsFunc(holding.RemovalBlockers, func(b cluster.Blocker) bool {
-			return Reason(b.Reason) == notSalvaged && *b.Partition == p
+			return Reason(b.Reason) == NotSalvaged && *b.Partition == p
 		})
 }
 

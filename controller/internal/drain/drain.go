@@ -51,15 +51,18 @@ const (
 	MissingStore   Reason = "missing_store"
 )
 
-// notSalvaged is the state machine's reason for an old copy that may hold the only instance of some data.
-const notSalvaged Reason = "not_salvaged"
+// The state machine's reasons for an old copy that may hold the only instance of some data.
+const (
+	NotSalvaged Reason = "not_salvaged"
+	Unopened    Reason = "unopened"
+)
 
 // Reasons lists every Reason, including those of the state machine.
 var Reasons = []Reason{
 	OwnerDead, NoReceivers, NoSpace, Paused, MoveBlocked, MoveRetrying, NodeDead, NotReported, Ingress, AcceptsRecords,
 	Quarantine, VoterGuard, Maintenance, NoEligibleNode, Pinned, BalanceOff, Auditing, AuditFailed, Cutover,
 	CannotReturn, Quorum, Leader, MoveStalled, OwnerUnconfirmed, NoStatement, DiskFailing, UnopenedStore,
-	MissingStore, "other", "owned", "inbound", notSalvaged, "unopened",
+	MissingStore, "other", "owned", "inbound", NotSalvaged, Unopened,
 }
 
 // Blocker is one condition that keeps a node from leaving or a partition from moving.
@@ -77,6 +80,9 @@ type Blocker struct {
 	Unplaced *planner.Blocked
 	// Doubt is set for OwnerUnconfirmed.
 	Doubt *Doubt
+	// Wait is the owner that the node's records or audits wait for, and Fault the broken host or link, if known.
+	Wait  *Wait
+	Fault *Fault
 	// Refusal is the message of the state machine or the voter guard.
 	Refusal string
 }
@@ -90,9 +96,9 @@ func MayLeave(c *snapshot.Cluster, n cluster.Node) bool {
 // Blockers returns everything that keeps a draining node in the cluster, or an evacuated one from being safe to stop.
 func Blockers(c *snapshot.Cluster, n cluster.Node) []Blocker {
 	if out := reportedBlockers(c, n); len(out) > 0 || n.Evacuating {
-		return out
+		return explainWaits(c, n, out)
 	}
-	return ownerCheckBlockers(c, n)
+	return explainWaits(c, n, ownerCheckBlockers(c, n))
 }
 
 // reportedBlockers returns the blockers that follow from the replicated state and the heartbeats.
@@ -219,12 +225,23 @@ func Unplaced(blocked []planner.Blocked) (out []Blocker) {
 
 // StuckMoves returns a Blocker for each move that is blocked, keeps failing or makes no headway.
 func StuckMoves(c *snapshot.Cluster) (out []Blocker) {
+	advancing := map[cluster.NodeID]bool{}
 	for i := range c.Assignments {
 		a := &c.Assignments[i]
-		if reason := WhyStuck(c, *a); reason != "" {
-			out = append(out, Blocker{Reason: reason, Count: 1, NeedsOperator: true, Partition: &a.Partition, Move: a})
+		if !a.Moving() {
+			continue
 		}
+		b := Blocker{Reason: WhyStuck(c, *a), Count: 1, Partition: &a.Partition, Move: a}
+		if b.Reason == "" {
+			p, _ := c.Live.Progress(*a)
+			advancing[a.Owner] = advancing[a.Owner] || p.Done > 0
+			continue
+		}
+		b.Fault = moveFault(c, *a)
+		b.NeedsOperator = b.Reason != MoveStalled || b.Fault == nil || !b.Fault.expires()
+		out = append(out, b)
 	}
+	blameSources(c, out, advancing)
 	return out
 }
 
@@ -238,9 +255,11 @@ func WhyStuck(c *snapshot.Cluster, a cluster.Assignment) Reason {
 	switch _, stalled := destination.Stall(a); {
 	case AwaitsDestination(c, a), destination.Stuck(a) && progress.Phase == cluster.PhaseBlocked:
 		return MoveBlocked
-	case destination.Stuck(a):
+	case destination.Failing(a):
 		return MoveRetrying
-	case stalled && !isDown(c, a.Owner) && !isDown(c, a.Target): // an outage has its own finding
+	case moveFault(c, a) != nil:
+		return MoveStalled
+	case (stalled || Idle(c, a)) && !isDown(c, a.Owner) && !isDown(c, a.Target): // an outage has its own finding
 		return MoveStalled
 	}
 	return ""

@@ -12,7 +12,7 @@ import (
 // concernsOldCopies reports whether a blocker only waits for copies that the node does not serve. Such copies may stay
 // on an evacuated host.
 func concernsOldCopies(b Blocker) bool {
-	return b.Reason == Quarantine || b.Reason == AuditFailed || b.Reason == notSalvaged
+	return b.Reason == Quarantine || b.Reason == AuditFailed || b.Reason == NotSalvaged
 }
 
 // hostedBy reports whether a controller runs on a node's host.
@@ -111,13 +111,21 @@ func Returning(c *snapshot.Cluster, n cluster.Node) bool {
 	return !n.Maintenance && c.Holdings[n.ID].Away > 0
 }
 
-// ReturnBlockers returns what an operator has to resolve before all partitions can return to a node.
+// ReturnBlockers returns what keeps partitions from returning to a node.
 func ReturnBlockers(c *snapshot.Cluster, n cluster.Node) []Blocker {
 	out := slices.DeleteFunc(slices.Concat(Unplaced(c.Plan.Blocked), StuckMoves(c), ReadyMoves(c), failedMoves(c)),
 		func(b Blocker) bool {
 			a, _ := c.Assignment(*b.Partition)
 			return a.Home != n.ID
 		})
+	for i := range c.Assignments {
+		if a := &c.Assignments[i]; a.Home == n.ID && a.Owner == n.ID && !a.Opened && !a.Failed() {
+			if f := ownerFault(c, n, a.Partition); f != nil {
+				out = append(out, Blocker{Reason: Unopened, Count: 1, Partition: &a.Partition, Fault: f,
+					Refusal: c.Name(a.Partition) + " has returned, but is not served yet"})
+			}
+		}
+	}
 	if c.Settings.RebalancePaused && c.Plan.Waiting > 0 {
 		out = append(out, Blocker{Reason: Paused, Node: n.ID, Count: c.Holdings[n.ID].Away, NeedsOperator: true})
 	}

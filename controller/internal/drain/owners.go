@@ -57,7 +57,7 @@ func ownerCheckBlockers(c *snapshot.Cluster, n cluster.Node) (out []Blocker) {
 		}
 		listed[owners[p]] = true
 		d := &Doubt{Detail: fmt.Sprintf("owner %s has not answered the leader yet", owners[p])}
-		if answer.Refusal != "" {
+		if d.Pending = answer.Refusal == ""; !d.Pending {
 			d.Detail = fmt.Sprintf("owner %s does not confirm its copy: %s", owners[p], answer.Refusal)
 		}
 		d.Owner, _ = c.Node(owners[p])

@@ -199,7 +199,7 @@ func TestNodeIsIsolatedOnlyByAMajorityOfPeers(t *testing.T) {
 		if got := l.owners(); got["b"] != 2 {
 			t.Errorf("one complaint keeps partitions away: %v", got)
 		}
-		wantStatus(t, l.status(), degraded, "1 of 3 other agents do not reach node b", "")
+		wantStatus(t, l.status(), degraded, "node a cannot reach b, c, d", "")
 		complain("b", "c")
 		l.pass(10 * time.Second)
 		l.topic("u", 6)

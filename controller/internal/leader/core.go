@@ -183,6 +183,9 @@ func (c *core) snapshot(state snapshot.State) *snapshot.Cluster {
 		if n.Decommissioning() && state.Holdings[n.ID].Owned == 0 {
 			c.machine.Read(func(r fsm.Reader) { snap.LookUpOldCopies(r, n.ID) })
 		}
+		if n.Draining && state.Holdings[n.ID].Owned == 0 {
+			c.machine.Read(func(r fsm.Reader) { snap.LookUpAwaited(r, n.ID) })
+		}
 	}
 	return snap
 }

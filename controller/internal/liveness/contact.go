@@ -63,6 +63,7 @@ type Contact struct {
 	checked       int // the first registration that no dial has covered
 	inFlight      bool
 	answered      bool // a dial has succeeded since the last checked registration
+	succeeded     bool // the result of the latest dial, which a LeaderFault does not correct
 	failures      int  // consecutive
 	due, finished time.Time
 }
@@ -73,6 +74,11 @@ func (c Contact) Lost() bool { return c.failures >= failedDials }
 // Responding reports whether a dial has just succeeded.
 func (c Contact) Responding(now time.Time) bool {
 	return c.answered && c.failures == 0 && now.Sub(c.finished) <= 2*RedialAfter
+}
+
+// AnsweredAfter reports whether the latest dial has succeeded, and has ended after t.
+func (c Contact) AnsweredAfter(t time.Time) bool {
+	return c.succeeded && c.finished.After(t)
 }
 
 func (c Contact) reachable() bool { return c.answered && !c.Lost() }
@@ -87,7 +93,7 @@ func (c *Contact) record(registration int, expiry cluster.Expiry, err error, now
 	}
 	c.inFlight = false
 	c.checked = registration + 1
-	c.finished = now
+	c.finished, c.succeeded = now, err == nil
 	c.Obstacle, _ = errors.AsType[Obstacle](err)
 	if !expiry.Certificate.IsZero() {
 		c.Expiry = expiry

@@ -8,7 +8,7 @@ import (
 )
 
 // HeadwayWindow is how long a move must fail to get closer to its end before that is reported.
-const HeadwayWindow = 30 * time.Second
+const HeadwayWindow = 25 * time.Second
 
 // maxTail is the largest lag that a converged move may leave to its freeze. With more, it has fallen behind again.
 const maxTail = 16 << 20

@@ -14,7 +14,6 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/reporttext"
-	"github.com/naradctl/naradctl-plane/planner"
 )
 
 // MaxNamed bounds how many partitions a list names individually.
@@ -73,15 +72,21 @@ func (l blockerLine) text(c *snapshot.Cluster) string {
 
 func describeBlocker(c *snapshot.Cluster, b drain.Blocker) blockerLine {
 	switch {
+	case b.Reason == drain.NotSalvaged && c.Topics[b.Partition.Topic].Store == "" && drain.Salvaged(c, b.Node):
+		return blockerLine{b, fmt.Sprintf("its copy of %s is salvaged, and %s", c.Name(*b.Partition),
+			untilReclaimed(c)), ""}
 	case b.Refusal != "":
-		return blockerLine{b, b.Refusal, ""}
+		return blockerLine{b, b.Refusal, waitText(c, b)}
 	case b.Unplaced != nil:
-		return blockerLine{b, fmt.Sprintf("partition %s: %s", c.Name(*b.Partition), unplacedText(c, b)), ""}
+		cause, then := unplacedText(c, b)
+		return blockerLine{b, fmt.Sprintf("partition %s: %s", c.Name(*b.Partition), cause), then}
 	case b.Move != nil:
 		cause, then := moveText(c, b)
 		return blockerLine{b, fmt.Sprintf("partition %s: %s", c.Name(*b.Partition), cause), then}
+	case b.Doubt != nil:
+		return blockerLine{b, unconfirmedText(c, b), ""}
 	}
-	return blockerLine{b, nodeBlockerText(c, b), ""}
+	return blockerLine{b, nodeBlockerText(c, b), waitText(c, b)}
 }
 
 func nodeBlockerText(c *snapshot.Cluster, b drain.Blocker) string {
@@ -93,13 +98,14 @@ func nodeBlockerText(c *snapshot.Cluster, b drain.Blocker) string {
 	case drain.NodeDead:
 		return fmt.Sprintf("node %s is dead: its ingress queue and quarantine are unknown", b.Node)
 	case drain.NotReported:
+		if b.Fault != nil {
+			return "the drain needs a current report"
+		}
 		return fmt.Sprintf("node %s has not reported to the current leader yet", b.Node)
 	case drain.Ingress:
 		return "ingress queue holds " + english.Plural(b.Count, "record", "")
 	case drain.AcceptsRecords:
 		return fmt.Sprintf("node %s still accepts records", b.Node)
-	case drain.OwnerUnconfirmed:
-		return unconfirmedText(c, b)
 	case drain.NoStatement:
 		return noStatementText(c, b.Node)
 	case drain.MissingStore:
@@ -119,15 +125,6 @@ func nodeBlockerText(c *snapshot.Cluster, b drain.Blocker) string {
 		return quarantineText(c, b)
 	}
 	return string(b.Reason)
-}
-
-func unplacedText(c *snapshot.Cluster, b drain.Blocker) string {
-	text := b.Unplaced.Reason
-	// A longer reason already explains why the nodes with the store cannot receive the partition.
-	if store := c.Topics[b.Partition.Topic].Store; store != "" && text == planner.BlockedNoReceivers {
-		text += fmt.Sprintf(" with the store %s: add it to agent.stores on a destination node", store)
-	}
-	return text
 }
 
 // serviceSourceIsDown reports whether a service is being moved off a dead or silent node. Its destination cannot tell
@@ -151,6 +148,10 @@ func moveText(c *snapshot.Cluster, b drain.Blocker) (cause, then string) {
 		return fmt.Sprintf("its move to %s waits for that node, which is down; the move catches up when the node is "+
 			"back, and still waits for its cutover", a.Target), ""
 	}
+	if waitsForFault(c, b) {
+		cause, then = faultyMoveText(c, b)
+		return fmt.Sprintf("its move to %s %s", a.Target, cause), then
+	}
 	if serviceSourceIsDown(c, a) {
 		return fmt.Sprintf("its move to %s is waiting: %s", a.Target, moveError(c, a)), ""
 	}
@@ -168,10 +169,10 @@ func moveText(c *snapshot.Cluster, b drain.Blocker) (cause, then string) {
 	case drain.MoveBlocked:
 		return fmt.Sprintf("its move to %s is blocked: %s", a.Target, moveError(c, a)), outlook(c, a)
 	case drain.MoveStalled:
-		return fmt.Sprintf("its move to %s makes no progress: %s", a.Target, stallText(c, a)), ""
+		return fmt.Sprintf("its move to %s makes no progress: %s", a.Target, stallText(c, a)), idleAdvice(c, b)
 	case drain.MoveRetrying:
 		return fmt.Sprintf("its move to %s failed %d times and will be retried: %s", a.Target, p.Attempt,
-			moveError(c, a)), ""
+			moveError(c, a)), idleAdvice(c, b)
 	}
 	copied := "an unknown part of it"
 	if p.Total > 0 {

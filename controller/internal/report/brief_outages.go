@@ -47,14 +47,17 @@ func (s status) outageBrief(n cluster.Node, o outage) (b brief) {
 
 // downBrief describes a dead or silent node. If the controller on its host does not answer either, the host is down.
 func (s status) downBrief(n cluster.Node) brief {
+	step, running := silenceRemedy(s.Cluster, n)
 	b := brief{
 		explains: when(nodeDown.on(n.ID), nodeDown.of("")),
 		cause:    fmt.Sprintf("node %s has sent no heartbeat%s", n.ID, s.absence(n)),
-		step:     "start its host, or if the host is up, restart its agent",
+		step:     step,
 	}
 	suffered := effects{logs: down, services: mayBeDown}
 	if why := knownCause(s.Cluster, n); why != "" {
 		b.cause, b.step = b.cause+": "+why, "fix that, and restart its agent"
+	} else if running {
+		b.manual = true
 	} else if m, ok := s.controllerOn(n); ok && s.Leading && s.isUnreachable(m) {
 		suffered.services = down
 		b.cause = fmt.Sprintf("host %s has been unreachable%s", n.ID, s.absence(n))

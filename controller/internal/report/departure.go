@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -32,15 +33,25 @@ func unconfirmedText(c *snapshot.Cluster, b drain.Blocker) string {
 			serviceRecovery(c, b), beforeForgetting(c, b), cmdline.MembersForget.With(d.Owner.ID).AcceptingLoss())
 	case d.Down:
 		return text + fmt.Sprintf("owner %s sends no heartbeats; bring %[1]s back", d.Owner.ID)
+	case d.Faulty && b.Fault != nil:
+		return text + fmt.Sprintf("owner %s cannot confirm its copy", d.Owner.ID) + waitText(c, b) +
+			serviceRecovery(c, b)
 	case d.Faulty:
 		return text + faultyOwnerText(c, b) + serviceRecovery(c, b)
 	case d.Stalled != nil:
 		discard := cmdline.PartitionDiscard.With(name, "--from", b.Node, "--copy", d.Stalled.GetIdentity())
-		return text + fmt.Sprintf("its comparison with owner %s keeps failing (%s); fix that error%s; only if "+
+		return text + fmt.Sprintf("its comparison with owner %s keeps failing (%s)%s; only if "+
 			"you have checked the data on %[1]s, give the old copy up with %[4]q, which permanently loses any data "+
-			"that %[1]s lacks", d.Owner.ID, d.Detail, serviceRecovery(c, b), discard)
+			"that %[1]s lacks", d.Owner.ID, d.Detail,
+			cmp.Or(waitText(c, b), "; fix that error")+serviceRecovery(c, b), discard)
 	}
-	return text + d.Detail
+	return text + d.Detail + cmp.Or(waitText(c, b),
+		fmt.Sprintf("; if that lasts, check the partition and the agent's log on %s", d.Owner.ID))
+}
+
+// untilReclaimed completes a sentence about a salvaged copy.
+func untilReclaimed(c *snapshot.Cluster) string {
+	return fmt.Sprintf("is deleted once its owner has been healthy for reclaim_after=%s", c.Settings.ReclaimAfter)
 }
 
 // serviceRecovery returns a clause on how to serve a leaving node's copy in place of the owner's. It is empty for a

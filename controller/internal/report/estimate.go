@@ -46,6 +46,8 @@ type workload struct {
 	stalled work
 	// ready counts the moves in flight that wait for their cutover, and manual the others that will.
 	ready, manual int
+	// halted means that no move is copying, and that the waiting moves cannot be expected to do better.
+	halted bool
 	// sizeUnknown means that the bytes omit a partition.
 	sizeUnknown bool
 	spread      work
@@ -215,7 +217,7 @@ func estimate(c *snapshot.Cluster, l workload) *planev1.Estimate {
 	}
 	omitted := strings.Join(l.omissions(set), ", and ")
 	switch {
-	case len(left) == 0 && omitted != "":
+	case (len(left) == 0 || l.halted) && omitted != "":
 		e.Basis = "unknown: " + omitted
 		return e
 	case len(left) == 0:
@@ -338,6 +340,7 @@ func currentWorkload(c *snapshot.Cluster, from func(cluster.NodeID) bool) worklo
 	if l.spread.moves > 0 {
 		l.receivers = receivers(c)
 	}
+	l.halted = len(l.receiving) == 0 && (l.inFlight > l.ready || c.Settings.RebalancePaused)
 	return l
 }
 
@@ -374,7 +377,7 @@ func unpredictable(c *snapshot.Cluster, a cluster.Assignment) bool {
 	target := c.Live.Sessions[a.Target]
 	_, stalled := target.Stall(a)
 	return stalled || target.Failing(a) || target.StalledFor(a) > 0 || owner.Status == cluster.NodeDead ||
-		progressIsStale(c, a) || drain.AwaitsDestination(c, a)
+		progressIsStale(c, a) || drain.WhyStuck(c, a) != ""
 }
 
 // addPace sets the rate, the ETA and the pacing nodes of a move whose destination is reporting.

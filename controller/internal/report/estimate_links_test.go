@@ -30,7 +30,7 @@ func queuedFleet(sources, destinations int) *snapshot.Cluster {
 			planner.Queue{Node: from, Out: 1, BytesOut: 10 * mib}, planner.Queue{Node: to, In: 1, BytesIn: 10 * mib})
 	}
 	c.Assignments = append(c.Assignments, cluster.Assignment{
-		Partition: cluster.PartitionID{Index: 64}, Owner: "n00", Target: "n63", MoveStartedAt: c.Live.Now,
+		Partition: cluster.PartitionID{Index: 64}, Owner: "n00", Target: "n63", MoveID: 1, MoveStartedAt: c.Live.Now,
 	})
 	c.Plan.Waiting, c.Plan.WaitingBytes = 64, 640*mib
 	for _, to := range []cluster.NodeID{"n62", "n63"} {
@@ -121,7 +121,6 @@ func TestThrottledSourceFeedsSeveralDestinations(t *testing.T) {
 
 func TestTotalRateOmitsDestinationsThatWaitForASlot(t *testing.T) {
 	c := queuedFleet(2, 2)
-	c.Assignments[64].MoveID = 1
 	recent := liveness.Session{Rate: mib, RateAt: c.Live.Now}
 	c.Live.Sessions = map[cluster.NodeID]liveness.Session{"n62": recent, "n63": recent}
 	if e := estimate(c, currentWorkload(c, nil)); e.BytesPerSecond != mib {

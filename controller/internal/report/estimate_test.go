@@ -79,13 +79,13 @@ func TestEstimates(t *testing.T) {
 
 func TestEstimateSaysWhatItOmits(t *testing.T) {
 	for want, change := range map[string]func(*snapshot.Cluster){
-		"":                       func(*snapshot.Cluster) {},
-		"rebalancing is paused":  func(c *snapshot.Cluster) { c.Settings.RebalancePaused = true },
-		"needs a manual cutover": func(c *snapshot.Cluster) { c.Assignments[0].ManualCutover = true },
-		"some sizes are unknown": func(c *snapshot.Cluster) { delete(c.Live.Sizes, c.Assignments[0].Partition) },
-		"1 move is stalled, or":  func(c *snapshot.Cluster) { c.Plan.Blocked = []planner.Blocked{{}} },
-		"unknown: 2 moves are":   func(c *snapshot.Cluster) { c.Nodes[0].Status = cluster.NodeDead },
-		"unknown: 2 moves":       func(c *snapshot.Cluster) { c.Nodes[1].Status = cluster.NodeDead },
+		"":                        func(*snapshot.Cluster) {},
+		"unknown: rebalancing is": func(c *snapshot.Cluster) { c.Settings.RebalancePaused = true },
+		"needs a manual cutover":  func(c *snapshot.Cluster) { c.Assignments[0].ManualCutover = true },
+		"some sizes are unknown":  func(c *snapshot.Cluster) { delete(c.Live.Sizes, c.Assignments[0].Partition) },
+		"1 move is stalled, or":   func(c *snapshot.Cluster) { c.Plan.Blocked = []planner.Blocked{{}} },
+		"unknown: 2 moves are":    func(c *snapshot.Cluster) { c.Nodes[0].Status = cluster.NodeDead },
+		"unknown: 2 moves":        func(c *snapshot.Cluster) { c.Nodes[1].Status = cluster.NodeDead },
 	} {
 		c := &snapshot.Cluster{State: snapshot.State{
 			Settings: cluster.DefaultSettings(),

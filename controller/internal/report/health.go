@@ -67,6 +67,8 @@ func outages(c *snapshot.Cluster, n cluster.Node) []outage {
 		})
 	} else if text := reachability(c, n); text != "" {
 		out = append(out, outage{cause: health.Unreachable, wholeNode: true, affected: owned, text: text})
+	} else if text := outboundFailure(c, n); text != "" {
+		out = append(out, outage{cause: health.Unreachable, wholeNode: true, text: text})
 	}
 	reported := healthOf(session.Report)
 	for _, p := range reported.GetProblems() {
@@ -142,7 +144,7 @@ func reachability(c *snapshot.Cluster, n cluster.Node) string {
 		}
 		return fmt.Sprintf("%s; %s: check its agent.advertise, its certificate and the network", why, impact)
 	}
-	failures := c.Live.PeerFailures[n.Address]
+	failures := failuresAgainst(c, n)
 	// Calls to a node with a stalled disk time out too, and the network is not to blame.
 	if len(failures) == 0 || c.Live.Sessions[n.ID].Problem(health.DiskStalled) != nil {
 		return ""
@@ -187,6 +189,7 @@ func nodeOutage(c *snapshot.Cluster, n cluster.Node, owned int, p *planev1.Healt
 		o.next = cmdline.None // status.addOutages knows which nodes they wait for
 		o.affected = 0        // its partitions still take records through other agents
 	}
+	o.remedy = remedy
 	o.text = fmt.Sprintf("node %s %s: it reports %s; %s", n.ID, what, describe(p), remedy)
 	return o
 }

@@ -59,6 +59,9 @@ func addDrain(c *snapshot.Cluster, n cluster.Node, m *planev1.Member) {
 	case n.Draining:
 		blockers = drain.Blockers(c, n)
 		m.Drain = estimate(c, currentWorkload(c, func(id cluster.NodeID) bool { return id == n.ID }))
+		if c.Holdings[n.ID].Owned == 0 && slices.ContainsFunc(blockers, isHeldUp) {
+			m.Drain.Eta, m.Drain.Basis = nil, "unknown: nothing is left to move, but the node waits on a blocker"
+		}
 	case drain.Returning(c, n):
 		blockers, m.Evacuation = drain.ReturnBlockers(c, n), planev1.EvacuationState_EVACUATION_STATE_RETURNING
 	}
@@ -79,12 +82,21 @@ func addDrain(c *snapshot.Cluster, n cluster.Node, m *planev1.Member) {
 	}
 }
 
+// isHeldUp reports whether a blocker is more than an ordinary step of a drain.
+func isHeldUp(b drain.Blocker) bool {
+	return b.NeedsOperator || b.Fault != nil || b.Wait != nil || b.Doubt != nil && !b.Doubt.Pending
+}
+
 // Moves lists the moves in flight and the partitions that should move but cannot.
 func Moves(c *snapshot.Cluster) *planev1.ListMovesResponse {
 	res := &planev1.ListMovesResponse{Revision: uint64(c.Revision)}
 	res.Estimate = estimate(c, currentWorkload(c, nil))
 	res.Blocked = blockedToProto(c, c.Plan.Blocked)
 	v := newAvailability(c)
+	stuck := map[cluster.PartitionID]drain.Blocker{}
+	for _, b := range drain.StuckMoves(c) {
+		stuck[*b.Partition] = b
+	}
 	for _, a := range c.Assignments {
 		if a.Failed() && !a.Moving() {
 			text, _ := FailedMove(c.Name(a.Partition), a)
@@ -112,9 +124,13 @@ func Moves(c *snapshot.Cluster) *planev1.ListMovesResponse {
 			m.Progress.BytesPerSecond, m.Progress.LastError = 0, moveError(c, a)
 		} else if ok {
 			addPace(c, a, m)
-			if m.Progress.LastError == "" && drain.WhyStuck(c, a) == drain.MoveStalled {
-				m.Progress.LastError = stallText(c, a)
+		}
+		if b, ok := stuck[a.Partition]; ok {
+			if m.Progress == nil { // a faulty destination may never report the move
+				pending := cluster.MoveProgress{Partition: a.Partition, MoveID: a.MoveID, Phase: cluster.PhasePending}
+				m.Progress = progressToProto(pending, c.Topics[a.Partition.Topic].Name)
 			}
+			m.Progress.LastError = stuckError(c, b, m.Progress.LastError)
 		}
 		m.Health = v.ifNotable(a.Partition, a.Owner)
 		res.Moves = append(res.Moves, m)

@@ -128,7 +128,11 @@ func moveToProto(c *snapshot.Cluster, m planner.Move, waits string) *planev1.Pla
 
 func blockedToProto(c *snapshot.Cluster, list []planner.Blocked) (out []*planev1.BlockedMove) {
 	v := newAvailability(c)
-	for _, b := range list {
+	for _, blocker := range drain.Unplaced(list) {
+		b := *blocker.Unplaced
+		if f := unplacedFault(c, blocker); f != nil {
+			b.Reason += ": it waits for " + describeFault(c, f).String()
+		}
 		out = append(out, &planev1.BlockedMove{
 			Partition: c.Partition(b.Partition), Owner: string(b.Owner), Bytes: uint64(b.Bytes),
 			Reason: b.Reason, Cause: string(b.Cause), Health: v.ifNotable(b.Partition, b.Owner),

@@ -33,6 +33,9 @@ func reviewLossCommand(node cluster.NodeID) cmdline.Command {
 // blockerRemedy returns the command that removes a blocker, or "" if there is none.
 func blockerRemedy(c *snapshot.Cluster, b drain.Blocker) cmdline.Command {
 	node, _ := c.Node(b.Node)
+	if waitsForFault(c, b) {
+		return describeFault(c, b.Fault).next
+	}
 	switch b.Reason {
 	case drain.Paused:
 		return nextResume
@@ -47,6 +50,9 @@ func blockerRemedy(c *snapshot.Cluster, b drain.Blocker) cmdline.Command {
 	case drain.MoveBlocked, drain.MoveRetrying:
 		return moveRemedy(c, *b.Move)
 	case drain.MoveStalled:
+		if b.Fault != nil {
+			return moveRemedy(c, *b.Move)
+		}
 		return stallRemedy(c, *b.Move)
 	case drain.VoterGuard:
 		return voterGuardRemedy(c)
@@ -54,6 +60,9 @@ func blockerRemedy(c *snapshot.Cluster, b drain.Blocker) cmdline.Command {
 		return cmp.Or(controlControllers("start", inactiveVoters(c.Consensus)...), evacuateCommand(b.Node, "--force"))
 	}
 	if b.Unplaced != nil {
+		if f := unplacedFault(c, b); f != nil && b.Reason != drain.CannotReturn {
+			return describeFault(c, f).next
+		}
 		return unplacedRemedy(c, b.Unplaced.Cause, *b.Partition, b.Unplaced.Owner)
 	}
 	return cmdline.None

@@ -34,6 +34,7 @@ const (
 	pageRolledBack     = "docs/runbooks/rolled-back-disk.md"
 	pageStuckDrain     = "docs/runbooks/stuck-drain.md"
 	pageStuckMove      = pageStuckDrain + "#a-move-is-stuck"
+	pageFaultyHost     = pageStuckDrain + "#work-waits-for-a-faulty-host"
 	pageEvacuation     = pageStuckDrain + "#an-evacuation-is-stuck"
 	pageNewerSystem    = "docs/postgresql.md#move-to-a-newer-operating-system"
 	pageNodesAndData   = "docs/health.md#nodes-and-data"

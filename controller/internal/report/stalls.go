@@ -1,9 +1,11 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
+	"github.com/naradctl/naradctl-plane/controller/internal/drain"
 	"github.com/naradctl/naradctl-plane/controller/internal/liveness"
 	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -17,7 +19,7 @@ const trickle = 16 << 10
 // a move print each new text.
 func stallText(c *snapshot.Cluster, a cluster.Assignment) string {
 	stall, _ := c.Live.Sessions[a.Target].Stall(a)
-	if !stall.Idle {
+	if !drain.Idle(c, a) {
 		limit := "the network or the disks limit the copy: reduce the writes"
 		switch {
 		case isPaced(c, a):
@@ -31,10 +33,13 @@ func stallText(c *snapshot.Cluster, a cluster.Assignment) string {
 		}
 		return "the partition is written faster than it is copied, and " + limit
 	}
-	text := fmt.Sprintf("no data has arrived from %s for over %s", a.Owner, liveness.HeadwayWindow)
-	switch p, _ := c.Live.Progress(a); {
+	text := fmt.Sprintf("no data has arrived from %s for over %s", a.Owner, liveness.StallAfter)
+	switch p, reported := c.Live.Progress(a); {
+	case !reported:
+		return fmt.Sprintf("%s, because node %s has not begun the move: check its agent's log, and its connections to "+
+			"the controllers, including the MTU", text, a.Target)
 	case p.LastError != "":
-		return text + ": " + p.LastError
+		text += " (" + p.LastError + "): unless that error names the cause,"
 	case p.Total == 0:
 		text += ": unless that node is still listing many files,"
 	case p.Warm && p.Done > 0:
@@ -42,13 +47,50 @@ func stallText(c *snapshot.Cluster, a cluster.Assignment) string {
 	default:
 		text += ":"
 	}
-	return text + " check the disks of both nodes, and that large packets pass between them (MTU)"
+	return text + " " + pairCheck(a)
+}
+
+// pairCheck lists what to check if a move receives no data, and neither node is known to be at fault.
+func pairCheck(a cluster.Assignment) string {
+	return fmt.Sprintf("check the disks of %s and %s, that each can connect to the other (firewall, routes), and that "+
+		"large packets pass between them (MTU)", a.Owner, a.Target)
+}
+
+// idleAdvice returns the clauses that follow the error or the stallText of a move that has long received no data.
+func idleAdvice(c *snapshot.Cluster, b drain.Blocker) (advice string) {
+	a := *b.Move
+	owner, _ := c.Node(a.Owner)
+	if !drain.Idle(c, a) || isDown(c, owner) ||
+		c.Live.Sessions[a.Owner].Damaged(a.Partition) || reportedMoveRemedy(c, a).Action != "" {
+		return ""
+	}
+	if b.Reason == drain.MoveRetrying {
+		advice = "; unless that error names the cause, " + pairCheck(a)
+	}
+	if other := otherDestination(c, b); other != "" {
+		advice += "; " + other
+	}
+	return advice
+}
+
+// stuckError returns the last error of a stuck move in the list of moves, which "move start --wait" prints.
+func stuckError(c *snapshot.Cluster, b drain.Blocker, reported string) string {
+	switch {
+	case waitsForFault(c, b):
+		cause, then := faultyMoveText(c, b)
+		return "the move " + cause + then
+	case b.Reason == drain.MoveStalled && b.Fault == nil:
+		return stallText(c, *b.Move) + idleAdvice(c, b)
+	case b.Reason == drain.MoveRetrying:
+		return reported + idleAdvice(c, b)
+	}
+	return cmp.Or(reported, moveError(c, *b.Move))
 }
 
 // stallRemedy returns the command that lets a copy overtake the writes, or "" if no setting slows it down.
 func stallRemedy(c *snapshot.Cluster, a cluster.Assignment) cmdline.Command {
 	switch stall, _ := c.Live.Sessions[a.Target].Stall(a); {
-	case stall.Idle:
+	case drain.Idle(c, a):
 	case isPaced(c, a):
 		return cmdline.SettingsSet.With("pacing_disabled=true")
 	case isThrottled(c, a):

@@ -9,6 +9,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/controller/internal/drain"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/reporttext"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -83,8 +84,45 @@ func (s status) checkDrains() {
 		} else {
 			s.explain(draining, brief{follows: when(movesBlocked.on(n.ID)), covered: true})
 		}
-		s.addBlockers(n.ID, "leave", stalling(drain.Blockers(s.Cluster, n)))
+		blockers := drain.Blockers(s.Cluster, n)
+		s.addWaits(n.ID, blockers)
+		s.addBlockers(n.ID, "leave", stalling(blockers))
 	}
+}
+
+// addWaits names each host that a draining node waits for, unless a blocker that needs an operator names the host.
+func (s status) addWaits(node cluster.NodeID, blockers []drain.Blocker) {
+	named := map[cluster.NodeID]bool{"": true}
+	for _, b := range blockers {
+		if b.NeedsOperator {
+			named[awaitedNode(b)] = true
+		}
+	}
+	for _, b := range blockers {
+		awaited := awaitedNode(b)
+		if named[awaited] || !isHeldUp(b) {
+			continue
+		}
+		named[awaited] = true
+		f := s.progress("the drain of node %s is waiting: %s", node, describeBlocker(s.Cluster, b).text(s.Cluster))
+		s.explain(f, brief{
+			follows: when(nodeDown.on(awaited), nodeFaulty.on(awaited)), explains: when(movesBlocked.on(node)),
+			also: fmt.Sprintf("the drain of node %s waits for %s", node, awaited), runbook: pageFaultyHost,
+		})
+	}
+}
+
+// awaitedNode returns the node that a blocker waits for, or "" if that is unknown.
+func awaitedNode(b drain.Blocker) cluster.NodeID {
+	switch {
+	case b.Fault != nil:
+		return b.Fault.Node.ID
+	case b.Wait != nil:
+		return b.Wait.Owner.ID
+	case b.Doubt != nil:
+		return b.Doubt.Owner.ID
+	}
+	return ""
 }
 
 // stalling keeps the blockers that need an operator, except for those that checkCutovers and checkCopies list.
@@ -111,6 +149,7 @@ func (s status) checkEvacuation(n cluster.Node) {
 	case n.Status == cluster.NodeAlive || holding.Owned > 0:
 		s.explain(s.progress("node %s is being evacuated, and is not safe to stop yet", n.ID),
 			brief{follows: when(movesBlocked.on(n.ID))})
+		s.addWaits(n.ID, blockers)
 		s.addBlockers(n.ID, "be evacuated", stalling(blockers))
 	}
 }
@@ -136,11 +175,17 @@ func (s status) addBlockers(node cluster.NodeID, goal string, blockers []drain.B
 		if line.outlook != "" {
 			b.cause, b.details = prefix+line.cause, []string{strings.TrimPrefix(line.outlook, "; ")}
 		}
+		if len(b.details) > 0 && remedy == cmdline.None && (line.blocker.Fault != nil || line.blocker.Unplaced != nil) {
+			b.step, b.details, b.runbook = b.details[0], nil, pageFaultyHost // the outlook is the remedy for a fault
+		}
 		if line.blocker.Reason == "" { // it counts the unnamed partitions
 			b.resembles = b.explains
 		}
 		if node != "" {
 			b.also = fmt.Sprintf("node %s can't %s until that is fixed", node, goal)
+		}
+		if waitsForFault(s.Cluster, line.blocker) {
+			b.also = strings.TrimSuffix(b.also+"; "+otherDestination(s.Cluster, line.blocker), "; ")
 		}
 		if n, _ := s.Node(node); n.Evacuating && manual[Cause(f.GetCause())].page == pageStuckDrain {
 			b.runbook = pageEvacuation
@@ -158,6 +203,11 @@ func (s status) blockerBrief(blocker drain.Blocker, f *planev1.StatusFinding) (b
 		b.also = fmt.Sprintf("%s can't move until that is fixed", s.Name(*blocker.Partition))
 	}
 	switch a := blocker.Move; {
+	case waitsForFault(s.Cluster, blocker):
+		fault := blocker.Fault
+		b.follows = when(nodeDown.on(fault.Node.ID), nodeFaulty.on(fault.Node.ID), nodeFaulty.on(fault.From),
+			partitionDown.at(a.Partition))
+		b.resembles = when(sameError.of(describeFault(s.Cluster, fault).subject))
 	case a != nil:
 		b.follows = when(nodeDown.on(a.Owner), nodeDown.on(a.Target), startFailed.at(a.Partition),
 			nodeFaulty.on(a.Owner), nodeFaulty.on(a.Target))
@@ -166,6 +216,10 @@ func (s status) blockerBrief(blocker drain.Blocker, f *planev1.StatusFinding) (b
 		}
 	case blocker.Unplaced != nil:
 		b.follows = when(nodeDown.on(blocker.Unplaced.Owner))
+		if fault := unplacedFault(s.Cluster, blocker); fault != nil {
+			b.follows = append(b.follows, nodeFaulty.on(fault.Node.ID))
+			b.resembles = append(b.resembles, sameError.of(describeFault(s.Cluster, fault).subject))
+		}
 	case blocker.Reason == drain.NodeDead:
 		b.follows = when(nodeDown.on(blocker.Node))
 	case blocker.Reason == drain.AuditFailed:

@@ -7,6 +7,7 @@ import (
 
 	"github.com/dustin/go-humanize/english"
 
+	"github.com/naradctl/naradctl-plane/controller/internal/drain"
 	"github.com/naradctl/naradctl-plane/controller/internal/liveness"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
@@ -150,6 +151,9 @@ func (s status) checkSalvage() {
 				english.Plural(k, "copy is", "copies are"), n.ID)
 			s.explain(f, brief{follows: when(nodeDown.on(n.ID)), also: fmt.Sprintf(
 				"only %s has the last records of %s that moved off it", n.ID, partitions(k))})
+		case drain.Salvaged(s.Cluster, n.ID):
+			s.note("node %s has salvaged %s; a salvaged copy %s", n.ID, english.Plural(k, "copy", "copies"),
+				untilReclaimed(s.Cluster))
 		default:
 			f := s.progress("node %s is salvaging %s from quarantine", n.ID, english.Plural(k, "copy", "copies"))
 			s.suggest(f, copiesCommand(n.ID))

@@ -35,6 +35,8 @@ type Cluster struct {
 	Window    Window
 	// OldCopyOwners holds the results of LookUpOldCopies, by the node that has the copies.
 	OldCopyOwners map[cluster.NodeID]map[cluster.PartitionID]cluster.NodeID
+	// AwaitedOwners holds the results of LookUpAwaited.
+	AwaitedOwners map[cluster.PartitionID]cluster.NodeID
 	// OwnerChecks has the latest check for each node that is about to be removed.
 	OwnerChecks map[cluster.NodeID]*OwnerCheck
 }
@@ -87,6 +89,30 @@ func (c *Cluster) LookUpOldCopies(r fsm.Reader, id cluster.NodeID) {
 		c.OldCopyOwners = map[cluster.NodeID]map[cluster.PartitionID]cluster.NodeID{}
 	}
 	c.OldCopyOwners[id] = owners
+}
+
+// LookUpAwaited finds the current owner of each partition that a drained node may be waiting for.
+func (c *Cluster) LookUpAwaited(r fsm.Reader, id cluster.NodeID) {
+	if c.AwaitedOwners == nil {
+		c.AwaitedOwners = map[cluster.PartitionID]cluster.NodeID{}
+	}
+	lookUp := func(p cluster.PartitionID) {
+		if a, ok := r.Assignment(p); ok {
+			c.AwaitedOwners[p] = a.Owner
+		}
+	}
+	for _, b := range c.Holdings[id].RemovalBlockers {
+		if b.Partition != nil {
+			lookUp(*b.Partition)
+		}
+	}
+	report := c.Live.Sessions[id].Report
+	for _, queue := range report.GetUndelivered() {
+		lookUp(wire.PartitionFromProto(queue.GetPartition()))
+	}
+	for _, need := range report.GetDeparture().GetNeeds() {
+		lookUp(wire.PartitionFromProto(need.GetPartition()))
+	}
 }
 
 // Plan is the result of the last planning round.

@@ -1,0 +1,107 @@
+package drain
+
+import (
+	"cmp"
+
+	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/copies"
+	"github.com/naradctl/naradctl-plane/internal/leaving"
+	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
+)
+
+// Wait is the owner that a drained node waits for, after its partitions have moved.
+type Wait struct {
+	Owner     cluster.Node
+	Partition cluster.PartitionID
+	// Detail is the drained node's latest error, if it has reported one.
+	Detail string
+}
+
+// explainWaits sets Wait and Fault of the blockers of a draining node that depend on another node.
+func explainWaits(c *snapshot.Cluster, n cluster.Node, blockers []Blocker) []Blocker {
+	own := HostFault(c, n, "")
+	if own != nil && own.Kind == Down {
+		// The node's last report is outdated, so the node itself is what the drain waits for.
+		if len(blockers) > 0 && n.Status != cluster.NodeDead {
+			blockers = append(blockers, Blocker{Reason: NotReported, Node: n.ID, Count: 1, Fault: own})
+		}
+		return blockers
+	}
+	for i := range blockers {
+		switch b := &blockers[i]; b.Reason {
+		case Unopened:
+			if owner, known := c.Node(c.AwaitedOwners[*b.Partition]); known {
+				b.Fault = ownerFault(c, owner, *b.Partition)
+			}
+		case NotSalvaged:
+			if b.Node = n.ID; !Salvaged(c, n.ID) && c.Topics[b.Partition.Topic].Store == "" {
+				b.Fault = callFault(c, n, waitFor(c, *b.Partition, ""))
+			}
+		case Ingress:
+			b.Wait = longestQueue(c, n.ID)
+			b.Fault = callFault(c, n, b.Wait)
+		case Auditing:
+			b.Wait = delayedCheck(c, n.ID, "")
+			b.Fault = callFault(c, n, b.Wait)
+		case OwnerUnconfirmed:
+			b.Wait = delayedCheck(c, n.ID, b.Doubt.Owner.ID)
+			b.Fault = HostFault(c, b.Doubt.Owner, c.Topics[b.Partition.Topic].Store)
+			if b.Fault == nil && !b.Doubt.Faulty {
+				b.Fault = networkFault(c, n, b.Doubt.Owner)
+			}
+		case AcceptsRecords, NoStatement:
+			b.Fault = own
+		}
+	}
+	return blockers
+}
+
+// callFault returns what keeps a node from finishing its work with an owner, or nil. w may be nil.
+func callFault(c *snapshot.Cluster, n cluster.Node, w *Wait) *Fault {
+	if own := HostFault(c, n, ""); own != nil || w == nil {
+		return own
+	}
+	return cmp.Or(ownerFault(c, w.Owner, w.Partition), networkFault(c, n, w.Owner))
+}
+
+// waitFor returns nil if the snapshot lacks the partition's owner.
+func waitFor(c *snapshot.Cluster, p cluster.PartitionID, detail string) *Wait {
+	if owner, known := c.Node(c.AwaitedOwners[p]); known {
+		return &Wait{Owner: owner, Partition: p, Detail: detail}
+	}
+	return nil
+}
+
+// longestQueue returns the owner for which a node has the most undeliverable records, or nil.
+func longestQueue(c *snapshot.Cluster, id cluster.NodeID) *Wait {
+	if queues := c.Live.Sessions[id].Report.GetUndelivered(); len(queues) > 0 {
+		return waitFor(c, wire.PartitionFromProto(queues[0].GetPartition()), "")
+	}
+	return nil
+}
+
+// delayedCheck returns a node's audit or confirmation that makes no progress, or nil. An empty owner matches any.
+func delayedCheck(c *snapshot.Cluster, id, owner cluster.NodeID) *Wait {
+	for _, need := range c.Live.Sessions[id].Report.GetDeparture().GetNeeds() {
+		if leaving.Kind(need.GetKind()) != leaving.DelayedCheck {
+			continue
+		}
+		w := waitFor(c, wire.PartitionFromProto(need.GetPartition()), need.GetDoubt())
+		if w != nil && (owner == "" || w.Owner.ID == owner) {
+			return w
+		}
+	}
+	return nil
+}
+
+// Salvaged reports whether a node has salvaged all its logs that were promoted elsewhere. The replicated state cannot
+// tell, because it lists each such copy until the copy is deleted.
+func Salvaged(c *snapshot.Cluster, id cluster.NodeID) bool {
+	holding, report := c.Holdings[id], c.Live.Sessions[id].Report
+	logs, counts := uint32(holding.Unsalvaged-len(holding.Replaced)), report.GetCopies().GetCounts()
+	unfinished := counts[string(copies.Salvaging)] + counts[string(copies.Undecided)] +
+		counts[string(copies.Unreadable)] + counts[string(copies.Diverged)]
+	return !isDown(c, id) && int(unfinished) <= len(holding.Replaced) && counts[string(copies.Salvaging)] == 0 &&
+		min(report.GetQuarantined(), counts[string(copies.Superseded)]) >= logs
+}

@@ -1,0 +1,146 @@
+package report
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/naradctl/naradctl-plane/controller/internal/drain"
+	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
+	"github.com/naradctl/naradctl-plane/internal/health"
+)
+
+// faultAdvice describes a drain.Fault. Its texts contain no measurements, because the commands that wait print each new
+// text.
+type faultAdvice struct {
+	// subject names the host or link, and completes "waits for".
+	subject string
+	remedy  string
+	// next is None if the remedy is not a command.
+	next cmdline.Command
+}
+
+func (f faultAdvice) String() string { return f.subject + "; " + f.remedy }
+
+func describeFault(c *snapshot.Cluster, f *drain.Fault) faultAdvice {
+	n := f.Node
+	node := "node " + string(n.ID)
+	switch f.Kind {
+	case drain.Down:
+		remedy, _ := silenceRemedy(c, n)
+		if why := knownCause(c, n); why != "" {
+			remedy = why + "; fix that, and restart its agent"
+		}
+		return faultAdvice{node + ", which sends no heartbeats", remedy, restartAgent(n)}
+	case drain.DriverDown:
+		return faultAdvice{
+			subject: fmt.Sprintf("%s, whose driver for the store %s is down", node, f.Store),
+			remedy:  fmt.Sprintf("start or repair the driver on %s, where the agent's log has the error", n.ID),
+		}
+	case drain.Unreachable:
+		return faultAdvice{subject: node + ", which is unreachable", remedy: networkCheck("the other hosts", n)}
+	case drain.LinkDown:
+		return faultAdvice{
+			subject: fmt.Sprintf("%s, which %s cannot reach", node, f.From), remedy: networkCheck(string(f.From), n),
+		}
+	case drain.SendsNothing:
+		return faultAdvice{
+			subject: node + ", from which no destination receives data",
+			remedy:  "check its disk and its agent's log, and " + networkCheck("the other hosts", n),
+		}
+	}
+	out := faultAdvice{subject: fmt.Sprintf("%s, which reports %s", node, f.Problem.GetCause())}
+	if detail := f.Problem.GetDetail(); detail != "" {
+		out.subject += " (" + detail + ")"
+	}
+	out.remedy, out.next = problemRemedy(c, f)
+	return out
+}
+
+// problemRemedy returns the remedy for a problem that a node reports.
+func problemRemedy(c *snapshot.Cluster, f *drain.Fault) (string, cmdline.Command) {
+	if f.Problem.GetPartition() != nil {
+		o := partitionOutage(c, f.Node, f.Problem)
+		return o.remedy, o.next
+	}
+	cause := health.Cause(f.Problem.GetCause())
+	if (cause == health.DiskStalled || cause == health.DiskError) && remedyOf(f.Problem).Action == "" {
+		// The outage suggests a decommission, which would wait for the same disk.
+		return fmt.Sprintf("repair the disk of %s: check the device and the kernel log", f.Node.ID), cmdline.None
+	}
+	o := nodeOutage(c, f.Node, 0, f.Problem)
+	return o.remedy, o.next
+}
+
+// networkCheck lists what can break the calls to a node while heartbeats, which are small and outbound, still pass.
+func networkCheck(from string, to cluster.Node) string {
+	return fmt.Sprintf("check that %s can connect to %s at %s (firewall, routes), and that large packets pass (MTU)",
+		from, to.ID, to.Address)
+}
+
+// faultyMoveText describes a move that waits for a fault. cause begins with "waits for".
+func faultyMoveText(c *snapshot.Cluster, b drain.Blocker) (cause, then string) {
+	advice := describeFault(c, b.Fault)
+	cause, then = "waits for "+advice.subject, "; "+advice.remedy
+	if other := otherDestination(c, b); other != "" {
+		then += "; " + other
+	}
+	// A network fault is inferred, so the error may be more precise. Any other fault makes the error a mere symptom.
+	inferred := b.Fault.Kind == drain.Unreachable || b.Fault.Kind == drain.LinkDown ||
+		b.Fault.Kind == drain.SendsNothing
+	if p, _ := c.Live.Progress(*b.Move); inferred && p.LastError != "" {
+		then += "; last error: " + p.LastError
+	}
+	return cause, then
+}
+
+// otherDestination tells how a stuck move can avoid its destination. It returns "" if the source is at fault.
+func otherDestination(c *snapshot.Cluster, b drain.Blocker) string {
+	a := *b.Move
+	switch {
+	case b.Fault != nil && b.Fault.Node.ID == a.Owner && b.Fault.Kind != drain.LinkDown, a.Failure.Stranded:
+	case a.Target == a.Home:
+		return fmt.Sprintf("to give up the return instead, run %q", cancelCommand(c.Name(a.Partition)))
+	case a.Origin() == cluster.ByOperator:
+		return fmt.Sprintf("to choose another destination instead, first run %q", cancelCommand(c.Name(a.Partition)))
+	case !a.CutoverHeld && b.Fault != nil:
+		return "if another node can take the partition, the move is redirected automatically"
+	}
+	return ""
+}
+
+// waitsForFault reports whether a move's fault explains the move better than the move's own error and remedy.
+func waitsForFault(c *snapshot.Cluster, b drain.Blocker) bool {
+	if b.Fault == nil || b.Move == nil {
+		return false
+	}
+	a := *b.Move
+	owner, _ := c.Node(a.Owner)
+	if serviceSourceIsDown(c, a) || relocationOf(c, a) != nil || reportedMoveRemedy(c, a).Action != "" {
+		return false
+	}
+	return b.Fault.Kind != drain.SendsNothing || cmp.Or(repairRemedy(c, a, owner), takeOverRemedy(c, a)) == cmdline.None
+}
+
+// waitText returns a clause on what the blocker of a drained node waits for and what to do, or "" if that is unknown.
+func waitText(c *snapshot.Cluster, b drain.Blocker) string {
+	switch w := b.Wait; {
+	case b.Fault != nil:
+		return "; that waits for " + describeFault(c, b.Fault).String()
+	case w == nil:
+		return ""
+	case b.Reason == drain.Ingress:
+		return fmt.Sprintf("; owner %s does not accept the records of %s; if that lasts, read its agent's log, and %s",
+			w.Owner.ID, c.Name(w.Partition), networkCheck(string(b.Node), w.Owner))
+	case b.Reason == drain.Auditing:
+		return fmt.Sprintf("; the audit of %s with owner %s makes no progress (%s); %s",
+			c.Name(w.Partition), w.Owner.ID, w.Detail, unlessExplained(b.Node, w.Owner))
+	}
+	return "; " + unlessExplained(b.Node, b.Wait.Owner)
+}
+
+// unlessExplained is the advice that follows an error of the calls between two nodes.
+func unlessExplained(from cluster.NodeID, to cluster.Node) string {
+	return "unless that error names the cause, " + networkCheck(string(from), to)
+}

@@ -1,0 +1,60 @@
+package report
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/naradctl/naradctl-plane/controller/internal/liveness"
+	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/health"
+)
+
+// failuresAgainst returns the agents' reports that they cannot reach a node. It omits the agents whose own network is
+// the likelier cause, so that one broken host does not make every healthy host look unreachable.
+func failuresAgainst(c *snapshot.Cluster, n cluster.Node) []liveness.PeerFailure {
+	failures := c.Live.PeerFailures[n.Address]
+	if len(failures) != 1 {
+		return failures
+	}
+	from, _ := c.Node(failures[0].From)
+	if c.Live.Contacts[liveness.Agent(from)].Lost() || c.Live.Isolated(from) || outboundFailure(c, from) != "" {
+		return nil
+	}
+	return failures
+}
+
+// outboundFailure describes a node that cannot reach several agents which seem healthy to everyone else, or returns "".
+func outboundFailure(c *snapshot.Cluster, n cluster.Node) string {
+	var names []string
+	detail := ""
+	for _, lost := range c.Live.Sessions[n.ID].Report.GetLostPeers() {
+		if failures := c.Live.PeerFailures[lost.GetAddress()]; len(failures) != 1 || failures[0].From != n.ID {
+			continue
+		}
+		i := slices.IndexFunc(c.Nodes, func(peer cluster.Node) bool {
+			return peer.Address == lost.GetAddress() && !isDown(c, peer) &&
+				!c.Live.Contacts[liveness.Agent(peer)].Lost() &&
+				c.Live.Sessions[peer.ID].Problem(health.DiskStalled) == nil
+		})
+		if i >= 0 {
+			names, detail = append(names, string(c.Nodes[i].ID)), lost.GetText()
+		}
+	}
+	if len(names) < 2 {
+		return ""
+	}
+	return fmt.Sprintf("node %s cannot reach %s (%s), and is the only node that reports that; its clients cannot use "+
+		"their partitions: check the outbound firewall, the routes and the MTU of %[1]s",
+		n.ID, abbreviated(names), detail)
+}
+
+// silenceRemedy returns what to do about a node that sends no heartbeats for no known cause. running means that the
+// agent has answered the leader since its lease ended, so that starting or restarting it would not help.
+func silenceRemedy(c *snapshot.Cluster, n cluster.Node) (remedy string, running bool) {
+	if c.Live.Contacts[liveness.Agent(n)].AnsweredAfter(c.Live.Sessions[n.ID].LastSeen.Add(c.Live.LeaseTTL)) {
+		return "its agent answers the leader, so read the agent's log, and check that its host can connect to the " +
+			"controllers (firewall, routes, DNS)", true
+	}
+	return "start its host, or if the host is up, restart its agent", false
+}
