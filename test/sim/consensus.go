@@ -350,7 +350,9 @@ func (c *controller) send(ms []*raftpb.Message) {
 			c.sendSnapshot(to, m)
 			continue
 		}
-		c.w.net.send(c.host, to.host, func() { to.step(m) })
+		if !c.w.net.streamDrops(c.host, to.host, proto.Size(m)) {
+			c.w.net.send(c.host, to.host, func() { to.step(m) })
+		}
 	}
 }
 
@@ -371,13 +373,23 @@ func (c *controller) sendSnapshot(to *controller, m *raftpb.Message) {
 		return
 	}
 	c.w.log("%s sends %s a snapshot of index %d", c.host, to.host, index)
+	reported, sender := false, c.life
+	if c.w.lasting != nil {
+		// A cut link drops the report too, and this scenario does not restart the leader after the faults.
+		c.w.after(streamTimeout, func() {
+			if !reported && sender.alive {
+				c.driver.ReportSnapshot(consensus.ID(to.id), false)
+			}
+		})
+	}
 	c.w.net.deliver(c.host, to.host, func() {
-		delivered := to.up()
+		delivered := to.up() && !c.w.net.drops(c.host, to.host, body.Len())
 		if delivered {
 			to.snapshots[index] = body.Bytes()
 			to.step(m)
 		}
 		c.w.net.deliver(to.host, c.host, func() {
+			reported = true
 			if c.up() {
 				c.driver.ReportSnapshot(consensus.ID(to.id), delivered)
 				c.schedule()

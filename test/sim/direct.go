@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 )
@@ -39,9 +41,9 @@ func (r directRuntime) Append(
 // appendAt sends an append request to an owner. An owner appends to several partitions in goroutines, so each batch is
 // handed to it separately.
 func (n *node) appendAt(p *proc, owner cluster.NodeID, req *nodev1.AppendRequest) (*nodev1.AppendResponse, error) {
-	resp, ok := call(p, n.host, host(owner), min(callTimeout, leaseTTL), func(reply func(*nodev1.AppendResponse)) {
+	resp, ok := call(p, n.host, host(owner), min(callTimeout, n.w.leaseTTL), func(reply func(*nodev1.AppendResponse)) {
 		to, all := n.w.node(owner), &nodev1.AppendResponse{}
-		if to == nil || !to.up() {
+		if to == nil || !to.up() || to.life.diskHung || n.w.net.drops(n.host, to.host, proto.Size(req)) {
 			return
 		}
 		for _, batch := range req.GetBatches() {

@@ -97,12 +97,13 @@ func emptyDisk() *memdisk.FS {
 }
 
 // faultyFS injects disk faults. It fails the next failSyncs data syncs, every sync while failAllSyncs is set, and every
-// write while full is set. Package memdisk determines what survives a failed sync.
+// write while full or readOnly is set. Package memdisk determines what survives a failed sync.
 type faultyFS struct {
 	vfs.FS
 	failSyncs    int
 	failAllSyncs bool
 	full         bool
+	readOnly     bool
 	// stall, if set, runs during the next data sync to simulate a slow disk.
 	stall func()
 }
@@ -114,7 +115,10 @@ type faultyFile struct {
 	fs *faultyFS
 }
 
-func (f *faultyFS) room() error {
+func (f *faultyFS) writeError() error {
+	if f.readOnly {
+		return syscall.EROFS
+	}
 	if f.full {
 		return syscall.ENOSPC
 	}
@@ -127,7 +131,7 @@ func (f *faultyFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error
 	if f.full && strings.HasSuffix(name, ".log.tmp") {
 		return f.FS.Create(name, c)
 	}
-	if err := f.room(); err != nil {
+	if err := f.writeError(); err != nil {
 		return nil, err
 	}
 	return f.wrap(f.FS.Create(name, c))
@@ -140,10 +144,34 @@ func (f *faultyFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, opts ...v
 
 // MkdirAll implements vfs.FS. It succeeds on a full disk if the directory exists.
 func (f *faultyFS) MkdirAll(dir string, perm os.FileMode) error {
-	if _, err := f.FS.Stat(dir); err != nil && f.full {
-		return syscall.ENOSPC
+	if _, err := f.FS.Stat(dir); err != nil && f.writeError() != nil {
+		return f.writeError()
 	}
 	return f.FS.MkdirAll(dir, perm)
+}
+
+// Rename implements vfs.FS.
+func (f *faultyFS) Rename(from, to string) error {
+	if f.readOnly {
+		return syscall.EROFS
+	}
+	return f.FS.Rename(from, to)
+}
+
+// Remove implements vfs.FS.
+func (f *faultyFS) Remove(name string) error {
+	if f.readOnly {
+		return syscall.EROFS
+	}
+	return f.FS.Remove(name)
+}
+
+// RemoveAll implements vfs.FS.
+func (f *faultyFS) RemoveAll(name string) error {
+	if f.readOnly {
+		return syscall.EROFS
+	}
+	return f.FS.RemoveAll(name)
 }
 
 func (f *faultyFS) wrap(file vfs.File, err error) (vfs.File, error) {
@@ -155,6 +183,9 @@ func (f *faultyFS) wrap(file vfs.File, err error) (vfs.File, error) {
 
 // Write implements vfs.File. On a full disk it writes half of the data.
 func (f *faultyFile) Write(b []byte) (int, error) {
+	if f.fs.readOnly {
+		return 0, syscall.EROFS
+	}
 	if f.fs.full {
 		n, err := f.File.Write(b[:len(b)/2])
 		return n, errors.Join(err, syscall.ENOSPC)
@@ -164,6 +195,9 @@ func (f *faultyFile) Write(b []byte) (int, error) {
 
 // WriteAt implements vfs.File.
 func (f *faultyFile) WriteAt(b []byte, at int64) (int, error) {
+	if f.fs.readOnly {
+		return 0, syscall.EROFS
+	}
 	if f.fs.full {
 		n, err := f.File.WriteAt(b[:len(b)/2], at)
 		return n, errors.Join(err, syscall.ENOSPC)

@@ -77,6 +77,20 @@
 // member's apply queue or log queue (queues.go) stalls for up to 30 seconds, while members join, leave and crash.
 // Raft's configuration must never go back, a leader's term must be durable, and all members apply the same entries.
 //
+// Every eighth seed runs the lasting-fault scenario (lasting.go; -sim.lasting runs it alone) on five hosts, with
+// the default lease_ttl and dead_after. After a few transient faults have healed, one fault stays (lasting_faults.go):
+// a hung log or apply queue, a hung, read-only or full disk, a cut or one-way link, the loss of large messages, or a
+// dead host. A healthy node is decommissioned meanwhile. In addition to the checks above, before the repair:
+//
+//   - A command succeeds at least every 10 seconds under a disk fault, and every 20 seconds under any other fault.
+//   - At most two leaders are elected, and no node is declared dead whose heartbeats can reach a controller.
+//   - Moves to the faulty node free their slots.
+//   - The decommission ends within 90 seconds. If the faulty node owns a partition of which the leaving node has a
+//     copy, the leaving node must only have handed off all its partitions.
+//
+// After the repair, the decommission must end, and a new consumer must receive every acknowledged record. The scenario
+// moves only logs. Faults that affect only new connections are left to the tests on real processes.
+//
 // The patches in planted/ show that these checks can fail. Each adds a known bug, which some seed must catch (make
 // planted).
 //

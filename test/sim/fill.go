@@ -19,7 +19,7 @@ import (
 // still save data are given some time and then cancelled.
 func (o *operator) forget(p *proc, id cluster.NodeID) {
 	w := o.w
-	p.sleep(w.between(deadAfter, 3*deadAfter))
+	p.sleep(w.between(w.deadAfter, 3*w.deadAfter))
 	w.log("operator: forget %s", id)
 	for try := 0; ; try++ {
 		err := o.onLeader(p, func(ctx context.Context, c *leading.Controller) error {

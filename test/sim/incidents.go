@@ -250,7 +250,7 @@ func (in *incidents) holdMove(p *proc, index uint32, to *agentHost) bool {
 func (in *incidents) powerOff(p *proc, h *agentHost) {
 	h.pinned = true
 	h.stop(true)
-	p.sleep(deadAfter + 2*time.Second)
+	p.sleep(p.w.deadAfter + 2*time.Second)
 }
 
 // startWithoutController starts a host that reaches the controller only after it has begun to serve its cached view.

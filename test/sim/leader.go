@@ -9,12 +9,14 @@ import (
 	leading "github.com/naradctl/naradctl-plane/controller"
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
+// Most scenarios shorten the timeouts, so that brief faults expire leases and get nodes declared dead.
 const (
-	leaseTTL  = 2 * time.Second
-	deadAfter = 5 * time.Second
+	shortLeaseTTL  = 2 * time.Second
+	shortDeadAfter = 5 * time.Second
 )
 
 // config returns the real controller's configuration. Its wall-clock timeouts are effectively disabled, because the
@@ -22,12 +24,17 @@ const (
 func (c *controller) config() leading.Config {
 	cfg := leading.DefaultConfig()
 	cfg.Name, cfg.ClusterID = cluster.ControllerName(c.host), c.clusterID()
-	cfg.LeaseTTL, cfg.DeadAfter = leaseTTL, deadAfter
+	cfg.LeaseTTL, cfg.DeadAfter = c.w.leaseTTL, c.w.deadAfter
 	cfg.ProposeTimeout, cfg.BarrierTimeout = time.Hour, time.Hour
 	cfg.Start = func(propose func(context.Context)) { c.life.spawn(func(p *proc) { propose(p.ctx()) }) }
 	cfg.Now = func() time.Time { return time.Unix(0, int64(c.clk.now())) }
 	if in := c.w.incidents; in != nil {
 		cfg.Now, cfg.Agent = time.Now, in.agentAt
+	}
+	if c.w.lasting != nil {
+		cfg.Reachability = func(address string) nodev1connect.ReachabilityServiceClient {
+			return reachability{leader: c, agent: c.w.nodeAt(address)}
+		}
 	}
 	return cfg
 }

@@ -12,6 +12,11 @@ type link struct{ from, to host }
 type network struct {
 	w   *World
 	cut map[link]bool
+	// limits holds the size from which a link drops messages, until heal. Only raft messages and requests between nodes
+	// have a size. All other messages count as empty.
+	limits map[link]int
+	// blockedUntil is when each raft stream that has lost a large message is replaced.
+	blockedUntil map[link]time.Duration
 	// loss and dup are probabilities in thousandths.
 	loss, dup int
 	slow      time.Duration
@@ -20,7 +25,8 @@ type network struct {
 func newNetwork(w *World) *network {
 	return &network{
 		w: w, cut: map[link]bool{}, loss: w.rng.IntN(40), dup: w.rng.IntN(30),
-		slow: w.between(2*time.Millisecond, 30*time.Millisecond),
+		slow:   w.between(2*time.Millisecond, 30*time.Millisecond),
+		limits: map[link]int{}, blockedUntil: map[link]time.Duration{},
 	}
 }
 
@@ -47,7 +53,7 @@ func (n *network) deliver(from, to host, fn func()) {
 	}
 	n.w.after(d, func() {
 		// A cut also drops messages that are in flight.
-		if !n.cut[link{from, to}] {
+		if !n.cut[link{from, to}] && !n.drops(from, to, 0) {
 			fn()
 		}
 	})
@@ -67,7 +73,28 @@ func (n *network) reconnect(a, b host) {
 	delete(n.cut, link{b, a})
 }
 
-func (n *network) heal() { clear(n.cut) }
+func (n *network) heal() {
+	clear(n.cut)
+	clear(n.limits)
+}
+
+// drops reports whether a message reaches the size limit of its link.
+func (n *network) drops(from, to host, size int) bool {
+	limit, limited := n.limits[link{from, to}]
+	return limited && size >= limit
+}
+
+// streamTimeout is how long a sender takes to replace a stream that delivers nothing.
+const streamTimeout = 5 * time.Second
+
+// streamDrops is drops for an ordered stream, in which a dropped message also blocks the small messages behind it.
+func (n *network) streamDrops(from, to host, size int) bool {
+	stream := link{from, to}
+	if n.w.now >= n.blockedUntil[stream] && n.drops(from, to, size) {
+		n.blockedUntil[stream] = n.w.now + streamTimeout
+	}
+	return n.w.now < n.blockedUntil[stream]
+}
 
 // call sends a request, which runs handle at the receiver, and waits for the reply. ok is false on a timeout.
 func call[T any](p *proc, from, to host, timeout time.Duration, handle func(reply func(T))) (none T, ok bool) {

@@ -142,8 +142,8 @@ func (n *node) boot() {
 	}
 	n.performer = n.newPerformer()
 	n.fence()
-	n.life.spawn(n.session)
-	n.life.spawn(n.watch)
+	n.life.spawn(n.session).diskless = true
+	n.life.spawn(n.watch).diskless = true
 	n.life.spawn(n.reconcile)
 	n.life.spawn(n.reclaimAll)
 	n.life.spawn(n.recheckOwners)
@@ -181,7 +181,7 @@ func (n *node) open() (err error) {
 	cfg.DispatchMemory, cfg.RerouteAfter = 1<<20, n.w.opts.reroute
 	n.plane, err = dataplane.New(cfg, dataplane.Deps{
 		DB: n.db.Pebble(), Prefix: []byte(nodeagent.IngressPrefix), Logs: simLogs{n}.Log, Router: n.router, Self: n.id,
-		LeaseTTL: func() time.Duration { return leaseTTL }, AcceptsProduce: n.acceptsProduce, Now: n.now,
+		LeaseTTL: func() time.Duration { return n.w.leaseTTL }, AcceptsProduce: n.acceptsProduce, Now: n.now,
 		FetchHandover: n.fetchHandover, Logger: n.handoverLogger(),
 	})
 	return err
@@ -307,7 +307,7 @@ func (n *node) beat(p *proc) {
 		}
 		if err == nil {
 			// Invariant I10: the lease counts from when the request was sent.
-			n.lease = max(n.lease, sent+leaseTTL)
+			n.lease = max(n.lease, sent+n.w.leaseTTL)
 		}
 		if n.dirty && n.db.SaveView(n.view, n.id) == nil {
 			n.dirty = false
@@ -469,39 +469,6 @@ func (n *node) applyView(reset bool, rev cluster.Revision, changes []cluster.Cha
 		n.setRetentions()
 	}
 	n.moves.Tell(asSeenBy(n, n.moves.News(n.view, reset, changes, n.id, n.db.StoreID())))
-}
-
-// answer is the result of a controller's handler.
-type answer[T any] struct {
-	v   T
-	err error
-}
-
-// ask runs fn on the leader. It tries another controller after NO_LEADER, and returns any other result.
-func ask[T any](p *proc, n *node, fn func(p *proc, c *controller) (T, error)) (T, error) {
-	var last answer[T]
-	for range 3 {
-		members := p.w.members()
-		c := members[n.leader%len(members)]
-		a, ok := call(p, n.host, c.host, callTimeout, func(reply func(answer[T])) {
-			if c.up() {
-				c.life.spawn(func(p *proc) {
-					v, err := fn(p, c)
-					reply(answer[T]{v, err})
-				})
-			}
-		})
-		if !ok {
-			n.leader++
-			return last.v, errUnknown
-		}
-		last = a
-		if cluster.ReasonOf(a.err) != cluster.ReasonNoLeader {
-			return a.v, a.err
-		}
-		n.leader++
-	}
-	return last.v, last.err
 }
 
 // copiesOf lists the node's copies of p.

@@ -27,6 +27,9 @@ func (n *node) health() *planev1.HealthReport {
 				&planev1.HealthProblem{Partition: wire.PartitionToProto(found.Partition), Cause: string(found.Cause)})
 		}
 	}
+	if cause := n.w.lasting.diskProblem(n); cause != "" {
+		report.Problems = append(report.Problems, &planev1.HealthProblem{Cause: string(cause)})
+	}
 	return report
 }
 

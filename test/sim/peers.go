@@ -34,7 +34,7 @@ func (t peers) RoundTrip(req *http.Request) (*http.Response, error) {
 		body = b
 	}
 	res, ok := call(p, t.n.host, to.host, 3*callTimeout, func(reply func(*httptest.ResponseRecorder)) {
-		if !to.up() {
+		if !to.up() || w.net.drops(t.n.host, to.host, len(body)) {
 			return
 		}
 		to.life.spawn(func(q *proc) {
@@ -42,7 +42,9 @@ func (t peers) RoundTrip(req *http.Request) (*http.Response, error) {
 			r.Body = io.NopCloser(bytes.NewReader(body))
 			rec := httptest.NewRecorder()
 			handle(to.handler, rec, r)
-			reply(rec)
+			if !w.net.drops(to.host, t.n.host, rec.Body.Len()) {
+				reply(rec)
+			}
 		})
 	})
 	if strings.HasSuffix(req.URL.Path, "/GetFreezeResult") {

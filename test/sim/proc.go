@@ -14,6 +14,10 @@ type life struct {
 	alive bool
 	procs map[*proc]uint64
 	seq   uint64
+	// diskHung suspends every proc that uses the disk, and suspended holds their wake-ups. A proc cannot block in the
+	// file system itself, because the mutexes that the proc holds there would deadlock the simulation.
+	diskHung  bool
+	suspended []func()
 }
 
 func (w *World) newLife(name string) *life {
@@ -34,6 +38,14 @@ func (l *life) end() {
 	}
 }
 
+// releaseDisk resumes the procs that a hung disk has suspended.
+func (l *life) releaseDisk() {
+	for _, resume := range l.suspended {
+		l.w.after(0, resume)
+	}
+	l.diskHung, l.suspended = false, nil
+}
+
 // proc is a coroutine that blocks in virtual time. It runs only while an event resumes it, so no two procs run
 // concurrently.
 type proc struct {
@@ -48,6 +60,8 @@ type proc struct {
 	dead bool
 	// interrupted is set once the proc's context is cancelled.
 	interrupted bool
+	// diskless is set if the proc keeps running while the disk hangs.
+	diskless bool
 }
 
 type killed struct{}
@@ -76,6 +90,10 @@ func (l *life) spawn(fn func(p *proc)) *proc {
 
 func (p *proc) resume(id uint64) {
 	if p.done || p.dead || id != p.wait {
+		return
+	}
+	if l := p.life; l.diskHung && !p.diskless {
+		l.suspended = append(l.suspended, func() { p.resume(id) })
 		return
 	}
 	p.next()

@@ -71,7 +71,7 @@ func (n *node) perform(p *proc, q cluster.PartitionID) {
 			continue
 		}
 		if _, _, err := n.performer.Act(p.ctx(), q, a, n.confirmed[q]); err != nil {
-			if a.Kind == nodeagent.ActOpen && !n.fs.full && !n.w.inDirectory(q) {
+			if a.Kind == nodeagent.ActOpen && n.fs.writeError() == nil && !n.w.inDirectory(q) {
 				n.w.violated("I2", "%s: open %s: %v", n.id, q, err)
 			}
 			return

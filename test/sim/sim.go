@@ -29,6 +29,8 @@ type Options struct {
 	OnlyIncidents bool
 	// OnlyStalls does the same for the stall scenario.
 	OnlyStalls bool
+	// OnlyLasting does the same for the lasting-fault scenario.
+	OnlyLasting bool
 	// Bubble runs a function in a synctest bubble. The incident scenario is skipped without it.
 	Bubble func(func())
 
@@ -77,6 +79,8 @@ type Result struct {
 	Overtaken int
 	// Covered counts what happened in the incident scenario, by name.
 	Covered map[string]int
+	// Lasting does the same for the lasting-fault scenario.
+	Lasting map[string]int
 
 	Violation *Violation
 	Tail      []string
@@ -85,7 +89,7 @@ type Result struct {
 // Run simulates one cluster from a seed. The caller must seed crypto/rand with the same value, because raft uses it for
 // election timeouts.
 func Run(seed uint64, opts Options) (res Result) {
-	all := !opts.OnlyRestores && !opts.OnlyIncidents && !opts.OnlyStalls
+	all := !opts.OnlyRestores && !opts.OnlyIncidents && !opts.OnlyStalls && !opts.OnlyLasting
 	if all && opts.Bubble != nil {
 		// Stores compare file times with time.Now, which must not depend on how busy the host is.
 		res = inBubble(seed, opts, func(w *World) { w.tick = time.Microsecond; w.run() })
@@ -96,6 +100,8 @@ func Run(seed uint64, opts Options) (res Result) {
 	switch {
 	case res.Violation != nil:
 		return res
+	case opts.OnlyLasting || all && seed%lastingEvery == 0:
+		more = runScenario(seed, opts, (*World).runLasting)
 	case opts.OnlyStalls || all && seed%stallsEvery == 2:
 		more = runScenario(seed, opts, (*World).runStalls)
 	case opts.OnlyRestores || all && seed%restoresEvery == 1:
@@ -108,7 +114,7 @@ func Run(seed uint64, opts Options) (res Result) {
 	}
 	res.Seed, res.Hash, res.Events, res.Restores = seed, res.Hash+more.Hash, res.Events+more.Events, more.Restores
 	res.Violation, res.Tail, res.Regrown, res.Covered = more.Violation, more.Tail, more.Regrown, more.Covered
-	res.Overtaken = more.Overtaken
+	res.Overtaken, res.Lasting, res.Undecided = more.Overtaken, more.Lasting, res.Undecided+more.Undecided
 	return res
 }
 
@@ -127,6 +133,7 @@ func inBubble(seed uint64, opts Options, scenario func(*World)) (res Result) {
 func runScenario(seed uint64, opts Options, scenario func(*World)) Result {
 	w := &World{Seed: seed, opts: opts, rng: rand.New(rand.NewPCG(seed, 0x6e61726164))}
 	w.trace.hash.Reset()
+	w.leaseTTL, w.deadAfter = shortLeaseTTL, shortDeadAfter
 	w.flippedTo, w.reassured = map[ownership]bool{}, map[cluster.MoveID]bool{}
 	w.originKnown, w.auditPassed = map[cluster.MoveID]bool{}, map[cluster.MoveID]bool{}
 	w.stored, w.directories = map[cluster.PartitionID][]string{}, map[cluster.TopicID]bool{}
@@ -172,7 +179,7 @@ func runScenario(seed uint64, opts Options, scenario func(*World)) Result {
 		RuleChanges: w.truth.ruleChanges,
 		Flips:       w.truth.flips, Forced: w.truth.forced, Taken: w.lineage.count, Returned: w.lineage.returned,
 		Resets: w.ledger.positions.count(), Carried: w.directoryFlips,
-		Damages: w.damages, Repairs: w.repairs, Overtaken: w.overtaken,
+		Damages: w.damages, Repairs: w.repairs, Overtaken: w.overtaken, Lasting: w.lasting.coverage(),
 		Warm: w.warm, Undecided: w.undecided, Violation: w.violation, Tail: w.Tail(),
 		Restores: w.restores.count(), Added: w.growth.added, Regrown: w.growth.recovered,
 		Cutovers: w.cutovers.completed, Reboots: w.reboots, Covered: w.incidents.coverage(),
@@ -204,6 +211,11 @@ func (w *World) run() {
 		return
 	}
 	w.ops.endFaults()
+	w.checkConvergence()
+}
+
+// checkConvergence waits for the cluster to converge after the faults, and then checks the recorded histories.
+func (w *World) checkConvergence() {
 	if !w.runUntil(w.now+w.opts.Bound, w.converged) && w.violation == nil {
 		why := w.unsettled()
 		w.dumpState()
@@ -295,7 +307,7 @@ func (w *World) unsettled() string {
 			}
 		}
 	}
-	if why := w.leftovers(); why != "" {
+	if why := cmp.Or(w.lasting.unsettled(), w.leftovers()); why != "" {
 		return why
 	}
 	for _, t := range w.topics() {

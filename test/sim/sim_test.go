@@ -23,6 +23,7 @@ var (
 	restoresFlag  = flag.Bool("sim.restores", false, "run only the restore scenario")
 	incidentsFlag = flag.Bool("sim.incidents", false, "run only the incident scenario")
 	stallsFlag    = flag.Bool("sim.stalls", false, "run only the stall scenario")
+	lastingFlag   = flag.Bool("sim.lasting", false, "run only the lasting-fault scenario")
 	commit        = flag.String("sim.commit", "unknown", "the commit, for failure messages")
 )
 
@@ -47,7 +48,10 @@ func simulate(t *testing.T, seed uint64) (res Result) {
 	t.Helper()
 	t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
 		cryptotest.SetGlobalRandom(t, seed)
-		opts := Options{OnlyRestores: *restoresFlag, OnlyIncidents: *incidentsFlag, OnlyStalls: *stallsFlag}
+		opts := Options{
+			OnlyRestores: *restoresFlag, OnlyIncidents: *incidentsFlag, OnlyStalls: *stallsFlag,
+			OnlyLasting: *lastingFlag,
+		}
 		opts.Bubble = func(run func()) { synctest.Test(t, func(*testing.T) { run() }) }
 		if *traceFlag {
 			opts.Trace = os.Stdout
@@ -67,6 +71,19 @@ func missingIncidents(covered map[string]int) []string {
 	return slices.DeleteFunc(required, func(what string) bool { return covered[what] > 0 })
 }
 
+// checkLastingCoverage checks that every lasting fault occurred, and that not every drain was excused from ending.
+func checkLastingCoverage(t *testing.T, covered map[string]int) {
+	t.Helper()
+	for _, fault := range lastingFaults {
+		if covered[fault.name] == 0 {
+			t.Errorf("the simulation did not cover a lasting %s", fault.name)
+		}
+	}
+	if covered["drain ended"] == 0 {
+		t.Error("the simulation did not cover a drain that ends during a lasting fault")
+	}
+}
+
 // TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation: no seed violates an invariant or fails to converge, and a seed
 // that is replayed gives the same trace.
 func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
@@ -80,7 +97,7 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 	start := time.Now()
 	said := start
 	var events uint64
-	overtaken := 0
+	overtaken, lasted := 0, map[string]int{}
 	warm, restored, damages, repairs, cutovers := 0, 0, 0, 0, 0
 	reused, passedOn, handedOver, ackedAfterMove := 0, 0, 0, 0
 	added, regrown, reboots, covered := 0, 0, 0, map[string]int{}
@@ -106,8 +123,11 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 		for what, count := range res.Covered {
 			covered[what] += count
 		}
+		for what, count := range res.Lasting {
+			lasted[what] += count
+		}
 		// Any change to the product shifts the traces, so the default run adds seeds until it has had the rare events.
-		if *nFlag == 0 && *seedFlag == 0 && seed == from+uint64(n)-1 && n < maxDefaultSeeds &&
+		if *nFlag == 0 && *seedFlag == 0 && !*lastingFlag && seed == from+uint64(n)-1 && n < maxDefaultSeeds &&
 			(len(missingIncidents(covered)) > 0 || reboots == 0 || ackedAfterMove == 0 || overtaken == 0) {
 			n++
 		}
@@ -141,6 +161,13 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 	}
 	summary = fmt.Sprintf("sim: seeds=%d violations=%d events=%d events_per_s=%.0f",
 		n, violations, events, float64(events)/time.Since(start).Seconds())
+	t.Logf("lasting faults: %v", lasted)
+	if n >= lastingEvery*len(lastingFaults) && !*restoresFlag && !*incidentsFlag && !*stallsFlag {
+		checkLastingCoverage(t, lasted)
+	}
+	if *lastingFlag {
+		return
+	}
 	t.Logf("%d snapshots overtook a stalled apply queue", overtaken)
 	if overtaken == 0 && n >= defaultSeeds && !*restoresFlag && !*incidentsFlag {
 		t.Error("the simulation did not cover a snapshot that overtakes the apply queue")

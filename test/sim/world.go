@@ -27,6 +27,8 @@ type World struct {
 	count  uint64
 	// began is the start of a run in a synctest bubble, and zero in other runs.
 	began time.Time
+	// leaseTTL and deadAfter are the controllers' timeouts.
+	leaseTTL, deadAfter time.Duration
 
 	net   *network
 	ctls  []*controller
@@ -37,6 +39,8 @@ type World struct {
 	restores *restores
 	// stalls is set in the stall scenario.
 	stalls *stalls
+	// lasting is set in the lasting-fault scenario.
+	lasting *lasting
 	// incidents is set in the incident scenario, together with restores.
 	incidents *incidents
 	growth    growth

@@ -2,7 +2,7 @@
 // using go test -overlay, and reports the first seed that catches it.
 //
 // A patch is a one-line description of the bug followed by a unified diff. It is applied to copies of the sources. If
-// the line "Scenario: incidents" or "Scenario: stalls" precedes the diff, only that scenario runs.
+// the line "Scenario: NAME" precedes the diff, only that scenario runs: incidents, stalls or lasting.
 package main
 
 import (
@@ -111,8 +111,11 @@ func plant(root, tmp, patch string, seeds int) (what string, seed int, invariant
 		return what, 0, "", fmt.Errorf("build: %w\n%s", err, out)
 	}
 	test := exec.Command(binary, "-test.run", "HoldInSimulation", "-sim.n", strconv.Itoa(seeds),
-		"-sim.once", "-sim.stop", fmt.Sprint("-sim.incidents=", strings.HasPrefix(diff, "Scenario: incidents\n")),
-		fmt.Sprint("-sim.stalls=", strings.HasPrefix(diff, "Scenario: stalls\n")))
+		"-sim.once", "-sim.stop")
+	header, _, _ := strings.Cut(diff, "\n")
+	if scenario, ok := strings.CutPrefix(header, "Scenario: "); ok {
+		test.Args = append(test.Args, "-sim."+scenario)
+	}
 	test.Dir = filepath.Join(root, "test/sim")
 	out, err := test.CombinedOutput()
 	m := verdict.FindSubmatch(out)
