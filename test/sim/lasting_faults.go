@@ -32,7 +32,10 @@ var lastingFaults = []lastingFault{
 	{name: "hung log queue", inject: (*lasting).hangLog, commandBound: diskCommandBound, needsController: true},
 	{name: "hung apply queue", inject: (*lasting).hangApply, commandBound: diskCommandBound, needsController: true},
 	{name: "hung disk", inject: (*lasting).hangDisk, commandBound: diskCommandBound, reported: health.DiskStalled},
-	{name: "read-only disk", inject: (*lasting).refuseWrites, commandBound: diskCommandBound, reported: health.DiskError},
+	{
+		name: "read-only disk", inject: (*lasting).refuseWrites, commandBound: diskCommandBound,
+		reported: health.DiskError,
+	},
 	{name: "full disk", inject: (*lasting).fillDisk, commandBound: diskCommandBound, reported: health.DiskFull},
 	{name: "cut link", inject: (*lasting).cutLink, commandBound: networkCommandBound},
 	{name: "one-way link", inject: (*lasting).cutOneWay, commandBound: networkCommandBound},

@@ -23,10 +23,13 @@ func (n *node) buildMoves() (err error) {
 		ID: n.id, Store: checkedStore{n.all, n}, Control: control{n}, Journal: n.db.Journal(),
 		HTTP: &http.Client{Transport: peers{n}}, Log: n.logger(), Runtime: runtime{n.life, n.clk},
 	}
-	n.moves.Source, err = transfer.NewSource(transfer.SourceConfig{
+	source := transfer.SourceConfig{
 		Node: self, Session: func() (cluster.Incarnation, bool) { return n.inc, n.registered },
-	})
-	if err != nil {
+	}
+	if n.w.lasting != nil {
+		source.Reach = n.reach
+	}
+	if n.moves.Source, err = transfer.NewSource(source); err != nil {
 		return err
 	}
 	n.handler = serve(n.moves.Source)

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"context"
+	"fmt"
 	"strings"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -17,8 +18,7 @@ type reachability struct {
 	agent  *node
 }
 
-// DialService implements nodev1connect.ReachabilityServiceClient. Like a TCP handshake, the dial needs only small
-// messages and no disk.
+// DialService implements nodev1connect.ReachabilityServiceClient.
 func (r reachability) DialService(
 	ctx context.Context, req *nodev1.DialServiceRequest,
 ) (*nodev1.DialServiceResponse, error) {
@@ -27,10 +27,7 @@ func (r reachability) DialService(
 		if !from.up() {
 			return
 		}
-		dial := from.life.spawn(func(p *proc) {
-			up, _ := call(p, from.host, to.host, callTimeout, func(reply func(bool)) { reply(to.up()) })
-			reply(up)
-		})
+		dial := from.life.spawn(func(p *proc) { reply(from.reach(p.ctx(), to.id) == nil) })
 		dial.diskless = true
 	})
 	switch {
@@ -40,6 +37,15 @@ func (r reachability) DialService(
 		return &nodev1.DialServiceResponse{Failure: "no connection"}, nil
 	}
 	return &nodev1.DialServiceResponse{}, nil
+}
+
+// reach connects to another agent. Like a TCP handshake, the connection needs only small messages and no disk.
+func (n *node) reach(ctx context.Context, id cluster.NodeID) error {
+	to := n.w.node(id)
+	if up, _ := call(procOf(ctx), n.host, to.host, callTimeout, func(reply func(bool)) { reply(to.up()) }); !up {
+		return fmt.Errorf("node %s cannot connect to node %s", n.id, id)
+	}
+	return nil
 }
 
 // nodeAt returns the node that advertises an address.
