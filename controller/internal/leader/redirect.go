@@ -123,11 +123,7 @@ func (rd *redirector) alternative(
 ) *planev1.PlannedMove {
 	id, now := wire.PartitionFromProto(refused.GetPartition()), rd.now()
 	view, limits := rd.planning.view(w, now, false), rd.planning.limits(w, now)
-	for i := range view.Partitions {
-		if p := &view.Partitions[i]; p.ID == id {
-			p.Target, p.Stuck, p.Staged = "", false, 0
-		}
-	}
+	clearTarget(view, id)
 	for last := refused; ctx.Err() == nil; {
 		k := slices.IndexFunc(view.Nodes, func(n planner.Node) bool { return string(n.ID) == last.GetTo() })
 		if k < 0 || view.Nodes[k].Unreachable {
@@ -149,6 +145,15 @@ func (rd *redirector) alternative(
 		}
 	}
 	return nil
+}
+
+// clearTarget removes a partition's move from a view, so that the planner chooses a destination again.
+func clearTarget(view planner.View, id cluster.PartitionID) {
+	for i := range view.Partitions {
+		if p := &view.Partitions[i]; p.ID == id {
+			p.Target, p.Stuck, p.Staged = "", false, 0
+		}
+	}
 }
 
 // plannedDestination returns where a plan moves a partition, and the limit that delays the move, if any.

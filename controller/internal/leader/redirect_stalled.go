@@ -169,6 +169,9 @@ func (rd *redirector) findDetours(ctx context.Context, moves []liveness.Overdue)
 	s.limits.MaxInFlight, s.limits.MaxPerNode = 0, 0 // the round checks the slots
 	bySource := map[cluster.NodeID][]liveness.Overdue{}
 	for _, a := range moves {
+		if a.Origin() == cluster.ByRelief {
+			clearTarget(s.view, a.Partition) // relief chooses only among the partitions that are not moving
+		}
 		// A blocker that the checks do not show would follow the move from node to node.
 		if !a.Refused || len(s.check(ctx, a, a.Target).GetBlockers()) > 0 {
 			bySource[a.Owner] = append(bySource[a.Owner], a)

@@ -332,3 +332,46 @@ func TestQuietStepOfAServiceIsNoStall(t *testing.T) {
 		l.wantOwned("c", 1)
 	})
 }
+
+func TestEvacuationIsRedirectedButNotItsReturn(t *testing.T) {
+	inLab(t, 1, func(l *lab) {
+		l.join("a", "b", "c", "d")
+		l.topic("t", 1)
+		l.pass(10 * time.Second)
+		l.propose(&storagev1.SetMaintenance{NodeId: "a", Maintenance: true, Evacuate: true})
+		l.playMoves(35, hangs, "b")
+		l.wantOwned("c", 1)
+		l.propose(&storagev1.SetMaintenance{NodeId: "a"})
+		l.playMoves(5, hangs, "a")
+		l.g.OK(l.drain("c"))
+		l.playMoves(60, hangs, "a")
+		l.wantRedirects(1)
+		l.wantMoves(1, "to the home")
+	})
+}
+
+func TestRebalanceIsRedirected(t *testing.T) {
+	inLab(t, 1, func(l *lab) {
+		l.join("a")
+		l.topic("t", 2)
+		l.join("b", "c")
+		l.playMoves(45, hangs, "b")
+		l.wantRedirects(1)
+		l.wantOwned("c", 1)
+	})
+}
+
+func TestReliefIsRedirected(t *testing.T) {
+	inLab(t, 1, func(l *lab) {
+		l.join("a", "b", "c")
+		p := &planev1.Partition{TopicId: uint64(l.topic("t", 1).ID)}
+		l.pass(10 * time.Second)
+		l.agent("a", func(a *agent) {
+			a.report.Disks = []*planev1.Disk{{TotalBytes: disk, FreeBytes: disk / 20}}
+			a.report.Sizes = []*planev1.PartitionSize{{Partition: p, Bytes: disk / 5}}
+		})
+		l.playMoves(40, hangs, "b")
+		l.wantRedirects(1)
+		l.wantOwned("c", 1)
+	})
+}
