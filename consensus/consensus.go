@@ -61,7 +61,7 @@ type MemberStatus struct {
 	// Outdated means that the member stopped because its data directory was rolled back. It must be removed and join
 	// again.
 	Outdated bool
-	// Stalled means that the member runs, but has stopped writing or applying the log. Only Raft reports it.
+	// Stalled means that the member runs, but has stopped writing or applying the log.
 	Stalled bool
 }
 

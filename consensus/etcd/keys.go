@@ -75,6 +75,8 @@ type controllerRecord struct {
 	Applied uint64 `json:"applied"`
 	// Slow means that the controller was slow to apply the log shortly before its last report.
 	Slow bool `json:"slow,omitempty"`
+	// Stalled means that the controller has stopped applying the log.
+	Stalled bool `json:"stalled,omitempty"`
 }
 
 // stateRecord describes a snapshot of the state machine, whose data is stored in chunks under Key.

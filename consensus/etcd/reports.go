@@ -22,7 +22,6 @@ const (
 
 // runReports periodically saves the checkpoint and publishes this controller's applied index.
 func (b *Backend) runReports() error {
-	key, told := b.keys.controllers()+b.cfg.Name, uint64(0)
 	for backoff.Sleep(b.Stopping, reportEvery) {
 		b.saveCheckpoint()
 		// Flush regularly, so that a restart replays little of the log.
@@ -35,16 +34,19 @@ func (b *Backend) runReports() error {
 		c, ok := b.mu.view.controllers[b.cfg.Name]
 		applied, slow := b.mu.applied, b.mu.storage.Slow()
 		b.mu.Unlock()
-		if ok && (applied != told || slow != c.Slow) {
+		if ok && (applied != c.Applied || slow != c.Slow) {
 			c.Applied, c.Slow = applied, slow
-			// A failed write is retried in the next round. A deleted record is recreated by the next session.
-			there := []clientv3.Cmp{clientv3.Compare(clientv3.CreateRevision(key), ">", 0)}
-			if b.commit(b.Stopping, there, clientv3.OpPut(key, marshal(c))) == nil {
-				told = applied
-			}
+			_ = b.updateRecord(c) // a failed write is retried in the next round
 		}
 	}
 	return nil
+}
+
+// updateRecord replaces this controller's record. A deleted record is left for the next session to recreate.
+func (b *Backend) updateRecord(c controllerRecord) error {
+	key := b.keys.controllers() + b.cfg.Name
+	exists := []clientv3.Cmp{clientv3.Compare(clientv3.CreateRevision(key), ">", 0)}
+	return b.commit(b.Stopping, exists, clientv3.OpPut(key, marshal(c)))
 }
 
 // runForget deletes the records of controllers that have been down for forgetAfter.

@@ -31,11 +31,14 @@ func (b *Backend) runStalls() error {
 	var waited, deposedFor int // in ticks
 	for backoff.Sleep(b.Stopping, max(time.Millisecond, b.cfg.LeaseTTL/leaseTicks)) {
 		b.mu.Lock()
-		if waited++; b.mu.applied != applied || b.mu.applied >= b.mu.committed {
+		if b.mu.applied != applied || b.mu.applied >= b.mu.committed {
 			applied, waited = b.mu.applied, 0
+		} else if b.now().Sub(b.mu.heard) < b.cfg.LeaseTTL/2 { // an outage of etcd is not this controller's fault
+			waited++
 		}
 		b.mu.storage.Tick(waited, b.mu.committed)
 		storage := b.mu.storage
+		own, registered := b.mu.view.controllers[b.cfg.Name]
 		b.mu.Unlock()
 
 		_, leads := b.leads()
@@ -48,6 +51,11 @@ func (b *Backend) runStalls() error {
 		case storage.Stalled() && deposedFor >= electionTicks:
 			// The delay lets a controller that has forwarded a request repeat it at the new leader first.
 			b.proposals.Fail(consensus.ErrOutcomeUnknown, nil)
+		}
+		// runReports cannot publish a stall, because it writes to the disk. The next tick retries a failed update.
+		if registered && own.Stalled != storage.Stalled() {
+			own.Stalled = storage.Stalled()
+			_ = b.updateRecord(own)
 		}
 	}
 	return nil
@@ -73,7 +81,7 @@ func (b *Backend) handOver(index uint64) {
 // It returns zero if there is none.
 func (v view) successor(self consensus.ID, index uint64) (best consensus.ID) {
 	for _, c := range v.controllers {
-		if id := consensus.ID(c.ID); id != self && v.lives(id) && !c.Slow && c.Applied >= index {
+		if id := consensus.ID(c.ID); id != self && v.lives(id) && !c.Slow && !c.Stalled && c.Applied >= index {
 			best, index = id, c.Applied
 		}
 	}

@@ -24,8 +24,12 @@ func TestStalledLeaderHandsOverToTheHealthyController(t *testing.T) {
 		_, _, err := c.Backend((old+2)%3).Propose(ctx, []byte("later"))
 		return err == nil
 	})
-	consensustest.Eventually(t, "the stall is reported", func() bool { return c.Backend(old).Status().Stalled })
+	leader := c.Backend((old + 2) % 3)
+	consensustest.Eventually(t, "the leader refuses the stalled controller as its successor", func() bool {
+		m := leader.Status().Members[old]
+		return m.Stalled && errors.Is(leader.TransferLeadership(ctx, m.ID), consensus.ErrNotReady)
+	})
 	release()
 	must.OK(t, c.Backend(old).Barrier(ctx))
-	consensustest.Eventually(t, "the stall ends", func() bool { return !c.Backend(old).Status().Stalled })
+	consensustest.Eventually(t, "the stall ends", func() bool { return !leader.Status().Members[old].Stalled })
 }

@@ -49,6 +49,9 @@ func (b *Backend) transferTo(ctx context.Context, term uint64, to consensus.ID) 
 	var successor candidate
 	lag := uint64(0)
 	for _, m := range v.list(self, head, head) {
+		if m.Stalled {
+			continue
+		}
 		for _, c := range v.candidates {
 			if c.id == m.ID && m.ID != self && (to == 0 && (successor.id == 0 || m.Lag < lag) || to == m.ID) {
 				successor, lag = c, m.Lag
@@ -63,7 +66,7 @@ func (b *Backend) transferTo(ctx context.Context, term uint64, to consensus.ID) 
 	}
 	b.mu.Unlock()
 	if successor.id == 0 {
-		return fmt.Errorf("no other controller is running: %w", consensus.ErrNotReady)
+		return fmt.Errorf("no other controller is running and applying the log: %w", consensus.ErrNotReady)
 	}
 	attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()

@@ -60,6 +60,7 @@ func (v view) list(self consensus.ID, head, applied uint64) []consensus.MemberSt
 			},
 			Active: v.lives(consensus.ID(c.ID)),
 		}
+		m.Stalled = m.Active && c.Stalled
 		if m.ID == self {
 			c.Applied = applied
 		}

@@ -72,7 +72,9 @@ func (s status) checkControllerDisk(m consensus.MemberStatus) {
 		if len(problems) == 0 {
 			problems = []string{"its disk is stalled: the log is not being written or applied"}
 		}
-		b.explains = when(voterInactive.of(""))
+		if !m.Active {
+			b.explains = when(voterInactive.of(""))
+		}
 		b.step = "repair the disk, and the controller resumes automatically; otherwise replace the controller"
 	}
 	for _, problem := range problems {
