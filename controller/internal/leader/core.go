@@ -137,7 +137,7 @@ func (c *core) Problems() []string {
 	if err := c.cfg.CheckDiskSpace(); err != nil {
 		return []string{err.Error()}
 	}
-	if c.backend.Status().Stalled {
+	if st := c.backend.Status(); st.Stalled && !st.IsLeader() { // a leader without a successor stays ready
 		return []string{fmt.Sprintf("%s: the log is not being written or applied; check the device and the kernel log",
 			health.DiskStalled)}
 	}

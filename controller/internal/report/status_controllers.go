@@ -68,7 +68,8 @@ func (s status) checkControllers() {
 // hangs can neither stop nor start.
 func (s status) checkControllerDisk(m consensus.MemberStatus) {
 	problems, b := s.ControllerProblems[m.ID], brief{follows: s.onHostOf(m, nodeFull, nodeFaulty)}
-	if m.Stalled {
+	// A leader that has just passed its barrier has recovered.
+	if m.Stalled && !(s.Leading && m.ID == s.Consensus.Self) {
 		if len(problems) == 0 {
 			problems = []string{"its disk is stalled: the log is not being written or applied"}
 		}
