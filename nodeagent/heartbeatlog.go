@@ -29,12 +29,12 @@ func (h *heartbeatLog) failed(log *zap.Logger, sent, now time.Time, err error) {
 	}
 	h.warned = now
 	log.Warn("heartbeats are failing: check the controllers and the network",
-		zap.Duration("for", now.Sub(h.since).Round(time.Second)), zap.Error(err))
+		zap.Duration("for", now.Sub(h.since)), zap.Error(err))
 }
 
 func (h *heartbeatLog) succeeded(log *zap.Logger, now time.Time) {
 	if !h.since.IsZero() && h.warned.After(h.since) {
-		log.Info("heartbeats succeed again", zap.Duration("after", now.Sub(h.since).Round(time.Second)))
+		log.Info("heartbeats succeed again", zap.Duration("after", now.Sub(h.since)))
 	}
 	h.since = time.Time{}
 }

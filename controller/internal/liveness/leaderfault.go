@@ -33,7 +33,7 @@ func (t *Tracker) SetLeaderFault(f LeaderFault, now time.Time) (replan bool) {
 			c.failures, c.due = 0, time.Time{}
 		}
 	}
-	return before.Text != f.Text || before.Outbound != f.Outbound
+	return !slices.Equal(before.Hosted, f.Hosted) || before.Outbound != f.Outbound
 }
 
 // deathHold outlasts the interval between calls of SetLeaderFault, and gives agents time to reconnect after a repair.
