@@ -13,7 +13,8 @@ func ask[T any](p *proc, n *node, fn func(p *proc, c *controller) (T, error)) (T
 	var last answer[T]
 	for range 3 {
 		members := p.w.members()
-		c := members[n.leader%len(members)]
+		tried := n.leader
+		c := members[tried%len(members)]
 		a, ok := call(p, n.host, c.host, callTimeout, func(reply func(answer[T])) {
 			if to := c.forwardsTo(); to != nil {
 				forward(c, to, fn, reply)
@@ -22,16 +23,24 @@ func ask[T any](p *proc, n *node, fn func(p *proc, c *controller) (T, error)) (T
 			}
 		})
 		if !ok {
-			n.leader++
+			n.failOver(tried)
 			return last.v, errUnknown
 		}
 		last = a
 		if cluster.ReasonOf(a.err) != cluster.ReasonNoLeader {
 			return a.v, a.err
 		}
-		n.leader++
+		n.failOver(tried)
 	}
 	return last.v, last.err
+}
+
+// failOver selects the next controller after a call has failed. Under a lasting fault, concurrent failures at one
+// controller count once, as in failover.Pool. Otherwise they could keep skipping the only controller that works.
+func (n *node) failOver(tried int) {
+	if n.w.lasting == nil || n.leader == tried {
+		n.leader++
+	}
 }
 
 // serveOn runs a request's handler on a controller, unless the controller is down.
