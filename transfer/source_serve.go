@@ -60,8 +60,8 @@ func (s *Source) Begin(ctx context.Context, req *nodev1.BeginRequest) (*nodev1.B
 	return &nodev1.BeginResponse{Incarnation: uint64(inc), Manifest: o.publish(m, 0)}, nil
 }
 
-// reachDestination returns an error if the destination accepts no new connections. It checks nothing while the partition
-// is frozen, because the check would prolong the freeze.
+// reachDestination returns an error if the destination accepts no new connections. It checks nothing while the
+// partition is frozen, because the check would prolong the freeze.
 func (o *outbound) reachDestination(ctx context.Context) error {
 	if phase := o.phase(); o.src.cfg.Reach == nil || phase == handoff.Freezing || phase == handoff.Frozen {
 		return nil
