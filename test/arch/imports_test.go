@@ -139,7 +139,7 @@ var allowed = map[string][]string{
 
 	"controller/internal/drain": {"internal/cluster", "controller/internal/snapshot", "consensus", "planner",
 		"controller/internal/liveness", "internal/copies", "internal/health", "internal/rpc/wire", planev1,
-		"internal/reporttext"},
+		"internal/reporttext", "internal/leaving"},
 	"controller/internal/report": {"internal/cluster", "controller/internal/drain", "controller/internal/liveness",
 		"internal/clocks",
 		"controller/internal/snapshot", "internal/health", "internal/rpc/wire", "consensus", "planner", planev1,
