@@ -23,6 +23,11 @@ func explainWaits(c *snapshot.Cluster, n cluster.Node, blockers []Blocker) []Blo
 	own := HostFault(c, n, "")
 	if own != nil && own.Kind == Down {
 		// The node's last report is outdated, so the node itself is what the drain waits for.
+		for i, b := range blockers {
+			if b.Doubt != nil && !b.Doubt.Down && !b.Doubt.Faulty {
+				blockers[i].Fault = own
+			}
+		}
 		if len(blockers) > 0 && n.Status != cluster.NodeDead {
 			blockers = append(blockers, Blocker{Reason: NotReported, Node: n.ID, Count: 1, Fault: own})
 		}

@@ -141,6 +141,7 @@ func TestWaitingDrainNamesTheNewOwner(t *testing.T) {
 	queued := func(r *planev1.HeartbeatRequest, p *planev1.Partition) {
 		r.IngressRecords, r.Undelivered = 3, []*planev1.QueuedRecords{{Partition: p, Records: 3}}
 	}
+	silence := func(l *lab) { l.beat(); l.agent("a", func(a *agent) { a.silent = true }) }
 	unanswered := func(r *planev1.HeartbeatRequest, p *planev1.Partition) {
 		r.Departure = &planev1.DepartureReport{
 			Needs: []*planev1.DepartureNeed{{Kind: "delayed_check", Partition: p, Doubt: "no answer"}},
@@ -151,11 +152,12 @@ func TestWaitingDrainNamesTheNewOwner(t *testing.T) {
 		fault  func(*lab)
 		words  string
 	}{
-		"unopened":       {nil, func(l *lab) { l.hangDisk("b") }, "repair the disk of b"},
-		"queued":         {queued, func(*lab) {}, "owner b does not accept the records of t/"},
-		"queued, cut":    {queued, func(l *lab) { l.cutLinks("a", "b") }, "node b, which a cannot reach"},
-		"unanswered":     {unanswered, func(*lab) {}, "check that a can connect to b"},
-		"silent, itself": {queued, func(l *lab) { l.agent("a", func(a *agent) { a.silent = true }) }, "for node a"},
+		"unopened":         {nil, func(l *lab) { l.hangDisk("b") }, "repair the disk of b"},
+		"queued":           {queued, func(*lab) {}, "owner b does not accept the records of t/"},
+		"queued, cut":      {queued, func(l *lab) { l.cutLinks("a", "b") }, "node b, which a cannot reach"},
+		"unanswered":       {unanswered, func(*lab) {}, "check that a can connect to b"},
+		"silent, itself":   {queued, silence, "waits for node a"},
+		"silent, outdated": {unanswered, silence, "!log on b"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inLab(t, 1, func(l *lab) {

@@ -44,6 +44,9 @@ func unconfirmedText(c *snapshot.Cluster, b drain.Blocker) string {
 			"you have checked the data on %[1]s, give the old copy up with %[4]q, which permanently loses any data "+
 			"that %[1]s lacks", d.Owner.ID, d.Detail,
 			cmp.Or(waitText(c, b), "; fix that error")+serviceRecovery(c, b), discard)
+	case b.Wait != nil && !d.Pending:
+		return text + fmt.Sprintf("its check with owner %s makes no progress (%s)", d.Owner.ID, d.Detail) +
+			waitText(c, b)
 	}
 	return text + d.Detail + cmp.Or(waitText(c, b),
 		fmt.Sprintf("; if that lasts, check the partition and the agent's log on %s", d.Owner.ID))
