@@ -111,7 +111,7 @@ func (a *app) warnUnreached(ctx context.Context, partition string) (names []stri
 }
 
 // explainDelay prints the problems of a partition and of the nodes that a command waits for. It reads the cluster
-// status, which is expensive, once per patience.
+// status, which is expensive, once per explainAfter.
 func (a *app) explainDelay(ctx context.Context, shown *progress, partition string, nodes ...string) {
 	if !shown.lasts(partition) {
 		return

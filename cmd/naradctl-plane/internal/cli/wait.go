@@ -144,15 +144,15 @@ func (p *progress) steps(left int64, summary stage, parts []stage) {
 	_ = p.bar.Set64(p.total - left) // a failed redraw is harmless
 }
 
-// patience is how long an ordinary step may take before a command explains what the step waits for.
-const patience = 10 * time.Second
+// explainAfter is how long an ordinary step may take before a command explains what the step waits for.
+const explainAfter = 10 * time.Second
 
-// lasts reports whether a step was first passed to lasts at least patience ago.
+// lasts reports whether a step was first passed to lasts at least explainAfter ago.
 func (p *progress) lasts(step string) bool {
 	if p.began[step].IsZero() {
 		p.began[step] = time.Now()
 	}
-	return time.Since(p.began[step]) >= patience
+	return time.Since(p.began[step]) >= explainAfter
 }
 
 // numbers matches counts, durations and ports, but not the digits in a name such as node-2.
