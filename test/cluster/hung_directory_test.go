@@ -22,4 +22,6 @@ func TestHungDiskOfAChosenDirectoryIsReported(t *testing.T) {
 	stalled := e.problem("disk_stalled", disk.Dir)
 	thaw()
 	stalled.resolved()
+	// The dry run reports a blocker, because both nodes of this test share a host, where the directory is taken.
+	e.wants(3, "dry run: 1 move", e.advice(stalled.next())...)
 }
