@@ -256,8 +256,15 @@ func (l *lasting) monitorSlots(p *proc) {
 			}
 		}
 		blocked := waiting > 0 && len(toFaulty) > 0 && waiting+len(toFaulty) == len(owned)
-		if !blocked || !slices.Equal(toFaulty, before) || term != l.term { // a new leader measures progress again
-			since, before, term = w.now, toFaulty, l.term
+		if !blocked || !slices.Equal(toFaulty, before) {
+			since, before = max(since, w.now), toFaulty
+		}
+		if term != l.term {
+			// A new leader measures progress again. First it waits up to one lease for a silent node's report.
+			since, term = w.now, l.term
+			if l.isolated {
+				since += w.leaseTTL
+			}
 		}
 		if w.now-since > slotBound {
 			l.violated("slots", "%d partitions of %s have waited for moves %v for %s",
