@@ -126,9 +126,7 @@ func (s *Store) Release(p cluster.PartitionID) (string, error) {
 	if err := s.settle(sl, *r); err != nil {
 		return "", blocked("%s cannot be released yet: %v", r.Name, err)
 	}
-	r, _ = sl.active()
-	r.Released = true
-	if err := s.set(sl, *r); err != nil {
+	if err := sl.update(func(r *record) { r.Released = true }); err != nil {
 		return "", err
 	}
 	return sl.files(*r).data, s.releaseUnit(*r)

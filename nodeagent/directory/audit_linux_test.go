@@ -186,9 +186,7 @@ func TestOnlyAnOlderReleaseExcusesAMissingArrival(t *testing.T) {
 	if _, err := m.audit(); err == nil || errors.Is(err, store.ErrNotAuditable) {
 		t.Errorf("with a lost reading: %v", err)
 	}
-	r, _ := m.dst.slot(part).active()
-	r.Arrival = ""
-	must.OK(t, m.dst.set(m.dst.slot(part), *r))
+	must.OK(t, m.dst.slot(part).update(func(r *record) { r.Arrival = "" }))
 	if _, err := m.audit(); !errors.Is(err, store.ErrNotAuditable) {
 		t.Errorf("with an older record: %v", err)
 	}

@@ -38,7 +38,7 @@ func TestI9ConfirmCopyChecksTheFilesAndTheService(t *testing.T) {
 			sl, data := s.slot(part), filesIn(s.root.activeDir(part)).data
 			must.OK(t, os.MkdirAll(filepath.Join(data, lostAndFound), 0o700))
 			must.OK(t, os.WriteFile(filepath.Join(data, "table"), []byte("rows"), 0o600))
-			must.OK(t, s.set(sl, record{Identity: 7}))
+			must.OK(t, sl.createRecord(record{Identity: 7}))
 			sl.transition(onOpened, nil)
 			must.OK(t, fail(d, sl, data))
 			_, err = s.ConfirmCopy(t.Context(), part, 7, 0)

@@ -52,7 +52,7 @@ func (s *Store) checkIntact(sl *slot, r record) error {
 	case r.Frozen && r.Replicating != 0 && s.FreezesInMemory():
 		why = "it exited during the freeze of a warm move, so its files may lack writes"
 	default:
-		return s.checkNotRelocated(sl, &r)
+		return s.checkNotRelocated(sl, r)
 	}
 	return needsCancel("%s cannot move while its service is down: %s; get the service to start on this host first, "+
 		"or restore a backup (see docs/runbooks/lost-database.md)", r.Name, why)
@@ -77,8 +77,7 @@ func (s *Store) AdmitStranded(p cluster.PartitionID, move cluster.MoveID) error 
 	if r == nil || r.Stranded == nil || r.DownMove == move {
 		return nil
 	}
-	r.DownMove = move
-	return s.set(sl, *r)
+	return sl.update(func(r *record) { r.DownMove = move })
 }
 
 // admitDown lets a move copy the files of a stopped service, unless the move began while the service ran. changed means
@@ -92,8 +91,7 @@ func (s *Store) admitDown(sl *slot, move cluster.MoveID) (changed bool, err erro
 		if err := s.checkIntact(sl, *r); err != nil {
 			return false, err
 		}
-		r.DownMove = move
-		if err := s.set(sl, *r); err != nil {
+		if err := sl.update(func(r *record) { r.DownMove = move }); err != nil {
 			return false, err
 		}
 		s.log.Info("moving the files of a service that is down", zap.String("partition", r.Name))
@@ -140,7 +138,7 @@ func (s *Store) offerDown(ctx context.Context, sl *slot, r record, move cluster.
 		sl.structure.Unlock()
 		return nil, fmt.Errorf("the service of %s has just started again", r.Name)
 	}
-	if err := s.checkNotRelocated(sl, &r); err != nil {
+	if err := s.checkNotRelocated(sl, r); err != nil {
 		sl.structure.Unlock()
 		return nil, err
 	}

@@ -138,7 +138,7 @@ func (s *Store) promoteStandby(sl *slot, move cluster.MoveID, id store.Identity)
 	next := record{
 		Identity: id, Name: c.Name, Adopted: c.Adopted, AwaySuffix: c.AwaySuffix, TopicAdopted: c.TopicAdopted,
 	}
-	if err := s.set(sl, next); err != nil {
+	if err := sl.createRecord(next); err != nil {
 		return err
 	}
 	return errors.Join(unmarkReady(dir), syncDir(dir))

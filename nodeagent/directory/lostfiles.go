@@ -54,10 +54,10 @@ func (s *Store) findLostFiles(sl *slot) error {
 	switch {
 	case displaced && sl.view.state == stateExited: // whatever appears in it is an operator's restore
 	case displaced, s.usesDeletedData(sl, *r, dir), s.lostData(sl, *r):
-		s.recordEmptied(sl, r)
+		s.recordEmptied(sl)
 	default:
 		if empty {
-			s.suspectEmptied(sl, r, dir)
+			s.suspectEmptied(sl, *r, dir)
 		}
 		return nil
 	}
@@ -76,12 +76,14 @@ func inodeOf(dir string) uint64 {
 }
 
 // recordEmptied makes the loss outlast the agent. An external driver manages its own files, and may recover.
-func (s *Store) recordEmptied(sl *slot, r *record) {
+func (s *Store) recordEmptied(sl *slot) {
+	r := sl.current()
 	if !s.opts.Starts || r.Frozen {
 		return
 	}
-	r.Emptied = inodeOf(sl.files(*r).data)
-	if err := s.set(sl, *r); err != nil {
+	inode := inodeOf(sl.files(r).data)
+	sl.updateLater(func(r *record) { r.Emptied = inode }) // a failing disk must not allow a start
+	if err := sl.flush(); err != nil {
 		s.log.Warn("cannot record the loss of a service's files", zap.String("partition", r.Name), zap.Error(err))
 	}
 }
@@ -140,11 +142,12 @@ func (s *Store) checkFilesMovable(sl *slot) error {
 
 // checkFilesRemain refuses to start a service on the directory that a deletion has left, because it would look healthy.
 // A service that still runs is left alone. The caller holds sl.structure.
-func (s *Store) checkFilesRemain(sl *slot, r *record) error {
-	if s.lostData(sl, *r) { // while the agent was down, or since its last check
-		s.recordEmptied(sl, r)
+func (s *Store) checkFilesRemain(sl *slot) error {
+	if s.lostData(sl, sl.current()) { // while the agent was down, or since its last check
+		s.recordEmptied(sl)
 	}
-	if dir := sl.files(*r).data; emptied(*r, dir) && !s.supervisor.serverRuns(dir) {
+	r := sl.current()
+	if dir := sl.files(r).data; emptied(r, dir) && !s.supervisor.serverRuns(dir) {
 		return blocked("the files in %s were deleted, so the service of %s is not restarted", dir, r.Name)
 	}
 	return nil

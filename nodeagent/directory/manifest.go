@@ -99,7 +99,7 @@ func (s *Store) manifest(p cluster.PartitionID, known []store.File, incremental 
 	}
 	sl.listing = l
 	sl.footprint.Store(new(l.footprint))
-	sl.put(activeSpot, &copyInfo{*r, m.Bytes()})
+	sl.resize(activeSpot, m.Bytes())
 	return m, nil
 }
 

@@ -37,10 +37,9 @@ func (s *Store) Yield(p cluster.PartitionID, owner cluster.NodeID) error {
 	if r.YieldedTo == "" {
 		s.log.Error("stopping the service and keeping its files, because another node has become its owner",
 			zap.String("partition", r.Name), zap.String("owner", string(owner)))
-		r.YieldedTo = owner
-		if err := s.set(sl, *r); err != nil { // a failing disk must not keep the service running
+		sl.updateLater(func(r *record) { r.YieldedTo = owner })
+		if err := sl.flush(); err != nil { // a failing disk must not keep the service running
 			s.log.Warn("cannot record the newer owner", zap.String("partition", r.Name), zap.Error(err))
-			sl.remember(*r)
 		}
 	}
 	return s.closeLocked(sl)

@@ -17,9 +17,7 @@ func TestI1OnlyAServedCopyIsResumed(t *testing.T) {
 		"served": {func(*Store) error { return nil }, true},
 		"frozen": {func(s *Store) error { return s.Freeze(t.Context(), part, token(1)) }, false},
 		"about to be frozen": {func(s *Store) error {
-			r, _ := s.slot(part).active()
-			r.Frozen = true
-			return s.set(s.slot(part), *r)
+			return s.slot(part).update(func(r *record) { r.Frozen = true })
 		}, false},
 		"closed":   {func(s *Store) error { return s.Close(part) }, false},
 		"yielded":  {func(s *Store) error { return s.Yield(part, "other") }, false},

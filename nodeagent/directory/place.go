@@ -175,9 +175,9 @@ func (s *Store) ConfirmFlip(p cluster.PartitionID, move cluster.MoveID) error {
 	if !s.awaitsBaseline(sl) {
 		s.recordBaseline(sl, *r, nil)
 	}
-	sl.startError, r.TopicAdopted = nil, s.opts.TopicAdopted(p)
-	r.Pending, r.Position = nil, 0
-	if err := s.set(sl, *r); err != nil {
+	sl.startError = nil
+	adopted := s.opts.TopicAdopted(p)
+	if err := sl.update(func(r *record) { r.Pending, r.Position, r.TopicAdopted = nil, 0, adopted }); err != nil {
 		return fmt.Errorf("confirm flip of partition %s: %w", p, err)
 	}
 	return s.root.removeBooking(sl, move)

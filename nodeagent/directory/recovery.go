@@ -132,12 +132,11 @@ func (c recovery) Strand(epoch cluster.Epoch, cause string) error {
 	}
 	topic, _, _ := strings.Cut(r.Name, "/")
 	cause = errtext.Only(sl.p.Topic, topic).ReplaceIDs(cause)
-	r.Frozen = true
-	r.Stranded = &store.Stranding{
+	stranding := &store.Stranding{
 		Epoch: epoch, Cause: cluster.Excerpt(cause), Unchanged: d == driftNone, Complete: d <= driftExtended,
 		Untruncated: d == driftModified,
 	}
-	if err := s.set(sl, *r); err != nil {
+	if err := sl.update(func(r *record) { r.Frozen, r.Stranded = true, stranding }); err != nil {
 		return err
 	}
 	sl.transition(onStranded, nil)
@@ -172,8 +171,8 @@ func (c recovery) Resume() error {
 		return cluster.Errorf(cluster.ReasonBlocked, "%s is being moved to another node", r.Name)
 	}
 	sl.transition(onClosed, nil)
-	r.Stranded, r.Frozen, sl.startError = nil, false, nil
-	err := c.s.set(sl, *r)
+	sl.startError = nil
+	err := sl.update(func(r *record) { r.Stranded, r.Frozen = nil, false })
 	if err != nil {
 		sl.transition(onStranded, nil)
 	}

@@ -19,8 +19,8 @@ import (
 // moves such a copy, and leaves the other server alone until an operator chooses a directory.
 
 // findRelocation returns and reports the evidence that the active copy's database has left its directory. An error
-// means that there is no evidence, but that the database is not known to be stopped either. It updates r.RanIn. The
-// caller holds sl.structure.
+// means that there is no evidence, but that the database is not known to be stopped either. It updates record.RanIn.
+// The caller holds sl.structure.
 func (s *Store) findRelocation(sl *slot, r *record) (found contract.Relocation, err error) {
 	var problem error
 	defer func() { s.relocations.Report(sl.p, health.ServiceDown, problem) }()
@@ -40,7 +40,7 @@ func (s *Store) findRelocation(sl *slot, r *record) (found contract.Relocation, 
 	ctx, cancel := context.WithTimeout(s.life, probeTimeout)
 	defer cancel()
 	found, err = find(ctx, p, s.isManaged)
-	if found = s.rememberRelocation(sl, r, found); found.Dir == "" {
+	if found = s.rememberRelocation(sl, *r, found); found.Dir == "" {
 		return found, err
 	}
 	if found.Kind != contract.SavesElsewhere { // that server is still routed and probed
@@ -50,16 +50,16 @@ func (s *Store) findRelocation(sl *slot, r *record) (found contract.Relocation, 
 	return found, nil
 }
 
-// rememberRelocation keeps r.RanIn up to date, and returns found or the stronger evidence of that field.
-func (s *Store) rememberRelocation(sl *slot, r *record, found contract.Relocation) contract.Relocation {
-	before, own := r.RanIn, sl.files(*r).data
+// rememberRelocation keeps record.RanIn up to date, and returns found or the stronger evidence of that field.
+func (s *Store) rememberRelocation(sl *slot, r record, found contract.Relocation) contract.Relocation {
+	ranIn, own := r.RanIn, sl.files(r).data
 	_, statErr := os.Stat(r.RanIn)
 	switch {
 	case found.Kind == contract.InPlace:
-		r.RanIn = ""
+		ranIn = ""
 	case !r.Files.isOf(own): // an operator has put another directory at the path, such as the relocated one
 	case found.Kind == contract.RunsElsewhere, found.Kind == contract.SavesElsewhere:
-		r.RanIn = found.Dir
+		ranIn = found.Dir
 	case r.RanIn != "" && found.Kind != contract.Reconfigured:
 		// A missing directory is still evidence, because its disk may not be mounted.
 		found = contract.Relocation{Dir: r.RanIn, Evidence: "it last ran on " + r.RanIn, Kind: contract.RunsElsewhere}
@@ -67,10 +67,9 @@ func (s *Store) rememberRelocation(sl *slot, r *record, found contract.Relocatio
 			found.Evidence, found.Kind = found.Evidence+", which is missing now", contract.Unproven
 		}
 	}
-	if r.RanIn != before {
-		sl.remember(*r)
-		sl.unsaved = true
-		s.saveFiles(sl, *r)
+	if ranIn != r.RanIn {
+		sl.updateLater(func(r *record) { r.RanIn = ranIn })
+		sl.flushOrWarn(s.log)
 	}
 	return found
 }
@@ -106,12 +105,12 @@ func relocationError(found contract.Relocation, name, own string) error {
 
 // checkNotRelocated returns an error unless the database runs in the copy's directory, or is known to be stopped there.
 // The caller holds sl.structure.
-func (s *Store) checkNotRelocated(sl *slot, r *record) error {
-	found, err := s.findRelocation(sl, r)
+func (s *Store) checkNotRelocated(sl *slot, r record) error {
+	found, err := s.findRelocation(sl, &r)
 	if err != nil {
 		return fmt.Errorf("the service of %s is not known to be stopped: %w", r.Name, err)
 	}
-	return relocationError(found, r.Name, sl.files(*r).data)
+	return relocationError(found, r.Name, sl.files(r).data)
 }
 
 // watchRelocation refreshes the report of a relocation, and reports whether one has just ended. The caller holds

@@ -31,14 +31,13 @@ func (s *Store) provesFiles(sl *slot, r record) bool {
 // suspectEmptied handles an empty directory without evidence of a loss. The first occurrence may be a deletion, which
 // matters if a move has copied files or the service uses deleted files. A service that empties its directory again is
 // assumed to work off a queue, which could otherwise never move. The caller holds sl.structure.
-func (s *Store) suspectEmptied(sl *slot, r *record, dir string) {
+func (s *Store) suspectEmptied(sl *slot, r record, dir string) {
 	if !s.opts.Starts || r.RunsEmpty || !sl.listing.hadData && !r.Files.lostAnchors(dir) {
 		return
 	}
-	r.RunsEmpty, sl.unsaved = true, true
-	sl.remember(*r)
+	sl.updateLater(func(r *record) { r.RunsEmpty = true })
 	if sl.listing.hadData || len(s.deletedFiles(sl, dir)) > 0 {
-		sl.noteReplaced(r, s.log)
+		sl.noteReplaced(s.log)
 	}
 }
 
@@ -56,14 +55,6 @@ func (s *Store) checkNotReplaced(sl *slot, r record, move cluster.MoveID) error 
 		"newer (to end the move and keep that copy: %s)", sl.files(r).data, cmdline.MoveCancel.With(r.Name))
 }
 
-// markReplaced notes that the copy's files were replaced, so the copies of all moves so far may hold data that this
-// copy lacks. It reports whether the record changed.
-func (r *record) markReplaced() bool {
-	before := r.Replaced
-	r.Replaced = max(before, r.LastMove, cluster.MoveID(r.Identity))
-	return r.Replaced != before
-}
-
 // trackFiles keeps the fingerprint of an open copy current and durable, and records a mismatch. The caller holds
 // sl.structure and has called checkFiles.
 func (s *Store) trackFiles(sl *slot) {
@@ -74,24 +65,14 @@ func (s *Store) trackFiles(sl *slot) {
 	p := sl.partition(*r)
 	if r.Files == nil {
 		if sl.serving() != nil {
-			sl.setFingerprint(r, takeFingerprint(s.opts.Driver, p))
+			sl.setFingerprint(takeFingerprint(s.opts.Driver, p))
 		}
 	} else if next := r.Files.follow(s.opts.Driver, p, sl.uninterrupted()); next != nil {
-		sl.setFingerprint(r, next)
+		sl.setFingerprint(next)
 	} else if s.holdsFiles(sl, *r) {
-		sl.noteReplaced(r, s.log)
+		sl.noteReplaced(s.log)
 	}
-	s.saveFiles(sl, *r)
-}
-
-// saveFiles writes a record that has changed only in memory. After a failure, the next Look tries again.
-func (s *Store) saveFiles(sl *slot, r record) {
-	if !sl.unsaved {
-		return
-	}
-	if err := s.set(sl, r); err != nil {
-		s.log.Warn("cannot record the identity of a service's files", zap.String("partition", r.Name), zap.Error(err))
-	}
+	sl.flushOrWarn(s.log)
 }
 
 // uninterrupted reports whether the service still runs as the process that was found after it was opened, on intact
@@ -108,38 +89,37 @@ func (s *Store) holdsFiles(sl *slot, r record) bool {
 	return err == nil && !empty && sl.lostFiles == nil
 }
 
-// noteReplaced marks the files as replaced, in r and in the active copy's in-memory record. Clients may be waiting, so
-// writing the record is left to trackFiles.
-func (sl *slot) noteReplaced(r *record, log *zap.Logger) {
-	if r.markReplaced() {
+// noteReplaced records that the active copy's files were replaced, so the copies of all moves so far may hold data that
+// this copy lacks. Clients may be waiting, so syncing the record is left to trackFiles.
+func (sl *slot) noteReplaced(log *zap.Logger) {
+	r := sl.current()
+	if latest := max(r.LastMove, cluster.MoveID(r.Identity)); latest > r.Replaced {
 		log.Warn("the service's files may have been replaced, so earlier copies on other nodes are kept",
-			zap.String("partition", r.Name), zap.String("directory", sl.files(*r).data))
-		sl.remember(*r)
-		sl.unsaved = true
+			zap.String("partition", r.Name), zap.String("directory", sl.files(r).data))
+		sl.updateLater(func(r *record) { r.Replaced = latest })
 	}
 }
 
-// setFingerprint stores f, unless it is nil, in r and in the active copy's in-memory record. trackFiles saves it later.
-func (sl *slot) setFingerprint(r *record, f *fingerprint) {
-	if f != nil && f != r.Files {
-		r.Files = f
-		sl.remember(*r)
-		sl.unsaved = true
+// setFingerprint puts f, unless it is nil, in the active copy's record. trackFiles syncs the record later.
+func (sl *slot) setFingerprint(f *fingerprint) {
+	if f != nil {
+		sl.updateLater(func(r *record) { r.Files = f })
 	}
 }
 
 // renewFingerprint takes a new fingerprint, after recording a replacement unless the files matched the old one. The
 // caller must compare the files before the service starts, because a start may change them.
-func (s *Store) renewFingerprint(sl *slot, r *record, matched bool) {
+func (s *Store) renewFingerprint(sl *slot, matched bool) {
 	if !matched {
-		sl.noteReplaced(r, s.log)
+		sl.noteReplaced(s.log)
 	}
-	next := takeFingerprint(s.opts.Driver, sl.partition(*r))
+	r := sl.current()
+	next := takeFingerprint(s.opts.Driver, sl.partition(r))
 	if matched && next != nil && r.Files != nil && next.Directory == r.Files.Directory &&
 		next.Generation == r.Files.Generation && slices.Equal(next.Anchors, r.Files.Anchors) {
 		return
 	}
-	sl.setFingerprint(r, next)
+	sl.setFingerprint(next)
 }
 
 // checkNotRestoring returns an error while a restore may be in progress, which the fingerprint shows only late: a tool
@@ -176,9 +156,9 @@ func (s *Store) noteMove(sl *slot, move cluster.MoveID) error {
 	}
 	if sl.serving() != nil || !r.Frozen && s.holdsFiles(sl, *r) {
 		same := s.sameFiles(sl, *r)
-		r.Untried = sl.serving() == nil && (r.Untried || !same)
-		s.renewFingerprint(sl, r, same)
+		untried := sl.serving() == nil && (r.Untried || !same)
+		sl.updateLater(func(r *record) { r.Untried = untried })
+		s.renewFingerprint(sl, same)
 	}
-	r.LastMove = move
-	return s.set(sl, *r)
+	return sl.update(func(r *record) { r.LastMove = move })
 }

@@ -88,8 +88,7 @@ func (s *Store) StartReplication(ctx context.Context, p cluster.PartitionID, mov
 		if err := s.undoReplication(sl); err != nil {
 			return nil, err
 		}
-		r.Replicating = move
-		if err := s.set(sl, *r); err != nil {
+		if err := sl.update(func(r *record) { r.Replicating = move }); err != nil {
 			return nil, err
 		}
 	}
@@ -143,8 +142,7 @@ func (s *Store) undoReplication(sl *slot) error {
 	if !open || sl.view.state == stateExited {
 		return nil // repeated if this copy is served again
 	}
-	r.Replicating = 0
-	return s.set(sl, *r)
+	return sl.update(func(r *record) { r.Replicating = 0 })
 }
 
 // expireReplication undoes a preparation whose move has ended or whose destination is silent. The caller holds
@@ -245,8 +243,8 @@ func (s *Store) cutover(ctx context.Context, sl *slot, r record, token store.Fre
 		return err
 	}
 	if final.Fallback != "" {
-		r.Fallback = &fallback{Move: token.MoveID, Reason: final.Fallback}
-		return errors.Join(fmt.Errorf("falling back to a file move: %s", final.Fallback), s.set(sl, r))
+		err := sl.update(func(r *record) { r.Fallback = &fallback{Move: token.MoveID, Reason: final.Fallback} })
+		return errors.Join(fmt.Errorf("falling back to a file move: %s", final.Fallback), err)
 	}
 	// Invariant I6: the freeze outlasts the service's supervisor, the agent and a reboot.
 	at := sl.files(r)

@@ -32,13 +32,13 @@ func (s *Store) MayBeAdopted(p cluster.PartitionID) bool {
 }
 
 // noteLostWrites updates the record of a frozen copy whose service has just been opened again.
-func (s *Store) noteLostWrites(sl *slot, r *record) error {
+func (s *Store) noteLostWrites(sl *slot, r record) error {
 	if !s.FreezesInMemory() || !r.Frozen || r.Replicating == 0 {
 		return nil
 	}
-	lost, err := s.opts.extras().Pauses.LostWrites(sl.partition(*r))
-	if lost {
-		r.LostWrites = r.Replicating
+	lost, err := s.opts.extras().Pauses.LostWrites(sl.partition(r))
+	if lost && err == nil {
+		sl.updateLater(func(r *record) { r.LostWrites = r.Replicating }) // synced with the end of the freeze
 	}
 	return err
 }
@@ -137,8 +137,7 @@ func (s *Store) Rescue(p cluster.PartitionID, move cluster.MoveID, reason string
 	defer sl.structure.Unlock()
 	retained := spot{store.Quarantined, store.Identity(move)}
 	if r, _ := sl.active(); r != nil && r.Identity == retained.id {
-		r.Rescued = reason
-		if err := s.set(sl, *r); err != nil {
+		if err := sl.update(func(r *record) { r.Rescued = reason }); err != nil {
 			return err
 		}
 		if err := s.closeLocked(sl); err != nil { // KeepStandby works on fenced files
@@ -147,7 +146,7 @@ func (s *Store) Rescue(p cluster.PartitionID, move cluster.MoveID, reason string
 		if err := s.opts.hooks().KeepStandby(sl.partition(*r), sl.files(*r).away); err != nil {
 			return err
 		}
-		return s.vacate(sl, retained, *r)
+		return s.vacate(sl, retained, sl.current())
 	}
 	return s.rescueStaged(sl, move, reason)
 }

@@ -48,8 +48,7 @@ func (s *Store) chooseRetained(partition, dir string) error {
 	if r == nil || r.Identity != c.Identity {
 		return nil
 	}
-	r.Chosen = true
-	return s.set(sl, *r)
+	return sl.update(func(r *record) { r.Chosen = true })
 }
 
 // followChosen returns the current path of the old copy that an operator has named, as dir, to replace a partition. A

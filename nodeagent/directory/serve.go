@@ -89,7 +89,7 @@ func (s *Store) serve(sl *slot, r record, v verdict) (err error) {
 	}()
 	first := r.Files == nil
 	same := s.sameFiles(sl, r) && (r.Frozen || s.provesFiles(sl, r))
-	if err := s.checkFilesRemain(sl, &r); err != nil {
+	if err := s.checkFilesRemain(sl); err != nil {
 		return err
 	}
 	ctx, cancel := s.driverContext()
@@ -103,7 +103,7 @@ func (s *Store) serve(sl *slot, r record, v verdict) (err error) {
 		err = s.beforeFirstStart(sl, r, true)
 	}
 	if err == nil {
-		err = s.noteLostWrites(sl, &r)
+		err = s.noteLostWrites(sl, r)
 	}
 	if err != nil {
 		return err
@@ -111,41 +111,47 @@ func (s *Store) serve(sl *slot, r record, v verdict) (err error) {
 	sl.service = service{driver: driver, opened: time.Now(), exits: sl.service.exits}
 	sl.lostFiles = nil
 	if s.lostData(sl, r) { // the driver has only now learned how its running server persists data
-		s.recordEmptied(sl, &r)
+		s.recordEmptied(sl)
 	}
 	if !same || !s.opts.Maintenance() { // see checkNotRestoring
-		s.renewFingerprint(sl, &r, same)
+		s.renewFingerprint(sl, same)
 	}
 	s.supervisor.answers.noteAlive()
 	took := time.Since(begun) / time.Second * time.Second
 	if runs {
 		took = r.Opening
 	}
-	unmarked := r.adoptedAs() == "" && s.opts.TopicAdopted(sl.p) // moved here by an older version
-	r.TopicAdopted = r.TopicAdopted || unmarked
-	recovered := r.Emptied != 0 && !emptied(r, sl.files(r).data)
-	if recovered {
-		r.Emptied = 0 // the inode may be reused
-	}
+	return s.recordStart(sl, first, same, took)
+}
+
+// recordStart updates the record of a copy whose service runs again. first means that the copy had never been served,
+// and same that its files were unchanged before the start.
+func (s *Store) recordStart(sl *slot, first, same bool, took time.Duration) error {
 	// Invariant I9: the service runs again, so the move must wait if the service exits once more. By then, an operator
 	// could have restored a backup that is older than the destination's copy.
-	if r.DownMove != 0 {
-		r.DownMove, sl.unsaved = 0, true
-		sl.remember(r)
-	}
+	sl.updateLater(func(r *record) { r.DownMove = 0 })
+
+	r := sl.current()
+	unmarked := r.adoptedAs() == "" && s.opts.TopicAdopted(sl.p) // moved here by an older version
+	recovered := r.Emptied != 0 && !emptied(r, sl.files(r).data)
 	// An ordinary restart writes nothing, so that it needs neither a sync nor free space.
 	changed := !same || r.Unopened || r.Frozen || r.Shared || r.YieldedTo != "" || r.Untried || unmarked || recovered
 	slower := took >= max(2*r.Opening, time.Second) // than the estimates of moves assume
 	if !changed && !slower {
 		if first { // only the saved fingerprint shows that the copy has been served
-			s.saveFiles(sl, r)
+			sl.flushOrWarn(s.log)
 		}
 		return nil
 	}
-	r.Unopened, r.Frozen, r.YieldedTo, r.Position, r.Opening = false, false, "", 0, took
-	r.Untried = false
-	r.Shared, r.Inside = false, false // a reinstated copy has its path back
-	return s.set(sl, r)
+	return sl.update(func(r *record) {
+		r.Unopened, r.Frozen, r.Untried = false, false, false
+		r.YieldedTo, r.Position, r.Opening = "", 0, took
+		r.Shared, r.Inside = false, false // a reinstated copy has its path back
+		r.TopicAdopted = r.TopicAdopted || unmarked
+		if recovered {
+			r.Emptied = 0 // the inode may be reused
+		}
+	})
 }
 
 const endPoll = 100 * time.Millisecond
@@ -436,7 +442,7 @@ func (s *Store) freezeLocked(ctx context.Context, sl *slot, r record, token stor
 			return err
 		}
 		// The database may have been relocated since the offer, and the freeze would stop its unit.
-		if err := s.checkNotRelocated(sl, &r); err != nil {
+		if err := s.checkNotRelocated(sl, r); err != nil {
 			return err
 		}
 		var done context.CancelFunc
@@ -450,13 +456,12 @@ func (s *Store) freezeLocked(ctx context.Context, sl *slot, r record, token stor
 	if err := s.closeGate(r); err != nil {
 		return fmt.Errorf("freeze partition %s: %w", sl.p, err)
 	}
-	r.Frozen = true
-	if err := s.set(sl, r); err != nil {
+	if err := sl.update(func(r *record) { r.Frozen = true }); err != nil {
 		return fmt.Errorf("freeze partition %s: %w", sl.p, err)
 	}
 	// A frozen service must not be restarted, even if it had exited before the freeze.
 	sl.transition(onFreezeBegun, nil)
-	if err := s.stopWrites(ctx, sl, r, token); err != nil {
+	if err := s.stopWrites(ctx, sl, sl.current(), token); err != nil {
 		// The service's state is unknown, so the copy counts as frozen until it is thawed.
 		s.log.Warn("cannot freeze partition", zap.String("partition", r.Name), zap.Error(err))
 		return fmt.Errorf("freeze partition %s: %w", sl.p, err)
@@ -483,8 +488,7 @@ func (s *Store) stopWrites(ctx context.Context, sl *slot, r record, token store.
 	position, err := s.opts.Driver.Freeze(ctx, sl.partition(r))
 	warning := cluster.Excerpt(s.opts.hooks().StopWarning(sl.partition(r)))
 	if err == nil && (position > 0 || warning != r.StopWarning) {
-		r.Position, r.StopWarning = cmp.Or(position, r.Position), warning
-		err = s.set(sl, r)
+		err = sl.update(func(r *record) { r.Position, r.StopWarning = cmp.Or(position, r.Position), warning })
 	}
 	if err == nil {
 		err = s.fenceAndVerify(ctx, sl, r, whyFrozen, false)
@@ -528,8 +532,7 @@ func (s *Store) thawStopped(sl *slot, r record) error {
 	if err := s.unfence(sl, r); err != nil {
 		return err
 	}
-	r.Frozen, r.Position = false, 0
-	if err := s.set(sl, r); err != nil {
+	if err := sl.update(func(r *record) { r.Frozen, r.Position = false, 0 }); err != nil {
 		return err
 	}
 	s.noteUnitError(sl, s.openGate(sl))

@@ -194,17 +194,6 @@ func (sl *slot) active() (*record, bool) {
 	return new(c.record), sl.view.state.isOpen()
 }
 
-// remember replaces the active copy's record in memory.
-func (sl *slot) remember(r record) {
-	sl.view.Lock()
-	defer sl.view.Unlock()
-	bytes := cluster.Bytes(0)
-	if c := sl.view.copies[activeSpot]; c != nil {
-		bytes = c.bytes
-	}
-	sl.view.copies[activeSpot] = &copyInfo{r, bytes}
-}
-
 func (sl *slot) copies() []store.Copy {
 	sl.view.Lock()
 	defer sl.view.Unlock()

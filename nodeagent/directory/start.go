@@ -201,10 +201,10 @@ func (f startFacts) checkRestartable() error {
 // decideStart gathers the facts for mayStart, and returns its answer with the active copy's record. The host is
 // examined only if the other facts allow a start. The caller holds sl.structure.
 func (s *Store) decideStart(sl *slot, t startTrigger, otherToken bool) (*record, verdict, error) {
-	r, _ := sl.active()
 	if t == byOperator {
 		s.checkFiles(sl)
 	}
+	r, _ := sl.active()
 	f := startFacts{
 		partition: sl.p, record: r, state: sl.view.state, service: sl.service, lostFiles: sl.lostFiles,
 		maintenance: s.opts.Maintenance(), external: !s.opts.Starts, down: sl.awaitingStart() != nil,

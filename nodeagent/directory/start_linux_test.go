@@ -119,9 +119,7 @@ func (g *startRig) step(name string) (err error) {
 		s.recordBaseline(s.slot(part), s.slot(part).at(activeSpot).record, nil)
 		return s.Recovery(part).Strand(1, "exit status 1")
 	case "await flip":
-		r, _ := s.slot(part).active()
-		r.Pending = &store.Pending{MoveID: 9}
-		return s.set(s.slot(part), *r)
+		return s.slot(part).update(func(r *record) { r.Pending = &store.Pending{MoveID: 9} })
 	case "crash":
 		err = g.host.Close(ctx, driver.Partition{Directory: g.dir})
 		s.supervisor.noteExit(s.slot(part), time.Now().Add(time.Hour)) // Look would limit the time for the search

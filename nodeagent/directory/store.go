@@ -232,16 +232,6 @@ func (s *Store) Prune() {
 	})
 }
 
-// set replaces the active copy's record on disk and in memory.
-func (s *Store) set(sl *slot, r record) error {
-	if err := s.root.writeRecord(r, sl.activeDir()); err != nil {
-		return err
-	}
-	sl.remember(r)
-	sl.unsaved = false
-	return nil
-}
-
 // Copies implements store.PartitionStore. It answers from memory.
 func (s *Store) Copies() ([]store.Copy, error) {
 	var out []store.Copy
@@ -338,7 +328,7 @@ func (s *Store) create(p cluster.PartitionID, id store.Identity, in func() (stri
 		return err
 	}
 	// Writing the record creates the copy. The driver initializes its files on the first open.
-	err = s.set(sl, next)
+	err = sl.createRecord(next)
 	if err == nil {
 		err = syncDir(filepath.Dir(dir))
 	}

@@ -222,7 +222,7 @@ func (v *supervisor) serviceExited(sl *slot, r record, until time.Time) bool {
 	// Invariant I9: a backup may be restored between two processes.
 	gone := len(found) == 0 || !sl.service.succeeded && len(sl.service.servers) > 0 && found[0].PID != 0
 	if err == nil && gone && !r.Files.timed() {
-		sl.noteReplaced(&r, v.log)
+		sl.noteReplaced(v.log)
 	}
 	if err != nil || len(found) > 0 {
 		d.NoteServers(sl.partition(r), found)

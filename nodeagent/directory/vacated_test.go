@@ -49,9 +49,8 @@ func TestReopenedDirectoryIsFencedAgain(t *testing.T) {
 	must.OK(t, s.Freeze(t.Context(), part, token(1)))
 	must.OK(t, s.Close(part))
 	must.OK(t, s.Open(part, 2))
-	r, _ := s.slot(part).active()
-	r.Frozen = true // the agent crashes at the start of the next freeze
-	must.OK(t, s.set(s.slot(part), *r))
+	// The agent crashes at the start of the next freeze.
+	must.OK(t, s.slot(part).update(func(r *record) { r.Frozen = true }))
 	must.OK(t, s.Close(part))
 	has(t, dir+".away/sub/notes", "before")
 }
