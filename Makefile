@@ -296,7 +296,7 @@ sim: ## simulate: SEED=n replays one run, N=1000 [FROM=n] runs many
 planted: planted-starts planted-copies planted-sim ## check that each known bug is caught
 
 .PHONY: planted-starts
-planted-starts: ## the bugs in the rule that starts a service
+planted-starts: ## the bugs in the rules that start a service and judge its files
 	@$(FULL_SUITE) $(GO) test -vet=off -count=1 -v -run TestStarts ./test/planted
 
 .PHONY: planted-sim

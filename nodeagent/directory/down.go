@@ -38,24 +38,12 @@ func (s *Store) stopped(sl *slot) *record {
 	return r
 }
 
-// checkIntact returns why the files of a service that is down must not move. The caller holds sl.structure.
-func (s *Store) checkIntact(sl *slot, r record) error {
-	p := sl.partition(r)
-	var why string
-	switch s.checkFiles(sl); {
-	case sl.lostFiles != nil:
-		why = validText(sl.lostFiles)
-	case r.Untried || !r.Files.matches(s.opts.Driver, p) || r.Files.lostAnchors(p.Directory):
-		why = fmt.Sprintf("the files in %s were replaced since it last ran, and may be incomplete", p.Directory)
-	case r.Files != nil && r.Files.hadData() && s.lacksData(p):
-		why = fmt.Sprintf("the files with its data are missing from %s", p.Directory)
-	case r.Frozen && r.Replicating != 0 && s.FreezesInMemory():
-		why = "it exited during the freeze of a warm move, so its files may lack writes"
-	default:
-		return s.checkNotRelocated(sl, r)
+// checkMovableDown returns why the files of a service that is down must not move. The caller holds sl.structure.
+func (s *Store) checkMovableDown(sl *slot) error {
+	if err := s.relyOn(s.life, sl, toMoveDown, 0); err != nil {
+		return err
 	}
-	return needsCancel("%s cannot move while its service is down: %s; get the service to start on this host first, "+
-		"or restore a backup (see docs/runbooks/lost-database.md)", r.Name, why)
+	return s.checkNotRelocated(sl, sl.current())
 }
 
 // AdmitDown implements extension.DownSource.
@@ -88,7 +76,7 @@ func (s *Store) admitDown(sl *slot, move cluster.MoveID) (changed bool, err erro
 		return false, nil
 	}
 	if r.DownMove != move {
-		if err := s.checkIntact(sl, *r); err != nil {
+		if err := s.checkMovableDown(sl); err != nil {
 			return false, err
 		}
 		if err := sl.update(func(r *record) { r.DownMove = move }); err != nil {
@@ -118,7 +106,7 @@ func (s *Store) ForecastDown(ctx context.Context, p cluster.PartitionID) (*store
 	r := s.stopped(sl)
 	var err error
 	if r != nil {
-		err = s.checkIntact(sl, *r)
+		err = s.checkMovableDown(sl)
 	}
 	sl.structure.Unlock()
 	switch {

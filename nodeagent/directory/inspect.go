@@ -15,6 +15,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/host/fstree"
 	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
 	"github.com/naradctl/naradctl-plane/internal/host/mounts"
@@ -354,4 +355,24 @@ func (s *Store) keepsLinks(dir string, runs bool) bool {
 	}
 	writers, readers := openfiles.Sharers(dir)
 	return len(writers)+len(readers) > 0
+}
+
+// checkReplaceable returns nil if dir may replace an open copy: its service is down, dir is a retained copy, or the
+// files are lost and no service has their data in memory.
+func (s *Store) checkReplaceable(sl *slot, r record, dir string) error {
+	lost := slices.ContainsFunc(s.problems.Problems(), func(p health.Problem) bool {
+		return p.Partition == sl.p && p.Cause == health.Damaged
+	})
+	switch {
+	// A retained copy often shows only after an empty directory or an older backup has become the partition. An
+	// external driver could not check it meanwhile, because it knows a partition only by its name.
+	case !lost && (sl.down() || s.opts.Starts && s.retainedAt(r.Name, dir) != nil && dir != sl.files(r).away):
+	case !lost:
+		return cluster.Errorf(cluster.ReasonBlocked, "%s is served here from %s and needs no replacement",
+			r.Name, sl.files(r).current())
+	case s.opts.Starts && sl.serving() != nil:
+		return blocked("the service of %s still runs, and may have the only copy of its data in memory: "+
+			"export that data, and then stop the service", r.Name)
+	}
+	return nil
 }

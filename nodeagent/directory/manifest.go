@@ -91,7 +91,7 @@ func (s *Store) manifest(p cluster.PartitionID, known []store.File, incremental 
 	l.hadData = err == nil && !empty
 	// The files are checked after the scan, so that a deletion cannot complete between the two.
 	err = l.scan(sl.listing.nodes)
-	if err = cmp.Or(s.checkFilesMovable(sl), err); err == nil {
+	if err = cmp.Or(s.relyOn(s.life, sl, toList, 0), err); err == nil {
 		m, err = l.manifest(*r, have, incremental)
 	}
 	if err != nil {

@@ -52,7 +52,7 @@ func (s *Store) Offer(ctx context.Context, p cluster.PartitionID, move cluster.M
 	case r.Frozen:
 		return nil, nil
 	}
-	if err := cmp.Or(r.checkNoLostWrites(move), s.checkNotReplaced(sl, *r, move)); err != nil {
+	if err := s.mayOffer(sl, *r, move); err != nil {
 		return nil, err
 	}
 	if r.movesWhileDown(move) && s.IsDown(p) {

@@ -64,7 +64,7 @@ type record struct {
 	LostWrites cluster.MoveID `json:"lost_writes,omitempty"`
 	// Emptied is the inode of the copy's directory if its files were deleted under the service. See emptied.
 	Emptied uint64 `json:"emptied,omitempty"`
-	// RunsEmpty means that the service has emptied its directory before, or arrived without files. See suspectEmptied.
+	// RunsEmpty means that the service has emptied its directory before, or arrived without files. See newlyEmpty.
 	RunsEmpty bool `json:"runs_empty,omitempty"`
 	// Chosen marks an old copy that an operator has named as its partition's replacement. See followChosen.
 	Chosen bool `json:"chosen,omitempty"`

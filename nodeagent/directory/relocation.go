@@ -35,7 +35,7 @@ func (s *Store) findRelocation(sl *slot, r *record) (found contract.Relocation, 
 		return contract.Relocation{Kind: contract.InPlace}, nil
 	}
 	if !r.Files.isOf(p.Directory) && slices.ContainsFunc(sl.service.servers, openfiles.Process.Runs) {
-		return found, nil // the directory was taken from a running server; see lostfiles.go and replaced.go
+		return found, nil // the directory was taken from a running server; see integrity_rule.go
 	}
 	ctx, cancel := context.WithTimeout(s.life, probeTimeout)
 	defer cancel()

@@ -189,7 +189,8 @@ func TestALossLastsUntilAnotherDirectoryTakesThePath(t *testing.T) {
 		{"mounted again", "mv db mountpoint; mv disk db", false},
 	} {
 		c.sh(step.script)
-		if err := c.s.findLostFiles(c.s.slot(part)); (err != nil) != step.lost {
+		c.s.checkFiles(c.s.slot(part))
+		if err := c.s.slot(part).lostFiles; (err != nil) != step.lost {
 			t.Fatalf("%s: got %v", step.what, err)
 		}
 	}

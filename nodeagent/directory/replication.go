@@ -81,7 +81,7 @@ func (s *Store) StartReplication(ctx context.Context, p cluster.PartitionID, mov
 	case r.Replicating > move:
 		return nil, cluster.Errorf(cluster.ReasonMoveMismatch, "move %d of %s was superseded", move, r.Name)
 	}
-	if err := cmp.Or(r.checkNoLostWrites(move), s.checkNotReplaced(sl, *r, move)); err != nil {
+	if err := s.relyOn(ctx, sl, toReplicate, move); err != nil {
 		return nil, err
 	}
 	if r.Replicating != move {
@@ -173,7 +173,7 @@ func (s *Store) source(p cluster.PartitionID, move cluster.MoveID) (driver.Repli
 		return nil, driver.Partition{}, fmt.Errorf("partition %s is not replicating for move %d", p, move)
 	}
 	// A standby reconnects automatically, and would take over whatever the server has now.
-	if err := s.checkNotReplaced(sl, *r, move); err != nil {
+	if err := s.mayReconnect(sl, *r, move); err != nil {
 		return nil, driver.Partition{}, err
 	}
 	sl.replication.expireIn(replicationIdle)

@@ -2,14 +2,12 @@ package directory
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
-	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -31,29 +29,6 @@ func (s *Store) MayBeAdopted(p cluster.PartitionID) bool {
 	return !known || s.opts.TopicAdopted(p)
 }
 
-// noteLostWrites updates the record of a frozen copy whose service has just been opened again.
-func (s *Store) noteLostWrites(sl *slot, r record) error {
-	if !s.FreezesInMemory() || !r.Frozen || r.Replicating == 0 {
-		return nil
-	}
-	lost, err := s.opts.extras().Pauses.LostWrites(sl.partition(r))
-	if lost && err == nil {
-		sl.updateLater(func(r *record) { r.LostWrites = r.Replicating }) // synced with the end of the freeze
-	}
-	return err
-}
-
-// checkNoLostWrites blocks a move in whose freeze the source has lost writes. Invariant I9: the next attempt would
-// overwrite the standby.
-func (r record) checkNoLostWrites(move cluster.MoveID) error {
-	if move == 0 || r.LostWrites != move {
-		return nil
-	}
-	return needsCancel("the server exited during the freeze and restarted from its files, so the destination's copy "+
-		"may have writes that the server lacks (to end the move and keep that copy: %s)",
-		cmdline.MoveCancel.With(r.Name))
-}
-
 // answerPatience is how long LostWrites waits for the thaw or the cleanup that follows the end of a move. The
 // destination would ask again only after several seconds, during which it starts no other move of the partition.
 const answerPatience = 2 * time.Second
@@ -69,66 +44,17 @@ func (s *Store) LostWrites(p cluster.PartitionID, move cluster.MoveID) (bool, er
 	}
 }
 
-// lostWrites is one attempt of LostWrites. Only the latest loss is recorded, so it counts for earlier moves too.
+// lostWrites is one attempt of LostWrites.
 func (s *Store) lostWrites(sl *slot, move cluster.MoveID) (bool, error) {
 	if !sl.structure.TryLock() { // a start or a stop may take minutes
 		return false, blocked("partition %s is busy", sl.p)
 	}
 	defer sl.structure.Unlock()
-	s.checkFiles(sl)
-	r, _ := sl.active()
-	switch {
-	case r == nil && sl.startError != nil: // closed since, as when its topic is deleted
-		return false, unusable(sl.startError)
-	case r != nil && cluster.MoveID(r.Identity) > move && r.Replaced >= move: // inherited from an earlier owner
-		return true, nil
-	case r != nil && cluster.MoveID(r.Identity) > move && !s.sameFiles(sl, *r): // its disk may yet be mounted
-		return false, unusable(errors.New("its directory holds other files"))
-	case r == nil || cluster.MoveID(r.Identity) >= move:
-		return false, cluster.NotFound("the copy of partition %s that move %d read is gone", sl.p, move)
-	case r.Frozen && r.Replicating == move && s.FreezesInMemory():
-		return false, blocked("%v", stillFrozen(*r))
-	case r.LostWrites >= move, r.Frozen && r.Replaced >= move: // a later move may have taken the copy away
+	err := s.relyOn(s.life, sl, toDiscard, move)
+	if errors.Is(err, errReplaced) {
 		return true, nil
 	}
-	if err := s.checkOriginal(sl, *r); err != nil {
-		return false, err
-	}
-	return !s.supersedesCopyOf(sl, *r, move), nil
-}
-
-// checkOriginal returns nil if the active copy is served. Invariant I9: the record proves nothing, because the files
-// may be on another disk, and only a running service shows that they are usable. The caller holds sl.structure.
-func (s *Store) checkOriginal(sl *slot, r record) error {
-	if r.Released || r.Stranded != nil {
-		return nil // the agent does not run these services
-	}
-	dir := sl.files(r).current()
-	empty, err := holdsNoData(dir)
-	if empty && s.opts.Starts && s.replicates() { // a built-in driver always keeps its state there
-		err = fmt.Errorf("%s is empty", dir)
-	}
-	if err = cmp.Or(err, sl.lostFiles); err != nil {
-		return unusable(err)
-	}
-	ctx, cancel := context.WithTimeout(s.life, probeTimeout)
-	defer cancel()
-	if err = errNotServing; sl.serving() != nil {
-		err = cmp.Or(s.supervisor.checkStillRuns(ctx, sl, r), s.checkNotRestoring(sl, r))
-	}
-	switch {
-	case err == nil:
-		return nil
-	case sl.startError != nil:
-		return unusable(sl.startError)
-	case sl.service.exits > 1:
-		return unusable(err)
-	}
-	return blocked("%s is not served: %v", r.Name, err)
-}
-
-func unusable(cause error) error {
-	return cluster.Errorf(cluster.ReasonCorrupt, "the original is missing or does not start: %v", cause)
+	return false, err
 }
 
 // Rescue implements store.Volatile.

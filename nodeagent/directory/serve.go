@@ -88,8 +88,8 @@ func (s *Store) serve(sl *slot, r record, v verdict) (err error) {
 		}
 	}()
 	first := r.Files == nil
-	same := s.sameFiles(sl, r) && (r.Frozen || s.provesFiles(sl, r))
-	if err := s.checkFilesRemain(sl); err != nil {
+	same := s.relyOn(s.life, sl, toKeepTrust, 0) == nil
+	if err := s.relyOn(s.life, sl, toStart, 0); err != nil {
 		return err
 	}
 	ctx, cancel := s.driverContext()
@@ -109,13 +109,7 @@ func (s *Store) serve(sl *slot, r record, v verdict) (err error) {
 		return err
 	}
 	sl.service = service{driver: driver, opened: time.Now(), exits: sl.service.exits}
-	sl.lostFiles = nil
-	if s.lostData(sl, r) { // the driver has only now learned how its running server persists data
-		s.recordEmptied(sl)
-	}
-	if !same || !s.opts.Maintenance() { // see checkNotRestoring
-		s.renewFingerprint(sl, same)
-	}
+	s.noteStarted(sl, same)
 	s.supervisor.answers.noteAlive()
 	took := time.Since(begun) / time.Second * time.Second
 	if runs {
@@ -433,12 +427,11 @@ func (s *Store) freezeLocked(ctx context.Context, sl *slot, r record, token stor
 		if err := r.checkFenceable(); err != nil {
 			return err
 		}
-		if r.Replicating != token.MoveID { // a standby gets the data from the service, not from its files
-			if err := s.checkFilesMovable(sl); err != nil {
-				return err
-			}
+		use := toFreeze
+		if r.Replicating == token.MoveID {
+			use = toCutOver
 		}
-		if err := s.checkNotReplaced(sl, r, token.MoveID); err != nil {
+		if err := s.relyOn(s.life, sl, use, token.MoveID); err != nil {
 			return err
 		}
 		// The database may have been relocated since the offer, and the freeze would stop its unit.

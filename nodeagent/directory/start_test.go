@@ -78,27 +78,39 @@ var startConditions = map[string]func(*startFacts){
 
 // TestStartTable checks that testdata/starts.md matches mayStart. With REWRITE=1 it updates the file.
 func TestStartTable(t *testing.T) {
-	const path = "testdata/starts.md"
 	table := startTableHead
-	for line := range strings.SplitSeq(startRows, "\n") {
+	for _, row := range tableRows(startRows) {
+		f := startFacts{record: &record{Name: "db/0", Files: &fingerprint{}}}
+		for condition := range strings.SplitSeq(row, ", ") {
+			startConditions[condition](&f)
+		}
+		table += "| " + row
+		for by := byReconcile; by <= byOperator; by++ {
+			v, err := mayStart(by, f)
+			if (err != nil) != (v == verdictRefuse || v == verdictPostpone) {
+				t.Errorf("%s: trigger %d gets %q with the error %v", row, by, v, err)
+			}
+			table += " | " + string(v)
+		}
+		table += " |\n"
+	}
+	compareTable(t, "testdata/starts.md", table)
+}
+
+// tableRows expands lines of the form "situation: variation; variation" to the situation and each of its variations.
+func tableRows(lines string) (rows []string) {
+	for line := range strings.SplitSeq(lines, "\n") {
 		situation, variations, _ := strings.Cut(line, ": ")
-		for variation := range strings.SplitSeq("; "+variations, "; ") {
-			row := strings.TrimSuffix(situation+", "+variation, ", ")
-			f := startFacts{record: &record{Name: "db/0", Files: &fingerprint{}}}
-			for condition := range strings.SplitSeq(row, ", ") {
-				startConditions[condition](&f)
-			}
-			table += "| " + row
-			for by := byReconcile; by <= byOperator; by++ {
-				v, err := mayStart(by, f)
-				if (err != nil) != (v == verdictRefuse || v == verdictPostpone) {
-					t.Errorf("%s: trigger %d gets %q with the error %v", row, by, v, err)
-				}
-				table += " | " + string(v)
-			}
-			table += " |\n"
+		rows = append(rows, situation)
+		for variation := range strings.SplitSeq(variations, "; ") {
+			rows = append(rows, situation+", "+variation)
 		}
 	}
+	return rows
+}
+
+func compareTable(t *testing.T, path, table string) {
+	t.Helper()
 	if os.Getenv("REWRITE") != "" {
 		must.OK(t, os.WriteFile(path, []byte(table), 0o644))
 	}

@@ -25,6 +25,8 @@ func pureFile(f goFile) bool {
 		return true
 	case "internal/copies":
 		return path.Base(f.path) != "read.go"
+	case "nodeagent/directory":
+		return path.Base(f.path) == "integrity_rule.go"
 	case "internal/pacing":
 		return path.Base(f.path) == "law.go"
 	case "fsm":

@@ -17,9 +17,9 @@
 //
 // Blind bugs were written without reading the audits, and aimed ones after reading them.
 //
-// A bug of the scenario "start" disables a guard of the rule that starts a service. A test of nodeagent/directory must
-// catch that bug; see TestStarts. A bug of the scenario "departure" must not allow the wipe of a last copy; see
-// judgeDeparture.
+// A bug of the scenario "start" disables a guard of the rule that starts a service, and one of "files" a guard of the
+// rule for its files. A test of nodeagent/directory must catch that bug; see TestStarts. A bug of the scenario
+// "departure" must not allow the wipe of a last copy; see judgeDeparture.
 package planted
 
 import (

@@ -15,7 +15,7 @@ func TestEveryBugApplies(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, bug := range set.Bugs {
-		if scenarios[bug.Scenario] == nil && bug.Scenario != startScenario && bug.Scenario != departureScenario {
+		if scenarios[bug.Scenario] == nil && guardTests[bug.Scenario] == "" && bug.Scenario != departureScenario {
 			t.Errorf("bug %s has the unknown scenario %s", bug.Name, bug.Scenario)
 		}
 	}

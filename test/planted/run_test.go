@@ -105,7 +105,7 @@ func TestCopies(t *testing.T) {
 		})
 	}
 	for _, bug := range set.Bugs {
-		if bug.Scenario == startScenario {
+		if guardTests[bug.Scenario] != "" {
 			continue
 		}
 		t.Run(bug.Name, func(t *testing.T) {

@@ -11,26 +11,30 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
-// startScenario marks the bugs in the rule that starts a service. They need no cluster.
-const startScenario = "start"
+// guardTests names the test of nodeagent/directory for each scenario whose bugs need no cluster: those in the rule that
+// starts a service, and those in the rule for its files.
+var guardTests = map[string]string{"start": "TestI1StartGuards", "files": "TestI9FileGuards"}
 
-// TestStarts checks that each bug in the rule that starts a service fails the case of TestI1StartGuards with its name.
+// TestStarts checks that each bug in a rule of the directory store fails the case of its guard test with its name.
 func TestStarts(t *testing.T) {
 	need.Slow(t)
 	set, err := Load("../..")
 	must(t, err)
 	binary, err := set.BuildTests(t.TempDir(), "nodeagent/directory")
 	must(t, err)
-	if out, err := exec.Command(binary, "-test.run=^TestI1StartGuards$").CombinedOutput(); err != nil {
-		t.Fatalf("without a bug: %v\n%s", err, out)
+	for _, test := range guardTests {
+		if out, err := exec.Command(binary, "-test.run=^"+test+"$").CombinedOutput(); err != nil {
+			t.Fatalf("without a bug: %v\n%s", err, out)
+		}
 	}
 	for _, bug := range set.Bugs {
-		if bug.Scenario != startScenario {
+		test := guardTests[bug.Scenario]
+		if test == "" {
 			continue
 		}
 		t.Run(bug.Name, func(t *testing.T) {
 			fired := filepath.Join(t.TempDir(), "fired")
-			cmd := exec.Command(binary, "-test.run=^TestI1StartGuards$/^"+bug.Name+"$")
+			cmd := exec.Command(binary, "-test.run=^"+test+"$/^"+bug.Name+"$")
 			cmd.Env = append(os.Environ(), trigger.BugVariable+"="+bug.Name, trigger.FiredVariable+"="+fired)
 			out, err := cmd.CombinedOutput()
 			if _, notFired := os.Stat(fired); notFired != nil {
