@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -18,6 +20,17 @@ import (
 
 // This file is the source's side of an audit. It shares neither state nor code with the listings that made the copy.
 // It takes options from Options.Topic and Options.StoreFile, and never from the hooks that the copy has used.
+
+// auditor checks a finished move independently of the code that made the copy, so that a bug there cannot cost the
+// original. On the destination, the installation and the first start call it to record what has arrived. On the source,
+// AuditCopy calls it to compare that description with the old copy.
+type auditor struct{ *base }
+
+// auditState is the auditor's state of one partition.
+type auditState struct {
+	// atFreeze describes the latest freeze.
+	atFreeze atomic.Pointer[atFreeze]
+}
 
 // maxMismatches is how many differences an audit names. It only counts the others.
 const maxMismatches = 100
@@ -56,21 +69,21 @@ func (s *Store) AuditCopy(
 	if err != nil {
 		return nil, fmt.Errorf("decode the destination's description of partition %s: %w", p, err)
 	}
-	frozen, err := s.fencedCopy(p, id)
+	frozen, err := s.auditor.fencedCopy(p, id)
 	if err != nil {
 		return nil, err
 	}
 	var found mismatches
 	if kind == arrivedStandby {
-		err = s.auditStandby(ctx, p.Topic, frozen, parts[inventoryName], &found)
-	} else if err = s.markAudit(p, id, move, frozen.Directory); err == nil {
-		err = s.auditFiles(ctx, s.slot(p), id, frozen.Directory, parts, &found)
+		err = s.auditor.auditStandby(ctx, p.Topic, frozen, parts[inventoryName], &found)
+	} else if err = s.auditor.markAudit(p, id, move, frozen.Directory); err == nil {
+		err = s.auditor.auditFiles(ctx, s.slot(p), id, frozen.Directory, parts, &found)
 	}
 	if err != nil {
 		return nil, err
 	}
 	// If the copy was renamed or deleted meanwhile, the audit has seen only a part of it.
-	if now, err := s.fencedCopy(p, id); err != nil || now != frozen {
+	if now, err := s.auditor.fencedCopy(p, id); err != nil || now != frozen {
 		return nil, fmt.Errorf("the copy of %s was moved during its audit", frozen.Name)
 	}
 	return found.list(), nil
@@ -78,9 +91,9 @@ func (s *Store) AuditCopy(
 
 // fencedCopy returns the name of a copy on which nothing can run, and where its files are. It waits for a rename or
 // deletion in progress.
-func (s *Store) fencedCopy(p cluster.PartitionID, id store.Identity) (driver.Partition, error) {
-	defer s.locked(p).structure.Unlock()
-	r, dir, err := s.locate(p, id)
+func (a *auditor) fencedCopy(p cluster.PartitionID, id store.Identity) (driver.Partition, error) {
+	defer a.locked(p).structure.Unlock()
+	r, dir, err := a.locate(p, id)
 	if err != nil {
 		return driver.Partition{}, err
 	}
@@ -91,24 +104,24 @@ func (s *Store) fencedCopy(p cluster.PartitionID, id store.Identity) (driver.Par
 	return driver.Partition{Name: r.Name, Directory: at.away}, nil
 }
 
-func (s *Store) auditStandby(
+func (a *auditor) auditStandby(
 	ctx context.Context, id cluster.TopicID, frozen driver.Partition, inventory []byte, found *mismatches,
 ) error {
-	d := s.opts.abilities.Auditor
+	d := a.opts.abilities.Auditor
 	if d == nil {
 		return notAuditable(noInventory)
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.opts.DriverTimeout)
+	ctx, cancel := context.WithTimeout(ctx, a.opts.DriverTimeout)
 	defer cancel()
 	differences, err := d.Audit(ctx, frozen, inventory)
 	if errors.Is(err, errors.ErrUnsupported) {
 		return notAuditable(noInventory)
 	}
-	topic, known := s.opts.Topic(id)
+	topic, known := a.opts.Topic(id)
 	if len(differences) > 0 && !known {
 		return cluster.Unavailable(cluster.CauseMetadataPending, "the topic of %s is not known yet", frozen.Name)
 	}
-	unlogged := s.opts.extras().Unlogged
+	unlogged := a.opts.extras().Unlogged
 	for _, d := range differences {
 		if unlogged == nil || !unlogged.Waives(topic, frozen, d) {
 			found.add(d.Item, d.Detail)
@@ -126,8 +139,13 @@ type atFreeze struct {
 	access string
 }
 
+// noteFreeze describes the active copy for its audit, just before a freeze fences it.
+func (a *auditor) noteFreeze(sl *slot, r record, files driver.Files) {
+	sl.audit.atFreeze.Store(&atFreeze{r.Identity, slices.Clone(files.Omitted), treeaudit.Access(sl.files(r).current())})
+}
+
 // auditFiles reads the frozen tree in dir and compares it with the destination's reading.
-func (s *Store) auditFiles(
+func (a *auditor) auditFiles(
 	ctx context.Context, sl *slot, id store.Identity, dir string, parts map[string][]byte, found *mismatches,
 ) error {
 	arrived, err := decodeArrivedTree(parts[treeName], parts[changesName])
@@ -145,20 +163,20 @@ func (s *Store) auditFiles(
 		return err
 	}
 	omitted := treeaudit.Matching(arrived.Scope.Omitted) // after a restart, only the manifest has the patterns
-	if own := sl.atFreeze.Load(); own != nil && own.identity == id {
+	if own := sl.audit.atFreeze.Load(); own != nil && own.identity == id {
 		omitted = treeaudit.Matching(own.omitted)
 		if accessChanged(dir, own.access) {
 			found.add(".", "has changed on the source, where it had "+own.access)
 		}
 	}
 	mayOmit := omitted
-	if file := s.opts.StoreFile; file != nil {
+	if file := a.opts.StoreFile; file != nil {
 		// The store's file narrows the move's own patterns, and does not replace them. A pattern that was added to the
 		// file since the move must not excuse a missing file.
 		mayOmit = treeaudit.Matching(file.Omitted)
 	}
 	var leftOut []string
-	frozen, err := s.readFrozen(ctx, dir, func(path string) bool {
+	frozen, err := a.readFrozen(ctx, dir, func(path string) bool {
 		if isOtherCopy(path) {
 			return true
 		}
@@ -171,7 +189,7 @@ func (s *Store) auditFiles(
 	if err != nil {
 		return err
 	}
-	namer := treeaudit.Namer{Numeric: s.opts.StoreFile != nil && s.opts.StoreFile.NumericOwners}
+	namer := treeaudit.Namer{Numeric: a.opts.StoreFile != nil && a.opts.StoreFile.NumericOwners}
 	ours := treeaudit.Listing{Len: len(frozen), At: func(i int) treeaudit.Named {
 		return namer.Name(frozen[i], treeaudit.Named{}, 0)
 	}}
@@ -187,19 +205,19 @@ func (s *Store) auditFiles(
 	for _, path := range arrived.Scope.Changed {
 		found.add(string(path), "was changed on the destination before the service started")
 	}
-	return s.auditDatabase(ctx, sl, id, contract.FrozenFiles{Dir: dir, Omitted: leftOut, Report: arrived.Scope.Report},
+	return a.auditDatabase(ctx, sl, id, contract.FrozenFiles{Dir: dir, Omitted: leftOut, Report: arrived.Scope.Report},
 		found)
 }
 
 // auditDatabase checks what a built-in database has left out, and what its server has found on the destination.
-func (s *Store) auditDatabase(
+func (a *auditor) auditDatabase(
 	ctx context.Context, sl *slot, id store.Identity, files contract.FrozenFiles, found *mismatches,
 ) error {
-	audit := s.opts.extras().FileAudit
+	audit := a.opts.extras().FileAudit
 	if audit == nil {
 		return nil
 	}
-	r, _, err := s.locate(sl.p, id)
+	r, _, err := a.locate(sl.p, id)
 	if err != nil {
 		return err
 	}
@@ -211,13 +229,13 @@ func (s *Store) auditDatabase(
 	return err
 }
 
-func (s *Store) readFrozen(ctx context.Context, dir string, skip func(string) bool) ([]*treeaudit.Entry, error) {
+func (a *auditor) readFrozen(ctx context.Context, dir string, skip func(string) bool) ([]*treeaudit.Entry, error) {
 	t, err := treeaudit.Open(dir)
 	if err != nil {
 		return nil, err
 	}
 	defer t.Close()
-	t.Pace = s.opts.Pacer.Wait
+	t.Pace = a.opts.Pacer.Wait
 	entries, err := t.List(ctx, skip, nil)
 	if err == nil {
 		err = t.Digest(ctx, entries, nil)

@@ -3,7 +3,34 @@
 //
 // The package copies, verifies, quarantines and deletes files. It does not interpret their contents, and leaves
 // starting and stopping services to the driver. Look detects that a service has exited, mayStart decides every start,
-// and serve performs the start. A service's states and transitions are in state.go.
+// and serve performs the start. A service's states and transitions are in lifecycle_state.go.
+//
+// # Parts
+//
+// Store's exported methods are the entry points, and each is in a file of the part that does its work. A part embeds
+// base, holds the parts that it calls (see newStore), and never holds the Store. Its files share a prefix, and its
+// state of a partition is one struct in slot.
+//
+//	Part             Files        Job
+//	unitGate         unitgate     lets systemd start a kept unit, or prevents that
+//	hostReport       host*        describes a service's addresses, clients and units
+//	integrity        integrity*   decides whether the files are still those that a move read (mayRelyOn)
+//	relocationWatch  relocation   finds a database that runs in another directory
+//	takeoverCheck    takeover     tells a move's copy at a chosen path from an operator's files
+//	auditor          audit*       compares what has arrived with the old copy
+//	fileSource       filesource*  is the source of a file move
+//	warmSource       warmsource*  is the source of a warm move
+//	lifecycle        lifecycle*   starts (mayStart), freezes and closes services
+//
+// Store itself does the work that involves the node's other stores, because all of them share the host's paths:
+//
+//	store*      creates, loads, watches, quarantines and deletes copies
+//	paths*      decides which copy may use a path outside the store
+//	preflight*  checks a move or an adoption beforehand
+//	staging*    is the destination of a file move
+//	standby*    is the destination of a warm move
+//
+// The other files serve all parts. Only record_update.go changes the record of an active copy.
 //
 // # Rules
 //
@@ -18,7 +45,8 @@
 //   - I1: a copy that failed to start after its flip is stranded. It stays stopped until the controllers decide.
 //   - I9: an empty directory is initialized once, after Create. Every deletion names the copy's identity and begins
 //     with a rename.
-//   - A built-in driver's server that is down moves only if an operator started the move in that state (see down.go).
+//   - A built-in driver's server that is down moves only if an operator started the move in that state (see
+//     lifecycle_down.go).
 //   - A copy taken under writes may be inconsistent. It is never promoted without its source, or read as records.
 //
 // # Layout

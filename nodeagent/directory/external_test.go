@@ -64,8 +64,8 @@ func TestTheUnitOfAnExternalDriverStaysEnabled(t *testing.T) {
 		d := &describer{started: c.started}
 		s := must.Get(Open(Options{Dir: t.TempDir(), Driver: d, Unwatched: true, Starts: c.agentStarts}))
 		s.Look()
-		steps := s.appendDisableUnits(t.Context(), nil, servers)
-		blockers := s.unitProblems(t.Context(), "kv/0", host, servers)
+		steps := s.host.appendDisableUnits(t.Context(), nil, servers)
+		blockers := s.host.unitProblems(t.Context(), "kv/0", host, servers)
 		if len(steps) != c.steps || len(blockers) != c.blockers {
 			t.Errorf("%s: got the steps %v and the blockers %q", name, steps, blockers)
 		}

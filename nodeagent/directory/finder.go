@@ -3,11 +3,9 @@ package directory
 import (
 	"errors"
 	"fmt"
-	"net/netip"
 	"slices"
 	"time"
 
-	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/drivers/contract"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
@@ -79,47 +77,6 @@ func (f finder) nameServer(dir string) string {
 		return servers[0].String()
 	}
 	return ""
-}
-
-// listenersTTL is how long a port that is changed at runtime can go unnoticed. Finding it scans all processes.
-const listenersTTL = 10 * time.Second
-
-// listeners caches the addresses of a running service.
-type listeners struct {
-	process   openfiles.Process
-	addresses []netip.AddrPort
-	udp       []netip.AddrPort
-	found     time.Time
-}
-
-// Listeners returns the TCP addresses of the process that serves a partition, as the kernel reports them. It returns
-// none if the partition is frozen or about to be. It never waits for the driver.
-func (s *Store) Listeners(p cluster.PartitionID) (addresses []netip.AddrPort, frozen bool, err error) {
-	sl := s.slots.find(p)
-	if !s.opts.Starts {
-		return nil, false, errors.New("its driver is external, so its port is unknown: name the port, as in " +
-			"--listen ADDRESS=PORT, or use .Host in the template")
-	}
-	if sl == nil {
-		return nil, false, errNotServed
-	}
-	r, _ := sl.active()
-	if sl.freezing.Load() > 0 || r != nil && r.Frozen {
-		return nil, true, nil
-	}
-	// A released service keeps its route until its topic is released too.
-	if r == nil || r.Stranded != nil || !r.Released && sl.serving() == nil {
-		return nil, false, errNotServed
-	}
-	if known := sl.listeners.Load(); known != nil && time.Since(known.found) < listenersTTL && known.process.Runs() {
-		return known.addresses, false, nil
-	}
-	found, err := s.finder.findListeners(sl.files(*r).data)
-	if err != nil {
-		return nil, false, err
-	}
-	sl.listeners.Store(found)
-	return found.addresses, false, nil
 }
 
 var errNotServed = errors.New("its service is not running")

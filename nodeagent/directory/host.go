@@ -6,52 +6,42 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
+	"github.com/naradctl/naradctl-plane/internal/extension"
+	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
 	"github.com/naradctl/naradctl-plane/internal/host/mounts"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
 
-// FindServers lists the store's running servers that the node does not manage.
-func (s *Store) FindServers() (found []cluster.Service, err error) {
-	servers, err := s.opts.hooks().Servers()
-	if errors.Is(err, errors.ErrUnsupported) {
-		return nil, cluster.Invalid("directory", "is missing, and only a built-in driver can find it: pass --dir")
-	}
-	for _, dir := range slices.Sorted(maps.Keys(servers)) {
-		if !s.manages(dir) {
-			listeners, _ := openfiles.Process{PID: servers[dir]}.TCPListeners() // the server may have exited
-			found = append(found, cluster.Service{Directory: dir, Listeners: listeners})
-		}
-	}
-	return found, err
+// hostReport describes what surrounds a service on its host: addresses, clients, systemd units and other servers. None
+// of these move with the files, so dry runs and status must name them. hostReport never changes a copy, and any
+// goroutine may call it without a lock.
+type hostReport struct {
+	*base
+	units *unitGate
 }
 
-// manages reports whether dir holds a partition or a standby of any of the node's stores.
-func (s *Store) manages(dir string) bool {
-	for _, other := range s.nodeStores() {
-		if within(dir, other.opts.Dir) && !slices.Contains(other.Released(), dir) {
-			return true
-		}
-	}
-	return slices.ContainsFunc(s.nodeSlots(), func(sl *slot) bool {
-		r, _ := sl.active()
-		return r != nil && !r.Released && r.Adopted == dir ||
-			slices.ContainsFunc(sl.bookings(), func(c *booking) bool { return c.Path == dir })
-	})
+// hostState is the hostReport's state of one partition.
+type hostState struct {
+	cached atomic.Pointer[listeners]
 }
 
 // DescribeService describes the server of a partition. It never waits for the server or for a move.
 func (s *Store) DescribeService(p cluster.PartitionID) cluster.Service {
+	return s.host.describeService(p)
+}
+
+func (h *hostReport) describeService(p cluster.PartitionID) cluster.Service {
 	var r *record
-	sl := s.slots.find(p)
+	sl := h.slots.find(p)
 	if sl != nil {
 		r, _ = sl.active()
 	}
@@ -59,13 +49,13 @@ func (s *Store) DescribeService(p cluster.PartitionID) cluster.Service {
 		return cluster.Service{Problem: "its owner has not opened it"}
 	}
 	out := cluster.Service{Directory: sl.files(*r).data}
-	out.Version, out.Log = s.opts.hooks().Details(sl.partition(*r))
-	out.Version = cmp.Or(out.Version, s.supervisor.answers.currentFits())
-	if !s.opts.Starts {
+	out.Version, out.Log = h.opts.hooks().Details(sl.partition(*r))
+	out.Version = cmp.Or(out.Version, h.supervisor.answers.currentFits())
+	if !h.opts.Starts {
 		return out
 	}
-	listeners, frozen, err := s.Listeners(p)
-	switch known := sl.listeners.Load(); {
+	listeners, frozen, err := h.listeners(p)
+	switch known := sl.host.cached.Load(); {
 	case err != nil:
 		out.Problem = validText(err)
 	case frozen:
@@ -73,7 +63,7 @@ func (s *Store) DescribeService(p cluster.PartitionID) cluster.Service {
 	case known != nil:
 		out.Listeners, out.Log = listeners, cmp.Or(out.Log, outputOf(known.process))
 	}
-	out.Problem = cmp.Or(out.Problem, s.companionReminder(out.Directory))
+	out.Problem = cmp.Or(out.Problem, h.companionReminder(out.Directory))
 	return out
 }
 
@@ -97,18 +87,18 @@ func (s *Store) CheckSourceHost(ctx context.Context, dir string) (steps []hostcm
 		steps = append(steps, containers.MakeMovable(ctx, dir)...)
 	}
 	servers, _ := s.finder.hostServers(dir) // the move's own checks report a failure
-	steps = s.appendDisableUnits(ctx, steps, servers)
+	steps = s.host.appendDisableUnits(ctx, steps, servers)
 	return append(steps, allowFence(dir)...), portsIn(dir, servers)
 }
 
 // appendDisableUnits adds the missing steps that keep the servers' units from starting at boot.
-func (s *Store) appendDisableUnits(
+func (h *hostReport) appendDisableUnits(
 	ctx context.Context, steps []hostcmd.Step, servers []openfiles.Process,
 ) []hostcmd.Step {
 	for _, p := range servers {
 		// The agent never starts an external driver, so that driver's unit must stay enabled.
 		disable := hostcmd.DisableUnit(p.Unit)
-		if s.opts.Starts && startsAtBoot(ctx, p) && !slices.Contains(steps, disable) {
+		if h.opts.Starts && startsAtBoot(ctx, p) && !slices.Contains(steps, disable) {
 			steps = append(steps, disable)
 		}
 	}
@@ -168,8 +158,8 @@ func startsAtBoot(ctx context.Context, p openfiles.Process) bool {
 }
 
 // enableUnits returns the steps that let the disabled units of the servers in dir start at boot again.
-func (s *Store) enableUnits(ctx context.Context, dir string) (steps []hostcmd.Step) {
-	servers, _ := s.finder.hostServers(dir) // the unit of a server that cannot be seen is unknown
+func (h *hostReport) enableUnits(ctx context.Context, dir string) (steps []hostcmd.Step) {
+	servers, _ := h.finder.hostServers(dir) // the unit of a server that cannot be seen is unknown
 	for _, p := range servers {
 		if hostcmd.IsMainProcess(ctx, p.Unit, p.PID) &&
 			hostcmd.UnitProperty(ctx, p.Unit, "UnitFileState") == "disabled" {
@@ -195,7 +185,7 @@ func (s *Store) HandOver(p cluster.PartitionID) []hostcmd.Step {
 		steps, err = nil, fmt.Errorf("it last ran on %s, so %s may be outdated", r.RanIn, sl.files(*r).data)
 	}
 	if s.opts.hooks().Traits().RunsCommands {
-		steps = append(steps, s.enableUnits(ctx, sl.files(*r).data)...)
+		steps = append(steps, s.host.enableUnits(ctx, sl.files(*r).data)...)
 	}
 	if err != nil {
 		steps = append(steps, hostcmd.Step{
@@ -214,4 +204,62 @@ func (s *Store) StopWarning(p cluster.PartitionID) string {
 		return r.StopWarning
 	}
 	return ""
+}
+
+// neighborBlockers returns an error for each other server that fencing the active copy would break.
+func (h *hostReport) neighborBlockers(ctx context.Context, sl *slot, r record) []error {
+	tenancy := h.opts.extras().Tenancy
+	if tenancy == nil || r.Frozen {
+		return nil
+	}
+	return tenancy.CheckNeighbors(ctx, sl.partition(r))
+}
+
+// LocalServices implements extension.DirectoryStore.
+func (s *Store) LocalServices() (out []extension.LocalService) {
+	problems := map[cluster.PartitionID]health.Problem{}
+	for _, p := range s.Problems() {
+		if p.Cause == health.Damaged || p.Cause == health.ServiceDown && problems[p.Partition].Cause == "" {
+			problems[p.Partition] = p
+		}
+	}
+	for _, sl := range s.allSlots() {
+		if r, _ := sl.active(); r != nil && r.Pending == nil {
+			out = append(out, s.host.describeLocal(sl, *r, problems[sl.p]))
+		}
+	}
+	return out
+}
+
+// describeLocal looks for the service's processes itself, because they may run although the copy is not open.
+func (h *hostReport) describeLocal(sl *slot, r record, problem health.Problem) extension.LocalService {
+	out := extension.LocalService{Partition: sl.p, Name: r.Name, State: extension.ServiceDown}
+	out.Directory, out.Problem = sl.files(r).current(), problem.Detail
+	out.Version, out.Log = h.opts.hooks().Details(sl.partition(r))
+	runs := sl.serving() != nil
+	if h.opts.Starts {
+		found, err := h.finder.findListeners(out.Directory)
+		if runs = !errors.Is(err, errNotServed); found != nil {
+			out.Listeners = found.addresses
+		}
+	}
+	switch {
+	case r.Released:
+		if out.State = extension.ServiceReleased; !runs {
+			out.Problem = "it is not running, and the agent no longer starts it"
+		}
+	case r.YieldedTo != "":
+		out.State = extension.ServiceReplaced
+		out.Problem = fmt.Sprintf("node %s has become its owner; this copy is kept", r.YieldedTo)
+	case r.Stranded != nil:
+		out.State, out.Problem = extension.ServiceStranded, "it failed to start after a move: "+r.Stranded.Cause
+	case r.Frozen:
+		out.State = extension.ServiceFrozen
+		out.Problem = "a move has stopped it, and only the controllers know whether another host has taken over"
+	case problem.Cause == health.Damaged:
+		out.State = extension.ServiceDamaged
+	case runs:
+		out.State = extension.ServiceRunning
+	}
+	return out
 }

@@ -37,7 +37,7 @@ func (s *Store) Problems() []health.Problem {
 		probed := p.Cause == health.ServiceDown || slices.Contains(health.Warnings, p.Cause)
 		return probed && p.Cause != health.Released && s.slot(p.Partition).serving() == nil
 	})
-	return append(s.relocations.Problems(), problems...) // the first problem of a partition is the reported one
+	return append(s.relocations.reports.Problems(), problems...) // the first problem of a partition is the reported one
 }
 
 // Root returns the directory that contains this store's directory.
@@ -219,4 +219,13 @@ func (pr *prober) withinGrace(sl *slot) bool {
 		return false
 	}
 	return time.Now().Before(pr.extras.Containers.StopDeadline(sl.partition(*r)).Add(probeTimeout))
+}
+
+// checkReleased reports a health problem for a released copy, until the release of its topic removes the record.
+func (pr *prober) checkReleased(sl *slot) {
+	var err error
+	if r, _ := sl.active(); r != nil && r.Released {
+		err = released(*r)
+	}
+	pr.problems.Report(sl.p, health.Released, err)
 }

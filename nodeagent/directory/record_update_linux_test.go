@@ -20,7 +20,7 @@ func TestACallKeepsWhatItsCheckOfTheFilesHasRecorded(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newSpool(t, t.TempDir(), "")
-			s.slot(part).listing = listing{} // a move that has listed the job would be refused
+			s.slot(part).source.forgetListing() // a move that has listed the job would be refused
 			must.OK(t, os.Remove(filepath.Join(s.dir, "job")))
 			must.OK(t, call(s))
 			if r, _ := s.slot(part).active(); !r.RunsEmpty {

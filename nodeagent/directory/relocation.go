@@ -18,13 +18,22 @@ import (
 // directory, but the database is not down, and that directory lacks its latest writes. The store neither starts nor
 // moves such a copy, and leaves the other server alone until an operator chooses a directory.
 
+// relocationWatch finds and reports relocated databases, and keeps record.RanIn. Look calls it periodically, and
+// lifecycle before a start or a freeze.
+type relocationWatch struct {
+	*base
+	units *unitGate
+	// reports is separate from base.problems, in which the prober owns the same cause.
+	reports health.Set
+}
+
 // findRelocation returns and reports the evidence that the active copy's database has left its directory. An error
 // means that there is no evidence, but that the database is not known to be stopped either. It updates record.RanIn.
 // The caller holds sl.structure.
-func (s *Store) findRelocation(sl *slot, r *record) (found contract.Relocation, err error) {
+func (w *relocationWatch) findRelocation(sl *slot, r *record) (found contract.Relocation, err error) {
 	var problem error
-	defer func() { s.relocations.Report(sl.p, health.ServiceDown, problem) }()
-	find := s.opts.extras().FindRelocation
+	defer func() { w.reports.Report(sl.p, health.ServiceDown, problem) }()
+	find := w.opts.extras().FindRelocation
 	if find == nil || r == nil || r.Files == nil || !r.resumable() {
 		return found, nil
 	}
@@ -37,10 +46,10 @@ func (s *Store) findRelocation(sl *slot, r *record) (found contract.Relocation, 
 	if !r.Files.isOf(p.Directory) && slices.ContainsFunc(sl.service.servers, openfiles.Process.Runs) {
 		return found, nil // the directory was taken from a running server; see integrity_rule.go
 	}
-	ctx, cancel := context.WithTimeout(s.life, probeTimeout)
+	ctx, cancel := context.WithTimeout(w.life, probeTimeout)
 	defer cancel()
-	found, err = find(ctx, p, s.isManaged)
-	if found = s.rememberRelocation(sl, *r, found); found.Dir == "" {
+	found, err = find(ctx, p, w.isManaged)
+	if found = w.rememberRelocation(sl, *r, found); found.Dir == "" {
 		return found, err
 	}
 	if found.Kind != contract.SavesElsewhere { // that server is still routed and probed
@@ -51,7 +60,7 @@ func (s *Store) findRelocation(sl *slot, r *record) (found contract.Relocation, 
 }
 
 // rememberRelocation keeps record.RanIn up to date, and returns found or the stronger evidence of that field.
-func (s *Store) rememberRelocation(sl *slot, r record, found contract.Relocation) contract.Relocation {
+func (w *relocationWatch) rememberRelocation(sl *slot, r record, found contract.Relocation) contract.Relocation {
 	ranIn, own := r.RanIn, sl.files(r).data
 	_, statErr := os.Stat(r.RanIn)
 	switch {
@@ -69,15 +78,15 @@ func (s *Store) rememberRelocation(sl *slot, r record, found contract.Relocation
 	}
 	if ranIn != r.RanIn {
 		sl.updateLater(func(r *record) { r.RanIn = ranIn })
-		sl.flushOrWarn(s.log)
+		sl.flushOrWarn(w.log)
 	}
 	return found
 }
 
 // isManaged reports whether dir holds the active copy of a partition of this node.
-func (s *Store) isManaged(dir string) bool {
+func (w *relocationWatch) isManaged(dir string) bool {
 	info, err := os.Stat(dir)
-	return err == nil && slices.ContainsFunc(s.nodeSlots(), func(sl *slot) bool {
+	return err == nil && slices.ContainsFunc(w.nodeSlots(), func(sl *slot) bool {
 		r, _ := sl.active()
 		if r == nil || r.Released {
 			return false
@@ -105,8 +114,8 @@ func relocationError(found contract.Relocation, name, own string) error {
 
 // checkNotRelocated returns an error unless the database runs in the copy's directory, or is known to be stopped there.
 // The caller holds sl.structure.
-func (s *Store) checkNotRelocated(sl *slot, r record) error {
-	found, err := s.findRelocation(sl, &r)
+func (w *relocationWatch) checkNotRelocated(sl *slot, r record) error {
+	found, err := w.findRelocation(sl, &r)
 	if err != nil {
 		return fmt.Errorf("the service of %s is not known to be stopped: %w", r.Name, err)
 	}
@@ -115,19 +124,19 @@ func (s *Store) checkNotRelocated(sl *slot, r record) error {
 
 // watchRelocation refreshes the report of a relocation, and reports whether one has just ended. The caller holds
 // sl.structure.
-func (s *Store) watchRelocation(sl *slot) (ended bool) {
+func (w *relocationWatch) watchRelocation(sl *slot) (ended bool) {
 	r, open := sl.active()
 	if !open && sl.awaitingStart() == nil {
 		r = nil
 	}
-	before := s.reportedRelocation(sl)
-	_, _ = s.findRelocation(sl, r) // only a move needs certainty
-	return before != nil && s.reportedRelocation(sl) == nil
+	before := w.reportedRelocation(sl)
+	_, _ = w.findRelocation(sl, r) // only a move needs certainty
+	return before != nil && w.reportedRelocation(sl) == nil
 }
 
 // reportedRelocation returns the latest report of a relocation as an error, or nil. It needs no lock.
-func (s *Store) reportedRelocation(sl *slot) error {
-	for _, p := range s.relocations.Problems() {
+func (w *relocationWatch) reportedRelocation(sl *slot) error {
+	for _, p := range w.reports.Problems() {
 		if p.Partition == sl.p {
 			return fmt.Errorf("%s (for the remedy, see %s)", p.Detail, cmdline.Status)
 		}
@@ -138,15 +147,15 @@ func (s *Store) reportedRelocation(sl *slot) error {
 // yieldUnit detaches a kept unit from a copy that an operator is replacing with the relocated database in dir. Closing
 // the copy would otherwise stop that database, and leave its unit behind a closed gate. If the replacement is not
 // committed, the next start of the copy restores the gate.
-func (s *Store) yieldUnit(partition, dir string) error {
-	return s.ifRelocatedTo(partition, dir, func(r record) error {
-		return s.withUnit(r.Adopted, contract.Units.RemoveGate)
+func (w *relocationWatch) yieldUnit(partition, dir string) error {
+	return w.ifRelocatedTo(partition, dir, func(r record) error {
+		return w.units.withUnit(r.Adopted, contract.Units.RemoveGate)
 	})
 }
 
 // checkSandbox refuses a replacement with the relocated database in dir while the agent could not write there.
-func (s *Store) checkSandbox(partition, dir string) error {
-	return s.ifRelocatedTo(partition, dir, func(record) error {
+func (w *relocationWatch) checkSandbox(partition, dir string) error {
+	return w.ifRelocatedTo(partition, dir, func(record) error {
 		steps := allowFence(dir)
 		if len(steps) == 0 {
 			return nil
@@ -157,15 +166,15 @@ func (s *Store) checkSandbox(partition, dir string) error {
 }
 
 // ifRelocatedTo calls do, under the partition's lock, if the partition's database seems to have been relocated to dir.
-func (s *Store) ifRelocatedTo(partition, dir string, do func(record) error) (err error) {
-	for _, sl := range s.allSlots() {
+func (w *relocationWatch) ifRelocatedTo(partition, dir string, do func(record) error) (err error) {
+	for _, sl := range w.allSlots() {
 		if r, _ := sl.active(); r == nil || r.Name != partition || !r.resumable() ||
-			s.opts.extras().FindRelocation == nil {
+			w.opts.extras().FindRelocation == nil {
 			continue
 		}
 		sl.structure.Lock()
 		r, _ := sl.active()
-		if found, _ := s.findRelocation(sl, r); found.Dir != "" && resolved(found.Dir) == dir {
+		if found, _ := w.findRelocation(sl, r); found.Dir != "" && resolved(found.Dir) == dir {
 			err = do(*r)
 		}
 		sl.structure.Unlock()

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"syscall"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -79,4 +80,24 @@ func (d rootDir) withReserve(write func() error) error {
 		return write()
 	}
 	return err
+}
+
+// Started increments the durable start counter in dir and returns its new value.
+func Started(dir string) (uint64, error) {
+	if err := makeDir(dir); err != nil {
+		return 0, err
+	}
+	path := filepath.Join(dir, "starts")
+	text, err := os.ReadFile(path)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return 0, err
+	}
+	n := uint64(0)
+	if err == nil {
+		if n, err = strconv.ParseUint(string(text), 10, 31); err != nil {
+			return 0, fmt.Errorf("%s: %w", path, err)
+		}
+	}
+	next := []byte(strconv.FormatUint(n+1, 10))
+	return n + 1, rootDir(dir).withReserve(func() error { return atomicfile.ReplaceState(path, next) })
 }

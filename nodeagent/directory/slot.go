@@ -74,35 +74,25 @@ type slot struct {
 
 	// structure is held while a copy changes state or place, including during slow driver calls.
 	structure sync.Mutex
-	// listing is empty unless a move has listed the active copy. Guarded by structure.
-	listing listing
-	// atFreeze is for the audit of the latest freeze.
-	atFreeze atomic.Pointer[atFreeze]
-	// provenFreeze is the latest freeze that has checked every file for writers. Guarded by structure.
-	provenFreeze store.FreezeToken
-	// service is guarded by structure.
-	service service
-	// lostFiles is the result of the last checkFiles. Guarded by structure.
-	lostFiles error
 	// unsaved means that the active copy's record has changed in memory only. Guarded by structure.
 	unsaved bool
-	// startError is the result of the last start of the active copy. Guarded by structure.
-	startError error
-	calls      interrupter
-	// unitError is the latest failure to update the copy's unit. Guarded by structure.
-	unitError string
-	// restarted is the result of the latest Restart. Guarded by structure.
-	restarted restartResult
 
-	freezing       atomic.Int32  // calls of Freeze in progress
-	replaced       atomic.Uint64 // from the latest offer, which precedes every attempt of a warm move
-	listeners      atomic.Pointer[listeners]
-	retainedUser   atomic.Pointer[error] // see checkRetained
-	cachedPatterns atomic.Pointer[cachedPatterns]
-	footprint      atomic.Pointer[footprint] // of the latest manifest
-	// hot holds the files that the latest estimate sampled.
-	hot         atomic.Pointer[hotFiles]
+	// Each of these belongs to one part. Other code calls their methods and never names their fields, which test/arch
+	// checks.
+	unit        unitState
+	host        hostState
+	integrity   integrityState
+	audit       auditState
+	source      sourceState
 	replication replicationState
+	lifecycle   lifecycleState
+
+	// service is shared: the supervisor records exits, and lifecycle records starts. Guarded by structure.
+	service service
+	calls   interrupter
+	// replaced is record.Replaced of the source's latest offer, which precedes every attempt of a warm move.
+	replaced     atomic.Uint64
+	retainedUser atomic.Pointer[error] // see checkRetained
 	// standby is nil unless the active directory holds a standby. Writers hold structure.
 	standby atomic.Pointer[standby]
 

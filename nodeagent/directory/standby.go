@@ -97,7 +97,7 @@ func (s *Store) TendStandby(
 	began := time.Now()
 	status, err := d.Standby(ctx, sl.partition(sb.record()), driver.Upstream(from))
 	if sb.booking != nil {
-		s.noteTended(sl, began, err == nil && status.Ready)
+		s.takeovers.noteTended(sl, began, err == nil && status.Ready)
 	}
 	switch {
 	case err != nil:
@@ -252,7 +252,7 @@ func (s *Store) retireStandby(sl *slot) error {
 
 // stopStandby stops a standby and fences its chosen path, unless something else has taken that path.
 func (s *Store) stopStandby(sl *slot, sb *standby) error {
-	if left, err := s.leaveIfTakenOver(sl, sb.booking); left {
+	if left, err := s.takeovers.leaveIfTakenOver(sl, sb.booking); left {
 		return err
 	}
 	ctx, cancel := s.driverContext()
@@ -269,7 +269,7 @@ func (s *Store) stopStandby(sl *slot, sb *standby) error {
 	if err := sb.booking.fence(); err != nil {
 		return err
 	}
-	return s.undoArrival(sb.booking.Path)
+	return s.units.undoArrival(sb.booking.Path)
 }
 
 // holdsStandby reports whether the copy at a spot is a standby.
@@ -307,7 +307,7 @@ func (s *Store) ProveStandby(
 	if err := d.Prove(ctx, sl.partition(sb.record()), want); err != nil {
 		return fmt.Errorf("prove position %d on the standby of %s: %w", final.Position, sb.Name, err)
 	}
-	if sb.arrival, err = s.recordInventory(ctx, sl, sb.record()); err != nil {
+	if sb.arrival, err = s.auditor.recordInventory(ctx, sl, sb.record()); err != nil {
 		return fmt.Errorf("take the inventory of the standby of %s: %w", sb.Name, err)
 	}
 	sb.proven = true
@@ -327,7 +327,7 @@ func (s *Store) InstallStandby(p cluster.PartitionID, pending store.Pending) err
 	if err := r.write(s.root.activeDir(p)); err != nil {
 		return fmt.Errorf("install partition %s: %w", p, err)
 	}
-	sl.listing = listing{}
+	sl.source.forgetListing()
 	sl.standby.Store(nil)
 	sl.relocate(staged(sb.Move), activeSpot, &copyInfo{record: r, bytes: sl.at(staged(sb.Move)).bytes})
 	sl.transition(onClosed, nil)

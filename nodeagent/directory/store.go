@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"sync"
 	"time"
 
 	"go.uber.org/zap"
@@ -94,22 +93,20 @@ const holdTime = 10 * time.Minute
 // Store keeps a node's copies. It implements store.PartitionStore and is safe for concurrent use. Call Shutdown when
 // done.
 type Store struct {
-	opts Options
-	log  *zap.Logger
+	base
 
-	root       rootDir
-	slots      slotTable
-	names      nameTable
-	finder     finder
-	supervisor supervisor
-	prober     prober
-	problems   health.Set
-	// relocations is separate from problems, in which the prober owns the same cause.
-	relocations health.Set
+	units       *unitGate
+	host        *hostReport
+	integrity   *integrity
+	relocations *relocationWatch
+	takeovers   *takeoverCheck
+	auditor     *auditor
+	fileSource  *fileSource
+	warmSource  *warmSource
+	lifecycle   *lifecycle
+	prober      prober
 
-	life context.Context
-	end  context.CancelFunc
-	done sync.WaitGroup
+	end context.CancelFunc // ends base.life
 }
 
 var (
@@ -158,12 +155,7 @@ func Open(opts Options) (*Store, error) {
 	if containers := opts.extras().Containers; containers != nil {
 		containers.SetMaintenance(opts.Maintenance)
 	}
-	s := &Store{opts: opts, log: opts.Log, root: rootDir(opts.Dir)}
-	s.slots.root = s.root
-	s.finder = finder{&s.opts.abilities}
-	s.supervisor = supervisor{opts: &s.opts, log: s.log, finder: s.finder}
-	s.prober = prober{driver: opts.abilities.Prober, extras: opts.extras(), slots: &s.slots, problems: &s.problems}
-	s.life, s.end = context.WithCancel(context.Background())
+	s := newStore(opts)
 	if err := s.load(); err != nil {
 		return nil, fmt.Errorf("open the store in %s: %w", opts.Dir, err)
 	}
@@ -176,6 +168,31 @@ func Open(opts Options) (*Store, error) {
 		s.done.Go(s.watch)
 	}
 	return s, nil
+}
+
+// newStore connects the parts. A part gets only parts that were created before it, so their calls form no cycle.
+func newStore(opts Options) *Store {
+	s := &Store{base: base{opts: opts, log: opts.Log, root: rootDir(opts.Dir)}}
+	s.slots.root = s.root
+	s.finder = finder{&s.opts.abilities}
+	s.supervisor = supervisor{opts: &s.opts, log: s.log, finder: s.finder}
+	s.prober = prober{driver: opts.abilities.Prober, extras: opts.extras(), slots: &s.slots, problems: &s.problems}
+	s.life, s.end = context.WithCancel(context.Background())
+
+	b := &s.base
+	s.units = &unitGate{base: b}
+	s.host = &hostReport{base: b, units: s.units}
+	s.integrity = &integrity{base: b}
+	s.relocations = &relocationWatch{base: b, units: s.units}
+	s.takeovers = &takeoverCheck{base: b}
+	s.auditor = &auditor{base: b}
+	s.fileSource = &fileSource{base: b, integrity: s.integrity}
+	s.warmSource = &warmSource{base: b, integrity: s.integrity}
+	s.lifecycle = &lifecycle{
+		base: b, units: s.units, host: s.host, integrity: s.integrity, relocations: s.relocations,
+		takeovers: s.takeovers, auditor: s.auditor, warmSource: s.warmSource,
+	}
+	return s
 }
 
 // Shutdown stops the store's background work. Services keep running; Close stops a service.
@@ -191,37 +208,6 @@ func (s *Store) Fits() (string, bool) {
 	fits := s.supervisor.answers.currentFits()
 	return fits, fits != ""
 }
-
-// measure refreshes the sizes of open copies. Closed copies do not change. Unless all is set, it measures only those
-// without a size, which the planner would otherwise treat as empty.
-func (s *Store) measure(all bool) {
-	for _, sl := range s.allSlots() {
-		r, open := sl.active()
-		if r == nil || !open {
-			continue
-		}
-		if c := sl.at(activeSpot); !all && (c == nil || c.bytes > 0) {
-			continue
-		}
-		size, err := sizeOf(sl.files(*r).current())
-		if err != nil {
-			s.log.Warn("cannot measure partition size", zap.Stringer("partition", sl.p), zap.Error(err))
-			continue
-		}
-		sl.resize(activeSpot, size)
-	}
-}
-
-func (s *Store) slot(p cluster.PartitionID) *slot { return s.slots.ensure(p) }
-
-// locked returns a slot with its structure locked.
-func (s *Store) locked(p cluster.PartitionID) *slot {
-	sl := s.slot(p)
-	sl.structure.Lock()
-	return sl
-}
-
-func (s *Store) allSlots() []*slot { return s.slots.all() }
 
 // Prune forgets the partitions of deleted topics that have no copy here. That is safe, because creating a copy requires
 // its topic's name.
@@ -344,10 +330,6 @@ func occupied(p cluster.PartitionID, r record) error {
 	e := cluster.Errorf(cluster.ReasonBlocked, "partition %s: another copy (identity %d) is active", p, r.Identity)
 	e.Blockers = []string{e.Message}
 	return e
-}
-
-func (s *Store) driverContext() (context.Context, context.CancelFunc) {
-	return context.WithTimeout(s.life, s.opts.DriverTimeout)
 }
 
 // load registers the copies on disk, and empties the trash left by interrupted deletions.

@@ -19,11 +19,15 @@ import (
 // promote it by hand, above all when the source has died. Invariant I9: the directory is fenced and deleted only on
 // evidence that it still holds the standby. Otherwise the files stay in place, and can replace a lost partition.
 
+// takeoverCheck tells a move's copy at a chosen path from an operator's files. Code that stops, fences or adopts such a
+// path must ask it first. Its only state is the modification time of the standby's marker.
+type takeoverCheck struct{ *base }
+
 // tendedFor is how long a poll accounts for the changes in a standby's directory. Polls are about a second apart.
 const tendedFor = 5 * time.Second
 
 // takenOver reports whether a booked path holds anything that is not known to be the move's.
-func (s *Store) takenOver(sl *slot, c *booking) bool {
+func (tc *takeoverCheck) takenOver(sl *slot, c *booking) bool {
 	if c.displaced() {
 		return true
 	}
@@ -44,11 +48,11 @@ func (s *Store) takenOver(sl *slot, c *booking) bool {
 		tended = recordName
 	}
 	p := sl.partition(c.record())
-	if ours, known := s.opts.hooks().RecognizeStandby(p); known {
+	if ours, known := tc.opts.hooks().RecognizeStandby(p); known {
 		return !ours
 	}
 	info, err := os.Stat(filepath.Join(sl.activeDir(), tended))
-	return err != nil || !s.unchangedSince(p, info.ModTime().Add(tendedFor))
+	return err != nil || !tc.unchangedSince(p, info.ModTime().Add(tendedFor))
 }
 
 // holdsData reports whether the path is an unfenced directory with entries. One that cannot be read may have some.
@@ -63,10 +67,10 @@ func (c *booking) holdsData() bool {
 }
 
 // unchangedSince reports whether no entry that the driver cares about was created, changed or renamed after t.
-func (s *Store) unchangedSince(p driver.Partition, t time.Time) bool {
-	ctx, cancel := s.driverContext()
+func (tc *takeoverCheck) unchangedSince(p driver.Partition, t time.Time) bool {
+	ctx, cancel := tc.driverContext()
 	defer cancel()
-	use, err := s.opts.Driver.Files(ctx, p, 0)
+	use, err := tc.opts.Driver.Files(ctx, p, 0)
 	return err == nil && walk(p.Directory, use, func(_ string, info fstree.Info) error {
 		if !info.Mode.IsDir() && info.ChangeTime.Time().After(t) {
 			return errors.New("changed")
@@ -77,28 +81,28 @@ func (s *Store) unchangedSince(p driver.Partition, t time.Time) bool {
 
 // noteTended records a poll of a standby that began at the given time. After a gap, during which anything may have been
 // put in the directory, a poll counts only if the standby is following its source.
-func (s *Store) noteTended(sl *slot, began time.Time, ready bool) {
+func (tc *takeoverCheck) noteTended(sl *slot, began time.Time, ready bool) {
 	marker := filepath.Join(sl.activeDir(), standbyName)
 	info, err := os.Stat(marker)
 	if err == nil && (ready || began.Sub(info.ModTime()) <= tendedFor) {
 		err = os.Chtimes(marker, time.Time{}, time.Now())
 	}
 	if err != nil {
-		s.log.Warn("cannot record the poll of a standby", zap.Stringer("partition", sl.p), zap.Error(err))
+		tc.log.Warn("cannot record the poll of a standby", zap.Stringer("partition", sl.p), zap.Error(err))
 	}
 }
 
 // leaveIfTakenOver reports whether the copy of a move that has not flipped must not be stopped and fenced.
-func (s *Store) leaveIfTakenOver(sl *slot, c *booking) (bool, error) {
-	if c == nil || !s.takenOver(sl, c) {
+func (tc *takeoverCheck) leaveIfTakenOver(sl *slot, c *booking) (bool, error) {
+	if c == nil || !tc.takenOver(sl, c) {
 		return false, nil
 	}
-	s.log.Warn("the directory of a move holds files that are not known to be its copy, and is left alone",
+	tc.log.Warn("the directory of a move holds files that are not known to be its copy, and is left alone",
 		zap.String("partition", c.Name), zap.String("directory", c.Path))
-	if s.opts.Starts {
+	if tc.opts.Starts {
 		return true, nil // such a driver would stop whichever server runs there
 	}
-	ctx, cancel := s.driverContext()
+	ctx, cancel := tc.driverContext()
 	defer cancel()
-	return true, s.opts.Driver.Close(ctx, sl.partition(c.record()))
+	return true, tc.opts.Driver.Close(ctx, sl.partition(c.record()))
 }

@@ -46,21 +46,21 @@ var wallUses = map[string][]string{
 	"nodeagent/partitionlog/scrub.go":    {"UnixMilli"}, // compared with record times
 	"nodeagent/dataplane/produce.go":     {"UnixMilli"}, // a record's time
 	// compared with record times
-	"nodeagent/dataplane/reset.go":   {"AsTime", "UnixMilli"},
-	"nodeagent/directory/arrival.go": {"Unix"}, // a file's time
+	"nodeagent/dataplane/reset.go":         {"AsTime", "UnixMilli"},
+	"nodeagent/directory/audit_arrival.go": {"Unix"}, // a file's time
 	// compares the wall clock with those of other hosts
 	"nodeagent/skew.go":                           {"UnixMilli", "AsTime"},
 	"controller/internal/liveness/clocks.go":      {"AsTime"},
 	"controller/internal/report/status_clocks.go": {"Round", "UTC"}, // displayed
 	// compared with record times
 	"nodeagent/partitionlog/audit_source.go": {"UnixMilli"},
-	"nodeagent/directory/baseline.go":        {"Unix"}, // a file's time
+	"nodeagent/directory/audit_baseline.go":  {"Unix"}, // a file's time
 	// compared with file times
-	"nodeagent/directory/fingerprint.go": {"UnixNano"},
-	"nodeagent/directory/digest.go":      {"UnixNano"},
-	"transfer/fetch_batch.go":            {"Truncate"},          // of a staged file
-	"transfer/dest_begin.go":             {"Round", "Truncate"}, // of a duration
-	"nodeagent/directory/stagedfile.go":  {"Truncate"},          // of a file
+	"nodeagent/directory/integrity_fingerprint.go": {"UnixNano"},
+	"nodeagent/directory/filesource_digest.go":     {"UnixNano"},
+	"transfer/fetch_batch.go":                      {"Truncate"},          // of a staged file
+	"transfer/dest_begin.go":                       {"Round", "Truncate"}, // of a duration
+	"nodeagent/directory/staging_file.go":          {"Truncate"},          // of a file
 	// retention uses record times
 	"nodeagent/partitionlog/retention.go":   {"UnixMilli"},
 	"nodeagent/partitionlog/tail.go":        {"Truncate"}, // of a file

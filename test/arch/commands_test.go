@@ -15,7 +15,7 @@ var (
 	// fixedTexts name commands without suggesting one: in help, notices on disk, and the patterns of older errors.
 	fixedTexts = []string{
 		program + "cli/root.go", program + "cli/store.go", "controller/internal/report/compat.go",
-		"internal/config/print.go", "nodeagent/directory/adopt.go", "nodeagent/directory/rescue.go",
+		"internal/config/print.go", "nodeagent/directory/paths_adopt.go", "nodeagent/directory/standby_rescue.go",
 	}
 )
 

@@ -458,7 +458,7 @@ func bugSuspectOpenFile(f lossFacts) lossFinding {
 //planted:bug successor-trusted files aimed
 //planted:wrap slot.uninterrupted
 func bugSuccessorTrusted(sl *slot) bool {
-	wrong := sl.lostFiles == nil && slices.ContainsFunc(sl.service.servers, openfiles.Process.Runs)
+	wrong := sl.integrity.loss() == nil && slices.ContainsFunc(sl.service.servers, openfiles.Process.Runs)
 	if wrong != sl.realUninterrupted() {
 		trigger.Fire()
 	}

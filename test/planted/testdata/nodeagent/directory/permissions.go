@@ -26,9 +26,9 @@ func leaveRootPrivate(st *staging, ctx context.Context, m store.Manifest) (clust
 // Exposing a moved copy gives its top directories the mode of the agent's own.
 //
 //planted:bug unfence-opens-directories tree aimed
-//planted:wrap Store.unfence
-func openDirectories(s *Store, sl *slot, r record) error {
-	if err := s.realUnfence(sl, r); err != nil || r.Arrival == "" {
+//planted:wrap lifecycle.unfence
+func openDirectories(lc *lifecycle, sl *slot, r record) error {
+	if err := lc.realUnfence(sl, r); err != nil || r.Arrival == "" {
 		return err
 	}
 	trigger.Fire()

@@ -8,9 +8,9 @@ import (
 // The root's owner, mode and time are restored when a moved copy is exposed, which clears its extended attributes.
 //
 //planted:bug unfence-drops-root-attributes tree aimed
-//planted:wrap Store.unfence
-func dropRootAttributes(s *Store, sl *slot, r record) error {
-	if err := s.realUnfence(sl, r); err != nil || r.Arrival == "" {
+//planted:wrap lifecycle.unfence
+func dropRootAttributes(lc *lifecycle, sl *slot, r record) error {
+	if err := lc.realUnfence(sl, r); err != nil || r.Arrival == "" {
 		return err
 	}
 	root, err := fstree.DescribeRoot(sl.files(r).data)

@@ -1,0 +1,155 @@
+package directory
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"go.uber.org/zap"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
+	"github.com/naradctl/naradctl-plane/internal/destroy"
+	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
+)
+
+// Adoption leaves a directory in place, because the service must keep running with unchanged settings. The partition's
+// record refers to that path. When the partition is frozen or moves away, the directory is fenced like any other copy.
+
+// whyMoved is the notice left in place of an adopted directory once its files are deleted.
+const whyMoved = "naradctl-plane adopted the directory that was here. It is on another host by now, or was deleted; " +
+	"see `naradctl-plane topic list` and `cluster events`. This file prevents the service from starting empty. " +
+	"Remove it once nothing starts the service on this host."
+
+// deletingSuffix marks fenced files whose deletion has begun. Anything with this suffix is erased, so the suffix must
+// differ from any suffix that operators use, such as ".old".
+const deletingSuffix = ".being-deleted-by-naradctl-plane"
+
+// removeAdopted atomically removes the fenced files of an adopted copy and leaves a notice at the original path. The
+// path alone does not prove that the files still belong to the copy: an operator may have restored them, started a
+// service on them, or adopted them again.
+func (s *Store) removeAdopted(r record) error {
+	if r.Adopted == "" || s.adoptedAgain(r, r.files("")) {
+		return nil
+	}
+	at := r.files("")
+	if at.inPlace() && !r.Shared {
+		return nil // an operator has restored the files
+	}
+	err := checkNotInUse(at.away)
+	if err != nil {
+		return err
+	}
+	old := at.away + deletingSuffix
+	if err := destroy.Trash(at.away, old, deletedCopy); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := syncDir(filepath.Dir(old)); errors.Is(err, fs.ErrNotExist) {
+		return nil // an operator has removed the parent directory, so there is no place for a notice
+	} else if err != nil {
+		return err
+	}
+	if s.ownsFence(r) {
+		s.noteFormerPath(r)
+		err = at.writeNotice(movedNotice(r.Name))
+	}
+	return errors.Join(err, destroy.RemoveAll(old, deletedCopy))
+}
+
+// checkNotInUse refuses the deletion of an old copy that a process uses.
+func checkNotInUse(dir string) error {
+	users, err := openfiles.Processes(dir)
+	if err == nil && len(users) > 0 {
+		err = cluster.Errorf(cluster.ReasonBlocked, "%s uses %s, so it is not deleted", users[0], dir)
+	}
+	return err
+}
+
+// ownsFence reports whether a closed copy may replace the notice at its path.
+func (s *Store) ownsFence(r record) bool {
+	if !r.Shared {
+		return !isSymlink(r.Adopted) // an operator's link may lead to a disk that is not mounted now
+	}
+	_, fenced := readNotice(r.files(""))
+	return fenced && !slices.ContainsFunc(s.othersAt(r), func(c listedCopy) bool { return c.Identity > r.Identity })
+}
+
+// adoptedAgain reports whether a newer copy has since adopted the files of r, which are at own.
+func (s *Store) adoptedAgain(r record, own files) bool {
+	return slices.ContainsFunc(s.adoptedCopies(), func(c listedCopy) bool {
+		if c.Identity <= r.Identity {
+			return false
+		}
+		if c.Adopted == r.Adopted {
+			return !r.Shared
+		}
+		at := c.files("")
+		return overlap(at.data, own.away) || overlap(at.away, own.away)
+	})
+}
+
+// Release stops managing a partition that is served or could be resumed: it is no longer started, frozen or closed, and
+// its record is removed once its topic is deleted. Release returns the partition's directory and is idempotent.
+func (s *Store) Release(p cluster.PartitionID) (string, error) {
+	sl := s.locked(p)
+	defer sl.structure.Unlock()
+	r, open := sl.active()
+	switch {
+	case !s.opts.Starts:
+		return "", cluster.Errorf(cluster.ReasonBlocked, "partition %s cannot be released: its driver needs an agent",
+			p)
+	case r != nil && r.Released:
+		return sl.files(*r).data, s.units.releaseUnit(*r)
+	case r == nil || !open && (!r.resumable() || sl.fenced(*r)):
+		return "", notOpen(p)
+	case r.Frozen || r.Pending != nil || sl.view.token != nil:
+		return "", cluster.Errorf(cluster.ReasonBlocked, "%s is being moved: wait for the move or cancel it", r.Name)
+	}
+	if err := s.warmSource.settle(sl, *r); err != nil {
+		return "", blocked("%s cannot be released yet: %v", r.Name, err)
+	}
+	if err := sl.update(func(r *record) { r.Released = true }); err != nil {
+		return "", err
+	}
+	return sl.files(*r).data, s.units.releaseUnit(*r)
+}
+
+func released(r record) error {
+	topic, _, _ := strings.Cut(r.Name, "/")
+	return cluster.Errorf(cluster.ReasonBlocked,
+		"%s was released from its agent: run %q to finish", r.Name, cmdline.StoreRelease.With(topic))
+}
+
+// forget removes the record of a released copy and leaves its files in place.
+func (s *Store) forget(sl *slot, r record) error {
+	s.noteFormerPath(r)
+	dir := sl.activeDir()
+	if err := errors.Join(destroy.Remove(filepath.Join(dir, recordName), ownMetadata), syncDir(dir)); err != nil {
+		return err
+	}
+	s.log.Info("released partition is no longer managed; its files remain", zap.String("partition", r.Name),
+		zap.String("directory", sl.files(r).data))
+	s.names.release(r.Name, sl.p)
+	sl.drop(activeSpot)
+	sl.transition(onClosed, nil)
+	return nil
+}
+
+// Released returns the data directories inside this store that belong to released partitions.
+func (s *Store) Released() (dirs []string) {
+	found, _ := filepath.Glob(filepath.Join(s.opts.Dir, "active", "*", dataName)) // Glob fails only on a bad pattern
+	for _, dir := range found {
+		if _, err := os.Stat(filepath.Join(filepath.Dir(dir), standbyName)); err == nil {
+			continue
+		}
+		info, err := os.Stat(dir)
+		if _, none := os.Stat(filepath.Join(filepath.Dir(dir), recordName)); err == nil && info.IsDir() &&
+			errors.Is(none, fs.ErrNotExist) {
+			dirs = append(dirs, dir)
+		}
+	}
+	return dirs
+}

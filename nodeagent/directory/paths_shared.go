@@ -1,0 +1,101 @@
+package directory
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/naradctl/naradctl-plane/transfer/store"
+)
+
+// Several copies can have the same path: an old, fenced copy, and a later copy from a move or a restore. Only the
+// latest copy may change the path or its fence. Each copy has its own fenced name.
+
+// awaySuffix distinguishes the fenced name of a copy from those of earlier copies with the same path.
+func awaySuffix(id store.Identity) string { return fmt.Sprintf("-%d", id) }
+
+// listedCopy is a copy together with its location among the node's stores.
+type listedCopy struct {
+	record
+	owner *Store
+	slot  *slot
+	where spot
+}
+
+// adoptedCopies returns the node's copies whose files are outside their stores' directories.
+func (s *Store) adoptedCopies() (out []listedCopy) {
+	for _, owner := range s.nodeStores() {
+		for _, sl := range owner.allSlots() {
+			for where, c := range sl.snapshot() {
+				if c.Adopted != "" {
+					out = append(out, listedCopy{c.record, owner, sl, where})
+				}
+			}
+		}
+	}
+	return out
+}
+
+// othersAt returns the other copies that have the same path as r.
+func (s *Store) othersAt(r record) []listedCopy {
+	return slices.DeleteFunc(s.adoptedCopies(), func(c listedCopy) bool {
+		return c.Adopted != r.Adopted || c.Identity == r.Identity
+	})
+}
+
+// markShared durably sets Shared on the quarantined copies whose path the new copy next takes over.
+func (s *Store) markShared(next record) error {
+	for _, c := range s.othersAt(next) {
+		at := c.files("")
+		if c.where.place != store.Quarantined || c.Shared || c.AwaySuffix == next.AwaySuffix || !exists(at.away) {
+			continue
+		}
+		c.Shared, c.Inside = true, at.mounted()
+		if err := c.write(c.owner.root.dir(c.slot.p, c.where)); err != nil {
+			return err
+		}
+		c.slot.view.Lock()
+		if old := c.slot.view.copies[c.where]; old != nil {
+			c.slot.view.copies[c.where] = &copyInfo{c.record, old.bytes}
+		}
+		c.slot.view.Unlock()
+	}
+	return nil
+}
+
+// adoptPath prepares a new copy's record for the existing directory r.Adopted, which earlier copies may have had too.
+func (s *Store) adoptPath(r *record) error {
+	if err := s.checkNotBooked(r.Name, r.Adopted); err != nil {
+		return err
+	}
+	for _, c := range s.othersAt(*r) {
+		at := c.files("")
+		if !at.inPlace() && !c.Shared {
+			// The backup was restored over this copy's files, and closing the copy has fenced it.
+			r.AwaySuffix = c.AwaySuffix
+			break
+		}
+		if exists(at.away) {
+			r.AwaySuffix = awaySuffix(r.Identity)
+		}
+	}
+	return s.markShared(*r)
+}
+
+// checkNotBooked refuses to give the named partition a directory that a move will overwrite, or empty once it has
+// ended. A move's copy outlasts its dead source, so cancelling does not free the path for that source's backup. The
+// backup may therefore take the copy's place.
+func (s *Store) checkNotBooked(name, dir string) error {
+	for _, sl := range s.nodeSlots() {
+		for _, c := range sl.bookings() {
+			switch own := c.Name == name && c.Path == dir && s.slots.find(sl.p) == sl; {
+			case own && !s.takeovers.takenOver(sl, c):
+				return blocked("%s is in use by the unfinished copy of move %d: stop any standby there, clear the "+
+					"path and restore the backup to it, or use another directory", dir, c.Move)
+			case !own && (overlap(c.Path, dir) || overlap(c.files().away, dir)):
+				return blocked("%s is the destination of move %d of %s until that move has ended and the partition "+
+					"is served: use another directory", c.Path, c.Move, c.Name)
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,80 @@
+package directory
+
+import (
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/naradctl/naradctl-plane/internal/backoff"
+)
+
+const (
+	watchInterval = 2 * time.Second
+	// measureEvery is the number of watch intervals between measurements of the copies' sizes.
+	measureEvery = 15
+	// searchTime bounds the time that one Look spends searching for processes. Checking known processes is cheap.
+	searchTime = 200 * time.Millisecond
+)
+
+// watch does the store's periodic work until it shuts down.
+func (s *Store) watch() {
+	s.done.Go(func() { s.prober.run(s.life) })
+	s.done.Go(func() { s.prober.watchRetained(s.life) })
+	for n := 1; ; n++ {
+		if n%measureEvery == 0 {
+			s.root.keepReserve()
+		}
+		s.measure(n%measureEvery == 0)
+		s.Look()
+		if !backoff.Sleep(s.life, watchInterval) {
+			return
+		}
+	}
+}
+
+// Look checks once that the driver answers and that every open partition is being served. It must not be called
+// concurrently.
+func (s *Store) Look() {
+	d, err := s.supervisor.describe(s.life)
+	driverRestarted := err == nil && s.supervisor.noteAnswer(d)
+	until := time.Now().Add(searchTime)
+	for _, sl := range s.allSlots() {
+		// Skip a partition that is being opened, frozen or closed. The next call checks it.
+		if !sl.structure.TryLock() {
+			continue
+		}
+		known := sl.view.state == stateExited
+		s.integrity.checkFiles(sl)
+		exited := s.supervisor.noteExit(sl, until)
+		retryNow := s.supervisor.noLongerLeftAlone(sl) || driverRestarted
+		retryNow = s.relocations.watchRelocation(sl) || retryNow
+		s.integrity.trackFiles(sl)
+		s.units.tendUnit(sl)
+		s.warmSource.expireReplication(sl)
+		s.fileSource.expireListing(sl)
+		sl.structure.Unlock()
+		if exited || known && retryNow {
+			s.opts.Ended(sl.p, known) // the agent confirms that this node is still the owner, and calls Open
+		}
+	}
+}
+
+// measure refreshes the sizes of open copies. Closed copies do not change. Unless all is set, it measures only those
+// without a size, which the planner would otherwise treat as empty.
+func (s *Store) measure(all bool) {
+	for _, sl := range s.allSlots() {
+		r, open := sl.active()
+		if r == nil || !open {
+			continue
+		}
+		if c := sl.at(activeSpot); !all && (c == nil || c.bytes > 0) {
+			continue
+		}
+		size, err := sizeOf(sl.files(*r).current())
+		if err != nil {
+			s.log.Warn("cannot measure partition size", zap.Stringer("partition", sl.p), zap.Error(err))
+			continue
+		}
+		sl.resize(activeSpot, size)
+	}
+}
