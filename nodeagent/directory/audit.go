@@ -77,7 +77,7 @@ func (s *Store) AuditCopy(
 	if kind == arrivedStandby {
 		err = s.auditor.auditStandby(ctx, p.Topic, frozen, parts[inventoryName], &found)
 	} else if err = s.auditor.markAudit(p, id, move, frozen.Directory); err == nil {
-		err = s.auditor.auditFiles(ctx, s.slot(p), id, frozen.Directory, parts, &found)
+		err = s.auditor.auditFiles(ctx, s.stateOf(p), id, frozen.Directory, parts, &found)
 	}
 	if err != nil {
 		return nil, err
@@ -92,7 +92,7 @@ func (s *Store) AuditCopy(
 // fencedCopy returns the name of a copy on which nothing can run, and where its files are. It waits for a rename or
 // deletion in progress.
 func (a *auditor) fencedCopy(p cluster.PartitionID, id store.Identity) (driver.Partition, error) {
-	defer a.locked(p).structure.Unlock()
+	defer a.locked(p).opMu.Unlock()
 	r, dir, err := a.locate(p, id)
 	if err != nil {
 		return driver.Partition{}, err
@@ -140,13 +140,13 @@ type atFreeze struct {
 }
 
 // noteFreeze describes the active copy for its audit, just before a freeze fences it.
-func (a *auditor) noteFreeze(sl *slot, r record, files driver.Files) {
-	sl.audit.atFreeze.Store(&atFreeze{r.Identity, slices.Clone(files.Omitted), treeaudit.Access(sl.files(r).current())})
+func (a *auditor) noteFreeze(ps *partitionState, r record, files driver.Files) {
+	ps.audit.atFreeze.Store(&atFreeze{r.Identity, slices.Clone(files.Omitted), treeaudit.Access(ps.files(r).current())})
 }
 
-// auditFiles reads the frozen tree in dir and compares it with the destination's reading.
+// auditFiles reads the frozen tree in dir and compares it with the destination's auditListing.
 func (a *auditor) auditFiles(
-	ctx context.Context, sl *slot, id store.Identity, dir string, parts map[string][]byte, found *mismatches,
+	ctx context.Context, ps *partitionState, id store.Identity, dir string, parts map[string][]byte, found *mismatches,
 ) error {
 	arrived, err := decodeArrivedTree(parts[treeName], parts[changesName])
 	if err != nil {
@@ -163,7 +163,7 @@ func (a *auditor) auditFiles(
 		return err
 	}
 	omitted := treeaudit.Matching(arrived.Scope.Omitted) // after a restart, only the manifest has the patterns
-	if own := sl.audit.atFreeze.Load(); own != nil && own.identity == id {
+	if own := ps.audit.atFreeze.Load(); own != nil && own.identity == id {
 		omitted = treeaudit.Matching(own.omitted)
 		if accessChanged(dir, own.access) {
 			found.add(".", "has changed on the source, where it had "+own.access)
@@ -205,23 +205,23 @@ func (a *auditor) auditFiles(
 	for _, path := range arrived.Scope.Changed {
 		found.add(string(path), "was changed on the destination before the service started")
 	}
-	return a.auditDatabase(ctx, sl, id, contract.FrozenFiles{Dir: dir, Omitted: leftOut, Report: arrived.Scope.Report},
+	return a.auditDatabase(ctx, ps, id, contract.FrozenFiles{Dir: dir, Omitted: leftOut, Report: arrived.Scope.Report},
 		found)
 }
 
 // auditDatabase checks what a built-in database has left out, and what its server has found on the destination.
 func (a *auditor) auditDatabase(
-	ctx context.Context, sl *slot, id store.Identity, files contract.FrozenFiles, found *mismatches,
+	ctx context.Context, ps *partitionState, id store.Identity, files contract.FrozenFiles, found *mismatches,
 ) error {
 	audit := a.opts.extras().FileAudit
 	if audit == nil {
 		return nil
 	}
-	r, _, err := a.locate(sl.p, id)
+	r, _, err := a.locate(ps.p, id)
 	if err != nil {
 		return err
 	}
-	files.Home = sl.partition(r).Directory
+	files.Home = ps.partition(r).Directory
 	differences, err := audit.Compare(ctx, files)
 	for _, d := range differences {
 		found.add(d.Item, d.Detail)

@@ -27,8 +27,8 @@ import (
 
 // This file is the destination's side of an audit. An arrival describes a copy as a move installed it. The format is
 // the arrival's kind, a newline, and a gzip stream of the kind's files, each preceded by its length as a big-endian
-// uint64. The kind's files, or the reading that yields them, stay next to the copy's record for as long as the copy
-// exists.
+// uint64. The kind's files, or the auditListing that yields them, stay next to the copy's record for as long as the
+// copy exists.
 
 // arrivalKind names the format of an arrival. A new format needs a new kind.
 type arrivalKind string
@@ -36,7 +36,7 @@ type arrivalKind string
 const (
 	// arrivedFiles is the arrival of a file move. In a record, it means that release 0.4 has stored its files.
 	arrivedFiles arrivalKind = "files/1"
-	// arrivedRead appears only in a record, whose reading is sent as arrivedFiles.
+	// arrivedRead appears only in a record, whose auditListing is sent as arrivedFiles.
 	arrivedRead arrivalKind = "reading/1"
 	// arrivedStandby is the result of a warm move whose driver took an inventory.
 	arrivedStandby arrivalKind = "inventory/1"
@@ -58,19 +58,19 @@ func notAuditable(reason string) error { return fmt.Errorf("%w: %s", store.ErrNo
 const noInventory = "the store's driver has no inventory"
 
 // recordInventory durably stores the inventory of a proven standby. Its name becomes durable with the copy's record.
-func (a *auditor) recordInventory(ctx context.Context, sl *slot, r record) (arrivalKind, error) {
+func (a *auditor) recordInventory(ctx context.Context, ps *partitionState, r record) (arrivalKind, error) {
 	d := a.opts.abilities.Auditor
 	if d == nil {
 		return arrivedUnlisted, nil
 	}
-	inventory, err := d.Inventory(ctx, sl.partition(r))
+	inventory, err := d.Inventory(ctx, ps.partition(r))
 	if errors.Is(err, errors.ErrUnsupported) {
 		return arrivedUnlisted, nil
 	}
 	if err != nil {
 		return "", err
 	}
-	path := filepath.Join(sl.activeDir(), inventoryName)
+	path := filepath.Join(ps.activeDir(), inventoryName)
 	f, err := destroy.Create(path, 0o600, destroy.Scratch("the inventory of a standby"))
 	if err != nil {
 		return "", err
@@ -94,7 +94,7 @@ func (s *Store) Arrival(ctx context.Context, p cluster.PartitionID, move cluster
 	kind := r.Arrival
 	if kind == arrivedRead {
 		kind = arrivedFiles
-		parts, err = describeReading(path)
+		parts, err = describeAuditListing(path)
 	} else {
 		parts, err = storedParts(path, kind)
 	}
@@ -144,22 +144,22 @@ func readParts(dir string, names ...string) (_ map[string][]byte, err error) {
 	return parts, nil
 }
 
-// describeReading returns the parts of an arrival for the reading in dir. The source's listing contributes only what
-// this host cannot show: see treeaudit.Namer.Name and withoutMountPoint.
-func describeReading(dir string) (map[string]arrivalPart, error) {
+// describeAuditListing returns the parts of an arrival for the auditListing in dir. The source's listing contributes
+// only what this host cannot show: see treeaudit.Namer.Name and withoutMountPoint.
+func describeAuditListing(dir string) (map[string]arrivalPart, error) {
 	parts, err := readParts(dir, treeName, changesName, changedName, reportName)
 	if err != nil {
 		return nil, err
 	}
 	listing, err := decodeArrivedTree(parts[treeName], parts[changesName])
-	delete(parts, treeName) // frees the text before the reading is loaded
+	delete(parts, treeName) // frees the text before the auditListing is loaded
 	if err == nil && listing.Scope != nil && parts[changedName] != nil {
 		err = json.Unmarshal(parts[changedName], &listing.Scope.Changed)
 	}
 	if err != nil {
 		return nil, err
 	}
-	read, err := loadReading(dir)
+	read, err := loadAuditListing(dir)
 	if err != nil {
 		return nil, err
 	}
@@ -283,12 +283,12 @@ const reportName = "report"
 
 // saveReport stores the driver's report on a copy that has not been served yet. The first report counts, because the
 // server has changed the files since.
-func (a *auditor) saveReport(sl *slot, r record) {
-	audit, path := a.opts.extras().FileAudit, filepath.Join(sl.activeDir(), reportName)
+func (a *auditor) saveReport(ps *partitionState, r record) {
+	audit, path := a.opts.extras().FileAudit, filepath.Join(ps.activeDir(), reportName)
 	if audit == nil || r.Arrival != arrivedRead || r.Files != nil || exists(path) {
 		return
 	}
-	report := audit.Report(sl.partition(r))
+	report := audit.Report(ps.partition(r))
 	if report == "" {
 		return
 	}

@@ -168,17 +168,17 @@ func readBaseline(dir string) (baseline, error) {
 
 // recordBaseline saves the state of a copy's files before its first start, and passes each entry to see, if that is
 // set. A failure is only logged: it just prevents an automatic return to the source after a failed start.
-func (a *auditor) recordBaseline(sl *slot, r record, see func(string, fstree.Info)) {
+func (a *auditor) recordBaseline(ps *partitionState, r record, see func(string, fstree.Info)) {
 	ctx, cancel := a.driverContext()
 	defer cancel()
 	var b baseline
-	patterns, err := a.opts.Driver.Files(ctx, sl.partition(r), 0)
+	patterns, err := a.opts.Driver.Files(ctx, ps.partition(r), 0)
 	if err == nil {
-		b, err = takeBaseline(sl.files(r).current(), patterns, see)
+		b, err = takeBaseline(ps.files(r).current(), patterns, see)
 	}
 	if err == nil {
 		b.Position = r.Position
-		err = b.write(sl.activeDir())
+		err = b.write(ps.activeDir())
 	}
 	if err != nil {
 		a.log.Warn("cannot record the state of an arriving copy", zap.String("partition", r.Name), zap.Error(err))

@@ -182,11 +182,11 @@ func TestAuditFollowsTheCopyAndBoundsItsResult(t *testing.T) {
 func TestOnlyAnOlderReleaseExcusesAMissingArrival(t *testing.T) {
 	m := newFileMove(t)
 	m.run()
-	must.OK(t, os.Remove(filepath.Join(m.dst.root.activeDir(part), readingName)))
+	must.OK(t, os.Remove(filepath.Join(m.dst.root.activeDir(part), auditListingName)))
 	if _, err := m.audit(); err == nil || errors.Is(err, store.ErrNotAuditable) {
 		t.Errorf("with a lost reading: %v", err)
 	}
-	must.OK(t, m.dst.slot(part).update(func(r *record) { r.Arrival = "" }))
+	must.OK(t, m.dst.stateOf(part).update(func(r *record) { r.Arrival = "" }))
 	if _, err := m.audit(); !errors.Is(err, store.ErrNotAuditable) {
 		t.Errorf("with an older record: %v", err)
 	}
@@ -205,13 +205,13 @@ func TestI5StagedFilesThatChangedAfterTheirComparisonAreNotInstalled(t *testing.
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := newFileMove(t)
-			awaitSettled(t)
+			awaitQuiet(t)
 			m.copyAndCompare()
-			awaitSettled(t) // the damage falls into a later clock tick
+			awaitQuiet(t) // the damage falls into a later clock tick
 			shell(t, m.st.data(), c.staged)
 			if c.source != "" {
 				shell(t, m.dir, c.source)
-				awaitSettled(t)
+				awaitQuiet(t)
 				must.OK(t, m.st.Prepare(t.Context(), m.pass()))
 			}
 			_, err := m.freezeAndFinalize()
@@ -236,9 +236,9 @@ func TestI5StagedFilesThatChangedAfterTheirComparisonAreNotInstalled(t *testing.
 
 func TestTheFreezeReadsAgainOnlyWhatWasTouched(t *testing.T) {
 	m := newFileMove(t)
-	awaitSettled(t)
+	awaitQuiet(t)
 	m.copyAndCompare()
-	awaitSettled(t)
+	awaitQuiet(t)
 	shell(t, m.st.data(), "chmod 606 large")
 	const large, listings = 3000000, 4096
 	if read, err := m.freezeAndFinalize(); err != nil || read < large || read > large+listings {
@@ -249,12 +249,12 @@ func TestTheFreezeReadsAgainOnlyWhatWasTouched(t *testing.T) {
 	}
 }
 
-// Releases up to 0.7 hold the entries of a reading by value.
+// Releases up to 0.7 hold the entries of an auditListing by value.
 func TestAReadingKeepsItsStoredFormat(t *testing.T) {
 	type released struct{ Entries []treeaudit.Entry }
 	want := released{[]treeaudit.Entry{{Path: "."}, {Path: "a", Size: 1, Blocks: []uint64{7}}}}
 	var stored bytes.Buffer
-	var current reading
+	var current auditListing
 	var got released
 	must.OK(t, gob.NewEncoder(&stored).Encode(want))
 	must.OK(t, gob.NewDecoder(&stored).Decode(&current))
@@ -307,7 +307,7 @@ func TestAuditReadsWhatWasInstalled(t *testing.T) {
 			shell(t, m.st.data(), c.beforeCheck)
 			must.OK(t, m.st.Install(store.Pending{MoveID: 9, Handoff: 1}))
 			if c.beforeStart != "" {
-				awaitSettled(t)
+				awaitQuiet(t)
 				shell(t, filepath.Join(m.dst.root.activeDir(part), awayName), c.beforeStart)
 			}
 			must.OK(t, errors.Join(m.dst.ConfirmFlip(part, 9), m.dst.Open(part, 2), m.src.Close(part)))

@@ -26,8 +26,8 @@ import (
 // nothing may change, which the walk for the baseline verifies.
 
 const (
-	// readingName holds a reading, in gob.
-	readingName = "reading"
+	// auditListingName holds an auditListing, in gob.
+	auditListingName = "reading"
 	// checkedName holds a checkedMark, in JSON, from the check until the baseline is taken.
 	checkedName = "checked"
 	// changedName holds the paths that changed between the check and the baseline, in JSON. It normally does not exist.
@@ -37,8 +37,8 @@ const (
 	rereadBudget = 16 << 20
 )
 
-// reading is the destination's listing of an installed copy's entries and digests, which the audit compares.
-type reading struct {
+// auditListing is the destination's listing of an installed copy's entries and digests, which the audit compares.
+type auditListing struct {
 	Entries []*treeaudit.Entry
 	// Mounted means that the root is a mount point, which the move did not create.
 	Mounted bool
@@ -72,7 +72,7 @@ func (st *staging) readFiles(ctx context.Context, dir string) error {
 	})
 }
 
-// readInstalled reads the exposed copy, and starts to store the reading. wait blocks until it is stored.
+// readInstalled reads the exposed copy, and starts to store the listing. wait blocks until it is stored.
 //
 // Invariant I5: a file that has changed since its verification fails the attempt. The next attempt repairs the file.
 func (st *staging) readInstalled(ctx context.Context, at files) (wait func() error, _ error) {
@@ -90,7 +90,7 @@ func (st *staging) readInstalled(ctx context.Context, at files) (wait func() err
 		}
 	}
 	done := make(chan error, 1)
-	go func() { done <- reading{st.read, at.mounted()}.write(st.sl.activeDir()) }()
+	go func() { done <- auditListing{st.read, at.mounted()}.write(st.ps.activeDir()) }()
 	return func() error {
 		err := <-done
 		st.recorded = err == nil
@@ -98,22 +98,23 @@ func (st *staging) readInstalled(ctx context.Context, at files) (wait func() err
 	}, nil
 }
 
-func (r reading) write(dir string) error {
+func (r auditListing) write(dir string) error {
 	// Remove what an earlier attempt has left.
 	for _, name := range []string{checkedName, reportName} {
 		if err := destroy.RemoveAll(filepath.Join(dir, name), ownMetadata); err != nil {
 			return err
 		}
 	}
-	f, err := destroy.Create(filepath.Join(dir, readingName), 0o600, ownMetadata)
+	f, err := destroy.Create(filepath.Join(dir, auditListingName), 0o600, ownMetadata)
 	if err != nil {
 		return err
 	}
-	return errors.Join(gob.NewEncoder(f).Encode(r), f.Sync(), f.Close(), syncDir(dir))
+	type reading auditListing // gob stores the type's name
+	return errors.Join(gob.NewEncoder(f).Encode(reading(r)), f.Sync(), f.Close(), syncDir(dir))
 }
 
-func loadReading(dir string) (r reading, _ error) {
-	f, err := os.Open(filepath.Join(dir, readingName))
+func loadAuditListing(dir string) (r auditListing, _ error) {
+	f, err := os.Open(filepath.Join(dir, auditListingName))
 	if err != nil {
 		return r, err
 	}
@@ -176,14 +177,14 @@ func (m checkedMark) predates(at files, path string, info fstree.Info) bool {
 }
 
 // awaitsBaseline reports whether a file move has installed the active copy, and no start has been tried since.
-func (sl *slot) awaitsBaseline() bool {
-	return exists(filepath.Join(sl.activeDir(), checkedName))
+func (ps *partitionState) awaitsBaseline() bool {
+	return exists(filepath.Join(ps.activeDir(), checkedName))
 }
 
 // beforeFirstStart takes the baseline of a copy that awaits it, and records what has changed since the check. If the
 // service is already running, it is too late for both.
-func (a *auditor) beforeFirstStart(sl *slot, r record, running bool) error {
-	dir := sl.activeDir()
+func (a *auditor) beforeFirstStart(ps *partitionState, r record, running bool) error {
+	dir := ps.activeDir()
 	text, err := os.ReadFile(filepath.Join(dir, checkedName))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -193,10 +194,10 @@ func (a *auditor) beforeFirstStart(sl *slot, r record, running bool) error {
 	}
 	var mark checkedMark
 	var changed []fstree.Name
-	at := sl.files(r)
+	at := ps.files(r)
 	if json.Unmarshal(text, &mark) == nil && !running {
 		r.Position = mark.Position
-		a.recordBaseline(sl, r, func(path string, info fstree.Info) {
+		a.recordBaseline(ps, r, func(path string, info fstree.Info) {
 			if len(changed) < maxMismatches && mark.predates(at, path, info) {
 				changed = append(changed, fstree.Name(path))
 			}

@@ -33,7 +33,7 @@ func (a *auditor) markAudit(p cluster.PartitionID, id store.Identity, move clust
 	if err != nil && !isPermanent(err) { // the audit itself reports what cannot be read
 		return err
 	}
-	defer a.locked(p).structure.Unlock()
+	defer a.locked(p).opMu.Unlock()
 	r, own, err := a.locate(p, id)
 	if err != nil {
 		return err

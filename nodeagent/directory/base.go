@@ -21,7 +21,7 @@ type base struct {
 	log  *zap.Logger
 
 	root       rootDir
-	slots      slotTable
+	partitions partitionTable
 	names      nameTable
 	finder     finder
 	supervisor supervisor
@@ -32,21 +32,21 @@ type base struct {
 	done sync.WaitGroup
 }
 
-func (b *base) slot(p cluster.PartitionID) *slot { return b.slots.ensure(p) }
+func (b *base) stateOf(p cluster.PartitionID) *partitionState { return b.partitions.ensure(p) }
 
-// locked returns a slot with its structure locked.
-func (b *base) locked(p cluster.PartitionID) *slot {
-	sl := b.slot(p)
-	sl.structure.Lock()
-	return sl
+// locked returns a partition's state with opMu held.
+func (b *base) locked(p cluster.PartitionID) *partitionState {
+	ps := b.stateOf(p)
+	ps.opMu.Lock()
+	return ps
 }
 
-func (b *base) allSlots() []*slot { return b.slots.all() }
+func (b *base) allPartitions() []*partitionState { return b.partitions.all() }
 
 // locate returns the record and the directory of the active or quarantined copy with an identity.
 func (b *base) locate(p cluster.PartitionID, id store.Identity) (record, string, error) {
-	for _, where := range []spot{activeSpot, {store.Quarantined, id}} {
-		if c := b.slot(p).at(where); c != nil && c.Identity == id {
+	for _, where := range []copyLocation{activeLocation, {store.Quarantined, id}} {
+		if c := b.stateOf(p).at(where); c != nil && c.Identity == id {
 			return c.record, b.root.dir(p, where), nil
 		}
 	}
@@ -78,17 +78,17 @@ func (b *base) replicator() (driver.Replicator, error) {
 
 func (b *base) freezesInMemory() bool { return b.opts.extras().Pauses != nil }
 
-// nodeSlots returns the slots of all directory stores of the node.
-func (b *base) nodeSlots() (all []*slot) {
+// nodePartitions returns the partitions of all directory stores of the node.
+func (b *base) nodePartitions() (all []*partitionState) {
 	listed := false
 	if b.opts.Siblings != nil {
 		for _, other := range b.opts.Siblings() {
-			all = append(all, other.allSlots()...)
+			all = append(all, other.allPartitions()...)
 			listed = listed || &other.base == b
 		}
 	}
 	if !listed {
-		all = append(all, b.allSlots()...)
+		all = append(all, b.allPartitions()...)
 	}
 	return all
 }

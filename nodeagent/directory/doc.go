@@ -9,7 +9,7 @@
 //
 // Store's exported methods are the entry points, and each is in a file of the part that does its work. A part embeds
 // base, holds the parts that it calls (see newStore), and never holds the Store. Its files share a prefix, and its
-// state of a partition is one struct in slot.
+// state of a partition is one struct in partitionState.
 //
 //	Part             Files        Job
 //	unitGate         unitgate     lets systemd start a kept unit, or prevents that
@@ -22,10 +22,10 @@
 //	warmSource       warmsource*  is the source of a warm move
 //	lifecycle        lifecycle*   starts (mayStart), freezes and closes services
 //
-// Store itself does the work that involves the node's other stores, because all of them share the host's paths:
+// Store itself does the work that depends on which copy may use a path, which involves all stores of the node:
 //
 //	store*      creates, loads, watches, quarantines and deletes copies
-//	paths*      decides which copy may use a path outside the store
+//	paths*      reserves, adopts and restores paths outside the store
 //	preflight*  checks a move or an adoption beforehand
 //	staging*    is the destination of a file move
 //	standby*    is the destination of a warm move
@@ -59,6 +59,6 @@
 //
 // Each copy holds "copy.json" (see record) and the driver's directory, named "data", or "away" while it is fenced.
 // Between the flip and the first successful start, a copy also holds "baseline". A copy that a move brought keeps the
-// files of its audit (see reading). The files of an adopted directory, and of a move to a chosen path (see booking),
-// are at that path instead.
+// files of its audit (see auditListing). The files of an adopted directory, and of a move to a chosen path (see
+// pathReservation), are at that path instead.
 package directory

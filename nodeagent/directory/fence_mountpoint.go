@@ -79,9 +79,9 @@ func allowTraversal(adopted string) error {
 
 // forListing returns the partition to pass to Driver.Files. A driver may derive its patterns from the directory, and
 // must not mistake the placeholders in a fenced mount point for the service's own symlinks.
-func (sl *slot) forListing(r record) driver.Partition {
-	p := sl.partition(r)
-	if at := sl.files(r); at.mounted() {
+func (ps *partitionState) forListing(r record) driver.Partition {
+	p := ps.partition(r)
+	if at := ps.files(r); at.mounted() {
 		p.Directory = at.current()
 	}
 	return p

@@ -26,9 +26,9 @@ type fileSource struct {
 	integrity *integrity
 }
 
-// sourceState is the fileSource's state of one partition. The callers of its methods hold slot.structure.
+// sourceState is the fileSource's state of one partition. The callers of its methods hold partitionState.opMu.
 type sourceState struct {
-	// listing is empty unless a move has listed the active copy. Guarded by slot.structure.
+	// listing is empty unless a move has listed the active copy. Guarded by partitionState.opMu.
 	listing        listing
 	cachedPatterns atomic.Pointer[cachedPatterns]
 	footprint      atomic.Pointer[footprint] // of the latest manifest
@@ -80,60 +80,60 @@ func (s *Store) IncrementalManifest(p cluster.PartitionID, _ []store.File) (stor
 func (src *fileSource) manifest(
 	p cluster.PartitionID, known []store.File, incremental bool,
 ) (m store.Manifest, err error) {
-	sl := src.locked(p)
-	defer sl.structure.Unlock()
-	r, open := sl.active()
+	ps := src.locked(p)
+	defer ps.opMu.Unlock()
+	r, open := ps.active()
 	if r == nil || !open {
 		return store.Manifest{}, notOpen(p)
 	}
-	frozen := sl.view.token != nil
+	frozen := ps.view.token != nil
 	if r.Adopted != "" && !frozen {
 		if err := checkRenamable(r.Adopted); err != nil {
 			return store.Manifest{}, err
 		}
 	}
-	if err := sl.checkMovable(*r); err != nil {
+	if err := ps.checkMovable(*r); err != nil {
 		return store.Manifest{}, err
 	}
 	ctx, cancel := src.driverContext()
 	defer cancel()
 	keep := holdTime
-	if r.Frozen || sl.view.state == stateExited && r.movesWhileDown(r.LastMove) {
+	if r.Frozen || ps.view.state == stateExited && r.movesWhileDown(r.LastMove) {
 		keep = 0
 	}
-	use, err := src.opts.Driver.Files(ctx, sl.forListing(*r), keep)
+	use, err := src.opts.Driver.Files(ctx, ps.forListing(*r), keep)
 	if err != nil {
 		return store.Manifest{}, err
 	}
-	sl.source.cachedPatterns.Store(&cachedPatterns{use, time.Now().Add(keep)})
+	ps.source.cachedPatterns.Store(&cachedPatterns{use, time.Now().Add(keep)})
 	have := map[string]store.File{}
 	for _, f := range known {
 		have[f.Name] = f
 	}
 	l := listing{
-		dir: sl.files(*r).current(), use: use, frozen: frozen, tree: sl.source.listing.tree,
-		numeric: src.opts.hooks().NumericOwners(), anyLink: src.keepsLinks(sl.files(*r).data, sl.serving() != nil),
+		dir: ps.files(*r).current(), use: use, frozen: frozen, tree: ps.source.listing.tree,
+		numeric: src.opts.hooks().NumericOwners(), anyLink: src.keepsLinks(ps.files(*r).data, ps.serving() != nil),
 	}
 	empty, err := holdsNoData(l.dir)
 	l.hadData = err == nil && !empty
 	// The files are checked after the scan, so that a deletion cannot complete between the two.
-	err = l.scan(sl.source.listing.nodes)
-	if err = cmp.Or(src.integrity.relyOn(src.life, sl, toList, 0), err); err == nil {
+	err = l.scan(ps.source.listing.nodes)
+	if err = cmp.Or(src.integrity.relyOn(src.life, ps, toList, 0), err); err == nil {
 		m, err = l.manifest(*r, have, incremental)
 	}
 	if err != nil {
 		return store.Manifest{}, blockIfPermanent(err)
 	}
-	sl.source.listing = l
-	sl.source.footprint.Store(new(l.footprint))
-	sl.resize(activeSpot, m.Bytes())
+	ps.source.listing = l
+	ps.source.footprint.Store(new(l.footprint))
+	ps.resize(activeLocation, m.Bytes())
 	return m, nil
 }
 
-// expireListing frees the listing of a move that was cancelled. The caller holds sl.structure.
-func (src *fileSource) expireListing(sl *slot) {
-	if !sl.replication.isOutbound() && time.Since(sl.source.listing.taken) > holdTime {
-		sl.source.forgetListing()
+// expireListing frees the listing of a move that was cancelled. The caller holds ps.opMu.
+func (src *fileSource) expireListing(ps *partitionState) {
+	if !ps.replication.isOutbound() && time.Since(ps.source.listing.taken) > holdTime {
+		ps.source.forgetListing()
 	}
 }
 
@@ -224,10 +224,10 @@ func (s *Store) OpenFile(p cluster.PartitionID, name string) (store.ReadFile, er
 }
 
 func (src *fileSource) openFile(p cluster.PartitionID, name string, evenIfChanged bool) (store.ReadFile, error) {
-	sl := src.locked(p)
-	r, open := sl.active()
-	l := sl.source.listing
-	sl.structure.Unlock()
+	ps := src.locked(p)
+	r, open := ps.active()
+	l := ps.source.listing
+	ps.opMu.Unlock()
 	switch {
 	case r == nil || !open:
 		return nil, notOpen(p)
@@ -241,7 +241,7 @@ func (src *fileSource) openFile(p cluster.PartitionID, name string, evenIfChange
 		return nil, err
 	}
 	if l.dir == "" || l.frozen || r.Frozen {
-		l.dir = sl.files(*r).current() // freezing and thawing rename it
+		l.dir = ps.files(*r).current() // freezing and thawing rename it
 	}
 	f, info, err := fstree.OpenRegular(l.dir + "/" + path)
 	if fstree.Vanished(err) {

@@ -17,19 +17,19 @@ import (
 // syncFSFrom is the number of files at which one sync of the whole file system replaces an fsync per file.
 const syncFSFrom = 256
 
-// settled is the minimum age of a file's last change at the time of a sync. After a more recent change, a further write
-// could leave the file's timestamps unchanged.
-const settled = time.Second
+// quietAge is the minimum age of a file's last change at the time of a sync. After a more recent change, a further
+// write could leave the file's timestamps unchanged.
+const quietAge = time.Second
 
-// stamp is the metadata that changes whenever a settled file changes. Its times are in Unix nanoseconds.
+// stamp is the metadata that changes whenever a quiet file changes. Its times are in Unix nanoseconds.
 type stamp struct{ inode, size, modified, changed int64 }
 
 func stampOf(info fstree.Info) stamp {
 	return stamp{int64(info.Inode), info.Size, info.ModTime.Time().UnixNano(), info.ChangeTime.Time().UnixNano()}
 }
 
-func (s stamp) settledAt(now time.Time) bool {
-	return time.Duration(now.UnixNano()-max(s.modified, s.changed)) >= settled
+func (s stamp) quietAt(now time.Time) bool {
+	return time.Duration(now.UnixNano()-max(s.modified, s.changed)) >= quietAge
 }
 
 // knownFile is the result of reading a file.
@@ -129,7 +129,7 @@ func appendDigests(b []byte, digests []uint64) []byte {
 // birthOf returns a file's birth time, or zero if a successor could still be born within the same clock tick.
 func birthOf(f *fstree.File) fstree.Time {
 	born := fstree.BirthTime(f)
-	if born.IsZero() || time.Since(born.Time()) < settled {
+	if born.IsZero() || time.Since(born.Time()) < quietAge {
 		return fstree.Time{}
 	}
 	return born
@@ -172,16 +172,16 @@ func (l *listing) digest(dir *fstree.Dir, path string, old knownFile, syncedAt t
 	}
 	// A sync write-protects mapped pages, so any later write updates the file's times. Before the freeze, a small file
 	// that changed after the file system sync is left for a later manifest.
-	if syncedAt.IsZero() || !l.frozen && before.size >= store.BlockSize && !before.settledAt(syncedAt) {
+	if syncedAt.IsZero() || !l.frozen && before.size >= store.BlockSize && !before.quietAt(syncedAt) {
 		syncedAt = time.Now()
 		if err := f.Sync(); err != nil {
 			return knownFile{}, err
 		}
 	}
 	k := knownFile{stamp: before, born: born, holes: holesOf(f, before.size), allocation: fstree.AllocationOf(f, info)}
-	settled := before.settledAt(syncedAt)
+	quiet := before.quietAt(syncedAt)
 	// Without reliable times, any file may be written to at this moment.
-	if !l.frozen && (!settled || l.untimed) && !sealed && !appended {
+	if !l.frozen && (!quiet || l.untimed) && !sealed && !appended {
 		return k, nil
 	}
 	var prefix []uint64
@@ -200,7 +200,7 @@ func (l *listing) digest(dir *fstree.Dir, path string, old knownFile, syncedAt t
 	case err != nil:
 		return knownFile{}, err
 	case stampOf(info) == before:
-		k.valid, k.blocks = settled, d.Blocks()
+		k.valid, k.blocks = quiet, d.Blocks()
 	case l.frozen:
 		return knownFile{}, fmt.Errorf("%q has changed during the freeze", path)
 	case sealed || appended:

@@ -47,9 +47,9 @@ func randomBytes(n int) []byte {
 	return b
 }
 
-func awaitSettled(t *testing.T) {
+func awaitQuiet(t *testing.T) {
 	since := time.Now()
-	eventually.Holds(t, "the files have settled", func() bool { return time.Since(since) > settled })
+	eventually.Holds(t, "the files are quiet", func() bool { return time.Since(since) > quietAge })
 }
 
 // listed returns a file of a new manifest.
@@ -104,7 +104,7 @@ func TestReplacedFilesGetNewDigests(t *testing.T) {
 			must.OK(t, os.WriteFile(path, content, 0o600))
 			info, err := os.Stat(path)
 			must.OK(t, err)
-			awaitSettled(t)
+			awaitQuiet(t)
 			before := listed(t, s, c.path)
 			if c.recreate {
 				recreate(t, path)
@@ -136,7 +136,7 @@ func TestOnlyTheTailOfAnAppendedFileIsReadAgain(t *testing.T) {
 		need.Available(t, "a temporary directory with reliable times", errors.ErrUnsupported)
 	}
 	must.OK(t, f.Truncate(maxTornTail+4*store.BlockSize))
-	awaitSettled(t)
+	awaitQuiet(t)
 	before := listed(t, s, "a.journal")
 	_, err = f.WriteAt([]byte("breaks the contract"), store.BlockSize)
 	must.OK(t, err)
@@ -159,7 +159,7 @@ func TestMappedWritesOnTmpfsAreSeen(t *testing.T) {
 	mapped, err := unix.Mmap(int(f.Fd()), 0, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
 	must.OK(t, errors.Join(err, f.Close()))
 	mapped[0] = 1
-	awaitSettled(t)
+	awaitQuiet(t)
 	if listed(t, s, "counters").Blocks != nil {
 		t.Error("digests that can go stale unnoticed would fail the copy")
 	}
@@ -168,7 +168,7 @@ func TestMappedWritesOnTmpfsAreSeen(t *testing.T) {
 	if err != nil || !strings.Contains(offer.Reason, "tmpfs") || offer.Pause < (record{}).pause(0, size) {
 		t.Errorf("the estimate is %+v, %v", offer, err)
 	}
-	awaitSettled(t)
+	awaitQuiet(t)
 	listed(t, s, "counters")
 	mapped[0] = 2
 	want := digestsOf(mapped)

@@ -16,7 +16,7 @@ const (
 	// hotFileAge is how recently a file must have changed for the estimate to assume that a freeze re-reads it.
 	hotFileAge = time.Minute
 	// hotSmallFileAge is hotFileAge for small files. Most are written once, and copied before the freeze.
-	hotSmallFileAge = 2 * settled
+	hotSmallFileAge = 2 * quietAge
 	// footprintLife is how long a manifest's walk also serves for estimates. The estimate before a freeze usually
 	// follows a manifest immediately.
 	footprintLife = time.Second
@@ -25,20 +25,20 @@ const (
 // planFileMove estimates a file move from metadata and a sample. Only a dry run looks for entries that cannot be
 // copied, because a real move finds such entries while building the first manifest.
 func (src *fileSource) planFileMove(
-	ctx context.Context, sl *slot, r record, dryRun bool,
+	ctx context.Context, ps *partitionState, r record, dryRun bool,
 ) (store.Plan, cluster.Bytes, error) {
-	use, err := src.filePatterns(ctx, sl, r)
+	use, err := src.filePatterns(ctx, ps, r)
 	if err != nil {
 		return store.Plan{}, 0, err
 	}
-	dir := sl.files(r).current()
+	dir := ps.files(r).current()
 	untimed, err := fstree.UntimedFileSystem(dir)
 	if err != nil {
 		return store.Plan{}, 0, err
 	}
 	var plan store.Plan
 	var found footprint
-	if listed := sl.source.footprint.Load(); !dryRun && listed != nil && time.Since(listed.finished) < footprintLife {
+	if listed := ps.source.footprint.Load(); !dryRun && listed != nil && time.Since(listed.finished) < footprintLife {
 		found = *listed
 	} else {
 		found, err = measureFootprint(ctx, dir, use)
@@ -52,10 +52,10 @@ func (src *fileSource) planFileMove(
 			"because file times on %s may miss writes", untimed)
 	}
 	hot := hotFiles{dir, found.hot, sampleBudget}
-	sl.source.hot.Store(&hot)
+	ps.source.hot.Store(&hot)
 	plan.Pause = r.pauseAt(hot.compareRate(), found.entries, found.reread)
 	if err == nil && dryRun && plan.Blockers == nil {
-		plan.Blockers, err = unmovableEntries(dir, use, src.keepsLinks(dir, sl.serving() != nil))
+		plan.Blockers, err = unmovableEntries(dir, use, src.keepsLinks(dir, ps.serving() != nil))
 	}
 	return plan, cluster.Bytes(found.size), err
 }
@@ -100,11 +100,11 @@ type cachedPatterns struct {
 }
 
 // filePatterns returns the driver's patterns without starting a hold or ending one that a move relies on.
-func (src *fileSource) filePatterns(ctx context.Context, sl *slot, r record) (driver.Files, error) {
-	if cached := sl.source.cachedPatterns.Load(); cached != nil && time.Now().Before(cached.until) {
+func (src *fileSource) filePatterns(ctx context.Context, ps *partitionState, r record) (driver.Files, error) {
+	if cached := ps.source.cachedPatterns.Load(); cached != nil && time.Now().Before(cached.until) {
 		return cached.patterns, nil
 	}
-	sl.structure.Lock()
-	defer sl.structure.Unlock()
-	return src.opts.Driver.Files(ctx, sl.partition(r), 0)
+	ps.opMu.Lock()
+	defer ps.opMu.Unlock()
+	return src.opts.Driver.Files(ctx, ps.partition(r), 0)
 }

@@ -42,7 +42,8 @@ type listing struct {
 // node is one entry of a listing.
 type node struct {
 	fstree.Entry
-	// quiet means that the entry had settled before being read, and therefore stays valid while the stamp is unchanged.
+	// quiet means that the entry was quietAge old when it was read, and therefore stays valid while the stamp is
+	// unchanged.
 	quiet bool
 	// The remaining fields are set only for files with content.
 	name, identity string
@@ -98,7 +99,7 @@ func (l *listing) scan(previous []*node) error {
 		if err != nil {
 			return l.unlessVanished(err)
 		}
-		n := &node{Entry: e, quiet: now.settledAt(l.taken), knownFile: knownFile{stamp: now}}
+		n := &node{Entry: e, quiet: now.quietAt(l.taken), knownFile: knownFile{stamp: now}}
 		l.nodes = append(l.nodes, n)
 		if e.Mode.IsDir() {
 			parents = append(parents, path)

@@ -102,11 +102,11 @@ func (s *Store) SampleChanges(ctx context.Context, p cluster.PartitionID) extens
 }
 
 func (src *fileSource) sampleChanges(ctx context.Context, p cluster.PartitionID) extension.ChangeSample {
-	sl := src.slots.find(p)
-	if sl == nil {
+	ps := src.partitions.find(p)
+	if ps == nil {
 		return extension.ChangeSample{}
 	}
-	hot := sl.source.hot.Load()
+	hot := ps.source.hot.Load()
 	if hot == nil || hot.size() < changeRateFrom {
 		return extension.ChangeSample{}
 	}

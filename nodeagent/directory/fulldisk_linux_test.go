@@ -50,7 +50,7 @@ func TestAStoredCopyLeavesAFullDisk(t *testing.T) {
 	must.OK(t, s.Delete(part, store.Active, topicID))
 	disk.Free()
 	s.root.keepReserve()
-	if info, err := os.Stat(s.root.reservePath()); err != nil || info.Size() != reserveBytes {
+	if info, err := os.Stat(s.root.spaceReservePath()); err != nil || info.Size() != reserveBytes {
 		t.Errorf("the reserve is not restored: %v, %v", info, err)
 	}
 }

@@ -41,21 +41,21 @@ func (s *Store) DescribeService(p cluster.PartitionID) cluster.Service {
 
 func (h *hostReport) describeService(p cluster.PartitionID) cluster.Service {
 	var r *record
-	sl := h.slots.find(p)
-	if sl != nil {
-		r, _ = sl.active()
+	ps := h.partitions.find(p)
+	if ps != nil {
+		r, _ = ps.active()
 	}
 	if r == nil {
 		return cluster.Service{Problem: "its owner has not opened it"}
 	}
-	out := cluster.Service{Directory: sl.files(*r).data}
-	out.Version, out.Log = h.opts.hooks().Details(sl.partition(*r))
+	out := cluster.Service{Directory: ps.files(*r).data}
+	out.Version, out.Log = h.opts.hooks().Details(ps.partition(*r))
 	out.Version = cmp.Or(out.Version, h.supervisor.answers.currentFits())
 	if !h.opts.Starts {
 		return out
 	}
 	listeners, frozen, err := h.listeners(p)
-	switch known := sl.host.cached.Load(); {
+	switch known := ps.host.cached.Load(); {
 	case err != nil:
 		out.Problem = validText(err)
 	case frozen:
@@ -172,20 +172,20 @@ func (h *hostReport) enableUnits(ctx context.Context, dir string) (steps []hostc
 // HandOver prepares the server of a released partition for life without the agent, and returns what the operator must
 // do for it to start at boot. A failure is such a step too, because the release has already happened.
 func (s *Store) HandOver(p cluster.PartitionID) []hostcmd.Step {
-	sl := s.locked(p)
-	defer sl.structure.Unlock()
-	r, _ := sl.active()
+	ps := s.locked(p)
+	defer ps.opMu.Unlock()
+	r, _ := ps.active()
 	if r == nil || !r.Released {
 		return nil
 	}
 	ctx, cancel := s.driverContext()
 	defer cancel()
-	steps, err := s.opts.hooks().HandOver(ctx, sl.partition(*r))
+	steps, err := s.opts.hooks().HandOver(ctx, ps.partition(*r))
 	if r.RanIn != "" { // the steps would start a server on the abandoned files
-		steps, err = nil, fmt.Errorf("it last ran on %s, so %s may be outdated", r.RanIn, sl.files(*r).data)
+		steps, err = nil, fmt.Errorf("it last ran on %s, so %s may be outdated", r.RanIn, ps.files(*r).data)
 	}
 	if s.opts.hooks().Traits().RunsCommands {
-		steps = append(steps, s.host.enableUnits(ctx, sl.files(*r).data)...)
+		steps = append(steps, s.host.enableUnits(ctx, ps.files(*r).data)...)
 	}
 	if err != nil {
 		steps = append(steps, hostcmd.Step{
@@ -200,19 +200,19 @@ func (s *Store) KeepsPath() bool { return s.opts.hooks().Traits().KeepsPath }
 
 // StopWarning implements extension.DirectoryStore.
 func (s *Store) StopWarning(p cluster.PartitionID) string {
-	if r, _ := s.slot(p).active(); r != nil {
+	if r, _ := s.stateOf(p).active(); r != nil {
 		return r.StopWarning
 	}
 	return ""
 }
 
 // neighborBlockers returns an error for each other server that fencing the active copy would break.
-func (h *hostReport) neighborBlockers(ctx context.Context, sl *slot, r record) []error {
+func (h *hostReport) neighborBlockers(ctx context.Context, ps *partitionState, r record) []error {
 	tenancy := h.opts.extras().Tenancy
 	if tenancy == nil || r.Frozen {
 		return nil
 	}
-	return tenancy.CheckNeighbors(ctx, sl.partition(r))
+	return tenancy.CheckNeighbors(ctx, ps.partition(r))
 }
 
 // LocalServices implements extension.DirectoryStore.
@@ -223,20 +223,20 @@ func (s *Store) LocalServices() (out []extension.LocalService) {
 			problems[p.Partition] = p
 		}
 	}
-	for _, sl := range s.allSlots() {
-		if r, _ := sl.active(); r != nil && r.Pending == nil {
-			out = append(out, s.host.describeLocal(sl, *r, problems[sl.p]))
+	for _, ps := range s.allPartitions() {
+		if r, _ := ps.active(); r != nil && r.Pending == nil {
+			out = append(out, s.host.describeLocal(ps, *r, problems[ps.p]))
 		}
 	}
 	return out
 }
 
 // describeLocal looks for the service's processes itself, because they may run although the copy is not open.
-func (h *hostReport) describeLocal(sl *slot, r record, problem health.Problem) extension.LocalService {
-	out := extension.LocalService{Partition: sl.p, Name: r.Name, State: extension.ServiceDown}
-	out.Directory, out.Problem = sl.files(r).current(), problem.Detail
-	out.Version, out.Log = h.opts.hooks().Details(sl.partition(r))
-	runs := sl.serving() != nil
+func (h *hostReport) describeLocal(ps *partitionState, r record, problem health.Problem) extension.LocalService {
+	out := extension.LocalService{Partition: ps.p, Name: r.Name, State: extension.ServiceDown}
+	out.Directory, out.Problem = ps.files(r).current(), problem.Detail
+	out.Version, out.Log = h.opts.hooks().Details(ps.partition(r))
+	runs := ps.serving() != nil
 	if h.opts.Starts {
 		found, err := h.finder.findListeners(out.Directory)
 		if runs = !errors.Is(err, errNotServed); found != nil {

@@ -17,7 +17,7 @@ func (h *hostReport) sockets(p cluster.PartitionID) (listen.Sockets, error) {
 	if _, frozen, err := h.listeners(p); err != nil || frozen {
 		return listen.Sockets{}, cmp.Or(err, errNotServed)
 	}
-	known := h.slot(p).host.cached.Load()
+	known := h.stateOf(p).host.cached.Load()
 	if known == nil {
 		return listen.Sockets{}, errNotServed
 	}
@@ -76,30 +76,30 @@ func (s *Store) Listeners(p cluster.PartitionID) (addresses []netip.AddrPort, fr
 }
 
 func (h *hostReport) listeners(p cluster.PartitionID) (addresses []netip.AddrPort, frozen bool, err error) {
-	sl := h.slots.find(p)
+	ps := h.partitions.find(p)
 	if !h.opts.Starts {
 		return nil, false, errors.New("its driver is external, so its port is unknown: name the port, as in " +
 			"--listen ADDRESS=PORT, or use .Host in the template")
 	}
-	if sl == nil {
+	if ps == nil {
 		return nil, false, errNotServed
 	}
-	r, _ := sl.active()
-	if sl.lifecycle.isFreezing() || r != nil && r.Frozen {
+	r, _ := ps.active()
+	if ps.lifecycle.isFreezing() || r != nil && r.Frozen {
 		return nil, true, nil
 	}
 	// A released service keeps its route until its topic is released too.
-	if r == nil || r.Stranded != nil || !r.Released && sl.serving() == nil {
+	if r == nil || r.Stranded != nil || !r.Released && ps.serving() == nil {
 		return nil, false, errNotServed
 	}
-	known := sl.host.cached.Load()
+	known := ps.host.cached.Load()
 	if known != nil && time.Since(known.found) < listenersTTL && known.process.Runs() {
 		return known.addresses, false, nil
 	}
-	found, err := h.finder.findListeners(sl.files(*r).data)
+	found, err := h.finder.findListeners(ps.files(*r).data)
 	if err != nil {
 		return nil, false, err
 	}
-	sl.host.cached.Store(found)
+	ps.host.cached.Store(found)
 	return found.addresses, false, nil
 }

@@ -34,12 +34,12 @@ func (h *hostReport) describeForwarding(ctx context.Context, p cluster.Partition
 		return f, cluster.Errorf(cluster.ReasonBlocked, "the service's addresses are unknown: %s",
 			validText(err))
 	}
-	sl := h.slot(p)
-	r, _ := sl.active()
+	ps := h.stateOf(p)
+	r, _ := ps.active()
 	if r == nil {
 		return f, notOpen(p)
 	}
-	found, err := h.finder.findListeners(sl.files(*r).data) // the cache may lack a port that was just added
+	found, err := h.finder.findListeners(ps.files(*r).data) // the cache may lack a port that was just added
 	if err != nil {
 		return f, fmt.Errorf("find the addresses of %s: %s", r.Name, validText(err))
 	}
@@ -52,7 +52,7 @@ func (h *hostReport) describeForwarding(ctx context.Context, p cluster.Partition
 		return f, nil
 	}
 	if check := h.opts.extras().ForwardingAccess; check != nil {
-		if f.Access, err = check(ctx, sl.partition(*r), listen.OwnAddress(h.opts.Host, found.addresses)); err != nil {
+		if f.Access, err = check(ctx, ps.partition(*r), listen.OwnAddress(h.opts.Host, found.addresses)); err != nil {
 			return f, fmt.Errorf("check the access rules of %s: %s", r.Name, validText(err))
 		}
 	}

@@ -93,7 +93,7 @@ func (h *hostReport) expectCompanions(p cluster.PartitionID, spec []byte, dir st
 	if hooks == nil {
 		return nil
 	}
-	return hooks.ExpectCompanions(h.slot(p).files(record{Adopted: dir}).data, hooks.CompareCompanions(spec))
+	return hooks.ExpectCompanions(h.stateOf(p).files(record{Adopted: dir}).data, hooks.CompareCompanions(spec))
 }
 
 // checkCompanions returns an error that names the companion units, such as backup timers, that the server in dir had

@@ -15,165 +15,165 @@ import (
 // must ask integrity first (invariant I9).
 type integrity struct{ *base }
 
-// integrityState is integrity's state of one partition. Guarded by slot.structure.
+// integrityState is integrity's state of one partition. Guarded by partitionState.opMu.
 type integrityState struct {
 	lostFiles error
 }
 
-// loss returns the evidence of a loss that the latest checkFiles has found, or nil.
+// loss returns the evidence of a loss that the latest refresh has found, or nil.
 func (st *integrityState) loss() error { return st.lostFiles }
 
 // relyOn examines the active copy's files, records a loss that matters for the purpose, and returns the answer of
-// mayRelyOn. The caller holds sl.structure.
-func (in *integrity) relyOn(ctx context.Context, sl *slot, p purpose, move cluster.MoveID) error {
+// mayRelyOn. The caller holds ps.opMu.
+func (in *integrity) relyOn(ctx context.Context, ps *partitionState, p purpose, move cluster.MoveID) error {
 	switch p {
 	case toList, toFreeze, toConfirm, toDiscard, toMoveDown:
-		in.checkFiles(sl)
+		in.refresh(ps)
 	case toStart:
-		in.noteLostData(sl) // while the agent was down, or since its last check
+		in.noteLostData(ps) // while the agent was down, or since its last check
 	}
-	return mayRelyOn(p, in.observeFiles(ctx, sl, p, move))
+	return mayRelyOn(p, in.observeFiles(ctx, ps, p, move))
 }
 
 // mayOffer is relyOn for toOffer. It needs no lock.
-func (in *integrity) mayOffer(sl *slot, r record, move cluster.MoveID) error {
-	return mayRelyOn(toOffer, in.observeUnlocked(sl, r, move))
+func (in *integrity) mayOffer(ps *partitionState, r record, move cluster.MoveID) error {
+	return mayRelyOn(toOffer, in.observeUnlocked(ps, r, move))
 }
 
 // mayReconnect is relyOn for toReconnect. It needs no lock, because a standby may reconnect during the cutover.
-func (in *integrity) mayReconnect(sl *slot, r record, move cluster.MoveID) error {
-	return mayRelyOn(toReconnect, in.observeUnlocked(sl, r, move))
+func (in *integrity) mayReconnect(ps *partitionState, r record, move cluster.MoveID) error {
+	return mayRelyOn(toReconnect, in.observeUnlocked(ps, r, move))
 }
 
-// checkFiles records and reports that an active copy's files are gone, or clears that report. The caller holds
-// sl.structure.
-func (in *integrity) checkFiles(sl *slot) {
-	found := judgeLoss(in.observeLoss(sl))
+// refresh records and reports that an active copy's files are gone, or clears that report. The caller holds
+// ps.opMu.
+func (in *integrity) refresh(ps *partitionState) {
+	found := judgeLoss(in.observeLoss(ps))
 	if found.emptied {
-		in.recordEmptied(sl)
+		in.recordEmptied(ps)
 	}
 	if found.runsEmpty {
-		sl.updateLater(func(r *record) { r.RunsEmpty = true })
+		ps.updateLater(func(r *record) { r.RunsEmpty = true })
 	}
 	if found.replaced {
-		sl.noteReplaced(in.log)
+		ps.noteReplaced(in.log)
 	}
-	sl.integrity.lostFiles = found.lost
-	in.problems.Report(sl.p, health.Damaged, found.lost)
+	ps.integrity.lostFiles = found.lost
+	in.problems.Report(ps.p, health.Damaged, found.lost)
 }
 
 // noteLostData records a loss that the driver can show without a running service.
-func (in *integrity) noteLostData(sl *slot) {
-	if in.lostData(sl, sl.current()) {
-		in.recordEmptied(sl)
+func (in *integrity) noteLostData(ps *partitionState) {
+	if in.lostData(ps, ps.current()) {
+		in.recordEmptied(ps)
 	}
 }
 
 // noteStarted takes the files on which the service has just started as the copy's. trusted is the answer for
-// toKeepTrust from before the start. The caller holds sl.structure.
-func (in *integrity) noteStarted(sl *slot, trusted bool) {
-	sl.integrity.lostFiles = nil
-	in.noteLostData(sl)                     // the driver has only now learned how its running server persists data
+// toKeepTrust from before the start. The caller holds ps.opMu.
+func (in *integrity) noteStarted(ps *partitionState, trusted bool) {
+	ps.integrity.lostFiles = nil
+	in.noteLostData(ps)                     // the driver has only now learned how its running server persists data
 	if !trusted || !in.opts.Maintenance() { // see checkNotRestoring
-		in.renewFingerprint(sl, trusted)
+		in.renewFingerprint(ps, trusted)
 	}
 }
 
 // recordEmptied makes the loss outlast the agent. An external driver manages its own files, and may recover.
-func (in *integrity) recordEmptied(sl *slot) {
-	r := sl.current()
+func (in *integrity) recordEmptied(ps *partitionState) {
+	r := ps.current()
 	if !in.opts.Starts || r.Frozen {
 		return
 	}
-	inode := inodeOf(sl.files(r).data)
-	sl.updateLater(func(r *record) { r.Emptied = inode }) // a failing disk must not allow a start
-	if err := sl.flush(); err != nil {
+	inode := inodeOf(ps.files(r).data)
+	ps.updateLater(func(r *record) { r.Emptied = inode }) // a failing disk must not allow a start
+	if err := ps.flush(); err != nil {
 		in.log.Warn("cannot record the loss of a service's files", zap.String("partition", r.Name), zap.Error(err))
 	}
 }
 
 // trackFiles keeps the fingerprint of an open copy current and durable, and records a mismatch. The caller holds
-// sl.structure and has called checkFiles.
-func (in *integrity) trackFiles(sl *slot) {
-	r, open := sl.active()
+// ps.opMu and has called refresh.
+func (in *integrity) trackFiles(ps *partitionState) {
+	r, open := ps.active()
 	if r == nil || !open || r.Frozen || r.Released {
 		return
 	}
-	p := sl.partition(*r)
+	p := ps.partition(*r)
 	if r.Files == nil {
-		if sl.serving() != nil {
-			sl.setFingerprint(takeFingerprint(in.opts.Driver, p))
+		if ps.serving() != nil {
+			ps.setFingerprint(takeFingerprint(in.opts.Driver, p))
 		}
-	} else if next := r.Files.follow(in.opts.Driver, p, sl.uninterrupted()); next != nil {
-		sl.setFingerprint(next)
-	} else if sl.holdsFiles(*r) {
-		sl.noteReplaced(in.log)
+	} else if next := r.Files.follow(in.opts.Driver, p, ps.uninterrupted()); next != nil {
+		ps.setFingerprint(next)
+	} else if ps.holdsFiles(*r) {
+		ps.noteReplaced(in.log)
 	}
-	sl.flushOrWarn(in.log)
+	ps.flushOrWarn(in.log)
 }
 
 // noteReplaced records that the active copy's files were replaced, so the copies of all moves so far may hold data that
 // this copy lacks. Clients may be waiting, so syncing the record is left to trackFiles.
-func (sl *slot) noteReplaced(log *zap.Logger) {
-	r := sl.current()
+func (ps *partitionState) noteReplaced(log *zap.Logger) {
+	r := ps.current()
 	if latest := max(r.LastMove, cluster.MoveID(r.Identity)); latest > r.Replaced {
 		log.Warn("the service's files may have been replaced, so earlier copies on other nodes are kept",
-			zap.String("partition", r.Name), zap.String("directory", sl.files(r).data))
-		sl.updateLater(func(r *record) { r.Replaced = latest })
+			zap.String("partition", r.Name), zap.String("directory", ps.files(r).data))
+		ps.updateLater(func(r *record) { r.Replaced = latest })
 	}
 }
 
 // setFingerprint puts f, unless it is nil, in the active copy's record. trackFiles syncs the record later.
-func (sl *slot) setFingerprint(f *fingerprint) {
+func (ps *partitionState) setFingerprint(f *fingerprint) {
 	if f != nil {
-		sl.updateLater(func(r *record) { r.Files = f })
+		ps.updateLater(func(r *record) { r.Files = f })
 	}
 }
 
 // renewFingerprint takes a new fingerprint, after recording a replacement unless the files matched the old one. The
 // caller must compare the files before the service starts, because a start may change them.
-func (in *integrity) renewFingerprint(sl *slot, matched bool) {
+func (in *integrity) renewFingerprint(ps *partitionState, matched bool) {
 	if !matched {
-		sl.noteReplaced(in.log)
+		ps.noteReplaced(in.log)
 	}
-	r := sl.current()
-	next := takeFingerprint(in.opts.Driver, sl.partition(r))
+	r := ps.current()
+	next := takeFingerprint(in.opts.Driver, ps.partition(r))
 	if matched && next != nil && r.Files != nil && next.Directory == r.Files.Directory &&
 		next.Generation == r.Files.Generation && slices.Equal(next.Anchors, r.Files.Anchors) {
 		return
 	}
-	sl.setFingerprint(next)
+	ps.setFingerprint(next)
 }
 
 // noteMove records that a move is about to read the active copy. Files that were replaced before do not affect it.
-func (in *integrity) noteMove(sl *slot, move cluster.MoveID) error {
-	if r, _ := sl.active(); r == nil || move <= r.LastMove {
+func (in *integrity) noteMove(ps *partitionState, move cluster.MoveID) error {
+	if r, _ := ps.active(); r == nil || move <= r.LastMove {
 		return nil
 	}
-	sl.structure.Lock()
-	defer sl.structure.Unlock()
-	in.checkFiles(sl)
-	r, open := sl.active()
+	ps.opMu.Lock()
+	defer ps.opMu.Unlock()
+	in.refresh(ps)
+	r, open := ps.active()
 	if r == nil || !open || move <= r.LastMove {
 		return nil
 	}
-	if sl.serving() != nil || !r.Frozen && sl.holdsFiles(*r) {
-		same := in.sameFiles(sl, *r)
-		untried := sl.serving() == nil && (r.Untried || !same)
-		sl.updateLater(func(r *record) { r.Untried = untried })
-		in.renewFingerprint(sl, same)
+	if ps.serving() != nil || !r.Frozen && ps.holdsFiles(*r) {
+		same := in.sameFiles(ps, *r)
+		untried := ps.serving() == nil && (r.Untried || !same)
+		ps.updateLater(func(r *record) { r.Untried = untried })
+		in.renewFingerprint(ps, same)
 	}
-	return sl.update(func(r *record) { r.LastMove = move })
+	return ps.update(func(r *record) { r.LastMove = move })
 }
 
 // noteLostWrites updates the record of a frozen copy whose service has just been opened again.
-func (in *integrity) noteLostWrites(sl *slot, r record) error {
+func (in *integrity) noteLostWrites(ps *partitionState, r record) error {
 	if !in.freezesInMemory() || !r.Frozen || r.Replicating == 0 {
 		return nil
 	}
-	lost, err := in.opts.extras().Pauses.LostWrites(sl.partition(r))
+	lost, err := in.opts.extras().Pauses.LostWrites(ps.partition(r))
 	if lost && err == nil {
-		sl.updateLater(func(r *record) { r.LostWrites = r.Replicating }) // synced with the end of the freeze
+		ps.updateLater(func(r *record) { r.LostWrites = r.Replicating }) // synced with the end of the freeze
 	}
 	return err
 }

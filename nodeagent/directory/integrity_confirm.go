@@ -20,25 +20,25 @@ var _ store.Confirmer = (*Store)(nil)
 func (s *Store) ConfirmCopy(
 	ctx context.Context, p cluster.PartitionID, move cluster.MoveID, _ cluster.Offset,
 ) (store.Confirmation, error) {
-	sl := s.slots.find(p)
-	if sl == nil {
+	ps := s.partitions.find(p)
+	if ps == nil {
 		return store.Confirmation{}, notOpen(p)
 	}
-	r, servers, err := s.integrity.checkServing(ctx, sl)
+	r, servers, err := s.integrity.checkServing(ctx, ps)
 	if err != nil {
 		return store.Confirmation{}, err
 	}
 	if _, err := readRecord(s.root.activeDir(p)); err != nil {
 		return store.Confirmation{}, err
 	}
-	dir := sl.files(r).data
+	dir := ps.files(r).data
 	empty, err := holdsNoData(dir)
 	if err != nil {
 		return store.Confirmation{}, err
 	}
 	probed := false
 	if prober := s.opts.abilities.Prober; prober != nil {
-		err := probe(s.life, prober, sl.partition(r), servers)
+		err := probe(s.life, prober, ps.partition(r), servers)
 		if probed = err == nil; !probed && !errors.Is(err, errors.ErrUnsupported) {
 			return store.Confirmation{}, err
 		}
@@ -47,22 +47,22 @@ func (s *Store) ConfirmCopy(
 	if empty && move != 0 && !(probed && s.replicates()) {
 		return store.Confirmation{}, fmt.Errorf("%s is empty", dir)
 	}
-	sl.structure.Lock()
-	defer sl.structure.Unlock()
-	return store.Confirmation{}, s.integrity.relyOn(ctx, sl, toConfirm, move)
+	ps.opMu.Lock()
+	defer ps.opMu.Unlock()
+	return store.Confirmation{}, s.integrity.relyOn(ctx, ps, toConfirm, move)
 }
 
 // checkServing returns the record and the known processes of a service that runs now.
-func (in *integrity) checkServing(ctx context.Context, sl *slot) (record, []openfiles.Process, error) {
-	if sl.serving() == nil { // do not wait for a start or a freeze, which hold the lock
+func (in *integrity) checkServing(ctx context.Context, ps *partitionState) (record, []openfiles.Process, error) {
+	if ps.serving() == nil { // do not wait for a start or a freeze, which hold the lock
 		return record{}, nil, errNotServing
 	}
-	sl.structure.Lock()
-	defer sl.structure.Unlock()
-	if err := in.relyOn(ctx, sl, toProbe, 0); err != nil {
+	ps.opMu.Lock()
+	defer ps.opMu.Unlock()
+	if err := in.relyOn(ctx, ps, toProbe, 0); err != nil {
 		return record{}, nil, err
 	}
-	return sl.current(), slices.Clone(sl.service.servers), nil
+	return ps.current(), slices.Clone(ps.service.servers), nil
 }
 
 // answerPatience is how long LostWrites waits for the thaw or the cleanup that follows the end of a move. The
@@ -72,7 +72,7 @@ const answerPatience = 2 * time.Second
 // LostWrites implements store.Volatile.
 func (s *Store) LostWrites(p cluster.PartitionID, move cluster.MoveID) (bool, error) {
 	for end := time.Now().Add(answerPatience); ; {
-		lost, err := s.integrity.lostWrites(s.slot(p), move)
+		lost, err := s.integrity.lostWrites(s.stateOf(p), move)
 		if cluster.ReasonOf(err) != cluster.ReasonBlocked || time.Now().After(end) ||
 			!backoff.Sleep(s.life, answerPatience/100) {
 			return lost, err
@@ -81,12 +81,12 @@ func (s *Store) LostWrites(p cluster.PartitionID, move cluster.MoveID) (bool, er
 }
 
 // lostWrites is one attempt of LostWrites.
-func (in *integrity) lostWrites(sl *slot, move cluster.MoveID) (bool, error) {
-	if !sl.structure.TryLock() { // a start or a stop may take minutes
-		return false, blocked("partition %s is busy", sl.p)
+func (in *integrity) lostWrites(ps *partitionState, move cluster.MoveID) (bool, error) {
+	if !ps.opMu.TryLock() { // a start or a stop may take minutes
+		return false, blocked("partition %s is busy", ps.p)
 	}
-	defer sl.structure.Unlock()
-	err := in.relyOn(in.life, sl, toDiscard, move)
+	defer ps.opMu.Unlock()
+	err := in.relyOn(in.life, ps, toDiscard, move)
 	if errors.Is(err, errReplaced) {
 		return true, nil
 	}

@@ -11,21 +11,21 @@ import (
 )
 
 func TestI9ConfirmCopyChecksTheFilesAndTheService(t *testing.T) {
-	for want, fail := range map[string]func(d *scriptedProber, sl *slot, data string) error{
-		"":             func(*scriptedProber, *slot, string) error { return nil },
-		"no such file": func(_ *scriptedProber, _ *slot, data string) error { return os.RemoveAll(data) },
-		"is empty": func(_ *scriptedProber, _ *slot, data string) error {
+	for want, fail := range map[string]func(d *scriptedProber, ps *partitionState, data string) error{
+		"":             func(*scriptedProber, *partitionState, string) error { return nil },
+		"no such file": func(_ *scriptedProber, _ *partitionState, data string) error { return os.RemoveAll(data) },
+		"is empty": func(_ *scriptedProber, _ *partitionState, data string) error {
 			return os.Remove(filepath.Join(data, "table"))
 		},
-		"not a directory": func(_ *scriptedProber, _ *slot, data string) error {
+		"not a directory": func(_ *scriptedProber, _ *partitionState, data string) error {
 			return errors.Join(os.RemoveAll(data), os.WriteFile(data, nil, 0o600))
 		},
-		"connection refused": func(d *scriptedProber, _ *slot, _ string) error {
+		"connection refused": func(d *scriptedProber, _ *partitionState, _ string) error {
 			d.result.Store(new(errors.New("connection refused")))
 			return nil
 		},
-		"is stopped": func(_ *scriptedProber, sl *slot, _ string) error {
-			sl.transition(onExit, nil)
+		"is stopped": func(_ *scriptedProber, ps *partitionState, _ string) error {
+			ps.transition(onExit, nil)
 			return nil
 		},
 	} {
@@ -35,12 +35,12 @@ func TestI9ConfirmCopyChecksTheFilesAndTheService(t *testing.T) {
 			s, err := Open(Options{Dir: t.TempDir(), Driver: d, Unwatched: true})
 			must.OK(t, err)
 			defer s.Shutdown()
-			sl, data := s.slot(part), filesIn(s.root.activeDir(part)).data
+			ps, data := s.stateOf(part), filesIn(s.root.activeDir(part)).data
 			must.OK(t, os.MkdirAll(filepath.Join(data, lostAndFound), 0o700))
 			must.OK(t, os.WriteFile(filepath.Join(data, "table"), []byte("rows"), 0o600))
-			must.OK(t, sl.createRecord(record{Identity: 7}))
-			sl.transition(onOpened, nil)
-			must.OK(t, fail(d, sl, data))
+			must.OK(t, ps.createRecord(record{Identity: 7}))
+			ps.transition(onOpened, nil)
+			must.OK(t, fail(d, ps, data))
 			_, err = s.ConfirmCopy(t.Context(), part, 7, 0)
 			if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 				t.Errorf("got %v", err)

@@ -17,111 +17,111 @@ import (
 )
 
 // This file gathers the facts for the rules in integrity_rule.go. It changes nothing. Unless a comment says otherwise,
-// the caller holds sl.structure.
+// the caller holds ps.opMu.
 
 // baseFacts returns the facts that need neither I/O nor a lock. r may be nil.
-func (in *integrity) baseFacts(sl *slot, r *record, move cluster.MoveID) fileFacts {
+func (in *integrity) baseFacts(ps *partitionState, r *record, move cluster.MoveID) fileFacts {
 	f := fileFacts{
-		partition: sl.p, record: r, move: move, external: !in.opts.Starts,
+		partition: ps.p, record: r, move: move, external: !in.opts.Starts,
 		knowsFiles: in.opts.hooks().Traits().KnowsFiles, replicates: in.replicates(),
 		freezesInMemory: in.freezesInMemory(),
 	}
 	if r != nil {
-		f.directory = sl.files(*r).data
+		f.directory = ps.files(*r).data
 	}
 	return f
 }
 
 // observeUnlocked returns the facts for the purposes that read only the record and the fingerprint. It needs no lock.
-func (in *integrity) observeUnlocked(sl *slot, r record, move cluster.MoveID) fileFacts {
-	f := in.baseFacts(sl, &r, move)
-	f.mismatch = in.newMismatch(sl, r, move)
+func (in *integrity) observeUnlocked(ps *partitionState, r record, move cluster.MoveID) fileFacts {
+	f := in.baseFacts(ps, &r, move)
+	f.mismatch = in.newMismatch(ps, r, move)
 	return f
 }
 
 // observeFiles returns the facts that mayRelyOn reads for a purpose. The fingerprint is compared after the service is
 // checked, so that a restore cannot complete unnoticed between the two.
-func (in *integrity) observeFiles(ctx context.Context, sl *slot, p purpose, move cluster.MoveID) fileFacts {
-	r, _ := sl.active()
-	f := in.baseFacts(sl, r, move)
-	f.lost, f.startErr = sl.integrity.lostFiles, sl.lifecycle.startResult()
-	f.serving, f.exits = sl.serving() != nil, sl.service.exits
+func (in *integrity) observeFiles(ctx context.Context, ps *partitionState, p purpose, move cluster.MoveID) fileFacts {
+	r, _ := ps.active()
+	f := in.baseFacts(ps, r, move)
+	f.lost, f.startErr = ps.integrity.lostFiles, ps.lifecycle.startResult()
+	f.serving, f.exits = ps.serving() != nil, ps.service.exits
 	if r == nil {
 		return f
 	}
 	switch p {
 	case toOffer, toReplicate, toReconnect, toCutOver, toConfirm:
-		f.mismatch = in.newMismatch(sl, *r, move)
+		f.mismatch = in.newMismatch(ps, *r, move)
 	case toList, toFreeze:
-		if in.observeInterruption(sl, &f); f.lost == nil && f.openToRestore() {
-			f.serviceErr = in.checkService(ctx, sl, *r)
+		if in.observeInterruption(ps, &f); f.lost == nil && f.openToRestore() {
+			f.serviceErr = in.checkService(ctx, ps, *r)
 		}
-		f.mismatch = in.newMismatch(sl, *r, max(move, r.LastMove))
+		f.mismatch = in.newMismatch(ps, *r, max(move, r.LastMove))
 	case toProbe:
 		if f.serving {
-			in.observeInterruption(sl, &f)
-			f.serviceErr = in.checkService(ctx, sl, *r)
+			in.observeInterruption(ps, &f)
+			f.serviceErr = in.checkService(ctx, ps, *r)
 		}
 	case toDiscard:
-		f.location = sl.files(*r).current()
+		f.location = ps.files(*r).current()
 		f.empty, f.unreadable = holdsNoData(f.location)
 		if f.serving && f.checkHistory() == nil && f.checkPresent() == nil { // an external driver may be slow to answer
-			in.observeInterruption(sl, &f)
-			f.serviceErr = in.checkService(ctx, sl, *r)
+			in.observeInterruption(ps, &f)
+			f.serviceErr = in.checkService(ctx, ps, *r)
 		}
-		f.mismatch = in.newMismatch(sl, *r, move)
+		f.mismatch = in.newMismatch(ps, *r, move)
 	case toMoveDown:
-		f.mismatch = !r.Files.matches(in.opts.Driver, sl.partition(*r)) // a failed thaw has lifted the fence
+		f.mismatch = !r.Files.matches(in.opts.Driver, ps.partition(*r)) // a failed thaw has lifted the fence
 		f.anchorsLost = r.Files.lostAnchors(f.directory)
-		f.dataMissing = r.Files != nil && r.Files.hadData() && in.lacksData(sl.partition(*r))
+		f.dataMissing = r.Files != nil && r.Files.hadData() && in.lacksData(ps.partition(*r))
 	case toStart:
 		f.emptied = emptied(*r, f.directory)
 		f.serverRuns = f.emptied && in.supervisor.serverRuns(f.directory)
 	case toKeepTrust:
-		f.mismatch = !in.sameFiles(sl, *r)
+		f.mismatch = !in.sameFiles(ps, *r)
 		f.anchorsLost = r.Files.lostAnchors(f.directory)
 	}
 	return f
 }
 
 // observeInterruption adds the facts that show whether a restore could have begun.
-func (in *integrity) observeInterruption(sl *slot, f *fileFacts) {
-	f.uninterrupted = sl.uninterrupted()
+func (in *integrity) observeInterruption(ps *partitionState, f *fileFacts) {
+	f.uninterrupted = ps.uninterrupted()
 	f.anchorsLost = f.record.Files.lostAnchors(f.directory)
 	f.maintenance = in.opts.Maintenance()
 }
 
-func (in *integrity) checkService(ctx context.Context, sl *slot, r record) error {
+func (in *integrity) checkService(ctx context.Context, ps *partitionState, r record) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	return in.supervisor.checkStillRuns(ctx, sl, r)
+	return in.supervisor.checkStillRuns(ctx, ps, r)
 }
 
 // newMismatch reports a mismatch of the files that the record does not show for the move yet. It needs no lock.
-func (in *integrity) newMismatch(sl *slot, r record, move cluster.MoveID) bool {
-	return move > r.Replaced && !in.sameFiles(sl, r)
+func (in *integrity) newMismatch(ps *partitionState, r record, move cluster.MoveID) bool {
+	return move > r.Replaced && !in.sameFiles(ps, r)
 }
 
 // sameFiles reports whether the active copy's files match their fingerprint. Fenced files are not compared, because
 // their path is not the operator's to use. It needs no lock.
-func (in *integrity) sameFiles(sl *slot, r record) bool {
-	return r.Frozen || r.Files.matches(in.opts.Driver, sl.partition(r))
+func (in *integrity) sameFiles(ps *partitionState, r record) bool {
+	return r.Frozen || r.Files.matches(in.opts.Driver, ps.partition(r))
 }
 
 // observeLoss returns the facts for judgeLoss. Every Look calls it, so it searches for processes only when necessary.
-func (in *integrity) observeLoss(sl *slot) lossFacts {
-	r, open := sl.active()
+func (in *integrity) observeLoss(ps *partitionState) lossFacts {
+	r, open := ps.active()
 	if r == nil || r.Unopened || r.Released || r.Pending != nil || r.Stranded != nil || r.Frozen && !open {
 		return lossFacts{}
 	}
-	at := sl.files(*r)
+	at := ps.files(*r)
 	dir := at.data
 	if r.Frozen {
 		dir = at.current()
 	}
 	f := lossFacts{
-		directory: dir, external: !in.opts.Starts, exited: sl.view.state == stateExited,
-		wasLost: sl.integrity.lostFiles != nil, runsEmpty: r.RunsEmpty, listedData: sl.source.listedData(),
+		directory: dir, external: !in.opts.Starts, exited: ps.view.state == stateExited,
+		wasLost: ps.integrity.lostFiles != nil, runsEmpty: r.RunsEmpty, listedData: ps.source.listedData(),
 	}
 	info, err := os.Stat(dir)
 	f.missing = (errors.Is(err, fs.ErrNotExist) || err == nil && !info.IsDir()) && !exists(at.away)
@@ -137,11 +137,11 @@ func (in *integrity) observeLoss(sl *slot) lossFacts {
 	if f.displaced() {
 		return f
 	}
-	if f.writesDeletedData = in.usesDeletedData(sl, *r, dir); f.writesDeletedData {
+	if f.writesDeletedData = in.usesDeletedData(ps, *r, dir); f.writesDeletedData {
 		return f
 	}
-	f.dataGone = in.lostData(sl, *r)
-	f.opensDeletedFiles = f.newlyEmpty() && !f.listedData && len(in.deletedFiles(sl, dir)) > 0
+	f.dataGone = in.lostData(ps, *r)
+	f.opensDeletedFiles = f.newlyEmpty() && !f.listedData && len(in.deletedFiles(ps, dir)) > 0
 	return f
 }
 
@@ -157,8 +157,8 @@ func inodeOf(dir string) uint64 {
 }
 
 // deletedFiles returns the deleted files that the service has open, and whether it can write to each.
-func (in *integrity) deletedFiles(sl *slot, dir string) map[string]bool {
-	servers, files := sl.service.servers, map[string]bool{}
+func (in *integrity) deletedFiles(ps *partitionState, dir string) map[string]bool {
+	servers, files := ps.service.servers, map[string]bool{}
 	if len(servers) == 0 && in.opts.Starts { // no Look has found them since the start
 		servers, _ = in.finder.find(dir, ownServer)
 	}
@@ -170,12 +170,12 @@ func (in *integrity) deletedFiles(sl *slot, dir string) map[string]bool {
 
 // usesDeletedData reports whether the service writes to deleted data files, and its directory has no other data files
 // or was already lost. A scratch file that was unlinked when it was created is not data.
-func (in *integrity) usesDeletedData(sl *slot, r record, dir string) bool {
+func (in *integrity) usesDeletedData(ps *partitionState, r record, dir string) bool {
 	own := in.opts.hooks().OwnsFile
-	if bare, _ := holdsOnly(dir, own); !bare && sl.integrity.lostFiles == nil {
+	if bare, _ := holdsOnly(dir, own); !bare && ps.integrity.lostFiles == nil {
 		return false
 	}
-	for name, writes := range in.deletedFiles(sl, dir) {
+	for name, writes := range in.deletedFiles(ps, dir) {
 		if writes && !own(name) && r.Files.mayHaveIncluded(name) {
 			return true
 		}
@@ -184,8 +184,8 @@ func (in *integrity) usesDeletedData(sl *slot, r record, dir string) bool {
 }
 
 // lostData reports whether a built-in driver's directory has lost both its anchors and its data.
-func (in *integrity) lostData(sl *slot, r record) bool {
-	p := sl.partition(r)
+func (in *integrity) lostData(ps *partitionState, r record) bool {
+	p := ps.partition(r)
 	return !r.Frozen && r.Files.lostAnchors(p.Directory) && r.Files.hadData() && in.lacksData(p)
 }
 
@@ -196,17 +196,17 @@ func (in *integrity) lacksData(p driver.Partition) bool {
 }
 
 // uninterrupted reports whether the service still runs as the process that was found after it was opened, on intact
-// files. The caller holds sl.structure.
-func (sl *slot) uninterrupted() bool {
-	return sl.integrity.loss() == nil && !sl.service.succeeded &&
-		slices.ContainsFunc(sl.service.servers, openfiles.Process.Runs)
+// files. The caller holds ps.opMu.
+func (ps *partitionState) uninterrupted() bool {
+	return ps.integrity.loss() == nil && !ps.service.processReplaced &&
+		slices.ContainsFunc(ps.service.servers, openfiles.Process.Runs)
 }
 
 // holdsFiles reports whether the copy's directory has files that a service may use. An empty one may be a mount point
-// whose disk returns. The caller holds sl.structure and has called checkFiles.
-func (sl *slot) holdsFiles(r record) bool {
-	empty, err := holdsNoData(sl.files(r).data)
-	return err == nil && !empty && sl.integrity.loss() == nil
+// whose disk returns. The caller holds ps.opMu and has called refresh.
+func (ps *partitionState) holdsFiles(r record) bool {
+	empty, err := holdsNoData(ps.files(r).data)
+	return err == nil && !empty && ps.integrity.loss() == nil
 }
 
 // holdsNoData reports whether a directory is empty, except for what a mount point always contains.

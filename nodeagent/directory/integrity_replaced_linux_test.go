@@ -189,8 +189,8 @@ func TestALossLastsUntilAnotherDirectoryTakesThePath(t *testing.T) {
 		{"mounted again", "mv db mountpoint; mv disk db", false},
 	} {
 		c.sh(step.script)
-		c.s.integrity.checkFiles(c.s.slot(part))
-		if err := c.s.slot(part).integrity.loss(); (err != nil) != step.lost {
+		c.s.integrity.refresh(c.s.stateOf(part))
+		if err := c.s.stateOf(part).integrity.loss(); (err != nil) != step.lost {
 			t.Fatalf("%s: got %v", step.what, err)
 		}
 	}
@@ -275,7 +275,7 @@ func (c *movingCopy) wantWithheld() {
 	c.Helper()
 	_, confirmErr := c.s.ConfirmCopy(c.Context(), part, 8, 0)
 	_, manifestErr := c.s.Manifest(part, nil)
-	_, lostErr := c.s.integrity.lostWrites(c.s.slot(part), 9)
+	_, lostErr := c.s.integrity.lostWrites(c.s.stateOf(part), 9)
 	if confirmErr == nil || manifestErr == nil || lostErr == nil {
 		c.Errorf("confirm: %v; manifest: %v; result: %v", confirmErr, manifestErr, lostErr)
 	}

@@ -180,7 +180,7 @@ func (g *fileRig) step(name string) (err error) {
 		_, err = s.ConfirmCopy(ctx, part, 8, 0)
 	case "discard":
 		var lost bool
-		if lost, err = s.integrity.lostWrites(s.slot(part), g.move); lost { // LostWrites would retry for seconds
+		if lost, err = s.integrity.lostWrites(s.stateOf(part), g.move); lost { // LostWrites would retry for seconds
 			return errors.New("the move's copy is kept")
 		}
 	case "move down":

@@ -56,7 +56,7 @@ type fileFacts struct {
 	replicates      bool
 	freezesInMemory bool
 
-	// The remaining facts take I/O or sl.structure. observeFiles gathers each only for the purposes that read it.
+	// The remaining facts take I/O or ps.opMu. observeFiles gathers each only for the purposes that read it.
 	lost        error // see judgeLoss
 	mismatch    bool  // the files do not match their fingerprint
 	anchorsLost bool

@@ -61,7 +61,7 @@ func (s spool) workOff() {
 
 func (s spool) crash() {
 	servers, _ := openfiles.Servers(s.dir)
-	for _, p := range append(servers, s.slot(part).service.servers...) {
+	for _, p := range append(servers, s.stateOf(part).service.servers...) {
 		if p.Runs() {
 			must.OK(s.T, unix.Kill(p.PID, unix.SIGKILL))
 		}
@@ -109,7 +109,7 @@ func TestI9AnEmptyDirectoryIsOnlyASuspicion(t *testing.T) {
 			must.OK(t, s.list(10))
 			s.crash()
 			must.OK(t, s.Open(part, 1))
-			if s.Look(); s.slot(part).serving() == nil {
+			if s.Look(); s.stateOf(part).serving() == nil {
 				t.Error("the service was not restarted on its empty directory")
 			}
 		})
@@ -189,7 +189,7 @@ func TestI9UnknownBirthTimesProveNothing(t *testing.T) {
 			})
 		},
 		"the agent was down": func(s spool) {
-			s.slot(part).transition(onClosed, nil)
+			s.stateOf(part).transition(onClosed, nil)
 			must.OK(s.T, s.Open(part, 1))
 		},
 	} {
@@ -224,7 +224,7 @@ func TestAKeptCopyReplacesItsPartitionFromTheListedDirectory(t *testing.T) {
 				must.OK(t, s.Open(part, 1))
 				old := store.Copy{Partition: part, Place: store.Active, Identity: 8}
 				must.OK(t, os.WriteFile(filepath.Join(s.Where(old), "rows"), []byte("kept"), 0o600))
-				r, _ := s.slot(part).active()
+				r, _ := s.stateOf(part).active()
 				must.OK(t, errors.Join(s.Freeze(t.Context(), part, token(1)), s.Close(part)))
 				if old.Place = place; place == store.Quarantined {
 					must.OK(t, s.Quarantine(part, 8))

@@ -13,13 +13,13 @@ import (
 )
 
 func (s *Store) Close(p cluster.PartitionID) error {
-	sl := s.locked(p)
-	defer sl.structure.Unlock()
-	return s.lifecycle.closeLocked(sl)
+	ps := s.locked(p)
+	defer ps.opMu.Unlock()
+	return s.lifecycle.closeLocked(ps)
 }
 
-func (lc *lifecycle) closeLocked(sl *slot) (err error) {
-	r, _ := sl.active()
+func (lc *lifecycle) closeLocked(ps *partitionState) (err error) {
+	r, _ := ps.active()
 	if r == nil {
 		return nil
 	}
@@ -27,57 +27,57 @@ func (lc *lifecycle) closeLocked(sl *slot) (err error) {
 		return released(*r)
 	}
 	// LostWrites must still know that the copy is unusable.
-	sl.lifecycle.startError = cmp.Or(sl.lifecycle.startError, sl.integrity.loss())
+	ps.lifecycle.startError = cmp.Or(ps.lifecycle.startError, ps.integrity.loss())
 	var gateErr error // a failing disk must not keep the service running
-	if !lc.names.takenByOther(r.Name, sl.p) {
+	if !lc.names.takenByOther(r.Name, ps.p) {
 		gateErr = lc.units.closeGate(*r)
 	}
 	// Saving a paused server may take minutes, so only its failure counts as a stop that does not complete.
-	if !sl.vacated(*r) {
-		err = lc.warmSource.stopPaused(sl, *r)
+	if !ps.vacated(*r) {
+		err = lc.warmSource.stopPaused(ps, *r)
 	}
-	sl.transition(onCloseBegun, nil) // from now on, only Open may start the service
-	sl.begin(&sl.view.closing)
-	defer func() { sl.finish(&sl.view.closing, err) }()
+	ps.transition(onCloseBegun, nil) // from now on, only Open may start the service
+	ps.begin(&ps.view.closing)
+	defer func() { ps.finish(&ps.view.closing, err) }()
 	if err != nil {
-		return fmt.Errorf("close partition %s: %w", sl.p, err)
+		return fmt.Errorf("close partition %s: %w", ps.p, err)
 	}
-	if !sl.vacated(*r) {
-		if err := lc.stopAndFence(sl, *r); err != nil {
-			return fmt.Errorf("close partition %s: %w", sl.p, err)
+	if !ps.vacated(*r) {
+		if err := lc.stopAndFence(ps, *r); err != nil {
+			return fmt.Errorf("close partition %s: %w", ps.p, err)
 		}
-		lc.markVacated(sl, *r)
+		lc.markVacated(ps, *r)
 	}
 	if gateErr != nil {
-		return fmt.Errorf("close partition %s: %w", sl.p, gateErr)
+		return fmt.Errorf("close partition %s: %w", ps.p, gateErr)
 	}
-	lc.names.release(r.Name, sl.p)
-	sl.transition(onClosed, nil)
-	sl.source.forgetListing() // free the listing, which grows with the number of files
+	lc.names.release(r.Name, ps.p)
+	ps.transition(onClosed, nil)
+	ps.source.forgetListing() // free the listing, which grows with the number of files
 	return nil
 }
 
-func (lc *lifecycle) stopAndFence(sl *slot, r record) error {
+func (lc *lifecycle) stopAndFence(ps *partitionState, r record) error {
 	if r.Pending != nil {
-		if left, err := lc.takeovers.leaveIfTakenOver(sl, sl.booking(cluster.MoveID(r.Identity))); left {
+		if left, err := lc.takeovers.leaveIfTakenOver(ps, ps.reservation(cluster.MoveID(r.Identity))); left {
 			return err
 		}
 	}
 	// A file move's freeze has made the full checks, if its fence still stands. A close that fails is repeated in full.
-	proven := sl.view.token != nil && *sl.view.token == sl.lifecycle.provenFreeze &&
-		!isFenceToken(sl.lifecycle.provenFreeze) && !sl.files(r).inPlace()
-	sl.lifecycle.provenFreeze = store.FreezeToken{}
+	proven := ps.view.token != nil && *ps.view.token == ps.lifecycle.provenFreeze &&
+		!isFenceToken(ps.lifecycle.provenFreeze) && !ps.files(r).inPlace()
+	ps.lifecycle.provenFreeze = store.FreezeToken{}
 	ctx, cancel := lc.driverContext()
 	defer cancel()
-	if !lc.names.takenByOther(r.Name, sl.p) {
-		if err := lc.exposeIfServed(sl.files(r), proven); err != nil {
+	if !lc.names.takenByOther(r.Name, ps.p) {
+		if err := lc.exposeIfServed(ps.files(r), proven); err != nil {
 			return err
 		}
-		if err := lc.opts.Driver.Close(ctx, sl.partition(r)); err != nil {
+		if err := lc.opts.Driver.Close(ctx, ps.partition(r)); err != nil {
 			return err
 		}
 	}
-	if err := lc.fenceAndVerify(ctx, sl, r, whyClosed, proven); err != nil || r.Files != nil {
+	if err := lc.fenceAndVerify(ctx, ps, r, whyClosed, proven); err != nil || r.Files != nil {
 		return err
 	}
 	return lc.units.undoArrival(r.Adopted)
@@ -85,16 +85,16 @@ func (lc *lifecycle) stopAndFence(sl *slot, r record) error {
 
 // fenceAndVerify fences the copy's files and verifies that no process can still write to them. proven means that
 // this has been verified behind the current fence, so that a quick check is enough.
-func (lc *lifecycle) fenceAndVerify(ctx context.Context, sl *slot, r record, why string, proven bool) error {
-	files, err := lc.opts.Driver.Files(ctx, sl.forListing(r), 0)
+func (lc *lifecycle) fenceAndVerify(ctx context.Context, ps *partitionState, r record, why string, proven bool) error {
+	files, err := lc.opts.Driver.Files(ctx, ps.forListing(r), 0)
 	if err != nil {
 		return err
 	}
-	at := sl.files(r)
+	at := ps.files(r)
 	if why == whyFrozen {
-		lc.auditor.noteFreeze(sl, r, files)
+		lc.auditor.noteFreeze(ps, r, files)
 	}
-	if err := errors.Join(sl.source.probablyUnused(at.current(), files), lc.checkStopped(r)); err != nil {
+	if err := errors.Join(ps.source.probablyUnused(at.current(), files), lc.checkStopped(r)); err != nil {
 		return err
 	}
 	writers := openfiles.Writers

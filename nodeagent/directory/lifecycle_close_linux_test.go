@@ -23,8 +23,8 @@ func TestARepeatedCloseStillFindsAWriter(t *testing.T) {
 	must.OK(t, err)
 	must.OK(t, s.Freeze(t.Context(), part, token(1)))
 
-	r, _ := s.slot(part).active()
-	must.OK(t, s.slot(part).files(*r).unfence())
+	r, _ := s.stateOf(part).active()
+	must.OK(t, s.stateOf(part).files(*r).unfence())
 	writer, err := os.OpenFile(link, os.O_WRONLY, 0)
 	must.OK(t, err)
 	for try := range 2 {

@@ -17,33 +17,33 @@ var _ extension.DownSource = (*Store)(nil)
 
 // IsDown implements extension.DownSource.
 func (s *Store) IsDown(p cluster.PartitionID) bool {
-	sl := s.slots.find(p)
-	return s.opts.Starts && sl != nil && sl.awaitingStart() != nil
+	ps := s.partitions.find(p)
+	return s.opts.Starts && ps != nil && ps.awaitingStart() != nil
 }
 
 // stopped is like awaitingStart, but returns nil if the service runs although the copy cannot be opened, as when the
-// service rejects the driver's login. The caller holds sl.structure.
-func (lc *lifecycle) stopped(sl *slot) *record {
-	r := sl.awaitingStart()
-	if r == nil || lc.supervisor.serverRuns(sl.files(*r).data) {
+// service rejects the driver's login. The caller holds ps.opMu.
+func (lc *lifecycle) stopped(ps *partitionState) *record {
+	r := ps.awaitingStart()
+	if r == nil || lc.supervisor.serverRuns(ps.files(*r).data) {
 		return nil
 	}
 	return r
 }
 
-// checkMovableDown returns why the files of a service that is down must not move. The caller holds sl.structure.
-func (lc *lifecycle) checkMovableDown(sl *slot) error {
-	if err := lc.integrity.relyOn(lc.life, sl, toMoveDown, 0); err != nil {
+// checkMovableDown returns why the files of a service that is down must not move. The caller holds ps.opMu.
+func (lc *lifecycle) checkMovableDown(ps *partitionState) error {
+	if err := lc.integrity.relyOn(lc.life, ps, toMoveDown, 0); err != nil {
 		return err
 	}
-	return lc.relocations.checkNotRelocated(sl, sl.current())
+	return lc.relocations.checkNotRelocated(ps, ps.current())
 }
 
 // AdmitDown implements extension.DownSource.
 func (s *Store) AdmitDown(p cluster.PartitionID, move cluster.MoveID) error {
-	sl := s.locked(p)
-	changed, err := s.lifecycle.admitDown(sl, move)
-	sl.structure.Unlock()
+	ps := s.locked(p)
+	changed, err := s.lifecycle.admitDown(ps, move)
+	ps.opMu.Unlock()
 	if changed {
 		s.opts.Ended(p, true)
 	}
@@ -52,39 +52,39 @@ func (s *Store) AdmitDown(p cluster.PartitionID, move cluster.MoveID) error {
 
 // AdmitStranded implements extension.DownSource.
 func (s *Store) AdmitStranded(p cluster.PartitionID, move cluster.MoveID) error {
-	sl := s.locked(p)
-	defer sl.structure.Unlock()
-	r, _ := sl.active()
+	ps := s.locked(p)
+	defer ps.opMu.Unlock()
+	r, _ := ps.active()
 	if r == nil || r.Stranded == nil || r.DownMove == move {
 		return nil
 	}
-	return sl.update(func(r *record) { r.DownMove = move })
+	return ps.update(func(r *record) { r.DownMove = move })
 }
 
 // admitDown lets a move copy the files of a stopped service, unless the move began while the service ran. changed means
 // that a failed open or thaw now counts as an exit, which the caller must report to the agent.
-func (lc *lifecycle) admitDown(sl *slot, move cluster.MoveID) (changed bool, err error) {
-	r := lc.stopped(sl)
+func (lc *lifecycle) admitDown(ps *partitionState, move cluster.MoveID) (changed bool, err error) {
+	r := lc.stopped(ps)
 	if r == nil || move <= r.LastMove && !r.movesWhileDown(move) {
 		return false, nil
 	}
 	if r.DownMove != move {
-		if err := lc.checkMovableDown(sl); err != nil {
+		if err := lc.checkMovableDown(ps); err != nil {
 			return false, err
 		}
-		if err := sl.update(func(r *record) { r.DownMove = move }); err != nil {
+		if err := ps.update(func(r *record) { r.DownMove = move }); err != nil {
 			return false, err
 		}
 		lc.log.Info("moving the files of a service that is down", zap.String("partition", r.Name))
 	}
-	if sl.view.state == stateExited {
+	if ps.view.state == stateExited {
 		return false, nil
 	}
-	if err := lc.thawStopped(sl, *r); err != nil {
+	if err := lc.thawStopped(ps, *r); err != nil {
 		return false, err
 	}
-	sl.finish(&sl.view.thaw, nil)
-	sl.transition(onExit, nil)
+	ps.finish(&ps.view.thaw, nil)
+	ps.transition(onExit, nil)
 	return true, nil
 }
 

@@ -17,26 +17,26 @@ func (r record) resumable() bool {
 }
 
 // fenced reports whether the active copy's files are away from their path. Only that shows an earlier Close.
-func (sl *slot) fenced(r record) bool { return exists(sl.files(r).away) }
+func (ps *partitionState) fenced(r record) bool { return exists(ps.files(r).away) }
 
 // Resume implements extension.OfflineStore. Like Open, it refuses a copy whose files are lost.
 func (s *Store) Resume(p cluster.PartitionID) error { return s.lifecycle.open(p, byOffline) }
 
 // Yield implements extension.OfflineStore.
 func (s *Store) Yield(p cluster.PartitionID, owner cluster.NodeID) error {
-	sl := s.locked(p)
-	defer sl.structure.Unlock()
-	r, open := sl.active()
-	if r == nil || r.Frozen || r.Released || r.Pending != nil || !open && r.YieldedTo != "" && sl.fenced(*r) {
+	ps := s.locked(p)
+	defer ps.opMu.Unlock()
+	r, open := ps.active()
+	if r == nil || r.Frozen || r.Released || r.Pending != nil || !open && r.YieldedTo != "" && ps.fenced(*r) {
 		return nil
 	}
 	if r.YieldedTo == "" {
 		s.log.Error("stopping the service and keeping its files, because another node has become its owner",
 			zap.String("partition", r.Name), zap.String("owner", string(owner)))
-		sl.updateLater(func(r *record) { r.YieldedTo = owner })
-		if err := sl.flush(); err != nil { // a failing disk must not keep the service running
+		ps.updateLater(func(r *record) { r.YieldedTo = owner })
+		if err := ps.flush(); err != nil { // a failing disk must not keep the service running
 			s.log.Warn("cannot record the newer owner", zap.String("partition", r.Name), zap.Error(err))
 		}
 	}
-	return s.lifecycle.closeLocked(sl)
+	return s.lifecycle.closeLocked(ps)
 }

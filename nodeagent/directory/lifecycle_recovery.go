@@ -13,14 +13,15 @@ import (
 )
 
 // Recovery implements store.Recoverable.
-func (s *Store) Recovery(p cluster.PartitionID) store.Recovery { return recovery{s, s.slot(p)} }
+func (s *Store) Recovery(p cluster.PartitionID) store.Recovery { return recovery{s, s.stateOf(p)} }
 
+// recovery is the handle through which a move interrupts the driver, or deals with a failed start, of one partition.
 type recovery struct {
 	s  *Store
-	sl *slot
+	ps *partitionState
 }
 
-// interrupter cancels the driver call that holds a slot's structure lock.
+// interrupter cancels the driver call that holds a partition's opMu.
 type interrupter struct {
 	mu        sync.Mutex
 	move      cluster.MoveID // the move that the running call belongs to
@@ -41,7 +42,7 @@ func (i *interrupter) during(ctx context.Context, move cluster.MoveID) (context.
 }
 
 func (c recovery) CancelFreeze(move cluster.MoveID) {
-	i := &c.sl.calls
+	i := &c.ps.calls
 	i.mu.Lock()
 	i.cancelled = max(i.cancelled, move)
 	i.mu.Unlock()
@@ -49,7 +50,7 @@ func (c recovery) CancelFreeze(move cluster.MoveID) {
 }
 
 func (c recovery) Interrupt(move cluster.MoveID) {
-	i := &c.sl.calls
+	i := &c.ps.calls
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if i.cancel != nil && i.move == move {
@@ -59,33 +60,33 @@ func (c recovery) Interrupt(move cluster.MoveID) {
 
 // Strand leaves the copy in the state of an incomplete freeze, so that a move can read it.
 func (c recovery) Strand(epoch cluster.Epoch, cause string) error {
-	c.sl.structure.Lock()
-	defer c.sl.structure.Unlock()
-	return c.s.lifecycle.strand(c.sl, epoch, cause)
+	c.ps.opMu.Lock()
+	defer c.ps.opMu.Unlock()
+	return c.s.lifecycle.strand(c.ps, epoch, cause)
 }
 
-func (lc *lifecycle) strand(sl *slot, epoch cluster.Epoch, cause string) error {
-	r, open := sl.active()
-	if err := checkServable(sl.p, r); err != nil || open {
+func (lc *lifecycle) strand(ps *partitionState, epoch cluster.Epoch, cause string) error {
+	r, open := ps.active()
+	if err := checkServable(ps.p, r); err != nil || open {
 		return err // already stranded, or the service did start
 	}
 	// A failed start has an unknown outcome: the service may be running and accepting writes.
-	if err := lc.closeLocked(sl); err != nil {
+	if err := lc.closeLocked(ps); err != nil {
 		return err
 	}
-	if err := lc.auditor.beforeFirstStart(sl, *r, false); err != nil {
+	if err := lc.auditor.beforeFirstStart(ps, *r, false); err != nil {
 		return err
 	}
 	d, detail := driftModified, "the state of the files before the start is unknown"
-	b, err := readBaseline(sl.activeDir())
+	b, err := readBaseline(ps.activeDir())
 	if err == nil {
-		d, detail = b.compare(sl.files(*r).current())
+		d, detail = b.compare(ps.files(*r).current())
 	}
-	if unpromoted := lc.opts.extras().Unpromoted; unpromoted != nil && unpromoted(sl.files(*r).current()) {
+	if unpromoted := lc.opts.extras().Unpromoted; unpromoted != nil && unpromoted(ps.files(*r).current()) {
 		d = driftNone
 	}
 	if d == driftModified && b.Position > 0 {
-		position, err := lc.checkedPosition(sl, *r)
+		position, err := lc.checkedPosition(ps, *r)
 		if err != nil {
 			return err
 		}
@@ -97,80 +98,80 @@ func (lc *lifecycle) strand(sl *slot, epoch cluster.Epoch, cause string) error {
 		cause += "; " + detail
 	}
 	topic, _, _ := strings.Cut(r.Name, "/")
-	cause = errtext.Only(sl.p.Topic, topic).ReplaceIDs(cause)
+	cause = errtext.Only(ps.p.Topic, topic).ReplaceIDs(cause)
 	stranding := &store.Stranding{
 		Epoch: epoch, Cause: cluster.Excerpt(cause), Unchanged: d == driftNone, Complete: d <= driftExtended,
 		Untruncated: d == driftModified,
 	}
-	if err := sl.update(func(r *record) { r.Frozen, r.Stranded = true, stranding }); err != nil {
+	if err := ps.update(func(r *record) { r.Frozen, r.Stranded = true, stranding }); err != nil {
 		return err
 	}
-	sl.transition(onStranded, nil)
+	ps.transition(onStranded, nil)
 	lc.log.Error("service failed to start after a move and was stopped",
 		zap.String("partition", r.Name), zap.String("cause", cause))
 	return nil
 }
 
 // checkedPosition returns the position of a closed copy, or zero if the driver rejects it, and closes it again.
-func (lc *lifecycle) checkedPosition(sl *slot, r record) (uint64, error) {
-	if err := sl.files(r).unfence(); err != nil {
+func (lc *lifecycle) checkedPosition(ps *partitionState, r record) (uint64, error) {
+	if err := ps.files(r).unfence(); err != nil {
 		return 0, err
 	}
 	ctx, cancel := lc.driverContext()
 	defer cancel()
-	position, err := lc.opts.Driver.Check(ctx, sl.partition(r))
+	position, err := lc.opts.Driver.Check(ctx, ps.partition(r))
 	if err != nil {
 		position = 0
 	}
-	return position, lc.closeLocked(sl)
+	return position, lc.closeLocked(ps)
 }
 
 func (c recovery) Resume() error {
-	c.sl.structure.Lock()
-	defer c.sl.structure.Unlock()
-	return c.s.lifecycle.endStranding(c.sl)
+	c.ps.opMu.Lock()
+	defer c.ps.opMu.Unlock()
+	return c.s.lifecycle.endStranding(c.ps)
 }
 
 // endStranding closes a stranded copy, so that the next Open tries to start its service again.
-func (lc *lifecycle) endStranding(sl *slot) error {
-	r, open := sl.active()
+func (lc *lifecycle) endStranding(ps *partitionState) error {
+	r, open := ps.active()
 	switch {
 	case r == nil || r.Stranded == nil:
 		return nil
-	case !open || sl.view.token != nil:
+	case !open || ps.view.token != nil:
 		return cluster.Errorf(cluster.ReasonBlocked, "%s is being moved to another node", r.Name)
 	}
-	sl.transition(onClosed, nil)
-	sl.lifecycle.startError = nil
-	err := sl.update(func(r *record) { r.Stranded, r.Frozen = nil, false })
+	ps.transition(onClosed, nil)
+	ps.lifecycle.startError = nil
+	err := ps.update(func(r *record) { r.Stranded, r.Frozen = nil, false })
 	if err != nil {
-		sl.transition(onStranded, nil)
+		ps.transition(onStranded, nil)
 	}
 	return err
 }
 
 func (c recovery) Reinstate(id store.Identity) error {
-	s, sl := c.s, c.sl
-	sl.structure.Lock()
-	defer sl.structure.Unlock()
-	if r, _ := sl.active(); r != nil {
+	s, ps := c.s, c.ps
+	ps.opMu.Lock()
+	defer ps.opMu.Unlock()
+	if r, _ := ps.active(); r != nil {
 		if r.Identity == id {
 			return nil
 		}
-		return occupied(sl.p, *r)
+		return occupied(ps.p, *r)
 	}
-	from := spot{store.Quarantined, id}
-	original := sl.at(from)
+	from := copyLocation{store.Quarantined, id}
+	original := ps.at(from)
 	if original == nil {
-		return cluster.NotFound("partition %s has no copy with identity %d", sl.p, id)
+		return cluster.NotFound("partition %s has no copy with identity %d", ps.p, id)
 	}
-	if err := s.retireStandby(sl); err != nil {
+	if err := s.retireStandby(ps); err != nil {
 		return err
 	}
-	if err := rename(s.root.dir(sl.p, from), sl.activeDir()); err != nil {
+	if err := rename(s.root.dir(ps.p, from), ps.activeDir()); err != nil {
 		return err
 	}
-	sl.source.forgetListing()
-	sl.relocate(from, activeSpot, original)
+	ps.source.forgetListing()
+	ps.relocate(from, activeLocation, original)
 	return nil
 }

@@ -13,8 +13,8 @@ func TestI2DamagedStrandedCopyIsNotHandedOff(t *testing.T) {
 	for _, damaged := range []bool{false, true} {
 		s, n := served(t)
 		n.write(t, s, "acknowledged")
-		r, _ := s.slot(part).active()
-		s.auditor.recordBaseline(s.slot(part), *r, nil)
+		r, _ := s.stateOf(part).active()
+		s.auditor.recordBaseline(s.stateOf(part), *r, nil)
 		if damaged {
 			must.OK(t, os.Truncate(filepath.Join(s.root.activeDir(part), dataName, "sub", "notes"), 0))
 		}

@@ -30,26 +30,26 @@ func (s *Store) Restart(p cluster.PartitionID, request string) (took time.Durati
 }
 
 func (lc *lifecycle) restartOnce(p cluster.PartitionID, request string) (took time.Duration, wasDown bool, err error) {
-	sl := lc.slots.find(p)
-	if sl == nil {
+	ps := lc.partitions.find(p)
+	if ps == nil {
 		return 0, false, notOpen(p)
 	}
-	sl.structure.Lock()
-	if request == "" || request != sl.lifecycle.restarted.request {
-		begun, wasDown := time.Now(), lc.stopped(sl) != nil
-		err := lc.restart(sl)
-		sl.lifecycle.restarted = restartResult{request, time.Since(begun), wasDown, err}
+	ps.opMu.Lock()
+	if request == "" || request != ps.lifecycle.restarted.request {
+		begun, wasDown := time.Now(), lc.stopped(ps) != nil
+		err := lc.restart(ps)
+		ps.lifecycle.restarted = restartResult{request, time.Since(begun), wasDown, err}
 	}
-	result, ended := sl.lifecycle.restarted, sl.view.state == stateExited
-	sl.structure.Unlock()
+	result, ended := ps.lifecycle.restarted, ps.view.state == stateExited
+	ps.opMu.Unlock()
 	if ended || result.wasDown {
 		lc.opts.Ended(p, true) // the agent retries the start, or drops its report of the failed one
 	}
 	return result.took, result.wasDown, result.err
 }
 
-func (lc *lifecycle) restart(sl *slot) error {
-	r, v, err := lc.decideStart(sl, byOperator, false)
+func (lc *lifecycle) restart(ps *partitionState) error {
+	r, v, err := lc.decideStart(ps, byOperator, false)
 	if err != nil {
 		return err
 	}
@@ -60,19 +60,19 @@ func (lc *lifecycle) restart(sl *slot) error {
 		}
 	}
 	var stopErr error
-	if sl.serving() != nil || sl.view.state == stateExited && lc.stopped(sl) == nil {
-		sl.transition(onExit, nil)
-		stopErr = lc.stopService(sl.partition(*r))
+	if ps.serving() != nil || ps.view.state == stateExited && lc.stopped(ps) == nil {
+		ps.transition(onExit, nil)
+		stopErr = lc.stopService(ps.partition(*r))
 	}
 	// This also ends the pause of a server that has failed to stop.
-	sl.service.exits, sl.service.due = 0, time.Time{}
-	if err := lc.serve(sl, *r, v); err != nil {
+	ps.service.exits, ps.service.due = 0, time.Time{}
+	if err := lc.serve(ps, *r, v); err != nil {
 		return blocked("the service of %s is now down, because it does not start: %s; the agent keeps trying, "+
 			"except during maintenance", r.Name, validText(errors.Join(stopErr, err)))
 	}
-	sl.finish(&sl.view.thaw, nil)
-	lc.problems.Report(sl.p, health.RestartNeeded, nil)
-	sl.transition(onOpened, nil)
+	ps.finish(&ps.view.thaw, nil)
+	lc.problems.Report(ps.p, health.RestartNeeded, nil)
+	ps.transition(onOpened, nil)
 	if stopErr != nil {
 		return blocked("the service of %s did not stop cleanly, and still runs or was started again: %s", r.Name,
 			validText(stopErr))

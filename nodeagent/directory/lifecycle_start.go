@@ -199,32 +199,32 @@ func (f startFacts) checkRestartable() error {
 }
 
 // decideStart gathers the facts for mayStart, and returns its answer with the active copy's record. The host is
-// examined only if the other facts allow a start. The caller holds sl.structure.
-func (lc *lifecycle) decideStart(sl *slot, t startTrigger, otherToken bool) (*record, verdict, error) {
+// examined only if the other facts allow a start. The caller holds ps.opMu.
+func (lc *lifecycle) decideStart(ps *partitionState, t startTrigger, otherToken bool) (*record, verdict, error) {
 	if t == byOperator {
-		lc.integrity.checkFiles(sl)
+		lc.integrity.refresh(ps)
 	}
-	r, _ := sl.active()
+	r, _ := ps.active()
 	f := startFacts{
-		partition: sl.p, record: r, state: sl.view.state, service: sl.service, lostFiles: sl.integrity.loss(),
-		maintenance: lc.opts.Maintenance(), external: !lc.opts.Starts, down: sl.awaitingStart() != nil,
-		fenced: t == byOffline && r != nil && sl.fenced(*r), otherToken: otherToken, node: lc.opts.nodeName(),
-		driverFailed: sl.lifecycle.startError != nil,
+		partition: ps.p, record: r, state: ps.view.state, service: ps.service, lostFiles: ps.integrity.loss(),
+		maintenance: lc.opts.Maintenance(), external: !lc.opts.Starts, down: ps.awaitingStart() != nil,
+		fenced: t == byOffline && r != nil && ps.fenced(*r), otherToken: otherToken, node: lc.opts.nodeName(),
+		driverFailed: ps.lifecycle.startError != nil,
 	}
 	v, err := mayStart(t, f)
 	if t != byThaw && (v == verdictStart || v == verdictMarkOpen) { // clients are waiting for a thaw
-		v, err = mayStart(t, lc.observeHost(sl, t, f))
+		v, err = mayStart(t, lc.observeHost(ps, t, f))
 	}
 	return r, v, err
 }
 
 // observeHost adds the facts that take a search for processes, or a call to systemd or a container engine.
-func (lc *lifecycle) observeHost(sl *slot, t startTrigger, f startFacts) startFacts {
-	f.relocation, _ = lc.relocations.findRelocation(sl, f.record) // only evidence keeps a service down
-	r, dir := *f.record, sl.files(*f.record).data
+func (lc *lifecycle) observeHost(ps *partitionState, t startTrigger, f startFacts) startFacts {
+	f.relocation, _ = lc.relocations.findRelocation(ps, f.record) // only evidence keeps a service down
+	r, dir := *f.record, ps.files(*f.record).data
 	f.directory = dir
 	if t == byOperator {
-		f.mayBeRestoring = !f.driverFailed && lc.supervisor.downForMaintenance(sl, r)
+		f.mayBeRestoring = !f.driverFailed && lc.supervisor.downForMaintenance(ps, r)
 		if containers := lc.opts.extras().Containers; containers != nil && !f.mayBeRestoring {
 			ctx, cancel := lc.driverContext()
 			defer cancel()
@@ -240,9 +240,9 @@ func (lc *lifecycle) observeHost(sl *slot, t startTrigger, f startFacts) startFa
 		!lc.supervisor.serverRuns(dir)
 	f.maintenance = lc.opts.Maintenance() // maintenance may have begun during the slow calls
 	if f.maintenance && f.unitStopped && !f.unitBusy {
-		sl.service.stoppedInMaintenance = true
+		ps.service.stoppedInMaintenance = true
 	}
-	f.takenDown = f.noServer && !f.maintenance && lc.supervisor.noteTakenDown(sl, r)
-	f.service, f.now = sl.service, time.Now()
+	f.takenDown = f.noServer && !f.maintenance && lc.supervisor.noteTakenDown(ps, r)
+	f.service, f.now = ps.service, time.Now()
 	return f
 }

@@ -116,13 +116,13 @@ func (g *startRig) step(name string) (err error) {
 	case "release":
 		_, err = s.Release(part)
 	case "strand":
-		s.auditor.recordBaseline(s.slot(part), s.slot(part).at(activeSpot).record, nil)
+		s.auditor.recordBaseline(s.stateOf(part), s.stateOf(part).at(activeLocation).record, nil)
 		return s.Recovery(part).Strand(1, "exit status 1")
 	case "await flip":
-		return s.slot(part).update(func(r *record) { r.Pending = &store.Pending{MoveID: 9} })
+		return s.stateOf(part).update(func(r *record) { r.Pending = &store.Pending{MoveID: 9} })
 	case "crash":
 		err = g.host.Close(ctx, driver.Partition{Directory: g.dir})
-		s.supervisor.noteExit(s.slot(part), time.Now().Add(time.Hour)) // Look would limit the time for the search
+		s.supervisor.noteExit(s.stateOf(part), time.Now().Add(time.Hour)) // Look would limit the time for the search
 	case "reboot":
 		must.OK(g.t, errors.Join(s.Shutdown(), g.host.Close(ctx, driver.Partition{Directory: g.dir})))
 		g.s, err = Open(s.opts)
@@ -135,7 +135,7 @@ func (g *startRig) step(name string) (err error) {
 	case "delete files":
 		return os.RemoveAll(g.dir)
 	case "backoff":
-		s.slot(part).service.due = time.Now().Add(time.Hour)
+		s.stateOf(part).service.due = time.Now().Add(time.Hour)
 	case "external driver":
 		s.opts.Starts = false
 	case "maintenance", "end maintenance":
@@ -242,12 +242,13 @@ func TestTheEndOfMaintenanceStartsAStoppedUnit(t *testing.T) {
 	}
 }
 
-// The slot remembers a stop during maintenance until a start succeeds, even if the partition leaves and returns.
+// The partitionState remembers a stop during maintenance until a start succeeds, even if the partition leaves and
+// returns.
 func TestI1AThawInMaintenanceLeavesAStrandedCopyFenced(t *testing.T) {
 	g := newStartRig(t)
 	g.run("maintenance, crash, freeze, close, strand, freeze, thaw")
-	sl := g.s.slot(part)
-	if r, _ := sl.active(); !r.Frozen || !sl.fenced(*r) {
-		t.Errorf("frozen is %t, and fenced is %t", r.Frozen, sl.fenced(*r))
+	ps := g.s.stateOf(part)
+	if r, _ := ps.active(); !r.Frozen || !ps.fenced(*r) {
+		t.Errorf("frozen is %t, and fenced is %t", r.Frozen, ps.fenced(*r))
 	}
 }

@@ -45,31 +45,31 @@ var (
 	onClosed      = event{[]state{stateStartFailed, stateOpen, stateExited, stateFrozen}, stateClosed}
 )
 
-// transition is the only writer of the state and the token. Only onFrozen takes a token. The caller holds sl.structure.
-func (sl *slot) transition(e event, token *store.FreezeToken) {
-	sl.view.Lock()
-	defer sl.view.Unlock()
-	if slices.Contains(e.from, sl.view.state) {
-		sl.view.state, sl.view.token = e.to, token
+// transition is the only writer of the state and the token. Only onFrozen takes a token. The caller holds ps.opMu.
+func (ps *partitionState) transition(e event, token *store.FreezeToken) {
+	ps.view.Lock()
+	defer ps.view.Unlock()
+	if slices.Contains(e.from, ps.view.state) {
+		ps.view.state, ps.view.token = e.to, token
 	}
 }
 
 // freezeToken returns the token of a complete freeze, or nil.
-func (sl *slot) freezeToken() *store.FreezeToken {
-	sl.view.Lock()
-	defer sl.view.Unlock()
-	if sl.view.token == nil {
+func (ps *partitionState) freezeToken() *store.FreezeToken {
+	ps.view.Lock()
+	defer ps.view.Unlock()
+	if ps.view.token == nil {
 		return nil
 	}
-	return new(*sl.view.token)
+	return new(*ps.view.token)
 }
 
 // serving returns the active copy's record if its service should answer now, and nil otherwise.
-func (sl *slot) serving() *record {
-	sl.view.Lock()
-	defer sl.view.Unlock()
-	c := sl.view.copies[activeSpot]
-	if c == nil || sl.view.state != stateOpen || c.Frozen || c.Released {
+func (ps *partitionState) serving() *record {
+	ps.view.Lock()
+	defer ps.view.Unlock()
+	c := ps.view.copies[activeLocation]
+	if c == nil || ps.view.state != stateOpen || c.Frozen || c.Released {
 		return nil
 	}
 	return &c.record
@@ -77,10 +77,10 @@ func (sl *slot) serving() *record {
 
 // awaitingStart returns the active copy's record if the agent may start its service, which has exited or fails to
 // start. Otherwise it returns nil.
-func (sl *slot) awaitingStart() *record {
-	sl.view.Lock()
-	defer sl.view.Unlock()
-	c, v := sl.view.copies[activeSpot], &sl.view
+func (ps *partitionState) awaitingStart() *record {
+	ps.view.Lock()
+	defer ps.view.Unlock()
+	c, v := ps.view.copies[activeLocation], &ps.view
 	if c == nil || c.Released || c.Pending != nil || c.Stranded != nil {
 		return nil
 	}
@@ -91,16 +91,16 @@ func (sl *slot) awaitingStart() *record {
 }
 
 // down reports whether the service of an open copy has exited, or does not start again after a freeze.
-func (sl *slot) down() bool {
-	sl.view.Lock()
-	defer sl.view.Unlock()
-	return sl.view.state == stateExited || sl.view.thaw.err != nil
+func (ps *partitionState) down() bool {
+	ps.view.Lock()
+	defer ps.view.Unlock()
+	return ps.view.state == stateExited || ps.view.thaw.err != nil
 }
 
-func (sl *slot) isClosing() bool {
-	sl.view.Lock()
-	defer sl.view.Unlock()
-	return !sl.view.closing.since.IsZero()
+func (ps *partitionState) isClosing() bool {
+	ps.view.Lock()
+	defer ps.view.Unlock()
+	return !ps.view.closing.since.IsZero()
 }
 
 // attempt is a thaw or a close that has not succeeded yet. The zero value means that there is none.
@@ -109,17 +109,17 @@ type attempt struct {
 	err   error     // the result of the latest finished try
 }
 
-// begin marks the start of a try. a must be a field of sl.view.
-func (sl *slot) begin(a *attempt) {
-	sl.view.Lock()
-	defer sl.view.Unlock()
+// begin marks the start of a try. a must be a field of ps.view.
+func (ps *partitionState) begin(a *attempt) {
+	ps.view.Lock()
+	defer ps.view.Unlock()
 	a.since = cmp.Or(a.since, time.Now())
 }
 
 // finish records the result of a try, and reports whether it is a new error.
-func (sl *slot) finish(a *attempt, err error) (changed bool) {
-	sl.view.Lock()
-	defer sl.view.Unlock()
+func (ps *partitionState) finish(a *attempt, err error) (changed bool) {
+	ps.view.Lock()
+	defer ps.view.Unlock()
 	if err == nil {
 		*a = attempt{}
 		return false
@@ -130,11 +130,11 @@ func (sl *slot) finish(a *attempt, err error) (changed bool) {
 }
 
 // freezeProblem explains why a partition is neither served nor completely frozen. The error is nil in all other states.
-func (sl *slot) freezeProblem() (health.Cause, error) {
-	sl.view.Lock()
-	defer sl.view.Unlock()
-	switch c, thaw := sl.view.copies[activeSpot], sl.view.thaw; {
-	case c == nil || !c.Frozen || sl.view.state != stateOpen && sl.view.state != stateExited:
+func (ps *partitionState) freezeProblem() (health.Cause, error) {
+	ps.view.Lock()
+	defer ps.view.Unlock()
+	switch c, thaw := ps.view.copies[activeLocation], ps.view.thaw; {
+	case c == nil || !c.Frozen || ps.view.state != stateOpen && ps.view.state != stateExited:
 		return "", nil
 	case c.Stranded != nil:
 		return health.OpenFailed, errors.New(c.Stranded.Cause)

@@ -16,29 +16,29 @@ import (
 // copy's deletion would erase it. A marker next to the record therefore says that the copy has left the path.
 const vacatedName = "vacated"
 
-func (sl *slot) vacatedPath() string { return filepath.Join(sl.activeDir(), vacatedName) }
+func (ps *partitionState) vacatedPath() string { return filepath.Join(ps.activeDir(), vacatedName) }
 
 // vacatesPath reports whether closing the copy returns its path to the operator.
 func (r record) vacatesPath() bool { return r.Adopted != "" && (r.Frozen || r.YieldedTo != "") }
 
 // vacated reports whether the active copy is an adopted directory that has been closed and fenced for another owner.
-func (sl *slot) vacated(r record) bool {
+func (ps *partitionState) vacated(r record) bool {
 	if !r.vacatesPath() {
 		return false
 	}
-	_, err := os.Lstat(sl.vacatedPath())
+	_, err := os.Lstat(ps.vacatedPath())
 	return err == nil
 }
 
 // markVacated durably records that a closed copy has returned its adopted path to the operator. It only logs a failure,
 // because a full disk must not prevent the deletion of the copy.
-func (lc *lifecycle) markVacated(sl *slot, r record) {
+func (lc *lifecycle) markVacated(ps *partitionState, r record) {
 	if !r.vacatesPath() {
 		return
 	}
-	f, err := destroy.Create(sl.vacatedPath(), 0o600, ownMetadata)
+	f, err := destroy.Create(ps.vacatedPath(), 0o600, ownMetadata)
 	if err == nil {
-		err = errors.Join(f.Close(), syncDir(sl.activeDir()))
+		err = errors.Join(f.Close(), syncDir(ps.activeDir()))
 	}
 	if err != nil {
 		lc.log.Warn("cannot record that the directory is fenced", zap.String("partition", r.Name), zap.Error(err))
@@ -47,13 +47,13 @@ func (lc *lifecycle) markVacated(sl *slot, r record) {
 
 // clearVacated durably removes the marker that markVacated wrote. Invariant I1: the marker must be gone before the
 // service starts again.
-func (lc *lifecycle) clearVacated(sl *slot, r record) error {
+func (lc *lifecycle) clearVacated(ps *partitionState, r record) error {
 	if r.Adopted == "" {
 		return nil
 	}
-	err := destroy.Remove(sl.vacatedPath(), ownMetadata)
+	err := destroy.Remove(ps.vacatedPath(), ownMetadata)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	return errors.Join(err, syncDir(sl.activeDir()))
+	return errors.Join(err, syncDir(ps.activeDir()))
 }

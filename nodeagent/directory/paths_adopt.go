@@ -94,27 +94,27 @@ func (s *Store) adoptedAgain(r record, own files) bool {
 // Release stops managing a partition that is served or could be resumed: it is no longer started, frozen or closed, and
 // its record is removed once its topic is deleted. Release returns the partition's directory and is idempotent.
 func (s *Store) Release(p cluster.PartitionID) (string, error) {
-	sl := s.locked(p)
-	defer sl.structure.Unlock()
-	r, open := sl.active()
+	ps := s.locked(p)
+	defer ps.opMu.Unlock()
+	r, open := ps.active()
 	switch {
 	case !s.opts.Starts:
 		return "", cluster.Errorf(cluster.ReasonBlocked, "partition %s cannot be released: its driver needs an agent",
 			p)
 	case r != nil && r.Released:
-		return sl.files(*r).data, s.units.releaseUnit(*r)
-	case r == nil || !open && (!r.resumable() || sl.fenced(*r)):
+		return ps.files(*r).data, s.units.releaseUnit(*r)
+	case r == nil || !open && (!r.resumable() || ps.fenced(*r)):
 		return "", notOpen(p)
-	case r.Frozen || r.Pending != nil || sl.view.token != nil:
+	case r.Frozen || r.Pending != nil || ps.view.token != nil:
 		return "", cluster.Errorf(cluster.ReasonBlocked, "%s is being moved: wait for the move or cancel it", r.Name)
 	}
-	if err := s.warmSource.settle(sl, *r); err != nil {
+	if err := s.warmSource.prepareRelease(ps, *r); err != nil {
 		return "", blocked("%s cannot be released yet: %v", r.Name, err)
 	}
-	if err := sl.update(func(r *record) { r.Released = true }); err != nil {
+	if err := ps.update(func(r *record) { r.Released = true }); err != nil {
 		return "", err
 	}
-	return sl.files(*r).data, s.units.releaseUnit(*r)
+	return ps.files(*r).data, s.units.releaseUnit(*r)
 }
 
 func released(r record) error {
@@ -124,17 +124,17 @@ func released(r record) error {
 }
 
 // forget removes the record of a released copy and leaves its files in place.
-func (s *Store) forget(sl *slot, r record) error {
+func (s *Store) forget(ps *partitionState, r record) error {
 	s.noteFormerPath(r)
-	dir := sl.activeDir()
+	dir := ps.activeDir()
 	if err := errors.Join(destroy.Remove(filepath.Join(dir, recordName), ownMetadata), syncDir(dir)); err != nil {
 		return err
 	}
 	s.log.Info("released partition is no longer managed; its files remain", zap.String("partition", r.Name),
-		zap.String("directory", sl.files(r).data))
-	s.names.release(r.Name, sl.p)
-	sl.drop(activeSpot)
-	sl.transition(onClosed, nil)
+		zap.String("directory", ps.files(r).data))
+	s.names.release(r.Name, ps.p)
+	ps.drop(activeLocation)
+	ps.transition(onClosed, nil)
 	return nil
 }
 

@@ -164,14 +164,16 @@ func TestReusedAdoptedFilesAreNotDeleted(t *testing.T) {
 			return dir + ".away"
 		},
 		"adopted again where it lay": func(s *Store, dir string) string {
-			s.slot(cluster.PartitionID{Topic: cluster.TopicID(topicID) + 1}).view.copies[activeSpot] = &copyInfo{
+			s.stateOf(cluster.PartitionID{Topic: cluster.TopicID(topicID) + 1}).view.copies[activeLocation] = &copyInfo{
 				record: record{Identity: topicID + 1, Adopted: dir + ".away"},
 			}
 			return dir + ".away"
 		},
 		"adopted again, and deleted again": func(s *Store, dir string) string {
-			s.slot(cluster.PartitionID{Topic: cluster.TopicID(topicID) + 1}).view.copies[spot{store.Quarantined,
-				topicID + 1}] = &copyInfo{record: record{Identity: topicID + 1, Adopted: dir}}
+			other := s.stateOf(cluster.PartitionID{Topic: cluster.TopicID(topicID) + 1})
+			other.view.copies[copyLocation{store.Quarantined, topicID + 1}] = &copyInfo{
+				record: record{Identity: topicID + 1, Adopted: dir},
+			}
 			return dir + ".away"
 		},
 	} {
@@ -361,8 +363,8 @@ func TestARestoredCopy(t *testing.T) {
 
 func TestAnEstimateSaysThatItOmitsAnUntimedStart(t *testing.T) {
 	s, _, _ := adopt(t)
-	sl := s.slot(part)
-	active, _ := sl.active()
+	ps := s.stateOf(part)
+	active, _ := ps.active()
 	for _, c := range []struct {
 		opening time.Duration
 		arrival arrivalKind
@@ -370,7 +372,7 @@ func TestAnEstimateSaysThatItOmitsAnUntimedStart(t *testing.T) {
 	}{{0, "", true}, {time.Second, "", false}, {0, arrivedRead, false}} {
 		r := *active
 		r.Opening, r.Arrival = c.opening, c.arrival
-		offer, err := s.completeOffer(t.Context(), sl, r, 0, driver.Offer{})
+		offer, err := s.completeOffer(t.Context(), ps, r, 0, driver.Offer{})
 		if err != nil || slices.Contains(offer.Notes, untimedStartNote) != c.noted {
 			t.Errorf("%+v: got %+v, %v", c, offer, err)
 		}

@@ -32,7 +32,7 @@ func (s *Store) ManagedDirectory(p cluster.PartitionID) string {
 // ChosenDirectory implements extension.DirectoryStore.
 func (s *Store) ChosenDirectory(p cluster.PartitionID) string {
 	// A retained copy may have been adopted among the agent's own files, where no move can put it back.
-	if r, _ := s.slot(p).active(); r != nil && r.Adopted != "" && !s.overlapsAgent(r.Adopted) {
+	if r, _ := s.stateOf(p).active(); r != nil && r.Adopted != "" && !s.overlapsAgent(r.Adopted) {
 		return r.Adopted
 	}
 	return ""
@@ -40,26 +40,27 @@ func (s *Store) ChosenDirectory(p cluster.PartitionID) string {
 
 // CheckDirectory implements store.Placing. It also accepts the directory of the partition's standby.
 func (s *Store) CheckDirectory(p cluster.PartitionID, dir string) error {
-	sl := s.slot(p)
-	if sb := sl.standby.Load(); sb != nil && sb.booking != nil && sb.booking.Path == dir && !sb.booking.displaced() {
+	ps := s.stateOf(p)
+	sb := ps.standby.Load()
+	if sb != nil && sb.reservation != nil && sb.reservation.Path == dir && !sb.reservation.displaced() {
 		return nil
 	}
-	_, err := s.survey(sl, dir)
+	_, err := s.surveyPath(ps, dir)
 	return err
 }
 
-// survey returns a booking without a move that describes what is at dir. The error is BLOCKED unless dir is vacant:
-// missing, empty, or holding only the partition's own fence and old copies.
-func (s *Store) survey(sl *slot, dir string) (booking, error) {
-	name, err := s.name(sl.p)
+// surveyPath returns a reservation without a move that describes what is at dir. The error is BLOCKED unless dir is
+// vacant: missing, empty, or holding only the partition's own fence and old copies.
+func (s *Store) surveyPath(ps *partitionState, dir string) (pathReservation, error) {
+	name, err := s.name(ps.p)
 	if err != nil {
-		return booking{}, err
+		return pathReservation{}, err
 	}
-	c := booking{Partition: sl.p, Name: name, Path: dir, Mount: mounts.IsMountPoint(dir)}
+	c := pathReservation{Partition: ps.p, Name: name, Path: dir, Mount: mounts.IsMountPoint(dir)}
 	if c.Created, err = s.checkDestinationPath(dir); err != nil {
 		return c, err
 	}
-	own, err := s.ownCopiesAt(sl, dir)
+	own, err := s.ownCopiesAt(ps, dir)
 	if err != nil {
 		return c, err
 	}
@@ -143,11 +144,11 @@ func (s *Store) checkDestinationPath(dir string) (missing string, err error) {
 
 // ownCopiesAt returns the partition's copies whose path is dir. It returns a BLOCKED error if any other copy overlaps
 // dir.
-func (s *Store) ownCopiesAt(sl *slot, dir string) (own []record, err error) {
+func (s *Store) ownCopiesAt(ps *partitionState, dir string) (own []record, err error) {
 	for _, c := range s.adoptedCopies() {
 		at := c.files("")
 		switch {
-		case c.slot == sl && c.Adopted == dir:
+		case c.state == ps && c.Adopted == dir:
 			own = append(own, c.record)
 		case c.Adopted == dir:
 			return nil, blocked("%s belongs to %s, whose copy is in %s: choose another directory%s", dir, c.Name,
@@ -162,7 +163,7 @@ func (s *Store) ownCopiesAt(sl *slot, dir string) (own []record, err error) {
 
 // checkEmpty returns a BLOCKED error if a directory has entries. A mount point may have lost+found, a fence, and the
 // fenced files of the given copies. checkEmpty returns the names of its placeholders.
-func checkEmpty(c booking, own []record) (placeholders []fstree.Name, err error) {
+func checkEmpty(c pathReservation, own []record) (placeholders []fstree.Name, err error) {
 	entries, err := os.ReadDir(c.Path)
 	if err != nil {
 		return nil, blockIfPermanent(err)
@@ -199,11 +200,11 @@ func foreignData(dir, how string) error {
 
 // enclosedCopyReason explains why a mount point that holds an old copy cannot take part in a warm move: a standby needs
 // an empty directory, and a base backup would include the copy. It returns "" for any other directory.
-func (s *Store) enclosedCopyReason(sl *slot, dir string) string {
+func (s *Store) enclosedCopyReason(ps *partitionState, dir string) string {
 	for _, c := range s.adoptedCopies() {
 		at := c.files("")
-		if c.slot == sl && c.Adopted == dir && at.mounted() && exists(at.away) &&
-			sl.booking(cluster.MoveID(c.Identity)) == nil {
+		if c.state == ps && c.Adopted == dir && at.mounted() && exists(at.away) &&
+			ps.reservation(cluster.MoveID(c.Identity)) == nil {
 			return fmt.Sprintf("the mount point %s holds an old copy (see: %s)", dir, cmdline.PartitionCopies)
 		}
 	}

@@ -238,30 +238,30 @@ func (a arrival) rollBack() {
 
 func (a arrival) complete() {
 	a.t.Helper()
-	if r, _ := a.to.slot(part).active(); r == nil {
+	if r, _ := a.to.stateOf(part).active(); r == nil {
 		a.install()
 	}
 	must.OK(a.t, a.to.ConfirmFlip(part, 9))
 	must.OK(a.t, a.to.Open(part, 2))
 }
 
-// bookingOnly stops after the first durable write of a move, and returns its booking.
-func (a arrival) bookingOnly() *booking {
+// reservationOnly stops after the first durable write of a move, and returns its reservation.
+func (a arrival) reservationOnly() *pathReservation {
 	a.t.Helper()
-	sl := a.to.slot(part)
-	c, err := a.to.survey(sl, a.to.path)
+	ps := a.to.stateOf(part)
+	c, err := a.to.surveyPath(ps, a.to.path)
 	must.OK(a.t, err)
 	c.Move = 9
 	must.OK(a.t, a.to.markShared(c.record()))
-	must.OK(a.t, a.to.root.saveBooking(sl, &c))
+	must.OK(a.t, a.to.root.saveReservation(ps, &c))
 	return &c
 }
 
 // crashPoints bring a move to each state that a crash can leave on the destination.
 var crashPoints = map[string]func(arrival){
-	"booked": func(a arrival) { a.bookingOnly() },
+	"reserved": func(a arrival) { a.reservationOnly() },
 	"notice not written": func(a arrival) {
-		c := a.bookingOnly()
+		c := a.reservationOnly()
 		_, err := c.prepare()
 		must.OK(a.t, err)
 		must.OK(a.t, os.Truncate(c.files().notice(), 0))
@@ -270,7 +270,7 @@ var crashPoints = map[string]func(arrival){
 	"standby fenced": func(a arrival) {
 		a.catchUp()
 		must.OK(a.t, a.to.lines.Close(a.t.Context(), linesPartition))
-		must.OK(a.t, a.to.slot(part).booking(9).fence())
+		must.OK(a.t, a.to.stateOf(part).reservation(9).fence())
 	},
 	"installed":   arrival.install,
 	"rolled back": func(a arrival) { a.install(); a.rollBack() },
@@ -331,13 +331,13 @@ func TestACancelledMoveRestoresItsPath(t *testing.T) {
 		to, before := a.to, a.to.contents()
 		reach(a)
 		to.crash()
-		if r, _ := to.slot(part).active(); r != nil {
+		if r, _ := to.stateOf(part).active(); r != nil {
 			a.rollBack()
 		}
-		// A crash before the booking is removed repeats the restoration.
-		sl := to.slot(part)
-		must.OK(t, to.retireStandby(sl))
-		must.OK(t, to.restorePath(sl, sl.booking(9)))
+		// A crash before the reservation is removed repeats the restoration.
+		ps := to.stateOf(part)
+		must.OK(t, to.retireStandby(ps))
+		must.OK(t, to.restorePath(ps, ps.reservation(9)))
 		to.crash()
 		must.OK(t, to.DropStaging(part, 9))
 		to.crash()
@@ -455,7 +455,7 @@ func TestABackupReplacesACopyAtItsPath(t *testing.T) {
 	} {
 		h := plainHost(t).withOldCopy()
 		prepare(h)
-		if h.slot(part).at(spot{store.Quarantined, 9}) == nil {
+		if h.stateOf(part).at(copyLocation{store.Quarantined, 9}) == nil {
 			_, _, err := h.PreviewRestored(t.Context(), "db/0", h.path)
 			must.OK(t, err)
 		}

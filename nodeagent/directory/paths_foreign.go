@@ -102,9 +102,9 @@ func (s *Store) foreignIn(p driver.Partition, dir string, copied, arriving bool)
 }
 
 // noteForeign adds the files that a plan would leave behind to its notes.
-func (s *Store) noteForeign(sl *slot, r record, plan *store.Plan) {
-	dir := sl.files(r).current()
-	found, err := s.foreignIn(sl.partition(r), dir, !plan.Warm, false)
+func (s *Store) noteForeign(ps *partitionState, r record, plan *store.Plan) {
+	dir := ps.files(r).current()
+	found, err := s.foreignIn(ps.partition(r), dir, !plan.Warm, false)
 	var names []string
 	for _, path := range found.files[:min(len(found.files), maxNamedFiles)] {
 		names = append(names, fmt.Sprintf("%q", path))
@@ -120,16 +120,16 @@ func (s *Store) noteForeign(sl *slot, r record, plan *store.Plan) {
 	}
 }
 
-// setAside durably moves the foreign files out of a closed copy. The caller holds sl.structure.
-func (s *Store) setAside(sl *slot, where spot, r record) error {
-	at := r.files(s.root.dir(sl.p, where))
+// setAside durably moves the foreign files out of a closed copy. The caller holds ps.opMu.
+func (s *Store) setAside(ps *partitionState, where copyLocation, r record) error {
+	at := r.files(s.root.dir(ps.p, where))
 	dir := at.away
 	if r.Adopted == "" {
 		dir = at.current() // a standby may not be fenced
 	} else if s.adoptedAgain(r, at) || at.inPlace() && !r.Shared {
 		return nil // see removeAdopted
 	}
-	found, err := s.foreignIn(sl.partition(r), dir, r.leftByFileMove(), where.place == store.Staged || r.Pending != nil)
+	found, err := s.foreignIn(ps.partition(r), dir, r.leftByFileMove(), where.place == store.Staged || r.Pending != nil)
 	if err != nil || len(found.roots) == 0 {
 		return err
 	}
@@ -141,7 +141,7 @@ func (s *Store) setAside(sl *slot, where spot, r record) error {
 	if err := checkNotInUse(dir); err != nil {
 		return err
 	}
-	to, err := s.makeForeignDir(sl.p, r)
+	to, err := s.makeForeignDir(ps.p, r)
 	for i := 0; err == nil && i < len(found.roots); i++ {
 		err = moveBelow(s.life, dir, to, found.roots[i])
 	}
@@ -313,17 +313,17 @@ func (s *Store) SetAsideForeign() (remaining []string) {
 	if s.opts.extras().Tenancy == nil {
 		return nil
 	}
-	for _, sl := range s.allSlots() {
-		sl.structure.Lock()
-		retained := sl.retainedDirs()
-		for where, c := range sl.snapshot() {
-			dir := c.files(s.root.dir(sl.p, where)).away
+	for _, ps := range s.allPartitions() {
+		ps.opMu.Lock()
+		retained := ps.retainedDirs()
+		for where, c := range ps.snapshot() {
+			dir := c.files(s.root.dir(ps.p, where)).away
 			if !slices.Contains(retained, dir) {
 				continue
 			}
 			// A drain must not wait for a copy to another disk, so the files of a mount point are named where they are.
-			if c.Adopted != "" && c.files("").mounted() || s.setAside(sl, where, c.record) != nil {
-				found, err := s.foreignIn(sl.partition(c.record), dir, c.leftByFileMove(), false)
+			if c.Adopted != "" && c.files("").mounted() || s.setAside(ps, where, c.record) != nil {
+				found, err := s.foreignIn(ps.partition(c.record), dir, c.leftByFileMove(), false)
 				for _, path := range found.roots {
 					remaining = append(remaining, filepath.Join(dir, path))
 				}
@@ -332,7 +332,7 @@ func (s *Store) SetAsideForeign() (remaining []string) {
 				}
 			}
 		}
-		sl.structure.Unlock()
+		ps.opMu.Unlock()
 	}
 	return remaining
 }

@@ -32,15 +32,15 @@ func (s *Store) nodeStores() []*Store {
 // copy. The old copy of a move stays active until it is deleted, and would take the new partition's files along.
 func (s *Store) checkUnused(name, dir string) error {
 	for _, other := range s.nodeStores() {
-		for _, sl := range other.allSlots() {
-			r, _ := sl.active()
+		for _, ps := range other.allPartitions() {
+			r, _ := ps.active()
 			if r == nil || r.Released {
 				continue
 			}
 			// A replacement first quarantines its partition's old copy. That renames no adopted directory, and
 			// disownReadopted then hands the files over.
 			replaces := other == s && r.Name == name && r.Adopted != ""
-			switch at := sl.files(*r); {
+			switch at := ps.files(*r); {
 			case other != s && overlap(at.data, dir):
 				return cluster.Errorf(cluster.ReasonAlreadyExists, "%s is already the directory of %s", at.data, r.Name)
 			case overlap(at.away, dir) && !replaces:
@@ -53,14 +53,14 @@ func (s *Store) checkUnused(name, dir string) error {
 }
 
 // checkMovable returns what blocks a move of the active copy, regardless of its files' contents.
-func (sl *slot) checkMovable(r record) error {
+func (ps *partitionState) checkMovable(r record) error {
 	if r.Released {
 		return released(r)
 	}
-	if dir := sl.files(r).data; isSymlink(dir) && r.Adopted == "" {
+	if dir := ps.files(r).data; isSymlink(dir) && r.Adopted == "" {
 		return becameSymlink(dir)
 	}
-	return cmp.Or(r.checkFenceable(), checkNoMounts(sl.files(r).current()))
+	return cmp.Or(r.checkFenceable(), checkNoMounts(ps.files(r).current()))
 }
 
 // checkFenceable returns an error if a freeze would stop the service, and then fail to fence or restore its directory.
@@ -144,9 +144,9 @@ func (s *Store) manages(dir string) bool {
 			return true
 		}
 	}
-	return slices.ContainsFunc(s.nodeSlots(), func(sl *slot) bool {
-		r, _ := sl.active()
+	return slices.ContainsFunc(s.nodePartitions(), func(ps *partitionState) bool {
+		r, _ := ps.active()
 		return r != nil && !r.Released && r.Adopted == dir ||
-			slices.ContainsFunc(sl.bookings(), func(c *booking) bool { return c.Path == dir })
+			slices.ContainsFunc(ps.reservations(), func(c *pathReservation) bool { return c.Path == dir })
 	})
 }

@@ -28,14 +28,15 @@ import (
 //
 //   - The staged copy is fenced. The files are on the path's file system, so the installation is a rename.
 //   - The fenced name ends with the copy's identity, so an old copy that is fenced at the same path can stay.
-//   - A booking records what was at the path. It is durable before the path changes, and is removed when the flip is
-//     confirmed, or after the path has been restored.
+//   - A reservation records what was at the path. It is durable before the path changes, and is removed when the flip
+//     is confirmed, or after the path has been restored.
 
 const whyArriving = "naradctl-plane is moving a partition here. Its files are in %s until the move completes. " +
 	"Do not change them or this file: cancel the move instead."
 
-// booking reserves a path for a move's copy. It is immutable: updates replace it.
-type booking struct {
+// pathReservation reserves a path for a move's copy, and records what was there, so that a cancelled move can restore
+// it. Only the destination's side of a move creates one, under reservationLock. It is immutable: updates replace it.
+type pathReservation struct {
 	Partition cluster.PartitionID `json:"partition"`
 	Move      cluster.MoveID      `json:"move"`
 	Name      string              `json:"name"`
@@ -53,12 +54,12 @@ type booking struct {
 	Placeholders []fstree.Name `json:"placeholders,omitempty"`
 }
 
-func (c *booking) record() record {
+func (c *pathReservation) record() record {
 	id := store.Identity(c.Move)
 	return record{Identity: id, Name: c.Name, Adopted: c.Path, AwaySuffix: awaySuffix(id)}
 }
 
-func (c *booking) files() files {
+func (c *pathReservation) files() files {
 	suffix := awaySuffix(store.Identity(c.Move))
 	if c.Mount {
 		return fencedInside(c.Path, suffix)
@@ -67,17 +68,17 @@ func (c *booking) files() files {
 }
 
 // rehearsalDir is a scratch directory on the copy's file system.
-func (c *booking) rehearsalDir() string { return c.files().away + ".rehearsal" }
+func (c *pathReservation) rehearsalDir() string { return c.files().away + ".rehearsal" }
 
 // exposed reports whether the path is the copy's directory.
-func (c *booking) exposed() bool {
+func (c *pathReservation) exposed() bool {
 	id, err := fstree.IDOf(c.Path)
 	return err == nil && id == c.ID && c.Mount == mounts.IsMountPoint(c.Path)
 }
 
 // displaced reports whether something other than the copy or a fence is at the path, such as a restored backup. It must
 // not be stopped, fenced or deleted.
-func (c *booking) displaced() bool {
+func (c *pathReservation) displaced() bool {
 	if c.Mount {
 		return !mounts.IsMountPoint(c.Path) || c.ID != fstree.ID{} && !c.exposed()
 	}
@@ -93,79 +94,82 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// booking returns the booking of a move, or nil.
-func (sl *slot) booking(move cluster.MoveID) *booking {
-	sl.view.Lock()
-	defer sl.view.Unlock()
-	return sl.view.bookings[move]
+// reservation returns the reservation of a move, or nil.
+func (ps *partitionState) reservation(move cluster.MoveID) *pathReservation {
+	ps.view.Lock()
+	defer ps.view.Unlock()
+	return ps.view.reservations[move]
 }
 
-func (sl *slot) bookings() []*booking {
-	sl.view.Lock()
-	defer sl.view.Unlock()
-	return slices.Collect(maps.Values(sl.view.bookings))
+func (ps *partitionState) reservations() []*pathReservation {
+	ps.view.Lock()
+	defer ps.view.Unlock()
+	return slices.Collect(maps.Values(ps.view.reservations))
 }
 
 // stagedRecord returns the record under which a move's staged copy is listed.
-func (sl *slot) stagedRecord(move cluster.MoveID) record {
-	if c := sl.booking(move); c != nil {
+func (ps *partitionState) stagedRecord(move cluster.MoveID) record {
+	if c := ps.reservation(move); c != nil {
 		return c.record()
 	}
 	return record{Identity: store.Identity(move)}
 }
 
-// bookingsDir returns the directory of the bookings. It is named "claims" because earlier releases use that name.
-func (d rootDir) bookingsDir() string { return d.join("claims") }
+// reservationsDir returns the directory of the reservations. It is named "claims" because earlier releases use that
+// name.
+func (d rootDir) reservationsDir() string { return d.join("claims") }
 
-func (d rootDir) bookingFile(c *booking) string {
-	return filepath.Join(d.bookingsDir(), fmt.Sprintf("%d-%d-%d.json", c.Partition.Topic, c.Partition.Index, c.Move))
+func (d rootDir) reservationFile(c *pathReservation) string {
+	name := fmt.Sprintf("%d-%d-%d.json", c.Partition.Topic, c.Partition.Index, c.Move)
+	return filepath.Join(d.reservationsDir(), name)
 }
 
-func (d rootDir) saveBooking(sl *slot, c *booking) error {
+func (d rootDir) saveReservation(ps *partitionState, c *pathReservation) error {
 	text, err := json.Marshal(c)
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(makeDir(d.bookingsDir()), syncDir(string(d))); err != nil {
+	if err := errors.Join(makeDir(d.reservationsDir()), syncDir(string(d))); err != nil {
 		return err
 	}
-	// The booking is listed first: a write that reports an error may still be durable.
-	sl.view.Lock()
-	sl.view.bookings[c.Move] = c
-	if sl.view.copies[staged(c.Move)] == nil {
-		sl.view.copies[staged(c.Move)] = &copyInfo{record: c.record()}
+	// The reservation is listed first: a write that reports an error may still be durable.
+	ps.view.Lock()
+	ps.view.reservations[c.Move] = c
+	if ps.view.copies[staged(c.Move)] == nil {
+		ps.view.copies[staged(c.Move)] = &copyInfo{record: c.record()}
 	}
-	sl.view.Unlock()
-	return atomicfile.ReplaceState(d.bookingFile(c), text)
+	ps.view.Unlock()
+	return atomicfile.ReplaceState(d.reservationFile(c), text)
 }
 
-// removeBooking durably removes a move's booking, if it has one.
-func (d rootDir) removeBooking(sl *slot, move cluster.MoveID) error {
-	c := sl.booking(move)
+// removeReservation durably removes a move's reservation, if it has one.
+func (d rootDir) removeReservation(ps *partitionState, move cluster.MoveID) error {
+	c := ps.reservation(move)
 	if c == nil {
 		return nil
 	}
-	if err := errors.Join(destroy.RemoveAll(d.bookingFile(c), ownMetadata), syncDir(d.bookingsDir())); err != nil {
+	err := errors.Join(destroy.RemoveAll(d.reservationFile(c), ownMetadata), syncDir(d.reservationsDir()))
+	if err != nil {
 		return err
 	}
-	sl.view.Lock()
-	defer sl.view.Unlock()
-	delete(sl.view.bookings, move)
+	ps.view.Lock()
+	defer ps.view.Unlock()
+	delete(ps.view.reservations, move)
 	return nil
 }
 
-// loadBookings must precede loading the copies, and settleBookings must follow it.
-func (s *Store) loadBookings() error {
-	entries, err := os.ReadDir(s.root.bookingsDir())
+// loadReservations must precede loading the copies, and recoverReservations must follow it.
+func (s *Store) loadReservations() error {
+	entries, err := os.ReadDir(s.root.reservationsDir())
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	for _, e := range entries {
-		path := filepath.Join(s.root.bookingsDir(), e.Name())
+		path := filepath.Join(s.root.reservationsDir(), e.Name())
 		if filepath.Ext(path) != ".json" {
 			continue // left by an interrupted write
 		}
-		c := &booking{}
+		c := &pathReservation{}
 		text, err := os.ReadFile(path)
 		if err == nil {
 			err = json.Unmarshal(text, c)
@@ -173,59 +177,59 @@ func (s *Store) loadBookings() error {
 		if err != nil {
 			return fmt.Errorf("%s: %w", path, err)
 		}
-		s.slot(c.Partition).view.bookings[c.Move] = c
+		s.stateOf(c.Partition).view.reservations[c.Move] = c
 	}
 	return err
 }
 
-// settleBookings completes the changes of bookings that a crash interrupted.
-func (s *Store) settleBookings() error {
-	for _, sl := range s.allSlots() {
-		for _, c := range sl.bookings() {
-			r, _, err := s.locate(sl.p, store.Identity(c.Move))
+// recoverReservations completes the changes of reservations that a crash interrupted.
+func (s *Store) recoverReservations() error {
+	for _, ps := range s.allPartitions() {
+		for _, c := range ps.reservations() {
+			r, _, err := s.locate(ps.p, store.Identity(c.Move))
 			switch {
 			case err == nil && r.Pending == nil:
-				if err := s.root.removeBooking(sl, c.Move); err != nil {
+				if err := s.root.removeReservation(ps, c.Move); err != nil {
 					return err
 				}
-			case err != nil && sl.at(staged(c.Move)) == nil:
-				sl.view.copies[staged(c.Move)] = &copyInfo{record: c.record()}
+			case err != nil && ps.at(staged(c.Move)) == nil:
+				ps.view.copies[staged(c.Move)] = &copyInfo{record: c.record()}
 			}
 		}
 	}
 	return nil
 }
 
-// bookingLock keeps two partitions, of any stores, from booking one path. It is taken after slot.structure.
-var bookingLock sync.Mutex
+// reservationLock keeps two partitions, of any stores, from reserving one path. It is taken after partitionState.opMu.
+var reservationLock sync.Mutex
 
-// bookPath returns the booking of a move, with its copy fenced, or nil if the copy belongs in the store's directory. It
-// is idempotent. The caller holds sl.structure and has retired the standby.
-func (s *Store) bookPath(sl *slot, move cluster.MoveID) (*booking, error) {
-	c := sl.booking(move)
+// reservePath returns the reservation of a move, with its copy fenced, or nil if the copy belongs in the store's
+// directory. It is idempotent. The caller holds ps.opMu and has retired the standby.
+func (s *Store) reservePath(ps *partitionState, move cluster.MoveID) (*pathReservation, error) {
+	c := ps.reservation(move)
 	var dir string
 	var err error
 	switch {
 	case c != nil:
 		dir = c.Path
-	case sl.at(staged(move)) == nil:
-		dir, err = s.opts.Destination(sl.p, move)
+	case ps.at(staged(move)) == nil:
+		dir, err = s.opts.Destination(ps.p, move)
 	}
 	if dir == "" || err != nil {
 		return nil, err
 	}
-	if r, _ := sl.active(); r != nil {
-		return nil, occupied(sl.p, *r)
+	if r, _ := ps.active(); r != nil {
+		return nil, occupied(ps.p, *r)
 	}
-	bookingLock.Lock()
-	defer bookingLock.Unlock()
-	found, err := s.survey(sl, dir)
+	reservationLock.Lock()
+	defer reservationLock.Unlock()
+	found, err := s.surveyPath(ps, dir)
 	if err != nil {
 		return nil, err
 	}
 	if c == nil {
 		c, found.Move = &found, move
-		if err := checkNewBooking(sl, c); err != nil {
+		if err := checkNewReservation(ps, c); err != nil {
 			return nil, err
 		}
 	}
@@ -235,25 +239,26 @@ func (s *Store) bookPath(sl *slot, move cluster.MoveID) (*booking, error) {
 	if err := s.markShared(c.record()); err != nil {
 		return nil, err
 	}
-	if err := s.root.saveBooking(sl, c); err != nil {
+	if err := s.root.saveReservation(ps, c); err != nil {
 		return nil, err
 	}
 	if err := s.opts.hooks().Arriving(dir); err != nil {
 		return nil, err
 	}
-	if err := s.units.reserveUnit(sl, dir); err != nil {
+	if err := s.units.reserveUnit(ps, dir); err != nil {
 		return nil, err
 	}
 	next := *c
 	if next.ID, err = c.prepare(); err != nil {
 		return nil, blockIfPermanent(err)
 	}
-	return &next, s.root.saveBooking(sl, &next)
+	return &next, s.root.saveReservation(ps, &next)
 }
 
-// checkNewBooking returns an error if another move of the partition has booked c's path, or c's fenced path exists.
-func checkNewBooking(sl *slot, c *booking) error {
-	for _, other := range sl.bookings() {
+// checkNewReservation returns an error if another move of the partition has reserved c's path, or c's fenced path
+// exists.
+func checkNewReservation(ps *partitionState, c *pathReservation) error {
+	for _, other := range ps.reservations() {
 		if other.Path == c.Path {
 			return fmt.Errorf("%s still holds the copy of move %d, which has ended", c.Path, other.Move)
 		}
@@ -264,9 +269,9 @@ func checkNewBooking(sl *slot, c *booking) error {
 	return nil
 }
 
-// prepare creates the copy's fenced directory, accessible only to the agent. The path must be vacant; see survey. An
-// existing empty directory is reused, because a quota, a subvolume or inode flags may have been set up for the data.
-func (c *booking) prepare() (fstree.ID, error) {
+// prepare creates the copy's fenced directory, accessible only to the agent. The path must be vacant; see surveyPath.
+// An existing empty directory is reused, because a quota, a subvolume or inode flags may have been set up for the data.
+func (c *pathReservation) prepare() (fstree.ID, error) {
 	at := c.files()
 	if err := makeParents(filepath.Dir(c.Path)); err != nil {
 		return fstree.ID{}, err
@@ -297,7 +302,7 @@ func (c *booking) prepare() (fstree.ID, error) {
 	return fstree.IDOf(at.away)
 }
 
-func (c *booking) fence() error {
+func (c *pathReservation) fence() error {
 	at := c.files()
 	return at.fence(fmt.Sprintf(whyArriving, at.away))
 }
@@ -334,7 +339,7 @@ func makeParents(dir string) error {
 	return errors.Join(err, created.Chmod(0o755), syncDir(dir), syncDir(filepath.Dir(dir)))
 }
 
-// emptyDir durably removes the entries of a booking's fenced directory.
+// emptyDir durably removes the entries of a reservation's fenced directory.
 func emptyDir(dir string, why destroy.Evidence) error {
 	if info, err := os.Lstat(dir); err == nil && !info.IsDir() {
 		return blocked("%s is not a directory: remove it", dir)
@@ -348,9 +353,9 @@ func emptyDir(dir string, why destroy.Evidence) error {
 
 // restorePath deletes the fenced copy of a move that did not complete, and puts back what was at the path. It is
 // idempotent. Invariant I9: it deletes only below the copy's own fenced name, never what is at the path itself.
-func (s *Store) restorePath(sl *slot, c *booking) error {
+func (s *Store) restorePath(ps *partitionState, c *pathReservation) error {
 	at := c.files()
-	active, _ := sl.active()
+	active, _ := ps.active()
 	taken := c.displaced() || c.holdsData() ||
 		active != nil && active.Adopted == c.Path && active.Identity != store.Identity(c.Move)
 	if taken {
@@ -403,7 +408,7 @@ func removeEmptyDir(dir string) bool {
 	return err == nil && info.IsDir() && destroy.Remove(dir, fenceFile) == nil
 }
 
-func (s *Store) restoreMount(c *booking) error {
+func (s *Store) restoreMount(c *pathReservation) error {
 	at := c.files()
 	if err := removePlaceholders(c.Path); err != nil {
 		return err
@@ -422,18 +427,18 @@ func (s *Store) restoreMount(c *booking) error {
 	return fstree.RestoreRoot(c.Path, *c.Empty)
 }
 
-// earlierNotice returns the text of the fence that a booking replaced, unless the copy that it refers to is gone.
-func (s *Store) earlierNotice(c *booking) string {
+// earlierNotice returns the text of the fence that a reservation replaced, unless the copy that it refers to is gone.
+func (s *Store) earlierNotice(c *pathReservation) string {
 	if isMovedNotice(c.Notice) || len(s.othersAt(c.record())) > 0 {
 		return c.Notice
 	}
 	return movedNotice(c.Name)
 }
 
-// unreserveUnit removes the gate that a move has added, once the booked path is restored. If the path is still fenced,
-// the gate stays, because the unit would otherwise fail at boot.
-func (s *Store) unreserveUnit(sl *slot, c *booking) error {
-	if r, _ := sl.active(); r != nil && r.Pending == nil || c.holdsData() {
+// unreserveUnit removes the gate that a move has added, once the reserved path is restored. If the path is still
+// fenced, the gate stays, because the unit would otherwise fail at boot.
+func (s *Store) unreserveUnit(ps *partitionState, c *pathReservation) error {
+	if r, _ := ps.active(); r != nil && r.Pending == nil || c.holdsData() {
 		return nil // another copy uses the unit, or an operator's files may
 	}
 	if err := s.units.undoArrival(c.Path); err != nil || c.Notice != "" || len(s.othersAt(c.record())) > 0 {

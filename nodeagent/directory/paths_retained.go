@@ -12,11 +12,11 @@ import (
 
 // retainedAt returns the copy of a partition whose fenced files are at dir, or nil.
 func (s *Store) retainedAt(partition, dir string) *listedCopy {
-	for _, sl := range s.allSlots() {
-		for where, c := range sl.snapshot() {
-			old := where.place == store.Quarantined || where == activeSpot && c.Pending == nil
-			if old && c.Name == partition && c.files(s.root.dir(sl.p, where)).away == dir && exists(dir) {
-				return &listedCopy{c.record, s, sl, where}
+	for _, ps := range s.allPartitions() {
+		for where, c := range ps.snapshot() {
+			old := where.place == store.Quarantined || where == activeLocation && c.Pending == nil
+			if old && c.Name == partition && c.files(s.root.dir(ps.p, where)).away == dir && exists(dir) {
+				return &listedCopy{c.record, s, ps, where}
 			}
 		}
 	}
@@ -35,25 +35,25 @@ func (s *Store) chooseRetained(partition, dir string) error {
 		}
 		return allowTraversal(dir)
 	}
-	sl := s.locked(c.slot.p)
-	defer sl.structure.Unlock()
-	r, _ := sl.active()
+	ps := s.locked(c.state.p)
+	defer ps.opMu.Unlock()
+	r, _ := ps.active()
 	if r == nil || r.Identity != c.Identity {
 		return nil
 	}
-	return sl.update(func(r *record) { r.Chosen = true })
+	return ps.update(func(r *record) { r.Chosen = true })
 }
 
 // followChosen returns the current path of the old copy that an operator has named, as dir, to replace a partition. A
 // replacement first quarantines the active copy, which renames its directory unless it is adopted.
-func (s *Store) followChosen(sl *slot, dir string) string {
-	if dir != filesIn(sl.activeDir()).away {
+func (s *Store) followChosen(ps *partitionState, dir string) string {
+	if dir != filesIn(ps.activeDir()).away {
 		return dir
 	}
 	var latest store.Identity
-	for where, c := range sl.snapshot() {
+	for where, c := range ps.snapshot() {
 		if where.place == store.Quarantined && c.Chosen && where.id > latest {
-			latest, dir = where.id, filesIn(s.root.dir(sl.p, where)).away
+			latest, dir = where.id, filesIn(s.root.dir(ps.p, where)).away
 		}
 	}
 	return dir
@@ -62,9 +62,9 @@ func (s *Store) followChosen(sl *slot, dir string) string {
 // disownReadopted forgets the quarantined copies whose files have since been adopted by a newer copy. Otherwise a live
 // directory would be listed as a leftover, and could be discarded.
 func (s *Store) disownReadopted() error {
-	for _, sl := range s.allSlots() {
-		for where, c := range sl.snapshot() {
-			dir, r := s.root.dir(sl.p, where), c.record
+	for _, ps := range s.allPartitions() {
+		for where, c := range ps.snapshot() {
+			dir, r := s.root.dir(ps.p, where), c.record
 			if where.place != store.Quarantined || !r.Released && !s.adoptedAgain(r, r.files(dir)) {
 				continue
 			}
@@ -74,7 +74,7 @@ func (s *Store) disownReadopted() error {
 					return err
 				}
 			}
-			sl.drop(where)
+			ps.drop(where)
 		}
 	}
 	return nil

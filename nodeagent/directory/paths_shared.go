@@ -17,17 +17,17 @@ func awaySuffix(id store.Identity) string { return fmt.Sprintf("-%d", id) }
 type listedCopy struct {
 	record
 	owner *Store
-	slot  *slot
-	where spot
+	state *partitionState
+	where copyLocation
 }
 
 // adoptedCopies returns the node's copies whose files are outside their stores' directories.
 func (s *Store) adoptedCopies() (out []listedCopy) {
 	for _, owner := range s.nodeStores() {
-		for _, sl := range owner.allSlots() {
-			for where, c := range sl.snapshot() {
+		for _, ps := range owner.allPartitions() {
+			for where, c := range ps.snapshot() {
 				if c.Adopted != "" {
-					out = append(out, listedCopy{c.record, owner, sl, where})
+					out = append(out, listedCopy{c.record, owner, ps, where})
 				}
 			}
 		}
@@ -50,21 +50,21 @@ func (s *Store) markShared(next record) error {
 			continue
 		}
 		c.Shared, c.Inside = true, at.mounted()
-		if err := c.write(c.owner.root.dir(c.slot.p, c.where)); err != nil {
+		if err := c.write(c.owner.root.dir(c.state.p, c.where)); err != nil {
 			return err
 		}
-		c.slot.view.Lock()
-		if old := c.slot.view.copies[c.where]; old != nil {
-			c.slot.view.copies[c.where] = &copyInfo{c.record, old.bytes}
+		c.state.view.Lock()
+		if old := c.state.view.copies[c.where]; old != nil {
+			c.state.view.copies[c.where] = &copyInfo{c.record, old.bytes}
 		}
-		c.slot.view.Unlock()
+		c.state.view.Unlock()
 	}
 	return nil
 }
 
 // adoptPath prepares a new copy's record for the existing directory r.Adopted, which earlier copies may have had too.
 func (s *Store) adoptPath(r *record) error {
-	if err := s.checkNotBooked(r.Name, r.Adopted); err != nil {
+	if err := s.checkNotReserved(r.Name, r.Adopted); err != nil {
 		return err
 	}
 	for _, c := range s.othersAt(*r) {
@@ -81,14 +81,14 @@ func (s *Store) adoptPath(r *record) error {
 	return s.markShared(*r)
 }
 
-// checkNotBooked refuses to give the named partition a directory that a move will overwrite, or empty once it has
+// checkNotReserved refuses to give the named partition a directory that a move will overwrite, or empty once it has
 // ended. A move's copy outlasts its dead source, so cancelling does not free the path for that source's backup. The
 // backup may therefore take the copy's place.
-func (s *Store) checkNotBooked(name, dir string) error {
-	for _, sl := range s.nodeSlots() {
-		for _, c := range sl.bookings() {
-			switch own := c.Name == name && c.Path == dir && s.slots.find(sl.p) == sl; {
-			case own && !s.takeovers.takenOver(sl, c):
+func (s *Store) checkNotReserved(name, dir string) error {
+	for _, ps := range s.nodePartitions() {
+		for _, c := range ps.reservations() {
+			switch own := c.Name == name && c.Path == dir && s.partitions.find(ps.p) == ps; {
+			case own && !s.takeovers.takenOver(ps, c):
 				return blocked("%s is in use by the unfinished copy of move %d: stop any standby there, clear the "+
 					"path and restore the backup to it, or use another directory", dir, c.Move)
 			case !own && (overlap(c.Path, dir) || overlap(c.files().away, dir)):

@@ -24,11 +24,11 @@ var _ store.Replicating = (*Store)(nil)
 
 // Offer implements store.Replicating.
 func (s *Store) Offer(ctx context.Context, p cluster.PartitionID, move cluster.MoveID) (*store.Offer, error) {
-	sl := s.slot(p)
-	if err := cmp.Or(s.integrity.noteMove(sl, move), s.relocations.reportedRelocation(sl)); err != nil {
+	ps := s.stateOf(p)
+	if err := cmp.Or(s.integrity.noteMove(ps, move), s.relocations.reportedRelocation(ps)); err != nil {
 		return nil, err
 	}
-	r, open := sl.active()
+	r, open := ps.active()
 	switch {
 	case r == nil || !open:
 		return nil, notOpen(p)
@@ -42,32 +42,32 @@ func (s *Store) Offer(ctx context.Context, p cluster.PartitionID, move cluster.M
 	case r.Frozen:
 		return nil, nil
 	}
-	if err := s.integrity.mayOffer(sl, *r, move); err != nil {
+	if err := s.integrity.mayOffer(ps, *r, move); err != nil {
 		return nil, err
 	}
 	if r.movesWhileDown(move) && s.IsDown(p) {
-		return s.offerDown(ctx, sl, *r, move)
+		return s.offerDown(ctx, ps, *r, move)
 	}
 	var clients []string
 	if move == 0 { // before the driver connects, so that it is not taken for a client
 		clients = append(s.host.clientNotes(p, r.Name), s.host.forwardingNotes(ctx, p, r.Name)...)
 	}
-	offer, err := s.driverOffer(ctx, sl.partition(*r))
+	offer, err := s.driverOffer(ctx, ps.partition(*r))
 	if err != nil {
-		return nil, s.explainDown(sl, *r, fmt.Errorf("preflight of %s on the source: %w", r.Name, err))
+		return nil, s.explainDown(ps, *r, fmt.Errorf("preflight of %s on the source: %w", r.Name, err))
 	}
 	offer.Notes = append(offer.Notes, clients...)
-	return s.completeOffer(ctx, sl, *r, move, offer)
+	return s.completeOffer(ctx, ps, *r, move, offer)
 }
 
 // completeOffer adds the store's own checks and estimates to the driver's offer.
 func (s *Store) completeOffer(
-	ctx context.Context, sl *slot, r record, move cluster.MoveID, offer driver.Offer,
+	ctx context.Context, ps *partitionState, r record, move cluster.MoveID, offer driver.Offer,
 ) (*store.Offer, error) {
-	for _, err := range s.host.neighborBlockers(ctx, sl, r) {
+	for _, err := range s.host.neighborBlockers(ctx, ps, r) {
 		offer.Blockers = append(offer.Blockers, errtext.Report(ctx, cmdline.Sprintf("%v", err)))
 	}
-	if err := sl.checkMovable(r); err != nil {
+	if err := ps.checkMovable(r); err != nil {
 		// Return before the walk, which would enter the mount.
 		plan := store.Plan{Warm: offer.Warm, Blockers: append(offer.Blockers, err.Error())}
 		return &store.Offer{Plan: plan, Fallback: store.Plan{Blockers: plan.Blockers}, Spec: offer.Spec}, nil
@@ -76,7 +76,7 @@ func (s *Store) completeOffer(
 		if err := checkRenamable(r.Adopted); err != nil {
 			offer.Blockers = append(offer.Blockers, err.Error())
 		}
-		if reason := s.enclosedCopyReason(sl, r.Adopted); reason != "" && s.replicates() {
+		if reason := s.enclosedCopyReason(ps, r.Adopted); reason != "" && s.replicates() {
 			offer.Warm, offer.Reason, offer.Pause = false, reason, 0
 		}
 	}
@@ -89,7 +89,7 @@ func (s *Store) completeOffer(
 	if move == 0 {
 		offer.Notes = append(offer.Notes, s.host.sourceUnitNotes(ctx, r)...)
 	}
-	files, size, err := s.fileSource.planFileMove(ctx, sl, r, move == 0)
+	files, size, err := s.fileSource.planFileMove(ctx, ps, r, move == 0)
 	if err != nil {
 		return nil, fmt.Errorf("preflight of %s on the source: %w", r.Name, err)
 	}
@@ -112,8 +112,8 @@ func (s *Store) completeOffer(
 		s.protectOlderDestination(out, offer)
 	}
 	if move == 0 {
-		s.noteForeign(sl, r, &out.Plan)
-		s.noteForeign(sl, r, &out.Fallback)
+		s.noteForeign(ps, r, &out.Plan)
+		s.noteForeign(ps, r, &out.Fallback)
 	}
 	return out, nil
 }
@@ -226,8 +226,8 @@ func (s *Store) planArrival(
 func (s *Store) selectMethod(
 	ctx context.Context, p cluster.PartitionID, offer store.Offer, dir string,
 ) (store.Plan, error) {
-	sl := s.slot(p)
-	sl.replaced.Store(uint64(offer.Replaced))
+	ps := s.stateOf(p)
+	ps.replaced.Store(uint64(offer.Replaced))
 	if offer.Fallback.Warm { // see protectOlderDestination
 		offer.Plan, offer.Fallback = offer.Fallback, offer.Plan
 		offer.Fallback.Reason = ""
@@ -242,9 +242,9 @@ func (s *Store) selectMethod(
 	if len(offer.Blockers) > 0 {
 		return offer.Plan, nil
 	}
-	if sl.standby.Load() != nil {
+	if ps.standby.Load() != nil {
 		// An existing standby passed these checks, and now holds the resources that they look for.
-		return s.compareStandby(ctx, sl, offer)
+		return s.compareStandby(ctx, ps, offer)
 	}
 	name, err := s.name(p)
 	if err != nil {
@@ -253,13 +253,13 @@ func (s *Store) selectMethod(
 	var local driver.Plan
 	if d := s.opts.abilities.Preflighter; d != nil {
 		remote := driver.Offer{Plan: driver.Plan(offer.Plan), Bytes: uint64(offer.Bytes), Spec: offer.Spec}
-		local, err = d.Preflight(ctx, sl.partition(record{Name: name, Adopted: dir}), remote)
+		local, err = d.Preflight(ctx, ps.partition(record{Name: name, Adopted: dir}), remote)
 		if err != nil && !errors.Is(err, errors.ErrUnsupported) {
 			return store.Plan{}, fmt.Errorf("preflight of %s on the destination: %w", name, err)
 		}
 	}
 	local.Warm = local.Warm && s.replicates()
-	if reason := s.enclosedCopyReason(sl, dir); reason != "" && local.Warm {
+	if reason := s.enclosedCopyReason(ps, dir); reason != "" && local.Warm {
 		local.Warm, local.Reason = false, reason
 	}
 	return combine(offer, local), nil

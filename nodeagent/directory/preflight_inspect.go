@@ -46,8 +46,8 @@ func (s *Store) Inspect(ctx context.Context, topic, dir string) (users, hindranc
 
 // PreviewRestored is Inspect for a restored backup that is to replace a lost partition. It modifies nothing.
 func (s *Store) PreviewRestored(ctx context.Context, partition, dir string) (users, hindrances []string, err error) {
-	if sl, r := s.openAs(partition); r != nil {
-		if err := s.checkReplaceable(sl, *r, dir); err != nil {
+	if ps, r := s.openAs(partition); r != nil {
+		if err := s.checkReplaceable(ps, *r, dir); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -59,7 +59,7 @@ func (s *Store) PreviewRestored(ctx context.Context, partition, dir string) (use
 	}
 	adopted := s.retainedAt(partition, dir) != nil
 	if adopted {
-		err = s.checkNotBooked(partition, dir)
+		err = s.checkNotReserved(partition, dir)
 	} else {
 		adopted, err = s.checkAdoptable(partition, dir)
 	}
@@ -79,10 +79,10 @@ func (s *Store) PreviewRestored(ctx context.Context, partition, dir string) (use
 }
 
 // openAs returns the open copy of a partition, unless it is stranded.
-func (s *Store) openAs(partition string) (*slot, *record) {
-	for _, sl := range s.allSlots() {
-		if r, open := sl.active(); open && r.Name == partition && r.Stranded == nil {
-			return sl, r
+func (s *Store) openAs(partition string) (*partitionState, *record) {
+	for _, ps := range s.allPartitions() {
+		if r, open := ps.active(); open && r.Name == partition && r.Stranded == nil {
+			return ps, r
 		}
 	}
 	return nil, nil
@@ -113,7 +113,7 @@ func (s *Store) InspectRestored(ctx context.Context, partition, dir string) (use
 	}
 	p := driver.Partition{Name: partition, Directory: dir}
 	_, err = s.opts.Driver.Check(ctx, p)
-	if sl, r := s.openAs(partition); r != nil && !sl.down() {
+	if ps, r := s.openAs(partition); r != nil && !ps.down() {
 		err = withoutTakenPorts(err) // the served copy is stopped first
 	}
 	if err != nil {
@@ -196,7 +196,7 @@ func (s *Store) checkAdoptable(name, dir string) (adopted bool, err error) {
 	if real, err := filepath.EvalSymlinks(dir); err != nil || real != dir {
 		return false, cluster.Invalid("directory", "%s resolves to %s: use that path", dir, real)
 	}
-	if err := s.checkNotBooked(name, dir); err != nil {
+	if err := s.checkNotReserved(name, dir); err != nil {
 		return false, err
 	}
 	if !info.IsDir() {
@@ -206,21 +206,21 @@ func (s *Store) checkAdoptable(name, dir string) (adopted bool, err error) {
 	if isTopLevel(dir) && !isServiceVolume(dir) {
 		return false, cluster.Invalid("directory", "%s is a system directory, not the data directory of a service", dir)
 	}
-	for _, sl := range s.allSlots() {
-		r, _ := sl.active()
+	for _, ps := range s.allPartitions() {
+		r, _ := ps.active()
 		if r != nil && r.Adopted == dir && r.Name == name {
 			if r.Released {
 				return false, released(*r)
 			}
 			return true, nil
 		}
-		if r != nil && overlap(sl.files(*r).data, dir) {
+		if r != nil && overlap(ps.files(*r).data, dir) {
 			var remedy string
 			if strings.HasPrefix(filepath.Base(dir), mountAwayName) {
 				remedy = `: copy the kept files out of it with "cp -a", and use that directory`
 			}
 			return false, cluster.Errorf(cluster.ReasonAlreadyExists, "%s is already the directory of %s%s",
-				sl.files(*r).data, r.Name, remedy)
+				ps.files(*r).data, r.Name, remedy)
 		}
 	}
 	if err := s.checkDataPath(dir); err != nil && !s.isManagedCopy(dir) {
@@ -325,18 +325,18 @@ func enabledAtBoot(unit string) bool {
 
 // checkReplaceable returns nil if dir may replace an open copy: its service is down, dir is a retained copy, or the
 // files are lost and no service has their data in memory.
-func (s *Store) checkReplaceable(sl *slot, r record, dir string) error {
+func (s *Store) checkReplaceable(ps *partitionState, r record, dir string) error {
 	lost := slices.ContainsFunc(s.problems.Problems(), func(p health.Problem) bool {
-		return p.Partition == sl.p && p.Cause == health.Damaged
+		return p.Partition == ps.p && p.Cause == health.Damaged
 	})
 	switch {
 	// A retained copy often shows only after an empty directory or an older backup has become the partition. An
 	// external driver could not check it meanwhile, because it knows a partition only by its name.
-	case !lost && (sl.down() || s.opts.Starts && s.retainedAt(r.Name, dir) != nil && dir != sl.files(r).away):
+	case !lost && (ps.down() || s.opts.Starts && s.retainedAt(r.Name, dir) != nil && dir != ps.files(r).away):
 	case !lost:
 		return cluster.Errorf(cluster.ReasonBlocked, "%s is served here from %s and needs no replacement",
-			r.Name, sl.files(r).current())
-	case s.opts.Starts && sl.serving() != nil:
+			r.Name, ps.files(r).current())
+	case s.opts.Starts && ps.serving() != nil:
 		return blocked("the service of %s still runs, and may have the only copy of its data in memory: "+
 			"export that data, and then stop the service", r.Name)
 	}

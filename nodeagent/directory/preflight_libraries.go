@@ -24,12 +24,12 @@ func (s *Store) WarmFits(fits string) string {
 
 // StandbyCheck implements extension.StandbyChecker.
 func (s *Store) StandbyCheck(p cluster.PartitionID) string {
-	sl := s.slot(p)
-	sb, libraries := sl.standby.Load(), s.opts.extras().Libraries
+	ps := s.stateOf(p)
+	sb, libraries := ps.standby.Load(), s.opts.extras().Libraries
 	if sb == nil || libraries == nil {
 		return ""
 	}
-	return strings.ToValidUTF8(libraries.Checking(sl.partition(sb.record()).Directory), "?")
+	return strings.ToValidUTF8(libraries.Checking(ps.partition(sb.record()).Directory), "?")
 }
 
 // forbidFallback blocks a plan that would copy files to a host whose libraries differ from the source's.
@@ -47,7 +47,7 @@ func (s *Store) forbidFallback(
 	if libraries == nil {
 		return plan, nil
 	}
-	why, err := libraries.RequiresWarm(ctx, s.slot(p).partition(record{Name: name, Adopted: dir}),
+	why, err := libraries.RequiresWarm(ctx, s.stateOf(p).partition(record{Name: name, Adopted: dir}),
 		driver.Offer{Spec: spec})
 	if err != nil {
 		return store.Plan{}, fmt.Errorf("preflight of %s on the destination: %w", name, err)

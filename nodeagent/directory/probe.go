@@ -35,7 +35,7 @@ const (
 func (s *Store) Problems() []health.Problem {
 	problems := slices.DeleteFunc(s.problems.Problems(), func(p health.Problem) bool {
 		probed := p.Cause == health.ServiceDown || slices.Contains(health.Warnings, p.Cause)
-		return probed && p.Cause != health.Released && s.slot(p.Partition).serving() == nil
+		return probed && p.Cause != health.Released && s.stateOf(p.Partition).serving() == nil
 	})
 	return append(s.relocations.reports.Problems(), problems...) // the first problem of a partition is the reported one
 }
@@ -53,48 +53,48 @@ type probeState struct {
 	servers      []openfiles.Process
 }
 
-// prober finds services that are hung, or that do not stop or restart. It reads the slots and writes only problems: a
-// hung service may be recovering or overloaded, so killing it is the operator's decision.
+// prober finds services that are hung, or that do not stop or restart. It reads the partitions and writes only
+// problems: a hung service may be recovering or overloaded, so killing it is the operator's decision.
 type prober struct {
-	driver   driver.Prober // nil if the driver has no probe
-	extras   contract.Extras
-	slots    *slotTable
-	problems *health.Set
+	driver     driver.Prober // nil if the driver has no probe
+	extras     contract.Extras
+	partitions *partitionTable
+	problems   *health.Set
 }
 
 // run probes every served partition until ctx ends.
 func (pr *prober) run(ctx context.Context) {
 	var probes sync.WaitGroup
 	defer probes.Wait()
-	states := map[*slot]*probeState{}
+	states := map[*partitionState]*probeState{}
 	inFlight := make(chan struct{}, maxProbes)
 	for backoff.Sleep(ctx, watchInterval) {
-		for _, sl := range pr.slots.all() {
-			if states[sl] == nil {
-				states[sl] = &probeState{}
+		for _, ps := range pr.partitions.all() {
+			if states[ps] == nil {
+				states[ps] = &probeState{}
 			}
-			state := states[sl]
-			pr.checkFreeze(sl, state)
-			pr.checkClose(sl)
-			pr.checkReleased(sl)
+			state := states[ps]
+			pr.checkFreeze(ps, state)
+			pr.checkClose(ps)
+			pr.checkReleased(ps)
 			if pr.driver == nil || state.running.Load() || time.Now().Before(state.notBefore) {
 				continue
 			}
-			r := sl.serving()
+			r := ps.serving()
 			if r == nil {
-				pr.recordProbe(sl, state, time.Now(), nil)
+				pr.recordProbe(ps, state, time.Now(), nil)
 				continue
 			}
-			if sl.structure.TryLock() { // if a hung command holds the lock, keep the last known processes
-				state.servers = slices.Clone(sl.service.servers)
-				sl.structure.Unlock()
+			if ps.opMu.TryLock() { // if a hung command holds the lock, keep the last known processes
+				state.servers = slices.Clone(ps.service.servers)
+				ps.opMu.Unlock()
 			}
 			state.running.Store(true)
 			inFlight <- struct{}{}
 			probes.Go(func() {
 				started := time.Now()
-				pr.recordProbe(sl, state, started, probe(ctx, pr.driver, sl.partition(*r), state.servers))
-				pr.checkWarnings(sl, *r, state.servers)
+				pr.recordProbe(ps, state, started, probe(ctx, pr.driver, ps.partition(*r), state.servers))
+				pr.checkWarnings(ps, *r, state.servers)
 				state.running.Store(false)
 				<-inFlight
 			})
@@ -118,26 +118,26 @@ func probe(ctx context.Context, target driver.Prober, p driver.Partition, server
 	}
 }
 
-func (pr *prober) checkWarnings(sl *slot, r record, servers []openfiles.Process) {
-	d, dir := pr.extras, sl.partition(r).Directory
+func (pr *prober) checkWarnings(ps *partitionState, r record, servers []openfiles.Process) {
+	d, dir := pr.extras, ps.partition(r).Directory
 	if d.ArchiveFailure != nil {
-		pr.problems.Report(sl.p, health.ArchiveFailing, d.ArchiveFailure(dir))
+		pr.problems.Report(ps.p, health.ArchiveFailing, d.ArchiveFailure(dir))
 	}
 	if d.SubscriptionFailure != nil {
-		pr.problems.Report(sl.p, health.SubscriptionStopped, d.SubscriptionFailure(dir))
+		pr.problems.Report(ps.p, health.SubscriptionStopped, d.SubscriptionFailure(dir))
 	}
 	if d.Refusal != nil {
-		pr.problems.Report(sl.p, health.ClientsRefused, d.Refusal(dir))
+		pr.problems.Report(ps.p, health.ClientsRefused, d.Refusal(dir))
 	}
 	if d.Units != nil {
-		pr.problems.Report(sl.p, health.TimersLeft, checkCompanions(d.Units, dir))
+		pr.problems.Report(ps.p, health.TimersLeft, checkCompanions(d.Units, dir))
 	}
 	if d.Libraries != nil {
 		notice, failure := d.Libraries.CollationStatus(dir)
-		pr.problems.Report(sl.p, health.IndexSuspect, failure)
-		pr.problems.Report(sl.p, health.CollationChanged, notice)
+		pr.problems.Report(ps.p, health.IndexSuspect, failure)
+		pr.problems.Report(ps.p, health.CollationChanged, notice)
 	}
-	pr.problems.Report(sl.p, health.RestartNeeded, replacedProgram(servers))
+	pr.problems.Report(ps.p, health.RestartNeeded, replacedProgram(servers))
 }
 
 // hungError reports a probe without an answer, and how to end the service if its processes are known.
@@ -159,25 +159,25 @@ func hungError(servers []openfiles.Process) error {
 		err, strings.Join(slices.Compact(names), ", "), kill.Argument), kill)
 }
 
-func (pr *prober) recordProbe(sl *slot, state *probeState, started time.Time, err error) {
+func (pr *prober) recordProbe(ps *partitionState, state *probeState, started time.Time, err error) {
 	if errors.Is(err, errors.ErrUnsupported) {
 		state.notBefore = started.Add(unsupportedRetry)
 		err = nil
 	}
 	if err == nil {
 		state.failingSince = time.Time{}
-		pr.problems.Report(sl.p, health.ServiceDown, nil)
+		pr.problems.Report(ps.p, health.ServiceDown, nil)
 		return
 	}
 	state.failingSince = cmp.Or(state.failingSince, started)
 	if time.Since(state.failingSince) >= probeTimeout {
-		pr.problems.Report(sl.p, health.ServiceDown, err)
+		pr.problems.Report(ps.p, health.ServiceDown, err)
 	}
 }
 
-func (pr *prober) checkFreeze(sl *slot, state *probeState) {
-	current, err := sl.freezeProblem()
-	if current == health.CommandHung && pr.withinGrace(sl) {
+func (pr *prober) checkFreeze(ps *partitionState, state *probeState) {
+	current, err := ps.freezeProblem()
+	if current == health.CommandHung && pr.withinGrace(ps) {
 		current = ""
 	}
 	if err == nil {
@@ -187,45 +187,45 @@ func (pr *prober) checkFreeze(sl *slot, state *probeState) {
 	}
 	for _, cause := range []health.Cause{health.CommandHung, health.OpenFailed, health.Opening} {
 		if cause == current && time.Since(state.frozenSince) >= probeTimeout {
-			pr.problems.Report(sl.p, cause, err)
+			pr.problems.Report(ps.p, cause, err)
 		} else {
-			pr.problems.Report(sl.p, cause, nil)
+			pr.problems.Report(ps.p, cause, nil)
 		}
 	}
 }
 
 // checkClose reports a service that keeps running although its partition was replaced, deleted or rolled back.
-func (pr *prober) checkClose(sl *slot) {
-	sl.view.Lock()
-	closing := sl.view.closing
-	sl.view.Unlock()
+func (pr *prober) checkClose(ps *partitionState) {
+	ps.view.Lock()
+	closing := ps.view.closing
+	ps.view.Unlock()
 	var err error
 	if !closing.since.IsZero() && time.Since(closing.since) >= probeTimeout {
-		if err = closing.err; err == nil && !pr.withinGrace(sl) {
+		if err = closing.err; err == nil && !pr.withinGrace(ps) {
 			err = errors.New("the stop has not completed")
 		}
 	}
-	if user := sl.retainedUser.Load(); err == nil && user != nil {
+	if user := ps.retainedUser.Load(); err == nil && user != nil {
 		err = *user
 	}
-	pr.problems.Report(sl.p, health.StopFailed, err)
+	pr.problems.Report(ps.p, health.StopFailed, err)
 }
 
 // withinGrace reports whether a stop is within the service's own time limit. probeTimeout covers the kill that may
 // follow that limit.
-func (pr *prober) withinGrace(sl *slot) bool {
-	r, _ := sl.active()
+func (pr *prober) withinGrace(ps *partitionState) bool {
+	r, _ := ps.active()
 	if r == nil || pr.extras.Containers == nil {
 		return false
 	}
-	return time.Now().Before(pr.extras.Containers.StopDeadline(sl.partition(*r)).Add(probeTimeout))
+	return time.Now().Before(pr.extras.Containers.StopDeadline(ps.partition(*r)).Add(probeTimeout))
 }
 
 // checkReleased reports a health problem for a released copy, until the release of its topic removes the record.
-func (pr *prober) checkReleased(sl *slot) {
+func (pr *prober) checkReleased(ps *partitionState) {
 	var err error
-	if r, _ := sl.active(); r != nil && r.Released {
+	if r, _ := ps.active(); r != nil && r.Released {
 		err = released(*r)
 	}
-	pr.problems.Report(sl.p, health.Released, err)
+	pr.problems.Report(ps.p, health.Released, err)
 }

@@ -35,16 +35,16 @@ func (pr *prober) watchRetained(ctx context.Context) {
 // checkRetained returns the processes that use retained copies, by directory. It records a problem for each directory
 // that is also in before, the result of the previous search.
 func (pr *prober) checkRetained(before map[string]openfiles.Process) (used map[string]openfiles.Process) {
-	slots, retained := pr.slots.all(), map[string]*slot{}
-	for _, sl := range slots {
-		for _, dir := range sl.retainedDirs() {
-			retained[dir] = sl
+	partitions, retained := pr.partitions.all(), map[string]*partitionState{}
+	for _, ps := range partitions {
+		for _, dir := range ps.retainedDirs() {
+			retained[dir] = ps
 		}
 	}
 	if len(retained) > 0 {
 		used = openfiles.Users(slices.Collect(maps.Keys(retained)))
 	}
-	problems := map[*slot]*error{}
+	problems := map[*partitionState]*error{}
 	for _, dir := range slices.Sorted(maps.Keys(used)) {
 		if _, lasts := before[dir]; lasts {
 			user := used[dir].String()
@@ -55,18 +55,18 @@ func (pr *prober) checkRetained(before map[string]openfiles.Process) (used map[s
 			problems[retained[dir]] = new(health.WithRemedy(err, health.Remedy{Action: health.StopUser}))
 		}
 	}
-	for _, sl := range slots {
-		sl.retainedUser.Store(problems[sl])
+	for _, ps := range partitions {
+		ps.retainedUser.Store(problems[ps])
 	}
 	return used
 }
 
 // retainedDirs returns the fenced directories of the partition's copies that are neither served nor part of a move.
-func (sl *slot) retainedDirs() (dirs []string) {
-	_, open := sl.active()
-	for where, c := range sl.snapshot() {
-		old := where.place == store.Quarantined || where == activeSpot && !open && c.Pending == nil
-		if away := c.files(sl.root.dir(sl.p, where)).away; old && !c.Released && exists(away) {
+func (ps *partitionState) retainedDirs() (dirs []string) {
+	_, open := ps.active()
+	for where, c := range ps.snapshot() {
+		old := where.place == store.Quarantined || where == activeLocation && !open && c.Pending == nil
+		if away := c.files(ps.root.dir(ps.p, where)).away; old && !c.Released && exists(away) {
 			dirs = append(dirs, away)
 		}
 	}

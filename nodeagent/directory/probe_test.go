@@ -40,9 +40,9 @@ func TestProbeReportsOnlyLastingFailures(t *testing.T) {
 		s, err := Open(Options{Dir: t.TempDir(), Driver: d, Unwatched: true})
 		must.OK(t, err)
 		defer s.Shutdown()
-		sl := s.slot(part)
-		sl.view.copies[activeSpot] = &copyInfo{}
-		sl.transition(onOpened, nil)
+		ps := s.stateOf(part)
+		ps.view.copies[activeLocation] = &copyInfo{}
+		ps.transition(onOpened, nil)
 		s.done.Go(func() { s.prober.run(s.life) })
 		expect := func(result error, after time.Duration, want string) {
 			t.Helper()
@@ -59,9 +59,9 @@ func TestProbeReportsOnlyLastingFailures(t *testing.T) {
 		expect(refused, 9*time.Second, "connection refused")
 		expect(nil, 3*time.Second, "")
 		expect(errHangs, 8*time.Second, "no answer")
-		sl.transition(onClosed, nil)
+		ps.transition(onClosed, nil)
 		expect(errHangs, 10*time.Second, "")
-		sl.transition(onOpened, nil)
+		ps.transition(onOpened, nil)
 		d.calls.Store(0)
 		expect(errors.ErrUnsupported, 50*time.Second, "")
 		if n := d.calls.Load(); n != 1 {
@@ -79,18 +79,18 @@ type gracefulStop struct {
 func (d gracefulStop) StopDeadline(driver.Partition) time.Time { return d.deadline }
 
 func TestStopWithinItsOwnLimitIsNotHung(t *testing.T) {
-	for cause, begin := range map[health.Cause]func(*slot){
-		health.CommandHung: func(sl *slot) { sl.view.copies[activeSpot].Frozen = true },
-		health.StopFailed:  func(sl *slot) { sl.begin(&sl.view.closing) },
+	for cause, begin := range map[health.Cause]func(*partitionState){
+		health.CommandHung: func(ps *partitionState) { ps.view.copies[activeLocation].Frozen = true },
+		health.StopFailed:  func(ps *partitionState) { ps.begin(&ps.view.closing) },
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s, err := Open(Options{Dir: t.TempDir(), Driver: struct{ driver.Driver }{}, Unwatched: true})
 			must.OK(t, err)
 			defer s.Shutdown()
-			sl := s.slot(part)
-			sl.view.copies[activeSpot] = &copyInfo{}
-			sl.transition(onOpened, nil)
-			begin(sl)
+			ps := s.stateOf(part)
+			ps.view.copies[activeLocation] = &copyInfo{}
+			ps.transition(onOpened, nil)
+			begin(ps)
 			s.prober.extras.Containers = gracefulStop{deadline: time.Now().Add(time.Minute)}
 			s.done.Go(func() { s.prober.run(s.life) })
 			<-time.After(time.Minute + time.Second)

@@ -21,7 +21,9 @@ const (
 	dirMode    = 0o711 // a service that runs as another user must be able to reach its files
 )
 
-// record is a copy's durable metadata, stored in the file recordName.
+// record is a copy's durable metadata, stored in the file recordName. It holds what the agent must know after a restart
+// before it starts, moves or deletes the copy. A value of this type is a snapshot, which any code may read. The active
+// copy's record changes only through partitionState.update and updateLater.
 type record struct {
 	Identity store.Identity `json:"identity"`
 	// Name is the partition's name as passed to the driver: "topic/index".

@@ -11,39 +11,41 @@ import (
 // This file is the only writer of an active copy's record. A caller describes a change, and never writes back a record
 // that it has read: any call in between may have recorded a loss or a replacement of the files, which would be undone.
 //
-// The callers of all methods hold sl.structure. All methods except createRecord require an active copy.
+// The callers of all methods hold ps.opMu. All methods except createRecord require an active copy.
 
 // current returns the active copy's record.
-func (sl *slot) current() record { return sl.at(activeSpot).record }
+func (ps *partitionState) current() record { return ps.at(activeLocation).record }
 
 // createRecord durably gives the active directory the record of a new identity.
-func (sl *slot) createRecord(r record) error { return sl.persist(r) }
+func (ps *partitionState) createRecord(r record) error { return ps.persist(r) }
 
 // update applies change to the current record, and syncs the result. After an error, the record in memory is unchanged.
-func (sl *slot) update(change func(*record)) error { return sl.persist(sl.current().with(change)) }
+func (ps *partitionState) update(change func(*record)) error {
+	return ps.persist(ps.current().with(change))
+}
 
 // updateLater changes the record in memory, for callers that must not wait for the disk or fail with it. The next
 // update or flush syncs the change.
-func (sl *slot) updateLater(change func(*record)) {
-	before := sl.current()
+func (ps *partitionState) updateLater(change func(*record)) {
+	before := ps.current()
 	if next := before.with(change); next != before {
-		sl.publish(next)
-		sl.unsaved = true
+		ps.publish(next)
+		ps.unsaved = true
 	}
 }
 
 // flush syncs the changes of updateLater, if there are any.
-func (sl *slot) flush() error {
-	if !sl.unsaved {
+func (ps *partitionState) flush() error {
+	if !ps.unsaved {
 		return nil
 	}
-	return sl.persist(sl.current())
+	return ps.persist(ps.current())
 }
 
 // flushOrWarn is flush for a caller that continues after a failure. The next Look tries again.
-func (sl *slot) flushOrWarn(log *zap.Logger) {
-	if err := sl.flush(); err != nil {
-		log.Warn("cannot record the identity of a service's files", zap.String("partition", sl.current().Name),
+func (ps *partitionState) flushOrWarn(log *zap.Logger) {
+	if err := ps.flush(); err != nil {
+		log.Warn("cannot record the identity of a service's files", zap.String("partition", ps.current().Name),
 			zap.Error(err))
 	}
 }
@@ -59,21 +61,21 @@ func (r record) with(change func(*record)) record {
 	return next
 }
 
-func (sl *slot) persist(r record) error {
-	if err := sl.root.writeRecord(r, sl.activeDir()); err != nil {
+func (ps *partitionState) persist(r record) error {
+	if err := ps.root.writeRecord(r, ps.activeDir()); err != nil {
 		return err
 	}
-	sl.publish(r)
-	sl.unsaved = false
+	ps.publish(r)
+	ps.unsaved = false
 	return nil
 }
 
-func (sl *slot) publish(r record) {
-	sl.view.Lock()
-	defer sl.view.Unlock()
+func (ps *partitionState) publish(r record) {
+	ps.view.Lock()
+	defer ps.view.Unlock()
 	bytes := cluster.Bytes(0)
-	if c := sl.view.copies[activeSpot]; c != nil {
+	if c := ps.view.copies[activeLocation]; c != nil {
 		bytes = c.bytes
 	}
-	sl.view.copies[activeSpot] = &copyInfo{r, bytes}
+	ps.view.copies[activeLocation] = &copyInfo{r, bytes}
 }

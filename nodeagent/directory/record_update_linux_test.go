@@ -20,10 +20,10 @@ func TestACallKeepsWhatItsCheckOfTheFilesHasRecorded(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newSpool(t, t.TempDir(), "")
-			s.slot(part).source.forgetListing() // a move that has listed the job would be refused
+			s.stateOf(part).source.forgetListing() // a move that has listed the job would be refused
 			must.OK(t, os.Remove(filepath.Join(s.dir, "job")))
 			must.OK(t, call(s))
-			if r, _ := s.slot(part).active(); !r.RunsEmpty {
+			if r, _ := s.stateOf(part).active(); !r.RunsEmpty {
 				t.Error("the record has forgotten that the service has emptied its directory")
 			}
 		})

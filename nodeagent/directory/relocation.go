@@ -29,27 +29,27 @@ type relocationWatch struct {
 
 // findRelocation returns and reports the evidence that the active copy's database has left its directory. An error
 // means that there is no evidence, but that the database is not known to be stopped either. It updates record.RanIn.
-// The caller holds sl.structure.
-func (w *relocationWatch) findRelocation(sl *slot, r *record) (found contract.Relocation, err error) {
+// The caller holds ps.opMu.
+func (w *relocationWatch) findRelocation(ps *partitionState, r *record) (found contract.Relocation, err error) {
 	var problem error
-	defer func() { w.reports.Report(sl.p, health.ServiceDown, problem) }()
+	defer func() { w.reports.Report(ps.p, health.ServiceDown, problem) }()
 	find := w.opts.extras().FindRelocation
 	if find == nil || r == nil || r.Files == nil || !r.resumable() {
 		return found, nil
 	}
-	p := sl.partition(*r)
-	if slices.ContainsFunc(sl.service.servers, func(server openfiles.Process) bool {
+	p := ps.partition(*r)
+	if slices.ContainsFunc(ps.service.servers, func(server openfiles.Process) bool {
 		return r.RanIn == "" && server.WorksIn(p.Directory) && server.Runs()
 	}) {
 		return contract.Relocation{Kind: contract.InPlace}, nil
 	}
-	if !r.Files.isOf(p.Directory) && slices.ContainsFunc(sl.service.servers, openfiles.Process.Runs) {
+	if !r.Files.isOf(p.Directory) && slices.ContainsFunc(ps.service.servers, openfiles.Process.Runs) {
 		return found, nil // the directory was taken from a running server; see integrity_rule.go
 	}
 	ctx, cancel := context.WithTimeout(w.life, probeTimeout)
 	defer cancel()
 	found, err = find(ctx, p, w.isManaged)
-	if found = w.rememberRelocation(sl, *r, found); found.Dir == "" {
+	if found = w.rememberRelocation(ps, *r, found); found.Dir == "" {
 		return found, err
 	}
 	if found.Kind != contract.SavesElsewhere { // that server is still routed and probed
@@ -60,8 +60,10 @@ func (w *relocationWatch) findRelocation(sl *slot, r *record) (found contract.Re
 }
 
 // rememberRelocation keeps record.RanIn up to date, and returns found or the stronger evidence of that field.
-func (w *relocationWatch) rememberRelocation(sl *slot, r record, found contract.Relocation) contract.Relocation {
-	ranIn, own := r.RanIn, sl.files(r).data
+func (w *relocationWatch) rememberRelocation(
+	ps *partitionState, r record, found contract.Relocation,
+) contract.Relocation {
+	ranIn, own := r.RanIn, ps.files(r).data
 	_, statErr := os.Stat(r.RanIn)
 	switch {
 	case found.Kind == contract.InPlace:
@@ -77,8 +79,8 @@ func (w *relocationWatch) rememberRelocation(sl *slot, r record, found contract.
 		}
 	}
 	if ranIn != r.RanIn {
-		sl.updateLater(func(r *record) { r.RanIn = ranIn })
-		sl.flushOrWarn(w.log)
+		ps.updateLater(func(r *record) { r.RanIn = ranIn })
+		ps.flushOrWarn(w.log)
 	}
 	return found
 }
@@ -86,12 +88,12 @@ func (w *relocationWatch) rememberRelocation(sl *slot, r record, found contract.
 // isManaged reports whether dir holds the active copy of a partition of this node.
 func (w *relocationWatch) isManaged(dir string) bool {
 	info, err := os.Stat(dir)
-	return err == nil && slices.ContainsFunc(w.nodeSlots(), func(sl *slot) bool {
-		r, _ := sl.active()
+	return err == nil && slices.ContainsFunc(w.nodePartitions(), func(ps *partitionState) bool {
+		r, _ := ps.active()
 		if r == nil || r.Released {
 			return false
 		}
-		own, err := os.Stat(sl.files(*r).current())
+		own, err := os.Stat(ps.files(*r).current())
 		return err == nil && os.SameFile(info, own)
 	})
 }
@@ -113,31 +115,31 @@ func relocationError(found contract.Relocation, name, own string) error {
 }
 
 // checkNotRelocated returns an error unless the database runs in the copy's directory, or is known to be stopped there.
-// The caller holds sl.structure.
-func (w *relocationWatch) checkNotRelocated(sl *slot, r record) error {
-	found, err := w.findRelocation(sl, &r)
+// The caller holds ps.opMu.
+func (w *relocationWatch) checkNotRelocated(ps *partitionState, r record) error {
+	found, err := w.findRelocation(ps, &r)
 	if err != nil {
 		return fmt.Errorf("the service of %s is not known to be stopped: %w", r.Name, err)
 	}
-	return relocationError(found, r.Name, sl.files(r).data)
+	return relocationError(found, r.Name, ps.files(r).data)
 }
 
 // watchRelocation refreshes the report of a relocation, and reports whether one has just ended. The caller holds
-// sl.structure.
-func (w *relocationWatch) watchRelocation(sl *slot) (ended bool) {
-	r, open := sl.active()
-	if !open && sl.awaitingStart() == nil {
+// ps.opMu.
+func (w *relocationWatch) watchRelocation(ps *partitionState) (ended bool) {
+	r, open := ps.active()
+	if !open && ps.awaitingStart() == nil {
 		r = nil
 	}
-	before := w.reportedRelocation(sl)
-	_, _ = w.findRelocation(sl, r) // only a move needs certainty
-	return before != nil && w.reportedRelocation(sl) == nil
+	before := w.reportedRelocation(ps)
+	_, _ = w.findRelocation(ps, r) // only a move needs certainty
+	return before != nil && w.reportedRelocation(ps) == nil
 }
 
 // reportedRelocation returns the latest report of a relocation as an error, or nil. It needs no lock.
-func (w *relocationWatch) reportedRelocation(sl *slot) error {
+func (w *relocationWatch) reportedRelocation(ps *partitionState) error {
 	for _, p := range w.reports.Problems() {
-		if p.Partition == sl.p {
+		if p.Partition == ps.p {
 			return fmt.Errorf("%s (for the remedy, see %s)", p.Detail, cmdline.Status)
 		}
 	}
@@ -167,17 +169,17 @@ func (w *relocationWatch) checkSandbox(partition, dir string) error {
 
 // ifRelocatedTo calls do, under the partition's lock, if the partition's database seems to have been relocated to dir.
 func (w *relocationWatch) ifRelocatedTo(partition, dir string, do func(record) error) (err error) {
-	for _, sl := range w.allSlots() {
-		if r, _ := sl.active(); r == nil || r.Name != partition || !r.resumable() ||
+	for _, ps := range w.allPartitions() {
+		if r, _ := ps.active(); r == nil || r.Name != partition || !r.resumable() ||
 			w.opts.extras().FindRelocation == nil {
 			continue
 		}
-		sl.structure.Lock()
-		r, _ := sl.active()
-		if found, _ := w.findRelocation(sl, r); found.Dir != "" && resolved(found.Dir) == dir {
+		ps.opMu.Lock()
+		r, _ := ps.active()
+		if found, _ := w.findRelocation(ps, r); found.Dir != "" && resolved(found.Dir) == dir {
 			err = do(*r)
 		}
-		sl.structure.Unlock()
+		ps.opMu.Unlock()
 	}
 	return err
 }

@@ -17,7 +17,7 @@ import (
 )
 
 // rootDir is the absolute path of a store's directory. Its methods know the layout, and maintain the store's own files
-// there: the trash, the reserve and the bookings. They never call the driver.
+// there: the trash, the reserve and the reservations. They never call the driver.
 type rootDir string
 
 func (d rootDir) join(names ...string) string {
@@ -25,15 +25,15 @@ func (d rootDir) join(names ...string) string {
 }
 
 // dir is the directory of a copy.
-func (d rootDir) dir(p cluster.PartitionID, where spot) string {
+func (d rootDir) dir(p cluster.PartitionID, where copyLocation) string {
 	name := fmt.Sprintf("%d-%d", p.Topic, p.Index)
-	if where != activeSpot {
+	if where != activeLocation {
 		name += fmt.Sprintf("-%d", where.id)
 	}
 	return d.join(where.place.String(), name)
 }
 
-func (d rootDir) activeDir(p cluster.PartitionID) string { return d.dir(p, activeSpot) }
+func (d rootDir) activeDir(p cluster.PartitionID) string { return d.dir(p, activeLocation) }
 
 // HoldsData reports whether dir is the directory of a store that may have copies, released services or files that were
 // set aside. The store need not be open.
@@ -59,12 +59,12 @@ func isDiskFull(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
-func (d rootDir) reservePath() string { return d.join(reserveName) }
+func (d rootDir) spaceReservePath() string { return d.join(reserveName) }
 
 // keepReserve creates the reserve if it is missing. That fails while the disk is full, and is retried periodically.
 func (d rootDir) keepReserve() {
-	if _, err := os.Lstat(d.reservePath()); err != nil {
-		_ = atomicfile.ReplaceState(d.reservePath(), make([]byte, reserveBytes))
+	if _, err := os.Lstat(d.spaceReservePath()); err != nil {
+		_ = atomicfile.ReplaceState(d.spaceReservePath(), make([]byte, reserveBytes))
 	}
 }
 
@@ -76,7 +76,7 @@ func (d rootDir) writeRecord(r record, dir string) error {
 // withReserve calls write, and repeats that without the reserve if the disk is full.
 func (d rootDir) withReserve(write func() error) error {
 	err := write()
-	if isDiskFull(err) && destroy.Remove(d.reservePath(), reserveFile) == nil {
+	if isDiskFull(err) && destroy.Remove(d.spaceReservePath(), reserveFile) == nil {
 		return write()
 	}
 	return err

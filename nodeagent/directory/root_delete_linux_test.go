@@ -29,7 +29,7 @@ func TestFilesWithoutARecordAreNotScratchData(t *testing.T) {
 	notes := filepath.Join(s.root.activeDir(part), dataName, "notes")
 	must.OK(t, os.MkdirAll(filepath.Dir(notes), 0o700))
 	must.OK(t, os.WriteFile(notes, []byte("released\n"), 0o600))
-	if _, err := s.createStandby(s.slot(part), 9); cluster.ReasonOf(err) != cluster.ReasonBlocked {
+	if _, err := s.createStandby(s.stateOf(part), 9); cluster.ReasonOf(err) != cluster.ReasonBlocked {
 		t.Errorf("a standby in their place: %v", err)
 	}
 	has(t, notes, "released")

@@ -21,14 +21,15 @@ import (
 )
 
 // staging implements store.Staging. Files are staged in their final layout under the data directory. The files that
-// describe the tree (treeName and changesName) are next to that directory.
+// describe the tree (treeName and changesName) are next to that directory. Stage gives a staging to one attempt of a
+// file move at a time.
 type staging struct {
 	s    *Store
-	sl   *slot
+	ps   *partitionState
 	move cluster.MoveID
 	dir  string
-	// booking is set if the data directory is at a chosen path instead of in dir.
-	booking *booking
+	// reservation is set if the data directory is at a chosen path instead of in dir.
+	reservation *pathReservation
 	// top is dir, and root is the data directory. Both are opened before any write, so that a file system sync
 	// reports all errors.
 	top, root *fstree.Dir
@@ -50,38 +51,40 @@ type staging struct {
 	closed bool
 }
 
-func staged(move cluster.MoveID) spot { return spot{store.Staged, store.Identity(move)} }
+func staged(move cluster.MoveID) copyLocation {
+	return copyLocation{store.Staged, store.Identity(move)}
+}
 
 func (s *Store) Stage(ctx context.Context, p cluster.PartitionID, move cluster.MoveID) (store.Staging, error) {
-	sl := s.locked(p)
-	defer sl.structure.Unlock()
-	sl.view.Lock()
-	inUse := sl.view.staging[move]
-	sl.view.Unlock()
+	ps := s.locked(p)
+	defer ps.opMu.Unlock()
+	ps.view.Lock()
+	inUse := ps.view.staging[move]
+	ps.view.Unlock()
 	if inUse {
 		return nil, cluster.Errorf(cluster.ReasonBlocked, "partition %s: the staging of move %d is in use", p, move)
 	}
 	if err := s.opts.BeforeCopy(); err != nil {
 		return nil, err
 	}
-	if err := s.retireStandby(sl); err != nil {
+	if err := s.retireStandby(ps); err != nil {
 		return nil, fmt.Errorf("stage partition %s: %w", p, err)
 	}
-	booking, err := s.bookPath(sl, move)
+	reservation, err := s.reservePath(ps, move)
 	if err != nil {
 		return nil, fmt.Errorf("stage partition %s: %w", p, err)
 	}
-	st := &staging{s: s, sl: sl, move: move, dir: s.root.dir(p, staged(move)), booking: booking}
+	st := &staging{s: s, ps: ps, move: move, dir: s.root.dir(p, staged(move)), reservation: reservation}
 	st.mu.files = map[string]*stagedFile{}
 	if err := st.load(ctx); err != nil {
 		st.closeDirs()
 		return nil, fmt.Errorf("stage partition %s: %w", p, err)
 	}
-	sl.view.Lock()
-	defer sl.view.Unlock()
-	sl.view.staging[move] = true
-	if sl.view.copies[staged(move)] == nil {
-		sl.view.copies[staged(move)] = &copyInfo{record: record{Identity: store.Identity(move)}}
+	ps.view.Lock()
+	defer ps.view.Unlock()
+	ps.view.staging[move] = true
+	if ps.view.copies[staged(move)] == nil {
+		ps.view.copies[staged(move)] = &copyInfo{record: record{Identity: store.Identity(move)}}
 	}
 	return st, nil
 }
@@ -124,16 +127,16 @@ func (st *staging) load(ctx context.Context) (err error) {
 }
 
 func (st *staging) data() string {
-	if st.booking != nil {
-		return st.booking.files().away
+	if st.reservation != nil {
+		return st.reservation.files().away
 	}
 	return filepath.Join(st.dir, dataName)
 }
 
 // rehearsalDir returns a scratch directory on the file system of the data.
 func (st *staging) rehearsalDir() string {
-	if st.booking != nil {
-		return st.booking.rehearsalDir()
+	if st.reservation != nil {
+		return st.reservation.rehearsalDir()
 	}
 	return filepath.Join(st.dir, "rehearsal")
 }
@@ -164,7 +167,7 @@ func (st *staging) file(name string) *stagedFile {
 
 func (st *staging) open() error {
 	if st.closed {
-		return cluster.Errorf(cluster.ReasonBug, "partition %s: the staging of move %d is closed", st.sl.p, st.move)
+		return cluster.Errorf(cluster.ReasonBug, "partition %s: the staging of move %d is closed", st.ps.p, st.move)
 	}
 	return nil
 }
@@ -390,15 +393,15 @@ func (st *staging) Close() (err error) {
 		err = discardUnsynced(st.dirty(), err) // the next attempt would not learn of the failure
 	}
 	st.publishSize()
-	st.sl.view.Lock()
-	defer st.sl.view.Unlock()
-	delete(st.sl.view.staging, st.move)
+	st.ps.view.Lock()
+	defer st.ps.view.Unlock()
+	delete(st.ps.view.staging, st.move)
 	st.closeDirs()
 	return err
 }
 
 // publishSize updates the size that Copies lists.
-func (st *staging) publishSize() { st.sl.resize(staged(st.move), st.size()) }
+func (st *staging) publishSize() { st.ps.resize(staged(st.move), st.size()) }
 
 func (st *staging) closeDirs() {
 	for _, d := range []*fstree.Dir{st.top, st.root} {

@@ -28,7 +28,7 @@ func (st *staging) Flush() error {
 	if len(dirty) >= syncFSFrom {
 		err = st.root.SyncFS()
 	}
-	if err = cmp.Or(st.writeback.wait(), err); err == nil && st.booking != nil {
+	if err = cmp.Or(st.writeback.wait(), err); err == nil && st.reservation != nil {
 		// The files that describe the tree may be on another file system.
 		err = fstree.Each(slices.DeleteFunc(slices.Clone(dirty), func(f *stagedFile) bool { return f.dir == st.root }),
 			(*stagedFile).sync)
@@ -279,7 +279,7 @@ func (st *staging) checkNames(m store.Manifest, t tree) error {
 
 func (st *staging) FinalizeForced(context.Context, store.Manifest) (cluster.Offset, error) {
 	return 0, cluster.Errorf(cluster.ReasonGate, "partition %s was copied during writes, "+
-		"so the copy may be inconsistent: only its source can hand it over", st.sl.p)
+		"so the copy may be inconsistent: only its source can hand it over", st.ps.p)
 }
 
 // syncMetadata syncs the paths, or the whole file system if there are at least threshold of them.

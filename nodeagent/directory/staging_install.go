@@ -30,13 +30,13 @@ func (st *staging) Patience() time.Duration {
 // Install implements store.Staging. Before the flip, the driver must prove that the copy opens, without exposing it to
 // clients.
 func (st *staging) Install(pending store.Pending) error {
-	s, sl, p := st.s, st.sl, st.sl.p
-	sl.structure.Lock()
-	defer sl.structure.Unlock()
+	s, ps, p := st.s, st.ps, st.ps.p
+	ps.opMu.Lock()
+	defer ps.opMu.Unlock()
 	if pending.MoveID != st.move {
 		return cluster.Invalid("pending", "names move %d, the copy is of move %d", pending.MoveID, st.move)
 	}
-	r, _ := sl.active()
+	r, _ := ps.active()
 	if r != nil && r.Identity != store.Identity(st.move) {
 		return occupied(p, *r)
 	}
@@ -53,7 +53,7 @@ func (st *staging) Install(pending store.Pending) error {
 		if err := st.prepareExposure(); err != nil {
 			return fmt.Errorf("install partition %s: %w", p, err)
 		}
-		next := sl.stagedRecord(st.move)
+		next := ps.stagedRecord(st.move)
 		next.Name, next.Pending, next.Position, next.Arrival = final.Name, &pending, final.Position, arrivedRead
 		next.Replaced, next.StopWarning = final.Replaced, final.StopWarning
 		next.RunsEmpty, _ = holdsNoData(next.files(st.dir).current())
@@ -66,24 +66,24 @@ func (st *staging) Install(pending store.Pending) error {
 		if err := rename(st.dir, s.root.activeDir(p)); err != nil {
 			return fmt.Errorf("install partition %s: %w", p, err)
 		}
-		sl.source.forgetListing()
-		sl.transition(onClosed, nil)
-		sl.relocate(staged(st.move), activeSpot, &copyInfo{next, st.size()})
+		ps.source.forgetListing()
+		ps.transition(onClosed, nil)
+		ps.relocate(staged(st.move), activeLocation, &copyInfo{next, st.size()})
 		r = &next
 	}
-	at := sl.files(*r)
+	at := ps.files(*r)
 	if err := at.unfence(); err != nil {
 		return fmt.Errorf("install partition %s: %w", p, err)
 	}
 	ctx, cancel := s.driverContext()
 	defer cancel()
-	ctx, done := sl.calls.during(ctx, st.move)
+	ctx, done := ps.calls.during(ctx, st.move)
 	defer done()
 	stored, err := st.readInstalled(ctx, at)
 	if err != nil {
 		return fmt.Errorf("install partition %s: %w", p, err)
 	}
-	position, err := s.opts.Driver.Check(ctx, sl.partition(*r))
+	position, err := s.opts.Driver.Check(ctx, ps.partition(*r))
 	if err := stored(); err != nil {
 		return fmt.Errorf("install partition %s: %w", p, err)
 	}
@@ -93,7 +93,7 @@ func (st *staging) Install(pending store.Pending) error {
 	if err := st.checkPosition(ctx, *r, position); err != nil {
 		return err
 	}
-	s.auditor.saveReport(sl, *r)
+	s.auditor.saveReport(ps, *r)
 	// Fence the copy: the source owns the partition until the flip.
 	if err := fenceChecked(s.root.activeDir(p), at, r.Position); err != nil {
 		return fmt.Errorf("install partition %s: %w", p, err)
@@ -101,14 +101,14 @@ func (st *staging) Install(pending store.Pending) error {
 	return st.Close()
 }
 
-// prepareExposure confirms that nothing has taken a booked path during the copy. A mount point cannot be replaced by
+// prepareExposure confirms that nothing has taken a reserved path during the copy. A mount point cannot be replaced by
 // the copy's directory, so it gets that directory's attributes.
 func (st *staging) prepareExposure() error {
-	c := st.booking
+	c := st.reservation
 	if c == nil {
 		return nil
 	}
-	if _, err := st.s.survey(st.sl, c.Path); err != nil {
+	if _, err := st.s.surveyPath(st.ps, c.Path); err != nil {
 		return err
 	}
 	if c.Mount {

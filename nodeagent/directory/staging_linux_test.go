@@ -86,7 +86,7 @@ func TestOnlyARecentManifestStandsInForTheWalkOfAnEstimate(t *testing.T) {
 	listed(t, s, "0")
 	before := offered(0)
 	must.OK(t, os.Remove(filepath.Join(dir, "1")))
-	last := s.slot(part).source.footprint.Load()
+	last := s.stateOf(part).source.footprint.Load()
 	last.finished = last.finished.AddDate(1, 0, 0) // keeps it recent on a slow machine
 	if move, dryRun := offered(9), offered(0); move != before || dryRun != before-1<<20 {
 		t.Errorf("of %d bytes, a move is offered %d and a dry run %d", before, move, dryRun)

@@ -27,7 +27,7 @@ func (st *staging) checkPosition(ctx context.Context, r record, found uint64) er
 	}
 	refuse := func(detail string) error {
 		return cluster.Errorf(cluster.ReasonCorrupt,
-			"the copy of partition %s ends at position %d, but its source at %d%s", st.sl.p, found, r.Position, detail)
+			"the copy of partition %s ends at position %d, but its source at %d%s", st.ps.p, found, r.Position, detail)
 	}
 	if found > 0 {
 		return refuse("")
@@ -53,7 +53,7 @@ func (st *staging) finalScope(ctx context.Context, r record) (treeScope, error) 
 	if final != nil && final.Scope != nil {
 		return *final.Scope, nil
 	}
-	use, err := st.s.opts.Driver.Files(ctx, st.sl.partition(r), 0)
+	use, err := st.s.opts.Driver.Files(ctx, st.ps.partition(r), 0)
 	return treeScope{Omitted: use.Omitted}, err
 }
 

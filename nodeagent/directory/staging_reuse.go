@@ -22,8 +22,8 @@ func (s *Store) OpenOldFile(p cluster.PartitionID, id store.Identity, name strin
 	if err != nil {
 		return nil, err
 	}
-	where := spot{store.Quarantined, id}
-	c := s.slot(p).at(where)
+	where := copyLocation{store.Quarantined, id}
+	c := s.stateOf(p).at(where)
 	if c == nil {
 		return nil, cluster.NotFound("partition %s has no copy of identity %d in quarantine", p, id)
 	}
@@ -43,23 +43,23 @@ func (s *Store) MovesWarm() bool { return s.replicates() }
 
 // Restage implements destroy.Restager. Stage later strips the files of their links and permissions, and hashes them.
 func (s *Store) Restage(p cluster.PartitionID, from, to cluster.MoveID) error {
-	sl := s.locked(p)
-	defer sl.structure.Unlock()
-	sl.view.Lock()
-	inUse := sl.view.staging[from]
-	sl.view.Unlock()
-	old, booked := sl.at(staged(from)), sl.booking(from)
-	if old == nil || inUse || sl.holdsStandby(staged(from)) || sl.at(staged(to)) != nil {
+	ps := s.locked(p)
+	defer ps.opMu.Unlock()
+	ps.view.Lock()
+	inUse := ps.view.staging[from]
+	ps.view.Unlock()
+	old, reserved := ps.at(staged(from)), ps.reservation(from)
+	if old == nil || inUse || ps.holdsStandby(staged(from)) || ps.at(staged(to)) != nil {
 		return errors.ErrUnsupported
 	}
 	path, err := s.opts.Destination(p, to)
 	switch {
 	case err != nil:
 		return err
-	case booked == nil && path != "", booked != nil && (booked.Path != path || booked.displaced()):
+	case reserved == nil && path != "", reserved != nil && (reserved.Path != path || reserved.displaced()):
 		return errors.ErrUnsupported
 	}
-	if err := s.setAside(sl, staged(from), old.record); err != nil {
+	if err := s.setAside(ps, staged(from), old.record); err != nil {
 		return err
 	}
 	dir := s.root.dir(p, staged(from))
@@ -67,29 +67,29 @@ func (s *Store) Restage(p cluster.PartitionID, from, to cluster.MoveID) error {
 	if err := errors.Join(destroy.RemoveAll(filepath.Join(dir, recordName), ownMetadata), syncDir(dir)); err != nil {
 		return err
 	}
-	if booked != nil {
-		if err := s.rebook(sl, booked, to); err != nil {
+	if reserved != nil {
+		if err := s.passReservation(ps, reserved, to); err != nil {
 			return err
 		}
 	}
 	err = rename(dir, s.root.dir(p, staged(to)))
 	if exists(s.root.dir(p, staged(to))) {
-		sl.put(staged(to), &copyInfo{sl.stagedRecord(to), old.bytes})
+		ps.put(staged(to), &copyInfo{ps.stagedRecord(to), old.bytes})
 	}
 	if err == nil {
-		err = s.root.removeBooking(sl, from)
+		err = s.root.removeReservation(ps, from)
 	}
 	if err == nil {
-		sl.drop(staged(from))
+		ps.drop(staged(from))
 	}
 	return err
 }
 
-// rebook books a path for a second move, and gives that move the files. The new booking is durable first, so that the
-// files always belong to one of the two. Either can restore the path.
-func (s *Store) rebook(sl *slot, old *booking, move cluster.MoveID) error {
-	bookingLock.Lock()
-	defer bookingLock.Unlock()
+// passReservation reserves a path for a second move, and gives that move the files. The new reservation is durable
+// first, so that the files always belong to one of the two. Either can restore the path.
+func (s *Store) passReservation(ps *partitionState, old *pathReservation, move cluster.MoveID) error {
+	reservationLock.Lock()
+	defer reservationLock.Unlock()
 	next := *old
 	next.Move = move
 	if !exists(old.files().away) || exists(next.files().away) {
@@ -98,7 +98,7 @@ func (s *Store) rebook(sl *slot, old *booking, move cluster.MoveID) error {
 	if err := destroy.RemoveAll(old.rehearsalDir(), stagedData); err != nil {
 		return err
 	}
-	if err := s.root.saveBooking(sl, &next); err != nil {
+	if err := s.root.saveReservation(ps, &next); err != nil {
 		return err
 	}
 	return rename(old.files().away, next.files().away)

@@ -13,14 +13,14 @@ import (
 // restageSteps bring the copy of move 9 to each state that a crash can leave while move 10 takes it. They report
 // whether move 10 has the files.
 var restageSteps = map[string]func(*pathHost) bool{
-	"booked": func(h *pathHost) bool {
-		next := *h.slot(part).booking(9)
+	"reserved": func(h *pathHost) bool {
+		next := *h.stateOf(part).reservation(9)
 		next.Move = 10
-		must.OK(h.t, h.root.saveBooking(h.slot(part), &next))
+		must.OK(h.t, h.root.saveReservation(h.stateOf(part), &next))
 		return false
 	},
 	"renamed": func(h *pathHost) bool {
-		must.OK(h.t, h.rebook(h.slot(part), h.slot(part).booking(9), 10))
+		must.OK(h.t, h.passReservation(h.stateOf(part), h.stateOf(part).reservation(9), 10))
 		return true
 	},
 	"done": func(h *pathHost) bool { must.OK(h.t, h.Restage(part, 9, 10)); return true },

@@ -27,13 +27,13 @@ import (
 
 const standbyName = "standby.json"
 
-// standby is a standby that has not been installed. Its unexported fields are guarded by slot.structure.
+// standby is a standby that has not been installed. Its unexported fields are guarded by partitionState.opMu.
 type standby struct {
 	Move cluster.MoveID `json:"move"`
 	Name string         `json:"name"`
 
-	// booking is set if the standby runs at a chosen path. It never changes.
-	booking *booking
+	// reservation is set if the standby runs at a chosen path. It never changes.
+	reservation *pathReservation
 	// detached means that the standby will not follow its source again.
 	detached bool
 	proven   bool
@@ -47,15 +47,15 @@ type standby struct {
 }
 
 func (sb *standby) record() record {
-	if sb.booking != nil {
-		return sb.booking.record()
+	if sb.reservation != nil {
+		return sb.reservation.record()
 	}
 	return record{Identity: store.Identity(sb.Move), Name: sb.Name}
 }
 
 // lostPath reports whether the standby's chosen path is fenced, or is no longer its directory.
 func (sb *standby) lostPath() bool {
-	return sb.booking != nil && (!sb.booking.exposed() || exists(sb.booking.files().away))
+	return sb.reservation != nil && (!sb.reservation.exposed() || exists(sb.reservation.files().away))
 }
 
 var _ extension.StandbyTender = (*Store)(nil)
@@ -83,21 +83,21 @@ func (s *Store) TendStandby(
 	if err != nil {
 		return store.StandbyStatus{}, err
 	}
-	sl := s.locked(p)
-	defer sl.structure.Unlock()
-	if r, _ := sl.active(); r != nil {
+	ps := s.locked(p)
+	defer ps.opMu.Unlock()
+	if r, _ := ps.active(); r != nil {
 		return store.StandbyStatus{}, occupied(p, *r)
 	}
-	sb := sl.standby.Load()
+	sb := ps.standby.Load()
 	if sb == nil || sb.Move != move || sb.detached || sb.lostPath() {
-		if sb, err = s.createStandby(sl, move); err != nil {
+		if sb, err = s.createStandby(ps, move); err != nil {
 			return store.StandbyStatus{}, fmt.Errorf("create a standby of partition %s: %w", p, err)
 		}
 	}
 	began := time.Now()
-	status, err := d.Standby(ctx, sl.partition(sb.record()), driver.Upstream(from))
-	if sb.booking != nil {
-		s.takeovers.noteTended(sl, began, err == nil && status.Ready)
+	status, err := d.Standby(ctx, ps.partition(sb.record()), driver.Upstream(from))
+	if sb.reservation != nil {
+		s.takeovers.notePoll(ps, began, err == nil && status.Ready)
 	}
 	switch {
 	case err != nil:
@@ -106,9 +106,9 @@ func (s *Store) TendStandby(
 		sb.detached = true
 		return store.StandbyStatus{}, fmt.Errorf("the standby of %s %w: %s", sb.Name, store.ErrStandbyLost, status.Lost)
 	case status.Ready && !sb.measured:
-		if size, err := sizeOf(sl.files(sb.record()).data); err == nil {
+		if size, err := sizeOf(ps.files(sb.record()).data); err == nil {
 			sb.measured = true
-			s.addStandby(sl, sb, size)
+			s.addStandby(ps, sb, size)
 		}
 	}
 	sb.comparable = sb.comparable || status.Ready
@@ -122,18 +122,18 @@ func (s *Store) TendStandby(
 // compareStandby adds the standby's differences to the offer's blockers. A freeze follows only a ready standby and a
 // preflight, so no freeze skips the comparison. After an error the next attempt resumes the standby before it compares
 // again.
-func (s *Store) compareStandby(ctx context.Context, sl *slot, offer store.Offer) (store.Plan, error) {
+func (s *Store) compareStandby(ctx context.Context, ps *partitionState, offer store.Offer) (store.Plan, error) {
 	if !offer.Warm {
 		return offer.Plan, nil
 	}
-	sl.structure.Lock()
-	defer sl.structure.Unlock()
-	plan, sb := offer.Plan, sl.standby.Load()
+	ps.opMu.Lock()
+	defer ps.opMu.Unlock()
+	plan, sb := offer.Plan, ps.standby.Load()
 	if sb == nil || sb.detached || !sb.comparable {
 		return plan, nil
 	}
 	remote := driver.Offer{Plan: driver.Plan{Warm: true}, Bytes: uint64(offer.Bytes), Spec: offer.Spec}
-	differences, err := s.opts.hooks().Compare(ctx, sl.partition(sb.record()), remote)
+	differences, err := s.opts.hooks().Compare(ctx, ps.partition(sb.record()), remote)
 	if err != nil {
 		sb.comparable = false
 		return store.Plan{}, fmt.Errorf("compare the standby of %s with its source: %w", sb.Name, err)
@@ -147,7 +147,7 @@ func (s *Store) compareStandby(ctx context.Context, sl *slot, offer store.Offer)
 	// Return an error instead of a blocked plan, because only an error can carry the remedy.
 	if permanent {
 		text := strings.Join(plan.Blockers, "; ")
-		if err := markDefective(sl.activeDir(), text); err != nil {
+		if err := markDefective(ps.activeDir(), text); err != nil {
 			s.log.Warn("cannot record that a standby differs from its source", zap.Error(err))
 		}
 		return store.Plan{}, needsCancel("%s", text)
@@ -156,38 +156,38 @@ func (s *Store) compareStandby(ctx context.Context, sl *slot, offer store.Offer)
 }
 
 // createStandby stops any earlier standby, and creates an empty standby directory unless the move has a staged copy.
-func (s *Store) createStandby(sl *slot, move cluster.MoveID) (*standby, error) {
-	name, err := s.name(sl.p)
+func (s *Store) createStandby(ps *partitionState, move cluster.MoveID) (*standby, error) {
+	name, err := s.name(ps.p)
 	if err != nil {
 		return nil, err
 	}
-	if s.names.takenByOther(name, sl.p) {
+	if s.names.takenByOther(name, ps.p) {
 		return nil, blocked("%s is still in use by a deleted topic, whose partition must be closed first", name)
 	}
-	if err := s.retireStandby(sl); err != nil {
+	if err := s.retireStandby(ps); err != nil {
 		return nil, err
 	}
-	if sl.at(staged(move)) != nil {
+	if ps.at(staged(move)) != nil {
 		return nil, extension.ErrStagedCopyExists
 	}
 	if err := s.opts.BeforeCopy(); err != nil {
 		return nil, err
 	}
-	booking, err := s.bookPath(sl, move)
+	reservation, err := s.reservePath(ps, move)
 	if err != nil {
 		return nil, err
 	}
-	dir := sl.activeDir()
+	dir := ps.activeDir()
 	if err := s.root.discardIncomplete(dir); err != nil {
 		return nil, err
 	}
-	if err = makeDir(dir); err == nil && booking == nil {
+	if err = makeDir(dir); err == nil && reservation == nil {
 		err = os.Mkdir(filepath.Join(dir, dataName), 0o700)
 	}
 	if err != nil {
 		return nil, err
 	}
-	sb := &standby{Move: move, Name: name, booking: booking}
+	sb := &standby{Move: move, Name: name, reservation: reservation}
 	text, err := json.Marshal(sb)
 	if err != nil {
 		return nil, err
@@ -197,17 +197,17 @@ func (s *Store) createStandby(sl *slot, move cluster.MoveID) (*standby, error) {
 		syncDir(filepath.Dir(dir))); err != nil {
 		return nil, err
 	}
-	s.addStandby(sl, sb, 0)
-	if booking != nil {
-		return sb, booking.files().unfence()
+	s.addStandby(ps, sb, 0)
+	if reservation != nil {
+		return sb, reservation.files().unfence()
 	}
 	return sb, nil
 }
 
-func (s *Store) addStandby(sl *slot, sb *standby, size cluster.Bytes) {
-	s.names.assign(sb.Name, sl.p)
-	sl.standby.Store(sb)
-	sl.put(staged(sb.Move), &copyInfo{record: sb.record(), bytes: size})
+func (s *Store) addStandby(ps *partitionState, sb *standby, size cluster.Bytes) {
+	s.names.assign(sb.Name, ps.p)
+	ps.standby.Store(sb)
+	ps.put(staged(sb.Move), &copyInfo{record: sb.record(), bytes: size})
 }
 
 // loadStandby registers the standby in an active directory that has no record, if there is one.
@@ -224,57 +224,57 @@ func (s *Store) loadStandby(p cluster.PartitionID) error {
 	if err := json.Unmarshal(text, sb); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
-	sb.booking = s.slot(p).booking(sb.Move)
-	size, err := sizeOf(s.slot(p).files(sb.record()).data)
-	s.addStandby(s.slot(p), sb, size)
+	sb.reservation = s.stateOf(p).reservation(sb.Move)
+	size, err := sizeOf(s.stateOf(p).files(sb.record()).data)
+	s.addStandby(s.stateOf(p), sb, size)
 	return err
 }
 
 // retireStandby stops the standby, if there is one, and turns it into an ordinary staged copy. It deletes no data (I9).
-// The caller holds sl.structure.
-func (s *Store) retireStandby(sl *slot) error {
-	sb := sl.standby.Load()
+// The caller holds ps.opMu.
+func (s *Store) retireStandby(ps *partitionState) error {
+	sb := ps.standby.Load()
 	if sb == nil {
 		return nil
 	}
 	sb.detached, sb.proven = true, false
-	if err := s.stopStandby(sl, sb); err != nil {
+	if err := s.stopStandby(ps, sb); err != nil {
 		return fmt.Errorf("stop the standby of %s: %w", sb.Name, err)
 	}
-	dir := s.root.dir(sl.p, staged(sb.Move))
-	if err := rename(sl.activeDir(), dir); err != nil {
+	dir := s.root.dir(ps.p, staged(sb.Move))
+	if err := rename(ps.activeDir(), dir); err != nil {
 		return err
 	}
-	s.names.release(sb.Name, sl.p)
-	sl.standby.Store(nil)
+	s.names.release(sb.Name, ps.p)
+	ps.standby.Store(nil)
 	return removeStandbyMarker(dir)
 }
 
 // stopStandby stops a standby and fences its chosen path, unless something else has taken that path.
-func (s *Store) stopStandby(sl *slot, sb *standby) error {
-	if left, err := s.takeovers.leaveIfTakenOver(sl, sb.booking); left {
+func (s *Store) stopStandby(ps *partitionState, sb *standby) error {
+	if left, err := s.takeovers.leaveIfTakenOver(ps, sb.reservation); left {
 		return err
 	}
 	ctx, cancel := s.driverContext()
 	defer cancel()
 	// An external driver knows partitions by name, and a newer topic may have taken this one since a restart.
-	if s.opts.Starts || !s.names.takenByOther(sb.Name, sl.p) {
-		if err := s.opts.Driver.Close(ctx, sl.partition(sb.record())); err != nil {
+	if s.opts.Starts || !s.names.takenByOther(sb.Name, ps.p) {
+		if err := s.opts.Driver.Close(ctx, ps.partition(sb.record())); err != nil {
 			return err
 		}
 	}
-	if sb.booking == nil {
+	if sb.reservation == nil {
 		return nil
 	}
-	if err := sb.booking.fence(); err != nil {
+	if err := sb.reservation.fence(); err != nil {
 		return err
 	}
-	return s.units.undoArrival(sb.booking.Path)
+	return s.units.undoArrival(sb.reservation.Path)
 }
 
-// holdsStandby reports whether the copy at a spot is a standby.
-func (sl *slot) holdsStandby(where spot) bool {
-	sb := sl.standby.Load()
+// holdsStandby reports whether the copy at a location is a standby.
+func (ps *partitionState) holdsStandby(where copyLocation) bool {
+	sb := ps.standby.Load()
 	return sb != nil && where == staged(sb.Move)
 }
 
@@ -290,9 +290,9 @@ func (s *Store) ProveStandby(
 	if err != nil {
 		return err
 	}
-	sl := s.locked(p)
-	defer sl.structure.Unlock()
-	sb := sl.standby.Load()
+	ps := s.locked(p)
+	defer ps.opMu.Unlock()
+	sb := ps.standby.Load()
 	if sb == nil || sb.Move != move || sb.detached {
 		return cluster.NotFound("partition %s has no standby of move %d", p, move)
 	}
@@ -301,13 +301,13 @@ func (s *Store) ProveStandby(
 			sb.Name, sb.position)
 	}
 	sb.detached = true
-	ctx, done := sl.calls.during(ctx, move)
+	ctx, done := ps.calls.during(ctx, move)
 	defer done()
 	want := driver.Final{Position: final.Position, History: final.History, Spec: final.Spec}
-	if err := d.Prove(ctx, sl.partition(sb.record()), want); err != nil {
+	if err := d.Prove(ctx, ps.partition(sb.record()), want); err != nil {
 		return fmt.Errorf("prove position %d on the standby of %s: %w", final.Position, sb.Name, err)
 	}
-	if sb.arrival, err = s.auditor.recordInventory(ctx, sl, sb.record()); err != nil {
+	if sb.arrival, err = s.auditor.recordInventory(ctx, ps, sb.record()); err != nil {
 		return fmt.Errorf("take the inventory of the standby of %s: %w", sb.Name, err)
 	}
 	sb.proven = true
@@ -316,20 +316,20 @@ func (s *Store) ProveStandby(
 
 // InstallStandby implements store.Replicating. Invariant I1: it does not promote, and Open refuses a pending copy.
 func (s *Store) InstallStandby(p cluster.PartitionID, pending store.Pending) error {
-	sl := s.locked(p)
-	defer sl.structure.Unlock()
-	sb := sl.standby.Load()
+	ps := s.locked(p)
+	defer ps.opMu.Unlock()
+	sb := ps.standby.Load()
 	if sb == nil || sb.Move != pending.MoveID || !sb.proven {
 		return cluster.Errorf(cluster.ReasonBug, "partition %s has no proven standby of move %d", p, pending.MoveID)
 	}
 	r := sb.record()
-	r.Pending, r.Arrival, r.Replaced = &pending, sb.arrival, cluster.MoveID(sl.replaced.Load())
+	r.Pending, r.Arrival, r.Replaced = &pending, sb.arrival, cluster.MoveID(ps.replaced.Load())
 	if err := r.write(s.root.activeDir(p)); err != nil {
 		return fmt.Errorf("install partition %s: %w", p, err)
 	}
-	sl.source.forgetListing()
-	sl.standby.Store(nil)
-	sl.relocate(staged(sb.Move), activeSpot, &copyInfo{record: r, bytes: sl.at(staged(sb.Move)).bytes})
-	sl.transition(onClosed, nil)
+	ps.source.forgetListing()
+	ps.standby.Store(nil)
+	ps.relocate(staged(sb.Move), activeLocation, &copyInfo{record: r, bytes: ps.at(staged(sb.Move)).bytes})
+	ps.transition(onClosed, nil)
 	return removeStandbyMarker(s.root.activeDir(p))
 }

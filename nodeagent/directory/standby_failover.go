@@ -42,9 +42,9 @@ func markDefective(dir, differences string) error {
 
 // StandbyDefects implements extension.DirectoryStore.
 func (s *Store) StandbyDefects(partition string, move cluster.MoveID) (string, error) {
-	for _, sl := range s.allSlots() {
-		if name, _ := s.opts.Name(sl.p); name == partition && sl.at(staged(move)) != nil {
-			differences, err := os.ReadFile(s.readyPath(sl, staged(move)))
+	for _, ps := range s.allPartitions() {
+		if name, _ := s.opts.Name(ps.p); name == partition && ps.at(staged(move)) != nil {
+			differences, err := os.ReadFile(s.readyPath(ps, staged(move)))
 			return string(differences), err
 		}
 	}
@@ -57,20 +57,20 @@ func unmarkReady(dir string) error {
 
 // HasReadyStandby reports whether the standby of a move has been ready.
 func (s *Store) HasReadyStandby(p cluster.PartitionID, move cluster.MoveID) bool {
-	sl := s.slot(p)
-	return sl.at(staged(move)) != nil && !s.lastReady(sl, staged(move)).IsZero()
+	ps := s.stateOf(p)
+	return ps.at(staged(move)) != nil && !s.lastReady(ps, staged(move)).IsZero()
 }
 
-func (s *Store) readyPath(sl *slot, where spot) string {
-	if sl.holdsStandby(where) {
-		where = activeSpot
+func (s *Store) readyPath(ps *partitionState, where copyLocation) string {
+	if ps.holdsStandby(where) {
+		where = activeLocation
 	}
-	return filepath.Join(s.root.dir(sl.p, where), readyName)
+	return filepath.Join(s.root.dir(ps.p, where), readyName)
 }
 
 // lastReady returns the time of a copy's readyName, or zero.
-func (s *Store) lastReady(sl *slot, where spot) time.Time {
-	info, err := os.Stat(s.readyPath(sl, where))
+func (s *Store) lastReady(ps *partitionState, where copyLocation) time.Time {
+	info, err := os.Stat(s.readyPath(ps, where))
 	if err != nil {
 		return time.Time{}
 	}
@@ -78,18 +78,18 @@ func (s *Store) lastReady(sl *slot, where spot) time.Time {
 }
 
 // latestStandby returns the newest standby that has been ready and can be served at its move's path, and that path. The
-// caller holds sl.structure.
-func (s *Store) latestStandby(sl *slot) (move cluster.MoveID, path string) {
-	for where, c := range sl.snapshot() {
-		id, at := cluster.MoveID(where.id), sl.files(c.record)
+// caller holds ps.opMu.
+func (s *Store) latestStandby(ps *partitionState) (move cluster.MoveID, path string) {
+	for where, c := range ps.snapshot() {
+		id, at := cluster.MoveID(where.id), ps.files(c.record)
 		var intact bool
-		switch booking := sl.booking(id); {
+		switch reservation := ps.reservation(id); {
 		case where.place == store.Staged:
-			intact = booking == nil || !s.takeovers.takenOver(sl, booking)
+			intact = reservation == nil || !s.takeovers.takenOver(ps, reservation)
 		case where.place == store.Quarantined && c.Rescued != "":
 			intact = c.Adopted == "" || !c.Shared && !at.inPlace() && exists(at.away)
 		}
-		if intact && id > move && !s.lastReady(sl, where).IsZero() {
+		if intact && id > move && !s.lastReady(ps, where).IsZero() {
 			move, path = id, at.data
 		}
 	}
@@ -100,14 +100,14 @@ func (s *Store) latestStandby(sl *slot) (move cluster.MoveID, path string) {
 // standby last followed the source. It modifies nothing. A quarantined standby is not found: its partition has been
 // replaced since.
 func (s *Store) FindStandby(partition string) (path string, move cluster.MoveID, followed time.Time, err error) {
-	for _, sl := range s.allSlots() {
-		if name, _ := s.opts.Name(sl.p); name != partition {
+	for _, ps := range s.allPartitions() {
+		if name, _ := s.opts.Name(ps.p); name != partition {
 			continue
 		}
-		sl.structure.Lock()
-		move, path = s.latestStandby(sl)
-		followed = s.lastReady(sl, staged(move))
-		sl.structure.Unlock()
+		ps.opMu.Lock()
+		move, path = s.latestStandby(ps)
+		followed = s.lastReady(ps, staged(move))
+		ps.opMu.Unlock()
 		if path != "" && !followed.IsZero() {
 			return path, move, followed, nil
 		}
@@ -117,28 +117,28 @@ func (s *Store) FindStandby(partition string) (path string, move cluster.MoveID,
 }
 
 // promoteStandby makes a move's standby the active copy with the given identity. It is promoted when it is opened. If
-// the agent stops halfway, the copy is quarantined again and the call is repeated. The caller holds sl.structure.
-func (s *Store) promoteStandby(sl *slot, move cluster.MoveID, id store.Identity) error {
-	if err := s.rescueStaged(sl, move, "its source was lost"); err != nil {
+// the agent stops halfway, the copy is quarantined again and the call is repeated. The caller holds ps.opMu.
+func (s *Store) promoteStandby(ps *partitionState, move cluster.MoveID, id store.Identity) error {
+	if err := s.rescueStaged(ps, move, "its source was lost"); err != nil {
 		return err
 	}
-	retained := spot{store.Quarantined, store.Identity(move)}
-	c := sl.at(retained)
+	retained := copyLocation{store.Quarantined, store.Identity(move)}
+	c := ps.at(retained)
 	if c == nil {
 		return fmt.Errorf("the standby of move %d is gone", move)
 	}
-	dir := sl.activeDir()
+	dir := ps.activeDir()
 	if err := s.root.discardIncomplete(dir); err != nil {
 		return err
 	}
-	if err := rename(s.root.dir(sl.p, retained), dir); err != nil {
+	if err := rename(s.root.dir(ps.p, retained), dir); err != nil {
 		return err
 	}
-	sl.relocate(retained, activeSpot, c)
+	ps.relocate(retained, activeLocation, c)
 	next := record{
 		Identity: id, Name: c.Name, Adopted: c.Adopted, AwaySuffix: c.AwaySuffix, TopicAdopted: c.TopicAdopted,
 	}
-	if err := sl.createRecord(next); err != nil {
+	if err := ps.createRecord(next); err != nil {
 		return err
 	}
 	return errors.Join(unmarkReady(dir), syncDir(dir))

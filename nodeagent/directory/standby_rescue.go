@@ -28,66 +28,66 @@ func (s *Store) MayBeAdopted(p cluster.PartitionID) bool {
 
 // Rescue implements store.Volatile.
 func (s *Store) Rescue(p cluster.PartitionID, move cluster.MoveID, reason string) error {
-	sl := s.locked(p)
-	defer sl.structure.Unlock()
-	retained := spot{store.Quarantined, store.Identity(move)}
-	if r, _ := sl.active(); r != nil && r.Identity == retained.id {
-		if err := sl.update(func(r *record) { r.Rescued = reason }); err != nil {
+	ps := s.locked(p)
+	defer ps.opMu.Unlock()
+	retained := copyLocation{store.Quarantined, store.Identity(move)}
+	if r, _ := ps.active(); r != nil && r.Identity == retained.id {
+		if err := ps.update(func(r *record) { r.Rescued = reason }); err != nil {
 			return err
 		}
-		if err := s.lifecycle.closeLocked(sl); err != nil { // KeepStandby works on fenced files
+		if err := s.lifecycle.closeLocked(ps); err != nil { // KeepStandby works on fenced files
 			return err
 		}
-		if err := s.opts.hooks().KeepStandby(sl.partition(*r), sl.files(*r).away); err != nil {
+		if err := s.opts.hooks().KeepStandby(ps.partition(*r), ps.files(*r).away); err != nil {
 			return err
 		}
-		return s.vacate(sl, retained, sl.current())
+		return s.vacate(ps, retained, ps.current())
 	}
-	return s.rescueStaged(sl, move, reason)
+	return s.rescueStaged(ps, move, reason)
 }
 
-// rescueStaged quarantines the staged copy of a move, if there is one. The caller holds sl.structure.
-func (s *Store) rescueStaged(sl *slot, move cluster.MoveID, reason string) error {
-	name := sl.p.String() // the topic's ID stands for a name that is no longer known
-	if sl.holdsStandby(staged(move)) {
-		name = sl.standby.Load().Name
-		if err := s.retireStandby(sl); err != nil {
+// rescueStaged quarantines the staged copy of a move, if there is one. The caller holds ps.opMu.
+func (s *Store) rescueStaged(ps *partitionState, move cluster.MoveID, reason string) error {
+	name := ps.p.String() // the topic's ID stands for a name that is no longer known
+	if ps.holdsStandby(staged(move)) {
+		name = ps.standby.Load().Name
+		if err := s.retireStandby(ps); err != nil {
 			return err
 		}
 	}
-	if sl.at(staged(move)) != nil {
-		if err := s.quarantineStandby(sl, move, name, reason); err != nil {
+	if ps.at(staged(move)) != nil {
+		if err := s.quarantineStandby(ps, move, name, reason); err != nil {
 			return err
 		}
 	}
-	if sl.at(spot{store.Quarantined, store.Identity(move)}) == nil {
+	if ps.at(copyLocation{store.Quarantined, store.Identity(move)}) == nil {
 		return nil
 	}
-	return s.root.removeBooking(sl, move)
+	return s.root.removeReservation(ps, move)
 }
 
 // quarantineStandby turns staged files, such as those of a stopped standby, into a fenced, quarantined copy.
 // lastName is used if the topic is gone.
-func (s *Store) quarantineStandby(sl *slot, move cluster.MoveID, lastName, reason string) error {
-	r, dir := sl.stagedRecord(move), s.root.dir(sl.p, staged(move))
+func (s *Store) quarantineStandby(ps *partitionState, move cluster.MoveID, lastName, reason string) error {
+	r, dir := ps.stagedRecord(move), s.root.dir(ps.p, staged(move))
 	at := r.files(dir)
-	c := sl.booking(move)
+	c := ps.reservation(move)
 	if c != nil && !exists(at.away) {
 		return nil // the standby was left at its chosen path, to an operator
 	}
-	name, known := s.opts.Name(sl.p)
+	name, known := s.opts.Name(ps.p)
 	if !known {
 		name = cmp.Or(r.Name, lastName)
 	}
-	r.Name, r.Rescued, r.TopicAdopted = name, reason, s.MayBeAdopted(sl.p)
-	retained := spot{store.Quarantined, r.Identity}
+	r.Name, r.Rescued, r.TopicAdopted = name, reason, s.MayBeAdopted(ps.p)
+	retained := copyLocation{store.Quarantined, r.Identity}
 	// A backup may have been restored at the chosen path.
 	if c == nil || !c.displaced() && !c.holdsData() {
-		if err := at.fence(fmt.Sprintf(whyRescued, r.files(s.root.dir(sl.p, retained)).away)); err != nil {
+		if err := at.fence(fmt.Sprintf(whyRescued, r.files(s.root.dir(ps.p, retained)).away)); err != nil {
 			return err
 		}
 	}
-	if err := s.opts.hooks().KeepStandby(sl.partition(r), at.away); err != nil {
+	if err := s.opts.hooks().KeepStandby(ps.partition(r), at.away); err != nil {
 		return err
 	}
 	size, err := sizeOf(at.away)
@@ -97,9 +97,9 @@ func (s *Store) quarantineStandby(sl *slot, move cluster.MoveID, lastName, reaso
 	if err := r.write(dir); err != nil {
 		return err
 	}
-	if err := rename(dir, s.root.dir(sl.p, retained)); err != nil {
+	if err := rename(dir, s.root.dir(ps.p, retained)); err != nil {
 		return err
 	}
-	sl.relocate(staged(move), retained, &copyInfo{r, size})
+	ps.relocate(staged(move), retained, &copyInfo{r, size})
 	return nil
 }

@@ -173,10 +173,12 @@ func Open(opts Options) (*Store, error) {
 // newStore connects the parts. A part gets only parts that were created before it, so their calls form no cycle.
 func newStore(opts Options) *Store {
 	s := &Store{base: base{opts: opts, log: opts.Log, root: rootDir(opts.Dir)}}
-	s.slots.root = s.root
+	s.partitions.root = s.root
 	s.finder = finder{&s.opts.abilities}
 	s.supervisor = supervisor{opts: &s.opts, log: s.log, finder: s.finder}
-	s.prober = prober{driver: opts.abilities.Prober, extras: opts.extras(), slots: &s.slots, problems: &s.problems}
+	s.prober = prober{
+		driver: opts.abilities.Prober, extras: opts.extras(), partitions: &s.partitions, problems: &s.problems,
+	}
 	s.life, s.end = context.WithCancel(context.Background())
 
 	b := &s.base
@@ -212,7 +214,7 @@ func (s *Store) Fits() (string, bool) {
 // Prune forgets the partitions of deleted topics that have no copy here. That is safe, because creating a copy requires
 // its topic's name.
 func (s *Store) Prune() {
-	s.slots.prune(func(p cluster.PartitionID) bool {
+	s.partitions.prune(func(p cluster.PartitionID) bool {
 		_, exists := s.opts.Name(p)
 		return !exists
 	})
@@ -221,25 +223,25 @@ func (s *Store) Prune() {
 // Copies implements store.PartitionStore. It answers from memory.
 func (s *Store) Copies() ([]store.Copy, error) {
 	var out []store.Copy
-	for _, sl := range s.allSlots() {
-		out = append(out, sl.copies()...)
+	for _, ps := range s.allPartitions() {
+		out = append(out, ps.copies()...)
 	}
 	return out, nil
 }
 
 // CopiesOf is Copies of one partition.
 func (s *Store) CopiesOf(p cluster.PartitionID) ([]store.Copy, error) {
-	sl := s.slots.find(p)
-	if sl == nil {
+	ps := s.partitions.find(p)
+	if ps == nil {
 		return nil, nil
 	}
-	return sl.copies(), nil
+	return ps.copies(), nil
 }
 
 // Where implements store.Located. For a staged copy that does not exist, it returns where a move would put one.
 func (s *Store) Where(c store.Copy) string {
-	where := spotOf(c.Place, c.Identity)
-	dir, shown := s.root.dir(c.Partition, where), s.slot(c.Partition).at(where)
+	where := locationOf(c.Place, c.Identity)
+	dir, shown := s.root.dir(c.Partition, where), s.stateOf(c.Partition).at(where)
 	switch {
 	case shown == nil && c.Place == store.Staged:
 		chosen, _ := s.opts.Destination(c.Partition, 0) // if that is not known yet, the store's directory stands in
@@ -249,7 +251,7 @@ func (s *Store) Where(c store.Copy) string {
 	case shown.Shared && c.Place == store.Quarantined:
 		return shown.files(dir).away
 	}
-	if s.slot(c.Partition).holdsStandby(where) {
+	if s.stateOf(c.Partition).holdsStandby(where) {
 		dir = s.root.activeDir(c.Partition)
 	}
 	return shown.files(dir).current()
@@ -271,9 +273,9 @@ func (s *Store) CreateAt(p cluster.PartitionID, id store.Identity, directory str
 
 // create creates an active copy. The function in returns an existing directory to adopt, or "" for an empty copy.
 func (s *Store) create(p cluster.PartitionID, id store.Identity, in func() (string, error)) error {
-	sl := s.locked(p)
-	defer sl.structure.Unlock()
-	if r, _ := sl.active(); r != nil {
+	ps := s.locked(p)
+	defer ps.opMu.Unlock()
+	if r, _ := ps.active(); r != nil {
 		if r.Identity == id {
 			return nil
 		}
@@ -287,20 +289,20 @@ func (s *Store) create(p cluster.PartitionID, id store.Identity, in func() (stri
 		return err
 	}
 	directory, err := in()
-	if move, path := s.latestStandby(sl); path != "" && path == directory {
-		if err := s.promoteStandby(sl, move, id); err != nil {
+	if move, path := s.latestStandby(ps); path != "" && path == directory {
+		if err := s.promoteStandby(ps, move, id); err != nil {
 			return fmt.Errorf("promote the standby: %w", err)
 		}
 		return nil
 	}
 	if err == nil {
-		directory = s.followChosen(sl, directory)
+		directory = s.followChosen(ps, directory)
 		err = allowTraversal(directory)
 	}
 	if err != nil {
 		return err
 	}
-	if err := s.retireStandby(sl); err != nil {
+	if err := s.retireStandby(ps); err != nil {
 		return err
 	}
 	next := record{Identity: id, Name: name, Unopened: directory == "", Adopted: directory}
@@ -314,7 +316,7 @@ func (s *Store) create(p cluster.PartitionID, id store.Identity, in func() (stri
 		return err
 	}
 	// Writing the record creates the copy. The driver initializes its files on the first open.
-	err = sl.createRecord(next)
+	err = ps.createRecord(next)
 	if err == nil {
 		err = syncDir(filepath.Dir(dir))
 	}
@@ -346,7 +348,7 @@ func (s *Store) load() error {
 	if err := syncDir(s.opts.Dir); err != nil {
 		return err
 	}
-	if err := errors.Join(s.root.emptyTrash(s.log), s.loadBookings()); err != nil {
+	if err := errors.Join(s.root.emptyTrash(s.log), s.loadReservations()); err != nil {
 		return err
 	}
 	for _, place := range places {
@@ -360,14 +362,14 @@ func (s *Store) load() error {
 			}
 		}
 	}
-	return errors.Join(s.settleBookings(), s.disownReadopted())
+	return errors.Join(s.recoverReservations(), s.disownReadopted())
 }
 
 func (s *Store) loadCopy(place store.Place, name string) error {
 	var p cluster.PartitionID
-	where := spot{place: place}
+	where := copyLocation{place: place}
 	format, into := "%d-%d", []any{&p.Topic, &p.Index}
-	if where != activeSpot {
+	if where != activeLocation {
 		format, into = "%d-%d-%d", append(into, &where.id)
 	}
 	dir := filepath.Join(s.opts.Dir, place.String(), name)
@@ -376,14 +378,14 @@ func (s *Store) loadCopy(place store.Place, name string) error {
 	}
 	r, err := readRecord(dir)
 	switch {
-	case errors.Is(err, os.ErrNotExist) && where == activeSpot:
+	case errors.Is(err, os.ErrNotExist) && where == activeLocation:
 		return s.loadStandby(p) // a standby, or left over from an interrupted Create
 	case errors.Is(err, os.ErrNotExist):
 		r = record{Identity: where.id}
 	case err != nil:
 		return err
 	}
-	if c := s.slot(p).booking(cluster.MoveID(where.id)); c != nil && place == store.Staged {
+	if c := s.stateOf(p).reservation(cluster.MoveID(where.id)); c != nil && place == store.Staged {
 		r = c.record()
 	}
 	// A crash may have left the marker in a standby that was installed or retired.
@@ -395,11 +397,11 @@ func (s *Store) loadCopy(place store.Place, name string) error {
 		return err
 	}
 	r.Unchecked = r.Pending != nil && r.Arrival == arrivedRead && !exists(filepath.Join(dir, checkedName))
-	s.slot(p).view.copies[where] = &copyInfo{r, size}
-	if where == activeSpot && r.Stranded != nil {
-		s.slot(p).transition(onStranded, nil) // readable for a move, but not served
+	s.stateOf(p).view.copies[where] = &copyInfo{r, size}
+	if where == activeLocation && r.Stranded != nil {
+		s.stateOf(p).transition(onStranded, nil) // readable for a move, but not served
 	}
-	if where == activeSpot && !r.Unopened {
+	if where == activeLocation && !r.Unopened {
 		s.names.assign(r.Name, p) // services keep running while the agent is down
 	}
 	return nil
@@ -407,8 +409,8 @@ func (s *Store) loadCopy(place store.Place, name string) error {
 
 // Serves reports whether a partition of the store is open to clients.
 func (s *Store) Serves() bool {
-	return slices.ContainsFunc(s.allSlots(), func(sl *slot) bool {
-		r, open := sl.active()
+	return slices.ContainsFunc(s.allPartitions(), func(ps *partitionState) bool {
+		r, open := ps.active()
 		return open && r != nil && !r.Frozen
 	})
 }

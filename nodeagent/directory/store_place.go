@@ -9,12 +9,12 @@ import (
 )
 
 func (s *Store) Rollback(p cluster.PartitionID, move cluster.MoveID) error {
-	sl := s.locked(p)
-	defer sl.structure.Unlock()
-	r, _ := sl.active()
+	ps := s.locked(p)
+	defer ps.opMu.Unlock()
+	r, _ := ps.active()
 	if r == nil || r.Identity != store.Identity(move) {
 		switch {
-		case sl.at(staged(move)) != nil:
+		case ps.at(staged(move)) != nil:
 			return nil
 		case r != nil:
 			return occupied(p, *r)
@@ -26,48 +26,48 @@ func (s *Store) Rollback(p cluster.PartitionID, move cluster.MoveID) error {
 			p, move)
 	}
 	// The copy must be closed as well as renamed, because Driver.Check may have left it loaded.
-	if err := s.vacate(sl, staged(move), sl.stagedRecord(move)); err != nil {
+	if err := s.vacate(ps, staged(move), ps.stagedRecord(move)); err != nil {
 		return fmt.Errorf("roll back partition %s: %w", p, err)
 	}
-	sl.view.Lock()
-	defer sl.view.Unlock()
-	delete(sl.view.staging, move)
+	ps.view.Lock()
+	defer ps.view.Unlock()
+	delete(ps.view.staging, move)
 	return nil
 }
 
-// vacate closes the active copy and moves it to another spot, where it is listed with the record r.
-func (s *Store) vacate(sl *slot, to spot, r record) error {
-	if err := s.lifecycle.closeLocked(sl); err != nil {
+// vacate closes the active copy and moves it to another location, where it is listed with the record r.
+func (s *Store) vacate(ps *partitionState, to copyLocation, r record) error {
+	if err := s.lifecycle.closeLocked(ps); err != nil {
 		return err
 	}
-	if err := rename(sl.activeDir(), s.root.dir(sl.p, to)); err != nil {
+	if err := rename(ps.activeDir(), s.root.dir(ps.p, to)); err != nil {
 		return err
 	}
-	sl.relocate(activeSpot, to, &copyInfo{r, sl.at(activeSpot).bytes})
+	ps.relocate(activeLocation, to, &copyInfo{r, ps.at(activeLocation).bytes})
 	return nil
 }
 
 func (s *Store) ConfirmFlip(p cluster.PartitionID, move cluster.MoveID) error {
-	sl := s.locked(p)
-	defer sl.structure.Unlock()
-	r, _ := sl.active()
+	ps := s.locked(p)
+	defer ps.opMu.Unlock()
+	r, _ := ps.active()
 	switch {
 	case r == nil:
 		return cluster.NotFound("partition %s has no copy of move %d to confirm", p, move)
 	case r.Identity != store.Identity(move):
 		return occupied(p, *r)
 	case r.Pending == nil:
-		return s.root.removeBooking(sl, move)
+		return s.root.removeReservation(ps, move)
 	}
-	if !sl.awaitsBaseline() {
-		s.auditor.recordBaseline(sl, *r, nil)
+	if !ps.awaitsBaseline() {
+		s.auditor.recordBaseline(ps, *r, nil)
 	}
-	sl.lifecycle.forgetStart()
+	ps.lifecycle.forgetStart()
 	adopted := s.opts.TopicAdopted(p)
-	if err := sl.update(func(r *record) { r.Pending, r.Position, r.TopicAdopted = nil, 0, adopted }); err != nil {
+	if err := ps.update(func(r *record) { r.Pending, r.Position, r.TopicAdopted = nil, 0, adopted }); err != nil {
 		return fmt.Errorf("confirm flip of partition %s: %w", p, err)
 	}
-	return s.root.removeBooking(sl, move)
+	return s.root.removeReservation(ps, move)
 }
 
 // DropStaging implements store.PartitionStore. Invariant I9: the caller has confirmed that the copy may be deleted.
@@ -76,11 +76,11 @@ func (s *Store) DropStaging(p cluster.PartitionID, move cluster.MoveID) error {
 }
 
 func (s *Store) Quarantine(p cluster.PartitionID, id store.Identity) error {
-	sl := s.locked(p)
-	defer sl.structure.Unlock()
-	r, _ := sl.active()
-	aside := spot{store.Quarantined, id}
-	there := sl.at(aside) != nil
+	ps := s.locked(p)
+	defer ps.opMu.Unlock()
+	r, _ := ps.active()
+	aside := copyLocation{store.Quarantined, id}
+	there := ps.at(aside) != nil
 	if r == nil || r.Identity != id {
 		switch {
 		case there:
@@ -95,9 +95,9 @@ func (s *Store) Quarantine(p cluster.PartitionID, id store.Identity) error {
 			p, id)
 	}
 	if r.Released {
-		return s.forget(sl, *r)
+		return s.forget(ps, *r)
 	}
-	if err := s.vacate(sl, aside, *r); err != nil {
+	if err := s.vacate(ps, aside, *r); err != nil {
 		return fmt.Errorf("quarantine partition %s: %w", p, err)
 	}
 	return nil
@@ -116,19 +116,19 @@ func (s *Store) QuarantinedManifest(p cluster.PartitionID, id store.Identity) (s
 func (s *Store) noRecords(p cluster.PartitionID, id store.Identity) error {
 	return cluster.Errorf(cluster.ReasonBlocked,
 		"the copy of partition %s in %s cannot be read as records: it is kept, and %q shows how to recover it", p,
-		s.root.dir(p, spot{store.Quarantined, id}), cmdline.PartitionCopies.With("--from", s.opts.nodeName()))
+		s.root.dir(p, copyLocation{store.Quarantined, id}), cmdline.PartitionCopies.With("--from", s.opts.nodeName()))
 }
 
 // Delete implements store.PartitionStore. Invariant I9: the caller has confirmed that the copy with this identity may
 // be deleted.
 func (s *Store) Delete(p cluster.PartitionID, place store.Place, id store.Identity) error {
-	sl := s.locked(p)
-	defer sl.structure.Unlock()
-	where := spotOf(place, id)
-	c := sl.at(where)
-	sl.view.Lock()
-	inUse := place == store.Staged && sl.view.staging[cluster.MoveID(id)]
-	sl.view.Unlock()
+	ps := s.locked(p)
+	defer ps.opMu.Unlock()
+	where := locationOf(place, id)
+	c := ps.at(where)
+	ps.view.Lock()
+	inUse := place == store.Staged && ps.view.staging[cluster.MoveID(id)]
+	ps.view.Unlock()
 	switch {
 	case place < store.Active || place > store.Quarantined:
 		return cluster.Invalid("place", "%d is not a place", place)
@@ -139,23 +139,24 @@ func (s *Store) Delete(p cluster.PartitionID, place store.Place, id store.Identi
 	case place == store.Active && c.Identity != id:
 		return occupied(p, c.record)
 	case place == store.Active && c.Released:
-		return s.forget(sl, c.record)
-	case sl.holdsStandby(where):
-		if err := s.retireStandby(sl); err != nil {
+		return s.forget(ps, c.record)
+	case ps.holdsStandby(where):
+		if err := s.retireStandby(ps); err != nil {
 			return fmt.Errorf("delete partition %s: %w", p, err)
 		}
 	case place == store.Active:
-		if err := s.lifecycle.closeLocked(sl); err != nil {
+		if err := s.lifecycle.closeLocked(ps); err != nil {
 			return fmt.Errorf("delete partition %s: %w", p, err)
 		}
 	}
-	err := s.setAside(sl, where, c.record)
+	err := s.setAside(ps, where, c.record)
 	if err != nil {
 		return fmt.Errorf("delete %s copy of partition %s: %w", place, p, err)
 	}
-	if booking := sl.booking(cluster.MoveID(id)); booking != nil && (place == store.Staged || c.Pending != nil) {
-		if err = s.restorePath(sl, booking); err == nil {
-			err = s.unreserveUnit(sl, booking)
+	reservation := ps.reservation(cluster.MoveID(id))
+	if reservation != nil && (place == store.Staged || c.Pending != nil) {
+		if err = s.restorePath(ps, reservation); err == nil {
+			err = s.unreserveUnit(ps, reservation)
 		}
 	} else {
 		err = s.removeAdopted(c.record)
@@ -164,11 +165,11 @@ func (s *Store) Delete(p cluster.PartitionID, place store.Place, id store.Identi
 		err = s.root.discard(s.root.dir(p, where), deletedCopy)
 	}
 	if err == nil {
-		err = s.root.removeBooking(sl, cluster.MoveID(id))
+		err = s.root.removeReservation(ps, cluster.MoveID(id))
 	}
 	if err != nil {
 		return fmt.Errorf("delete %s copy of partition %s: %w", place, p, err)
 	}
-	sl.drop(where)
+	ps.drop(where)
 	return nil
 }

@@ -215,7 +215,7 @@ func TestAPartitionMoves(t *testing.T) {
 		t.Error("one staging was given out twice")
 	}
 
-	must.OK(t, src.slot(part).update(func(r *record) { r.Opening = time.Minute }))
+	must.OK(t, src.stateOf(part).update(func(r *record) { r.Opening = time.Minute }))
 	if m, err = src.Manifest(part, nil); err != nil || m.Pause < 2*time.Minute || m.Pause > 3*time.Minute {
 		t.Errorf("a freeze of what took a minute to open is expected to last %s, %v", m.Pause, err)
 	}

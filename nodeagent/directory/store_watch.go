@@ -38,23 +38,23 @@ func (s *Store) Look() {
 	d, err := s.supervisor.describe(s.life)
 	driverRestarted := err == nil && s.supervisor.noteAnswer(d)
 	until := time.Now().Add(searchTime)
-	for _, sl := range s.allSlots() {
+	for _, ps := range s.allPartitions() {
 		// Skip a partition that is being opened, frozen or closed. The next call checks it.
-		if !sl.structure.TryLock() {
+		if !ps.opMu.TryLock() {
 			continue
 		}
-		known := sl.view.state == stateExited
-		s.integrity.checkFiles(sl)
-		exited := s.supervisor.noteExit(sl, until)
-		retryNow := s.supervisor.noLongerLeftAlone(sl) || driverRestarted
-		retryNow = s.relocations.watchRelocation(sl) || retryNow
-		s.integrity.trackFiles(sl)
-		s.units.tendUnit(sl)
-		s.warmSource.expireReplication(sl)
-		s.fileSource.expireListing(sl)
-		sl.structure.Unlock()
+		known := ps.view.state == stateExited
+		s.integrity.refresh(ps)
+		exited := s.supervisor.noteExit(ps, until)
+		retryNow := s.supervisor.noLongerLeftAlone(ps) || driverRestarted
+		retryNow = s.relocations.watchRelocation(ps) || retryNow
+		s.integrity.trackFiles(ps)
+		s.units.reconcileUnit(ps)
+		s.warmSource.expireReplication(ps)
+		s.fileSource.expireListing(ps)
+		ps.opMu.Unlock()
 		if exited || known && retryNow {
-			s.opts.Ended(sl.p, known) // the agent confirms that this node is still the owner, and calls Open
+			s.opts.Ended(ps.p, known) // the agent confirms that this node is still the owner, and calls Open
 		}
 	}
 }
@@ -62,19 +62,19 @@ func (s *Store) Look() {
 // measure refreshes the sizes of open copies. Closed copies do not change. Unless all is set, it measures only those
 // without a size, which the planner would otherwise treat as empty.
 func (s *Store) measure(all bool) {
-	for _, sl := range s.allSlots() {
-		r, open := sl.active()
+	for _, ps := range s.allPartitions() {
+		r, open := ps.active()
 		if r == nil || !open {
 			continue
 		}
-		if c := sl.at(activeSpot); !all && (c == nil || c.bytes > 0) {
+		if c := ps.at(activeLocation); !all && (c == nil || c.bytes > 0) {
 			continue
 		}
-		size, err := sizeOf(sl.files(*r).current())
+		size, err := sizeOf(ps.files(*r).current())
 		if err != nil {
-			s.log.Warn("cannot measure partition size", zap.Stringer("partition", sl.p), zap.Error(err))
+			s.log.Warn("cannot measure partition size", zap.Stringer("partition", ps.p), zap.Error(err))
 			continue
 		}
-		sl.resize(activeSpot, size)
+		ps.resize(activeLocation, size)
 	}
 }

@@ -107,11 +107,11 @@ func TestAServiceThatEndedIsStartedAgain(t *testing.T) {
 		!strings.Contains(err.Error(), "2 times in a row") || len(l.servers()) > 0 {
 		t.Errorf("it ends again and again, and is started at once: %v", err)
 	}
-	l.slot(part).service.due = time.Now()
+	l.stateOf(part).service.due = time.Now()
 	must.OK(t, l.Open(part, 1))
 	l.expectEnded(false)
 
-	l.slot(part).service.opened = time.Now().Add(-2 * stableUptime)
+	l.stateOf(part).service.opened = time.Now().Add(-2 * stableUptime)
 	l.kill()
 	l.expectEnded(true)
 	must.OK(t, l.Open(part, 1))
@@ -174,7 +174,7 @@ func TestI6MonitoringNeverStartsAFrozenService(t *testing.T) {
 		if what != "closed" { // Open is meant to start a closed partition
 			must.OK(t, l.Open(part, 2))
 		}
-		at := l.slot(part).files(l.slot(part).view.copies[activeSpot].record).current()
+		at := l.stateOf(part).files(l.stateOf(part).view.copies[activeLocation].record).current()
 		if found, err := openfiles.Servers(at); len(found) > 0 || err != nil {
 			t.Errorf("%s: it was started: %v, %v", what, found, err)
 		}
@@ -202,13 +202,13 @@ func TestMaintenanceSuspendsRestarts(t *testing.T) {
 	if err := l.Open(part, 1); !strings.Contains(fmt.Sprint(err), "maintenance") || len(l.servers()) > 0 {
 		t.Errorf("it was started: %v", err)
 	}
-	r, _ := l.slot(part).active()
-	must.OK(t, l.opts.Driver.Open(context.Background(), l.slot(part).partition(*r), false))
+	r, _ := l.stateOf(part).active()
+	must.OK(t, l.opts.Driver.Open(context.Background(), l.stateOf(part).partition(*r), false))
 	must.OK(t, l.Open(part, 1))
 	l.expectEnded(false)
 	l.kill()
 	l.expectEnded(true)
-	l.maintenance, l.slot(part).service.due = false, time.Time{}
+	l.maintenance, l.stateOf(part).service.due = false, time.Time{}
 	must.OK(t, l.Open(part, 1))
 	l.expectEnded(false)
 }
@@ -340,7 +340,7 @@ func TestI9AFileMoveDoesNotSpreadTheLossOfFiles(t *testing.T) {
 					t.Errorf("the move is not blocked: %v", err)
 				}
 			}
-			if l.slot(part).serving() == nil {
+			if l.stateOf(part).serving() == nil {
 				t.Error("the service was stopped")
 			}
 		})

@@ -28,7 +28,8 @@ const (
 )
 
 // supervisor detects services that crash or are stopped outside the agent, and decides when they may restart. It owns
-// slot.service and the state of the driver. It never starts or stops a service: the agent does that by calling Open.
+// partitionState.service and the state of the driver. It never starts or stops a service: the agent does that by
+// calling Open.
 type supervisor struct {
 	opts    *Options
 	log     *zap.Logger
@@ -46,8 +47,8 @@ type service struct {
 	// search.
 	servers []openfiles.Process
 	search  time.Time
-	// succeeded means that other processes have taken the place of those that were found first.
-	succeeded bool
+	// processReplaced means that other processes have taken the place of those that were found first.
+	processReplaced bool
 	// stoppedInMaintenance means that the service was down during maintenance, at the latest freeze or, for a kept
 	// unit, at any time since the latest start. The end of maintenance then starts the service, and not a thaw before
 	// that.
@@ -85,24 +86,24 @@ func (v *supervisor) noteAnswer(d driver.Description) (again bool) {
 }
 
 // noteExit reports whether the service of an open partition has exited since the last check, and marks it if so. The
-// caller holds sl.structure.
-func (v *supervisor) noteExit(sl *slot, until time.Time) bool {
-	r, open := sl.active()
-	if r == nil || !open || r.Frozen || r.Released || sl.view.state == stateExited {
+// caller holds ps.opMu.
+func (v *supervisor) noteExit(ps *partitionState, until time.Time) bool {
+	r, open := ps.active()
+	if r == nil || !open || r.Frozen || r.Released || ps.view.state == stateExited {
 		return false
 	}
-	if v.opts.Starts && !v.serviceExited(sl, *r, until) {
+	if v.opts.Starts && !v.serviceExited(ps, *r, until) {
 		return false
 	}
 	if started, silent := v.answers.status(); !v.opts.Starts {
-		if sl.service.driver == "" {
-			sl.service.driver = started // the partition was opened before the first Describe
+		if ps.service.driver == "" {
+			ps.service.driver = started // the partition was opened before the first Describe
 		}
-		if started == "" || started == sl.service.driver && silent < driverSilenceLimit {
+		if started == "" || started == ps.service.driver && silent < driverSilenceLimit {
 			return false
 		}
 	}
-	sl.transition(onExit, nil)
+	ps.transition(onExit, nil)
 	return true
 }
 
@@ -116,29 +117,29 @@ func (v *supervisor) serverRuns(dir string) bool {
 }
 
 // downForMaintenance reports whether an operator may have stopped the service to work on its files. The caller holds
-// sl.structure.
-func (v *supervisor) downForMaintenance(sl *slot, r record) bool {
-	if !v.opts.Starts || !v.opts.Maintenance() || sl.uninterrupted() {
+// ps.opMu.
+func (v *supervisor) downForMaintenance(ps *partitionState, r record) bool {
+	if !v.opts.Starts || !v.opts.Maintenance() || ps.uninterrupted() {
 		return false
 	}
-	found, err := v.finder.find(sl.files(r).data, ownServer)
+	found, err := v.finder.find(ps.files(r).data, ownServer)
 	mayServe := func(p openfiles.Process) bool { return p.PID == 0 || p.Listens() }
 	return err == nil && !slices.ContainsFunc(found, mayServe)
 }
 
 // checkStillRuns returns an error if the service of an open partition has exited, or its driver does not answer. Unlike
-// noteExit, it checks now and changes nothing. The caller holds sl.structure.
-func (v *supervisor) checkStillRuns(ctx context.Context, sl *slot, r record) error {
+// noteExit, it checks now and changes nothing. The caller holds ps.opMu.
+func (v *supervisor) checkStillRuns(ctx context.Context, ps *partitionState, r record) error {
 	switch {
 	case r.Released || r.Stranded != nil: // the agent does not run these services
 	case v.opts.Starts:
-		if found, err := v.finder.find(sl.files(r).data, ownServer); err == nil && len(found) == 0 &&
-			!slices.ContainsFunc(sl.service.servers, openfiles.Process.Runs) {
+		if found, err := v.finder.find(ps.files(r).data, ownServer); err == nil && len(found) == 0 &&
+			!slices.ContainsFunc(ps.service.servers, openfiles.Process.Runs) {
 			return errors.New("the service has exited")
 		}
-	case sl.service.driver != "":
+	case ps.service.driver != "":
 		d, err := v.opts.Driver.Describe(ctx)
-		if err == nil && d.Started != "" && d.Started != sl.service.driver {
+		if err == nil && d.Started != "" && d.Started != ps.service.driver {
 			return errors.New("the store's driver has restarted")
 		}
 		return err
@@ -148,39 +149,39 @@ func (v *supervisor) checkStillRuns(ctx context.Context, sl *slot, r record) err
 
 // serviceExited reports whether all of a partition's processes have exited, and schedules the restart if so. It
 // searches for new processes only before the deadline until.
-func (v *supervisor) serviceExited(sl *slot, r record, until time.Time) bool {
-	if slices.ContainsFunc(sl.service.servers, openfiles.Process.Runs) {
+func (v *supervisor) serviceExited(ps *partitionState, r record, until time.Time) bool {
+	if slices.ContainsFunc(ps.service.servers, openfiles.Process.Runs) {
 		return false
 	}
 	now := time.Now()
-	if now.Before(sl.service.search) || now.After(until) {
+	if now.Before(ps.service.search) || now.After(until) {
 		return false
 	}
-	dir := sl.files(r).data
+	dir := ps.files(r).data
 	found, err := v.finder.find(dir, ownServer)
 	if _, statErr := os.Stat(dir); errors.Is(statErr, os.ErrNotExist) {
 		err = nil // nothing serves a missing directory, and the failed restart reports it
 	}
 	d := v.opts.hooks()
-	if d.Traits().RunsCommands && len(found)+len(sl.service.servers) == 0 { // just opened, and perhaps idle
+	if d.Traits().RunsCommands && len(found)+len(ps.service.servers) == 0 { // just opened, and perhaps idle
 		found = openfiles.Containers(dir)
 	}
 	// Invariant I9: a backup may be restored between two processes.
-	gone := len(found) == 0 || !sl.service.succeeded && len(sl.service.servers) > 0 && found[0].PID != 0
+	gone := len(found) == 0 || !ps.service.processReplaced && len(ps.service.servers) > 0 && found[0].PID != 0
 	if err == nil && gone && !r.Files.timed() {
-		sl.noteReplaced(v.log)
+		ps.noteReplaced(v.log)
 	}
 	if err != nil || len(found) > 0 {
-		d.NoteServers(sl.partition(r), found)
-		if err != nil && sl.service.search.IsZero() {
+		d.NoteServers(ps.partition(r), found)
+		if err != nil && ps.service.search.IsZero() {
 			v.log.Warn("cannot see the service's processes, so an exit will go unnoticed",
 				zap.String("partition", r.Name), zap.Error(err))
 		}
-		sl.service.succeeded = sl.service.succeeded || len(sl.service.servers) > 0
-		if sl.service.servers = found; err != nil || found[0].PID == 0 {
-			sl.service.search = now.Add(searchAgain)
+		ps.service.processReplaced = ps.service.processReplaced || len(ps.service.servers) > 0
+		if ps.service.servers = found; err != nil || found[0].PID == 0 {
+			ps.service.search = now.Add(searchAgain)
 			if v.finder.locates() {
-				sl.service.search = now.Add(probeTimeout) // an engine that is restarting soon answers again
+				ps.service.search = now.Add(probeTimeout) // an engine that is restarting soon answers again
 			}
 		}
 		return false
@@ -188,7 +189,7 @@ func (v *supervisor) serviceExited(sl *slot, r record, until time.Time) bool {
 	if v.finder.located(dir).Converting {
 		return false
 	}
-	svc, log := &sl.service, v.log.With(zap.String("partition", r.Name), zap.String("directory", dir))
+	svc, log := &ps.service, v.log.With(zap.String("partition", r.Name), zap.String("directory", dir))
 	switch busy, stopped := v.opts.unitActivity(r.Adopted); {
 	case busy:
 		return false
@@ -219,22 +220,22 @@ func restartDelay(exits int) time.Duration {
 }
 
 // noteTakenDown records and reports whether a partition's containers are left to a user who may be replacing them. The
-// caller holds sl.structure.
-func (v *supervisor) noteTakenDown(sl *slot, r record) bool {
-	running := v.finder.located(sl.files(r).data)
+// caller holds ps.opMu.
+func (v *supervisor) noteTakenDown(ps *partitionState, r record) bool {
+	running := v.finder.located(ps.files(r).data)
 	takenDown := time.Now().Before(running.LeftAloneUntil)
-	if sl.service.leftAlone && !takenDown && len(running.Processes) > 0 {
-		sl.service.exits = 0 // the user has started the containers again
+	if ps.service.leftAlone && !takenDown && len(running.Processes) > 0 {
+		ps.service.exits = 0 // the user has started the containers again
 	}
-	sl.service.leftAlone = takenDown
+	ps.service.leftAlone = takenDown
 	return takenDown
 }
 
 // noLongerLeftAlone reports once that a postponed restart is due or needless, so that the agent retries Open without
-// waiting for its backoff. The caller holds sl.structure.
-func (v *supervisor) noLongerLeftAlone(sl *slot) bool {
-	r, _ := sl.active()
-	return sl.service.leftAlone && r != nil && !v.noteTakenDown(sl, *r)
+// waiting for its backoff. The caller holds ps.opMu.
+func (v *supervisor) noLongerLeftAlone(ps *partitionState) bool {
+	r, _ := ps.active()
+	return ps.service.leftAlone && r != nil && !v.noteTakenDown(ps, *r)
 }
 
 // driverState is what the driver's latest answers have shown. It is safe for concurrent use.

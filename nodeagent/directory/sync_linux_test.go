@@ -53,7 +53,7 @@ func TestEverySourceFileGetsItsOwnFsync(t *testing.T) {
 		must.OK(t, errors.Join(err, f.Close()))
 		pages[name][0] = 1
 	}
-	awaitSettled(t)
+	awaitQuiet(t)
 	listed(t, s, "a")
 	var want []uint64
 	for _, page := range pages {

@@ -23,21 +23,21 @@ import (
 // path must ask it first. Its only state is the modification time of the standby's marker.
 type takeoverCheck struct{ *base }
 
-// tendedFor is how long a poll accounts for the changes in a standby's directory. Polls are about a second apart.
-const tendedFor = 5 * time.Second
+// pollCoverage is how long a poll accounts for the changes in a standby's directory. Polls are about a second apart.
+const pollCoverage = 5 * time.Second
 
-// takenOver reports whether a booked path holds anything that is not known to be the move's.
-func (tc *takeoverCheck) takenOver(sl *slot, c *booking) bool {
+// takenOver reports whether a reserved path holds anything that is not known to be the move's.
+func (tc *takeoverCheck) takenOver(ps *partitionState, c *pathReservation) bool {
 	if c.displaced() {
 		return true
 	}
 	if !c.holdsData() {
 		return false
 	}
-	var tended string // the file whose modification time says when the standby was last in the driver's hands
-	switch r, _ := sl.active(); {
-	case sl.holdsStandby(staged(c.Move)):
-		tended = standbyName
+	var polled string // the file whose modification time says when the standby was last in the driver's hands
+	switch r, _ := ps.active(); {
+	case ps.holdsStandby(staged(c.Move)):
+		polled = standbyName
 	case r == nil || r.Identity != store.Identity(c.Move):
 		return true // the move's copy is fenced, or was left to the operator earlier
 	case r.Arrival == arrivedRead || r.Arrival == arrivedFiles:
@@ -45,18 +45,18 @@ func (tc *takeoverCheck) takenOver(sl *slot, c *booking) bool {
 		fenced, _ := os.ReadDir(c.files().away)
 		return len(fenced) > 0
 	default:
-		tended = recordName
+		polled = recordName
 	}
-	p := sl.partition(c.record())
+	p := ps.partition(c.record())
 	if ours, known := tc.opts.hooks().RecognizeStandby(p); known {
 		return !ours
 	}
-	info, err := os.Stat(filepath.Join(sl.activeDir(), tended))
-	return err != nil || !tc.unchangedSince(p, info.ModTime().Add(tendedFor))
+	info, err := os.Stat(filepath.Join(ps.activeDir(), polled))
+	return err != nil || !tc.unchangedSince(p, info.ModTime().Add(pollCoverage))
 }
 
 // holdsData reports whether the path is an unfenced directory with entries. One that cannot be read may have some.
-func (c *booking) holdsData() bool {
+func (c *pathReservation) holdsData() bool {
 	if !c.files().inPlace() {
 		return false
 	}
@@ -79,22 +79,22 @@ func (tc *takeoverCheck) unchangedSince(p driver.Partition, t time.Time) bool {
 	}) == nil
 }
 
-// noteTended records a poll of a standby that began at the given time. After a gap, during which anything may have been
+// notePoll records a poll of a standby that began at the given time. After a gap, during which anything may have been
 // put in the directory, a poll counts only if the standby is following its source.
-func (tc *takeoverCheck) noteTended(sl *slot, began time.Time, ready bool) {
-	marker := filepath.Join(sl.activeDir(), standbyName)
+func (tc *takeoverCheck) notePoll(ps *partitionState, began time.Time, ready bool) {
+	marker := filepath.Join(ps.activeDir(), standbyName)
 	info, err := os.Stat(marker)
-	if err == nil && (ready || began.Sub(info.ModTime()) <= tendedFor) {
+	if err == nil && (ready || began.Sub(info.ModTime()) <= pollCoverage) {
 		err = os.Chtimes(marker, time.Time{}, time.Now())
 	}
 	if err != nil {
-		tc.log.Warn("cannot record the poll of a standby", zap.Stringer("partition", sl.p), zap.Error(err))
+		tc.log.Warn("cannot record the poll of a standby", zap.Stringer("partition", ps.p), zap.Error(err))
 	}
 }
 
 // leaveIfTakenOver reports whether the copy of a move that has not flipped must not be stopped and fenced.
-func (tc *takeoverCheck) leaveIfTakenOver(sl *slot, c *booking) (bool, error) {
-	if c == nil || !tc.takenOver(sl, c) {
+func (tc *takeoverCheck) leaveIfTakenOver(ps *partitionState, c *pathReservation) (bool, error) {
+	if c == nil || !tc.takenOver(ps, c) {
 		return false, nil
 	}
 	tc.log.Warn("the directory of a move holds files that are not known to be its copy, and is left alone",
@@ -104,5 +104,5 @@ func (tc *takeoverCheck) leaveIfTakenOver(sl *slot, c *booking) (bool, error) {
 	}
 	ctx, cancel := tc.driverContext()
 	defer cancel()
-	return true, tc.opts.Driver.Close(ctx, sl.partition(c.record()))
+	return true, tc.opts.Driver.Close(ctx, ps.partition(c.record()))
 }

@@ -23,7 +23,7 @@ func (h *pathHost) restoreInPlace() {
 			must.OK(h.t, os.Chtimes(path, time.Time{}, time.Now().Add(-time.Minute)))
 		}
 	}
-	if h.top != h.path && !h.slot(part).booking(9).exposed() {
+	if h.top != h.path && !h.stateOf(part).reservation(9).exposed() {
 		must.OK(h.t, os.Remove(h.path))
 		must.OK(h.t, os.Mkdir(h.path, 0o700))
 	}
@@ -92,7 +92,7 @@ func TestI9ALostStandbyIsNotRebuiltOverABackup(t *testing.T) {
 	if _, err := to.Standby(t.Context(), part, 9, store.Upstream{}); err == nil {
 		t.Fatal("the poll has succeeded")
 	}
-	to.slot(part).standby.Load().detached = true
+	to.stateOf(part).standby.Load().detached = true
 	if _, err := to.Standby(t.Context(), part, 9, store.Upstream{}); cluster.ReasonOf(err) != cluster.ReasonBlocked {
 		t.Errorf("the move continues: %v", err)
 	}

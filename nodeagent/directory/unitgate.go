@@ -25,7 +25,7 @@ import (
 // start and stop, and a move's destination calls it for the path that it reserves.
 type unitGate struct{ *base }
 
-// unitState is the unitGate's state of one partition. Guarded by slot.structure.
+// unitState is the unitGate's state of one partition. Guarded by partitionState.opMu.
 type unitState struct {
 	// lastError is the latest failure to update the copy's unit.
 	lastError string
@@ -101,20 +101,20 @@ func (u *unitGate) unitOf(p cluster.PartitionID, dir string) (unit string, known
 }
 
 // keepUnit tells the driver which systemd unit, if any, runs the server of a copy that is about to be served.
-func (u *unitGate) keepUnit(sl *slot, r record) error {
+func (u *unitGate) keepUnit(ps *partitionState, r record) error {
 	units := u.opts.units(r.Adopted)
-	if unit, known := u.unitOf(sl.p, r.Adopted); units != nil && known {
+	if unit, known := u.unitOf(ps.p, r.Adopted); units != nil && known {
 		return units.KeepUnit(r.Adopted, unit)
 	}
 	return nil
 }
 
 // reserveUnit is keepUnit for a copy that a move is about to put at dir.
-func (u *unitGate) reserveUnit(sl *slot, dir string) error {
+func (u *unitGate) reserveUnit(ps *partitionState, dir string) error {
 	return u.withUnit(dir, func(units contract.Units, ctx context.Context, dir string) error {
-		unit, known := u.unitOf(sl.p, dir)
+		unit, known := u.unitOf(ps.p, dir)
 		if !known {
-			return cluster.Unavailable(cluster.CauseMetadataPending, "the topic of partition %s is not known yet", sl.p)
+			return cluster.Unavailable(cluster.CauseMetadataPending, "the topic of partition %s is not known yet", ps.p)
 		}
 		return units.ReserveUnit(ctx, dir, unit)
 	})
@@ -149,59 +149,59 @@ func (u *unitGate) undoArrival(dir string) error {
 }
 
 // openGate lets systemd start the unit of a resumable copy, or updates the ownership query that precedes each start.
-// The caller holds sl.structure, and knows that the copy is not closed.
-func (u *unitGate) openGate(sl *slot) error {
-	r, _ := sl.active()
+// The caller holds ps.opMu, and knows that the copy is not closed.
+func (u *unitGate) openGate(ps *partitionState) error {
+	r, _ := ps.active()
 	if r == nil || !r.resumable() || u.opts.Question == nil || u.opts.keptUnit(r.Adopted) == "" {
 		return nil
 	}
 	return u.withUnit(r.Adopted, func(units contract.Units, ctx context.Context, dir string) error {
-		return units.OpenGate(ctx, dir, u.opts.Question(sl.p))
+		return units.OpenGate(ctx, dir, u.opts.Question(ps.p))
 	})
 }
 
 // servedInUnit opens the gate of a copy's systemd unit after a successful serve. The rest of the work on the unit is
-// left to the background, because clients may be waiting. The caller holds sl.structure.
-func (u *unitGate) servedInUnit(sl *slot, r record) {
+// left to the background, because clients may be waiting. The caller holds ps.opMu.
+func (u *unitGate) servedInUnit(ps *partitionState, r record) {
 	if u.opts.keptUnit(r.Adopted) == "" {
 		return
 	}
-	u.noteUnitError(sl, u.openGate(sl))
+	u.noteUnitError(ps, u.openGate(ps))
 	u.done.Go(func() {
-		sl.structure.Lock()
-		defer sl.structure.Unlock()
-		u.tendUnit(sl)
+		ps.opMu.Lock()
+		defer ps.opMu.Unlock()
+		u.reconcileUnit(ps)
 	})
 }
 
-// tendUnit keeps the gate and the unit of an open copy up to date. The caller holds sl.structure.
-func (u *unitGate) tendUnit(sl *slot) {
-	r, open := sl.active()
+// reconcileUnit keeps the gate and the unit of an open copy up to date. The caller holds ps.opMu.
+func (u *unitGate) reconcileUnit(ps *partitionState) {
+	r, open := ps.active()
 	if r == nil || !open || !r.resumable() || u.life.Err() != nil || u.opts.keptUnit(r.Adopted) == "" {
 		return
 	}
-	if sl.isClosing() { // the copy counts as open until a failed close has been repeated
+	if ps.isClosing() { // the copy counts as open until a failed close has been repeated
 		return
 	}
-	err := errors.Join(u.openGate(sl), u.withUnit(r.Adopted, contract.Units.SettleUnit))
-	if sl.view.state == stateExited && u.opts.Maintenance() {
-		sl.service.stoppedInMaintenance = true
+	err := errors.Join(u.openGate(ps), u.withUnit(r.Adopted, contract.Units.SettleUnit))
+	if ps.view.state == stateExited && u.opts.Maintenance() {
+		ps.service.stoppedInMaintenance = true
 	}
-	u.noteUnitError(sl, err)
+	u.noteUnitError(ps, err)
 }
 
 // noteUnitError logs each new failure to maintain a unit. The agent can still start the unit, and a freeze fails unless
 // its gate is in place.
-func (u *unitGate) noteUnitError(sl *slot, err error) {
+func (u *unitGate) noteUnitError(ps *partitionState, err error) {
 	text := ""
 	if err != nil {
 		text = err.Error()
 	}
-	if text != "" && text != sl.unit.lastError {
+	if text != "" && text != ps.unit.lastError {
 		u.log.Warn("cannot update the server's unit, so it may not start at boot; retrying",
-			zap.Stringer("partition", sl.p), zap.Error(err))
+			zap.Stringer("partition", ps.p), zap.Error(err))
 	}
-	sl.unit.lastError = text
+	ps.unit.lastError = text
 }
 
 // unitActivity reports whether systemd is starting or stopping the unit for dir (busy), and whether the host's

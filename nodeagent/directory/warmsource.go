@@ -69,9 +69,9 @@ func (w *warmSource) startReplication(ctx context.Context, p cluster.PartitionID
 	if err != nil {
 		return nil, err
 	}
-	sl := w.locked(p)
-	defer sl.structure.Unlock()
-	r, open := sl.active()
+	ps := w.locked(p)
+	defer ps.opMu.Unlock()
+	r, open := ps.active()
 	switch {
 	case r == nil || !open:
 		return nil, notOpen(p)
@@ -82,19 +82,19 @@ func (w *warmSource) startReplication(ctx context.Context, p cluster.PartitionID
 	case r.Replicating > move:
 		return nil, cluster.Errorf(cluster.ReasonMoveMismatch, "move %d of %s was superseded", move, r.Name)
 	}
-	if err := w.integrity.relyOn(ctx, sl, toReplicate, move); err != nil {
+	if err := w.integrity.relyOn(ctx, ps, toReplicate, move); err != nil {
 		return nil, err
 	}
 	if r.Replicating != move {
-		if err := w.undoReplication(sl); err != nil {
+		if err := w.undoReplication(ps); err != nil {
 			return nil, err
 		}
-		if err := sl.update(func(r *record) { r.Replicating = move }); err != nil {
+		if err := ps.update(func(r *record) { r.Replicating = move }); err != nil {
 			return nil, err
 		}
 	}
-	sl.replication.expireIn(replicationIdle)
-	spec, err := d.StartReplication(ctx, sl.partition(*r))
+	ps.replication.expireIn(replicationIdle)
+	spec, err := d.StartReplication(ctx, ps.partition(*r))
 	if err = cmp.Or(err, checkSpec(spec)); err != nil {
 		return nil, fmt.Errorf("start replication of %s: %w", r.Name, err)
 	}
@@ -108,82 +108,82 @@ func (s *Store) StopReplication(p cluster.PartitionID, move cluster.MoveID) erro
 
 func (w *warmSource) stopReplication(p cluster.PartitionID, move cluster.MoveID) error {
 	// Every file move begins with this call, even if its destination is too old to ask for an offer.
-	if err := w.integrity.noteMove(w.slot(p), move); err != nil {
+	if err := w.integrity.noteMove(w.stateOf(p), move); err != nil {
 		return err
 	}
-	sl := w.locked(p)
-	defer sl.structure.Unlock()
-	r, open := sl.active()
+	ps := w.locked(p)
+	defer ps.opMu.Unlock()
+	r, open := ps.active()
 	if r == nil || r.Replicating == 0 || r.Replicating > move {
 		return nil
 	}
-	sl.replication.expireIn(0)
+	ps.replication.expireIn(0)
 	if open && r.Frozen {
 		return stillFrozen(*r)
 	}
-	return w.undoReplication(sl)
+	return w.undoReplication(ps)
 }
 
-// undoReplication has the driver undo its preparation, if there is one. The caller holds sl.structure.
-func (w *warmSource) undoReplication(sl *slot) error {
-	r, open := sl.active()
+// undoReplication has the driver undo its preparation, if there is one. The caller holds ps.opMu.
+func (w *warmSource) undoReplication(ps *partitionState) error {
+	r, open := ps.active()
 	if r == nil || r.Replicating == 0 {
 		return nil
 	}
 	// If the store was reconfigured with a file-only driver, nothing can be undone.
-	if d := w.opts.abilities.Replicator; d != nil && !w.names.takenByOther(r.Name, sl.p) {
+	if d := w.opts.abilities.Replicator; d != nil && !w.names.takenByOther(r.Name, ps.p) {
 		ctx, cancel := context.WithTimeout(w.life, undoTimeout)
 		defer cancel()
-		if err := d.StopReplication(ctx, sl.partition(*r)); err != nil {
+		if err := d.StopReplication(ctx, ps.partition(*r)); err != nil {
 			return fmt.Errorf("stop replication of %s: %w", r.Name, err)
 		}
 		// A driver also succeeds on a stopped service, and Look may not have noticed the exit yet.
-		if open && sl.view.state != stateExited {
-			if err := w.supervisor.checkStillRuns(ctx, sl, *r); err != nil {
+		if open && ps.view.state != stateExited {
+			if err := w.supervisor.checkStillRuns(ctx, ps, *r); err != nil {
 				return fmt.Errorf("stop replication of %s: %w", r.Name, err)
 			}
 		}
 	}
-	if !open || sl.view.state == stateExited {
+	if !open || ps.view.state == stateExited {
 		return nil // repeated if this copy is served again
 	}
-	return sl.update(func(r *record) { r.Replicating = 0 })
+	return ps.update(func(r *record) { r.Replicating = 0 })
 }
 
 // expireReplication undoes a preparation whose move has ended or whose destination is silent. The caller holds
-// sl.structure.
-func (w *warmSource) expireReplication(sl *slot) {
-	r, open := sl.active()
-	if r == nil || r.Replicating == 0 || !open || r.Frozen || sl.view.state == stateExited {
+// ps.opMu.
+func (w *warmSource) expireReplication(ps *partitionState) {
+	r, open := ps.active()
+	if r == nil || r.Replicating == 0 || !open || r.Frozen || ps.view.state == stateExited {
 		return
 	}
-	rs := &sl.replication
+	rs := &ps.replication
 	if rs.expires.Load() == nil {
 		rs.expireIn(replicationIdle)
 	}
 	if rs.outbound.Load() && time.Now().Before(*rs.expires.Load()) {
 		return
 	}
-	if err := w.undoReplication(sl); err != nil {
+	if err := w.undoReplication(ps); err != nil {
 		w.log.Warn("cannot clean up after a warm move; retrying", zap.Error(err))
 	}
 }
 
-// prepared returns the driver and the partition if the source is prepared for the move. It does not take sl.structure,
+// prepared returns the driver and the partition if the source is prepared for the move. It does not take ps.opMu,
 // because a standby may have to reconnect during the cutover.
 func (w *warmSource) prepared(p cluster.PartitionID, move cluster.MoveID) (driver.Replicator, driver.Partition, error) {
-	sl := w.slot(p)
-	r, open := sl.active()
+	ps := w.stateOf(p)
+	r, open := ps.active()
 	if r == nil || !open || r.Replicating != move {
 		return nil, driver.Partition{}, fmt.Errorf("partition %s is not replicating for move %d", p, move)
 	}
 	// A standby reconnects automatically, and would take over whatever the server has now.
-	if err := w.integrity.mayReconnect(sl, *r, move); err != nil {
+	if err := w.integrity.mayReconnect(ps, *r, move); err != nil {
 		return nil, driver.Partition{}, err
 	}
-	sl.replication.expireIn(replicationIdle)
+	ps.replication.expireIn(replicationIdle)
 	d, err := w.replicator()
-	return d, sl.partition(*r), err
+	return d, ps.partition(*r), err
 }
 
 // Replication implements store.Replicating.
@@ -196,13 +196,13 @@ func (s *Store) Replication(
 func (w *warmSource) position(
 	ctx context.Context, p cluster.PartitionID, move cluster.MoveID,
 ) (*store.Replication, error) {
-	sl := w.slot(p)
-	r, _ := sl.active()
+	ps := w.stateOf(p)
+	r, _ := ps.active()
 	if r == nil || r.Replicating != move {
 		return nil, nil
 	}
 	if r.Frozen {
-		final, token := sl.replication.final.Load(), sl.freezeToken()
+		final, token := ps.replication.final.Load(), ps.freezeToken()
 		if final == nil || token == nil || final.token != *token {
 			return nil, stillFrozen(*r)
 		}
@@ -231,10 +231,10 @@ func (s *Store) DialSource(ctx context.Context, p cluster.PartitionID, move clus
 
 // PrepareCutover implements store.Replicating.
 func (s *Store) PrepareCutover(ctx context.Context, p cluster.PartitionID, move cluster.MoveID) error {
-	sl := s.slot(p)
+	ps := s.stateOf(p)
 	prepare := s.opts.extras().PrepareFreeze
-	if r, open := sl.active(); prepare != nil && r != nil && open && r.Replicating == 0 && !r.Frozen {
-		return prepare(ctx, sl.partition(*r))
+	if r, open := ps.active(); prepare != nil && r != nil && open && r.Replicating == 0 && !r.Frozen {
+		return prepare(ctx, ps.partition(*r))
 	}
 	d, partition, err := s.warmSource.prepared(p, move)
 	if err != nil {
@@ -243,30 +243,30 @@ func (s *Store) PrepareCutover(ctx context.Context, p cluster.PartitionID, move 
 	return d.PrepareCutover(ctx, partition)
 }
 
-// cutover is the freeze of a warm move. The caller holds sl.structure and has recorded the freeze.
-func (w *warmSource) cutover(ctx context.Context, sl *slot, r record, token store.FreezeToken) error {
+// cutover is the freeze of a warm move. The caller holds ps.opMu and has recorded the freeze.
+func (w *warmSource) cutover(ctx context.Context, ps *partitionState, r record, token store.FreezeToken) error {
 	d, err := w.replicator()
 	if err != nil {
 		return err
 	}
-	final, err := d.Cutover(ctx, sl.partition(r))
+	final, err := d.Cutover(ctx, ps.partition(r))
 	if err = cmp.Or(err, checkSpec(final.Spec)); err != nil {
 		return err
 	}
 	if final.Fallback != "" {
-		err := sl.update(func(r *record) { r.Fallback = &fallback{Move: token.MoveID, Reason: final.Fallback} })
+		err := ps.update(func(r *record) { r.Fallback = &fallback{Move: token.MoveID, Reason: final.Fallback} })
 		return errors.Join(fmt.Errorf("falling back to a file move: %s", final.Fallback), err)
 	}
 	// Invariant I6: the freeze outlasts the service's supervisor, the agent and a reboot.
-	at := sl.files(r)
+	at := ps.files(r)
 	if err := at.fence(fmt.Sprintf(whyFrozen, at.away)); err != nil {
 		return err
 	}
-	if err := w.confirmPause(ctx, sl, r); err != nil {
+	if err := w.confirmPause(ctx, ps, r); err != nil {
 		return err
 	}
 	state := store.Replication{Position: final.Position, History: final.History, Spec: final.Spec}
-	sl.replication.final.Store(&finalPosition{state, token})
+	ps.replication.final.Store(&finalPosition{state, token})
 	return nil
 }
 
@@ -277,19 +277,19 @@ func (s *Store) SetOutbound(p cluster.PartitionID, outbound bool) {
 }
 
 func (w *warmSource) setOutbound(p cluster.PartitionID, outbound bool) {
-	if sl := w.slots.find(p); sl != nil {
-		sl.replication.outbound.Store(outbound)
+	if ps := w.partitions.find(p); ps != nil {
+		ps.replication.outbound.Store(outbound)
 	}
 }
 
-// settle undoes a served partition's preparation for a warm move, and waits until the service needs nothing more from
-// the driver. The caller holds sl.structure.
-func (w *warmSource) settle(sl *slot, r record) error {
+// prepareRelease undoes a served partition's preparation for a warm move, and waits until the service needs nothing
+// more from the driver. The caller holds ps.opMu.
+func (w *warmSource) prepareRelease(ps *partitionState, r record) error {
 	settle := w.opts.extras().Settle
-	if err := w.undoReplication(sl); err != nil || settle == nil {
+	if err := w.undoReplication(ps); err != nil || settle == nil {
 		return err
 	}
 	ctx, cancel := w.driverContext()
 	defer cancel()
-	return settle(ctx, sl.partition(r))
+	return settle(ctx, ps.partition(r))
 }

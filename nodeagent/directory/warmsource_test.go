@@ -73,7 +73,7 @@ func TestReplicationIsUndoneAfterAnUnnoticedExit(t *testing.T) {
 				s.Look()
 				must.OK(t, s.Open(part, 1))
 				s.Look()
-				if r, _ := s.slot(part).active(); d.prepared || r.Replicating != 0 {
+				if r, _ := s.stateOf(part).active(); d.prepared || r.Replicating != 0 {
 					t.Errorf("after the restart: prepared %t, recorded for move %d", d.prepared, r.Replicating)
 				}
 			})

@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// directoryParts names the part of the directory store that owns each field of a slot. The type of field x is xState.
+// directoryParts names the part of the directory store that owns each field of a partitionState. The type of
+// field x is xState.
 var directoryParts = map[string]string{
 	"unit": "unitGate", "host": "hostReport", "integrity": "integrity", "audit": "auditor", "source": "fileSource",
 	"replication": "warmSource", "lifecycle": "lifecycle",

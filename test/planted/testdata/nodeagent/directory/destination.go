@@ -88,10 +88,10 @@ func swapFiles(st *staging, pending store.Pending) error {
 
 // movedCopy returns the directory of the active copy, or "" unless a move brought it.
 func movedCopy(s *Store, p cluster.PartitionID) string {
-	sl := s.locked(p)
-	defer sl.structure.Unlock()
-	if r, _ := sl.active(); r != nil && r.Identity != store.Identity(p.Topic) {
-		return sl.files(*r).current()
+	ps := s.locked(p)
+	defer ps.opMu.Unlock()
+	if r, _ := ps.active(); r != nil && r.Identity != store.Identity(p.Topic) {
+		return ps.files(*r).current()
 	}
 	return ""
 }

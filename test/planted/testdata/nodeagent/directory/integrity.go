@@ -456,10 +456,10 @@ func bugSuspectOpenFile(f lossFacts) lossFinding {
 // A process that has taken the place of the service's first one counts as no interruption.
 //
 //planted:bug successor-trusted files aimed
-//planted:wrap slot.uninterrupted
-func bugSuccessorTrusted(sl *slot) bool {
-	wrong := sl.integrity.loss() == nil && slices.ContainsFunc(sl.service.servers, openfiles.Process.Runs)
-	if wrong != sl.realUninterrupted() {
+//planted:wrap partitionState.uninterrupted
+func bugSuccessorTrusted(ps *partitionState) bool {
+	wrong := ps.integrity.loss() == nil && slices.ContainsFunc(ps.service.servers, openfiles.Process.Runs)
+	if wrong != ps.realUninterrupted() {
 		trigger.Fire()
 	}
 	return wrong

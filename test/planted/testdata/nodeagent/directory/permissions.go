@@ -27,10 +27,10 @@ func leaveRootPrivate(st *staging, ctx context.Context, m store.Manifest) (clust
 //
 //planted:bug unfence-opens-directories tree aimed
 //planted:wrap lifecycle.unfence
-func openDirectories(lc *lifecycle, sl *slot, r record) error {
-	if err := lc.realUnfence(sl, r); err != nil || r.Arrival == "" {
+func openDirectories(lc *lifecycle, ps *partitionState, r record) error {
+	if err := lc.realUnfence(ps, r); err != nil || r.Arrival == "" {
 		return err
 	}
 	trigger.Fire()
-	return makeDir(filepath.Join(sl.files(r).data, "db"))
+	return makeDir(filepath.Join(ps.files(r).data, "db"))
 }

@@ -9,15 +9,15 @@ import (
 //
 //planted:bug unfence-drops-root-attributes tree aimed
 //planted:wrap lifecycle.unfence
-func dropRootAttributes(lc *lifecycle, sl *slot, r record) error {
-	if err := lc.realUnfence(sl, r); err != nil || r.Arrival == "" {
+func dropRootAttributes(lc *lifecycle, ps *partitionState, r record) error {
+	if err := lc.realUnfence(ps, r); err != nil || r.Arrival == "" {
 		return err
 	}
-	root, err := fstree.DescribeRoot(sl.files(r).data)
+	root, err := fstree.DescribeRoot(ps.files(r).data)
 	trigger.Must(err)
 	if len(root.Xattrs) > 0 {
 		trigger.Fire()
 	}
 	root.Attrs = &fstree.Attrs{Mode: root.Mode, User: root.User, Group: root.Group}
-	return fstree.RestoreRoot(sl.files(r).data, root)
+	return fstree.RestoreRoot(ps.files(r).data, root)
 }

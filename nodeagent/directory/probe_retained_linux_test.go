@@ -17,8 +17,8 @@ func TestLastingWriterOfAKeptCopyIsReported(t *testing.T) {
 	s, err := Open(Options{Dir: t.TempDir(), Driver: &scriptedProber{}, Unwatched: true})
 	must.OK(t, err)
 	defer s.Shutdown()
-	sl, where := s.slot(part), spot{store.Quarantined, 1}
-	sl.view.copies[where] = &copyInfo{}
+	ps, where := s.stateOf(part), copyLocation{store.Quarantined, 1}
+	ps.view.copies[where] = &copyInfo{}
 	away := filesIn(s.root.dir(part, where)).away
 	must.OK(t, os.MkdirAll(away, 0o700))
 	hold := func(flag int) (end func()) {
@@ -32,7 +32,7 @@ func TestLastingWriterOfAKeptCopyIsReported(t *testing.T) {
 	used := s.prober.checkRetained(nil)
 	search := func() []health.Problem {
 		used = s.prober.checkRetained(used)
-		s.prober.checkClose(sl)
+		s.prober.checkClose(ps)
 		return s.Problems()
 	}
 	defer hold(os.O_RDONLY)()

@@ -1,0 +1,251 @@
+package directory
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/transfer/store"
+)
+
+// partitionTable holds a partitionState for each partition that the store has dealt with. It is safe for concurrent
+// use.
+type partitionTable struct {
+	root rootDir
+
+	mu         sync.Mutex
+	partitions map[cluster.PartitionID]*partitionState
+}
+
+// find returns nil if the partition has no state.
+func (t *partitionTable) find(p cluster.PartitionID) *partitionState {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.partitions[p]
+}
+
+// ensure returns the partition's state, which it creates if necessary.
+func (t *partitionTable) ensure(p cluster.PartitionID) *partitionState {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.partitions == nil {
+		t.partitions = map[cluster.PartitionID]*partitionState{}
+	}
+	ps := t.partitions[p]
+	if ps == nil {
+		ps = &partitionState{p: p, root: t.root}
+		ps.view.copies = map[copyLocation]*copyInfo{}
+		ps.view.staging = map[cluster.MoveID]bool{}
+		ps.view.reservations = map[cluster.MoveID]*pathReservation{}
+		t.partitions[p] = ps
+	}
+	return ps
+}
+
+// prune removes the empty states of the partitions that satisfy gone.
+func (t *partitionTable) prune(gone func(cluster.PartitionID) bool) {
+	for _, ps := range t.all() {
+		ps.view.Lock()
+		empty := len(ps.view.copies)+len(ps.view.staging)+len(ps.view.reservations) == 0 && ps.standby.Load() == nil
+		ps.view.Unlock()
+		if empty && gone(ps.p) && ps.opMu.TryLock() {
+			t.mu.Lock()
+			delete(t.partitions, ps.p)
+			t.mu.Unlock()
+			ps.opMu.Unlock()
+		}
+	}
+}
+
+// all returns the states in the order of their partitions.
+func (t *partitionTable) all() []*partitionState {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.SortedFunc(maps.Values(t.partitions), func(a, b *partitionState) int { return a.p.Compare(b.p) })
+}
+
+// partitionState is all that the store holds in memory about one partition: its copies, their locks, and each part's
+// state. It exists before the first copy and outlasts the last, so that one lock orders all operations on the
+// partition. Store and the parts get it from base.stateOf or base.locked.
+//
+// The lock order is opMu, reservationLock, view. Copies takes only view, so that a slow driver cannot delay it.
+type partitionState struct {
+	p    cluster.PartitionID
+	root rootDir
+
+	// opMu is held while a copy changes state or place, including during slow driver calls.
+	opMu sync.Mutex
+	// unsaved means that the active copy's record has changed in memory only. Guarded by opMu.
+	unsaved bool
+
+	// Each of these belongs to one part. Other code calls their methods and never names their fields, which test/arch
+	// checks.
+	unit        unitState
+	host        hostState
+	integrity   integrityState
+	audit       auditState
+	source      sourceState
+	replication replicationState
+	lifecycle   lifecycleState
+
+	// service is shared: the supervisor records exits, and lifecycle records starts. Guarded by opMu.
+	service service
+	calls   interrupter
+	// replaced is record.Replaced of the source's latest offer, which precedes every attempt of a warm move.
+	replaced     atomic.Uint64
+	retainedUser atomic.Pointer[error] // see checkRetained
+	// standby is nil unless the active directory holds a standby. Writers hold opMu.
+	standby atomic.Pointer[standby]
+
+	// view is the state that Copies reports. transition writes state and token under both opMu and this lock, so
+	// either lock is enough to read them.
+	view struct {
+		sync.Mutex
+		copies       map[copyLocation]*copyInfo
+		state        state
+		token        *store.FreezeToken
+		staging      map[cluster.MoveID]bool // moves that have an open Staging
+		reservations map[cluster.MoveID]*pathReservation
+
+		thaw, closing attempt
+	}
+}
+
+func (ps *partitionState) activeDir() string { return ps.root.activeDir(ps.p) }
+
+// files returns the paths of the active copy's files.
+func (ps *partitionState) files(r record) files { return r.files(ps.activeDir()) }
+
+// partition returns the argument that identifies the active copy in driver calls.
+func (ps *partitionState) partition(r record) driver.Partition {
+	return driver.Partition{Name: r.Name, Directory: ps.files(r).data}
+}
+
+// copyLocation says where the store keeps one of a partition's copies. The active location needs no id, because a
+// partition has at most one active copy.
+type copyLocation struct {
+	place store.Place
+	id    store.Identity
+}
+
+var activeLocation = copyLocation{place: store.Active}
+
+func locationOf(place store.Place, id store.Identity) copyLocation {
+	if place == store.Active {
+		return activeLocation
+	}
+	return copyLocation{place, id}
+}
+
+// at returns the copy at a location, or nil.
+func (ps *partitionState) at(where copyLocation) *copyInfo {
+	ps.view.Lock()
+	defer ps.view.Unlock()
+	return ps.view.copies[where]
+}
+
+// relocate lists c in place of the copy at from. Readers see either the old location or the new one, never both.
+func (ps *partitionState) relocate(from, to copyLocation, c *copyInfo) {
+	ps.view.Lock()
+	defer ps.view.Unlock()
+	delete(ps.view.copies, from)
+	ps.view.copies[to] = c
+}
+
+func (ps *partitionState) put(where copyLocation, c *copyInfo) { ps.relocate(where, where, c) }
+
+func (ps *partitionState) drop(where copyLocation) {
+	ps.view.Lock()
+	defer ps.view.Unlock()
+	delete(ps.view.copies, where)
+}
+
+func (ps *partitionState) resize(where copyLocation, size cluster.Bytes) {
+	ps.view.Lock()
+	defer ps.view.Unlock()
+	if c := ps.view.copies[where]; c != nil {
+		ps.view.copies[where] = &copyInfo{c.record, size}
+	}
+}
+
+// copyInfo is a copy's record and size. It is immutable: updates replace it.
+type copyInfo struct {
+	record
+	bytes cluster.Bytes
+}
+
+// active returns the active copy's record, or nil if there is none, and whether the copy is open.
+func (ps *partitionState) active() (*record, bool) {
+	ps.view.Lock()
+	defer ps.view.Unlock()
+	c := ps.view.copies[activeLocation]
+	if c == nil {
+		return nil, false
+	}
+	return new(c.record), ps.view.state.isOpen()
+}
+
+func (ps *partitionState) copies() []store.Copy {
+	ps.view.Lock()
+	defer ps.view.Unlock()
+	var out []store.Copy
+	for where, c := range ps.view.copies {
+		active, open := where == activeLocation, ps.view.state.isOpen()
+		listed := store.Copy{
+			Partition: ps.p, Place: where.place, Identity: c.Identity, Pending: c.Pending, Bytes: c.bytes,
+			Open: active && open && c.Stranded == nil, Ended: active && ps.view.state == stateExited,
+			Stranded: c.Stranded, PathReused: c.Shared && !active,
+			Resumable: active && c.resumable(), Yielded: active && c.YieldedTo != "",
+			Released: active && c.Released, Unchecked: active && c.Pending != nil && c.Unchecked,
+		}
+		if where.place != store.Staged {
+			listed.AdoptedAs = c.adoptedAs()
+		}
+		if where.place == store.Quarantined {
+			listed.Rescued = c.Rescued
+		}
+		if owner := ps.view.copies[activeLocation]; listed.PathReused && c.Inside && owner != nil && open {
+			listed.Enclosed = owner.Adopted == c.Adopted
+		}
+		out = append(out, listed)
+	}
+	slices.SortFunc(out, func(a, b store.Copy) int {
+		return cmp.Or(cmp.Compare(a.Place, b.Place), cmp.Compare(a.Identity, b.Identity))
+	})
+	return out
+}
+
+// snapshot returns the partition's copies.
+func (ps *partitionState) snapshot() map[copyLocation]*copyInfo {
+	ps.view.Lock()
+	defer ps.view.Unlock()
+	return maps.Clone(ps.view.copies)
+}
+
+// nameTable maps each name that the driver may have open to its partition. A topic that is deleted and created again
+// reuses the names, but not the partition IDs. The zero value is empty, and it is safe for concurrent use.
+type nameTable struct {
+	users sync.Map // from string to cluster.PartitionID
+}
+
+// acquire gives a free name to p, and reports whether p holds it.
+func (t *nameTable) acquire(name string, p cluster.PartitionID) bool {
+	user, _ := t.users.LoadOrStore(name, p)
+	return user == p
+}
+
+// assign gives a name to p, even if another partition holds it.
+func (t *nameTable) assign(name string, p cluster.PartitionID) { t.users.Store(name, p) }
+
+// takenByOther reports whether a partition other than p holds the name.
+func (t *nameTable) takenByOther(name string, p cluster.PartitionID) bool {
+	user, taken := t.users.Load(name)
+	return taken && user != p
+}
+
+// release frees a name if p holds it.
+func (t *nameTable) release(name string, p cluster.PartitionID) { t.users.CompareAndDelete(name, p) }
