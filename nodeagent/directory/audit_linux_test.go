@@ -186,7 +186,7 @@ func TestOnlyAnOlderReleaseExcusesAMissingArrival(t *testing.T) {
 	if _, err := m.audit(); err == nil || errors.Is(err, store.ErrNotAuditable) {
 		t.Errorf("with a lost reading: %v", err)
 	}
-	must.OK(t, m.dst.stateOf(part).update(func(r *record) { r.Arrival = "" }))
+	must.OK(t, changeRecord(m.dst, func(r *record) { r.Arrival = "" }))
 	if _, err := m.audit(); !errors.Is(err, store.ErrNotAuditable) {
 		t.Errorf("with an older record: %v", err)
 	}

@@ -9,7 +9,7 @@ import (
 // After a start, the destination's copy may be newer than files that an operator then restores.
 func TestI9StartEndsTheMoveOfADownService(t *testing.T) {
 	s, n, dir := adopt(t)
-	must.OK(t, s.stateOf(part).update(func(r *record) { r.DownMove = 5 }))
+	must.OK(t, changeRecord(s, func(r *record) { r.DownMove = 5 }))
 	s = adopting(t, s.opts.Dir, dir, n)
 	must.OK(t, s.Open(part, 1))
 	s.Look()

@@ -17,7 +17,7 @@ func TestI1OnlyAServedCopyIsResumed(t *testing.T) {
 		"served": {func(*Store) error { return nil }, true},
 		"frozen": {func(s *Store) error { return s.Freeze(t.Context(), part, token(1)) }, false},
 		"about to be frozen": {func(s *Store) error {
-			return s.stateOf(part).update(func(r *record) { r.Frozen = true })
+			return changeRecord(s, func(r *record) { r.Frozen = true })
 		}, false},
 		"closed":   {func(s *Store) error { return s.Close(part) }, false},
 		"yielded":  {func(s *Store) error { return s.Yield(part, "other") }, false},

@@ -119,10 +119,10 @@ func (g *startRig) step(name string) (err error) {
 		s.auditor.recordBaseline(s.stateOf(part), s.stateOf(part).at(activeLocation).record, nil)
 		return s.Recovery(part).Strand(1, "exit status 1")
 	case "await flip":
-		return s.stateOf(part).update(func(r *record) { r.Pending = &store.Pending{MoveID: 9} })
+		return changeRecord(s, func(r *record) { r.Pending = &store.Pending{MoveID: 9} })
 	case "crash":
 		err = g.host.Close(ctx, driver.Partition{Directory: g.dir})
-		s.supervisor.noteExit(s.stateOf(part), time.Now().Add(time.Hour)) // Look would limit the time for the search
+		s.supervisor.noteExit(s.stateOf(part), time.Now().Add(time.Hour))
 	case "reboot":
 		must.OK(g.t, errors.Join(s.Shutdown(), g.host.Close(ctx, driver.Partition{Directory: g.dir})))
 		g.s, err = Open(s.opts)

@@ -50,7 +50,7 @@ func TestReopenedDirectoryIsFencedAgain(t *testing.T) {
 	must.OK(t, s.Close(part))
 	must.OK(t, s.Open(part, 2))
 	// The agent crashes at the start of the next freeze.
-	must.OK(t, s.stateOf(part).update(func(r *record) { r.Frozen = true }))
+	must.OK(t, changeRecord(s, func(r *record) { r.Frozen = true }))
 	must.OK(t, s.Close(part))
 	has(t, dir+".away/sub/notes", "before")
 }

@@ -56,7 +56,7 @@ func crowded(t *testing.T, dir string) (*Store, *tenant) {
 func leaveWarm(t *testing.T, s *Store) {
 	must.OK(t, s.Freeze(t.Context(), part, token(1)))
 	must.OK(t, s.Close(part))
-	must.OK(t, s.stateOf(part).update(func(r *record) { r.Replicating = 1 }))
+	must.OK(t, changeRecord(s, func(r *record) { r.Replicating = 1 }))
 }
 
 func hasSetAside(t *testing.T, s *Store, want ...string) (dir string) {

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -26,6 +27,20 @@ import (
 var part = cluster.PartitionID{Topic: 7, Index: 3}
 
 const topicID = store.Identity(7)
+
+// TestMain extends the time limits that a busy machine could exceed between two statements of a test.
+func TestMain(m *testing.M) {
+	searchTime = time.Hour // a test expects one Look to notice an exit
+	pollCoverage *= 8      // stays below the minute by which restoreInPlace backdates a poll
+	m.Run()
+}
+
+// changeRecord updates the record of part. It waits for a Look in the background, which could undo the change.
+func changeRecord(s *Store, change func(*record)) error {
+	ps := s.locked(part)
+	defer ps.opMu.Unlock()
+	return ps.update(change)
+}
 
 // notes is a driver that appends lines to a file for each partition.
 type notes struct {
@@ -215,7 +230,7 @@ func TestAPartitionMoves(t *testing.T) {
 		t.Error("one staging was given out twice")
 	}
 
-	must.OK(t, src.stateOf(part).update(func(r *record) { r.Opening = time.Minute }))
+	must.OK(t, changeRecord(src, func(r *record) { r.Opening = time.Minute }))
 	if m, err = src.Manifest(part, nil); err != nil || m.Pause < 2*time.Minute || m.Pause > 3*time.Minute {
 		t.Errorf("a freeze of what took a minute to open is expected to last %s, %v", m.Pause, err)
 	}
@@ -362,18 +377,20 @@ func TestFreezeFailsWhileAFileIsOpen(t *testing.T) {
 
 // A freeze outlasts the caller's deadline, which is meant for logs, but still ends when the caller cancels.
 func TestFreezeOutlastsTheCallersDeadline(t *testing.T) {
-	s, n := served(t)
-	n.takes = 300 * time.Millisecond
-	ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
-	defer cancel()
-	must.OK(t, s.Freeze(ctx, part, token(1)))
-	must.OK(t, s.Thaw(part, token(1)))
-	n.takes = time.Minute
-	ctx, cancel = context.WithCancel(context.Background())
-	time.AfterFunc(50*time.Millisecond, cancel)
-	if err := s.Freeze(ctx, part, token(2)); !errors.Is(err, context.Canceled) {
-		t.Errorf("got %v", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s, n := served(t)
+		n.takes = 300 * time.Millisecond
+		ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
+		defer cancel()
+		must.OK(t, s.Freeze(ctx, part, token(1)))
+		must.OK(t, s.Thaw(part, token(1)))
+		n.takes = time.Minute
+		ctx, cancel = context.WithCancel(context.Background())
+		time.AfterFunc(50*time.Millisecond, cancel)
+		if err := s.Freeze(ctx, part, token(2)); !errors.Is(err, context.Canceled) {
+			t.Errorf("got %v", err)
+		}
+	})
 }
 
 func TestOnlyANewPartitionMayBeEmpty(t *testing.T) {

@@ -12,9 +12,11 @@ const (
 	watchInterval = 2 * time.Second
 	// measureEvery is the number of watch intervals between measurements of the copies' sizes.
 	measureEvery = 15
-	// searchTime bounds the time that one Look spends searching for processes. Checking known processes is cheap.
-	searchTime = 200 * time.Millisecond
 )
+
+// searchTime bounds the time that one Look spends searching for processes. Checking known processes is cheap. Tests
+// lift the bound.
+var searchTime = 200 * time.Millisecond
 
 // watch does the store's periodic work until it shuts down.
 func (s *Store) watch() {

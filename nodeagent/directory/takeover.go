@@ -24,7 +24,8 @@ import (
 type takeoverCheck struct{ *base }
 
 // pollCoverage is how long a poll accounts for the changes in a standby's directory. Polls are about a second apart.
-const pollCoverage = 5 * time.Second
+// Tests extend the time.
+var pollCoverage = 5 * time.Second
 
 // takenOver reports whether a reserved path holds anything that is not known to be the move's.
 func (tc *takeoverCheck) takenOver(ps *partitionState, c *pathReservation) bool {
