@@ -53,23 +53,22 @@ func (in *integrity) observeFiles(ctx context.Context, ps *partitionState, p pur
 	case toOffer, toReplicate, toReconnect, toCutOver, toConfirm:
 		f.mismatch = in.newMismatch(ps, *r, move)
 	case toList, toFreeze:
-		if in.observeInterruption(ps, &f); f.lost == nil && f.openToRestore() {
-			f.serviceErr = in.checkService(ctx, ps, *r)
+		if f.lost == nil {
+			in.observeRestore(ctx, ps, &f)
 		}
 		f.mismatch = in.newMismatch(ps, *r, max(move, r.LastMove))
 	case toProbe:
-		if f.serving {
-			in.observeInterruption(ps, &f)
-			f.serviceErr = in.checkService(ctx, ps, *r)
-		}
+		in.observeService(ctx, ps, &f)
 	case toDiscard:
-		f.location = ps.files(*r).current()
-		f.empty, f.unreadable = holdsNoData(f.location)
-		if f.serving && f.checkHistory() == nil && f.checkPresent() == nil { // an external driver may be slow to answer
-			in.observeInterruption(ps, &f)
-			f.serviceErr = in.checkService(ctx, ps, *r)
+		if f.checkHistory() == nil && !r.Released && r.Stranded == nil {
+			f.location = ps.files(*r).current()
+			if f.empty, f.unreadable = holdsNoData(f.location); f.checkPresent() == nil {
+				in.observeService(ctx, ps, &f)
+			}
 		}
-		f.mismatch = in.newMismatch(ps, *r, move)
+		if f.checkHistory() == nil || cluster.MoveID(r.Identity) > move {
+			f.mismatch = in.newMismatch(ps, *r, move)
+		}
 	case toMoveDown:
 		f.mismatch = !r.Files.matches(in.opts.Driver, ps.partition(*r)) // a failed thaw has lifted the fence
 		f.anchorsLost = r.Files.lostAnchors(f.directory)
@@ -79,16 +78,35 @@ func (in *integrity) observeFiles(ctx context.Context, ps *partitionState, p pur
 		f.serverRuns = f.emptied && in.supervisor.serverRuns(f.directory)
 	case toKeepTrust:
 		f.mismatch = !in.sameFiles(ps, *r)
-		f.anchorsLost = r.Files.lostAnchors(f.directory)
+		f.anchorsLost = !r.Frozen && !f.external && r.Files.lostAnchors(f.directory)
 	}
 	return f
 }
 
-// observeInterruption adds the facts that show whether a restore could have begun.
-func (in *integrity) observeInterruption(ps *partitionState, f *fileFacts) {
-	f.uninterrupted = ps.uninterrupted()
+// observeService adds the facts for checkServed. The search for processes is slow, and a restore may begin meanwhile,
+// so the facts about a restore are read after the search.
+func (in *integrity) observeService(ctx context.Context, ps *partitionState, f *fileFacts) {
+	if !f.serving {
+		return
+	}
+	if f.serviceErr = in.checkService(ctx, ps, *f.record); f.serviceErr == nil {
+		in.observeRestore(ctx, ps, f)
+	}
+}
+
+// observeRestore adds the facts for checkNotRestoring.
+func (in *integrity) observeRestore(ctx context.Context, ps *partitionState, f *fileFacts) {
+	if f.record.Frozen || f.external {
+		return // the rule suspects neither, and clients wait during a freeze
+	}
+	if f.uninterrupted = ps.uninterrupted(); f.uninterrupted {
+		return
+	}
 	f.anchorsLost = f.record.Files.lostAnchors(f.directory)
 	f.maintenance = in.opts.Maintenance()
+	if f.openToRestore() {
+		f.serviceErr = in.checkService(ctx, ps, *f.record)
+	}
 }
 
 func (in *integrity) checkService(ctx context.Context, ps *partitionState, r record) error {

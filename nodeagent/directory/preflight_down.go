@@ -39,7 +39,7 @@ func (s *Store) offerDown(
 		ps.opMu.Unlock()
 		return nil, fmt.Errorf("the service of %s has just started again", r.Name)
 	}
-	if err := s.relocations.checkNotRelocated(ps, r); err != nil {
+	if err := s.relocations.checkNotRelocated(ps, ps.current()); err != nil {
 		ps.opMu.Unlock()
 		return nil, err
 	}

@@ -8,8 +8,9 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// This file is the only writer of an active copy's record. A caller describes a change, and never writes back a record
-// that it has read: any call in between may have recorded a loss or a replacement of the files, which would be undone.
+// A move installs a copy with a whole record. Once the copy is active, only this file changes that record. A caller
+// describes a change, and never writes back a record that it has read: any call in between may have recorded a loss or
+// a replacement of the files, which would be undone.
 //
 // The callers of all methods hold ps.opMu. All methods except createRecord require an active copy.
 
