@@ -25,6 +25,20 @@ type Rule struct {
 	Loss, Duplicate float64
 	// Delay is added to each packet, and up to Jitter more, which reorders them.
 	Delay, Jitter time.Duration
+	// DropNew drops attempts to open a TCP connection, as a stateful firewall does. Only Namespaces supports it.
+	DropNew bool
+	// DropLarge silently drops packets above largePacket bytes, as a wrong MTU does. Only Namespaces supports it.
+	DropLarge bool
+}
+
+const largePacket = 1400
+
+// filters reports whether the rule drops an IPv4 packet because of the packet's size or flags.
+func (r Rule) filters(packet []byte) bool {
+	const protocolOffset, tcp, flagsOffset, syn, ack = 9, 6, 13, 0x02, 0x10
+	flags := int(packet[0]&0x0f)*4 + flagsOffset
+	opens := packet[protocolOffset] == tcp && flags < len(packet) && packet[flags]&(syn|ack) == syn
+	return r.DropNew && opens || r.DropLarge && len(packet) > largePacket
 }
 
 // Place holds a daemon's listen address, its advertised address, and the function that starts it on its host.
@@ -94,6 +108,7 @@ func (r *rules) between(from, to string) Rule {
 	for _, k := range [][2]string{{from, to}, {from, Any}, {Any, to}, {Any, Any}} {
 		one := r.links[k]
 		sum.Cut = sum.Cut || one.Cut || one.Loss >= 1
+		sum.DropNew, sum.DropLarge = sum.DropNew || one.DropNew, sum.DropLarge || one.DropLarge
 		sum.Loss, sum.Duplicate = max(sum.Loss, one.Loss), max(sum.Duplicate, one.Duplicate)
 		sum.Delay, sum.Jitter = max(sum.Delay, one.Delay), max(sum.Jitter, one.Jitter)
 	}

@@ -206,7 +206,33 @@ func TestNamespaceFaults(t *testing.T) {
 		}
 		t.Fatal(err)
 	}
-	newLab(t, n).checkFaults()
+	l := newLab(t, n)
+	l.checkFaults()
+	l.checkFilters()
+}
+
+// checkFilters checks the rules that drop only some packets.
+func (l *lab) checkFilters() {
+	l.net.Heal()
+	c, err := net.Dial("tcp4", l.address)
+	if err != nil {
+		l.Fatal(err)
+	}
+	defer c.Close()
+	receives := func(bytes int64, within time.Duration) bool {
+		_ = c.SetDeadline(time.Now().Add(within))
+		fmt.Fprintf(c, "send %d\n", bytes)
+		_, err := io.CopyN(io.Discard, c, bytes)
+		return err == nil
+	}
+	l.net.Set(Any, "b", Rule{DropNew: true})
+	if l.ask() || !receives(10*largePacket, time.Minute) {
+		l.Error("DropNew must block new connections, and only those")
+	}
+	l.net.Set("b", Any, Rule{DropLarge: true})
+	if !receives(largePacket/2, time.Minute) || receives(largePacket, time.Second) {
+		l.Error("DropLarge must block large packets, and only those")
+	}
 }
 
 // TestPacketsAreReordered checks that jitter reorders packets and that duplicates occur.

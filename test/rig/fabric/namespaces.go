@@ -244,7 +244,7 @@ func (n *Namespaces) forward(from *host, packet []byte) {
 		return
 	}
 	to := n.at(netip.AddrFrom4([4]byte(packet[16:20])))
-	if to == nil {
+	if to == nil || n.rules.between(from.name, to.name).filters(packet) {
 		return
 	}
 	for _, after := range n.rules.deliveries(from.name, to.name) {
