@@ -111,6 +111,7 @@ type run struct {
 
 	prober     prober
 	invariant  statusInvariant
+	leadership leaderInvariant
 	outages    sync.WaitGroup
 	claimed    sync.Map // resources that a long fault is using
 	rolledBack sync.Map // the names of the partitions whose owner's disk was rolled back

@@ -20,7 +20,7 @@ const (
 	// statusDeadline is how long status may hide an outage, and how long it may show one that is over.
 	statusDeadline = 15 * time.Second
 	// maxSampleGap is the longest gap between samples that counts towards the deadline. In a longer one, no leader
-	// answered or the machine was stalled, so status cannot be judged.
+	// answered or the machine was stalled, so status cannot be judged. leaderInvariant covers the first case.
 	maxSampleGap = 2 * time.Second
 	// nearMiss is how long an outage has to be hidden for the run to describe it. Status needs up to 10 s by design.
 	nearMiss = 10 * time.Second
@@ -158,8 +158,12 @@ func (r *run) watchStatus(ctx context.Context) (stop func()) {
 	running.Go(func() { r.probe(ctx) })
 	running.Go(func() {
 		for backoff.Sleep(ctx, probeInterval) {
-			if s, ok := r.sample(ctx); ok {
+			s, ok := r.sample(ctx)
+			if ok {
 				r.checkStatus(s)
+			}
+			if ctx.Err() == nil {
+				r.checkLeader(ctx, s.status.GetLeader())
 			}
 		}
 	})

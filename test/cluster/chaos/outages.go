@@ -55,9 +55,13 @@ func (r *run) hold(ctx context.Context, s Step, what string) {
 	backoff.Sleep(ctx, s.For)
 }
 
-// hangDisk blocks every sync of one daemon.
+// hangDisk blocks every sync of one daemon. Half of the steps aim at the leader.
 func (r *run) hangDisk(ctx context.Context, s Step) error {
 	d := r.pick(s.Target, hasDisk)
+	if s.Choice%2 == 0 {
+		now, _ := r.sample(ctx) // without a leader, the step keeps its random target
+		d = cmp.Or(r.pick(0, func(d *daemon) bool { return d.Name == now.status.GetLeader() }), d)
+	}
 	if d == nil {
 		return errors.New("no daemon is running")
 	}

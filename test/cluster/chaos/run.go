@@ -237,10 +237,13 @@ type Verdict struct {
 	Tally      harness.Tally
 	Status     StatusTally
 	Violations []string
+	// LongestLeaderless is the longest time in which no leader answered although a majority was healthy.
+	LongestLeaderless time.Duration
 }
 
 func (r *run) judge() *Verdict {
 	v := &Verdict{Seed: r.Seed, Tally: r.ledger.Tally(), Status: r.invariant.StatusTally, Violations: r.violations()}
+	v.LongestLeaderless = r.leadership.longest
 	r.mu.Lock()
 	v.Faults = r.mu.performed
 	r.mu.Unlock()
@@ -273,7 +276,7 @@ func (v *Verdict) String() string {
 	}
 	t := v.Tally
 	return fmt.Sprintf("chaos: %s seed=%d faults=%d (%s) acknowledged=%d delivered=%d lost=%d unread=%d taken=%d "+
-		"duplicates=%d refused=%d %s violations=%d",
+		"duplicates=%d refused=%d %s longest_leaderless=%s violations=%d",
 		word, v.Seed, total, strings.Join(each, " "), t.Acknowledged, t.Delivered, t.Lost, t.Unread, t.Taken,
-		t.Duplicates, len(t.ProduceFailed), v.Status, len(v.Violations))
+		t.Duplicates, len(t.ProduceFailed), v.Status, seconds(v.LongestLeaderless), len(v.Violations))
 }
