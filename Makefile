@@ -331,7 +331,7 @@ model-short: ## the same for a small configuration and a few rules
 
 # These tests mostly wait, so more of them than there are CPUs can run at once.
 PARALLEL ?= 4
-REAL_PROCESSES := ./test/cluster ./test/stores ./test/demo ./test/figures ./test/released ./test/rig/fabric ./test/rig/mounts
+REAL_PROCESSES := ./test/cluster ./test/cluster/lasting ./test/stores ./test/demo ./test/figures ./test/released ./test/rig/fabric ./test/rig/mounts
 # Their processes have small heaps, and save CPU time by collecting garbage less often.
 .PHONY: cluster
 cluster: build build-faults ## run the tests on real processes, except chaos; ONLY=./test/stores selects packages
@@ -343,9 +343,13 @@ chaos-short: build build-faults ## inject each kind of chaos fault once, and run
 	@$(FULL_SUITE) $(TEST_BINARIES) $(GO) test -vet=off -count=1 -timeout 60m -parallel $(PARALLEL) ./test/cluster/chaos
 
 .PHONY: host-faults
-host-faults: build build-faults ## strike each role of a move with each ordinary fault of a host (needs root)
+host-faults: build build-faults ## leave each role with each fault of a host, and check progress before the repair (needs root)
+	$(FULL_SUITE) $(TEST_BINARIES) \
+	$(GO) test -vet=off -count=1 -timeout 90m -parallel $(PARALLEL) -v ./test/cluster/lasting -cells '$(or $(CELLS),.)' $(MATRIX)
+ifndef CELLS
 	$(FULL_SUITE) $(TEST_BINARIES) \
 	$(GO) test -vet=off -count=1 -timeout 60m -parallel $(PARALLEL) -run TestHostFaults ./test/cluster -all-host-faults
+endif
 
 .PHONY: decommissions
 decommissions: N = 200
