@@ -132,6 +132,7 @@ func (e *env) runFleet(ctx context.Context, job fleetJob) {
 		backoff.Sleep(ctx, idleTraffic)
 	}
 
+	term := must.Get(f.API.Status(ctx)).GetTerm()
 	idle, earlierFailures, began := f.load.Ledger.Measure(), f.load.Failures(), time.Now()
 	heard := f.run(ctx, began)
 	busy := f.load.Ledger.Measure()
@@ -151,7 +152,7 @@ func (e *env) runFleet(ctx context.Context, job fleetJob) {
 			milli(harness.Quantile(idle.Produce, 0.99)), "ms", reported, "against the same fleet before the job"))
 		must.Do(f.load.Drain(ctx))
 	}
-	faults := f.faults(ctx)
+	faults := append(f.faults(ctx), f.falseAlarms(ctx, term)...)
 	if n := f.load.Failures() - earlierFailures; n > 0 {
 		faults = append(faults, fmt.Sprintf("%d requests of producers and consumers failed", n))
 	}
@@ -261,6 +262,19 @@ func (f *fleet) times(ctx context.Context, began time.Time, rate float64) (took 
 		took = max(took, m.GetEndedAt().AsTime().Sub(began))
 	}
 	return took, max(busiest, total/float64(f.job.slots())) / rate
+}
+
+// falseAlarms describes the elections since a term, and the moves that were redirected although no host has a fault.
+func (f *fleet) falseAlarms(ctx context.Context, term uint64) (alarms []string) {
+	if now := must.Get(f.API.Status(ctx)).GetTerm(); now != term {
+		alarms = append(alarms, fmt.Sprintf("the term has advanced from %d to %d", term, now))
+	}
+	for _, m := range must.Get(f.API.Moves(ctx, true)).GetHistory() {
+		if strings.HasPrefix(m.GetReason(), "retarget") {
+			alarms = append(alarms, fmt.Sprintf("move %d is a %s", m.GetMoveId(), m.GetReason()))
+		}
+	}
+	return alarms
 }
 
 // faults describes the refused requests, the lost records and the nodes that were declared dead.
