@@ -127,7 +127,8 @@ func decide(a attempt, s situation, rerouteAfter time.Duration) (decision, attem
 
 // stuckSince returns when the partition became stuck, or when a long outage of its owner began if that is earlier.
 func (a attempt) stuckSince(o outage) time.Time {
-	if o.length() >= longOutage {
+	// Key order: an owner's refusals may concern only other partitions, so they count once this partition has failed.
+	if o.length() >= longOutage && (o.reason == 0 || a.failures > 0) {
 		return minTime(a.since, o.since)
 	}
 	return a.since

@@ -114,6 +114,22 @@ func TestKeysWaitAgainAfterAnOutage(t *testing.T) {
 	}
 }
 
+// A slow consume opens the owner's circuit breaker without any failed append, so the outage keeps its reason.
+func TestKeysOutlastABriefHangBesideADamagedPartition(t *testing.T) {
+	q := newDrivenQueue(t)
+	q.now = q.now.Add(-keyOrderTimeout) // the circuit breaker uses the real clock
+	q.deliver(0, 1, cluster.Errorf(cluster.ReasonCorrupt, "damaged"), 0)
+	healthy := cluster.PartitionID{Topic: q.id, Index: 1}
+	route, _ := q.svc.router.Route(healthy)
+	q.svc.peers.at(route.Address).trip(context.DeadlineExceeded)
+
+	s := q.svc.direct.d.situationOf(healthy, attempt{})
+	s.keyed = true
+	if next, _ := decide(attempt{}, s, q.svc.cfg.RerouteAfter); next.action != actWait {
+		t.Errorf("the action for keyed records of the healthy partition is %v, want %v", next.action, actWait)
+	}
+}
+
 func TestProducersDoNotWaitForAHungOwner(t *testing.T) {
 	q := newDrivenQueue(t)
 	other := cluster.PartitionID{Topic: q.id, Index: 1}
