@@ -15,6 +15,9 @@ import (
 const (
 	// hedgeAfter is how long the system's resolver may take before each nameserver is also asked directly.
 	hedgeAfter = 200 * time.Millisecond
+	// lateHedgeAfter replaces hedgeAfter once callers have a previous answer to use. It is the resolver's own default,
+	// because a later nameserver may give another address than a first nameserver that is merely slow.
+	lateHedgeAfter = 5 * time.Second
 	// staleAfter is how long a lookup may take before callers get the previous answer. The shortest deadline of a call
 	// between daemons is one second.
 	staleAfter = 400 * time.Millisecond
@@ -56,9 +59,13 @@ func (n *name) resolve(ctx context.Context, system *net.Resolver, host string) (
 	n.mu.Lock()
 	if n.running == nil {
 		n.running = &lookup{began: time.Now(), done: make(chan struct{})}
+		patience := hedgeAfter
+		if n.known != nil {
+			patience = lateHedgeAfter
+		}
 		// The lookup outlives its caller by at most resolveTimeout. Callers whose deadlines are shorter than every
 		// lookup would otherwise never get an answer.
-		go n.run(n.running, system, host)
+		go n.run(n.running, system, host, patience)
 	}
 	l, known := n.running, n.known
 	n.mu.Unlock()
@@ -79,9 +86,9 @@ func (n *name) resolve(ctx context.Context, system *net.Resolver, host string) (
 	}
 }
 
-func (n *name) run(l *lookup, system *net.Resolver, host string) {
+func (n *name) run(l *lookup, system *net.Resolver, host string, patience time.Duration) {
 	defer close(l.done)
-	l.ips, l.err = hedgedLookup(system, host)
+	l.ips, l.err = hedgedLookup(system, host, patience)
 	for i, ip := range l.ips {
 		l.ips[i] = ip.Unmap()
 	}
@@ -95,9 +102,9 @@ func (n *name) run(l *lookup, system *net.Resolver, host string) {
 	}
 }
 
-// hedgedLookup asks the system's resolver, and after hedgeAfter also each nameserver separately. Only the system's
+// hedgedLookup asks the system's resolver, and after patience also each nameserver separately. Only the system's
 // resolver can fail the lookup, because a later nameserver may be a public one that lacks the private names.
-func hedgedLookup(system *net.Resolver, host string) ([]netip.Addr, error) {
+func hedgedLookup(system *net.Resolver, host string, patience time.Duration) ([]netip.Addr, error) {
 	var asking sync.WaitGroup
 	defer asking.Wait()
 	ctx, cancel := context.WithTimeout(context.Background(), resolveTimeout)
@@ -116,7 +123,7 @@ func hedgedLookup(system *net.Resolver, host string) ([]netip.Addr, error) {
 	select {
 	case a := <-answers:
 		return a.ips, a.err
-	case <-time.After(hedgeAfter):
+	case <-time.After(patience):
 	}
 	for _, r := range perNameserver(system) {
 		asking.Go(func() { ask(r) })

@@ -92,6 +92,15 @@ func TestDeadNameserversAreSkipped(t *testing.T) {
 		}}
 		wantLookup(t, when, new(name), r, 7)
 	}
+
+	splitHorizon := &net.Resolver{PreferGo: true, Dial: func(ctx context.Context, _, address string) (net.Conn, error) {
+		if address == "127.0.0.1:53" {
+			return nameserver(ctx, 2*hedgeAfter, 7)
+		}
+		return nameserver(ctx, 0, 9)
+	}}
+	known := &name{known: []netip.Addr{netip.MustParseAddr("127.0.0.7")}}
+	wantLookup(t, "the first is slow, and the others disagree", known, splitHorizon, 7)
 }
 
 func TestPreviousAnswerBridgesSlowLookups(t *testing.T) {
