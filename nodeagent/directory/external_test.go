@@ -5,13 +5,16 @@ import (
 	"errors"
 	"os"
 	"testing"
+	"testing/synctest"
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
+	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
 // describer is a driver that answers only Describe.
@@ -19,9 +22,14 @@ type describer struct {
 	driver.Driver
 	started string
 	err     error
+	hangs   bool
 }
 
-func (d *describer) Describe(context.Context) (driver.Description, error) {
+func (d *describer) Describe(ctx context.Context) (driver.Description, error) {
+	if d.hangs {
+		<-ctx.Done()
+		return driver.Description{}, ctx.Err()
+	}
 	return driver.Description{Version: "1", Started: d.started}, d.err
 }
 
@@ -41,6 +49,31 @@ func TestEachOutageOfADriverIsLoggedOnce(t *testing.T) {
 			t.Fatalf("call %d: got %v, want %d warnings", i, logs.All(), step.warnings)
 		}
 	}
+}
+
+func TestPreflightFailsWhileTheDriverDoesNotAnswer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := &describer{}
+		name := func(cluster.PartitionID) (string, bool) { return "kv/0", true }
+		s := must.Get(Open(Options{Dir: t.TempDir(), Driver: d, Unwatched: true, Name: name}))
+		defer s.Shutdown()
+		s.Look() // the store's latest poll finds the driver healthy
+		refused := errors.New("connection refused")
+		for _, step := range []struct {
+			state  string
+			driver describer
+			want   error
+		}{
+			{"dead", describer{err: refused}, refused},
+			{"hung", describer{hangs: true}, context.DeadlineExceeded},
+			{"restarted", describer{}, nil},
+		} {
+			*d = step.driver
+			if _, err := s.Preflight(t.Context(), part, store.Offer{}); !errors.Is(err, step.want) {
+				t.Errorf("a %s driver: got %v, want %v", step.state, err, step.want)
+			}
+		}
+	})
 }
 
 func TestTheUnitOfAnExternalDriverStaysEnabled(t *testing.T) {

@@ -185,6 +185,10 @@ func checkSpec(spec []byte) error {
 
 // Preflight implements store.Replicating. Unlike the PreflightAt of a dry run, it installs what the service needs.
 func (s *Store) Preflight(ctx context.Context, p cluster.PartitionID, offer store.Offer) (store.Plan, error) {
+	// A driver without preflight checks would otherwise get the move's first call when the source is already frozen.
+	if err := s.supervisor.checkAnswers(ctx); err != nil {
+		return store.Plan{}, fmt.Errorf("the store's driver on the destination does not answer: %w", err)
+	}
 	dir, err := s.opts.Destination(p, 0)
 	if err != nil {
 		return store.Plan{}, err

@@ -77,6 +77,18 @@ func (v *supervisor) describe(life context.Context) (driver.Description, error) 
 	return d, err
 }
 
+// checkAnswers returns an error if an external driver does not answer now. The cached result of describe would not do:
+// that result misses a recent death, and a busy driver can exceed the short timeout of describe.
+func (v *supervisor) checkAnswers(ctx context.Context) error {
+	if v.opts.Starts {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, driverSilenceLimit)
+	defer cancel()
+	_, err := v.opts.Driver.Describe(ctx)
+	return err
+}
+
 // noteAnswer records an answer from the driver, and reports whether the driver has restarted since the previous one.
 func (v *supervisor) noteAnswer(d driver.Description) (again bool) {
 	if again = v.answers.noteStart(d.Started); again {
