@@ -1,6 +1,7 @@
 package liveness
 
 import (
+	"maps"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -150,12 +151,20 @@ func (t *Tracker) FollowMove(a cluster.Assignment, store string, inherited bool,
 }
 
 // trackAdvances updates the records of the moves in a session's last report, and reports whether a stalled move has
-// advanced.
+// advanced. Such a move stops counting as stalled immediately, so that status agrees with the report.
 func (t *Tracker) trackAdvances(s *session, now time.Time) (resumed bool) {
 	for _, m := range s.moves {
-		if v := t.advances[m.Partition]; v != nil && v.move.MoveID == m.MoveID {
-			v.observe(m, s.Incarnation, now)
-			resumed = resumed || t.review.stalled(v.move) && v.advancedAt.Equal(now)
+		v := t.advances[m.Partition]
+		if v == nil || v.move.MoveID != m.MoveID {
+			continue
+		}
+		v.observe(m, s.Incarnation, now)
+		if t.review.stalled(v.move) && v.advancedAt.Equal(now) {
+			if !resumed {
+				t.review.stalls = maps.Clone(t.review.stalls) // snapshots share the old map
+			}
+			delete(t.review.stalls, m.Partition)
+			resumed = true
 		}
 	}
 	return resumed
