@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -31,7 +32,9 @@ func startEtcd(t *testing.T) *harness.Etcd {
 func TestControllersOnEtcd(t *testing.T) {
 	t.Parallel()
 	on := startEtcd(t)
-	e := startWith(t, 3, 2, func(o *harness.Options) { o.Etcd = on.Endpoints })
+	e := startWith(t, 3, 2, func(o *harness.Options) {
+		o.Etcd, o.ControllerArgs = on.Endpoints, slices.Concat(o.ControllerArgs, patient)
+	})
 	e.orders(4, 0)
 	leader := e.leader().Name
 	e.must(e.cluster.Process(leader).Kill())
