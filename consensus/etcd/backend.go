@@ -64,10 +64,10 @@ type Backend struct {
 		head, applied, appliedTerm uint64
 		checkpoint                 checkpoint
 		trouble                    []string
-		// committed is the highest index that this controller has written, read or received. storage judges how long
-		// the entries up to that index wait to be applied.
-		committed uint64
-		storage   stall.Detector
+		// received is the highest index that has arrived from etcd. storage judges how long the entries up to that
+		// index wait to be applied.
+		received uint64
+		storage  stall.Detector
 		// published is the state last announced through Changed. changed is closed when it changes; updated is closed
 		// when any field of mu changes.
 		published struct {

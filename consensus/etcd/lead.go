@@ -192,7 +192,6 @@ func (t *term) append(ctx context.Context, r record) error {
 			fallthrough // an earlier attempt committed it
 		case err == nil:
 			b.answered()
-			b.noteCommitted(last)
 			t.head = last
 			return nil
 		case refused(err) && !maybeCommitted:

@@ -116,7 +116,7 @@ func (b *Backend) apply(ctx context.Context, kvs []*mvccpb.KeyValue) error {
 	if len(entries) == 0 {
 		return nil
 	}
-	b.noteCommitted(next - 1)
+	b.noteReceived(next - 1)
 	results, err := b.sm.Apply(entries)
 	if err == nil && len(results) != len(entries) {
 		err = fmt.Errorf("%d results for %d entries", len(results), len(entries))

@@ -40,7 +40,6 @@ func (b *Backend) read(ctx context.Context) (k readResult, err error) {
 		k.term = uint64(first[0].CreateRevision)
 	}
 	b.answered()
-	b.noteCommitted(k.head)
 	return k, nil
 }
 

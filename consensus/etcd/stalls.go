@@ -16,11 +16,12 @@ const (
 	leaseTicks    = 3 * electionTicks
 )
 
-// noteCommitted records that the log reaches at least to index.
-func (b *Backend) noteCommitted(index uint64) {
+// noteReceived records that the entries up to index are ready to be applied. Entries that have not arrived do not
+// count, because a hung etcd member is no fault of this controller, and the watch moves to another member.
+func (b *Backend) noteReceived(index uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.mu.committed = max(b.mu.committed, index)
+	b.mu.received = max(b.mu.received, index)
 }
 
 // runStalls transfers leadership if this controller stops applying the log. Renewing the lease needs no disk, so the
@@ -31,12 +32,12 @@ func (b *Backend) runStalls() error {
 	var waited, deposedFor int // in ticks
 	for backoff.Sleep(b.Stopping, max(time.Millisecond, b.cfg.LeaseTTL/leaseTicks)) {
 		b.mu.Lock()
-		if b.mu.applied != applied || b.mu.applied >= b.mu.committed {
+		if b.mu.applied != applied || b.mu.applied >= b.mu.received {
 			applied, waited = b.mu.applied, 0
 		} else if b.now().Sub(b.mu.heard) < b.cfg.LeaseTTL/2 { // an outage of etcd is not this controller's fault
 			waited++
 		}
-		b.mu.storage.Tick(waited, b.mu.committed)
+		b.mu.storage.Tick(waited, b.mu.received)
 		storage := b.mu.storage
 		own, registered := b.mu.view.controllers[b.cfg.Name]
 		b.mu.Unlock()
