@@ -134,6 +134,9 @@ func (s sample) recovered(f *planev1.StatusFinding) bool {
 	if kept && discardable.MatchString(f.GetText()) || slices.Contains(s.awaitingDiscard, f) {
 		return false // it lasts until the data is discarded
 	}
+	if strings.Contains(f.GetText(), "times in a row: until it has run for") {
+		return false // the probation after crashes is meant to outlast them; run.healthy checks that it ends
+	}
 	if f.GetCause() == "clock_skew" && len(s.faulty) > 0 {
 		return false // the finding of a tie may not name every host
 	}

@@ -19,6 +19,7 @@ func TestStatusInvariant(t *testing.T) {
 	damaged := degraded("damaged", "agent-1", "orders/1", "partition orders/1 is damaged")
 	rolledBack := degraded("audit_failed", "agent-2", "orders/1", "the owner's log was rolled back or recreated")
 	differs := degraded("audit_failed", "agent-2", "orders/1", "record 7 differs")
+	probation := degraded("", "agent-1", "", "agent-1 has crashed 5 times in a row: until it has run for 16s")
 	const hidden, stale = "status names neither", "status still says"
 	for name, tc := range map[string]struct {
 		works   bool
@@ -37,6 +38,7 @@ func TestStatusInvariant(t *testing.T) {
 		"partition recovered":   {works: true, finding: damaged, want: stale},
 		"fault still active":    {works: true, finding: dead, faulty: []string{"agent-1"}},
 		"kept after a rollback": {works: true, finding: rolledBack},
+		"after a crash loop":    {works: true, finding: probation},
 		"another failed audit":  {works: true, finding: differs, want: stale},
 	} {
 		t.Run(name, func(t *testing.T) {
