@@ -3,7 +3,7 @@ package nodeagent
 import "github.com/naradctl/naradctl-plane/internal/cluster"
 
 const (
-	// maxCleanups limits concurrent reclaims and salvages. They are slow and never urgent, so they run in their own
+	// maxCleanups limits concurrent reclaims and salvages. Cleanups are slow and never urgent, and have a separate
 	// lane.
 	maxCleanups = 5
 	// maxCleanupsPerPeer is lower, because each cleanup may wait minutes for the destination of its move. A hung

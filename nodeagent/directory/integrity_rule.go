@@ -20,7 +20,7 @@ import (
 //     another node may be newer. A suspicion retains those copies, and blocks a move that would overwrite them. A
 //     suspicion never prevents a start or affects a later move.
 
-// purpose is what a caller wants to rely on the files for.
+// purpose names the operation for which a caller relies on the files.
 type purpose int
 
 const (

@@ -22,7 +22,7 @@ type Wait struct {
 func explainWaits(c *snapshot.Cluster, n cluster.Node, blockers []Blocker) []Blocker {
 	own := HostFault(c, n, "")
 	if own != nil && own.Kind == Down {
-		// The node's last report is outdated, so the node itself is what the drain waits for.
+		// The node's last report is outdated, so the drain waits for the node itself.
 		for i, b := range blockers {
 			if b.Doubt != nil && !b.Doubt.Down && !b.Doubt.Faulty {
 				blockers[i].Fault = own

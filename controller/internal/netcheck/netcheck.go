@@ -15,7 +15,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 )
 
-// View is what one controller has found.
+// View holds the results of one controller's dials.
 type View struct {
 	Name cluster.ControllerName
 	// Silent means that the leader got no answer from this controller.
