@@ -3705,7 +3705,7 @@ components:
             properties:
                 id:
                     type: string
-                    description: Sequential, starting at 1, without gaps.
+                    description: Sequential, starting at 1. A restore of the controllers skips ahead, so that no ID names two events.
                 revision:
                     type: string
                     description: The revision that it is part of.

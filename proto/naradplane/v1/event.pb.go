@@ -343,7 +343,7 @@ func (x *Actor) GetAddress() string {
 // Event is one entry of the audit log.
 type Event struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Sequential, starting at 1, without gaps.
+	// Sequential, starting at 1. A restore of the controllers skips ahead, so that no ID names two events.
 	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	// The revision that it is part of.
 	Revision uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`

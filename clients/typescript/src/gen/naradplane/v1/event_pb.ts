@@ -61,7 +61,7 @@ export const ActorSchema: GenMessage<Actor> = /*@__PURE__*/
  */
 export type Event = Message<"naradplane.v1.Event"> & {
   /**
-   * Sequential, starting at 1, without gaps.
+   * Sequential, starting at 1. A restore of the controllers skips ahead, so that no ID names two events.
    *
    * @generated from field: uint64 id = 1;
    */
