@@ -130,7 +130,7 @@ func StoreRecords(stores []cluster.NodeStore) []*storagev1.NodeStoreRecord {
 	var out []*storagev1.NodeStoreRecord
 	for _, s := range stores {
 		out = append(out, &storagev1.NodeStoreRecord{
-			Name: s.Name, Fits: s.Fits, BalanceOff: s.BalanceOff, WarmFits: s.WarmFits, Units: s.Units,
+			Name: s.Name, Fits: s.Fits, BalanceOff: s.BalanceOff, WarmFits: s.WarmFits, Units: s.Units, Imports: s.Imports,
 		})
 	}
 	return out
@@ -141,7 +141,7 @@ func stores(rs []*storagev1.NodeStoreRecord) []cluster.NodeStore {
 	for _, r := range rs {
 		out = append(out, cluster.NodeStore{
 			Name: r.GetName(), Fits: r.GetFits(), BalanceOff: r.GetBalanceOff(), WarmFits: r.GetWarmFits(),
-			Units: r.GetUnits(),
+			Units: r.GetUnits(), Imports: r.GetImports(),
 		})
 	}
 	return out
@@ -176,7 +176,7 @@ func TopicRecord(t cluster.Topic) *storagev1.TopicRecord {
 		RetentionNanos: int64(t.Retention), CreatedAt: nanos(t.CreatedAt), Store: t.Store, Follows: t.Follows,
 		Adopted: AdoptedRecord(t.Adopted), Directory: t.Directory,
 		Require: string(t.Require), BalanceOff: t.BalanceOff, MaxPauseNanos: int64(t.MaxPause),
-		ManualCutover: t.ManualCutover, EmptyUnlogged: t.EmptyUnlogged, Unit: t.Unit,
+		ManualCutover: t.ManualCutover, EmptyUnlogged: t.EmptyUnlogged, Unit: t.Unit, Imported: t.Imported,
 	}
 }
 
@@ -188,7 +188,7 @@ func topic(r *storagev1.TopicRecord) cluster.Topic {
 		Adopted: adopted(r.GetAdopted()), Require: cluster.Constraints(r.GetRequire()),
 		BalanceOff: r.GetBalanceOff(), MaxPause: time.Duration(r.GetMaxPauseNanos()),
 		ManualCutover: r.GetManualCutover(), Directory: r.GetDirectory(), EmptyUnlogged: r.GetEmptyUnlogged(),
-		Unit: r.GetUnit(),
+		Unit: r.GetUnit(), Imported: r.GetImported(),
 	}
 }
 

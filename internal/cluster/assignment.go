@@ -43,8 +43,8 @@ type Assignment struct {
 	// HistorySince is the revision at which the partition was last recreated or replaced, or an operator chose its
 	// copy after a restore. A flip keeps it. It is zero below feature level 5; use BrokeAfter.
 	HistorySince Revision
-	// Directory is a path on Owner's host with the files of the Fresh copy, which an operator has restored from a
-	// backup. If it is empty, the copy starts empty.
+	// Directory is a path on Owner's host with the files of the Fresh copy, which an operator has imported, or
+	// restored from a backup. If it is empty, the copy starts empty.
 	Directory string
 	// Pinned keeps the planner from moving the partition. The pin survives changes of owner.
 	Pinned bool

@@ -169,6 +169,8 @@ type NodeStore struct {
 	WarmFits string
 	// Units lists the systemd unit files of the store's packages on the node, separated by spaces.
 	Units string
+	// Imports means that the node's agent knows Topic.Imported, and therefore protects the data of such a topic.
+	Imports bool
 }
 
 // FitsWarm reports whether a warm move that an operator starts may carry data between two nodes' stores. If their Fits

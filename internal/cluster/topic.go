@@ -33,6 +33,9 @@ type Topic struct {
 	Follows bool
 	// Adopted is the existing directory that became the topic's only partition. It is zero for other topics.
 	Adopted AdoptedDirectory
+	// Imported means that each partition began as an existing directory, which its first Assignment.Directory names.
+	// Such a partition is created empty only if an operator replaces that partition by name.
+	Imported bool
 	// Directory is the path at which moves put adopted data on any host. If it is empty, they use the agent's
 	// stores_dir. A move to another path replaces it once the destination serves.
 	Directory string

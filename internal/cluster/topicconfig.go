@@ -100,6 +100,9 @@ func (t Topic) ValidateDirectory() error {
 		return Invalid("directory", "must be %s, because %s runs in %s on every host", t.Adopted.Path, t.Name, t.Unit)
 	case t.Directory == "":
 		return nil
+	case t.Imported:
+		return Invalid("directory", "does not apply to the imported topic %s, whose shards move to the stores_dir of "+
+			"their destination", t.Name)
 	case t.Adopted.Path == "":
 		return Invalid("directory", "applies only to adopted data, and %s was not created by \"store adopt\"", t.Name)
 	}

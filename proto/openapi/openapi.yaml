@@ -1390,8 +1390,8 @@ paths:
                 - DirectoryService
                 - controller
             description: |-
-                AdoptDirectory makes a running service's directory the only partition of a new topic. Nothing is copied or
-                 restarted. The call is idempotent.
+                AdoptDirectory makes a running service's directory the only partition of a new topic, or imports a list of
+                 shards as one topic. Nothing is copied or restarted. The call is idempotent.
             summary: Adopt directory
             operationId: DirectoryService_AdoptDirectory
             requestBody:
@@ -1418,8 +1418,8 @@ paths:
                 - DirectoryService
                 - controller
             description: |-
-                ReleaseDirectory removes a store's topic from the cluster, leaving its services running and its files in
-                 place.
+                ReleaseDirectory removes a store's topic from the cluster, leaving its files in place. Services that the agent
+                 runs keep running, and an external driver's partitions are closed.
             summary: Release directory
             operationId: DirectoryService_ReleaseDirectory
             requestBody:
@@ -2998,6 +2998,14 @@ components:
                     description: |-
                         The server runs in its package's systemd unit on every host. This implies keep_path, applies to the built-in
                          database drivers, and needs feature level 7.
+                shards:
+                    type: array
+                    items:
+                        $ref: '#/components/schemas/naradplane.v1.ShardDirectory'
+                    description: |-
+                        Import these directories as the topic's partitions: one for each index from 0, in any order, and at most 10000.
+                         This excludes node_id, directory, keep_path and keep_unit, and needs feature level 9. Balancing defaults to off,
+                         and an external driver does not need start. A refusal lists the problems in the error's blockers.
             description: AdoptDirectoryRequest names a directory and the topic to create from it.
         naradplane.v1.AdoptDirectoryResponse:
             type: object
@@ -5115,6 +5123,9 @@ components:
                 units:
                     type: string
                     description: The systemd unit files of the store's packages on the node, separated by spaces.
+                imports:
+                    type: boolean
+                    description: The node's agent can import and receive the partitions of imported topics.
             description: NodeStore is a store that a node has.
         naradplane.v1.Outcome:
             type: object
@@ -5393,6 +5404,9 @@ components:
                     items:
                         $ref: '#/components/schemas/naradplane.v1.HostStep'
                     description: What makes the server start at boot, in order.
+                closed:
+                    type: boolean
+                    description: The store's external driver has closed the partition, so nothing serves the files.
             description: ReleasedDirectory is where a partition's files are.
         naradplane.v1.RemoveControllerResponse:
             type: object
@@ -5762,6 +5776,20 @@ components:
             description: |-
                 Settings are the limits that operators change while the cluster runs. In an update an absent field
                  keeps its value.
+        naradplane.v1.ShardDirectory:
+            type: object
+            properties:
+                index:
+                    type: integer
+                    description: The partition's index.
+                    format: uint32
+                nodeId:
+                    type: string
+                    description: The node that has the directory and becomes the owner.
+                directory:
+                    type: string
+                    description: An absolute path without symbolic links.
+            description: ShardDirectory is an existing directory that an import makes a partition.
         naradplane.v1.Snapshot:
             type: object
             properties:
@@ -5983,6 +6011,9 @@ components:
                 unit:
                     type: string
                     description: The systemd unit of the server's package, in which it runs on every host. Empty if the agent runs the server.
+                imported:
+                    type: boolean
+                    description: The topic's partitions were imported from existing directories.
             description: Topic is the replicated record of a topic.
         naradplane.v1.TopicSummary:
             type: object

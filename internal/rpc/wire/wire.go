@@ -116,7 +116,7 @@ func StoresToProto(stores []cluster.NodeStore) []*planev1.NodeStore {
 	var out []*planev1.NodeStore
 	for _, s := range stores {
 		out = append(out, &planev1.NodeStore{
-			Name: s.Name, Fits: s.Fits, BalanceOff: s.BalanceOff, WarmFits: s.WarmFits, Units: s.Units,
+			Name: s.Name, Fits: s.Fits, BalanceOff: s.BalanceOff, WarmFits: s.WarmFits, Units: s.Units, Imports: s.Imports,
 		})
 	}
 	return out
@@ -128,7 +128,7 @@ func StoresFromProto(stores []*planev1.NodeStore) []cluster.NodeStore {
 	for _, s := range stores {
 		out = append(out, cluster.NodeStore{
 			Name: s.GetName(), Fits: s.GetFits(), BalanceOff: s.GetBalanceOff(), WarmFits: s.GetWarmFits(),
-			Units: s.GetUnits(),
+			Units: s.GetUnits(), Imports: s.GetImports(),
 		})
 	}
 	return out
@@ -189,6 +189,7 @@ func TopicToProto(t cluster.Topic) *planev1.Topic {
 		ManualCutover: t.ManualCutover,
 		EmptyUnlogged: t.EmptyUnlogged,
 		Unit:          t.Unit,
+		Imported:      t.Imported,
 	}
 }
 
@@ -214,6 +215,7 @@ func TopicFromProto(t *planev1.Topic) cluster.Topic {
 		ManualCutover: t.GetManualCutover(),
 		EmptyUnlogged: t.GetEmptyUnlogged(),
 		Unit:          t.GetUnit(),
+		Imported:      t.GetImported(),
 	}
 }
 

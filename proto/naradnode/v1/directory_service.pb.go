@@ -39,7 +39,9 @@ type InspectDirectoryRequest struct {
 	// Instead of inspecting a directory, find the one at which the partition's standby would be served.
 	Standby bool `protobuf:"varint,31,opt,name=standby,proto3" json:"standby,omitempty"`
 	// The server is to stay in its package's systemd unit. It is an error if it cannot.
-	KeepUnit      bool `protobuf:"varint,32,opt,name=keep_unit,json=keepUnit,proto3" json:"keep_unit,omitempty"`
+	KeepUnit bool `protobuf:"varint,32,opt,name=keep_unit,json=keepUnit,proto3" json:"keep_unit,omitempty"`
+	// Inspect these directories for an import, instead of directory. The key is the partition's index.
+	Shards        map[uint32]string `protobuf:"bytes,40,rep,name=shards,proto3" json:"shards,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -130,6 +132,13 @@ func (x *InspectDirectoryRequest) GetKeepUnit() bool {
 	return false
 }
 
+func (x *InspectDirectoryRequest) GetShards() map[uint32]string {
+	if x != nil {
+		return x.Shards
+	}
+	return nil
+}
+
 // InspectDirectoryResponse is the result of InspectDirectory. A condition that prevents adoption is returned as
 // an error.
 type InspectDirectoryResponse struct {
@@ -145,7 +154,13 @@ type InspectDirectoryResponse struct {
 	// The store's services need the same path on every host.
 	KeepPath bool `protobuf:"varint,6,opt,name=keep_path,json=keepPath,proto3" json:"keep_path,omitempty"`
 	// The package's systemd unit in which the server can stay, if any.
-	Unit          string `protobuf:"bytes,7,opt,name=unit,proto3" json:"unit,omitempty"`
+	Unit string `protobuf:"bytes,7,opt,name=unit,proto3" json:"unit,omitempty"`
+	// The result for each of the request's shards.
+	Shards map[uint32]*InspectedShard `protobuf:"bytes,40,rep,name=shards,proto3" json:"shards,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Why the store can import no shard now, for example because its driver does not answer.
+	StoreProblem string `protobuf:"bytes,41,opt,name=store_problem,json=storeProblem,proto3" json:"store_problem,omitempty"`
+	// The store has an external driver, which keeps each shard closed until the import.
+	External      bool `protobuf:"varint,42,opt,name=external,proto3" json:"external,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -229,6 +244,91 @@ func (x *InspectDirectoryResponse) GetUnit() string {
 	return ""
 }
 
+func (x *InspectDirectoryResponse) GetShards() map[uint32]*InspectedShard {
+	if x != nil {
+		return x.Shards
+	}
+	return nil
+}
+
+func (x *InspectDirectoryResponse) GetStoreProblem() string {
+	if x != nil {
+		return x.StoreProblem
+	}
+	return ""
+}
+
+func (x *InspectDirectoryResponse) GetExternal() bool {
+	if x != nil {
+		return x.External
+	}
+	return false
+}
+
+// InspectedShard is the result of inspecting one directory of an import.
+type InspectedShard struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Why the directory cannot be imported, or empty.
+	Problem string `protobuf:"bytes,1,opt,name=problem,proto3" json:"problem,omitempty"`
+	// The processes that use the directory.
+	Users []string `protobuf:"bytes,2,rep,name=users,proto3" json:"users,omitempty"`
+	// Conditions that would block a move.
+	Hindrances    []string `protobuf:"bytes,3,rep,name=hindrances,proto3" json:"hindrances,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *InspectedShard) Reset() {
+	*x = InspectedShard{}
+	mi := &file_naradnode_v1_directory_service_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *InspectedShard) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*InspectedShard) ProtoMessage() {}
+
+func (x *InspectedShard) ProtoReflect() protoreflect.Message {
+	mi := &file_naradnode_v1_directory_service_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use InspectedShard.ProtoReflect.Descriptor instead.
+func (*InspectedShard) Descriptor() ([]byte, []int) {
+	return file_naradnode_v1_directory_service_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *InspectedShard) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *InspectedShard) GetUsers() []string {
+	if x != nil {
+		return x.Users
+	}
+	return nil
+}
+
+func (x *InspectedShard) GetHindrances() []string {
+	if x != nil {
+		return x.Hindrances
+	}
+	return nil
+}
+
 // ReleasePartitionRequest names a partition that the node owns.
 type ReleasePartitionRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -240,7 +340,7 @@ type ReleasePartitionRequest struct {
 
 func (x *ReleasePartitionRequest) Reset() {
 	*x = ReleasePartitionRequest{}
-	mi := &file_naradnode_v1_directory_service_proto_msgTypes[2]
+	mi := &file_naradnode_v1_directory_service_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -252,7 +352,7 @@ func (x *ReleasePartitionRequest) String() string {
 func (*ReleasePartitionRequest) ProtoMessage() {}
 
 func (x *ReleasePartitionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradnode_v1_directory_service_proto_msgTypes[2]
+	mi := &file_naradnode_v1_directory_service_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -265,7 +365,7 @@ func (x *ReleasePartitionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleasePartitionRequest.ProtoReflect.Descriptor instead.
 func (*ReleasePartitionRequest) Descriptor() ([]byte, []int) {
-	return file_naradnode_v1_directory_service_proto_rawDescGZIP(), []int{2}
+	return file_naradnode_v1_directory_service_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ReleasePartitionRequest) GetTopicId() uint64 {
@@ -288,14 +388,16 @@ type ReleasePartitionResponse struct {
 	// The location of the files, which are left in place.
 	Directory string `protobuf:"bytes,1,opt,name=directory,proto3" json:"directory,omitempty"`
 	// What makes the server start at boot. The commands run on this host.
-	Steps         []*v1.HostStep `protobuf:"bytes,2,rep,name=steps,proto3" json:"steps,omitempty"`
+	Steps []*v1.HostStep `protobuf:"bytes,2,rep,name=steps,proto3" json:"steps,omitempty"`
+	// The store's external driver has closed the partition.
+	Closed        bool `protobuf:"varint,3,opt,name=closed,proto3" json:"closed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReleasePartitionResponse) Reset() {
 	*x = ReleasePartitionResponse{}
-	mi := &file_naradnode_v1_directory_service_proto_msgTypes[3]
+	mi := &file_naradnode_v1_directory_service_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -307,7 +409,7 @@ func (x *ReleasePartitionResponse) String() string {
 func (*ReleasePartitionResponse) ProtoMessage() {}
 
 func (x *ReleasePartitionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradnode_v1_directory_service_proto_msgTypes[3]
+	mi := &file_naradnode_v1_directory_service_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -320,7 +422,7 @@ func (x *ReleasePartitionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleasePartitionResponse.ProtoReflect.Descriptor instead.
 func (*ReleasePartitionResponse) Descriptor() ([]byte, []int) {
-	return file_naradnode_v1_directory_service_proto_rawDescGZIP(), []int{3}
+	return file_naradnode_v1_directory_service_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ReleasePartitionResponse) GetDirectory() string {
@@ -337,11 +439,18 @@ func (x *ReleasePartitionResponse) GetSteps() []*v1.HostStep {
 	return nil
 }
 
+func (x *ReleasePartitionResponse) GetClosed() bool {
+	if x != nil {
+		return x.Closed
+	}
+	return false
+}
+
 var File_naradnode_v1_directory_service_proto protoreflect.FileDescriptor
 
 const file_naradnode_v1_directory_service_proto_rawDesc = "" +
 	"\n" +
-	"$naradnode/v1/directory_service.proto\x12\fnaradnode.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x19naradplane/v1/needs.proto\x1a\x19naradplane/v1/types.proto\"\xe9\x01\n" +
+	"$naradnode/v1/directory_service.proto\x12\fnaradnode.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x19naradplane/v1/needs.proto\x1a\x19naradplane/v1/types.proto\"\xef\x02\n" +
 	"\x17InspectDirectoryRequest\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\tR\x05store\x12\x1c\n" +
 	"\tdirectory\x18\x02 \x01(\tR\tdirectory\x12\x14\n" +
@@ -350,7 +459,11 @@ const file_naradnode_v1_directory_service_proto_rawDesc = "" +
 	"\x05index\x18\x05 \x01(\rR\x05index\x12\x1b\n" +
 	"\tread_only\x18\x1e \x01(\bR\breadOnly\x12\x18\n" +
 	"\astandby\x18\x1f \x01(\bR\astandby\x12\x1b\n" +
-	"\tkeep_unit\x18  \x01(\bR\bkeepUnit\"\x92\x02\n" +
+	"\tkeep_unit\x18  \x01(\bR\bkeepUnit\x12I\n" +
+	"\x06shards\x18( \x03(\v21.naradnode.v1.InspectDirectoryRequest.ShardsEntryR\x06shards\x1a9\n" +
+	"\vShardsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf8\x03\n" +
 	"\x18InspectDirectoryResponse\x12\x14\n" +
 	"\x05users\x18\x01 \x03(\tR\x05users\x12\x1e\n" +
 	"\n" +
@@ -361,13 +474,26 @@ const file_naradnode_v1_directory_service_proto_rawDesc = "" +
 	"\vstandby_age\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\n" +
 	"standbyAge\x12\x1b\n" +
 	"\tkeep_path\x18\x06 \x01(\bR\bkeepPath\x12\x12\n" +
-	"\x04unit\x18\a \x01(\tR\x04unit\"J\n" +
+	"\x04unit\x18\a \x01(\tR\x04unit\x12J\n" +
+	"\x06shards\x18( \x03(\v22.naradnode.v1.InspectDirectoryResponse.ShardsEntryR\x06shards\x12#\n" +
+	"\rstore_problem\x18) \x01(\tR\fstoreProblem\x12\x1a\n" +
+	"\bexternal\x18* \x01(\bR\bexternal\x1aW\n" +
+	"\vShardsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\rR\x03key\x122\n" +
+	"\x05value\x18\x02 \x01(\v2\x1c.naradnode.v1.InspectedShardR\x05value:\x028\x01\"`\n" +
+	"\x0eInspectedShard\x12\x18\n" +
+	"\aproblem\x18\x01 \x01(\tR\aproblem\x12\x14\n" +
+	"\x05users\x18\x02 \x03(\tR\x05users\x12\x1e\n" +
+	"\n" +
+	"hindrances\x18\x03 \x03(\tR\n" +
+	"hindrances\"J\n" +
 	"\x17ReleasePartitionRequest\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
-	"\x05index\x18\x02 \x01(\rR\x05index\"g\n" +
+	"\x05index\x18\x02 \x01(\rR\x05index\"\x7f\n" +
 	"\x18ReleasePartitionResponse\x12\x1c\n" +
 	"\tdirectory\x18\x01 \x01(\tR\tdirectory\x12-\n" +
-	"\x05steps\x18\x02 \x03(\v2\x17.naradplane.v1.HostStepR\x05steps2\xe8\x01\n" +
+	"\x05steps\x18\x02 \x03(\v2\x17.naradplane.v1.HostStepR\x05steps\x12\x16\n" +
+	"\x06closed\x18\x03 \x01(\bR\x06closed2\xe8\x01\n" +
 	"\x10DirectoryService\x12i\n" +
 	"\x10InspectDirectory\x12%.naradnode.v1.InspectDirectoryRequest\x1a&.naradnode.v1.InspectDirectoryResponse\"\x06\x82\xb5\x18\x02\x10\x03\x12i\n" +
 	"\x10ReleasePartition\x12%.naradnode.v1.ReleasePartitionRequest\x1a&.naradnode.v1.ReleasePartitionResponse\"\x06\x82\xb5\x18\x02\x10\x03B>Z<github.com/naradctl/naradctl-plane/proto/naradnode/v1;nodev1b\x06proto3"
@@ -384,27 +510,33 @@ func file_naradnode_v1_directory_service_proto_rawDescGZIP() []byte {
 	return file_naradnode_v1_directory_service_proto_rawDescData
 }
 
-var file_naradnode_v1_directory_service_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_naradnode_v1_directory_service_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_naradnode_v1_directory_service_proto_goTypes = []any{
 	(*InspectDirectoryRequest)(nil),  // 0: naradnode.v1.InspectDirectoryRequest
 	(*InspectDirectoryResponse)(nil), // 1: naradnode.v1.InspectDirectoryResponse
-	(*ReleasePartitionRequest)(nil),  // 2: naradnode.v1.ReleasePartitionRequest
-	(*ReleasePartitionResponse)(nil), // 3: naradnode.v1.ReleasePartitionResponse
-	(*durationpb.Duration)(nil),      // 4: google.protobuf.Duration
-	(*v1.HostStep)(nil),              // 5: naradplane.v1.HostStep
+	(*InspectedShard)(nil),           // 2: naradnode.v1.InspectedShard
+	(*ReleasePartitionRequest)(nil),  // 3: naradnode.v1.ReleasePartitionRequest
+	(*ReleasePartitionResponse)(nil), // 4: naradnode.v1.ReleasePartitionResponse
+	nil,                              // 5: naradnode.v1.InspectDirectoryRequest.ShardsEntry
+	nil,                              // 6: naradnode.v1.InspectDirectoryResponse.ShardsEntry
+	(*durationpb.Duration)(nil),      // 7: google.protobuf.Duration
+	(*v1.HostStep)(nil),              // 8: naradplane.v1.HostStep
 }
 var file_naradnode_v1_directory_service_proto_depIdxs = []int32{
-	4, // 0: naradnode.v1.InspectDirectoryResponse.standby_age:type_name -> google.protobuf.Duration
-	5, // 1: naradnode.v1.ReleasePartitionResponse.steps:type_name -> naradplane.v1.HostStep
-	0, // 2: naradnode.v1.DirectoryService.InspectDirectory:input_type -> naradnode.v1.InspectDirectoryRequest
-	2, // 3: naradnode.v1.DirectoryService.ReleasePartition:input_type -> naradnode.v1.ReleasePartitionRequest
-	1, // 4: naradnode.v1.DirectoryService.InspectDirectory:output_type -> naradnode.v1.InspectDirectoryResponse
-	3, // 5: naradnode.v1.DirectoryService.ReleasePartition:output_type -> naradnode.v1.ReleasePartitionResponse
-	4, // [4:6] is the sub-list for method output_type
-	2, // [2:4] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	5, // 0: naradnode.v1.InspectDirectoryRequest.shards:type_name -> naradnode.v1.InspectDirectoryRequest.ShardsEntry
+	7, // 1: naradnode.v1.InspectDirectoryResponse.standby_age:type_name -> google.protobuf.Duration
+	6, // 2: naradnode.v1.InspectDirectoryResponse.shards:type_name -> naradnode.v1.InspectDirectoryResponse.ShardsEntry
+	8, // 3: naradnode.v1.ReleasePartitionResponse.steps:type_name -> naradplane.v1.HostStep
+	2, // 4: naradnode.v1.InspectDirectoryResponse.ShardsEntry.value:type_name -> naradnode.v1.InspectedShard
+	0, // 5: naradnode.v1.DirectoryService.InspectDirectory:input_type -> naradnode.v1.InspectDirectoryRequest
+	3, // 6: naradnode.v1.DirectoryService.ReleasePartition:input_type -> naradnode.v1.ReleasePartitionRequest
+	1, // 7: naradnode.v1.DirectoryService.InspectDirectory:output_type -> naradnode.v1.InspectDirectoryResponse
+	4, // 8: naradnode.v1.DirectoryService.ReleasePartition:output_type -> naradnode.v1.ReleasePartitionResponse
+	7, // [7:9] is the sub-list for method output_type
+	5, // [5:7] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_naradnode_v1_directory_service_proto_init() }
@@ -418,7 +550,7 @@ func file_naradnode_v1_directory_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_naradnode_v1_directory_service_proto_rawDesc), len(file_naradnode_v1_directory_service_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -51,7 +51,11 @@ type AdoptDirectoryRequest struct {
 	KeepPath bool `protobuf:"varint,70,opt,name=keep_path,json=keepPath,proto3" json:"keep_path,omitempty"`
 	// The server runs in its package's systemd unit on every host. This implies keep_path, applies to the built-in
 	// database drivers, and needs feature level 7.
-	KeepUnit      bool `protobuf:"varint,71,opt,name=keep_unit,json=keepUnit,proto3" json:"keep_unit,omitempty"`
+	KeepUnit bool `protobuf:"varint,71,opt,name=keep_unit,json=keepUnit,proto3" json:"keep_unit,omitempty"`
+	// Import these directories as the topic's partitions: one for each index from 0, in any order, and at most 10000.
+	// This excludes node_id, directory, keep_path and keep_unit, and needs feature level 9. Balancing defaults to off,
+	// and an external driver does not need start. A refusal lists the problems in the error's blockers.
+	Shards        []*ShardDirectory `protobuf:"bytes,11,rep,name=shards,proto3" json:"shards,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -170,6 +174,77 @@ func (x *AdoptDirectoryRequest) GetKeepUnit() bool {
 	return false
 }
 
+func (x *AdoptDirectoryRequest) GetShards() []*ShardDirectory {
+	if x != nil {
+		return x.Shards
+	}
+	return nil
+}
+
+// ShardDirectory is an existing directory that an import makes a partition.
+type ShardDirectory struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The partition's index.
+	Index uint32 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	// The node that has the directory and becomes the owner.
+	NodeId string `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// An absolute path without symbolic links.
+	Directory     string `protobuf:"bytes,3,opt,name=directory,proto3" json:"directory,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShardDirectory) Reset() {
+	*x = ShardDirectory{}
+	mi := &file_naradplane_v1_directory_service_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShardDirectory) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShardDirectory) ProtoMessage() {}
+
+func (x *ShardDirectory) ProtoReflect() protoreflect.Message {
+	mi := &file_naradplane_v1_directory_service_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShardDirectory.ProtoReflect.Descriptor instead.
+func (*ShardDirectory) Descriptor() ([]byte, []int) {
+	return file_naradplane_v1_directory_service_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *ShardDirectory) GetIndex() uint32 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *ShardDirectory) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *ShardDirectory) GetDirectory() string {
+	if x != nil {
+		return x.Directory
+	}
+	return ""
+}
+
 // AdoptDirectoryResponse answers AdoptDirectory.
 type AdoptDirectoryResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -193,7 +268,7 @@ type AdoptDirectoryResponse struct {
 
 func (x *AdoptDirectoryResponse) Reset() {
 	*x = AdoptDirectoryResponse{}
-	mi := &file_naradplane_v1_directory_service_proto_msgTypes[1]
+	mi := &file_naradplane_v1_directory_service_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -205,7 +280,7 @@ func (x *AdoptDirectoryResponse) String() string {
 func (*AdoptDirectoryResponse) ProtoMessage() {}
 
 func (x *AdoptDirectoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_directory_service_proto_msgTypes[1]
+	mi := &file_naradplane_v1_directory_service_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -218,7 +293,7 @@ func (x *AdoptDirectoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptDirectoryResponse.ProtoReflect.Descriptor instead.
 func (*AdoptDirectoryResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_directory_service_proto_rawDescGZIP(), []int{1}
+	return file_naradplane_v1_directory_service_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *AdoptDirectoryResponse) GetRevision() uint64 {
@@ -296,7 +371,7 @@ type ReplacePartitionRequest struct {
 
 func (x *ReplacePartitionRequest) Reset() {
 	*x = ReplacePartitionRequest{}
-	mi := &file_naradplane_v1_directory_service_proto_msgTypes[2]
+	mi := &file_naradplane_v1_directory_service_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -308,7 +383,7 @@ func (x *ReplacePartitionRequest) String() string {
 func (*ReplacePartitionRequest) ProtoMessage() {}
 
 func (x *ReplacePartitionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_directory_service_proto_msgTypes[2]
+	mi := &file_naradplane_v1_directory_service_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -321,7 +396,7 @@ func (x *ReplacePartitionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplacePartitionRequest.ProtoReflect.Descriptor instead.
 func (*ReplacePartitionRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_directory_service_proto_rawDescGZIP(), []int{2}
+	return file_naradplane_v1_directory_service_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ReplacePartitionRequest) GetTopic() string {
@@ -414,7 +489,7 @@ type ReplacePartitionResponse struct {
 
 func (x *ReplacePartitionResponse) Reset() {
 	*x = ReplacePartitionResponse{}
-	mi := &file_naradplane_v1_directory_service_proto_msgTypes[3]
+	mi := &file_naradplane_v1_directory_service_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -426,7 +501,7 @@ func (x *ReplacePartitionResponse) String() string {
 func (*ReplacePartitionResponse) ProtoMessage() {}
 
 func (x *ReplacePartitionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_directory_service_proto_msgTypes[3]
+	mi := &file_naradplane_v1_directory_service_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -439,7 +514,7 @@ func (x *ReplacePartitionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplacePartitionResponse.ProtoReflect.Descriptor instead.
 func (*ReplacePartitionResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_directory_service_proto_rawDescGZIP(), []int{3}
+	return file_naradplane_v1_directory_service_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ReplacePartitionResponse) GetRevision() uint64 {
@@ -523,7 +598,7 @@ type ListCopiesRequest struct {
 
 func (x *ListCopiesRequest) Reset() {
 	*x = ListCopiesRequest{}
-	mi := &file_naradplane_v1_directory_service_proto_msgTypes[4]
+	mi := &file_naradplane_v1_directory_service_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -535,7 +610,7 @@ func (x *ListCopiesRequest) String() string {
 func (*ListCopiesRequest) ProtoMessage() {}
 
 func (x *ListCopiesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_directory_service_proto_msgTypes[4]
+	mi := &file_naradplane_v1_directory_service_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -548,7 +623,7 @@ func (x *ListCopiesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCopiesRequest.ProtoReflect.Descriptor instead.
 func (*ListCopiesRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_directory_service_proto_rawDescGZIP(), []int{4}
+	return file_naradplane_v1_directory_service_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ListCopiesRequest) GetNodeId() string {
@@ -570,7 +645,7 @@ type ListCopiesResponse struct {
 
 func (x *ListCopiesResponse) Reset() {
 	*x = ListCopiesResponse{}
-	mi := &file_naradplane_v1_directory_service_proto_msgTypes[5]
+	mi := &file_naradplane_v1_directory_service_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -582,7 +657,7 @@ func (x *ListCopiesResponse) String() string {
 func (*ListCopiesResponse) ProtoMessage() {}
 
 func (x *ListCopiesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_directory_service_proto_msgTypes[5]
+	mi := &file_naradplane_v1_directory_service_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -595,7 +670,7 @@ func (x *ListCopiesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCopiesResponse.ProtoReflect.Descriptor instead.
 func (*ListCopiesResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_directory_service_proto_rawDescGZIP(), []int{5}
+	return file_naradplane_v1_directory_service_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ListCopiesResponse) GetCopies() []*SetAsideCopy {
@@ -626,7 +701,7 @@ type RemoveCopyRequest struct {
 
 func (x *RemoveCopyRequest) Reset() {
 	*x = RemoveCopyRequest{}
-	mi := &file_naradplane_v1_directory_service_proto_msgTypes[6]
+	mi := &file_naradplane_v1_directory_service_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -638,7 +713,7 @@ func (x *RemoveCopyRequest) String() string {
 func (*RemoveCopyRequest) ProtoMessage() {}
 
 func (x *RemoveCopyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_directory_service_proto_msgTypes[6]
+	mi := &file_naradplane_v1_directory_service_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -651,7 +726,7 @@ func (x *RemoveCopyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveCopyRequest.ProtoReflect.Descriptor instead.
 func (*RemoveCopyRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_directory_service_proto_rawDescGZIP(), []int{6}
+	return file_naradplane_v1_directory_service_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *RemoveCopyRequest) GetNodeId() string {
@@ -693,7 +768,7 @@ type RemoveCopyResponse struct {
 
 func (x *RemoveCopyResponse) Reset() {
 	*x = RemoveCopyResponse{}
-	mi := &file_naradplane_v1_directory_service_proto_msgTypes[7]
+	mi := &file_naradplane_v1_directory_service_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -705,7 +780,7 @@ func (x *RemoveCopyResponse) String() string {
 func (*RemoveCopyResponse) ProtoMessage() {}
 
 func (x *RemoveCopyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_directory_service_proto_msgTypes[7]
+	mi := &file_naradplane_v1_directory_service_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -718,7 +793,7 @@ func (x *RemoveCopyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveCopyResponse.ProtoReflect.Descriptor instead.
 func (*RemoveCopyResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_directory_service_proto_rawDescGZIP(), []int{7}
+	return file_naradplane_v1_directory_service_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *RemoveCopyResponse) GetCopy() *SetAsideCopy {
@@ -740,7 +815,7 @@ type ReleaseDirectoryRequest struct {
 
 func (x *ReleaseDirectoryRequest) Reset() {
 	*x = ReleaseDirectoryRequest{}
-	mi := &file_naradplane_v1_directory_service_proto_msgTypes[8]
+	mi := &file_naradplane_v1_directory_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -752,7 +827,7 @@ func (x *ReleaseDirectoryRequest) String() string {
 func (*ReleaseDirectoryRequest) ProtoMessage() {}
 
 func (x *ReleaseDirectoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_directory_service_proto_msgTypes[8]
+	mi := &file_naradplane_v1_directory_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -765,7 +840,7 @@ func (x *ReleaseDirectoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseDirectoryRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseDirectoryRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_directory_service_proto_rawDescGZIP(), []int{8}
+	return file_naradplane_v1_directory_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ReleaseDirectoryRequest) GetTopic() string {
@@ -788,14 +863,16 @@ type ReleasedDirectory struct {
 	NodeId    string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	Directory string                 `protobuf:"bytes,2,opt,name=directory,proto3" json:"directory,omitempty"`
 	// What makes the server start at boot, in order.
-	Steps         []*HostStep `protobuf:"bytes,200,rep,name=steps,proto3" json:"steps,omitempty"`
+	Steps []*HostStep `protobuf:"bytes,200,rep,name=steps,proto3" json:"steps,omitempty"`
+	// The store's external driver has closed the partition, so nothing serves the files.
+	Closed        bool `protobuf:"varint,3,opt,name=closed,proto3" json:"closed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReleasedDirectory) Reset() {
 	*x = ReleasedDirectory{}
-	mi := &file_naradplane_v1_directory_service_proto_msgTypes[9]
+	mi := &file_naradplane_v1_directory_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -807,7 +884,7 @@ func (x *ReleasedDirectory) String() string {
 func (*ReleasedDirectory) ProtoMessage() {}
 
 func (x *ReleasedDirectory) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_directory_service_proto_msgTypes[9]
+	mi := &file_naradplane_v1_directory_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -820,7 +897,7 @@ func (x *ReleasedDirectory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleasedDirectory.ProtoReflect.Descriptor instead.
 func (*ReleasedDirectory) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_directory_service_proto_rawDescGZIP(), []int{9}
+	return file_naradplane_v1_directory_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ReleasedDirectory) GetNodeId() string {
@@ -844,6 +921,13 @@ func (x *ReleasedDirectory) GetSteps() []*HostStep {
 	return nil
 }
 
+func (x *ReleasedDirectory) GetClosed() bool {
+	if x != nil {
+		return x.Closed
+	}
+	return false
+}
+
 // ReleaseDirectoryResponse answers ReleaseDirectory.
 type ReleaseDirectoryResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -859,7 +943,7 @@ type ReleaseDirectoryResponse struct {
 
 func (x *ReleaseDirectoryResponse) Reset() {
 	*x = ReleaseDirectoryResponse{}
-	mi := &file_naradplane_v1_directory_service_proto_msgTypes[10]
+	mi := &file_naradplane_v1_directory_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -871,7 +955,7 @@ func (x *ReleaseDirectoryResponse) String() string {
 func (*ReleaseDirectoryResponse) ProtoMessage() {}
 
 func (x *ReleaseDirectoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_directory_service_proto_msgTypes[10]
+	mi := &file_naradplane_v1_directory_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -884,7 +968,7 @@ func (x *ReleaseDirectoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseDirectoryResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseDirectoryResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_directory_service_proto_rawDescGZIP(), []int{10}
+	return file_naradplane_v1_directory_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ReleaseDirectoryResponse) GetRevision() uint64 {
@@ -912,7 +996,7 @@ var File_naradplane_v1_directory_service_proto protoreflect.FileDescriptor
 
 const file_naradplane_v1_directory_service_proto_rawDesc = "" +
 	"\n" +
-	"%naradplane/v1/directory_service.proto\x12\rnaradplane.v1\x1a\x1cgoogle/api/annotations.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x19naradplane/v1/needs.proto\x1a\x19naradplane/v1/types.proto\"\xff\x02\n" +
+	"%naradplane/v1/directory_service.proto\x12\rnaradplane.v1\x1a\x1cgoogle/api/annotations.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x19naradplane/v1/needs.proto\x1a\x19naradplane/v1/types.proto\"\xb6\x03\n" +
 	"\x15AdoptDirectoryRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\tR\x05store\x12\x17\n" +
@@ -927,9 +1011,14 @@ const file_naradplane_v1_directory_service_proto_rawDesc = "" +
 	"\tmax_pause\x18\n" +
 	" \x01(\v2\x19.google.protobuf.DurationR\bmaxPause\x12\x1b\n" +
 	"\tkeep_path\x18F \x01(\bR\bkeepPath\x12\x1b\n" +
-	"\tkeep_unit\x18G \x01(\bR\bkeepUnitB\n" +
+	"\tkeep_unit\x18G \x01(\bR\bkeepUnit\x125\n" +
+	"\x06shards\x18\v \x03(\v2\x1d.naradplane.v1.ShardDirectoryR\x06shardsB\n" +
 	"\n" +
-	"\b_balance\"\xfa\x01\n" +
+	"\b_balance\"]\n" +
+	"\x0eShardDirectory\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\rR\x05index\x12\x17\n" +
+	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12\x1c\n" +
+	"\tdirectory\x18\x03 \x01(\tR\tdirectory\"\xfa\x01\n" +
 	"\x16AdoptDirectoryResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x14\n" +
 	"\x05users\x18\x02 \x03(\tR\x05users\x12\x1e\n" +
@@ -981,11 +1070,12 @@ const file_naradplane_v1_directory_service_proto_rawDesc = "" +
 	"\x17ReleaseDirectoryRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x02 \x01(\tR\trequestId\"z\n" +
+	"request_id\x18\x02 \x01(\tR\trequestId\"\x92\x01\n" +
 	"\x11ReleasedDirectory\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1c\n" +
 	"\tdirectory\x18\x02 \x01(\tR\tdirectory\x12.\n" +
-	"\x05steps\x18\xc8\x01 \x03(\v2\x17.naradplane.v1.HostStepR\x05steps\"\xb8\x01\n" +
+	"\x05steps\x18\xc8\x01 \x03(\v2\x17.naradplane.v1.HostStepR\x05steps\x12\x16\n" +
+	"\x06closed\x18\x03 \x01(\bR\x06closed\"\xb8\x01\n" +
 	"\x18ReleaseDirectoryResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12B\n" +
 	"\vdirectories\x18\x02 \x03(\v2 .naradplane.v1.ReleasedDirectoryR\vdirectories\x12<\n" +
@@ -1013,51 +1103,53 @@ func file_naradplane_v1_directory_service_proto_rawDescGZIP() []byte {
 	return file_naradplane_v1_directory_service_proto_rawDescData
 }
 
-var file_naradplane_v1_directory_service_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_naradplane_v1_directory_service_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_naradplane_v1_directory_service_proto_goTypes = []any{
 	(*AdoptDirectoryRequest)(nil),    // 0: naradplane.v1.AdoptDirectoryRequest
-	(*AdoptDirectoryResponse)(nil),   // 1: naradplane.v1.AdoptDirectoryResponse
-	(*ReplacePartitionRequest)(nil),  // 2: naradplane.v1.ReplacePartitionRequest
-	(*ReplacePartitionResponse)(nil), // 3: naradplane.v1.ReplacePartitionResponse
-	(*ListCopiesRequest)(nil),        // 4: naradplane.v1.ListCopiesRequest
-	(*ListCopiesResponse)(nil),       // 5: naradplane.v1.ListCopiesResponse
-	(*RemoveCopyRequest)(nil),        // 6: naradplane.v1.RemoveCopyRequest
-	(*RemoveCopyResponse)(nil),       // 7: naradplane.v1.RemoveCopyResponse
-	(*ReleaseDirectoryRequest)(nil),  // 8: naradplane.v1.ReleaseDirectoryRequest
-	(*ReleasedDirectory)(nil),        // 9: naradplane.v1.ReleasedDirectory
-	(*ReleaseDirectoryResponse)(nil), // 10: naradplane.v1.ReleaseDirectoryResponse
-	(*durationpb.Duration)(nil),      // 11: google.protobuf.Duration
-	(*Topic)(nil),                    // 12: naradplane.v1.Topic
-	(*HostStep)(nil),                 // 13: naradplane.v1.HostStep
-	(*Partition)(nil),                // 14: naradplane.v1.Partition
-	(*SetAsideCopy)(nil),             // 15: naradplane.v1.SetAsideCopy
+	(*ShardDirectory)(nil),           // 1: naradplane.v1.ShardDirectory
+	(*AdoptDirectoryResponse)(nil),   // 2: naradplane.v1.AdoptDirectoryResponse
+	(*ReplacePartitionRequest)(nil),  // 3: naradplane.v1.ReplacePartitionRequest
+	(*ReplacePartitionResponse)(nil), // 4: naradplane.v1.ReplacePartitionResponse
+	(*ListCopiesRequest)(nil),        // 5: naradplane.v1.ListCopiesRequest
+	(*ListCopiesResponse)(nil),       // 6: naradplane.v1.ListCopiesResponse
+	(*RemoveCopyRequest)(nil),        // 7: naradplane.v1.RemoveCopyRequest
+	(*RemoveCopyResponse)(nil),       // 8: naradplane.v1.RemoveCopyResponse
+	(*ReleaseDirectoryRequest)(nil),  // 9: naradplane.v1.ReleaseDirectoryRequest
+	(*ReleasedDirectory)(nil),        // 10: naradplane.v1.ReleasedDirectory
+	(*ReleaseDirectoryResponse)(nil), // 11: naradplane.v1.ReleaseDirectoryResponse
+	(*durationpb.Duration)(nil),      // 12: google.protobuf.Duration
+	(*Topic)(nil),                    // 13: naradplane.v1.Topic
+	(*HostStep)(nil),                 // 14: naradplane.v1.HostStep
+	(*Partition)(nil),                // 15: naradplane.v1.Partition
+	(*SetAsideCopy)(nil),             // 16: naradplane.v1.SetAsideCopy
 }
 var file_naradplane_v1_directory_service_proto_depIdxs = []int32{
-	11, // 0: naradplane.v1.AdoptDirectoryRequest.max_pause:type_name -> google.protobuf.Duration
-	12, // 1: naradplane.v1.AdoptDirectoryResponse.topic:type_name -> naradplane.v1.Topic
-	13, // 2: naradplane.v1.AdoptDirectoryResponse.steps:type_name -> naradplane.v1.HostStep
-	14, // 3: naradplane.v1.ReplacePartitionResponse.partition:type_name -> naradplane.v1.Partition
-	11, // 4: naradplane.v1.ReplacePartitionResponse.standby_age:type_name -> google.protobuf.Duration
-	15, // 5: naradplane.v1.ListCopiesResponse.copies:type_name -> naradplane.v1.SetAsideCopy
-	15, // 6: naradplane.v1.RemoveCopyResponse.copy:type_name -> naradplane.v1.SetAsideCopy
-	13, // 7: naradplane.v1.ReleasedDirectory.steps:type_name -> naradplane.v1.HostStep
-	9,  // 8: naradplane.v1.ReleaseDirectoryResponse.directories:type_name -> naradplane.v1.ReleasedDirectory
-	15, // 9: naradplane.v1.ReleaseDirectoryResponse.kept_copies:type_name -> naradplane.v1.SetAsideCopy
-	0,  // 10: naradplane.v1.DirectoryService.AdoptDirectory:input_type -> naradplane.v1.AdoptDirectoryRequest
-	2,  // 11: naradplane.v1.DirectoryService.ReplacePartition:input_type -> naradplane.v1.ReplacePartitionRequest
-	4,  // 12: naradplane.v1.DirectoryService.ListCopies:input_type -> naradplane.v1.ListCopiesRequest
-	6,  // 13: naradplane.v1.DirectoryService.RemoveCopy:input_type -> naradplane.v1.RemoveCopyRequest
-	8,  // 14: naradplane.v1.DirectoryService.ReleaseDirectory:input_type -> naradplane.v1.ReleaseDirectoryRequest
-	1,  // 15: naradplane.v1.DirectoryService.AdoptDirectory:output_type -> naradplane.v1.AdoptDirectoryResponse
-	3,  // 16: naradplane.v1.DirectoryService.ReplacePartition:output_type -> naradplane.v1.ReplacePartitionResponse
-	5,  // 17: naradplane.v1.DirectoryService.ListCopies:output_type -> naradplane.v1.ListCopiesResponse
-	7,  // 18: naradplane.v1.DirectoryService.RemoveCopy:output_type -> naradplane.v1.RemoveCopyResponse
-	10, // 19: naradplane.v1.DirectoryService.ReleaseDirectory:output_type -> naradplane.v1.ReleaseDirectoryResponse
-	15, // [15:20] is the sub-list for method output_type
-	10, // [10:15] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	12, // 0: naradplane.v1.AdoptDirectoryRequest.max_pause:type_name -> google.protobuf.Duration
+	1,  // 1: naradplane.v1.AdoptDirectoryRequest.shards:type_name -> naradplane.v1.ShardDirectory
+	13, // 2: naradplane.v1.AdoptDirectoryResponse.topic:type_name -> naradplane.v1.Topic
+	14, // 3: naradplane.v1.AdoptDirectoryResponse.steps:type_name -> naradplane.v1.HostStep
+	15, // 4: naradplane.v1.ReplacePartitionResponse.partition:type_name -> naradplane.v1.Partition
+	12, // 5: naradplane.v1.ReplacePartitionResponse.standby_age:type_name -> google.protobuf.Duration
+	16, // 6: naradplane.v1.ListCopiesResponse.copies:type_name -> naradplane.v1.SetAsideCopy
+	16, // 7: naradplane.v1.RemoveCopyResponse.copy:type_name -> naradplane.v1.SetAsideCopy
+	14, // 8: naradplane.v1.ReleasedDirectory.steps:type_name -> naradplane.v1.HostStep
+	10, // 9: naradplane.v1.ReleaseDirectoryResponse.directories:type_name -> naradplane.v1.ReleasedDirectory
+	16, // 10: naradplane.v1.ReleaseDirectoryResponse.kept_copies:type_name -> naradplane.v1.SetAsideCopy
+	0,  // 11: naradplane.v1.DirectoryService.AdoptDirectory:input_type -> naradplane.v1.AdoptDirectoryRequest
+	3,  // 12: naradplane.v1.DirectoryService.ReplacePartition:input_type -> naradplane.v1.ReplacePartitionRequest
+	5,  // 13: naradplane.v1.DirectoryService.ListCopies:input_type -> naradplane.v1.ListCopiesRequest
+	7,  // 14: naradplane.v1.DirectoryService.RemoveCopy:input_type -> naradplane.v1.RemoveCopyRequest
+	9,  // 15: naradplane.v1.DirectoryService.ReleaseDirectory:input_type -> naradplane.v1.ReleaseDirectoryRequest
+	2,  // 16: naradplane.v1.DirectoryService.AdoptDirectory:output_type -> naradplane.v1.AdoptDirectoryResponse
+	4,  // 17: naradplane.v1.DirectoryService.ReplacePartition:output_type -> naradplane.v1.ReplacePartitionResponse
+	6,  // 18: naradplane.v1.DirectoryService.ListCopies:output_type -> naradplane.v1.ListCopiesResponse
+	8,  // 19: naradplane.v1.DirectoryService.RemoveCopy:output_type -> naradplane.v1.RemoveCopyResponse
+	11, // 20: naradplane.v1.DirectoryService.ReleaseDirectory:output_type -> naradplane.v1.ReleaseDirectoryResponse
+	16, // [16:21] is the sub-list for method output_type
+	11, // [11:16] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_naradplane_v1_directory_service_proto_init() }
@@ -1074,7 +1166,7 @@ func file_naradplane_v1_directory_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_naradplane_v1_directory_service_proto_rawDesc), len(file_naradplane_v1_directory_service_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

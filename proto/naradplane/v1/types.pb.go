@@ -1123,7 +1123,9 @@ type NodeStore struct {
 	// against what else differs, such as the version of glibc.
 	WarmFits string `protobuf:"bytes,4,opt,name=warm_fits,json=warmFits,proto3" json:"warm_fits,omitempty"`
 	// The systemd unit files of the store's packages on the node, separated by spaces.
-	Units         string `protobuf:"bytes,5,opt,name=units,proto3" json:"units,omitempty"`
+	Units string `protobuf:"bytes,5,opt,name=units,proto3" json:"units,omitempty"`
+	// The node's agent can import and receive the partitions of imported topics.
+	Imports       bool `protobuf:"varint,6,opt,name=imports,proto3" json:"imports,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1191,6 +1193,13 @@ func (x *NodeStore) GetUnits() string {
 		return x.Units
 	}
 	return ""
+}
+
+func (x *NodeStore) GetImports() bool {
+	if x != nil {
+		return x.Imports
+	}
+	return false
 }
 
 // Disk is a file system that holds a node's data.
@@ -1426,7 +1435,9 @@ type Topic struct {
 	// PostgreSQL's unlogged tables and sequences may arrive empty, so that they do not prevent a warm move.
 	EmptyUnlogged bool `protobuf:"varint,14,opt,name=empty_unlogged,json=emptyUnlogged,proto3" json:"empty_unlogged,omitempty"`
 	// The systemd unit of the server's package, in which it runs on every host. Empty if the agent runs the server.
-	Unit          string `protobuf:"bytes,15,opt,name=unit,proto3" json:"unit,omitempty"`
+	Unit string `protobuf:"bytes,15,opt,name=unit,proto3" json:"unit,omitempty"`
+	// The topic's partitions were imported from existing directories.
+	Imported      bool `protobuf:"varint,16,opt,name=imported,proto3" json:"imported,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1578,6 +1589,13 @@ func (x *Topic) GetUnit() string {
 		return x.Unit
 	}
 	return ""
+}
+
+func (x *Topic) GetImported() bool {
+	if x != nil {
+		return x.Imported
+	}
+	return false
 }
 
 // AdoptedDirectory is an existing directory that became a partition.
@@ -3824,14 +3842,15 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a>\n" +
 	"\x10AgentLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x87\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa1\x01\n" +
 	"\tNodeStore\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04fits\x18\x02 \x01(\tR\x04fits\x12\x1f\n" +
 	"\vbalance_off\x18\x03 \x01(\bR\n" +
 	"balanceOff\x12\x1b\n" +
 	"\twarm_fits\x18\x04 \x01(\tR\bwarmFits\x12\x14\n" +
-	"\x05units\x18\x05 \x01(\tR\x05units\"\xb8\x03\n" +
+	"\x05units\x18\x05 \x01(\tR\x05units\x12\x18\n" +
+	"\aimports\x18\x06 \x01(\bR\aimports\"\xb8\x03\n" +
 	"\x04Disk\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x1f\n" +
 	"\vtotal_bytes\x18\x02 \x01(\x04R\n" +
@@ -3853,7 +3872,7 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"freeInodes\"a\n" +
 	"\x0fPartitionOffset\x126\n" +
 	"\tpartition\x18\x01 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x16\n" +
-	"\x06offset\x18\x02 \x01(\x04R\x06offset\"\xdd\x04\n" +
+	"\x06offset\x18\x02 \x01(\x04R\x06offset\"\xf9\x04\n" +
 	"\x05Topic\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1e\n" +
@@ -3876,7 +3895,8 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\x0emanual_cutover\x18Z \x01(\bR\rmanualCutover\x12\x1c\n" +
 	"\tdirectory\x18F \x01(\tR\tdirectory\x12%\n" +
 	"\x0eempty_unlogged\x18\x0e \x01(\bR\remptyUnlogged\x12\x12\n" +
-	"\x04unit\x18\x0f \x01(\tR\x04unit\"I\n" +
+	"\x04unit\x18\x0f \x01(\tR\x04unit\x12\x1a\n" +
+	"\bimported\x18\x10 \x01(\bR\bimported\"I\n" +
 	"\x10AdoptedDirectory\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1c\n" +
 	"\tdirectory\x18\x02 \x01(\tR\tdirectory\"\xa9\x06\n" +

@@ -1444,7 +1444,9 @@ type CreateTopic struct {
 	// The path at which moves put the adopted data.
 	Directory string `protobuf:"bytes,70,opt,name=directory,proto3" json:"directory,omitempty"`
 	// The systemd unit in which the server runs on every host.
-	Unit          string `protobuf:"bytes,11,opt,name=unit,proto3" json:"unit,omitempty"`
+	Unit string `protobuf:"bytes,11,opt,name=unit,proto3" json:"unit,omitempty"`
+	// For an import: the existing directory of each partition on its owner's host, by index.
+	Directories   []string `protobuf:"bytes,12,rep,name=directories,proto3" json:"directories,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1561,6 +1563,13 @@ func (x *CreateTopic) GetUnit() string {
 		return x.Unit
 	}
 	return ""
+}
+
+func (x *CreateTopic) GetDirectories() []string {
+	if x != nil {
+		return x.Directories
+	}
+	return nil
 }
 
 // UpdateTopic changes the fields of a topic that are present.
@@ -3853,7 +3862,7 @@ const file_naradplane_storage_v1_command_proto_rawDesc = "" +
 	"\x0edrain_revision\x18\x04 \x01(\x04B\x04\x80\xb5\x18\bR\rdrainRevision\x12)\n" +
 	"\rseen_revision\x18\x05 \x01(\x04B\x04\x80\xb5\x18\bR\fseenRevision\x127\n" +
 	"\x14released_directories\x18\x06 \x03(\tB\x04\x80\xb5\x18\bR\x13releasedDirectories\x125\n" +
-	"\x13foreign_directories\x18\a \x03(\tB\x04\x80\xb5\x18\bR\x12foreignDirectories\"\xaf\x03\n" +
+	"\x13foreign_directories\x18\a \x03(\tB\x04\x80\xb5\x18\bR\x12foreignDirectories\"\xd7\x03\n" +
 	"\vCreateTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06parent\x18\x02 \x01(\tR\x06parent\x12'\n" +
@@ -3868,7 +3877,8 @@ const file_naradplane_storage_v1_command_proto_rawDesc = "" +
 	"\x0fmax_pause_nanos\x18\n" +
 	" \x01(\x03B\x04\x80\xb5\x18\x03R\rmaxPauseNanos\x12\"\n" +
 	"\tdirectory\x18F \x01(\tB\x04\x80\xb5\x18\x04R\tdirectory\x12\x18\n" +
-	"\x04unit\x18\v \x01(\tB\x04\x80\xb5\x18\aR\x04unit\"\xb7\x04\n" +
+	"\x04unit\x18\v \x01(\tB\x04\x80\xb5\x18\aR\x04unit\x12&\n" +
+	"\vdirectories\x18\f \x03(\tB\x04\x80\xb5\x18\tR\vdirectories\"\xb7\x04\n" +
 	"\vUpdateTopic\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12,\n" +
 	"\x0fretention_nanos\x18\x02 \x01(\x03H\x00R\x0eretentionNanos\x88\x01\x01\x12\x1d\n" +

@@ -295,7 +295,9 @@ type NodeStoreRecord struct {
 	// If set, an operator's move needs only this key to be equal. The destination then checks what else differs.
 	WarmFits string `protobuf:"bytes,4,opt,name=warm_fits,json=warmFits,proto3" json:"warm_fits,omitempty"`
 	// The systemd unit files of the store's packages, separated by spaces.
-	Units         string `protobuf:"bytes,5,opt,name=units,proto3" json:"units,omitempty"`
+	Units string `protobuf:"bytes,5,opt,name=units,proto3" json:"units,omitempty"`
+	// The node's agent can import and receive the partitions of imported topics.
+	Imports       bool `protobuf:"varint,6,opt,name=imports,proto3" json:"imports,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -363,6 +365,13 @@ func (x *NodeStoreRecord) GetUnits() string {
 		return x.Units
 	}
 	return ""
+}
+
+func (x *NodeStoreRecord) GetImports() bool {
+	if x != nil {
+		return x.Imports
+	}
+	return false
 }
 
 // PartitionOffsetRecord is an offset in a partition.
@@ -625,7 +634,9 @@ type TopicRecord struct {
 	Directory     string `protobuf:"bytes,70,opt,name=directory,proto3" json:"directory,omitempty"`
 	EmptyUnlogged bool   `protobuf:"varint,13,opt,name=empty_unlogged,json=emptyUnlogged,proto3" json:"empty_unlogged,omitempty"`
 	// The systemd unit in which the server runs on every host.
-	Unit          string `protobuf:"bytes,14,opt,name=unit,proto3" json:"unit,omitempty"`
+	Unit string `protobuf:"bytes,14,opt,name=unit,proto3" json:"unit,omitempty"`
+	// The topic's partitions were imported from existing directories.
+	Imported      bool `protobuf:"varint,15,opt,name=imported,proto3" json:"imported,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -770,6 +781,13 @@ func (x *TopicRecord) GetUnit() string {
 		return x.Unit
 	}
 	return ""
+}
+
+func (x *TopicRecord) GetImported() bool {
+	if x != nil {
+		return x.Imported
+	}
+	return false
 }
 
 // AdoptedRecord is a directory that became a partition.
@@ -3075,14 +3093,15 @@ const file_naradplane_storage_v1_record_proto_rawDesc = "" +
 	"evacuating\x18\x19 \x01(\bB\x04\x80\xb5\x18\x05R\n" +
 	"evacuating\x121\n" +
 	"\x11evacuation_forced\x18\x1a \x01(\bB\x04\x80\xb5\x18\x05R\x10evacuationForced\x12 \n" +
-	"\brejoined\x18\x1b \x01(\bB\x04\x80\xb5\x18\bR\brejoined\"\x9f\x01\n" +
+	"\brejoined\x18\x1b \x01(\bB\x04\x80\xb5\x18\bR\brejoined\"\xbf\x01\n" +
 	"\x0fNodeStoreRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04fits\x18\x02 \x01(\tR\x04fits\x12%\n" +
 	"\vbalance_off\x18\x03 \x01(\bB\x04\x80\xb5\x18\x03R\n" +
 	"balanceOff\x12!\n" +
 	"\twarm_fits\x18\x04 \x01(\tB\x04\x80\xb5\x18\x06R\bwarmFits\x12\x1a\n" +
-	"\x05units\x18\x05 \x01(\tB\x04\x80\xb5\x18\aR\x05units\"`\n" +
+	"\x05units\x18\x05 \x01(\tB\x04\x80\xb5\x18\aR\x05units\x12\x1e\n" +
+	"\aimports\x18\x06 \x01(\bB\x04\x80\xb5\x18\tR\aimports\"`\n" +
 	"\x15PartitionOffsetRecord\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x16\n" +
@@ -3103,7 +3122,7 @@ const file_naradplane_storage_v1_record_proto_rawDesc = "" +
 	"expires_at\x18\x05 \x01(\x03R\texpiresAt\x12\x1d\n" +
 	"\n" +
 	"token_hash\x18\x06 \x01(\fR\ttokenHash\x12\x18\n" +
-	"\x04host\x18\a \x01(\tB\x04\x80\xb5\x18\x03R\x04host\"\xd0\x04\n" +
+	"\x04host\x18\a \x01(\tB\x04\x80\xb5\x18\x03R\x04host\"\xf2\x04\n" +
 	"\vTopicRecord\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1e\n" +
@@ -3125,7 +3144,8 @@ const file_naradplane_storage_v1_record_proto_rawDesc = "" +
 	"\x0emanual_cutover\x18Z \x01(\bB\x04\x80\xb5\x18\x04R\rmanualCutover\x12\"\n" +
 	"\tdirectory\x18F \x01(\tB\x04\x80\xb5\x18\x04R\tdirectory\x12+\n" +
 	"\x0eempty_unlogged\x18\r \x01(\bB\x04\x80\xb5\x18\x05R\remptyUnlogged\x12\x18\n" +
-	"\x04unit\x18\x0e \x01(\tB\x04\x80\xb5\x18\aR\x04unit\"F\n" +
+	"\x04unit\x18\x0e \x01(\tB\x04\x80\xb5\x18\aR\x04unit\x12 \n" +
+	"\bimported\x18\x0f \x01(\bB\x04\x80\xb5\x18\tR\bimported\"F\n" +
 	"\rAdoptedRecord\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1c\n" +
 	"\tdirectory\x18\x02 \x01(\tR\tdirectory\"\x8e\a\n" +

@@ -81,8 +81,8 @@ var (
 
 // DirectoryServiceClient is a client for the naradplane.v1.DirectoryService service.
 type DirectoryServiceClient interface {
-	// AdoptDirectory makes a running service's directory the only partition of a new topic. Nothing is copied or
-	// restarted. The call is idempotent.
+	// AdoptDirectory makes a running service's directory the only partition of a new topic, or imports a list of
+	// shards as one topic. Nothing is copied or restarted. The call is idempotent.
 	AdoptDirectory(context.Context, *v1.AdoptDirectoryRequest) (*v1.AdoptDirectoryResponse, error)
 	// ReplacePartition replaces a store's lost partition with a restored backup or an empty directory. The owner
 	// must be dead, or be the receiving node and not serve the partition. If the old copy reappears, it is
@@ -93,8 +93,8 @@ type DirectoryServiceClient interface {
 	// RemoveCopy permanently deletes a quarantined copy. It is refused unless the owner serves the partition,
 	// because the copy may be the last usable one.
 	RemoveCopy(context.Context, *v1.RemoveCopyRequest) (*v1.RemoveCopyResponse, error)
-	// ReleaseDirectory removes a store's topic from the cluster, leaving its services running and its files in
-	// place.
+	// ReleaseDirectory removes a store's topic from the cluster, leaving its files in place. Services that the agent
+	// runs keep running, and an external driver's partitions are closed.
 	ReleaseDirectory(context.Context, *v1.ReleaseDirectoryRequest) (*v1.ReleaseDirectoryResponse, error)
 }
 
@@ -106,8 +106,8 @@ func NewDirectoryServiceClient(client *connect.Client) DirectoryServiceClient {
 
 // DirectoryServiceHandler is an implementation of the naradplane.v1.DirectoryService service.
 type DirectoryServiceHandler interface {
-	// AdoptDirectory makes a running service's directory the only partition of a new topic. Nothing is copied or
-	// restarted. The call is idempotent.
+	// AdoptDirectory makes a running service's directory the only partition of a new topic, or imports a list of
+	// shards as one topic. Nothing is copied or restarted. The call is idempotent.
 	AdoptDirectory(context.Context, *v1.AdoptDirectoryRequest) (*v1.AdoptDirectoryResponse, error)
 	// ReplacePartition replaces a store's lost partition with a restored backup or an empty directory. The owner
 	// must be dead, or be the receiving node and not serve the partition. If the old copy reappears, it is
@@ -118,8 +118,8 @@ type DirectoryServiceHandler interface {
 	// RemoveCopy permanently deletes a quarantined copy. It is refused unless the owner serves the partition,
 	// because the copy may be the last usable one.
 	RemoveCopy(context.Context, *v1.RemoveCopyRequest) (*v1.RemoveCopyResponse, error)
-	// ReleaseDirectory removes a store's topic from the cluster, leaving its services running and its files in
-	// place.
+	// ReleaseDirectory removes a store's topic from the cluster, leaving its files in place. Services that the agent
+	// runs keep running, and an external driver's partitions are closed.
 	ReleaseDirectory(context.Context, *v1.ReleaseDirectoryRequest) (*v1.ReleaseDirectoryResponse, error)
 }
 
