@@ -111,8 +111,9 @@ func (c *Client) Describe(ctx context.Context) (Description, error) {
 	if err == nil {
 		c.features.Store(&r.Features)
 	}
-	return Description{Version: r.GetVersion(), Needs: r.GetNeeds(), Started: r.GetStarted()}, callError("describe",
-		err)
+	return Description{
+		Version: r.GetVersion(), Needs: r.GetNeeds(), Started: r.GetStarted(), Address: r.GetAddress(),
+	}, callError("describe", err)
 }
 
 // Open implements Driver.

@@ -35,6 +35,10 @@ type Description struct {
 	// Started changes with each start of the driver, which makes the agent reopen its partitions. Leave it empty if
 	// partitions stay open or frozen without the driver.
 	Started string
+	// Address is the host:port at which clients reach the service. The routes carry the address, and client.Resolve
+	// returns it. An empty or wildcard host, as in ":8500", stands for the host that the agent advertises. Address may
+	// be empty if clients find the service in another way.
+	Address string
 }
 
 // Files classifies a partition's files with path.Match patterns. A pattern without a slash matches a name in any

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/http"
 	"path/filepath"
+	"strings"
 	"sync"
 	"time"
 
@@ -106,6 +107,7 @@ func (s *service) Describe(ctx context.Context, _ *storev1.DescribeRequest) (*st
 	d, err := s.driver.Describe(ctx)
 	return &storev1.DescribeResponse{
 		Version: d.Version, Needs: d.Needs, Started: d.Started, Features: features(s.driver),
+		Address: strings.ToValidUTF8(d.Address, "?"), // invalid UTF-8 would fail the whole call
 	}, toConnectError(err)
 }
 

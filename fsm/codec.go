@@ -130,7 +130,8 @@ func StoreRecords(stores []cluster.NodeStore) []*storagev1.NodeStoreRecord {
 	var out []*storagev1.NodeStoreRecord
 	for _, s := range stores {
 		out = append(out, &storagev1.NodeStoreRecord{
-			Name: s.Name, Fits: s.Fits, BalanceOff: s.BalanceOff, WarmFits: s.WarmFits, Units: s.Units, Imports: s.Imports,
+			Name: s.Name, Fits: s.Fits, BalanceOff: s.BalanceOff, WarmFits: s.WarmFits, Units: s.Units,
+			Imports: s.Imports, Address: s.Address,
 		})
 	}
 	return out
@@ -141,7 +142,7 @@ func stores(rs []*storagev1.NodeStoreRecord) []cluster.NodeStore {
 	for _, r := range rs {
 		out = append(out, cluster.NodeStore{
 			Name: r.GetName(), Fits: r.GetFits(), BalanceOff: r.GetBalanceOff(), WarmFits: r.GetWarmFits(),
-			Units: r.GetUnits(), Imports: r.GetImports(),
+			Units: r.GetUnits(), Imports: r.GetImports(), Address: r.GetAddress(),
 		})
 	}
 	return out

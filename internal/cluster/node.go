@@ -171,6 +171,8 @@ type NodeStore struct {
 	Units string
 	// Imports means that the node's agent knows Topic.Imported, and therefore protects the data of such a topic.
 	Imports bool
+	// Address is where clients reach the store's service, as PublishedAddress returns it. It may be empty.
+	Address string
 }
 
 // FitsWarm reports whether a warm move that an operator starts may carry data between two nodes' stores. If their Fits

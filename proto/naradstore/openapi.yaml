@@ -618,6 +618,11 @@ components:
                     description: |-
                         The parts of OptionalService and AuditService that the driver implements: "probe", "preflight", "replication",
                          "audit". The agent makes no other optional call.
+                address:
+                    type: string
+                    description: |-
+                        The host:port at which clients reach the service, for the routes. An empty or wildcard host, as in ":8500", stands
+                         for the host that the agent advertises. May be empty.
             description: DescribeResponse identifies the store. Partitions move only between hosts with equal version and needs.
         naradstore.v1.DialSourceRequest:
             type: object

@@ -2255,6 +2255,34 @@ paths:
                                 $ref: '#/components/schemas/naradnode.v1.ProduceResponse'
                 default:
                     $ref: '#/components/responses/Error'
+    /v1/topics/{topic}/routes:
+        get:
+            tags:
+                - RouteService
+                - controller
+            description: |-
+                ListRoutes returns the service address of each partition of a store's topic. The read is linearizable. A grant to
+                 produce to or consume from the topic suffices instead of the viewer role.
+            summary: List routes
+            operationId: RouteService_ListRoutes
+            parameters:
+                - name: topic
+                  in: path
+                  required: true
+                  schema:
+                    type: string
+            security:
+                - certificate: [viewer]
+                - token: [viewer]
+            responses:
+                "200":
+                    description: OK
+                    content:
+                        application/json:
+                            schema:
+                                $ref: '#/components/schemas/naradplane.v1.ListRoutesResponse'
+                default:
+                    $ref: '#/components/responses/Error'
 components:
     securitySchemes:
         certificate:
@@ -4478,6 +4506,14 @@ components:
                         - $ref: '#/components/schemas/naradplane.v1.HealthCounts'
                     description: The health of all partitions that match topic and node_id, whatever the other filters are.
             description: ListPartitionsResponse is one page of partitions.
+        naradplane.v1.ListRoutesResponse:
+            type: object
+            properties:
+                routes:
+                    type: array
+                    items:
+                        $ref: '#/components/schemas/naradplane.v1.Route'
+            description: ListRoutesResponse has one route for each partition, in index order.
         naradplane.v1.ListTopicSummariesResponse:
             type: object
             properties:
@@ -5126,6 +5162,11 @@ components:
                 imports:
                     type: boolean
                     description: The node's agent can import and receive the partitions of imported topics.
+                address:
+                    type: string
+                    description: |-
+                        The host:port at which clients reach the store's service on the node. Empty if the driver publishes no valid
+                         address, from older agents, and below feature level 9.
             description: NodeStore is a store that a node has.
         naradplane.v1.Outcome:
             type: object
@@ -5594,6 +5635,23 @@ components:
             type: object
             properties: {}
             description: RevokeAccessResponse answers RevokeAccess.
+        naradplane.v1.Route:
+            type: object
+            properties:
+                index:
+                    type: integer
+                    description: Always present.
+                    format: uint32
+                nodeId:
+                    type: string
+                    description: The partition's owner.
+                address:
+                    type: string
+                    description: The host:port that the owner's driver publishes.
+                problem:
+                    type: string
+                    description: Why the partition has no address now, for example because a move has frozen it.
+            description: Route is where a partition is served. Either address or problem is set.
         naradplane.v1.Service:
             type: object
             properties:
@@ -6217,6 +6275,8 @@ tags:
       description: RestartService restarts the services of stores' partitions. Every controller serves it.
     - name: RestoreService
       description: RestoreService completes a restore of the controllers.
+    - name: RouteService
+      description: RouteService tells the clients of a store where its partitions are served.
     - name: TopicService
       description: TopicService administers topics. Every controller serves it.
     - name: UpgradeService

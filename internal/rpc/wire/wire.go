@@ -116,7 +116,8 @@ func StoresToProto(stores []cluster.NodeStore) []*planev1.NodeStore {
 	var out []*planev1.NodeStore
 	for _, s := range stores {
 		out = append(out, &planev1.NodeStore{
-			Name: s.Name, Fits: s.Fits, BalanceOff: s.BalanceOff, WarmFits: s.WarmFits, Units: s.Units, Imports: s.Imports,
+			Name: s.Name, Fits: s.Fits, BalanceOff: s.BalanceOff, WarmFits: s.WarmFits, Units: s.Units,
+			Imports: s.Imports, Address: s.Address,
 		})
 	}
 	return out
@@ -128,7 +129,7 @@ func StoresFromProto(stores []*planev1.NodeStore) []cluster.NodeStore {
 	for _, s := range stores {
 		out = append(out, cluster.NodeStore{
 			Name: s.GetName(), Fits: s.GetFits(), BalanceOff: s.GetBalanceOff(), WarmFits: s.GetWarmFits(),
-			Units: s.GetUnits(), Imports: s.GetImports(),
+			Units: s.GetUnits(), Imports: s.GetImports(), Address: s.GetAddress(),
 		})
 	}
 	return out

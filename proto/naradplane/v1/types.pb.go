@@ -1125,7 +1125,10 @@ type NodeStore struct {
 	// The systemd unit files of the store's packages on the node, separated by spaces.
 	Units string `protobuf:"bytes,5,opt,name=units,proto3" json:"units,omitempty"`
 	// The node's agent can import and receive the partitions of imported topics.
-	Imports       bool `protobuf:"varint,6,opt,name=imports,proto3" json:"imports,omitempty"`
+	Imports bool `protobuf:"varint,6,opt,name=imports,proto3" json:"imports,omitempty"`
+	// The host:port at which clients reach the store's service on the node. Empty if the driver publishes no valid
+	// address, from older agents, and below feature level 9.
+	Address       string `protobuf:"bytes,7,opt,name=address,proto3" json:"address,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1200,6 +1203,13 @@ func (x *NodeStore) GetImports() bool {
 		return x.Imports
 	}
 	return false
+}
+
+func (x *NodeStore) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
 }
 
 // Disk is a file system that holds a node's data.
@@ -3842,7 +3852,7 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a>\n" +
 	"\x10AgentLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa1\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xbb\x01\n" +
 	"\tNodeStore\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04fits\x18\x02 \x01(\tR\x04fits\x12\x1f\n" +
@@ -3850,7 +3860,8 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"balanceOff\x12\x1b\n" +
 	"\twarm_fits\x18\x04 \x01(\tR\bwarmFits\x12\x14\n" +
 	"\x05units\x18\x05 \x01(\tR\x05units\x12\x18\n" +
-	"\aimports\x18\x06 \x01(\bR\aimports\"\xb8\x03\n" +
+	"\aimports\x18\x06 \x01(\bR\aimports\x12\x18\n" +
+	"\aaddress\x18\a \x01(\tR\aaddress\"\xb8\x03\n" +
 	"\x04Disk\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x1f\n" +
 	"\vtotal_bytes\x18\x02 \x01(\x04R\n" +

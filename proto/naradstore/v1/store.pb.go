@@ -72,7 +72,10 @@ type DescribeResponse struct {
 	Started string `protobuf:"bytes,3,opt,name=started,proto3" json:"started,omitempty"`
 	// The parts of OptionalService and AuditService that the driver implements: "probe", "preflight", "replication",
 	// "audit". The agent makes no other optional call.
-	Features      []string `protobuf:"bytes,4,rep,name=features,proto3" json:"features,omitempty"`
+	Features []string `protobuf:"bytes,4,rep,name=features,proto3" json:"features,omitempty"`
+	// The host:port at which clients reach the service, for the routes. An empty or wildcard host, as in ":8500", stands
+	// for the host that the agent advertises. May be empty.
+	Address       string `protobuf:"bytes,5,opt,name=address,proto3" json:"address,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -133,6 +136,13 @@ func (x *DescribeResponse) GetFeatures() []string {
 		return x.Features
 	}
 	return nil
+}
+
+func (x *DescribeResponse) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
 }
 
 // OpenRequest names a partition.
@@ -694,12 +704,13 @@ var File_naradstore_v1_store_proto protoreflect.FileDescriptor
 const file_naradstore_v1_store_proto_rawDesc = "" +
 	"\n" +
 	"\x19naradstore/v1/store.proto\x12\rnaradstore.v1\x1a\x1cgoogle/api/annotations.proto\"\x11\n" +
-	"\x0fDescribeRequest\"x\n" +
+	"\x0fDescribeRequest\"\x92\x01\n" +
 	"\x10DescribeResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x14\n" +
 	"\x05needs\x18\x02 \x03(\tR\x05needs\x12\x18\n" +
 	"\astarted\x18\x03 \x01(\tR\astarted\x12\x1a\n" +
-	"\bfeatures\x18\x04 \x03(\tR\bfeatures\"{\n" +
+	"\bfeatures\x18\x04 \x03(\tR\bfeatures\x12\x18\n" +
+	"\aaddress\x18\x05 \x01(\tR\aaddress\"{\n" +
 	"\vOpenRequest\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\tR\tpartition\x12\x1c\n" +
 	"\tdirectory\x18\x02 \x01(\tR\tdirectory\x12\x1a\n" +

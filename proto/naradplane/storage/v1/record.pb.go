@@ -297,7 +297,9 @@ type NodeStoreRecord struct {
 	// The systemd unit files of the store's packages, separated by spaces.
 	Units string `protobuf:"bytes,5,opt,name=units,proto3" json:"units,omitempty"`
 	// The node's agent can import and receive the partitions of imported topics.
-	Imports       bool `protobuf:"varint,6,opt,name=imports,proto3" json:"imports,omitempty"`
+	Imports bool `protobuf:"varint,6,opt,name=imports,proto3" json:"imports,omitempty"`
+	// The host:port that the store's driver publishes for clients.
+	Address       string `protobuf:"bytes,7,opt,name=address,proto3" json:"address,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -372,6 +374,13 @@ func (x *NodeStoreRecord) GetImports() bool {
 		return x.Imports
 	}
 	return false
+}
+
+func (x *NodeStoreRecord) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
 }
 
 // PartitionOffsetRecord is an offset in a partition.
@@ -3093,7 +3102,7 @@ const file_naradplane_storage_v1_record_proto_rawDesc = "" +
 	"evacuating\x18\x19 \x01(\bB\x04\x80\xb5\x18\x05R\n" +
 	"evacuating\x121\n" +
 	"\x11evacuation_forced\x18\x1a \x01(\bB\x04\x80\xb5\x18\x05R\x10evacuationForced\x12 \n" +
-	"\brejoined\x18\x1b \x01(\bB\x04\x80\xb5\x18\bR\brejoined\"\xbf\x01\n" +
+	"\brejoined\x18\x1b \x01(\bB\x04\x80\xb5\x18\bR\brejoined\"\xdf\x01\n" +
 	"\x0fNodeStoreRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04fits\x18\x02 \x01(\tR\x04fits\x12%\n" +
@@ -3101,7 +3110,8 @@ const file_naradplane_storage_v1_record_proto_rawDesc = "" +
 	"balanceOff\x12!\n" +
 	"\twarm_fits\x18\x04 \x01(\tB\x04\x80\xb5\x18\x06R\bwarmFits\x12\x1a\n" +
 	"\x05units\x18\x05 \x01(\tB\x04\x80\xb5\x18\aR\x05units\x12\x1e\n" +
-	"\aimports\x18\x06 \x01(\bB\x04\x80\xb5\x18\tR\aimports\"`\n" +
+	"\aimports\x18\x06 \x01(\bB\x04\x80\xb5\x18\tR\aimports\x12\x1e\n" +
+	"\aaddress\x18\a \x01(\tB\x04\x80\xb5\x18\tR\aaddress\"`\n" +
 	"\x15PartitionOffsetRecord\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x16\n" +
