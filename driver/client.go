@@ -32,6 +32,7 @@ type Client struct {
 	optional storev1connect.OptionalServiceClient
 	audit    storev1connect.AuditServiceClient
 	sequence atomic.Uint64
+	search   *sequenceSearch
 	// features come from the latest successful Describe.
 	features  atomic.Pointer[[]string]
 	upstreams *endpoints
@@ -66,7 +67,7 @@ func Dial(address string, after uint64) (*Client, error) {
 	if err := CheckAddress(address); err != nil {
 		return nil, err
 	}
-	c := &Client{upstreams: &endpoints{}, http: &http.Client{
+	c := &Client{upstreams: &endpoints{}, search: &sequenceSearch{}, http: &http.Client{
 		// Redirects and proxies could send a call to another host.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		Transport: &http.Transport{
@@ -118,24 +119,34 @@ func (c *Client) Describe(ctx context.Context) (Description, error) {
 
 // Open implements Driver.
 func (c *Client) Open(ctx context.Context, p Partition, fresh bool) error {
-	return c.open(ctx, p, fresh, c.sequence.Add(1))
+	open := func(sequence uint64) error { return c.open(ctx, p, fresh, sequence) }
+	if !fresh && !hasFiles(p.Directory) { // closing the partition could discard the only copy of deleted files
+		return callError("open", c.numbered(p, open))
+	}
+	return callError("open", c.recovering(ctx, p, open))
 }
 
 func (c *Client) open(ctx context.Context, p Partition, fresh bool, sequence uint64) error {
 	_, err := c.service.Open(ctx, &storev1.OpenRequest{
 		Partition: p.Name, Directory: p.Directory, Sequence: sequence, Fresh: fresh,
 	})
-	return callError("open", err)
+	return err
 }
 
 // OpenLate simulates an Open that a slow connection has delayed, by sending the lowest sequence number. The driver must
 // refuse the call. OpenLate is intended for tests.
-func (c *Client) OpenLate(ctx context.Context, p Partition) error { return c.open(ctx, p, false, 1) }
+func (c *Client) OpenLate(ctx context.Context, p Partition) error {
+	return callError("open", c.open(ctx, p, false, 1))
+}
 
 // Freeze implements Driver.
 func (c *Client) Freeze(ctx context.Context, p Partition) (uint64, error) {
-	r, err := c.service.Freeze(ctx, &storev1.FreezeRequest{
-		Partition: p.Name, Directory: p.Directory, Sequence: c.sequence.Add(1),
+	var r *storev1.FreezeResponse
+	err := c.numbered(p, func(sequence uint64) (err error) {
+		r, err = c.service.Freeze(ctx, &storev1.FreezeRequest{
+			Partition: p.Name, Directory: p.Directory, Sequence: sequence,
+		})
+		return err
 	})
 	return r.GetPosition(), callError("freeze", err)
 }
@@ -143,16 +154,23 @@ func (c *Client) Freeze(ctx context.Context, p Partition) (uint64, error) {
 // Close implements Driver.
 func (c *Client) Close(ctx context.Context, p Partition) error {
 	defer c.upstreams.close(p)
-	_, err := c.service.Close(ctx, &storev1.CloseRequest{
-		Partition: p.Name, Directory: p.Directory, Sequence: c.sequence.Add(1),
+	err := c.recovering(ctx, p, func(sequence uint64) (err error) {
+		_, err = c.service.Close(ctx, &storev1.CloseRequest{
+			Partition: p.Name, Directory: p.Directory, Sequence: sequence,
+		})
+		return err
 	})
 	return callError("close", err)
 }
 
 // Check implements Driver.
 func (c *Client) Check(ctx context.Context, p Partition) (uint64, error) {
-	r, err := c.service.Check(ctx, &storev1.CheckRequest{
-		Partition: p.Name, Directory: p.Directory, Sequence: c.sequence.Add(1),
+	var r *storev1.CheckResponse
+	err := c.recovering(ctx, p, func(sequence uint64) (err error) {
+		r, err = c.service.Check(ctx, &storev1.CheckRequest{
+			Partition: p.Name, Directory: p.Directory, Sequence: sequence,
+		})
+		return err
 	})
 	return r.GetPosition(), callError("check", err)
 }

@@ -114,8 +114,12 @@ func (c *Client) Standby(ctx context.Context, p Partition, from Upstream) (Stand
 	if err != nil {
 		return StandbyStatus{}, callError("standby", err)
 	}
-	r, err := c.optional.Standby(ctx, &storev1.StandbyRequest{
-		Partition: p.Name, Directory: p.Directory, Sequence: c.sequence.Add(1), Spec: from.Spec, Upstream: upstream,
+	var r *storev1.StandbyResponse
+	err = c.recovering(ctx, p, func(sequence uint64) (err error) {
+		r, err = c.optional.Standby(ctx, &storev1.StandbyRequest{
+			Partition: p.Name, Directory: p.Directory, Sequence: sequence, Spec: from.Spec, Upstream: upstream,
+		})
+		return err
 	})
 	return StandbyStatus{Ready: r.GetReady(), Position: r.GetPosition(), Lost: r.GetLost()}, callError("standby", err)
 }
