@@ -1448,7 +1448,8 @@ paths:
             description: |-
                 ReplacePartition replaces a store's lost partition with a restored backup or an empty directory. The owner
                  must be dead, or be the receiving node and not serve the partition. If the old copy reappears, it is
-                 quarantined.
+                 quarantined. With an external driver, a backup can also replace a served copy on the owner. That copy is closed
+                 during the backup's check, reopened if the check fails, and otherwise quarantined.
             summary: Replace partition
             operationId: DirectoryService_ReplacePartition
             requestBody:

@@ -30,8 +30,8 @@ type InspectDirectoryRequest struct {
 	Directory string                 `protobuf:"bytes,2,opt,name=directory,proto3" json:"directory,omitempty"`
 	// The topic that would adopt it, or already has.
 	Topic string `protobuf:"bytes,3,opt,name=topic,proto3" json:"topic,omitempty"`
-	// The directory is a restored backup of this partition. The store must be able to open it, and the node must not
-	// be serving the partition.
+	// The directory is a restored backup of this partition. The store must be able to open it. Unless the driver is
+	// external, the node must not be serving the partition.
 	Restored bool   `protobuf:"varint,4,opt,name=restored,proto3" json:"restored,omitempty"`
 	Index    uint32 `protobuf:"varint,5,opt,name=index,proto3" json:"index,omitempty"`
 	// Do not run the store's check on a restored copy, because it may modify the files.
@@ -155,6 +155,8 @@ type InspectDirectoryResponse struct {
 	KeepPath bool `protobuf:"varint,6,opt,name=keep_path,json=keepPath,proto3" json:"keep_path,omitempty"`
 	// The package's systemd unit in which the server can stay, if any.
 	Unit string `protobuf:"bytes,7,opt,name=unit,proto3" json:"unit,omitempty"`
+	// The check of a restored directory closes the node's copy of the partition, because the store's driver is external.
+	CheckCloses bool `protobuf:"varint,20,opt,name=check_closes,json=checkCloses,proto3" json:"check_closes,omitempty"`
 	// The result for each of the request's shards.
 	Shards map[uint32]*InspectedShard `protobuf:"bytes,40,rep,name=shards,proto3" json:"shards,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Why the store can import no shard now, for example because its driver does not answer.
@@ -242,6 +244,13 @@ func (x *InspectDirectoryResponse) GetUnit() string {
 		return x.Unit
 	}
 	return ""
+}
+
+func (x *InspectDirectoryResponse) GetCheckCloses() bool {
+	if x != nil {
+		return x.CheckCloses
+	}
+	return false
 }
 
 func (x *InspectDirectoryResponse) GetShards() map[uint32]*InspectedShard {
@@ -463,7 +472,7 @@ const file_naradnode_v1_directory_service_proto_rawDesc = "" +
 	"\x06shards\x18( \x03(\v21.naradnode.v1.InspectDirectoryRequest.ShardsEntryR\x06shards\x1a9\n" +
 	"\vShardsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf8\x03\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9b\x04\n" +
 	"\x18InspectDirectoryResponse\x12\x14\n" +
 	"\x05users\x18\x01 \x03(\tR\x05users\x12\x1e\n" +
 	"\n" +
@@ -474,7 +483,8 @@ const file_naradnode_v1_directory_service_proto_rawDesc = "" +
 	"\vstandby_age\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\n" +
 	"standbyAge\x12\x1b\n" +
 	"\tkeep_path\x18\x06 \x01(\bR\bkeepPath\x12\x12\n" +
-	"\x04unit\x18\a \x01(\tR\x04unit\x12J\n" +
+	"\x04unit\x18\a \x01(\tR\x04unit\x12!\n" +
+	"\fcheck_closes\x18\x14 \x01(\bR\vcheckCloses\x12J\n" +
 	"\x06shards\x18( \x03(\v22.naradnode.v1.InspectDirectoryResponse.ShardsEntryR\x06shards\x12#\n" +
 	"\rstore_problem\x18) \x01(\tR\fstoreProblem\x12\x1a\n" +
 	"\bexternal\x18* \x01(\bR\bexternal\x1aW\n" +

@@ -3359,7 +3359,10 @@ type ReplacePartition struct {
 	Incarnation uint64 `protobuf:"varint,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	Owner       string `protobuf:"bytes,4,opt,name=owner,proto3" json:"owner,omitempty"`
 	// The restored directory on the new owner's host; empty to start without data.
-	Directory     string `protobuf:"bytes,5,opt,name=directory,proto3" json:"directory,omitempty"`
+	Directory string `protobuf:"bytes,5,opt,name=directory,proto3" json:"directory,omitempty"`
+	// Replace nothing yet. The owner is about to close its copy and check the directory, so the partition's move ends, and
+	// the partition is not open until the owner reports that again.
+	Checking      bool `protobuf:"varint,6,opt,name=checking,proto3" json:"checking,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3427,6 +3430,13 @@ func (x *ReplacePartition) GetDirectory() string {
 		return x.Directory
 	}
 	return ""
+}
+
+func (x *ReplacePartition) GetChecking() bool {
+	if x != nil {
+		return x.Checking
+	}
+	return false
 }
 
 // AdoptCopy orders a node to salvage its copy of a partition, by appending the records to the topic as new ones.
@@ -4027,13 +4037,14 @@ const file_naradplane_storage_v1_command_proto_rawDesc = "" +
 	"ForgetNode\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12F\n" +
-	"\freplacements\x18\x03 \x03(\v2\".naradplane.storage.v1.ReplacementR\freplacements\"\xce\x01\n" +
+	"\freplacements\x18\x03 \x03(\v2\".naradplane.storage.v1.ReplacementR\freplacements\"\xf0\x01\n" +
 	"\x10ReplacePartition\x12A\n" +
 	"\tpartition\x18\x01 \x01(\v2#.naradplane.storage.v1.PartitionRefR\tpartition\x12!\n" +
 	"\fexpect_epoch\x18\x02 \x01(\x04R\vexpectEpoch\x12 \n" +
 	"\vincarnation\x18\x03 \x01(\x04R\vincarnation\x12\x14\n" +
 	"\x05owner\x18\x04 \x01(\tR\x05owner\x12\x1c\n" +
-	"\tdirectory\x18\x05 \x01(\tR\tdirectory\"g\n" +
+	"\tdirectory\x18\x05 \x01(\tR\tdirectory\x12 \n" +
+	"\bchecking\x18\x06 \x01(\bB\x04\x80\xb5\x18\tR\bchecking\"g\n" +
 	"\tAdoptCopy\x12A\n" +
 	"\tpartition\x18\x01 \x01(\v2#.naradplane.storage.v1.PartitionRefR\tpartition\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\"\xef\x01\n" +

@@ -86,7 +86,8 @@ type DirectoryServiceClient interface {
 	AdoptDirectory(context.Context, *v1.AdoptDirectoryRequest) (*v1.AdoptDirectoryResponse, error)
 	// ReplacePartition replaces a store's lost partition with a restored backup or an empty directory. The owner
 	// must be dead, or be the receiving node and not serve the partition. If the old copy reappears, it is
-	// quarantined.
+	// quarantined. With an external driver, a backup can also replace a served copy on the owner. That copy is closed
+	// during the backup's check, reopened if the check fails, and otherwise quarantined.
 	ReplacePartition(context.Context, *v1.ReplacePartitionRequest) (*v1.ReplacePartitionResponse, error)
 	// ListCopies lists the quarantined copies on live nodes.
 	ListCopies(context.Context, *v1.ListCopiesRequest) (*v1.ListCopiesResponse, error)
@@ -111,7 +112,8 @@ type DirectoryServiceHandler interface {
 	AdoptDirectory(context.Context, *v1.AdoptDirectoryRequest) (*v1.AdoptDirectoryResponse, error)
 	// ReplacePartition replaces a store's lost partition with a restored backup or an empty directory. The owner
 	// must be dead, or be the receiving node and not serve the partition. If the old copy reappears, it is
-	// quarantined.
+	// quarantined. With an external driver, a backup can also replace a served copy on the owner. That copy is closed
+	// during the backup's check, reopened if the check fails, and otherwise quarantined.
 	ReplacePartition(context.Context, *v1.ReplacePartitionRequest) (*v1.ReplacePartitionResponse, error)
 	// ListCopies lists the quarantined copies on live nodes.
 	ListCopies(context.Context, *v1.ListCopiesRequest) (*v1.ListCopiesResponse, error)
