@@ -24,3 +24,13 @@ func (t Topic) CheckSupport(n Node) *Error {
 	return Blocked(string(n.ID)+" runs a version before 0.9",
 		"node %s cannot hold the imported shards of %s: upgrade its agent to version 0.9 or later", n.ID, t.Name)
 }
+
+// ValidateMoveDirectory returns a ReasonInvalid error unless one move could put a partition of the topic in dir. The
+// shards of an imported topic cannot share Topic.Directory, but each move may choose a path.
+func (t Topic) ValidateMoveDirectory(dir string) error {
+	if t.Imported && dir != "" {
+		return ValidateDirectory(dir)
+	}
+	t.Directory = dir
+	return t.ValidateDirectory()
+}

@@ -101,8 +101,8 @@ func (t Topic) ValidateDirectory() error {
 	case t.Directory == "":
 		return nil
 	case t.Imported:
-		return Invalid("directory", "does not apply to the imported topic %s, whose shards move to the stores_dir of "+
-			"their destination", t.Name)
+		return Invalid("directory", "the imported shards of %s cannot share one path: choose the directory when "+
+			"you move a shard", t.Name)
 	case t.Adopted.Path == "":
 		return Invalid("directory", "applies only to adopted data, and %s was not created by \"store adopt\"", t.Name)
 	}

@@ -282,7 +282,9 @@ type InspectedShard struct {
 	// The processes that use the directory.
 	Users []string `protobuf:"bytes,2,rep,name=users,proto3" json:"users,omitempty"`
 	// Conditions that would block a move.
-	Hindrances    []string `protobuf:"bytes,3,rep,name=hindrances,proto3" json:"hindrances,omitempty"`
+	Hindrances []string `protobuf:"bytes,3,rep,name=hindrances,proto3" json:"hindrances,omitempty"`
+	// Equal for two paths of one directory, also if they belong to two nodes of one host. Empty if it is unknown.
+	DirectoryId   string `protobuf:"bytes,4,opt,name=directory_id,json=directoryId,proto3" json:"directory_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -336,6 +338,13 @@ func (x *InspectedShard) GetHindrances() []string {
 		return x.Hindrances
 	}
 	return nil
+}
+
+func (x *InspectedShard) GetDirectoryId() string {
+	if x != nil {
+		return x.DirectoryId
+	}
+	return ""
 }
 
 // ReleasePartitionRequest names a partition that the node owns.
@@ -490,13 +499,14 @@ const file_naradnode_v1_directory_service_proto_rawDesc = "" +
 	"\bexternal\x18* \x01(\bR\bexternal\x1aW\n" +
 	"\vShardsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x122\n" +
-	"\x05value\x18\x02 \x01(\v2\x1c.naradnode.v1.InspectedShardR\x05value:\x028\x01\"`\n" +
+	"\x05value\x18\x02 \x01(\v2\x1c.naradnode.v1.InspectedShardR\x05value:\x028\x01\"\x83\x01\n" +
 	"\x0eInspectedShard\x12\x18\n" +
 	"\aproblem\x18\x01 \x01(\tR\aproblem\x12\x14\n" +
 	"\x05users\x18\x02 \x03(\tR\x05users\x12\x1e\n" +
 	"\n" +
 	"hindrances\x18\x03 \x03(\tR\n" +
-	"hindrances\"J\n" +
+	"hindrances\x12!\n" +
+	"\fdirectory_id\x18\x04 \x01(\tR\vdirectoryId\"J\n" +
 	"\x17ReleasePartitionRequest\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\"\x7f\n" +
