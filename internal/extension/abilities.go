@@ -30,6 +30,7 @@ type Abilities struct {
 	// File moves.
 	Incremental store.Incremental
 	Pages       PageSource
+	Patterns    PatternChecker
 	OldCopies   OldCopyReader
 	Restager    destroy.Restager
 
@@ -70,6 +71,7 @@ func Resolve(st store.PartitionStore) *Abilities {
 	a.Offline, _ = st.(OfflineStore)
 	a.Incremental, _ = st.(store.Incremental)
 	a.Pages, _ = st.(PageSource)
+	a.Patterns, _ = st.(PatternChecker)
 	a.OldCopies, _ = st.(OldCopyReader)
 	a.Restager, _ = st.(destroy.Restager)
 	a.Replicating, _ = st.(store.Replicating)

@@ -22,6 +22,12 @@ type PageSource interface {
 	SampleChanges(ctx context.Context, p cluster.PartitionID) ChangeSample
 }
 
+// PatternChecker extends a store.PartitionStore that reuses digests because a driver has declared files as appended.
+type PatternChecker interface {
+	// RecheckPatterns makes the next manifest outside a freeze verify the digests that rest on such a declaration.
+	RecheckPatterns(p cluster.PartitionID)
+}
+
 // ChangeSample records that clients rewrote Changed of Compared bytes within Window.
 type ChangeSample struct {
 	Compared, Changed cluster.Bytes
