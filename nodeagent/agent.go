@@ -20,7 +20,6 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/host/storedirs"
-	"github.com/naradctl/naradctl-plane/internal/lineage"
 	"github.com/naradctl/naradctl-plane/internal/pacing"
 	"github.com/naradctl/naradctl-plane/internal/rpc/access"
 	"github.com/naradctl/naradctl-plane/internal/rpc/compression"
@@ -128,12 +127,9 @@ type Agent struct {
 	departure    departure
 	orders       orderRelay
 	access       accessList
-	topics       topicRecords
+	topics       topicHistory
 	serviceExits atomic.Uint64
 
-	// persisting orders the writes of topics and of the lineage, and guards lineageUnsaved. It is taken before mu.
-	persisting     sync.Mutex
-	lineageUnsaved bool
 	// telling orders the assignments that the mover receives. It is taken before mu.
 	telling sync.Mutex
 	// caching keeps an older cached view from overwriting a newer one. It is taken before mu.
@@ -156,7 +152,7 @@ type Agent struct {
 
 	mu struct {
 		sync.Mutex
-		view *View
+		view *View // changed in place, because topics shares it
 		// owned caches the result of ownedSet. It is nil after the view has changed.
 		owned       map[cluster.PartitionID]bool
 		ownedSorted []cluster.PartitionID // the keys of owned
@@ -169,9 +165,6 @@ type Agent struct {
 		snapshotApplied bool
 		nearlyFull      bool
 		skewed          bool // the clock is outvoted, or the vote is tied
-		lineage         lineage.Memory
-		// formerTopics holds the last records of topics that have left the view, while copies of them remain.
-		formerTopics map[cluster.TopicID]cluster.Topic
 		// reclaimAfter is the last applied value of the cluster setting ReclaimAfter.
 		reclaimAfter time.Duration
 		cacheDirty   bool
@@ -237,12 +230,13 @@ func (a *Agent) build() error {
 	}
 	a.joined.Store(joined)
 	a.mu.view = NewView()
+	a.topics = topicHistory{self: a.cfg.NodeID, db: a.db, log: a.log, viewMu: &a.mu, view: a.mu.view}
 	a.client = NewClient(ClientOptions{
 		Controllers: a.cfg.Controllers, CallTimeout: a.cfg.CallTimeout, DialTimeout: a.cfg.DialTimeout,
 		TLS: a.deps.TLS, cluster: a.ClusterHeader,
 	})
 	a.control = control{
-		client: a.client, node: a.cfg.NodeID, seen: a.seenRevision, origin: a.origin, cluster: a.clusterID,
+		client: a.client, node: a.cfg.NodeID, seen: a.seenRevision, origin: a.topics.origin, cluster: a.clusterID,
 		remembers: a.remembersTopic, unconfirmed: a.seesUnconfirmed, beforeOpened: a.storeOwnership,
 		homePath: a.homePath, process: a.describeProcess,
 	}
@@ -251,7 +245,9 @@ func (a *Agent) build() error {
 		registered: a.registered, unknown: a.unknownNode, suspect: a.suspect, claim: a.claim, orders: a.orders.relay,
 		recordedIncarnation: a.recordedIncarnation, checkRollback: a.rollback.check, access: a.access.observeVersion,
 		refused: a.observeRefusal,
-		join:    func(r registration) error { return errors.Join(a.joinCluster(r), a.checkGeneration(r.generation)) },
+		join: func(r registration) error {
+			return errors.Join(a.topics.joinCluster(r), a.checkGeneration(r.generation))
+		},
 	}, a.log)
 	if a.deps.Directories != nil {
 		if err := a.deps.Directories.Load(a.db.storeHistory); err != nil {
@@ -352,6 +348,17 @@ func (a *Agent) clusterID() cluster.ClusterID {
 		a.log.Debug("cannot read the cluster ID for tracing", zap.Error(err))
 	}
 	return id
+}
+
+// ClusterHeader returns the value of the HTTP header Naradplane-Cluster: the node's cluster, and the cluster that its
+// restores descend from. It is empty before the first registration.
+func (a *Agent) ClusterHeader() string {
+	id := a.clusterID()
+	if id == "" {
+		return ""
+	}
+	origin, _ := a.topics.origin()
+	return string(id) + "," + string(origin)
 }
 
 // newReclaimer returns the reclaimer, which salvages and deletes the copies that outbound moves leave behind.

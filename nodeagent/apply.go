@@ -14,9 +14,9 @@ import (
 // changed partitions for reconciliation. Only one goroutine calls it, so all consumers see revisions in order.
 func (a *Agent) applyNode(reset bool, rev cluster.Revision, changes []cluster.Change) {
 	a.db.noteRevision(rev)
-	a.observeRestore(reset, rev, changes)
-	defer a.settleRestore()
-	a.persistTopics(reset, rev, changes)
+	a.topics.observeRestore(reset, rev, changes)
+	defer a.applyRestoredRetentions()
+	a.topics.persistTopics(reset, rev, changes)
 	a.telling.Lock()
 	defer a.telling.Unlock()
 	a.mu.Lock()
@@ -172,4 +172,9 @@ func (a *Agent) resume(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// acceptsSnapshot reports whether a watch's snapshot comes from a cluster that the agent may follow.
+func (a *Agent) acceptsSnapshot(snapshot []cluster.Change) bool {
+	return a.topics.acceptsSnapshot(snapshot, a.LeaseValid())
 }

@@ -26,9 +26,9 @@ func (a *Agent) loadCache() error {
 		return err
 	}
 	a.db.noteRevision(seenBefore)
-	a.topics, a.cachedRoutes = records, cached
+	a.topics.records, a.cachedRoutes = records, cached
 	a.mu.Lock()
-	a.mu.formerTopics, a.mu.seenBefore = former, seenBefore
+	a.topics.former, a.mu.seenBefore = former, seenBefore
 	a.foldLocked(true, 0, cached)
 	for _, t := range topics { // topic records are at least as recent as the cache
 		a.mu.view.Remember(t)
@@ -47,7 +47,7 @@ func (a *Agent) loadCache() error {
 // boot applies the cached view, so that owned partitions without an outbound marker can be served without controllers.
 // Invariant I7: marked partitions are fenced first.
 func (a *Agent) boot(ctx context.Context) error {
-	if err := a.loadLineage(); err != nil {
+	if err := a.topics.loadLineage(); err != nil {
 		return err
 	}
 	if a.plane.Routes != nil && len(a.cachedRoutes) > 0 {

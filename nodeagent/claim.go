@@ -51,14 +51,14 @@ func (a *Agent) claimedTopics(present map[cluster.TopicID]bool) (topics, others 
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, id := range slices.Sorted(maps.Keys(a.mu.view.Topics)) {
-		t := wire.TopicToProto(a.mu.lineage.Remembered(a.mu.view.Topics[id]))
+		t := wire.TopicToProto(a.topics.lineage.Remembered(a.mu.view.Topics[id]))
 		if present[id] {
 			topics = append(topics, t)
 		} else {
 			others = append(others, t)
 		}
 	}
-	return topics, others, a.mu.lineage.Seen(a.mu.view.Lineage())
+	return topics, others, a.topics.lineage.Seen(a.mu.view.Lineage())
 }
 
 // seesUnconfirmed reports whether the view has a partition that awaits confirmation.

@@ -47,7 +47,7 @@ func TestOnlyARecentMeasurementRulesOutOrphans(t *testing.T) {
 		"a former topic is on record": {stored: listed, former: map[cluster.TopicID]cluster.Topic{3: {}}, want: true},
 	} {
 		a := &Agent{cfg: Config{HeartbeatInterval: time.Minute}}
-		a.mu.view, a.mu.formerTopics = NewView(), c.former
+		a.mu.view, a.topics.former = NewView(), c.former
 		a.mu.view.Remember(cluster.Topic{ID: listed})
 		a.reporter.set(measurement{at: time.Now().Add(-c.age), topics: map[cluster.TopicID]bool{c.stored: true}})
 		if got := a.mayHaveOrphans(); got != c.want {

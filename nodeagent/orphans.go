@@ -50,7 +50,7 @@ func (a *Agent) lookUpTopic(ctx context.Context, id cluster.TopicID) (lookup, er
 		absence.Fate = cluster.FatePresumedDeleted
 	}
 	absence = absence.Of(a.rememberedTopicLocked(id))
-	current := a.mu.view.Revision >= a.mu.lineage.Joined // otherwise the view describes an earlier restore
+	current := a.mu.view.Revision >= a.topics.lineage.Joined // otherwise the view describes an earlier restore
 	dropsQueue := current && absence.AllowsDroppingQueue(a.mu.view.Restored)
 	return lookup{Absence: absence, dropsQueue: dropsQueue, at: time.Now()}, nil
 }
@@ -80,7 +80,7 @@ func (a *Agent) rememberedTopicLocked(id cluster.TopicID) cluster.Topic {
 	if t, ok := a.mu.view.Topics[id]; ok {
 		return t
 	}
-	return a.mu.formerTopics[id]
+	return a.topics.former[id]
 }
 
 // watchOrphans resolves and lists the data of missing topics until ctx ends.
@@ -157,7 +157,7 @@ func (a *Agent) applyEvidence(id cluster.TopicID, found lookup) {
 	if ingress := a.planeAbilities.Ingress; ingress != nil && found.dropsQueue {
 		ingress.ConfirmDeleted(id, found.String())
 	}
-	a.forgetUnlisted(id)
+	a.topics.forgetUnlisted(id)
 }
 
 // mayHaveOrphans returns false if the view lists every topic that a recent measurement found, and no former topic is on
@@ -171,7 +171,7 @@ func (a *Agent) mayHaveOrphans() bool {
 			return true
 		}
 	}
-	return len(a.mu.formerTopics) > 0 || time.Since(m.at) > 2*a.cfg.HeartbeatInterval
+	return len(a.topics.former) > 0 || time.Since(m.at) > 2*a.cfg.HeartbeatInterval
 }
 
 // copiesOfMissingTopics lists the copies with data of topics that the view lacks.
@@ -182,7 +182,10 @@ func (a *Agent) copiesOfMissingTopics() ([]store.Copy, error) {
 		return nil, err
 	}
 	if len(a.missingStores()) == 0 { // their copies may need the records
-		a.pruneFormerTopics(stored)
+		a.topics.pruneFormerTopics(stored, func(isDeleted func(cluster.TopicID) bool) {
+			a.source.Prune(isDeleted)
+			a.rec.forgetEpochs(isDeleted)
+		})
 	}
 	a.mu.Lock()
 	stored = slices.DeleteFunc(slices.Clone(stored), func(c store.Copy) bool {
@@ -229,7 +232,15 @@ func (a *Agent) orphanDiscarded(gone store.Copy) {
 	queues := a.queuesOfMissingTopics()
 	sameTopic := func(c store.Copy) bool { return c.Partition.Topic == gone.Partition.Topic }
 	if err == nil && !slices.ContainsFunc(slices.Concat(stored, queues), sameTopic) {
-		a.forgetUnlisted(gone.Partition.Topic)
+		a.topics.forgetUnlisted(gone.Partition.Topic)
 	}
 	a.rec.touchAll()
+}
+
+// remembersTopic reports whether the view has a topic, listed or not.
+func (a *Agent) remembersTopic(id cluster.TopicID) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	_, ok := a.mu.view.Topics[id]
+	return ok
 }

@@ -10,7 +10,7 @@ import (
 // StartQuestion returns what the gate of a service's unit asks the cluster while this agent may not be running. The
 // caller adds the TLS files.
 func (a *Agent) StartQuestion(p cluster.PartitionID) gate.Question {
-	origin, _ := a.origin()
+	origin, _ := a.topics.origin()
 	controllers, agents := a.peersByRole()
 	return gate.Question{
 		Node: a.cfg.NodeID, Partition: p, Epoch: a.serviceEpochs()[p], Cluster: a.clusterID(), Origin: origin,

@@ -36,76 +36,67 @@ func (db *DB) loadFormerTopics() (map[cluster.TopicID]cluster.Topic, error) {
 }
 
 // noteFormerLocked remembers topics that are about to leave the view.
-func (a *Agent) noteFormerLocked(gone []cluster.TopicID) {
-	if a.mu.formerTopics == nil {
-		a.mu.formerTopics = map[cluster.TopicID]cluster.Topic{}
+func (h *topicHistory) noteFormerLocked(gone []cluster.TopicID) {
+	if h.former == nil {
+		h.former = map[cluster.TopicID]cluster.Topic{}
 	}
 	for _, id := range gone {
-		a.mu.formerTopics[id] = a.mu.view.Topics[id]
+		h.former[id] = h.view.Topics[id]
 	}
 }
 
-// pruneFormerTopics deletes the records that none of the copies needs.
-func (a *Agent) pruneFormerTopics(copies []store.Copy) {
-	a.persisting.Lock()
-	defer a.persisting.Unlock()
-	a.mu.Lock()
-	unused := maps.Clone(a.mu.formerTopics)
+// pruneFormerTopics deletes the records that none of the copies needs. It first calls forget, with persisting held
+// and viewMu released, so that the caller can drop its own state of the deleted topics.
+func (h *topicHistory) pruneFormerTopics(copies []store.Copy, forget func(isDeleted func(cluster.TopicID) bool)) {
+	h.persisting.Lock()
+	defer h.persisting.Unlock()
+	h.viewMu.Lock()
+	unused := maps.Clone(h.former)
 	for _, c := range copies {
 		delete(unused, c.Partition.Topic)
 	}
 	for id := range unused {
-		delete(a.mu.formerTopics, id)
+		delete(h.former, id)
 	}
 	deleted := map[cluster.TopicID]bool{}
 	for id := range unused {
-		_, returned := a.mu.view.Topics[id] // a restore can bring a topic back
+		_, returned := h.view.Topics[id] // a restore can bring a topic back
 		deleted[id] = !returned
 	}
-	a.mu.Unlock()
+	h.viewMu.Unlock()
 	if len(deleted) > 0 {
-		isDeleted := func(id cluster.TopicID) bool { return deleted[id] }
-		a.source.Prune(isDeleted)
-		a.rec.forgetEpochs(isDeleted)
+		forget(func(id cluster.TopicID) bool { return deleted[id] })
 	}
 	for _, id := range slices.Sorted(maps.Keys(unused)) {
 		var err error
 		if unused[id].Store == "" {
-			err = a.db.dropOpenings(id)
+			err = h.db.dropOpenings(id)
 		}
 		if err == nil {
-			err = a.db.pebble.Delete(formerKey(id), pebble.NoSync)
+			err = h.db.pebble.Delete(formerKey(id), pebble.NoSync)
 		}
 		if err != nil {
-			a.log.Debug("the record of a former topic stays until the next start", zap.Error(err))
+			h.log.Debug("the record of a former topic stays until the next start", zap.Error(err))
 		}
 	}
 }
 
 // forgetUnlisted gives up a topic that only this node remembers. Its copies are then quarantined.
-func (a *Agent) forgetUnlisted(id cluster.TopicID) {
-	a.persisting.Lock()
-	defer a.persisting.Unlock()
+func (h *topicHistory) forgetUnlisted(id cluster.TopicID) {
+	h.persisting.Lock()
+	defer h.persisting.Unlock()
 	gone := []cluster.TopicID{id}
-	a.mu.Lock()
-	unlisted := a.mu.view.Unlisted[id]
+	h.viewMu.Lock()
+	unlisted := h.view.Unlisted[id]
 	if unlisted {
-		a.noteFormerLocked(gone)
-		a.mu.view.Forget(id)
+		h.noteFormerLocked(gone)
+		h.view.Forget(id)
 	}
-	a.mu.Unlock()
-	if !unlisted || a.topics[id] == "" {
+	h.viewMu.Unlock()
+	if !unlisted || h.records[id] == "" {
 		return
 	}
-	if err := a.db.saveTopics(a.topics, nil, gone); err != nil {
-		a.log.Warn("cannot delete the record of a removed topic", zap.Error(err))
+	if err := h.db.saveTopics(h.records, nil, gone); err != nil {
+		h.log.Warn("cannot delete the record of a removed topic", zap.Error(err))
 	}
-}
-
-// remembersTopic reports whether the view has a topic, listed or not.
-func (a *Agent) remembersTopic(id cluster.TopicID) bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	_, ok := a.mu.view.Topics[id]
-	return ok
 }

@@ -63,8 +63,8 @@ func TestKilledAgentKnowsTheTopicsOfItsCopies(t *testing.T) {
 		topics[0].GetName() != "later" || topics[0].GetPartitions() != 1 {
 		t.Errorf("claims %v of topics %v: want one of topic later, %d", claims, topics, later.ID)
 	}
-	if len(a.topics) != 1 {
-		t.Errorf("topics on record are %v: want no deleted one", a.topics)
+	if len(a.topics.records) != 1 {
+		t.Errorf("topics on record are %v: want no deleted one", a.topics.records)
 	}
 }
 
@@ -87,8 +87,9 @@ func TestTopicRecords(t *testing.T) {
 	}
 	db := openDB(t, nil, t.TempDir())
 	defer closeDB(t, db)
-	a := &Agent{cfg: Config{NodeID: "n1"}, db: db, topics: topicRecords{}, log: zap.NewNop()}
+	a := &Agent{cfg: Config{NodeID: "n1"}, db: db, log: zap.NewNop()}
 	a.mu.view = NewView()
+	a.topics = topicHistory{self: "n1", db: db, log: a.log, records: topicRecords{}, viewMu: &a.mu, view: a.mu.view}
 	for i, step := range []struct {
 		what    string
 		reset   bool
@@ -109,7 +110,7 @@ func TestTopicRecords(t *testing.T) {
 		}, "renamed"},
 	} {
 		rev := cluster.Revision(i + 1)
-		a.persistTopics(step.reset, rev, step.changes)
+		a.topics.persistTopics(step.reset, rev, step.changes)
 		a.mu.view.Fold(step.reset, rev, step.changes)
 		topics, _, err := db.loadTopics()
 		must.OK(t, err)

@@ -5,33 +5,57 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
 	"go.uber.org/zap"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/lineage"
 )
+
+// topicHistory is the node's durable memory of topics and of controller restores. The view is not enough, because
+// controllers that were restored from a backup may lack a topic or have an outdated retention. The Agent passes each
+// revision to topicHistory before updating the view. Any goroutine of the Agent may call the methods, and holds viewMu
+// only for those that end in Locked.
+type topicHistory struct {
+	self cluster.NodeID
+	db   *DB
+	log  *zap.Logger
+
+	// persisting orders the writes to db, and guards records and lineageUnsaved. It is taken before viewMu.
+	persisting     sync.Mutex
+	records        topicRecords
+	lineageUnsaved bool
+
+	// viewMu is Agent.mu. It guards the fields below, so that the Agent can read them together with the view.
+	viewMu  sync.Locker
+	view    *View
+	lineage lineage.Memory
+	// former holds the last records of topics that have left the view, while copies of them remain.
+	former map[cluster.TopicID]cluster.Topic
+}
 
 // topicRecords mirrors the stored records of topics with local partitions, as encoded JSON by ID. After the controllers
 // are restored from an older backup, these may be the only records that identify a copy's topic, since the cached view
-// can be older than the copy. The map is loaded at startup and then guarded by Agent.persisting.
+// can be older than the copy. The map is loaded at startup and then guarded by topicHistory.persisting.
 type topicRecords map[cluster.TopicID]string
 
 // persistTopics persists a revision's changes to topics that have, or are about to have, local partitions. It runs
 // before the view is updated, so a topic is on disk before any of its copies.
-func (a *Agent) persistTopics(reset bool, rev cluster.Revision, changes []cluster.Change) {
-	a.persisting.Lock()
-	defer a.persisting.Unlock()
-	a.mu.Lock()
+func (h *topicHistory) persistTopics(reset bool, rev cluster.Revision, changes []cluster.Change) {
+	h.persisting.Lock()
+	defer h.persisting.Unlock()
+	h.viewMu.Lock()
 	var put []cluster.Topic
 	var gone []cluster.TopicID
-	if rev >= a.mu.view.Revision {
-		put, gone = a.topics.diff(a.mu.view, a.cfg.NodeID, reset, changes)
+	if rev >= h.view.Revision {
+		put, gone = h.records.diff(h.view, h.self, reset, changes)
 	}
-	a.noteFormerLocked(gone)
-	a.mu.Unlock()
-	if err := a.db.saveTopics(a.topics, put, gone); err != nil {
-		a.log.Error("cannot persist topic metadata locally; a restore from an older backup would not recover "+
+	h.noteFormerLocked(gone)
+	h.viewMu.Unlock()
+	if err := h.db.saveTopics(h.records, put, gone); err != nil {
+		h.log.Error("cannot persist topic metadata locally; a restore from an older backup would not recover "+
 			"these topics", zap.Error(err))
 	}
 }

@@ -1,0 +1,107 @@
+package nodeagent
+
+import (
+	"encoding/json"
+	"fmt"
+
+	"go.uber.org/zap"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/lineage"
+)
+
+// lineageKey holds the agent's lineage.Memory as JSON.
+const lineageKey = metaPrefix + "lineage"
+
+// Lineage returns the part of the view that decisions about restores depend on. It shares the view's maps.
+func (v *View) Lineage() lineage.View {
+	return lineage.View{
+		Revision: v.Revision, Restored: v.Restored, Nodes: v.Nodes, Topics: v.Topics, Unlisted: v.Unlisted,
+	}
+}
+
+// loadLineage reads the agent's record of controller restores. The cached view must be loaded first, because a data
+// directory of an older release lacks the record, which is then derived from that view.
+func (h *topicHistory) loadLineage() error {
+	raw, err := h.db.get(lineageKey)
+	if err != nil {
+		return err
+	}
+	id, err := h.db.ClusterID()
+	if err != nil {
+		return err
+	}
+	h.viewMu.Lock()
+	defer h.viewMu.Unlock()
+	if raw != nil {
+		if err := json.Unmarshal(raw, &h.lineage); err != nil {
+			return fmt.Errorf("decode %s: %w", lineageKey, err)
+		}
+	}
+	if v := h.view; h.lineage.Origin == "" && id != "" {
+		h.lineage.Join(id, v.Restored.Predecessors, v.Revision)
+		h.lineage.Cluster = "" // the cache may be outdated, so the next registration replaces these values
+		h.lineage.Base = max(h.lineage.Base, v.Restored.Base)
+	}
+	return nil
+}
+
+// updateLineage calls update under the lock, and syncs the memory if update reports a change.
+func (h *topicHistory) updateLineage(update func(*lineage.Memory, lineage.View) bool) (changed bool, err error) {
+	h.persisting.Lock()
+	defer h.persisting.Unlock()
+	var raw []byte
+	h.viewMu.Lock()
+	changed = update(&h.lineage, h.view.Lineage())
+	if changed || h.lineageUnsaved {
+		raw, err = json.Marshal(&h.lineage)
+	}
+	h.viewMu.Unlock()
+	if raw != nil {
+		err = h.db.put(lineageKey, raw)
+	}
+	h.lineageUnsaved = err != nil
+	return changed, err
+}
+
+// joinCluster records the lineage of a cluster that has registered the agent.
+func (h *topicHistory) joinCluster(r registration) error {
+	_, err := h.updateLineage(func(m *lineage.Memory, _ lineage.View) bool {
+		return m.Join(r.cluster, r.predecessors, r.revision)
+	})
+	return err
+}
+
+// origin returns the cluster that all restores descend from, and the revision above which another cluster must begin
+// for the agent to join that cluster.
+func (h *topicHistory) origin() (cluster.ClusterID, cluster.Revision) {
+	h.viewMu.Lock()
+	defer h.viewMu.Unlock()
+	return h.lineage.Origin, h.lineage.Prior(h.view.Lineage())
+}
+
+// acceptsSnapshot reports whether a watch's snapshot comes from a cluster that the agent may follow.
+func (h *topicHistory) acceptsSnapshot(snapshot []cluster.Change, leased bool) bool {
+	h.viewMu.Lock()
+	defer h.viewMu.Unlock()
+	return h.lineage.Accepts(h.view.Lineage(), snapshot, leased)
+}
+
+// observeRestore remembers the confirmed retentions before a restored state overwrites them.
+func (h *topicHistory) observeRestore(reset bool, rev cluster.Revision, changes []cluster.Change) {
+	_, err := h.updateLineage(func(m *lineage.Memory, v lineage.View) bool {
+		return rev >= v.Revision && m.Observe(v, reset, changes)
+	})
+	if err != nil {
+		h.log.Error("cannot record the retentions from before the restore; will retry", zap.Error(err))
+	}
+}
+
+// confirmRestore confirms the restored retentions once all nodes have reported. It reports whether this call did so.
+func (h *topicHistory) confirmRestore() bool {
+	confirmed, err := h.updateLineage(func(m *lineage.Memory, v lineage.View) bool { return m.Settle(v, h.self) })
+	if err != nil {
+		h.log.Error("cannot record that all nodes have reported since the restore; will retry", zap.Error(err))
+	}
+	return confirmed
+}
