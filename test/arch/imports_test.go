@@ -260,6 +260,8 @@ var allowed = map[string][]string{
 		program + "router/forward", "internal/host/kept", planev1, nodev1},
 	program + "router/forward": {"internal/rpc/dial",
 		"internal/host/kept", "internal/host/interfaces", "internal/listen"},
+	program + "router/keeper": {"internal/backoff", "internal/cluster", "internal/cmdline", "internal/host/atomicfile",
+		"internal/host/hostcmd", "internal/host/kept", "internal/host/textfile", "internal/listen"},
 	program + "router/endpoints": {"internal/cluster", "transfer/store", nodev1},
 
 	"internal/buildinfo": {},

@@ -96,7 +96,7 @@ func (a *app) routesCommand() *cobra.Command {
 				if keep.install {
 					return k.run(cmd, keep, topics)
 				}
-				listen.Index, listen.Keep = k.index, k.options(keep.node)
+				listen.Index, listen.Keep = k.Index, k.options(keep.node)
 			}
 			if listen.Listeners, err = parseListeners(addresses); err != nil {
 				return withCode(codeUsage, err)

@@ -8,8 +8,6 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,10 +17,9 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/naradctl/naradctl-plane/cmd/naradctl-plane/internal/router"
+	"github.com/naradctl/naradctl-plane/cmd/naradctl-plane/internal/router/keeper"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
-	"github.com/naradctl/naradctl-plane/internal/host/atomicfile"
-	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
 	"github.com/naradctl/naradctl-plane/internal/host/kept"
 	"github.com/naradctl/naradctl-plane/internal/listen"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -32,8 +29,7 @@ import (
 // after the service has moved away, and forwards to the new owner.
 type keptAddress struct {
 	*app
-	topic string
-	index uint32
+	keeper.Proxy
 }
 
 // keepFlags are the flags of "routes" that concern kept addresses.
@@ -89,22 +85,13 @@ func (a *app) keptAddressOf(args []string) (keptAddress, error) {
 	if indexed && err != nil || cluster.ValidateTopicName(topic) != nil {
 		return keptAddress{}, withCode(codeUsage, fmt.Errorf("%q is not TOPIC or TOPIC/INDEX", args[0]))
 	}
-	return keptAddress{a, topic, uint32(index)}, nil
-}
-
-func (k keptAddress) partition() string { return cluster.FormatPartition(k.topic, k.index) }
-func (k keptAddress) unit() string      { return kept.Name(k.topic, k.index) + ".service" }
-func (k keptAddress) unitPath() string  { return filepath.Join(hostcmd.UnitDir, k.unit()) }
-
-func (k keptAddress) installed() bool {
-	_, err := os.Stat(k.unitPath())
-	return err == nil
+	return keptAddress{a, keeper.Proxy{Topic: topic, Index: uint32(index)}}, nil
 }
 
 func (k keptAddress) run(cmd *cobra.Command, f keepFlags, args []string) error {
 	switch {
-	case (f.status || f.remove) && !k.installed():
-		return withCode(codeNotFound, fmt.Errorf("this host keeps no address of %s", k.partition()))
+	case (f.status || f.remove) && !k.Installed():
+		return withCode(codeNotFound, fmt.Errorf("this host keeps no address of %s", k.Partition()))
 	case f.status:
 		return k.show()
 	case os.Geteuid() != 0:
@@ -118,44 +105,23 @@ func (k keptAddress) run(cmd *cobra.Command, f keepFlags, args []string) error {
 // options returns the router options with which the proxy runs. node is this host's node.
 func (k keptAddress) options(node string) *router.Keep {
 	return &router.Keep{
-		Node: node, Topic: k.topic, RunDir: kept.RunDir, StateDir: kept.StateDir,
+		Node: node, Topic: k.Topic, RunDir: kept.RunDir, StateDir: kept.StateDir,
 		Hosted: func(ctx context.Context) bool {
 			ctx, cancel := context.WithTimeout(ctx, time.Second)
 			defer cancel()
-			_, err := (&localAgent{app: k.app}).find(ctx, k.partition())
+			_, err := (&localAgent{app: k.app}).find(ctx, k.Partition())
 			return err == nil
 		},
 	}
 }
 
-func systemctl(ctx context.Context, args ...string) error {
-	if out, err := exec.CommandContext(ctx, "systemctl", args...).CombinedOutput(); err != nil {
-		return fmt.Errorf("systemctl %s: %w: %s", strings.Join(args, " "), err, strings.TrimSpace(string(out)))
-	}
-	return nil
-}
-
-// uninstall deletes the unit last, so that an interrupted removal can be repeated.
-func (k keptAddress) uninstall(ctx context.Context) error {
-	if err := systemctl(ctx, "disable", "--now", k.unit()); err != nil {
-		return err
-	}
-	if err := os.RemoveAll(filepath.Join(kept.StateDir, kept.Name(k.topic, k.index))); err != nil {
-		return err
-	}
-	if err := os.Remove(k.unitPath()); err != nil {
-		return err
-	}
-	return errors.Join(atomicfile.SyncDir(hostcmd.UnitDir), systemctl(ctx, "daemon-reload"))
-}
-
 func (k keptAddress) remove(ctx context.Context) error {
-	s, _ := kept.Read(kept.RunDir, k.topic, k.index) // a proxy that does not run has no clients
-	if err := k.uninstall(ctx); err != nil {
+	s, _ := kept.Read(kept.RunDir, k.Topic, k.Index) // a proxy that does not run has no clients
+	if err := k.Uninstall(ctx); err != nil {
 		return err
 	}
 	k.warnDisconnected(s)
-	cmdline.Fprintf(k.stdout, "this host no longer keeps the addresses of %s\n", k.partition())
+	cmdline.Fprintf(k.stdout, "this host no longer keeps the addresses of %s\n", k.Partition())
 	return nil
 }
 
@@ -169,10 +135,10 @@ func (k keptAddress) warnDisconnected(s kept.Status) {
 }
 
 func (k keptAddress) show() error {
-	s, err := kept.Read(kept.RunDir, k.topic, k.index)
+	s, err := kept.Read(kept.RunDir, k.Topic, k.Index)
 	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("the proxy of %s is installed, but does not run; see: %s", k.partition(),
-			cmdline.New("systemctl", "status", k.unit()))
+		return fmt.Errorf("the proxy of %s is installed, but does not run; see: %s", k.Partition(),
+			cmdline.New("systemctl", "status", k.Unit()))
 	}
 	if err != nil {
 		return err

@@ -9,17 +9,15 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/naradctl/naradctl-plane/cmd/naradctl-plane/internal/router"
-	"github.com/naradctl/naradctl-plane/internal/backoff"
+	"github.com/naradctl/naradctl-plane/cmd/naradctl-plane/internal/router/keeper"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
-	"github.com/naradctl/naradctl-plane/internal/host/atomicfile"
-	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
 	"github.com/naradctl/naradctl-plane/internal/host/kept"
 	"github.com/naradctl/naradctl-plane/internal/host/textfile"
 	"github.com/naradctl/naradctl-plane/internal/listen"
@@ -28,14 +26,11 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// keeperStartWait is how long a new unit may take to receive the routes.
-const keeperStartWait = 30 * time.Second
-
 // installation is one run of "routes --keep-address".
 type installation struct {
 	keptAddress
 	agent  *localAgent
-	config keeperConfig
+	config keeper.Config
 	// previous is the unit that was installed before, if any.
 	previous string
 }
@@ -56,8 +51,8 @@ func (k keptAddress) install(cmd *cobra.Command, allow listen.Networks, args []s
 			return err
 		}
 	}
-	running, _ := kept.Read(kept.RunDir, k.topic, k.index) // it is empty unless a proxy runs
-	local, err := in.agent.find(ctx, k.partition())
+	running, _ := kept.Read(kept.RunDir, k.Topic, k.Index) // it is empty unless a proxy runs
+	local, err := in.agent.find(ctx, k.Partition())
 	switch {
 	case err == nil:
 		err = in.planBeforeMove(ctx, local.GetService())
@@ -81,30 +76,30 @@ func (k keptAddress) install(cmd *cobra.Command, allow listen.Networks, args []s
 
 // newInstallation combines the installed unit with the command's flags.
 func (k keptAddress) newInstallation(cmd *cobra.Command, allow listen.Networks) (*installation, error) {
-	text, err := textfile.Read(k.unitPath())
-	in := &installation{keptAddress: k, config: newKeeperConfig(), previous: string(text)}
+	text, err := textfile.Read(k.UnitPath())
+	in := &installation{keptAddress: k, config: keeper.NewConfig(), previous: string(text)}
 	if err == nil {
-		in.config, err = parseKeeperUnit(in.previous)
+		in.config, err = keeper.ParseUnit(in.previous)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("read %s: %w: correct it, or remove the proxy with: %s", k.unitPath(), err,
-			listen.KeepCommand(k.partition(), "--remove"))
+		return nil, fmt.Errorf("read %s: %w: correct it, or remove the proxy with: %s", k.UnitPath(), err,
+			listen.KeepCommand(k.Partition(), "--remove"))
 	}
 	if len(allow) > 0 {
-		in.config.allow, in.config.allowFrom = allow, allowFromFlag
+		in.config.Allow, in.config.AllowFrom = allow, keeper.AllowFromFlag
 	}
-	if err := in.config.applyFlags(cmd, k.addrs); err != nil {
+	if err := applyKeeperFlags(&in.config, cmd, k.addrs); err != nil {
 		return nil, err
 	}
-	in.agent = &localAgent{app: k.app, dataDir: in.config.environment[agentDirVariable]}
+	in.agent = &localAgent{app: k.app, dataDir: in.config.Environment[agentDirVariable]}
 	return in, nil
 }
 
 // needsAllow returns the error that asks for --allow. why explains why the clients' networks cannot be inferred.
 func (in *installation) needsAllow(why string) error {
 	return cluster.Errorf(cluster.ReasonBlocked, "the proxy of %s needs --allow, because %s: name the networks of "+
-		`its clients, or "all", as in: %s`, in.partition(), why,
-		listen.KeepCommand(in.partition(), "--allow", "NETWORK"))
+		`its clients, or "all", as in: %s`, in.Partition(), why,
+		listen.KeepCommand(in.Partition(), "--allow", "NETWORK"))
 }
 
 // planBeforeMove configures the proxy of a service that is still on this host. The proxy takes the service's addresses
@@ -118,9 +113,9 @@ func (in *installation) planBeforeMove(ctx context.Context, s *planev1.Service) 
 	}
 	if len(plan.GetObstacles()) > 0 {
 		return cluster.Errorf(cluster.ReasonBlocked, "the addresses of %s cannot be kept yet: first %s",
-			in.partition(), strings.Join(plan.GetObstacles(), ", and "))
+			in.Partition(), strings.Join(plan.GetObstacles(), ", and "))
 	}
-	in.config.node, in.config.addresses = s.GetNodeId(), plan.GetAddresses()
+	in.config.Node, in.config.Addresses = s.GetNodeId(), plan.GetAddresses()
 	if len(plan.GetOmitted()) > 0 {
 		cmdline.Fprintf(in.stderr, "warning: %s\n", listen.OmittedNote(plan.GetOmitted()))
 	}
@@ -132,8 +127,8 @@ func (in *installation) chooseNetworks(ctx context.Context, plan *nodev1.PlanFor
 	switch {
 	case err != nil:
 		return err
-	case in.config.allowFrom == allowFromFlag:
-		if len(named) > 0 && !named.Covers(in.config.allow) {
+	case in.config.AllowFrom == keeper.AllowFromFlag:
+		if len(named) > 0 && !named.Covers(in.config.Allow) {
 			cmdline.Fprintf(in.stderr, "warning: --allow admits clients that %s refuses now: that file names only %s\n",
 				plan.GetRulesFile(), strings.Join(named.List(), ", "))
 		}
@@ -145,7 +140,7 @@ func (in *installation) chooseNetworks(ctx context.Context, plan *nodev1.PlanFor
 				return err
 			}
 		}
-		in.config.allow, in.config.allowFrom = named, allowFromService
+		in.config.Allow, in.config.AllowFrom = named, keeper.AllowFromService
 	}
 	if file := plan.GetRulesFile(); file != "" {
 		cmdline.Fprintf(in.stderr,
@@ -158,7 +153,7 @@ func (in *installation) chooseNetworks(ctx context.Context, plan *nodev1.PlanFor
 // checkFirewall demands --allow if the chain DOCKER-USER has a custom rule. Such rules match only packets that the host
 // routes to containers, so the proxy's clients would bypass them. An unreadable firewall only causes a warning.
 func (in *installation) checkFirewall(ctx context.Context) error {
-	rule, err := dockerUserRule(ctx, firewallPrograms(), listFirewall)
+	rule, err := keeper.DockerUserRule(ctx)
 	if rule != "" {
 		return in.needsAllow(fmt.Sprintf("its clients bypass the firewall chain DOCKER-USER, which has the rule %q",
 			rule))
@@ -174,11 +169,11 @@ func (in *installation) checkFirewall(ctx context.Context) error {
 // planAfterMove configures the proxy of a service that has left this host. An installed proxy keeps its addresses, and
 // a new proxy takes the ports that p has on its owner.
 func (in *installation) planAfterMove(ctx context.Context, p *planev1.Partition) error {
-	switch unknown := in.config.allowFrom == ""; {
+	switch unknown := in.config.AllowFrom == ""; {
 	case unknown && in.previous == "":
 		return cluster.NotFound("%s is not on this host: run the command on its owner's host before it moves; if it "+
-			`has left this host, name the networks of its clients, or "all", as in: %s`, in.partition(),
-			listen.KeepCommand(in.partition(), "--allow", "NETWORK"))
+			`has left this host, name the networks of its clients, or "all", as in: %s`, in.Partition(),
+			listen.KeepCommand(in.Partition(), "--allow", "NETWORK"))
 	case unknown:
 		return in.needsAllow("it still admits all clients, and the service's access rules have left this host")
 	case in.previous != "":
@@ -188,7 +183,7 @@ func (in *installation) planAfterMove(ctx context.Context, p *planev1.Partition)
 	if err != nil {
 		return err
 	}
-	in.config.node = local.GetNodeId()
+	in.config.Node = local.GetNodeId()
 	served, err := in.servedAddresses(ctx, p)
 	if err != nil {
 		return err
@@ -197,15 +192,15 @@ func (in *installation) planAfterMove(ctx context.Context, p *planev1.Partition)
 		_, port, _ := net.SplitHostPort(address) // the agent has joined them
 		probe, err := net.Listen("tcp", ":"+port)
 		if err != nil {
-			return cluster.Errorf(cluster.ReasonBlocked, "port %s of %s cannot be kept: %v", port, in.partition(), err)
+			return cluster.Errorf(cluster.ReasonBlocked, "port %s of %s cannot be kept: %v", port, in.Partition(), err)
 		}
 		_ = probe.Close()
-		in.config.addresses = append(in.config.addresses, ":"+port)
+		in.config.Addresses = append(in.config.Addresses, ":"+port)
 	}
 	cmdline.Fprintf(in.stderr,
 		"warning: %s is on another host, so the proxy takes its present TCP ports on all addresses "+
 			"of this host, and its access rules are not checked: admitted clients get this host's access\n",
-		in.partition())
+		in.Partition())
 	return nil
 }
 
@@ -219,7 +214,7 @@ func (in *installation) servedAddresses(ctx context.Context, p *planev1.Partitio
 	}
 	addresses, err := router.ServedAddresses(ctx, c, p)
 	if err != nil {
-		return nil, fmt.Errorf("find the ports of %s: %w", in.partition(), err)
+		return nil, fmt.Errorf("find the ports of %s: %w", in.Partition(), err)
 	}
 	return addresses, nil
 }
@@ -230,53 +225,48 @@ func (in *installation) apply(ctx context.Context, running kept.Status, ready fu
 	if err != nil {
 		return err
 	}
-	unit := in.unitText(program, in.config)
-	if unit == in.previous && in.isCurrent(ctx, running) {
+	unit := in.UnitText(program, in.config)
+	if unit == in.previous && in.IsCurrent(ctx, running) {
 		return nil
 	}
-	err = in.start(ctx, unit, ready)
+	err = in.Start(ctx, unit, ready)
 	in.warnDisconnected(running)
 	switch ctx := context.WithoutCancel(ctx); {
 	case err == nil:
 		return nil
 	case in.previous == "":
-		return errors.Join(fmt.Errorf("the proxy is not installed: %w", err), in.uninstall(ctx))
+		return errors.Join(fmt.Errorf("the proxy is not installed: %w", err), in.Uninstall(ctx))
 	default:
-		restored := in.start(ctx, in.previous, func(kept.Status) bool { return true })
+		restored := in.Start(ctx, in.previous, func(kept.Status) bool { return true })
 		return errors.Join(fmt.Errorf("the proxy keeps its previous flags: %w", err), restored)
 	}
 }
 
-// isCurrent reports whether the proxy is enabled, and has started since its unit was written. An interrupted command
-// may have replaced only the file.
-func (k keptAddress) isCurrent(ctx context.Context, running kept.Status) bool {
-	file, err := os.Stat(k.unitPath())
-	return err == nil && running.Since.After(file.ModTime()) && systemctl(ctx, "is-active", k.unit()) == nil &&
-		systemctl(ctx, "is-enabled", k.unit()) == nil
+// applyKeeperFlags copies the command's connection settings and proxy limits, from flags or the environment, into c. The unit
+// then reaches the cluster in the same way as the command.
+func applyKeeperFlags(c *keeper.Config, cmd *cobra.Command, addrs []string) (err error) {
+	for _, name := range slices.Concat(connectionFlags, []string{"hold-timeout", "max-connections"}) {
+		value := os.Getenv(variableOf(name))
+		if flag := cmd.Flags().Lookup(name); flag != nil && flag.Changed {
+			value = flag.Value.String()
+		} else if flag == nil || value == "" {
+			continue
+		}
+		if name == "addr" {
+			value = strings.Join(addrs, ",")
+		} else if isFile := strings.HasPrefix(name, "tls-") || name == "token-file"; isFile && value != "" {
+			if value, err = filepath.Abs(value); err != nil {
+				return err
+			}
+		}
+		c.Flags[name] = value
+	}
+	for _, name := range []string{agentDirVariable, "XDG_CONFIG_HOME"} {
+		if value := os.Getenv(name); value != "" {
+			c.Environment[name] = value
+		}
+	}
+	return nil
 }
 
-// start installs the unit, and waits until its process has published a status that is ready.
-func (k keptAddress) start(ctx context.Context, unit string, ready func(kept.Status) bool) error {
-	if err := atomicfile.Replace(k.unitPath(), []byte(unit), 0o644); err != nil {
-		return err
-	}
-	began := time.Now()
-	for _, verb := range []string{"enable", "restart"} { // enable also reloads the units
-		if err := systemctl(ctx, verb, k.unit()); err != nil {
-			return err
-		}
-	}
-	if err := atomicfile.SyncDir(filepath.Join(hostcmd.UnitDir, "multi-user.target.wants")); err != nil {
-		return err
-	}
-	for {
-		s, err := kept.Read(kept.RunDir, k.topic, k.index)
-		if err == nil && s.Since.After(began) && ready(s) {
-			return nil
-		}
-		if time.Since(began) > keeperStartWait || !backoff.Sleep(ctx, 50*time.Millisecond) {
-			return fmt.Errorf("it did not start, or did not receive the routes; see: %s",
-				cmdline.New("journalctl", "-u", k.unit()))
-		}
-	}
-}
+const agentDirVariable = "NARADPLANE_AGENT_DATA_DIR"

@@ -1,4 +1,4 @@
-package cli
+package keeper
 
 import (
 	"context"
@@ -46,8 +46,12 @@ func listFirewall(ctx context.Context, program string) (string, error) {
 	return string(out), err
 }
 
-// dockerUserRule returns the first custom rule in the chain DOCKER-USER, without evaluating the rule. An error means
+// DockerUserRule returns the first custom rule in the chain DOCKER-USER, without evaluating the rule. An error means
 // that no rule was found, but the search may have been incomplete.
+func DockerUserRule(ctx context.Context) (rule string, unread error) {
+	return dockerUserRule(ctx, firewallPrograms(), listFirewall)
+}
+
 func dockerUserRule(
 	ctx context.Context, programs []string, list func(context.Context, string) (string, error),
 ) (rule string, unread error) {

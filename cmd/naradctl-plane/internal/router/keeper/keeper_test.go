@@ -1,4 +1,4 @@
-package cli
+package keeper
 
 import (
 	"context"
@@ -11,13 +11,13 @@ import (
 )
 
 func TestUnitOfRelease07KeepsItsFlags(t *testing.T) {
-	got, err := parseKeeperUnit(`[Service]
+	got, err := ParseUnit(`[Service]
 ExecStart=/usr/bin/naradctl-plane routes --kept-by a --listen :80=80 --listen "[::1]:81=81" --max-connections=9 -- db/0
 Environment="XDG_CONFIG_HOME=/my files"
 `)
-	want := newKeeperConfig()
-	want.node, want.addresses = "a", []string{":80", "[::1]:81"}
-	want.flags["max-connections"], want.environment["XDG_CONFIG_HOME"] = "9", "/my files"
+	want := NewConfig()
+	want.Node, want.Addresses = "a", []string{":80", "[::1]:81"}
+	want.Flags["max-connections"], want.Environment["XDG_CONFIG_HOME"] = "9", "/my files"
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, %v", got, err)
 	}
@@ -28,12 +28,12 @@ func FuzzKeeperUnit(f *testing.F) {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		_, _ = parseKeeperUnit(text) // it must not panic
-		want := newKeeperConfig()
-		want.node, want.addresses = "a", []string{":80", "[::1]:81"}
-		want.allow, want.allowFrom = listen.Admitted([]string{"10.0.0.0/24", "fd00::/64"}), allowFromFlag
-		want.flags["token-file"], want.environment[agentDirVariable] = text, text
-		got, err := parseKeeperUnit(keptAddress{topic: "db"}.unitText("/my bin/plane", want))
+		_, _ = ParseUnit(text) // it must not panic
+		want := NewConfig()
+		want.Node, want.Addresses = "a", []string{":80", "[::1]:81"}
+		want.Allow, want.AllowFrom = listen.Admitted([]string{"10.0.0.0/24", "fd00::/64"}), AllowFromFlag
+		want.Flags["token-file"], want.Environment["NARADPLANE_AGENT_DATA_DIR"] = text, text
+		got, err := ParseUnit(Proxy{Topic: "db"}.UnitText("/my bin/plane", want))
 		if err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("got %+v, %v; want %+v", got, err, want)
 		}
