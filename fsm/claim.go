@@ -76,7 +76,7 @@ func (st *state) claimPartitions(c *storagev1.ClaimPartitions) Result {
 	if c.GetLast() {
 		n.Unclaimed = false
 		st.putNode(n)
-		st.settleAll()
+		st.confirmAllOwners()
 	}
 	return Result{}
 }
@@ -119,7 +119,7 @@ func (st *state) recoverTopic(from cluster.NodeID, t cluster.Topic, seen cluster
 	st.putTopic(t)
 	st.addAssignments(t.ID, as)
 	st.dropTombstone(t.ID)
-	st.settleEarlierClaims(as)
+	st.applyEarlierClaims(as)
 	if t.Name != of {
 		reason := st.reworded("made after the backup, and its name belongs to another topic since the restore",
 			"made after the backup; another topic has taken its name since the restore")
@@ -128,15 +128,15 @@ func (st *state) recoverTopic(from cluster.NodeID, t cluster.Topic, seen cluster
 	}
 }
 
-// settleEarlierClaims applies the claims that members sent before another node recovered these partitions.
-func (st *state) settleEarlierClaims(recovered []cluster.Assignment) {
+// applyEarlierClaims applies the claims that members sent before another node recovered these partitions.
+func (st *state) applyEarlierClaims(recovered []cluster.Assignment) {
 	for _, a := range recovered {
 		for _, c := range st.claimsOf(a.Partition) {
 			if _, member := st.nodes[cluster.NodeID(c.GetNodeId())]; !member {
 				st.dropClaim(c)
 			}
 		}
-		st.settle(a, false)
+		st.confirmOwner(a, false)
 	}
 }
 
@@ -170,7 +170,7 @@ func (st *state) claim(r *storagev1.ClaimRecord) {
 	}
 	st.putClaim(r)
 	if a.Unconfirmed {
-		st.settle(a, false)
+		st.confirmOwner(a, false)
 	}
 }
 
@@ -180,29 +180,29 @@ func (st *state) putClaim(r *storagev1.ClaimRecord) {
 	st.set(keyClaim(claimedPartition(r), k.node, k.identity), marshal(r))
 }
 
-// settleAll tries to confirm all unconfirmed partitions once every node has sent its claims. Until then only
-// settleReplaceable runs.
-func (st *state) settleAll() {
+// confirmAllOwners tries to confirm all unconfirmed partitions once every node has sent its claims. Until then only
+// confirmReplaceableOwners runs.
+func (st *state) confirmAllOwners() {
 	for _, n := range st.nodes {
 		if n.Unclaimed {
-			st.settleReplaceable()
+			st.confirmReplaceableOwners()
 			return
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(st.assignments)) {
 		for _, a := range slices.Clone(st.assignments[id]) {
 			if a.Unconfirmed {
-				st.settle(a, true)
+				st.confirmOwner(a, true)
 			}
 		}
 	}
 }
 
-// settle confirms a partition's owner if the claims prove it. The owner is the node with the newest active
+// confirmOwner confirms a partition's owner if the claims prove it. The owner is the node with the newest active
 // copy. A copy without an outbound marker was never handed off, which is sufficient proof. If the copy has
 // a marker, another node may hold a newer copy. Then all nodes must have sent their claims (all), including
 // destinations that the backup does not know.
-func (st *state) settle(a cluster.Assignment, all bool) {
+func (st *state) confirmOwner(a cluster.Assignment, all bool) {
 	top := st.newestActiveClaim(a.Partition)
 	switch {
 	case st.mayBeReplaced(a), st.knownOutdated(a, top):
@@ -303,8 +303,8 @@ func (st *state) supersede(c *storagev1.ClaimRecord, a cluster.Assignment, kind 
 	})
 }
 
-// settlePartition confirms the owner that an operator has chosen.
-func (st *state) settlePartition(c *storagev1.SettlePartition, a cluster.Assignment) Result {
+// confirmChosenOwner confirms the owner that an operator has chosen.
+func (st *state) confirmChosenOwner(c *storagev1.SettlePartition, a cluster.Assignment) Result {
 	p, id := a.Partition, cluster.NodeID(c.GetNodeId())
 	if !a.Unconfirmed {
 		return refused(cluster.Errorf(cluster.ReasonBlocked, "partition %s is owned by %s",

@@ -117,7 +117,7 @@ func (st *state) updateClaims(id cluster.NodeID, claims []*storagev1.ClaimRecord
 	all := !st.awaitsClaims()
 	for _, p := range changed {
 		if a, _ := st.assignment(p); a.Unconfirmed {
-			st.settle(a, all)
+			st.confirmOwner(a, all)
 		}
 	}
 }

@@ -42,7 +42,7 @@ var handlers = []handler{
 	onPartition((*state).placeAtTarget),
 	onPartition((*state).orderSalvage),
 	on((*state).claimPartitions),
-	onPartition((*state).settlePartition),
+	onPartition((*state).confirmChosenOwner),
 	on((*state).putController),
 	on((*state).removeController),
 	on((*state).setSettings),

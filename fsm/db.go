@@ -13,17 +13,17 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// handle is a reference-counted database. A restore replaces the machine's database while snapshots of the old one may
-// still be streaming, so the last release closes it.
-type handle struct {
+// sharedDB is a reference-counted database. A restore replaces the machine's database while snapshots of the old one
+// may still be streaming, so the last release closes it.
+type sharedDB struct {
 	*pebble.DB
 	refs   atomic.Int64
 	onLast func() error
 }
 
-func (h *handle) acquire() { h.refs.Add(1) }
+func (h *sharedDB) acquire() { h.refs.Add(1) }
 
-func (h *handle) release() error {
+func (h *sharedDB) release() error {
 	if h.refs.Add(-1) > 0 {
 		return nil
 	}
@@ -137,7 +137,7 @@ const pebbleFormat = pebble.FormatValueSeparation
 
 // openDB opens a database. Its write-ahead log is disabled, because a crash preserves a prefix of the batches and the
 // consensus log replays the rest.
-func (m *Machine) openDB(name string) (*handle, error) {
+func (m *Machine) openDB(name string) (*sharedDB, error) {
 	o := &pebble.Options{
 		FS: m.fs, DisableWAL: true, FormatMajorVersion: pebbleFormat, Logger: m.opts.Logger,
 		// The database is read only at startup and for old history, so many L0 tables cost little, whereas each L0
@@ -154,7 +154,7 @@ func (m *Machine) openDB(name string) (*handle, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open state in %s: %w", m.path(name), err)
 	}
-	h := &handle{DB: db}
+	h := &sharedDB{DB: db}
 	h.acquire()
 	if err := stampFormat(db); err != nil {
 		return nil, errors.Join(err, h.release())

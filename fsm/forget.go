@@ -64,7 +64,7 @@ func (st *state) forgetNode(c *storagev1.ForgetNode) Result {
 	}
 	st.dropNode(id)
 	if st.restored.Base != 0 {
-		st.settleAll() // it may have been the last node whose claims were missing
+		st.confirmAllOwners() // it may have been the last node whose claims were missing
 	}
 	return Result{}
 }

@@ -94,14 +94,14 @@ func (st *state) familyBelow(t cluster.Topic, count uint32) []cluster.Topic {
 	return slices.DeleteFunc(family, func(member cluster.Topic) bool { return member.Partitions >= count })
 }
 
-// addition is a topic's record before it grows, and the assignments that it gains.
-type addition struct {
+// topicGrowth is a topic's record before it grows, and the assignments that it gains.
+type topicGrowth struct {
 	topic       cluster.Topic
 	assignments []cluster.Assignment
 }
 
 // additions validates the partitions that an update adds. t is the updated topic, with its old partition count.
-func (st *state) additions(t cluster.Topic, c *storagev1.UpdateTopic) ([]addition, *cluster.Error) {
+func (st *state) additions(t cluster.Topic, c *storagev1.UpdateTopic) ([]topicGrowth, *cluster.Error) {
 	topics, err := st.growth(t, cmp.Or(c.GetPartitions(), t.Partitions))
 	if err != nil {
 		return nil, err
@@ -110,13 +110,13 @@ func (st *state) additions(t cluster.Topic, c *storagev1.UpdateTopic) ([]additio
 	for _, added := range c.GetAdded() {
 		owners[cluster.TopicID(added.GetTopicId())] = added.GetOwners()
 	}
-	var out []addition
+	var out []topicGrowth
 	for _, member := range topics {
 		if len(owners[member.ID]) != int(c.GetPartitions()-member.Partitions) {
 			return nil, cluster.Errorf(cluster.ReasonStaleEpoch, "topic %s has changed since the request; try again",
 				member.Name)
 		}
-		add := addition{topic: member}
+		add := topicGrowth{topic: member}
 		for k, owner := range cluster.Names[cluster.NodeID](owners[member.ID]) {
 			if err := cmp.Or(st.checkReceiver(owner), st.checkEligible(owner, member, "")); err != nil {
 				return nil, err
@@ -141,7 +141,7 @@ func (st *state) firstAssignment(id cluster.TopicID, index uint32, owner cluster
 }
 
 // extend raises a topic's partition count and creates the added assignments.
-func (st *state) extend(add addition, reason string, nodes ...cluster.NodeID) {
+func (st *state) extend(add topicGrowth, reason string, nodes ...cluster.NodeID) {
 	t := add.topic
 	t.Partitions += uint32(len(add.assignments))
 	st.putTopic(t)
@@ -194,8 +194,8 @@ func (st *state) recoverPartitions(from cluster.NodeID, c *storagev1.ClaimPartit
 	for _, id := range slices.Sorted(maps.Keys(counts)) {
 		for _, t := range st.familyBelow(st.followedRoot(st.topics[id]), counts[id]) {
 			as := st.lostAssignments(t.ID, t.Partitions, counts[id], from)
-			st.extend(addition{t, as}, "partitions were added after the restored backup", from)
-			st.settleEarlierClaims(as)
+			st.extend(topicGrowth{t, as}, "partitions were added after the restored backup", from)
+			st.applyEarlierClaims(as)
 		}
 	}
 }

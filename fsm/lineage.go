@@ -31,15 +31,15 @@ func (st *state) mayBeReplaced(a cluster.Assignment) bool {
 	return st.chosenClaim(a.Partition) != nil
 }
 
-// settleReplaceable confirms the partitions of stores whose nodes have all reported.
-func (st *state) settleReplaceable() {
+// confirmReplaceableOwners confirms the partitions of stores whose nodes have all reported.
+func (st *state) confirmReplaceableOwners() {
 	for _, id := range slices.Sorted(maps.Keys(st.assignments)) {
 		if !st.replaceable(id) {
 			continue
 		}
 		for _, a := range slices.Clone(st.assignments[id]) {
 			if a.Unconfirmed {
-				st.settle(a, false)
+				st.confirmOwner(a, false)
 			}
 		}
 	}

@@ -71,7 +71,7 @@ type Machine struct {
 
 	mu struct {
 		sync.RWMutex
-		db      *handle
+		db      *sharedDB
 		state   *state
 		updated chan struct{}
 		closed  bool
@@ -107,7 +107,7 @@ func Open(dir string, opts Options) (*Machine, error) {
 }
 
 // useDatabase loads the state from db and makes db the machine's database.
-func (m *Machine) useDatabase(db *handle) error {
+func (m *Machine) useDatabase(db *sharedDB) error {
 	st, applied, err := load(db.DB, m.limit)
 	if err != nil {
 		return err

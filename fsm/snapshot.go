@@ -29,7 +29,7 @@ const (
 // Snapshot is a point-in-time view of the state. It is streamed from the database, in constant memory.
 type Snapshot struct {
 	snap     *pebble.Snapshot
-	db       *handle
+	db       *sharedDB
 	index    uint64
 	revision cluster.Revision
 	metadata []byte

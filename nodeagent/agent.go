@@ -130,8 +130,8 @@ type Agent struct {
 	topics       topicHistory
 	serviceExits atomic.Uint64
 
-	// telling orders the assignments that the mover receives. It is taken before mu.
-	telling sync.Mutex
+	// moverOrderMu orders the assignments that the mover receives. It is taken before mu.
+	moverOrderMu sync.Mutex
 	// caching keeps an older cached view from overwriting a newer one. It is taken before mu.
 	caching sync.Mutex
 	// configuring keeps an older retention from overwriting a newer one. It is taken before mu.
@@ -324,7 +324,7 @@ func (a *Agent) buildTransfer() (err error) {
 				a.deps.OnMoveFinished(p, m, st)
 			}
 		},
-		Disks:        arrivalDisks{a},
+		Disks:        destinationDisks{a},
 		Holder:       a.holds,
 		Topic:        a.topic,
 		LogTransport: a.MoveTransport,
@@ -370,7 +370,7 @@ func (a *Agent) newReclaimer() *transfer.Reclaimer {
 	r := a.source.Reclaimer(producer, a.reclaimAfter, a.addressOf)
 	r.Busy, r.Arriving = a.mover.Busy, a.mover.Arriving
 	r.Observed, r.Topic = a.observedMove, a.topic
-	r.Holder, r.Settled = a.holds, a.holds.settled
+	r.Holder, r.Settled = a.holds, a.holds.awaitsOnlyExpiry
 	return r
 }
 
@@ -507,7 +507,7 @@ func (a *Agent) serve(ctx context.Context) error {
 	if err := a.boot(ctx); err != nil {
 		return err
 	}
-	history, err := a.newHistoryGuard(ctx)
+	history, err := a.newDivergenceGuard(ctx)
 	if err != nil {
 		return err
 	}

@@ -17,8 +17,8 @@ func (a *Agent) applyNode(reset bool, rev cluster.Revision, changes []cluster.Ch
 	a.topics.observeRestore(reset, rev, changes)
 	defer a.applyRestoredRetentions()
 	a.topics.persistTopics(reset, rev, changes)
-	a.telling.Lock()
-	defer a.telling.Unlock()
+	a.moverOrderMu.Lock()
+	defer a.moverOrderMu.Unlock()
 	a.mu.Lock()
 	if !a.foldLocked(reset, rev, changes) {
 		if a.mu.synced {

@@ -27,8 +27,8 @@ type judgedCopy struct {
 	copies.Verdict
 }
 
-// census judges copies, and the queues of missing topics, by the cached view. It omits the copies in use.
-func (a *Agent) census(stored []store.Copy) []judgedCopy {
+// judgeUnused judges copies, and the queues of missing topics, by the cached view. It omits the copies in use.
+func (a *Agent) judgeUnused(stored []store.Copy) []judgedCopy {
 	return slices.DeleteFunc(a.judgeAll(stored), func(c judgedCopy) bool { return c.Kind == copies.InUse })
 }
 
@@ -96,11 +96,12 @@ func (a *Agent) listCopies() (out []*planev1.SetAsideCopy, err error) {
 	return out, err
 }
 
-// reportCopies summarizes a census for heartbeats. It also counts the copies that keep this node from leaving.
-func (a *Agent) reportCopies(census []judgedCopy) (report *planev1.CopyReport, blocking int) {
+// reportCopies summarizes the result of judgeUnused for heartbeats. It also counts the copies that keep this node from
+// leaving.
+func (a *Agent) reportCopies(unused []judgedCopy) (report *planev1.CopyReport, blocking int) {
 	report = &planev1.CopyReport{Counts: map[string]uint32{}}
 	report.ForeignDirectories = reportedPaths(a.store.ForeignDirectories(false))
-	for _, c := range census {
+	for _, c := range unused {
 		if c.BlocksDrain {
 			blocking++
 		}

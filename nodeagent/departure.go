@@ -10,12 +10,12 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// stage is how far the end of a drain has come. From stageAwaitingOpens on, the node refuses produce requests.
-type stage uint8
+// departureStage is how far the end of a drain has come. From stageAwaitingOpens on, the node refuses produce requests.
+type departureStage uint8
 
 const (
 	// stageServing means that the node is not draining, or still owns a partition.
-	stageServing stage = iota
+	stageServing departureStage = iota
 	// stageAwaitingOpens lasts until the new owners serve the partitions. The later stages could not finish sooner, and
 	// their work would compete with the end of the last freeze.
 	stageAwaitingOpens
@@ -60,7 +60,7 @@ type departureState struct {
 	verdict *planev1.DepartureReport
 }
 
-func (s departureState) stage(now time.Time) stage {
+func (s departureState) stage(now time.Time) departureStage {
 	switch {
 	case !s.drained:
 		return stageServing

@@ -153,20 +153,20 @@ func (a *Agent) awaitsDeletion(c store.Copy) bool {
 	return v.Reason != "" && !v.Kept
 }
 
-// arrivalDisks implements transfer.Disks.
-type arrivalDisks struct{ a *Agent }
+// destinationDisks implements transfer.Disks.
+type destinationDisks struct{ a *Agent }
 
-func (d arrivalDisks) Free(p cluster.PartitionID) (cluster.Bytes, error) {
+func (d destinationDisks) Free(p cluster.PartitionID) (cluster.Bytes, error) {
 	// A move also writes to the data disk, whose reserve is not available to it.
 	if d.a.deps.Room() != nil {
 		return 0, nil
 	}
-	usage, err := d.a.deps.FS.GetDiskUsage(d.a.holds.arrivalDir(p))
+	usage, err := d.a.deps.FS.GetDiskUsage(d.a.holds.destinationDir(p))
 	return cluster.Bytes(usage.AvailBytes), err
 }
 
-func (d arrivalDisks) Shared(p, q cluster.PartitionID) bool {
-	return diskOf(d.a.holds.arrivalDir(p)) == diskOf(d.a.holds.arrivalDir(q))
+func (d destinationDisks) Shared(p, q cluster.PartitionID) bool {
+	return diskOf(d.a.holds.destinationDir(p)) == diskOf(d.a.holds.destinationDir(q))
 }
 
 // undelivered returns the longest queues of records that cannot be delivered.

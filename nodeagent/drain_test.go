@@ -79,7 +79,7 @@ func TestAdmittedRequestKeepsTheIngressOpen(t *testing.T) {
 	a.mu.view.Nodes["n1"] = a.mu.self
 	before := a.departure.current()
 	a.observeDrainLocked()
-	check := func(what string, from departureState, want stage) {
+	check := func(what string, from departureState, want departureStage) {
 		t.Helper()
 		must.OK(t, a.checkDeparture(from, 1, nil))
 		if got := a.departure.current().stage(time.Now().Add(time.Hour)); got != want {
@@ -100,7 +100,7 @@ func (a *Agent) empty() bool {
 }
 
 func TestI11OnlyAnEvacuationTimesOut(t *testing.T) {
-	for evacuating, want := range map[bool]stage{false: stageRefusing, true: stageClosed} {
+	for evacuating, want := range map[bool]departureStage{false: stageRefusing, true: stageClosed} {
 		var d departure
 		d.observe(drainView{drained: true, evacuating: evacuating}, time.Now())
 		if got := d.current().stage(time.Now().Add(extension.DrainTimeout)); got != want {

@@ -47,15 +47,16 @@ func (c spareCopy) frees(disk diskID) bool {
 	return disk != 0 && c.disk == disk && c.evictable && !c.stuck
 }
 
-// demand is the space that a move to this node is about to fill. The zero value stands for a disk that is already full.
-type demand struct {
+// spaceDemand is the space that a move to this node is about to fill. The zero value stands for a disk that is already
+// full.
+type spaceDemand struct {
 	partition cluster.PartitionID
 	bytes     cluster.Bytes
 }
 
 // excess returns by how much the disk of dir will exceed high_disk_percent once a demand is met. It is zero if the disk
 // cannot be measured.
-func (h *holds) excess(dir string, d demand) cluster.Bytes {
+func (h *holds) excess(dir string, d spaceDemand) cluster.Bytes {
 	usage, err := h.a.deps.FS.GetDiskUsage(dir)
 	if err != nil {
 		return 0 // the copy has just been deleted, or the disk probe reports the failure
@@ -74,7 +75,7 @@ var _ extension.DiskWatcher = (*holds)(nil)
 
 // AboveHighMark implements extension.DiskWatcher.
 func (h *holds) AboveHighMark(p cluster.PartitionID) bool {
-	return h.excess(h.arrivalDir(p), demand{}) > 0
+	return h.excess(h.destinationDir(p), spaceDemand{}) > 0
 }
 
 // spaceNeeded reports whether the reason for a copy's eviction holds now.
@@ -97,7 +98,7 @@ func (h *holds) undoEvictions() {
 }
 
 // shed evicts copies until the disk of dir will be at most high_disk_percent full once a demand is met.
-func (h *holds) shed(dir string, d demand, why string) {
+func (h *holds) shed(dir string, d spaceDemand, why string) {
 	disk, excess := diskOf(dir), h.excess(dir, d)
 	h.mu.Lock()
 	evicted := evict(h.mu.copies, disk, excess, why)
@@ -118,7 +119,7 @@ func (h *holds) relieveDisks(copies []spareCopy) {
 	for _, c := range copies {
 		if !seen[c.disk] {
 			seen[c.disk] = true
-			h.shed(c.dir, demand{}, fmt.Sprintf("because its disk was above high_disk_percent=%d",
+			h.shed(c.dir, spaceDemand{}, fmt.Sprintf("because its disk was above high_disk_percent=%d",
 				h.a.settings().HighDiskPercent))
 		}
 	}
@@ -137,8 +138,8 @@ func (h *holds) reclaimableAt(dir string) (bytes cluster.Bytes) {
 	return bytes
 }
 
-// arrivalDir returns an existing directory on the disk that receives a move of p.
-func (h *holds) arrivalDir(p cluster.PartitionID) string {
+// destinationDir returns an existing directory on the disk that receives a move of p.
+func (h *holds) destinationDir(p cluster.PartitionID) string {
 	dir := h.a.store.Where(store.Copy{Partition: p, Place: store.Staged})
 	if dir == "" || h.a.store.HasOffsets(p) {
 		return h.a.cfg.DataDir
@@ -148,7 +149,7 @@ func (h *holds) arrivalDir(p cluster.PartitionID) string {
 
 // Reclaimable implements transfer.Holder.
 func (h *holds) Reclaimable(p cluster.PartitionID) cluster.Bytes {
-	return h.reclaimableAt(h.arrivalDir(p))
+	return h.reclaimableAt(h.destinationDir(p))
 }
 
 // A move waits up to roomTimeout for evictions. Then it fails for lack of space, and is retried.
@@ -177,7 +178,7 @@ func (h *holds) MakeRoom(ctx context.Context, p cluster.PartitionID, bytes clust
 	if !h.anyEvictable(ctx) {
 		return
 	}
-	for dir := h.arrivalDir(p); ; {
+	for dir := h.destinationDir(p); ; {
 		// Measure the copies first: one that is deleted in between counts twice, and only prolongs the wait.
 		reclaimable := h.reclaimableAt(dir)
 		usage, err := h.a.deps.FS.GetDiskUsage(dir)
@@ -185,7 +186,7 @@ func (h *holds) MakeRoom(ctx context.Context, p cluster.PartitionID, bytes clust
 		if err != nil || bytes > free+reclaimable {
 			return
 		}
-		h.shed(dir, demand{p, bytes}, "to make room for a move")
+		h.shed(dir, spaceDemand{p, bytes}, "to make room for a move")
 		if bytes <= free || !backoff.Sleep(ctx, roomPoll) {
 			return
 		}

@@ -56,7 +56,7 @@ func (d filledDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 func TestI9EvictionLastsOnlyWhileTheSpaceIsNeeded(t *testing.T) {
 	arriving, dir := pid(8, 0), t.TempDir()
 	old := store.Copy{Partition: pid(7, 0), Identity: 7, AdoptedAs: "db/0"}
-	for name, d := range map[string]demand{"a full disk": {}, "a move": {arriving, 50}} {
+	for name, d := range map[string]spaceDemand{"a full disk": {}, "a move": {arriving, 50}} {
 		used := 95 - uint64(d.bytes)
 		a := &Agent{cfg: Config{NodeID: "me"}, deps: Deps{FS: filledDisk{used: &used}}}
 		a.rec, a.mu.view = newReconciler(a), NewView()

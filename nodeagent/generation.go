@@ -60,7 +60,7 @@ func (g *generation) storeLocked(value uint64) error {
 
 // advanceGeneration increments the data directory's generation if the logs have changed, unless the disk is full. It
 // requires a lease, or a rolled-back counter could catch up before the registration detects the rollback.
-func (a *Agent) advanceGeneration(m measurement) {
+func (a *Agent) advanceGeneration(m diskMeasurement) {
 	if !a.LeaseValid() || a.deps.Room() != nil {
 		return
 	}

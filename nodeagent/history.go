@@ -23,8 +23,8 @@ var errDiverged = cluster.Errorf(cluster.ReasonForeignStore, "the controllers' h
 // the divergence.
 const divergedKey = metaPrefix + "diverged"
 
-// historyGuard sits between the watches and their consumers, and stops the agent before a diverged state is applied.
-type historyGuard struct {
+// divergenceGuard sits between the watches and their consumers, and stops the agent before a diverged state is applied.
+type divergenceGuard struct {
 	db     *DB
 	lookup func(cluster.TopicID) (cluster.Topic, bool)
 	// stopped ends with the agent or on a divergence.
@@ -35,8 +35,8 @@ type historyGuard struct {
 	resolved chan struct{}
 }
 
-func (a *Agent) newHistoryGuard(ctx context.Context) (*historyGuard, error) {
-	g := &historyGuard{db: a.db, resolved: make(chan struct{})}
+func (a *Agent) newDivergenceGuard(ctx context.Context) (*divergenceGuard, error) {
+	g := &divergenceGuard{db: a.db, resolved: make(chan struct{})}
 	g.lookup = func(id cluster.TopicID) (cluster.Topic, bool) {
 		a.mu.Lock()
 		defer a.mu.Unlock()
@@ -57,7 +57,7 @@ func (a *Agent) newHistoryGuard(ctx context.Context) (*historyGuard, error) {
 }
 
 // run returns errDiverged on a divergence, or nil when ctx ends.
-func (g *historyGuard) run(ctx context.Context) error {
+func (g *divergenceGuard) run(ctx context.Context) error {
 	defer context.AfterFunc(ctx, func() { g.stop(nil) })()
 	<-g.stopped.Done()
 	if err := context.Cause(g.stopped); errors.Is(err, errDiverged) {
@@ -67,7 +67,7 @@ func (g *historyGuard) run(ctx context.Context) error {
 }
 
 // guard passes on revisions as long as they agree with the known topics.
-func (g *historyGuard) guard(apply applyFunc) applyFunc {
+func (g *divergenceGuard) guard(apply applyFunc) applyFunc {
 	return func(reset bool, rev cluster.Revision, changes []cluster.Change) {
 		select {
 		case <-g.resolved:
@@ -88,7 +88,7 @@ func (g *historyGuard) guard(apply applyFunc) applyFunc {
 }
 
 // guardNode is guard for the node watch, whose first snapshot shows whether an earlier divergence was repaired.
-func (g *historyGuard) guardNode(apply applyFunc) applyFunc {
+func (g *divergenceGuard) guardNode(apply applyFunc) applyFunc {
 	apply = g.guard(apply)
 	return func(reset bool, rev cluster.Revision, changes []cluster.Change) {
 		if g.disputed != nil {
@@ -101,7 +101,7 @@ func (g *historyGuard) guardNode(apply applyFunc) applyFunc {
 }
 
 // resolve accepts a snapshot that has the disputed topic, or that was restored from before its id was assigned.
-func (g *historyGuard) resolve(snapshot []cluster.Change) error {
+func (g *divergenceGuard) resolve(snapshot []cluster.Change) error {
 	t := *g.disputed
 	repaired := slices.ContainsFunc(snapshot, func(c cluster.Change) bool {
 		if c.Restored != nil {

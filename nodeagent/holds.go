@@ -35,7 +35,7 @@ type spareCopy struct {
 	stuck bool
 	// evicted says why the hold has ended early, and demand is the space that was needed then.
 	evicted string
-	demand  demand
+	demand  spaceDemand
 }
 
 // holds retains the old copies of adopted data for reclaim_adopted_after, and tracks the copies that wait for an
@@ -115,9 +115,9 @@ func (h *holds) Hold(c store.Copy) (left time.Duration, evicted string) {
 	return max(0, h.a.settings().ReclaimAdoptedAfter-spare.Age), ""
 }
 
-// settled reports whether a copy waits only for its hold to end. Such a copy does not block a drain, and may be
-// discarded by an operator.
-func (h *holds) settled(c store.Copy) bool { return c.AdoptedAs != "" && h.find(c).Settled }
+// awaitsOnlyExpiry reports whether a copy waits only for its hold to end. Such a copy does not block a drain, and may
+// be discarded by an operator.
+func (h *holds) awaitsOnlyExpiry(c store.Copy) bool { return c.AdoptedAs != "" && h.find(c).Settled }
 
 // directories returns the paths of the old copies of adopted or released data, which stay on the host after a drain.
 func (h *holds) directories(copies []store.Copy) (dirs []string) {

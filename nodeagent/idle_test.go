@@ -49,7 +49,7 @@ func TestOnlyARecentMeasurementRulesOutOrphans(t *testing.T) {
 		a := &Agent{cfg: Config{HeartbeatInterval: time.Minute}}
 		a.mu.view, a.topics.former = NewView(), c.former
 		a.mu.view.Remember(cluster.Topic{ID: listed})
-		a.reporter.set(measurement{at: time.Now().Add(-c.age), topics: map[cluster.TopicID]bool{c.stored: true}})
+		a.reporter.set(diskMeasurement{at: time.Now().Add(-c.age), topics: map[cluster.TopicID]bool{c.stored: true}})
 		if got := a.mayHaveOrphans(); got != c.want {
 			t.Errorf("%s: got %t", name, got)
 		}

@@ -151,8 +151,8 @@ func (a *Agent) applyRoutes(reset bool, rev cluster.Revision, changes []cluster.
 	a.offline.routesAt.Store(max(a.offline.routesAt.Load(), uint64(rev)))
 }
 
-// settleOfflineWrites removes the marks of topics that still exist, and of missing ones that have left no data here.
-func (a *Agent) settleOfflineWrites() {
+// pruneOfflineMarks removes the marks of topics that still exist, and of missing ones that have left no data here.
+func (a *Agent) pruneOfflineMarks() {
 	for id := range a.offline.marks() {
 		a.mu.Lock()
 		listed, rev, synced := a.mu.view.Lists(id), a.mu.view.Revision, a.mu.snapshotApplied

@@ -18,8 +18,8 @@ import (
 // been released and still be running.
 const openingPrefix = "opened/"
 
-// opening is the last time that this node opened a partition.
-type opening struct {
+// lastOpening is the last time that this node opened a partition.
+type lastOpening struct {
 	Partition cluster.PartitionID `json:"partition"`
 	Identity  store.Identity      `json:"identity"`
 	Epoch     cluster.Epoch       `json:"epoch"`
@@ -31,7 +31,7 @@ func openingsOf(id cluster.TopicID) string { return fmt.Sprintf("%s%d/", opening
 
 func openingKey(p cluster.PartitionID) string { return fmt.Sprint(openingsOf(p.Topic), p.Index) }
 
-func (o opening) write(w pebble.Writer, opts *pebble.WriteOptions) error {
+func (o lastOpening) write(w pebble.Writer, opts *pebble.WriteOptions) error {
 	value, err := json.Marshal(o)
 	if err == nil {
 		err = w.Set([]byte(openingKey(o.Partition)), value, opts)
@@ -48,13 +48,13 @@ func (db *DB) RecordOpening(c store.Copy, epoch cluster.Epoch, service bool) err
 	if last, err := db.openedEpoch(c.Partition); err != nil || last > 0 && last >= epoch {
 		return err
 	}
-	o := opening{Partition: c.Partition, Identity: c.Identity, Epoch: epoch}
+	o := lastOpening{Partition: c.Partition, Identity: c.Identity, Epoch: epoch}
 	return o.write(db.pebble, &pebble.WriteOptions{Sync: service})
 }
 
 // openedEpoch returns the epoch of a partition's last opening, or zero if there is no valid record.
 func (db *DB) openedEpoch(p cluster.PartitionID) (cluster.Epoch, error) {
-	var last opening
+	var last lastOpening
 	raw, err := db.get(openingKey(p))
 	if err != nil || json.Unmarshal(raw, &last) != nil {
 		return 0, err
@@ -63,9 +63,9 @@ func (db *DB) openedEpoch(p cluster.PartitionID) (cluster.Epoch, error) {
 }
 
 // loadOpenings returns the openings whose keys have a prefix.
-func (db *DB) loadOpenings(prefix string) (out []opening, err error) {
+func (db *DB) loadOpenings(prefix string) (out []lastOpening, err error) {
 	err = db.scan(prefix, func(key string, value []byte) error {
-		var o opening
+		var o lastOpening
 		if err := json.Unmarshal(value, &o); err != nil {
 			return fmt.Errorf("decode %s%s: %w", prefix, key, err)
 		}

@@ -60,7 +60,7 @@ func TestOpeningNeverGoesBack(t *testing.T) {
 	must.OK(t, db.RecordOpening(store.Copy{Partition: p, Identity: 9}, 5, true))
 	must.OK(t, db.RecordOpening(store.Copy{Partition: p, Identity: 9}, 3, false)) // from an outdated cached view
 	got, err := db.loadOpenings(openingsOf(p.Topic))
-	if want := (opening{Partition: p, Identity: 9, Epoch: 5}); err != nil || len(got) != 1 || got[0] != want {
+	if want := (lastOpening{Partition: p, Identity: 9, Epoch: 5}); err != nil || len(got) != 1 || got[0] != want {
 		t.Errorf("got %v, %v, want %v", got, err, want)
 	}
 }

@@ -26,8 +26,8 @@ const (
 	absenceTTL = 5 * time.Second
 )
 
-// lookup is the controllers' answer about a topic that the view lacks.
-type lookup struct {
+// topicLookup is the controllers' answer about a topic that the view lacks.
+type topicLookup struct {
 	cluster.Absence
 	exists bool
 	// dropsQueue is set if the evidence also covers queued records.
@@ -36,10 +36,10 @@ type lookup struct {
 }
 
 // lookUpTopic asks the controllers about a topic with a linearizable read.
-func (a *Agent) lookUpTopic(ctx context.Context, id cluster.TopicID) (lookup, error) {
+func (a *Agent) lookUpTopic(ctx context.Context, id cluster.TopicID) (topicLookup, error) {
 	res, err := a.control.read(ctx, cluster.PartitionID{Topic: id}, 0)
 	if err != nil || res.GetAssignment() != nil {
-		return lookup{exists: true, at: time.Now()}, err
+		return topicLookup{exists: true, at: time.Now()}, err
 	}
 	absence := wire.AbsenceFromProto(res.GetAbsence())
 	absence.OfflineWrites = a.offline.outlive(id, absence.Revision)
@@ -52,14 +52,14 @@ func (a *Agent) lookUpTopic(ctx context.Context, id cluster.TopicID) (lookup, er
 	absence = absence.Of(a.rememberedTopicLocked(id))
 	current := a.mu.view.Revision >= a.topics.lineage.Joined // otherwise the view describes an earlier restore
 	dropsQueue := current && absence.AllowsDroppingQueue(a.mu.view.Restored)
-	return lookup{Absence: absence, dropsQueue: dropsQueue, at: time.Now()}, nil
+	return topicLookup{Absence: absence, dropsQueue: dropsQueue, at: time.Now()}, nil
 }
 
 // topicReader reads a topic that the view lacks. Unlike control.ReadMove, it also answers for a topic that a restore
 // has lost. Its result is in found.
 type topicReader struct {
 	a     *Agent
-	found lookup
+	found topicLookup
 }
 
 func (r *topicReader) ReadMove(
@@ -85,7 +85,7 @@ func (a *Agent) rememberedTopicLocked(id cluster.TopicID) cluster.Topic {
 
 // watchOrphans resolves and lists the data of missing topics until ctx ends.
 func (a *Agent) watchOrphans(ctx context.Context) {
-	lookups := map[cluster.TopicID]lookup{}
+	lookups := map[cluster.TopicID]topicLookup{}
 	for backoff.Sleep(ctx, a.cfg.HeartbeatInterval) {
 		// Without a registration the claims are outstanding, and they may recover the topic.
 		if _, registered := a.session.Incarnation(); !registered {
@@ -98,7 +98,7 @@ func (a *Agent) watchOrphans(ctx context.Context) {
 }
 
 // checkOrphans asks the controllers about each missing topic, acts on evidence, and publishes the orphans.
-func (a *Agent) checkOrphans(ctx context.Context, lookups map[cluster.TopicID]lookup) error {
+func (a *Agent) checkOrphans(ctx context.Context, lookups map[cluster.TopicID]topicLookup) error {
 	var stored []store.Copy
 	if a.mayHaveOrphans() {
 		var err error
@@ -117,8 +117,8 @@ func (a *Agent) checkOrphans(ctx context.Context, lookups map[cluster.TopicID]lo
 			missing[id] = true
 		}
 	}
-	a.settleOfflineWrites()
-	maps.DeleteFunc(lookups, func(id cluster.TopicID, _ lookup) bool { return !missing[id] })
+	a.pruneOfflineMarks()
+	maps.DeleteFunc(lookups, func(id cluster.TopicID, _ topicLookup) bool { return !missing[id] })
 	for id := range missing {
 		before := lookups[id]
 		if !before.exists && time.Since(before.at) < absenceTTL {
@@ -143,14 +143,14 @@ func (a *Agent) checkOrphans(ctx context.Context, lookups map[cluster.TopicID]lo
 }
 
 // describe adds the answer about a topic that does not exist to the view of one of its copies.
-func (l lookup) describe(v copies.View, c store.Copy) copies.View {
+func (l topicLookup) describe(v copies.View, c store.Copy) copies.View {
 	return v.WithAbsence(l.Absence, isQueue(c) && !l.dropsQueue)
 }
 
 func isQueue(c store.Copy) bool { return c.Identity == queueIdentity && c.Place == 0 }
 
 // applyEvidence lets the reconciler and the data plane act on evidence about a topic.
-func (a *Agent) applyEvidence(id cluster.TopicID, found lookup) {
+func (a *Agent) applyEvidence(id cluster.TopicID, found topicLookup) {
 	if found.Fate == cluster.FateUnrecorded {
 		return
 	}
@@ -210,7 +210,7 @@ func (a *Agent) queuesOfMissingTopics() (queues []store.Copy) {
 
 // orphanCheck is the result of checkOrphans. It is never modified.
 type orphanCheck struct {
-	lookups map[cluster.TopicID]lookup
+	lookups map[cluster.TopicID]topicLookup
 	// queues holds the ingress queues of topics that do not exist.
 	queues []store.Copy
 }

@@ -47,7 +47,7 @@ type reconciler struct {
 
 	// Owned by run's goroutine.
 	tasks    map[taskKey]*task
-	retries  retries
+	retries  retryHeap
 	queue    [2][]taskKey // by lane
 	priority []taskKey    // laneServe tasks that clients are waiting for; also in queue
 	running  [2]int
@@ -411,7 +411,7 @@ func (r *reconciler) begin(ctx context.Context, k taskKey, t *task) bool {
 	s := r.situation(k.p, t.copies)
 	actions := Decide(s)
 	if len(actions) == 0 {
-		r.settle(k, t)
+		r.retireIdle(k, t)
 		return false
 	}
 	if t.uncreated {
@@ -444,8 +444,8 @@ func (r *reconciler) situation(p cluster.PartitionID, copies []store.Copy) Situa
 	return s
 }
 
-// settle clears the problem of a task with nothing to do, and drops the task unless a grace period is running.
-func (r *reconciler) settle(k taskKey, t *task) {
+// retireIdle clears the problem of a task with nothing to do, and drops the task unless a grace period is running.
+func (r *reconciler) retireIdle(k taskKey, t *task) {
 	r.setProblem(k, "", "")
 	if len(t.confirmed) == 0 {
 		delete(r.tasks, k)

@@ -80,7 +80,7 @@ func TestUnopenedPartitionsAreReported(t *testing.T) {
 		at := began.Add(c.after)
 		// A different partition arrives each time, as during a drain.
 		arrived := cluster.PartitionID{Topic: 4, Index: uint32(c.after / time.Second)}
-		m := measurement{at: at}
+		m := diskMeasurement{at: at}
 		for _, p := range []cluster.PartitionID{{Topic: 3, Index: 1}, {Topic: 3, Index: 2}, arrived} {
 			m.down = append(m.down, health.Problem{Partition: p, Cause: health.Opening})
 		}

@@ -102,8 +102,8 @@ func (a *Agent) withholdMoves(news []cluster.Change) []cluster.Change {
 
 // admitMoves delivers the moves that withholdMoves has removed, and announces the first registration.
 func (a *Agent) admitMoves() {
-	a.telling.Lock()
-	defer a.telling.Unlock()
+	a.moverOrderMu.Lock()
+	defer a.moverOrderMu.Unlock()
 	var inbound []cluster.Change
 	a.mu.Lock()
 	for _, as := range a.mu.view.Assignments {

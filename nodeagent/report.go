@@ -12,9 +12,9 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// measurement is a snapshot of the disk's state. It is collected separately from heartbeats, so a slow disk never
+// diskMeasurement is a snapshot of the disk's state. It is collected separately from heartbeats, so a slow disk never
 // delays them.
-type measurement struct {
+type diskMeasurement struct {
 	at          time.Time
 	diskTotal   cluster.Bytes
 	diskFree    cluster.Bytes
@@ -34,15 +34,15 @@ type measurement struct {
 	kept        []*planev1.KeptAddress
 }
 
-// extent is a copy's size and, while it is open, its high watermark.
-type extent struct {
+// copySize is a copy's size and, while it is open, its high watermark.
+type copySize struct {
 	bytes cluster.Bytes
 	hwm   cluster.Offset
 }
 
 type partitionSize struct {
 	partition cluster.PartitionID
-	extent
+	copySize
 }
 
 // reporter builds the soft state that heartbeats carry. It is safe for concurrent use.
@@ -51,7 +51,7 @@ type reporter struct {
 
 	mu struct {
 		sync.Mutex
-		now measurement
+		now diskMeasurement
 		// sending is the check in the latest heartbeat, and delivered the latest one that the leader accepted.
 		sending, delivered partitionCheck
 		everDelivered      bool
@@ -75,7 +75,7 @@ func (r *reporter) reportedHealthy(p cluster.PartitionID, since time.Time) bool 
 		})
 }
 
-func (r *reporter) set(m measurement) {
+func (r *reporter) set(m diskMeasurement) {
 	r.health.SetPartitions(m.at, m.owned, m.faults, m.down)
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -83,7 +83,7 @@ func (r *reporter) set(m measurement) {
 }
 
 // latest returns the latest measurement, which the caller must not modify.
-func (r *reporter) latest() measurement {
+func (r *reporter) latest() diskMeasurement {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.mu.now
@@ -141,7 +141,7 @@ func sizeChanges(sent, now []partitionSize) (changed []partitionSize) {
 		if old.bytes == 0 {
 			old.hwm = 0
 		}
-		if old.extent != current.extent {
+		if old.copySize != current.copySize {
 			changed = append(changed, current)
 		}
 	}

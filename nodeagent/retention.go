@@ -28,7 +28,7 @@ func (a *Agent) enforcedTopicLocked(id cluster.TopicID) (t cluster.Topic, unconf
 
 // checkRetention notes whether the clock is wrong and the disk nearly full, and counts the topics to which an
 // unconfirmed retention applies because of the disk.
-func (a *Agent) checkRetention(m measurement) {
+func (a *Agent) checkRetention(m diskMeasurement) {
 	full := a.deps.Room() != nil
 	topics := map[cluster.TopicID]bool{}
 	a.mu.Lock()

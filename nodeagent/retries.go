@@ -5,24 +5,24 @@ import (
 	"time"
 )
 
-// retries is a min-heap of tasks by due time. Deletion is lazy: an entry is valid only while its time equals the task's
-// retryAt.
-type retries []retry
+// retryHeap is a min-heap of tasks by due time. Deletion is lazy: an entry is valid only while its time equals the
+// task's retryAt.
+type retryHeap []retry
 
 type retry struct {
 	at  time.Time
 	key taskKey
 }
 
-func (q retries) Len() int           { return len(q) }
-func (q retries) Less(i, j int) bool { return q[i].at.Before(q[j].at) }
-func (q retries) Swap(i, j int)      { q[i], q[j] = q[j], q[i] }
+func (q retryHeap) Len() int           { return len(q) }
+func (q retryHeap) Less(i, j int) bool { return q[i].at.Before(q[j].at) }
+func (q retryHeap) Swap(i, j int)      { q[i], q[j] = q[j], q[i] }
 
 // Push implements heap.Interface.
-func (q *retries) Push(x any) { *q = append(*q, x.(retry)) }
+func (q *retryHeap) Push(x any) { *q = append(*q, x.(retry)) }
 
 // Pop implements heap.Interface.
-func (q *retries) Pop() any {
+func (q *retryHeap) Pop() any {
 	last := (*q)[len(*q)-1]
 	*q = (*q)[:len(*q)-1]
 	return last

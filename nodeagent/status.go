@@ -126,8 +126,8 @@ const ProblemAfter = 10 * time.Second
 
 // measure collects disk usage, partition sizes and health. The high watermark of a marked partition comes from its
 // manifest, which covers only synced data.
-func (a *Agent) measure() (measurement, error) {
-	m := measurement{at: time.Now(), topics: map[cluster.TopicID]bool{}}
+func (a *Agent) measure() (diskMeasurement, error) {
+	m := diskMeasurement{at: time.Now(), topics: map[cluster.TopicID]bool{}}
 	m.revision = a.seenRevision()
 	if a.deps.Directories != nil {
 		a.deps.Directories.Check()
@@ -157,14 +157,14 @@ func (a *Agent) measure() (measurement, error) {
 			m.unserved = append(m.unserved, c)
 			continue
 		}
-		m.sizes = append(m.sizes, partitionSize{c.Partition, extent{c.Bytes, c.HWM}})
+		m.sizes = append(m.sizes, partitionSize{c.Partition, copySize{c.Bytes, c.HWM}})
 		if a.source.HasMarker(c.Partition) && a.store.HasOffsets(c.Partition) {
 			if mf, err := a.store.Manifest(c.Partition, nil); err == nil {
 				m.outbound = append(m.outbound, cluster.PartitionOffset{Partition: c.Partition, Offset: mf.HWM})
 			}
 		}
 	}
-	m.copies, m.quarantined = a.reportCopies(a.census(m.unserved))
+	m.copies, m.quarantined = a.reportCopies(a.judgeUnused(m.unserved))
 	return m, nil
 }
 

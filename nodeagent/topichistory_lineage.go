@@ -99,7 +99,9 @@ func (h *topicHistory) observeRestore(reset bool, rev cluster.Revision, changes 
 
 // confirmRestore confirms the restored retentions once all nodes have reported. It reports whether this call did so.
 func (h *topicHistory) confirmRestore() bool {
-	confirmed, err := h.updateLineage(func(m *lineage.Memory, v lineage.View) bool { return m.Settle(v, h.self) })
+	confirmed, err := h.updateLineage(func(m *lineage.Memory, v lineage.View) bool {
+		return m.ConfirmRestore(v, h.self)
+	})
 	if err != nil {
 		h.log.Error("cannot record that all nodes have reported since the restore; will retry", zap.Error(err))
 	}

@@ -131,17 +131,17 @@ func TestConfigReportsAllInvalidKeys(t *testing.T) {
 func TestReportedSizesConverge(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var r reporter
-		leader := map[cluster.PartitionID]extent{}
-		var now map[cluster.PartitionID]extent
+		leader := map[cluster.PartitionID]copySize{}
+		var now map[cluster.PartitionID]copySize
 		for range rapid.IntRange(1, 10).Draw(t, "rounds") {
-			now = map[cluster.PartitionID]extent{}
+			now = map[cluster.PartitionID]copySize{}
 			for range rapid.IntRange(0, 4).Draw(t, "partitions") {
-				now[pid(1, rapid.Uint32Range(0, 3).Draw(t, "index"))] = extent{
+				now[pid(1, rapid.Uint32Range(0, 3).Draw(t, "index"))] = copySize{
 					cluster.Bytes(rapid.Uint64Range(0, 2).Draw(t, "bytes")),
 					cluster.Offset(rapid.Uint64Range(0, 2).Draw(t, "hwm")),
 				}
 			}
-			m := measurement{at: time.Unix(1, 0)}
+			m := diskMeasurement{at: time.Unix(1, 0)}
 			for _, p := range slices.SortedFunc(maps.Keys(now), cluster.PartitionID.Compare) {
 				m.sizes = append(m.sizes, partitionSize{p, now[p]})
 			}
@@ -156,13 +156,13 @@ func TestReportedSizesConverge(t *testing.T) {
 				clear(leader)
 			}
 			for _, s := range req.GetSizes() {
-				leader[pid(1, s.GetPartition().GetIndex())] = extent{cluster.Bytes(s.GetBytes()),
+				leader[pid(1, s.GetPartition().GetIndex())] = copySize{cluster.Bytes(s.GetBytes()),
 					cluster.Offset(s.GetHwm())}
 			}
 			r.accepted()
-			maps.DeleteFunc(leader, func(_ cluster.PartitionID, e extent) bool { return e.bytes == 0 })
-			maps.DeleteFunc(now, func(_ cluster.PartitionID, e extent) bool { return e.bytes == 0 })
-			if diff := cmp.Diff(now, leader, cmp.AllowUnexported(extent{})); diff != "" {
+			maps.DeleteFunc(leader, func(_ cluster.PartitionID, e copySize) bool { return e.bytes == 0 })
+			maps.DeleteFunc(now, func(_ cluster.PartitionID, e copySize) bool { return e.bytes == 0 })
+			if diff := cmp.Diff(now, leader, cmp.AllowUnexported(copySize{})); diff != "" {
 				t.Fatalf("the leader has other sizes: %s", diff)
 			}
 		}

@@ -27,11 +27,11 @@ func (sl *slots) add(src, dst int32, by int) {
 	sl.dst[dst] += int32(by)
 }
 
-// class is the urgency of a planned change; plans list them in this order.
-type class uint8
+// urgency is the urgency of a planned change; plans list them in this order.
+type urgency uint8
 
 const (
-	staying class = iota
+	staying urgency = iota
 	cancelled
 	shedding
 	retargeted
@@ -44,7 +44,7 @@ const (
 // mustMove reports whether partition i leaves its owner regardless of the balance.
 func (s *state) mustMove(i int32) bool { return s.kinds[i] == leaving || s.kinds[i] == returning }
 
-func (s *state) classOf(i int32) class {
+func (s *state) classOf(i int32) urgency {
 	switch {
 	case s.dest[i] == none && (!s.unsettled[i] || s.kinds[i] == leaving && !s.nodes[s.target[i]].Excluded):
 		return staying

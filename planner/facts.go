@@ -14,12 +14,12 @@ const none int32 = -1
 // unlimited is the free space of a node whose disk size is unknown.
 const unlimited int64 = math.MaxInt64
 
-// mark is a set of flags of a partition.
-type mark uint8
+// partitionFlags is a set of flags of a partition.
+type partitionFlags uint8
 
 const (
 	// stuck moves hold no slot.
-	stuck mark = 1 << iota
+	stuck partitionFlags = 1 << iota
 	// cooling partitions are in their post-move cooldown.
 	cooling
 	// listed partitions have an entry in facts.moving.
@@ -35,7 +35,7 @@ const (
 	immobile = pinned | balanceOff | manual
 )
 
-func (m mark) when(set bool) mark {
+func (m partitionFlags) when(set bool) partitionFlags {
 	if set {
 		return m
 	}
@@ -55,7 +55,7 @@ type facts struct {
 	target []int32 // none when the partition is stable
 	epoch  []cluster.Epoch
 	bytes  []cluster.Bytes
-	marks  []mark
+	marks  []partitionFlags
 	staged map[cluster.PartitionID]cluster.Bytes // looked up, never iterated
 	// homeOf has the Partition.Home of the partitions that have one.
 	homeOf map[cluster.PartitionID]cluster.NodeID

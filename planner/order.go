@@ -35,7 +35,7 @@ func copyWork(size int64) int64 { return size/(64*kib) + 1 }
 
 // ranks reports whether the moves of class c compete by rank now. Relief and balancing by bytes never do, because they
 // depend on their order by size; see replan.
-func (a *admission) ranks(c class) bool {
+func (a *admission) ranks(c urgency) bool {
 	lim := a.lim
 	if lim.Paused || lim.MaxInFlight == 0 && lim.MaxPerNode == 0 || a.clusterIsFull() {
 		return false
@@ -46,7 +46,7 @@ func (a *admission) ranks(c class) bool {
 
 // takeSlotsByRank gives the free slots to the best waiting moves of class c, and returns their partitions in the plan's
 // order. Moves that compensate for a separation take part only if mayCompensate is set.
-func (a *admission) takeSlotsByRank(c class, mayCompensate bool) (winners []int32) {
+func (a *admission) takeSlotsByRank(c urgency, mayCompensate bool) (winners []int32) {
 	if len(a.todo[c]) == 0 || !a.ranks(c) {
 		return nil
 	}

@@ -97,7 +97,7 @@ type candidate struct {
 	size      int64
 }
 
-func (c candidate) has(m mark) bool { return c.pool.board.marks[c.partition]&m != 0 }
+func (c candidate) has(m partitionFlags) bool { return c.pool.board.marks[c.partition]&m != 0 }
 
 // reliefPool is one pool's part of the relief.
 type reliefPool struct {

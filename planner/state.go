@@ -9,7 +9,7 @@ type state struct {
 	lim Limits
 
 	topology
-	census
+	partitionClasses
 	layout
 
 	shares     shares
@@ -40,9 +40,10 @@ type topology struct {
 	multiZone bool     // the receivers span more than one zone
 }
 
-// census classifies the partitions as they were before planning. indexPartitions builds it, and it is constant while a
-// plan is computed. In a cached plan, Board.trackAssignment updates kinds and unsettled as moves start and end.
-type census struct {
+// partitionClasses classifies the partitions as they were before planning. indexPartitions builds it, and it is
+// constant while a plan is computed. In a cached plan, Board.trackAssignment updates kinds and unsettled as moves start
+// and end.
+type partitionClasses struct {
 	// Indexed by partition.
 	kinds     []kind
 	unsettled []bool // the move has lost its target, and must be retargeted or cancelled

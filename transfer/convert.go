@@ -158,9 +158,9 @@ func plainName(name string) bool {
 	return true
 }
 
-// journaled is the journal's form of a manifest, stored as metaVersion followed by JSON. It is converted from
+// journaledManifest is the journal's form of a manifest, stored as metaVersion followed by JSON. It is converted from
 // store.Manifest, so a new field there must be added here, and either stored or omitted.
-type journaled struct {
+type journaledManifest struct {
 	Files    []store.File          `json:"files,omitempty"` // without their digests
 	LEO      cluster.Offset        `json:"leo"`
 	HWM      cluster.Offset        `json:"hwm"`
@@ -180,12 +180,12 @@ func encodeMeta(m store.Manifest) ([]byte, error) {
 	for i := range m.Files {
 		m.Files[i].Blocks = nil
 	}
-	b, err := json.Marshal(journaled(m))
+	b, err := json.Marshal(journaledManifest(m))
 	return append([]byte{metaVersion}, b...), err
 }
 
 func decodeMeta(b []byte) (store.Manifest, error) {
-	var m journaled
+	var m journaledManifest
 	if len(b) == 0 || b[0] != metaVersion {
 		return store.Manifest{}, cluster.Errorf(cluster.ReasonCorrupt, "manifest record: unknown format")
 	}

@@ -17,7 +17,7 @@ type copier interface {
 	// warm reports whether the store's own replication carries the data.
 	warm() bool
 	// measure adopts a manifest and returns what is left to copy.
-	measure(ctx context.Context, u update, inc cluster.Incarnation) (move.Measured, error)
+	measure(ctx context.Context, u manifestUpdate, inc cluster.Incarnation) (move.Measured, error)
 	// copyPass copies the adopted manifest while the source serves clients.
 	copyPass(ctx context.Context) (cluster.Bytes, error)
 	// rehearse detects predictable failures while clients are still served. It precedes the last preflight check.
@@ -25,7 +25,7 @@ type copier interface {
 	// beforeFreeze is the last step before the freeze is requested. pause is the freeze's expected length.
 	beforeFreeze(ctx context.Context, pause time.Duration) error
 	// applyFinal adopts the frozen source's manifest, and returns what a forced promotion needs from the journal.
-	applyFinal(ctx context.Context, u update, inc cluster.Incarnation) (meta []byte, err error)
+	applyFinal(ctx context.Context, u manifestUpdate, inc cluster.Incarnation) (meta []byte, err error)
 	// copyTail copies the rest during the freeze.
 	copyTail(ctx context.Context) (cluster.Bytes, error)
 	// prove returns once the copy is durable and complete (I5), with the number of bytes that it read.
@@ -66,7 +66,7 @@ type logCopier struct {
 
 func (logCopier) warm() bool { return false }
 
-func (c logCopier) measure(ctx context.Context, u update, inc cluster.Incarnation) (move.Measured, error) {
+func (c logCopier) measure(ctx context.Context, u manifestUpdate, inc cluster.Incarnation) (move.Measured, error) {
 	if u.Replication != nil {
 		return move.Measured{}, fmt.Errorf("source %s is still replicating", c.sourceID)
 	}
@@ -89,7 +89,7 @@ func (logCopier) rehearse(context.Context) error { return nil }
 
 func (logCopier) beforeFreeze(context.Context, time.Duration) error { return nil }
 
-func (c logCopier) applyFinal(ctx context.Context, u update, inc cluster.Incarnation) ([]byte, error) {
+func (c logCopier) applyFinal(ctx context.Context, u manifestUpdate, inc cluster.Incarnation) ([]byte, error) {
 	measured, err := c.measure(ctx, u, inc)
 	return measured.Meta, err
 }

@@ -120,7 +120,7 @@ func (s *standby) applyManifest(m store.Manifest, inc cluster.Incarnation) error
 func (s *standby) poll(ctx context.Context) (store.StandbyStatus, error) {
 	status, err := s.tend(ctx)
 	if errors.Is(err, extension.ErrStagedCopyExists) {
-		if err := s.survivor.settleStaged(ctx, true); err != nil {
+		if err := s.survivor.disposeStaged(ctx, true); err != nil {
 			return status, fmt.Errorf("replace the move's copy: %w", err)
 		}
 		if err := s.survivor.forgetCopied(); err != nil {
@@ -157,7 +157,7 @@ func (s *standby) tend(ctx context.Context) (store.StandbyStatus, error) {
 func (s *standby) held() bool { return s.snapshot.Load().Held }
 
 // measure compares the standby with the source's manifest.
-func (s *standby) measure(ctx context.Context, u update, inc cluster.Incarnation) (move.Measured, error) {
+func (s *standby) measure(ctx context.Context, u manifestUpdate, inc cluster.Incarnation) (move.Measured, error) {
 	if err := s.applyManifest(u.Manifest, inc); err != nil {
 		return move.Measured{}, err
 	}
@@ -277,7 +277,7 @@ func (s *standby) beforeFreeze(ctx context.Context, pause time.Duration) error {
 	return nil
 }
 
-func (s *standby) applyFinal(_ context.Context, u update, inc cluster.Incarnation) ([]byte, error) {
+func (s *standby) applyFinal(_ context.Context, u manifestUpdate, inc cluster.Incarnation) ([]byte, error) {
 	return nil, s.applyManifest(u.Manifest, inc)
 }
 

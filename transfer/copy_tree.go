@@ -16,7 +16,7 @@ type treeCopier struct {
 	tree store.TreeStaging
 }
 
-func (c treeCopier) measure(ctx context.Context, u update, inc cluster.Incarnation) (move.Measured, error) {
+func (c treeCopier) measure(ctx context.Context, u manifestUpdate, inc cluster.Incarnation) (move.Measured, error) {
 	clock := c.m.cfg.Runtime
 	out, err := c.logCopier.measure(ctx, u, inc)
 	out.Rewrites = true

@@ -25,7 +25,7 @@ import (
 type Mover struct {
 	cfg     MoverConfig
 	holder  extension.HolderAbilities
-	limiter *pace
+	limiter *copyLimiter
 	copied  atomic.Uint64
 	pools   openPools
 	ctx     context.Context

@@ -214,7 +214,7 @@ func (m *Mover) forecastTail(
 }
 
 // lastTail predicts what the freeze has to copy after the passes over a tree of the given size.
-func (c changes) lastTail(size cluster.Bytes, passes uint32) cluster.Bytes {
+func (c changeRates) lastTail(size cluster.Bytes, passes uint32) cluster.Bytes {
 	for range passes {
 		next := c.within(c.copyTime(size))
 		if next > size-size/5 {
@@ -227,7 +227,7 @@ func (c changes) lastTail(size cluster.Bytes, passes uint32) cluster.Bytes {
 
 // sampleChanges returns the change rate of a partition and the rate of the link from its owner, or false if nothing
 // changes or the owner cannot tell.
-func (m *Mover) sampleChanges(ctx context.Context, p cluster.PartitionID) (c changes, ok bool) {
+func (m *Mover) sampleChanges(ctx context.Context, p cluster.PartitionID) (c changeRates, ok bool) {
 	v, err := m.cfg.readMove(ctx, p, 0)
 	if err != nil || v.Owner == nil {
 		return c, false

@@ -27,7 +27,7 @@ type forecast struct {
 	// plan is the result of the latest preflight.
 	plan atomic.Pointer[movePlan]
 	// changes is nil until a tree has been measured.
-	changes atomic.Pointer[changes]
+	changes atomic.Pointer[changeRates]
 	// pause is the latest manifest's estimate of how long a freeze would make clients wait, in nanoseconds.
 	pause atomic.Int64
 	// refused is set while the measured changes of a tree exceed the topic's limit.
@@ -35,7 +35,7 @@ type forecast struct {
 }
 
 // treeChanges returns what the move has measured of its tree. It is zero for other kinds of moves.
-func (f *forecast) treeChanges() changes { return *cmp.Or(f.changes.Load(), &changes{}) }
+func (f *forecast) treeChanges() changeRates { return *cmp.Or(f.changes.Load(), &changeRates{}) }
 
 // growth returns how many of the missing bytes need disk space.
 func (f *forecast) growth(missing cluster.Bytes) cluster.Bytes {
@@ -132,8 +132,8 @@ const (
 	minRateSample = 1 << 20
 )
 
-// changes describes how fast a tree changes and how fast it is copied. The zero value predicts no changes.
-type changes struct {
+// changeRates describes how fast a tree changes and how fast it is copied. The zero value predicts no changes.
+type changeRates struct {
 	// The latest survey began at surveyedAt and lasted for took.
 	surveyedAt, took time.Duration
 	// syncedAt is the start of the latest survey whose findings have been copied, or zero.
@@ -151,7 +151,7 @@ type changes struct {
 }
 
 // measured records a survey. added counts the missing bytes outside the ranges that the survey compared.
-func (c changes) measured(began, ended time.Duration, s surveyed, added cluster.Bytes) changes {
+func (c changeRates) measured(began, ended time.Duration, s surveyResult, added cluster.Bytes) changeRates {
 	c.surveyedAt, c.took = began, ended-began
 	c.due, c.inPlace = added+s.changed, s.changed
 	if s.patched {
@@ -168,7 +168,7 @@ func (c changes) measured(began, ended time.Duration, s surveyed, added cluster.
 }
 
 // copied records a complete pass.
-func (c changes) copied(n cluster.Bytes, elapsed time.Duration) changes {
+func (c changeRates) copied(n cluster.Bytes, elapsed time.Duration) changeRates {
 	c.syncedAt, c.skipped, c.due = c.surveyedAt, n < c.due/2, 0
 	if n > 0 && n >= min(minRateSample, c.sampleBytes) {
 		c.sampleBytes, c.sampleTime = n, elapsed
@@ -177,11 +177,11 @@ func (c changes) copied(n cluster.Bytes, elapsed time.Duration) changes {
 }
 
 // nextSurvey returns when a move that only waits may survey again.
-func (c changes) nextSurvey() time.Duration { return c.surveyedAt + (1+surveyRestFactor)*c.took }
+func (c changeRates) nextSurvey() time.Duration { return c.surveyedAt + (1+surveyRestFactor)*c.took }
 
 // within predicts how many bytes differ after a time. Rewrites are assumed to be random, and so increasingly hit pages
 // that have already changed.
-func (c changes) within(d time.Duration) cluster.Bytes {
+func (c changeRates) within(d time.Duration) cluster.Bytes {
 	if c.window == 0 || d <= 0 {
 		return 0
 	}
@@ -195,10 +195,10 @@ func (c changes) within(d time.Duration) cluster.Bytes {
 }
 
 // lag predicts how many bytes differ now.
-func (c changes) lag(now time.Duration) cluster.Bytes { return c.within(now - c.syncedAt) }
+func (c changeRates) lag(now time.Duration) cluster.Bytes { return c.within(now - c.syncedAt) }
 
 // copyTime predicts how long a pass over n bytes takes.
-func (c changes) copyTime(n cluster.Bytes) time.Duration {
+func (c changeRates) copyTime(n cluster.Bytes) time.Duration {
 	if c.sampleBytes == 0 {
 		return 0
 	}

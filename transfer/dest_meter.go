@@ -56,9 +56,9 @@ func (b *arrivingBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// watch follows one request for data. Every byte that arrives is progress: it renews the freeze, shows in the move's
-// status and restarts the timeout. On a slow link, a whole response can take longer than any of them allows.
-type watch struct {
+// requestWatch follows one request for data. Every byte that arrives is progress: it renews the freeze, shows in the
+// move's status and restarts the timeout. On a slow link, a whole response can take longer than any of them allows.
+type requestWatch struct {
 	*inbound
 	link  *link
 	meter *meter
@@ -74,18 +74,18 @@ type watch struct {
 }
 
 // watch starts the timeout of a request. The caller must close the result.
-func (c *fileCopy) watch(ctx context.Context) *watch {
-	w := &watch{inbound: c.inbound, link: c.link, meter: c.meter}
+func (c *fileCopy) watch(ctx context.Context) *requestWatch {
+	w := &requestWatch{inbound: c.inbound, link: c.link, meter: c.meter}
 	w.ctx, w.cancel = context.WithCancelCause(ctx)
 	w.quiet = time.AfterFunc(c.m.longCall(), func() { w.cancel(fmt.Errorf("no data received for %s", c.m.longCall())) })
 	return w
 }
 
 // pause stops the timeout until resume, for time spent on the disk or the rate limiter.
-func (w *watch) pause()  { w.quiet.Stop() }
-func (w *watch) resume() { w.quiet.Reset(w.m.longCall()) }
+func (w *requestWatch) pause()  { w.quiet.Stop() }
+func (w *requestWatch) resume() { w.quiet.Reset(w.m.longCall()) }
 
-func (w *watch) close() {
+func (w *requestWatch) close() {
 	w.pause()
 	w.cancel(nil)
 	w.mu.Lock()
@@ -95,7 +95,7 @@ func (w *watch) close() {
 }
 
 // staged counts received bytes as copied.
-func (w *watch) staged(n int) {
+func (w *requestWatch) staged(n int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	moved := min(int64(n), w.unstaged)
@@ -105,7 +105,7 @@ func (w *watch) staged(n int) {
 	w.meter.steps.Add(1)
 }
 
-func (w *watch) received(n int) {
+func (w *requestWatch) received(n int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if n == 0 || w.closed {
@@ -118,7 +118,7 @@ func (w *watch) received(n int) {
 }
 
 // Do sends a request to the source. It implements connecthttp.HTTPClient.
-func (w *watch) Do(req *http.Request) (*http.Response, error) {
+func (w *requestWatch) Do(req *http.Request) (*http.Response, error) {
 	res, err := w.m.cfg.HTTP.Do(req)
 	if err == nil {
 		res.Body = watchedBody{res.Body, w}
@@ -128,7 +128,7 @@ func (w *watch) Do(req *http.Request) (*http.Response, error) {
 
 type watchedBody struct {
 	io.ReadCloser
-	w *watch
+	w *requestWatch
 }
 
 func (b watchedBody) Read(p []byte) (int, error) {
@@ -139,7 +139,7 @@ func (b watchedBody) Read(p []byte) (int, error) {
 
 // askWatched makes one RPC that fetches data from the move's source. w counts the arriving bytes as progress, and
 // cancels the call if they stop.
-func askWatched[Q, A any](w *watch, call func(peer, context.Context, *Q) (*A, error), req *Q) (*A, error) {
+func askWatched[Q, A any](w *requestWatch, call func(peer, context.Context, *Q) (*A, error), req *Q) (*A, error) {
 	address, err := w.link.sourceAddress()
 	if err != nil {
 		return nil, err

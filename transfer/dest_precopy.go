@@ -111,22 +111,24 @@ func newStagedCopy() stagedCopy {
 }
 
 // fetchManifest returns the source's manifest, unless the source has restarted since the given incarnation.
-func (c *fileCopy) fetchManifest(ctx context.Context, copied cluster.Incarnation) (update, error) {
+func (c *fileCopy) fetchManifest(ctx context.Context, copied cluster.Incarnation) (manifestUpdate, error) {
 	req := &nodev1.ManifestRequest{Move: moveRef(c.p, c.move), Known: filesToProto(c.known()), Base: c.checksum}
 	req.Paced = c.link.pacing.Paced()
 	res, err := askSource(ctx, c.link, c.m.longCall(), peer.Manifest, req)
 	if err != nil {
-		return update{}, fmt.Errorf("fetch the manifest from node %s: %w", c.sourceID, err)
+		return manifestUpdate{}, fmt.Errorf("fetch the manifest from node %s: %w", c.sourceID, err)
 	}
 	if inc := cluster.Incarnation(res.GetIncarnation()); inc != copied {
-		return update{}, fmt.Errorf("source %s has restarted (incarnation %d)", c.sourceID, inc)
+		return manifestUpdate{}, fmt.Errorf("source %s has restarted (incarnation %d)", c.sourceID, inc)
 	}
 	return c.receive(res.GetManifest())
 }
 
 // applyManifest makes u the manifest of the next pull. It discards staged bytes that cannot match the listed files, and
 // measures what remains to be copied.
-func (c *fileCopy) applyManifest(ctx context.Context, u update, inc cluster.Incarnation) (move.Measured, error) {
+func (c *fileCopy) applyManifest(
+	ctx context.Context, u manifestUpdate, inc cluster.Incarnation,
+) (move.Measured, error) {
 	m := u.Manifest
 	c.heap.Set(len(m.Files))
 	pending, removed := m.Files, u.removed

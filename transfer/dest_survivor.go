@@ -143,12 +143,12 @@ func (s *survivor) unguardStandby() error {
 func (m *Mover) SettleStaged(ctx context.Context, p cluster.PartitionID, id cluster.MoveID) error {
 	in := newInbound(m, p, id, "") // the source is no longer known
 	s := survivor{inbound: in, link: &link{inbound: in}}
-	return s.settleStaged(ctx, false)
+	return s.disposeStaged(ctx, false)
 }
 
-// settleStaged deletes the move's staged copy, quarantines it, or passes it to the next move. replacing means that the
+// disposeStaged deletes the move's staged copy, quarantines it, or passes it to the next move. replacing means that the
 // running move is about to start a new copy. Otherwise the move must have ended.
-func (s *survivor) settleStaged(ctx context.Context, replacing bool) error {
+func (s *survivor) disposeStaged(ctx context.Context, replacing bool) error {
 	c, _, err := s.findStaged()
 	if err != nil {
 		return err
@@ -296,7 +296,7 @@ func (r *run) dropStaging(ctx context.Context, st move.State) (move.Event, error
 	if err := r.survivor.parkStaged(ctx, st); err != nil {
 		return nil, err
 	}
-	if err := r.survivor.settleStaged(ctx, false); err != nil {
+	if err := r.survivor.disposeStaged(ctx, false); err != nil {
 		return nil, err
 	}
 	return move.Succeeded{}, r.m.cfg.Journal.Delete(r.key(promotedPrefix))

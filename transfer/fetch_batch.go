@@ -143,7 +143,7 @@ func (r *round) stageBatch(ctx context.Context, batch []job) error {
 	return r.hit(faults.MoveFileStaged, 0)
 }
 
-func (r *round) fetchBatch(w *watch, batch []job) ([][]byte, error) {
+func (r *round) fetchBatch(w *requestWatch, batch []job) ([][]byte, error) {
 	req := &nodev1.ReadFilesRequest{Move: moveRef(r.p, r.move), Incarnation: uint64(r.incarnation)}
 	req.Paced = r.link.pacing.Paced()
 	for _, j := range batch {

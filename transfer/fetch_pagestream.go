@@ -228,7 +228,7 @@ func (r *round) streamOnce(
 	return len(ranges), nil
 }
 
-func (c *fileCopy) openPageStream(w *watch, request []byte, contents bool) (io.ReadCloser, error) {
+func (c *fileCopy) openPageStream(w *requestWatch, request []byte, contents bool) (io.ReadCloser, error) {
 	address, err := c.link.sourceAddress()
 	if err != nil {
 		return nil, err

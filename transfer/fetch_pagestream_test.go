@@ -95,25 +95,25 @@ func TestBytesOfAnUnfinishedResponseAreProgress(t *testing.T) {
 
 func TestChangesPredictTheLag(t *testing.T) {
 	const mib, second = 1 << 20, time.Second
-	copied := changes{}.measured(second, second, surveyed{}, 100*mib).copied(100*mib, 10*second)
+	copied := changeRates{}.measured(second, second, surveyResult{}, 100*mib).copied(100*mib, 10*second)
 	if n := copied.lag(time.Hour); n != 0 {
 		t.Errorf("the first copy counts as %d bytes of changes", n)
 	}
 	for _, c := range []struct {
-		found       surveyed
+		found       surveyResult
 		added, want int
 	}{
-		{surveyed{compared: 100 * mib}, 0, 0},
-		{surveyed{}, 10 * mib, 20 * mib},
-		{surveyed{compared: 100 * mib, changed: 50 * mib}, 0, 75 * mib},
-		{surveyed{compared: 100 * mib, changed: 100 * mib}, mib, 102 * mib},
+		{surveyResult{compared: 100 * mib}, 0, 0},
+		{surveyResult{}, 10 * mib, 20 * mib},
+		{surveyResult{compared: 100 * mib, changed: 50 * mib}, 0, 75 * mib},
+		{surveyResult{compared: 100 * mib, changed: 100 * mib}, mib, 102 * mib},
 	} {
 		got := copied.measured(11*second, 12*second, c.found, store.Bytes(c.added))
 		if n := got.within(20 * second); int(n) != c.want || got.nextSurvey() != 21*second {
 			t.Errorf("%+v: %d bytes in twice the time, next survey at %s", c, n, got.nextSurvey())
 		}
 	}
-	steady := changes{window: second, compared: 1000 * mib, sampleBytes: 10 * mib, sampleTime: second}
+	steady := changeRates{window: second, compared: 1000 * mib, sampleBytes: 10 * mib, sampleTime: second}
 	for rate, atLeast := range map[store.Bytes]store.Bytes{mib: 0, 30 * mib: 900 * mib} {
 		steady.rewritten = rate
 		if n := steady.lastTail(1000*mib, 20); n < atLeast || n > atLeast+atLeast/9 {

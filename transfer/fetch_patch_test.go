@@ -95,7 +95,7 @@ func TestOnlyDifferingBlocksAreCopiedAgain(t *testing.T) {
 			r.link.address.Store(&source.URL)
 			r.forgetStaged()
 			r.useStaging(p)
-			u := update{Manifest: store.Manifest{Files: []store.File{fileOf(now)}}}
+			u := manifestUpdate{Manifest: store.Manifest{Files: []store.File{fileOf(now)}}}
 			measured, err := r.files.applyManifest(t.Context(), u, 1)
 			if err != nil || measured.Missing != tc.want {
 				t.Errorf("%d bytes are missing, want %d: %v", measured.Missing, tc.want, err)

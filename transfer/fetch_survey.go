@@ -13,8 +13,8 @@ import (
 // to have no digests, and one changed page makes a whole block differ. So each measurement of a tree ends with a
 // survey, which compares these files page by page. Only the freeze's manifest proves them equal.
 
-// surveyed is the result of a survey.
-type surveyed struct {
+// surveyResult is the result of a survey.
+type surveyResult struct {
 	// compared is the length of the ranges that may have changed, and changed is that of the pages that did.
 	compared, changed cluster.Bytes
 	// listed is how much of compared the manifest's digests showed as differing.
@@ -23,8 +23,8 @@ type surveyed struct {
 	patched bool
 }
 
-// unsettled returns the staged ranges of the files that have no digests, without the source's holes.
-func (r *round) unsettled() (ranges []streamRange) {
+// undigestedRanges returns the staged ranges of the files that have no digests, without the source's holes.
+func (r *round) undigestedRanges() (ranges []streamRange) {
 	for i := range r.manifest.Files {
 		f := &r.manifest.Files[i]
 		if f.Blocks != nil || f.Sealed {
@@ -41,8 +41,8 @@ func (r *round) unsettled() (ranges []streamRange) {
 }
 
 // survey counts the pages that differ, and schedules their blocks for the next pass.
-func (r *round) survey(ctx context.Context, lanes int) (out surveyed, _ error) {
-	ranges := r.unsettled()
+func (r *round) survey(ctx context.Context, lanes int) (out surveyResult, _ error) {
+	ranges := r.undigestedRanges()
 	if r.pages == nil {
 		return r.refresh(ctx, ranges)
 	}
@@ -103,7 +103,7 @@ func appendBlocks(spans []span, of span, pages []uint32) []span {
 
 // refresh replaces survey for an older source, which cannot compare pages without sending them. It patches the changed
 // pages, and reports their size as the lag, because about as many pages change again in the meantime.
-func (r *round) refresh(ctx context.Context, ranges []streamRange) (out surveyed, err error) {
+func (r *round) refresh(ctx context.Context, ranges []streamRange) (out surveyResult, err error) {
 	var whole []pageRange
 	for _, p := range ranges {
 		if p.to%store.BlockSize == 0 && r.batches {

@@ -88,8 +88,8 @@ func (o *outbound) file(name string) (store.File, bool) {
 	return store.File{}, false
 }
 
-// update is a manifest that the destination has received.
-type update struct {
+// manifestUpdate is a manifest that the destination has received.
+type manifestUpdate struct {
 	store.Manifest
 	checksum uint64
 	// If incremental is set, changed and removed are the difference from the adopted manifest.
@@ -99,7 +99,7 @@ type update struct {
 }
 
 // receive decodes a manifest, and completes it if it is a difference from the adopted one.
-func (c *stagedCopy) receive(message *nodev1.PartitionManifest) (u update, err error) {
+func (c *stagedCopy) receive(message *nodev1.PartitionManifest) (u manifestUpdate, err error) {
 	base := c.checksum
 	c.checksum = 0 // stays zero until the update is adopted, so that any failure leads to a complete manifest
 	if u.Manifest, err = manifestFromProto(message); err != nil {

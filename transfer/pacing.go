@@ -92,22 +92,22 @@ func (c pacedConn) Read(b []byte) (int, error) {
 // CloseWrite half-closes the stream.
 func (c pacedConn) CloseWrite() error { return relay.CloseWrite(c.Conn) }
 
-// pace limits the node's copy rate. Unlike rate.Limiter, it applies a new limit to callers that are already waiting,
-// because at a low limit a wait can last minutes.
-type pace struct {
+// copyLimiter limits the node's copy rate. Unlike rate.Limiter, it applies a new limit to callers that are already
+// waiting, because at a low limit a wait can last minutes.
+type copyLimiter struct {
 	limiter *rate.Limiter
 	mu      sync.Mutex
 	changed chan struct{} // closed by the next set
 }
 
-func newPace(l rate.Limit) *pace {
-	return &pace{limiter: rate.NewLimiter(l, paceBurst), changed: make(chan struct{})}
+func newPace(l rate.Limit) *copyLimiter {
+	return &copyLimiter{limiter: rate.NewLimiter(l, paceBurst), changed: make(chan struct{})}
 }
 
-func (p *pace) limit() rate.Limit { return p.limiter.Limit() }
+func (p *copyLimiter) limit() rate.Limit { return p.limiter.Limit() }
 
 // set replaces the limit.
-func (p *pace) set(l rate.Limit) {
+func (p *copyLimiter) set(l rate.Limit) {
 	old := p.limiter.Limit()
 	if old == l {
 		return
@@ -124,7 +124,7 @@ func (p *pace) set(l rate.Limit) {
 }
 
 // wait blocks until n bytes may be copied or ctx ends. n must not exceed bufferSize.
-func (p *pace) wait(ctx context.Context, n int) error {
+func (p *copyLimiter) wait(ctx context.Context, n int) error {
 	for {
 		p.mu.Lock()
 		changed := p.changed

@@ -167,7 +167,7 @@ func (r *Reclaimer) compareArrival(
 	case res.GetNotAuditable() != "":
 		return cluster.Audit{Detail: res.GetNotAuditable()}, nil
 	}
-	r.audits.reading(m, r.Runtime.Now()+largeTreeTime+auditTime(c.Bytes))
+	r.audits.setReadDeadline(m, r.Runtime.Now()+largeTreeTime+auditTime(c.Bytes))
 	mismatches, err := st.AuditCopy(ctx, m.Partition, m.Identity, m.MoveID, res.GetArrival())
 	return verdict(mismatches), err
 }

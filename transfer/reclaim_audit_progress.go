@@ -219,7 +219,7 @@ func (t *auditTable) repeating(m Marker) {
 	t.update(m, func(p *auditProgress) { p.repeat, p.doubt, p.doubtSince = false, "", 0 })
 }
 
-func (t *auditTable) reading(m Marker, deadline time.Duration) {
+func (t *auditTable) setReadDeadline(m Marker, deadline time.Duration) {
 	t.update(m, func(p *auditProgress) { p.readDeadline = deadline })
 }
 

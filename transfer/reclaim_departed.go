@@ -17,8 +17,8 @@ import (
 // copy is journaled under departedPrefix, by the copy's identity, for as long as the copy exists.
 const departedPrefix = "departed/"
 
-// departed is the journal entry that preserves a removed marker for as long as the marker's old copy exists.
-type departed struct {
+// departedMarker is the journal entry that preserves a removed marker for as long as the marker's old copy exists.
+type departedMarker struct {
 	Marker Marker `json:"marker"`
 	// Refusal is why the owner had long refused to confirm its copy.
 	Refusal string `json:"refusal,omitempty"`
@@ -38,7 +38,7 @@ func (s *Source) noteDeparted(m Marker) {
 	if _, remains, _ := s.cfg.copyOf(m); !remains {
 		return
 	}
-	b, err := json.Marshal(departed{Marker: m, Refusal: m.refusal})
+	b, err := json.Marshal(departedMarker{Marker: m, Refusal: m.refusal})
 	if err == nil {
 		err = s.cfg.Journal.Save(departedKey(m.Partition, m.Identity), b)
 	}
@@ -56,7 +56,7 @@ func (s *Source) formerDeparture(c store.Copy) (copies.Departure, error) {
 	if b == nil {
 		return copies.NoDeparture(), nil
 	}
-	var entry departed
+	var entry departedMarker
 	if err := json.Unmarshal(b, &entry); err != nil {
 		return copies.Departure{}, cluster.Errorf(cluster.ReasonCorrupt, "record of an old copy: %v", err)
 	}
@@ -72,7 +72,7 @@ func (n *Node) pruneDeparted() error {
 		return fmt.Errorf("load %s: %w", departedPrefix, err)
 	}
 	for _, key := range slices.Sorted(maps.Keys(entries)) {
-		var entry departed
+		var entry departedMarker
 		if json.Unmarshal(entries[key], &entry) != nil {
 			continue // formerDeparture reports it
 		}

@@ -32,10 +32,10 @@ type Source struct {
 
 	mu struct {
 		sync.Mutex
-		parts map[cluster.PartitionID]*part
+		parts map[cluster.PartitionID]*sourcePartition
 		// marked holds the parts that have a marker, so that periodic checks need not visit the other parts. Writers
 		// also hold the part's mu.
-		marked map[cluster.PartitionID]*part
+		marked map[cluster.PartitionID]*sourcePartition
 		closed bool
 	}
 }
@@ -65,8 +65,8 @@ type SourceConfig struct {
 	Observe func(p cluster.PartitionID, what string, after bool) error
 }
 
-// part is the source's state for one partition.
-type part struct {
+// sourcePartition is the source's state for one partition.
+type sourcePartition struct {
 	id cluster.PartitionID
 	// gate serializes marking, opening, closing, fencing and thawing. It is acquired before mu. Starting a service can
 	// take minutes, and holding mu for that long would stall the node's watch and health report.
@@ -95,8 +95,8 @@ func NewSource(cfg SourceConfig) (*Source, error) {
 	cfg.FreezeTimeout = cmp.Or(cfg.FreezeTimeout, defaultFreezeTimeout)
 	s := &Source{cfg: cfg}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	s.mu.parts = map[cluster.PartitionID]*part{}
-	s.mu.marked = map[cluster.PartitionID]*part{}
+	s.mu.parts = map[cluster.PartitionID]*sourcePartition{}
+	s.mu.marked = map[cluster.PartitionID]*sourcePartition{}
 	records, err := cfg.Journal.Load(outboundPrefix)
 	if err != nil {
 		s.cancel()
@@ -141,12 +141,12 @@ func (s *Source) RegisterConnect(server *connect.Server) {
 	nodev1connect.RegisterAuditServiceHandler(server, auditService{s})
 }
 
-func (s *Source) part(id cluster.PartitionID) *part {
+func (s *Source) part(id cluster.PartitionID) *sourcePartition {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	p := s.mu.parts[id]
 	if p == nil {
-		p = &part{id: id}
+		p = &sourcePartition{id: id}
 		p.mu.moves = map[cluster.MoveID]*outbound{}
 		s.mu.parts[id] = p
 	}
@@ -154,36 +154,36 @@ func (s *Source) part(id cluster.PartitionID) *part {
 }
 
 // known returns the state of a partition, or nil if there is none yet.
-func (s *Source) known(id cluster.PartitionID) *part {
+func (s *Source) known(id cluster.PartitionID) *sourcePartition {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.mu.parts[id]
 }
 
 // marked returns the state of a partition, or nil if the partition has no marker.
-func (s *Source) marked(id cluster.PartitionID) *part {
+func (s *Source) marked(id cluster.PartitionID) *sourcePartition {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.mu.marked[id]
 }
 
-func (s *Source) allParts() []*part {
+func (s *Source) allParts() []*sourcePartition {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.SortedFunc(maps.Values(s.mu.parts), func(a, b *part) int { return a.id.Compare(b.id) })
+	return slices.SortedFunc(maps.Values(s.mu.parts), func(a, b *sourcePartition) int { return a.id.Compare(b.id) })
 }
 
 // movingParts returns the partitions that have a marker. The result may be slightly stale.
-func (s *Source) movingParts() []*part {
+func (s *Source) movingParts() []*sourcePartition {
 	s.mu.Lock()
 	out := slices.Collect(maps.Values(s.mu.marked))
 	s.mu.Unlock()
-	slices.SortFunc(out, func(a, b *part) int { return a.id.Compare(b.id) })
+	slices.SortFunc(out, func(a, b *sourcePartition) int { return a.id.Compare(b.id) })
 	return out
 }
 
 // outbounds returns the moves of p, oldest first. p may be nil.
-func (p *part) outbounds() []*outbound {
+func (p *sourcePartition) outbounds() []*outbound {
 	if p == nil {
 		return nil
 	}
@@ -193,14 +193,14 @@ func (p *part) outbounds() []*outbound {
 }
 
 // listedOutbounds is like outbounds, but does not wait for a marker that is being written.
-func (p *part) listedOutbounds() []*outbound {
+func (p *sourcePartition) listedOutbounds() []*outbound {
 	if p == nil || p.listed.Load() == nil {
 		return nil
 	}
 	return *p.listed.Load()
 }
 
-func (p *part) outboundsLocked() []*outbound {
+func (p *sourcePartition) outboundsLocked() []*outbound {
 	return slices.SortedFunc(maps.Values(p.mu.moves), func(a, b *outbound) int { return cmp.Compare(a.move, b.move) })
 }
 
@@ -216,7 +216,7 @@ func (s *Source) outbound(p cluster.PartitionID, move cluster.MoveID) *outbound 
 }
 
 // run starts the goroutine of a marker. p.mu must be held.
-func (s *Source) run(p *part, m Marker, st handoff.State, epoch cluster.Epoch) *outbound {
+func (s *Source) run(p *sourcePartition, m Marker, st handoff.State, epoch cluster.Epoch) *outbound {
 	o := newOutbound(s, p, m, st, epoch)
 	p.mu.moves[m.MoveID] = o
 	p.listed.Store(new(p.outboundsLocked()))
@@ -238,7 +238,7 @@ func (s *Source) run(p *part, m Marker, st handoff.State, epoch cluster.Epoch) *
 
 // markers returns the markers of parts, ordered by partition and move. If ended is set, it returns only those of moves
 // that have flipped.
-func markers(ended bool, parts ...*part) []Marker {
+func markers(ended bool, parts ...*sourcePartition) []Marker {
 	var out []Marker
 	for _, p := range parts {
 		for _, o := range p.listedOutbounds() {
@@ -302,7 +302,9 @@ func (s *Source) Fence(ctx context.Context, epoch func(cluster.PartitionID) (clu
 }
 
 // fencePart freezes the active copy if a marker refers to it. p.gate and p.mu must be held.
-func (s *Source) fencePart(ctx context.Context, p *part, epoch func(cluster.PartitionID) (cluster.Epoch, bool)) error {
+func (s *Source) fencePart(
+	ctx context.Context, p *sourcePartition, epoch func(cluster.PartitionID) (cluster.Epoch, bool),
+) error {
 	c, ok, err := s.cfg.activeCopy(p.id)
 	if err != nil || !ok || c.Pending != nil {
 		return err
@@ -423,7 +425,7 @@ func (s *Source) ObserveRemoved(id cluster.PartitionID) {
 func (s *Source) Prune(deleted func(cluster.TopicID) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	maps.DeleteFunc(s.mu.parts, func(id cluster.PartitionID, _ *part) bool {
+	maps.DeleteFunc(s.mu.parts, func(id cluster.PartitionID, _ *sourcePartition) bool {
 		return deleted(id.Topic) && s.mu.marked[id] == nil
 	})
 }

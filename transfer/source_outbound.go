@@ -25,7 +25,7 @@ import (
 // and manifest.
 type outbound struct {
 	src      *Source
-	part     *part
+	part     *sourcePartition
 	p        cluster.PartitionID
 	move     cluster.MoveID
 	identity store.Identity
@@ -88,7 +88,7 @@ type message struct {
 	base  uint64
 }
 
-func newOutbound(s *Source, p *part, m Marker, st handoff.State, epoch cluster.Epoch) *outbound {
+func newOutbound(s *Source, p *sourcePartition, m Marker, st handoff.State, epoch cluster.Epoch) *outbound {
 	o := &outbound{
 		src: s, part: p, p: m.Partition, move: m.MoveID, identity: m.Identity,
 		inbox: newInbox(s.cfg.Runtime), wakeAt: never, step: st, log: s.cfg.logOf(m.Partition, m.MoveID),

@@ -101,7 +101,9 @@ func (s *Source) admitDown(ctx context.Context, id cluster.PartitionID, move clu
 }
 
 // mark returns the move's outbound. On the first call it makes the marker durable and starts the outbound.
-func (s *Source) mark(ctx context.Context, p *part, move cluster.MoveID, dest cluster.NodeID) (*outbound, error) {
+func (s *Source) mark(
+	ctx context.Context, p *sourcePartition, move cluster.MoveID, dest cluster.NodeID,
+) (*outbound, error) {
 	p.mu.Lock()
 	o, a, removals := p.mu.moves[move], p.mu.assignment, p.mu.removals
 	p.mu.Unlock()
@@ -281,8 +283,8 @@ func (s *Source) NotifyOpened(
 // Handler serves bulk reads, page streams and replication streams under BulkPath.
 func (s *Source) Handler() http.Handler { return http.HandlerFunc(s.serveBulk) }
 
-// bulk is a parsed bulk request.
-type bulk struct {
+// bulkRequest is a parsed bulk request.
+type bulkRequest struct {
 	o           *outbound
 	file        store.File
 	start, size int64
@@ -345,7 +347,7 @@ var buffers = sync.Pool{New: func() any { return new([bufferSize]byte) }}
 const touchEvery = 64 << 10
 
 // send writes the range to w. Sent bytes count as progress of the destination.
-func (b bulk) send(ctx context.Context, w io.Writer, f io.ReaderAt) error {
+func (b bulkRequest) send(ctx context.Context, w io.Writer, f io.ReaderAt) error {
 	buf := buffers.Get().(*[bufferSize]byte)
 	defer buffers.Put(buf)
 	for at, end := b.start, b.start+b.size; at < end; {
@@ -370,7 +372,7 @@ func (b bulk) send(ctx context.Context, w io.Writer, f io.ReaderAt) error {
 	return nil
 }
 
-func (s *Source) parseBulk(r *http.Request) (b bulk, status int, err error) {
+func (s *Source) parseBulk(r *http.Request) (b bulkRequest, status int, err error) {
 	rest, ok := strings.CutPrefix(r.URL.Path, BulkPath)
 	parts := strings.Split(rest, "/")
 	if !ok || len(parts) != 3 || !plainName(parts[2]) {

@@ -35,7 +35,7 @@ type Backend struct {
 	// flush asks for a flush of the state machine.
 	flush     chan struct{}
 	proposals *backend.Proposals[ProposalID]
-	questions backend.Questions[committed]
+	questions backend.Questions[readIndexResult]
 	// nonce distinguishes this process's proposals from those made before a restart.
 	nonce uint64
 
@@ -43,8 +43,8 @@ type Backend struct {
 	loop struct {
 		ticks     uint64
 		lastHeard map[uint64]uint64
-		following map[uint64]following // only on the leader
-		reading   *reading             // the read in flight, or nil
+		following map[uint64]followerActivity // only on the leader
+		readIndex *readIndexRequest           // the read in flight, or nil
 		leaderID  uint64
 		removal   *removal
 		// ledAt is the last tick at which this member led. stalled is the last state that was logged.
@@ -96,9 +96,9 @@ func startBackend(n *Node, d *Driver) *Backend {
 		applies:   make(chan []applyJob),
 		flush:     make(chan struct{}),
 		proposals: backend.NewProposals[ProposalID]().WithLimit(n.cfg.MaxProposals),
-		questions: backend.NewQuestions[committed](), nonce: rand.Uint64(),
+		questions: backend.NewQuestions[readIndexResult](), nonce: rand.Uint64(),
 	}
-	b.loop.lastHeard, b.loop.following = map[uint64]uint64{}, map[uint64]following{}
+	b.loop.lastHeard, b.loop.following = map[uint64]uint64{}, map[uint64]followerActivity{}
 	b.loop.outdated = map[uint64]bool{}
 	b.loop.seq = rand.Uint64() >> 1
 	b.status.changed, b.status.grown, b.status.over = make(chan struct{}), make(chan struct{}), make(chan struct{})
@@ -280,12 +280,12 @@ func (b *Backend) leaderChanged(lead uint64) {
 	for id := range b.driver.members.Load().members {
 		// A new leader gives every member a full election timeout before treating it as inactive.
 		b.loop.lastHeard[uint64(id)] = b.loop.ticks
-		b.loop.following[uint64(id)] = following{answered: b.loop.ticks, moved: b.loop.ticks}
+		b.loop.following[uint64(id)] = followerActivity{answered: b.loop.ticks, moved: b.loop.ticks}
 	}
-	if r := b.loop.reading; r != nil {
+	if r := b.loop.readIndex; r != nil {
 		r.key = nil // resend to the new leader
 	}
-	b.sendReading()
+	b.sendReadIndex()
 }
 
 // received is called by the transport with a peer's validated messages.

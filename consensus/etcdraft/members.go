@@ -64,8 +64,8 @@ func (b *Backend) proposeChange(p *proposal, decide func() (*raftpb.ConfChange, 
 	return true, b.driver.ProposeChange(b.expect(p, 0), cc)
 }
 
-// following is the leader's record of a member's replication activity.
-type following struct {
+// followerActivity is the leader's record of a member's replication activity.
+type followerActivity struct {
 	// answered is the tick of the member's last response. moved is the last tick at which it advanced or was up to
 	// date.
 	answered, moved uint64

@@ -73,13 +73,13 @@ func (p *peer) run() {
 		case <-ended:
 			err := p.stream.err()
 			p.drop()
-			p.settle(err)
+			p.noteSendResult(err)
 		case m := <-p.queue:
 			err := p.send(m)
 			if p.ctx.Err() != nil {
 				return
 			}
-			p.settle(err)
+			p.noteSendResult(err)
 		}
 	}
 }
@@ -158,9 +158,9 @@ func (t *transport) checkResponse(m consensus.Member, resp *http.Response) error
 	return fmt.Errorf("refused by peer: %s: %s", resp.Status, strings.TrimSpace(string(text)))
 }
 
-// settle logs changes in the peer's reachability. After a failure it waits one tick and drops the queued messages,
-// which are stale.
-func (p *peer) settle(err error) {
+// noteSendResult logs changes in the peer's reachability. After a failure it waits one tick and drops the queued
+// messages, which are stale.
+func (p *peer) noteSendResult(err error) {
 	if err == nil {
 		if p.failing {
 			p.failing = false

@@ -12,15 +12,15 @@ import (
 	"github.com/naradctl/naradctl-plane/consensus"
 )
 
-// committed is the result of a ReadIndex request: the commit index, and this member's term if it leads or zero
+// readIndexResult is the result of a ReadIndex request: the commit index, and this member's term if it leads or zero
 // otherwise.
-type committed struct{ index, term uint64 }
+type readIndexResult struct{ index, term uint64 }
 
-// reading is the ReadIndex request in flight.
-type reading struct {
+// readIndexRequest is the ReadIndex request in flight.
+type readIndexRequest struct {
 	key    []byte // the request context; nil until sent
 	term   uint64
-	answer chan committed
+	answer chan readIndexResult
 }
 
 // readRetryTicks is the timeout after which a ReadIndex request is resent, in case it was lost.
@@ -53,13 +53,13 @@ func (b *Backend) LeaderBarrier(ctx context.Context) (uint64, error) {
 func (b *Backend) runReads() error { return b.questions.Run(&b.Life, b.read) }
 
 // read performs one ReadIndex request.
-func (b *Backend) read(ctx context.Context) (committed, error) {
-	r := &reading{answer: make(chan committed, 1)}
+func (b *Backend) read(ctx context.Context) (readIndexResult, error) {
+	r := &readIndexRequest{answer: make(chan readIndexResult, 1)}
 	if err := b.post(ctx, func() {
-		b.loop.reading = r
-		b.sendReading()
+		b.loop.readIndex = r
+		b.sendReadIndex()
 	}); err != nil {
-		return committed{}, err
+		return readIndexResult{}, err
 	}
 	late := time.NewTimer(readRetryTicks * b.cfg.TickInterval)
 	defer late.Stop()
@@ -67,16 +67,16 @@ func (b *Backend) read(ctx context.Context) (committed, error) {
 	case c := <-r.answer:
 		return c, nil
 	case <-late.C:
-		return committed{}, errors.New("no member has responded")
+		return readIndexResult{}, errors.New("no member has responded")
 	case <-ctx.Done():
-		return committed{}, ctx.Err()
+		return readIndexResult{}, ctx.Err()
 	}
 }
 
-// sendReading sends the pending ReadIndex request once a leader is known. A new leader first has to apply an entry of
+// sendReadIndex sends the pending ReadIndex request once a leader is known. A new leader first has to apply an entry of
 // its own term.
-func (b *Backend) sendReading() {
-	r, st := b.loop.reading, b.driver.Status()
+func (b *Backend) sendReadIndex() {
+	r, st := b.loop.readIndex, b.driver.Status()
 	leads := st.RaftState == raft.StateLeader
 	if r == nil || r.key != nil || st.Lead == 0 || (leads && !b.driver.OwnTermApplied()) {
 		return
@@ -93,9 +93,9 @@ func (b *Backend) sendReading() {
 
 // readConfirmed handles raft's response, which means that a quorum confirmed the leader after the request was sent.
 func (b *Backend) readConfirmed(rs raft.ReadState) {
-	if r := b.loop.reading; r != nil && bytes.Equal(r.key, rs.RequestCtx) {
-		r.answer <- committed{rs.Index, r.term}
-		b.loop.reading = nil
+	if r := b.loop.readIndex; r != nil && bytes.Equal(r.key, rs.RequestCtx) {
+		r.answer <- readIndexResult{rs.Index, r.term}
+		b.loop.readIndex = nil
 	}
 }
 
@@ -124,5 +124,5 @@ func (b *Backend) moreApplied() {
 	close(b.status.grown)
 	b.status.grown = make(chan struct{})
 	b.status.Unlock()
-	b.sendReading()
+	b.sendReadIndex()
 }

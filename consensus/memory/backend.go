@@ -56,7 +56,7 @@ func (c *Cluster) Start(id consensus.ID, sm consensus.StateMachine) (*Backend, e
 	b.mu.applied = make(chan struct{})
 	b.seen.changed = make(chan struct{})
 	c.mu.nodes[id] = b
-	c.settle()
+	c.electLeader()
 	go b.run()
 	return b, nil
 }
@@ -110,7 +110,7 @@ func (b *Backend) leave() {
 	b.c.mu.Lock()
 	defer b.c.mu.Unlock()
 	delete(b.c.mu.nodes, b.id)
-	b.c.settle()
+	b.c.electLeader()
 }
 
 func (b *Backend) apply(batch []entry) error {

@@ -86,7 +86,7 @@ func (c *Cluster) Isolate(id consensus.ID, cut bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.cut[id] = cut
-	c.settle()
+	c.electLeader()
 }
 
 // last is the index of the last entry. Callers hold the lock.
@@ -130,8 +130,8 @@ func (c *Cluster) reachable(id consensus.ID) bool {
 	return c.mu.nodes[id] != nil && !c.mu.cut[id]
 }
 
-// settle elects a leader when there is none and one is possible. Callers hold the lock.
-func (c *Cluster) settle() {
+// electLeader elects a leader when there is none and one is possible. Callers hold the lock.
+func (c *Cluster) electLeader() {
 	defer c.wake()
 	if c.electable(c.mu.leader) {
 		return

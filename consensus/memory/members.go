@@ -70,7 +70,7 @@ func (b *Backend) change(ctx context.Context, edit func(*conf) error) error {
 	}
 	b.c.mu.Lock()
 	defer b.c.mu.Unlock()
-	b.c.settle()
+	b.c.electLeader()
 	return err
 }
 

@@ -147,8 +147,8 @@ func (m *Memory) beginWaiting(v View, base cluster.Revision) {
 	m.Retentions, m.Doubtful, m.Shortened = retentions, doubtful, map[cluster.TopicID]bool{}
 }
 
-// Settle ends the wait once v shows that all nodes have reported. It reports whether m has changed.
-func (m *Memory) Settle(v View, self cluster.NodeID) (changed bool) {
+// ConfirmRestore ends the wait once v shows that all nodes have reported. It reports whether m has changed.
+func (m *Memory) ConfirmRestore(v View, self cluster.NodeID) (changed bool) {
 	if _, member := v.Nodes[self]; !m.Waiting || !member || v.Restored.Base != m.Base {
 		return false
 	}
@@ -162,21 +162,21 @@ func (m *Memory) Settle(v View, self cluster.NodeID) (changed bool) {
 }
 
 // settled reports whether the view's retention of a topic is known not to be a backup's.
-func (m *Memory) settled(id cluster.TopicID) bool {
+func (m *Memory) retentionConfirmed(id cluster.TopicID) bool {
 	return !m.Waiting || cluster.Revision(id) > m.Base || m.Shortened[id]
 }
 
 // confirmed reports whether the agent has ever confirmed a retention of a topic.
 func (m *Memory) confirmed(id cluster.TopicID) bool {
 	_, remembered := m.Retentions[id]
-	return m.settled(id) || remembered && !m.Doubtful[id]
+	return m.retentionConfirmed(id) || remembered && !m.Doubtful[id]
 }
 
 // Remembered returns t with its earlier retention and partition count, if a restore has lowered them.
 func (m *Memory) Remembered(t cluster.Topic) cluster.Topic {
 	t.Partitions = max(t.Partitions, m.Partitions[t.ID])
 	before := t
-	if retention, ok := m.Retentions[t.ID]; ok && !m.settled(t.ID) {
+	if retention, ok := m.Retentions[t.ID]; ok && !m.retentionConfirmed(t.ID) {
 		before.Retention = retention
 	}
 	if before.RetainsLongerThan(t) {
@@ -200,7 +200,7 @@ type Conditions struct {
 // restore. The exception never uses a retention that only a backup states.
 func (m *Memory) Retention(v View, id cluster.TopicID, c Conditions) (retention time.Duration, unconfirmed bool) {
 	t := v.Topics[id]
-	if c.Current && v.Revision >= m.Joined && m.settled(id) && !v.Unlisted[id] {
+	if c.Current && v.Revision >= m.Joined && m.retentionConfirmed(id) && !v.Unlisted[id] {
 		return t.Retention, false
 	}
 	if !c.NearlyFull || !m.confirmed(id) {

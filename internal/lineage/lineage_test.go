@@ -66,7 +66,7 @@ func TestI9RetentionAcrossRestores(t *testing.T) {
 		v.Revision, v.Restored = base, restore(base, "origin")
 		v.Topics[id], v.Nodes["other"] = cluster.Topic{ID: id, Retention: retention}, cluster.Node{Unclaimed: true}
 		saved, err := json.Marshal(m)
-		if m = (Memory{}); err != nil || json.Unmarshal(saved, &m) != nil || m.Settle(v, "self") {
+		if m = (Memory{}); err != nil || json.Unmarshal(saved, &m) != nil || m.ConfirmRestore(v, "self") {
 			t.Fatalf("memory %+v, error %v", m, err)
 		}
 	}
@@ -91,7 +91,7 @@ func TestI9RetentionAcrossRestores(t *testing.T) {
 	restoreWith(9000, time.Millisecond)
 	want("restored again", full, time.Second, true)
 	v.Nodes["other"], v.Topics[id] = cluster.Node{}, cluster.Topic{ID: id, Retention: time.Minute}
-	if !m.Settle(v, "self") {
+	if !m.ConfirmRestore(v, "self") {
 		t.Error("the wait continues although all nodes have reported")
 	}
 	want("settled", current, time.Minute, false)

@@ -52,7 +52,7 @@ func extending(visibility time.Duration) settleCall {
 }
 
 // settle validates a request, and forwards its receipts to their owners.
-func (s *Service) settle(ctx context.Context, name string, texts []string, call settleCall) (*outcome, error) {
+func (s *Service) settle(ctx context.Context, name string, texts []string, call settleCall) (*receiptResults, error) {
 	if err := cluster.ValidateTopicName(name); err != nil {
 		return nil, err
 	}
@@ -82,7 +82,9 @@ const (
 
 // settleAtOwners sends receipts to their owners. It resends the receipts that are refused with NOT_OWNER for up to
 // flipPatience, because their partition may be changing owners.
-func (s *Service) settleAtOwners(ctx context.Context, topic cluster.Topic, texts []string, call settleCall) *outcome {
+func (s *Service) settleAtOwners(
+	ctx context.Context, topic cluster.Topic, texts []string, call settleCall,
+) *receiptResults {
 	out := s.settleOnce(ctx, topic, texts, call)
 	notOwner := func(e *nodev1.ReceiptError) bool { return e.GetReason() == cluster.ReasonNotOwner.String() }
 	for tries, end := 1, time.Now().Add(flipPatience); slices.ContainsFunc(out.errors, notOwner); tries++ {
@@ -103,8 +105,10 @@ func (s *Service) settleAtOwners(ctx context.Context, topic cluster.Topic, texts
 	return out
 }
 
-func (s *Service) settleOnce(ctx context.Context, topic cluster.Topic, texts []string, call settleCall) *outcome {
-	out := &outcome{}
+func (s *Service) settleOnce(
+	ctx context.Context, topic cluster.Topic, texts []string, call settleCall,
+) *receiptResults {
+	out := &receiptResults{}
 	owners := parseReceipts(texts, func(r receipt) (*peer, error) {
 		if r.partition.Topic != topic.ID {
 			return nil, cluster.Invalid("receipts",

@@ -20,9 +20,9 @@ const (
 	actDiscard
 )
 
-// attempt is a worker's retry state; the zero value means a healthy partition. It carries over between batches, so
+// retryState is a worker's retry state; the zero value means a healthy partition. It carries over between batches, so
 // while a partition is stuck, later batches are rerouted immediately.
-type attempt struct {
+type retryState struct {
 	// since is when the partition became stuck, or zero.
 	since time.Time
 	// owner and epoch identify the route of the last failure.
@@ -85,7 +85,7 @@ func backoff(failures int) time.Duration {
 const keyOrderTimeout = 30 * time.Second
 
 // decide returns the next action, and the attempt with since set if the partition is stuck. It is a pure function.
-func decide(a attempt, s situation, rerouteAfter time.Duration) (decision, attempt) {
+func decide(a retryState, s situation, rerouteAfter time.Duration) (decision, retryState) {
 	if s.gone {
 		return decision{action: actDiscard}, a
 	}
@@ -126,7 +126,7 @@ func decide(a attempt, s situation, rerouteAfter time.Duration) (decision, attem
 }
 
 // stuckSince returns when the partition became stuck, or when a long outage of its owner began if that is earlier.
-func (a attempt) stuckSince(o outage) time.Time {
+func (a retryState) stuckSince(o outage) time.Time {
 	// Key order: an owner's refusals may concern only other partitions, so they count once this partition has failed.
 	if o.length() >= longOutage && (o.reason == 0 || a.failures > 0) {
 		return minTime(a.since, o.since)
@@ -136,7 +136,7 @@ func (a attempt) stuckSince(o outage) time.Time {
 
 // decideUnrouted waits for a partition's route. If the topic exists without the partition, a restore has undone its
 // growth. The nodes' claims normally recover the partition; if none does, its records are rerouted.
-func decideUnrouted(a attempt, s situation) (decision, attempt) {
+func decideUnrouted(a retryState, s situation) (decision, retryState) {
 	if s.others && a.since.IsZero() {
 		a.since = s.now
 	}
@@ -166,9 +166,9 @@ func rejectLateAck(err error, sent, now time.Time, leaseTTL time.Duration) error
 }
 
 // after returns the retry state after an append to the batch's own partition through route.
-func (a attempt) after(err error, route Route, now time.Time) attempt {
+func (a retryState) after(err error, route Route, now time.Time) retryState {
 	if err == nil {
-		return attempt{}
+		return retryState{}
 	}
 	if a.since.IsZero() {
 		a.since = now
@@ -188,7 +188,7 @@ func (a attempt) after(err error, route Route, now time.Time) attempt {
 
 // afterSlowFailure postpones the next try of a partition that has been stuck for keyOrderTimeout by as long as the last
 // try took. A hung owner would otherwise leave little time between its timeouts for rerouting the backlog.
-func (a attempt) afterSlowFailure(took time.Duration, o outage, now time.Time) attempt {
+func (a retryState) afterSlowFailure(took time.Duration, o outage, now time.Time) retryState {
 	if now.Sub(a.stuckSince(o)) >= keyOrderTimeout {
 		a.retryAt = a.retryAt.Add(min(took, maxPostponement))
 	}
@@ -196,7 +196,7 @@ func (a attempt) afterSlowFailure(took time.Duration, o outage, now time.Time) a
 }
 
 // afterReroute returns the retry state after an append to another partition.
-func (a attempt) afterReroute(err error, now time.Time) attempt {
+func (a retryState) afterReroute(err error, now time.Time) retryState {
 	if err == nil {
 		a.rerouteFailures, a.rerouteAt = 0, time.Time{}
 		return a

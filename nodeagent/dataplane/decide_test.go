@@ -17,20 +17,20 @@ func TestDecide(t *testing.T) {
 	moved := Route{Owner: "b", Epoch: 6, Address: "b:1", Alive: true}
 	dead := Route{Owner: "a", Epoch: 5, Address: "a:1"}
 	// frozen is the retry state after one refusal at now.
-	frozen := attempt{}.after(&cluster.Error{Reason: cluster.ReasonFrozen}, route, now)
+	frozen := retryState{}.after(&cluster.Error{Reason: cluster.ReasonFrozen}, route, now)
 	for _, tc := range []struct {
 		name string
-		a    attempt
+		a    retryState
 		s    situation
 		want decision
 	}{
-		{"a healthy partition gets its batch", attempt{}, situation{known: true, route: route},
+		{"a healthy partition gets its batch", retryState{}, situation{known: true, route: route},
 			decision{action: actSend}},
-		{"a deleted topic's records are dropped", attempt{}, situation{gone: true}, decision{action: actDiscard}},
-		{"without a route it waits", attempt{}, situation{}, decision{actWait, now.Add(maxWait)}},
-		{"a partition that a restore lost waits for the claims", attempt{}, situation{others: true},
+		{"a deleted topic's records are dropped", retryState{}, situation{gone: true}, decision{action: actDiscard}},
+		{"without a route it waits", retryState{}, situation{}, decision{actWait, now.Add(maxWait)}},
+		{"a partition that a restore lost waits for the claims", retryState{}, situation{others: true},
 			decision{actWait, now.Add(maxWait)}},
-		{"and is rerouted if none recovers it", attempt{since: now.Add(-keyOrderTimeout)}, situation{others: true},
+		{"and is rerouted if none recovers it", retryState{since: now.Add(-keyOrderTimeout)}, situation{others: true},
 			decision{action: actReroute}},
 		{"refused, it waits its back-off", frozen, situation{known: true, route: route, others: true},
 			decision{actWait, now.Add(minBackoff)}},
@@ -38,30 +38,30 @@ func TestDecide(t *testing.T) {
 			decision{action: actSend}},
 		{"after the back-off it is asked again", frozen,
 			situation{now: now.Add(minBackoff), known: true, route: route, others: true}, decision{action: actSend}},
-		{"a dead owner's partition waits for reroute_after", attempt{},
+		{"a dead owner's partition waits for reroute_after", retryState{},
 			situation{known: true, route: dead, others: true}, decision{actWait, now.Add(after)}},
-		{"and is then rerouted", attempt{since: now.Add(-after)}, situation{known: true, route: dead, others: true},
+		{"and is then rerouted", retryState{since: now.Add(-after)}, situation{known: true, route: dead, others: true},
 			decision{action: actReroute}},
-		{"a topic with one partition waits however long", attempt{since: now.Add(-time.Hour)},
+		{"a topic with one partition waits however long", retryState{since: now.Add(-time.Hour)},
 			situation{known: true, route: dead}, decision{actWait, now.Add(maxWait)}},
-		{"a silent owner is rerouted around", attempt{since: now.Add(-after)},
+		{"a silent owner is rerouted around", retryState{since: now.Add(-after)},
 			situation{known: true, route: route, others: true, peerRetryAt: now.Add(time.Minute)},
 			decision{action: actReroute}},
-		{"records with a key wait for an owner that lives", attempt{since: now.Add(1 - keyOrderTimeout)},
+		{"records with a key wait for an owner that lives", retryState{since: now.Add(1 - keyOrderTimeout)},
 			situation{known: true, route: route, others: true, keyed: true, peerRetryAt: now.Add(time.Minute)},
 			decision{actWait, now.Add(1)}},
-		{"and not for ever", attempt{since: now.Add(-keyOrderTimeout)},
+		{"and not for ever", retryState{since: now.Add(-keyOrderTimeout)},
 			situation{known: true, route: route, others: true, keyed: true, peerRetryAt: now.Add(time.Minute)},
 			decision{action: actReroute}},
-		{"nor for a dead one", attempt{since: now.Add(-after)}, situation{
+		{"nor for a dead one", retryState{since: now.Add(-after)}, situation{
 			known: true, route: dead, others: true, keyed: true,
 		},
 			decision{action: actReroute}},
 		{"overload is not rerouted",
-			attempt{since: now.Add(-after), owner: "a", epoch: 5, failures: 1, retryAt: now.Add(9), overload: true},
+			retryState{since: now.Add(-after), owner: "a", epoch: 5, failures: 1, retryAt: now.Add(9), overload: true},
 			situation{known: true, route: route, others: true}, decision{actWait, now.Add(9)}},
 		{"a failed reroute has its own back-off",
-			attempt{since: now.Add(-after), rerouteAt: now.Add(4 * time.Millisecond)},
+			retryState{since: now.Add(-after), rerouteAt: now.Add(4 * time.Millisecond)},
 			situation{known: true, route: dead, others: true}, decision{actWait, now.Add(4 * time.Millisecond)}},
 	} {
 		if tc.s.now.IsZero() {
@@ -93,7 +93,7 @@ func TestI10LateAcknowledgementIsUnknown(t *testing.T) {
 func TestAttemptBacksOffAndResets(t *testing.T) {
 	now := time.Unix(0, 0)
 	route := Route{Owner: "a", Epoch: 5}
-	a := attempt{}
+	a := retryState{}
 	var waits []time.Duration
 	for range 12 {
 		a = a.after(&cluster.Error{Reason: cluster.ReasonFrozen}, route, now)
@@ -108,7 +108,7 @@ func TestAttemptBacksOffAndResets(t *testing.T) {
 	if a.failures != 1 || a.hintOwner != "c" || a.hintEpoch != 9 || !a.since.Equal(now) {
 		t.Errorf("after a refusal by a new route: %+v; want one failure, the hint, and the first failure's time", a)
 	}
-	if got := a.after(nil, route, now); got != (attempt{}) {
+	if got := a.after(nil, route, now); got != (retryState{}) {
 		t.Errorf("after success: %+v, want nothing", got)
 	}
 }
@@ -117,7 +117,7 @@ func TestAttemptBacksOffAndResets(t *testing.T) {
 func TestQueueOfALostPartitionHasARerouteTarget(t *testing.T) {
 	n, p := oneNode(t)
 	for q, want := range map[cluster.PartitionID]bool{{Topic: p.Topic, Index: 1}: true, {Topic: p.Topic + 1}: false} {
-		if s := n.svc.dispatcher.situationOf(q, attempt{}); s.known || s.gone || s.others != want {
+		if s := n.svc.dispatcher.situationOf(q, retryState{}); s.known || s.gone || s.others != want {
 			t.Errorf("%s: got %+v, want others=%t", q, s, want)
 		}
 	}

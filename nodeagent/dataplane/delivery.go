@@ -18,7 +18,7 @@ import (
 type Delivery struct {
 	d     *dispatcher
 	p     cluster.PartitionID
-	a     attempt
+	a     retryState
 	batch []*chunk
 	// failures counts consecutive errors of the local database.
 	failures int

@@ -90,8 +90,8 @@ func (a *directAppender) append(ctx context.Context, chunks []*chunk) []*chunk {
 // route returns a partition's route, and whether it can take a direct append now.
 func (a *directAppender) route(p cluster.PartitionID) (Route, bool) {
 	d := a.d
-	s := d.situationOf(p, attempt{})
-	next, _ := decide(attempt{}, s, d.s.cfg.RerouteAfter)
+	s := d.situationOf(p, retryState{})
+	next, _ := decide(retryState{}, s, d.s.cfg.RerouteAfter)
 	// An owner with a hung disk answers the circuit breaker's probes, but each append would delay its producer.
 	hung := s.outage.reason == 0 && s.outage.length() >= longOutage
 	available := next.action == actSend && !s.route.Granted && !d.isStuck(p) && !hung

@@ -89,7 +89,7 @@ const (
 )
 
 // situationOf builds the situation for a decision about p.
-func (d *dispatcher) situationOf(p cluster.PartitionID, a attempt) situation {
+func (d *dispatcher) situationOf(p cluster.PartitionID, a retryState) situation {
 	s := situation{now: d.s.deps.Now()}
 	s.route, s.known = d.s.router.Route(p)
 	if !s.known {

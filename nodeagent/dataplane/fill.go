@@ -62,7 +62,7 @@ func (f *followers) fill(ctx context.Context, topic cluster.TopicID) {
 }
 
 // restore copies the remaining records of a fill from the follower.
-func (s *Service) restore(ctx context.Context, o *owned, ask readBack) error {
+func (s *Service) restore(ctx context.Context, o *ownedPartition, ask readBack) error {
 	for ctx.Err() == nil {
 		fill, restored, ok := o.log.Filling()
 		if !ok || restored == uint64(fill.Until-fill.From) {
@@ -208,7 +208,7 @@ func (s *Service) fillHere(ctx context.Context, topic, from cluster.TopicID, dry
 // fillOne starts restoring the first range that a partition is missing. It returns the number of records to restore
 // since the latest loss, and how many of them are restored.
 func (s *Service) fillOne(
-	ctx context.Context, o *owned, from cluster.TopicID, dryRun bool, ask readBack,
+	ctx context.Context, o *ownedPartition, from cluster.TopicID, dryRun bool, ask readBack,
 ) (records, restored uint64, err error) {
 	r := o.log.GoOn(from, 0, 0)
 	if r.History == 0 {

@@ -25,7 +25,7 @@ func noteGaps(l Log, records []store.Record) error {
 }
 
 // skipExpired moves a group to the log start, and reports the lost offsets that it skips. The caller holds g.mu.
-func (o *owned) skipExpired(g *group, b *budget) {
+func (o *ownedPartition) skipExpired(g *group, b *budget) {
 	start := o.log.LogStart()
 	g.mu.res.advance(start)
 	if tracker, ok := o.log.(gapTracker); ok && start != g.mu.logStart {

@@ -111,8 +111,8 @@ func checkUnnamed(topic string) error {
 }
 
 // ownedOf returns the partitions of a topic that this node serves.
-func (s *Service) ownedOf(id cluster.TopicID) []*owned {
-	var out []*owned
+func (s *Service) ownedOf(id cluster.TopicID) []*ownedPartition {
+	var out []*ownedPartition
 	for _, r := range s.router.Routes(id) {
 		if o, err := s.owned.get(r.Partition); err == nil {
 			out = append(out, o)

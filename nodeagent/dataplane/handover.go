@@ -38,14 +38,14 @@ type freezable interface {
 var _ freezable = (*partitionlog.Log)(nil)
 
 // frozen returns the log's freeze token, or nil. A closed log keeps its last one.
-func (o *owned) frozen() *store.FreezeToken {
+func (o *ownedPartition) frozen() *store.FreezeToken {
 	if l, ok := o.log.(freezable); ok {
 		return l.Frozen()
 	}
 	return nil
 }
 
-func (o *owned) frozenFor(token store.FreezeToken) bool {
+func (o *ownedPartition) frozenFor(token store.FreezeToken) bool {
 	t := o.frozen()
 	return t != nil && *t == token
 }
@@ -53,7 +53,7 @@ func (o *owned) frozenFor(token store.FreezeToken) bool {
 // checkServing returns NOT_OWNER once the consumers were handed over. Callers hold the lock of the state that they
 // change, so each change is either refused or part of the hand-over. The refusal ends with the freeze, because a
 // restore of the controllers can undo a flip.
-func (o *owned) checkServing() error {
+func (o *ownedPartition) checkServing() error {
 	if token := o.handedOver.Load(); token != nil && o.frozenFor(*token) {
 		return cluster.Errorf(cluster.ReasonNotOwner, "partition %s has moved to another node", o.partition)
 	}
@@ -88,7 +88,7 @@ func (h handoverHandler) HandOverConsumers(
 }
 
 // latest returns the state of a partition's open log, or of its last log if that is still retained, or nil.
-func (op *ownedPartitions) latest(p cluster.PartitionID) *owned {
+func (op *ownedPartitions) latest(p cluster.PartitionID) *ownedPartition {
 	if o, err := op.get(p); err == nil {
 		return o
 	}
@@ -112,7 +112,7 @@ func (op *ownedPartitions) closedLocked(p cluster.PartitionID) {
 }
 
 // snapshot returns the state of the groups in memory. The final manifest has the position of all others.
-func (o *owned) snapshot() (out []*nodev1.GroupHandover) {
+func (o *ownedPartition) snapshot() (out []*nodev1.GroupHandover) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	left, now := maxHandoverEntries, o.now()
@@ -147,8 +147,8 @@ func (g *group) snapshot(now time.Time, limit int) *nodev1.GroupHandover {
 	return h
 }
 
-// arrival is a hand-over that a new owner waits for.
-type arrival struct {
+// pendingHandover is a hand-over that a new owner waits for.
+type pendingHandover struct {
 	// done is closed when the hand-over was applied or given up.
 	done chan struct{}
 	// wait returns when done is closed.
@@ -156,18 +156,18 @@ type arrival struct {
 }
 
 // awaitHandover returns when no hand-over is pending. Call it before using a group's reservations.
-func (o *owned) awaitHandover(ctx context.Context) {
+func (o *ownedPartition) awaitHandover(ctx context.Context) {
 	if o.expectsHandover() {
-		o.arrival.wait(ctx, o.arrival.done)
+		o.pendingHandover.wait(ctx, o.pendingHandover.done)
 	}
 }
 
-func (o *owned) expectsHandover() bool {
-	if o.arrival == nil {
+func (o *ownedPartition) expectsHandover() bool {
+	if o.pendingHandover == nil {
 		return false
 	}
 	select {
-	case <-o.arrival.done:
+	case <-o.pendingHandover.done:
 		return false
 	default:
 		return true
@@ -177,7 +177,7 @@ func (o *owned) expectsHandover() bool {
 // supersedeLocked excludes a group that is reset or deleted from the pending hand-over.
 //
 // Invariant I4: the source's acknowledgements would undo the reset, and skip the records that it asks for.
-func (o *owned) supersedeLocked(name string) {
+func (o *ownedPartition) supersedeLocked(name string) {
 	if o.expectsHandover() {
 		o.mu.superseded = append(o.mu.superseded, name)
 	}
@@ -193,9 +193,9 @@ func (s *Service) TakeOver(
 		return open()
 	}
 	defer s.leave()
-	a := &arrival{done: make(chan struct{}), wait: s.direct.runtime.Wait}
+	a := &pendingHandover{done: make(chan struct{}), wait: s.direct.runtime.Wait}
 	o, err := s.owned.openExpecting(p, a, open)
-	if o == nil || o.arrival != a {
+	if o == nil || o.pendingHandover != a {
 		close(a.done)
 		return err
 	}
@@ -226,7 +226,7 @@ func (s *Service) TakeOver(
 
 // commitAdopted stores the acknowledgements that were handed over. It returns only the errors of checkCommitted,
 // because a group's next acknowledgement retries a failed commit.
-func (o *owned) commitAdopted(adopted []*group) error {
+func (o *ownedPartition) commitAdopted(adopted []*group) error {
 	var errs []error
 	for _, g := range adopted {
 		_ = g.commit(o.log) // the group's next acknowledgement tries again, and reports the error
@@ -237,7 +237,9 @@ func (o *owned) commitAdopted(adopted []*group) error {
 
 // openExpecting calls open, and makes the log's consumers wait for the hand-over a from the first request on. It
 // returns the log's consumer state, or nil if the log has already been closed again.
-func (op *ownedPartitions) openExpecting(p cluster.PartitionID, a *arrival, open func() error) (*owned, error) {
+func (op *ownedPartitions) openExpecting(
+	p cluster.PartitionID, a *pendingHandover, open func() error,
+) (*ownedPartition, error) {
 	op.mu.Lock()
 	op.mu.arriving[p] = a
 	op.mu.Unlock()
@@ -273,7 +275,7 @@ func (s *Service) fetchHandover(
 
 // adopt continues from the source's state, and returns the groups that have acknowledgements to commit. It does no I/O,
 // except to create a group that first consumed during the freeze. The caller holds o.mu.
-func (o *owned) adopt(groups []*nodev1.GroupHandover, cfg Config) (adopted []*group) {
+func (o *ownedPartition) adopt(groups []*nodev1.GroupHandover, cfg Config) (adopted []*group) {
 	for _, h := range groups {
 		if _, inUse := o.mu.groups[h.GetGroup()]; inUse || slices.Contains(o.mu.superseded, h.GetGroup()) {
 			continue
@@ -301,7 +303,7 @@ func (r *reservations) adopt(h *nodev1.GroupHandover, hwm cluster.Offset, now ti
 	}
 	r.acked = union(ranges).Within(r.committed, hwm)
 	r.acks++
-	r.settle()
+	r.advanceCommitted()
 	for _, x := range h.GetReservations() {
 		offset := cluster.Offset(x.GetOffset())
 		if next, _ := r.unread(); offset == next && offset < hwm {

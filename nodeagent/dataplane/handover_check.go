@@ -21,7 +21,7 @@ import (
 
 // evidence returns a response that states only what the groups have acknowledged, and under which freeze. It lists at
 // least the ranges that snapshot does, because reservations do not count towards its limit.
-func (o *owned) evidence() *nodev1.HandOverConsumersResponse {
+func (o *ownedPartition) evidence() *nodev1.HandOverConsumersResponse {
 	out := &nodev1.HandOverConsumersResponse{Freeze: o.describeFreeze(o.frozen())}
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -44,7 +44,7 @@ func (o *owned) evidence() *nodev1.HandOverConsumersResponse {
 }
 
 // describeFreeze names the partition, and the freeze unless token is nil.
-func (o *owned) describeFreeze(token *store.FreezeToken) *nodev1.HandOverConsumersRequest {
+func (o *ownedPartition) describeFreeze(token *store.FreezeToken) *nodev1.HandOverConsumersRequest {
 	out := &nodev1.HandOverConsumersRequest{TopicId: uint64(o.partition.Topic), Index: o.partition.Index}
 	if token != nil {
 		out.MoveId, out.Handoff = uint64(token.MoveID), uint32(token.Handoff)
@@ -77,7 +77,7 @@ func (s offsetSet) firstOutside(others ...offsetSet) (cluster.Offset, bool) {
 // positions holds the acknowledged offsets by group.
 type positions map[string]offsetSet
 
-func (o *owned) storedPositions() positions {
+func (o *ownedPartition) storedPositions() positions {
 	out := positions{}
 	for _, g := range o.log.Groups() {
 		committed, acked, _ := o.log.Position(g.Name)
@@ -87,7 +87,7 @@ func (o *owned) storedPositions() positions {
 }
 
 // sourcePositions returns what the source has acknowledged under the freeze that flipped.
-func (o *owned) sourcePositions(resp *nodev1.HandOverConsumersResponse, token store.FreezeToken) positions {
+func (o *ownedPartition) sourcePositions(resp *nodev1.HandOverConsumersResponse, token store.FreezeToken) positions {
 	groups := resp.GetAcknowledged()
 	if resp.GetFreeze() == nil {
 		groups = resp.GetGroups() // a source before 0.8 sends no evidence, so only this node's half is checked
@@ -108,7 +108,7 @@ func (o *owned) sourcePositions(resp *nodev1.HandOverConsumersResponse, token st
 
 // applyChecked calls apply with o.mu held. If a group would then skip a record that neither the log nor the source has
 // as acknowledged, it undoes the hand-over and returns an error. opened holds the positions that the log arrived with.
-func (o *owned) applyChecked(opened, source positions, apply func()) error {
+func (o *ownedPartition) applyChecked(opened, source positions, apply func()) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	before, inUse := o.storedPositions(), maps.Clone(o.mu.groups)
@@ -168,7 +168,7 @@ func (g *group) firstSkipped(now time.Time, acknowledged ...offsetSet) (cluster.
 const longestReservation = 2 * MaxVisibility
 
 // checkCommitted moves an adopted group back if the log has stored more than the group has acknowledged.
-func (o *owned) checkCommitted(g *group) error {
+func (o *ownedPartition) checkCommitted(g *group) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.mu.groups[g.name] != g {
@@ -186,7 +186,7 @@ func (o *owned) checkCommitted(g *group) error {
 }
 
 // restoreLocked replaces a group's stored position, and ends its reservations.
-func (o *owned) restoreLocked(name string, to offsetSet) error {
+func (o *ownedPartition) restoreLocked(name string, to offsetSet) error {
 	if g := o.mu.groups[name]; g != nil {
 		g.committing.Lock()
 		defer g.committing.Unlock()

@@ -27,7 +27,7 @@ func (m logMove) flipWith(change func(*handover)) {
 }
 
 // openUnadopted opens the destination's log without a hand-over, and returns the one that the source offers.
-func (m logMove) openUnadopted() (*owned, *handover) {
+func (m logMove) openUnadopted() (*ownedPartition, *handover) {
 	m.route()
 	m.to.c.ok(m.to.store.Open(m.p, m.epoch))
 	o := m.to.svc.owned.latest(m.p)
@@ -58,14 +58,14 @@ func TestI4AWrongHandoverIsDropped(t *testing.T) {
 }
 
 func TestI4AWronglyAppliedHandoverIsUndone(t *testing.T) {
-	for name, bug := range map[string]func(*owned, *reservations){
-		"committed too far":   func(_ *owned, r *reservations) { r.committed++ },
-		"next too far":        func(_ *owned, r *reservations) { r.next++ },
-		"future record acked": func(_ *owned, r *reservations) { r.acked = r.acked.Add(12) },
-		"reservation lost":    func(_ *owned, r *reservations) { delete(r.reserved, 4) },
-		"expiries lost":       func(_ *owned, r *reservations) { r.expiries = nil },
-		"stored too far":      func(o *owned, r *reservations) { _ = o.log.Commit("g", r.next, nil) },
-		"created at the end":  func(o *owned, _ *reservations) { _ = o.log.Commit("other", 10, nil) },
+	for name, bug := range map[string]func(*ownedPartition, *reservations){
+		"committed too far":   func(_ *ownedPartition, r *reservations) { r.committed++ },
+		"next too far":        func(_ *ownedPartition, r *reservations) { r.next++ },
+		"future record acked": func(_ *ownedPartition, r *reservations) { r.acked = r.acked.Add(12) },
+		"reservation lost":    func(_ *ownedPartition, r *reservations) { delete(r.reserved, 4) },
+		"expiries lost":       func(_ *ownedPartition, r *reservations) { r.expiries = nil },
+		"stored too far":      func(o *ownedPartition, r *reservations) { _ = o.log.Commit("g", r.next, nil) },
+		"created at the end":  func(o *ownedPartition, _ *reservations) { _ = o.log.Commit("other", 10, nil) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			m, _ := frozenOrders(t)

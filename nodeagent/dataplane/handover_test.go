@@ -181,9 +181,9 @@ func TestAckWaitsForTheNewOwner(t *testing.T) {
 }
 
 func TestI4HandoverDoesNotUndoAResetOrDeletion(t *testing.T) {
-	for name, change := range map[string]func(*owned) error{
-		"reset":    func(o *owned) error { _, _, err := o.resetGroup("g", 0, false); return err },
-		"deletion": func(o *owned) error { _, err := o.deleteGroup("g"); return err },
+	for name, change := range map[string]func(*ownedPartition) error{
+		"reset":    func(o *ownedPartition) error { _, _, err := o.resetGroup("g", 0, false); return err },
+		"deletion": func(o *ownedPartition) error { _, err := o.deleteGroup("g"); return err },
 	} {
 		t.Run(name, func(t *testing.T) {
 			m, held := frozenOrders(t)

@@ -32,9 +32,9 @@ type ingress struct {
 	mu struct {
 		sync.Mutex
 		next     uint64
-		inFlight []*acceptance
+		inFlight []*pendingAccept
 		queues   map[cluster.PartitionID]*queue
-		total    amount
+		total    queueSize
 		inMemory uint64
 		broken   error
 		// overdue keeps chunk.overdue by sequence number, for chunks that are read back from disk.
@@ -45,28 +45,32 @@ type ingress struct {
 	}
 }
 
-// amount counts chunks, their records and their bytes.
-type amount struct{ chunks, records, bytes uint64 }
+// queueSize counts chunks, their records and their bytes.
+type queueSize struct{ chunks, records, bytes uint64 }
 
-func (a *amount) add(b amount) { a.chunks += b.chunks; a.records += b.records; a.bytes += b.bytes }
+func (a *queueSize) add(b queueSize) {
+	a.chunks += b.chunks
+	a.records += b.records
+	a.bytes += b.bytes
+}
 
 // sub saturates at zero, so that an accounting error cannot underflow and make the queue look full.
-func (a *amount) sub(b amount) {
+func (a *queueSize) sub(b queueSize) {
 	a.chunks -= min(a.chunks, b.chunks)
 	a.records -= min(a.records, b.records)
 	a.bytes -= min(a.bytes, b.bytes)
 }
 
-func amountOf(chunks ...*chunk) amount {
-	var a amount
+func amountOf(chunks ...*chunk) queueSize {
+	var a queueSize
 	for _, c := range chunks {
-		a.add(amount{1, uint64(len(c.records)), c.size})
+		a.add(queueSize{1, uint64(len(c.records)), c.size})
 	}
 	return a
 }
 
-// acceptance is an accept call that has its sequence numbers but is not published yet.
-type acceptance struct {
+// pendingAccept is an accept call that has its sequence numbers but is not published yet.
+type pendingAccept struct {
 	chunks []*chunk
 	first  uint64
 	done   bool
@@ -75,7 +79,7 @@ type acceptance struct {
 // queue holds a partition's pending chunks. The chunks cached in memory precede the chunks that are only on disk.
 type queue struct {
 	mem  []*chunk
-	disk amount
+	disk queueSize
 	// cursor is the sequence number at which the disk-only chunks start.
 	cursor uint64
 	// active is set while a worker is delivering the queue.
@@ -116,7 +120,7 @@ func (in *ingress) recover() (err error) {
 		if err != nil {
 			return fmt.Errorf("partition %s, entry %d: %w", p, seq, err)
 		}
-		a := amount{1, n, uint64(len(v)) + chunkOverhead}
+		a := queueSize{1, n, uint64(len(v)) + chunkOverhead}
 		in.queue(p).disk.add(a)
 		in.mu.total.add(a)
 		in.mu.next = max(in.mu.next, seq+1)
@@ -162,7 +166,7 @@ func (in *ingress) depth() (records, bytes uint64) {
 }
 
 // reserve reserves queue capacity for an accept, or fails with LIMIT.
-func (in *ingress) reserve(want amount) error {
+func (in *ingress) reserve(want queueSize) error {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if err := in.mu.broken; err != nil {
@@ -179,7 +183,7 @@ func (in *ingress) reserve(want amount) error {
 }
 
 // release returns reserved capacity that was not used.
-func (in *ingress) release(room amount) {
+func (in *ingress) release(room queueSize) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.mu.total.sub(room)
@@ -189,7 +193,7 @@ func (in *ingress) release(room amount) {
 // will be delivered. After an error, they may or may not be delivered.
 func (in *ingress) accept(chunks []*chunk) error {
 	in.mu.Lock()
-	a := &acceptance{chunks: chunks, first: in.mu.next}
+	a := &pendingAccept{chunks: chunks, first: in.mu.next}
 	for _, c := range chunks {
 		c.seq = in.mu.next
 		in.mu.next++
@@ -228,7 +232,7 @@ func (in *ingress) commit(chunks []*chunk, size uint64) error {
 
 // publish marks a as done, and queues the chunks of finished acceptances in their original order. The chunks of a
 // failed commit may be on disk, and are therefore delivered too. After such a failure, the queue refuses new chunks.
-func (in *ingress) publish(a *acceptance, err error) {
+func (in *ingress) publish(a *pendingAccept, err error) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if err != nil {

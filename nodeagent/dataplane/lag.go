@@ -33,8 +33,8 @@ func backlogOf(l Log) partitionlog.Backlog {
 	return partitionlog.Backlog{Groups: l.Groups(), Records: uint64(l.HWM() - start)}
 }
 
-// tally adds up the lag of groups over parts of a topic.
-type tally struct {
+// lagTotals adds up the lag of groups over parts of a topic.
+type lagTotals struct {
 	// records is the lag of a group that no part knows.
 	records uint64
 	// acked is, by group, how many of those records it has acknowledged.
@@ -42,17 +42,17 @@ type tally struct {
 }
 
 // add counts a part's records. Call know for each group that the part knows.
-func (t *tally) add(records uint64) { t.records += records }
+func (t *lagTotals) add(records uint64) { t.records += records }
 
 // know records that a group has not yet acknowledged left of the total records in one part of the topic.
-func (t *tally) know(group string, left, total uint64) {
+func (t *lagTotals) know(group string, left, total uint64) {
 	if t.acked == nil {
 		t.acked = map[string]uint64{}
 	}
 	t.acked[group] += total - min(left, total)
 }
 
-func (t *tally) lag(group string) uint64 { return t.records - t.acked[group] }
+func (t *lagTotals) lag(group string) uint64 { return t.records - t.acked[group] }
 
 // groupsHere reports the lag of a topic's groups in the selected local partitions, and the topic's queued records. A
 // nil selection, which older agents send, means all local partitions.
@@ -65,7 +65,7 @@ func (s *Service) groupsHere(id cluster.TopicID, selected *nodev1.PartitionIndex
 	}
 	out := &nodev1.ListGroupsResponse{}
 	all := map[string]*nodev1.ConsumerGroup{}
-	var sum tally
+	var sum lagTotals
 	for _, index := range indexes {
 		o, err := s.owned.get(cluster.PartitionID{Topic: id, Index: index})
 		if err != nil {
@@ -91,7 +91,7 @@ func (s *Service) groupsHere(id cluster.TopicID, selected *nodev1.PartitionIndex
 	return out
 }
 
-func withLag(all map[string]*nodev1.ConsumerGroup, sum tally) []*nodev1.ConsumerGroup {
+func withLag(all map[string]*nodev1.ConsumerGroup, sum lagTotals) []*nodev1.ConsumerGroup {
 	for name, g := range all {
 		g.Left = sum.lag(name)
 	}
@@ -184,7 +184,7 @@ func sumGroups(topic cluster.Topic, reports []groupReport) (out *nodev1.ListGrou
 		out.Unavailable = append(out.Unavailable, fmt.Sprintf(format, args...))
 	}
 	all := map[string]*nodev1.ConsumerGroup{}
-	var sum tally
+	var sum lagTotals
 	unowned, failed := int(topic.Partitions), false
 	for _, r := range reports {
 		unowned -= len(r.owned)

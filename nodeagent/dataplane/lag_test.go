@@ -189,12 +189,12 @@ func TestNewGroupIsPartialForOneRound(t *testing.T) {
 		peers = append(peers, Route{Owner: cluster.NodeID(fmt.Sprint(i))})
 		asker.witnesses[peers[i].Owner] = i%2 == 0
 	}
-	var groups tally
+	var groups lagTotals
 	for _, group := range []string{"first", "second"} {
 		groups.know(group, 0, 0)
 		asked := map[cluster.NodeID]bool{}
 		for scrape := 0; ; scrape++ {
-			sh := &share{tally: groups, others: map[cluster.NodeID]bool{"0": true}}
+			sh := &share{lagTotals: groups, others: map[cluster.NodeID]bool{"0": true}}
 			if reader.markUnsettled(map[cluster.TopicID]*share{1: sh}, len(peers)); !sh.partial {
 				break
 			}

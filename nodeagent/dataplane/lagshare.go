@@ -64,7 +64,7 @@ type reportedGroups struct {
 
 // share is the state of one topic during LagShares.
 type share struct {
-	tally
+	lagTotals
 	topic cluster.Topic
 	// mine and others are this node's partitions and the other owners.
 	mine    []uint32
@@ -166,7 +166,7 @@ func (r *Router) sharesOf(self cluster.NodeID, queued map[cluster.TopicID]uint64
 	defer r.mu.RUnlock()
 	out := map[cluster.TopicID]*share{}
 	for id, t := range r.mu.topics {
-		mine := func(a assigned) bool { return a.owner == self }
+		mine := func(a routeAssignment) bool { return a.owner == self }
 		if t.topic.ID != id || t.topic.Store != "" || queued[id] == 0 && !slices.ContainsFunc(t.parts, mine) {
 			continue
 		}

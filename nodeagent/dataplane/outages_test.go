@@ -123,9 +123,9 @@ func TestKeysOutlastABriefHangBesideADamagedPartition(t *testing.T) {
 	route, _ := q.svc.router.Route(healthy)
 	q.svc.peers.at(route.Address).trip(context.DeadlineExceeded)
 
-	s := q.svc.direct.d.situationOf(healthy, attempt{})
+	s := q.svc.direct.d.situationOf(healthy, retryState{})
 	s.keyed = true
-	if next, _ := decide(attempt{}, s, q.svc.cfg.RerouteAfter); next.action != actWait {
+	if next, _ := decide(retryState{}, s, q.svc.cfg.RerouteAfter); next.action != actWait {
 		t.Errorf("the action for keyed records of the healthy partition is %v, want %v", next.action, actWait)
 	}
 }

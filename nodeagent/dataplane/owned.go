@@ -31,23 +31,24 @@ type ownedPartitions struct {
 
 	mu struct {
 		sync.Mutex
-		parts map[cluster.PartitionID]*owned
+		parts map[cluster.PartitionID]*ownedPartition
 		// arriving holds the hand-overs of the logs that a move is opening.
-		arriving map[cluster.PartitionID]*arrival
+		arriving map[cluster.PartitionID]*pendingHandover
 	}
 }
 
-// owned is a partition's consumer state, from when its log is opened until it is closed.
-type owned struct {
+// ownedPartition is a partition's consumer state, from when its log is opened until it is closed.
+type ownedPartition struct {
 	partition cluster.PartitionID
 	log       Log
 	now       func() time.Time
 	// epoch is the log's epoch when this state was created. It does not change when a move starts or is cancelled, so
 	// receipts stay valid. A partition that moves away and returns has a higher epoch.
 	epoch cluster.Epoch
-	// arrival is nil unless a move opened the log. handedOver is the freeze after which the consumers left this node.
-	arrival    *arrival
-	handedOver atomic.Pointer[store.FreezeToken]
+	// pendingHandover is nil unless a move opened the log. handedOver is the freeze after which the consumers left this
+	// node.
+	pendingHandover *pendingHandover
+	handedOver      atomic.Pointer[store.FreezeToken]
 	// closedAt is when the log was first found closed. It is guarded by ownedPartitions.mu.
 	closedAt time.Time
 
@@ -95,11 +96,11 @@ func newOwnedPartitions(cfg Config, deps Deps, stats *Stats) *ownedPartitions {
 func (op *ownedPartitions) clear() {
 	op.mu.Lock()
 	defer op.mu.Unlock()
-	op.mu.parts, op.mu.arriving = map[cluster.PartitionID]*owned{}, map[cluster.PartitionID]*arrival{}
+	op.mu.parts, op.mu.arriving = map[cluster.PartitionID]*ownedPartition{}, map[cluster.PartitionID]*pendingHandover{}
 }
 
 // get returns the state of an open partition, or NOT_OWNER.
-func (op *ownedPartitions) get(p cluster.PartitionID) (*owned, error) {
+func (op *ownedPartitions) get(p cluster.PartitionID) (*ownedPartition, error) {
 	l, err := op.logs(p)
 	op.mu.Lock()
 	defer op.mu.Unlock()
@@ -114,7 +115,7 @@ func (op *ownedPartitions) get(p cluster.PartitionID) (*owned, error) {
 	if o, ok := op.mu.parts[p]; ok && o.log == l {
 		return o, nil
 	}
-	o := &owned{partition: p, log: l, now: op.now, epoch: l.Epoch(), arrival: op.mu.arriving[p]}
+	o := &ownedPartition{partition: p, log: l, now: op.now, epoch: l.Epoch(), pendingHandover: op.mu.arriving[p]}
 	o.mu.groups = map[string]*group{}
 	op.mu.parts[p] = o
 	return o, nil
@@ -133,13 +134,13 @@ func (op *ownedPartitions) sweep() {
 }
 
 // group returns a group's state. Unless create is set, nil means that the log has no such group.
-func (o *owned) group(name string, create bool, cfg Config) (*group, error) {
+func (o *ownedPartition) group(name string, create bool, cfg Config) (*group, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.groupLocked(name, create, cfg)
 }
 
-func (o *owned) groupLocked(name string, create bool, cfg Config) (*group, error) {
+func (o *ownedPartition) groupLocked(name string, create bool, cfg Config) (*group, error) {
 	if err := o.checkServing(); err != nil {
 		return nil, err
 	}
@@ -183,7 +184,7 @@ func (o *owned) groupLocked(name string, create bool, cfg Config) (*group, error
 const unusedAfter = 2 * MaxConsumeWait
 
 // evictIdleGroups evicts idle groups from memory. Their positions are stored in the log.
-func (o *owned) evictIdleGroups() {
+func (o *ownedPartition) evictIdleGroups() {
 	now := o.now()
 	for name, g := range o.mu.groups {
 		if now.Sub(g.used) > unusedAfter && !g.hasReservations(now) {
@@ -193,7 +194,7 @@ func (o *owned) evictIdleGroups() {
 }
 
 // touchReserved marks groups with live reservations as used, because a reservation may outlast the group's expiry time.
-func (o *owned) touchReserved() {
+func (o *ownedPartition) touchReserved() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	now := o.now()
@@ -217,7 +218,7 @@ func (g *group) hasReservations(now time.Time) bool {
 }
 
 // deleteGroup deletes a group and reports whether it existed.
-func (o *owned) deleteGroup(name string) (bool, error) {
+func (o *ownedPartition) deleteGroup(name string) (bool, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	g, ok := o.mu.groups[name]
@@ -234,7 +235,9 @@ func (o *owned) deleteGroup(name string) (bool, error) {
 }
 
 // resetGroup moves a group's position. handedOut is the number of records that were delivered but not acknowledged.
-func (o *owned) resetGroup(name string, to cluster.Offset, dry bool) (r partitionlog.Reset, handedOut int, err error) {
+func (o *ownedPartition) resetGroup(
+	name string, to cluster.Offset, dry bool,
+) (r partitionlog.Reset, handedOut int, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	g, ok := o.mu.groups[name]
@@ -261,7 +264,7 @@ func (o *owned) resetGroup(name string, to cluster.Offset, dry bool) (r partitio
 
 // end invalidates a group's reservations. The caller holds g.committing, so that an acknowledgement in flight cannot
 // overwrite the reset position or recreate the deleted group.
-func (o *owned) end(g *group) {
+func (o *ownedPartition) end(g *group) {
 	delete(o.mu.groups, g.name)
 	g.invalidated.Store(true)
 	g.mu.Lock()
@@ -290,7 +293,7 @@ func consumedSize(key, value []byte, group string) cluster.Bytes {
 }
 
 // reserve reserves up to n records for a group, starting with those whose reservation has expired.
-func (o *owned) reserve(g *group, n int, b *budget, stats *Stats) ([]*nodev1.ConsumedRecord, error) {
+func (o *ownedPartition) reserve(g *group, n int, b *budget, stats *Stats) ([]*nodev1.ConsumedRecord, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if err := o.checkServing(); err != nil {
@@ -378,7 +381,7 @@ func consumedRecord(p cluster.PartitionID, r *store.Record) *nodev1.ConsumedReco
 	}
 }
 
-func (o *owned) record(r *store.Record, g *group) *nodev1.ConsumedRecord {
+func (o *ownedPartition) record(r *store.Record, g *group) *nodev1.ConsumedRecord {
 	out := consumedRecord(o.partition, r)
 	out.Receipt = receipt{
 		partition: o.partition, group: g.name, offset: r.Offset, nonce: g.mu.nonce, epoch: o.epoch,
@@ -388,7 +391,7 @@ func (o *owned) record(r *store.Record, g *group) *nodev1.ConsumedRecord {
 }
 
 // describeWithheld adds to a response what the group cannot receive from this partition now.
-func (o *owned) describeWithheld(g *group, resp *nodev1.ConsumeOwnedResponse) {
+func (o *ownedPartition) describeWithheld(g *group, resp *nodev1.ConsumeOwnedResponse) {
 	damage := damageOf(o.log)
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -418,7 +421,7 @@ func addProblem(resp *nodev1.ConsumeOwnedResponse, p cluster.PartitionID, proble
 }
 
 // blocking returns the group's oldest unacknowledged record if it holds the group back; otherwise nil.
-func (o *owned) blocking(name string) []*nodev1.BlockingRecord {
+func (o *ownedPartition) blocking(name string) []*nodev1.BlockingRecord {
 	committed, acked, _ := o.log.Position(name)
 	b := &nodev1.BlockingRecord{Partition: o.partition.Index, Offset: uint64(committed)}
 	o.mu.Lock()
@@ -436,7 +439,7 @@ func (o *owned) blocking(name string) []*nodev1.BlockingRecord {
 }
 
 // ready reports whether reserve would return a record, and otherwise when the next reservation may expire.
-func (o *owned) ready(g *group) (ready bool, next time.Time) {
+func (o *ownedPartition) ready(g *group) (ready bool, next time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	now := o.now()

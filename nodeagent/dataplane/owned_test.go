@@ -18,7 +18,7 @@ func (aheadLog) Position(string) (cluster.Offset, cluster.OffsetRanges, bool) {
 
 // A position beyond the high watermark would skip the next records written.
 func TestI4GroupPositionIsClampedToHWM(t *testing.T) {
-	o := &owned{log: aheadLog{}, now: time.Now}
+	o := &ownedPartition{log: aheadLog{}, now: time.Now}
 	o.mu.groups = map[string]*group{}
 	g, err := o.group("g", false, DefaultConfig())
 	if err != nil {

@@ -126,7 +126,7 @@ func (op *ownedPartitions) createGroup(
 	if len(req.GetIndexes()) <= parallel {
 		return nil
 	}
-	var lacking []*owned
+	var lacking []*ownedPartition
 	for _, i := range req.GetIndexes() {
 		o, err := op.get(cluster.PartitionID{Topic: cluster.TopicID(req.GetTopicId()), Index: i})
 		if err != nil {
@@ -141,7 +141,7 @@ func (op *ownedPartitions) createGroup(
 	end := op.now().Add(createGroupBudget)
 	for some := range slices.Chunk(lacking, parallel) {
 		if op.now().Before(end) {
-			each(slices.All(some), func(_ int, o *owned) {
+			each(slices.All(some), func(_ int, o *ownedPartition) {
 				_, _ = o.group(req.GetGroup(), true, op.cfg) // round tries again and reports the error
 			})
 			continue
@@ -160,7 +160,7 @@ func (op *ownedPartitions) round(
 	resp := &nodev1.ConsumeOwnedResponse{}
 	w := watch{until: op.now().Add(MaxConsumeWait)}
 	type source struct {
-		o *owned
+		o *ownedPartition
 		g *group
 	}
 	var sources []source

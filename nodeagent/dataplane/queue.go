@@ -43,14 +43,14 @@ func (in *ingress) take(p cluster.PartitionID, maxBytes uint64) ([]*chunk, error
 
 // loaded caches chunks that were read from disk. If end is set, the read covered everything counted in before, and any
 // discrepancy is removed from the totals.
-func (in *ingress) loaded(q *queue, before amount, chunks []*chunk, end bool) {
+func (in *ingress) loaded(q *queue, before queueSize, chunks []*chunk, end bool) {
 	for _, c := range chunks {
 		c.overdue = in.mu.overdue[c.seq]
 	}
 	got := amountOf(chunks...)
 	if end {
 		q.disk.sub(before)
-		in.mu.total.sub(amount{0, before.records - min(before.records, got.records),
+		in.mu.total.sub(queueSize{0, before.records - min(before.records, got.records),
 			before.bytes - min(before.bytes, got.bytes)})
 	} else {
 		q.disk.sub(got)

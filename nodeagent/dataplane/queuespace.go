@@ -60,7 +60,7 @@ func (s *Service) Undelivered(each func(p cluster.PartitionID, records uint64, b
 }
 
 // queued returns the size of one partition's queue, in memory and on disk.
-func (in *ingress) queued(p cluster.PartitionID) (total amount) {
+func (in *ingress) queued(p cluster.PartitionID) (total queueSize) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if q := in.mu.queues[p]; q != nil {

@@ -44,7 +44,7 @@ func newReservations(committed cluster.Offset, acked cluster.OffsetRanges, limit
 		committed: committed, next: committed, reserved: map[cluster.Offset]reservation{}, acked: acked,
 		limit: uint64(limit),
 	}
-	r.settle()
+	r.advanceCommitted()
 	return r
 }
 
@@ -79,7 +79,7 @@ func (r *reservations) skipLost(o cluster.Offset) bool {
 	r.next = o + 1
 	r.acks++
 	r.acked = r.acked.Add(o)
-	r.settle()
+	r.advanceCommitted()
 	return true
 }
 
@@ -163,7 +163,7 @@ func (r *reservations) ack(o cluster.Offset, nonce uint64) settlement {
 	delete(r.reserved, o)
 	r.acked = r.acked.Add(o)
 	r.acks++
-	r.settle()
+	r.advanceCommitted()
 	return settled
 }
 
@@ -186,8 +186,8 @@ func (r *reservations) check(o cluster.Offset, nonce uint64) settlement {
 	return settled
 }
 
-// settle advances committed over the acknowledged prefix.
-func (r *reservations) settle() {
+// advanceCommitted advances committed over the acknowledged prefix.
+func (r *reservations) advanceCommitted() {
 	if len(r.acked) > 0 && r.acked[0].From <= r.committed {
 		r.committed, r.acked = r.acked[0].To, r.acked[1:]
 	}
@@ -207,7 +207,7 @@ func (r *reservations) advance(start cluster.Offset) {
 	r.committed = start
 	r.acked = r.acked.Within(start, math.MaxUint64)
 	r.acks++
-	r.settle()
+	r.advanceCommitted()
 }
 
 // nextExpiry returns a lower bound for the next expiry of a reservation, or false if there is none.

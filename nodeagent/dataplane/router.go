@@ -50,17 +50,17 @@ type Router struct {
 // topicRoutes holds one topic's routes. An entry without an owner is unknown.
 type topicRoutes struct {
 	topic cluster.Topic
-	parts []assigned
+	parts []routeAssignment
 	// next is the round robin's position.
 	next atomic.Uint64
 	// near and far are the current runs of keyless records, for local partitions and for any partition.
-	near, far run
+	near, far stickyPartition
 	// changed is closed when the topic or one of its routes changes. It is nil if there are no waiters.
 	changed chan struct{}
 }
 
-// run is the partition that currently receives keyless records, and how much it has received.
-type run struct {
+// stickyPartition is the partition that currently receives keyless records, and how much it has received.
+type stickyPartition struct {
 	sync.Mutex
 	at           uint32
 	count, bytes int
@@ -73,8 +73,8 @@ func (t *topicRoutes) wake() {
 	}
 }
 
-// assigned is the part of an assignment that routing needs.
-type assigned struct {
+// routeAssignment is the part of an assignment that routing needs.
+type routeAssignment struct {
 	owner   cluster.NodeID
 	epoch   cluster.Epoch
 	granted bool
@@ -82,8 +82,8 @@ type assigned struct {
 	unconfirmed bool
 }
 
-func assignedOf(a *cluster.Assignment) assigned {
-	return assigned{a.Owner, a.Epoch, a.Granted, a.Unconfirmed}
+func assignedOf(a *cluster.Assignment) routeAssignment {
+	return routeAssignment{a.Owner, a.Epoch, a.Granted, a.Unconfirmed}
 }
 
 // NewRouter returns an empty router.
@@ -193,7 +193,7 @@ func (r *Router) fold(c *cluster.Change) {
 		p := *c.AssignmentRemoved
 		if t, ok := r.mu.topics[p.Topic]; ok && int(p.Index) < len(t.parts) {
 			t.wake()
-			t.parts[p.Index] = assigned{}
+			t.parts[p.Index] = routeAssignment{}
 		}
 		// If an earlier change in this revision removed the topic, there is nothing to do.
 	case c.Restored != nil:

@@ -47,21 +47,21 @@ func diskFull(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
-// outcome collects the results for a request's receipts. It is safe for concurrent use.
-type outcome struct {
+// receiptResults collects the results for a request's receipts. It is safe for concurrent use.
+type receiptResults struct {
 	mu     sync.Mutex
 	done   uint32
 	errors []*nodev1.ReceiptError
 }
 
-func (o *outcome) add(done uint32, errs ...*nodev1.ReceiptError) {
+func (o *receiptResults) add(done uint32, errs ...*nodev1.ReceiptError) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.done += done
 	o.errors = append(o.errors, errs...)
 }
 
-func (o *outcome) refuse(err error, receipts ...parsedReceipt) {
+func (o *receiptResults) refuse(err error, receipts ...parsedReceipt) {
 	reason, message := refusal(err)
 	for _, r := range receipts {
 		o.add(0, &nodev1.ReceiptError{Receipt: r.text, Reason: reason, Message: message})
@@ -69,7 +69,9 @@ func (o *outcome) refuse(err error, receipts ...parsedReceipt) {
 }
 
 // parseReceipts groups receipts by the key that of returns. Malformed receipts and errors from of go to out.
-func parseReceipts[K comparable](texts []string, of func(receipt) (K, error), out *outcome) map[K][]parsedReceipt {
+func parseReceipts[K comparable](
+	texts []string, of func(receipt) (K, error), out *receiptResults,
+) map[K][]parsedReceipt {
 	groups := map[K][]parsedReceipt{}
 	for _, text := range texts {
 		var k K
@@ -101,7 +103,7 @@ func (s *Service) settleOwned(
 		partition cluster.PartitionID
 		group     string
 	}
-	var out outcome
+	var out receiptResults
 	groups := parseReceipts(texts, func(r receipt) (key, error) { return key{r.partition, r.group}, nil }, &out)
 	each(maps.All(groups), func(k key, receipts []parsedReceipt) {
 		s.owned.settle(ctx, k.partition, k.group, receipts, fn, &out)
@@ -111,7 +113,8 @@ func (s *Service) settleOwned(
 
 // settle applies fn to the receipts of one group and partition, and then persists the group's position.
 func (op *ownedPartitions) settle(
-	ctx context.Context, p cluster.PartitionID, name string, receipts []parsedReceipt, fn settleFunc, out *outcome,
+	ctx context.Context, p cluster.PartitionID, name string, receipts []parsedReceipt, fn settleFunc,
+	out *receiptResults,
 ) {
 	o, err := op.get(p)
 	if err != nil {
@@ -151,7 +154,7 @@ func (op *ownedPartitions) settle(
 }
 
 // settle applies fn to one reservation, in memory.
-func (o *owned) settle(g *group, r receipt, fn settleFunc) error {
+func (o *ownedPartition) settle(g *group, r receipt, fn settleFunc) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if err := o.checkServing(); err != nil {

@@ -135,7 +135,7 @@ func (u *unitGate) closeGate(r record) error { return u.withUnit(r.Adopted, cont
 
 // releaseUnit leaves the unit of a released copy to its host.
 func (u *unitGate) releaseUnit(r record) error {
-	if err := u.withUnit(r.Adopted, contract.Units.SettleUnit); err != nil {
+	if err := u.withUnit(r.Adopted, contract.Units.FinishUnit); err != nil {
 		return err
 	}
 	return u.withUnit(r.Adopted, func(units contract.Units, ctx context.Context, dir string) error {
@@ -183,7 +183,7 @@ func (u *unitGate) reconcileUnit(ps *partitionState) {
 	if ps.isClosing() { // the copy counts as open until a failed close has been repeated
 		return
 	}
-	err := errors.Join(u.openGate(ps), u.withUnit(r.Adopted, contract.Units.SettleUnit))
+	err := errors.Join(u.openGate(ps), u.withUnit(r.Adopted, contract.Units.FinishUnit))
 	if ps.view.state == stateExited && u.opts.Maintenance() {
 		ps.service.stoppedInMaintenance = true
 	}

@@ -97,7 +97,7 @@ func (d *gated) FindUnit(_ context.Context, p driver.Partition) (string, error) 
 
 func (*gated) InstalledUnits() []string                          { return []string{"db@.service"} }
 func (*gated) ReserveUnit(context.Context, string, string) error { return nil }
-func (*gated) SettleUnit(context.Context, string) error          { return nil }
+func (*gated) FinishUnit(context.Context, string) error          { return nil }
 func (*gated) RestoreConfig(context.Context, string) error       { return nil }
 func (*gated) OweStart(string) error                             { return nil }
 

@@ -285,11 +285,11 @@ func (w *warmSource) setOutbound(p cluster.PartitionID, outbound bool) {
 // prepareRelease undoes a served partition's preparation for a warm move, and waits until the service needs nothing
 // more from the driver. The caller holds ps.opMu.
 func (w *warmSource) prepareRelease(ps *partitionState, r record) error {
-	settle := w.opts.extras().Settle
-	if err := w.undoReplication(ps); err != nil || settle == nil {
+	await := w.opts.extras().AwaitConfigured
+	if err := w.undoReplication(ps); err != nil || await == nil {
 		return err
 	}
 	ctx, cancel := w.driverContext()
 	defer cancel()
-	return settle(ctx, ps.partition(r))
+	return await(ctx, ps.partition(r))
 }

@@ -8,7 +8,7 @@ type activeFile struct {
 	file vfs.File
 	// isNew means that the file's directory entry is not durable yet.
 	isNew bool
-	// staysOpen means that the log holds a token of descriptors.idle.
+	// staysOpen means that the log holds a token of descriptorPool.idle.
 	staysOpen bool
 	// tailLeft means that the file may hold bytes beyond the segment's size.
 	tailLeft bool
@@ -28,7 +28,7 @@ func (a *activeFile) close() error {
 
 // release closes the file unless the descriptor budget allows keeping it open. Opening it again costs far less than
 // the sync of an append, so no recency is tracked.
-func (a *activeFile) release(budget descriptors) {
+func (a *activeFile) release(budget descriptorPool) {
 	if a.file == nil || a.staysOpen {
 		return
 	}

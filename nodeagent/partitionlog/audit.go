@@ -39,7 +39,7 @@ func (s *Store) AuditSegments(
 	}
 	a.result.LogStart = l.LogStart() // read last, so that it covers every record that was skipped
 	a.result.Covered = append([]cluster.OffsetRange{{To: a.result.LogStart}}, a.compared...)
-	a.result.Opened, err = s.slot(p).witness.opened.Load().encodeFor(move)
+	a.result.Opened, err = s.stateOf(p).snapshots.opened.Load().encodeFor(move)
 	return a.result, err
 }
 
@@ -216,11 +216,11 @@ func (a *audit) repair(ctx context.Context, l *Log, records cluster.OffsetRange)
 	if !damaged {
 		return l, nil
 	}
-	sl := a.store.slot(a.p)
-	if sl.auditRepairing.Swap(true) {
+	ps := a.store.stateOf(a.p)
+	if ps.auditRepairing.Swap(true) {
 		return nil, cluster.Errorf(cluster.ReasonBlocked, "another audit is repairing partition %s", a.p)
 	}
-	defer sl.auditRepairing.Store(false)
+	defer ps.auditRepairing.Store(false)
 	// Invariant I3: only the hidden tail may be given up, because it was never acknowledged.
 	hidden := cluster.OffsetRange{From: l.HWM(), To: l.LEO()}
 	done, err := a.store.Repair(ctx, a.p, RepairOptions{Fetch: a.fetch, AcceptLoss: cluster.OffsetRanges{hidden}})

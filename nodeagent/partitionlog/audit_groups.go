@@ -16,19 +16,19 @@ import (
 // closes, and the destination as soon as the new copy opens. The destination's first positions must therefore lie
 // between the source's positions at the freeze and the source's final positions.
 
-// witness holds a partition's readings for the audits of its latest moves. It is not stored: a crash can lose a commit
-// that the manifest had, so the state file is no upper bound after a restart.
-type witness struct {
+// groupSnapshots holds a partition's snapshots for the audits of its latest moves. It is not stored: a crash can lose a
+// commit that the manifest had, so the state file is no upper bound after a restart.
+type groupSnapshots struct {
 	// frozen is taken at the latest freeze, and opened when a move's copy is first opened.
-	frozen, opened atomic.Pointer[reading]
-	// confirmed is the move whose copy has yet to be opened. Guarded by the structure lock.
+	frozen, opened atomic.Pointer[groupSnapshot]
+	// confirmed is the move whose copy has yet to be opened. Guarded by opMu.
 	confirmed cluster.MoveID
 }
 
-// reading is the consumer groups and notes of a log at one moment. Its JSON form is exchanged between releases.
-type reading struct {
+// groupSnapshot is the consumer groups and notes of a log at one moment. Its JSON form is exchanged between releases.
+type groupSnapshot struct {
 	token store.FreezeToken
-	// uptime is when the source took the reading.
+	// uptime is when the source took the snapshot.
 	uptime time.Duration
 	HWM    cluster.Offset    `json:"hwm"`
 	Groups map[string]cursor `json:"groups"`
@@ -55,7 +55,7 @@ func cursorsOf(st *state) map[string]cursor {
 	return out
 }
 
-// idleTimes returns reading.Idle. It reads memory, because the state file lags behind by design.
+// idleTimes returns groupSnapshot.Idle. It reads memory, because the state file lags behind by design.
 func idleTimes(l *Log) map[string]time.Duration {
 	now, out := l.store.opts.Uptime(), map[string]time.Duration{}
 	l.view.RLock()
@@ -69,7 +69,7 @@ func idleTimes(l *Log) map[string]time.Duration {
 }
 
 // noteFrozen reads the state file of a log that was just frozen, before its final manifest.
-func (w *witness) noteFrozen(l *Log, token store.FreezeToken) {
+func (w *groupSnapshots) noteFrozen(l *Log, token store.FreezeToken) {
 	if last := w.frozen.Load(); token.Handoff == cluster.FenceHandoff || last != nil && last.token == token {
 		return
 	}
@@ -78,18 +78,18 @@ func (w *witness) noteFrozen(l *Log, token store.FreezeToken) {
 		return // the file is no bound: the log may serve a reset or a deletion that a full disk left out of the file
 	}
 	if st, err := readState(l.store.fs, l.dir); err == nil {
-		w.frozen.Store(&reading{
+		w.frozen.Store(&groupSnapshot{
 			token: token, uptime: l.store.opts.Uptime(), HWM: l.HWM(), Groups: cursorsOf(st), Idle: idleTimes(l),
 		})
 	}
 }
 
 // noteOpened records the group positions of a newly opened log, before any client can change a position.
-func (w *witness) noteOpened(l *Log) {
+func (w *groupSnapshots) noteOpened(l *Log) {
 	if w.confirmed == 0 || store.Identity(w.confirmed) != l.copyID {
 		return
 	}
-	r := &reading{token: store.FreezeToken{MoveID: w.confirmed}, HWM: l.HWM(), Groups: map[string]cursor{}}
+	r := &groupSnapshot{token: store.FreezeToken{MoveID: w.confirmed}, HWM: l.HWM(), Groups: map[string]cursor{}}
 	l.view.RLock()
 	names := slices.Collect(maps.Keys(l.view.groups))
 	l.view.RUnlock()
@@ -102,8 +102,8 @@ func (w *witness) noteOpened(l *Log) {
 	w.opened.Store(r)
 }
 
-// encodeFor returns the reading as JSON, or nil if r is nil or belongs to another move.
-func (r *reading) encodeFor(move cluster.MoveID) ([]byte, error) {
+// encodeFor returns the snapshot as JSON, or nil if r is nil or belongs to another move.
+func (r *groupSnapshot) encodeFor(move cluster.MoveID) ([]byte, error) {
 	if r == nil || r.token.MoveID != move {
 		return nil, nil
 	}
@@ -114,11 +114,11 @@ func (r *reading) encodeFor(move cluster.MoveID) ([]byte, error) {
 func (s *Store) AuditOpened(
 	p cluster.PartitionID, id store.Identity, move cluster.MoveID, opened []byte,
 ) (found []store.Mismatch, skipping []store.GroupOffset, _ error) {
-	frozen := s.slot(p).witness.frozen.Load()
+	frozen := s.stateOf(p).snapshots.frozen.Load()
 	if len(opened) == 0 || frozen == nil || frozen.token.MoveID != move {
 		return nil, nil, nil
 	}
-	var arrived reading
+	var arrived groupSnapshot
 	if err := json.Unmarshal(opened, &arrived); err != nil {
 		return nil, nil, fmt.Errorf("decode the destination's consumer groups: %w", err)
 	}
@@ -141,7 +141,7 @@ func (s *Store) AuditOpened(
 }
 
 // compareIdle finds the groups that have aged by more than the time elapsed since the freeze.
-func compareIdle(frozen, arrived *reading, elapsed time.Duration) (found []store.Mismatch) {
+func compareIdle(frozen, arrived *groupSnapshot, elapsed time.Duration) (found []store.Mismatch) {
 	const slack = 2 * time.Minute // idle times are rounded down to minutes, and the two clocks may drift
 	for _, name := range slices.Sorted(maps.Keys(arrived.Idle)) {
 		if got, want := arrived.Idle[name], frozen.Idle[name]; got > want+elapsed+slack {

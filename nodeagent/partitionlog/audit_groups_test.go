@@ -46,16 +46,16 @@ func TestI4ArrivedGroupsLieBetweenTheSourcesReadings(t *testing.T) {
 
 func TestGroupsDoNotAgeInAMove(t *testing.T) {
 	const elapsed = 10 * time.Minute
-	idle := func(d time.Duration) *reading { return &reading{Idle: map[string]time.Duration{"g": d}} }
+	idle := func(d time.Duration) *groupSnapshot { return &groupSnapshot{Idle: map[string]time.Duration{"g": d}} }
 	for name, c := range map[string]struct {
-		frozen, arrived *reading
+		frozen, arrived *groupSnapshot
 		aged            bool
 	}{
 		"equal":                  {idle(time.Hour), idle(time.Hour), false},
 		"long freeze":            {idle(time.Hour), idle(time.Hour + elapsed + time.Minute), false},
-		"used during the freeze": {idle(time.Hour), &reading{}, false},
+		"used during the freeze": {idle(time.Hour), &groupSnapshot{}, false},
 		"older":                  {idle(time.Hour), idle(2 * time.Hour), true},
-		"was not idle":           {&reading{}, idle(time.Hour), true},
+		"was not idle":           {&groupSnapshot{}, idle(time.Hour), true},
 	} {
 		if found := compareIdle(c.frozen, c.arrived, elapsed); (len(found) > 0) != c.aged {
 			t.Errorf("%s: found %v", name, found)

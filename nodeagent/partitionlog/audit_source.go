@@ -59,15 +59,15 @@ func (c closedCopy) checkComplete(fs vfs.FS, st *state) error {
 }
 
 func (s *Store) closedCopyDir(p cluster.PartitionID, id store.Identity) (string, error) {
-	sl := s.slot(p)
-	sl.view.Lock()
-	defer sl.view.Unlock()
-	switch active := sl.view.active; {
-	case sl.view.quarantined[id] != nil:
+	ps := s.stateOf(p)
+	ps.view.Lock()
+	defer ps.view.Unlock()
+	switch active := ps.view.active; {
+	case ps.view.quarantined[id] != nil:
 		return s.quarantineDir(p, id), nil
-	case active != nil && active.identity == id && sl.view.log == nil:
+	case active != nil && active.identity == id && ps.view.log == nil:
 		return s.activeDir(p), nil
-	case sl.view.staged[cluster.MoveID(id)] != nil:
+	case ps.view.staged[cluster.MoveID(id)] != nil:
 		return s.stagingDir(p, cluster.MoveID(id)), nil
 	}
 	return "", cluster.NotFound("partition %s has no closed copy of identity %d", p, id)
@@ -95,9 +95,9 @@ func (s *Store) withClosedCopy(p cluster.PartitionID, id store.Identity, read fu
 	if err := read(c); err != nil {
 		return err
 	}
-	sl := s.slot(p)
-	sl.structure.Lock() // a rename updates the view before it releases this lock
-	defer sl.structure.Unlock()
+	ps := s.stateOf(p)
+	ps.opMu.Lock() // a rename updates the view before it releases this lock
+	defer ps.opMu.Unlock()
 	if now, err := s.closedCopyDir(p, id); err != nil || now != dir {
 		return fmt.Errorf("the source's copy of partition %s was renamed while it was read", p)
 	}

@@ -29,7 +29,8 @@ func TestAuditUsesTheStateFileOnlyIfItWasSaved(t *testing.T) {
 		}
 		full.Store(false)
 		must.OK(t, s.Freeze(t.Context(), l.p, store.FreezeToken{MoveID: 9, Handoff: cluster.Handoff(1)}))
-		if r := s.slot(l.p).witness.frozen.Load(); (r == nil) != diskFull || r != nil && r.Groups["g"].Offset != 3 {
+		r := s.stateOf(l.p).snapshots.frozen.Load()
+		if (r == nil) != diskFull || r != nil && r.Groups["g"].Offset != 3 {
 			t.Errorf("disk full %t: the audit would compare with %+v", diskFull, r)
 		}
 	}

@@ -186,10 +186,10 @@ const verifyStep = 64 << 20
 func (s *Store) Verify(ctx context.Context, p cluster.PartitionID, from cluster.Offset) (Verification, error) {
 	l, err := s.Log(p)
 	if err != nil {
-		if sl := s.known(p); sl != nil {
-			sl.structure.Lock()
-			defer sl.structure.Unlock()
-			if damage := s.closedDamage(sl); len(damage) > 0 {
+		if ps := s.known(p); ps != nil {
+			ps.opMu.Lock()
+			defer ps.opMu.Unlock()
+			if damage := s.closedDamage(ps); len(damage) > 0 {
 				return Verification{Damage: damage}, nil
 			}
 		}

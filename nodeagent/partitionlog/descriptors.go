@@ -9,14 +9,14 @@ func defaultMaxOpenFiles() int {
 	return int(min(limit.Cur/4, 8192))
 }
 
-// descriptors bounds the file descriptors used for appends, whatever the number of partitions.
-type descriptors struct {
+// descriptorPool bounds the file descriptors used for appends, whatever the number of partitions.
+type descriptorPool struct {
 	// idle has a token for each log that keeps its active segment open between appends.
 	idle chan struct{}
 	// writing has a token for each append in progress, which uses up to two descriptors.
 	writing chan struct{}
 }
 
-func newDescriptors(limit int) descriptors {
-	return descriptors{idle: make(chan struct{}, limit/2), writing: make(chan struct{}, max(limit/4, 1))}
+func newDescriptorPool(limit int) descriptorPool {
+	return descriptorPool{idle: make(chan struct{}, limit/2), writing: make(chan struct{}, max(limit/4, 1))}
 }

@@ -35,7 +35,7 @@
 //
 // # Concurrency
 //
-// Store and Log are safe for concurrent use; a Staging is not. The lock order is: the partition's slot, the log's
+// Store and Log are safe for concurrent use; a Staging is not. The lock order is: the partition's opMu, the log's
 // write lock, its state saver, then its queue or view.
 //
 // # Files

@@ -11,8 +11,8 @@ func (s *Store) FillingTopics() (topics []cluster.TopicID) {
 	if !s.everFilling.Load() {
 		return nil
 	}
-	for _, sl := range s.allSlots() {
-		if l := sl.open(); l != nil && l.isFilling() && !slices.Contains(topics, l.p.Topic) {
+	for _, ps := range s.allStates() {
+		if l := ps.open(); l != nil && l.isFilling() && !slices.Contains(topics, l.p.Topic) {
 			topics = append(topics, l.p.Topic)
 		}
 	}

@@ -21,7 +21,7 @@ func (st *staging) SyncAndCompare(ctx context.Context, want store.File) error {
 		return err
 	}
 	if f == nil {
-		return corrupt(st.sl.p, want.Name, 0, "not staged")
+		return corrupt(st.ps.p, want.Name, 0, "not staged")
 	}
 	if _, err := st.prove(ctx, f, want); err != nil {
 		return err
@@ -68,12 +68,12 @@ func (st *staging) syncEntries() error {
 // with those of want. It returns the number of bytes read.
 func (st *staging) prove(ctx context.Context, f *stagedFile, want store.File) (cluster.Bytes, error) {
 	if int64(want.Size) != f.size {
-		return 0, corrupt(st.sl.p, f.name, min(f.size, int64(want.Size)), "%d bytes are staged, want %d",
+		return 0, corrupt(st.ps.p, f.name, min(f.size, int64(want.Size)), "%d bytes are staged, want %d",
 			f.size, want.Size)
 	}
 	have := f.hash.Blocks()
 	if i := firstDifference(have, want.Blocks); i >= 0 {
-		return 0, corrupt(st.sl.p, f.name, int64(i)*store.BlockSize, "digests of block %d differ", i)
+		return 0, corrupt(st.ps.p, f.name, int64(i)*store.BlockSize, "digests of block %d differ", i)
 	}
 	if err := st.recheck(f); err != nil {
 		return 0, err
@@ -95,7 +95,7 @@ func (st *staging) prove(ctx context.Context, f *stagedFile, want store.File) (c
 	}
 	if bad >= 0 {
 		// The bytes on disk differ from those written. Discard the bad block and the rest, and rebuild f from the disk.
-		err := error(corrupt(st.sl.p, f.name, bad, "the bytes read back differ from those written"))
+		err := error(corrupt(st.ps.p, f.name, bad, "the bytes read back differ from those written"))
 		f.compared = 0
 		if rerr := st.reload(f, bad); rerr != nil {
 			err = errors.Join(err, rerr)
@@ -212,7 +212,7 @@ func (st *staging) Finalize(ctx context.Context, m store.Manifest) (read cluster
 			return read, err
 		}
 		if want.BaseOffset != f.chk.base {
-			return read, corrupt(st.sl.p, f.name, 0, "the manifest says that it begins at record %d", want.BaseOffset)
+			return read, corrupt(st.ps.p, f.name, 0, "the manifest says that it begins at record %d", want.BaseOffset)
 		}
 	}
 	if err := st.covers(m.LogStart, m.LEO); err != nil {
@@ -230,7 +230,7 @@ func (st *staging) matchNames(m store.Manifest) error {
 		}
 		wanted[f.Name] = true
 		if st.file(f.Name) == nil && f.Size > 0 {
-			return corrupt(st.sl.p, f.Name, 0, "not staged; the manifest has %d bytes", f.Size)
+			return corrupt(st.ps.p, f.Name, 0, "not staged; the manifest has %d bytes", f.Size)
 		}
 	}
 	for _, f := range st.sorted() {
@@ -238,7 +238,7 @@ func (st *staging) matchNames(m store.Manifest) error {
 			continue
 		}
 		if f.size > 0 {
-			return corrupt(st.sl.p, f.name, 0, "staged, but not in the manifest")
+			return corrupt(st.ps.p, f.name, 0, "staged, but not in the manifest")
 		}
 		if err := st.Remove(f.name); err != nil {
 			return err
@@ -252,25 +252,25 @@ func (st *staging) covers(start, leo cluster.Offset) error {
 	files := st.sorted()
 	if len(files) == 0 {
 		if start != leo {
-			return corrupt(st.sl.p, segmentName(start), 0, "no files; records %d to %d are missing", start, leo)
+			return corrupt(st.ps.p, segmentName(start), 0, "no files; records %d to %d are missing", start, leo)
 		}
 		return nil
 	}
 	if first := files[0]; first.chk.base > start {
-		return corrupt(st.sl.p, first.name, 0, "begins at record %d, the log at %d", first.chk.base, start)
+		return corrupt(st.ps.p, first.name, 0, "begins at record %d, the log at %d", first.chk.base, start)
 	}
 	next := files[0].chk.base
 	for _, f := range files {
 		if f.chk.base != next {
-			return corrupt(st.sl.p, f.name, 0, "begins at record %d, the one before ends at %d", f.chk.base, next)
+			return corrupt(st.ps.p, f.name, 0, "begins at record %d, the one before ends at %d", f.chk.base, next)
 		}
 		if f.chk.good != f.size {
-			return corrupt(st.sl.p, f.name, f.chk.good, "ends within a frame")
+			return corrupt(st.ps.p, f.name, f.chk.good, "ends within a frame")
 		}
 		next = f.chk.next
 	}
 	if next != leo {
-		return corrupt(st.sl.p, files[len(files)-1].name, files[len(files)-1].size,
+		return corrupt(st.ps.p, files[len(files)-1].name, files[len(files)-1].size,
 			"the log ends at record %d, want %d", next, leo)
 	}
 	return nil
@@ -282,7 +282,7 @@ func (st *staging) seal(m store.Manifest) error {
 		Identity: store.Identity(st.move), LogStart: m.LogStart, Hidden: m.HWM < m.LEO, HWM: m.HWM,
 		Groups: slices.Clone(m.Groups), Progress: slices.Clone(m.Progress),
 	}
-	final := &finalized{state: s, files: map[string]*scanned{}}
+	final := &finalizeResult{state: s, files: map[string]*scanResult{}}
 	files := st.sorted()
 	for i, f := range files {
 		if err := st.sync(f); err != nil { // empty files have not been synced by prove
@@ -291,11 +291,11 @@ func (st *staging) seal(m store.Manifest) error {
 		s.Segments = append(s.Segments, segmentState{
 			Base: f.chk.base, Sealed: i+1 < len(files), Size: f.size, LastTime: f.chk.last,
 		})
-		final.files[f.name] = &scanned{size: f.size, chk: f.chk, hash: f.hash}
+		final.files[f.name] = &scanResult{size: f.size, chk: f.chk, hash: f.hash}
 	}
 	if len(files) > 0 {
 		if err := st.syncEntries(); err != nil {
-			return fmt.Errorf("finalize partition %s: %w", st.sl.p, err)
+			return fmt.Errorf("finalize partition %s: %w", st.ps.p, err)
 		}
 	}
 	st.mu.Lock()
@@ -317,7 +317,7 @@ func (st *staging) FinalizeForced(ctx context.Context, m store.Manifest) (cluste
 	}
 	files := st.sorted()
 	if len(files) > 0 && files[0].chk.base > m.LogStart {
-		return 0, corrupt(st.sl.p, files[0].name, 0, "the staged log begins at record %d, the source's at %d",
+		return 0, corrupt(st.ps.p, files[0].name, 0, "the staged log begins at record %d, the source's at %d",
 			files[0].chk.base, m.LogStart)
 	}
 	// Verify every file before truncating any.
@@ -346,7 +346,7 @@ func (st *staging) FinalizeForced(ctx context.Context, m store.Manifest) (cluste
 		leo = f.chk.next
 	}
 	if leo < m.LogStart {
-		return 0, corrupt(st.sl.p, files[0].name, files[0].size,
+		return 0, corrupt(st.ps.p, files[0].name, files[0].size,
 			"the staged log ends at record %d, before the source's log start %d", leo, m.LogStart)
 	}
 	forced := store.Manifest{LEO: leo, HWM: leo, LogStart: m.LogStart}
@@ -376,7 +376,7 @@ func (st *staging) proveForced(ctx context.Context, f *stagedFile, listed store.
 		whole = min(whole, len(have), len(listed.Blocks))
 	}
 	if i := firstDifference(have[:whole], listed.Blocks[:whole]); i >= 0 {
-		return corrupt(st.sl.p, f.name, int64(i)*store.BlockSize, "digests of block %d differ", i)
+		return corrupt(st.ps.p, f.name, int64(i)*store.BlockSize, "digests of block %d differ", i)
 	}
 	own := store.File{Name: f.name, Size: cluster.Bytes(f.size), Blocks: have}
 	_, err := st.prove(ctx, f, own)

@@ -9,14 +9,16 @@ import (
 )
 
 // SetOutbound implements store.PartitionStore.
-func (s *Store) SetOutbound(p cluster.PartitionID, outbound bool) { s.slot(p).outbound.Store(outbound) }
+func (s *Store) SetOutbound(p cluster.PartitionID, outbound bool) {
+	s.stateOf(p).outbound.Store(outbound)
+}
 
 // Freeze implements store.PartitionStore. If ctx ends first, the previous freeze state is restored.
 func (s *Store) Freeze(ctx context.Context, p cluster.PartitionID, token store.FreezeToken) error {
 	if token.Handoff == cluster.FenceHandoff {
 		// Invariant I7: a repair replaces a damaged log under this lock, and must not lose its fence.
-		sl := s.locked(p)
-		defer sl.structure.Unlock()
+		ps := s.locked(p)
+		defer ps.opMu.Unlock()
 	}
 	l, err := s.Log(p)
 	if err != nil {
@@ -25,13 +27,13 @@ func (s *Store) Freeze(ctx context.Context, p cluster.PartitionID, token store.F
 	if err := l.freeze(ctx, token); err != nil {
 		return err
 	}
-	s.slot(p).witness.noteFrozen(l, token)
+	s.stateOf(p).snapshots.noteFrozen(l, token)
 	return nil
 }
 
 // Thaw implements store.PartitionStore. It does nothing for a partition that is not open.
 func (s *Store) Thaw(p cluster.PartitionID, token store.FreezeToken) error {
-	l := s.slot(p).open()
+	l := s.stateOf(p).open()
 	if l == nil {
 		return nil
 	}
@@ -45,7 +47,7 @@ func (s *Store) Thaw(p cluster.PartitionID, token store.FreezeToken) error {
 
 // Frozen implements store.PartitionStore.
 func (s *Store) Frozen(p cluster.PartitionID) *store.FreezeToken {
-	l := s.slot(p).open()
+	l := s.stateOf(p).open()
 	if l == nil {
 		return nil
 	}

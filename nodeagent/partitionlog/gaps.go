@@ -42,17 +42,17 @@ func parseGap(note string) (g gap, ok bool) {
 	return g, err == nil
 }
 
-// notice is a range of lost offsets that expired before a group reached it.
-type notice struct {
+// lossNotice is a range of lost offsets that expired before a group reached it.
+type lossNotice struct {
 	cluster.OffsetRange
 	group string
 }
 
-func (n notice) String() string {
+func (n lossNotice) String() string {
 	return fmt.Sprintf("%s%d/%d/%s", noticePrefix, n.From, n.To, n.group)
 }
 
-func parseNotice(note string) (n notice, ok bool) {
+func parseNotice(note string) (n lossNotice, ok bool) {
 	if !strings.HasPrefix(note, noticePrefix) {
 		return n, false
 	}
@@ -175,7 +175,7 @@ func (l *Log) expireGapsLocked(start cluster.Offset) {
 			at, to := l.clampLocked(l.view.groups[name]), min(g.To, start)
 			// Notes count as groups, so notices must leave capacity for new groups.
 			if from, _ := at.acked.Next(max(g.From, at.offset), to); from < to && len(l.view.groups) < MaxGroups/2 {
-				n := notice{cluster.OffsetRange{From: from, To: to}, name}
+				n := lossNotice{cluster.OffsetRange{From: from, To: to}, name}
 				l.view.setGroup(n.String(), position{used: l.view.written})
 			}
 		}

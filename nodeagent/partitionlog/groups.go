@@ -198,8 +198,8 @@ type GroupOf struct {
 // Left returns each consumer group's unacknowledged records, summed over the partitions that are open in this store.
 func (s *Store) Left() map[GroupOf]uint64 {
 	left := map[GroupOf]uint64{}
-	for _, sl := range s.allSlots() {
-		if l := sl.open(); l != nil {
+	for _, ps := range s.allStates() {
+		if l := ps.open(); l != nil {
 			for _, g := range l.Groups() {
 				left[GroupOf{l.p.Topic, g.Name}] += g.Left
 			}

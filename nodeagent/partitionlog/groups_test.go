@@ -157,7 +157,7 @@ func TestIdleGroupsExpire(t *testing.T) {
 	want("11 hours after it was used")
 }
 
-// Clients can name any partition, so looking up an unknown one must not allocate a slot.
+// Clients can name any partition, so looking up an unknown one must not allocate a partitionState.
 func TestUnknownPartitionsAllocateNoSlots(t *testing.T) {
 	s := openStore(t, vfs.NewMem(), 0)
 	for i := range uint32(100) {
@@ -165,7 +165,7 @@ func TestUnknownPartitionsAllocateNoSlots(t *testing.T) {
 			t.Fatalf("got %v, want NOT_OWNER", err)
 		}
 	}
-	if n := len(s.allSlots()); n != 0 {
+	if n := len(s.allStates()); n != 0 {
 		t.Fatalf("%d partitions are remembered", n)
 	}
 }

@@ -10,12 +10,12 @@ import (
 
 // Install implements store.Staging. After an error, the caller may retry it or call Store.Rollback.
 func (st *staging) Install(pending store.Pending) error {
-	s, sl, p := st.s, st.sl, st.sl.p
-	sl.structure.Lock()
-	defer sl.structure.Unlock()
+	s, ps, p := st.s, st.ps, st.ps.p
+	ps.opMu.Lock()
+	defer ps.opMu.Unlock()
 	to := s.activeDir(p)
 	if st.installed && !st.closed {
-		if m := sl.view.active; m == nil || m.identity != store.Identity(st.move) {
+		if m := ps.view.active; m == nil || m.identity != store.Identity(st.move) {
 			return cluster.Errorf(cluster.ReasonBug, "partition %s: the copy of move %d was rolled back", p, st.move)
 		}
 		if err := s.syncParents(to, st.dir); err != nil {
@@ -37,7 +37,7 @@ func (st *staging) Install(pending store.Pending) error {
 	if pending.MoveID != st.move {
 		return cluster.Invalid("pending", "names move %d, the copy is of move %d", pending.MoveID, st.move)
 	}
-	if m := sl.view.active; m != nil {
+	if m := ps.view.active; m != nil {
 		return occupied(p, m)
 	}
 	if err := st.prepareInstall(pending, final.state, to); err != nil {
@@ -52,13 +52,13 @@ func (st *staging) Install(pending store.Pending) error {
 	if moved {
 		m := &copyMeta{identity: store.Identity(st.move), pending: &pending}
 		m.bytes.Store(st.meta.bytes.Load())
-		sl.finalized = final
-		sl.view.Lock()
-		sl.view.active = m
-		sl.reached.rolledBack = false // the rollback applied to an earlier copy
-		delete(sl.view.staged, st.move)
-		delete(sl.view.staging, st.move)
-		sl.view.Unlock()
+		ps.finalized = final
+		ps.view.Lock()
+		ps.view.active = m
+		ps.reached.rolledBack = false // the rollback applied to an earlier copy
+		delete(ps.view.staged, st.move)
+		delete(ps.view.staging, st.move)
+		ps.view.Unlock()
 		st.installed, st.closed = true, err == nil
 	}
 	if err != nil {

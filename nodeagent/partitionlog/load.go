@@ -36,7 +36,7 @@ func (s *Store) load() error {
 }
 
 // walk calls fn with every partition directory of a place.
-func (s *Store) walk(place string, fn func(sl *slot, dir string) error) error {
+func (s *Store) walk(place string, fn func(ps *partitionState, dir string) error) error {
 	root := s.fs.PathJoin(s.opts.Dir, place)
 	topics, err := list(s.fs, root)
 	if err != nil {
@@ -58,7 +58,7 @@ func (s *Store) walk(place string, fn func(sl *slot, dir string) error) error {
 				continue
 			}
 			p := cluster.PartitionID{Topic: cluster.TopicID(topic), Index: uint32(n)}
-			if err := fn(s.slot(p), s.fs.PathJoin(dir, i)); err != nil {
+			if err := fn(s.stateOf(p), s.fs.PathJoin(dir, i)); err != nil {
 				return fmt.Errorf("load partition %s: %w", p, err)
 			}
 		}
@@ -85,33 +85,33 @@ func (s *Store) meta(dir string) (*copyMeta, []dirFile, error) {
 	return m, segs, nil
 }
 
-func (s *Store) loadActive(sl *slot, dir string) error {
+func (s *Store) loadActive(ps *partitionState, dir string) error {
 	m, segs, err := s.meta(dir)
 	if err != nil {
 		// Only this partition stays closed. Invariant I9: it has a copy, so none is created in its place.
-		sl.view.active = &copyMeta{damaged: err, unlisted: true}
+		ps.view.active = &copyMeta{damaged: err, unlisted: true}
 		return nil
 	}
 	if m.damaged != nil && len(segs) == 0 && m.pending == nil {
 		return nil // left over from an interrupted Create
 	}
-	sl.view.active = m
+	ps.view.active = m
 	return nil
 }
 
-func (s *Store) loadStaged(sl *slot, dir string) error {
-	return s.eachCopy(sl, dir, func(id uint64, m *copyMeta) {
+func (s *Store) loadStaged(ps *partitionState, dir string) error {
+	return s.eachCopy(ps, dir, func(id uint64, m *copyMeta) {
 		m.damaged = nil
-		sl.view.staged[cluster.MoveID(id)] = m
+		ps.view.staged[cluster.MoveID(id)] = m
 	})
 }
 
-func (s *Store) loadQuarantined(sl *slot, dir string) error {
-	return s.eachCopy(sl, dir, func(id uint64, m *copyMeta) { sl.view.quarantined[store.Identity(id)] = m })
+func (s *Store) loadQuarantined(ps *partitionState, dir string) error {
+	return s.eachCopy(ps, dir, func(id uint64, m *copyMeta) { ps.view.quarantined[store.Identity(id)] = m })
 }
 
 // eachCopy calls fn for every copy in dir, whose directories are named by their identity.
-func (s *Store) eachCopy(sl *slot, dir string, fn func(id uint64, m *copyMeta)) error {
+func (s *Store) eachCopy(ps *partitionState, dir string, fn func(id uint64, m *copyMeta)) error {
 	names, err := list(s.fs, dir)
 	if err != nil {
 		return err
@@ -122,7 +122,7 @@ func (s *Store) eachCopy(sl *slot, dir string, fn func(id uint64, m *copyMeta)) 
 			continue
 		}
 		path := s.fs.PathJoin(dir, n)
-		if twin, err := s.removeTwin(sl, path, store.Identity(id)); err != nil {
+		if twin, err := s.removeTwin(ps, path, store.Identity(id)); err != nil {
 			return err
 		} else if twin {
 			continue
@@ -143,17 +143,17 @@ func (s *Store) eachCopy(sl *slot, dir string, fn func(id uint64, m *copyMeta)) 
 // and safe to remove.
 //
 // Invariant I9: an equal identity alone proves no twin. An operator may have restored an older backup of the same copy.
-func (s *Store) removeTwin(sl *slot, path string, id store.Identity) (bool, error) {
-	m := sl.view.active
+func (s *Store) removeTwin(ps *partitionState, path string, id store.Identity) (bool, error) {
+	m := ps.view.active
 	if m == nil || m.damaged != nil || m.identity != id {
 		return false, nil
 	}
-	active, _, activeErr := readDir(s.fs, s.activeDir(sl.p))
+	active, _, activeErr := readDir(s.fs, s.activeDir(ps.p))
 	twin, _, err := readDir(s.fs, path)
 	if err := errors.Join(activeErr, err); err != nil {
 		return false, err
 	}
-	quarantined := path == s.quarantineDir(sl.p, id)
+	quarantined := path == s.quarantineDir(ps.p, id)
 	if quarantined && slices.ContainsFunc(twin, func(f dirFile) bool { return !slices.Contains(active, f) }) {
 		return false, nil
 	}

@@ -55,11 +55,11 @@ type logView struct {
 	// structuralSeq is the latest change that recovery depends on. That is every change except those to group
 	// positions and to the active segment's size.
 	structuralSeq uint64
-	// modified points to the slot's logModified. It may be nil.
+	// modified points to the partition's logModified. It may be nil.
 	modified *atomic.Bool
 }
 
-// Unlock releases the write lock and invalidates the slot's cached size, so that no writer can forget to.
+// Unlock releases the write lock and invalidates the partition's cached size, so that no writer can forget to.
 func (v *logView) Unlock() {
 	if v.modified != nil {
 		v.modified.Store(true)
@@ -71,9 +71,9 @@ func (v *logView) Unlock() {
 type stateSaver struct {
 	sync.Mutex
 	file  stateFile
-	seq   uint64 // the latest durable change
-	floor floor  // the floor recorded in the durable state
-	ended bool   // the log is closed, and its directory may now belong to another copy
+	seq   uint64     // the latest durable change
+	floor durableEnd // the floor recorded in the durable state
+	ended bool       // the log is closed, and its directory may now belong to another copy
 }
 
 // HWM returns the high watermark: the first offset that consumers may not see yet.
@@ -274,17 +274,17 @@ func (l *Log) save(seq uint64) error {
 	return nil
 }
 
-// floor identifies the last segment that a state lists, and the length up to which it is known to be durable.
-type floor struct {
+// durableEnd identifies the last segment that a state lists, and the length up to which it is known to be durable.
+type durableEnd struct {
 	base cluster.Offset
 	size int64
 }
 
-func floorOf(st *state) floor {
+func floorOf(st *state) durableEnd {
 	if n := len(st.Segments); n > 0 {
-		return floor{st.Segments[n-1].Base, st.Segments[n-1].Size}
+		return durableEnd{st.Segments[n-1].Base, st.Segments[n-1].Size}
 	}
-	return floor{}
+	return durableEnd{}
 }
 
 // saved reports whether the durable state is up to date.

@@ -9,12 +9,12 @@ import (
 
 // Rollback implements store.PartitionStore.
 func (s *Store) Rollback(p cluster.PartitionID, move cluster.MoveID) error {
-	sl := s.locked(p)
-	defer sl.structure.Unlock()
+	ps := s.locked(p)
+	defer ps.opMu.Unlock()
 	to := s.stagingDir(p, move)
-	m := sl.view.active
+	m := ps.view.active
 	if m == nil || m.identity != store.Identity(move) {
-		if sl.view.staged[move] != nil {
+		if ps.view.staged[move] != nil {
 			return s.syncParents(to, s.activeDir(p))
 		}
 		if m != nil {
@@ -26,24 +26,24 @@ func (s *Store) Rollback(p cluster.PartitionID, move cluster.MoveID) error {
 		return cluster.Errorf(cluster.ReasonBlocked, "partition %s: the copy of move %d does not wait for a flip",
 			p, move)
 	}
-	if sl.view.staged[move] != nil {
+	if ps.view.staged[move] != nil {
 		return cluster.Errorf(cluster.ReasonBlocked, "partition %s: move %d is staged and installed", p, move)
 	}
-	if err := s.moveActive(sl, to, func() { sl.view.staged[move] = m.unmarked() }); err != nil {
+	if err := s.moveActive(ps, to, func() { ps.view.staged[move] = m.unmarked() }); err != nil {
 		return fmt.Errorf("roll back partition %s: %w", p, err)
 	}
 	return nil
 }
 
 // moveActive renames the closed active copy to the path to, and calls arrived under the view lock to register it there.
-// The caller holds the structure lock.
-func (s *Store) moveActive(sl *slot, to string, arrived func()) error {
-	sl.finalized = nil
-	moved, err := s.move(s.activeDir(sl.p), to)
+// The caller holds opMu.
+func (s *Store) moveActive(ps *partitionState, to string, arrived func()) error {
+	ps.finalized = nil
+	moved, err := s.move(s.activeDir(ps.p), to)
 	if moved {
-		sl.view.Lock()
-		defer sl.view.Unlock()
-		sl.view.active = nil
+		ps.view.Lock()
+		defer ps.view.Unlock()
+		ps.view.active = nil
 		arrived()
 	}
 	return err
@@ -51,9 +51,9 @@ func (s *Store) moveActive(sl *slot, to string, arrived func()) error {
 
 // ConfirmFlip implements store.PartitionStore.
 func (s *Store) ConfirmFlip(p cluster.PartitionID, move cluster.MoveID) error {
-	sl := s.locked(p)
-	defer sl.structure.Unlock()
-	m := sl.view.active
+	ps := s.locked(p)
+	defer ps.opMu.Unlock()
+	m := ps.view.active
 	switch {
 	case m == nil:
 		return cluster.NotFound("partition %s has no copy of move %d to confirm", p, move)
@@ -65,10 +65,10 @@ func (s *Store) ConfirmFlip(p cluster.PartitionID, move cluster.MoveID) error {
 	if err := removePending(s.fs, s.activeDir(p), *m.pending); err != nil {
 		return fmt.Errorf("confirm flip of partition %s: %w", p, err)
 	}
-	sl.witness.confirmed = move
-	sl.view.Lock()
-	defer sl.view.Unlock()
-	sl.view.active = m.unmarked()
+	ps.snapshots.confirmed = move
+	ps.view.Lock()
+	defer ps.view.Unlock()
+	ps.view.active = m.unmarked()
 	return nil
 }
 
@@ -79,10 +79,10 @@ func (s *Store) DropStaging(p cluster.PartitionID, move cluster.MoveID) error {
 
 // Quarantine implements store.PartitionStore.
 func (s *Store) Quarantine(p cluster.PartitionID, id store.Identity) error {
-	sl := s.locked(p)
-	defer sl.structure.Unlock()
+	ps := s.locked(p)
+	defer ps.opMu.Unlock()
 	to := s.quarantineDir(p, id)
-	m, there := sl.view.active, sl.view.quarantined[id] != nil
+	m, there := ps.view.active, ps.view.quarantined[id] != nil
 	if m == nil || m.identity != id {
 		if there {
 			return s.syncParents(to, s.activeDir(p))
@@ -96,10 +96,10 @@ func (s *Store) Quarantine(p cluster.PartitionID, id store.Identity) error {
 		return cluster.Errorf(cluster.ReasonBlocked, "partition %s: a copy of identity %d is already quarantined",
 			p, id)
 	}
-	if err := s.closeLocked(sl); err != nil {
+	if err := s.closeLocked(ps); err != nil {
 		return fmt.Errorf("quarantine partition %s: %w", p, err)
 	}
-	if err := s.moveActive(sl, to, func() { sl.view.quarantined[id] = m.unmarked() }); err != nil {
+	if err := s.moveActive(ps, to, func() { ps.view.quarantined[id] = m.unmarked() }); err != nil {
 		return fmt.Errorf("quarantine partition %s: %w", p, err)
 	}
 	return nil
@@ -108,19 +108,19 @@ func (s *Store) Quarantine(p cluster.PartitionID, id store.Identity) error {
 // Delete implements store.PartitionStore. Invariant I9: the caller has confirmed that the copy with this identity may
 // be deleted.
 func (s *Store) Delete(p cluster.PartitionID, place store.Place, id store.Identity) error {
-	sl := s.locked(p)
-	defer sl.structure.Unlock()
-	m, dir, forget := sl.view.active, s.activeDir(p), func() { sl.view.active = nil }
+	ps := s.locked(p)
+	defer ps.opMu.Unlock()
+	m, dir, forget := ps.view.active, s.activeDir(p), func() { ps.view.active = nil }
 	switch place {
 	case store.Active:
 	case store.Staged:
 		move := cluster.MoveID(id)
-		m, dir, forget = sl.view.staged[move], s.stagingDir(p, move), func() { delete(sl.view.staged, move) }
-		if sl.isStaging(move) {
+		m, dir, forget = ps.view.staged[move], s.stagingDir(p, move), func() { delete(ps.view.staged, move) }
+		if ps.isStaging(move) {
 			return cluster.Errorf(cluster.ReasonBlocked, "partition %s: the staging of move %d is in use", p, move)
 		}
 	case store.Quarantined:
-		m, dir, forget = sl.view.quarantined[id], s.quarantineDir(p, id), func() { delete(sl.view.quarantined, id) }
+		m, dir, forget = ps.view.quarantined[id], s.quarantineDir(p, id), func() { delete(ps.view.quarantined, id) }
 	default:
 		return cluster.Invalid("place", "%d is not a place", place)
 	}
@@ -131,16 +131,16 @@ func (s *Store) Delete(p cluster.PartitionID, place store.Place, id store.Identi
 		return occupied(p, m)
 	}
 	if place == store.Active {
-		if err := s.closeLocked(sl); err != nil {
+		if err := s.closeLocked(ps); err != nil {
 			return fmt.Errorf("delete partition %s: %w", p, err)
 		}
-		sl.finalized = nil
+		ps.finalized = nil
 	}
 	removed, err := s.remove(dir, deletedCopy)
 	if removed {
-		sl.view.Lock()
+		ps.view.Lock()
 		forget()
-		sl.view.Unlock()
+		ps.view.Unlock()
 	}
 	if err != nil {
 		return fmt.Errorf("delete %s copy of partition %s: %w", place, p, err)

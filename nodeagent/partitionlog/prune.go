@@ -10,12 +10,12 @@ import (
 
 var emptyDirectory = destroy.Scratch("the empty directory of a partition that has no copy here")
 
-// Prune removes the slots and the empty directories of the partitions that have no copy here.
+// Prune removes the partition states and the empty directories of the partitions that have no copy here.
 func (s *Store) Prune() {
 	topics := map[cluster.TopicID]bool{}
-	for _, sl := range s.allSlots() {
-		if s.life.Err() == nil && s.pruneSlot(sl) {
-			topics[sl.p.Topic] = true
+	for _, ps := range s.allStates() {
+		if s.life.Err() == nil && s.pruneState(ps) {
+			topics[ps.p.Topic] = true
 		}
 	}
 	if len(topics) == 0 {
@@ -23,8 +23,8 @@ func (s *Store) Prune() {
 	}
 	s.pruning.Lock()
 	defer s.pruning.Unlock()
-	for _, sl := range s.allSlots() {
-		delete(topics, sl.p.Topic)
+	for _, ps := range s.allStates() {
+		delete(topics, ps.p.Topic)
 	}
 	for _, id := range slices.Sorted(maps.Keys(topics)) {
 		for _, place := range []string{activeName, stagingName, quarantineName} {
@@ -33,30 +33,30 @@ func (s *Store) Prune() {
 	}
 }
 
-// pruneSlot removes a slot that holds nothing, and reports whether it did.
-func (s *Store) pruneSlot(sl *slot) bool {
-	if !sl.empty() || !sl.structure.TryLock() {
+// pruneState removes a partitionState that holds nothing, and reports whether it did.
+func (s *Store) pruneState(ps *partitionState) bool {
+	if !ps.empty() || !ps.opMu.TryLock() {
 		return false
 	}
-	defer sl.structure.Unlock()
-	if sl.pruned || !sl.empty() || sl.reached != (reached{}) {
+	defer ps.opMu.Unlock()
+	if ps.pruned || !ps.empty() || ps.reached != (reportedEnd{}) {
 		return false
 	}
-	s.removeIfEmpty(s.placeDir(stagingName, sl.p))
-	s.removeIfEmpty(s.placeDir(quarantineName, sl.p))
+	s.removeIfEmpty(s.placeDir(stagingName, ps.p))
+	s.removeIfEmpty(s.placeDir(quarantineName, ps.p))
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.mu.slots, sl.p)
+	delete(s.mu.partitions, ps.p)
 	s.mu.sorted = nil
-	sl.pruned = true
+	ps.pruned = true
 	return true
 }
 
-func (sl *slot) empty() bool {
-	sl.view.Lock()
-	defer sl.view.Unlock()
-	v := &sl.view
-	return v.active == nil && len(v.staged)+len(v.quarantined)+len(v.staging) == 0 && !sl.outbound.Load()
+func (ps *partitionState) empty() bool {
+	ps.view.Lock()
+	defer ps.view.Unlock()
+	v := &ps.view
+	return v.active == nil && len(v.staged)+len(v.quarantined)+len(v.staging) == 0 && !ps.outbound.Load()
 }
 
 // removeIfEmpty removes dir if it is empty. It needs no sync: a directory that reappears after a crash is removed

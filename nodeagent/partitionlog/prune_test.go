@@ -21,7 +21,7 @@ func TestPruneRemovesOnlyWhatHoldsNoCopy(t *testing.T) {
 	remaining := func(slots int, dirs ...string) {
 		t.Helper()
 		s.Prune()
-		if got := len(s.allSlots()); got != slots {
+		if got := len(s.allStates()); got != slots {
 			t.Errorf("%d slots remain, want %d", got, slots)
 		}
 		for _, dir := range dirs {

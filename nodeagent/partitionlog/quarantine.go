@@ -11,10 +11,10 @@ import (
 
 // quarantined returns the directory and segments of a quarantined copy.
 func (s *Store) quarantined(p cluster.PartitionID, id store.Identity) (dir string, files []dirFile, err error) {
-	sl := s.slot(p)
-	sl.view.Lock()
-	m := sl.view.quarantined[id]
-	sl.view.Unlock()
+	ps := s.stateOf(p)
+	ps.view.Lock()
+	m := ps.view.quarantined[id]
+	ps.view.Unlock()
 	if m == nil {
 		return "", nil, cluster.NotFound("partition %s has no copy of identity %d in quarantine", p, id)
 	}

@@ -22,18 +22,18 @@ func (s *Store) stateDamage(p cluster.PartitionID) (Damage, bool) {
 }
 
 // rebuildState replaces an unreadable state file with one derived from the segments. The agent then opens the copy.
-func (s *Store) rebuildState(sl *slot, o RepairOptions) (Repaired, error) {
-	sl.structure.Lock()
-	defer sl.structure.Unlock()
-	damage := s.closedDamage(sl)
+func (s *Store) rebuildState(ps *partitionState, o RepairOptions) (Repaired, error) {
+	ps.opMu.Lock()
+	defer ps.opMu.Unlock()
+	damage := s.closedDamage(ps)
 	if len(damage) == 0 {
-		return Repaired{}, notOwner(sl.p)
+		return Repaired{}, notOwner(ps.p)
 	}
 	result := Repaired{Damage: damage, StateLost: true}
 	for _, d := range damage {
 		result.Lost = appendRanges(result.Lost, cluster.OffsetRange{From: d.From, To: d.To})
 	}
-	m, dir := sl.view.active, s.activeDir(sl.p)
+	m, dir := ps.view.active, s.activeDir(ps.p)
 	st := &state{Identity: m.identity}
 	switch {
 	case m.damaged == nil:
@@ -41,7 +41,7 @@ func (s *Store) rebuildState(sl *slot, o RepairOptions) (Repaired, error) {
 		st.Identity = store.Identity(m.pending.MoveID)
 	default:
 		var err error
-		if st.Identity, err = sl.replacementIdentity(o); err != nil {
+		if st.Identity, err = ps.replacementIdentity(o); err != nil {
 			return Repaired{}, err
 		}
 	}
@@ -65,7 +65,7 @@ func (s *Store) rebuildState(sl *slot, o RepairOptions) (Repaired, error) {
 	if len(files) > 0 {
 		st.LogStart = files[0].base
 	}
-	if err := s.keep(sl.p, stateName, &result); err != nil {
+	if err := s.keep(ps.p, stateName, &result); err != nil {
 		return Repaired{}, err
 	}
 	if err := writeState(s.fs, dir, st.encode()); err != nil {
@@ -73,19 +73,19 @@ func (s *Store) rebuildState(sl *slot, o RepairOptions) (Repaired, error) {
 	}
 	rebuilt := &copyMeta{identity: st.Identity, pending: m.pending}
 	rebuilt.bytes.Store(m.bytes.Load())
-	sl.view.Lock()
-	sl.view.active = rebuilt
-	sl.view.Unlock()
-	s.problems.Clear(sl.p)
+	ps.view.Lock()
+	ps.view.active = rebuilt
+	ps.view.Unlock()
+	s.problems.Clear(ps.p)
 	return result, nil
 }
 
 // missingEnd reports the records that the controllers know of and the segments lack. Without the state file, nothing
-// else shows that the newest segments are gone. The structure lock is held.
-func (s *Store) missingEnd(sl *slot) (Damage, bool) {
-	dir := s.activeDir(sl.p)
+// else shows that the newest segments are gone. opMu is held.
+func (s *Store) missingEnd(ps *partitionState) (Damage, bool) {
+	dir := s.activeDir(ps.p)
 	files, _, err := readDir(s.fs, dir)
-	if err != nil || len(files) == 0 || sl.reached.hwm == 0 {
+	if err != nil || len(files) == 0 || ps.reached.hwm == 0 {
 		return Damage{}, false
 	}
 	last := files[len(files)-1]
@@ -94,17 +94,17 @@ func (s *Store) missingEnd(sl *slot) (Damage, bool) {
 	if err != nil || len(found.damage) > 0 {
 		return Damage{}, false // opening the log reports this error or damage
 	}
-	d := Damage{File: dir, Cause: "the end of the log is missing", From: found.next, To: sl.reached.hwm}
+	d := Damage{File: dir, Cause: "the end of the log is missing", From: found.next, To: ps.reached.hwm}
 	return d, d.From < d.To
 }
 
-// closedDamage returns the damage of a copy without a readable state file. The structure lock is held.
-func (s *Store) closedDamage(sl *slot) []Damage {
-	d, damaged := s.stateDamage(sl.p)
-	if !damaged || sl.view.active.unlisted {
+// closedDamage returns the damage of a copy without a readable state file. opMu is held.
+func (s *Store) closedDamage(ps *partitionState) []Damage {
+	d, damaged := s.stateDamage(ps.p)
+	if !damaged || ps.view.active.unlisted {
 		return nil
 	}
-	if end, missing := s.missingEnd(sl); missing {
+	if end, missing := s.missingEnd(ps); missing {
 		return []Damage{d, end}
 	}
 	return []Damage{d}

@@ -17,11 +17,11 @@ import (
 const verifyOnOpen = 4 << 20
 
 // openLog recovers the copy and returns its log. Recovery is idempotent, so it can be repeated after a crash.
-func openLog(s *Store, sl *slot, m *copyMeta, epoch cluster.Epoch, token *store.FreezeToken) (*Log, error) {
-	dir := s.activeDir(sl.p)
-	l := &Log{store: s, p: sl.p, dir: dir, copyID: m.identity, outbound: &sl.outbound, write: make(chan struct{},
+func openLog(s *Store, ps *partitionState, m *copyMeta, epoch cluster.Epoch, token *store.FreezeToken) (*Log, error) {
+	dir := s.activeDir(ps.p)
+	l := &Log{store: s, p: ps.p, dir: dir, copyID: m.identity, outbound: &ps.outbound, write: make(chan struct{},
 		1), ended: make(chan struct{})}
-	l.view.epoch, l.view.modified = epoch, &sl.logModified
+	l.view.epoch, l.view.modified = epoch, &ps.logModified
 	l.view.groups, l.view.written = map[string]position{}, s.opts.Uptime()
 	if token != nil {
 		t := *token
@@ -29,9 +29,9 @@ func openLog(s *Store, sl *slot, m *copyMeta, epoch cluster.Epoch, token *store.
 	}
 	file, st, err := openStateFile(s.fs, dir)
 	if err != nil {
-		return nil, corrupt(sl.p, stateName, 0, "%v", err)
+		return nil, corrupt(ps.p, stateName, 0, "%v", err)
 	}
-	if err := file.settle(); err != nil {
+	if err := file.sync(); err != nil {
 		return nil, err
 	}
 	l.saver.file = file
@@ -51,14 +51,14 @@ func openLog(s *Store, sl *slot, m *copyMeta, epoch cluster.Epoch, token *store.
 	if files, err = l.dropExpired(files, st.LogStart); err != nil {
 		return nil, err
 	}
-	proven := map[string]*scanned{}
-	if c := sl.finalized; c != nil && c.state.Identity == m.identity {
+	proven := map[string]*scanResult{}
+	if c := ps.finalized; c != nil && c.state.Identity == m.identity {
 		proven = c.files
 	}
 	if err := l.recoverSegments(st, files, proven); err != nil {
 		return nil, err
 	}
-	if err := l.recoverActive(st, proven, sl.reached.hwm); err != nil {
+	if err := l.recoverActive(st, proven, ps.reached.hwm); err != nil {
 		return nil, err
 	}
 	l.resumeFill()
@@ -78,7 +78,7 @@ func (l *Log) dropExpired(files []dirFile, start cluster.Offset) ([]dirFile, err
 }
 
 // recoverSegments builds the segment list from the state file and the files on disk.
-func (l *Log) recoverSegments(st *state, files []dirFile, proven map[string]*scanned) error {
+func (l *Log) recoverSegments(st *state, files []dirFile, proven map[string]*scanResult) error {
 	listed := make(map[cluster.Offset]segmentState, len(st.Segments))
 	for _, g := range st.Segments {
 		listed[g.Base] = g
@@ -143,7 +143,7 @@ func withMissing(files []dirFile, st *state) []dirFile {
 // recoverActive finds the end of the last complete frame, which becomes the HWM unless the state file records a lower
 // HWM. The segment is truncated after that frame, and synced: after a process restart the data may exist only in the
 // page cache, yet is about to be read, copied and appended to.
-func (l *Log) recoverActive(st *state, proven map[string]*scanned, reached cluster.Offset) error {
+func (l *Log) recoverActive(st *state, proven map[string]*scanResult, reached cluster.Offset) error {
 	if len(l.view.segs) == 0 {
 		return l.recoverEnds(st, st.LogStart)
 	}

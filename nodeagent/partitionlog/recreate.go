@@ -19,8 +19,8 @@ func (s *Store) Missing(p cluster.PartitionID) (Damage, bool) {
 // be a current revision. Invariants I1, I9: the caller has confirmed by a linearizable read that this node is the
 // owner, and an operator accepts the loss.
 func (s *Store) Recreate(p cluster.PartitionID, history uint64, o RepairOptions) (Repaired, error) {
-	sl := s.locked(p)
-	defer sl.structure.Unlock()
+	ps := s.locked(p)
+	defer ps.opMu.Unlock()
 	d, missing := s.Missing(p)
 	if !missing {
 		return Repaired{}, notOwner(p)
@@ -28,7 +28,7 @@ func (s *Store) Recreate(p cluster.PartitionID, history uint64, o RepairOptions)
 	if err := s.opts.BeforeCopy(); err != nil {
 		return Repaired{}, err
 	}
-	id, err := sl.replacementIdentity(o)
+	id, err := ps.replacementIdentity(o)
 	if err != nil {
 		return Repaired{}, err
 	}
@@ -58,22 +58,22 @@ func (s *Store) Recreate(p cluster.PartitionID, history uint64, o RepairOptions)
 	if err != nil {
 		return Repaired{}, fmt.Errorf("recreate partition %s: %w", p, err)
 	}
-	sl.view.Lock()
-	defer sl.view.Unlock()
-	sl.view.active = &copyMeta{identity: id}
+	ps.view.Lock()
+	defer ps.view.Unlock()
+	ps.view.active = &copyMeta{identity: id}
 	return result, nil
 }
 
 // replacementIdentity returns an identity for an active copy that has lost its own. It is older than any future move
-// and differs from those of the other copies. The structure lock is held.
-func (sl *slot) replacementIdentity(o RepairOptions) (store.Identity, error) {
-	if sl.outbound.Load() && !o.MovesEnded {
+// and differs from those of the other copies. opMu is held.
+func (ps *partitionState) replacementIdentity(o RepairOptions) (store.Identity, error) {
+	if ps.outbound.Load() && !o.MovesEnded {
 		// Invariant I7: the move's marker fences the copy by the identity that was lost.
 		return 0, cluster.Errorf(cluster.ReasonBlocked, "the state file cannot be rebuilt during a move").
 			WithRemedy(cluster.CancelMove)
 	}
-	id := store.Identity(sl.p.Topic)
-	for sl.view.quarantined[id] != nil || sl.view.staged[cluster.MoveID(id)] != nil {
+	id := store.Identity(ps.p.Topic)
+	for ps.view.quarantined[id] != nil || ps.view.staged[cluster.MoveID(id)] != nil {
 		id--
 	}
 	return id, nil

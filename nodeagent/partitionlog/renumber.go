@@ -30,20 +30,20 @@ func renumberBase(end cluster.Offset) cluster.Offset {
 	return (end + renumberStride + renumberStride/2) / renumberStride * renumberStride
 }
 
-// reached holds the controllers' record of how far a log once extended, used to detect a rollback.
-type reached struct {
+// reportedEnd holds the controllers' record of how far a log once extended, used to detect a rollback.
+type reportedEnd struct {
 	hwm cluster.Offset
 	// rolledBack means that the log is known to have been rolled back, regardless of its length.
 	rolledBack bool
 }
 
-func (r reached) behind(l *Log) bool { return r.rolledBack || l.LEO() < r.hwm }
+func (r reportedEnd) behind(l *Log) bool { return r.rolledBack || l.LEO() < r.hwm }
 
 // needsRenumbering reports whether l was rolled back and can be rewritten. For a damaged log the decision waits
-// until the repair, which may restore its end. The structure lock is held.
-func (sl *slot) needsRenumbering(l *Log) bool {
-	if !sl.reached.behind(l) {
-		sl.reached = reached{}
+// until the repair, which may restore its end. opMu is held.
+func (ps *partitionState) needsRenumbering(l *Log) bool {
+	if !ps.reached.behind(l) {
+		ps.reached = reportedEnd{}
 		return false
 	}
 	for _, g := range l.segments() {
@@ -57,45 +57,45 @@ func (sl *slot) needsRenumbering(l *Log) bool {
 // otherwise on the next open. If anew is set, the log is renumbered regardless of its length. Renumbering calls
 // Options.Renumbered.
 func (s *Store) Reached(p cluster.PartitionID, hwm cluster.Offset, anew bool) error {
-	sl := s.locked(p)
-	defer sl.structure.Unlock()
-	m := sl.view.active
+	ps := s.locked(p)
+	defer ps.opMu.Unlock()
+	m := ps.view.active
 	if m == nil {
 		return nil
 	}
-	sl.reached.hwm, sl.reached.rolledBack = max(sl.reached.hwm, hwm), sl.reached.rolledBack || anew
-	l := sl.view.log
+	ps.reached.hwm, ps.reached.rolledBack = max(ps.reached.hwm, hwm), ps.reached.rolledBack || anew
+	l := ps.view.log
 	if l == nil {
 		return nil
 	}
-	if !sl.needsRenumbering(l) {
+	if !ps.needsRenumbering(l) {
 		return nil
 	}
 	// Callers that hold the old Log get NOT_OWNER, and then look up the new one.
-	sl.view.Lock()
-	sl.view.log = nil
-	sl.view.Unlock()
-	l, err := s.renumber(sl, m, l)
+	ps.view.Lock()
+	ps.view.log = nil
+	ps.view.Unlock()
+	l, err := s.renumber(ps, m, l)
 	if err != nil {
 		return err
 	}
-	sl.setLog(l)
+	ps.setLog(l)
 	return nil
 }
 
-// renumber closes a rolled-back log, rewrites it with new offsets and reopens it. The caller holds the structure lock.
-func (s *Store) renumber(sl *slot, m *copyMeta, l *Log) (*Log, error) {
+// renumber closes a rolled-back log, rewrites it with new offsets and reopens it. The caller holds opMu.
+func (s *Store) renumber(ps *partitionState, m *copyMeta, l *Log) (*Log, error) {
 	epoch, token, end := l.Epoch(), l.Frozen(), l.LEO()
 	if err := l.close(); err != nil {
-		return nil, fmt.Errorf("renumber partition %s: %w", sl.p, err)
+		return nil, fmt.Errorf("renumber partition %s: %w", ps.p, err)
 	}
-	if err := l.rewrite(renumberBase(max(end, sl.reached.hwm))); err != nil {
-		return nil, fmt.Errorf("renumber partition %s: %w", sl.p, err)
+	if err := l.rewrite(renumberBase(max(end, ps.reached.hwm))); err != nil {
+		return nil, fmt.Errorf("renumber partition %s: %w", ps.p, err)
 	}
-	missing := uint64(max(end, sl.reached.hwm) - end)
-	sl.reached, sl.finalized = reached{}, nil
-	s.opts.Renumbered(sl.p, missing)
-	return openLog(s, sl, m, epoch, token)
+	missing := uint64(max(end, ps.reached.hwm) - end)
+	ps.reached, ps.finalized = reportedEnd{}, nil
+	s.opts.Renumbered(ps.p, missing)
+	return openLog(s, ps, m, epoch, token)
 }
 
 // rewrite gives the records of a closed log new offsets, starting at begin. It drops the hidden tail, which was never

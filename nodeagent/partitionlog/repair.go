@@ -63,15 +63,15 @@ type Repaired struct {
 //
 // Each segment is replaced by an atomic rename, so after a crash it is either repaired or still damaged.
 func (s *Store) Repair(ctx context.Context, p cluster.PartitionID, o RepairOptions) (Repaired, error) {
-	sl := s.known(p)
-	if sl == nil {
+	ps := s.known(p)
+	if ps == nil {
 		return Repaired{}, notOwner(p)
 	}
-	sl.repairing.Lock()
-	defer sl.repairing.Unlock()
-	l := sl.open()
+	ps.repairing.Lock()
+	defer ps.repairing.Unlock()
+	l := ps.open()
 	if l == nil {
-		return s.rebuildState(sl, o)
+		return s.rebuildState(ps, o)
 	}
 	if !l.isDamaged() {
 		return Repaired{}, nil
@@ -92,7 +92,7 @@ func (s *Store) Repair(ctx context.Context, p cluster.PartitionID, o RepairOptio
 	if o.DryRun {
 		return r.result, nil
 	}
-	err := r.install(sl)
+	err := r.install(ps)
 	return r.result, err
 }
 
@@ -153,9 +153,9 @@ func (r *repair) rewrite(ctx context.Context, g *segment) (err error) {
 // create creates a file in the log's directory, and the directory too if it was deleted.
 func (r *repair) create(path string) (vfs.File, error) {
 	s := r.log.store
-	sl := s.slot(r.log.p)
-	sl.structure.Lock()
-	defer sl.structure.Unlock()
+	ps := s.stateOf(r.log.p)
+	ps.opMu.Lock()
+	defer ps.opMu.Unlock()
 	if err := r.log.checkOpen(); err != nil {
 		return nil, err
 	}
@@ -242,14 +242,14 @@ func (r *repair) removeTemporaryFiles() {
 }
 
 // install closes the log, swaps the files and opens it again, also if the swap failed.
-func (r *repair) install(sl *slot) error {
+func (r *repair) install(ps *partitionState) error {
 	old, s := r.log, r.log.store
-	sl.structure.Lock()
-	defer sl.structure.Unlock()
-	if sl.view.log != old {
-		return notOwner(sl.p)
+	ps.opMu.Lock()
+	defer ps.opMu.Unlock()
+	if ps.view.log != old {
+		return notOwner(ps.p)
 	}
-	// No freeze can follow: a damaged log accepts only a fence, which waits for the structure lock.
+	// No freeze can follow: a damaged log accepts only a fence, which waits for opMu.
 	if err := old.change(context.Background(), func() error {
 		old.noteExact(r.result)
 		old.noteLost(r.result.Lost)
@@ -259,13 +259,13 @@ func (r *repair) install(sl *slot) error {
 	}
 	_ = old.close() // everything acknowledged is synced
 	swapErr := r.swap()
-	l, err := s.openChecked(sl, old.Epoch(), nil)
+	l, err := s.openChecked(ps, old.Epoch(), nil)
 	if err == nil {
 		old.view.RLock()
 		l.SetRetention(old.view.retention)
 		old.view.RUnlock()
 	}
-	sl.setLog(l)
+	ps.setLog(l)
 	return errors.Join(swapErr, err)
 }
 

@@ -28,8 +28,8 @@ func (s *Store) retentionLoop() {
 // EnforceRetention deletes the expired segments and the expired consumer groups of every open log.
 func (s *Store) EnforceRetention() error {
 	var errs []error
-	for _, sl := range s.allSlots() {
-		if l := sl.open(); l != nil {
+	for _, ps := range s.allStates() {
+		if l := ps.open(); l != nil {
 			errs = append(errs, l.enforceRetention(), l.expireGroups(s.opts.ExpireGroups))
 		}
 	}

@@ -49,20 +49,20 @@ func (s *Store) MovesWarm() bool { return false }
 
 // Restage implements destroy.Restager. Stage later scans the segments, and removes all other files.
 func (s *Store) Restage(p cluster.PartitionID, from, to cluster.MoveID) error {
-	sl := s.locked(p)
-	defer sl.structure.Unlock()
-	old := sl.view.staged[from]
-	if old == nil || sl.isStaging(from) || sl.view.staged[to] != nil {
+	ps := s.locked(p)
+	defer ps.opMu.Unlock()
+	old := ps.view.staged[from]
+	if old == nil || ps.isStaging(from) || ps.view.staged[to] != nil {
 		return errors.ErrUnsupported
 	}
 	moved, err := s.move(s.stagingDir(p, from), s.stagingDir(p, to))
 	if moved {
 		next := &copyMeta{identity: store.Identity(to)}
 		next.bytes.Store(old.bytes.Load())
-		sl.view.Lock()
-		defer sl.view.Unlock()
-		sl.view.staged[to] = next
-		delete(sl.view.staged, from)
+		ps.view.Lock()
+		defer ps.view.Unlock()
+		ps.view.staged[to] = next
+		delete(ps.view.staged, from)
 	}
 	return err
 }

@@ -165,8 +165,8 @@ func (c *checker) frame(b []byte) (int, error) {
 	return n, nil
 }
 
-// scanned is the result of scan.
-type scanned struct {
+// scanResult is the result of scan.
+type scanResult struct {
 	size int64 // bytes read
 	chk  *checker
 	hash store.Digests
@@ -176,13 +176,13 @@ type scanned struct {
 const scanChunk = store.BlockSize
 
 // scan reads and checks [0, size) of a segment. It stops at the first invalid frame.
-func scan(ctx context.Context, fs vfs.FS, path string, base cluster.Offset, size int64) (s *scanned, err error) {
+func scan(ctx context.Context, fs vfs.FS, path string, base cluster.Offset, size int64) (s *scanResult, err error) {
 	f, err := fs.Open(path, vfs.SequentialReadsOption)
 	if err != nil {
 		return nil, fmt.Errorf("scan segment: %w", err)
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	s = &scanned{chk: newChecker(base)}
+	s = &scanResult{chk: newChecker(base)}
 	buf := make([]byte, min(scanChunk, max(size, 1)))
 	for s.size < size {
 		if err := ctx.Err(); err != nil {

@@ -57,13 +57,13 @@ func newScrubber(s *Store) *scrubber {
 func (c *scrubber) scrub(ctx context.Context) {
 	for rest := minScrubRest; c.rest(ctx, rest); {
 		started := time.Now()
-		slots := c.store.allSlots()
-		first := rand.IntN(len(slots) + 1) // so that frequent restarts starve no partition
-		for _, sl := range slices.Concat(slots[first:], slots[:first]) {
+		partitions := c.store.allStates()
+		first := rand.IntN(len(partitions) + 1) // so that frequent restarts starve no partition
+		for _, ps := range slices.Concat(partitions[first:], partitions[:first]) {
 			for len(c.urgent) > 0 {
 				c.scrubLog(ctx, <-c.urgent)
 			}
-			if l := sl.open(); l != nil {
+			if l := ps.open(); l != nil {
 				c.scrubLog(ctx, l)
 			}
 		}
@@ -130,10 +130,10 @@ func (c *scrubber) pace(ctx context.Context, n int) error {
 func (s *Store) ScrubbedBytes() uint64 { return s.scrubbed.Load() }
 
 func (c *scrubber) monitor(ctx context.Context) {
-	var todo []*slot
+	var todo []*partitionState
 	for backoff.Sleep(ctx, monitorInterval) {
 		if len(todo) == 0 {
-			todo = c.store.allSlots()
+			todo = c.store.allStates()
 		}
 		for files := 0; files < monitorFiles && len(todo) > 0 && ctx.Err() == nil; todo = todo[1:] {
 			if l := todo[0].open(); l != nil {

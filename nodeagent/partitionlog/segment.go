@@ -49,7 +49,7 @@ func (g *segment) identity(copy store.Identity) string {
 }
 
 // learn stores the results of a scan in g.
-func (g *segment) learn(s *scanned) {
+func (g *segment) learn(s *scanResult) {
 	g.idx, g.last, g.known = s.chk.idx, s.chk.last, true
 	if g.sealed {
 		g.blocks = s.hash.Blocks()
@@ -119,8 +119,8 @@ func (l *Log) ensureKnown(g *segment, end cluster.Offset) error {
 
 func (l *Log) path(name string) string { return l.store.fs.PathJoin(l.dir, name) }
 
-// finalized holds the results of Finalize, so that the next open need not scan the files again.
-type finalized struct {
+// finalizeResult holds the results of Finalize, so that the next open need not scan the files again.
+type finalizeResult struct {
 	state *state
-	files map[string]*scanned
+	files map[string]*scanResult
 }

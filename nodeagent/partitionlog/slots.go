@@ -8,59 +8,62 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// slot returns p's slot, creating it if necessary.
-func (s *Store) slot(p cluster.PartitionID) *slot {
+// stateOf returns p's partitionState, creating it if necessary.
+func (s *Store) stateOf(p cluster.PartitionID) *partitionState {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	sl := s.mu.slots[p]
-	if sl == nil {
-		sl = &slot{p: p}
-		sl.view.staged = map[cluster.MoveID]*copyMeta{}
-		sl.view.quarantined = map[store.Identity]*copyMeta{}
-		sl.view.staging = map[cluster.MoveID]bool{}
-		s.mu.slots[p], s.mu.sorted = sl, nil
+	ps := s.mu.partitions[p]
+	if ps == nil {
+		ps = &partitionState{p: p}
+		ps.view.staged = map[cluster.MoveID]*copyMeta{}
+		ps.view.quarantined = map[store.Identity]*copyMeta{}
+		ps.view.staging = map[cluster.MoveID]bool{}
+		s.mu.partitions[p], s.mu.sorted = ps, nil
 	}
-	return sl
+	return ps
 }
 
-// locked returns p's slot with its structure locked.
-func (s *Store) locked(p cluster.PartitionID) *slot {
+// locked returns p's partitionState with its opMu locked.
+func (s *Store) locked(p cluster.PartitionID) *partitionState {
 	for {
-		sl := s.slot(p)
-		if sl.structure.Lock(); !sl.pruned {
-			return sl
+		ps := s.stateOf(p)
+		if ps.opMu.Lock(); !ps.pruned {
+			return ps
 		}
-		sl.structure.Unlock()
+		ps.opMu.Unlock()
 	}
 }
 
-// known returns p's slot, or nil. Use it for client requests, which may name any partition and must not allocate slots.
-func (s *Store) known(p cluster.PartitionID) *slot {
+// known returns p's partitionState, or nil. Use it for client requests, which may name any partition and must not
+// allocate partition states.
+func (s *Store) known(p cluster.PartitionID) *partitionState {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.mu.slots[p]
+	return s.mu.partitions[p]
 }
 
-// allSlots returns the slots in partition order. The caller must not modify the result.
-func (s *Store) allSlots() []*slot {
+// allStates returns the partition states in partition order. The caller must not modify the result.
+func (s *Store) allStates() []*partitionState {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mu.sorted == nil {
-		s.mu.sorted = slices.SortedFunc(maps.Values(s.mu.slots), func(a, b *slot) int { return a.p.Compare(b.p) })
+		s.mu.sorted = slices.SortedFunc(maps.Values(s.mu.partitions), func(a, b *partitionState) int {
+			return a.p.Compare(b.p)
+		})
 	}
 	return s.mu.sorted
 }
 
-func (sl *slot) open() *Log {
-	sl.view.Lock()
-	defer sl.view.Unlock()
-	return sl.view.log
+func (ps *partitionState) open() *Log {
+	ps.view.Lock()
+	defer ps.view.Unlock()
+	return ps.view.log
 }
 
-// setLog publishes the slot's open log. The structure lock is held.
-func (sl *slot) setLog(l *Log) {
-	sl.view.Lock()
-	defer sl.view.Unlock()
-	sl.view.log = l
-	sl.logModified.Store(true)
+// setLog publishes the partition's open log. opMu is held.
+func (ps *partitionState) setLog(l *Log) {
+	ps.view.Lock()
+	defer ps.view.Unlock()
+	ps.view.log = l
+	ps.logModified.Store(true)
 }

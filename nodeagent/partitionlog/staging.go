@@ -29,7 +29,7 @@ const (
 // staging is one move's staging directory.
 type staging struct {
 	s    *Store
-	sl   *slot
+	ps   *partitionState
 	meta *copyMeta
 	move cluster.MoveID
 	dir  string
@@ -43,7 +43,7 @@ type staging struct {
 		// attempt need not rewrite every byte; see package resync.
 		synced map[string]int64
 		// final is the result of the last Finalize. Every change resets it to nil.
-		final *finalized
+		final *finalizeResult
 	}
 	// installed means that Install has renamed the directory. If the sync after the rename failed, Install must be
 	// called again.
@@ -79,14 +79,14 @@ type stagedFile struct {
 
 // Stage implements store.PartitionStore.
 func (s *Store) Stage(ctx context.Context, p cluster.PartitionID, move cluster.MoveID) (store.Staging, error) {
-	sl := s.locked(p)
-	defer sl.structure.Unlock()
+	ps := s.locked(p)
+	defer ps.opMu.Unlock()
 	dir := s.stagingDir(p, move)
-	meta, active := sl.view.staged[move], sl.view.active
+	meta, active := ps.view.staged[move], ps.view.active
 	if active != nil && active.identity == store.Identity(move) {
 		return nil, occupied(p, active) // already installed; the caller must roll back first
 	}
-	if sl.isStaging(move) {
+	if ps.isStaging(move) {
 		return nil, cluster.Errorf(cluster.ReasonBlocked, "partition %s: the staging of move %d is in use", p, move)
 	}
 	if meta == nil {
@@ -103,16 +103,16 @@ func (s *Store) Stage(ctx context.Context, p cluster.PartitionID, move cluster.M
 		}
 		meta = &copyMeta{identity: store.Identity(move)}
 	}
-	st := &staging{s: s, sl: sl, meta: meta, move: move, dir: dir}
+	st := &staging{s: s, ps: ps, meta: meta, move: move, dir: dir}
 	st.mu.files, st.mu.durable, st.mu.synced = map[string]*stagedFile{}, -1, map[string]int64{}
 	// Invariant I8: determine what is staged from the disk, never from memory.
 	if err := st.measure(ctx); err != nil {
 		return nil, fmt.Errorf("stage partition %s: %w", p, errors.Join(err, st.closeFiles()))
 	}
-	sl.view.Lock()
-	sl.view.staged[move] = meta
-	sl.view.staging[move] = true
-	sl.view.Unlock()
+	ps.view.Lock()
+	ps.view.staged[move] = meta
+	ps.view.staging[move] = true
+	ps.view.Unlock()
 	return st, nil
 }
 
@@ -128,10 +128,10 @@ func (s *Store) syncedSizes(dir string) map[cluster.Offset]int64 {
 }
 
 // isStaging reports whether the move has an open Staging.
-func (sl *slot) isStaging(move cluster.MoveID) bool {
-	sl.view.Lock()
-	defer sl.view.Unlock()
-	return sl.view.staging[move]
+func (ps *partitionState) isStaging(move cluster.MoveID) bool {
+	ps.view.Lock()
+	defer ps.view.Unlock()
+	return ps.view.staging[move]
 }
 
 func (st *staging) measure(ctx context.Context) error {
@@ -243,7 +243,7 @@ func (st *staging) load(ctx context.Context, name string, size int64) (*stagedFi
 // checkOpen returns an error if the staging is closed or installed.
 func (st *staging) checkOpen() error {
 	if st.closed || st.installed {
-		return cluster.Errorf(cluster.ReasonBug, "partition %s: the staging of move %d is closed", st.sl.p, st.move)
+		return cluster.Errorf(cluster.ReasonBug, "partition %s: the staging of move %d is closed", st.ps.p, st.move)
 	}
 	return nil
 }
@@ -403,7 +403,7 @@ func (st *staging) discardUnsynced(f *stagedFile, err error) error {
 // reject handles data that contains an invalid frame. It keeps the valid frames before that one, and returns CORRUPT.
 func (st *staging) reject(f *stagedFile, data []byte) error {
 	good := f.chk.good
-	err := error(corrupt(st.sl.p, f.name, good, "record %d is invalid", f.chk.next))
+	err := error(corrupt(st.ps.p, f.name, good, "record %d is invalid", f.chk.next))
 	if good > f.size {
 		// The checker has accepted complete frames of data. Write those, and discard its partial frame.
 		if werr := st.add(f, data[:good-f.size]); werr != nil {
@@ -500,9 +500,9 @@ func (st *staging) Close() error {
 	}
 	st.closed = true
 	err := st.closeFiles()
-	st.sl.view.Lock()
-	delete(st.sl.view.staging, st.move)
-	st.sl.view.Unlock()
+	st.ps.view.Lock()
+	delete(st.ps.view.staging, st.move)
+	st.ps.view.Unlock()
 	return err
 }
 

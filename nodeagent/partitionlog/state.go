@@ -168,8 +168,8 @@ func (r *stateReader) string() string {
 	return s
 }
 
-// slots describes the layout of a decoded state file.
-type slots struct {
+// slotLayout describes the layout of a decoded state file.
+type slotLayout struct {
 	slotSize int    // 0 for version 1, which has no slots
 	number   uint64 // the number of the current state
 	// repeated means that both slots hold the same state. The second is written only after the first is synced, so the
@@ -177,24 +177,24 @@ type slots struct {
 	repeated bool
 }
 
-func decodeSlots(b []byte) (*state, slots, error) {
+func decodeSlots(b []byte) (*state, slotLayout, error) {
 	if len(b) > len(stateMagic) && string(b[:len(stateMagic)]) == stateMagic && b[len(stateMagic)] == 1 {
 		if len(b) < stateHeader ||
 			crc32.Checksum(b[stateHeader:], castagnoli) != binary.LittleEndian.Uint32(b[stateHeader-4:]) {
-			return nil, slots{}, errBadState
+			return nil, slotLayout{}, errBadState
 		}
 		s, err := decodeContent(&stateReader{b: b[stateHeader:]})
-		return s, slots{}, err
+		return s, slotLayout{}, err
 	}
 	newer, n, err := decodeSlot(b[:len(b)/2])
 	older, m, err2 := decodeSlot(b[len(b)/2:])
 	if err != nil && err2 != nil {
-		return nil, slots{}, err
+		return nil, slotLayout{}, err
 	}
 	if err != nil || err2 == nil && m > n {
 		newer, n, err, older, m, err2 = older, m, err2, newer, n, err
 	}
-	found := slots{slotSize: len(b) / 2, number: n}
+	found := slotLayout{slotSize: len(b) / 2, number: n}
 	if err2 == nil && n == m+1 && bytes.Equal(newer.encodeUnpadded(0), older.encodeUnpadded(0)) {
 		found.number, found.repeated = m, true
 	}

@@ -50,9 +50,9 @@ func readState(fs vfs.FS, dir string) (*state, error) {
 	return s, err
 }
 
-// settle makes a newly opened state file durable, because its writer may have crashed before the sync, or the sync may
+// sync makes a newly opened state file durable, because its writer may have crashed before the sync, or the sync may
 // have failed. A repeated state is already durable.
-func (f *stateFile) settle() error {
+func (f *stateFile) sync() error {
 	if f.repeated {
 		return nil
 	}

@@ -93,9 +93,9 @@ type Store struct {
 
 	mu struct {
 		sync.Mutex
-		slots map[cluster.PartitionID]*slot
-		// sorted caches the result of allSlots. It is nil after slots has changed.
-		sorted []*slot
+		partitions map[cluster.PartitionID]*partitionState
+		// sorted caches the result of allStates. It is nil after partitions has changed.
+		sorted []*partitionState
 		// durable holds the directories whose entries in their parents are known to be synced.
 		durable map[string]bool
 		closed  bool
@@ -108,7 +108,7 @@ type Store struct {
 	// appendReqs is not global because requests hold channels, which must not outlive a testing/synctest bubble.
 	appendReqs sync.Pool
 
-	files    descriptors
+	files    descriptorPool
 	problems health.Set
 	scrubbed atomic.Uint64
 
@@ -125,29 +125,29 @@ type Store struct {
 
 var _ store.PartitionStore = (*Store)(nil)
 
-// slot holds the state of one partition.
-type slot struct {
+// stateOf holds the state of one partition.
+type partitionState struct {
 	p        cluster.PartitionID
 	outbound atomic.Bool
 
-	// repairing serializes repairs. It is taken before structure.
+	// repairing serializes repairs. It is taken before opMu.
 	repairing sync.Mutex
 	// auditRepairing is set while an audit repairs, so that the retries of a slow one do not queue up.
 	auditRepairing atomic.Bool
-	// structure is held while copies are created, opened, closed, renamed or removed.
-	structure sync.Mutex
-	// finalized describes the installed copy until it is first opened. Guarded by structure.
-	finalized *finalized
-	// reached is compared with the log when it is next opened. Guarded by structure.
-	reached reached
-	witness witness
-	// pruned means that the slot is no longer in the store. Guarded by structure.
+	// opMu is held while copies are created, opened, closed, renamed or removed.
+	opMu sync.Mutex
+	// finalized describes the installed copy until it is first opened. Guarded by opMu.
+	finalized *finalizeResult
+	// reached is compared with the log when it is next opened. Guarded by opMu.
+	reached   reportedEnd
+	snapshots groupSnapshots
+	// pruned means that the partitionState is no longer in the store. Guarded by opMu.
 	pruned bool
 
 	// logModified means that view.size and view.hwm may be outdated.
 	logModified atomic.Bool
 
-	// Writers of view hold both structure and this lock, so either is enough to read it. The exception is staging,
+	// Writers of view hold both opMu and this lock, so either is enough to read it. The exception is staging,
 	// which needs this lock.
 	view struct {
 		sync.Mutex
@@ -229,13 +229,13 @@ func Open(opts Options) (*Store, error) {
 	}
 	s := &Store{opts: opts, fs: opts.FS, opened: time.Now(), dirty: make(chan struct{}, 1)}
 	s.appends = opts.Pacer.NewSignal(pacing.Clients)
-	s.files = newDescriptors(cmp.Or(opts.MaxOpenFiles, defaultMaxOpenFiles()))
+	s.files = newDescriptorPool(cmp.Or(opts.MaxOpenFiles, defaultMaxOpenFiles()))
 	s.retentionChanged = make(chan struct{}, 1)
 	s.life, s.end = context.WithCancel(context.Background())
 	if s.opts.Uptime == nil {
 		s.opts.Uptime = func() time.Duration { return time.Since(s.opened) }
 	}
-	s.mu.slots = map[cluster.PartitionID]*slot{}
+	s.mu.partitions = map[cluster.PartitionID]*partitionState{}
 	s.mu.durable = map[string]bool{}
 	if err := s.load(); err != nil {
 		return nil, fmt.Errorf("open partition store: %w", err)
@@ -267,16 +267,16 @@ func (s *Store) Shutdown() error {
 	s.done.Wait()
 	var g errgroup.Group
 	g.SetLimit(closeParallelism)
-	for _, sl := range s.allSlots() {
-		g.Go(func() error { return s.Close(sl.p) })
+	for _, ps := range s.allStates() {
+		g.Go(func() error { return s.Close(ps.p) })
 	}
 	return g.Wait()
 }
 
 // Log returns the open log, else NOT_OWNER.
 func (s *Store) Log(p cluster.PartitionID) (*Log, error) {
-	if sl := s.known(p); sl != nil {
-		if l := sl.open(); l != nil {
+	if ps := s.known(p); ps != nil {
+		if l := ps.open(); l != nil {
 			return l, nil
 		}
 	}
@@ -289,18 +289,18 @@ func notOwner(p cluster.PartitionID) error {
 
 // Copies implements store.PartitionStore. It answers from memory.
 func (s *Store) Copies() ([]store.Copy, error) {
-	slots := s.allSlots()
+	slots := s.allStates()
 	out := slices.Grow([]store.Copy(nil), len(slots))
-	for _, sl := range slots {
-		out = sl.appendCopies(out)
+	for _, ps := range slots {
+		out = ps.appendCopies(out)
 	}
 	return out, nil
 }
 
 // CopiesOf is like Copies for one partition.
 func (s *Store) CopiesOf(p cluster.PartitionID) ([]store.Copy, error) {
-	if sl := s.known(p); sl != nil {
-		return sl.appendCopies(nil), nil
+	if ps := s.known(p); ps != nil {
+		return ps.appendCopies(nil), nil
 	}
 	return nil, nil
 }
@@ -316,32 +316,32 @@ func (s *Store) Where(c store.Copy) string {
 	return s.activeDir(c.Partition)
 }
 
-// appendCopies appends the slot's copies, sorted by place and identity.
-func (sl *slot) appendCopies(out []store.Copy) []store.Copy {
+// appendCopies appends the partition's copies, sorted by place and identity.
+func (ps *partitionState) appendCopies(out []store.Copy) []store.Copy {
 	at := len(out)
-	sl.view.Lock()
+	ps.view.Lock()
 	add := func(place store.Place, m *copyMeta) {
 		out = append(out, store.Copy{
-			Partition: sl.p, Place: place, Identity: m.identity, Pending: m.pending,
+			Partition: ps.p, Place: place, Identity: m.identity, Pending: m.pending,
 			Bytes: cluster.Bytes(m.bytes.Load()),
 		})
 	}
-	if m := sl.view.active; m != nil {
+	if m := ps.view.active; m != nil {
 		add(store.Active, m)
-		if l := sl.view.log; l != nil {
-			if sl.logModified.Swap(false) {
-				sl.view.size, sl.view.hwm = l.Size(), l.HWM()
+		if l := ps.view.log; l != nil {
+			if ps.logModified.Swap(false) {
+				ps.view.size, ps.view.hwm = l.Size(), l.HWM()
 			}
-			out[at].Open, out[at].Bytes, out[at].HWM = true, sl.view.size, sl.view.hwm
+			out[at].Open, out[at].Bytes, out[at].HWM = true, ps.view.size, ps.view.hwm
 		}
 	}
-	for _, m := range sl.view.staged {
+	for _, m := range ps.view.staged {
 		add(store.Staged, m)
 	}
-	for _, m := range sl.view.quarantined {
+	for _, m := range ps.view.quarantined {
 		add(store.Quarantined, m)
 	}
-	sl.view.Unlock()
+	ps.view.Unlock()
 	slices.SortFunc(out[at:], func(a, b store.Copy) int {
 		return cmp.Or(cmp.Compare(a.Place, b.Place), cmp.Compare(a.Identity, b.Identity))
 	})
@@ -350,9 +350,9 @@ func (sl *slot) appendCopies(out []store.Copy) []store.Copy {
 
 // Create implements store.PartitionStore.
 func (s *Store) Create(p cluster.PartitionID, id store.Identity) error {
-	sl := s.locked(p)
-	defer sl.structure.Unlock()
-	if m := sl.view.active; m != nil {
+	ps := s.locked(p)
+	defer ps.opMu.Unlock()
+	if m := ps.view.active; m != nil {
 		if m.identity == id && m.damaged == nil {
 			return nil
 		}
@@ -388,9 +388,9 @@ func (s *Store) Create(p cluster.PartitionID, id store.Identity) error {
 		return err
 	}
 	repeatState(s.fs, dir, st)
-	sl.view.Lock()
-	sl.view.active = &copyMeta{identity: id}
-	sl.view.Unlock()
+	ps.view.Lock()
+	ps.view.active = &copyMeta{identity: id}
+	ps.view.Unlock()
 	return nil
 }
 
@@ -411,16 +411,16 @@ func (s *Store) OpenFrozen(p cluster.PartitionID, epoch cluster.Epoch, token sto
 }
 
 func (s *Store) openCopy(p cluster.PartitionID, epoch cluster.Epoch, token *store.FreezeToken) error {
-	sl := s.locked(p)
-	defer sl.structure.Unlock()
-	if l := sl.view.log; l != nil {
+	ps := s.locked(p)
+	defer ps.opMu.Unlock()
+	if l := ps.view.log; l != nil {
 		l.setEpoch(epoch)
 		if token != nil {
 			return l.freeze(context.Background(), *token)
 		}
 		return nil
 	}
-	m := sl.view.active
+	m := ps.view.active
 	switch {
 	case m == nil:
 		return cluster.NotFound("partition %s has no active copy here", p)
@@ -439,51 +439,51 @@ func (s *Store) openCopy(p cluster.PartitionID, epoch cluster.Epoch, token *stor
 	if closed {
 		return cluster.Errorf(cluster.ReasonNotOwner, "partition %s: the store is closed", p)
 	}
-	l, err := s.openChecked(sl, epoch, token)
+	l, err := s.openChecked(ps, epoch, token)
 	if err != nil {
 		return err
 	}
-	sl.witness.noteOpened(l)
-	sl.setLog(l)
+	ps.snapshots.noteOpened(l)
+	ps.setLog(l)
 	return nil
 }
 
-// openChecked recovers the active copy and renumbers it if it was rolled back. The structure lock is held.
-func (s *Store) openChecked(sl *slot, epoch cluster.Epoch, token *store.FreezeToken) (*Log, error) {
-	s.problems.Clear(sl.p)
-	l, err := openLog(s, sl, sl.view.active, epoch, token)
+// openChecked recovers the active copy and renumbers it if it was rolled back. opMu is held.
+func (s *Store) openChecked(ps *partitionState, epoch cluster.Epoch, token *store.FreezeToken) (*Log, error) {
+	s.problems.Clear(ps.p)
+	l, err := openLog(s, ps, ps.view.active, epoch, token)
 	if err != nil {
 		return nil, err
 	}
-	sl.finalized = nil
-	if sl.needsRenumbering(l) {
-		return s.renumber(sl, sl.view.active, l)
+	ps.finalized = nil
+	if ps.needsRenumbering(l) {
+		return s.renumber(ps, ps.view.active, l)
 	}
 	return l, nil
 }
 
 // Close implements store.PartitionStore.
 func (s *Store) Close(p cluster.PartitionID) error {
-	sl := s.locked(p)
-	defer sl.structure.Unlock()
-	return s.closeLocked(sl)
+	ps := s.locked(p)
+	defer ps.opMu.Unlock()
+	return s.closeLocked(ps)
 }
 
-func (s *Store) closeLocked(sl *slot) error {
-	l := sl.view.log
+func (s *Store) closeLocked(ps *partitionState) error {
+	l := ps.view.log
 	if l == nil {
-		s.problems.Clear(sl.p)
+		s.problems.Clear(ps.p)
 		return nil
 	}
-	sl.view.Lock()
-	sl.view.log = nil
-	if sl.view.active != nil {
-		sl.view.active.bytes.Store(int64(l.Size()))
+	ps.view.Lock()
+	ps.view.log = nil
+	if ps.view.active != nil {
+		ps.view.active.bytes.Store(int64(l.Size()))
 	}
-	sl.view.Unlock()
+	ps.view.Unlock()
 	err := l.close()
 	if !l.saved() {
-		sl.witness.frozen.Store(nil) // the state file may lack commits that a manifest had
+		ps.snapshots.frozen.Store(nil) // the state file may lack commits that a manifest had
 	}
 	return err
 }

@@ -51,13 +51,13 @@ func (s *Store) Expired(recordTime int64, age time.Duration) bool {
 
 // QuarantineStaged implements extension.LogKeeper.
 func (s *Store) QuarantineStaged(ctx context.Context, p cluster.PartitionID, move cluster.MoveID, running bool) error {
-	sl := s.locked(p)
-	defer sl.structure.Unlock()
-	m := sl.view.staged[move]
+	ps := s.locked(p)
+	defer ps.opMu.Unlock()
+	m := ps.view.staged[move]
 	if m == nil {
 		return nil
 	}
-	if sl.isStaging(move) {
+	if ps.isStaging(move) {
 		return cluster.Errorf(cluster.ReasonBlocked, "partition %s: the staging of move %d is in use", p, move)
 	}
 	dir := s.stagingDir(p, move)
@@ -65,8 +65,8 @@ func (s *Store) QuarantineStaged(ctx context.Context, p cluster.PartitionID, mov
 		return fmt.Errorf("sync the staged copy of partition %s: %w", p, err)
 	}
 	id := store.Identity(move)
-	for running && id == store.Identity(move) || sl.view.quarantined[id] != nil ||
-		sl.view.active != nil && sl.view.active.identity == id {
+	for running && id == store.Identity(move) || ps.view.quarantined[id] != nil ||
+		ps.view.active != nil && ps.view.active.identity == id {
 		// Search downwards, because a higher identity could collide with the ID of a later move.
 		id--
 	}
@@ -74,10 +74,10 @@ func (s *Store) QuarantineStaged(ctx context.Context, p cluster.PartitionID, mov
 	if moved {
 		retained := &copyMeta{identity: id}
 		retained.bytes.Store(m.bytes.Load())
-		sl.view.Lock()
-		defer sl.view.Unlock()
-		sl.view.quarantined[id] = retained
-		delete(sl.view.staged, move)
+		ps.view.Lock()
+		defer ps.view.Unlock()
+		ps.view.quarantined[id] = retained
+		delete(ps.view.staged, move)
 	}
 	if err != nil {
 		return fmt.Errorf("quarantine the staged copy of partition %s: %w", p, err)

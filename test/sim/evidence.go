@@ -52,7 +52,7 @@ func (n *node) fold(reset bool, rev cluster.Revision, changes []cluster.Change) 
 	e := &n.evidence
 	n.saveMemory(e.memory.Observe(n.view.Lineage(), reset, changes))
 	n.view.Fold(reset, rev, changes)
-	n.saveMemory(e.memory.Settle(n.view.Lineage(), n.id))
+	n.saveMemory(e.memory.ConfirmRestore(n.view.Lineage(), n.id))
 	if e.topics == nil {
 		e.topics = map[cluster.TopicID]cluster.Topic{}
 	}

@@ -115,7 +115,7 @@ func TestBuiltinRedisEqualsAControl(t *testing.T) {
 			must.OK(t, os.RemoveAll(a.p.Directory))
 			a.follow(b)
 			a.takeOver(b)
-			must.OK(t, a.redisDriver().Settle(a.ctx, a.p))
+			must.OK(t, a.redisDriver().AwaitConfigured(a.ctx, a.p))
 			same("after a release", a)
 			a.shutDown()
 			a.startByHand(a.path("naradctl-plane.conf"))

@@ -202,7 +202,7 @@ func TestBuiltinRedisCarriesAnAOFThatIsBeingEnabled(t *testing.T) {
 			} else {
 				b.copyFrom(a)
 			}
-			must.OK(t, b.redisDriver().Settle(b.ctx, b.p))
+			must.OK(t, b.redisDriver().AwaitConfigured(b.ctx, b.p))
 			equal(t, "appendonly", b.redis("config", "get", "appendonly"), "[appendonly yes]")
 			equal(t, "key", b.redis("get", "key"), "1")
 		})

@@ -26,7 +26,7 @@ func (s *Server) SaveSnapshot(
 		return err
 	}
 	defer func() { err = errors.Join(err, snap.Close()) }()
-	out := bufio.NewWriterSize(parts{func(b []byte) error {
+	out := bufio.NewWriterSize(chunkWriter{func(b []byte) error {
 		if err := extendWrite(ctx, s.deps.WriteTimeout); err != nil {
 			return err
 		}
@@ -41,10 +41,10 @@ func (s *Server) SaveSnapshot(
 	return out.Flush()
 }
 
-// parts is an io.Writer that sends messages of at most snapshotPartBytes.
-type parts struct{ send func([]byte) error }
+// chunkWriter is an io.Writer that sends messages of at most snapshotPartBytes.
+type chunkWriter struct{ send func([]byte) error }
 
-func (p parts) Write(b []byte) (int, error) {
+func (p chunkWriter) Write(b []byte) (int, error) {
 	written := 0
 	for len(b) > 0 {
 		n := min(len(b), snapshotPartBytes)

@@ -133,8 +133,8 @@ func (s *Server) forward(next http.Handler) http.Handler {
 	})
 }
 
-// attempt is the state of one forward.
-type attempt struct {
+// forwardAttempt is the state of one forward.
+type forwardAttempt struct {
 	to consensus.Member
 	// again is set if the leader changed before any response was written.
 	again bool
@@ -142,8 +142,8 @@ type attempt struct {
 
 type attemptKey struct{}
 
-func attemptOf(r *http.Request) *attempt {
-	a, _ := r.Context().Value(attemptKey{}).(*attempt)
+func attemptOf(r *http.Request) *forwardAttempt {
+	a, _ := r.Context().Value(attemptKey{}).(*forwardAttempt)
 	return a
 }
 
@@ -161,7 +161,7 @@ const deposedGrace = 500 * time.Millisecond
 
 // attempt forwards a request to a leader, and reports whether it must be repeated because the leader changed.
 func (s *Server) attempt(proxy http.Handler, w http.ResponseWriter, r *http.Request, to consensus.Member) (again bool) {
-	a := &attempt{to: to}
+	a := &forwardAttempt{to: to}
 	ctx, end := context.WithCancelCause(context.WithValue(r.Context(), attemptKey{}, a))
 	var watch sync.WaitGroup
 	defer watch.Wait()

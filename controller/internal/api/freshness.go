@@ -11,10 +11,10 @@ import (
 // can come from a pause of the process.
 const failedBarriers = 2
 
-// freshness checks on behalf of all watches that a follower keeps up with its leader. A follower that receives
+// followerLagCheck checks on behalf of all watches that a follower keeps up with its leader. A follower that receives
 // heartbeats but no entries has no pending work, so only a read barrier shows that its watches miss changes. The
 // goroutine runs only while there are watches. The zero value is ready for use.
-type freshness struct {
+type followerLagCheck struct {
 	outdated atomic.Bool
 
 	mu      sync.Mutex
@@ -24,7 +24,7 @@ type freshness struct {
 }
 
 // join registers a watch. The first watch starts the goroutine.
-func (f *freshness) join(d Deps) {
+func (f *followerLagCheck) join(d Deps) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.watches++; f.watches == 1 {
@@ -35,7 +35,7 @@ func (f *freshness) join(d Deps) {
 }
 
 // leave ends a registration. The last one stops the goroutine and waits for it.
-func (f *freshness) leave() {
+func (f *followerLagCheck) leave() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.watches--; f.watches == 0 {
@@ -44,7 +44,7 @@ func (f *freshness) leave() {
 	}
 }
 
-func (f *freshness) run(ctx context.Context, d Deps) {
+func (f *followerLagCheck) run(ctx context.Context, d Deps) {
 	defer f.outdated.Store(false)
 	tick := time.NewTicker(d.KeepAlive)
 	defer tick.Stop()

@@ -62,7 +62,7 @@ type Server struct {
 
 	watchers  atomic.Int64
 	hub       *hub
-	freshness freshness
+	freshness followerLagCheck
 	shared    *messageCache
 	stopping  chan struct{}
 	stopOnce  sync.Once

@@ -11,15 +11,15 @@ import (
 // sharedRevisions is the number of recent revisions whose messages are cached.
 const sharedRevisions = 64
 
-// messages holds one watch event in both wire forms. It is shared between watches and must not be modified.
-type messages struct {
+// encodedEvent holds one watch event in both wire forms. It is shared between watches and must not be modified.
+type encodedEvent struct {
 	revision cluster.Revision
 	node     *planev1.WatchNodeResponse
 	routes   *planev1.WatchRoutesResponse
 }
 
-func snapshotPart(at cluster.Revision, part *planev1.Snapshot) *messages {
-	return &messages{
+func snapshotPart(at cluster.Revision, part *planev1.Snapshot) *encodedEvent {
+	return &encodedEvent{
 		revision: at,
 		node: &planev1.WatchNodeResponse{
 			Revision: uint64(at), Event: &planev1.WatchNodeResponse_Snapshot{Snapshot: part},
@@ -31,7 +31,7 @@ func snapshotPart(at cluster.Revision, part *planev1.Snapshot) *messages {
 }
 
 // delta converts a revision's changes. It returns nil if none of them has a wire form.
-func delta(at cluster.Revision, changes []cluster.Change) *messages {
+func delta(at cluster.Revision, changes []cluster.Change) *encodedEvent {
 	d := &planev1.Delta{}
 	for _, c := range changes {
 		if m := wire.ChangeToProto(c); m != nil {
@@ -41,7 +41,7 @@ func delta(at cluster.Revision, changes []cluster.Change) *messages {
 	if len(d.Changes) == 0 {
 		return nil
 	}
-	return &messages{
+	return &encodedEvent{
 		revision: at,
 		node:     &planev1.WatchNodeResponse{Revision: uint64(at), Event: &planev1.WatchNodeResponse_Delta{Delta: d}},
 		routes: &planev1.WatchRoutesResponse{
@@ -50,8 +50,8 @@ func delta(at cluster.Revision, changes []cluster.Change) *messages {
 	}
 }
 
-func progress(at cluster.Revision) *messages {
-	return &messages{
+func progress(at cluster.Revision) *encodedEvent {
+	return &encodedEvent{
 		revision: at,
 		node: &planev1.WatchNodeResponse{
 			Revision: uint64(at), Event: &planev1.WatchNodeResponse_Progress{Progress: &planev1.Progress{}},
@@ -63,10 +63,10 @@ func progress(at cluster.Revision) *messages {
 }
 
 // messageCache caches the messages of the newest revisions. It is safe for concurrent use.
-type messageCache [sharedRevisions]atomic.Pointer[messages]
+type messageCache [sharedRevisions]atomic.Pointer[encodedEvent]
 
 // of returns the messages for all changes of a revision.
-func (c *messageCache) of(rc cluster.RevisionChanges) *messages {
+func (c *messageCache) of(rc cluster.RevisionChanges) *encodedEvent {
 	slot := &c[uint64(rc.Revision)%sharedRevisions]
 	if m := slot.Load(); m != nil && m.revision == rc.Revision {
 		return m

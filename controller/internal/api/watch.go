@@ -29,7 +29,7 @@ func (s *Server) WatchNode(
 	if err := cluster.ValidateNodeID(id); err != nil {
 		return err
 	}
-	return s.watch(ctx, cluster.Revision(req.GetAfterRevision()), id, nodeFilter{id}, func(m *messages) error {
+	return s.watch(ctx, cluster.Revision(req.GetAfterRevision()), id, nodeFilter{id}, func(m *encodedEvent) error {
 		return stream.Send(m.node)
 	})
 }
@@ -47,16 +47,16 @@ func (s *Server) WatchRoutes(
 	case err != nil:
 		return err
 	case restricted:
-		return s.watch(ctx, after, "", restrictedFilter{f}, func(m *messages) error {
+		return s.watch(ctx, after, "", restrictedFilter{f}, func(m *encodedEvent) error {
 			return stream.Send(restrict(m.routes))
 		})
 	}
-	return s.watch(ctx, after, "", f, func(m *messages) error { return stream.Send(m.routes) })
+	return s.watch(ctx, after, "", f, func(m *encodedEvent) error { return stream.Send(m.routes) })
 }
 
 // watch serves a node's stream, or a routes stream if id is empty, until it ends.
 func (s *Server) watch(
-	ctx context.Context, after cluster.Revision, id cluster.NodeID, f filter, send func(*messages) error,
+	ctx context.Context, after cluster.Revision, id cluster.NodeID, f filter, send func(*encodedEvent) error,
 ) error {
 	release, err := s.admitWatch()
 	if err != nil {
@@ -71,7 +71,7 @@ func (s *Server) watch(
 	sub := s.hub.join(id)
 	defer s.hub.leave(sub)
 	var extended time.Time
-	w := &watcher{Server: s, after: after, f: f, sub: sub, send: func(m *messages) error {
+	w := &watcher{Server: s, after: after, f: f, sub: sub, send: func(m *encodedEvent) error {
 		// Setting a deadline costs about as much as a send, so extend it only after a quarter of the timeout.
 		if now := time.Now(); now.Sub(extended) > s.deps.WriteTimeout/4 {
 			if err := extendWrite(ctx, s.deps.WriteTimeout); err != nil {
@@ -112,7 +112,7 @@ type watcher struct {
 	after cluster.Revision // revisions up to this one have been sent or filtered out
 	f     filter
 	sub   *subscription
-	send  func(*messages) error
+	send  func(*encodedEvent) error
 	// leaderless is when this controller lost its leader, or zero if it has one.
 	leaderless time.Time
 }
@@ -214,7 +214,7 @@ func (w *watcher) drain() (more bool, err error) {
 }
 
 // delta returns the watcher's messages for a revision, or nil if the filter passes nothing.
-func (w *watcher) delta(rc cluster.RevisionChanges) *messages {
+func (w *watcher) delta(rc cluster.RevisionChanges) *encodedEvent {
 	var seen []cluster.Change
 	for i, c := range rc.Changes {
 		// seen aliases rc.Changes until a change is filtered out. Appending to it after that makes a copy.

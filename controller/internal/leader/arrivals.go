@@ -15,61 +15,63 @@ import (
 )
 
 const (
-	// arrivalWindow is how long after its move a service is checked. The results are not replicated, so without a
+	// reachWindow is how long after its move a service is checked. The results are not replicated, so without a
 	// limit each new leader would doubt services that have worked for months.
-	arrivalWindow = 24 * time.Hour
-	// arrivalLevel is the first cluster.AgentLevel with the ReachabilityService.
-	arrivalLevel = 6
+	reachWindow = 24 * time.Hour
+	// reachLevel is the first cluster.AgentLevel with the ReachabilityService.
+	reachLevel = 6
 	// A check is repeated after a tenth of the time since the move, within these limits.
-	minArrivalRetry = time.Second
-	maxArrivalRetry = 10 * time.Second
-	// arrivalWait bounds how long a status request waits for first checks.
-	arrivalWait = 5 * time.Second
+	minReachRetry = time.Second
+	maxReachRetry = 10 * time.Second
+	// reachWait bounds how long a status request waits for first checks.
+	reachWait = 5 * time.Second
 )
 
-// arrivals checks that clients can reach the services that have recently moved. It only reports: a firewall may admit
-// the application alone, so a failed check never undoes a move.
-type arrivals struct {
+// reachability checks that clients can reach the services that have recently moved. It only reports: a firewall may
+// admit the application alone, so a failed check never undoes a move.
+type reachChecker struct {
 	*core
 	wakeup chan struct{} // holds one pending request to start checks
 
 	mu       sync.Mutex
-	states   map[cluster.MoveID]*arrivalState
+	states   map[cluster.MoveID]*reachState
 	inFlight int
 	finished chan struct{} // closed and replaced when a check ends
 }
 
-// arrival is a service that its latest move has left open on its destination.
-type arrival struct {
+// movedService is a service that its latest move has left open on its destination.
+type movedService struct {
 	move  cluster.MoveRecord
 	topic cluster.Topic
 }
 
-func (a arrival) name() string { return cluster.FormatPartition(a.topic.Name, a.move.Partition.Index) }
-
-type arrivalState struct {
-	running bool
-	due     time.Time // zero until the first check has ended
-	arrivalResult
+func (a movedService) name() string {
+	return cluster.FormatPartition(a.topic.Name, a.move.Partition.Index)
 }
 
-// arrivalResult is the outcome of a check. The zero value means that no check has had one.
-type arrivalResult struct {
+type reachState struct {
+	running bool
+	due     time.Time // zero until the first check has ended
+	reachResult
+}
+
+// reachResult is the outcome of a check. The zero value means that no check has had one.
+type reachResult struct {
 	// reached ends the checks. portless means that the service has no address now.
 	reached, portless bool
 	problem           *report.UnreachedService
 }
 
-func newArrivals(c *core) *arrivals {
-	return &arrivals{core: c, wakeup: make(chan struct{}, 1), finished: make(chan struct{})}
+func newReachChecker(c *core) *reachChecker {
+	return &reachChecker{core: c, wakeup: make(chan struct{}, 1), finished: make(chan struct{})}
 }
 
 // recent returns the services to check, the latest move first. It is empty unless this member leads.
-func (ar *arrivals) recent() (out []arrival) {
+func (ar *reachChecker) recent() (out []movedService) {
 	if ar.cfg.Reachability == nil || !ar.backend.Status().IsLeader() {
 		return nil
 	}
-	seen, oldest := map[cluster.PartitionID]bool{}, ar.now().Add(-arrivalWindow)
+	seen, oldest := map[cluster.PartitionID]bool{}, ar.now().Add(-reachWindow)
 	ar.machine.Read(func(r fsm.Reader) {
 		for m := range r.MovesEndedAfter(0) {
 			if m.EndedAt.Before(oldest) {
@@ -81,27 +83,27 @@ func (ar *arrivals) recent() (out []arrival) {
 			}
 			seen[m.Partition] = true
 			if a, _ := r.Assignment(m.Partition); a.Opened && a.Owner == m.Destination {
-				out = append(out, arrival{m, topic})
+				out = append(out, movedService{m, topic})
 			}
 		}
 	})
 	// Status has other findings for an owner that is down, and an older one cannot count its clients.
-	return slices.DeleteFunc(out, func(a arrival) bool {
+	return slices.DeleteFunc(out, func(a movedService) bool {
 		owner, _ := ar.node(a.move.Destination)
 		_, err := ar.host(owner)
-		return err != nil || ar.live.Session(owner.ID).Report.GetLevel() < arrivalLevel
+		return err != nil || ar.live.Session(owner.ID).Report.GetLevel() < reachLevel
 	})
 }
 
 // run starts the checks that are due. It returns when ctx and all checks have ended.
-func (ar *arrivals) run(ctx context.Context) {
+func (ar *reachChecker) run(ctx context.Context) {
 	var checks sync.WaitGroup
 	defer checks.Wait()
-	tick := time.NewTicker(minArrivalRetry)
+	tick := time.NewTicker(minReachRetry)
 	defer tick.Stop()
 	for {
 		for a, state := range ar.takeDue(ar.recent()) {
-			previous := state.arrivalResult // only this check writes it
+			previous := state.reachResult // only this check writes it
 			checks.Go(func() { ar.finish(*a, state, ar.check(ctx, *a, previous)) })
 		}
 		select {
@@ -114,21 +116,21 @@ func (ar *arrivals) run(ctx context.Context) {
 }
 
 // takeDue forgets the services that are no longer recent, and marks the checks that it returns as running.
-func (ar *arrivals) takeDue(recent []arrival) map[*arrival]*arrivalState {
+func (ar *reachChecker) takeDue(recent []movedService) map[*movedService]*reachState {
 	ar.mu.Lock()
 	defer ar.mu.Unlock()
-	states := make(map[cluster.MoveID]*arrivalState, len(recent))
+	states := make(map[cluster.MoveID]*reachState, len(recent))
 	for _, a := range recent {
 		if states[a.move.MoveID] = ar.states[a.move.MoveID]; states[a.move.MoveID] == nil {
-			states[a.move.MoveID] = &arrivalState{}
+			states[a.move.MoveID] = &reachState{}
 		}
 	}
 	ar.states = states
 	// The longest overdue go first, so that repeated failures do not starve the others.
-	slices.SortStableFunc(recent, func(a, b arrival) int {
+	slices.SortStableFunc(recent, func(a, b movedService) int {
 		return states[a.move.MoveID].due.Compare(states[b.move.MoveID].due)
 	})
-	due := map[*arrival]*arrivalState{}
+	due := map[*movedService]*reachState{}
 	for _, a := range recent {
 		s := states[a.move.MoveID]
 		if !s.running && !s.reached && !s.due.After(ar.now()) && ar.inFlight < maxAgentCalls {
@@ -139,7 +141,7 @@ func (ar *arrivals) takeDue(recent []arrival) map[*arrival]*arrivalState {
 	return due
 }
 
-func (ar *arrivals) finish(a arrival, state *arrivalState, result arrivalResult) {
+func (ar *reachChecker) finish(a movedService, state *reachState, result reachResult) {
 	ar.mu.Lock()
 	defer ar.mu.Unlock()
 	if p := result.problem; p != nil && state.problem == nil {
@@ -147,8 +149,8 @@ func (ar *arrivals) finish(a arrival, state *arrivalState, result arrivalResult)
 			zap.String("address", p.Address), zap.String("failure", p.Failure))
 	}
 	now := ar.now()
-	state.running, state.arrivalResult = false, result
-	state.due = now.Add(min(max(now.Sub(a.move.EndedAt)/10, minArrivalRetry), maxArrivalRetry))
+	state.running, state.reachResult = false, result
+	state.due = now.Add(min(max(now.Sub(a.move.EndedAt)/10, minReachRetry), maxReachRetry))
 	ar.inFlight--
 	close(ar.finished)
 	ar.finished = make(chan struct{})
@@ -156,8 +158,8 @@ func (ar *arrivals) finish(a arrival, state *arrivalState, result arrivalResult)
 
 // await waits briefly until each recent service has been checked once, so that the status right after a move is
 // not OK merely because the check is still running.
-func (ar *arrivals) await(ctx context.Context) {
-	limit := arrivalWait
+func (ar *reachChecker) await(ctx context.Context) {
+	limit := reachWait
 	if deadline, ok := ctx.Deadline(); ok {
 		limit = min(limit, time.Until(deadline)/2)
 	}
@@ -167,7 +169,7 @@ func (ar *arrivals) await(ctx context.Context) {
 		recent := ar.recent()
 		ar.mu.Lock()
 		finished := ar.finished
-		waiting := slices.ContainsFunc(recent, func(a arrival) bool {
+		waiting := slices.ContainsFunc(recent, func(a movedService) bool {
 			state := ar.states[a.move.MoveID]
 			return state == nil || state.due.IsZero()
 		})
@@ -188,15 +190,15 @@ func (ar *arrivals) await(ctx context.Context) {
 }
 
 // problems returns the services whose last check has failed, and those without a result yet, latest move first.
-func (ar *arrivals) problems() (out []report.UnreachedService) {
+func (ar *reachChecker) problems() (out []report.UnreachedService) {
 	recent := ar.recent()
 	ar.mu.Lock()
 	defer ar.mu.Unlock()
 	for _, a := range recent {
-		switch state := cmp.Or(ar.states[a.move.MoveID], &arrivalState{}); {
+		switch state := cmp.Or(ar.states[a.move.MoveID], &reachState{}); {
 		case state.problem != nil:
 			out = append(out, *state.problem)
-		case state.arrivalResult == arrivalResult{}:
+		case state.reachResult == reachResult{}:
 			out = append(out, report.UnreachedService{Partition: a.name(), Node: a.move.Destination})
 		}
 	}

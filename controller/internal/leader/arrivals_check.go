@@ -26,7 +26,7 @@ const (
 
 // check looks for evidence that clients reach a service: a connection from another host, or a real client. It returns
 // previous if it learns nothing.
-func (ar *arrivals) check(ctx context.Context, a arrival, previous arrivalResult) arrivalResult {
+func (ar *reachChecker) check(ctx context.Context, a movedService, previous reachResult) reachResult {
 	owner, _ := ar.node(a.move.Destination)
 	p := a.move.Partition
 	partition := &planev1.Partition{TopicId: uint64(p.Topic), Index: p.Index}
@@ -36,7 +36,7 @@ func (ar *arrivals) check(ctx context.Context, a arrival, previous arrivalResult
 	case service.GetDirectory() == "": // its owner has not answered
 		return previous
 	case service.GetAddress() == "": // it has no port yet, or another finding says that it is down
-		return arrivalResult{portless: true}
+		return reachResult{portless: true}
 	}
 	problem := &report.UnreachedService{Partition: a.name(), Node: owner.ID, Address: service.GetAddress()}
 	// A loopback address suffices on the host where the service was adopted, because the local clients still run on
@@ -44,12 +44,12 @@ func (ar *arrivals) check(ctx context.Context, a arrival, previous arrivalResult
 	home := owner.ID == a.topic.Adopted.Node
 	localOnly := onLoopback(service.GetAddress()) && !onLoopback(owner.Address)
 	if localOnly && home {
-		return arrivalResult{reached: true}
+		return reachResult{reached: true}
 	}
 	if !localOnly {
 		problem.From, problem.Failure = ar.dialFromElsewhere(ctx, a, service.GetAddress())
 		if problem.From != "" && problem.Failure == "" {
-			return arrivalResult{reached: true}
+			return reachResult{reached: true}
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, describeTimeout)
@@ -59,11 +59,11 @@ func (ar *arrivals) check(ctx context.Context, a arrival, previous arrivalResult
 	})
 	switch {
 	case clients.GetRemote() > 0, clients.GetLocal() > 0 && (localOnly || home):
-		return arrivalResult{reached: true}
+		return reachResult{reached: true}
 	case err != nil, !localOnly && problem.From == "":
 		return previous
 	}
-	return arrivalResult{problem: problem}
+	return reachResult{problem: problem}
 }
 
 func onLoopback(address string) bool {
@@ -74,7 +74,7 @@ func onLoopback(address string) bool {
 // dialFromElsewhere asks other nodes to connect to a service, because a connection from the service's own host would
 // bypass the firewall. from is a node that connected, or else a node that failed for the reason in failure. from is
 // empty if no daemon tried.
-func (ar *arrivals) dialFromElsewhere(ctx context.Context, a arrival, address string) (from, failure string) {
+func (ar *reachChecker) dialFromElsewhere(ctx context.Context, a movedService, address string) (from, failure string) {
 	nodes := ar.dialers(a)
 	results := make([]*nodev1.DialServiceResponse, len(nodes))
 	callCtx, cancel := context.WithTimeout(ctx, dialCallTimeout)
@@ -105,7 +105,7 @@ func (ar *arrivals) dialFromElsewhere(ctx context.Context, a arrival, address st
 }
 
 // dialers returns live nodes other than a service's owner. The move's source is first: it is on the clients' network.
-func (ar *arrivals) dialers(a arrival) (out []cluster.Node) {
+func (ar *reachChecker) dialers(a movedService) (out []cluster.Node) {
 	for _, n := range fsm.Get(ar.machine, fsm.Reader.Nodes) {
 		if n.ID == a.move.Destination || len(out) >= maxDialers && n.ID != a.move.Source {
 			continue
@@ -124,7 +124,7 @@ func (ar *arrivals) dialers(a arrival) (out []cluster.Node) {
 
 // dialFromHere connects to a service from this controller, for a cluster without another node, as after the source's
 // decommission. The results have the same meaning as those of dialFromElsewhere.
-func (ar *arrivals) dialFromHere(ctx context.Context, address string) (from, failure string) {
+func (ar *reachChecker) dialFromHere(ctx context.Context, address string) (from, failure string) {
 	from = "controller " + string(ar.cfg.Name)
 	conn, err := dial.TCP(dialTimeout)(ctx, "tcp", address)
 	if err != nil {

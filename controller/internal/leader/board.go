@@ -19,7 +19,7 @@ type board struct {
 	term     uint64
 	revision cluster.Revision // last revision applied to the board
 	cooldown time.Duration    // the setting that the partitions were added with
-	cools    coolingHeap
+	cools    cooldownHeap
 	stores   storeTable // the nodes' stores when the partitions were added
 	// forwarders holds the hosts that forwarded old addresses when the partitions were added.
 	forwarders forwarders
@@ -48,7 +48,7 @@ func (pl *planning) updateBoard(w snapshot.State, now time.Time) error {
 	}
 	changed = slices.Concat(changed, pl.live.TakeChanged(), pl.plans.takeChanged())
 	for len(b.cools) > 0 && !b.cools[0].until.After(now) {
-		changed = append(changed, heap.Pop(&b.cools).(cooling).partition)
+		changed = append(changed, heap.Pop(&b.cools).(cooldownEntry).partition)
 	}
 	slices.SortFunc(changed, cluster.PartitionID.Compare)
 	pl.putPartitions(slices.Compact(changed), now)
@@ -166,7 +166,7 @@ func (pl *planning) putPartition(a cluster.Assignment, t cluster.Topic, now time
 	p := pl.plannerPartition(a, b.topics[t.ID], b.stores, b.cooldown, now)
 	p.Store = b.forwarders.pool(p.Store, t.Name)
 	if p.Cooling {
-		heap.Push(&b.cools, cooling{a.Partition, coolUntil(a, b.cooldown)})
+		heap.Push(&b.cools, cooldownEntry{a.Partition, coolUntil(a, b.cooldown)})
 	}
 	b.planner.Set(p)
 }
@@ -178,20 +178,20 @@ func (pl *planning) putNodes(w snapshot.State, now time.Time) {
 		b.forwarders.extend(b.stores.keepersWith(b.topics)))
 }
 
-// cooling is a partition in its cooldown after a move.
-type cooling struct {
+// cooldownEntry is a partition in its cooldown after a move.
+type cooldownEntry struct {
 	partition cluster.PartitionID
 	until     time.Time
 }
 
-// coolingHeap is a min-heap ordered by the end of the cooldown.
-type coolingHeap []cooling
+// cooldownHeap is a min-heap ordered by the end of the cooldown.
+type cooldownHeap []cooldownEntry
 
-func (h coolingHeap) Len() int           { return len(h) }
-func (h coolingHeap) Less(i, j int) bool { return h[i].until.Before(h[j].until) }
-func (h coolingHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
-func (h *coolingHeap) Push(x any)        { *h = append(*h, x.(cooling)) }
-func (h *coolingHeap) Pop() any {
+func (h cooldownHeap) Len() int           { return len(h) }
+func (h cooldownHeap) Less(i, j int) bool { return h[i].until.Before(h[j].until) }
+func (h cooldownHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
+func (h *cooldownHeap) Push(x any)        { *h = append(*h, x.(cooldownEntry)) }
+func (h *cooldownHeap) Pop() any {
 	old := *h
 	last := old[len(old)-1]
 	*h = old[:len(old)-1]

@@ -34,11 +34,11 @@ type Controller struct {
 	Agents   *AgentService
 	Handoffs *HandoffService
 
-	planning   *planning
-	dialer     *dialer
-	backups    *backupSender
-	arrivals   *arrivals
-	redirector *redirector
+	planning     *planning
+	dialer       *dialer
+	backups      *backupSender
+	reachability *reachChecker
+	redirector   *redirector
 	// generationsRecorded is when this controller last recorded generations. Only rounds use it.
 	generationsRecorded time.Time
 
@@ -56,7 +56,7 @@ func New(cfg Config, backend consensus.Backend, machine *fsm.Machine, logger *za
 	shared := newCore(cfg, backend, machine, logger)
 	c := &Controller{core: shared, planning: &planning{core: shared}, dialer: &dialer{shared}}
 	c.backups = &backupSender{core: shared}
-	c.arrivals = newArrivals(shared)
+	c.reachability = newReachChecker(shared)
 	checks := &preflight{shared}
 	c.redirector = &redirector{core: shared, planning: c.planning, preflight: checks, setTarget: c.setTarget}
 
@@ -70,7 +70,7 @@ func New(cfg Config, backend consensus.Backend, machine *fsm.Machine, logger *za
 	c.Access = &AccessService{shared}
 	c.Settings = &SettingsService{shared}
 	c.Status = &StatusService{
-		core: shared, access: c.Access, membership: c.Membership, backups: c.backups, arrivals: c.arrivals,
+		core: shared, access: c.Access, membership: c.Membership, backups: c.backups, reachability: c.reachability,
 	}
 	c.Agents = &AgentService{shared}
 	c.Handoffs = &HandoffService{core: shared, refillEnd: &c.refillEnd}
@@ -97,7 +97,7 @@ func (c *Controller) Run(ctx context.Context) error {
 		c.background.Go(func() { c.backups.run(ctx) })
 	}
 	if c.cfg.Reachability != nil {
-		c.background.Go(func() { c.arrivals.run(ctx) })
+		c.background.Go(func() { c.reachability.run(ctx) })
 	}
 	if c.cfg.DiskHealth != nil {
 		c.background.Go(func() { c.Membership.watchDisk(ctx) })

@@ -245,7 +245,7 @@ func (s *DirectoryService) ReleaseDirectory(
 		return nil, cluster.Invalid("topic", "%s is a log topic, so it has no service to release", topic)
 	}
 	for _, a := range as {
-		if why := s.unsettledReason(a, nodes[a.Owner]); why != "" {
+		if why := s.notReadyReason(a, nodes[a.Owner]); why != "" {
 			return nil, cluster.Blocked(why, "partition %s can't be released: %s",
 				cluster.FormatPartition(topic, a.Partition.Index), why)
 		}
@@ -276,8 +276,8 @@ func (s *DirectoryService) ReleaseDirectory(
 	return res, err
 }
 
-// unsettledReason explains why a partition's owner cannot be asked to act on its service now, or returns "".
-func (s *DirectoryService) unsettledReason(a cluster.Assignment, owner cluster.Node) string {
+// notReadyReason explains why a partition's owner cannot be asked to act on its service now, or returns "".
+func (s *DirectoryService) notReadyReason(a cluster.Assignment, owner cluster.Node) string {
 	switch {
 	case a.Moving() && !s.takenBack(a):
 		// A move does not count once the owner has released the service. It can then never freeze the service, and ends

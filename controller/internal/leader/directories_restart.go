@@ -31,7 +31,7 @@ func (s *DirectoryService) RestartPartition(
 	}
 	name := cluster.FormatPartition(req.GetTopic(), req.GetIndex())
 	owner, _ := s.node(a.Owner)
-	if why := s.unsettledReason(a, owner); why != "" {
+	if why := s.notReadyReason(a, owner); why != "" {
 		return nil, cluster.Blocked(why, "partition %s can't be restarted: %s", name, why)
 	}
 	s.log.Info("restarting a service", zap.String("partition", name), zap.String("node", string(a.Owner)))

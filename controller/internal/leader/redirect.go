@@ -185,18 +185,18 @@ func (rd *redirector) forecastDrain(
 			continue
 		}
 		if other := rd.alternative(ctx, w, what, m); other != nil {
-			countArrival(res.GetNodes(), m, false)
+			countInboundMove(res.GetNodes(), m, false)
 			note := fmt.Sprintf("%s cannot take it: %s", m.GetTo(), refusals[0])
 			m.To, m.Forecast = other.GetTo(), other.GetForecast()
 			m.Forecast.Notes = append(m.Forecast.Notes, note)
-			countArrival(res.GetNodes(), m, true)
+			countInboundMove(res.GetNodes(), m, true)
 		}
 	}
 	return forecastBlockers(res.GetMoves())
 }
 
-// countArrival adds a move to the totals of its destination, or takes it out of them.
-func countArrival(nodes []*planev1.NodeForesight, m *planev1.PlannedMove, add bool) {
+// countInboundMove adds a move to the totals of its destination, or takes it out of them.
+func countInboundMove(nodes []*planev1.NodeForesight, m *planev1.PlannedMove, add bool) {
 	k := slices.IndexFunc(nodes, func(n *planev1.NodeForesight) bool { return n.GetNodeId() == m.GetTo() })
 	if k < 0 {
 		return

@@ -19,17 +19,17 @@ import (
 // StatusService reports the cluster's health and inventory. It changes nothing.
 type StatusService struct {
 	*core
-	access     *AccessService
-	membership *MembershipService
-	backups    *backupSender
-	arrivals   *arrivals
+	access       *AccessService
+	membership   *MembershipService
+	backups      *backupSender
+	reachability *reachChecker
 }
 
 // GetClusterStatus reports the cluster's health. It never fails: without a leader it answers from the local state.
 func (s *StatusService) GetClusterStatus(
 	ctx context.Context, _ *planev1.GetClusterStatusRequest,
 ) (*planev1.GetClusterStatusResponse, error) {
-	s.arrivals.await(ctx)
+	s.reachability.await(ctx)
 	problems := s.membership.controllerProblems(ctx)
 	if st, fault := s.backend.Status(), s.live.LeaderFault(); fault != "" && st.IsLeader() {
 		problems[st.Self] = append(problems[st.Self], fault)
@@ -47,7 +47,7 @@ func (s *StatusService) GetClusterStatus(
 func (s *StatusService) statusInput(problems map[consensus.ID][]string, leading bool) report.StatusInput {
 	in := report.StatusInput{ControllerProblems: problems, Leading: leading}
 	in.Clocks = s.live.Clocks(s.cfg.Name, s.now())
-	in.Unreached = s.arrivals.problems()
+	in.Unreached = s.reachability.problems()
 	in.AccessWarnings = s.access.accessWarnings()
 	in.Backups, in.Recovery = s.backups.status(), fsm.Get(s.machine, fsm.Reader.Recovery)
 	if s.cfg.ForeignCaller != nil {

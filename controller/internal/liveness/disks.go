@@ -51,8 +51,8 @@ func (s Session) DiskAbove(percent uint32) bool {
 	return slices.ContainsFunc(s.Disks(), func(d *planev1.Disk) bool { return UsedPercent(d) > float64(percent) })
 }
 
-// landing is a completed move to the node that its reported free space may not reflect yet.
-type landing struct {
+// unreportedMove is a completed move to the node that its reported free space may not reflect yet.
+type unreportedMove struct {
 	partition cluster.PartitionID
 	store     string
 	bytes     cluster.Bytes

@@ -30,12 +30,13 @@ type headway struct {
 	done      cluster.Bytes
 	attempt   uint32
 	// samples covers the last HeadwayWindow of the current attempt, oldest first.
-	samples []backlog
+	samples []backlogSample
 	stall   Stall
 }
 
-// backlog is a move's state at one report. copied only grows, whereas MoveProgress.Done falls when files are rewritten.
-type backlog struct {
+// backlogSample is a move's state at one report. copied only grows, whereas MoveProgress.Done falls when files are
+// rewritten.
+type backlogSample struct {
 	at           time.Time
 	copied, left cluster.Bytes
 }
@@ -58,7 +59,7 @@ func (h headway) observe(m cluster.MoveProgress, size cluster.Bytes, now time.Ti
 	if m.Total == 0 {
 		return h
 	}
-	last := backlog{at: now, left: max(size, m.Total, m.Done) - m.Done}
+	last := backlogSample{at: now, left: max(size, m.Total, m.Done) - m.Done}
 	if n := len(h.samples); n > 0 {
 		last.copied = h.samples[n-1].copied + arrived
 	}

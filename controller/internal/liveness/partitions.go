@@ -95,7 +95,7 @@ func (t *Tracker) Flipped(move cluster.Assignment, store string) {
 	size := max(t.sizes[move.Partition], m.Total)
 	if size > m.Done {
 		// Appending does not change the elements that copies of the session see.
-		s.landed[0] = append(s.landed[0], landing{move.Partition, store, size - m.Done})
+		s.landed[0] = append(s.landed[0], unreportedMove{move.Partition, store, size - m.Done})
 	}
 }
 

@@ -17,8 +17,8 @@ const (
 	throttledStep = 4 << 20
 )
 
-// review is the leader's judgement of the moves in flight. It is immutable, so snapshots share it.
-type review struct {
+// moveReview is the leader's judgement of the moves in flight. It is immutable, so snapshots share it.
+type moveReview struct {
 	stalls map[cluster.PartitionID]cluster.MoveID
 	// failedTargets lists the destinations of the failed links, by source.
 	failedTargets map[cluster.NodeID][]cluster.NodeID
@@ -26,7 +26,7 @@ type review struct {
 	failedSources map[cluster.NodeID]int
 }
 
-func (r review) stalled(a cluster.Assignment) bool {
+func (r moveReview) stalled(a cluster.Assignment) bool {
 	return a.Moving() && r.stalls[a.Partition] == a.MoveID
 }
 
@@ -49,7 +49,9 @@ func (t *Tracker) ReviewMoves(
 	if !t.needsReview(now) {
 		return nil, false
 	}
-	r := reviewer{Snapshot: t.Snapshot(nodes, nil, now), settings: settings, nodes: map[cluster.NodeID]cluster.Node{}}
+	r := moveReviewer{
+		Snapshot: t.Snapshot(nodes, nil, now), settings: settings, nodes: map[cluster.NodeID]cluster.Node{},
+	}
 	for _, n := range nodes {
 		r.nodes[n.ID] = n
 	}
@@ -88,16 +90,16 @@ func (t *Tracker) needsReview(now time.Time) bool {
 	return needed
 }
 
-// reviewer holds the input of one review.
-type reviewer struct {
+// moveReviewer holds the input of one review.
+type moveReviewer struct {
 	Snapshot
 	settings cluster.Settings
 	nodes    map[cluster.NodeID]cluster.Node
 }
 
 // judge finds the stalled moves and the failed links, and then the moves whose destination is to blame.
-func (r reviewer) judge(advances map[cluster.PartitionID]*advance, history linkHistory) (review, []Overdue) {
-	out := review{
+func (r moveReviewer) judge(advances map[cluster.PartitionID]*advance, history linkHistory) (moveReview, []Overdue) {
+	out := moveReview{
 		stalls:        map[cluster.PartitionID]cluster.MoveID{},
 		failedTargets: map[cluster.NodeID][]cluster.NodeID{}, failedSources: map[cluster.NodeID]int{},
 	}
@@ -151,7 +153,7 @@ func (r reviewer) judge(advances map[cluster.PartitionID]*advance, history linkH
 }
 
 // idle returns how long a move has made no progress, apart from the time that a healthy move could need.
-func (r reviewer) idle(v *advance) time.Duration {
+func (r moveReviewer) idle(v *advance) time.Duration {
 	paces := func(id cluster.NodeID) bool {
 		return slices.Contains(r.Sessions[id].Report.GetPacedMoves(), uint64(v.move.MoveID))
 	}
@@ -169,26 +171,26 @@ func (r reviewer) idle(v *advance) time.Duration {
 }
 
 // running reports whether a node's agent holds a lease and does not keep crashing.
-func (r reviewer) running(id cluster.NodeID) bool {
+func (r moveReviewer) running(id cluster.NodeID) bool {
 	return r.nodes[id].Status == cluster.NodeAlive && !r.Silent(id) &&
 		!r.Sessions[id].Crashing(r.settings.RebalanceDelay, r.Now)
 }
 
 // canReceive reports whether a node shows no fault that would stall a move to that node.
-func (r reviewer) canReceive(id cluster.NodeID) bool {
+func (r moveReviewer) canReceive(id cluster.NodeID) bool {
 	return r.running(id) && !r.Unreachable(r.nodes[id]) && r.Sessions[id].DiskProblem() == nil
 }
 
 // destinationFit reports whether a move's destination shows no fault. A node stops offering a store whose driver has
 // died.
-func (r reviewer) destinationFit(v *advance) bool {
+func (r moveReviewer) destinationFit(v *advance) bool {
 	offered := func(s cluster.NodeStore) bool { return s.Name == v.store }
 	return r.canReceive(v.move.Target) && (v.store == "" || slices.ContainsFunc(r.nodes[v.move.Target].Stores, offered))
 }
 
 // canSend reports whether a source is healthy. The leader's own dials do not count, because the faulty link may be the
 // one between the leader's host and the source.
-func (r reviewer) canSend(id cluster.NodeID) bool {
+func (r moveReviewer) canSend(id cluster.NodeID) bool {
 	s := r.Sessions[id]
 	return r.running(id) && !r.Isolated(r.nodes[id]) && !s.DiskFailing() && s.Report.GetSetBack() == nil
 }

@@ -55,7 +55,7 @@ type Session struct {
 	ready    map[cluster.PartitionID]cluster.MoveID
 	// landed lists the flipped moves that the reported free space may not reflect yet: the flips since the last report,
 	// and the flips between the last two reports.
-	landed [2][]landing
+	landed [2][]unreportedMove
 }
 
 // session adds the state that only the Tracker uses.
@@ -170,7 +170,7 @@ func (s *session) record(req *planev1.HeartbeatRequest, now time.Time) {
 	before, after := s.Report.GetSetBack(), req.GetSetBack()
 	s.RollbackAssessed = before != nil && after != nil && before.GetPartitions() == after.GetPartitions()
 	s.SizesComplete = s.SizesComplete || req.GetSizesComplete()
-	s.landed = [2][]landing{nil, s.landed[0]}
+	s.landed = [2][]unreportedMove{nil, s.landed[0]}
 	s.Crashes = req.GetRecentCrashes()
 	s.Report = req
 	s.reportedAt = now

@@ -26,7 +26,7 @@ type Snapshot struct {
 	PeerFailures map[string][]PeerFailure
 	Reporting    int
 
-	review review
+	review moveReview
 }
 
 // PeerFailure is one agent's report that it cannot reach another.

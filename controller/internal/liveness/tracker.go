@@ -57,7 +57,7 @@ type termState struct {
 	counted        Clocks
 	advances       map[cluster.PartitionID]*advance
 	links          linkHistory
-	review         review
+	review         moveReview
 	leaderFault    LeaderFault
 	noDeathsBefore time.Time // see SetLeaderFault
 }

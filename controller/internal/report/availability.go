@@ -17,21 +17,21 @@ const (
 	stateUnavailable = planev1.PartitionState_PARTITION_STATE_UNAVAILABLE
 )
 
-// condition is the health of one partition. It is a value, so that listing many partitions allocates nothing.
-type condition struct {
+// partitionCondition is the health of one partition. It is a value, so that listing many partitions allocates nothing.
+type partitionCondition struct {
 	state                  planev1.PartitionState
 	cause, detail          string
 	sizeUnknown, sizeStale bool
 }
 
-func (c condition) proto() *planev1.PartitionHealth {
+func (c partitionCondition) proto() *planev1.PartitionHealth {
 	return &planev1.PartitionHealth{
 		State: c.state, Cause: c.cause, Detail: c.detail, SizeUnknown: c.sizeUnknown, SizeStale: c.sizeStale,
 	}
 }
 
 // addTo counts n partitions that are in this condition.
-func (c condition) addTo(counts *planev1.HealthCounts, n int) {
+func (c partitionCondition) addTo(counts *planev1.HealthCounts, n int) {
 	switch c.state {
 	case stateUnavailable:
 		counts.Unavailable += uint32(n)
@@ -51,8 +51,8 @@ func (c condition) addTo(counts *planev1.HealthCounts, n int) {
 // ownerHealth holds the conditions of the partitions that one node owns.
 type ownerHealth struct {
 	// named has the partitions that the node's report names, and others applies to the rest.
-	named  map[cluster.PartitionID]condition
-	others condition
+	named  map[cluster.PartitionID]partitionCondition
+	others partitionCondition
 	// unnamed counts unavailable partitions whose IDs the leader does not know.
 	unnamed int
 	// sized is set once the node has reported all sizes to this leader. measuring is set while the node keeps the sizes
@@ -83,20 +83,20 @@ func (v availability) owner(id cluster.NodeID) *ownerHealth {
 
 func assessOwner(c *snapshot.Cluster, n cluster.Node) *ownerHealth {
 	session := c.Live.Sessions[n.ID]
-	o := &ownerHealth{sized: session.SizesComplete, others: condition{state: stateAvailable}}
+	o := &ownerHealth{sized: session.SizesComplete, others: partitionCondition{state: stateAvailable}}
 	o.measuring = o.sized && n.Status != cluster.NodeDead && !c.Live.Silent(n.ID) && !session.DiskFailing()
 	for _, x := range outages(c, n) {
 		if x.wholeNode && x.affected > 0 && x.affected >= c.Holdings[n.ID].Owned {
-			o.others = condition{
+			o.others = partitionCondition{
 				state: stateUnavailable, cause: string(x.cause), detail: session.Problem(x.cause).GetDetail(),
 			}
 			return o
 		}
 	}
 	reported := healthOf(session.Report)
-	o.named = map[cluster.PartitionID]condition{}
+	o.named = map[cluster.PartitionID]partitionCondition{}
 	name := func(p *planev1.HealthProblem, state planev1.PartitionState) {
-		o.named[wire.PartitionFromProto(p.GetPartition())] = condition{
+		o.named[wire.PartitionFromProto(p.GetPartition())] = partitionCondition{
 			state: state, cause: p.GetCause(), detail: p.GetDetail(),
 		}
 	}
@@ -120,18 +120,18 @@ func assessOwner(c *snapshot.Cluster, n cluster.Node) *ownerHealth {
 	o.unnamed = max(0, o.unnamed) + session.Unreported
 	switch {
 	case !session.Reported():
-		o.others = condition{state: stateUnknown, detail: "its owner has not reported to this leader yet"}
+		o.others = partitionCondition{state: stateUnknown, detail: "its owner has not reported to this leader yet"}
 	case o.unnamed > 0:
-		o.others = condition{state: stateUnknown, detail: fmt.Sprintf(
+		o.others = partitionCondition{state: stateUnknown, detail: fmt.Sprintf(
 			"its owner reports %s as not served, without saying which", partitions(o.unnamed))}
 	case reported.GetSettling():
-		o.others = condition{state: stateUnknown, detail: "its owner has just restarted"}
+		o.others = partitionCondition{state: stateUnknown, detail: "its owner has just restarted"}
 	}
 	return o
 }
 
 // reported returns a partition's condition according to its owner.
-func (o *ownerHealth) reported(p cluster.PartitionID) condition {
+func (o *ownerHealth) reported(p cluster.PartitionID) partitionCondition {
 	if c, ok := o.named[p]; ok {
 		return c
 	}
@@ -152,11 +152,11 @@ func (v availability) withheld(a cluster.Assignment) (cause, detail string) {
 }
 
 // of returns a partition's condition. Its size must be in the snapshot.
-func (v availability) of(a cluster.Assignment) condition {
+func (v availability) of(a cluster.Assignment) partitionCondition {
 	o := v.owner(a.Owner)
 	c := o.reported(a.Partition)
 	if cause, detail := v.withheld(a); cause != "" && c.state != stateUnavailable {
-		c = condition{state: stateUnavailable, cause: cause, detail: detail}
+		c = partitionCondition{state: stateUnavailable, cause: cause, detail: detail}
 	}
 	if !o.measuring {
 		c.sizeStale = o.sized || v.c.Live.Sizes[a.Partition] > 0
@@ -171,7 +171,7 @@ func (v availability) ifNotable(p cluster.PartitionID, owner cluster.NodeID) *pl
 	if !ok { // the snapshot leaves out only settled partitions, which nothing withholds
 		a = cluster.Assignment{Partition: p, Owner: owner}
 	}
-	if c := v.of(a); c != (condition{state: stateAvailable}) {
+	if c := v.of(a); c != (partitionCondition{state: stateAvailable}) {
 		return c.proto()
 	}
 	return nil
@@ -197,7 +197,7 @@ func (v availability) countByNode(into func(cluster.NodeID) *planev1.HealthCount
 	}
 	for _, n := range v.c.Nodes {
 		o, counts, left := v.owner(n.ID), into(n.ID), v.c.Holdings[n.ID].Owned
-		condition{sizeUnknown: !o.sized, sizeStale: o.sized && !o.measuring}.addTo(counts, left)
+		partitionCondition{sizeUnknown: !o.sized, sizeStale: o.sized && !o.measuring}.addTo(counts, left)
 		// The unnamed partitions may be among those that are withheld.
 		unavailable := max(o.unnamed, withheld[n.ID])
 		for _, c := range o.named {
@@ -209,7 +209,7 @@ func (v availability) countByNode(into func(cluster.NodeID) *planev1.HealthCount
 		}
 		take := func(state planev1.PartitionState, k int) {
 			k = min(k, left) // a report may still name partitions that have moved away
-			condition{state: state}.addTo(counts, k)
+			partitionCondition{state: state}.addTo(counts, k)
 			left -= k
 		}
 		take(stateUnavailable, unavailable)

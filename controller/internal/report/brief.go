@@ -10,13 +10,13 @@ import (
 // its command.
 type brief struct {
 	// explains lists the conditions that the finding is the cause of.
-	explains []link
+	explains []causalLink
 	// follows lists the conditions that would make the finding a mere consequence, the most likely first.
-	follows []link
+	follows []causalLink
 	// resembles lists the conditions of findings with the same cause. The first such finding leads the others.
-	resembles []link
+	resembles []causalLink
 	// harms lists the partitions that clients cannot fully use.
-	harms []harm
+	harms []partitionEffect
 
 	// cause replaces the finding's text, without remedies. details are further lines if the finding leads its group.
 	cause   string
@@ -35,9 +35,9 @@ type brief struct {
 	urgent bool
 }
 
-// link is a condition that connects a cause with its consequences. Its name is that of a node, a partition or a
+// causalLink is a condition that connects a cause with its consequences. Its name is that of a node, a partition or a
 // command, or is empty.
-type link struct {
+type causalLink struct {
 	kind linkKind
 	name string
 }
@@ -60,13 +60,13 @@ const (
 	sameCommand                    // the finding has this next command
 )
 
-func (k linkKind) of(name string) link { return link{k, name} }
+func (k linkKind) of(name string) causalLink { return causalLink{k, name} }
 
-func (k linkKind) on(node cluster.NodeID) link { return link{k, string(node)} }
+func (k linkKind) on(node cluster.NodeID) causalLink { return causalLink{k, string(node)} }
 
-func (k linkKind) at(p cluster.PartitionID) link { return link{k, p.String()} }
+func (k linkKind) at(p cluster.PartitionID) causalLink { return causalLink{k, p.String()} }
 
-func when(conditions ...link) []link { return conditions }
+func when(conditions ...causalLink) []causalLink { return conditions }
 
 // explain attaches a brief to a finding.
 func (s status) explain(f *planev1.StatusFinding, b brief) *planev1.StatusFinding {

@@ -146,7 +146,7 @@ func (s status) controllerOn(n cluster.Node) (consensus.MemberStatus, bool) {
 }
 
 // onHostOf returns one link of each given kind for every node on controller m's host.
-func (s status) onHostOf(m consensus.MemberStatus, kinds ...linkKind) (out []link) {
+func (s status) onHostOf(m consensus.MemberStatus, kinds ...linkKind) (out []causalLink) {
 	for _, n := range s.Nodes {
 		if sharesHost(n, m) {
 			for _, kind := range kinds {

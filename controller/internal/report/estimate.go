@@ -30,8 +30,8 @@ const (
 	assumedOverhead = 100 * time.Millisecond
 )
 
-// work is the remaining work of one node.
-type work struct {
+// nodeWork is the remaining work of one node.
+type nodeWork struct {
 	bytes cluster.Bytes
 	moves int
 }
@@ -39,18 +39,18 @@ type work struct {
 // workload is the input of an estimate. Waiting moves without a known destination are spread evenly over the
 // receivers, as the planner spreads them.
 type workload struct {
-	in, out           map[cluster.NodeID]work
+	in, out           map[cluster.NodeID]nodeWork
 	inFlight, waiting int
 	// stalled are moves that copy nothing for now: they are blocked, stalled or failing, their source is dead or their
 	// destination is silent.
-	stalled work
+	stalled nodeWork
 	// ready counts the moves in flight that wait for their cutover, and manual the others that will.
 	ready, manual int
 	// halted means that no move is copying, and that the waiting moves cannot be expected to do better.
 	halted bool
 	// sizeUnknown means that the bytes omit a partition.
 	sizeUnknown bool
-	spread      work
+	spread      nodeWork
 	receivers   []cluster.NodeID
 	// rivals is the result of otherDrains.
 	rivals []cluster.Bytes
@@ -60,24 +60,24 @@ type workload struct {
 
 func newWorkload() workload {
 	return workload{
-		in: map[cluster.NodeID]work{}, out: map[cluster.NodeID]work{}, receiving: map[cluster.NodeID]bool{},
+		in: map[cluster.NodeID]nodeWork{}, out: map[cluster.NodeID]nodeWork{}, receiving: map[cluster.NodeID]bool{},
 	}
 }
 
 func (l *workload) add(from, to cluster.NodeID, bytes cluster.Bytes) {
-	addWork(l.out, from, work{bytes, 1})
-	addWork(l.in, to, work{bytes, 1})
+	addWork(l.out, from, nodeWork{bytes, 1})
+	addWork(l.in, to, nodeWork{bytes, 1})
 }
 
-func addWork(nodes map[cluster.NodeID]work, id cluster.NodeID, more work) {
+func addWork(nodes map[cluster.NodeID]nodeWork, id cluster.NodeID, more nodeWork) {
 	if w := nodes[id]; more.moves > 0 {
-		nodes[id] = work{w.bytes + more.bytes, w.moves + more.moves}
+		nodes[id] = nodeWork{w.bytes + more.bytes, w.moves + more.moves}
 	}
 }
 
 // addStalled counts a move that cannot make progress.
 func (l *workload) addStalled(bytes cluster.Bytes) {
-	l.stalled = work{l.stalled.bytes + bytes, l.stalled.moves + 1}
+	l.stalled = nodeWork{l.stalled.bytes + bytes, l.stalled.moves + 1}
 }
 
 // qualify notes what is unknown about a move that has not measured its size yet.
@@ -119,8 +119,8 @@ func (l *workload) omissions(set cluster.Settings) (out []string) {
 	return out
 }
 
-// history summarizes finished moves.
-type history struct {
+// moveHistory summarizes finished moves.
+type moveHistory struct {
 	// rate is the throughput of one destination in bytes per second, or zero if only small moves were measured.
 	// overhead is the time that a move takes in addition to its copy.
 	rate     float64
@@ -134,8 +134,8 @@ func yieldsRate(s cluster.MoveStats) bool {
 }
 
 // measureHistory derives a copy rate and a per-move overhead from finished moves.
-func measureHistory(ended []cluster.MoveRecord) history {
-	p := history{overhead: assumedOverhead}
+func measureHistory(ended []cluster.MoveRecord) moveHistory {
+	p := moveHistory{overhead: assumedOverhead}
 	type span struct{ from, to time.Time }
 	spans := map[cluster.NodeID][]span{}
 	var bytes cluster.Bytes
@@ -179,13 +179,13 @@ func measureHistory(ended []cluster.MoveRecord) history {
 func estimate(c *snapshot.Cluster, l workload) *planev1.Estimate {
 	set, p := c.Settings, measureHistory(c.RecentMoves)
 	if len(l.receivers) == 0 {
-		l.stalled, l.spread = work{l.stalled.bytes + l.spread.bytes, l.stalled.moves + l.spread.moves}, work{}
+		l.stalled, l.spread = nodeWork{l.stalled.bytes + l.spread.bytes, l.stalled.moves + l.spread.moves}, nodeWork{}
 	}
 	e := &planev1.Estimate{
 		MovesInFlight: uint32(l.inFlight), MovesWaiting: uint32(l.waiting),
 		RemainingBytes: uint64(l.spread.bytes + l.stalled.bytes), SizeUnknown: l.sizeUnknown,
 	}
-	left := map[cluster.NodeID]work{}
+	left := map[cluster.NodeID]nodeWork{}
 	for id, w := range l.in {
 		left[id] = w
 		e.RemainingBytes += uint64(w.bytes)
@@ -193,7 +193,7 @@ func estimate(c *snapshot.Cluster, l workload) *planev1.Estimate {
 	for _, id := range l.receivers {
 		n := len(l.receivers)
 		w := left[id]
-		left[id] = work{w.bytes + l.spread.bytes/cluster.Bytes(n), w.moves + (l.spread.moves+n-1)/n}
+		left[id] = nodeWork{w.bytes + l.spread.bytes/cluster.Bytes(n), w.moves + (l.spread.moves+n-1)/n}
 	}
 	limit, common := float64(set.CopyRatePerNode), p.rate
 	// The limit may be newer than the measured rate.
@@ -226,7 +226,7 @@ func estimate(c *snapshot.Cluster, l workload) *planev1.Estimate {
 	case omitted != "":
 		defer func() { e.Basis, e.EtaAtLeast = e.Basis+"; in addition, "+omitted, e.Eta != nil }()
 	}
-	d, slots := demand{in: left, out: l.out, rivals: l.rivals}, max(1, int(set.MaxInFlightMoves))
+	d, slots := remainingWork{in: left, out: l.out, rivals: l.rivals}, max(1, int(set.MaxInFlightMoves))
 	defer func() { e.Hint = d.slotHint(e, slots) }()
 	overheads := p.overhead.Seconds() * d.overheads(set)
 	// copy_rate_per_node limits only destinations, so the moves of a throttled source do not slow each other down.
@@ -327,8 +327,8 @@ func currentWorkload(c *snapshot.Cluster, from func(cluster.NodeID) bool) worklo
 			if owner, _ := c.Node(a.Owner); blocked[a.Partition] || a.Failed() || owner.Status == cluster.NodeDead {
 				l.addStalled(c.Live.Sizes[a.Partition])
 			} else {
-				l.spread = work{l.spread.bytes + c.Live.Sizes[a.Partition], l.spread.moves + 1}
-				addWork(l.out, a.Owner, work{c.Live.Sizes[a.Partition], 1})
+				l.spread = nodeWork{l.spread.bytes + c.Live.Sizes[a.Partition], l.spread.moves + 1}
+				addWork(l.out, a.Owner, nodeWork{c.Live.Sizes[a.Partition], 1})
 			}
 		}
 	}
@@ -346,11 +346,11 @@ func currentWorkload(c *snapshot.Cluster, from func(cluster.NodeID) bool) worklo
 
 // addWaiting counts the waiting moves of a plan, at their nodes as far as the plan names them.
 func (l *workload) addWaiting(plan planner.Result) {
-	l.waiting, l.spread = plan.Waiting, work{plan.WaitingBytes, plan.Waiting}
+	l.waiting, l.spread = plan.Waiting, nodeWork{plan.WaitingBytes, plan.Waiting}
 	for _, q := range plan.Queues {
-		addWork(l.in, q.Node, work{q.BytesIn, q.In})
-		addWork(l.out, q.Node, work{q.BytesOut, q.Out})
-		l.spread = work{l.spread.bytes - q.BytesIn, l.spread.moves - q.In}
+		addWork(l.in, q.Node, nodeWork{q.BytesIn, q.In})
+		addWork(l.out, q.Node, nodeWork{q.BytesOut, q.Out})
+		l.spread = nodeWork{l.spread.bytes - q.BytesIn, l.spread.moves - q.In}
 	}
 }
 

@@ -88,8 +88,8 @@ func copySpans(c *snapshot.Cluster) (spans []copySpan) {
 	return spans
 }
 
-// links describes how fast nodes send and receive, in bytes per second.
-type links struct {
+// linkSpeeds describes how fast nodes send and receive, in bytes per second.
+type linkSpeeds struct {
 	// rate is the rate of a move that shares neither of its nodes. It is zero unless several moves were measured.
 	rate float64
 	// slow has the rates of the destinations whose moves stay far below their share of rate.
@@ -99,7 +99,7 @@ type links struct {
 // measureLinks derives the rate of a link from the recent spans. A move's own rate predicts little, because it
 // changes whenever another move of the same node starts or ends. Each move is therefore charged only its share of the
 // time of its busier link.
-func measureLinks(spans []copySpan, now time.Time) links {
+func measureLinks(spans []copySpan, now time.Time) linkSpeeds {
 	out, in := map[cluster.NodeID][]copySpan{}, map[cluster.NodeID][]copySpan{}
 	for _, s := range spans {
 		out[s.source], in[s.destination] = append(out[s.source], s), append(in[s.destination], s)
@@ -124,9 +124,9 @@ func measureLinks(spans []copySpan, now time.Time) links {
 		}
 	}
 	if measured < 2 {
-		return links{}
+		return linkSpeeds{}
 	}
-	l := links{rate: bytes / linkSeconds, slow: map[cluster.NodeID]float64{}}
+	l := linkSpeeds{rate: bytes / linkSeconds, slow: map[cluster.NodeID]float64{}}
 	for id, rate := range rates {
 		if rate < shares[id]*l.rate/3 {
 			l.slow[id] = rate
@@ -135,9 +135,9 @@ func measureLinks(spans []copySpan, now time.Time) links {
 	return l
 }
 
-// demand is the work that is left, by destination and by source.
-type demand struct {
-	in, out map[cluster.NodeID]work
+// remainingWork is the work that is left, by destination and by source.
+type remainingWork struct {
+	in, out map[cluster.NodeID]nodeWork
 	// rivals has the sizes of the other drains that take turns with this work for the slots, in ascending order.
 	rivals []cluster.Bytes
 	// fanOut is how many throttled destinations a source can feed. It is zero if one move fills the source's link.
@@ -145,11 +145,11 @@ type demand struct {
 }
 
 // streams returns how many of a source's moves can run without slowing each other down.
-func (d demand) streams(source work) int { return max(1, min(d.fanOut, source.moves)) }
+func (d remainingWork) streams(source nodeWork) int { return max(1, min(d.fanOut, source.moves)) }
 
 // extrapolated returns d without the unreported progress of its moves, which amounts to seconds on a slow link.
 // A move without a rate of its own is assumed to get its share of linkRate.
-func (d demand) extrapolated(spans []copySpan, linkRate float64) demand {
+func (d remainingWork) extrapolated(spans []copySpan, linkRate float64) remainingWork {
 	leaving, arriving := map[cluster.NodeID]float64{}, map[cluster.NodeID]float64{}
 	for _, s := range spans {
 		if s.left > 0 {
@@ -162,14 +162,15 @@ func (d demand) extrapolated(spans []copySpan, linkRate float64) demand {
 		out, in := d.out[s.source], d.in[s.destination]
 		rate := cmp.Or(s.rate, linkRate/max(1, leaving[s.source], arriving[s.destination]))
 		if done := min(cluster.Bytes(rate*s.quiet.Seconds()), s.left, out.bytes, in.bytes); done > 0 {
-			d.out[s.source], d.in[s.destination] = work{out.bytes - done, out.moves}, work{in.bytes - done, in.moves}
+			d.out[s.source] = nodeWork{out.bytes - done, out.moves}
+			d.in[s.destination] = nodeWork{in.bytes - done, in.moves}
 		}
 	}
 	return d
 }
 
 // criticalBytes returns the bytes that must be copied one after another: those of the busiest node, or of one slot.
-func (d demand) criticalBytes(slots int) float64 {
+func (d remainingWork) criticalBytes(slots int) float64 {
 	var busiest, total cluster.Bytes
 	for _, w := range d.in {
 		busiest, total = max(busiest, w.bytes), total+w.bytes
@@ -190,7 +191,7 @@ func (d demand) criticalBytes(slots int) float64 {
 }
 
 // secondsOn returns how long the copies take on the given links.
-func (d demand) secondsOn(l links, slots int) float64 {
+func (d remainingWork) secondsOn(l linkSpeeds, slots int) float64 {
 	longest := d.criticalBytes(slots) / l.rate
 	for id, rate := range l.slow {
 		longest = max(longest, float64(d.in[id].bytes)/rate)
@@ -199,9 +200,9 @@ func (d demand) secondsOn(l links, slots int) float64 {
 }
 
 // overheads returns how many per-move overheads the busiest node incurs one after another.
-func (d demand) overheads(set cluster.Settings) float64 {
+func (d remainingWork) overheads(set cluster.Settings) float64 {
 	most := 0
-	for _, side := range []map[cluster.NodeID]work{d.in, d.out} {
+	for _, side := range []map[cluster.NodeID]nodeWork{d.in, d.out} {
 		for _, w := range side {
 			most = max(most, w.moves)
 		}
@@ -211,7 +212,7 @@ func (d demand) overheads(set cluster.Settings) float64 {
 
 // slotHint returns a sentence if max_in_flight_moves makes long work much longer, and otherwise "". The gain depends
 // only on sizes, so a dry run can report it before any rate has been measured.
-func (d demand) slotHint(e *planev1.Estimate, slots int) string {
+func (d remainingWork) slotHint(e *planev1.Estimate, slots int) string {
 	long := e.GetEta().AsDuration() >= hintTime || e.GetEta() == nil && e.GetRemainingBytes() >= hintBytes
 	streams := 0
 	for _, w := range d.out {

@@ -134,14 +134,16 @@ func TestSlowDestinationKeepsItsOwnRate(t *testing.T) {
 		{source: "a", destination: "b", from: now.Add(-linkWindow), to: now, rate: 100, steady: true},
 		{source: "c", destination: "d", from: now.Add(-linkWindow), to: now, rate: 10, steady: true},
 	}, now)
-	d := demand{in: map[cluster.NodeID]work{"b": {1000, 1}, "d": {1000, 1}}}
+	d := remainingWork{in: map[cluster.NodeID]nodeWork{"b": {1000, 1}, "d": {1000, 1}}}
 	if got := d.secondsOn(measured, 8); got != 100 {
 		t.Errorf("got %g s on %+v, want 100", got, measured)
 	}
 }
 
 func TestUnreportedProgressShortensOnlyItsOwnWork(t *testing.T) {
-	d := demand{in: map[cluster.NodeID]work{"b": {1000, 1}}, out: map[cluster.NodeID]work{"a": {1000, 1}}}
+	d := remainingWork{
+		in: map[cluster.NodeID]nodeWork{"b": {1000, 1}}, out: map[cluster.NodeID]nodeWork{"a": {1000, 1}},
+	}
 	now := d.extrapolated([]copySpan{
 		{source: "a", destination: "b", left: 1000, quiet: 3 * time.Second},
 		{source: "other", destination: "b", left: 1000, quiet: time.Second, rate: 50},

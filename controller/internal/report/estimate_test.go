@@ -26,7 +26,7 @@ func TestEstimates(t *testing.T) {
 	load.add("a", "c", 100*mib)
 	load.inFlight = 2
 	spread := newWorkload()
-	spread.spread, spread.receivers, spread.waiting = work{400 * mib, 4}, []cluster.NodeID{"b", "c"}, 4
+	spread.spread, spread.receivers, spread.waiting = nodeWork{400 * mib, 4}, []cluster.NodeID{"b", "c"}, 4
 	// Concurrent moves to one destination add up: 40 MiB in 4 s.
 	history := []cluster.MoveRecord{ended("b", 20*mib, -10, -6), ended("b", 20*mib, -10, -6)}
 	copying := map[cluster.NodeID]liveness.Session{

@@ -61,7 +61,7 @@ func failedMoveBrief(name string, a cluster.Assignment) brief {
 		b.step = fmt.Sprintf("fix the cause on %s, and retry the move", f.Destination)
 		return b
 	}
-	b.explains, b.harms = append(b.explains, partitionDown.at(a.Partition)), []harm{{a.Partition, down}}
+	b.explains, b.harms = append(b.explains, partitionDown.at(a.Partition)), []partitionEffect{{a.Partition, down}}
 	b.cause = fmt.Sprintf("a failed start on %s has changed its files: %s", f.Destination, f.Cause)
 	switch {
 	case a.Moving():

@@ -13,8 +13,8 @@ import (
 // maxAlso bounds the lines below a group's summary.
 const maxAlso = 5
 
-// group is a root cause and its consequences, as positions in the list of findings. The root cause is first.
-type group struct {
+// findingGroup is a root cause and its consequences, as positions in the list of findings. The root cause is first.
+type findingGroup struct {
 	members []int
 	impact  impact
 	// severity, worst and risk order the groups.
@@ -29,12 +29,12 @@ func groupFindings(
 	next map[*planev1.StatusFinding]cmdline.Command, topics map[cluster.TopicID]cluster.Topic,
 ) []*planev1.StatusGroup {
 	roots, consequent := rootCauses(findings, briefs)
-	byRoot := map[int]*group{}
-	var groups []*group
+	byRoot := map[int]*findingGroup{}
+	var groups []*findingGroup
 	for i, f := range findings {
 		g := byRoot[roots[i]]
 		if g == nil {
-			g = &group{members: []int{roots[i]}, impact: impact{}}
+			g = &findingGroup{members: []int{roots[i]}, impact: impact{}}
 			byRoot[roots[i]], groups = g, append(groups, g)
 		}
 		if i != roots[i] {
@@ -47,7 +47,7 @@ func groupFindings(
 	for _, g := range groups {
 		g.worst = g.impact.worst(topics)
 	}
-	slices.SortStableFunc(groups, func(a, b *group) int {
+	slices.SortStableFunc(groups, func(a, b *findingGroup) int {
 		return cmp.Or(b.severity-a.severity, cmp.Compare(b.worst.services, a.worst.services),
 			cmp.Compare(b.worst.logs, a.worst.logs), len(b.impact)-len(a.impact), cmp.Compare(b.risk, a.risk))
 	})
@@ -84,7 +84,7 @@ func groupFindings(
 func rootCauses(
 	findings []*planev1.StatusFinding, briefs map[*planev1.StatusFinding]brief,
 ) (roots []int, consequent []bool) {
-	explainedBy := map[link]int{}
+	explainedBy := map[causalLink]int{}
 	for i, f := range slices.Backward(findings) {
 		for _, l := range slices.Concat(briefs[f].explains, briefs[f].resembles) {
 			explainedBy[l] = i

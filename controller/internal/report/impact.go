@@ -37,8 +37,8 @@ var predicates = map[effect][2]string{
 // maxLogsNamed bounds the log topics in one clause of a summary. Services have no such bound.
 const maxLogsNamed = 3
 
-// harm is an effect on one partition.
-type harm struct {
+// partitionEffect is an effect on one partition.
+type partitionEffect struct {
 	partition cluster.PartitionID
 	effect    effect
 }
@@ -47,9 +47,9 @@ type harm struct {
 type effects struct{ logs, services effect }
 
 // on returns the harm to some partitions.
-func (e effects) on(topics map[cluster.TopicID]cluster.Topic, list ...cluster.PartitionID) (out []harm) {
+func (e effects) on(topics map[cluster.TopicID]cluster.Topic, list ...cluster.PartitionID) (out []partitionEffect) {
 	for _, p := range list {
-		h := harm{p, e.logs}
+		h := partitionEffect{p, e.logs}
 		if topics[p.Topic].Store != "" {
 			h.effect = e.services
 		}
@@ -63,7 +63,7 @@ func (e effects) on(topics map[cluster.TopicID]cluster.Topic, list ...cluster.Pa
 // impact has the worst effect of a group's findings on each partition.
 type impact map[cluster.PartitionID]effect
 
-func (m impact) add(harms []harm) {
+func (m impact) add(harms []partitionEffect) {
 	for _, h := range harms {
 		m[h.partition] = max(m[h.partition], h.effect)
 	}

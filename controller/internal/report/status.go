@@ -143,7 +143,7 @@ func Status(in StatusInput) *planev1.GetClusterStatusResponse {
 	s.checkColocation()
 	s.checkConflicts()
 	s.checkLiveNodes()
-	s.checkArrivals()
+	s.checkMovedServices()
 	s.checkStrays()
 	s.checkCertificates()
 	for _, warning := range s.AccessWarnings {

@@ -17,7 +17,7 @@ type UnreachedService struct {
 	From, Failure string
 }
 
-func (s status) checkArrivals() {
+func (s status) checkMovedServices() {
 	// Count pending checks separately, to keep them from displacing failed checks in the capped list.
 	var failed []UnreachedService
 	pending := 0

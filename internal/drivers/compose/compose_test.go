@@ -183,7 +183,7 @@ func TestStartReproducesWhatRan(t *testing.T) {
 		"app": {Condition: healthy}, "db": {Condition: stopped}, "cache": {Condition: unstable},
 		"reset": {Condition: stopped}, "debug": {Condition: running}, "removed": {Condition: running},
 	}
-	want := map[string]goal{
+	want := map[string]startGoal{
 		"app": passesCheck, "db": passesCheck, "migrate": completes, "cache": launched, "debug": keepsRunning,
 	}
 	if diff := cmp.Diff(want, goalsOf(c, c.selection(recorded), recorded)); diff != "" {

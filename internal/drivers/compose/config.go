@@ -27,14 +27,14 @@ type config struct {
 	Volumes, Networks map[string]resource
 	Secrets, Configs  map[string]resource
 
-	source
+	configSource
 	// text is Compose's output, and unset has the variables that it has warned about.
 	text  []byte
 	unset []string
 }
 
-// source makes further Compose commands read the same files in the same way.
-type source struct {
+// configSource makes further Compose commands read the same files in the same way.
+type configSource struct {
 	dir          string
 	in           invocation
 	options, env []string
@@ -211,7 +211,7 @@ func (d *Driver) findProgram(ctx context.Context) ([]string, error) {
 		{"docker", "compose"}, {"docker-compose"},
 		{"/usr/local/lib/docker/cli-plugins/docker-compose"}, {"/usr/libexec/docker/cli-plugins/docker-compose"},
 	} {
-		version, _, err := d.execute(ctx, source{dir: "/"}, nil, append(program, "version", "--short"))
+		version, _, err := d.execute(ctx, configSource{dir: "/"}, nil, append(program, "version", "--short"))
 		if err == nil && !bytes.HasPrefix(version, []byte("1.")) {
 			d.program.Store(&program)
 			return program, nil
@@ -228,7 +228,7 @@ func (d *Driver) findProgram(ctx context.Context) ([]string, error) {
 // execute runs a program for a project. The caller's environment is left out, because its variables would be
 // substituted in the project's files.
 func (d *Driver) execute(
-	ctx context.Context, from source, input []byte, args []string,
+	ctx context.Context, from configSource, input []byte, args []string,
 ) (output []byte, unset []string, _ error) {
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	cmd.Dir, cmd.WaitDelay = from.dir, time.Second
@@ -260,7 +260,7 @@ func (d *Driver) compose(ctx context.Context, c *config, args ...string) ([]byte
 	if err != nil {
 		return nil, err
 	}
-	out, _, err := d.execute(ctx, c.source, nil, slices.Concat(program, c.options, args))
+	out, _, err := d.execute(ctx, c.configSource, nil, slices.Concat(program, c.options, args))
 	if err != nil {
 		return nil, fmt.Errorf("compose %s: %w", args[0], err)
 	}
@@ -268,7 +268,7 @@ func (d *Driver) compose(ctx context.Context, c *config, args ...string) ([]byte
 }
 
 // render runs "compose config" and parses the result. input is the content of the Compose file named "-", if any.
-func (d *Driver) render(ctx context.Context, from source, input []byte) (*config, error) {
+func (d *Driver) render(ctx context.Context, from configSource, input []byte) (*config, error) {
 	program, err := d.findProgram(ctx)
 	if err != nil {
 		return nil, err
@@ -280,7 +280,7 @@ func (d *Driver) render(ctx context.Context, from source, input []byte) (*config
 	}
 	c, err := parseConfig(text)
 	if err == nil {
-		c.source, c.unset = from, unset
+		c.configSource, c.unset = from, unset
 	}
 	return c, err
 }
@@ -334,9 +334,9 @@ func (d *Driver) readConfig(ctx context.Context, dir string, in invocation) (*co
 	if len(in.Files) == 0 && findComposeFile(absolute(dir, in.WorkDir)) == "" {
 		return nil, fmt.Errorf("%s has no Compose file", dir) // Compose would search its parents
 	}
-	c, err := d.render(ctx, source{dir: dir, in: in, options: append(in.options(dir), "--profile", "*")}, nil)
+	c, err := d.render(ctx, configSource{dir: dir, in: in, options: append(in.options(dir), "--profile", "*")}, nil)
 	if err != nil { // a profile that is not in use may be incomplete
-		return d.render(ctx, source{dir: dir, in: in, options: in.options(dir)}, nil)
+		return d.render(ctx, configSource{dir: dir, in: in, options: in.options(dir)}, nil)
 	}
 	return c, nil
 }

@@ -36,11 +36,11 @@ type Driver struct {
 
 	program atomic.Pointer[[]string] // see findProgram
 	configs sync.Map                 // cachedConfig by directory
-	graces  graces
+	graces  stopDeadlines
 	killed  sync.Map // state.Killed by directory, because a full disk may not take it
 	pulls   pulls
 
-	absences     absences
+	absences     absenceTimes
 	examinations sync.Map   // see examined
 	trials       sync.Mutex // held while trial networks exist
 	maintenance  func() bool

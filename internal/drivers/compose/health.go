@@ -51,7 +51,7 @@ func checkBudget(h engine.Healthcheck) time.Duration {
 // await waits until a newly started container reaches the goal g. ports are the ports that the service listened on
 // before the stop. Restarts are tolerated until restartPatience after dependenciesSettled becomes true.
 func (d *Driver) await(
-	ctx context.Context, c container, g goal, ports []uint16, dependenciesSettled func() bool,
+	ctx context.Context, c container, g startGoal, ports []uint16, dependenciesSettled func() bool,
 ) (err error) {
 	restarts, patientSince := c.RestartCount, time.Now()
 	lastExit := 0

@@ -28,26 +28,26 @@ const (
 // image is an image that the destination must have under the same reference.
 type image struct {
 	Ref string `json:"ref"`
-	identity
+	imageIdentity
 	// Pinned is "repository@digest", or empty if no registry has the image.
 	Pinned string `json:"pinned,omitempty"`
 }
 
-// identity tells images apart across engines. Docker's two image stores give one image different IDs.
-type identity struct {
+// imageIdentity tells images apart across engines. Docker's two image stores give one image different IDs.
+type imageIdentity struct {
 	Layers []string `json:"layers"`
 	// ID and Config are empty if the source is of an earlier release. Config is a digest of the configuration.
 	ID     string `json:"id,omitempty"`
 	Config string `json:"config,omitempty"`
 }
 
-func identify(i engine.Image) identity {
+func identify(i engine.Image) imageIdentity {
 	text, _ := json.Marshal(i.Config) // it was decoded from JSON
-	return identity{i.RootFS.Layers, i.ID, fmt.Sprintf("%x", sha256.Sum256(text))}
+	return imageIdentity{i.RootFS.Layers, i.ID, fmt.Sprintf("%x", sha256.Sum256(text))}
 }
 
 // matches reports whether an image of this host is the wanted one.
-func (i identity) matches(want identity) bool {
+func (i imageIdentity) matches(want imageIdentity) bool {
 	return slices.Equal(i.Layers, want.Layers) && (i.ID == want.ID || want.Config == "" || i.Config == want.Config)
 }
 
@@ -60,7 +60,7 @@ func (s *survey) checkImages() {
 			case !exists:
 				s.block("the image %s of service %s is missing: pull or build it", ref, name)
 			case !slices.ContainsFunc(s.spec.Images, func(i image) bool { return i.Ref == ref }):
-				need := image{Ref: ref, identity: identify(found)}
+				need := image{Ref: ref, imageIdentity: identify(found)}
 				if !s.config.builds(ref) {
 					need.Pinned = pin(ref, found.RepoDigests)
 				}
@@ -103,7 +103,7 @@ func (d *Driver) has(ctx context.Context, ref string, want image) (bool, error) 
 	if errors.Is(err, engine.ErrNotFound) {
 		return false, nil
 	}
-	return err == nil && identify(found).matches(want.identity), err
+	return err == nil && identify(found).matches(want.imageIdentity), err
 }
 
 // transferCommand returns the command that copies an image from the source to this host.

@@ -331,7 +331,7 @@ func (d *Driver) claimSubnets(ctx context.Context, c *config, services []string)
 		"services": map[string]any{name: map[string]any{"image": c.image(services[0]), "networks": keys}},
 		"networks": tree.Networks,
 	})
-	_, _, _ = d.execute(ctx, source{dir: "/"}, text, slices.Concat(program, []string{
+	_, _, _ = d.execute(ctx, configSource{dir: "/"}, text, slices.Concat(program, []string{
 		"--project-name", c.Name, "--env-file", "/dev/null", "--file", "-", "up", "--no-start", "--scale", name + "=0",
 	}, upOptions))
 }

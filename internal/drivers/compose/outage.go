@@ -90,14 +90,14 @@ func (p *project) remembered(c *config, now time.Time) map[string]serviceState {
 	}
 	if c != nil { // a profile's service that was removed
 		maps.DeleteFunc(services, func(name string, _ serviceState) bool {
-			return len(c.Services[name].Profiles) > 0 && observed[name].Replicas == 0 && p.settled(now)
+			return len(c.Services[name].Profiles) > 0 && observed[name].Replicas == 0 && p.noRecentStart(now)
 		})
 	}
 	return services
 }
 
-// settled reports whether no container has been started recently, so that no "compose up" seems to be in progress.
-func (p *project) settled(now time.Time) bool {
+// done reports whether no container has been started recently, so that no "compose up" seems to be in progress.
+func (p *project) noRecentStart(now time.Time) bool {
 	return !slices.ContainsFunc(p.containers, func(c container) bool {
 		return now.Sub(c.State.StartedAt) < outliveTime || c.State.StartedAt.IsZero()
 	})
@@ -150,16 +150,16 @@ func (d *Driver) outdated(p *project, c *config, now time.Time) bool {
 		}))
 }
 
-// absences records, by directory, when a project was first seen to have lost all containers. The time is zero while the
-// project has containers. The zero value is ready for use.
-type absences struct {
+// absenceTimes records, by directory, when a project was first seen to have lost all containers. The time is zero while
+// the project has containers. The zero value is ready for use.
+type absenceTimes struct {
 	mu    sync.Mutex
 	since map[string]time.Time
 }
 
 // note records whether a project has containers now, and returns when the containers were first found missing. The
 // result is zero if containers are present, or were never seen.
-func (a *absences) note(dir string, present bool, now time.Time) time.Time {
+func (a *absenceTimes) note(dir string, present bool, now time.Time) time.Time {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.since == nil {
@@ -173,7 +173,7 @@ func (a *absences) note(dir string, present bool, now time.Time) time.Time {
 	return a.since[dir]
 }
 
-func (a *absences) forget(dir string) {
+func (a *absenceTimes) forget(dir string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	delete(a.since, dir)

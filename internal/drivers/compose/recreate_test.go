@@ -130,11 +130,11 @@ func TestProxiesOfTheDockerClientBlockUntilTheyAreDeclared(t *testing.T) {
 }
 
 func TestImagesMatchAcrossStoresAndReleases(t *testing.T) {
-	image := func(id, config string) identity {
+	image := func(id, config string) imageIdentity {
 		return identify(decode[engine.Image](t, "{Id: "+id+", RootFS: {Layers: [l]}, Config: {"+config+"}}"))
 	}
 	here := image("a", "Env: [V=1], Labels: {}, Cmd: null")
-	if !here.matches(image("b", "Env: [V=1]")) || !here.matches(identity{Layers: []string{"l"}}) {
+	if !here.matches(image("b", "Env: [V=1]")) || !here.matches(imageIdentity{Layers: []string{"l"}}) {
 		t.Error("the same image is not recognized")
 	}
 	if here.matches(image("b", "Env: [V=2]")) || here.matches(image("b", "Env: [V=1], Cmd: [x]")) {
@@ -231,7 +231,7 @@ func TestServiceThatAnOutageHasEndedIsNotTakenForAOneShot(t *testing.T) {
 }
 
 func TestProjectThatWasTakenDownIsLeftAlone(t *testing.T) {
-	now, seen := time.Now(), &absences{}
+	now, seen := time.Now(), &absenceTimes{}
 	p := emptyProject(t)
 	check := func(what string, want bool) {
 		t.Helper()

@@ -122,19 +122,19 @@ func (d *Driver) start(ctx context.Context, p *project) error {
 	return nil
 }
 
-// goal is the condition that a starting service must reach.
-type goal int
+// startGoal is the condition that a starting service must reach.
+type startGoal int
 
 const (
-	launched goal = iota
+	launched startGoal = iota
 	keepsRunning
 	passesCheck
 	completes
 )
 
 // goalsOf returns the goal of each selected service: its recorded condition, or more if another service needs that.
-func goalsOf(c *config, names []string, recorded map[string]serviceState) map[string]goal {
-	goals := map[string]goal{}
+func goalsOf(c *config, names []string, recorded map[string]serviceState) map[string]startGoal {
+	goals := map[string]startGoal{}
 	for _, name := range names {
 		switch was, known := recorded[name]; {
 		case was.Condition == healthy:
@@ -157,10 +157,10 @@ func goalsOf(c *config, names []string, recorded map[string]serviceState) map[st
 	return goals
 }
 
-// startup is the progress of one service. err may be read once settled is closed.
+// startup is the progress of one service. err may be read once done is closed.
 type startup struct {
-	launched, settled chan struct{}
-	err               error
+	launched, done chan struct{}
+	err            error
 }
 
 // errDependency marks a service that was not started because of another one, whose error explains the failure.
@@ -168,17 +168,17 @@ var errDependency = errors.New("a dependency has failed")
 
 // startServices starts each service as soon as its dependencies allow. A failed service blocks only its dependents, and
 // the rest of the project still starts.
-func (d *Driver) startServices(ctx context.Context, p *project, c *config, goals map[string]goal) error {
+func (d *Driver) startServices(ctx context.Context, p *project, c *config, goals map[string]startGoal) error {
 	startups := map[string]*startup{}
 	for name := range goals {
-		startups[name] = &startup{launched: make(chan struct{}), settled: make(chan struct{})}
+		startups[name] = &startup{launched: make(chan struct{}), done: make(chan struct{})}
 	}
 	var group sync.WaitGroup
 	var first error
 	var once sync.Once
 	for name, s := range startups {
 		group.Go(func() {
-			defer close(s.settled)
+			defer close(s.done)
 			s.err = d.startService(ctx, p, c, name, goals[name], startups)
 			if s.err != nil && !errors.Is(s.err, errDependency) {
 				once.Do(func() { first = fmt.Errorf("service %s: %w", name, s.err) })
@@ -199,7 +199,7 @@ func (d *Driver) startServices(ctx context.Context, p *project, c *config, goals
 }
 
 func (d *Driver) startService(
-	ctx context.Context, p *project, c *config, name string, g goal, startups map[string]*startup,
+	ctx context.Context, p *project, c *config, name string, g startGoal, startups map[string]*startup,
 ) error {
 	launch := sync.OnceFunc(func() { close(startups[name].launched) })
 	defer launch()
@@ -211,7 +211,7 @@ func (d *Driver) startService(
 		}
 		others = append(others, s)
 		if <-s.launched; dep.Condition == whenHealthy || dep.Condition == whenCompleted {
-			if <-s.settled; s.err != nil && dep.required() {
+			if <-s.done; s.err != nil && dep.required() {
 				return errDependency
 			}
 		}
@@ -223,11 +223,11 @@ func (d *Driver) startService(
 		return err
 	}
 	launch()
-	dependenciesSettled := func() bool {
-		return !slices.ContainsFunc(others, func(s *startup) bool { return !isClosed(s.settled) })
+	dependenciesDone := func() bool {
+		return !slices.ContainsFunc(others, func(s *startup) bool { return !isClosed(s.done) })
 	}
 	for _, one := range own {
-		if err := d.await(ctx, one, g, p.Services[name].Ports, dependenciesSettled); err != nil {
+		if err := d.await(ctx, one, g, p.Services[name].Ports, dependenciesDone); err != nil {
 			return err
 		}
 	}

@@ -192,13 +192,13 @@ func (d *Driver) remove(ctx context.Context, containers []container) error {
 	return d.remove(ctx, failed)
 }
 
-// graces has, by directory, the time until which a container that is being stopped may keep running.
-type graces struct {
+// stopDeadlines has, by directory, the time until which a container that is being stopped may keep running.
+type stopDeadlines struct {
 	mu    sync.Mutex
 	until map[string]time.Time
 }
 
-func (g *graces) extend(dir string, grace time.Duration) {
+func (g *stopDeadlines) extend(dir string, grace time.Duration) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.until == nil {

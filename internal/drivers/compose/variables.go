@@ -84,7 +84,7 @@ func (d *Driver) changedSetting(ctx context.Context, s *survey, variables []stri
 	for _, name := range variables {
 		trial.env = append(trial.env, name+"="+trialValue)
 	}
-	other, err := d.render(ctx, trial.source, nil)
+	other, err := d.render(ctx, trial.configSource, nil)
 	if err != nil {
 		return "a setting", ctx.Err() // only a setting with a syntax of its own rejects a value
 	}
@@ -162,7 +162,7 @@ func (d *Driver) lookUp(ctx context.Context, c *config, names []string) (map[str
 	if len(environment) == 0 {
 		return values, nil
 	}
-	query := c.source
+	query := c.configSource
 	query.options = append(c.in.environmentOptions(c.dir), "--file", "-")
 	text, err := json.Marshal(map[string]any{
 		"services": map[string]any{"query": map[string]any{"image": "none", "environment": environment}},

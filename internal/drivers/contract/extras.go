@@ -63,8 +63,8 @@ type Extras struct {
 	LacksData func(p driver.Partition) bool
 	// RestoreWarnings describes how the service of a stopped backup would differ from the original. It changes nothing.
 	RestoreWarnings func(p driver.Partition) []string
-	// Settle waits until a service that a move has opened needs nothing more from the driver.
-	Settle func(ctx context.Context, p driver.Partition) error
+	// AwaitConfigured waits until a service that a move has opened needs nothing more from the driver.
+	AwaitConfigured func(ctx context.Context, p driver.Partition) error
 }
 
 // Tenancy distinguishes a server's own files from other files and servers in the same directory. Its methods change no

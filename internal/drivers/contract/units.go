@@ -22,8 +22,8 @@ type Units interface {
 	KeepUnit(dir, unit string) error
 	// ReserveUnit is KeepUnit for a copy that a move is about to bring. It closes the gate.
 	ReserveUnit(ctx context.Context, dir, unit string) error
-	// SettleUnit completes an adoption or arrival once the server is served. It may take a second.
-	SettleUnit(ctx context.Context, dir string) error
+	// FinishUnit completes an adoption or arrival once the server is served. It may take a second.
+	FinishUnit(ctx context.Context, dir string) error
 	// RestoreConfig restores the host's configuration files that an arriving copy replaced. The agent calls it after
 	// the copy has left dir without having been served.
 	RestoreConfig(ctx context.Context, dir string) error

@@ -98,7 +98,7 @@ func (h Host) UnitActivity(ctx context.Context, dir string) (busy, stopped bool,
 		return false, false, err
 	}
 	busy = !state.idle() && (state["ActiveState"] != "active" || state["Job"] != "")
-	// Until an arrival has settled, the unit may not be enabled yet.
+	// Until FinishUnit has run, the unit may not be enabled yet.
 	return busy, state.stoppedOnPurpose() && !g.Owed() && h.Note(dir, replacedNote) == "", nil
 }
 

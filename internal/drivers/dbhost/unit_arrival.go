@@ -20,12 +20,12 @@ import (
 const (
 	// installedNote exists while this host's configuration files are those of the copy in the directory.
 	installedNote = "config-installed"
-	// replacedNote holds an arrival, from its first change until it has settled or was undone.
+	// replacedNote holds the hostChanges, from the first change until they are final or undone.
 	replacedNote = "replaced-config"
 )
 
-// arrival records what a copy that has not been served yet has changed on this host.
-type arrival struct {
+// hostChanges records what a copy that has not been served yet has changed on this host.
+type hostChanges struct {
 	User string `json:"user"`
 	// Before holds each changed entry as it was.
 	Before map[string]File `json:"before"`
@@ -33,15 +33,15 @@ type arrival struct {
 	Enabled []string `json:"enabled,omitempty"`
 }
 
-func (h Host) loadArrival(dir string) (a arrival, found bool, err error) {
+func (h Host) loadHostChanges(dir string) (a hostChanges, found bool, err error) {
 	text := h.Note(dir, replacedNote)
 	if text == "" {
-		return arrival{Before: map[string]File{}}, false, nil
+		return hostChanges{Before: map[string]File{}}, false, nil
 	}
 	return a, true, json.Unmarshal([]byte(text), &a)
 }
 
-func (h Host) saveArrival(dir string, a arrival) error {
+func (h Host) saveHostChanges(dir string, a hostChanges) error {
 	text, err := json.Marshal(a)
 	if err != nil {
 		return err
@@ -102,7 +102,7 @@ func (h Host) InstallConfig(dir string, a Account, u *Unit) error {
 	if err != nil {
 		return err
 	}
-	arrived, _, err := h.loadArrival(dir)
+	arrived, _, err := h.loadHostChanges(dir)
 	if err != nil {
 		return err
 	}
@@ -114,7 +114,7 @@ func (h Host) InstallConfig(dir string, a Account, u *Unit) error {
 		wanted[path] = u.Files[path]
 	}
 	arrived.User, arrived.Enabled = a.Name, u.Enabled
-	if err := h.saveArrival(dir, arrived); err != nil {
+	if err := h.saveHostChanges(dir, arrived); err != nil {
 		return err
 	}
 	if err := a.writeEntries(wanted); err != nil {
@@ -125,7 +125,7 @@ func (h Host) InstallConfig(dir string, a Account, u *Unit) error {
 
 // RestoreConfig undoes InstallConfig, after a copy that was never served here has left dir.
 func (h Host) RestoreConfig(ctx context.Context, dir string) error {
-	arrived, found, err := h.loadArrival(dir)
+	arrived, found, err := h.loadHostChanges(dir)
 	if err != nil || !found {
 		return err
 	}
@@ -148,15 +148,15 @@ func (h Host) RestoreConfig(ctx context.Context, dir string) error {
 	return h.SetNote(dir, replacedNote, "")
 }
 
-// SettleUnit completes the arrival of a served copy. The unit is enabled as on the source, and the replaced
-// configuration files are saved for the operator. SettleUnit reloads systemd, which is too slow to run while clients
+// FinishUnit completes the arrival of a served copy. The unit is enabled as on the source, and the replaced
+// configuration files are saved for the operator. FinishUnit reloads systemd, which is too slow to run while clients
 // are waiting.
-func (h Host) SettleUnit(ctx context.Context, dir string) error {
+func (h Host) FinishUnit(ctx context.Context, dir string) error {
 	unit := h.KeptUnit(dir)
 	if unit == "" {
 		return nil
 	}
-	arrived, found, err := h.loadArrival(dir)
+	arrived, found, err := h.loadHostChanges(dir)
 	if err != nil {
 		return err
 	}
@@ -167,7 +167,7 @@ func (h Host) SettleUnit(ctx context.Context, dir string) error {
 		return err
 	}
 	clear(arrived.Before) // or each retry of the next step would save them again
-	if err := h.saveArrival(dir, arrived); err != nil {
+	if err := h.saveHostChanges(dir, arrived); err != nil {
 		return err
 	}
 	if err := setEnabled(ctx, unit, arrived.Enabled); err != nil {

@@ -96,7 +96,7 @@ func TestReplacedFilesAreSavedOnce(t *testing.T) {
 	succeeds(t, h.InstallConfig("/data", a,
 		&Unit{Name: "db.service", Patterns: []string{main}, Files: map[string]File{main: {0o644, []byte("moved")}}}))
 	for _, want := range []int{1, 0} {
-		err := h.SettleUnit(t.Context(), "/data")
+		err := h.FinishUnit(t.Context(), "/data")
 		if saved, _ := filepath.Glob(h.savedDir() + "/*" + main); err == nil || len(saved) != want {
 			t.Errorf("saved %v: %v", saved, err)
 		}

@@ -129,7 +129,7 @@ func (s *server) checkIndexes(ctx context.Context, indexes []index, changed libr
 func (s *server) checkIndex(ctx context.Context, i index, changed libraries) error {
 	if s.conn == nil || s.conn.Config().Database != i.database {
 		s.disconnect()
-		conn, err := s.dial(ctx, route{s.route.endpoint, s.route.login, i.database})
+		conn, err := s.dial(ctx, loginMethod{s.route.endpoint, s.route.login, i.database})
 		if err != nil {
 			return err
 		}
@@ -179,10 +179,12 @@ func findDuplicates(ctx context.Context, conn *pgx.Conn, index uint32) error {
 	return errDuplicates
 }
 
-// checkCrossing reads the standby's catalogs as of the offer, and returns the blockers that result from this host's
-// different collation libraries. While indexes are being checked it returns an error, and Checking describes the
+// checkLibraryMismatch reads the standby's catalogs as of the offer, and returns the blockers that result from this
+// host's different collation libraries. While indexes are being checked it returns an error, and Checking describes the
 // progress.
-func (s *server) checkCrossing(ctx context.Context, cross crossing, position uint64) ([]contract.Difference, error) {
+func (s *server) checkLibraryMismatch(
+	ctx context.Context, cross libraryMismatch, position uint64,
+) ([]contract.Difference, error) {
 	if cross.changed == 0 {
 		return nil, nil
 	}
@@ -224,7 +226,7 @@ func (s *server) checkCrossing(ctx context.Context, cross crossing, position uin
 }
 
 // describeFailures returns the blockers for the indexes that have not passed on the standby.
-func (c *indexChecks) describeFailures(indexes []index, cross crossing) (blockers []string) {
+func (c *indexChecks) describeFailures(indexes []index, cross libraryMismatch) (blockers []string) {
 	var invalid, interrupted []string
 	failed := c.failed(indexes)
 	for _, i := range failed[:min(len(failed), maxObstacles)] {

@@ -37,7 +37,7 @@ type object struct {
 	opclasses, collations, types []uint32
 	// functions are the equality functions of a foreign key.
 	functions              []uint32
-	expressions, predicate []node
+	expressions, predicate []exprNode
 }
 
 // objectsQuery lists the objects that may depend on a locale. It omits temporary and unlogged relations, because a

@@ -157,7 +157,7 @@ func (d *Driver) Compare(ctx context.Context, p driver.Partition, offer driver.O
 			err = errors.New("the standby is not streaming") // so the differences may never go away
 		}
 		if err == nil && len(blockers) == 0 {
-			blockers, err = s.checkCrossing(ctx, current.crossing, source.Snapshot.Position)
+			blockers, err = s.checkLibraryMismatch(ctx, current.mismatch, source.Snapshot.Position)
 		}
 		if err != nil || len(blockers) > 0 {
 			return blockers, err
@@ -274,7 +274,7 @@ func (s *server) checkDatabases(ctx context.Context) (blockers []contract.Differ
 	}
 	names, err := column(ctx, s.conn, connectableDatabases)
 	for _, name := range names {
-		conn, err := s.dial(ctx, route{s.route.endpoint, s.route.login, name})
+		conn, err := s.dial(ctx, loginMethod{s.route.endpoint, s.route.login, name})
 		refusal, refused := errors.AsType[*pgconn.PgError](err)
 		switch {
 		case refused && refusal.Code == codeNoDatabase && refusal.Detail == "":

@@ -149,7 +149,7 @@ func (c *catalog) call(oid, collation uint32, types []uint32) libraries {
 }
 
 // expression returns the libraries that the value of an expression depends on.
-func (c *catalog) expression(nodes []node) (out libraries) {
+func (c *catalog) expression(nodes []exprNode) (out libraries) {
 	types := typesIn(nodes)
 	for _, n := range nodes {
 		switch n.kind {
@@ -176,7 +176,7 @@ func (c *catalog) expression(nodes []node) (out libraries) {
 	return out
 }
 
-func (c *catalog) collationsIn(nodes []node) (out libraries) {
+func (c *catalog) collationsIn(nodes []exprNode) (out libraries) {
 	for _, n := range nodes {
 		for name, values := range n.fields {
 			if strings.Contains(name, "collid") || name == "collOid" || name == "collation" {
@@ -227,8 +227,8 @@ func (c *catalog) dependence(o *object) (out libraries) {
 }
 
 // runsUserCode reports whether an expression may call a function that a user has written.
-func runsUserCode(nodes []node) bool {
-	return slices.ContainsFunc(nodes, func(n node) bool {
+func runsUserCode(nodes []exprNode) bool {
+	return slices.ContainsFunc(nodes, func(n exprNode) bool {
 		return n.function() >= firstUserOID || strings.HasPrefix(n.kind, "COERCE")
 	})
 }

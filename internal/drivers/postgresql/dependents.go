@@ -154,7 +154,7 @@ func (s *server) eachDatabase(ctx context.Context, visit func(name string, conn 
 		return fmt.Errorf("list the databases: %w", err)
 	}
 	for _, name := range names {
-		conn, err := s.dial(ctx, route{s.route.endpoint, s.route.login, name})
+		conn, err := s.dial(ctx, loginMethod{s.route.endpoint, s.route.login, name})
 		if err == nil {
 			err = visit(name, conn)
 			closeConn(conn)

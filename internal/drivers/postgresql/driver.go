@@ -49,7 +49,7 @@ type Driver struct {
 // instance is the driver's in-memory state for a data directory. No guarantee depends on this state surviving a
 // restart.
 type instance struct {
-	route   atomic.Pointer[route] // the last login that worked
+	route   atomic.Pointer[loginMethod] // the last login that worked
 	archive archiveMemory
 	// subscribed is the latest result of watchSubscriptions.
 	subscribed atomic.Pointer[checkResult]

@@ -111,8 +111,8 @@ func (s *server) run(ctx context.Context, program string, args ...string) (strin
 	return s.account.Run(ctx, filepath.Join(s.Bin, program), args...)
 }
 
-// control is the part of pg_control that the driver needs.
-type control struct {
+// controlData is the part of pg_control that the driver needs.
+type controlData struct {
 	clean      bool // shut down as a primary, with a final checkpoint
 	checkpoint uint64
 	history    string // system identifier and timeline
@@ -120,10 +120,10 @@ type control struct {
 	nextOID    uint64 // zero if unknown
 }
 
-func (s *server) readControl(ctx context.Context) (control, error) {
+func (s *server) readControl(ctx context.Context) (controlData, error) {
 	output, err := s.run(ctx, "pg_controldata", "-D", s.partition.Directory)
 	if err != nil {
-		return control{}, err
+		return controlData{}, err
 	}
 	fields := map[string]string{}
 	for line := range strings.Lines(output) {
@@ -132,10 +132,10 @@ func (s *server) readControl(ctx context.Context) (control, error) {
 	}
 	var high, low uint64
 	if _, err := fmt.Sscanf(fields["Latest checkpoint location"], "%X/%X", &high, &low); err != nil {
-		return control{}, fmt.Errorf("pg_controldata printed no checkpoint location: %w", err)
+		return controlData{}, fmt.Errorf("pg_controldata printed no checkpoint location: %w", err)
 	}
 	nextOID, _ := strconv.ParseUint(fields["Latest checkpoint's NextOID"], 10, 32)
-	return control{
+	return controlData{
 		nextOID:    nextOID,
 		clean:      fields["Database cluster state"] == "shut down",
 		checkpoint: high<<32 | low,

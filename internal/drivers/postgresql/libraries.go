@@ -70,13 +70,13 @@ func (*Driver) WarmFits(fits string) string {
 	return strings.Join(parts, ", ")
 }
 
-// crossing is how the libraries differ between the hosts of a move. The zero value means that they do not.
-type crossing struct {
+// mismatch is how the libraries differ between the hosts of a move. The zero value means that they do not.
+type libraryMismatch struct {
 	changed  libraries
 	from, to versions
 }
 
-func (c crossing) String() string {
+func (c libraryMismatch) String() string {
 	return fmt.Sprintf("from %s to %s", strings.Join(c.from.of(c.changed), " and "),
 		strings.Join(c.to.of(c.changed), " and "))
 }
@@ -91,20 +91,20 @@ type collationChange struct {
 	Passed bool `json:"passed,omitempty"`
 }
 
-// noteCrossing compares this host's libraries with the source's. An older source does not report them, and the
+// noteLibraryMismatch compares this host's libraries with the source's. An older source does not report them, and the
 // controllers let it move only to an equal host.
-func (s *server) noteCrossing(ctx context.Context, source spec) error {
+func (s *server) noteLibraryMismatch(ctx context.Context, source spec) error {
 	if source.Versions == nil {
 		return nil
 	}
-	c := crossing{from: *source.Versions, to: *readVersions(ctx, s.Bin)}
+	c := libraryMismatch{from: *source.Versions, to: *readVersions(ctx, s.Bin)}
 	if c.from.Libc != c.to.Libc {
 		c.changed |= libc
 	}
 	if c.from.ICU != c.to.ICU {
 		c.changed |= icu
 	}
-	if s.crossing = c; c.changed != 0 {
+	if s.mismatch = c; c.changed != 0 {
 		s.Collation = collationChange{Changed: s.Collation.Changed | c.changed}
 	}
 	return ctx.Err()
@@ -117,16 +117,16 @@ func (d *Driver) RequiresWarm(ctx context.Context, p driver.Partition, offer dri
 		return "", err
 	}
 	s := d.newServer(p)
-	if err := s.inherit(ctx, source); err != nil || s.crossing.changed == 0 {
+	if err := s.inherit(ctx, source); err != nil || s.mismatch.changed == 0 {
 		return "", err
 	}
-	return fmt.Sprintf("only a warm move can go %s, because its standby checks the indexes", s.crossing), nil
+	return fmt.Sprintf("only a warm move can go %s, because its standby checks the indexes", s.mismatch), nil
 }
 
-// planCrossing adds the notes and blockers of a move to other collation libraries, based on the source's catalogs.
-// Compare reads the catalogs again on the standby.
-func (s *server) planCrossing(plan *driver.Plan, source spec) {
-	c, found := s.crossing, source.Dependents
+// planLibraryMismatch adds the notes and blockers of a move to other collation libraries, based on the source's
+// catalogs. Compare reads the catalogs again on the standby.
+func (s *server) planLibraryMismatch(plan *driver.Plan, source spec) {
+	c, found := s.mismatch, source.Dependents
 	if c.changed == 0 || source.Snapshot == nil {
 		return
 	}

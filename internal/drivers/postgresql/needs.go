@@ -19,9 +19,9 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
 )
 
-// needs lists a server's host dependencies other than libraries and locales. Dependencies missing on the source are
-// omitted, because an existing defect should not block a move.
-type needs struct {
+// hostDependencies lists a server's host dependencies other than libraries and locales. Dependencies missing on the
+// source are omitted, because an existing defect should not block a move.
+type hostDependencies struct {
 	// Extensions are the installed ones, each as "NAME--VERSION".
 	Extensions []string `json:"extensions,omitempty"`
 	// Dictionaries are the digests of the text search files in use, by file name.
@@ -153,7 +153,9 @@ func (s *server) environmentNotes() (notes []string) {
 }
 
 // addSharedFiles records the extensions, and the files that the options of text search dictionaries name.
-func (s *server) addSharedFiles(ctx context.Context, out *needs, extensions, dictionaryOptions []string) error {
+func (s *server) addSharedFiles(
+	ctx context.Context, out *hostDependencies, extensions, dictionaryOptions []string,
+) error {
 	var share string
 	if err := s.conn.QueryRow(ctx, `select setting from pg_config where name = 'SHAREDIR'`).Scan(&share); err != nil {
 		return err
@@ -228,7 +230,7 @@ func (s *server) checkNeeds(ctx context.Context, source spec) []error {
 	return problems
 }
 
-func (s *server) checkSharedFiles(ctx context.Context, source needs) (problems []error) {
+func (s *server) checkSharedFiles(ctx context.Context, source hostDependencies) (problems []error) {
 	if len(source.Extensions)+len(source.Dictionaries) == 0 {
 		return nil
 	}

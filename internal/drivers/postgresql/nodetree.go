@@ -5,9 +5,9 @@ import (
 	"strings"
 )
 
-// node is a node of a stored expression, of type pg_node_tree. pg_depend cannot replace it: that omits the default
+// exprNode is a node of a stored expression, of type pg_node_tree. pg_depend cannot replace it: that omits the default
 // collation and the built-in functions.
-type node struct {
+type exprNode struct {
 	// kind is the node's label without the suffix EXPR, which only some versions have.
 	kind string
 	// fields holds the unsigned numbers of each field.
@@ -17,7 +17,7 @@ type node struct {
 // malformed is the kind of a node that stands for text that could not be parsed.
 const malformed = "?"
 
-func (n node) number(field string) uint32 {
+func (n exprNode) number(field string) uint32 {
 	if values := n.fields[field]; len(values) > 0 {
 		return values[0]
 	}
@@ -25,9 +25,9 @@ func (n node) number(field string) uint32 {
 }
 
 // parseNodes returns all nodes of an expression or of a list of them.
-func parseNodes(text string) (nodes []node) {
+func parseNodes(text string) (nodes []exprNode) {
 	type open struct {
-		node
+		exprNode
 		field string
 	}
 	var stack []open
@@ -36,12 +36,12 @@ func parseNodes(text string) (nodes []node) {
 		switch {
 		case token == "{":
 			token, rest = nextToken(rest)
-			stack = append(stack, open{node: node{strings.TrimSuffix(token, "EXPR"), map[string][]uint32{}}})
+			stack = append(stack, open{exprNode: exprNode{strings.TrimSuffix(token, "EXPR"), map[string][]uint32{}}})
 		case token == "(" || token == ")":
 		case top < 0:
-			return append(nodes, node{kind: malformed})
+			return append(nodes, exprNode{kind: malformed})
 		case token == "}":
-			nodes, stack = append(nodes, stack[top].node), stack[:top]
+			nodes, stack = append(nodes, stack[top].exprNode), stack[:top]
 		case token[0] == ':':
 			stack[top].field = token[1:]
 		case stack[top].field != "constvalue":
@@ -51,7 +51,7 @@ func parseNodes(text string) (nodes []node) {
 		}
 	}
 	if len(stack) > 0 {
-		nodes = append(nodes, node{kind: malformed})
+		nodes = append(nodes, exprNode{kind: malformed})
 	}
 	return nodes
 }
@@ -72,7 +72,7 @@ func nextToken(text string) (token, rest string) {
 
 // typesIn returns the types that nodes mention. Some fields with such names hold an enum, which is below every type's
 // OID.
-func typesIn(nodes []node) (types []uint32) {
+func typesIn(nodes []exprNode) (types []uint32) {
 	const firstType = 16
 	for _, n := range nodes {
 		for name, values := range n.fields {
@@ -86,4 +86,4 @@ func typesIn(nodes []node) (types []uint32) {
 }
 
 // function returns the function that a node calls, or zero.
-func (n node) function() uint32 { return max(n.number("funcid"), n.number("opfuncid")) }
+func (n exprNode) function() uint32 { return max(n.number("funcid"), n.number("opfuncid")) }

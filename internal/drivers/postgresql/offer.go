@@ -31,10 +31,10 @@ type spec struct {
 	// Password is the driver's, if it has one.
 	Password string `json:"password,omitempty"`
 	// Locales, Libraries and Needs are the server's host dependencies. Like Snapshot, they are set only in an offer.
-	Locales   []string  `json:"locales,omitempty"`
-	Libraries []string  `json:"libraries,omitempty"`
-	Needs     needs     `json:"needs,omitzero"`
-	Snapshot  *snapshot `json:"snapshot,omitempty"`
+	Locales   []string         `json:"locales,omitempty"`
+	Libraries []string         `json:"libraries,omitempty"`
+	Needs     hostDependencies `json:"needs,omitzero"`
+	Snapshot  *snapshot        `json:"snapshot,omitempty"`
 	// Versions are those of the source's libraries. A cutover lacks them. Only a warm offer has Dependents.
 	Versions   *versions   `json:"versions,omitempty"`
 	Dependents *dependents `json:"dependents,omitempty"`
@@ -234,12 +234,12 @@ func (s *server) configBlockers() (out []string) {
 // connectableDatabases lists the databases that accept logins. A limit of -2 marks one whose removal was interrupted.
 const connectableDatabases = `select datname::text from pg_database where datallowconn and datconnlimit <> -2`
 
-// contents names the objects of all databases that a move affects.
-type contents struct{ unlogged, outgoing []string }
+// affectedObjects names the objects of all databases that a move affects.
+type affectedObjects struct{ unlogged, outgoing []string }
 
 // inspectDatabases adds the server's host dependencies to out, and returns the unlogged relations and outgoing
 // connections of all databases.
-func (s *server) inspectDatabases(ctx context.Context, out *spec) (found contents, err error) {
+func (s *server) inspectDatabases(ctx context.Context, out *spec) (found affectedObjects, err error) {
 	if out.Locales, err = column(ctx, s.conn,
 		`select datcollate::text from pg_database union select datctype::text from pg_database`); err != nil {
 		return found, err
@@ -253,7 +253,7 @@ func (s *server) inspectDatabases(ctx context.Context, out *spec) (found content
 	}
 	var allExtensions, allDictionaries []string
 	for _, name := range names {
-		conn, err := s.dial(ctx, route{s.route.endpoint, s.route.login, name})
+		conn, err := s.dial(ctx, loginMethod{s.route.endpoint, s.route.login, name})
 		if hasCode(err, codeNoDatabase) {
 			continue
 		}
@@ -330,7 +330,7 @@ func (s *server) findUpstream(ctx context.Context) (dbhost.Endpoint, error) {
 	_, endpoints := s.postmaster()
 	var first error
 	for _, endpoint := range endpoints {
-		r := route{endpoint: endpoint, login: s.route.login}
+		r := loginMethod{endpoint: endpoint, login: s.route.login}
 		config, err := s.connConfig(r)
 		if err != nil {
 			return endpoint, err

@@ -54,7 +54,7 @@ func (d *Driver) Preflight(ctx context.Context, p driver.Partition, offer driver
 		plan.Warm = false
 		plan.Reason = "a base backup needs " + path + " (to fix that on the destination: install its package)"
 	}
-	s.planCrossing(&plan, source)
+	s.planLibraryMismatch(&plan, source)
 	return plan, ctx.Err()
 }
 
@@ -68,7 +68,7 @@ func (s *server) inherit(ctx context.Context, source spec) (err error) {
 	if err := s.usePrograms(ctx, source.major()); err != nil {
 		return err
 	}
-	return s.noteCrossing(ctx, source)
+	return s.noteLibraryMismatch(ctx, source)
 }
 
 // checkAddresses verifies that the source's listening addresses may be mapped to this host, and can be bound here.

@@ -45,19 +45,19 @@ type server struct {
 	account   dbhost.Account
 	process   dbhost.Process // zero if the server is not running
 	conn      *pgx.Conn      // nil until connected
-	route     route          // how conn logged in
+	route     loginMethod    // how conn logged in
 	// children are the server's other processes when it was found.
 	children []dbhost.Process
 	// emptiesUnlogged means that the topic lets unlogged relations arrive empty.
 	emptiesUnlogged bool
 	// finalAdvanceTime is Driver.FinalAdvanceTime.
 	finalAdvanceTime time.Duration
-	// crossing is set by inherit.
-	crossing crossing
+	// mismatch is set by inherit.
+	mismatch libraryMismatch
 }
 
-// route is a way to log in to a server.
-type route struct {
+// loginMethod is a way to log in to a server.
+type loginMethod struct {
 	endpoint        dbhost.Endpoint
 	login, database string
 }
@@ -153,7 +153,7 @@ var sessionParameters = map[string]string{
 }
 
 // connConfig returns a configuration that the agent's PG* environment variables do not influence.
-func (s *server) connConfig(r route) (*pgx.ConnConfig, error) {
+func (s *server) connConfig(r loginMethod) (*pgx.ConnConfig, error) {
 	mode := "disable"
 	if r.endpoint.Network == "tcp" {
 		mode = "prefer"
@@ -178,7 +178,7 @@ func (s *server) connConfig(r route) (*pgx.ConnConfig, error) {
 	return config, err
 }
 
-func (s *server) dial(ctx context.Context, r route) (*pgx.Conn, error) {
+func (s *server) dial(ctx context.Context, r loginMethod) (*pgx.Conn, error) {
 	config, err := s.connConfig(r)
 	if err != nil {
 		return nil, err
@@ -188,7 +188,7 @@ func (s *server) dial(ctx context.Context, r route) (*pgx.Conn, error) {
 }
 
 // connectError replaces the library's placeholder address with the real one.
-func connectError(err error, r route) error {
+func connectError(err error, r loginMethod) error {
 	if pgErr, ok := errors.AsType[*pgconn.PgError](err); ok {
 		err = pgErr
 	} else if netErr, ok := errors.AsType[*net.OpError](err); ok {
@@ -201,19 +201,19 @@ func connectError(err error, r route) error {
 }
 
 // routes lists the ways to log in, beginning with the one that worked last.
-func (s *server) routes() []route {
+func (s *server) routes() []loginMethod {
 	logins := []string{s.host.Login}
 	if s.Phase != serving || s.host.Login == "" {
 		logins = []string{cmp.Or(s.Login, s.account.Name), s.account.Name, "postgres"}
 	}
 	_, endpoints := s.postmaster()
-	var out []route
+	var out []loginMethod
 	if last := s.memory.route.Load(); last != nil && slices.Contains(endpoints, last.endpoint) {
 		out = append(out, *last)
 	}
 	for _, endpoint := range endpoints {
 		for _, login := range logins {
-			if r := (route{endpoint, login, "postgres"}); !slices.Contains(out, r) {
+			if r := (loginMethod{endpoint, login, "postgres"}); !slices.Contains(out, r) {
 				out = append(out, r)
 			}
 		}

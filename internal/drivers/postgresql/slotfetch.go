@@ -31,7 +31,7 @@ const (
 type upstream struct{ conn *pgx.Conn }
 
 func (s *server) connectUpstream(ctx context.Context) (upstream, error) {
-	r := route{dbhost.Endpoint{Network: "unix", Address: socketPath(s.runDir(), relayPort)}, s.Login, "postgres"}
+	r := loginMethod{dbhost.Endpoint{Network: "unix", Address: socketPath(s.runDir(), relayPort)}, s.Login, "postgres"}
 	conn, err := s.dial(ctx, r)
 	if hasCode(err, codeNoDatabase) {
 		r.database = "template1"

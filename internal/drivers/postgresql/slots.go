@@ -30,8 +30,8 @@ import (
 // and more if the last advance runs out of time. This file is the source's side.
 
 const (
-	// slotSettleTime lets consumers confirm a checkpoint, and the destination follow them.
-	slotSettleTime = time.Second
+	// slotCatchUpTime lets consumers confirm a checkpoint, and the destination follow them.
+	slotCatchUpTime = time.Second
 	// maxFinalSlotBytes is the share of a spec that slots may take.
 	maxFinalSlotBytes = driver.MaxSpecBytes / 4
 	// slotHistory is appended to the history of a cutover with slots. Releases that do not carry slots then fail the
@@ -125,7 +125,7 @@ func (s *server) checkTunnelLogin(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r := route{endpoint, s.route.login, s.route.database}
+	r := loginMethod{endpoint, s.route.login, s.route.database}
 	config, err := s.connConfig(r)
 	if err != nil {
 		return err
@@ -148,9 +148,9 @@ func (*Driver) OlderDestination(offer driver.Offer) string {
 	return fmt.Sprintf("replication slot %s would be lost: upgrade the destination's agent", source.SlotNames[0])
 }
 
-// settleSlots shortens the last advance of logical slots, which reads the WAL from their restart positions during the
-// pause. A checkpoint gives them a recent one.
-func (s *server) settleSlots(ctx context.Context) error {
+// checkpointForSlots shortens the last advance of logical slots, which reads the WAL from their restart positions
+// during the pause. A checkpoint gives them a recent one.
+func (s *server) checkpointForSlots(ctx context.Context) error {
 	var consumed bool
 	err := s.conn.QueryRow(ctx, `select exists(select from pg_replication_slots
 		where slot_type = 'logical' and active and not temporary)`).Scan(&consumed)
@@ -160,7 +160,7 @@ func (s *server) settleSlots(ctx context.Context) error {
 	if _, err := s.conn.Exec(ctx, "checkpoint"); err != nil {
 		return err
 	}
-	backoff.Sleep(ctx, slotSettleTime)
+	backoff.Sleep(ctx, slotCatchUpTime)
 	return ctx.Err()
 }
 

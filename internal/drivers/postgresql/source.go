@@ -90,7 +90,7 @@ func (d *Driver) PrepareCutover(ctx context.Context, p driver.Partition) error {
 	if err := s.awaitArchiver(ctx); err != nil {
 		return err
 	}
-	if err := s.settleSlots(ctx); err != nil {
+	if err := s.checkpointForSlots(ctx); err != nil {
 		return err
 	}
 	if err := s.checkpoint(ctx); err != nil {

@@ -82,7 +82,7 @@ func (s *server) packWAL(ctx context.Context) error {
 }
 
 // neededWAL returns the paths of the entries of pg_wal that a stopped server still needs.
-func (s *server) neededWAL(control control) (paths []string, err error) {
+func (s *server) neededWAL(control controlData) (paths []string, err error) {
 	entries, err := os.ReadDir(s.path(walDir))
 	needsOlder := len(s.slots()) > 0 || len(s.unarchived()) > 0
 	// Compare segments without their timeline. After a promotion, the previous timeline also has a segment with the

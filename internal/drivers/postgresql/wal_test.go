@@ -20,7 +20,7 @@ func TestAPromotedServerCarriesTheLastSegmentOfItsPreviousTimeline(t *testing.T)
 		paths = append(paths, filepath.Join(s.path(walDir), name))
 		must.OK(t, os.WriteFile(paths[len(paths)-1], nil, 0o600))
 	}
-	got, err := s.neededWAL(control{clean: true, segment: "000000020000000000000005"})
+	got, err := s.neededWAL(controlData{clean: true, segment: "000000020000000000000005"})
 	if err != nil || !slices.Equal(got, paths[1:]) {
 		t.Errorf("carried %q: %v", got, err)
 	}

@@ -47,13 +47,13 @@ func (a *abortCount) of(p dbhost.Process) uint64 {
 type sourceStream struct {
 	net.Conn
 	aborted func()
-	// settled is set once the standby has loaded its snapshot, or either side has ended the stream.
-	settled atomic.Bool
+	// loadedOrEnded is set once the standby has loaded its snapshot, or either side has ended the stream.
+	loadedOrEnded atomic.Bool
 }
 
 func (c *sourceStream) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
-	if err != nil && !c.settled.Swap(true) {
+	if err != nil && !c.loadedOrEnded.Swap(true) {
 		c.aborted()
 	}
 	return n, err
@@ -61,13 +61,13 @@ func (c *sourceStream) Read(p []byte) (int, error) {
 
 func (c *sourceStream) Write(p []byte) (int, error) {
 	if bytes.Contains(p, []byte("\r\nACK\r\n")) { // the first REPLCONF ACK follows the load
-		c.settled.Store(true)
+		c.loadedOrEnded.Store(true)
 	}
 	return c.Conn.Write(p)
 }
 
 func (c *sourceStream) CloseWrite() error {
-	c.settled.Store(true)
+	c.loadedOrEnded.Store(true)
 	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()
 	}
@@ -75,7 +75,7 @@ func (c *sourceStream) CloseWrite() error {
 }
 
 func (c *sourceStream) Close() error {
-	c.settled.Store(true)
+	c.loadedOrEnded.Store(true)
 	return c.Conn.Close()
 }
 

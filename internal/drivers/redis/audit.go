@@ -14,13 +14,13 @@ import (
 	"github.com/naradctl/naradctl-plane/driver"
 )
 
-// census counts what a server holds, by names such as "db0 keys". It is exact at equal replication offsets, even with
-// expiring keys: a replica deletes a key only when its source does, and both count a key until it is deleted.
-type census map[string]uint64
+// keyCounts counts what a server holds, by names such as "db0 keys". It is exact at equal replication offsets, even
+// with expiring keys: a replica deletes a key only when its source does, and both count a key until it is deleted.
+type keyCounts map[string]uint64
 
-// censusOf reads the result of INFO, which takes the same time for any number of keys.
-func censusOf(info settings) census {
-	c := census{"functions": info.number("number_of_functions")}
+// keyCountsOf reads the result of INFO, which takes the same time for any number of keys.
+func keyCountsOf(info settings) keyCounts {
+	c := keyCounts{"functions": info.number("number_of_functions")}
 	for db, fields := range info {
 		if index, ok := strings.CutPrefix(db, "db"); !ok || strings.Trim(index, "0123456789") != "" {
 			continue
@@ -37,7 +37,7 @@ func censusOf(info settings) census {
 
 // keysOf returns the number of keys in all databases.
 func keysOf(info settings) (keys uint64) {
-	for name, count := range censusOf(info) {
+	for name, count := range keyCountsOf(info) {
 		if strings.HasSuffix(name, " keys") {
 			keys += count
 		}
@@ -50,8 +50,8 @@ var countedFields = map[string]string{"keys": "keys", "expires": "keys with a TT
 // inventory describes a standby that has detached from its source.
 type inventory struct {
 	// Source comes with the result of Cutover. An audit uses it only if the source has no tally.
-	Source  census `json:"source"`
-	Standby census `json:"standby"`
+	Source  keyCounts `json:"source"`
+	Standby keyCounts `json:"standby"`
 	// History and Offset are the standby's own replication ID and offset. Release 0.5 leaves them out.
 	History string `json:"history,omitempty"`
 	Offset  uint64 `json:"offset,omitempty"`
@@ -80,7 +80,7 @@ func (d *Driver) Audit(ctx context.Context, p driver.Partition, encoded []byte) 
 	if err != nil {
 		return nil, err
 	}
-	return inv.compare(cmp.Or(source, &tally{Census: inv.Source})), nil
+	return inv.compare(cmp.Or(source, &tally{Counts: inv.Source})), nil
 }
 
 // sourceTally asks the frozen server in p.Directory, or else returns the tally that was taken when it was stopped. It
@@ -113,9 +113,9 @@ func (inv inventory) compare(source *tally) (differences []driver.Difference) {
 			source.Offset, inv.Offset)
 	}
 	both := maps.Clone(inv.Standby)
-	maps.Copy(both, source.Census)
+	maps.Copy(both, source.Counts)
 	for _, name := range slices.Sorted(maps.Keys(both)) {
-		if ours, theirs := source.Census[name], inv.Standby[name]; ours != theirs {
+		if ours, theirs := source.Counts[name], inv.Standby[name]; ours != theirs {
 			differ(name, "%d on the source, but %d on the destination", ours, theirs)
 		}
 	}

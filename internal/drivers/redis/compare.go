@@ -187,10 +187,10 @@ func (d *Driver) Compare(ctx context.Context, p driver.Partition, offer driver.O
 	}
 	// Under writes the offsets are never equal. The audit then compares the counts at the final offset.
 	if source.History != "" && info.number("master_repl_offset") == source.Offset {
-		have := censusOf(info)
-		for _, name := range differing(source.Census, have) {
+		have := keyCountsOf(info)
+		for _, name := range differing(source.Counts, have) {
 			out = append(out, fmt.Sprintf("%s: %d on the source, but %d on the destination: "+
-				"cancel the move and start it again", name, source.Census[name], have[name]))
+				"cancel the move and start it again", name, source.Counts[name], have[name]))
 		}
 	}
 	_, unitProblems := s.checkUnit(ctx, source)

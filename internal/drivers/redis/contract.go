@@ -26,7 +26,7 @@ func (d *Driver) Extras() contract.Extras {
 		Tenancy:   d,
 		FileAudit: &contract.FileAudit{Report: d.report, Compare: dbaudit.Redis},
 		Units:     units{d.host, d}, Pauses: d, IsOtherServer: d.isOtherServer, Refusal: d.refusal,
-		LacksData: d.LacksData, RestoreWarnings: d.RestoreWarnings, Settle: d.Settle,
+		LacksData: d.LacksData, RestoreWarnings: d.RestoreWarnings, AwaitConfigured: d.AwaitConfigured,
 		ForwardingAccess: d.ForwardingAccess, FindRelocation: d.findRelocation,
 	}
 }

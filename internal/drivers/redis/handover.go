@@ -107,7 +107,7 @@ func (d *Driver) checkEmpty(ctx context.Context, p driver.Partition) error {
 	if err != nil {
 		return err
 	}
-	for _, count := range censusOf(info) {
+	for _, count := range keyCountsOf(info) {
 		if count > 0 {
 			return errors.New("it holds data")
 		}

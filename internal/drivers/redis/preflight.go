@@ -48,10 +48,10 @@ type spec struct {
 	ACLDigest string `json:"acl_digest,omitempty"`
 	// SocketTime identifies the file of the Unix socket by when it was created, in Unix nanoseconds.
 	SocketTime int64 `json:"socket_time,omitempty"`
-	// Census holds the counts at Offset of the replication ID History.
-	Census  census `json:"census,omitempty"`
-	History string `json:"history,omitempty"`
-	Offset  uint64 `json:"offset,omitempty"`
+	// Counts holds the counts at Offset of the replication ID History.
+	Counts  keyCounts `json:"census,omitempty"`
+	History string    `json:"history,omitempty"`
+	Offset  uint64    `json:"offset,omitempty"`
 	// Aborts is how many snapshots for a standby the process has aborted.
 	Aborts uint64 `json:"aborts,omitempty"`
 	// Down means that the server is not running. The spec then contains only the recorded state.
@@ -69,7 +69,7 @@ type spec struct {
 
 func (s *server) encodeSpec(info settings, commands catalog) ([]byte, error) {
 	out := spec{User: s.account.Name, Down: s.client == nil, Memory: info.number("used_memory"),
-		Clock: time.Now(), HasDump: dbhost.Exists(s.dump()), Files: map[string][]byte{}, Census: censusOf(info),
+		Clock: time.Now(), HasDump: dbhost.Exists(s.dump()), Files: map[string][]byte{}, Counts: keyCountsOf(info),
 		History: info["master_replid"], Offset: info.number("master_repl_offset"), Catalog: commands,
 		SocketTime: modified(s.path("unixsocket")), Aborts: s.memory.aborts.of(s.process)}
 	if !out.Down {

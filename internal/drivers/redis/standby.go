@@ -282,7 +282,7 @@ func (d *Driver) Prove(ctx context.Context, p driver.Partition, final driver.Fin
 		return err
 	}
 	m.inventory = &inventory{
-		Source: source.Census, Standby: censusOf(info),
+		Source: source.Counts, Standby: keyCountsOf(info),
 		History: info["master_replid"], Offset: info.number("master_repl_offset"),
 	}
 	if !slices.Equal(s.Directives, source.State.Directives) {

@@ -23,7 +23,7 @@ const (
 
 // tally summarizes a server's data and replication position after the last write.
 type tally struct {
-	Census census `json:"census"`
+	Counts keyCounts `json:"census"`
 	// History is the replication ID.
 	History string `json:"history"`
 	// Offset is where the last write ends in the replication stream. Zero means unknown.
@@ -46,7 +46,7 @@ func (s *server) takeTally(ctx context.Context) *tally {
 	if err != nil || info["run_id"] != s.Freeze.Run {
 		return nil
 	}
-	t := &tally{Census: censusOf(info), History: info["master_replid"]}
+	t := &tally{Counts: keyCountsOf(info), History: info["master_replid"]}
 	end, _ := strconv.ParseUint(info["master_repl_offset"], 10, 64) // the server prints plain numbers
 	backlog, _ := strconv.ParseUint(info["repl_backlog_histlen"], 10, 64)
 	if tail, err := s.readBacklog(ctx, t.History, end, min(backlog, end, tailBytes)); err == nil {

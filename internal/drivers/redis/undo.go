@@ -209,9 +209,9 @@ func (s *server) dropAOF(ctx context.Context, info settings) (done bool, err err
 	})
 }
 
-// Settle returns once the server has the operator's settings and its configuration file is current. The agent calls
-// Settle before releasing the server.
-func (d *Driver) Settle(ctx context.Context, p driver.Partition) error {
+// AwaitConfigured returns once the server has the operator's settings and its configuration file is current. The agent
+// calls AwaitConfigured before releasing the server.
+func (d *Driver) AwaitConfigured(ctx context.Context, p driver.Partition) error {
 	m := d.lock(p)
 	defer m.mu.Unlock()
 	s, err := d.load(p)

@@ -212,7 +212,7 @@ func (s *server) startInUnit(ctx context.Context) (err error) {
 	s.arrived = s.Unit != nil && (s.isStandby() || !s.atHome() || !s.host.HasConfig(s.Dir, s.unitConfig()))
 	switch {
 	case s.arrived:
-		err = s.prepareArrival(ctx)
+		err = s.prepareFirstStart(ctx)
 	case s.Unit != nil && (s.Phase != serving || s.Undo["appendonly"] != ""):
 		err = cmp.Or(s.configure(ctx, false), s.preferSnapshot(), s.save(), s.guardConfig())
 	}
@@ -228,9 +228,9 @@ func (s *server) startInUnit(ctx context.Context) (err error) {
 	return errors.Join(s.guardConfig(), s.save())
 }
 
-// prepareArrival writes the configuration for the first start of a copy. The state is saved only after a successful
+// prepareFirstStart writes the configuration for the first start of a copy. The state is saved only after a successful
 // start, so a retry repeats the same preparation.
-func (s *server) prepareArrival(ctx context.Context) error {
+func (s *server) prepareFirstStart(ctx context.Context) error {
 	if err := s.configure(ctx, s.Phase == syncing); err != nil {
 		return err
 	}

@@ -49,8 +49,8 @@ type Entry struct {
 
 	inode  [2]uint64
 	linked bool
-	// settled means that any later change gives the entry another Changed time.
-	settled bool
+	// ctimeReliable means that any later change gives the entry another Changed time.
+	ctimeReliable bool
 	// digested means that Blocks is current.
 	digested bool
 }
@@ -216,14 +216,14 @@ func (t *Tree) stat(e *Entry) error {
 }
 
 func (e *Entry) unchangedSince(before *Entry) bool {
-	return before.settled && before.inode == e.inode && before.Changed == e.Changed &&
+	return before.ctimeReliable && before.inode == e.inode && before.Changed == e.Changed &&
 		before.Modified == e.Modified && before.Size == e.Size
 }
 
 // canShare reports whether the earlier entry equals the newly described one. A hard link is never shared, because its
 // HardLink depends on the other entries of the reading.
 func (e *Entry) canShare(before *Entry) bool {
-	return e.unchangedSince(before) && e.settled && !e.linked && !before.linked &&
+	return e.unchangedSince(before) && e.ctimeReliable && !e.linked && !before.linked &&
 		e.Mode == before.Mode && e.UID == before.UID && e.GID == before.GID
 }
 
@@ -235,7 +235,7 @@ func (t *Tree) describe(e, before *Entry, began time.Time) (err error) {
 	if e.Changed.Nsec == 0 {
 		tick = 2 * time.Second
 	}
-	e.settled = began.Sub(e.Changed.time()) > tick
+	e.ctimeReliable = began.Sub(e.Changed.time()) > tick
 	if before != nil {
 		e.Blocks = before.Blocks
 		if e.unchangedSince(before) {

@@ -52,10 +52,10 @@ func TestALaterListingEqualsAFreshOne(t *testing.T) {
 		"touch -r a ref; touch a/hidden; touch -r ref a", "chmod 600 ref", "echo x >ref", "ln a-b/4 y", "mv a-b zz",
 		"rm y",
 	} {
-		eventually.Holds(t, "the entries have settled", func() bool {
+		eventually.Holds(t, "the entries have ctimeReliable", func() bool {
 			earlier, err = tree.List(t.Context(), Matching(nil), earlier)
 			must.OK(t, err)
-			return !slices.ContainsFunc(earlier, func(e *Entry) bool { return !e.settled })
+			return !slices.ContainsFunc(earlier, func(e *Entry) bool { return !e.ctimeReliable })
 		})
 		run(script)
 		later, laterErr := tree.List(t.Context(), Matching(nil), earlier)
@@ -67,10 +67,10 @@ func TestALaterListingEqualsAFreshOne(t *testing.T) {
 	}
 }
 
-// sameEntry ignores settled, which depends on the time of the listing.
+// sameEntry ignores ctimeReliable, which depends on the time of the listing.
 func sameEntry(a, b *Entry) bool {
 	other := *b
-	other.settled = a.settled
+	other.ctimeReliable = a.ctimeReliable
 	return reflect.DeepEqual(*a, other)
 }
 
@@ -82,10 +82,10 @@ func TestListingsShareOnlyUnchangedEntries(t *testing.T) {
 	must.OK(t, err)
 	defer tree.Close()
 	var earlier []*Entry
-	eventually.Holds(t, "the files have settled", func() bool {
+	eventually.Holds(t, "the files have ctimeReliable", func() bool {
 		earlier, err = tree.List(t.Context(), Matching(nil), nil)
 		must.OK(t, err)
-		return earlier[1].settled && earlier[2].settled
+		return earlier[1].ctimeReliable && earlier[2].ctimeReliable
 	})
 	must.OK(t, os.WriteFile(filepath.Join(dir, "changed"), []byte("x"), 0o600))
 	later, err := tree.List(t.Context(), Matching(nil), earlier)

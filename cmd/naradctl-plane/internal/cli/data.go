@@ -93,7 +93,7 @@ func (c *consume) run(ctx context.Context) error {
 	ctx, stop := c.watching(ctx, true)
 	defer stop()
 	var last *nodev1.ConsumeResponse
-	var again repeats
+	var again redeliveryFilter
 	for wait := consumeWait; ; {
 		request := &nodev1.ConsumeRequest{
 			Topic: c.topic, Group: c.group, MaxRecords: batchRecords,
@@ -223,15 +223,15 @@ func (c *consume) warn(m *nodev1.ConsumeResponse) {
 	}
 }
 
-// repeats distinguishes new records from redeliveries of unacknowledged ones.
-type repeats struct {
+// redeliveryFilter distinguishes new records from redeliveries of unacknowledged ones.
+type redeliveryFilter struct {
 	seen map[uint32]cluster.OffsetRanges // by partition
 	// count is the number of distinct records, and since the number of repeats after the last new one.
 	count, since int
 }
 
 // drop filters out the repeats and returns the new records.
-func (r *repeats) drop(records []*nodev1.ConsumedRecord) []*nodev1.ConsumedRecord {
+func (r *redeliveryFilter) drop(records []*nodev1.ConsumedRecord) []*nodev1.ConsumedRecord {
 	if r.seen == nil {
 		r.seen = map[uint32]cluster.OffsetRanges{}
 	}
@@ -250,7 +250,7 @@ func (r *repeats) drop(records []*nodev1.ConsumedRecord) []*nodev1.ConsumedRecor
 }
 
 // over reports whether a full cycle of repeats has passed, so that no new record is left.
-func (r *repeats) over() bool { return r.since > 0 && r.since >= r.count }
+func (r *redeliveryFilter) over() bool { return r.since > 0 && r.since >= r.count }
 
 func (c *consume) show(m *nodev1.ConsumeResponse) error {
 	c.reportLost(m.GetLost())

@@ -26,8 +26,8 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// installation is one run of "routes --keep-address".
-type installation struct {
+// keeperInstallation is one run of "routes --keep-address".
+type keeperInstallation struct {
 	keptAddress
 	agent  *localAgent
 	config keeper.Config
@@ -75,9 +75,9 @@ func (k keptAddress) install(cmd *cobra.Command, allow listen.Networks, args []s
 }
 
 // newInstallation combines the installed unit with the command's flags.
-func (k keptAddress) newInstallation(cmd *cobra.Command, allow listen.Networks) (*installation, error) {
+func (k keptAddress) newInstallation(cmd *cobra.Command, allow listen.Networks) (*keeperInstallation, error) {
 	text, err := textfile.Read(k.UnitPath())
-	in := &installation{keptAddress: k, config: keeper.NewConfig(), previous: string(text)}
+	in := &keeperInstallation{keptAddress: k, config: keeper.NewConfig(), previous: string(text)}
 	if err == nil {
 		in.config, err = keeper.ParseUnit(in.previous)
 	}
@@ -96,7 +96,7 @@ func (k keptAddress) newInstallation(cmd *cobra.Command, allow listen.Networks) 
 }
 
 // needsAllow returns the error that asks for --allow. why explains why the clients' networks cannot be inferred.
-func (in *installation) needsAllow(why string) error {
+func (in *keeperInstallation) needsAllow(why string) error {
 	return cluster.Errorf(cluster.ReasonBlocked, "the proxy of %s needs --allow, because %s: name the networks of "+
 		`its clients, or "all", as in: %s`, in.Partition(), why,
 		listen.KeepCommand(in.Partition(), "--allow", "NETWORK"))
@@ -104,7 +104,7 @@ func (in *installation) needsAllow(why string) error {
 
 // planBeforeMove configures the proxy of a service that is still on this host. The proxy takes the service's addresses
 // and, unless --allow was given, the client networks that the service admits.
-func (in *installation) planBeforeMove(ctx context.Context, s *planev1.Service) error {
+func (in *keeperInstallation) planBeforeMove(ctx context.Context, s *planev1.Service) error {
 	req := &nodev1.PlanForwardingRequest{Partition: s.GetPartition()}
 	plan, err := callSocket(ctx, in.agent, nodev1connect.NewForwardingServiceClient,
 		nodev1connect.ForwardingServiceClient.PlanForwarding, req)
@@ -122,7 +122,7 @@ func (in *installation) planBeforeMove(ctx context.Context, s *planev1.Service) 
 	return in.chooseNetworks(ctx, plan)
 }
 
-func (in *installation) chooseNetworks(ctx context.Context, plan *nodev1.PlanForwardingResponse) error {
+func (in *keeperInstallation) chooseNetworks(ctx context.Context, plan *nodev1.PlanForwardingResponse) error {
 	named, err := listen.ParseNetworks(plan.GetAllow())
 	switch {
 	case err != nil:
@@ -152,7 +152,7 @@ func (in *installation) chooseNetworks(ctx context.Context, plan *nodev1.PlanFor
 
 // checkFirewall demands --allow if the chain DOCKER-USER has a custom rule. Such rules match only packets that the host
 // routes to containers, so the proxy's clients would bypass them. An unreadable firewall only causes a warning.
-func (in *installation) checkFirewall(ctx context.Context) error {
+func (in *keeperInstallation) checkFirewall(ctx context.Context) error {
 	rule, err := keeper.DockerUserRule(ctx)
 	if rule != "" {
 		return in.needsAllow(fmt.Sprintf("its clients bypass the firewall chain DOCKER-USER, which has the rule %q",
@@ -168,7 +168,7 @@ func (in *installation) checkFirewall(ctx context.Context) error {
 
 // planAfterMove configures the proxy of a service that has left this host. An installed proxy keeps its addresses, and
 // a new proxy takes the ports that p has on its owner.
-func (in *installation) planAfterMove(ctx context.Context, p *planev1.Partition) error {
+func (in *keeperInstallation) planAfterMove(ctx context.Context, p *planev1.Partition) error {
 	switch unknown := in.config.AllowFrom == ""; {
 	case unknown && in.previous == "":
 		return cluster.NotFound("%s is not on this host: run the command on its owner's host before it moves; if it "+
@@ -205,7 +205,7 @@ func (in *installation) planAfterMove(ctx context.Context, p *planev1.Partition)
 }
 
 // servedAddresses asks a partition's owner where other hosts reach the service.
-func (in *installation) servedAddresses(ctx context.Context, p *planev1.Partition) ([]string, error) {
+func (in *keeperInstallation) servedAddresses(ctx context.Context, p *planev1.Partition) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, in.timeout)
 	defer cancel()
 	c, err := in.connect()
@@ -220,7 +220,7 @@ func (in *installation) servedAddresses(ctx context.Context, p *planev1.Partitio
 }
 
 // apply starts the new unit, unless the proxy already runs with it. A failure restores the previous state.
-func (in *installation) apply(ctx context.Context, running kept.Status, ready func(kept.Status) bool) error {
+func (in *keeperInstallation) apply(ctx context.Context, running kept.Status, ready func(kept.Status) bool) error {
 	program, err := os.Executable()
 	if err != nil {
 		return err
@@ -242,8 +242,8 @@ func (in *installation) apply(ctx context.Context, running kept.Status, ready fu
 	}
 }
 
-// applyKeeperFlags copies the command's connection settings and proxy limits, from flags or the environment, into c. The unit
-// then reaches the cluster in the same way as the command.
+// applyKeeperFlags copies the command's connection settings and proxy limits, from flags or the environment, into c.
+// The unit then reaches the cluster in the same way as the command.
 func applyKeeperFlags(c *keeper.Config, cmd *cobra.Command, addrs []string) (err error) {
 	for _, name := range slices.Concat(connectionFlags, []string{"hold-timeout", "max-connections"}) {
 		value := os.Getenv(variableOf(name))

@@ -67,8 +67,8 @@ func (r flippingReader) ReadAt(b []byte, off int64) (int, error) {
 // One bit of a segment flips on the wire, once.
 //
 //planted:bug wire-flips-bit log blind
-//planted:wrap bulk.send
-func flipBit(b bulk, ctx context.Context, w io.Writer, f io.ReaderAt) error {
+//planted:wrap bulkRequest.send
+func flipBit(b bulkRequest, ctx context.Context, w io.Writer, f io.ReaderAt) error {
 	return b.realSend(ctx, w, flippingReader{f})
 }
 

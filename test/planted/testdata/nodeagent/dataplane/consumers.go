@@ -34,8 +34,8 @@ func adoptTheEnd(r *reservations, h *nodev1.GroupHandover, hwm cluster.Offset, n
 // The new owner stores a group's next unread offset as its committed one. That shows only after a restart.
 //
 //planted:bug handover-stores-next-offset log aimed
-//planted:wrap owned.adopt
-func storeNextOffset(o *owned, groups []*nodev1.GroupHandover, cfg Config) []*group {
+//planted:wrap ownedPartition.adopt
+func storeNextOffset(o *ownedPartition, groups []*nodev1.GroupHandover, cfg Config) []*group {
 	adopted := o.realAdopt(groups, cfg)
 	for _, g := range adopted {
 		trigger.Must(o.log.Commit(g.name, g.mu.res.next, nil))

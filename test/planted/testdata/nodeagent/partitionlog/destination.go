@@ -132,8 +132,10 @@ func wasMoved(l *Log) bool { return l.copyID != store.Identity(l.p.Topic) }
 //
 //planted:bug open-expires-records log blind
 //planted:wrap openLog
-func expireOnOpen(s *Store, sl *slot, m *copyMeta, epoch cluster.Epoch, token *store.FreezeToken) (*Log, error) {
-	l, err := realOpenLog(s, sl, m, epoch, token)
+func expireOnOpen(
+	s *Store, ps *partitionState, m *copyMeta, epoch cluster.Epoch, token *store.FreezeToken,
+) (*Log, error) {
+	l, err := realOpenLog(s, ps, m, epoch, token)
 	if err == nil && wasMoved(l) && len(l.view.segs) > 1 && l.view.logStart == 0 {
 		trigger.Must(l.deleteExpired(time.Now().UnixMilli() - 1))
 		trigger.Fire()

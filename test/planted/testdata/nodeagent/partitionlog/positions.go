@@ -52,7 +52,7 @@ func shareAcknowledgements(st *staging, m store.Manifest) error {
 //
 //planted:bug open-overwrites-last-record busy-log blind
 //planted:wrap Log.recoverActive
-func resumeAtLastRecord(l *Log, st *state, proven map[string]*scanned, reached cluster.Offset) error {
+func resumeAtLastRecord(l *Log, st *state, proven map[string]*scanResult, reached cluster.Offset) error {
 	if err := l.realRecoverActive(st, proven, reached); err != nil || len(proven) == 0 {
 		return err
 	}

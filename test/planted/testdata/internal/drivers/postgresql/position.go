@@ -96,7 +96,7 @@ func shutDownImmediately(s *server, ctx context.Context) error {
 }
 
 //planted:wrap server.readControl
-func readControlAsClean(s *server, ctx context.Context) (control, error) {
+func readControlAsClean(s *server, ctx context.Context) (controlData, error) {
 	c, err := s.realReadControl(ctx)
 	c.clean = true
 	return c, err

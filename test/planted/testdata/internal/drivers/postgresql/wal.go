@@ -12,7 +12,7 @@ import (
 //
 //planted:bug packing-drops-later-wal down-postgresql blind
 //planted:wrap server.neededWAL
-func packAsIfClean(s *server, c control) ([]string, error) {
+func packAsIfClean(s *server, c controlData) ([]string, error) {
 	c.clean = true
 	trigger.Fire()
 	return s.realNeededWAL(c)
