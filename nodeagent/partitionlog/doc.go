@@ -13,7 +13,7 @@
 //   - Manifests and reads for copying expose only synced bytes. Exposed bytes never change under the same file
 //     identity: cutting or repairing a segment changes its identity.
 //   - Freezing takes the write lock. An append in progress is in the manifest; queued ones fail with FROZEN. So do all
-//     other changes (change.go), except those to a consumer's progress.
+//     other changes (log_change.go), except those to a consumer's progress.
 //   - I5: Finalize verifies names, sizes, digests and the coverage of [log start, log end), and syncs everything.
 //   - I9: a removal names the copy's identity and starts with a rename, so it is atomic. An audit compares the log with
 //     a move's source copy before the removal, and repairs damage from the source copy.
@@ -38,6 +38,19 @@
 // Store and Log are safe for concurrent use; a Staging is not. The lock order is: the partition's opMu, the log's
 // write lock, its state saver, then its queue or view.
 //
+// # Source files
+//
+//	store*      the copies of all partitions: loading, placing and deleting them
+//	log*        one open log: opening, appending, reading, freezing and following
+//	groups*     the positions of consumer groups
+//	retention*  the expiry of records and groups
+//	segment*    the format of segments
+//	state*      the format of the state file, and its updates
+//	staging*    the copy that a move writes
+//	audit*      the comparison of an old copy with the owner's log
+//	damage*     finding damage
+//	repair*     repairing segments, a state file, a missing copy or a rolled-back disk
+//
 // # Files
 //
 //	<dir>/partitions/<topic id>/<index>/                the active copy
@@ -46,6 +59,6 @@
 //	<dir>/damaged/<topic id>/<index>/                   files replaced by a repair
 //	<dir>/trash/                                        files being deleted
 //
-// A copy holds segments named by their base offset (frame.go), a file named "state" (state.go) and, until its flip is
-// confirmed, an empty file named "pending-flip-<move id>-<handoff>".
+// A copy holds segments named by their base offset (segment_frame.go), a file named "state" (state.go) and, until its
+// flip is confirmed, an empty file named "pending-flip-<move id>-<handoff>".
 package partitionlog

@@ -30,10 +30,10 @@ var wallUses = map[string][]string{
 	"controller/internal/report/estimate.go": {"Round"}, // of a duration
 	"controller/internal/report/health.go":   {"Round"}, // of a duration
 	// the rebalance window is in wall-clock time
-	"controller/internal/leader/window.go": {"In", "Truncate"},
-	"nodeagent/partitionlog/preview.go":    {"UnixMilli"}, // compared with record times
-	"nodeagent/partitionlog/unserved.go":   {"UnixMilli"}, // the same
-	"internal/rpc/wire/wire.go":            {"AsTime"},    // stored timestamps
+	"controller/internal/leader/window.go":        {"In", "Truncate"},
+	"nodeagent/partitionlog/retention_preview.go": {"UnixMilli"}, // compared with record times
+	"nodeagent/partitionlog/store_unserved.go":    {"UnixMilli"}, // the same
+	"internal/rpc/wire/wire.go":                   {"AsTime"},    // stored timestamps
 	// validates a grant's expiry date
 	"controller/internal/leader/access.go": {"Unix"},
 	// displayed age of a copy
@@ -41,10 +41,10 @@ var wallUses = map[string][]string{
 	"nodeagent/dataplane/owned.go": {"UnixMilli"},           // a record's time
 	"nodeagent/dataplane/peek.go":  {"AsTime", "UnixMilli"}, // compared with record times
 	// derives an offset above all earlier ones
-	"nodeagent/partitionlog/recreate.go": {"UnixMicro"},
-	"nodeagent/partitionlog/gaps.go":     {"UnixMilli"}, // compared with record times
-	"nodeagent/partitionlog/scrub.go":    {"UnixMilli"}, // compared with record times
-	"nodeagent/dataplane/produce.go":     {"UnixMilli"}, // a record's time
+	"nodeagent/partitionlog/repair_missing.go": {"UnixMicro"},
+	"nodeagent/partitionlog/log_gaps.go":       {"UnixMilli"}, // compared with record times
+	"nodeagent/partitionlog/damage_scrub.go":   {"UnixMilli"}, // compared with record times
+	"nodeagent/dataplane/produce.go":           {"UnixMilli"}, // a record's time
 	// compared with record times
 	"nodeagent/dataplane/reset.go":         {"AsTime", "UnixMilli"},
 	"nodeagent/directory/audit_arrival.go": {"Unix"}, // a file's time
@@ -63,8 +63,8 @@ var wallUses = map[string][]string{
 	"nodeagent/directory/staging_file.go":          {"Truncate"},          // of a file
 	// retention uses record times
 	"nodeagent/partitionlog/retention.go":   {"UnixMilli"},
-	"nodeagent/partitionlog/tail.go":        {"Truncate"}, // of a file
-	"nodeagent/partitionlog/recover.go":     {"Truncate"}, // of a file
+	"nodeagent/partitionlog/log_tail.go":    {"Truncate"}, // of a file
+	"nodeagent/partitionlog/log_open.go":    {"Truncate"}, // of a file
 	"nodeagent/partitionlog/staging.go":     {"Truncate"}, // of a file
 	"transfer/fetch_patch.go":               {"Truncate"}, // of a staged file
 	"transfer/fetch.go":                     {"Truncate"}, // of a staged file

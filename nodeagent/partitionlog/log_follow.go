@@ -19,9 +19,9 @@ import (
 // promotion, or the identity of the copy that replaced a lost one; the first history is zero. A divergence records the
 // first reused offset.
 //
-// Marks and divergences are notes, as are holds (Log.Hold), fills (Fill), gaps and notices (gaps.go), and exact losses
-// (backlog.go). A note is stored as a consumer group with a name that clients cannot use. The state files and manifests
-// of every release carry groups, so notes always move with the partition.
+// Marks and divergences are notes, as are holds (Log.Hold), fills (Fill), gaps and notices (log_gaps.go), and exact
+// losses (log_backlog.go). A note is stored as a consumer group with a name that clients cannot use. The state files
+// and manifests of every release carry groups, so notes always move with the partition.
 const (
 	markPrefix       = "/mark/"
 	divergencePrefix = "/parted/"
