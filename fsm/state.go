@@ -26,7 +26,8 @@ type outcomeKey struct {
 }
 
 // state holds all records in memory and mirrors them to the database. Its put and drop methods each update the memory,
-// the batch and the current revision's changes.
+// the batch and the current revision's changes. Commands are methods of state, so that they decide without reading the
+// disk. Only the goroutine that applies or restores may change a state. Other goroutines use a Reader.
 type state struct {
 	limit    uint64 // how many revisions the watch history keeps
 	metadata []byte

@@ -93,8 +93,9 @@ type Deps struct {
 	scheduler *Scheduler // set by NewScheduled
 }
 
-// Agent runs one node. Call New, Attach, Run (once) and Close, in that order. All other methods are safe for concurrent
-// use.
+// Agent runs one node: it connects the session, the view, the stores and the moves, so that the local copies follow the
+// controllers' assignments. The daemon, or a program that embeds an agent, calls New, Attach, Run (once) and Close, in
+// that order. All other methods are safe for concurrent use.
 type Agent struct {
 	cfg            Config
 	deps           Deps

@@ -29,7 +29,8 @@ const (
 	retryPause = 100 * time.Millisecond
 )
 
-// Backend implements consensus.Backend. Node.Start makes it.
+// Backend implements consensus.Backend with a log and an election in an external etcd, so that the controllers need no
+// quorum of their own. Node.Start makes it, and the controller calls it from any goroutine.
 type Backend struct {
 	backend.Life
 	cfg      Config

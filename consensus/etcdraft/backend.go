@@ -18,7 +18,8 @@ import (
 // inboxSize bounds the calls queued for the loop. Senders block when it is full.
 const inboxSize = 4096
 
-// Backend implements consensus.Backend around a Driver. Node.Start makes it.
+// Backend implements consensus.Backend by giving a Driver the goroutines, the clock and the network that the Driver
+// lacks. Node.Start makes it, and the controller calls it from any goroutine.
 type Backend struct {
 	backend.Life
 	cfg       Config

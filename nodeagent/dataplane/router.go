@@ -28,7 +28,8 @@ type Route struct {
 	Alive bool
 }
 
-// Router holds the topics and routes from the watch. It is safe for concurrent use.
+// Router holds the topics and routes, so that a request finds a partition's owner without asking a controller. The
+// agent's watch updates the Router, and the Service reads it. It is safe for concurrent use.
 type Router struct {
 	mu struct {
 		sync.RWMutex

@@ -75,7 +75,9 @@ type Deps struct {
 	Logger *zap.Logger
 }
 
-// Service is an agent's data plane. Create it with New and start it with Run.
+// Service is an agent's data plane. It lets clients produce and consume through any node, by forwarding their requests
+// to the partitions' owners. The daemon creates it with New and starts it with Run. The RPC handlers are then called
+// concurrently, for clients and for other agents.
 type Service struct {
 	cfg        Config
 	deps       Deps

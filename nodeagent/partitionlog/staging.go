@@ -26,7 +26,8 @@ const (
 	writebackAhead = 2 << 20
 )
 
-// staging is one move's staging directory.
+// staging implements store.Staging. It keeps a move's incomplete copy in a separate directory, so that the copy is
+// never served before it is verified and installed. Only the move that got it from Store.Stage may write to it.
 type staging struct {
 	s    *Store
 	ps   *partitionState

@@ -82,8 +82,9 @@ const (
 	closeParallelism         = 16
 )
 
-// Store keeps a node's copies. It implements store.PartitionStore and is safe for concurrent use. Call Shutdown when
-// done.
+// Store keeps a node's copies of logs, and is the only way to open, stage, move or delete one. The agent and package
+// transfer call it as a store.PartitionStore, and the data plane gets its open logs from it. A Store is safe for
+// concurrent use. Call Shutdown when done.
 type Store struct {
 	opts Options
 	fs   vfs.FS
@@ -125,7 +126,9 @@ type Store struct {
 
 var _ store.PartitionStore = (*Store)(nil)
 
-// stateOf holds the state of one partition.
+// partitionState is what the Store holds in memory about one partition. It spans the partition's copies, so that one
+// lock, opMu, orders the operations that open, move or delete them. Get it from Store.stateOf, Store.locked or
+// Store.known.
 type partitionState struct {
 	p        cluster.PartitionID
 	outbound atomic.Bool

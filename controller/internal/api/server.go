@@ -51,7 +51,8 @@ type Deps struct {
 // maxMessageBytes bounds one request. The largest is a heartbeat with the sizes of all partitions.
 const maxMessageBytes = 32 << 20
 
-// Server is a controller's http.Handler.
+// Server is a controller's http.Handler. It keeps the transport out of the leader's services: it serves the watches,
+// and forwards the requests that need the leader. The HTTP server calls it concurrently.
 type Server struct {
 	deps    Deps
 	log     *zap.Logger

@@ -82,7 +82,8 @@ type StatusInput struct {
 	Owned map[cluster.NodeID][]cluster.PartitionID
 }
 
-// status builds one response.
+// status builds one response of "cluster status". Its checks share one StatusInput, so that their findings agree. Each
+// request creates its own status with newStatus, and uses it from one goroutine.
 type status struct {
 	StatusInput
 	out    *planev1.GetClusterStatusResponse

@@ -25,7 +25,8 @@ import (
 // Name is the driver's address, which options may follow: "compose?socket=/run/podman/podman.sock".
 const Name = "compose"
 
-// Driver implements contract.Driver. It is safe for concurrent use.
+// Driver implements contract.Driver for Docker Compose projects, so that a project's containers stop and start with the
+// move of its directory. The directory store calls the Driver. It is safe for concurrent use.
 type Driver struct {
 	// Dormant lists the stopped databases whose ports an arriving project must avoid. Set it before the first call.
 	Dormant systemd.DormantServers

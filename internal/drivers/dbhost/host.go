@@ -27,7 +27,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/host/textfile"
 )
 
-// Host is the configuration of one store on one node.
+// Host is the configuration of one store on one node. The PostgreSQL and Redis drivers call its methods for the work
+// that does not depend on the engine, such as handling accounts, units and configuration files.
 type Host struct {
 	// Address is the host name or IP address at which clients reach this node's servers.
 	Address string

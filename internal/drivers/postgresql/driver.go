@@ -31,7 +31,8 @@ import (
 // Program identifies the processes of a server.
 var Program = dbhost.Program{Names: []string{"postgres", "postmaster"}, WorkerTitles: []string{"postgres: "}}
 
-// Driver manages the PostgreSQL servers of one store on one node.
+// Driver manages the PostgreSQL servers of one store on one node. It holds the knowledge of the engine that the
+// directory store lacks. That store calls the Driver, concurrently for different partitions.
 type Driver struct {
 	// FinalAdvanceTime bounds the last advance of a standby's copies of replication slots, for which clients wait.
 	// After a long transaction the advance may have to read any amount of WAL. A copy that misses the limit stays

@@ -35,7 +35,8 @@ var Program = dbhost.Program{
 	WorkerTitles: []string{"redis-aof-", "redis-rdb-", "redis-module-", "valkey-aof-", "valkey-rdb-", "valkey-module-"},
 }
 
-// Driver manages the Redis servers of one store on one node.
+// Driver manages the Redis servers of one store on one node. It holds the knowledge of the engine that the directory
+// store lacks. That store calls the Driver, concurrently for different partitions.
 type Driver struct {
 	host        dbhost.Host
 	description dbhost.DescriptionCache

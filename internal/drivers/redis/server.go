@@ -17,7 +17,9 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
 )
 
-// server is one partition's Redis, as seen during one call of the driver.
+// server is one partition's Redis, as seen during one call of the driver. The Driver loads a new value for each call,
+// because the server outlives the agent and may change between calls. The value belongs to that call, and state that
+// must last longer is saved to disk or kept in the instance.
 type server struct {
 	state
 	host      dbhost.Host
