@@ -19,151 +19,23 @@ export CGO_ENABLED := 0
 BUILD_FLAGS := -trimpath -gcflags=all=-dwarf=$(DWARF) '-toolexec=env GOGC=400 GOMEMLIMIT=3GiB'
 export GOFLAGS := $(shell $(GO) env GOFLAGS 2>/dev/null) $(BUILD_FLAGS)
 
+##@ Getting started
+
+# "##@" starts a group, and "##" describes a target. Each "; " in a description starts a new line.
 .PHONY: help
 help: ## list the targets
-	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 21
+	@awk -F ':.*## ' '/^##@ / { printf "\n%s\n", substr($$0, 5) } /^[a-z-]+:.*## / { \
+	  n = split($$2, lines, "; "); for (i = 1; i <= n; i++) printf "  %-26s %s\n", (i == 1 ? $$1 : ""), lines[i] }' Makefile
+
+.PHONY: install
+install: ## install naradctl-plane in ~/go/bin, or in GOBIN
+	@$(NEED)
+	$(GO) install $(STAMP) ./cmd/naradctl-plane
 
 .PHONY: build
-build: ## build bin/naradctl-plane
+build: ## build bin/naradctl-plane; DWARF=true adds what a debugger needs
 	@$(NEED)
 	$(GO) build $(STAMP) -o $(BIN)/naradctl-plane ./cmd/naradctl-plane
-
-VERSION ?= $(shell $(BIN)/naradctl-plane version | sed 's/^[^ ]* //; s/[ -].*//')~$(shell git log -1 --format=%cd.%h --date=format:%Y%m%d%H%M)
-.PHONY: packages
-packages: build ## build .deb and .rpm packages in bin/; VERSION=1.2.3 sets the version
-	@rm -rf $(BIN)/package && mkdir -p $(BIN)/package/completion && $(BIN)/naradctl-plane man $(BIN)/package/man
-	@GO='$(GO)' internal/tools/licences >$(BIN)/package/licences
-	@for shell in bash zsh fish; do $(BIN)/naradctl-plane completion $$shell >$(BIN)/package/completion/naradctl-plane.$$shell; done
-	@for kind in deb rpm; do VERSION='$(VERSION)' ARCH=$$($(GO) env GOARCH) $(GO) tool -modfile=deploy/package/go.mod nfpm package \
-	  -f deploy/package/nfpm.yaml -p $$kind -t $(BIN)/; done
-
-PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
-DIST_VERSION = $(shell sed -n 's/^var Version = "\(.*\)"/\1/p' internal/buildinfo/buildinfo.go)+$(COMMIT)
-# A binary must depend only on the commit and the version of Go. So the builder's own settings are overridden, and Go
-# does not record the state of the checkout, which includes its tags and untracked files.
-DIST_ENV = GOFLAGS="$(BUILD_FLAGS) -buildvcs=false" GOWORK=off GOAMD64=v1 GOARM64=v8.0 GOEXPERIMENT= GOFIPS140=off
-.PHONY: dist
-dist: ## build reproducible static binaries for Linux and macOS, with bills of materials and checksums, in bin/dist
-	@rm -rf $(BIN)/dist && mkdir -p $(BIN)/dist
-	for platform in $(PLATFORMS); do out=$(CURDIR)/$(BIN)/dist/naradctl-plane-$${platform%/*}-$${platform#*/}; \
-	  $(DIST_ENV) GOOS=$${platform%/*} GOARCH=$${platform#*/} $(GO) build $(STAMP) -o $$out ./cmd/naradctl-plane && \
-	  $(DIST_ENV) $(GO) run -C internal/tools ./sbom $$out $(DIST_VERSION) $(CURDIR)/$(WEB)/package-lock.json >$$out.cdx.json || exit; done
-	cd $(BIN)/dist && $$(command -v sha256sum || echo shasum -a 256) naradctl-plane-* >SHA256SUMS
-
-.PHONY: dist-test
-dist-test: ## build this commit twice, the second time with an empty cache, and compare the results
-	@test/reproducible.sh
-
-# The tests in systemd containers cache their Debian images in /var/tmp/naradctl-plane-images, or in IMAGES.
-.PHONY: hosts-image
-hosts-image: ## build and cache the Debian 13 image of hosts-test (needs root)
-	@$(NEED) mmdebstrap
-	@test/cluster/packages/image.sh debian13-docker >/dev/null
-
-.PHONY: hosts-test
-hosts-test: build hosts-image ## run the README's PostgreSQL example and a Compose move with Docker in systemd containers (needs root)
-	@$(NEED) systemd-nspawn ip ssh-keygen
-	@STORY=hosts test/cluster/packages/run.sh $(BIN)/naradctl-plane
-
-.PHONY: units-test
-units-test: build ## move, reboot and reinstall databases that keep their units, in systemd containers (needs root)
-	@$(NEED) mmdebstrap systemd-nspawn ip ssh-keygen
-	@STORY=units test/cluster/packages/run.sh $(BIN)/naradctl-plane
-
-.PHONY: units-kills
-units-kills: build-faults ## kill their servers, agents and hosts in each phase of a move; PHASES and TOPICS select some (needs root)
-	@$(NEED) mmdebstrap systemd-nspawn ip ssh-keygen
-	@STORY=units-kills test/cluster/packages/run.sh $(BIN)/naradctl-plane-faults
-
-.PHONY: packages-test
-packages-test: packages ## test the package and docs/installing.md in systemd containers (needs root)
-	@$(NEED) mmdebstrap systemd-nspawn ip ssh-keygen
-	@test/cluster/packages/run.sh "$$(ls -t $(BIN)/*.deb | head -n 1)"
-
-.PHONY: databases-systemd
-databases-systemd: ## follow the PostgreSQL and Redis guides in systemd containers (needs root)
-	@STORY=databases $(MAKE) --no-print-directory packages-test
-
-.PHONY: services-test
-services-test: ## follow the guides for containers, MariaDB and SQLite in systemd containers (needs root)
-	@STORY=services $(MAKE) --no-print-directory packages-test
-
-COMPOSE_PREFIX ?= /var/tmp/naradctl-plane-compose
-.PHONY: compose-test
-compose-test: ## follow the guide for Compose with six applications in systemd containers (needs root and micromamba)
-	@test -x $(COMPOSE_PREFIX)/bin/docker-compose || micromamba create -q -y -p $(COMPOSE_PREFIX) -c conda-forge docker-compose
-	@STORY=compose COMPOSE=$(COMPOSE_PREFIX)/bin/docker-compose $(MAKE) --no-print-directory packages-test
-
-.PHONY: compose-docker compose-docker-containerd
-compose-docker: ## compose-test on Docker with overlay2
-	@ENGINE=docker $(MAKE) --no-print-directory compose-test
-compose-docker-containerd: ## compose-test on Docker with the containerd image store
-	@ENGINE=docker-containerd $(MAKE) --no-print-directory compose-test
-
-.PHONY: setup-test
-setup-test: ## test setup over SSH in systemd containers (needs root)
-	@for story in setup-databases setup-cluster; do STORY=$$story $(MAKE) --no-print-directory packages-test || exit; done
-
-.PHONY: restore-test
-restore-test: ## lose and restore the controllers of a PostgreSQL in systemd containers (needs root)
-	@STORY=setup-restore $(MAKE) --no-print-directory packages-test
-
-.PHONY: reboot-test
-reboot-test: ## evacuate and reboot the host of a PostgreSQL in systemd containers (needs root)
-	@STORY=setup-reboot $(MAKE) --no-print-directory packages-test
-
-.PHONY: keep-address-test
-keep-address-test: build ## move services behind the proxy and their old address, in systemd containers (needs root); MOVES=20 measures more
-	@$(NEED) systemd-nspawn ip ssh-keygen
-	@STORY=keep-databases test/cluster/packages/run.sh $(BIN)/naradctl-plane
-	@STORY=keep-units test/cluster/packages/run.sh $(BIN)/naradctl-plane
-	@STORY=keep-compose test/cluster/packages/run.sh $(BIN)/naradctl-plane
-
-.PHONY: jump-test
-jump-test: ## test the README's story behind a jump host, a new CA and the removal, in systemd containers (needs root)
-	@STORY=setup-jump $(MAKE) --no-print-directory packages-test
-
-# The servers' users must be able to reach this directory.
-DATABASES ?= /var/tmp/naradctl-plane-databases
-.PHONY: databases-current
-databases-current: ## test the built-in drivers with current PostgreSQL and Valkey (needs micromamba)
-	@$(NEED) redis-server postgres psql rsync
-	@test -x $(DATABASES)/bin/postgres || micromamba create -q -y -p $(DATABASES) -c conda-forge postgresql valkey-server
-	$(FULL_SUITE) STORES_TEST_BIN=$(DATABASES)/bin $(GO) test -count=1 -timeout 40m -tags slow -run Builtin ./test/stores ./test/cluster
-
-.PHONY: newer-os-test
-newer-os-test: ## move a PostgreSQL from Debian 12 to Debian 13 in systemd containers (needs root and micromamba)
-	@test -x $(DATABASES)/bin/postgres || micromamba create -q -y -p $(DATABASES) -c conda-forge postgresql valkey-server
-	@STORY=newer-os PREFIX=$(DATABASES) $(MAKE) --no-print-directory packages-test
-
-# The Collector and Jaeger come from modules of their own, so that the product does not depend on them.
-.PHONY: monitoring-test
-monitoring-test: build build-faults ## test the files of docs/monitoring.md with Prometheus, a Collector and Jaeger
-	@$(NEED) prometheus chromium
-	$(GO) build -C test/monitoring/collector -o $(CURDIR)/$(BIN)/otelcol .
-	$(GO) build -C test/monitoring/jaeger -o $(CURDIR)/$(BIN)/jaeger github.com/jaegertracing/jaeger/cmd/jaeger
-	$(FULL_SUITE) $(TEST_BINARIES) $(GO) test -count=1 -tags monitoring -run '^TestShipped' ./test/cluster
-	$(FULL_SUITE) $(TEST_BINARIES) $(GO) test -count=1 -timeout 30m ./test/figures -collector $(CURDIR)/$(BIN)/otelcol
-
-.PHONY: build-faults
-build-faults: ## build bin/naradctl-plane-faults, the binary with fault points
-	$(GO) build -tags faults $(STAMP) -o $(BIN)/naradctl-plane-faults ./cmd/naradctl-plane
-
-.PHONY: demo
-demo: build build-faults $(if $(filter etcd,$(BACKEND)),etcd) ## run a real cluster under load and kills (about 2 minutes); BACKEND=etcd uses etcd
-	@$(GO) build -o $(BIN)/demo ./test/demo
-	@$(BIN)/demo --release $(BIN)/naradctl-plane --faults $(BIN)/naradctl-plane-faults $(if $(filter etcd,$(BACKEND)),--etcd $(BIN)/etcd) $(DEMO)
-
-.PHONY: demo-stores
-demo-stores: build build-faults ## move Redis, PostgreSQL and SQLite under writes and kills (several minutes)
-	@$(NEED) redis-server postgres psql python3 rsync pgbouncer haproxy
-	@$(GO) build -o $(BIN)/demo ./test/demo
-	@$(BIN)/demo stores --release $(BIN)/naradctl-plane --faults $(BIN)/naradctl-plane-faults $(DEMO)
-
-# The server comes from a module of its own, so that the product does not depend on it.
-.PHONY: etcd
-etcd: ## build bin/etcd for tests and benchmarks
-	@cd test/bench/rivals && $(GO) build -o $(CURDIR)/$(BIN)/etcd go.etcd.io/etcd/server/v3
 
 # Packages without goroutines or I/O, which the race detector would only slow down.
 PURE := ./planner/... ./transfer/move/... ./transfer/handoff/... ./internal/cluster/... ./internal/copies/... ./internal/leaving/... ./internal/health/... ./internal/delta/...
@@ -173,12 +45,12 @@ TEST_BINARIES := CLUSTER_TEST_RELEASE=$(CURDIR)/$(BIN)/naradctl-plane CLUSTER_TE
 FULL_SUITE := NARADCTL_TEST_ALL=1
 
 .PHONY: quick
-quick: ## test the pure packages and the code rules
-	$(GO) test -vet=off $(PURE) ./test/arch
+quick: ## test the pure packages and the code rules; ONLY="./fsm -run Name" runs other tests instead, with the same build
+	$(GO) test -vet=off $(or $(ONLY),$(PURE) ./test/arch)
 
 # The slowest packages come first, so that none of them runs alone at the end.
 .PHONY: test
-test: build build-faults ## run the tests that need only Go: unit tests, a short simulation, a move, a drain and a kill
+test: build build-faults ## run the tests that need only Go: unit tests, a short simulation and real processes
 	@$(TEST_BINARIES) $(GO) test -vet=off -timeout 30m $$($(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' \
 	  ./transfer ./test/sim ./nodeagent/... ./...)
 	@echo
@@ -186,8 +58,25 @@ test: build build-faults ## run the tests that need only Go: unit tests, a short
 	@echo "systemd, Docker, TypeScript, the console, upgrades, and unit tests whose program is not installed."
 	@echo "'make test-all' adds those, as CI does, and 'make test-long' runs the suites that take too long for CI."
 
+.PHONY: demo
+demo: build build-faults $(if $(filter etcd,$(BACKEND)),etcd) ## run a real cluster under load and kills (about 2 minutes); BACKEND=etcd uses etcd, and DEMO=--secured adds TLS and access control
+	@$(GO) build -o $(BIN)/demo ./test/demo
+	@$(BIN)/demo --release $(BIN)/naradctl-plane --faults $(BIN)/naradctl-plane-faults $(if $(filter etcd,$(BACKEND)),--etcd $(BIN)/etcd) $(DEMO)
+
+.PHONY: demo-stores
+demo-stores: build build-faults ## move Redis, PostgreSQL and SQLite under writes and kills (several minutes)
+	@$(NEED) redis-server postgres psql python3 rsync pgbouncer haproxy
+	@$(GO) build -o $(BIN)/demo ./test/demo
+	@$(BIN)/demo stores --release $(BIN)/naradctl-plane --faults $(BIN)/naradctl-plane-faults $(DEMO)
+
+.PHONY: clean
+clean: ## remove bin/
+	rm -rf $(BIN)
+
+##@ All suites
+
 .PHONY: test-all
-test-all: ## run everything that CI runs, in about an hour (needs root; on Debian it installs the dependencies)
+test-all: ## run everything that CI runs, in about an hour (needs root); on Debian, it installs the dependencies
 	@.ci/run
 
 .PHONY: test-long
@@ -198,22 +87,10 @@ test-long: ## run every suite that CI leaves out, for several hours (needs root 
 need: ## install the test dependencies, or print how to
 	@$(NEED) git gcc curl jq spin nginx node npm prometheus python3 redis-server postgres psql rsync grpc_python_plugin etcd ruff mypy setfacl mkfs.xfs mkfs.btrfs chromium pgbouncer haproxy pgbackrest ip mmdebstrap systemd-nspawn ssh-keygen
 
-.PHONY: cross
-cross: ## type-check the binary for macOS and Linux on arm64
-	@$(GO) run -C internal/tools ./typecheck $(CURDIR)/cmd/naradctl-plane darwin/arm64 linux/arm64
-
-.PHONY: lint-typescript
-lint-typescript:
-	cd clients/typescript && npm ci --no-audit --no-fund && npm run lint
-
-.PHONY: lint-python
-lint-python:
-	@$(NEED) ruff mypy
-	git ls-files -z '*.py' | xargs -0 ruff check --no-cache
-	git ls-files -z '*.py' | xargs -0 mypy --strict --cache-dir /dev/null
+##@ Static checks
 
 .PHONY: lint
-lint: lint-go lint-proto lint-python lint-typescript ## lint Go, protobuf, Python and TypeScript; check generated code and compatibility
+lint: lint-go lint-proto lint-python lint-typescript ## lint Go, protobuf, Python and TypeScript, and check generated code and compatibility
 
 .PHONY: lint-go
 lint-go: modules
@@ -231,6 +108,16 @@ lint-proto:
 	@$(MAKE) --no-print-directory breaking
 	$(MAKE) generate-check
 
+.PHONY: lint-python
+lint-python:
+	@$(NEED) ruff mypy
+	git ls-files -z '*.py' | xargs -0 ruff check --no-cache
+	git ls-files -z '*.py' | xargs -0 mypy --strict --cache-dir /dev/null
+
+.PHONY: lint-typescript
+lint-typescript:
+	cd clients/typescript && npm ci --no-audit --no-fund && npm run lint
+
 # The other modules' requirements fall behind when those of the product change. Those in test/monitoring do not depend
 # on it, and are large downloads.
 .PHONY: modules
@@ -245,7 +132,7 @@ SURFACES  = $(addprefix $(RELEASED)/,$(shell cat test/released/RELEASES))
 HEAD      = $(shell git rev-parse --short=7 HEAD)
 
 .PHONY: breaking
-breaking: ## check the Go and protobuf APIs against every release
+breaking: ## check the Go and protobuf APIs against every release, and report new exported names
 	for surface in $(SURFACES); do $(BUF) breaking --against $$surface/proto.binpb || exit; done
 	@$(GO) test -C internal/tools -vet=off ./goapi
 	@$(GO) run -C internal/tools ./goapi -dir $(CURDIR) -additions $(RELEASED)/go.additions.txt $(SURFACES)
@@ -257,6 +144,12 @@ breaking: ## check the Go and protobuf APIs against every release
 	  tmp=$$(mktemp -d) && trap 'rm -rf "$$tmp"' EXIT && \
 	  git archive -o "$$tmp/base.tar" $$base && $(BUF) breaking --against "$$tmp/base.tar"; exit; \
 	done; echo "buf breaking: no main to compare with"
+
+.PHONY: cross
+cross: ## type-check the binary for macOS and Linux on arm64
+	@$(GO) run -C internal/tools ./typecheck $(CURDIR)/cmd/naradctl-plane darwin/arm64 linux/arm64
+
+##@ Unit tests, the simulation and the model
 
 # Here too, the slowest packages come first.
 CONCURRENT = $(filter-out $(shell $(GO) list $(PURE)),$(shell $(GO) list \
@@ -274,6 +167,20 @@ unit: ## run the unit tests of concurrent packages with the race detector; ONLY=
 unit-build:
 	@CGO_ENABLED=1 $(GO) list -race -test -export $(CONCURRENT) >/dev/null
 
+T ?= 60s
+.PHONY: fuzz
+fuzz: ## run each fuzz target for T=60s; FUZZ=pattern selects targets
+	@test/fuzz.sh $(T) '$(or $(FUZZ),.)'
+
+N ?= 100
+FROM ?= 1
+SEED ?= 0
+.PHONY: sim
+sim: ## simulate N=100 seeds, starting at FROM=1; SEED=n replays one run
+	@$(GO) test -c -o $(BIN)/sim.test ./test/sim
+	@cd test/sim && $(CURDIR)/$(BIN)/sim.test -test.run HoldInSimulation -test.timeout 24h -sim.seed=$(SEED) -sim.n=$(N) -sim.from=$(FROM) \
+		-sim.commit=$$(git rev-parse --short HEAD) $(SIM)
+
 .PHONY: sim-short
 sim-short:
 	$(GO) test -count=1 ./test/sim/...
@@ -283,45 +190,8 @@ sim-short:
 sim-more: ## simulate 100 seeds beyond those of `make test`
 	@$(MAKE) --no-print-directory sim FROM=1001 N=100 SIM=-sim.once
 
-N ?= 100
-FROM ?= 1
-SEED ?= 0
-.PHONY: sim
-sim: ## simulate: SEED=n replays one run, N=1000 [FROM=n] runs many
-	@$(GO) test -c -o $(BIN)/sim.test ./test/sim
-	@cd test/sim && $(CURDIR)/$(BIN)/sim.test -test.run HoldInSimulation -test.timeout 24h -sim.seed=$(SEED) -sim.n=$(N) -sim.from=$(FROM) \
-		-sim.commit=$$(git rev-parse --short HEAD) $(SIM)
-
-.PHONY: planted
-planted: planted-starts planted-copies planted-sim ## check that each known bug is caught
-
-.PHONY: planted-starts
-planted-starts: ## the bugs in the rules that start a service and judge its files
-	@$(FULL_SUITE) $(GO) test -vet=off -count=1 -v -run TestStarts ./test/planted
-
-.PHONY: planted-sim
-planted-sim: ## the bugs of the simulation; PLANTED="-only NAME" selects some
-	@$(GO) run ./test/sim/planted $(PLANTED)
-
-.PHONY: planted-copies
-planted-copies: ## the bugs in the copy paths, on real processes; BUGS=pattern selects some
-	@$(FULL_SUITE) $(GO) test -vet=off -count=1 -timeout 30m -parallel $(PARALLEL) -v -run 'TestCopies/$(if $(BUGS),($(BUGS)))' ./test/planted
-
-PLANTED_SHORT = flip-before-sync,hwm-not-recovered,snapshot-without-outcomes,retention-too-early,registration-clears-draining,read-without-barrier,absent-topic-presumed-deleted,direct-failure-acknowledged,removal-after-a-stall
-PLANTED_COPIES_SHORT = control-log|control-tree|source-sends-wrong-value|staging-drops-keys|digests-trust-size|listing-exposes-private-file|control-redis|relay-shares-buffer|redis-position-before-freeze|redis-omits-snapshot|leaving-skips-confirmation|leaving-needs-no-statement
-.PHONY: planted-short
-planted-short: planted-copies-short planted-sim-short ## a sample of both kinds of bugs
-
-.PHONY: planted-copies-short
-planted-copies-short:
-	@$(MAKE) --no-print-directory planted-copies BUGS='$(PLANTED_COPIES_SHORT)'
-
-.PHONY: planted-sim-short
-planted-sim-short:
-	@$(GO) run ./test/sim/planted -seeds 300 -only $(PLANTED_SHORT)
-
 .PHONY: model
-model: ## model-check the move protocol with and without each rule (needs spin and gcc)
+model: ## model-check the move protocol with and without each rule (needs spin and gcc); MODEL="-only no-marker -v" shows a counterexample without that rule
 	@$(GO) run ./test/model $(MODEL)
 
 # CI runs this at idle priority, so a search may wait long for a CPU.
@@ -329,33 +199,29 @@ model: ## model-check the move protocol with and without each rule (needs spin a
 model-short: ## the same for a small configuration and a few rules
 	@$(GO) run ./test/model -short -limit 1h
 
+##@ Tests on real processes
+
+.PHONY: build-faults
+build-faults: ## build bin/naradctl-plane-faults, the binary with fault points
+	$(GO) build -tags faults $(STAMP) -o $(BIN)/naradctl-plane-faults ./cmd/naradctl-plane
+
+# The server comes from a module of its own, so that the product does not depend on it.
+.PHONY: etcd
+etcd: ## build bin/etcd for tests and benchmarks
+	@cd test/bench/rivals && $(GO) build -o $(CURDIR)/$(BIN)/etcd go.etcd.io/etcd/server/v3
+
 # These tests mostly wait, so more of them than there are CPUs can run at once.
 PARALLEL ?= 4
 REAL_PROCESSES := ./test/cluster ./test/cluster/lasting ./test/stores ./test/demo ./test/figures ./test/released ./test/rig/fabric ./test/rig/mounts
 # Their processes have small heaps, and save CPU time by collecting garbage less often.
 .PHONY: cluster
-cluster: build build-faults ## run the tests on real processes, except chaos; ONLY=./test/stores selects packages
+cluster: build build-faults ## run the tests on real processes, including PostgreSQL, Redis and etcd, but not chaos; ONLY=./test/stores selects packages
 	@$(FULL_SUITE) $(TEST_BINARIES) GOGC=400 \
 	$(GO) test -vet=off -count=1 -timeout 60m -parallel $(PARALLEL) $(or $(ONLY),$(REAL_PROCESSES))
 
-.PHONY: chaos-short
-chaos-short: build build-faults ## inject each kind of chaos fault once, and run two short schedules (needs root)
-	@$(FULL_SUITE) $(TEST_BINARIES) $(GO) test -vet=off -count=1 -timeout 60m -parallel $(PARALLEL) ./test/cluster/chaos
-
-.PHONY: host-faults
-host-faults: build build-faults ## leave each role with each fault of a host, and check progress before the repair (needs root)
-	$(FULL_SUITE) $(TEST_BINARIES) \
-	$(GO) test -vet=off -count=1 -timeout 90m -parallel $(PARALLEL) -v ./test/cluster/lasting -cells '$(or $(CELLS),.)' $(MATRIX)
-ifndef CELLS
-	$(FULL_SUITE) $(TEST_BINARIES) \
-	$(GO) test -vet=off -count=1 -timeout 60m -parallel $(PARALLEL) -run TestHostFaults ./test/cluster -all-host-faults
-endif
-
-.PHONY: decommissions
-decommissions: N = 200
-decommissions: build build-faults ## decommission N=200 nodes during rebalances, and wipe each immediately [SEED=n]
-	@$(FULL_SUITE) $(TEST_BINARIES) GOGC=400 $(GO) test -vet=off -count=1 -timeout 24h -parallel 2 -v \
-	  -run TestDecommissionAndWipe ./test/cluster -decommissions $(N) -decommission-seed $(SEED)
+.PHONY: clients
+clients: build ## test the Go, TypeScript and Python clients, gRPC, OpenAPI and docs/clients.md
+	$(FULL_SUITE) $(TEST_BINARIES) $(GO) test -vet=off -count=1 -timeout 15m ./test/cluster/clients/...
 
 # A release never changes, so it is built once.
 $(BIN)/releases/%:
@@ -363,7 +229,7 @@ $(BIN)/releases/%:
 
 RELEASES ?= $(shell cat test/released/RELEASES)
 .PHONY: upgrade
-upgrade: build $(addprefix $(BIN)/releases/,$(RELEASES)) ## test a rolling upgrade from each release under load (needs git history); RELEASES=... selects some
+upgrade: build $(addprefix $(BIN)/releases/,$(RELEASES)) ## test a rolling upgrade and downgrade from each release under load (needs git history); RELEASES=... selects some
 	@$(GO) run ./test/released upgrade -present $(BIN)/naradctl-plane -releases $(BIN)/releases -from '$(RELEASES)' $(UPGRADE)
 
 OLDEST_AND_LATEST = $(firstword $(RELEASES)) $(lastword $(RELEASES))
@@ -388,20 +254,181 @@ chaos-upgrade: build-faults ## the same with mixed versions; RELEASE=commit sele
 	@$(GO) build -o $(BIN)/chaos ./test/cluster/chaos
 	@$(BIN)/chaos -d $(D) -seed $(SEED) -binary $(BIN)/naradctl-plane-faults -released $(BIN)/released-faults $(CHAOS)
 
+.PHONY: chaos-short
+chaos-short: build build-faults ## inject each kind of chaos fault once, and run two short schedules (needs root)
+	@$(FULL_SUITE) $(TEST_BINARIES) $(GO) test -vet=off -count=1 -timeout 60m -parallel $(PARALLEL) ./test/cluster/chaos
+
+.PHONY: host-faults
+host-faults: build build-faults ## give each role each lasting fault of a host, then each ordinary one (needs root); CELLS=mtu/leader selects cells, and MATRIX=-etcd or MATRIX=-insecure changes the cluster
+	$(FULL_SUITE) $(TEST_BINARIES) \
+	$(GO) test -vet=off -count=1 -timeout 90m -parallel $(PARALLEL) -v ./test/cluster/lasting -cells '$(or $(CELLS),.)' $(MATRIX)
+ifndef CELLS
+	$(FULL_SUITE) $(TEST_BINARIES) \
+	$(GO) test -vet=off -count=1 -timeout 60m -parallel $(PARALLEL) -run TestHostFaults ./test/cluster -all-host-faults
+endif
+
+.PHONY: decommissions
+decommissions: N = 200
+decommissions: build build-faults ## decommission N=200 nodes during rebalances, and wipe each immediately [SEED=n]
+	@$(FULL_SUITE) $(TEST_BINARIES) GOGC=400 $(GO) test -vet=off -count=1 -timeout 24h -parallel 2 -v \
+	  -run TestDecommissionAndWipe ./test/cluster -decommissions $(N) -decommission-seed $(SEED)
+
 .PHONY: soak
 soak: D = 30m
 soak: build ## let hosts join and leave under traffic for D=30m, and fail if the daemons keep growing
 	@$(GO) build -o $(BIN)/soak ./test/soak
 	@$(BIN)/soak -d $(D) -binary $(BIN)/naradctl-plane $(SOAK)
 
-T ?= 60s
-.PHONY: fuzz
-fuzz: ## run each fuzz target for T=60s; FUZZ=pattern selects targets
-	@test/fuzz.sh $(T) '$(or $(FUZZ),.)'
+# The servers' users must be able to reach this directory.
+DATABASES ?= /var/tmp/naradctl-plane-databases
+.PHONY: databases-current
+databases-current: ## test the built-in drivers with current PostgreSQL and Valkey (needs micromamba)
+	@$(NEED) redis-server postgres psql rsync
+	@test -x $(DATABASES)/bin/postgres || micromamba create -q -y -p $(DATABASES) -c conda-forge postgresql valkey-server
+	$(FULL_SUITE) STORES_TEST_BIN=$(DATABASES)/bin $(GO) test -count=1 -timeout 40m -tags slow -run Builtin ./test/stores ./test/cluster
 
-.PHONY: clients
-clients: build ## test the Go, TypeScript and Python clients, gRPC, OpenAPI and docs/clients.md
-	$(FULL_SUITE) $(TEST_BINARIES) $(GO) test -vet=off -count=1 -timeout 15m ./test/cluster/clients/...
+# The Collector and Jaeger come from modules of their own, so that the product does not depend on them.
+.PHONY: monitoring-test
+monitoring-test: build build-faults ## test the files of docs/monitoring.md with Prometheus, a Collector and Jaeger
+	@$(NEED) prometheus chromium
+	$(GO) build -C test/monitoring/collector -o $(CURDIR)/$(BIN)/otelcol .
+	$(GO) build -C test/monitoring/jaeger -o $(CURDIR)/$(BIN)/jaeger github.com/jaegertracing/jaeger/cmd/jaeger
+	$(FULL_SUITE) $(TEST_BINARIES) $(GO) test -count=1 -tags monitoring -run '^TestShipped' ./test/cluster
+	$(FULL_SUITE) $(TEST_BINARIES) $(GO) test -count=1 -timeout 30m ./test/figures -collector $(CURDIR)/$(BIN)/otelcol
+
+##@ Tests in systemd containers (need root)
+
+# The tests in systemd containers cache their Debian images in /var/tmp/naradctl-plane-images, or in IMAGES.
+.PHONY: hosts-image
+hosts-image: ## build and cache the Debian 13 image of hosts-test
+	@$(NEED) mmdebstrap
+	@test/cluster/packages/image.sh debian13-docker >/dev/null
+
+.PHONY: hosts-test
+hosts-test: build hosts-image ## run the README's PostgreSQL example and the Compose guide with Docker, on Debian 13
+	@$(NEED) systemd-nspawn ip ssh-keygen
+	@STORY=hosts test/cluster/packages/run.sh $(BIN)/naradctl-plane
+
+.PHONY: packages-test
+packages-test: packages ## test the package and docs/installing.md on Debian 12; FROM=released starts from the latest release
+	@$(NEED) mmdebstrap systemd-nspawn ip ssh-keygen
+	@test/cluster/packages/run.sh "$$(ls -t $(BIN)/*.deb | head -n 1)"
+
+.PHONY: setup-test
+setup-test: ## test setup over SSH: moved databases, kills, an upgrade and a replaced host
+	@for story in setup-databases setup-cluster; do STORY=$$story $(MAKE) --no-print-directory packages-test || exit; done
+
+.PHONY: jump-test
+jump-test: ## test the README's story behind a jump host, a new CA and the removal
+	@STORY=setup-jump $(MAKE) --no-print-directory packages-test
+
+.PHONY: restore-test
+restore-test: ## lose and restore the controllers of a PostgreSQL
+	@STORY=setup-restore $(MAKE) --no-print-directory packages-test
+
+.PHONY: reboot-test
+reboot-test: ## evacuate and reboot the host of a PostgreSQL
+	@STORY=setup-reboot $(MAKE) --no-print-directory packages-test
+
+.PHONY: keep-address-test
+keep-address-test: build ## move services behind the proxy and their old address, and print the clients' gaps; MOVES=2 sets the number of moves
+	@$(NEED) systemd-nspawn ip ssh-keygen
+	@STORY=keep-databases test/cluster/packages/run.sh $(BIN)/naradctl-plane
+	@STORY=keep-units test/cluster/packages/run.sh $(BIN)/naradctl-plane
+	@STORY=keep-compose test/cluster/packages/run.sh $(BIN)/naradctl-plane
+
+.PHONY: databases-systemd
+databases-systemd: ## follow the PostgreSQL and Redis guides
+	@STORY=databases $(MAKE) --no-print-directory packages-test
+
+.PHONY: units-test
+units-test: build ## move, reboot and reinstall databases that keep their units
+	@$(NEED) mmdebstrap systemd-nspawn ip ssh-keygen
+	@STORY=units test/cluster/packages/run.sh $(BIN)/naradctl-plane
+
+.PHONY: units-kills
+units-kills: build-faults ## kill their servers, agents and hosts in each phase of a move; PHASES and TOPICS select some
+	@$(NEED) mmdebstrap systemd-nspawn ip ssh-keygen
+	@STORY=units-kills test/cluster/packages/run.sh $(BIN)/naradctl-plane-faults
+
+.PHONY: newer-os-test
+newer-os-test: ## move a PostgreSQL from Debian 12 to Debian 13 (needs micromamba)
+	@test -x $(DATABASES)/bin/postgres || micromamba create -q -y -p $(DATABASES) -c conda-forge postgresql valkey-server
+	@STORY=newer-os PREFIX=$(DATABASES) $(MAKE) --no-print-directory packages-test
+
+.PHONY: services-test
+services-test: ## follow the guides for containers, MariaDB and SQLite, under kills and a reboot
+	@STORY=services $(MAKE) --no-print-directory packages-test
+
+COMPOSE_PREFIX ?= /var/tmp/naradctl-plane-compose
+.PHONY: compose-test
+compose-test: ## follow the guide for Compose with six applications on Podman (needs micromamba); PHASES="git vault" selects parts
+	@test -x $(COMPOSE_PREFIX)/bin/docker-compose || micromamba create -q -y -p $(COMPOSE_PREFIX) -c conda-forge docker-compose
+	@STORY=compose COMPOSE=$(COMPOSE_PREFIX)/bin/docker-compose $(MAKE) --no-print-directory packages-test
+
+.PHONY: compose-docker compose-docker-containerd
+compose-docker: ## compose-test on Docker with overlay2
+	@ENGINE=docker $(MAKE) --no-print-directory compose-test
+compose-docker-containerd: ## compose-test on Docker with the containerd image store
+	@ENGINE=docker-containerd $(MAKE) --no-print-directory compose-test
+
+##@ Planted bugs
+
+.PHONY: planted
+planted: planted-starts planted-copies planted-sim ## check that each known bug is caught
+
+.PHONY: planted-starts
+planted-starts: ## the bugs in the rules that start a service and judge its files
+	@$(FULL_SUITE) $(GO) test -vet=off -count=1 -v -run TestStarts ./test/planted
+
+.PHONY: planted-sim
+planted-sim: ## the bugs of the simulation; PLANTED="-only NAME" selects some
+	@$(GO) run ./test/sim/planted $(PLANTED)
+
+.PHONY: planted-copies
+planted-copies: ## the bugs in the copy paths, on real processes; BUGS=pattern selects some
+	@$(FULL_SUITE) $(GO) test -vet=off -count=1 -timeout 30m -parallel $(PARALLEL) -v -run 'TestCopies/$(if $(BUGS),($(BUGS)))' ./test/planted
+
+PLANTED_SHORT = flip-before-sync,hwm-not-recovered,snapshot-without-outcomes,retention-too-early,registration-clears-draining,read-without-barrier,absent-topic-presumed-deleted,direct-failure-acknowledged,removal-after-a-stall
+PLANTED_COPIES_SHORT = control-log|control-tree|source-sends-wrong-value|staging-drops-keys|digests-trust-size|listing-exposes-private-file|control-redis|relay-shares-buffer|redis-position-before-freeze|redis-omits-snapshot|leaving-skips-confirmation|leaving-needs-no-statement
+.PHONY: planted-short
+planted-short: planted-copies-short planted-sim-short ## a sample of planted-sim and planted-copies
+
+.PHONY: planted-copies-short
+planted-copies-short:
+	@$(MAKE) --no-print-directory planted-copies BUGS='$(PLANTED_COPIES_SHORT)'
+
+.PHONY: planted-sim-short
+planted-sim-short:
+	@$(GO) run ./test/sim/planted -seeds 300 -only $(PLANTED_SHORT)
+
+##@ Generated files
+
+.PHONY: generate
+generate: ## regenerate Go and the OpenAPI document from proto/
+	$(BUF) generate
+	$(BUF) generate --template proto/naradstore/buf.gen.yaml
+
+.PHONY: generate-check
+generate-check:
+	@tmp=$$(mktemp -d) && trap 'rm -rf $$tmp' EXIT && $(BUF) generate -o $$tmp && $(BUF) generate --template proto/naradstore/buf.gen.yaml -o $$tmp && \
+	(cd $$tmp/proto && find . -name '*.go' -o -name '*.yaml' | while read f; do cmp -s $$f $(CURDIR)/proto/$$f || { echo "stale: proto/$$f (run make generate)"; exit 1; }; done)
+
+.PHONY: generate-typescript
+generate-typescript: ## regenerate the TypeScript messages from proto/
+	cd clients/typescript && npm ci --no-audit --no-fund
+	$(BUF) generate --template clients/typescript/buf.gen.yaml
+
+.PHONY: generate-python
+generate-python: ## generate the Python client from proto/, in bin/python
+	@$(NEED) grpc_python_plugin
+	$(BUF) generate --template clients/python/buf.gen.yaml
+
+.PHONY: dashboards
+dashboards: ## regenerate the dashboards in deploy/grafana
+	cd deploy/grafana && $(GO) run . .
+
+##@ The web console
 
 WEB := cmd/naradctl-plane/internal/console/web
 PLAYWRIGHT := cd $(WEB) && NARADCTL_PLANE=$(CURDIR)/$(BIN)/naradctl-plane npx playwright test -c test
@@ -427,23 +454,15 @@ screenshot: console-deps build ## update docs/console.png; all views in both the
 	$(PLAYWRIGHT) screenshot.spec
 	cp $(BIN)/screenshots/overview-light.png docs/console.png
 
-.PHONY: bench-console
-bench-console: console-deps build ## measure the web console with 200 nodes and 100,000 partitions
-	$(PLAYWRIGHT) bench.spec
-
-.PHONY: generate-typescript
-generate-typescript: ## regenerate the TypeScript messages from proto/
-	cd clients/typescript && npm ci --no-audit --no-fund
-	$(BUF) generate --template clients/typescript/buf.gen.yaml
-
-.PHONY: generate-python
-generate-python: ## generate the Python client from proto/, in bin/python
-	@$(NEED) grpc_python_plugin
-	$(BUF) generate --template clients/python/buf.gen.yaml
+##@ Benchmarks
 
 .PHONY: bench
 bench: bench-build ## run the benchmarks; BENCH="-only copy,freeze" selects some, BENCH=-list lists them
 	@$(BIN)/bench -release $(BIN)/naradctl-plane $(BENCH)
+
+.PHONY: bench-json
+bench-json: bench-build ## the same with JSON output
+	@$(BIN)/bench -json -release $(BIN)/naradctl-plane $(BENCH)
 
 .PHONY: bench-quick
 bench-quick: bench-build ## measure the headline rows in about 13 minutes
@@ -453,17 +472,17 @@ bench-quick: bench-build ## measure the headline rows in about 13 minutes
 	  -redis-keys 100000 -pg-scales 5 -db-moves 2
 
 .PHONY: bench-file-moves
-bench-file-moves: bench-build ## measure file moves of a busy service over delayed links; needs root
+bench-file-moves: bench-build ## measure file moves of a busy service over delayed links (needs root)
 	@$(BIN)/bench -release $(BIN)/naradctl-plane -only held,scattered,idle-files,expected,medium-files $(BENCH)
 
 .PHONY: bench-units
-bench-units: build ## measure the downtime of databases that keep their units, in systemd containers (needs root)
+bench-units: build ## measure the downtime of databases that keep their units (needs root)
 	@$(NEED) mmdebstrap systemd-nspawn ip ssh-keygen
 	@STORY=units-downtime test/cluster/packages/run.sh $(BIN)/naradctl-plane
 
-.PHONY: bench-json
-bench-json: bench-build ## the same with JSON output
-	@$(BIN)/bench -json -release $(BIN)/naradctl-plane $(BENCH)
+.PHONY: bench-console
+bench-console: console-deps build ## measure the web console with 200 nodes and 100,000 partitions
+	$(PLAYWRIGHT) bench.spec
 
 # etcd, NATS and their clients come from a module of their own. Without them, the rows that compare with them are skipped.
 .PHONY: bench-build
@@ -483,6 +502,34 @@ scale: ## measure planner cost for up to 10,000 nodes and 10 million partitions
 layouts: ## run the planner on the recorded clusters in the folder LAYOUTS
 	@$(GO) run ./test/bench/layouts $(LAYOUTS)
 
+##@ Releases
+
+VERSION ?= $(shell $(BIN)/naradctl-plane version | sed 's/^[^ ]* //; s/[ -].*//')~$(shell git log -1 --format=%cd.%h --date=format:%Y%m%d%H%M)
+.PHONY: packages
+packages: build ## build .deb and .rpm packages in bin/; VERSION=1.2.3 sets the version
+	@rm -rf $(BIN)/package && mkdir -p $(BIN)/package/completion && $(BIN)/naradctl-plane man $(BIN)/package/man
+	@GO='$(GO)' internal/tools/licences >$(BIN)/package/licences
+	@for shell in bash zsh fish; do $(BIN)/naradctl-plane completion $$shell >$(BIN)/package/completion/naradctl-plane.$$shell; done
+	@for kind in deb rpm; do VERSION='$(VERSION)' ARCH=$$($(GO) env GOARCH) $(GO) tool -modfile=deploy/package/go.mod nfpm package \
+	  -f deploy/package/nfpm.yaml -p $$kind -t $(BIN)/; done
+
+PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
+DIST_VERSION = $(shell sed -n 's/^var Version = "\(.*\)"/\1/p' internal/buildinfo/buildinfo.go)+$(COMMIT)
+# A binary must depend only on the commit and the version of Go. So the builder's own settings are overridden, and Go
+# does not record the state of the checkout, which includes its tags and untracked files.
+DIST_ENV = GOFLAGS="$(BUILD_FLAGS) -buildvcs=false" GOWORK=off GOAMD64=v1 GOARM64=v8.0 GOEXPERIMENT= GOFIPS140=off
+.PHONY: dist
+dist: ## build a release's reproducible binaries, bills of materials and checksums in bin/dist
+	@rm -rf $(BIN)/dist && mkdir -p $(BIN)/dist
+	for platform in $(PLATFORMS); do out=$(CURDIR)/$(BIN)/dist/naradctl-plane-$${platform%/*}-$${platform#*/}; \
+	  $(DIST_ENV) GOOS=$${platform%/*} GOARCH=$${platform#*/} $(GO) build $(STAMP) -o $$out ./cmd/naradctl-plane && \
+	  $(DIST_ENV) $(GO) run -C internal/tools ./sbom $$out $(DIST_VERSION) $(CURDIR)/$(WEB)/package-lock.json >$$out.cdx.json || exit; done
+	cd $(BIN)/dist && $$(command -v sha256sum || echo shasum -a 256) naradctl-plane-* >SHA256SUMS
+
+.PHONY: dist-test
+dist-test: ## build this commit twice, with different paths and caches, and compare the results
+	@test/reproducible.sh
+
 .PHONY: release
 release: ## record this commit's APIs as a release
 	mkdir -p $(RELEASED)/$(HEAD)
@@ -496,21 +543,3 @@ release: ## record this commit's APIs as a release
 golden: build build-faults ## record this version's stored data for compatibility tests
 	$(GO) run ./test/released golden -name $(HEAD)
 	$(GO) run ./test/released golden -name $(HEAD)-etcd -etcd
-
-.PHONY: generate
-generate: ## regenerate Go and the OpenAPI document from proto/
-	$(BUF) generate
-	$(BUF) generate --template proto/naradstore/buf.gen.yaml
-
-.PHONY: dashboards
-dashboards: ## regenerate the dashboards in deploy/grafana
-	cd deploy/grafana && $(GO) run . .
-
-.PHONY: generate-check
-generate-check:
-	@tmp=$$(mktemp -d) && trap 'rm -rf $$tmp' EXIT && $(BUF) generate -o $$tmp && $(BUF) generate --template proto/naradstore/buf.gen.yaml -o $$tmp && \
-	(cd $$tmp/proto && find . -name '*.go' -o -name '*.yaml' | while read f; do cmp -s $$f $(CURDIR)/proto/$$f || { echo "stale: proto/$$f (run make generate)"; exit 1; }; done)
-
-.PHONY: clean
-clean: ## remove bin/
-	rm -rf $(BIN)

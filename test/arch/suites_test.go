@@ -15,8 +15,8 @@ import (
 
 var (
 	// notSuites are the make targets that build, generate or measure.
-	notSuites = regexp.MustCompile(`^(help|clean|build.*|packages|etcd|console|screenshot|generate.*|dashboards|` +
-		`release|golden|bench.*|scale|layouts)$`)
+	notSuites = regexp.MustCompile(`^(help|clean|install|build.*|packages|etcd|console|screenshot|generate.*|` +
+		`dashboards|release|golden|bench.*|scale|layouts)$`)
 	// combinations are the targets whose tests all belong to other targets.
 	combinations = []string{"test-all", "test-long", "quick", "lint", "breaking", "planted", "planted-short"}
 )
