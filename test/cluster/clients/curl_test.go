@@ -73,14 +73,14 @@ func TestCurlWatchesNeedAGrant(t *testing.T) {
 	events.until(`^{"error":.*FORBIDDEN`)
 }
 
-// twoNodes starts a cluster of its own, in which node-1 and node-3 share the topic "orders".
+// twoNodes starts a cluster of its own, in which node-1 and node-2 share the topic "orders".
 func twoNodes(t *testing.T) *harness.Cluster {
 	ctx := within(t, 2*time.Minute)
 	c, err := harness.New(harness.Options{Dir: t.TempDir(), Release: live.binary, Controllers: 1})
 	must.OK(t, err)
 	t.Cleanup(c.KillAll)
 	must.OK(t, c.Start(ctx))
-	for _, name := range []string{"node-1", "node-3"} {
+	for _, name := range []string{"node-1", "node-2"} {
 		_, err := c.AddAgent(ctx, name)
 		must.OK(t, err)
 	}
@@ -108,7 +108,7 @@ func decommissionWithCurl(t *testing.T, script string) {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	members, err := c.CLI(ctx, "cluster", "members")
-	if err != nil || strings.Contains(members, "node-3") != dryRun {
+	if err != nil || strings.Contains(members, "node-2") != dryRun {
 		t.Errorf("%v\n%s", err, members)
 	}
 	if dryRun {
@@ -133,9 +133,9 @@ func decommissionWithCurl(t *testing.T, script string) {
 func TestDrainedAgentIsUnavailable(t *testing.T) {
 	need.Slow(t)
 	c, ctx := twoNodes(t), within(t, 2*time.Minute)
-	_, err := c.CLI(ctx, "cluster", "maintenance", "start", "node-3", "--evacuate", "--wait")
+	_, err := c.CLI(ctx, "cluster", "maintenance", "start", "node-2", "--evacuate", "--wait")
 	must.OK(t, err)
-	agent := describe(t, c.Process("node-3"))
+	agent := describe(t, c.Process("node-2"))
 	const body = `{"topic":"orders","records":[{"value":"aw=="}]}`
 	if got := agent.refusal(agent.request("POST", "/v1/topics/orders/produce", body)); got != "503 BLOCKED" {
 		t.Errorf("REST: %s", got)
