@@ -86,6 +86,7 @@ type link struct {
 	retired  bool
 	// suspect means that a peer seemed dead at the latest check.
 	suspect atomic.Bool
+	ending  ending
 }
 
 // Listen binds all addresses or none. Connections wait until Route is called. The caller must call Close.
@@ -261,8 +262,8 @@ func (p *Proxy) serve(client *net.TCPConn, listener int) {
 
 	stop := context.AfterFunc(p.life, func() { reset(client); reset(l.server) })
 	upstream := make(chan bool)
-	go func() { upstream <- relay(l.server, client) }()
-	if downstream := relay(client, l.server); <-upstream && downstream {
+	go func() { upstream <- l.ending.note(relay(l.server, client)) }()
+	if downstream := l.ending.note(relay(client, l.server)); <-upstream && downstream {
 		p.awaitDelivery(client, l)
 	}
 	stop()
@@ -334,24 +335,24 @@ func isLocal(ip netip.Addr) bool {
 }
 
 // relay copies one direction, and passes its end on as a half-close or as a reset. It does not use io.Copy, whose
-// splice would hold two more descriptors for each direction. It reports whether it has copied everything.
-func relay(to, from *net.TCPConn) (complete bool) {
+// splice would hold two more descriptors for each direction. It returns nil if it has copied everything.
+func relay(to, from *net.TCPConn) error {
 	buf := make([]byte, bufferBytes)
 	reader, writer := socketOf(from), socketOf(to)
 	for {
 		n, err := reader.Read(buf)
 		if n > 0 {
 			if _, err := writer.Write(buf[:n]); err != nil {
-				return false // the opposite direction delivers what that peer has sent, and then ends too
+				return err // the opposite direction may still deliver what that peer has sent; see ending
 			}
 		}
 		switch {
 		case err == io.EOF:
 			_ = to.CloseWrite()
-			return true
+			return nil
 		case err != nil:
 			reset(to)
-			return false
+			return err
 		}
 	}
 }

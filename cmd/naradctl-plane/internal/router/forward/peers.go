@@ -1,6 +1,7 @@
 package forward
 
 import (
+	"errors"
 	"maps"
 	"net"
 	"time"
@@ -37,6 +38,10 @@ type peerState struct {
 	unacknowledged, windowOpen bool
 	// unsent means that data still waits to be sent to the peer.
 	unsent bool
+	// closed means that the connection was reset, or has ended in both directions. Received data may still be unread.
+	closed bool
+	// acknowledged counts the bytes that the peer has received.
+	acknowledged uint64
 }
 
 // awaitDelivery keeps a finished connection open while data still waits for a peer's receive window. The kernel resets
@@ -68,22 +73,26 @@ func (p *Proxy) watchPeers() {
 }
 
 // checkPeers resets the connections with a peer that seems dead for the second time in a row. At the first check, its
-// answer may have been in flight.
+// answer may have been in flight. checkPeers also resets the connections whose ending is overdue.
 func (p *Proxy) checkPeers(stateOf func(*net.TCPConn) peerState) {
 	p.mu.Lock()
 	connected := maps.Clone(p.connected)
 	p.mu.Unlock()
 	for client, l := range connected {
 		var dead net.Addr
-		for _, conn := range []*net.TCPConn{client, l.server} {
-			if stateOf(conn).dead() {
-				dead = conn.RemoteAddr()
-			}
+		ofClient, ofServer := stateOf(client), stateOf(l.server)
+		if ofServer.dead() {
+			dead = l.server.RemoteAddr()
+		} else if ofClient.dead() {
+			dead = client.RemoteAddr()
 		}
+		takeErrors := func() error { return errors.Join(takeError(client), takeError(l.server)) }
 		if again := l.suspect.Swap(dead != nil); again && dead != nil {
 			p.warn("closing a connection, because %s has not answered for %s", dead, deadAfter)
-			reset(client)
-			reset(l.server)
+		} else if !l.ending.overdue(ofClient, ofServer, takeErrors) {
+			continue
 		}
+		reset(client)
+		reset(l.server)
 	}
 }

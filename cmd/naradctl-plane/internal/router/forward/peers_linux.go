@@ -26,10 +26,21 @@ func peerStateOf(conn *net.TCPConn) (s peerState) {
 				sinceSent: time.Duration(info.Last_data_sent) * time.Millisecond,
 				probes:    int(info.Probes), unacknowledged: info.Unacked > 0, windowOpen: info.Snd_wnd > 0,
 				unsent: info.Notsent_bytes > 0 && info.State != unix.BPF_TCP_CLOSE, // a reset leaves the count
+				closed: info.State == unix.BPF_TCP_CLOSE, acknowledged: info.Bytes_acked,
 			}
 		}
 	})
 	return s
+}
+
+// takeError returns and clears a socket's pending error.
+func takeError(conn *net.TCPConn) (pending error) {
+	control(conn, func(fd int) {
+		if errno, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_ERROR); err == nil && errno != 0 {
+			pending = unix.Errno(errno)
+		}
+	})
+	return pending
 }
 
 // control calls f with the descriptor of a connection, unless that is closed.

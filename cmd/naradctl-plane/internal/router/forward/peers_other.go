@@ -9,3 +9,5 @@ import "net"
 func limitBackoff(*net.TCPConn) {}
 
 func peerStateOf(*net.TCPConn) peerState { return peerState{} }
+
+func takeError(*net.TCPConn) error { return nil }
