@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -23,6 +22,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/host/diskspace"
 	"github.com/naradctl/naradctl-plane/internal/host/fstree"
 	"github.com/naradctl/naradctl-plane/internal/host/mounts"
+	"github.com/naradctl/naradctl-plane/internal/host/subprocess"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -269,7 +269,7 @@ func moveAcross(ctx context.Context, from, to string) error {
 		return blocked("%s lacks the space for %q: free space there, or move that file elsewhere",
 			filepath.Dir(to), from)
 	}
-	if output, err := exec.CommandContext(ctx, "cp", "-a", from, partial).CombinedOutput(); err != nil {
+	if output, err := subprocess.Command(ctx, "cp", "-a", from, partial).CombinedOutput(); err != nil {
 		return errors.Join(fmt.Errorf("cp: %w: %.200q", err, output), destroy.RemoveAll(partial, unfinished))
 	}
 	err = filepath.WalkDir(partial, func(path string, entry fs.DirEntry, err error) error {

@@ -49,7 +49,7 @@ var allowed = map[string][]string{
 	"internal/host/resync":     {},
 	"internal/host/textfile":   {},
 	"internal/host/subprocess": {},
-	"internal/host/users":      {},
+	"internal/host/users":      {"internal/host/subprocess"},
 	"internal/host/interfaces": {},
 	"internal/pacing":          {"internal/backoff"},
 	"internal/host/diskspace":  {"internal/health", "internal/backoff", "internal/cluster"},
@@ -81,8 +81,8 @@ var allowed = map[string][]string{
 		"internal/pacing", "internal/copies"},
 	"internal/gate":         {"internal/cluster", "internal/destroy", "internal/host/atomicfile"},
 	"internal/host/mounts":  {},
-	"internal/host/hostcmd": {},
-	"internal/host/systemd": {"internal/listen"},
+	"internal/host/hostcmd": {"internal/host/subprocess"},
+	"internal/host/systemd": {"internal/listen", "internal/host/subprocess"},
 	"internal/host/kept":    {"internal/host/atomicfile", "internal/host/textfile"},
 
 	// Moving and storing.
@@ -110,7 +110,7 @@ var allowed = map[string][]string{
 		"internal/host/treeaudit", "internal/host/hostcmd", "internal/errtext", "internal/host/diskspace",
 		"internal/health", "driver", "internal/host/datadir", "internal/pacing",
 		"internal/backoff", "internal/cluster", "internal/host/openfiles", "transfer/store",
-		"internal/host/systemd"},
+		"internal/host/systemd", "internal/host/subprocess"},
 	"nodeagent/stores": {"internal/listen", "internal/extension",
 		"internal/rpc/dial", "internal/host/hostcmd", planev1,
 		"internal/health", "internal/rpc/wire", "internal/cluster",

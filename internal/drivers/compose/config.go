@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -230,7 +229,7 @@ func (d *Driver) findProgram(ctx context.Context) ([]string, error) {
 func (d *Driver) execute(
 	ctx context.Context, from configSource, input []byte, args []string,
 ) (output []byte, unset []string, _ error) {
-	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
+	cmd := subprocess.Command(ctx, args[0], args[1:]...)
 	cmd.Dir, cmd.WaitDelay = from.dir, time.Second
 	cmd.Env = append([]string{
 		"PATH=" + os.Getenv("PATH"), "HOME=" + from.in.home(), "PWD=" + from.dir,

@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"maps"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 
@@ -160,7 +159,7 @@ func (r relocation) copy(ctx context.Context) error {
 		return err
 	}
 	// With --archive alone, cp ignores a failure to keep extended attributes.
-	cmd := exec.CommandContext(ctx, "cp", "--archive", "--preserve=xattr", "--reflink=auto", "--no-target-directory",
+	cmd := subprocess.Command(ctx, "cp", "--archive", "--preserve=xattr", "--reflink=auto", "--no-target-directory",
 		r.from, partial)
 	var output limitedBuffer
 	cmd.Stderr = &output

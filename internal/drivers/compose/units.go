@@ -2,7 +2,6 @@ package compose
 
 import (
 	"context"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
+	"github.com/naradctl/naradctl-plane/internal/host/subprocess"
 )
 
 // unit is a systemd service that starts a project. A oneshot one has no process by which it could be found.
@@ -31,7 +31,7 @@ func findUnits(ctx context.Context, dir string) []unit {
 			args = append(args, filepath.Base(path))
 		}
 	}
-	out, _ := exec.CommandContext(ctx, "systemctl", args...).Output() // without systemd there are none
+	out, _ := subprocess.Command(ctx, "systemctl", args...).Output() // without systemd there are none
 	return parseUnits(string(out), dir)
 }
 

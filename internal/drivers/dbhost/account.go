@@ -116,7 +116,7 @@ func (a Account) Dial(ctx context.Context, network, address string) (conn net.Co
 
 // command prepares a program in its own session. It inherits nothing from the agent's environment except PATH.
 func (a Account) command(ctx context.Context, program string, args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, program, args...)
+	cmd := subprocess.Command(ctx, program, args...)
 	cmd.Dir = "/"
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + a.home, "USER=" + a.Name}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}

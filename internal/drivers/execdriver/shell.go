@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"regexp"
 	"strings"
 	"syscall"
@@ -71,8 +70,7 @@ func shell(
 		}
 		return "${" + name + "}"
 	})
-	cmd := exec.CommandContext(ctx, "/bin/sh", "-ec", script)
-	cmd.Env = os.Environ()
+	cmd := subprocess.Command(ctx, "/bin/sh", "-ec", script)
 	for name, value := range vars {
 		cmd.Env = append(cmd.Env, name+"="+value)
 	}

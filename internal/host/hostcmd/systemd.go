@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -15,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
+	"github.com/naradctl/naradctl-plane/internal/host/subprocess"
 )
 
 // UnitDir holds the operator's systemd units.
@@ -22,7 +22,7 @@ const UnitDir = "/etc/systemd/system"
 
 // UnitProperty returns a property of a systemd unit, or "" if it is unknown.
 func UnitProperty(ctx context.Context, unit, name string) string {
-	out, _ := exec.CommandContext(ctx, "systemctl", "show", "--value", "--property", name, "--", unit).Output()
+	out, _ := subprocess.Command(ctx, "systemctl", "show", "--value", "--property", name, "--", unit).Output()
 	return strings.TrimSpace(string(out))
 }
 

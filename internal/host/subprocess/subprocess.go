@@ -1,4 +1,4 @@
-// Package subprocess runs commands that must not outlive the daemon that started them.
+// Package subprocess runs a daemon's commands, which must neither inherit its private variables nor outlive it.
 package subprocess
 
 import (

@@ -7,10 +7,11 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"os/exec"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/host/subprocess"
 )
 
 // OnlyThisUnit is the option that keeps "systemctl stop" from also stopping the units that require the named one.
@@ -110,7 +111,7 @@ func parseUnits(text string) Units {
 func show(ctx context.Context, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	out, err := exec.CommandContext(ctx, "systemctl", append([]string{"show"}, args...)...).Output()
+	out, err := subprocess.Command(ctx, "systemctl", append([]string{"show"}, args...)...).Output()
 	if err != nil {
 		return "", fmt.Errorf("systemctl show: %w", err)
 	}

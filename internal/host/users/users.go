@@ -15,6 +15,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/host/subprocess"
 )
 
 // ErrUnknown means that no name service knows the account.
@@ -148,7 +150,7 @@ func getent(database, key string) (string, error) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, "getent", database, key)
+	cmd := subprocess.Command(ctx, "getent", database, key)
 	cmd.WaitDelay = time.Second
 	out, err := cmd.Output()
 	if errors.Is(err, exec.ErrNotFound) || cmd.ProcessState.ExitCode() == exitNotFound {
