@@ -22,6 +22,8 @@ const (
 	ChooseDirectory Action = "choose_directory"
 	// Kill ends a hung service. The argument lists its process IDs, separated by spaces.
 	Kill Action = "kill"
+	// StartService starts a service that its agent does not start automatically.
+	StartService Action = "start_service"
 	// StopUser stops a process or container that was started on a retained copy.
 	StopUser Action = "stop_user"
 	// Unmount removes a mount that stops a deletion. The argument is its path.
