@@ -16,7 +16,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file naradplane/v1/directory_service.proto.
  */
 export const file_naradplane_v1_directory_service: GenFile = /*@__PURE__*/
-  fileDesc("CiVuYXJhZHBsYW5lL3YxL2RpcmVjdG9yeV9zZXJ2aWNlLnByb3RvEg1uYXJhZHBsYW5lLnYxIpQCChVBZG9wdERpcmVjdG9yeVJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFc3RvcmUYAiABKAkSDwoHbm9kZV9pZBgDIAEoCRIRCglkaXJlY3RvcnkYBCABKAkSDwoHZHJ5X3J1bhgFIAEoCBISCgpyZXF1ZXN0X2lkGAYgASgJEg0KBXN0YXJ0GAcgASgIEg8KB3JlcXVpcmUYCCABKAkSFAoHYmFsYW5jZRgJIAEoCEgAiAEBEiwKCW1heF9wYXVzZRgKIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIRCglrZWVwX3BhdGgYRiABKAgSEQoJa2VlcF91bml0GEcgASgIQgoKCF9iYWxhbmNlIr4BChZBZG9wdERpcmVjdG9yeVJlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEEg0KBXVzZXJzGAIgAygJEhIKCmhpbmRyYW5jZXMYAyADKAkSIwoFdG9waWMYBCABKAsyFC5uYXJhZHBsYW5lLnYxLlRvcGljEhIKCWRpcmVjdG9yeRjIASABKAkSJwoFc3RlcHMYyQEgAygLMhcubmFyYWRwbGFuZS52MS5Ib3N0U3RlcBINCgR1bml0GMoBIAEoCSKzAQoXUmVwbGFjZVBhcnRpdGlvblJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFaW5kZXgYAiABKA0SDwoHbm9kZV9pZBgDIAEoCRIRCglkaXJlY3RvcnkYBCABKAkSDQoFZnJlc2gYBSABKAgSDwoHZHJ5X3J1bhgGIAEoCBIRCgljb25maXJtZWQYByABKAgSEgoKcmVxdWVzdF9pZBgIIAEoCRIPCgdzdGFuZGJ5GAkgASgIIpECChhSZXBsYWNlUGFydGl0aW9uUmVzcG9uc2USEAoIcmV2aXNpb24YASABKAQSFgoOcHJldmlvdXNfb3duZXIYAiABKAkSDQoFYnl0ZXMYAyABKAQSDQoFdXNlcnMYBCADKAkSEgoKaGluZHJhbmNlcxgFIAMoCRIWCg5lYXJsaWVyX293bmVycxgGIAMoCRIrCglwYXJ0aXRpb24YByABKAsyGC5uYXJhZHBsYW5lLnYxLlBhcnRpdGlvbhIRCglkaXJlY3RvcnkYCCABKAkSLgoLc3RhbmRieV9hZ2UYCSABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SEQoJbW92ZV9jb3B5GAogASgJIiQKEUxpc3RDb3BpZXNSZXF1ZXN0Eg8KB25vZGVfaWQYASABKAkiUgoSTGlzdENvcGllc1Jlc3BvbnNlEisKBmNvcGllcxgBIAMoCzIbLm5hcmFkcGxhbmUudjEuU2V0QXNpZGVDb3B5Eg8KB3VuaGVhcmQYAiADKAkiVAoRUmVtb3ZlQ29weVJlcXVlc3QSDwoHbm9kZV9pZBgBIAEoCRINCgV0b3BpYxgCIAEoCRINCgVpbmRleBgDIAEoDRIQCghpZGVudGl0eRgEIAEoBCI/ChJSZW1vdmVDb3B5UmVzcG9uc2USKQoEY29weRgBIAEoCzIbLm5hcmFkcGxhbmUudjEuU2V0QXNpZGVDb3B5IjwKF1JlbGVhc2VEaXJlY3RvcnlSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhIKCnJlcXVlc3RfaWQYAiABKAkiYAoRUmVsZWFzZWREaXJlY3RvcnkSDwoHbm9kZV9pZBgBIAEoCRIRCglkaXJlY3RvcnkYAiABKAkSJwoFc3RlcHMYyAEgAygLMhcubmFyYWRwbGFuZS52MS5Ib3N0U3RlcCKVAQoYUmVsZWFzZURpcmVjdG9yeVJlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEEjUKC2RpcmVjdG9yaWVzGAIgAygLMiAubmFyYWRwbGFuZS52MS5SZWxlYXNlZERpcmVjdG9yeRIwCgtrZXB0X2NvcGllcxgDIAMoCzIbLm5hcmFkcGxhbmUudjEuU2V0QXNpZGVDb3B5MqgFChBEaXJlY3RvcnlTZXJ2aWNlEocBCg5BZG9wdERpcmVjdG9yeRIkLm5hcmFkcGxhbmUudjEuQWRvcHREaXJlY3RvcnlSZXF1ZXN0GiUubmFyYWRwbGFuZS52MS5BZG9wdERpcmVjdG9yeVJlc3BvbnNlIiiCtRgECAEQA4LT5JMCGjoBKiIVL3YxL2RpcmVjdG9yaWVzL2Fkb3B0Eo8BChBSZXBsYWNlUGFydGl0aW9uEiYubmFyYWRwbGFuZS52MS5SZXBsYWNlUGFydGl0aW9uUmVxdWVzdBonLm5hcmFkcGxhbmUudjEuUmVwbGFjZVBhcnRpdGlvblJlc3BvbnNlIiqCtRgECAEQA4LT5JMCHDoBKiIXL3YxL2RpcmVjdG9yaWVzL3JlcGxhY2USbQoKTGlzdENvcGllcxIgLm5hcmFkcGxhbmUudjEuTGlzdENvcGllc1JlcXVlc3QaIS5uYXJhZHBsYW5lLnYxLkxpc3RDb3BpZXNSZXNwb25zZSIagrUYBAgBEAGC0+STAgwSCi92MS9jb3BpZXMSdwoKUmVtb3ZlQ29weRIgLm5hcmFkcGxhbmUudjEuUmVtb3ZlQ29weVJlcXVlc3QaIS5uYXJhZHBsYW5lLnYxLlJlbW92ZUNvcHlSZXNwb25zZSIkgrUYBAgBEAOC0+STAhY6ASoiES92MS9jb3BpZXMvcmVtb3ZlEo8BChBSZWxlYXNlRGlyZWN0b3J5EiYubmFyYWRwbGFuZS52MS5SZWxlYXNlRGlyZWN0b3J5UmVxdWVzdBonLm5hcmFkcGxhbmUudjEuUmVsZWFzZURpcmVjdG9yeVJlc3BvbnNlIiqCtRgECAEQA4LT5JMCHDoBKiIXL3YxL2RpcmVjdG9yaWVzL3JlbGVhc2VCQFo+Z2l0aHViLmNvbS9uYXJhZGN0bC9uYXJhZGN0bC1wbGFuZS9wcm90by9uYXJhZHBsYW5lL3YxO3BsYW5ldjFiBnByb3RvMw", [file_google_api_annotations, file_google_protobuf_duration, file_naradplane_v1_needs, file_naradplane_v1_types]);
+  fileDesc("CiVuYXJhZHBsYW5lL3YxL2RpcmVjdG9yeV9zZXJ2aWNlLnByb3RvEg1uYXJhZHBsYW5lLnYxIsMCChVBZG9wdERpcmVjdG9yeVJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFc3RvcmUYAiABKAkSDwoHbm9kZV9pZBgDIAEoCRIRCglkaXJlY3RvcnkYBCABKAkSDwoHZHJ5X3J1bhgFIAEoCBISCgpyZXF1ZXN0X2lkGAYgASgJEg0KBXN0YXJ0GAcgASgIEg8KB3JlcXVpcmUYCCABKAkSFAoHYmFsYW5jZRgJIAEoCEgAiAEBEiwKCW1heF9wYXVzZRgKIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIRCglrZWVwX3BhdGgYRiABKAgSEQoJa2VlcF91bml0GEcgASgIEi0KBnNoYXJkcxgLIAMoCzIdLm5hcmFkcGxhbmUudjEuU2hhcmREaXJlY3RvcnlCCgoIX2JhbGFuY2UiQwoOU2hhcmREaXJlY3RvcnkSDQoFaW5kZXgYASABKA0SDwoHbm9kZV9pZBgCIAEoCRIRCglkaXJlY3RvcnkYAyABKAkivgEKFkFkb3B0RGlyZWN0b3J5UmVzcG9uc2USEAoIcmV2aXNpb24YASABKAQSDQoFdXNlcnMYAiADKAkSEgoKaGluZHJhbmNlcxgDIAMoCRIjCgV0b3BpYxgEIAEoCzIULm5hcmFkcGxhbmUudjEuVG9waWMSEgoJZGlyZWN0b3J5GMgBIAEoCRInCgVzdGVwcxjJASADKAsyFy5uYXJhZHBsYW5lLnYxLkhvc3RTdGVwEg0KBHVuaXQYygEgASgJIrMBChdSZXBsYWNlUGFydGl0aW9uUmVxdWVzdBINCgV0b3BpYxgBIAEoCRINCgVpbmRleBgCIAEoDRIPCgdub2RlX2lkGAMgASgJEhEKCWRpcmVjdG9yeRgEIAEoCRINCgVmcmVzaBgFIAEoCBIPCgdkcnlfcnVuGAYgASgIEhEKCWNvbmZpcm1lZBgHIAEoCBISCgpyZXF1ZXN0X2lkGAggASgJEg8KB3N0YW5kYnkYCSABKAgikQIKGFJlcGxhY2VQYXJ0aXRpb25SZXNwb25zZRIQCghyZXZpc2lvbhgBIAEoBBIWCg5wcmV2aW91c19vd25lchgCIAEoCRINCgVieXRlcxgDIAEoBBINCgV1c2VycxgEIAMoCRISCgpoaW5kcmFuY2VzGAUgAygJEhYKDmVhcmxpZXJfb3duZXJzGAYgAygJEisKCXBhcnRpdGlvbhgHIAEoCzIYLm5hcmFkcGxhbmUudjEuUGFydGl0aW9uEhEKCWRpcmVjdG9yeRgIIAEoCRIuCgtzdGFuZGJ5X2FnZRgJIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIRCgltb3ZlX2NvcHkYCiABKAkiJAoRTGlzdENvcGllc1JlcXVlc3QSDwoHbm9kZV9pZBgBIAEoCSJSChJMaXN0Q29waWVzUmVzcG9uc2USKwoGY29waWVzGAEgAygLMhsubmFyYWRwbGFuZS52MS5TZXRBc2lkZUNvcHkSDwoHdW5oZWFyZBgCIAMoCSJUChFSZW1vdmVDb3B5UmVxdWVzdBIPCgdub2RlX2lkGAEgASgJEg0KBXRvcGljGAIgASgJEg0KBWluZGV4GAMgASgNEhAKCGlkZW50aXR5GAQgASgEIj8KElJlbW92ZUNvcHlSZXNwb25zZRIpCgRjb3B5GAEgASgLMhsubmFyYWRwbGFuZS52MS5TZXRBc2lkZUNvcHkiPAoXUmVsZWFzZURpcmVjdG9yeVJlcXVlc3QSDQoFdG9waWMYASABKAkSEgoKcmVxdWVzdF9pZBgCIAEoCSJwChFSZWxlYXNlZERpcmVjdG9yeRIPCgdub2RlX2lkGAEgASgJEhEKCWRpcmVjdG9yeRgCIAEoCRInCgVzdGVwcxjIASADKAsyFy5uYXJhZHBsYW5lLnYxLkhvc3RTdGVwEg4KBmNsb3NlZBgDIAEoCCKVAQoYUmVsZWFzZURpcmVjdG9yeVJlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgEEjUKC2RpcmVjdG9yaWVzGAIgAygLMiAubmFyYWRwbGFuZS52MS5SZWxlYXNlZERpcmVjdG9yeRIwCgtrZXB0X2NvcGllcxgDIAMoCzIbLm5hcmFkcGxhbmUudjEuU2V0QXNpZGVDb3B5MqgFChBEaXJlY3RvcnlTZXJ2aWNlEocBCg5BZG9wdERpcmVjdG9yeRIkLm5hcmFkcGxhbmUudjEuQWRvcHREaXJlY3RvcnlSZXF1ZXN0GiUubmFyYWRwbGFuZS52MS5BZG9wdERpcmVjdG9yeVJlc3BvbnNlIiiCtRgECAEQA4LT5JMCGjoBKiIVL3YxL2RpcmVjdG9yaWVzL2Fkb3B0Eo8BChBSZXBsYWNlUGFydGl0aW9uEiYubmFyYWRwbGFuZS52MS5SZXBsYWNlUGFydGl0aW9uUmVxdWVzdBonLm5hcmFkcGxhbmUudjEuUmVwbGFjZVBhcnRpdGlvblJlc3BvbnNlIiqCtRgECAEQA4LT5JMCHDoBKiIXL3YxL2RpcmVjdG9yaWVzL3JlcGxhY2USbQoKTGlzdENvcGllcxIgLm5hcmFkcGxhbmUudjEuTGlzdENvcGllc1JlcXVlc3QaIS5uYXJhZHBsYW5lLnYxLkxpc3RDb3BpZXNSZXNwb25zZSIagrUYBAgBEAGC0+STAgwSCi92MS9jb3BpZXMSdwoKUmVtb3ZlQ29weRIgLm5hcmFkcGxhbmUudjEuUmVtb3ZlQ29weVJlcXVlc3QaIS5uYXJhZHBsYW5lLnYxLlJlbW92ZUNvcHlSZXNwb25zZSIkgrUYBAgBEAOC0+STAhY6ASoiES92MS9jb3BpZXMvcmVtb3ZlEo8BChBSZWxlYXNlRGlyZWN0b3J5EiYubmFyYWRwbGFuZS52MS5SZWxlYXNlRGlyZWN0b3J5UmVxdWVzdBonLm5hcmFkcGxhbmUudjEuUmVsZWFzZURpcmVjdG9yeVJlc3BvbnNlIiqCtRgECAEQA4LT5JMCHDoBKiIXL3YxL2RpcmVjdG9yaWVzL3JlbGVhc2VCQFo+Z2l0aHViLmNvbS9uYXJhZGN0bC9uYXJhZGN0bC1wbGFuZS9wcm90by9uYXJhZHBsYW5lL3YxO3BsYW5ldjFiBnByb3RvMw", [file_google_api_annotations, file_google_protobuf_duration, file_naradplane_v1_needs, file_naradplane_v1_types]);
 
 /**
  * AdoptDirectoryRequest names a directory and the topic to create from it.
@@ -108,6 +108,15 @@ export type AdoptDirectoryRequest = Message<"naradplane.v1.AdoptDirectoryRequest
    * @generated from field: bool keep_unit = 71;
    */
   keepUnit: boolean;
+
+  /**
+   * Import these directories as the topic's partitions: one for each index from 0, in any order, and at most 10000.
+   * This excludes node_id, directory, keep_path and keep_unit, and needs feature level 9. Balancing defaults to off,
+   * and an external driver does not need start. A refusal lists the problems in the error's blockers.
+   *
+   * @generated from field: repeated naradplane.v1.ShardDirectory shards = 11;
+   */
+  shards: ShardDirectory[];
 };
 
 /**
@@ -116,6 +125,41 @@ export type AdoptDirectoryRequest = Message<"naradplane.v1.AdoptDirectoryRequest
  */
 export const AdoptDirectoryRequestSchema: GenMessage<AdoptDirectoryRequest> = /*@__PURE__*/
   messageDesc(file_naradplane_v1_directory_service, 0);
+
+/**
+ * ShardDirectory is an existing directory that an import makes a partition.
+ *
+ * @generated from message naradplane.v1.ShardDirectory
+ */
+export type ShardDirectory = Message<"naradplane.v1.ShardDirectory"> & {
+  /**
+   * The partition's index.
+   *
+   * @generated from field: uint32 index = 1;
+   */
+  index: number;
+
+  /**
+   * The node that has the directory and becomes the owner.
+   *
+   * @generated from field: string node_id = 2;
+   */
+  nodeId: string;
+
+  /**
+   * An absolute path without symbolic links.
+   *
+   * @generated from field: string directory = 3;
+   */
+  directory: string;
+};
+
+/**
+ * Describes the message naradplane.v1.ShardDirectory.
+ * Use `create(ShardDirectorySchema)` to create a new message.
+ */
+export const ShardDirectorySchema: GenMessage<ShardDirectory> = /*@__PURE__*/
+  messageDesc(file_naradplane_v1_directory_service, 1);
 
 /**
  * AdoptDirectoryResponse answers AdoptDirectory.
@@ -178,7 +222,7 @@ export type AdoptDirectoryResponse = Message<"naradplane.v1.AdoptDirectoryRespon
  * Use `create(AdoptDirectoryResponseSchema)` to create a new message.
  */
 export const AdoptDirectoryResponseSchema: GenMessage<AdoptDirectoryResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_directory_service, 1);
+  messageDesc(file_naradplane_v1_directory_service, 2);
 
 /**
  * ReplacePartitionRequest names a store's partition and its replacement.
@@ -252,7 +296,7 @@ export type ReplacePartitionRequest = Message<"naradplane.v1.ReplacePartitionReq
  * Use `create(ReplacePartitionRequestSchema)` to create a new message.
  */
 export const ReplacePartitionRequestSchema: GenMessage<ReplacePartitionRequest> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_directory_service, 2);
+  messageDesc(file_naradplane_v1_directory_service, 3);
 
 /**
  * ReplacePartitionResponse answers ReplacePartition.
@@ -332,7 +376,7 @@ export type ReplacePartitionResponse = Message<"naradplane.v1.ReplacePartitionRe
  * Use `create(ReplacePartitionResponseSchema)` to create a new message.
  */
 export const ReplacePartitionResponseSchema: GenMessage<ReplacePartitionResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_directory_service, 3);
+  messageDesc(file_naradplane_v1_directory_service, 4);
 
 /**
  * ListCopiesRequest selects the nodes whose copies are listed.
@@ -353,7 +397,7 @@ export type ListCopiesRequest = Message<"naradplane.v1.ListCopiesRequest"> & {
  * Use `create(ListCopiesRequestSchema)` to create a new message.
  */
 export const ListCopiesRequestSchema: GenMessage<ListCopiesRequest> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_directory_service, 4);
+  messageDesc(file_naradplane_v1_directory_service, 5);
 
 /**
  * ListCopiesResponse answers ListCopies.
@@ -379,7 +423,7 @@ export type ListCopiesResponse = Message<"naradplane.v1.ListCopiesResponse"> & {
  * Use `create(ListCopiesResponseSchema)` to create a new message.
  */
 export const ListCopiesResponseSchema: GenMessage<ListCopiesResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_directory_service, 5);
+  messageDesc(file_naradplane_v1_directory_service, 6);
 
 /**
  * RemoveCopyRequest names a copy.
@@ -415,7 +459,7 @@ export type RemoveCopyRequest = Message<"naradplane.v1.RemoveCopyRequest"> & {
  * Use `create(RemoveCopyRequestSchema)` to create a new message.
  */
 export const RemoveCopyRequestSchema: GenMessage<RemoveCopyRequest> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_directory_service, 6);
+  messageDesc(file_naradplane_v1_directory_service, 7);
 
 /**
  * RemoveCopyResponse answers RemoveCopy.
@@ -436,7 +480,7 @@ export type RemoveCopyResponse = Message<"naradplane.v1.RemoveCopyResponse"> & {
  * Use `create(RemoveCopyResponseSchema)` to create a new message.
  */
 export const RemoveCopyResponseSchema: GenMessage<RemoveCopyResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_directory_service, 7);
+  messageDesc(file_naradplane_v1_directory_service, 8);
 
 /**
  * ReleaseDirectoryRequest names a topic.
@@ -462,7 +506,7 @@ export type ReleaseDirectoryRequest = Message<"naradplane.v1.ReleaseDirectoryReq
  * Use `create(ReleaseDirectoryRequestSchema)` to create a new message.
  */
 export const ReleaseDirectoryRequestSchema: GenMessage<ReleaseDirectoryRequest> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_directory_service, 8);
+  messageDesc(file_naradplane_v1_directory_service, 9);
 
 /**
  * ReleasedDirectory is where a partition's files are.
@@ -486,6 +530,13 @@ export type ReleasedDirectory = Message<"naradplane.v1.ReleasedDirectory"> & {
    * @generated from field: repeated naradplane.v1.HostStep steps = 200;
    */
   steps: HostStep[];
+
+  /**
+   * The store's external driver has closed the partition, so nothing serves the files.
+   *
+   * @generated from field: bool closed = 3;
+   */
+  closed: boolean;
 };
 
 /**
@@ -493,7 +544,7 @@ export type ReleasedDirectory = Message<"naradplane.v1.ReleasedDirectory"> & {
  * Use `create(ReleasedDirectorySchema)` to create a new message.
  */
 export const ReleasedDirectorySchema: GenMessage<ReleasedDirectory> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_directory_service, 9);
+  messageDesc(file_naradplane_v1_directory_service, 10);
 
 /**
  * ReleaseDirectoryResponse answers ReleaseDirectory.
@@ -527,7 +578,7 @@ export type ReleaseDirectoryResponse = Message<"naradplane.v1.ReleaseDirectoryRe
  * Use `create(ReleaseDirectoryResponseSchema)` to create a new message.
  */
 export const ReleaseDirectoryResponseSchema: GenMessage<ReleaseDirectoryResponse> = /*@__PURE__*/
-  messageDesc(file_naradplane_v1_directory_service, 10);
+  messageDesc(file_naradplane_v1_directory_service, 11);
 
 /**
  * DirectoryService manages the directories of existing services, and quarantined copies.
@@ -536,8 +587,8 @@ export const ReleaseDirectoryResponseSchema: GenMessage<ReleaseDirectoryResponse
  */
 export const DirectoryService: GenService<{
   /**
-   * AdoptDirectory makes a running service's directory the only partition of a new topic. Nothing is copied or
-   * restarted. The call is idempotent.
+   * AdoptDirectory makes a running service's directory the only partition of a new topic, or imports a list of
+   * shards as one topic. Nothing is copied or restarted. The call is idempotent.
    *
    * @generated from rpc naradplane.v1.DirectoryService.AdoptDirectory
    */
@@ -549,7 +600,8 @@ export const DirectoryService: GenService<{
   /**
    * ReplacePartition replaces a store's lost partition with a restored backup or an empty directory. The owner
    * must be dead, or be the receiving node and not serve the partition. If the old copy reappears, it is
-   * quarantined.
+   * quarantined. With an external driver, a backup can also replace a served copy on the owner. That copy is closed
+   * during the backup's check, reopened if the check fails, and otherwise quarantined.
    *
    * @generated from rpc naradplane.v1.DirectoryService.ReplacePartition
    */
@@ -580,8 +632,8 @@ export const DirectoryService: GenService<{
     output: typeof RemoveCopyResponseSchema;
   },
   /**
-   * ReleaseDirectory removes a store's topic from the cluster, leaving its services running and its files in
-   * place.
+   * ReleaseDirectory removes a store's topic from the cluster, leaving its files in place. Services that the agent
+   * runs keep running, and an external driver's partitions are closed.
    *
    * @generated from rpc naradplane.v1.DirectoryService.ReleaseDirectory
    */
