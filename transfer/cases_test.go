@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -127,118 +128,126 @@ func TestSourceDiesAroundTheFreeze(t *testing.T) {
 // I8: the flip's request or response is lost several times. The destination retries with the same token, and both
 // copies are retained until it has an answer.
 func TestAmbiguousFlip(t *testing.T) {
-	for _, after := range []bool{false, true} {
-		p, a, b, id := pair(t)
-		want := fill(t, a, id, "r", 50, 100)
-		var lost atomic.Int64
-		p.cut(func(n cluster.NodeID, method string, aft bool) bool {
-			return n == "b" && method == "CompleteMove" && aft == after && lost.Add(1) <= 3
-		})
-		p.setTarget(id, "b")
-		moved(t, p, id, "b")
-		checkHolds(t, b, id, want)
-		if lost.Load() < 4 {
-			t.Errorf("%d calls of CompleteMove, want the lost ones and one more", lost.Load())
+	synctest.Test(t, func(t *testing.T) {
+		for _, after := range []bool{false, true} {
+			p, a, b, id := expiringPair(t)
+			want := fill(t, a, id, "r", 50, 100)
+			var lost atomic.Int64
+			p.cut(func(n cluster.NodeID, method string, aft bool) bool {
+				return n == "b" && method == "CompleteMove" && aft == after && lost.Add(1) <= 3
+			})
+			p.setTarget(id, "b")
+			moved(t, p, id, "b")
+			checkHolds(t, b, id, want)
+			if lost.Load() < 4 {
+				t.Errorf("%d calls of CompleteMove, want the lost ones and one more", lost.Load())
+			}
 		}
-	}
+	})
 }
 
 // I8: the flip times out while a read still shows the move as current. The destination must not roll back, because the
 // request may be applied later. Here that happens while the destination is down.
 func TestDelayedFlipIsApplied(t *testing.T) {
-	p, a, b, id := pair(t)
-	want := fill(t, a, id, "r", 50, 100)
-	var hold atomic.Bool
-	hold.Store(true)
-	asked := make(chan struct{}, 100)
-	p.cut(func(n cluster.NodeID, method string, after bool) bool {
-		if n == "b" && hold.Load() && !after && method != "ReadMove" {
-			asked <- struct{}{}
-			return true
-		}
-		return n == "a" && method == "RevokeHandoff" && hold.Load() // I6: the source stays frozen meanwhile
-	})
-	m := p.setTarget(id, "b")
-	<-asked
-	<-asked
-	b.kill()
-	if err := a.append(id, "during"); err == nil {
-		t.Fatal("the source accepts while the flip may come")
-	}
-	// Apply the delayed request now.
-	saved, err := b.journal.Load("move/")
-	if err != nil || len(saved) != 1 {
-		t.Fatalf("journal: %d entries, %v", len(saved), err)
-	}
-	a2 := p.assignment(id)
-	for _, v := range saved {
-		st, err := move.Decode(v)
-		must.OK(t, err)
-		p.must(&storagev1.CompleteMove{
-			Partition: ref(id), MoveId: uint64(m), Handoff: uint32(a2.Handoff), Nonce: st.Nonce[:],
+	synctest.Test(t, func(t *testing.T) {
+		p, a, b, id := expiringPair(t)
+		want := fill(t, a, id, "r", 50, 100)
+		var hold atomic.Bool
+		hold.Store(true)
+		asked := make(chan struct{}, 100)
+		p.cut(func(n cluster.NodeID, method string, after bool) bool {
+			if n == "b" && hold.Load() && !after && method != "ReadMove" {
+				asked <- struct{}{}
+				return true
+			}
+			return n == "a" && method == "RevokeHandoff" && hold.Load() // I6: the source stays frozen meanwhile
 		})
-	}
-	hold.Store(false)
-	b.start()
-	moved(t, p, id, "b")
-	checkHolds(t, b, id, want)
-	eventually.Holds(t, "a closed", a.closed)
+		m := p.setTarget(id, "b")
+		<-asked
+		<-asked
+		b.kill()
+		if err := a.append(id, "during"); err == nil {
+			t.Fatal("the source accepts while the flip may come")
+		}
+		// Apply the delayed request now.
+		saved, err := b.journal.Load("move/")
+		if err != nil || len(saved) != 1 {
+			t.Fatalf("journal: %d entries, %v", len(saved), err)
+		}
+		a2 := p.assignment(id)
+		for _, v := range saved {
+			st, err := move.Decode(v)
+			must.OK(t, err)
+			p.must(&storagev1.CompleteMove{
+				Partition: ref(id), MoveId: uint64(m), Handoff: uint32(a2.Handoff), Nonce: st.Nonce[:],
+			})
+		}
+		hold.Store(false)
+		b.start()
+		moved(t, p, id, "b")
+		checkHolds(t, b, id, want)
+		eventually.Holds(t, "a closed", a.closed)
+	})
 }
 
 // I6: the destination goes silent after the install, so the handoff is revoked and the source accepts writes again. The
 // late flip is refused and rolled back, and the next attempt measures the staged copy from disk.
 func TestLateFlipIsRefused(t *testing.T) {
-	p, a, b, id := pair(t)
-	want := fill(t, a, id, "r", 100, 1000)
-	var hold atomic.Bool
-	hold.Store(true)
-	p.cut(func(n cluster.NodeID, method string, after bool) bool {
-		return n == "b" && method == "CompleteMove" && !after && hold.Load()
+	synctest.Test(t, func(t *testing.T) {
+		p, a, b, id := expiringPair(t)
+		want := fill(t, a, id, "r", 100, 1000)
+		var hold atomic.Bool
+		hold.Store(true)
+		p.cut(func(n cluster.NodeID, method string, after bool) bool {
+			return n == "b" && method == "CompleteMove" && !after && hold.Load()
+		})
+		move := p.setTarget(id, "b")
+		eventually.Holds(t, "frozen", func() bool { return a.store.Frozen(id) != nil })
+		eventually.Holds(t, "thawed after the TTL", func() bool { return a.append(id, "between") == nil })
+		if g := p.assignment(id); g.Granted || g.Owner != "a" {
+			t.Fatalf("accepted while a grant is live: %+v", g)
+		}
+		want = append(want, "between")
+		hold.Store(false)
+		moved(t, p, id, "b")
+		checkHolds(t, b, id, want)
+		if o, ok := p.outcome(id, move); ok && o.Handoff < 2 {
+			t.Errorf("flipped with handoff %d, want a later one", o.Handoff)
+		}
 	})
-	move := p.setTarget(id, "b")
-	eventually.Holds(t, "frozen", func() bool { return a.store.Frozen(id) != nil })
-	eventually.Holds(t, "thawed after the TTL", func() bool { return a.append(id, "between") == nil })
-	if g := p.assignment(id); g.Granted || g.Owner != "a" {
-		t.Fatalf("accepted while a grant is live: %+v", g)
-	}
-	want = append(want, "between")
-	hold.Store(false)
-	moved(t, p, id, "b")
-	checkHolds(t, b, id, want)
-	if o, ok := p.outcome(id, move); ok && o.Handoff < 2 {
-		t.Errorf("flipped with handoff %d, want a later one", o.Handoff)
-	}
 }
 
 // I6: without a control plane the source stays frozen, even long after the TTL.
 func TestI6NoThawWithoutControlPlane(t *testing.T) {
-	p, a, b, id := pair(t)
-	fill(t, a, id, "r", 10, 100)
-	var down atomic.Bool
-	var asked atomic.Int64
-	p.setFault(func(n cluster.NodeID, method string, after bool) error {
-		if n == "b" && method == "CompleteMove" && !after {
-			down.Store(true)
-		}
-		if down.Load() {
-			if n == "a" && method == "RevokeHandoff" && !after {
-				asked.Add(1)
+	synctest.Test(t, func(t *testing.T) {
+		p, a, b, id := expiringPair(t)
+		fill(t, a, id, "r", 10, 100)
+		var down atomic.Bool
+		var asked atomic.Int64
+		p.setFault(func(n cluster.NodeID, method string, after bool) error {
+			if n == "b" && method == "CompleteMove" && !after {
+				down.Store(true)
 			}
-			return errUnreachable
+			if down.Load() {
+				if n == "a" && method == "RevokeHandoff" && !after {
+					asked.Add(1)
+				}
+				return errUnreachable
+			}
+			return nil
+		})
+		p.setTarget(id, "b")
+		eventually.Holds(t, "several revocations without an answer", func() bool { return asked.Load() > 5 })
+		if err := a.append(id, "x"); cluster.ReasonOf(err) != cluster.ReasonFrozen {
+			t.Fatalf("append while the flip's outcome is unknown: %v, want FROZEN", err)
 		}
-		return nil
+		if _, err := a.read(id); err != nil {
+			t.Errorf("reads stop in a freeze: %v", err)
+		}
+		p.setFault(nil)
+		moved(t, p, id, "b")
+		_ = b
 	})
-	p.setTarget(id, "b")
-	eventually.Holds(t, "several revocations without an answer", func() bool { return asked.Load() > 5 })
-	if err := a.append(id, "x"); cluster.ReasonOf(err) != cluster.ReasonFrozen {
-		t.Fatalf("append while the flip's outcome is unknown: %v, want FROZEN", err)
-	}
-	if _, err := a.read(id); err != nil {
-		t.Errorf("reads stop in a freeze: %v", err)
-	}
-	p.setFault(nil)
-	moved(t, p, id, "b")
-	_ = b
 }
 
 // A manual flip is refused without a grant, and with a guessed nonce.
@@ -308,61 +317,41 @@ func TestSameTargetAgain(t *testing.T) {
 	eventually.Holds(t, "no marker is left", func() bool { return len(a.source.Marked()) == 0 })
 }
 
-// A tail that takes longer than the TTL keeps its freeze as long as the destination makes progress. An overloaded test
-// machine can stall for longer than the TTL, so the test retries with longer ones.
+// A tail that takes longer than the TTL keeps its freeze as long as the destination makes progress.
 func TestLongTailKeepsTheFreeze(t *testing.T) {
-	ttl := 500 * time.Millisecond
-	for ; ttl < 10*time.Second; ttl *= 3 {
-		freeze, attempts := longTail(t, ttl)
-		if freeze >= 2*ttl && attempts == 1 {
-			return
+	synctest.Test(t, func(t *testing.T) {
+		const ttl = 500 * time.Millisecond // the tail takes four times as long
+		p, a, b := hosts(t)
+		a.segment = 4 << 20 // one file, so one stream
+		b.settings.HandoffTTL = ttl
+		b.settings.LagBytes = 64 << 20
+		b.settings.MaxPasses, b.settings.StallPasses = 1, 1
+		var frozen atomic.Bool
+		a.wrap = func(h http.Handler) http.Handler {
+			return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if frozen.Load() && strings.HasPrefix(r.URL.Path, transfer.BulkPath) {
+					w = &slowWriter{ResponseWriter: w, every: ttl / 8}
+				}
+				h.ServeHTTP(w, r)
+				if strings.HasSuffix(r.URL.Path, "/PrepareHandoff") {
+					frozen.Store(true)
+				}
+			})
 		}
-		t.Logf("TTL %s: frozen for %s, %d attempts", ttl, freeze, attempts)
-	}
-	t.Error("the freeze was lost, or was not stretched beyond the TTL, each time")
-}
-
-// longTail moves a partition with a tail that takes four times the TTL.
-func longTail(t *testing.T, ttl time.Duration) (freeze time.Duration, attempts uint32) {
-	t.Helper()
-	p, a, b := hosts(t)
-	a.segment = 4 << 20 // one file, so one stream
-	b.settings.HandoffTTL = ttl
-	b.settings.LagBytes = 64 << 20
-	b.settings.MaxPasses, b.settings.StallPasses = 1, 1
-	var frozen atomic.Bool
-	a.wrap = func(h http.Handler) http.Handler {
-		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if frozen.Load() && strings.HasPrefix(r.URL.Path, transfer.BulkPath) {
-				w = &slowWriter{ResponseWriter: w, every: ttl / 8}
-			}
-			h.ServeHTTP(w, r)
-			if strings.HasSuffix(r.URL.Path, "/PrepareHandoff") {
-				frozen.Store(true)
-			}
-		})
-	}
-	id := partition(a, b)
-	want := fill(t, a, id, "r", 10, 1000)
-	// The first pass sees ten records. Those appended after it are the tail.
-	b.before("preparing", sync.OnceValue(func() error {
-		want = append(want, fill(t, a, id, "tail", 120, 10000)...)
-		return nil
-	}))
-	p.setTarget(id, "b")
-	moved(t, p, id, "b")
-	checkHolds(t, b, id, want)
-	rec := p.record(p.lastMove())
-	return rec.Stats.Freeze, rec.Stats.Attempts
-}
-
-func (p *plane) lastMove() (id cluster.MoveID) {
-	for i := cluster.MoveID(1); i < 1000; i++ {
-		if p.record(i).MoveID == i {
-			id = i
+		id := partition(a, b)
+		want := fill(t, a, id, "r", 10, 1000)
+		// The first pass sees ten records. Those appended after it are the tail.
+		b.before("preparing", sync.OnceValue(func() error {
+			want = append(want, fill(t, a, id, "tail", 120, 10000)...)
+			return nil
+		}))
+		m := p.setTarget(id, "b")
+		moved(t, p, id, "b")
+		checkHolds(t, b, id, want)
+		if stats := p.record(m).Stats; stats.Freeze < 2*ttl || stats.Attempts != 1 {
+			t.Errorf("frozen for %s in %d attempts, want one freeze far beyond the TTL", stats.Freeze, stats.Attempts)
 		}
-	}
-	return id
+	})
 }
 
 // slowWriter sends small pieces with pauses.

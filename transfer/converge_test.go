@@ -273,29 +273,25 @@ func TestTheFreezeOpensNoConnection(t *testing.T) {
 	r.compare()
 }
 
-// lateWriter delays a response after its first byte.
-type lateWriter struct {
-	http.ResponseWriter
+// lateManifest delays the response to a freeze request after the destination has seen its first byte.
+type lateManifest struct {
+	*http.Transport
 	delay time.Duration
 }
 
-func (w lateWriter) Write(p []byte) (int, error) {
-	_ = http.NewResponseController(w.ResponseWriter).Flush()
-	<-time.After(w.delay)
-	return w.ResponseWriter.Write(p)
+func (l lateManifest) RoundTrip(req *http.Request) (*http.Response, error) {
+	res, err := l.Transport.RoundTrip(req)
+	if strings.HasSuffix(req.URL.Path, "/PrepareHandoff") {
+		<-time.After(l.delay)
+	}
+	return res, err
 }
 
 func TestTheDowntimeIncludesTheFinalManifestsJourney(t *testing.T) {
 	const journey = time.Second
 	r := newTreeRig(t)
-	r.intercept.Store(new(func(w http.ResponseWriter, req *http.Request, next http.Handler) {
-		if strings.HasSuffix(req.URL.Path, "/PrepareHandoff") {
-			w = lateWriter{w, journey}
-		}
-		next.ServeHTTP(w, req)
-	}))
-	// The margin is for a destination that notices the first byte late.
-	if stats := r.p.record(r.move()).Stats; stats.Freeze < journey/2 || stats.Duration < stats.Downtime {
+	r.b.client.Transport = lateManifest{r.b.client.Transport.(*http.Transport), journey}
+	if stats := r.p.record(r.move()).Stats; stats.Freeze < journey || stats.Duration < stats.Downtime {
 		t.Errorf("%+v", stats)
 	}
 }

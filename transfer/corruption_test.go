@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
@@ -88,27 +89,30 @@ func TestStagedBytesOfAnotherContent(t *testing.T) {
 // The install fails on a disk error at the destination. The source remains the owner and accepts writes, the move
 // reports the cause, and it completes once the disk recovers.
 func TestInstallFails(t *testing.T) {
-	p, a, b := hosts(t)
-	var broken atomic.Bool
-	b.onDisk(func(op errorfs.Op) error {
-		if broken.Load() && op.Kind == errorfs.OpRename && strings.Contains(op.Path, "staging") {
-			return syscall.EROFS
+	synctest.Test(t, func(t *testing.T) {
+		p, a, b := hosts(t)
+		b.settings.HandoffTTL = shortTTL
+		var broken atomic.Bool
+		b.onDisk(func(op errorfs.Op) error {
+			if broken.Load() && op.Kind == errorfs.OpRename && strings.Contains(op.Path, "staging") {
+				return syscall.EROFS
+			}
+			return nil
+		})
+		id := partition(a, b)
+		want := fill(t, a, id, "r", 50, 1000)
+		broken.Store(true)
+		p.setTarget(id, "b")
+		eventually.Holds(t, "the move says why it fails", func() bool {
+			m := progressOf(b, id)
+			return m.Attempt > 1 && strings.Contains(m.LastError, syscall.EROFS.Error())
+		})
+		if got := p.assignment(id); got.Owner != "a" {
+			t.Fatalf("the install failed and the owner is %s", got.Owner)
 		}
-		return nil
+		eventually.Holds(t, "the source accepts", func() bool { return a.append(id, "meanwhile") == nil })
+		broken.Store(false)
+		moved(t, p, id, "b")
+		checkHolds(t, b, id, append(want, "meanwhile"))
 	})
-	id := partition(a, b)
-	want := fill(t, a, id, "r", 50, 1000)
-	broken.Store(true)
-	p.setTarget(id, "b")
-	eventually.Holds(t, "the move says why it fails", func() bool {
-		m := progressOf(b, id)
-		return m.Attempt > 1 && strings.Contains(m.LastError, syscall.EROFS.Error())
-	})
-	if got := p.assignment(id); got.Owner != "a" {
-		t.Fatalf("the install failed and the owner is %s", got.Owner)
-	}
-	eventually.Holds(t, "the source accepts", func() bool { return a.append(id, "meanwhile") == nil })
-	broken.Store(false)
-	moved(t, p, id, "b")
-	checkHolds(t, b, id, append(want, "meanwhile"))
 }

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
@@ -233,21 +234,23 @@ func TestUnverifiedCopyOfASourceThatIsOnlyCutOff(t *testing.T) {
 // different records: fewer, as many or more bytes than before. The destination detects that its staged tail differs and
 // fetches it again.
 func TestSourceRewroteItsTail(t *testing.T) {
-	for _, other := range []int{1, 10, 30} {
-		p, a, b, id, want, release := copiedUntilFreeze(t, nil, nil)
-		a.kill()
-		files := segmentsIn(t, a.fs, "store")
-		// Drop the last three bytes of the last frame. The record was acknowledged, but a disk that ignores fsync loses
-		// it.
-		change(t, a.fs, files[len(files)-1], func(c []byte) []byte { return c[:len(c)-3] })
-		a.start()
-		eventually.Holds(t, "the source is open again", func() bool { return a.append(id, "probe") == nil })
-		want = append(want[:len(want)-1], "probe")
-		want = append(want, fill(t, a, id, "other", other, 1000)...)
-		release()
-		moved(t, p, id, "b")
-		exactly(t, b, id, want)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		for _, other := range []int{1, 10, 30} {
+			p, a, b, id, want, release := copiedUntilFreeze(t, nil, nil)
+			a.kill()
+			files := segmentsIn(t, a.fs, "store")
+			// Drop the last three bytes of the last frame. The record was acknowledged, but a disk that ignores fsync
+			// loses it.
+			change(t, a.fs, files[len(files)-1], func(c []byte) []byte { return c[:len(c)-3] })
+			a.start()
+			eventually.Holds(t, "the source is open again", func() bool { return a.append(id, "probe") == nil })
+			want = append(want[:len(want)-1], "probe")
+			want = append(want, fill(t, a, id, "other", other, 1000)...)
+			release()
+			moved(t, p, id, "b")
+			exactly(t, b, id, want)
+		}
+	})
 }
 
 // The source has written bytes without syncing them, and the destination must not copy those. The source then crashes,

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
@@ -29,25 +30,27 @@ func TestFlipIsRetriedAfterErrors(t *testing.T) {
 	} {
 		for _, long := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s, outlasts the freeze: %t", name, long), func(t *testing.T) {
-				p, a, b, id := pair(t)
-				want := fill(t, a, id, "r", 20, 100)
-				var asked atomic.Int64
-				p.setFault(func(n cluster.NodeID, method string, after bool) error {
-					if n != "b" || method != "CompleteMove" || after {
+				synctest.Test(t, func(t *testing.T) {
+					p, a, b, id := expiringPair(t)
+					want := fill(t, a, id, "r", 20, 100)
+					var asked atomic.Int64
+					p.setFault(func(n cluster.NodeID, method string, after bool) error {
+						if n != "b" || method != "CompleteMove" || after {
+							return nil
+						}
+						k := asked.Add(1)
+						if g := p.assignment(id); k <= 2 || long && g.Granted && g.Handoff == 1 {
+							return fail
+						}
 						return nil
+					})
+					p.setTarget(id, "b")
+					moved(t, p, id, "b")
+					checkHolds(t, b, id, want)
+					if asked.Load() < 3 {
+						t.Errorf("the flip was asked for %d times, and failed twice", asked.Load())
 					}
-					k := asked.Add(1)
-					if g := p.assignment(id); k <= 2 || long && g.Granted && g.Handoff == 1 {
-						return fail
-					}
-					return nil
 				})
-				p.setTarget(id, "b")
-				moved(t, p, id, "b")
-				checkHolds(t, b, id, want)
-				if asked.Load() < 3 {
-					t.Errorf("the flip was asked for %d times, and failed twice", asked.Load())
-				}
 			})
 		}
 	}
@@ -57,6 +60,7 @@ func TestFlipIsRetriedAfterErrors(t *testing.T) {
 // all of an acknowledged append and none of a refused one.
 func TestLargeSlowAppendAcrossAFreeze(t *testing.T) {
 	p, a, b := hosts(t)
+	b.settings.HandoffTTL = shortTTL
 	a.onDisk(func(op errorfs.Op) error {
 		if op.Kind == errorfs.OpFileSyncData {
 			<-time.After(20 * time.Millisecond)
@@ -102,8 +106,7 @@ func TestLargeSlowAppendAcrossAFreeze(t *testing.T) {
 	firstFlipLost(p, id) // so that there are two freezes
 	p.setTarget(id, "b")
 	eventually.Holds(t, "the first freeze", func() bool { return p.assignment(id).Handoff > 0 })
-	// Restore the default TTL: on a slow machine the second freeze needs more than the short one.
-	b.mover.SetSettings(cluster.DefaultSettings())
+	b.mover.SetSettings(fastSettings()) // the second freeze must not expire
 	moved(t, p, id, "b")
 	close(stop)
 	wg.Wait()
@@ -137,33 +140,35 @@ func TestLargeSlowAppendAcrossAFreeze(t *testing.T) {
 // The destination's disk fills up while the controllers are unreachable. The source remains the owner, the move is
 // reported as blocked, and it completes automatically once there is free space.
 func TestFullDestinationAndNoLeader(t *testing.T) {
-	p, a, b := hosts(t)
-	var full, leaderless atomic.Bool
-	b.onDisk(func(op errorfs.Op) error {
-		if full.Load() && strings.Contains(op.Path, "staging") &&
-			(op.Kind == errorfs.OpFileWrite || op.Kind == errorfs.OpFileWriteAt || op.Kind == errorfs.OpCreate) {
-			leaderless.Store(true)
-			return syscall.ENOSPC
+	synctest.Test(t, func(t *testing.T) {
+		p, a, b := hosts(t)
+		var full, leaderless atomic.Bool
+		b.onDisk(func(op errorfs.Op) error {
+			if full.Load() && strings.Contains(op.Path, "staging") &&
+				(op.Kind == errorfs.OpFileWrite || op.Kind == errorfs.OpFileWriteAt || op.Kind == errorfs.OpCreate) {
+				leaderless.Store(true)
+				return syscall.ENOSPC
+			}
+			return nil
+		})
+		p.cut(func(n cluster.NodeID, _ string, after bool) bool { return n == "b" && leaderless.Load() && !after })
+		id := partition(a, b)
+		want := fill(t, a, id, "r", 50, 1000)
+		full.Store(true)
+		p.setTarget(id, "b")
+		eventually.Holds(t, "the move is blocked and says why", func() bool {
+			m := progressOf(b, id)
+			return m.Phase == cluster.PhaseBlocked && strings.Contains(m.LastError, syscall.ENOSPC.Error())
+		})
+		want = append(want, fill(t, a, id, "meanwhile", 10, 100)...)
+		if got := p.assignment(id); got.Owner != "a" || got.Granted {
+			t.Errorf("nothing was copied, and the assignment is %+v", got)
 		}
-		return nil
+		full.Store(false)
+		leaderless.Store(false)
+		moved(t, p, id, "b")
+		exactly(t, b, id, want)
 	})
-	p.cut(func(n cluster.NodeID, _ string, after bool) bool { return n == "b" && leaderless.Load() && !after })
-	id := partition(a, b)
-	want := fill(t, a, id, "r", 50, 1000)
-	full.Store(true)
-	p.setTarget(id, "b")
-	eventually.Holds(t, "the move is blocked and says why", func() bool {
-		m := progressOf(b, id)
-		return m.Phase == cluster.PhaseBlocked && strings.Contains(m.LastError, syscall.ENOSPC.Error())
-	})
-	want = append(want, fill(t, a, id, "meanwhile", 10, 100)...)
-	if got := p.assignment(id); got.Owner != "a" || got.Granted {
-		t.Errorf("nothing was copied, and the assignment is %+v", got)
-	}
-	full.Store(false)
-	leaderless.Store(false)
-	moved(t, p, id, "b")
-	exactly(t, b, id, want)
 }
 
 // The install fails on a read-only disk while the controllers are unreachable. The freeze lasts until they are back,
@@ -196,35 +201,38 @@ func TestInstallFailsWithoutALeader(t *testing.T) {
 // I6: the destination's disk hangs during the freeze. Without progress the freeze expires, so the source accepts writes
 // again after the TTL and the revocation. The move completes once the disk recovers.
 func TestStuckTailLosesTheFreeze(t *testing.T) {
-	p, a, b := hosts(t)
-	var armed atomic.Bool
-	hangs, release := make(chan struct{}), make(chan struct{})
-	var once sync.Once
-	b.onDisk(func(op errorfs.Op) error {
-		if armed.Load() && strings.Contains(op.Path, "staging") &&
-			(op.Kind == errorfs.OpFileWriteAt || op.Kind == errorfs.OpFileSync || op.Kind == errorfs.OpFileSyncData) {
-			once.Do(func() { close(hangs) })
-			<-release
+	synctest.Test(t, func(t *testing.T) {
+		p, a, b := hosts(t)
+		b.settings.HandoffTTL = shortTTL
+		var armed atomic.Bool
+		hangs, release := make(chan struct{}), make(chan struct{})
+		var once sync.Once
+		b.onDisk(func(op errorfs.Op) error {
+			syncs := op.Kind == errorfs.OpFileSync || op.Kind == errorfs.OpFileSyncData
+			if armed.Load() && strings.Contains(op.Path, "staging") && (op.Kind == errorfs.OpFileWriteAt || syncs) {
+				once.Do(func() { close(hangs) })
+				<-release
+			}
+			return nil
+		})
+		id := partition(a, b)
+		want := fill(t, a, id, "r", 20, 1000)
+		b.before("copying_tail", func() error { armed.Store(true); return nil })
+		p.setTarget(id, "b")
+		<-hangs
+		stuck := time.Now()
+		eventually.Holds(t, "the source accepts again", func() bool { return a.append(id, "meanwhile") == nil })
+		if took := time.Since(stuck); took > 10*b.settings.HandoffTTL {
+			t.Errorf("it took %s, the TTL is %s", took, b.settings.HandoffTTL)
 		}
-		return nil
+		if g := p.assignment(id); g.Granted && g.Handoff == 1 {
+			t.Errorf("it accepts while the grant is live: %+v", g)
+		}
+		armed.Store(false)
+		close(release)
+		moved(t, p, id, "b")
+		exactly(t, b, id, append(want, "meanwhile"))
 	})
-	id := partition(a, b)
-	want := fill(t, a, id, "r", 20, 1000)
-	b.before("copying_tail", func() error { armed.Store(true); return nil })
-	p.setTarget(id, "b")
-	<-hangs
-	stuck := time.Now()
-	eventually.Holds(t, "the source accepts again", func() bool { return a.append(id, "meanwhile") == nil })
-	if took := time.Since(stuck); took > 10*b.settings.HandoffTTL {
-		t.Errorf("it took %s, the TTL is %s", took, b.settings.HandoffTTL)
-	}
-	if g := p.assignment(id); g.Granted && g.Handoff == 1 {
-		t.Errorf("it accepts while the grant is live: %+v", g)
-	}
-	armed.Store(false)
-	close(release)
-	moved(t, p, id, "b")
-	exactly(t, b, id, append(want, "meanwhile"))
 }
 
 // Retention removes segments and the log rolls during the copy. The copy completes without gaps, and no removed record

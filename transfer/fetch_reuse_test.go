@@ -48,7 +48,9 @@ func arrive(from, to *node, id cluster.PartitionID) uint64 {
 	before := to.mover.CopiedBytes()
 	m := to.p.setTarget(id, to.id)
 	eventually.Holds(to.t, "moved and audited", func() bool {
-		return to.p.settled(id, to.id) && from.closed() && len(from.reclaim.OpenAudits()) == 0
+		// OpenAudits is also empty before the audit has begun.
+		audited := to.p.record(m).Audit != cluster.Audit{} && len(from.reclaim.OpenAudits()) == 0
+		return audited && to.p.settled(id, to.id) && from.closed()
 	})
 	if audit := to.p.record(m).Audit; audit.State == cluster.AuditFailed {
 		to.t.Fatalf("the audit has failed: %s", audit.Detail)

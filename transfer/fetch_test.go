@@ -81,7 +81,11 @@ func TestYieldingCopyFetchesOneFileAtATime(t *testing.T) {
 				defer mu.Unlock()
 				now--
 			}()
-			late := time.NewTimer(100 * time.Millisecond)
+			patience := time.Minute
+			if c.want < files {
+				patience = 100 * time.Millisecond // for a second request, which must not come
+			}
+			late := time.NewTimer(patience)
 			defer late.Stop()
 			select {
 			case <-together:

@@ -30,7 +30,10 @@ import (
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
-// node is a test host with a store, both sides of a move, and a loopback listener.
+// node is a test host with a store, both sides of a move, and a listener.
+//
+// A node that moves logs has its disk and its network in memory, so a test that depends on timers can run the node
+// under synctest.Test. A node that moves directories uses real files and sockets, and needs the real clock.
 type node struct {
 	t       *testing.T
 	p       *plane
@@ -99,9 +102,16 @@ func (n *node) beforeEach(f func(effect string) error) { n.observe.Store(&f) }
 
 func itoa(n uint64) string { return strconv.FormatUint(n, 10) }
 
+const (
+	// noTimeout keeps a slow machine from failing an attempt or ending a freeze.
+	noTimeout = time.Hour
+	// shortTTL is the handoff TTL of the tests in which a freeze expires.
+	shortTTL = 300 * time.Millisecond
+)
+
 func fastSettings() cluster.Settings {
 	s := cluster.DefaultSettings()
-	s.HandoffTTL = 300 * time.Millisecond
+	s.HandoffTTL = noTimeout
 	s.ForcePromoteAfter = 50 * time.Millisecond
 	return s
 }
@@ -191,13 +201,13 @@ func (n *node) boot() {
 	n.inc++
 	n.reg = false
 	n.mu.Unlock()
-	n.client = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 16, DisableCompression: true}}
+	ln := n.joinNetwork()
 	self := transfer.Node{
 		ID: n.id, Store: n.moved(), Control: nodePlane{n.p, n.id}, Journal: n.journal, HTTP: n.client,
-		CallTimeout: 2 * time.Second, Pacer: n.pacer,
+		CallTimeout: noTimeout, Pacer: n.pacer,
 	}
 	n.source, err = transfer.NewSource(transfer.SourceConfig{
-		Node: self, Session: n.session, Reach: n.reach,
+		Node: self, Session: n.session, Reach: n.reach, FreezeTimeout: noTimeout,
 		Authorize: func(_ context.Context, want cluster.NodeID) error {
 			if n.unauthorized.Load() {
 				return fmt.Errorf("the caller is not %s", want)
@@ -213,7 +223,7 @@ func (n *node) boot() {
 		self.Store = n.wrapStore(n.store)
 	}
 	n.mover, err = transfer.NewMover(transfer.MoverConfig{
-		Node: self, Settings: n.settings, ProgressTimeout: 2 * time.Second, Open: n.source.Owned,
+		Node: self, Settings: n.settings, ProgressTimeout: noTimeout, Open: n.source.Owned,
 		Observe:  func(_ cluster.PartitionID, effect string) error { return (*n.observe.Load())(effect) },
 		FreeDisk: n.freeDisk, DiskStalled: n.diskStalled.Load,
 		Topic: func(cluster.TopicID) (cluster.Topic, bool) {
@@ -233,9 +243,7 @@ func (n *node) boot() {
 	if n.wrap != nil {
 		h = n.wrap(mux)
 	}
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	must.OK(t, err)
-	n.server = &http.Server{Handler: h, ReadHeaderTimeout: time.Second}
+	n.server = &http.Server{Handler: h}
 	n.wg.Go(func() { _ = n.server.Serve(ln) })
 	n.stop = make(chan struct{})
 	if err := n.source.Fence(context.Background(), func(id cluster.PartitionID) (cluster.Epoch, bool) {
@@ -245,6 +253,17 @@ func (n *node) boot() {
 		t.Fatal(err)
 	}
 	n.server.Addr = ln.Addr().String()
+}
+
+// joinNetwork creates the node's client, and returns the listener for its server.
+func (n *node) joinNetwork() net.Listener {
+	transport := &http.Transport{MaxIdleConnsPerHost: 16, DisableCompression: true}
+	n.client = &http.Client{Transport: transport}
+	if n.directories != nil {
+		return must.Get(net.Listen("tcp", "127.0.0.1:0"))
+	}
+	transport.DialContext = n.p.network.DialContext
+	return n.p.network.Listen()
 }
 
 // reclaimer returns a Reclaimer for the copies in st, without a grace period.
@@ -382,7 +401,7 @@ func (n *node) append(id cluster.PartitionID, values ...string) error {
 	for i, v := range values {
 		recs[i] = store.Record{Time: 1, Key: []byte("k"), Value: []byte(v)}
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	_, err = l.Append(ctx, recs)
 	return err
@@ -451,5 +470,13 @@ func partition(a, b *node) cluster.PartitionID { a.t.Helper(); return partitions
 func pair(t *testing.T) (p *plane, a, b *node, id cluster.PartitionID) {
 	t.Helper()
 	p, a, b = hosts(t)
+	return p, a, b, partition(a, b)
+}
+
+// expiringPair is pair with freezes that expire after shortTTL.
+func expiringPair(t *testing.T) (p *plane, a, b *node, id cluster.PartitionID) {
+	t.Helper()
+	p, a, b = hosts(t)
+	b.settings.HandoffTTL = shortTTL
 	return p, a, b, partition(a, b)
 }

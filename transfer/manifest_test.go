@@ -61,7 +61,7 @@ func TestSettledTreesEqualTheirFrozenSource(t *testing.T) {
 			}
 			return nil
 		})
-		r.move()
+		r.moveDespiteSuspicion()
 		r.compare()
 		if n := r.driver.freezes.Load(); n != 1 {
 			t.Errorf("the source was frozen %d times, want once", n)

@@ -15,6 +15,7 @@ import (
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
+	"github.com/naradctl/naradctl-plane/test/rig/memnet"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer"
 )
@@ -23,6 +24,8 @@ import (
 type plane struct {
 	// doubtsOwners makes every read report that the owner may be damaged.
 	doubtsOwners atomic.Bool
+	// network connects the nodes that move logs.
+	network memnet.Network
 
 	t  *testing.T
 	mu sync.Mutex

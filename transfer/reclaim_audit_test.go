@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -281,11 +282,12 @@ func TestAuditStallsWithoutTheOwnerAndResumes(t *testing.T) {
 }
 
 func TestI9AuditDoesNotTakeTheOwnersWordForExpiry(t *testing.T) {
-	t.Parallel()
-	c := newAuditCase(t)
-	c.flip()
-	c.expire() // the topic has no retention
-	c.resume()
-	c.ends(cluster.AuditFailed, "the owner lacks record 0, which has not expired")
-	c.retained()
+	synctest.Test(t, func(t *testing.T) {
+		c := newAuditCase(t)
+		c.flip()
+		c.expire() // the topic has no retention
+		c.resume()
+		c.ends(cluster.AuditFailed, "the owner lacks record 0, which has not expired")
+		c.retained()
+	})
 }

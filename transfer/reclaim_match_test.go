@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -100,12 +101,15 @@ func TestI9SalvageDoesNotTakeTheOwnersWordForExpiry(t *testing.T) {
 }
 
 func TestI9ConfirmationDoesNotTakeTheOwnersWordForExpiry(t *testing.T) {
-	t.Parallel()
-	c, release := audited(t)
-	c.expire() // the topic has no retention
-	release()
-	eventually.Holds(t, "the audit fails", func() bool { return c.a.source.Ended()[0].Audit == cluster.AuditFailed })
-	c.retained()
+	synctest.Test(t, func(t *testing.T) {
+		c, release := audited(t)
+		c.expire() // the topic has no retention
+		release()
+		eventually.Holds(t, "the audit fails", func() bool {
+			return c.a.source.Ended()[0].Audit == cluster.AuditFailed
+		})
+		c.retained()
+	})
 }
 
 func TestExtendingTheRetentionAfterTheAuditKeepsNoCopy(t *testing.T) {

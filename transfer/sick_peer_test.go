@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -67,26 +68,29 @@ func (s hangingStaging) Install(p store.Pending) error {
 }
 
 func TestHungDiskOfTheDestinationEndsTheFreeze(t *testing.T) {
-	p, a, b := hosts(t)
-	broken, repair := context.WithCancel(t.Context())
-	defer repair()
-	b.wrapStore = func(s store.PartitionStore) store.PartitionStore {
-		return hanging{s, func() {
-			b.diskStalled.Store(true)
-			<-broken.Done()
-			b.diskStalled.Store(false)
-		}}
-	}
-	id := partition(a, b)
-	must.OK(t, a.append(id, "one"))
-	p.setTarget(id, "b")
-	eventually.Holds(t, "the installation hangs", b.diskStalled.Load)
-	eventually.Holds(t, "the source accepts records", func() bool { return a.append(id, "two") == nil })
-	repair()
-	eventually.Holds(t, "moved", func() bool { return p.settled(id, "b") })
-	if got, err := b.read(id); err != nil || strings.Join(got, " ") != "one two" {
-		t.Errorf("the destination has %v, %v", got, err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		p, a, b := hosts(t)
+		b.settings.HandoffTTL = shortTTL
+		broken, repair := context.WithCancel(t.Context())
+		defer repair()
+		b.wrapStore = func(s store.PartitionStore) store.PartitionStore {
+			return hanging{s, func() {
+				b.diskStalled.Store(true)
+				<-broken.Done()
+				b.diskStalled.Store(false)
+			}}
+		}
+		id := partition(a, b)
+		must.OK(t, a.append(id, "one"))
+		p.setTarget(id, "b")
+		eventually.Holds(t, "the installation hangs", b.diskStalled.Load)
+		eventually.Holds(t, "the source accepts records", func() bool { return a.append(id, "two") == nil })
+		repair()
+		eventually.Holds(t, "moved", func() bool { return p.settled(id, "b") })
+		if got, err := b.read(id); err != nil || strings.Join(got, " ") != "one two" {
+			t.Errorf("the destination has %v, %v", got, err)
+		}
+	})
 }
 
 // A partition that still has the marker of a cancelled move gets a second one, whose write hangs.

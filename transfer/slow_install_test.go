@@ -3,6 +3,7 @@ package transfer_test
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -36,15 +37,18 @@ func (s slowStaging) Install(p store.Pending) error {
 
 // A slow Install keeps its freeze, so the move succeeds on the first attempt.
 func TestSlowInstallKeepsTheFreeze(t *testing.T) {
-	p, a, b := hosts(t)
-	b.wrapStore = func(s store.PartitionStore) store.PartitionStore {
-		return slow{s, 5 * b.settings.HandoffTTL, time.Minute}
-	}
-	id := partition(a, b)
-	must.OK(t, a.append(id, "one"))
-	m := p.setTarget(id, "b")
-	eventually.Holds(t, "moved", func() bool { return p.settled(id, "b") })
-	if n := p.record(m).Stats.Attempts; n != 1 {
-		t.Errorf("it took %d attempts", n)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		p, a, b := hosts(t)
+		b.settings.HandoffTTL = shortTTL
+		b.wrapStore = func(s store.PartitionStore) store.PartitionStore {
+			return slow{s, 5 * b.settings.HandoffTTL, time.Minute}
+		}
+		id := partition(a, b)
+		must.OK(t, a.append(id, "one"))
+		m := p.setTarget(id, "b")
+		eventually.Holds(t, "moved", func() bool { return p.settled(id, "b") })
+		if n := p.record(m).Stats.Attempts; n != 1 {
+			t.Errorf("it took %d attempts", n)
+		}
+	})
 }

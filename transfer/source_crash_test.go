@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -16,11 +17,6 @@ type crashInjector struct {
 	mu   sync.Mutex
 	left int
 	at   string
-	died chan struct{}
-}
-
-func newCrashInjector(k int) *crashInjector {
-	return &crashInjector{left: k, died: make(chan struct{})}
 }
 
 func (s *crashInjector) observe(effect string, after bool) error {
@@ -37,7 +33,6 @@ func (s *crashInjector) observe(effect string, after bool) error {
 	if after {
 		s.at = "after " + effect
 	}
-	close(s.died)
 	return errCrash
 }
 
@@ -48,14 +43,7 @@ func (s *crashInjector) where() string {
 	return s.at
 }
 
-func (s *crashInjector) struck() bool {
-	select {
-	case <-s.died:
-		return true
-	default:
-		return false
-	}
-}
+func (s *crashInjector) struck() bool { return s.where() != "" }
 
 // firstFlipLost drops the destination's requests during the first handoff, so that the source has to revoke it. Later
 // handoffs flip.
@@ -123,8 +111,8 @@ func sourceDiesEachWay(t *testing.T, died func(where string)) {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
 				for k := 0; ; k++ {
-					s := newCrashInjector(k)
-					sourceDies(t, s, drive)
+					s := &crashInjector{left: k}
+					synctest.Test(t, func(t *testing.T) { sourceDies(t, s, drive) })
 					if !s.struck() {
 						t.Logf("%d moments", k)
 						return

@@ -82,7 +82,6 @@ func newTreeRig(t *testing.T) *treeRig {
 			// The copy must not inherit this.
 			must.OK(t, exec.Command("setfacl", "-dm", "u:daemon:rwx", dir).Run())
 		}
-		n.settings.HandoffTTL = time.Hour
 		n.openDirectories = func() (*directory.Store, error) {
 			name := func(cluster.PartitionID) (string, bool) { return "files/0", true }
 			return directory.Open(directory.Options{Dir: dir, Driver: &r.driver, Name: name})

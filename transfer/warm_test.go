@@ -132,7 +132,6 @@ func newWarmRig(t *testing.T) *warmRig {
 	r := &warmRig{t: t, src: &database{dir: t.TempDir()}, dst: &database{dir: t.TempDir()}}
 	r.p, r.a, r.b = hosts(t)
 	for n, db := range map[*node]*database{r.a: r.src, r.b: r.dst} {
-		n.settings.HandoffTTL = time.Hour // recovery must not wait for a freeze to expire
 		n.openDirectories = func() (*directory.Store, error) {
 			name := func(cluster.PartitionID) (string, bool) { return databaseName.Name, true }
 			return directory.Open(directory.Options{Dir: db.dir, Driver: db, Name: name})
