@@ -155,8 +155,7 @@ func TestWriteAfterTheAuditIsNoticed(t *testing.T) {
 			m.run()
 			_, err := m.audit()
 			must.OK(t, err)
-			// A write within the same tick of the kernel's clock would have the same time.
-			shell(t, m.frozenDir(), `touch ../a; until touch ../b; [ -n "$(find ../b -newer ../a)" ]; do :; done`)
+			awaitClockTick(t)
 			shell(t, m.frozenDir(), script)
 			if got, err := m.src.ChangedSinceAudit(part, topicID, 9); got != want || err != nil {
 				t.Errorf("got %q, %v; want %q", got, err, want)
@@ -207,7 +206,7 @@ func TestI5StagedFilesThatChangedAfterTheirComparisonAreNotInstalled(t *testing.
 			m := newFileMove(t)
 			awaitQuiet(t)
 			m.copyAndCompare()
-			awaitQuiet(t) // the damage falls into a later clock tick
+			awaitClockTick(t)
 			shell(t, m.st.data(), c.staged)
 			if c.source != "" {
 				shell(t, m.dir, c.source)
@@ -238,7 +237,7 @@ func TestTheFreezeReadsAgainOnlyWhatWasTouched(t *testing.T) {
 	m := newFileMove(t)
 	awaitQuiet(t)
 	m.copyAndCompare()
-	awaitQuiet(t)
+	awaitClockTick(t)
 	shell(t, m.st.data(), "chmod 606 large")
 	const large, listings = 3000000, 4096
 	if read, err := m.freezeAndFinalize(); err != nil || read < large || read > large+listings {
@@ -307,7 +306,7 @@ func TestAuditReadsWhatWasInstalled(t *testing.T) {
 			shell(t, m.st.data(), c.beforeCheck)
 			must.OK(t, m.st.Install(store.Pending{MoveID: 9, Handoff: 1}))
 			if c.beforeStart != "" {
-				awaitQuiet(t)
+				awaitClockTick(t)
 				shell(t, filepath.Join(m.dst.root.activeDir(part), awayName), c.beforeStart)
 			}
 			must.OK(t, errors.Join(m.dst.ConfirmFlip(part, 9), m.dst.Open(part, 2), m.src.Close(part)))

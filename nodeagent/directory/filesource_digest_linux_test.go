@@ -52,6 +52,15 @@ func awaitQuiet(t *testing.T) {
 	eventually.Holds(t, "the files are quiet", func() bool { return time.Since(since) > quietAge })
 }
 
+// awaitClockTick waits until a write gets a later timestamp than every earlier write.
+func awaitClockTick(t *testing.T) {
+	probe, since := filepath.Join(t.TempDir(), "probe"), time.Now()
+	eventually.Holds(t, "the file system's clock has ticked", func() bool {
+		must.OK(t, os.WriteFile(probe, []byte("x"), 0o600))
+		return must.Get(os.Stat(probe)).ModTime().After(since)
+	})
+}
+
 // listed returns a file of a new manifest.
 func listed(t *testing.T, s *Store, path string) store.File {
 	t.Helper()

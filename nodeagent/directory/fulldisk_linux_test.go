@@ -40,7 +40,9 @@ func TestAdoptedDataLeavesAFullDisk(t *testing.T) {
 // The same holds for a copy in the store's own directory, where the freeze also has to be recorded.
 func TestAStoredCopyLeavesAFullDisk(t *testing.T) {
 	disk := mounts.NewSmall(t, 1<<20)
-	s := open(t, filepath.Join(disk.Dir, "store"), newNotes())
+	// Only a monitored store reserves space.
+	s := must.Get(Open(Options{Dir: filepath.Join(disk.Dir, "store"), Driver: newNotes(), Name: tenantName}))
+	defer s.Shutdown()
 	must.OK(t, s.Create(part, topicID))
 	must.OK(t, s.Open(part, 1))
 	disk.Fill()

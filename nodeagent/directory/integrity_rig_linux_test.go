@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 	"testing/fstest"
+	"time"
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -159,7 +160,9 @@ func (g *fileRig) step(name string) (err error) {
 	case "open":
 		return s.Open(part, 1)
 	case "look":
+		began := time.Now()
 		s.Look()
+		holdRestartDelay(s, began)
 	case "problem":
 		if problems := s.Problems(); len(problems) > 0 {
 			return errors.New(problems[0].Detail)

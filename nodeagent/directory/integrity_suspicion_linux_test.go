@@ -30,11 +30,13 @@ type spool struct {
 }
 
 func newSpool(t *testing.T, root, prologue string) spool {
-	need.Programs(t, "redis-server")
+	need.Programs(t, "redis-server", "redis-cli")
+	// Each command waits for its effect, as the exec driver requires. A killed process may take a while to exit.
 	d, err := execdriver.New(execdriver.Commands{
-		Version: "echo 1", Stop: "kill -KILL $(cat " + root + "/pid)",
+		Version: "echo 1",
 		Start: fmt.Sprintf(`cd "{directory}"; %s redis-server --port 0 --unixsocket %s/s --save "" >/dev/null 2>&1 &
-			echo $! >%s/pid`, prologue, t.TempDir(), root),
+			echo $! >%s/pid; until redis-cli -e -s %[2]s/s ping; do sleep 0.01; done`, prologue, t.TempDir(), root),
+		Stop: "read pid <" + root + "/pid; kill -KILL $pid; while [ -e /proc/$pid/cwd ]; do sleep 0.01; done",
 	})
 	must.OK(t, err)
 	s := spool{&watched{T: t}, filepath.Join(root, "spool")}

@@ -38,7 +38,7 @@ func adopting(t *testing.T, root, dir string, d driver.Driver) *Store {
 	t.Helper()
 	s, err := Open(Options{
 		Dir: root, Driver: d, Name: func(p cluster.PartitionID) (string, bool) { return "redis-main/0", true },
-		Adopted: func(cluster.PartitionID) (string, error) { return dir, nil }, Starts: true,
+		Adopted: func(cluster.PartitionID) (string, error) { return dir, nil }, Starts: true, Unwatched: true,
 	})
 	must.OK(t, err)
 	t.Cleanup(func() { must.OK(t, s.Shutdown()) })
@@ -307,16 +307,15 @@ func TestAPartOfAServicesDirectory(t *testing.T) {
 	}{{"/", "", true}, {"", "", false}, {"", "--data=data/", true}, {"", "data", true}} {
 		root := t.TempDir()
 		must.OK(t, os.Mkdir(filepath.Join(root, "data"), 0o755))
-		other := exec.Command("sh", "-c", `exec 3>>"$ROOT/data/x" 4>>"$ROOT/log"; read end`, "sh", tc.told)
+		other := exec.Command("sh", "-c", `exec 3>>"$ROOT/data/x" 4>>"$ROOT/log"; echo; read end`, "sh", tc.told)
 		other.Env, other.Dir = append(os.Environ(), "ROOT="+root), cmp.Or(tc.from, root)
 		in, err := other.StdinPipe()
 		must.OK(t, err)
-		must.OK(t, other.Start())
+		out, err := other.StdoutPipe()
+		must.OK(t, errors.Join(err, other.Start()))
 		t.Cleanup(func() { _ = in.Close(); _ = other.Wait() })
-		eventually.Holds(t, "its log is there", func() bool {
-			_, err := os.Stat(filepath.Join(root, "log"))
-			return err == nil
-		})
+		_, err = out.Read(make([]byte, 1)) // until both files are open
+		must.OK(t, err)
 		if _, _, err := s.Inspect(t.Context(), "other", filepath.Join(root, "data")); (err == nil) != tc.whole {
 			t.Errorf("%+v: %v", tc, err)
 		}

@@ -35,7 +35,7 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// changeRecord updates the record of part. It waits for a Look in the background, which could undo the change.
+// changeRecord updates the record of part.
 func changeRecord(s *Store, change func(*record)) error {
 	ps := s.locked(part)
 	defer ps.opMu.Unlock()
@@ -144,11 +144,13 @@ func (n *notes) serves(s *Store) bool {
 	return n.file[filepath.Join(s.root.activeDir(part), dataName)] != nil
 }
 
+func tenantName(p cluster.PartitionID) (string, bool) { return fmt.Sprint("tenants/", p.Index), true }
+
+// open returns a store without background monitoring, which would race with the test's own steps. That includes the
+// monitoring of an earlier store on the same directory, when a test simulates a crash.
 func open(t *testing.T, dir string, d driver.Driver) *Store {
 	t.Helper()
-	s, err := Open(Options{Dir: dir, Driver: d, Name: func(p cluster.PartitionID) (string, bool) {
-		return fmt.Sprintf("tenants/%d", p.Index), true
-	}})
+	s, err := Open(Options{Dir: dir, Driver: d, Unwatched: true, Name: tenantName})
 	must.OK(t, err)
 	t.Cleanup(func() { must.OK(t, s.Shutdown()) })
 	return s
@@ -515,18 +517,23 @@ func TestRecreatedTopicWaitsForTheOldOne(t *testing.T) {
 
 // After a driver restart, its open partitions are reported as ended and can be reopened.
 func TestADriverThatWasRestartedOpensAgain(t *testing.T) {
-	s, n := served(t)
-	eventually.Holds(t, "the driver is known", func() bool { _, ok := s.Fits(); return ok })
-	if fits, _ := s.Fits(); fits != "1, x" {
-		t.Errorf("fits %q", fits)
-	}
-	n.mu.Lock()
-	n.started++
-	clear(n.file)
-	n.mu.Unlock()
-	eventually.Holds(t, "the partition counts as not served", func() bool { c, _ := s.Copies(); return c[0].Ended })
-	must.OK(t, s.Open(part, 1))
-	if c, _ := s.Copies(); !n.serves(s) || c[0].Ended {
-		t.Errorf("it is not served again: %+v", c)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		n := newNotes()
+		s := must.Get(Open(Options{Dir: t.TempDir(), Driver: n, Name: tenantName}))
+		defer s.Shutdown()
+		must.OK(t, errors.Join(s.Create(part, topicID), s.Open(part, 1)))
+		eventually.Holds(t, "the driver is known", func() bool { _, ok := s.Fits(); return ok })
+		if fits, _ := s.Fits(); fits != "1, x" {
+			t.Errorf("fits %q", fits)
+		}
+		n.mu.Lock()
+		n.started++
+		clear(n.file)
+		n.mu.Unlock()
+		eventually.Holds(t, "the partition counts as not served", func() bool { c, _ := s.Copies(); return c[0].Ended })
+		must.OK(t, s.Open(part, 1))
+		if c, _ := s.Copies(); !n.serves(s) || c[0].Ended {
+			t.Errorf("it is not served again: %+v", c)
+		}
+	})
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/driver"
@@ -85,6 +86,13 @@ func (l *watched) expectEnded(ended bool) {
 	}
 }
 
+// holdRestartDelay keeps a restart delay that began after since from running out on a slow machine.
+func holdRestartDelay(s *Store, since time.Time) {
+	if due := &s.stateOf(part).service.due; s.stateOf(part).service.exits > 1 && due.Sub(since) >= pauseMin {
+		*due = due.Add(time.Hour)
+	}
+}
+
 // A service that exits is restarted, with a longer delay each time.
 func TestAServiceThatEndedIsStartedAgain(t *testing.T) {
 	l := redis(t)
@@ -102,7 +110,9 @@ func TestAServiceThatEndedIsStartedAgain(t *testing.T) {
 	l.expectEnded(false)
 
 	l.kill()
+	killed := time.Now()
 	l.expectEnded(true)
+	holdRestartDelay(l.Store, killed)
 	if err := l.Open(part, 1); cluster.ReasonOf(err) != cluster.ReasonBlocked ||
 		!strings.Contains(err.Error(), "2 times in a row") || len(l.servers()) > 0 {
 		t.Errorf("it ends again and again, and is started at once: %v", err)
@@ -227,45 +237,47 @@ func TestStoreIsKnownBeforeTheFirstHeartbeat(t *testing.T) {
 
 // If a driver serves its partitions in its own process, they count as not served once it stops answering.
 func TestADriverThatIsGoneServesNothing(t *testing.T) {
-	n := newNotes()
-	var told []bool
-	s, err := Open(Options{
-		Dir: t.TempDir(), Driver: n, Unwatched: true, Ended: func(_ cluster.PartitionID, known bool) {
-			told = append(told, known)
-		}, Name: func(cluster.PartitionID) (string, bool) { return "tenants/0", true },
-	})
-	must.OK(t, err)
-	must.OK(t, s.Create(part, topicID))
-	must.OK(t, s.Open(part, 1))
-	ended := func() bool {
-		s.Look()
-		c, err := s.Copies()
+	synctest.Test(t, func(t *testing.T) {
+		n := newNotes()
+		var told []bool
+		s, err := Open(Options{
+			Dir: t.TempDir(), Driver: n, Unwatched: true, Ended: func(_ cluster.PartitionID, known bool) {
+				told = append(told, known)
+			}, Name: func(cluster.PartitionID) (string, bool) { return "tenants/0", true },
+		})
 		must.OK(t, err)
-		return c[0].Ended
-	}
-	if ended() {
-		t.Fatal("it is served")
-	}
-	n.err = errors.New("nobody answers")
-	if ended() {
-		t.Error("a brief silence counts as an exit")
-	}
-	s.supervisor.answers.heard = time.Now().Add(-driverSilenceLimit)
-	if !ended() {
-		t.Error("a lasting silence is not noticed")
-	}
-	if err := s.Open(part, 1); !strings.Contains(fmt.Sprint(err), "nobody answers") || !ended() {
-		t.Errorf("got %v", err)
-	}
-	n.err = nil
-	n.started++
-	if ended(); fmt.Sprint(told) != "[false true]" {
-		t.Errorf("the driver is back, and the agent was told %v", told)
-	}
-	must.OK(t, s.Open(part, 1))
-	if ended() {
-		t.Error("it is served again")
-	}
+		must.OK(t, s.Create(part, topicID))
+		must.OK(t, s.Open(part, 1))
+		ended := func() bool {
+			s.Look()
+			c, err := s.Copies()
+			must.OK(t, err)
+			return c[0].Ended
+		}
+		if ended() {
+			t.Fatal("it is served")
+		}
+		n.err = errors.New("nobody answers")
+		if ended() {
+			t.Error("a brief silence counts as an exit")
+		}
+		s.supervisor.answers.heard = time.Now().Add(-driverSilenceLimit)
+		if !ended() {
+			t.Error("a lasting silence is not noticed")
+		}
+		if err := s.Open(part, 1); !strings.Contains(fmt.Sprint(err), "nobody answers") || !ended() {
+			t.Errorf("got %v", err)
+		}
+		n.err = nil
+		n.started++
+		if ended(); fmt.Sprint(told) != "[false true]" {
+			t.Errorf("the driver is back, and the agent was told %v", told)
+		}
+		must.OK(t, s.Open(part, 1))
+		if ended() {
+			t.Error("it is served again")
+		}
+	})
 }
 
 // Redis keeps answering after its files were deleted, and then has the only copy of its data in memory.
