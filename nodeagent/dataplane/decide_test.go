@@ -99,14 +99,20 @@ func TestAttemptBacksOffAndResets(t *testing.T) {
 		a = a.after(&cluster.Error{Reason: cluster.ReasonFrozen}, route, now)
 		waits = append(waits, a.retryAt.Sub(now))
 	}
+	if waits[0] != minBackoff || waits[0] >= waits[1] || waits[len(waits)-1] != maxBackoff {
+		t.Fatalf("the backoff must grow from %s to %s: %v", minBackoff, maxBackoff, waits)
+	}
 	for i := 1; i < len(waits); i++ {
-		if waits[i] < waits[i-1] || waits[i] > maxBackoff {
-			t.Fatalf("back-off must grow up to %s: %v", maxBackoff, waits)
+		if waits[i] != min(2*waits[i-1], maxBackoff) {
+			t.Fatalf("the backoff must double up to %s: %v", maxBackoff, waits)
 		}
 	}
 	a = a.after(&cluster.Error{Reason: cluster.ReasonNotOwner, Owner: "c", Epoch: 9}, Route{Owner: "b", Epoch: 6}, now)
 	if a.failures != 1 || a.hintOwner != "c" || a.hintEpoch != 9 || !a.since.Equal(now) {
 		t.Errorf("after a refusal by a new route: %+v; want one failure, the hint, and the first failure's time", a)
+	}
+	if wait := a.retryAt.Sub(now); wait != minBackoff {
+		t.Errorf("the first backoff on a new route is %s, want %s", wait, minBackoff)
 	}
 	if got := a.after(nil, route, now); got != (retryState{}) {
 		t.Errorf("after success: %+v, want nothing", got)
