@@ -97,7 +97,18 @@ func (f *routesFilter) wants(name string) bool {
 	return len(f.names) == 0 || slices.Contains(f.names, name)
 }
 
-func (f *routesFilter) resume(r fsm.Reader, _ cluster.Revision) bool {
+// selects reports whether the watcher receives the records of a topic.
+func (f *routesFilter) selects(id cluster.TopicID) bool { return len(f.names) == 0 || f.ids[id] }
+
+// resume returns false, which forces a snapshot, if a named topic may have been deleted since revision after. The
+// filter could not pass that deletion, because the topic's former ID is no longer known.
+func (f *routesFilter) resume(r fsm.Reader, after cluster.Revision) bool {
+	for _, name := range f.names {
+		// A topic's ID is the revision that created it.
+		if t, ok := r.TopicByName(name); !ok || cluster.Revision(t.ID) > after {
+			return false
+		}
+	}
 	f.begin(r)
 	return true
 }
@@ -139,10 +150,11 @@ func (f *routesFilter) pass(c cluster.Change) bool {
 		}
 		return false
 	case c.Assignment != nil:
-		// ids lacks a topic that was deleted after the watcher's revision. Its assignments can be skipped.
-		return len(f.names) == 0 || f.ids[c.Assignment.Partition.Topic]
-	case c.TopicRemoved != 0, c.AssignmentRemoved != nil:
-		return true // the watcher ignores the removal of an unknown record
+		return f.selects(c.Assignment.Partition.Topic)
+	case c.AssignmentRemoved != nil:
+		return f.selects(c.AssignmentRemoved.Topic)
+	case c.TopicRemoved != 0:
+		return f.selects(c.TopicRemoved)
 	}
 	return false
 }

@@ -3,51 +3,79 @@ package api
 import (
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// restrictedFilter is the routesFilter of a caller that has grants for the named topics, but no role. It does not pass
-// the removals of other topics.
-type restrictedFilter struct{ *routesFilter }
+// restrictedFilter is the routesFilter of a caller that has grants for the named topics, but no role. Each message
+// must also pass through restrict.
+type restrictedFilter struct {
+	*routesFilter
+	// stores holds the stores of the named topics. The caller sees no other store.
+	stores map[string]bool
+	// nodes returns the current nodes.
+	nodes func() []cluster.Node
+}
 
-// resume returns false, which forces a snapshot, if a named topic may have been deleted since revision after. The
-// filter could not pass that deletion, because the topic's former ID is no longer known.
+func (f restrictedFilter) snapshot(r fsm.Reader) []cluster.Change {
+	f.noteStores(r)
+	return f.routesFilter.snapshot(r)
+}
+
 func (f restrictedFilter) resume(r fsm.Reader, after cluster.Revision) bool {
-	for _, name := range f.names {
-		// A topic's ID is the revision that created it.
-		if t, ok := r.TopicByName(name); !ok || cluster.Revision(t.ID) > after {
-			return false
-		}
-	}
+	f.noteStores(r)
 	return f.routesFilter.resume(r, after)
 }
 
-func (f restrictedFilter) pass(c cluster.Change) bool {
-	switch {
-	case c.TopicRemoved != 0:
-		return f.ids[c.TopicRemoved]
-	case c.AssignmentRemoved != nil:
-		return f.ids[c.AssignmentRemoved.Topic]
+func (f restrictedFilter) noteStores(r fsm.Reader) {
+	for _, name := range f.names {
+		if t, ok := r.TopicByName(name); ok {
+			f.stores[t.Store] = true
+		}
 	}
-	return f.routesFilter.pass(c)
 }
 
-// restrict returns a copy of m with only the fields that a client needs to find agents. The omitted fields could reveal
-// other topics, directories and operators' notes.
-func restrict(m *planev1.WatchRoutesResponse) *planev1.WatchRoutesResponse {
-	out := &planev1.WatchRoutesResponse{Revision: m.GetRevision(), Event: m.GetEvent()}
-	if s := m.GetSnapshot(); s != nil {
-		out.Event = &planev1.WatchRoutesResponse_Snapshot{Snapshot: &planev1.Snapshot{
-			First: s.GetFirst(), Last: s.GetLast(), Changes: restrictChanges(s.GetChanges()),
-		}}
+// revealStore returns the nodes of a new topic's store, because their earlier records have omitted that store.
+func (f restrictedFilter) revealStore(store string) (out []*planev1.Change) {
+	if store == "" || f.stores[store] {
+		return nil
 	}
-	if d := m.GetDelta(); d != nil {
-		out.Event = &planev1.WatchRoutesResponse_Delta{Delta: &planev1.Delta{Changes: restrictChanges(d.GetChanges())}}
+	f.stores[store] = true
+	for _, n := range f.nodes() {
+		if _, ok := n.Keeps(store); ok {
+			out = append(out, wire.ChangeToProto(cluster.Change{Node: &n}))
+		}
+	}
+	return f.restrictChanges(out)
+}
+
+func (f restrictedFilter) restrictStores(stores []*planev1.NodeStore) (out []*planev1.NodeStore) {
+	for _, s := range stores {
+		if f.stores[s.GetName()] {
+			out = append(out, &planev1.NodeStore{Name: s.GetName(), Address: s.GetAddress()})
+		}
 	}
 	return out
 }
 
-func restrictChanges(changes []*planev1.Change) (out []*planev1.Change) {
+// restrict returns a copy of m with only the fields that a client needs to find owners. The omitted fields could reveal
+// other topics, directories and operators' notes.
+func (f restrictedFilter) restrict(m *planev1.WatchRoutesResponse) *planev1.WatchRoutesResponse {
+	out := &planev1.WatchRoutesResponse{Revision: m.GetRevision(), Event: m.GetEvent()}
+	if s := m.GetSnapshot(); s != nil {
+		out.Event = &planev1.WatchRoutesResponse_Snapshot{Snapshot: &planev1.Snapshot{
+			First: s.GetFirst(), Last: s.GetLast(), Changes: f.restrictChanges(s.GetChanges()),
+		}}
+	}
+	if d := m.GetDelta(); d != nil {
+		out.Event = &planev1.WatchRoutesResponse_Delta{Delta: &planev1.Delta{
+			Changes: f.restrictChanges(d.GetChanges()),
+		}}
+	}
+	return out
+}
+
+func (f restrictedFilter) restrictChanges(changes []*planev1.Change) (out []*planev1.Change) {
 	for _, c := range changes {
 		permitted := &planev1.Change{Change: c.GetChange()}
 		switch c.GetChange().(type) {
@@ -55,9 +83,11 @@ func restrictChanges(changes []*planev1.Change) (out []*planev1.Change) {
 			n := c.GetNode()
 			permitted.Change = &planev1.Change_Node{Node: &planev1.Node{
 				NodeId: n.GetNodeId(), Address: n.GetAddress(), Status: n.GetStatus(), Draining: n.GetDraining(),
+				Stores: f.restrictStores(n.GetStores()),
 			}}
 		case *planev1.Change_Topic:
 			t := c.GetTopic()
+			out = append(out, f.revealStore(t.GetStore())...)
 			permitted.Change = &planev1.Change_Topic{Topic: &planev1.Topic{
 				TopicId: t.GetTopicId(), Name: t.GetName(), Partitions: t.GetPartitions(), Store: t.GetStore(),
 			}}
@@ -65,6 +95,8 @@ func restrictChanges(changes []*planev1.Change) (out []*planev1.Change) {
 			a := c.GetAssignment()
 			permitted.Change = &planev1.Change_Assignment{Assignment: &planev1.Assignment{
 				Partition: a.GetPartition(), Owner: a.GetOwner(), Target: a.GetTarget(), Epoch: a.GetEpoch(),
+				OwnerEpoch: a.GetOwnerEpoch(), Opened: a.GetOpened(), Unconfirmed: a.GetUnconfirmed(),
+				MoveId: a.GetMoveId(), Handoff: a.GetHandoff(), Granted: a.GetGranted(), MovedAt: a.GetMovedAt(),
 			}}
 		case *planev1.Change_NodeRemoved, *planev1.Change_TopicRemoved, *planev1.Change_AssignmentRemoved:
 		default:

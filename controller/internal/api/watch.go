@@ -47,8 +47,10 @@ func (s *Server) WatchRoutes(
 	case err != nil:
 		return err
 	case restricted:
-		return s.watch(ctx, after, "", restrictedFilter{f}, func(m *encodedEvent) error {
-			return stream.Send(restrict(m.routes))
+		nodes := func() []cluster.Node { return fsm.Get(s.deps.Machine, fsm.Reader.Nodes) }
+		f := restrictedFilter{f, map[string]bool{}, nodes}
+		return s.watch(ctx, after, "", f, func(m *encodedEvent) error {
+			return stream.Send(f.restrict(m.routes))
 		})
 	}
 	return s.watch(ctx, after, "", f, func(m *encodedEvent) error { return stream.Send(m.routes) })
