@@ -233,6 +233,8 @@ class Clients(Handler):
 class Driver(Handler):
     """Answers POST /naradstore.v1.StoreService/CALL and /naradstore.v1.OptionalService/CALL."""
 
+    service_address = ""  # where clients connect
+
     def do_POST(self) -> None:
         call = json.loads(self.body() or b"{}")
         try:
@@ -242,7 +244,7 @@ class Driver(Handler):
 
     def perform(self, name: str, call: Message) -> Message:
         if name == "Describe":
-            return {"version": "3", "started": STARTED, "features": ["preflight"]}
+            return {"version": "3", "started": STARTED, "address": self.service_address, "features": ["preflight"]}
         action = {
             "Open": Tenant.open,
             "Freeze": Tenant.freeze,
@@ -283,12 +285,13 @@ def main() -> None:
     given = options.parse_args()
     host, _, port = given.listen.rpartition(":")
     clients = TcpServer((host, int(port)), Clients)
+    Driver.service_address = f"{host}:{clients.server_address[1]}"
     if os.path.exists(given.driver):
         os.unlink(given.driver)
     os.umask(0o077)  # any user who can reach the driver can close tenants
     driver = UnixServer(given.driver, Driver)
     threading.Thread(target=driver.serve_forever, daemon=True).start()
-    print(f"clients at http://{host}:{clients.server_address[1]}, driver at unix:{given.driver}", flush=True)
+    print(f"clients at http://{Driver.service_address}, driver at unix:{given.driver}", flush=True)
     try:
         clients.serve_forever()
     except KeyboardInterrupt:

@@ -57,6 +57,8 @@ type DirectoryStore interface {
 
 	// Root returns the directory that contains the store's directory.
 	Root() string
+	// PublishedAddress returns the host:port for clients in the driver's latest description, or "".
+	PublishedAddress() string
 	// Serves reports whether a partition of the store is open to clients.
 	Serves() bool
 	// ChosenDirectory returns the path of a partition's active copy, or "" if it is among the agent's own files.

@@ -78,8 +78,8 @@ func (s *Store) Listeners(p cluster.PartitionID) (addresses []netip.AddrPort, fr
 func (h *hostReport) listeners(p cluster.PartitionID) (addresses []netip.AddrPort, frozen bool, err error) {
 	ps := h.partitions.find(p)
 	if !h.opts.Starts {
-		return nil, false, errors.New("its driver is external, so its port is unknown: name the port, as in " +
-			"--listen ADDRESS=PORT, or use .Host in the template")
+		return nil, false, errors.New("its driver is external, so its port is unknown: publish an address in " +
+			"Describe, name the port as in --listen ADDRESS=PORT, or use .Host in the template")
 	}
 	if ps == nil {
 		return nil, false, errNotServed

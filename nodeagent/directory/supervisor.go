@@ -31,10 +31,11 @@ const (
 // partitionState.service and the state of the driver. It never starts or stops a service: the agent does that by
 // calling Open.
 type supervisor struct {
-	opts    *Options
-	log     *zap.Logger
-	finder  finder
-	answers driverState
+	opts      *Options
+	log       *zap.Logger
+	finder    finder
+	answers   driverState
+	published publishedAddress
 }
 
 // service is the monitoring state of an open partition's service.
@@ -70,6 +71,8 @@ func (v *supervisor) describe(life context.Context) (driver.Description, error) 
 	fits := strings.Join(append([]string{d.Version}, d.Needs...), ", ")
 	if err != nil {
 		fits = ""
+	} else {
+		v.noteAddress(d.Address)
 	}
 	if v.answers.noteDescribe(fits, err) && life.Err() == nil {
 		v.log.Warn("store driver does not answer", zap.String("dir", v.opts.Dir), zap.Error(err))

@@ -119,6 +119,7 @@ func (s *Stores) Keeps() []cluster.NodeStore {
 			}
 			if services := s.others[name].abilities.Directory; services != nil {
 				offered.Units = strings.Join(services.InstalledUnits(), " ")
+				offered.Address = services.PublishedAddress()
 			}
 			out = append(out, offered)
 		}

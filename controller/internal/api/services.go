@@ -47,4 +47,5 @@ func (s *Server) register(rpc *connect.Server) {
 	planev1connect.RegisterDirectoryServiceHandler(rpc, h)
 	planev1connect.RegisterOwnershipServiceHandler(rpc, h)
 	planev1connect.RegisterRestartServiceHandler(rpc, h)
+	planev1connect.RegisterRouteServiceHandler(rpc, h)
 }

@@ -151,12 +151,18 @@ const (
 	unitLevel     = 7
 )
 
+// addressLevel is the feature level from which the state records the address that a store's driver publishes.
+const addressLevel = 9
+
 // recordStores replicates the stores in a heartbeat if they have changed. A failure, for example because a controller
 // is too old to support stores, does not fail the heartbeat; the next one retries.
 func (s *AgentService) recordStores(
 	ctx context.Context, id cluster.NodeID, inc cluster.Incarnation, stores []cluster.NodeStore,
 ) {
 	for i := range stores {
+		if s.Level() < addressLevel {
+			stores[i].Address = ""
+		}
 		if s.Level() < warmFitsLevel {
 			stores[i].WarmFits = ""
 		}

@@ -140,8 +140,8 @@ func (c *Caller) may(to route) bool {
 	case controllersOnly:
 		return false
 	case planev1.Access_ACCESS_VIEWER:
-		// Clients find the agents with WatchRoutes. Its handler decides by the topics that it names.
-		return c.seesCluster() || to.name == watchRoutes && !c.anonymous()
+		// Clients find the owners with these two calls, whose handlers decide by the topics in the request.
+		return c.seesCluster() || (to.name == watchRoutes || to.name == listRoutes) && !c.anonymous()
 	case planev1.Access_ACCESS_OPERATOR:
 		// Agents relay an operator's FillTopic to the owners.
 		return role >= cluster.RoleOperator || to.name == "FillTopic" && c.isNode()

@@ -13,8 +13,11 @@ import (
 // routes. It only selects the advice in a refusal.
 const purposeHeader = "Naradplane-Purpose"
 
-// watchRoutes is the call that the guard leaves to WatchTopics.
-const watchRoutes = "WatchRoutes"
+// The calls that the guard leaves to WatchTopics.
+const (
+	watchRoutes = "WatchRoutes"
+	listRoutes  = "ListRoutes"
+)
 
 // watchAccess holds the topics and the scope of an open watch of routes.
 type watchAccess struct {
@@ -22,7 +25,7 @@ type watchAccess struct {
 	restricted bool
 }
 
-// WatchTopics returns an error unless the caller may watch the routes of the given topics. No topics means all.
+// WatchTopics returns an error unless the caller may read the routes of the given topics. No topics means all.
 // restricted reports that the caller has no role, only grants for these topics: it must learn nothing of others.
 func WatchTopics(ctx context.Context, topics []string) (restricted bool, err error) {
 	c := CallerOf(ctx)
@@ -56,6 +59,9 @@ func (c *Caller) authorizeWatch(w *watchAccess) error {
 
 // authorizePurpose checks the call for which the caller needs a topic's routes.
 func (c *Caller) authorizePurpose(topic string) error {
+	if c.route.name == listRoutes || c.purpose.name == listRoutes {
+		return c.authorizeTopic(&topicAccess{name: topic})
+	}
 	switch need := c.purpose.need; need {
 	case planev1.Access_ACCESS_PRODUCE, planev1.Access_ACCESS_CONSUME:
 		return c.authorizeTopic(&topicAccess{topic, need == planev1.Access_ACCESS_PRODUCE})
