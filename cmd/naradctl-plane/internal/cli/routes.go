@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -17,6 +18,9 @@ import (
 )
 
 const routesLong = `Show which node serves each partition, or keep a proxy pointed at those nodes.
+
+ADDRESS is the address of the node's agent. If a store's driver publishes the address of its service,
+the column SERVICE shows that address, and the proxies and .Endpoint use it.
 
 --listen runs a TCP proxy for one service, named as TOPIC or TOPIC/INDEX, until it is interrupted. The
 proxy follows the service when it moves. During a move, new connections wait for up to --hold-timeout.
@@ -40,6 +44,7 @@ Each element of .Partitions has these fields:
   .Topic .Index                  the partition
   .Node .Host .Address           its node, and the host and address of that node's agent
   .Endpoint .ServiceHost .Port   where its service listens; .Port is 0 while that is unknown
+  .Service                       the address that its driver publishes; may be empty
   .ListenPort                    its port on the proxy: --listen-port plus .Index
 
 {{add 6379 .Index}} adds two numbers. Partitions that would share a listen port are refused.
@@ -211,13 +216,17 @@ func (a *app) resolveRoutes(ctx context.Context, o *router.Options) error {
 }
 
 func (a *app) printRoutes(ctx context.Context, o router.Options) error {
-	table := router.NewTable()
+	table, columns := router.NewTable(), 4
 	for e, err := range o.Client.WatchRoutes(ctx, client.WatchOptions{Topics: o.Topics}) {
 		if err != nil {
 			return err
 		}
 		if changed := table.Apply(e); len(changed) > 0 || e.Reset {
-			if err := a.showRoutes(e, changed, o.Follow); err != nil || !o.Follow {
+			// Scripts read four columns, so SERVICE appears only once a driver has published an address.
+			if slices.ContainsFunc(changed, func(r router.Route) bool { return r.Service != "" }) {
+				columns = 5
+			}
+			if err := a.showRoutes(e, changed, columns, o.Follow); err != nil || !o.Follow {
 				return err
 			}
 		}
@@ -226,7 +235,7 @@ func (a *app) printRoutes(ctx context.Context, o router.Options) error {
 }
 
 // showRoutes prints an event, or the routes that it changed.
-func (a *app) showRoutes(e client.Event, changed []router.Route, follow bool) error {
+func (a *app) showRoutes(e client.Event, changed []router.Route, columns int, follow bool) error {
 	m := &planev1.WatchRoutesResponse{
 		Revision: e.Revision, Event: &planev1.WatchRoutesResponse_Delta{Delta: &planev1.Delta{Changes: e.Changes}},
 	}
@@ -242,10 +251,10 @@ func (a *app) showRoutes(e client.Event, changed []router.Route, follow bool) er
 	}
 	return a.print(m, func(w io.Writer) {
 		if e.Reset {
-			row(w, "PARTITION", "NODE", "HOST", "ADDRESS")
+			row(w, []any{"PARTITION", "NODE", "HOST", "ADDRESS", "SERVICE"}[:columns]...)
 		}
 		for _, r := range changed {
-			row(w, fmt.Sprintf("%s/%d", r.Topic, r.Index), r.Node, r.Host, r.Address)
+			row(w, []any{fmt.Sprintf("%s/%d", r.Topic, r.Index), r.Node, r.Host, r.Address, r.Service}[:columns]...)
 		}
 	})
 }

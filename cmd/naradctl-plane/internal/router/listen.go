@@ -164,7 +164,7 @@ func (f *forwarder) follow(s *service, now time.Time) {
 func (f *forwarder) backendsOf(s *service) []string {
 	backends := make([]string, len(f.Listeners))
 	for i := range f.Listeners {
-		if l := &f.Listeners[i]; l.To != 0 || s.assumedPort == 0 {
+		if l := &f.Listeners[i]; l.To != 0 || s.assumedPort == 0 || s.route.Service != "" {
 			backends[i] = l.backend(s.route, strings.Fields(s.addresses))
 		}
 	}

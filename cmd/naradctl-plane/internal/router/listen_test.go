@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/naradctl/naradctl-plane/internal/cluster"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
@@ -73,6 +74,38 @@ func TestExplicitPortNeedsNoEndpoint(t *testing.T) {
 		}
 		if got != step.want {
 			t.Errorf("step %d: got %q, want %q", i, got, step.want)
+		}
+	}
+}
+
+// The listener with an explicit port also follows a move to a node that publishes no address.
+func TestPublishedAddressIsTheEndpoint(t *testing.T) {
+	l := Listen{Listeners: []Listener{{Port: 1}, {Port: 2, To: 8080}}}
+	f, s := newForwarder(l, time.Minute, io.Discard), &service{assumedPort: l.explicitPort()}
+	neighbor := &service{answered: true, route: Route{Index: 1, ServiceHost: "x", Port: 80}}
+	r := &Router{services: map[cluster.PartitionID]*service{{}: s, {Index: 1}: neighbor}}
+	r.File = &File{usesEndpoints: true}
+	now := time.Now()
+	for i, step := range []struct {
+		assignment      *planev1.Assignment
+		published, want string
+	}{
+		{&planev1.Assignment{Owner: "a", Opened: true}, "x:80", "x:80,x:8080"},
+		{&planev1.Assignment{Owner: "a", Opened: true, Granted: true, MoveId: 1}, "x:80", "held"},
+		{&planev1.Assignment{Owner: "a", Opened: true}, "x:80", "x:80,x:8080"},
+		{&planev1.Assignment{Owner: "b"}, "[fd00::1]:81", "held"},
+		{&planev1.Assignment{Owner: "b", Opened: true}, "[fd00::1]:81", "[fd00::1]:81,[fd00::1]:8080"},
+		{&planev1.Assignment{Owner: "c", Opened: true}, "", ",c:8080"},
+	} {
+		owner := step.assignment.GetOwner()
+		s.place(placement{Route{Node: owner, Host: owner, Service: step.published}, step.assignment}, now)
+		s.observe(&nodev1.ServiceEndpoint{Problem: "its driver is external"}, now)
+		got := strings.Join(f.backendsOf(s), ",")
+		if s.downWithin(time.Minute, now) {
+			got = "held"
+		}
+		if route := r.routes()[0]; got != step.want || route.Port == 0 {
+			t.Errorf("step %d: got %q and %+v, want %q", i, got, route, step.want)
 		}
 	}
 }

@@ -254,7 +254,8 @@ func (r *Router) routes() []Route {
 	}
 	var routes []Route
 	for _, s := range r.services {
-		if !s.current() && served[s.route.Endpoint()] {
+		// A published address belongs to all partitions of a node's store.
+		if !s.current() && s.route.Service == "" && served[s.route.Endpoint()] {
 			s.route = s.owner // another partition has taken over its last endpoint
 		}
 		routes = append(routes, s.route)

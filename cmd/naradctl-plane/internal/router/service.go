@@ -1,6 +1,7 @@
 package router
 
 import (
+	"net"
 	"strings"
 	"time"
 
@@ -50,9 +51,16 @@ func (s *service) place(p placement, now time.Time) {
 // observe applies the owner's answer. Without an endpoint the route stays, because services outlive their agents.
 func (s *service) observe(e *nodev1.ServiceEndpoint, now time.Time) {
 	s.answered, s.problem = true, e.GetProblem()
-	if e.GetPort() != 0 {
+	switch a := s.assignment; {
+	case e.GetPort() != 0:
 		s.assumedPort = 0
-	} else if a := s.assignment; s.assumedPort != 0 && !e.GetFrozen() && (a.GetOpened() || a.GetMovedAt() == nil) {
+	case e.GetFrozen():
+	case s.owner.Service != "" && !a.GetOpened():
+		s.problem = "its owner has not opened it"
+	case s.owner.Service != "":
+		host, port, _ := net.SplitHostPort(s.owner.Service)
+		e, s.problem = &nodev1.ServiceEndpoint{Host: host, Port: uint32(parsePort(port))}, ""
+	case s.assumedPort != 0 && (a.GetOpened() || a.GetMovedAt() == nil):
 		e = &nodev1.ServiceEndpoint{Host: s.owner.Host, Port: uint32(s.assumedPort)}
 	}
 	switch {

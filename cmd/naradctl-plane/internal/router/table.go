@@ -20,6 +20,8 @@ type Route struct {
 	Node  string
 	// Host is the host of Address, which is where the node's agent listens.
 	Host, Address string
+	// Service is the host:port that the store's driver on the node publishes, or "".
+	Service string `json:",omitempty"`
 	// ServiceHost and Port are where the partition's service last listened. Port is 0 if that is unknown.
 	ServiceHost string
 	Port        int
@@ -42,10 +44,14 @@ type Table struct {
 	mu          sync.Mutex
 	addresses   map[string]string
 	topics      map[uint64]string
-	services    map[uint64]bool // topics of a store
+	stores      map[uint64]string // by topic; empty for a log
 	assignments map[cluster.PartitionID]*planev1.Assignment
 	routes      map[cluster.PartitionID]Route
+	// published keeps an address while its node does not list the store, because the driver may only be slow.
+	published map[nodeStore]string
 }
+
+type nodeStore struct{ node, store string }
 
 // NewTable returns an empty table.
 func NewTable() *Table { return &Table{routes: map[cluster.PartitionID]Route{}} }
@@ -57,7 +63,7 @@ func (t *Table) Apply(e client.Event) []Route {
 	owners, all := map[cluster.PartitionID]string{}, e.Reset
 	if e.Reset {
 		t.addresses, t.topics = map[string]string{}, map[uint64]string{}
-		t.services = map[uint64]bool{}
+		t.stores, t.published = map[uint64]string{}, map[nodeStore]string{}
 		t.assignments = map[cluster.PartitionID]*planev1.Assignment{}
 	}
 	for _, c := range e.Changes {
@@ -65,12 +71,17 @@ func (t *Table) Apply(e client.Event) []Route {
 		case *planev1.Change_Node:
 			all = all || t.addresses[c.Node.GetNodeId()] != c.Node.GetAddress()
 			t.addresses[c.Node.GetNodeId()] = c.Node.GetAddress()
+			for _, store := range c.Node.GetStores() {
+				key := nodeStore{c.Node.GetNodeId(), store.GetName()}
+				all = all || t.published[key] != store.GetAddress()
+				t.published[key] = store.GetAddress()
+			}
 		case *planev1.Change_Topic:
 			t.topics[c.Topic.GetTopicId()] = c.Topic.GetName()
-			t.services[c.Topic.GetTopicId()] = c.Topic.GetStore() != ""
+			t.stores[c.Topic.GetTopicId()] = c.Topic.GetStore()
 		case *planev1.Change_TopicRemoved:
 			delete(t.topics, c.TopicRemoved)
-			delete(t.services, c.TopicRemoved)
+			delete(t.stores, c.TopicRemoved)
 			maps.DeleteFunc(t.assignments, func(p cluster.PartitionID, _ *planev1.Assignment) bool {
 				return uint64(p.Topic) == c.TopicRemoved
 			})
@@ -117,7 +128,7 @@ func (t *Table) servingNode(p cluster.PartitionID, a *planev1.Assignment) string
 	case a.GetUnconfirmed():
 		// After a restore the owner is only what the backup recorded.
 		return cmp.Or(previous, a.GetOwner())
-	case t.services[uint64(p.Topic)] && !a.GetOpened() && a.GetMovedAt() != nil:
+	case t.stores[uint64(p.Topic)] != "" && !a.GetOpened() && a.GetMovedAt() != nil:
 		// Until the service is up, its port on the new owner may belong to something else.
 		return cmp.Or(previous, a.GetFailure().GetSource())
 	}
@@ -140,6 +151,7 @@ func inOrder(rs []Route) []Route {
 func (t *Table) routeTo(p cluster.PartitionID, node string) Route {
 	r := Route{Topic: t.topics[uint64(p.Topic)], Index: p.Index, Node: node, Address: t.addresses[node]}
 	r.Host, _, _ = net.SplitHostPort(r.Address)
+	r.Service = t.published[nodeStore{node, t.stores[uint64(p.Topic)]}]
 	return r
 }
 
@@ -154,7 +166,7 @@ func (t *Table) placements() map[cluster.PartitionID]placement {
 	defer t.mu.Unlock()
 	out := map[cluster.PartitionID]placement{}
 	for p, a := range t.assignments {
-		if t.services[uint64(p.Topic)] {
+		if t.stores[uint64(p.Topic)] != "" {
 			out[p] = placement{t.routeTo(p, a.GetOwner()), a}
 		}
 	}
