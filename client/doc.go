@@ -13,6 +13,8 @@
 //   - Batching. Concurrent Produce calls share a request.
 //   - Resumable watches. WatchRoutes continues across controllers, from a snapshot if its revision was compacted.
 //
+// The clients of your own store find a partition's service with Partitions and Resolve.
+//
 // Use ReasonOf and DetailOf to inspect errors. A call without a deadline waits indefinitely while there is no leader.
 //
 // The client has no transactions and stores no offsets; the cluster keeps each consumer group's position.

@@ -2,7 +2,11 @@ package client
 
 import (
 	"errors"
+	"fmt"
 	"time"
+
+	"connectrpc.com/connect/v2"
+	"connectrpc.com/connect/v2/connectproto"
 
 	"github.com/naradctl/naradctl-plane/internal/rpc/failover"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -17,6 +21,23 @@ func DetailOf(err error) *planev1.ErrorDetail { return failover.DetailOf(err) }
 
 // ReasonOf returns the reason of a refusal, for callers to branch on. It is unspecified if there is no detail.
 func ReasonOf(err error) planev1.ErrorReason { return DetailOf(err).GetReason() }
+
+var errClientClosed = errors.New("client: the client is closed")
+
+// The constructors of the refusals that the client derives from the routes.
+var (
+	invalidError  = refusal(connect.CodeInvalidArgument, planev1.ErrorReason_ERROR_REASON_INVALID)
+	notFoundError = refusal(connect.CodeNotFound, planev1.ErrorReason_ERROR_REASON_NOT_FOUND)
+	blockedError  = refusal(connect.CodeFailedPrecondition, planev1.ErrorReason_ERROR_REASON_BLOCKED)
+)
+
+// refusal returns a constructor of errors that ReasonOf understands like the cluster's own.
+func refusal(code connect.Code, reason planev1.ErrorReason) func(format string, args ...any) error {
+	return func(format string, args ...any) error {
+		detail, _ := connectproto.NewErrorDetail(&planev1.ErrorDetail{Reason: reason}) // a reason always marshals
+		return connect.NewError(code, fmt.Sprintf(format, args...)).WithDetail(detail)
+	}
+}
 
 // Attempt is an address that did not answer, and why.
 type Attempt struct {

@@ -38,7 +38,9 @@ func newRoutes(c *Client) *routes {
 }
 
 func (r *routes) close() {
+	r.lock.Lock() // table must not start a watch during the wait below
 	r.end()
+	r.lock.Unlock()
 	r.wg.Wait()
 }
 
@@ -80,10 +82,10 @@ func (r *routes) table(topic string, req proto.Message) (*table, error) {
 	r.lock.Lock()
 	defer r.lock.Unlock()
 	if len(r.c.opts.Controllers) == 0 {
-		return nil, errors.New("client: either Controllers or Agents must be set")
+		return nil, errors.New("client: the routes need Options.Controllers")
 	}
 	if r.ctx.Err() != nil {
-		return nil, errors.New("client: the client is closed")
+		return nil, errClientClosed
 	}
 	t := r.of[topic]
 	if t == nil {
@@ -107,6 +109,7 @@ type table struct {
 		failed  error         // the watch's latest error
 		nodes   map[string]*planev1.Node
 		owners  map[uint32]string
+		service serviceRoutes
 		pins    map[uint64]pin // by the key's hash
 		swept   time.Time      // when expired pins were last removed
 		ranked  [][]string     // addresses by preference; nil if outdated
@@ -133,6 +136,7 @@ func newTable() *table {
 	t.pollNumber.Store(rand.Uint64())
 	t.mu.changed = make(chan struct{})
 	t.mu.pins = map[uint64]pin{}
+	t.mu.service.addresses = map[nodeStore]string{}
 	return t
 }
 
@@ -171,14 +175,18 @@ func (r *routes) follow(t *table, topic string, purpose protoreflect.FullName) {
 	if topic != "" {
 		o.Topics = []string{topic}
 	}
-	for e, err := range r.c.watchRoutes(ctx, o, purpose, failed) {
-		switch {
-		case err == nil:
-			known = true
-			t.apply(e)
-		case ctx.Err() == nil, r.ctx.Err() != nil:
-			// An error is not reported again if failed itself has cancelled ctx.
-			failed(err)
+	// A revocation ends the watch. The next watch retries until access is granted again.
+	for again := true; again; {
+		for e, err := range r.c.watchRoutes(ctx, o, purpose, failed, t.reconnecting) {
+			again = denied(err)
+			switch {
+			case err == nil:
+				known = true
+				t.apply(e)
+			case ctx.Err() == nil, r.ctx.Err() != nil:
+				// An error is not reported again if failed itself has cancelled ctx.
+				failed(err)
+			}
 		}
 	}
 }
@@ -192,7 +200,23 @@ func (t *table) update(fn func()) {
 }
 
 func (t *table) fail(err error) {
-	t.update(func() { t.mu.failed = err })
+	t.update(func() {
+		t.mu.failed = err
+		if ReasonOf(err) == planev1.ErrorReason_ERROR_REASON_FORBIDDEN {
+			t.mu.service.denial = err
+		}
+	})
+}
+
+// reconnecting records that the watch has no stream, and reports whether the next stream must begin with a snapshot.
+// For a store's topic, the snapshot signals the end of the outage, and supplies what an older controller has omitted.
+func (t *table) reconnecting() (snapshot bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.mu.service.disconnected.IsZero() {
+		t.mu.service.disconnected = time.Now()
+	}
+	return t.mu.service.topic.GetStore() != ""
 }
 
 func (t *table) apply(e Event) {
@@ -210,9 +234,12 @@ func (t *table) apply(e Event) {
 			case *planev1.Change_Assignment:
 				t.mu.owners[c.Assignment.GetPartition().GetIndex()] = c.Assignment.GetOwner()
 			case *planev1.Change_TopicRemoved:
-				clear(t.mu.owners)
+				if c.TopicRemoved == t.mu.service.topic.GetTopicId() {
+					clear(t.mu.owners)
+				}
 			}
 		}
+		t.mu.service.apply(e)
 	})
 }
 
@@ -225,8 +252,7 @@ func (t *table) agents(ctx context.Context, patience time.Duration, first func()
 		switch {
 		case list != nil:
 			return list, nil
-		case denied(err), refused(err),
-			err != nil && ReasonOf(err) != planev1.ErrorReason_ERROR_REASON_NO_LEADER && time.Since(start) >= patience:
+		case givesUp(err, time.Since(start) >= patience):
 			return nil, fmt.Errorf("find the agents: %w", err)
 		}
 		select {
@@ -238,6 +264,12 @@ func (t *table) agents(ctx context.Context, patience time.Duration, first func()
 			return nil, fmt.Errorf("find the agents: %w", err)
 		}
 	}
+}
+
+// givesUp reports whether a call stops waiting for its first routes after the watch's error err, which may be nil.
+func givesUp(err error, patienceEnded bool) bool {
+	return denied(err) || refused(err) ||
+		err != nil && ReasonOf(err) != planev1.ErrorReason_ERROR_REASON_NO_LEADER && patienceEnded
 }
 
 // ErrNoAgent means that the cluster has no live node.

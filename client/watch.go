@@ -36,8 +36,9 @@ type Event struct {
 
 // WatchRoutes streams nodes, topics and assignments: first a snapshot, then each revision, complete and in order. It
 // resumes after a broken connection or a controller failure without losing a revision. If its revision has been
-// compacted, it resumes with a Reset. It ends with ctx's error, or with an error if the request is refused. A
-// failed TLS handshake ends it only before the first event: a running watch outlasts an expired certificate.
+// compacted, or a named topic is missing or newer than that revision, it resumes with a Reset. It ends with ctx's
+// error, or with an error if the request is refused. A failed TLS handshake ends it only before the first event: a
+// running watch outlasts an expired certificate.
 //
 // Leaving the loop ends the watch.
 func (c *Client) WatchRoutes(ctx context.Context, o WatchOptions) iter.Seq2[Event, error] {
@@ -51,7 +52,7 @@ func (c *Client) WatchRoutes(ctx context.Context, o WatchOptions) iter.Seq2[Even
 				end(err)
 			}
 		}
-		for e, err := range c.watchRoutes(watching, o, "", failed) {
+		for e, err := range c.watchRoutes(watching, o, "", failed, nil) {
 			if err != nil && ctx.Err() == nil && watching.Err() != nil {
 				err = context.Cause(watching)
 			}
@@ -67,14 +68,18 @@ func (c *Client) WatchRoutes(ctx context.Context, o WatchOptions) iter.Seq2[Even
 const purposeHeader = "Naradplane-Purpose"
 
 // watchRoutes implements WatchRoutes. It calls failed whenever no controller provides a stream. purpose is set only for
-// the client's internal routing watches (see purposeHeader), which keep retrying even after access is revoked.
+// the client's internal routing watches (see purposeHeader). reconnecting, unless nil, is called before each stream
+// is opened, and returns true to request a snapshot.
 func (c *Client) watchRoutes(
-	ctx context.Context, o WatchOptions, purpose protoreflect.FullName, failed func(error),
+	ctx context.Context, o WatchOptions, purpose protoreflect.FullName, failed func(error), reconnecting func() bool,
 ) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
 		w := failover.Watch[*planev1.Change]{
 			Pool: c.controllers.Pool, Conns: c.conns, Revision: o.After, Idle: o.Idle, Cluster: c.learner.Cluster,
 			Open: func(ctx context.Context, at *connect.Client, after uint64) (failover.Stream, error) {
+				if reconnecting != nil && reconnecting() {
+					after = 0
+				}
 				if purpose != "" {
 					var info *connect.CallInfo
 					ctx, info = connect.NewClientContext(ctx)
@@ -86,7 +91,7 @@ func (c *Client) watchRoutes(
 			Convert: func(changes []*planev1.Change) ([]*planev1.Change, error) { return changes, nil },
 			Failed:  func(err error) { failed(public(err)) },
 
-			EndOnRevocation: purpose == "",
+			EndOnRevocation: true,
 		}
 		if w.Idle <= 0 {
 			w.Idle = 10 * time.Second

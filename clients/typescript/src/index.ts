@@ -24,7 +24,8 @@ import { UpgradeService } from "./gen/naradplane/v1/upgrade_service_pb.js";
 import { Learner, related } from "./learner.js";
 import { Name } from "./names.js";
 import { Producer, type ProducerOptions } from "./producer.js";
-import { Pool, Routes } from "./routes.js";
+import { Pool, Routes, type Routing } from "./routes.js";
+import { invalid } from "./service.js";
 import type { WatchEvent, WatchOptions } from "./watch.js";
 
 export { Consumer, type ConsumerOptions, type Message } from "./consumer.js";
@@ -85,7 +86,7 @@ export class Naradplane {
     this.token = cleanToken(options.token);
     this.learner = new Learner(options.controllers, options.tls !== undefined, (a) => this.nodeOptions(a));
     this.pool = new Pool(options.controllers);
-    this.routes = new Routes((o, failed, purpose) => this.watch(o, failed, purpose));
+    this.routes = new Routes((o, failed, routing) => this.watch(o, failed, routing));
     const common = {
       at: (address: string) => this.at(address),
       resolved: (address: string, signal?: AbortSignal) => this.names.get(address)?.ready(signal),
@@ -118,6 +119,28 @@ export class Naradplane {
     return new Consumer(this.data, topic, options);
   }
 
+  /**
+   * resolve returns the host:port that the driver on a partition's owner publishes for clients. Call resolve before
+   * each attempt at a request: the first call for a topic starts a watch, and later calls read from memory. The caller
+   * needs a grant to produce to or consume from the topic.
+   *
+   * resolve waits, until the signal aborts, while a move has frozen the partition or the owner has not opened it. While
+   * the controllers are unreachable, resolve returns the last known owner. The result can be outdated, so retry a
+   * request that the service refuses.
+   *
+   * reasonOf an error is NOT_FOUND for an unknown topic or index, INVALID for a log, BLOCKED if the owner publishes no
+   * address, and FORBIDDEN without a grant.
+   */
+  resolve(topic: string, index: number, options: { signal?: AbortSignal } = {}): Promise<string> {
+    return this.routes.lookUp(topic, this.options.patienceMs ?? 0, options.signal,
+      (t, routes) => routes.address(t, index, performance.now()));
+  }
+
+  /** partitions returns a topic's number of partitions, from the same watch as resolve. */
+  partitions(topic: string, options: { signal?: AbortSignal } = {}): Promise<number> {
+    return this.routes.lookUp(topic, this.options.patienceMs ?? 0, options.signal, (_, routes) => routes.count);
+  }
+
   /** close stops the client's background work, such as following the routes. */
   close(): void {
     this.routes.close();
@@ -147,7 +170,10 @@ export class Naradplane {
   }
 
   /** watch calls failed whenever no controller provides a stream, and ends if that throws. */
-  private async *watch(o: WatchOptions, failed: (err: unknown) => void, purpose?: string): AsyncGenerator<WatchEvent, void, undefined> {
+  private async *watch(o: WatchOptions, failed: (err: unknown) => void, routing?: Routing): AsyncGenerator<WatchEvent, void, undefined> {
+    if (this.options.controllers.length === 0) {
+      throw invalid("the routes need the option controllers");
+    }
     let after = o.after ?? 0n;
     let backoff = 50;
     let cluster = this.learner.cluster; // the cluster that `after` belongs to, if known
@@ -159,7 +185,7 @@ export class Naradplane {
       for (const address of this.pool.order()) {
         let progressed = false;
         try {
-          for await (const e of this.stream(address, after, o, purpose)) {
+          for await (const e of this.stream(address, after, o, routing?.purpose)) {
             if (clusterChanged()) {
               break;
             }
@@ -176,6 +202,9 @@ export class Naradplane {
         }
         if (o.signal?.aborted) {
           return;
+        }
+        if (routing?.interrupted(last)) {
+          after = 0n;
         }
         if (clusterChanged()) {
           // Revisions of different clusters are unrelated, so start over from a snapshot.

@@ -1,7 +1,8 @@
 import { denied, refused } from "./denial.js";
-import { reasonOf } from "./errors.js";
+import { ClosedError, reasonOf } from "./errors.js";
 import { ErrorReason } from "./gen/naradplane/v1/error_pb.js";
-import { NodeStatus, type Node } from "./gen/naradplane/v1/types_pb.js";
+import { NodeStatus, type Node, type Topic } from "./gen/naradplane/v1/types_pb.js";
+import { invalid, notFound, resolveGraceMs, ServiceRoutes } from "./service.js";
 import type { WatchEvent, WatchOptions } from "./watch.js";
 
 const shunForMs = 10_000;
@@ -35,7 +36,18 @@ export class Pool {
   }
 }
 
-type Watch = (o: WatchOptions, failed: (err: unknown) => void, purpose?: string) => AsyncIterable<WatchEvent>;
+/** Routing is how a table takes part in its watch. */
+export interface Routing {
+  /** The type of the request that needs the routes. */
+  purpose: string | undefined;
+  /** interrupted takes the error that has ended a stream, and returns true if the next must begin with a snapshot. */
+  interrupted(err: unknown): boolean;
+}
+
+/** Lookup reads a value from the routes of an existing topic. */
+type Lookup<T> = (topic: Topic, routes: ServiceRoutes) => T | Error;
+
+type Watch = (o: WatchOptions, failed: (err: unknown) => void, routing: Routing) => AsyncIterable<WatchEvent>;
 
 /** Routes tracks the partition owners of the topics that calls have used, with one watch per topic. */
 export class Routes {
@@ -49,16 +61,51 @@ export class Routes {
   }
 
   agents(request: { topic?: string; $typeName?: string }, patienceMs: number, signal?: AbortSignal, through?: string): Promise<string[]> {
-    const topic = request.topic ?? "";
+    return this.table(request.topic ?? "", request.$typeName).agents(patienceMs, signal, through);
+  }
+
+  /**
+   * lookUp calls lookup after each change of a topic's routes, until lookup succeeds. A refusal ends the wait after
+   * resolveGraceMs, and any other error only with the signal.
+   */
+  async lookUp<T>(topic: string, patienceMs: number, signal: AbortSignal | undefined, lookup: Lookup<T>): Promise<T> {
+    if (topic === "") {
+      throw invalid("the topic's name is empty");
+    }
+    const t = this.table(topic, "naradplane.v1.ListRoutesRequest");
+    const start = performance.now();
+    while (!this.end.signal.aborted) {
+      const waitedMs = performance.now() - start;
+      const result = t.lookUp(topic, waitedMs >= patienceMs, lookup);
+      if (!(result instanceof Error)) {
+        return result;
+      }
+      if (reasonOf(result) !== ErrorReason.UNSPECIFIED && (waitedMs >= resolveGraceMs || signal?.aborted)) {
+        throw result;
+      }
+      if (signal?.aborted) {
+        throw new Error(`stopped waiting: ${result.message}`, { cause: signal.reason });
+      }
+      await t.changed(signal, resolveGraceMs / 4);
+    }
+    throw new ClosedError();
+  }
+
+  private table(topic: string, purpose: string | undefined): Table {
     let t = this.tables.get(topic);
     if (t === undefined) {
       t = new Table();
       this.tables.set(topic, t);
       // After a refusal, the next call asks again instead of repeating a stale one.
-      void t.follow(this.watch, topic, request.$typeName, this.end.signal, () => this.tables.delete(topic));
+      void t.follow(this.watch, topic, purpose, this.end.signal, () => this.tables.delete(topic));
     }
-    return t.agents(patienceMs, signal, through);
+    return t;
   }
+}
+
+/** givesUp reports whether a call stops waiting for its first routes after the watch's error, if there is one. */
+function givesUp(err: unknown, patienceEnded: boolean): boolean {
+  return denied(err) || refused(err) || (err !== undefined && reasonOf(err) !== ErrorReason.NO_LEADER && patienceEnded);
 }
 
 /** Table holds the routes of one topic. */
@@ -67,7 +114,8 @@ class Table {
   private failed: unknown;
   private nodes = new Map<string, Node>();
   private owners = new Map<number, string>();
-  private waiting: (() => void)[] = [];
+  private readonly service = new ServiceRoutes();
+  private readonly waiting = new Set<() => void>();
   private turn = Math.floor(Math.random() * 1000);
 
   /** follow keeps the table up to date. If the watch is refused before its first event, it calls drop and ends. */
@@ -79,8 +127,17 @@ class Table {
       this.failed = err;
       this.wake();
     };
+    const interrupted = (err: unknown) => {
+      this.service.disconnected ??= performance.now();
+      if (reasonOf(err) === ErrorReason.FORBIDDEN) {
+        this.service.denial = err as Error;
+      }
+      // For a store's topic, the snapshot signals the end of the outage, and supplies what an older controller has
+      // omitted. After a denial, the snapshot signals that access has been granted again.
+      return Boolean(this.service.topic?.store) || this.service.denial !== undefined;
+    };
     try {
-      for await (const e of watch({ topics: topic === "" ? [] : [topic], signal }, fail, purpose)) {
+      for await (const e of watch({ topics: topic === "" ? [] : [topic], signal }, fail, { purpose, interrupted })) {
         this.apply(e);
         this.wake();
       }
@@ -92,9 +149,34 @@ class Table {
   }
 
   private wake(): void {
-    const list = this.waiting;
-    this.waiting = [];
-    list.forEach((fn) => fn());
+    this.waiting.forEach((fn) => fn());
+  }
+
+  /** changed waits for the next event or failure of the watch, the signal, or the timeout. */
+  changed(signal: AbortSignal | undefined, timeoutMs?: number): Promise<void> {
+    return new Promise((resolve) => {
+      const done = () => {
+        clearTimeout(timer);
+        signal?.removeEventListener("abort", done);
+        this.waiting.delete(done);
+        resolve();
+      };
+      const timer = timeoutMs === undefined ? undefined : setTimeout(done, timeoutMs);
+      this.waiting.add(done);
+      signal?.addEventListener("abort", done);
+    });
+  }
+
+  /** lookUp calls lookup if the routes contain the topic. It throws if waiting for the first routes is futile. */
+  lookUp<T>(name: string, patienceEnded: boolean, lookup: Lookup<T>): T | Error {
+    if (this.known) {
+      const { denial, topic } = this.service;
+      return denial ?? (topic === undefined ? notFound(`topic ${name} does not exist`) : lookup(topic, this.service));
+    }
+    if (givesUp(this.failed, patienceEnded)) {
+      throw this.failed;
+    }
+    return new Error(this.failed instanceof Error ? this.failed.message : "no controller has answered");
   }
 
   private apply(e: WatchEvent): void {
@@ -115,9 +197,12 @@ class Table {
           this.owners.set(change.value.partition?.index ?? 0, change.value.owner);
           break;
         case "topicRemoved":
-          this.owners.clear();
+          if (change.value === this.service.topic?.topicId) {
+            this.owners.clear();
+          }
       }
     }
+    this.service.apply(e);
   }
 
   /**
@@ -132,21 +217,13 @@ class Table {
         return list;
       }
       const err = this.known ? new Error("no node is alive") : this.failed;
-      const waited = err !== undefined && reasonOf(err) !== ErrorReason.NO_LEADER && Date.now() - start >= patienceMs;
-      if (waited || denied(err) || refused(err)) {
+      if (givesUp(err, Date.now() - start >= patienceMs)) {
         throw err;
       }
       if (signal?.aborted) {
         throw err ?? signal.reason;
       }
-      await new Promise<void>((resolve) => {
-        const done = () => {
-          signal?.removeEventListener("abort", done);
-          resolve();
-        };
-        this.waiting.push(done);
-        signal?.addEventListener("abort", done);
-      });
+      await this.changed(signal);
     }
   }
 

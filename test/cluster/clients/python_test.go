@@ -20,7 +20,7 @@ var (
 
 // pythonDecommission runs clients/python/decommission.py on the first node.
 func (s *secured) pythonDecommission(t *testing.T) {
-	s = &secured{t, s.ctx, s.home, s.controller, s.agent}
+	s = &secured{t, s.ctx, s.home, s.controller, s.agent, s.kill}
 	s.sh(false, `naradctl-plane cluster access grant ops --role operator --token >ops.token
 		naradctl-plane cluster access grant watcher --role viewer --token >watcher.token`)
 	s.daemon("node-2", "agent", "--node-id", "node-2", "--listen", harness.FreeAddress(), "--controllers", s.controller)

@@ -29,6 +29,7 @@ type secured struct {
 	ctx               context.Context
 	home              string // also the working directory of all commands
 	controller, agent string
+	kill              map[string]func() // by data directory
 }
 
 func (s *secured) command(name string, args ...string) *exec.Cmd {
@@ -82,11 +83,14 @@ func (s *secured) daemon(dir string, args ...string) {
 	daemon := s.command(live.binary, append(args, "--data-dir", dir,
 		"--tls-ca", ca+"/ca.crt", "--tls-cert", ca+"/host.crt", "--tls-key", ca+"/host.key")...)
 	must.OK(s, daemon.Start())
-	s.Cleanup(func() { _ = daemon.Process.Kill(); _ = daemon.Wait() })
+	s.kill[dir] = func() { _ = daemon.Process.Kill(); _ = daemon.Wait() }
+	s.Cleanup(s.kill[dir])
 }
 
 func startSecured(t *testing.T) *secured {
-	s := &secured{t, within(t, 5*time.Minute), t.TempDir(), harness.FreeAddress(), harness.FreeAddress()}
+	s := &secured{
+		t, within(t, 5*time.Minute), t.TempDir(), harness.FreeAddress(), harness.FreeAddress(), map[string]func(){},
+	}
 	must.OK(t, os.Mkdir(filepath.Join(s.home, "bin"), 0o755))
 	must.OK(t, os.Symlink(live.binary, filepath.Join(s.home, "bin", "naradctl-plane")))
 	s.sh(false, `mkdir -p other `+ca+`

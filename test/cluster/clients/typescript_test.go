@@ -50,7 +50,7 @@ func TestTypeScript(t *testing.T) {
 		"CLUSTER_TEST_CONTROLLERS=" + strings.Join(live.cluster.ControllerAddresses(), ","),
 		"CLUSTER_TEST_CUT=" + cut.address, "CLUSTER_TEST_LOSSY=" + lossy.address,
 	}, "node", "--test", "dist/test/")
-	if err != nil || !strings.Contains(text, "# pass 16") {
+	if err != nil || !strings.Contains(text, "# pass 17") {
 		t.Errorf("%v\n%s", err, text)
 	}
 	if n := cut.connections.Load(); n < 3 {
