@@ -4,9 +4,14 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"net/http"
+	"net/url"
 	"time"
+
+	"github.com/naradctl/naradctl-plane/client"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
 const (
@@ -15,7 +20,10 @@ const (
 )
 
 // Client sends each request to the owner of the key's partition. It is safe for concurrent use.
-type Client struct{ Routes *Routes }
+type Client struct {
+	Plane *client.Client
+	Topic string
+}
 
 // Put returns once the value is durable. After an error, the value may or may not have been stored.
 func (c Client) Put(ctx context.Context, key string, value []byte) error {
@@ -45,14 +53,26 @@ func (c Client) do(ctx context.Context, method, key string, body []byte) ([]byte
 	}
 }
 
-func (c Client) attempt(ctx context.Context, method, key string, body []byte) (value []byte, retry bool, err error) {
-	url, err := c.Routes.URL(key)
+// locate returns the URL of a key at the owner of the key's partition.
+func (c Client) locate(ctx context.Context, key string) (string, error) {
+	count, err := c.Plane.Partitions(ctx, c.Topic)
 	if err != nil {
-		return nil, true, err
+		return "", err
+	}
+	index := crc32.ChecksumIEEE([]byte(key)) % count
+	address, err := c.Plane.Resolve(ctx, c.Topic, index)
+	return fmt.Sprintf("http://%s/%s/%d?key=%s", address, c.Topic, index, url.QueryEscape(key)), err
+}
+
+func (c Client) attempt(ctx context.Context, method, key string, body []byte) (value []byte, retry bool, err error) {
+	target, err := c.locate(ctx, key)
+	if err != nil {
+		// Restored controllers lack a topic that is newer than their backup, until the agents have reported it.
+		return nil, client.ReasonOf(err) == planev1.ErrorReason_ERROR_REASON_NOT_FOUND, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, method, url, bytes.NewReader(body))
+	req, err := http.NewRequestWithContext(ctx, method, target, bytes.NewReader(body))
 	if err != nil {
 		return nil, false, err
 	}
@@ -65,7 +85,8 @@ func (c Client) attempt(ctx context.Context, method, key string, body []byte) (v
 		return nil, true, err
 	}
 	if res.StatusCode != http.StatusOK {
-		return nil, res.StatusCode == http.StatusServiceUnavailable, fmt.Errorf("%s: %s", url, bytes.TrimSpace(value))
+		retry = res.StatusCode == http.StatusServiceUnavailable
+		return nil, retry, fmt.Errorf("%s: %s", target, bytes.TrimSpace(value))
 	}
 	return value, false, nil
 }

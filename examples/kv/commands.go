@@ -38,15 +38,10 @@ func forEachLine(args []string, request func(context.Context, Client, string, []
 	}
 	defer plane.Close()
 
-	ctx, cancel := context.WithCancelCause(context.Background())
-	defer cancel(nil)
-	routes := &Routes{Topic: *topic}
-	go func() { cancel(routes.Follow(ctx, plane)) }()
-
 	lines := bufio.NewScanner(os.Stdin)
 	for lines.Scan() {
 		key, value, _ := strings.Cut(lines.Text(), " ")
-		result, err := request(ctx, Client{routes}, key, []byte(value))
+		result, err := request(context.Background(), Client{plane, *topic}, key, []byte(value))
 		if err != nil {
 			return err
 		}
@@ -58,7 +53,9 @@ func forEachLine(args []string, request func(context.Context, Client, string, []
 }
 
 func connect(controllers, caFile string) (*client.Client, error) {
-	options := client.Options{Controllers: strings.Split(controllers, ","), Token: os.Getenv("KV_TOKEN")}
+	options := client.Options{
+		Controllers: strings.Split(controllers, ","), Token: os.Getenv("KV_TOKEN"), Patience: requestTimeout,
+	}
 	if caFile != "" {
 		pem, err := os.ReadFile(caFile)
 		if err != nil {

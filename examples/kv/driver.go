@@ -9,9 +9,10 @@ import (
 
 var _ driver.Driver = (*Store)(nil)
 
-// Describe names the file format. When Started changes, the agent knows that it must open the partitions again.
+// Describe names the file format, and the address for clients. When Started changes, the agent knows that it must open
+// the partitions again.
 func (s *Store) Describe(context.Context) (driver.Description, error) {
-	return driver.Description{Version: "1", Started: s.startID}, nil
+	return driver.Description{Version: "1", Started: s.startID, Address: s.address}, nil
 }
 
 // Open serves a partition. Only a fresh partition may lack its journal: any other has lost its disk.

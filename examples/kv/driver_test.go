@@ -17,7 +17,7 @@ func TestDriver(t *testing.T) {
 	var handler atomic.Value
 	// restart imitates a crash, which closes the files and loses the memory.
 	restart := func(context.Context) error {
-		if old := store.Swap(NewStore()); old != nil {
+		if old := store.Swap(NewStore(":8500")); old != nil {
 			old.shards.Range(func(_, s any) bool { return s.(*shard).close() == nil })
 		}
 		handler.Store(driver.Handler(store.Load()))

@@ -38,7 +38,7 @@ func main() {
 // serve needs no shutdown procedure, because every acknowledged write is already on disk.
 func serve(args []string) error {
 	flags := flag.NewFlagSet("kv serve", flag.ExitOnError)
-	address := flags.String("listen", "127.0.0.1:8500", "address for clients, at the agent's port plus 1000")
+	address := flags.String("listen", "127.0.0.1:8500", "address for clients")
 	socket := flags.String("driver", "kv.sock", "Unix socket for the agent")
 	flags.Parse(args)
 
@@ -56,7 +56,7 @@ func serve(args []string) error {
 		return err
 	}
 
-	store := NewStore()
+	store := NewStore(clients.Addr().String())
 	api := &http.Server{Handler: store.API(), ReadTimeout: time.Minute}
 	failed := make(chan error, 2)
 	go func() { failed <- api.Serve(clients) }()

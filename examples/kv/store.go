@@ -12,12 +12,13 @@ const maxValueBytes = 1 << 20
 
 // Store holds the shards of one node. It never asks which node owns a partition: it serves what the agent has opened.
 type Store struct {
+	address string   // where clients connect
 	startID string   // differs in each process
 	shards  sync.Map // from a partition's name, such as "users/3", to its *shard
 }
 
 // NewStore returns a store in which every partition is closed.
-func NewStore() *Store { return &Store{startID: rand.Text()} }
+func NewStore(address string) *Store { return &Store{address: address, startID: rand.Text()} }
 
 // shard returns the shard of a partition, and adds a closed one if there is none.
 func (s *Store) shard(partition string) *shard {
