@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
 
@@ -24,6 +26,10 @@ func describes(t *trial, ctx context.Context) error {
 		if err == nil && t.Version == "" {
 			err = errors.New("version is empty: name the version of the files' format")
 		}
+		if err == nil {
+			// The suite does not know the agent's host, so a loopback address is acceptable.
+			_, err = cluster.PublishedAddress(t.Address, "localhost")
+		}
 		return err
 	})
 }
@@ -35,23 +41,29 @@ func opensNew(t *trial, ctx context.Context) error {
 	return nil
 }
 
+// refusesEmpty lets the refused Open leave omitted files, because engines take their lock before they look for data.
+// The agent retries, so those files must not make a second Open succeed.
 func refusesEmpty(t *trial, ctx context.Context) error {
-	lost := &trial{Subject: t.Subject, p: driver.Partition{Name: t.Topic + "/1", Directory: filepath.Join(t.Dir, "1")}}
+	lost := t.second("1")
 	if err := os.Mkdir(lost.p.Directory, 0o700); err != nil {
 		return err
 	}
-	refused := lost.reopen(ctx)
-	if err := lost.close(ctx); err != nil {
-		return fmt.Errorf("close after the refused open: %w", err)
+	for _, problem := range []string{"it was opened", "it was refused once, but opened at the second attempt"} {
+		refused := lost.reopen(ctx)
+		if err := lost.close(ctx); err != nil {
+			return fmt.Errorf("close after the refused open: %w", err)
+		}
+		if refused == nil {
+			return errors.New(problem)
+		}
 	}
-	if refused == nil {
-		return errors.New("it was opened")
-	}
-	left, err := os.ReadDir(lost.p.Directory)
-	if err == nil && len(left) > 0 {
-		err = fmt.Errorf("it was refused, but %s was created in it", left[0].Name())
-	}
-	return err
+	return walk(lost.p.Directory, t.files, func(name string, info fs.FileInfo) error {
+		if info.IsDir() {
+			return nil
+		}
+		return fmt.Errorf("it was refused, but %s was created in it: look for the data before opening the engine, "+
+			"or list the file in omitted if it never holds data", name)
+	})
 }
 
 func keeps(t *trial, ctx context.Context) error {

@@ -3,6 +3,7 @@
 // failure names its consequence. "naradctl-plane store test" prints the results, and Go tests can call Run.
 //
 // The suite uses its own partitions and directories, and leaves them closed. It does not simulate power loss.
+// A successful run takes at least 15 s, because the last check waits for background work.
 package drivertest
 
 import (
@@ -73,11 +74,11 @@ type fatal struct{ error }
 var checks = []check{
 	{"it reports a stable version", "partitions move only between hosts that can read each other's files", describes},
 	{"a new partition opens", "all other checks depend on it", opensNew},
+	{"its file patterns are valid", "the agent uses them to decide what to copy", reportsFiles},
 	{"an empty directory is refused unless the partition is new",
 		"an unmounted disk would come back as an empty store and accept writes", refusesEmpty},
 	{"writes survive closing and reopening", "a move closes the partition on one host and opens it on another", keeps},
 	{"opening as new keeps existing data", "the agent repeats the first Open if its response is lost", freshKeeps},
-	{"its file patterns are valid", "the agent uses them to decide what to copy", reportsFiles},
 	{"a freeze ends writing until the next open", "the new owner would lack writes acknowledged after the freeze",
 		freezes},
 	{"a frozen partition needs no directory",
@@ -126,7 +127,7 @@ func Run(ctx context.Context, s Subject, report func(Result)) (failed int, err e
 	if s.Starts {
 		all = append(all, startsAgain)
 	}
-	for _, c := range all {
+	for _, c := range append(all, noBackgroundWork) {
 		r := Result{Check: c.name, Why: c.why}
 		if stopped != "" {
 			r.Problem, r.LeftOut = "skipped because "+stopped, true
@@ -135,7 +136,7 @@ func Run(ctx context.Context, s Subject, report func(Result)) (failed int, err e
 		}
 		err := c.run(t, ctx)
 		if ctx.Err() != nil {
-			return failed, ctx.Err()
+			return t.failed, ctx.Err()
 		}
 		r.Warning, t.warning = t.warning, ""
 		var out skipped
@@ -147,12 +148,12 @@ func Run(ctx context.Context, s Subject, report func(Result)) (failed int, err e
 			r.Problem, r.LeftOut = string(out), true
 		case err != nil:
 			r.Problem = err.Error()
-			failed++
+			t.failed++
 		}
 		if errors.As(err, &stop) {
 			stopped = fmt.Sprintf("%q failed", c.name)
 		}
 		report(r)
 	}
-	return failed, nil
+	return t.failed, nil
 }

@@ -53,6 +53,9 @@ func digests(dir string, files driver.Files) (map[string]uint64, error) {
 			return nil
 		}
 		f, err := os.Open(filepath.Join(dir, rel))
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil // the running store removed it
+		}
 		if err != nil {
 			return err
 		}

@@ -19,6 +19,9 @@ const (
 	patternWrites = 1100
 	// patternBatch is the most writes per client between two observations.
 	patternBatch = 16
+	// maxGrowths is how often a new sealed file may be seen to grow. An LSM tree writes each table under its final
+	// name, and the agent reads a sealed file again if the size has changed. A file that keeps growing is a log.
+	maxGrowths = 4
 )
 
 // patternWatch compares the sealed and appended files of one directory with their previous contents.
@@ -30,6 +33,8 @@ type patternWatch struct {
 type fileState struct {
 	info   fs.FileInfo
 	digest uint64
+	// growths counts the observations in which a sealed file had grown. A freeze sets the count to maxGrowths.
+	growths int
 }
 
 // observe returns an error if a file has changed in a way that its pattern forbids.
@@ -41,19 +46,32 @@ func (w *patternWatch) observe(context.Context) error {
 		}
 		old, known := w.seen[name]
 		now, prefix, err := readState(filepath.Join(w.t.p.Directory, name), old)
+		now.growths = old.growths
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
 			return nil
 		case err != nil:
 			return err
 		case known && files.IsSealed(name) && now.digest != old.digest:
-			return fmt.Errorf("%s matches a sealed pattern, but has changed", name)
+			if now.growths++; prefix != old.digest || now.growths > maxGrowths {
+				return fmt.Errorf("%s matches a sealed pattern, but has changed", name)
+			}
 		case known && os.SameFile(old.info, now.info) && prefix != old.digest:
 			return fmt.Errorf("%s matches an appended pattern, but was overwritten or truncated", name)
 		}
 		w.seen[name] = now
 		return nil
 	})
+}
+
+// freeze freezes the partition, after which every sealed file must be complete.
+func (w *patternWatch) freeze(ctx context.Context) error {
+	err := inOrder(ctx, w.t.halt, w.observe)
+	for name, state := range w.seen {
+		state.growths = maxGrowths
+		w.seen[name] = state
+	}
+	return err
 }
 
 // readState returns a file's current state. prefix is the digest of as many leading bytes as the file had in old, which
@@ -96,7 +114,7 @@ func patternsHold(t *trial, ctx context.Context) error {
 	}
 	w := &patternWatch{t: t, seen: map[string]fileState{}}
 	for _, step := range []func(context.Context) error{
-		release, t.reopen, t.write, t.write, t.halt, t.reopen, w.writeMany, t.halt, t.reopen, t.write,
+		release, t.reopen, t.write, t.write, w.freeze, t.reopen, w.writeMany, w.freeze, t.reopen, t.write,
 		t.close, t.reopen,
 	} {
 		if err := inOrder(ctx, step, w.observe); err != nil {

@@ -40,6 +40,8 @@ type trial struct {
 	latency time.Duration
 	// acked are the keys whose writes were acknowledged.
 	acked []string
+	// failed counts the checks that have failed.
+	failed int
 	// warning becomes the Result.Warning of the running check.
 	warning string
 }
@@ -205,21 +207,14 @@ func (t *trial) checkUnchanged(ctx context.Context) error {
 	if err := t.unused(ctx); err != nil {
 		return err
 	}
-	before, err := digests(t.p.Directory, t.files)
+	unchanged, err := t.watchFiles("freeze")
 	if err != nil {
 		return err
 	}
 	if err := wait(ctx, frozenFor); err != nil {
 		return err
 	}
-	after, err := digests(t.p.Directory, t.files)
-	if err != nil {
-		return err
-	}
-	if changed := different(before, after); changed != "" {
-		return fmt.Errorf("%s has changed since the freeze was confirmed", changed)
-	}
-	return nil
+	return unchanged(ctx)
 }
 
 func wait(ctx context.Context, d time.Duration) error {

@@ -176,7 +176,7 @@ var allowed = map[string][]string{
 	"internal/rpc/relay":       {},
 	"internal/rpc/checksum":    {"internal/rpc/relay"},
 	"internal/rpc/compression": {"internal/rpc/peercache", "internal/rpc/relay"},
-	"driver/drivertest":        {"driver", "internal/host/openfiles"},
+	"driver/drivertest":        {"driver", "internal/cluster", "internal/host/openfiles"},
 	"internal/host/openfiles":  {"internal/host/fstree", "internal/host/mounts", "internal/listen"},
 	"internal/drivers/execdriver": {"internal/drivers/contract", "internal/host/hostcmd", "internal/listen",
 		"internal/host/textfile", "driver", "internal/backoff", "internal/cluster",
