@@ -70,6 +70,12 @@ func (c *fileCopy) pull(ctx context.Context, frozen bool) (cluster.Bytes, error)
 			return c.meter.pass(), nil
 		}
 	}
+	if c.optional.Tree != nil {
+		// The source refuses to send any other file that has changed since the manifest.
+		return 0, fmt.Errorf("%w, in %d transfers: the store overwrites a file that its driver lists as appended or "+
+			"sealed, unless a disk or the network is faulty; the source logs a wrong pattern when the move retries",
+			damage, maxPullRounds)
+	}
 	return 0, fmt.Errorf("repeatedly corrupted in transfer: %w", damage)
 }
 

@@ -81,6 +81,10 @@ func (o *outbound) begin(ctx context.Context, warm bool) (store.Manifest, error)
 		if err := o.stopReplication(); err != nil {
 			return store.Manifest{}, err
 		}
+		// The previous attempt may have failed because of digests that a wrong pattern has left stale.
+		if st := o.src.cfg.abilitiesOf(o.p).Patterns; st != nil {
+			st.RecheckPatterns(o.p)
+		}
 		return o.fileManifest(nil)
 	}
 	st, err := o.authorizedStore(ctx)

@@ -33,6 +33,7 @@ import (
 type plainFiles struct {
 	freezes  atomic.Int32
 	onFreeze func() // may be nil
+	files    atomic.Pointer[driver.Files]
 }
 
 func (*plainFiles) Describe(context.Context) (driver.Description, error) {
@@ -54,7 +55,10 @@ func (d *plainFiles) Freeze(context.Context, driver.Partition) (uint64, error) {
 	return 0, nil
 }
 
-func (*plainFiles) Files(context.Context, driver.Partition, time.Duration) (driver.Files, error) {
+func (d *plainFiles) Files(context.Context, driver.Partition, time.Duration) (driver.Files, error) {
+	if files := d.files.Load(); files != nil {
+		return *files, nil
+	}
 	return driver.Files{}, nil
 }
 

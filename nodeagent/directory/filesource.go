@@ -33,6 +33,8 @@ type sourceState struct {
 	cachedPatterns atomic.Pointer[cachedPatterns]
 	footprint      atomic.Pointer[footprint] // of the latest manifest
 	hot            atomic.Pointer[hotFiles]  // the files that the latest estimate sampled
+	// recheck requests listing.recheck for the next scan outside a freeze. Guarded by partitionState.opMu.
+	recheck bool
 }
 
 // listedData reports whether a move's latest manifest had files.
@@ -117,7 +119,7 @@ func (src *fileSource) manifest(
 	empty, err := holdsNoData(l.dir)
 	l.hadData = err == nil && !empty
 	// The files are checked after the scan, so that a deletion cannot complete between the two.
-	err = l.scan(ps.source.listing.nodes)
+	err = src.scanTrusted(ps, r.Name, &l)
 	if err = cmp.Or(src.integrity.relyOn(src.life, ps, toList, 0), err); err == nil {
 		m, err = l.manifest(*r, have, incremental)
 	}

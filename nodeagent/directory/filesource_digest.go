@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"time"
 
@@ -37,6 +38,10 @@ type knownFile struct {
 	stamp stamp
 	// valid means that the digests can be reused for as long as the stamp is unchanged.
 	valid bool
+	// assumed means that some digests were reused only because the file matches a sealed or appended pattern.
+	assumed bool
+	// overwritten means that the file matches such a pattern, but that bytes have changed since the previous reading.
+	overwritten bool
 	// born is the file's birth time, which distinguishes a sealed or appended file from a later one with the same inode
 	// number. It is zero if it is unknown or too recent for that; see birthOf.
 	born       fstree.Time
@@ -109,6 +114,24 @@ func (k *knownFile) outdatedBy(f *fstree.File, info fstree.Info) bool {
 	return k.stamp.inode != int64(info.Inode) || !k.born.IsZero() && k.born != fstree.BirthTime(f)
 }
 
+// overwrites reports whether f, which k describes, has changed within the bytes that old describes. A file that was
+// extended, truncated or replaced by another file does not count.
+func (k knownFile) overwrites(old knownFile, f *fstree.File) bool {
+	if old.blocks == nil || k.stamp.inode != old.stamp.inode ||
+		fstree.BirthTime(f).Time().UnixNano() > old.stamp.changed {
+		return false
+	}
+	whole := min(old.stamp.size, k.stamp.size) / store.BlockSize
+	if !slices.Equal(old.blocks[:whole], k.blocks[:whole]) {
+		return true
+	}
+	if k.stamp.size < old.stamp.size || old.stamp.size%store.BlockSize == 0 {
+		return false
+	}
+	var partial store.Digests
+	return partial.AddFrom(f, whole*store.BlockSize, old.stamp.size) == nil && partial.Block(0) != old.blocks[whole]
+}
+
 // identity returns the file's store.File.Identity. A destination reuses the bytes of a sealed file while the identity
 // is unchanged, so a sealed file's identity must depend on the contents.
 func (k knownFile) identity(sealed bool) string {
@@ -166,8 +189,9 @@ func (l *listing) digest(dir *fstree.Dir, path string, old knownFile, syncedAt t
 		born = birthOf(f)
 	}
 	sameFile := !born.IsZero() && born == old.born && old.stamp.inode == before.inode && old.blocks != nil
-	if sameFile && sealed && old.stamp.size == before.size && old.stamp.modified == before.modified {
-		old.stamp, old.allocation = before, fstree.AllocationOf(f, info)
+	reusable := sameFile && !(l.recheck && old.assumed)
+	if reusable && sealed && old.stamp.size == before.size && old.stamp.modified == before.modified {
+		old.stamp, old.allocation, old.assumed = before, fstree.AllocationOf(f, info), true
 		return old, nil
 	}
 	// A sync write-protects mapped pages, so any later write updates the file's times. Before the freeze, a small file
@@ -185,7 +209,7 @@ func (l *listing) digest(dir *fstree.Dir, path string, old knownFile, syncedAt t
 		return k, nil
 	}
 	var prefix []uint64
-	if sameFile && appended {
+	if reusable && appended {
 		prefix = appendedPrefix(f, old, before.size)
 	}
 	d := store.DigestsAfter(prefix)
@@ -206,6 +230,7 @@ func (l *listing) digest(dir *fstree.Dir, path string, old knownFile, syncedAt t
 	case sealed || appended:
 		k.blocks = d.Blocks()
 	}
+	k.assumed, k.overwritten = len(prefix) > 0, (sealed || appended) && k.overwrites(old, f)
 	return k, nil
 }
 

@@ -237,3 +237,29 @@ func withoutCapabilities(fn func() error) error {
 	}()
 	return <-result
 }
+
+// An overwrite that the source happens to see reveals that the pattern may hide another one.
+func TestOnlyAnOverwriteRefutesAPattern(t *testing.T) {
+	t.Parallel()
+	s, dir := servedIn(t, t.TempDir())
+	write := func(name string, content []byte) {
+		must.OK(t, os.WriteFile(filepath.Join(dir, name), content, 0o600))
+	}
+	large := randomBytes(maxTornTail + 4*store.BlockSize)
+	write("large.journal", large)
+	write("small.journal", []byte("old"))
+	awaitQuiet(t)
+	for _, size := range []int{0, 10, store.BlockSize, store.BlockSize + 10, 5} {
+		write("a.snap", large[:size])
+		if !listed(t, s, "a.snap").Sealed {
+			t.Fatalf("resizing the file to %d bytes has refuted its pattern", size)
+		}
+	}
+	large[store.BlockSize]++
+	write("large.journal", large)
+	write("small.journal", []byte("new and longer"))
+	must.OK(t, s.Freeze(t.Context(), part, token(1)))
+	if !slices.Equal(listed(t, s, "large.journal").Blocks, digestsOf(large)) {
+		t.Error("the frozen manifest has stale digests")
+	}
+}

@@ -21,6 +21,10 @@ type listing struct {
 	dir    string
 	use    driver.Files
 	frozen bool
+	// refuted holds the driver's patterns that a file has contradicted. use lacks those patterns.
+	refuted []string
+	// recheck means that the scan reads each file with assumed digests in full.
+	recheck bool
 	// numeric means that owners are listed by their IDs.
 	numeric bool
 	// anyLink means that symbolic links are listed wherever they lead.
@@ -90,7 +94,7 @@ func (l *listing) scan(previous []*node) error {
 			old = previous[0]
 		}
 		now := stampOf(info)
-		sameContent := old.valid && old.stamp == now
+		sameContent := old.valid && old.stamp == now && !(l.recheck && old.assumed)
 		if sameContent && old.quiet && !info.HardLinked {
 			l.nodes = append(l.nodes, old)
 			return nil
