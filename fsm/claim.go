@@ -67,6 +67,7 @@ func (st *state) claimPartitions(c *storagev1.ClaimPartitions) Result {
 		st.recoverTopic(id, topic(t), cluster.Revision(c.GetSeenRevision()))
 		st.keepLongerRetention(id, topic(t))
 		st.keepManualCutover(id, topic(t))
+		st.keepImported(topic(t))
 	}
 	st.recoverPartitions(id, c, len(st.topics) > known)
 	for _, r := range c.GetClaims() {
@@ -208,6 +209,8 @@ func (st *state) confirmOwner(a cluster.Assignment, all bool) {
 	case st.mayBeReplaced(a), st.knownOutdated(a, top):
 	case top != nil && (len(top.GetMarkers()) == 0 || all && st.knowsDestinations(top)):
 		st.confirm(a, cluster.NodeID(top.GetNodeId()), top)
+	case st.topics[a.Partition.Topic].Imported:
+		// Invariant I9: an imported shard had data before it was first opened, so only an operator may replace it.
 	case top == nil && all && !a.Opened:
 		// No node has a copy and the partition was never opened, so its owner had not created it yet.
 		if _, ok := st.nodes[a.Owner]; ok {
@@ -251,6 +254,9 @@ func (st *state) confirm(a cluster.Assignment, owner cluster.NodeID, top *storag
 	after.Failure, after.Home = cluster.MoveFailure{}, st.homeAfterRestore(a, owner)
 	if top != nil {
 		after.Fresh = 0 // a copy exists, so the owner must not create an empty one
+		if st.level >= cluster.ImportLevel && top.GetIdentity() != cmp.Or(a.Fresh, top.GetTopicId()) {
+			after.Directory = "" // the backup's path belongs to an earlier copy
+		}
 	} else if after.Fresh == 0 {
 		after.Fresh = uint64(a.Partition.Topic)
 	}

@@ -14,9 +14,7 @@ func (st *state) checkMove(a cluster.Assignment, target cluster.NodeID, dir *str
 	if dir == nil {
 		return st.checkTarget(a, target, reason)
 	}
-	t := st.topics[a.Partition.Topic]
-	t.Directory = *dir
-	if err := t.ValidateDirectory(); err != nil {
+	if err := st.topics[a.Partition.Topic].ValidateMoveDirectory(*dir); err != nil {
 		return cluster.AsError(err)
 	}
 	if a.Target == target && a.TargetDirectory != *dir {
@@ -42,7 +40,7 @@ func (st *state) targetDirectory(a cluster.Assignment, requested *string) string
 // keepDirectory stores a flipped move's destination directory in the topic, so that later moves use the same path.
 func (st *state) keepDirectory(o cluster.Outcome) {
 	old := st.topics[o.Partition.Topic]
-	if o.Kind != cluster.OutcomeFlipped || o.Directory == old.Directory {
+	if o.Kind != cluster.OutcomeFlipped || o.Directory == old.Directory || old.Imported { // shards share no path
 		return
 	}
 	t := old

@@ -34,7 +34,7 @@ func (st *state) forgetNode(c *storagev1.ForgetNode) Result {
 	}
 	lost := len(owners)
 	for p := range owners {
-		if a, _ := st.assignment(p); st.level >= 4 && st.survivesOwner(a) {
+		if a, _ := st.assignment(p); st.level >= 4 && st.survivesOwner(a) || st.topics[p.Topic].Imported {
 			lost--
 		}
 	}
@@ -80,6 +80,10 @@ func (st *state) replacements(
 		if !ok || a.Owner != id || uint64(a.Epoch) != r.GetExpectEpoch() {
 			return nil, cluster.Errorf(cluster.ReasonStaleEpoch,
 				"partition %s has changed since the request; try again", st.partitionName(p))
+		}
+		if st.topics[p.Topic].Imported && !a.Unconfirmed { // an unconfirmed shard stays unconfirmed
+			return nil, cluster.Blocked("", "%s was imported, and is not recreated empty: replace it first",
+				st.partitionName(p))
 		}
 		if err := cmp.Or(st.checkReceiver(to), st.checkNodeStore(to, st.topics[p.Topic].Store, "")); err != nil {
 			return nil, err
@@ -159,7 +163,8 @@ func (st *state) replacePartition(c *storagev1.ReplacePartition, a cluster.Assig
 		return refused(cluster.Errorf(cluster.ReasonStaleIncarnation, "node %s has incarnation %d, not %d",
 			a.Owner, owner.Incarnation, c.GetIncarnation()))
 	}
-	if err := cmp.Or(st.checkReceiver(to), st.checkNodeStore(to, store, "")); err != nil {
+	if err := cmp.Or(st.checkReceiver(to), st.checkNodeStore(to, store, ""),
+		st.topics[p.Topic].CheckSupport(st.nodes[to])); err != nil {
 		return refused(err)
 	}
 	what := st.reworded("it begins with nothing", "recreated empty")

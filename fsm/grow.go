@@ -49,6 +49,9 @@ func (st *state) checkCount(t cluster.Topic, count uint32) *cluster.Error {
 	case count < t.Partitions:
 		return cluster.Invalid("partitions", "%s has %s, and partitions cannot be removed: "+
 			"create a smaller topic and move the clients to it", t.Name, partitions(int(t.Partitions)))
+	case t.Imported:
+		return cluster.Invalid("partitions", "%s was imported, and added partitions would be empty while its clients "+
+			"look for existing keys there: release it, split the shards, and import them again", t.Name)
 	case t.Adopted.Path != "":
 		return cluster.Invalid("partitions", "%s is one adopted directory and cannot gain partitions: "+
 			"adopt or create another topic", t.Name)

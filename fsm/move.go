@@ -241,7 +241,7 @@ func (st *state) grantHandoff(c *storagev1.GrantHandoff, a cluster.Assignment) R
 	case a.CutoverHeld:
 		return refused(st.heldBack(a))
 	}
-	if err := st.checkStillFitsWarm(a); err != nil {
+	if err := cmp.Or(st.checkStillFitsWarm(a), st.checkStillSupported(a)); err != nil {
 		return refused(err)
 	}
 	a.Handoff++

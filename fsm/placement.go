@@ -125,7 +125,8 @@ func (st *state) emitPinEvent(a cluster.Assignment) {
 // checkEligible refuses a node that lacks a compatible store for t or violates its constraints. from is the current
 // owner, or empty for a new partition.
 func (st *state) checkEligible(id cluster.NodeID, t cluster.Topic, from cluster.NodeID) *cluster.Error {
-	return cmp.Or(st.checkNodeStore(id, t.Store, from), t.CheckUnit(st.nodes[id]), t.CheckConstraints(st.nodes[id]))
+	n := st.nodes[id]
+	return cmp.Or(st.checkNodeStore(id, t.Store, from), t.CheckSupport(n), t.CheckUnit(n), t.CheckConstraints(n))
 }
 
 // keepLongerRetention adopts the retention that a node knows for a topic after a restore, if it is longer than the

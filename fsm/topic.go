@@ -33,7 +33,7 @@ func (st *state) createTopic(c *storagev1.CreateTopic) Result {
 		}
 		parent = id
 	}
-	if err := cmp.Or(checkAdopted(c), st.checkFollower(c, parent)); err != nil {
+	if err := cmp.Or(checkAdopted(c), checkShards(c), st.checkFollower(c, parent)); err != nil {
 		return refused(err)
 	}
 	t := cluster.Topic{
@@ -42,6 +42,7 @@ func (st *state) createTopic(c *storagev1.CreateTopic) Result {
 		Store: c.GetStore(), Follows: c.GetFollows(), Adopted: adopted(c.GetAdopted()),
 		Require: cluster.Constraints(c.GetRequire()), BalanceOff: c.GetBalanceOff(),
 		MaxPause: time.Duration(c.GetMaxPauseNanos()), Directory: c.GetDirectory(), Unit: c.GetUnit(),
+		Imported: len(c.GetDirectories()) > 0,
 	}
 	if err := t.ValidateConfig(); err != nil {
 		return refused(err)
@@ -57,12 +58,18 @@ func (st *state) createTopic(c *storagev1.CreateTopic) Result {
 			Partition: cluster.PartitionID{Topic: t.ID, Index: uint32(i)},
 			Owner:     cluster.NodeID(owner), Epoch: 1, OwnerEpoch: 1,
 		}
+		if t.Imported {
+			as[i].Directory = c.GetDirectories()[i]
+		}
 	}
 	st.putTopic(t)
 	st.addAssignments(t.ID, as)
 	if at := t.Adopted; at.Path != "" {
 		st.event(cluster.EventDirectoryAdopted, t.Name, "", fmt.Sprintf("%s on %s, id %d", at.Path, at.Node, t.ID),
 			at.Node)
+	} else if t.Imported {
+		st.event(cluster.EventDirectoryAdopted, t.Name, "",
+			fmt.Sprintf("%s imported, id %d", partitions(len(as)), t.ID))
 	} else {
 		st.event(cluster.EventTopicCreated, t.Name, "", fmt.Sprintf("%s, id %d", partitions(int(t.Partitions)), t.ID))
 	}

@@ -20,7 +20,7 @@ func (a *Agent) Destination(p cluster.PartitionID, move cluster.MoveID) (string,
 	switch {
 	case as.Target == a.cfg.NodeID && (move == 0 || move == as.MoveID):
 		return as.TargetDirectory, checkHomeDisk(as, t.Name)
-	case known && (move == 0 || t.Adopted.Path == ""):
+	case known && (move == 0 || !t.HoldsAdoptedData()):
 		return t.Directory, nil
 	}
 	return "", cluster.Unavailable(cluster.CauseMetadataPending, "the directory for partition %s is not known yet", p)

@@ -76,6 +76,11 @@ func (in *integrity) observeFiles(ctx context.Context, ps *partitionState, p pur
 	case toStart:
 		f.emptied = emptied(*r, f.directory)
 		f.serverRuns = f.emptied && in.supervisor.serverRuns(f.directory)
+		if topic, _ := in.opts.Topic(ps.p.Topic); topic.Imported {
+			empty, err := holdsNoData(f.directory)
+			f.imported, f.empty = true, empty || errors.Is(err, fs.ErrNotExist)
+			f.anchorsLost = f.empty && r.Files.lostAnchors(f.directory)
+		}
 	case toKeepTrust:
 		f.mismatch = !in.sameFiles(ps, *r)
 		f.anchorsLost = !r.Frozen && !f.external && r.Files.lostAnchors(f.directory)

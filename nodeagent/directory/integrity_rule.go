@@ -55,6 +55,7 @@ type fileFacts struct {
 	knowsFiles      bool // the driver names the anchors
 	replicates      bool
 	freezesInMemory bool
+	imported        bool // see cluster.Topic.Imported; gathered only for toStart
 
 	// The remaining facts take I/O or ps.opMu. observeFiles gathers each only for the purposes that read it.
 	lost        error // see judgeLoss
@@ -104,7 +105,7 @@ func mayRelyOn(p purpose, f fileFacts) error {
 			return blocked("the files in %s were deleted, so the service of %s is not restarted", f.directory,
 				f.record.Name)
 		}
-		return nil
+		return f.checkShardPresent()
 	case toKeepTrust:
 		// The agent has not seen the service run for some time, so the file system must prove the files' identity.
 		proven := !f.mismatch && f.record.Files.timed() && (f.external || !f.anchorsLost)
@@ -235,6 +236,20 @@ func (f fileFacts) checkOriginal() error {
 	default:
 		return blocked("%s is not served: %v", f.record.Name, err)
 	}
+}
+
+// checkShardPresent refuses to open an imported shard whose files are gone. The driver contract forbids that too, but
+// most engines create a new database by default. A service that the agent has run before is left to judgeLoss, because
+// such a service may empty its own directory.
+func (f fileFacts) checkShardPresent() error {
+	r := f.record
+	hadFiles := r.Files == nil && r.Adopted != "" && !r.RunsEmpty || f.external && f.anchorsLost
+	if !f.imported || !hadFiles || !f.empty {
+		return nil
+	}
+	return blocked("%s is missing or empty, so the imported shard %s is not opened: mount its disk, or restore a "+
+		"backup with %q", f.directory, r.Name,
+		cmdline.StoreReplace.With(r.Name, "--node", "NODE", "--dir", "DIRECTORY"))
 }
 
 // checkPresent returns an error if the files are lost or cannot be read.

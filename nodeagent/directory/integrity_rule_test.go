@@ -40,6 +40,7 @@ running, arrived later: mismatch; replaced
 running, external driver: anchors lost; driver silent
 restarted by hand: maintenance; anchors lost; anchors lost, maintenance; database, maintenance
 exited: emptied; anchors lost; untried; start failed; keeps exiting
+exited, imported, external driver: empty; empty, anchors lost; never served; never served, empty
 exited, database: admitted while down; released
 frozen: lost; mismatch; replaced; no birth times; in memory; stranded`
 
@@ -51,6 +52,7 @@ var fileConditions = map[string]func(*fileFacts){
 
 	"database":        func(f *fileFacts) { f.knowsFiles, f.replicates = true, true },
 	"external driver": func(f *fileFacts) { f.external = true },
+	"imported":        func(f *fileFacts) { f.imported = true },
 	"driver silent":   func(f *fileFacts) { f.serviceErr = os.ErrDeadlineExceeded },
 	"maintenance":     func(f *fileFacts) { f.maintenance = true },
 	"start failed":    func(f *fileFacts) { f.startErr = os.ErrInvalid },
@@ -65,6 +67,7 @@ var fileConditions = map[string]func(*fileFacts){
 	"empty":        func(f *fileFacts) { f.empty = true },
 	"unreadable":   func(f *fileFacts) { f.unreadable = os.ErrPermission },
 
+	"never served":        func(f *fileFacts) { f.record.Files, f.record.Adopted = nil, "/data/0" },
 	"no birth times":      func(f *fileFacts) { f.record.Files = &fingerprint{} },
 	"replaced":            func(f *fileFacts) { f.record.Replaced = 9 },
 	"replaced earlier":    func(f *fileFacts) { f.record.Replaced = 8 },

@@ -57,6 +57,21 @@ func (lc *lifecycle) closeLocked(ps *partitionState) (err error) {
 	return nil
 }
 
+// completeRelease hands a released copy's service to its unit. An external driver closes the copy instead, because no
+// agent could close that copy later. The record is marked first, so that nothing reopens the copy, and a repeated
+// release repeats a close that has failed.
+func (lc *lifecycle) completeRelease(ps *partitionState, r record) error {
+	if lc.opts.Starts || lc.names.takenByOther(r.Name, ps.p) {
+		return lc.units.releaseUnit(r)
+	}
+	ctx, cancel := lc.driverContext()
+	defer cancel()
+	if err := lc.opts.Driver.Close(ctx, ps.partition(r)); err != nil {
+		return blocked("the store's driver did not close %s, so the release is incomplete: %s", r.Name, validText(err))
+	}
+	return nil
+}
+
 func (lc *lifecycle) stopAndFence(ps *partitionState, r record) error {
 	if r.Pending != nil {
 		if left, err := lc.takeovers.leaveIfTakenOver(ps, ps.reservation(cluster.MoveID(r.Identity))); left {

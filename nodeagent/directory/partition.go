@@ -19,6 +19,8 @@ type partitionTable struct {
 
 	mu         sync.Mutex
 	partitions map[cluster.PartitionID]*partitionState
+	// sorted has the same states in the order of their partitions. Each adoption lists them several times.
+	sorted []*partitionState
 }
 
 // find returns nil if the partition has no state.
@@ -42,6 +44,8 @@ func (t *partitionTable) ensure(p cluster.PartitionID) *partitionState {
 		ps.view.staging = map[cluster.MoveID]bool{}
 		ps.view.reservations = map[cluster.MoveID]*pathReservation{}
 		t.partitions[p] = ps
+		i, _ := t.position(p)
+		t.sorted = slices.Insert(t.sorted, i, ps)
 	}
 	return ps
 }
@@ -55,6 +59,9 @@ func (t *partitionTable) prune(gone func(cluster.PartitionID) bool) {
 		if empty && gone(ps.p) && ps.opMu.TryLock() {
 			t.mu.Lock()
 			delete(t.partitions, ps.p)
+			if i, found := t.position(ps.p); found {
+				t.sorted = slices.Delete(t.sorted, i, i+1)
+			}
 			t.mu.Unlock()
 			ps.opMu.Unlock()
 		}
@@ -65,7 +72,14 @@ func (t *partitionTable) prune(gone func(cluster.PartitionID) bool) {
 func (t *partitionTable) all() []*partitionState {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return slices.SortedFunc(maps.Values(t.partitions), func(a, b *partitionState) int { return a.p.Compare(b.p) })
+	return slices.Clone(t.sorted)
+}
+
+// position returns where a partition belongs in sorted, and whether it is there. The caller holds t.mu.
+func (t *partitionTable) position(p cluster.PartitionID) (int, bool) {
+	return slices.BinarySearchFunc(t.sorted, p, func(ps *partitionState, p cluster.PartitionID) int {
+		return ps.p.Compare(p)
+	})
 }
 
 // partitionState is all that the store holds in memory about one partition: its copies, their locks, and each part's

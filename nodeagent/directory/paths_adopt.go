@@ -1,6 +1,7 @@
 package directory
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"os"
@@ -14,6 +15,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
+	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
 // Adoption leaves a directory in place, because the service must keep running with unchanged settings. The partition's
@@ -79,7 +81,7 @@ func (s *Store) ownsFence(r record) bool {
 
 // adoptedAgain reports whether a newer copy has since adopted the files of r, which are at own.
 func (s *Store) adoptedAgain(r record, own files) bool {
-	return slices.ContainsFunc(s.adoptedCopies(), func(c listedCopy) bool {
+	return slices.ContainsFunc(s.adoptedCopiesNear(cmp.Or(r.Adopted, own.away)), func(c listedCopy) bool {
 		if c.Identity <= r.Identity {
 			return false
 		}
@@ -91,19 +93,17 @@ func (s *Store) adoptedAgain(r record, own files) bool {
 	})
 }
 
-// Release stops managing a partition that is served or could be resumed: it is no longer started, frozen or closed, and
-// its record is removed once its topic is deleted. Release returns the partition's directory and is idempotent.
+// Release stops managing a partition that is served, could be resumed, or has not opened since its adoption. The
+// partition is no longer started, frozen or fenced, and its record is removed once its topic is deleted. An external
+// driver closes the partition. Release returns the partition's directory and is idempotent.
 func (s *Store) Release(p cluster.PartitionID) (string, error) {
 	ps := s.locked(p)
 	defer ps.opMu.Unlock()
 	r, open := ps.active()
 	switch {
-	case !s.opts.Starts:
-		return "", cluster.Errorf(cluster.ReasonBlocked, "partition %s cannot be released: its driver needs an agent",
-			p)
 	case r != nil && r.Released:
-		return ps.files(*r).data, s.units.releaseUnit(*r)
-	case r == nil || !open && (!r.resumable() || ps.fenced(*r)):
+		return ps.files(*r).data, s.lifecycle.completeRelease(ps, *r)
+	case r == nil || !open && (!r.resumable() && !r.awaitsFirstOpen(p) || ps.fenced(*r)):
 		return "", notOpen(p)
 	case r.Frozen || r.Pending != nil || ps.view.token != nil:
 		return "", cluster.Errorf(cluster.ReasonBlocked, "%s is being moved: wait for the move or cancel it", r.Name)
@@ -114,7 +114,12 @@ func (s *Store) Release(p cluster.PartitionID) (string, error) {
 	if err := ps.update(func(r *record) { r.Released = true }); err != nil {
 		return "", err
 	}
-	return ps.files(*r).data, s.units.releaseUnit(*r)
+	return ps.files(*r).data, s.lifecycle.completeRelease(ps, *r)
+}
+
+// awaitsFirstOpen reports whether the copy is the directory that p has adopted, and has never been served.
+func (r record) awaitsFirstOpen(p cluster.PartitionID) bool {
+	return r.Adopted != "" && r.Identity == store.Identity(p.Topic) && r.Files == nil && r.YieldedTo == ""
 }
 
 func released(r record) error {

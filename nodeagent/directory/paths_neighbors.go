@@ -28,12 +28,27 @@ func (s *Store) nodeStores() []*Store {
 	return all
 }
 
+// mayOverlap reports whether the copy whose record is in or below dir may have files in, at or around path. Unlike
+// record.files, mayOverlap makes no system call, which matters when an import compares thousands of paths.
+func (r *record) mayOverlap(dir, path string) bool {
+	own := cmp.Or(r.Adopted, dir) // every fenced name begins with this path
+	return strings.HasPrefix(own, path) || strings.HasPrefix(path, own)
+}
+
+// activeNear returns the active copy's record if that copy may overlap path, and nil otherwise.
+func (ps *partitionState) activeNear(path string) *record {
+	if c := ps.at(activeLocation); c != nil && c.mayOverlap(ps.root.join(), path) {
+		return new(c.record)
+	}
+	return nil
+}
+
 // checkUnused refuses to let a partition adopt files that another store serves, or the fenced files of an active
 // copy. The old copy of a move stays active until it is deleted, and would take the new partition's files along.
 func (s *Store) checkUnused(name, dir string) error {
 	for _, other := range s.nodeStores() {
 		for _, ps := range other.allPartitions() {
-			r, _ := ps.active()
+			r := ps.activeNear(dir)
 			if r == nil || r.Released {
 				continue
 			}

@@ -60,22 +60,22 @@ func (s *Store) followChosen(ps *partitionState, dir string) string {
 }
 
 // disownReadopted forgets the quarantined copies whose files have since been adopted by a newer copy. Otherwise a live
-// directory would be listed as a leftover, and could be discarded.
-func (s *Store) disownReadopted() error {
-	for _, ps := range s.allPartitions() {
-		for where, c := range ps.snapshot() {
-			dir, r := s.root.dir(ps.p, where), c.record
-			if where.place != store.Quarantined || !r.Released && !s.adoptedAgain(r, r.files(dir)) {
+// directory would be listed as a leftover, and could be discarded. Only copies near path are examined, or all if path
+// is empty.
+func (s *Store) disownReadopted(path string) error {
+	quarantined := func(where copyLocation, _ *record) bool { return where.place == store.Quarantined }
+	for _, c := range s.copiesWhere(quarantined) {
+		dir := s.root.dir(c.state.p, c.where)
+		if !c.Released {
+			if !c.mayOverlap(dir, path) || !s.adoptedAgain(c.record, c.files(dir)) {
 				continue
 			}
-			if !r.Released {
-				r.Released = true
-				if err := r.write(dir); err != nil {
-					return err
-				}
+			c.Released = true
+			if err := c.write(dir); err != nil {
+				return err
 			}
-			ps.drop(where)
 		}
+		c.state.drop(c.where)
 	}
 	return nil
 }

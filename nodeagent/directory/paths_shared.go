@@ -22,22 +22,35 @@ type listedCopy struct {
 }
 
 // adoptedCopies returns the node's copies whose files are outside their stores' directories.
-func (s *Store) adoptedCopies() (out []listedCopy) {
+func (s *Store) adoptedCopies() []listedCopy { return s.adoptedCopiesNear("") }
+
+// adoptedCopiesNear returns those of adoptedCopies that may overlap path.
+func (s *Store) adoptedCopiesNear(path string) (out []listedCopy) {
 	for _, owner := range s.nodeStores() {
-		for _, ps := range owner.allPartitions() {
-			for where, c := range ps.snapshot() {
-				if c.Adopted != "" {
-					out = append(out, listedCopy{c.record, owner, ps, where})
-				}
+		out = append(out, owner.copiesWhere(func(_ copyLocation, r *record) bool {
+			return r.Adopted != "" && r.mayOverlap("", path)
+		})...)
+	}
+	return out
+}
+
+// copiesWhere returns the store's copies that match. match runs under a partition's view lock, and must not block.
+func (s *Store) copiesWhere(match func(copyLocation, *record) bool) (out []listedCopy) {
+	for _, ps := range s.allPartitions() {
+		ps.view.Lock()
+		for where, c := range ps.view.copies {
+			if match(where, &c.record) {
+				out = append(out, listedCopy{c.record, s, ps, where})
 			}
 		}
+		ps.view.Unlock()
 	}
 	return out
 }
 
 // othersAt returns the other copies that have the same path as r.
 func (s *Store) othersAt(r record) []listedCopy {
-	return slices.DeleteFunc(s.adoptedCopies(), func(c listedCopy) bool {
+	return slices.DeleteFunc(s.adoptedCopiesNear(r.Adopted), func(c listedCopy) bool {
 		return c.Adopted != r.Adopted || c.Identity == r.Identity
 	})
 }

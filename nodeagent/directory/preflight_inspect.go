@@ -29,7 +29,10 @@ const maxBlockers = 5
 // directory and the problems that would block a move, or an error if the directory cannot be adopted. It modifies
 // nothing.
 func (s *Store) Inspect(ctx context.Context, topic, dir string) (users, hindrances []string, err error) {
-	partition := cluster.FormatPartition(topic, 0)
+	return s.inspectAdoption(ctx, cluster.FormatPartition(topic, 0), dir)
+}
+
+func (s *Store) inspectAdoption(ctx context.Context, partition, dir string) (users, hindrances []string, err error) {
 	adopted, err := s.checkAdoptable(partition, dir)
 	if err != nil {
 		return nil, nil, err
@@ -207,7 +210,12 @@ func (s *Store) checkAdoptable(name, dir string) (adopted bool, err error) {
 		return false, cluster.Invalid("directory", "%s is a system directory, not the data directory of a service", dir)
 	}
 	for _, ps := range s.allPartitions() {
-		r, _ := ps.active()
+		r := ps.activeNear(dir)
+		if r != nil && r.Released {
+			if _, listed := s.opts.Topic(ps.p.Topic); !listed {
+				continue // the release is complete, and the agent is about to remove the record
+			}
+		}
 		if r != nil && r.Adopted == dir && r.Name == name {
 			if r.Released {
 				return false, released(*r)

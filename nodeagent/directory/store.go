@@ -322,7 +322,7 @@ func (s *Store) create(p cluster.PartitionID, id store.Identity, in func() (stri
 	}
 	if err == nil && directory != "" {
 		for _, other := range s.nodeStores() {
-			err = errors.Join(err, other.disownReadopted())
+			err = errors.Join(err, other.disownReadopted(directory))
 		}
 	}
 	return err
@@ -362,7 +362,7 @@ func (s *Store) load() error {
 			}
 		}
 	}
-	return errors.Join(s.recoverReservations(), s.disownReadopted())
+	return errors.Join(s.recoverReservations(), s.disownReadopted(""))
 }
 
 func (s *Store) loadCopy(place store.Place, name string) error {

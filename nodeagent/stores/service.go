@@ -10,6 +10,7 @@ import (
 	"connectrpc.com/connect/v2"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/extension"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -38,6 +39,9 @@ func (h service) InspectDirectory(
 	var unit string
 	partition := cluster.FormatPartition(req.GetTopic(), req.GetIndex())
 	services := other.abilities.Directory
+	if services != nil && len(req.GetShards()) > 0 {
+		return inspectShards(ctx, services, req), nil
+	}
 	if services != nil && req.GetStandby() {
 		dir, move, followed, err := services.FindStandby(partition)
 		if err != nil {
@@ -72,6 +76,27 @@ func (h service) InspectDirectory(
 	}, err
 }
 
+func inspectShards(
+	ctx context.Context, store extension.DirectoryStore, req *nodev1.InspectDirectoryRequest,
+) *nodev1.InspectDirectoryResponse {
+	text := func(err error) string {
+		if err == nil {
+			return ""
+		}
+		return strings.ToValidUTF8(err.Error(), "?")
+	}
+	shards, err := store.InspectShards(ctx, req.GetTopic(), req.GetShards())
+	res := &nodev1.InspectDirectoryResponse{
+		Shards: map[uint32]*nodev1.InspectedShard{}, StoreProblem: text(err), External: store.HasExternalDriver(),
+	}
+	for index, shard := range shards {
+		res.Shards[index] = &nodev1.InspectedShard{
+			Problem: text(shard.Err), Users: shard.Users, Hindrances: shard.Hindrances, DirectoryId: shard.DirectoryID,
+		}
+	}
+	return res
+}
+
 func (h service) ReleasePartition(
 	_ context.Context, req *nodev1.ReleasePartitionRequest,
 ) (*nodev1.ReleasePartitionResponse, error) {
@@ -88,7 +113,7 @@ func (h service) ReleasePartition(
 	dir, err := other.Release(p)
 	res := &nodev1.ReleasePartitionResponse{Directory: dir}
 	if store := other.abilities.Directory; store != nil && err == nil {
-		res.Steps = stepsToProto(store.HandOver(p))
+		res.Steps, res.Closed = stepsToProto(store.HandOver(p)), store.HasExternalDriver()
 	}
 	return res, err
 }

@@ -120,6 +120,7 @@ func (s *Stores) Keeps() []cluster.NodeStore {
 			if services := s.others[name].abilities.Directory; services != nil {
 				offered.Units = strings.Join(services.InstalledUnits(), " ")
 				offered.Address = services.PublishedAddress()
+				offered.Imports = true
 			}
 			out = append(out, offered)
 		}

@@ -254,6 +254,7 @@ var allowed = map[string][]string{
 	program + "cli":      {"*"},
 	program + "daemon":   {"*"},
 
+	program + "shardlist": {"internal/cluster"},
 	program + "router": {"internal/rpc/dial",
 		"internal/listen",
 		"internal/host/textfile", "internal/host/atomicfile", "client", "internal/cluster",

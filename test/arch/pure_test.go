@@ -21,7 +21,8 @@ func pureFile(f goFile) bool {
 		"controller/internal/snapshot", "controller/internal/drain", "controller/internal/report":
 		return true
 	case "cmd/naradctl-plane/internal/setup/plan", "controller/internal/backupplan", "internal/listen",
-		"internal/reporttext", "internal/leaving", "internal/clocks", "controller/internal/netcheck":
+		"internal/reporttext", "internal/leaving", "internal/clocks", "controller/internal/netcheck",
+		"cmd/naradctl-plane/internal/shardlist":
 		return true
 	case "internal/copies":
 		return path.Base(f.path) != "read.go"

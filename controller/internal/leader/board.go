@@ -89,7 +89,7 @@ var errPlacementChanged = errors.New("the placement rules of a partition have ch
 
 func samePlacement(a, b cluster.Topic) bool {
 	return a.Require == b.Require && a.BalanceOff == b.BalanceOff && a.Parent == b.Parent && a.Follows == b.Follows &&
-		a.Directory == b.Directory
+		a.Directory == b.Directory && a.Imported == b.Imported
 }
 
 func (pl *planning) changedKind(ch cluster.Change) bool {

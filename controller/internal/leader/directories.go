@@ -58,13 +58,17 @@ func (s *DirectoryService) inspect(
 	return res.GetUsers(), res.GetHindrances(), nil
 }
 
-// AdoptDirectory makes an existing directory the only partition of a new topic, without modifying it.
+// AdoptDirectory makes an existing directory the only partition of a new topic, without modifying it. With a list of
+// shards, each directory becomes one partition.
 //
 // Errors: ReasonInvalid; ReasonNotFound for the node; ReasonAlreadyExists if a different topic has the name;
 // ReasonBlocked.
 func (s *DirectoryService) AdoptDirectory(
 	ctx context.Context, req *planev1.AdoptDirectoryRequest,
 ) (*planev1.AdoptDirectoryResponse, error) {
+	if len(req.GetShards()) > 0 {
+		return s.importShards(ctx, req)
+	}
 	id, bad := requestID(ctx, req)
 	topic, store := req.GetTopic(), req.GetStore()
 	at := cluster.AdoptedDirectory{
@@ -191,6 +195,8 @@ func noDestinationReason(nodes []cluster.Node, n cluster.Node, t cluster.Topic) 
 		other, ok := o.Keeps(store)
 		switch {
 		case o.ID == n.ID || !ok:
+		case t.CheckSupport(o) != nil:
+			differ = append(differ, fmt.Sprintf("%s runs a version before 0.9", o.ID))
 		case has.FitsWarm(other) && o.HasUnitOf(t):
 			return ""
 		case has.FitsWarm(other):
@@ -206,8 +212,8 @@ func noDestinationReason(nodes []cluster.Node, n cluster.Node, t cluster.Topic) 
 	return fmt.Sprintf("no other node has the store %s: add it to agent.stores on a destination node", store)
 }
 
-// ReleaseDirectory removes a store's topic and leaves its services and files in place. It returns each partition's
-// location.
+// ReleaseDirectory removes a store's topic and leaves its files in place. Services keep running, except that an
+// external driver's partitions are closed. It returns each partition's location.
 //
 // Errors: ReasonNotFound; ReasonInvalid for a log topic; ReasonBlocked while a partition is moving or its owner is
 // unavailable.
@@ -244,11 +250,8 @@ func (s *DirectoryService) ReleaseDirectory(
 	case t.Store == "":
 		return nil, cluster.Invalid("topic", "%s is a log topic, so it has no service to release", topic)
 	}
-	for _, a := range as {
-		if why := s.notReadyReason(a, nodes[a.Owner]); why != "" {
-			return nil, cluster.Blocked(why, "partition %s can't be released: %s",
-				cluster.FormatPartition(topic, a.Partition.Index), why)
-		}
+	if err := s.checkReleasable(t, as, nodes); err != nil {
+		return nil, err
 	}
 	s.awaitAudits(ctx, t.ID)
 	retained, err := s.retainedCopies(ctx, t.ID)
@@ -257,21 +260,16 @@ func (s *DirectoryService) ReleaseDirectory(
 	}
 	// Release on the owners first. They then refuse to freeze, so no partition can change its owner.
 	res := &planev1.ReleaseDirectoryResponse{KeptCopies: retained}
-	var text []string
-	for _, a := range as {
-		left, err := s.cfg.Agent(nodes[a.Owner].Address).ReleasePartition(ctx, &nodev1.ReleasePartitionRequest{
-			TopicId: uint64(a.Partition.Topic), Index: a.Partition.Index,
-		})
-		if err != nil {
-			return nil, agentError(ctx, nodes[a.Owner], err)
-		}
-		res.Directories = append(res.Directories, &planev1.ReleasedDirectory{
-			NodeId: string(a.Owner), Directory: left.GetDirectory(),
-			Steps: s.stepsOn(nodes[a.Owner], left.GetSteps()),
-		})
-		text = append(text, left.GetDirectory()+" on "+string(a.Owner))
+	if res.Directories, err = s.releaseOnOwners(ctx, t, as, nodes); err != nil {
+		return nil, err
 	}
-	r, err := s.commit(ctx, id, &storagev1.DeleteTopic{TopicId: uint64(t.ID), Released: strings.Join(text, ", ")})
+	var text []string
+	for _, d := range res.Directories {
+		text = append(text, d.GetDirectory()+" on "+d.GetNodeId())
+	}
+	r, err := s.commit(ctx, id, &storagev1.DeleteTopic{
+		TopicId: uint64(t.ID), Released: strings.Join(firstOf(text, maxRecordedDirectories), ", "),
+	})
 	res.Revision = uint64(r.Revision)
 	return res, err
 }

@@ -2,8 +2,11 @@ package leader
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/backoff"
@@ -11,6 +14,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
+	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -18,7 +22,79 @@ const (
 	// releaseAuditWait is the longest that a release waits for the audits of the topic's moves.
 	releaseAuditWait = time.Minute
 	releaseAuditPoll = 100 * time.Millisecond
+	// maxRecordedDirectories bounds the directories in the event of a release. The agents log all of them.
+	maxRecordedDirectories = 100
 )
+
+// checkReleasable refuses a release that would stop halfway, with some partitions already closed.
+func (s *DirectoryService) checkReleasable(
+	t cluster.Topic, assignments []cluster.Assignment, nodes map[cluster.NodeID]cluster.Node,
+) error {
+	var refusal *cluster.Error
+	for _, a := range assignments {
+		// A release also undoes an import of which a shard does not open.
+		a.Opened = a.Opened || t.Imported && a.Directory != "" && a.Fresh == 0
+		name, why := cluster.FormatPartition(t.Name, a.Partition.Index), s.notReadyReason(a, nodes[a.Owner])
+		if _, offered := nodes[a.Owner].Keeps(t.Store); why == "" && !offered && len(assignments) > 1 {
+			why = fmt.Sprintf("the store's driver on %s does not answer: start it", a.Owner)
+		}
+		switch {
+		case why == "":
+		case refusal == nil:
+			refusal = cluster.Blocked(why, "partition %s can't be released: %s", name, why)
+		default:
+			refusal.Blockers = append(refusal.Blockers, name+": "+why)
+		}
+	}
+	if refusal == nil {
+		return nil
+	}
+	return refusal.By(boundFindings(refusal.Blockers)...)
+}
+
+// releaseOnOwners has each owner release its partitions, and returns their directories by index.
+func (s *DirectoryService) releaseOnOwners(
+	ctx context.Context, t cluster.Topic, assignments []cluster.Assignment, nodes map[cluster.NodeID]cluster.Node,
+) ([]*planev1.ReleasedDirectory, error) {
+	out := make([]*planev1.ReleasedDirectory, len(assignments))
+	// An agent before 0.9 refuses to release for an external driver. Such agents go first, while nothing is closed.
+	for _, upgraded := range []bool{false, true} {
+		calls, ctx := errgroup.WithContext(ctx)
+		calls.SetLimit(maxAgentCalls)
+		for i, a := range assignments {
+			reported := s.live.Session(a.Owner).Report.GetStores()
+			if out[i] == nil && (upgraded || !slices.ContainsFunc(reported, (*planev1.NodeStore).GetImports)) {
+				calls.Go(func() (err error) {
+					out[i], err = s.releaseOn(ctx, nodes[a.Owner], a.Partition)
+					return err
+				})
+			}
+		}
+		switch err := calls.Wait(); {
+		case err != nil && slices.ContainsFunc(out, (*planev1.ReleasedDirectory).GetClosed):
+			return nil, cmdline.Errorf("%w; other partitions are already closed, so fix the cause and repeat %q", err,
+				cmdline.StoreRelease.With(t.Name))
+		case err != nil:
+			return nil, err
+		}
+	}
+	return out, nil
+}
+
+func (s *DirectoryService) releaseOn(
+	ctx context.Context, owner cluster.Node, p cluster.PartitionID,
+) (out *planev1.ReleasedDirectory, err error) {
+	err = s.callAgent(ctx, owner, func(ctx context.Context, agent Agent) error {
+		left, err := agent.ReleasePartition(ctx,
+			&nodev1.ReleasePartitionRequest{TopicId: uint64(p.Topic), Index: p.Index})
+		out = &planev1.ReleasedDirectory{
+			NodeId: string(owner.ID), Directory: left.GetDirectory(), Closed: left.GetClosed(),
+			Steps: s.stepsOn(owner, left.GetSteps()),
+		}
+		return err
+	})
+	return out, err
+}
 
 // awaitAudits gives the running audits of a topic time to end, because its release stops them. An old copy that is not
 // audited by then stays with a warning.

@@ -226,7 +226,7 @@ func (s *HandoffService) GetAssignment(
 		if o, ended := r.Outcome(p, move); ended {
 			res.MoveState, res.Outcome = planev1.MoveState_MOVE_STATE_ENDED, wire.OutcomeToProto(o)
 			t, _ := r.Topic(p.Topic)
-			res.ReturnUnaudited = t.Adopted.Path != "" && r.ReturnUnaudited(o)
+			res.ReturnUnaudited = t.HoldsAdoptedData() && r.ReturnUnaudited(o)
 		} else if ok && a.MoveID == move {
 			res.MoveState = planev1.MoveState_MOVE_STATE_CURRENT
 		} else {

@@ -169,6 +169,9 @@ func (s *AgentService) recordStores(
 		if s.Level() < unitLevel {
 			stores[i].Units = ""
 		}
+		if s.Level() < cluster.ImportLevel {
+			stores[i].Imports = false
+		}
 	}
 	if n, _ := s.node(id); slices.Equal(n.Stores, stores) {
 		return

@@ -67,7 +67,7 @@ func (s *MoveService) moveDirectory(
 	if requested != nil {
 		t.Directory = *requested
 	}
-	if err := t.ValidateDirectory(); err != nil {
+	if err := t.ValidateMoveDirectory(t.Directory); err != nil {
 		return nil, err
 	}
 	n, _ := s.node(to)

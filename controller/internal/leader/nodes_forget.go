@@ -25,7 +25,8 @@ import (
 // ForgetMember removes a dead node whose disk is lost, and recreates its partitions empty on other nodes.
 //
 // Errors: ReasonNotFound; ReasonNoLeader; ReasonBlocked, with nothing changed, if the node is alive, AcceptLoss is
-// unset, a destination holds a partial copy that could be promoted, or no node can receive the partitions.
+// unset, a destination holds a partial copy that could be promoted, the node owns imported shards, or no node can
+// receive the partitions.
 func (s *NodeService) ForgetMember(
 	ctx context.Context, req *planev1.ForgetMemberRequest,
 ) (*planev1.ForgetMemberResponse, error) {
@@ -42,6 +43,7 @@ func (s *NodeService) ForgetMember(
 	}
 	owned, blockers := s.ownedPartitions(w, n)
 	lost := s.withoutSurvivors(w, owned)
+	shards := lossSentences(confirmedShards(w, owned))
 	var bytes uint64
 	unknown := false
 	for _, l := range lost {
@@ -56,6 +58,10 @@ func (s *NodeService) ForgetMember(
 			n.ID, silence.Seconds(), partitions(len(lost)), reportedSize(bytes, unknown), s.cfg.DeadAfter)
 	case req.GetDryRun():
 		return &planev1.ForgetMemberResponse{Revision: uint64(w.Revision), Lost: lost}, nil
+	case len(shards) > 0:
+		return nil, cluster.Errorf(cluster.ReasonBlocked, "node %s owns imported shards, which are not recreated "+
+			"empty: first replace each with a backup, or with --fresh instead of --dir to give up its data", n.ID).
+			By(shards...)
 	case len(blockers) > 0:
 		return nil, cluster.Errorf(cluster.ReasonBlocked, "%s", blockers[0]).By(blockers...)
 	case !req.GetAcceptLoss():
@@ -87,6 +93,14 @@ func (s *NodeService) ForgetMember(
 		zap.Uint64("bytes", bytes), zap.Uint64("revision", uint64(r.Revision)))
 	s.wake()
 	return &planev1.ForgetMemberResponse{Revision: uint64(r.Revision), Lost: lost}, nil
+}
+
+// confirmedShards returns the imported partitions in owned that forgetting their owner would recreate empty.
+func confirmedShards(w snapshot.State, owned []*planev1.LostPartition) []*planev1.LostPartition {
+	return slices.DeleteFunc(slices.Clone(owned), func(l *planev1.LostPartition) bool {
+		a, _ := w.Assignment(wire.PartitionFromProto(l.GetPartition()))
+		return !w.Topics[a.Partition.Topic].Imported || a.Unconfirmed
+	})
 }
 
 // reportedSize formats the last reported total size of some partitions. With partial, bytes is only a lower bound.

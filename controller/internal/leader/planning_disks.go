@@ -54,7 +54,7 @@ func diskContents(n cluster.Node, disks []*planev1.Disk) *planner.Disks {
 		for _, store := range n.Stores {
 			kind := kindOf(store.Name, store.Fits)
 			if slices.Contains(d.GetStores(), store.Name) {
-				out.Stores[kind] = k
+				out.Stores[kind], out.Stores[ofImports(kind)] = k, k
 			}
 			for _, dir := range d.GetDirectories() {
 				out.Stores[inDirectory(kind, dir)] = k

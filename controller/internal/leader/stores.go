@@ -55,13 +55,19 @@ func inUnit(pool, file string) string {
 	return pool + "\x00" + file
 }
 
+// ofImports narrows the pool kind to imported topics, which older agents do not receive.
+func ofImports(kind string) string { return kind + "\x00imported" }
+
 // poolOf returns the pool of a topic's partitions of one kind.
 func poolOf(kind string, t cluster.Topic) string {
+	if t.Imported {
+		return ofImports(kind)
+	}
 	return inUnit(inDirectory(kind, t.Directory), cluster.UnitFile(t.Unit))
 }
 
-// keepersWith returns the nodes that can hold each pool, including the pools of topics with their own
-// directory or systemd unit.
+// keepersWith returns the nodes that can hold each pool, including the pools of imported topics and of topics with
+// their own directory or systemd unit.
 func (t storeTable) keepersWith(topics map[cluster.TopicID]cluster.Topic) planner.Keepers {
 	kinds := t.keepers()
 	if len(kinds) == 0 {
@@ -69,13 +75,14 @@ func (t storeTable) keepersWith(topics map[cluster.TopicID]cluster.Topic) planne
 	}
 	out := maps.Clone(kinds)
 	for _, topic := range topics {
-		if topic.Directory == "" {
+		if topic.Directory == "" && !topic.Imported {
 			continue
 		}
 		for kind, nodes := range kinds {
 			if strings.HasPrefix(kind, kindOf(topic.Store, "")) {
 				out[poolOf(kind, topic)] = slices.DeleteFunc(slices.Clone(nodes), func(id cluster.NodeID) bool {
-					return !cluster.Node{Stores: t[id]}.HasUnitOf(topic)
+					n := cluster.Node{Stores: t[id]}
+					return !n.HasUnitOf(topic) || topic.CheckSupport(n) != nil
 				})
 			}
 		}

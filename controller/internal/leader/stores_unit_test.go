@@ -20,3 +20,14 @@ func TestPoolOfAKeptUnitHasOnlyTheNodesWithIt(t *testing.T) {
 		}
 	}
 }
+
+func TestPoolOfAnImportedTopicOmitsOlderAgents(t *testing.T) {
+	stores := storeTable{"old": {{Name: "kv", Fits: "1"}}, "new": {{Name: "kv", Fits: "1", Imports: true}}}
+	plain, imported := cluster.Topic{Store: "kv"}, cluster.Topic{Store: "kv", Imported: true}
+	keepers := stores.keepersWith(map[cluster.TopicID]cluster.Topic{1: plain, 2: imported})
+	for topic, want := range map[cluster.Topic][]cluster.NodeID{plain: {"new", "old"}, imported: {"new"}} {
+		if got := keepers[poolOf(stores.kind("kv", "old"), topic)]; !slices.Equal(got, want) {
+			t.Errorf("imported %t: got %v", topic.Imported, got)
+		}
+	}
+}

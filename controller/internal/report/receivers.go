@@ -25,6 +25,8 @@ func unplacedText(c *snapshot.Cluster, b drain.Blocker) (cause, then string) {
 	}
 	for n := range candidates(c, topic, b.Unplaced.Owner) {
 		switch {
+		case topic.CheckSupport(n) != nil:
+			return fmt.Sprintf("%s: %v", cause, topic.CheckSupport(n)), ""
 		case n.Maintenance:
 			return fmt.Sprintf("%s: node %s is in maintenance", cause, n.ID), ""
 		case isStoreMissing(c, n.ID, topic.Store):

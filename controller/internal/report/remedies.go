@@ -306,7 +306,7 @@ func eligibleNode(c *snapshot.Cluster, topic cluster.Topic, owner cluster.Node) 
 		case n.ID == owner.ID, n.Status != cluster.NodeAlive, n.Draining, n.Maintenance:
 		case c.Live.Silent(n.ID), c.Live.Sessions[n.ID].DiskProblem() != nil:
 		case topic.Store != "" && (!hasStore || store.Fits != required.Fits):
-		case topic.CheckConstraints(n) != nil, !n.HasUnitOf(topic):
+		case topic.CheckConstraints(n) != nil, !n.HasUnitOf(topic), topic.CheckSupport(n) != nil:
 		case best == "" || c.Holdings[n.ID].Owned < c.Holdings[best].Owned:
 			best = n.ID
 		}

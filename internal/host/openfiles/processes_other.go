@@ -66,3 +66,6 @@ func Users([]string) map[string]Process { return nil }
 
 // ContainerID returns "" on this platform.
 func (Process) ContainerID() string { return "" }
+
+// DirectUsers finds none on this platform.
+func DirectUsers([]string) map[string]Process { return nil }

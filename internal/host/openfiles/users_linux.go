@@ -12,6 +12,17 @@ import (
 // directory. An idle shell, a reader and the caller do not count. Users reads only /proc: the cost is independent of
 // the number of files, but processes hidden from the caller are missed.
 func Users(dirs []string) map[string]Process {
+	users := DirectUsers(dirs)
+	for _, dir := range dirs {
+		if writers, readers := Sharers(dir); len(writers)+len(readers) > 0 {
+			users[dir] = append(writers, readers...)[0]
+		}
+	}
+	return users
+}
+
+// DirectUsers is Users without the containers, and needs only one pass over /proc for any number of directories.
+func DirectUsers(dirs []string) map[string]Process {
 	users, byRealPath := map[string]Process{}, map[string]string{}
 	for _, dir := range dirs {
 		if real, err := filepath.EvalSymlinks(dir); err == nil {
@@ -44,11 +55,6 @@ func Users(dirs []string) map[string]Process {
 					users[dir] = describeProcess(pid)
 				}
 			}
-		}
-	}
-	for _, dir := range byRealPath {
-		if writers, readers := Sharers(dir); len(writers)+len(readers) > 0 {
-			users[dir] = append(writers, readers...)[0]
 		}
 	}
 	return users

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -181,9 +182,10 @@ func (s storeTest) directory() (dir string, remove func() error, err error) {
 func (a *app) storeAdoptCommand() *cobra.Command {
 	req := &planev1.AdoptDirectoryRequest{}
 	var rules ruleFlags
+	var shards string
 	cmd := &cobra.Command{
-		Use:   "adopt TOPIC --store STORE --node NODE [--dir DIRECTORY]",
-		Short: "Manage an existing service as a partition",
+		Use:   "adopt TOPIC --store STORE (--node NODE [--dir DIRECTORY] | --shards FILE)",
+		Short: "Manage an existing service as a partition, or import shards as a topic",
 		Long: `Make the data directory of a running service the only partition of a new topic. Nothing is copied or
 renamed, and the service keeps running. From then on the service moves when its node is drained, with
 "cluster move start", or for balance unless --balance is off.
@@ -205,11 +207,22 @@ Otherwise the agent runs the service after a move, and the data goes to the new 
 --keep-path the data has the same path on every host, which backup and archiving tools usually depend
 on. A Compose project always keeps its path.
 
+--shards imports many directories as one topic. FILE has one line "INDEX NODE DIRECTORY" for each
+index from 0, up to 10,000 shards, as plain text or CSV. Every shard is checked first, and any problem
+prevents the whole import. The command waits until all shards are open. Balancing starts off, and an
+external driver needs no --start. See docs/import.md.
+
 "store release" undoes the adoption.`,
 		Example: `  naradctl-plane store adopt shop --store postgresql --node node-1 --keep-unit
   naradctl-plane store adopt redis-main --store redis --node node-1 --dir /var/lib/redis --keep-unit
-  naradctl-plane store adopt cloud --store compose --node app-1 --dir /srv/cloud`,
+  naradctl-plane store adopt cloud --store compose --node app-1 --dir /srv/cloud
+  naradctl-plane store adopt users --store kv --shards shards.csv --dry-run`,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			req.Require, req.Balance, req.MaxPause = rules.constraints(), rules.balance, rules.maxPause
+			req.Topic, req.Directory = args[0], cluster.CleanDirectory(req.GetDirectory())
+			if cmd.Flags().Changed("shards") {
+				return a.importShards(cmd, req, shards)
+			}
 			for _, f := range []struct{ name, value string }{{"--store", req.GetStore()}, {"--node", req.GetNodeId()}} {
 				if f.value == "" {
 					return withCode(codeUsage, errors.New(f.name+" is missing"))
@@ -233,8 +246,6 @@ on. A Compose project always keeps its path.
 					return err
 				}
 			}
-			req.Require, req.Balance, req.MaxPause = rules.constraints(), rules.balance, rules.maxPause
-			req.Topic, req.Directory = args[0], cluster.CleanDirectory(req.GetDirectory())
 			m, err := call(cmd.Context(), a, clients.AdoptDirectory, req)
 			if err != nil {
 				return withBlockers(err)
@@ -252,7 +263,8 @@ on. A Compose project always keeps its path.
 	f.StringVar(&req.NodeId, "node", "", "node that has the directory")
 	f.StringVar(&req.Directory, "dir", "", "absolute path of the data directory (default: the directory of the "+
 		"node's only unadopted server)")
-	f.BoolVar(&req.DryRun, "dry-run", false, "only list what would block a move")
+	f.StringVar(&shards, "shards", "", "file that lists the index, node and directory of each shard, or - for stdin")
+	f.BoolVar(&req.DryRun, "dry-run", false, "only run the checks, and list what would block a move")
 	rules.register(cmd)
 	f.BoolVar(&req.KeepUnit, "keep-unit", false,
 		"run the database in its package's systemd unit on every host; implies --keep-path")
@@ -310,12 +322,15 @@ func adopted(w io.Writer, req *planev1.AdoptDirectoryRequest, m *planev1.AdoptDi
 func (a *app) storeReleaseCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "release TOPIC",
-		Short: "Stop managing a topic and leave its services running",
+		Short: "Stop managing a topic and keep its files",
 		Long: `Stop managing a store's topic. Its services keep running on their current nodes, and the command prints
 their directories. Keep these directories when you remove the agent. For PostgreSQL and Redis, the output
 includes the commands that make each server start at boot. For other services, it includes the commands
 that enable their units again.
 Routers drop the topic, so first point your proxy or clients at the services.
+
+An external driver serves only while an agent manages it, so its partitions are closed, and nothing
+serves their files afterwards. "store adopt --shards" imports the directories again.
 
 The command first waits up to a minute for the audit of a recent move. It names each old copy that may
 have data which the services lack. Such a copy stays, and is reported, until you discard it.
@@ -337,6 +352,11 @@ To stop the services instead, use "topic delete".`,
 					for _, k := range m.GetKeptCopies() {
 						cmdline.Fprintf(a.stderr, "warning: %s; it may have data that the released service lacks, so "+
 							"check it before you discard it\n", describeCopy(k))
+					}
+					if slices.ContainsFunc(m.GetDirectories(), (*planev1.ReleasedDirectory).GetClosed) {
+						cmdline.Fprintln(w, "the driver has closed these partitions: their files are kept, and "+
+							"nothing serves them")
+						return
 					}
 					cmdline.Fprintln(a.stderr,
 						"note: routers no longer serve this topic; point proxies directly at its services")
@@ -571,6 +591,12 @@ func printUndoDelete(w io.Writer, m *planev1.DeleteTopicResponse) {
 		cmdline.Fprintln(w,
 			"the topic had already been deleted or released before the restore; a released service keeps running")
 		return
+	}
+	if t.GetImported() {
+		cmdline.Fprintf(w, "its shards are being closed, and stay quarantined\n  find them:  %s (skip those marked as "+
+			"outdated)\n  undo:       %s\n  erase one:  %s\n", cmdline.PartitionCopies,
+			cmdline.StoreAdopt.With(t.GetName(), "--store", t.GetStore(), "--shards", "FILE", "--start"),
+			cmdline.PartitionDiscard.With(t.GetName()+"/0", "--from", "NODE"))
 	}
 	if t.GetAdopted() == nil {
 		return

@@ -230,6 +230,10 @@ func (a *app) confirmDeletion(cmd *cobra.Command, topic string) error {
 		question = fmt.Sprintf("Stop the %s of %s and delete their files (store release %s keeps them)?",
 			plural(int(m.GetTopic().GetPartitions()), store+" service"), topic, topic)
 	}
+	if m.GetTopic().GetImported() {
+		question = fmt.Sprintf(
+			"Close the shards of %s and quarantine their files (store release %[1]s leaves them in place)?", topic)
+	}
 	if m.GetTopic().GetAdopted() != nil {
 		question = fmt.Sprintf(
 			"Stop the service of %s and quarantine its files (store release %[1]s leaves it running)?", topic)

@@ -236,6 +236,8 @@ func (n *agentNode) adopted(p cluster.PartitionID) (string, error) {
 	switch at := t.Adopted; {
 	case !ok:
 		return "", cluster.Unavailable(cluster.CauseMetadataPending, "the topic of partition %s is not known yet", p)
+	case t.Imported: // the assignment names the directory of a shard, so the caller is about to create an empty one
+		return "", cluster.Blocked("", "partition %s was imported, and is not created empty", p)
 	case at.Path != "" && at.Node != n.id:
 		return "", cluster.Errorf(cluster.ReasonBlocked,
 			"the files of partition %s were adopted on node %s, and are not here", p, at.Node)
@@ -262,7 +264,7 @@ func (n *agentNode) startQuestion(p cluster.PartitionID) gate.Question {
 
 func (n *agentNode) topicAdopted(p cluster.PartitionID) bool {
 	t, _ := n.router.TopicByID(p.Topic)
-	return t.Adopted.Path != ""
+	return t.HoldsAdoptedData()
 }
 
 func (n *agentNode) emptiesUnlogged(topic string) bool {

@@ -1,0 +1,77 @@
+package shardlist
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+)
+
+var spellings = map[string]string{
+	"spaces":          "0 a /d/0\n1 b /d/shard #1\n",
+	"aligned":         "  00   a\t\t/d/0/  \n  01\u00a0b \t/d//shard #1",
+	"Windows":         "\ufeffsep=;\r\n0;a;/d/0;;\r\n;;;;\r\n1;b;/d/shard #1;;\r\n\x1a",
+	"carriage return": "0,a,/d/0\r1 , b , /d/shard #1\r",
+	"quotes":          "\"0\",\"a\",\"/d/0\"\n'1' ‘b’ “/d/shard #1”",
+	"comments":        "#0 c /old\n\n0 a /d/0 # small, old\n\"# saved, with quotes\",,\n1,b,\"/d/shard #1\"  # large",
+	"title":           "Our shards,,\nas of 1/2/2027\nShard,Node ID,Path\n0,a,/d/0\n1,b,/d/shard #1",
+	"other columns":   "\tdir\tnote\thost\tnode\tindex\n\t/d/0\t\th1\ta\t0\n\t/d/shard #1\tx, y\th2\tb\t1",
+	"joined files":    "index node directory\n0,a,/d/0\n\ufeffnode|index|dir\nb|1|/d/shard #1",
+}
+
+func TestSpellingsOfOneList(t *testing.T) {
+	want := []Shard{{0, "a", "/d/0"}, {1, "b", "/d/shard #1"}}
+	for name, text := range spellings {
+		if got, err := Parse(text); err != nil || !slices.Equal(got, want) {
+			t.Errorf("%s: got %v, %v", name, got, err)
+		}
+	}
+}
+
+func TestErrorsNameTheLine(t *testing.T) {
+	for _, c := range [][2]string{
+		{"# nothing\nindex,node,dir", "has no shards"},
+		{"0 a /d/0\r\n\r\n1 b", "line 3: expected 3 columns, found 2"},
+		{"0,a,/d/x,y", "line 1: expected 3 columns, found 4"},
+		{"a 0 /d/0", `line 1: the index "a"`},
+		{"-1 a /d/0", `line 1: the index "-1"`},
+		{"4294967296 a /d/0", "line 1: the index"},
+		{"l a /d/1\nindex node dir\n0 a /d/0", `line 1: the index "l"`},
+		{"no header here\n0 a /d/0", `line 1: the index "no"`},
+		{"0 a /d/0\ntotal", "line 2: expected"},
+		{"0,,/d/0", "line 1: "},
+		{"0 a ~/d", "line 1: directory"},
+		{"0\ta\t/d/0\t5 GB", "line 1: directory"},
+		{"0 a \"/d/0", `line 1: the closing " is missing`},
+		{"0 a '/d'/0", "follows a closing quote"},
+		{"0 a /d/\xe4", "line 1 is not UTF-8"},
+		{"0 a /" + strings.Repeat("x", maxLine), "line 1 is longer"},
+		{strings.Repeat("0 a /d\n", cluster.MaxImportedShards+1), "line 10001: one import takes at most 10000"},
+	} {
+		if got, err := Parse(c[0]); err == nil || !strings.Contains(err.Error(), c[1]) {
+			t.Errorf("%.40q: got %d shards and %v, want %q", c[0], len(got), err, c[1])
+		}
+	}
+}
+
+// FuzzParse checks that an accepted list means the same once it is saved as CSV.
+func FuzzParse(f *testing.F) {
+	for _, text := range spellings {
+		f.Add(text)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		shards, err := Parse(text)
+		if err != nil {
+			return
+		}
+		var saved strings.Builder
+		for _, s := range shards {
+			fmt.Fprintf(&saved, "%d,%s,\"%s\"\n", s.Index, s.Node, strings.ReplaceAll(s.Directory, `"`, `""`))
+		}
+		if again, err := Parse(saved.String()); err != nil || !slices.Equal(again, shards) {
+			t.Fatalf("%v became %v: %v", shards, again, err)
+		}
+	})
+}
