@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"regexp"
 	"sync"
 	"time"
 
@@ -75,6 +76,15 @@ func isRefusal(err error) bool {
 	return ok && e.IsRemote()
 }
 
+// numberedWord matches the parts of an error that vary between calls, such as sequence numbers, times and IDs.
+var numberedWord = regexp.MustCompile(`\S*\d\S*`)
+
+// sameRefusal reports whether the driver has refused two calls in the same words.
+func sameRefusal(a, b error) bool {
+	words := func(err error) string { return numberedWord.ReplaceAllString(err.Error(), "") }
+	return isRefusal(a) && isRefusal(b) && words(a) == words(b)
+}
+
 // findGeneration closes a partition, and raises the generation if the driver requires that. If the driver refuses every
 // generation, the generation stays, so that an unrelated fault does not exhaust the numbers.
 func (c *Client) findGeneration(ctx context.Context, p Partition) error {
@@ -88,13 +98,18 @@ func (c *Client) findGeneration(ctx context.Context, p Partition) error {
 	paused := time.Since(c.search.failedAt) < searchPause
 	c.search.mu.Unlock()
 	generation := c.generation()
-	if paused || !isRefusal(c.numbered(p, closeWith)) {
+	if paused {
+		return nil
+	}
+	// The lowest number is certainly late, so its refusal shows how this driver words that error.
+	late := c.numbered(p, closeWith)
+	if !isRefusal(late) || !sameRefusal(late, closeWith(1)) {
 		return nil
 	}
 	for generation < maxGeneration {
 		generation = min(generation+generation/4+1, maxGeneration)
 		// An unanswered Close raises the generation too, because it must not overtake a later Open.
-		if !isRefusal(closeWith(generation << generationShift)) {
+		if !sameRefusal(late, closeWith(generation<<generationShift)) {
 			return c.raiseGeneration(generation)
 		}
 	}

@@ -31,6 +31,8 @@ type Handle struct {
 type Node struct {
 	// After is less than the sequence number of every call to an external driver.
 	After uint64
+	// SaveAfter, if set, records a higher After that an external driver requires. See driver.Client.RecoverSequence.
+	SaveAfter func(uint64) error
 	// Host is where the servers of a built-in driver listen, and StateDir holds that driver's own files.
 	Host, StateDir string
 }
@@ -66,5 +68,6 @@ func Open(address string, node Node) (Handle, error) {
 		return Handle{}, fmt.Errorf("%w; exec:FILE runs the commands of a file; "+
 			"compose, postgresql and redis are built in", err)
 	}
+	c.RecoverSequence(node.SaveAfter)
 	return Handle{Driver: c, Close: c.Shutdown}, nil
 }

@@ -212,6 +212,20 @@ func (l *Ledger) Started(store string, starts uint64) (uint64, error) {
 	return starts, nil
 }
 
+// RaiseStarts durably sets a store's start counter to the higher value that the store's driver requires.
+func (l *Ledger) RaiseStarts(store string, starts uint64) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	e := l.entryOf(store)
+	err := atomicfile.ReplaceState(filepath.Join(e.Dir, StartsName), strconv.AppendUint(nil, starts, 10))
+	if err != nil {
+		return err
+	}
+	e.Starts = starts
+	l.save()
+	return nil
+}
+
 // Use records that a configured store is about to get a copy. It fails if the store's directory is missing.
 func (l *Ledger) Use(store string) error {
 	e := l.entryOf(store)

@@ -106,6 +106,7 @@ func (n *agentNode) openDirectoryStore(name, address, dir, host string) (*direct
 	// Each agent start numbers its driver calls above those of all earlier starts.
 	handle, err := drivers.Open(address, drivers.Node{
 		After: start << 32, Host: host, StateDir: filepath.Join(dir, "driver"),
+		SaveAfter: func(after uint64) error { return n.ledger.RaiseStarts(name, after>>32) },
 	})
 	if err != nil {
 		return nil, err
