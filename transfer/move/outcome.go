@@ -48,6 +48,10 @@ func (c *stepper) outcomeFailed(f Failed) {
 	case s.Phase == PromoteInstalling:
 		s.LastError = f.Message
 		c.enter(RollingBack)
+	case s.Phase == RollingBack:
+		// No further attempt can begin, for example because the store's driver refuses to close the copy.
+		s.Blocked = s.Failures > 0
+		c.retryInPlace(f.Message, f.Blocked)
 	default:
 		// Invariant I8: an unknown outcome repeats the same request.
 		c.retryInPlace(f.Message, f.Blocked)

@@ -85,7 +85,11 @@ func (s State) Shown() cluster.MovePhase {
 		return cluster.PhaseCatchingUp
 	case Preparing, CopyingTail, Verifying:
 		return cluster.PhaseFrozen
-	case Installing, Flipping, Revoking, RollingBack, Promoting, PromoteInstalling, ForceFlipping:
+	case RollingBack:
+		if !s.Blocked {
+			return cluster.PhaseFlipping
+		}
+	case Installing, Flipping, Revoking, Promoting, PromoteInstalling, ForceFlipping:
 		return cluster.PhaseFlipping
 	case Waiting, Querying, Dropping:
 	}
