@@ -89,3 +89,9 @@ func ExpiryText(expires, now time.Time) string {
 	return fmt.Sprintf("%s at %s, %s", verb, expires.UTC().Format(time.RFC3339),
 		humanize.RelTime(expires, now, "ago", "from now"))
 }
+
+// TwoWriters warns against forgetting a node whose services may run without their agent. Only logs stop with a lease.
+func TwoWriters(node string) string {
+	return "if the host of " + node + " still runs, its services accept writes alongside the recreated partitions: " +
+		"power it off, and keep it off or its agent disabled until it can reach the cluster"
+}

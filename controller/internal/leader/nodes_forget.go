@@ -16,6 +16,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/copies"
+	"github.com/naradctl/naradctl-plane/internal/reporttext"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	"github.com/naradctl/naradctl-plane/planner"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
@@ -65,10 +66,14 @@ func (s *NodeService) ForgetMember(
 	case len(blockers) > 0:
 		return nil, cluster.Errorf(cluster.ReasonBlocked, "%s", blockers[0]).By(blockers...)
 	case !req.GetAcceptLoss():
+		sentences := lossSentences(lost)
+		if slices.ContainsFunc(lost, func(l *planev1.LostPartition) bool { return l.GetStore() != "" }) {
+			sentences = append(sentences, reporttext.TwoWriters(string(n.ID)))
+		}
 		return nil, cluster.Errorf(cluster.ReasonBlocked,
 			"forgetting %s loses %s (%s), and any old copies and queued records on its disk; if its disk still "+
 				"exists, restart the node instead (override: --accept-loss)",
-			n.ID, partitions(len(lost)), reportedSize(bytes, unknown)).By(lossSentences(lost)...)
+			n.ID, partitions(len(lost)), reportedSize(bytes, unknown)).By(sentences...)
 	}
 	cmd := &storagev1.ForgetNode{NodeId: string(n.ID), Incarnation: uint64(n.Incarnation)}
 	if len(owned) > 0 {

@@ -118,6 +118,9 @@ func beforeForgetting(c *snapshot.Cluster, b drain.Blocker) (steps string) {
 	if a, _ := c.Assignment(*b.Partition); a.Moving() {
 		steps += fmt.Sprintf("end the move with %q, which keeps its copy, then ", cancelCommand(c.Name(a.Partition)))
 	}
+	if len(b.Doubt.Owner.Stores) > 0 { // a service accepts writes without its agent
+		steps = "power its host off, then " + steps
+	}
 	return steps
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/health"
+	"github.com/naradctl/naradctl-plane/internal/reporttext"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -179,6 +180,9 @@ func (a *app) forgetCommand() *cobra.Command {
 		Long: `Remove a dead node whose disk is lost. Its partitions are recreated, empty, on other nodes. Data that
 existed only on that disk is lost, including its ingress queue. Older copies on other nodes are salvaged.
 
+If the node owns partitions of a store, power its host off first. A dead node is only a silent agent:
+its services may still accept writes, as would the recreated partitions.
+
 The command requires --accept-loss. It is refused for a live node, and while an in-flight move has a
 copy that could be promoted instead. If the disk is recovered later, start the node's agent and salvage
 the records with "cluster partition adopt". A database cannot be salvaged: before you forget the node,
@@ -221,6 +225,9 @@ func lostTable(w io.Writer, id string, m *planev1.ForgetMemberResponse, dryRun b
 						"--dir", "DIRECTORY"))
 			}
 		}
+	}
+	if slices.ContainsFunc(m.GetLost(), func(l *planev1.LostPartition) bool { return l.GetStore() != "" }) {
+		cmdline.Fprintf(w, "warning: %s\n", reporttext.TwoWriters(id))
 	}
 	defer copiesLines(w, m.GetLost())
 	if dryRun {
