@@ -167,6 +167,9 @@ func (st *state) replacePartition(c *storagev1.ReplacePartition, a cluster.Assig
 		st.topics[p.Topic].CheckSupport(st.nodes[to])); err != nil {
 		return refused(err)
 	}
+	if c.GetChecking() {
+		return st.closeForCheck(a)
+	}
 	what := st.reworded("it begins with nothing", "recreated empty")
 	if dir := c.GetDirectory(); dir != "" {
 		if err := cluster.ValidateDirectory(dir); err != nil {
@@ -182,6 +185,25 @@ func (st *state) replacePartition(c *storagev1.ReplacePartition, a cluster.Assig
 	}
 	reason := fmt.Sprintf(st.reworded("the copy of %s is given up", "the copy on %s was abandoned"), a.Owner)
 	st.event(cluster.EventPartitionReplaced, name, reason, fmt.Sprintf("%s on %s", what, to), a.Owner, to)
+	return Result{Assignment: &after}
+}
+
+// closeForCheck marks a partition as not open and ends its move, because the owner is about to close its copy and check
+// a backup. The copy stays the partition's data, so the owner reopens the copy unless a replacement follows. The new
+// owner epoch invalidates earlier reports that the partition is open.
+func (st *state) closeForCheck(a cluster.Assignment) Result {
+	if !a.Opened || a.Unconfirmed {
+		return Result{Assignment: &a}
+	}
+	if a.Moving() {
+		st.noteDropped(a, "a backup is being restored")
+		st.endMove(a, cluster.OutcomeCancelled, cluster.Outcome{Epoch: a.Epoch + 1})
+	}
+	after := stable(a)
+	after.OwnerEpoch, after.Opened, after.ManualCutover = after.Epoch, false, false
+	// Invariant I9: with Fresh set, an owner that has lost its copy would create the copy again.
+	after.Fresh, after.HistorySince = 0, max(a.HistorySince, cluster.Revision(a.Fresh))
+	st.putAssignment(after)
 	return Result{Assignment: &after}
 }
 

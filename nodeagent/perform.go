@@ -95,7 +95,11 @@ func (f *Performer) Act(
 		}
 		return 0, "", err
 	case ActReport:
-		return 0, "", f.Control.ReportOpened(ctx, p, act.Epoch, 0, nil)
+		err := f.Control.ReportOpened(ctx, p, act.Epoch, 0, nil)
+		if cluster.ReasonOf(err) == cluster.ReasonFrozen {
+			return retryMin, "", nil // the check of a backup is about to begin, or has just failed
+		}
+		return 0, "", err
 	case ActClose:
 		return 0, "", f.close(p, act.Identity)
 	case ActResume, ActYield:

@@ -70,6 +70,8 @@ type DirectoryStore interface {
 	InspectShards(ctx context.Context, topic string, dirs map[uint32]string) (map[uint32]InspectedShard, error)
 	// PreviewRestored is InspectRestored without any step that may modify the files.
 	PreviewRestored(ctx context.Context, partition, dir string) (users, hindrances []string, err error)
+	// CheckCloses reports whether InspectRestored would close a copy that is served, or is about to be served again.
+	CheckCloses(partition string) bool
 
 	// HasReadyStandby reports whether the standby of a move has been ready.
 	HasReadyStandby(p cluster.PartitionID, move cluster.MoveID) bool

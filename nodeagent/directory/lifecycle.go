@@ -30,7 +30,7 @@ type lifecycle struct {
 	warmSource  *warmSource
 }
 
-// lifecycleState is lifecycle's state of one partition. All fields except freezing are guarded by partitionState.opMu.
+// lifecycleState is lifecycle's state of one partition. Except for the atomics, partitionState.opMu guards its fields.
 type lifecycleState struct {
 	// startError is the result of the latest start of the active copy.
 	startError error
@@ -40,6 +40,8 @@ type lifecycleState struct {
 	restarted restartResult
 	// freezing counts the calls of Freeze in progress.
 	freezing atomic.Int32
+	// suspended is set while the copy stays closed for a backup. Writers hold opMu.
+	suspended atomic.Pointer[suspension]
 }
 
 func (st *lifecycleState) startResult() error { return st.startError }
@@ -66,8 +68,15 @@ func (s *Store) Open(p cluster.PartitionID, _ cluster.Epoch) error {
 }
 
 func (lc *lifecycle) open(p cluster.PartitionID, t startTrigger) error {
+	// The check of a backup holds opMu, and must not occupy one of the agent's workers meanwhile.
+	if err := lc.checkNotSuspended(lc.stateOf(p)); err != nil {
+		return err
+	}
 	ps := lc.locked(p)
 	defer ps.opMu.Unlock()
+	if err := lc.checkNotSuspended(ps); err != nil {
+		return err
+	}
 	r, v, err := lc.decideStart(ps, t, false)
 	if t == byReconcile || v != verdictRefuse {
 		ps.finish(&ps.view.closing, nil) // opening supersedes a failed close
@@ -105,6 +114,9 @@ func (lc *lifecycle) serve(ps *partitionState, r record, v verdict) (err error) 
 	}
 	if v != verdictStart {
 		return nil
+	}
+	if err := lc.finishCheck(ps); err != nil {
+		return err
 	}
 	if err := lc.clearVacated(ps, r); err != nil {
 		return err

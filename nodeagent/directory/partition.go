@@ -111,6 +111,7 @@ type partitionState struct {
 	calls   interrupter
 	// replaced is record.Replaced of the source's latest offer, which precedes every attempt of a warm move.
 	replaced     atomic.Uint64
+	chosenMove   atomic.Uint64         // see chooseStaged
 	retainedUser atomic.Pointer[error] // see checkRetained
 	// standby is nil unless the active directory holds a standby. Writers hold opMu.
 	standby atomic.Pointer[standby]

@@ -66,8 +66,12 @@ func (s *Store) PreviewRestored(ctx context.Context, partition, dir string) (use
 	} else {
 		adopted, err = s.checkAdoptable(partition, dir)
 	}
-	if err != nil {
+	if err := cmp.Or(err, s.checkNotStagedByOther(partition, dir)); err != nil {
 		return nil, nil, err
+	}
+	if !s.opts.Starts {
+		hindrances, err = s.previewExternal(ctx, partition, dir)
+		return nil, hindrances, err
 	}
 	processes, err := s.finder.find(dir, anyUser)
 	if err != nil {
@@ -102,7 +106,8 @@ func withoutTakenPorts(err error) error {
 	})...)
 }
 
-// InspectRestored is PreviewRestored followed by the driver's check, which may run recovery on the files.
+// InspectRestored is PreviewRestored followed by the driver's check, which may run recovery on the files. With an
+// external driver, the partition's active copy is closed first, and needs an Open unless the backup replaces it.
 func (s *Store) InspectRestored(ctx context.Context, partition, dir string) (users, hindrances []string, err error) {
 	users, hindrances, err = s.PreviewRestored(ctx, partition, dir)
 	if err == nil {
@@ -115,15 +120,16 @@ func (s *Store) InspectRestored(ctx context.Context, partition, dir string) (use
 		return users, hindrances, err
 	}
 	p := driver.Partition{Name: partition, Directory: dir}
-	_, err = s.opts.Driver.Check(ctx, p)
+	s.chooseStaged(partition, dir)
+	if !s.opts.Starts {
+		return nil, hindrances, s.checkExternal(ctx, p)
+	}
+	_, err = s.opts.Driver.Check(ctx, p) // no Close follows, because a stop command might hit another service
 	if ps, r := s.openAs(partition); r != nil && !ps.down() {
 		err = withoutTakenPorts(err) // the served copy is stopped first
 	}
 	if err != nil {
 		err = cluster.Errorf(cluster.ReasonBlocked, "the store cannot open %s: %v", dir, err)
-	}
-	if !s.opts.Starts { // Check loaded the copy in an external driver; a stop command might hit another service
-		err = cmp.Or(err, s.opts.Driver.Close(ctx, p))
 	}
 	return nil, hindrances, err
 }
@@ -331,16 +337,20 @@ func enabledAtBoot(unit string) bool {
 	return false
 }
 
-// checkReplaceable returns nil if dir may replace an open copy: its service is down, dir is a retained copy, or the
-// files are lost and no service has their data in memory.
+// checkReplaceable returns nil if dir may replace an open copy: its service is down, dir is a retained copy or a backup
+// for an external driver, or the files are lost and no service has their data in memory.
 func (s *Store) checkReplaceable(ps *partitionState, r record, dir string) error {
 	lost := slices.ContainsFunc(s.problems.Problems(), func(p health.Problem) bool {
 		return p.Partition == ps.p && p.Cause == health.Damaged
 	})
 	switch {
-	// A retained copy often shows only after an empty directory or an older backup has become the partition. An
-	// external driver could not check it meanwhile, because it knows a partition only by its name.
-	case !lost && (ps.down() || s.opts.Starts && s.retainedAt(r.Name, dir) != nil && dir != ps.files(r).away):
+	// A retained copy often shows only after an empty directory or an older backup has become the partition.
+	case !lost && (ps.down() || s.retainedAt(r.Name, dir) != nil && dir != ps.files(r).away):
+	case !lost && !s.opts.Starts && dir != "":
+		if at := ps.files(r); overlap(dir, at.data) || overlap(dir, at.away) {
+			return cluster.Invalid("directory", "%s is served from %s: restore the backup to a separate directory, "+
+				"which is neither inside that one nor contains it", r.Name, at.data)
+		}
 	case !lost:
 		return cluster.Errorf(cluster.ReasonBlocked, "%s is served here from %s and needs no replacement",
 			r.Name, ps.files(r).current())

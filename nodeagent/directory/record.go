@@ -68,6 +68,8 @@ type record struct {
 	RunsEmpty bool `json:"runs_empty,omitempty"`
 	// Chosen marks an old copy that an operator has named as its partition's replacement. See followChosen.
 	Chosen bool `json:"chosen,omitempty"`
+	// Checking is a backup that an external driver may have loaded under the partition's name. See finishCheck.
+	Checking string `json:"checking,omitempty"`
 	// Files identifies the files that the service was last seen on. It is nil until the copy is first served.
 	Files *fingerprint `json:"files,omitempty"`
 	// LastMove is the latest move that has read the copy.

@@ -169,6 +169,10 @@ func (st *staging) open() error {
 	if st.closed {
 		return cluster.Errorf(cluster.ReasonBug, "partition %s: the staging of move %d is closed", st.ps.p, st.move)
 	}
+	if st.ps.chosenMove.Load() == uint64(st.move) {
+		return blocked(`the check of "store replace" may have changed the copy of move %d: cancel the move, and `+
+			"start it again", st.move)
+	}
 	return nil
 }
 

@@ -62,7 +62,8 @@ type Options struct {
 	// DriverTimeout bounds driver calls that have no deadline of their own. Zero means five minutes.
 	DriverTimeout time.Duration
 	// Ended is called when a partition's service has exited unexpectedly. The caller restarts it with Store.Open. If
-	// the driver restarts while the service is still down, Ended is called again with known set. May be nil.
+	// the driver restarts while the service is still down, Ended is called again with known set. The same call
+	// announces that the check of a backup has closed a copy, and that the copy may reopen. May be nil.
 	Ended func(p cluster.PartitionID, known bool)
 	// Maintenance reports whether the node is in maintenance, during which exited services are not restarted. May be
 	// nil.
@@ -296,7 +297,9 @@ func (s *Store) create(p cluster.PartitionID, id store.Identity, in func() (stri
 		return nil
 	}
 	if err == nil {
-		directory = s.followChosen(ps, directory)
+		directory, err = s.followStaged(ps, s.followChosen(ps, directory))
+	}
+	if err == nil {
 		err = allowTraversal(directory)
 	}
 	if err != nil {

@@ -54,9 +54,10 @@ func (s *Store) Look() {
 		s.units.reconcileUnit(ps)
 		s.warmSource.expireReplication(ps)
 		s.fileSource.expireListing(ps)
+		reopen := s.lifecycle.expireSuspension(ps)
 		ps.opMu.Unlock()
-		if exited || known && retryNow {
-			s.opts.Ended(ps.p, known) // the agent confirms that this node is still the owner, and calls Open
+		if exited || known && retryNow || reopen {
+			s.opts.Ended(ps.p, !exited) // the agent confirms that this node is still the owner, and calls Open
 		}
 	}
 }

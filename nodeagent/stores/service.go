@@ -73,6 +73,8 @@ func (h service) InspectDirectory(
 	}
 	return &nodev1.InspectDirectoryResponse{
 		Users: users, Hindrances: hindrances, KeepPath: services != nil && services.KeepsPath(), Unit: unit,
+		CheckCloses: services != nil && req.GetRestored() && req.GetDirectory() != "" &&
+			services.CheckCloses(partition),
 	}, err
 }
 

@@ -37,8 +37,9 @@ type core struct {
 	live  *liveness.Tracker
 	plans planState
 
-	services    serviceMemory
-	ownerChecks ownerChecks
+	services     serviceMemory
+	ownerChecks  ownerChecks
+	replacements replacements
 
 	// rollback is set, and never cleared, once a node proves that the replicated state is outdated.
 	rollback atomic.Pointer[rollbackEvidence]

@@ -46,18 +46,6 @@ func agentError(ctx context.Context, n cluster.Node, err error) error {
 		"and repeat the command", n.ID, n.Address, err)
 }
 
-// inspect asks a node which processes use a directory and what would prevent a move. It fails if the directory cannot
-// become a partition.
-func (s *DirectoryService) inspect(
-	ctx context.Context, n cluster.Node, req *nodev1.InspectDirectoryRequest,
-) (users, hindrances []string, err error) {
-	res, err := s.cfg.Agent(n.Address).InspectDirectory(ctx, req)
-	if err != nil {
-		return nil, nil, agentError(ctx, n, err)
-	}
-	return res.GetUsers(), res.GetHindrances(), nil
-}
-
 // AdoptDirectory makes an existing directory the only partition of a new topic, without modifying it. With a list of
 // shards, each directory becomes one partition.
 //

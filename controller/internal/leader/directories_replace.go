@@ -24,7 +24,8 @@ const (
 	standbyLevel  = 5
 )
 
-// ReplacePartition replaces a store's lost partition with a restored backup, a move's standby or an empty one.
+// ReplacePartition replaces a store's lost partition with a restored backup, a move's standby or an empty one. With an
+// external driver, a backup on the owner can also replace a served shard.
 //
 // Errors: ReasonNotFound; ReasonInvalid for a log partition or an unsuitable directory; ReasonBlocked, with nothing
 // changed, if the owner is alive or still serves the partition, or the request is not confirmed; ReasonStaleEpoch if
@@ -32,6 +33,15 @@ const (
 func (s *DirectoryService) ReplacePartition(
 	ctx context.Context, req *planev1.ReplacePartitionRequest,
 ) (*planev1.ReplacePartitionResponse, error) {
+	name := cluster.FormatPartition(req.GetTopic(), req.GetIndex())
+	acts := req.GetConfirmed() && !req.GetDryRun()
+	if acts {
+		release, err := s.replacements.acquire(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		defer release()
+	}
 	id, bad := requestID(ctx, req)
 	by, dir := cluster.NodeID(req.GetNodeId()), cluster.CleanDirectory(req.GetDirectory())
 	a, err := s.confirmedPartition(ctx, req, CheckNode("node_id", req.GetNodeId()), bad,
@@ -43,7 +53,6 @@ func (s *DirectoryService) ReplacePartition(
 	var nodes []cluster.Node
 	var owner, to cluster.Node
 	var known bool
-	name := cluster.FormatPartition(req.GetTopic(), req.GetIndex())
 	res := &planev1.ReplacePartitionResponse{
 		Partition: wire.PartitionWithTopic(a.Partition, req.GetTopic()), PreviousOwner: string(a.Owner),
 		Directory: dir,
@@ -81,20 +90,29 @@ func (s *DirectoryService) ReplacePartition(
 	case to.Status != cluster.NodeAlive:
 		return nil, cluster.Blocked("", "node %s is dead: specify the node that has the restored backup", by)
 	}
-	if a.Owner == by && dir != "" && a.Directory == dir && !s.restored().Predates(cluster.Revision(a.Fresh)) {
+	if refusal := t.CheckSupport(to); refusal != nil {
+		return nil, refusal
+	}
+	if a.Owner == by && dir != "" && a.Directory == dir && a.Fresh != 0 &&
+		!s.restored().Predates(cluster.Revision(a.Fresh)) {
 		res.Revision = a.Fresh // an earlier request did this; its response may have been lost
 		return res, nil
 	}
+	var found *nodev1.InspectDirectoryResponse
 	if req.GetStandby() {
-		var found *nodev1.InspectDirectoryResponse
 		found, err = s.findStandby(ctx, to, t, a, req)
 		dir = found.GetStandbyDirectory()
 		res.Directory, res.StandbyAge, res.Hindrances = dir, found.GetStandbyAge(), found.GetHindrances()
 	} else {
-		res.Users, res.Hindrances, err = s.inspectBackup(ctx, to, t, req)
+		found, a, err = s.examineBackup(ctx, to, t, a, req)
+		res.Users, res.Hindrances = found.GetUsers(), found.GetHindrances()
 	}
 	if err != nil {
 		return nil, err
+	}
+	closes := found.GetCheckCloses() && by == a.Owner
+	if closes && !acts {
+		res.Hindrances = append(res.Hindrances, closingNote(name, a))
 	}
 	if t.Unit != "" && by != a.Owner {
 		masking := fmt.Sprintf("systemd starts the old server without its agent, unless %s is masked there", t.Unit)
@@ -111,6 +129,10 @@ func (s *DirectoryService) ReplacePartition(
 	switch {
 	case req.GetDryRun():
 		return res, nil
+	case !req.GetConfirmed() && closes:
+		return nil, cluster.Blocked("", "%s; once the backup is served, clients no longer see the writes made after "+
+			"the backup, and the replaced copy (%s) is kept (override: --yes)", closingNote(name, a),
+			sizeOrUnknown(res.Bytes))
 	case !req.GetConfirmed():
 		return nil, cluster.Blocked("",
 			"%snode %s's copy of %s, %s, will be abandoned, and two services will accept writes if that host is "+
@@ -129,20 +151,6 @@ func (s *DirectoryService) ReplacePartition(
 		zap.String("node", string(by)), zap.String("directory", dir), zap.Uint64("revision", uint64(r.Revision)))
 	res.Revision = uint64(r.Revision)
 	return res, nil
-}
-
-// inspectBackup has a node examine the directory of a request. Only a confirmed request runs the store's check.
-func (s *DirectoryService) inspectBackup(
-	ctx context.Context, n cluster.Node, t cluster.Topic, req *planev1.ReplacePartitionRequest,
-) (users, hindrances []string, err error) {
-	backup := &nodev1.InspectDirectoryRequest{
-		Store: t.Store, Topic: t.Name, Index: req.GetIndex(), Directory: cluster.CleanDirectory(req.GetDirectory()),
-		Restored: true, ReadOnly: req.GetDryRun() || !req.GetConfirmed(),
-	}
-	if backup.ReadOnly && backup.Directory != "" && s.live.Session(n.ID).Report.GetLevel() < readOnlyLevel {
-		backup.Restored = false // an older agent would run the check regardless
-	}
-	return s.inspect(ctx, n, backup)
 }
 
 // findStandby asks a node for its standby of a partition's current copy.

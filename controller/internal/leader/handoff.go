@@ -169,6 +169,10 @@ func (s *HandoffService) ReportOpened(
 	if err != nil {
 		return nil, err
 	}
+	p := cluster.PartitionID{Topic: cluster.TopicID(req.GetTopicId()), Index: req.GetIndex()}
+	if err := s.replacements.checkMayOpen(p); err != nil {
+		return nil, err
+	}
 	cmd := &storagev1.ReportOpened{
 		Partition: ref, NodeId: req.GetNodeId(), Epoch: req.GetEpoch(), MoveId: req.GetMoveId(),
 		Stats: s.statsRecord(req.GetStats()),

@@ -385,7 +385,7 @@ func (a *app) storeReplaceCommand() *cobra.Command {
 	r := &replacement{app: a, req: &planev1.ReplacePartitionRequest{}}
 	cmd := &cobra.Command{
 		Use:   "replace TOPIC/INDEX --node NODE (--dir DIRECTORY | --standby | --fresh)",
-		Short: "Replace a lost partition with a restored backup",
+		Short: "Replace a partition with a restored backup",
 		Long: `Replace a partition whose host is lost with a directory restored from a backup. The files stay in
 place, and that node's agent starts the service on them. --fresh starts empty instead.
 
@@ -397,12 +397,17 @@ could accept writes. Keep that host off, or its agent disabled, until it can rea
 isolated agent starts its services. Once that agent learns of the replacement, it stops the service and
 quarantines the copy until you discard it.
 
-The command also restores a backup on a live owner whose copy is lost or cannot be opened. A copy that
-is still being served can be replaced only by one that "cluster partition copies" lists on the owner.
-The replaced copy is kept.`,
+The command also restores a backup on a live owner whose copy is lost or cannot be opened. With a built-in
+or exec driver, a served copy can be replaced only by one that "cluster partition copies" lists on the
+owner. The replaced copy is kept.
+
+With an external driver, any backup on the owner can replace a served shard. After the confirmation, the
+shard is closed while the driver checks the backup, and a move of the shard is cancelled. The shard
+reopens if the check fails or exceeds --timeout (default 5m). The other shards keep serving.`,
 		Example: `  naradctl-plane store replace redis-main/0 --node node-2 --dir /var/lib/redis-restored --dry-run
   naradctl-plane store replace redis-main/0 --node node-2 --dir /var/lib/redis-restored
-  naradctl-plane store replace redis-main/0 --node node-2 --standby`,
+  naradctl-plane store replace redis-main/0 --node node-2 --standby
+  naradctl-plane store replace tenants/7 --node node-1 --dir /srv/restored/7`,
 		RunE: onPartition(func(cmd *cobra.Command, p *planev1.Partition) error {
 			r.req.Topic, r.req.Index = p.GetTopic(), p.GetIndex()
 			switch {
@@ -427,7 +432,7 @@ The replaced copy is kept.`,
 	f.BoolVar(&r.req.Standby, "standby", false, "promote the standby that a warm move has left on that node")
 	f.BoolVar(&r.req.Fresh, "fresh", false, "start empty, without a backup")
 	f.BoolVar(&r.req.DryRun, "dry-run", false, "only show what would be lost")
-	f.BoolVarP(&r.yes, "yes", "y", false, "confirm that the owner's host is powered off")
+	f.BoolVarP(&r.yes, "yes", "y", false, "confirm the replacement, and that a dead owner's host is powered off")
 	return cmd
 }
 
@@ -480,6 +485,10 @@ func (r *replacement) run(ctx context.Context, in io.Reader) error {
 	}
 	r.req.Confirmed = r.yes
 	m, err := call(ctx, r.app, clients.ReplacePartition, r.req)
+	if err != nil && r.yes && !r.req.GetDryRun() && exitCode(err) == codeTimeout {
+		return withCode(codeTimeout, fmt.Errorf("%w; the check of a large backup needs a longer --timeout, and %q "+
+			"shows whether %s is served", err, cmdline.Status, r.name()))
+	}
 	if err != nil {
 		return withBlockers(err)
 	}
@@ -505,9 +514,25 @@ func (r *replacement) run(ctx context.Context, in io.Reader) error {
 		}
 		if m.GetPreviousOwner() != r.req.GetNodeId() {
 			cmdline.Fprintf(w, "%s\nwhen %s returns, its copy will be quarantined\n", keepOff(m), m.GetPreviousOwner())
+		} else {
+			r.printRetained(ctx, w, m.GetPartition())
 		}
 		r.printNotes(w, m)
 	})
+}
+
+// printRetained names the copies of the partition that its owner retains, which include the replaced one.
+func (r *replacement) printRetained(ctx context.Context, w io.Writer, p *planev1.Partition) {
+	node := r.req.GetNodeId()
+	m, err := callWithin(ctx, r.app, warningTimeout, clients.ListCopies, &planev1.ListCopiesRequest{NodeId: node})
+	if err != nil || len(m.GetUnheard()) > 0 {
+		cmdline.Fprintf(w, "a replaced copy is kept; see: %s\n", cmdline.PartitionCopies.With("--from", node))
+	}
+	for _, c := range m.GetCopies() {
+		if at := c.GetPartition(); c.GetKept() && at.GetTopicId() == p.GetTopicId() && at.GetIndex() == p.GetIndex() {
+			cmdline.Fprintf(w, "old copy %d is kept in %s until you discard it\n", c.GetIdentity(), c.GetDirectory())
+		}
+	}
 }
 
 func (r *replacement) confirm(ctx context.Context, in io.Reader) error {
