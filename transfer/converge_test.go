@@ -117,12 +117,14 @@ func TestAHeldMoveKeepsUpWithRewritesAndShowsItsLag(t *testing.T) {
 	awaitPhase(r.b, r.id, cluster.PhaseReady)
 
 	const changed = (16*8+1)*page + 100
-	var written, copying atomic.Bool
+	var written atomic.Bool
 	var lag atomic.Uint64
+	// Concurrent page streams wait for the sample, because each page that arrives reduces the lag.
+	sampleLag := sync.OnceFunc(func() { lag.Store(uint64(progressOf(r.b, r.id).Lag)) })
 	r.intercept.Store(new(func(w http.ResponseWriter, req *http.Request, next http.Handler) {
 		fetches := strings.HasSuffix(req.URL.Path, "/pages") && req.Header.Get("Narad-No-Contents") == ""
-		if fetches && written.Load() && !copying.Swap(true) {
-			lag.Store(uint64(progressOf(r.b, r.id).Lag))
+		if fetches && written.Load() {
+			sampleLag()
 		}
 		next.ServeHTTP(w, req)
 	}))
