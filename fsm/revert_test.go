@@ -215,3 +215,21 @@ func TestI2OperatorMovesAChangedCopyBackAndKeepsTheOriginal(t *testing.T) {
 		}
 	}
 }
+
+func TestI1RevertNeedsAStrandedCopyAndItsOriginal(t *testing.T) {
+	s, report := flippedDatabase(t)
+	wantRefusal := func(when string, c *storagev1.ResolveFailedMove, want cluster.Reason) {
+		t.Helper()
+		if r := do(t, s.m, Command(c)); r.Err == nil || r.Err.Reason != want {
+			t.Errorf("%s: got %v, want %s", when, r.Err, want)
+		}
+	}
+	stale := s.resolution(true)
+	wantRefusal("before the failure", stale, cluster.NoMove("db/0").Reason)
+	s.takes(report)
+	wantRefusal("at an earlier epoch", stale, cluster.ReasonStaleEpoch)
+	s.is(s.topic("db"), "b")
+	s.takes(s.resolution(true))
+	wantRefusal("after the revert", s.resolution(true), cluster.ReasonBlocked)
+	s.is(s.topic("db"), "a")
+}
