@@ -2,6 +2,7 @@ package transfer
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"testing"
 	"time"
@@ -67,6 +68,38 @@ func TestWhenAStrandedCopyResumes(t *testing.T) {
 		}
 		if !slices.Equal(n.actions, c.want) {
 			t.Errorf("%s: got %v, want %v", c.name, n.actions, c.want)
+		}
+	}
+}
+
+// installedNode has a copy that has not been started yet, and controllers that return a fixed assignment.
+type installedNode struct {
+	store.PartitionStore
+	ControlPlane
+	assignment *cluster.Assignment
+}
+
+func (installedNode) Copies() ([]store.Copy, error) { return []store.Copy{{Place: store.Active}}, nil }
+
+func (n installedNode) ReadMove(context.Context, cluster.PartitionID, cluster.MoveID) (MoveView, error) {
+	return MoveView{Assignment: n.assignment}, nil
+}
+
+func TestI1AMoveStartsNoServiceAfterItsOwnershipHasEnded(t *testing.T) {
+	for name, c := range map[string]struct {
+		assignment *cluster.Assignment
+		want       error
+	}{
+		"still the owner": {&cluster.Assignment{Owner: "b", OwnerEpoch: 5}, nil},
+		"topic deleted":   {nil, errAbandoned},
+		"copy replaced":   {&cluster.Assignment{Owner: "b", OwnerEpoch: 5, Fresh: 9}, errAbandoned},
+		"later ownership": {&cluster.Assignment{Owner: "b", OwnerEpoch: 6}, errAbandoned},
+	} {
+		n := installedNode{assignment: c.assignment}
+		o := &opener{inbound: &inbound{m: &Mover{}}}
+		o.m.cfg.Node = Node{ID: "b", Store: n, Control: n, Runtime: Goroutines(), CallTimeout: time.Minute}
+		if err := o.mayOpen(t.Context(), move.State{Epoch: 5}, nil); !errors.Is(err, c.want) {
+			t.Errorf("%s: got %v, want %v", name, err, c.want)
 		}
 	}
 }
