@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/naradctl/naradctl-plane/driver"
+	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
 
@@ -46,5 +48,52 @@ func TestI9ConfirmCopyChecksTheFilesAndTheService(t *testing.T) {
 				t.Errorf("got %v", err)
 			}
 		})
+	}
+}
+
+// replicatingProber is a driver whose service may keep its data only in memory.
+type replicatingProber struct {
+	*scriptedProber
+	driver.Replicator
+}
+
+func TestI9WhenAnEmptyDirectoryConfirmsACopy(t *testing.T) {
+	for name, c := range map[string]struct {
+		replicates bool
+		probe      error
+		move       cluster.MoveID
+		confirms   bool
+	}{
+		"probed and replicating": {replicates: true, move: 7, confirms: true},
+		"only probed":            {move: 7},
+		"only replicating":       {replicates: true, probe: errors.ErrUnsupported, move: 7},
+		"no move":                {confirms: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			d := &scriptedProber{}
+			d.result.Store(&c.probe)
+			opts := Options{Dir: t.TempDir(), Driver: d, Unwatched: true}
+			if c.replicates {
+				opts.Driver = replicatingProber{scriptedProber: d}
+			}
+			s, err := Open(opts)
+			must.OK(t, err)
+			defer s.Shutdown()
+			ps := s.stateOf(part)
+			must.OK(t, os.MkdirAll(filesIn(s.root.activeDir(part)).data, 0o700))
+			must.OK(t, ps.createRecord(record{Identity: 7}))
+			ps.transition(onOpened, nil)
+			_, err = s.ConfirmCopy(t.Context(), part, c.move, 0)
+			if (err == nil) != c.confirms || err != nil && !strings.Contains(err.Error(), "is empty") {
+				t.Errorf("got %v", err)
+			}
+		})
+	}
+}
+
+func TestI9AnUnknownPartitionConfirmsNoCopy(t *testing.T) {
+	_, err := open(t, t.TempDir(), newNotes()).ConfirmCopy(t.Context(), part, 7, 0)
+	if cluster.ReasonOf(err) != cluster.ReasonNotOwner {
+		t.Errorf("got %v, want NOT_OWNER", err)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/naradctl/naradctl-plane/driver"
@@ -172,4 +173,24 @@ func TestOnlyAPackagesUnitIsKept(t *testing.T) {
 			t.Errorf("%s: got %v", unit, err)
 		}
 	}
+}
+
+// Only the topic names the unit whose gate must close before the copy arrives.
+func TestI1NoCopyArrivesBeforeItsUnitIsKnown(t *testing.T) {
+	topic, known := cluster.Topic{Directory: filepath.Join(t.TempDir(), "db"), Unit: "db@main.service"}, false
+	s, err := Open(Options{
+		Dir: t.TempDir(), Driver: &gated{anchored: newAnchored(), t: t, gate: gateAbsent}, Unwatched: true,
+		Name:        func(cluster.PartitionID) (string, bool) { return "db/0", true },
+		Topic:       func(cluster.TopicID) (cluster.Topic, bool) { return topic, known },
+		Destination: func(cluster.PartitionID, cluster.MoveID) (string, error) { return topic.Directory, nil },
+	})
+	must.OK(t, err)
+	t.Cleanup(func() { must.OK(t, s.Shutdown()) })
+	if _, err := s.Stage(t.Context(), part, 9); err == nil || !strings.Contains(err.Error(), "is not known yet") {
+		t.Fatalf("got %v, want a refusal until the topic is known", err)
+	}
+	known = true
+	st, err := s.Stage(t.Context(), part, 9)
+	must.OK(t, err)
+	must.OK(t, st.Close())
 }
