@@ -21,7 +21,7 @@ import sqlite3
 import threading
 import time
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import closing, suppress
 from http.server import BaseHTTPRequestHandler
 from typing import Any
 from urllib.parse import quote
@@ -159,7 +159,11 @@ class Tenant:
                 raise FileNotFoundError(f"{self.path()} is missing: is its disk mounted?")
             os.makedirs(self.directory, exist_ok=True)
         db = sqlite3.connect(self.path(), isolation_level=None, check_same_thread=False)
-        db.execute("pragma journal_mode = wal").fetchall()
+        try:
+            db.execute("pragma journal_mode = wal").fetchall()
+        except sqlite3.Error:
+            db.close()  # a damaged file must not stay open
+            raise
         db.execute("pragma synchronous = full")  # an insert returns when it is on disk
         if fresh:
             db.execute("create table if not exists notes (id integer primary key autoincrement, text)")
@@ -173,10 +177,10 @@ class Tenant:
         and forces the database to be copied again. A reader cannot checkpoint."""
         if self.db is None:
             return
-        reader = self.reader()
-        reader.execute("select count(*) from sqlite_master").fetchone()
-        self.db.close()
-        reader.close()
+        with suppress(sqlite3.Error), closing(self.reader()) as reader:
+            reader.execute("select count(*) from sqlite_master").fetchone()
+            self.db.close()
+        self.db.close()  # also if the files are missing or damaged, so that a backup can replace them
         self.db = None
 
 
