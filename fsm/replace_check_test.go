@@ -27,7 +27,7 @@ func TestTheCheckOfABackupKeepsTheOwnersCopy(t *testing.T) {
 
 	a := replace("", true)
 	if a.Opened || a.Moving() || a.Granted || a.Fresh != 0 || a.OwnerEpoch <= restored.OwnerEpoch ||
-		a.HistorySince != restored.HistorySince {
+		a.HistorySince != cluster.Revision(restored.Fresh) {
 		t.Errorf("during the check: %+v", a)
 	}
 	s.takes(&storagev1.ReportOpened{Partition: p, NodeId: "a", Epoch: uint64(a.OwnerEpoch)})

@@ -18,7 +18,7 @@ var sentenceReaders = []string{
 	"cli.decodeRecord", "cli.remedy", "client.markHandshakeError", "etcd.memberStatus", "move.fingerprint",
 	"postgresql.checkConfig", "postgresql.start", "redis.admitsAnybody", "redis.checkFiles", "redis.compactAOF",
 	"redis.copyFailure", "redis.dropAOF", "redis.holdsEmptySnapshot", "rest.invalidBody", "router.repointServer",
-	"transfer.classify",
+	"transfer.classify", "driver.sameRefusal",
 	// The text is a key or a marker that only looks like a sentence.
 	"cli.offer", "partitionlog.exactLosses", "partitionlog.parseGap", "partitionlog.parseNotice", "postgresql.Prove",
 	"postgresql.decodeInventory", "postgresql.fileSettings", "postgresql.override", "redis.rehearse", "setup.stream",
