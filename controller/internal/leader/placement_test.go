@@ -210,3 +210,59 @@ func TestRulesWaitForAllControllersToBeUpgraded(t *testing.T) {
 		}
 	})
 }
+
+func TestDryRunListsDeferredMovesThatTheChangeReleases(t *testing.T) {
+	for _, byLabel := range []bool{false, true} {
+		inLab(t, 1, func(l *lab) {
+			label := func(id, disk string, dryRun bool) []*planev1.PlannedMove {
+				res, err := l.leader().Nodes.LabelNode(l.ctx,
+					&planev1.LabelNodeRequest{Id: id, Set: map[string]string{"disk": disk}, DryRun: dryRun})
+				l.accepted(res, err)
+				return res.GetPlacement().GetMoves()
+			}
+			require := func(rule string, dryRun bool) []*planev1.PlannedMove {
+				res, err := l.leader().Topics.UpdateTopic(l.ctx,
+					&topicUpdate{Name: "t", Require: &rule, DryRun: dryRun})
+				l.accepted(res, err)
+				return res.GetPlacement().GetMoves()
+			}
+			l.join("a")
+			l.topic("t", 6)
+			l.settings(func(s *cluster.Settings) { s.RebalanceWindow, s.MaxInFlightMoves = "12:00-13:00", 1 })
+			l.join("b")
+			l.pass(time.Minute)
+			if moves := append(label("b", "nvme", false), require("disk!=hdd", false)...); len(moves) > 0 {
+				t.Errorf("changes that release no move list %v", moves)
+			}
+			moves := require("disk=nvme", true)
+			if byLabel {
+				moves = label("a", "hdd", true)
+			}
+			if len(moves) != 6 {
+				t.Errorf("by label: %t; the dry run lists %d of 6 moves", byLabel, len(moves))
+			}
+		})
+	}
+}
+
+// Balancing skips the partitions that it has just moved, until a rule or a label changes.
+func TestDryRunForgetsWhichPartitionsHaveJustMoved(t *testing.T) {
+	inLab(t, 1, func(l *lab) {
+		l.join("a")
+		l.topic("t", 4)
+		l.settings(func(s *cluster.Settings) { s.RebalancePaused = true })
+		l.join("b")
+		l.pass(time.Minute)
+		pl := l.leader().Topics.planning
+		plan := pl.plans.result()
+		for _, a := range l.state().Assignments {
+			plan.Moved = append(plan.Moved, a.Partition)
+		}
+		pl.plans.setResult(plan)
+		res, err := l.leader().Nodes.LabelNode(l.ctx,
+			&planev1.LabelNodeRequest{Id: "b", Set: map[string]string{"rack": "7"}, DryRun: true})
+		if err != nil || len(res.GetPlacement().GetMoves()) != 2 {
+			t.Errorf("got %v, %v; want 2 moves", res.GetPlacement(), err)
+		}
+	})
+}

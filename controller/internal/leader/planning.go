@@ -107,8 +107,11 @@ func coolUntil(a cluster.Assignment, cooldown time.Duration) time.Time {
 
 // simulate plans a hypothetical change.
 func (pl *planning) simulate(w snapshot.State, what planner.WhatIf) (planner.Foresight, error) {
-	now := pl.now()
-	f, err := planner.Foresee(pl.view(w, now, false), pl.limits(w, now), what)
+	return pl.simulateView(w, pl.view(w, pl.now(), false), what)
+}
+
+func (pl *planning) simulateView(w snapshot.State, v planner.View, what planner.WhatIf) (planner.Foresight, error) {
+	f, err := planner.Foresee(v, pl.limits(w, pl.now()), what)
 	f.Blocked = pl.forwardersOf(w.Nodes).explain(w.Topics, f.Blocked)
 	return f, err
 }
@@ -123,7 +126,9 @@ func (pl *planning) placementEffect(change func(snapshot.State)) (*planev1.Place
 	w := pl.readFull()
 	before, errBefore := pl.simulate(w, planner.WhatIf{})
 	change(w)
-	after, errAfter := pl.simulate(w, planner.WhatIf{})
+	changed := pl.view(w, pl.now(), false)
+	changed.Moved = nil // after a change of rules or labels, balancing may move the same partitions again
+	after, errAfter := pl.simulateView(w, changed, planner.WhatIf{})
 	return report.PlacementEffect(pl.snapshot(w), before, after), cmp.Or(errBefore, errAfter)
 }
 

@@ -66,7 +66,7 @@ func (s *TopicService) UpdateTopic(
 	if old.RetainsLongerThan(updated) {
 		res.Retention = s.previewRetention(ctx, updated)
 	}
-	if old.Require != updated.Require || old.BalanceOff != updated.BalanceOff {
+	if !samePlacement(old, updated) {
 		res.Placement, err = s.planning.placementEffect(func(w snapshot.State) { w.Topics[old.ID] = updated })
 	}
 	switch {

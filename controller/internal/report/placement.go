@@ -15,11 +15,12 @@ import (
 
 var nextOpenWindow = cmdline.SettingsSet.With("rebalance_window=always")
 
-// PlacementEffect returns the moves and blocked partitions that are in after but not in before.
+// PlacementEffect returns the moves and blocked partitions that are in after but not in before. A move that both plans
+// have is included if the change starts that move, or makes it mandatory and so exempt from the rebalance window.
 func PlacementEffect(c *snapshot.Cluster, before, after planner.Foresight) *planev1.PlacementEffect {
-	destinations := map[cluster.PartitionID]cluster.NodeID{}
-	for m := range allMoves(before) {
-		destinations[m.Partition] = m.To
+	earlier := map[cluster.PartitionID]planner.Held{}
+	for m, waits := range allMoves(before) {
+		earlier[m.Partition] = planner.Held{Move: m, Why: waits}
 	}
 	reasons := map[cluster.PartitionID]string{}
 	for _, b := range before.Blocked {
@@ -30,11 +31,22 @@ func PlacementEffect(c *snapshot.Cluster, before, after planner.Foresight) *plan
 	})
 	effect := &planev1.PlacementEffect{Blocked: blockedToProto(c, blocked)}
 	for m, waits := range allMoves(after) {
-		if to, planned := destinations[m.Partition]; !planned || to != m.To {
+		old, planned := earlier[m.Partition]
+		starts := old.Why != "" && waits == ""
+		if !planned || old.Move.To != m.To || starts || becomesMandatory(c, old.Move, m) {
 			effect.Moves = append(effect.Moves, moveToProto(c, m, waits))
 		}
 	}
 	return effect
+}
+
+// becomesMandatory reports whether a planned move has gained a constraint or a full disk as its reason.
+func becomesMandatory(c *snapshot.Cluster, before, after planner.Move) bool {
+	if before.Reason == after.Reason {
+		return false
+	}
+	owner, _ := c.Node(after.From)
+	return after.Relief && !before.Relief || c.Topics[after.Partition.Topic].CheckConstraints(owner) != nil
 }
 
 // closedWindowText describes a closed rebalance window.
