@@ -61,7 +61,7 @@ func (st *state) reworded(original, current string) string {
 // writeEvents assigns ids to the current command's events, writes them, and trims the log.
 func (st *state) writeEvents() {
 	for _, e := range st.pendingEvents {
-		e.ID = st.newestEvent() + 1
+		e.ID = max(e.ID, st.newestEvent()+1) // only a restore presets an ID
 		st.events = append(st.events, e)
 		st.set(key64(prefixEvent, e.ID), marshal(eventRecord(e)))
 	}

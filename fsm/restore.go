@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -131,9 +132,12 @@ func rebaseState(db *pebble.DB, limit uint64, h BackupHeader, b Rebirth) (cluste
 		return restored, r.Err
 	}
 	st.actor = b.Actor
+	st.actor.Kind = cmp.Or(st.actor.Kind, cluster.ActorOperator) // the event is needed, because it rebases the IDs
 	result := fmt.Sprintf(st.reworded("goes on from revision %d of %s", "restored from revision %d, saved at %s"),
 		h.Revision, h.CreatedAt.Format(time.RFC3339))
 	st.event(cluster.EventClusterRestored, string(h.ClusterID), "", result)
+	// Rebase event IDs like revisions, because watchers resume from IDs that were issued after the backup.
+	st.pendingEvents[len(st.pendingEvents)-1].ID = uint64(base)
 	st.writeEvents()
 	st.restored, st.recovery = restored, recovery
 	st.putRestored()

@@ -101,6 +101,18 @@ func (s *script) outcome(topic uint64, index uint32, move uint64) (o cluster.Out
 	return o
 }
 
+func TestRestoreReusesNoEventID(t *testing.T) {
+	file, _ := backedUp(t)
+	s := imported(t, file)
+	s.run("register id=d store=sd inc=1 by=agent")
+	s.m.Read(func(r Reader) {
+		events, _, _ := r.Events(rebaseStep-1, 0, nil)
+		if len(events) != 2 || events[0].Kind != cluster.EventClusterRestored || events[1].ID != events[0].ID+1 {
+			t.Errorf("the events above the lost cluster's IDs are %+v", events)
+		}
+	})
+}
+
 // An imported state has rebased revisions and epochs, dead nodes and unconfirmed partitions. A corrupt backup is
 // detected.
 func TestImport(t *testing.T) {

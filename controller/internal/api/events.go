@@ -133,7 +133,8 @@ func (s *Server) WatchEvents(
 }
 
 // eventsAfter returns the next batch of events with IDs above after, and the ID of the newest retained event. It fails
-// if the watch would skip a deleted event whose ID is above complete, or if after is in the future.
+// if the watch would skip a deleted event whose ID is above complete, or if after is in the future. The gap at a
+// restore fails too, because a watch of one node would not receive the restore's event.
 func (s *Server) eventsAfter(after, complete uint64) (list []cluster.Event, newest uint64, err error) {
 	var oldest uint64
 	s.deps.Machine.Read(func(r fsm.Reader) { list, oldest, newest = r.Events(after, watchBatch, nil) })
@@ -141,6 +142,10 @@ func (s *Server) eventsAfter(after, complete uint64) (list []cluster.Event, newe
 	for i := 0; i < len(list) && !missing; i++ {
 		if missing = list[i].ID > max(after, complete)+1; !missing {
 			after = list[i].ID
+		} else if list[i].Kind == cluster.EventClusterRestored {
+			return nil, 0, cluster.Errorf(cluster.ReasonRevisionCompacted,
+				"the controllers were restored from a backup, which has undone the events since that backup: "+
+					"start again, or resume after event %d", list[i].ID-1)
 		}
 	}
 	if missing {

@@ -36,6 +36,8 @@ type events struct {
 	since, node string
 	newest      uint32
 	follow      bool
+	// printed is the ID up to which a stream that has started again skips the events.
+	printed uint64
 }
 
 func (a *app) eventsCommand() *cobra.Command {
@@ -135,10 +137,7 @@ func (e *events) runFollow(ctx context.Context, req *planev1.ListEventsRequest) 
 		case errors.As(err, &gone):
 			return gone.err
 		case cluster.ReasonOf(err) == cluster.ReasonRevisionCompacted:
-			// The history was compacted faster than this command could read it.
-			cmdline.Fprintf(e.stderr,
-				"events after %d have been discarded; continuing with the oldest retained event\n",
-				after)
+			e.reportGap(ctx, after)
 			after = 0
 			continue
 		case cluster.ReasonOf(err) == cluster.ReasonInvalid, cluster.ReasonOf(err) == cluster.ReasonForbidden:
@@ -153,6 +152,22 @@ func (e *events) runFollow(ctx context.Context, req *planev1.ListEventsRequest) 
 		}
 	}
 	return nil
+}
+
+// reportGap explains why a stream cannot resume after an event, and keeps the next stream from repeating events.
+func (e *events) reportGap(ctx context.Context, after uint64) {
+	// After an error, or in a cluster whose IDs are all lower, the next stream prints every retained event.
+	later, _ := call(ctx, e.app, clients.ListEvents, &planev1.ListEventsRequest{AfterId: after})
+	if e.printed = max(e.printed, after); later.GetNewestId() <= e.printed {
+		e.printed = 0
+	}
+	for _, v := range later.GetEvents() {
+		if v.GetKind() == planev1.EventKind_EVENT_KIND_CLUSTER_RESTORED {
+			cmdline.Fprintln(e.stderr, "the controllers were restored, which has undone the events since their backup")
+			return
+		}
+	}
+	cmdline.Fprintf(e.stderr, "events after %d have been discarded; continuing with the oldest retained event\n", after)
 }
 
 // printError wraps a failure to write the output, which a retry cannot fix.
@@ -183,7 +198,7 @@ func (e *events) stream(ctx context.Context, address string, after *uint64) erro
 			return wire.ErrorFromConnect(err)
 		}
 		idle.Reset(idleLimit)
-		if v := m.GetEvent(); v != nil {
+		if v := m.GetEvent(); v.GetId() > e.printed {
 			if err := e.show(v); err != nil {
 				return &printError{err}
 			}
