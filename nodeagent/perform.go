@@ -39,6 +39,8 @@ func (r *reconciler) perform(ctx context.Context, k taskKey, actions []Action, c
 			_, ofDisk := errors.AsType[*fs.PathError](err)
 			if ofDisk && act.Kind == ActCreate && r.a.store.HasOffsets(k.p) {
 				res.remedy = health.Place
+			} else if health.RemedyOf(err).Action == health.StartService {
+				res.remedy = health.StartService
 			}
 			return res
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/drivers/contract"
+	"github.com/naradctl/naradctl-plane/internal/health"
 )
 
 // startTrigger is the caller that wants a service to run. The callers differ in what they know about the owner.
@@ -79,7 +80,7 @@ func mayStart(t startTrigger, f startFacts) (verdict, error) {
 			return verdictIgnore, nil
 		}
 		if err := cmp.Or(f.checkUnitWanted(), f.checkRetryWanted(), f.checkRestartDue()); err != nil {
-			return verdictPostpone, err
+			return verdictPostpone, f.offerRestart(err)
 		}
 	case byAgentRestart:
 		switch err := checkServable(f.partition, r); {
@@ -91,7 +92,7 @@ func mayStart(t startTrigger, f startFacts) (verdict, error) {
 			return verdictRefuse, blocked("%s was stopped because node %s has become its owner", r.Name, r.YieldedTo)
 		}
 		if err := cmp.Or(f.checkUnitWanted(), f.checkRetryWanted()); err != nil {
-			return verdictPostpone, err
+			return verdictPostpone, f.offerRestart(err)
 		}
 	case byThaw:
 		switch {
@@ -116,6 +117,18 @@ func mayStart(t startTrigger, f startFacts) (verdict, error) {
 		return verdictRefuse, err
 	}
 	return verdictStart, nil
+}
+
+// offerRestart adds a remedy to the error of a postponed start, if waiting does not help and Restart is allowed.
+func (f startFacts) offerRestart(err error) error {
+	awaitsOperator := f.unitStopped && !f.service.stoppedInMaintenance
+	if f.maintenance {
+		awaitsOperator = f.driverFailed
+	}
+	if !awaitsOperator || f.unitBusy || f.checkRestartable() != nil {
+		return err
+	}
+	return health.WithRemedy(err, health.Remedy{Action: health.StartService})
 }
 
 // checkServable returns an error unless there is an active copy whose flip, if it had one, is confirmed.

@@ -10,6 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/naradctl/naradctl-plane/internal/drivers/contract"
+	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -95,6 +96,30 @@ func TestStartTable(t *testing.T) {
 		table += " |\n"
 	}
 	compareTable(t, "testdata/starts.md", table)
+}
+
+func TestPostponedStartOffersOnlyARestartThatIsAllowed(t *testing.T) {
+	for row, want := range map[string]bool{
+		"start failed, maintenance, latest start failed":         true,
+		"exited, maintenance, latest start failed":               true,
+		"exited, unit stopped, maintenance, latest start failed": true,
+		"exited, unit stopped":                                   true,
+		"start failed, maintenance":                              false,
+		"exited, maintenance":                                    false,
+		"exited, maintenance, latest start failed, files lost":   false,
+		"exited, maintenance, latest start failed, unit busy":    false,
+		"exited, backoff, latest start failed":                   false,
+	} {
+		f := startFacts{record: &record{Name: "db/0", Files: &fingerprint{}}}
+		for condition := range strings.SplitSeq(row, ", ") {
+			startConditions[condition](&f)
+		}
+		_, postponed := mayStart(byReconcile, f)
+		_, refusal := mayStart(byOperator, f)
+		if got := health.RemedyOf(postponed).Action == health.StartService; got != want || got && refusal != nil {
+			t.Errorf("%s: offered: %t; the restart gets %v", row, got, refusal)
+		}
+	}
 }
 
 // tableRows expands lines of the form "situation: variation; variation" to the situation and each of its variations.

@@ -95,6 +95,27 @@ func TestCrashedPostgreSQLRestartsOnceSpaceIsFree(t *testing.T) {
 	full.resolved()
 }
 
+func TestFailedStartInMaintenanceOffersARestart(t *testing.T) {
+	t.Parallel()
+	e := start(t, 1, 0, patient...)
+	a := e.database("node-1", "redis", "db")
+	dir := e.existing(a, "db/0")
+	e.does("store", "adopt", "db", "--store", "db", "--node", "node-1", "--dir", dir)
+	e.moved("db", 0, "node-1")
+	e.does("cluster", "maintenance", "start", "node-1")
+	agent := e.cluster.Process("node-1")
+	e.must(agent.Kill())
+	e.crash(a, dir)
+	taken := e.occupy(a.Address("db/0"))
+	e.starts(agent)
+	failed := e.problem("open_failed", "then start the service")
+	e.must(taken.Close())
+	failed.run()
+	e.notes([]string{"db/0"}, a).more()
+	e.does("cluster", "maintenance", "stop", "node-1")
+	failed.resolved()
+}
+
 // The service cannot start because its port is taken, and its agent has restarted since it last ran.
 func TestDownDatabaseMovesOnlyForAnOperator(t *testing.T) {
 	t.Parallel()

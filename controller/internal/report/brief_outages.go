@@ -266,7 +266,7 @@ func (s status) partitionBrief(n cluster.Node, o outage) brief {
 		harms: suffered.on(s.Topics, id), cause: fmt.Sprintf("node %s reports %s", n.ID, describe(o.problem)),
 	}
 	b.also = o.partition + ": " + b.cause
-	if o.next == cmdline.None {
+	if o.next == cmdline.None || remedyOf(o.problem).Action == health.StartService {
 		b.step = o.remedy
 	}
 	isLog, lost := s.Topics[id.Topic].Store == "", o.cause == health.Damaged || o.replaces

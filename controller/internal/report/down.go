@@ -23,8 +23,9 @@ const (
 
 // isStopped reports whether a problem is that of a service which does not run, without evidence against its files.
 func isStopped(p *planev1.HealthProblem) bool {
-	cause := health.Cause(p.GetCause())
-	return (cause == health.ServiceDown || cause == health.OpenFailed) && remedyOf(p).Action == ""
+	cause, action := health.Cause(p.GetCause()), remedyOf(p).Action
+	intact := action == "" || action == health.StartService
+	return intact && (cause == health.ServiceDown || cause == health.OpenFailed)
 }
 
 // CanMoveWhileDown reports whether a node reports a service as down, and lets an operator move its files.

@@ -230,6 +230,9 @@ func partitionOutage(c *snapshot.Cluster, n cluster.Node, p *planev1.HealthProbl
 	opened := a.Opened || !unsettled // the snapshot may omit settled partitions
 	isLog := c.Topics[id.Topic].Store == ""
 	state, remedy := "is not served", "fix the cause; the agent retries automatically"
+	if n.Maintenance && !isLog {
+		remedy = "fix the cause; the next start may have to wait until the node's maintenance ends"
+	}
 	repair := cmdline.PartitionRepair.With(o.partition)
 	replace := cmdline.StoreReplace.With(o.partition, "--node", n.ID)
 	if shouldRun := opened && !n.Maintenance && o.cause != health.Opening; shouldRun && !isLog {
@@ -274,10 +277,15 @@ func partitionOutage(c *snapshot.Cluster, n cluster.Node, p *planev1.HealthProbl
 	case stoppedByMove:
 		remedy = fmt.Sprintf("wait for the move to %s, or cancel it to resume service on %s", a.Target, n.ID)
 		o.next = cmdline.MoveCancel.With(o.partition)
+	case remedyOf(p).Action == health.StartService && !a.Moving():
+		remedy = "the agent is not retrying now, so fix any cause, and then start the service"
+		o.next = cmdline.StoreRestart.With(o.partition)
+	case remedyOf(p).Action == health.StartService && !n.Maintenance:
+		remedy = "the agent leaves the service stopped, so start its unit on that host"
 	case o.cause == health.ServiceDown && n.Maintenance:
 		remedy = "services are not restarted during maintenance"
 		o.next = endMaintenanceCommand(n.ID)
-	case exhaustedDisk(c, n, p) != nil:
+	case exhaustedDisk(c, n, p) != nil && !n.Maintenance:
 		remedy, o.next = noSpaceToStart(c, n, p)
 	case o.cause == health.ServiceDown:
 		remedy = "check the service's log; the agent restarts a service that has exited, but never kills a hung " +
