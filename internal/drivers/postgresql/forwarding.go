@@ -77,18 +77,6 @@ func (d *Driver) ForwardingAccess(ctx context.Context, p driver.Partition, addre
 	return access, err
 }
 
-// trimRejects removes the reject rules that forwarding does not affect: leading ones for all addresses, and trailing
-// ones, because the server also refuses a client that matches no rule.
-func trimRejects(rules []remoteRule) []remoteRule {
-	for len(rules) > 0 && rules[0].Method == "reject" && rules[0].Address == "all" {
-		rules = rules[1:]
-	}
-	for len(rules) > 0 && rules[len(rules)-1].Method == "reject" {
-		rules = rules[:len(rules)-1]
-	}
-	return rules
-}
-
 // passwordObstacles asks the server whether the rules admit this host, and only with a password.
 func passwordObstacles(ctx context.Context, rules []remoteRule, address string) ([]string, error) {
 	host, _, _ := net.SplitHostPort(address)
@@ -102,7 +90,8 @@ func passwordObstacles(ctx context.Context, rules []remoteRule, address string) 
 		}
 	}
 	return []string{fmt.Sprintf("make pg_hba.conf ask %s for a password: repeat the remote rules for its address, "+
-		"with the method scram-sha-256, and reload", host)}, nil
+		"with the method scram-sha-256, and reload (this widens access: a password then suffices for all programs "+
+		"on that host and all forwarded clients)", host)}, nil
 }
 
 // resolvesToLoopback detects Debian's entry for a host's own name, 127.0.1.1. A probe would then match a loopback rule.
@@ -124,10 +113,11 @@ func ruleObstacles(rules []remoteRule) (obstacles []string) {
 			continue
 		case r.Method == "trust" || r.Method == "ident":
 			obstacles = append(obstacles, fmt.Sprintf("remove %s or give it a password method, "+
-				"because %s depends on the client's address", r.location(), r.Method))
+				"because %s depends on the client's address (anyone at those addresses who has a password may "+
+				"then be admitted)", r.location(), r.Method))
 		case r.Address == "samehost":
-			obstacles = append(obstacles, fmt.Sprintf("replace samehost in %s, because it will "+
-				"mean the new host", r.location()))
+			obstacles = append(obstacles, fmt.Sprintf("replace samehost in %s with this host's addresses, because "+
+				"samehost will mean the new host", r.location()))
 		}
 		if n := r.networks(); n != nil && n[0].Bits() == 0 {
 			r.Address = "all" // if the IP versions have different rules, --allow can choose one
@@ -139,8 +129,9 @@ func ruleObstacles(rules []remoteRule) (obstacles []string) {
 	}
 	differs := func(address string) bool { return !slices.Equal(grants[address], grants[addresses[0]]) }
 	if _, problem := admittedNetworks(rules); slices.ContainsFunc(addresses, differs) && problem != "" {
-		obstacles = append(obstacles, fmt.Sprintf("give this host and every network in pg_hba.conf the same rules, "+
-			"because behind the proxy the server could no longer tell %s apart", some(addresses)))
+		obstacles = append(obstacles, fmt.Sprintf("%s, because behind the proxy the server could no longer tell %s "+
+			"apart (copying a rule to this host or to other networks would widen access: all forwarded clients "+
+			"would get that rule)", equalizingStep(rules), some(addresses)))
 	}
 	return obstacles
 }

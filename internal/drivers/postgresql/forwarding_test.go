@@ -80,3 +80,57 @@ func TestProxyAdmitsTheNetworksOfTheRules(t *testing.T) {
 		}
 	}
 }
+
+// parseRules reads rules of the form "ADDRESS GRANT METHOD", separated by semicolons.
+func parseRules(text string) (rules []remoteRule) {
+	text = strings.NewReplacer("v4", "0.0.0.0/0.0.0.0", "v6", "::/::", "lan", "10.0.0.0/255.255.255.0",
+		"standby", "10.0.0.5/255.255.255.255", "vpn", "10.8.0.0/255.255.0.0").Replace(text)
+	for i, rule := range strings.Split(text, ";") {
+		f := strings.Fields(rule)
+		rules = append(rules, remoteRule{Line: i + 1, Address: f[0], Grant: f[1], Method: f[2]})
+	}
+	return rules
+}
+
+func TestRejectsThatTreatAllAdmittedClientsAlikeAreAccepted(t *testing.T) {
+	for rules, accepted := range map[string]bool{
+		"v4 root reject; v6 root reject; all any md5":                               true,
+		"v6 root reject; v4 root reject; app.corp any md5":                          true,
+		"v4 root reject; v4 any md5; v6 root reject; v6 any md5":                    true,
+		"v4 root reject; v4 ops reject; v6 ops reject; v6 root reject; all any md5": true,
+		"v4 root reject; lan any md5; vpn any md5":                                  true,
+		"lan root reject; lan any md5":                                              true,
+		"samenet root reject; samenet any md5":                                      true,
+		"lan app md5; all root reject; lan any md5":                                 true,
+		"vpn any reject; v6 any reject; lan any md5":                                true,
+
+		"v4 root reject; all any md5":                false,
+		"v4 root reject; app.corp any md5":           false,
+		"v4 root reject; v6 ops reject; all any md5": false,
+		"standby any reject; lan any md5":            false,
+		"samenet root reject; lan any md5":           false,
+		"lan root reject; lan any md5; vpn any md5":  false,
+		"lan any md5; v4 root reject; vpn any md5":   false,
+		"v4 any md5; all root reject; v6 any md5":    false,
+	} {
+		if got := ruleObstacles(trimRejects(parseRules(rules))); (got == nil) != accepted {
+			t.Errorf("%s: got %q", rules, got)
+		}
+	}
+}
+
+func TestAdviceForUnequalRulesNarrowsAccess(t *testing.T) {
+	for rules, want := range map[string]string{
+		"lan any md5; standby replication md5":                 "remove line 2 of pg_hba.conf,",
+		"standby replication md5; v4 any md5; v6 any md5":      "remove line 1 of pg_hba.conf,",
+		"all root reject; lan any md5; vpn any md5; vpn x md5": "remove line 4 of pg_hba.conf,",
+		"lan a md5; vpn b md5":                                 "keep only rules that every network may have",
+		// Without the first rule, a password would replace the certificate.
+		"standby any cert; lan any md5": "keep only rules that every network may have",
+	} {
+		got := ruleObstacles(trimRejects(parseRules(rules)))
+		if len(got) != 1 || !strings.HasPrefix(got[0], want) || !strings.Contains(got[0], "would widen access") {
+			t.Errorf("%s: got %q, want %q", rules, got, want)
+		}
+	}
+}

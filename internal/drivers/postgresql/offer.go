@@ -19,6 +19,9 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/drivers/dbhost"
 )
 
+// peerEffect follows advice to add a peer rule, because that rule widens access.
+const peerEffect = " (which admits that system user without a password)"
+
 // warmPause is the estimate for a cutover: a shutdown after a checkpoint, and a promotion.
 const warmPause = 300 * time.Millisecond
 
@@ -305,7 +308,7 @@ func (s *server) replicationObstacle(ctx context.Context) (string, error) {
 		return strings.Join(reasons, "; "), err
 	}
 	if _, err = s.findUpstream(ctx); hasCode(err, codeUnauthorized) {
-		return fmt.Sprintf(`pg_hba.conf lacks a rule such as "local replication %s peer"`, s.Login), nil
+		return fmt.Sprintf(`pg_hba.conf lacks a rule such as "local replication %s peer"`+peerEffect, s.Login), nil
 	}
 	if reason := cmp.Or(s.unloggedFiles(), s.enclosedArchive()); err != nil || reason != "" {
 		return reason, err

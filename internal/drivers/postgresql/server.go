@@ -248,7 +248,7 @@ func (s *server) connect(ctx context.Context) error {
 		first = cmp.Or(first, err)
 	}
 	if hasCode(first, codeUnauthorized) {
-		return fmt.Errorf(`%w: %s; or allow "local all %s peer" in pg_hba.conf`,
+		return fmt.Errorf(`%w: %s; or allow "local all %s peer" in pg_hba.conf`+peerEffect,
 			first, s.host.LoginRemedy(s.partition.Name), s.account.Name)
 	}
 	return cmp.Or(first, fmt.Errorf("no PostgreSQL server is running in %s", s.partition.Directory))

@@ -104,7 +104,7 @@ func (s *server) offerSlots(ctx context.Context, offer *driver.Offer, needs *spe
 	if err = s.checkTunnelLogin(ctx); hasCode(err, codeUnauthorized) {
 		offer.Warm, offer.Pause = false, 0
 		offer.Reason = fmt.Sprintf(`to copy the replication slots, pg_hba.conf needs a rule such as `+
-			`"local all,replication %s peer"`, s.Login)
+			`"local all,replication %s peer"`+peerEffect, s.Login)
 		return nil
 	}
 	needs.SlotNames = slices.Sorted(maps.Keys(slots))

@@ -98,7 +98,7 @@ func (k keptAddress) newInstallation(cmd *cobra.Command, allow listen.Networks) 
 // needsAllow returns the error that asks for --allow. why explains why the clients' networks cannot be inferred.
 func (in *keeperInstallation) needsAllow(why string) error {
 	return cluster.Errorf(cluster.ReasonBlocked, "the proxy of %s needs --allow, because %s: name the networks of "+
-		`its clients, or "all", as in: %s`, in.Partition(), why,
+		`its clients ("all" also admits clients that are refused now), as in: %s`, in.Partition(), why,
 		listen.KeepCommand(in.Partition(), "--allow", "NETWORK"))
 }
 
@@ -131,6 +131,8 @@ func (in *keeperInstallation) chooseNetworks(ctx context.Context, plan *nodev1.P
 		if len(named) > 0 && !named.Covers(in.config.Allow) {
 			cmdline.Fprintf(in.stderr, "warning: --allow admits clients that %s refuses now: that file names only %s\n",
 				plan.GetRulesFile(), strings.Join(named.List(), ", "))
+		} else if problem := plan.GetRulesProblem(); problem != "" {
+			cmdline.Fprintf(in.stderr, "warning: --allow may admit clients that are refused now, because %s\n", problem)
 		}
 	case len(named) == 0:
 		return in.needsAllow(cmp.Or(plan.GetRulesProblem(), "this host's agent is too old to report the access rules"))
@@ -172,7 +174,8 @@ func (in *keeperInstallation) planAfterMove(ctx context.Context, p *planev1.Part
 	switch unknown := in.config.AllowFrom == ""; {
 	case unknown && in.previous == "":
 		return cluster.NotFound("%s is not on this host: run the command on its owner's host before it moves; if it "+
-			`has left this host, name the networks of its clients, or "all", as in: %s`, in.Partition(),
+			`has left this host, name the networks of its clients ("all" also admits clients that were `+
+			`refused before), as in: %s`, in.Partition(),
 			listen.KeepCommand(in.Partition(), "--allow", "NETWORK"))
 	case unknown:
 		return in.needsAllow("it still admits all clients, and the service's access rules have left this host")
