@@ -154,9 +154,9 @@ class Tenant:
         return os.path.join(self.directory, "notes.db")
 
     def connect(self, fresh: bool) -> sqlite3.Connection:
-        if not os.path.exists(self.path()):
+        if not os.path.exists(self.path()) or os.path.getsize(self.path()) == 0:
             if not fresh:
-                raise FileNotFoundError(f"{self.path()} is missing: is its disk mounted?")
+                raise FileNotFoundError(f"{self.path()} is missing or empty: is its disk mounted?")
             os.makedirs(self.directory, exist_ok=True)
         db = sqlite3.connect(self.path(), isolation_level=None, check_same_thread=False)
         try:

@@ -44,3 +44,19 @@ func TestTenantIsScannedBeforeTheFreezeOrElseInIt(t *testing.T) {
 		t.Errorf("Check repeats the source's scan: %v", err)
 	}
 }
+
+// A failed copy can leave an empty file, which SQLite would take for a new database.
+func TestTenantRefusesAnEmptyFile(t *testing.T) {
+	t.Parallel()
+	need.Programs(t, "python3")
+	host := require.Get(NewTenants(examples, ShortDir(t)))
+	defer host.Stop()
+	d := require.Get(driver.Dial(host.Driver(), 0))
+	defer d.Shutdown()
+	p := driver.Partition{Name: "tenants/0", Directory: t.TempDir()}
+	require.Do(os.WriteFile(filepath.Join(p.Directory, "notes.db"), nil, 0o600))
+	if err := d.Open(t.Context(), p, false); err == nil {
+		t.Error("the empty file was opened")
+	}
+	require.OK(t, d.Open(t.Context(), p, true))
+}
