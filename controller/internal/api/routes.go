@@ -12,11 +12,11 @@ import (
 // ListRoutes returns the service address of each partition of a topic.
 func (s *Server) ListRoutes(ctx context.Context, req *planev1.ListRoutesRequest) (*planev1.ListRoutesResponse, error) {
 	name := req.GetTopic()
-	if err := cluster.ValidateTopicName(name); err != nil {
-		return nil, cluster.Invalid("topic", "%v", err)
-	}
 	if _, err := access.WatchTopics(ctx, []string{name}); err != nil {
 		return nil, err
+	}
+	if err := cluster.ValidateTopicName(name); err != nil {
+		return nil, cluster.Invalid("topic", "%v", err)
 	}
 	if err := s.deps.Controller.Barrier(ctx); err != nil {
 		return nil, err
