@@ -49,19 +49,23 @@ func (c *Client) Partitions(ctx context.Context, topic string) (count uint32, er
 
 // await calls lookup after each change of an existing topic's routes, until lookup succeeds. A refusal ends the wait
 // after resolveGrace, and any other error only with ctx.
-func (r *routes) await(ctx context.Context, topic string, lookup func(*serviceRoutes) error) error {
+func (r *routes) await(ctx context.Context, topic string, lookup func(*serviceRoutes) error) (err error) {
 	if topic == "" {
 		return invalidError("the topic's name is empty")
 	}
-	t, err := r.table(topic, (*planev1.ListRoutesRequest)(nil))
-	if err != nil {
-		return err
-	}
+	var t *table
 	for start := time.Now(); ; {
+		if t == nil {
+			if t, err = r.table(topic, (*planev1.ListRoutesRequest)(nil)); err != nil {
+				return err
+			}
+		}
 		known, changed, err := t.lookUp(topic, lookup)
-		switch {
-		case known && (err == nil || DetailOf(err) != nil && time.Since(start) >= resolveGrace),
-			!known && givesUp(err, time.Since(start) >= r.c.opts.Patience):
+		switch waited := time.Since(start); {
+		case !known && denied(err) && waited < denialGrace:
+			t = nil // the denial has ended the table's watch
+		case known && (err == nil || DetailOf(err) != nil && waited >= resolveGrace),
+			!known && givesUp(err, waited >= r.c.opts.Patience):
 			return err
 		case err == nil:
 			err = errors.New("no controller has answered")

@@ -72,21 +72,26 @@ export class Routes {
     if (topic === "") {
       throw invalid("the topic's name is empty");
     }
-    const t = this.table(topic, "naradplane.v1.ListRoutesRequest");
+    let t: Table | undefined;
     const start = performance.now();
     while (!this.end.signal.aborted) {
+      t ??= this.table(topic, "naradplane.v1.ListRoutesRequest");
       const waitedMs = performance.now() - start;
       const result = t.lookUp(topic, waitedMs >= patienceMs, lookup);
       if (!(result instanceof Error)) {
         return result;
       }
-      if (reasonOf(result) !== ErrorReason.UNSPECIFIED && (waitedMs >= resolveGraceMs || signal?.aborted)) {
+      const refusal = denied(result) || reasonOf(result) !== ErrorReason.UNSPECIFIED;
+      if (refusal && (waitedMs >= resolveGraceMs || signal?.aborted)) {
         throw result;
       }
       if (signal?.aborted) {
         throw new Error(`stopped waiting: ${result.message}`, { cause: signal.reason });
       }
       await t.changed(signal, resolveGraceMs / 4);
+      if (denied(result) && !signal?.aborted) {
+        t = undefined; // the denial may have ended the table's watch
+      }
     }
     throw new ClosedError();
   }
@@ -172,6 +177,9 @@ class Table {
     if (this.known) {
       const { denial, topic } = this.service;
       return denial ?? (topic === undefined ? notFound(`topic ${name} does not exist`) : lookup(topic, this.service));
+    }
+    if (denied(this.failed)) {
+      return this.failed as Error;
     }
     if (givesUp(this.failed, patienceEnded)) {
       throw this.failed;
