@@ -243,7 +243,7 @@ func (f fileFacts) checkOriginal() error {
 // such a service may empty its own directory.
 func (f fileFacts) checkShardPresent() error {
 	r := f.record
-	hadFiles := r.Files == nil && r.Adopted != "" && !r.RunsEmpty || f.external && f.anchorsLost
+	hadFiles := r.Files == nil && (r.Adopted != "" || r.Arrival != "") && !r.RunsEmpty || f.external && f.anchorsLost
 	if !f.imported || !hadFiles || !f.empty {
 		return nil
 	}

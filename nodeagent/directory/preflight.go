@@ -95,7 +95,9 @@ func (s *Store) completeOffer(
 	}
 	files.Blockers = slices.Concat(offer.Blockers, files.Blockers)
 	files.Notes = offer.Notes
-	if driverEstimates := !offer.Warm && offer.Pause > 0; r.startUntimed() && !driverEstimates {
+	topic, _ := s.opts.Topic(ps.p.Topic)
+	openedByImport := topic.Imported && !s.opts.Starts // that open was timed
+	if driverEstimates := !offer.Warm && offer.Pause > 0; r.startUntimed() && !driverEstimates && !openedByImport {
 		files.Notes = append(slices.Clone(files.Notes), untimedStartNote)
 	}
 	out := &store.Offer{Plan: files, Fallback: files, Bytes: size, Spec: offer.Spec, Replaced: r.Replaced}

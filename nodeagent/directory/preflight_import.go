@@ -3,6 +3,7 @@ package directory
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io/fs"
 	"maps"
@@ -43,7 +44,7 @@ func (s *Store) InspectShards(
 		p := driver.Partition{Name: cluster.FormatPartition(topic, index), Directory: dir}
 		var shard extension.InspectedShard
 		var use driver.Files
-		if _, shard.Err = s.checkAdoptable(p.Name, dir); shard.Err == nil && driverErr == nil {
+		if shard.Err = s.checkShardPath(p); shard.Err == nil && driverErr == nil {
 			call, cancel := context.WithTimeout(ctx, driverSilenceLimit)
 			use, shard.Err = s.opts.Driver.Files(call, p, 0)
 			driverErr = call.Err() // a hung driver must cost one timeout, not one for each shard
@@ -61,6 +62,14 @@ func (s *Store) InspectShards(
 		return shards, blocked("the store's driver does not answer (%v): start it", driverErr)
 	}
 	return shards, nil
+}
+
+func (s *Store) checkShardPath(p driver.Partition) error {
+	if _, err := os.Lstat(p.Directory); errors.Is(err, fs.ErrNotExist) {
+		return blocked("%s does not exist: check the node and the path, and mount its disk", p.Directory)
+	}
+	_, err := s.checkAdoptable(p.Name, p.Directory)
+	return err
 }
 
 // inspectShard is Inspect for one shard whose path may be adopted. user is zero if no process is known to use the

@@ -117,7 +117,7 @@ func TestImportNamesEveryProblem(t *testing.T) {
 		{"5 node-2 @0", "users/5 on node-2: .* is also the directory of users/1"},
 		{"6 node-1 @20", "users/6 on node-1: .* resolves to .*shard 4"},
 		{"7 node-2 @21", "users/7 on node-2: .* is empty"},
-		{"8 node-2 @22", "users/8 on node-2: .* no such file"},
+		{"8 node-2 @22", "users/8 on node-2: .* does not exist"},
 		{"9 node-1 @9", "users/9 on node-1: .* the directory of other/0"},
 		{"10 node-9 @5", "users/10: node node-9 is not a member"},
 		{"11 agent-1 @6", "users/11: node agent-1: .* no store lines"},
@@ -221,8 +221,5 @@ func TestImportOfAThousandShards(t *testing.T) {
 	for i := range shards {
 		h.must(h.read(fmt.Sprint("node-", 1+i%2), i))
 	}
-	begun = time.Now()
-	released := h.release()
-	t.Log("release:", time.Since(begun))
-	h.does(h.adopt("users", released, "--dry-run")...)
+	h.must(harness.Check(h.release() == strings.ReplaceAll(list.String(), "@", h.top+"/shard "), "other directories"))
 }

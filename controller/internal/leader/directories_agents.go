@@ -2,11 +2,13 @@ package leader
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
 const (
@@ -44,12 +46,18 @@ func (s *DirectoryService) callAgent(
 	}
 }
 
-// awaitStore waits until the state lists a node's store. An operator imports right after starting the drivers, and a
-// refusal would prolong the pause of the service.
+// reportsImports reports whether a node's latest heartbeat came from an agent of 0.9 or later with a working store. The
+// state lacks that fact until the first heartbeat at cluster.ImportLevel.
+func (s *DirectoryService) reportsImports(id cluster.NodeID) bool {
+	return slices.ContainsFunc(s.live.Session(id).Report.GetStores(), (*planev1.NodeStore).GetImports)
+}
+
+// awaitStore waits until the state shows that a node can import into a store. An operator imports right after starting
+// the drivers, and a refusal would prolong the pause of the service.
 func (s *DirectoryService) awaitStore(ctx context.Context, id cluster.NodeID, store string) error {
 	for left := storeWait; ; left -= nodePoll {
 		n, _ := s.node(id)
-		if _, offered := n.Keeps(store); offered {
+		if offered, _ := n.Keeps(store); offered.Imports {
 			return nil
 		}
 		if left <= 0 || !backoff.Sleep(ctx, nodePoll) {

@@ -191,7 +191,7 @@ func (s *DirectoryService) inspectNode(
 		return nil, cluster.NoNode(id)
 	case n.Status != cluster.NodeAlive:
 		return nil, fmt.Errorf("node %s is dead: start its agent", id)
-	case unsupported != nil:
+	case unsupported != nil && !s.reportsImports(id):
 		return nil, unsupported
 	}
 	req := &nodev1.InspectDirectoryRequest{Store: t.Store, Topic: t.Name, Shards: map[uint32]string{}}

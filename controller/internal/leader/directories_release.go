@@ -62,8 +62,7 @@ func (s *DirectoryService) releaseOnOwners(
 		calls, ctx := errgroup.WithContext(ctx)
 		calls.SetLimit(maxAgentCalls)
 		for i, a := range assignments {
-			reported := s.live.Session(a.Owner).Report.GetStores()
-			if out[i] == nil && (upgraded || !slices.ContainsFunc(reported, (*planev1.NodeStore).GetImports)) {
+			if out[i] == nil && (upgraded || !s.reportsImports(a.Owner)) {
 				calls.Go(func() (err error) {
 					out[i], err = s.releaseOn(ctx, nodes[a.Owner], a.Partition)
 					return err
@@ -74,6 +73,8 @@ func (s *DirectoryService) releaseOnOwners(
 		case err != nil && slices.ContainsFunc(out, (*planev1.ReleasedDirectory).GetClosed):
 			return nil, cmdline.Errorf("%w; other partitions are already closed, so fix the cause and repeat %q", err,
 				cmdline.StoreRelease.With(t.Name))
+		case !upgraded && cluster.ReasonOf(err) == cluster.ReasonBlocked:
+			return nil, cmdline.Errorf("%w (the release of an external driver needs agents of 0.9 or later)", err)
 		case err != nil:
 			return nil, err
 		}
