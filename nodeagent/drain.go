@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -110,7 +111,7 @@ func (a *Agent) checkDeparture(from departureState, seen cluster.Revision, store
 	statement := a.departure.outstanding()
 	if next.verdict.GetNothingNeeded() {
 		statement = cluster.Statement{Drain: from.drain, Seen: seen}
-		next.verdict.ReleasedDirectories = reportedPaths(a.store.Released())
+		next.verdict.ReleasedDirectories = reportedPaths(enclosingPaths(a.store.Released()))
 		next.verdict.ForeignDirectories = reportedPaths(a.store.ForeignDirectories(true))
 	}
 	if err := a.storeStatement(statement); err != nil {
@@ -129,6 +130,19 @@ func reportedPaths(paths []string) (out []string) {
 		out = append(out, oneLine(path))
 	}
 	return out
+}
+
+// enclosingPaths replaces paths with their parents until all fit into a heartbeat. An operator deletes whatever the
+// list omits, and a released topic may have thousands of directories.
+func enclosingPaths(paths []string) []string {
+	for len(paths) > copiesPerHeartbeat {
+		for i, path := range paths {
+			paths[i] = filepath.Dir(path)
+		}
+		slices.Sort(paths)
+		paths = slices.Compact(paths)
+	}
+	return paths
 }
 
 // inventory gathers the input of leaving.Needs. Records pass from a salvaged copy or a request into the queue, so the

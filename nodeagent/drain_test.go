@@ -2,6 +2,8 @@ package nodeagent
 
 import (
 	"errors"
+	"fmt"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -133,5 +135,15 @@ func TestStatementStandsUntilTheLeaderAcceptsItsWithdrawal(t *testing.T) {
 	}
 	if d.accepted(withdrawal); d.outstanding() != (cluster.Statement{}) {
 		t.Errorf("%+v is outstanding", d.outstanding())
+	}
+}
+
+func TestEveryReleasedDirectoryIsCovered(t *testing.T) {
+	var dirs []string
+	for i := range copiesPerHeartbeat + 1 {
+		dirs = append(dirs, fmt.Sprintf("/kv/active/7-%d/data", i))
+	}
+	if got := reportedPaths(enclosingPaths(dirs)); !slices.Equal(got, []string{"/kv/active"}) {
+		t.Errorf("got %v", got)
 	}
 }

@@ -143,17 +143,30 @@ func (s *Store) forget(ps *partitionState, r record) error {
 	return nil
 }
 
-// Released returns the data directories inside this store that belong to released partitions.
+// Released returns the data directories inside this store that belong to released partitions. A partition may have been
+// served from a quarantined copy, if an operator adopted that copy in place.
 func (s *Store) Released() (dirs []string) {
-	found, _ := filepath.Glob(filepath.Join(s.opts.Dir, "active", "*", dataName)) // Glob fails only on a bad pattern
-	for _, dir := range found {
-		if _, err := os.Stat(filepath.Join(filepath.Dir(dir), standbyName)); err == nil {
-			continue
-		}
-		info, err := os.Stat(dir)
-		if _, none := os.Stat(filepath.Join(filepath.Dir(dir), recordName)); err == nil && info.IsDir() &&
-			errors.Is(none, fs.ErrNotExist) {
-			dirs = append(dirs, dir)
+	fenced := map[string]bool{} // such files are reported as old copies
+	for _, c := range s.adoptedCopiesNear(s.opts.Dir) {
+		fenced[c.files("").away] = true
+	}
+	for _, place := range []store.Place{store.Active, store.Quarantined} {
+		copies, _ := os.ReadDir(s.root.join(place.String())) // Open has created the directory
+		for _, c := range copies {
+			parent := s.root.join(place.String(), c.Name())
+			r, err := readRecord(parent)
+			forgotten := errors.Is(err, fs.ErrNotExist) && place == store.Active
+			disowned := r.Released && place == store.Quarantined
+			if !forgotten && !disowned || exists(filepath.Join(parent, standbyName)) {
+				continue
+			}
+			entries, _ := os.ReadDir(parent) // an operator may have removed the directory
+			for _, e := range entries {
+				dir := filepath.Join(parent, e.Name())
+				if info, err := os.Stat(dir); err == nil && info.IsDir() && isFilesName(e.Name()) && !fenced[dir] {
+					dirs = append(dirs, dir)
+				}
+			}
 		}
 	}
 	return dirs

@@ -42,11 +42,18 @@ func (s *Store) overlapsAgent(dir string) bool {
 // by adopting it in place, because the disk may have no space for a second one.
 func (s *Store) isManagedCopy(dir string) bool {
 	copyDir := filepath.Dir(dir)
-	if at := filesIn(copyDir); dir != at.data && dir != at.away {
+	if !isFilesName(filepath.Base(dir)) {
 		return false
 	}
 	root := filepath.Dir(filepath.Dir(copyDir))
 	return slices.ContainsFunc(s.nodeStores(), func(other *Store) bool { return resolved(other.opts.Dir) == root })
+}
+
+// isFilesName reports whether an entry of a copy's directory can hold the copy's files. Files that were adopted in
+// place get a suffix when they are fenced.
+func isFilesName(name string) bool {
+	base, _, _ := strings.Cut(name, "."+awayName)
+	return (base == dataName || base == awayName) && !strings.HasSuffix(name, deletingSuffix)
 }
 
 // resolved returns path without symbolic links, or unchanged if it cannot be resolved.

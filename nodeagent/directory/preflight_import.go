@@ -68,8 +68,17 @@ func (s *Store) checkShardPath(p driver.Partition) error {
 	if _, err := os.Lstat(p.Directory); errors.Is(err, fs.ErrNotExist) {
 		return blocked("%s does not exist: check the node and the path, and mount its disk", p.Directory)
 	}
-	_, err := s.checkAdoptable(p.Name, p.Directory)
-	return err
+	if _, err := s.checkAdoptable(p.Name, p.Directory); err != nil {
+		return err
+	}
+	for _, c := range s.copiesWhere(func(_ copyLocation, r *record) bool { return r.Frozen }) {
+		dir := s.root.dir(c.state.p, c.where)
+		if c.mayOverlap(dir, p.Directory) && overlap(c.files(dir).away, p.Directory) {
+			return blocked("%s holds the copy that %s left behind in a move, and lacks any later writes: list the "+
+				"newest directory; if none is left, copy this one with cp -a", p.Directory, c.Name)
+		}
+	}
+	return nil
 }
 
 // inspectShard is Inspect for one shard whose path may be adopted. user is zero if no process is known to use the
@@ -77,34 +86,39 @@ func (s *Store) checkShardPath(p driver.Partition) error {
 func (s *Store) inspectShard(
 	ctx context.Context, p driver.Partition, use driver.Files, user openfiles.Process,
 ) (users, hindrances []string, err error) {
-	if err := checkHasFiles(p.Directory, use); err != nil {
+	if hindrances, err = checkHasFiles(p.Directory, use); err != nil {
 		return nil, nil, err
 	}
 	if s.opts.Starts {
-		return s.inspectAdoption(ctx, p.Name, p.Directory)
+		users, more, err := s.inspectAdoption(ctx, p.Name, p.Directory)
+		return users, append(hindrances, more...), err
 	}
 	if user.PID != 0 {
 		users = []string{user.String()}
 	}
 	if err := checkRenamable(p.Directory); err != nil {
-		hindrances = []string{validText(err)}
+		hindrances = append(hindrances, validText(err))
 	}
 	inside, err := unmovableEntries(p.Directory, use, false)
 	return users, append(hindrances, inside...), err
 }
 
-// checkHasFiles refuses a directory that holds only subdirectories and omitted files, such as a lock file.
-func checkHasFiles(dir string, use driver.Files) error {
-	found := false
-	err := walk(dir, use, func(_ string, info fstree.Info) error {
-		if info.Mode.IsDir() {
-			return nil
+// checkHasFiles refuses a directory that holds only subdirectories and omitted files, such as a lock file. Files of
+// zero bytes cause only a warning, because the journal of a shard without keys looks the same.
+func checkHasFiles(dir string, use driver.Files) (warnings []string, err error) {
+	var hasFiles, hasBytes bool
+	err = walk(dir, use, func(_ string, info fstree.Info) error {
+		hasFiles = hasFiles || !info.Mode.IsDir()
+		if hasBytes = !info.Mode.IsDir() && info.Size > 0; hasBytes {
+			return fs.SkipAll
 		}
-		found = true
-		return fs.SkipAll
+		return nil
 	})
-	if err == nil && !found {
-		return blocked("%s is empty: check the path and mount its disk, or have your engine create the shard", dir)
+	switch {
+	case err != nil || hasBytes:
+		return nil, err
+	case hasFiles:
+		return []string{"all files in " + dir + " have zero bytes: make sure that this shard has no data"}, nil
 	}
-	return err
+	return nil, blocked("%s is empty: check the path and mount its disk, or have your engine create the shard", dir)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/test/linestore"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
+	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
 // creatingDriver creates a missing shard on every open, as most engines do by default.
@@ -94,6 +96,10 @@ func TestInspectionOfShards(t *testing.T) {
 			found[1].Err == nil || found[2].Err == nil {
 			t.Errorf("got %v, %v", found, err)
 		}
+		must.OK(t, os.Truncate(dirs[0]+"/data", 0))
+		if found, _ := s.InspectShards(t.Context(), "db", dirs); len(found[0].Hindrances) != 1 {
+			t.Errorf("no warning about a file of zero bytes: %v", found[0])
+		}
 		d.hangs = true
 		begun := time.Now()
 		if found, err := s.InspectShards(t.Context(), "db", dirs); err == nil || found[2].Err == nil ||
@@ -101,4 +107,31 @@ func TestInspectionOfShards(t *testing.T) {
 			t.Errorf("with a hung driver, after %s: %v, %v", time.Since(begun), found, err)
 		}
 	})
+}
+
+func TestImportOfAQuarantinedCopy(t *testing.T) {
+	for _, movedAway := range []bool{false, true} {
+		s := importingStore(t, t.TempDir(), &creatingDriver{})
+		must.OK(t, s.Create(part, topicID))
+		must.OK(t, s.Open(part, 1))
+		if movedAway {
+			must.OK(t, s.Freeze(t.Context(), part, store.FreezeToken{MoveID: 8, Handoff: 1}))
+		}
+		must.OK(t, s.Quarantine(part, topicID))
+		dir := s.Where(store.Copy{Partition: part, Place: store.Quarantined, Identity: topicID})
+		found, _ := s.InspectShards(t.Context(), "db", map[uint32]string{0: dir})
+		if refused := found[0].Err != nil; refused != movedAway {
+			t.Errorf("moved away: %t; got %v", movedAway, found[0].Err)
+		}
+
+		// A decommission must name the directory once it is the only copy of a released shard.
+		again := cluster.PartitionID{Topic: 100}
+		must.OK(t, s.CreateAt(again, 100, dir))
+		_, err := s.Release(again)
+		must.OK(t, err)
+		must.OK(t, s.Quarantine(again, 100))
+		if got := s.Released(); !slices.Equal(got, []string{dir}) {
+			t.Errorf("the released directories are %v", got)
+		}
+	}
 }

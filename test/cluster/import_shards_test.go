@@ -136,6 +136,10 @@ func TestImportNamesEveryProblem(t *testing.T) {
 	h.wants(1, "is already imported", h.adopt("other", "0 node-1 @0")...)
 	h.must(h.cluster.Process("node-2").Kill())
 	h.wants(3, "node-2", h.adopt("users", "0 node-1 @0\n1 node-2 @1")...)
+	oldService, err := os.OpenFile(filepath.Join(h.dir(0), linestore.DataFile), os.O_WRONLY, 0)
+	h.must(err)
+	defer oldService.Close()
+	h.wants(3, "stop that process first", h.adopt("users", "0 node-1 @0")...)
 	h.wants(0, "1 shard on 1 node can be imported", h.adopt("users", "0 node-1 @0", "--dry-run")...)
 	h.must(harness.Check(!strings.Contains(h.does("topic", "list"), "users"), "the topic exists"))
 }

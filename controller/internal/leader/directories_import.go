@@ -42,7 +42,7 @@ func (s *DirectoryService) importShards(
 		return res, err
 	}
 	res := &planev1.AdoptDirectoryResponse{Topic: wire.TopicToProto(t)}
-	res.Users, res.Hindrances = s.inspectShards(ctx, t, list, req.GetStart())
+	res.Users, res.Hindrances = s.inspectShards(ctx, t, list, req)
 
 	// The inspection is too slow to hold the lock, so another import may have taken the name or a directory meanwhile.
 	done, err := s.lead(ctx)
@@ -133,7 +133,7 @@ func assignedDirectories(r fsm.Reader) (out []listedShard) {
 // inspectShards has each node examine its shards, and adds the problems to list. The results are the processes that use
 // the shards, and the conditions that would block a move.
 func (s *DirectoryService) inspectShards(
-	ctx context.Context, t cluster.Topic, list *shardList, start bool,
+	ctx context.Context, t cluster.Topic, list *shardList, req *planev1.AdoptDirectoryRequest,
 ) (users, hindrances []string) {
 	byNode := list.byNode()
 	ids := slices.Sorted(maps.Keys(byNode))
@@ -165,7 +165,11 @@ func (s *DirectoryService) inspectShards(
 			switch {
 			case found.GetProblem() != "":
 				shard.problem = found.GetProblem()
-			case len(found.GetUsers()) == 0 && !answers[i].GetExternal() && !start:
+			case len(found.GetUsers()) > 0 && answers[i].GetExternal() && !req.GetDryRun():
+				// A driver starts closed, so this would be a second writer. A dry run precedes the old service's stop.
+				shard.problem = fmt.Sprintf("%s still uses %s: stop that process first", found.GetUsers()[0],
+					shard.Path)
+			case len(found.GetUsers()) == 0 && !answers[i].GetExternal() && !req.GetStart():
 				shard.problem = fmt.Sprintf("no process uses %s: pass --start to have the agent start the service",
 					shard.Path)
 			}

@@ -131,7 +131,7 @@ func (pf *preflight) forecast(ctx context.Context, m *planev1.PlannedMove, t clu
 	f.SourceDirectory, f.Findings = source.GetDirectory(), append(f.Findings, findingsOf(offered)...)
 	f.Steps = slices.Concat(pf.hostSteps(ctx, t, index, f.GetSourceDirectory(), from, to),
 		offered.GetSteps(), f.GetSteps())
-	if t.HoldsAdoptedData() && f.GetDestinationDirectory() != "" {
+	if t.Adopted.Path != "" && f.GetDestinationDirectory() != "" {
 		f.Notes = append(f.Notes, pathNote(t, f.GetSourceDirectory(), f.GetDestinationDirectory()))
 	}
 	return f

@@ -41,9 +41,9 @@ func (a *app) importShards(cmd *cobra.Command, req *planev1.AdoptDirectoryReques
 	if err != nil {
 		return withBlockers(err)
 	}
-	if users := m.GetUsers(); len(users) > 0 {
-		cmdline.Fprintf(a.stderr, "note: the shards are in use by %s; after the import, only the store's driver or "+
-			"its services may use them\n", strings.Join(users, ", "))
+	if users := m.GetUsers(); len(users) > 0 && req.GetDryRun() {
+		cmdline.Fprintf(a.stderr, "note: the shards are in use by %s; with an external driver, stop these "+
+			"processes just before the import\n", strings.Join(users, ", "))
 	}
 	if !req.GetDryRun() {
 		if err := a.awaitShards(cmd.Context(), m.GetTopic()); err != nil {
@@ -126,6 +126,6 @@ func printImport(w io.Writer, req *planev1.AdoptDirectoryRequest, m *planev1.Ado
 			cmdline.TopicUpdate.With(req.GetTopic(), "--balance", "on"))
 	}
 	for _, h := range m.GetHindrances() {
-		cmdline.Fprintf(w, "before a move: %s\n", h)
+		cmdline.Fprintf(w, "warning: %s\n", h)
 	}
 }
