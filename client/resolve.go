@@ -132,6 +132,12 @@ func (s *serviceRoutes) apply(e Event) {
 			}
 		case *planev1.Change_NodeRemoved:
 			maps.DeleteFunc(s.addresses, func(k nodeStore, _ string) bool { return k.node == c.NodeRemoved })
+			// Only an owner that was remembered across a restore can leave without a new assignment.
+			for index, a := range s.assignments {
+				if a.GetOwner() == c.NodeRemoved {
+					s.assignments[index] = &planev1.Assignment{Unconfirmed: true}
+				}
+			}
 		case *planev1.Change_Topic:
 			if id := c.Topic.GetTopicId(); id != s.id {
 				s.id, s.count, s.assignments = id, 0, map[uint32]*planev1.Assignment{}
@@ -160,6 +166,8 @@ func (s *serviceRoutes) address(index uint32, now time.Time) (string, error) {
 		return "", invalidError("the topic is a log, which has no service: use a producer or a consumer")
 	case a == nil:
 		return "", notFoundError("the topic's partitions are 0 to %d", s.count-1)
+	case a.GetUnconfirmed():
+		return "", errors.New("the owner has not been confirmed since the controllers were restored")
 	case a.GetOwnerEpoch() == 0: // older controllers hide the epoch and the stores from a caller without a role
 		return "", blockedError("controllers before 0.9 publish no addresses: upgrade the cluster")
 	case !listed:
@@ -169,8 +177,6 @@ func (s *serviceRoutes) address(index uint32, now time.Time) (string, error) {
 			"check the agent's log, and finish any upgrade to 0.9", store, a.GetOwner())
 	case !s.disconnected.IsZero() && now.Sub(s.disconnected) >= resolveGrace:
 		// The end of a move would go unnoticed. Trying the owner is safe, because a closed partition refuses requests.
-	case a.GetUnconfirmed():
-		return "", errors.New("the owner has not been confirmed since the controllers were restored")
 	case a.GetGranted():
 		return "", fmt.Errorf("the partition is frozen for its move from %s to %s", a.GetOwner(), a.GetTarget())
 	case !a.GetOpened():

@@ -54,6 +54,10 @@ export class ServiceRoutes {
         }
         case "nodeRemoved":
           this.addresses.delete(change.value);
+          // Only an owner that was remembered across a restore can leave without a new assignment.
+          for (const a of this.assignments.values()) {
+            a.unconfirmed ||= a.owner === change.value;
+          }
           break;
         case "topic":
           if (change.value.topicId !== this.id) {
@@ -89,6 +93,9 @@ export class ServiceRoutes {
     if (a === undefined) {
       return notFound(`topic ${name} has no partition ${index}: its partitions are 0 to ${this.count - 1}`);
     }
+    if (a.unconfirmed) {
+      return new Error(`the owner of ${name}/${index} has not been confirmed since the controllers were restored`);
+    }
     if (a.ownerEpoch === 0n) { // older controllers hide the epoch and the stores from a caller without a role
       return blocked("controllers before 0.9 publish no addresses: upgrade the cluster");
     }
@@ -103,9 +110,6 @@ export class ServiceRoutes {
     if (now - (this.disconnected ?? now) >= resolveGraceMs) {
       // The end of a move would go unnoticed. Trying the owner is safe, because a closed partition refuses requests.
       return address;
-    }
-    if (a.unconfirmed) {
-      return new Error(`the owner of ${name}/${index} has not been confirmed since the controllers were restored`);
     }
     if (a.granted) {
       return new Error(`${name}/${index} is frozen for its move from ${a.owner} to ${a.target}`);

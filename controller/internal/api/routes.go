@@ -44,6 +44,7 @@ func routeOf(a cluster.Assignment, owner cluster.Node, storeName string) *planev
 	route := &planev1.Route{Index: new(a.Partition.Index), NodeId: string(a.Owner)}
 	switch store, listed := owner.Keeps(storeName); {
 	case a.Unconfirmed:
+		route.NodeId = "" // the recorded owner may never have had the partition
 		route.Problem = "the owner has not been confirmed since the controllers were restored"
 	case !listed:
 		route.Problem = "the owner's driver does not answer its agent"
