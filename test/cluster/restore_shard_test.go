@@ -123,6 +123,10 @@ func TestAnInterruptedRestoreReopensTheShard(t *testing.T) {
 		t.Errorf("shards were closed %d times for four restores", n)
 	}
 
+	a.nextCheck.Store(new(make(chan struct{})))
+	e.wants(3, "has not checked the backup in time", a.replace(backup, "--yes", "--timeout", "10s")...)
+	a.serves("initial")
+
 	a.beginRestore(backup)
 	e.must(a.server.Close())
 	a.startDriver()

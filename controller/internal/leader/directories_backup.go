@@ -145,13 +145,21 @@ func (s *DirectoryService) checkWhileClosed(
 		}
 		a = *r.Assignment
 	}
-	_, err := s.inspectBackup(ctx, n, t, req, false)
+	checkCtx := ctx
+	if deadline, ok := ctx.Deadline(); ok { // leave time to tell the caller what has timed out
+		var cancel context.CancelFunc
+		checkCtx, cancel = context.WithTimeout(ctx, time.Until(deadline)*9/10)
+		defer cancel()
+	}
+	_, err := s.inspectBackup(checkCtx, n, t, req, false)
 	if err == nil || ctx.Err() != nil {
 		return s.latestOfOwnership(a), err
 	}
 	s.replacements.checking.Delete(a.Partition)
 	state := fmt.Sprintf("its owner reopens the current copy; see: %s", cmdline.Status)
-	if withdrawn && s.awaitReopened(ctx, a) {
+	if deadline, ok := checkCtx.Deadline(); ok && time.Until(deadline) < reopenPoll { // the agent may notice first
+		err = fmt.Errorf("node %s has not checked the backup in time: raise --timeout, or restart a hung driver", n.ID)
+	} else if withdrawn && s.awaitReopened(checkCtx, a) {
 		state = "its current copy is served again"
 	}
 	return a, cluster.Blocked("", "%v; %s was not replaced, and %s", err,
