@@ -153,5 +153,5 @@ func (lc *lifecycle) expireSuspension(ps *partitionState) (reopen bool) {
 		return true
 	}
 	c := ps.at(activeLocation)
-	return c != nil && c.Checking != ""
+	return c != nil && c.Checking != "" && ps.service.openErr != nil
 }

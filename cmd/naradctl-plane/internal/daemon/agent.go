@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"connectrpc.com/connect/v2"
@@ -69,6 +70,9 @@ type agentNode struct {
 	// openStoreDirs are the directories of the configured stores. knownStoreDirs adds those of earlier configurations.
 	openStoreDirs, knownStoreDirs []string
 	ledger                        *storedirs.Ledger
+
+	// hasAgent tells the stores' watchers, which start earlier, that agent is set.
+	hasAgent atomic.Bool
 }
 
 // openAgent assembles an agent. Nothing is served or dialed yet. On success the agent owns ln.
@@ -109,6 +113,7 @@ func openAgent(c config.Agent, ln net.Listener, creds *mtls.Credentials, log *za
 		UnopenedStores: n.unopenedStores,
 		Directories:    n.ledger,
 	})
+	n.hasAgent.Store(err == nil)
 	if err != nil {
 		abandon()
 		return nil, err

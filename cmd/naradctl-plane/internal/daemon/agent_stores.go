@@ -206,7 +206,12 @@ func (e storeEvents) renumbered(p cluster.PartitionID, missing uint64) {
 	e.node.agent.Renumbered(p, missing)
 }
 
-func (e storeEvents) serviceExited(p cluster.PartitionID, known bool) { e.node.agent.Ended(p, known) }
+// serviceExited drops an event from before the agent exists, because the agent's first pass examines every partition.
+func (e storeEvents) serviceExited(p cluster.PartitionID, known bool) {
+	if e.node.hasAgent.Load() {
+		e.node.agent.Ended(p, known)
+	}
+}
 
 func (e storeEvents) inMaintenance() bool { return e.node.agent.InMaintenance() }
 
