@@ -52,7 +52,7 @@ func (c *Client) numbered(p Partition, call func(sequence uint64) error) error {
 }
 
 // recovering is numbered for a call after whose failure the partition may be closed. The call is repeated if the
-// driver has rejected its generation.
+// driver has rejected its number.
 func (c *Client) recovering(ctx context.Context, p Partition, call func(sequence uint64) error) error {
 	generation := c.generation()
 	err := c.numbered(p, call)
@@ -62,7 +62,9 @@ func (c *Client) recovering(ctx context.Context, p Partition, call func(sequence
 	if err := c.findGeneration(ctx, p); err != nil {
 		return fmt.Errorf("record the driver's sequence number: %w", err)
 	}
-	if c.generation() == generation {
+	// Within one generation, the count of calls may just have caught up with the driver's.
+	_, closed := c.search.accepted.Load(p.Name)
+	if c.generation() == generation && !(closed && sameRefusal(err, c.closeWith(ctx, p, 1))) {
 		return err
 	}
 	return c.numbered(p, call)
@@ -88,12 +90,7 @@ func sameRefusal(a, b error) bool {
 // findGeneration closes a partition, and raises the generation if the driver requires that. If the driver refuses every
 // generation, the generation stays, so that an unrelated fault does not exhaust the numbers.
 func (c *Client) findGeneration(ctx context.Context, p Partition) error {
-	closeWith := func(sequence uint64) error {
-		_, err := c.service.Close(ctx, &storev1.CloseRequest{
-			Partition: p.Name, Directory: p.Directory, Sequence: sequence,
-		})
-		return err
-	}
+	closeWith := func(sequence uint64) error { return c.closeWith(ctx, p, sequence) }
 	c.search.mu.Lock()
 	paused := time.Since(c.search.failedAt) < searchPause
 	c.search.mu.Unlock()
@@ -117,6 +114,11 @@ func (c *Client) findGeneration(ctx context.Context, p Partition) error {
 	defer c.search.mu.Unlock()
 	c.search.failedAt = time.Now()
 	return nil
+}
+
+func (c *Client) closeWith(ctx context.Context, p Partition, sequence uint64) error {
+	_, err := c.service.Close(ctx, &storev1.CloseRequest{Partition: p.Name, Directory: p.Directory, Sequence: sequence})
+	return err
 }
 
 func (c *Client) raiseGeneration(generation uint64) error {

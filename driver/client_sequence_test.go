@@ -51,6 +51,8 @@ func TestRecoverSequence(t *testing.T) {
 		return c
 	}
 	p := driver.Partition{Name: "t/0", Directory: t.TempDir()}
+	must.OK(t, dial(1<<32+1).Open(ctx, p, true))
+	must.OK(t, dial(1<<32).Open(ctx, p, true)) // late by one call
 	superseded := dial(5000 << 32)
 	must.OK(t, superseded.Open(ctx, p, true))
 	for range 20 { // the agent is wiped each time
