@@ -346,7 +346,9 @@ func (s *Store) checkReplaceable(ps *partitionState, r record, dir string) error
 	switch {
 	// A retained copy often shows only after an empty directory or an older backup has become the partition.
 	case !lost && (ps.down() || s.retainedAt(r.Name, dir) != nil && dir != ps.files(r).away):
-	case !lost && !s.opts.Starts && dir != "":
+	case !s.opts.Starts && dir == r.Adopted && dir != "" && !s.integrity.sameFiles(ps, r):
+		// The backup has taken the place of the files that the driver still has open.
+	case !lost && !s.opts.Starts && dir != "" && !s.cameFrom(r, dir):
 		if at := ps.files(r); overlap(dir, at.data) || overlap(dir, at.away) {
 			return cluster.Invalid("directory", "%s is served from %s: restore the backup to a separate directory, "+
 				"which is neither inside that one nor contains it", r.Name, at.data)

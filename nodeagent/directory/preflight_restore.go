@@ -13,6 +13,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/host/fstree"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
+	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
 // thawWait is how long the check of a backup waits for the end of a freeze whose move the leader has just cancelled.
@@ -42,16 +43,51 @@ func (s *Store) CheckCloses(partition string) bool {
 // ones interrupt the service. A process that uses the backup is not a service that the agent could take over.
 func (s *Store) previewExternal(ctx context.Context, partition, dir string) (hindrances []string, err error) {
 	const ifEmpty = "restore the backup there first"
-	if empty, _ := holdsNoData(dir); empty { // inspect reports a directory that cannot be read
+	if empty, _ := holdsNoData(dir); empty {
 		return nil, cluster.Invalid("directory", "%s is empty: %s", dir, ifEmpty)
+	}
+	warnings, err := checkHasFiles(dir, driver.Files{})
+	if err := cmp.Or(s.checkOutsideRetained(partition, dir), err); err != nil {
+		return nil, err
 	}
 	if ps, r := s.openAs(partition); r != nil && dir != ps.files(*r).data {
 		if err := cmp.Or(r.checkFenceable(), checkNoWriters(dir)); err != nil {
 			return nil, err
 		}
+		served := ps.files(*r).current()
+		if empty, _ := holdsNoData(served); empty || !exists(served) {
+			warnings = append(warnings, fmt.Sprintf("the files in %s are gone, so that copy cannot reopen and keeps "+
+				"no data: closing it loses whatever the service still has", served))
+		}
 	}
 	_, hindrances, err = s.inspect(ctx, partition, dir, nil, false, ifEmpty)
-	return hindrances, err
+	return append(warnings, hindrances...), err
+}
+
+// cameFrom reports whether a copy was restored from dir. A restore may rename a directory inside the store.
+func (s *Store) cameFrom(r record, dir string) bool {
+	return dir == r.Adopted || s.isManagedCopy(dir) && !exists(dir) && s.isManagedCopy(r.Adopted)
+}
+
+// checkOutsideRetained refuses a backup that overlaps a retained copy, unless the backup is that whole copy and belongs
+// to no other partition. The store would otherwise stop listing the retained copy (see disownReadopted).
+func (s *Store) checkOutsideRetained(partition, dir string) error {
+	for _, ps := range s.nodePartitions() {
+		for where, c := range ps.snapshot() {
+			if where.place == store.Staged || c.Adopted == dir {
+				continue
+			}
+			away := c.files(ps.root.dir(ps.p, where)).away
+			if !overlap(dir, away) || !exists(away) {
+				continue
+			}
+			if name, listed := s.opts.Name(ps.p); dir != away || listed && name != partition {
+				return blocked("%s overlaps the old copy of %s in %s: to serve those files as %s, copy them with "+
+					"cp -a, and use the new directory", dir, c.Name, away, partition)
+			}
+		}
+	}
+	return nil
 }
 
 // checkNoWriters refuses a backup that is still being restored, or that another server runs on.
@@ -87,7 +123,11 @@ func (s *Store) checkExternal(ctx context.Context, backup driver.Partition) erro
 	if ps := s.stateNamed(backup.Name); ps != nil && ps.at(activeLocation) != nil {
 		return blocked("%s was recreated on this node during the check: repeat the command", backup.Name)
 	}
-	return cmp.Or(err, s.lifecycle.unloadBackup(backup))
+	if err := cmp.Or(err, s.lifecycle.unloadBackup(backup)); err != nil {
+		// The driver may have been serving the shard for an agent whose disk is lost.
+		return blocked("%v; %s stays closed on this host", err, backup.Name)
+	}
+	return nil
 }
 
 // syncTree makes a directory and its files durable.

@@ -109,6 +109,18 @@ func (s *DirectoryService) examineBackup(
 	return found, a, err
 }
 
+// backupChanged reports whether the owner n finds that the directory of an earlier replacement no longer has the served
+// files. A request with the same directory is then a new one. An unchanged directory is refused with ReasonBlocked.
+func (s *DirectoryService) backupChanged(
+	ctx context.Context, n cluster.Node, t cluster.Topic, a cluster.Assignment, req *planev1.ReplacePartitionRequest,
+) bool {
+	if !a.Opened || req.GetStandby() || s.ignoresReadOnly(n) {
+		return false
+	}
+	found, err := s.inspectBackup(ctx, n, t, req, true)
+	return found.GetCheckCloses() || cluster.ReasonOf(err) == cluster.ReasonInvalid
+}
+
 // checkMayClose refuses to interrupt a shard that its owner n could then neither replace nor reopen.
 func checkMayClose(n cluster.Node, a cluster.Assignment, name string) error {
 	switch {

@@ -94,7 +94,7 @@ func (s *DirectoryService) ReplacePartition(
 		return nil, refusal
 	}
 	if a.Owner == by && dir != "" && a.Directory == dir && a.Fresh != 0 &&
-		!s.restored().Predates(cluster.Revision(a.Fresh)) {
+		!s.restored().Predates(cluster.Revision(a.Fresh)) && !s.backupChanged(ctx, to, t, a, req) {
 		res.Revision = a.Fresh // an earlier request did this; its response may have been lost
 		return res, nil
 	}
