@@ -496,6 +496,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	a.rec.performer = a.newPerformer()
 	if !a.conflict.displaced.Load() {
 		if err := a.serve(ctx); !errors.Is(err, errDisplaced) {
+			a.holds.noteExit(err)
 			return err
 		}
 	}

@@ -3,10 +3,12 @@ package nodeagent
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -42,6 +44,9 @@ type spareCopy struct {
 // evacuated partition to return. Both kinds are evicted when disk space is needed. holds implements transfer.Holder and
 // deletes nothing: the Reclaimer deletes an evicted copy once all other conditions are met.
 type holds struct {
+	// final is HeldCopies as of the node's removal. The daemon asks after Close, when the journal cannot be read.
+	final atomic.Pointer[[]string]
+
 	a  *Agent
 	mu struct {
 		sync.Mutex
@@ -129,8 +134,18 @@ func (h *holds) directories(copies []store.Copy) (dirs []string) {
 	return dirs
 }
 
+// noteExit sets final if the agent stops because its node was removed.
+func (h *holds) noteExit(cause error) {
+	if errors.Is(cause, ErrRemoved) {
+		h.final.Store(new(h.a.HeldCopies()))
+	}
+}
+
 // HeldCopies returns the directories of the old copies of adopted or released data that this node still keeps.
 func (a *Agent) HeldCopies() []string {
+	if final := a.holds.final.Load(); final != nil {
+		return *final
+	}
 	copies, _ := a.store.Copies() // the stores list them from memory
 	return a.holds.directories(copies)
 }

@@ -108,6 +108,9 @@ func (s *Store) Release(p cluster.PartitionID) (string, error) {
 	case r.Frozen || r.Pending != nil || ps.view.token != nil:
 		return "", cluster.Errorf(cluster.ReasonBlocked, "%s is being moved: wait for the move or cancel it", r.Name)
 	}
+	if err := s.supervisor.checkAnswers(s.life); err != nil {
+		return "", blocked("%s cannot be released while the store's driver does not answer: %v", r.Name, err)
+	}
 	if err := s.warmSource.prepareRelease(ps, *r); err != nil {
 		return "", blocked("%s cannot be released yet: %v", r.Name, err)
 	}
@@ -143,13 +146,28 @@ func (s *Store) forget(ps *partitionState, r record) error {
 	return nil
 }
 
-// Released returns the data directories inside this store that belong to released partitions. A partition may have been
-// served from a quarantined copy, if an operator adopted that copy in place.
+// Released returns the data directories of this store's released partitions, which an operator must keep.
 func (s *Store) Released() (dirs []string) {
-	fenced := map[string]bool{} // such files are reported as old copies
-	for _, c := range s.adoptedCopiesNear(s.opts.Dir) {
-		fenced[c.files("").away] = true
+	dirs = s.releasedInside()
+	references, _ := os.ReadDir(s.root.join(formerName)) // most stores have none
+	for _, e := range references {
+		path, _ := os.ReadFile(s.root.join(formerName, e.Name())) // an empty path is no directory
+		// A deleted copy has a reference too, but leaves only a fence.
+		if empty, err := holdsNoData(string(path)); err == nil && !empty {
+			dirs = append(dirs, string(path))
+		}
 	}
+	managed := map[string]bool{} // adopted again since the release
+	for _, c := range s.adoptedCopies() {
+		managed[c.files("").current()] = !c.Released
+	}
+	slices.Sort(dirs)
+	return slices.DeleteFunc(slices.Compact(dirs), func(dir string) bool { return managed[dir] })
+}
+
+// releasedInside returns the data directories in the store's layout that have no copy's record beside them. A partition
+// may have been served from a quarantined copy, if an operator adopted that copy in place.
+func (s *Store) releasedInside() (dirs []string) {
 	for _, place := range []store.Place{store.Active, store.Quarantined} {
 		copies, _ := os.ReadDir(s.root.join(place.String())) // Open has created the directory
 		for _, c := range copies {
@@ -163,7 +181,7 @@ func (s *Store) Released() (dirs []string) {
 			entries, _ := os.ReadDir(parent) // an operator may have removed the directory
 			for _, e := range entries {
 				dir := filepath.Join(parent, e.Name())
-				if info, err := os.Stat(dir); err == nil && info.IsDir() && isFilesName(e.Name()) && !fenced[dir] {
+				if info, err := os.Stat(dir); err == nil && info.IsDir() && isFilesName(e.Name()) {
 					dirs = append(dirs, dir)
 				}
 			}

@@ -84,6 +84,9 @@ func TestReleasedShardStaysClosed(t *testing.T) {
 		}
 		must.OK(t, s.Quarantine(part, topicID))
 		has(t, filepath.Join(dir, linestore.DataFile), "key\n")
+		if got := s.Released(); !slices.Equal(got, []string{dir}) {
+			t.Errorf("the released directories are %v", got)
+		}
 	}
 }
 

@@ -227,3 +227,21 @@ func TestImportOfAThousandShards(t *testing.T) {
 	}
 	h.must(harness.Check(h.release() == strings.ReplaceAll(list.String(), "@", h.top+"/shard "), "other directories"))
 }
+
+func TestReleasedShardsOutlastTheirNode(t *testing.T) {
+	t.Parallel()
+	h := start(t, 1, 0, patient...).shardHosts(3)
+	h.does("cluster", "settings", "set", "handoff_ttl=1m", "reclaim_adopted_after=1h")
+	h.does(h.adopt("users", threeShards)...)
+	h.move("users", 0, "node-2")
+	h.stores["node-2"].down.Store(true)
+	h.wants(3, "does not answer", "store", "release", "users")
+	h.must(h.read("node-1", 2))
+	h.stores["node-2"].down.Store(false)
+	h.says("nothing serves them", "store", "release", "users")
+
+	h.wants(0, "released services in "+h.dir(2), "cluster", "decommission", "node-1", "--wait", "--yes")
+	node := h.cluster.Process("node-1")
+	h.until("the agent exits", func() error { return harness.Check(!node.Running(), "it runs") })
+	h.must(node.Err())
+}

@@ -67,6 +67,7 @@ func TestImportAndReleaseNameUnusableNodes(t *testing.T) {
 		}
 		names(blocked(l.leader().Nodes.ForgetMember(l.ctx, &planev1.ForgetMemberRequest{Id: "dead", AcceptLoss: true})),
 			"not recreated empty", "store replace users/1")
+		blocked(l.leader().Nodes.ForgetMember(l.ctx, &planev1.ForgetMemberRequest{Id: "dead", DryRun: true}))
 
 		l.propose(&storagev1.SetDraining{NodeIds: []string{"leaving"}, Draining: true})
 		l.agent("hung", func(a *agent) { a.silent = true })

@@ -52,10 +52,41 @@ func (s *DirectoryService) checkReleasable(
 	return refusal.By(boundFindings(refusal.Blockers)...)
 }
 
+// checkDriversAnswer asks each owner and its external driver just before a release, because the state shows a failure
+// only seconds later. An inspection of shards reports the driver's silence even without a directory.
+func (s *DirectoryService) checkDriversAnswer(
+	ctx context.Context, t cluster.Topic, assignments []cluster.Assignment, nodes map[cluster.NodeID]cluster.Node,
+) error {
+	calls, ctx := errgroup.WithContext(ctx)
+	calls.SetLimit(maxAgentCalls)
+	asked := map[cluster.NodeID]bool{}
+	for _, a := range assignments {
+		if asked[a.Owner] || !s.reportsImports(a.Owner) {
+			continue
+		}
+		asked[a.Owner] = true
+		calls.Go(func() error {
+			return s.callAgent(ctx, nodes[a.Owner], func(ctx context.Context, agent Agent) error {
+				res, err := agent.InspectDirectory(ctx, &nodev1.InspectDirectoryRequest{
+					Store: t.Store, Topic: t.Name, Shards: map[uint32]string{a.Partition.Index: ""},
+				})
+				if res.GetExternal() && res.GetStoreProblem() != "" {
+					return cluster.Blocked("", "%s can't be released: %s", t.Name, res.GetStoreProblem())
+				}
+				return err
+			})
+		})
+	}
+	return calls.Wait()
+}
+
 // releaseOnOwners has each owner release its partitions, and returns their directories by index.
 func (s *DirectoryService) releaseOnOwners(
 	ctx context.Context, t cluster.Topic, assignments []cluster.Assignment, nodes map[cluster.NodeID]cluster.Node,
 ) ([]*planev1.ReleasedDirectory, error) {
+	if err := s.checkDriversAnswer(ctx, t, assignments, nodes); err != nil {
+		return nil, err
+	}
 	out := make([]*planev1.ReleasedDirectory, len(assignments))
 	// An agent before 0.9 refuses to release for an external driver. Such agents go first, while nothing is closed.
 	for _, upgraded := range []bool{false, true} {

@@ -57,7 +57,7 @@ func (s *NodeService) ForgetMember(
 			"node %s is alive (last heartbeat %.1fs ago) and owns %s, %s: decommission it; "+
 				"a node that is gone is declared dead after %s",
 			n.ID, silence.Seconds(), partitions(len(lost)), reportedSize(bytes, unknown), s.cfg.DeadAfter)
-	case req.GetDryRun():
+	case req.GetDryRun() && len(shards) == 0:
 		return &planev1.ForgetMemberResponse{Revision: uint64(w.Revision), Lost: lost}, nil
 	case len(shards) > 0:
 		return nil, cluster.Errorf(cluster.ReasonBlocked, "node %s owns imported shards, which are not recreated "+

@@ -375,6 +375,9 @@ func (s status) addWarnings(n cluster.Node) {
 		next := cmdline.None
 		switch health.Cause(p.GetCause()) {
 		case health.Released:
+			if _, exists := s.Topics[cluster.TopicID(p.GetPartition().GetTopicId())]; !exists {
+				continue // the release is complete, and the agent's report is outdated
+			}
 			text = fmt.Sprintf("partition %s was taken back from the agent on %s, which no longer starts, watches or "+
 				"moves it: release its topic; to have it managed again, adopt it afterwards", name, n.ID)
 			next = cmdline.StoreRelease.With(s.Topics[cluster.TopicID(p.GetPartition().GetTopicId())].Name)
