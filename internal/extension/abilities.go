@@ -23,6 +23,7 @@ type Abilities struct {
 
 	// Services on the agent's host.
 	Directory  DirectoryStore
+	Shards     ShardStore
 	FormerHost FormerHost
 	Restoring  store.Restoring
 	Offline    OfflineStore
@@ -66,6 +67,7 @@ func Resolve(st store.PartitionStore) *Abilities {
 	a.Trash, _ = st.(TrashMeter)
 	a.Health, _ = st.(health.Reporter)
 	a.Directory, _ = st.(DirectoryStore)
+	a.Shards, _ = st.(ShardStore)
 	a.FormerHost, _ = st.(FormerHost)
 	a.Restoring, _ = st.(store.Restoring)
 	a.Offline, _ = st.(OfflineStore)

@@ -57,21 +57,12 @@ type DirectoryStore interface {
 
 	// Root returns the directory that contains the store's directory.
 	Root() string
-	// PublishedAddress returns the host:port for clients in the driver's latest description, or "".
-	PublishedAddress() string
 	// Serves reports whether a partition of the store is open to clients.
 	Serves() bool
 	// ChosenDirectory returns the path of a partition's active copy, or "" if it is among the agent's own files.
 	ChosenDirectory(p cluster.PartitionID) string
-	// HasExternalDriver reports whether the driver serves a partition only while the agent keeps that partition open.
-	HasExternalDriver() bool
-	// InspectShards examines the directories that a topic is about to import, by index, and modifies nothing. An error
-	// concerns the whole store, and may come with results.
-	InspectShards(ctx context.Context, topic string, dirs map[uint32]string) (map[uint32]InspectedShard, error)
 	// PreviewRestored is InspectRestored without any step that may modify the files.
 	PreviewRestored(ctx context.Context, partition, dir string) (users, hindrances []string, err error)
-	// CheckCloses reports whether InspectRestored would close a copy that is served, or is about to be served again.
-	CheckCloses(partition string) bool
 
 	// HasReadyStandby reports whether the standby of a move has been ready.
 	HasReadyStandby(p cluster.PartitionID, move cluster.MoveID) bool
@@ -107,16 +98,6 @@ type DirectoryStore interface {
 	Restart(p cluster.PartitionID, request string) (took time.Duration, wasDown bool, err error)
 	// HandOver returns what the operator must do for the server of a released partition to start at boot.
 	HandOver(p cluster.PartitionID) []hostcmd.Step
-}
-
-// InspectedShard is the result of DirectoryStore.InspectShards for one directory.
-type InspectedShard struct {
-	// Err is why the directory cannot be imported.
-	Err error
-	// Users are the processes that use the directory. Hindrances would block a move.
-	Users, Hindrances []string
-	// DirectoryID is equal for two paths of one directory, and differs between hosts. It is empty if it is unknown.
-	DirectoryID string
 }
 
 // DownSource extends store.Replicating, for a store that can move the files of a service that is down.

@@ -20,10 +20,10 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
 )
 
-// HasExternalDriver implements extension.DirectoryStore.
+// HasExternalDriver implements extension.ShardStore.
 func (s *Store) HasExternalDriver() bool { return !s.opts.Starts }
 
-// InspectShards implements extension.DirectoryStore. The directories are checked even while the driver is down, because
+// InspectShards implements extension.ShardStore. The directories are checked even while the driver is down, because
 // an operator may be unable to start the driver before stopping the old service.
 func (s *Store) InspectShards(
 	ctx context.Context, topic string, dirs map[uint32]string,

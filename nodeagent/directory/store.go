@@ -120,6 +120,7 @@ var (
 	_ extension.Pruner         = (*Store)(nil)
 	_ extension.FormerHost     = (*Store)(nil)
 	_ extension.DirectoryStore = (*Store)(nil)
+	_ extension.ShardStore     = (*Store)(nil)
 	_ store.Opening            = (*staging)(nil)
 )
 

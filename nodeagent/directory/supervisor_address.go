@@ -15,7 +15,7 @@ type publishedAddress struct {
 	resolved  string // empty if described is invalid
 }
 
-// PublishedAddress implements extension.DirectoryStore.
+// PublishedAddress implements extension.ShardStore.
 func (s *Store) PublishedAddress() string {
 	p := &s.supervisor.published
 	p.mu.Lock()

@@ -36,7 +36,7 @@ func (s *Stores) LocalServices() (out []*nodev1.ManagedService) {
 
 // ReleaseLocally releases a partition as the leader's call does, but leaves its topic in place.
 func (s *Stores) ReleaseLocally(ctx context.Context, p cluster.PartitionID) (*nodev1.ReleasePartitionResponse, error) {
-	if st, err := s.of(p); err == nil && st.Directory != nil && st.Directory.HasExternalDriver() {
+	if st, err := s.of(p); err == nil && st.Shards != nil && st.Shards.HasExternalDriver() {
 		// The caller wants to keep the service running, but the release would close the partition.
 		return nil, cluster.Blocked("", "partition %s cannot be taken back: its driver needs an agent", p)
 	}

@@ -38,9 +38,9 @@ func (h service) InspectDirectory(
 	var users, hindrances []string
 	var unit string
 	partition := cluster.FormatPartition(req.GetTopic(), req.GetIndex())
-	services := other.abilities.Directory
-	if services != nil && len(req.GetShards()) > 0 {
-		return inspectShards(ctx, services, req), nil
+	services, shards := other.abilities.Directory, other.abilities.Shards
+	if shards != nil && len(req.GetShards()) > 0 {
+		return inspectShards(ctx, shards, req), nil
 	}
 	if services != nil && req.GetStandby() {
 		dir, move, followed, err := services.FindStandby(partition)
@@ -73,13 +73,12 @@ func (h service) InspectDirectory(
 	}
 	return &nodev1.InspectDirectoryResponse{
 		Users: users, Hindrances: hindrances, KeepPath: services != nil && services.KeepsPath(), Unit: unit,
-		CheckCloses: services != nil && req.GetRestored() && req.GetDirectory() != "" &&
-			services.CheckCloses(partition),
+		CheckCloses: shards != nil && req.GetRestored() && req.GetDirectory() != "" && shards.CheckCloses(partition),
 	}, err
 }
 
 func inspectShards(
-	ctx context.Context, store extension.DirectoryStore, req *nodev1.InspectDirectoryRequest,
+	ctx context.Context, store extension.ShardStore, req *nodev1.InspectDirectoryRequest,
 ) *nodev1.InspectDirectoryResponse {
 	text := func(err error) string {
 		if err == nil {
@@ -115,7 +114,8 @@ func (h service) ReleasePartition(
 	dir, err := other.Release(p)
 	res := &nodev1.ReleasePartitionResponse{Directory: dir}
 	if store := other.abilities.Directory; store != nil && err == nil {
-		res.Steps, res.Closed = stepsToProto(store.HandOver(p)), store.HasExternalDriver()
+		res.Steps = stepsToProto(store.HandOver(p))
+		res.Closed = other.abilities.Shards != nil && other.abilities.Shards.HasExternalDriver()
 	}
 	return res, err
 }

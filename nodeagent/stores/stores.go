@@ -119,8 +119,9 @@ func (s *Stores) Keeps() []cluster.NodeStore {
 			}
 			if services := s.others[name].abilities.Directory; services != nil {
 				offered.Units = strings.Join(services.InstalledUnits(), " ")
-				offered.Address = services.PublishedAddress()
-				offered.Imports = true
+			}
+			if shards := s.others[name].abilities.Shards; shards != nil {
+				offered.Address, offered.Imports = shards.PublishedAddress(), true
 			}
 			out = append(out, offered)
 		}
