@@ -150,7 +150,9 @@ func (r *restores) checkExpired(n *node, id cluster.TopicID, record store.Record
 	r.expired[string(record.Key)] = true
 }
 
-var recordKey = regexp.MustCompile(`<\d+>`)
+// recordKey matches a key together with the start of its value, which consists of zeros. A key alone is so short that
+// a checksum can spell one.
+var recordKey = regexp.MustCompile(`(<\d+>)\x00{8}`)
 
 // checkSurvival looks for every acknowledged record in the nodes' files and queues.
 func (r *restores) checkSurvival() {
@@ -193,8 +195,8 @@ func findKeys(fs vfs.FS, path string, found map[string]bool) error {
 	}
 	defer f.Close()
 	content, err := io.ReadAll(f)
-	for _, key := range recordKey.FindAll(content, -1) {
-		found[string(key)] = true
+	for _, match := range recordKey.FindAllSubmatch(content, -1) {
+		found[string(match[1])] = true
 	}
 	return err
 }
