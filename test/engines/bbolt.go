@@ -35,6 +35,8 @@ func openBbolt(dir string, m mode) (database, error) {
 	} else if info, err := os.Stat(path); err != nil || info.Size() == 0 {
 		// bbolt would initialize a missing or empty file.
 		return nil, errors.Join(fmt.Errorf("%s holds no database", dir), err)
+	} else if err := checkNotTruncated(path, info.Size()); err != nil {
+		return nil, err
 	}
 	// Without a timeout, bbolt waits indefinitely for another process's lock.
 	db, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: m == readOnly, Timeout: time.Second})
@@ -42,6 +44,22 @@ func openBbolt(dir string, m mode) (database, error) {
 		return nil, err
 	}
 	return bboltShard{db}, nil
+}
+
+// checkNotTruncated refuses a file that lacks pages, because reading a missing page raises SIGBUS. Only a read-only
+// open is safe for this check: a writable open already reads the freelist.
+func checkNotTruncated(path string, size int64) error {
+	db, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: true, Timeout: time.Second})
+	if err != nil {
+		return err
+	}
+	err = db.View(func(tx *bbolt.Tx) error {
+		if size < tx.Size() {
+			return fmt.Errorf("%s is truncated: the file has %d of %d bytes", path, size, tx.Size())
+		}
+		return nil
+	})
+	return errors.Join(err, db.Close())
 }
 
 // position returns the ID of the last committed transaction.
