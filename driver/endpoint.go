@@ -7,6 +7,8 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"syscall"
+	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/rpc/relay"
 	storev1 "github.com/naradctl/naradctl-plane/proto/naradstore/v1"
@@ -60,10 +62,25 @@ func (e *endpoints) closeAll() {
 // dialAddress connects to an address that CheckAddress accepts.
 func dialAddress(ctx context.Context, address string) (net.Conn, error) {
 	dialer := net.Dialer{Timeout: dialTimeout}
-	if path, ok := strings.CutPrefix(address, "unix:"); ok {
-		return dialer.DialContext(ctx, "unix", path)
+	path, ok := strings.CutPrefix(address, "unix:")
+	if !ok {
+		return dialer.DialContext(ctx, "tcp", address)
 	}
-	return dialer.DialContext(ctx, "tcp", address)
+	// Unlike TCP, a Unix socket fails at once while its backlog is full, and Python's default backlog is only 5.
+	const retryInterval = 10 * time.Millisecond
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	for {
+		conn, err := dialer.DialContext(ctx, "unix", path)
+		if !errors.Is(err, syscall.EAGAIN) {
+			return conn, err
+		}
+		select {
+		case <-ctx.Done():
+			return nil, err
+		case <-time.After(retryInterval):
+		}
+	}
 }
 
 func dialEndpoint(ctx context.Context, e *storev1.Endpoint) (net.Conn, error) {
