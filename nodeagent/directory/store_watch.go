@@ -62,22 +62,25 @@ func (s *Store) Look() {
 	}
 }
 
-// measure refreshes the sizes of open copies. Closed copies do not change. Unless all is set, it measures only those
-// without a size, which the planner would otherwise treat as empty.
+// measure refreshes the sizes of active copies. Unless all is set, it measures only open copies without a size, which
+// the planner would otherwise treat as empty. A closed copy does not change, so it is measured only if it has no size,
+// and never while clients wait for its move.
 func (s *Store) measure(all bool) {
 	for _, ps := range s.allPartitions() {
-		r, open := ps.active()
-		if r == nil || !open {
-			continue
+		_, open := ps.active()
+		switch c := ps.at(activeLocation); {
+		case c == nil:
+		case open && (all || c.bytes == 0), all && c.bytes == 0 && !c.Frozen && c.Pending == nil:
+			s.measureCopy(ps, activeLocation, c.record)
 		}
-		if c := ps.at(activeLocation); !all && (c == nil || c.bytes > 0) {
-			continue
-		}
-		size, err := sizeOf(ps.files(*r).current())
-		if err != nil {
-			s.log.Warn("cannot measure partition size", zap.Stringer("partition", ps.p), zap.Error(err))
-			continue
-		}
-		ps.resize(activeLocation, size)
 	}
+}
+
+func (s *Store) measureCopy(ps *partitionState, where copyLocation, r record) {
+	size, err := sizeOf(r.files(s.root.dir(ps.p, where)).current())
+	if err != nil {
+		s.log.Warn("cannot measure partition size", zap.Stringer("partition", ps.p), zap.Error(err))
+		return
+	}
+	ps.resize(where, size)
 }

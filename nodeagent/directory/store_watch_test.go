@@ -371,3 +371,24 @@ func TestI9AFileMoveDoesNotSpreadALossDuringItsFreeze(t *testing.T) {
 		t.Errorf("the move is not blocked: %v", err)
 	}
 }
+
+func TestACopyThatClosesBeforeItsFirstMeasurementGetsASize(t *testing.T) {
+	for _, quarantined := range []bool{false, true} {
+		shard := t.TempDir()
+		must.OK(t, os.WriteFile(filepath.Join(shard, "table"), []byte("rows"), 0o600))
+		s := must.Get(Open(Options{
+			Dir: t.TempDir(), Driver: &restoreDriver{close: context.Context.Err}, Unwatched: true,
+			Name: func(cluster.PartitionID) (string, bool) { return "kv/0", true },
+		}))
+		must.OK(t, errors.Join(s.CreateAt(part, 1, shard), s.Open(part, 1), s.Close(part)))
+		if quarantined {
+			must.OK(t, s.Quarantine(part, 1))
+		} else {
+			s.measure(true)
+		}
+		if c := must.Get(s.Copies())[0]; c.Bytes == 0 {
+			t.Errorf("the copy looks empty: %+v", c)
+		}
+		must.OK(t, s.Shutdown())
+	}
+}
