@@ -2,7 +2,6 @@ package leader
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
@@ -35,9 +34,6 @@ func (s *DirectoryService) checkReleasable(
 		// A release also undoes an import of which a shard does not open.
 		a.Opened = a.Opened || t.Imported && a.Directory != "" && a.Fresh == 0
 		name, why := cluster.FormatPartition(t.Name, a.Partition.Index), s.notReadyReason(a, nodes[a.Owner])
-		if _, offered := nodes[a.Owner].Keeps(t.Store); why == "" && !offered && len(assignments) > 1 {
-			why = fmt.Sprintf("the store's driver on %s does not answer: start it", a.Owner)
-		}
 		switch {
 		case why == "":
 		case refusal == nil:
@@ -53,7 +49,7 @@ func (s *DirectoryService) checkReleasable(
 }
 
 // checkDriversAnswer asks each owner and its external driver just before a release, because the state shows a failure
-// only seconds later. An inspection of shards reports the driver's silence even without a directory.
+// or a return only seconds later. An inspection of shards reports the driver's silence even without a directory.
 func (s *DirectoryService) checkDriversAnswer(
 	ctx context.Context, t cluster.Topic, assignments []cluster.Assignment, nodes map[cluster.NodeID]cluster.Node,
 ) error {
@@ -61,7 +57,9 @@ func (s *DirectoryService) checkDriversAnswer(
 	calls.SetLimit(maxAgentCalls)
 	asked := map[cluster.NodeID]bool{}
 	for _, a := range assignments {
-		if asked[a.Owner] || !s.reportsImports(a.Owner) {
+		_, offered := nodes[a.Owner].Keeps(t.Store)
+		seemsDown := !offered && len(assignments) > 1
+		if asked[a.Owner] || !seemsDown && !s.reportsImports(a.Owner) {
 			continue
 		}
 		asked[a.Owner] = true
@@ -70,8 +68,12 @@ func (s *DirectoryService) checkDriversAnswer(
 				res, err := agent.InspectDirectory(ctx, &nodev1.InspectDirectoryRequest{
 					Store: t.Store, Topic: t.Name, Shards: map[uint32]string{a.Partition.Index: ""},
 				})
-				if res.GetExternal() && res.GetStoreProblem() != "" {
+				switch {
+				case res.GetExternal() && res.GetStoreProblem() != "":
 					return cluster.Blocked("", "%s can't be released: %s", t.Name, res.GetStoreProblem())
+				case seemsDown && !res.GetExternal(): // an agent before 0.9 does not ask its driver
+					return cluster.Blocked("", "%s can't be released: the store's driver does not answer: start it",
+						t.Name)
 				}
 				return err
 			})
