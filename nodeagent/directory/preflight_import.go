@@ -54,6 +54,7 @@ func (s *Store) InspectShards(
 			shard.Users, shard.Hindrances, shard.Err = s.inspectShard(ctx, p, use, users[dir])
 		}
 		if st := (unix.Stat_t{}); unix.Stat(dir, &st) == nil {
+			// The leader takes the text before the first space as the host.
 			shard.DirectoryID = fmt.Sprint(host, " ", st.Dev, " ", st.Ino)
 		}
 		shards[index] = shard

@@ -76,3 +76,23 @@ func TestImportAndReleaseNameUnusableNodes(t *testing.T) {
 			"more/4: node hung sends no heartbeats")
 	})
 }
+
+func TestImportRefusesNestingAcrossTheAgentsOfAHost(t *testing.T) {
+	for _, c := range []struct {
+		name, path, id string
+		refused        bool
+	}{
+		{"the same host", "/s0/in", "boot1 8 2", true},
+		{"another host", "/s0/in", "boot2 8 2", false},
+		{"the same path in another container", "/s0", "boot1 8 2", false},
+	} {
+		list := shardList{shards: []*listedShard{
+			{AdoptedDirectory: cluster.AdoptedDirectory{Node: "a", Path: "/s0"}, directoryID: "boot1 8 1"},
+			{AdoptedDirectory: cluster.AdoptedDirectory{Node: "b", Path: c.path}, directoryID: c.id},
+		}}
+		list.checkOverlaps(nil)
+		if err := list.refusal(); (err != nil) != c.refused {
+			t.Errorf("%s: got %v", c.name, err)
+		}
+	}
+}

@@ -36,7 +36,7 @@ type listedShard struct {
 	cluster.AdoptedDirectory
 	index       uint32
 	name        string
-	directoryID string // see nodev1.InspectedShard
+	directoryID string // "HOST DEVICE INODE", where HOST is the boot ID or else the node's ID; empty if unknown
 	problem     string
 }
 
@@ -120,15 +120,34 @@ func (l *shardList) checkOverlaps(assigned []listedShard) {
 			byID[s.directoryID] = s
 		}
 	}
+	// Agents may share a host. Only nesting is compared across agents, because equal paths are normal in containers.
+	type hostPath struct{ host, path string }
+	hostOf, byHost := l.hostsByNode(), map[hostPath]*listedShard{}
+	for _, s := range all {
+		if host := hostOf[s.Node]; host != "" {
+			byHost[hostPath{host, s.Path}] = s
+		}
+	}
 	for _, s := range all {
 		for at := s.AdoptedDirectory; at.Path != path.Dir(at.Path); {
 			at.Path = path.Dir(at.Path)
-			if outer := byPath[at]; outer != nil {
+			if outer := cmp.Or(byPath[at], byHost[hostPath{hostOf[s.Node], at.Path}]); outer != nil {
 				refuse(s, "is nested in", outer)
 				refuse(outer, "contains", s)
 			}
 		}
 	}
+}
+
+// hostsByNode returns the host of each node that has inspected a shard.
+func (l *shardList) hostsByNode() map[cluster.NodeID]string {
+	out := map[cluster.NodeID]string{}
+	for _, shard := range l.shards {
+		if host, _, ok := strings.Cut(shard.directoryID, " "); ok {
+			out[shard.Node] = host
+		}
+	}
+	return out
 }
 
 // byNode groups the shards that have no problem yet, in the order of their indexes.
