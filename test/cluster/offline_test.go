@@ -71,6 +71,8 @@ func TestOfflineWritesOutliveAnEarlierDeletion(t *testing.T) {
 	inLog.resolved()
 	inQueue.resolved()
 	e.until("the data is deleted", func() error { return harness.Check(!e.storesNumbered(agent), "it is not") })
+	// Both new topics are on the other agent if the leader had already noticed the stopped agent's silence.
+	e.does("cluster", "rebalance", "resume")
 	e.awaitOK()
 }
 
