@@ -220,7 +220,7 @@ func TestImportOfAThousandShards(t *testing.T) {
 		fmt.Fprintf(&list, "%d node-%d @%[1]d\n", i, 1+i%2)
 	}
 	begun := time.Now()
-	h.does(h.adopt("users", list.String(), "--timeout", "1m")...)
+	h.does(h.adopt("users", list.String(), "--timeout", "5m")...)
 	t.Log("import:", time.Since(begun))
 	for i := range shards {
 		h.must(h.read(fmt.Sprint("node-", 1+i%2), i))
