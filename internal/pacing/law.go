@@ -24,11 +24,14 @@ const (
 	// headroom limits the rate to a multiple of the throughput. Without it, the rate would grow without bound while the
 	// network is the bottleneck, and lowering it would have no effect.
 	headroom = 2
+	// After a latency above Law.Harmless, the node is calm again once calmAfter windows had only harmless latencies.
+	calmAfter = 16
 
 	// negligibleRate is the throughput up to which latencies count as undisturbed. It is above the default scrub rate.
 	negligibleRate = 20 << 20
-	// The baseline needs minBaseline latencies and keeps the latest maxBaseline, in groups of baselineGroup. One window
-	// adds at most baselinePerWindow, because the baseline must cover more than an instant of a busy node.
+	// The first measurement of the baseline ends after minBaseline latencies, or after remeasureFor if requests are
+	// sparse. The baseline keeps the latest maxBaseline latencies, in groups of baselineGroup. One window adds at most
+	// baselinePerWindow, because the baseline must cover more than an instant of a busy node.
 	minBaseline       = 16
 	maxBaseline       = 512
 	baselineGroup     = 64
@@ -74,6 +77,21 @@ type state struct {
 	undisturbed []time.Duration
 	// disturbed is the time since the baseline was measured. idle is the time since there was notable work.
 	disturbed, idle time.Duration
+	// sampled is set by the first latency. sinceFirst and sinceLast are the ages of the first and the latest latency.
+	sampled               bool
+	sinceFirst, sinceLast time.Duration
+	// untilCalm is the number of windows with only harmless latencies that must still pass before the node is calm.
+	untilCalm int
+}
+
+// calm reports whether all recent latencies were harmless. No baseline could make such a latency slow, so a calm node
+// does not hold work back to measure the baseline.
+func (s state) calm() bool { return s.sampled && s.untilCalm == 0 }
+
+// measuring reports whether work is held back to measure the baseline.
+func (s state) measuring() bool {
+	first := len(s.undisturbed) < minBaseline && s.sinceFirst < remeasureFor
+	return !s.calm() && (first || s.disturbed >= remeasureEvery)
 }
 
 func (l Law) start() state { return state{rate: l.Initial} }
@@ -83,7 +101,7 @@ func (l Law) limit(s state) float64 {
 	if math.IsInf(s.rate, 1) {
 		return s.rate // nothing has been slow yet
 	}
-	if len(s.undisturbed) < minBaseline || s.disturbed >= remeasureEvery {
+	if s.measuring() {
 		return MinRate
 	}
 	return s.rate
@@ -96,14 +114,25 @@ func (l Law) limit(s state) float64 {
 func (l Law) step(s state, w window) state {
 	throughput := float64(w.work) / w.elapsed.Seconds()
 	negligible := throughput <= negligibleRate
-	if len(w.latencies) > 0 && w.work > 0 && l.limit(s) == s.rate {
+	// Without a baseline, every latency above Harmless is slow, so the rate falls until the baseline can be measured.
+	// Isolated requests never yield a baseline, because the limit has expired before each of them.
+	isolated := len(s.undisturbed) == 0 && s.sinceLast+w.elapsed > l.Horizon && len(w.latencies) == 1
+	if len(w.latencies) > 0 && w.work > 0 && l.limit(s) == s.rate && !isolated {
 		s.rate = l.adjust(s.rate, throughput, l.slowShareOf(s, w.latencies))
+	}
+	s = l.observe(s, w)
+	if len(w.latencies) > 0 && s.calm() {
+		// This throughput has proved harmless, so the rate may exceed it by the margin that the latencies leave. With
+		// sparse requests, growth alone would take seconds to double the rate.
+		margin := float64(l.Harmless) / float64(max(slices.Max(w.latencies), 1))
+		s.rate = max(s.rate, min(margin, headroom)*throughput)
 	}
 	if negligible {
 		s.undisturbed = remember(s.undisturbed, w.latencies)
 	}
 	remeasuring := s.disturbed >= remeasureEvery
-	if s.disturbed += w.elapsed; s.disturbed >= remeasureEvery+remeasureFor || negligible && !remeasuring {
+	s.disturbed += w.elapsed
+	if s.disturbed >= remeasureEvery+remeasureFor || negligible && !remeasuring || s.calm() {
 		s.disturbed = 0
 	}
 	if s.idle += w.elapsed; !negligible || headroom*throughput > s.rate {
@@ -111,6 +140,23 @@ func (l Law) step(s state, w window) state {
 	}
 	if s.idle >= restartAfter {
 		s.rate = l.Initial
+	}
+	return s
+}
+
+// observe records whether a window had latencies, and whether they were harmless.
+func (l Law) observe(s state, w window) state {
+	if s.sampled {
+		s.sinceFirst += w.elapsed
+		s.sinceLast += w.elapsed
+	}
+	if len(w.latencies) == 0 {
+		return s
+	}
+	s.sampled, s.sinceLast = true, 0
+	s.untilCalm = max(s.untilCalm-1, 0)
+	if slices.Max(w.latencies) > l.Harmless {
+		s.untilCalm = calmAfter
 	}
 	return s
 }

@@ -37,8 +37,9 @@ type Pacer struct {
 	windowStart time.Time
 	work        int64
 	lastWork    time.Time
-	// due is when the work so far will have been paid for.
-	due time.Time
+	// due is when the work so far will have been paid for, at dueRate bytes per second.
+	due     time.Time
+	dueRate float64
 }
 
 // New returns a Pacer without signals.
@@ -93,7 +94,11 @@ func (p *Pacer) reserve(n int) time.Duration {
 		return 0
 	}
 	delay := min(max(p.due.Sub(now), -maxCredit), maxDebt)
-	p.due = now.Add(delay + timeFor(n, limit))
+	if delay > 0 && limit > p.dueRate {
+		// The debt is repaid at the new limit. Otherwise a moment at MinRate would stall the work for maxDebt.
+		delay = time.Duration(float64(delay) * p.dueRate / limit)
+	}
+	p.due, p.dueRate = now.Add(delay+timeFor(n, limit)), limit
 	return min(delay, timeFor(n, minCallerRate))
 }
 
