@@ -27,6 +27,8 @@ type directAppender struct {
 	mu sync.Mutex
 	// pending has an entry for each owner with a request in flight.
 	pending map[cluster.NodeID]*pendingBatch
+	// slowUntil holds the end of the backoff for each owner whose queues awaitQueues has waited for in vain.
+	slowUntil map[cluster.NodeID]time.Time
 	// Requests share one deadline until it is renewed, because a timer per request wakes a thread each time.
 	deadline context.Context
 	cancel   context.CancelFunc
@@ -52,6 +54,7 @@ func (a *directAppender) append(ctx context.Context, chunks []*chunk) []*chunk {
 	if !a.open.Load() {
 		return chunks
 	}
+	a.runtime.awaitQueues(ctx, chunks)
 	byOwner := map[cluster.NodeID]*appendCall{}
 	var calls []*appendCall // in a deterministic order
 	for _, c := range chunks {
@@ -89,13 +92,18 @@ func (a *directAppender) append(ctx context.Context, chunks []*chunk) []*chunk {
 
 // route returns a partition's route, and whether it can take a direct append now.
 func (a *directAppender) route(p cluster.PartitionID) (Route, bool) {
+	route, available := a.ownerAvailable(p)
+	return route, available && a.d.s.in.idle(p) // key order: never overtake queued records
+}
+
+// ownerAvailable returns a partition's route, and whether the owner is expected to acknowledge an append.
+func (a *directAppender) ownerAvailable(p cluster.PartitionID) (Route, bool) {
 	d := a.d
 	s := d.situationOf(p, retryState{})
 	next, _ := decide(retryState{}, s, d.s.cfg.RerouteAfter)
 	// An owner with a hung disk answers the circuit breaker's probes, but each append would delay its producer.
 	hung := s.outage.reason == 0 && s.outage.length() >= longOutage
-	available := next.action == actSend && !s.route.Granted && !d.isStuck(p) && !hung
-	return s.route, available && d.s.in.idle(p) // key order: never overtake queued records
+	return s.route, next.action == actSend && !s.route.Granted && !d.isStuck(p) && !hung
 }
 
 // submit adds a call to the owner's pending batch. It returns true if no request is in flight: the caller then sends.

@@ -29,6 +29,8 @@ func (s *Service) DriveDirect(r DirectRuntime) {
 type appendRuntime interface {
 	Go(fn func(context.Context))
 	Wait(ctx context.Context, done <-chan struct{})
+	// awaitQueues is like directAppender.awaitQueues.
+	awaitQueues(ctx context.Context, chunks []*chunk)
 	// send is like dispatcher.send.
 	send(ctx context.Context, steps []Step) (errs []error, sent time.Time)
 }
@@ -38,6 +40,8 @@ type liveAppends struct{ a *directAppender }
 func (r liveAppends) Go(fn func(context.Context)) { r.a.wg.Go(func() { fn(context.Background()) }) }
 
 func (liveAppends) Wait(_ context.Context, done <-chan struct{}) { <-done }
+
+func (r liveAppends) awaitQueues(ctx context.Context, chunks []*chunk) { r.a.awaitQueues(ctx, chunks) }
 
 // send ignores the caller's context, because the request also carries the records of other callers.
 func (r liveAppends) send(_ context.Context, steps []Step) ([]error, time.Time) {
@@ -52,6 +56,9 @@ type simulatedAppends struct {
 	DirectRuntime
 	d *dispatcher
 }
+
+// awaitQueues does not wait, because a DirectRuntime has no timer, and the caller may also drive the deliveries.
+func (simulatedAppends) awaitQueues(context.Context, []*chunk) {}
 
 func (r simulatedAppends) send(ctx context.Context, steps []Step) ([]error, time.Time) {
 	sent := r.d.leaseNow()

@@ -14,6 +14,9 @@
 // A direct append to a slow owner continues after the records have been queued. The queue resends the records only if
 // the append fails (overdue.go).
 //
+// Once the owner is available again, requests wait briefly for the rest of the queue, so that busy producers return to
+// direct appends (rejoin.go).
+//
 // A queued record is removed only after an owner acknowledged it, or after its topic was deleted (I2). An
 // acknowledgement that takes longer than lease_ttl counts as unknown, and the record is sent again (I10). Queued
 // records without a key are rerouted to another partition after reroute_after. Backoff and memory are per partition,

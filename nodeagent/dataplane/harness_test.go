@@ -56,6 +56,8 @@ type testNode struct {
 	free   cluster.Bytes
 	// refusal, if set, fails every append to this node's logs.
 	refusal atomic.Pointer[error]
+	// wrapLog, if set before the node starts, decorates the node's logs.
+	wrapLog func(Log) Log
 	// dialled counts the server's accepted connections, and asked its requests in flight.
 	dialled, asked atomic.Int64
 
@@ -177,6 +179,9 @@ func (n *testNode) log(p cluster.PartitionID) (Log, error) {
 	l, err := StoreLogs(n.store, func(cluster.PartitionID) {})(p)
 	if refusal := n.refusal.Load(); refusal != nil && err == nil {
 		l = refusingLog{l, *refusal}
+	}
+	if n.wrapLog != nil && err == nil {
+		l = n.wrapLog(l)
 	}
 	return l, err
 }

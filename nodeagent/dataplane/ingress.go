@@ -271,7 +271,8 @@ func (in *ingress) push(c *chunk) {
 func (in *ingress) idle(p cluster.PartitionID) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if _, ok := in.mu.queues[p]; ok {
+	// An empty queue remains while its worker lingers. A chunk that is being delivered is still in the queue.
+	if q := in.mu.queues[p]; q != nil && (len(q.mem) > 0 || q.disk.chunks > 0) {
 		return false
 	}
 	// Chunks that are committed but not yet published may already have been acknowledged.

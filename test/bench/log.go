@@ -165,7 +165,7 @@ func openLog(ctx context.Context, c *harness.Cluster, topic string, plain bool) 
 		}
 	}
 	must.Get(k.Topics().CreateTopic(ctx, &planev1.CreateTopicRequest{Name: topic, Partitions: 12}))
-	// A record that precedes the opening of its log is queued, and so are the records that follow without a pause.
+	// A record that precedes the opening of its log would be queued.
 	must.Do(c.API.AwaitOpen(ctx, topic))
 	return l
 }

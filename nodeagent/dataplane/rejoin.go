@@ -1,0 +1,71 @@
+package dataplane
+
+import (
+	"context"
+	"maps"
+	"time"
+
+	"github.com/naradctl/naradctl-plane/internal/cluster"
+)
+
+const (
+	// rejoinTimeout is how long a request waits for its partitions' queues to be delivered. That takes one sync of the
+	// queue and about two appends.
+	rejoinTimeout = 250 * time.Millisecond
+	// After a timeout, no request waits for the same owner for rejoinBackoff, so that a slow owner delays few requests.
+	rejoinBackoff = 5 * time.Second
+)
+
+// awaitQueues holds a request back while short queues of its partitions are being delivered to healthy owners. A record
+// must not overtake a queue, so busy producers would otherwise refill the queue forever, and every record would be
+// written twice. Key order does not depend on this wait, because route checks the queue again.
+func (a *directAppender) awaitQueues(ctx context.Context, chunks []*chunk) {
+	deadline := time.Now().Add(rejoinTimeout)
+	for _, c := range chunks {
+		for !a.d.s.in.idle(c.partition) {
+			route, available := a.ownerAvailable(c.partition)
+			if !available || a.isSlow(route.Owner) || a.d.s.in.exceeds(c.partition, batchBytes) {
+				break
+			}
+			if time.Now().After(deadline) {
+				a.markSlow(route.Owner)
+				break
+			}
+			if !wait(ctx, a.d.s.life.Done(), time.Now().Add(queuePoll)) {
+				return
+			}
+		}
+	}
+}
+
+func (a *directAppender) isSlow(owner cluster.NodeID) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return time.Now().Before(a.slowUntil[owner])
+}
+
+func (a *directAppender) markSlow(owner cluster.NodeID) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	now := time.Now()
+	if a.slowUntil == nil {
+		a.slowUntil = map[cluster.NodeID]time.Time{}
+	}
+	maps.DeleteFunc(a.slowUntil, func(_ cluster.NodeID, until time.Time) bool { return now.After(until) })
+	a.slowUntil[owner] = now.Add(rejoinBackoff)
+}
+
+// exceeds reports whether a partition's queue holds more than limit bytes. The limit also bounds the cost of the call.
+func (in *ingress) exceeds(p cluster.PartitionID, limit uint64) bool {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	q := in.mu.queues[p]
+	if q == nil {
+		return false
+	}
+	size := q.disk.bytes
+	for i := 0; i < len(q.mem) && size <= limit; i++ {
+		size += q.mem[i].size
+	}
+	return size > limit
+}
