@@ -24,6 +24,13 @@ type storePair struct {
 }
 
 func (e *env) withStorePair(ctx context.Context, newHost func(dir string) (stores.Store, error), use func(*storePair)) {
+	e.withStorePairOf(ctx, e.release, newHost, use)
+}
+
+// withStorePairOf is withStorePair for the binary of any release.
+func (e *env) withStorePairOf(
+	ctx context.Context, binary string, newHost func(dir string) (stores.Store, error), use func(*storePair),
+) {
 	must.Do(os.Chmod(e.dir, 0o711))
 	p := &storePair{dir: filepath.Join(e.dir, "pair")}
 	must.Do(os.MkdirAll(p.dir, 0o755))
@@ -32,7 +39,7 @@ func (e *env) withStorePair(ctx context.Context, newHost func(dir string) (store
 		p.hosts = append(p.hosts, must.Get(newHost(p.hostDir(i))))
 		defer p.hosts[i].Stop()
 	}
-	p.Cluster = e.cluster(ctx, harness.Options{Dir: filepath.Join(p.dir, "cluster")}, 0)
+	p.Cluster = e.cluster(ctx, harness.Options{Release: binary, Dir: filepath.Join(p.dir, "cluster")}, 0)
 	defer p.KillAll()
 	for i, host := range p.hosts {
 		name := fmt.Sprint("agent-", i)
@@ -101,28 +108,35 @@ func sqlitePauses(ctx context.Context, e *env, _ *harness.Cluster) {
 		milli(harness.Quantile(large, 0.5)), milli(harness.Quantile(small, 0.5)), "ms", ratioAtMost(2), note))
 }
 
-func (e *env) tenantPauses(ctx context.Context, mib int) []time.Duration {
+func (e *env) tenantPauses(ctx context.Context, mib int) (pauses []time.Duration) {
 	e.log("SQLite, %d MiB", mib)
-	load := stores.NewLoad(20*time.Millisecond, dbPartition)
 	newHost := func(dir string) (stores.Store, error) { return stores.NewTenants(examples, dir) }
 	e.withStorePair(ctx, newHost, func(p *storePair) {
 		files := must.Get(filepath.Glob(filepath.Join(p.hostDir(0), "db", "active", "*", "*", "notes.db")))
 		must.Do(harness.Check(len(files) == 1, "found the databases %q, want one", files))
 		must.Do(stores.FillTenant(ctx, filepath.Dir(files[0]), mib))
-		writing, stop := context.WithCancel(ctx)
-		defer stop()
-		for _, host := range p.hosts {
-			load.Add(writing, host)
-		}
-		for range e.dbMoves {
-			must.Do(load.More(ctx, 50))
-			p.move(ctx)
-		}
-		must.Do(load.More(ctx, 10))
-		stop()
-		load.Wait()
-		lost := must.Get(load.Lost(ctx))
-		must.Do(harness.Check(len(lost) == 0, "acknowledged writes are lost: %v", lost))
+		pauses = p.underLoad(ctx, 20*time.Millisecond, e.dbMoves, func() { p.move(ctx) })
 	})
+	return pauses
+}
+
+// underLoad calls move repeatedly while a client writes once per pace, and returns the client's pauses. No write may be
+// lost.
+func (p *storePair) underLoad(ctx context.Context, pace time.Duration, moves int, move func()) []time.Duration {
+	load := stores.NewLoad(pace, dbPartition)
+	writing, stop := context.WithCancel(ctx)
+	defer stop()
+	for _, host := range p.hosts {
+		load.Add(writing, host)
+	}
+	for range moves {
+		must.Do(load.More(ctx, 50))
+		move()
+	}
+	must.Do(load.More(ctx, 10))
+	stop()
+	load.Wait()
+	lost := must.Get(load.Lost(ctx))
+	must.Do(harness.Check(len(lost) == 0, "acknowledged writes are lost: %v", lost))
 	return load.Pauses()
 }

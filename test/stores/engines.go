@@ -2,6 +2,7 @@ package stores
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -60,6 +61,19 @@ func (s Shard) Read(ctx context.Context) ([]int, error) {
 		return nil, err
 	}
 	return numbers(strings.Fields(string(keys)))
+}
+
+// AddBallast adds mib MiB of random values under negative numbers, which a Load does not write.
+func (s Shard) AddBallast(ctx context.Context, mib int) error {
+	value := make([]byte, 256<<10)
+	for i := range (mib << 20) / len(value) {
+		_, _ = rand.Read(value) // never fails
+		key := url.Values{"key": {fmt.Sprintf("-%09d", i+1)}}
+		if _, err := s.call(ctx, http.MethodPut, key, string(value)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Backup has the engine write a consistent copy of the shard to a new directory.

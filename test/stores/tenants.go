@@ -65,9 +65,25 @@ for _ in range(int(sys.argv[2])):
     db.execute("""with recursive n(i) as (select 1 union all select i + 1 from n where i < 1024)
         insert into ballast select randomblob(1000) from n""")
 db.execute("pragma wal_checkpoint(truncate)").fetchall()`
-	cmd := exec.CommandContext(ctx, "python3", "-c", script, filepath.Join(dir, "notes.db"), strconv.Itoa(mib))
+	return runOnTenant(ctx, script, dir, mib)
+}
+
+// CheckpointTenant updates some random rows that FillTenant has added, and closes the database with a checkpoint.
+func CheckpointTenant(ctx context.Context, dir string, rows int) error {
+	const script = `import random, sqlite3, sys
+db = sqlite3.connect(sys.argv[1])
+last = db.execute("select max(rowid) from ballast").fetchall()[0][0]
+for row in random.Random(1).sample(range(1, last + 1), int(sys.argv[2])):
+    db.execute("update ballast set data = randomblob(1000) where rowid = ?", (row,))
+db.commit()
+db.close()`
+	return runOnTenant(ctx, script, dir, rows)
+}
+
+func runOnTenant(ctx context.Context, script, dir string, count int) error {
+	cmd := exec.CommandContext(ctx, "python3", "-c", script, filepath.Join(dir, "notes.db"), strconv.Itoa(count))
 	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("fill %s: %w: %s", dir, err, out)
+		return fmt.Errorf("write to %s: %w: %s", dir, err, out)
 	}
 	return nil
 }
