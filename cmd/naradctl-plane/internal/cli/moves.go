@@ -43,10 +43,13 @@ The total time is estimated from the remaining bytes and the nodes' copy rates. 
 shows the basis of the estimate. "paced" means that a node is slowing the copy down to protect its
 clients' latency. "cluster settings set pacing_disabled=true" turns that off.
 
---history adds completed moves with their bytes, duration, freeze time and bytes read during the
-freeze (only the tail, not the whole partition). The newest 10000 are kept.
+--history adds completed moves with their bytes, duration and freeze time. The newest 10000 are kept.
 FREEZE ends at the flip. DOWNTIME runs from the start of the final freeze until the
-destination served the partition. A dash means unknown.`,
+destination served the partition. A dash means unknown.
+
+READ FROZEN, with -o wide, is what the destination fetched during the freeze, plus what it read
+back to verify the copy. The agents read more than that: the figure excludes the source's search
+for changes, the audit, and the verification of a log segment with 8 MiB or more to fetch.`,
 		Example: "  naradctl-plane cluster moves\n  naradctl-plane cluster moves --watch\n" +
 			"  naradctl-plane cluster moves --history -o wide",
 		RunE: func(cmd *cobra.Command, _ []string) error {
