@@ -111,6 +111,8 @@ type round struct {
 	tree store.TreeStaging
 	// turn staggers the files of a copy that yields to clients; see stagger.
 	turn sync.Mutex
+	// knownPages holds the page digests of the staged ranges that need not be read; see lookUpPages.
+	knownPages map[streamRange][]uint64
 
 	sync.Mutex
 	// damaged is the latest CORRUPT error of the staged copy. The next round fetches the bad ranges again.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync"
 
+	"github.com/naradctl/naradctl-plane/internal/extension"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -14,7 +15,7 @@ import (
 // destination sends a digest of each page and receives only the pages that do. Block digests still verify the result.
 
 const (
-	pageSize = 8 << 10
+	pageSize = extension.PageSize
 	// maxPageRange is the largest range that one request compares.
 	maxPageRange = 4 * store.BlockSize
 	// pageWindow is how much the source reads at a time, so that it hashes from the CPU cache.

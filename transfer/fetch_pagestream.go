@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/encoding/protodelim"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/extension"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -115,12 +116,24 @@ func (r *round) streamPages(ctx context.Context, jobs []job) error {
 			jobs[i].have = rest.to
 		}
 	}
+	r.lookUpPages(ranges)
 	return inParallel(ctx, r.m.requests(), splitRanges(ranges, r.m.requests()),
 		func(ctx context.Context, ranges []streamRange) error {
 			return r.stream(ctx, ranges, true, func(p streamRange, res *nodev1.ReadChangedPagesResponse) error {
 				return r.applyPages(ctx, p, res, locks[p.file])
 			})
 		})
+}
+
+// lookUpPages sets knownPages, before any of the ranges is written. Outside a freeze, the ranges are read instead,
+// which also finds damage to the staged copy while a repair costs clients nothing.
+func (r *round) lookUpPages(ranges []streamRange) {
+	r.knownPages = map[streamRange][]uint64{}
+	for _, p := range ranges {
+		if r.frozen && !p.appended {
+			r.knownPages[p] = r.pages.StagedPageDigests(p.file.Name, p.from, p.to)
+		}
+	}
 }
 
 // rangeSink consumes the response for one range.
@@ -164,6 +177,9 @@ func (r *round) stream(ctx context.Context, ranges []streamRange, contents bool,
 
 // encodeRange returns the request for a range of a staged file.
 func (r *round) encodeRange(ctx context.Context, p streamRange) ([]byte, error) {
+	if known := r.knownPages[p]; known != nil {
+		return r.encodeDigests(p.pageRange, known)
+	}
 	buf := buffers.Get().(*[bufferSize]byte)
 	defer buffers.Put(buf)
 	var digests []uint64
@@ -281,10 +297,20 @@ func (r *round) applyPages(
 	if err := r.admitAll(ctx, len(res.GetContents())); err != nil {
 		return err
 	}
+	whole := !p.appended && p.to%store.BlockSize == 0
+	if whole && r.frozen && p.file.Blocks != nil {
+		// A frozen file matches its manifest, so the blocks need not be read to learn their new digests.
+		lock.RLock()
+		defer lock.RUnlock()
+		return r.pages.WritePages(p.file.Name, extension.PagePatch{
+			Offset: p.from, Blocks: p.file.Blocks[p.from/store.BlockSize : p.to/store.BlockSize],
+			Extents: pageExtents(res.GetPages()), Contents: res.GetContents(),
+		})
+	}
 	buf := pageBuffers.Get().(*[maxPageRange]byte)
 	defer pageBuffers.Put(buf)
 	name, data := p.file.Name, buf[:p.to-p.from]
-	if !p.appended && p.to%store.BlockSize == 0 {
+	if whole {
 		lock.RLock()
 		defer lock.RUnlock()
 		return r.tree.Edit(name, p.from, data, func() ([]store.Extent, error) { return overlay(data, res), nil })
@@ -299,6 +325,19 @@ func (r *round) applyPages(
 	}
 	overlay(data, res)
 	return r.tree.Patch(name, p.from, data) // also without changes, because that corrects the block's digest
+}
+
+// pageExtents merges the ascending indexes of whole pages into byte ranges.
+func pageExtents(pages []uint32) (extents []store.Extent) {
+	for _, page := range pages {
+		at := int(page) * pageSize
+		if last := len(extents) - 1; last >= 0 && extents[last].To == at {
+			extents[last].To += pageSize
+		} else {
+			extents = append(extents, store.Extent{From: at, To: at + pageSize})
+		}
+	}
+	return extents
 }
 
 // overlay copies the pages of a validated response into their range, and returns the parts that it changed.

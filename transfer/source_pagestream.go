@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/encoding/protodelim"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/extension"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -172,7 +173,31 @@ func (p *pageReader) compare(
 
 // eachChangedPage calls fn for the pages of a range that do not have the given digests. It returns io.EOF if the file
 // is too short.
-func eachChangedPage(f io.ReaderAt, s span, digests []uint64, fn func(index int, page []byte)) error {
+func eachChangedPage(f store.ReadFile, s span, digests []uint64, fn func(index int, page []byte)) error {
+	var known []uint64
+	if hashed := extension.ResolveFile(f).Hashed; hashed != nil {
+		known = hashed.PageDigests(s.from, s.to)
+	}
+	if known == nil {
+		return readChangedPages(f, s, digests, fn)
+	}
+	var changed []uint32
+	for i, digest := range known {
+		if i >= len(digests) || digest != digests[i] {
+			changed = append(changed, uint32(i))
+		}
+	}
+	for _, e := range pageExtents(changed) {
+		run := span{s.from + int64(e.From), s.from + int64(e.To)}
+		if err := readChangedPages(f, run, nil, func(i int, page []byte) { fn(e.From/pageSize+i, page) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// readChangedPages is eachChangedPage for a range that has to be read in full.
+func readChangedPages(f io.ReaderAt, s span, digests []uint64, fn func(index int, page []byte)) error {
 	buf := buffers.Get().(*[bufferSize]byte)
 	defer buffers.Put(buf)
 	for i := 0; s.from < s.to; {

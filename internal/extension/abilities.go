@@ -157,6 +157,17 @@ func ResolveStaging(s store.Staging) (a StagingAbilities) {
 	return a
 }
 
+// FileAbilities is everything that a store.ReadFile can do in addition. An interface that it lacks is nil.
+type FileAbilities struct {
+	Hashed HashedFile
+}
+
+// ResolveFile finds the abilities of an open file.
+func ResolveFile(f store.ReadFile) (a FileAbilities) {
+	a.Hashed, _ = f.(HashedFile)
+	return a
+}
+
 // HolderAbilities is everything that a transfer.Holder can do in addition. An interface that it lacks is nil.
 type HolderAbilities struct {
 	Room  RoomMeter

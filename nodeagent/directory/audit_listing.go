@@ -56,6 +56,7 @@ func (st *staging) readFiles(ctx context.Context, dir string) error {
 		return err
 	}
 	defer t.Close()
+	t.Hurry = st.readBack.hurried.Load()
 	entries, err := t.List(ctx, isOtherCopy, st.read)
 	if err != nil {
 		return err

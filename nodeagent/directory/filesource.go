@@ -113,7 +113,7 @@ func (src *fileSource) manifest(
 		have[f.Name] = f
 	}
 	l := listing{
-		dir: ps.files(*r).current(), use: use, frozen: frozen, tree: ps.source.listing.tree,
+		dir: ps.files(*r).current(), use: use, frozen: frozen, tree: ps.source.listing.tree, pages: new(pageIndex),
 		numeric: src.opts.hooks().NumericOwners(), anyLink: src.keepsLinks(ps.files(*r).data, ps.serving() != nil),
 	}
 	empty, err := holdsNoData(l.dir)
@@ -252,9 +252,13 @@ func (src *fileSource) openFile(p cluster.PartitionID, name string, evenIfChange
 	if err != nil {
 		return nil, err
 	}
-	if i, ok := nodeOrder.Find(l.nodes, fstree.Name(path)); ok && !evenIfChanged && l.nodes[i].outdatedBy(f, info) {
+	i, listed := nodeOrder.Find(l.nodes, fstree.Name(path))
+	if listed && !evenIfChanged && l.nodes[i].outdatedBy(f, info) {
 		return nil, errors.Join(cluster.NotFound("file %s of partition %s has changed since it was listed", path, p),
 			f.Close())
+	}
+	if listed && l.frozen && r.Frozen && l.nodes[i].stamp == stampOf(info) {
+		return frozenFile{readFile{f, info.Size}, l.nodes[i], l.pages}, nil
 	}
 	return readFile{f, info.Size}, nil
 }

@@ -212,6 +212,12 @@ func (l *listing) digest(dir *fstree.Dir, path string, old knownFile, syncedAt t
 	if reusable && appended {
 		prefix = appendedPrefix(f, old, before.size)
 	}
+	assumed := len(prefix) > 0
+	if l.frozen && !assumed && before.size >= store.BlockSize {
+		if prefix, err = l.hashFrozen(f, encodeName(path), k, old.blocks); err != nil {
+			return knownFile{}, err
+		}
+	}
 	d := store.DigestsAfter(prefix)
 	err = d.AddSparse(f, int64(len(prefix))*store.BlockSize, before.size, k.holes)
 	if errors.Is(err, io.ErrUnexpectedEOF) && !l.frozen {
@@ -230,7 +236,7 @@ func (l *listing) digest(dir *fstree.Dir, path string, old knownFile, syncedAt t
 	case sealed || appended:
 		k.blocks = d.Blocks()
 	}
-	k.assumed, k.overwritten = len(prefix) > 0, (sealed || appended) && k.overwrites(old, f)
+	k.assumed, k.overwritten = assumed, (sealed || appended) && k.overwrites(old, f)
 	return k, nil
 }
 

@@ -39,6 +39,8 @@ type listing struct {
 	tree  treeFiles
 	// skipped holds the topmost paths that the driver omits. It is set only in a freeze.
 	skipped []string
+	// pages holds the page digests of the blocks that may have changed. It is filled only in a freeze.
+	pages *pageIndex
 	// footprint counts the entries that the scan has visited.
 	footprint footprint
 }

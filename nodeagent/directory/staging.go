@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -37,9 +38,14 @@ type staging struct {
 	base        tree
 	baseDigests []uint64
 	writeback   writeback
+	readBack    readBackState
 	// read is the audit's latest reading of the files. recorded means that Install has stored it.
 	read     []*treeaudit.Entry
 	recorded bool
+	// prepared means that Prepare has run. A freeze follows Prepare, so Finalize reports readSincePrepare, the bytes
+	// that SyncAndCompare has read back, as read in the freeze.
+	prepared         bool
+	readSincePrepare atomic.Int64
 
 	mu struct {
 		sync.Mutex
@@ -215,10 +221,10 @@ func (st *staging) File(name string) (store.File, bool) {
 
 func (st *staging) newFile(name string) (*stagedFile, error) {
 	if name == treeName || name == changesName {
-		return &stagedFile{name: name, dir: st.top, path: name}, nil
+		return &stagedFile{name: name, dir: st.top, path: name, shared: &st.readBack}, nil
 	}
 	path, err := decodeName(name)
-	return &stagedFile{name: name, dir: st.root, path: path}, err
+	return &stagedFile{name: name, dir: st.root, path: path, shared: &st.readBack}, err
 }
 
 var _ store.TreeStaging = (*staging)(nil)
@@ -339,14 +345,17 @@ func (st *staging) SyncAndCompare(ctx context.Context, want store.File) error {
 	if err := st.open(); err != nil {
 		return err
 	}
-	_, err := st.file(want.Name).prove(ctx, want)
+	read, err := st.file(want.Name).prove(ctx, want)
+	if st.prepared {
+		st.readSincePrepare.Add(read)
+	}
 	if err == nil && want.Name == treeName {
 		_ = st.loadBase() // decodes it while other files arrive; readTree reports an error
 	}
 	return err
 }
 
-func (st *staging) Hurry(bool) {}
+func (st *staging) Hurry(on bool) { st.readBack.hurried.Store(on) }
 
 func (st *staging) Yields() bool { return false }
 
@@ -381,6 +390,7 @@ func (st *staging) Remove(name string) error {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	delete(st.mu.files, name)
+	st.readBack.pages.forget(name)
 	return nil
 }
 

@@ -32,6 +32,7 @@ type stagedFile struct {
 	// proven marks the blocks that were read back after a sync and not written since.
 	proven []bool
 	guard  stampGuard
+	shared *readBackState
 	// allocation is the disk allocation last applied to the file, or nil if the length has changed since.
 	allocation *fstree.Allocation
 }
@@ -202,26 +203,8 @@ func (f *stagedFile) prove(ctx context.Context, want store.File) (read int64, er
 	}
 	err = f.with(os.O_RDONLY, func(file *os.File) error {
 		f.proveHoles(file, want)
-		for i, digest := range want.Blocks {
-			if f.proven[i] {
-				continue
-			}
-			at := int64(i) * store.BlockSize
-			end := min(at+store.BlockSize, f.size)
-			err := ctx.Err()
-			if err == nil {
-				err = f.digests.ReadAgain(file, at, end, f.size)
-			}
-			if err != nil {
-				return err
-			}
-			read += end - at
-			if f.digests.Block(i) != digest {
-				return f.readsBackDifferently(i)
-			}
-			f.proven[i] = true
-		}
-		return nil
+		read, err = f.readBack(ctx, file, want)
+		return err
 	})
 	return read, err
 }

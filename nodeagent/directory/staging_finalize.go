@@ -68,6 +68,8 @@ func discardUnsynced(files []*stagedFile, cause error) error {
 
 // Prepare implements store.TreeStaging.
 func (st *staging) Prepare(ctx context.Context, m store.Manifest) error {
+	st.prepared = true
+	st.readSincePrepare.Store(0)
 	if err := st.prepare(ctx, m); err != nil {
 		return err
 	}
@@ -204,7 +206,9 @@ func (st *staging) Finalize(ctx context.Context, m store.Manifest) (cluster.Byte
 	if err := st.flushFor(m); err != nil {
 		return 0, err
 	}
+	st.Hurry(true)
 	read, err := st.prove(ctx, m.Files)
+	read += cluster.Bytes(st.readSincePrepare.Swap(0))
 	if err != nil {
 		return read, err
 	}

@@ -71,6 +71,8 @@ type Tree struct {
 	// Pace, if set, is called with the cost of each read in bytes. Reads are then sequential, and come from the disk
 	// instead of the page cache.
 	Pace func(ctx context.Context, n int) error
+	// Hurry has the parts of a large file read concurrently, unless Pace is set.
+	Hurry bool
 }
 
 // Open opens the tree at root.
@@ -330,13 +332,13 @@ func (t *Tree) digest(ctx context.Context, e *Entry, expected []uint64) error {
 		dropCache(fd)
 		defer dropCache(fd) // leave the cache to running services
 	}
-	buf := buffers.Get().(*[BlockSize]byte)
-	defer buffers.Put(buf)
 	blocks := make([]uint64, (e.Size+BlockSize-1)/BlockSize)
 	unchanged := func(i int) bool {
 		return i < 0 || i < min(len(expected), len(e.Blocks), len(blocks)-1) && expected[i] == e.Blocks[i]
 	}
-	for i := range blocks {
+	digestBlock := func(i int) error {
+		buf := buffers.Get().(*[BlockSize]byte)
+		defer buffers.Put(buf)
 		at := int64(i) * BlockSize
 		b := buf[:min(BlockSize, e.Size-at)]
 		switch {
@@ -351,6 +353,18 @@ func (t *Tree) digest(ctx context.Context, e *Entry, expected []uint64) error {
 			}
 			blocks[i] = xxh3.Hash(b)
 		}
+		return nil
+	}
+	const run = 32 // long runs of blocks keep readahead effective
+	if t.Hurry && len(blocks) > run {
+		err = t.each(ctx, len(blocks), run, digestBlock)
+	} else {
+		for i := 0; i < len(blocks) && err == nil; i++ {
+			err = digestBlock(i)
+		}
+	}
+	if err != nil {
+		return err
 	}
 	e.Blocks, e.digested = blocks, true
 	return nil
