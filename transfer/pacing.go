@@ -10,11 +10,12 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/pacing/network"
 	"github.com/naradctl/naradctl-plane/internal/rpc/relay"
 )
 
-// Each node paces a move by its own clients' latency. The destination decides when pacing is lifted (move.State), and
-// every request tells the source whether it may still delay.
+// Each node paces a move by its own clients' latency, and the source also by the network's delay. The destination
+// decides when pacing is lifted (move.State), and every request tells the source whether it may still delay.
 
 // liftPacing lets the rest of the move run at full speed.
 func (l *link) liftPacing() { l.pacing.Set(l.m.cfg.Pacer, false) }
@@ -76,6 +77,12 @@ func (s *Source) PacedMoves() (moves []cluster.MoveID) {
 
 // setPaced applies the destination's latest decision, also to the reads in progress.
 func (o *outbound) setPaced(paced bool) { o.pacing.Set(o.src.cfg.Pacer, paced) }
+
+// paceResponse is setPaced for a request whose response carries data, and may therefore yield to other traffic.
+func (o *outbound) paceResponse(ctx context.Context, paced bool) {
+	o.setPaced(paced)
+	network.Pace(ctx, &o.pacing)
+}
 
 // pacedConn is the database's end of a replication stream.
 type pacedConn struct {

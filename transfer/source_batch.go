@@ -32,7 +32,7 @@ func (b fileBatchService) ReadFiles(
 	if err != nil {
 		return nil, err
 	}
-	o.setPaced(req.GetPaced())
+	o.paceResponse(ctx, req.GetPaced())
 	res := &nodev1.ReadFilesResponse{}
 	budget := uint64(maxBatchBytes)
 	for i, f := range req.GetFiles() {
@@ -92,7 +92,7 @@ func (b fileBatchService) ReadChangedPages(
 	if len(digests) > maxPageRange/pageSize || req.GetOffset() > math.MaxInt64-maxPageRange {
 		return nil, cluster.Invalid("page_digests", "a request is limited to %d pages of a file", maxPageRange/pageSize)
 	}
-	o.setPaced(req.GetPaced())
+	o.paceResponse(ctx, req.GetPaced())
 	if err := o.pacing.Wait(ctx, len(digests)*pageSize); err != nil {
 		return nil, err
 	}

@@ -55,7 +55,7 @@ func (s *Source) servePages(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusConflict)
 		return
 	}
-	o.setPaced(ranges[0].GetPaced())
+	o.paceResponse(r.Context(), ranges[0].GetPaced())
 	w.Header().Set("Content-Type", "application/octet-stream")
 	reader := pageReader{o: o, contents: r.Header.Get(headerNoContents) == ""}
 	defer reader.close()

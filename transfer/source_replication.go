@@ -174,7 +174,7 @@ func (s *Source) serveStream(w http.ResponseWriter, r *http.Request) {
 		o.log.Warn("cannot accept a replication stream", zap.Error(err))
 		return
 	}
-	o.setPaced(r.Header.Get(headerPaced) != "")
+	o.paceResponse(r.Context(), r.Header.Get(headerPaced) != "")
 	relay.Join(o.streams, peer, pacedConn{database, o})
 }
 

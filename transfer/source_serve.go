@@ -333,7 +333,7 @@ func (s *Source) serveBulk(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Length", strconv.FormatInt(b.size, 10))
 	w.Header().Set("Content-Range", fmt.Sprintf("bytes %d-%d/%d", b.start, end-1, f.Size()))
 	w.WriteHeader(http.StatusPartialContent)
-	b.o.setPaced(r.Header.Get(headerPaced) != "")
+	b.o.paceResponse(r.Context(), r.Header.Get(headerPaced) != "")
 	if err := b.send(r.Context(), w, f); err != nil {
 		// The status line has been sent, so the only way to signal the error is to abort the body.
 		b.o.log.Warn("bulk read ended early", zap.String("file", b.file.Name), zap.Error(err))

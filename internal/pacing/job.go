@@ -17,8 +17,9 @@ const (
 type Job struct {
 	mu    sync.Mutex
 	pacer *Pacer
-	// lifted is nil while the job is not paced. Closing it ends the waits in progress.
-	lifted chan struct{}
+	// paced is nil while the job is not paced. lift cancels that context, which ends the waits in progress.
+	paced context.Context
+	lift  context.CancelFunc
 	// delayed is the sum of the waits since delayedSince.
 	delayed      time.Duration
 	delayedSince time.Time
@@ -31,11 +32,11 @@ func (j *Job) Set(p *Pacer, paced bool) {
 	defer j.mu.Unlock()
 	j.pacer = p
 	switch {
-	case paced && p != nil && j.lifted == nil:
-		j.lifted = make(chan struct{})
-	case !paced && j.lifted != nil:
-		close(j.lifted)
-		j.lifted, j.slowedAt = nil, time.Time{}
+	case paced && p != nil && j.paced == nil:
+		j.paced, j.lift = context.WithCancel(context.Background())
+	case !paced && j.paced != nil:
+		j.lift()
+		j.paced, j.slowedAt = nil, time.Time{}
 	}
 }
 
@@ -43,14 +44,25 @@ func (j *Job) Set(p *Pacer, paced bool) {
 func (j *Job) Paced() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return j.lifted != nil
+	return j.paced != nil
 }
 
 // Lifted reports whether the job has a Pacer, but is not paced.
 func (j *Job) Lifted() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return j.pacer != nil && j.lifted == nil
+	return j.pacer != nil && j.paced == nil
+}
+
+// AfterLift calls f in its own goroutine when pacing is lifted, unless stop is called first. If the job is not paced,
+// AfterLift does nothing and returns nil.
+func (j *Job) AfterLift(f func()) (stop func() bool) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.paced == nil {
+		return nil
+	}
+	return context.AfterFunc(j.paced, f)
 }
 
 // Slowed reports whether the job is paced and has recently been delayed by that.
@@ -63,24 +75,33 @@ func (j *Job) Slowed() bool {
 // Wait blocks until n bytes may be read or written, pacing is lifted or ctx ends.
 func (j *Job) Wait(ctx context.Context, n int) error {
 	j.mu.Lock()
-	delay, lifted := j.pacer.reserve(n), j.lifted
-	if delay <= 0 || lifted == nil {
+	delay, paced := j.pacer.reserve(n), j.paced
+	if delay <= 0 || paced == nil {
 		j.mu.Unlock()
 		return ctx.Err()
 	}
-	j.noteDelay(delay)
+	j.noteDelayLocked(delay)
 	j.mu.Unlock()
 	timer := time.NewTimer(delay)
 	defer timer.Stop()
 	select {
 	case <-timer.C:
-	case <-lifted:
+	case <-paced.Done():
 	case <-ctx.Done():
 	}
 	return ctx.Err()
 }
 
-func (j *Job) noteDelay(delay time.Duration) {
+// NoteDelay records time for which a limit outside of Wait has held the job back.
+func (j *Job) NoteDelay(delay time.Duration) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.paced != nil {
+		j.noteDelayLocked(delay)
+	}
+}
+
+func (j *Job) noteDelayLocked(delay time.Duration) {
 	now := time.Now()
 	if now.Sub(j.delayedSince) > time.Second {
 		j.delayed, j.delayedSince = 0, now

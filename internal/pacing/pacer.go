@@ -52,6 +52,13 @@ func (p *Pacer) SetDisabled(disabled bool) {
 	p.disabled = disabled
 }
 
+// Disabled reports whether pacing is off.
+func (p *Pacer) Disabled() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.disabled
+}
+
 // Yields reports whether background work is currently rate-limited in favor of active clients.
 func (p *Pacer) Yields() bool {
 	if p == nil {

@@ -52,6 +52,7 @@ var allowed = map[string][]string{
 	"internal/host/users":      {"internal/host/subprocess"},
 	"internal/host/interfaces": {},
 	"internal/pacing":          {"internal/backoff"},
+	"internal/pacing/network":  {"internal/pacing"},
 	"internal/host/diskspace":  {"internal/health", "internal/backoff", "internal/cluster"},
 
 	// Pure decisions.
@@ -95,7 +96,7 @@ var allowed = map[string][]string{
 		"internal/delta", "internal/rpc/relay", "internal/rpc/compression", "internal/health",
 		"internal/cluster", "internal/rpc/checksum",
 		"internal/faults", "internal/telemetry/tracing", "internal/rpc/wire", "transfer/move", "transfer/handoff",
-		"transfer/store", "internal/pacing", "internal/copies", planev1, nodev1, nodeRPC},
+		"transfer/store", "internal/pacing", "internal/pacing/network", "internal/copies", planev1, nodev1, nodeRPC},
 	"nodeagent/partitionlog": {"internal/extension",
 		"internal/health", "internal/backoff", "internal/cluster", "internal/faults",
 		"internal/host/resync", "internal/pacing", "transfer/store"},

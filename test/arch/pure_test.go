@@ -30,6 +30,8 @@ func pureFile(f goFile) bool {
 		return path.Base(f.path) == "integrity_rule.go"
 	case "internal/pacing":
 		return path.Base(f.path) == "law.go"
+	case "internal/pacing/network":
+		return slices.Contains([]string{"law.go", "round.go"}, path.Base(f.path))
 	case "fsm":
 		return slices.Contains([]string{"codec.go", "keys.go", "state.go", "topic.go", "move.go", "node.go",
 			"member.go"}, path.Base(f.path))

@@ -2,6 +2,7 @@ package mtls
 
 import (
 	"bufio"
+	"crypto/tls"
 	"errors"
 	"net"
 	"sync"
@@ -80,6 +81,17 @@ func (s *sorted) Accept() (net.Conn, error) {
 func (s *sorted) Close() (err error) {
 	s.once.Do(func() { err = s.Listener.Close() })
 	return err
+}
+
+// Underlying returns an accepted connection without the layers of TLS and Split, for access to its socket options.
+func Underlying(c net.Conn) net.Conn {
+	if secure, ok := c.(*tls.Conn); ok {
+		c = secure.NetConn()
+	}
+	if p, ok := c.(*peeked); ok {
+		c = p.Conn
+	}
+	return c
 }
 
 // peeked is a connection with buffered input.

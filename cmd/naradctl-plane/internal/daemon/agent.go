@@ -24,6 +24,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/host/diskspace"
 	"github.com/naradctl/naradctl-plane/internal/host/storedirs"
 	"github.com/naradctl/naradctl-plane/internal/pacing"
+	"github.com/naradctl/naradctl-plane/internal/pacing/network"
 	"github.com/naradctl/naradctl-plane/internal/rpc/access"
 	"github.com/naradctl/naradctl-plane/internal/rpc/budget"
 	"github.com/naradctl/naradctl-plane/internal/rpc/compression"
@@ -252,7 +253,7 @@ func (n *agentNode) handler(metrics http.Handler) (http.Handler, error) {
 	n.creds.AcceptTokens(guard.Tokens)
 	routes := withControllerHints(n.agent.ControllersAt, withProcess(n.agent.Process, compression.Handler(mux)))
 	guarded := failover.OwnClusterOnly(n.agent.ClusterHeader, func(*http.Request) {}, guard.Wrap(known, routes))
-	return boundRequests(known, messageMemory, n.browsers.Wrap(guarded)), nil
+	return network.NewGovernor(n.pacer, boundRequests(known, messageMemory, n.browsers.Wrap(guarded))), nil
 }
 
 // run serves until ctx is canceled or the cluster rejects the node, then closes everything. It calls started

@@ -17,6 +17,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/faults"
+	"github.com/naradctl/naradctl-plane/internal/pacing/network"
 	"github.com/naradctl/naradctl-plane/internal/rpc/budget"
 	"github.com/naradctl/naradctl-plane/internal/rpc/mtls"
 	"github.com/naradctl/naradctl-plane/internal/rpc/rest"
@@ -69,7 +70,7 @@ func newHTTPServer(handler http.Handler, creds *mtls.Credentials, log *zap.Logge
 		Handler:           withPadding(withIssuer(creds, jsonByDefault(rest.NormalizePaths(handler)))),
 		Protocols:         p,
 		HTTP2:             h2,
-		ConnContext:       countCalls,
+		ConnContext:       connContext,
 		ReadHeaderTimeout: 10 * time.Second,
 		IdleTimeout:       2 * time.Minute,
 		ErrorLog:          zap.NewStdLog(log.Named("http")),
@@ -185,9 +186,9 @@ const maxStreams = 2 * maxCalls
 
 type callsKey struct{}
 
-// countCalls adds a call counter to a connection's context.
-func countCalls(ctx context.Context, _ net.Conn) context.Context {
-	return context.WithValue(ctx, callsKey{}, new(atomic.Int64))
+// connContext adds a call counter, and the socket for the pacing of copies, to a connection's context.
+func connContext(ctx context.Context, c net.Conn) context.Context {
+	return context.WithValue(network.WithConn(ctx, mtls.Underlying(c)), callsKey{}, new(atomic.Int64))
 }
 
 // boundCalls rejects calls beyond limit concurrent calls per connection.
