@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netns"
@@ -25,6 +26,7 @@ const (
 type LAN struct {
 	bridge *netlink.Bridge
 	hosts  []*lanHost
+	routed bool
 }
 
 type lanHost struct {
@@ -47,6 +49,23 @@ func NewLAN() (*LAN, error) {
 	return l, nil
 }
 
+// NewRoutedLAN is NewLAN for measuring queueing delay. The switch routes, because a bridged packet stays charged to its
+// socket, so that TCP would see the switch's queue and keep it short. The hosts use cubic, whatever the kernel's
+// default is, and send bursts of two segments.
+func NewRoutedLAN() (*LAN, error) {
+	l, err := NewLAN()
+	if err != nil {
+		return nil, err
+	}
+	l.routed = true
+	set := func(key, value string) error { return os.WriteFile("/proc/sys/net/ipv4/conf/"+key, []byte(value), 0) }
+	err = errors.Join(set("lan0/forwarding", "1"), set("lan0/send_redirects", "0"), set("all/send_redirects", "0"))
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("make the switch route: %w", err), l.Close())
+	}
+	return l, nil
+}
+
 func lanMAC(number int) net.HardwareAddr { return net.HardwareAddr{2, 0, 0, 0, 0, byte(number)} }
 
 func lanAddress(number int) *netlink.Addr {
@@ -63,6 +82,11 @@ func (l *LAN) Add(name string) (Place, error) {
 	l.hosts = append(l.hosts, h)
 	if err := h.connect(l.bridge, number); err != nil {
 		return Place{}, fmt.Errorf("host %s: %w", name, err)
+	}
+	if l.routed {
+		if err := h.routeThroughSwitch(); err != nil {
+			return Place{}, fmt.Errorf("host %s: route through the switch: %w", name, err)
+		}
 	}
 	for k, other := range l.hosts[:number-1] {
 		if err := errors.Join(h.addNeighbor(k+1), other.addNeighbor(number)); err != nil {
@@ -116,16 +140,56 @@ func (h *lanHost) addNeighbor(number int) error {
 	})
 }
 
-// SetRate limits each direction of the existing hosts' links. A link queues 50 ms of packets in addition to its burst.
+// routeThroughSwitch replaces the host's direct route to the LAN.
+func (h *lanHost) routeThroughSwitch() error {
+	return errors.Join(h.inside.LinkSetGSOMaxSegs(h.nic, 2), h.inside.RouteReplace(&netlink.Route{
+		LinkIndex: h.nic.Attrs().Index, Dst: lanAddress(0).IPNet, Gw: net.ParseIP(LANHost),
+		Flags: int(netlink.FLAG_ONLINK), Congctl: "cubic",
+	}))
+}
+
+// Listen opens a TCP port on a host, for a server in the calling process.
+func (l *LAN) Listen(name string) (listener net.Listener, err error) {
+	err = l.enter(name, func(ip net.IP) (err error) {
+		listener, err = net.ListenTCP("tcp", &net.TCPAddr{IP: ip})
+		return err
+	})
+	return listener, err
+}
+
+// Dial connects from a host to a listener.
+func (l *LAN) Dial(name string, to net.Addr) (conn net.Conn, err error) {
+	err = l.enter(name, func(net.IP) (err error) {
+		conn, err = net.Dial(to.Network(), to.String())
+		return err
+	})
+	return conn, err
+}
+
+// enter calls fn in a host's network namespace, with the host's address.
+func (l *LAN) enter(name string, fn func(net.IP) error) error {
+	for k, h := range l.hosts {
+		if h.name == name {
+			return h.enter(func() error { return fn(lanAddress(k + 1).IP) })
+		}
+	}
+	return fmt.Errorf("the LAN has no host %s", name)
+}
+
+// SetRate limits each direction of the existing hosts' links. A link queues 50 ms of packets in addition to a burst of
+// 32 KiB. On a routed LAN, the queue holds 150 ms and the burst 2 ms.
 func (l *LAN) SetRate(bitsPerSecond uint64) error {
-	const burst = 32 << 10
 	rate := bitsPerSecond / 8
+	queue, burst := uint32(rate/20), uint32(32<<10)
+	if l.routed {
+		queue, burst = uint32(rate*150/1000), uint32(max(rate*2/1000, 4<<10)) // two segments must fit in a burst
+	}
 	bucket := func(link netlink.Link) netlink.Qdisc {
 		return &netlink.Tbf{
 			QdiscAttrs: netlink.QdiscAttrs{
 				LinkIndex: link.Attrs().Index, Handle: netlink.MakeHandle(1, 0), Parent: netlink.HANDLE_ROOT,
 			},
-			Rate: rate, Limit: uint32(rate/20 + burst), Buffer: netlink.Xmittime(rate, burst),
+			Rate: rate, Limit: queue + burst, Buffer: netlink.Xmittime(rate, burst),
 		}
 	}
 	var errs []error

@@ -169,7 +169,10 @@ func configure(ip netip.Addr) error {
 }
 
 // start runs a command in the host.
-func (h *host) start(cmd *exec.Cmd) error {
+func (h *host) start(cmd *exec.Cmd) error { return h.enter(cmd.Start) }
+
+// enter calls fn in the host's network namespace.
+func (h *host) enter(fn func() error) error {
 	return onThread(func() error {
 		here, err := netns.Get()
 		if err != nil {
@@ -179,7 +182,7 @@ func (h *host) start(cmd *exec.Cmd) error {
 		if err := netns.Set(h.ns); err != nil {
 			return fmt.Errorf("enter the network namespace of %s: %w", h.name, err)
 		}
-		err = cmd.Start()
+		err = fn()
 		if back := netns.Set(here); back != nil {
 			// the thread is stuck in the wrong namespace
 			panic(fmt.Sprintf("return to the network namespace: %v", back))
