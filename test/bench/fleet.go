@@ -78,6 +78,20 @@ func (j fleetJob) slots() uint32 {
 	return cluster.DefaultSettings().MaxInFlightMoves
 }
 
+// fleetTopic is a topic whose partitions each hold kB kilobytes.
+type fleetTopic struct {
+	name           string
+	partitions, kB int
+}
+
+// topics returns the job's topics, whose partitions hold kB kilobytes on average.
+func (j fleetJob) topics(kB int) []fleetTopic {
+	if j.skewed {
+		return []fleetTopic{{"small", j.hosts * (partitionsPerHost - 1), kB / 2}, {"large", j.hosts, kB * 9 / 2}}
+	}
+	return []fleetTopic{{"even", j.hosts * partitionsPerHost, kB}}
+}
+
 // fleets measures drains and rebalances of hosts whose links are the bottleneck, as on bare metal.
 func fleets(ctx context.Context, e *env, _ *harness.Cluster) {
 	if e.link == nil {
@@ -119,7 +133,7 @@ func (e *env) runFleet(ctx context.Context, job fleetJob) {
 	defer os.RemoveAll(dir)
 	f := &fleet{Cluster: e.cluster(ctx, onLAN(lan, dir), job.hosts), job: job}
 	defer f.KillAll()
-	f.prepare(ctx, e.fleet.kB)
+	f.prepare(ctx, job.topics(e.fleet.kB))
 	consuming, stopConsumers := context.WithCancel(ctx)
 	defer f.load.WaitConsumers()
 	defer stopConsumers()
@@ -175,13 +189,12 @@ func onLAN(lan *fabric.LAN, dir string) harness.Options {
 }
 
 // prepare fills the first hosts and adds those that join. Rebalancing stays paused.
-func (f *fleet) prepare(ctx context.Context, kB int) {
+func (f *fleet) prepare(ctx context.Context, topics []fleetTopic) {
 	f.load = f.NewLoad(harness.NewLedger(), f.AgentAddresses()[:f.job.hosts-f.job.leaving])
-	if f.job.skewed {
-		f.fill(ctx, "small", f.job.hosts*(partitionsPerHost-1), kB/2)
-		f.fill(ctx, "large", f.job.hosts, kB*9/2)
-	} else {
-		f.fill(ctx, "even", f.job.hosts*partitionsPerHost, kB)
+	var minBytes uint64
+	for _, t := range topics {
+		f.fill(ctx, t.name, t.partitions, t.kB)
+		minBytes += uint64(t.partitions * (t.kB - 1) * 1000)
 	}
 	for range f.job.joining {
 		must.Get(f.AddAgent(ctx, fmt.Sprint("agent-", len(f.Agents)+1)))
@@ -191,7 +204,7 @@ func (f *fleet) prepare(ctx context.Context, kB int) {
 		plan := must.Get(harness.Call(ctx, f.API, harness.Clients.PlanMoves, &planev1.PlanMovesRequest{}))
 		bytes := must.Get(f.API.Status(ctx)).GetBytes()
 		// The one note that remains is about the pause.
-		return harness.Check(len(plan.GetNotes()) == 1 && bytes >= uint64(f.job.hosts*partitionsPerHost*(kB-1)*1000),
+		return harness.Check(len(plan.GetNotes()) == 1 && bytes >= minBytes,
 			"%d bytes are reported, and the plan notes %q", bytes, plan.GetNotes())
 	}))
 }

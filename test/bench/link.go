@@ -27,7 +27,7 @@ import (
 // linkGroups are the groups that need the delayed link, or its private network namespace.
 var linkGroups = []string{
 	"remote-copy", "tree", "large-tree", "100mbit", "1gbit", "held", "scattered", "idle-files", "expected",
-	"medium-files", "move-back", "cut", "fleet",
+	"medium-files", "move-back", "cut", "fleet", "full-link",
 }
 
 // transferOptions configure the groups that measure copies and file moves.

@@ -98,6 +98,7 @@ var groups = []group{
 	{"leader", "a killed leader", 0, leaders},
 	{"estimate", "how far the estimate of a drain is off", 3, estimates},
 	{"fleet", "drains and rebalances of many hosts, against the rate of their links", noCluster, fleets},
+	{"full-link", "what a join that fills a link does to other traffic and to freezes", noCluster, fullLinks},
 }
 
 func main() {
