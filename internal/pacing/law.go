@@ -116,7 +116,7 @@ func (l Law) step(s state, w window) state {
 	negligible := throughput <= negligibleRate
 	// Without a baseline, every latency above Harmless is slow, so the rate falls until the baseline can be measured.
 	// Isolated requests never yield a baseline, because the limit has expired before each of them.
-	isolated := len(s.undisturbed) == 0 && s.sinceLast+w.elapsed > l.Horizon && len(w.latencies) == 1
+	isolated := len(s.undisturbed) == 0 && len(w.latencies) == 1 && s.sinceLast+w.elapsed-w.latencies[0] > l.Horizon
 	if len(w.latencies) > 0 && w.work > 0 && l.limit(s) == s.rate && !isolated {
 		s.rate = l.adjust(s.rate, throughput, l.slowShareOf(s, w.latencies))
 	}

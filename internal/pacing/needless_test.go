@@ -111,6 +111,16 @@ func TestClientsAreProtectedWithoutAFirstBaseline(t *testing.T) {
 	}
 }
 
+func TestBackToBackLongRequestsAreNotIsolated(t *testing.T) {
+	s, long := Clients.start(), 2*Clients.Horizon
+	for range 3 {
+		s = Clients.step(s, window{elapsed: long, work: 200 * mib, latencies: []time.Duration{long}})
+	}
+	if limit := Clients.limit(s); limit >= Clients.Initial {
+		t.Errorf("the limit is %.0f MiB/s", limit/mib)
+	}
+}
+
 func TestAFastDiskIsNotSaturated(t *testing.T) {
 	for seed := range uint64(10) {
 		d := newDisk(Clients, seed, 100*time.Microsecond, 2000*mib)

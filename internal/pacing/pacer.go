@@ -101,7 +101,7 @@ func (p *Pacer) reserve(n int) time.Duration {
 		return 0
 	}
 	delay := min(max(p.due.Sub(now), -maxCredit), maxDebt)
-	if delay > 0 && limit > p.dueRate {
+	if delay > 0 && p.dueRate == MinRate {
 		// The debt is repaid at the new limit. Otherwise a moment at MinRate would stall the work for maxDebt.
 		delay = time.Duration(float64(delay) * p.dueRate / limit)
 	}
