@@ -27,8 +27,8 @@ type directAppender struct {
 	mu sync.Mutex
 	// pending has an entry for each owner with a request in flight.
 	pending map[cluster.NodeID]*pendingBatch
-	// slowUntil holds the end of the backoff for each owner whose queues awaitQueues has waited for in vain.
-	slowUntil map[cluster.NodeID]time.Time
+	// backoffs has an entry for each owner whose queues awaitQueues has waited for in vain.
+	backoffs map[cluster.NodeID]ownerBackoff
 	// Requests share one deadline until it is renewed, because a timer per request wakes a thread each time.
 	deadline context.Context
 	cancel   context.CancelFunc
@@ -54,7 +54,6 @@ func (a *directAppender) append(ctx context.Context, chunks []*chunk) []*chunk {
 	if !a.open.Load() {
 		return chunks
 	}
-	a.runtime.awaitQueues(ctx, chunks)
 	byOwner := map[cluster.NodeID]*appendCall{}
 	var calls []*appendCall // in a deterministic order
 	for _, c := range chunks {

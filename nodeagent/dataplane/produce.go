@@ -187,6 +187,12 @@ func (s *Service) accept(
 		return false, err
 	}
 	chunks := chunksOf(topic, records, at)
+	if !queueOnly && s.direct.open.Load() {
+		s.direct.runtime.awaitQueues(ctx, chunks)
+		if err := ctx.Err(); err != nil {
+			return false, err // nothing is stored yet, so the client's retry creates no duplicate
+		}
+	}
 	all := amountOf(chunks...)
 	// Reserve queue capacity for all records before sending any, so that a full queue cannot cause a partial accept.
 	if err := s.in.reserve(all); err != nil {

@@ -13,8 +13,16 @@ const (
 	// queue and about two appends.
 	rejoinTimeout = 250 * time.Millisecond
 	// After a timeout, no request waits for the same owner for rejoinBackoff, so that a slow owner delays few requests.
-	rejoinBackoff = 5 * time.Second
+	// The backoff doubles with each further timeout, up to maxRejoinBackoff.
+	rejoinBackoff    = 5 * time.Second
+	maxRejoinBackoff = time.Minute
 )
+
+// ownerBackoff is a period in which no request waits for the queues of one owner.
+type ownerBackoff struct {
+	length time.Duration
+	until  time.Time
+}
 
 // awaitQueues holds a request back while short queues of its partitions are being delivered to healthy owners. A record
 // must not overtake a queue, so busy producers would otherwise refill the queue forever, and every record would be
@@ -41,18 +49,22 @@ func (a *directAppender) awaitQueues(ctx context.Context, chunks []*chunk) {
 func (a *directAppender) isSlow(owner cluster.NodeID) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return time.Now().Before(a.slowUntil[owner])
+	return time.Now().Before(a.backoffs[owner].until)
 }
 
 func (a *directAppender) markSlow(owner cluster.NodeID) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	now := time.Now()
-	if a.slowUntil == nil {
-		a.slowUntil = map[cluster.NodeID]time.Time{}
+	if a.backoffs == nil {
+		a.backoffs = map[cluster.NodeID]ownerBackoff{}
 	}
-	maps.DeleteFunc(a.slowUntil, func(_ cluster.NodeID, until time.Time) bool { return now.After(until) })
-	a.slowUntil[owner] = now.Add(rejoinBackoff)
+	// An owner has recovered if no timeout followed soon after the end of the backoff.
+	maps.DeleteFunc(a.backoffs, func(_ cluster.NodeID, b ownerBackoff) bool { return now.Sub(b.until) > b.length })
+	if b := a.backoffs[owner]; !now.Before(b.until) { // concurrent timeouts count once
+		length := min(max(2*b.length, rejoinBackoff), maxRejoinBackoff)
+		a.backoffs[owner] = ownerBackoff{length, now.Add(length)}
+	}
 }
 
 // exceeds reports whether a partition's queue holds more than limit bytes. The limit also bounds the cost of the call.

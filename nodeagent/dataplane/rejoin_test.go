@@ -129,17 +129,33 @@ func TestADeliveredQueueDelaysNoRequest(t *testing.T) {
 func TestASlowOwnerDelaysFewRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newDelayedNode(t, 2*rejoinTimeout)
-		for range 2 {
+		for _, backoff := range []time.Duration{rejoinBackoff, 2 * rejoinBackoff} {
 			o.send("k", "1", true)
 			if queued, took := o.send("k", "2", false); !queued || (took-rejoinTimeout).Abs() > queuePoll {
 				t.Errorf("the first request takes %s; queued: %t", took, queued)
 			}
-			if queued, took := o.send("k", "3", false); !queued || took > 0 {
-				t.Errorf("the next request takes %s; queued: %t", took, queued)
+			<-time.After(backoff - time.Second)
+			o.send("k", "3", true)
+			if queued, took := o.send("k", "4", false); !queued || took > 0 {
+				t.Errorf("within a backoff of %s, a request takes %s; queued: %t", backoff, took, queued)
 			}
-			<-time.After(rejoinBackoff)
+			<-time.After(2 * time.Second)
 		}
-		o.holds(o.p, "1", "2", "3", "1", "2", "3")
+		o.holds(o.p, "1", "2", "3", "4", "1", "2", "3", "4")
+	})
+}
+
+func TestARequestThatEndsInTheWaitStoresNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := newDelayedNode(t, rejoinTimeout)
+		o.send("k", "1", true)
+		ctx, cancel := context.WithTimeout(t.Context(), rejoinTimeout/2)
+		defer cancel()
+		if o.svc.Produce(ctx, o.p.Topic, []store.Record{{Value: []byte("2")}}) == nil {
+			t.Error("the request succeeded")
+		}
+		o.delivers()
+		o.holds(o.p, "1")
 	})
 }
 
