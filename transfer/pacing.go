@@ -75,8 +75,9 @@ func (s *Source) PacedMoves() (moves []cluster.MoveID) {
 	return moves
 }
 
-// setPaced applies the destination's latest decision, also to the reads in progress.
-func (o *outbound) setPaced(paced bool) { o.pacing.Set(o.src.cfg.Pacer, paced) }
+// setPaced applies the destination's latest decision, also to the reads in progress. A request that was sent before
+// the freeze may arrive during the freeze, and must not start the pacing again.
+func (o *outbound) setPaced(paced bool) { o.pacing.Set(o.src.cfg.Pacer, paced && !o.refusesAppends()) }
 
 // paceResponse is setPaced for a request whose response carries data, and may therefore yield to other traffic.
 func (o *outbound) paceResponse(ctx context.Context, paced bool) {
