@@ -54,6 +54,9 @@ func (p *Pacer) SetDisabled(disabled bool) {
 
 // Disabled reports whether pacing is off.
 func (p *Pacer) Disabled() bool {
+	if p == nil {
+		return true
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.disabled

@@ -195,6 +195,17 @@ func TestCutLinkDoesNotCountAsPacing(t *testing.T) {
 	})
 }
 
+func TestBlockedSocketTakesNoShare(t *testing.T) {
+	withSource(t, func(t *testing.T, s *source) {
+		for range 4 {
+			stopped := s.connect("192.0.2.1")
+			stopped.slowReader, stopped.cut = true, true
+			stopped.get("/copy", 1)
+		}
+		s.pacedCopy() // fails unless this copy may use the link
+	})
+}
+
 func TestUnusedPathsAreForgotten(t *testing.T) {
 	withSource(t, func(t *testing.T, s *source) {
 		s.pacedCopy().get("/freeze", 1)

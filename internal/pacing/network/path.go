@@ -44,8 +44,10 @@ type flow struct {
 	limit float64
 	// burst is the number of bytes that left in the latest interval in which any did.
 	burst int64
-	// waiting means that the flow has data to send, and so counts when the limit is divided.
+	// waiting means that the flow has data that its receiver accepts. Only such flows share the limit.
 	waiting bool
+	// advanced means that the flow has delivered data in this round. A stalled move must not count as paced.
+	advanced bool
 	// written means that the handler has returned.
 	written bool
 }
@@ -140,9 +142,10 @@ func (p *path) sample(now time.Time, elapsed time.Duration) (s sample, busy bool
 		}
 		p.base = p.base.observe(stats.minRoundTrip, now)
 		busy = busy || stats.unsent > 0 && f.stats.unsent > 0
+		f.advanced = f.advanced || stats.delivered > f.stats.delivered
 		s.delivered += stats.delivered - f.stats.delivered
 		// A receiver with a full buffer delays its acknowledgements. The packets are then in no queue.
-		if stats.receiverLimited == f.stats.receiverLimited || stats.delivered > f.stats.delivered {
+		if !stats.blockedSince(f.stats) {
 			s.inFlight += stats.inFlight
 			weighted += float64(stats.inFlight) * float64(stats.roundTrip)
 		}
@@ -160,7 +163,8 @@ func (f *flow) update(stats socketStats) {
 	if sent := stats.delivered + stats.inFlight - f.stats.delivered - f.stats.inFlight; sent > 0 {
 		f.burst = sent
 	}
-	f.stats, f.waiting = stats, stats.unsent > 0
+	f.waiting = stats.unsent > 0 && !stats.blockedSince(f.stats)
+	f.stats = stats
 	if f.written && stats.unsent <= 2*f.burst {
 		f.removeLocked()
 	}
@@ -169,9 +173,10 @@ func (f *flow) update(stats socketStats) {
 func (p *path) endRound(now time.Time) {
 	m := p.round.measure(p.base.value)
 	for f := range p.flows {
-		if f.waiting && p.law.binds(m) {
+		if f.waiting && f.advanced && p.law.binds(m) {
 			f.job.NoteDelay(m.elapsed)
 		}
+		f.advanced = false
 	}
 	p.law = p.law.step(m, now)
 	p.round = round{}

@@ -22,5 +22,10 @@ type socketStats struct {
 	receiverLimited time.Duration
 }
 
+// blockedSince reports whether the receiver's buffer is full, and the receiver has acknowledged nothing meanwhile.
+func (s socketStats) blockedSince(before socketStats) bool {
+	return s.receiverLimited > before.receiverLimited && s.delivered == before.delivered
+}
+
 // tcpSocket implements socket with system calls.
 type tcpSocket struct{ raw syscall.RawConn }

@@ -41,7 +41,8 @@ while the audit is pending or has failed.
 RATE is the mean of the last ten seconds. ETA is the estimated time until the copy has caught up.
 The total time is estimated from the remaining bytes and the nodes' copy rates. The last line
 shows the basis of the estimate. "paced" means that a node is slowing the copy down to protect its
-clients' latency. "cluster settings set pacing_disabled=true" turns that off.
+clients' latency, or that of other traffic on a full link.
+"cluster settings set pacing_disabled=true" turns that off.
 
 --history adds completed moves with their bytes, duration and freeze time. The newest 10000 are kept.
 FREEZE ends at the flip. DOWNTIME runs from the start of the final freeze until the
