@@ -207,6 +207,8 @@ func (st *staging) Finalize(ctx context.Context, m store.Manifest) (cluster.Byte
 		return 0, err
 	}
 	st.Hurry(true)
+	st.readBack.finalizing.Store(true)
+	defer st.readBack.finalizing.Store(false)
 	read, err := st.prove(ctx, m.Files)
 	read += cluster.Bytes(st.readSincePrepare.Swap(0))
 	if err != nil {

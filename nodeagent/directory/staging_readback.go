@@ -15,6 +15,8 @@ type readBackState struct {
 	pages pageIndex
 	// hurried means that a large file is read concurrently. See store.Staging.Hurry.
 	hurried atomic.Bool
+	// finalizing is set during Finalize, which no comparison of pages follows.
+	finalizing atomic.Bool
 }
 
 // readBack reads the unproven blocks of a synced file, and proves each block that has the source's digest. Every other
@@ -37,7 +39,7 @@ func (f *stagedFile) readBack(ctx context.Context, file *os.File, want store.Fil
 			if err := ctx.Err(); err != nil {
 				return err
 			}
-			b, err := hashBlock(file, i, !want.Sealed)
+			b, err := hashBlock(file, i, !want.Sealed && !f.shared.finalizing.Load())
 			if err != nil {
 				return err
 			}

@@ -301,8 +301,11 @@ func sized(read func([]byte) (int, error)) (string, error) {
 	return string(b[:n]), nil
 }
 
+// readSize is less than a block, so that the data is hashed from the CPU cache.
+const readSize = 256 << 10
+
 var (
-	buffers    = sync.Pool{New: func() any { return new([BlockSize]byte) }}
+	buffers    = sync.Pool{New: func() any { return new([readSize]byte) }}
 	zeroDigest = sync.OnceValue(func() uint64 { return xxh3.Hash(make([]byte, BlockSize)) })
 )
 
@@ -337,21 +340,19 @@ func (t *Tree) digest(ctx context.Context, e *Entry, expected []uint64) error {
 		return i < 0 || i < min(len(expected), len(e.Blocks), len(blocks)-1) && expected[i] == e.Blocks[i]
 	}
 	digestBlock := func(i int) error {
-		buf := buffers.Get().(*[BlockSize]byte)
-		defer buffers.Put(buf)
 		at := int64(i) * BlockSize
-		b := buf[:min(BlockSize, e.Size-at)]
+		n := min(BlockSize, e.Size-at)
 		switch {
 		case unchanged(i-1) && unchanged(i):
 			blocks[i] = e.Blocks[i]
-		case len(b) == BlockSize && isHole(fd, at):
+		case n == BlockSize && isHole(fd, at):
 			blocks[i] = zeroDigest()
 		default:
-			err := t.call("read", e.Path, func() error { return readFull(fd, b, at) })
-			if err = cmp.Or(err, t.pace(ctx, len(b)), ctx.Err()); err != nil {
+			err := t.call("read", e.Path, func() (err error) {
+				blocks[i], err = hashRange(fd, at, at+n)
 				return err
-			}
-			blocks[i] = xxh3.Hash(b)
+			})
+			return cmp.Or(err, t.pace(ctx, int(n)), ctx.Err())
 		}
 		return nil
 	}
@@ -373,6 +374,20 @@ func (t *Tree) digest(ctx context.Context, e *Entry, expected []uint64) error {
 func isHole(fd int, at int64) bool {
 	data, err := unix.Seek(fd, at, unix.SEEK_DATA)
 	return err == unix.ENXIO || err == nil && data >= at+BlockSize
+}
+
+func hashRange(fd int, at, end int64) (uint64, error) {
+	buf := buffers.Get().(*[readSize]byte)
+	defer buffers.Put(buf)
+	var hash xxh3.Hasher
+	for ; at < end; at += readSize {
+		b := buf[:min(readSize, end-at)]
+		if err := readFull(fd, b, at); err != nil {
+			return 0, err
+		}
+		_, _ = hash.Write(b) // never fails
+	}
+	return hash.Sum64(), nil
 }
 
 func readFull(fd int, b []byte, at int64) error {
