@@ -28,6 +28,9 @@ const (
 	// headroom bounds the limit to a multiple of the rate, so that the limit does not grow while a disk is the
 	// bottleneck.
 	headroom = 2
+	// minLimit is the lowest limit, in bytes per second. At a lower rate, the kernel's bursts are so far apart that the
+	// link would fall idle between two rounds.
+	minLimit = 256 << 10
 	// maxRate is the rate, in bytes per second, above which a path is not paced. Such a link drains its queues
 	// quickly, and its delays come from the CPUs.
 	maxRate = 200e6
@@ -114,7 +117,8 @@ func (l law) raise(m measurement, target time.Duration) law {
 func (l law) lower(m measurement, target time.Duration) law {
 	l.rate += smoothing * (m.rate - l.rate)
 	drainTime := minDrainTime + m.elapsed + m.base
-	l.limit = l.rate * (1 - min(minCut+(m.queue-target).Seconds()/drainTime.Seconds(), maxChange))
+	cut := min(minCut+(m.queue-target).Seconds()/drainTime.Seconds(), maxChange)
+	l.limit = max(l.rate*(1-cut), minLimit)
 	l.growth = 0
 	l.peak = max(l.peak, min(l.rate, m.rate))
 	l.trial = l.trial.extend(m, l.rate)
@@ -147,4 +151,4 @@ func (l law) compete(now time.Time) law {
 }
 
 // binds reports whether the limit, rather than a disk or the peer, has determined the rate of a round.
-func (l law) binds(m measurement) bool { return l.limit != unlimited && m.rate > 0.8*l.limit }
+func (l law) binds(m measurement) bool { return l.limit > minLimit && m.rate > 0.8*l.limit }

@@ -212,7 +212,7 @@ func TestLimitStaysFiniteAndNearTheRate(t *testing.T) {
 			base: time.Duration(rng.Int64N(int64(ms))), queue: time.Duration(rng.IntN(2)*rng.IntN(2000)) * ms,
 		}
 		l = l.step(m, epoch.Add(time.Duration(i)*time.Second))
-		tooLow := l.limit != unlimited && l.limit < m.rate/4 && m.queue > 10*ms
+		tooLow := l.limit != unlimited && (l.limit < minLimit || l.limit < m.rate/4 && m.queue > 10*ms)
 		if math.IsNaN(l.limit) || l.limit > headroom*maxRate || tooLow || m.rate > maxRate && l.limit != unlimited {
 			t.Fatalf("%+v leads to %+v", m, l)
 		}
