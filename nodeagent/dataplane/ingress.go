@@ -84,6 +84,8 @@ type queue struct {
 	cursor uint64
 	// active is set while a worker is delivering the queue.
 	active bool
+	// deliveries counts the batches that have left the queue.
+	deliveries int
 }
 
 // openIngress recovers the queue from the database.
@@ -276,14 +278,19 @@ func (in *ingress) idle(p cluster.PartitionID) bool {
 		return false
 	}
 	// Chunks that are committed but not yet published may already have been acknowledged.
+	return !in.accepting(p)
+}
+
+// accepting reports whether a partition has chunks that are not published yet. The caller holds mu.
+func (in *ingress) accepting(p cluster.PartitionID) bool {
 	for _, a := range in.mu.inFlight {
 		for _, c := range a.chunks {
 			if c.partition == p {
-				return false
+				return true
 			}
 		}
 	}
-	return true
+	return false
 }
 
 // visible returns the sequence number below which everything is published. The caller holds mu.

@@ -29,7 +29,9 @@ func (in *ingress) take(p cluster.PartitionID, maxBytes uint64) ([]*chunk, error
 	defer in.mu.Unlock()
 	if len(q.mem) == 0 && q.disk.chunks == 0 {
 		q.active = false
-		delete(in.mu.queues, p)
+		if !in.accepting(p) { // otherwise the queue continues, and keeps its count of deliveries
+			delete(in.mu.queues, p)
+		}
 		return nil, nil
 	}
 	var n int
@@ -116,6 +118,7 @@ func (in *ingress) done(p cluster.PartitionID, chunks []*chunk) error {
 		delete(in.mu.overdue, c.seq)
 	}
 	q := in.queue(p)
+	q.deliveries++
 	gone := amountOf(chunks...)
 	in.mu.total.sub(gone)
 	if len(q.mem) > 0 && q.mem[0].seq == chunks[0].seq {

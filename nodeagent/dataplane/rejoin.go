@@ -9,6 +9,9 @@ import (
 )
 
 const (
+	// Requests wait only for a queue that has outlasted rejoinAfter deliveries. Most queues end sooner without help,
+	// and waiting for those would add to the producers' latency after every freeze.
+	rejoinAfter = 8
 	// rejoinTimeout is how long a request waits for its partitions' queues to be delivered. That takes one sync of the
 	// queue and about two appends.
 	rejoinTimeout = 250 * time.Millisecond
@@ -30,9 +33,9 @@ type ownerBackoff struct {
 func (a *directAppender) awaitQueues(ctx context.Context, chunks []*chunk) {
 	deadline := time.Now().Add(rejoinTimeout)
 	for _, c := range chunks {
-		for !a.d.s.in.idle(c.partition) {
+		for a.d.s.in.refilled(c.partition) {
 			route, available := a.ownerAvailable(c.partition)
-			if !available || a.isSlow(route.Owner) || a.d.s.in.exceeds(c.partition, batchBytes) {
+			if !available || a.isSlow(route.Owner) {
 				break
 			}
 			if time.Now().After(deadline) {
@@ -67,17 +70,17 @@ func (a *directAppender) markSlow(owner cluster.NodeID) {
 	}
 }
 
-// exceeds reports whether a partition's queue holds more than limit bytes. The limit also bounds the cost of the call.
-func (in *ingress) exceeds(p cluster.PartitionID, limit uint64) bool {
+// refilled reports whether producers keep refilling a partition's queue, although one batch could deliver the queue.
+func (in *ingress) refilled(p cluster.PartitionID) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	q := in.mu.queues[p]
-	if q == nil {
+	if q == nil || q.deliveries < rejoinAfter {
 		return false
 	}
 	size := q.disk.bytes
-	for i := 0; i < len(q.mem) && size <= limit; i++ {
+	for i := 0; i < len(q.mem) && size <= batchBytes; i++ {
 		size += q.mem[i].size
 	}
-	return size > limit
+	return size <= batchBytes && (size > 0 || in.accepting(p))
 }

@@ -22,6 +22,8 @@ import (
 type delayedNode struct {
 	*testNode
 	p cluster.PartitionID
+	// delay is the duration of each append.
+	delay time.Duration
 }
 
 type delayedLog struct {
@@ -42,7 +44,7 @@ func newDelayedNode(t *testing.T, delay time.Duration) *delayedNode {
 	c.ok(err)
 	c.nodes["a"] = n
 	c.apply(cluster.Change{Node: &cluster.Node{ID: "a", Address: "a:1", Status: cluster.NodeAlive}})
-	o := &delayedNode{testNode: n}
+	o := &delayedNode{testNode: n, delay: delay}
 	n.wrapLog = func(l Log) Log { return delayedLog{l, delay} }
 	n.start()
 	t.Cleanup(func() {
@@ -94,13 +96,13 @@ func produceThroughFreezes(t *testing.T, o *delayedNode, producers int) {
 		o.c.ok(o.store.Freeze(t.Context(), o.p, token))
 		<-time.After(200 * time.Millisecond)
 		o.c.ok(o.store.Thaw(o.p, token))
-		<-time.After(time.Second)
+		<-time.After(time.Second + rejoinAfter*o.delay)
 		if queued.Swap(0) == 0 {
 			t.Error("the freeze queued nothing")
 		}
 		<-time.After(200 * time.Millisecond)
 		if n := queued.Load(); n > 0 {
-			t.Errorf("%d requests were queued over a second after the freeze", n)
+			t.Errorf("%d requests were queued long after the freeze", n)
 		}
 	}
 	stop()
@@ -126,57 +128,64 @@ func TestADeliveredQueueDelaysNoRequest(t *testing.T) {
 	})
 }
 
+// refill keeps the queue alive for rejoinAfter deliveries, and returns while the last record is still queued.
+func (o *delayedNode) refill() {
+	for range rejoinAfter {
+		o.send("k", "refill", true)
+		for records := uint64(1); records > 0; records, _ = o.svc.Depth() {
+			<-time.After(time.Millisecond)
+		}
+	}
+	o.send("k", "refill", true)
+}
+
+// queuesAfter checks that a request is queued after the given wait.
+func (o *delayedNode) queuesAfter(want time.Duration, when string) {
+	o.c.t.Helper()
+	if queued, took := o.send("k", when, false); !queued || (took-want).Abs() > queuePoll {
+		o.c.t.Errorf("%s, a request takes %s, want %s; queued: %t", when, took, want, queued)
+	}
+}
+
 func TestASlowOwnerDelaysFewRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		o := newDelayedNode(t, 2*rejoinTimeout)
-		for _, backoff := range []time.Duration{rejoinBackoff, 2 * rejoinBackoff} {
-			o.send("k", "1", true)
-			if queued, took := o.send("k", "2", false); !queued || (took-rejoinTimeout).Abs() > queuePoll {
-				t.Errorf("the first request takes %s; queued: %t", took, queued)
-			}
-			<-time.After(backoff - time.Second)
-			o.send("k", "3", true)
-			if queued, took := o.send("k", "4", false); !queued || took > 0 {
-				t.Errorf("within a backoff of %s, a request takes %s; queued: %t", backoff, took, queued)
-			}
-			<-time.After(2 * time.Second)
+		o := newDelayedNode(t, rejoinBackoff*3/4/rejoinAfter) // a refill takes three quarters of the first backoff
+		for i, want := range []time.Duration{rejoinTimeout, 0, rejoinTimeout, 0, 0, rejoinTimeout} {
+			o.refill()
+			o.queuesAfter(want, fmt.Sprint("after refill ", i))
 		}
-		o.holds(o.p, "1", "2", "3", "4", "1", "2", "3", "4")
 	})
 }
 
 func TestARequestThatEndsInTheWaitStoresNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newDelayedNode(t, rejoinTimeout)
-		o.send("k", "1", true)
+		o.refill()
 		ctx, cancel := context.WithTimeout(t.Context(), rejoinTimeout/2)
 		defer cancel()
-		if o.svc.Produce(ctx, o.p.Topic, []store.Record{{Value: []byte("2")}}) == nil {
-			t.Error("the request succeeded")
-		}
+		err := o.svc.Produce(ctx, o.p.Topic, []store.Record{{Value: []byte("cancelled")}})
 		o.delivers()
-		o.holds(o.p, "1")
+		if got := o.values(o.p); err == nil || slices.Contains(got, "cancelled") {
+			t.Errorf("the request returned %v, and the log has %v", err, got)
+		}
 	})
 }
 
-func TestNoRequestWaitsForAFreezeOrALongQueue(t *testing.T) {
+func TestNoRequestWaitsWithoutNeed(t *testing.T) {
 	const delay = 10 * time.Millisecond
 	synctest.Test(t, func(t *testing.T) {
 		o := newDelayedNode(t, delay)
+		o.send("k", "first", true)
+		o.queuesAfter(0, "behind a new queue")
+		o.refill()
 		for range 3 {
 			o.send("k", strings.Repeat("x", batchBytes/2), true)
 		}
-		if queued, took := o.send("k", "1", false); !queued || took > 0 {
-			t.Errorf("behind a long queue, a request takes %s; queued: %t", took, queued)
-		}
+		o.queuesAfter(0, "behind a long queue")
 		o.delivers()
-		<-time.After(2 * lingerTime)
+		o.refill()
 		o.c.ok(o.store.Freeze(t.Context(), o.p, store.FreezeToken{MoveID: 1, Handoff: 1}))
-		// The direct append and then the queue's first append discover the freeze.
-		for i, limit := range []time.Duration{delay, delay + queuePoll, 0} {
-			if queued, took := o.send("k", "2", false); !queued || took > limit {
-				t.Errorf("request %d in a freeze takes %s; queued: %t", i, took, queued)
-			}
-		}
+		o.queuesAfter(lingerTime+delay, "until the worker discovers a freeze")
+		o.queuesAfter(0, "in a freeze")
 	})
 }
