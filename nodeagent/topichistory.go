@@ -14,25 +14,25 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/lineage"
 )
 
-// topicHistory is the node's durable memory of topics and of controller restores. The view is not enough, because
+// topicHistory persists the node's records of topics and of controller restores. The view is not enough, because
 // controllers that were restored from a backup may lack a topic or have an outdated retention. The Agent passes each
-// revision to topicHistory before updating the view. Any goroutine of the Agent may call the methods, and holds viewMu
-// only for those that end in Locked.
+// revision to topicHistory before updating the view. Any goroutine of the Agent may call the methods. The caller must
+// hold viewMu for a method whose name ends in Locked, and must not hold viewMu for any other method.
 type topicHistory struct {
 	self cluster.NodeID
 	db   *DB
 	log  *zap.Logger
 
-	// persisting orders the writes to db, and guards records and lineageUnsaved. It is taken before viewMu.
+	// persisting serializes writes to db, and guards records and lineageUnsaved. Lock order: persisting, then viewMu.
 	persisting     sync.Mutex
 	records        topicRecords
 	lineageUnsaved bool
 
-	// viewMu is Agent.mu. It guards the fields below, so that the Agent can read them together with the view.
+	// viewMu is Agent.mu, and guards the fields below. One lock keeps these fields consistent with the view.
 	viewMu  sync.Locker
 	view    *View
 	lineage lineage.Memory
-	// former holds the last records of topics that have left the view, while copies of them remain.
+	// former holds the last record of each topic that has left the view but still has a local copy.
 	former map[cluster.TopicID]cluster.Topic
 }
 
@@ -41,8 +41,8 @@ type topicHistory struct {
 // can be older than the copy. The map is loaded at startup and then guarded by topicHistory.persisting.
 type topicRecords map[cluster.TopicID]string
 
-// persistTopics persists a revision's changes to topics that have, or are about to have, local partitions. It runs
-// before the view is updated, so a topic is on disk before any of its copies.
+// persistTopics persists a revision's changes to topics that have, or are about to have, local partitions. The Agent
+// calls persistTopics before updating the view, so that a topic's record is on disk before any copy of the topic.
 func (h *topicHistory) persistTopics(reset bool, rev cluster.Revision, changes []cluster.Change) {
 	h.persisting.Lock()
 	defer h.persisting.Unlock()
@@ -60,7 +60,7 @@ func (h *topicHistory) persistTopics(reset bool, rev cluster.Revision, changes [
 	}
 }
 
-// diff returns the topic records that a revision writes and deletes. It has no side effects.
+// diff returns the topic records that a revision writes and deletes, without side effects.
 func (r topicRecords) diff(
 	v *View, self cluster.NodeID, reset bool, changes []cluster.Change,
 ) (put []cluster.Topic, gone []cluster.TopicID) {
@@ -108,7 +108,7 @@ func encodeTopic(t cluster.Topic) string {
 	return string(b)
 }
 
-// saveTopics durably writes topic records, turns those that are gone into former ones, and updates r to match.
+// saveTopics durably writes the records in put, stores the topics in gone as former topics, and updates r to match.
 func (db *DB) saveTopics(r topicRecords, put []cluster.Topic, gone []cluster.TopicID) error {
 	if len(put)+len(gone) == 0 {
 		return nil

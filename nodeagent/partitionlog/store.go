@@ -30,8 +30,8 @@ type Options struct {
 	Lease store.LeaseCheck
 	// Clock provides the time for retention. Nil means time.Now.
 	Clock store.Clock
-	// RecordClock is the clock of new records, which may be later than Clock while the time is in doubt. Nil means
-	// Clock.
+	// RecordClock provides the timestamps of new records. RecordClock may be ahead of Clock if the host's clock
+	// disagrees with the cluster's. Nil means Clock.
 	RecordClock store.Clock
 	// MayExpire is asked before records are deleted by their age, after Clock was read. Nil means always.
 	MayExpire func() bool
@@ -40,7 +40,7 @@ type Options struct {
 	SegmentBytes cluster.Bytes
 	// Room returns an error if the disk has no space for new records. Nil disables the check.
 	Room func() error
-	// BeforeCopy is called before a copy is created, which an error prevents. May be nil.
+	// BeforeCopy is called before a copy is created. If BeforeCopy fails, the copy is not created. May be nil.
 	BeforeCopy func() error
 	// RetentionInterval is how often retention is enforced. Zero means 30 seconds. If it is negative, the caller must
 	// call EnforceRetention.
@@ -82,8 +82,8 @@ const (
 	closeParallelism         = 16
 )
 
-// Store keeps a node's copies of logs, and is the only way to open, stage, move or delete one. The agent and package
-// transfer call it as a store.PartitionStore, and the data plane gets its open logs from it. A Store is safe for
+// Store manages a node's copies of logs. Only the Store opens, stages, moves or deletes a copy. The agent and package
+// transfer use the store.PartitionStore interface, and the data plane calls Log to get an open log. A Store is safe for
 // concurrent use. Call Shutdown when done.
 type Store struct {
 	opts Options
@@ -95,7 +95,7 @@ type Store struct {
 	mu struct {
 		sync.Mutex
 		partitions map[cluster.PartitionID]*partitionState
-		// sorted caches the result of allStates. It is nil after partitions has changed.
+		// sorted caches the result of allStates. Each change to partitions resets sorted to nil.
 		sorted []*partitionState
 		// durable holds the directories whose entries in their parents are known to be synced.
 		durable map[string]bool
@@ -126,22 +126,22 @@ type Store struct {
 
 var _ store.PartitionStore = (*Store)(nil)
 
-// partitionState is what the Store holds in memory about one partition. It spans the partition's copies, so that one
-// lock, opMu, orders the operations that open, move or delete them. Get it from Store.stateOf, Store.locked or
-// Store.known.
+// partitionState is the in-memory state of one partition. All copies of the partition share this state, so that one
+// lock, opMu, serializes the operations that open, move or delete a copy. Store.stateOf, Store.locked and Store.known
+// return a partitionState.
 type partitionState struct {
 	p        cluster.PartitionID
 	outbound atomic.Bool
 
-	// repairing serializes repairs. It is taken before opMu.
+	// repairing serializes repairs. Lock order: repairing, then opMu.
 	repairing sync.Mutex
 	// auditRepairing is set while an audit repairs, so that the retries of a slow one do not queue up.
 	auditRepairing atomic.Bool
 	// opMu is held while copies are created, opened, closed, renamed or removed.
 	opMu sync.Mutex
-	// finalized describes the installed copy until it is first opened. Guarded by opMu.
+	// finalized describes the installed copy until that copy is first opened. Guarded by opMu.
 	finalized *finalizeResult
-	// reached is compared with the log when it is next opened. Guarded by opMu.
+	// reached is the log's reported end, which the next open checks to detect a rollback. Guarded by opMu.
 	reached   reportedEnd
 	snapshots groupSnapshots
 	// pruned means that the partitionState is no longer in the store. Guarded by opMu.
@@ -150,8 +150,8 @@ type partitionState struct {
 	// logModified means that view.size and view.hwm may be outdated.
 	logModified atomic.Bool
 
-	// Writers of view hold both opMu and this lock, so either is enough to read it. The exception is staging,
-	// which needs this lock.
+	// Writers of view hold both opMu and this lock, so a reader needs only one of the two. The exception is
+	// view.staging, which always needs this lock.
 	view struct {
 		sync.Mutex
 		log *Log // nil unless open
@@ -451,7 +451,7 @@ func (s *Store) openCopy(p cluster.PartitionID, epoch cluster.Epoch, token *stor
 	return nil
 }
 
-// openChecked recovers the active copy and renumbers it if it was rolled back. opMu is held.
+// openChecked recovers the active copy, and renumbers a copy that was rolled back. The caller holds opMu.
 func (s *Store) openChecked(ps *partitionState, epoch cluster.Epoch, token *store.FreezeToken) (*Log, error) {
 	s.problems.Clear(ps.p)
 	l, err := openLog(s, ps, ps.view.active, epoch, token)

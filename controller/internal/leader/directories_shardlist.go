@@ -14,18 +14,18 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// maxFindings and maxFindingLen bound each list of texts in the answer to an import.
+// maxFindings and maxFindingLen limit the number and the length of the findings in each list of an import's response.
 const (
 	maxFindings   = 1000
 	maxFindingLen = 1000
 )
 
-// shardList holds the rows of an import and collects their problems, so that one refusal names all of them. It does no
-// I/O, and belongs to one request.
+// shardList holds the rows of an import and collects the problems, so that one error can report every problem. A
+// shardList does no I/O, and belongs to one request.
 type shardList struct {
 	topic  string
 	shards []*listedShard // sorted by index
-	// problems concern an index or a node, rather than one row.
+	// problems holds the problems of an index or a node. The problem of a single row is in listedShard.problem.
 	problems []string
 	// malformed means that the list is wrong regardless of the cluster's state.
 	malformed bool
@@ -62,7 +62,7 @@ func checkImportRequest(req *planev1.AdoptDirectoryRequest) error {
 	return cmp.Or(cluster.ValidateTopicName(req.GetTopic()), cluster.ValidateStoreName(req.GetStore()))
 }
 
-// newShardList sorts a request's rows, and checks what needs neither the state nor an agent.
+// newShardList sorts a request's rows, and runs the checks that need neither the cluster's state nor an agent.
 func newShardList(req *planev1.AdoptDirectoryRequest) *shardList {
 	l := &shardList{topic: req.GetTopic()}
 	for _, row := range req.GetShards() {
@@ -116,7 +116,7 @@ func (l *shardList) checkOverlaps(assigned []listedShard) {
 			continue
 		}
 		byPath[s.AdoptedDirectory] = s
-		if s.directoryID != "" && s.problem == "" { // a refused link must not put the blame on its target
+		if s.directoryID != "" && s.problem == "" { // a refused symlink must not make its target a duplicate
 			byID[s.directoryID] = s
 		}
 	}
@@ -200,7 +200,7 @@ func boundFindings(texts []string) (out []string) {
 	return out
 }
 
-// firstOf returns up to limit texts, followed by the number of the others.
+// firstOf returns up to limit texts, followed by a count of the omitted texts.
 func firstOf(texts []string, limit int) []string {
 	if len(texts) <= limit {
 		return texts

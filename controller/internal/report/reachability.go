@@ -10,8 +10,8 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/health"
 )
 
-// failuresAgainst returns the agents' reports that they cannot reach a node. It omits the agents whose own network is
-// the likelier cause, so that one broken host does not make every healthy host look unreachable.
+// failuresAgainst returns the reports of agents that cannot reach n. A lone report is ignored if the reporter's network
+// is the likelier cause, so that one broken host does not make every healthy host look unreachable.
 func failuresAgainst(c *snapshot.Cluster, n cluster.Node) []liveness.PeerFailure {
 	failures := c.Live.PeerFailures[n.Address]
 	if len(failures) != 1 {
@@ -24,7 +24,8 @@ func failuresAgainst(c *snapshot.Cluster, n cluster.Node) []liveness.PeerFailure
 	return failures
 }
 
-// outboundFailure describes a node that cannot reach several agents which seem healthy to everyone else, or returns "".
+// outboundFailure returns a problem text if n is the only node that cannot reach two or more healthy agents, which
+// suggests a fault in n's outbound network. Otherwise the result is empty.
 func outboundFailure(c *snapshot.Cluster, n cluster.Node) string {
 	var names []string
 	detail := ""
@@ -49,8 +50,8 @@ func outboundFailure(c *snapshot.Cluster, n cluster.Node) string {
 		n.ID, abbreviated(names), detail)
 }
 
-// silenceRemedy returns what to do about a node that sends no heartbeats for no known cause. running means that the
-// agent has answered the leader since its lease ended, so that starting or restarting it would not help.
+// silenceRemedy returns the remedy for a node whose heartbeats have stopped without a known cause. running is true if
+// the agent has answered the leader since the node's lease expired. Restarting such an agent would not help.
 func silenceRemedy(c *snapshot.Cluster, n cluster.Node) (remedy string, running bool) {
 	if c.Live.Contacts[liveness.Agent(n)].AnsweredAfter(c.Live.Sessions[n.ID].LastSeen.Add(c.Live.LeaseTTL)) {
 		return "its agent answers the leader, so read the agent's log, and check that its host can connect to the " +

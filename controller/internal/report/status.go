@@ -46,7 +46,7 @@ type StatusInput struct {
 	ControllerProblems map[consensus.ID][]string
 	// RolledBack explains why the controllers' state is known to be outdated. It is normally empty.
 	RolledBack string
-	// Clocks is the vote of the hosts' clocks.
+	// Clocks is the latest comparison of the hosts' clocks, which identifies the skewed clocks.
 	Clocks liveness.Clocks
 	// AccessWarnings describe weaknesses of access control. They do not change the verdict.
 	AccessWarnings []string
@@ -82,8 +82,8 @@ type StatusInput struct {
 	Owned map[cluster.NodeID][]cluster.PartitionID
 }
 
-// status builds one response of "cluster status". Its checks share one StatusInput, so that their findings agree. Each
-// request creates its own status with newStatus, and uses it from one goroutine.
+// status builds one response of "cluster status". All checks read the same StatusInput, so that the findings are
+// consistent. Each request creates a status with newStatus. A status is not safe for concurrent use.
 type status struct {
 	StatusInput
 	out    *planev1.GetClusterStatusResponse

@@ -22,9 +22,9 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/rpc/mtls"
 )
 
-// app holds the global flags, the output streams and the connection that all commands share. Commands use these instead
-// of globals, so that tests can run them in process. Each invocation has its own app, which flag parsing fills before
-// the command runs.
+// app holds the global flags, the output streams and the connection that all commands share. Commands use no global
+// variables, so that tests can run commands in process. Each invocation creates one app, and flag parsing fills the app
+// before the command runs.
 type app struct {
 	stdout, stderr io.Writer
 	output         string

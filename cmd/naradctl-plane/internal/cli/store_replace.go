@@ -99,8 +99,8 @@ func standbyAge(m *planev1.ReplacePartitionResponse) time.Duration {
 // standbyLevel is the feature level that introduced the promotion of a standby.
 const standbyLevel = 5
 
-// locateStandby finds the standby's directory with a dry run, and puts it into the request, so that the request is safe
-// to repeat.
+// locateStandby finds the standby's directory with a dry run. The request then names that directory, which makes the
+// request idempotent.
 func (r *replacement) locateStandby(ctx context.Context) error {
 	if err := r.checkLevel(ctx, standbyLevel, "--standby"); err != nil {
 		return err
@@ -145,7 +145,7 @@ func (r *replacement) run(ctx context.Context, in io.Reader) error {
 			return
 		}
 		cmdline.Fprintf(w, "%s is %s on %s, and is served\n", r.name(), r.what(), r.req.GetNodeId())
-		// The agent relocates a copy that was in its own store.
+		// The agent relocates a copy that was inside the agent's store, so the path may have changed.
 		if dir := r.service(ctx, m.GetPartition()).GetDirectory(); dir != "" && dir != r.req.GetDirectory() {
 			cmdline.Fprintf(w, "its files are now in %s\n", dir)
 		}
@@ -162,7 +162,7 @@ func (r *replacement) run(ctx context.Context, in io.Reader) error {
 	})
 }
 
-// printRetained names the copies of the partition that its owner retains, which include the replaced one.
+// printRetained lists the partition's retained copies on the owner, including the replaced copy.
 func (r *replacement) printRetained(ctx context.Context, w io.Writer, p *planev1.Partition) {
 	node := r.req.GetNodeId()
 	m, err := callWithin(ctx, r.app, warningTimeout, clients.ListCopies, &planev1.ListCopiesRequest{NodeId: node})
@@ -223,13 +223,14 @@ func (r *replacement) printConsequences(w io.Writer, m *planev1.ReplacePartition
 	r.printNotes(w, m)
 }
 
-// keepOff returns the advice to keep the previous owner's host off, because its agent could restart the old service.
+// keepOff returns the advice to keep the previous owner's host off, because an isolated agent on that host
+// could restart the old service.
 func keepOff(m *planev1.ReplacePartitionResponse) string {
 	return fmt.Sprintf("keep the host of %s off, or its agent disabled, until it can reach the cluster: an "+
 		"isolated agent starts the old service", m.GetPreviousOwner())
 }
 
-// printNotes prints what else the operator should know about the replacement.
+// printNotes prints the earlier owners that still have a copy, and the conditions that would block a later move.
 func (r *replacement) printNotes(w io.Writer, m *planev1.ReplacePartitionResponse) {
 	for _, n := range m.GetEarlierOwners() {
 		cmdline.Fprintf(w, "%s still has a copy from before %s moved off it\n", n, r.name())

@@ -17,15 +17,15 @@ import (
 )
 
 const (
-	// dialsPath is where the leader asks another controller to dial daemons. Only controllers have access.
+	// dialsPath is the route on which a controller dials daemons for the leader. Only controllers have access.
 	dialsPath = "/controller/v1/dials"
 	// maxDialTargets and maxDialsBytes bound one request.
 	maxDialTargets = 64
 	maxDialsBytes  = 16 << 10
 )
 
-// dialTarget names a member of the cluster. A request has no addresses, so it cannot make a controller dial other
-// hosts, and it passes a link that drops large packets.
+// dialTarget names a member of the cluster. A request carries names instead of addresses, so that a caller cannot make
+// a controller dial hosts outside the cluster. Names also keep the request small, for links that drop large packets.
 type dialTarget struct {
 	Node       cluster.NodeID         `json:"node,omitempty"`
 	Controller cluster.ControllerName `json:"controller,omitempty"`
@@ -40,8 +40,8 @@ type dialsResponse struct {
 	Healthy bool   `json:"healthy"`
 }
 
-// dialFrom returns the controller's Config.DialFrom. The function has its own connections, which no large message can
-// block, and which outlive a fault that prevents new ones.
+// dialFrom returns the controller's Config.DialFrom. The function uses dedicated connections, so that a large message
+// cannot block a request. The connections stay open, and therefore still work during a fault that prevents new dials.
 func (n *controllerNode) dialFrom() func(context.Context, string, []controller.Daemon) ([]bool, bool, error) {
 	peers := &failover.Bound{Transport: dial.HTTP2(n.creds.Client(), dialBackTimeout), Cluster: n.clusterHeader}
 	return func(ctx context.Context, address string, daemons []controller.Daemon) ([]bool, bool, error) {
@@ -74,7 +74,7 @@ func (n *controllerNode) dialFrom() func(context.Context, string, []controller.D
 
 // withDials serves dialsPath, and passes other requests to next.
 func (n *controllerNode) withDials(lead *controller.Controller, next http.Handler) http.Handler {
-	// A follower's list of controllers may be outdated, so its dials do not pass the list on.
+	// A follower's list of controllers may be outdated, so the probes do not send that list to the daemons.
 	probe := dialer(n.creds, n.clusterHeader, func(controller.Daemon) []string { return nil })
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodPost || r.URL.Path != dialsPath {
@@ -103,7 +103,7 @@ func (n *controllerNode) withDials(lead *controller.Controller, next http.Handle
 	})
 }
 
-// readDialTargets decodes a dialsRequest, and looks up the addresses. It reports false unless all targets are known.
+// readDialTargets decodes a dialsRequest, and looks up the addresses. ok is true only if all targets are known.
 func (n *controllerNode) readDialTargets(body io.Reader) (daemons []controller.Daemon, ok bool) {
 	var ask dialsRequest
 	if json.NewDecoder(io.LimitReader(body, maxDialsBytes)).Decode(&ask) != nil || len(ask.Targets) > maxDialTargets {
