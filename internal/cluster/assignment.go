@@ -179,8 +179,8 @@ type MoveStats struct {
 	Passes    uint32
 	Attempts  uint32
 	Converged bool
-	// FrozenReadBytes counts the bytes read during the freeze, from the source and from the staged copy. It shows that
-	// a freeze costs only as much as the tail.
+	// FrozenReadBytes counts the bytes that the destination fetched during the freeze, and read back to verify the
+	// copy. The count excludes the source's search for changes, and the audit.
 	FrozenReadBytes Bytes
 	// Downtime runs from the start of the final freeze until the destination serves. Zero means unknown.
 	Downtime time.Duration

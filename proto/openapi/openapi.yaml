@@ -4977,7 +4977,7 @@ components:
                     description: Whether the catch-up converged before the freeze.
                 frozenReadBytes:
                     type: string
-                    description: Bytes read from the source and re-read from the staged copy while the source was frozen.
+                    description: Bytes that the destination fetched and verified in the freeze. Excludes the source's hashing and the audit.
                 downtime:
                     pattern: ^-?(?:0|[1-9][0-9]{0,11})(?:\.[0-9]{1,9})?s$
                     type: string

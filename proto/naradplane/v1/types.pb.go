@@ -2210,7 +2210,7 @@ type MoveStats struct {
 	Attempts uint32               `protobuf:"varint,5,opt,name=attempts,proto3" json:"attempts,omitempty"`
 	// Whether the catch-up converged before the freeze.
 	Converged bool `protobuf:"varint,6,opt,name=converged,proto3" json:"converged,omitempty"`
-	// Bytes read from the source and re-read from the staged copy while the source was frozen.
+	// Bytes that the destination fetched and verified in the freeze. Excludes the source's hashing and the audit.
 	FrozenReadBytes uint64 `protobuf:"varint,7,opt,name=frozen_read_bytes,json=frozenReadBytes,proto3" json:"frozen_read_bytes,omitempty"`
 	// From the start of the final freeze until the destination served the partition. Absent when unknown.
 	Downtime *durationpb.Duration `protobuf:"bytes,30,opt,name=downtime,proto3" json:"downtime,omitempty"`

@@ -1179,7 +1179,7 @@ export type MoveStats = Message<"naradplane.v1.MoveStats"> & {
   converged: boolean;
 
   /**
-   * Bytes read from the source and re-read from the staged copy while the source was frozen.
+   * Bytes that the destination fetched and verified in the freeze. Excludes the source's hashing and the audit.
    *
    * @generated from field: uint64 frozen_read_bytes = 7;
    */
