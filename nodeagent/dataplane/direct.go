@@ -27,7 +27,7 @@ type directAppender struct {
 	mu sync.Mutex
 	// pending has an entry for each owner with a request in flight.
 	pending map[cluster.NodeID]*pendingBatch
-	// backoffs has an entry for each owner whose queues awaitQueues has waited for in vain.
+	// backoffs has an entry for each owner for which awaitQueues has timed out.
 	backoffs map[cluster.NodeID]ownerBackoff
 	// Requests share one deadline until it is renewed, because a timer per request wakes a thread each time.
 	deadline context.Context

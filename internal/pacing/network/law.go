@@ -89,7 +89,7 @@ func (l law) step(m measurement, now time.Time) law {
 	if m.queue <= target {
 		return l.raise(m, target)
 	}
-	if l = l.lower(m, target); l.yieldsInVain() {
+	if l = l.lower(m, target); l.queueIsForeign() {
 		return l.compete(now)
 	}
 	return l
@@ -132,9 +132,9 @@ func (t trial) extend(m measurement, rate float64) trial {
 	return trial{t.rounds + 1, t.elapsed + m.elapsed, t.firstRate, max(t.maxQueue, m.queue)}
 }
 
-// yieldsInVain reports whether the queue belongs to other traffic, which takes whatever the path gives up. A trial
+// queueIsForeign reports whether the queue belongs to other traffic, which takes whatever the path gives up. A trial
 // detects a steady queue quickly. The comparison with the peak detects a queue that comes and goes.
-func (l law) yieldsInVain() bool {
+func (l law) queueIsForeign() bool {
 	t := l.trial
 	failed := t.rounds >= trialRounds && t.elapsed >= trialTime && l.rate < trialShare*t.firstRate
 	return failed || l.rate < starvedShare*l.peak

@@ -48,9 +48,10 @@ clients' latency, or that of other traffic on a full link.
 FREEZE ends at the flip. DOWNTIME runs from the start of the final freeze until the
 destination served the partition. A dash means unknown.
 
-READ FROZEN, with -o wide, is what the destination fetched during the freeze, plus what it read
-back to verify the copy. The agents read more than that: the figure excludes the source's search
-for changes, the audit, and the verification of a log segment with 8 MiB or more to fetch.`,
+READ FROZEN, with -o wide, counts the bytes that the destination fetched during the freeze, and
+the bytes that it read back to verify them. It is not the agents' total: it excludes the source's
+search for changes and the audit. If the freeze fetches 8 MiB or more of one log segment, the
+figure also excludes the verification of that segment.`,
 		Example: "  naradctl-plane cluster moves\n  naradctl-plane cluster moves --watch\n" +
 			"  naradctl-plane cluster moves --history -o wide",
 		RunE: func(cmd *cobra.Command, _ []string) error {
