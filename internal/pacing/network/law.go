@@ -41,6 +41,10 @@ const (
 	trialShare  = 0.75
 	// A path is starved at starvedShare of its peak rate. Sharing a link with max_moves_per_node copies leaves more.
 	starvedShare = 0.125
+	// A path is also starved once minLimit has prevented maxPreventedCuts cuts, because the rate then cannot fall far
+	// enough for the other two rules. The count restarts when the limit has risen to recoveredLimit.
+	maxPreventedCuts = 8
+	recoveredLimit   = 2 * minLimit
 	// The pause after a failure doubles from minPause to maxPause.
 	minPause = 8 * time.Second
 	maxPause = 32 * time.Second
@@ -55,6 +59,8 @@ type law struct {
 	// growth is the fraction by which the latest round has raised the limit.
 	growth float64
 	trial  trial
+	// preventedCuts counts the rounds that called for a limit below minLimit.
+	preventedCuts int
 
 	// The path competes with other traffic, without a limit, until pausedUntil. pause is the period of the retries.
 	pausedUntil time.Time
@@ -109,6 +115,9 @@ func (l law) raise(m measurement, target time.Duration) law {
 	l.growth = min(max(l.growth*acceleration, firstGrowth*math.Sqrt(l.peak/l.rate)), maxChange)
 	l.rate += smoothing * max(0, min(l.limit, headroom*m.rate)-l.rate)
 	l.limit = max(l.limit, min(max(l.limit, l.rate)*(1+l.growth), headroom*m.rate))
+	if l.limit >= recoveredLimit {
+		l.preventedCuts = 0
+	}
 	return l
 }
 
@@ -118,7 +127,10 @@ func (l law) lower(m measurement, target time.Duration) law {
 	l.rate += smoothing * (m.rate - l.rate)
 	drainTime := minDrainTime + m.elapsed + m.base
 	cut := min(minCut+(m.queue-target).Seconds()/drainTime.Seconds(), maxChange)
-	l.limit = max(l.rate*(1-cut), minLimit)
+	if l.limit = l.rate * (1 - cut); l.limit < minLimit {
+		l.limit = minLimit
+		l.preventedCuts++
+	}
 	l.growth = 0
 	l.peak = max(l.peak, min(l.rate, m.rate))
 	l.trial = l.trial.extend(m, l.rate)
@@ -137,7 +149,7 @@ func (t trial) extend(m measurement, rate float64) trial {
 func (l law) queueIsForeign() bool {
 	t := l.trial
 	failed := t.rounds >= trialRounds && t.elapsed >= trialTime && l.rate < trialShare*t.firstRate
-	return failed || l.rate < starvedShare*l.peak
+	return failed || l.rate < starvedShare*l.peak || l.preventedCuts >= maxPreventedCuts
 }
 
 // compete removes the limit for a while. The pause ends at a multiple of its period on the wall clock, so that all

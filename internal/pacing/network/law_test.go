@@ -177,7 +177,13 @@ func TestPacingResumesAfterADownload(t *testing.T) {
 
 // On a path with jitter, the delay does not depend on the rate, and often falls below the target.
 func TestJitterDoesNotStarveACopy(t *testing.T) {
-	const capacity, rounds = 100e6, 20_000
+	for _, capacity := range []float64{600e3, 1.5e6, 3e6, 100e6} {
+		t.Run(fmt.Sprintf("%.1f MB per second", capacity/1e6), func(t *testing.T) { testJitter(t, capacity) })
+	}
+}
+
+func testJitter(t *testing.T, capacity float64) {
+	const rounds = 20_000
 	for percent := 0; percent <= 100; percent += 5 {
 		rng := rand.New(rand.NewPCG(1, 1))
 		var l law
@@ -200,6 +206,22 @@ func TestJitterDoesNotStarveACopy(t *testing.T) {
 		if share := total / rounds / capacity; share < want {
 			t.Errorf("with %d %% of the rounds delayed, the copy ran at %.2f of its rate", percent, share)
 		}
+	}
+}
+
+// A limit that begins in TCP's slow start has never seen the rate that the path can carry.
+func TestForeignDelayDoesNotHoldACopyAtTheLowestLimit(t *testing.T) {
+	m := measurement{elapsed: 200 * ms, rate: minLimit, base: 80 * ms, queue: 100 * ms}
+	l := law{}.step(m, epoch)
+	if l.limit != minLimit {
+		t.Fatalf("the first limit is %.0f", l.limit)
+	}
+	for elapsed := m.elapsed; l.limit != unlimited; elapsed += m.elapsed {
+		if elapsed > 3*time.Second {
+			t.Fatalf("the limit is still %.0f after %s", l.limit, elapsed)
+		}
+		m.rate, m.queue = l.limit, 30*ms
+		l = l.step(m, epoch.Add(elapsed))
 	}
 }
 
