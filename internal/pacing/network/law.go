@@ -13,6 +13,8 @@ const (
 	// target is low because a freeze passes through the queue several times.
 	targetQueue   = time.Millisecond
 	jitterDivisor = 8
+	// A larger measured jitter replaces that share of the base. The jitter decays over about jitterRounds rounds.
+	jitterRounds = 32
 	// A round above the target sets the limit at least minCut below the rate. The queue therefore empties regularly,
 	// which shows the true base to a path that has started later.
 	minCut = 0.1
@@ -61,6 +63,8 @@ type law struct {
 	trial  trial
 	// preventedCuts counts the rounds that called for a limit below minLimit.
 	preventedCuts int
+	// jitter estimates the delay that comes and goes regardless of the rate. lastQueue is the previous round's queue.
+	jitter, lastQueue time.Duration
 
 	// The path competes with other traffic, without a limit, until pausedUntil. pause is the period of the retries.
 	pausedUntil time.Time
@@ -83,7 +87,8 @@ func (l law) step(m measurement, now time.Time) law {
 	if m.rate > maxRate {
 		return l.restart()
 	}
-	target := targetQueue + m.base/jitterDivisor
+	l = l.trackJitter(m)
+	target := l.target(m.base)
 	if l.limit == unlimited {
 		// A limit begins only when the round trip has doubled. If other traffic has always filled the queue, the base
 		// includes most of that queue, and the rest varies by less than the base.
@@ -98,6 +103,23 @@ func (l law) step(m measurement, now time.Time) law {
 	if l = l.lower(m, target); l.queueIsForeign() {
 		return l.compete(now)
 	}
+	return l
+}
+
+// target returns the queue that the path tolerates.
+func (l law) target(base time.Duration) time.Duration {
+	return targetQueue + max(base/jitterDivisor, l.jitter)
+}
+
+// trackJitter updates the jitter. Paced copies fill a short queue slowly, so a jump by more than the lowest target has
+// another cause, and a lower rate would not prevent it. The jitter is capped at the base, so a LAN keeps a low target.
+func (l law) trackJitter(m measurement) law {
+	l.jitter -= l.jitter / jitterRounds
+	if l.limit != unlimited && l.lastQueue <= l.target(m.base) {
+		excess := min(m.queue-l.lastQueue, m.base) - law{}.target(m.base)
+		l.jitter = min(l.jitter+max(0, excess)/2, m.base)
+	}
+	l.lastQueue = m.queue
 	return l
 }
 

@@ -268,3 +268,26 @@ func TestBaseDelayFollowsALongerRoute(t *testing.T) {
 		t.Errorf("the base is %s, and %s after its lifetime", b.value, later.value)
 	}
 }
+
+// The delay of a long path can vary by much more than the target, although no link on the path is full.
+func TestCopyKeepsItsRateOnALongPathWithJitter(t *testing.T) {
+	const capacity, rounds, base = 5e6, 5_000, 80 * ms
+	for _, mean := range []time.Duration{5 * ms, 10 * ms, 15 * ms, 20 * ms, 30 * ms} {
+		rng := rand.New(rand.NewPCG(3, 3))
+		l := law{}.step(measurement{elapsed: base, rate: capacity, base: base, queue: 2 * base}, epoch)
+		var total float64
+		for i := range rounds {
+			m := measurement{
+				elapsed: base, rate: capacity, base: base, queue: time.Duration(rng.ExpFloat64() * float64(mean)),
+			}
+			if l.limit != unlimited {
+				m.rate = min(l.limit, capacity)
+			}
+			total += m.rate
+			l = l.step(m, epoch.Add(time.Duration(i)*base))
+		}
+		if share := total / rounds / capacity; share < 0.9 {
+			t.Errorf("with a mean jitter of %s, the copy ran at %.2f of its rate", mean, share)
+		}
+	}
+}
