@@ -3,6 +3,7 @@ package cluster_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -11,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/test/rig/need"
@@ -61,6 +63,12 @@ func TestOwnStore(t *testing.T) {
 		return harness.Check(code == 0, "$ %s\n%s", line, out)
 	}
 	await := func(line string) error { return harness.Poll(ctx, line, func() error { return succeeds(line) }) }
+	awaitMoves := func(pattern string, want int) error {
+		return harness.Poll(ctx, fmt.Sprintf("%d moves match %q", want, pattern), func() error {
+			out, _ := s.run("naradctl-plane cluster moves --history -o wide")
+			return harness.Check(len(regexp.MustCompile(pattern).FindAllString(out, -1)) == want, "\n%s", out)
+		})
+	}
 	must.OK(t, succeeds("ip link set lo up && export NARADPLANE_CONTEXT=none && cd '"+dir+"/kv'"))
 
 	var daemons []string
@@ -82,12 +90,17 @@ func TestOwnStore(t *testing.T) {
 			case "when dev.log says Ready":
 				return await("grep Ready dev.log")
 			case "ten seconds later":
-				return await("[ $(naradctl-plane cluster moves --history | grep -c 'flipped.*rebalance') = 3 ]")
+				must.OK(t, awaitMoves("flipped.*rebalance", 3))
+				// While all nodes are new, node-4 gets its share at once. A drain would still skip node-4 until its
+				// own rebalance_delay has passed, and a seventh move would follow.
+				s.run("rebalanced=$SECONDS")
+				return await(fmt.Sprintf("[ $((SECONDS - rebalanced)) -gt %.0f ]",
+					cluster.DefaultSettings().RebalanceDelay.Seconds()))
 			}
 			return errors.New("unknown event")
 		},
 	})
-	must.OK(t, await("[ $(naradctl-plane cluster moves --history | grep -c 'flipped.*passed') = 6 ]"))
+	must.OK(t, awaitMoves("flipped.*passed", 6))
 
 	s.run("kill -9 $(jobs -p); wait")
 	for _, line := range daemons {
