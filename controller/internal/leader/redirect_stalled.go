@@ -74,6 +74,17 @@ func (d *detours) update(overdue []liveness.Overdue, now time.Time) (found []pla
 	return found, search
 }
 
+// deadlines returns the times of the next searches.
+func (d *detours) deadlines() []time.Time {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	var out []time.Time
+	for _, x := range d.byMove {
+		out = append(out, x.next)
+	}
+	return out
+}
+
 // finish records the destinations that a search has found.
 func (d *detours) finish(searched []liveness.Overdue, found map[cluster.MoveID]cluster.NodeID) {
 	d.mu.Lock()

@@ -113,6 +113,46 @@ func TestDrainLeavesASickDestination(t *testing.T) {
 	}
 }
 
+// The phase of the periodic round depends on unrelated events, so no deadline of a move may wait for that round.
+func TestStalledMoveIsHandledOnTime(t *testing.T) {
+	rarePeriodicRounds := func(cfg *Config) { cfg.SlowTick = time.Hour }
+	inLabWith(t, 1, rarePeriodicRounds, func(l *lab) {
+		l.drainOnto(1, "b", "c")
+		a := l.moving()[0]
+		stalled := func() bool { return l.leader().live.Snapshot(l.state().Nodes, nil, time.Now()).NotAdvancing(a) }
+		l.playMoves(14, hangs, "b")
+		if stalled() {
+			t.Error("the move is stalled after 14 s")
+		}
+		l.playMoves(1, hangs, "b")
+		if !stalled() {
+			t.Error("the move is not stalled after 15 s")
+		}
+		l.playMoves(9, hangs, "b")
+		l.wantRedirects(0)
+		l.playMoves(1, hangs, "b")
+		l.wantRedirects(1)
+	})
+}
+
+// The first search, after 25 s, finds no destination. The second one follows 10 s later.
+func TestSearchForADestinationIsRepeatedOnTime(t *testing.T) {
+	var cut sync.Map
+	cut.Store(address("c"), false)
+	inLabWith(t, 1, func(cfg *Config) {
+		cfg.SlowTick = time.Hour
+		cfg.Reachability = func(at string) nodev1connect.ReachabilityServiceClient { return cutAgent{nil, at, &cut} }
+	}, func(l *lab) {
+		l.drainOnto(1, "b", "c")
+		l.playMoves(26, hangs, "b")
+		cut.Clear()
+		l.playMoves(8, hangs, "b")
+		l.wantRedirects(0)
+		l.playMoves(1, hangs, "b")
+		l.wantRedirects(1)
+	})
+}
+
 func TestMovesThatKeepTheirDestination(t *testing.T) {
 	replace := func(l *lab, a cluster.Assignment, reason string, held bool) {
 		l.propose(&storagev1.SetTarget{

@@ -107,6 +107,9 @@ func (v *advance) idle(quiet time.Duration, now time.Time) time.Duration {
 	return idle
 }
 
+// patience returns how long the move may be idle before it gets another destination.
+func (v *advance) patience() time.Duration { return max(redirectAfter, v.copyTime) }
+
 // frozen reports whether the source may be frozen for the move. A hung destination repeats a report of a freeze after
 // the source has revoked the grant. A healthy one reports a freeze without a grant only while a service stops.
 func (v *advance) frozen(destinationFit bool) bool {

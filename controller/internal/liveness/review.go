@@ -75,6 +75,21 @@ func (t *Tracker) ReviewMoves(
 		!maps.EqualFunc(before.failedTargets, t.review.failedTargets, slices.Equal)
 }
 
+// MoveDeadlines returns the times at which a move becomes stalled or overdue unless it advances. No heartbeat announces
+// either, so the leader must schedule a review. Some of the times may be in the past.
+func (t *Tracker) MoveDeadlines(settings cluster.Settings) []time.Time {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	var out []time.Time
+	for _, v := range t.advances {
+		for _, idleSince := range []time.Time{v.advancedAt.Add(v.quietTime(settings)), v.failingSince} {
+			out = append(out, idleSince.Add(StallAfter), idleSince.Add(v.patience()))
+		}
+		out = append(out, v.sourceBlamedAt.Add(redirectAfter))
+	}
+	return out
+}
+
 // needsReview reports whether a review could find anything, or has an earlier finding to withdraw.
 func (t *Tracker) needsReview(now time.Time) bool {
 	t.mu.Lock()
@@ -141,7 +156,7 @@ func (r moveReviewer) judge(advances map[cluster.PartitionID]*advance, history l
 			v.sourceBlamedAt = r.Now
 		}
 		// After a fault of the source, the current destination gets time for another attempt.
-		waited := r.idle(v) >= max(redirectAfter, v.copyTime) && r.Now.Sub(v.sourceBlamedAt) >= redirectAfter
+		waited := r.idle(v) >= v.patience() && r.Now.Sub(v.sourceBlamedAt) >= redirectAfter
 		// A healthy host keeps its copy of a service, because an operator can remove what the checks have found.
 		refused := v.refused() && fit
 		if waited && v.plannersChoice() && !v.needsOperator() && !v.frozen(fit) && !(refused && v.staged) {
@@ -160,14 +175,19 @@ func (r moveReviewer) idle(v *advance) time.Duration {
 	if paces(v.move.Owner) || paces(v.move.Target) {
 		return v.idle(r.Now.Sub(v.advancedAt), r.Now)
 	}
+	return v.idle(v.quietTime(r.settings), r.Now)
+}
+
+// quietTime returns how long a healthy move that is not paced may show no progress.
+func (v *advance) quietTime(settings cluster.Settings) time.Duration {
 	var quiet time.Duration
 	if v.store != "" {
 		quiet = quietStep
 	}
-	if limit := r.settings.CopyRatePerNode; limit > 0 {
+	if limit := settings.CopyRatePerNode; limit > 0 {
 		quiet += time.Duration(throttledStep/limit) * time.Second
 	}
-	return v.idle(quiet, r.Now)
+	return quiet
 }
 
 // running reports whether a node's agent holds a lease and does not keep crashing.
