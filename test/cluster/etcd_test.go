@@ -10,11 +10,13 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
+	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
 // startEtcd runs three members of etcd until the test ends.
 func startEtcd(t *testing.T) *harness.Etcd {
 	t.Helper()
+	need.Slow(t)
 	binary, err := harness.BuildEtcd()
 	if err != nil {
 		t.Fatal(err)

@@ -10,6 +10,7 @@ package cluster_test
 import (
 	"context"
 	"errors"
+	"flag"
 	"os"
 	"slices"
 	"testing"
@@ -23,8 +24,9 @@ import (
 	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
-// basicTests are a move, a drain and kills during a move. `make test` runs only these, so they must need only Go.
-var basicTests = []string{"TestSlowBodyAcrossAMove", "TestDecommissionTheLeadersHost", "TestSilentDestination"}
+// basicTests are a rebalance, a decommission and kills during moves. `make test` runs only these. They need only Go and
+// the release binary, because the binary with fault points takes over a minute to compile.
+var basicTests = []string{"TestNewAgentReceivesItsShare", "TestDecommissionTheLeadersHost", "TestKillControllers"}
 
 var binaries struct{ release, faults string }
 
@@ -32,7 +34,12 @@ func TestMain(m *testing.M) {
 	if code, ran := mounts.RerunAsRoot(); ran {
 		os.Exit(code)
 	}
-	os.Exit(harness.Main(withRemedyCheck{m}, &binaries.release, &binaries.faults))
+	flag.Parse()
+	faults := &binaries.faults
+	if !need.SlowTestsRun() {
+		faults = nil
+	}
+	os.Exit(harness.Main(withRemedyCheck{m}, &binaries.release, faults))
 }
 
 // env is a running cluster with a ledger.
@@ -56,7 +63,7 @@ var fast = struct{ controller, agent []string }{
 // patient overrides fast for tests in which a busy machine must not get a node declared dead.
 var patient = []string{"--lease-ttl", "3s", "--dead-after", "8s", "--tick", "200ms"}
 
-// start runs a cluster until the test ends. Every daemon uses the binary with fault points.
+// start runs a cluster until the test ends. Except in basicTests, every daemon uses the binary with fault points.
 func start(t *testing.T, controllers, agents int, controllerArgs ...string) *env {
 	t.Helper()
 	return startWith(t, controllers, agents, func(o *harness.Options) {
@@ -67,14 +74,15 @@ func start(t *testing.T, controllers, agents int, controllerArgs ...string) *env
 // startWith is start with other options.
 func startWith(t *testing.T, controllers, agents int, change func(*harness.Options)) *env {
 	t.Helper()
-	if !slices.Contains(basicTests, t.Name()) {
+	basic := slices.Contains(basicTests, t.Name())
+	if !basic {
 		need.Slow(t)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 8*time.Minute)
 	t.Cleanup(cancel)
 	opts := harness.Options{
 		Dir: t.TempDir(), Release: binaries.release, Faults: binaries.faults, Controllers: controllers,
-		ControllerArgs: fast.controller, AgentArgs: fast.agent, FaultsFor: func(string) bool { return true },
+		ControllerArgs: fast.controller, AgentArgs: fast.agent, FaultsFor: func(string) bool { return !basic },
 	}
 	change(&opts)
 	c, err := harness.New(opts)

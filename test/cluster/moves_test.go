@@ -400,6 +400,32 @@ func TestThrottledCopyResumes(t *testing.T) {
 	e.verdict()
 }
 
+// TestNewAgentReceivesItsShare adds an agent under traffic. Only the new agent's share may move.
+func TestNewAgentReceivesItsShare(t *testing.T) {
+	t.Parallel()
+	e := start(t, 1, 2, patient...)
+	e.orders(6, 1<<20)
+	for _, id := range []string{"agent-1", "agent-2"} {
+		if owned := e.members()[id].GetOwned(); owned != 3 {
+			t.Fatalf("%s owns %d of 6 partitions before the join", id, owned)
+		}
+	}
+	e.must2(e.cluster.AddAgent(e.ctx, "agent-3"))
+	e.does("cluster", "rebalance", "resume")
+	e.until("each agent owns two partitions, and two moves have ended", func() error {
+		members := e.members()
+		for _, m := range members {
+			if m.GetOwned() != 2 {
+				return fmt.Errorf("the members are %v", members)
+			}
+		}
+		moves, err := e.cluster.API.Moves(e.ctx, true)
+		return errors.Join(err, harness.Check(len(moves.GetMoves()) == 0 && len(moves.GetHistory()) == 2, "%v", moves))
+	})
+	e.flows(100)
+	e.verdict()
+}
+
 // TestBalanceByBytes switches between balancing by count and by bytes, under load. Of six partitions, two are large. By
 // count, each of three nodes has two; by bytes, the empty ones go to the node without a large one.
 func TestBalanceByBytes(t *testing.T) {

@@ -201,7 +201,6 @@ var needRemedies []string
 type withRemedyCheck struct{ *testing.M }
 
 func (m withRemedyCheck) Run() (code int) {
-	flag.Parse()
 	isSet := func(name string) bool { return flag.Lookup(name).Value.String() != "" }
 	if !need.FullSuite() || slices.ContainsFunc([]string{"test.run", "test.skip", "test.list"}, isSet) {
 		return m.M.Run()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
+	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
 // exitsWith waits until a daemon has stopped with a message that matches pattern, and returns the match.
@@ -52,6 +53,7 @@ func (e *env) advanceTo(revision uint64) {
 // TestRecoveryFromEtcdRollback follows the error message and docs/etcd.md. No record, topic or grant is lost.
 func TestRecoveryFromEtcdRollback(t *testing.T) {
 	t.Parallel()
+	need.Slow(t)
 	binary, err := harness.BuildEtcd()
 	if err != nil {
 		t.Fatal(err)

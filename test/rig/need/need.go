@@ -15,10 +15,17 @@ const FullSuiteVariable = "NARADCTL_TEST_ALL"
 // FullSuite reports whether the full suite is running.
 func FullSuite() bool { return os.Getenv(FullSuiteVariable) != "" }
 
-// Slow marks a test that takes too long for `make test`. It runs in the full suite, and when -run selects it.
+// SlowTestsRun reports whether slow tests run, as they do in the full suite and when -run selects tests. The flags
+// must have been parsed.
+func SlowTestsRun() bool {
+	run := flag.Lookup("test.run")
+	return FullSuite() || run != nil && run.Value.String() != ""
+}
+
+// Slow marks a test that takes too long for `make test`.
 func Slow(t testing.TB) {
 	t.Helper()
-	if run := flag.Lookup("test.run"); !FullSuite() && (run == nil || run.Value.String() == "") {
+	if !SlowTestsRun() {
 		t.Skip("slow: select it with -run, or run `make test-all`")
 	}
 }
