@@ -22,7 +22,7 @@ const (
 	// FirstLevel is the level of a state that has no recorded level.
 	FirstLevel Level = 1
 	// NewestLevel is the highest level that this binary supports.
-	NewestLevel Level = 9
+	NewestLevel Level = 10
 )
 
 // LevelOf returns the level that a command needs: the highest of the fields that it sets.

@@ -9,7 +9,7 @@ import (
 )
 
 // Version is set by the linker in released binaries.
-var Version = "0.9.0-dev"
+var Version = "0.10.0-dev"
 
 // linkedCommit is set by the Makefile, because Go records no commit in a git worktree or with -buildvcs=false.
 var linkedCommit string
