@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
@@ -25,7 +26,7 @@ func (st *state) reportAudit(c *storagev1.ReportAudit) Result {
 			st.ended[i].record.Audit = result
 			st.set(keyEnded(e.revision, p), marshal(endedRecord(st.ended[i].record)))
 			st.forceSilentRevision()
-			if st.level >= 5 && result.State == cluster.AuditFailed {
+			if st.has(feature.AuditFailedEvents) && result.State == cluster.AuditFailed {
 				st.event(cluster.EventAuditFailed, st.partitionName(p), result.Detail,
 					fmt.Sprintf("%s keeps its copy from move %d to %s", e.record.Source, move, e.record.Destination),
 					e.record.Source, e.record.Destination)

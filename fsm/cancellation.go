@@ -6,16 +6,13 @@ import (
 	"slices"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 )
-
-// cancellationLevel is the feature level from which the end of a drain cancels its moves, and every cancellation of an
-// operator's move has an event.
-const cancellationLevel = 6
 
 // cancelDrainMoves cancels the moves that the planner has started off a node since its drain began. n is the record
 // from before the drain's end. An operator's move is not part of the drain, and neither is a return to another node.
 func (st *state) cancelDrainMoves(n cluster.Node) {
-	if st.level < cancellationLevel || !n.Draining || st.owned[n.ID] == 0 {
+	if !st.has(feature.DrainCancellation) || !n.Draining || st.owned[n.ID] == 0 {
 		return
 	}
 	for _, topic := range slices.Sorted(maps.Keys(st.assignments)) {
@@ -31,7 +28,7 @@ func (st *state) cancelDrainMoves(n cluster.Node) {
 
 // checkStillDraining refuses a drain's move that was proposed before the drain was cancelled, and is applied after it.
 func (st *state) checkStillDraining(a cluster.Assignment, reason string) *cluster.Error {
-	if st.level < cancellationLevel || reason != cluster.DrainReason(a.Owner) || st.nodes[a.Owner].Draining {
+	if !st.has(feature.DrainCancellation) || reason != cluster.DrainReason(a.Owner) || st.nodes[a.Owner].Draining {
 		return nil
 	}
 	return cluster.Blocked("the drain has ended", "partition %s stays on %s, which is not draining any more",
@@ -40,7 +37,7 @@ func (st *state) checkStillDraining(a cluster.Assignment, reason string) *cluste
 
 // noteDropped records why a's move is cancelled, if an operator started it and did not ask for its cancellation.
 func (st *state) noteDropped(a cluster.Assignment, why string) {
-	if st.level >= cancellationLevel && a.Moving() && a.Origin() == cluster.ByOperator {
+	if st.has(feature.DrainCancellation) && a.Moving() && a.Origin() == cluster.ByOperator {
 		st.event(cluster.EventMoveCancelled, st.partitionName(a.Partition), why,
 			fmt.Sprintf("move %d from %s to %s", a.MoveID, a.Owner, a.Target), a.Owner, a.Target)
 	}

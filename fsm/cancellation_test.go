@@ -7,8 +7,11 @@ import (
 	"testing"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
+
+const cancellationLevel = uint32(feature.DrainCancellation)
 
 // threeNodes returns a machine at a feature level whose node a owns the four partitions of t.
 func threeNodes(t *testing.T, level uint32) *script {

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
@@ -84,7 +85,7 @@ func (st *state) claimPartitions(c *storagev1.ClaimPartitions) Result {
 
 // checkTopicIdentities refuses to merge two topics that received the same id from controllers that were rolled back.
 func (st *state) checkTopicIdentities(c *storagev1.ClaimPartitions) *cluster.Error {
-	if st.level < 3 {
+	if !st.has(feature.TopicIdentityCheck) {
 		return nil
 	}
 	for _, record := range c.GetTopics() {
@@ -108,9 +109,9 @@ func (st *state) recoverTopic(from cluster.NodeID, t cluster.Topic, seen cluster
 	}
 	of := t.Name
 	if _, taken := st.topicNames[of]; taken {
-		if st.level < 2 || t.Store != "" {
-			// Only log topics can be renamed, and only from level 2 on: a service is located by its topic's name. The
-			// topic is not recovered, and its agent reports the files.
+		if !st.has(feature.RecoveredTopicRename) || t.Store != "" {
+			// Only log topics can be renamed, because a service is located by its topic's name. The topic is not
+			// recovered, and its agent reports the files.
 			return
 		}
 		t.Name = st.freeName(of)
@@ -157,7 +158,7 @@ func (st *state) claim(r *storagev1.ClaimRecord) {
 	p := claimedPartition(r)
 	a, ok := st.assignment(p)
 	if !ok {
-		if st.level >= tombstoneLevel && st.restored.Predates(cluster.Revision(p.Topic)) {
+		if st.has(feature.Tombstones) && st.restored.Predates(cluster.Revision(p.Topic)) {
 			st.putClaim(r) // a node that reports later may recover the topic
 		}
 		return
@@ -254,7 +255,7 @@ func (st *state) confirm(a cluster.Assignment, owner cluster.NodeID, top *storag
 	after.Failure, after.Home = cluster.MoveFailure{}, st.homeAfterRestore(a, owner)
 	if top != nil {
 		after.Fresh = 0 // a copy exists, so the owner must not create an empty one
-		if st.level >= cluster.ImportLevel && top.GetIdentity() != cmp.Or(a.Fresh, top.GetTopicId()) {
+		if st.has(feature.StalePathReset) && top.GetIdentity() != cmp.Or(a.Fresh, top.GetTopicId()) {
 			after.Directory = "" // the backup's path belongs to an earlier copy
 		}
 	} else if after.Fresh == 0 {
@@ -305,7 +306,8 @@ func (st *state) supersede(c *storagev1.ClaimRecord, a cluster.Assignment, kind 
 	st.putOutcome(cluster.Outcome{
 		Partition: a.Partition, MoveID: move, Kind: kind, Source: cluster.NodeID(c.GetNodeId()),
 		Destination: cluster.NodeID(m.GetDestination()), Epoch: a.OwnerEpoch,
-		Opened: st.level >= 4 && a.Opened, // an owner that has opened the partition does not report that again
+		// An owner that has opened the partition does not report that again.
+		Opened: st.has(feature.OutcomeReconciliation) && a.Opened,
 	})
 }
 
@@ -354,7 +356,8 @@ func (st *state) confirmChosenOwner(c *storagev1.SettlePartition, a cluster.Assi
 // lacksCopies reports whether all nodes have reported since the restore, and none has an active copy of a log's
 // partition.
 func (st *state) lacksCopies(p cluster.PartitionID) bool {
-	return st.level >= 4 && st.topics[p.Topic].Store == "" && !st.awaitsClaims() && st.newestActiveClaim(p) == nil
+	return st.has(feature.MissingCopyCheck) && st.topics[p.Topic].Store == "" && !st.awaitsClaims() &&
+		st.newestActiveClaim(p) == nil
 }
 
 // awaitsOpening reports whether a claimed log has flipped according to the backup, although its node had not learned
@@ -362,14 +365,15 @@ func (st *state) lacksCopies(p cluster.PartitionID) bool {
 func (st *state) awaitsOpening(r *storagev1.ClaimRecord) bool {
 	p := claimedPartition(r)
 	o, ok := st.outcomes[outcomeKey{p, cluster.MoveID(r.GetIdentity())}]
-	return st.level >= 4 && st.topics[p.Topic].Store == "" && len(r.GetMarkers()) == 0 && r.GetOpenedEpoch() == 0 &&
+	return st.has(feature.OutcomeReconciliation) && st.topics[p.Topic].Store == "" &&
+		len(r.GetMarkers()) == 0 && r.GetOpenedEpoch() == 0 &&
 		ok && o.Kind != cluster.OutcomeCancelled && !o.Opened && string(o.Destination) == r.GetNodeId()
 }
 
 // dropUndoneFlips removes the backup's outcomes that took a partition away from the copy that has just been confirmed.
 // Its node would otherwise never open it. top may be nil.
 func (st *state) dropUndoneFlips(p cluster.PartitionID, top *storagev1.ClaimRecord) {
-	if st.level < 4 {
+	if !st.has(feature.OutcomeReconciliation) {
 		return
 	}
 	for _, m := range top.GetMarkers() {

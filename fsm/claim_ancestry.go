@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
@@ -16,7 +17,7 @@ import (
 //
 // Invariant I9: otherwise those copies would be reclaimed, although they may have data that the owner lacks.
 func (st *state) salvageUnrelatedCopies(a cluster.Assignment, top *storagev1.ClaimRecord) {
-	if st.level < 4 {
+	if !st.has(feature.UnrelatedCopySalvage) {
 		return
 	}
 	inherited := cluster.MoveID(top.GetIdentity())

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
@@ -18,7 +19,7 @@ import (
 // knownOutdated reports whether a claim or the backup shows that a partition was served after top. If top is nil, the
 // question is whether it was served at all.
 func (st *state) knownOutdated(a cluster.Assignment, top *storagev1.ClaimRecord) bool {
-	if st.level < 4 {
+	if !st.has(feature.OutdatedCopyCheck) {
 		return false
 	}
 	// The markers and outcomes also cover a destination that is lost or runs an older release.
@@ -98,7 +99,7 @@ func (r Reader) MissingCopy(a cluster.Assignment) (MissingCopy, bool) {
 // updateClaims applies the claims of a node that has reported before, and may have found a missing disk since. They
 // matter only for unconfirmed partitions.
 func (st *state) updateClaims(id cluster.NodeID, claims []*storagev1.ClaimRecord) {
-	if st.level < 4 {
+	if !st.has(feature.UpdatedClaims) {
 		return
 	}
 	var changed []cluster.PartitionID

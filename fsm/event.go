@@ -10,17 +10,15 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
 // EventLimit is how many events are retained. All replicas must agree on it.
 const EventLimit = 10_000
 
-// From routineLevel, routine events have a limit of their own and do not count toward EventLimit.
-const (
-	routineLevel = 5
-	routineLimit = 5_000
-)
+// routineLimit bounds routine events, which do not count toward EventLimit from feature.RoutineEventLimit.
+const routineLimit = 5_000
 
 // routine reports whether an event is of a kind that the cluster can produce in any number, without an operator.
 func routine(e cluster.Event) bool {
@@ -49,10 +47,10 @@ func (st *state) event(kind cluster.EventKind, subject, reason, result string, n
 	})
 }
 
-// reworded selects an event text that changed at level 3. Below that level it returns the original, which older
-// replicas write.
+// reworded selects an event text that changed with feature.RewordedEvents. Below that level it returns the original,
+// which older replicas write.
 func (st *state) reworded(original, current string) string {
-	if st.level < 3 {
+	if !st.has(feature.RewordedEvents) {
 		return original
 	}
 	return current
@@ -75,7 +73,7 @@ func (st *state) writeEvents() {
 func (st *state) trimEvents() {
 	routines, others := -routineLimit, -EventLimit
 	excess := func(e cluster.Event) *int {
-		if st.level >= routineLevel && routine(e) {
+		if st.has(feature.RoutineEventLimit) && routine(e) {
 			return &routines
 		}
 		return &others
@@ -128,7 +126,6 @@ func (st *state) byOperator() bool { return st.actor.Kind == cluster.ActorOperat
 // Relief of a disk with many small partitions must not displace the other events, so its moves get an event only while
 // fewer than reliefEventBurst events of any kind are younger than reliefEventWindow.
 const (
-	reliefEventLevel  = 4
 	reliefEventBurst  = 200
 	reliefEventWindow = 10 * time.Minute
 )
@@ -136,7 +133,7 @@ const (
 // notesRelief reports whether a move with this reason relieves a full disk and gets an event.
 func (st *state) notesRelief(reason string) bool {
 	oldest := len(st.events) - reliefEventBurst
-	return st.level >= reliefEventLevel && cluster.OriginOf(reason) == cluster.ByRelief &&
+	return st.has(feature.ReliefEvents) && cluster.OriginOf(reason) == cluster.ByRelief &&
 		(oldest < 0 || st.now.Sub(st.events[oldest].At) >= reliefEventWindow)
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
@@ -67,7 +68,7 @@ func TestEventsAreBounded(t *testing.T) {
 
 func TestRoutineEventsDisplaceNoOthers(t *testing.T) {
 	s := scripted(t, "register id=a store=sa inc=1", "create name=t owners=a by=alice", "delete topic=t by=alice")
-	do(t, s.m, Command(&storagev1.RaiseLevel{Level: routineLevel}))
+	do(t, s.m, Command(&storagev1.RaiseLevel{Level: uint32(feature.RoutineEventLimit)}))
 	for batch := range (EventLimit + 500) / 500 {
 		notes := &storagev1.NoteEvents{}
 		for i := range 500 {

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
@@ -34,7 +35,8 @@ func (st *state) forgetNode(c *storagev1.ForgetNode) Result {
 	}
 	lost := len(owners)
 	for p := range owners {
-		if a, _ := st.assignment(p); st.level >= 4 && st.survivesOwner(a) || st.topics[p.Topic].Imported {
+		a, _ := st.assignment(p)
+		if st.has(feature.NominalOwners) && st.survivesOwner(a) || st.topics[p.Topic].Imported {
 			lost--
 		}
 	}
@@ -149,7 +151,7 @@ func (st *state) placeAtTarget(c *storagev1.PlaceAtTarget, a cluster.Assignment)
 func (st *state) replacePartition(c *storagev1.ReplacePartition, a cluster.Assignment) Result {
 	p, to := a.Partition, cluster.NodeID(c.GetOwner())
 	name, store, owner := st.partitionName(p), st.topics[p.Topic].Store, st.nodes[a.Owner]
-	nominal := a.Unconfirmed && st.level >= 4 // only the backup says that it owns the partition
+	nominal := a.Unconfirmed && st.has(feature.NominalOwners) // only the backup says that it owns the partition
 	switch {
 	case store == "":
 		return refused(cluster.Invalid("topic",

@@ -2,11 +2,12 @@ package fsm
 
 import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
 // GenerationLevel is the feature level from which the generations of data directories are recorded.
-const GenerationLevel Level = 5
+const GenerationLevel = Level(feature.Generations)
 
 // recordGenerations raises the generations of the nodes' current incarnations. It creates no revision, so it wakes no
 // watch.

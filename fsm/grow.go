@@ -8,14 +8,12 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
 // A topic's partition count only ever rises, and a follower has the count of its parent. After a restore, the highest
 // count that any node reports is therefore the latest.
-
-// growthLevel is the feature level from which topics can gain partitions.
-const growthLevel Level = 4
 
 // Growth returns the topics that must grow for t to have count partitions: t and its followers, with parents first. The
 // result is empty if t already has count partitions.
@@ -168,7 +166,7 @@ func (st *state) lostAssignments(id cluster.TopicID, first, count uint32, from c
 // recoverPartitions recreates the partitions that were added after the backup, as far as a node's claims prove them.
 // recovered means that the same command has recovered topics.
 func (st *state) recoverPartitions(from cluster.NodeID, c *storagev1.ClaimPartitions, recovered bool) {
-	if st.level < growthLevel {
+	if !st.has(feature.TopicGrowth) {
 		return
 	}
 	counts := map[cluster.TopicID]uint32{}
@@ -212,7 +210,7 @@ func (st *state) lacksPartitions(id cluster.TopicID, claimed uint32) bool {
 // LevelToClaimCopy returns the feature level that is needed to apply a node's claim of a copy of p.
 func (r Reader) LevelToClaimCopy(p cluster.PartitionID) Level {
 	if r.st.lacksPartitions(p.Topic, p.Index+1) {
-		return growthLevel
+		return levelFor(feature.TopicGrowth)
 	}
 	return FirstLevel
 }

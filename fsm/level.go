@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
@@ -24,6 +25,12 @@ const (
 	// NewestLevel is the highest level that this binary supports.
 	NewestLevel Level = 10
 )
+
+// levelFor returns the level that introduced a behavior.
+func levelFor(f feature.Cluster) Level { return Level(f) }
+
+// has reports whether the state's level includes a behavior.
+func (st *state) has(f feature.Cluster) bool { return st.level >= levelFor(f) }
 
 // LevelOf returns the level that a command needs: the highest of the fields that it sets.
 func LevelOf(cmd *storagev1.Command) Level { return levelOf(cmd.ProtoReflect()) }
@@ -92,7 +99,7 @@ func (st *state) raiseLevel(c *storagev1.RaiseLevel) Result {
 	if len(st.nodes) > 0 {
 		st.event(cluster.EventLevelRaised, "", "", fmt.Sprintf("level %d → %d", st.level, l))
 	}
-	if st.level < tombstoneLevel && l >= tombstoneLevel {
+	if !st.has(feature.Tombstones) && l >= levelFor(feature.Tombstones) {
 		st.presumeDeletedBelow(cluster.TopicID(st.next))
 	}
 	st.level = l
@@ -113,11 +120,11 @@ func (st *state) forceRevision() {
 	st.change(cluster.Change{Settings: &s})
 }
 
-// forceSilentRevision forces a new revision for a command that concerns no agent. From level 8 the revision has no
-// changes, because a change of settings makes every agent ask the leader for the access list. Below that level the
-// revision must have the settings, as it does on the replicas of older releases.
+// forceSilentRevision forces a new revision for a command that concerns no agent. With feature.SilentRevisions the
+// revision has no changes, because a change of settings makes every agent ask the leader for the access list. Below
+// that level the revision must have the settings, as it does on the replicas of older releases.
 func (st *state) forceSilentRevision() {
-	if st.level < 8 {
+	if !st.has(feature.SilentRevisions) {
 		st.forceRevision()
 	}
 	st.unwatched = true

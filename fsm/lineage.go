@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
@@ -12,9 +13,9 @@ import (
 // store's partition is therefore not proof of ownership: another node may hold a newer one.
 
 // replaceable reports whether a restore must allow for "store replace" having superseded a topic's copies. That is true
-// for every topic except logs, from level 3.
+// for every topic except logs, from feature.ReplacedCopyCheck.
 func (st *state) replaceable(t cluster.TopicID) bool {
-	return st.level >= 3 && st.topics[t].Store != ""
+	return st.has(feature.ReplacedCopyCheck) && st.topics[t].Store != ""
 }
 
 // mayBeReplaced reports whether an unconfirmed partition has to wait: for a node with its store that has not reported

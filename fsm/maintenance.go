@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
@@ -151,7 +152,7 @@ func (st *state) homeAfter(a cluster.Assignment, c *storagev1.SetTarget) cluster
 // homeAfterRestore returns the home of a restored assignment whose newest copy was found on owner.
 func (st *state) homeAfterRestore(a cluster.Assignment, owner cluster.NodeID) cluster.NodeID {
 	switch {
-	case st.level < 7 || owner == a.Owner:
+	case !st.has(feature.HomeAfterRestore) || owner == a.Owner:
 		return a.Home
 	case st.nodes[a.Owner].Evacuating: // the evacuation continued after the backup
 		return cmp.Or(a.Home, a.Owner)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
@@ -145,7 +146,7 @@ func stable(a cluster.Assignment) cluster.Assignment {
 
 // newHistory returns the Assignment.HistorySince of a partition whose history breaks with the current command.
 func (st *state) newHistory() cluster.Revision {
-	if st.level < 5 {
+	if !st.has(feature.HistoryBreaks) {
 		return 0
 	}
 	return st.next
@@ -168,7 +169,7 @@ func (st *state) endMove(a cluster.Assignment, kind cluster.OutcomeKind, o clust
 	}
 	st.putOutcome(o)
 	record := st.endedRecordOf(a, kind)
-	if st.level >= 4 {
+	if st.has(feature.MissingRecordsHistory) {
 		record.MissingAtLeast = o.MissingAtMost
 	}
 	st.putEnded(record)
@@ -358,13 +359,13 @@ func (st *state) forceCompleteMove(c *storagev1.ForceCompleteMove, a cluster.Ass
 }
 
 // salvageEarlierCopies makes earlier owners salvage their copies before deleting them, because the current owner may
-// lack some of the records. The parameter but names a move to skip. From level 4, the higher epoch also restarts an
-// earlier salvage.
+// lack some of the records. The parameter but names a move to skip. With feature.RepeatedSalvage, the higher epoch also
+// restarts an earlier salvage.
 //
 // Invariant I9: otherwise those copies would be reclaimed as if the current copy descended from them.
 func (st *state) salvageEarlierCopies(a cluster.Assignment, but cluster.MoveID) {
 	for _, o := range st.outcomesWhere(func(o cluster.Outcome) bool {
-		again := o.Kind == cluster.OutcomeForced && st.level >= 4
+		again := o.Kind == cluster.OutcomeForced && st.has(feature.RepeatedSalvage)
 		return o.Partition == a.Partition && o.MoveID != but && (o.Kind == cluster.OutcomeFlipped || again)
 	}) {
 		o.Kind, o.Opened, o.Epoch, o.PromotedLEO = cluster.OutcomeForced, false, a.OwnerEpoch, 0

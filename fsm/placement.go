@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
@@ -133,7 +134,7 @@ func (st *state) checkEligible(id cluster.NodeID, t cluster.Topic, from cluster.
 // backup's. Otherwise restoring a backup from before the retention was extended would delete records.
 func (st *state) keepLongerRetention(from cluster.NodeID, claimed cluster.Topic) {
 	old, ok := st.topics[claimed.ID]
-	if !ok || st.level < 3 || !claimed.RetainsLongerThan(old) {
+	if !ok || !st.has(feature.RecoveredRetention) || !claimed.RetainsLongerThan(old) {
 		return
 	}
 	t := old

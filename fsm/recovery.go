@@ -7,12 +7,9 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
-
-// recoveryLevel is the level from which commands change the state's cluster.Recovery. A restore sets it at any level:
-// older replicas copy that record without rewriting it.
-const recoveryLevel Level = 6
 
 // Recovery returns what remains to be done after a restore.
 func (r Reader) Recovery() cluster.Recovery { return r.st.recovery }
@@ -54,7 +51,7 @@ func (st *state) loadRestored(r *storagev1.RestoredRecord) {
 // noteVoters clears Recovery.Voters once the cluster has as many voters as before the restore, so that a later removal
 // is not blamed on the restore.
 func (st *state) noteVoters() {
-	if st.level >= recoveryLevel && st.recovery.Voters > 0 && st.voters() >= st.recovery.Voters {
+	if st.has(feature.RecoveryTasks) && st.recovery.Voters > 0 && st.voters() >= st.recovery.Voters {
 		st.recovery.Voters = 0
 		st.putRestored()
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 )
@@ -32,7 +33,7 @@ func TestRecoveryLastsUntilItIsDone(t *testing.T) {
 		}
 	}
 	lost := scripted(t).m
-	do(t, lost, raise(recoveryLevel))
+	do(t, lost, raise(levelFor(feature.RecoveryTasks)))
 	for _, name := range []string{"a", "b", "c"} {
 		add(lost, name, false)
 	}

@@ -11,11 +11,9 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
-
-// removalLevel is the feature level from which a removal carries the node's statement, and is final.
-const removalLevel = 8
 
 // removeNode removes a drained node.
 //
@@ -111,7 +109,7 @@ func (st *state) removalBlockers(n cluster.Node) []cluster.Blocker {
 // noteMoves records the current revision for each leaving node whose partitions or old copies the command has changed.
 // The node's watch delivers every such change, so the node's statement can always catch up with the recorded revision.
 func (st *state) noteMoves() {
-	if st.level < removalLevel {
+	if !st.has(feature.RemovalStatement) {
 		return
 	}
 	note := func(ids ...cluster.NodeID) {
@@ -170,7 +168,7 @@ func (r Reader) MovedFrom(id cluster.NodeID) iter.Seq[cluster.PartitionID] {
 
 // retire records that a data directory was decommissioned.
 func (st *state) retire(store cluster.StoreID) {
-	if st.level >= removalLevel {
+	if st.has(feature.RetiredDirectories) {
 		st.retired[store] = true
 		st.set(keyString(prefixRetired, string(store)), value64(uint64(st.next)))
 	}

@@ -4,8 +4,11 @@ import (
 	"testing"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
+
+const removalLevel = uint32(feature.RemovalStatement)
 
 func (s *script) member(id cluster.NodeID) (n cluster.Node) {
 	s.m.Read(func(r Reader) { n, _ = r.Node(id) })

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
@@ -56,7 +57,7 @@ func (st *state) reportOpenFailed(c *storagev1.ReportOpenFailed, a cluster.Assig
 // movesBack reports whether a request moves a stranded copy back to the source of the failed move. The failure stays
 // recorded during the move back, because the flip must preserve the source's original copy (Invariant I2).
 func (st *state) movesBack(a cluster.Assignment, target cluster.NodeID, reason string) bool {
-	return st.level >= 6 && cluster.OriginOf(reason) == cluster.ByOperator && a.Failure.Stranded &&
+	return st.has(feature.MoveBack) && cluster.OriginOf(reason) == cluster.ByOperator && a.Failure.Stranded &&
 		target == a.Failure.Source && !a.Unconfirmed && st.nodes[target].Status == cluster.NodeAlive
 }
 
@@ -75,7 +76,7 @@ func (st *state) beginDowntime(p cluster.PartitionID, move cluster.MoveID, measu
 // endDowntime records how long a partition was down, now that it is served again after a failed move. back is the move
 // that carried it back, if any. That move's own freeze was only the end of the downtime, so it gets the same duration.
 func (st *state) endDowntime(a cluster.Assignment, back cluster.MoveID) {
-	if st.level < 4 {
+	if !st.has(feature.FailedStartDowntime) {
 		return
 	}
 	var downtime time.Duration
@@ -112,7 +113,7 @@ func (st *state) revert(a cluster.Assignment, o cluster.Outcome) Result {
 	st.putOutcome(o)
 	st.putAssignment(a)
 	st.updateEnded(a.Partition, o.MoveID, func(r *cluster.MoveRecord) {
-		r.Kind, r.EndedAt, r.RolledBack = cluster.OutcomeCancelled, st.now, st.level >= 4
+		r.Kind, r.EndedAt, r.RolledBack = cluster.OutcomeCancelled, st.now, st.has(feature.RollbackHistory)
 	})
 	result := fmt.Sprintf("move %d to %s was rolled back; %s reopens its copy", o.MoveID, o.Destination, o.Source)
 	st.event(cluster.EventMoveCancelled, st.partitionName(a.Partition), a.Failure.Cause, result, o.Source,

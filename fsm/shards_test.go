@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
@@ -19,7 +20,7 @@ func importCommand(dirs ...string) *storagev1.CreateTopic {
 
 func beforeImport(t *testing.T) *script {
 	s := scripted(t, "register id=a store=sa inc=1", "register id=b store=sb inc=1")
-	s.takes(&storagev1.RaiseLevel{Level: cluster.ImportLevel})
+	s.takes(&storagev1.RaiseLevel{Level: uint32(feature.Imports)})
 	s.offersImports("a", true)
 	s.offersImports("b", true)
 	return s

@@ -5,23 +5,18 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
-const (
-	// tombstoneLevel is the feature level from which the removal of a topic is recorded.
-	tombstoneLevel Level = 4
-	// releasedHistoryLevel is the feature level from which the tombstone of a released topic has its HistorySince.
-	releasedHistoryLevel Level = 6
-	// tombstoneLimit bounds the tombstones. A node that misses more removals than this keeps the data of the oldest.
-	tombstoneLimit = 10_000
-)
+// tombstoneLimit bounds the tombstones. A node that misses more removals than this keeps the data of the oldest.
+const tombstoneLimit = 10_000
 
 // tombstones record the most recent removals of topics.
 type tombstones struct {
 	byTopic map[cluster.TopicID]*storagev1.TombstoneRecord
 	order   []*storagev1.TombstoneRecord // oldest first
-	// presumeBelow is the ID below which a topic without a tombstone was removed before tombstoneLevel.
+	// presumeBelow is the ID below which a topic without a tombstone was removed before feature.Tombstones.
 	presumeBelow cluster.TopicID
 }
 
@@ -35,14 +30,14 @@ func (st *state) cacheTombstone(t *storagev1.TombstoneRecord) {
 
 // putTombstone records that the current command removes a topic, whose assignments must still exist.
 func (st *state) putTombstone(t cluster.Topic, released bool) {
-	if st.level < tombstoneLevel {
+	if !st.has(feature.Tombstones) {
 		return
 	}
 	record := &storagev1.TombstoneRecord{
 		TopicId: uint64(t.ID), Name: t.Name, CreatedAt: nanos(t.CreatedAt), Revision: uint64(st.next),
 		Released: released,
 	}
-	if released && st.level >= releasedHistoryLevel {
+	if released && st.has(feature.ReleasedHistory) {
 		record.HistorySince = uint64(t.ID)
 		for _, a := range st.assignments[t.ID] {
 			record.HistorySince = max(record.HistorySince, uint64(a.HistorySince), a.Fresh)
@@ -113,7 +108,7 @@ func (r Reader) Absence(id cluster.TopicID) cluster.Absence {
 		return a
 	}
 	_, exists := st.topics[id]
-	early := st.level < tombstoneLevel || id < st.tombstones.presumeBelow
+	early := !st.has(feature.Tombstones) || id < st.tombstones.presumeBelow
 	if !exists && early && st.restored.Base == 0 && cluster.Revision(id) <= st.revision {
 		return cluster.Absence{Fate: cluster.FatePresumedDeleted}
 	}
@@ -128,7 +123,7 @@ func (st *state) awaitsClaims() bool {
 // lost reports whether a topic that the state lacks is to be recovered from a node that knew it at revision seen.
 func (st *state) lost(id cluster.TopicID, seen cluster.Revision, level Level) bool {
 	from := st.restored
-	if level < tombstoneLevel {
+	if level < levelFor(feature.Tombstones) {
 		return from.Unknown(cluster.Revision(id))
 	}
 	if t, ok := st.tombstones.byTopic[id]; ok {
@@ -146,11 +141,11 @@ func (r Reader) LevelToClaim(t cluster.Topic, seen cluster.Revision) Level {
 	known, exists := r.st.topics[t.ID]
 	switch {
 	case r.st.lacksPartitions(t.ID, t.Partitions):
-		return growthLevel
+		return levelFor(feature.TopicGrowth)
 	case exists && t.RetainsLongerThan(known):
-		return 3
-	case !exists && r.st.lost(t.ID, seen, tombstoneLevel) && !r.st.lost(t.ID, seen, FirstLevel):
-		return tombstoneLevel
+		return levelFor(feature.RecoveredRetention)
+	case !exists && r.st.lost(t.ID, seen, levelFor(feature.Tombstones)) && !r.st.lost(t.ID, seen, FirstLevel):
+		return levelFor(feature.Tombstones)
 	}
 	return FirstLevel
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 )
 
 // A service must not be less available under the agent than under systemd, so the agent starts the service even if no
@@ -20,8 +21,6 @@ import (
 // asking until a leader answers, and stops a service that turns out to have a newer owner.
 
 const (
-	// offlineStartLevel is the feature level from which "store replace" warns of starts without controllers.
-	offlineStartLevel = 6
 	// offlineStartKey holds 1 if the cluster allowed starts without controllers when the agent last heard from it.
 	offlineStartKey = metaPrefix + "offline-start"
 	// offlineAfter is how long a heartbeat must be overdue. It outlasts an election, and lets other hosts boot.
@@ -110,7 +109,7 @@ func (a *Agent) recordOfflineStart() {
 	if answered.IsZero() || !current {
 		return
 	}
-	allowed := level >= offlineStartLevel && !disabled
+	allowed := level >= feature.OfflineStart && !disabled
 	o.mu.Lock()
 	o.allowed = allowed
 	o.mu.Unlock()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	"github.com/naradctl/naradctl-plane/internal/host/hostclock"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -127,7 +128,7 @@ type session struct {
 		unreachable string
 		// answeredAt is when the latest heartbeat was answered, or zero. level is the feature level in that answer.
 		answeredAt time.Time
-		level      uint32
+		level      feature.Cluster
 	}
 }
 
@@ -168,7 +169,7 @@ func (s *session) contact() (since cluster.Revision, ok bool) {
 }
 
 // lastAnswer returns when a leader last answered a heartbeat, or zero, and the feature level that it reported.
-func (s *session) lastAnswer() (at time.Time, level uint32) {
+func (s *session) lastAnswer() (at time.Time, level feature.Cluster) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.mu.answeredAt, s.mu.level
@@ -487,7 +488,7 @@ func (s *session) heartbeat(ctx context.Context, inc cluster.Incarnation, sent t
 	}
 	s.mu.lease.renew(sent, s.mu.ttl)
 	s.mu.problem = ""
-	s.mu.answeredAt, s.mu.level = s.now(), res.GetFeatureLevel()
+	s.mu.answeredAt, s.mu.level = s.now(), feature.Cluster(res.GetFeatureLevel())
 	s.mu.wantSizes = res.GetWantSizes()
 	news := res.GetUnreachable() != "" && s.mu.unreachable == ""
 	s.mu.unreachable = res.GetUnreachable()

@@ -15,6 +15,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/buildinfo"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -28,7 +29,7 @@ func (a *Agent) report(all bool) *planev1.HeartbeatRequest {
 	a.reportMissingStores(req)
 	a.reportDelayedChecks(req)
 	a.reporter.fill(req, all)
-	req.SetBack, req.Level = a.rollback.report(), cluster.AgentLevel
+	req.SetBack, req.Level = a.rollback.report(), uint32(feature.NewestAgent)
 	req.Generation, req.Rebooted = a.generation.synced.Load(), a.reboot.report()
 	if skew := a.session.clock.skew(); skew != 0 {
 		req.ClockSkew = durationpb.New(skew)

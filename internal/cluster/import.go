@@ -8,9 +8,6 @@ const (
 	MaxImportBytes = 2 << 20
 )
 
-// ImportLevel is the feature level that introduced Topic.Imported.
-const ImportLevel = 9
-
 // HoldsAdoptedData reports whether the topic's data existed before the topic, through an adoption or an import.
 // Deleting such a topic keeps the data.
 func (t Topic) HoldsAdoptedData() bool { return t.Adopted.Path != "" || t.Imported }

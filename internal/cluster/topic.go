@@ -9,12 +9,6 @@ import (
 	"unicode"
 )
 
-// AgentLevel is the feature level that an agent reports in its heartbeats. Level 2 added follower topics, level 3
-// retention updates and rollbacks after the flip, level 4 audits, deletion on evidence and moves to a chosen
-// directory, level 5 the promotion of a standby, and level 6 the remedies and the outlook of a move. Agents before
-// level 2 report zero.
-const AgentLevel = 6
-
 // Topic is the replicated record of a topic.
 type Topic struct {
 	ID         TopicID

@@ -28,6 +28,7 @@ var allowed = map[string][]string{
 	"internal/clocks":            {},
 	"internal/cmdline":           {},
 	"internal/faults":            {},
+	"internal/feature":           {},
 	"internal/lineage":           {"internal/cluster"},
 	"internal/health":            {"internal/cluster"},
 	"internal/errtext":           {"internal/cluster"},
@@ -64,7 +65,7 @@ var allowed = map[string][]string{
 	"transfer/handoff": {"internal/cluster"},
 
 	// State and consensus do not know each other; cmd wires them.
-	"fsm":                      {"internal/cluster", "internal/faults", storagev1},
+	"fsm":                      {"internal/cluster", "internal/faults", "internal/feature", storagev1},
 	"consensus/backend":        {"consensus"},
 	"consensus/internal/stall": {},
 	"consensus/etcdraft": {"internal/host/atomicfile", "consensus", "consensus/backend", "internal/backoff",
@@ -119,7 +120,7 @@ var allowed = map[string][]string{
 	"nodeagent/dataplane": {"internal/extension", "internal/rpc/peercache",
 		"internal/health", "internal/cluster", "internal/rpc/budget", "internal/rpc/dial", "internal/faults",
 		"internal/rpc/frames", "internal/host/hostclock", "nodeagent/partitionlog", "transfer/store", nodev1, nodeRPC},
-	"nodeagent": {"internal/clocks", "internal/listen",
+	"nodeagent": {"internal/clocks", "internal/feature", "internal/listen",
 		"internal/host/storedirs", "internal/gate", "internal/host/kept",
 		"internal/extension", "internal/errtext",
 		"internal/rpc/compression",
@@ -131,7 +132,7 @@ var allowed = map[string][]string{
 
 	// The leader's view, and pure functions over it.
 	"controller/internal/liveness": {"internal/cluster", "internal/health", "internal/rpc/wire", "fsm",
-		"internal/clocks", "internal/faults", "internal/leaving", storagev1, planev1},
+		"internal/clocks", "internal/faults", "internal/feature", "internal/leaving", storagev1, planev1},
 	"controller/internal/snapshot": {"internal/cluster", "controller/internal/liveness", "internal/rpc/wire",
 		"internal/copies", "consensus", "fsm", "planner", planev1},
 	"controller/internal/netcheck":   {"internal/cluster"},
@@ -142,7 +143,7 @@ var allowed = map[string][]string{
 		"controller/internal/liveness", "internal/copies", "internal/health", "internal/rpc/wire", planev1,
 		"internal/reporttext", "internal/leaving"},
 	"controller/internal/report": {"internal/cluster", "controller/internal/drain", "controller/internal/liveness",
-		"internal/clocks",
+		"internal/clocks", "internal/feature",
 		"controller/internal/snapshot", "internal/health", "internal/rpc/wire", "consensus", "planner", planev1,
 		"internal/copies", "controller/internal/backupplan", "internal/reporttext", "internal/leaving"},
 
@@ -151,7 +152,7 @@ var allowed = map[string][]string{
 		"controller/internal/liveness"},
 	"internal/rpc/wire": {"internal/cluster", planev1},
 	"controller/internal/leader": {"internal/health", "controller/internal/liveness", "controller/internal/snapshot",
-		"internal/rpc/dial", "controller/internal/netcheck",
+		"internal/rpc/dial", "controller/internal/netcheck", "internal/feature",
 		"controller/internal/backupplan", "internal/errtext", "internal/listen", "internal/reporttext",
 		"controller/internal/drain", "controller/internal/report", "internal/copies", "internal/backoff",
 		"internal/rpc/access", "internal/cluster", "internal/faults", "internal/telemetry/tracing", "internal/rpc/wire",

@@ -10,6 +10,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	"github.com/naradctl/naradctl-plane/nodeagent"
 	"github.com/naradctl/naradctl-plane/nodeagent/dataplane"
@@ -340,7 +341,7 @@ const ingressGrace = 500 * time.Millisecond
 func (n *node) address() string { return string(n.id) + ":1" }
 
 func (n *node) report() *planev1.HeartbeatRequest {
-	r := &planev1.HeartbeatRequest{SizesComplete: true, Level: cluster.AgentLevel, Health: n.health()}
+	r := &planev1.HeartbeatRequest{SizesComplete: true, Level: uint32(feature.NewestAgent), Health: n.health()}
 	switch {
 	case n.acceptsProduce() == nil:
 		n.refusedSince = 0

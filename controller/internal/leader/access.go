@@ -14,6 +14,7 @@ import (
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	"github.com/naradctl/naradctl-plane/internal/rpc/access"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
@@ -148,7 +149,7 @@ func (s *AccessService) EnforceAccess(
 		return nil, cluster.Errorf(cluster.ReasonBlocked, "this would lock you out; %s", step)
 	}
 	// Do not raise the feature level for the wildcard restriction, because that would prevent a downgrade.
-	restrict := req.GetEnforced() && s.Level() >= exactHostsLevel && s.cfg.Certificate != nil
+	restrict := req.GetEnforced() && s.has(feature.ExactHosts) && s.cfg.Certificate != nil
 	var wildcards []string
 	if restrict {
 		wildcards = s.wildcardHosts(ctx)
@@ -160,11 +161,8 @@ func (s *AccessService) EnforceAccess(
 	return &planev1.EnforceAccessResponse{Warnings: s.accessWarnings()}, err
 }
 
-const (
-	exactHostsLevel fsm.Level = 3
-	// certificateTimeout bounds fetching the certificates of all daemons.
-	certificateTimeout = 3 * time.Second
-)
+// certificateTimeout bounds fetching the certificates of all daemons.
+const certificateTimeout = 3 * time.Second
 
 func (s *AccessService) wildcardHosts(ctx context.Context) []string {
 	ctx, cancel := context.WithTimeout(ctx, certificateTimeout)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -130,13 +131,13 @@ func (s *AgentService) ClaimPartitions(
 			TopicId: k.GetPartition().GetTopicId(), Index: k.GetPartition().GetIndex(), NodeId: req.GetNodeId(),
 			Identity: k.GetIdentity(), Active: k.GetActive(), Forced: k.GetForced(),
 		}
-		if s.Level() >= servedLevel {
+		if s.has(feature.ServedClaims) {
 			claim.OpenedEpoch, claim.TopicRemoved = k.GetOpenedEpoch(), k.GetTopicRemoved()
 		}
 		for _, m := range k.GetMarkers() {
 			claim.Markers = append(claim.Markers, &storagev1.ClaimMarker{
 				MoveId: m.GetMoveId(), Destination: m.GetDestination(),
-				Served: m.GetServed() && s.Level() >= servedLevel,
+				Served: m.GetServed() && s.has(feature.ServedClaims),
 			})
 		}
 		cmd.Claims = append(cmd.Claims, claim)
@@ -150,9 +151,6 @@ func (s *AgentService) ClaimPartitions(
 	r, err := s.commit(ctx, "", cmd)
 	return &planev1.ClaimPartitionsResponse{Revision: uint64(r.Revision)}, err
 }
-
-// servedLevel is the feature level from which claims state where and when a partition was served.
-const servedLevel = 4
 
 // Watermarks returns the high watermarks that a node has reported for partitions whose owner has not changed since. A
 // restarted node compares the watermarks with the local logs to detect a rolled-back disk.

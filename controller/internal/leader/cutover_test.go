@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -26,7 +27,7 @@ func TestAManualCutoverNeedsSupportOnBothAgents(t *testing.T) {
 					t.Errorf("with an older %s: %v", old, err)
 				}
 			}
-			l.agent(old, func(a *agent) { a.report.Level = cluster.AgentLevel })
+			l.agent(old, func(a *agent) { a.report.Level = uint32(feature.NewestAgent) })
 			l.beat()
 		}
 		l.refused(cluster.ReasonInvalid)(c.Moves.StartMove(l.ctx,

@@ -13,6 +13,7 @@ import (
 	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	"github.com/naradctl/naradctl-plane/planner"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -169,19 +170,12 @@ func (c *Controller) removeDrainedNode(ctx context.Context, w snapshot.State, n 
 	return nil
 }
 
-// The feature levels from which a node's removal names the copies left on the node, and carries the node's statement
-// that the cluster needs nothing there.
-const (
-	retainedCopiesLevel = 4
-	statementLevel      = 8
-)
-
 func (c *Controller) removeNodeCommand(n cluster.Node, session liveness.Session) *storagev1.Command {
 	remove := &storagev1.RemoveNode{NodeId: string(n.ID), Incarnation: uint64(n.Incarnation)}
-	if c.Level() >= retainedCopiesLevel {
+	if c.has(feature.RetainedCopies) {
 		remove.RetainedCopies = clipDirectories(session.Report.GetRetainedCopies())
 	}
-	if stated := session.Statement(); c.Level() >= statementLevel {
+	if stated := session.Statement(); c.has(feature.RemovalStatement) {
 		remove.DrainRevision, remove.SeenRevision = uint64(stated.Drain), uint64(stated.Seen)
 		remove.ReleasedDirectories = clipDirectories(session.Report.GetDeparture().GetReleasedDirectories())
 		remove.ForeignDirectories = clipDirectories(session.Report.GetDeparture().GetForeignDirectories())

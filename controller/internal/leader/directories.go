@@ -12,6 +12,7 @@ import (
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
@@ -162,8 +163,9 @@ func (s *DirectoryService) keptUnit(
 	n cluster.Node, existing cluster.Topic, found *nodev1.InspectDirectoryResponse,
 ) (string, error) {
 	switch {
-	case s.Level() < unitLevel:
-		return "", cluster.Blocked("", "keeping a unit needs feature level %d: upgrade all controllers", unitLevel)
+	case !s.has(feature.KeptUnit):
+		return "", cluster.Blocked("", "keeping a unit needs feature level %d: upgrade all controllers",
+			feature.KeptUnit)
 	case found.GetUnit() == "":
 		return "", cluster.Blocked("", "upgrade node %s first: its version cannot keep a unit", n.ID)
 	case existing.ID != 0 && existing.Unit == "":

@@ -47,7 +47,7 @@ func (s *DirectoryService) callAgent(
 }
 
 // reportsImports reports whether a node's latest heartbeat came from an agent of 0.9 or later with a working store. The
-// state lacks that fact until the first heartbeat at cluster.ImportLevel.
+// state lacks that fact until the first heartbeat at the level of feature.Imports.
 func (s *DirectoryService) reportsImports(id cluster.NodeID) bool {
 	return slices.ContainsFunc(s.live.Session(id).Report.GetStores(), (*planev1.NodeStore).GetImports)
 }

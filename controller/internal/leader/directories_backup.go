@@ -11,6 +11,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -79,7 +80,7 @@ func (s *DirectoryService) inspectBackup(
 // ignoresReadOnly reports whether n's agent may be too old for a read-only inspection. A new leader has no heartbeat
 // yet, so the replicated record of the node's stores counts too.
 func (s *DirectoryService) ignoresReadOnly(n cluster.Node) bool {
-	return s.live.Session(n.ID).Report.GetLevel() < readOnlyLevel &&
+	return !s.live.Session(n.ID).Has(feature.AgentReadOnlyInspection) &&
 		!slices.ContainsFunc(n.Stores, func(store cluster.NodeStore) bool { return store.Imports })
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -26,9 +27,9 @@ func (s *DirectoryService) importShards(
 	if err := s.Confirm(ctx, checkImportRequest(req), bad); err != nil {
 		return nil, err
 	}
-	if s.Level() < cluster.ImportLevel { // below that level, the state does not show which agents can import
+	if !s.has(feature.Imports) { // below that level, the state does not show which agents can import
 		return nil, cluster.Blocked("", "an import needs feature level %d: upgrade all controllers, and run %q",
-			cluster.ImportLevel, cmdline.Upgrade.With("--finish"))
+			feature.Imports, cmdline.Upgrade.With("--finish"))
 	}
 	list := newShardList(req)
 	t, err := withRules(cluster.Topic{

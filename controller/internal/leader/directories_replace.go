@@ -12,16 +12,11 @@ import (
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
-)
-
-// The first agent levels that honor InspectDirectoryRequest.ReadOnly and InspectDirectoryRequest.Standby.
-const (
-	readOnlyLevel = 3
-	standbyLevel  = 5
 )
 
 // ReplacePartition replaces a store's lost partition with a restored backup, a move's standby or an empty one. With an
@@ -162,7 +157,7 @@ func (s *DirectoryService) findStandby(
 	case a.Owner == n.ID:
 		return nil, cluster.Blocked("", "node %s already owns %s, so there is nothing to promote; see: %s", n.ID, name,
 			cmdline.TopicDescribe.With(t.Name))
-	case s.live.Session(n.ID).Report.GetLevel() < standbyLevel:
+	case !s.live.Session(n.ID).Has(feature.AgentStandbyPromotion):
 		return nil, cluster.Blocked("", "upgrade node %s first: its version cannot serve a standby", n.ID)
 	}
 	res, err := s.cfg.Agent(n.Address).InspectDirectory(ctx,

@@ -6,6 +6,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
@@ -16,7 +17,7 @@ const generationInterval = 30 * time.Second
 // recordGenerations replicates the generations that the nodes have reported. A node that has gone silent does not wait
 // for the interval, because it may return on an older disk.
 func (c *Controller) recordGenerations(ctx context.Context, nodes []cluster.Node, now time.Time) error {
-	if c.Level() < fsm.GenerationLevel {
+	if !c.has(feature.Generations) {
 		return nil
 	}
 	cmd, due := &storagev1.RecordGenerations{}, now.Sub(c.generationsRecorded) >= generationInterval

@@ -10,6 +10,7 @@ import (
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/faults"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -59,10 +60,10 @@ func (s *HandoffService) RevokeHandoff(
 			Partition: ref, MoveId: req.GetMoveId(), NodeId: f.GetNodeId(), ExpectEpoch: f.GetExpectEpoch(),
 			Cause: req.GetReason(), Unchanged: f.GetUnchanged(), Complete: f.GetComplete(),
 		}
-		if s.Level() >= 4 {
+		if s.has(feature.FailedStartDowntime) {
 			cmd.Stats = s.statsRecord(f.GetStats())
 		}
-		cmd.Untruncated = f.GetUntruncated() && s.Level() >= moveBackLevel
+		cmd.Untruncated = f.GetUntruncated() && s.has(feature.MoveBack)
 		r, err := s.commit(asAgent(ctx, cluster.NodeID(f.GetNodeId())), "", cmd)
 		return &planev1.RevokeHandoffResponse{Revision: uint64(r.Revision), Outcome: outcomeOf(r)}, err
 	}
@@ -79,9 +80,6 @@ func (s *HandoffService) RevokeHandoff(
 	return res, err
 }
 
-// stopWarningLevel is the first level that records a warning from the stop of a service.
-const stopWarningLevel = 6
-
 // statsRecord converts a move's measurements, which may be nil, to what the feature level can store.
 func (s *HandoffService) statsRecord(m *planev1.MoveStats) *storagev1.MoveStatsRecord {
 	if m == nil {
@@ -92,10 +90,10 @@ func (s *HandoffService) statsRecord(m *planev1.MoveStats) *storagev1.MoveStatsR
 		Passes: m.GetPasses(), Attempts: m.GetAttempts(), Converged: m.GetConverged(),
 		FrozenReadBytes: m.GetFrozenReadBytes(),
 	}
-	if s.Level() >= revertLevel {
+	if s.has(feature.DowntimeStats) {
 		r.Downtime, r.Warm = int64(m.GetDowntime().AsDuration()), m.GetWarm()
 	}
-	if s.Level() >= stopWarningLevel {
+	if s.has(feature.StopWarning) {
 		r.StopWarning = cluster.Excerpt(m.GetStopWarning())
 	}
 	return r

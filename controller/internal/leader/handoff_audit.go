@@ -5,13 +5,11 @@ import (
 
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
-
-// auditLevel is the feature level from which the history of moves records audits.
-const auditLevel fsm.Level = 4
 
 // ReportAudit records the result of an audit. It never raises the feature level.
 func (s *HandoffService) ReportAudit(
@@ -29,9 +27,9 @@ func (s *HandoffService) ReportAudit(
 	if len(result.Detail) > cluster.MaxAuditDetail {
 		return nil, cluster.Invalid("audit", "the detail is longer than %d bytes", cluster.MaxAuditDetail)
 	}
-	if s.Level() < auditLevel {
+	if !s.has(feature.AuditHistory) {
 		// The level of a member that lags may be outdated, and the report would be lost.
-		if err := s.Confirm(ctx); err != nil || s.Level() < auditLevel {
+		if err := s.Confirm(ctx); err != nil || !s.has(feature.AuditHistory) {
 			return &planev1.ReportAuditResponse{}, err
 		}
 	}
@@ -47,7 +45,8 @@ func (s *HandoffService) ReportAudit(
 func markPendingAudits(r fsm.Reader, history []cluster.MoveRecord) {
 	for i, m := range history {
 		outcome, exists := r.Outcome(m.Partition, m.MoveID)
-		if exists && outcome.Kind == cluster.OutcomeFlipped && m.Audit == (cluster.Audit{}) && r.Level() >= auditLevel {
+		if exists && outcome.Kind == cluster.OutcomeFlipped && m.Audit == (cluster.Audit{}) &&
+			stateHas(r, feature.AuditHistory) {
 			history[i].Audit.State = cluster.AuditPending
 		}
 	}

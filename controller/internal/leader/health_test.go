@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -318,6 +319,7 @@ func TestAMovesRemedyIsAValue(t *testing.T) {
 			l.open(l.state().Assignments[0], 0)
 			l.accepted(l.leader().Moves.StartMove(l.ctx, &planev1.StartMoveRequest{Topic: "db", To: "b"}))
 			a := l.moving()[0]
+			const newest = uint32(feature.NewestAgent)
 			check := func(source, destination uint32, text string, remedy cluster.Remedy, want string) {
 				t.Helper()
 				l.agent("a", func(a *agent) { a.report.Level = source })
@@ -333,12 +335,12 @@ func TestAMovesRemedyIsAValue(t *testing.T) {
 					t.Errorf("levels %d and %d: want %q in %v", source, destination, want, findings)
 				}
 			}
-			check(cluster.AgentLevel, cluster.AgentLevel, "reworded", c.remedy, c.want)
-			check(cluster.AgentLevel, cluster.AgentLevel, c.text, cluster.Remedy{}, retry)
-			check(5, cluster.AgentLevel, c.text, cluster.Remedy{}, c.want)
-			check(cluster.AgentLevel, 5, c.text, cluster.Remedy{}, c.want)
+			check(newest, newest, "reworded", c.remedy, c.want)
+			check(newest, newest, c.text, cluster.Remedy{}, retry)
+			check(5, newest, c.text, cluster.Remedy{}, c.want)
+			check(newest, 5, c.text, cluster.Remedy{}, c.want)
 			// The suggested dry run must be accepted, although the move is active.
-			check(cluster.AgentLevel, cluster.AgentLevel, "preflight failed: "+c.text,
+			check(newest, newest, "preflight failed: "+c.text,
 				cluster.Remedy{Action: cluster.PrepareHosts}, "cluster move start db/0 --to b --dry-run")
 			l.accepted(l.leader().Moves.PlanMoves(l.ctx, &planev1.PlanMovesRequest{Topic: "db", To: "b"}))
 		})

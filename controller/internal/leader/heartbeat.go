@@ -13,6 +13,7 @@ import (
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/faults"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -145,31 +146,22 @@ func (s *AgentService) recordAgentLabels(ctx context.Context, req *planev1.Heart
 	s.wake()
 }
 
-// The feature levels from which the state records NodeStoreRecord's warm_fits, and an adopted server's systemd unit.
-const (
-	warmFitsLevel = 6
-	unitLevel     = 7
-)
-
-// addressLevel is the feature level from which the state records the address that a store's driver publishes.
-const addressLevel = 9
-
 // recordStores replicates the stores in a heartbeat if they have changed. A failure, for example because a controller
 // is too old to support stores, does not fail the heartbeat; the next one retries.
 func (s *AgentService) recordStores(
 	ctx context.Context, id cluster.NodeID, inc cluster.Incarnation, stores []cluster.NodeStore,
 ) {
 	for i := range stores {
-		if s.Level() < addressLevel {
+		if !s.has(feature.PublishedAddresses) {
 			stores[i].Address = ""
 		}
-		if s.Level() < warmFitsLevel {
+		if !s.has(feature.WarmFits) {
 			stores[i].WarmFits = ""
 		}
-		if s.Level() < unitLevel {
+		if !s.has(feature.KeptUnit) {
 			stores[i].Units = ""
 		}
-		if s.Level() < cluster.ImportLevel {
+		if !s.has(feature.Imports) {
 			stores[i].Imports = false
 		}
 	}

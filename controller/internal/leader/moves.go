@@ -9,6 +9,7 @@ import (
 	"github.com/naradctl/naradctl-plane/controller/internal/report"
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -102,9 +103,6 @@ func (s *MoveService) StartMove(
 	}, nil
 }
 
-// takeOverLevel is the feature level of SetTarget's take_over.
-const takeOverLevel = 6
-
 // takesOver reports whether an operator's request replaces the planner's move to the same node. It does if the service
 // is down, because only an operator's move copies its files.
 func (s *MoveService) takesOver(a cluster.Assignment, to cluster.NodeID) bool {
@@ -113,7 +111,7 @@ func (s *MoveService) takesOver(a cluster.Assignment, to cluster.NodeID) bool {
 		return t.Store != ""
 	})
 	return isService && a.Target == to && a.Origin() != cluster.ByOperator && !a.Failed() &&
-		s.Level() >= takeOverLevel && report.CanMoveWhileDown(s.live.Session(a.Owner), a.Partition)
+		s.has(feature.TakeOver) && report.CanMoveWhileDown(s.live.Session(a.Owner), a.Partition)
 }
 
 // assignmentAt returns the assignment that a revision wrote. A duplicate request is answered with it, because a later

@@ -7,12 +7,10 @@ import (
 	"github.com/naradctl/naradctl-plane/controller/internal/report"
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
-
-// cutoverLevel is the first cluster.AgentLevel that keeps a held move ready.
-const cutoverLevel = 4
 
 // CutOverMove allows a held move to freeze and flip.
 //
@@ -111,7 +109,7 @@ func (c *core) checkCutoverSupport(id cluster.NodeID) error {
 	case !session.Reported():
 		return unavailable(cluster.CauseStarting,
 			"node %s has not reported to the current leader yet, so its support for a manual cutover is unknown", id)
-	case session.Report.GetLevel() < cutoverLevel:
+	case !session.Has(feature.AgentManualCutover):
 		return cluster.Blocked("node "+string(id),
 			"node %s runs an older version, which does not support a manual cutover: upgrade it first", id)
 	}

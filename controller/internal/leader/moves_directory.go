@@ -8,15 +8,13 @@ import (
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	"github.com/naradctl/naradctl-plane/internal/rpc/access"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
-
-// directoryLevel is the first cluster.AgentLevel that puts a move's copy at a chosen path.
-const directoryLevel = 4
 
 // requestedDirectory authorizes and normalizes the optional directory of a request. Like an adoption, it has an agent
 // that runs as root work at a path of the caller's choice.
@@ -29,7 +27,7 @@ func requestedDirectory(ctx context.Context, dir *string) (*string, error) {
 
 // checkHonorsDirectory refuses a live node whose agent would ignore a move's directory.
 func (c *core) checkHonorsDirectory(n cluster.Node, dir string) error {
-	if dir == "" || n.Status != cluster.NodeAlive || c.live.Session(n.ID).Report.GetLevel() >= directoryLevel {
+	if dir == "" || n.Status != cluster.NodeAlive || c.live.Session(n.ID).Has(feature.AgentMoveDirectory) {
 		return nil
 	}
 	return cluster.Blocked("node "+string(n.ID), "node %s runs an older version, which cannot move data to %s, or has "+
@@ -93,12 +91,9 @@ func (s *MoveService) checkVacant(ctx context.Context, a cluster.Assignment, to 
 	return nil
 }
 
-// homePathLevel is the feature level that records an evacuated service's path.
-const homePathLevel = 6
-
 // homePath checks the optional path that a source reports, and returns its record if the feature level has one.
 func (c *core) homePath(p *planev1.HomePath) (*storagev1.HomePathRecord, error) {
-	if p == nil || c.Level() < homePathLevel {
+	if p == nil || !c.has(feature.HomePath) {
 		return nil, nil
 	}
 	return &storagev1.HomePathRecord{Directory: p.GetDirectory(), Disk: p.GetDisk()},

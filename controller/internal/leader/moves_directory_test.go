@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -13,8 +14,8 @@ func TestOlderAgentsAreNotGivenADirectory(t *testing.T) {
 	inLabWith(t, 1, func(c *Config) { c.Agent = (&hosts{}).agent }, func(l *lab) {
 		l.join("a", "b")
 		l.pass(time.Minute)
-		l.agent("a", func(a *agent) { a.report.Level = cluster.AgentLevel })
-		l.agent("b", func(a *agent) { a.report.Level = directoryLevel - 1 })
+		l.agent("a", func(a *agent) { a.report.Level = uint32(feature.NewestAgent) })
+		l.agent("b", func(a *agent) { a.report.Level = uint32(feature.AgentMoveDirectory) - 1 })
 		l.has("a", "7")
 		l.has("b", "7")
 		c := l.leader()
@@ -34,7 +35,7 @@ func TestOlderAgentsAreNotGivenADirectory(t *testing.T) {
 		l.refused(cluster.ReasonBlocked)(c.Topics.UpdateTopic(l.ctx,
 			&planev1.UpdateTopicRequest{Name: "db", Directory: dir}))
 
-		l.agent("b", func(a *agent) { a.report.Level = directoryLevel })
+		l.agent("b", func(a *agent) { a.report.Level = uint32(feature.AgentMoveDirectory) })
 		l.beat()
 		if res, err := c.Moves.StartMove(l.ctx, move); err != nil || res.Assignment.TargetDirectory != "/srv/db" {
 			t.Errorf("after the upgrade: %+v, %v", res, err)

@@ -7,23 +7,19 @@ import (
 
 	"github.com/naradctl/naradctl-plane/controller/internal/report"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// revertLevel is the first level, of both the state and the agents, that rolls a move back after its flip.
-const revertLevel = 3
-
-// moveBackLevel is the first level at which an operator can move a stranded copy back to its source.
-const moveBackLevel = 6
-
 // interruptStart tells a destination that is still starting the service to give the partition back. It returns false,
 // and sends no order, if the move cannot be rolled back.
 func (s *MoveService) interruptStart(o cluster.Outcome) bool {
-	level := min(s.live.Session(o.Source).Report.GetLevel(), s.live.Session(o.Destination).Report.GetLevel())
+	supported := s.live.Session(o.Source).Has(feature.AgentRollback) &&
+		s.live.Session(o.Destination).Has(feature.AgentRollback)
 	to, _ := s.node(o.Destination)
-	if level < revertLevel || to.Status == cluster.NodeDead || !s.revertible(o.Partition, o.MoveID) {
+	if !supported || to.Status == cluster.NodeDead || !s.revertible(o.Partition, o.MoveID) {
 		return false
 	}
 	s.live.QueueOrder(o.Source, o.Destination, &planev1.MoveOrder{

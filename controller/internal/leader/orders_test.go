@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -21,7 +22,7 @@ func (l *lab) operatorMove(cutover planev1.Cutover) cluster.Assignment {
 	l.topic("t", 1)
 	l.join("b")
 	for _, id := range []cluster.NodeID{"a", "b"} {
-		l.agent(id, func(a *agent) { a.report.Level = cluster.AgentLevel })
+		l.agent(id, func(a *agent) { a.report.Level = uint32(feature.NewestAgent) })
 	}
 	l.pass(8 * time.Second)
 	l.startMove(cutover)

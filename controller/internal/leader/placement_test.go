@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -113,7 +114,7 @@ func TestFollowerOnItsParentsNodeDegradesTheStatusOnlyIfAvoidable(t *testing.T) 
 	inLab(t, 1, func(l *lab) {
 		c := l.leader()
 		l.join("a")
-		l.agent("a", func(a *agent) { a.report.Level = followLevel })
+		l.agent("a", func(a *agent) { a.report.Level = uint32(feature.AgentFollowers) })
 		l.beat()
 		l.topic("t", 1)
 		l.accepted(c.Topics.CreateTopic(l.ctx, &planev1.CreateTopicRequest{

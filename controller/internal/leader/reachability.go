@@ -12,14 +12,13 @@ import (
 	"github.com/naradctl/naradctl-plane/controller/internal/report"
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 )
 
 const (
 	// reachWindow is how long after its move a service is checked. The results are not replicated, so without a
 	// limit each new leader would doubt services that have worked for months.
 	reachWindow = 24 * time.Hour
-	// reachLevel is the first cluster.AgentLevel with the ReachabilityService.
-	reachLevel = 6
 	// A check is repeated after a tenth of the time since the move, within these limits.
 	minReachRetry = time.Second
 	maxReachRetry = 10 * time.Second
@@ -91,7 +90,7 @@ func (ar *reachChecker) recent() (out []movedService) {
 	return slices.DeleteFunc(out, func(a movedService) bool {
 		owner, _ := ar.node(a.move.Destination)
 		_, err := ar.host(owner)
-		return err != nil || ar.live.Session(owner.ID).Report.GetLevel() < reachLevel
+		return err != nil || !ar.live.Session(owner.ID).Has(feature.AgentReachability)
 	})
 }
 

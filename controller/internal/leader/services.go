@@ -12,6 +12,7 @@ import (
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	"github.com/naradctl/naradctl-plane/internal/reporttext"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/proto/naradnode/v1/nodev1connect"
@@ -135,13 +136,10 @@ func (c *core) hostSteps(
 	return append(c.stepsOn(from, source.GetSteps()), c.stepsOn(to, destination.GetSteps())...)
 }
 
-// effectLevel is the first agent level that states the effect of a step.
-const effectLevel = 6
-
 // stepsOn prepares a node's steps for an operator. An older agent does not state whether a command deletes data, so its
 // steps get a warning that the effect is unknown.
 func (c *core) stepsOn(n cluster.Node, steps []*planev1.HostStep) []*planev1.HostStep {
-	if c.live.Session(n.ID).Report.GetLevel() < effectLevel {
+	if !c.live.Session(n.ID).Has(feature.AgentStepEffects) {
 		for _, s := range steps {
 			s.Effect = cmp.Or(s.GetEffect(), "unknown, because this agent is older than 0.6: read the command first")
 		}

@@ -4,6 +4,7 @@ import (
 	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 )
 
 // stateReader has the reads of the replicated state that several services share. The reads are local: call Confirm or
@@ -38,7 +39,7 @@ func (s *stateReader) revertible(p cluster.PartitionID, move cluster.MoveID) (ok
 		a, _ := r.Assignment(p)
 		o, _ := r.Outcome(p, move)
 		source, _ := r.Node(o.Source)
-		ok = r.Level() >= revertLevel && r.Revertible(a, o) && source.Status == cluster.NodeAlive
+		ok = stateHas(r, feature.Rollback) && r.Revertible(a, o) && source.Status == cluster.NodeAlive
 	})
 	return ok
 }
@@ -75,3 +76,9 @@ func (s *stateReader) topicByName(name string) (t cluster.Topic, ok bool) {
 // Level returns the feature level, which determines the commands and fields that the controllers may use. The leader
 // does not raise it for a feature that no operator has asked for.
 func (s *stateReader) Level() fsm.Level { return fsm.Get(s.machine, fsm.Reader.Level) }
+
+// has reports whether the feature level includes a behavior.
+func (s *stateReader) has(f feature.Cluster) bool { return s.Level() >= fsm.Level(f) }
+
+// stateHas is like has, for a caller that is already reading the state.
+func stateHas(r fsm.Reader, f feature.Cluster) bool { return r.Level() >= fsm.Level(f) }

@@ -4,6 +4,7 @@ import (
 	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 )
 
 // colocatedFollowers lists, by follower topic, the partitions that are on the same node as their parent.
@@ -37,14 +38,11 @@ func parentOwners(r fsm.Reader) map[cluster.TopicID][]cluster.NodeID {
 	return out
 }
 
-// followLevel is the first cluster.AgentLevel that supports follower topics.
-const followLevel = 2
-
 // checkFollowers fails if any node might let clients produce to a follower topic, because it runs an older version or
 // has not reported. A partition can move to any node later.
 func (s *TopicService) checkFollowers(w snapshot.State) error {
 	for _, n := range w.Nodes {
-		if n.Status != cluster.NodeAlive || s.live.Session(n.ID).Report.GetLevel() < followLevel {
+		if n.Status != cluster.NodeAlive || !s.live.Session(n.ID).Has(feature.AgentFollowers) {
 			return cluster.Blocked("node "+string(n.ID),
 				"follower topics require support on all nodes: node %s is dead, silent, or runs an older version", n.ID)
 		}

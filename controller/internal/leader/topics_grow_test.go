@@ -12,6 +12,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -43,7 +44,7 @@ func TestGrowthSpreadsTheTopicAndSeparatesItsFollowers(t *testing.T) {
 		l.topic("t", 2)
 		l.join("c", "d")
 		for id := range l.agents {
-			l.agent(id, func(a *agent) { a.report.Level = cluster.AgentLevel })
+			l.agent(id, func(a *agent) { a.report.Level = uint32(feature.NewestAgent) })
 		}
 		l.beat()
 		l.accepted(c.Topics.CreateTopic(l.ctx, &planev1.CreateTopicRequest{

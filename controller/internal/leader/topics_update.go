@@ -15,6 +15,7 @@ import (
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	"github.com/naradctl/naradctl-plane/internal/rpc/access"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
@@ -22,12 +23,8 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-const (
-	// retentionLevel is the first cluster.AgentLevel that previews a retention and stops deleting when it is removed.
-	retentionLevel = 3
-	// maxLaggingGroups bounds the consumer groups that a preview names.
-	maxLaggingGroups = 100
-)
+// maxLaggingGroups bounds the consumer groups that a preview names.
+const maxLaggingGroups = 100
 
 // UpdateTopic changes a topic's retention, placement rules and partition count, and reports what that deletes, moves
 // and adds.
@@ -169,7 +166,7 @@ func (s *TopicService) checkRetention(old, updated cluster.Topic) error {
 		return cluster.Invalid("retention", "applies only to log topics, and %s uses the store %s", old.Name, old.Store)
 	}
 	for _, n := range fsm.Get(s.machine, fsm.Reader.Nodes) {
-		outdated := n.Status == cluster.NodeAlive && s.live.Session(n.ID).Report.GetLevel() < retentionLevel
+		outdated := n.Status == cluster.NodeAlive && !s.live.Session(n.ID).Has(feature.AgentRetention)
 		if outdated && updated.Retention == 0 {
 			return cluster.Blocked("node "+string(n.ID), "node %s runs an older version, which would keep deleting "+
 				"records, or has not reported yet: upgrade it, or set a long retention such as 3650d", n.ID)
@@ -225,7 +222,7 @@ func (s *TopicService) previewRetentionOn(
 	switch {
 	case n.Status != cluster.NodeAlive || s.cfg.Agent == nil:
 		return nil, fmt.Errorf("node %s is unreachable", id)
-	case s.live.Session(id).Report.GetLevel() < retentionLevel:
+	case !s.live.Session(id).Has(feature.AgentRetention):
 		return nil, fmt.Errorf("node %s runs an older version or has not reported yet", id)
 	}
 	res, err := s.cfg.Agent(n.Address).PreviewRetention(ctx, req)

@@ -8,14 +8,11 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/clocks"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/faults"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 )
 
-const (
-	// skewLevel is the first cluster.AgentLevel that compares its clock with the leader's.
-	skewLevel = 5
-	// nodesPerMillisecond spaces out the counts of a large cluster, because each count visits all nodes.
-	nodesPerMillisecond = 10
-)
+// nodesPerMillisecond spaces out the counts of a large cluster, because each count visits all nodes.
+const nodesPerMillisecond = 10
 
 // Clocks is an immutable count of the hosts' clocks.
 type Clocks struct {
@@ -90,7 +87,7 @@ func (s *session) trackClock(h Heartbeat) {
 	switch req := h.Request; {
 	case req.GetTime() != nil:
 		s.clock = clocks.Reading{Wall: req.GetTime().AsTime(), Taken: h.Arrived}
-	case req.GetLevel() >= skewLevel && s.Reported():
+	case AgentHas(req, feature.AgentClockSkew) && s.Reported():
 		// An older agent reports only its difference from the time in the previous response.
 		wall := faults.Wall(s.reportedAt).Add(req.GetClockSkew().AsDuration())
 		s.clock = clocks.Reading{Wall: wall, Taken: s.reportedAt}

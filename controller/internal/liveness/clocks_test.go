@@ -10,6 +10,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
@@ -61,9 +62,9 @@ func TestI9WhichHostsVoteOnTheTime(t *testing.T) {
 	report("b", -time.Hour)
 	report("b2", -time.Hour)
 	want("two agents of another host differ", "waiting")
-	send("c", &planev1.HeartbeatRequest{Level: skewLevel})
+	send("c", &planev1.HeartbeatRequest{Level: uint32(feature.AgentClockSkew)})
 	want("an older agent has not seen this leader's time", "waiting")
-	send("c", &planev1.HeartbeatRequest{Level: skewLevel, ClockSkew: durationpb.New(-time.Hour)})
+	send("c", &planev1.HeartbeatRequest{Level: uint32(feature.AgentClockSkew), ClockSkew: durationpb.New(-time.Hour)})
 	want("the older agent differs too", "-1h0m0s")
 
 	now = now.Add(deadAfter)

@@ -7,9 +7,11 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/naradctl/naradctl-plane/controller/internal/liveness"
 	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/copies"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -17,17 +19,9 @@ import (
 // This file translates the heartbeats of older agents. No other code infers anything from an agent's prose, which
 // TestOnlyOlderAgentsProseIsParsed in test/arch checks.
 
-const (
-	// healthRemedyLevel is the first cluster.AgentLevel that reports the remedies of health problems as values.
-	healthRemedyLevel = 5
-	// moveRemedyLevel is the first cluster.AgentLevel that reports the remedies of moves as values. From this level on,
-	// an agent announces only promotions that will happen.
-	moveRemedyLevel = 6
-)
-
 // healthOf returns a heartbeat's health report. For older agents it is built from the fields that they do send.
 func healthOf(req *planev1.HeartbeatRequest) *planev1.HealthReport {
-	if req.GetHealth() != nil && req.GetLevel() >= healthRemedyLevel {
+	if req.GetHealth() != nil && liveness.AgentHas(req, feature.AgentHealthRemedies) {
 		return req.GetHealth()
 	}
 	out := proto.CloneOf(req.GetHealth())
@@ -112,7 +106,7 @@ func Copies(req *planev1.HeartbeatRequest) *planev1.CopyReport {
 func mayPromiseWrongly(destination *planev1.HeartbeatRequest, source cluster.Node, p cluster.MoveProgress) bool {
 	gate, _ := cluster.Promotion{Source: source, Incarnation: source.Incarnation}.Refusal()
 	refused := gate != "" || p.Done < p.Total
-	return destination.GetLevel() < moveRemedyLevel && p.Phase == cluster.PhaseWaiting && refused
+	return !liveness.AgentHas(destination, feature.AgentMoveRemedies) && p.Phase == cluster.PhaseWaiting && refused
 }
 
 var (
@@ -142,8 +136,8 @@ func addRemedy(p *planev1.HealthProblem) {
 // only in the text, because the destination passes on the source's errors.
 func reportedMoveRemedy(c *snapshot.Cluster, a cluster.Assignment) cluster.Remedy {
 	p, _ := c.Live.Progress(a)
-	level := min(c.Live.Sessions[a.Owner].Report.GetLevel(), c.Live.Sessions[a.Target].Report.GetLevel())
-	if p.Remedy.Action != "" || level >= moveRemedyLevel {
+	source, destination := c.Live.Sessions[a.Owner], c.Live.Sessions[a.Target]
+	if p.Remedy.Action != "" || source.Has(feature.AgentMoveRemedies) && destination.Has(feature.AgentMoveRemedies) {
 		return p.Remedy
 	}
 	switch pause := longerPause.FindStringSubmatch(p.LastError); {

@@ -8,18 +8,15 @@ import (
 	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-const (
-	// downMoveLevel is the first cluster.AgentLevel that moves the files of a service that is down.
-	downMoveLevel = 6
-	// startSpace is the free space below which a full disk is taken to keep a service from starting. It holds four
-	// segments of PostgreSQL's WAL.
-	startSpace = 64 << 20
-)
+// startSpace is the free space below which a full disk is taken to keep a service from starting. It holds four
+// segments of PostgreSQL's WAL.
+const startSpace = 64 << 20
 
 // isStopped reports whether a problem is that of a service which does not run, without evidence against its files.
 func isStopped(p *planev1.HealthProblem) bool {
@@ -30,7 +27,7 @@ func isStopped(p *planev1.HealthProblem) bool {
 
 // CanMoveWhileDown reports whether a node reports a service as down, and lets an operator move its files.
 func CanMoveWhileDown(owner liveness.Session, id cluster.PartitionID) bool {
-	return owner.Report.GetLevel() >= downMoveLevel &&
+	return owner.Has(feature.AgentDownMove) &&
 		slices.ContainsFunc(healthOf(owner.Report).GetProblems(), func(p *planev1.HealthProblem) bool {
 			return p.GetPartition() != nil && wire.PartitionFromProto(p.GetPartition()) == id && isStopped(p)
 		})

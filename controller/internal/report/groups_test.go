@@ -17,6 +17,7 @@ import (
 	"github.com/naradctl/naradctl-plane/controller/internal/snapshot"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/copies"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	"github.com/naradctl/naradctl-plane/planner"
@@ -62,7 +63,7 @@ func newScene() scene {
 		m.ID, m.Name, m.Address, m.Role = consensus.ID(i+1), name, name+":7400", consensus.Voter
 		c.Consensus.Members = append(c.Consensus.Members, m)
 		c.Live.Sessions[id] = liveness.Session{LastSeen: c.Live.Now, Report: &planev1.HeartbeatRequest{
-			Level: cluster.AgentLevel, Health: &planev1.HealthReport{Unhealthy: map[string]uint32{}},
+			Level: uint32(feature.NewestAgent), Health: &planev1.HealthReport{Unhealthy: map[string]uint32{}},
 			Copies: &planev1.CopyReport{},
 			Disks: []*planev1.Disk{
 				{Path: "/var/lib/naradctl-plane/agent", TotalBytes: 100 << 30, FreeBytes: 50 << 30},

@@ -16,6 +16,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/config"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -287,14 +288,14 @@ func (d *decommission) exceptions(ctx context.Context, named bool) string {
 // recordsReleased reports whether the agent and the cluster are new enough to list a member's released services in its
 // removal event. m is nil if the member has already left.
 func (d *decommission) recordsReleased(ctx context.Context, m *planev1.Member) bool {
-	const level, minorVersion = 8, 8
+	const minorVersion = 8 // of the first agent that names its released services
 	var major, minor int
 	_, _ = fmt.Sscanf(strings.TrimPrefix(m.GetVersion(), "v"), "%d.%d", &major, &minor) // an unknown version is old
 	if m != nil && major == 0 && minor < minorVersion {
 		return false
 	}
 	upgrade, err := call(ctx, d.app, clients.GetUpgrade, &planev1.GetUpgradeRequest{})
-	return err == nil && upgrade.GetLevel() >= level
+	return err == nil && feature.Cluster(upgrade.GetLevel()) >= feature.RemovalStatement
 }
 
 // retained returns one line for each removed node that has left files on its host. answered is false if the audit log

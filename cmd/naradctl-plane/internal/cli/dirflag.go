@@ -5,10 +5,8 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/config"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 )
-
-// directoryLevel is the feature level that introduced moves to a chosen directory.
-const directoryLevel = 4
 
 // dirFlag is the directory of a move. It stays nil unless it is given, and is empty for the agent's stores_dir.
 type dirFlag struct{ value **string }
@@ -36,5 +34,5 @@ func (a *app) checkDirectorySupport(ctx context.Context, needed bool) error {
 	if !needed {
 		return nil
 	}
-	return a.checkLevel(ctx, directoryLevel, "choosing the directory of a move")
+	return a.checkLevel(ctx, feature.MoveDirectory, "choosing the directory of a move")
 }

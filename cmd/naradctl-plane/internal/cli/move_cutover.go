@@ -10,12 +10,10 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/config"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	"github.com/naradctl/naradctl-plane/internal/reporttext"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
-
-// cutoverLevel is the feature level that introduced manual cutovers.
-const cutoverLevel = 4
 
 // cutoverFlag is an auto|manual flag that stays unspecified unless it is given.
 type cutoverFlag struct{ value *planev1.Cutover }
@@ -47,7 +45,7 @@ func (a *app) checkCutoverSupport(ctx context.Context, c planev1.Cutover) error 
 	if c != planev1.Cutover_CUTOVER_MANUAL {
 		return nil
 	}
-	return a.checkLevel(ctx, cutoverLevel, "a manual cutover")
+	return a.checkLevel(ctx, feature.ManualCutover, "a manual cutover")
 }
 
 func (a *app) moveCutoverCommand() *cobra.Command {

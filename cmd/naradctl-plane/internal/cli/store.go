@@ -23,6 +23,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/drivers"
 	"github.com/naradctl/naradctl-plane/internal/drivers/builtin"
 	"github.com/naradctl/naradctl-plane/internal/drivers/execdriver"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -241,7 +242,7 @@ external driver needs no --start. See docs/import.md.
 				return err
 			}
 			if req.GetKeepUnit() {
-				if err := a.checkLevel(cmd.Context(), unitLevel, "--keep-unit"); err != nil {
+				if err := a.checkLevel(cmd.Context(), feature.KeptUnit, "--keep-unit"); err != nil {
 					return err
 				}
 			}
@@ -271,9 +272,6 @@ external driver needs no --start. See docs/import.md.
 	f.BoolVar(&req.Start, "start", false, "have the agent start a service that is stopped")
 	return cmd
 }
-
-// unitLevel is the feature level that introduced --keep-unit.
-const unitLevel = 7
 
 // takeoverWait bounds the wait for an agent to take over a running service.
 const takeoverWait = 10 * time.Second

@@ -14,6 +14,7 @@ import (
 	"github.com/naradctl/naradctl-plane/cmd/naradctl-plane/internal/shardlist"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	"github.com/naradctl/naradctl-plane/internal/host/textfile"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -34,7 +35,7 @@ func (a *app) importShards(cmd *cobra.Command, req *planev1.AdoptDirectoryReques
 	if !a.timeoutSet {
 		a.timeout, a.timeoutSet = openWait, true
 	}
-	if err := a.checkLevel(cmd.Context(), cluster.ImportLevel, "--shards"); err != nil {
+	if err := a.checkLevel(cmd.Context(), feature.Imports, "--shards"); err != nil {
 		return err
 	}
 	m, err := call(cmd.Context(), a, clients.AdoptDirectory, req)

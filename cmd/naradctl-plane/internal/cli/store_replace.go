@@ -12,6 +12,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"google.golang.org/protobuf/proto"
 )
@@ -96,13 +97,10 @@ func standbyAge(m *planev1.ReplacePartitionResponse) time.Duration {
 	return m.GetStandbyAge().AsDuration().Round(time.Second)
 }
 
-// standbyLevel is the feature level that introduced the promotion of a standby.
-const standbyLevel = 5
-
 // locateStandby finds the standby's directory with a dry run. The request then names that directory, which makes the
 // request idempotent.
 func (r *replacement) locateStandby(ctx context.Context) error {
-	if err := r.checkLevel(ctx, standbyLevel, "--standby"); err != nil {
+	if err := r.checkLevel(ctx, feature.StandbyPromotion, "--standby"); err != nil {
 		return err
 	}
 	preview := proto.CloneOf(r.req)

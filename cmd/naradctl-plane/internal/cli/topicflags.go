@@ -11,6 +11,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/config"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	"github.com/naradctl/naradctl-plane/internal/settingtext"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -53,9 +54,6 @@ func (f switchFlag) Set(text string) error {
 	return err
 }
 
-// unloggedLevel is the feature level that introduced the rule for unlogged tables.
-const unloggedLevel = 5
-
 // unloggedFlag sets whether unlogged tables may arrive empty.
 type unloggedFlag struct{ empty **bool }
 
@@ -97,20 +95,17 @@ func (r *ruleFlags) constraints() string {
 	return strings.Join(r.require, ",")
 }
 
-// placementLevel is the feature level that introduced placement rules and topic updates.
-const placementLevel = 3
-
 // checkPlacementSupport fails if needed is set and a controller is too old for placement rules. An old leader would
 // silently ignore the new request fields.
 func (a *app) checkPlacementSupport(ctx context.Context, needed bool) error {
 	if !needed {
 		return nil
 	}
-	return a.checkLevel(ctx, placementLevel, "placement rules or topic updates")
+	return a.checkLevel(ctx, feature.PlacementRules, "placement rules or topic updates")
 }
 
-// checkLevel fails if a controller is too old for a feature of the given level.
-func (a *app) checkLevel(ctx context.Context, level uint32, feature string) error {
+// checkLevel fails if a controller is too old for a behavior. what names the behavior in the error.
+func (a *app) checkLevel(ctx context.Context, need feature.Cluster, what string) error {
 	m, err := call(ctx, a, clients.GetUpgrade, &planev1.GetUpgradeRequest{})
 	if cluster.ReasonOf(err) == cluster.ReasonForbidden {
 		return nil // the command itself is refused too, and names the role that it needs
@@ -119,9 +114,9 @@ func (a *app) checkLevel(ctx context.Context, level uint32, feature string) erro
 		return err
 	}
 	for _, c := range m.GetControllers() {
-		if m.GetLevel() < level && c.GetError() == "" && c.GetLevel() < level {
+		if feature.Cluster(m.GetLevel()) < need && c.GetError() == "" && feature.Cluster(c.GetLevel()) < need {
 			err = errors.Join(err, cluster.Blocked("",
-				"upgrade %s first: its version does not support %s", c.GetName(), feature))
+				"upgrade %s first: its version does not support %s", c.GetName(), what))
 		}
 	}
 	return err

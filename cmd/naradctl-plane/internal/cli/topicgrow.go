@@ -10,9 +10,6 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// growthLevel is the feature level that introduced adding partitions.
-const growthLevel = 4
-
 // printGrowth prints where the added partitions are placed.
 func printGrowth(w io.Writer, m *planev1.UpdateTopicResponse) {
 	verb := "added"

@@ -11,6 +11,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -74,7 +75,7 @@ empty, and unlogged sequences start over, as after a crash. The flag requires th
 				return err
 			}
 			if req.Partitions != nil {
-				if err := a.checkLevel(cmd.Context(), growthLevel, "adding partitions"); err != nil {
+				if err := a.checkLevel(cmd.Context(), feature.TopicGrowth, "adding partitions"); err != nil {
 					return err
 				}
 			}
@@ -82,7 +83,7 @@ empty, and unlogged sequences start over, as after a crash. The flag requires th
 				return err
 			}
 			if req.EmptyUnlogged != nil {
-				if err := a.checkLevel(cmd.Context(), unloggedLevel, "--unlogged"); err != nil {
+				if err := a.checkLevel(cmd.Context(), feature.EmptyUnlogged, "--unlogged"); err != nil {
 					return err
 				}
 			}
