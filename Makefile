@@ -177,17 +177,14 @@ FROM ?= 1
 SEED ?= 0
 .PHONY: sim
 sim: ## simulate N=100 seeds, starting at FROM=1; SEED=n replays one run
-	@$(GO) test -c -o $(BIN)/sim.test ./test/sim
+	@$(GO) test -vet=off -c -o $(BIN)/sim.test ./test/sim
 	@cd test/sim && $(CURDIR)/$(BIN)/sim.test -test.run HoldInSimulation -test.timeout 24h -sim.seed=$(SEED) -sim.n=$(N) -sim.from=$(FROM) \
 		-sim.commit=$$(git rev-parse --short HEAD) $(SIM)
 
-.PHONY: sim-short
-sim-short:
-	$(GO) test -count=1 ./test/sim/...
-
-# `make test` runs the first 40 seeds. A fault that shows in one seed of 20 often needs more.
-.PHONY: sim-more
-sim-more: ## simulate 100 seeds beyond those of `make test`
+# The first run also checks that its seeds cover the rare events. A fault that shows in one seed of 20 often needs more.
+.PHONY: sim-full
+sim-full: ## run all tests of the simulation, with the seeds 1 to 40 and 1001 to 1100
+	@$(FULL_SUITE) $(GO) test -vet=off -count=1 -timeout 24h ./test/sim
 	@$(MAKE) --no-print-directory sim FROM=1001 N=100 SIM=-sim.once
 
 .PHONY: model

@@ -11,6 +11,8 @@ import (
 	"testing/cryptotest"
 	"testing/synctest"
 	"time"
+
+	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
 var (
@@ -57,6 +59,7 @@ func simulate(t *testing.T, seed uint64) (res Result) {
 			opts.Trace = os.Stdout
 		}
 		res = Run(seed, opts)
+		t.Logf("trace %s", res.Hash)
 	})
 	return res
 }
@@ -91,8 +94,11 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 	if *seedFlag != 0 {
 		from, n = *seedFlag, 1
 	}
-	if n == 0 {
-		n = defaultSeeds
+	fullRun := n == 0 && need.FullSuite()
+	if fullRun {
+		n = coverageSeeds
+	} else if n == 0 {
+		n = shortSeeds
 	}
 	start := time.Now()
 	said := start
@@ -126,8 +132,8 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 		for what, count := range res.Lasting {
 			lasted[what] += count
 		}
-		// Any change to the product shifts the traces, so the default run adds seeds until it has had the rare events.
-		if *nFlag == 0 && *seedFlag == 0 && !*lastingFlag && seed == from+uint64(n)-1 && n < maxDefaultSeeds &&
+		// Any change to the product shifts the traces, so the full suite adds seeds until it has had the rare events.
+		if fullRun && !*lastingFlag && seed == from+uint64(n)-1 && n < maxCoverageSeeds &&
 			(len(missingIncidents(covered)) > 0 || reboots == 0 || ackedAfterMove == 0 || overtaken == 0) {
 			n++
 		}
@@ -148,7 +154,7 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 			}
 			continue
 		}
-		if *once || seed-from >= defaultSeeds && seed%replayEvery != 0 {
+		if *once || n > 1 && seed%replayEvery != 1 {
 			continue
 		}
 		again := simulate(t, seed)
@@ -169,14 +175,14 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 		return
 	}
 	t.Logf("%d snapshots overtook a stalled apply queue", overtaken)
-	if overtaken == 0 && n >= defaultSeeds && !*restoresFlag && !*incidentsFlag {
+	if overtaken == 0 && n >= coverageSeeds && !*restoresFlag && !*incidentsFlag {
 		t.Error("the simulation did not cover a snapshot that overtakes the apply queue")
 	}
 	if *stallsFlag {
 		return
 	}
 	t.Logf("incidents: %v", covered)
-	if missing := missingIncidents(covered); len(missing) > 0 && from == 1 && n >= defaultSeeds && !*restoresFlag {
+	if missing := missingIncidents(covered); len(missing) > 0 && from == 1 && n >= coverageSeeds && !*restoresFlag {
 		t.Errorf("the incidents did not cover %q", missing)
 	}
 	if *incidentsFlag {
@@ -190,7 +196,7 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 		t.Error("the simulation did not cover restores")
 	}
 	t.Logf("%d partitions were added, and %d claims raised a restored count", added, regrown)
-	if (added == 0 && !*restoresFlag || regrown == 0) && n >= defaultSeeds {
+	if (added == 0 && !*restoresFlag || regrown == 0) && n >= coverageSeeds {
 		t.Error("the simulation did not cover growth, both with moves and with restores")
 	}
 	t.Logf("%d held moves froze on command", cutovers)
@@ -198,23 +204,26 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 		t.Error("the simulation did not cover manual cutovers")
 	}
 	t.Logf("%d evacuated nodes were restarted", reboots)
-	if reboots == 0 && n >= defaultSeeds && !*restoresFlag {
+	if reboots == 0 && n >= coverageSeeds && !*restoresFlag {
 		t.Error("the simulation did not cover evacuations")
 	}
 	t.Logf("%d moves reused an old copy, and %d continued with an interrupted one", reused, passedOn)
-	if (reused == 0 || passedOn == 0) && n >= defaultSeeds && !*restoresFlag {
+	if (reused == 0 || passedOn == 0) && n >= coverageSeeds && !*restoresFlag {
 		t.Error("the simulation did not cover the reuse of both old and interrupted copies")
 	}
 	t.Logf("%d reservations were handed over, and new owners took %d old receipts", handedOver, ackedAfterMove)
-	if ackedAfterMove == 0 && n >= defaultSeeds && !*restoresFlag {
+	if ackedAfterMove == 0 && n >= coverageSeeds && !*restoresFlag {
 		t.Error("the simulation did not cover the hand-over of consumers")
 	}
 	t.Logf("%d staged segments were damaged, and %d audits repaired one", damages, repairs)
-	if (repairs == 0 || repairs == damages) && n >= defaultSeeds && !*restoresFlag {
+	if (repairs == 0 || repairs == damages) && n >= coverageSeeds && !*restoresFlag {
 		t.Error("the simulation did not cover damage both before and after the verification")
 	}
 	if (warm == 0 || warm == carried) && n > 10 && !*restoresFlag {
 		t.Error("the simulation did not cover both warm moves and file moves")
+	}
+	if (acked == 0 || flips == 0) && n >= shortSeeds && !*restoresFlag {
+		t.Error("nothing was acknowledged or moved: the simulation shows nothing")
 	}
 	if (flips == 0 || taken == 0 || carried == 0 || returned == 0 || resets == 0) && n > 10 && !*restoresFlag {
 		t.Error("nothing was moved, no directory was, nothing followed or was given back, or no group was reset: " +
@@ -222,16 +231,19 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 	}
 }
 
-// defaultSeeds is how many seeds a plain go test runs.
-const defaultSeeds = 40
-
-// maxDefaultSeeds bounds the default run when it adds seeds.
-const maxDefaultSeeds = 200
-
-// replayEvery selects the seeds, after the first defaultSeeds, that run twice to check determinism.
-const replayEvery = 23
+const (
+	// shortSeeds is how many seeds a plain go test runs. They include every scenario.
+	shortSeeds = 10
+	// coverageSeeds is how many seeds the full suite runs. A run of that length must also cover the rare events.
+	coverageSeeds = 40
+	// maxCoverageSeeds bounds the full suite when it adds seeds.
+	maxCoverageSeeds = 200
+	// replayEvery selects the seeds that run twice to check determinism. It is odd, so that each scenario has a turn.
+	replayEvery = 7
+)
 
 func TestRulesAndRetentionChangeDuringMoves(t *testing.T) {
+	need.Slow(t)
 	changes := 0
 	for seed := uint64(rulesEvery); changes < 10; seed += rulesEvery {
 		res := simulate(t, seed)
