@@ -387,25 +387,23 @@ planted-starts: ## the bugs in the rules that start a service and judge its file
 	@$(FULL_SUITE) $(GO) test -vet=off -count=1 -v -run TestStarts ./test/planted
 
 .PHONY: planted-sim
-planted-sim: ## the bugs of the simulation; PLANTED="-only NAME" selects some
+planted-sim: ## the bugs of the simulation; PLANTED="-only NAME" selects some, and PLANTED=-record updates their seeds
 	@$(GO) run ./test/sim/planted $(PLANTED)
 
 .PHONY: planted-copies
 planted-copies: ## the bugs in the copy paths, on real processes; BUGS=pattern selects some
 	@$(FULL_SUITE) $(GO) test -vet=off -count=1 -timeout 30m -parallel $(PARALLEL) -v -run 'TestCopies/$(if $(BUGS),($(BUGS)))' ./test/planted
 
-PLANTED_SHORT = flip-before-sync,hwm-not-recovered,snapshot-without-outcomes,retention-too-early,registration-clears-draining,read-without-barrier,absent-topic-presumed-deleted,direct-failure-acknowledged,removal-after-a-stall
-PLANTED_COPIES_SHORT = control-log|control-tree|source-sends-wrong-value|staging-drops-keys|digests-trust-size|listing-exposes-private-file|control-redis|relay-shares-buffer|redis-position-before-freeze|redis-omits-snapshot|leaving-skips-confirmation|leaving-needs-no-statement
-.PHONY: planted-short
-planted-short: planted-copies-short planted-sim-short ## a sample of planted-sim and planted-copies
+# The commit selects a slice, so that every bug has its turn in CI.
+SLICE ?= $(shell printf %d 0x0$$(git rev-parse HEAD 2>/dev/null | cut -c 1-7))
 
-.PHONY: planted-copies-short
-planted-copies-short:
-	@$(MAKE) --no-print-directory planted-copies BUGS='$(PLANTED_COPIES_SHORT)'
+.PHONY: planted-sim-slice
+planted-sim-slice: ## the slice of planted-sim that the commit selects; SLICE=n selects another
+	@$(GO) run ./test/sim/planted -seeds 300 -slice $(SLICE)
 
-.PHONY: planted-sim-short
-planted-sim-short:
-	@$(GO) run ./test/sim/planted -seeds 300 -only $(PLANTED_SHORT)
+.PHONY: planted-copies-slice
+planted-copies-slice: ## the same for planted-copies
+	@$(FULL_SUITE) $(GO) test -vet=off -count=1 -timeout 30m -parallel $(PARALLEL) -v -run TestCopies ./test/planted -slice $(SLICE)
 
 ##@ Generated files
 

@@ -6,7 +6,7 @@ cd "$(dirname "$0")/.." || exit
 
 suites=(
   dist dist-test demo demo-stores
-  planted-starts planted-copies planted-sim model sim fuzz
+  planted-copies planted-sim model sim fuzz
   upgrade chaos chaos-upgrade host-faults soak decommissions
   databases-current monitoring-test
   packages-test setup-test jump-test restore-test reboot-test keep-address-test

@@ -18,7 +18,7 @@ var (
 	notSuites = regexp.MustCompile(`^(help|clean|install|build.*|packages|etcd|console|screenshot|generate.*|` +
 		`dashboards|release|golden|bench.*|scale|layouts)$`)
 	// combinations are the targets whose tests all belong to other targets.
-	combinations = []string{"test-all", "test-long", "quick", "lint", "breaking", "planted", "planted-short"}
+	combinations = []string{"test-all", "test-long", "quick", "lint", "breaking", "planted"}
 )
 
 // TestEverySuiteIsRun checks that CI or `make test-long` runs each test target, because one that nothing runs decays.

@@ -20,6 +20,8 @@
 // A bug of the scenario "start" disables a guard of the rule that starts a service, and one of "files" a guard of the
 // rule for its files. A test of nodeagent/directory must catch that bug; see TestStarts. A bug of the scenario
 // "departure" must not allow the wipe of a last copy; see judgeDeparture.
+//
+// The simulation's bugs in test/sim/planted use the same switches; see LoadPatches.
 package planted
 
 import (
@@ -71,21 +73,29 @@ type wrapper struct {
 // Load reads the bugs of the module at root and applies them in memory. It fails if a wrapped function is gone or has
 // another signature.
 func Load(root string) (*Set, error) {
-	root, err := filepath.Abs(root)
+	s, err := newSet(root)
 	if err != nil {
 		return nil, err
 	}
-	s := &Set{root: root, wrappers: map[string]map[string][]wrapper{}, overlay: map[string]string{}}
 	err = fs.WalkDir(os.DirFS(filepath.Join(root, bugsDir)), ".", func(path string, _ fs.DirEntry, err error) error {
 		if err != nil || filepath.Ext(path) != ".go" {
 			return err
 		}
 		return s.readBugs(path)
 	})
-	for dir, wrappers := range s.wrappers {
-		err = errors.Join(err, s.wrapPackage(dir, wrappers))
+	return s, errors.Join(err, s.wrapPackages())
+}
+
+func newSet(root string) (*Set, error) {
+	root, err := filepath.Abs(root)
+	return &Set{root: root, wrappers: map[string]map[string][]wrapper{}, overlay: map[string]string{}}, err
+}
+
+func (s *Set) addWrapper(dir, target string, w wrapper) {
+	if s.wrappers[dir] == nil {
+		s.wrappers[dir] = map[string][]wrapper{}
 	}
-	return s, err
+	s.wrappers[dir][target] = append(s.wrappers[dir][target], w)
 }
 
 // readBugs adds the file at path, which is relative to bugsDir.
@@ -96,9 +106,6 @@ func (s *Set) readBugs(path string) error {
 	}
 	dir := filepath.Dir(path)
 	s.overlay[filepath.Join(s.root, dir, "planted_"+filepath.Base(path))] = f.text
-	if s.wrappers[dir] == nil {
-		s.wrappers[dir] = map[string][]wrapper{}
-	}
 	var bug string
 	for _, fn := range f.functions {
 		if fn.Doc == nil {
@@ -112,13 +119,20 @@ func (s *Set) readBugs(path string) error {
 				}
 				s.Bugs = append(s.Bugs, Bug{Name: bug, Scenario: w[2], Blind: w[3] == "blind"})
 			case w[0] == "//planted:wrap" && len(w) == 2 && bug != "":
-				s.wrappers[dir][w[1]] = append(s.wrappers[dir][w[1]], wrapper{bug, fn.Name.Name, signatureOf(fn)})
+				s.addWrapper(dir, w[1], wrapper{bug, fn.Name.Name, signatureOf(fn)})
 			case strings.HasPrefix(w[0], "//planted:"):
 				return fmt.Errorf("%s: invalid directive %q", path, line.Text)
 			}
 		}
 	}
 	return nil
+}
+
+func (s *Set) wrapPackages() (err error) {
+	for dir, wrappers := range s.wrappers {
+		err = errors.Join(err, s.wrapPackage(dir, wrappers))
+	}
+	return err
 }
 
 func (s *Set) wrapPackage(dir string, wrappers map[string][]wrapper) error {
@@ -168,6 +182,11 @@ func (s *Set) BuildTests(dir, pkg string) (string, error) {
 	return s.build(dir, pkg, files, "test", "-c", "-vet=off")
 }
 
+// BuildSimulation builds the simulation's test binary with all bugs in dir, and returns its path.
+func (s *Set) BuildSimulation(dir string) (string, error) {
+	return s.build(dir, "test/sim", s.overlay, "test", "-c", "-vet=off")
+}
+
 func (s *Set) build(dir, pkg string, files map[string]string, args ...string) (string, error) {
 	replace := map[string]string{}
 	for path, text := range files {
@@ -184,7 +203,7 @@ func (s *Set) build(dir, pkg string, files map[string]string, args ...string) (s
 	cmd := exec.Command("go", append(args, "-overlay", overlay, "-ldflags=-w", "-o", binary, "./"+pkg)...)
 	cmd.Dir, cmd.Env = s.root, append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := cmd.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("build with the bugs in %s: %w\n%s", bugsDir, err, out)
+		return "", fmt.Errorf("build %s with planted bugs: %w\n%s", pkg, err, out)
 	}
 	return binary, nil
 }
@@ -196,12 +215,18 @@ type file struct {
 	functions []*ast.FuncDecl
 }
 
-func parse(path string) (f file, err error) {
+func (f file) offset(p token.Pos) int { return int(p - f.tree.FileStart) }
+
+func parse(path string) (file, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
-		return f, err
+		return file{}, err
 	}
-	f.text = string(text)
+	return parseText(path, string(text))
+}
+
+func parseText(path, text string) (f file, err error) {
+	f.text = text
 	f.tree, err = parser.ParseFile(token.NewFileSet(), path, text, parser.ParseComments|parser.SkipObjectResolution)
 	if err != nil {
 		return f, err

@@ -3,7 +3,6 @@ package planted
 import (
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -19,23 +18,59 @@ func TestEveryBugApplies(t *testing.T) {
 			t.Errorf("bug %s has the unknown scenario %s", bug.Name, bug.Scenario)
 		}
 	}
+	for name := range scenarios {
+		if !slices.ContainsFunc(set.Bugs, func(b Bug) bool { return b.Scenario == name }) {
+			t.Errorf("scenario %s has no bug, so its control never runs", name)
+		}
+	}
 }
 
-// go test passes if its pattern selects nothing, so a renamed bug would silently leave the sample.
-func TestTheSampleNamesExistingRuns(t *testing.T) {
-	set, err := Load("../..")
-	must(t, err)
-	makefile, err := os.ReadFile("../../Makefile")
-	must(t, err)
-	sample := regexp.MustCompile(`(?m)^PLANTED_COPIES_SHORT = (.+)$`).FindSubmatch(makefile)
-	if sample == nil {
-		t.Fatal("the Makefile has no PLANTED_COPIES_SHORT")
+func TestEveryBugIsInOneSlice(t *testing.T) {
+	const size = 3
+	var bugs []int
+	for len(bugs) < 10 {
+		bugs = append(bugs, len(bugs))
+		_, _, count := Slice(bugs, size, 0)
+		var all []int
+		for selector := range uint(count) {
+			slice, number, _ := Slice(bugs, size, 1000+selector)
+			if again, _, _ := Slice(bugs, size, uint(number)); len(slice) > size || !slices.Equal(slice, again) {
+				t.Errorf("slice %d of %d bugs is %v, and %v when repeated", number, len(bugs), slice, again)
+			}
+			all = append(all, slice...)
+		}
+		if slices.Sort(all); !slices.Equal(all, bugs) {
+			t.Errorf("the slices of %v hold %v", bugs, all)
+		}
 	}
-	for name := range strings.SplitSeq(string(sample[1]), "|") {
-		scenario, control := strings.CutPrefix(name, "control-")
-		isControl := control && scenarios[scenario] != nil
-		if !isControl && !slices.ContainsFunc(set.Bugs, func(b Bug) bool { return b.Name == name }) {
-			t.Errorf("PLANTED_COPIES_SHORT names %s, which is neither a bug nor a control run", name)
+}
+
+func TestAPatchBecomesAVariant(t *testing.T) {
+	const product = "package p\nconst limit = 1\nfunc (t *T) Sum(n ...int) int {\n\treturn n[0]\n}\n"
+	root := t.TempDir()
+	path := filepath.Join(root, "p.go")
+	must(t, os.WriteFile(path, []byte(product), 0o600))
+	load := func(hunk string) (*Set, error) {
+		return LoadPatches(root, map[string]string{"lossy": "--- a/p.go\n+++ b/p.go\n@@ -1 +1 @@\n" + hunk})
+	}
+	set, err := load("-\treturn n[0]\n+\treturn 0\n")
+	must(t, err)
+	for _, want := range []string{
+		"func (t *T) realSum(n ...int) int {\n\treturn n[0]\n}",
+		"func (t *T) planted1_Sum(n ...int) int {\n\treturn 0\n}",
+		`if plantedtrigger.On("lossy") { return (*T).planted1_Sum(p0, p1...) }` + "\nreturn (*T).realSum(p0, p1...)",
+	} {
+		if !strings.Contains(set.overlay[path], want) {
+			t.Errorf("the overlay lacks %q:\n%s", want, set.overlay[path])
+		}
+	}
+	for hunk, want := range map[string]string{
+		"-const limit = 1\n+const limit = 2\n": "more than the bodies of functions",
+		"-\treturn n[1]\n+\treturn 0\n":        "does not apply",
+		" \treturn n[0]\n":                     "changes no function",
+	} {
+		if _, err := load(hunk); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: got %v, want %q", hunk, err, want)
 		}
 	}
 }

@@ -2,6 +2,7 @@ package planted
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"maps"
 	"os"
@@ -90,24 +91,42 @@ var scenarios = map[string]func(*run) scenario{
 	"unlogged-postgresql":     unloggedPostgreSQL,
 }
 
-// TestCopies runs each bug, and each scenario without a bug as control-SCENARIO.
+var sliceFlag = flag.Int("slice", -1, "run only the slice of the bugs that this number selects")
+
+// sliceSize is the number of bugs in a slice.
+const sliceSize = 7
+
+// copyBugs returns the bugs that need a cluster, sorted by scenario.
+func copyBugs(set *Set) []Bug {
+	bugs := slices.DeleteFunc(slices.Clone(set.Bugs), func(b Bug) bool { return guardTests[b.Scenario] != "" })
+	slices.SortStableFunc(bugs, func(a, b Bug) int { return strings.Compare(a.Scenario, b.Scenario) })
+	return bugs
+}
+
+// TestCopies runs each bug, and each of their scenarios without a bug as control-SCENARIO.
 func TestCopies(t *testing.T) {
 	need.Slow(t)
 	set, err := Load("../..")
 	must(t, err)
+	bugs := copyBugs(set)
+	if *sliceFlag >= 0 {
+		var number, count int
+		bugs, number, count = Slice(bugs, sliceSize, uint(*sliceFlag))
+		t.Logf("slice %d of 0 to %d; again: make planted-copies-slice SLICE=%[1]d", number, count-1)
+	}
 	binary, err := set.Build(t.TempDir())
 	must(t, err)
 	for _, name := range slices.Sorted(maps.Keys(scenarios)) {
+		if !slices.ContainsFunc(bugs, func(b Bug) bool { return b.Scenario == name }) {
+			continue
+		}
 		t.Run("control-"+name, func(t *testing.T) {
 			t.Parallel()
 			r, s := start(t, binary, Bug{Scenario: name})
 			r.judgeControl(s)
 		})
 	}
-	for _, bug := range set.Bugs {
-		if guardTests[bug.Scenario] != "" {
-			continue
-		}
+	for _, bug := range bugs {
 		t.Run(bug.Name, func(t *testing.T) {
 			t.Parallel()
 			if bug.Scenario == departureScenario {

@@ -3,7 +3,6 @@ package planted
 import (
 	"fmt"
 	"go/ast"
-	"go/token"
 	"go/types"
 	"slices"
 	"strings"
@@ -44,18 +43,25 @@ func realName(fn *ast.FuncDecl) string {
 	return "real" + strings.ToUpper(fn.Name.Name[:1]) + fn.Name.Name[1:]
 }
 
+// asFunction returns an expression for a renamed copy of fn that takes the receiver, if any, as its first argument.
+func asFunction(fn *ast.FuncDecl, name string) string {
+	if fn.Recv == nil {
+		return name
+	}
+	return "(" + typesOf(fn.Recv)[0] + ")." + name
+}
+
 // wrap renames each wrapped function of the file, and appends a dispatcher with the original name. Line numbers stay
 // the same.
 func (f file) wrap(wrappers map[string][]wrapper) (text string, changed bool) {
-	offset := func(p token.Pos) int { return int(p - f.tree.FileStart) }
 	text = f.text
 	for _, fn := range slices.Backward(f.functions) { // backward, so that earlier offsets stay valid
 		if list := wrappers[qualifiedName(fn)]; list != nil {
-			text = text[:offset(fn.Name.Pos())] + realName(fn) + text[offset(fn.Name.End()):] + dispatcher(fn, list)
+			text = text[:f.offset(fn.Name.Pos())] + realName(fn) + text[f.offset(fn.Name.End()):] + dispatcher(fn, list)
 			changed = true
 		}
 	}
-	at := offset(f.tree.Name.End())
+	at := f.offset(f.tree.Name.End())
 	return fmt.Sprintf("%s; import plantedtrigger %q%s", text[:at], triggerPackage, text[at:]), changed
 }
 
@@ -65,6 +71,9 @@ func dispatcher(fn *ast.FuncDecl, wrappers []wrapper) string {
 	var params, args []string
 	for i, t := range sig.params {
 		params, args = append(params, fmt.Sprintf("p%d %s", i, t)), append(args, fmt.Sprint("p", i))
+		if strings.HasPrefix(t, "...") {
+			args[i] += "..."
+		}
 	}
 	call := func(name string) string {
 		if len(sig.results) == 0 {
@@ -72,9 +81,9 @@ func dispatcher(fn *ast.FuncDecl, wrappers []wrapper) string {
 		}
 		return fmt.Sprintf("return %s(%s)", name, strings.Join(args, ", "))
 	}
-	receiver, original := "", realName(fn)
+	receiver := ""
 	if fn.Recv != nil {
-		receiver, original, params = "("+params[0]+")", "("+sig.params[0]+")."+original, params[1:]
+		receiver, params = "("+params[0]+")", params[1:]
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "\nfunc %s %s(%s) (%s) {\n",
@@ -82,5 +91,5 @@ func dispatcher(fn *ast.FuncDecl, wrappers []wrapper) string {
 	for _, w := range wrappers {
 		fmt.Fprintf(&b, "if plantedtrigger.On(%q) { %s }\n", w.bug, call(w.function))
 	}
-	return b.String() + call(original) + "\n}\n"
+	return b.String() + call(asFunction(fn, realName(fn))) + "\n}\n"
 }

@@ -23,6 +23,8 @@ type Options struct {
 	Bound time.Duration
 	// Trace receives every trace line. If nil, only the last lines are kept.
 	Trace io.Writer
+	// OnlyMain runs the main scenario alone, without the further one that the seed selects.
+	OnlyMain bool
 	// OnlyRestores runs the restore scenario alone, whatever the seed.
 	OnlyRestores bool
 	// OnlyIncidents does the same for the incident scenario.
@@ -98,7 +100,7 @@ func Run(seed uint64, opts Options) (res Result) {
 	}
 	var more Result
 	switch {
-	case res.Violation != nil:
+	case res.Violation != nil, opts.OnlyMain:
 		return res
 	case opts.OnlyLasting || all && seed%lastingEvery == 0:
 		more = runScenario(seed, opts, (*World).runLasting)

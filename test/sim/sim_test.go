@@ -21,7 +21,7 @@ var (
 	fromFlag      = flag.Uint64("sim.from", 1, "the first seed")
 	traceFlag     = flag.Bool("sim.trace", false, "print the whole trace")
 	once          = flag.Bool("sim.once", false, "run each seed once, without comparing two traces")
-	stop          = flag.Bool("sim.stop", false, "end with the first seed that shows a violation")
+	mainFlag      = flag.Bool("sim.main", false, "run only the main scenario")
 	restoresFlag  = flag.Bool("sim.restores", false, "run only the restore scenario")
 	incidentsFlag = flag.Bool("sim.incidents", false, "run only the incident scenario")
 	stallsFlag    = flag.Bool("sim.stalls", false, "run only the stall scenario")
@@ -52,7 +52,7 @@ func simulate(t *testing.T, seed uint64) (res Result) {
 		cryptotest.SetGlobalRandom(t, seed)
 		opts := Options{
 			OnlyRestores: *restoresFlag, OnlyIncidents: *incidentsFlag, OnlyStalls: *stallsFlag,
-			OnlyLasting: *lastingFlag,
+			OnlyLasting: *lastingFlag, OnlyMain: *mainFlag,
 		}
 		opts.Bubble = func(run func()) { synctest.Test(t, func(*testing.T) { run() }) }
 		if *traceFlag {
@@ -133,7 +133,7 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 			lasted[what] += count
 		}
 		// Any change to the product shifts the traces, so the full suite adds seeds until it has had the rare events.
-		if fullRun && !*lastingFlag && seed == from+uint64(n)-1 && n < maxCoverageSeeds &&
+		if fullRun && !*lastingFlag && !*mainFlag && seed == from+uint64(n)-1 && n < maxCoverageSeeds &&
 			(len(missingIncidents(covered)) > 0 || reboots == 0 || ackedAfterMove == 0 || overtaken == 0) {
 			n++
 		}
@@ -148,10 +148,6 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 			}
 			t.Errorf("seed %d at commit %s: %v\n%s\nagain: make sim SEED=%d",
 				seed, *commit, res.Violation, strings.Join(res.Tail, "\n"), seed)
-			if *stop {
-				n = int(seed-from) + 1
-				break
-			}
 			continue
 		}
 		if *once || n > 1 && seed%replayEvery != 1 {
@@ -167,6 +163,9 @@ func TestI1I2I3I4I5I6I7I8I9I10HoldInSimulation(t *testing.T) {
 	}
 	summary = fmt.Sprintf("sim: seeds=%d violations=%d events=%d events_per_s=%.0f",
 		n, violations, events, float64(events)/time.Since(start).Seconds())
+	if *mainFlag {
+		return // the coverage below needs the further scenarios
+	}
 	t.Logf("lasting faults: %v", lasted)
 	if n >= lastingEvery*len(lastingFaults) && !*restoresFlag && !*incidentsFlag && !*stallsFlag {
 		checkLastingCoverage(t, lasted)

@@ -1,5 +1,5 @@
-// Package trigger switches a planted bug on and records that it had an effect. Only the binary that package planted
-// builds contains it.
+// Package trigger switches a planted bug on and records that it had an effect. Only the binaries that package
+// planted builds call it.
 package trigger
 
 import (
@@ -15,8 +15,10 @@ const (
 	FiredVariable = "PLANTED_FIRED"
 )
 
+var activeBug = os.Getenv(BugVariable)
+
 // On reports whether the named bug is switched on.
-func On(bug string) bool { return os.Getenv(BugVariable) == bug }
+func On(bug string) bool { return bug == activeBug }
 
 // Fire records that the bug has changed something, and reports whether this is the first time in any process.
 func Fire() (first bool) {

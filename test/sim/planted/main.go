@@ -1,175 +1,187 @@
-// Command planted shows that the simulation detects bugs. It builds the simulation with each patch in this directory,
-// using go test -overlay, and reports the first seed that catches it.
+// Command planted shows that the simulation detects bugs. It builds the simulation once, with a switch for each patch
+// in this directory, and searches for a seed that catches each bug.
 //
-// A patch is a one-line description of the bug followed by a unified diff. It is applied to copies of the sources. If
-// the line "Scenario: NAME" precedes the diff, only that scenario runs: incidents, stalls or lasting.
+// A patch is a one-line description of the bug, optional headers, and a unified diff that changes only the bodies of
+// functions. The headers are:
+//
+//	Scenario: NAME   only this scenario runs: main, restores, incidents, stalls or lasting
+//	Seeds: N [M]     the first seeds that caught the bug, as written by -record
+//
+// The recorded seeds are tried first. They are only hints, because a change to the product can shift every trace.
+//
+// A slice must pass at any commit and in bounded time, so it requires a catch only of frequent bugs: those that two of
+// the first 20 seeds caught. It tries only a few seeds on any other bug, and reports a miss without failing.
 package main
 
 import (
-	"bytes"
-	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/naradctl/naradctl-plane/test/planted"
+	"github.com/naradctl/naradctl-plane/test/planted/trigger"
+)
+
+const (
+	// sliceSize is the number of bugs in a slice.
+	sliceSize = 6
+	// frequentWithin is the number of seeds of which two must catch a bug for it to count as frequent.
+	frequentWithin = 20
+	// rareSeeds is the number of seeds that a slice tries on a bug that is not frequent, including its hints.
+	rareSeeds = 8
+	// maxCrashes is the number of runs without a verdict after which a search ends.
+	maxCrashes = 5
+)
+
+var (
+	maxSeeds = flag.Int("seeds", 1000, "maximum number of seeds per bug")
+	only     = flag.String("only", "", "comma-separated names of the patches to run (default all)")
+	selector = flag.Int("slice", -1, "run only the slice of the bugs that this number selects")
+	record   = flag.Bool("record", false, "search from seed 1, and write the seeds that catch each bug to its patch")
 )
 
 func main() {
-	seeds := flag.Int("seeds", 1000, "maximum number of seeds per bug")
-	only := flag.String("only", "", "comma-separated names of the patches to run (default all)")
 	flag.Parse()
-	if err := run(*seeds, *only); err != nil {
+	if err := run(); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
 }
 
-func run(seeds int, only string) error {
-	root, err := filepath.Abs(".")
+func run() error {
+	bugs, set, err := load(".")
 	if err != nil {
 		return err
 	}
-	patches, err := filepath.Glob("test/sim/planted/*.patch")
-	if err != nil {
+	if bugs, err = selectBugs(bugs); err != nil {
 		return err
-	}
-	if only != "" {
-		patches = nil
-		for n := range strings.SplitSeq(only, ",") {
-			patches = append(patches, "test/sim/planted/"+n+".patch")
-		}
 	}
 	tmp, err := os.MkdirTemp("", "planted")
 	if err != nil {
 		return err
 	}
 	defer func() { _ = os.RemoveAll(tmp) }()
-	fmt.Printf("%-34s %-10s %-12s %-8s %s\n", "bug", "caught", "invariant", "time", "description")
-	caught := 0
-	for _, p := range patches {
-		start := time.Now()
-		what, seed, invariant, err := plant(root, tmp, p, seeds)
-		if err != nil {
-			return fmt.Errorf("%s: %w", p, err)
+	binary, err := set.BuildSimulation(tmp)
+	if err != nil {
+		return err
+	}
+	const row = "%-34s %-10s %-12s %5v %7v  %s\n"
+	fmt.Printf(row, "bug", "caught", "invariant", "runs", "CPU", "description")
+	var caught int
+	var cpu time.Duration
+	var failures error
+	for _, b := range bugs {
+		s := &search{binary: binary, bug: b}
+		required := *selector < 0 || b.frequent()
+		var seed int
+		switch {
+		case *record:
+			if seed, err = s.record(*maxSeeds); err != nil {
+				return err
+			}
+		case required:
+			seed = s.first(b.candidates(*maxSeeds))
+		default:
+			seed = s.first(b.candidates(rareSeeds))
 		}
-		after := "no"
+		result := "no (rare)"
 		if seed > 0 {
+			result = "seed " + strconv.Itoa(seed)
 			caught++
-			after = "seed " + strconv.Itoa(seed)
+		} else if required {
+			result = "NO"
+			failures = errors.Join(failures, fmt.Errorf("%s was not caught", b.name))
 		}
-		fmt.Printf("%-34s %-10s %-12s %-8s %s\n",
-			name(p), after, invariant, time.Since(start).Round(time.Second/10), what)
+		cpu += s.cpu
+		fmt.Printf(row, b.name, result, s.invariant, s.runs, s.cpu.Round(time.Second/10), b.description)
 	}
-	fmt.Printf("planted: caught=%d of=%d\n", caught, len(patches))
-	if caught < len(patches) || len(patches) == 0 {
-		return errors.New("a planted bug was not caught")
-	}
-	return nil
+	fmt.Printf("planted: caught=%d of=%d cpu=%s\n", caught, len(bugs), cpu.Round(time.Second))
+	return failures
 }
 
-func name(patch string) string { return strings.TrimSuffix(filepath.Base(patch), ".patch") }
-
-var verdict = regexp.MustCompile(`seed (\d+) at commit \S+ (?:(\S+) violated|two runs)`)
-
-// plant builds and runs the simulation with one bug. seed is zero when it was not caught.
-func plant(root, tmp, patch string, seeds int) (what string, seed int, invariant string, err error) {
-	text, err := os.ReadFile(patch)
-	if err != nil {
-		return "", 0, "", err
+// selectBugs returns the bugs that the flags select.
+func selectBugs(all []bug) (bugs []bug, err error) {
+	if *selector >= 0 {
+		bugs, number, count := planted.Slice(all, sliceSize, uint(*selector))
+		fmt.Printf("slice %d of 0 to %d; again: make planted-sim-slice SLICE=%[1]d\n", number, count-1)
+		return bugs, nil
 	}
-	what, diff, _ := strings.Cut(string(text), "\n")
-	files, err := patchFiles(root, diff)
-	if err != nil {
-		return what, 0, "", err
+	if *only == "" {
+		return all, nil
 	}
-	replace := map[string]string{}
-	for file, bad := range files {
-		to := filepath.Join(tmp, fmt.Sprintf("%s-%d.go", name(patch), len(replace)))
-		if err := os.WriteFile(to, []byte(bad), 0o600); err != nil {
-			return what, 0, "", err
+	for name := range strings.SplitSeq(*only, ",") {
+		i := slices.IndexFunc(all, func(b bug) bool { return b.name == name })
+		if i < 0 {
+			return nil, fmt.Errorf("no patch is named %s", name)
 		}
-		replace[file] = to
+		bugs = append(bugs, all[i])
 	}
-	overlay, binary := filepath.Join(tmp, "overlay.json"), filepath.Join(tmp, "sim.test")
-	b, err := json.Marshal(map[string]any{"Replace": replace})
-	if err == nil {
-		err = os.WriteFile(overlay, b, 0o600)
-	}
-	if err != nil {
-		return what, 0, "", err
-	}
-	build := exec.Command("go", "test", "-vet=off", "-ldflags=-w", "-overlay", overlay, "-c", "-o", binary,
-		"./test/sim")
-	build.Env = append(os.Environ(), "CGO_ENABLED=0") // links in half the time
-	if out, err := build.CombinedOutput(); err != nil {
-		return what, 0, "", fmt.Errorf("build: %w\n%s", err, out)
-	}
-	test := exec.Command(binary, "-test.run", "HoldInSimulation", "-sim.n", strconv.Itoa(seeds),
-		"-sim.once", "-sim.stop")
-	header, _, _ := strings.Cut(diff, "\n")
-	if scenario, ok := strings.CutPrefix(header, "Scenario: "); ok {
-		test.Args = append(test.Args, "-sim."+scenario)
-	}
-	test.Dir = filepath.Join(root, "test/sim")
-	out, err := test.CombinedOutput()
-	m := verdict.FindSubmatch(out)
-	switch {
-	case m != nil:
-		seed, _ = strconv.Atoi(string(m[1]))
-		return what, seed, string(m[2]), nil
-	case err != nil:
-		return what, 0, "", fmt.Errorf("the simulation ended without a verdict: %w\n%s",
-			err, bytes.TrimSpace(out[max(0, len(out)-2000):]))
-	}
-	return what, 0, "", nil
+	return bugs, nil
 }
 
-// patchFiles returns the patched text of each file that a diff changes, by its path under root.
-func patchFiles(root, diff string) (map[string]string, error) {
-	files := map[string]string{}
-	for _, part := range strings.Split("\n"+diff, "\n--- a/")[1:] {
-		file, hunks, _ := strings.Cut(part, "\n")
-		hunks, _, _ = strings.Cut(hunks, "\ndiff --git ") // the next file's header
-		path := filepath.Join(root, file)
-		b, err := os.ReadFile(path)
-		if err != nil {
-			return nil, err
-		}
-		if files[path], err = apply(string(b), hunks); err != nil {
-			return nil, fmt.Errorf("%s: %w", file, err)
-		}
-	}
-	return files, nil
+// search runs the simulation with one bug.
+type search struct {
+	binary string
+	bug    bug
+
+	runs, crashes int
+	cpu           time.Duration
+	// invariant is the first one that was violated.
+	invariant string
 }
 
-// apply replaces each hunk's old lines with its new ones. The old lines must occur exactly once.
-func apply(text, hunks string) (string, error) {
-	for _, h := range strings.Split("\n"+hunks, "\n@@ ")[1:] {
-		_, body, _ := strings.Cut(h, "\n")
-		var before, after []string
-		for _, l := range strings.Split(strings.TrimSuffix(body, "\n"), "\n") {
-			kind, line := byte(' '), ""
-			if l != "" {
-				kind, line = l[0], l[1:]
-			}
-			if kind != '+' {
-				before = append(before, line)
-			}
-			if kind != '-' {
-				after = append(after, line)
-			}
+// first returns the first of some seeds that catches the bug, or zero.
+func (s *search) first(seeds []int) int {
+	for _, seed := range seeds {
+		if s.crashes < maxCrashes && s.catches(seed) {
+			return seed
 		}
-		was := strings.Join(before, "\n")
-		if n := strings.Count(text, was); n != 1 {
-			return "", fmt.Errorf("the patch does not apply: its old lines occur %d times", n)
-		}
-		text = strings.Replace(text, was, strings.Join(after, "\n"), 1)
 	}
-	return text, nil
+	return 0
+}
+
+// record is first without hints. It also looks for a second seed that makes the bug frequent, and updates the patch.
+func (s *search) record(limit int) (int, error) {
+	seed := s.first(between(1, limit))
+	if seed == 0 {
+		return 0, nil
+	}
+	s.bug.seeds = []int{seed}
+	if second := s.first(between(seed+1, frequentWithin)); second > 0 {
+		s.bug.seeds = append(s.bug.seeds, second)
+	}
+	return seed, os.WriteFile(s.bug.path, []byte(s.bug.text()), 0o644)
+}
+
+var violation = regexp.MustCompile(`seed \d+ at commit \S+ (\S+) violated`)
+
+// catches runs one seed. Each has its own process, because a bug may also crash the simulation, which is no catch.
+func (s *search) catches(seed int) bool {
+	cmd := exec.Command(s.binary, "-test.run=HoldInSimulation", "-test.timeout=10m", "-sim.once",
+		"-sim.seed="+strconv.Itoa(seed))
+	if s.bug.scenario != "" {
+		cmd.Args = append(cmd.Args, "-sim."+s.bug.scenario)
+	}
+	cmd.Dir, cmd.Env = "test/sim", append(os.Environ(), trigger.BugVariable+"="+s.bug.name)
+	out, err := cmd.CombinedOutput()
+	s.runs++
+	if cmd.ProcessState != nil {
+		s.cpu += cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
+	}
+	m := violation.FindSubmatch(out)
+	if m != nil && s.invariant == "" {
+		s.invariant = string(m[1])
+	}
+	if m == nil && err != nil {
+		s.crashes++
+		fmt.Fprintf(os.Stderr, "%s: seed %d ended without a verdict: %v\n%.2000s\n", s.bug.name, seed, err, out)
+	}
+	return m != nil
 }

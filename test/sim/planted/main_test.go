@@ -4,6 +4,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/naradctl/naradctl-plane/test/rig/must"
@@ -11,20 +12,25 @@ import (
 
 // TestPatchesApply checks that both git and this command can apply every patch to the current code.
 func TestPatchesApply(t *testing.T) {
-	patches, err := filepath.Glob("*.patch")
-	if err != nil || len(patches) == 0 {
-		t.Fatalf("%d patches, %v", len(patches), err)
-	}
-	for _, p := range patches {
-		cmd := exec.Command("git", "apply", "--check", filepath.Join("test/sim/planted", p))
-		cmd.Dir = "../../.."
+	const root = "../../.."
+	bugs, _, err := load(root)
+	must.OK(t, err)
+	for _, b := range bugs {
+		cmd := exec.Command("git", "apply", "--check", filepath.Join("test/sim/planted", b.name+".patch"))
+		cmd.Dir = root
 		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Errorf("%s: update it for the current code: %v\n%s", p, err, out)
+			t.Errorf("%s: update it for the current code: %v\n%s", b.name, err, out)
 		}
-		text, err := os.ReadFile(p)
+		text, err := os.ReadFile(b.path)
 		must.OK(t, err)
-		if _, err := patchFiles(cmd.Dir, string(text)); err != nil {
-			t.Errorf("%s: %v", p, err)
+		if b.text() != string(text) {
+			t.Errorf("%s: -record would change more than its seeds:\n%s", b.name, b.text())
 		}
+	}
+}
+
+func TestHintsComeFirst(t *testing.T) {
+	if got, want := (bug{seeds: []int{2, 90}}).candidates(5), []int{2, 90, 1, 3, 4}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }
