@@ -50,6 +50,8 @@ type Config struct {
 	Workers int
 	// ResyncInterval is how often all partitions are reconciled, even if nothing changed.
 	ResyncInterval time.Duration
+	// MinDiskFree is the space that moves leave free on the disk of DataDir while high_disk_percent is 100.
+	MinDiskFree cluster.Bytes
 }
 
 // DefaultConfig returns the defaults of every key that has one.

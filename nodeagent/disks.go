@@ -153,6 +153,15 @@ func (a *Agent) awaitsDeletion(c store.Copy) bool {
 	return v.Reason != "" && !v.Kept
 }
 
+// moveReserve returns the space that moves must leave free on the disk of dir. Without disk marks, nothing else keeps a
+// move from filling the data disk until the node refuses producers.
+func (a *Agent) moveReserve(dir string) cluster.Bytes {
+	if a.settings().HighDiskPercent != cluster.DiskMarksOff || diskOf(dir) != diskOf(a.cfg.DataDir) {
+		return 0
+	}
+	return a.cfg.MinDiskFree
+}
+
 // destinationDisks implements transfer.Disks.
 type destinationDisks struct{ a *Agent }
 
@@ -161,8 +170,10 @@ func (d destinationDisks) Free(p cluster.PartitionID) (cluster.Bytes, error) {
 	if d.a.deps.Room() != nil {
 		return 0, nil
 	}
-	usage, err := d.a.deps.FS.GetDiskUsage(d.a.holds.destinationDir(p))
-	return cluster.Bytes(usage.AvailBytes), err
+	dir := d.a.holds.destinationDir(p)
+	usage, err := d.a.deps.FS.GetDiskUsage(dir)
+	free := cluster.Bytes(usage.AvailBytes)
+	return free - min(free, d.a.moveReserve(dir)), err
 }
 
 func (d destinationDisks) Shared(p, q cluster.PartitionID) bool {

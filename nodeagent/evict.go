@@ -178,7 +178,9 @@ func (h *holds) MakeRoom(ctx context.Context, p cluster.PartitionID, bytes clust
 	if !h.anyEvictable(ctx) {
 		return
 	}
-	for dir := h.destinationDir(p); ; {
+	dir := h.destinationDir(p)
+	bytes += h.a.moveReserve(dir)
+	for {
 		// Measure the copies first: one that is deleted in between counts twice, and only prolongs the wait.
 		reclaimable := h.reclaimableAt(dir)
 		usage, err := h.a.deps.FS.GetDiskUsage(dir)

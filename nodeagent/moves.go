@@ -42,7 +42,8 @@ var _ extension.RoomMeter = (*holds)(nil)
 func (h *holds) RoomAt(dir string) (cluster.Bytes, error) {
 	dir = existingAncestor(dir)
 	usage, err := h.a.deps.FS.GetDiskUsage(dir)
-	return cluster.Bytes(usage.AvailBytes) + h.reclaimableAt(dir), err
+	room := cluster.Bytes(usage.AvailBytes) + h.reclaimableAt(dir)
+	return room - min(room, h.a.moveReserve(dir)), err
 }
 
 // Moves forwards view changes to the source and destination sides of a node's moves.

@@ -5,13 +5,26 @@ import "github.com/naradctl/naradctl-plane/internal/cluster"
 // reliefPoints is the distance between the high and the low disk mark, in percentage points.
 const reliefPoints = 5
 
+// unmarkedMargin is the free space that balancing leaves on a disk if the marks are off. It is twice an agent's default
+// min_disk_free, so that an optional move does not bring its destination to the point of refusing producers.
+const unmarkedMargin cluster.Bytes = 512 << 20
+
 // LowDiskPercent returns the disk usage that relief aims for, and that neither relief nor balancing exceeds at a
-// destination: five points below HighDiskPercent, or 100 if that is zero.
+// destination: five points below HighDiskPercent. If that is zero or 100, no disk is ever relieved, and the result is
+// 100.
 func (l Limits) LowDiskPercent() int {
-	if l.HighDiskPercent <= 0 {
+	if l.highDiskPercent() == 100 {
 		return 100
 	}
 	return max(l.highDiskPercent()-reliefPoints, 0)
+}
+
+// margin returns the space below the high mark that only drains, constraints and new topics may use.
+func (l Limits) margin(total cluster.Bytes) cluster.Bytes {
+	if l.HighDiskPercent >= 100 {
+		return min(unmarkedMargin, percentOf(total, reliefPoints))
+	}
+	return percentOf(total, l.highDiskPercent()) - percentOf(total, l.LowDiskPercent())
 }
 
 func (l Limits) highDiskPercent() int {

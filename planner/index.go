@@ -41,7 +41,6 @@ func (s *state) indexNodes() {
 	s.homes, s.anchors = zeroed(s.homes, n), zeroed(s.anchors, n)
 	s.count, s.free, s.load = zeroed(s.count, n), zeroed(s.free, n), zeroed(s.load, n)
 	s.margin, s.avoided = zeroed(s.margin, n), zeroed(s.avoided, n)
-	high, low := s.lim.highDiskPercent(), s.lim.LowDiskPercent()
 	zones := make([]string, 0, n)
 	anySettled := false
 	for i := range s.nodes {
@@ -49,8 +48,8 @@ func (s *state) indexNodes() {
 		zones = append(zones, nd.Zone)
 		anySettled = anySettled || nd.Alive && !nd.Draining && !nd.Maintenance && !nd.Unreachable &&
 			!nd.Lacking && !nd.Excluded && !nd.Settling && !nd.Silent && !nd.Crashing
-		total := s.poolDisk(nd).Total
-		s.free[i], s.margin[i] = s.freeSpace(i, high), signed(percentOf(total, high)-percentOf(total, low))
+		s.free[i] = s.freeSpace(i, s.lim.highDiskPercent())
+		s.margin[i] = signed(s.lim.margin(s.poolDisk(nd).Total))
 		s.weight[i] = int64(min(max(nd.Weight, 1), MaxWeight))
 	}
 	slices.Sort(zones)

@@ -122,8 +122,9 @@ type Limits struct {
 	// MaxPerNode bounds the moves of one node as source and, separately, as destination; zero is
 	// unlimited.
 	MaxPerNode int
-	// HighDiskPercent is how full a drain may make a disk, and the usage above which a disk sheds partitions. Zero
-	// means 100. See also [Limits.LowDiskPercent].
+	// HighDiskPercent is how full a drain may make a disk, and the usage above which a disk sheds partitions. See
+	// also [Limits.LowDiskPercent]. At 100, only free bytes limit a move, and balancing leaves 512 MiB free, or 5 % of
+	// a smaller disk. Zero is like 100, but leaves nothing free.
 	HighDiskPercent int
 	// HoldRebalancing stops moves and retargets that only serve balance. Drains, disk relief and
 	// cancellations continue.

@@ -28,7 +28,7 @@ type topology struct {
 	kindAt     []kind // the kind of a stable partition on the node, before pins and cooldowns apply
 	zone       []int32
 	weight     []int64
-	margin     []int64 // bytes between the low and the high disk mark
+	margin     []int64 // see Limits.margin
 	otherPools []int64 // moves to the node in other pools; for a new topic with constraints, also their partitions
 	avoided    []bool  // the receiver's disk is slow, and others can receive instead
 

@@ -25,7 +25,7 @@ type Settings struct {
 	RebalanceDelay    time.Duration `name:"rebalance_delay" default:"5s" help:"how long a node must be alive before it receives partitions. Doubles each time the node dies within an hour of returning, up to 128 times"`
 	RebalancePaused   bool          `name:"rebalance_paused" help:"stops the planner from starting moves, including drains. Moves in flight continue"`
 	MinVoters         uint32        `name:"min_voters" default:"3" min:"1" help:"minimum number of voting controllers that must remain after a removal. Ignored with the etcd backend"`
-	HighDiskPercent   uint32        `name:"high_disk_percent" default:"90" min:"1" max:"100" help:"disk usage above which a node sheds partitions, down to 5 points below it. Drains fill a disk up to this value, and other moves up to the lower one"`
+	HighDiskPercent   uint32        `name:"high_disk_percent" default:"90" min:"1" max:"100" help:"disk usage above which a node sheds partitions, down to 5 points below it. Drains fill a disk up to this value, and other moves up to the lower one. At 100, only free bytes limit moves"`
 	MoveCooldown      time.Duration `name:"move_cooldown" default:"2m" help:"minimum time before balancing moves the same partition again. Does not delay drains or moves whose target died"`
 	MaxAwayPercent    uint32        `name:"max_away_percent" default:"40" min:"1" max:"100" help:"balancing is suspended while more than this share of nodes is dead or silent, which often indicates a network fault. Drains continue"`
 	BalanceBy         BalanceBy     `name:"balance_by" default:"1" min:"1" max:"2" help:"what is balanced across nodes in proportion to their weights: partitions or bytes. Bytes follow the disk sizes if every weight is 1"`
@@ -36,6 +36,9 @@ type Settings struct {
 
 	OfflineStartDisabled bool `name:"offline_start_disabled" help:"keeps agents from starting services while no controller answers. A crashed or rebooted service then stays down until one does"`
 }
+
+// DiskMarksOff is the HighDiskPercent that no disk can exceed. Only free bytes then limit moves.
+const DiskMarksOff uint32 = 100
 
 // BalanceBy selects the quantity that is balanced across nodes.
 type BalanceBy uint8

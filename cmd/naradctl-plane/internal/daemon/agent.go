@@ -149,6 +149,7 @@ func (n *agentNode) agentConfig() nodeagent.Config {
 	cfg.CapacityWeight = uint32(c.CapacityWeight)
 	cfg.Voter = cluster.ControllerName(c.Voter)
 	cfg.HeartbeatInterval = c.HeartbeatInterval
+	cfg.MinDiskFree = cluster.Bytes(c.MinDiskFree)
 	return cfg
 }
 
