@@ -71,6 +71,8 @@ Data in --data-dir persists between runs. Controller ports start at 7400 and age
 ports are used if those are taken. Each daemon serves its own /healthz, /readyz and /metrics, and
 pushes its own metrics to --telemetry-otlp-endpoint.
 
+All nodes share one disk, so the first run sets high_disk_percent=100: only free bytes limit moves.
+
 --stores gives every agent a store in addition to the log. Each agent needs a driver of its own, so
 {node} in the driver's address is replaced with the agent's name: node-1, node-2 and so on.
 See docs/own-store.md.`,

@@ -115,3 +115,23 @@ func TestDevPushesTheMetricsOfEachDaemon(t *testing.T) {
 	}
 	d.end(t).is(t, codeDone)
 }
+
+func TestDevTurnsTheDiskMarksOffOnce(t *testing.T) {
+	dir := t.TempDir()
+	for _, next := range []struct {
+		earlierRelease bool
+		want, set      string
+	}{{false, "100", "90"}, {false, "90", "90"}, {true, "100", "80"}, {true, "80", "80"}} {
+		if next.earlierRelease {
+			must.OK(t, os.Remove(filepath.Join(dir, "initialized")))
+		}
+		d := startDev(t, dir, "--agents", "1")
+		addr := "--addr=" + d.address(t, "ctl-1")
+		settings := strings.Join(strings.Fields(ok(t, "", "cluster", "settings", "get", addr)), " ")
+		if !strings.Contains(settings, "high_disk_percent "+next.want+"%") {
+			t.Fatalf("want high_disk_percent=%s in %s", next.want, settings)
+		}
+		ok(t, "", "cluster", "settings", "set", "high_disk_percent="+next.set, addr)
+		d.end(t).is(t, codeDone)
+	}
+}

@@ -115,6 +115,7 @@ func (d *dev) run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	failed := make(chan error, d.Controllers+d.Agents)
 	d.start(ctx, end, &wg, failed)
+	d.turnDiskMarksOff(ctx)
 	// Start the agents after the controllers, which saves them a retry backoff.
 	err := d.addAgents(ctx)
 	if err != nil {
