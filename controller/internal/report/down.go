@@ -38,7 +38,7 @@ func exhaustedDisk(c *snapshot.Cluster, n cluster.Node, p *planev1.HealthProblem
 	id, session := wire.PartitionFromProto(p.GetPartition()), c.Live.Sessions[n.ID]
 	store := c.Topics[id.Topic].Store
 	disks, k := session.Disks(), session.DiskOf(id, store)
-	if store == "" || !isStopped(p) || k >= len(disks) || !isHigh(c, disks[k]) ||
+	if store == "" || !isStopped(p) || k >= len(disks) || !isNearlyFull(c, disks[k]) ||
 		disks[k].GetFreeBytes() >= startSpace {
 		return nil
 	}

@@ -195,7 +195,7 @@ func destinationSpaceRemedy(c *snapshot.Cluster, a cluster.Assignment) cmdline.C
 	target, _ := c.Node(a.Target)
 	session := c.Live.Sessions[a.Target]
 	disks, k := session.Disks(), session.DiskOf(a.Partition, c.Topics[a.Partition.Topic].Store)
-	if k < len(disks) && isHigh(c, disks[k]) && holdsOtherData(c, target, disks[k]) {
+	if k < len(disks) && isNearlyFull(c, disks[k]) && holdsOtherData(c, target, disks[k]) {
 		return largestFiles(target, disks[k])
 	}
 	return cancelCommand(c.Name(a.Partition)) // the planner then chooses a node with space

@@ -143,6 +143,15 @@ func isHigh(c *snapshot.Cluster, d *planev1.Disk) bool {
 	return !d.GetUnused() && liveness.UsedPercent(d) >= float64(c.Settings.HighDiskPercent)
 }
 
+// isNearlyFull reports whether a disk's usage can explain a failure. If the marks are off, the default mark decides,
+// because writes fail before the last byte is used.
+func isNearlyFull(c *snapshot.Cluster, d *planev1.Disk) bool {
+	if c.Settings.HighDiskPercent != cluster.DiskMarksOff {
+		return isHigh(c, d)
+	}
+	return !d.GetUnused() && liveness.UsedPercent(d) >= float64(cluster.DefaultSettings().HighDiskPercent)
+}
+
 // lowestAdvisedMark bounds the high_disk_percent that status suggests. A lower one would waste most of every disk.
 const lowestAdvisedMark = 50
 
