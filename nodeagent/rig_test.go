@@ -108,10 +108,11 @@ func startControllerIn(t *testing.T, dir string) *testController {
 		}
 	})
 	t.Cleanup(c.stop)
-	// Disable rebalancing and shorten the grace periods.
+	// Disable rebalancing and the disk marks, and shorten the grace periods.
 	c.set(t, &planev1.Settings{
 		RebalancePaused: proto.Bool(true), ReclaimAfter: durationpb.New(0), RebalanceDelay: durationpb.New(0),
 		HandoffTtl: durationpb.New(2 * time.Second), ForcePromoteAfter: durationpb.New(500 * time.Millisecond),
+		HighDiskPercent: new(cluster.DiskMarksOff),
 	})
 	return c
 }

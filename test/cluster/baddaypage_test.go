@@ -43,6 +43,7 @@ func TestBadDay(t *testing.T) {
 	t.Parallel()
 	small := mounts.NewSmall(t, 96<<20)
 	e := startWith(t, 3, 0, func(o *harness.Options) {
+		keepDiskMarks(t, o)
 		o.ControllerArgs = append(o.ControllerArgs, patient...)
 		o.AgentArgs = append(o.AgentArgs, "--min-disk-free", "1048576", "--segment-bytes", "1048576")
 		o.Place = func(name string) (p harness.Placement, err error) {

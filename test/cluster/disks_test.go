@@ -19,6 +19,7 @@ func TestFullDisks(t *testing.T) {
 	t.Parallel()
 	small := map[string]*mounts.Small{"ctl-1": mounts.NewSmall(t, 100<<20), "agent-1": mounts.NewSmall(t, 100<<20)}
 	e := startWith(t, 3, 2, func(o *harness.Options) {
+		keepDiskMarks(t, o)
 		o.AgentArgs = append([]string{"--min-disk-free", "1MiB"}, o.AgentArgs...)
 		o.Place = func(name string) (p harness.Placement, err error) {
 			if s := small[name]; s != nil {

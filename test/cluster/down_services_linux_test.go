@@ -37,19 +37,25 @@ func (e *env) sql(host *stores.Builtin, statement string) error {
 // crashedOnFullDisk returns a PostgreSQL on node-1 that has panicked on a disk without a free byte. That disk also
 // holds the agent's own files.
 func crashedOnFullDisk(t *testing.T) (e *env, disk *mounts.Small, a *stores.Builtin, load *notes) {
-	disk = mounts.NewSmall(t, 160<<20)
-	e = start(t, 1, 0, patient...)
+	disk, ample := mounts.NewSmall(t, 160<<20), mounts.NewSmall(t, 1<<30)
+	e = startWith(t, 1, 0, func(o *harness.Options) {
+		keepDiskMarks(t, o)
+		o.ControllerArgs = append(o.ControllerArgs, patient...)
+	})
 	e.pause()
 	e.must(os.Chmod(filepath.Dir(disk.Dir), 0o755))
 	a, err := stores.NewBuiltin("postgresql", filepath.Join(disk.Dir, "db"))
 	e.must(err)
+	b, err := stores.NewBuiltin("postgresql", filepath.Join(ample.Dir, "db"))
+	e.must(err)
 	e.Cleanup(func() {
 		e.cluster.KillAll()
 		e.must(a.Stop())
+		e.must(b.Stop())
 	})
 	e.host("node-1", "db", a, "--stores-dir", a.Dir, "--data-dir", filepath.Join(disk.Dir, "agent"),
 		"--min-disk-free", "1MiB")
-	b := e.database("node-2", "postgresql", "db")
+	e.host("node-2", "db", b, "--stores-dir", b.Dir)
 	e.does("store", "adopt", "db", "--store", "db", "--node", "node-1", "--dir", e.existing(a, "db/0"))
 	e.moved("db", 0, "node-1")
 	load = e.notes([]string{"db/0"}, a, b)

@@ -95,7 +95,7 @@ func TestEvacuatedServiceReturnsToItsDiskAfterTheReboot(t *testing.T) {
 // The log fills over half of its disk, so it can return only in the place of its old copy.
 func TestEvacuatedLogKeepsItsOldCopyUntilItNeedsTheSpace(t *testing.T) {
 	t.Parallel()
-	e := startOn(t, mounts.NewSmall(t, 64<<20).Dir, "--min-disk-free", "1MiB", "--segment-bytes", "4MiB")
+	e := startWithMarksOn(t, mounts.NewSmall(t, 64<<20).Dir, "--min-disk-free", "1MiB", "--segment-bytes", "4MiB")
 	e.create("orders", 1)
 	e.fill("orders", 32<<20)
 	e.must2(e.cluster.AddAgent(e.ctx, "agent-2"))

@@ -144,7 +144,7 @@ func TestHungDiskIsReportedWithoutTraffic(t *testing.T) {
 // The disk is far from high_disk_percent: only min_disk_free makes the agent refuse producers.
 func TestRefusedProducersAreReported(t *testing.T) {
 	t.Parallel()
-	e := startOn(t, mounts.NewSmall(t, 256<<20).Dir, "--min-disk-free", "200MiB", "--segment-bytes", "1MiB")
+	e := startWithMarksOn(t, mounts.NewSmall(t, 256<<20).Dir, "--min-disk-free", "200MiB", "--segment-bytes", "1MiB")
 	e.topic("orders", 1)
 	e.fill("orders", 24<<20)
 	e.must2(e.cluster.AddAgent(e.ctx, "agent-2"))

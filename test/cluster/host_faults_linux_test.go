@@ -111,6 +111,7 @@ func hostFaultDuringMove(t *testing.T, fault hostFault, victim, point string) {
 		victim, controllers = "ctl-1", 3
 	}
 	e := startWith(t, controllers, 0, func(o *harness.Options) {
+		keepDiskMarks(t, o)
 		o.ControllerArgs = slices.Concat(o.ControllerArgs, patient)
 		o.AgentArgs = slices.Concat(o.AgentArgs, []string{"--min-disk-free", "1MiB"})
 		o.Place = placeIn(victim, filepath.Join(disk.Dir, "data"))
@@ -179,6 +180,7 @@ func TestLogThatCannotBeCreatedIsPlacedAgain(t *testing.T) {
 	t.Parallel()
 	disk := mounts.NewExt4(t)
 	e := startWith(t, 1, 2, func(o *harness.Options) {
+		keepDiskMarks(t, o)
 		o.ControllerArgs = slices.Concat(o.ControllerArgs, []string{"--lease-ttl", "10s", "--dead-after", "30s"})
 		o.AgentArgs = slices.Concat(o.AgentArgs, []string{"--min-disk-free", "1MiB"})
 		o.Place = placeIn("agent-2", filepath.Join(disk.Dir, "data"))

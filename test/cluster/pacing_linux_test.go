@@ -24,7 +24,7 @@ func TestSourcePacesACopyThatFillsItsLink(t *testing.T) {
 			return harness.Placement{Listen: p.Listen, Advertise: p.Advertise, Start: p.Start}, err
 		}
 	})
-	e.does("cluster", "settings", "set", "high_disk_percent=100", "handoff_ttl=1m")
+	e.does("cluster", "settings", "set", "handoff_ttl=1m")
 	e.topic("orders", 1)
 	e.fillWith("orders", 32<<20, true)
 	e.until("the ingress queues are empty", func() error { return e.cluster.API.QueuesEmpty(e.ctx) })

@@ -16,7 +16,6 @@ func TestEitherSidePacesAMoveUntilPacingIsDisabled(t *testing.T) {
 		t.Run(side, func(t *testing.T) {
 			t.Parallel()
 			e := start(t, 1, 2, patient...)
-			e.does("cluster", "settings", "set", "high_disk_percent=100")
 			e.topic("orders", 1)
 			e.fill("orders", 96<<20)
 			from, to := e.way("orders", 0)

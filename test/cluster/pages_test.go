@@ -291,6 +291,7 @@ func TestReadmeFirstRun(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
+	s.run("naradctl-plane cluster settings set high_disk_percent=100") // as dev does
 	// The stages that a poll sees, and the moves, depend on timing.
 	passing := regexp.MustCompile(`^\d{4}-\S+Z  (node-3: |orders/)|^\d+ of \d+ retained moves`)
 	play(t, "../../README.md", player{

@@ -103,7 +103,7 @@ func TestOldCopiesCountAsFreed(t *testing.T) {
 // While relief is paused, the disk fills up. Status reports the records that wait, and a move that delivers them.
 func TestAdvisedMoveRelievesAFullDisk(t *testing.T) {
 	t.Parallel()
-	e := startOn(t, mounts.NewSmall(t, 64<<20).Dir, "--min-disk-free", "1MiB", "--segment-bytes", "4MiB")
+	e := startWithMarksOn(t, mounts.NewSmall(t, 64<<20).Dir, "--min-disk-free", "1MiB", "--segment-bytes", "4MiB")
 	e.topic("orders", 1)
 	e.must2(e.cluster.AddAgent(e.ctx, "agent-2", "--data-dir", filepath.Join(mounts.NewSmall(t, 1<<30).Dir, "agent")))
 	t.Cleanup(e.cluster.KillAll)

@@ -49,6 +49,7 @@ func TestRemediesForADrainWithoutADestination(t *testing.T) {
 	t.Parallel()
 	disk := mounts.NewSmall(t, 256<<20)
 	e := startWith(t, 1, 1, func(o *harness.Options) {
+		keepDiskMarks(t, o)
 		o.ControllerArgs = slices.Concat(o.ControllerArgs, patient)
 		o.Place = placeIn("agent-2", disk.Dir)
 	})

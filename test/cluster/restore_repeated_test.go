@@ -231,7 +231,7 @@ func (e *env) expires(topic string, via *harness.Process) {
 func TestNearlyFullDiskUsesTheLastConfirmedRetention(t *testing.T) {
 	t.Parallel()
 	disk := mounts.NewSmall(t, 512<<20)
-	e := startOn(t, disk.Dir)
+	e := startWithMarksOn(t, disk.Dir)
 	e.pause()
 	agent := e.cluster.Agents[0]
 	e.does("topic", "create", "kept", "--partitions", "1", "--retention", "1s")

@@ -167,6 +167,7 @@ func TestRunbookFullDisk(t *testing.T) {
 	t.Parallel()
 	small := mounts.NewSmall(t, 96<<20)
 	e := startWith(t, 1, 3, func(o *harness.Options) {
+		keepDiskMarks(t, o)
 		o.ControllerArgs = append(o.ControllerArgs, patient...)
 		o.AgentArgs = append(o.AgentArgs, "--min-disk-free", "1048576")
 		o.Place = func(name string) (p harness.Placement, err error) {

@@ -165,8 +165,6 @@ func (d *demo) start(ctx context.Context, opts harness.Options) {
 	must.Do(d.cluster.Start(ctx))
 	must.Do(d.cluster.API.UpdateSettings(ctx, &planev1.Settings{
 		RebalanceDelay: durationpb.New(time.Second), ReclaimAfter: durationpb.New(5 * time.Second),
-		// All agents share the user's disk. With the default, nothing would be rebalanced if that disk is 85 % full.
-		HighDiskPercent: new(uint32(100)),
 	}))
 }
 

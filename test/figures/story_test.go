@@ -121,7 +121,7 @@ func newStory(t *testing.T) *story {
 		"--telemetry-otlp-endpoint", "http://"+receiver, "--telemetry-interval", interval.String())
 	var err error
 	s.cluster, err = harness.New(harness.Options{
-		Dir: t.TempDir(), Release: binary, Dialer: dialer,
+		Dir: t.TempDir(), Release: binary, Dialer: dialer, KeepDiskMarks: true,
 		ControllerArgs: slices.Concat(common,
 			[]string{"--lease-ttl", "5s", "--dead-after", "12s", "--tick", "200ms", "--plan-interval", "1s"}),
 		AgentArgs: slices.Concat(common, []string{"--heartbeat-interval", "500ms", "--min-disk-free", "8MiB"}),

@@ -111,6 +111,7 @@ func open(t *testing.T, name, binary string) *opened {
 	o.rebindInodes()
 	t.Cleanup(func() { o.must(o.services.kill()) })
 	options := harness.Options{Dir: o.dir, Release: binary, Place: place, AgentArgs: []string{"--min-disk-free", "0"}}
+	options.KeepDiskMarks = true // until the state has been compared
 	if o.set.Etcd {
 		options.Etcd, err = o.services.startEtcd(ctx, o.dir)
 		o.must(err)
@@ -159,6 +160,7 @@ func (o *opened) state() {
 
 func (o *opened) agents() {
 	o.Helper()
+	o.must(o.cluster.TurnDiskMarksOff(o.ctx))
 	for i := range 3 {
 		name := fmt.Sprintf("agent-%d", i+4)
 		var args []string

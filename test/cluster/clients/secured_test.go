@@ -101,6 +101,7 @@ func startSecured(t *testing.T) *secured {
 			--tls-ca ca.crt --tls-cert admin.crt --tls-key admin.key`)
 	s.daemon("ctl-1", "controller", "--name", "ctl-1", "--listen", s.controller)
 	s.daemon("node-1", "agent", "--node-id", "node-1", "--listen", s.agent, "--controllers", s.controller)
+	s.sh(true, "naradctl-plane cluster settings set high_disk_percent=100")
 	s.sh(true, "naradctl-plane topic create payroll --partitions 1")
 	s.sh(true, "naradctl-plane cluster access grant admin --role admin")
 	s.sh(false, `naradctl-plane cluster access enforce on

@@ -79,6 +79,7 @@ func startHosts(t *testing.T, faulty int) *hosts {
 	h.must(err)
 
 	options := harness.Options{Dir: t.TempDir(), Release: binary, Secured: !*insecure, Place: h.place}
+	options.KeepDiskMarks = true // every host has a disk of its own
 	if *logs != "" {
 		options.Dir = filepath.Join(*logs, t.Name())
 	}

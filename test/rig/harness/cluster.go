@@ -43,6 +43,9 @@ type Options struct {
 	*Dialer
 	// Debug makes each daemon serve profiles at its Process.Debug.
 	Debug bool
+	// KeepDiskMarks makes Start leave high_disk_percent unchanged. The test must then control the usage of every
+	// agent's disk.
+	KeepDiskMarks bool
 	// FaultsFor selects the processes that run the binary with fault points; nil selects none.
 	FaultsFor func(name string) bool
 	// Place overrides a process's default placement, which is a free loopback address and a directory in Dir.
@@ -167,7 +170,7 @@ func Addresses(ps []*Process) (out []string) {
 	return out
 }
 
-// Start runs all controllers and waits until one leads.
+// Start runs all controllers, waits until one leads, and turns the disk marks off.
 func (c *Cluster) Start(ctx context.Context) error {
 	for _, p := range c.Controllers {
 		if err := p.Start(); err != nil {
@@ -185,10 +188,21 @@ func (c *Cluster) Start(ctx context.Context) error {
 		s, err := c.API.Status(attempt)
 		return errors.Join(err, Check(s.GetLeader() != "", "no leader"))
 	})
+	if err == nil && !c.KeepDiskMarks {
+		err = c.TurnDiskMarksOff(ctx)
+	}
 	if err != nil {
 		return err
 	}
 	return c.enforceAccess(ctx)
+}
+
+// TurnDiskMarksOff limits disks only by their free bytes, so that a test does not depend on how full the host's disk
+// is. Controllers before 0.10 still balance only onto disks that are at most 95 % full.
+func (c *Cluster) TurnDiskMarksOff(ctx context.Context) error {
+	return Poll(ctx, "the disk marks are off", func() error {
+		return c.API.UpdateSettings(ctx, &planev1.Settings{HighDiskPercent: new(uint32(100))})
+	})
 }
 
 // AddController prepares and starts a controller that joins.

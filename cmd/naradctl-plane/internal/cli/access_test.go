@@ -46,6 +46,7 @@ func TestEveryCallIsGuarded(t *testing.T) {
 
 	alice, oscar, vera, carl := person("alice"), person("oscar"), person("vera"), person("carl")
 	run(t, "", as(vera, "cluster", "access", "enforce", "on")...).is(t, codeRefused, "lock you out")
+	ok(t, "", as(root, "cluster", "settings", "set", "high_disk_percent=100")...)
 	ok(t, "", as(root, "topic", "create", "orders")...)
 	eventually(t, "all controllers have said that they know grants", func() bool {
 		return run(t, "", as(root, "cluster", "access", "grant", "alice", "--role", "admin")...).code == codeDone

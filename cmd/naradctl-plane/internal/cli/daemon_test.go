@@ -348,6 +348,7 @@ func TestUnspecifiedListenAddress(t *testing.T) {
 	eventually(t, "the node is a member", func() bool {
 		return strings.Contains(run(t, "", "cluster", "members", "-o", "wide", addr).stdout, " 127.0.0.1:")
 	})
+	ok(t, "", "cluster", "settings", "set", "high_disk_percent=100", addr)
 	ok(t, "", "topic", "create", "t", addr)
 	ok(t, "", "produce", "t", "x", addr)
 	if out := ok(t, "", "consume", "t", "-g", "g", addr); !strings.Contains(out, "\tx\n") {

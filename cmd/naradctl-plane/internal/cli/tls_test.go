@@ -28,6 +28,7 @@ func TestMutualTLSBetweenAllParts(t *testing.T) {
 	eventually(t, "two nodes", func() bool {
 		return strings.Count(run(t, "", with("cluster", "members")...).stdout, "alive") == 2
 	})
+	ok(t, "", with("cluster", "settings", "set", "high_disk_percent=100")...)
 	ok(t, "", with("topic", "create", "t", "--partitions", "4")...)
 	ok(t, strings.Repeat("x\n", 200), with("produce", "t")...)
 	ok(t, "", with("cluster", "decommission", "node-1", "--wait", "--timeout", patience.String())...)
