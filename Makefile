@@ -207,20 +207,12 @@ build-faults: ## build bin/naradctl-plane-faults, the binary with fault points
 etcd: ## build bin/etcd for tests and benchmarks
 	@cd test/bench/rivals && $(GO) build -o $(CURDIR)/$(BIN)/etcd go.etcd.io/etcd/server/v3
 
-# The planner balances only onto disks that are at most 85 % full, and counts reserved blocks as used. On a fuller disk,
-# each test that awaits a rebalance would fail only at its deadline.
-.PHONY: free-disk
-free-disk:
-	@dir=$${TMPDIR:-/tmp}; df -Pk "$$dir" | awk 'NR == 2 && $$4 < 0.15 * $$2 { exit 1 }' || { \
-	  echo "less than 15 % of the disk of $$dir is available, so test clusters would not rebalance." \
-	    "Free some space, for example with 'go clean -cache', or set TMPDIR to a directory on another disk." >&2; exit 1; }
-
 # These tests mostly wait, so more of them than there are CPUs can run at once.
 PARALLEL ?= 4
 REAL_PROCESSES := ./test/cluster ./test/cluster/lasting ./test/stores ./test/demo ./test/figures ./test/released ./test/rig/fabric ./test/rig/mounts
 # Their processes have small heaps, and save CPU time by collecting garbage less often.
 .PHONY: cluster
-cluster: free-disk build build-faults ## run the tests on real processes, including PostgreSQL, Redis and etcd, but not chaos; ONLY=./test/stores selects packages
+cluster: build build-faults ## run the tests on real processes, including PostgreSQL, Redis and etcd, but not chaos; ONLY=./test/stores selects packages
 	@$(FULL_SUITE) $(TEST_BINARIES) GOGC=400 \
 	$(GO) test -vet=off -count=1 -timeout 60m -parallel $(PARALLEL) $(or $(ONLY),$(REAL_PROCESSES))
 
@@ -248,23 +240,23 @@ upgrade-build: $(addprefix $(BIN)/releases/,$(OLDEST_AND_LATEST))
 
 D ?= 10m
 .PHONY: chaos
-chaos: free-disk ## run a seeded fault schedule: D=10m [SEED=n] [CHAOS="-only kill,split"]
+chaos: ## run a seeded fault schedule: D=10m [SEED=n] [CHAOS="-only kill,split"]
 	@test/cluster/chaos/clock.sh $(BIN)/naradctl-plane-chaos
 	@$(GO) build -o $(BIN)/chaos ./test/cluster/chaos
 	@$(BIN)/chaos -d $(D) -seed $(SEED) -clock -binary $(BIN)/naradctl-plane-chaos $(CHAOS)
 
 .PHONY: chaos-upgrade
-chaos-upgrade: free-disk build-faults ## the same with mixed versions; RELEASE=commit selects an older release
+chaos-upgrade: build-faults ## the same with mixed versions; RELEASE=commit selects an older release
 	@test/released/build.sh $(BIN)/released-faults faults
 	@$(GO) build -o $(BIN)/chaos ./test/cluster/chaos
 	@$(BIN)/chaos -d $(D) -seed $(SEED) -binary $(BIN)/naradctl-plane-faults -released $(BIN)/released-faults $(CHAOS)
 
 .PHONY: chaos-short
-chaos-short: free-disk build build-faults ## inject each kind of chaos fault once, and run two short schedules (needs root)
+chaos-short: build build-faults ## inject each kind of chaos fault once, and run two short schedules (needs root)
 	@$(FULL_SUITE) $(TEST_BINARIES) $(GO) test -vet=off -count=1 -timeout 60m -parallel $(PARALLEL) ./test/cluster/chaos
 
 .PHONY: host-faults
-host-faults: free-disk build build-faults ## give each role each lasting fault of a host, then each ordinary one (needs root); CELLS=mtu/leader selects cells, and MATRIX=-etcd or MATRIX=-insecure changes the cluster
+host-faults: build build-faults ## give each role each lasting fault of a host, then each ordinary one (needs root); CELLS=mtu/leader selects cells, and MATRIX=-etcd or MATRIX=-insecure changes the cluster
 	$(FULL_SUITE) $(TEST_BINARIES) \
 	$(GO) test -vet=off -count=1 -timeout 90m -parallel $(PARALLEL) -v ./test/cluster/lasting -cells '$(or $(CELLS),.)' $(MATRIX)
 ifndef CELLS
@@ -274,13 +266,13 @@ endif
 
 .PHONY: decommissions
 decommissions: N = 200
-decommissions: free-disk build build-faults ## decommission N=200 nodes during rebalances, and wipe each immediately [SEED=n]
+decommissions: build build-faults ## decommission N=200 nodes during rebalances, and wipe each immediately [SEED=n]
 	@$(FULL_SUITE) $(TEST_BINARIES) GOGC=400 $(GO) test -vet=off -count=1 -timeout 24h -parallel 2 -v \
 	  -run TestDecommissionAndWipe ./test/cluster -decommissions $(N) -decommission-seed $(SEED)
 
 .PHONY: soak
 soak: D = 30m
-soak: free-disk build ## let hosts join and leave under traffic for D=30m, and fail if the daemons keep growing
+soak: build ## let hosts join and leave under traffic for D=30m, and fail if the daemons keep growing
 	@$(GO) build -o $(BIN)/soak ./test/soak
 	@$(BIN)/soak -d $(D) -binary $(BIN)/naradctl-plane $(SOAK)
 
