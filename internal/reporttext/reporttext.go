@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 	"time"
+	"unicode/utf8"
 
 	"github.com/dustin/go-humanize"
 
@@ -69,12 +70,13 @@ func StepText(s *planev1.HostStep) cmdline.Message {
 	return cmdline.Sprintf("%s: %s%s", s.GetNodeId(), s.GetReason(), offer)
 }
 
-// plainName matches the common names that "tls issue" accepts.
-var plainName = regexp.MustCompile(`^[\pL\pN][\pL\pN_.@:+-]{0,63}$`)
+// plainName matches the characters of the common names that "tls issue" accepts. A bound on the length would take
+// megabytes to compile at every start of the program.
+var plainName = regexp.MustCompile(`^[\pL\pN][\pL\pN_.@:+-]*$`)
 
 // RenewCommand returns the command that renews the certificate with a common name.
 func RenewCommand(name string) cmdline.Command {
-	if !plainName.MatchString(name) {
+	if utf8.RuneCountInString(name) > 64 || !plainName.MatchString(name) {
 		name = "NAME"
 	}
 	return cmdline.TLSIssue.With(name, "--renew")

@@ -20,6 +20,7 @@ import (
 	"regexp"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
@@ -33,8 +34,13 @@ const (
 	backdate = time.Hour
 )
 
-// validName keeps a name usable as a file name, a common name and the name of a grant.
-var validName = regexp.MustCompile(`^[\pL\pN][\pL\pN_.@:+-]{0,63}$`)
+// namePattern has no bound on the length, which would take megabytes to compile at every start of the program.
+var namePattern = regexp.MustCompile(`^[\pL\pN][\pL\pN_.@:+-]*$`)
+
+// validName reports whether a name is usable as a file name, a common name and the name of a grant.
+func validName(name string) bool {
+	return utf8.RuneCountInString(name) <= 64 && namePattern.MatchString(name)
+}
 
 // Pair is a certificate and its key on disk.
 type Pair struct {
@@ -144,7 +150,7 @@ func Renew(dir, name string, validFor time.Duration) (*Pair, error) {
 
 // prepare loads the CA and returns the template of a client certificate that does not outlive it.
 func prepare(dir, name string, validFor time.Duration) (*Pair, *x509.Certificate, error) {
-	if !validName.MatchString(name) || strings.EqualFold(name, caName) {
+	if !validName(name) || strings.EqualFold(name, caName) {
 		return nil, nil, cluster.Invalid("name", "%q must have 1 to 64 letters, digits or _.@:+- and must not be %q",
 			name, caName)
 	}
