@@ -17,10 +17,12 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/proto/naradplane/v1/planev1connect"
+	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
 // A topic with the maximum number of partitions can be created, watched as a revision or a snapshot, and described.
 func TestLargestTopicReachesAgents(t *testing.T) {
+	need.Slow(t)
 	c := startController(t)
 	client := NewClient(ClientOptions{Controllers: []string{c.address}, CallTimeout: testPatience})
 	t.Cleanup(client.Close)

@@ -14,6 +14,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
+	"github.com/naradctl/naradctl-plane/test/rig/need"
 	"github.com/naradctl/naradctl-plane/transfer"
 )
 
@@ -95,6 +96,7 @@ func TestUnopenedPartitionsAreReported(t *testing.T) {
 
 // Without the limit, each copy would cost at least one read per resync and one per second.
 func TestCopiesThatWaitForADeadOwnerShareOneReadRate(t *testing.T) {
+	need.Slow(t)
 	t.Parallel()
 	const copies, rate = 40, 20
 	c := startController(t)

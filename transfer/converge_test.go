@@ -18,6 +18,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/test/rig/eventually"
+	"github.com/naradctl/naradctl-plane/test/rig/need"
 	"github.com/naradctl/naradctl-plane/transfer"
 	"github.com/naradctl/naradctl-plane/transfer/move"
 )
@@ -71,6 +72,7 @@ func (r *treeRig) tailBytes() func() uint64 {
 }
 
 func TestPassesRepeatWhileRewritesShrink(t *testing.T) {
+	need.Slow(t)
 	for _, older := range []bool{false, true} {
 		t.Run(fmt.Sprint("older=", older), func(t *testing.T) {
 			r := newTreeRig(t)
@@ -153,6 +155,7 @@ func TestAHeldMoveKeepsUpWithRewritesAndShowsItsLag(t *testing.T) {
 }
 
 func TestTheFreezesRequestsDoNotGrowWithItsChanges(t *testing.T) {
+	need.Slow(t)
 	r := newTreeRig(t)
 	const blocks, logs = 96, 40
 	r.write("db", blocks*mib, 0)

@@ -21,6 +21,7 @@ import (
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	"github.com/naradctl/naradctl-plane/test/rig/eventually"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
+	"github.com/naradctl/naradctl-plane/test/rig/need"
 	"github.com/naradctl/naradctl-plane/transfer/move"
 )
 
@@ -43,6 +44,7 @@ func (r *treeRig) onceBefore(phase move.Phase, fn func()) {
 
 // The destination sets the metadata of settled files before the freeze, and must undo it for those that change.
 func TestSettledTreesEqualTheirFrozenSource(t *testing.T) {
+	need.Slow(t)
 	rng := rand.New(rand.NewPCG(7, 2))
 	rigs := make([]*treeRig, 10)
 	for i := range rigs {
@@ -79,6 +81,7 @@ func (r *treeRig) writeSettledFiles(n int) {
 }
 
 func TestFreezeLeavesUnchangedFilesAlone(t *testing.T) {
+	need.Slow(t)
 	r := newTreeRig(t)
 	r.writeSettledFiles(1500)
 	changeTimes := func() map[string]fstree.Time {

@@ -252,6 +252,7 @@ func TestI9ASuspectedRestoreCostsOneMoveAndKeepsItsCopy(t *testing.T) {
 }
 
 func TestSmallFilesShareRequests(t *testing.T) {
+	need.Slow(t)
 	r := newTreeRig(t)
 	root := r.dir(r.a)
 	for i := range 2100 {
@@ -331,6 +332,7 @@ func TestHolesAreNotTransferred(t *testing.T) {
 }
 
 func TestAbsoluteLinkBlocksBeforeTheFreezeAndItsRemedyWorks(t *testing.T) {
+	need.Slow(t)
 	r := newTreeRig(t)
 	root := r.dir(r.a)
 	must.OK(t, os.Symlink(filepath.Join(root, "keep"), filepath.Join(root, "it's a link")))

@@ -192,6 +192,7 @@ func TestOnlyAnOlderReleaseExcusesAMissingArrival(t *testing.T) {
 }
 
 func TestI5StagedFilesThatChangedAfterTheirComparisonAreNotInstalled(t *testing.T) {
+	need.Slow(t)
 	for name, c := range map[string]struct{ staged, source string }{
 		"overwritten":       {staged: overwrite("large", 2<<20)},
 		"same time":         {staged: "cp -p small ../t; " + overwrite("small", 0) + "; touch -r ../t small"},

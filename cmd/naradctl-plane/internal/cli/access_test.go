@@ -18,12 +18,14 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/rpc/mtls"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
+	"github.com/naradctl/naradctl-plane/test/rig/need"
 	"github.com/naradctl/naradctl-plane/test/rig/testca"
 )
 
 // TestEveryCallIsGuarded makes every call with each kind of credentials at every controller of a secured cluster. A
 // call must be refused exactly if its declared access requires it.
 func TestEveryCallIsGuarded(t *testing.T) {
+	need.Slow(t)
 	ca := testca.New(t)
 	person := func(name string) config.TLS {
 		return ca.Files(t, 9, func(c *x509.Certificate) { c.Subject, c.IPAddresses = pkix.Name{CommonName: name}, nil })
