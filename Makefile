@@ -48,11 +48,18 @@ FULL_SUITE := NARADCTL_TEST_ALL=1
 quick: ## test the pure packages and the code rules; ONLY="./fsm -run Name" runs other tests instead, with the same build
 	$(GO) test -vet=off $(or $(ONLY),$(PURE) ./test/arch)
 
+# Many tests wait for timers and disks, so more packages than CPUs run at once.
+cpus_plus = $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + $(1))))
 # The slowest packages come first, so that none of them runs alone at the end.
+SLOWEST := ./transfer ./cmd/naradctl-plane/internal/cli ./nodeagent/... ./test/cluster ./test/sim
+# Nearly all tests of these packages are slow. Other targets run them, so `make test` does not even compile them.
+ONLY_IN_CI = $(PROCESSES) ./test/figures ./test/cluster/chaos ./test/cluster/clients ./consensus/etcd
+with_tests = $(shell $(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' $(1))
+
 .PHONY: test
-test: build build-faults ## run the tests that need only Go: unit tests, a short simulation and real processes
-	@$(TEST_BINARIES) $(GO) test -vet=off -timeout 30m $$($(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' \
-	  ./transfer ./test/sim ./nodeagent/... ./...)
+test: build ## run the tests that need only Go: unit tests, a short simulation and real processes; TESTFLAGS=-count=1 ignores cached results
+	@$(TEST_BINARIES) $(GO) test -vet=off -timeout 30m -p $(call cpus_plus,3) $(TESTFLAGS) \
+	  $(filter-out $(call with_tests,$(ONLY_IN_CI)),$(call with_tests,$(SLOWEST) ./...))
 	@echo
 	@echo "Passed. Left out: linters, the race detector, planted bugs, the model, most real-process tests, databases, etcd,"
 	@echo "systemd, Docker, TypeScript, the console, upgrades, and unit tests whose program is not installed."
@@ -159,7 +166,7 @@ CONCURRENT = $(filter-out $(shell $(GO) list $(PURE)),$(shell $(GO) list \
 SEQUENTIAL = TestI1RestoreNeverConfirmsAnOutdatedCopy
 .PHONY: unit
 unit: ## run the unit tests of concurrent packages with the race detector; ONLY=./fsm selects packages
-	@$(FULL_SUITE) CGO_ENABLED=1 $(GO) test -vet=off -timeout 30m -race -skip $(SEQUENTIAL) $(or $(ONLY),$(CONCURRENT))
+	@$(FULL_SUITE) CGO_ENABLED=1 $(GO) test -vet=off -timeout 30m -p $(call cpus_plus,1) -race $(TESTFLAGS) -skip $(SEQUENTIAL) $(or $(ONLY),$(CONCURRENT))
 	@$(if $(ONLY),,$(GO) test -vet=off -run $(SEQUENTIAL) ./fsm)
 
 # Compiles what `make unit` needs, and links and runs nothing.
@@ -209,12 +216,21 @@ etcd: ## build bin/etcd for tests and benchmarks
 
 # These tests mostly wait, so more of them than there are CPUs can run at once.
 PARALLEL ?= 4
-REAL_PROCESSES := ./test/cluster ./test/cluster/lasting ./test/stores ./test/demo ./test/figures ./test/released ./test/rig/fabric ./test/rig/mounts
 # Their processes have small heaps, and save CPU time by collecting garbage less often.
+REAL_PROCESS_TEST = $(FULL_SUITE) $(TEST_BINARIES) GOGC=400 $(GO) test -vet=off -count=1 -timeout 60m $(TESTFLAGS)
+
+# Some tests of these packages need the machine to themselves. Such a test does not call t.Parallel, and -p 1 keeps
+# the other packages from running beside that test.
+CLUSTER := ./test/cluster ./test/figures
 .PHONY: cluster
-cluster: build build-faults ## run the tests on real processes, including PostgreSQL, Redis and etcd, but not chaos; ONLY=./test/stores selects packages
-	@$(FULL_SUITE) $(TEST_BINARIES) GOGC=400 \
-	$(GO) test -vet=off -count=1 -timeout 60m -parallel $(PARALLEL) $(or $(ONLY),$(REAL_PROCESSES))
+cluster: PARALLEL = 8
+cluster: build build-faults ## run whole clusters of real processes; ONLY="./test/cluster -run Name" selects tests
+	@$(REAL_PROCESS_TEST) -p 1 -parallel $(PARALLEL) $(or $(ONLY),$(CLUSTER))
+
+PROCESSES := ./test/cluster/lasting ./test/stores ./test/released ./test/demo ./test/rig/fabric ./test/rig/mounts
+.PHONY: processes
+processes: build build-faults ## run the other tests on real processes: database drivers, lasting faults, released data and the demo
+	@$(REAL_PROCESS_TEST) -p 2 -parallel $(PARALLEL) $(or $(ONLY),$(PROCESSES))
 
 .PHONY: clients
 clients: build ## test the Go, TypeScript and Python clients, gRPC, OpenAPI and docs/clients.md

@@ -5,6 +5,7 @@
 #   stage COMMAND...        runs a command. A failure does not stop the later stages
 #   background TARGET...    makes the targets in turn, with the CPU time that the stages leave unused
 #   await TARGET            waits until the background has made a target
+#   await_background        waits until the background has made all targets
 #   report                  waits for the background, prints the table of durations, and fails if anything failed
 
 begin() {
@@ -58,6 +59,8 @@ background() {
 finished() { grep -q "^make $1"$'\t' "$stages/table"; }
 
 await() { until finished "$1" || ! kill -0 "$lane" 2>/dev/null; do sleep 1; done; }
+
+await_background() { await "${queued[-1]}"; }
 
 report() {
   local name target

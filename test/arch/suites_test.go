@@ -40,12 +40,14 @@ func TestEverySuiteIsRun(t *testing.T) {
 // TestAFailedStageFailsItsSuite also checks that the stages after a failure still run.
 func TestAFailedStageFailsItsSuite(t *testing.T) {
 	need.Programs(t, "bash", "make", "setsid")
-	const makefile = "good:\n\t@echo fine\nlast:\n\t@echo later\nbad:\n\t@echo broken; false\n"
+	const makefile = "good:\n\t@echo fine\nlast:\n\t@echo later\nbad:\n\t@echo broken; false\n" +
+		"slow:\n\t@sleep 0.5; touch done\n"
 	for _, tc := range []struct {
 		stages, row string
 		passes      bool
 	}{
 		{"background good; await good", `make good +background .* ok`, true},
+		{"background good slow; await_background; test -e done || exit", `make slow +background .* ok`, true},
 		{"stage make bad", `make bad +foreground .* FAILED`, false},
 		{"background bad good", `make bad +background .* FAILED`, false},
 		{`rm -r "$stages"; timed foreground make bad; mkdir "$stages"`, "total", false},

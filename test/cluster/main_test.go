@@ -4,7 +4,8 @@
 // main_test.go starts a cluster with clients, and steps_test.go has the shared actions and waits. pages_test.go replays
 // the transcripts in the manual. Each other file covers one feature or class of faults.
 //
-// Tests mostly wait, so they call t.Parallel, unless a comment says why they need the machine to themselves.
+// Tests mostly wait, so they call t.Parallel, unless a comment says why they need the machine to themselves. `make
+// cluster` runs nothing beside those tests.
 package cluster_test
 
 import (
