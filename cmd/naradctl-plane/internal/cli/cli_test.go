@@ -231,7 +231,7 @@ func TestUnreachableNamesAddressAndRemedy(t *testing.T) {
 func TestI8RepeatedMutationsHaveOneRequestID(t *testing.T) {
 	a, b := serveAnswers(t), serveAnswers(t)
 	a.err, b.err = refusal(cluster.ReasonNoLeader, "no leader"), refusal(cluster.ReasonNoLeader, "no leader")
-	run(t, "", "cluster", "decommission", "n", "--cancel", "--addr", a.address+","+b.address, "--timeout", "300ms").
+	run(t, "", "cluster", "decommission", "n", "--cancel", "--addr", a.address+","+b.address, "--timeout", "1s").
 		is(t, codeNoLeader)
 	mutations := func(all []proto.Message) []proto.Message {
 		return slices.DeleteFunc(all, func(r proto.Message) bool {

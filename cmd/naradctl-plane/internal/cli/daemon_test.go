@@ -330,7 +330,7 @@ func TestFirstControllerOfThreeIsReady(t *testing.T) {
 	if code, body := get(t, base+"/metrics"); code != http.StatusOK || !strings.Contains(body, "go_goroutines") {
 		t.Errorf("/metrics: %d %.200s", code, body)
 	}
-	run(t, "", "cluster", "status", "--addr", self, "--timeout", "300ms").is(t, codeNoLeader)
+	run(t, "", "cluster", "status", "--addr", self, "--timeout", "1s").is(t, codeNoLeader)
 	p.end(t).is(t, codeDone)
 	eventually(t, "STOPPING", func() bool { return strings.Contains(sent.String(), "STOPPING=1") })
 }

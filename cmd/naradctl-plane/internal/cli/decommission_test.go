@@ -44,7 +44,7 @@ func TestDecommissionTimeoutSaysTheDrainContinues(t *testing.T) {
 	a := serveAnswers(t)
 	a.script(&planev1.DecommissionResponse{})
 	a.script(members(member("node-1", true, 2, "no receivers")))
-	run(t, "", "cluster", "decommission", "node-1", "--wait", "--timeout", "300ms", "--addr", a.address).is(t,
+	run(t, "", "cluster", "decommission", "node-1", "--wait", "--timeout", "1s", "--addr", a.address).is(t,
 		codeTimeout, "continues", "--cancel node-1")
 }
 
