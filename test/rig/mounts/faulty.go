@@ -3,7 +3,7 @@
 //
 // Mount is a FUSE overlay that can be full, be slow, fail syncs or lose power. NewSmall is a small tmpfs that really
 // fills up. NewThin is ext4 on a thin device that loses writes while it is full; it uses the kernel's page cache, and
-// so validates the models in Mount and memdisk.
+// so validates the models in Mount and memdisk. NewFailing is ext4 on a device with unreadable blocks.
 //
 // The package does not depend on the product.
 package mounts
